@@ -14,7 +14,6 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/query/split"
 )
 
 // withAdmission runs each request as an admission.Read, which holds its memory reservation until
@@ -26,9 +25,6 @@ func (a *API) withAdmission(kind string, text func(*http.Request) string, next h
 		if rejection := read.Refusal(); rejection != nil {
 			respondError(w, rejection)
 			return
-		}
-		if form(r).Get("stats") != "" {
-			ctx = split.WithoutSplitting(ctx)
 		}
 		next(&admissionStatusWriter{w, read}, r.WithContext(ctx))
 	}

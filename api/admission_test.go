@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/api/storepb"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/planner"
 )
 
 // newLimitedInstance returns an instance with the given memory limit and 200 series. Reads get an
@@ -26,7 +27,7 @@ import (
 func newLimitedInstance(t *testing.T, limit int64) *instance {
 	i := newInstance(t, func(c *api.Config) {
 		c.Budget = newBudget(t, c.FSM, prometheus.NewRegistry(), limit)
-		c.Engine = c.Budget.NewEngine(engineOptions(c.Parser), 20)
+		c.Engine = planner.New(engineOptions(c.Parser), planner.Options{Budget: c.Budget})
 		c.Source = c.Budget.Charge(c.Source, admission.SeriesAPIFootprint)
 	})
 	var all []prompb.TimeSeries

@@ -14,6 +14,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/planner"
 )
 
 // errorTypes maps HTTP status codes to the errorType values of Prometheus's API. The types
@@ -102,9 +103,9 @@ type preallocatingCodec struct{ v1.JSONCodec }
 const minPreallocatedBytes = 64 << 10
 
 func (c preallocatingCodec) Encode(resp *v1.Response) ([]byte, error) {
-	size := admission.JSONBytes(resp.Data)
+	size := planner.JSONBytes(resp.Data)
 	if data, ok := resp.Data.(*v1.QueryData); ok {
-		size = admission.JSONBytes(data.Result)
+		size = planner.JSONBytes(data.Result)
 		if m, ok := data.Result.(promql.Matrix); ok && size >= minPreallocatedBytes {
 			return encodeMatrixResponse(*resp, *data, m, size)
 		}

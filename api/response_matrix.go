@@ -18,7 +18,7 @@ import (
 	"github.com/prometheus/prometheus/util/jsonutil"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
-	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/planner"
 )
 
 // This file encodes the result of a range query, with the same bytes as Prometheus. Formatting the
@@ -45,7 +45,7 @@ func encodeMatrixResponse(resp v1.Response, data v1.QueryData, m promql.Matrix, 
 	streams, sizes, from := make([]*jsoniter.Stream, len(parts)), make([]int, len(parts)), len(out)
 	var encoders sync.WaitGroup
 	for i, part := range parts {
-		sizes[i] = int(admission.JSONBytes(part))
+		sizes[i] = int(planner.JSONBytes(part))
 		streams[i] = jsoniter.NewStream(jsoniter.ConfigCompatibleWithStandardLibrary, nil, 0)
 		streams[i].SetBuffer(out[from : from : from+sizes[i]])
 		from += sizes[i]

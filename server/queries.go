@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/config"
-	"github.com/prometheus/prometheus/promql"
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/logging"
 
@@ -16,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/node"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/planner"
 	"github.com/deucaliondb/deucalion/monitor/remotestore"
 )
 
@@ -24,13 +24,13 @@ type queryPath struct {
 	budget *admission.Budget
 	// source merges the local samples, long-term storage and the remote_read endpoints.
 	source promstorage.SampleAndChunkQueryable
-	engine *admission.Engine
+	engine *planner.Engine
 }
 
 // newReadBudget returns the memory budget that all reads share.
 func newReadBudget(env node.Env, cfg QueryConfig, f *fsm.FSM, quarantine *suspects.Quarantine) *admission.Budget {
 	budget := admission.New(admission.Options{
-		MaxWait: cfg.Engine.Timeout, Series: f.SeriesCount, Memory: env.Memory, NoFastPaths: cfg.NoFastPaths,
+		MaxWait: cfg.Engine.Timeout, Series: f.SeriesCount, Memory: env.Memory,
 		Track: func(ctx context.Context, text string) (func(), error) {
 			return quarantine.Begin(ctx, suspects.Read, text)
 		},
@@ -51,7 +51,7 @@ func newQueryPath(env node.Env, sh shared, cfg QueryConfig, budget *admission.Bu
 	o.Logger = env.ComponentLogger("query engine")
 	o.Reg = env.Registerer
 	// The tracker limits concurrency, and after a crash it logs the queries that were running.
-	tracker, err := promql.NewActiveQueryTracker(env.Dir, cfg.MaxConcurrency, o.Logger)
+	tracker, err := planner.NewTracker(env.Dir, cfg.MaxConcurrency, o.Logger)
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +68,7 @@ func newQueryPath(env node.Env, sh shared, cfg QueryConfig, budget *admission.Bu
 	o.EnableQueryCost = sh.features.has("query-cost")
 	o.FeatureRegistry = sh.featureRegistry
 	o.Parser = sh.parser
-	q.engine = budget.NewEngine(o, cfg.MaxConcurrency)
+	q.engine = planner.New(o, planner.Options{Budget: budget, NoFastPaths: cfg.NoFastPaths})
 	env.Shutdown.Defer(q.engine.Close) // This also closes the tracker.
 	check := func(c *config.Config) error { return checkLogFile(c.GlobalConfig.QueryLogFile) }
 	sh.reloader.add(subscriber{name: "query_engine", prepare: checked(check, func(c *config.Config) error {
@@ -85,7 +85,7 @@ func newQueryPath(env node.Env, sh shared, cfg QueryConfig, budget *admission.Bu
 }
 
 // setQueryLog makes engine log its queries to file. An empty name disables the query log.
-func setQueryLog(engine *admission.Engine, file string) error {
+func setQueryLog(engine *planner.Engine, file string) error {
 	if file == "" {
 		engine.SetQueryLogger(nil)
 		return nil

@@ -10,7 +10,6 @@ import (
 	"github.com/prometheus/prometheus/util/features"
 
 	"github.com/deucaliondb/deucalion/internal/node"
-	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
@@ -22,9 +21,6 @@ func (s *Server) start() (err error) {
 	env := node.Env{Dir: cfg.DataDir, Logger: s.logger, Registerer: cfg.Registry, Memory: memory.New(), Shutdown: &s.shutdown}
 	env.Shutdown.Defer(env.Memory.Close)
 	env.Memory.Register(env.Registerer)
-	if !cfg.Query.NoFastPaths {
-		prompatch.InstallFastRate()
-	} // This must precede the first query.
 
 	// Local state.
 	if err := node.LockDataDir(env); err != nil {

@@ -20,6 +20,13 @@ import (
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
+const (
+	streamInterval = 15_000
+	streamSamples  = 900
+)
+
+func oneOf[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
+
 // A rate trusts the hint that a histogram has no reset, so the hint must agree with the values,
 // whatever lies between the samples of a chunk or has been deleted from it.
 func TestResetHintsForRates(t *testing.T) {
@@ -49,7 +56,7 @@ func TestResetHintsForRates(t *testing.T) {
 			case 0:
 				x.freezeFlush()
 			case 1:
-				x.delete("dense", from, from+r.Int64N(10)*streamInterval)
+				x.delete(oneOf(r, "dense", "late"), from, from+r.Int64N(10)*streamInterval)
 			}
 		}
 
@@ -67,7 +74,10 @@ func TestResetHintsForRates(t *testing.T) {
 		for _, s := range []promstorage.Series{dense, view.Overlay(dense, sparse), view.Overlay(sparse, dense)} {
 			require.Positive(t, countTrueHints(t, s))
 		}
-		countTrueHints(t, series("late", "rate"))
+		// Without most hints, each step compares all buckets of all samples in its window.
+		for _, function := range []string{"rate", "increase", "irate", "resets"} {
+			require.Greater(t, countTrueHints(t, series("late", function)), streamSamples*3/4, function)
+		}
 	})
 }
 

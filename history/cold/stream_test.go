@@ -4,6 +4,7 @@
 package cold
 
 import (
+	"log/slog"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -15,7 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/internal/query/split"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/planner"
 	"github.com/deucaliondb/deucalion/internal/util/shared"
 )
 
@@ -47,14 +49,13 @@ func TestFastPaths(t *testing.T) {
 	f, local := newFixture(t, 30_000, nil), newFixture(t, 0, nil)
 	local.add(catalog.Block{Owner: catalog.Own}, counting(30_000, 60_000))
 	f.samples.SampleAndChunkQueryable = blockStorage{f: local}
-	engine := split.New(promql.EngineOpts{MaxSamples: 1e6, Timeout: time.Minute, Parser: parser.NewParser(parser.Options{})})
+	budget := admission.New(admission.Options{MaxWait: time.Minute, Logger: slog.New(slog.DiscardHandler)})
+	defer budget.Close()
+	engine := planner.New(promql.EngineOpts{MaxSamples: 1e6, Timeout: time.Minute, Parser: parser.NewParser(parser.Options{})}, planner.Options{Budget: budget})
 	evaluate := func(e promql.QueryEngine, text string, start, end time.Time, step time.Duration) string {
 		q, err := e.NewRangeQuery(t.Context(), f.samples, nil, text, start, end, step)
 		require.NoError(t, err)
 		defer q.Close()
-		if s, ok := q.(*split.Query); ok {
-			s.Most = 1 + r.IntN(3)
-		}
 		result := q.Exec(t.Context())
 		require.NoError(t, result.Err)
 		require.NotEmpty(t, result.Value)

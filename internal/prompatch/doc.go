@@ -9,10 +9,8 @@
 //	File                Entry point        Purpose                          Guarded by
 //	active_alerts.go    ActiveAlerts       restore alerts after a failover  TestActiveAlerts
 //	config_defaults.go  ConfigDefaults     let flags set config defaults    TestConfigDefaults
-//	expression.go       ReplaceExpression  evaluate a query in parallel     TestReplaceExpression
-//	point_slices.go     InstallPointSlices  less memory for sparse series   TestGrowPointSlices
+//	expression.go       ReplaceExpression  stream or batch a query          TestReplaceExpression
 //	queue_manager.go    QueueManager       remote write without a WAL       TestQueueManager
-//	rate.go             InstallFastRate    faster rate() and increase()     TestFastRateMatchesEngine
 //	scrape_config.go    ScrapeConfigOf     the job of a scraped target      TestScrapeConfigOf
 //	scrape_hook.go      InstallScrapeHook  observe scrapes, recover panics  TestScrapeHook
 //	scrape_intercept.go Intercept          bound responses and caches       TestScrapeCacheSize

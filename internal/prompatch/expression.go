@@ -4,62 +4,77 @@
 package prompatch
 
 import (
-	"time"
+	"context"
 
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
-	"github.com/prometheus/prometheus/util/stats"
+	"github.com/prometheus/prometheus/storage"
 )
 
-// ReplacedExpression is a running range query whose expression was replaced by ReplaceExpression.
+// ReplacedExpression is a running query whose evaluation was replaced by ReplaceExpression.
 type ReplacedExpression struct {
-	query    promql.Query
-	original parser.EvalStmt
+	statement *parser.EvalStmt
+	original  parser.Expr
+	result    *promql.Result
 }
 
-// ReplaceExpression replaces the expression of the running range query q with a plain selector, so
-// that the series that the query's querier returns become the result of the query. It must be
-// called from the Querier method of the query's storage.Queryable, and the Close method of that
-// querier must call Restore.
+// ReplaceExpression makes the running query q call evaluate instead of evaluating its expression.
+// It must be called from the engine's last call of Select, and the result of q.Exec must be passed
+// to Finish. evaluate may add to q.Stats().Samples.
 //
-// Why: internal/query/split evaluates a range query as several shorter ones in parallel. The
-// original query must still run in the engine, because the engine applies the concurrency limit
-// and the timeout, writes the query log and updates the metrics.
+// Why: internal/query/planner evaluates most queries faster or with less memory. They must still
+// run in the engine, because the engine applies the concurrency limit and the timeout, computes the
+// hints for Select, writes the query log and updates the metrics.
 //
-// Relies on: Query.Statement and Query.Stats returning pointers to the engine's own state, and on
-// the order of steps in Query.Exec. The engine must call Querier before it reads the expression and
-// the lookback delta, and close the querier before it reports the statement and the statistics.
+// Relies on: Query.Statement and Query.Stats returning pointers to the engine's own state, the
+// engine reading the expression again after it has called Select for all selectors, and the engine
+// returning the error with which an evaluation panics.
 //
-// If that changes: the engine would evaluate the original expression on top of its own result, so
-// split queries would return wrong results. Only the tests detect this.
+// If that changes: the engine would evaluate the original expression without a memory reservation,
+// or queries would fail. Only the tests detect this.
 //
-// Tests: TestReplaceExpression and TestSetRange, and TestSplitMatchesUnsplit in
-// internal/query/split.
+// Tests: TestReplaceExpression and TestNewStatementQuery, and test/differential.
 //
 // Upstream fix: an option of promql.Engine that delegates the evaluation of a statement.
-func ReplaceExpression(q promql.Query) *ReplacedExpression {
+func ReplaceExpression(q promql.Query, evaluate func() *promql.Result) *ReplacedExpression {
 	s := q.Statement().(*parser.EvalStmt)
-	r := &ReplacedExpression{query: q, original: *s}
-	// The minimal lookback delta keeps a point from filling the gap at the next step.
-	s.Expr, s.LookbackDelta = &parser.VectorSelector{}, time.Millisecond
+	r := &ReplacedExpression{statement: s, original: s.Expr}
+	s.Expr = &parser.VectorSelector{UnexpandedSeriesSet: callbackSet{storage.EmptySeriesSet(), func() {
+		if r.result = evaluate(); r.result.Err != nil {
+			panic(r.result.Err) // The engine would report an error of the set as a storage error.
+		}
+	}}}
 	return r
 }
 
-// SetSampleStats replaces the sample statistics of the query, which would otherwise describe the
-// selector and not the original expression. It must be called from the querier's Close method.
-func (r *ReplacedExpression) SetSampleStats(samples stats.QuerySamples) {
-	*r.query.Stats().Samples = samples
+// Finish puts the original expression back, and returns the result of the query.
+func (r *ReplacedExpression) Finish(fromEngine *promql.Result) *promql.Result {
+	if r.statement.Expr = r.original; r.result == nil || r.result.Err == nil && fromEngine.Err != nil {
+		return fromEngine
+	}
+	return r.result
 }
 
-// Restore puts the original expression back.
-func (r *ReplacedExpression) Restore() {
-	*r.query.Statement().(*parser.EvalStmt) = r.original
+// callbackSet is an empty series set that calls a function when it is read.
+type callbackSet struct {
+	storage.SeriesSet
+	call func()
 }
 
-// SetRange restricts the range query q, which must not have started, to the steps from start to
-// end. This differs from creating a query for the shorter range: the engine resolves start(), end()
-// and range() when it creates a query, so they keep referring to the full range.
-func SetRange(q promql.Query, start, end time.Time) {
-	s := q.Statement().(*parser.EvalStmt)
-	s.Start, s.End = start, end
+// Next implements storage.SeriesSet.
+func (s callbackSet) Next() bool {
+	s.call()
+	return false
+}
+
+// NewStatementQuery returns a query for s, whose expression must come from another query. So start(),
+// end() and range() keep referring to the range of that query. It relies on Query.Statement as
+// ReplaceExpression does.
+func NewStatementQuery(ctx context.Context, e *promql.Engine, data storage.Queryable, o promql.QueryOpts, s parser.EvalStmt) (promql.Query, error) {
+	q, err := e.NewInstantQuery(ctx, data, o, "0", s.Start)
+	if err != nil {
+		return nil, err
+	}
+	*q.Statement().(*parser.EvalStmt) = s
+	return q, nil
 }

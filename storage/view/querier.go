@@ -9,6 +9,7 @@ package view
 import (
 	"context"
 	"math"
+	"slices"
 	"sync"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -28,6 +29,9 @@ type Querier struct {
 	// be set and must accept a nil error.
 	Note func(error) error
 }
+
+// resetFunctions are the PromQL functions that look for counter resets.
+var resetFunctions = []string{"rate", "increase", "irate", "resets"}
 
 // Select implements storage.Querier. The result is always sorted, because the order of series refs
 // differs between nodes and floating-point sums depend on the order.
@@ -56,8 +60,8 @@ func (q *Querier) Select(ctx context.Context, _ bool, h *storage.SelectHints, ms
 		}
 	}
 	remote.Wait()
-	forRate := !q.Exact && h != nil && h.Range > 0 && (h.Func == "rate" || h.Func == "increase")
-	trimmed := mergeSets(&trimSet{mint: mint, maxt: end, exact: q.Exact, newest: newest, forRate: forRate, onError: q.Note}, sets)
+	keepsHints := !q.Exact && (hints.ResetHints(ctx) || h != nil && h.Range > 0 && slices.Contains(resetFunctions, h.Func))
+	trimmed := mergeSets(&trimSet{mint: mint, maxt: end, exact: q.Exact, newest: newest, keepsHints: keepsHints, onError: q.Note}, sets)
 	if !exact && limit == 0 {
 		return trimmed
 	}

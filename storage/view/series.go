@@ -5,7 +5,6 @@ package view
 
 import (
 	"math"
-	"slices"
 	"sort"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -66,7 +65,7 @@ type seriesFrom struct {
 func (s seriesFrom) Iterator(it chunkenc.Iterator) chunkenc.Iterator { return s.iterator(it, s.from) }
 
 // noTrim is the trimSet that leaves samples unchanged.
-var noTrim = &trimSet{mint: math.MinInt64, maxt: math.MaxInt64, onError: func(err error) error { return err }}
+var noTrim = &trimSet{mint: math.MinInt64, maxt: math.MaxInt64, keepsHints: true, onError: func(err error) error { return err }}
 
 func (s *series) iterator(it chunkenc.Iterator, from int64) *iterator {
 	i, ok := it.(*iterator)
@@ -162,11 +161,9 @@ func (i *iterator) openChunk() bool {
 		i.deleted = tsdb.DeletedIterator{Iter: i.Iterator, Intervals: i.deletedIntervals}
 		i.Iterator = &i.deleted
 	}
-	if i.trim != noTrim && (iterable != nil || !chunkenc.CompatibleValues(c.Encoding(), chunkenc.EncXOR)) {
-		i.trimmed = trimIterator{Iterator: i.Iterator, set: i.trim, started: true}
-		i.trimmed.keepsHints = i.trim.forRate && iterable == nil && !slices.ContainsFunc(i.deletedIntervals, func(d tombstones.Interval) bool {
-			return m.OverlapsClosedInterval(d.Mint, d.Maxt)
-		})
+	// Even an untrimmed series must not have a hint that refers to a deleted sample.
+	if (i.trim != noTrim || len(i.deletedIntervals) > 0) && (iterable != nil || !chunkenc.CompatibleValues(c.Encoding(), chunkenc.EncXOR)) {
+		i.trimmed = trimIterator{Iterator: i.Iterator, set: i.trim, started: true, deleted: i.deletedIntervals}
 		i.Iterator = &i.trimmed
 	}
 	i.end = m.MaxTime

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/deucaliondb/deucalion/internal/util/shared"
 )
@@ -23,9 +24,10 @@ type trimSet struct {
 	mint, maxt int64
 	exact      bool
 	newest     bool // Only the newest sample of each series is needed.
-	// forRate is set if the samples only go into a rate, whose result does not show the hints.
-	forRate bool
-	onError func(error) error
+	// keepsHints is set if the caller looks for counter resets, and does not show the hints. A hint
+	// that there is no reset saves it from comparing the buckets again for each step.
+	keepsHints bool
+	onError    func(error) error
 }
 
 // At implements storage.SeriesSet. A *series does its own trimming, because wrapping its iterator
@@ -67,9 +69,9 @@ type trimIterator struct {
 	from    int64
 	started bool
 	stale   bool // The current sample is a histogram stale marker that is returned as a float.
-	// keepsHints is set if the iterator returns all samples of one chunk for a rate. A hint that
-	// there is no reset is then true, and saves comparing the buckets again for each step.
-	keepsHints bool
+	// follows is set if hints are kept, and the previous stored sample has just been returned.
+	follows bool
+	deleted tombstones.Intervals // Those that the underlying iterator has not passed yet.
 }
 
 func (t *trimIterator) Err() error { return t.set.onError(t.Iterator.Err()) }
@@ -79,11 +81,12 @@ func (t *trimIterator) Next() chunkenc.ValueType {
 		t.started = true
 		return t.at(t.Iterator.Seek(t.from))
 	}
+	t.follows = t.set.keepsHints
 	return t.at(t.Iterator.Next())
 }
 
 func (t *trimIterator) Seek(x int64) chunkenc.ValueType {
-	t.started = true
+	t.started, t.follows = true, false
 	return t.at(t.Iterator.Seek(max(x, t.from)))
 }
 
@@ -91,6 +94,9 @@ func (t *trimIterator) at(vt chunkenc.ValueType) chunkenc.ValueType {
 	t.stale = false
 	if vt == chunkenc.ValNone || t.set.maxt < math.MaxInt64 && t.Iterator.AtT() > t.set.maxt {
 		return chunkenc.ValNone
+	}
+	for len(t.deleted) > 0 && t.deleted[0].Maxt < t.Iterator.AtT() {
+		t.deleted, t.follows = t.deleted[1:], false
 	}
 	if !t.set.exact || vt == chunkenc.ValFloat {
 		return vt
@@ -118,7 +124,7 @@ func (t *trimIterator) AtHistogram(h *histogram.Histogram) (int64, *histogram.Hi
 		h = &histogram.Histogram{}
 	}
 	ts, h := t.Iterator.AtHistogram(h)
-	h.CounterResetHint = shared.ResetHint(h.CounterResetHint, t.keepsHints)
+	h.CounterResetHint = shared.ResetHint(h.CounterResetHint, t.follows)
 	return ts, h.Compact(0)
 }
 
@@ -127,8 +133,8 @@ func (t *trimIterator) AtFloatHistogram(h *histogram.FloatHistogram) (int64, *hi
 		h = &histogram.FloatHistogram{}
 	}
 	ts, h := t.Iterator.AtFloatHistogram(h)
-	h.CounterResetHint = shared.ResetHint(h.CounterResetHint, t.keepsHints)
-	return ts, h.Compact(0)
+	h.CounterResetHint = shared.ResetHint(h.CounterResetHint, t.follows)
+	return ts, shared.Compact(h)
 }
 
 // NonEmpty returns set without the series that have no samples. If limit is not 0, it returns at

@@ -28,9 +28,9 @@ var tiers = []tier{
 	{0, []string{
 		"internal/testkit/* internal/util/*",
 		"internal/access internal/attribute internal/drift internal/expiry internal/kv internal/prompatch",
-		"internal/agreed internal/health internal/query/hints internal/query/replicas internal/query/samplecount internal/query/scheduler internal/query/stream internal/query/syntax internal/rulegroups",
-		"internal/query/split",
-		"internal/fitness internal/query/admission",
+		"internal/agreed internal/health internal/query/hints internal/query/replicas internal/query/samplecount internal/query/scheduler internal/query/syntax internal/rulegroups",
+		"internal/query/admission internal/query/stream",
+		"internal/fitness internal/query/planner",
 	}},
 	{0, []string{"ui"}},
 	{1, []string{"storage/plan storage/view", "storage/mem", "storage/blocks", "storage"}},

@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/planner"
 )
 
 const noResetHints = "the NotCounterReset hint depends on the chunk layout, which differs between nodes"
@@ -46,7 +47,7 @@ func TestPromQL(t *testing.T) {
 		MaxWait: time.Minute, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(), Series: func() int64 { return 0 },
 	})
 	t.Cleanup(func() { require.NoError(t, budget.Close()) })
-	engine := budget.NewEngine(promql.EngineOpts{ // Same options as promqltest.NewTestEngine.
+	engine := planner.New(promql.EngineOpts{ // Same options as promqltest.NewTestEngine.
 		MaxSamples:               promqltest.DefaultMaxSamplesPerQuery,
 		Timeout:                  100 * time.Second,
 		NoStepSubqueryIntervalFn: func(int64) int64 { return time.Minute.Milliseconds() },
@@ -55,7 +56,7 @@ func TestPromQL(t *testing.T) {
 		EnableDelayedNameRemoval: true,
 		UseStartTimestamps:       true,
 		Parser:                   parser.NewParser(promqltest.TestParserOpts),
-	}, 4)
+	}, planner.Options{Budget: budget})
 	files, err := filepath.Glob(filepath.Join(moduleDir(t), "promql", "promqltest", "testdata", "*.test"))
 	require.NoError(t, err)
 	require.Greater(t, len(files), 15)

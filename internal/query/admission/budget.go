@@ -8,9 +8,8 @@
 // Without this, a load balancer would retry an oversized query on each node in turn and run them
 // all out of memory.
 //
-// The size of the budget is the burst allowance of memory.Queries. A PromQL query is charged
-// according to a model of the engine's allocations (model.go), applied to the series that it has
-// selected. If that charge is high, the query is evaluated in a way that needs less (plan.go).
+// The size of the budget is the burst allowance of memory.Queries. Package planner estimates the
+// memory of PromQL queries; other reads are charged for the series that they select.
 package admission
 
 import (
@@ -23,7 +22,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
@@ -40,16 +38,12 @@ type Options struct {
 	Series func() int64
 	// Memory is the node's memory policy. Optional.
 	Memory *memory.Policy
-	// NoFastPaths leaves all evaluation of PromQL to Prometheus's engine.
-	NoFastPaths bool
 }
 
 // Budget is the memory shared by all reads. Safe for concurrent use.
 type Budget struct {
 	opts    Options
 	metrics *budgetMetrics
-	// scheduler shares the CPUs among the PromQL queries.
-	scheduler *scheduler.Scheduler
 
 	// The atomics are written with mu held, and read by the memory policy.
 	reserved atomic.Int64 // bytes reserved by all reads
@@ -78,7 +72,6 @@ type Read struct {
 	seq        uint64 // increases with each call of Begin
 	began      time.Time
 	cancel     context.CancelCauseFunc
-	plan       *plan // set while a PromQL query is being evaluated
 
 	done     func() // returned by Options.Track; may be nil
 	reserved int64
@@ -89,7 +82,6 @@ type Read struct {
 // New returns a Budget and starts a goroutine that monitors the heap. The caller must call Close.
 func New(o Options) *Budget {
 	b := &Budget{opts: o, reads: map[*Read]struct{}{}, began: make(chan struct{}, 1), stop: make(chan struct{})}
-	b.scheduler = scheduler.New(scheduler.CPUs)
 	b.metrics = newMetrics(b, o.Registerer)
 	o.Memory.Track(memory.Queries, func() int64 { return b.reserved.Load() + b.wanted.Load() })
 	b.stopped.Go(b.watch)
@@ -105,8 +97,8 @@ func (b *Budget) Close() error {
 
 type contextKey struct{}
 
-// fromContext returns the Read in ctx, or nil if there is none.
-func fromContext(ctx context.Context) *Read {
+// FromContext returns the Read in ctx, or nil if there is none.
+func FromContext(ctx context.Context) *Read {
 	r, _ := ctx.Value(contextKey{}).(*Read)
 	return r
 }
@@ -140,6 +132,9 @@ func (b *Budget) Begin(ctx context.Context, kind, text string) (context.Context,
 
 // KindRule is the kind of rule queries. They have priority, so that dashboards cannot delay alerts.
 const KindRule = "rule"
+
+// IsRule reports whether r is a rule query.
+func (r *Read) IsRule() bool { return r.rule }
 
 // End finishes the read and releases its reservation. Call it once the read's memory is no longer
 // referenced.
@@ -177,6 +172,12 @@ func (b *Budget) capacity() int64 { return b.opts.Memory.BurstAllowance(memory.Q
 
 // maxCapacity returns the capacity once the node has finished its other work.
 func (b *Budget) maxCapacity() int64 { return b.opts.Memory.MaxBurstAllowance(memory.Queries) }
+
+// Available returns the bytes that r could still reserve if there were no other reads.
+func (r *Read) Available() int64 { return r.limit(r.budget.capacity()) - r.Reserved() }
+
+// LargeBytes returns the size from which a reservation takes a notable part of the budget.
+func (r *Read) LargeBytes() int64 { return r.budget.capacity() / largeDivisor }
 
 // limit returns the part of capacity that r may use, unless it is small.
 func (r *Read) limit(capacity int64) int64 {

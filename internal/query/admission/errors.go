@@ -66,7 +66,7 @@ func AbortIncomplete(ctx context.Context, err error, temporary bool) error {
 	if temporary {
 		reason.reason = reasonUnavailable
 	}
-	if r := fromContext(ctx); r != nil {
+	if r := FromContext(ctx); r != nil {
 		r.budget.mu.Lock()
 		defer r.budget.mu.Unlock()
 		if r.err == nil {

@@ -21,7 +21,7 @@ type Footprint struct {
 var (
 	// SeriesAPIFootprint is the estimate for /api/v1/series, which holds all label sets and their
 	// JSON encoding.
-	SeriesAPIFootprint = Footprint{Series: 256 + jsonSeriesBytes, Label: 2 + jsonLabelBytes}
+	SeriesAPIFootprint = Footprint{Series: 320, Label: 3}
 	// FederationFootprint is the estimate for /federate, whose encoder needs a whole metric family
 	// at once.
 	FederationFootprint = Footprint{Series: 1024, Label: 8}
@@ -33,9 +33,9 @@ var (
 	StoreAPIFootprint = Footprint{Series: 640, Label: 2}
 )
 
-// meter reserves memory for the series that a read selects. It reserves in batches: pending is the
+// Meter reserves memory for the series that a read selects. It reserves in batches: pending is the
 // estimate that has not been reserved yet.
-type meter struct {
+type Meter struct {
 	Footprint
 	ctx               context.Context
 	read              *Read
@@ -48,17 +48,31 @@ const (
 	floatBytes    = 16       // size of a float sample: timestamp and value
 )
 
+// NewMeter returns a Meter for r. The caller must call r.ReleaseTurn when it is done.
+func (r *Read) NewMeter(ctx context.Context) *Meter { return &Meter{ctx: ctx, read: r} }
+
+// Pending returns the bytes that have been charged but not reserved.
+func (m *Meter) Pending() int64 { return m.pending }
+
+// Finish reserves the pending estimate, the needed bytes, and as much of optional as would fit if
+// there were no other reads. It returns the bytes that it has reserved beyond the pending estimate.
+func (m *Meter) Finish(needed, optional int64) (int64, error) {
+	before := m.read.Reserved() + m.pending
+	err := m.read.reserveIncrement(m.ctx, claim{m.pending + needed, optional})
+	return m.read.Reserved() - before, err
+}
+
 // add accounts for one series. If the caller retains samples, add counts them, which is cheap
 // compared with sending them.
-func (m *meter) add(s storage.Labels) error {
+func (m *Meter) add(s storage.Labels) error {
 	if series, ok := s.(storage.Series); ok && m.Sample > 0 {
 		m.addSamples(series)
 	}
-	return m.charge(m.Series + m.Label*int64(s.Labels().ByteSize()))
+	return m.Charge(m.Series + m.Label*int64(s.Labels().ByteSize()))
 }
 
-// charge adds bytes to the pending estimate, and reserves it once it fills a batch.
-func (m *meter) charge(bytes int64) error {
+// Charge adds bytes to the pending estimate, and reserves it once it fills a batch.
+func (m *Meter) Charge(bytes int64) error {
 	m.pending += bytes
 	if m.pending < minBatchBytes+m.reserved/8 {
 		return nil
@@ -67,15 +81,15 @@ func (m *meter) charge(bytes int64) error {
 }
 
 // addSamples adds the samples of s to the pending estimate.
-func (m *meter) addSamples(s storage.Series) {
+func (m *Meter) addSamples(s storage.Series) {
 	m.it = s.Iterator(m.it)
 	for t := m.it.Next(); t != chunkenc.ValNone; t = m.it.Next() {
-		m.pending += m.Sample * sampleBytes(m.it, t) / floatBytes
+		m.pending += m.Sample * SampleBytes(m.it, t) / floatBytes
 	}
 }
 
-// sampleBytes returns the in-memory size of the iterator's current sample.
-func sampleBytes(it chunkenc.Iterator, t chunkenc.ValueType) int64 {
+// SampleBytes returns the in-memory size of the iterator's current sample.
+func SampleBytes(it chunkenc.Iterator, t chunkenc.ValueType) int64 {
 	if t != chunkenc.ValHistogram && t != chunkenc.ValFloatHistogram {
 		return floatBytes
 	}
@@ -84,7 +98,7 @@ func sampleBytes(it chunkenc.Iterator, t chunkenc.ValueType) int64 {
 }
 
 // flush reserves the pending bytes.
-func (m *meter) flush() error {
+func (m *Meter) flush() error {
 	if err := m.read.reserveIncrement(m.ctx, claim{bytes: m.pending}); err != nil {
 		return err
 	}

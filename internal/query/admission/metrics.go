@@ -38,9 +38,6 @@ func newMetrics(b *Budget, reg prometheus.Registerer) *budgetMetrics {
 			}
 			return n
 		})
-	gauge("deucalion_reads_waiting_for_cpu",
-		"Number of running queries that wait for a CPU that other queries are using.",
-		func() int64 { return int64(b.scheduler.Waiting()) })
 	m := &budgetMetrics{
 		waited: f.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_reads_waited_total",

@@ -9,14 +9,10 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
-
-	"github.com/deucaliondb/deucalion/internal/query/hints"
-	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 )
 
 // Charge wraps q so that each selected series is charged to the Read in the context before the
-// caller receives it. perSeries is ignored for PromQL queries, whose estimate is derived from the
-// expression; see Engine.
+// caller receives it.
 func (b *Budget) Charge(q storage.SampleAndChunkQueryable, perSeries Footprint) storage.SampleAndChunkQueryable {
 	return &queryable{q, b, perSeries}
 }
@@ -49,20 +45,23 @@ type querier struct {
 }
 
 func (q *querier) Select(ctx context.Context, sorted bool, h *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
-	r := fromContext(ctx)
-	if r == nil {
-		return q.series.Select(ctx, sorted, h, ms...)
+	set, r := q.series.Select(ctx, sorted, h, ms...), FromContext(ctx)
+	perSeries, overridden := ctx.Value(footprintKey{}).(Footprint)
+	if !overridden {
+		perSeries = q.parent.perSeries
 	}
-	scheduler.FromContext(ctx).Yield(ctx)
-	selectCtx := ctx
-	if r.plan.latestOnly(h) && !r.budget.opts.NoFastPaths {
-		selectCtx = hints.WithLatestOnly(ctx)
+	if r == nil || perSeries == (Footprint{}) {
+		return set
 	}
-	set := q.series.Select(selectCtx, sorted, h, ms...)
-	if r.plan != nil {
-		return r.plan.add(ctx, h, set)
-	}
-	return &meteredSet[storage.Series]{SeriesSet: set, meter: meter{Footprint: q.parent.perSeries, ctx: ctx, read: r}}
+	return &meteredSet[storage.Series]{SeriesSet: set, meter: Meter{Footprint: perSeries, ctx: ctx, read: r}}
+}
+
+type footprintKey struct{}
+
+// WithFootprint returns a context for a Select call whose series have the footprint f, instead of
+// the one that was passed to Charge.
+func WithFootprint(ctx context.Context, f Footprint) context.Context {
+	return context.WithValue(ctx, footprintKey{}, f)
 }
 
 type chunkQuerier struct {
@@ -74,11 +73,11 @@ func (q *chunkQuerier) Select(
 	ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher,
 ) storage.ChunkSeriesSet {
 	set := q.series.Select(ctx, sorted, hints, ms...)
-	r := fromContext(ctx)
+	r := FromContext(ctx)
 	if r == nil {
 		return set
 	}
-	return &meteredSet[storage.ChunkSeries]{SeriesSet: set, meter: meter{Footprint: q.parent.perSeries, ctx: ctx, read: r}}
+	return &meteredSet[storage.ChunkSeries]{SeriesSet: set, meter: Meter{Footprint: q.parent.perSeries, ctx: ctx, read: r}}
 }
 
 // SeriesSet is a storage.SeriesSet or a storage.ChunkSeriesSet.
@@ -92,7 +91,7 @@ type SeriesSet[S storage.Labels] interface {
 // meteredSet reserves memory for each series as the caller iterates.
 type meteredSet[S storage.Labels] struct {
 	SeriesSet[S]
-	meter   meter
+	meter   Meter
 	current S
 	err     error
 }
@@ -103,7 +102,7 @@ func (s *meteredSet[S]) Next() bool {
 	}
 	if !s.SeriesSet.Next() {
 		s.err = s.meter.flush()
-		s.meter.read.releaseTurn()
+		s.meter.read.ReleaseTurn()
 		return false
 	}
 	s.current = s.SeriesSet.At()
@@ -149,11 +148,11 @@ func (q *labelQuerier) LabelNames(
 func (q *labelQuerier) list(
 	ctx context.Context, get func() ([]string, annotations.Annotations, error),
 ) ([]string, annotations.Annotations, error) {
-	r := fromContext(ctx)
+	r := FromContext(ctx)
 	if r == nil {
 		return get()
 	}
-	before := r.reservedBytes()
+	before := r.Reserved()
 	if err := r.reserve(ctx, labelValueOverhead*q.parent.budget.opts.Series()); err != nil {
 		return nil, nil, err
 	}
@@ -165,5 +164,5 @@ func (q *labelQuerier) list(
 	for _, s := range found {
 		after += labelValueOverhead + labelValueCopies*int64(len(s))
 	}
-	return found, warnings, r.resize(ctx, after)
+	return found, warnings, r.Resize(ctx, after)
 }

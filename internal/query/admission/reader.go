@@ -11,7 +11,7 @@ import (
 // Reserve reserves bytes for the read in ctx, in addition to the memory for the series that it
 // selects. It blocks until the memory is available, and does nothing if ctx carries no read.
 func Reserve(ctx context.Context, bytes int64) error {
-	r := fromContext(ctx)
+	r := FromContext(ctx)
 	if r == nil {
 		return nil
 	}

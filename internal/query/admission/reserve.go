@@ -60,7 +60,7 @@ func (r *Read) acquire(ctx context.Context, x claim) error {
 		b.grant()
 	}
 	b.mu.Unlock()
-	err := r.wait(ctx, c.done, r.began)
+	err := r.wait(ctx, c.done)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if slices.Contains(b.queue, c) {
@@ -82,10 +82,10 @@ func (r *Read) abortIfTooLarge(bytes int64) bool {
 }
 
 // wait blocks until it can receive from done. It returns an error if ctx is done first, or once
-// Options.MaxWait has elapsed, counted from since.
-func (r *Read) wait(ctx context.Context, done <-chan struct{}, since time.Time) error {
+// Options.MaxWait has elapsed since the read began.
+func (r *Read) wait(ctx context.Context, done <-chan struct{}) error {
 	scheduler.FromContext(ctx).Release()
-	timeout := time.NewTimer(r.budget.opts.MaxWait - time.Since(since))
+	timeout := time.NewTimer(r.budget.opts.MaxWait - time.Since(r.began))
 	defer timeout.Stop()
 	select {
 	case <-done:
@@ -93,7 +93,7 @@ func (r *Read) wait(ctx context.Context, done <-chan struct{}, since time.Time) 
 	case <-ctx.Done():
 		return r.waitError(ctx)
 	case <-timeout.C:
-		return r.budget.busyError(time.Since(since))
+		return r.budget.busyError(time.Since(r.began))
 	}
 }
 
@@ -112,8 +112,8 @@ func (r *Read) reserveIncrement(ctx context.Context, x claim) error {
 	return r.reserveClaim(ctx, x)
 }
 
-// resize grows or shrinks the read's reservation to bytes.
-func (r *Read) resize(ctx context.Context, bytes int64) error {
+// Resize grows or shrinks the read's reservation to bytes.
+func (r *Read) Resize(ctx context.Context, bytes int64) error {
 	b := r.budget
 	b.mu.Lock()
 	more := bytes - r.reserved
@@ -135,7 +135,8 @@ func (b *Budget) release(r *Read, bytes int64) {
 	b.grant()
 }
 
-func (r *Read) reservedBytes() int64 {
+// Reserved returns the size of the read's reservation.
+func (r *Read) Reserved() int64 {
 	r.budget.mu.Lock()
 	defer r.budget.mu.Unlock()
 	return r.reserved
@@ -219,7 +220,7 @@ func (r *Read) acquireTurn(ctx context.Context) error {
 	r.waiting = true
 	b.metrics.waited.Inc()
 	b.mu.Unlock()
-	err := r.wait(ctx, c.done, r.began)
+	err := r.wait(ctx, c.done)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.turn != r {
@@ -229,8 +230,8 @@ func (r *Read) acquireTurn(ctx context.Context) error {
 	return cmp.Or(r.err, err)
 }
 
-// releaseTurn gives up the turn, if r has it.
-func (r *Read) releaseTurn() {
+// ReleaseTurn gives up the turn, if r has it.
+func (r *Read) ReleaseTurn() {
 	r.budget.mu.Lock()
 	defer r.budget.mu.Unlock()
 	r.budget.passTurn(r)

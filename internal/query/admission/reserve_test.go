@@ -242,12 +242,12 @@ func manyReads(t *testing.T, random *rand.Rand) {
 					return
 				}
 			}
-			r.releaseTurn()
+			r.ReleaseTurn()
 			time.Sleep(duration)
 			b.mu.Lock()
 			require.LessOrEqual(t, b.reserved.Load(), b.capacity())
 			b.mu.Unlock()
-			if r.resize(ctx, r.reservedBytes()+last) == nil {
+			if r.Resize(ctx, r.Reserved()+last) == nil {
 				succeeded.Add(1)
 			}
 		})
@@ -258,4 +258,18 @@ func manyReads(t *testing.T, random *rand.Rand) {
 	require.Empty(t, b.queue)
 	require.Empty(t, b.turnQueue)
 	require.Nil(t, b.turn)
+}
+
+func TestRuleTakesMemoryFromLargestQuery(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, _ := newBudget(t)
+		aborted, large := begin(t, b, "query", 500*mib)
+		context.AfterFunc(aborted, large.End)
+		_, other := begin(t, b, "query", 150*mib)
+		began := time.Now()
+		begin(t, b, KindRule, 200*mib)
+		require.Less(t, time.Since(began), 2*maxRuleWait)
+		require.Equal(t, 503, large.Refusal().Status())
+		require.NoError(t, other.Err())
+	})
 }

@@ -11,6 +11,8 @@ const (
 	// maxStarvation limits the wait for memory that is held by anything other than reads, because
 	// the waiter blocks the queue and that memory may never be freed.
 	maxStarvation = 10 * time.Second
+	// maxRuleWait is how long a rule query waits for memory that user queries hold.
+	maxRuleWait = time.Second
 	// minCulpritAge is the time that a small read needs to fill the heap.
 	minCulpritAge = 2 * watchInterval
 )
@@ -61,6 +63,7 @@ func (b *Budget) check() {
 	case first.err != nil, first.abortIfTooLarge(first.bytes):
 	case first.reserved+first.bytes > first.limit(b.capacity()):
 		b.awaitOtherConsumers(first)
+	case first.rule && time.Since(first.began) >= maxRuleWait && b.preempt():
 	case !b.canProgress():
 		b.breakDeadlock(first.Read)
 	}
@@ -78,6 +81,22 @@ func (b *Budget) awaitOtherConsumers(c *waiter) {
 		return
 	}
 	b.wanted.Store(c.bytes)
+}
+
+// preempt aborts the largest user query for the sake of a rule, and reports whether there is one
+// that is not small. b.mu must be held.
+func (b *Budget) preempt() bool {
+	var largest *Read
+	capacity := b.capacity()
+	for r := range b.reads {
+		if !r.isSmall(0, capacity) && (largest == nil || r.reserved > largest.reserved || r.reserved == largest.reserved && r.seq > largest.seq) {
+			largest = r
+		}
+	}
+	if largest != nil && largest.err == nil {
+		largest.abort(&Error{reasonBusy, "query was aborted because a rule needs its memory: retry later, or give the nodes more memory"})
+	}
+	return largest != nil
 }
 
 // canProgress reports whether some read has reserved memory and is not waiting, and so will

@@ -23,6 +23,17 @@ func WithoutLatestOnly(ctx context.Context) context.Context {
 // LatestOnly reports whether ctx is derived from WithLatestOnly.
 func LatestOnly(ctx context.Context) bool { return ctx.Value(newestKey{}) != nil }
 
+type resetHintsKey struct{}
+
+// WithResetHints returns a context for a Select call whose caller detects the counter resets of
+// histograms, and does not show their hints.
+func WithResetHints(ctx context.Context) context.Context {
+	return context.WithValue(ctx, resetHintsKey{}, true)
+}
+
+// ResetHints reports whether ctx is derived from WithResetHints.
+func ResetHints(ctx context.Context) bool { return ctx.Value(resetHintsKey{}) != nil }
+
 type urgentKey struct{}
 
 // WithUrgent returns a context whose log entries are proposed immediately instead of waiting to be

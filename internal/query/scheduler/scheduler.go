@@ -55,24 +55,21 @@ type Scheduler struct {
 
 // New returns a scheduler with as many slots as the function returns, which must be at least 1.
 func New(countSlots func() int) *Scheduler {
-	return &Scheduler{countSlots: countSlots, epoch: time.Now()}
+	return &Scheduler{countSlots: countSlots, epoch: time.Now(), slots: countSlots(), counted: time.Now()}
 }
 
 // Options describe a task.
 type Options struct {
 	// Rule gives the task priority.
 	Rule bool
-	// Width is the number of goroutines that compute in parallel. 0 means 1. The task starts as soon
-	// as one slot is free, so that narrow tasks cannot starve it.
-	Width int
 	// Stalled is called whenever a wait that was announced with Block has lasted for StallTime.
 	// Optional.
 	Stalled   func()
 	StallTime time.Duration
 }
 
-// Task is the CPU-bound work of one query. All its goroutines run and sleep together. Yield and
-// Release do nothing for a nil Task.
+// Task is the CPU-bound work of one query. All its goroutines run and sleep together. Yield,
+// Widen and Release do nothing for a nil Task.
 type Task struct {
 	scheduler *Scheduler
 	opts      Options
@@ -80,6 +77,7 @@ type Task struct {
 	sliceEnd atomic.Int64
 
 	granted chan struct{} // closed when the task leaves the queue; nil if it is not queued
+	width   int           // number of slots
 	due     uint64
 	ran     time.Duration
 	expiry  *time.Timer
@@ -91,8 +89,7 @@ type contextKey struct{}
 // Begin returns a task, and a context that carries it. The task takes no slot before its first call
 // of Yield. The caller must call End.
 func (s *Scheduler) Begin(ctx context.Context, o Options) (context.Context, *Task) {
-	o.Width = max(o.Width, 1)
-	t := &Task{scheduler: s, opts: o}
+	t := &Task{scheduler: s, opts: o, width: 1}
 	return context.WithValue(ctx, contextKey{}, t), t
 }
 
@@ -153,6 +150,27 @@ func (t *Task) delay() uint64 {
 	return longQueryDelay
 }
 
+// Widen lets the task use up to n slots, as far as they are idle, and returns the number of
+// goroutines that it may run. A wide task still continues as soon as one slot is free, so that
+// narrow tasks cannot starve it.
+func (t *Task) Widen(n int) int {
+	if t == nil {
+		return 1
+	}
+	s := t.scheduler
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	running := t.sliceEnd.Load() != 0
+	if running {
+		s.used -= t.width
+	}
+	if t.width = max(1, min(n, s.slots-s.used-len(s.queue))); running {
+		s.used += t.width
+	}
+	s.dispatch()
+	return t.width
+}
+
 // Release gives up the task's slots until its next call of Yield.
 func (t *Task) Release() {
 	if t == nil {
@@ -190,6 +208,13 @@ func (t *Task) End() {
 	s.dispatch()
 }
 
+// Slots returns the number of slots.
+func (s *Scheduler) Slots() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.slots
+}
+
 // Waiting returns the number of tasks that wait for a slot.
 func (s *Scheduler) Waiting() int { return int(s.waiting.Load()) }
 
@@ -203,7 +228,7 @@ func (s *Scheduler) dispatch() {
 	for len(s.queue) > 0 && s.used < s.slots {
 		t := s.queue[0]
 		s.queue = slices.Delete(s.queue, 0, 1)
-		s.used += t.opts.Width
+		s.used += t.width
 		s.grants++
 		t.sliceEnd.Store(s.now() + int64(timeSlice))
 		if t.expiry == nil {
@@ -230,5 +255,5 @@ func (t *Task) vacate() {
 	}
 	t.expiry.Stop()
 	t.ran += time.Duration(t.scheduler.now()-end) + timeSlice
-	t.scheduler.used -= t.opts.Width
+	t.scheduler.used -= t.width
 }

@@ -36,11 +36,16 @@ func simulate(t *testing.T, slots int, f func(*testing.T, *machine)) {
 
 // compute runs a task that needs the given time, and returns how long that took.
 func (m *machine) compute(o Options, work time.Duration) time.Duration {
+	return m.computeWide(o, 1, work)
+}
+
+// computeWide is like compute, with up to width goroutines that each need the given time.
+func (m *machine) computeWide(o Options, width int, work time.Duration) time.Duration {
 	began := time.Now()
 	ctx, task := m.Begin(context.Background(), o)
 	defer task.End()
 	var workers sync.WaitGroup
-	for range max(o.Width, 1) {
+	for range task.Widen(width) {
 		workers.Go(func() {
 			for range work / unit {
 				task.Yield(ctx)
@@ -79,7 +84,7 @@ func TestTasksShareTheSlots(t *testing.T) {
 
 func TestSingleTaskNeverWaits(t *testing.T) {
 	simulate(t, 1, func(t *testing.T, m *machine) {
-		require.Equal(t, time.Second, m.compute(Options{Width: 4}, time.Second))
+		require.Equal(t, time.Second, m.computeWide(Options{}, 4, time.Second))
 	})
 }
 
@@ -95,7 +100,7 @@ func TestRulesAndShortQueriesOvertakeLongQueries(t *testing.T) {
 func TestSlowRulesDoNotStopQueries(t *testing.T) {
 	simulate(t, 1, func(t *testing.T, m *machine) {
 		m.load(3, Options{Rule: true})
-		require.Less(t, m.compute(Options{Width: 2}, 5*timeSlice), 6*longQueryDelay*timeSlice)
+		require.Less(t, m.computeWide(Options{}, 2, 5*timeSlice), 6*longQueryDelay*timeSlice)
 	})
 }
 
@@ -136,5 +141,17 @@ func TestCanceledTaskStopsWaiting(t *testing.T) {
 		began := time.Now()
 		task.Yield(ctx)
 		require.Equal(t, unit, time.Since(began))
+	})
+}
+
+func TestWidenTakesOnlyIdleSlots(t *testing.T) {
+	simulate(t, 4, func(t *testing.T, m *machine) {
+		m.load(1, Options{})
+		ctx, task := m.Begin(t.Context(), Options{})
+		defer task.End()
+		task.Yield(ctx)
+		require.Equal(t, 3, task.Widen(8))
+		require.Equal(t, 1, task.Widen(1))
+		require.Equal(t, unit, m.compute(Options{}, unit))
 	})
 }

@@ -5,196 +5,168 @@ package stream
 
 import (
 	"math"
-	"slices"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/util/annotations"
 	"github.com/prometheus/prometheus/util/kahansum"
 )
 
-// metadataLabels are ignored when series are grouped or matched by all other labels.
-var metadataLabels = []string{model.MetricNameLabel, model.MetricTypeLabel, model.MetricUnitLabel}
+// aggregations lists the aggregations that reduce each group to one series.
+var aggregations = []parser.ItemType{
+	parser.SUM, parser.AVG, parser.MIN, parser.MAX, parser.COUNT, parser.GROUP, parser.STDDEV, parser.STDVAR,
+}
 
-func (p *Plan) compileAggregation(e *parser.AggregateExpr) *node {
-	if !slices.Contains([]parser.ItemType{parser.SUM, parser.AVG, parser.MIN, parser.MAX, parser.COUNT, parser.GROUP}, e.Op) {
+func (e *evaluator) aggregate(slot *parser.Expr, n *parser.AggregateExpr, g *grid) *vector {
+	before, compute := e.held, e.reduce
+	if n.Param != nil {
+		e.holdScalar(n.Param, g)
+		compute = e.topK
+	}
+	v := e.eval(&n.Expr, g)
+	if v == nil {
 		return nil
 	}
-	input := p.compile(e.Expr)
-	if input == nil {
-		return nil
+	// Of equal annotations, the engine keeps the last, so those of the operand are merged first.
+	var warnings annotations.Annotations
+	t, samples := compute(n, v, &warnings), 0
+	e.warnings.Merge(warnings)
+	for _, c := range t.columns {
+		samples += c.samples()
 	}
-	groups, groupOf, members := group(input.labels, e.Grouping, e.Without)
-	return &node{groups, func(r *Run) evaluator {
-		a := &aggregation{
-			run: r, op: e.Op, groupOf: groupOf, members: members,
-			input: input.start(r), scratch: r.newColumn(), firstWithPoints: make([]int, len(groups)),
-		}
-		if p.ordered[e] {
-			r.orders[e] = a.firstWithPoints
-		}
-		return a.evaluate
-	}}
+	e.holdResult(before, samples)
+	return e.replace(slot, t)
 }
 
-// maxAccumulated is the number of values, over all groups and steps, up to which the input is read
-// in its own order. That is sequential in blocks, which matters in object storage.
-const maxAccumulated = 1 << 17
-
-// aggregation is the state of an aggregation in one run.
-type aggregation struct {
-	run     *Run
-	op      parser.ItemType
-	groupOf []int
-	members [][]int
-	input   evaluator
-	scratch []float64
-
-	accumulators    []accumulator // One for each group, or one for the current group.
-	firstWithPoints []int         // For each group, 1 plus the index of that input series, or 0.
+// group is the state of one output series of an aggregation.
+type group struct {
+	labels     labels.Labels
+	floats     cells[accumulator]
+	histograms cells[*histogramAccumulator]
 }
 
-func (a *aggregation) evaluate(group int, column []float64) {
-	together := len(a.members)*len(column) <= maxAccumulated
-	if a.accumulators == nil {
-		a.accumulators = []accumulator{newAccumulator(a.op, len(column))}
-		for together && len(a.accumulators) < len(a.members) {
-			a.accumulators = append(a.accumulators, newAccumulator(a.op, len(column)))
+func (e *evaluator) reduce(n *parser.AggregateExpr, v *vector, warnings *annotations.Annotations) *table {
+	var groups []group
+	by, b := newGrouping(n.Grouping, !n.Without), labels.NewBuilder(labels.EmptyLabels())
+	histograms := &histogramAggregation{evaluator: e, grid: v.grid, op: n.Op, position: n.Expr.PositionRange(), warnings: warnings}
+	e.run(v, func(i int, c *column) {
+		g, isNew := groupOf(by, &groups, v.labels[i])
+		if isNew {
+			if b.Reset(v.labels[i]); n.Without {
+				g.labels = b.Del(by.names...).Labels()
+			} else {
+				g.labels = b.Keep(by.names...).Labels()
+			}
 		}
-		for i := 0; together && i < len(a.groupOf); i++ {
-			a.add(&a.accumulators[a.groupOf[i]], i)
+		floats := g.floats.cover(e, v.grid, c)
+		accumulate(n.Op, floats, c.values)
+		if len(c.histograms) > 0 {
+			histograms.add(g, floats, v.labels[i], c)
 		}
-	}
-	sum := &a.accumulators[0]
-	if together {
-		sum = &a.accumulators[group]
-	} else {
-		for _, i := range a.members[group] {
-			a.add(sum, i)
+	})
+	t := &table{grid: v.grid}
+	for i := range groups {
+		e.interrupt()
+		g := &groups[i]
+		c := &column{first: g.floats.first, values: make([]float64, len(g.floats.values))}
+		for k := range c.values {
+			c.values[k] = g.floats.values[k].result(n.Op)
 		}
+		histograms.finish(g, c)
+		t.add(g.labels, c)
+		*g = group{}
 	}
-	sum.finish(column)
-	a.run.hold(countPoints(column))
-	if sum.overflowed {
-		a.run.fail(ErrUnsupported)
-	}
+	return t
 }
 
-// add adds the input series i to sum.
-func (a *aggregation) add(sum *accumulator, i int) {
-	if a.run.err != nil {
+// accumulator aggregates the floats of one group at one step.
+type accumulator struct {
+	value float64
+	// extra is the compensation of a Kahan sum, or the mean for a variance.
+	extra float64
+	count int32
+	// isMean is set if value is a running mean, because the sum for an average has overflowed.
+	isMean bool
+}
+
+func accumulate(op parser.ItemType, all []accumulator, values []float64) {
+	all = all[:len(values)]
+	if op == parser.SUM { // The most common aggregation has a loop of its own.
+		for i, v := range values {
+			a := &all[i]
+			if sum, missed := twoSum(a.value, v); math.Abs(sum) < maxTwoSum {
+				a.value, a.extra, a.count = sum, a.extra+missed, 1
+			} else if !isAbsent(v) {
+				a.value, a.extra = kahansum.Inc(v, a.value, a.extra)
+				a.count = 1
+			}
+		}
 		return
 	}
-	a.input(i, a.scratch)
-	sum.add(a.scratch)
-	if first := &a.firstWithPoints[a.groupOf[i]]; *first == 0 && countPoints(a.scratch) > 0 {
-		*first = i + 1
-	}
-}
-
-// group returns the labels of the groups in order of first appearance, the group of each series,
-// and the series of each group.
-func group(all []labels.Labels, names []string, without bool) (groups []labels.Labels, groupOf []int, members [][]int) {
-	if names = slices.Clone(names); without {
-		names = append(names, metadataLabels...)
-	}
-	slices.Sort(names)
-	var buf []byte
-	byKey, b := map[string]int{}, labels.NewBuilder(labels.EmptyLabels())
-	for i, ls := range all {
-		buf = signature(buf, ls, names, !without)
-		g, found := byKey[string(buf)]
-		if !found {
-			if b.Reset(ls); without {
-				b.Del(names...)
-			} else {
-				b.Keep(names...)
-			}
-			g, groups, members = len(groups), append(groups, b.Labels()), append(members, nil)
-			byKey[string(buf)] = g
-		}
-		groupOf, members[g] = append(groupOf, g), append(members[g], i)
-	}
-	return groups, groupOf, members
-}
-
-// signature encodes only the labels with the given names, or all others. names must be sorted.
-func signature(buf []byte, ls labels.Labels, names []string, only bool) []byte {
-	if only {
-		return ls.BytesWithLabels(buf, names...)
-	}
-	return ls.BytesWithoutLabels(buf, names...)
-}
-
-// accumulator combines the columns of one group.
-type accumulator struct {
-	op         parser.ItemType
-	values     []float64
-	lost       []float64 // The compensation of Kahan summation.
-	counts     []float64
-	overflowed bool // The engine would have switched to an incremental mean.
-}
-
-func newAccumulator(op parser.ItemType, steps int) accumulator {
-	all := make([]float64, 3*steps)
-	return accumulator{op: op, values: all[:steps], lost: all[steps : 2*steps], counts: all[2*steps:]}
-}
-
-func (a *accumulator) add(column []float64) {
-	values, lost, counts := a.values[:len(column)], a.lost[:len(column)], a.counts[:len(column)]
-	for i, v := range column {
+	for i, v := range values {
 		if isAbsent(v) {
 			continue
 		}
-		if counts[i]++; counts[i] == 1 {
-			values[i] = v
-			continue
-		}
-		switch a.op {
-		case parser.SUM:
-			// Knuth's TwoSum finds the same rounding error as kahansum.Inc, without a call or a
-			// branch.
-			old := values[i]
-			sum := old + v
-			part := sum - old
-			if missed := (old - (sum - part)) + (v - part); !math.IsNaN(missed) && math.Abs(sum) < 1e300 {
-				values[i], lost[i] = sum, lost[i]+missed
-			} else {
-				values[i], lost[i] = kahansum.Inc(v, old, lost[i])
-			}
-		case parser.AVG:
-			values[i], lost[i] = kahansum.Inc(v, values[i], lost[i])
-			a.overflowed = a.overflowed || math.IsInf(values[i], 0)
+		a := &all[i]
+		switch a.count++; op {
 		case parser.MIN:
-			if v < values[i] || math.IsNaN(values[i]) {
-				values[i] = v
+			if a.count == 1 || v < a.value || math.IsNaN(a.value) {
+				a.value = v
 			}
 		case parser.MAX:
-			if v > values[i] || math.IsNaN(values[i]) {
-				values[i] = v
+			if a.count == 1 || v > a.value || math.IsNaN(a.value) {
+				a.value = v
 			}
+		case parser.AVG:
+			a.addToAverage(v)
+		case parser.STDDEV, parser.STDVAR:
+			delta := v - a.extra
+			a.extra += delta / float64(a.count)
+			a.value += delta * (v - a.extra)
 		}
 	}
 }
 
-// finish writes the result to column, and empties a.
-func (a *accumulator) finish(column []float64) {
-	for i, n := range a.counts {
-		switch {
-		case n == 0:
-			column[i] = absent
-		case a.op == parser.SUM:
-			column[i] = a.values[i] + a.lost[i]
-		case a.op == parser.AVG:
-			column[i] = a.values[i]/n + a.lost[i]/n
-		case a.op == parser.COUNT:
-			column[i] = n
-		case a.op == parser.GROUP:
-			column[i] = 1
-		default:
-			column[i] = a.values[i]
+// maxTwoSum is a sum below which no intermediate result of twoSum overflows.
+const maxTwoSum = 1e300
+
+// twoSum is Knuth's TwoSum. It finds the same rounding error as kahansum.Inc, without a branch.
+func twoSum(a, b float64) (sum, missed float64) {
+	sum = a + b
+	part := sum - a
+	return sum, (a - (sum - part)) + (b - part)
+}
+
+// addToAverage adds v, which has been counted.
+func (a *accumulator) addToAverage(v float64) {
+	n := float64(a.count)
+	if !a.isMean {
+		if sum, lost := kahansum.Inc(v, a.value, a.extra); !math.IsInf(sum, 0) || n == 1 {
+			a.value, a.extra = sum, lost
+			return
 		}
+		a.value, a.extra, a.isMean = a.value/(n-1), a.extra/(n-1), true
 	}
-	clear(a.lost)
-	clear(a.counts)
+	weight := (n - 1) / n
+	a.value, a.extra = kahansum.Inc(v/n, weight*a.value, weight*a.extra)
+}
+
+func (a *accumulator) result(op parser.ItemType) float64 {
+	switch n := float64(a.count); {
+	case n == 0:
+		return absent
+	case op == parser.SUM, a.isMean:
+		return a.value + a.extra
+	case op == parser.AVG:
+		return a.value/n + a.extra/n
+	case op == parser.COUNT:
+		return n
+	case op == parser.GROUP:
+		return 1
+	case op == parser.STDVAR:
+		return a.value / n
+	case op == parser.STDDEV:
+		return math.Sqrt(a.value / n)
+	}
+	return a.value
 }

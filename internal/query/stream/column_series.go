@@ -4,56 +4,46 @@
 package stream
 
 import (
+	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// columnSeries presents a column to the engine. It has a sample at every step. The absent ones are
-// stale markers, so the lookback does not fill them.
+// columnSeries presents a column as a series. It has stale markers at the steps without a point and
+// after the last step, so the lookback does not fill them.
 type columnSeries struct {
 	labels labels.Labels
-	run    *Run
-	eval   evaluator
-	index  int
-}
-
-func (r *Run) seriesOf(n *node) []storage.Series {
-	eval, all, out := n.start(r), make([]columnSeries, len(n.labels)), make([]storage.Series, len(n.labels))
-	for i, ls := range n.labels {
-		all[i] = columnSeries{ls, r, eval, i}
-		out[i] = &all[i]
-	}
-	return out
+	grid   *grid
+	column *column
 }
 
 // Labels implements storage.Series.
 func (s *columnSeries) Labels() labels.Labels { return s.labels }
 
-// Iterator implements storage.Series. It evaluates the column.
+// Iterator implements storage.Series.
 func (s *columnSeries) Iterator(reuse chunkenc.Iterator) chunkenc.Iterator {
 	it, ok := reuse.(*columnIterator)
 	if !ok {
-		it = &columnIterator{Iterator: chunkenc.NewNopIterator(), run: s.run, column: s.run.newColumn()}
+		it = &columnIterator{Iterator: chunkenc.NewNopIterator()}
 	}
-	it.at = -1
-	s.eval(s.index, it.column)
-	// The engine counts these points as samples that it has read.
-	points := int64(countPoints(it.column))
-	s.run.TotalSamples, s.run.SamplesRead = s.run.TotalSamples-points, s.run.SamplesRead-points
+	it.grid, it.column, it.at = s.grid, s.column, -1
 	return it
 }
 
 type columnIterator struct {
-	chunkenc.Iterator // Supplies the methods for histograms and start timestamps.
-	run               *Run
-	column            []float64
+	chunkenc.Iterator // supplies the methods for errors, start timestamps and integer histograms
+	grid              *grid
+	column            *column
 	at                int
+	times             [64]int64
 }
 
 func (it *columnIterator) current() chunkenc.ValueType {
-	if it.at >= len(it.column) || it.run.err != nil {
+	switch {
+	case it.at > len(it.column.values) || it.column.first+it.at >= it.grid.steps:
 		return chunkenc.ValNone
+	case it.column.histogram(it.at) != nil:
+		return chunkenc.ValFloatHistogram
 	}
 	return chunkenc.ValFloat
 }
@@ -66,17 +56,42 @@ func (it *columnIterator) Next() chunkenc.ValueType {
 
 // Seek implements chunkenc.Iterator.
 func (it *columnIterator) Seek(t int64) chunkenc.ValueType {
-	if it.at = max(it.at, 0); t > it.AtT() {
-		it.at = int(min((t-it.run.first-1)/it.run.step+1, int64(len(it.column))))
-	}
+	it.at = max(it.at, 0, it.grid.stepFrom(t)-it.column.first)
 	return it.current()
 }
 
 // At implements chunkenc.Iterator.
-func (it *columnIterator) At() (int64, float64) { return it.AtT(), it.column[it.at] }
+func (it *columnIterator) At() (int64, float64) {
+	if it.at == len(it.column.values) {
+		return it.AtT(), absent
+	}
+	return it.AtT(), it.column.values[it.at]
+}
+
+// AtFloatHistogram implements chunkenc.Iterator.
+func (it *columnIterator) AtFloatHistogram(h *histogram.FloatHistogram) (int64, *histogram.FloatHistogram) {
+	if h == nil { // As with TSDB's iterators, the caller must not modify the result.
+		return it.AtT(), it.column.histograms[it.at]
+	}
+	it.column.histograms[it.at].CopyTo(h)
+	return it.AtT(), h
+}
 
 // AtT implements chunkenc.Iterator.
-func (it *columnIterator) AtT() int64 { return it.run.first + int64(it.at)*it.run.step }
+func (it *columnIterator) AtT() int64 { return it.grid.time(it.column.first + it.at) }
 
-// Err implements chunkenc.Iterator.
-func (it *columnIterator) Err() error { return it.run.err }
+// FloatBatch implements shared.Batcher.
+func (it *columnIterator) FloatBatch(until int64) ([]int64, []float64) {
+	c, from := it.column, it.at
+	if it.times[0] = it.AtT(); from == len(c.values) {
+		return it.times[:1], []float64{absent}
+	}
+	n := 1
+	for ; n < len(it.times) && from+n < len(c.values) && c.histogram(from+n) == nil; n++ {
+		if it.times[n] = it.times[n-1] + it.grid.interval; it.times[n] > until {
+			break
+		}
+	}
+	it.at += n - 1
+	return it.times[:n], c.values[from : from+n]
+}

@@ -3,158 +3,146 @@
 
 package stream
 
-import (
-	"math"
+import "math"
 
-	"github.com/prometheus/prometheus/util/kahansum"
+// rangeFunction describes a function of a range. The engine's implementation handles whatever the
+// optional faster ones do not.
+type rangeFunction struct {
+	// floats sets the values of all steps of a segment without histograms, or returns false.
+	floats func(w *rangeWorker, out []float64) bool
+	// steady sets the point for the window with index k, which has only counter histograms with the
+	// same bounds and without a reset.
+	steady func(w *rangeWorker, k int, c *column)
 
-	"github.com/deucaliondb/deucalion/internal/prompatch"
-)
-
-// function computes a point from a window.
-type function struct {
-	// apply is only called for a window with samples. It may return absent.
-	apply        func(*window) float64
-	keepsName    bool
-	wantsCounter bool // The engine annotates series that are not named like a counter.
-	seesMarkers  bool // The window includes stale markers.
+	keepsName, detectsResets, extrapolates bool
 }
 
-// instant is an instant selector, whose window is the lookback.
-var instant = function{apply: last, seesMarkers: true}
+// rangeFunctions lists the range functions that need only the samples of a window and cannot fail.
+var rangeFunctions = map[string]rangeFunction{
+	"rate":     {floats: floatRates, steady: histogramRate, detectsResets: true, extrapolates: true},
+	"increase": {floats: floatRates, steady: histogramRate, detectsResets: true, extrapolates: true},
+	"irate":    {floats: irate, detectsResets: true},
+	"resets":   {floats: perWindow(resets), steady: noResets, detectsResets: true},
+	"changes":  {floats: perWindow(changes)},
 
-// functions lists the supported PromQL functions. Each has a range selector as its only argument.
-var functions = map[string]function{
-	"rate":              {apply: rate, wantsCounter: true},
-	"increase":          {apply: increase, wantsCounter: true},
-	"irate":             {apply: irate},
-	"changes":           {apply: changes},
-	"resets":            {apply: resets},
-	"min_over_time":     {apply: minOverTime},
-	"max_over_time":     {apply: maxOverTime},
-	"sum_over_time":     {apply: sumOverTime},
-	"avg_over_time":     {apply: avgOverTime},
-	"count_over_time":   {apply: func(w *window) float64 { return float64(w.to - w.from) }},
-	"present_over_time": {apply: func(*window) float64 { return 1 }},
-	"last_over_time":    {apply: last, keepsName: true},
+	"min_over_time":     {floats: extremeOverTime(-1)},
+	"max_over_time":     {floats: extremeOverTime(1)},
+	"sum_over_time":     {floats: perWindow(sumOverTime)},
+	"avg_over_time":     {floats: perWindow(avgOverTime)},
+	"count_over_time":   {floats: perWindow(func(values []float64) float64 { return float64(len(values)) })},
+	"present_over_time": {floats: perWindow(func([]float64) float64 { return 1 })},
+	"last_over_time":    {floats: perWindow(func(values []float64) float64 { return values[len(values)-1] }), keepsName: true},
+	"first_over_time":   {keepsName: true},
+
+	"delta": {}, "idelta": {}, "deriv": {}, "predict_linear": {},
+	"quantile_over_time": {}, "mad_over_time": {}, "stddev_over_time": {}, "stdvar_over_time": {},
+	"ts_of_min_over_time": {}, "ts_of_max_over_time": {}, "ts_of_first_over_time": {}, "ts_of_last_over_time": {},
 }
 
-func last(w *window) float64 { return w.values[w.to-1] }
-
-// rateMemo holds the part of a rate that depends only on timestamps. It takes most of the
-// divisions, and with regular scrapes it repeats every few steps.
-type rateMemo struct {
-	head, sampled int64
-	samples       int
-	prompatch.Extrapolation
-	factor float64 // The factor unless the counter is close to zero.
-}
-
-func rate(w *window) float64     { return extrapolate(w, w.seconds) }
-func increase(w *window) float64 { return extrapolate(w, 1) }
-
-// extrapolate returns the increase of a counter over the window, divided by per. per must be the
-// same for all calls with w.
-func extrapolate(w *window, per float64) float64 {
-	samples := w.to - w.from
-	if samples < 2 {
-		return absent
-	}
-	firstT, first := w.times[w.from], w.values[w.from]
-	sum := w.values[w.to-1] - first
-	if w.fell > firstT {
-		previous := first
-		for _, v := range w.values[w.from+1 : w.to] {
-			if v < previous {
-				sum += previous
+// perWindow applies f to each window with samples. f returns absent if it needs the engine.
+func perWindow(f func([]float64) float64) func(*rangeWorker, []float64) bool {
+	return func(w *rangeWorker, out []float64) bool {
+		visited := 0
+		for i, b := range w.bounds {
+			if visited += int(b.to - b.from); visited > runCost {
+				w.call.interrupt()
+				visited = 0
 			}
-			previous = v
+			if b.from == b.to {
+				out[i] = absent
+			} else if out[i] = f(w.values[b.from:b.to]); isAbsent(out[i]) {
+				return false
+			}
 		}
+		return true
 	}
-	if w.turn++; w.turn == len(w.rates) {
-		w.turn = 0
-	}
-	m := &w.rates[w.turn]
-	if head, sampled := firstT-w.start, w.times[w.to-1]-firstT; head != m.head || sampled != m.sampled || samples != m.samples {
-		m.head, m.sampled, m.samples = head, sampled, samples
-		m.Extrapolation = prompatch.NewExtrapolation(head, sampled, w.width-head-sampled, samples)
-		m.factor = m.Factor(0, 0) / per
-	}
-	// The extrapolation covers at most 1.1 times the sampled part, so a larger counter cannot reach
-	// zero.
-	if sum > 0 && first <= 2*sum {
-		return sum * (m.Factor(first, sum) / per)
-	}
-	return sum * m.factor
 }
 
-func irate(w *window) float64 {
-	if w.to-w.from < 2 {
+func irate(w *rangeWorker, out []float64) bool {
+	for k, b := range w.bounds {
+		if out[k] = absent; b.to-b.from < 2 {
+			continue
+		}
+		i := b.to - 1
+		rise := w.values[i]
+		if !(rise < w.values[i-1]) {
+			rise -= w.values[i-1]
+		}
+		out[k] = rise / (float64(w.times[i]-w.times[i-1]) / 1000)
+	}
+	return true
+}
+
+func changes(values []float64) float64 {
+	n := 0
+	for i, b := range values[1:] {
+		if a := values[i]; a != b && (!math.IsNaN(a) || !math.IsNaN(b)) {
+			n++
+		}
+	}
+	return float64(n)
+}
+
+func resets(values []float64) float64 {
+	n := 0
+	for i, v := range values[1:] {
+		if v < values[i] {
+			n++
+		}
+	}
+	return float64(n)
+}
+
+func noResets(w *rangeWorker, k int, c *column) { c.values[w.first+k-c.first] = 0 }
+
+// extremeOverTime returns the maximum if sign is 1, and the minimum if it is -1. It looks only at
+// the new samples of a window as long as that contains the previous result.
+func extremeOverTime(sign float64) func(*rangeWorker, []float64) bool {
+	return func(w *rangeWorker, out []float64) bool {
+		values, best, next := w.values, int32(-1), int32(0)
+		for k, b := range w.bounds {
+			if b.from == b.to {
+				out[k] = absent
+				continue
+			}
+			if best < b.from {
+				best, next = b.from, b.from+1
+			}
+			for highest := sign * values[best]; next < b.to; next++ {
+				// Of equal values, the last stays valid longest. Only zeros differ, by their sign.
+				v := sign * values[next]
+				if v > highest || math.Float64bits(v) == math.Float64bits(highest) && (v != 0 || best == next-1) || math.IsNaN(highest) {
+					best, highest = next, v
+				}
+			}
+			out[k] = values[best]
+		}
+		return true
+	}
+}
+
+func sumOverTime(values []float64) float64 {
+	sum, lost, ok := kahanSum(values)
+	if !ok {
 		return absent
-	}
-	i := w.to - 1
-	rise := w.values[i]
-	if !(rise < w.values[i-1]) {
-		rise -= w.values[i-1]
-	}
-	return rise / (float64(w.times[i]-w.times[i-1]) / 1000)
-}
-
-func changes(w *window) (n float64) {
-	for i := w.from + 1; i < w.to; i++ {
-		if a, b := w.values[i-1], w.values[i]; a != b && (!math.IsNaN(a) || !math.IsNaN(b)) {
-			n++
-		}
-	}
-	return n
-}
-
-func resets(w *window) (n float64) {
-	for i := w.from + 1; i < w.to; i++ {
-		if w.values[i] < w.values[i-1] {
-			n++
-		}
-	}
-	return n
-}
-
-func minOverTime(w *window) float64 {
-	lowest := w.values[w.from]
-	for _, v := range w.values[w.from+1 : w.to] {
-		if v < lowest || math.IsNaN(lowest) {
-			lowest = v
-		}
-	}
-	return lowest
-}
-
-func maxOverTime(w *window) float64 {
-	highest := w.values[w.from]
-	for _, v := range w.values[w.from+1 : w.to] {
-		if v > highest || math.IsNaN(highest) {
-			highest = v
-		}
-	}
-	return highest
-}
-
-func sumOverTime(w *window) float64 {
-	var sum, lost float64
-	for _, v := range w.values[w.from:w.to] {
-		sum, lost = kahansum.Inc(v, sum, lost)
-	}
-	if math.IsInf(sum, 0) {
-		return sum
 	}
 	return sum + lost
 }
 
-func avgOverTime(w *window) float64 {
-	sum, lost, n := w.values[w.from], 0.0, float64(w.to-w.from)
-	for _, v := range w.values[w.from+1 : w.to] {
-		if sum, lost = kahansum.Inc(v, sum, lost); math.IsInf(sum, 0) {
-			w.overflowed = true // The engine switches to an incremental mean.
-		}
+func avgOverTime(values []float64) float64 {
+	sum, lost, ok := kahanSum(values)
+	if !ok {
+		return absent
 	}
-	return sum/n + lost/n
+	return sum/float64(len(values)) + lost/float64(len(values))
+}
+
+// kahanSum returns the sum and its compensation. ok is false unless all numbers stay finite.
+func kahanSum(values []float64) (sum, lost float64, ok bool) {
+	for _, v := range values {
+		var missed float64
+		sum, missed = twoSum(sum, v)
+		lost += missed
+	}
+	return sum, lost, math.Abs(lost) < maxTwoSum
 }

@@ -4,123 +4,101 @@
 package stream
 
 import (
-	"math"
-	"slices"
-	"strings"
+	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
-	"github.com/prometheus/prometheus/util/annotations"
+	"github.com/prometheus/prometheus/storage"
 )
 
-// compileCall compiles a function of a range selector.
-func (p *Plan) compileCall(e *parser.Call) *node {
-	f, known := functions[e.Func.Name]
-	if !known {
-		return nil
-	}
-	m, ok := e.Args[0].(*parser.MatrixSelector)
-	if !ok {
-		return nil
-	}
-	n := p.compileSelector(m.VectorSelector.(*parser.VectorSelector), m.Range, f)
-	if n == nil || f.keepsName {
-		return n
-	}
-	out := &node{start: n.start}
-	if f.wantsCounter {
-		out.start = warnAboutGauges(n, m)
-	}
-	if out.labels, ok = withoutNames(n.labels); !ok {
-		return nil
-	}
-	return out
-}
+// usualInterval is the assumed time between samples for the cost of a vector.
+const usualInterval = 30 * time.Second
 
-// warnAboutGauges extends the evaluator of n with the engine's annotation for a series that is not
-// named like a counter.
-func warnAboutGauges(n *node, m *parser.MatrixSelector) func(*Run) evaluator {
-	return func(r *Run) evaluator {
-		eval, checked := n.start(r), ""
-		return func(i int, column []float64) {
-			eval(i, column)
-			name := n.labels[i].Get(model.MetricNameLabel)
-			if name == checked || name == "" || countPoints(column) == 0 {
-				return
-			}
-			checked = name
-			if !slices.ContainsFunc([]string{"_total", "_sum", "_count", "_bucket"}, func(s string) bool { return strings.HasSuffix(name, s) }) {
-				r.Warnings.Add(annotations.NewPossibleNonCounterInfo(name, m.PositionRange()))
-			}
-		}
-	}
-}
-
-// compileSelector returns a node that applies f to the samples of the given duration before each
-// step. It keeps the labels.
-func (p *Plan) compileSelector(v *parser.VectorSelector, width time.Duration, f function) *node {
-	if v.Timestamp != nil || v.Anchored || v.Smoothed || width <= 0 || width%time.Millisecond != 0 || v.OriginalOffset%time.Millisecond != 0 {
-		return nil
-	}
-	series := p.selected[v.PosRange]
-	n := &node{labels: make([]labels.Labels, len(series))}
+// selector returns the vector for the series of n, without a stage that reads them.
+func (e *evaluator) selector(n *parser.VectorSelector, g *grid, width time.Duration) (*vector, []storage.Series) {
+	series, warnings := e.Selected(n)
+	read := width.Milliseconds() + int64(g.steps-1)*min(width.Milliseconds(), g.interval)
+	v := &vector{grid: g, labels: make([]labels.Labels, len(series)), cost: int(read / usualInterval.Milliseconds())}
 	for i, s := range series {
-		n.labels[i] = s.Labels()
+		v.labels[i] = s.Labels()
 	}
-	n.start = func(r *Run) evaluator {
-		end := r.first - v.OriginalOffset.Milliseconds()
-		w := &window{function: f, width: width.Milliseconds(), seconds: width.Seconds(), lastEnd: end + int64(r.steps-1)*r.step}
-		return func(i int, column []float64) {
-			if r.fail(r.ctx.Err()); r.err == nil {
-				w.reset(series[i])
-				r.slide(w, end, column)
-			}
-		}
-	}
-	return n
+	v.stages = []stage{{finish: func() {
+		e.warnings.Merge(warnings)
+		e.series += int64(len(series))
+	}}}
+	return v, series
 }
 
-// slide fills a column. The window of its first step ends at end.
-func (r *Run) slide(w *window, end int64, column []float64) {
-	var points, total, read, widest int
-	for i := range column {
-		w.start = end - w.width
-		if w.readTo < end {
-			if err := w.read(r.ctx, end); err != nil {
-				r.fail(err)
-				return
+func (e *evaluator) instantSelector(n *parser.VectorSelector, g *grid) *vector {
+	// Without buckets, the engine derives reset hints from the samples that it happens to visit.
+	if n.SkipHistogramBuckets || !isWindow(e.lookback) {
+		return nil
+	}
+	v, series := e.selector(n, g, e.lookback)
+	var (
+		total   atomic.Int64
+		windows []*window
+	)
+	return v.then(stage{
+		start: func(worker *worker) func(int, *column) {
+			w := e.newWindow(worker, g, e.lookback, n.OriginalOffset)
+			w.keepsMarkers, windows = true, append(windows, w)
+			return func(i int, c *column) {
+				for w.open(series[i]); w.next(); {
+					w.selectLatest(c)
+				}
+				size := int64(c.samples())
+				if e.checkLimit(int(total.Add(size))); w.samples.EnablePerStepStats {
+					countSelected(w.samples, c, 1)
+				} else {
+					w.samples.TotalSamples += size
+					w.samples.SamplesRead += size
+				}
 			}
-		}
-		times, from, to := w.times, w.from, w.to
-		for to < len(times) && times[to] <= end {
-			to++
-		}
-		for from < to && times[from] <= w.start {
-			from++
-		}
-		read += to - max(from, w.to)
-		w.from, w.to, end = from, to, end+r.step
-		if from == to {
-			if to == len(times) && w.readTo == math.MaxInt64 { // The series has ended.
-				blank(column[i:])
-				break
+		},
+		finish: func() {
+			e.holdResult(e.held, int(total.Load()))
+			for _, w := range windows {
+				AddSamples(g.samples, w.samples)
 			}
-			column[i] = absent
-			continue
+		},
+	})
+}
+
+// selectLatest appends the last sample of each window to c.
+func (w *window) selectLatest(c *column) {
+	out, values := c.extend(w.first, w.end), w.values
+	for i, b := range w.bounds {
+		if b.from < b.to {
+			out[i] = values[b.to-1]
+		} else {
+			out[i] = absent
 		}
-		total, widest = total+to-from, max(widest, to-from)
-		if column[i] = w.apply(w); !isAbsent(column[i]) {
-			points++
+	}
+	if len(w.histograms) == 0 {
+		return
+	}
+	for i, b := range w.bounds {
+		if b.from < b.to && w.histograms[b.to-1] != nil {
+			w.histograms[b.to-1].CopyTo(c.newHistogram(w.first + i - c.first))
 		}
 	}
-	if w.seesMarkers {
-		total, read, widest = points, points, 0
+}
+
+// subquery returns the vector for the inner expression of n.
+func (e *evaluator) subquery(n *parser.SubqueryExpr, g *grid) *vector {
+	interval, offset := n.Step.Milliseconds(), n.OriginalOffset.Milliseconds()
+	if interval == 0 {
+		interval = e.Engine.NoStepSubqueryIntervalFn(n.Range.Milliseconds())
 	}
-	r.TotalSamples, r.SamplesRead = r.TotalSamples+int64(total), r.SamplesRead+int64(read)
-	r.held, w.widest = r.held+max(widest-w.widest, 0), max(widest, w.widest)
-	if r.hold(points); w.overflowed {
-		r.fail(ErrUnsupported)
+	// The steps are the multiples of the interval after the start of the first window.
+	after, end := g.start-offset-n.Range.Milliseconds(), g.time(g.steps-1)-offset
+	start := after - (after%interval+interval)%interval + interval
+	if end < start {
+		return nil
 	}
+	inner := newGrid(start, end, interval, true)
+	e.subqueries = append(e.subqueries, subquery{n, inner, g})
+	return e.eval(&n.Expr, inner)
 }

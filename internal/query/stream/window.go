@@ -4,120 +4,205 @@
 package stream
 
 import (
-	"context"
 	"math"
+	"slices"
+	"time"
 
+	"github.com/prometheus/prometheus/model/histogram"
+	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/util/stats"
 
 	"github.com/deucaliondb/deucalion/internal/util/shared"
 )
 
-const (
-	// readAhead is the number of samples that are buffered beyond the current step, if the
-	// following steps need them too.
-	readAhead = 256
-	// maxWindow is the number of samples in one window from which the engine takes over. Query
-	// admission reserves memory for only one window, and the engine needs no more.
-	maxWindow = 1 << 16
-)
+// segmentSamples is the number of samples that a window reads at a time, if its width allows.
+const segmentSamples = 4096
 
-// window holds the samples of one series around the current step.
+// window slides over one series at a time. It buffers a segment of the series, and finds the samples
+// of all steps whose windows lie in that segment.
 type window struct {
-	function
-	width   int64   // In milliseconds.
-	seconds float64 // The same in seconds.
-	lastEnd int64   // The end of the window of the last step.
+	*worker
+	evaluator    *evaluator
+	ends         grid  // the ends of the windows
+	width        int64 // in milliseconds
+	keepsMarkers bool
+	skipsBuckets bool
+	samples      *stats.QuerySamples // this worker's part of the statistics
 
-	// The current window is times[from:to], and covers the timestamps after start.
-	times    []int64
-	values   []float64
-	from, to int
-	start    int64
-	// fell is the timestamp of the newest buffered sample that is below its predecessor.
-	fell int64
+	it, raw chunkenc.Iterator
+	single  shared.Single
+	readTo  int64 // All samples up to this time have been buffered or skipped.
 
-	it     chunkenc.Iterator
-	single shared.Single
-	readTo int64 // All samples up to this timestamp have been buffered or skipped.
+	// The current segment.
+	times  []int64
+	values []float64
+	// histograms is empty, or has an element for each sample, which is nil for a float.
+	histograms []*histogram.FloatHistogram
+	spare      histogramPool
+	largest    int // the most samples that have been buffered
 
-	widest     int  // The most samples in any window so far.
-	overflowed bool // A function has met values that need the engine.
-	// The steps take turns with rates, whose length is a multiple of the usual ratios between step
-	// and scrape interval.
-	rates [12]rateMemo
-	turn  int
+	// The steps from first to end have their windows in the current segment.
+	first, end int
+	layout
 }
 
-func (w *window) reset(s storage.Series) {
-	w.it = s.Iterator(w.it)
-	w.times, w.values, w.from, w.to = w.times[:0], w.values[:0], 0, 0
-	w.readTo, w.fell = math.MinInt64, math.MinInt64
+// layout holds what depends only on the timestamps of a segment. The series of a target have the
+// same timestamps, so it is often valid for the next series too.
+type layout struct {
+	forTimes []int64
+	forStep  int
+	bounds   []bounds // for each step
+	version  int      // changes with bounds
 }
 
-// read buffers the samples up to end, and discards those before the window.
-func (w *window) read(ctx context.Context, end int64) error {
-	// Compacting only a mostly unused buffer keeps the copying linear for a wide window.
-	if w.from >= len(w.times)-w.from {
-		w.times, w.values = append(w.times[:0], w.times[w.from:]...), append(w.values[:0], w.values[w.from:]...)
-		w.from, w.to = 0, w.to-w.from
+// bounds are the indexes of the samples in one window.
+type bounds struct{ from, to int32 }
+
+func (e *evaluator) newWindow(w *worker, g *grid, width, offset time.Duration) *window {
+	ends := newGrid(g.start-offset.Milliseconds(), g.time(g.steps-1)-offset.Milliseconds(), g.interval, g.samples.EnablePerStepStats)
+	return &window{worker: w, evaluator: e, ends: *ends, width: width.Milliseconds(), samples: ends.samples}
+}
+
+// open starts to read s.
+func (w *window) open(s storage.Series) {
+	w.raw = s.Iterator(w.raw)
+	if wrapper, ok := w.it.(*promql.HistogramStatsIterator); ok {
+		wrapper.Reset(w.raw)
+	} else if w.it = w.raw; w.skipsBuckets {
+		w.it = promql.NewHistogramStatsIterator(w.raw)
 	}
-	// If the windows leave gaps, seeking skips whole chunks, which may be in object storage.
-	ahead := 0
-	var vt chunkenc.ValueType
-	if w.readTo < w.start {
-		vt = w.it.Seek(w.start + 1)
-	} else {
-		vt, ahead = w.it.Next(), len(w.times)+readAhead
-	}
-	for ; vt == chunkenc.ValFloat; vt = w.it.Next() {
-		if w.buffer(); w.readTo >= end && (len(w.times) >= ahead || w.readTo >= w.lastEnd) {
-			return ctx.Err()
+	w.discard(len(w.times))
+	w.readTo, w.first, w.end = math.MinInt64, 0, 0
+}
+
+// next moves to the next segment, and reports whether there is one.
+func (w *window) next() bool {
+	lastEnd := w.ends.time(w.ends.steps - 1)
+	for w.readTo < lastEnd {
+		if w.end > 0 {
+			w.evaluator.interrupt()
 		}
-		if len(w.times)-w.from > maxWindow {
-			break
-		}
-	}
-	if w.readTo = math.MaxInt64; vt != chunkenc.ValNone {
-		return ErrUnsupported
-	}
-	return w.it.Err()
-}
-
-// buffer appends the iterator's current sample, and any that are decoded with it.
-func (w *window) buffer() {
-	n := len(w.times)
-	times, values := w.single.Batch(w.it, math.MaxInt64)
-	w.times, w.values = append(w.times, times...), append(w.values, values...)
-	w.readTo = w.times[len(w.times)-1]
-	if w.seesMarkers {
-		return
-	}
-	previous := math.Inf(-1)
-	if n > 0 {
-		previous = w.values[n-1]
-	}
-	for i, v := range w.values[n:] {
-		if !(v >= previous) { // A fall or a NaN, both of which are rare in a counter.
-			w.clean(n + i)
-			return
-		}
-		previous = v
-	}
-}
-
-// clean removes the stale markers from index n on, and updates fell.
-func (w *window) clean(n int) {
-	for i := n; i < len(w.values); i++ {
-		t, v := w.times[i], w.values[i]
-		if isAbsent(v) {
+		obsolete, _ := slices.BinarySearch(w.times, w.ends.time(w.end)-w.width+1)
+		w.discard(obsolete)
+		w.read(lastEnd)
+		if len(w.times) == 0 {
 			continue
 		}
-		if n > 0 && v < w.values[n-1] {
-			w.fell = t
+		// Steps are complete if no unread sample belongs to them, and empty after the last sample.
+		complete := min(min(w.readTo, lastEnd)+1, min(w.times[len(w.times)-1], lastEnd)+w.width)
+		w.first = max(w.end, w.ends.stepFrom(w.times[0]))
+		if w.end = max(w.first, w.ends.stepFrom(complete)); w.first < w.end {
+			w.findBounds()
+			return true
 		}
-		w.times[n], w.values[n] = t, v
-		n++
 	}
-	w.times, w.values = w.times[:n], w.values[:n]
+	return false
 }
+
+// discard removes the first n samples.
+func (w *window) discard(n int) {
+	w.times, w.values = append(w.times[:0], w.times[n:]...), append(w.values[:0], w.values[n:]...)
+	if len(w.histograms) > 0 {
+		w.spare.put(w.histograms[:n])
+		w.histograms = append(w.histograms[:0], w.histograms[n:]...)
+	}
+}
+
+// read extends the segment. It at least doubles it, which keeps the copying linear for wide windows.
+func (w *window) read(lastEnd int64) {
+	kept := len(w.times) + histogramSamples(w.histograms...)
+	size := kept
+	for size < kept+max(kept, segmentSamples) && w.readTo < lastEnd {
+		switch w.advance() {
+		case chunkenc.ValNone:
+			check(w.it.Err())
+			w.readTo = math.MaxInt64
+		case chunkenc.ValFloat:
+			size += w.readFloats(lastEnd)
+		default:
+			size += w.readHistogram()
+		}
+	}
+	if len(w.histograms) > 0 {
+		w.padHistograms()
+	}
+	if *w.decoded += size - kept; size > w.largest {
+		w.evaluator.allocate(2 * sampleBytes * (size - w.largest))
+		w.largest = size
+	}
+}
+
+// advance moves the iterator to the next sample that may be in a window. If the windows leave gaps,
+// seeking skips whole chunks, which may be in object storage.
+func (w *window) advance() chunkenc.ValueType {
+	if w.readTo == math.MinInt64 {
+		return w.raw.Seek(w.ends.start - w.width + 1)
+	}
+	if w.width < w.ends.interval {
+		if start := w.ends.time(w.ends.stepFrom(w.readTo+1)) - w.width; w.readTo < start {
+			return w.it.Seek(start + 1)
+		}
+	}
+	return w.it.Next()
+}
+
+// readFloats appends the current sample and any that are decoded with it, and returns their number.
+func (w *window) readFloats(lastEnd int64) int {
+	times, values := w.single.Batch(w.raw, lastEnd)
+	w.readTo = times[len(times)-1]
+	if w.keepsMarkers || !slices.ContainsFunc(values, isAbsent) {
+		w.times, w.values = append(w.times, times...), append(w.values, values...)
+		return len(times)
+	}
+	for i, v := range values {
+		if !isAbsent(v) {
+			w.times, w.values = append(w.times, times[i]), append(w.values, v)
+		}
+	}
+	return len(times)
+}
+
+// readHistogram appends the current sample, and returns its size.
+func (w *window) readHistogram() int {
+	t, h := w.it.AtFloatHistogram(w.spare.get())
+	w.readTo = t
+	if !isAbsent(h.Sum) {
+		w.padHistograms()
+		w.histograms = append(w.histograms, h)
+	} else if !w.keepsMarkers {
+		return 1
+	}
+	w.times, w.values = append(w.times, t), append(w.values, absent)
+	return histogramSamples(h)
+}
+
+func (w *window) padHistograms() {
+	for len(w.histograms) < len(w.times) {
+		w.histograms = append(w.histograms, nil)
+	}
+}
+
+// findBounds updates the layout.
+func (w *window) findBounds() {
+	times, steps := w.times, w.end-w.first
+	if w.forStep == w.first && len(w.bounds) == steps && slices.Equal(w.forTimes, times) {
+		return
+	}
+	w.forTimes, w.forStep, w.bounds = append(w.forTimes[:0], times...), w.first, resize(w.bounds, steps)
+	w.version++
+	from, to, end := 0, 0, w.ends.time(w.first)
+	for i := range w.bounds {
+		for to < len(times) && times[to] <= end {
+			to++
+		}
+		for from < to && times[from] <= end-w.width {
+			from++
+		}
+		w.bounds[i], end = bounds{int32(from), int32(to)}, end+w.ends.interval
+	}
+}
+
+// resize returns a slice of n undefined elements, in the memory of s if possible.
+func resize[T any](s []T, n int) []T { return slices.Grow(s[:0], n)[:n] }

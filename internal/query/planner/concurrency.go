@@ -1,0 +1,99 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package planner
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/prometheus/prometheus/promql"
+
+	"github.com/deucaliondb/deucalion/internal/query/admission"
+)
+
+// stallTime is how long a user query waits for one response of object storage or of a remote-read
+// endpoint before it stops counting toward --query.max-concurrency. Healthy storage responds
+// sooner, so the limit holds for queries that make progress. Rule queries do not wait that long,
+// because there is only a bounded number of them.
+const stallTime = time.Second
+
+// tracker is the engine's queue. Users and rules each have maxConcurrent slots, so a rule never
+// waits for a dashboard.
+type tracker struct {
+	promql.QueryTracker // lists the running queries in a file, which is logged after a crash
+	users, rules        chan struct{}
+
+	mu      sync.Mutex
+	lastID  int
+	permits map[int]*permit
+}
+
+// NewTracker returns the promql.EngineOpts.ActiveQueryTracker for an Engine. Its file is in dir.
+func NewTracker(dir string, maxConcurrent int, logger *slog.Logger) (promql.QueryTracker, error) {
+	file, err := promql.NewActiveQueryTracker(dir, 2*maxConcurrent, logger)
+	if err != nil {
+		return nil, err
+	}
+	return &tracker{
+		QueryTracker: file, permits: map[int]*permit{},
+		users: make(chan struct{}, maxConcurrent), rules: make(chan struct{}, maxConcurrent),
+	}, nil
+}
+
+// GetMaxConcurrent implements promql.QueryTracker.
+func (t *tracker) GetMaxConcurrent() int { return cap(t.users) }
+
+// Insert implements promql.QueryTracker. It fills in the permit in ctx, if there is one.
+func (t *tracker) Insert(ctx context.Context, query string) (int, error) {
+	slots := t.users
+	if read := admission.FromContext(ctx); read == nil || read.IsRule() {
+		slots = t.rules
+	}
+	select {
+	case slots <- struct{}{}:
+	case <-ctx.Done():
+		return 0, ctx.Err()
+	}
+	index, err := t.QueryTracker.Insert(ctx, query)
+	if err != nil {
+		<-slots
+		return 0, err
+	}
+	p, ok := ctx.Value(permitKey{}).(*permit)
+	if !ok {
+		p = &permit{}
+	}
+	p.free = sync.OnceFunc(func() {
+		t.QueryTracker.Delete(index)
+		<-slots
+	})
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.lastID++
+	t.permits[t.lastID] = p
+	return t.lastID, nil
+}
+
+// Delete implements promql.QueryTracker.
+func (t *tracker) Delete(id int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.permits[id].release()
+	delete(t.permits, id)
+}
+
+// permit is the slot of one query in the tracker.
+type permit struct{ free func() }
+
+type permitKey struct{}
+
+// release returns the slot, unless that has happened. A stalled query does not take it again when it
+// resumes, because its new holder may be waiting for the query's memory.
+func (p *permit) release() {
+	if p.free != nil {
+		p.free()
+	}
+}

@@ -1,0 +1,96 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package planner decides how each PromQL query is evaluated, and runs it within the node's memory
+// and CPUs. plan.go has the steps from top to bottom.
+//
+// Prometheus's engine sees every query once. It queues it, selects its series, times it out, logs
+// it and counts it. The planner may only take over the evaluation in between: package stream
+// evaluates as much as it can, and a second engine the rest.
+package planner
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/storage"
+
+	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
+)
+
+// Options configures an Engine.
+type Options struct {
+	Budget *admission.Budget
+	// CPUs returns the number of CPUs for queries. The default is scheduler.CPUs.
+	CPUs func() int
+	// NoFastPaths leaves all evaluation to Prometheus's engine.
+	NoFastPaths bool
+}
+
+// Engine implements promql.QueryEngine. A query whose context carries no admission.Read is a rule
+// query.
+type Engine struct {
+	*promql.Engine
+	worker     *promql.Engine // has no queue, metrics or query log
+	opts       Options
+	engineOpts promql.EngineOpts
+	scheduler  *scheduler.Scheduler
+}
+
+// New returns an engine. The tracker in engineOpts, if any, should be from NewTracker.
+func New(engineOpts promql.EngineOpts, o Options) *Engine {
+	if o.CPUs == nil {
+		o.CPUs = scheduler.CPUs
+	}
+	if engineOpts.Logger == nil {
+		engineOpts.Logger = slog.New(slog.DiscardHandler)
+	}
+	e := &Engine{Engine: promql.NewEngine(engineOpts), opts: o, engineOpts: engineOpts, scheduler: scheduler.New(o.CPUs)}
+	if engineOpts.Reg != nil {
+		engineOpts.Reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "deucalion_reads_waiting_for_cpu",
+			Help: "Number of running queries that wait for a CPU that other queries are using.",
+		}, func() float64 { return float64(e.scheduler.Waiting()) }))
+	}
+	engineOpts.Reg, engineOpts.FeatureRegistry, engineOpts.ActiveQueryTracker = nil, nil, nil
+	e.worker = promql.NewEngine(engineOpts)
+	return e
+}
+
+// NewInstantQuery implements promql.QueryEngine.
+func (e *Engine) NewInstantQuery(ctx context.Context, data storage.Queryable, o promql.QueryOpts, text string, at time.Time) (_ promql.Query, err error) {
+	q := &query{engine: e, data: data, opts: o}
+	if q.Query, err = e.Engine.NewInstantQuery(ctx, q, o, text, at); err != nil {
+		return nil, err
+	}
+	return q, nil
+}
+
+// NewRangeQuery implements promql.QueryEngine.
+func (e *Engine) NewRangeQuery(
+	ctx context.Context, data storage.Queryable, o promql.QueryOpts, text string, start, end time.Time, step time.Duration,
+) (_ promql.Query, err error) {
+	q := &query{engine: e, data: data, opts: o}
+	if q.Query, err = e.Engine.NewRangeQuery(ctx, q, o, text, start, end, step); err != nil {
+		return nil, err
+	}
+	return q, nil
+}
+
+// Method is a way to evaluate a query.
+type Method string
+
+// The methods of evaluation.
+const (
+	ByEngine       Method = "engine"
+	Streamed       Method = "streamed"
+	PartlyStreamed Method = "partly streamed"
+	Batched        Method = "batched"
+)
+
+// MethodOf returns how an Engine has evaluated q.
+func MethodOf(q promql.Query) Method { return q.(*query).method }

@@ -1,0 +1,115 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package planner
+
+import (
+	"runtime"
+	"runtime/debug"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/prometheus/prometheus/promql"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/internal/util/memory"
+)
+
+func liveHeap() int64 {
+	runtime.GC()
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	return int64(m.HeapAlloc)
+}
+
+// The engine's pools keep its intermediate results alive for one garbage collection. So the live
+// heap at the end of a query is its peak, less the scratch space of the operators.
+func TestChargeFollowsHeap(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	data := newTestData(t)
+	b := newBudget(t, 64*mib)
+	engine := b.newEngine(engineOptions(), false)
+	for _, text := range []string{
+		`sum by (ns) (rate(dense_total[5m]))`,
+		`sum by (ns) (rate(churn_total[5m]))`,
+		`sum by (pod) (rate(churn_total[5m]))`,
+		`sum by (node) (rate(churn_total[5m]) * on (pod) group_left (node) pod_info)`,
+		`topk(5, rate(churn_total[5m]))`,
+		`histogram_quantile(0.9, sum by (le, pod) (rate(classic_bucket[5m])))`,
+		`histogram_quantile(0.9, sum(rate(native[5m])))`,
+		`sum(sparse > 0)`,
+		`churn_total`,
+		`dense_total[30d:1m]`,
+	} {
+		runtime.GC()
+		before := liveHeap()
+		var held, charged int64
+		data.onClose = func() { held, charged = liveHeap()-before, int64(b.metric(t, "deucalion_reads_memory_bytes")) }
+		require.NoError(t, runQuery(t.Context(), t, engine, data, text, true).Err, text)
+		t.Logf("held %5d KiB, charged %5d KiB: %s", held>>10, charged>>10, text)
+		require.Greater(t, charged, held*3/4, text)
+		require.Less(t, charged, 2*held+4*mib, text)
+	}
+}
+
+// Queries that do not fit when all steps are evaluated at once still return Prometheus's result.
+func TestLargeQueriesRunInBatches(t *testing.T) {
+	data := newTestData(t)
+	b := newBudget(t, 4*mib)
+	b.policy.Track(memory.Series, func() int64 { return 2 * mib })
+	engine := b.newEngine(engineOptions(), false)
+	for _, text := range []string{
+		`sum by (ns) (rate(dense_total[5m]))`,
+		`dense_total > 1430`,
+		`histogram_quantile(0.9, sum(rate(native[5m])))`,
+		`max(max_over_time(dense_total[10m:1m]) and dense_total)`,
+	} {
+		want := runQuery(t.Context(), t, promql.NewEngine(engineOptions()), data, text, false)
+		ctx, r := b.Begin(t.Context(), "query", text)
+		got := runQuery(ctx, t, engine, data, text, false)
+		r.End()
+		require.NoError(t, got.Err, text)
+		require.Equal(t, want.Value.String(), got.Value.String(), text)
+		require.ErrorContains(t, runQuery(t.Context(), t, engine, data, text, true).Err, "needs at least", text)
+	}
+	require.ErrorContains(t, runQuery(t.Context(), t, engine, data, `dense_total`, false).Err, "needs at least")
+}
+
+// The steps of a subquery take memory even if it selects little or nothing.
+func TestLongSubqueriesAreRejectedBeforeTheyAllocate(t *testing.T) {
+	data := newTestData(t)
+	b := newBudget(t, 100*mib)
+	engine := b.newEngine(engineOptions(), true)
+	for _, text := range []string{
+		`avg_over_time((sum(missing) > bool 0 or vector(0))[60d:1s])`,
+		`avg_over_time(vector(1)[60d:1s])`,
+		`avg_over_time(missing[200y:1ms])`,
+		`avg_over_time(avg_over_time(vector(time())[60d:1s])[1h:1m])`,
+	} {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		require.ErrorContains(t, runQuery(t.Context(), t, engine, data, text, false).Err, "needs at least", text)
+		runtime.ReadMemStats(&after)
+		require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(mib), text)
+	}
+}
+
+// The prediction cannot be canceled, so its time must not double with each level of nesting.
+func TestDeeplyNestedRangeFunctions(t *testing.T) {
+	b := newBudget(t, 800*mib)
+	text := strings.Repeat("quantile_over_time(scalar(", 64) + "missing" + strings.Repeat("), missing[1m])", 64)
+	require.NoError(t, runQuery(t.Context(), t, b.newEngine(engineOptions(), true), &testData{onClose: func() {}}, text, false).Err)
+}
+
+// The response of a filter is usually far smaller than predicted, so the query must not insist on
+// memory for it that ingestion has taken since.
+func TestPredictedResponseIsOptional(t *testing.T) {
+	data := newTestData(t)
+	b := newBudget(t, 8*mib)
+	var series atomic.Int64
+	b.policy.Track(memory.Series, func() int64 { return series.Add(8) })
+	ctx, r := b.Begin(t.Context(), "query", "")
+	defer r.End()
+	require.NoError(t, runQuery(ctx, t, b.newEngine(engineOptions(), true), data, `dense_total > 1439`, false).Err)
+}

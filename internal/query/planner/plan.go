@@ -1,0 +1,201 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package planner
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/util/annotations"
+
+	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
+	"github.com/deucaliondb/deucalion/internal/query/stream"
+)
+
+// plan is one execution of a query. Its steps are:
+//
+//  1. Load the selected series, once.
+//  2. Estimate the memory of streaming, and reserve it.
+//  3. Stream as much of the expression as possible.
+//  4. Estimate the memory that the engine needs for the rest, choose batches if it does not fit,
+//     and reserve it.
+//  5. Let the engine evaluate the rest.
+//
+// Most queries end after step 3. Those that cannot be streamed skip steps 2 and 3.
+type plan struct {
+	*query
+	model
+	yielder
+	read    *admission.Read
+	storage storage.Querier
+
+	statement parser.EvalStmt // what remains to be evaluated
+	grid      grid
+	ordered   []*selection // the selectors of statement, in the order of the engine's calls of Select
+
+	streams    bool
+	batchSteps int64 // 0 if all steps are evaluated at once
+	reserved   int64 // bytes reserved for the evaluation, without the selected series
+	// fixedBytes is the part of reserved that the current step uses without reporting it to grow.
+	fixedBytes int64
+	replaced   *prompatch.ReplacedExpression // nil if Prometheus's engine evaluates the query itself
+}
+
+func newPlan(ctx context.Context, q *query, read *admission.Read) *plan {
+	s := q.Statement().(*parser.EvalStmt)
+	p := &plan{
+		query: q, yielder: yielder{ctx, scheduler.FromContext(ctx)}, read: read, statement: *s,
+		model: model{defaultStep: q.engine.engineOpts.NoStepSubqueryIntervalFn},
+		grid:  grid{1, float64(s.Interval.Milliseconds())},
+	}
+	if s.Interval > 0 {
+		p.grid.steps += float64(s.End.Sub(s.Start) / s.Interval)
+	}
+	p.findSelectors()
+	return p
+}
+
+// start runs when the engine has selected all series, and before it evaluates anything.
+func (p *plan) start() {
+	if err := p.prepare(); err != nil {
+		p.replaced = prompatch.ReplaceExpression(p.Query, func() *promql.Result { return &promql.Result{Err: err} })
+	} else if p.streams || p.batchSteps > 0 {
+		p.replaced = prompatch.ReplaceExpression(p.Query, p.evaluate)
+	}
+}
+
+// prepare loads the series and makes the first reservation. That includes the memory that later
+// steps may need, because reads that wait while they hold memory can deadlock.
+func (p *plan) prepare() error {
+	defer p.read.ReleaseTurn()
+	meter := p.read.NewMeter(p.ctx)
+	for _, s := range p.ordered {
+		if err := s.load(&p.yielder, meter, p.engine.engineOpts.EnableQueryCost); err != nil {
+			return err
+		}
+	}
+	available := float64(p.read.Available() - meter.Pending())
+
+	var (
+		result        matrix
+		needed, later float64
+	)
+	if p.mayStream() {
+		var s streaming
+		result, needed = p.estimate(&s)
+		p.streams, p.fixedBytes = needed <= available, toBytes(s.buffers)
+	}
+	switch {
+	case !p.streams:
+		result, needed = p.chooseBatches(available)
+	case !stream.Covers(p.statement.Expr):
+		later = result.peak
+	}
+	// The real need may be much lower, so this must neither cause a rejection nor delay a rule.
+	optional := max(0, max(later, responseBytes(result))-needed)
+	if p.read.IsRule() {
+		optional = 0
+	}
+	var err error
+	p.reserved, err = meter.Finish(toBytes(needed), toBytes(optional))
+	return err
+}
+
+// maxStreamedNodes limits the size of a streamed expression, because the time to analyze it grows
+// faster than its depth.
+const maxStreamedNodes = 256
+
+func (p *plan) mayStream() bool {
+	nodes := 0
+	tooLarge := contains(p.statement.Expr, func(parser.Node) bool { nodes++; return nodes > maxStreamedNodes })
+	isUnshared := func(s *selection) bool { return !s.shared }
+	return p.mayTakeOver() && !tooLarge && !slices.ContainsFunc(p.ordered, isUnshared) &&
+		!p.engine.opts.NoFastPaths && !p.engine.engineOpts.EnableDelayedNameRemoval
+}
+
+// mayTakeOver reports whether the planner can evaluate the query in place of the engine. Only the
+// engine counts query costs, reports storage errors, and knows its results for extreme times.
+func (p *plan) mayTakeOver() bool {
+	s := &p.statement
+	isExact := func(t time.Time) bool { return t.UnixNano()/1e6 == t.UnixMilli() }
+	hasSteps := s.Interval == 0 && s.Start.Equal(s.End) || s.Interval >= time.Millisecond && !s.End.Before(s.Start)
+	hasFailed := func(s *selection) bool { return s.set.Err() != nil }
+	return len(p.ordered) > 0 && hasSteps && isExact(s.Start) && isExact(s.End) &&
+		!p.engine.engineOpts.EnableQueryCost && !slices.ContainsFunc(p.ordered, hasFailed)
+}
+
+// evaluate runs in place of the engine's evaluation.
+func (p *plan) evaluate() *promql.Result {
+	var warnings annotations.Annotations
+	if p.streams {
+		p.method = Streamed
+		streamed, err := p.stream()
+		if err != nil || streamed.Value != nil {
+			return &promql.Result{Value: streamed.Value, Warnings: streamed.Warnings, Err: err}
+		}
+		if err := p.prepareRemainder(streamed); err != nil {
+			return &promql.Result{Err: err}
+		}
+		warnings = streamed.Warnings
+	}
+	var result *promql.Result
+	if p.batchSteps > 0 {
+		p.method, result = Batched, p.runBatches()
+	} else {
+		p.remainder, result = p.runWorker(p.statement)
+	}
+	if result.Err == nil {
+		result.Warnings = warnings.Merge(result.Warnings)
+	}
+	return result
+}
+
+func (p *plan) stream() (stream.Result, error) {
+	o := stream.Options{
+		Engine: p.engine.engineOpts, Reserve: p.grow,
+		Selected: func(v *parser.VectorSelector) ([]storage.Series, annotations.Annotations) {
+			return p.selections[v].series, p.selections[v].set.Warnings()
+		},
+	}
+	o.Engine.EnablePerStepStats = p.Stats().Samples.EnablePerStepStats
+	if p.opts != nil && p.opts.UseStartTimestamps() != nil {
+		o.Engine.UseStartTimestamps = *p.opts.UseStartTimestamps()
+	}
+	p.cloneStatement()
+	result, err := stream.Evaluate(p.ctx, &p.statement, o)
+	stream.AddSamples(p.Stats().Samples, result.Samples)
+	return result, err
+}
+
+// prepareRemainder reserves the memory for the part of the expression that has not been streamed.
+func (p *plan) prepareRemainder(streamed stream.Result) error {
+	if p.method = PartlyStreamed; len(streamed.Operands) == 0 {
+		p.method = ByEngine
+	}
+	var operandBytes int64
+	for v, operand := range streamed.Operands {
+		p.selections[v] = operandSelection(v, operand)
+		operandBytes += operand.Bytes
+	}
+	p.findSelectors()
+	_, needed := p.chooseBatches(float64(p.read.Available() + p.reserved - operandBytes))
+	p.fixedBytes = operandBytes + toBytes(needed)
+	return p.grow(0)
+}
+
+// grow makes sure that the reservation covers bytes in addition to fixedBytes.
+func (p *plan) grow(bytes int64) error {
+	more := p.fixedBytes + bytes - p.reserved
+	if more <= 0 {
+		return nil
+	}
+	p.reserved += more
+	return admission.Reserve(p.ctx, more)
+}

@@ -1,0 +1,86 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package stream
+
+import (
+	"container/heap"
+	"math"
+	"sort"
+
+	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/util/annotations"
+)
+
+// candidate is a point that is among the highest of its group so far.
+type candidate struct {
+	value  float64 // negated for bottomk
+	series int
+}
+
+// candidates is a heap with the lowest value first. Its operations decide ties, so they are those
+// of the engine.
+type candidates []candidate
+
+func (h *candidates) Len() int      { return len(*h) }
+func (h *candidates) Swap(i, j int) { (*h)[i], (*h)[j] = (*h)[j], (*h)[i] }
+func (h *candidates) Push(x any)    { *h = append(*h, x.(candidate)) }
+
+func (h *candidates) Pop() any {
+	last := (*h)[len(*h)-1]
+	*h = (*h)[:len(*h)-1]
+	return last
+}
+
+func (h *candidates) Less(i, j int) bool {
+	return math.IsNaN((*h)[i].value) || (*h)[i].value < (*h)[j].value
+}
+
+// topK evaluates topk and bottomk.
+func (e *evaluator) topK(n *parser.AggregateExpr, v *vector, warnings *annotations.Annotations) *table {
+	var groups []cells[candidates]
+	by, k, sign := newGrouping(n.Grouping, !n.Without), int(scalarAt(n.Param, 0)), 1.0
+	if n.Op == parser.BOTTOMK {
+		sign = -1
+	}
+	e.run(v, func(series int, c *column) {
+		if histogramSamples(c.histograms...) > 0 {
+			warnings.Add(annotations.NewHistogramIgnoredInAggregationInfo(n.Op.String(), n.PosRange))
+		}
+		g, _ := groupOf(by, &groups, v.labels[series])
+		heaps, added := g.cover(e, v.grid, c), 0
+		for i, f := range c.values {
+			switch h, x := &heaps[i], (candidate{sign * f, series}); {
+			case isAbsent(f):
+			case len(*h) < k:
+				*h, added = append(*h, x), added+1
+				heap.Fix(h, len(*h)-1) // This is Push without its allocation.
+			case (*h)[0].value < x.value || math.IsNaN((*h)[0].value) && !math.IsNaN(f):
+				(*h)[0] = x
+				heap.Fix(h, 0)
+			}
+		}
+		e.allocate(added * sampleBytes)
+	})
+
+	t, columns := &table{grid: v.grid}, make([]*column, len(v.labels))
+	for _, g := range groups {
+		for i := range g.values {
+			if e.interrupt(); v.grid.steps == 1 {
+				sort.Sort(sort.Reverse(&g.values[i]))
+			}
+			added := 0
+			for _, x := range g.values[i] {
+				c := columns[x.series]
+				if c == nil {
+					c = &column{first: g.first + i}
+					columns[x.series], t.labels, t.columns = c, append(t.labels, v.labels[x.series]), append(t.columns, c)
+				}
+				added += g.first + i + 1 - c.end()
+				c.extend(g.first+i, g.first+i+1)[0] = sign * x.value
+			}
+			e.allocate(8 * added)
+		}
+	}
+	return t
+}
