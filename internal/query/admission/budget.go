@@ -75,6 +75,7 @@ type Read struct {
 
 	done     func() // returned by Options.Track; may be nil
 	reserved int64
+	spare int64 // the part of reserved that was optional, and that later claims take first
 	waiting  bool  // blocked on memory or on the turn
 	err      error // the *Error that aborted the read, or nil
 }
@@ -174,7 +175,11 @@ func (b *Budget) capacity() int64 { return b.opts.Memory.BurstAllowance(memory.Q
 func (b *Budget) maxCapacity() int64 { return b.opts.Memory.MaxBurstAllowance(memory.Queries) }
 
 // Available returns the bytes that r could still reserve if there were no other reads.
-func (r *Read) Available() int64 { return r.limit(r.budget.capacity()) - r.Reserved() }
+func (r *Read) Available() int64 {
+	r.budget.mu.Lock()
+	defer r.budget.mu.Unlock()
+	return r.limit(r.budget.capacity()) - r.reserved + r.spare
+}
 
 // LargeBytes returns the size from which a reservation takes a notable part of the budget.
 func (r *Read) LargeBytes() int64 { return r.budget.capacity() / largeDivisor }

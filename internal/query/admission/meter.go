@@ -55,11 +55,9 @@ func (r *Read) NewMeter(ctx context.Context) *Meter { return &Meter{ctx: ctx, re
 func (m *Meter) Pending() int64 { return m.pending }
 
 // Finish reserves the pending estimate, the needed bytes, and as much of optional as would fit if
-// there were no other reads. It returns the bytes that it has reserved beyond the pending estimate.
-func (m *Meter) Finish(needed, optional int64) (int64, error) {
-	before := m.read.Reserved() + m.pending
-	err := m.read.reserveIncrement(m.ctx, claim{m.pending + needed, optional})
-	return m.read.Reserved() - before, err
+// there were no other reads. Later reservations take the optional bytes first.
+func (m *Meter) Finish(needed, optional int64) error {
+	return m.read.reserveIncrement(m.ctx, claim{m.pending + needed, optional})
 }
 
 // add accounts for one series. If the caller retains samples, add counts them, which is cheap

@@ -47,7 +47,9 @@ func (r *Read) reserveClaim(ctx context.Context, x claim) error {
 func (r *Read) acquire(ctx context.Context, x claim) error {
 	b := r.budget
 	b.mu.Lock()
-	if r.err != nil || b.tryReserve(r, x, len(b.queue) > 0) || r.abortIfTooLarge(x.bytes) {
+	fromSpare := min(x.bytes, r.spare)
+	x.bytes, r.spare = x.bytes-fromSpare, r.spare-fromSpare
+	if r.err != nil || x == (claim{}) || b.tryReserve(r, x, len(b.queue) > 0) || r.abortIfTooLarge(x.bytes) {
 		defer b.mu.Unlock()
 		return r.err
 	}
@@ -102,7 +104,7 @@ func (r *Read) wait(ctx context.Context, done <-chan struct{}) error {
 func (r *Read) reserveIncrement(ctx context.Context, x claim) error {
 	b := r.budget
 	b.mu.Lock()
-	small := r.isSmall(x.bytes+x.optional, b.capacity())
+	small := x.bytes+x.optional <= r.spare || r.isSmall(x.bytes+x.optional, b.capacity())
 	b.mu.Unlock()
 	if !small {
 		if err := r.acquireTurn(ctx); err != nil {
@@ -117,6 +119,7 @@ func (r *Read) Resize(ctx context.Context, bytes int64) error {
 	b := r.budget
 	b.mu.Lock()
 	more := bytes - r.reserved
+	r.spare = 0
 	if more <= 0 {
 		b.release(r, -more)
 	}
@@ -176,7 +179,7 @@ func (b *Budget) tryReserve(r *Read, x claim, behind bool) bool {
 		return false
 	}
 	b.reserved.Add(bytes)
-	r.reserved += bytes
+	r.reserved, r.spare = r.reserved+bytes, r.spare+bytes-x.bytes
 	return true
 }
 

@@ -35,7 +35,7 @@ func TestChargeFollowsHeap(t *testing.T) {
 		`sum by (ns) (rate(churn_total[5m]))`,
 		`sum by (pod) (rate(churn_total[5m]))`,
 		`sum by (node) (rate(churn_total[5m]) * on (pod) group_left (node) pod_info)`,
-		`topk(5, rate(churn_total[5m]))`,
+		`topk(5000, rate(churn_total[5m]))`,
 		`histogram_quantile(0.9, sum by (le, pod) (rate(classic_bucket[5m])))`,
 		`histogram_quantile(0.9, sum(rate(native[5m])))`,
 		`sum(sparse > 0)`,
@@ -50,6 +50,35 @@ func TestChargeFollowsHeap(t *testing.T) {
 		t.Logf("held %5d KiB, charged %5d KiB: %s", held>>10, charged>>10, text)
 		require.Greater(t, charged, held*3/4, text)
 		require.Less(t, charged, 2*held+4*mib, text)
+	}
+}
+
+// Streaming reuses its buffers, so all that it allocates is an upper bound for its peak.
+func TestStreamingChargeFollowsAllocations(t *testing.T) {
+	data, b := newTestData(t), newBudget(t, 32*mib)
+	engine := b.newEngine(engineOptions(), true)
+	allocated := func() int64 {
+		var m runtime.MemStats
+		runtime.ReadMemStats(&m)
+		return int64(m.TotalAlloc)
+	}
+	for _, text := range []string{
+		`sum by (ns) (rate(dense_total[5m]))`,
+		`sum by (pod) (rate(churn_total[5m]))`,
+		`sum by (node) (rate(churn_total[5m]) * on (pod) group_left (node) pod_info)`,
+		`topk(5, rate(churn_total[5m]))`,
+		`histogram_quantile(0.9, sum by (le, pod) (rate(classic_bucket[5m])))`,
+		`histogram_quantile(0.9, sum(rate(native[5m])))`,
+		`sum(sparse and sparse)`,
+		`churn_total`,
+	} {
+		var used, charged int64
+		before := allocated()
+		data.onClose = func() { used, charged = allocated()-before, int64(b.metric(t, "deucalion_reads_memory_bytes")) }
+		require.NoError(t, runQuery(t.Context(), t, engine, data, text, false).Err, text)
+		t.Logf("allocated %5d KiB, charged %5d KiB: %s", used>>10, charged>>10, text)
+		require.Greater(t, charged, used/2, text)
+		require.Less(t, charged, 2*used+4*mib, text)
 	}
 }
 

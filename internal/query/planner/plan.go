@@ -77,7 +77,7 @@ func (p *plan) prepare() error {
 	defer p.read.ReleaseTurn()
 	meter := p.read.NewMeter(p.ctx)
 	for _, s := range p.ordered {
-		if err := s.load(&p.yielder, meter, p.engine.engineOpts.EnableQueryCost); err != nil {
+		if err := s.load(&p.yielder, meter); err != nil {
 			return err
 		}
 	}
@@ -96,16 +96,15 @@ func (p *plan) prepare() error {
 	case !p.streams:
 		result, needed = p.chooseBatches(available)
 	case !stream.Covers(p.statement.Expr):
-		later = result.peak
+		result, later = p.estimate(nil)
 	}
 	// The real need may be much lower, so this must neither cause a rejection nor delay a rule.
 	optional := max(0, max(later, responseBytes(result))-needed)
 	if p.read.IsRule() {
 		optional = 0
 	}
-	var err error
-	p.reserved, err = meter.Finish(toBytes(needed), toBytes(optional))
-	return err
+	p.reserved = toBytes(needed)
+	return meter.Finish(p.reserved, toBytes(optional))
 }
 
 // maxStreamedNodes limits the size of a streamed expression, because the time to analyze it grows

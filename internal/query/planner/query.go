@@ -5,14 +5,11 @@ package planner
 
 import (
 	"context"
-	"math"
 
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/query/hints"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 )
 
@@ -85,55 +82,4 @@ func (q *query) Close() {
 	if q.Query.Close(); q.remainder != nil {
 		q.remainder.Close()
 	}
-}
-
-// Querier implements storage.Queryable.
-func (q *query) Querier(mint, maxt int64) (storage.Querier, error) {
-	p := q.plan
-	if len(p.ordered) == 0 { // There will be no call of Select.
-		if err := p.prepare(); err != nil {
-			return nil, err
-		}
-	}
-	var err error
-	if p.storage, err = q.data.Querier(mint, maxt); err != nil {
-		return nil, err
-	}
-	return &selectingQuerier{Querier: p.storage, plan: p}, nil
-}
-
-// selectingQuerier passes the engine's calls of Select to the storage. The engine makes one for each
-// selector before it evaluates anything, so the last call starts the plan.
-type selectingQuerier struct {
-	storage.Querier
-	plan  *plan
-	calls int
-}
-
-// Select implements storage.Querier.
-func (q *selectingQuerier) Select(ctx context.Context, sorted bool, h *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
-	p := q.plan
-	if q.calls++; q.calls > len(p.ordered) {
-		return p.selectForInfo(ctx, sorted, h, ms)
-	}
-	p.ctx = ctx // It has the query's deadline.
-	p.task.Yield(ctx)
-	s := p.ordered[q.calls-1]
-	ctx = admission.WithFootprint(ctx, admission.Footprint{}) // selection.load charges the series.
-	switch v := s.selector; {
-	case v.SkipHistogramBuckets: // The engine compares each histogram with the previous one.
-		ctx = hints.WithResetHints(ctx)
-	case h.Step == 0 && h.Range == 0 && !v.Smoothed && !v.Anchored && !p.engine.opts.NoFastPaths:
-		ctx = hints.WithLatestOnly(ctx)
-	}
-	if s.set, s.hints = q.Querier.Select(ctx, sorted, h, ms...), *h; q.calls == len(p.ordered) {
-		p.start()
-	}
-	return p.engineSet(s, math.MinInt64)
-}
-
-// selectForInfo serves the function info, which selects further series during the evaluation.
-func (p *plan) selectForInfo(ctx context.Context, sorted bool, h *storage.SelectHints, ms []*labels.Matcher) storage.SeriesSet {
-	perSeries := selectedSeriesBytes + operandSeriesBytes + int64(min(p.grid.steps, maxPreallocated))*floatBytes
-	return p.storage.Select(admission.WithFootprint(ctx, admission.Footprint{Series: perSeries, Label: 2}), sorted, h, ms...)
 }

@@ -50,11 +50,7 @@ type sized interface{ ExtraBytes() int }
 const seriesPerCheck = 64
 
 // load reads the series and charges them to m. A storage error is left for the engine to find.
-//
-// Whether the storage returns a series without samples in the range depends on its chunks, which
-// differ between nodes. exact omits such series, so that all nodes agree on a series limit.
-func (s *selection) load(y *yielder, m *admission.Meter, exact bool) error {
-	var it chunkenc.Iterator
+func (s *selection) load(y *yielder, m *admission.Meter) error {
 	s.shared = true
 	for n := 1; !s.unused && s.set.Next(); n++ {
 		if n%seriesPerCheck == 0 {
@@ -64,11 +60,6 @@ func (s *selection) load(y *yielder, m *admission.Meter, exact bool) error {
 		}
 		series := s.set.At()
 		_, isShared := series.(shared.Series)
-		if exact && isShared {
-			if it = series.Iterator(it); (it.Seek(s.hints.Start) == chunkenc.ValNone || it.AtT() > s.hints.End) && it.Err() == nil {
-				continue
-			}
-		}
 		if len(s.series) == cap(s.series) {
 			s.series = slices.Grow(s.series, len(s.series)) // Doubling leaves far less garbage than append does.
 		}

@@ -66,6 +66,10 @@ var regressions = map[string][]uint64{
 		5278, // Only the part of a scrape that arrived once the interval was known filled a gap.
 		5857, // Part of a scrape from a replica with a hung queue filled a short gap.
 	},
+	"TestRandomQueries": {
+		2, // The series limit counted info series without samples.
+		3, // An optional reservation left no memory for the series that info selects.
+	},
 	"TestTwin": {
 		1373247301, // An HA sender without samples is in the state, but not in the status.
 		1373247320, // The model filled a gap with an expired standby sample.
