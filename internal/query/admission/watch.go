@@ -89,14 +89,19 @@ func (b *Budget) preempt() bool {
 	var largest *Read
 	capacity := b.capacity()
 	for r := range b.reads {
-		if !r.isSmall(0, capacity) && (largest == nil || r.reserved > largest.reserved || r.reserved == largest.reserved && r.seq > largest.seq) {
+		if r.err == nil && !r.isSmall(0, capacity) && r.isLargerThan(largest) {
 			largest = r
 		}
 	}
-	if largest != nil && largest.err == nil {
+	if largest != nil {
 		largest.abort(&Error{reasonBusy, "query was aborted because a rule needs its memory: retry later, or give the nodes more memory"})
 	}
 	return largest != nil
+}
+
+// isLargerThan reports whether r should be aborted before other, which may be nil.
+func (r *Read) isLargerThan(other *Read) bool {
+	return other == nil || r.reserved > other.reserved || r.reserved == other.reserved && r.seq > other.seq
 }
 
 // canProgress reports whether some read has reserved memory and is not waiting, and so will
@@ -138,7 +143,7 @@ func (b *Budget) abortLargest() {
 		if r.err != nil || r.reserved <= capacity/smallDivisor && time.Since(r.began) < minCulpritAge {
 			continue
 		}
-		if largest == nil || r.reserved > largest.reserved || r.reserved == largest.reserved && r.seq > largest.seq {
+		if r.isLargerThan(largest) {
 			largest = r
 		}
 	}

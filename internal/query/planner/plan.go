@@ -135,6 +135,7 @@ func (p *plan) evaluate() *promql.Result {
 	var warnings annotations.Annotations
 	if p.streams {
 		p.method = Streamed
+		defer p.clampSamples()
 		streamed, err := p.stream()
 		if err != nil || streamed.Value != nil {
 			return &promql.Result{Value: streamed.Value, Warnings: streamed.Warnings, Err: err}
@@ -154,6 +155,13 @@ func (p *plan) evaluate() *promql.Result {
 		result.Warnings = warnings.Merge(result.Warnings)
 	}
 	return result
+}
+
+// clampSamples keeps the statistics from being negative, which would make the engine's counters
+// panic. Streaming subtracts the samples of its operands, and a query can fail before it reads them.
+func (p *plan) clampSamples() {
+	s := p.Stats().Samples
+	s.TotalSamples, s.SamplesRead, s.TotalSeries = max(s.TotalSamples, 0), max(s.SamplesRead, 0), max(s.TotalSeries, 0)
 }
 
 func (p *plan) stream() (stream.Result, error) {

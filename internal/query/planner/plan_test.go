@@ -5,6 +5,7 @@ package planner
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -155,4 +156,30 @@ func TestSeriesLimitCountsOnlySeriesWithSamples(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, q.Exec(t.Context()).Err)
 	require.EqualValues(t, 80, q.Stats().Samples.TotalSeries)
+}
+
+// The streamed operand has more points than it has read samples, and the rest does not fit.
+func TestRejectionAfterStreaming(t *testing.T) {
+	engine := newBudget(t, 16*mib).newEngine(engineOptions(), true)
+	result := runQuery(t.Context(), t, engine, newTestData(t), `count_values("v", last_over_time(sparse[1h]))`, true)
+	require.ErrorContains(t, result.Err, "needs at least")
+}
+
+type timedOutIterator struct{ chunkenc.Iterator }
+
+func (timedOutIterator) Err() error { return fmt.Errorf("read chunk: %w", context.DeadlineExceeded) }
+
+func TestTimeoutInStorage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		data := &testData{onClose: func() {}, series: map[string][]storage.Series{"slow": {
+			sharedSeries{&storage.SeriesEntry{SampleIteratorFn: func(chunkenc.Iterator) chunkenc.Iterator {
+				time.Sleep(2 * engineOptions().Timeout)
+				return timedOutIterator{chunkenc.NewNopIterator()}
+			}}},
+		}}}
+		for _, streams := range []bool{false, true} {
+			result, _ := graph(t.Context(), t, newBudget(t, 1<<40).newEngine(engineOptions(), streams), data, "slow")
+			require.Equal(t, promql.ErrQueryTimeout("expression evaluation"), result.Err)
+		}
+	})
 }

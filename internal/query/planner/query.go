@@ -5,12 +5,14 @@ package planner
 
 import (
 	"context"
+	"errors"
 
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
+	"github.com/deucaliondb/deucalion/internal/query/stream"
 )
 
 // query connects a plan to a query of Prometheus's engine, for which it is the storage.Queryable.
@@ -71,8 +73,12 @@ func (q *query) run(ctx context.Context, read *admission.Read) *promql.Result {
 	if p.replaced != nil {
 		result = p.replaced.Finish(result)
 	}
-	if cause := read.Err(); result.Err != nil && cause != nil {
-		result.Err = cause // The engine knows only that the query was canceled.
+	switch cause := read.Err(); {
+	case result.Err == nil:
+	case cause != nil: // The engine knows only that the query was canceled.
+		result.Err = cause
+	case p.storage != nil && errors.Is(result.Err, context.DeadlineExceeded) && errors.Is(p.ctx.Err(), context.DeadlineExceeded):
+		result.Err = stream.ContextError(p.ctx) // The storage has noticed the timeout first.
 	}
 	return result
 }
