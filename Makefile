@@ -29,7 +29,7 @@ SHORTENED := awk 'FNR == 1 {all = 0} /^.*go:build !remove_all_sd/ {all = 1} /^fu
 PARALLEL := -parallel 8
 # The process-level tests that are part of "make test", and those that have their own target.
 ESSENTIAL := ./test/kill ./test/admin
-APART     := ./test/crash ./test/memory ./test/overload ./test/race
+APART     := ./test/crash ./test/differential ./test/memory ./test/overload ./test/race
 # These count scrapes at intervals of a few seconds or less, so they must not run beside a suite that
 # compiles or generates load. They need little CPU time themselves.
 SENSITIVE := ./test/sidebyside ./test/scrape ./test/pairs ./test/starts
@@ -71,7 +71,7 @@ NODE := $(shell node -e 'const [a, b] = process.versions.node.split(".").map(Num
 BUILT_PAGE := $(if $(NODE),$(PAGE))
 
 .DEFAULT_GOAL := help
-.PHONY: help build run cluster check format test test-all explore tidy compatibility long processes precompile race race-core race-nodes overload fuzz lint bench bench-failover bench-catchup bench-history e2e faults kill crash alerts simulation plants sidebyside pairs dedup-model memory recovery twin image image-root release release-test upgrade chart operator root-test page-test clean
+.PHONY: help build run cluster check format test test-all explore tidy compatibility long processes precompile race race-core race-nodes overload fuzz lint bench bench-failover bench-catchup bench-history e2e faults kill crash alerts simulation plants sidebyside pairs dedup-model differential memory recovery twin image image-root release release-test upgrade chart operator root-test page-test clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z][a-z0-9-]*:.*## /{printf "%-14s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
@@ -128,7 +128,7 @@ test-all: ## install dependencies and run the checks for every change; about 40 
 	test/scripts/test-all.sh
 
 # Each suite runs in its own make process, so that the others still run after one has failed.
-EXPLORED := twin simulation recovery crash pairs faults fuzz
+EXPLORED := twin differential simulation recovery crash pairs faults fuzz
 explore: ## run the randomized suites with new seeds, and the fuzzers; needs root; EXPLORED selects suites
 	@failed=; for suite in $(EXPLORED); do \
 	  DEUCALION_EXPLORE=1 $(MAKE) --no-print-directory $$suite || failed="$$failed $$suite"; \
@@ -265,6 +265,9 @@ recovery: ## kill nodes at random moments while they bootstrap a cluster
 
 dedup-model: ## run the model test of HA deduplication with DEUCALION_HA_RUNS (40) seeds; DEUCALION_HA_SEED repeats one
 	TMPDIR=$(UNITTMP) DEUCALION_HA_RUNS=$(DEUCALION_HA_RUNS) $(GO) test -tags remove_all_sd -timeout 60m -count 1 ./fsm/internal/hamodel
+
+differential: ## compare random queries with Prometheus's engine; DEUCALION_QUERY_SEED repeats a run
+	TMPDIR=$(UNITTMP) $(GO) test -tags remove_all_sd -timeout 0 -count 1 ./test/differential
 
 twin: ## run the full state machine tests, with DEUCALION_TWIN_RUNS (100) random logs for the model-based test
 	TMPDIR=$(UNITTMP) DEUCALION_TWIN_RUNS=$(DEUCALION_TWIN_RUNS) DEUCALION_TWIN_ENTRIES=$(DEUCALION_TWIN_ENTRIES) $(GO) test -timeout 120m -count 1 -v ./fsm

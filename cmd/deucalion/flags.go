@@ -158,7 +158,7 @@ func (o *options) queryFlags(app *kingpin.Application) {
 		Default("5m").SetValue((*model.Duration)(&o.server.Query.Engine.LookbackDelta))
 	app.Flag("query.timeout", "Maximum time a query may take before being aborted.").
 		Default("2m").SetValue((*model.Duration)(&o.server.Query.Engine.Timeout))
-	app.Flag("query.max-concurrency", "Maximum number of queries executed concurrently.").
+	app.Flag("query.max-concurrency", "Maximum number of queries executed concurrently. Rules have the same number of slots to themselves.").
 		Default("20").IntVar(&o.server.Query.MaxConcurrency)
 	app.Flag("query.max-samples", "Maximum number of samples a single query can load into memory. Note that queries will fail if they try to load more samples than this into memory, so this also limits the number of samples a query can return.").
 		Default("50000000").IntVar(&o.server.Query.Engine.MaxSamples)

@@ -111,6 +111,7 @@ suite "build" build
 # The tests in these jobs must have no deadlines in real time.
 start "precompile, lint, chart" precompile lint chart operator
 start "simulation" simulation LIVES="$lives" DEUCALION_SIMULATION_TIMEOUT=0
+start "differential queries" differential
 start "injected bugs, simulated time" plants CLOCK=simulated
 
 suite "compatibility" compatibility
@@ -138,5 +139,6 @@ DEUCALION_RACE=1 suite "crash points with race detector" crash DEUCALION_CRASH_R
 suite "unit tests with race detector" "$race"
 collect "precompile, lint, chart"
 collect "simulation"
+collect "differential queries"
 collect "injected bugs, simulated time"
 [ "$failures" -eq 0 ]
