@@ -41,14 +41,8 @@ func (p *plan) mayBatch() bool {
 	if !p.mayTakeOver() || p.Stats().Samples.EnablePerStepStats || p.statement.LookbackDelta < time.Millisecond {
 		return false
 	}
-	var hasSubquery, hasFixedTime bool
-	dependsOnRange := contains(p.statement.Expr, func(n parser.Node) bool {
+	return !fixesTimeInSubquery(p.statement.Expr, false) && !contains(p.statement.Expr, func(n parser.Node) bool {
 		switch n := n.(type) {
-		case *parser.VectorSelector:
-			hasFixedTime = hasFixedTime || n.Timestamp != nil
-			return n.Anchored || n.Smoothed
-		case *parser.SubqueryExpr:
-			hasSubquery, hasFixedTime = true, hasFixedTime || n.Timestamp != nil
 		case *parser.Call:
 			return n.Func.Name == "info"
 		case *parser.BinaryExpr: // The first step of a series decides whether it loses its name.
@@ -58,8 +52,23 @@ func (p *plan) mayBatch() bool {
 		}
 		return false
 	})
-	// In a subquery, the engine derives the offset for the @ modifier from the first step.
-	return !dependsOnRange && (!hasSubquery || !hasFixedTime)
+}
+
+// fixesTimeInSubquery reports whether n has the @ modifier on or in a subquery, where the engine
+// derives its offset from the first step. inside says whether there is a subquery above n.
+func fixesTimeInSubquery(n parser.Node, inside bool) bool {
+	switch n := n.(type) {
+	case *parser.VectorSelector:
+		return inside && n.Timestamp != nil
+	case *parser.SubqueryExpr:
+		return n.Timestamp != nil || fixesTimeInSubquery(n.Expr, true)
+	}
+	for child := range parser.ChildrenIter(n) {
+		if fixesTimeInSubquery(child, inside) {
+			return true
+		}
+	}
+	return false
 }
 
 // keepsOrder reports whether the engine returns the series of e in the order of their selection.

@@ -55,8 +55,9 @@ type streaming struct {
 	// largestRun is the part of buffers that holds the runs of series of further goroutines.
 	largestRun float64
 
-	cpus float64
-	kept bool // The whole result of the current node is in memory.
+	cpus  float64
+	kept  bool // The whole result of the current node is in memory.
+	ended bool // The engine takes over.
 }
 
 // add accounts for the node e with the result out.
@@ -68,6 +69,9 @@ func (s *streaming) add(e parser.Expr, g grid, out matrix) {
 		valueBytes       = 8
 		accumulatorBytes = 24
 	)
+	if s.ended = s.ended || stream.Ends(e); s.ended {
+		return
+	}
 	workers, pointBytes := max(1, min(s.cpus, out.series)), valueBytes+out.histogramBytes
 	s.buffers += out.series*bytesPerSeries + workers*g.steps*bytesPerStep + min(out.points, workers*g.steps)*out.histogramBytes
 	if _, aggregates := e.(*parser.AggregateExpr); aggregates {

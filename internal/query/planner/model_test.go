@@ -114,6 +114,7 @@ func TestLongSubqueriesAreRejectedBeforeTheyAllocate(t *testing.T) {
 		`avg_over_time((sum(missing) > bool 0 or vector(0))[60d:1s])`,
 		`avg_over_time(vector(1)[60d:1s])`,
 		`avg_over_time(missing[200y:1ms])`,
+		`avg_over_time((missing @ 0 * time())[200y:1ms])`,
 		`avg_over_time(avg_over_time(vector(time())[60d:1s])[1h:1m])`,
 	} {
 		var before, after runtime.MemStats

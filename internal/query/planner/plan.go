@@ -85,17 +85,17 @@ func (p *plan) prepare() error {
 
 	var (
 		result        matrix
+		s             streaming
 		needed, later float64
 	)
 	if p.mayStream() {
-		var s streaming
 		result, needed = p.estimate(&s)
 		p.streams, p.fixedBytes = needed <= available, toBytes(s.buffers)
 	}
 	switch {
 	case !p.streams:
 		result, needed = p.chooseBatches(available)
-	case !stream.Covers(p.statement.Expr):
+	case s.ended:
 		result, later = p.estimate(nil)
 	}
 	// The real need may be much lower, so this must neither cause a rejection nor delay a rule.
@@ -115,8 +115,8 @@ func (p *plan) mayStream() bool {
 	nodes := 0
 	tooLarge := contains(p.statement.Expr, func(parser.Node) bool { nodes++; return nodes > maxStreamedNodes })
 	isUnshared := func(s *selection) bool { return !s.shared }
-	return p.mayTakeOver() && !tooLarge && !slices.ContainsFunc(p.ordered, isUnshared) &&
-		!p.engine.opts.NoFastPaths && !p.engine.engineOpts.EnableDelayedNameRemoval
+	return p.mayTakeOver() && !tooLarge && p.statement.Expr.Type() != parser.ValueTypeMatrix &&
+		!slices.ContainsFunc(p.ordered, isUnshared) && !p.engine.opts.NoFastPaths && !p.engine.engineOpts.EnableDelayedNameRemoval
 }
 
 // mayTakeOver reports whether the planner can evaluate the query in place of the engine. Only the

@@ -12,21 +12,12 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 )
 
-// Covers reports whether all nodes of expr are implemented. The data can still make the engine take
-// over.
-func Covers(expr parser.Expr) bool {
-	if isSimpleScalar(expr) || vectorArgument(expr) != nil || expr.Type() == parser.ValueTypeString {
-		return true
+// Ends reports whether the engine takes over at the node n, whatever the data.
+func Ends(n parser.Expr) bool {
+	if call, ok := n.(*parser.Call); ok && call.Func.Name == "vector" && isConstant(call.Args[0]) {
+		return false // Its parent decides; see vectorArgument.
 	}
-	if expr.Type() != parser.ValueTypeMatrix && !implements(expr) {
-		return false
-	}
-	for child := range parser.ChildrenIter(expr) {
-		if !Covers(child.(parser.Expr)) {
-			return false
-		}
-	}
-	return true
+	return n.Type() != parser.ValueTypeString && !isRange(n) && !isSimpleScalar(n) && !implements(n)
 }
 
 // KeepsOperands reports whether the whole operands of n may be in memory, rather than a few series

@@ -132,6 +132,9 @@ func (e *evaluator) withScalar(n *parser.BinaryExpr, g *grid) *vector {
 	if !op.filters {
 		v = v.dropNames()
 	}
+	if v == nil {
+		return nil
+	}
 	numbers := make([]float64, g.steps)
 	for step := range numbers {
 		numbers[step] = scalarAt(scalar, g.time(step))

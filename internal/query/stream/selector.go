@@ -98,6 +98,7 @@ func (e *evaluator) subquery(n *parser.SubqueryExpr, g *grid) *vector {
 	if end < start {
 		return nil
 	}
+	e.allocate(sampleBytes * int((end-start)/interval)) // for the statistics of each step
 	inner := newGrid(start, end, interval, true)
 	e.subqueries = append(e.subqueries, subquery{n, inner, g})
 	return e.eval(&n.Expr, inner)
