@@ -13,6 +13,8 @@ type claimKey struct{}
 
 // WithClaim returns a context whose appenders commit c in the same log entry as their samples. Use
 // Appendable.Put to write to the key-value store without samples.
+//
+// c.Values is not copied, so the caller may change its elements until Commit.
 func WithClaim(ctx context.Context, c entry.WriteOptions) context.Context {
 	return context.WithValue(ctx, claimKey{}, c)
 }

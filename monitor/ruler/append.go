@@ -5,21 +5,21 @@ package ruler
 
 import (
 	"context"
-	"time"
+	"errors"
 
+	"github.com/prometheus/prometheus/model/histogram"
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 )
 
-// AppenderV2 implements storage.AppendableV2 for the rule manager. Each commit records the group as
-// the owner of its series. The same log entry updates the group's position and the rule's alerts,
-// if they have changed.
+// AppenderV2 implements storage.AppendableV2 for the rule manager, which opens one appender for each
+// rule.
 func (t *term) AppenderV2(ctx context.Context) storage.AppenderV2 {
 	e, ok := ctx.Value(evaluationKey{}).(*evaluation)
 	if !ok { // A group that was removed by a reload is writing its stale markers.
@@ -33,17 +33,29 @@ func (t *term) AppenderV2(ctx context.Context) storage.AppenderV2 {
 	}
 	pending, _ := e.notifications.LoadAndDelete(ctx)
 	n, _ := pending.(notification) // Recording rules have no notification.
-	group, state := e.state.group, t.ruler.opts.State
-	key := groupKey(group)
-	var changes kv.Changes
-	groupPositions.Set(&changes, key, position{Slot: e.slot, Interval: group.Interval(), Stored: e.state.stored.Load()})
+	e.lockResults()
 	for _, rule := range n.rules {
-		old, _, _ := storedAlerts.Get(state, rule.alertsID)
-		storedAlerts.Set(&changes, rule.alertsID, encodeAlerts(rule.AlertingRule, old))
+		e.results.storeAlertsLocked(rule)
 	}
-	changes.DropUnchanged(state)
-	values, _ := changes.Encoded() // Encoding a position cannot fail.
-	return ruleAppender{t.fencedAppender(ctx, entry.WriteOptions{Owner: ownerName(key), Values: values}), t, e, n.send}
+	return &ruleAppender{evaluation: e, send: n.send}
+}
+
+// makeRoom commits the current batch if a result with that many samples would not fit into it.
+func (e *evaluation) makeRoom(samples int) {
+	e.lockResults()
+	defer e.results.unlock()
+	if b := e.results.batch; b != nil && b.samples+samples > maxSharedSamples {
+		e.endRuleBeforeCommit()
+		e.results.commitLocked()
+	}
+}
+
+// lockResults locks the committer on behalf of a rule whose query has finished.
+func (e *evaluation) lockResults() {
+	if committing := len(e.results.mu) > 0; committing {
+		e.endRuleBeforeCommit()
+	}
+	e.results.lock()
 }
 
 // fencedAppender returns an appender whose commit is rejected once this term is over.
@@ -57,25 +69,50 @@ type discardingAppender struct{ storage.AppenderV2 }
 
 func (a discardingAppender) Commit() error { return a.Rollback() }
 
-// ruleAppender sends a rule's alerts after it has committed the rule's samples.
+// ruleAppender adds the results of one rule to the batch of its evaluation. It holds the lock of the
+// committer until Commit.
 type ruleAppender struct {
-	storage.AppenderV2
-	term       *term
 	evaluation *evaluation
 	send       func() // Nil if there is nothing to send.
+	// rejected is set if a sample may have hit the series limit. An appender reports that only once,
+	// so the next rule needs a new batch.
+	rejected bool
 }
 
-// Commit implements storage.AppenderTransaction. It first ends the crash-loop tracking, because the
-// rule can no longer crash this node. Commits are slow while nodes are crashing, so a rule that is
-// only waiting for the Raft log would be blamed wrongly.
-func (a ruleAppender) Commit() error {
-	if !a.term.ruler.opts.ConcurrentEvals {
-		a.evaluation.endRules()
+// Append implements storage.AppenderV2.
+func (a *ruleAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int64, v float64,
+	h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options,
+) (storage.SeriesRef, error) {
+	c := a.evaluation.results
+	for !c.batchLocked().series.add(ls) {
+		// An earlier rule has written the series, and appenders detect conflicts only with stored samples.
+		a.evaluation.endRuleBeforeCommit()
+		c.commitLocked()
 	}
+	c.batch.samples++
+	ref, err := c.batch.appender.Append(ref, ls, st, t, v, h, fh, o)
+	a.rejected = a.rejected || !committed(err)
+	return ref, err
+}
+
+// Commit implements storage.AppenderTransaction. Errors are reported by committer.close.
+func (a *ruleAppender) Commit() error {
+	c := a.evaluation.results
+	defer c.unlock()
+	a.evaluation.endRuleBeforeCommit()
 	if a.send != nil {
-		defer a.send()
+		b := c.batchLocked()
+		b.sends = append(b.sends, a.send)
 	}
-	state := a.evaluation.state
-	defer state.recordWait(state.group, time.Now())
-	return a.AppenderV2.Commit()
+	// The last rule commits, so that the duration that Prometheus reports for the group includes it.
+	if c.appended++; a.rejected || c.appended == len(c.state.group.Rules()) {
+		c.commitLocked()
+	}
+	return nil
+}
+
+// Rollback implements storage.AppenderTransaction. The rule manager never calls it.
+func (a *ruleAppender) Rollback() error {
+	a.evaluation.results.unlock()
+	return errors.ErrUnsupported
 }

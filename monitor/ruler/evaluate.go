@@ -43,8 +43,9 @@ type groupState struct {
 	// skip a slot. Rules may set it concurrently.
 	stalled atomic.Bool
 
-	group  *rules.Group // The group from which alerts was built.
-	alerts map[string][]alertingRule
+	group     *rules.Group // The group from which the maps below were built.
+	alerts    map[string][]alertingRule
+	selectors map[string][]labels.Selector
 }
 
 // alertingRule is an alerting rule with the ID under which its alerts are stored.
@@ -66,16 +67,18 @@ func (t *term) stateOfKey(key string) *groupState {
 	return t.groups[key]
 }
 
-// indexAlertingRules indexes the alerting rules of g by expression, because the expression is the
+// indexRules indexes the alerting rules and the selectors of g by expression, because that is the
 // only thing that identifies a rule in a call to rules.NotifyFunc.
-func (s *groupState) indexAlertingRules(g *rules.Group) {
+func (s *groupState) indexRules(g *rules.Group) {
 	if s.group == g {
 		return
 	}
-	s.group, s.alerts = g, map[string][]alertingRule{}
+	s.group, s.alerts, s.selectors = g, map[string][]alertingRule{}, map[string][]labels.Selector{}
 	for i, id := range ruleIDs(g) {
+		query := g.Rules()[i].Query()
+		expr := query.String()
+		s.selectors[expr] = selectorsOf(query)
 		if rule, ok := g.Rules()[i].(*rules.AlertingRule); ok {
-			expr := rule.Query().String()
 			s.alerts[expr] = append(s.alerts[expr], alertingRule{rule, alertsID(groupKey(g), id), templateSizeOf(rule)})
 		}
 	}
@@ -112,7 +115,7 @@ func (t *term) evaluate(ctx context.Context, g *rules.Group, ts time.Time) {
 			"group", g.Name(), "file", g.File(), "err", err)
 		return
 	}
-	s.indexAlertingRules(g)
+	s.indexRules(g)
 	slot := ts
 	if s.behind {
 		since := s.last
@@ -170,10 +173,11 @@ func (t *term) rewind(g *rules.Group, s *groupState, ahead time.Duration) {
 // during a leadership transfer.
 func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, slot time.Time) bool {
 	start := time.Now()
-	e := &evaluation{state: s, slot: slot}
+	e := &evaluation{state: s, slot: slot, results: t.newCommitter(s, slot)}
 	ctx = context.WithValue(ctx, evaluationKey{}, e)
 	rules.DefaultEvalIterationFunc(ctx, g, slot)
 	e.endRules()
+	e.results.close()
 	done := 0
 	// Rules without a known result. Rules with the same name share their series.
 	unknown := map[string]bool{}
@@ -195,7 +199,7 @@ func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, 
 	if done < len(g.Rules()) {
 		return done > 0
 	}
-	if err := t.finish(ctx, g, slot, unknown); err != nil && ctx.Err() == nil {
+	if err := t.finish(e, unknown); err != nil && ctx.Err() == nil {
 		t.logger.Warn("Cannot commit the stale markers and position of a rule group, will retry at the next evaluation",
 			"group", g.Name(), "file", g.File(), "err", err)
 	}
@@ -213,8 +217,9 @@ func committed(err error) bool {
 // Prometheus does this only for series that it has evaluated itself, which excludes those of
 // earlier leaders. The series of rules in unknown are left for the next evaluation. The commit also
 // records the group's position, in case no rule has done so.
-func (t *term) finish(ctx context.Context, g *rules.Group, slot time.Time, unknown map[string]bool) error {
-	at := timestamp.FromTime(slot.Add(-g.QueryOffset()))
+func (t *term) finish(e *evaluation, unknown map[string]bool) error {
+	g := e.state.group
+	at := timestamp.FromTime(e.slot.Add(-g.QueryOffset()))
 	owned := t.ruler.opts.State.Owned(ownerName(groupKey(g)), at)
 	if len(owned) > 0 && !t.stateOf(g).stored.Load() && !t.hasMajorityRules() {
 		// The other series may belong to rules that only this node lacks.
@@ -224,14 +229,14 @@ func (t *term) finish(ctx context.Context, g *rules.Group, slot time.Time, unkno
 		}
 		owned = slices.DeleteFunc(slices.Clone(owned), func(ls labels.Labels) bool { return !evaluated[ruleOf(ls)] })
 	}
-	app := t.AppenderV2(ctx)
+	app, _ := e.results.newAppender()
 	for _, ls := range owned {
 		if !unknown[ruleOf(ls)] {
 			// Rejected if the series has another writer by now.
 			_, _ = app.Append(0, ls, 0, at, math.Float64frombits(value.StaleNaN), nil, nil, storage.AppendV2Options{})
 		}
 	}
-	return app.Commit()
+	return e.results.commitAppender(app)
 }
 
 // ruleOf returns the name of the rule that recorded a series.
@@ -253,8 +258,9 @@ func (t *term) catchUp(g *rules.Group) {
 // evaluation is a single evaluation of a rule group. It is attached to the context that Prometheus
 // passes to the query, notify and append functions.
 type evaluation struct {
-	state *groupState
-	slot  time.Time
+	state   *groupState
+	slot    time.Time
+	results *committer
 
 	notifications sync.Map // Maps a rule's context to its notification.
 	queryCaches   sync.Map // Maps a rule's context to its queryCache.
@@ -263,20 +269,24 @@ type evaluation struct {
 	untrack []func()   // Each function ends the crash-loop tracking of one running rule.
 }
 
-// beginRule registers a rule with crash-loop protection, and fails if the rule is quarantined. If
-// rules run sequentially, it also marks the previous rule as finished.
+// beginRule registers a rule with crash-loop protection, and fails if the rule is quarantined.
 func (e *evaluation) beginRule(ctx context.Context, o Options, rule string) error {
 	done, err := o.Suspects.Begin(ctx, suspects.Rule, groupKey(e.state.group)+";"+rule)
 	if err != nil {
 		return err
 	}
-	if !o.ConcurrentEvals {
-		e.endRules()
-	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.untrack = append(e.untrack, done)
 	return nil
+}
+
+// endRuleBeforeCommit marks the latest rule as finished, if rules run sequentially. Commits are slow
+// while nodes are crashing, so a rule that is only waiting for the Raft log would be blamed wrongly.
+func (e *evaluation) endRuleBeforeCommit() {
+	if !e.results.term.ruler.opts.ConcurrentEvals {
+		e.endRules()
+	}
 }
 
 // endRules marks all rules that have begun as finished.

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
@@ -104,10 +105,11 @@ func TestFailoverKeepsSeriesOfOtherWriters(t *testing.T) {
 	require.Empty(t, s.live("ALERTS_FOR_STATE", 1))
 }
 
-// gatedGroup has a rule, half, that produces a series only while the series gate exists.
+// gatedGroup has a rule, half, that produces a series only while the series gate exists. It
+// reads the first rule, so the two are committed separately.
 const gatedGroup = `
   - {record: whole, expr: vector(1)}
-  - {record: half, expr: gate == 1}
+  - {record: half, expr: gate == whole}
   - {alert: Held, expr: vector(1)}
 `
 
@@ -130,17 +132,24 @@ func TestFailoverDuringEvaluation(t *testing.T) {
 
 // Some rules fail in the new leader's first evaluation. Their series must not be marked stale until
 // a successful evaluation shows that they are gone.
-func TestFailoverWithFailingRules(t *testing.T) {
-	s := newFailoverHarness(t, gatedGroup+`
+func TestFailoverWithFailingRules(t *testing.T) { synctest.Test(t, testFailoverWithFailingRules) }
+
+func testFailoverWithFailingRules(t *testing.T) {
+	s := newFailoverHarness(t, `
+  - {record: whole, expr: vector(1)}
+  - {record: half, expr: gate == on () whole} # Fails if whole has several series.
+  - {alert: Held, expr: vector(1)}
   - {alert: Twin, expr: 'label_replace(vector(1), "of", "one", "", "")'}
-  - {alert: Twin, expr: 'label_replace(vector(1), "of", "two", "", "")'}
+  - {alert: Twin, expr: 'label_replace(count(ALERTS), "of", "two", "", "")'}
 `)
 	s.write("gate", 0, 1)
 	s.evaluate("g", 0)
 	before := describe(s.alerts())
 	s.failOver()
+	s.write("gate", 1, 2)
+	s.write(`whole{of="other"}`, 1, 1)
 	s.commits.Store(0)
-	s.failCommit = func(commit int64) bool { return commit == 2 || commit == 5 }
+	s.failCommit = func(commit int64) bool { return commit == 3 } // The second rule named Twin.
 	s.evaluate("g", 1)
 	require.Len(t, s.fsm.Owned(ownerName(groupKey(s.group("g"))), s.slot("g", 1).UnixMilli()), 1+2, "want the series half and the two series of the second rule named Twin")
 	s.failCommit = nil

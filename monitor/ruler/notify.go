@@ -250,7 +250,7 @@ type notification struct {
 }
 
 // send implements rules.NotifyFunc. Prometheus calls it, then opens an appender with the same
-// context and commits it. The alerts are held until that commit, so that the next leader knows
+// context. The alerts are held until the rule's batch is committed, so that the next leader knows
 // every alert that Alertmanagers have received. They are sent even if the commit fails, because
 // they may be about the cause of the failure, such as full disks.
 func (t *term) send(ctx context.Context, expr string, alerts ...*rules.Alert) {
@@ -264,9 +264,13 @@ func (t *term) send(ctx context.Context, expr string, alerts ...*rules.Alert) {
 		a.ValidUntil = a.ValidUntil.Add(time.Since(a.LastSentAt))
 	}
 	e := ctx.Value(evaluationKey{}).(*evaluation)
-	e.notifications.Store(ctx, notification{rules: e.state.alerts[expr], send: func() {
-		if len(alerts) > 0 && t.ctx.Err() == nil {
-			rules.SendAlerts(t.notifier, t.config.Load().externalURL.String())(ctx, expr, alerts...)
+	n := notification{rules: e.state.alerts[expr]}
+	if len(alerts) > 0 {
+		n.send = func() {
+			if t.ctx.Err() == nil {
+				rules.SendAlerts(t.notifier, t.config.Load().externalURL.String())(ctx, expr, alerts...)
+			}
 		}
-	}})
+	}
+	e.notifications.Store(ctx, n)
 }

@@ -34,6 +34,7 @@ func (t *term) cachedQuery(ctx context.Context, cache queryCache, text string, a
 	if v, ok := cache[text]; ok {
 		return v, nil
 	}
+	ctx.Value(evaluationKey{}).(*evaluation).results.commitInputsOf(text)
 	v, err := t.engine(ctx, text, at)
 	if err == nil {
 		cache[text] = v
@@ -46,6 +47,8 @@ func (t *term) cachedQuery(ctx context.Context, cache queryCache, text string, a
 // recovered, so evaluateRule checks in advance everything that could fail there.
 func (t *term) evaluateRule(ctx context.Context, e *evaluation, cache queryCache, text string, at time.Time) (promql.Vector, error) {
 	detail := rules.FromOriginContext(ctx)
+	e.endRuleBeforeCommit() // The previous rule is still tracked if its query has failed.
+	e.results.commitInputsOf(text)
 	if err := e.beginRule(ctx, t.ruler.opts, detail.Name); err != nil {
 		return nil, err
 	}
@@ -66,5 +69,6 @@ func (t *term) evaluateRule(ctx context.Context, e *evaluation, cache queryCache
 			return nil, err
 		}
 	}
+	e.makeRoom(len(result))
 	return result, nil
 }

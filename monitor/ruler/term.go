@@ -19,21 +19,22 @@ import (
 
 // term holds everything that runs during one leadership term of this node.
 type term struct {
-	ruler      *Ruler
-	ctx        context.Context // Canceled when leadership is lost.
-	engine     rules.QueryFunc
-	logger     *slog.Logger
-	metrics    *prometheus.Registry // Metrics of the rule manager and the notifier.
-	notifier   *termNotifier
-	rules      *rules.Manager
-	islandMode bool // Whether this is island mode. See WithoutQuorum.
-	began      time.Time
-	notBefore  time.Time          // Earlier slots are not evaluated.
-	cancel     context.CancelFunc // Stops the background cleanup.
-	running    sync.WaitGroup
-	catchUps   sync.WaitGroup // Tracks catch-up evaluations, which run outside the groups' own loops.
-	config     atomic.Pointer[loadedConfig]
-	sources    atomic.Pointer[sources] // The groups of the latest update.
+	ruler        *Ruler
+	ctx          context.Context // Canceled when leadership is lost.
+	engine       rules.QueryFunc
+	logger       *slog.Logger
+	metrics      *prometheus.Registry // Metrics of the rule manager and the notifier.
+	groupMetrics *rules.Metrics
+	notifier     *termNotifier
+	rules        *rules.Manager
+	islandMode   bool // Whether this is island mode. See WithoutQuorum.
+	began        time.Time
+	notBefore    time.Time          // Earlier slots are not evaluated.
+	cancel       context.CancelFunc // Stops the background cleanup.
+	running      sync.WaitGroup
+	catchUps     sync.WaitGroup // Tracks catch-up evaluations, which run outside the groups' own loops.
+	config       atomic.Pointer[loadedConfig]
+	sources      atomic.Pointer[sources] // The groups of the latest update.
 	// updating has an element during an update. It is a channel for the same reason as
 	// termNotifier.mu: an update waits for the evaluations of the groups that it replaces.
 	updating chan struct{}
@@ -73,6 +74,7 @@ func (r *Ruler) newTerm(ctx context.Context, cfg *loadedConfig) (*term, error) {
 	if t.notifier, err = r.startNotifier(ctx, cfg, t.metrics); err != nil {
 		return nil, err
 	}
+	t.groupMetrics = rules.NewGroupMetrics(t.metrics)
 	t.rules = t.newManager(cfg)
 	r.metrics.term.Add(t.metrics)
 	if err := t.start(); err != nil {
@@ -100,7 +102,7 @@ func (t *term) newManager(cfg *loadedConfig) *rules.Manager {
 		DefaultRuleQueryOffset: func() time.Duration { return t.config.Load().queryOffset },
 		MaxConcurrentEvals:     o.MaxConcurrentEvals,
 		ConcurrentEvalsEnabled: o.ConcurrentEvals,
-		Metrics:                rules.NewGroupMetrics(t.metrics),
+		Metrics:                t.groupMetrics,
 		FeatureRegistry:        o.Features,
 		Parser:                 o.Parser,
 	})

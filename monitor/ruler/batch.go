@@ -1,0 +1,170 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ruler
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/prometheus/prometheus/rules"
+	"github.com/prometheus/prometheus/storage"
+
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/kv"
+)
+
+// A commit takes about two disk syncs, so the rules of a group share commits. Their results collect
+// in a batch, which is committed after the last rule, after maxCommitDelay, and before a rule reads
+// or writes one of its series. A rule therefore sees the same data as if each had committed alone.
+
+const (
+	// maxCommitDelay limits how long the samples and alerts of a rule wait for later rules.
+	maxCommitDelay = 250 * time.Millisecond
+	// maxSharedSamples keeps a batch within one log entry, so that the results of a rule become
+	// visible together. It allows for the second series of each alert, and for stale markers.
+	maxSharedSamples = entry.MaxSamples / 2
+	// maxSharedStateBytes limits the alert state of several rules in one batch. Unlike samples, it
+	// cannot be split into several log entries.
+	maxSharedStateBytes = 256 << 10
+)
+
+// resultBatch holds the uncommitted results of consecutive rules.
+type resultBatch struct {
+	appender   storage.AppenderV2
+	series     seriesIndex
+	values     map[string][]byte // Committed by appender.
+	stateBytes int
+	samples    int
+	sends      []func() // Each function sends the alerts of one rule.
+	timer      *time.Timer
+}
+
+// committer commits the results of one evaluation of a group.
+type committer struct {
+	term  *term
+	state *groupState
+	slot  time.Time
+
+	// mu protects the fields below. It is held during a commit, and while a rule appends. It is a
+	// channel for the same reason as termNotifier.mu.
+	mu       chan struct{}
+	batch    *resultBatch     // Nil if there is nothing to commit.
+	appended int              // The number of rules that have appended their results.
+	failed   map[string]error // The errors of commits, by the names of the rules that lost samples.
+}
+
+func (t *term) newCommitter(s *groupState, slot time.Time) *committer {
+	return &committer{term: t, state: s, slot: slot, mu: make(chan struct{}, 1), failed: map[string]error{}}
+}
+
+func (c *committer) lock()   { c.mu <- struct{}{} }
+func (c *committer) unlock() { <-c.mu }
+
+// newAppender returns an appender that records the group as the owner of its series. Its commit
+// also writes the returned values, which include the group's position if that has changed.
+func (c *committer) newAppender() (storage.AppenderV2, map[string][]byte) {
+	key := groupKey(c.state.group)
+	var changes kv.Changes
+	groupPositions.Set(&changes, key, position{Slot: c.slot, Interval: c.state.group.Interval(), Stored: c.state.stored.Load()})
+	changes.DropUnchanged(c.term.ruler.opts.State)
+	encoded, _ := changes.Encoded() // Encoding a position cannot fail.
+	values := map[string][]byte{}
+	maps.Copy(values, encoded)
+	return c.term.fencedAppender(c.term.ctx, entry.WriteOptions{Owner: ownerName(key), Values: values}), values
+}
+
+// batchLocked returns the current batch, and starts one if there is none.
+func (c *committer) batchLocked() *resultBatch {
+	if c.batch == nil {
+		b := &resultBatch{series: seriesIndex{}}
+		b.appender, b.values = c.newAppender()
+		b.timer = time.AfterFunc(maxCommitDelay, func() { c.commitIf(func(current *resultBatch) bool { return current == b }) })
+		c.batch = b
+	}
+	return c.batch
+}
+
+// storeAlertsLocked adds the alerts of a rule to the batch, if they have changed.
+func (c *committer) storeAlertsLocked(rule alertingRule) {
+	key := storedAlerts.Key(rule.alertsID).Name()
+	if c.batch != nil {
+		delete(c.batch.values, key) // Added for an earlier rule with the same expression.
+	}
+	old := c.term.ruler.opts.State.Value(key)
+	value := encodeAlerts(rule.AlertingRule, old)
+	if bytes.Equal(old, value) {
+		return
+	}
+	if c.batch != nil && c.batch.stateBytes+len(value) > maxSharedStateBytes {
+		c.commitLocked()
+	}
+	b := c.batchLocked()
+	b.values[key] = value
+	b.stateBytes += len(value)
+}
+
+// commitIf commits the current batch if there is one and needed returns true for it.
+func (c *committer) commitIf(needed func(*resultBatch) bool) {
+	c.lock()
+	defer c.unlock()
+	if c.batch != nil && needed(c.batch) {
+		c.commitLocked()
+	}
+}
+
+// commitInputsOf commits the current batch if the query may read one of its series.
+func (c *committer) commitInputsOf(query string) {
+	c.commitIf(func(b *resultBatch) bool {
+		selectors, isRule := c.state.selectors[query]
+		if !isRule {
+			if expr, err := c.term.Parse(query); err == nil { // The engine reports the error.
+				selectors = selectorsOf(expr)
+			}
+		}
+		return slices.ContainsFunc(selectors, b.series.matches)
+	})
+}
+
+// commitLocked commits the current batch, if any, and then sends its alerts. See term.send.
+func (c *committer) commitLocked() {
+	b, g := c.batch, c.state.group
+	if b == nil {
+		return
+	}
+	c.batch = nil
+	b.timer.Stop()
+	if err := c.commitAppender(b.appender); err != nil {
+		g.Logger().Warn("Rule sample appending failed", "err", err)
+		for _, series := range b.series {
+			for _, ls := range series {
+				c.failed[ruleOf(ls)] = err
+			}
+		}
+	}
+	for _, send := range b.sends {
+		send()
+	}
+}
+
+func (c *committer) commitAppender(app storage.AppenderV2) error {
+	defer c.state.recordWait(c.state.group, time.Now())
+	return app.Commit()
+}
+
+// close commits the remaining results, and reports each failed commit on its rules as Prometheus
+// would have. Prometheus does not repeat the stale markers of such a commit, but term.finish does.
+func (c *committer) close() {
+	c.lock()
+	defer c.unlock()
+	c.commitLocked()
+	for _, rule := range c.state.group.Rules() {
+		if err := c.failed[rule.Name()]; err != nil {
+			rule.SetHealth(rules.HealthBad)
+			rule.SetLastError(err)
+			c.term.groupMetrics.EvalFailures.WithLabelValues(groupKey(c.state.group)).Inc()
+		}
+	}
+}
