@@ -30,6 +30,10 @@ type groupState struct {
 	// stored is set for a group from the replicated state. All nodes agree on such a group, so
 	// deleting its series and alerts needs no majority for the rule files.
 	stored atomic.Bool
+	// retired is the group that must not be evaluated anymore, and interrupt cancels the queries of
+	// the latest evaluation. See term.retire.
+	retired   atomic.Pointer[rules.Group]
+	interrupt atomic.Pointer[context.CancelFunc]
 
 	// evaluating has an element during an evaluation, and protects the fields below. It is a channel
 	// for the same reason as termNotifier.mu.
@@ -92,6 +96,13 @@ func (t *term) evaluate(ctx context.Context, g *rules.Group, ts time.Time) {
 	s := t.stateOf(g)
 	s.evaluating <- struct{}{}
 	defer func() { <-s.evaluating }()
+	ctx, interrupt := context.WithCancel(ctx)
+	defer interrupt()
+	s.interrupt.Store(&interrupt)
+	if s.retired.Load() == g {
+		s.behind = s.behind || !s.last.IsZero() && !ts.Before(t.notBefore) // Its successor evaluates the slot.
+		return
+	}
 	if ahead := s.last.Sub(ts); ahead > g.Interval()+clockSkew {
 		t.rewind(g, s, ahead+g.Interval())
 	}
@@ -185,7 +196,7 @@ func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, 
 		if errors.Is(rule.LastError(), cluster.ErrNoLeader) {
 			return false
 		}
-		reached := !rule.GetEvaluationTimestamp().Before(start)
+		reached := !rule.GetEvaluationTimestamp().Before(start) && !errors.Is(rule.LastError(), errInterrupted)
 		if reached {
 			done++
 		}

@@ -46,6 +46,9 @@ func (t *term) cachedQuery(ctx context.Context, cache queryCache, text string, a
 // Prometheus then builds series and alerts from the result in a goroutine where a panic cannot be
 // recovered, so evaluateRule checks in advance everything that could fail there.
 func (t *term) evaluateRule(ctx context.Context, e *evaluation, cache queryCache, text string, at time.Time) (promql.Vector, error) {
+	if ctx.Err() != nil {
+		return nil, errInterrupted
+	}
 	detail := rules.FromOriginContext(ctx)
 	e.endRuleBeforeCommit() // The previous rule is still tracked if its query has failed.
 	e.results.commitInputsOf(text)
@@ -68,6 +71,9 @@ func (t *term) evaluateRule(ctx context.Context, e *evaluation, cache queryCache
 		if err := t.checkAlertSizes(ctx, rule, result, e.slot, cache); err != nil {
 			return nil, err
 		}
+	}
+	if ctx.Err() != nil { // Templates would put the error of a canceled query into the alerts.
+		return nil, errInterrupted
 	}
 	e.makeRoom(len(result))
 	return result, nil

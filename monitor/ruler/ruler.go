@@ -105,6 +105,7 @@ type Ruler struct {
 	agreement *agreed.Registry
 	stored    *storedLoader
 	watching  sync.WaitGroup // Tracks watchStored and followAgreement.
+	queries   sync.WaitGroup // Tracks the queries of rules, which can outlast their term.
 
 	applyMu sync.Mutex    // Held while a configuration is applied. Protects the two below.
 	loaded  *loadedConfig // The files. Nil before the first ApplyConfig.
@@ -260,10 +261,10 @@ func (r *Ruler) confirmLeaderRetrying(ctx context.Context, retryFor time.Duratio
 	}
 }
 
-// Stop permanently stops evaluation, after the rules in flight have finished. If this node is the
-// leader and Options.Drain is set, it then sends the queued alerts for up to 10 seconds. Call Stop
-// before transferring leadership, because only the leader sends alerts. Canceling ctx aborts both
-// steps.
+// Stop permanently stops evaluation, and gives the groups in flight a second to finish. If this node
+// is the leader and Options.Drain is set, it then sends the queued alerts for up to 10 seconds. Call
+// Stop before transferring leadership, because only the leader sends alerts. Canceling ctx aborts
+// both steps.
 func (r *Ruler) Stop(ctx context.Context) {
 	defer context.AfterFunc(ctx, r.abort)()
 	r.stop()
@@ -272,6 +273,7 @@ func (r *Ruler) Stop(ctx context.Context) {
 	r.discovery.cancel()
 	r.discovery.wg.Wait()
 	r.watching.Wait()
+	r.queries.Wait()
 }
 
 // Evaluates returns nil if this node evaluates rules and a quorum confirms its leadership after the

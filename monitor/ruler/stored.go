@@ -84,7 +84,6 @@ func (r *Ruler) watchStored() {
 func (r *Ruler) applyStored(t *term) (restart bool) {
 	r.applyMu.Lock()
 	defer r.applyMu.Unlock()
-	t.catchUps.Wait() // The update copies the state of the groups, which must not be evaluating.
 	if err := t.update(); err != nil {
 		r.metrics.failures.Inc()
 		r.logger.Error("Cannot apply the stored rule groups, restarting rule evaluation", "err", err)
@@ -96,6 +95,7 @@ func (r *Ruler) applyStored(t *term) (restart bool) {
 // sources holds the groups of the rule files together with the stored groups. The namespace of a
 // stored group serves as its file name, because Grafana matches the two.
 type sources struct {
+	interval time.Duration                  // The default for the groups.
 	groups   map[string]*rulefmt.RuleGroups // By file name.
 	isStored map[string]bool                // Has the key of every group in groups.
 	stored   []rulegroups.Status            // Includes the groups that could not be loaded.
@@ -197,7 +197,7 @@ func (l *storedLoader) load(cfg *loadedConfig) *sources {
 }
 
 func (l *storedLoader) loadLocked(cfg *loadedConfig) *sources {
-	out := &sources{groups: map[string]*rulefmt.RuleGroups{}, isStored: map[string]bool{}}
+	out := &sources{interval: cfg.interval, groups: map[string]*rulefmt.RuleGroups{}, isStored: map[string]bool{}}
 	for file, content := range cfg.groups {
 		out.groups[file] = &rulefmt.RuleGroups{Groups: slices.Clip(content.Groups)}
 		for _, g := range content.Groups {

@@ -66,7 +66,7 @@ func (r *Ruler) newTerm(ctx context.Context, cfg *loadedConfig) (*term, error) {
 	t := &term{
 		ruler: r, ctx: ctx, islandMode: withoutQuorum(ctx), logger: r.logger,
 		groups: map[string]*groupState{}, metrics: prometheus.NewRegistry(), began: time.Now(),
-		engine: rules.EngineQueryFunc(r.opts.Engine, r.opts.Source), updating: make(chan struct{}, 1),
+		engine: r.interruptible(rules.EngineQueryFunc(r.opts.Engine, r.opts.Source)), updating: make(chan struct{}, 1),
 		restart: make(chan struct{}, 1),
 	}
 	t.config.Store(cfg)
@@ -138,7 +138,6 @@ func (t *term) apply(cfg *loadedConfig) error {
 	if err := t.notifier.applyConfig(cfg.conf); err != nil {
 		return fmt.Errorf("notifier: %w", err)
 	}
-	t.catchUps.Wait() // The update copies the state of the groups, which must not be evaluating.
 	old := t.config.Swap(cfg)
 	if err := t.update(); err != nil {
 		t.config.Store(old)
@@ -157,7 +156,12 @@ func (t *term) update() error {
 		t.stateOfKey(key).stored.Store(stored)
 	}
 	old := t.sources.Swap(next)
-	if err := t.updateManager(next.files()); err != nil {
+	outdated, err := t.outdatedGroups(old)
+	if err == nil {
+		t.retire(outdated)
+		err = t.updateManager(next.files()) // Succeeds, because every file has been loaded before.
+	}
+	if err != nil {
 		t.sources.Store(old)
 		return err
 	}
@@ -186,6 +190,7 @@ func (t *term) requestRestart() {
 
 // stop stops all work of the term and waits for it to finish.
 func (t *term) stop() {
+	t.retire(t.rules.RuleGroups())
 	t.rules.Stop()
 	t.cancel()
 	t.catchUps.Wait()
