@@ -90,8 +90,9 @@ func (c *committer) batchLocked() *resultBatch {
 // storeAlertsLocked adds the alerts of a rule to the batch, if they have changed.
 func (c *committer) storeAlertsLocked(rule alertingRule) {
 	key := storedAlerts.Key(rule.alertsID).Name()
-	if c.batch != nil {
-		delete(c.batch.values, key) // Added for an earlier rule with the same expression.
+	if b := c.batch; b != nil { // An earlier rule with the same expression may have added the key.
+		b.stateBytes -= len(b.values[key])
+		delete(b.values, key)
 	}
 	old := c.term.ruler.opts.State.Value(key)
 	value := encodeAlerts(rule.AlertingRule, old)

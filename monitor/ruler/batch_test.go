@@ -5,7 +5,9 @@ package ruler
 
 import (
 	"context"
+	"encoding/hex"
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"sync"
 	"testing"
@@ -84,14 +86,14 @@ func TestRulesReadEarlierResults(t *testing.T) {
 	for _, reader := range []string{
 		`expr: first`, `expr: '{of="first"}'`, `expr: '{__name__=~"fir.+"}'`, `expr: 'max_over_time(first[1s:1ms])'`,
 		`expr: ALERTS`, `expr: 'ALERTS_FOR_STATE{alertname=~"F.*"}'`,
-		`expr: vector(1), labels: {missed: '{{ if not (query "first") }}yes{{ end }}'}`,
+		`expr: vector(1), labels: {found: '{{ query "first" | len }}'}`,
 	} {
 		s := newFailoverHarness(t, `
   - {record: first, expr: vector(1), labels: {of: first}}
   - {alert: First, expr: vector(1)}
   - {alert: Reader, `+reader+"}\n")
 		s.evaluate("g", 0)
-		require.Len(t, s.live(`ALERTS{alertname="Reader",missed=""}`, 0), 1, reader)
+		require.Len(t, s.live(`ALERTS{alertname="Reader",found=~"1|"}`, 0), 1, reader)
 	}
 }
 
@@ -141,7 +143,9 @@ func TestLargeResultsAreNotSplit(t *testing.T) {
 }
 
 func TestLargeAlertsDoNotShareAnEntry(t *testing.T) {
-	s := newFailoverHarness(t, numbered(3, "{alert: A#, expr: vector(#), annotations: {text: "+strings.Repeat("x", maxSharedStateBytes/2)+"}}"))
+	incompressible := make([]byte, maxSharedStateBytes/2)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(incompressible)
+	s := newFailoverHarness(t, numbered(3, "{alert: A#, expr: vector(#), annotations: {text: "+hex.EncodeToString(incompressible)+"}}"))
 	require.Equal(t, 3, s.entriesOf(0))
 }
 
