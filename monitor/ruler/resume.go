@@ -86,7 +86,7 @@ func (t *term) firstScrapeDelay() time.Duration {
 // hasMigratedAlerts reports whether the storage has recent ALERTS_FOR_STATE series. If the cluster
 // has never evaluated a rule, they come from a Prometheus server whose data was migrated.
 func (t *term) hasMigratedAlerts(now time.Time) bool {
-	q, err := t.ruler.opts.Source.Querier(now.Add(-t.ruler.opts.OutageTolerance).UnixMilli(), now.UnixMilli())
+	q, err := t.ruler.opts.LocalSource.Querier(now.Add(-t.ruler.opts.OutageTolerance).UnixMilli(), now.UnixMilli())
 	if err != nil {
 		return false
 	}

@@ -64,6 +64,9 @@ type Options struct {
 	State      State
 	Source     storage.Queryable
 	Engine     promql.QueryEngine
+	// LocalSource is Source without object storage and remote reads. Alerts are restored from it, so
+	// that a term starts while those are down. Optional: the default is Source.
+	LocalSource storage.Queryable
 	// Watcher signals changes of the rule groups that are stored in State. Optional: without it,
 	// they take effect with the next reload or term.
 	Watcher kv.Watcher
@@ -123,6 +126,9 @@ type Ruler struct {
 // New returns a Ruler, registers its metrics and starts Alertmanager discovery. No rules are
 // evaluated before the first ApplyConfig. The caller must call Stop.
 func New(o Options) (*Ruler, error) {
+	if o.LocalSource == nil {
+		o.LocalSource = o.Source
+	}
 	r := &Ruler{opts: o, agreement: agreed.Of(o.Peers), logger: o.Logger.With("component", "rules"), configured: make(chan struct{})}
 	r.stopping, r.stop = context.WithCancel(context.Background())
 	r.aborted, r.abort = context.WithCancel(context.Background())

@@ -79,3 +79,13 @@ func TestCatchUpYieldsToCurrentSlot(t *testing.T) {
 		require.EqualValues(t, 17, testutil.ToFloat64(s.ruler.metrics.abandoned))
 	})
 }
+
+func TestTermStartsWhileRemoteStorageHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newFailoverHarness(t, tickGroup)
+		s.stallSelects("ALERTS_FOR_STATE", func() { time.Sleep(time.Minute) })
+		start := time.Now()
+		s.failOver()
+		require.Zero(t, time.Since(start))
+	})
+}

@@ -95,7 +95,7 @@ func (t *term) newManager(cfg *loadedConfig) *rules.Manager {
 		AppendableV2:           t,
 		Logger:                 t.logger.With("component", "rule manager"),
 		ResendDelay:            o.ResendDelay,
-		Queryable:              o.Source, // This field and the next two are for Group.RestoreForState.
+		Queryable:              o.LocalSource, // This field and the next two are for Group.RestoreForState.
 		OutageTolerance:        o.OutageTolerance,
 		ForGracePeriod:         o.ForGracePeriod,
 		GroupLoader:            t,
