@@ -93,8 +93,8 @@ func (r *Reader) ApplyConfig(file *config.Config) error {
 		for name, value := range rr.RequiredMatchers {
 			required = append(required, labels.MustNewMatcher(labels.MatchEqual, string(name), string(value)))
 		}
-		endpoints = append(endpoints,
-			remote.NewSampleAndChunkQueryableClient(recoveringClient{client}, external, required, rr.ReadRecent, r.localStart))
+		client = &failFastClient{ReadClient: recoveringClient{client}}
+		endpoints = append(endpoints, remote.NewSampleAndChunkQueryableClient(client, external, required, rr.ReadRecent, r.localStart))
 	}
 	r.endpoints.Store(&endpoints)
 	return nil
