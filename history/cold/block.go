@@ -36,10 +36,17 @@ type block struct {
 	index  *pages.Object
 	chunks []*pages.Object
 
-	mu     sync.Mutex // guards the fields below
-	users  int
-	used   time.Time
-	opened *openIndex // nil until a query needs it
+	mu      sync.Mutex // guards the fields below; not held while waiting for the bucket
+	users   int
+	used    time.Time
+	opened  *openIndex   // nil until a query needs it
+	opening *openAttempt // nil unless a query is opening the index
+}
+
+// openAttempt is one query's attempt to open an index.
+type openAttempt struct {
+	done chan struct{} // closed after err is set
+	err  error         // nil if that query was canceled, so that another one takes over
 }
 
 // openIndex is the index reader that all queries of a block share.
@@ -62,17 +69,50 @@ func newBlock(c *pages.Cache, headers string, of catalog.Block) *block {
 }
 
 // acquire opens the index if necessary and returns it. The caller must call release afterwards.
+// Concurrent callers share one attempt, so that they do not fail one after another in an outage.
 func (b *block) acquire(ctx context.Context) (*openIndex, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.opened == nil {
-		if err := b.openLocked(ctx); err != nil {
+	for b.opened == nil {
+		step := b.awaitOpenLocked
+		if b.opening == nil {
+			step = b.attemptOpenLocked
+		}
+		if err := step(ctx); err != nil {
 			return nil, fmt.Errorf("block %s: %w", b.id, err)
 		}
 	}
 	b.users++
 	b.used = time.Now()
 	return b.opened, nil
+}
+
+// attemptOpenLocked opens the index. It releases b.mu meanwhile.
+func (b *block) attemptOpenLocked(ctx context.Context) error {
+	a := &openAttempt{done: make(chan struct{})}
+	defer close(a.done)
+	b.opening = a
+	b.mu.Unlock()
+	opened, err := b.open(ctx)
+	b.mu.Lock()
+	b.opened, b.opening = opened, nil
+	if ctx.Err() == nil {
+		a.err = err
+	}
+	return err
+}
+
+// awaitOpenLocked waits for the attempt of another query. It releases b.mu meanwhile.
+func (b *block) awaitOpenLocked(ctx context.Context) error {
+	a := b.opening
+	b.mu.Unlock()
+	defer b.mu.Lock()
+	select {
+	case <-a.done:
+		return a.err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
 }
 
 func (b *block) release() {
@@ -103,7 +143,7 @@ func (b *block) close() {
 func (b *block) drop() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.users > 0 {
+	if b.users > 0 || b.opening != nil {
 		return false
 	}
 	b.close()
@@ -111,21 +151,21 @@ func (b *block) drop() bool {
 	return true
 }
 
-// openLocked opens the index, after downloading the header if there is no local copy.
-func (b *block) openLocked(ctx context.Context) (err error) {
+// open opens the index, after downloading the header if there is no local copy.
+func (b *block) open(ctx context.Context) (_ *openIndex, err error) {
 	defer catch(&err)
 	if b.index == nil || b.index.Size < tocSize {
-		return fmt.Errorf("%w: its index was missing when the bucket was last listed", pages.ErrCorrupt)
+		return nil, fmt.Errorf("%w: its index was missing when the bucket was last listed", pages.ErrCorrupt)
 	}
 	for attempt := range 2 { // If the local copy is corrupt, download the header again.
 		x := &indexBytes{window: newWindow(b.cache, b.index, indexPages)}
 		if _, err := os.Stat(b.header); err != nil || attempt > 0 {
 			if err := x.writeHeader(ctx, b.header); err != nil {
-				return err
+				return nil, err
 			}
 		}
 		if x.file, err = fileutil.OpenMmapFile(b.header); err != nil {
-			return err
+			return nil, err
 		}
 		x.header = x.file.Bytes()
 		var r *index.Reader
@@ -134,13 +174,12 @@ func (b *block) openLocked(ctx context.Context) (err error) {
 		} else if err = x.parseTOC(x.header[len(x.header)-tocSize:]); err == nil {
 			// NewReader verifies all checksums in the header.
 			if r, err = index.NewReader(x, index.DecodePostingsRaw); err == nil {
-				b.opened = &openIndex{r, x}
-				return nil
+				return &openIndex{r, x}, nil
 			}
 		}
 		err = errors.Join(fmt.Errorf("%w: %w", pages.ErrCorrupt, err), x.file.Close())
 	}
-	return err
+	return nil, err
 }
 
 // byteSlice implements index.ByteSlice for a section of an index that is decoded on its own.

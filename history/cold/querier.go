@@ -96,7 +96,7 @@ func (q *querier) each(ctx context.Context, mint, maxt int64, partial bool, f fu
 		defer cancel()
 	}
 	errs := make([]error, len(q.blocks))
-	var work errgroup.Group
+	work, failed := errgroup.WithContext(context.Background())
 	work.SetLimit(maxConcurrentBlocks)
 	for i, b := range q.blocks {
 		if !b.Overlaps(mint, maxt) {
@@ -104,6 +104,9 @@ func (q *querier) each(ctx context.Context, mint, maxt int64, partial bool, f fu
 		}
 		if deletes := q.catalog.Hiding(b); !deletes.CoversBlock(b) {
 			work.Go(func() error {
+				if !partial && failed.Err() != nil {
+					return nil // Wait returns the first error.
+				}
 				errs[i] = q.visit(ctx, opening, b, mint, maxt, func(r *reader) error { return f(i, r, r.source(b, deletes)) })
 				return errs[i]
 			})

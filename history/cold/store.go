@@ -16,6 +16,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/oklog/ulid/v2"
@@ -117,7 +118,8 @@ func (s *Store) Tidy(c catalog.Catalog) {
 	}
 	es, err := os.ReadDir(s.headers())
 	for _, e := range es {
-		if id, e2 := ulid.ParseStrict(e.Name()); e2 != nil || !wanted[e.Name()] && s.blocks[id] == nil {
+		// The temporary file of a known block may be a download in progress.
+		if id, e2 := ulid.ParseStrict(strings.TrimSuffix(e.Name(), durable.TmpSuffix)); e2 != nil || !wanted[e.Name()] && s.blocks[id] == nil {
 			err = errors.Join(err, os.Remove(filepath.Join(s.headers(), e.Name())))
 		}
 	}
