@@ -14,16 +14,14 @@ import (
 	"os"
 	"strings"
 
-	"github.com/go-kit/log"
 	"github.com/thanos-io/objstore"
-	"github.com/thanos-io/objstore/providers/azure"
 	"go.yaml.in/yaml/v2"
 
 	"github.com/deucaliondb/deucalion/history/bucket/internal/provider"
 )
 
-// Open opens the bucket that text describes, in the YAML format of Thanos. Some providers need the
-// network to open a bucket, and return a net.Error if it is down. Unknown and misplaced keys
+// Open opens the bucket that text describes, in the YAML format of Thanos. It sends no request to
+// the bucket, so an error means that the configuration is unusable. Unknown and misplaced keys
 // are errors. Valid settings that have no effect are logged to the default logger.
 //
 // On every provider, errors name the operation and the object, and deleting a missing object
@@ -50,7 +48,7 @@ func openConfig(text []byte, logger *slog.Logger) (objstore.Bucket, error) {
 	case string(objstore.GCS):
 		b, err = provider.NewGCS(config, component, logger)
 	case string(objstore.AZURE):
-		b, err = azure.NewBucket(log.NewNopLogger(), config, component, nil)
+		b, err = provider.NewAzure(config, component)
 	case string(objstore.FILESYSTEM):
 		// The prefix is part of the root directory, so that a broken prefix does not look empty.
 		b, err = provider.NewFilesystemFromConfig(config, c.Prefix)

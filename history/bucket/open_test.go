@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/minio/minio-go/v7/pkg/signer"
@@ -103,4 +104,46 @@ func TestS3SignatureVersion(t *testing.T) {
 		b := openMockS3(t, server, fmt.Sprint("signature_version2: ", v2))
 		require.NoError(t, b.Upload(t.Context(), "x", strings.NewReader("samples")))
 	}
+}
+
+func openMockAzure(t *testing.T, server *httptest.Server, more string) objstore.Bucket {
+	t.Helper()
+	b, _ := openLogged(t, "type: AZURE\nconfig: {container: metrics, storage_account: a, pipeline_config: {retry_delay: 1ms}, "+
+		"storage_connection_string: 'AccountName=a;AccountKey=Zm9v;BlobEndpoint=%s/a', %s}", server.URL, more)
+	return b
+}
+
+// A node opens its bucket before it starts to scrape and alert.
+func TestOpenSendsNoRequest(t *testing.T) {
+	handler := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { t.Errorf("request: %s %s", r.Method, r.URL) })
+	server := httptest.NewServer(handler)
+	defer server.Close()
+	openMockS3(t, server, "")
+	openMockAzure(t, server, "")
+	openGCS(t, handler, "")
+}
+
+func TestAzureCreatesContainerOnFirstUse(t *testing.T) {
+	var exists atomic.Bool
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		switch {
+		case r.Method == http.MethodPut && r.URL.Path == "/a/metrics":
+			exists.Store(true)
+			w.WriteHeader(http.StatusCreated)
+		case exists.Load():
+			assert.Equal(t, "samples", string(body))
+			w.WriteHeader(http.StatusCreated)
+		default:
+			w.Header().Set("X-Ms-Error-Code", "ContainerNotFound")
+			w.WriteHeader(http.StatusNotFound)
+		}
+	}))
+	defer server.Close()
+	upload := func(b objstore.Bucket) error { return b.Upload(t.Context(), "x", strings.NewReader("samples")) }
+	require.ErrorContains(t, upload(openMockAzure(t, server, "storage_create_container: false")), "ContainerNotFound")
+	b := openMockAzure(t, server, "max_retries: 1")
+	require.NoError(t, upload(b))
+	exists.Store(false)
+	require.ErrorContains(t, upload(b), "ContainerNotFound", "a lost container is not replaced")
 }

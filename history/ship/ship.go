@@ -116,8 +116,7 @@ func Start(o Options) error {
 	return nil
 }
 
-// open returns the bucket, opening it on first use. Some providers can only open a bucket while it
-// is reachable.
+// open returns the bucket, opening it on first use.
 func (s *shipper) open() (objstore.Bucket, error) {
 	s.mu.Lock()
 	b := s.bucket
