@@ -32,7 +32,11 @@ var errReadOutage = errors.New("skipped the endpoint because a request has timed
 // it first wait for a cheap probe, and any response to a probe ends the outage.
 type failFastClient struct {
 	remote.ReadClient
+	*readHealth
+}
 
+// readHealth is the state of a failFastClient. It survives reloads that do not change the endpoint.
+type readHealth struct {
 	mu     sync.Mutex    // Protects the fields below.
 	outage chan struct{} // Closed when the suspected outage ends. Nil if there is none.
 	probed time.Time     // The start of the outage's latest probe.

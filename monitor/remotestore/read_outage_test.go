@@ -5,6 +5,9 @@ package remotestore
 
 import (
 	"context"
+	"fmt"
+	"log/slog"
+	"net"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -33,7 +36,7 @@ func (c *hangingClient) Read(context.Context, *prompb.Query, bool) (storage.Seri
 func TestReadsSkipUnresponsiveEndpoint(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		endpoint := &hangingClient{}
-		c := &failFastClient{ReadClient: endpoint}
+		c := &failFastClient{endpoint, &readHealth{}}
 		read := func(hangs bool, want error, after time.Duration) {
 			t.Helper()
 			endpoint.hangs.Store(hangs)
@@ -53,4 +56,19 @@ func TestReadsSkipUnresponsiveEndpoint(t *testing.T) {
 		time.Sleep(time.Minute) // The first probe times out.
 		read(false, nil, 0)
 	})
+}
+
+func TestReadOutageSurvivesReload(t *testing.T) {
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer silent.Close()
+	local := readerFSM(t, 1, 1)
+	r := NewReader(local, local, slog.New(slog.DiscardHandler))
+	for _, want := range []error{context.DeadlineExceeded, errReadOutage} {
+		require.NoError(t, r.ApplyConfig(loadConfig(t, fmt.Sprintf("remote_read: [{url: 'http://%s', remote_timeout: 10ms}]\n", silent.Addr()))))
+		q, err := (*r.endpoints.Load())[0].Querier(0, 1)
+		require.NoError(t, err)
+		require.ErrorIs(t, q.Select(t.Context(), false, nil).Err(), want)
+		require.NoError(t, q.Close())
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -26,6 +27,9 @@ type Reader struct {
 	storage.SampleAndChunkQueryable
 	fsm       *fsm.FSM
 	endpoints atomic.Pointer[[]storage.SampleAndChunkQueryable]
+
+	applyMu sync.Mutex             // Protects health.
+	health  map[string]*readHealth // By the hash of the section.
 }
 
 // readOnlyStorage adapts a queryable to the storage.Storage that storage.NewFanout requires. Its
@@ -71,6 +75,9 @@ func (r *Reader) localStart() (int64, error) {
 
 // ApplyConfig applies the remote_read sections of file. On error, nothing changes.
 func (r *Reader) ApplyConfig(file *config.Config) error {
+	r.applyMu.Lock()
+	defer r.applyMu.Unlock()
+	health := map[string]*readHealth{}
 	endpoints, known := []storage.SampleAndChunkQueryable{}, map[string]bool{}
 	for _, rr := range file.RemoteReadConfigs {
 		hash, err := sectionHash("read", rr, rr.URL, known)
@@ -93,9 +100,11 @@ func (r *Reader) ApplyConfig(file *config.Config) error {
 		for name, value := range rr.RequiredMatchers {
 			required = append(required, labels.MustNewMatcher(labels.MatchEqual, string(name), string(value)))
 		}
-		client = &failFastClient{ReadClient: recoveringClient{client}}
+		health[hash] = cmp.Or(r.health[hash], &readHealth{})
+		client = &failFastClient{recoveringClient{client}, health[hash]}
 		endpoints = append(endpoints, remote.NewSampleAndChunkQueryableClient(client, external, required, rr.ReadRecent, r.localStart))
 	}
+	r.health = health
 	r.endpoints.Store(&endpoints)
 	return nil
 }
