@@ -100,7 +100,7 @@ func (t *term) evaluate(ctx context.Context, g *rules.Group, ts time.Time) {
 	defer interrupt()
 	s.interrupt.Store(&interrupt)
 	if s.retired.Load() == g {
-		s.behind = s.behind || !s.last.IsZero() && !ts.Before(t.notBefore) // Its successor evaluates the slot.
+		s.behind = s.behind || s.last.After(t.notBefore) // Its successor evaluates the slot.
 		return
 	}
 	if ahead := s.last.Sub(ts); ahead > g.Interval()+clockSkew {
