@@ -34,6 +34,7 @@ func (t *term) cachedQuery(ctx context.Context, cache queryCache, text string, a
 	if v, ok := cache[text]; ok {
 		return v, nil
 	}
+	ctx.Value(evaluationKey{}).(*evaluation).results.commitInputsOf(text)
 	v, err := t.engine(ctx, text, at)
 	if err == nil {
 		cache[text] = v
@@ -45,7 +46,12 @@ func (t *term) cachedQuery(ctx context.Context, cache queryCache, text string, a
 // Prometheus then builds series and alerts from the result in a goroutine where a panic cannot be
 // recovered, so evaluateRule checks in advance everything that could fail there.
 func (t *term) evaluateRule(ctx context.Context, e *evaluation, cache queryCache, text string, at time.Time) (promql.Vector, error) {
+	if ctx.Err() != nil {
+		return nil, errInterrupted
+	}
 	detail := rules.FromOriginContext(ctx)
+	e.endRuleBeforeCommit() // The previous rule is still tracked if its query has failed.
+	e.results.commitInputsOf(text)
 	if err := e.beginRule(ctx, t.ruler.opts, detail.Name); err != nil {
 		return nil, err
 	}
@@ -66,5 +72,9 @@ func (t *term) evaluateRule(ctx context.Context, e *evaluation, cache queryCache
 			return nil, err
 		}
 	}
+	if ctx.Err() != nil { // Templates would put the error of a canceled query into the alerts.
+		return nil, errInterrupted
+	}
+	e.makeRoom(len(result))
 	return result, nil
 }

@@ -64,6 +64,9 @@ type Options struct {
 	State      State
 	Source     storage.Queryable
 	Engine     promql.QueryEngine
+	// LocalSource is Source without object storage and remote reads. Alerts are restored from it, so
+	// that a term starts while those are down. Optional: the default is Source.
+	LocalSource storage.Queryable
 	// Watcher signals changes of the rule groups that are stored in State. Optional: without it,
 	// they take effect with the next reload or term.
 	Watcher kv.Watcher
@@ -105,6 +108,7 @@ type Ruler struct {
 	agreement *agreed.Registry
 	stored    *storedLoader
 	watching  sync.WaitGroup // Tracks watchStored and followAgreement.
+	queries   sync.WaitGroup // Tracks the queries of rules, which can outlast their term.
 
 	applyMu sync.Mutex    // Held while a configuration is applied. Protects the two below.
 	loaded  *loadedConfig // The files. Nil before the first ApplyConfig.
@@ -122,6 +126,9 @@ type Ruler struct {
 // New returns a Ruler, registers its metrics and starts Alertmanager discovery. No rules are
 // evaluated before the first ApplyConfig. The caller must call Stop.
 func New(o Options) (*Ruler, error) {
+	if o.LocalSource == nil {
+		o.LocalSource = o.Source
+	}
 	r := &Ruler{opts: o, agreement: agreed.Of(o.Peers), logger: o.Logger.With("component", "rules"), configured: make(chan struct{})}
 	r.stopping, r.stop = context.WithCancel(context.Background())
 	r.aborted, r.abort = context.WithCancel(context.Background())
@@ -260,10 +267,10 @@ func (r *Ruler) confirmLeaderRetrying(ctx context.Context, retryFor time.Duratio
 	}
 }
 
-// Stop permanently stops evaluation, after the rules in flight have finished. If this node is the
-// leader and Options.Drain is set, it then sends the queued alerts for up to 10 seconds. Call Stop
-// before transferring leadership, because only the leader sends alerts. Canceling ctx aborts both
-// steps.
+// Stop permanently stops evaluation, and gives the groups in flight a second to finish. If this node
+// is the leader and Options.Drain is set, it then sends the queued alerts for up to 10 seconds. Call
+// Stop before transferring leadership, because only the leader sends alerts. Canceling ctx aborts
+// both steps.
 func (r *Ruler) Stop(ctx context.Context) {
 	defer context.AfterFunc(ctx, r.abort)()
 	r.stop()
@@ -272,6 +279,7 @@ func (r *Ruler) Stop(ctx context.Context) {
 	r.discovery.cancel()
 	r.discovery.wg.Wait()
 	r.watching.Wait()
+	r.queries.Wait()
 }
 
 // Evaluates returns nil if this node evaluates rules and a quorum confirms its leadership after the

@@ -19,21 +19,22 @@ import (
 
 // term holds everything that runs during one leadership term of this node.
 type term struct {
-	ruler      *Ruler
-	ctx        context.Context // Canceled when leadership is lost.
-	engine     rules.QueryFunc
-	logger     *slog.Logger
-	metrics    *prometheus.Registry // Metrics of the rule manager and the notifier.
-	notifier   *termNotifier
-	rules      *rules.Manager
-	islandMode bool // Whether this is island mode. See WithoutQuorum.
-	began      time.Time
-	notBefore  time.Time          // Earlier slots are not evaluated.
-	cancel     context.CancelFunc // Stops the background cleanup.
-	running    sync.WaitGroup
-	catchUps   sync.WaitGroup // Tracks catch-up evaluations, which run outside the groups' own loops.
-	config     atomic.Pointer[loadedConfig]
-	sources    atomic.Pointer[sources] // The groups of the latest update.
+	ruler        *Ruler
+	ctx          context.Context // Canceled when leadership is lost.
+	engine       rules.QueryFunc
+	logger       *slog.Logger
+	metrics      *prometheus.Registry // Metrics of the rule manager and the notifier.
+	groupMetrics *rules.Metrics
+	notifier     *termNotifier
+	rules        *rules.Manager
+	islandMode   bool // Whether this is island mode. See WithoutQuorum.
+	began        time.Time
+	notBefore    time.Time          // Earlier slots are not evaluated.
+	cancel       context.CancelFunc // Stops the background cleanup.
+	running      sync.WaitGroup
+	catchUps     sync.WaitGroup // Tracks catch-up evaluations, which run outside the groups' own loops.
+	config       atomic.Pointer[loadedConfig]
+	sources      atomic.Pointer[sources] // The groups of the latest update.
 	// updating has an element during an update. It is a channel for the same reason as
 	// termNotifier.mu: an update waits for the evaluations of the groups that it replaces.
 	updating chan struct{}
@@ -65,7 +66,7 @@ func (r *Ruler) newTerm(ctx context.Context, cfg *loadedConfig) (*term, error) {
 	t := &term{
 		ruler: r, ctx: ctx, islandMode: withoutQuorum(ctx), logger: r.logger,
 		groups: map[string]*groupState{}, metrics: prometheus.NewRegistry(), began: time.Now(),
-		engine: rules.EngineQueryFunc(r.opts.Engine, r.opts.Source), updating: make(chan struct{}, 1),
+		engine: r.interruptible(rules.EngineQueryFunc(r.opts.Engine, r.opts.Source)), updating: make(chan struct{}, 1),
 		restart: make(chan struct{}, 1),
 	}
 	t.config.Store(cfg)
@@ -73,6 +74,7 @@ func (r *Ruler) newTerm(ctx context.Context, cfg *loadedConfig) (*term, error) {
 	if t.notifier, err = r.startNotifier(ctx, cfg, t.metrics); err != nil {
 		return nil, err
 	}
+	t.groupMetrics = rules.NewGroupMetrics(t.metrics)
 	t.rules = t.newManager(cfg)
 	r.metrics.term.Add(t.metrics)
 	if err := t.start(); err != nil {
@@ -93,14 +95,14 @@ func (t *term) newManager(cfg *loadedConfig) *rules.Manager {
 		AppendableV2:           t,
 		Logger:                 t.logger.With("component", "rule manager"),
 		ResendDelay:            o.ResendDelay,
-		Queryable:              o.Source, // This field and the next two are for Group.RestoreForState.
+		Queryable:              o.LocalSource, // This field and the next two are for Group.RestoreForState.
 		OutageTolerance:        o.OutageTolerance,
 		ForGracePeriod:         o.ForGracePeriod,
 		GroupLoader:            t,
 		DefaultRuleQueryOffset: func() time.Duration { return t.config.Load().queryOffset },
 		MaxConcurrentEvals:     o.MaxConcurrentEvals,
 		ConcurrentEvalsEnabled: o.ConcurrentEvals,
-		Metrics:                rules.NewGroupMetrics(t.metrics),
+		Metrics:                t.groupMetrics,
 		FeatureRegistry:        o.Features,
 		Parser:                 o.Parser,
 	})
@@ -136,7 +138,6 @@ func (t *term) apply(cfg *loadedConfig) error {
 	if err := t.notifier.applyConfig(cfg.conf); err != nil {
 		return fmt.Errorf("notifier: %w", err)
 	}
-	t.catchUps.Wait() // The update copies the state of the groups, which must not be evaluating.
 	old := t.config.Swap(cfg)
 	if err := t.update(); err != nil {
 		t.config.Store(old)
@@ -155,7 +156,12 @@ func (t *term) update() error {
 		t.stateOfKey(key).stored.Store(stored)
 	}
 	old := t.sources.Swap(next)
-	if err := t.updateManager(next.files()); err != nil {
+	outdated, err := t.outdatedGroups(old)
+	if err == nil {
+		t.retire(outdated)
+		err = t.updateManager(next.files()) // Succeeds, because every file has been loaded before.
+	}
+	if err != nil {
 		t.sources.Store(old)
 		return err
 	}
@@ -184,6 +190,7 @@ func (t *term) requestRestart() {
 
 // stop stops all work of the term and waits for it to finish.
 func (t *term) stop() {
+	t.retire(t.rules.RuleGroups())
 	t.rules.Stop()
 	t.cancel()
 	t.catchUps.Wait()
