@@ -55,7 +55,7 @@ func compareErrors(q request, want, got outcome) error {
 }
 
 var (
-	quotedCount        = regexp.MustCompile(`over -?\d+ samples| \(\d+ occurrences\)`)
+	quotedCount        = regexp.MustCompile(`over -?\d+ samples from \S+ to \S+| \(\d+ occurrences\)`)
 	operatorAnnotation = regexp.MustCompile(`for binary operator|during (histogram )?(addition|subtraction)`)
 )
 

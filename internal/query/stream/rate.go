@@ -20,9 +20,9 @@ type rateState struct {
 // floatRates implements rate and increase.
 func floatRates(w *rangeWorker, out []float64) bool {
 	values, factors, drops := w.values, w.factors(), w.rates.drops[:0]
-	for i, v := range values[1:] {
-		if v < values[i] {
-			drops = append(drops, int32(i+1))
+	for i := 1; i < len(values) && w.times[i] <= w.lastDrop; i++ {
+		if values[i] < values[i-1] {
+			drops = append(drops, int32(i))
 		}
 	}
 	w.rates.drops = drops

@@ -38,6 +38,7 @@ type window struct {
 	// The current segment.
 	times  []int64
 	values []float64
+	lastDrop int64 // No float after this time is below its predecessor. Not set with keepsMarkers.
 	// histograms is empty, or has an element for each sample, which is nil for a float.
 	histograms []*histogram.FloatHistogram
 	spare      histogramPool
@@ -74,7 +75,7 @@ func (w *window) open(s storage.Series) {
 		w.it = promql.NewHistogramStatsIterator(w.raw)
 	}
 	w.discard(len(w.times))
-	w.readTo, w.first, w.end = math.MinInt64, 0, 0
+	w.readTo, w.lastDrop, w.first, w.end = math.MinInt64, math.MinInt64, 0, 0
 }
 
 // next moves to the next segment, and reports whether there is one.
@@ -152,7 +153,15 @@ func (w *window) advance() chunkenc.ValueType {
 func (w *window) readFloats(lastEnd int64) int {
 	times, values := w.single.Batch(w.raw, lastEnd)
 	w.readTo = times[len(times)-1]
-	if w.keepsMarkers || !slices.ContainsFunc(values, isAbsent) {
+	previous := math.Inf(-1)
+	if n := len(w.values); n > 0 {
+		previous = w.values[n-1]
+	}
+	regular := w.keepsMarkers || ascends(previous, values)
+	if !regular {
+		w.lastDrop = w.readTo
+	}
+	if regular || !slices.ContainsFunc(values, isAbsent) {
 		w.times, w.values = append(w.times, times...), append(w.values, values...)
 		return len(times)
 	}
@@ -162,6 +171,17 @@ func (w *window) readFloats(lastEnd int64) int {
 		}
 	}
 	return len(times)
+}
+
+// ascends reports whether no value is NaN or below its predecessor, as is usual for a counter.
+func ascends(previous float64, values []float64) bool {
+	for _, v := range values {
+		if !(v >= previous) {
+			return false
+		}
+		previous = v
+	}
+	return true
 }
 
 // readHistogram appends the current sample, and returns its size.
@@ -190,18 +210,28 @@ func (w *window) findBounds() {
 	if w.forStep == w.first && len(w.bounds) == steps && slices.Equal(w.forTimes, times) {
 		return
 	}
-	w.forTimes, w.forStep, w.bounds = append(w.forTimes[:0], times...), w.first, resize(w.bounds, steps)
-	w.version++
-	from, to, end := 0, 0, w.ends.time(w.first)
-	for i := range w.bounds {
-		for to < len(times) && times[to] <= end {
-			to++
-		}
-		for from < to && times[from] <= end-w.width {
-			from++
-		}
-		w.bounds[i], end = bounds{int32(from), int32(to)}, end+w.ends.interval
+	w.forTimes, w.forStep, w.bounds = w.forTimes[:0], w.first, resize(w.bounds, steps)
+	if w.version++; len(times) < segmentSamples { // Otherwise the next segment is of the same series.
+		w.forTimes = append(w.forTimes, times...)
 	}
+	var from, to, stride int
+	all, end, width, interval := w.bounds, w.ends.time(w.first), w.width, w.ends.interval
+	for i := range all {
+		next := skipTo(times, to, stride, end)
+		from, to, stride = skipTo(times, from, stride, end-width), next, next-to
+		all[i], end = bounds{int32(from), int32(to)}, end+interval
+	}
+}
+
+// skipTo returns the first index from i on with a time after t, which is probably near i + stride.
+func skipTo(times []int64, i, stride int, t int64) int {
+	if guess := i + stride - 2; guess > i && guess < len(times) && times[guess] <= t {
+		i = guess
+	}
+	for i < len(times) && times[i] <= t {
+		i++
+	}
+	return i
 }
 
 // resize returns a slice of n undefined elements, in the memory of s if possible.
