@@ -195,6 +195,7 @@ bench: build ## compare scraping, ingestion, queries, memory and restart with Pr
 	$(STOCK)
 	cd test/victoria && $(GO) build -o ../../bin/victoria-metrics github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
 	bin/deucalion-bench dashboards --stock=bin/prometheus --victoria=bin/victoria-metrics
+	bin/deucalion-bench histograms --stock=bin/prometheus
 	bin/deucalion-bench beside --stock=bin/prometheus --victoria=bin/victoria-metrics --duration=20s $(BENCH_FLAGS)
 	bin/deucalion-bench scrape --stock=bin/prometheus
 	bin/deucalion-bench failover

@@ -25,7 +25,9 @@ type Command func(ctx context.Context, out io.Writer) error
 // returns.
 func Register(app *kingpin.Application) map[string]Command {
 	all := map[string]Command{}
-	for _, add := range []func(*kingpin.Application) (*kingpin.CmdClause, Command){loadCommand, compareCommand, besideCommand, scrapeCommand, failoverCommand, dashboardsCommand, catchUpCommand, historyCommand} {
+	for _, add := range []func(*kingpin.Application) (*kingpin.CmdClause, Command){
+		loadCommand, compareCommand, besideCommand, scrapeCommand, failoverCommand, dashboardsCommand, histogramsCommand, catchUpCommand, historyCommand,
+	} {
 		clause, command := add(app)
 		all[clause.FullCommand()] = command
 	}

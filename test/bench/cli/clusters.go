@@ -134,6 +134,20 @@ func dashboardsCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 	}
 }
 
+// histogramsCommand registers the "histograms" command, which measures native histogram queries.
+func histogramsCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
+	cmd := app.Command("histograms", "Compare the CPU time of native histogram queries on one node and a stock Prometheus, with and without out-of-order samples.")
+	var o compare.HistogramOptions
+	cmd.Flag("series", "Number of series that each query reads.").Default("20").IntVar(&o.Series)
+	cmd.Flag("buckets", "Number of buckets per histogram.").Default("60").IntVar(&o.Buckets)
+	cmd.Flag("duration", "Time for which each query is repeated on each server.").Default("2s").DurationVar(&o.Duration)
+	cmd.Flag("stock", "Path of the stock prometheus binary.").Default("prometheus").StringVar(&o.Stock)
+	w := addServerFlags(cmd)
+	return cmd, func(ctx context.Context, out io.Writer) error {
+		return w.run(&o.Options, out, func() error { return compare.Histograms(ctx, o) })
+	}
+}
+
 // catchUpCommand registers the "catchup" command, which measures snapshot catch-up.
 func catchUpCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 	cmd := app.Command("catchup", "Measure snapshot catch-up of a node that missed an hour of data, and of a node that lost its disk.")

@@ -88,8 +88,7 @@ func Dashboards(ctx context.Context, o DashboardOptions) error {
 }
 
 // dashboardSeries returns the series of the instances, and by how much each grows per sample. That
-// is
-// 0 for a gauge.
+// is 0 for a gauge.
 func dashboardSeries(instances int) (all []prompb.TimeSeries, growth []int) {
 	for i := range instances {
 		add := func(by int, name string, own ...string) {
