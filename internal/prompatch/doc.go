@@ -15,6 +15,7 @@
 //	scrape_hook.go      InstallScrapeHook  observe scrapes, recover panics  TestScrapeHook
 //	scrape_intercept.go Intercept          bound responses and caches       TestScrapeCacheSize
 //	scrape_loop.go      ScrapeLoops        scrape ahead of schedule         TestScrapeLoops
+//	scrape_share.go     ReleaseScratch     smaller scrape caches            TestScrapeCachesShareMemory
 //	scrape_stale.go     SkipStaleMarkers   move a target without waiting    TestLostDiscovery
 //	scrape_offset.go    SetScrapeHostname  same scrape times on all nodes   TestSetScrapeHostname
 //

@@ -125,6 +125,7 @@ func (s *ScrapeCache) Compact(stored func(labels.Labels) (labels.Labels, bool)) 
 	if shrink(&c.series, &s.peakSeries) {
 		c.seriesCur, c.seriesPrev = rebuilt(c.seriesCur), rebuilt(c.seriesPrev)
 	}
+	shareKeys(c.series)
 	size.Series = mapSlots(s.peakSeries) * (stringSlotBytes + 2*refSlotBytes)
 	for key, e := range c.series {
 		size.Series += seriesEntryBytes + allocated(len(key))
@@ -137,6 +138,7 @@ func (s *ScrapeCache) Compact(stored func(labels.Labels) (labels.Labels, bool)) 
 	size.Series += size.Labels
 
 	shrink(&c.droppedSeries, &s.peakDropped)
+	shareKeys(c.droppedSeries)
 	size.Dropped = mapSlots(s.peakDropped) * stringSlotBytes
 	for key := range c.droppedSeries {
 		size.Dropped += droppedEntryBytes + allocated(len(key))

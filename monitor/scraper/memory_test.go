@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"runtime"
+	"runtime/debug"
 	"strconv"
 	"strings"
 	"sync"
@@ -294,6 +295,31 @@ func TestScrapeCacheSize(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Instances of one program share the keys of their caches, and the map that only a scrape needs.
+func TestScrapeCachesShareMemory(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // A collection forgets the recent keys.
+	synctest.Test(t, func(t *testing.T) {
+		jobs := map[string]string{}
+		for i := range 10 {
+			jobs[fmt.Sprint("job", i)] = ""
+		}
+		n := startMeteredNode(t, 1<<30, jobs, func(o *scraper.Options) {
+			o.Appendable = testnode.DiscardingAppendable{}
+			stored := labels.FromStrings("__name__", "stored")
+			o.StoredLabels = func(labels.Labels) (labels.Labels, bool) { return stored, true }
+		})
+		body := exposition(requestSeries, 2000)
+		before := testnode.LiveHeap()
+		for range 3 {
+			for job := range jobs {
+				require.NoError(t, n.scrape(job, body))
+			}
+		}
+		require.Less(t, testnode.LiveHeap()-before, n.policy.Used(memory.ScrapeCache)*7/10)
+		runtime.KeepAlive(body)
+	})
 }
 
 // The memory that a scrape reserves matches the heap that it holds when it commits.

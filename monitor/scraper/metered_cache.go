@@ -95,6 +95,7 @@ type meteredCache struct {
 
 // startScrape decides whether this scrape caches dropped series.
 func (c *meteredCache) startScrape() {
+	c.cache.AcquireScratch()
 	wanted := max(c.size.Dropped, c.skippedBytes)
 	c.keepDropped = wanted == 0 || c.account.mayDiscardable(wanted)
 	if !c.keepDropped {
@@ -175,6 +176,7 @@ func (c *meteredCache) finishScrape(rejected bool) {
 	if c.age++; rejected || c.isOutdated() {
 		c.measure()
 	}
+	c.cache.ReleaseScratch()
 	c.updateAccount()
 	if c.hasUnusedMetadata() && !c.account.mayDiscardable(c.account.discardable.Load()) ||
 		c.size.Metadata > c.size.Series && c.account.exceedsShare() {
