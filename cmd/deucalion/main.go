@@ -18,6 +18,7 @@ import (
 )
 
 func main() {
+	environment := os.Environ() // The server sets GOGC, which must not look like the user's choice.
 	code := run(context.Background(), os.Args[1:], os.Stdout, os.Stderr)
 	if code == exitRestart {
 		// Prefer argv[0]. It may be a symbolic link, which determines the process name.
@@ -26,7 +27,7 @@ func main() {
 			name, err = os.Executable()
 		}
 		if err == nil {
-			err = syscall.Exec(name, os.Args, os.Environ())
+			err = syscall.Exec(name, os.Args, environment)
 		}
 		fmt.Fprintln(os.Stderr, "Failed to restart the process:", err)
 		code = exitFailed

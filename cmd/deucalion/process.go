@@ -10,7 +10,6 @@ import (
 	"log/slog"
 	"os"
 	"runtime"
-	"runtime/debug"
 	"strconv"
 	"time"
 
@@ -18,6 +17,9 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
+	"go.yaml.in/yaml/v2"
+
+	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
 // processOptions holds the flags that configure the Go runtime. They are the same as in Prometheus.
@@ -70,14 +72,31 @@ func checkMemoryLimit(limit int64) error {
 	return nil
 }
 
+var (
+	gcPacer memory.Pacer
+	// environmentSetsGOGC is read before applyRuntime overwrites the variable.
+	environmentSetsGOGC = os.Getenv("GOGC") != ""
+)
+
+// isGOGCSet reports whether the user has chosen c.GoGC. It reads the configuration file again,
+// because c does not distinguish the default from the same value in the file.
+func isGOGCSet(c config.RuntimeConfig, configFile string) bool {
+	if environmentSetsGOGC || c.GoGC != config.DefaultGoGCPercentage {
+		return true
+	}
+	var file struct{ Runtime struct{ GoGC int } }
+	text, err := os.ReadFile(configFile)
+	return err == nil && yaml.Unmarshal(text, &file) == nil && file.Runtime.GoGC != 0
+}
+
 // applyRuntime applies the runtime section of the configuration file. --log.level applies unless
 // the file sets a level. As in Prometheus, GOGC defaults to 75, and is written back to the
-// environment, from where /api/v1/status/runtimeinfo reads it.
+// environment, from where /api/v1/status/runtimeinfo reads it. The default is only an upper bound.
 func (o *options) applyRuntime(c config.RuntimeConfig) error {
 	if err := o.log.Level.Set(cmp.Or(string(c.LogLevel), o.logLevel)); err != nil {
 		return err
 	}
-	debug.SetGCPercent(c.GoGC)
+	gcPacer.Set(c.GoGC, !isGOGCSet(c, o.server.File.Path))
 	if c.GoGC < 0 {
 		return os.Setenv("GOGC", "off")
 	}

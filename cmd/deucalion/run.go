@@ -97,6 +97,9 @@ func runServer(ctx context.Context, args []string, stdout, stderr io.Writer) int
 		logger.Error("Error applying the runtime section of the config", "err", err)
 		return exitUsage
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go gcPacer.Run(ctx)
 	logger.Info("Starting Deucalion", "version", version.Info(), "build_context", version.BuildContext())
 	if err := serve(ctx, srv, logger); err != nil {
 		logger.Error("Deucalion is exiting because of an error", "err", err)

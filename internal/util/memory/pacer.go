@@ -1,0 +1,107 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package memory
+
+import (
+	"context"
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+	"sync"
+	"time"
+)
+
+const (
+	// paceWindow is the intended time between collections: the heap may grow by as much as was
+	// allocated during the last paceWindow.
+	paceWindow = 15 * time.Second
+	// paceHold is how long the headroom outlasts the load that needed it, so that dashboards find it
+	// again when they refresh.
+	paceHold = time.Minute
+	// Less headroom than this would save too little memory to pay for the collections.
+	minGCPercent     = 20
+	minHeadroomBytes = 16 << 20
+	// gcPercentStep keeps changes of GOGC rare, because each one stops the world.
+	gcPercentStep = 5
+)
+
+// Pacer sets GOGC. Most of a node's heap is long-lived series, so a fixed GOGC lets a node that
+// allocates little hold minutes of garbage. An adaptive Pacer lowers GOGC on such a node, and raises
+// it as soon as collections become frequent. The zero value is ready to use. Safe for concurrent use.
+type Pacer struct {
+	mu       sync.Mutex // Protects the fields below.
+	adaptive bool
+	pace     pace
+}
+
+// Set sets GOGC to percent. If adaptive is true, percent is only the upper bound.
+func (p *Pacer) Set(percent int, adaptive bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !adaptive || !p.adaptive || percent != p.pace.maxPercent {
+		p.adaptive, p.pace = adaptive, pace{percent: percent, maxPercent: percent, neededAt: time.Now()}
+		debug.SetGCPercent(percent)
+	}
+}
+
+// Run adapts GOGC until ctx is canceled.
+func (p *Pacer) Run(ctx context.Context) {
+	collected := make(chan struct{}, 1)
+	collected <- struct{}{}
+	for tick := time.Tick(paceWindow / 5); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick:
+		case <-collected: // A burst can cause many collections between two ticks.
+			runtime.AddCleanup(new(*byte), func(c chan struct{}) { c <- struct{}{} }, collected)
+		}
+		if burstEnded := p.adapt(time.Now()); burstEnded {
+			// The runtime would keep free pages of a tenth of the heap's size indefinitely.
+			debug.FreeOSMemory()
+		}
+	}
+}
+
+// adapt updates GOGC, and reports whether it has fallen by a third or more.
+func (p *Pacer) adapt(now time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.adaptive {
+		return false
+	}
+	s := [...]metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/heap/allocs:bytes"}}
+	metrics.Read(s[:])
+	before := p.pace.percent
+	p.pace.observe(now, s[0].Value.Uint64(), s[1].Value.Uint64())
+	if p.pace.percent != before {
+		debug.SetGCPercent(p.pace.percent)
+	}
+	return p.pace.percent <= before*2/3
+}
+
+// pace derives GOGC from the recent allocations.
+type pace struct {
+	percent, maxPercent int
+	neededAt            time.Time         // When the load last needed the current percent.
+	recent              []allocationTotal // Oldest first. Covers paceWindow.
+}
+
+type allocationTotal struct {
+	at    time.Time
+	bytes uint64
+}
+
+// observe updates p.percent, given the live heap and the bytes allocated since the process started.
+func (p *pace) observe(now time.Time, live, allocated uint64) {
+	p.recent = append(p.recent, allocationTotal{now, allocated})
+	for len(p.recent) > 1 && now.Sub(p.recent[1].at) >= paceWindow {
+		p.recent = p.recent[1:]
+	}
+	headroom := max(allocated-p.recent[0].bytes, minHeadroomBytes)
+	needed := max(100*headroom/max(live, 1)/gcPercentStep*gcPercentStep, minGCPercent)
+	if percent := int(min(needed, uint64(p.maxPercent))); percent >= p.percent || now.Sub(p.neededAt) >= paceHold {
+		p.percent, p.neededAt = percent, now
+	}
+}

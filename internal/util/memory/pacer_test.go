@@ -1,0 +1,51 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package memory
+
+import (
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestPaceFollowsAllocations(t *testing.T) {
+	now, allocated := time.Unix(0, 0), uint64(0)
+	p := pace{percent: 75, maxPercent: 75, neededAt: now}
+	run := func(seconds int, liveMiB, mibPerSecond uint64) int {
+		for range seconds {
+			now, allocated = now.Add(time.Second), allocated+mibPerSecond<<20
+			p.observe(now, liveMiB<<20, allocated)
+		}
+		return p.percent
+	}
+	require.Equal(t, 75, run(120, 0, 0), "before the first collection")
+	require.Equal(t, 75, run(120, 20, 0), "a small heap has nothing to save")
+	require.Equal(t, 20, run(120, 300, 1), "a quiet node")
+	require.Equal(t, 50, run(120, 300, 10), "a steady load")
+	require.Equal(t, 75, run(1, 300, 1000), "a burst")
+	require.Equal(t, 75, run(60, 300, 1), "the burst may repeat")
+	require.Equal(t, 20, run(30, 300, 1), "the burst is over")
+}
+
+func TestPacerKeepsFixedPercent(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(100))
+	defer runtime.KeepAlive(make([]byte, 100<<20))
+	runtime.GC()
+	var p Pacer
+	settle := func(percent int, adaptive bool) int {
+		p.Set(percent, adaptive)
+		p.adapt(time.Now().Add(time.Hour))
+		s := []metrics.Sample{{Name: "/gc/gogc:percent"}}
+		metrics.Read(s)
+		return int(s[0].Value.Uint64())
+	}
+	require.Equal(t, 20, settle(75, true))
+	require.Equal(t, 75, settle(75, false))
+	require.Equal(t, -1, settle(-1, false))
+	require.Equal(t, 20, settle(75, true))
+}
