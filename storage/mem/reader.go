@@ -167,6 +167,9 @@ type mergedChunk struct {
 	parts          []chunkenc.Iterable
 }
 
+// Parts lets queries use their own decoders.
+func (m *mergedChunk) Parts() []chunkenc.Iterable { return m.parts }
+
 func (m *mergedChunk) Iterator(it chunkenc.Iterator) chunkenc.Iterator {
 	all := make([]chunkenc.Iterator, len(m.parts))
 	for i, p := range m.parts {

@@ -152,9 +152,9 @@ func (i *iterator) openChunk() bool {
 			i.fast = i.xor
 		}
 	} else if iterable != nil {
-		i.raw = iterable.Iterator(nil)
+		i.raw = chunkIterator(iterable, nil)
 	} else {
-		i.raw = c.Iterator(i.raw)
+		i.raw = chunkIterator(c, i.raw)
 	}
 	i.Iterator = i.raw
 	if len(i.deletedIntervals) > 0 {
