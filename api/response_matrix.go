@@ -82,7 +82,13 @@ func writeSeries(s *jsoniter.Stream, m promql.Matrix) {
 		}
 	}()
 	var steps [1024]stepText // By position in the series, which is the step if it has no gaps.
+	var histograms histogramWriter
 	for _, series := range m {
+		if len(series.Histograms) > 0 && len(series.Floats) == 0 {
+			histograms.writeSeries(s, series)
+			s.WriteMore()
+			continue
+		}
 		if len(series.Histograms) > 0 || len(series.Floats) == 0 {
 			s.WriteVal(series)
 			s.WriteMore()

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
@@ -35,6 +36,15 @@ func TestMatrixEncoding(t *testing.T) {
 			}
 			if r.IntN(10) == 0 {
 				s.Histograms = []promql.HPoint{{T: at + 1, H: tsdbutil.GenerateTestFloatHistogram(1)}}
+			}
+			if r.IntN(5) == 0 {
+				s.Floats = nil
+				for i := range r.Int64N(20) {
+					h := tsdbutil.GenerateTestFloatHistogram(i).Mul(r.NormFloat64())
+					h.Schema, h.PositiveBuckets[r.IntN(4)] = r.Int32N(3), 0
+					h = []*histogram.FloatHistogram{h, h, {}, tsdbutil.GenerateTestCustomBucketsFloatHistogram(i)}[r.IntN(4)]
+					s.Histograms = append(s.Histograms, promql.HPoint{T: at + 2 + i, H: h})
+				}
 			}
 			m = append(m, s)
 		}
