@@ -191,11 +191,12 @@ format:
 # Builds bin/prometheus, the stock Prometheus of the release that we depend on.
 STOCK := cd test/stock && $(GO) build -ldflags "-X $(INFO).Version=3.16.0" -o ../../bin/prometheus github.com/prometheus/prometheus/cmd/prometheus
 
-bench: build ## compare scraping, ingestion, queries, memory and restart with Prometheus and VictoriaMetrics, and measure failovers; 45 minutes; BENCH_FLAGS adds flags to "beside"
+bench: build ## compare scraping, ingestion, queries, memory and restart with Prometheus and VictoriaMetrics, and measure failovers; 50 minutes; BENCH_FLAGS adds flags to "beside"
 	$(STOCK)
 	cd test/victoria && $(GO) build -o ../../bin/victoria-metrics github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
 	bin/deucalion-bench dashboards --stock=bin/prometheus --victoria=bin/victoria-metrics
 	bin/deucalion-bench histograms --stock=bin/prometheus
+	$(GO) test -tags remove_all_sd -timeout 0 -run '^$$' -bench WorstQuery -benchtime 1x ./test/differential
 	bin/deucalion-bench beside --stock=bin/prometheus --victoria=bin/victoria-metrics --duration=20s $(BENCH_FLAGS)
 	bin/deucalion-bench scrape --stock=bin/prometheus
 	bin/deucalion-bench failover

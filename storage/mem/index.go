@@ -11,13 +11,16 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/index"
+
+	"github.com/deucaliondb/deucalion/internal/util/arena"
 )
 
 // indexReader implements tsdb.IndexReader. Its postings may include series that have no samples in
 // the reader's range, or no samples yet.
 type indexReader struct {
 	*reader
-	newest bool // See Newest.
+	newest  bool         // See Newest.
+	buffers *readBuffers // See WithArena. May be nil.
 }
 
 func (indexReader) Close() error { return nil }
@@ -84,7 +87,7 @@ func (x indexReader) SortedPostings(p index.Postings) index.Postings {
 	var refs []storage.SeriesRef
 	more := p.Next()
 	for ; more && len(refs) < all/rankedShare; more = p.Next() {
-		refs = append(refs, p.At())
+		refs = arena.Append(x.buffers.arenaOrNil(), refs, p.At())
 	}
 	if !more {
 		x.sortFew(refs, all)

@@ -13,7 +13,7 @@ import (
 func (x indexReader) Newest(mint, maxt int64) tsdb.IndexReader {
 	r := *x.reader
 	r.from, r.to = max(r.from, mint), min(r.to, maxt)
-	return indexReader{&r, true}
+	return indexReader{&r, true, x.buffers}
 }
 
 // newestIsInline reports whether the newest sample is a float without a start timestamp that can be

@@ -68,7 +68,7 @@ func (x indexReader) Series(ref storage.SeriesRef, b *labels.ScratchBuilder, met
 	until := s.visibleMaxTime(x.commits)
 	if x.newest && until == s.maxt && s.newestIsInline() && x.from <= until && until <= x.to {
 		*metas = append(*metas, chunks.Meta{
-			Chunk:   &singleSampleChunk{t: until, v: math.Float64frombits(s.value)},
+			Chunk:   x.buffers.singleSample(until, math.Float64frombits(s.value)),
 			MinTime: until,
 			MaxTime: until,
 		})
@@ -80,7 +80,7 @@ func (x indexReader) Series(ref storage.SeriesRef, b *labels.ScratchBuilder, met
 		}
 	}
 	if s.n > 0 && x.from <= s.maxt && s.mint() <= min(x.to, until) {
-		if err := x.add(s.readableChunk(true), until, metas); err != nil {
+		if err := x.add(x.buffers.copyOpenChunk(&s.run), until, metas); err != nil {
 			return err
 		}
 	}
@@ -96,7 +96,7 @@ func (x indexReader) add(c chunk, until int64, metas *[]chunks.Meta) error {
 	if c.mint > min(x.to, maxt) || maxt < x.from {
 		return nil
 	}
-	open, err := c.open()
+	open, err := x.buffers.open(c)
 	if maxt < c.maxt {
 		open = &truncatedChunk{open, maxt}
 	}

@@ -16,6 +16,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 	"github.com/prometheus/prometheus/util/annotations"
+
+	"github.com/deucaliondb/deucalion/internal/util/arena"
 )
 
 // Chunk metas and series are allocated in batches of these sizes.
@@ -65,19 +67,21 @@ func (s *Source) find(ctx context.Context, mint, maxt int64, newest bool, ms ...
 	if err != nil {
 		return &sourceSet{err: err, postings: index.EmptyPostings()}
 	}
-	out := &sourceSet{
-		source:   s,
-		index:    s.Index,
-		mint:     mint,
-		maxt:     maxt,
-		newest:   newest && s.Gone == nil,
-		postings: s.withPrefetch(s.Index.SortedPostings(p), true),
+	out := &sourceSet{source: s, index: s.Index, mint: mint, maxt: maxt, newest: newest && s.Gone == nil, arena: arena.FromContext(ctx)}
+	if x, ok := out.index.(arenaUser); ok && out.arena != nil {
+		out.index = x.WithArena(out.arena)
 	}
-	if x, ok := s.Index.(newestReader); ok && out.newest {
+	out.postings = s.withPrefetch(out.index.SortedPostings(p), true)
+	if x, ok := out.index.(newestReader); ok && out.newest {
 		out.index = x.Newest(mint, maxt)
 	}
 	out.cache, _ = s.Index.(labelCacher)
 	return out
+}
+
+// arenaUser is an index reader that can take the memory for its results from an arena.
+type arenaUser interface {
+	WithArena(*arena.Arena) tsdb.IndexReader
 }
 
 // labelCacher is an index reader that may have the labels of some series cached in memory.
@@ -113,6 +117,7 @@ type sourceSet struct {
 	scratch      labels.Labels
 	metas        []chunks.Meta
 
+	arena      *arena.Arena  // May be nil.
 	freeMetas  []chunks.Meta // Unused remainder of the current batch of chunk metas.
 	freeSeries []series      // Unused remainder of the current batch of series.
 	cur        *series
@@ -206,17 +211,10 @@ func (s *sourceSet) load() *series {
 	}
 	p := part{source: s.source, ref: s.ref, mint: found[0].MinTime, maxt: found[len(found)-1].MaxTime, until: s.maxt}
 	if len(found) <= s.source.Held {
-		if len(s.freeMetas) < len(found) {
-			s.freeMetas = make([]chunks.Meta, max(metaBatchSize, len(found)))
-		}
-		p.chunks = s.freeMetas[:copy(s.freeMetas, found):len(found)]
-		s.freeMetas = s.freeMetas[len(found):]
+		p.chunks = arena.Take(s.arena, &s.freeMetas, len(found), metaBatchSize)
+		copy(p.chunks, found)
 	}
-	if len(s.freeSeries) == 0 {
-		s.freeSeries = make([]series, seriesBatchSize)
-	}
-	x := &s.freeSeries[0]
-	s.freeSeries = s.freeSeries[1:]
+	x := &arena.Take(s.arena, &s.freeSeries, 1, seriesBatchSize)[0]
 	x.one[0], x.trim = p, noTrim
 	x.parts = x.one[:]
 	return x

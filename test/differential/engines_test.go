@@ -69,8 +69,15 @@ func execOurs(t testing.TB, store *storage.Store, q request, observe observer) (
 		ctx, read = budget.Begin(ctx, "query", q.expr.text)
 		defer read.End()
 	}
-	exec(ctx, e, budget.Charge(store, admission.SeriesAPIFootprint), q, func(query promql.Query, result *promql.Result) {
-		if query != nil {
+	data := budget.Charge(store, admission.SeriesAPIFootprint)
+	repeat := func() {
+		for i := 0; q.repeated && i < 2; i++ {
+			exec(ctx, e, data, q, func(promql.Query, *promql.Result) {})
+		}
+	}
+	repeat()
+	exec(ctx, e, data, q, func(query promql.Query, result *promql.Result) {
+		if repeat(); query != nil {
 			method = planner.MethodOf(query)
 		}
 		observe(query, result)

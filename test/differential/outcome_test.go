@@ -42,6 +42,7 @@ func askStock(t testing.TB, data promstorage.Queryable, q request) (o outcome) {
 }
 
 func askOurs(t testing.TB, store *storage.Store, q request) (o outcome) {
+	q.repeated = q.rule
 	o.method = execOurs(t, store, q, o.record)
 	return o
 }

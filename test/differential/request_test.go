@@ -26,6 +26,8 @@ type request struct {
 	cpus   int
 	memory int64 // bytes for queries, or 0 for plenty
 	rule   bool
+	// repeated runs the query before and after the observed run, because rules reuse their memory.
+	repeated bool
 }
 
 type features struct{ delayedName, typeAndUnit, startTimestamps, queryCost bool }

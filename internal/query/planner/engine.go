@@ -20,6 +20,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
+	"github.com/deucaliondb/deucalion/internal/util/arena"
 )
 
 // Options configures an Engine.
@@ -39,7 +40,11 @@ type Engine struct {
 	opts       Options
 	engineOpts promql.EngineOpts
 	scheduler  *scheduler.Scheduler
+	arenas     chan *arena.Arena // those that no rule query is using
 }
+
+// ruleArenas is small, because no budget covers the memory that idle arenas keep.
+const ruleArenas = 2
 
 // New returns an engine. The tracker in engineOpts, if any, should be from NewTracker.
 func New(engineOpts promql.EngineOpts, o Options) *Engine {
@@ -50,6 +55,10 @@ func New(engineOpts promql.EngineOpts, o Options) *Engine {
 		engineOpts.Logger = slog.New(slog.DiscardHandler)
 	}
 	e := &Engine{Engine: promql.NewEngine(engineOpts), opts: o, engineOpts: engineOpts, scheduler: scheduler.New(o.CPUs)}
+	e.arenas = make(chan *arena.Arena, ruleArenas)
+	for range ruleArenas {
+		e.arenas <- &arena.Arena{}
+	}
 	if engineOpts.Reg != nil {
 		engineOpts.Reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "deucalion_reads_waiting_for_cpu",

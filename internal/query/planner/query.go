@@ -13,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/query/stream"
+	"github.com/deucaliondb/deucalion/internal/util/arena"
 )
 
 // query connects a plan to a query of Prometheus's engine, for which it is the storage.Queryable.
@@ -33,6 +34,15 @@ func (q *query) Exec(ctx context.Context) *promql.Result {
 	if read == nil {
 		ctx, read = q.engine.opts.Budget.Begin(ctx, admission.KindRule, q.String())
 		defer read.End()
+		select {
+		case a := <-q.engine.arenas:
+			ctx = arena.NewContext(ctx, a)
+			defer func() {
+				a.Reset()
+				q.engine.arenas <- a
+			}()
+		default:
+		}
 		return q.run(ctx, read)
 	}
 	// From here on, the read needs memory only for the result and its encoding.

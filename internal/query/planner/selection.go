@@ -5,7 +5,6 @@ package planner
 
 import (
 	"math"
-	"slices"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/stream"
+	"github.com/deucaliondb/deucalion/internal/util/arena"
 	"github.com/deucaliondb/deucalion/internal/util/shared"
 )
 
@@ -51,6 +51,7 @@ const seriesPerCheck = 64
 
 // load reads the series and charges them to m. A storage error is left for the engine to find.
 func (s *selection) load(y *yielder, m *admission.Meter) error {
+	a := arena.FromContext(y.ctx)
 	s.shared = true
 	for n := 1; !s.unused && s.set.Next(); n++ {
 		if n%seriesPerCheck == 0 {
@@ -60,11 +61,8 @@ func (s *selection) load(y *yielder, m *admission.Meter) error {
 		}
 		series := s.set.At()
 		_, isShared := series.(shared.Series)
-		if len(s.series) == cap(s.series) {
-			s.series = slices.Grow(s.series, len(s.series)) // Doubling leaves far less garbage than append does.
-		}
 		bytes := int64(series.Labels().ByteSize())
-		s.series, s.labelBytes, s.shared = append(s.series, series), s.labelBytes+bytes, s.shared && isShared
+		s.series, s.labelBytes, s.shared = arena.Append(a, s.series, series), s.labelBytes+bytes, s.shared && isShared
 		if x, ok := series.(sized); ok {
 			bytes += int64(x.ExtraBytes())
 		}

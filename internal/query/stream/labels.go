@@ -11,6 +11,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/schema"
+
+	"github.com/deucaliondb/deucalion/internal/util/arena"
 )
 
 // metadataLabels are ignored when series are grouped or matched by all other labels.
@@ -55,14 +57,14 @@ func groupOf[T any](g *grouping, groups *[]T, ls labels.Labels) (group *T, isNew
 
 // dropNames removes the metric names of v. It returns nil if that makes two series equal, which is
 // an error if both have a point at the same step.
-func (v *vector) dropNames() *vector {
+func (e *evaluator) dropNames(v *vector) *vector {
 	if v == nil || len(v.labels) == 0 {
 		return v
 	}
 	// Distinct series stay distinct if they lose the same name and nothing else.
 	name := v.labels[0].Get(model.MetricNameLabel)
 	nameBytes := v.labels[0].MatchLabels(true, model.MetricNameLabel).ByteSize()
-	alike, out := true, make([]labels.Labels, len(v.labels))
+	alike, out := true, arena.Make[labels.Labels](e.arena, len(v.labels))
 	for i, ls := range v.labels {
 		out[i] = ls.DropReserved(schema.IsMetadataLabel)
 		alike = alike && ls.ByteSize()-out[i].ByteSize() == nameBytes && (name == "" || ls.Get(model.MetricNameLabel) == name)

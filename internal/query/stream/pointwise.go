@@ -74,7 +74,7 @@ func (e *evaluator) mapPoints(v *vector, before int, s scalars, start func(*work
 func (e *evaluator) pointFunction(n *parser.Call, g *grid) *vector {
 	const batch = 128
 	before, function, takesHistograms := e.held, promql.FunctionCalls[n.Func.Name], pointFunctions[n.Func.Name]
-	return e.mapPoints(e.eval(&n.Args[0], g).dropNames(), before, scalars{trailing: n.Args[1:]}, func(*worker) func(int, *column) {
+	return e.mapPoints(e.dropNames(e.eval(&n.Args[0], g)), before, scalars{trailing: n.Args[1:]}, func(*worker) func(int, *column) {
 		args := append([]promql.Vector{nil}, constantArguments(n.Args[1:])...)
 		in, helper := make(promql.Vector, min(batch, g.steps)), &promql.EvalNodeHelper{}
 		return func(_ int, c *column) {
@@ -104,7 +104,7 @@ func (e *evaluator) unary(n *parser.UnaryExpr, g *grid) *vector {
 	if n.Op != parser.SUB {
 		return v
 	}
-	if v.dropNames() == nil {
+	if e.dropNames(v) == nil {
 		return nil
 	}
 	return v.then(stage{start: func(*worker) func(int, *column) {
@@ -130,7 +130,7 @@ func (e *evaluator) withScalar(n *parser.BinaryExpr, g *grid) *vector {
 	}
 	v := e.eval(slot, g)
 	if !op.filters {
-		v = v.dropNames()
+		v = e.dropNames(v)
 	}
 	if v == nil {
 		return nil

@@ -23,7 +23,7 @@ func (e *evaluator) histogramQuantile(slot *parser.Expr, n *parser.Call, g *grid
 		return nil
 	}
 	if !slices.ContainsFunc(v.labels, func(ls labels.Labels) bool { return ls.Has(labels.BucketLabel) }) {
-		return e.mapPoints(v.dropNames(), before, scalars{leading: 1}, func(w *worker) func(int, *column) {
+		return e.mapPoints(e.dropNames(v), before, scalars{leading: 1}, func(w *worker) func(int, *column) {
 			return func(_ int, c *column) { nativeQuantiles(w, q, position, c) }
 		})
 	}

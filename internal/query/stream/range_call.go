@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"github.com/deucaliondb/deucalion/internal/util/arena"
 	"github.com/deucaliondb/deucalion/internal/util/shared"
 )
 
@@ -63,12 +64,12 @@ func (e *evaluator) rangeFunction(n *parser.Call, g *grid) *vector {
 		r.width, r.offset, r.inner = arg.Range, arg.OriginalOffset, v.grid
 		r.args[index] = &parser.MatrixSelector{Range: r.width, VectorSelector: &parser.VectorSelector{Offset: r.offset}}
 	}
-	r.labels, r.sizes = v.labels, make([]seriesSize, len(v.labels))
+	r.labels, r.sizes = v.labels, arena.Make[seriesSize](e.arena, len(v.labels))
 	v.grid, v.holdsScalars = g, v.holdsScalars || len(r.scalars) > 0
 	if v.then(stage{r.start, r.finish}); r.keepsName {
 		return v
 	}
-	return v.dropNames()
+	return e.dropNames(v)
 }
 
 func (r *rangeCall) start(worker *worker) func(int, *column) {

@@ -10,6 +10,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/storage"
+
+	"github.com/deucaliondb/deucalion/internal/util/arena"
 )
 
 // usualInterval is the assumed time between samples for the cost of a vector.
@@ -19,7 +21,7 @@ const usualInterval = 30 * time.Second
 func (e *evaluator) selector(n *parser.VectorSelector, g *grid, width time.Duration) (*vector, []storage.Series) {
 	series, warnings := e.Selected(n)
 	read := width.Milliseconds() + int64(g.steps-1)*min(width.Milliseconds(), g.interval)
-	v := &vector{grid: g, labels: make([]labels.Labels, len(series)), cost: int(read / usualInterval.Milliseconds())}
+	v := &vector{grid: g, labels: arena.Make[labels.Labels](e.arena, len(series)), cost: int(read / usualInterval.Milliseconds())}
 	for i, s := range series {
 		v.labels[i] = s.Labels()
 	}

@@ -29,6 +29,7 @@ import (
 	"github.com/prometheus/prometheus/util/stats"
 
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
+	"github.com/deucaliondb/deucalion/internal/util/arena"
 )
 
 // Options holds the inputs of an evaluation.
@@ -68,6 +69,7 @@ type evaluator struct {
 	Options
 	ctx      context.Context
 	task     *scheduler.Task
+	arena    *arena.Arena // may be nil
 	lookback time.Duration
 
 	warnings   annotations.Annotations
@@ -92,7 +94,7 @@ func check(err error) {
 // Evaluate evaluates as much of s as it can, and modifies s.Expr accordingly.
 func Evaluate(ctx context.Context, s *parser.EvalStmt, o Options) (r Result, err error) {
 	e := &evaluator{
-		Options: o, ctx: ctx, task: scheduler.FromContext(ctx), lookback: s.LookbackDelta,
+		Options: o, ctx: ctx, task: scheduler.FromContext(ctx), arena: arena.FromContext(ctx), lookback: s.LookbackDelta,
 		operands: map[*parser.VectorSelector]*table{},
 	}
 	g := newGrid(s.Start.UnixMilli(), s.End.UnixMilli(), max(s.Interval.Milliseconds(), 1), o.Engine.EnablePerStepStats)

@@ -36,8 +36,8 @@ type window struct {
 	readTo  int64 // All samples up to this time have been buffered or skipped.
 
 	// The current segment.
-	times  []int64
-	values []float64
+	times    []int64
+	values   []float64
 	lastDrop int64 // No float after this time is below its predecessor. Not set with keepsMarkers.
 	// histograms is empty, or has an element for each sample, which is nil for a float.
 	histograms []*histogram.FloatHistogram
