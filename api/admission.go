@@ -26,6 +26,11 @@ func (a *API) withAdmission(kind string, text func(*http.Request) string, next h
 			respondError(w, rejection)
 			return
 		}
+		if kind != "/api/v1/read" { // Its clients may pause a stream, which holds little memory.
+			guard := newStallGuard(ctx, w)
+			defer guard.close()
+			w = guard
+		}
 		next(&admissionStatusWriter{w, read}, r.WithContext(ctx))
 	}
 }
