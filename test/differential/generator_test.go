@@ -11,7 +11,7 @@ import (
 // generator builds random expressions for one range of steps. This file has the leaves.
 type generator struct {
 	random
-	span        int64 // from the first step to the last, or 0 for a single step
+	span        int64 // from the start to the end; only 0 makes the engine keep the order of series
 	delayedName bool  // The feature promql-delayed-name-removal is enabled.
 	// metrics, if not nil, are preferred by selectors.
 	metrics []expr

@@ -67,9 +67,7 @@ func generateRequest(r random, scale int) request {
 	default:
 		q.chooseRange(r)
 	}
-	if q.end-q.start >= q.step {
-		g.span = q.end - q.start
-	}
+	g.span = q.end - q.start
 	depth := oneOf(r, 0, 1, 1, 1, 2, 2, 3)
 	switch {
 	case q.memory > 0 && r.oneIn(3):

@@ -20,8 +20,8 @@ import (
 // chooseBatches sets the number of steps that the engine evaluates at a time. It returns the
 // predicted result, and the memory for one batch.
 func (p *plan) chooseBatches(available float64) (result matrix, bytes float64) {
-	result, bytes = p.estimate(nil)
-	if bytes <= available*3/4 || !p.mayBatch() {
+	result = p.estimate(nil)
+	if bytes = result.peak; bytes <= available*3/4 || !p.mayBatch() {
 		return result, bytes
 	}
 	// Each batch repeats the range of a subquery, so small batches cost time and save little.

@@ -6,11 +6,10 @@ package planner
 import (
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
-
-	"github.com/deucaliondb/deucalion/internal/query/stream"
 )
 
 // model predicts the heap that Prometheus's engine needs to evaluate an expression over the selected
@@ -40,6 +39,10 @@ type matrix struct {
 	histogramBytes float64 // per point
 	bytes          float64 // held by the result
 	peak           float64 // held at once while the result is computed
+
+	// The label that a function has set last.
+	newLabel      string
+	newValueBytes float64
 }
 
 // Sizes of the engine's structures, in bytes.
@@ -72,12 +75,7 @@ func (m *model) eval(e parser.Expr, g grid) matrix {
 	if _, isParen := e.(*parser.ParenExpr); e == nil || isParen || m.streaming == nil {
 		return m.result(e, g)
 	}
-	kept := m.streaming.kept
-	m.streaming.kept = stream.KeepsOperands(e)
-	out := m.result(e, g)
-	m.streaming.kept = kept
-	m.streaming.add(e, g, out)
-	return out
+	return m.streaming.visit(e, g, m.result)
 }
 
 func (m *model) result(e parser.Expr, g grid) matrix {
@@ -220,8 +218,8 @@ func (m *model) call(e *parser.Call, g grid) matrix {
 	out.histogramBytes = 0
 	switch e.Func.Name {
 	case "label_replace", "label_join": // These change the labels in place.
-		added := float64(len(stringOf(e.Args[1])) + len(stringOf(e.Args[2])))
-		in.labelBytes += added
+		in.newLabel, in.newValueBytes = stringOf(e.Args[1]), newValueBytes(e, in)
+		in.labelBytes += float64(len(in.newLabel)) + in.newValueBytes
 		in.bytes += in.series * in.labelBytes
 		in.peak = max(in.peak, in.bytes)
 		return in
@@ -244,6 +242,25 @@ func (m *model) call(e *parser.Call, g grid) matrix {
 		}
 	}
 	return after(m.allocate(out, g, preallocated), scratch, args...)
+}
+
+// newValueBytes returns the size of the value that label_replace or label_join sets in each series.
+func newValueBytes(e *parser.Call, in matrix) (bytes float64) {
+	const usualValueBytes = 32
+	sourceBytes := func(source parser.Expr) float64 {
+		if stringOf(source) == in.newLabel {
+			return in.newValueBytes
+		}
+		return usualValueBytes
+	}
+	text := stringOf(e.Args[2])
+	if e.Func.Name == "label_replace" {
+		return min(float64(len(text))+float64(strings.Count(text, "$"))*sourceBytes(e.Args[3]), math.MaxUint32)
+	}
+	for _, source := range e.Args[3:] {
+		bytes += float64(len(text)) + sourceBytes(source)
+	}
+	return min(bytes, math.MaxUint32)
 }
 
 // rangeFunction models a call whose argument at the given index is a range vector. The engine reads

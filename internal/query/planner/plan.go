@@ -41,11 +41,13 @@ type plan struct {
 	ordered   []*selection // the selectors of statement, in the order of the engine's calls of Select
 
 	streams    bool
+	maxWorkers int
 	batchSteps int64 // 0 if all steps are evaluated at once
 	reserved   int64 // bytes reserved for the evaluation, without the selected series
 	// fixedBytes is the part of reserved that the current step uses without reporting it to grow.
 	fixedBytes int64
 	replaced   *prompatch.ReplacedExpression // nil if Prometheus's engine evaluates the query itself
+	err        error                         // from prepare
 }
 
 func newPlan(ctx context.Context, q *query, read *admission.Read) *plan {
@@ -64,8 +66,8 @@ func newPlan(ctx context.Context, q *query, read *admission.Read) *plan {
 
 // start runs when the engine has selected all series, and before it evaluates anything.
 func (p *plan) start() {
-	if err := p.prepare(); err != nil {
-		p.replaced = prompatch.ReplaceExpression(p.Query, func() *promql.Result { return &promql.Result{Err: err} })
+	if p.err = p.prepare(); p.err != nil {
+		p.replaced = prompatch.ReplaceExpression(p.Query, func() *promql.Result { return &promql.Result{Err: p.err} })
 	} else if p.streams || p.batchSteps > 0 {
 		p.replaced = prompatch.ReplaceExpression(p.Query, p.evaluate)
 	}
@@ -83,28 +85,40 @@ func (p *plan) prepare() error {
 	}
 	available := float64(p.read.Available() - meter.Pending())
 
-	var (
-		result        matrix
-		s             streaming
-		needed, later float64
-	)
-	if p.mayStream() {
-		result, needed = p.estimate(&s)
-		p.streams, p.fixedBytes = needed <= available, toBytes(s.buffers)
-	}
-	switch {
-	case !p.streams:
+	result, needed, later := p.chooseStreaming(available)
+	if !p.streams {
 		result, needed = p.chooseBatches(available)
-	case s.ended:
-		result, later = p.estimate(nil)
 	}
-	// The real need may be much lower, so this must neither cause a rejection nor delay a rule.
-	optional := max(0, max(later, responseBytes(result))-needed)
-	if p.read.IsRule() {
-		optional = 0
+	if !p.read.IsRule() {
+		later = max(later, responseBytes(result)-needed)
 	}
+	// The later need may turn out much lower, so it must not cause a rejection.
 	p.reserved = toBytes(needed)
-	return meter.Finish(p.reserved, toBytes(optional))
+	return meter.Finish(p.reserved, toBytes(later))
+}
+
+// chooseStreaming decides whether the query is streamed, and by how many goroutines at most. If it
+// is, the results are its predicted value, and the memory for streaming and for the later steps.
+func (p *plan) chooseStreaming(available float64) (result matrix, needed, later float64) {
+	if !p.mayStream() {
+		return matrix{}, 0, 0
+	}
+	var s streaming
+	p.maxWorkers = p.engine.scheduler.Slots()
+	for result = p.estimate(&s); s.buffers > available/4 && p.maxWorkers > 1; result = p.estimate(&s) {
+		p.maxWorkers /= 2
+	}
+	needed, later = s.bytes(), result.peak
+	if !s.ended { // The engine's slices have room for all steps.
+		result.bytes = result.series*seriesBytes + result.points*(floatBytes+result.histogramBytes)
+		later = result.bytes
+	}
+	// The engine copies the streamed operands, so it may need less memory by itself.
+	if needed > available || s.ended && needed+later > available && p.estimate(nil).peak < needed+later {
+		return matrix{}, 0, 0
+	}
+	p.streams, p.fixedBytes = true, toBytes(s.buffers)
+	return result, needed, later + s.tables/4 // The tables are estimated from a sample.
 }
 
 // maxStreamedNodes limits the size of a streamed expression, because the time to analyze it grows
@@ -166,19 +180,25 @@ func (p *plan) clampSamples() {
 
 func (p *plan) stream() (stream.Result, error) {
 	o := stream.Options{
-		Engine: p.engine.engineOpts, Reserve: p.grow,
+		Engine: p.engineOptions(), MaxWorkers: p.maxWorkers, Reserve: p.grow,
 		Selected: func(v *parser.VectorSelector) ([]storage.Series, annotations.Annotations) {
 			return p.selections[v].series, p.selections[v].set.Warnings()
 		},
-	}
-	o.Engine.EnablePerStepStats = p.Stats().Samples.EnablePerStepStats
-	if p.opts != nil && p.opts.UseStartTimestamps() != nil {
-		o.Engine.UseStartTimestamps = *p.opts.UseStartTimestamps()
 	}
 	p.cloneStatement()
 	result, err := stream.Evaluate(p.ctx, &p.statement, o)
 	stream.AddSamples(p.Stats().Samples, result.Samples)
 	return result, err
+}
+
+// engineOptions returns the engine's options with those of the query.
+func (p *plan) engineOptions() promql.EngineOpts {
+	o := p.engine.engineOpts
+	o.EnablePerStepStats = p.Stats().Samples.EnablePerStepStats
+	if p.opts != nil && p.opts.UseStartTimestamps() != nil {
+		o.UseStartTimestamps = *p.opts.UseStartTimestamps()
+	}
+	return o
 }
 
 // prepareRemainder reserves the memory for the part of the expression that has not been streamed.

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -18,8 +19,10 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/util/logging"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
@@ -182,4 +185,54 @@ func TestTimeoutInStorage(t *testing.T) {
 			require.Equal(t, promql.ErrQueryTimeout("expression evaluation"), result.Err)
 		}
 	})
+}
+
+// A query that asked for more memory halfway would deadlock with the others, and be aborted.
+func TestQueriesThatFitAloneWaitForEachOther(t *testing.T) {
+	for _, text := range []string{
+		`max_over_time(quantile(0.5, rate(dense_total[5m]))[1d:20s])`,
+		`max_over_time(quantile(0.5, rate(dense_total[5m]))[1d:12s])`,
+		`max_over_time(sum(sparse and sparse)[1d:80s])`,
+		`count_over_time((native + native)[1d:90s])`,
+	} {
+		for _, kind := range []string{"query", admission.KindRule} {
+			synctest.Test(t, func(t *testing.T) {
+				data, b := newTestData(t).onRead(func() { time.Sleep(time.Millisecond) }), newBudget(t, 16*mib)
+				engine := New(engineOptions(), Options{Budget: b.Budget, CPUs: func() int { return 1 }})
+				var all sync.WaitGroup
+				for range 5 {
+					all.Go(func() {
+						ctx, r := b.Begin(t.Context(), kind, text)
+						defer r.End()
+						assert.NoError(t, runQuery(ctx, t, engine, data, text, false).Err, "%s %s", kind, text)
+					})
+				}
+				all.Wait()
+			})
+		}
+	}
+}
+
+func TestTimeoutNamesTheWaitForMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, o := newBudget(t, 16*mib), engineOptions()
+		o.Timeout = time.Second
+		ctx, other := b.Begin(t.Context(), "query", "")
+		defer other.End()
+		require.NoError(t, admission.Reserve(ctx, other.Available()))
+		ctx, r := b.Begin(t.Context(), "query", "")
+		defer r.End()
+		result, _ := graph(ctx, t, b.newEngine(o, true), newTestData(t), "dense_total")
+		require.ErrorContains(t, result.Err, "waited 1s for memory")
+	})
+}
+
+func TestGeneratedLabelsAreCharged(t *testing.T) {
+	data, engine := newTestData(t), newBudget(t, 16*mib).newEngine(engineOptions(), true)
+	for _, text := range []string{
+		`count(label_join(pod_info, "x", "` + strings.Repeat("y", 1000) + `"` + strings.Repeat(`, "pod"`, 100) + `))`,
+		`count(label_replace(label_replace(pod_info, "x", "` + strings.Repeat("$0", 100) + `", "pod", ".*"), "x", "` + strings.Repeat("$0", 100) + `", "x", ".*"))`,
+	} {
+		require.ErrorContains(t, runQuery(t.Context(), t, engine, data, text, false).Err, "needs at least")
+	}
 }

@@ -87,6 +87,8 @@ func (q *query) run(ctx context.Context, read *admission.Read) *promql.Result {
 	case result.Err == nil:
 	case cause != nil: // The engine knows only that the query was canceled.
 		result.Err = cause
+	case errors.As(p.err, new(*admission.Error)): // Or that it has timed out, but not on what.
+		result.Err = p.err
 	case p.storage != nil && errors.Is(result.Err, context.DeadlineExceeded) && errors.Is(p.ctx.Err(), context.DeadlineExceeded):
 		result.Err = stream.ContextError(p.ctx) // The storage has noticed the timeout first.
 	}

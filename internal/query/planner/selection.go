@@ -34,6 +34,7 @@ type selection struct {
 	measured bool
 	// The statistics are upper bounds or assumptions until measure is called.
 	points         float64 // steps at which a series has a value, summed over all series
+	spanned        float64 // the same, including the gaps within each series
 	meanWindow     float64 // samples of a series in the range of a range selector
 	maxWindow      float64
 	histogramBytes float64 // per sample, averaged over floats and histograms
@@ -121,8 +122,8 @@ func (s *selection) measure(y *yielder, lookback time.Duration) {
 		return
 	}
 	var (
-		it                       chunkenc.Iterator
-		points, samples, buckets float64
+		it                                chunkenc.Iterator
+		points, spanned, samples, buckets float64
 	)
 	window := s.hints.Range
 	if window == 0 {
@@ -133,8 +134,8 @@ func (s *selection) measure(y *yielder, lookback time.Duration) {
 	s.measured, s.maxWindow = true, 0
 	n := s.sample(y, min(max(len(s.series)/8, 32), 256), func(series storage.Series) {
 		it = series.Iterator(it)
-		p, histogramBytes := countPoints(it, &s.hints, window)
-		points, buckets = points+p, buckets+p*histogramBytes
+		p, span, histogramBytes := countPoints(it, &s.hints, window)
+		points, spanned, buckets = points+p, spanned+span, buckets+p*histogramBytes
 		if s.hints.Range > 0 {
 			it = series.Iterator(it)
 			w := countWindow(it, window)
@@ -142,15 +143,17 @@ func (s *selection) measure(y *yielder, lookback time.Duration) {
 		}
 	})
 	s.points, s.meanWindow = points/n*float64(len(s.series)), samples/n
-	s.histogramBytes = buckets / max(points, 1)
+	s.spanned, s.histogramBytes = spanned/n*float64(len(s.series)), buckets/max(points, 1)
 }
 
-// countPoints returns the number of steps that have a sample in the preceding window, and the mean
-// size of the histograms among those samples. Like the engine, it skips the samples between steps.
-func countPoints(it chunkenc.Iterator, h *storage.SelectHints, window int64) (points, histogramBytes float64) {
+// countPoints returns the number of steps that have a sample in the preceding window, the number
+// from the first to the last of them, and the mean size of the histograms among those samples. Like
+// the engine, it skips the samples between steps.
+func countPoints(it chunkenc.Iterator, h *storage.SelectHints, window int64) (points, span, histogramBytes float64) {
 	const sizeEvery = 8 // Decoding a histogram is expensive.
 	step := max(h.Step, 1)
 	last := max(0, h.End-h.Start-window+1) / step
+	first := last
 	var found, sizes float64
 	// The window of step i starts at h.Start + i*step.
 	for i := int64(0); i <= last; found++ {
@@ -160,13 +163,16 @@ func countPoints(it chunkenc.Iterator, h *storage.SelectHints, window int64) (po
 		}
 		offset := it.AtT() - h.Start
 		from, to := max(i, (offset-window+step)/step), min(last, offset/step)
-		points += float64(max(0, to-from+1))
+		if to >= from {
+			first = min(first, from)
+			points, span = points+float64(to-from+1), float64(to-first+1)
+		}
 		if found >= sizes*sizeEvery {
 			histogramBytes, sizes = histogramBytes+float64(admission.SampleBytes(it, t)-floatBytes), sizes+1
 		}
 		i = max(i, to) + 1
 	}
-	return points, histogramBytes / max(sizes, 1)
+	return points, span, histogramBytes / max(sizes, 1)
 }
 
 // countWindow returns the number of samples in the window that starts with the first sample.

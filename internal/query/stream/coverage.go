@@ -9,15 +9,27 @@ import (
 	"time"
 
 	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
 )
 
-// Ends reports whether the engine takes over at the node n, whatever the data.
-func Ends(n parser.Expr) bool {
-	if call, ok := n.(*parser.Call); ok && call.Func.Name == "vector" && isConstant(call.Args[0]) {
-		return false // Its parent decides; see vectorArgument.
+// StopsAt reports whether the engine takes over at the node n whatever the data, and whether it does
+// so before the operands of n or after them.
+func StopsAt(n parser.Expr, o promql.EngineOpts) (before, after bool) {
+	call, isCall := n.(*parser.Call)
+	switch {
+	case isCall && needsStartTimestamps(call, o):
+		return true, true
+	case n.Type() == parser.ValueTypeString, isRange(n), isSimpleScalar(n), implements(n):
+		return false, false
+	case isCall && call.Func.Name == "vector" && isConstant(call.Args[0]):
+		return false, false // Its parent decides; see vectorArgument.
 	}
-	return n.Type() != parser.ValueTypeString && !isRange(n) && !isSimpleScalar(n) && !implements(n)
+	return !hasOperator(n), true
+}
+
+func needsStartTimestamps(n *parser.Call, o promql.EngineOpts) bool {
+	return o.UseStartTimestamps && rangeFunctions[n.Func.Name].detectsResets
 }
 
 // KeepsOperands reports whether the whole operands of n may be in memory, rather than a few series
@@ -47,7 +59,7 @@ func implements(n parser.Expr) bool {
 	case *parser.ParenExpr, *parser.UnaryExpr:
 		return true
 	case *parser.VectorSelector:
-		return n.Timestamp == nil && !n.Anchored && !n.Smoothed && isWholeMillis(n.OriginalOffset)
+		return isPlain(n, false)
 	case *parser.BinaryExpr:
 		m := n.VectorMatching
 		if m == nil {
@@ -73,16 +85,23 @@ func implementsCall(n *parser.Call) bool {
 		return true
 	}
 	_, isPointwise := pointFunctions[n.Func.Name]
-	_, takesRange := rangeFunctions[n.Func.Name]
+	f, takesRange := rangeFunctions[n.Func.Name]
 	return (isPointwise || takesRange) && len(n.Args) > 0 && !slices.ContainsFunc(n.Args, func(arg parser.Expr) bool {
 		switch arg := arg.(type) {
 		case *parser.MatrixSelector:
-			return !isWindow(arg.Range) || !implements(arg.VectorSelector)
+			return !isWindow(arg.Range) || !isPlain(arg.VectorSelector.(*parser.VectorSelector), f.detectsResets)
 		case *parser.SubqueryExpr:
 			return !isWindow(arg.Range) || arg.Timestamp != nil || !isWholeMillis(arg.OriginalOffset) || !isWholeMillis(arg.Step)
 		}
 		return arg.Type() != parser.ValueTypeVector && !isConstant(arg)
 	})
+}
+
+// isPlain reports whether the selector n is implemented. If the engine skips the buckets of
+// histograms, it derives their reset hints from the samples that it happens to visit, so the hints
+// must only be used to detect resets.
+func isPlain(n *parser.VectorSelector, forResets bool) bool {
+	return n.Timestamp == nil && !n.Anchored && !n.Smoothed && isWholeMillis(n.OriginalOffset) && (forResets || !n.SkipHistogramBuckets)
 }
 
 func isWholeMillis(d time.Duration) bool { return d%time.Millisecond == 0 }

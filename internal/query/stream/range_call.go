@@ -45,16 +45,13 @@ func (e *evaluator) rangeFunction(n *parser.Call, g *grid) *vector {
 	r := &rangeCall{evaluator: e, rangeFunction: rangeFunctions[n.Func.Name], name: n.Func.Name, grid: g}
 	index := slices.IndexFunc(n.Args, isRange)
 	r.args, r.scalars = slices.Clone(n.Args), slices.Delete(slices.Clone(n.Args), index, index+1)
-	if r.detectsResets && e.Engine.UseStartTimestamps {
+	if needsStartTimestamps(n, e.Engine) {
 		return nil
 	}
 	var v *vector
 	switch arg := n.Args[index].(type) {
 	case *parser.MatrixSelector:
 		s := arg.VectorSelector.(*parser.VectorSelector)
-		if s.SkipHistogramBuckets && !r.detectsResets { // See instantSelector.
-			return nil
-		}
 		s.Offset, r.width, r.offset, r.skipsBuckets = s.OriginalOffset, arg.Range, s.OriginalOffset, s.SkipHistogramBuckets
 		v, r.series = e.selector(s, g, r.width)
 	case *parser.SubqueryExpr:

@@ -33,8 +33,7 @@ func (e *evaluator) selector(n *parser.VectorSelector, g *grid, width time.Durat
 }
 
 func (e *evaluator) instantSelector(n *parser.VectorSelector, g *grid) *vector {
-	// Without buckets, the engine derives reset hints from the samples that it happens to visit.
-	if n.SkipHistogramBuckets || !isWindow(e.lookback) {
+	if !isWindow(e.lookback) {
 		return nil
 	}
 	v, series := e.selector(n, g, e.lookback)

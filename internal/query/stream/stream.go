@@ -37,6 +37,8 @@ type Options struct {
 	// Engine has the limit and the features to follow. Delayed name removal and query costs are not
 	// supported.
 	Engine promql.EngineOpts
+	// MaxWorkers limits the goroutines, each of which has its own buffers.
+	MaxWorkers int
 	// Selected returns the series of a selector, which must implement shared.Series.
 	Selected func(*parser.VectorSelector) ([]storage.Series, annotations.Annotations)
 	// Reserve is called with the total bytes allocated so far, whenever they have grown notably. An

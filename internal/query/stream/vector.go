@@ -61,7 +61,7 @@ const (
 // run computes the columns of v, on all idle CPUs if that is worthwhile. If consume is not nil, it
 // is called for each column with points, in order and not concurrently. It must not keep the column.
 func (e *evaluator) run(v *vector, consume func(i int, c *column)) {
-	n := e.task.Widen(min(len(v.labels), len(v.labels)*v.cost/runCost))
+	n := e.task.Widen(min(e.MaxWorkers, len(v.labels), len(v.labels)*v.cost/runCost))
 	defer e.task.Widen(1)
 	p := &pass{evaluator: e, series: len(v.labels), consume: consume, parallel: n > 1}
 	p.turn.L = &p.mu

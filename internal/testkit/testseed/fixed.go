@@ -69,6 +69,7 @@ var regressions = map[string][]uint64{
 	"TestRandomQueries": {
 		2, // The series limit counted info series without samples.
 		3, // An optional reservation left no memory for the series that info selects.
+		6, // The test expected a fixed order from a single step that precedes the end.
 	},
 	"TestTwin": {
 		1373247301, // An HA sender without samples is in the state, but not in the status.
