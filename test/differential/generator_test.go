@@ -19,21 +19,40 @@ type generator struct {
 
 var (
 	floatMetrics = []expr{
-		{text: "requests_total"}, {text: "requests_total"}, {text: "errors_total"}, {text: "started_total"},
-		{text: "gauge"}, {text: "ties"}, {text: "special"}, {text: "special"}, {text: "typed"}, {text: "build_info"},
+		{text: "requests_total"},
+		{text: "requests_total"},
+		{text: "errors_total"},
+		{text: "started_total"},
+		{text: "gauge"},
+		{text: "ties"},
+		{text: "special"},
+		{text: "special"},
+		{text: "typed"},
+		{text: "build_info"},
 	}
 	largeMetrics = []expr{
 		{text: "wide_total"}, {text: "wide_total"}, {text: "wide_ties"}, {text: "long_total"}, {"wide_native", histograms},
 	}
 	histogramMetrics = []expr{
-		{"native", histograms}, {"native_float", histograms}, {"native_gauge", histograms}, {"native_custom", histograms},
-		{"native_changing", histograms}, {"mixed", histograms}, {"classic_bucket", classicBuckets}, {"classic_bucket", classicBuckets},
+		{"native", histograms},
+		{"native_float", histograms},
+		{"native_gauge", histograms},
+		{"native_custom", histograms},
+		{"native_changing", histograms},
+		{"mixed", histograms},
+		{"classic_bucket", classicBuckets},
+		{"classic_bucket", classicBuckets},
 		{"broken_bucket", classicBuckets},
 	}
 	unusualMetrics = []expr{
-		{text: "missing"}, {text: "target_info"}, {"old_name|new_name", manyNames}, {"old_name|new_name", manyNames},
-		{"(requests|errors)_total", manyNames}, {"gauge|old_name|typed", manyNames},
-		{"native|native_custom|ties", manyNames | histograms}, {"native|classic_bucket", manyNames | histograms | classicBuckets},
+		{text: "missing"},
+		{text: "target_info"},
+		{"old_name|new_name", manyNames},
+		{"old_name|new_name", manyNames},
+		{"(requests|errors)_total", manyNames},
+		{"gauge|old_name|typed", manyNames},
+		{"native|native_custom|ties", manyNames | histograms},
+		{"native|classic_bucket", manyNames | histograms | classicBuckets},
 	}
 )
 

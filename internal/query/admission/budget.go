@@ -75,7 +75,7 @@ type Read struct {
 
 	done     func() // returned by Options.Track; may be nil
 	reserved int64
-	spare int64 // the part of reserved that was optional, and that later claims take first
+	spare    int64 // the part of reserved that was optional, and that later claims take first
 	waiting  bool  // blocked on memory or on the turn
 	err      error // the *Error that aborted the read, or nil
 }
