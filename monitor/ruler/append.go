@@ -90,6 +90,7 @@ func (a *ruleAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int
 		c.commitLocked()
 	}
 	c.batch.samples++
+	c.state.inherited.remove(ls)
 	ref, err := c.batch.appender.Append(ref, ls, st, t, v, h, fh, o)
 	a.rejected = a.rejected || !committed(err)
 	return ref, err

@@ -47,6 +47,8 @@ type committer struct {
 	term  *term
 	state *groupState
 	slot  time.Time
+	// previous has the timestamp of each rule before this evaluation, if there are inherited series.
+	previous []time.Time
 
 	// mu protects the fields below. It is held during a commit, and while a rule appends. It is a
 	// channel for the same reason as termNotifier.mu.
@@ -116,17 +118,25 @@ func (c *committer) commitIf(needed func(*resultBatch) bool) {
 	}
 }
 
-// commitInputsOf commits the current batch if the query may read one of its series.
+// commitInputsOf commits the results and stale markers of earlier rules if the query may read them.
 func (c *committer) commitInputsOf(query string) {
-	c.commitIf(func(b *resultBatch) bool {
-		selectors, isRule := c.state.selectors[query]
-		if !isRule {
-			if expr, err := c.term.Parse(query); err == nil { // The engine reports the error.
-				selectors = selectorsOf(expr)
-			}
+	c.lock()
+	defer c.unlock()
+	if c.batch == nil && len(c.state.inherited) == 0 {
+		return
+	}
+	selectors, isRule := c.state.selectors[query]
+	if !isRule {
+		if expr, err := c.term.Parse(query); err == nil { // The engine reports the error.
+			selectors = selectorsOf(expr)
 		}
-		return slices.ContainsFunc(selectors, b.series.matches)
-	})
+	}
+	for _, selector := range selectors {
+		c.markInheritedLocked(selector)
+	}
+	if c.batch != nil && slices.ContainsFunc(selectors, c.batch.series.matches) {
+		c.commitLocked()
+	}
 }
 
 // commitLocked commits the current batch, if any, and then sends its alerts. See term.send.
@@ -152,7 +162,11 @@ func (c *committer) commitLocked() {
 
 func (c *committer) commitAppender(app storage.AppenderV2) error {
 	defer c.state.recordWait(c.state.group, time.Now())
-	return app.Commit()
+	err := app.Commit()
+	if !committed(err) {
+		c.state.inheritedLoaded = false // Stale markers may have been lost.
+	}
+	return err
 }
 
 // close commits the remaining results, and reports each failed commit on its rules as Prometheus

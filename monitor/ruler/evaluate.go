@@ -14,7 +14,6 @@ import (
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/model/timestamp"
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/rules"
@@ -46,6 +45,10 @@ type groupState struct {
 	// stalled is set if the running evaluation has waited so long for the cluster that Prometheus may
 	// skip a slot. Rules may set it concurrently.
 	stalled atomic.Bool
+	// inherited holds the series that the group owns but that Prometheus would not mark stale. While
+	// rules run, committer.mu protects both fields.
+	inherited       seriesIndex
+	inheritedLoaded bool
 
 	group     *rules.Group // The group from which the maps below were built.
 	alerts    map[string][]alertingRule
@@ -185,6 +188,7 @@ func (t *term) rewind(g *rules.Group, s *groupState, ahead time.Duration) {
 func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, slot time.Time) bool {
 	start := time.Now()
 	e := &evaluation{state: s, slot: slot, results: t.newCommitter(s, slot)}
+	e.results.loadInherited()
 	ctx = context.WithValue(ctx, evaluationKey{}, e)
 	rules.DefaultEvalIterationFunc(ctx, g, slot)
 	e.endRules()
@@ -230,7 +234,7 @@ func committed(err error) bool {
 // records the group's position, in case no rule has done so.
 func (t *term) finish(e *evaluation, unknown map[string]bool) error {
 	g := e.state.group
-	at := timestamp.FromTime(e.slot.Add(-g.QueryOffset()))
+	at := e.results.sampleTime()
 	owned := t.ruler.opts.State.Owned(ownerName(groupKey(g)), at)
 	if len(owned) > 0 && !t.stateOf(g).stored.Load() && !t.hasMajorityRules() {
 		// The other series may belong to rules that only this node lacks.
@@ -240,9 +244,13 @@ func (t *term) finish(e *evaluation, unknown map[string]bool) error {
 		}
 		owned = slices.DeleteFunc(slices.Clone(owned), func(ls labels.Labels) bool { return !evaluated[ruleOf(ls)] })
 	}
+	if len(unknown) == 0 || len(owned) == 0 {
+		e.state.inherited = nil
+	}
 	app, _ := e.results.newAppender()
 	for _, ls := range owned {
 		if !unknown[ruleOf(ls)] {
+			e.state.inherited.remove(ls)
 			// Rejected if the series has another writer by now.
 			_, _ = app.Append(0, ls, 0, at, math.Float64frombits(value.StaleNaN), nil, nil, storage.AppendV2Options{})
 		}

@@ -4,6 +4,7 @@
 package ruler
 
 import (
+	"iter"
 	"slices"
 
 	"github.com/prometheus/common/model"
@@ -47,17 +48,33 @@ func (x seriesIndex) add(ls labels.Labels) bool {
 	return true
 }
 
+// remove removes the series with the name and hash of ls, if there is one.
+func (x seriesIndex) remove(ls labels.Labels) {
+	if len(x) > 0 {
+		delete(x[ls.Get(model.MetricNameLabel)], ls.Hash())
+	}
+}
+
 // matches reports whether the selector matches a series of the index.
 func (x seriesIndex) matches(selector labels.Selector) bool {
-	for name, series := range x {
-		if slices.ContainsFunc(selector, func(m *labels.Matcher) bool { return m.Name == model.MetricNameLabel && !m.Matches(name) }) {
-			continue
-		}
-		for _, ls := range series {
-			if selector.Matches(ls) {
-				return true
+	for range x.matching(selector) {
+		return true
+	}
+	return false
+}
+
+// matching returns the series that the selector matches.
+func (x seriesIndex) matching(selector labels.Selector) iter.Seq[labels.Labels] {
+	return func(yield func(labels.Labels) bool) {
+		for name, series := range x {
+			if slices.ContainsFunc(selector, func(m *labels.Matcher) bool { return m.Name == model.MetricNameLabel && !m.Matches(name) }) {
+				continue
+			}
+			for _, ls := range series {
+				if selector.Matches(ls) && !yield(ls) {
+					return
+				}
 			}
 		}
 	}
-	return false
 }
