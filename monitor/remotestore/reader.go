@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -27,9 +26,8 @@ type Reader struct {
 	storage.SampleAndChunkQueryable
 	fsm       *fsm.FSM
 	endpoints atomic.Pointer[[]storage.SampleAndChunkQueryable]
-
-	applyMu sync.Mutex             // Protects health.
-	health  map[string]*readHealth // By the hash of the section.
+	// health is keyed by the hash of the section. The pointer also keeps Reader comparable.
+	health atomic.Pointer[map[string]*readHealth]
 }
 
 // readOnlyStorage adapts a queryable to the storage.Storage that storage.NewFanout requires. Its
@@ -75,9 +73,8 @@ func (r *Reader) localStart() (int64, error) {
 
 // ApplyConfig applies the remote_read sections of file. On error, nothing changes.
 func (r *Reader) ApplyConfig(file *config.Config) error {
-	r.applyMu.Lock()
-	defer r.applyMu.Unlock()
 	health := map[string]*readHealth{}
+	previous := *cmp.Or(r.health.Load(), &health)
 	endpoints, known := []storage.SampleAndChunkQueryable{}, map[string]bool{}
 	for _, rr := range file.RemoteReadConfigs {
 		hash, err := sectionHash("read", rr, rr.URL, known)
@@ -100,11 +97,11 @@ func (r *Reader) ApplyConfig(file *config.Config) error {
 		for name, value := range rr.RequiredMatchers {
 			required = append(required, labels.MustNewMatcher(labels.MatchEqual, string(name), string(value)))
 		}
-		health[hash] = cmp.Or(r.health[hash], &readHealth{})
+		health[hash] = cmp.Or(previous[hash], &readHealth{})
 		client = &failFastClient{recoveringClient{client}, health[hash]}
 		endpoints = append(endpoints, remote.NewSampleAndChunkQueryableClient(client, external, required, rr.ReadRecent, r.localStart))
 	}
-	r.health = health
+	r.health.Store(&health)
 	r.endpoints.Store(&endpoints)
 	return nil
 }
