@@ -42,6 +42,20 @@ func (f *FSM) recordLastImport(index uint64) {
 	}
 }
 
+type cutoffAtIndex struct {
+	cutoff int64
+	index  uint64
+}
+
+// CutoffBeforeLowering returns the retention cutoff and the log index just before the latest entry
+// that has lowered the cutoff. The index is 0 if this process has applied no such entry.
+func (f *FSM) CutoffBeforeLowering() (cutoff int64, index uint64) {
+	if c := f.lowered.Load(); c != nil {
+		return c.cutoff, c.index
+	}
+	return storage.NoTime, 0
+}
+
 // lowerCutoff lowers the retention cutoff to t, if it is above t.
 //
 // The cutoff only hides samples; each node removes them whenever a whole block has expired. So the
@@ -66,6 +80,7 @@ func (f *FSM) lowerCutoff(index uint64, t int64) error {
 	// Readers load the cutoff before HistoryKept. In this order, none of them can conclude that the
 	// nodes have the samples below the old cutoff.
 	f.raiseHistoryKept(old)
+	f.lowered.Store(&cutoffAtIndex{old, index - 1})
 	f.store.LowerCutoff(t)
 	f.minValidTime = f.lowestValidTime()
 	return nil

@@ -29,7 +29,10 @@ func TestLowerCutoff(t *testing.T) {
 	l.apply(t, entry.EncodeLowerCutoff(base+2*minute))
 	require.Equal(t, base+minute, f.Cutoff(), "the entry never raises the cutoff")
 
+	applied, _ := f.Applied()
 	l.apply(t, entry.EncodeLowerCutoff(storage.NoTime))
+	before, index := f.CutoffBeforeLowering()
+	require.Equal(t, cutoffAtIndex{base + minute, applied}, cutoffAtIndex{before, index})
 	require.Equal(t, storage.NoTime, f.Cutoff())
 	require.Equal(t, kept, floatsOf(t, f, seriesLabels(0)))
 	require.Empty(t, f.Values(HistoryChange), "the bucket keeps the expired samples")

@@ -95,6 +95,8 @@ type FSM struct {
 	// erasures counts the entries that have removed samples. If it is unchanged after a proposer
 	// has waited for an index, the samples that the proposer saw earlier still exist at that index.
 	erasures atomic.Uint64
+	// lowered is nil until this process has lowered the cutoff. See CutoffBeforeLowering.
+	lowered atomic.Pointer[cutoffAtIndex]
 	// applyTime is local to this node, and affects no result. See ApplyTime.
 	applyTime atomic.Int64
 

@@ -16,7 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/shared"
 )
 
-// The subqueries of a split query can read the same series concurrently, each from its own start
+// Several goroutines can read the same series concurrently, each from its own start
 // time, while samples are appended.
 func TestSharedSeries(t *testing.T) {
 	x := openManual(t)

@@ -77,7 +77,9 @@ func (mg *Migrator) awaitReady(ctx context.Context) (peaks []cutoffObservation) 
 		}
 		last = cutoffObservation{cutoff, index}
 	}
-	return append(peaks, last)
+	// Polling misses an entry that was applied before the migration started.
+	cutoff, index := mg.opts.FSM.CutoffBeforeLowering()
+	return append(peaks, cutoffObservation{cutoff, index}, last)
 }
 
 // resume loads the state, and accounts for the samples that expired after it was saved.
