@@ -86,6 +86,7 @@ type nodeStatus struct {
 	Settings            *reported[nodeSettings]               `json:"settings,omitempty"`
 	SettingsDifferences *reported[[]settingDifference]        `json:"settings_differences,omitempty"`
 	SizeCutoff          *reported[int64]                      `json:"size_cutoff,omitempty"`
+	Purged              *reported[map[string]int64]           `json:"purged,omitempty"`
 	SnapshotTime        *reported[time.Time]                  `json:"snapshot_time,omitempty"`
 	TargetsHash         *reported[string]                     `json:"targets,omitempty"`
 
@@ -196,6 +197,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	decodeAttribute(d, "settings", &node.Settings)
 	decodeAttribute(d, "settings_differences", &node.SettingsDifferences)
 	decodeAttribute(d, "size_cutoff", &node.SizeCutoff)
+	decodeAttribute(d, "purged", &node.Purged)
 	decodeAttribute(d, "snapshot_time", &node.SnapshotTime)
 	decodeAttribute(d, "targets", &node.TargetsHash)
 	node.unknown = d.remaining

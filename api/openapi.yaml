@@ -379,6 +379,12 @@
                                                 value: {type: string, description: Value on this node.}
                                                 in_effect: {type: string, description: Cluster-wide value.}
                                           size_cutoff: {type: integer, description: Set if the node exceeds its retention size. The lowest cutoff in Unix milliseconds that would satisfy it.}
+                                          purged:
+                                            type: object
+                                            description: Set once the node has rewritten its blocks to free the space of expired samples.
+                                            properties:
+                                              index: {type: integer, description: Log index of the purge.}
+                                              size_cutoff: {type: integer, description: 'Like size_cutoff, but measured after the purge. The lowest 64-bit integer if the node is within its limit.'}
                                           snapshot_time: {type: string, format: date-time, description: Time of the newest Raft snapshot. A time in the year 1 means that there is none.}
                                           targets: {type: string, description: Hash of the scrape targets that the node has discovered.}
                                 warnings: {type: array, items: {type: string}, description: 'Problems and their remedies, such as missing voters, differing settings or an undecodable attribute.'}
@@ -579,7 +585,7 @@
             operationId: retentionPolicy
             responses:
                 "403": {description: Roles are configured and the caller lacks the role read.}
-                "200": {description: 'data.policy and data.node_policy are the hashes of the policy in effect and of this node''s file, or none. data.paused is true while no majority has the policy in effect, and data.warnings describes such problems. data.rules lists match, retention and, once there is one, the cutoff in milliseconds. The last rule has an empty match and applies to all other series.'}
+                "200": {description: 'data.policy and data.node_policy are the hashes of the policy in effect and of this node''s file, or none. data.paused is true while no majority has the policy in effect, and data.warnings describes such problems. data.rules lists match, retention and, once there is one, the cutoff in milliseconds. The last rule has an empty match and applies to all other series. data.limits has this node''s size_bytes and, with a bucket, the time limits nodes and bucket. data.hidden is set during a grace period, which ends at data.hidden.until. data.hidden.rules lists match, the estimated samples, series, local_bytes and bucket_bytes, and removed_from in milliseconds. data.hidden.incomplete says why samples may be missing from the count.'}
     /admin/retention/preview:
         post:
             tags: [admin]

@@ -30,6 +30,10 @@ type RetentionOptions struct {
 	NoQuorum func() bool
 	// Preview estimates the effect of the rules of a policy file.
 	Preview func(context.Context, expiry.Policy) (*preview.Result, error)
+	// Limits returns the limits of this node that apply in addition to a policy.
+	Limits func() expiry.Limits
+	// Hidden describes the grace period. It returns nil if there is none.
+	Hidden func() *preview.Hidden
 }
 
 // RetentionStatus is the response of /api/v1/status/retention.
@@ -43,6 +47,10 @@ type RetentionStatus struct {
 	// NodePolicy is the hash of the policy that this node has loaded, or "none".
 	NodePolicy string   `json:"node_policy"`
 	Warnings   []string `json:"warnings,omitempty"`
+	// Limits apply in addition to the rules.
+	Limits expiry.Limits `json:"limits,omitzero"`
+	// Hidden is set during the grace period after a change of the policy.
+	Hidden *preview.Hidden `json:"hidden,omitempty"`
 }
 
 // retentionStatus serves the retention policy that is in effect.
@@ -51,8 +59,15 @@ func (a *API) retentionStatus(w http.ResponseWriter, _ *http.Request) {
 	if a.cfg.Retention.Own != nil {
 		own, otherSeries = a.cfg.Retention.Own()
 	}
-	p := a.cfg.FSM.RetentionPolicy()
-	s := RetentionStatus{Policy: expiry.Name(p.Hash()), Rules: p, NodePolicy: expiry.Name(own)}
+	state := a.cfg.FSM.RetentionState()
+	p := state.Hiding()
+	s := RetentionStatus{Policy: expiry.Name(state.Policy.Hash()), Rules: p, NodePolicy: expiry.Name(own)}
+	if a.cfg.Retention.Limits != nil {
+		s.Limits = a.cfg.Retention.Limits()
+	}
+	if a.cfg.Retention.Hidden != nil {
+		s.Hidden = a.cfg.Retention.Hidden()
+	}
 	if !p.HasDefault() {
 		s.Rules = append(p[:len(p):len(p)], expiry.Rule{Retention: otherSeries, Cutoff: expiry.NoCutoff})
 	}

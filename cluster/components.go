@@ -117,6 +117,8 @@ func (n *Node) buildMaintenance() {
 		beingFetched: func(id string) bool { return n.RecentlyFetched(snapshots.Kind, id) },
 		testHook:     n.cfg.Hooks.Snapshot,
 	}
+	// Purges may use the space between the levels Low and Critical, because they end the shortage.
+	n.fsm.Storage().SetReserveCheck(func(bytes int64) bool { return n.disk.Fits(n.cfg.Dir, bytes-n.cfg.MinFree/2) == nil })
 	target := &catchUpTarget{fsm: n.fsm, snapshotter: n.snapshotter, disk: n.disk}
 	n.fetcher = snapshots.NewFetcher(n.snapshots, target, n.network.calls, n.cfg.Registerer)
 	n.health = &healthMonitor{

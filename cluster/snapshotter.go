@@ -96,6 +96,8 @@ func (s *snapshotter) run(ctx context.Context) {
 	lastTime := start
 	jitter := snapshotJitter()
 	var retryAt time.Time
+	// The size of the blocks at the older of the two retained snapshots, and its peak since the newer.
+	var olderSize, peakSize int64
 	for Sleep(ctx, snapshotCheckInterval); ctx.Err() == nil; Sleep(ctx, tick.Until(snapshotCheckInterval)) {
 		// A snapshot during the replay would delay readiness, and would not shorten the log until
 		// the replay is over.
@@ -108,7 +110,11 @@ func (s *snapshotter) run(ctx context.Context) {
 			continue
 		}
 		now := progress{s.log.Written(), s.fsm.Erasures(), s.fsm.ApplyTime()}
-		if !s.isDue(last, now, applied-index, time.Since(lastTime), jitter) {
+		// The snapshots have hard links to the blocks that were dropped or rewritten since.
+		size := s.fsm.Storage().BlocksSize()
+		peakSize = max(peakSize, size)
+		freesSpace := size < max(olderSize, peakSize) && s.fsm.Storage().LowDisk()
+		if !freesSpace && !s.isDue(last, now, applied-index, time.Since(lastTime), jitter) {
 			continue
 		}
 		began := time.Now()
@@ -120,6 +126,7 @@ func (s *snapshotter) run(ctx context.Context) {
 			continue
 		}
 		last, lastTime, jitter = now, time.Now(), snapshotJitter()
+		olderSize, peakSize = peakSize, size
 		// Slow snapshots must not follow each other only because entries were applied meanwhile.
 		last.applyTime += max(0, 3*time.Since(began)-applyTimePerSnapshot)
 		s.updateTrailingLogs()

@@ -31,7 +31,7 @@ func horizon(maxT, cutoff int64, window time.Duration) int64 {
 // admit decides whether to accept a sample. The first rule that matches applies:
 //
 //   - A sample below minValidTime is rejected as too old.
-//   - An out-of-order sample that has expired under the retention policy is accepted without effect,
+//   - An out-of-order sample that the retention policy may have removed is accepted without effect,
 //     because it is no longer known whether the series had a sample at that timestamp.
 //   - If the series already has a sample at that timestamp, the first write wins. The same value is
 //     accepted without effect, which makes retries harmless, and a different value is rejected.
@@ -46,7 +46,7 @@ func (f *FSM) admit(gap *storage.Gap, ref *storage.Ref, ls labels.Labels, lastT 
 		return TooOld, false, nil
 	case x.T > max(lastT, f.storedTo): // No stored sample can have this timestamp.
 		return Accepted, true, nil
-	case f.store.Expiry().Hides(ls, x.T):
+	case f.store.Expiry().Removable().Hides(ls, x.T):
 		return Accepted, false, nil
 	}
 	old, found, err := f.store.LookupWith(gap, ref, ls, x.T)

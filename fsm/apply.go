@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/expiry"
 )
 
 // maxRequestIDs is the number of recent delete and import IDs that are kept to detect retries.
@@ -42,7 +43,7 @@ func (f *FSM) Apply(index, term uint64, b []byte) Result {
 	case entry.Delete:
 		err = f.applyDelete(index, x, p)
 	case entry.Clean:
-		f.applyCleanup(string(x))
+		err = f.applyClean(index, string(x))
 	case entry.Cutoff:
 		f.applyCutoff(int64(x))
 	case entry.GuardedCutoff:
@@ -52,7 +53,11 @@ func (f *FSM) Apply(index, term uint64, b []byte) Result {
 	case entry.LowerCutoff:
 		err = f.lowerCutoff(index, int64(x))
 	case entry.Expiry:
-		err = f.applyExpiry(index, x, p)
+		err = f.applyExpiry(index, expiry.State{Policy: x.Policy}, p)
+	case entry.GracePeriod:
+		err = f.applyGracePeriod(index, x, p)
+	case entry.Purge:
+		err = f.applyPurge(index, int64(x))
 	case entry.ClockBack:
 		err = f.applyClockBack(index, int64(x))
 	case entry.UserSnapshot:

@@ -5,7 +5,9 @@ package fsm
 
 import (
 	"fmt"
+	"math"
 	"slices"
+	"strings"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/expiry"
@@ -13,41 +15,113 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// policyCleanupPrefix starts the ID of a tombstone cleanup that a change of the policy has caused.
+// policyCleanupPrefix starts the ID of a tombstone cleanup that the retention policy has caused.
 const policyCleanupPrefix = "retention-policy-"
 
 // RetentionPolicy returns the retention policy that is in effect, with its cutoffs.
-func (f *FSM) RetentionPolicy() expiry.Policy { return f.store.Expiry().Policy() }
+func (f *FSM) RetentionPolicy() expiry.Policy { return f.RetentionState().Policy }
 
-// applyExpiry replaces the retention policy and its cutoffs.
-func (f *FSM) applyExpiry(index uint64, x entry.Expiry, payload []byte) error {
+// RetentionState returns the retention policy that is in effect, and its grace period.
+func (f *FSM) RetentionState() expiry.State { return f.store.Expiry().State() }
+
+// applyGracePeriod applies x, unless the grace period that it continues has ended.
+func (f *FSM) applyGracePeriod(index uint64, x entry.GracePeriod, payload []byte) error {
+	if x.Continues && f.RetentionState().Grace == nil {
+		return nil
+	}
+	return f.applyExpiry(index, x.State, payload)
+}
+
+// applyExpiry replaces the retention policy and its cutoffs. payload is the encoding of s.
+func (f *FSM) applyExpiry(index uint64, s expiry.State, payload []byte) error {
 	defer f.erasures.Add(1)
 	old := f.store.Expiry()
-	relaxed := !x.Policy.Covers(old.Policy())
+	// Each node purges the removable samples on its own schedule, so a policy that keeps more would
+	// reveal different leftovers on each.
+	relaxed := !s.Removable().Covers(old.Removable().Policy())
 	if relaxed {
-		if err := f.deleteExpired(index, old); err != nil {
+		if err := f.deleteExpired(index, old.Removable(), math.MaxInt64); err != nil {
 			return err
 		}
 	}
 	var changes kv.Changes
-	if len(x.Policy) == 0 {
-		kv.RetentionPolicy.Delete(&changes)
-	} else {
+	kv.RetentionPolicy.Delete(&changes)
+	kv.RetentionGrace.Delete(&changes)
+	if s.Grace != nil {
+		kv.RetentionGrace.Set(&changes, slices.Clone(payload))
+	} else if len(s.Policy) > 0 {
 		kv.RetentionPolicy.Set(&changes, slices.Clone(payload))
 	}
+	if s.Hiding().Hash() != old.Policy().Hash() {
+		kv.PurgedBefore.Delete(&changes)
+	}
 	f.values.apply(changes)
-	f.store.SetExpiry(storage.NewExpiry(x.Policy))
+	f.store.SetExpiry(storage.NewExpiryOf(s))
 	if relaxed { // No rule will free the space of the deleted samples any more.
 		f.applyCleanup(fmt.Sprint(policyCleanupPrefix, index))
 	}
 	return nil
 }
 
-// deleteExpired deletes the local samples that e hides, as lowerCutoff does. Each node purges them
-// on its own schedule, so a policy that keeps more would reveal different leftovers on each. The
-// deletes are not recorded for long-term storage, whose leftovers are the same for all nodes.
-func (f *FSM) deleteExpired(index uint64, e *storage.Expiry) error {
+// applyClean starts an operator's tombstone cleanup, which also ends a grace period.
+func (f *FSM) applyClean(index uint64, id string) error {
+	if s := f.RetentionState(); s.Grace != nil {
+		_, payload, err := entry.Open(entry.EncodeExpiry(entry.Expiry{Policy: s.Policy}))
+		if err == nil {
+			err = f.deleteHidden(index, math.MaxInt64)
+		}
+		if err == nil {
+			err = f.applyExpiry(index, expiry.State{Policy: s.Policy}, payload)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	f.applyCleanup(id)
+	return nil
+}
+
+// applyPurge deletes the expired local samples before a time, and starts to free their space.
+func (f *FSM) applyPurge(index uint64, before int64) error {
+	defer f.erasures.Add(1)
+	if f.RetentionState().Grace != nil {
+		// The bucket keeps the hidden samples, so queries must read them from there after a revert.
+		f.raiseHistoryKept(before)
+	}
+	if err := f.deleteHidden(index, before); err != nil {
+		return err
+	}
+	f.applyCleanup(fmt.Sprint(policyCleanupPrefix, index))
+	var changes kv.Changes // FinishedPurge relies on the cleanup having started by now.
+	kv.LastPurge.Set(&changes, index)
+	kv.PurgedBefore.Set(&changes, before)
+	f.values.apply(changes)
+	return nil
+}
+
+// FinishedPurge returns the log index of the latest entry.Purge. ok is false if there was none, or
+// while this node is rewriting blocks for the retention policy.
+func (f *FSM) FinishedPurge() (index uint64, ok bool) {
+	index, ok, _ = kv.LastPurge.Get(f)
+	return index, ok && !slices.ContainsFunc(f.tasks.pendingCleanups(), isPolicyCleanup)
+}
+
+func isPolicyCleanup(id string) bool { return strings.HasPrefix(id, policyCleanupPrefix) }
+
+// deleteHidden deletes the local samples before a time that the policy hides from queries.
+func (f *FSM) deleteHidden(index uint64, before int64) error {
+	// Raise the cutoff first, because the blocks that it drops need no rewrite.
+	if r, ok := f.RetentionState().Deferred(); ok && !f.Settings().Bucket {
+		f.applyCutoff(min(r.Cutoff, before))
+	}
+	return f.deleteExpired(index, storage.NewExpiry(f.RetentionPolicy()), before)
+}
+
+// deleteExpired deletes the local samples before a time that e hides. The deletes are not recorded
+// for long-term storage, which applies the policy itself.
+func (f *FSM) deleteExpired(index uint64, e *storage.Expiry, before int64) error {
 	for _, d := range e.Deletes() {
+		d.Maxt = min(d.Maxt, before-1)
 		_, payload, err := entry.Open(entry.EncodeDelete(entry.Delete{Mint: d.Mint, Maxt: d.Maxt, Selectors: d.Selectors, Except: d.Except}))
 		if err != nil {
 			return err
@@ -62,13 +136,20 @@ func (f *FSM) deleteExpired(index uint64, e *storage.Expiry) error {
 
 // storedExpiry returns the retention policy in the values of a snapshot.
 func storedExpiry(values kv.Reader) (*storage.Expiry, error) {
-	payload, found, err := kv.RetentionPolicy.Get(values)
+	key, kind := kv.RetentionPolicy, entry.KindExpiry
+	if kv.RetentionGrace.Exists(values) {
+		key, kind = kv.RetentionGrace, entry.KindGracePeriod
+	}
+	payload, found, err := key.Get(values)
 	if !found || err != nil {
 		return nil, err
 	}
-	x, err := entry.Decode(entry.KindExpiry, payload, nil)
+	x, err := entry.Decode(kind, payload, nil)
 	if err != nil {
 		return nil, fmt.Errorf("decode the retention policy: %w", err)
+	}
+	if g, ok := x.(entry.GracePeriod); ok {
+		return storage.NewExpiryOf(g.State), nil
 	}
 	return storage.NewExpiry(x.(entry.Expiry).Policy), nil
 }

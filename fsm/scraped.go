@@ -156,7 +156,7 @@ func (a *appendOp) isMarkerDue(u pendingSample, s *table.Series) (bool, error) {
 		return false, nil // Another target has written the series since.
 	case a.scrape.target.series.Has(s.ID):
 		return true, nil
-	case a.f.store.Expiry().Hides(s.Labels, lastT):
+	case a.f.store.Expiry().Removable().Hides(s.Labels, lastT):
 		return true, nil // A lookup would depend on whether this node has purged the sample.
 	}
 	// The scrape loop may know more than the record, for example after island mode. More often,

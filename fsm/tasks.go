@@ -11,7 +11,6 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -92,7 +91,7 @@ func (t *taskRunner) pendingCleanups() []string {
 
 func (t *taskRunner) startCleanup(id string) {
 	clean := t.store.Clean
-	if strings.HasPrefix(id, policyCleanupPrefix) {
+	if isPolicyCleanup(id) {
 		clean = t.store.CleanWithSpace
 	}
 	t.start(id, true, clean)

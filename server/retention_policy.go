@@ -10,7 +10,10 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/cluster/retention"
 	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/internal/node"
 	"github.com/deucaliondb/deucalion/internal/preview"
 )
 
@@ -79,7 +82,36 @@ func (s *Server) defaultRetention() time.Duration {
 	return max(local, cmp.Or(s.cfg.LongTerm.Retention, expiry.Forever))
 }
 
+// limitsUnder returns the limits that this node applies in addition to a policy.
+func (s *Server) limitsUnder(p expiry.Policy) expiry.Limits {
+	local := s.reloader.config().retention(s.cfg.DataDir)
+	l := expiry.Limits{SizeBytes: local.size}
+	if s.cfg.LongTerm.ConfigFile != "" {
+		l.Nodes = expiry.FormatRetention(cmp.Or(local.time, expiry.Forever))
+		l.Bucket = expiry.FormatRetention(cmp.Or(p.Extend(s.cfg.LongTerm.Retention), expiry.Forever))
+	}
+	return l
+}
+
 // previewPolicy returns the effect that the rules of a policy file would have now.
 func (s *Server) previewPolicy(ctx context.Context, rules expiry.Policy) (*preview.Result, error) {
-	return s.longTerm.PreviewPolicy(ctx, append(rules, expiry.Rule{Retention: s.defaultRetention()}), rules.Extend(s.cfg.LongTerm.Retention))
+	result, err := s.longTerm.PreviewPolicy(ctx, append(rules, expiry.Rule{Retention: s.defaultRetention()}), rules.Extend(s.cfg.LongTerm.Retention))
+	if err != nil {
+		return nil, err
+	}
+	result.Limits = s.limitsUnder(rules)
+	return result, nil
+}
+
+// retentionOptions returns the API's view of the retention policy.
+func (s *Server) retentionOptions(repl *node.Replication) api.RetentionOptions {
+	votes, policy := repl.Cluster.CachedRetentionVotes, repl.FSM.RetentionPolicy
+	return api.RetentionOptions{
+		Own:      func() (string, time.Duration) { return s.reloader.config().policy.vote, s.defaultRetention() },
+		Paused:   func() bool { return retention.IsPaused(policy(), votes()) },
+		NoQuorum: func() bool { return !retention.HasQuorum(votes()) },
+		Preview:  s.previewPolicy,
+		Limits:   func() expiry.Limits { return s.limitsUnder(policy()) },
+		Hidden:   func() *preview.Hidden { return s.longTerm.HiddenSamples() },
+	}
 }

@@ -14,13 +14,11 @@ import (
 	"os"
 	"path"
 	"strings"
-	"time"
 
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/relabel"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/cluster/retention"
 	"github.com/deucaliondb/deucalion/cluster/statefulset"
 	"github.com/deucaliondb/deucalion/cluster/suspects"
 	"github.com/deucaliondb/deucalion/internal/node"
@@ -84,12 +82,7 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 
 	c.Status.BuildInfo = buildInfo()
 	c.Status.Retention = func() string { return s.retentionLimits(s.reloader.config()).String() }
-	c.Retention.Own = func() (string, time.Duration) { return s.reloader.config().policy.vote, s.defaultRetention() }
-	c.Retention.Paused = func() bool {
-		return retention.IsPaused(repl.FSM.RetentionPolicy(), repl.Cluster.CachedRetentionVotes())
-	}
-	c.Retention.NoQuorum = func() bool { return !retention.HasQuorum(repl.Cluster.CachedRetentionVotes()) }
-	c.Retention.Preview = s.previewPolicy
+	c.Retention = s.retentionOptions(repl)
 	c.Status.LastReload = s.reloader.lastReload
 	c.Status.Notifications = s.notifications
 	c.Status.Island = repl.Island.Notice

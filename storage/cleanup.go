@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/oklog/ulid/v2"
+
+	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
 // Clean runs a tombstone cleanup. It rewrites every block that contains deleted samples, after
@@ -20,18 +22,20 @@ import (
 // Clean does not wait for deletes that arrive after it starts. If the store is Reset during the
 // call, Clean starts over on the new content. It may be called at any time from any goroutine
 // except the apply goroutine.
-func (s *Store) Clean(ctx context.Context) error { return s.clean(ctx, func() bool { return false }) }
+func (s *Store) Clean(ctx context.Context) error {
+	return s.clean(ctx, func(int64) bool { return false })
+}
 
 // lowDiskPoll is how often a paused cleanup checks for disk space.
 const lowDiskPoll = 10 * time.Second
 
 var errPaused = errors.New("the cleanup is paused")
 
-// CleanWithSpace is like Clean, but pauses while disk space is low, as compactions do. It is meant
+// CleanWithSpace is like Clean, but pauses while the disk has no space for a rewrite. It is meant
 // for cleanups that no operator has asked for.
 func (s *Store) CleanWithSpace(ctx context.Context) error {
 	for {
-		if err := s.clean(ctx, s.LowDisk); !errors.Is(err, errPaused) {
+		if err := s.clean(ctx, s.lacksSpace); !errors.Is(err, errPaused) {
 			return err
 		}
 		select {
@@ -42,8 +46,13 @@ func (s *Store) CleanWithSpace(ctx context.Context) error {
 	}
 }
 
+func (s *Store) lacksSpace(bytes int64) bool {
+	fits := s.fitsReserve.Load()
+	return s.LowDisk() && (fits == nil || !(*fits)(bytes))
+}
+
 // clean implements Clean. It returns errPaused if paused returns true before a rewrite.
-func (s *Store) clean(ctx context.Context, paused func() bool) error {
+func (s *Store) clean(ctx context.Context, paused func(bytes int64) bool) error {
 	for {
 		before := s.resetCount()
 		if err := s.cleanOnce(ctx, paused); err != nil || s.resetCount() == before {
@@ -52,7 +61,7 @@ func (s *Store) clean(ctx context.Context, paused func() bool) error {
 	}
 }
 
-func (s *Store) cleanOnce(ctx context.Context, paused func() bool) error {
+func (s *Store) cleanOnce(ctx context.Context, paused func(bytes int64) bool) error {
 	if err := s.awaitDeletesFlushed(ctx); err != nil {
 		return err
 	}
@@ -62,14 +71,14 @@ func (s *Store) cleanOnce(ctx context.Context, paused func() bool) error {
 	if err != nil {
 		return err
 	}
-	for _, id := range dirty {
+	for _, b := range dirty {
 		if err := errors.Join(ctx.Err(), s.ctx.Err()); err != nil {
 			return err
 		}
-		if paused() {
+		if paused(b.Bytes) {
 			return errPaused
 		}
-		if err := s.reportWriteError(s.compact([]ulid.ULID{id})); err != nil {
+		if err := s.reportWriteError(s.compact([]ulid.ULID{b.ID})); err != nil {
 			return err
 		}
 		s.metrics.cleanedBlocks.Inc()
@@ -79,14 +88,14 @@ func (s *Store) cleanOnce(ctx context.Context, paused func() bool) error {
 
 // blocksWithTombstones returns the blocks that contain deleted samples or duplicates from an
 // import.
-func (s *Store) blocksWithTombstones() (out []ulid.ULID, err error) {
+func (s *Store) blocksWithTombstones() (out []plan.Block, err error) {
 	for _, b := range s.pinBlocks() {
 		if err == nil {
 			err = errors.Join(s.deduplicate(b), s.resolveDeletes(b, nil))
 		}
 		s.mu.RLock()
 		if b.tombs.N > 0 {
-			out = append(out, b.Files.ULID)
+			out = append(out, plan.Block{ID: b.Files.ULID, Bytes: b.Size()})
 		}
 		s.mu.RUnlock()
 		b.Unpin()

@@ -22,6 +22,10 @@ func (s *Store) SetLowDisk(low bool) {
 	kick(s.kickCompact)
 }
 
+// SetReserveCheck lets CleanWithSpace rewrite a block although disk space is low, if fits reports
+// that a copy of that size leaves enough space for the log.
+func (s *Store) SetReserveCheck(fits func(bytes int64) bool) { s.fitsReserve.Store(&fits) }
+
 // LowDisk returns the value last passed to SetLowDisk.
 func (s *Store) LowDisk() bool { return s.lowDisk.Load() }
 
@@ -42,8 +46,8 @@ func (s *Store) CompactOne() (bool, error) {
 		now = max(now, b.MaxTime())
 	}
 	s.mu.RUnlock()
-	cutoff := s.cutoff.Load()
-	chosen := plan.NextExpiring(blocks, now, plan.MaxSpan(s.opts.MaxBlockSpan, now, cutoff), cutoff, s.Expiry().cutoffs())
+	cutoff, e := s.cutoff.Load(), s.Expiry()
+	chosen := plan.NextExpiring(blocks, now, plan.MaxSpan(s.opts.MaxBlockSpan, now, cutoff), cutoff, append(e.cutoffs(), e.Removable().cutoffs()...))
 	if len(chosen) == 0 {
 		return s.purgeOne()
 	}
@@ -84,7 +88,7 @@ func (s *Store) compact(sources []ulid.ULID, splitAt ...int64) error {
 		defer s.mu.Unlock()
 		s.compactionDeletes = nil
 	}()
-	resets, expired := s.resets, s.Expiry().Deletes()
+	resets, expired := s.resets, s.Expiry().Removable().Deletes()
 	s.mu.Unlock()
 
 	output, err := s.writeCompacted(old, expired, splitAt)

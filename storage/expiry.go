@@ -24,14 +24,23 @@ type Expiry struct {
 	highest int64 // The highest cutoff.
 	deletes []Deletion
 	ids     []uint64 // ids[i] is a hash of the selectors and exceptions of deletes[i].
+
+	state     expiry.State
+	removable *Expiry // Only used during a grace period.
 }
 
 // NewExpiry returns the Expiry for the cutoffs in p.
-func NewExpiry(p expiry.Policy) *Expiry {
-	if len(p) == 0 {
+func NewExpiry(p expiry.Policy) *Expiry { return NewExpiryOf(expiry.State{Policy: p}) }
+
+// NewExpiryOf is like NewExpiry for a policy that may be in a grace period.
+func NewExpiryOf(s expiry.State) *Expiry {
+	p := s.Hiding()
+	e := &Expiry{policy: p, highest: p.HighestCutoff(), state: s}
+	if s.Grace != nil {
+		e.removable = NewExpiry(s.Removable())
+	} else if len(p) == 0 {
 		return nil
 	}
-	e := &Expiry{policy: p, highest: p.HighestCutoff()}
 	selector := func(r expiry.Rule) []*labels.Matcher {
 		if r.IsDefault() {
 			return allSeries
@@ -56,7 +65,24 @@ func NewExpiry(p expiry.Policy) *Expiry {
 	return e
 }
 
-// Policy returns the policy with its cutoffs.
+// State returns the state from which e was created.
+func (e *Expiry) State() expiry.State {
+	if e == nil {
+		return expiry.State{}
+	}
+	return e.state
+}
+
+// Removable returns the part of e whose samples may be removed from disk. Every node keeps the other
+// expired samples, because a revert of the policy makes them visible again.
+func (e *Expiry) Removable() *Expiry {
+	if e.State().Grace == nil {
+		return e
+	}
+	return e.removable
+}
+
+// Policy returns the rules with the cutoffs below which e hides samples.
 func (e *Expiry) Policy() expiry.Policy {
 	if e == nil {
 		return nil
@@ -121,9 +147,9 @@ func (e *Expiry) cutoffs() (all []int64) {
 func (s *storeState) Expiry() *Expiry { return s.expiry.Load() }
 
 // SetExpiry replaces the retention policy. Queries hide the expired samples from then on, and
-// compactions remove them. Unless the new policy covers the old one, the caller must first apply
-// the old Deletes, or leftovers would become visible again. Must be called from the apply
-// goroutine.
+// compactions remove the Removable ones. Unless those include all that were removable before, the
+// caller must first delete the latter, or leftovers would become visible again. Must be called from
+// the apply goroutine.
 func (s *Store) SetExpiry(e *Expiry) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -80,7 +80,7 @@ func TestHistogramsIndependentOfLayout(t *testing.T) {
 			x.addHistograms(i)
 		}
 		for _, exact := range []bool{false, true} {
-			q, err := x.querier(math.MinInt64, math.MaxInt64, exact)
+			q, err := x.querier(visible, math.MinInt64, math.MaxInt64, exact)
 			require.NoError(t, err)
 			for _, reuse := range []bool{false, true} {
 				for _, asInt := range []bool{false, true} {

@@ -67,12 +67,12 @@ func (s *Store) Import(dir string, from []blocks.Files, done func(ImportStats)) 
 // the block's time range, including the blocks that precede it in bs.
 func (s *storeState) existingQueriers(bs []*block) (qs []*querier, err error) {
 	for i, b := range bs {
-		q, err := s.querier(b.MinTime(), b.MaxTime()-1, false)
+		q, err := s.querier(retained, b.MinTime(), b.MaxTime()-1, false)
 		if err == nil {
 			qs = append(qs, q)
 			for _, b := range bs[:i] {
 				// No lock is needed, because b is not installed yet.
-				err = cmp.Or(err, q.addBlock(b.viewLocked(), s.Expiry()))
+				err = cmp.Or(err, q.addBlock(b.viewLocked(), s.Expiry().Removable()))
 			}
 		}
 		if err != nil {

@@ -55,7 +55,7 @@ func (s *storeState) lookup(r *Ref, ls labels.Labels, t, maxt int64) (x Sample, 
 	if t < s.cutoff.Load() {
 		return Sample{}, t, false, nil
 	}
-	_, ts, readers, err := s.openTiersIf(t, maxt, func(x tier) bool {
+	_, ts, readers, err := s.openTiersIf(retained, t, maxt, func(x tier) bool {
 		if x.mint > t { // It is not searched, so the range must end before it.
 			maxt = min(maxt, x.mint-1)
 		}
@@ -86,7 +86,7 @@ func (s *storeState) lookup(r *Ref, ls labels.Labels, t, maxt int64) (x Sample, 
 // t. Safe for concurrent use.
 func (s *storeState) Around(ls labels.Labels, t, reach int64) (before, after int64, err error) {
 	before, after = NoTime, math.MaxInt64
-	q, err := s.querier(t-reach, t+reach, false)
+	q, err := s.querier(retained, t-reach, t+reach, false)
 	if err != nil {
 		return before, after, err
 	}

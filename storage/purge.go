@@ -21,7 +21,7 @@ func (b *block) dueAt() int64 { return min(b.MaxTime(), b.MinTime()+plan.ExpiryS
 // the rule applies to any of its series. It reports whether there was such a block. s.compactMu
 // must be held.
 func (s *Store) purgeOne() (bool, error) {
-	e := s.Expiry()
+	e := s.Expiry().Removable()
 	if e == nil {
 		return false, nil
 	}

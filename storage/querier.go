@@ -21,18 +21,24 @@ import (
 // removed because they depend on chunk boundaries. The exception is that a series may be returned
 // without samples, which PromQL ignores. Use ExactQuerier to avoid that.
 func (s *storeState) Querier(mint, maxt int64) (storage.Querier, error) {
-	return s.querier(mint, maxt, false)
+	return s.querier(visible, mint, maxt, false)
 }
 
 // ExactQuerier is like Querier, but is meant for readers of raw samples. It omits series without
 // samples in the range, and returns every stale marker as a float, because the log does not record
 // the type of a marker and each memtable has to guess it.
 func (s *storeState) ExactQuerier(mint, maxt int64) (storage.Querier, error) {
-	return s.querier(mint, maxt, true)
+	return s.querier(visible, mint, maxt, true)
 }
 
-func (s *storeState) querier(mint, maxt int64, exact bool) (*querier, error) {
-	mint, ts, rs, err := s.openTiers(mint, maxt)
+// RetainedQuerier is like ExactQuerier, but includes the samples that are hidden during the grace
+// period of a retention policy.
+func (s *storeState) RetainedQuerier(mint, maxt int64) (storage.Querier, error) {
+	return s.querier(retained, mint, maxt, true)
+}
+
+func (s *storeState) querier(in scope, mint, maxt int64, exact bool) (*querier, error) {
+	mint, ts, rs, err := s.openTiers(in, mint, maxt)
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +57,7 @@ func (q *querier) add(t tier, r tierReader) {
 // on disk cannot be returned directly, because they differ between nodes and may straddle the query
 // range, the cutoff or a delete.
 func (s *storeState) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
-	q, err := s.querier(mint, maxt, true)
+	q, err := s.querier(visible, mint, maxt, true)
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +67,16 @@ func (s *storeState) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error
 // VisitSources calls visit for each memtable and block that may have samples up to maxt. It also
 // passes the retention cutoff, which the sources do not apply.
 func (s *storeState) VisitSources(maxt int64, visit func(source *view.Source, cutoff int64) error) error {
-	q, err := s.querier(NoTime, maxt, false)
+	return s.visitSources(visible, maxt, visit)
+}
+
+// VisitRetainedSources is like VisitSources, with the samples of RetainedQuerier.
+func (s *storeState) VisitRetainedSources(maxt int64, visit func(source *view.Source, cutoff int64) error) error {
+	return s.visitSources(retained, maxt, visit)
+}
+
+func (s *storeState) visitSources(in scope, maxt int64, visit func(source *view.Source, cutoff int64) error) error {
+	q, err := s.querier(in, NoTime, maxt, false)
 	if err != nil {
 		return err
 	}

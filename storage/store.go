@@ -39,6 +39,8 @@ type Store struct {
 	// liveSeries is set by SetLiveSeries. Only the apply goroutine uses it.
 	liveSeries int64
 	stallLog   *liblog.Limiter
+	// fitsReserve is nil until SetReserveCheck is called.
+	fitsReserve atomic.Pointer[func(bytes int64) bool]
 	// lowDisk pauses compactions. See SetLowDisk.
 	lowDisk atomic.Bool
 	// compactMu serializes compactions and tombstone cleanups, because both replace blocks.

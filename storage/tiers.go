@@ -30,12 +30,26 @@ type tier struct {
 	rank uint64
 }
 
+// scope selects the samples that a reader sees during the grace period of a retention policy.
+type scope int
+
+const (
+	// visible samples are those that queries return.
+	visible scope = iota
+	// retained samples also include the hidden ones. Writes and imports must respect them, because
+	// the first write still has to win after a revert of the policy.
+	retained
+)
+
 // tiersLocked returns the tiers that may have samples in [mint, maxt], in order of increasing
 // precedence. It acquires a reference to each returned memtable. s.mu must be held for reading
 // until the readers of the returned blocks are open.
-func (s *storeState) tiersLocked(mint, maxt int64) []tier {
+func (s *storeState) tiersLocked(in scope, mint, maxt int64) []tier {
 	var ts []tier
 	e := s.Expiry()
+	if in == retained {
+		e = e.Removable()
+	}
 	for _, b := range s.blocks {
 		if b.MinTime() <= maxt && mint < b.MaxTime() {
 			ts = append(ts, b.viewLocked().tier(e))
@@ -118,19 +132,19 @@ func (t tier) source(r tierReader, mint, maxt int64) *view.Source {
 
 // openTiers opens a reader for each tier that may have samples in [mint, maxt]. It also returns
 // mint clamped to the cutoff, so that the cutoff and the tiers are read atomically.
-func (s *storeState) openTiers(mint, maxt int64) (int64, []tier, []tierReader, error) {
-	return s.openTiersIf(mint, maxt, func(tier) bool { return true })
+func (s *storeState) openTiers(in scope, mint, maxt int64) (int64, []tier, []tierReader, error) {
+	return s.openTiersIf(in, mint, maxt, func(tier) bool { return true })
 }
 
 // openTiersIf is like openTiers, but omits the tiers for which wanted returns false.
-func (s *storeState) openTiersIf(mint, maxt int64, wanted func(tier) bool) (int64, []tier, []tierReader, error) {
+func (s *storeState) openTiersIf(in scope, mint, maxt int64, wanted func(tier) bool) (int64, []tier, []tierReader, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if s.closed {
 		return 0, nil, nil, ErrClosed
 	}
 	mint = max(mint, s.cutoff.Load())
-	ts := slices.DeleteFunc(s.tiersLocked(mint, maxt), func(t tier) bool {
+	ts := slices.DeleteFunc(s.tiersLocked(in, mint, maxt), func(t tier) bool {
 		if wanted(t) {
 			return false
 		}
@@ -165,7 +179,7 @@ func (s *storeState) StartTime() int64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	t := int64(math.MaxInt64)
-	for _, x := range s.tiersLocked(math.MinInt64, math.MaxInt64) {
+	for _, x := range s.tiersLocked(retained, math.MinInt64, math.MaxInt64) {
 		t = min(t, x.mint)
 		x.m.release()
 	}

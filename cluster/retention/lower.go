@@ -27,12 +27,12 @@ func (s sizeLimit) binds(cutoff, bytes int64) bool {
 
 // recordSizeLimit keeps the sizeLimit record current. It runs before the cutoff is raised, so that
 // a leader change between the two entries does not lose the record.
-func (rc *controller) recordSizeLimit(ctx context.Context, v votes) error {
+func (rc *controller) recordSizeLimit(ctx context.Context, v votes, bySize int64) error {
 	bytes := v.supportedLimit(retentionSize)
 	if rc.fsm.Settings().MinVersion < entry.LevelOwnership || bytes <= 0 || bytes == unlimited {
 		return nil
 	}
-	record := sizeLimit{Cutoff: v.sizeCutoff(), Bytes: bytes}
+	record := sizeLimit{Cutoff: bySize, Bytes: bytes}
 	if record.Cutoff == storage.NoTime {
 		if _, ok := load(rc.fsm, sizeLimitKey); ok {
 			return nil

@@ -7,6 +7,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -79,42 +81,112 @@ func (rc *controller) updatePolicy(ctx context.Context, v votes) error {
 	if rc.fsm.Settings().MinVersion < entry.LevelRetentionRules {
 		return nil
 	}
-	have := rc.fsm.RetentionPolicy()
-	next, active, err := rc.agreedPolicy(ctx, v, have)
-	if paused := !active && len(have) > 0; paused != rc.paused {
-		switch rc.paused = paused; {
-		case !paused:
-		case !HasQuorum(v):
-			rc.logger.Warn("The retention policy is paused because no quorum of the voters responds; it resumes once the quorum is restored",
-				"policy", have.Hash())
-		default:
-			rc.logger.Warn("The retention policy is paused because no majority of the voters has it or another policy file; "+
-				`give all nodes the same --storage.retention.policy-file, with "rules: []" to remove the policy`, "policy", have.Hash())
-		}
-	}
-	// A sample from the future, or one clock that is ahead, must not expire anything early.
-	sure, never := rc.cluster.Newest()
-	next = next.At(min(rc.fsm.MaxTime(), sure.Add(-peers.MaxAhead).UnixMilli()))
-	changed := next.Hash() != have.Hash()
+	have := rc.fsm.RetentionState()
+	p, active, fetchErr := rc.agreedPolicy(ctx, v, have.Policy)
+	rc.logPause(v, have.Policy, active)
+	next := rc.nextState(v, have, p, active)
+	_, never := rc.cluster.Newest()
+	changed, hiding := p.Hash() != have.Policy.Hash(), have.Hiding()
 	switch {
-	case changed:
-	case isAhead(have, have.At(min(rc.fsm.MaxTime(), never.UnixMilli()))):
+	case changed, !sameGracePeriod(have, next):
+	case isAhead(hiding, hiding.At(min(rc.fsm.MaxTime(), never.UnixMilli()))):
 		// The clocks were ahead and have been corrected. The old cutoffs could hide new samples.
-	case !active || !isAhead(next, have):
-		return err
+	case !active || !isAhead(next.Hiding(), hiding):
+		return fetchErr
 	}
-	if _, err := rc.cluster.ProposeAsLeader(ctx, entry.EncodeExpiry(entry.Expiry{Policy: next})); err != nil {
+	if err := rc.replicate(ctx, v, have, next); err != nil {
 		return fmt.Errorf("replicate the retention policy: %w", err)
 	}
 	if changed {
-		rc.logger.Info("A new retention policy is in effect", "policy", expiry.Name(next.Hash()), "previous", expiry.Name(have.Hash()))
-		if changes := next.Reductions(have); len(changes) > 0 {
-			rc.logger.Warn("The new retention policy removes rules or can shorten retention, and expired samples cannot be recovered; "+
-				"if this is not intended, check --storage.retention.policy-file on all nodes",
-				"changes", strings.Join(changes, "; "), "policy", expiry.Name(next.Hash()), "previous", expiry.Name(have.Hash()))
+		rc.logChange(have.Policy, next)
+	} else if have.Grace != nil && next.Grace == nil {
+		rc.logger.Info("The grace period of the retention policy has ended; expired samples are now removed", "policy", expiry.Name(p.Hash()))
+	}
+	return fetchErr
+}
+
+// nextState returns the state that policy p should have now.
+func (rc *controller) nextState(v votes, have expiry.State, p expiry.Policy, active bool) expiry.State {
+	// One wrong clock must neither expire samples early nor shorten a grace period.
+	sure, never := rc.cluster.Newest()
+	now, until := sure.Add(-peers.MaxAhead).UnixMilli(), never.Add(expiry.GracePeriod-peers.MaxAhead).UnixMilli()
+	previous, limit := have.Previous(), rc.finalAge(v)
+	switch {
+	case rc.fsm.Settings().MinVersion < entry.LevelGracePeriod:
+	case p.Hash() != have.Policy.Hash():
+		previous = have.ReplacedBy(p, until)
+	case active:
+		previous = slices.DeleteFunc(slices.Clone(previous), func(old expiry.Previous) bool { return old.Until <= now })
+		for i := range previous {
+			if previous[i].Until > until+expiry.GracePeriod.Milliseconds() { // A clock was far ahead.
+				previous[i].Until = until
+			}
+		}
+	case !rc.fsm.Settings().Bucket:
+		deferred, _ := have.Deferred()
+		limit = deferred.Retention
+	}
+	return expiry.NewState(p, previous, limit, min(rc.fsm.MaxTime(), now))
+}
+
+// finalAge returns the age at which the cluster's cutoff destroys samples, regardless of policies.
+// It is 0 if there is none, or if a bucket keeps the samples.
+func (rc *controller) finalAge(v votes) time.Duration {
+	if rc.fsm.Settings().Bucket || rc.uploads(v).hold != math.MaxInt64 {
+		return 0
+	}
+	return v.age()
+}
+
+// sameGracePeriod reports whether two states of one policy differ only in their cutoffs.
+func sameGracePeriod(a, b expiry.State) bool {
+	x, _ := a.Deferred()
+	y, _ := b.Deferred()
+	return x.Retention == y.Retention && slices.EqualFunc(a.Previous(), b.Previous(), func(a, b expiry.Previous) bool { return a.Until == b.Until })
+}
+
+// replicate commits the change from one state to the next.
+func (rc *controller) replicate(ctx context.Context, v votes, have, next expiry.State) error {
+	// The cutoff must take over from the deferred one first, or samples would reappear in between.
+	if deferred, _ := have.Deferred(); len(next.Previous()) < len(have.Previous()) {
+		if to := min(deferred.Cutoff, rc.timeCutoff(next.Extend(rc.finalAge(v)))); to > rc.fsm.Cutoff() {
+			if err := rc.proposeCutoff(ctx, entry.EncodeCutoff(to)); err != nil {
+				return err
+			}
 		}
 	}
+	e := entry.EncodeExpiry(entry.Expiry{Policy: next.Policy})
+	if next.Grace != nil {
+		e = entry.EncodeGracePeriod(entry.GracePeriod{State: next, Continues: next.Policy.Hash() == have.Policy.Hash()})
+	}
+	_, err := rc.cluster.ProposeAsLeader(ctx, e)
 	return err
+}
+
+func (rc *controller) logPause(v votes, have expiry.Policy, active bool) {
+	was := rc.paused
+	switch rc.paused = !active && len(have) > 0; {
+	case was, !rc.paused:
+	case !HasQuorum(v):
+		rc.logger.Warn("The retention policy is paused because no quorum of the voters responds; it resumes once the quorum is restored",
+			"policy", have.Hash())
+	default:
+		rc.logger.Warn("The retention policy is paused because no majority of the voters has it or another policy file; "+
+			`give all nodes the same --storage.retention.policy-file, with "rules: []" to remove the policy`, "policy", have.Hash())
+	}
+}
+
+func (rc *controller) logChange(old expiry.Policy, next expiry.State) {
+	logger := rc.logger.With("policy", expiry.Name(next.Policy.Hash()), "previous", expiry.Name(old.Hash()))
+	logger.Info("A new retention policy is in effect")
+	const event = "The new retention policy removes rules or can shorten retention"
+	switch changes := strings.Join(next.Policy.Reductions(old), "; "); {
+	case changes == "":
+	case next.Grace == nil:
+		logger.Warn(event+", and expired samples cannot be recovered because not all nodes are upgraded", "changes", changes)
+	default:
+		logger.Warn(event+"; if this is not intended, revert --storage.retention.policy-file on all nodes within 24 hours", "changes", changes)
+	}
 }
 
 // agreedPolicy returns the policy that should be in effect, and whether a majority supports it.

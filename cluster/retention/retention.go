@@ -7,7 +7,8 @@
 // The leader raises the cutoff as far as a majority of the voters agrees (votes.go), but not past
 // samples that still have to be uploaded, unless uploads have stalled for too long (stall.go,
 // force.go). It lowers the cutoff when a majority has raised its retention (lower.go). It also
-// replicates the retention policy of a majority, with a cutoff for each rule (policy.go).
+// replicates the retention policy of a majority, with a cutoff for each rule (policy.go), and
+// removes expired samples before a size limit drops live ones (purge.go).
 package retention
 
 import (
@@ -66,6 +67,7 @@ type controller struct {
 
 	// Used only by the goroutine of the retention task.
 	lastEntry time.Time // When this node last proposed a cutoff.
+	lastPurge time.Time // When this node last proposed a purge, or else became the leader.
 	stall     stallTimer
 	paused    bool // Whether the last run found no majority for the retention policy.
 }
@@ -95,11 +97,20 @@ func RegisterWithPolicy(
 		age, size := limits()
 		return cluster.Retention{Time: age, Size: size}
 	})
-	sizeCutoffAttr.PublishOptional(n, func() (cutoff int64, exceeded bool) {
+	sizeCutoff := func() (cutoff int64, exceeded bool) {
 		if _, size := limits(); size > 0 {
-			return f.Storage().CutoffForSize(size)
+			if cutoff, exceeded = f.Storage().CutoffForSize(size); exceeded {
+				return cutoff, true
+			}
 		}
-		return 0, false
+		return storage.NoTime, false
+	}
+	sizeCutoffAttr.PublishOptional(n, sizeCutoff)
+	purgedAttr.PublishOptional(n, func() (p purged, finished bool) {
+		if p.Index, finished = f.FinishedPurge(); finished {
+			p.SizeCutoff, _ = sizeCutoff()
+		}
+		return p, finished
 	})
 	n.BeforeTerm(rc.beginTerm)
 	n.AddLeaderTask(cluster.LeaderTask{Name: taskName, Every: taskInterval, Do: rc.updateCutoff, OnReload: true})
@@ -110,7 +121,7 @@ func RegisterWithPolicy(
 // beginTerm continues the previous leader's stall timer.
 func (rc *controller) beginTerm() {
 	s, _ := load(rc.fsm, stallKey)
-	rc.stall = stallTimer{stall: s}
+	rc.stall, rc.lastPurge = stallTimer{stall: s}, time.Now()
 }
 
 // updateCutoff is the retention leader task.
@@ -124,14 +135,17 @@ func (rc *controller) updateCutoff(ctx context.Context) error {
 	}
 	if !rc.fsm.Settings().Bucket {
 		// The votes include the nodes' own policies, but those may differ from the one in effect.
-		age = rc.fsm.RetentionPolicy().Extend(age)
+		age = rc.fsm.RetentionState().Extend(age)
 	}
-	byTime, bySize := rc.timeCutoff(age), votes.sizeCutoff()
+	byTime, uploads := rc.timeCutoff(age), rc.uploads(votes)
+	rc.stall.observe(uploads, age, votes.sizeCutoff() > max(uploads.hold, rc.fsm.Cutoff()))
+	bySize, purgeErr := rc.purgeFirst(ctx, votes, uploads)
+	if policyErr != nil && !votes.disksLow() {
+		bySize = storage.NoTime // The policy that could not take effect may free enough space.
+	}
 	// A failure to write a record must not keep the cutoff from freeing disk space.
-	sizeErr := rc.recordSizeLimit(ctx, votes)
+	sizeErr := rc.recordSizeLimit(ctx, votes, bySize)
 
-	uploads := rc.uploads(votes)
-	rc.stall.observe(uploads, age, bySize > max(uploads.hold, rc.fsm.Cutoff()))
 	err := rc.advance(ctx, min(max(byTime, bySize), uploads.hold), uploads)
 	if err == nil {
 		err = rc.force(ctx, votes, byTime, bySize)
@@ -139,7 +153,7 @@ func (rc *controller) updateCutoff(ctx context.Context) error {
 	if err == nil {
 		err = rc.lower(ctx, votes)
 	}
-	return errors.Join(err, policyErr, sizeErr, rc.recordStall(ctx))
+	return errors.Join(err, policyErr, purgeErr, sizeErr, rc.recordStall(ctx))
 }
 
 // timeCutoff returns the cutoff for a retention time, or storage.NoTime if age is 0.

@@ -8,6 +8,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strconv"
+	"strings"
 	"text/tabwriter"
 
 	"github.com/alecthomas/kingpin/v2"
@@ -19,7 +21,7 @@ import (
 )
 
 func retentionShowCommand(stdout, _ io.Writer) job {
-	app := kingpin.New("deucalion retention show", "Show the retention policy that is in effect.")
+	app := kingpin.New("deucalion retention show", "Show the retention policy that is in effect, and the samples that a recent change has hidden.")
 	node := addNodeFlags(app)
 	asJSON := outputFlag(app)
 	return job{app: app, node: node, action: "reading the retention policy", work: func(ctx context.Context) error {
@@ -33,9 +35,11 @@ func retentionShowCommand(stdout, _ io.Writer) job {
 		t := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
 		fmt.Fprintln(t, "RETENTION\tEXPIRED BEFORE\tSERIES")
 		for _, r := range s.Rules {
-			fmt.Fprintf(t, "%s\t%s\t%s\n", expiry.FormatRetention(r.Retention), formatCutoff(r), describeSelector(r))
+			fmt.Fprintf(t, "%s\t%s\t%s\n", s.Limits.Describe(r), formatCutoff(r), describeSelector(r))
 		}
 		fmt.Fprintf(t, "\nPolicy in effect: %s\n", s.Policy)
+		printLimits(t, s.Limits)
+		printHidden(t, s.Hidden)
 		printWarnings(t, s.Warnings)
 		return t.Flush()
 	}}
@@ -63,16 +67,54 @@ func retentionPreviewCommand(stdout, _ io.Writer) job {
 			return printJSON(stdout, result)
 		}
 		t := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
-		fmt.Fprintln(t, "RETENTION\tREMOVES BEFORE\tSERIES\tPER NODE\tIN BUCKET\tRULE")
+		fmt.Fprintln(t, "RETENTION\tREMOVES BEFORE\tMATCHES\tSERIES\tPER NODE\tIN BUCKET\tRULE")
 		for _, e := range result.Rules {
-			fmt.Fprintf(t, "%s\t%s\t%d\t%s\t%s\t%s\n", expiry.FormatRetention(e.Rule.Retention), formatCutoff(e.Rule),
+			matched := "-"
+			if e.Matched != nil {
+				matched = strconv.FormatInt(*e.Matched, 10)
+			}
+			fmt.Fprintf(t, "%s\t%s\t%s\t%d\t%s\t%s\t%s\n", result.Limits.Describe(e.Rule), formatCutoff(e.Rule), matched,
 				e.Series, formatBytes(e.LocalBytes), formatBytes(e.BucketBytes), describeSelector(e.Rule))
 		}
-		fmt.Fprintln(t, "\nSERIES counts the series that would lose samples. Nothing was changed.")
+		fmt.Fprintln(t, "\nMATCHES counts the series under each rule, and SERIES those that would lose samples now. Nothing was changed.")
+		printLimits(t, result.Limits)
 		printWarnings(t, result.Warnings)
 		return t.Flush()
 	}}
 }
+
+func printLimits(w io.Writer, l expiry.Limits) {
+	if l.SizeBytes > 0 {
+		fmt.Fprintf(w, "Size limit: %s per node. Beyond it, expired samples are removed, and then the oldest of all series.\n", formatBytes(l.SizeBytes))
+	}
+	if l.Bucket != "" {
+		unlimited := strings.NewReplacer(expiry.FormatRetention(expiry.Forever), "none")
+		fmt.Fprintf(w, "Time limits: %s on the nodes, %s in the bucket.\n", unlimited.Replace(l.Nodes), unlimited.Replace(l.Bucket))
+	}
+}
+
+func printHidden(w io.Writer, h *preview.Hidden) {
+	if h == nil {
+		return
+	}
+	fmt.Fprintf(w, "\nThe policy has changed recently. Its grace period ends at %s.\n", formatTime(h.Until))
+	if h.Incomplete != "" {
+		fmt.Fprintf(w, "The count of the hidden samples is incomplete: %s.\n", h.Incomplete)
+	} else if len(h.Rules) == 0 {
+		fmt.Fprintln(w, "No samples are hidden.")
+	}
+	if len(h.Rules) == 0 {
+		return
+	}
+	fmt.Fprintln(w, "\nHIDDEN SAMPLES\tSERIES\tPER NODE\tIN BUCKET\tREMOVED FROM\tRULE")
+	for _, r := range h.Rules {
+		fmt.Fprintf(w, "%d\t%d\t%s\t%s\t%s\t%s\n", r.Samples, r.Series, formatBytes(r.LocalBytes), formatBytes(r.BucketBytes),
+			formatTime(r.RemovedFrom), cmp.Or(r.Match, otherSeries))
+	}
+	fmt.Fprintln(w, "\nTo get the hidden samples back, revert the policy file before they are removed. To remove them now, call /api/v1/admin/tsdb/clean_tombstones.")
+}
+
+const otherSeries = "all other series"
 
 func formatCutoff(r expiry.Rule) string {
 	if r.Cutoff == expiry.NoCutoff {
@@ -81,4 +123,4 @@ func formatCutoff(r expiry.Rule) string {
 	return formatTime(r.Cutoff)
 }
 
-func describeSelector(r expiry.Rule) string { return cmp.Or(r.Selector(), "all other series") }
+func describeSelector(r expiry.Rule) string { return cmp.Or(r.Selector(), otherSeries) }

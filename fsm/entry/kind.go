@@ -31,6 +31,8 @@ const (
 	KindGuardedCutoff      Kind = 14
 	KindForget             Kind = 15
 	KindExpiry             Kind = 16
+	KindGracePeriod        Kind = 17
+	KindPurge              Kind = 18
 )
 
 // kinds holds, for each known kind, its name (used as a metric label value), the level that
@@ -62,8 +64,10 @@ var kinds = [...]struct {
 	KindGuardedCutoff: {"guarded_cutoff", LevelOwnership, fromDecbuf(func(d *encoding.Decbuf) any {
 		return GuardedCutoff{d.Varint64(), d.Uvarint64()}
 	})},
-	KindForget: {"forget", LevelForget, untyped(decodeForget)},
-	KindExpiry: {"expiry", LevelRetentionRules, untyped(decodeExpiry)},
+	KindForget:      {"forget", LevelForget, untyped(decodeForget)},
+	KindExpiry:      {"expiry", LevelRetentionRules, untyped(decodeExpiry)},
+	KindGracePeriod: {"grace_period", LevelGracePeriod, untyped(decodeGracePeriod)},
+	KindPurge:       {"purge", LevelGracePeriod, fromDecbuf(func(d *encoding.Decbuf) any { return Purge(d.Varint64()) })},
 }
 
 // untyped adapts a typed decoder to the signature in kinds.

@@ -7,7 +7,11 @@ package entry
 // contain something that older binaries cannot apply: a new kind of entry, or new semantics for an
 // existing one. A cluster uses the level in Settings.MinVersion, which the leader raises once every
 // member supports the new level.
-const Level = 13
+const Level = 14
+
+// LevelGracePeriod is the first level at which a change of the retention policy can be undone, and
+// at which a size limit removes expired samples first.
+const LevelGracePeriod = 14
 
 // LevelAgreedConfig is the first level at which the key-value store holds the agreed configuration.
 // An older leader would not update it.

@@ -20,19 +20,19 @@ import (
 
 // defaultRetention returns the retention of the default rule of c's policy, or 0 if there is none.
 func defaultRetention(c catalog.Catalog) time.Duration {
-	if p := c.Expiry.Policy(); p.HasDefault() {
+	if p := c.Expiry.Removable().Policy(); p.HasDefault() {
 		return p[len(p)-1].Retention
 	}
 	return 0
 }
 
 // removable returns the part of the retention policy that rewrites may apply. The default rule comes
-// from flags such as --objstore.retention, and a mistake in those can be corrected within the grace
-// period. A rewrite cannot be revoked, so a new default rule only hides samples for that long.
+// from flags such as --objstore.retention, and a mistake in those can be corrected within the bucket's
+// longer grace period. A rewrite cannot be revoked, so a new default rule only hides samples for that long.
 func (l *leader) removable(c catalog.Catalog) *storage.Expiry {
-	retention, p := defaultRetention(c), c.Expiry.Policy()
+	retention, p := defaultRetention(c), c.Expiry.Removable().Policy()
 	if retention == 0 || retention == c.DefaultRetention && now(l.opts.Cluster).Sub(time.UnixMilli(c.DefaultSince)) >= gracePeriod {
-		return c.Expiry
+		return c.Expiry.Removable()
 	}
 	return storage.NewExpiry(p[:len(p)-1])
 }

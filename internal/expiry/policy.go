@@ -6,7 +6,7 @@
 //
 // A node loads a policy from a file (file.go). Once a majority of the voters has the same one, the
 // leader replicates it together with a cutoff for each rule (package cluster/retention). Queries
-// hide the samples below the cutoffs, and compactions remove them.
+// hide the samples below the cutoffs, and compactions remove them after a grace period (grace.go).
 package expiry
 
 import (
@@ -116,16 +116,20 @@ func (p Policy) HighestCutoff() int64 {
 // Extend returns a retention time of the cluster that is at least limit, and that drops no sample
 // which a rule other than the default keeps. As in flags, 0 means no limit.
 func (p Policy) Extend(limit time.Duration) time.Duration {
-	limit = cmp.Or(limit, Forever)
-	for _, r := range p {
-		if !r.IsDefault() {
-			limit = max(limit, r.Retention)
-		}
-	}
-	if limit == Forever {
+	if limit = max(cmp.Or(limit, Forever), p.longest()); limit == Forever {
 		return 0
 	}
 	return limit
+}
+
+// longest returns the longest retention of the rules other than the default, or 0.
+func (p Policy) longest() (d time.Duration) {
+	for _, r := range p {
+		if !r.IsDefault() {
+			d = max(d, r.Retention)
+		}
+	}
+	return d
 }
 
 // WithDefault returns p with a last rule that keeps all other series for limit, if a rule extends

@@ -14,7 +14,7 @@ import (
 // selection describes the series that a selector matches, so that selectors can be compared without
 // any series. A "true" from its methods is certain, and a "false" may mean "unknown".
 //
-// It serves the validation of files and log messages. The state machine must keep using
+// It serves the validation of files and the leader. The state machine must keep using
 // Rule.includes, because nodes of different versions have to reach the same result.
 type selection map[string]labelValues
 

@@ -39,6 +39,16 @@ var (
 	// RetentionPolicy is the payload of the latest entry.Expiry. It is absent without a policy.
 	RetentionPolicy = newKey("retention/policy", ownerEncoded)
 
+	// RetentionGrace takes the place of RetentionPolicy during a grace period. It is the payload of
+	// the latest entry.GracePeriod.
+	RetentionGrace = newKey("retention/grace", ownerEncoded)
+
+	// LastPurge is the log index of the latest entry.Purge.
+	LastPurge = newKey("retention/last-purge", uvarint)
+
+	// PurgedBefore is the time in the latest entry.Purge. It is absent if the policy has changed since.
+	PurgedBefore = newKey("retention/purged-before", decimal)
+
 	// HistoryChanges holds the deletes and imports that long-term storage has yet to process. The
 	// ID is the HexID of the log index, and the value is the payload of a delete entry.
 	// history/ship deletes each key after processing it.

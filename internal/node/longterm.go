@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"sync/atomic"
 
 	"github.com/prometheus/prometheus/model/labels"
 	promstorage "github.com/prometheus/prometheus/storage"
@@ -49,6 +50,7 @@ type LongTerm struct {
 	catalog *catalog.Reader
 	bucket  *bucket.LazyBucket // nil without a bucket
 	samples *cold.Samples      // exact samples, local and in the bucket; nil without a bucket
+	hidden  atomic.Pointer[hiddenCount]
 }
 
 // OpenLongTerm opens long-term storage for reading. It connects lazily, so the node can start while
@@ -60,6 +62,7 @@ func OpenLongTerm(env Env, r *Replication, o LongTermOptions) (*LongTerm, error)
 			return nil, err
 		}
 	}
+	l.watchHiddenSamples(env)
 	exact := ship.NewQueryable(r.FSM, r.FSM.ExactQueryable(), r.bucketCache, true)
 	queryable := ship.NewQueryable(r.FSM, r.Island.Source(), r.bucketCache, false)
 	l.Exact, l.Queryable = exact, queryable

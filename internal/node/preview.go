@@ -5,7 +5,9 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/deucaliondb/deucalion/history/catalog"
@@ -21,7 +23,9 @@ func (l *LongTerm) PreviewPolicy(ctx context.Context, p expiry.Policy, bucketRet
 	f := l.repl.FSM
 	p = p.At(min(f.MaxTime(), time.Now().UnixMilli()))
 	e, before := preview.New(p), p.HighestCutoff()
-	err := f.Storage().VisitSources(before, func(s *view.Source, cutoff int64) error { return e.Add(ctx, s, cutoff, preview.Local) })
+	err := f.Storage().VisitSources(math.MaxInt64, func(s *view.Source, cutoff int64) error {
+		return errors.Join(e.Match(ctx, s), e.Add(ctx, s, cutoff, preview.Local))
+	})
 	if err != nil || !f.Settings().Bucket {
 		return e.Result(), err
 	}
@@ -49,5 +53,23 @@ func (l *LongTerm) PreviewPolicy(ctx context.Context, p expiry.Policy, bucketRet
 			return nil, fmt.Errorf("read block %s in object storage: %w", b.ULID, err)
 		}
 	}
-	return e.Result(), nil
+	err = l.matchInBucket(ctx, e, c)
+	result := e.Result()
+	if err != nil {
+		result.Warnings = append(result.Warnings, fmt.Sprintf("series that are only in object storage were not matched: %v", err))
+	}
+	return result, ctx.Err()
+}
+
+// matchInBucket matches the series of the blocks that are not copies of local samples.
+func (l *LongTerm) matchInBucket(ctx context.Context, e *preview.Estimator, c catalog.Catalog) error {
+	for _, b := range c.Blocks {
+		if !b.Readable() || b.Mirrored() && b.MinTime >= c.Kept {
+			continue
+		}
+		if err := l.repl.bucketCache.VisitSource(ctx, catalog.Catalog{}, b, func(s *view.Source) error { return e.Match(ctx, s) }); err != nil {
+			return err
+		}
+	}
+	return nil
 }

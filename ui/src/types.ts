@@ -265,6 +265,14 @@ export interface RetentionStatus {
   warnings?: string[];
   /** The last rule has an empty selector, and applies to all other series. */
   rules: { match: string; retention: string; cutoff?: number }[];
+  /** The time limits are only set with a bucket. */
+  limits?: { size_bytes?: number; nodes?: string; bucket?: string };
+  /** Set during the grace period after a change of the policy. */
+  hidden?: {
+    until: number;
+    incomplete?: string;
+    rules: { match: string; samples: number; series: number; local_bytes: number; bucket_bytes: number; removed_from: number }[];
+  };
 }
 
 /** A group of the rules API, as listed by /api/v1/rule_sources. */
