@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -185,6 +186,47 @@ func parseRule(node *yaml.Node) (Rule, error) {
 			retention.Value, FormatRetention(minRetention), foreverText)
 	}
 	return r, nil
+}
+
+// Warnings returns a message for each retention in a policy file that is valid, but was probably
+// meant as months. It skips the parts of the file that Parse rejects.
+func Warnings(text []byte) []string {
+	var warnings []string
+	list, _ := parseDocument(text)
+	for _, node := range list {
+		values, err := fields(node, "match", "retention")
+		if err != nil {
+			continue
+		}
+		if warning := MonthsWarning(values[1].Value); warning != "" {
+			warnings = append(warnings, fmt.Sprintf("line %d: %s", values[1].Line, warning))
+		}
+	}
+	return warnings
+}
+
+// yearsAndMinutes matches the durations that also make sense with m for months. Four digits, as in
+// 1440m, are too many for that.
+var yearsAndMinutes = regexp.MustCompile(`^(?:(\d+)y)?0*([1-9]\d{0,2})m$`)
+
+// MonthsWarning returns a message if a retention was probably meant as months, and "" otherwise. It
+// needs the retention as written, because 120m is suspicious and 2h is not.
+func MonthsWarning(written string) string {
+	parts := yearsAndMinutes.FindStringSubmatch(written)
+	read, err := model.ParseDuration(written)
+	if parts == nil || err != nil {
+		return ""
+	}
+	years, _ := strconv.Atoi(parts[1]) // 0 if there are none.
+	months, _ := strconv.Atoi(parts[2])
+	meant := ""
+	if years += months / 12; years > 0 {
+		meant = fmt.Sprintf("%dy", years)
+	}
+	if rest := months % 12; rest > 0 {
+		meant += fmt.Sprintf("%dd", rest*31) // Too long is the safe direction.
+	}
+	return fmt.Sprintf("the retention %s is read as %s, because m means minutes; if you meant months, write %s", written, read, meant)
 }
 
 func errorAt(node *yaml.Node, format string, args ...any) error {

@@ -109,3 +109,16 @@ func TestParseRejectsMistakes(t *testing.T) {
 		require.ErrorContains(t, err, want, "%.80q", text)
 	}
 }
+
+func TestWarnings(t *testing.T) {
+	file := func(retention string) []byte { return []byte(strings.Replace(example, "3y", retention, 1)) }
+	for written, want := range map[string][2]string{"84m": {"1h24m", "7y"}, "120m": {"2h", "10y"}, "1y6m": {"365d6m", "1y186d"}} {
+		mustParse(t, string(file(written)))
+		require.Equal(t, []string{
+			"line 5: the retention " + written + " is read as " + want[0] + ", because m means minutes; if you meant months, write " + want[1],
+		}, Warnings(file(written)))
+	}
+	for _, written := range []string{"2h", "1h24m", "1440m", "1y0m", "7y", "forever", "[", "999y6m"} {
+		require.Empty(t, Warnings(file(written)), written)
+	}
+}
