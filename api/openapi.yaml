@@ -598,7 +598,7 @@
                     application/yaml: {schema: {type: string}}
             responses:
                 "403": {description: Roles are configured and the caller lacks the role admin.}
-                "200": {description: 'data.rules lists each rule with the number of series that would lose samples, and the local_bytes and bucket_bytes of those samples.'}
+                "200": {description: 'data.rules lists each rule with its matched_series (absent for the last one), the number of series that would lose samples, and the local_bytes and bucket_bytes of those samples. data.warnings names probable mistakes, and data.limits is as in /status/retention.'}
                 "400": {description: The policy is invalid. The error names the line and the reason.}
                 "503": {description: 'There is no quorum, or another preview is running on this node. Retry later.'}
     /config/v1/rules:

@@ -119,7 +119,8 @@ func (a admin) previewRetention(_ http.ResponseWriter, r *http.Request) (adminRe
 	if err != nil {
 		return adminResult{}, err
 	}
-	result.Warnings = append(result.Warnings, unstoredLabelWarnings(rules, a.externalLabels(), a.cfg.FSM.Settings().ReplicaLabelNames())...)
+	result.Warnings = slices.Concat(expiry.Warnings(text), result.Warnings,
+		unstoredLabelWarnings(rules, a.externalLabels(), a.cfg.FSM.Settings().ReplicaLabelNames()))
 	return adminResult{data: result}, nil
 }
 

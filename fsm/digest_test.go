@@ -52,7 +52,7 @@ func (w *twin) compareDigests() {
 		for _, r := range w.replicas[1:] {
 			got, err := r.f.digestNow(mint, maxt)
 			require.NoError(w, err, r.name)
-			require.Equal(w, entry.EncodeExpiry(entry.Expiry{Policy: w.model.policy}), entry.EncodeExpiry(entry.Expiry{Policy: got.Policy}), r.name)
+			require.Equal(w, entry.EncodeExpiry(entry.Expiry{Policy: w.model.retention.Hiding()}), entry.EncodeExpiry(entry.Expiry{Policy: got.Policy}), r.name)
 			got.Seconds, got.Policy = want.Seconds, want.Policy // Compiled regular expressions cannot be compared.
 			require.Equal(w, want, got, "%s: digest", r.name)
 		}

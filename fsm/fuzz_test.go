@@ -156,19 +156,25 @@ func FuzzGuardedCutoff(f *testing.F) {
 	fuzzKind(f, entry.KindGuardedCutoff, entry.EncodeGuardedCutoff, func(*testing.T, entry.GuardedCutoff) {})
 }
 
-func FuzzExpiry(f *testing.F) {
-	addSeeds(f, "expiry", payloadOf)
+func FuzzExpiry(f *testing.F) { fuzzPolicy(f, "expiry", entry.KindExpiry, entry.EncodeExpiry) }
+
+func FuzzGracePeriod(f *testing.F) {
+	fuzzPolicy(f, "grace-period", entry.KindGracePeriod, entry.EncodeGracePeriod)
+}
+
+func fuzzPolicy[T any](f *testing.F, seeds string, kind entry.Kind, encode func(T) []byte) {
+	addSeeds(f, seeds, payloadOf)
 	f.Fuzz(func(t *testing.T, p []byte) {
-		x, err := decode[entry.Expiry](entry.KindExpiry, p)
+		x, err := decode[T](kind, p)
 		if err != nil {
 			require.ErrorIs(t, err, entry.ErrFormat)
 			return
 		}
 		// Compiled regular expressions cannot be compared, so compare the encodings.
-		encoded := entry.EncodeExpiry(x)
-		again, err := decode[entry.Expiry](entry.KindExpiry, payloadOf(encoded))
+		encoded := encode(x)
+		again, err := decode[T](kind, payloadOf(encoded))
 		require.NoError(t, err)
-		require.Equal(t, encoded, entry.EncodeExpiry(again))
+		require.Equal(t, encoded, encode(again))
 	})
 }
 

@@ -4,8 +4,11 @@
 package fsm
 
 import (
+	"encoding/binary"
 	"fmt"
+	"math"
 	"slices"
+	"testing"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -14,21 +17,30 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/expiry"
 	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
 )
 
 // stepExpiry advances the cutoffs of the retention policy, or replaces or removes the policy. It
 // often imports blocks afterwards, whose samples may have expired under either policy.
 func (w *twin) stepExpiry() {
-	p := w.model.policy
+	old := w.model.retention
+	p, previous := old.Policy, old.Previous()
 	if len(p) == 0 || w.chance(60) {
-		p = w.drawPolicy()
+		if p = w.drawPolicy(); w.gracePeriods {
+			previous = old.ReplacedBy(p, w.now)
+		}
 	}
-	p = p.At(w.now)
-	e := entry.EncodeExpiry(entry.Expiry{Policy: p})
-	_, payload, err := entry.Open(e)
-	require.NoError(w, err)
-	w.model.next(w, func(m *twinModel) { m.setPolicy(p, payload) })
-	w.apply(e, nil, false)
+	if len(previous) > 0 && w.chance(40) {
+		previous = previous[1:]
+	}
+	s := expiry.NewState(p, previous, 2*time.Hour, w.now)
+	w.model.next(w, func(m *twinModel) { m.setPolicy(s) })
+	w.apply(encodeState(s), nil, false)
+	if w.gracePeriods && w.chance(15) {
+		before := w.now - between(w, 0, 300*minute)
+		w.model.next(w, func(m *twinModel) { m.purge(before) })
+		w.apply(entry.EncodePurge(before), nil, false)
+	}
 	if w.chance(40) {
 		w.stepImport()
 	}
@@ -52,19 +64,45 @@ func (w *twin) drawPolicy() (p expiry.Policy) {
 	return p
 }
 
-// setPolicy removes the expired samples permanently, so nothing can reappear under a later policy.
-func (m *twinModel) setPolicy(p expiry.Policy, payload []byte) {
+// TestTwinGracePeriods is TestTwin with frequent changes of the policy, which have grace periods.
+func TestTwinGracePeriods(t *testing.T) {
+	w := newTwin(t, testseed.List(t, "DEUCALION_TWIN_SEED", 1)[0])
+	w.gracePeriods = true
+	w.run(120)
+	require.Positive(t, w.events["hidden sample shown again"])
+}
+
+func encodeState(s expiry.State) []byte {
+	if s.Grace == nil {
+		return entry.EncodeExpiry(entry.Expiry{Policy: s.Policy})
+	}
+	return entry.EncodeGracePeriod(entry.GracePeriod{State: s})
+}
+
+// setPolicy removes the removable samples permanently, so they cannot reappear under a later policy.
+func (m *twinModel) setPolicy(next expiry.State) {
 	for s := range numSeries {
-		if m.policyCutoff(s, p) < m.policyCutoff(s, m.policy) {
+		if m.policyCutoff(s, next.Removable()) < m.policyCutoff(s, m.retention.Removable()) {
 			m.events["retention rule relaxed"]++
 		}
 	}
-	if m.policy, m.values[kv.RetentionPolicy.Name()] = p, payload; len(p) == 0 {
-		delete(m.values, kv.RetentionPolicy.Name())
+	if next.Hiding().Hash() != m.retention.Hiding().Hash() {
+		delete(m.values, kv.PurgedBefore.Name())
 	}
+	delete(m.values, kv.RetentionPolicy.Name())
+	delete(m.values, kv.RetentionGrace.Name())
+	if m.retention = next; next.Grace != nil {
+		m.values[kv.RetentionGrace.Name()] = payloadOf(encodeState(next))
+	} else if len(next.Policy) > 0 {
+		m.values[kv.RetentionPolicy.Name()] = payloadOf(encodeState(next))
+	}
+	m.removeIf(m.hasExpired)
+}
+
+func (m *twinModel) removeIf(expired func(s int, t int64) bool) {
 	for s, ts := range m.samples {
 		for t := range ts {
-			if m.hasExpired(s, t) {
+			if expired(s, t) {
 				m.remove(s, t)
 				m.events["sample expired by a rule"]++
 			}
@@ -72,7 +110,47 @@ func (m *twinModel) setPolicy(p expiry.Policy, payload []byte) {
 	}
 }
 
-func (m *twinModel) hasExpired(s int, t int64) bool { return t < m.policyCutoff(s, m.policy) }
+func (m *twinModel) removeHidden(before int64) {
+	if r, ok := m.retention.Deferred(); ok {
+		m.retain(min(r.Cutoff, before))
+	}
+	m.removeIf(func(s int, t int64) bool { return t < before && m.isHidden(s, t) })
+}
+
+func (m *twinModel) purge(before int64) {
+	m.removeHidden(before)
+	m.values[kv.LastPurge.Name()] = binary.AppendUvarint(nil, uint64(m.index))
+	m.values[kv.PurgedBefore.Name()] = fmt.Append(nil, before)
+}
+
+func (m *twinModel) endGracePeriod() {
+	if m.retention.Grace != nil {
+		m.removeHidden(math.MaxInt64)
+		m.setPolicy(expiry.State{Policy: m.retention.Policy})
+	}
+}
+
+// updateVisibility records in the history which samples the current entry hides or shows.
+func (m *twinModel) updateVisibility() {
+	for s, ts := range m.samples {
+		cutoff := m.policyCutoff(s, m.retention.Hiding())
+		for t, text := range ts {
+			versions := m.history[s][t]
+			if last := &versions[len(versions)-1]; t < cutoff {
+				last.to = min(last.to, m.index)
+			} else if last.to != math.MaxInt64 {
+				m.history[s][t] = append(versions, sampleVersion{text, m.index, math.MaxInt64})
+				m.events["hidden sample shown again"]++
+			}
+		}
+	}
+}
+
+func (m *twinModel) isHidden(s int, t int64) bool { return t < m.policyCutoff(s, m.retention.Hiding()) }
+
+func (m *twinModel) hasExpired(s int, t int64) bool {
+	return t < m.policyCutoff(s, m.retention.Removable())
+}
 
 // discards reports whether a sample is accepted without effect: it has expired, and its series may
 // already have had a sample at that time.

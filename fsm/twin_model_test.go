@@ -44,7 +44,7 @@ type twinModel struct {
 	ids         map[int]uint64 // The proposer's view of the series IDs, which may include dropped ones.
 	maxT        int64
 	cutoff      int64
-	policy      expiry.Policy
+	retention   expiry.State
 	expiredTo   int64  // The highest cutoff that was later lowered.
 	forgottenTo int64  // See FSM.forgottenTo.
 	lastImport  uint64 // Log index of the latest import.
@@ -112,6 +112,7 @@ func (m *twinModel) next(w *twin, change func(*twinModel)) {
 	defer m.mu.Unlock()
 	m.index = int64(len(w.log) + 1)
 	change(m)
+	m.updateVisibility()
 }
 
 func seriesLabels(i int) labels.Labels {
@@ -368,7 +369,7 @@ func (m *twinModel) remove(s int, t int64) {
 	}
 	delete(m.samples[s], t)
 	ls := m.history[s][t]
-	ls[len(ls)-1].to = m.index
+	ls[len(ls)-1].to = min(ls[len(ls)-1].to, m.index) // It may have been hidden earlier.
 }
 
 // retain removes the samples below the cutoff and drops idle series.
@@ -552,7 +553,7 @@ func (m *twinModel) dump(mint, maxt int64) string {
 	for _, s := range ids {
 		line := ""
 		for _, t := range slices.Sorted(maps.Keys(m.samples[s])) {
-			if t >= mint && t <= maxt {
+			if t >= mint && t <= maxt && !m.isHidden(s, t) {
 				line += fmt.Sprintf(" %d=%s", t, m.samples[s][t])
 			}
 		}
@@ -567,7 +568,7 @@ func (m *twinModel) labels(mint, maxt int64, name string) (names, values []strin
 	n, v := map[string]bool{}, map[string]bool{}
 	for s, ts := range m.samples {
 		for t := range ts {
-			if t >= mint && t <= maxt {
+			if t >= mint && t <= maxt && !m.isHidden(s, t) {
 				v[seriesLabels(s).Get(name)] = true
 				seriesLabels(s).Range(func(l labels.Label) { n[l.Name] = true })
 			}
@@ -580,7 +581,7 @@ func (m *twinModel) labels(mint, maxt int64, name string) (names, values []strin
 func (m *twinModel) series(mint, maxt int64, x *labels.Matcher) (out []string) {
 	for s, ts := range m.samples {
 		for t := range ts {
-			if t >= mint && t <= maxt && x.Matches(seriesLabels(s).Get(x.Name)) {
+			if t >= mint && t <= maxt && !m.isHidden(s, t) && x.Matches(seriesLabels(s).Get(x.Name)) {
 				out = append(out, seriesLabels(s).Get("i"))
 				break
 			}

@@ -26,6 +26,7 @@ func (w *twin) step() {
 		w.stepSettings()
 	case k < 13:
 		w.n++
+		w.model.next(w, (*twinModel).endGracePeriod)
 		w.apply(entry.EncodeClean(fmt.Sprint("clean-", w.n)), nil, false)
 	case k < 14:
 		w.apply(entry.EncodeNoop(), nil, false)
@@ -45,7 +46,7 @@ func (w *twin) step() {
 		w.stepLowerCutoff()
 	case k >= 98 && w.model.settings.MinVersion >= entry.LevelForget:
 		w.stepForget()
-	case k >= 93 && k < 98:
+	case k >= 93 && k < 98, k >= 80 && w.gracePeriods:
 		w.stepExpiry()
 	case k < 28 && w.previous != nil:
 		w.stepAppend(slices.Clone(w.previous)) // A client retries its previous request.

@@ -199,6 +199,8 @@ type twin struct {
 	events   map[string]int
 	imports  importFiles
 	watchers []*watcher
+
+	gracePeriods bool // Whether changes of the retention policy have them.
 }
 
 func newTwin(t *testing.T, seed uint64) *twin {

@@ -380,6 +380,16 @@ groups:
       summary: 'The blocks of {{ $labels.instance }} take up {{ $value | humanizePercentage }} of its retention size.'
       description: 'Old samples are dropped only when a majority of the nodes exceeds the limit. This node either has a lower limit than the others, or needs more space for the same samples, usually because compaction is failing (deucalion_storage_merge_failures_total, deucalion_storage_disk_low). If all nodes exceed the limit, the oldest samples are waiting to be uploaded; see DeucalionHistoryDropPending.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionretentionsizeexceeded
+  - alert: DeucalionRetentionHidesSamples
+    # The count is NaN while it is unknown, which must alert too.
+    expr: max by (job) (deucalion_retention_hidden_removal_timestamp_seconds) and max by (job) (deucalion_retention_hidden_samples) != 0
+    for: 2m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'A change of the retention policy hides samples in cluster {{ $labels.job }}. They are removed from {{ $value | humanizeTimestamp }}.'
+      description: '"deucalion retention show" lists the samples by rule. If the change is a mistake, revert the policy file on all nodes before that time, and the samples return.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionretentionhidessamples
   - alert: DeucalionFlushFailing
     expr: increase(deucalion_storage_flush_failures_total[15m]) > 0 or increase(deucalion_storage_merge_failures_total[15m]) > 0
     labels:

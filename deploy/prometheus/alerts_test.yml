@@ -444,6 +444,25 @@ tests:
     eval_time: 25h
     exp_samples: []
 
+- name: a retention policy is changed and reverted
+  interval: 1m
+  input_series:
+  - series: deucalion_retention_hidden_samples{job="mistake",instance="a"}
+    values: 0 480x9 0x5
+  - series: deucalion_retention_hidden_removal_timestamp_seconds{job="mistake",instance="a"}
+    values: 0 86400x15
+  - series: deucalion_retention_hidden_samples{job="harmless",instance="b"}
+    values: 0 NaN 0x14
+  - series: deucalion_retention_hidden_removal_timestamp_seconds{job="harmless",instance="b"}
+    values: 0 86400x15
+  promql_expr_test:
+  - expr: count by (alertname, job) (ALERTS{alertstate="firing",alertname="DeucalionRetentionHidesSamples"})
+    eval_time: 5m
+    exp_samples:
+    - {labels: '{alertname="DeucalionRetentionHidesSamples",job="mistake"}', value: 1}
+  alert_rule_test:
+  - {eval_time: 13m, alertname: DeucalionRetentionHidesSamples}
+
 - name: object storage failures
   interval: 1m
   input_series:

@@ -142,7 +142,6 @@ func (l *LongTerm) countHidden(ctx context.Context, s expiry.State, counter *pre
 	older := func(b catalog.Block, retention time.Duration) bool {
 		return retention > 0 && b.MaxTime <= time.Now().Add(-retention).UnixMilli()
 	}
-	scope := catalog.ScopeOf(l.externalLabels())
 	for _, b := range slices.Concat(c.Blocks, c.Retired) {
 		if l.countInputs(f.RetentionState()) != inputs {
 			return nil // The count is obsolete.
@@ -154,7 +153,7 @@ func (l *LongTerm) countHidden(ctx context.Context, s expiry.State, counter *pre
 		if b.Mirrored() {
 			local = min(max(c.Kept, b.MinTime), b.MaxTime)
 		}
-		whole := b.Writable(scope) && older(b, s.Policy.Extend(inputs.bucketRetention))
+		whole := older(b, s.Policy.Extend(inputs.bucketRetention))
 		for _, p := range []preview.Part{
 			{From: b.MinTime, To: local, Where: preview.Bucket, Whole: whole},
 			{From: local, To: b.MaxTime, Where: preview.Bucket, Copy: true},

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -18,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/internal/preview"
 	"github.com/deucaliondb/deucalion/test/admin/fill"
 	"github.com/deucaliondb/deucalion/test/client"
 	"github.com/deucaliondb/deucalion/test/harness"
@@ -138,6 +140,17 @@ func TestRetentionPolicy(t *testing.T) {
 		return nil
 	})
 	require.NoError(t, c.load(b, policy))
+	harness.Await(t, time.Minute, "the count of the hidden samples", func(context.Context) error {
+		if out := c.run(b, "retention", "show"); !regexp.MustCompile(`HIDDEN SAMPLES.*\n24 +4 .*\{job="debug"\}\n\n`).MatchString(out) {
+			return errors.New(out)
+		}
+		return nil
+	})
+	for _, n := range []*local.Server{a, b} {
+		require.NoError(t, c.load(n, "rules:\n"+recordedFor9))
+	}
+	requireData(t, c.Cluster, client.Linearizable, want, "the policy is reverted")
+	require.NoError(t, errors.Join(c.load(a, policy), c.load(b, policy)))
 	fill.Erase(want, "debug", 0, newest-2*day-1)
 	requireData(t, c.Cluster, client.Linearizable, want, "both followers have the policy")
 	require.Regexp(t, `(?s)2d +\S+ +\{job="debug"\}.*9d .*5d +\S+ +all other series`, c.run(b, "retention", "show"))
@@ -153,7 +166,10 @@ func TestRetentionPolicy(t *testing.T) {
 	require.NoError(t, strict.load(strict.Nodes[0], "rules:\n- {match: '{job=\"raw\"}', retention: 12h}\n"+recordedFor9))
 	require.Contains(t, strict.run(strict.Nodes[0], "restore", "--from="+repository), "Restore complete")
 
-	// A node misses the removal of the rule, and must not reveal what it had only hidden.
+	// After the grace period, a node misses the removal of the rule, and must not reveal any samples.
+	resp, err := cl.Post(t.Context(), "/api/v1/admin/tsdb/clean_tombstones", nil)
+	require.NoError(t, err)
+	require.NoError(t, resp.Err())
 	require.NoError(t, b.Kill())
 	require.NoError(t, c.load(a, "rules:\n"+recordedFor9))
 	require.NoError(t, c.load(leader, "rules:\n"+recordedFor9))

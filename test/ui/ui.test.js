@@ -268,14 +268,18 @@ test('the TSDB status page shows the retention policy as text', async () => {
   const rows = page.getByRole('region', { name: 'Retention rules' }).locator('tbody tr');
   await rows.filter({ hasText: 'All series' }).waitFor();
   const rules = [{ match: '{job="<b>debug</b>"}', retention: '2d', cutoff: Date.now() }, { match: '', retention: '30d' }];
+  const until = Date.UTC(2030, 5, 15, 12);
+  const hidden = { until, rules: [{ match: rules[0].match, samples: 480, series: 2, local_bytes: 900, bucket_bytes: 0, removed_from: until }] };
   await page.route('**/api/v1/status/retention*', (route) =>
-    route.fulfill({ json: { status: 'success', data: { policy: 'abc', paused: true, rules, warnings: ['no majority'] } } }),
+    route.fulfill({ json: { status: 'success', data: { policy: 'abc', paused: true, rules, hidden, warnings: ['no majority'] } } }),
   );
   await page.reload();
   await page.getByText('Policy abc is paused').waitFor();
   await page.getByText('no majority').waitFor();
   assert.match(await rows.first().innerText(), /^\{job="<b>debug<\/b>"\}\s+2d/);
   assert.match(await rows.last().innerText(), /^All other series\s+30d/);
+  const hiddenRows = page.getByRole('region', { name: 'Hidden samples by rule' }).locator('tbody tr');
+  assert.match(await hiddenRows.innerText(), /^\{job="<b>debug<\/b>"\}\s+480\s+2\s.*2030-06-15/s);
   await page.context().close();
 });
 

@@ -41,6 +41,41 @@ func (s *site) expire(name string, before int64) {
 	buckettest.AwaitSamples(s.t, "the samples to expire", s.Data, s.node.Client().ReadAll)
 }
 
+func (s *site) endGracePeriod() {
+	resp, err := s.node.Client().Post(s.t.Context(), "/api/v1/admin/tsdb/clean_tombstones", nil)
+	require.NoError(s.t, err)
+	require.NoError(s.t, resp.Err())
+}
+
+// graceRelease is a site recorded at log format level 14, with one mistaken policy in its snapshot
+// and another in its Raft log. Its data includes the samples that they hide.
+const graceRelease = "testdata/v0.1-level14/grace"
+
+// TestMakeGracePeriod records graceRelease with this tree's binary.
+func TestMakeGracePeriod(t *testing.T) {
+	if os.Getenv(fixtureEnv) == "" {
+		t.Skip("needs DEUCALION_FIXTURE")
+	}
+	s := newSite(t)
+	s.restart("", s.bucketFlag())
+	s.write(0, 3*day+1, "orders", "debug")
+	s.awaitCompacted(2 * day)
+	all := maps.Clone(s.Data)
+	for _, name := range []string{"orders", "debug"} {
+		s.restart("", s.bucketFlag(), policyFlag(t, "rules: [{match: "+name+", retention: 1d}]"))
+		s.expire(name, 2*day)
+		s.Data = maps.Clone(all)
+	}
+	s.save(graceRelease)
+}
+
+// TestGracePeriod reverts a policy that was stored at log format level 14.
+func TestGracePeriod(t *testing.T) {
+	s := openSite(t, graceRelease)
+	s.restart("", s.bucketFlag(), policyFlag(t, "rules: []"))
+	buckettest.AwaitSamples(t, "the hidden samples", s.Data, s.node.Client().ReadAll)
+}
+
 // TestMakePolicy records policyRelease with this tree's binary.
 func TestMakePolicy(t *testing.T) {
 	if os.Getenv(fixtureEnv) == "" {
@@ -52,9 +87,11 @@ func TestMakePolicy(t *testing.T) {
 	s.awaitCompacted(4 * day)
 	s.restart("", s.bucketFlag(), policyFlag(t, `rules: [{match: orders, retention: forever}, {match: '{__name__=~"orders|trace"}', retention: 1d}]`))
 	s.expire("trace", 4*day)
+	s.endGracePeriod()
 	time.Sleep(5 * time.Second) // For the rewrites in the bucket.
 	s.restart("", s.bucketFlag(), policyFlag(t, recordedPolicy), "--web.enable-rules-api")
 	s.expire("debug", 3*day)
+	s.endGracePeriod()
 	resp, err := s.node.Client().Do(t.Context(), "POST", "/config/v1/rules/team%2Fa", nil, []byte("{name: größe, rules: [{alert: Never, expr: absent_metric > 0}]}"))
 	require.NoError(t, err)
 	require.NoError(t, resp.Err())
