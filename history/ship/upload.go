@@ -14,14 +14,18 @@ import (
 	"time"
 
 	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/plan"
+	"github.com/deucaliondb/deucalion/storage/view"
 )
 
 // resumeWithin is how long a failed upload is retried under the same ULID. It is shorter than the
@@ -79,7 +83,7 @@ func (l *leader) uploadLocal(term context.Context, c catalog.Catalog, r catalog.
 	}
 	origin := originOf(l.opts.FSM) // Read the log position before the samples.
 	origin.Mirror = true
-	dir, m, err := l.opts.FSM.WriteBlock(term, tsdb.BlockMeta{MinTime: r.From, MaxTime: r.To})
+	dir, m, err := l.writeLocal(term, r)
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	if err == nil {
 		c, err = l.catalog.Get() // The cutoff may have moved while the block was written.
@@ -106,6 +110,24 @@ func (l *leader) uploadLocal(term context.Context, c catalog.Catalog, r catalog.
 			"from", formatTime(r.From), "to", formatTime(r.To), "samples", m.Stats.NumSamples, "repairs", len(repaired))
 	}
 	return err == nil, err
+}
+
+// writeLocal writes the local samples of a range as a block into a new directory, which the caller
+// removes. It omits start timestamps, because Thanos cannot read the chunks that store them.
+func (l *leader) writeLocal(ctx context.Context, r catalog.Range) (dir string, m tsdb.BlockMeta, err error) {
+	if dir, err = l.opts.Samples.Store.TempDir(); err != nil {
+		return "", m, err
+	}
+	q, err := l.opts.FSM.Storage().ExactQuerier(r.From, r.To-1)
+	if err == nil {
+		all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
+		m, err = blocks.Write(ctx, dir, tsdb.BlockMeta{MinTime: r.From, MaxTime: r.To}, func() storage.SeriesSet {
+			return view.WithoutStartTimestamps(q.Select(ctx, true, nil, all))
+		})
+		err = errors.Join(err, q.Close())
+	}
+	l.opts.FSM.StopOnWriteError(err)
+	return dir, m, err
 }
 
 func newMeta(m tsdb.BlockMeta, external labels.Labels, origin bucket.Origin) *bucket.Meta {
