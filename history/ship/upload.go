@@ -113,12 +113,13 @@ func (l *leader) uploadLocal(term context.Context, c catalog.Catalog, r catalog.
 }
 
 // writeLocal writes the local samples of a range as a block into a new directory, which the caller
-// removes. It omits start timestamps, because Thanos cannot read the chunks that store them.
+// removes. It omits start timestamps, because Thanos cannot read the chunks that store them. It
+// includes hidden samples, because the nodes may drop them before the policy is reverted.
 func (l *leader) writeLocal(ctx context.Context, r catalog.Range) (dir string, m tsdb.BlockMeta, err error) {
 	if dir, err = l.opts.Samples.Store.TempDir(); err != nil {
 		return "", m, err
 	}
-	q, err := l.opts.FSM.Storage().ExactQuerier(r.From, r.To-1)
+	q, err := l.opts.FSM.Storage().RetainedQuerier(r.From, r.To-1)
 	if err == nil {
 		all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
 		m, err = blocks.Write(ctx, dir, tsdb.BlockMeta{MinTime: r.From, MaxTime: r.To}, func() storage.SeriesSet {

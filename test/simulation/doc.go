@@ -30,6 +30,8 @@
 //     checks every query result against a model, even after all disks were rolled back by days.
 //   - TestOwnership adds other writers to the bucket, and misconfigured nodes.
 //   - TestRetentionPolicy changes the policy files of some nodes during faults and quorum losses.
+//   - TestRetentionMistakes reverts wrong policies, in time or too late, between deletes, size limits
+//     and backups. It ends with restores into the same bucket, a new one and none.
 //   - TestRollingUpgrade raises the log format level of one node at a time, while the upgraded ones
 //     already have a retention policy and get changes of rule groups.
 //   - TestRollout changes the configuration node by node, with reloads, restarts, crashes and a
@@ -80,7 +82,7 @@
 // These parts of the server are left out:
 //
 //   - The HTTP server and Kubernetes discovery, because real sockets do not work in simulated time.
-//     Clients call the components directly.
+//     Clients call the components directly. Backups and restores call the API's handler.
 //   - Query admission and tracing, because they depend on the memory and the global variables of the
 //     process, which all simulated nodes share. Rules use a plain PromQL engine.
 //   - Flags and remote read, because no run exercises them. A reload calls the components directly.

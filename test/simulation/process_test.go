@@ -31,6 +31,7 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/digest"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/cluster/suspects"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -48,6 +49,7 @@ import (
 type storageFlags struct {
 	bucket          *flakyBucket  // nil if there is no object storage
 	retention       time.Duration // local retention; 0 keeps everything
+	retentionSize   int64         // local size limit; 0 is none
 	bucketRetention time.Duration // bucket retention; 0 keeps everything
 	name            string        // value of the external label "cluster"; "" stands for "sim"
 }
@@ -71,6 +73,8 @@ type process struct {
 	fsm      *fsm.FSM
 	cluster  *cluster.Node
 	imports  *imports.Importer
+	digests  *digest.Comparer
+	handler  http.Handler // nil until it is needed; see apiContext
 	suspects *suspects.Quarantine
 	longTerm *node.LongTerm
 	rules    *ruler.Ruler
@@ -106,7 +110,7 @@ func (p *process) start(logger *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	p.fsm, p.cluster, p.imports = repl.FSM, repl.Cluster, repl.Imports
+	p.fsm, p.cluster, p.imports, p.digests = repl.FSM, repl.Cluster, repl.Imports, repl.Digests
 	p.suspects = node.StartQuarantine(env, p.cluster, activity)
 
 	longTerm := node.LongTermOptions{CacheBytes: cacheBytes, FileLabels: p.externalLabels}
@@ -174,7 +178,7 @@ func (p *process) retentionPolicy() expiry.Policy {
 
 // retentionVote combines the retention time with the policy file, as package server does.
 func (p *process) retentionVote() cluster.Retention {
-	vote := cluster.Retention{Time: p.retention}
+	vote := cluster.Retention{Time: p.retention, Size: p.retentionSize}
 	if policy := p.m.policy.Load(); policy != nil {
 		if vote.Policy = expiry.Name(policy.Hash()); p.bucket == nil {
 			vote.Time = policy.Extend(vote.Time)

@@ -49,7 +49,8 @@ func (m *machine) loadPolicy(text string, usual time.Duration) {
 }
 
 // TestRetentionPolicy changes the policy files of some or all nodes during faults and quorum losses.
-// No sample may disappear before a policy with a majority says so, and none may come back.
+// No sample may disappear before a policy with a majority says so, and none may come back after its
+// grace period.
 func TestRetentionPolicy(t *testing.T) {
 	for seed := range seedsForLongRuns(t, longRunCost) {
 		inWorld(t, seed, policyRounds, (*world).runPolicies)
@@ -67,7 +68,7 @@ type policyRun struct {
 	// allowed is, for each value of the label i, the time before which samples may have expired.
 	allowed [6]int64
 	written int64 // All samples before this time are acknowledged.
-	// gone has, for each series, the time before which its samples were seen to have expired.
+	// gone has, for each series, the time before which its samples were seen to be removable.
 	gone map[string]int64
 }
 
@@ -235,6 +236,8 @@ func (r *policyRun) converge() {
 	r.possible = []expiry.Policy{r.inEffect}
 	r.mu.Unlock()
 
+	f := r.w.machines[0].running.Load().fsm
+	cutoff, removable := f.Cutoff(), f.RetentionState().Removable()
 	got := r.w.compareNodes()
 	for key := range r.expected(r.from, r.to) {
 		oldest := int64(math.MaxInt64)
@@ -242,7 +245,7 @@ func (r *policyRun) converge() {
 			oldest = got[key][0].t
 		}
 		require.GreaterOrEqual(r.w, oldest, r.gone[key], "samples of %s have come back", key)
-		r.gone[key] = oldest
+		r.gone[key] = max(r.gone[key], min(oldest, max(cutoff, removable.Cutoff(r.series[key].labels))))
 		if kept := retentionUnder(want, r.series[key].labels); active && kept != expiry.Forever {
 			require.Greater(r.w, oldest, r.to-(kept+cutoffLag).Milliseconds(), "samples of %s have not expired", key)
 		}
@@ -290,6 +293,9 @@ func TestBucketRetentionPolicy(t *testing.T) {
 		cutoff := written[len(written)-1].t - (3 * day).Milliseconds()
 		w.requireSamples(orders, since(written, cutoff))
 		w.requireSamples(refunds, old)
+		require.Equal(w, old[0], w.storedInBucket(orders)[0], "no block is rewritten during the grace period")
+		require.Positive(w, w.gauge("deucalion_retention_hidden_samples"))
+		w.restart(expiry.GracePeriod)
 		stored := w.storedInBucket(orders)
 		require.True(w, stored[0].t <= cutoff && stored[0].t > cutoff-(2*day).Milliseconds(), "the bucket has orders from %s", formatTime(stored[0].t))
 		require.Equal(w, old, w.storedInBucket(refunds), "the rule is longer than the bucket's retention")
@@ -300,7 +306,7 @@ func TestBucketRetentionPolicy(t *testing.T) {
 		// No block is rewritten twice, and a new leader need not examine the blocks again.
 		before := w.catalog().Blocks
 		require.True(w, slices.ContainsFunc(before, func(b catalog.Block) bool { return b.RuleStamp != 0 }))
-		w.restart(day)
+		w.restart(day/2)
 		require.Equal(w, before, w.catalog().Blocks)
 
 		// Nodes that have lost the flag do not expire the blocks that the long rule keeps.
@@ -316,6 +322,7 @@ func TestBucketRetentionPolicy(t *testing.T) {
 
 		w.machines[0].loadPolicy(policy, 0)
 		w.restart(0)
+		w.restart(expiry.GracePeriod)
 		require.Equal(w, "rewrite", w.adopt(ship.AdoptRequest{}).Blocks[0].Effect)
 		require.True(w, w.isMarked(sidecar), "the adopted block has only expired samples")
 	})

@@ -1,0 +1,74 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build simulation
+
+package simulation_test
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	commonmodel "github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/scrape"
+	"github.com/prometheus/prometheus/util/features"
+	"github.com/prometheus/prometheus/util/notifications"
+	v1 "github.com/prometheus/prometheus/web/api/v1"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/api"
+	apiclient "github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/rulestore"
+)
+
+var apiURL = &url.URL{Scheme: "http", Host: "deucalion.invalid"}
+
+// apiContext returns a context in which backups and restores call the API of p.
+func (p *process) apiContext() context.Context {
+	if p.handler == nil {
+		p.handler = p.newAPI()
+	}
+	return apiclient.WithHTTPClient(p.m.w.Context(), &http.Client{Transport: handlerTransport{p.handler}})
+}
+
+func (p *process) newAPI() http.Handler {
+	registry, logger := prometheus.NewRegistry(), p.m.w.logger
+	budget := admission.New(admission.Options{MaxWait: time.Minute, Series: p.fsm.SeriesCount, Logger: logger, Registerer: registry})
+	p.m.w.Cleanup(func() { require.NoError(p.m.w, budget.Close()) })
+	c := api.Config{
+		FSM: p.fsm, Cluster: p.cluster, Source: p.longTerm.Queryable, Exact: p.longTerm.Exact, Oldest: p.longTerm.MinTime,
+		Budget: budget, Parser: parser.NewParser(parser.Options{}), Scraping: &scrape.Manager{}, Ruler: p.rules,
+		PrometheusConfig: func() config.Config { return config.DefaultConfig }, Features: features.NewRegistry(),
+		Site: api.SiteOptions{ExternalURL: apiURL},
+		Status: api.StatusOptions{
+			BuildInfo: &v1.PrometheusVersion{}, Notifications: notifications.NewNotifications(1, registry),
+			Retention:  func() string { return commonmodel.Duration(p.retentionVote().Time).String() },
+			LastReload: func() (bool, time.Time) { return true, time.Now() },
+		},
+		Reads:  api.ReadOptions{Level: api.Linearizable, Timeout: time.Minute},
+		Admin:  api.AdminOptions{Enable: true, Imports: p.imports, Digests: p.digests},
+		Logger: logger, Registerer: registry, Gatherer: registry,
+	}
+	c.RuleGroups.Enable, c.RuleGroups.Store = true, rulestore.New(p.cluster, p.fsm, p.rules.ValidateStored)
+	h, err := api.New(c)
+	require.NoError(p.m.w, err)
+	return h
+}
+
+type handlerTransport struct{ http.Handler }
+
+func (t handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	w, served := httptest.NewRecorder(), httptest.NewRequestWithContext(r.Context(), r.Method, r.URL.String(), r.Body)
+	served.Header = r.Header
+	t.ServeHTTP(w, served)
+	resp := w.Result()
+	resp.Request = r
+	return resp, nil
+}
