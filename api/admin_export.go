@@ -4,6 +4,8 @@
 package api
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -12,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/history/client"
@@ -47,6 +50,10 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 	h.Terms = a.cfg.FSM.Terms()
 	h.ReplicaLabels = a.cfg.FSM.Settings().ReplicaLabelNames()
 	h.RetentionPolicy = a.cfg.FSM.RetentionPolicy()
+	h.Retention = &client.Retention{
+		Cutoff: a.cfg.FSM.Cutoff(), Bucket: a.longTermExporter() != nil,
+		BucketRetention: h.RetentionPolicy.Extend(a.cfg.FSM.Settings().BucketRetention),
+	}
 	var err error
 	if h.LongTerm, err = ship.Describe(a.cfg.FSM); err != nil {
 		return adminResult{}, err
@@ -64,6 +71,7 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 }
 
 // export sends the samples in [start, end) as a tar archive of one block, or 204 if there are none.
+// With long_term=true, it includes the samples in long-term storage.
 func (a admin) export(w http.ResponseWriter, r *http.Request) {
 	mint, maxt, err := rangeParams(r)
 	if err == nil && mint >= maxt {
@@ -98,7 +106,7 @@ func (a admin) sendBlock(w http.ResponseWriter, r *http.Request, m tsdb.BlockMet
 	if err := admission.Reserve(ctx, indexBytesPerSeries*a.cfg.FSM.SeriesCount()); err != nil {
 		return err
 	}
-	dir, m, err := a.cfg.FSM.WriteBlock(ctx, m)
+	dir, m, err := a.writeBlock(ctx, m, r.FormValue("long_term") == "true")
 	defer os.RemoveAll(dir) // If this fails, the next restart removes the directory.
 	switch {
 	case err != nil:
@@ -113,4 +121,29 @@ func (a admin) sendBlock(w http.ResponseWriter, r *http.Request, m tsdb.BlockMet
 		panic(http.ErrAbortHandler)
 	}
 	return nil
+}
+
+// exporter is the part of *imports.Importer that exports long-term storage.
+type exporter interface {
+	Export(ctx context.Context, source storage.Queryable, m tsdb.BlockMeta) (string, tsdb.BlockMeta, error)
+}
+
+// longTermExporter returns nil if the cluster has no bucket.
+func (a admin) longTermExporter() exporter {
+	if e, ok := a.cfg.Admin.Imports.(exporter); ok && a.cfg.FSM.Settings().Bucket {
+		return e
+	}
+	return nil
+}
+
+func (a admin) writeBlock(ctx context.Context, m tsdb.BlockMeta, longTerm bool) (string, tsdb.BlockMeta, error) {
+	e := a.longTermExporter()
+	if !longTerm || e == nil {
+		return a.cfg.FSM.WriteBlock(ctx, m)
+	}
+	dir, m, err := e.Export(ctx, a.cfg.Exact, m)
+	if err != nil { // The bucket may be down, or not listed yet.
+		err = apiError{error: cmp.Or(context.Cause(ctx), err), code: http.StatusServiceUnavailable}
+	}
+	return dir, m, err
 }

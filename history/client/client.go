@@ -20,6 +20,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
@@ -187,6 +188,18 @@ type History struct {
 	RetentionPolicy expiry.Policy `json:"retention_policy,omitempty"`
 	// RuleGroups are the groups of the rules API, if the request has asked for them.
 	RuleGroups []rulegroups.Group `json:"rule_groups,omitempty"`
+	// Retention is nil if the server runs an older release.
+	Retention *Retention `json:"retention,omitempty"`
+}
+
+// Retention describes how far back a cluster keeps imported samples.
+type Retention struct {
+	// Cutoff is the time before which the nodes have dropped all samples.
+	Cutoff int64 `json:"cutoff"`
+	// Bucket reports that older samples go to long-term storage, and that exports can include them.
+	Bucket bool `json:"bucket"`
+	// BucketRetention is the age at which blocks expire there, or 0 if they never do.
+	BucketRetention time.Duration `json:"bucket_retention_ns"`
 }
 
 // Partition is a time range in Unix milliseconds. End is exclusive.
@@ -200,7 +213,17 @@ type Partition struct {
 // Fetch downloads the samples of a partition, as of the given log index or later, as a block into
 // the new directory dir. If the partition has no samples, it creates no block and returns false.
 func Fetch(ctx context.Context, base *url.URL, p Partition, index uint64, dir string) (some bool, err error) {
-	params := url.Values{"start": {Seconds(p.Start)}, "end": {Seconds(p.End)}}
+	return fetch(ctx, base, url.Values{}, p, index, dir)
+}
+
+// FetchServed is like Fetch, but includes long-term storage if Retention.Bucket is set.
+func FetchServed(ctx context.Context, base *url.URL, p Partition, index uint64, dir string) (some bool, err error) {
+	return fetch(ctx, base, url.Values{"long_term": {"true"}}, p, index, dir)
+}
+
+func fetch(ctx context.Context, base *url.URL, params url.Values, p Partition, index uint64, dir string) (some bool, err error) {
+	params.Set("start", Seconds(p.Start))
+	params.Set("end", Seconds(p.End))
 	header := map[string]string{minIndexHeader: strconv.FormatUint(index, 10)}
 	resp, err := Do(ctx, withQuery(base, params), http.MethodGet, "api/v1/admin/tsdb/export", header, nil)
 	if err != nil {
