@@ -43,6 +43,10 @@ func backupCommand(stdout, stderr io.Writer) job {
 			return err
 		}
 		fmt.Fprintf(stdout, "backup %s of cluster %s at log index %d: %s\n", made.Name(), made.ClusterID, made.Index, backupSize(made))
+		printPolicyExclusions(stderr, made.RetentionPolicy)
+		if t := made.LongTerm; t != nil && t.Kept > 0 {
+			fmt.Fprintf(stderr, "long-term storage is not copied; samples before %s may be only in its bucket\n", formatTime(t.Kept))
+		}
 		if *keep == 0 {
 			return nil
 		}

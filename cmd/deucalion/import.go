@@ -31,12 +31,17 @@ func importCommand(stdout, stderr io.Writer) job {
 		if err := set.collect(ctx, *dir, stderr); err != nil {
 			return err
 		}
-		m := newProgressMeter(stderr, "sent", set.dirs...)
-		report, err := client.Import(ctx, node.URL, set.dirs, imports.Dedup(*dedup), func(n int64) {
-			m.add(n)
-			if m.done == m.total {
-				fmt.Fprintln(stderr, "verifying the blocks and replicating them to all nodes")
-			}
+		var report *imports.Report
+		retrier := client.Retrier{Logger: commandLogger(stderr)}
+		err := retrier.Do(ctx, func() (err error) {
+			m := newProgressMeter(stderr, "sent", set.dirs...)
+			report, err = client.Import(ctx, node.URL, set.dirs, imports.Dedup(*dedup), func(n int64) {
+				m.add(n)
+				if m.done == m.total {
+					fmt.Fprintln(stderr, "verifying the blocks and replicating them to all nodes")
+				}
+			})
+			return err
 		})
 		if err != nil {
 			return err

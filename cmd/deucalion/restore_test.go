@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/history/backup"
+	"github.com/deucaliondb/deucalion/internal/expiry"
 )
 
 func TestSkippedBlocksNameBothRemedies(t *testing.T) {
@@ -18,4 +19,17 @@ func TestSkippedBlocksNameBothRemedies(t *testing.T) {
 	printRestorePlan(&out, backup.Plan{Expired: 2, Retention: time.Hour})
 	require.Contains(t, out.String(), "--storage.tsdb.retention.time")
 	require.Contains(t, out.String(), "--storage.retention.policy-file")
+}
+
+func TestRestoreSummaryNamesExceptions(t *testing.T) {
+	for want, r := range map[string]backup.Result{
+		"every sample of the source.":          {},
+		"retention: samples before 1970-01-02": {ExpiredBefore: time.Unix(86400, 0)},
+		"series: samples before 1970-01-02":    {Policy: expiry.Policy{{Cutoff: 86400_000}}},
+		"not checked: 1 blocks":                {Unchecked: []backup.Block{{}}},
+	} {
+		var out strings.Builder
+		printRestoreResult(&out, backup.Plan{}, r, time.Time{})
+		require.Contains(t, out.String(), want)
+	}
 }

@@ -16,6 +16,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"net/url"
@@ -38,7 +39,7 @@ type Repository struct {
 // NewRepository returns the repository in a bucket. Blocks are staged in tempDir, or in the
 // system's temporary directory if tempDir is empty.
 func NewRepository(b objstore.Bucket, tempDir string, logger *slog.Logger) *Repository {
-	return &Repository{objstore.NewPrefixedBucket(b, folder), tempDir, logger}
+	return &Repository{objstore.NewPrefixedBucket(retryingBucket{b, cmp.Or(logger, slog.Default())}, folder), tempDir, logger}
 }
 
 // Take is shorthand for [Repository.Take].

@@ -45,11 +45,10 @@ func (p blockRange) clip(mint, maxt int64) blockRange {
 // choose selects the backup, if any, and the block ranges from the same cluster's long-term
 // storage.
 func (r *restorer) choose(ctx context.Context) (b *Backup, longTerm []blockRange, err error) {
-	r.target, err = client.Get[client.History](ctx, r.To, partitionsPath, nil)
-	if err != nil {
+	if err := r.refresh(ctx); err != nil {
 		return nil, nil, err
 	}
-	contents, err := bucket.Read(ctx, r.From, map[ulid.ULID]*bucket.Meta{}, r.Logger)
+	contents, err := bucket.Read(ctx, r.from, map[ulid.ULID]*bucket.Meta{}, r.Logger)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -67,17 +66,19 @@ func (r *restorer) choose(ctx context.Context) (b *Backup, longTerm []blockRange
 	if b != nil {
 		want = labels.FromMap(b.Labels)
 	}
+	if r.plan.Backup, r.plan.Labels = b, want; r.OnlyRuleGroups {
+		return b, nil, nil
+	}
 	// The labels of these blocks are unknown, so they may be this cluster's.
 	for _, id := range slices.SortedFunc(maps.Keys(contents.Unreadable), ulid.ULID.Compare) {
 		r.skipped = append(r.skipped, fmt.Errorf("block %s, of an unknown cluster: %w", id, contents.Unreadable[id]))
 	}
 	for id := range contents.Parts {
 		// A failed read only causes an extra warning.
-		if mark, _ := bucket.ReadMark(ctx, r.From, id); mark == nil {
+		if mark, _ := bucket.ReadMark(ctx, r.from, id); mark == nil {
 			r.Logger.Warn("Ignoring a block without meta.json; its upload is incomplete, or the file was lost", "block", id)
 		}
 	}
-	r.plan.Backup, r.plan.Labels = b, want
 	longTerm, err = r.longTermRanges(ctx, contents)
 	return b, longTerm, err
 }

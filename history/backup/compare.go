@@ -8,7 +8,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"net/url"
 	"time"
 
@@ -47,56 +46,50 @@ func digestOf(ctx context.Context, dirs []string, x entry.TimeRange) (digest.Ran
 	return digest.Samples(ctx, promstorage.NewMergeQuerier(qs, nil, promstorage.ChainedSeriesMerge), x, digest.NewPacer(true))
 }
 
-// compare checks that every node has the samples of the imported blocks in dirs.
-func (r *restorer) compare(ctx context.Context, dirs []string, parts []blockRange) error {
-	// The newest block of a backup extends into the future, where the target cluster may already be
-	// scraping. So the nodes must match exactly up to exactEnd, and may have more samples after it.
-	start, exactEnd, end := parts[0].mint, int64(math.MinInt64), int64(math.MinInt64)
-	for _, p := range parts {
-		end = max(end, p.maxt)
-		if !p.longTerm {
-			p.maxt = min(p.maxt, r.plan.Backup.Time.UnixMilli())
-		}
-		exactEnd = max(exactEnd, p.maxt)
+// compare checks that every node serves the samples of the imported blocks, which are sorted by time.
+func (r *restorer) compare(ctx context.Context, staged []stagedBlock) error {
+	if err := r.refresh(ctx); err != nil {
+		return err
 	}
-	start = max(start, r.cutoff()+min(expiryMargin, r.plan.Retention/10).Milliseconds())
-	var ranges []entry.TimeRange
-	if start <= exactEnd {
-		ranges = append(ranges, entry.TimeRange{Mint: start, Maxt: exactEnd})
+	margin := min(expiryMargin, r.plan.Retention/10).Milliseconds()
+	x := entry.TimeRange{Mint: max(staged[0].mint, r.cutoff()+margin), Maxt: staged[len(staged)-1].maxt}
+	if x.Mint > x.Maxt {
+		return fmt.Errorf("they are about to expire; %s", r.plan.Remedy())
 	}
-	if start = max(start, exactEnd+1); start <= end {
-		ranges = append(ranges, entry.TimeRange{Mint: start, Maxt: end})
-	}
-	if len(ranges) == 0 {
-		return fmt.Errorf("the samples up to %s are about to expire and could not be compared; raise --storage.tsdb.retention.time or, "+
-			"if the source cluster had a retention policy, set the same --storage.retention.policy-file, and restore again",
-			formatTime(end))
-	}
-	nodes, err := r.nodeDigests(ctx, ranges)
+	nodes, err := r.nodeDigests(ctx, []entry.TimeRange{x})
 	if err != nil {
-		return fmt.Errorf("the samples up to %s were imported, but could not be compared: %w", formatTime(end), err)
+		return err
+	}
+	first := nodes[0].Result
+	for _, n := range nodes[1:] {
+		if a, b := first.Ranges[0], n.Result.Ranges[0]; a != b {
+			return fmt.Errorf("node %s has %d samples (hash %s), but node %s has %d (hash %s); run \"deucalion digest\"",
+				nodes[0].ID, a.Samples, a.Hash, n.ID, b.Samples, b.Hash)
+		}
 	}
 	// All nodes hash at one log index, so they have the same cutoffs.
-	if err := hideExpired(ctx, dirs, nodes[0].Result.Policy); err != nil {
+	if err := hideExpired(ctx, dirsOf(staged), first.Policy); err != nil {
 		return fmt.Errorf("apply the retention policy of the target cluster to the source: %w", err)
 	}
-	var mismatches []error
-	for i, x := range ranges {
-		want, err := digestOf(ctx, dirs, x)
-		if err != nil {
+	if want, err := digestOf(ctx, dirsOf(staged), x); err != nil || want == first.Ranges[0] {
+		return err
+	}
+	// The hash also differs if the cluster has additional samples, or keeps some in its bucket.
+	var d difference
+	for _, b := range staged {
+		b.mint = max(b.mint, x.Mint)
+		if err := r.diff(ctx, b, &d); err != nil {
 			return err
 		}
-		for _, n := range nodes {
-			if got := n.Result.Ranges[i]; got != want && (x.Maxt <= exactEnd || got.Samples <= want.Samples) {
-				mismatches = append(mismatches,
-					fmt.Errorf("node %s has %d samples in %d series from %s to %s (hash %s), the source has %d in %d (hash %s)",
-						n.ID, got.Samples, got.Series, formatTime(x.Mint), formatTime(x.Maxt), got.Hash, want.Samples, want.Series, want.Hash))
-			}
-		}
 	}
-	if len(mismatches) > 0 {
-		return fmt.Errorf("the cluster differs from the source; either it already had other samples of that time, or its retention dropped some:\n%w",
-			errors.Join(mismatches...))
+	if d.changed > 0 {
+		err = fmt.Errorf("the cluster already had other values for %d samples, and keeps them; to replace them, delete them and restore again", d.changed)
+	}
+	if d.missing > 0 {
+		err = errors.Join(err, fmt.Errorf("the cluster lacks %d samples; check its retention, and that --objstore.cache-size is not 0", d.missing))
+	}
+	if err != nil {
+		return fmt.Errorf("the cluster differs from the source, first in %s: %w", d.example, err)
 	}
 	return nil
 }
@@ -118,7 +111,11 @@ func (r *restorer) nodeDigests(ctx context.Context, ranges []entry.TimeRange) ([
 		form.Add("start", client.Seconds(x.Mint))
 		form.Add("end", client.Seconds(x.Maxt))
 	}
-	got, err := client.PostForm[report.Report](ctx, r.To, "api/v1/admin/cluster/digest", form)
+	var got *report.Report
+	err := r.node.Do(ctx, func() (err error) {
+		got, err = client.PostForm[report.Report](ctx, r.To, "api/v1/admin/cluster/digest", form)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}

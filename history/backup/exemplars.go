@@ -23,7 +23,7 @@ const maxSeriesPerRequest = 2000
 
 // writeExemplarsAndMetadata restores exemplars and metric metadata. It uses remote write, because
 // blocks hold neither.
-func (r *Restore) writeExemplarsAndMetadata(ctx context.Context, b *Backup) error {
+func (r *restorer) writeExemplarsAndMetadata(ctx context.Context, b *Backup) error {
 	var series []prompb.TimeSeries
 	for _, x := range b.Exemplars {
 		s := prompb.TimeSeries{Labels: pbLabels(x.SeriesLabels)}
@@ -64,11 +64,15 @@ func pbLabels(set model.LabelSet) (out []prompb.Label) {
 	return out
 }
 
-func (r *Restore) write(ctx context.Context, w *prompb.WriteRequest) error {
+func (r *restorer) write(ctx context.Context, w *prompb.WriteRequest) error {
 	raw, err := w.Marshal()
 	if err != nil {
 		return err
 	}
+	return r.node.Do(ctx, func() error { return r.post(ctx, raw) })
+}
+
+func (r *restorer) post(ctx context.Context, raw []byte) error {
 	header := map[string]string{"Content-Encoding": "snappy", "Content-Type": "application/x-protobuf"}
 	resp, err := client.Do(ctx, r.To, http.MethodPost, "api/v1/write", header, bytes.NewReader(snappy.Encode(nil, raw)))
 	if err != nil {

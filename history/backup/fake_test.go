@@ -33,6 +33,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/rulegroups"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
@@ -47,10 +48,12 @@ type fakeCluster struct {
 	t   *testing.T
 	url *url.URL
 	client.History
-	partitions []fakePartition
-	content    []samples // If set, replaces the samples of the partitions.
-	exports    int
-	imported   []string // Directories of the imported blocks.
+	partitions  []fakePartition
+	content     []samples // If set, replaces the samples of the partitions.
+	exports     int
+	imported    []string // Directories of the imported blocks.
+	inBucket    []string // Directories of the blocks that are served, but not part of digests.
+	dropImports bool
 
 	retention, majorityRetention string
 
@@ -101,7 +104,15 @@ func (c *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			})
 		}
 		data = h
+	case "restore":
+		var change rulegroups.Change
+		assert.NoError(c.t, json.NewDecoder(r.Body).Decode(&change))
+		c.RuleGroups = change.Set
 	case "export":
+		if r.FormValue("long_term") == "true" {
+			c.exportServed(w, r)
+			return
+		}
 		i := int(millis(r.FormValue("start")) / plan.Partition)
 		if c.exports++; c.beforeExport != nil {
 			c.beforeExport(i)
@@ -129,6 +140,30 @@ func (c *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	assert.NoError(c.t, json.NewEncoder(w).Encode(map[string]any{"data": data}))
 }
 
+func (c *fakeCluster) exportServed(w http.ResponseWriter, r *http.Request) {
+	m := tsdb.BlockMeta{MinTime: millis(r.FormValue("start")), MaxTime: millis(r.FormValue("end"))}
+	var qs []storage.Querier
+	for _, dir := range slices.Concat(c.inBucket, c.imported) {
+		b, err := tsdb.OpenBlock(nil, dir, nil, nil)
+		assert.NoError(c.t, err)
+		defer b.Close()
+		q, err := blocks.NewQuerier(b, m.MinTime, m.MaxTime-1)
+		assert.NoError(c.t, err)
+		defer q.Close()
+		qs = append(qs, q)
+	}
+	dir := filepath.Join(c.t.TempDir(), "block")
+	m, err := blocks.Write(r.Context(), dir, m, func() storage.SeriesSet {
+		return storage.NewMergeQuerier(qs, nil, storage.ChainedSeriesMerge).Select(r.Context(), true, nil, everySeries)
+	})
+	assert.NoError(c.t, err)
+	if m.Stats.NumSamples == 0 {
+		w.WriteHeader(http.StatusNoContent)
+		return
+	}
+	assert.NoError(c.t, client.Pack(w, dir))
+}
+
 func (c *fakeCluster) unpack(body io.Reader) {
 	root := c.t.TempDir()
 	for in := tar.NewReader(body); ; {
@@ -141,7 +176,7 @@ func (c *fakeCluster) unpack(body io.Reader) {
 		name := filepath.Join(root, h.Name)
 		assert.NoError(c.t, os.MkdirAll(filepath.Dir(name), 0o777))
 		assert.NoError(c.t, os.WriteFile(name, text, 0o666))
-		if filepath.Base(name) == "meta.json" {
+		if filepath.Base(name) == "meta.json" && !c.dropImports {
 			c.imported = append(c.imported, filepath.Dir(name))
 		}
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/ship"
+	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
 // deletionGracePeriod is how long a block stays in the bucket after it has been marked for
@@ -39,7 +40,7 @@ func (r *restorer) longTermRanges(ctx context.Context, contents *bucket.Contents
 			Cluster: b.ClusterID, Index: b.Index, Terms: b.Terms, Time: b.Time.UnixMilli(),
 		}, b.LongTerm
 	}
-	if r.source, err = ship.Recover(ctx, r.From, contents.Whole, s); err != nil {
+	if r.source, err = ship.Recover(ctx, r.from, contents.Whole, s); err != nil {
 		return nil, fmt.Errorf("read the catalog of the source cluster: %w", err)
 	}
 	kept, err := r.kept(ctx)
@@ -51,11 +52,16 @@ func (r *restorer) longTermRanges(ctx context.Context, contents *bucket.Contents
 			return nil, err
 		}
 	}
+	replaced, err := r.replaced(ctx, contents, kept)
+	if err != nil {
+		return nil, err
+	}
+	r.source.Catalog.Blocks = append(r.source.Catalog.Blocks, replaced...)
 	r.checkUnmatched()
 	r.checkListed(contents, kept)
 	r.logRecords()
 	sizes := map[ulid.ULID]int64{}
-	for _, m := range contents.Whole {
+	for _, m := range slices.Concat(contents.Whole, contents.Marked) {
 		// A foreign block may not record its size, but must still count toward the progress.
 		sizes[m.ULID] = max(m.Bytes(), 1)
 	}
@@ -110,7 +116,7 @@ func withQuerier(dir string, mint, maxt int64, f func(storage.Querier) error) er
 	if err != nil {
 		return err
 	}
-	q, err := tsdb.NewBlockQuerier(b, mint, maxt)
+	q, err := blocks.NewQuerier(b, mint, maxt)
 	if err == nil {
 		err = errors.Join(f(q), q.Close())
 	}
@@ -162,8 +168,8 @@ func (r *restorer) logRecords() {
 	}
 }
 
-// checkListed reports missing blocks: those that the source queried at the time of its backup, and
-// that are now gone without a successor or a deletion mark.
+// checkListed reports the blocks that the source queried at the time of its backup, and that can no
+// longer be read. They are missing if they have neither a successor nor a deletion mark.
 func (r *restorer) checkListed(contents *bucket.Contents, kept int64) {
 	accounted := map[ulid.ULID]bool{}
 	for _, m := range slices.Concat(contents.Whole, contents.Marked) {
@@ -172,14 +178,15 @@ func (r *restorer) checkListed(contents *bucket.Contents, kept int64) {
 			accounted[id] = true
 		}
 	}
-	for _, x := range r.served {
-		accounted[x.ULID] = accounted[x.ULID] || !r.source.HasRecord
-	}
 	var missing []error
 	for _, x := range r.source.Listed {
-		needed := (!x.Mirrored() || x.MinTime < kept) && !r.deletes(x).CoversBlock(x) &&
-			(r.Until.IsZero() || x.MinTime <= r.Until.UnixMilli())
-		if needed && !accounted[x.ULID] && contents.Unreadable[x.ULID] == nil {
+		_, readable := r.source.Catalog.Find(x.ULID)
+		servedElsewhere := !r.source.HasRecord && r.queriesBlock(x)
+		if readable || servedElsewhere || !r.needs(x, kept) || contents.Unreadable[x.ULID] != nil {
+			continue
+		}
+		r.result.Unchecked = append(r.result.Unchecked, Block{x.ULID, x.MinTime, x.MaxTime, x.Bytes()})
+		if !accounted[x.ULID] {
 			missing = append(missing, fmt.Errorf("block %s (%s to %s) is missing from long-term storage",
 				x.ULID, formatTime(x.MinTime), formatTime(x.MaxTime)))
 		}
@@ -217,25 +224,39 @@ func (r *restorer) countDeletes(parts []blockRange) (n int) {
 	return n
 }
 
-// servedByTarget returns a function that reports whether the target cluster already queries the
-// samples of a block range directly from the source's long-term storage.
-func (r *restorer) servedByTarget() func(blockRange) bool {
-	ofSource, served := map[ulid.ULID]bool{}, map[ulid.ULID]bool{}
-	for _, x := range slices.Concat(r.source.Listed, r.source.Catalog.Blocks) {
-		ofSource[x.ULID] = true
+// replaced returns the blocks that the source queried at the time of its backup, and that have since
+// been marked for deletion. A successor is no substitute, because a retention rule may have removed
+// samples from it.
+func (r *restorer) replaced(ctx context.Context, contents *bucket.Contents, kept int64) (out []catalog.Block, err error) {
+	metas := map[ulid.ULID]*bucket.Meta{}
+	for _, m := range slices.Concat(contents.Whole, contents.Marked) {
+		metas[m.ULID] = m
 	}
-	var mirrors []catalog.Block // Blocks that hold the same samples as the backup.
-	for _, x := range r.served {
-		if served[x.ULID] = true; ofSource[x.ULID] && x.Replica == "" && !x.Imported {
-			mirrors = append(mirrors, x)
+	for _, x := range r.source.Listed {
+		_, current := r.source.Catalog.Find(x.ULID)
+		// Without the owner record, the deletes that the successor reflects are unknown.
+		if current || metas[x.ULID] == nil || !r.source.HasRecord || !x.Readable() || x.Owner == catalog.Unclassified || !r.needs(x, kept) {
+			continue
+		}
+		switch err := bucket.Check(ctx, r.from, metas[x.ULID]); {
+		case errors.Is(err, bucket.ErrCorrupt): // Its deletion has begun.
+		case err != nil:
+			return nil, err
+		default:
+			if x.Owner == catalog.Own {
+				x.Owner = catalog.Foreign // The deletes of later clusters apply to it.
+			}
+			out = append(out, x)
 		}
 	}
-	return func(p blockRange) bool {
-		if p.longTerm {
-			return served[p.block.ULID]
-		}
-		return slices.ContainsFunc(mirrors, func(x catalog.Block) bool { return x.MinTime <= p.mint && p.maxt < x.MaxTime })
-	}
+	return out, nil
+}
+
+// needs reports whether a block that the backup refers to may have samples to restore that the
+// backup itself lacks.
+func (r *restorer) needs(x catalog.Block, kept int64) bool {
+	return (!x.Mirrored() || x.MinTime < kept) && !r.deletes(x).CoversBlock(x) &&
+		(r.Until.IsZero() || x.MinTime <= r.Until.UnixMilli())
 }
 
 // rangesToRestore combines the blocks of the backup, which may be nil, with the ranges from

@@ -52,7 +52,7 @@ type Backup struct {
 	// LongTerm records the catalog of long-term storage. It is nil if the cluster had no bucket,
 	// and in older manifests.
 	LongTerm *client.LongTerm `json:"long_term,omitempty"`
-	// RetentionPolicy has the cutoffs at Index. The blocks have no samples below them.
+	// RetentionPolicy has the cutoffs after the last export. The blocks may lack older samples.
 	RetentionPolicy expiry.Policy `json:"retention_policy,omitempty"`
 	// RuleGroups are the groups of the rules API. Older releases ignore them.
 	RuleGroups []rulegroups.Group `json:"rule_groups,omitempty"`

@@ -51,9 +51,23 @@ func (p blockRange) rank() uint64 {
 	return math.MaxInt64 // After the blocks in the bucket, and before imported blocks.
 }
 
-// merge returns the directories of non-overlapping blocks that hold the samples that a query would
-// find in the staged block ranges. The ranges must be sorted by time.
-func (r *restorer) merge(ctx context.Context, work string, parts []blockRange) (dirs []string, err error) {
+// stagedBlock is a block on the local disk that is ready to be imported.
+type stagedBlock struct {
+	dir        string
+	mint, maxt int64        // Both inclusive.
+	parts      []blockRange // The block ranges that it was made of.
+}
+
+func dirsOf(staged []stagedBlock) (dirs []string) {
+	for _, b := range staged {
+		dirs = append(dirs, b.dir)
+	}
+	return dirs
+}
+
+// merge returns non-overlapping blocks that hold the samples that a query would find in the staged
+// block ranges. The ranges must be sorted by time.
+func (r *restorer) merge(ctx context.Context, work string, parts []blockRange) (merged []stagedBlock, err error) {
 	m := &merger{work: work, pairs: r.source.Catalog}
 	if err := m.openPairs(parts, r.Logger); err != nil {
 		return nil, err
@@ -68,16 +82,17 @@ func (r *restorer) merge(ctx context.Context, work string, parts []blockRange) (
 		}
 		dir, found := parts[0].stagedDir(work), true
 		if n > 1 {
-			dir = filepath.Join(work, "merged-"+strconv.Itoa(len(dirs)))
+			dir = filepath.Join(work, "merged-"+strconv.Itoa(len(merged)))
 			if found, err = m.write(ctx, dir, parts[:n], end); err != nil {
 				return nil, err
 			}
 		}
-		if parts = parts[n:]; found {
-			dirs = append(dirs, dir)
+		if found {
+			merged = append(merged, stagedBlock{dir, parts[0].mint, end, parts[:n]})
 		}
+		parts = parts[n:]
 	}
-	return dirs, nil
+	return merged, nil
 }
 
 // merger merges the blocks that are staged in work.

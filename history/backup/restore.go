@@ -15,7 +15,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/thanos-io/objstore"
@@ -27,6 +26,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/history/ship"
+	"github.com/deucaliondb/deucalion/internal/expiry"
 )
 
 // batchBytes is roughly how much is staged on the local disk and imported at once.
@@ -46,10 +46,14 @@ type Restore struct {
 	Until time.Time
 	// SkipRuleGroups leaves out the groups of the rules API.
 	SkipRuleGroups bool
+	// OnlyRuleGroups restores nothing but those groups.
+	OnlyRuleGroups bool
 	// TempDir is where blocks are staged. If it is empty, the system's default is used.
 	TempDir string
 	// Planned, if set, is called before anything is imported.
 	Planned func(Plan)
+	// Finished, if set, is called at the end, even after a failure.
+	Finished func(Result)
 	// Progress is called with the number of bytes to restore.
 	Progress func(total int64) client.Progress
 	Logger   *slog.Logger
@@ -63,36 +67,112 @@ type Plan struct {
 	BackupBlocks, BucketBlocks int
 	// Retention is the retention time of the target cluster, or 0 if it has no time limit.
 	Retention time.Duration
-	// Expired counts the blocks that are skipped because they are older than Retention.
+	// Bucket reports that the target cluster has long-term storage, which Retention then includes.
+	Bucket bool
+	// Expired counts the blocks that are skipped because they are outside the target's retention.
 	Expired int
-	// Served counts the blocks that are older than Retention, but that the target cluster already
-	// queries in its bucket. They are not included in Expired.
+	// Served counts the blocks that are skipped because the target cluster queries those very blocks
+	// in its bucket. They are not included in Expired.
 	Served int
 	// Deletes counts the recorded deletes that are applied to the blocks from long-term storage.
 	Deletes int
 }
 
+// Result describes what a restore has done, and what it has left out.
+type Result struct {
+	// Identical counts the planned blocks that were not imported, because a comparison showed that
+	// the target cluster serves all of their samples.
+	Identical int
+	// ExpiredBefore is the time before which the target's retention excludes all samples. It is zero
+	// if the source has no block that old.
+	ExpiredBefore time.Time
+	// Policy is the target's retention policy, if it may exclude samples of the source.
+	Policy expiry.Policy
+	// SizeLimit reports that the target's nodes drop their oldest samples when they exceed a size.
+	SizeLimit bool
+	// Unchecked are the blocks of long-term storage that the backup only refers to, and that are not
+	// in the source location. Their successors, if any, are restored, but may have fewer samples.
+	Unchecked []Block
+	// RuleGroups counts the groups that the target now has as in the backup, and KeptRuleGroups
+	// those of which it has kept its own, different version.
+	RuleGroups, KeptRuleGroups int
+}
+
+var errAllLater = errors.New("all samples are later than --until")
+
 // restorer holds the state of a running restore.
 type restorer struct {
 	*Restore
-	repo   *Repository
-	plan   Plan
-	target *client.History
-	source *ship.Recovered
-	served []catalog.Block // The blocks that the target queries in its own bucket.
+	from           objstore.Bucket // From, with retries.
+	node           *node
+	repo           *Repository
+	result         Result
+	localRetention time.Duration
+	plan           Plan
+	target         *client.History
+	source         *ship.Recovered
+	served         []catalog.Block // The blocks that the target queries in its own bucket.
 	// These failures are reported at the end, so that as much as possible is restored.
 	skipped, unconfirmed []error
 }
 
-// Run restores the data. It succeeds only if the samples on every node match the source.
+// Run restores the data. It succeeds only if the cluster serves every sample of the source, apart
+// from those that the Result excludes.
 func (r *Restore) Run(ctx context.Context) error {
-	return (&restorer{Restore: r, repo: NewRepository(r.From, r.TempDir, r.Logger)}).run(ctx)
+	if r.OnlyRuleGroups && (r.SkipRuleGroups || !r.Until.IsZero()) {
+		return errors.New("--only-rule-groups cannot be combined with --skip-rule-groups or --until")
+	}
+	x := &restorer{
+		Restore: r, from: retryingBucket{r.From, r.Logger}, node: newNode(r.To, r.Logger),
+		repo: NewRepository(r.From, r.TempDir, r.Logger),
+	}
+	err := x.run(ctx)
+	if r.Finished != nil {
+		r.Finished(x.result)
+	}
+	return err
 }
 
 func (r *restorer) run(ctx context.Context) error {
-	parts, err := r.prepare(ctx)
-	if err != nil {
-		return errors.Join(err, errors.Join(r.skipped...))
+	b, longTerm, err := r.choose(ctx)
+	switch {
+	case err != nil:
+	case !r.OnlyRuleGroups:
+		err = r.restoreSamples(ctx, longTerm)
+	case b == nil:
+		return errors.New("found no backup of the source cluster, and long-term storage holds no rule groups")
+	case len(b.RuleGroups) == 0:
+		return fmt.Errorf("%s has no rule groups; choose another one with --backup", b)
+	case r.Planned != nil:
+		r.Planned(r.plan)
+	}
+	// A cluster without its history must still alert. A wrong argument, however, changes nothing.
+	if b != nil && ctx.Err() == nil && !errors.Is(err, errAllLater) {
+		err = errors.Join(err, r.restoreRuleGroups(ctx, b))
+	}
+	if len(r.skipped) > 0 {
+		err = errors.Join(err, fmt.Errorf("%d blocks could not be read; "+
+			"repair them or choose another backup with --backup, then restore again:\n%w", len(r.skipped), errors.Join(r.skipped...)))
+	}
+	return errors.Join(err, errors.Join(r.unconfirmed...))
+}
+
+// restoreSamples restores the samples, exemplars and metadata.
+func (r *restorer) restoreSamples(ctx context.Context, longTerm []blockRange) error {
+	parts := rangesToRestore(r.plan.Backup, longTerm, r.Until)
+	if len(parts) == 0 && len(rangesToRestore(r.plan.Backup, longTerm, time.Time{})) > 0 {
+		return errAllLater
+	}
+	if err := r.readRetention(ctx); err != nil {
+		return err
+	}
+	if len(parts) > 0 {
+		defer r.recordExclusions(parts[0].mint)
+	}
+	parts = r.prepare(parts)
+	if r.plan.Expired > 0 && r.plan.Served == 0 && len(parts) == 0 {
+		return fmt.Errorf("all samples are older than the retention of the target cluster, which reaches back to %s; %s",
+			formatTime(r.cutoff()), r.plan.Remedy())
 	}
 	if r.Planned != nil {
 		r.Planned(r.plan)
@@ -110,48 +190,31 @@ func (r *restorer) run(ctx context.Context) error {
 		}
 		parts = parts[n:]
 	}
-	if r.plan.Backup != nil {
-		err = errors.Join(r.writeExemplarsAndMetadata(ctx, r.plan.Backup), r.restoreRuleGroups(ctx, r.plan.Backup))
+	if r.plan.Backup == nil {
+		return nil
 	}
-	if len(r.skipped) > 0 {
-		err = errors.Join(err, fmt.Errorf("%d blocks could not be read, and all others were imported; "+
-			"repair them or choose another backup with --backup, then restore again:\n%w", len(r.skipped), errors.Join(r.skipped...)))
-	}
-	return errors.Join(err, errors.Join(r.unconfirmed...))
+	return r.writeExemplarsAndMetadata(ctx, r.plan.Backup)
 }
 
-// prepare fills in the plan and returns the block ranges to import.
-func (r *restorer) prepare(ctx context.Context) ([]blockRange, error) {
-	b, longTerm, err := r.choose(ctx)
-	if err != nil {
-		return nil, err
-	}
-	parts := rangesToRestore(b, longTerm, r.Until)
-	if len(parts) == 0 && len(rangesToRestore(b, longTerm, time.Time{})) > 0 {
-		return nil, errors.New("all samples are later than --until")
-	}
-	if r.plan.Retention, err = r.retention(ctx); err != nil {
-		return nil, err
-	}
-	served, cutoff := r.servedByTarget(), r.cutoff()
-	r.plan.Deletes = r.countDeletes(slices.DeleteFunc(slices.Clone(parts), func(p blockRange) bool { return p.maxt <= cutoff }))
+// prepare fills in the plan and returns the block ranges to download.
+func (r *restorer) prepare(parts []blockRange) []blockRange {
+	cutoff := r.cutoff()
+	r.plan.Deletes = r.countDeletes(slices.DeleteFunc(slices.Clone(parts), func(p blockRange) bool { return p.maxt < cutoff }))
 	parts = slices.DeleteFunc(parts, func(p blockRange) bool {
 		switch {
-		case p.maxt > cutoff:
+		case p.longTerm && !r.belongsOnNodes(p) && r.queriesBlock(p.entry):
+			r.plan.Served++
+		case p.maxt < cutoff:
+			r.plan.Expired++
+		default:
 			// An operator writes off a lost block by deleting its time range, so such a block must
 			// not be read.
 			return p.longTerm && r.deletes(p.entry).CoversBlock(p.entry)
-		case served(p):
-			r.plan.Served++
-		default:
-			r.plan.Expired++
 		}
 		return true
 	})
-	if r.plan.Expired > 0 && len(parts) == 0 {
-		return nil, fmt.Errorf("all samples are older than the retention of the target cluster (%s); "+
-			"first raise --storage.tsdb.retention.time or, if the source cluster had a retention policy, set the same --storage.retention.policy-file",
-			model.Duration(r.plan.Retention))
+	if r.plan.Expired > 0 && r.target.Retention == nil && r.target.LongTerm != nil {
+		r.Logger.Warn("The target cluster runs an older release; upgrade it to restore samples older than its local retention into its bucket")
 	}
 	for _, p := range parts {
 		if p.longTerm {
@@ -160,52 +223,7 @@ func (r *restorer) prepare(ctx context.Context) ([]blockRange, error) {
 			r.plan.BackupBlocks++
 		}
 	}
-	return parts, nil
-}
-
-// clusterStatus is the part of /api/v1/cluster that a restore needs.
-type clusterStatus struct {
-	Nodes []struct {
-		Differences []struct {
-			Setting  string `json:"setting"`
-			InEffect string `json:"in_effect"`
-		} `json:"settings_differences"`
-	} `json:"nodes"`
-}
-
-// retention returns the retention time of the target cluster, or 0 if it has none.
-func (r *restorer) retention(ctx context.Context) (time.Duration, error) {
-	info, err := client.Get[struct {
-		Retention string `json:"storageRetention"`
-	}](ctx, r.To, "api/v1/status/runtimeinfo", nil)
-	if err != nil {
-		return 0, err
-	}
-	// The runtime info shows one node's configuration. If any node differs, the cluster status has
-	// the majority's value.
-	status, err := client.Get[clusterStatus](ctx, r.To, "api/v1/cluster", nil)
-	if err != nil {
-		return 0, err
-	}
-	for _, n := range status.Nodes {
-		for _, d := range n.Differences {
-			if d.Setting == "storage.tsdb.retention.time" {
-				info.Retention = d.InEffect
-			}
-		}
-	}
-	var first string
-	_, _ = fmt.Sscan(info.Retention, &first) // The format is "15d or 10GiB".
-	age, _ := model.ParseDuration(first)     // Parsing fails if there is no time limit.
-	return time.Duration(age), nil
-}
-
-// cutoff returns the timestamp before which the target cluster drops samples at this moment.
-func (r *restorer) cutoff() int64 {
-	if r.plan.Retention == 0 {
-		return math.MinInt64
-	}
-	return time.Now().Add(-r.plan.Retention).UnixMilli()
+	return parts
 }
 
 func bytesOf(parts []blockRange) (n int64) {
@@ -235,32 +253,42 @@ func (r *restorer) importBatch(ctx context.Context, parts []blockRange, progress
 			staged = append(staged, p)
 		}
 	}
-	dirs, err := r.merge(ctx, work, staged)
+	merged, err := r.merge(ctx, work, staged)
 	if err != nil {
 		return fmt.Errorf("merge overlapping blocks: %w", err)
 	}
 	// The upload also contains meta.json and tombstones, which the total does not include.
-	remaining := bytesOf(parts)
-	advance := func(n int64) {
-		n = min(n, remaining)
-		remaining -= n
-		progress(n)
+	total, shown := bytesOf(parts), int64(0)
+	advanceTo := func(n int64) {
+		if n = min(n, total); n > shown {
+			progress(n - shown)
+			shown = n
+		}
 	}
-	if len(dirs) == 0 {
-		advance(remaining)
+	if merged = r.withoutServed(ctx, merged); len(merged) == 0 {
+		advanceTo(total)
 		return nil
 	}
-	report, err := client.Import(ctx, r.To, dirs, imports.DedupNever, advance)
+	var report *imports.Report
+	err = r.node.Do(ctx, func() (err error) {
+		sent := int64(0)
+		report, err = client.Import(ctx, r.To, dirsOf(merged), imports.DedupNever, func(n int64) {
+			sent += n
+			advanceTo(sent)
+		})
+		return err
+	})
 	if err != nil {
 		return err
 	}
-	advance(remaining)
+	advanceTo(total)
 	for _, warning := range report.Warnings {
 		r.Logger.Warn("Import returned a warning", "warning", warning)
 	}
-	r.Logger.Info("Imported blocks", "blocks", len(dirs), "samples", report.Samples, "already_present", report.Duplicates)
-	if err := r.compare(ctx, dirs, staged); err != nil {
-		r.unconfirmed = append(r.unconfirmed, err)
+	r.Logger.Info("Imported blocks", "blocks", len(merged), "samples", report.Samples, "already_present", report.Duplicates)
+	if err := r.compare(ctx, merged); err != nil {
+		r.unconfirmed = append(r.unconfirmed, fmt.Errorf("check the imported samples from %s to %s: %w",
+			formatTime(merged[0].mint), formatTime(merged[len(merged)-1].maxt), err))
 	}
 	return nil
 }
@@ -269,7 +297,7 @@ func (r *restorer) importBatch(ctx context.Context, parts []blockRange, progress
 // reports whether any samples remain.
 func (r *restorer) stage(ctx context.Context, p blockRange, dir string) (found bool, err error) {
 	if p.longTerm {
-		err = bucket.Download(ctx, r.From, p.block.ULID, dir)
+		err = bucket.Download(ctx, r.from, p.block.ULID, dir)
 	} else {
 		err = r.repo.download(ctx, p.block, dir)
 	}

@@ -4,6 +4,8 @@
 package backup
 
 import (
+	"encoding/json"
+	"slices"
 	"testing"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 	"github.com/thanos-io/objstore"
 
 	report "github.com/deucaliondb/deucalion/cluster/digest"
+	"github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/storage/blocks"
@@ -137,15 +140,22 @@ func TestRestoreCompares(t *testing.T) {
 	made := newCluster(t, "a", "eu", "m0", "m1").backUp(b)
 	made.Time = time.UnixMilli(plan.Partition + 4)
 	require.NoError(t, NewRepository(b, "", quiet).writeManifest(t.Context(), made))
+	diverge := func(edit func(*digest.Range)) func(*report.Report) {
+		return func(r *report.Report) {
+			other := *r.Nodes[0].Result
+			other.Ranges = slices.Clone(other.Ranges)
+			edit(&other.Ranges[0])
+			r.Nodes = append(r.Nodes, report.Node{ID: "n2", Result: &other})
+		}
+	}
 	for name, c := range map[string]struct {
 		edit  func(*report.Report)
 		fails string
 	}{
 		"equal":          {},
-		"scraped later":  {func(r *report.Report) { r.Nodes[0].Result.Ranges[1].Samples++ }, ""},
-		"newest missing": {func(r *report.Report) { r.Nodes[0].Result.Ranges[1].Samples-- }, "node n1 has 4 samples"},
-		"other values":   {func(r *report.Report) { r.Nodes[0].Result.Ranges[0].Hash = "x" }, "node n1 has 15 samples"},
-		"additional":     {func(r *report.Report) { r.Nodes[0].Result.Ranges[0].Samples++ }, "node n1 has 16 samples"},
+		"newest missing": {diverge(func(x *digest.Range) { x.Samples-- }), "node n2 has 19"},
+		"other values":   {diverge(func(x *digest.Range) { x.Hash = "x" }), "node n2 has 20 (hash x)"},
+		"additional":     {diverge(func(x *digest.Range) { x.Samples++ }), "node n2 has 21"},
 		"node is down": {func(r *report.Report) {
 			r.Nodes = append(r.Nodes, report.Node{ID: "n2", Missing: "it is down"})
 		}, "node n2 could not be checked (it is down)"},
@@ -162,6 +172,15 @@ func TestRestoreCompares(t *testing.T) {
 			}
 		})
 	}
+
+	t.Run("additional samples are accepted, but do not make up for missing ones", func(t *testing.T) {
+		target := newCluster(t, "new", "eu")
+		target.imported = []string{writeBlock(t, 0, "m0", 11), writeBlock(t, 1, "m1", 9), writeBlock(t, 1, "scraped", 50)}
+		target.dropImports = true
+		require.ErrorContains(t, target.restore(b, Restore{}), "lacks 1 samples")
+		target.dropImports = false
+		require.NoError(t, target.restore(b, Restore{}))
+	})
 
 	t.Run("nothing left to restore", func(t *testing.T) {
 		target := newCluster(t, "new", "eu")
@@ -189,4 +208,30 @@ func TestRestoreCompares(t *testing.T) {
 		require.Equal(t, 1, p.Expired)
 		require.Equal(t, "m1", target.restored())
 	})
+}
+
+func TestRestoreRuleGroups(t *testing.T) {
+	s := newSource(t, samples{"m": {1}})
+	require.ErrorContains(t, s.restore(s.bucket, Restore{Name: s.backUp(s.bucket).Name(), OnlyRuleGroups: true}), "has no rule groups")
+	require.NoError(t, json.Unmarshal([]byte(`[{"namespace":"team","name":"a"}]`), &s.RuleGroups))
+	s.Index++
+	s.backUp(s.bucket)
+	for _, c := range []struct {
+		flags  Restore
+		groups int
+		fails  bool
+	}{
+		{Restore{}, 1, true}, // All samples have expired.
+		{Restore{OnlyRuleGroups: true}, 1, false},
+		{Restore{SkipRuleGroups: true}, 0, true},
+		{Restore{OnlyRuleGroups: true, SkipRuleGroups: true}, 0, true},
+		{Restore{Until: time.UnixMilli(-1)}, 0, true},
+	} {
+		target := newCluster(t, "new", "eu")
+		target.retention = "1d"
+		err := target.restore(s.bucket, c.flags)
+		require.Equal(t, c.fails, err != nil, "%+v: %v", c.flags, err)
+		require.Len(t, target.RuleGroups, c.groups)
+		require.Empty(t, target.imported)
+	}
 }

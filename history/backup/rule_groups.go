@@ -15,15 +15,17 @@ import (
 // restoreRuleGroups adds the stored rule groups of b to the target cluster. A group that the target
 // already has is kept, because it is probably newer than the backup. This must run after the
 // samples are imported, or alerts would fire for missing data.
-func (r *Restore) restoreRuleGroups(ctx context.Context, b *Backup) error {
+func (r *restorer) restoreRuleGroups(ctx context.Context, b *Backup) error {
 	if len(b.RuleGroups) == 0 || r.SkipRuleGroups {
 		return nil
 	}
-	if err := client.PostJSON(ctx, r.To, "api/v1/admin/rule_groups/restore", rulegroups.Change{Set: b.RuleGroups}); err != nil {
+	if err := r.node.Do(ctx, func() error {
+		return client.PostJSON(ctx, r.To, "api/v1/admin/rule_groups/restore", rulegroups.Change{Set: b.RuleGroups})
+	}); err != nil {
 		return fmt.Errorf("restore rule groups (they need a release with the rules API and the feature flags of the old cluster; "+
 			"--skip-rule-groups leaves them out): %w", err)
 	}
-	h, err := client.Get[client.History](ctx, r.To, partitionsPath, url.Values{"rule_groups": {"true"}})
+	h, err := get[client.History](ctx, r.node, partitionsPath, url.Values{"rule_groups": {"true"}})
 	if err != nil {
 		return fmt.Errorf("read back the rule groups: %w", err)
 	}
@@ -35,6 +37,9 @@ func (r *Restore) restoreRuleGroups(ctx context.Context, b *Backup) error {
 		case !got.Equal(g):
 			r.Logger.Warn("Kept a rule group of the target cluster that differs from the backup; to replace it, delete it and restore again",
 				"namespace", g.Namespace, "group", g.Name)
+			r.result.KeptRuleGroups++
+		default:
+			r.result.RuleGroups++
 		}
 	}
 	return nil

@@ -27,7 +27,7 @@ const partitionsPath = "api/v1/admin/tsdb/partitions"
 // Take backs up the cluster that node belongs to. Blocks that the repository already has are read
 // back, and uploaded again if they are missing or corrupt.
 func (r *Repository) Take(ctx context.Context, node *url.URL) (_ *Backup, err error) {
-	t := &backupRun{Repository: r, node: node, backup: &Backup{Version: version, Time: time.Now().UTC()}}
+	t := &backupRun{Repository: r, node: newNode(node, r.logger), backup: &Backup{Version: version, Time: time.Now().UTC()}}
 	t.backup.name = newName(t.backup.Time)
 	partitions, reusable, err := t.plan(ctx)
 	if err != nil {
@@ -45,9 +45,6 @@ func (r *Repository) Take(ctx context.Context, node *url.URL) (_ *Backup, err er
 			return nil, fmt.Errorf("samples from %s: %w", formatTime(p.Start), err)
 		}
 	}
-	if err := t.updateKept(ctx); err != nil {
-		return nil, err
-	}
 	if err := t.addExemplarsAndMetadata(ctx); err != nil {
 		return nil, err
 	}
@@ -60,7 +57,7 @@ func (r *Repository) Take(ctx context.Context, node *url.URL) (_ *Backup, err er
 // backupRun holds the state of a running backup.
 type backupRun struct {
 	*Repository
-	node   *url.URL
+	node   *node
 	backup *Backup
 	lease  *lease
 }
@@ -100,7 +97,7 @@ func (t *backupRun) canBuildOn(base *Backup) bool {
 // readPartitions returns the cluster's partitions, flagging those that changed after the log index
 // since. It also records the cluster's identity, log position and rule groups in the backup.
 func (t *backupRun) readPartitions(ctx context.Context, since uint64) ([]client.Partition, error) {
-	h, err := client.Get[client.History](ctx, t.node, partitionsPath, url.Values{
+	h, err := get[client.History](ctx, t.node, partitionsPath, url.Values{
 		"since": {strconv.FormatUint(since, 10)}, "rule_groups": {"true"},
 	})
 	if err != nil {
@@ -111,16 +108,21 @@ func (t *backupRun) readPartitions(ctx context.Context, since uint64) ([]client.
 	return h.Partitions, nil
 }
 
-// updateKept accounts for the samples that the retention has dropped during the export.
-func (t *backupRun) updateKept(ctx context.Context) error {
-	if t.backup.LongTerm == nil {
-		return nil
+// updateRetention accounts for the samples that have expired during an export. The manifest must
+// describe what its blocks lack, or later backups would reuse them after a policy is reverted.
+func (t *backupRun) updateRetention(ctx context.Context) error {
+	h, err := get[client.History](ctx, t.node, partitionsPath, nil)
+	if err != nil {
+		return err
 	}
-	h, err := client.Get[client.History](ctx, t.node, partitionsPath, nil)
-	if err == nil && h.LongTerm != nil {
+	if !h.RetentionPolicy.Covers(t.backup.RetentionPolicy) {
+		return errors.New("the retention policy changed during the backup; run the backup again")
+	}
+	t.backup.RetentionPolicy = h.RetentionPolicy
+	if t.backup.LongTerm != nil && h.LongTerm != nil {
 		t.backup.LongTerm.Kept = max(t.backup.LongTerm.Kept, h.LongTerm.Kept)
 	}
-	return err
+	return nil
 }
 
 // add adds the block of one partition to the backup, unless the partition has no samples.
@@ -142,7 +144,10 @@ func (t *backupRun) add(ctx context.Context, p client.Partition, base *Backup) e
 	}
 	defer os.RemoveAll(work)
 	dir := filepath.Join(work, "block")
-	found, err := client.Fetch(ctx, t.node, p, t.backup.Index, dir)
+	found, err := t.node.download(ctx, dir, func() (bool, error) { return client.Fetch(ctx, t.node.url, p, t.backup.Index, dir) })
+	if err == nil {
+		err = t.updateRetention(ctx)
+	}
 	if err != nil || !found {
 		return err
 	}
@@ -205,13 +210,13 @@ func (t *backupRun) reuse(ctx context.Context, x Block) (*bucket.Meta, error) {
 }
 
 func (t *backupRun) addExemplarsAndMetadata(ctx context.Context) error {
-	exemplars, err := client.Get[[]Exemplars](ctx, t.node, "api/v1/query_exemplars", url.Values{
+	exemplars, err := get[[]Exemplars](ctx, t.node, "api/v1/query_exemplars", url.Values{
 		"query": {`{__name__=~".+"}`}, "start": {"0"}, "end": {strconv.FormatInt(time.Now().Add(time.Hour).Unix(), 10)},
 	})
 	if err != nil {
 		return fmt.Errorf("read exemplars: %w", err)
 	}
-	metadata, err := client.Get[map[string][]v1.Metadata](ctx, t.node, "api/v1/metadata", nil)
+	metadata, err := get[map[string][]v1.Metadata](ctx, t.node, "api/v1/metadata", nil)
 	if err != nil {
 		return fmt.Errorf("read metadata: %w", err)
 	}

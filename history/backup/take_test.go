@@ -9,6 +9,7 @@ import (
 	"io"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/internal/expiry"
 )
 
 func TestBackupRepairsBlocks(t *testing.T) {
@@ -160,4 +162,18 @@ func TestManifestCorruption(t *testing.T) {
 			require.NoError(t, verifyBackup(t, b, c.backUp(b)))
 		})
 	}
+}
+
+func TestPolicyChangesDuringBackup(t *testing.T) {
+	b, c := objstore.NewInMemBucket(), newCluster(t, "a", "eu", "m0")
+	mistake := expiry.Policy{{Retention: time.Hour, Cutoff: 5}}
+	c.beforeExport = func(int) { c.RetentionPolicy = mistake }
+	c.backUp(b)
+	c.RetentionPolicy, c.beforeExport = nil, nil
+	c.backUp(b)
+	require.Equal(t, 2, c.exports, "a block that was exported under a reverted policy must not be reused")
+
+	c.RetentionPolicy, c.beforeExport = mistake, func(int) { c.RetentionPolicy = nil }
+	_, err := Take(t.Context(), objstore.NewInMemBucket(), c.url, quiet)
+	require.ErrorContains(t, err, "policy changed")
 }

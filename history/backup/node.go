@@ -1,0 +1,40 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package backup
+
+import (
+	"context"
+	"log/slog"
+	"net/url"
+	"os"
+
+	"github.com/deucaliondb/deucalion/history/client"
+)
+
+// node is the HTTP API of a cluster. Its requests are retried after transient failures.
+type node struct {
+	client.Retrier
+	url *url.URL
+}
+
+func newNode(u *url.URL, logger *slog.Logger) *node { return &node{client.Retrier{Logger: logger}, u} }
+
+func get[T any](ctx context.Context, n *node, path string, params url.Values) (data *T, err error) {
+	err = n.Do(ctx, func() error {
+		data, err = client.Get[T](ctx, n.url, path, params)
+		return err
+	})
+	return data, err
+}
+
+// download calls fetch, which writes a block to dir, and removes the remains of failed attempts.
+func (n *node) download(ctx context.Context, dir string, fetch func() (bool, error)) (found bool, err error) {
+	err = n.Do(ctx, func() error {
+		if err = os.RemoveAll(dir); err == nil {
+			found, err = fetch()
+		}
+		return err
+	})
+	return found, err
+}

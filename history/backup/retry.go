@@ -1,0 +1,188 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"log/slog"
+	"time"
+
+	"github.com/thanos-io/objstore"
+
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/internal/util/retry"
+)
+
+const (
+	// stallTimeout is how long a download may deliver nothing before it is started again.
+	stallTimeout = 2 * time.Minute
+	// maxReopens limits how often one download is started again, even if each attempt gets further.
+	maxReopens = 20
+)
+
+var errNoResume = errors.New("cannot resume the download")
+
+// retryingBucket repeats the requests that backups and restores make, after transient failures.
+type retryingBucket struct {
+	objstore.Bucket
+	logger *slog.Logger
+}
+
+func (b retryingBucket) timed() objstore.Bucket { return bucket.TimeoutBucket{Bucket: b.Bucket} }
+
+func (b retryingBucket) do(ctx context.Context, name string, f func() error) error {
+	return retry.Do(ctx, b.logger.With("object", name), func(err error) bool {
+		var local *fs.PathError
+		return !b.IsObjNotFoundErr(err) && !b.IsAccessDeniedErr(err) && !errors.As(err, &local) && !errors.Is(err, errNoResume)
+	}, f)
+}
+
+// Iter completes the listing before it calls f, so that a retry does not repeat names.
+func (b retryingBucket) Iter(ctx context.Context, dir string, f func(string) error, options ...objstore.IterOption) error {
+	var names []string
+	err := b.do(ctx, dir, func() error {
+		names = nil
+		return b.timed().Iter(ctx, dir, func(name string) error {
+			names = append(names, name)
+			return nil
+		}, options...)
+	})
+	for i := 0; i < len(names) && err == nil; i++ {
+		err = f(names[i])
+	}
+	return err
+}
+
+func (b retryingBucket) Exists(ctx context.Context, name string) (found bool, err error) {
+	err = b.do(ctx, name, func() error {
+		found, err = b.timed().Exists(ctx, name)
+		return err
+	})
+	return found, err
+}
+
+func (b retryingBucket) Attributes(ctx context.Context, name string) (a objstore.ObjectAttributes, err error) {
+	err = b.do(ctx, name, func() error {
+		a, err = b.timed().Attributes(ctx, name)
+		return err
+	})
+	return a, err
+}
+
+// Delete gives up early, because a prune must not delete after its lease has expired.
+func (b retryingBucket) Delete(ctx context.Context, name string) error {
+	ctx, cancel := context.WithTimeout(ctx, leaseTTL/4)
+	defer cancel()
+	return b.do(ctx, name, func() error { return b.Bucket.Delete(ctx, name) })
+}
+
+func (b retryingBucket) Upload(ctx context.Context, name string, r io.Reader, options ...objstore.ObjectUploadOption) error {
+	content, ok := r.(io.ReaderAt)
+	size, err := objstore.TryToGetSize(r)
+	if !ok || err != nil {
+		return b.timed().Upload(ctx, name, r, options...)
+	}
+	// Each attempt has its own offset, because the transport may still be reading for a failed one.
+	return b.do(ctx, name, func() error {
+		return b.timed().Upload(ctx, name, sizedReader{io.NewSectionReader(content, 0, size)}, options...)
+	})
+}
+
+type sizedReader struct{ *io.SectionReader }
+
+// ObjectSize implements objstore.ObjectSizer.
+func (r sizedReader) ObjectSize() (int64, error) { return r.Size(), nil }
+
+func (b retryingBucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
+	r := &resumingReader{ctx: ctx, bucket: b, name: name}
+	if err := b.do(ctx, name, r.open); err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+// resumingReader continues a download that breaks off.
+type resumingReader struct {
+	ctx     context.Context
+	bucket  retryingBucket
+	name    string
+	body    io.ReadCloser // Nil after a failure.
+	reopens int
+	// offset and sum are the length and the checksum of the bytes that Read has returned.
+	offset int64
+	sum    uint32
+}
+
+// open starts the download. It reads the bytes before r.offset again instead of requesting a range,
+// so that two versions of an object are never joined.
+func (r *resumingReader) open() error {
+	ctx, cancel := context.WithCancel(r.ctx)
+	stall := time.AfterFunc(stallTimeout, cancel)
+	body, err := r.bucket.Bucket.Get(ctx, r.name)
+	stall.Stop()
+	if err != nil {
+		cancel()
+		return err
+	}
+	r.body = watchedBody{body, cancel}
+	h := crc32.NewIEEE()
+	if _, err = io.CopyN(h, r.body, r.offset); errors.Is(err, io.EOF) || err == nil && h.Sum32() != r.sum {
+		err = fmt.Errorf("%w: %s has changed", errNoResume, r.name)
+	}
+	if err != nil {
+		_ = r.Close()
+	}
+	return err
+}
+
+func (r *resumingReader) Read(p []byte) (n int, end error) {
+	err := r.bucket.do(r.ctx, r.name, func() error {
+		if r.body == nil {
+			if r.reopens++; r.reopens > maxReopens {
+				return fmt.Errorf("%w: %s broke off %d times", errNoResume, r.name, r.reopens)
+			}
+			if err := r.open(); err != nil {
+				return err
+			}
+		}
+		if n, end = r.body.Read(p); end == nil || end == io.EOF {
+			return nil
+		}
+		_ = r.Close()
+		return end
+	})
+	if err != nil {
+		return 0, err
+	}
+	r.offset, r.sum = r.offset+int64(n), crc32.Update(r.sum, crc32.IEEETable, p[:n])
+	return n, end
+}
+
+func (r *resumingReader) Close() (err error) {
+	if r.body != nil {
+		err, r.body = r.body.Close(), nil
+	}
+	return err
+}
+
+// watchedBody cancels its request if a read takes longer than stallTimeout.
+type watchedBody struct {
+	io.ReadCloser
+	cancel context.CancelFunc
+}
+
+func (b watchedBody) Read(p []byte) (int, error) {
+	defer time.AfterFunc(stallTimeout, b.cancel).Stop()
+	return b.ReadCloser.Read(p)
+}
+
+func (b watchedBody) Close() error {
+	defer b.cancel()
+	return b.ReadCloser.Close()
+}
