@@ -8,6 +8,7 @@ import (
 	"context"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/oklog/ulid/v2"
 	"github.com/thanos-io/objstore"
@@ -19,26 +20,42 @@ func Delete(ctx context.Context, b objstore.Bucket, id ulid.ULID, keepMark bool)
 	if keepMark {
 		return clean(ctx, b, id.String(), File{Path: deletionMark})
 	}
-	return clean(ctx, b, id.String())
+	if err := clean(ctx, b, id.String()); err != nil || b.Provider() != objstore.AZURE {
+		return err
+	}
+	// With a hierarchical namespace, the empty directory would stay in every listing.
+	return deleteIfExists(ctx, b, id.String())
 }
 
 // clean deletes the objects of a block, except for the given files. It deletes meta.json first and
 // the deletion mark last, and stops at the first error, so that a partial deletion never looks like
 // a complete block.
+//
+// With a hierarchical namespace, the listing includes directories, which can only be deleted once
+// they are empty.
 func clean(ctx context.Context, b objstore.Bucket, id string, except ...File) error {
 	names, err := objects(ctx, b, id)
 	if err != nil {
 		return err
 	}
 	rank := map[string]int{path.Join(id, metaFile): -1, path.Join(id, deletionMark): 1}
-	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(rank[a], rank[b]) })
+	depth := func(name string) int { return strings.Count(path.Clean(name), "/") }
+	slices.SortStableFunc(names, func(a, b string) int { return cmp.Or(rank[a]-rank[b], depth(b)-depth(a)) })
 	for _, name := range names {
-		if slices.ContainsFunc(except, func(f File) bool { return name == path.Join(id, f.Path) }) {
+		isOrContains := func(f File) bool { return strings.HasPrefix(path.Join(id, f.Path)+"/", path.Clean(name)+"/") }
+		if slices.ContainsFunc(except, isOrContains) {
 			continue
 		}
-		if err := b.Delete(ctx, name); err != nil && !b.IsObjNotFoundErr(err) {
+		if err := deleteIfExists(ctx, b, name); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+func deleteIfExists(ctx context.Context, b objstore.Bucket, name string) error {
+	if err := b.Delete(ctx, name); err != nil && !b.IsObjNotFoundErr(err) {
+		return err
 	}
 	return nil
 }

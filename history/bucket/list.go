@@ -17,6 +17,8 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/thanos-io/objstore"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/deucaliondb/deucalion/history/bucket/internal/provider"
 )
 
 // Contents lists the blocks of a bucket by state.
@@ -25,13 +27,13 @@ type Contents struct {
 	Marked []*Meta // blocks with a deletion mark
 	// Blocks without a valid meta.json, each with the name of one of its objects.
 	Parts map[ulid.ULID]string
-	// Unreadable are the unmarked blocks whose meta.json is invalid.
+	// Unreadable are the unmarked blocks whose meta.json is invalid or in an archive tier.
 	Unreadable map[ulid.ULID]error
 }
 
 // List returns the complete blocks that are not marked for deletion, sorted by ULID. A block with
-// an invalid meta.json is logged and skipped rather than failing the listing, because other
-// programs also write to the bucket.
+// an invalid or archived meta.json is logged and skipped rather than failing the listing, because
+// other programs also write to the bucket.
 func List(ctx context.Context, b objstore.BucketReader, logger *slog.Logger) ([]*Meta, error) {
 	c, err := Read(ctx, b, map[ulid.ULID]*Meta{}, logger)
 	if err != nil {
@@ -65,7 +67,7 @@ func Read(ctx context.Context, b objstore.BucketReader, known map[ulid.ULID]*Met
 			if e.meta = known[id]; e.meta == nil {
 				e.meta, err = read(ctx, b, id.String())
 			}
-			if errors.Is(err, ErrBadMeta) {
+			if errors.Is(err, ErrBadMeta) || provider.IsArchived(err) {
 				e.bad, err = err, nil
 			}
 			return err
@@ -78,7 +80,7 @@ func Read(ctx context.Context, b objstore.BucketReader, known map[ulid.ULID]*Met
 		marked := slices.Contains(e.objects, path.Join(id.String(), deletionMark))
 		switch {
 		case e.bad != nil && !marked:
-			logger.Warn("Skipping block with an invalid meta.json in object storage", "block", id, "err", e.bad)
+			logger.Warn("Skipping block with an unreadable meta.json in object storage", "block", id, "err", e.bad)
 			c.Unreadable[id] = e.bad
 		case e.meta == nil && len(e.objects) > 0:
 			c.Parts[id] = e.objects[len(e.objects)-1]
