@@ -21,6 +21,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/expiry"
 	"github.com/deucaliondb/deucalion/internal/kv"
 )
 
@@ -40,7 +41,7 @@ type AdoptRequest struct {
 
 // AdoptPlan describes the effects of an adoption.
 type AdoptPlan struct {
-	// ID is a hash that changes whenever the blocks, their effects or the deletes change.
+	// ID is a hash that changes with the blocks, their effects, the deletes and the retention.
 	ID        string      `json:"id"`
 	Labels    string      `json:"labels"`    // The cluster's external labels.
 	Retention string      `json:"retention"` // The bucket's retention; empty if blocks never expire.
@@ -76,9 +77,10 @@ func (a *Admin) Adopt(ctx context.Context, r AdoptRequest) (*AdoptPlan, error) {
 	if err != nil {
 		return nil, err
 	}
-	horizon := expiryHorizon(a.opts)
+	// The replicated cutoffs lag behind the clock until the cluster has recent samples.
+	horizon, policy := expiryHorizon(a.opts), s.catalog.Expiry.Policy().At(now(a.opts.Cluster).UnixMilli())
 	for _, b := range blocks {
-		plan.Blocks = append(plan.Blocks, AdoptItem{s.describe(b.ULID), effectOn(s.catalog, b, horizon)})
+		plan.Blocks = append(plan.Blocks, AdoptItem{s.describe(b.ULID), effectOn(s.catalog, b, horizon, policy)})
 	}
 	sortByTime(plan.Blocks, func(b AdoptItem) BlockInfo { return b.BlockInfo })
 	more, err := s.deletesUnderOtherLabels(ctx, blocks)
@@ -87,12 +89,13 @@ func (a *Admin) Adopt(ctx context.Context, r AdoptRequest) (*AdoptPlan, error) {
 	}
 	s.catalog.InheritedMasks = slices.Concat(s.catalog.InheritedMasks, more)
 	review := s.reviewInherited(plan, r.DiscardDeletes)
-	plan.Warnings = s.activeWriters(blocks)
+	plan.Warnings = append(expiringSeries(plan.Blocks, policy), s.activeWriters(blocks)...)
 	if s.catalog.Record == "" {
 		plan.Warnings = append(plan.Warnings, "the cluster has not been able to write to the bucket, and removes nothing until it can")
 	}
 	h := sha256.New()
 	fmt.Fprintln(h, plan.Labels, plan.Retention, plan.Deletes)
+	fmt.Fprint(h, policy.Hash())
 	for _, b := range plan.Blocks {
 		fmt.Fprintln(h, b.ULID, b.Effect)
 	}
@@ -195,7 +198,7 @@ func (s *survey) leftoverProof(o *observation) (catalog.Proof, ulid.ULID) {
 }
 
 // effectOn returns the AdoptItem.Effect of adopting b.
-func effectOn(c catalog.Catalog, b catalog.Block, horizon int64) string {
+func effectOn(c catalog.Catalog, b catalog.Block, horizon int64, policy expiry.Policy) string {
 	switch pending := c.Pending(b); {
 	case b.Proof == catalog.Superseded || b.Proof == catalog.Deleted:
 		return "clean up"
@@ -205,10 +208,33 @@ func effectOn(c catalog.Catalog, b catalog.Block, horizon int64) string {
 		return "keep"
 	case pending.CoversBlock(b):
 		return "delete"
-	case len(pending) > 0, b.MinTime < c.Expiry.Policy().HighestCutoff():
+	case len(pending) > 0, b.MinTime < policy.HighestCutoff():
 		return "rewrite"
 	}
 	return "keep"
+}
+
+// expiringSeries returns a warning for each rule of the policy that reaches a block to be
+// rewritten. The effect "rewrite" alone would not show that a block may lose all of its samples.
+func expiringSeries(blocks []AdoptItem, policy expiry.Policy) (out []string) {
+	for _, rule := range policy {
+		reached := 0
+		for _, b := range blocks {
+			if b.Effect == "rewrite" && b.MinTime < rule.Cutoff {
+				reached++
+			}
+		}
+		if reached == 0 {
+			continue
+		}
+		series := "the series under the rule " + rule.Selector()
+		if rule.IsDefault() {
+			series = "all series that match no rule of the retention policy"
+		}
+		out = append(out, fmt.Sprintf("in %d of the blocks, the samples before %s will be DELETED for %s, because of the retention of %s",
+			reached, formatTime(rule.Cutoff), series, expiry.FormatRetention(rule.Retention)))
+	}
+	return out
 }
 
 // deletesUnderOtherLabels returns the deletes that other clusters recorded under the external
