@@ -43,9 +43,9 @@ func newMetrics(s *shipper) *metrics {
 		"Deletes and imports that the cluster's blocks in object storage do not reflect yet. Queries already do.",
 		func(c catalog.Catalog, scope catalog.Scope) float64 { return float64(len(pendingChanges(c, scope))) })
 	gauge("deucalion_ship_missing_blocks",
-		"Blocks in object storage that have lost objects, are corrupt, or are excluded from queries.",
+		"Blocks in object storage that have lost objects, are corrupt or unreadable, or are excluded from queries.",
 		func(c catalog.Catalog, _ catalog.Scope) float64 {
-			return float64(len(unhealthyBlocks(c)) + len(c.Gaps))
+			return float64(len(unhealthyBlocks(c)) + len(c.Gaps) + int(s.unreadable.Load()))
 		})
 	gauge("deucalion_ship_blocks_awaiting_adoption",
 		"Read-only blocks in object storage that a delete or the retention would remove samples from.",

@@ -25,6 +25,8 @@ type observation struct {
 	at time.Time
 	// err is set if a request failed. The other fields are then incomplete.
 	err error
+	// backoff is how long after a failed request the block is examined again.
+	backoff time.Duration
 	// meta is nil if meta.json is missing or invalid. If it is invalid, badMeta holds the reason.
 	meta    *bucket.Meta
 	badMeta error

@@ -5,8 +5,6 @@ package ship
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -30,7 +28,8 @@ const (
 
 // listingState is the leader's cached view of the bucket.
 type listingState struct {
-	at     time.Time // Time of the last complete listing.
+	at     time.Time     // Time of the last complete listing.
+	pause  time.Duration // Time from then until the next listing.
 	inputs listingInputs
 	// applied reports that the catalog reflects a listing with these inputs.
 	applied bool
@@ -71,7 +70,7 @@ func (l *leader) reconcile(term context.Context, c catalog.Catalog) (bool, error
 	if inputs != l.listing.inputs {
 		l.listing = listingState{inputs: inputs, seen: map[ulid.ULID]*observation{}, reported: map[ulid.ULID]bool{}}
 	}
-	if time.Since(l.listing.at) < listInterval && len(c.Added) == 0 {
+	if time.Since(l.listing.at) < l.listing.pause && len(c.Added) == 0 {
 		return false, nil
 	}
 	if ok, err := l.mayList(c); !ok {
@@ -115,7 +114,7 @@ func (l *leader) reconcile(term context.Context, c catalog.Catalog) (bool, error
 	}
 	l.listing.applied, l.listing.disputed = true, r.disputed
 	l.reportForeignChanges(r)
-	if err := errors.Join(l.removeMarks(term, r.unmark), l.probeErrors()); err != nil {
+	if err := l.removeMarks(term, r.unmark); err != nil {
 		return false, err
 	}
 	l.listing.at = time.Now()
@@ -126,6 +125,7 @@ func (l *leader) reconcile(term context.Context, c catalog.Catalog) (bool, error
 func (l *leader) observe(ctx context.Context, c catalog.Catalog, id identity) error {
 	p := prober{l.store, c, func(m *bucket.Meta) bool { _, readable := id.classify(m); return readable }}
 	seen := l.listing.seen
+	previous := maps.Clone(seen)
 	present := map[ulid.ULID]bool{}
 	probe := func(ids []ulid.ULID) {
 		var due []ulid.ULID
@@ -150,13 +150,21 @@ func (l *leader) observe(ctx context.Context, c catalog.Catalog, id identity) er
 	}
 	probe(listed)
 	maps.DeleteFunc(seen, func(id ulid.ULID, _ *observation) bool { return !present[id] })
-	return ctx.Err()
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	l.backOff(previous)
+	l.publishUnreadable(c)
+	return nil
 }
 
 // due reports whether an observation must be refreshed.
 func (p prober) due(id ulid.ULID, o *observation) bool {
-	if !o.conclusive() || o.at.IsZero() {
+	if o == nil || o.at.IsZero() {
 		return true
+	}
+	if o.err != nil {
+		return time.Since(o.at) >= o.backoff
 	}
 	b, listed := p.catalog.Find(id)
 	switch {
@@ -171,19 +179,6 @@ func (p prober) due(id ulid.ULID, o *observation) bool {
 		return time.Since(o.at) >= listInterval
 	}
 	return time.Since(o.at) >= probeInterval
-}
-
-func (l *leader) probeErrors() (err error) {
-	failed := 0
-	for id, o := range l.listing.seen {
-		if o.err != nil {
-			failed, err = failed+1, fmt.Errorf("block %s: %w", id, o.err)
-		}
-	}
-	if failed > 1 {
-		err = fmt.Errorf("%w (and %d more blocks)", err, failed-1)
-	}
-	return err
 }
 
 func (l *leader) removeMarks(ctx context.Context, ids []ulid.ULID) (failed error) {

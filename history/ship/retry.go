@@ -36,7 +36,7 @@ func (l *leader) delay(key any, d time.Duration) { l.notBefore[key] = time.Now()
 // verification of the blocks. It returns err, joined with any error from that request.
 func (l *leader) blockFailed(term context.Context, key blockTask, err error, blocks ...catalog.Block) error {
 	l.failedAt[key.block] = time.Now()
-	if l.delay(key, retryInterval); !mayBeCorrupt(err) || term.Err() != nil {
+	if l.delay(key, retryDelay(err)); !mayBeCorrupt(err) || isArchived(err) || term.Err() != nil {
 		return err
 	}
 	l.delay(key, listInterval) // Retry less often, because a verification downloads the blocks.
@@ -45,6 +45,20 @@ func (l *leader) blockFailed(term context.Context, key blockTask, err error, blo
 		ids = append(ids, b.ULID)
 	}
 	return errors.Join(err, put(term, l.opts.writer(), requestVerification(ids...)))
+}
+
+// retryDelay returns how long a task leaves a block alone after an error.
+func retryDelay(err error) time.Duration {
+	if isArchived(err) {
+		return probeInterval // A restore from the archive takes hours.
+	}
+	return retryInterval
+}
+
+// isArchived reports whether a request failed because the object is in an archive tier.
+func isArchived(err error) bool {
+	var e interface{ Archived() bool }
+	return errors.As(err, &e) && e.Archived()
 }
 
 // compareLastFailure orders blocks by the time of their last failure, so that blocks whose requests

@@ -28,6 +28,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -90,6 +91,8 @@ type shipper struct {
 	catalog *catalog.Reader
 	metrics *metrics
 	access  accessState
+	// unreadable counts the otherwise healthy blocks whose requests fail, while this node leads.
+	unreadable atomic.Int64
 
 	mu        sync.Mutex      // Guards the fields below.
 	bucket    objstore.Bucket // Nil until the bucket has been opened.

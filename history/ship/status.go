@@ -171,6 +171,7 @@ func (s *shipper) clearErrors() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	clear(s.errs)
+	s.unreadable.Store(0)
 }
 
 // status returns the Status of this node.

@@ -44,7 +44,7 @@ func (l *leader) verifySuspect(term context.Context, c catalog.Catalog) (more bo
 	id := c.Suspects[i]
 	fault := verifyBlock(term, l.store, l.opts.Samples.Store, id)
 	if fault != nil && !errors.Is(fault, bucket.ErrCorrupt) && !errors.Is(fault, bucket.ErrBadMeta) {
-		l.delay(blockTask{"verify", id}, retryInterval)
+		l.delay(blockTask{"verify", id}, retryDelay(fault))
 		return true, fmt.Errorf("block %s: %w", id, fault)
 	}
 	// Missing objects are left to the next listing, which also detects when they reappear.
