@@ -175,12 +175,14 @@ func (s *survey) unlistedState(id ulid.ULID, readable bool) string {
 	return "new: queried after the next listing"
 }
 
-// successorOf returns an intact block of the catalog that was built from all sources of m, or the
-// zero ULID.
+// successorOf returns an intact block of the catalog that replaces m, or the zero ULID.
 func (s *survey) successorOf(m *bucket.Meta) ulid.ULID {
 	for _, b := range slices.Concat(s.catalog.Blocks, s.catalog.Retired) {
 		o := s.seen[b.ULID]
 		if !b.Overlaps(m.MinTime, m.MaxTime-1) || !o.conclusive() || o.health() != catalog.Healthy || !b.Readable() {
+			continue
+		}
+		if !replacesUnmarked(o.meta) && !s.seen[m.ULID].marked() {
 			continue
 		}
 		sources := o.meta.Sources()

@@ -251,7 +251,7 @@ func (r *Recovered) addBlocks(s Source, metas []*bucket.Meta, state bucket.Origi
 			blocks[m.ULID], readable = b, append(readable, m)
 		}
 	}
-	for _, m := range bucket.WithoutCompacted(readable) {
+	for _, m := range withoutDuplicates(readable) {
 		r.Catalog.Blocks = append(r.Catalog.Blocks, blocks[m.ULID])
 	}
 }

@@ -169,6 +169,8 @@ func (r *review) discover() (added map[ulid.ULID]bool) {
 			kv.HistoryUploading.Delete(&r.changes, id.String())
 		}
 	}
+	// Queries would not read an expired block anyway.
+	gaps = slices.DeleteFunc(gaps, func(g catalog.Gap) bool { return g.To <= r.horizon && !g.Disputed && r.seen[g.ULID].err != nil })
 	r.recordExcluded(gaps, redundant, slices.Sorted(maps.Keys(extra)))
 	return added
 }
@@ -204,7 +206,8 @@ func (r *review) healthyMeta(b catalog.Block) *bucket.Meta {
 }
 
 // dropCompacted takes blocks out of service whose samples have been compacted into other blocks.
-// This applies to the inputs of a compaction until their writer has marked them for deletion.
+// This applies to the inputs of Thanos Compact until it has marked them for deletion, and to the
+// marked inputs of a compaction that a disk rollback has discarded.
 func (r *review) dropCompacted(added map[ulid.ULID]bool) {
 	var metas []*bucket.Meta
 	// Maps a source block to the cluster's own block with the most sources that includes it.
@@ -223,11 +226,12 @@ func (r *review) dropCompacted(added map[ulid.ULID]bool) {
 		}
 	}
 	needed := map[ulid.ULID]bool{}
-	for _, m := range bucket.WithoutCompacted(metas) {
+	for _, m := range withoutDuplicates(metas) {
 		needed[m.ULID] = true
 	}
 	for i, b := range r.blocks {
-		if successor, ok := ownSource[b.ULID]; ok && successor != b.ULID && added[b.ULID] && b.Owner == catalog.Own {
+		retiredEarlier := added[b.ULID] && b.Owner == catalog.Own && r.seen[b.ULID].marked()
+		if successor, ok := ownSource[b.ULID]; ok && successor != b.ULID && retiredEarlier {
 			r.blocks[i].Proof, r.blocks[i].Successor = catalog.Superseded, successor
 		}
 	}
