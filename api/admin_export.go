@@ -49,7 +49,7 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 	h.Index, _ = a.cfg.FSM.Applied()
 	h.Terms = a.cfg.FSM.Terms()
 	h.ReplicaLabels = a.cfg.FSM.Settings().ReplicaLabelNames()
-	h.RetentionPolicy = a.cfg.FSM.RetentionPolicy()
+	h.RetentionPolicy = a.cfg.FSM.RetentionState().Hiding()
 	h.Retention = &client.Retention{
 		Cutoff: a.cfg.FSM.Cutoff(), Bucket: a.longTermExporter() != nil,
 		BucketRetention: h.RetentionPolicy.Extend(a.cfg.FSM.Settings().BucketRetention),

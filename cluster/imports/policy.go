@@ -16,7 +16,7 @@ import (
 // They are imported like all others, but queries do not return them.
 func (j *preparation) countExpiredByPolicy(ctx context.Context, p storage.Prepared) error {
 	// The replicated cutoffs lag behind, especially in a new cluster.
-	policy := j.fsm.RetentionPolicy().At(time.Now().UnixMilli())
+	policy := j.fsm.RetentionState().Hiding().At(time.Now().UnixMilli())
 	if policy.HighestCutoff() <= p.MinTime {
 		return nil
 	}

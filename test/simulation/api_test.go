@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	commonmodel "github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/model/relabel"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/scrape"
 	"github.com/prometheus/prometheus/util/features"
@@ -46,7 +47,7 @@ func (p *process) newAPI() http.Handler {
 		FSM: p.fsm, Cluster: p.cluster, Source: p.longTerm.Queryable, Exact: p.longTerm.Exact, Oldest: p.longTerm.MinTime,
 		Budget: budget, Parser: parser.NewParser(parser.Options{}), Scraping: &scrape.Manager{}, Ruler: p.rules,
 		PrometheusConfig: func() config.Config { return config.DefaultConfig }, Features: features.NewRegistry(),
-		Site: api.SiteOptions{ExternalURL: apiURL},
+		Site: api.SiteOptions{ExternalURL: apiURL, CORSOrigin: relabel.MustNewRegexp(".*").Regexp},
 		Status: api.StatusOptions{
 			BuildInfo: &v1.PrometheusVersion{}, Notifications: notifications.NewNotifications(1, registry),
 			Retention:  func() string { return commonmodel.Duration(p.retentionVote().Time).String() },
