@@ -48,7 +48,9 @@ var policyMistakes = []string{
 func TestRetentionMistakes(t *testing.T) {
 	for seed := range seedsForLongRuns(t, longRunCost) {
 		for _, withBucket := range []bool{false, true} {
-			inWorld(t, seed, 4, func(w *world) { w.runMistakes(withBucket) })
+			t.Run(fmt.Sprint("bucket=", withBucket), func(t *testing.T) {
+				inWorld(t, seed, 4, func(w *world) { w.runMistakes(withBucket) })
+			})
 		}
 	}
 }
