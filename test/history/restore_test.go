@@ -18,11 +18,11 @@ import (
 // TestRestoreIntoBucket restores samples that are older than the local retention: into a new bucket,
 // a second time, and after a delete whose mask covers them.
 func TestRestoreIntoBucket(t *testing.T) {
-	old, end, backups := newBucketFixture(t).cluster(t, 1, "--web.enable-admin-api"), lastHalfHour().Add(-72*time.Hour), t.TempDir()
+	old, end, backups := newBucketFixture(t).cluster(t, 1), lastHalfHour().Add(-72*time.Hour), t.TempDir()
 	want := writeSamples(t, old.Nodes, end.Add(-3*time.Hour), end)
 	runCommand(t, "backup", "--to="+backups, "--url=http://"+old.Nodes[0].Addr)
 
-	fresh := newBucketFixture(t).cluster(t, 1, "--web.enable-admin-api", "--storage.tsdb.retention.time=1d", "--web.enable-lifecycle")
+	fresh := newBucketFixture(t).cluster(t, 1, "--storage.tsdb.retention.time=1d", "--web.enable-lifecycle")
 	n := fresh.Nodes[0]
 	post := func(path string) {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+n.Addr+path, nil)
@@ -32,7 +32,7 @@ func TestRestoreIntoBucket(t *testing.T) {
 		require.NoError(t, resp.Body.Close())
 		require.Less(t, resp.StatusCode, 300)
 	}
-	writeSamples(t, fresh.Nodes, time.Now().Add(-time.Minute), time.Now())
+	writeSamples(t, fresh.Nodes, lastHalfHour().Add(-4*time.Hour), lastHalfHour())
 	awaitUploaded(t, fresh, end)
 	post("/-/reload") // Moves the retention cutoff without the usual delay.
 	restore := func() string {
