@@ -34,6 +34,9 @@ type flakyBucket struct {
 	rates atomic.Pointer[faultRates]
 	// rejectSuffix, if set, makes the upload of objects with this name suffix fail.
 	rejectSuffix atomic.Pointer[string]
+	// archived has the ULIDs, as strings, of the blocks whose objects cannot be downloaded.
+	archived                sync.Map
+	archivedReads, listings atomic.Int64
 
 	mu      sync.Mutex // protects the fields below
 	rng     *rand.Rand
@@ -136,6 +139,7 @@ func (a bucketClient) Iter(ctx context.Context, dir string, f func(string) error
 	if err := a.request(ctx); err != nil {
 		return err
 	}
+	a.listings.Add(1)
 	return a.asOf(time.Now().Add(-a.rates.Load().lag)).Iter(ctx, dir, f, o...)
 }
 
@@ -157,19 +161,24 @@ func (a bucketClient) Attributes(ctx context.Context, name string) (objstore.Obj
 
 // Get implements objstore.BucketReader.
 func (a bucketClient) Get(ctx context.Context, name string) (io.ReadCloser, error) {
-	return a.download(ctx, func() (io.ReadCloser, error) { return a.flakyBucket.Get(ctx, name) })
+	return a.download(ctx, name, func() (io.ReadCloser, error) { return a.flakyBucket.Get(ctx, name) })
 }
 
 // GetRange implements objstore.BucketReader.
 func (a bucketClient) GetRange(ctx context.Context, name string, off, length int64) (io.ReadCloser, error) {
-	return a.download(ctx, func() (io.ReadCloser, error) { return a.flakyBucket.GetRange(ctx, name, off, length) })
+	return a.download(ctx, name, func() (io.ReadCloser, error) { return a.flakyBucket.GetRange(ctx, name, off, length) })
 }
 
-func (a bucketClient) download(ctx context.Context, get func() (io.ReadCloser, error)) (io.ReadCloser, error) {
+func (a bucketClient) download(ctx context.Context, name string, get func() (io.ReadCloser, error)) (io.ReadCloser, error) {
 	if err := a.request(ctx); err != nil {
 		return nil, err
 	}
 	r, err := get()
+	block, _, _ := strings.Cut(name, "/")
+	if _, archived := a.archived.Load(block); archived && err == nil {
+		a.archivedReads.Add(1)
+		return nil, archivedError{errBucket}
+	}
 	if err != nil || a.random() >= a.rates.Load().cut {
 		return r, err
 	}
@@ -177,6 +186,11 @@ func (a bucketClient) download(ctx context.Context, get func() (io.ReadCloser, e
 	cut := bytes.NewReader(text[:int(a.random()*float64(len(text)))])
 	return io.NopCloser(io.MultiReader(cut, brokenReader{})), err
 }
+
+// archivedError is the error of a provider for an object in an archive tier.
+type archivedError struct{ error }
+
+func (archivedError) Archived() bool { return true }
 
 // brokenReader is the tail of a truncated download.
 type brokenReader struct{}
