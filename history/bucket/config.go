@@ -21,6 +21,7 @@ import (
 	"go.yaml.in/yaml/v2"
 
 	"github.com/deucaliondb/deucalion/history/bucket/internal/provider"
+	"github.com/deucaliondb/deucalion/internal/util/yamlfile"
 )
 
 // configFile is the top level of the configuration.
@@ -43,6 +44,8 @@ const supportedTypes = "use S3, GCS, AZURE or FILESYSTEM"
 var (
 	reference      = regexp.MustCompile(`\$\(([a-zA-Z_0-9]+)\)`)
 	shellReference = regexp.MustCompile(`\$\{[a-zA-Z_][a-zA-Z_0-9]*(:?[-=?+][^}]*)?\}`)
+	// bareReference matches $NAME, and the variables of PowerShell and cmd.exe.
+	bareReference = regexp.MustCompile(`\$(?:env:)?([a-zA-Z_]\w*)|%([a-zA-Z_]\w{2,})%`)
 	// leadingName matches the start of a key. A typo can make a secret part of the key, as in
 	// "secret_key:value", so errors print no more than this.
 	leadingName = regexp.MustCompile(`^[\w.-]{0,40}`)
@@ -56,20 +59,16 @@ var passwords = []string{"config.access_key", "config.secret_key", "config.sessi
 
 // parseConfig parses and checks a configuration, and returns it with Type in upper case. Errors
 // name keys but no values, which rules out passing on most errors of the YAML library.
-func parseConfig(original []byte) (c configFile, err error) {
+func parseConfig(file []byte) (configFile, error) { return yamlfile.Parse(file, parseConfigText) }
+
+func parseConfigText(original []byte) (c configFile, err error) {
 	text, err := expand(original)
 	if err != nil {
 		return c, err
 	}
-	var tree map[any]any
-	if err := yaml.UnmarshalStrict(text, &tree); err != nil {
-		if duplicate := duplicateKey.FindString(err.Error()); duplicate != "" {
-			return c, errors.New(duplicate)
-		}
-		if syntaxError.MatchString(err.Error()) {
-			return c, err
-		}
-		return c, errors.New("not a YAML mapping with the keys type and config; quote values that start with a special character")
+	tree, err := decodeTree(text)
+	if err != nil {
+		return c, err
 	}
 	kind, _ := tree["type"].(string)
 	check := configChecker{kind: objstore.ObjProvider(strings.ToUpper(kind)), original: original, keys: map[string]reflect.Type{}}
@@ -86,11 +85,29 @@ func parseConfig(original []byte) (c configFile, err error) {
 	if err := check.mapping("", tree); err != nil {
 		return c, err
 	}
-	if yaml.Unmarshal(text, &c) != nil {
+	decoded, err := yamlfile.Decode[configFile](text)
+	if err != nil {
 		return c, errors.New("type and prefix must be strings, and config must be a mapping")
 	}
-	c.Type = string(check.kind)
-	return c, nil
+	decoded.Type = string(check.kind)
+	return *decoded, nil
+}
+
+func decodeTree(text []byte) (map[any]any, error) {
+	tree, err := yamlfile.Decode[map[any]any](text)
+	switch {
+	case tree != nil:
+		return *tree, nil
+	case err == nil:
+		return nil, nil
+	case errors.Is(err, yamlfile.ErrDocuments):
+		return nil, fmt.Errorf("%w; earlier releases read only the first document, so delete the others to keep using the existing objects", err)
+	case duplicateKey.MatchString(err.Error()):
+		return nil, errors.New(duplicateKey.FindString(err.Error()))
+	case syntaxError.MatchString(err.Error()):
+		return nil, err
+	}
+	return nil, errors.New("not a YAML mapping with the keys type and config; quote values that start with a special character")
 }
 
 // expand replaces each $(NAME) with the value of that environment variable, as Thanos does.
@@ -160,14 +177,37 @@ func (c configChecker) value(path string, t reflect.Type, value any) error {
 		return fmt.Errorf("the value of %s must be %s", path, want)
 	}
 	s, _ := value.(string)
-	for _, found := range shellReference.FindAllString(s, -1) {
-		// Values from the environment and parts of a password are meant literally.
-		if bytes.Contains(c.original, []byte(found)) && (found == s || !slices.Contains(passwords, path)) {
-			return fmt.Errorf("%s contains ${NAME}, which is not expanded; write $(NAME) for an environment variable, "+
-				"and if that changes the location, move the existing objects first", path)
-		}
+	if syntax := c.unexpanded(path, s); syntax != "" {
+		return fmt.Errorf("%s contains %s, which is not expanded; write $(NAME) for an environment variable, such as $(HOME), "+
+			"and if that changes the location, move the existing objects first", path, syntax)
 	}
 	return nil
+}
+
+// unexpanded returns the kind of shell syntax in the value s, or "" if s is meant literally.
+func (c configChecker) unexpanded(path, s string) string {
+	password := slices.Contains(passwords, path)
+	// Values from the environment and parts of a password are meant literally.
+	literal := func(found string) bool { return !bytes.Contains(c.original, []byte(found)) || password && found != s }
+	for _, found := range shellReference.FindAllString(s, -1) {
+		if !literal(found) {
+			return "${NAME}"
+		}
+	}
+	// Names such as Azure's container $root are valid, so these need another sign of a variable.
+	for _, found := range bareReference.FindAllStringSubmatch(s, -1) {
+		name := found[1] + found[2]
+		_, defined := os.LookupEnv(name)
+		capitals := !password && name == strings.ToUpper(name)
+		startsPath := (path == "config.directory" || path == "prefix") && strings.HasPrefix(s, found[0])
+		if !literal(found[0]) && (defined || capitals || startsPath) {
+			return strings.Replace(found[0], name, "NAME", 1)
+		}
+	}
+	if path == "config.directory" && strings.HasPrefix(s, "~") {
+		return "a leading ~"
+	}
+	return ""
 }
 
 // unknownKey returns an error that names the key and the place where it belongs.

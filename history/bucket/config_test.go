@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/text/encoding/unicode"
 )
 
 func TestConfigErrorsNameTheKeyAndNoSecret(t *testing.T) {
@@ -35,6 +36,12 @@ func TestConfigErrorsNameTheKeyAndNoSecret(t *testing.T) {
 		"hush42": "not a YAML mapping",
 		"type: S3\nconfig:\n  secret_key: ${hush42}":           "config.secret_key contains ${NAME}",
 		"type: FILESYSTEM\nconfig: {directory: '/x/${PLACE}'}": "config.directory contains ${NAME}",
+		"type: FILESYSTEM\nconfig: {directory: $hush42}":       "config.directory contains $NAME",
+		"type: FILESYSTEM\nconfig: {directory: ~/x}":           "config.directory contains a leading ~",
+		"type: S3\nconfig: {bucket: b-$STAGE}":                 "config.bucket contains $NAME",
+		"type: S3\nprefix: a/%STAGE%":                          "prefix contains %NAME%",
+		"type: S3\n---\nprefix: hush42":                        "only one YAML document",
+		"type: S3\nconfig:\n\tsecret_key: hush42":              "line 3 is indented with a tab",
 		"type: FILESYSTEM\nprefix: ${PLACE:-p}":                "prefix contains ${NAME}",
 	} {
 		_, err := parseConfig([]byte(text))
@@ -46,6 +53,7 @@ func TestConfigErrorsNameTheKeyAndNoSecret(t *testing.T) {
 func TestValidConfigs(t *testing.T) {
 	t.Setenv("SECRET", "${literal}")
 	for _, text := range []string{
+		"type: AZURE\nconfig: {container: $root, client_secret: $ABC1}\nprefix: a%C3%BC\n---\n",
 		"type: s3 # ${COMMENT}\nconfig: {secret_key: 'a${b}c', session_token: '$(SECRET)', bucket: 123}",
 		"type: S3\nconfig: {bucket_lookup_type: path, put_user_metadata: {any: thing}, sse_config: {type: SSE-S3}, trace: null}\nprefix:",
 		"type: AZURE\nconfig: {http_config: {idle_conn_timeout: 0s, tls_config: {ca_file: ''}}, pipeline_config: {try_timeout: 1m}}",
@@ -69,4 +77,13 @@ func TestFilesystemLocation(t *testing.T) {
 		require.FileExists(t, filepath.Join(dir, object))
 		require.Empty(t, log)
 	}
+}
+
+func TestVariablesInUTF16(t *testing.T) {
+	t.Setenv("PLACE", "größe")
+	file, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().Bytes([]byte("type: S3\nprefix: $(PLACE)"))
+	require.NoError(t, err)
+	c, err := parseConfig(file)
+	require.NoError(t, err)
+	require.Equal(t, "größe", c.Prefix)
 }

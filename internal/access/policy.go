@@ -4,16 +4,14 @@
 package access
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strings"
 
-	"go.yaml.in/yaml/v2"
+	"github.com/deucaliondb/deucalion/internal/util/yamlfile"
 )
 
 // Policy assigns roles to callers. It is immutable.
@@ -34,17 +32,28 @@ type rolesFile struct {
 
 // ParsePolicy parses a roles file. It rejects unknown or repeated keys, unknown roles, and a file
 // that grants nothing.
-func ParsePolicy(text []byte) (*Policy, error) {
-	var file rolesFile
-	decoder := yaml.NewDecoder(bytes.NewReader(text))
-	decoder.SetStrict(true)
-	switch err := decoder.Decode(&file); {
-	case errors.Is(err, io.EOF):
+func ParsePolicy(text []byte) (*Policy, error) { return yamlfile.Parse(text, parsePolicy) }
+
+// withoutGoTypes rewrites the errors of the YAML library in the terms of the file.
+var withoutGoTypes = strings.NewReplacer(
+	"yaml: unmarshal errors:\n  ", "",
+	"cannot unmarshal !!str", "found",
+	"cannot unmarshal !!seq", "found a list",
+	"cannot unmarshal !!map", "found a mapping",
+	" into string", " instead of a name",
+	" into []string", " instead of a list of roles; put roles in brackets, such as [read]",
+	" into map[string][]string", ` instead of entries such as "grafana: [read]"`,
+	" into access.rolesFile", " instead of the keys users, certificates, proxies and anonymous",
+	" in type access.rolesFile", "; the keys are users, certificates, proxies and anonymous",
+)
+
+func parsePolicy(text []byte) (*Policy, error) {
+	file, err := yamlfile.Decode[rolesFile](text)
+	if err != nil {
+		return nil, errors.New(withoutGoTypes.Replace(err.Error()))
+	}
+	if file == nil {
 		return nil, errors.New("the file is empty")
-	case err != nil:
-		return nil, errors.New(strings.ReplaceAll(err.Error(), " in type access.rolesFile", "; the keys are users, certificates, proxies and anonymous"))
-	case !errors.Is(decoder.Decode(new(any)), io.EOF):
-		return nil, errors.New("the file has more than one YAML document")
 	}
 
 	var (

@@ -33,8 +33,9 @@ func TestInvalidPolicy(t *testing.T) {
 		"users: {a: [read], a: [admin]}":     `"a" already set`,
 		"users:\n  a: [read]\n  b:":          `"b": an entry needs`,
 		"certificates: {'': [admin]}":        "an entry needs a name",
+		"users:\n  grafana: read":            "line 2: found `read` instead of a list of roles",
 		"users: {a: [read":                   "did not find expected",
-		"anonymous: [read]\n---\nusers: {}":  "more than one YAML document",
+		"anonymous: [read]\n---\nusers: {}":  "only one YAML document",
 		"users: {a: [read]}\nusers: {b: []}": "already set",
 	} {
 		_, err := ParsePolicy([]byte(text))
@@ -45,6 +46,7 @@ func TestInvalidPolicy(t *testing.T) {
 func TestPolicyHash(t *testing.T) {
 	hash := mustParse(t, "users: {a: [read, write], b: [admin]}").Hash()
 	require.Equal(t, hash, mustParse(t, "---\n# Comment\r\nusers:\r\n  b: [admin]\r\n  a:\r\n  - write\r\n  - read\r\n").Hash())
+	require.Equal(t, hash, mustParse(t, "users: {a: [read, write], b: [admin]}\n---\n").Hash())
 	for _, other := range []string{
 		"users: {a: [read], b: [admin]}", "certificates: {a: [read, write], b: [admin]}",
 		"users: {a: [read, write], b: [admin]}\nanonymous: [read]",

@@ -4,7 +4,7 @@
 package expiry
 
 import (
-	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -17,6 +17,8 @@ import (
 
 	"github.com/prometheus/common/model"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/deucaliondb/deucalion/internal/util/yamlfile"
 )
 
 const (
@@ -43,11 +45,10 @@ func ReadFile(path string) ([]byte, error) {
 // Parse parses a policy file. A wrong policy destroys data, so it rejects everything that may be a
 // mistake: an empty file, unknown or repeated keys, and rules that provably never apply.
 func Parse(text []byte) (Policy, error) {
-	p, err := parse(text)
-	if err != nil && bytes.ContainsRune(text, '\u00a0') {
-		err = fmt.Errorf("%w; the file contains non-breaking spaces, which YAML does not treat as spaces", err)
+	if len(text) > MaxFileBytes {
+		return nil, fmt.Errorf("the file is larger than %d bytes", MaxFileBytes)
 	}
-	return p, err
+	return yamlfile.Parse(text, parse)
 }
 
 func parse(text []byte) (Policy, error) {
@@ -103,25 +104,12 @@ func whyUnreachable(r Rule, earlier Policy, nodes []*yaml.Node) string {
 // parseDocument returns the elements of the list "rules".
 func parseDocument(text []byte) ([]*yaml.Node, error) {
 	const none = `write "rules: []" for a policy without rules`
-	if len(text) > MaxFileBytes {
-		return nil, fmt.Errorf("the file is larger than %d bytes", MaxFileBytes)
+	root, err := yamlfile.Root(text)
+	if errors.Is(err, yamlfile.ErrDocuments) {
+		return nil, err
 	}
-	var root *yaml.Node
-	for d := yaml.NewDecoder(bytes.NewReader(text)); ; {
-		var document yaml.Node
-		err := d.Decode(&document)
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		switch {
-		case err != nil:
-			return nil, fmt.Errorf("%w; indent with spaces, and put selectors in single quotes", err)
-		case document.Content[0].Tag == "!!null":
-		case root != nil:
-			return nil, errorAt(&document, "the file has more than one YAML document")
-		default:
-			root = document.Content[0]
-		}
+	if err != nil {
+		return nil, fmt.Errorf("%w; indent with spaces, and put selectors in single quotes", err)
 	}
 	if root == nil {
 		return nil, errors.New("the file is empty; " + none)
@@ -138,28 +126,51 @@ func parseDocument(text []byte) ([]*yaml.Node, error) {
 
 // fields returns the values of a mapping that has exactly the given keys.
 func fields(node *yaml.Node, keys ...string) ([]*yaml.Node, error) {
-	expected := `"` + strings.Join(keys, `:" and "`) + `:"`
-	if node.Kind != yaml.MappingNode {
-		return nil, errorAt(node, "expected %s", expected)
-	}
 	values := make([]*yaml.Node, len(keys))
-	for pair := range slices.Chunk(node.Content, 2) {
-		key, value := pair[0], pair[1]
-		i := slices.Index(keys, key.Value)
-		switch {
-		case i < 0:
-			return nil, errorAt(key, "unknown key %q, expected %s", key.Value, expected)
-		case values[i] != nil:
-			return nil, errorAt(key, "the key %q is repeated", key.Value)
-		case value.Kind == yaml.AliasNode:
-			value = value.Alias
-		}
-		values[i] = value
+	if err := fillFields(values, node, keys, map[*yaml.Node]bool{}); err != nil {
+		return nil, err
 	}
 	if i := slices.Index(values, nil); i >= 0 {
 		return nil, errorAt(node, "the key %q is missing", keys[i])
 	}
 	return values, nil
+}
+
+// fillFields sets the missing values from a mapping, and then from those that it merges with "<<".
+// visited bounds the work, because aliases can repeat a mapping or form a cycle.
+func fillFields(values []*yaml.Node, node *yaml.Node, keys []string, visited map[*yaml.Node]bool) error {
+	if node = cmp.Or(node.Alias, node); visited[node] {
+		return nil
+	}
+	visited[node] = true
+	expected := `"` + strings.Join(keys, `:" and "`) + `:"`
+	if node.Kind != yaml.MappingNode {
+		return errorAt(node, "expected %s", expected)
+	}
+	var merged []*yaml.Node
+	seen := map[string]bool{}
+	for pair := range slices.Chunk(node.Content, 2) {
+		key, value := pair[0], pair[1]
+		switch i := slices.Index(keys, key.Value); {
+		case seen[key.Value]:
+			return errorAt(key, "the key %q is repeated", key.Value)
+		case key.Tag == "!!merge" && value.Kind == yaml.SequenceNode:
+			merged = value.Content
+		case key.Tag == "!!merge":
+			merged = pair[1:]
+		case i < 0:
+			return errorAt(key, "unknown key %q, expected %s", key.Value, expected)
+		default:
+			values[i] = cmp.Or(values[i], value.Alias, value)
+		}
+		seen[key.Value] = true
+	}
+	for _, other := range merged {
+		if err := fillFields(values, other, keys, visited); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func parseRule(node *yaml.Node) (Rule, error) {
@@ -192,8 +203,8 @@ func parseRule(node *yaml.Node) (Rule, error) {
 // meant as months. It skips the parts of the file that Parse rejects.
 func Warnings(text []byte) []string {
 	var warnings []string
-	list, _ := parseDocument(text)
-	for _, node := range list {
+	list, _ := yamlfile.Parse(text, parseDocument)
+	for _, node := range list[:min(len(list), maxRules)] {
 		values, err := fields(node, "match", "retention")
 		if err != nil {
 			continue

@@ -82,7 +82,7 @@ func TestParseRejectsMistakes(t *testing.T) {
 		"groups: []":                         `unknown key "groups"`,
 		rule("up", "1d"):                     `line 1: expected "rules:"`,
 		"rules: []\nrules: []":               `line 2: the key "rules" is repeated`,
-		"rules: []\n---\nrules: []":          "more than one YAML document",
+		"rules: []\n---\nrules: []":          "only one YAML document",
 		"rules:\n\t- match: up":              "indent with spaces",
 		"rules:\n- match: up":                `line 2: the key "retention" is missing`,
 		"rules:\n- retention: 1d":            `line 2: the key "match" is missing`,
@@ -121,4 +121,14 @@ func TestWarnings(t *testing.T) {
 	for _, written := range []string{"2h", "1h24m", "1440m", "1y0m", "7y", "forever", "[", "999y6m"} {
 		require.Empty(t, Warnings(file(written)), written)
 	}
+}
+
+func TestMergeKeys(t *testing.T) {
+	const first = "rules:\n- &a {match: a, retention: 2d}\n"
+	want := mustParse(t, first+"- {match: b, retention: 2d}").Hash()
+	for _, rule := range []string{"{<<: *a, match: b}", "{match: b, <<: [*a, {retention: 9d}]}", "&b {match: b, <<: [*b, *a]}"} {
+		require.Equal(t, want, mustParse(t, first+"- "+rule).Hash(), rule)
+	}
+	_, err := Parse([]byte(first + "- {match: b, <<: [*a, {retension: 9d}]}"))
+	require.ErrorContains(t, err, `unknown key "retension"`)
 }

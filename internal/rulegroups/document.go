@@ -4,15 +4,15 @@
 package rulegroups
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/deucaliondb/deucalion/internal/util/yamlfile"
 )
 
 // This file reads YAML with a bounded cost, and with a line number in each error. Decoding into
@@ -27,28 +27,20 @@ const (
 
 // parseDocument returns the root of the only YAML or JSON document in text, or nil if there is
 // none. It fails if the document exceeds maxBytes once its aliases are expanded.
-func parseDocument(text []byte, maxBytes int) (root *yaml.Node, _ error) {
-	unmarked := bytes.TrimPrefix(text, []byte(byteOrderMark))
-	if isJSON(unmarked) {
-		return parseJSON(unmarked, maxBytes)
+func parseDocument(text []byte, maxBytes int) (*yaml.Node, error) {
+	if isJSON(text) {
+		return parseJSON(text, maxBytes)
 	}
-	for d := yaml.NewDecoder(bytes.NewReader(text)); ; {
-		var document yaml.Node
-		switch err := d.Decode(&document); {
-		case errors.Is(err, io.EOF):
-			return root, nil
-		case err != nil:
-			return nil, explainSyntaxError(unmarked, errors.New(strings.TrimPrefix(err.Error(), "yaml: ")))
-		case len(document.Content) == 0 || document.Content[0].Tag == "!!null":
-			continue
-		case root != nil:
-			return nil, fmt.Errorf(`line %d: only one YAML document is allowed; remove the "---"`, document.Line)
-		}
-		root = document.Content[0]
-		if err := checkLimits(root, maxBytes); err != nil {
-			return nil, err
-		}
+	root, err := yamlfile.Root(text)
+	switch {
+	case errors.Is(err, yamlfile.ErrDocuments):
+		return nil, err
+	case err != nil:
+		return nil, explainSyntaxError(text, errors.New(strings.TrimPrefix(err.Error(), "yaml: ")))
+	case root == nil:
+		return nil, nil
 	}
+	return root, checkLimits(root, maxBytes)
 }
 
 // checkLimits fails if a document is too large or too complex to decode.

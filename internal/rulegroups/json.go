@@ -20,8 +20,6 @@ import (
 // numbers. The YAML library cannot read all JSON: it rejects surrogate pairs, "\/", long keys and
 // some unescaped characters, and it treats U+0085 in a string as a line break.
 
-const byteOrderMark = "\ufeff"
-
 // isJSON reports whether text is valid JSON. json.Valid alone accepts invalid UTF-8.
 func isJSON(text []byte) bool { return json.Valid(text) && utf8.Valid(text) }
 

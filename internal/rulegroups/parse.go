@@ -9,10 +9,16 @@ import (
 
 	"github.com/prometheus/common/model"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/deucaliondb/deucalion/internal/util/yamlfile"
 )
 
 // Parse parses the YAML or JSON of a single group. The caller must validate the result.
 func Parse(namespace string, text []byte) (Group, error) {
+	return yamlfile.Parse(text, func(text []byte) (Group, error) { return parseSingle(namespace, text) })
+}
+
+func parseSingle(namespace string, text []byte) (Group, error) {
 	root, err := parseDocument(text, MaxGroupBytes)
 	if err != nil {
 		return Group{}, err
@@ -29,7 +35,14 @@ func Parse(namespace string, text []byte) (Group, error) {
 // Unlike Prometheus, ParseFile rejects a missing or null list of groups or rules. A half-written
 // file looks like that, and a sync would delete the stored groups. An empty list must be explicit.
 func ParseFile(defaultNamespace string, text []byte) (namespace string, groups []Group, err error) {
-	namespace = defaultNamespace
+	groups, err = yamlfile.Parse(text, func(text []byte) (groups []Group, err error) {
+		namespace, groups, err = parseFile(defaultNamespace, text)
+		return groups, err
+	})
+	return namespace, groups, err
+}
+
+func parseFile(namespace string, text []byte) (_ string, groups []Group, _ error) {
 	root, err := parseDocument(text, MaxTotalBytes)
 	if err != nil {
 		return "", nil, err
