@@ -6,6 +6,7 @@ package api_test
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net/url"
 	"strings"
 	"testing"
@@ -133,4 +134,18 @@ func TestRulerConfigNamesAndRoles(t *testing.T) {
 		require.Equal(t, 403, editor.get(prefix+"/api/v1/query?query=1").code)
 		require.Equal(t, 403, others.do("POST", prefix+"/api/v1/rule_groups", "{}").code)
 	}
+}
+
+func TestDeletedGroupsAreLogged(t *testing.T) {
+	var log strings.Builder
+	i := newInstance(t, func(c *api.Config) {
+		withRulesAPI(c)
+		c.RuleGroups.Store.Logger = slog.New(slog.NewTextHandler(&log, nil))
+	})
+	for _, name := range []string{"g", "h"} {
+		require.Equal(t, 202, i.do("POST", rulesPath+"/a", ruleGroup(name)).code)
+	}
+	i.do("POST", "/api/v1/rule_groups", `{"delete":[{"namespace":"a","name":"h"},{"namespace":"a","name":"absent"}]}`)
+	i.do("DELETE", rulesPath+"/a", "")
+	require.Regexp(t, `^.*Deleted.* namespace=a group=h\n.*Deleted.* namespace=a group=g\n$`, log.String())
 }

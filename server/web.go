@@ -108,6 +108,7 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 		c.Admin.Bucket = s.longTerm.Admin
 	}
 	c.RuleGroups.Store = rulestore.New(repl.Cluster, repl.FSM, s.monitoring.ruler.ValidateStored)
+	c.RuleGroups.Store.Logger = s.logger
 	c.RuleGroups.Evaluated = s.monitoring.ruler.StoredGroups
 	if s.roles.path != "" {
 		c.Access.Policy = s.roles.policy.Load

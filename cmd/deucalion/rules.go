@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -84,7 +85,7 @@ type ruleComparison struct {
 	node  *nodeFlags
 
 	// Set by load.
-	files      map[string]string // By namespace.
+	contents   *ruledir.Contents
 	have, want []rulegroups.Group
 	change     rulegroups.Change
 }
@@ -111,20 +112,26 @@ func (c *ruleComparison) load(ctx context.Context, stderr io.Writer) error {
 			return fmt.Errorf("neither %s nor the cluster has the namespace %q", *c.dir, namespace)
 		}
 	}
-	c.files, c.want = contents.Files, c.scope.filter(contents.Groups)
+	c.contents, c.want = contents, c.scope.filter(contents.Groups)
 	c.change = rulegroups.Diff(c.have, c.want)
 	return nil
 }
 
-// checkDirectory fails if the directory is probably not the one that the user meant.
+// checkDirectory fails if the directory is probably not the one that the user meant, or incomplete.
 func (c *ruleComparison) checkDirectory() error {
-	known := slices.ContainsFunc(c.have, func(g rulegroups.Group) bool { return c.files[g.Namespace] != "" })
+	known := slices.ContainsFunc(c.have, func(g rulegroups.Group) bool { return c.contents.Files[g.Namespace] != "" })
 	switch {
-	case len(c.files) == 0:
+	case len(c.contents.Files) == 0:
 		return fmt.Errorf("%s has no rule files; pass --force to delete the %d stored groups", *c.dir, len(c.have))
 	case len(c.have) > 0 && !known:
 		return fmt.Errorf("%s has no file for any stored namespace, such as %q; select namespaces with --namespace, "+
 			"or pass --force to delete the %d stored groups", *c.dir, c.have[0].Namespace, len(c.have))
+	}
+	for _, id := range c.change.Delete {
+		if dir := c.contents.Emptied(id.Namespace); dir != "" {
+			return fmt.Errorf("%s has no rule files, and the stored namespace %q has no file; check for a missing mount or submodule, "+
+				"or else remove that directory or pass --force to delete %d stored groups", filepath.Join(*c.dir, dir), id.Namespace, len(c.change.Delete))
+		}
 	}
 	return nil
 }
@@ -178,7 +185,7 @@ func rulesSyncCommand(stdout, stderr io.Writer) job {
 	app := kingpin.New("deucalion rules sync", "Make the stored rule groups equal to a directory of rule files, in one atomic change. "+
 		"Groups that the directory lacks are deleted. "+needsRulesAPI)
 	c := newRuleComparison(app)
-	force := app.Flag("force", "Sync even if the directory has no rule files, or none for any stored namespace.").Bool()
+	force := app.Flag("force", "Sync even if the directory or a subdirectory has no rule files, or there is none for any stored namespace.").Bool()
 	return job{app: app, node: c.node, action: "syncing the rule groups", work: func(ctx context.Context) error {
 		if err := c.load(ctx, stderr); err != nil {
 			return err

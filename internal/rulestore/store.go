@@ -13,6 +13,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/deucaliondb/deucalion/fsm"
@@ -47,6 +49,9 @@ type Cluster interface {
 // Store changes the stored rule groups. After an error other than ErrInvalid, ErrNotFound and
 // cluster.ErrLevel, a change may or may not take effect. Safe for concurrent use.
 type Store struct {
+	// Logger gets a line for each deleted group. It may be replaced before the first change.
+	Logger *slog.Logger
+
 	cluster  Cluster
 	fsm      *fsm.FSM
 	validate func(rulegroups.Group) error
@@ -57,7 +62,7 @@ type Store struct {
 
 // New returns a Store that accepts the groups for which validate returns nil.
 func New(c Cluster, f *fsm.FSM, validate func(rulegroups.Group) error) *Store {
-	return &Store{c, f, validate, make(chan struct{}, maxPending), make(chan struct{}, 1)}
+	return &Store{slog.New(slog.DiscardHandler), c, f, validate, make(chan struct{}, maxPending), make(chan struct{}, 1)}
 }
 
 // Apply commits a change as one log entry.
@@ -145,8 +150,27 @@ func (s *Store) attempt(ctx context.Context, plan func() (rulegroups.Change, err
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
-	if err := s.cluster.Put(ctx, term, changes); err != nil {
+	deleted := s.deletedBy(c)
+	err = s.cluster.Put(ctx, term, changes)
+	for _, id := range deleted {
+		if err == nil {
+			s.Logger.Info("Deleted a stored rule group", "namespace", id.Namespace, "group", id.Name)
+		} else {
+			s.Logger.Warn("A stored rule group may have been deleted", "namespace", id.Namespace, "group", id.Name, "err", err)
+		}
+	}
+	if err != nil {
 		return fmt.Errorf("the change of rule groups may or may not take effect: %w", err)
 	}
 	return nil
+}
+
+// deletedBy returns the stored groups that c deletes and does not set again.
+func (s *Store) deletedBy(c rulegroups.Change) []rulegroups.ID {
+	set := rulegroups.ByID(c.Set)
+	ids := slices.Compact(slices.SortedFunc(slices.Values(c.Delete), rulegroups.ID.Compare))
+	return slices.DeleteFunc(ids, func(id rulegroups.ID) bool {
+		_, replaced := set[id]
+		return replaced || !rulegroups.Stored.Key(id.Key()).Exists(s.fsm)
+	})
 }

@@ -54,6 +54,8 @@ func TestSync(t *testing.T) {
 		writeFile(t, dir, "a.yml", explicit)
 		require.Contains(t, rules(0, "diff", dir), "0 new, 0 changed, 1 deleted")
 	}
+	require.NoError(t, os.Remove(filepath.Join(dir, "team/ü b.yaml")))
+	require.Contains(t, rules(1, "sync", dir), "team has no rule files")
 	require.Contains(t, rules(0, "sync", "--force", empty), "2 deleted")
 	require.Equal(t, "{}\n", mustCall(t, 200, n, "GET", ""))
 }

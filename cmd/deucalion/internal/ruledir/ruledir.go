@@ -10,6 +10,7 @@ package ruledir
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -33,17 +34,38 @@ type Contents struct {
 	Files map[string]string
 	// Ignored lists the files that have none of the Extensions.
 	Ignored []string
+
+	ruleless []subdirectory
+}
+
+// subdirectory is a directory without a rule file at any depth.
+type subdirectory struct {
+	name  string // The path within the top directory.
+	empty bool   // It has not even a hidden file, like a missing submodule or an unused mount point.
+}
+
+// Emptied returns the subdirectory without rule files from which the file of a namespace may be
+// missing, or "" if there is none. An entirely empty directory counts for every namespace, because
+// its files may have named their own.
+func (c *Contents) Emptied(namespace string) (dir string) {
+	if c.Files[namespace] != "" {
+		return ""
+	}
+	for _, d := range c.ruleless {
+		if strings.HasPrefix(namespace, d.name+"/") {
+			return d.name
+		}
+		if d.empty {
+			dir = d.name
+		}
+	}
+	return dir
 }
 
 // Read reads and validates the rule files in dir and its subdirectories. The namespace of a file is
 // its path within dir without the extension, unless the file names another. Read follows symbolic
 // links and skips names that start with a dot. The error lists all invalid files.
 func Read(dir string) (*Contents, error) {
-	// Kubernetes updates a ConfigMap volume by switching this link. Resolve it once, so that all
-	// files come from the same version.
-	if version, err := filepath.EvalSymlinks(filepath.Join(dir, "..data")); err == nil {
-		dir = version
-	}
 	info, err := os.Stat(dir)
 	if err != nil {
 		return nil, err
@@ -70,13 +92,13 @@ type reader struct {
 
 // readDir reads dir, whose path within the top directory is relative. parents ends with dir.
 func (r *reader) readDir(dir, relative string, parents []os.FileInfo) error {
-	entries, err := os.ReadDir(dir)
-	errs := []error{err}
-	for _, e := range entries {
-		if strings.HasPrefix(e.Name(), ".") {
+	entries, err := list(dir)
+	errs, filesBefore := []error{err}, len(r.Files)
+	for _, base := range slices.Sorted(maps.Keys(entries)) {
+		if strings.HasPrefix(base, ".") {
 			continue
 		}
-		file, name := filepath.Join(dir, e.Name()), path.Join(relative, e.Name())
+		file, name := entries[base], path.Join(relative, base)
 		info, err := os.Stat(file)
 		switch {
 		case err != nil:
@@ -93,7 +115,58 @@ func (r *reader) readDir(dir, relative string, parents []os.FileInfo) error {
 		}
 		errs = append(errs, err)
 	}
+	if relative != "" && len(r.Files) == filesBefore {
+		r.ruleless = append(r.ruleless, subdirectory{name: relative, empty: len(entries) == 0})
+	}
 	return errors.Join(errs...)
+}
+
+// versionLink is the symbolic link that Kubernetes switches to update a ConfigMap volume.
+const versionLink = "..data"
+
+// list returns the paths of the entries of dir by name. In a ConfigMap volume, it lists one version
+// instead of the links into it, which are updated later, and adds whatever is mounted beside them.
+func list(dir string) (map[string]string, error) {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	paths := map[string]string{}
+	isVolume := slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.Name() == versionLink })
+	if isVolume {
+		if paths, err = listVersion(filepath.Join(dir, versionLink)); err != nil {
+			return nil, err
+		}
+	}
+	for _, e := range entries {
+		file := filepath.Join(dir, e.Name())
+		target, _ := os.Readlink(file) // "" for other files.
+		fromKubelet := strings.HasPrefix(e.Name(), "..") || target == filepath.Join(versionLink, e.Name())
+		if !isVolume || !fromKubelet {
+			paths[e.Name()] = file
+		}
+	}
+	return paths, nil
+}
+
+func listVersion(link string) (map[string]string, error) {
+	version, err := filepath.EvalSymlinks(link)
+	if err != nil {
+		return nil, err
+	}
+	entries, err := os.ReadDir(version)
+	if err != nil {
+		return nil, err
+	}
+	// A replaced version is deleted file by file, so its listing may be incomplete.
+	if now, _ := filepath.EvalSymlinks(link); now != version {
+		return nil, fmt.Errorf("%s was updated while it was being read; try again", filepath.Dir(link))
+	}
+	paths := map[string]string{}
+	for _, e := range entries {
+		paths[e.Name()] = filepath.Join(version, e.Name())
+	}
+	return paths, nil
 }
 
 func (r *reader) readFile(file, namespace string) error {

@@ -59,6 +59,10 @@ func TestRead(t *testing.T) {
 		"ConfigMap": {map[string]string{
 			"..1/old.yml": valid, "..2/a.yml": valid, "..2/new.yml": valid, "..data": "->..2", "a.yml": "->..data/a.yml", "old.yml": "->..data/old.yml",
 		}, []string{"a", "new"}},
+		"mounts in a ConfigMap": {map[string]string{
+			"..1/a.yml": valid, "..data": "->..1", "a.yml": "->..data/a.yml", "subpath.yml": valid,
+			"team/..2/new.yml": valid, "team/..data": "->..2", "team/old.yml": "->..data/old.yml",
+		}, []string{"a", "subpath", "team/new"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := ruledir.Read(directory(t, c.files))
@@ -112,6 +116,8 @@ func TestReadFails(t *testing.T) {
 		`unknown field "scrape_configs"`:       {"prometheus.yml": "scrape_configs: []"},
 		"a.yml: the file is empty":             {"a.yml": ""},
 		"a.yml: no such file":                  {"a.yml": "->gone"},
+		"team: no such file":                   {"a.yml": valid, "team": "->gone"},
+		"..1: no such file":                    {"a.yml": valid, "team/..data": "->..1"},
 		"forms a loop":                         {"team/up": "->.."},
 		"UTF-8":                                {"a.yml": strings.Replace(valid, "öß", "\xf6\xdf", 1)},
 	} {
@@ -120,4 +126,18 @@ func TestReadFails(t *testing.T) {
 	}
 	_, err := ruledir.Read(filepath.Join(t.TempDir(), "typo"))
 	require.ErrorIs(t, err, os.ErrNotExist)
+}
+
+func TestEmptied(t *testing.T) {
+	dir := directory(t, map[string]string{"team/a.yml": valid, "team/vendor/.git": "", "docs/README.md": ""})
+	got, err := ruledir.Read(dir)
+	require.NoError(t, err)
+	for namespace, want := range map[string]string{"team/vendor/x/y": "team/vendor", "docs/a": "docs", "team/b": "", "docs2/a": "", "own": ""} {
+		require.Equal(t, want, got.Emptied(namespace), namespace)
+	}
+	require.NoError(t, os.Mkdir(filepath.Join(dir, "mount"), 0o755))
+	got, err = ruledir.Read(dir)
+	require.NoError(t, err)
+	require.Equal(t, "mount", got.Emptied("own"))
+	require.Empty(t, got.Emptied("team/a"))
 }
