@@ -125,7 +125,7 @@ func (a fanout) fetch(ctx context.Context, id, path, query string) (json.RawMess
 	switch {
 	case resp.StatusCode == http.StatusOK:
 		// Target labels can contain service discovery URLs with passwords.
-		return redact.URLs(body.Data), err
+		return redact.Targets(body.Data), err
 	// This is not an API error. For example, the node is not ready.
 	case err != nil || body.Error == "":
 		return nil, errors.New(resp.Status)

@@ -12,6 +12,8 @@ import (
 
 	"github.com/prometheus/prometheus/config"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
+
+	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
 
 // target extends Prometheus's target with the node that scrapes it.
@@ -32,7 +34,7 @@ var targetRoutes = map[string]func(*http.Request, []nodeResponse) (any, error){
 	"/targets":               mergeTargets,
 	"/targets/metadata":      mergeTargetMetadata,
 	"/scrape_pools":          mergeScrapePools,
-	"/scrape_pools/config":   firstResponse,
+	"/scrape_pools/config":   scrapePoolConfig,
 	"/targets/relabel_steps": firstResponse,
 }
 
@@ -146,4 +148,14 @@ func mergeScrapePools(_ *http.Request, responses []nodeResponse) (any, error) {
 // that their configuration files match.
 func firstResponse(_ *http.Request, responses []nodeResponse) (any, error) {
 	return responses[0].data, nil
+}
+
+// scrapePoolConfig returns the first node's configuration of a scrape pool, without secrets.
+func scrapePoolConfig(_ *http.Request, responses []nodeResponse) (any, error) {
+	var config struct {
+		YAML string `json:"yaml"`
+	}
+	err := json.Unmarshal(responses[0].data, &config)
+	config.YAML = redact.YAML(config.YAML)
+	return config, err
 }

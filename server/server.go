@@ -38,6 +38,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/node"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
 
 // Server is one node of a Deucalion cluster. It cannot be restarted after Stop.
@@ -71,6 +72,7 @@ type Server struct {
 func New(cfg Config) (*Server, error) {
 	cfg.File.AutoReload = cfg.File.AutoReload || cfg.Features.has("auto-reload-config")
 	cfg.Registry = cmp.Or(cfg.Registry, prometheus.NewRegistry())
+	cfg.Logger = redact.Logger(cmp.Or(cfg.Logger, slog.Default()))
 	s := &Server{
 		cfg: cfg, logger: cfg.Logger, parser: cfg.Features.parser(),
 		features:       featureRegistry(cfg.Features, cfg.File.AutoReload),

@@ -72,18 +72,6 @@ func newEndpoints(c *config.Config) ([]*endpoint, error) {
 	return out, nil
 }
 
-func newWriteClient(name string, c *remote.ClientConfig) (*remote.Client, error) {
-	client, err := remote.NewWriteClient(name, c)
-	if err != nil {
-		return nil, err
-	}
-	concrete, ok := client.(*remote.Client)
-	if !ok {
-		return nil, fmt.Errorf("unexpected remote-write client type %T", client)
-	}
-	return concrete, nil
-}
-
 // endpointIDs returns the IDs by which nodes match their remote_write sections. An ID covers the
 // protocol version and either the name or the URL without the parts that may hold a secret. If
 // several unnamed sections share that URL, they usually differ in their tenant, so their IDs cover

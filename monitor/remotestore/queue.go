@@ -55,6 +55,7 @@ func (s *Shipper) openQueue(r *endpoint, client remote.WriteClient) (*queue, err
 	logger := slog.New(mutingHandler{s.opts.Logger.Handler(), q.client.abandoned})
 	q.storage = remote.NewWriteStorage(logger, q.registry, s.dir, s.opts.FlushDeadline, nil, s.opts.TypeAndUnitLabels)
 	conf := *r.config
+	conf.URL = redactQuery(conf.URL) // The queue's metrics show it.
 	conf.Name, conf.QueueConfig.BatchSendDeadline = r.name, model.Duration(r.batchDeadline())
 	// The storage builds a client that is replaced below. That must not fail on a missing file.
 	conf.HTTPClientConfig = promconfig.DefaultHTTPClientConfig

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/storage/remote"
 
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
+	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
 
 const (
@@ -54,7 +55,7 @@ func (c *failFastClient) Read(ctx context.Context, query *prompb.Query, sorted b
 			c.outage, c.probed = make(chan struct{}), time.Time{}
 		}
 	}
-	return set, err
+	return set, redact.Error(err) // Clients see the error, which may quote an OAuth2 token URL.
 }
 
 func (c *failFastClient) awaitResponsive(ctx context.Context, query *prompb.Query) error {

@@ -83,7 +83,7 @@ func (r *Reader) ApplyConfig(file *config.Config) error {
 		}
 		c := *rr
 		moveCredentials(&c.URL, &c.HTTPClientConfig)
-		client, err := remote.NewReadClient(cmp.Or(rr.Name, hash[:6]), &remote.ClientConfig{
+		client, err := newReadClient(cmp.Or(rr.Name, hash[:6]), &remote.ClientConfig{
 			URL: c.URL, Timeout: c.RemoteTimeout, ChunkedReadLimit: c.ChunkedReadLimit,
 			HTTPClientConfig: c.HTTPClientConfig, Headers: c.Headers,
 		})

@@ -119,7 +119,7 @@ func (s *Shipper) ApplyConfig(c *config.Config) error {
 	}
 	if s.opts.Transport != nil {
 		for _, e := range endpoints {
-			e.client.Load().Client = &http.Client{Transport: s.opts.Transport}
+			e.client.Load().Client = &http.Client{Transport: queryTransport{s.opts.Transport, e.config.URL.RawQuery}}
 		}
 	}
 	s.replaceEndpoints(endpoints)

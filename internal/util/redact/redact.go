@@ -10,19 +10,12 @@ import (
 	"maps"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
 )
-
-// password matches the password in a URL. It accepts the characters that net/url allows in user
-// info, and the JSON escape of &.
-var password = regexp.MustCompile(`(://(?:[\w.~!$&'()*+,;=%-]|\\u0026)*:)(?:[\w.~!$&'()*+,;=%@:-]|\\u0026)+@`)
-
-// URLs redacts the passwords of all URLs in text, which may be YAML or JSON.
-func URLs[T ~string | ~[]byte](text T) T {
-	return T(password.ReplaceAll([]byte(text), []byte("${1}xxxxx@")))
-}
 
 // Config returns c as YAML with secrets redacted. Prometheus redacts only fields of its secret
 // types, but service discovery URLs and the headers for remote write, remote read and tracing are
@@ -31,7 +24,51 @@ func Config(c config.Config) string {
 	c.RemoteWriteConfigs = modifyCopies(c.RemoteWriteConfigs, func(r *config.RemoteWriteConfig) { r.Headers = redactValues(r.Headers) })
 	c.RemoteReadConfigs = modifyCopies(c.RemoteReadConfigs, func(r *config.RemoteReadConfig) { r.Headers = redactValues(r.Headers) })
 	c.TracingConfig.Headers = redactValues(c.TracingConfig.Headers)
-	return URLs(c.String())
+	return YAML(c.String())
+}
+
+// yamlKey matches a line up to the colon after a key. The groups are the indentation and the key.
+var yamlKey = regexp.MustCompile(`^((?: |- )*)([^\s:-]\S*):\s`)
+
+// publicOAuth2Parameters are the endpoint_params that are known to hold no credentials.
+var publicOAuth2Parameters = []string{"audience", "grant_type", "resource", "scope"}
+
+// YAML redacts URLs, OAuth2 parameters and scrape parameters in a marshaled configuration. It works
+// on lines, because every kind of service discovery has its own type with such settings, and
+// because the rest of the text must stay as Prometheus prints it.
+func YAML(text string) string {
+	var out strings.Builder
+	keys := map[int]string{} // The latest key at each indentation.
+	hidden := ""             // The indentation of the key whose value is being dropped.
+	for line := range strings.Lines(text) {
+		if hidden != "" && (line == "\n" || strings.HasPrefix(line, hidden+" ") || strings.HasPrefix(line, hidden+"- ")) {
+			continue
+		}
+		hidden = ""
+		if m := yamlKey.FindStringSubmatch(line); m != nil {
+			indent, key := len(m[1]), m[2]
+			keys[indent] = key
+			if value := placeholder(keys[indent-2], key); value != "" {
+				line, hidden = m[1]+key+": "+value+"\n", strings.Repeat(" ", indent)
+			}
+		}
+		out.WriteString(line)
+	}
+	return URLs(out.String())
+}
+
+// placeholder returns the YAML that replaces the value of a key, or "" if the value is public.
+func placeholder(parent, key string) string {
+	parameter, isParameter := strings.CutPrefix(key, model.ParamLabelPrefix)
+	switch {
+	case parent == "params" && secretName.MatchString(key):
+		return "[<secret>]"
+	case parent == "endpoint_params" && !slices.Contains(publicOAuth2Parameters, key),
+		parent == "claims" && secretName.MatchString(key),
+		isParameter && secretName.MatchString(parameter):
+		return "<secret>"
+	}
+	return ""
 }
 
 // modifyCopies returns shallow copies of the elements, with change applied to each.
@@ -53,18 +90,22 @@ func redactValues(headers map[string]string) map[string]string {
 	return headers
 }
 
-// Error redacts the passwords of URLs in the text of err, including URLs that failed to parse.
+// unknownAnchor matches the YAML error that quotes a password with a leading asterisk.
+var unknownAnchor = regexp.MustCompile(`unknown anchor '[^']*' referenced`)
+
+// Error redacts the secrets in the text of err, including those in URLs that failed to parse.
 func Error(err error) error {
 	if err == nil {
 		return nil
 	}
-	text := err.Error()
+	text := unknownAnchor.ReplaceAllString(err.Error(), "unknown anchor referenced; put a value that starts with * in single quotes")
 	var bad *url.Error
 	if errors.As(err, &bad) && bad.Op == "parse" {
 		// The parse error may also quote part of the password.
 		if at := strings.LastIndex(bad.URL, "@"); at >= 0 {
+			end, _, _ := strings.Cut(bad.URL[at:], "?")
 			text = strings.ReplaceAll(text, bad.Error(), fmt.Sprintf(
-				"the URL that ends in %q cannot be parsed: special characters in a password must be percent-encoded", bad.URL[at:]))
+				"the URL that ends in %q cannot be parsed: special characters in a password must be percent-encoded", end))
 		}
 	}
 	if text = URLs(text); text == err.Error() {

@@ -6,7 +6,9 @@ package redact
 import (
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"net/url"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -16,7 +18,12 @@ func TestURLs(t *testing.T) {
 	for text, want := range map[string]string{
 		"http://u:p@h/x": "http://u:xxxxx@h/x",
 		"url: 'https://u:a:b&c@d''e@h:1' # u:p@h":  "url: 'https://u:xxxxx@h:1' # u:p@h",
-		"http://:p@h http://u@h":                   "http://:xxxxx@h http://u@h",
+		"http://:p@h http://u@h":                   "http://:xxxxx@h http://xxxxx@h",
+		"https://t:@h socks5://t@h ssh://git@h":    "https://xxxxx@h socks5://xxxxx@h ssh://git@h",
+		`Post "http://h?db=a&p=b<c&apiKey=d": EOF`: `Post "http://h?db=a&p=xxxxx&apiKey=xxxxx": EOF`,
+		"url: 'http://h?token=a''b'\nkey: c":       "url: 'http://h?token=xxxxx'\nkey: c",
+		"http://h?target=http%3A%2F%2Fu%3Ap%40h":   "http://h?target=xxxxx",
+		"http://h?module=m&target=a%3A1&key=":      "http://h?module=m&target=a%3A1&key=",
 		"http://h:9090/x?mail=a@b http://[::1]:90": "http://h:9090/x?mail=a@b http://[::1]:90",
 		"- http://h:9090\n- a@b":                   "- http://h:9090\n- a@b",
 	} {
@@ -42,4 +49,35 @@ func TestError(t *testing.T) {
 		require.NotContains(t, err.Error(), "word@")
 		require.NotContains(t, err.Error(), "%z")
 	}
+}
+
+func TestYAML(t *testing.T) {
+	const format = `- oauth2:
+    endpoint_params:
+      audience: a
+      custom: %s
+    token_url: t
+- params:
+    api_key:%s
+    module:
+    - m
+  labels:
+    __param_token: %s
+    token: t
+`
+	require.Equal(t, fmt.Sprintf(format, "<secret>", " [<secret>]", "<secret>"),
+		YAML(fmt.Sprintf(format, "|\n        a\n\n        b: c", "\n    - a\n    - b", "a\n      b")))
+}
+
+func TestTargets(t *testing.T) {
+	require.JSONEq(t, `{"__param_key":"xxxxx","__param_module":"m"}`, string(Targets([]byte(`{"__param_key":"a\"b","__param_module":"m"}`))))
+}
+
+func TestLogger(t *testing.T) {
+	var log strings.Builder
+	u := &url.URL{Scheme: "http", Host: "h", RawQuery: "p=hush"}
+	Logger(slog.New(slog.NewJSONHandler(&log, nil))).With("url", u).WithGroup("g").
+		Info(u.String(), slog.Group("in", "err", fmt.Errorf("get %q", u)), "text", u.String(), "n", 1)
+	require.Equal(t, 4, strings.Count(log.String(), "p=xxxxx"))
+	require.Contains(t, log.String(), `"n":1`)
 }
