@@ -20,11 +20,14 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/rules"
+	"go.yaml.in/yaml/v2"
 
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/expiry"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
+	"github.com/deucaliondb/deucalion/internal/util/yamlfile"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -86,7 +89,7 @@ func (l configLoader) load() (_ *configuration, err error) {
 	if path == "" {
 		c.file, err = l.defaults.Load("", l.logger)
 	} else {
-		c.file, err = l.defaults.LoadFile(path, l.logger)
+		c.file, err = l.loadFile(path)
 	}
 	if err != nil {
 		return nil, err
@@ -117,12 +120,31 @@ func (l configLoader) load() (_ *configuration, err error) {
 	return c, err
 }
 
-// checksum returns the checksum of the configuration file and the files that it refers to, which is
-// "" if they cannot be read, followed by that of the retention policy file.
+// loadFile parses the configuration file itself.
+func (l configLoader) loadFile(path string) (*config.Config, error) {
+	file, err := l.defaults.LoadFile(path, l.logger)
+	text, _ := os.ReadFile(path) // The text is only used for hints.
+	if err != nil {
+		return nil, yamlfile.Explain(text, err)
+	}
+	var written struct {
+		Storage struct {
+			TSDB struct{ Retention struct{ Time string } }
+		}
+	}
+	_ = yaml.Unmarshal(text, &written)
+	if warning := expiry.MonthsWarning(written.Storage.TSDB.Retention.Time); warning != "" {
+		l.logger.Warn("The retention may be shorter than intended", "setting", "storage.tsdb.retention.time", "reason", warning)
+	}
+	return file, nil
+}
+
+// checksum returns the checksum of the configuration file and the files that it refers to, followed
+// by that of the retention policy file.
 func (l configLoader) checksum() string {
 	s, err := config.GenerateChecksum(l.file.Path)
 	if err != nil {
-		l.logger.Error("Failed to compute the checksum of the configuration files", "err", err)
+		s = err.Error() // This counts as a change, and the reload reports the cause.
 	}
 	return s + l.policy.checksum()
 }

@@ -168,3 +168,21 @@ func TestTooLongExternalLabels(t *testing.T) {
 		require.ErrorContains(t, err, want)
 	}
 }
+
+func TestConfigFileHints(t *testing.T) {
+	load := func(text string) (string, error) {
+		var log strings.Builder
+		path := filepath.Join(t.TempDir(), "c.yml")
+		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
+		_, err := New(Config{File: FileConfig{Path: path, AutoReload: true}, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		return log.String(), err
+	}
+	for written, warns := range map[string]bool{"120m": true, "2h": false} {
+		log, err := load("storage: {tsdb: {retention: {time: " + written + "}}}")
+		require.NoError(t, err)
+		require.Equal(t, warns, strings.Contains(log, "if you meant months"), log)
+	}
+	log, err := load("remote_write:\n- basic_auth:\n    password: *hush")
+	require.ErrorContains(t, err, "in single quotes (line 3)")
+	require.NotContains(t, log+err.Error(), "hush")
+}

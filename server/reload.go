@@ -132,7 +132,7 @@ func checked(check func(*config.Config) error, apply applyFunc) func(_, _ *confi
 func (r *reloader) applyInitial() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.applyLocked(r.current.Load(), nil)
+	return r.applyLocked(r.current.Load(), nil, nil)
 }
 
 // reload loads and applies the roles file and the configuration file. Either the whole
@@ -142,16 +142,16 @@ func (r *reloader) applyInitial() error {
 // configuration must not delay the revocation of a role.
 func (r *reloader) reload() error {
 	if err := r.reloadRoles(); err != nil {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		return r.failLocked(fmt.Errorf("the configuration was not reloaded: %w", err))
+		return r.fail(fmt.Errorf("the configuration was not reloaded: %w", err))
 	}
-	return r.reloadConfig()
+	return r.reloadConfig(nil)
 }
 
-func (r *reloader) reloadConfig() error {
+// reloadConfig reloads all files but the roles file. unchanged, unless it is nil, is called after the
+// last file has been read. If it reports false, nothing is applied and the error is errUnstable.
+func (r *reloader) reloadConfig(unchanged func() bool) error {
 	r.mu.Lock()
-	err := r.reloadLocked()
+	err := r.reloadLocked(unchanged)
 	r.mu.Unlock()
 	if err != nil {
 		return err
@@ -159,17 +159,26 @@ func (r *reloader) reloadConfig() error {
 	return r.publishSettings()
 }
 
-func (r *reloader) reloadLocked() error {
+func (r *reloader) reloadLocked(unchanged func() bool) error {
 	r.logger.Info("Loading configuration file", "filename", r.loader.file.Path)
 	c, err := r.loader.load()
 	if err != nil {
 		return r.failLocked(fmt.Errorf("couldn't load configuration (--config.file=%q): %w", r.loader.file.Path, err))
 	}
-	if err := r.applyLocked(c, r.current.Load()); err != nil {
+	switch err := r.applyLocked(c, r.current.Load(), unchanged); {
+	case errors.Is(err, errUnstable):
+		return err
+	case err != nil:
 		return r.failLocked(err)
 	}
 	r.notifications.DeleteNotification(notifications.ConfigurationUnsuccessful)
 	return nil
+}
+
+func (r *reloader) fail(err error) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.failLocked(err)
 }
 
 // failLocked records and logs that a reload has failed, and returns err.
@@ -184,10 +193,13 @@ func (r *reloader) failLocked(err error) error {
 // applyLocked replaces previous, which is nil at startup, with c. It validates c for all
 // subscribers, applies it to them, and only then publishes it, because the cluster acts on a
 // published retention at once and expired samples cannot be brought back.
-func (r *reloader) applyLocked(c, previous *configuration) error {
+func (r *reloader) applyLocked(c, previous *configuration, unchanged func() bool) error {
 	start := time.Now()
 	c = r.withClusterLabels(c)
 	steps, err := r.prepareLocked(c, previous)
+	if unchanged != nil && !unchanged() {
+		return errUnstable
+	}
 	if err == nil {
 		release := r.holdHashes()
 		defer release()
@@ -291,10 +303,10 @@ func (r *reloader) wait(ctx context.Context) error {
 // follows changes of the cluster's external labels. It returns when ctx is canceled.
 func (r *reloader) watch(ctx context.Context, requests <-chan struct{}) {
 	var files <-chan time.Time
+	auto := autoReloader{reloader: r, interval: max(r.loader.file.AutoReloadInterval, filePollInterval)}
 	if r.loader.file.AutoReload {
-		interval := max(r.loader.file.AutoReloadInterval, time.Second)
-		r.logger.Info("Automatic configuration file reloading enabled", "interval", interval)
-		files = time.Tick(interval)
+		r.logger.Info("Automatic configuration file reloading enabled", "interval", auto.interval)
+		files = time.After(auto.interval)
 	}
 	for {
 		select {
@@ -303,22 +315,17 @@ func (r *reloader) watch(ctx context.Context, requests <-chan struct{}) {
 		case <-requests:
 			_ = r.reload() // reload logs the error.
 		case <-files:
-			r.reloadIfChanged()
+			files = time.After(auto.poll())
 		case <-tick.Next(labelSyncInterval):
 			r.syncExternalLabels()
 		}
 	}
 }
 
-// reloadIfChanged reloads the configuration if the files have changed or cannot be read. It also
-// retries after a failed reload, because only a successful one resets the metric and the
-// notification.
-func (r *reloader) reloadIfChanged() {
+// outdated reports whether files with the given checksum need a reload. They always do after a
+// failed reload, because only a successful one resets the metric and the notification.
+func (r *reloader) outdated(sum string) bool {
 	r.mu.Lock()
-	changed := r.loader.checksum() != r.sum || !r.status.Load().ok
-	r.mu.Unlock()
-	if changed {
-		r.logger.Info("Configuration file change detected, reloading the configuration")
-		_ = r.reloadConfig() // reloadConfig logs the error.
-	}
+	defer r.mu.Unlock()
+	return sum != r.sum || !r.status.Load().ok
 }

@@ -55,37 +55,38 @@ func TestAutoReloadDetectsChanges(t *testing.T) {
 	write := func(text string) { require.NoError(t, os.WriteFile(file, []byte(text), 0o600)) }
 	write("global: {scrape_interval: 11s}")
 	r := newTestReloader(t, FileConfig{Path: file, AutoReload: true})
+	auto := &autoReloader{reloader: r, interval: time.Minute}
 	applied, applyErr := 0, error(nil)
 	r.subscribe("count", func(*config.Config) error { applied++; return applyErr })
 	write("global: {scrape_interval: 12s}") // The file changes during startup.
 	require.NoError(t, r.applyInitial())
 	require.Equal(t, 1, applied)
-	r.reloadIfChanged()
+	settle(auto)
 	require.Equal(t, 2, applied)
-	r.reloadIfChanged()
+	settle(auto)
 	require.Equal(t, 2, applied)
 
 	write("global: {scrape_interval: 13s}")
 	require.NoError(t, r.reload()) // as for SIGHUP or /-/reload
 	require.Equal(t, 3, applied)
-	r.reloadIfChanged()
+	settle(auto)
 	require.Equal(t, 3, applied, "the file has already been applied")
 
 	write("global: {scrape_interval: 14s}")
 	applyErr = fmt.Errorf("not now")
-	r.reloadIfChanged()
+	settle(auto)
 	require.Equal(t, 4, applied)
 	applyErr = nil
-	r.reloadIfChanged()
+	settle(auto)
 	require.Equal(t, 5, applied, "a failed reload is retried")
-	r.reloadIfChanged()
+	settle(auto)
 	require.Equal(t, 5, applied)
 
 	write("nonsense: [")
-	r.reloadIfChanged()
+	settle(auto)
 	require.False(t, r.status.Load().ok)
 	write("global: {scrape_interval: 14s}") // Restore the file that is in effect.
-	r.reloadIfChanged()
+	settle(auto)
 	require.True(t, r.status.Load().ok)
 	require.Equal(t, 6, applied)
 }

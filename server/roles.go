@@ -22,9 +22,6 @@ import (
 	"github.com/deucaliondb/deucalion/server/internal/httpserver"
 )
 
-// rolesPollInterval is the time between checks of the roles file for changes.
-const rolesPollInterval = time.Second
-
 // ErrRolesFile is wrapped by the error of New if WebConfig.RolesFile cannot be loaded.
 var ErrRolesFile = errors.New("invalid roles file")
 
@@ -41,9 +38,9 @@ type rolesFile struct {
 	lastSuccessful prometheus.Gauge
 	hashInfo       *prometheus.GaugeVec
 
-	mu     sync.Mutex // protects the fields below, and serializes reloads
-	loaded fileState  // the state at the last reload, successful or not
-	polled fileState  // the state at the last poll
+	mu        sync.Mutex // protects the fields below, and serializes reloads
+	loaded    fileState  // the state at the last reload, successful or not
+	stability stability[fileState]
 }
 
 // fileState is the result of reading a file, in comparable form.
@@ -119,16 +116,14 @@ func (f *rolesFile) reloadLocked(state fileState) error {
 	return err
 }
 
-// poll reloads the file if it has changed and is the same as at the previous poll. The first half
-// of a file that is being written can be valid, and would lock out the callers in the second half.
+// poll reloads the file if it has changed and is stable.
 func (f *rolesFile) poll() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	state := f.read()
-	if state != f.loaded && state == f.polled {
+	if f.stability.observe(state, rolesStablePolls) && state != f.loaded {
 		_ = f.reloadLocked(state) // reloadLocked logs the error.
 	}
-	f.polled = state
 }
 
 // start publishes the hash of the roles, and follows changes of the file until shutdown.
@@ -141,11 +136,11 @@ func (f *rolesFile) start(env node.Env, status attribute.FieldPublisher) {
 
 // watch polls the file until ctx is done.
 func (f *rolesFile) watch(ctx context.Context) {
-	for tick := time.Tick(rolesPollInterval); ; {
+	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick:
+		case <-time.After(filePollInterval): // A ticker can fire twice in a row after a stall.
 			f.poll()
 		}
 	}

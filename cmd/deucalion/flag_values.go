@@ -5,6 +5,7 @@ package main
 
 import (
 	"fmt"
+	"log/slog"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +16,8 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/deucaliondb/deucalion/cluster/capacity"
+	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
 
 // messageTypes is a repeatable flag that collects remote-write protobuf message names.
@@ -93,13 +96,35 @@ func (m *maxSeries) Set(s string) error {
 	return nil
 }
 
+// retentionTime is a duration that remembers how it was written.
+type retentionTime struct {
+	*model.Duration
+	written string
+}
+
+func (r *retentionTime) Set(s string) error {
+	r.written = s
+	return r.Duration.Set(s)
+}
+
+// warnAboutMonths logs a warning for each retention flag that was probably meant as months.
+func warnAboutMonths(app *kingpin.Application, logger *slog.Logger) {
+	for _, f := range app.Model().Flags {
+		if r, ok := f.Value.(*retentionTime); ok {
+			if warning := expiry.MonthsWarning(r.written); warning != "" {
+				logger.Warn("The retention may be shorter than intended", "flag", "--"+f.Name, "reason", warning)
+			}
+		}
+	}
+}
+
 // flagValues returns the value of each flag of app by name, except for kingpin's built-in flags.
 func flagValues(app *kingpin.Application) map[string]string {
 	boilerplate := kingpin.New("", "").Version("")
 	shown := map[string]string{}
 	for _, f := range app.Model().Flags {
 		if boilerplate.GetFlag(f.Name) == nil {
-			shown[f.Name] = f.Value.String()
+			shown[f.Name] = redact.URLs(f.Value.String())
 		}
 	}
 	return shown

@@ -64,6 +64,8 @@ func parseFlags(args []string, stdout, stderr io.Writer) (o *options, exit *int,
 	if err := o.check(); err != nil {
 		return nil, nil, err
 	}
+	o.log.Writer = stderr
+	warnAboutMonths(app, promslog.New(&o.log))
 	o.logLevel = o.log.Level.String()
 	o.server.Web.API.Write.DisableRemoteWrite = !o.remoteWriteReceiver
 	o.server.File.Optional = !o.configFileSet
@@ -128,7 +130,7 @@ func (o *options) storageFlags(app *kingpin.Application) {
 	app.Flag("storage.tsdb.path", "Base path for all data of this node.").
 		Default("data/").StringVar(&o.server.DataDir)
 	app.Flag("storage.tsdb.retention.time", "How long to retain samples in storage. If neither this flag nor \"storage.tsdb.retention.size\" is set, the retention time defaults to 15d. Units Supported: y, w, d, h, m, s, ms. Cluster-wide: samples are dropped once a majority of the voters would drop them.").
-		SetValue((*model.Duration)(&o.server.Storage.RetentionTime))
+		SetValue(&retentionTime{Duration: (*model.Duration)(&o.server.Storage.RetentionTime)})
 	app.Flag("storage.tsdb.retention.size", "Maximum number of bytes that can be stored for blocks. A unit is required, supported units: B, KB, MB, GB, TB, PB, EB. Ex: \"512MB\". Based on powers-of-2, so 1KB is 1024B. The oldest samples are dropped once a majority of the nodes exceeds the limit. Must be the same on all nodes.").
 		BytesVar((*units.Base2Bytes)(&o.server.Storage.RetentionSize))
 	app.Flag("storage.scrub-interval", "Interval at which all blocks on disk are verified against their checksums. 0 verifies them only after corruption is detected. A node that finds corruption restarts and repairs itself from the other nodes.").
@@ -142,7 +144,7 @@ func (o *options) storageFlags(app *kingpin.Application) {
 	app.Flag("objstore.config-file", "Path to a YAML file in the Thanos format that configures object storage for long-term storage of blocks. Supported types: S3, GCS, AZURE, FILESYSTEM. Must be set on all nodes.").
 		PlaceHolder("<file-path>").StringVar(&o.server.LongTerm.ConfigFile)
 	app.Flag("objstore.retention", "How long to retain blocks in object storage. 0 keeps them permanently. Units Supported: y, w, d, h, m, s, ms. Cluster-wide: blocks expire once a majority of the voters would expire them.").
-		Default("0s").SetValue((*model.Duration)(&o.server.LongTerm.Retention))
+		Default("0s").SetValue(&retentionTime{Duration: (*model.Duration)(&o.server.LongTerm.Retention)})
 	app.Flag("objstore.cache-size", "Maximum size of the on-disk cache for object storage queries, which serve samples older than the local retention. 0 disables queries against object storage. Units Supported: B, KB, MB, GB, TB, PB, EB.").
 		Default("10GiB").BytesVar((*units.Base2Bytes)(&o.server.LongTerm.CacheBytes))
 	app.Flag("storage.remote.read-sample-limit", "Maximum overall number of samples to return via the remote read interface, in a single query. 0 means no limit. This limit is ignored for streamed response types.").

@@ -164,3 +164,15 @@ func TestFlagsFillServerConfig(t *testing.T) {
 	require.False(t, o.server.File.Optional, "a file that is named explicitly must exist")
 	require.False(t, o.server.Cluster.ScaleMinFree)
 }
+
+func TestRetentionFlagsWarnAboutMonths(t *testing.T) {
+	for _, flag := range []string{"storage.tsdb.retention.time", "objstore.retention"} {
+		for written, warns := range map[string]bool{"120m": true, "2h": false} {
+			var log strings.Builder
+			o, _, err := parseFlags([]string{"--objstore.config-file=b.yml", "--" + flag + "=" + written}, &log, &log)
+			require.NoError(t, err)
+			require.Equal(t, "2h", o.server.Web.API.Status.Flags[flag])
+			require.Equal(t, warns, strings.Contains(log.String(), "if you meant months, write 10y"), flag)
+		}
+	}
+}
