@@ -763,7 +763,7 @@
                 - {name: rule_groups, in: query, required: false, schema: {type: boolean}, description: Whether to add the stored rule groups as data.rule_groups.}
             responses:
                 "403": {description: Roles are configured and the caller lacks the role backup.}
-                "200": {description: 'data lists the two-hour partitions, and the log index at which the list was made.'}
+                "200": {description: 'data lists the two-hour partitions, and the log index at which the list was made. data.retention has the cutoff in milliseconds, bucket and bucket_retention_ns.'}
     /admin/tsdb/export:
         get:
             tags: [admin]
@@ -773,7 +773,9 @@
             parameters:
                 - {name: start, in: query, required: true, schema: {type: string}, description: Start of the time range.}
                 - {name: end, in: query, required: true, schema: {type: string}, description: 'End of the time range, exclusive.'}
+                - {name: long_term, in: query, required: false, schema: {type: boolean}, description: Whether to include the samples in long-term storage.}
             responses:
+                "503": {description: Long-term storage cannot be read. Retry later.}
                 "403": {description: Roles are configured and the caller lacks the role backup.}
                 "200": {description: A tar archive of the block., content: {application/x-tar: {schema: {type: string, format: binary}}}}
                 "204": {description: The time range has no samples.}

@@ -106,6 +106,9 @@ func (l configLoader) load() (_ *configuration, err error) {
 	if c.policy, err = l.policy.load(c.retentionTime()); err != nil {
 		return nil, err
 	}
+	for _, warning := range c.policy.warnings {
+		l.logger.Warn("The retention may be shorter than intended", "file", l.policy.path, "reason", warning)
+	}
 	warnIgnored(c.file, l.logger)
 	if c.file.Runtime.LogLevel == noLevel {
 		c.file.Runtime.LogLevel = "info" // This is Prometheus's default, and the API shows it.

@@ -192,7 +192,7 @@ func (r *reloader) failLocked(err error) error {
 
 // applyLocked replaces previous, which is nil at startup, with c. It validates c for all
 // subscribers, applies it to them, and only then publishes it, because the cluster acts on a
-// published retention at once and expired samples cannot be brought back.
+// published retention at once and dropped samples cannot be brought back.
 func (r *reloader) applyLocked(c, previous *configuration, unchanged func() bool) error {
 	start := time.Now()
 	c = r.withClusterLabels(c)

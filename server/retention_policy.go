@@ -24,6 +24,8 @@ type policyFile struct {
 	policy expiry.Policy
 	// vote is the node's cluster.Retention.Policy.
 	vote string
+	// warnings describe valid rules that are probably mistakes.
+	warnings []string
 }
 
 // policyLoader reads the retention policy file.
@@ -49,7 +51,7 @@ func (l policyLoader) load(local time.Duration) (f policyFile, err error) {
 	} else {
 		f.policy = f.policy.WithBucketDefault(local, l.longTerm.Retention)
 	}
-	f.vote = cmp.Or(f.policy.Hash(), expiry.NoRules)
+	f.vote, f.warnings = cmp.Or(f.policy.Hash(), expiry.NoRules), expiry.Warnings(text)
 	return f, nil
 }
 

@@ -59,14 +59,20 @@ type Gap struct {
 	// other block has. If it is false, the block could not be examined, and Range may be an
 	// estimate.
 	Disputed bool `json:"disputed,omitempty"`
+	// Cause says why the block could not be examined. Earlier releases leave it empty.
+	Cause string `json:"cause,omitempty"`
 }
 
 // Warning returns the warning for a query that overlaps the gap.
 func (g Gap) Warning() string {
-	if g.Disputed {
-		return "block " + g.ULID.String() + " in object storage is left out: an earlier version marked it for deletion, but no other block has all its samples; see `deucalion bucket ls`"
+	cause := g.Cause
+	switch {
+	case g.Disputed:
+		cause = "an earlier version marked it for deletion, but no other block has all its samples"
+	case cause == "":
+		cause = "it has an invalid meta.json or could not be examined yet"
 	}
-	return "block " + g.ULID.String() + " in object storage is left out: it has an invalid meta.json or could not be examined yet; see `deucalion bucket ls`"
+	return "block " + g.ULID.String() + " in object storage is left out: " + cause + "; see `deucalion bucket ls`"
 }
 
 // Review is an operator's decision on the deletes that were inherited from earlier clusters.

@@ -46,7 +46,7 @@ func (l *leader) sweep(term context.Context, c catalog.Catalog) (more bool, fail
 		case err != nil:
 			failed = fmt.Errorf("block %s: %w", id, err)
 			l.failedAt[id] = time.Now()
-			l.delay(key, retryInterval)
+			l.delay(key, retryDelay(err))
 		case wait > 0:
 			l.delay(key, min(wait, probeInterval))
 		default:

@@ -24,7 +24,8 @@ const probeConcurrency = 32
 type observation struct {
 	at time.Time
 	// err is set if a request failed. The other fields are then incomplete.
-	err error
+	err    error
+	denied bool // err is a denial of access.
 	// backoff is how long after a failed request the block is examined again.
 	backoff time.Duration
 	// meta is nil if meta.json is missing or invalid. If it is invalid, badMeta holds the reason.
@@ -43,6 +44,22 @@ func (o *observation) conclusive() bool { return o != nil && o.err == nil }
 
 // marked reports whether the block has a valid deletion mark.
 func (o *observation) marked() bool { return o.mark != nil && o.mark.Valid() }
+
+// gapCause returns the catalog.Gap.Cause of an excluded block. It does not quote the error, which is
+// long, differs between requests, and is not meant for every reader.
+func (o *observation) gapCause() string {
+	switch {
+	case o.badMeta != nil:
+		return "it has an invalid meta.json"
+	case isArchived(o.err):
+		return "it is in an archive tier"
+	case o.denied:
+		return "access to it is denied"
+	case o.err != nil:
+		return "a request for it has failed"
+	}
+	return "it could not be examined yet"
+}
 
 func (o *observation) health() catalog.Health {
 	switch {
@@ -72,6 +89,7 @@ func (p prober) probeAll(ctx context.Context, ids []ulid.ULID) map[ulid.ULID]*ob
 		found[id] = o
 		work.Go(func() error {
 			o.err = p.probe(ctx, id, o)
+			o.denied = o.err != nil && p.store.IsAccessDeniedErr(o.err)
 			return nil
 		})
 	}

@@ -181,8 +181,12 @@ func gapOf(b catalog.Block) catalog.Gap {
 
 // recordExcluded stores the blocks that are excluded from queries in the state, and logs new ones.
 func (r *review) recordExcluded(gaps []catalog.Gap, redundant []ulid.ULID, extra []string) {
-	for _, g := range gaps {
-		if o := r.seen[g.ULID]; o.badMeta != nil && !slices.Contains(r.state.Gaps, g) {
+	for i, g := range gaps {
+		o := r.seen[g.ULID]
+		if !g.Disputed {
+			gaps[i].Cause = o.gapCause()
+		}
+		if o.badMeta != nil && !slices.Contains(r.state.Gaps, gaps[i]) {
 			r.logger.Error("A block in object storage is excluded from queries because its meta.json is invalid",
 				"block", g.ULID, "err", o.badMeta)
 		}

@@ -46,8 +46,11 @@ func (p *process) newAPI() http.Handler {
 	c := api.Config{
 		FSM: p.fsm, Cluster: p.cluster, Source: p.longTerm.Queryable, Exact: p.longTerm.Exact, Oldest: p.longTerm.MinTime,
 		Budget: budget, Parser: parser.NewParser(parser.Options{}), Scraping: &scrape.Manager{}, Ruler: p.rules,
-		PrometheusConfig: func() config.Config { return config.DefaultConfig }, Features: features.NewRegistry(),
-		Site: api.SiteOptions{ExternalURL: apiURL, CORSOrigin: relabel.MustNewRegexp(".*").Regexp},
+		PrometheusConfig: func() config.Config {
+			return config.Config{GlobalConfig: config.GlobalConfig{ExternalLabels: p.externalLabels()}}
+		},
+		Features: features.NewRegistry(),
+		Site:     api.SiteOptions{ExternalURL: apiURL, CORSOrigin: relabel.MustNewRegexp(".*").Regexp},
 		Status: api.StatusOptions{
 			BuildInfo: &v1.PrometheusVersion{}, Notifications: notifications.NewNotifications(1, registry),
 			Retention:  func() string { return commonmodel.Duration(p.retentionVote().Time).String() },

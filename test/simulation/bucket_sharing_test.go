@@ -91,7 +91,7 @@ func TestBucketArchivedBlocks(t *testing.T) {
 		require.EqualValues(w, 1, w.bucket.listings.Load())
 		require.EqualValues(w, 2, w.gauge("deucalion_ship_missing_blocks"), "the expired block does not count")
 		got, err := w.query(refunds)
-		require.ErrorContains(w, err, unknown.String())
+		require.ErrorContains(w, err, unknown.String()+" in object storage is left out: it is in an archive tier")
 		require.Equal(w, recent, got)
 
 		w.bucket.archived.Clear()

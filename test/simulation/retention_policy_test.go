@@ -306,7 +306,7 @@ func TestBucketRetentionPolicy(t *testing.T) {
 		// No block is rewritten twice, and a new leader need not examine the blocks again.
 		before := w.catalog().Blocks
 		require.True(w, slices.ContainsFunc(before, func(b catalog.Block) bool { return b.RuleStamp != 0 }))
-		w.restart(day/2)
+		w.restart(day / 2)
 		require.Equal(w, before, w.catalog().Blocks)
 
 		// Nodes that have lost the flag do not expire the blocks that the long rule keeps.
