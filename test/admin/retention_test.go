@@ -19,7 +19,6 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/preview"
 	"github.com/deucaliondb/deucalion/test/admin/fill"
 	"github.com/deucaliondb/deucalion/test/client"
 	"github.com/deucaliondb/deucalion/test/harness"

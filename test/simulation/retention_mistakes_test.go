@@ -157,6 +157,7 @@ func (r *mistakeRun) revertUnderSizeLimit(int) {
 	r.w.retentionSize = smallest * 9 / 10
 	r.w.restart(0)
 	require.True(r.w, kv.LastPurge.Exists(r.node().fsm), "the size limit had no effect")
+	r.w.Logf("size limit %d, blocks %d, hidden samples %v", r.w.retentionSize, r.node().fsm.Storage().BlocksSize(), r.w.gauge("deucalion_retention_hidden_samples"))
 	r.check("a size limit")
 	r.w.retentionSize = 0
 	r.w.restart(0)
