@@ -148,6 +148,7 @@ func (r *mistakeRun) revertInTime(round int) {
 
 func (r *mistakeRun) revertUnderSizeLimit(int) {
 	r.backUp()
+	r.cleanTombstones() // This flushes the memtables, so that the limit is a share of all samples.
 	r.load(sweepingMistake)
 	require.Positive(r.w, r.w.gauge("deucalion_retention_hidden_samples"))
 	smallest := int64(math.MaxInt64)
@@ -173,15 +174,19 @@ func (r *mistakeRun) revertTooLate(int) {
 	if r.rng.IntN(2) == 0 {
 		r.w.restart(expiry.GracePeriod)
 	} else {
-		_, err := r.node().cluster.Propose(r.w.Context(), entry.EncodeClean("end"))
-		require.NoError(r.w, err)
-		time.Sleep(time.Minute)
+		r.cleanTombstones()
 	}
 	require.Nil(r.w, r.node().longTerm.HiddenSamples())
 	r.load(intendedPolicy)
 	r.restore()
 	r.advance(0)
 	r.check("a restore after the grace period")
+}
+
+func (r *mistakeRun) cleanTombstones() {
+	_, err := r.node().cluster.Propose(r.w.Context(), entry.EncodeClean(time.Now().String()))
+	require.NoError(r.w, err)
+	time.Sleep(time.Minute)
 }
 
 func (r *mistakeRun) backUp() {
