@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/internal/preview"
 )
 
@@ -77,9 +78,16 @@ func (a *API) retentionStatus(w http.ResponseWriter, _ *http.Request) {
 	case a.cfg.Retention.NoQuorum != nil && a.cfg.Retention.NoQuorum():
 		s.Warnings = append(s.Warnings, fmt.Sprintf("the policy is paused because there is no quorum: node %s cannot reach a majority of the voters; "+
 			"it resumes once the quorum is restored, and `deucalion peers` shows which nodes are unreachable", a.id))
+	case a.cfg.FSM.Storage().LowDisk():
+		s.Warnings = append(s.Warnings, fmt.Sprintf("the policy is paused, and node %s is low on disk space; "+
+			"another policy takes effect once a majority of the nodes has it and has enough space to write to the log", a.id))
 	default:
 		s.Warnings = append(s.Warnings, "the policy is paused because no majority of the nodes has it, so old samples may fill the disks; "+
 			`give all nodes the same --storage.retention.policy-file, with "rules: []" to remove the policy`)
+	}
+	if before, found, _ := kv.PurgedBefore.Get(a.cfg.FSM); found && state.Grace != nil {
+		s.Warnings = append(s.Warnings, fmt.Sprintf("the nodes were short of space, and have already removed the expired samples before %s; "+
+			"only a bucket or a backup can return those", time.UnixMilli(before).UTC().Format(time.RFC3339)))
 	}
 	switch {
 	case s.NodePolicy == s.Policy:

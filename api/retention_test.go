@@ -48,6 +48,8 @@ func TestRetentionStatusNamesTheCauseOfAPause(t *testing.T) {
 		c.Retention.Paused, c.Retention.NoQuorum = func() bool { return true }, func() bool { return noQuorum }
 	})
 	require.Contains(t, i.get("/api/v1/status/retention").text, "the same --storage.retention.policy-file")
+	i.FSM.Storage().SetLowDisk(true)
+	require.Contains(t, i.get("/api/v1/status/retention").text, "low on disk space")
 	noQuorum = true
 	text := i.get("/api/v1/status/retention").text
 	require.Contains(t, text, "there is no quorum")

@@ -19,7 +19,9 @@ import (
 const (
 	// purgeSteps is the number of steps in which a shortage of space removes hidden samples, oldest
 	// first. A node at its size limit exceeds it at every flush, and that must not cost all of them.
-	purgeSteps = 32
+	// Low disks reject writes, so they take fewer steps.
+	purgeSteps        = 32
+	lowDiskPurgeSteps = 4
 	// purgeWait is how long the size limit waits for the nodes to rewrite their blocks, and
 	// lowDiskPurgeWait is the same while the cluster rejects writes.
 	purgeWait        = time.Hour
@@ -91,7 +93,11 @@ func (rc *controller) nextPurge(last uint64, bySize int64, low bool, u uploads) 
 	if from >= end {
 		return 0, false
 	}
-	step := max(from+max((end-oldest)/purgeSteps, purgeSlack), bySize)
+	steps := int64(purgeSteps)
+	if low {
+		steps = lowDiskPurgeSteps
+	}
+	step := max(from+max((end-oldest)/steps, purgeSlack), bySize)
 	urgent := low && bySize != storage.NoTime
 	if s.Grace == nil || urgent || step+purgeSlack > end {
 		return end, true

@@ -104,7 +104,7 @@ func printRestoreResult(w io.Writer, p backup.Plan, r backup.Result, until time.
 		for _, b := range r.Unchecked {
 			from, to = min(from, b.MinTime), max(to, b.MaxTime)
 		}
-		fmt.Fprintf(&except, "not checked: %d blocks of long-term storage from %s to %s, which the backup only refers to; "+
+		fmt.Fprintf(&except, "possibly missing: %d blocks of long-term storage from %s to %s, which the backup only refers to; "+
 			"they are in another location, or have since been compacted, rewritten or removed\n", len(r.Unchecked), formatTime(from), formatTime(to))
 	}
 	if except.Len() == 0 {

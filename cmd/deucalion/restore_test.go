@@ -26,7 +26,7 @@ func TestRestoreSummaryNamesExceptions(t *testing.T) {
 		"every sample of the source.":          {},
 		"retention: samples before 1970-01-02": {ExpiredBefore: time.Unix(86400, 0)},
 		"series: samples before 1970-01-02":    {Policy: expiry.Policy{{Cutoff: 86400_000}}},
-		"not checked: 1 blocks":                {Unchecked: []backup.Block{{}}},
+		"possibly missing: 1 blocks":           {Unchecked: []backup.Block{{}}},
 	} {
 		var out strings.Builder
 		printRestoreResult(&out, backup.Plan{}, r, time.Time{})

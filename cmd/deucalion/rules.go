@@ -128,6 +128,10 @@ func (c *ruleComparison) checkDirectory() error {
 			"or pass --force to delete the %d stored groups", *c.dir, c.have[0].Namespace, len(c.have))
 	}
 	for _, id := range c.change.Delete {
+		if file := c.contents.Misnamed(id.Namespace); file != "" {
+			return fmt.Errorf("the stored namespace %q has no file, because %s is ignored; rename or remove that file, "+
+				"or pass --force to delete %d stored groups", id.Namespace, file, len(c.change.Delete))
+		}
 		if dir := c.contents.Emptied(id.Namespace); dir != "" {
 			return fmt.Errorf("%s has no rule files, and the stored namespace %q has no file; check for a missing mount or submodule, "+
 				"or else remove that directory or pass --force to delete %d stored groups", filepath.Join(*c.dir, dir), id.Namespace, len(c.change.Delete))

@@ -19,6 +19,9 @@ import (
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
+// typicalSampleBytes stands in for the size of a sample that is not compressed yet.
+const typicalSampleBytes = 2
+
 // eachSeries calls visit for the series of a source to which one of the deletes applies.
 func eachSeries(ctx context.Context, s *view.Source, dels []storage.Deletion, visit func(series) error) error {
 	if len(dels) == 0 {
@@ -106,6 +109,9 @@ func (z *sizer) measure(ctx context.Context, s series, from, to int64) (x extent
 			} else if samples == 0 {
 				continue
 			}
+		}
+		if size == 0 {
+			bytes = samples * typicalSampleBytes
 		}
 		if !x.found {
 			x.found, x.oldest = true, first

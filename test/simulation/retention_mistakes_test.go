@@ -20,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/backup"
 	apiclient "github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/internal/expiry"
 	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/internal/rulegroups"
@@ -87,7 +88,9 @@ func (w *world) runMistakes(withBucket bool) {
 	r.backUp()
 	for _, b := range slices.Compact([]*flakyBucket{newFlakyBucket(w.rng(5, 1)), nil, original}) {
 		r.newCluster(1, b)
-		r.restore()
+		if r.restore(); b != nil && b == original {
+			w.adopt(ship.AdoptRequest{}) // Queries warn until the inherited deletes are confirmed.
+		}
 		r.check(fmt.Sprintf("a restore into a new cluster (bucket: %t, the same: %t)", b != nil, b == original))
 		groups, err := rulegroups.List(r.node().fsm, "")
 		require.NoError(w, err)

@@ -35,7 +35,8 @@ type Contents struct {
 	// Ignored lists the files that have none of the Extensions.
 	Ignored []string
 
-	ruleless []subdirectory
+	ruleless     []subdirectory
+	ignoredNames []string // The paths of Ignored within the top directory.
 }
 
 // subdirectory is a directory without a rule file at any depth.
@@ -60,6 +61,17 @@ func (c *Contents) Emptied(namespace string) (dir string) {
 		}
 	}
 	return dir
+}
+
+// Misnamed returns the ignored file that would hold a namespace if it had another extension, such as
+// "team.yml.txt", or "" if there is none or the namespace has a file.
+func (c *Contents) Misnamed(namespace string) string {
+	for i, name := range c.ignoredNames {
+		if c.Files[namespace] == "" && strings.HasPrefix(name+".", namespace+".") {
+			return c.Ignored[i]
+		}
+	}
+	return ""
 }
 
 // Read reads and validates the rule files in dir and its subdirectories. The namespace of a file is
@@ -107,7 +119,7 @@ func (r *reader) readDir(dir, relative string, parents []os.FileInfo) error {
 		case info.IsDir():
 			err = r.readDir(file, name, append(parents, info))
 		case !slices.Contains(Extensions, strings.ToLower(path.Ext(name))):
-			r.Ignored = append(r.Ignored, file)
+			r.Ignored, r.ignoredNames = append(r.Ignored, file), append(r.ignoredNames, name)
 		case !info.Mode().IsRegular() || info.Size() > rulegroups.MaxTotalBytes:
 			err = fmt.Errorf("%s: not a regular file of at most %d bytes", file, rulegroups.MaxTotalBytes)
 		default:

@@ -141,3 +141,14 @@ func TestEmptied(t *testing.T) {
 	require.Equal(t, "mount", got.Emptied("own"))
 	require.Empty(t, got.Emptied("team/a"))
 }
+
+func TestMisnamedFile(t *testing.T) {
+	dir := t.TempDir()
+	for _, name := range []string{"team.yml.txt", "kept.yml", "kept.yml.orig"} {
+		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte("groups: []"), 0o666))
+	}
+	c, err := Read(dir)
+	require.NoError(t, err)
+	require.Equal(t, filepath.Join(dir, "team.yml.txt"), c.Misnamed("team"))
+	require.Empty(t, c.Misnamed("kept")+c.Misnamed("tea"))
+}
