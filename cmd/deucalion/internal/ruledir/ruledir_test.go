@@ -147,7 +147,7 @@ func TestMisnamedFile(t *testing.T) {
 	for _, name := range []string{"team.yml.txt", "kept.yml", "kept.yml.orig"} {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte("groups: []"), 0o666))
 	}
-	c, err := Read(dir)
+	c, err := ruledir.Read(dir)
 	require.NoError(t, err)
 	require.Equal(t, filepath.Join(dir, "team.yml.txt"), c.Misnamed("team"))
 	require.Empty(t, c.Misnamed("kept")+c.Misnamed("tea"))
