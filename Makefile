@@ -5,8 +5,11 @@
 
 # All targets compile with the same flags, so that they share the build cache.
 # CGO_ENABLED=0 produces static binaries, which run on any Linux distribution.
+# disable_grpc_modules omits the xDS packages of Google Cloud Storage, which is accessed over HTTP.
+# A -tags option replaces the one in GOFLAGS, so each must repeat TAGS.
 GO          ?= go
-GOFLAGS     += -buildvcs=false -trimpath
+TAGS        := disable_grpc_modules
+GOFLAGS     += -buildvcs=false -trimpath -tags=$(TAGS)
 CGO_ENABLED ?= 0
 export GOFLAGS CGO_ENABLED
 
@@ -40,7 +43,7 @@ SENSITIVE := ./test/sidebyside ./test/scrape ./test/pairs ./test/starts
 RACE_CORE := ./api/remotewrite ./api/federate ./monitor/island ./history/cold ./history/pages ./storage/mem ./storage/blocks \
              $(addprefix ./cluster/,gossip machine raftlog wire)
 # Simulated time accesses a variable of the Go runtime; see test/simulation/clock_test.go.
-SIMULATION := simulation,remove_all_sd -ldflags=-checklinkname=0
+SIMULATION := $(TAGS),simulation,remove_all_sd -ldflags=-checklinkname=0
 SIMULATION_TESTS := ^(TestLives|TestOutages|TestStall.*|TestGrayFailures|TestStoredRules|TestDisksGoBack|TestHistory|TestOwnership|TestRetention.*|TestRollingUpgrade|TestRollout|TestRemoteWrite.*|TestBucket.*|TestPatience.*)$$
 # The property tests create thousands of small files that need no durability, so use tmpfs.
 UNITTMP := $(shell [ -w /dev/shm ] && echo /dev/shm || echo /tmp)
@@ -71,14 +74,17 @@ NODE := $(shell node -e 'const [a, b] = process.versions.node.split(".").map(Num
 BUILT_PAGE := $(if $(NODE),$(PAGE))
 
 .DEFAULT_GOAL := help
-.PHONY: help build run cluster check format test test-all explore tidy compatibility long processes precompile race race-core race-nodes overload fuzz lint bench bench-failover bench-catchup bench-history e2e faults kill crash alerts simulation plants sidebyside pairs dedup-model differential memory recovery twin image image-root release release-test upgrade chart operator root-test page-test clean
+.PHONY: help server build run cluster check format test test-all explore tidy compatibility long processes precompile race race-core race-nodes overload fuzz lint bench bench-failover bench-catchup bench-history e2e faults kill crash alerts simulation plants sidebyside pairs dedup-model differential memory recovery twin image image-root release release-test upgrade chart operator root-test page-test clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z][a-z0-9-]*:.*## /{printf "%-14s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
 
-build: $(BUILT_PAGE) ## build the static binaries bin/deucalion and bin/deucalion-bench
+server: $(BUILT_PAGE) ## build the static binary bin/deucalion
 	$(if $(NODE),,@echo "Node.js 20.19 or newer was not found; building without the web UI.")
-	$(GO) build -ldflags '$(LDFLAGS)' -o bin/ ./cmd/...
+	$(GO) build -ldflags '$(LDFLAGS)' -o bin/ ./cmd/deucalion
+
+build: server ## also build bin/deucalion-bench
+	$(GO) build -ldflags '$(LDFLAGS)' -o bin/ ./cmd/deucalion-bench
 
 $(PAGE): $(shell find ui -path ui/node_modules -prune -o -path ui/embedded -prune -o -type f -print)
 	cd ui && npm ci --no-audit --no-fund && npm run build
@@ -112,14 +118,14 @@ release: $(PAGE) ## build the release artifacts of VERSION for PLATFORMS in dist
 release-test: $(BUILT_PAGE) ## build the Debian package twice, install it, query the node and uninstall it; Debian only
 	test/scripts/release.sh '$(RELEASE)'
 
-run: build ## run one node on :9090 with its data in data/
+run: server ## run one node on :9090 with its data in data/
 	bin/deucalion --storage.tsdb.path=data
 
-cluster: build ## run three nodes on loopback ports 9090, 9092 and 9094 with data and logs in .cluster/; Ctrl-C stops them
+cluster: server ## run three nodes on loopback ports 9090, 9092 and 9094 with data and logs in .cluster/; Ctrl-C stops them
 	deploy/cluster.sh bin/deucalion .cluster
 
 check: format ## check formatting and run the unit tests; 3 minutes on two cores
-	TMPDIR=$(UNITTMP) $(GO) test -short -tags remove_all_sd -timeout 10m $(PARALLEL) $$($(UNIT)) ./test/layout ./test/docs
+	TMPDIR=$(UNITTMP) $(GO) test -short -tags $(TAGS),remove_all_sd -timeout 10m $(PARALLEL) $$($(UNIT)) ./test/layout ./test/docs
 
 test: check ## run "check" and the essential process-level tests; under 10 minutes on two cores
 	$(GO) test -short -timeout 10m -p 1 -count 1 $(ESSENTIAL) # The test cache cannot see changes to the binary.
@@ -140,13 +146,13 @@ tidy: ## check that go.mod and go.sum of every module are tidy
 
 compatibility: ## check that the released Go API, flags, routes, metrics, alerts and JSON fields are still there
 	test/scripts/apidiff.sh $(RELEASES)
-	$(GO) test -tags remove_all_sd -timeout 10m -count 1 -run '^TestSurface$$' ./test/upgrade
+	$(GO) test -tags $(TAGS),remove_all_sd -timeout 10m -count 1 -run '^TestSurface$$' ./test/upgrade
 
 long: ## run the full versions of the tests that "make test" shortens, except those of "make twin"
 	TMPDIR=$(UNITTMP) $(GO) test -timeout 25m $(PARALLEL) -run "^($$($(SHORTENED) | paste -sd '|'))$$" ./cluster ./cluster/raftlog ./cmd/deucalion ./server
 
 processes: ## run the process-level tests that "make test" omits; SHORT=-short shortens them; ALSO adds packages
-	$(GO) test $(SHORT) $(if $(filter %/e2e,$(ALSO)),-tags e2e) -timeout 25m -p 2 -count 1 $(ALSO) \
+	$(GO) test $(SHORT) -tags $(TAGS),$(if $(filter %/e2e,$(ALSO)),e2e) -timeout 25m -p 2 -count 1 $(ALSO) \
 	  $$($(GO) list ./test/... | grep -v -e /test/layout -e /test/docs $(patsubst ./%,-e /%$$,$(ESSENTIAL) $(APART) $(SENSITIVE)))
 	$(GO) test $(SHORT) -timeout 25m -p 2 -count 1 $(SENSITIVE)
 
@@ -159,13 +165,13 @@ page-test: build ## test the web UI in a browser against a test cluster; install
 
 # The flags match those of test/harness, so that the tests find the packages in the build cache.
 precompile: ## compile stock Prometheus, and the server for the race detector, ahead of the tests that need them
-	cd test/stock && $(GO) build -tags remove_all_sd -o /dev/null github.com/prometheus/prometheus/cmd/prometheus
-	CGO_ENABLED=1 $(GO) build -race -tags remove_all_sd -o /dev/null ./cmd/deucalion
+	cd test/stock && $(GO) build -tags $(TAGS),remove_all_sd -o /dev/null github.com/prometheus/prometheus/cmd/prometheus
+	CGO_ENABLED=1 $(GO) build -race -tags $(TAGS),remove_all_sd -o /dev/null ./cmd/deucalion
 
 # Most snapshot catch-up tests are skipped, because they are slow under the race detector and cover
 # the same code paths.
 race: ## run the short unit tests with the race detector; RUN selects tests, PACKAGES packages
-	CGO_ENABLED=1 TMPDIR=$(UNITTMP) $(GO) test -race -short -tags remove_all_sd -timeout 35m -parallel 3 -run '$(RUN)' \
+	CGO_ENABLED=1 TMPDIR=$(UNITTMP) $(GO) test -race -short -tags $(TAGS),remove_all_sd -timeout 35m -parallel 3 -run '$(RUN)' \
 	  -skip '^(TestCatchUp[FNRSW]|TestImportTidied)' $(or $(PACKAGES),$$($(UNIT)))
 
 race-core: ## run "race" on a selection of concurrent packages
@@ -181,9 +187,9 @@ fuzz: ## run every fuzz test for FUZZTIME (10s); "make check" only runs their co
 # chunkenc.Iterator does not.
 # The tags faults and plants select files only in internal/testkit.
 lint: format ## run go vet, staticcheck and gofumpt
-	$(GO) vet -stdmethods=false -tags e2e,simulation ./...
-	$(GO) vet -stdmethods=false -tags faults,plants ./internal/testkit/...
-	$(GO) tool -modfile=test/tools/go.mod staticcheck -tags e2e,simulation ./...
+	$(GO) vet -stdmethods=false -tags $(TAGS),e2e,simulation ./...
+	$(GO) vet -stdmethods=false -tags $(TAGS),faults,plants ./internal/testkit/...
+	$(GO) tool -modfile=test/tools/go.mod staticcheck -tags $(TAGS),e2e,simulation ./...
 
 format:
 	@out=$$($(GO) tool -modfile=test/tools/go.mod gofumpt -l -d .); if [ -n "$$out" ]; then printf '%s\n' "$$out"; exit 1; fi
@@ -196,7 +202,7 @@ bench: build ## compare scraping, ingestion, queries, memory and restart with Pr
 	cd test/victoria && $(GO) build -o ../../bin/victoria-metrics github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
 	bin/deucalion-bench dashboards --stock=bin/prometheus --victoria=bin/victoria-metrics
 	bin/deucalion-bench histograms --stock=bin/prometheus
-	$(GO) test -tags remove_all_sd -timeout 0 -run '^$$' -bench WorstQuery -benchtime 1x ./test/differential
+	$(GO) test -tags $(TAGS),remove_all_sd -timeout 0 -run '^$$' -bench WorstQuery -benchtime 1x ./test/differential
 	bin/deucalion-bench beside --stock=bin/prometheus --victoria=bin/victoria-metrics --duration=20s $(BENCH_FLAGS)
 	bin/deucalion-bench scrape --stock=bin/prometheus
 	bin/deucalion-bench failover
@@ -215,7 +221,7 @@ bench-history: build ## compare one-year queries on object storage with Promethe
 
 e2e: ## run the end-to-end test against Debian's Prometheus; installs it if necessary
 	test/scripts/debian-prometheus.sh
-	$(GO) test -tags e2e -timeout 20m -count 1 -v ./test/e2e
+	$(GO) test -tags $(TAGS),e2e -timeout 20m -count 1 -v ./test/e2e
 
 faults: ## inject faults into nodes in network namespaces for DEUCALION_FAULT_SECONDS (1800); needs root; see test/fault for options
 	test/scripts/debian-haproxy.sh
@@ -263,13 +269,13 @@ plants: ## enable each injected bug and check that a test detects it; CLOCK=real
 	CLOCK=$(CLOCK) test/scripts/plants.sh
 
 recovery: ## kill nodes at random moments while they bootstrap a cluster
-	TMPDIR=$(UNITTMP) $(GO) test -tags remove_all_sd -timeout 25m -count 1 -v -run '^TestRecoveryFormingUnderKills$$' ./cluster
+	TMPDIR=$(UNITTMP) $(GO) test -tags $(TAGS),remove_all_sd -timeout 25m -count 1 -v -run '^TestRecoveryFormingUnderKills$$' ./cluster
 
 dedup-model: ## run the model test of HA deduplication with DEUCALION_HA_RUNS (40) seeds; DEUCALION_HA_SEED repeats one
-	TMPDIR=$(UNITTMP) DEUCALION_HA_RUNS=$(DEUCALION_HA_RUNS) $(GO) test -tags remove_all_sd -timeout 60m -count 1 ./fsm/internal/hamodel
+	TMPDIR=$(UNITTMP) DEUCALION_HA_RUNS=$(DEUCALION_HA_RUNS) $(GO) test -tags $(TAGS),remove_all_sd -timeout 60m -count 1 ./fsm/internal/hamodel
 
 differential: ## compare random queries with Prometheus's engine; DEUCALION_QUERY_SEED repeats a run
-	TMPDIR=$(UNITTMP) $(GO) test -tags remove_all_sd -timeout 0 -count 1 ./test/differential
+	TMPDIR=$(UNITTMP) $(GO) test -tags $(TAGS),remove_all_sd -timeout 0 -count 1 ./test/differential
 
 twin: ## run the full state machine tests, with DEUCALION_TWIN_RUNS (100) random logs for the model-based test
 	TMPDIR=$(UNITTMP) DEUCALION_TWIN_RUNS=$(DEUCALION_TWIN_RUNS) DEUCALION_TWIN_ENTRIES=$(DEUCALION_TWIN_ENTRIES) $(GO) test -timeout 120m -count 1 -v ./fsm

@@ -39,7 +39,7 @@ func Build(ctx context.Context, dir, overlay string, tags ...string) (string, er
 	}
 	// Cloud service discovery is about 90% of the code to compile and link, and no test suite uses
 	// it.
-	args = append(args, "-tags", strings.Join(append(tags, "remove_all_sd"), ","))
+	args = append(args, "-tags", strings.Join(append(tags, "disable_grpc_modules", "remove_all_sd"), ","))
 	cmd := exec.CommandContext(ctx, "go", append(args, "./cmd/deucalion")...)
 	cmd.Dir = filepath.Dir(strings.TrimSpace(string(mod)))
 	if slices.Contains(args, "-race") {

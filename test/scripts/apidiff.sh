@@ -19,7 +19,7 @@ trap 'rm -rf "$dir"' EXIT
 apidiff=$(go tool -modfile=test/tools/go.mod -n apidiff)
 module=$(go list -m)
 # The tests are built with this tag too, so the compiled packages are shared with them.
-export GOFLAGS="${GOFLAGS:-} -tags=remove_all_sd"
+export GOFLAGS="${GOFLAGS:-} -tags=disable_grpc_modules,remove_all_sd"
 "$apidiff" -m -w "$dir/current" "$module"
 
 result=0

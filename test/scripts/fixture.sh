@@ -25,7 +25,7 @@ for archive in "$target.tar.gz" "$target/elections.tar.gz"; do
 done
 out=$(mktemp -d)
 trap 'rm -rf "$out"' EXIT
-DEUCALION_FIXTURE=$out go test -tags remove_all_sd -timeout 10m -count 1 -run '^TestMake(Fixture|Elections)$' ./test/upgrade
+DEUCALION_FIXTURE=$out go test -tags disable_grpc_modules,remove_all_sd -timeout 10m -count 1 -run '^TestMake(Fixture|Elections)$' ./test/upgrade
 mkdir -p "$target"
 cp "$out"/elections.* "$target"
 # Log segments are preallocated and nearly empty, so store them as sparse files.

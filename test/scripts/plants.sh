@@ -101,10 +101,10 @@ fi
 
 echo "building"
 while read -r pkg; do
-  go test -c -tags remove_all_sd,plants,simulation -ldflags=-checklinkname=0 -o "$work/${pkg//\//-}.test" "./$pkg" || exit 1
+  go test -c -tags disable_grpc_modules,remove_all_sd,plants,simulation -ldflags=-checklinkname=0 -o "$work/${pkg//\//-}.test" "./$pkg" || exit 1
 done < <(awk '{print $2}' <<<"$chosen" | sort -u)
 if grep -q ' test/fault ' <<<"$chosen"; then
-  go build -tags plants,faults,remove_all_sd -o "$work/deucalion" ./cmd/deucalion || exit 1
+  go build -tags plants,faults,disable_grpc_modules,remove_all_sd -o "$work/deucalion" ./cmd/deucalion || exit 1
 fi
 
 failed=0

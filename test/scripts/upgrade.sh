@@ -20,10 +20,10 @@ upgrade_from() {
   if [ ! -e "$bin" ]; then
     test/scripts/checkout.sh "$1" "$dir/src"
     # With -trimpath the build cache ignores the directory, so only changed packages are compiled.
-    go -C "$dir/src" build -buildvcs=false -trimpath -tags remove_all_sd -o "$bin" ./cmd/deucalion
+    go -C "$dir/src" build -buildvcs=false -trimpath -tags disable_grpc_modules,remove_all_sd -o "$bin" ./cmd/deucalion
     rm -r "$dir/src"
   fi
-  DEUCALION_PREVIOUS_BIN=$bin go test -tags remove_all_sd -timeout 20m -count 1 -p 1 -v -run "^($(IFS='|' && echo "${*:2}"))\$" \
+  DEUCALION_PREVIOUS_BIN=$bin go test -tags disable_grpc_modules,remove_all_sd -timeout 20m -count 1 -p 1 -v -run "^($(IFS='|' && echo "${*:2}"))\$" \
     ./test/compose ./test/pairs ./test/history ./test/upgrade | tee "$dir/out"
   for name in "${@:2}"; do
     if ! grep -q -- "^--- PASS: $name " "$dir/out"; then
