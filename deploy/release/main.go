@@ -112,7 +112,7 @@ func (r *release) compile(platform string) (target, error) {
 	const info = " -X github.com/prometheus/common/version."
 	ldflags := "-s -w" + info + "Version=" + r.version + info + "Revision=" + r.revision + info + "Branch=HEAD" +
 		info + "BuildUser=release" + info + "BuildDate=" + r.date.Format("20060102-15:04:05")
-	cmd := exec.Command("go", "build", "-buildvcs=false", "-trimpath", "-ldflags", ldflags, "-o", t.path, "./cmd/deucalion")
+	cmd := exec.Command("go", "build", "-buildvcs=false", "-trimpath", "-tags", "disable_grpc_modules", "-ldflags", ldflags, "-o", t.path, "./cmd/deucalion")
 	cmd.Dir, cmd.Stdout, cmd.Stderr = r.root, os.Stdout, os.Stderr
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+goos, "GOARCH="+arch)
 	if err := cmd.Run(); err != nil {
