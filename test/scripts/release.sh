@@ -3,12 +3,15 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # release.sh COMMAND: builds the Debian package twice to check that the build is reproducible,
-# installs it, checks that the node starts with its defaults and serves a query, and uninstalls it.
+# and follows the installation guide with it on simulated machines. It then installs the package on
+# this machine, checks that the node starts with its defaults and serves a query, and uninstalls it.
 # COMMAND is the build command of "make release".
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-test/scripts/debian-install.sh curl ip=iproute2 unshare=util-linux
+test/scripts/debian-install.sh curl jq ip=iproute2 iptables unshare=util-linux
+test/scripts/debian-haproxy.sh
+test/scripts/debian-prometheus.sh
 sudo=()
 [ "$(id -u)" -eq 0 ] || sudo=(sudo)
 for path in /usr/bin/deucalion /etc/deucalion /etc/default/deucalion /var/lib/deucalion; do
@@ -36,6 +39,10 @@ done
 diff -r "$out/1" "$out/2"
 echo "the two builds are identical:"
 cat "$out/1/sha256sums.txt"
+
+# The new network namespace keeps the test's bridge off this machine's network.
+package=("$out"/1/*.deb)
+"${GO:-go}" test -timeout 10m -count 1 -v -exec "${sudo[*]} unshare --net env DEUCALION_PACKAGE=${package[0]}" ./test/install
 
 installed=yes
 "${sudo[@]}" dpkg --install "$out"/1/*.deb

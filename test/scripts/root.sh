@@ -9,7 +9,7 @@ cd "$(dirname "$0")/../.."
 
 tests='TestDeleteOnFullDisk|TestImportWaitsForRoom|TestLateSamplesOnFullDisk'
 tests+='|TestOpenSnapshotsDropsWhatFillsTheDisk|TestImportIndexIsNotedLater|TestCatchUpOnADiskThatIsFull|TestChooseAddress|TestLoopbackIsNoAddressForOtherMachines'
-tests+='|TestAllDisksFull|TestBalancerCut|TestThreeMachines|TestImportGuide|TestPrometheusOperator|TestKubernetesPods'
+tests+='|TestAllDisksFull|TestBalancerCut|TestImportGuide|TestPrometheusOperator|TestKubernetesPods'
 out=$(mktemp)
 trap 'rm -f "$out"' EXIT
 "${GO:-go}" test -timeout 25m -count 1 -p 1 -v -run "^($tests)\$" ./storage ./fsm ./cluster/... ./test/compose ./test/damage ./test/deploy | tee "$out"
