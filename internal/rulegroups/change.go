@@ -68,8 +68,9 @@ func (c Change) Encode(r kv.Reader) (kv.Changes, error) {
 		if set[g.ID] {
 			return kv.Changes{}, fmt.Errorf("%s is set twice", g.ID)
 		}
-		Stored.Set(&changes, g.Key(), g)
-		set[g.ID], sizes[g.ID] = true, len(g.encode())
+		value := record{g, g.labels}
+		records.Set(&changes, g.Key(), value)
+		set[g.ID], sizes[g.ID] = true, value.size()
 	}
 	if n := len(sizes); n > max(MaxGroups, oldCount) {
 		return kv.Changes{}, fmt.Errorf("the cluster would store %d rule groups, and the limit is %d", n, MaxGroups)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -61,8 +62,10 @@ func (g Group) node() *yaml.Node {
 	if g.Limit != 0 {
 		f.add("limit", &yaml.Node{Kind: yaml.ScalarNode, Value: strconv.Itoa(g.Limit)})
 	}
+	f.labels("labels", g.labels.Labels)
 	rules := &yaml.Node{Kind: yaml.SequenceNode}
-	for _, r := range g.Rules {
+	for i, r := range g.Rules {
+		r.Labels = g.ownLabels(i)
 		rules.Content = append(rules.Content, r.node())
 	}
 	f.add("rules", rules)
@@ -110,12 +113,18 @@ func (f *fields) labels(name string, set map[string]string) {
 	}
 }
 
+// typedInYAML11 matches the Booleans, special keys, numbers and timestamps of YAML 1.1. The library
+// quotes only those of YAML 1.2.
+var typedInYAML11 = regexp.MustCompile(`^(?i:y|n|yes|no|on|off|<<|=` +
+	`|[-+]?(0[bx][\da-f_]+|[\d.][\d_:.]*(e[-+]?\d+)?)` +
+	`|\d{4}-\d\d?-\d\d?([t ].*)?)$`)
+
 // scalar returns a node that decodes to s. The YAML library writes some strings in a style that it
 // reads back differently or not at all, such as several lines that start with white space.
 func scalar(s string) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s}
 	unusual := func(r rune) bool { return r != '\n' && !unicode.IsPrint(r) }
-	if s == "<<" || strings.IndexAny(s, " \n") == 0 || strings.HasSuffix(s, "\n\n") || strings.ContainsFunc(s, unusual) {
+	if typedInYAML11.MatchString(s) || strings.IndexAny(s, " \n") == 0 || strings.HasSuffix(s, "\n\n") || strings.ContainsFunc(s, unusual) {
 		n.Style = yaml.DoubleQuotedStyle
 	}
 	return n

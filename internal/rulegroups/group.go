@@ -16,12 +16,7 @@ import (
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/rulefmt"
-
-	"github.com/deucaliondb/deucalion/internal/kv"
 )
-
-// Stored holds the groups in the replicated key-value store, by ID.Key.
-var Stored = kv.BindJSONMap[Group](kv.StoredRuleGroups)
 
 // ID identifies a group. The namespace takes the place of the name of a rule file.
 type ID struct {
@@ -43,14 +38,18 @@ func (id ID) Compare(other ID) int {
 	return cmp.Or(cmp.Compare(id.Namespace, other.Namespace), cmp.Compare(id.Name, other.Name))
 }
 
+// Selects reports whether id matches other. An empty field of id matches any value.
+func (id ID) Selects(other ID) bool {
+	return other == ID{cmp.Or(id.Namespace, other.Namespace), cmp.Or(id.Name, other.Name)}
+}
+
 // String names the group for messages.
 func (id ID) String() string { return fmt.Sprintf("group %q in namespace %q", id.Name, id.Namespace) }
 
 // Group is a rule group. Its JSON encoding is part of the log, snapshot and backup formats.
 //
-// Unlike a group in a rule file, it has no labels of its own, because Grafana rejects a listing
-// with a field that it does not know. Parsing copies a group's labels to each of its rules, which
-// has the same effect.
+// Parsing copies a group's labels to each of its rules. Only the YAML and the stored record tell
+// the two kinds apart, because older nodes reject a request or a backup with an unknown JSON field.
 type Group struct {
 	ID
 	Interval    model.Duration  `json:"interval,omitempty"`
@@ -58,7 +57,8 @@ type Group struct {
 	Limit       int             `json:"limit,omitempty"`
 	Rules       []Rule          `json:"rules"`
 
-	lines lines
+	labels groupLabels
+	lines  lines
 }
 
 // Rule is a recording or alerting rule.
@@ -77,7 +77,7 @@ type Rule struct {
 // Equal reports whether two groups have the same ID and definition.
 func (g Group) Equal(other Group) bool { return bytes.Equal(g.encode(), other.encode()) }
 
-// encode returns the stored form of g.
+// encode returns the JSON of g.
 func (g Group) encode() []byte {
 	b, _ := json.Marshal(g) // No field can fail to encode.
 	return b
@@ -99,18 +99,15 @@ func (r Rule) prometheus() rulefmt.Rule {
 	}
 }
 
-// List returns the stored groups of a namespace, sorted by ID. An empty namespace selects all.
-func List(r kv.Reader, namespace string) ([]Group, error) {
-	prefix := Stored.Prefix()
-	if namespace != "" {
-		prefix += ID{Namespace: namespace}.Key()
+// FromPrometheus converts a group of a rule file. The result may share maps with in.
+func FromPrometheus(file string, in rulefmt.RuleGroup) Group {
+	g := Group{ID: ID{file, in.Name}, Interval: in.Interval, QueryOffset: in.QueryOffset, Limit: in.Limit}
+	for _, r := range in.Rules {
+		g.Rules = append(g.Rules, Rule{
+			Record: r.Record, Alert: r.Alert, Expr: r.Expr, For: r.For, KeepFiringFor: r.KeepFiringFor,
+			Labels: r.Labels, Annotations: r.Annotations,
+		})
 	}
-	groups := []Group{}
-	for _, item := range Stored.List(kv.Snapshot(r.Values(prefix))) {
-		if item.Err != nil {
-			return nil, item.Err
-		}
-		groups = append(groups, item.Value)
-	}
-	return groups, nil
+	g.setLabels(in.Labels)
+	return g
 }

@@ -5,7 +5,6 @@ package rulegroups
 
 import (
 	"errors"
-	"maps"
 
 	"github.com/prometheus/common/model"
 	"go.yaml.in/yaml/v3"
@@ -30,7 +29,8 @@ func parseSingle(namespace string, text []byte) (Group, error) {
 }
 
 // ParseFile parses a rule file of Prometheus. As in mimirtool, the file may have the additional
-// field "namespace", which replaces the given one. The caller must validate the groups.
+// field "namespace", which replaces the given one. The caller must validate the groups. They are
+// flattened, like the groups in the JSON API with which a sync compares them.
 //
 // Unlike Prometheus, ParseFile rejects a missing or null list of groups or rules. A half-written
 // file looks like that, and a sync would delete the stored groups. An empty list must be explicit.
@@ -72,7 +72,7 @@ func parseFile(namespace string, text []byte) (_ string, groups []Group, _ error
 		if seen[g.Name] {
 			return "", nil, g.lines.errorf("name", "the file has a second group named %q", g.Name)
 		}
-		seen[g.Name], groups = true, append(groups, g)
+		seen[g.Name], groups = true, append(groups, g.Flatten())
 	}
 	return namespace, groups, nil
 }
@@ -118,12 +118,13 @@ func parseGroup(namespace string, node *yaml.Node) (Group, error) {
 		g.Rules = make([]Rule, 0, len(rules))
 	}
 	for i := range rules {
-		r, err := parseRule(&rules[i], labels)
+		r, err := parseRule(&rules[i])
 		if err != nil {
 			return Group{}, err
 		}
 		g.Rules = append(g.Rules, r)
 	}
+	g.setLabels(labels)
 	return g, nil
 }
 
@@ -155,7 +156,7 @@ func rejectMimirFields(m *mapping) error {
 	return nil
 }
 
-func parseRule(node *yaml.Node, groupLabels map[string]string) (Rule, error) {
+func parseRule(node *yaml.Node) (Rule, error) {
 	m := newMapping(node, "a rule")
 	r := Rule{lines: m.lines}
 	m.field("record", "a string", &r.Record)
@@ -165,10 +166,5 @@ func parseRule(node *yaml.Node, groupLabels map[string]string) (Rule, error) {
 	m.field("keep_firing_for", wantDuration, &r.KeepFiringFor)
 	m.field("labels", wantLabels, &r.Labels)
 	m.field("annotations", wantLabels, &r.Annotations)
-	if len(groupLabels) > 0 {
-		own := r.Labels
-		r.Labels = maps.Clone(groupLabels)
-		maps.Copy(r.Labels, own)
-	}
 	return r, m.finish()
 }

@@ -70,7 +70,8 @@ func TestInvalidGroups(t *testing.T) {
 	}
 }
 
-// The stored form is in logs, snapshots and backups, so it must not change.
+// The stored form is in logs, snapshots and backups, so it can only gain fields that older nodes
+// may ignore.
 func TestStoredForm(t *testing.T) {
 	g, err := load(`
 name: g
@@ -92,7 +93,8 @@ rules:
 	require.NoError(t, err)
 	require.JSONEq(t, `{"namespace":"ns","name":"g","interval":"1m30s","query_offset":"0s","limit":3,"rules":[
 		{"alert":"A","expr":"1","for":"5m","keep_firing_for":"1h","labels":{"severity":"high","team":"db"},"annotations":{"n":"1.0"}},
-		{"alert":"B","expr":"1","keep_firing_for":"1h","labels":{"severity":"high","team":"db"}}]}`, string(values["stored-rules/ns\x00g"]))
+		{"alert":"B","expr":"1","keep_firing_for":"1h","labels":{"severity":"high","team":"db"}}],
+		"group_labels":{"labels":{"severity":"low","team":"db"},"overrides":{"0":["severity"],"1":["severity"]}}}`, string(values["stored-rules/ns\x00g"]))
 	again, err := load(string(g.YAML()))
 	require.NoError(t, err)
 	require.True(t, g.Equal(again), "%s", g.YAML())
@@ -116,6 +118,16 @@ func TestYAMLRoundTrip(t *testing.T) {
 			require.NoError(t, yaml.Unmarshal(text.Bytes(), &got), "%s", &text)
 			require.Equal(t, want, got)
 		}
+	}
+}
+
+func TestYAML11ReadersGetStrings(t *testing.T) {
+	for _, s := range []string{
+		"y", "N", "yes", "No", "ON", "off", "True", "null", "~", "=", "<<", "1:30", "-1:30:00.5", "1_000", "0_", "0b1_0", "017",
+		"0xFFFFFFFFFFFFFFFFFF", "1.0e+999", ".5_", ".inf", ".NaN", "2001-13-45", "2001-12-14 21:59:43.10 -5", "2001-12-14T21:59:43",
+	} {
+		g := rulegroups.Group{ID: rulegroups.ID{Name: s}, Rules: []rulegroups.Rule{{Alert: s, Labels: map[string]string{s: s}}}}
+		require.Equal(t, 4, strings.Count(string(g.YAML()), `"`+s+`"`), "%s", g.YAML())
 	}
 }
 
