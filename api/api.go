@@ -166,6 +166,7 @@ func (a *API) handler() (http.Handler, error) {
 	local := route.New()
 	a.prometheus.Register(local)
 	local.Get("/rule_sources", a.withCORSAndCompression(ruleGroups{a}.sources))
+	local.Get(fileGroupsPath, ruleGroups{a}.serveFileGroups)
 	a.cfg.Cluster.HandlePeers("/api/v1/", a.recoverPanics(fanout{a}.peerHandler(local)))
 	return a.recoverPanics(a.authorize(a.withTracing(a.rejectCrossOrigin(a.parseForms(a.withGRPC(a.newGRPC(), routes)))))), nil
 }

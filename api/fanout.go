@@ -33,7 +33,7 @@ const (
 )
 
 // peerHandler serves other nodes' requests for state that is not replicated: each node scrapes its
-// own targets, and only one node evaluates rules. The paths are those of the public API, and local
+// own targets, and only one node evaluates rules. The paths are under /api/v1, and local
 // must describe only this node. No other paths are served, because peer requests bypass the
 // authentication in the web configuration.
 func (a fanout) peerHandler(local http.Handler) http.Handler {
@@ -46,6 +46,7 @@ func (a fanout) peerHandler(local http.Handler) http.Handler {
 		mux.Handle("GET /api/v1"+path, a.requireRuleEvaluator(local))
 	}
 	mux.Handle("GET /api/v1/rule_sources", a.requireRuleEvaluator(local))
+	mux.Handle("GET /api/v1"+fileGroupsPath, local)
 	return mux
 }
 

@@ -607,6 +607,8 @@
             summary: List the stored rule groups
             operationId: listStoredRuleGroups
             servers: [{url: ../..}, {url: ../../prometheus}]
+            parameters:
+                - {name: subtype, in: query, required: false, schema: {type: string}, description: 'Grafana sends mimir, which adds the groups of rule files, puts group labels on each rule, and allows reads in island mode.'}
             responses:
                 "200": {description: A mapping from each namespace to its groups., content: {application/yaml: {schema: {type: object}}}}
                 "403": {description: Roles are configured and the caller lacks the role read or rules.}
@@ -619,10 +621,10 @@
             operationId: getRuleNamespace
             servers: [{url: ../..}, {url: ../../prometheus}]
             parameters:
+                - {name: subtype, in: query, required: false, schema: {type: string}, description: 'Grafana sends mimir, which adds the groups of rule files, puts group labels on each rule, and allows reads in island mode.'}
                 - {name: namespace, in: path, required: true, schema: {type: string}, description: Percent-encoded.}
             responses:
-                "200": {description: A mapping from the namespace to its groups., content: {application/yaml: {schema: {type: object}}}}
-                "404": {description: The namespace has no groups.}
+                "200": {description: A mapping from the namespace to its groups. It is empty if there are none., content: {application/yaml: {schema: {type: object}}}}
                 "403": {description: Roles are configured and the caller lacks the role read or rules.}
                 "501": {description: The node runs without --web.enable-rules-api.}
                 "503": {description: There is no quorum. Use consistency=local to read the state of this node.}
@@ -664,6 +666,7 @@
             operationId: getRuleGroup
             servers: [{url: ../..}, {url: ../../prometheus}]
             parameters:
+                - {name: subtype, in: query, required: false, schema: {type: string}, description: 'Grafana sends mimir, which adds the groups of rule files, puts group labels on each rule, and allows reads in island mode.'}
                 - {name: namespace, in: path, required: true, schema: {type: string}, description: Percent-encoded.}
                 - {name: group, in: path, required: true, schema: {type: string}, description: Percent-encoded.}
             responses:

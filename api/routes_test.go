@@ -104,6 +104,7 @@ var routeMap = map[string]struct{ statuses, shape string }{
 
 	// Routes that this version of Prometheus does not have.
 	"/api/v1/query_cost?query=1":          {"GET 404 * 404", anything},
+	"/ready":                              {"GET 200 HEAD 200", "Deucalion Server is Ready.\n"},
 	"/api/v1/cluster":                     {"GET 200 * 404", data},
 	"/api/v1/admin/cluster/digest":        {"POST 200 PUT 200 * 404", data},
 	"/api/v2/admin/tsdb/snapshot":         {"POST 200", `{"name":"`},

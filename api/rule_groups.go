@@ -32,6 +32,8 @@ type RuleGroupOptions struct {
 	Store *rulestore.Store
 	// Evaluated returns the stored groups that this node evaluates or fails to evaluate. Optional.
 	Evaluated func() []rulegroups.Status
+	// Files returns the groups of this node's rule files that an ID selects. Optional.
+	Files func(rulegroups.ID) []rulegroups.Group
 }
 
 // The status is not 404, which mimirtool takes for an empty list or a completed deletion.
@@ -70,7 +72,8 @@ func classifyRuleError(err error) error {
 
 // awaitGroups waits until this node can serve a read of the stored groups. The read is linearizable
 // unless r names another level, because clients read a group, edit it and write it back through a
-// load balancer.
+// load balancer. The exception is Grafana in island mode, because it shows no alert unless it can
+// read the groups.
 func (a ruleGroups) awaitGroups(r *http.Request) error {
 	level, minIndex, err := a.parseConsistency(r)
 	if err != nil {
@@ -78,11 +81,17 @@ func (a ruleGroups) awaitGroups(r *http.Request) error {
 	}
 	if requestedLevel(r) == "" {
 		level = Linearizable
+		if isGrafana(r) && a.isAlone() {
+			level = Local
+		}
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), rulestore.Timeout)
 	defer cancel()
 	return a.awaitConsistency(ctx, level, minIndex)
 }
+
+// isAlone reports whether this node serves its own state for lack of a quorum.
+func (a ruleGroups) isAlone() bool { return a.islandNotice() != "" || a.isLastPod() }
 
 // list returns all stored groups.
 func (a ruleGroups) list(_ http.ResponseWriter, r *http.Request) (any, error) {

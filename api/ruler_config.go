@@ -100,44 +100,37 @@ func (a rulerConfig) serve(w http.ResponseWriter, r *http.Request, names []strin
 	}
 	names = append(names, "", "")
 	id := rulegroups.ID{Namespace: names[0], Name: names[1]}
-	switch r.Method {
-	case http.MethodPost:
-		return a.set(w, r, id.Namespace)
-	case http.MethodDelete:
-		return a.delete(w, r, id)
+	if r.Method == http.MethodGet || r.Method == http.MethodHead {
+		return a.get(w, r, id)
 	}
+	if err := a.rejectFileEdit(r, id.Namespace); err != nil {
+		return err
+	}
+	if r.Method == http.MethodPost {
+		return a.set(w, r, id.Namespace)
+	}
+	return a.delete(w, r, id)
+}
+
+// get serves a group, or a listing if id has no name. As in Mimir, a listing may be empty.
+func (a rulerConfig) get(w http.ResponseWriter, r *http.Request, id rulegroups.ID) error {
 	if err := a.awaitGroups(r); err != nil {
 		return err
 	}
-	if id.Name != "" {
-		return a.getGroup(w, id)
-	}
-	return a.listGroups(w, id.Namespace)
-}
-
-func (a rulerConfig) listGroups(w http.ResponseWriter, namespace string) error {
-	groups, err := rulegroups.List(a.cfg.FSM, namespace)
+	groups, err := a.visibleGroups(r, id)
 	if err != nil {
 		return err
 	}
-	if namespace != "" && len(groups) == 0 {
-		return errNoRuleGroups
-	}
-	w.Header().Set("Content-Type", yamlContentType)
-	_ = rulegroups.WriteYAML(w, groups) // This fails only if the client has disconnected.
-	return nil
-}
-
-func (a rulerConfig) getGroup(w http.ResponseWriter, id rulegroups.ID) error {
-	g, found, err := rulegroups.Stored.Get(a.cfg.FSM, id.Key())
-	if err != nil {
-		return err
-	}
-	if !found {
+	if id.Name != "" && len(groups) == 0 {
 		return errNoRuleGroup
 	}
 	w.Header().Set("Content-Type", yamlContentType)
-	_, _ = w.Write(g.YAML()) // This fails only if the client has disconnected.
+	// The writes fail only if the client has disconnected.
+	if id.Name == "" {
+		_ = rulegroups.WriteYAML(w, groups)
+	} else {
+		_, _ = w.Write(groups[0].YAML())
+	}
 	return nil
 }
 

@@ -58,7 +58,7 @@ func TestRulerConfig(t *testing.T) {
 	requireResponse(t, i.get("/api/v1/status/buildinfo"), 200, "json", `"features":{"ruler_config_api":"true"}`)
 	requireResponse(t, i.get("/api/v1/status/buildinfo"), 200, "json", `"version":"3.0.0"`)
 	requireResponse(t, i.get(rulesPath+"/test/test?subtype=mimir"), 404, "text/plain", "group does not exist")
-	requireResponse(t, i.get(rulesPath+"/a"), 404, "text/plain", "no rule groups found")
+	requireResponse(t, i.get(rulesPath+"/a"), 200, "yaml", "{}")
 	requireResponse(t, i.get(rulesPath), 200, "yaml", "{}")
 
 	requireResponse(t, i.do("POST", rulesPath+"/a", ruleGroup("g"), "X-Scope-OrgID", "x"), 202, "json", `"status":"success"`)

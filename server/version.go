@@ -13,8 +13,8 @@ import (
 // there, they would assume a Prometheus from 2012.
 const prometheusVersion = "3.16.0"
 
-// buildInfo returns the response for /api/v1/status/buildinfo. Deucalion's version is appended to
-// Prometheus's as semver build metadata, which version comparisons ignore.
+// buildInfo returns the build information for prometheus_build_info. Deucalion's version is
+// appended to Prometheus's as semver build metadata, which version comparisons ignore.
 func buildInfo() *v1.PrometheusVersion {
 	return &v1.PrometheusVersion{
 		Version:   prometheusVersion + "+deucalion." + version.Version,
@@ -24,4 +24,12 @@ func buildInfo() *v1.PrometheusVersion {
 		BuildDate: version.BuildDate,
 		GoVersion: version.GoVersion,
 	}
+}
+
+// apiBuildInfo returns the response for /api/v1/status/buildinfo. Its version has no suffix, because
+// pint cannot parse build metadata, and a pre-release suffix would sort before prometheusVersion.
+func apiBuildInfo() *v1.PrometheusVersion {
+	info := buildInfo()
+	info.Version = prometheusVersion
+	return info
 }

@@ -80,7 +80,7 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 	c.Site.ExternalURL = s.web.externalURL
 	c.Site.CORSOrigin = origin.Regexp
 
-	c.Status.BuildInfo = buildInfo()
+	c.Status.BuildInfo = apiBuildInfo()
 	c.Status.Retention = func() string { return s.retentionLimits(s.reloader.config()).String() }
 	c.Retention = s.retentionOptions(repl)
 	c.Status.LastReload = s.reloader.lastReload
@@ -103,6 +103,7 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 	c.RuleGroups.Store = rulestore.New(repl.Cluster, repl.FSM, s.monitoring.ruler.ValidateStored)
 	c.RuleGroups.Store.Logger = s.logger
 	c.RuleGroups.Evaluated = s.monitoring.ruler.StoredGroups
+	c.RuleGroups.Files = s.monitoring.ruler.FileGroups
 	if s.roles.path != "" {
 		c.Access.Policy = s.roles.policy.Load
 	}

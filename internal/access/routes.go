@@ -53,6 +53,7 @@ var routes = map[string]Rule{
 	"/debug/*":   profiling,
 	"/federate":  read,
 	"/metrics":   read,
+	"/ready":     health,
 	"/version":   read,
 
 	"/":                       read,

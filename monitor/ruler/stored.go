@@ -56,6 +56,23 @@ func (r *Ruler) StoredGroups() []rulegroups.Status {
 	return fromCurrentTerm(r, func(t *term) []rulegroups.Status { return t.sources.Load().stored })
 }
 
+// FileGroups returns the groups of this node's rule files that id selects, whether or not this node
+// evaluates them. The path of a file is its namespace.
+func (r *Ruler) FileGroups(id rulegroups.ID) (groups []rulegroups.Group) {
+	cfg := r.stored.currentConfig()
+	if cfg == nil {
+		return nil
+	}
+	for _, file := range cfg.files {
+		for _, g := range cfg.groups[file].Groups {
+			if id.Selects(rulegroups.ID{Namespace: file, Name: g.Name}) {
+				groups = append(groups, rulegroups.FromPrometheus(file, g))
+			}
+		}
+	}
+	return groups
+}
+
 // storedChanged returns a channel that is closed at the next change of the stored groups.
 func (r *Ruler) storedChanged() <-chan struct{} {
 	if r.opts.Watcher == nil {

@@ -1,0 +1,61 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+
+	"github.com/deucaliondb/deucalion/internal/rulegroups"
+)
+
+// fileGroupsPath is served only to other nodes.
+const fileGroupsPath = "/rule_file_groups"
+
+var errRuleFile = badData(errors.New("the namespace is the path of a rule file; edit the file and reload, or choose another namespace"))
+
+// fileGroups returns the groups of rule files that id selects. They come from the same node as
+// /api/v1/rules, because the paths and contents of the files can differ between nodes.
+func (a ruleGroups) fileGroups(ctx context.Context, id rulegroups.ID) ([]rulegroups.Group, error) {
+	leader, ok := a.cfg.Cluster.Leader()
+	if !ok || leader == a.id || a.isAlone() {
+		return a.localFileGroups(id), nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, ruleTimeout)
+	defer cancel()
+	query := url.Values{"file": {id.Namespace}, "group": {id.Name}}
+	resp, err := a.cfg.Cluster.AskPeer(ctx, leader, http.MethodGet, "/api/v1"+fileGroupsPath+"?"+query.Encode(), http.Header{}, nil)
+	if err != nil {
+		return nil, fmt.Errorf("ask leader %s for its rule files: %w", leader, err)
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode == http.StatusNotFound { // The leader runs an older release.
+		return a.localFileGroups(id), nil
+	}
+	if resp.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("ask leader %s for its rule files: status %d", leader, resp.StatusCode)
+	}
+	var body struct{ Data []rulegroups.Group }
+	if err := json.NewDecoder(io.LimitReader(resp.Body, maxPeerResponseBytes)).Decode(&body); err != nil {
+		return nil, fmt.Errorf("read the rule files of leader %s: %w", leader, err)
+	}
+	return body.Data, nil
+}
+
+func (a ruleGroups) serveFileGroups(w http.ResponseWriter, r *http.Request) {
+	query := r.URL.Query()
+	respond(w, a.localFileGroups(rulegroups.ID{Namespace: query.Get("file"), Name: query.Get("group")}))
+}
+
+func (a ruleGroups) localFileGroups(id rulegroups.ID) []rulegroups.Group {
+	if a.cfg.RuleGroups.Files == nil {
+		return nil
+	}
+	return a.cfg.RuleGroups.Files(id)
+}
