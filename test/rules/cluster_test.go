@@ -80,7 +80,7 @@ func TestConcurrentChanges(t *testing.T) {
 					ctx, cancel := context.WithTimeout(t.Context(), deadline)
 					status := 0
 					assert.NoError(t, local.Poll(ctx, func(ctx context.Context) error {
-						resp, err := call(ctx, c.Nodes[(w+j)%3], method, text, []string{"shared", name}[:j+1]...)
+						resp, err := request(ctx, c.Nodes[(w+j)%3], method, rulesPath([]string{"shared", name}[:j+1]...), text)
 						if err != nil {
 							return err
 						}

@@ -34,24 +34,34 @@ func startNode(t *testing.T, flags ...string) *local.Server {
 	return c.Nodes[0]
 }
 
-// call sends a request to the namespace or group with the given names.
-func call(ctx context.Context, n *local.Server, method, body string, names ...string) (*client.Response, error) {
+// rulesPath returns the path of the namespace or group with the given names.
+func rulesPath(names ...string) string {
 	path := "/config/v1/rules"
 	for _, name := range names {
 		path += "/" + url.PathEscape(name)
 	}
+	return path
+}
+
+func request(ctx context.Context, n *local.Server, method, path, body string) (*client.Response, error) {
 	cl := n.Client()
 	defer cl.Close()
 	return cl.Do(ctx, method, path, nil, []byte(body))
 }
 
-// mustCall is like call, but requires a status and returns the body. It repeats a request that has
-// met a leader election, as clients do.
+// mustCall is mustRequest for the namespace or group with the given names.
 func mustCall(t *testing.T, status int, n *local.Server, method, body string, names ...string) string {
+	t.Helper()
+	return mustRequest(t, status, n, method, rulesPath(names...), body)
+}
+
+// mustRequest requires a status and returns the body. It repeats a request that has met a leader
+// election, as clients do.
+func mustRequest(t *testing.T, status int, n *local.Server, method, path, body string) string {
 	t.Helper()
 	var resp *client.Response
 	harness.Await(t, deadline, "a leader", func(ctx context.Context) (err error) {
-		if resp, err = call(ctx, n, method, body, names...); err == nil && resp.Status == 503 && status != 503 {
+		if resp, err = request(ctx, n, method, path, body); err == nil && resp.Status == 503 && status != 503 {
 			return resp.Err()
 		}
 		return err
