@@ -154,7 +154,7 @@ services:
     ports: ["${DEUCALION_BIND:-127.0.0.1}:9094:9093"]
 
   grafana:
-    image: grafana/grafana:11.2.0
+    image: grafana/grafana:12.4.3
     restart: unless-stopped
     environment:
       GF_SECURITY_ADMIN_PASSWORD: ${GRAFANA_PASSWORD:-admin}
