@@ -61,13 +61,29 @@ func BuildStock(t *testing.T) string {
 	if bin := os.Getenv("DEUCALION_STOCK_BIN"); bin != "" {
 		return bin
 	}
-	bin, err := build(t.Context(), "stock", t.TempDir(), func(ctx context.Context, dir string) (string, error) {
-		bin := filepath.Join(dir, "prometheus")
-		cmd := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-tags", "remove_all_sd", "-o", bin,
-			// Prometheus sends this version in its User-Agent header.
-			"-ldflags=-X github.com/prometheus/common/version.Version=3.16.0",
-			"github.com/prometheus/prometheus/cmd/prometheus")
-		cmd.Dir = filepath.Join("..", "stock")
+	return buildModule(t, "stock", "github.com/prometheus/prometheus/cmd/prometheus", "-tags=remove_all_sd",
+		// Prometheus sends this version in its User-Agent header.
+		"-ldflags=-X github.com/prometheus/common/version.Version=3.16.0")
+}
+
+// BuildThanos is like BuildStock for the Thanos release of test/thanos. DEUCALION_THANOS names
+// another binary.
+func BuildThanos(t *testing.T) string {
+	t.Helper()
+	if bin := os.Getenv("DEUCALION_THANOS"); bin != "" {
+		return bin
+	}
+	return buildModule(t, "thanos", "github.com/thanos-io/thanos/cmd/thanos", "-tags=slicelabels", "-ldflags=-w")
+}
+
+// buildModule builds a main package with the dependencies of a module in test/.
+func buildModule(t *testing.T, module, pkg string, flags ...string) string {
+	t.Helper()
+	bin, err := build(t.Context(), module, t.TempDir(), func(ctx context.Context, dir string) (string, error) {
+		bin := filepath.Join(dir, filepath.Base(pkg))
+		args := append([]string{"build", "-buildvcs=false", "-o", bin}, flags...)
+		cmd := exec.CommandContext(ctx, "go", append(args, pkg)...)
+		cmd.Dir = filepath.Join("..", module)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return "", fmt.Errorf("go build: %w\n%s", err, out)
 		}

@@ -49,7 +49,7 @@ func Prepare(t *testing.T, o local.ClusterOptions) *local.Cluster {
 			t.Error(err)
 		}
 		for _, n := range c.Nodes {
-			inspectLog(t, n)
+			InspectLog(t, n.Name, n.Log)
 		}
 	})
 	return c
@@ -95,7 +95,7 @@ func PrepareStock(t *testing.T, o local.StockOptions) *local.Stock {
 		if err := s.Close(); err != nil {
 			t.Error(err)
 		}
-		inspectLog(t, s.Server)
+		InspectLog(t, s.Name, s.Log)
 	})
 	return s
 }

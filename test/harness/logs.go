@@ -9,31 +9,29 @@ import (
 	"io/fs"
 	"os"
 	"testing"
-
-	"github.com/deucaliondb/deucalion/test/local"
 )
 
 // logTail is the number of bytes of each log that a failed test prints.
 const logTail = 6000
 
-// inspectLog fails t if the log of s contains a panic, a fatal error or a data race. If t has
+// InspectLog fails t if a log file contains a panic, a fatal error or a data race. If t has
 // failed, it prints the end of the log.
-func inspectLog(t *testing.T, s *local.Server) {
+func InspectLog(t *testing.T, name, file string) {
 	t.Helper()
-	log, err := os.ReadFile(s.Log)
+	log, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return
 	}
 	if err != nil {
-		t.Errorf("log of %s: %v", s.Name, err)
+		t.Errorf("log of %s: %v", name, err)
 		return
 	}
 	for _, mark := range []string{"WARNING: DATA RACE", "\npanic: ", "\nfatal error: "} {
 		if at := bytes.Index(log, []byte(mark)); at >= 0 {
-			t.Errorf("log of %s: %s", s.Name, log[at:min(at+logTail, len(log))])
+			t.Errorf("log of %s: %s", name, log[at:min(at+logTail, len(log))])
 		}
 	}
 	if t.Failed() {
-		t.Logf("end of the log of %s:\n%s", s.Name, log[max(0, len(log)-logTail):])
+		t.Logf("end of the log of %s:\n%s", name, log[max(0, len(log)-logTail):])
 	}
 }

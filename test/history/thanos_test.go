@@ -15,8 +15,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/prometheus/prompb"
+	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
 	"github.com/deucaliondb/deucalion/test/client"
 	"github.com/deucaliondb/deucalion/test/harness"
 	"github.com/deucaliondb/deucalion/test/local"
@@ -48,10 +51,11 @@ func startProgram(t *testing.T, listens string, env []string, bin string, args .
 
 func freeAddress(t *testing.T) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	var ports freeport.Ports
+	t.Cleanup(ports.Release)
+	port, err := ports.Take()
 	require.NoError(t, err)
-	defer l.Close()
-	return l.Addr().String()
+	return fmt.Sprint("127.0.0.1:", port)
 }
 
 // newS3 is like newBucketFixture, but uses an S3 bucket if DEUCALION_MINIO names a MinIO binary.
@@ -77,13 +81,9 @@ func newS3(t *testing.T) (p bucketFixture, start func() *local.Process) {
 
 // Thanos must return the same query results as the cluster, both from the bucket and from the
 // cluster's Store API. If Thanos Compact runs on the bucket, no samples may be lost, and the
-// cluster must report the foreign changes. DEUCALION_THANOS must name a Thanos binary, because no
-// distribution packages one.
+// cluster must report the foreign changes.
 func TestThanos(t *testing.T) {
-	thanos := os.Getenv("DEUCALION_THANOS")
-	if thanos == "" {
-		t.Skip("DEUCALION_THANOS is not set")
-	}
+	thanos := harness.BuildThanos(t)
 	p, serve := newS3(t)
 	if serve != nil {
 		serve()
@@ -105,15 +105,8 @@ func TestThanos(t *testing.T) {
 		t.Helper()
 		t.Log(what)
 		p.awaitBlocks(t, before(want, last), 2+24)
-		store, storeHTTP := freeAddress(t), freeAddress(t)
-		startProgram(t, store, nil, thanos, "store", "--data-dir="+t.TempDir(), "--objstore.config-file="+p.config,
-			"--grpc-address="+store, "--http-address="+storeHTTP)
-		for _, endpoint := range []string{store, c.Nodes[1].Addr} {
-			query := freeAddress(t)
-			startProgram(t, query, nil, thanos, "query", "--endpoint="+endpoint, "--http-address="+query,
-				"--grpc-address="+freeAddress(t))
-			requireSameResults(t, c.Nodes[0].Client(), client.New("http://"+query), start, last)
-		}
+		p.requireThanosMatches(t, thanos, c.Nodes[0], c.Nodes[1], start, last,
+			`sum by (i) (m)`, `sum by (i) (rate(m[10m]))`, `sum(count_over_time(m{i="1"}[2h]))`, `max(max_over_time(m[1d]))`)
 	}
 	compare("joined")
 
@@ -152,17 +145,54 @@ func TestThanos(t *testing.T) {
 	require.Empty(t, client.Diff(before(want, last), before(harness.ReadAll(t, one.Nodes[0]), last), 5))
 }
 
+// Thanos cannot decode the chunk encodings that hold start timestamps, so neither uploaded blocks
+// nor the Store API may contain them.
+func TestThanosWithStartTimestamps(t *testing.T) {
+	thanos, p := harness.BuildThanos(t), newBucketFixture(t)
+	c := p.cluster(t, 1, "--enable-feature=st-storage")
+	n := c.Nodes[0]
+	end := uncompactedEnd(8 * time.Hour) // Compaction would convert the chunks too.
+	start, last := end.Add(-8*time.Hour), end.Add(-time.Hour).Truncate(2*time.Hour)
+	cl := harness.Clients(t, c.Nodes)[0]
+	for at, i := start, int64(0); at.Before(end); at, i = at.Add(4*time.Minute), i+1 {
+		ms, h := at.UnixMilli(), tsdbutil.GenerateTestHistogram(i)
+		require.NoError(t, cl.WriteStarts(t.Context(), []prompb.TimeSeries{
+			{Labels: client.Labels("__name__", "m"), Samples: []prompb.Sample{{Timestamp: ms, Value: float64(i)}}},
+			{Labels: client.Labels("__name__", "h"), Histograms: []prompb.Histogram{prompb.FromIntHistogram(ms, h)}},
+			{Labels: client.Labels("__name__", "fh"), Histograms: []prompb.Histogram{prompb.FromFloatHistogram(ms, h.ToFloat(nil))}},
+		}, func(string, int64) int64 { return start.UnixMilli() - 1 }))
+	}
+	awaitUploaded(t, c, last)
+	p.requireThanosMatches(t, thanos, n, n, start, last, `sum(m)`, `sum(histogram_count(h))`, `sum(histogram_sum(fh))`)
+}
+
+// requireThanosMatches compares the results of the node want with those of Thanos Query, which
+// reads first from a Thanos Store on the bucket, and then from the Store API of source.
+func (p bucketFixture) requireThanosMatches(t *testing.T, thanos string, want, source *local.Server, start, end time.Time, exprs ...string) {
+	t.Helper()
+	store := freeAddress(t)
+	gateway := startProgram(t, store, nil, thanos, "store", "--data-dir="+t.TempDir(), "--objstore.config-file="+p.config,
+		"--grpc-address="+store, "--http-address=127.0.0.1:0")
+	for _, endpoint := range []string{store, source.Addr} {
+		addr := freeAddress(t)
+		query := startProgram(t, addr, nil, thanos, "query", "--endpoint-strict="+endpoint, "--no-query.partial-response",
+			"--http-address="+addr, "--grpc-address=127.0.0.1:0")
+		requireSameResults(t, want.Client(), client.New("http://"+addr), start, end, exprs)
+		require.NoError(t, query.Kill())
+	}
+	require.NoError(t, gateway.Kill())
+}
+
 // requireSameResults runs the same queries on both servers and compares the results.
-func requireSameResults(t *testing.T, want, have *client.Client, start, end time.Time) {
+func requireSameResults(t *testing.T, want, have *client.Client, start, end time.Time, exprs []string) {
 	t.Helper()
 	defer want.Close()
 	defer have.Close()
 	from, to := start.Add(time.Hour).UnixMilli(), end.Add(-time.Minute).UnixMilli()
-	for _, expr := range []string{
-		`sum by (i) (m)`, `sum by (i) (rate(m[10m]))`, `sum(count_over_time(m{i="1"}[2h]))`, `max(max_over_time(m[1d]))`,
-	} {
+	for _, expr := range exprs {
 		wanted, err := want.QueryRange(t.Context(), expr, from, to, "600")
 		require.NoError(t, err)
+		require.NotEmpty(t, wanted.Series, expr)
 		// Retry, because Thanos Query must first discover its stores.
 		harness.Await(t, time.Minute, "the same result for "+expr, func(ctx context.Context) error {
 			got, err := have.QueryRange(ctx, expr, from, to, "600")
