@@ -10,12 +10,18 @@
 #
 # By default, the nodes scrape each other and evaluate the alerts in deploy/prometheus.
 # DEUCALION_FLAGS adds flags to all nodes; pass --config.file there to use another configuration.
+# DEUCALION_PORTS replaces the six ports, in the order above and separated by spaces.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
 bin=${1:-$here/deucalion}
 dir=${2:-data}
 pids=()
+read -r -a ports <<<"${DEUCALION_PORTS:-9090 9092 9094 9190 9192 9194}"
+if ! [[ "${ports[*]-} " =~ ^([0-9]+ ){6}$ ]]; then
+  echo "DEUCALION_PORTS must be three HTTP ports and three cluster ports, separated by spaces" >&2
+  exit 2
+fi
 
 # shellcheck disable=SC2317 # called by the trap
 stop() {
@@ -37,7 +43,7 @@ global: {scrape_interval: 5s, evaluation_interval: 5s}
 rule_files: ['$here/prometheus/alerts.yml', 'rules.yml']
 scrape_configs:
 - job_name: deucalion
-  static_configs: [{targets: ['127.0.0.1:9090', '127.0.0.1:9092', '127.0.0.1:9094']}]
+  static_configs: [{targets: ['127.0.0.1:${ports[0]}', '127.0.0.1:${ports[1]}', '127.0.0.1:${ports[2]}']}]
 EOF
   extra+=(--config.file="$dir/prometheus.yml")
 fi
@@ -48,13 +54,13 @@ start() { # NUMBER
   $(command -v setsid) "$bin" \
     --node.id="n$i" \
     --storage.tsdb.path="$dir/n$i" \
-    --web.listen-address="127.0.0.1:$((9088 + 2 * i))" \
+    --web.listen-address="127.0.0.1:${ports[i - 1]}" \
     --web.enable-admin-api \
     --web.enable-lifecycle \
-    --cluster.listen-address="127.0.0.1:$((9188 + 2 * i))" \
-    --cluster.peer=127.0.0.1:9190 \
-    --cluster.peer=127.0.0.1:9192 \
-    --cluster.peer=127.0.0.1:9194 \
+    --cluster.listen-address="127.0.0.1:${ports[i + 2]}" \
+    --cluster.peer="127.0.0.1:${ports[3]}" \
+    --cluster.peer="127.0.0.1:${ports[4]}" \
+    --cluster.peer="127.0.0.1:${ports[5]}" \
     --cluster.bootstrap-expect=3 \
     ${extra[@]+"${extra[@]}"} >>"$dir/n$i.log" 2>&1 &
   pids[i]=$!
@@ -64,7 +70,7 @@ for i in 1 2 3; do
 done
 
 for i in 1 2 3; do
-  port=$((9088 + 2 * i))
+  port=${ports[i - 1]}
   until (exec 3<>"/dev/tcp/127.0.0.1/$port" && printf 'GET /-/ready HTTP/1.0\r\n\r\n' >&3 && head -n 1 <&3 | grep -q ' 200 ') 2>/dev/null; do
     if ! kill -0 "${pids[i]}" 2>/dev/null; then
       echo "n$i exited; last lines of $dir/n$i.log:" >&2
