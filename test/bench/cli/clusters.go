@@ -148,6 +148,18 @@ func histogramsCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 	}
 }
 
+// shardsCommand registers the "shards" command, which compares one cluster with two.
+func shardsCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
+	cmd := app.Command("shards", "Write the same load to one cluster and to two, and compare the cost per node and the latency through Thanos Query.")
+	var o compare.ShardOptions
+	cmd.Flag("series", "Total number of series, a multiple of 20000.").Default("300000").IntVar(&o.Series)
+	cmd.Flag("thanos", "Path of the thanos binary.").Default("bin/thanos").ExistingFileVar(&o.Thanos)
+	w := addServerFlags(cmd)
+	return cmd, func(ctx context.Context, out io.Writer) error {
+		return w.run(&o.Options, out, func() error { return compare.Shards(ctx, o) })
+	}
+}
+
 // catchUpCommand registers the "catchup" command, which measures snapshot catch-up.
 func catchUpCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 	cmd := app.Command("catchup", "Measure snapshot catch-up of a node that missed an hour of data, and of a node that lost its disk.")
