@@ -149,7 +149,8 @@ func (s *Server) Wait(ctx context.Context) error {
 }
 
 // Stop shuts the server down gracefully, which takes at most about 90 seconds. It must be called
-// only once.
+// only once. In a deleted Kubernetes pod, it first waits until the quorum no longer needs the node,
+// as far as the grace period allows.
 //
 // After a fatal error, such as a failed disk, Stop returns immediately and the caller must exit the
 // process. Nothing is flushed and leadership is not transferred, because the disk or the state

@@ -107,6 +107,11 @@ func (s *Server) start() (err error) {
 	s.web.Serve(handler, cfg.Web.ReadTimeout, s.serveErr)
 	// The shutdown begins by failing the readiness check, so that clients turn to other nodes.
 	env.Shutdown.DeferFunc(s.replication.Cluster.StopServing)
+	// Before that, a deleted pod keeps working for as long as the quorum needs it.
+	if c := s.replication.Cluster; pods != nil {
+		t := termination{pod: pods.Pod(), id: c.ID(), pods: pods.Pods, members: c.Nodes, remove: c.RemovePeer, logger: s.logger}
+		env.Shutdown.DeferFunc(t.wait)
+	}
 	return nil
 }
 

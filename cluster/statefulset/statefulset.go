@@ -187,11 +187,26 @@ func (s *Set) call(ctx context.Context, method, resource string, patch []byte, o
 	return resp.StatusCode, json.Unmarshal(body, out)
 }
 
-// pods returns the name of the StatefulSet and its pods.
+// Pods returns the pods of the StatefulSet, sorted by ordinal. The read is consistent, so it shows
+// every deletion that was requested before the call.
+func (s *Set) Pods(ctx context.Context) ([]corev1.Pod, error) {
+	set, pods, err := s.list(ctx, "")
+	slices.SortFunc(pods, func(a, b corev1.Pod) int {
+		i, _ := ordinal(set, a.Name)
+		j, _ := ordinal(set, b.Name)
+		return i - j
+	})
+	return pods, err
+}
+
+// pods returns the name of the StatefulSet and its pods, from the API server's cache.
 func (s *Set) pods(ctx context.Context) (set string, pods []corev1.Pod, err error) {
+	return s.list(ctx, "0")
+}
+
+func (s *Set) list(ctx context.Context, resourceVersion string) (set string, pods []corev1.Pod, err error) {
 	var all corev1.PodList
-	// resourceVersion=0 reads from the API server's cache.
-	query := url.Values{"labelSelector": {"statefulset.kubernetes.io/pod-name"}, "resourceVersion": {"0"}}
+	query := url.Values{"labelSelector": {"statefulset.kubernetes.io/pod-name"}, "resourceVersion": {resourceVersion}}
 	if _, err := s.call(ctx, http.MethodGet, "pods?"+query.Encode(), nil, &all); err != nil {
 		return "", nil, err
 	}

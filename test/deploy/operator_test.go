@@ -245,7 +245,7 @@ func (k *kubernetes) voters(names []string) func(context.Context) error {
 }
 
 // TestKubernetesPods checks that the pods of the shipped manifests discover each other and generate
-// a shared key, and that the last one stays in the Service.
+// a shared key, that an update keeps the quorum, and that the last pod stays in the Service.
 func TestKubernetesPods(t *testing.T) {
 	all := manifests(t)
 	k := startKubernetes(t, named[*appsv1.StatefulSet](t, all, ""))
@@ -256,12 +256,14 @@ func TestKubernetesPods(t *testing.T) {
 	c.Args = append(c.Args, "--cluster.island-after=5s")
 	var names []string
 	var pods []container
+	volumes := []string{t.TempDir(), t.TempDir(), t.TempDir()}
 	for i := range k.net.Hosts {
-		name, p := k.start(i, t.TempDir())
+		name, p := k.start(i, volumes[i])
 		names, pods = append(names, name), append(pods, p)
 	}
 	harness.Await(t, time.Minute, "the cluster to form", k.voters(names))
 	require.Len(t, k.secret.Data["cluster.key"], len(wire.NewKey()))
+	checkUpdateWithPodDown(t, k, pods, volumes)
 	checkLastPod(t, k, pods)
 }
 

@@ -1,0 +1,149 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/internal/util/liblog"
+)
+
+const (
+	terminationInterval = time.Second
+	// shutdownReserve is the part of the grace period that is left for the shutdown itself.
+	shutdownReserve = 90 * time.Second
+	// terminationPatience is how long the wait outlasts a lost quorum, which may only be a slow
+	// response, and how long the first list of pods may take.
+	terminationPatience = 10 * time.Second
+	// maxStayingLag is the number of log entries that a voter may lack and still replace this node
+	// in the quorum. Writes would stall until it has caught up.
+	maxStayingLag = 256
+)
+
+// termination delays the shutdown of a deleted pod while the quorum needs its vote.
+//
+// With parallel pod management, which a cold start needs, the StatefulSet controller deletes all
+// surplus pods and the highest outdated pod at once, even if lower pods are down. It ignores
+// disruption budgets, but it does wait for the grace period.
+//
+// Deleted pods stop from the highest to the lowest. That order needs no lock: a node counts on the
+// votes of lower deleted pods, which in turn do not count on its vote.
+type termination struct {
+	pod     string // The name of this pod.
+	id      string // The ID of this node.
+	pods    func(context.Context) ([]corev1.Pod, error)
+	members func(context.Context) []peers.Status
+	remove  func(ctx context.Context, id string) (*cluster.Removal, error)
+	logger  *slog.Logger
+}
+
+// wait returns when the node should shut down. It does not delay a container that is stopped
+// without a deletion of its pod, because the grace period is unknown then.
+func (t *termination) wait() {
+	ctx := context.Background() // Each call has its own timeout.
+	var (
+		pods    []corev1.Pod
+		limiter liblog.Limiter
+	)
+	for lastNeeded := time.Now(); ; time.Sleep(terminationInterval) {
+		// The pods are listed last. A higher pod that is deleted after that finds this node stopping.
+		members := t.members(ctx)
+		if latest, err := t.pods(ctx); err == nil {
+			pods = latest
+		} else if limiter.Allow("list") {
+			t.logger.Warn("Cannot list the pods to check whether the quorum needs this node", "err", err)
+		}
+		self := slices.IndexFunc(pods, func(p corev1.Pod) bool { return p.Name == t.pod })
+		if self < 0 {
+			if time.Since(lastNeeded) >= terminationPatience {
+				return
+			}
+			continue
+		}
+		allDeleted := !slices.ContainsFunc(pods, func(p corev1.Pod) bool { return p.DeletionTimestamp == nil })
+		if pods[self].DeletionTimestamp == nil || allDeleted {
+			return
+		}
+		votes := t.countVotes(members, pods, self)
+		if !votes.selfVotes || votes.staying >= peers.Majority(votes.voters) {
+			return
+		}
+		if !peers.QuorumOf(members).Lost() {
+			lastNeeded = time.Now()
+		}
+		deadline := pods[self].DeletionTimestamp.Add(-shutdownReserve)
+		switch {
+		case time.Since(lastNeeded) >= terminationPatience:
+			t.logger.Warn("Shutting down without further delay because the quorum is already lost")
+			return
+		case votes.selfIsLast && votes.staying >= peers.Majority(votes.voters-1):
+			// A scale-down passes through an even number of voters, where the others may be unable
+			// to remove this node without its vote. If the pod is only replaced, the node rejoins.
+			t.logger.Info("Leaving the cluster so that the remaining voters have a quorum")
+			_, err := t.remove(ctx, t.id)
+			if err == nil {
+				return
+			}
+			t.logger.Warn("Failed to leave the cluster before shutdown", "err", err)
+		case len(pods) == 2 && votes.voters == 2:
+			return // Two voters never tolerate a failure.
+		}
+		if !time.Now().Before(deadline) {
+			t.logger.Error("Shutting down although the quorum needs this node, because the pod's grace period is ending", "unavailable", votes.unavailable)
+			return
+		}
+		if limiter.Allow("wait") {
+			t.logger.Warn("Delaying shutdown until the unavailable voters are back or removed, because the quorum needs this node",
+				"unavailable", votes.unavailable, "deadline", deadline)
+		}
+	}
+}
+
+// voteCount describes the voters as they would be after this node has stopped.
+type voteCount struct {
+	voters      int      // Including this node.
+	staying     int      // The other voters that work, and will not stop before this node.
+	unavailable []string // The rest of the other voters.
+	selfVotes   bool
+	selfIsLast  bool // This is the highest pod, and no voter without a pod awaits its removal.
+}
+
+// countVotes counts for the pod pods[self]. The pods are sorted by ordinal.
+func (t *termination) countVotes(members []peers.Status, pods []corev1.Pod, self int) voteCount {
+	var committed uint64
+	for _, m := range members {
+		if m.ID == t.id {
+			committed = m.CommitIndex
+		}
+	}
+	c := voteCount{selfIsLast: self == len(pods)-1}
+	for _, m := range members {
+		if !m.Voter {
+			continue
+		}
+		c.voters++
+		if m.ID == t.id {
+			c.selfVotes = m.CanVote()
+			continue
+		}
+		at := slices.IndexFunc(pods, func(p corev1.Pod) bool { return p.Name == m.ID })
+		c.selfIsLast = c.selfIsLast && at >= 0
+		stopsFirst := m.Process.Stopping || at > self && pods[at].DeletionTimestamp != nil
+		replicates := m.Hears != "" && m.Disk != diskspace.Critical.String() && m.LastIndex+maxStayingLag >= committed
+		if m.CanVote() && replicates && !stopsFirst {
+			c.staying++
+		} else {
+			c.unavailable = append(c.unavailable, m.ID)
+		}
+	}
+	return c
+}

@@ -1,0 +1,122 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+)
+
+// describePods turns one word per pod into the responses of Kubernetes and of the nodes.
+func describePods(text string, killAt time.Time) (pods []corev1.Pod, members []peers.Status) {
+	for i, state := range strings.Fields(text) {
+		p := corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: strconv.Itoa(i)}}
+		m := peers.Status{ID: p.Name, Voter: true, Report: peers.Report{Hears: "1", CommitIndex: 1000, LastIndex: 1000}}
+		switch state {
+		case "deleted":
+			p.DeletionTimestamp = &metav1.Time{Time: killAt}
+		case "down", "gone":
+			m.Role, m.Report = peers.RoleUnreachable, peers.Report{Err: "connection refused"}
+		case "joining":
+			m.Voter = false
+		case "stopping":
+			m.Process.Stopping = true
+		case "behind":
+			m.LastIndex = 1
+		case "wiped":
+			m.Recovering = "lost its Raft state"
+		case "full":
+			m.Disk = diskspace.Critical.String()
+		}
+		members = append(members, m)
+		if state != "gone" {
+			pods = append(pods, p)
+		}
+	}
+	return pods, members
+}
+
+// TestTermination checks how long a pod delays its shutdown, and whether it leaves the cluster.
+func TestTermination(t *testing.T) {
+	const (
+		grace   = 10 * time.Minute
+		longest = grace - shutdownReserve
+		change  = time.Minute
+	)
+	for name, c := range map[string]struct {
+		self        int
+		first, then string // The pods before and after change. "no API" makes the list fail.
+		want        time.Duration
+		leaves      bool
+	}{
+		"update":                       {self: 2, first: "up up deleted"},
+		"update, pod returns":          {self: 2, first: "down up deleted", then: "up up deleted", want: change},
+		"update, pod stays down":       {self: 2, first: "down up deleted", want: longest},
+		"update, pod cannot vote":      {self: 2, first: "wiped up deleted", then: "behind up deleted", want: longest},
+		"update, pod cannot store":     {self: 2, first: "stopping up deleted", then: "full up deleted", want: longest},
+		"update of five, pod down":     {self: 4, first: "down up up up deleted"},
+		"update of two":                {self: 0, first: "deleted up"},
+		"scale up, update, pod down":   {self: 2, first: "down up deleted joining joining", then: "down up deleted up up", want: change},
+		"scale down, surplus pod":      {self: 3, first: "up up deleted deleted deleted"},
+		"scale down, updated pod":      {self: 2, first: "up up deleted deleted deleted", then: "up up deleted", want: change},
+		"scale down, between removals": {self: 2, first: "up up deleted gone", then: "up up deleted", want: change},
+		"scale down, pod down":         {self: 3, first: "down up up deleted deleted", then: "down up up deleted", want: change, leaves: true},
+		"scale down to one":            {self: 1, first: "up deleted gone", then: "up deleted", want: change, leaves: true},
+		"all pods deleted":             {self: 0, first: "deleted deleted deleted"},
+		"container restart":            {self: 2, first: "down up up"},
+		"quorum already lost":          {self: 2, first: "down down deleted", want: terminationPatience},
+		"API down":                     {self: 2, first: "no API", want: terminationPatience},
+		"API fails during the wait":    {self: 2, first: "down up deleted", then: "no API", want: longest},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				start, left := time.Now(), false
+				state := func() ([]corev1.Pod, []peers.Status, error) {
+					text := c.first
+					if c.then != "" && time.Since(start) >= change {
+						text = c.then
+					}
+					if text == "no API" {
+						_, members := describePods("down up up", start)
+						return nil, members, errors.New("connection refused")
+					}
+					pods, members := describePods(text, start.Add(grace))
+					return pods, members, nil
+				}
+				self := strconv.Itoa(c.self)
+				term := termination{pod: self, id: self, logger: slog.New(slog.DiscardHandler)}
+				term.pods = func(context.Context) ([]corev1.Pod, error) {
+					pods, _, err := state()
+					return pods, err
+				}
+				term.members = func(context.Context) []peers.Status {
+					_, members, _ := state()
+					return members
+				}
+				term.remove = func(_ context.Context, id string) (*cluster.Removal, error) {
+					require.Equal(t, self, id)
+					left = true
+					return &cluster.Removal{}, nil
+				}
+				term.wait()
+				require.Equal(t, c.want, time.Since(start))
+				require.Equal(t, c.leaves, left)
+			})
+		})
+	}
+}
