@@ -44,8 +44,31 @@ web:
   # The contents of the roles file. If empty, roles are not enforced.
   roles: ""
 
-# Additional flags for every node.
+# Additional flags for every node. The probes, the default configuration and the ServiceMonitor
+# follow a path prefix in --web.external-url or --web.route-prefix.
 extraArgs: []
+
+# Additional environment variables, as in a container's spec.
+env: []
+envFrom: []
+
+# As in a pod's spec.
+imagePullSecrets: []
+nodeSelector: {}
+tolerations: []
+
+podAnnotations: {}
+serviceAccount:
+  annotations: {}
+
+# Each key replaces that of the defaults in templates/_pod.tpl, and null removes it. By default, at
+# most one pod runs on a machine, as user 65534, without privileges and with a read-only root.
+affinity: {}
+podSecurityContext: {}
+securityContext: {}
+
+# A deleted pod keeps running while the quorum needs it, for at most this time minus 90 seconds.
+terminationGracePeriodSeconds: 600
 
 # The contents of prometheus.yml and rules.yml. If empty, the files in files/ are used. Changes are
 # reloaded without a restart.

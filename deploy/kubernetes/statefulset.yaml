@@ -9,9 +9,10 @@ spec:
   serviceName: deucalion-nodes
   replicas: 3
   # Start all pods in parallel, because no pod becomes ready alone, either at bootstrap or after a
-  # full outage. Updates still replace one pod at a time and wait for it to be ready.
+  # full outage.
   podManagementPolicy: Parallel
-  updateStrategy: {type: RollingUpdate}
+  # With an explicit partition, a broken pod that is deleted during an update gets the new template.
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
   selector:
     matchLabels: {app.kubernetes.io/name: deucalion}
   template:
@@ -19,7 +20,8 @@ spec:
       labels: {app.kubernetes.io/name: deucalion}
     spec:
       serviceAccountName: deucalion
-      terminationGracePeriodSeconds: 130 # preStop, plus up to 90 s for a graceful shutdown
+      # A deleted pod keeps running while the quorum needs it. The last 90 s are for its shutdown.
+      terminationGracePeriodSeconds: 600
       securityContext:
         runAsNonRoot: true
         runAsUser: 65534
@@ -52,7 +54,7 @@ spec:
         - --cluster.key-secret=deucalion
         - --cluster.bootstrap-expect=3
         - --cluster.peer=deucalion-nodes:9190
-        - --cluster.kubernetes # keeps the last pod in the Service, and follows a scale-down
+        - --cluster.kubernetes # keeps the last pod in the Service, and the quorum in updates and scaling
         env:
         - name: POD_NAME
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -79,6 +81,7 @@ spec:
           periodSeconds: 10
           timeoutSeconds: 5
           failureThreshold: 6
+          terminationGracePeriodSeconds: 130 # a hung process must not get the grace period of the pod
         readinessProbe:
           httpGet: {path: /-/ready, port: http}
           periodSeconds: 1

@@ -140,7 +140,7 @@ func TestValues(t *testing.T) {
 	c := set.Spec.Template.Spec.Containers[0]
 	require.Equal(t, "registry.example.com/deucalion:v1", c.Image)
 	require.Subset(t, c.Args, []string{
-		"--cluster.bootstrap-expect=5", "--cluster.peer=metrics-nodes:9190", "--storage.tsdb.retention.time=30d",
+		"--cluster.bootstrap-expect=3", "--cluster.peer=metrics-nodes:9190", "--storage.tsdb.retention.time=30d",
 		"--web.enable-admin-api", "--log.format=json",
 	})
 	require.Equal(t, "8Gi", c.Resources.Limits.Memory().String())

@@ -8,6 +8,9 @@ rule_files: [rules.yml]
 scrape_configs:
 # Scrape all nodes under one job, as the dashboard and the alerting rules expect.
 - job_name: deucalion
+  {{- with include "deucalion.routePrefix" . }}
+  metrics_path: {{ . }}/metrics
+  {{- end }}
   {{- $web := include "deucalion.web" . | fromYaml }}
   {{- if $web.tlsSecret }}
   scheme: https

@@ -7,6 +7,9 @@ kind: ServiceAccount
 metadata:
   name: {{ .Release.Name }}
   labels: {app.kubernetes.io/name: {{ .Release.Name }}}
+  {{- with index (index .Values "serviceAccount" | default dict) "annotations" }}
+  annotations: {{ toJson . }}
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role

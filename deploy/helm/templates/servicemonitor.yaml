@@ -14,6 +14,9 @@ spec:
   endpoints:
   - port: http
     interval: {{ .Values.serviceMonitor.interval }}
+    {{- with include "deucalion.routePrefix" . }}
+    path: {{ . }}/metrics
+    {{- end }}
     {{- $web := include "deucalion.web" . | fromYaml }}
     {{- with $web.tlsSecret }}
     scheme: https

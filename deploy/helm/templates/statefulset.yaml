@@ -6,6 +6,12 @@
 {{- fail "web.tlsSecret needs web.configSecret, whose web.yml enables TLS" }}
 {{- end }}
 {{- $scheme := ternary ", scheme: HTTPS" "" (not (empty $web.tlsSecret)) }}
+{{- $prefix := include "deucalion.routePrefix" . }}
+{{- if eq (int .Values.replicas) 1 }}
+{{- if gt (lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name | dig "status" "replicas" 0 | int) 1 }}
+{{- fail (printf "replicas=1 would stop all pods at once and leave the last one without a quorum; first run \"kubectl scale statefulset/%s --replicas=1\" and wait until the other pods are gone" .Release.Name) }}
+{{- end }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -15,31 +21,33 @@ spec:
   serviceName: {{ .Release.Name }}-nodes
   replicas: {{ .Values.replicas }}
   # Start all pods in parallel, because no pod becomes ready alone, either at bootstrap or after a
-  # full outage. Updates still replace one pod at a time and wait for it to be ready.
+  # full outage.
   podManagementPolicy: Parallel
-  updateStrategy: {type: RollingUpdate}
+  # With an explicit partition, a broken pod that is deleted during an update gets the new template.
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
   selector:
     matchLabels: {app.kubernetes.io/name: {{ .Release.Name }}}
   template:
     metadata:
       labels: {app.kubernetes.io/name: {{ .Release.Name }}}
+      {{- with index .Values "podAnnotations" }}
+      annotations: {{ toJson . }}
+      {{- end }}
     spec:
       serviceAccountName: {{ .Release.Name }}
-      terminationGracePeriodSeconds: 130 # preStop, plus up to 90 s for a graceful shutdown
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65534
-        runAsGroup: 65534
-        fsGroup: 65534
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
-      affinity:
-        podAntiAffinity:
-          # Two nodes on one machine would fail together and break the quorum.
-          requiredDuringSchedulingIgnoredDuringExecution:
-          - topologyKey: kubernetes.io/hostname
-            labelSelector:
-              matchLabels: {app.kubernetes.io/name: {{ .Release.Name }}}
+      # A deleted pod keeps running while the quorum needs it. The last 90 s are for its shutdown.
+      terminationGracePeriodSeconds: {{ index .Values "terminationGracePeriodSeconds" | default 600 | int }}
+      securityContext: {{ include "deucalion.override" (list . "podSecurityContext") }}
+      affinity: {{ include "deucalion.override" (list . "affinity") }}
+      {{- with index .Values "nodeSelector" }}
+      nodeSelector: {{ toJson . }}
+      {{- end }}
+      {{- with index .Values "tolerations" }}
+      tolerations: {{ toJson . }}
+      {{- end }}
+      {{- with index .Values "imagePullSecrets" }}
+      imagePullSecrets: {{ toJson . }}
+      {{- end }}
       topologySpreadConstraints:
       - maxSkew: 1
         topologyKey: topology.kubernetes.io/zone
@@ -56,11 +64,13 @@ spec:
         - --node.id=$(POD_NAME)
         - --cluster.advertise-address=[$(POD_IP)]:9190 # IPv6 needs the brackets, and IPv4 accepts them
         - --cluster.key-secret={{ .Values.keySecret | default .Release.Name }}
-        - --cluster.bootstrap-expect={{ .Values.replicas }}
+        # Further pods join the first three. The number of replicas here would make scaling restart
+        # every pod.
+        - --cluster.bootstrap-expect={{ min 3 (.Values.replicas | default 3) }}
         - --cluster.peer={{ .Release.Name }}-nodes:9190
         {{- $extraArgs := .Values.extraArgs | default list }}
         {{- if not (or (has "--cluster.kubernetes" $extraArgs) (has "--no-cluster.kubernetes" $extraArgs)) }}
-        - --cluster.kubernetes # keeps the last pod in the Service, and follows a scale-down
+        - --cluster.kubernetes # keeps the last pod in the Service, and the quorum in updates and scaling
         {{- end }}
         {{- with .Values.retention }}
         - --storage.tsdb.retention.time={{ . }}
@@ -85,6 +95,12 @@ spec:
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
         - name: POD_IP
           valueFrom: {fieldRef: {fieldPath: status.podIP}}
+        {{- range index .Values "env" }}
+        - {{ toJson . }}
+        {{- end }}
+        {{- with index .Values "envFrom" }}
+        envFrom: {{ toJson . }}
+        {{- end }}
         ports:
         - {name: http, containerPort: 9090}
         - {name: cluster, containerPort: 9190}
@@ -96,25 +112,23 @@ spec:
         # corruption, this reads all data, and an interrupted start begins from scratch. One hour is
         # enough for 180 GB at 50 MB/s; allow more time for more data.
         startupProbe:
-          httpGet: {path: /-/healthy, port: http{{ $scheme }}}
+          httpGet: {path: {{ print $prefix "/-/healthy" | quote }}, port: http{{ $scheme }}}
           periodSeconds: 5
           failureThreshold: 720
         # Liveness must not use /-/ready: a restart would not help a node that has no leader, for
         # example.
         livenessProbe:
-          httpGet: {path: /-/healthy, port: http{{ $scheme }}}
+          httpGet: {path: {{ print $prefix "/-/healthy" | quote }}, port: http{{ $scheme }}}
           periodSeconds: 10
           timeoutSeconds: 5
           failureThreshold: 6
+          terminationGracePeriodSeconds: 130 # a hung process must not get the grace period of the pod
         readinessProbe:
-          httpGet: {path: /-/ready, port: http{{ $scheme }}}
+          httpGet: {path: {{ print $prefix "/-/ready" | quote }}, port: http{{ $scheme }}}
           periodSeconds: 1
           timeoutSeconds: 1
           failureThreshold: 2
-        securityContext:
-          allowPrivilegeEscalation: false
-          readOnlyRootFilesystem: true
-          capabilities: {drop: [ALL]}
+        securityContext: {{ include "deucalion.override" (list . "securityContext") }}
         resources: {{ toJson .Values.resources }}
         volumeMounts:
         - {name: data, mountPath: /data}
