@@ -115,7 +115,7 @@ PLATFORMS ?= linux/amd64,linux/arm64,darwin/amd64,darwin/arm64
 release: $(PAGE) ## build the release artifacts of VERSION for PLATFORMS in dist/: archives, deb, rpm, image context, Helm chart
 	$(RELEASE) --version='$(VERSION)' --platforms='$(PLATFORMS)'
 
-release-test: $(BUILT_PAGE) ## build the Debian package twice, install it, query the node and uninstall it; Debian only
+release-test: $(BUILT_PAGE) ## build the Debian package twice, follow the installation guide with it, and check its defaults; Debian only
 	test/scripts/release.sh '$(RELEASE)'
 
 run: server ## run one node on :9090 with its data in data/

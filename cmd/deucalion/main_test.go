@@ -255,7 +255,7 @@ func TestStatusEndpoints(t *testing.T) {
 	for path, want := range map[string][]string{
 		"/api/v1/status/config":      {"dc: x", "out_of_order_time_window: 10m"},
 		"/api/v1/status/runtimeinfo": {`"storageRetention":"1GiB"`, `"GOGC":"75"`},
-		"/api/v1/status/buildinfo":   {`"version":"3.16.0+deucalion.`},
+		"/api/v1/status/buildinfo":   {`"version":"3.16.0"`},
 		"/api/v1/features":           {`"promql_functions"`, `"server_mode":true`},
 		"/api/v1/cluster":            {`"leader":"n1"`},
 		"/metrics":                   {"deucalion_build_info{", "go_goroutines", "process_cpu_seconds_total", "prometheus_engine_queries_concurrent_max 20"},

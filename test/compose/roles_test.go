@@ -32,7 +32,7 @@ func mayCall(role, method, path string) bool {
 		return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(path, p) })
 	}
 	switch {
-	case role == "admin", hasPrefix("/-/healthy", "/-/ready"):
+	case role == "admin", hasPrefix("/-/healthy", "/-/ready", "/ready"):
 		return true
 	case hasPrefix("/api/v1/admin/tsdb/partitions", "/api/v1/admin/tsdb/export"):
 		return role == "backup"

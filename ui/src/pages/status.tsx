@@ -65,7 +65,7 @@ export default function StatusPage() {
             <Box title="Build information">
               <DescriptionList
                 of={[
-                  ['Version', b.version],
+                  ['Prometheus API version', b.version],
                   ['Revision', b.revision || '–'],
                   ['Branch', b.branch || '–'],
                   ['Build user', b.buildUser || '–'],
