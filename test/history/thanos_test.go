@@ -194,7 +194,10 @@ func requireSameResults(t *testing.T, want, have *client.Client, start, end time
 		require.NoError(t, err)
 		require.NotEmpty(t, wanted.Series, expr)
 		// Retry, because Thanos Query must first discover its stores.
-		harness.Await(t, time.Minute, "the same result for "+expr, func(ctx context.Context) error {
+		harness.Await(t, time.Minute, "the same result for "+expr, func(context.Context) error {
+			// Each query has its own deadline, so that a failure shows the last difference.
+			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+			defer cancel()
 			got, err := have.QueryRange(ctx, expr, from, to, "600")
 			if err == nil && got.String() != wanted.String() {
 				err = fmt.Errorf("want %.500s, have %.500s", wanted, got)

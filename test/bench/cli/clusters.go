@@ -152,7 +152,7 @@ func histogramsCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 func shardsCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 	cmd := app.Command("shards", "Write the same load to one cluster and to two, and compare the cost per node and the latency through Thanos Query.")
 	var o compare.ShardOptions
-	cmd.Flag("series", "Total number of series, a multiple of 20000.").Default("300000").IntVar(&o.Series)
+	cmd.Flag("series", "Total number of series, a multiple of 20000.").Default("200000").IntVar(&o.Series)
 	cmd.Flag("thanos", "Path of the thanos binary.").Default("bin/thanos").ExistingFileVar(&o.Thanos)
 	w := addServerFlags(cmd)
 	return cmd, func(ctx context.Context, out io.Writer) error {
