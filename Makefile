@@ -74,7 +74,7 @@ NODE := $(shell node -e 'const [a, b] = process.versions.node.split(".").map(Num
 BUILT_PAGE := $(if $(NODE),$(PAGE))
 
 .DEFAULT_GOAL := help
-.PHONY: help server build run cluster check format test test-all explore tidy compatibility long processes precompile race race-core race-nodes overload fuzz lint bench bench-failover bench-catchup bench-history e2e faults kill crash alerts simulation plants sidebyside pairs dedup-model differential memory recovery twin image image-root release release-test upgrade chart operator root-test page-test clean
+.PHONY: help server build run cluster sharding check format test test-all explore tidy compatibility long processes precompile race race-core race-nodes overload fuzz lint bench bench-failover bench-catchup bench-history e2e faults kill crash alerts simulation plants sidebyside pairs dedup-model differential memory recovery twin image image-root release release-test upgrade chart operator root-test page-test clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z][a-z0-9-]*:.*## /{printf "%-14s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
@@ -124,6 +124,13 @@ run: server ## run one node on :9090 with its data in data/
 cluster: server ## run three nodes on loopback ports 9090, 9092 and 9094 with data and logs in .cluster/; Ctrl-C stops them
 	deploy/cluster.sh bin/deucalion .cluster
 
+# Builds Thanos into the given file.
+THANOS = $(GO) build -C test/thanos -tags slicelabels -ldflags=-w -o $(1) github.com/thanos-io/thanos/cmd/thanos
+
+sharding: server ## run two clusters under Thanos Query on port 10902; needs HAProxy and curl
+	$(call THANOS,../../bin/thanos)
+	deploy/sharding/run.sh
+
 check: format ## check formatting and run the unit tests; 3 minutes on two cores
 	TMPDIR=$(UNITTMP) $(GO) test -short -tags $(TAGS),remove_all_sd -timeout 10m $(PARALLEL) $$($(UNIT)) ./test/layout ./test/docs
 
@@ -164,8 +171,10 @@ page-test: build ## test the web UI in a browser against a test cluster; install
 	cd test/ui && npm ci --no-audit --no-fund && npm test
 
 # The flags match those of test/harness, so that the tests find the packages in the build cache.
-precompile: ## compile stock Prometheus, and the server for the race detector, ahead of the tests that need them
+precompile: ## compile stock Prometheus, Thanos, the Mimir client, and the server for the race detector, ahead of the tests that need them
 	cd test/stock && $(GO) build -tags $(TAGS),remove_all_sd -o /dev/null github.com/prometheus/prometheus/cmd/prometheus
+	$(call THANOS,/dev/null)
+	$(GO) build -C test/mimir -ldflags=-w -o /dev/null .
 	CGO_ENABLED=1 $(GO) build -race -tags $(TAGS),remove_all_sd -o /dev/null ./cmd/deucalion
 
 # Most snapshot catch-up tests are skipped, because they are slow under the race detector and cover
@@ -197,7 +206,7 @@ format:
 # Builds bin/prometheus, the stock Prometheus of the release that we depend on.
 STOCK := cd test/stock && $(GO) build -ldflags "-X $(INFO).Version=3.16.0" -o ../../bin/prometheus github.com/prometheus/prometheus/cmd/prometheus
 
-bench: build ## compare scraping, ingestion, queries, memory and restart with Prometheus and VictoriaMetrics, and measure failovers; 50 minutes; BENCH_FLAGS adds flags to "beside"
+bench: build ## compare scraping, ingestion, queries, memory and restart with Prometheus and VictoriaMetrics, and measure failovers and sharding; 55 minutes; BENCH_FLAGS adds flags to "beside"
 	$(STOCK)
 	cd test/victoria && $(GO) build -o ../../bin/victoria-metrics github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
 	bin/deucalion-bench dashboards --stock=bin/prometheus --victoria=bin/victoria-metrics
@@ -206,6 +215,8 @@ bench: build ## compare scraping, ingestion, queries, memory and restart with Pr
 	bin/deucalion-bench beside --stock=bin/prometheus --victoria=bin/victoria-metrics --duration=20s $(BENCH_FLAGS)
 	bin/deucalion-bench scrape --stock=bin/prometheus
 	bin/deucalion-bench failover
+	$(call THANOS,../../bin/thanos)
+	bin/deucalion-bench shards
 
 bench-failover: build ## only the failovers and the idle CPU usage of "bench"; 7 minutes; BENCH_FLAGS adds flags to "failover"
 	$(STOCK)

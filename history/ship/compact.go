@@ -176,7 +176,8 @@ func (l *leader) rewrite(term context.Context, x span) (err error) {
 // loadMetas returns the meta.json of each block that has one.
 func (l *leader) loadMetas(ctx context.Context, blocks []catalog.Block) ([]*bucket.Meta, error) {
 	for _, b := range blocks {
-		if o := l.listing.seen[b.ULID]; o != nil && (o.meta != nil || o.err == nil) {
+		// The listing may have seen a healthy block before its upload was complete.
+		if o := l.listing.seen[b.ULID]; o != nil && (o.meta != nil || o.err == nil && b.Health != catalog.Healthy) {
 			continue
 		}
 		m, err := bucket.ReadMeta(ctx, l.store, b.ULID)

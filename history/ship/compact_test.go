@@ -8,7 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
+	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/storage/plan"
@@ -64,4 +66,16 @@ func TestCompactions(t *testing.T) {
 		}
 		require.Equal(t, x.want, strings.Join(have, " "), name)
 	}
+}
+
+// A listing can see a block while its upload is interrupted. A later compaction must still name it
+// as a source, or Thanos would keep serving it.
+func TestSourcesIncludeAResumedUpload(t *testing.T) {
+	id, store := ulid.MustNew(1, nil), objstore.NewInMemBucket()
+	meta := fmt.Sprintf(`{"ulid":%q,"minTime":0,"maxTime":1,"version":1,"thanos":{"labels":{"a":"b"}}}`, id)
+	require.NoError(t, store.Upload(t.Context(), id.String()+"/meta.json", strings.NewReader(meta)))
+	l := &leader{store: store, listing: listingState{seen: map[ulid.ULID]*observation{id: {}}}}
+	metas, err := l.loadMetas(t.Context(), []catalog.Block{{ULID: id}})
+	require.NoError(t, err)
+	require.Len(t, metas, 1)
 }
