@@ -137,7 +137,7 @@ func (o *options) storageFlags(app *kingpin.Application) {
 		Default("1d").SetValue((*model.Duration)(&o.server.Storage.Options.ScrubInterval))
 	app.Flag("storage.retention.policy-file", "Path to a file with retention times by series selector. Series that match no rule keep the usual retention time. The file is reloaded with the configuration. Cluster-wide: a policy takes effect once a majority of the voters has it.").
 		PlaceHolder("<path>").StringVar(&o.server.Storage.RetentionPolicyFile)
-	app.Flag("storage.min-free", "Minimum free disk space. Below it, the node reports not ready, transfers leadership and rejects samples until space is available. Below half of it, the node also stops accepting Raft log entries. The default is capped at a tenth of the file system. 0 disables the check. Units as for \"storage.tsdb.retention.size\".").
+	app.Flag("storage.min-free", "Minimum free disk space. Below it, the node reports not ready, transfers leadership and rejects samples until space is available. Below half of it, the node also stops accepting Raft log entries. The default is capped at a tenth of the file system, and any value is raised to two segments of the Raft log. 0 disables the check. Units as for \"storage.tsdb.retention.size\".").
 		Default("1GiB").IsSetByUser(&o.minFreeSet).BytesVar((*units.Base2Bytes)(&o.server.Cluster.Node.MinFree))
 	app.Flag("storage.max-series", "Maximum number of series that this node can hold. The lowest limit of all running nodes applies: once it is reached, jobs above their fair share lose new series, and other jobs and rules use a reserve of up to 25% above it. The memory limit (GOMEMLIMIT) also limits the series, and is the only limit with \"auto\". 0 disables both limits.").
 		Default("auto").SetValue((*maxSeries)(&o.server.Storage.MaxSeries))
@@ -220,7 +220,7 @@ func (o *options) webHandlerFlags(app *kingpin.Application) {
 		Default("").StringVar(&o.server.Web.ConfigFile)
 	app.Flag("web.roles.file", "Path to a YAML file that assigns the roles read, write, backup, rules and admin to users and client certificates. Requests that it does not allow are denied. Changes are applied without a restart. Must be the same on all nodes.").
 		PlaceHolder("<file-path>").IsSetByUser(&o.rolesFileSet).StringVar(&o.server.Web.RolesFile)
-	app.Flag("web.public-health-checks", "Serve /-/healthy and /-/ready without a password, for load balancers and Kubernetes probes.").
+	app.Flag("web.public-health-checks", "Serve /-/healthy, /-/ready and /ready without a password, for load balancers and Kubernetes probes.").
 		Default("false").BoolVar(&o.server.Web.API.Access.PublicHealthChecks)
 	app.Flag("web.max-notifications-subscribers", "Limits the maximum number of subscribers that can concurrently receive live notifications. If the limit is reached, new subscription requests will be denied until existing connections close.").
 		Default("16").IntVar(&o.server.Web.MaxNotificationSubscribers)

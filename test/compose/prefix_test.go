@@ -23,7 +23,7 @@ func TestBalancerRoutePrefix(t *testing.T) {
 	c := harness.Prepare(t, local.ClusterOptions{Flags: []string{"--web.external-url=https://example.com/prom", "--cluster.island-after=5s"}})
 	// HAProxy starts first, so that it has marked the nodes as down. It assumes at first that they
 	// are up.
-	b := launchBalancer(t, filepath.Join(dir, "haproxy.cfg"), c.Nodes, "DEUCALION_ROUTE_PREFIX=/prom")
+	b := launchBalancer(t, filepath.Join(dir, "haproxy.cfg"), c.Nodes, "DEUCALION_PREFIX=/prom")
 	for i, n := range c.Nodes {
 		b.await(t, i, "DOWN")
 		require.NoError(t, n.Start())
