@@ -64,6 +64,12 @@ done
 for shard in 0 1; do
   [[ "${shards[shard]} " =~ ^([0-9]+ ){7}$ ]] || fail "SHARD${shard}_PORTS must be seven ports, separated by spaces"
 done
+# A second copy would overwrite the logs of the first, and take its servers for its own.
+for port in $query_port ${shards[*]}; do
+  if (: <"/dev/tcp/127.0.0.1/$port") 2>/dev/null; then
+    fail "port $port is in use; is the example already running?"
+  fi
+done
 mkdir -p "$dir/shard0" "$dir/shard1"
 [ -e "$dir/targets.yml" ] || for shard in 0 1; do
   read -r -a ports <<<"${shards[shard]}"
@@ -93,6 +99,7 @@ start thanos "$thanos" query "${endpoints[@]}" --no-query.partial-response \
   --http-address="127.0.0.1:$query_port" --grpc-address=127.0.0.1:0
 await "Thanos Query" curl -fs --noproxy '*' -m 5 -o /dev/null "http://127.0.0.1:$query_port/api/v1/query?query=up"
 echo "Thanos Query is ready: http://127.0.0.1:$query_port"
+echo "The first samples arrive within one scrape interval."
 echo "Ctrl-C stops everything. A node that exits is restarted after 5 s."
 while sleep 1; do
   check_running

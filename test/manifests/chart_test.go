@@ -196,3 +196,15 @@ func TestObjectStorage(t *testing.T) {
 	require.NoError(t, yaml.Unmarshal([]byte(data), &config))
 	require.Equal(t, map[string]string{"cluster": "monitoring-metrics"}, config.Global.Labels)
 }
+
+func TestWrongValuesAreNamed(t *testing.T) {
+	chart, err := loader.Load(chartDir)
+	require.NoError(t, err)
+	for key, value := range map[string]any{
+		"replicas": "three", "retention": 30, "extraArgs": "--log.level=debug", "terminationGracePeriodSeconds": 30,
+		"storage": map[string]any{"size": "50GB"}, "podAnnotations": map[string]any{"a": true}, "objstore": map[string]any{"type": "S3"},
+	} {
+		_, err := chartutil.ToRenderValues(chart, map[string]any{key: value}, chartutil.ReleaseOptions{Name: "metrics"}, nil)
+		require.ErrorContains(t, err, key)
+	}
+}
