@@ -10,6 +10,8 @@ import (
 
 	"github.com/prometheus/prometheus/util/httputil"
 	"go.opentelemetry.io/contrib/instrumentation/net/http/otelhttp"
+
+	"github.com/deucaliondb/deucalion/internal/query/hints"
 )
 
 // withTracing creates a span for each request, continuing the client's trace if there is one. Spans
@@ -102,4 +104,15 @@ func (w *optionsWriter) Write(b []byte) (int, error) {
 func (a *API) read(kind string, next http.HandlerFunc) http.HandlerFunc {
 	canWarn := strings.HasPrefix(kind, "/api/v1/")
 	return a.whenReady(a.withConsistency(canWarn, a.withAdmission(kind, queryText, next)))
+}
+
+// markCacheable lets a range query use the result cache, unless it asks for statistics, which must
+// describe the evaluation of the whole query.
+func markCacheable(next http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if form(r).Get("stats") == "" {
+			r = r.WithContext(hints.WithCacheable(r.Context()))
+		}
+		next(w, r)
+	}
 }

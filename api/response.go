@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"slices"
 
 	jsoniter "github.com/json-iterator/go"
 	"github.com/prometheus/prometheus/promql"
@@ -103,6 +104,9 @@ type preallocatingCodec struct{ v1.JSONCodec }
 const minPreallocatedBytes = 64 << 10
 
 func (c preallocatingCodec) Encode(resp *v1.Response) ([]byte, error) {
+	// Prometheus lists annotations in random order. Sorting makes equal answers equal byte for byte.
+	slices.Sort(resp.Warnings)
+	slices.Sort(resp.Infos)
 	size := planner.JSONBytes(resp.Data)
 	if data, ok := resp.Data.(*v1.QueryData); ok {
 		size = planner.JSONBytes(data.Result)

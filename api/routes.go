@@ -62,6 +62,8 @@ func (a *API) routes() (http.Handler, error) {
 			h = a.read("/api/v1"+name, h)
 		}
 		switch name {
+		case "/query_range":
+			h = markCacheable(h)
 		case "/search/metric_names":
 			h = markSearch(h)
 		case "/openapi.yaml":

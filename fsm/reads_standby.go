@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
 	"github.com/deucaliondb/deucalion/fsm/internal/election"
+	"github.com/deucaliondb/deucalion/internal/query/hints"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
@@ -38,10 +39,7 @@ func (q *standbyQuerier) Select(ctx context.Context, sorted bool, h *promstorage
 	if h == nil || h.Func == "series" || h.Limit != 0 {
 		return q.Querier.Select(ctx, sorted, h, ms...)
 	}
-	tails, err := q.f.table.Load().Elections.Preview(ctx, election.Selector{
-		SentTo:   q.f.table.Load().Senders.Newest(),
-		Matchers: ms, Start: max(h.Start, q.mint), End: min(h.End, q.maxt), Range: h.Range,
-	})
+	tails, err := q.f.heldSamples(ctx, max(h.Start, q.mint), min(h.End, q.maxt), h.Range, ms)
 	if err != nil {
 		return promstorage.ErrSeriesSet(err)
 	}
@@ -54,6 +52,21 @@ func (q *standbyQuerier) Select(ctx context.Context, sorted bool, h *promstorage
 		return stored
 	}
 	return &continuedSet{SeriesSet: stored, tails: tails}
+}
+
+func (f *FSM) heldSamples(ctx context.Context, start, end, window int64, ms []*labels.Matcher) ([]election.Tail, error) {
+	t := f.table.Load()
+	if hints.NoHeldSamples(ctx) || t.Elections.IsEmpty() {
+		return nil, nil
+	}
+	return t.Elections.Preview(ctx, election.Selector{SentTo: t.Senders.Newest(), Matchers: ms, Start: start, End: end, Range: window})
+}
+
+// ShowsHeldSamples reports whether a PromQL selector may now see samples that HA deduplication has
+// not stored yet.
+func (f *FSM) ShowsHeldSamples(ctx context.Context, h *promstorage.SelectHints, ms []*labels.Matcher) bool {
+	tails, err := f.heldSamples(ctx, max(h.Start, f.Cutoff()), h.End, h.Range, ms)
+	return len(tails) > 0 || err != nil
 }
 
 // sinceLastTakeover returns a querier that sees the samples of all takeovers so far. A querier sees

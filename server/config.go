@@ -134,4 +134,6 @@ type QueryConfig struct {
 	MaxConcurrency int
 	// NoFastPaths leaves all evaluation of PromQL to Prometheus's engine.
 	NoFastPaths bool
+	// ResultCacheBytes limits the cached results of range queries. 0 disables the cache.
+	ResultCacheBytes int64
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/node"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/planner"
+	"github.com/deucaliondb/deucalion/internal/query/resultcache"
 	"github.com/deucaliondb/deucalion/monitor/remotestore"
 )
 
@@ -42,8 +43,8 @@ func newReadBudget(env node.Env, cfg QueryConfig, f *fsm.FSM, quarantine *suspec
 
 // newQueryPath adds the remote_read endpoints of the configuration file to stored, and creates the
 // PromQL engine with the same settings as Prometheus.
-func newQueryPath(env node.Env, sh shared, cfg QueryConfig, budget *admission.Budget, f *fsm.FSM, stored promstorage.SampleAndChunkQueryable) (*queryPath, error) {
-	reader := remotestore.NewReader(f, stored, env.ComponentLogger("remote"))
+func newQueryPath(env node.Env, sh shared, cfg QueryConfig, budget *admission.Budget, f *fsm.FSM, stored *node.LongTerm) (*queryPath, error) {
+	reader := remotestore.NewReader(f, stored.Queryable, env.ComponentLogger("remote"))
 	sh.reloader.add(subscriber{name: "remote_read", prepare: checked(remotestore.CheckReadConfig, reader.ApplyConfig)})
 	q := &queryPath{budget: budget, source: budget.Charge(reader, admission.SeriesAPIFootprint)}
 
@@ -68,7 +69,14 @@ func newQueryPath(env node.Env, sh shared, cfg QueryConfig, budget *admission.Bu
 	o.EnableQueryCost = sh.features.has("query-cost")
 	o.FeatureRegistry = sh.featureRegistry
 	o.Parser = sh.parser
-	q.engine = planner.New(o, planner.Options{Budget: budget, NoFastPaths: cfg.NoFastPaths})
+	options := planner.Options{Budget: budget, NoFastPaths: cfg.NoFastPaths}
+	if cfg.ResultCacheBytes > 0 {
+		options.Cache = resultcache.New(resultcache.Options{
+			Source: stored.Changes(reader.HasEndpoints), MaxBytes: cfg.ResultCacheBytes, Memory: env.Memory, Registerer: env.Registerer,
+		})
+		env.Shutdown.Go(options.Cache.Run)
+	}
+	q.engine = planner.New(o, options)
 	env.Shutdown.Defer(q.engine.Close) // This also closes the tracker.
 	check := func(c *config.Config) error { return checkLogFile(c.GlobalConfig.QueryLogFile) }
 	sh.reloader.add(subscriber{name: "query_engine", prepare: checked(check, func(c *config.Config) error {

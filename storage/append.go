@@ -5,11 +5,13 @@ package storage
 
 import (
 	"cmp"
+	"math"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
+	"github.com/deucaliondb/deucalion/internal/util/journal"
 	"github.com/deucaliondb/deucalion/storage/mem"
 )
 
@@ -32,11 +34,19 @@ type Appender struct {
 	// sample and all later ones. This is necessary because a sample written after a delete must be
 	// visible, even inside the deleted range. Commit makes next the active memtable.
 	next *memtable
+	// times covers the appended samples.
+	times journal.Range
 }
 
 // Appender returns a new Appender. Only one may be in use at a time. Must be called from the apply
 // goroutine.
-func (s *Store) Appender() Appender { return Appender{s: s, m: s.active} }
+func (s *Store) Appender() Appender {
+	return Appender{s: s, m: s.active, times: journal.Range{From: math.MaxInt64, To: math.MinInt64}}
+}
+
+func (a *Appender) cover(t int64) {
+	a.times = journal.Range{From: min(a.times.From, t), To: max(a.times.To, t)}
+}
 
 // Append adds a sample. The caller must have checked that the series has no sample at that
 // timestamp. The store takes ownership of the sample's histogram.
@@ -48,6 +58,7 @@ func (a *Appender) Append(r *Ref, ls labels.Labels, x Sample) {
 	if r.gen != m.gen && !(plant.StaleSeriesRef && m.Has(storage.SeriesRef(r.ref))) {
 		r.gen, r.ref = m.gen, uint32(m.getOrAddSeries(ls))
 	}
+	a.cover(x.T)
 	m.Append(storage.SeriesRef(r.ref), mem.Sample(x))
 }
 
@@ -57,12 +68,14 @@ func (a *Appender) Float(r Ref, t int64, v float64) bool {
 	if r.gen != a.m.gen || a.next != nil || t <= a.m.maxDeletedTime {
 		return false
 	}
+	a.cover(t)
 	a.m.AppendFloat(storage.SeriesRef(r.ref), t, v)
 	return true
 }
 
 // Commit makes the samples visible to queries. An error indicates a broken invariant.
 func (a *Appender) Commit() error {
+	defer a.s.changing("appends", a.times).End()
 	if err := a.m.Commit(); err != nil || a.next == nil {
 		return err
 	}

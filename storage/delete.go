@@ -12,6 +12,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
+
+	"github.com/deucaliondb/deucalion/internal/util/journal"
 )
 
 const (
@@ -119,6 +121,7 @@ func (s *Store) Delete(mint, maxt int64, selectors ...[]*labels.Matcher) error {
 
 // DeleteMatching is like Delete, for a deletion that may have exceptions.
 func (s *Store) DeleteMatching(d Deletion) error {
+	defer s.changing("deletes", journal.Range{From: d.Mint, To: d.Maxt}).End()
 	hit, err := s.active.affectedBy(d)
 	if err != nil {
 		return err

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/internal/util/journal"
 )
 
 var allSeries = []*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")}
@@ -151,8 +152,20 @@ func (s *storeState) Expiry() *Expiry { return s.expiry.Load() }
 // caller must first delete the latter, or leftovers would become visible again. Must be called from
 // the apply goroutine.
 func (s *Store) SetExpiry(e *Expiry) {
+	defer s.changing("policies", differences(s.Expiry().Policy(), e.Policy())...).End()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.expiry.Store(e)
 	kick(s.kickCompact)
+}
+
+// differences returns the time ranges in which two policies may hide different samples.
+func differences(a, b expiry.Policy) (ranges []journal.Range) {
+	if a.Hash() != b.Hash() {
+		return []journal.Range{{From: NoTime, To: max(a.HighestCutoff(), b.HighestCutoff())}}
+	}
+	for i := range a {
+		ranges = append(ranges, journal.Range{From: min(a[i].Cutoff, b[i].Cutoff), To: max(a[i].Cutoff, b[i].Cutoff)})
+	}
+	return ranges
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/journal"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -54,7 +55,9 @@ func (s *Store) Import(dir string, from []blocks.Files, done func(ImportStats)) 
 	for i, b := range fresh {
 		b.dedup = &importDedup{rank: s.gen.Add(1), report: all.add, existing: existing[i]}
 		b.Ended = b.dedup.close
+		s.changing("imports", journal.Range{From: b.MinTime(), To: b.MaxTime() - 1})
 	}
+	defer s.changes.End()
 	s.mu.Lock()
 	s.replaceLocked(nil, fresh)
 	s.dropExpiredLocked()

@@ -13,6 +13,8 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/tsdb"
 
+	"github.com/deucaliondb/deucalion/internal/testkit/plant"
+	"github.com/deucaliondb/deucalion/internal/util/journal"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/mem"
 	"github.com/deucaliondb/deucalion/storage/plan"
@@ -39,6 +41,8 @@ type storeState struct {
 
 	// activeTable is the table of the active memtable, for readers that must not take mu.
 	activeTable atomic.Pointer[mem.Table]
+
+	changes journal.Journal // See Changes.
 
 	ledger   ledger
 	pressure pressure
@@ -104,6 +108,18 @@ func (s *storeState) dropExpiredLocked() {
 	// MaxTime is exclusive.
 	old := slices.DeleteFunc(slices.Clone(s.blocks), func(b *block) bool { return b.MaxTime() > cutoff })
 	s.replaceLocked(old, nil)
+}
+
+// Changes returns the journal of the time ranges whose query results have changed.
+func (s *storeState) Changes() *journal.Journal { return &s.changes }
+
+// changing announces a change of the samples in some ranges. The caller must call End on the result
+// once queries see it. cause selects an injected bug.
+func (s *storeState) changing(cause string, ranges ...journal.Range) *journal.Journal {
+	if !plant.CacheIgnores(cause) {
+		s.changes.Begin(ranges...)
+	}
+	return &s.changes
 }
 
 func (s *storeState) resetCount() int {

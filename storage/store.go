@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/journal"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
@@ -136,6 +137,7 @@ func (s *Store) Reset(c *Content, cutoff int64, known SeriesResolver) {
 		known = func(labels.Labels) (labels.Labels, *Ref) { return labels.EmptyLabels(), nil }
 	}
 	active.restoreRefs(known)
+	defer s.changing("snapshots", journal.All).End()
 	s.mu.Lock()
 	mems := append(s.frozen, s.active)
 	s.frozen, s.active = c.mems[:len(c.mems)-1], active
@@ -209,6 +211,7 @@ func (s *Store) SetCutoff(t int64) {
 	if t <= s.cutoff.Load() {
 		return
 	}
+	defer s.changing("cutoffs", journal.Range{From: s.cutoff.Load(), To: t - 1}).End()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.cutoff.Store(t)

@@ -164,6 +164,8 @@ func (o *options) queryFlags(app *kingpin.Application) {
 		Default("20").IntVar(&o.server.Query.MaxConcurrency)
 	app.Flag("query.max-samples", "Maximum number of samples a single query can load into memory. Note that queries will fail if they try to load more samples than this into memory, so this also limits the number of samples a query can return.").
 		Default("50000000").IntVar(&o.server.Query.Engine.MaxSamples)
+	app.Flag("query.result-cache-size", "Maximum memory for cached results of range queries. The cache never changes a result, and shrinks when the node needs the memory. 0 disables it. Units Supported: B, KB, MB, GB, TB, PB, EB.").
+		Default("256MiB").BytesVar((*units.Base2Bytes)(&o.server.Query.ResultCacheBytes))
 	app.Flag("query.disable-fast-paths", "Evaluate all PromQL with Prometheus's engine and functions, on one CPU per query. Results are the same, but queries are slower. Use it to rule out a bug in the faster evaluation.").
 		BoolVar(&o.server.Query.NoFastPaths)
 	app.Flag("query.consistency", "Default consistency level of reads: local, bounded or linearizable. A request can override it. Unless this flag is set, a node with --cluster.kubernetes answers queries from its local state, with a warning, while no pod has a quorum.").

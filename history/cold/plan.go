@@ -39,7 +39,7 @@ type queryPlan struct {
 }
 
 func (s *Samples) plan(mint, maxt int64) (p queryPlan, err error) {
-	p.mint, p.maxt = mint, min(maxt, time.Now().Add(-minBlockAge).UnixMilli())
+	p.mint, p.maxt = mint, min(maxt, time.Now().Add(-MinBlockAge).UnixMilli())
 	if p.mint >= p.maxt && p.maxt < maxt {
 		return p, nil
 	}

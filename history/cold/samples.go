@@ -18,9 +18,9 @@ import (
 
 const (
 	tidyInterval = 5 * time.Minute
-	// minBlockAge is the minimum age of the samples in object storage. Queries for more recent
+	// MinBlockAge is the minimum age of the samples in object storage. Queries for more recent
 	// data, such as most rule evaluations, never read the bucket.
-	minBlockAge = time.Hour
+	MinBlockAge = time.Hour
 )
 
 // Samples merges local storage with the blocks of the catalog.

@@ -56,6 +56,9 @@ func NewReader(f *fsm.FSM, local storage.SampleAndChunkQueryable, logger *slog.L
 	return r
 }
 
+// HasEndpoints reports whether any remote_read endpoint is configured.
+func (r *Reader) HasEndpoints() bool { return len(*r.endpoints.Load()) > 0 }
+
 // localMargin is how long after the oldest local sample the remote endpoints are still queried if
 // read_recent is off. Local data is incomplete at first, because not all targets are scraped from
 // the start. The value is the same as in Prometheus.

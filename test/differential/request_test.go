@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/util/stats"
+
+	"github.com/deucaliondb/deucalion/internal/query/resultcache"
 )
 
 // request is a query and all settings that it runs with.
@@ -26,6 +28,7 @@ type request struct {
 	cpus   int
 	memory int64 // bytes for queries, or 0 for plenty
 	rule   bool
+	cache  *resultcache.Cache // may be nil
 	// repeated runs the query before and after the observed run, because rules reuse their memory.
 	repeated bool
 }

@@ -28,7 +28,7 @@ var tiers = []tier{
 	{0, []string{
 		"internal/testkit/* internal/util/*",
 		"internal/access internal/attribute internal/drift internal/expiry internal/kv internal/prompatch",
-		"internal/agreed internal/health internal/query/hints internal/query/replicas internal/query/samplecount internal/query/scheduler internal/query/syntax internal/rulegroups",
+		"internal/agreed internal/health internal/query/hints internal/query/replicas internal/query/resultcache internal/query/samplecount internal/query/scheduler internal/query/syntax internal/rulegroups",
 		"internal/query/admission internal/query/stream",
 		"internal/fitness internal/query/planner",
 	}},

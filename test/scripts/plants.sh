@@ -39,6 +39,17 @@ ignore-log-checksum   cluster/raftlog TestEveryFlippedBitIsFound  -
 forget-missed-deletes fsm         TestCatchUpCleans               -
 vote-without-memory   cluster     TestRecoveryWipedVoterDoesNotElect -
 blind-digest          cluster     TestDigestFindsOneChangedValue  -
+cache-ignores-appends internal/node TestResultCacheIsExact -
+cache-ignores-deletes internal/node TestResultCacheIsExact -
+cache-ignores-imports internal/node TestResultCacheIsExact -
+cache-ignores-cutoffs internal/node TestResultCacheIsExact -
+cache-ignores-policies internal/node TestResultCacheIsExact -
+cache-ignores-snapshots internal/node TestResultCacheIsExact -
+cache-ignores-catalog internal/node TestResultCacheIsExact -
+cache-ignores-clock internal/node TestResultCacheIsExact -
+cache-ignores-held-samples internal/node TestResultCacheIsExact -
+cache-ignores-other-sources internal/node TestResultCacheIsExact -
+cache-ignores-reloads internal/node TestResultCacheIsExact -
 ack-before-commit     test/simulation TestLife                    $life
 stale-linearizable    test/simulation TestLife                    $life
 skip-log-fsync        test/simulation TestLife                    $life

@@ -34,6 +34,28 @@ func WithResetHints(ctx context.Context) context.Context {
 // ResetHints reports whether ctx is derived from WithResetHints.
 func ResetHints(ctx context.Context) bool { return ctx.Value(resetHintsKey{}) != nil }
 
+type cacheableKey struct{}
+
+// WithCacheable returns a context for a range query that may use the result cache, because its
+// caller neither modifies the result nor shows statistics.
+func WithCacheable(ctx context.Context) context.Context {
+	return context.WithValue(ctx, cacheableKey{}, true)
+}
+
+// Cacheable reports whether ctx is derived from WithCacheable.
+func Cacheable(ctx context.Context) bool { return ctx.Value(cacheableKey{}) != nil }
+
+type noHeldSamplesKey struct{}
+
+// WithoutHeldSamples returns a context for a Select call that must not see the samples which HA
+// deduplication has not stored yet.
+func WithoutHeldSamples(ctx context.Context) context.Context {
+	return context.WithValue(ctx, noHeldSamplesKey{}, true)
+}
+
+// NoHeldSamples reports whether ctx is derived from WithoutHeldSamples.
+func NoHeldSamples(ctx context.Context) bool { return ctx.Value(noHeldSamplesKey{}) != nil }
+
 type urgentKey struct{}
 
 // WithUrgent returns a context whose log entries are proposed immediately instead of waiting to be

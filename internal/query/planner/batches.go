@@ -36,9 +36,18 @@ func (p *plan) chooseBatches(available float64) (result matrix, bytes float64) {
 	return result, bytes
 }
 
-// mayBatch reports whether the result at each step is independent of the other steps.
+// mayBatch reports whether batches return the same series as one evaluation.
 func (p *plan) mayBatch() bool {
-	if !p.mayTakeOver() || p.Stats().Samples.EnablePerStepStats || p.statement.LookbackDelta < time.Millisecond {
+	return p.mayTakeOver() && p.hasIndependentSteps() && !contains(p.statement.Expr, func(n parser.Node) bool {
+		a, ok := n.(*parser.AggregateExpr) // The order of the series decides ties.
+		return ok && selectsSeries(a) && a.Op != parser.LIMIT_RATIO && !keepsOrder(a.Expr)
+	})
+}
+
+// hasIndependentSteps reports whether the result at each step is independent of the other steps,
+// except through the order of the series.
+func (p *plan) hasIndependentSteps() bool {
+	if p.Stats().Samples.EnablePerStepStats || p.statement.LookbackDelta < time.Millisecond {
 		return false
 	}
 	return !fixesTimeInSubquery(p.statement.Expr, false) && !contains(p.statement.Expr, func(n parser.Node) bool {
@@ -47,8 +56,8 @@ func (p *plan) mayBatch() bool {
 			return n.Func.Name == "info"
 		case *parser.BinaryExpr: // The first step of a series decides whether it loses its name.
 			return n.Op == parser.LOR && p.engine.engineOpts.EnableDelayedNameRemoval
-		case *parser.AggregateExpr: // Warnings quote the extreme parameter, and the order decides ties.
-			return !isLiteral(n.Param) || selectsSeries(n) && n.Op != parser.LIMIT_RATIO && !keepsOrder(n.Expr)
+		case *parser.AggregateExpr: // Warnings quote the extreme parameter.
+			return !isLiteral(n.Param)
 		}
 		return false
 	})

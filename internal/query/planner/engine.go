@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/resultcache"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/util/arena"
 )
@@ -30,6 +31,8 @@ type Options struct {
 	CPUs func() int
 	// NoFastPaths leaves all evaluation to Prometheus's engine.
 	NoFastPaths bool
+	// Cache serves the range queries whose context is hints.Cacheable. Optional.
+	Cache *resultcache.Cache
 }
 
 // Engine implements promql.QueryEngine. A query whose context carries no admission.Read is a rule
@@ -99,6 +102,7 @@ const (
 	Streamed       Method = "streamed"
 	PartlyStreamed Method = "partly streamed"
 	Batched        Method = "batched"
+	Cached         Method = "cached" // wholly or partly
 )
 
 // MethodOf returns how an Engine has evaluated q.

@@ -28,7 +28,8 @@ import (
 //     and reserve it.
 //  5. Let the engine evaluate the rest.
 //
-// Most queries end after step 3. Those that cannot be streamed skip steps 2 and 3.
+// Most queries end after step 3. Those that cannot be streamed skip steps 2 and 3. With the
+// result cache (cached.go), the steps apply to each part of the range that is not cached.
 type plan struct {
 	*query
 	model
@@ -48,12 +49,14 @@ type plan struct {
 	fixedBytes int64
 	replaced   *prompatch.ReplacedExpression // nil if Prometheus's engine evaluates the query itself
 	err        error                         // from prepare
+
+	cached *cachedPlan // nil if the query bypasses the result cache
+	order  uint64      // see stream.Result.Order
 }
 
-func newPlan(ctx context.Context, q *query, read *admission.Read) *plan {
-	s := q.Statement().(*parser.EvalStmt)
+func newPlan(ctx context.Context, q *query, read *admission.Read, s parser.EvalStmt) *plan {
 	p := &plan{
-		query: q, yielder: yielder{ctx, scheduler.FromContext(ctx)}, read: read, statement: *s,
+		query: q, yielder: yielder{ctx, scheduler.FromContext(ctx)}, read: read, statement: s,
 		model: model{defaultStep: q.engine.engineOpts.NoStepSubqueryIntervalFn},
 		grid:  grid{1, float64(s.Interval.Milliseconds())},
 	}
@@ -62,6 +65,13 @@ func newPlan(ctx context.Context, q *query, read *admission.Read) *plan {
 	}
 	p.findSelectors()
 	return p
+}
+
+// release drops the series, which the syntax tree refers to for as long as the query exists.
+func (p *plan) release() {
+	for _, s := range p.selections {
+		*s = selection{}
+	}
 }
 
 // start runs when the engine has selected all series, and before it evaluates anything.
@@ -77,6 +87,7 @@ func (p *plan) start() {
 // steps may need, because reads that wait while they hold memory can deadlock.
 func (p *plan) prepare() error {
 	defer p.read.ReleaseTurn()
+	defer p.engine.opts.Cache.Shrink()
 	meter := p.read.NewMeter(p.ctx)
 	for _, s := range p.ordered {
 		if err := s.load(&p.yielder, meter); err != nil {
@@ -181,6 +192,7 @@ func (p *plan) clampSamples() {
 func (p *plan) stream() (stream.Result, error) {
 	o := stream.Options{
 		Engine: p.engineOptions(), MaxWorkers: p.maxWorkers, Reserve: p.grow,
+		TrackOrder: p.cached != nil && p.cached.ordering == orderDependsOnGroups,
 		Selected: func(v *parser.VectorSelector) ([]storage.Series, annotations.Annotations) {
 			return p.selections[v].series, p.selections[v].set.Warnings()
 		},
@@ -188,17 +200,8 @@ func (p *plan) stream() (stream.Result, error) {
 	p.cloneStatement()
 	result, err := stream.Evaluate(p.ctx, &p.statement, o)
 	stream.AddSamples(p.Stats().Samples, result.Samples)
+	p.order = result.Order
 	return result, err
-}
-
-// engineOptions returns the engine's options with those of the query.
-func (p *plan) engineOptions() promql.EngineOpts {
-	o := p.engine.engineOpts
-	o.EnablePerStepStats = p.Stats().Samples.EnablePerStepStats
-	if p.opts != nil && p.opts.UseStartTimestamps() != nil {
-		o.UseStartTimestamps = *p.opts.UseStartTimestamps()
-	}
-	return o
 }
 
 // prepareRemainder reserves the memory for the part of the expression that has not been streamed.
@@ -224,5 +227,6 @@ func (p *plan) grow(bytes int64) error {
 		return nil
 	}
 	p.reserved += more
+	defer p.engine.opts.Cache.Shrink()
 	return admission.Reserve(p.ctx, more)
 }

@@ -45,19 +45,34 @@ func (q *selectingQuerier) Select(ctx context.Context, sorted bool, h *storage.S
 		return p.selectForInfo(ctx, sorted, h, ms)
 	}
 	p.ctx = ctx // It has the query's deadline.
-	p.task.Yield(ctx)
 	s := p.ordered[q.calls-1]
-	ctx = admission.WithFootprint(ctx, admission.Footprint{}) // selection.load charges the series.
+	if s.hints = *h; p.cached == nil {
+		p.selectFor(s)
+	}
+	switch {
+	case q.calls < len(p.ordered):
+	case p.cached == nil:
+		p.start()
+	default:
+		p.startCached()
+	}
+	return p.engineSet(s, math.MinInt64)
+}
+
+// selectFor asks the storage for the series of s.
+func (p *plan) selectFor(s *selection) {
+	p.task.Yield(p.ctx)
+	ctx, h := admission.WithFootprint(p.ctx, admission.Footprint{}), s.hints // selection.load charges the series.
 	switch v := s.selector; {
 	case v.SkipHistogramBuckets: // The engine compares each histogram with the previous one.
 		ctx = hints.WithResetHints(ctx)
 	case h.Step == 0 && h.Range == 0 && !v.Smoothed && !v.Anchored && !p.engine.opts.NoFastPaths:
 		ctx = hints.WithLatestOnly(ctx)
 	}
-	if s.set, s.hints = p.selectSeries(ctx, sorted, h, ms), *h; q.calls == len(p.ordered) {
-		p.start()
+	if p.cached != nil && !p.cached.untracked { // A part of the range must not show any either.
+		ctx = hints.WithoutHeldSamples(ctx)
 	}
-	return p.engineSet(s, math.MinInt64)
+	s.set = p.selectSeries(ctx, false, &h, s.selector.LabelMatchers)
 }
 
 // selectForInfo serves the function info, which selects further series during the evaluation.

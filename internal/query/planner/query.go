@@ -8,6 +8,7 @@ import (
 	"errors"
 
 	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
@@ -60,6 +61,14 @@ func (q *query) Exec(ctx context.Context) *promql.Result {
 // run executes the query as a task of the scheduler. If the query stalls, it gives up everything
 // that queries of local samples may need, except for its memory.
 func (q *query) run(ctx context.Context, read *admission.Read) *promql.Result {
+	var cached *cachedPlan
+	if r, ok := q.cacheRequest(ctx); ok {
+		var cancel context.CancelFunc // The wait for an identical request counts toward the timeout.
+		ctx, cancel = context.WithTimeout(ctx, q.engine.engineOpts.Timeout)
+		defer cancel()
+		cached = &cachedPlan{Lookup: q.engine.opts.Cache.Begin(ctx, r)}
+		defer cached.Close()
+	}
 	held := &permit{}
 	o := scheduler.Options{Rule: read.IsRule(), Stalled: func() {
 		held.release()
@@ -71,19 +80,19 @@ func (q *query) run(ctx context.Context, read *admission.Read) *promql.Result {
 	ctx, task := q.engine.scheduler.Begin(context.WithValue(ctx, permitKey{}, held), o)
 	defer task.End()
 
-	p := newPlan(ctx, q, read)
-	q.plan, q.method = p, ByEngine
+	p := newPlan(ctx, q, read, *q.Statement().(*parser.EvalStmt))
+	q.plan, q.method, p.cached = p, ByEngine, cached
 	defer func() {
 		q.plan = nil
-		for _, s := range p.selections {
-			*s = selection{} // The syntax tree refers to s for as long as the query exists.
-		}
+		p.release()
 	}()
 	result := q.Query.Exec(ctx)
 	if p.replaced != nil {
 		result = p.replaced.Finish(result)
 	}
 	switch cause := read.Err(); {
+	case result.Err == nil && cached != nil:
+		p.store(result)
 	case result.Err == nil:
 	case cause != nil: // The engine knows only that the query was canceled.
 		result.Err = cause
@@ -100,4 +109,14 @@ func (q *query) Close() {
 	if q.Query.Close(); q.remainder != nil {
 		q.remainder.Close()
 	}
+}
+
+// engineOptions returns the engine's options with those of the query.
+func (q *query) engineOptions() promql.EngineOpts {
+	o := q.engine.engineOpts
+	o.EnablePerStepStats = q.Stats().Samples.EnablePerStepStats
+	if q.opts != nil && q.opts.UseStartTimestamps() != nil {
+		o.UseStartTimestamps = *q.opts.UseStartTimestamps()
+	}
+	return o
 }

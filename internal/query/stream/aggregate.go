@@ -52,6 +52,7 @@ func (e *evaluator) reduce(n *parser.AggregateExpr, v *vector, warnings *annotat
 	e.run(v, func(i int, c *column) {
 		g, isNew := groupOf(by, &groups, v.labels[i])
 		if isNew {
+			e.startGroup(v.grid, v.labels[i], c)
 			if b.Reset(v.labels[i]); n.Without {
 				g.labels = b.Del(by.names...).Labels()
 			} else {

@@ -115,6 +115,7 @@ func (e *evaluator) match(m *parser.VectorMatching, keepsName bool, many, one *t
 			ls := joinLabels(b, m, keepsName, many.labels[i], one.labels[k])
 			result, isNew := groupOf(results, &pairs, ls)
 			if isNew {
+				e.startGroup(many.grid, many.labels[i], c, one.columns[k])
 				all = append(all, ls)
 				e.allocate(2 * int(ls.ByteSize()))
 			} else if slices.ContainsFunc(*result, func(p pair) bool { return p.many != c && overlap(p.many, c) }) {

@@ -75,6 +75,7 @@ func (e *evaluator) classicQuantiles(q float64, buckets *table) *table {
 		}
 		h, isNew := groupOf(by, &all, ls)
 		if isNew {
+			e.startGroup(buckets.grid, ls, buckets.columns[i])
 			h.labels = labels.NewBuilder(ls).Del(labels.BucketLabel).Del(metadataLabels...).Labels()
 		}
 		h.bounds, h.columns = append(h.bounds, bound), append(h.columns, buckets.columns[i])

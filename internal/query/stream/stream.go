@@ -44,6 +44,8 @@ type Options struct {
 	// Reserve is called with the total bytes allocated so far, whenever they have grown notably. An
 	// error fails the evaluation. The calls are not concurrent.
 	Reserve func(bytes int64) error
+	// TrackOrder enables Result.Order.
+	TrackOrder bool
 }
 
 // Result is the outcome of an evaluation.
@@ -56,6 +58,9 @@ type Result struct {
 	// Samples must be added to the engine's statistics, except for the peak, of which the higher
 	// one counts. It makes up for the samples of Operands, which the engine will count.
 	Samples *stats.QuerySamples
+	// Order identifies the order of the groups of aggregations, joins and classic histograms. If two
+	// ranges have the same one, and it is not UnstableOrder, so has any range of their steps.
+	Order uint64
 }
 
 // Operand is the value of a subexpression.
@@ -78,6 +83,7 @@ type evaluator struct {
 	operands   map[*parser.VectorSelector]*table
 	subqueries []subquery
 	series     int64
+	order      uint64
 	held, peak int // samples that the engine would hold now, and has held at most
 
 	allocated, reserved atomic.Int64
@@ -103,7 +109,7 @@ func Evaluate(ctx context.Context, s *parser.EvalStmt, o Options) (r Result, err
 	defer func() {
 		switch cause := recover().(type) {
 		case nil:
-			r.Warnings = e.warnings
+			r.Warnings, r.Order = e.warnings, e.order
 		case failure:
 			err = cause.err
 		default:

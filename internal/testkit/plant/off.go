@@ -68,3 +68,6 @@ const (
 // CrashOn does nothing without the build tag "plants". With the tag, it crashes the process when a
 // configured operation starts.
 func CrashOn(_, _ string) {}
+
+// CacheIgnores (cache-ignores-CAUSE) reports whether the result cache misses one cause of changes.
+func CacheIgnores(_ string) bool { return false }

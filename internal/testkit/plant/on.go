@@ -20,6 +20,18 @@ func is(name string) bool {
 	return name == chosen
 }
 
+// CacheIgnores reports whether the result cache misses one cause of changes.
+func CacheIgnores(cause string) bool { return cause == ignoredByCache }
+
+var ignoredByCache = func() string {
+	for cause := range strings.FieldsSeq("appends deletes imports cutoffs policies snapshots catalog clock held-samples other-sources reloads") {
+		if is("cache-ignores-" + cause) {
+			return cause
+		}
+	}
+	return ""
+}()
+
 // The injected bugs. See off.go for descriptions.
 var (
 	AckBeforeCommit        = is("ack-before-commit")

@@ -29,13 +29,16 @@ const (
 	Scrapes                                   // Scrape responses that are being read, parsed or committed.
 	Queries                                   // Queries and other reads.
 
+	// ResultCache only borrows unused memory, so it reduces no other allowance.
+	ResultCache
+
 	numConsumers
 )
 
 var names = [numConsumers]string{
 	Series: "series", HATracker: "ha_tracker", Metadata: "metadata", Exemplars: "exemplars", ScrapeCache: "scrape_cache",
 	Samples: "samples", OutOfOrder: "out_of_order", Histograms: "histograms",
-	Requests: "requests", Scrapes: "scrapes", Queries: "queries",
+	Requests: "requests", Scrapes: "scrapes", Queries: "queries", ResultCache: "result_cache",
 }
 
 func (c Consumer) String() string { return names[c] }

@@ -33,7 +33,7 @@ func New() *Policy {
 // garbage collection.
 func NewWithHeap(h Heap) *Policy {
 	p := &Policy{}
-	p.heap = newHeapMonitor(h, func() int64 { return p.usage().total() })
+	p.heap = newHeapMonitor(h, func() int64 { return p.usage().total() + p.Used(ResultCache) })
 	return p
 }
 
@@ -108,11 +108,11 @@ func (p *Policy) usable() int64 {
 	return max(fraction(limit, heapShare)-untracked, limit/8)
 }
 
-// usage holds the bytes of each account.
+// usage holds the bytes of each account, except for ResultCache.
 type usage [numConsumers]int64
 
 func (p *Policy) usage() (u usage) {
-	for c := range numConsumers {
+	for c := range ResultCache {
 		u[c.account()] += p.Used(c)
 	}
 	return u
@@ -137,6 +137,9 @@ func (u usage) retained() (bytes int64) {
 func (u usage) allowance(c Consumer, usable int64) int64 {
 	if usable == Unlimited {
 		return Unlimited
+	}
+	if c == ResultCache {
+		return max(0, min(fraction(usable, shares[c].max), fraction(usable, cacheThreshold)-u.total()))
 	}
 	free := fraction(usable, retainedShare) - u.retained() + u[c]
 	if !c.isRetained() {

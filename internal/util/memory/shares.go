@@ -35,7 +35,13 @@ var shares = [numConsumers]share{
 	Requests: {guaranteed: 0.04, max: 1},
 	Scrapes:  {guaranteed: 0.04, max: 1},
 	Queries:  {guaranteed: 0.04, max: 1},
+
+	// The cache needs up to a second to shrink, so it must fit between heapShare and criticalShare.
+	ResultCache: {max: 0.08},
 }
+
+// cacheThreshold is the usage of all consumers from which the result cache shrinks.
+const cacheThreshold = 0.7
 
 // Fractions of the pool for retained data.
 const (

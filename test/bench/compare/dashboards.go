@@ -43,7 +43,7 @@ var dashboardQueries = []struct{ name, expr string }{
 }
 
 // Dashboards prints the latency of typical range queries on one node, a stock Prometheus and, if
-// configured, a VictoriaMetrics without its result cache.
+// configured, a VictoriaMetrics. First evaluations and refreshes have a table each.
 func Dashboards(ctx context.Context, o DashboardOptions) error {
 	if o.Range < 2*time.Hour || o.Instances < 1 || o.Rounds < 1 {
 		return fmt.Errorf("%w: the range must be at least 2h, and instances and repeat must be positive", bench.ErrOptions)
@@ -60,7 +60,7 @@ func Dashboards(ctx context.Context, o DashboardOptions) error {
 		servers = append(servers, s)
 	}
 	if o.Victoria != "" {
-		s, stop, err := newVictoria(o.Victoria, filepath.Join(dir, "victoria"), "-search.disableCache")
+		s, stop, err := newVictoria(o.Victoria, filepath.Join(dir, "victoria"), "-search.disableAutoCacheReset")
 		if err != nil {
 			return err
 		}
@@ -84,7 +84,10 @@ func Dashboards(ctx context.Context, o DashboardOptions) error {
 	if err := waitIdle(ctx, servers); err != nil {
 		return err
 	}
-	return timeDashboards(ctx, o, servers, end)
+	if err := timeDashboards(ctx, o, servers, end, false); err != nil {
+		return err
+	}
+	return timeDashboards(ctx, o, servers, end, true)
 }
 
 // dashboardSeries returns the series of the instances, and by how much each grows per sample. That
@@ -137,10 +140,15 @@ func writeDashboardData(ctx context.Context, s *local.Server, o DashboardOptions
 	return nil
 }
 
-// timeDashboards sends each query to the servers in turn. The first server is Deucalion.
-func timeDashboards(ctx context.Context, o DashboardOptions, servers []*local.Server, end time.Time) error {
+// timeDashboards sends each query to the servers in turn. The first server is Deucalion. With
+// refresh, each round moves the range by one step, and the servers may use their result caches.
+func timeDashboards(ctx context.Context, o DashboardOptions, servers []*local.Server, end time.Time, refresh bool) error {
+	title, send := "first evaluation", get
+	if refresh { // Compression would take longer than most of these queries.
+		title, send = "refresh", func(ctx context.Context, url string) error { return fetch(ctx, url, "identity") }
+	}
 	names := []string{"Deucalion", "Prometheus", "VictoriaMetrics"}[:len(servers)]
-	fmt.Fprintf(o.Out, "\n%-32s", fmt.Sprintf("latency (ms), median of %d", o.Rounds))
+	fmt.Fprintf(o.Out, "\n%-36s", fmt.Sprintf("%s (ms), median of %d", title, o.Rounds))
 	for _, name := range names {
 		fmt.Fprintf(o.Out, "%16s", name)
 	}
@@ -148,27 +156,31 @@ func timeDashboards(ctx context.Context, o DashboardOptions, servers []*local.Se
 	for _, span := range []time.Duration{time.Hour, o.Range - 10*time.Minute} {
 		step := max(15*time.Second, (span / 700).Truncate(dashboardInterval))
 		for _, q := range dashboardQueries {
-			params := url.Values{
-				"query": {q.expr}, "start": {fmt.Sprint(end.Add(-span).Unix())}, "end": {fmt.Sprint(end.Unix())}, "step": {fmt.Sprint(step.Seconds())},
-			}
 			took := make([][]float64, len(servers))
-			for range o.Rounds {
+			for round := range o.Rounds {
+				last := end
+				if refresh {
+					last = end.Truncate(step).Add(time.Duration(round+1-o.Rounds) * step)
+				}
+				params := url.Values{
+					"query": {q.expr}, "start": {fmt.Sprint(last.Add(-span).Unix())}, "end": {fmt.Sprint(last.Unix())}, "step": {fmt.Sprint(step.Seconds())},
+				}
 				for _, i := range rand.Perm(len(servers)) {
 					s, start := servers[i], time.Now()
-					if err := get(ctx, "http://"+s.Addr+"/api/v1/query_range?"+params.Encode()); err != nil {
+					if err := send(ctx, "http://"+s.Addr+"/api/v1/query_range?"+params.Encode()); err != nil {
 						return fmt.Errorf("%s on %s: %w", q.name, names[i], err)
 					}
 					took[i] = append(took[i], time.Since(start).Seconds()*1000)
 				}
 			}
-			fmt.Fprintf(o.Out, "\n%-32s", fmt.Sprintf("%s, %.0f h", q.name, span.Hours()))
+			fmt.Fprintf(o.Out, "\n%-36s", fmt.Sprintf("%s, %.0f h", q.name, span.Hours()))
 			for i := range servers {
 				fmt.Fprintf(o.Out, "%16.1f", median(took[i]))
 				logSums[i] += math.Log(median(took[0]) / median(took[i]))
 			}
 		}
 	}
-	fmt.Fprintf(o.Out, "\n%-32s", "Deucalion to it, geometric mean")
+	fmt.Fprintf(o.Out, "\n%-36s", "Deucalion to it, geometric mean")
 	for _, sum := range logSums {
 		fmt.Fprintf(o.Out, "%16.2f", math.Exp(sum/float64(2*len(dashboardQueries))))
 	}

@@ -201,12 +201,25 @@ func (p pair) time(ctx context.Context, path string, query url.Values) (took [2]
 	return took, nil
 }
 
-func get(ctx context.Context, url string) error {
+func get(ctx context.Context, target string) error {
+	u, err := url.Parse(target)
+	if err != nil {
+		return err
+	}
+	u.RawQuery = bench.Uncached(u.Query()).Encode()
+	return fetch(ctx, u.String(), "gzip")
+}
+
+// fetch is like get, but leaves the query as it is, so that a result cache may answer it.
+func fetch(ctx context.Context, url, encoding string) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err
+	}
+	if encoding != "gzip" { // The client only decompresses a response if it has set the header itself.
+		req.Header.Set("Accept-Encoding", encoding)
 	}
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {

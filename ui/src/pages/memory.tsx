@@ -19,6 +19,7 @@ const titles = new Map([
   ['requests', 'Write requests'],
   ['scrapes', 'Running scrapes'],
   ['queries', 'Running queries'],
+  ['result_cache', 'Cached query results'],
   ['other', 'Other'],
 ]);
 

@@ -1,0 +1,177 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	promstorage "github.com/prometheus/prometheus/storage"
+
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/cold"
+	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/internal/query/replicas"
+	"github.com/deucaliondb/deucalion/internal/testkit/plant"
+	"github.com/deucaliondb/deucalion/internal/util/journal"
+)
+
+// SampleChanges implements resultcache.Source for LongTerm.Queryable. Local storage records its own
+// changes. Those of the bucket are found by comparing the catalog with the one that was last seen.
+type SampleChanges struct {
+	fsm     *fsm.FSM
+	journal *journal.Journal
+	catalog *catalog.Reader
+	// readsBucket is false if blocks in the bucket cause a warning or an error instead.
+	readsBucket bool
+	// otherSources reports whether queries also read samples that are not replicated.
+	otherSources func() bool
+
+	mu       sync.Mutex // Guards the fields below.
+	outdated <-chan struct{}
+	bucket   bool
+	facts    map[string]journal.Range
+	unknown  bool
+	// newest is the end of the newest block or gap, and visibleTo the time up to which queries have
+	// read the bucket so far.
+	newest, visibleTo int64
+	// replicas covers the blocks of HA replicas, or is nil.
+	replicas *journal.Range
+}
+
+// Changes returns the changes of the samples in l.Queryable. remote reports whether queries also read
+// remote_read endpoints.
+func (l *LongTerm) Changes(remote func() bool) *SampleChanges {
+	return newSampleChanges(l.repl.FSM, l.bucket != nil && l.opts.CacheBytes > 0, func() bool { return remote() || l.repl.Island.Notice() != "" })
+}
+
+func newSampleChanges(f *fsm.FSM, readsBucket bool, otherSources func() bool) *SampleChanges {
+	return &SampleChanges{fsm: f, journal: f.Storage().Changes(), catalog: catalog.NewReader(f), readsBucket: readsBucket, otherSources: otherSources}
+}
+
+// Version implements resultcache.Source.
+func (s *SampleChanges) Version() uint64 {
+	s.followCatalog()
+	return s.journal.Version()
+}
+
+// Since implements resultcache.Source.
+func (s *SampleChanges) Since(version uint64) []journal.Range {
+	deduplicated := s.followCatalog()
+	changed := s.journal.Since(version)
+	for i, r := range changed {
+		if deduplicated != nil && electionsAround(r).Overlaps(*deduplicated) {
+			changed[i] = electionsAround(r)
+		}
+	}
+	return changed
+}
+
+// electionsAround returns the range in which a change can alter the election of an HA replica.
+func electionsAround(r journal.Range) journal.Range {
+	from, to := replicas.Widen(0, 0)
+	reach := to - from
+	return journal.Range{From: max(r.From, math.MinInt64+reach) - reach, To: min(r.To, math.MaxInt64-reach) + reach}
+}
+
+// Untracked implements resultcache.Source.
+func (s *SampleChanges) Untracked(ctx context.Context, h *promstorage.SelectHints, ms []*labels.Matcher) bool {
+	return s.otherSources() && !plant.CacheIgnores("other-sources") || s.fsm.ShowsHeldSamples(ctx, h, ms) && !plant.CacheIgnores("held-samples")
+}
+
+// followCatalog records the changes of the bucket since the last call. It returns s.replicas.
+func (s *SampleChanges) followCatalog() *journal.Range {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	select {
+	case <-s.outdated:
+		s.compareCatalog()
+	default:
+		if s.outdated == nil || s.bucket != s.fsm.Settings().Bucket {
+			s.compareCatalog()
+		}
+	}
+	// A block with recent samples comes into view as time passes.
+	visibleTo := time.Now().Add(-cold.MinBlockAge).UnixMilli()
+	if from := min(s.visibleTo, visibleTo); s.newest >= from && !plant.CacheIgnores("clock") {
+		s.record(journal.Range{From: from, To: max(s.visibleTo, visibleTo)})
+	}
+	if s.visibleTo = visibleTo; s.unknown {
+		s.record(journal.All)
+	}
+	return s.replicas
+}
+
+func (s *SampleChanges) record(r journal.Range) {
+	if !s.readsBucket {
+		r = journal.All
+	}
+	s.journal.Record(r)
+}
+
+func (s *SampleChanges) compareCatalog() {
+	s.outdated, s.bucket = s.fsm.Changed(kv.History.Prefix()), s.fsm.Settings().Bucket
+	c, err := s.catalog.Get()
+	s.unknown = err != nil || s.bucket && !c.Listed && len(c.Blocks) == 0
+	facts := catalogFacts(c)
+	facts[fmt.Sprint("settings", s.bucket, s.unknown)] = journal.All
+	for _, pair := range [][2]map[string]journal.Range{{facts, s.facts}, {s.facts, facts}} {
+		for fact, r := range pair[0] {
+			if _, unchanged := pair[1][fact]; !unchanged && !plant.CacheIgnores("catalog") {
+				s.record(r)
+			}
+		}
+	}
+	s.facts, s.newest, s.replicas = facts, math.MinInt64, nil
+	for _, g := range c.Gaps {
+		s.newest = max(s.newest, g.To)
+	}
+	for _, b := range c.Blocks { // They are sorted by time.
+		end := b.MaxTime
+		if b.Replica != "" {
+			s.replicas, end = cmp.Or(s.replicas, &journal.Range{From: b.MinTime}), end+replicas.Lookback
+			s.replicas.To = max(s.replicas.To, end)
+		}
+		s.newest = max(s.newest, end)
+	}
+}
+
+// catalogFacts describes everything in a catalog that queries depend on, with the time range that it
+// affects. The cause of a warning affects all times, because it may lie between the steps of a query.
+func catalogFacts(c catalog.Catalog) map[string]journal.Range {
+	facts := map[string]journal.Range{fmt.Sprint("first", c.First, c.Gaps, c.Review): journal.All}
+	for _, m := range c.InheritedMasks {
+		facts[fmt.Sprint("inherited", m.Record, m.Index)] = journal.All
+	}
+	addDelete := func(x fsm.Change) {
+		if len(x.Selectors) > 0 {
+			facts[fmt.Sprint("delete", x.Index)] = journal.Range{From: x.Mint, To: x.Maxt}
+		}
+	}
+	for _, m := range c.Masks {
+		addDelete(m.Change)
+	}
+	for _, x := range c.Changes {
+		addDelete(x)
+	}
+	for _, b := range c.Blocks {
+		r := journal.Range{From: b.MinTime, To: b.MaxTime - 1}
+		switch {
+		case !b.Readable(), slices.ContainsFunc(c.InheritedMasks, b.Inherits):
+			r = journal.All
+		case b.Replica != "":
+			r = electionsAround(r)
+		}
+		b.Checked, b.Masked, b.RuleStamp, b.RuleMatch = 0, false, 0, false // These only save work.
+		facts[string(catalog.Encode([]catalog.Block{b}))] = r
+	}
+	return facts
+}

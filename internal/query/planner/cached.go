@@ -1,0 +1,179 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package planner
+
+import (
+	"context"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/promql/parser"
+
+	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/hints"
+	"github.com/deucaliondb/deucalion/internal/query/resultcache"
+	"github.com/deucaliondb/deucalion/internal/query/stream"
+	"github.com/deucaliondb/deucalion/internal/testkit/plant"
+	"github.com/deucaliondb/deucalion/internal/util/journal"
+)
+
+// This file connects a plan to the result cache. The query still passes through Prometheus's engine
+// and opens a querier for its whole range, so that its queueing, timeout, log entry and view of the
+// storage are those of an uncached query.
+
+// cachedPlan is the state of a plan that uses the result cache.
+type cachedPlan struct {
+	*resultcache.Lookup
+	// independent is set if the value at a step depends on the range only through the order of series.
+	independent bool
+	ordering    ordering
+	// untracked is set if the query reads samples whose changes the cache would not notice.
+	untracked bool
+}
+
+// rangeFunction finds start(), end() and range(), which the engine has replaced with their values.
+var rangeFunction = regexp.MustCompile(`(?i)\b(start|end|range)\s*[(#]`)
+
+// maxCachedTime keeps the arithmetic on times and steps from overflowing. It is in the year 2109.
+const maxCachedTime = 1 << 42
+
+// cacheRequest returns the request for the result cache, unless the query must bypass it.
+func (q *query) cacheRequest(ctx context.Context) (r resultcache.Request, ok bool) {
+	s, e := q.Statement().(*parser.EvalStmt), q.engine
+	if e.opts.Cache == nil || !hints.Cacheable(ctx) || e.engineOpts.EnableQueryCost || s.Interval <= 0 || s.Interval%time.Millisecond != 0 {
+		return r, false
+	}
+	r.Query, r.Lookback, r.StartTimestamps = q.String(), s.LookbackDelta, q.engineOptions().UseStartTimestamps
+	r.Start, r.End, r.Step = s.Start.UnixMilli(), s.End.UnixMilli(), s.Interval.Milliseconds()
+	if r.Phase = r.Start % r.Step; hasSubquery(s.Expr) && !plant.CacheIgnores("reloads") {
+		r.SubqueryStep = e.engineOpts.NoStepSubqueryIntervalFn(0)
+	}
+	selectsLater := contains(s.Expr, func(n parser.Node) bool {
+		call, ok := n.(*parser.Call)
+		return ok && call.Func.Name == "info"
+	})
+	return r, !selectsLater && 0 <= r.Start && r.Start <= r.End && r.End < maxCachedTime && s.End.Sub(s.Start).Milliseconds() == r.End-r.Start
+}
+
+func hasSubquery(e parser.Expr) bool {
+	return contains(e, func(n parser.Node) bool { _, ok := n.(*parser.SubqueryExpr); return ok })
+}
+
+// startCached takes the place of start. The storage has not been asked for any series yet.
+func (p *plan) startCached() {
+	c := p.cached
+	q := resultcache.Query{
+		HasSubquery: hasSubquery(p.statement.Expr), MaxSamples: p.engine.engineOpts.MaxSamples, Evaluate: p.evaluateRun,
+		Reserve: func(bytes int64) bool { return bytes <= p.read.Available() && admission.Reserve(p.ctx, bytes) == nil },
+	}
+	for _, s := range p.ordered {
+		q.Reads = append(q.Reads, journal.Range{From: s.hints.Start, To: s.hints.End})
+		c.untracked = c.untracked || p.engine.opts.Cache.Source.Untracked(p.ctx, &s.hints, s.selector.LabelMatchers)
+	}
+	c.ordering = orderingOf(p.statement.Expr)
+	c.independent = p.hasIndependentSteps() && !p.engine.engineOpts.EnableDelayedNameRemoval &&
+		!rangeFunction.MatchString(p.String()) && !readsBeyondItsStep(p.statement.Expr)
+	if c.untracked || !c.Plan(q) {
+		for _, s := range p.ordered {
+			p.selectFor(s)
+		}
+		p.start()
+		return
+	}
+	p.replaced = prompatch.ReplaceExpression(p.Query, func() *promql.Result {
+		reserved := p.read.Reserved()
+		if result := c.Reuse(q); result != nil {
+			p.method = Cached
+			return result
+		}
+		if err := p.read.Resize(p.ctx, reserved); err != nil {
+			return &promql.Result{Err: err}
+		}
+		return p.evaluateRange(journal.Range{From: c.Start, To: c.End})
+	})
+}
+
+// readsBeyondItsStep reports whether a selector has a fixed time, or derives the reset hints of
+// histograms from the samples of earlier steps.
+func readsBeyondItsStep(e parser.Expr) (found bool) {
+	inspectSelectors(e, func(v *parser.VectorSelector, parent parser.Node) {
+		_, isRange := parent.(*parser.MatrixSelector)
+		found = found || v.Timestamp != nil || v.SkipHistogramBuckets && !isRange
+	})
+	return found
+}
+
+// evaluateRange evaluates the steps in r with a plan of their own.
+func (p *plan) evaluateRange(r journal.Range) *promql.Result {
+	s := p.statement
+	s.Expr, s.Start, s.End = clone(s.Expr), time.UnixMilli(r.From), time.UnixMilli(r.To)
+	part := newPlan(p.ctx, p.query, p.read, s)
+	defer part.release()
+	part.storage, part.cached = p.storage, p.cached
+	p.method, p.Stats().Samples.PeakSamples = ByEngine, 0
+	for i, x := range part.ordered {
+		x.hints = p.ordered[i].hints
+		x.hints.Start, x.hints.End = x.hints.Start+r.From-p.cached.Start, x.hints.End+r.To-p.cached.End
+		part.selectFor(x)
+	}
+	if p.err = part.prepare(); p.err != nil {
+		return &promql.Result{Err: p.err}
+	}
+	result := part.evaluate()
+	p.order = part.order
+	return result
+}
+
+// evaluateRun implements resultcache.Query.Evaluate.
+func (p *plan) evaluateRun(r journal.Range) (resultcache.Part, bool) {
+	reserved := p.read.Reserved()
+	result := p.evaluateRange(r)
+	if result.Err != nil || !p.keyIsCurrent() {
+		return resultcache.Part{}, false
+	}
+	part := p.partOf(result)
+	return part, p.read.Resize(p.ctx, reserved+part.Bytes()) == nil
+}
+
+// store offers the result of the whole query to the cache.
+func (p *plan) store(result *promql.Result) {
+	if !p.keyIsCurrent() {
+		return
+	}
+	if p.method != Cached && len(p.ordered) > 0 && !p.cached.untracked && (p.method == Streamed || p.cached.Fits(valueBytes(result.Value))) {
+		p.cached.Store(p.partOf(result))
+	}
+}
+
+// keyIsCurrent reports whether no reload has changed the default step of subqueries meanwhile.
+func (p *plan) keyIsCurrent() bool {
+	return p.cached.SubqueryStep == 0 || p.cached.SubqueryStep == p.defaultStep(0)
+}
+
+// partOf describes the result of the latest evaluation.
+func (p *plan) partOf(result *promql.Result) resultcache.Part {
+	part := resultcache.Part{Matrix: result.Value.(promql.Matrix), Annotations: result.Warnings, PeakSamples: p.Stats().Samples.PeakSamples}
+	switch p.cached.ordering {
+	case orderIsFixed:
+		part.Combinable = p.method != Batched // The peak of batches says nothing about the whole.
+	case orderIsFixedIfStreamed:
+		part.Combinable = p.method == Streamed
+	case orderDependsOnGroups:
+		part.Combinable, part.Order = p.method == Streamed && p.order != stream.UnstableOrder, p.order
+	}
+	if part.Combinable = part.Combinable && p.cached.independent; p.method != Streamed {
+		part.Matrix = slices.Clone(part.Matrix) // The engine recycles its points.
+		for i := range part.Matrix {
+			s := &part.Matrix[i]
+			s.Floats, s.Histograms = slices.Clone(s.Floats), slices.Clone(s.Histograms)
+			for k, h := range s.Histograms {
+				s.Histograms[k].H = h.H.Copy()
+			}
+		}
+	}
+	return part
+}

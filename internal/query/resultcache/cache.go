@@ -1,0 +1,200 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package resultcache keeps the results of range queries, so that a dashboard that refreshes
+// evaluates only the steps that are new or whose samples have changed.
+//
+// An answer from the cache equals the answer without it. The storage reports every change of its
+// samples (Source), package planner decides whether the steps of a query are independent (Query),
+// and reuse.go decides whether values, annotations and the sample limit can be derived from parts.
+// In any doubt, the whole query is evaluated.
+package resultcache
+
+import (
+	"container/list"
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+	"github.com/prometheus/prometheus/model/labels"
+	promstorage "github.com/prometheus/prometheus/storage"
+
+	"github.com/deucaliondb/deucalion/internal/util/journal"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
+)
+
+const (
+	// maxRanges limits the entries of one key, such as a panel that is open with several ranges.
+	maxRanges = 4
+	// An entry may take 1/maxEntryDivisor of the cache, so that it cannot displace all others.
+	maxEntryDivisor = 4
+)
+
+// Source reports the changes of the samples that queries read.
+type Source interface {
+	// Version and Since are those of a journal.Journal.
+	Version() uint64
+	Since(version uint64) []journal.Range
+	// Untracked reports whether a selector may now read samples whose changes are not reported.
+	Untracked(context.Context, *promstorage.SelectHints, []*labels.Matcher) bool
+}
+
+// Options configures a Cache.
+type Options struct {
+	Source     Source
+	MaxBytes   int64
+	Memory     *memory.Policy
+	Registerer prometheus.Registerer
+}
+
+// Cache is safe for concurrent use.
+type Cache struct {
+	Options
+	hits, misses, evictions, reusedSteps prometheus.Counter
+
+	bytes atomic.Int64 // Written with mu held.
+
+	mu      sync.Mutex
+	entries map[Key][]*entry
+	recent  list.List // Of *entry, the most recently used first.
+	flights map[Request]*flight
+}
+
+// flight is a running request for which identical ones wait.
+type flight struct {
+	done  chan struct{}
+	entry *entry // Its result, if any, even if that is too large to be cached.
+}
+
+// New returns an empty cache. The caller must also call Run.
+func New(o Options) *Cache {
+	c := &Cache{Options: o, entries: map[Key][]*entry{}, flights: map[Request]*flight{}}
+	counter := func(name, help string) prometheus.Counter {
+		return promauto.With(o.Registerer).NewCounter(prometheus.CounterOpts{Name: "deucalion_result_cache_" + name, Help: help})
+	}
+	c.hits = counter("hits_total", "Total number of range queries that reused some or all steps of a cached result.")
+	c.misses = counter("misses_total", "Total number of range queries that consulted the result cache, but were evaluated in full.")
+	c.evictions = counter("evictions_total", "Total number of results that were dropped from the cache to free memory.")
+	c.reusedSteps = counter("reused_steps_total", "Total number of steps of range queries that came from the result cache.")
+	promauto.With(o.Registerer).NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "deucalion_result_cache_bytes", Help: "Memory of the cached results of range queries, in bytes.",
+	}, func() float64 { return float64(c.bytes.Load()) })
+	o.Memory.Track(memory.ResultCache, c.bytes.Load)
+	return c
+}
+
+// Run gives memory back to the other consumers, until ctx is canceled.
+func (c *Cache) Run(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.Next(time.Second):
+			c.Shrink()
+		}
+	}
+}
+
+func (c *Cache) limit() int64 { return min(c.MaxBytes, c.Memory.Allowance(memory.ResultCache)) }
+
+// Shrink evicts entries until the cache is within its limits. c may be nil.
+func (c *Cache) Shrink() {
+	if c == nil || c.bytes.Load() == 0 {
+		return
+	}
+	limit := c.limit()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for c.bytes.Load() > limit {
+		c.remove(c.recent.Back().Value.(*entry))
+		c.evictions.Inc()
+	}
+}
+
+// Begin starts a request, and must precede the opening of its querier. It first waits for an
+// identical request that is running, unless ctx is done. The caller must call Close on the result.
+func (c *Cache) Begin(ctx context.Context, r Request) *Lookup {
+	l := &Lookup{cache: c, Request: r}
+	c.mu.Lock()
+	running := c.flights[r]
+	if running == nil {
+		l.flight = &flight{done: make(chan struct{})}
+		c.flights[r] = l.flight
+	}
+	c.mu.Unlock()
+	// Waiting only once keeps requests that cannot be cached from running one after the other.
+	if running != nil {
+		select {
+		case <-running.done:
+			l.base = running.entry
+		case <-ctx.Done():
+		}
+	}
+	if l.base == nil {
+		l.base = c.find(r)
+	}
+	l.version = c.Source.Version()
+	return l
+}
+
+// Close lets identical requests continue.
+func (l *Lookup) Close() {
+	if !l.hit {
+		l.cache.misses.Inc()
+	}
+	if l.flight != nil {
+		l.cache.mu.Lock()
+		defer l.cache.mu.Unlock()
+		delete(l.cache.flights, l.Request)
+		close(l.flight.done)
+	}
+}
+
+// find returns the entry with the range of r, or else the one that overlaps it most, or nil.
+func (c *Cache) find(r Request) (best *entry) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, e := range c.entries[r.Key] {
+		if e.Request == r || e.overlap(r) > 0 && (best == nil || best.Request != r && e.overlap(r) >= best.overlap(r)) {
+			best = e
+		}
+	}
+	if best != nil {
+		c.recent.MoveToFront(best.element)
+	}
+	return best
+}
+
+// add stores e in place of the entries that it has largely superseded.
+func (c *Cache) add(e *entry) {
+	if e.bytes > c.limit()/maxEntryDivisor {
+		return
+	}
+	defer c.Shrink()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, old := range slices.Clone(c.entries[e.Key]) {
+		if old.overlap(e.Request) >= (old.End-old.Start)/4*3 {
+			c.remove(old)
+		}
+	}
+	if same := c.entries[e.Key]; len(same) == maxRanges {
+		c.remove(same[0])
+		c.evictions.Inc()
+	}
+	c.entries[e.Key], e.element = append(c.entries[e.Key], e), c.recent.PushFront(e)
+	c.bytes.Add(e.bytes)
+}
+
+func (c *Cache) remove(e *entry) {
+	if c.entries[e.Key] = slices.DeleteFunc(c.entries[e.Key], func(x *entry) bool { return x == e }); len(c.entries[e.Key]) == 0 {
+		delete(c.entries, e.Key)
+	}
+	c.recent.Remove(e.element)
+	c.bytes.Add(-e.bytes)
+}
