@@ -201,6 +201,7 @@ func (p pair) time(ctx context.Context, path string, query url.Values) (took [2]
 	return took, nil
 }
 
+// get sends a request that no result cache can answer, and discards the response.
 func get(ctx context.Context, target string) error {
 	u, err := url.Parse(target)
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/deucaliondb/deucalion/test/bench"
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
@@ -51,7 +52,7 @@ func (q query) run(ctx context.Context, s *local.Server) (took time.Duration, re
 	c := s.Client()
 	defer c.Close()
 	start := time.Now()
-	resp, err := c.Get(ctx, q.path, q.params)
+	resp, err := c.Get(ctx, q.path, bench.Uncached(q.params))
 	if took = time.Since(start); err != nil {
 		return took, "", err
 	}
