@@ -10,10 +10,15 @@ import (
 
 // Newest returns an index reader for queries that only need the newest sample of each series in the
 // closed range [mint, maxt]. That sample is usually available without decoding a chunk.
-func (x indexReader) Newest(mint, maxt int64) tsdb.IndexReader {
+func (x indexReader) Newest(mint, maxt int64) tsdb.IndexReader { return x.narrowed(mint, maxt, true) }
+
+// Within returns an index reader that omits the chunks outside the closed range [mint, maxt].
+func (x indexReader) Within(mint, maxt int64) tsdb.IndexReader { return x.narrowed(mint, maxt, false) }
+
+func (x indexReader) narrowed(mint, maxt int64, newest bool) indexReader {
 	r := *x.reader
 	r.from, r.to = max(r.from, mint), min(r.to, maxt)
-	return indexReader{&r, true, x.buffers}
+	return indexReader{&r, newest, x.buffers}
 }
 
 // newestIsInline reports whether the newest sample is a float without a start timestamp that can be

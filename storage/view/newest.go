@@ -17,6 +17,8 @@ type newestReader interface {
 	// Newest returns an index reader for queries that only need the newest sample of each series in
 	// the closed range [mint, maxt].
 	Newest(mint, maxt int64) tsdb.IndexReader
+	// Within returns an index reader for queries that need all samples in that range.
+	Within(mint, maxt int64) tsdb.IndexReader
 }
 
 // surelyAfter reports whether the series is known to have a sample in the range of in, and to have

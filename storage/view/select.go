@@ -62,6 +62,9 @@ func (s *Source) Select(ctx context.Context, mint, maxt int64, ms ...*labels.Mat
 // find implements Select. If newest is set, only the newest sample of each series is needed, and
 // older chunks may be omitted.
 func (s *Source) find(ctx context.Context, mint, maxt int64, newest bool, ms ...*labels.Matcher) *sourceSet {
+	if s.MaxTime < mint || maxt < s.MinTime { // A selector may need only a part of the querier's range.
+		return &sourceSet{source: s, postings: index.EmptyPostings()}
+	}
 	// Clone, because PostingsForMatchers sorts its arguments.
 	p, err := tsdb.PostingsForMatchers(ctx, s.Index, slices.Clone(ms)...)
 	if err != nil {
@@ -74,6 +77,8 @@ func (s *Source) find(ctx context.Context, mint, maxt int64, newest bool, ms ...
 	out.postings = s.withPrefetch(out.index.SortedPostings(p), true)
 	if x, ok := out.index.(newestReader); ok && out.newest {
 		out.index = x.Newest(mint, maxt)
+	} else if ok {
+		out.index = x.Within(mint, maxt)
 	}
 	out.cache, _ = s.Index.(labelCacher)
 	return out

@@ -43,11 +43,11 @@ type Engine struct {
 	opts       Options
 	engineOpts promql.EngineOpts
 	scheduler  *scheduler.Scheduler
-	arenas     chan *arena.Arena // those that no rule query is using
+	arenas     chan *arena.Arena // those that no query is using
 }
 
-// ruleArenas is small, because no budget covers the memory that idle arenas keep.
-const ruleArenas = 2
+// idleArenas is small, because no budget covers the memory that idle arenas keep.
+const idleArenas = 2
 
 // New returns an engine. The tracker in engineOpts, if any, should be from NewTracker.
 func New(engineOpts promql.EngineOpts, o Options) *Engine {
@@ -58,8 +58,8 @@ func New(engineOpts promql.EngineOpts, o Options) *Engine {
 		engineOpts.Logger = slog.New(slog.DiscardHandler)
 	}
 	e := &Engine{Engine: promql.NewEngine(engineOpts), opts: o, engineOpts: engineOpts, scheduler: scheduler.New(o.CPUs)}
-	e.arenas = make(chan *arena.Arena, ruleArenas)
-	for range ruleArenas {
+	e.arenas = make(chan *arena.Arena, idleArenas)
+	for range idleArenas {
 		e.arenas <- &arena.Arena{}
 	}
 	if engineOpts.Reg != nil {
@@ -71,6 +71,19 @@ func New(engineOpts promql.EngineOpts, o Options) *Engine {
 	engineOpts.Reg, engineOpts.FeatureRegistry, engineOpts.ActiveQueryTracker = nil, nil, nil
 	e.worker = promql.NewEngine(engineOpts)
 	return e
+}
+
+// withArena returns a context with an arena, if one is idle.
+func (e *Engine) withArena(ctx context.Context) (_ context.Context, release func()) {
+	select {
+	case a := <-e.arenas:
+		return arena.NewContext(ctx, a), func() {
+			a.Reset()
+			e.arenas <- a
+		}
+	default:
+		return ctx, func() {}
+	}
 }
 
 // NewInstantQuery implements promql.QueryEngine.

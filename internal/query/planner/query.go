@@ -14,7 +14,6 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/query/stream"
-	"github.com/deucaliondb/deucalion/internal/util/arena"
 )
 
 // query connects a plan to a query of Prometheus's engine, for which it is the storage.Queryable.
@@ -35,15 +34,8 @@ func (q *query) Exec(ctx context.Context) *promql.Result {
 	if read == nil {
 		ctx, read = q.engine.opts.Budget.Begin(ctx, admission.KindRule, q.String())
 		defer read.End()
-		select {
-		case a := <-q.engine.arenas:
-			ctx = arena.NewContext(ctx, a)
-			defer func() {
-				a.Reset()
-				q.engine.arenas <- a
-			}()
-		default:
-		}
+		ctx, release := q.engine.withArena(ctx)
+		defer release()
 		return q.run(ctx, read)
 	}
 	// From here on, the read needs memory only for the result and its encoding.
@@ -68,6 +60,11 @@ func (q *query) run(ctx context.Context, read *admission.Read) *promql.Result {
 		defer cancel()
 		cached = &cachedPlan{Lookup: q.engine.opts.Cache.Begin(ctx, r)}
 		defer cached.Close()
+		if cached.HasEntry() { // Like a rule, a refresh mostly selects series.
+			var release func()
+			ctx, release = q.engine.withArena(ctx)
+			defer release()
+		}
 	}
 	held := &permit{}
 	o := scheduler.Options{Rule: read.IsRule(), Stalled: func() {

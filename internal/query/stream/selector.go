@@ -17,11 +17,17 @@ import (
 // usualInterval is the assumed time between samples for the cost of a vector.
 const usualInterval = 30 * time.Second
 
+// seekCost is the number of samples in a chunk that precede the first step, on average.
+const seekCost = 60
+
 // selector returns the vector for the series of n, without a stage that reads them.
 func (e *evaluator) selector(n *parser.VectorSelector, g *grid, width time.Duration) (*vector, []storage.Series) {
 	series, warnings := e.Selected(n)
 	read := width.Milliseconds() + int64(g.steps-1)*min(width.Milliseconds(), g.interval)
 	v := &vector{grid: g, labels: arena.Make[labels.Labels](e.arena, len(series)), cost: int(read / usualInterval.Milliseconds())}
+	if g.steps > 1 { // Rules stay on one CPU, which costs less in total.
+		v.cost += seekCost
+	}
 	for i, s := range series {
 		v.labels[i] = s.Labels()
 	}
