@@ -266,6 +266,8 @@ func (o *options) check() error {
 		return errors.New("--web.roles.file must not be empty; to run without roles, leave the flag out")
 	case o.server.Query.MaxConcurrency < 1:
 		return fmt.Errorf("--query.max-concurrency must be at least 1, got %d", o.server.Query.MaxConcurrency)
+	case o.server.Query.ResultCacheBytes < 0:
+		return errors.New("--query.result-cache-size must be between 0 and 7EiB")
 	case o.server.Web.MaxConnections < 1:
 		return fmt.Errorf("--web.max-connections must be at least 1, got %d", o.server.Web.MaxConnections)
 	case o.server.Web.API.RemoteRead.Concurrency < 0:

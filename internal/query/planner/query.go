@@ -66,6 +66,7 @@ func (q *query) run(ctx context.Context, read *admission.Read) *promql.Result {
 			defer release()
 		}
 	}
+	waitErr := stream.ContextError(ctx)
 	held := &permit{}
 	o := scheduler.Options{Rule: read.IsRule(), Stalled: func() {
 		held.release()
@@ -93,6 +94,8 @@ func (q *query) run(ctx context.Context, read *admission.Read) *promql.Result {
 	case result.Err == nil:
 	case cause != nil: // The engine knows only that the query was canceled.
 		result.Err = cause
+	case cached != nil && waitErr != nil: // Without the cache, it would have been evaluating.
+		result.Err = waitErr
 	case errors.As(p.err, new(*admission.Error)): // Or that it has timed out, but not on what.
 		result.Err = p.err
 	case p.storage != nil && errors.Is(result.Err, context.DeadlineExceeded) && errors.Is(p.ctx.Err(), context.DeadlineExceeded):

@@ -67,8 +67,11 @@ type Cache struct {
 
 // flight is a running request for which identical ones wait.
 type flight struct {
-	done  chan struct{}
-	entry *entry // Its result, if any, even if that is too large to be cached.
+	ctx  context.Context
+	done chan struct{}
+	// abandoned reports that its client has given up, so that a waiting request must take over.
+	abandoned bool
+	entry     *entry // Its result, if any, even if that is too large to be cached.
 }
 
 // New returns an empty cache. The caller must also call Run.
@@ -120,18 +123,16 @@ func (c *Cache) Shrink() {
 // identical request that is running, unless ctx is done. The caller must call Close on the result.
 func (c *Cache) Begin(ctx context.Context, r Request) *Lookup {
 	l := &Lookup{cache: c, Request: r}
-	c.mu.Lock()
-	running := c.flights[r]
-	if running == nil {
-		l.flight = &flight{done: make(chan struct{})}
-		c.flights[r] = l.flight
-	}
-	c.mu.Unlock()
-	// Waiting only once keeps requests that cannot be cached from running one after the other.
-	if running != nil {
+	// Waiting for only one result keeps requests that cannot be cached from running in sequence.
+	for again := true; again && ctx.Err() == nil; {
+		running, started := c.join(ctx, r)
+		if started {
+			l.flight = running
+			break
+		}
 		select {
 		case <-running.done:
-			l.base = running.entry
+			l.base, again = running.entry, running.abandoned
 		case <-ctx.Done():
 		}
 	}
@@ -140,6 +141,16 @@ func (c *Cache) Begin(ctx context.Context, r Request) *Lookup {
 	}
 	l.version = c.Source.Version()
 	return l
+}
+
+// join returns the flight of r, and whether it had to start one.
+func (c *Cache) join(ctx context.Context, r Request) (_ *flight, started bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if started = c.flights[r] == nil; started {
+		c.flights[r] = &flight{ctx: ctx, done: make(chan struct{})}
+	}
+	return c.flights[r], started
 }
 
 // Close lets identical requests continue.
@@ -151,6 +162,7 @@ func (l *Lookup) Close() {
 		l.cache.mu.Lock()
 		defer l.cache.mu.Unlock()
 		delete(l.cache.flights, l.Request)
+		l.flight.abandoned = l.flight.entry == nil && l.flight.ctx.Err() != nil
 		close(l.flight.done)
 	}
 }

@@ -69,9 +69,14 @@ func TestIdenticalRequestsAreEvaluatedOnce(t *testing.T) {
 		c := New(Options{Source: &source{}, MaxBytes: 1}) // Even if the result is not kept.
 		var evaluated atomic.Int64
 		var clients sync.WaitGroup
+		ctx, cancel := context.WithCancel(t.Context())
+		abandoned := c.Begin(ctx, Request{Key{Query: "a", Step: step}, 0, 999 * step})
 		for range 20 {
 			clients.Go(func() { evaluated.Add(int64(ask(t.Context(), c, "a", 0))) })
 		}
+		synctest.Wait()
+		cancel()
+		abandoned.Close()
 		clients.Wait()
 		require.EqualValues(t, 1000, evaluated.Load())
 		require.Zero(t, c.bytes.Load())
