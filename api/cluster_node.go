@@ -86,7 +86,7 @@ type nodeStatus struct {
 	Settings            *reported[nodeSettings]               `json:"settings,omitempty"`
 	SettingsDifferences *reported[[]settingDifference]        `json:"settings_differences,omitempty"`
 	SizeCutoff          *reported[int64]                      `json:"size_cutoff,omitempty"`
-	Purged              *reported[map[string]int64]           `json:"purged,omitempty"`
+	Purged              *reported[purgeState]                 `json:"purged,omitempty"`
 	SnapshotTime        *reported[time.Time]                  `json:"snapshot_time,omitempty"`
 	TargetsHash         *reported[string]                     `json:"targets,omitempty"`
 
@@ -110,6 +110,12 @@ type (
 		Store  bool      `json:"store,omitempty"`
 		Newest time.Time `json:"newest,omitzero"`
 		Covers bool      `json:"covers,omitempty"`
+	}
+
+	// purgeState describes a node's blocks after it has removed expired samples.
+	purgeState struct {
+		Index      uint64 `json:"index"`
+		SizeCutoff int64  `json:"size_cutoff"`
 	}
 
 	// scrapeState describes the scrapes that a node leaves to other nodes.

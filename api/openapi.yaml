@@ -382,6 +382,7 @@
                                           purged:
                                             type: object
                                             description: Set once the node has rewritten its blocks to free the space of expired samples.
+                                            required: [index, size_cutoff]
                                             properties:
                                               index: {type: integer, description: Log index of the purge.}
                                               size_cutoff: {type: integer, description: 'Like size_cutoff, but measured after the purge. The lowest 64-bit integer if the node is within its limit.'}
