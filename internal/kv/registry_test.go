@@ -17,7 +17,7 @@ import (
 func TestRegistryIsPinned(t *testing.T) {
 	var c Changes
 	raw, object := []byte("raw"), map[string]int{"a": 1}
-	for _, k := range []Key[[]byte]{HistoryBlocks, HistoryRetired, RetentionPolicy, LoneMarkers} {
+	for _, k := range []Key[[]byte]{HistoryBlocks, HistoryRetired, RetentionPolicy, RetentionGrace, LoneMarkers} {
 		k.Set(&c, raw)
 	}
 	for _, m := range []Map[[]byte]{ScrapeSlots, ScrapedTargets, HistoryChanges, HistoryPastDeletes, RuleAlerts, HistoryAdded, AgreedConfig} {
@@ -31,7 +31,9 @@ func TestRegistryIsPinned(t *testing.T) {
 	}
 	BindJSON[map[string]int](MachineTags).Set(&c, object)
 	LastImport.Set(&c, 300)
+	LastPurge.Set(&c, 300)
 	ForgottenTo.Set(&c, 1_700_000_000_000)
+	PurgedBefore.Set(&c, 1_700_000_000_000)
 	HistoryPastComplete.Set(&c, Marker{})
 	HistoryUploading.Set(&c, "id", -7)
 	HistorySuspects.Set(&c, "id", Marker{})
@@ -62,6 +64,9 @@ func TestRegistryIsPinned(t *testing.T) {
 		"island/record":                   asJSON,
 		"machines/tags":                   asJSON,
 		"retention/policy":                raw,
+		"retention/grace":                 raw,
+		"retention/last-purge":            {0xac, 0x02},
+		"retention/purged-before":         []byte("1700000000000"),
 		"retention/size-limit":            asJSON,
 		"retention/stall":                 asJSON,
 		"rules/alerts/00000000000000ff":   raw,
