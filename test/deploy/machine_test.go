@@ -6,8 +6,8 @@ package deploy_test
 import (
 	"testing"
 
+	"github.com/deucaliondb/deucalion/test/internal/simhost"
 	"github.com/deucaliondb/deucalion/test/netns"
-	"github.com/deucaliondb/deucalion/test/netns/simhost"
 )
 
 // machine is a simulated machine whose host name does not matter.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/test/internal/simhost"
 	"github.com/deucaliondb/deucalion/test/netns"
-	"github.com/deucaliondb/deucalion/test/netns/simhost"
 )
 
 const (

@@ -27,7 +27,7 @@ import (
 	"github.com/deucaliondb/deucalion/test/netns"
 )
 
-const testdata = "test/netns/simhost/testdata"
+const testdata = "test/internal/simhost/testdata"
 
 // Machine simulates a host with Linux namespaces. It has its own network, host name, home
 // directory, /etc, /usr and /var, and a writable copy of the repository.
