@@ -42,7 +42,7 @@ SENSITIVE := ./test/sidebyside ./test/scrape ./test/pairs ./test/starts
 # sometimes crashes with SIGSEGV.
 RACE_CORE := ./api/remotewrite ./api/federate ./monitor/island ./history/cold ./history/pages ./storage/mem ./storage/blocks \
              $(addprefix ./cluster/,gossip machine raftlog wire)
-# Simulated time accesses a variable of the Go runtime; see test/simulation/clock_test.go.
+# Simulated time accesses a variable of the Go runtime; see server/internal/simulation/clock_test.go.
 SIMULATION := $(TAGS),simulation,remove_all_sd -ldflags=-checklinkname=0
 SIMULATION_TESTS := ^(TestLives|TestOutages|TestStall.*|TestGrayFailures|TestStoredRules|TestDisksGoBack|TestHistory|TestOwnership|TestRetention.*|TestRollingUpgrade|TestRollout|TestRemoteWrite.*|TestBucket.*|TestPatience.*)$$
 # The property tests create thousands of small files that need no durability, so use tmpfs.
@@ -262,7 +262,7 @@ alerts: ## kill the leader every 20 s and count notifications in a real Alertman
 	DEUCALION_ALERTS_SECONDS=$(DEUCALION_ALERTS_SECONDS) $(GO) test -timeout 60m -count 1 -v ./test/alerts
 
 simulation: ## simulate a cluster for LIVES (4) runs of one hour with 250 faults each; DEUCALION_SIMULATION_SEED repeats a run, SIMULATION_TEST selects a test
-	DEUCALION_SIMULATION_LIVES=$(LIVES) $(GO) test -tags $(SIMULATION) -timeout 0 -count 1 -v ./test/simulation \
+	DEUCALION_SIMULATION_LIVES=$(LIVES) $(GO) test -tags $(SIMULATION) -timeout 0 -count 1 -v ./server/internal/simulation \
 	  -run '$(if $(SIMULATION_TEST),^$(SIMULATION_TEST)$$,$(if $(DEUCALION_SIMULATION_GRAY),^TestGrayFailures$$,$(if $(DEUCALION_SIMULATION_SEED),^TestLife$$,$(SIMULATION_TESTS))))'
 
 upgrade: ## do a rolling upgrade under load from the commit PREVIOUS (the latest release) to this tree

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/deucaliondb/deucalion/api/internal/rolloutcheck"
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -85,7 +86,7 @@ func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 			Series:    seriesUse(a.cfg.FSM),
 			Senders:   senders(a.cfg.FSM),
 
-			Configuration: new(rollout.Of(agreed.Of(a.cfg.Cluster).View(), members)),
+			Configuration: new(rolloutcheck.Status(agreed.Of(a.cfg.Cluster).View(), members)),
 		},
 		Nodes: make([]nodeStatus, 0, len(members)),
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/agreed"
 	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/health"
-	"github.com/deucaliondb/deucalion/internal/util/active"
+	"github.com/deucaliondb/deucalion/internal/util/inflight"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
@@ -70,7 +70,7 @@ type nodeStatus struct {
 	Quarantined         *reported[[]suspects.QuarantinedWork] `json:"held_back,omitempty"`
 	LongTermStorage     *reported[ship.Status]                `json:"history,omitempty"`
 	Island              *reported[islandState]                `json:"island,omitempty"`
-	LastCrash           *reported[active.Crash]               `json:"last_end,omitempty"`
+	LastCrash           *reported[inflight.Crash]             `json:"last_end,omitempty"`
 	Loopback            *reported[string]                     `json:"loopback,omitempty"`
 	MachineLocal        *reported[map[string][]string]        `json:"machine_local,omitempty"`
 	Memory              *reported[memory.Report]              `json:"memory,omitempty"`

@@ -13,9 +13,9 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/query/hints"
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 	"github.com/deucaliondb/deucalion/internal/util/deferral"
+	"github.com/deucaliondb/deucalion/internal/util/urgent"
 )
 
 // proposal is an entry that the leader has queued for Raft.
@@ -42,7 +42,7 @@ func (p *proposer) commit(ctx context.Context, data []byte, t *flow.Ticket) (fsm
 	if d := deferral.Of(ctx); d > 0 {
 		done = p.groups.AddDeferred(prop, len(data), d)
 	} else {
-		done = p.groups.Add(prop, len(data), entry.KindOf(data) != entry.KindAppend || hints.Urgent(ctx))
+		done = p.groups.Add(prop, len(data), entry.KindOf(data) != entry.KindAppend || urgent.FromContext(ctx))
 	}
 	if plant.AckBeforeCommit {
 		return fsm.Result{Index: p.raft.get().LastIndex()}, nil

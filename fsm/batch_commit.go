@@ -17,8 +17,8 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/table"
-	"github.com/deucaliondb/deucalion/internal/query/hints"
 	"github.com/deucaliondb/deucalion/internal/util/deferral"
+	"github.com/deucaliondb/deucalion/internal/util/urgent"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -168,7 +168,7 @@ func (b *Batch) propose(ctx context.Context, p Proposer, work []*entry.Append) (
 	// Fenced writes are the leader's own work; for example, the next rule of a group waits for this
 	// one.
 	if b.entry.Claim.Term != 0 {
-		ctx = hints.WithUrgent(ctx)
+		ctx = urgent.WithContext(ctx)
 	}
 	results := make([]Result, len(work))
 	// Entries with new series are proposed sequentially. Their IDs then increase in request order,

@@ -5,12 +5,14 @@ package fsm
 
 import (
 	"errors"
+
+	"github.com/deucaliondb/deucalion/internal/kv"
 )
 
 var (
 	// ErrTermOver is returned for a write whose fencing term is over, because another leader has
 	// taken over.
-	ErrTermOver = errors.New("write rejected because the leader's term is over")
+	ErrTermOver = kv.ErrTermOver
 	// ErrBehind is returned for a batch whose apparently new series exceed the series limit, if
 	// this node is too far behind the log to determine whether the cluster already has them.
 	ErrBehind = errors.New("this node is too far behind the log to determine whether the series are new; try again")

@@ -10,7 +10,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/kv"
-	"github.com/deucaliondb/deucalion/internal/query/hints"
+	"github.com/deucaliondb/deucalion/internal/util/urgent"
 )
 
 const defaultPutTimeout = 10 * time.Second
@@ -43,7 +43,7 @@ func (w KVWriter) Put(ctx context.Context, term uint64, changes kv.Changes) erro
 	defer cancel()
 	if term != kv.Unfenced {
 		// Fenced writes are the leader's own work, whose next step waits for this write.
-		ctx = hints.WithUrgent(ctx)
+		ctx = urgent.WithContext(ctx)
 	}
 	result, err := w.Proposer.Propose(ctx, data)
 	if err == nil {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/kv"
-	"github.com/deucaliondb/deucalion/internal/query/hints"
+	"github.com/deucaliondb/deucalion/internal/util/urgent"
 )
 
 func uploadedUntil(position int64) (c kv.Changes) {
@@ -79,6 +79,6 @@ func TestPutSetsDeadlineAndPriority(t *testing.T) {
 		require.ErrorIs(t, KVWriter{Proposer: p}.Put(t.Context(), term, uploadedUntil(1)), p.err)
 		at, _ := p.ctx.Deadline()
 		require.WithinDuration(t, time.Now().Add(10*time.Second), at, 5*time.Second)
-		require.Equal(t, term != kv.Unfenced, hints.Urgent(p.ctx))
+		require.Equal(t, term != kv.Unfenced, urgent.FromContext(p.ctx))
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
 	"github.com/deucaliondb/deucalion/fsm/internal/election"
-	"github.com/deucaliondb/deucalion/internal/query/hints"
+	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
@@ -56,7 +56,7 @@ func (q *standbyQuerier) Select(ctx context.Context, sorted bool, h *promstorage
 
 func (f *FSM) heldSamples(ctx context.Context, start, end, window int64, ms []*labels.Matcher) ([]election.Tail, error) {
 	t := f.table.Load()
-	if hints.NoHeldSamples(ctx) || t.Elections.IsEmpty() {
+	if selectopts.NoHeldSamples(ctx) || t.Elections.IsEmpty() {
 		return nil, nil
 	}
 	return t.Elections.Preview(ctx, election.Selector{SentTo: t.Senders.Newest(), Matchers: ms, Start: start, End: end, Range: window})

@@ -27,7 +27,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/fsm/table"
 	"github.com/deucaliondb/deucalion/internal/kv"
-	"github.com/deucaliondb/deucalion/internal/query/hints"
+	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -493,7 +493,7 @@ func (w *twin) compare() {
 			require.Equal(w, names, gotNames, "%s: label names in %v", r.name, rg)
 			require.Equal(w, values, gotValues, "%s: label values in %v", r.name, rg)
 			require.Equal(w, newestOf(w, w.Context(), r.f, rg[0], rg[1]),
-				newestOf(w, hints.WithLatestOnly(w.Context()), r.f, rg[0], rg[1]), "%s: newest samples in %v", r.name, rg)
+				newestOf(w, selectopts.WithLatestOnly(w.Context()), r.f, rg[0], rg[1]), "%s: newest samples in %v", r.name, rg)
 			require.Equal(w, w.model.series(rg[0], rg[1], group), seriesOf(w, r.f, rg[0], rg[1], group), "%s: series in %v", r.name, rg)
 			require.Equal(w, w.model.series(rg[0], rg[1], group), valuesOf(w, r.f, rg[0], rg[1], group),
 				"%s: label values of %s in %v", r.name, group, rg)

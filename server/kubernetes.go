@@ -20,8 +20,8 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/cluster/statefulset"
 	"github.com/deucaliondb/deucalion/cluster/wire"
-	"github.com/deucaliondb/deucalion/internal/node"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
 const (

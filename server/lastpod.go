@@ -19,8 +19,8 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/statefulset"
 	"github.com/deucaliondb/deucalion/cluster/wire"
-	"github.com/deucaliondb/deucalion/internal/node"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
+	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
 const (

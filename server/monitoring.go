@@ -15,10 +15,10 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/suspects"
 	"github.com/deucaliondb/deucalion/history/adopt"
-	"github.com/deucaliondb/deucalion/internal/node"
 	"github.com/deucaliondb/deucalion/monitor/remotestore"
 	"github.com/deucaliondb/deucalion/monitor/ruler"
 	"github.com/deucaliondb/deucalion/monitor/scraper"
+	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
 // monitoring holds the components that scrape targets, evaluate rules and send samples to

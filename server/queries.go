@@ -13,11 +13,11 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/suspects"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/node"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/planner"
 	"github.com/deucaliondb/deucalion/internal/query/resultcache"
 	"github.com/deucaliondb/deucalion/monitor/remotestore"
+	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
 // queryPath serves the reads of the HTTP API and of rules.

@@ -19,9 +19,9 @@ import (
 	"github.com/prometheus/prometheus/util/notifications"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/node"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
 // reloader holds the current configuration, and applies each new one to the components that have

@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/node"
+	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
 // newTestReloader returns a reloader that has loaded file and works without a cluster.

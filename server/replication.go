@@ -15,7 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/expiry"
-	"github.com/deucaliondb/deucalion/internal/node"
+	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
 // configHashField shows the hash of each node's configuration in /api/v1/cluster.

@@ -13,8 +13,8 @@ import (
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cluster/retention"
 	"github.com/deucaliondb/deucalion/internal/expiry"
-	"github.com/deucaliondb/deucalion/internal/node"
 	"github.com/deucaliondb/deucalion/internal/preview"
+	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
 // policyFile is the content of --storage.retention.policy-file. The zero value stands for a node

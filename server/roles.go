@@ -18,8 +18,8 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/access"
 	"github.com/deucaliondb/deucalion/internal/attribute"
-	"github.com/deucaliondb/deucalion/internal/node"
 	"github.com/deucaliondb/deucalion/server/internal/httpserver"
+	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
 // ErrRolesFile is wrapped by the error of New if WebConfig.RolesFile cannot be loaded.

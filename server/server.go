@@ -36,9 +36,9 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/suspects"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/node"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
+	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
 // Server is one node of a Deucalion cluster. It cannot be restarted after Stop.

@@ -9,8 +9,8 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/util/features"
 
-	"github.com/deucaliondb/deucalion/internal/node"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
 // start creates and starts the components. Each step registers its cleanup with env.Shutdown, so

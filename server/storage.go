@@ -14,7 +14,7 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
-	"github.com/deucaliondb/deucalion/internal/node"
+	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
 // openState opens the local state and subscribes it to configuration changes.

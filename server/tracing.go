@@ -10,8 +10,8 @@ import (
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/tracing"
 
-	"github.com/deucaliondb/deucalion/internal/node"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
+	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
 // startTracing runs Prometheus's tracing manager, which follows the tracing section of the

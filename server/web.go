@@ -21,9 +21,9 @@ import (
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cluster/statefulset"
 	"github.com/deucaliondb/deucalion/cluster/suspects"
-	"github.com/deucaliondb/deucalion/internal/node"
 	"github.com/deucaliondb/deucalion/internal/rulestore"
 	"github.com/deucaliondb/deucalion/server/internal/httpserver"
+	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
 // webServer is the HTTP server together with the URL under which users reach it.

@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/util/shared"
+	"github.com/deucaliondb/deucalion/internal/query/fastpath"
 )
 
 // Several goroutines can read the same series concurrently, each from its own start
@@ -35,7 +35,7 @@ func TestSharedSeries(t *testing.T) {
 	set := q.Select(t.Context(), true, nil, named("a.")...)
 	var readers sync.WaitGroup
 	for set.Next() {
-		s, ok := set.At().(shared.Series)
+		s, ok := set.At().(fastpath.SharedSeries)
 		require.True(t, ok)
 		want := samplesOf(s)
 		for _, from := range []int64{0, 5, 15, 150, 199, 250, 400} {

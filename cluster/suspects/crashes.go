@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/deucaliondb/deucalion/internal/util/active"
+	"github.com/deucaliondb/deucalion/internal/util/inflight"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
@@ -151,7 +151,7 @@ func (q *Quarantine) recordSuccess(id uint64, kind Kind, s success) {
 }
 
 // workNames returns the names of the first ten work items, for logging.
-func workNames(works []active.Work) []string {
+func workNames(works []inflight.Work) []string {
 	var out []string
 	for _, w := range works[:min(len(works), 10)] {
 		out = append(out, w.Kind+" "+w.Name)
@@ -183,7 +183,7 @@ func newMetric(reg prometheus.Registerer) *prometheus.CounterVec {
 // Crash describes the crash of a node.
 type Crash struct {
 	Node string `json:"node"`
-	active.End
+	inflight.End
 	// Guessed is true if a peer inferred the crash and the node has not reported it yet. Doing then
 	// lists only the work that the node had announced, and may be incomplete.
 	Guessed bool `json:"guessed,omitempty"`
@@ -223,7 +223,7 @@ func (e *Crash) merge(other *Crash) (changed bool) {
 }
 
 // work returns the work with the given ID, or nil if it was not running at the time of the crash.
-func (e *Crash) work(id uint64) *active.Work {
+func (e *Crash) work(id uint64) *inflight.Work {
 	for i := range e.Doing {
 		if e.Doing[i].ID == id {
 			return &e.Doing[i]

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/util/active"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/inflight"
 )
 
 const (
@@ -45,7 +45,7 @@ func (q *Quarantine) loadCrashes() {
 		q.opts.Logger.Warn("The previous run of this node crashed", "at", last.At, "in_flight", workNames(last.Doing),
 			"memory_used", last.UsedBytes, "memory_limit", last.LimitBytes)
 		e := Crash{Node: q.id, End: *last}
-		slices.SortStableFunc(e.Doing, func(a, b active.Work) int { return cmp.Compare(btoi(b.First), btoi(a.First)) })
+		slices.SortStableFunc(e.Doing, func(a, b inflight.Work) int { return cmp.Compare(btoi(b.First), btoi(a.First)) })
 		e.Doing = e.Doing[:min(len(e.Doing), maxWorkItems)]
 		crashes = append(crashes, e)
 	}

@@ -10,21 +10,21 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/util/active"
+	"github.com/deucaliondb/deucalion/internal/util/inflight"
 )
 
 func TestJudge(t *testing.T) {
 	start := time.Now()
 	minute := func(n float64) time.Time { return start.Add(time.Duration(n * float64(time.Minute))) }
 	const bad = 7
-	at := func(n float64, node string, works ...active.Work) Crash {
-		return Crash{Node: node, End: active.Crash{Run: fmt.Sprint(node, n), Doing: works}, Witnessed: true, when: minute(n)}
+	at := func(n float64, node string, works ...inflight.Work) Crash {
+		return Crash{Node: node, End: inflight.Crash{Run: fmt.Sprint(node, n), Doing: works}, Witnessed: true, when: minute(n)}
 	}
 	guessed := func(e Crash) Crash { e.Guessed = true; return e }
 	cleared := func(e Crash) Crash { e.Cleared = []uint64{bad}; return e }
 	unseen := func(e Crash) Crash { e.Witnessed = false; return e }
-	write := active.Work{ID: bad, First: true, Kind: string(Write)}
-	first, known, other := active.Work{ID: bad, First: true}, active.Work{ID: bad}, active.Work{ID: 8, First: true}
+	write := inflight.Work{ID: bad, First: true, Kind: string(Write)}
+	first, known, other := inflight.Work{ID: bad, First: true}, inflight.Work{ID: bad}, inflight.Work{ID: 8, First: true}
 	for name, c := range map[string]struct {
 		crashes []Crash
 		nodes   []string

@@ -17,7 +17,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/flow"
-	"github.com/deucaliondb/deucalion/internal/util/active"
+	"github.com/deucaliondb/deucalion/internal/util/inflight"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
@@ -58,7 +58,7 @@ type peer struct {
 	synced        bool          // The latest exchange succeeded.
 	slow          bool          // The peer missed announceTimeout and is not waited for.
 	crashedAt     time.Time     // The latest result of Liveness.CrashedAt.
-	doing         []active.Work
+	doing         []inflight.Work
 	seq           uint64 // Sequence number of the message that reported doing.
 	digest        uint64 // Hash of the crashes that the peer knows of.
 	marks         uint64 // The peer's last message.Marks.
@@ -72,8 +72,8 @@ type message struct {
 	Node string `json:"node"`
 	Run  string `json:"run"`
 	// Sequence number within a run, because messages can be reordered.
-	Turn  uint64        `json:"turn"`
-	Doing []active.Work `json:"doing,omitempty"`
+	Turn  uint64          `json:"turn"`
+	Doing []inflight.Work `json:"doing,omitempty"`
 	// Sum is the hash of the crashes that the sender knows of. A response includes the crashes in
 	// Ends if the hashes differ.
 	Sum  uint64  `json:"sum,string"`
@@ -389,7 +389,7 @@ func (q *Quarantine) checkCrashLocked(id string, p *peer) {
 		q.withdrawLocked(p.run)
 	} else if p.hasCrashed() {
 		q.addLocked(Crash{
-			Node: id, End: active.Crash{Run: p.run, At: at.UTC(), Doing: p.doing},
+			Node: id, End: inflight.Crash{Run: p.run, At: at.UTC(), Doing: p.doing},
 			Guessed: true, Witnessed: true, exact: true,
 		})
 		p.doing = nil

@@ -35,7 +35,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
-	"github.com/deucaliondb/deucalion/internal/util/active"
+	"github.com/deucaliondb/deucalion/internal/util/inflight"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
@@ -69,7 +69,7 @@ var ErrQuarantined = errors.New("request quarantined")
 
 // Status fields with this node's last crash and the currently quarantined work.
 var (
-	lastCrashField   = attribute.NewField[*active.Crash]("last_end")
+	lastCrashField   = attribute.NewField[*inflight.Crash]("last_end")
 	quarantinedField = attribute.NewField[[]QuarantinedWork]("held_back")
 )
 
@@ -99,8 +99,8 @@ type Options struct {
 	Dir string
 	// File records this node's running work and may be nil. Last is the content that the previous
 	// run left in the file, or nil if that run shut down cleanly.
-	File       *active.File
-	Last       *active.Crash
+	File       *inflight.File
+	Last       *inflight.Crash
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 	Memory     *memory.Policy // Optional.
@@ -144,7 +144,7 @@ type success struct {
 
 // trial is new work: work that has not succeeded on this node since the last crash of any node.
 type trial struct {
-	active.Work
+	inflight.Work
 	callers int
 	ready   chan struct{} // Closed when this node may start the work.
 	started bool          // False while this node still yields to its peers.
@@ -170,7 +170,7 @@ func New(o Options) *Quarantine {
 	o.Cluster.HandlePeers(alivePath, http.HandlerFunc(s.serveAlive))
 	o.Cluster.HandlePeers(liftPath, http.HandlerFunc(s.serveLift))
 	status := attribute.FieldPublisherFunc(o.Cluster.Show)
-	lastCrashField.Publish(status, func() *active.Crash { return o.Last })
+	lastCrashField.Publish(status, func() *inflight.Crash { return o.Last })
 	quarantinedField.Publish(status, s.List)
 	return s
 }
@@ -182,7 +182,7 @@ func (q *Quarantine) Begin(ctx context.Context, kind Kind, name string) (end fun
 	if q == nil {
 		return func() {}, nil
 	}
-	id := active.ID(string(kind), name)
+	id := inflight.ID(string(kind), name)
 	q.mu.Lock()
 	for peerID, p := range q.peers { // A client may retry here sooner than followMembers wakes up.
 		q.checkCrashLocked(peerID, p)
@@ -194,7 +194,7 @@ func (q *Quarantine) Begin(ctx context.Context, kind Kind, name string) (end fun
 	q.mu.Unlock()
 	isTrial := !known && !skipAnnounce
 	if isTrial {
-		work := active.Work{ID: id, Kind: string(kind), Name: active.Truncate(name, maxNameLength), First: true}
+		work := inflight.Work{ID: id, Kind: string(kind), Name: inflight.Truncate(name, maxNameLength), First: true}
 		if err := q.beginTrial(ctx, work); err != nil {
 			return nil, err
 		}
@@ -214,7 +214,7 @@ func (q *Quarantine) Begin(ctx context.Context, kind Kind, name string) (end fun
 }
 
 // beginTrial blocks until the work has been announced and this node may try it.
-func (q *Quarantine) beginTrial(ctx context.Context, w active.Work) error {
+func (q *Quarantine) beginTrial(ctx context.Context, w inflight.Work) error {
 	if err := q.checkQuarantine(w, true); err != nil {
 		return err
 	}
@@ -298,7 +298,7 @@ func (q *Quarantine) scheduleAnnounce() {
 
 // checkQuarantine returns an error unless the work may be tried now. alone indicates that no other
 // node is trying it.
-func (q *Quarantine) checkQuarantine(w active.Work, alone bool) error {
+func (q *Quarantine) checkQuarantine(w inflight.Work, alone bool) error {
 	q.mu.Lock()
 	v := judge(q.crashesLocked(), w.ID)
 	q.mu.Unlock()

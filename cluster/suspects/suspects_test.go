@@ -21,7 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/util/active"
+	"github.com/deucaliondb/deucalion/internal/util/inflight"
 )
 
 // testCluster is a cluster whose nodes communicate in memory.
@@ -65,7 +65,7 @@ type testNode struct {
 	mux     *http.ServeMux
 	exited  context.Context // Canceled when the simulated process exits.
 	crash   context.CancelFunc
-	file    *active.File
+	file    *inflight.File
 }
 
 func (n *testNode) ID() string                           { return n.id }
@@ -140,7 +140,7 @@ func (w *testCluster) start(id string) *testNode {
 		// Stop writing files, but only once the shutdown notice can no longer be delivered.
 		time.AfterFunc(time.Millisecond, n.cancel)
 	}
-	file, last, err := active.Open(filepath.Join(n.dir, "work.active"))
+	file, last, err := inflight.Open(filepath.Join(n.dir, "work.active"))
 	require.NoError(w.t, err)
 	n.file = file
 	n.Quarantine = New(Options{

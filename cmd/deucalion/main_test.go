@@ -22,8 +22,6 @@ import (
 	"github.com/klauspost/compress/snappy"
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
-
-	"github.com/deucaliondb/deucalion/internal/node"
 )
 
 // runMainEnv makes the test binary run main, so that tests can start real processes without
@@ -180,7 +178,7 @@ func TestSecondSignal(t *testing.T) {
 	begin := time.Now()
 	require.NoError(t, p.cmd.Process.Signal(syscall.SIGINT))
 	require.Equal(t, 1, p.exitCode(t))
-	require.Less(t, time.Since(begin), node.DrainTimeout/2)
+	require.Less(t, time.Since(begin), 5*time.Second, "half of the time for which a shutdown drains requests")
 	require.Contains(t, p.log.String(), "second signal (interrupt)")
 }
 

@@ -22,7 +22,7 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/cluster/survivor"
-	"github.com/deucaliondb/deucalion/internal/node"
+	"github.com/deucaliondb/deucalion/internal/util/dirlock"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -110,7 +110,7 @@ func openDataDir(dir string, logger *slog.Logger) (*survivor.DataDir, func(), er
 	if err := checkOwner(dir); err != nil {
 		return nil, nil, err
 	}
-	lock, err := node.LockDir(dir)
+	lock, err := dirlock.Lock(dir)
 	if err != nil {
 		return nil, nil, fmt.Errorf("stop the node first: %w", err)
 	}

@@ -3,6 +3,8 @@
 
 package entry
 
+import "github.com/deucaliondb/deucalion/internal/kv"
+
 // Level is the newest log format level that this binary supports. It is raised whenever the log may
 // contain something that older binaries cannot apply: a new kind of entry, or new semantics for an
 // existing one. A cluster uses the level in Settings.MinVersion, which the leader raises once every
@@ -30,7 +32,7 @@ const LevelRetentionRules = 12
 
 // LevelRuleGroups is the first level at which the key-value store may hold rule groups. An older
 // node would store them, but would stop evaluating them whenever it is the leader.
-const LevelRuleGroups = 12
+const LevelRuleGroups = kv.LevelStoredRuleGroups
 
 // LevelStrictElections is the first level at which HA deduplication holds a minute of samples at
 // short intervals, distrusts the rule results of a restarted replica for longer, ends an alert

@@ -25,7 +25,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/cold"
-	"github.com/deucaliondb/deucalion/internal/util/shared"
+	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
@@ -162,13 +162,13 @@ func (m *merger) write(ctx context.Context, dir string, parts []blockRange, maxt
 		qs, open = append(qs, q), append(open, q)
 	}
 	if m.store != nil {
-		stored := borrowedQuerier{shared.MergeRanked(view.Overlay, qs...)}
+		stored := borrowedQuerier{rankmerge.Queriers(view.Overlay, qs...)}
 		q := m.store.ReplicaQuerier(m.pairs, storage.QueryableFunc(func(int64, int64) (storage.Querier, error) { return stored, nil }), mint, maxt)
 		qs, open = append(qs, q), append(open, q)
 	}
 	meta, err := blocks.Write(ctx, dir, tsdb.BlockMeta{ULID: parts[0].block.ULID, MinTime: mint, MaxTime: maxt + 1},
 		func() storage.SeriesSet {
-			return view.NonEmpty(view.WithoutStartTimestamps(shared.MergeRanked(view.Overlay, qs...).Select(ctx, true, nil, everySeries)), 0)
+			return view.NonEmpty(view.WithoutStartTimestamps(rankmerge.Queriers(view.Overlay, qs...).Select(ctx, true, nil, everySeries)), 0)
 		})
 	return meta.Stats.NumSamples > 0, err
 }

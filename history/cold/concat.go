@@ -10,14 +10,14 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
-	"github.com/deucaliondb/deucalion/internal/util/shared"
+	"github.com/deucaliondb/deucalion/internal/query/fastpath"
 )
 
 // concatAt returns a function that concatenates two parts of a series. The later part starts at the
 // timestamp at.
 func concatAt(at int64) func(earlier, later storage.Series) storage.Series {
 	build := func(earlier, later storage.Series) storage.Series { return sequence{earlier, later, at} }
-	return func(earlier, later storage.Series) storage.Series { return shared.Combine(earlier, later, build) }
+	return func(earlier, later storage.Series) storage.Series { return fastpath.Combine(earlier, later, build) }
 }
 
 // sequence concatenates two parts of a series; see concatAt.
@@ -43,10 +43,10 @@ type sequenceIterator struct {
 	at                int64
 	inLater           bool  // the iterator has moved on to the later part
 	firstLater        int64 // the timestamp of the first sample from the later part
-	single            shared.Single
+	single            fastpath.Single
 }
 
-// FloatBatch implements shared.Batcher.
+// FloatBatch implements fastpath.Batcher.
 func (i *sequenceIterator) FloatBatch(until int64) ([]int64, []float64) {
 	return i.single.Batch(i.Iterator, until)
 }
@@ -85,14 +85,14 @@ func (i *sequenceIterator) switchToLater(t int64) chunkenc.ValueType {
 // AtHistogram implements chunkenc.Iterator.
 func (i *sequenceIterator) AtHistogram(h *histogram.Histogram) (int64, *histogram.Histogram) {
 	t, h := i.Iterator.AtHistogram(h)
-	h.CounterResetHint = shared.ResetHint(h.CounterResetHint, !i.inLater || t != i.firstLater)
+	h.CounterResetHint = fastpath.ResetHint(h.CounterResetHint, !i.inLater || t != i.firstLater)
 	return t, h
 }
 
 // AtFloatHistogram implements chunkenc.Iterator.
 func (i *sequenceIterator) AtFloatHistogram(h *histogram.FloatHistogram) (int64, *histogram.FloatHistogram) {
 	t, h := i.Iterator.AtFloatHistogram(h)
-	h.CounterResetHint = shared.ResetHint(h.CounterResetHint, !i.inLater || t != i.firstLater)
+	h.CounterResetHint = fastpath.ResetHint(h.CounterResetHint, !i.inLater || t != i.firstLater)
 	return t, h
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/internal/util/shared"
+	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
@@ -93,18 +93,18 @@ func (s *Samples) execute(p queryPlan, q storage.Querier) storage.Querier {
 	switch kept := p.catalog.Kept; {
 	case len(p.blocks) == 0:
 	case p.disjoint:
-		q = shared.MergeRanked(concatAt(kept), remote(p.blocks, min(p.maxt, kept-1)), q)
+		q = rankmerge.Queriers(concatAt(kept), remote(p.blocks, min(p.maxt, kept-1)), q)
 	default:
-		q = shared.MergeRanked(view.Overlay, remote(p.blocks, p.maxt), q)
+		q = rankmerge.Queriers(view.Overlay, remote(p.blocks, p.maxt), q)
 	}
 	if len(p.imports) > 0 {
-		q = shared.MergeRanked(view.Overlay, q, remote(p.imports, p.maxt))
+		q = rankmerge.Queriers(view.Overlay, q, remote(p.imports, p.maxt))
 	}
 	if p.dedup {
 		blocks := remote(nil, p.maxt)
 		stored := s.only(func(b catalog.Block) bool { return !isReplica(b) })
 		stored.partial = blocks.partial
-		q = shared.MergeRanked(view.Overlay, q, newReplicaQuerier(blocks, stored))
+		q = rankmerge.Queriers(view.Overlay, q, newReplicaQuerier(blocks, stored))
 	}
 	if len(p.warnings) == 0 {
 		return q

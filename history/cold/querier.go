@@ -20,8 +20,8 @@ import (
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/pages"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
-	"github.com/deucaliondb/deucalion/internal/util/shared"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
@@ -43,7 +43,7 @@ func (s *Store) Querier(c catalog.Catalog, mint, maxt int64, exact bool) storage
 	}
 	rest := withoutReplicas(c)
 	stored := storage.QueryableFunc(func(from, to int64) (storage.Querier, error) { return s.Querier(rest, from, to, exact), nil })
-	return shared.MergeRanked(view.Overlay, s.Querier(rest, mint, maxt, exact), s.ReplicaQuerier(c, stored, mint, maxt))
+	return rankmerge.Queriers(view.Overlay, s.Querier(rest, mint, maxt, exact), s.ReplicaQuerier(c, stored, mint, maxt))
 }
 
 type querier struct {

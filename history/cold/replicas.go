@@ -16,8 +16,8 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/query/hints"
 	"github.com/deucaliondb/deucalion/internal/query/replicas"
+	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
@@ -129,7 +129,7 @@ func (q *replicaQuerier) Select(ctx context.Context, sorted bool, h *storage.Sel
 			return &accountedSet{SeriesSet: one.Select(ctx, true, nil, ms...), ctx: ctx, blocks: int64(len(one.Sources))}
 		})
 	}
-	return warnSet{view.NonEmpty(merge.Select(hints.WithoutLatestOnly(ctx), ms...), 0), warnings}
+	return warnSet{view.NonEmpty(merge.Select(selectopts.WithoutLatestOnly(ctx), ms...), 0), warnings}
 }
 
 // batchedReserve returns a function that reserves memory from the budget of the query in ctx.

@@ -17,8 +17,8 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/fastpath"
 	"github.com/deucaliondb/deucalion/internal/query/planner"
-	"github.com/deucaliondb/deucalion/internal/util/shared"
 )
 
 // blockStorage serves the blocks of a fixture as local storage. Unlike localStorage, it returns the
@@ -74,7 +74,7 @@ func TestFastPaths(t *testing.T) {
 		require.NoError(t, err)
 		set := q.Select(t.Context(), true, nil, everything)
 		require.True(t, set.Next())
-		require.Implements(t, (*shared.Series)(nil), set.At())
+		require.Implements(t, (*fastpath.SharedSeries)(nil), set.At())
 		require.NoError(t, q.Close())
 		for range 20 {
 			start, end := time.Unix(r.Int64N(25_000), 0), time.Unix(35_000+r.Int64N(30_000), 0)

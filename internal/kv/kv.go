@@ -23,6 +23,7 @@ package kv
 
 import (
 	"context"
+	"errors"
 	"strings"
 )
 
@@ -45,12 +46,15 @@ type Watcher interface {
 // Unfenced is the term of a write that is valid under any leader.
 const Unfenced uint64 = 0
 
+// ErrTermOver is returned for a write whose fencing term is over.
+var ErrTermOver = errors.New("write rejected because the leader's term is over")
+
 // Writer commits changes to the store.
 type Writer interface {
 	// Put commits changes atomically, as one log entry. It does nothing if changes is empty.
 	//
 	// Unless term is Unfenced, it is a fencing term: the changes take effect only if they are
-	// committed in that Raft term, and Put otherwise fails with fsm.ErrTermOver. This prevents a
+	// committed in that Raft term, and Put otherwise fails with ErrTermOver. This prevents a
 	// deposed leader from overwriting the state of its successor.
 	//
 	// Put returns once the leader has applied the entry, so the leader can read its own writes. A

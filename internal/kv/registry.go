@@ -98,6 +98,9 @@ var MachineTags = newJSONKey("machines/tags")
 // zero byte and the group's name. It is outside Rules, so that an island cannot undo a change.
 var StoredRuleGroups = newJSONMap("stored-rules/")
 
+// LevelStoredRuleGroups is the first log format level at which StoredRuleGroups may be written.
+const LevelStoredRuleGroups = 12
+
 // AgreedConfig holds the hashes of the agreed configuration, from entry.LevelAgreedConfig on. The ID
 // is an agreed.Section, a slash and the item's ID.
 var AgreedConfig = newMap("agreed/", ownerEncoded)

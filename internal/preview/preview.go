@@ -1,18 +1,11 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package preview estimates how much data each rule of a retention policy would remove, and how
-// much a change of the policy has hidden. It reads the indexes of the blocks, but hardly any samples.
+// Package preview defines the reports on the effect of a retention policy, which the server
+// computes, the API serves and the command line prints.
 package preview
 
-import (
-	"context"
-	"slices"
-
-	"github.com/deucaliondb/deucalion/internal/expiry"
-	"github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/view"
-)
+import "github.com/deucaliondb/deucalion/internal/expiry"
 
 // Result is the effect of a policy, in addition to the deletes and the retention that are already in
 // effect.
@@ -39,72 +32,33 @@ type Effect struct {
 	BucketBytes int64 `json:"bucket_bytes"`
 }
 
-// Location says whose space the samples of a source take up.
-type Location int
-
-// Values of Location.
-const (
-	Local Location = iota
-	Bucket
-	// ReadOnly is a block in object storage that the cluster queries but does not rewrite.
-	ReadOnly
-)
-
-// Estimator adds up the effect of a policy on blocks and memtables.
-type Estimator struct {
-	policy  expiry.Policy
-	effects []Effect
-	series  []distinct
-	matches *matches
+// Hidden describes the samples that a revert of the retention policy would bring back.
+type Hidden struct {
+	// Until is the end of the grace period of the latest change, in Unix milliseconds.
+	Until int64 `json:"until"`
+	// Rules omits the rules that hide nothing.
+	Rules []HiddenByRule `json:"rules"`
+	// Incomplete is the reason why samples may be missing from the count, if there is one.
+	Incomplete string `json:"incomplete,omitempty"`
 }
 
-// New returns an Estimator for a policy with its cutoffs.
-func New(p expiry.Policy) *Estimator {
-	return &Estimator{policy: p, effects: make([]Effect, len(p)), series: make([]distinct, len(p)), matches: newMatches(p)}
+// HiddenByRule is the estimate for one rule of the policy in effect.
+type HiddenByRule struct {
+	// Match is the selector, or "" for the series that match no rule.
+	Match       string `json:"match"`
+	Samples     int64  `json:"samples"`
+	Series      int64  `json:"series"`
+	LocalBytes  int64  `json:"local_bytes"`
+	BucketBytes int64  `json:"bucket_bytes"`
+	// RemovedFrom is when the first of the samples can be removed, in Unix milliseconds.
+	RemovedFrom int64 `json:"removed_from"`
 }
 
-// Result returns the totals.
-func (e *Estimator) Result() *Result {
-	for i, r := range e.policy {
-		e.effects[i].Rule, e.effects[i].Series = r, e.series[i].count()
-		if !r.IsDefault() {
-			e.effects[i].Matched = new(e.matches.series[i].count())
-		}
+// Total returns the number of samples, and when the first of them can be removed.
+func (h *Hidden) Total() (samples, removedFrom int64) {
+	removedFrom = h.Until
+	for _, r := range h.Rules {
+		samples, removedFrom = samples+r.Samples, min(removedFrom, r.RemovedFrom)
 	}
-	return &Result{Rules: e.effects, Warnings: e.matches.warnings()}
-}
-
-// Match counts the series of a source to which each rule applies, whatever their age.
-func (e *Estimator) Match(ctx context.Context, s *view.Source) error { return e.matches.add(ctx, s) }
-
-// Add counts the samples of a source from mint on that the policy would remove.
-func (e *Estimator) Add(ctx context.Context, s *view.Source, mint int64, where Location) error {
-	return e.add(ctx, e.policy, s, mint, where)
-}
-
-// AddWhole counts all samples of a block that would expire as a whole, each under its rule.
-func (e *Estimator) AddWhole(ctx context.Context, s *view.Source, where Location) error {
-	passed := slices.Clone(e.policy)
-	for i := range passed {
-		passed[i].Cutoff = s.MaxTime + 1
-	}
-	return e.add(ctx, passed, s, storage.NoTime, where)
-}
-
-func (e *Estimator) add(ctx context.Context, policy expiry.Policy, s *view.Source, mint int64, where Location) error {
-	z := &sizer{source: s}
-	return eachSeries(ctx, s, storage.NewExpiry(policy).Pending(max(s.MinTime, mint), s.MaxTime+1, 0), func(x series) error {
-		rule := policy.Find(x.labels)
-		lost, err := z.measure(ctx, x, mint, policy[rule].Cutoff)
-		if lost.found {
-			e.series[rule].add(x.labels.Hash())
-		}
-		switch where {
-		case Local:
-			e.effects[rule].LocalBytes += lost.bytes
-		case Bucket:
-			e.effects[rule].BucketBytes += lost.bytes
-		}
-		return err
-	})
+	return samples, removedFrom
 }

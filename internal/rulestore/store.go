@@ -17,8 +17,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/internal/rulegroups"
 )
@@ -46,6 +44,13 @@ type Cluster interface {
 	RequireFormatLevel(level uint32) error
 }
 
+// State is the part ostate State that a Store uses. The methods are documented there.
+type State interface {
+	kv.Reader
+	Wait(ctx context.Context, index uint64) error
+	Applied() (index, term uint64)
+}
+
 // Store changes the stored rule groups. After an error other than ErrInvalid, ErrNotFound and
 // cluster.ErrLevel, a change may or may not take effect. Safe for concurrent use.
 type Store struct {
@@ -53,7 +58,7 @@ type Store struct {
 	Logger *slog.Logger
 
 	cluster  Cluster
-	fsm      *fsm.FSM
+	state    State
 	validate func(rulegroups.Group) error
 
 	pending chan struct{} // Has an element for each change that is waiting or running.
@@ -61,8 +66,8 @@ type Store struct {
 }
 
 // New returns a Store that accepts the groups for which validate returns nil.
-func New(c Cluster, f *fsm.FSM, validate func(rulegroups.Group) error) *Store {
-	return &Store{slog.New(slog.DiscardHandler), c, f, validate, make(chan struct{}, maxPending), make(chan struct{}, 1)}
+func New(c Cluster, state State, validate func(rulegroups.Group) error) *Store {
+	return &Store{slog.New(slog.DiscardHandler), c, state, validate, make(chan struct{}, maxPending), make(chan struct{}, 1)}
 }
 
 // Apply commits a change as one log entry.
@@ -74,7 +79,7 @@ func (s *Store) Apply(ctx context.Context, c rulegroups.Change) error {
 func (s *Store) Add(ctx context.Context, groups []rulegroups.Group) error {
 	return s.commit(ctx, groups, func() (c rulegroups.Change, _ error) {
 		for _, g := range groups {
-			if !rulegroups.Stored.Key(g.Key()).Exists(s.fsm) {
+			if !rulegroups.Stored.Key(g.Key()).Exists(s.state) {
 				c.Set = append(c.Set, g)
 			}
 		}
@@ -86,7 +91,7 @@ func (s *Store) Add(ctx context.Context, groups []rulegroups.Group) error {
 func (s *Store) Delete(ctx context.Context, id rulegroups.ID) error {
 	existed := false // An earlier attempt may have deleted the groups.
 	return s.commit(ctx, nil, func() (c rulegroups.Change, _ error) {
-		for _, key := range rulegroups.Stored.IDs(s.fsm) {
+		for _, key := range rulegroups.Stored.IDs(s.state) {
 			if x := rulegroups.ParseKey(key); x == id || id.Name == "" && x.Namespace == id.Namespace {
 				c.Delete, existed = append(c.Delete, x), true
 			}
@@ -120,7 +125,7 @@ func (s *Store) commit(ctx context.Context, groups []rulegroups.Group, plan func
 		return fmt.Errorf("timed out behind other changes of rule groups; the cluster may have no quorum: %w", ctx.Err())
 	}
 	for {
-		if err := s.attempt(ctx, plan); !errors.Is(err, fsm.ErrTermOver) {
+		if err := s.attempt(ctx, plan); !errors.Is(err, kv.ErrTermOver) {
 			return err
 		}
 	}
@@ -129,24 +134,24 @@ func (s *Store) commit(ctx context.Context, groups []rulegroups.Group, plan func
 func (s *Store) attempt(ctx context.Context, plan func() (rulegroups.Change, error)) error {
 	index, err := s.cluster.ReadIndex(ctx)
 	if err == nil {
-		err = s.fsm.Wait(ctx, index)
+		err = s.state.Wait(ctx, index)
 	}
 	if err != nil {
 		return fmt.Errorf("rule groups were not changed, because this node cannot reach a quorum or lags behind: %w", err)
 	}
 	// The fencing term keeps a request that is stuck at a deposed leader from overwriting a later
 	// change.
-	_, term := s.fsm.Applied()
+	_, term := s.state.Applied()
 	c, err := plan()
 	if err != nil {
 		return err
 	}
 	if len(c.Set) > 0 {
-		if err := s.cluster.RequireFormatLevel(entry.LevelRuleGroups); err != nil {
+		if err := s.cluster.RequireFormatLevel(kv.LevelStoredRuleGroups); err != nil {
 			return fmt.Errorf("cannot store rule groups until all nodes are upgraded: %w", err)
 		}
 	}
-	changes, err := c.Encode(s.fsm)
+	changes, err := c.Encode(s.state)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
@@ -171,6 +176,6 @@ func (s *Store) deletedBy(c rulegroups.Change) []rulegroups.ID {
 	ids := slices.Compact(slices.SortedFunc(slices.Values(c.Delete), rulegroups.ID.Compare))
 	return slices.DeleteFunc(ids, func(id rulegroups.ID) bool {
 		_, replaced := set[id]
-		return replaced || !rulegroups.Stored.Key(id.Key()).Exists(s.fsm)
+		return replaced || !rulegroups.Stored.Key(id.Key()).Exists(s.state)
 	})
 }

@@ -22,7 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
 
-// Handovers and rollouts in a whole cluster are tested in test/simulation.
+// Handovers and rollouts in a whole cluster are tested in server/internal/simulation.
 
 // fakeCluster is the view of a node that is called "self". A nil report is an unreachable node.
 type fakeCluster struct {

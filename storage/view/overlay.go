@@ -10,13 +10,13 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
-	"github.com/deucaliondb/deucalion/internal/util/shared"
+	"github.com/deucaliondb/deucalion/internal/query/fastpath"
 )
 
 // Overlay returns a series with all samples of over, plus the samples of under at timestamps where
 // over has none.
 func Overlay(over, under storage.Series) storage.Series {
-	return shared.Combine(over, under, func(over, under storage.Series) storage.Series { return overlay{over, under} })
+	return fastpath.Combine(over, under, func(over, under storage.Series) storage.Series { return overlay{over, under} })
 }
 
 type overlay struct {
@@ -39,7 +39,7 @@ type overlayIterator struct {
 	overT, underT     chunkenc.ValueType // Value types of their current samples.
 	started           bool
 	previous          chunkenc.Iterator // The source of the previous sample, or nil if that is not known.
-	single            shared.Single
+	single            fastpath.Single
 }
 
 func (o *overlayIterator) Next() chunkenc.ValueType {
@@ -74,18 +74,18 @@ func (o *overlayIterator) Seek(t int64) chunkenc.ValueType {
 // AtHistogram implements chunkenc.Iterator.
 func (o *overlayIterator) AtHistogram(h *histogram.Histogram) (int64, *histogram.Histogram) {
 	t, h := o.Iterator.AtHistogram(h)
-	h.CounterResetHint = shared.ResetHint(h.CounterResetHint, o.previous == o.Iterator)
+	h.CounterResetHint = fastpath.ResetHint(h.CounterResetHint, o.previous == o.Iterator)
 	return t, h
 }
 
 // AtFloatHistogram implements chunkenc.Iterator.
 func (o *overlayIterator) AtFloatHistogram(h *histogram.FloatHistogram) (int64, *histogram.FloatHistogram) {
 	t, h := o.Iterator.AtFloatHistogram(h)
-	h.CounterResetHint = shared.ResetHint(h.CounterResetHint, o.previous == o.Iterator)
+	h.CounterResetHint = fastpath.ResetHint(h.CounterResetHint, o.previous == o.Iterator)
 	return t, h
 }
 
-// FloatBatch implements shared.Batcher. The batch ends before the next sample of the other series.
+// FloatBatch implements fastpath.Batcher. The batch ends before the next sample of the other series.
 func (o *overlayIterator) FloatBatch(until int64) ([]int64, []float64) {
 	if o.overT != chunkenc.ValNone && o.underT != chunkenc.ValNone {
 		until = min(until, max(o.over.AtT(), o.under.AtT())-1)

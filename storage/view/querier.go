@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
-	"github.com/deucaliondb/deucalion/internal/query/hints"
+	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 )
 
 // Querier merges several sources for the closed range [MinTime, MaxTime]. It implements all methods
@@ -43,7 +43,7 @@ func (q *Querier) Select(ctx context.Context, _ bool, h *storage.SelectHints, ms
 	if len(q.Sources) == 0 || mint > maxt {
 		return storage.EmptySeriesSet()
 	}
-	newest := hints.LatestOnly(ctx) && !exact
+	newest := selectopts.LatestOnly(ctx) && !exact
 	sets := make([]*sourceSet, len(q.Sources))
 	// Check each sample against maxt only if necessary, because the check is not free.
 	end := int64(math.MaxInt64)
@@ -60,7 +60,7 @@ func (q *Querier) Select(ctx context.Context, _ bool, h *storage.SelectHints, ms
 		}
 	}
 	remote.Wait()
-	keepsHints := !q.Exact && (hints.ResetHints(ctx) || h != nil && h.Range > 0 && slices.Contains(resetFunctions, h.Func))
+	keepsHints := !q.Exact && (selectopts.ResetHints(ctx) || h != nil && h.Range > 0 && slices.Contains(resetFunctions, h.Func))
 	trimmed := mergeSets(&trimSet{mint: mint, maxt: end, exact: q.Exact, newest: newest, keepsHints: keepsHints, onError: q.Note}, sets)
 	if !exact && limit == 0 {
 		return trimmed

@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
-	"github.com/deucaliondb/deucalion/internal/util/shared"
+	"github.com/deucaliondb/deucalion/internal/query/fastpath"
 )
 
 // series is a storage.Series made of non-overlapping parts in time order.
@@ -99,7 +99,7 @@ type iterator struct {
 	xor     *xorIterator      // Kept for reuse.
 	deleted tsdb.DeletedIterator
 	metaBuf []chunks.Meta
-	single  shared.Single
+	single  fastpath.Single
 	b       labels.ScratchBuilder
 }
 
@@ -232,7 +232,7 @@ func (i *iterator) At() (int64, float64) {
 	return i.Iterator.At()
 }
 
-// FloatBatch implements shared.Batcher.
+// FloatBatch implements fastpath.Batcher.
 func (i *iterator) FloatBatch(until int64) ([]int64, []float64) {
 	f := i.xor
 	if f == nil || i.Iterator != f {

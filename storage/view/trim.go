@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
-	"github.com/deucaliondb/deucalion/internal/util/shared"
+	"github.com/deucaliondb/deucalion/internal/query/fastpath"
 )
 
 // trimSet trims the series of a set to the closed range [mint, maxt], and hides details that depend
@@ -124,7 +124,7 @@ func (t *trimIterator) AtHistogram(h *histogram.Histogram) (int64, *histogram.Hi
 		h = &histogram.Histogram{}
 	}
 	ts, h := t.Iterator.AtHistogram(h)
-	h.CounterResetHint = shared.ResetHint(h.CounterResetHint, t.follows)
+	h.CounterResetHint = fastpath.ResetHint(h.CounterResetHint, t.follows)
 	return ts, h.Compact(0)
 }
 
@@ -133,8 +133,8 @@ func (t *trimIterator) AtFloatHistogram(h *histogram.FloatHistogram) (int64, *hi
 		h = &histogram.FloatHistogram{}
 	}
 	ts, h := t.Iterator.AtFloatHistogram(h)
-	h.CounterResetHint = shared.ResetHint(h.CounterResetHint, t.follows)
-	return ts, shared.Compact(h)
+	h.CounterResetHint = fastpath.ResetHint(h.CounterResetHint, t.follows)
+	return ts, fastpath.CompactHistogram(h)
 }
 
 // NonEmpty returns set without the series that have no samples. If limit is not 0, it returns at

@@ -18,8 +18,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/query/hints"
 	"github.com/deucaliondb/deucalion/internal/query/planner"
+	"github.com/deucaliondb/deucalion/internal/query/resultcache"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -64,7 +64,7 @@ func execOurs(t testing.TB, store *storage.Store, q request, observe observer) (
 	defer func() { require.NoError(t, budget.Close()) }()
 	e := planner.New(engineOptions(q), planner.Options{Budget: budget, Cache: q.cache, CPUs: func() int { return q.cpus }})
 	e.SetQueryLimits(uint64(q.limits.series), uint64(q.limits.samplesRead), 0)
-	ctx := hints.WithCacheable(t.Context())
+	ctx := resultcache.WithCacheable(t.Context())
 	if !q.rule {
 		var read *admission.Read
 		ctx, read = budget.Begin(ctx, "query", q.expr.text)

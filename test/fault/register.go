@@ -9,7 +9,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/deucaliondb/deucalion/test/linear"
+	"github.com/deucaliondb/deucalion/internal/testkit/linear"
 )
 
 // register is one series and the history of the operations on it.

@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A tier is a group of packages, ordered in layers from the bottom up. Each layer is a
-// space-separated list of package paths or patterns for path.Match. A package may only import
+// A tier is a top-level folder, with its packages ordered in layers from the bottom up. Each layer
+// is a space-separated list of package paths or patterns for path.Match. A package may only import
 // packages of lower layers, so packages in the same layer are independent of each other.
 type tier struct {
 	// level orders the tiers. A package may import any package of a tier with a lower level, and
@@ -27,14 +27,15 @@ type tier struct {
 var tiers = []tier{
 	{0, []string{
 		"internal/testkit/* internal/util/*",
-		"internal/access internal/attribute internal/drift internal/expiry internal/kv internal/prompatch",
-		"internal/agreed internal/health internal/query/hints internal/query/replicas internal/query/resultcache internal/query/samplecount internal/query/scheduler internal/query/syntax internal/rulegroups",
+		"internal/query/fastpath internal/query/rankmerge internal/query/selectopts",
+		"internal/access internal/attribute internal/drift internal/expiry internal/kv internal/prompatch internal/rollout",
+		"internal/agreed internal/health internal/preview internal/rulegroups",
+		"internal/query/replicas internal/query/resultcache internal/query/samplecount internal/query/scheduler internal/query/syntax",
 		"internal/query/admission internal/query/stream",
-		"internal/fitness internal/query/planner",
+		"internal/fitness internal/query/planner internal/rulestore",
 	}},
 	{0, []string{"ui"}},
 	{1, []string{"storage/plan storage/view", "storage/mem", "storage/blocks", "storage"}},
-	{2, []string{"internal/preview"}},
 	{2, []string{
 		"fsm/entry fsm/pairs fsm/refusals",
 		"fsm/snapshot",
@@ -66,10 +67,12 @@ var tiers = []tier{
 		"history/ship",
 		"history/backup",
 	}},
-	{4, []string{"internal/rollout internal/rulestore"}},
 	{5, []string{"api/adminpb api/federate api/internal/* api/remotewrite api/storepb", "api"}},
-	// internal/node is outside server/ because the simulation imports it.
-	{6, []string{"internal/node server/internal/*", "server"}},
+	{6, []string{
+		"server/internal/httpserver server/internal/policyeffect",
+		"server/internal/node",
+		"server server/internal/simulation",
+	}},
 	{7, []string{"cmd/deucalion/internal/*", "cmd/*"}},
 }
 
@@ -107,6 +110,23 @@ func checkImport(from, to string, inTest bool) error {
 	return fmt.Errorf("%s imports %s, which is not in a lower layer", from, to)
 }
 
+// TestTiersAreFolders makes the order of the tiers an order of the top-level folders, so that the
+// imports between two folders point one way.
+func TestTiersAreFolders(t *testing.T) {
+	tierOf := map[string]int{}
+	for i, tier := range tiers {
+		folders := map[string]bool{}
+		for pattern := range strings.FieldsSeq(strings.Join(tier.layers, " ")) {
+			folder, _, _ := strings.Cut(pattern, "/")
+			if other, ok := tierOf[folder]; ok && other != i {
+				t.Errorf("%s is not in the same tier as the rest of %s/", pattern, folder)
+			}
+			tierOf[folder], folders[folder] = i, true
+		}
+		require.Len(t, folders, 1, "a tier must hold one top-level folder")
+	}
+}
+
 func TestImportDirection(t *testing.T) {
 	for _, p := range packages(t) {
 		if tier, _ := locate(p.path()); tier == nil && !strings.HasPrefix(p.path(), "test/") {
@@ -137,7 +157,9 @@ func TestCheckImport(t *testing.T) {
 		{from: "history/ship", to: "monitor/appender"},
 		{from: "history/ship", to: "monitor/appender", inTest: true},
 		{from: "storage", to: "fsm"},
-		{from: "storage", to: "internal/node"},
+		{from: "storage", to: "server/internal/node"},
+		{from: "internal/rulestore", to: "fsm"},
+		{from: "internal/rulestore", to: "fsm", inTest: true},
 		{from: "cmd/deucalion-bench", to: "test/bench/cli", allowed: true},
 		{from: "cmd/deucalion", to: "test/harness"},
 		{from: "test/kill", to: "storage", allowed: true},

@@ -3,11 +3,13 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # apidiff.sh REF...: fails if the exported Go API has changed incompatibly since one of the commits,
-# except as listed in api-exceptions.txt. It covers all importable packages outside test/.
+# except as listed in api-exceptions.txt, or has grown since the last of them, except as listed in
+# api-additions.txt. It covers all importable packages outside test/.
 set -euo pipefail
 
 cd "$(dirname "$0")/../.."
 exceptions=test/upgrade/testdata/api-exceptions.txt
+additions=test/upgrade/testdata/api-additions.txt
 # These constants hold the newest format version, so they grow with every new format.
 ignored='^\./(fsm/entry\.Level|fsm/snapshot\.Version): value changed '
 # cluster.Node and fsm.FSM contain locks and must not be copied, so only the methods of their pointer
@@ -39,4 +41,16 @@ for ref in "$@"; do
     echo "The Go API is compatible with $ref, except as listed in $exceptions."
   fi
 done
+
+# Every released name must be kept, so a new one needs a reason. The list must match exactly, so that
+# a release empties it.
+"$apidiff" -m "$dir/released" "$dir/current" 2>/dev/null | sed -nE "s|$module/||; s|^- (.*): added$|\1|p" |
+  sed '/^package test\//d' | sort >"$dir/added"
+if sed -E '/^(#|$)/d' "$additions" | sort | diff --unified=0 --label "$additions" --label "added since $ref" - "$dir/added"; then
+  echo "The Go API has not grown since $ref, except as listed in $additions."
+else
+  echo "Unexport each new name (+) or move it under internal/. If another package needs it, list it in" >&2
+  echo "$additions with the reason. Remove the names (-) that are not new." >&2
+  result=1
+fi
 exit $result

@@ -20,6 +20,9 @@ faults='DEUCALION_FAULT_ONLY=^node.cut.off,DEUCALION_FAULT_SEED=3111,DEUCALION_F
 # One simulation run of a whole cluster.
 life='DEUCALION_SIMULATION_SEED=5,DEUCALION_SIMULATION_FAULTS=60'
 
+node=server/internal/node
+simulation=server/internal/simulation
+
 # Columns: injected bug, package, test, comma-separated environment.
 plants="
 ack-before-commit     cluster     TestLeaderWithoutMajority       -
@@ -39,23 +42,23 @@ ignore-log-checksum   cluster/raftlog TestEveryFlippedBitIsFound  -
 forget-missed-deletes fsm         TestCatchUpCleans               -
 vote-without-memory   cluster     TestRecoveryWipedVoterDoesNotElect -
 blind-digest          cluster     TestDigestFindsOneChangedValue  -
-cache-ignores-appends internal/node TestResultCacheIsExact -
-cache-ignores-deletes internal/node TestResultCacheIsExact -
-cache-ignores-imports internal/node TestResultCacheIsExact -
-cache-ignores-cutoffs internal/node TestResultCacheIsExact -
-cache-ignores-policies internal/node TestResultCacheIsExact -
-cache-ignores-snapshots internal/node TestResultCacheIsExact -
-cache-ignores-catalog internal/node TestResultCacheIsExact -
-cache-ignores-clock internal/node TestResultCacheIsExact -
-cache-ignores-held-samples internal/node TestResultCacheIsExact -
-cache-ignores-other-sources internal/node TestResultCacheIsExact -
-cache-ignores-reloads internal/node TestResultCacheIsExact -
-ack-before-commit     test/simulation TestLife                    $life
-stale-linearizable    test/simulation TestLife                    $life
-skip-log-fsync        test/simulation TestLife                    $life
-apply-twice           test/simulation TestLife                    $life
-stale-series-ref      test/simulation TestLife                    $life
-hide-foreign-blocks   test/simulation TestOwnership               DEUCALION_SIMULATION_SEED=1
+cache-ignores-appends $node TestResultCacheIsExact -
+cache-ignores-deletes $node TestResultCacheIsExact -
+cache-ignores-imports $node TestResultCacheIsExact -
+cache-ignores-cutoffs $node TestResultCacheIsExact -
+cache-ignores-policies $node TestResultCacheIsExact -
+cache-ignores-snapshots $node TestResultCacheIsExact -
+cache-ignores-catalog $node TestResultCacheIsExact -
+cache-ignores-clock $node TestResultCacheIsExact -
+cache-ignores-held-samples $node TestResultCacheIsExact -
+cache-ignores-other-sources $node TestResultCacheIsExact -
+cache-ignores-reloads $node TestResultCacheIsExact -
+ack-before-commit     $simulation TestLife                    $life
+stale-linearizable    $simulation TestLife                    $life
+skip-log-fsync        $simulation TestLife                    $life
+apply-twice           $simulation TestLife                    $life
+stale-series-ref      $simulation TestLife                    $life
+hide-foreign-blocks   $simulation TestOwnership               DEUCALION_SIMULATION_SEED=1
 ignore-staleness      test/fault  TestNamespaces                  $faults
 "
 
@@ -70,7 +73,7 @@ suite() {
   local env=("DEUCALION_PLANT=$1")
   [ "$4" = - ] || IFS=, read -ra env <<<"$4,DEUCALION_PLANT=$1"
   [ "$2" != test/fault ] || limit=600 # A run takes a minute and has its own timeouts.
-  [ "$2" != test/simulation ] || limit=300
+  [ "$2" != "$simulation" ] || limit=300
   [ "${CLOCK:-}" != simulated ] || limit=0
   (cd "$2" && env "${env[@]}" DEUCALION_BIN="$work/deucalion" timeout --foreground --kill-after=5 $((limit ? limit + 30 : 0)) \
     "$bin" -test.run "^$3\$" -test.timeout "${limit}s" -test.v) >"$work/out" 2>&1
@@ -97,8 +100,8 @@ fi
 
 case ${CLOCK:-} in
   '') ;;
-  simulated) chosen=$(grep ' test/simulation ' <<<"$chosen") || exit 0 ;;
-  real) chosen=$(grep -v ' test/simulation ' <<<"$chosen") || exit 0 ;;
+  simulated) chosen=$(grep " $simulation " <<<"$chosen") || exit 0 ;;
+  real) chosen=$(grep -v " $simulation " <<<"$chosen") || exit 0 ;;
   *)
     echo "CLOCK must be real or simulated" >&2
     exit 2

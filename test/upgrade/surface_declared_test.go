@@ -31,7 +31,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	historyclient "github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/history/ship"
-	"github.com/deucaliondb/deucalion/internal/util/active"
+	"github.com/deucaliondb/deucalion/internal/util/inflight"
 )
 
 // declaredFields returns the JSON fields that the code can produce. A healthy node omits many of
@@ -52,7 +52,7 @@ func declaredFields(t *testing.T) map[string][]string {
 		"attribute elections":        new(peers.Election),
 		"attribute held_back":        new(suspects.QuarantinedWork),
 		"attribute history":          new(ship.Status),
-		"attribute last_end":         new(active.Crash),
+		"attribute last_end":         new(inflight.Crash),
 		"backup manifest":            new(backup.Backup),
 		"meta.json in a bucket":      new(bucket.Meta),
 	} {
@@ -103,7 +103,7 @@ func fill(v reflect.Value) {
 func declaredInSource(t *testing.T) map[string][]string {
 	t.Helper()
 	packages := map[string][]*ast.File{}
-	for _, top := range []string{"api", "cluster", "cmd", "history", "internal/node", "monitor", "server"} {
+	for _, top := range []string{"api", "cluster", "cmd", "history", "monitor", "server"} {
 		require.NoError(t, filepath.WalkDir("../../"+top, func(path string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 				return err

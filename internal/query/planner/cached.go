@@ -14,7 +14,6 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/query/hints"
 	"github.com/deucaliondb/deucalion/internal/query/resultcache"
 	"github.com/deucaliondb/deucalion/internal/query/stream"
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
@@ -44,7 +43,7 @@ const maxCachedTime = 1 << 42
 // cacheRequest returns the request for the result cache, unless the query must bypass it.
 func (q *query) cacheRequest(ctx context.Context) (r resultcache.Request, ok bool) {
 	s, e := q.Statement().(*parser.EvalStmt), q.engine
-	if e.opts.Cache == nil || !hints.Cacheable(ctx) || e.engineOpts.EnableQueryCost || s.Interval <= 0 || s.Interval%time.Millisecond != 0 {
+	if e.opts.Cache == nil || !resultcache.Cacheable(ctx) || e.engineOpts.EnableQueryCost || s.Interval <= 0 || s.Interval%time.Millisecond != 0 {
 		return r, false
 	}
 	r.Query, r.Lookback, r.StartTimestamps = q.String(), s.LookbackDelta, q.engineOptions().UseStartTimestamps

@@ -31,7 +31,7 @@ type Options struct {
 	CPUs func() int
 	// NoFastPaths leaves all evaluation to Prometheus's engine.
 	NoFastPaths bool
-	// Cache serves the range queries whose context is hints.Cacheable. Optional.
+	// Cache serves the range queries whose context is resultcache.Cacheable. Optional.
 	Cache *resultcache.Cache
 }
 

@@ -125,7 +125,7 @@ func runQuery(ctx context.Context, t *testing.T, e promql.QueryEngine, data stor
 	return q.Exec(ctx)
 }
 
-// sharedSeries implements shared.Series, so it can be streamed.
+// sharedSeries implements fastpath.SharedSeries, so it can be streamed.
 type sharedSeries struct{ storage.Series }
 
 func (s sharedSeries) From(int64) storage.Series { return s.Series }

@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/query/hints"
+	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 )
 
 // Querier implements storage.Queryable.
@@ -65,12 +65,12 @@ func (p *plan) selectFor(s *selection) {
 	ctx, h := admission.WithFootprint(p.ctx, admission.Footprint{}), s.hints // selection.load charges the series.
 	switch v := s.selector; {
 	case v.SkipHistogramBuckets: // The engine compares each histogram with the previous one.
-		ctx = hints.WithResetHints(ctx)
+		ctx = selectopts.WithResetHints(ctx)
 	case h.Step == 0 && h.Range == 0 && !v.Smoothed && !v.Anchored && !p.engine.opts.NoFastPaths:
-		ctx = hints.WithLatestOnly(ctx)
+		ctx = selectopts.WithLatestOnly(ctx)
 	}
 	if p.cached != nil && !p.cached.untracked { // A part of the range must not show any either.
-		ctx = hints.WithoutHeldSamples(ctx)
+		ctx = selectopts.WithoutHeldSamples(ctx)
 	}
 	s.set = p.selectSeries(ctx, false, &h, s.selector.LabelMatchers)
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/fastpath"
 	"github.com/deucaliondb/deucalion/internal/query/stream"
 	"github.com/deucaliondb/deucalion/internal/util/arena"
-	"github.com/deucaliondb/deucalion/internal/util/shared"
 )
 
 // selection holds the series of one selector of a PromQL query, and statistics about their samples.
@@ -29,7 +29,7 @@ type selection struct {
 
 	series     []storage.Series
 	labelBytes int64 // total of all series
-	shared     bool  // All series implement shared.Series. Those of remote read do not.
+	shared     bool  // All series implement fastpath.SharedSeries. Those of remote read do not.
 
 	measured bool
 	// The statistics are upper bounds or assumptions until measure is called.
@@ -61,7 +61,7 @@ func (s *selection) load(y *yielder, m *admission.Meter) error {
 			}
 		}
 		series := s.set.At()
-		_, isShared := series.(shared.Series)
+		_, isShared := series.(fastpath.SharedSeries)
 		bytes := int64(series.Labels().ByteSize())
 		s.series, s.labelBytes, s.shared = arena.Append(a, s.series, series), s.labelBytes+bytes, s.shared && isShared
 		if x, ok := series.(sized); ok {

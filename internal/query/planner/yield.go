@@ -13,9 +13,9 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"github.com/deucaliondb/deucalion/internal/query/fastpath"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/query/stream"
-	"github.com/deucaliondb/deucalion/internal/util/shared"
 )
 
 // yielder lets a query take turns with the others.
@@ -74,7 +74,7 @@ func (s *yieldingSeries) Labels() labels.Labels { return s.set.selection.series[
 func (s *yieldingSeries) Iterator(it chunkenc.Iterator) chunkenc.Iterator {
 	s.set.yielder.task.Yield(s.set.yielder.ctx)
 	series := s.set.selection.series[s.index]
-	if x, ok := series.(shared.Series); ok && s.set.from != math.MinInt64 {
+	if x, ok := series.(fastpath.SharedSeries); ok && s.set.from != math.MinInt64 {
 		series = x.From(s.set.from)
 	}
 	return series.Iterator(it)

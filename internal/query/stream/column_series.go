@@ -80,7 +80,7 @@ func (it *columnIterator) AtFloatHistogram(h *histogram.FloatHistogram) (int64, 
 // AtT implements chunkenc.Iterator.
 func (it *columnIterator) AtT() int64 { return it.grid.time(it.column.first + it.at) }
 
-// FloatBatch implements shared.Batcher.
+// FloatBatch implements fastpath.Batcher.
 func (it *columnIterator) FloatBatch(until int64) ([]int64, []float64) {
 	c, from := it.column, it.at
 	if it.times[0] = it.AtT(); from == len(c.values) {

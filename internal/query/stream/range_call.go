@@ -15,8 +15,8 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"github.com/deucaliondb/deucalion/internal/query/fastpath"
 	"github.com/deucaliondb/deucalion/internal/util/arena"
-	"github.com/deucaliondb/deucalion/internal/util/shared"
 )
 
 // rangeCall is a call of a function of a range selector or a subquery.
@@ -82,7 +82,7 @@ func (r *rangeCall) start(worker *worker) func(int, *column) {
 		input.column.copyFrom(c)
 		for _, h := range input.column.histograms {
 			if h != nil { // A subquery skips and repeats samples.
-				h.CounterResetHint = shared.ResetHint(h.CounterResetHint, false)
+				h.CounterResetHint = fastpath.ResetHint(h.CounterResetHint, false)
 			}
 		}
 		c.reset()

@@ -6,7 +6,7 @@ package stream
 import (
 	"github.com/prometheus/prometheus/model/histogram"
 
-	"github.com/deucaliondb/deucalion/internal/util/shared"
+	"github.com/deucaliondb/deucalion/internal/query/fastpath"
 )
 
 // rateState holds the part of rate and increase that depends only on timestamps, which takes most
@@ -60,7 +60,7 @@ func histogramRate(w *rangeWorker, k int, c *column) {
 	w.histograms[b.to-1].CopyTo(h)
 	subtract(h, first)
 	h.CounterResetHint = histogram.GaugeType
-	shared.Compact(h).Mul(w.factor(k, first.Count, h.Count))
+	fastpath.CompactHistogram(h).Mul(w.factor(k, first.Count, h.Count))
 }
 
 // factors returns the factor of each step for a counter that is far from zero.

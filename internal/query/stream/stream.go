@@ -39,7 +39,7 @@ type Options struct {
 	Engine promql.EngineOpts
 	// MaxWorkers limits the goroutines, each of which has its own buffers.
 	MaxWorkers int
-	// Selected returns the series of a selector, which must implement shared.Series.
+	// Selected returns the series of a selector, which must implement fastpath.SharedSeries.
 	Selected func(*parser.VectorSelector) ([]storage.Series, annotations.Annotations)
 	// Reserve is called with the total bytes allocated so far, whenever they have grown notably. An
 	// error fails the evaluation. The calls are not concurrent.

@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/util/stats"
 
-	"github.com/deucaliondb/deucalion/internal/util/shared"
+	"github.com/deucaliondb/deucalion/internal/query/fastpath"
 )
 
 // segmentSamples is the number of samples that a window reads at a time, if its width allows.
@@ -32,7 +32,7 @@ type window struct {
 	samples      *stats.QuerySamples // this worker's part of the statistics
 
 	it, raw chunkenc.Iterator
-	single  shared.Single
+	single  fastpath.Single
 	readTo  int64 // All samples up to this time have been buffered or skipped.
 
 	// The current segment.

@@ -1,0 +1,194 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package rolloutcheck compares the configuration of each node with the one in effect.
+package rolloutcheck
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/rollout"
+	"github.com/deucaliondb/deucalion/internal/util/tally"
+)
+
+// maxItems limits the items that are listed for a section, because a job can have thousands of
+// static targets.
+const maxItems = 10
+
+var (
+	summaryAttr       = attribute.NewKey[agreed.Summary]("configuration")
+	inEffectField     = attribute.NewField[string]("configuration_in_effect")
+	reloadFailedField = attribute.NewField[bool]("reload_failed")
+	machineLocalField = attribute.NewField[map[agreed.Section][]string]("machine_local")
+	fileHashField     = attribute.NewField[string]("config_hash")
+)
+
+// Status returns the status of a cluster. members must have been polled for this call, as by
+// cluster.Node.Nodes. The view may be older: a member agrees only if the view has the very report
+// that the member has just announced, so a reload that returned before the poll is never missed.
+func Status(view *agreed.View, members []peers.Status) rollout.Status {
+	c := comparison{view: view, members: members, inEffect: view.Agreed.Effective().Digest()}
+	c.machineLocal = map[string]map[agreed.Section][]string{}
+	for _, m := range members {
+		c.machineLocal[m.ID] = machineLocalField.Get(m).Or(nil)
+	}
+	s := rollout.Status{InEffect: c.inEffect, Agreed: len(members) > 0, Nodes: []rollout.Node{}}
+	if len(view.Voters) == 1 && len(members) == 1 {
+		s.InEffect = view.Own().Effective().Digest()
+	}
+	for _, m := range members {
+		n := c.node(m)
+		s.Nodes, s.Agreed = append(s.Nodes, n), s.Agreed && n.State == rollout.Agrees
+	}
+	return s
+}
+
+// comparison holds the inputs of a Status.
+type comparison struct {
+	view         *agreed.View
+	members      []peers.Status
+	inEffect     string
+	machineLocal map[string]map[agreed.Section][]string // By member.
+}
+
+func (c comparison) node(m peers.Status) rollout.Node {
+	n := rollout.Node{ID: m.ID, State: rollout.Agrees}
+	if m.Role == peers.RoleUnreachable {
+		n.State, n.Detail = rollout.Unreachable, "is unreachable"
+		return n
+	}
+	var pending string
+	if slices.ContainsFunc(c.members, isOlderRelease) {
+		n.Differences = c.compareFiles(m)
+	} else {
+		n.Differences, n.Own, pending = c.compareItems(m)
+	}
+	n.Differences = append(n.Differences, c.differingSettings(m)...)
+	switch {
+	case reloadFailedField.Get(m).Or(false):
+		n.State, n.Detail = rollout.ReloadFailed, "failed its last reload and keeps its previous configuration"
+	case len(n.Differences) > 0:
+		n.State, n.Detail = rollout.Differs, "differs in "+rollout.Format(n.Differences)
+	case pending != "":
+		n.State, n.Detail = rollout.Pending, pending
+	case c.retentionUnsettled(m):
+		n.State, n.Detail = rollout.Pending, "has other retention limits than another node"
+	}
+	return n
+}
+
+func isOlderRelease(m peers.Status) bool {
+	return m.Role != peers.RoleUnreachable && m.Level < entry.LevelAgreedConfig
+}
+
+// compareFiles compares the hashes of whole files, which is all that older releases report.
+func (c comparison) compareFiles(m peers.Status) []rollout.Section {
+	hashes := tally.Tally[string]{Voters: len(c.members)}
+	for _, other := range c.members {
+		if hash, ok := fileHashField.Get(other).LastKnown(); ok {
+			hashes.Votes = append(hashes.Votes, hash)
+		}
+	}
+	own := fileHashField.Get(m).Or("")
+	isOwn := func(hash string) bool { return hash == own }
+	if hashes.Holds(isOwn) || hashes.Count(isOwn) == len(hashes.Votes) {
+		return nil
+	}
+	return []rollout.Section{{Name: fileHashField.Name()}}
+}
+
+// isCurrent reports whether the view has the report that m announced when it was polled.
+func (c comparison) isCurrent(m peers.Status) bool {
+	summary, ok := summaryAttr.Get(m).LastKnown()
+	return ok && summary.Loaded == c.view.Members[m.ID].Loaded.Digest()
+}
+
+// compareItems compares the items of m with the agreed ones. pending is not empty if the result is
+// not final.
+func (c comparison) compareItems(m peers.Status) (differences, own []rollout.Section, pending string) {
+	if !c.isCurrent(m) {
+		return nil, nil, "is loading its configuration"
+	}
+	differing, minority := c.view.Differences(m.ID), map[agreed.Section][]string{}
+	for section, hashes := range c.view.Members[m.ID].Loaded {
+		for id, hash := range hashes {
+			if _, isAgreed := c.view.Agreed[section][id]; isAgreed || hash == agreed.Abstain || len(c.view.Voters) == 1 {
+				continue
+			}
+			votes := c.votes(section, id)
+			if _, decided := tally.Majority(votes); decided {
+				pending = "has a configuration that the leader has not committed yet"
+			} else if len(votes.Votes) >= peers.Majority(votes.Voters) {
+				differing[section] = append(differing[section], id)
+			} else {
+				minority[section] = append(minority[section], id)
+			}
+		}
+	}
+	for section, ids := range differing {
+		differing[section] = slices.DeleteFunc(ids, func(id string) bool {
+			local := c.isMachineLocal(section, id)
+			if _, has := c.view.Members[m.ID].Loaded[section][id]; has && local {
+				minority[section] = append(minority[section], id)
+			}
+			return local
+		})
+	}
+	if applied, ok := inEffectField.Get(m).LastKnown(); !ok {
+		pending = "has no quorum or has not caught up with the leader"
+	} else if applied != c.inEffect {
+		pending = "is switching to another configuration"
+	}
+	return sections(differing), sections(minority), pending
+}
+
+// isMachineLocal reports whether an item has only machine-local targets on some member, and other
+// targets on none. A node that lacks the item cannot tell.
+func (c comparison) isMachineLocal(section agreed.Section, id string) (local bool) {
+	for _, m := range c.members {
+		if _, has := c.view.Members[m.ID].Loaded[section][id]; has {
+			if local = slices.Contains(c.machineLocal[m.ID][section], id); !local {
+				break
+			}
+		}
+	}
+	return local
+}
+
+// votes returns the hashes of the voters that have an item.
+func (c comparison) votes(section agreed.Section, id string) tally.Tally[string] {
+	t := tally.Tally[string]{Voters: len(c.view.Voters)}
+	for _, voter := range c.view.Voters {
+		if hash := c.view.Members[voter].Loaded[section][id]; hash != agreed.Abstain {
+			t.Votes = append(t.Votes, hash)
+		}
+	}
+	return t
+}
+
+// sections sorts and shortens lists of item IDs. It omits the static targets of the listed jobs.
+func sections(ids map[agreed.Section][]string) (out []rollout.Section) {
+	for _, name := range slices.Sorted(maps.Keys(ids)) {
+		items := slices.Sorted(slices.Values(ids[name]))
+		if name == agreed.StaticTargets {
+			items = slices.DeleteFunc(items, func(id string) bool {
+				return slices.Contains(ids[agreed.Jobs], id[:max(0, strings.LastIndex(id, " "))])
+			})
+		}
+		switch {
+		case len(items) == 0:
+		case items[0] == agreed.Whole:
+			out = append(out, rollout.Section{Name: string(name)})
+		default:
+			listed := min(len(items), maxItems)
+			out = append(out, rollout.Section{Name: string(name), Items: items[:listed], Omitted: len(items) - listed})
+		}
+	}
+	return out
+}

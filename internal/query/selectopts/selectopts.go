@@ -1,0 +1,46 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package selectopts passes options to a Select call in its context, because Prometheus's
+// storage.SelectHints has no fields for them.
+package selectopts
+
+import "context"
+
+type latestOnlyKey struct{}
+
+// WithLatestOnly returns a context for a Select call that needs only the latest sample of each
+// series.
+func WithLatestOnly(ctx context.Context) context.Context {
+	return context.WithValue(ctx, latestOnlyKey{}, true)
+}
+
+// WithoutLatestOnly undoes WithLatestOnly.
+func WithoutLatestOnly(ctx context.Context) context.Context {
+	return context.WithValue(ctx, latestOnlyKey{}, nil)
+}
+
+// LatestOnly reports whether ctx is derived from WithLatestOnly.
+func LatestOnly(ctx context.Context) bool { return ctx.Value(latestOnlyKey{}) != nil }
+
+type resetHintsKey struct{}
+
+// WithResetHints returns a context for a Select call whose caller detects the counter resets of
+// histograms, and does not show their hints.
+func WithResetHints(ctx context.Context) context.Context {
+	return context.WithValue(ctx, resetHintsKey{}, true)
+}
+
+// ResetHints reports whether ctx is derived from WithResetHints.
+func ResetHints(ctx context.Context) bool { return ctx.Value(resetHintsKey{}) != nil }
+
+type noHeldSamplesKey struct{}
+
+// WithoutHeldSamples returns a context for a Select call that must not see the samples which HA
+// deduplication has not stored yet.
+func WithoutHeldSamples(ctx context.Context) context.Context {
+	return context.WithValue(ctx, noHeldSamplesKey{}, true)
+}
+
+// NoHeldSamples reports whether ctx is derived from WithoutHeldSamples.
+func NoHeldSamples(ctx context.Context) bool { return ctx.Value(noHeldSamplesKey{}) != nil }

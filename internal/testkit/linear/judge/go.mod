@@ -1,0 +1,5 @@
+module github.com/deucaliondb/deucalion/internal/testkit/linear/judge
+
+go 1.26
+
+require github.com/anishathalye/porcupine v1.3.1

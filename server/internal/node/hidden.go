@@ -1,0 +1,171 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/internal/preview"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/server/internal/policyeffect"
+	"github.com/deucaliondb/deucalion/storage/view"
+)
+
+const (
+	// A count of the hidden samples is repeated after minRecount, or after recountFactor times its
+	// duration if that is longer, because it may read the indexes of years of blocks.
+	minRecount    = 15 * time.Second
+	recountFactor = 100
+	// A count that fails or exceeds countTimeout is repeated within failedRecount.
+	countTimeout  = 30 * time.Minute
+	failedRecount = 10 * time.Minute
+)
+
+// hiddenCount is a result of countHidden.
+type hiddenCount struct {
+	*preview.Hidden
+	of countInputs
+}
+
+// countInputs are the values whose change makes a count obsolete.
+type countInputs struct {
+	previous        int
+	until           int64 // Of the newest previous policy, which identifies the latest change.
+	bucketRetention time.Duration
+}
+
+func (l *LongTerm) countInputs(s expiry.State) (in countInputs) {
+	if previous := s.Previous(); len(previous) > 0 {
+		in = countInputs{len(previous), previous[len(previous)-1].Until, l.repl.FSM.Settings().BucketRetention}
+	}
+	return in
+}
+
+// HiddenSamples returns the latest count of the samples that a revert of the retention policy would
+// bring back. It returns nil outside a grace period.
+func (l *LongTerm) HiddenSamples() *preview.Hidden {
+	s := l.repl.FSM.RetentionState()
+	if s.Grace == nil {
+		return nil
+	}
+	if count := l.hidden.Load(); count != nil && count.of == l.countInputs(s) {
+		return count.Hidden
+	}
+	h := policyeffect.NewHiddenCounter(s).Result()
+	h.Incomplete = "the node is still counting them"
+	return h
+}
+
+// watchHiddenSamples keeps HiddenSamples current. Each node counts for itself, so that the alert
+// needs neither a quorum nor disk space.
+func (l *LongTerm) watchHiddenSamples(env Env) {
+	logger, failures := env.ComponentLogger("retention"), l.registerHiddenMetrics(env.Registerer)
+	env.Shutdown.Go(func(ctx context.Context) {
+		var due time.Time
+		for ; ctx.Err() == nil; cluster.Sleep(ctx, tick.Until(time.Second)) {
+			s, last := l.repl.FSM.RetentionState(), l.hidden.Load()
+			inputs := l.countInputs(s)
+			if s.Grace == nil || last != nil && last.of == inputs && time.Now().Before(due) {
+				continue
+			}
+			start, counter := time.Now(), policyeffect.NewHiddenCounter(s)
+			err := l.countHidden(ctx, s, counter)
+			h, pause := counter.Result(), max(minRecount, recountFactor*time.Since(start))
+			if err != nil && ctx.Err() == nil {
+				failures.Inc()
+				logger.Warn("Failed to count the samples that the retention policy hides, will retry", "err", err)
+				h.Incomplete, pause = err.Error(), min(pause, failedRecount)
+			}
+			l.hidden.Store(&hiddenCount{h, inputs})
+			due = time.Now().Add(pause)
+		}
+	})
+}
+
+func (l *LongTerm) registerHiddenMetrics(reg prometheus.Registerer) (failures prometheus.Counter) {
+	promauto.With(reg).NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "deucalion_retention_hidden_samples",
+		Help: "Estimated number of samples that a recent change of the retention policy hides, and that a revert would bring back. NaN while it is unknown whether there are any.",
+	}, func() float64 {
+		h := l.HiddenSamples()
+		if h == nil {
+			return 0
+		}
+		if samples, _ := h.Total(); samples > 0 || h.Incomplete == "" {
+			return float64(samples)
+		}
+		return math.NaN()
+	})
+	promauto.With(reg).NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "deucalion_retention_hidden_removal_timestamp_seconds",
+		Help: "Time from which the hidden samples are removed, or 0 if the retention policy is not in a grace period.",
+	}, func() float64 {
+		h := l.HiddenSamples()
+		if h == nil {
+			return 0
+		}
+		_, removedFrom := h.Total()
+		return float64(removedFrom) / 1000
+	})
+	return promauto.With(reg).NewCounter(prometheus.CounterOpts{
+		Name: "deucalion_retention_hidden_count_failures_total",
+		Help: "Total number of failed attempts to count the hidden samples.",
+	})
+}
+
+// countHidden adds the samples that s hides, on this node and in object storage, to counter.
+func (l *LongTerm) countHidden(ctx context.Context, s expiry.State, counter *policyeffect.HiddenCounter) error {
+	ctx, cancel := context.WithTimeout(ctx, countTimeout)
+	defer cancel()
+	f, inputs := l.repl.FSM, l.countInputs(s)
+	err := f.Storage().VisitRetainedSources(s.Hiding().HighestCutoff(), func(x *view.Source, cutoff int64) error {
+		return counter.Add(ctx, x, policyeffect.Part{From: max(x.MinTime, cutoff), To: x.MaxTime + 1, Where: policyeffect.Local})
+	})
+	if err != nil || !f.Settings().Bucket {
+		return err
+	}
+	c, err := l.catalog.Get()
+	if err != nil {
+		return err
+	}
+	c.Expiry = c.Expiry.Removable()
+	older := func(b catalog.Block, retention time.Duration) bool {
+		return retention > 0 && b.MaxTime <= time.Now().Add(-retention).UnixMilli()
+	}
+	for _, b := range slices.Concat(c.Blocks, c.Retired) {
+		if l.countInputs(f.RetentionState()) != inputs {
+			return nil // The count is obsolete.
+		}
+		if !b.Readable() || b.Proof != 0 && b.Proof != catalog.Expired || older(b, s.Extend(inputs.bucketRetention)) {
+			continue
+		}
+		local := b.MaxTime
+		if b.Mirrored() {
+			local = min(max(c.Kept, b.MinTime), b.MaxTime)
+		}
+		whole := older(b, s.Policy.Extend(inputs.bucketRetention))
+		for _, p := range []policyeffect.Part{
+			{From: b.MinTime, To: local, Where: policyeffect.Bucket, Whole: whole},
+			{From: local, To: b.MaxTime, Where: policyeffect.Bucket, Copy: true},
+		} {
+			if !counter.Affects(p) {
+				continue
+			}
+			if err := l.repl.bucketCache.VisitSource(ctx, c, b, func(x *view.Source) error { return counter.Add(ctx, x, p) }); err != nil {
+				return fmt.Errorf("read block %s in object storage: %w", b.ULID, err)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,41 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package node
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strconv"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/deucaliondb/deucalion/internal/util/dirlock"
+)
+
+// LockDataDir locks the data directory until shutdown. It writes the process ID to the lock file,
+// and a graceful shutdown truncates the file, so the next start can detect an unclean shutdown.
+func LockDataDir(env Env) error {
+	lock, err := dirlock.Lock(env.Dir)
+	if err != nil {
+		return err
+	}
+	env.Shutdown.Defer(lock.Release)
+	file := filepath.Join(env.Dir, dirlock.File)
+	previousPID, err := os.ReadFile(file)
+	clean := promauto.With(env.Registerer).NewGauge(prometheus.GaugeOpts{
+		Name: "prometheus_tsdb_clean_start",
+		Help: "1 if the previous process shut down gracefully or this is the first start, 0 otherwise.",
+	})
+	if len(previousPID) == 0 {
+		clean.Set(1)
+	}
+	// The node must be able to start on a full disk, so a failed write is only a warning.
+	if err = errors.Join(err, os.WriteFile(file, []byte(strconv.Itoa(os.Getpid())), 0o666)); err != nil {
+		env.Logger.Warn("Failed to update the lock file; the next start cannot detect an unclean shutdown", "err", err)
+	}
+	env.Shutdown.Defer(func() error { return os.Truncate(file, 0) })
+	return nil
+}

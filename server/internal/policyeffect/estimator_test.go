@@ -1,0 +1,89 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package policyeffect
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	promstorage "github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/chunks"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/storage/view"
+)
+
+const hour = int64(3_600_000)
+
+// source returns a block with ten hours of samples, one per minute, for each of two jobs.
+func source(t *testing.T) *view.Source {
+	var all []promstorage.Series
+	for _, job := range []string{"billing", "web"} {
+		var samples []chunks.Sample
+		for at := 0; at < int(10*hour); at += 60_000 {
+			samples = append(samples, chunks.GenerateSamples(at, 1)...)
+		}
+		all = append(all, promstorage.NewListSeries(labels.FromStrings("__name__", "m", "job", job), samples))
+	}
+	dir, err := tsdb.CreateBlock(all, t.TempDir(), 24*hour, slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
+	require.NoError(t, err)
+	s := &view.Source{MinTime: b.MinTime(), MaxTime: b.MaxTime() - 1, Mapped: true}
+	s.Index, err = b.Index()
+	require.NoError(t, err)
+	s.Chunks, err = b.Chunks()
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, errors.Join(s.Index.Close(), s.Chunks.Close(), b.Close())) })
+	return s
+}
+
+func policy(t *testing.T, selector, retention string) expiry.Policy {
+	p, err := expiry.Parse(fmt.Appendf(nil, "rules: [{match: '%s', retention: %s}]", selector, retention))
+	require.NoError(t, err)
+	return p
+}
+
+func TestTyposInSelectors(t *testing.T) {
+	s := source(t)
+	for _, x := range []struct {
+		selector string
+		matched  int64
+		warning  string
+	}{
+		{`{job="billing"}`, 1, "^$"},
+		{`{job="biling"}`, 0, `matches no series; no series has job="biling"`},
+		{`{job=~"bil"}`, 0, "matches no series"},
+		{`{job=~"biling|web"}`, 1, `no series has job="biling"$`},
+		{`{job!="biling"}`, 2, `no series has job="biling"`},
+		{`{environment!="prod"}`, 2, `no series has the label "environment", so .* matches every series`},
+	} {
+		e := New(policy(t, x.selector, "7y").WithDefault(time.Hour))
+		require.NoError(t, errors.Join(e.Match(t.Context(), s), e.Match(t.Context(), s)))
+		require.Equal(t, x.matched, *e.Result().Rules[0].Matched, x.selector)
+		require.Regexp(t, x.warning, strings.Join(e.Result().Warnings, "\n"))
+	}
+}
+
+func TestHiddenSamples(t *testing.T) {
+	s, old := source(t), expiry.State{Policy: policy(t, `{job="billing"}`, "8h").WithDefault(5 * time.Hour)}
+	for want, p := range map[int64]expiry.Policy{
+		6 * 60: policy(t, `{job="billing"}`, "2h"),
+		3 * 60: nil,
+		0:      policy(t, `{job="billing"}`, "9h").WithDefault(5 * time.Hour),
+	} {
+		c := NewHiddenCounter(expiry.NewState(p, old.ReplacedBy(p, 34*hour), 5*time.Hour, 10*hour))
+		require.NoError(t, c.Add(t.Context(), s, Part{To: 10 * hour}))
+		require.NoError(t, c.Add(t.Context(), s, Part{To: 10 * hour, Where: Bucket, Copy: true}))
+		samples, removedFrom := c.Result().Total()
+		require.Equal(t, []int64{want, 34 * hour}, []int64{samples, removedFrom})
+	}
+}

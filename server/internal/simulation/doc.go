@@ -1,0 +1,89 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package simulation simulates hours of operation of a three-node cluster in minutes, together with
+// clients, scrape targets, an Alertmanager, and a network and disks that fail. It uses simulated
+// time (testing/synctest), which advances whenever all goroutines are blocked.
+//
+// A run is a sequence of faults, chosen by a seed. The same seed gives the same faults and usually
+// the same outcome. It is not fully deterministic, because the seed does not control Go's scheduler
+// or map iteration order. Test names and variables call a run a "life":
+//
+//	make simulation LIVES=200
+//	make simulation DEUCALION_SIMULATION_SEED=7 DEUCALION_SIMULATION_FAULTS=3,17
+//
+// # Tests
+//
+//   - TestLives injects partitions, crashes, power loss, and disk and clock faults. In between come
+//     slow faults: slow or paused disks and starved CPUs on one node or all, large packets that
+//     vanish while heartbeats pass, and connections that a firewall has forgotten.
+//   - The TestPatience tests are fixed scenarios for the slow faults, a silent leader, and a follower
+//     that accepts no connections. They bound the elections, and require that a cluster which cannot
+//     commit replaces its leader or is not ready.
+//   - TestOutages repeatedly loses quorum for minutes. Set DEUCALION_SIMULATION_OUTAGES=yes to
+//     reproduce one of its runs.
+//   - TestGrayFailures half breaks one node at a time; see below.
+//   - TestStoredRules changes the groups of the rules API during the faults of TestLives and
+//     TestOutages.
+//   - TestDisksGoBack rolls disks back to earlier states.
+//   - TestHistory simulates days with a local retention of hours and a failing object storage. It
+//     checks every query result against a model, even after all disks were rolled back by days.
+//   - TestOwnership adds other writers to the bucket, and misconfigured nodes.
+//   - TestRetentionPolicy changes the policy files of some nodes during faults and quorum losses.
+//   - TestRetentionMistakes reverts wrong policies, in time or too late, between deletes, size limits
+//     and backups. It ends with restores into the same bucket, a new one and none.
+//   - TestRollingUpgrade raises the log format level of one node at a time, while the upgraded ones
+//     already have a retention policy and get changes of rule groups.
+//   - TestRollout changes the configuration node by node, with reloads, restarts, crashes and a
+//     straggler. It compares the series, stale markers and notifications with a model of one
+//     Prometheus that is reloaded once. "make simulation SIMULATION_TEST=TestRollout" runs it alone.
+//   - The TestBucket tests are fixed scenarios for lost objects, expiry and the grace period.
+//
+// # Invariants
+//
+//   - Every acknowledged sample is stored, and no sample is stored that was never sent.
+//   - Reads are linearizable, each term has at most one leader, and all nodes have the same data.
+//   - Each alert is delivered once.
+//   - No rule evaluation is missed and targets are scraped, except briefly after a quorum loss.
+//   - Within 20 seconds of the last fault, the cluster has a leader, no node is in island mode, and
+//     every node commits. TestLives and TestOutages also check that between faults.
+//   - The cluster is healthy a few minutes after the last fault.
+//
+// # Gray failures
+//
+// A run of TestGrayFailures is a sequence of phases. In each, the leader, a follower or all nodes
+// have one fault for two minutes: wrong credentials, a firewall, empty discovery, other rules, slow
+// fsync, no access to the bucket, or a broken link. Every run has all phases, in the order of its
+// seed. A regular expression selects phases by name:
+//
+//	make simulation DEUCALION_SIMULATION_GRAY='fsync on the leader|cut link'
+//
+// The cluster has 30 seconds to work around a fault. These invariants hold in each phase:
+//
+//   - From the next interval on, every target and rule has a sample at least every 1.5 intervals.
+//     After kill -9 and during a rolling reload, that holds without any time to recover.
+//   - Every alert is delivered and keeps its state, and remote write loses no sample.
+//   - Healthy nodes accept writes and reads, and the faulty node reports why it is degraded.
+//   - Leadership changes at most once, and only if the leader has the fault or the rules change.
+//   - A fault of all nodes moves no target. Without a fault, no request is sent twice.
+//
+// # Real and simulated parts
+//
+// Each node is built with the constructors of server/internal/node, in the same order as in package
+// server, and shuts down in the same order and with the same timeouts. That covers the data
+// directory lock, the state machine, Raft, imports, consistency checks, retention, series limits,
+// crash-loop protection, the appender, island mode (the degraded mode without quorum), migration,
+// long-term storage, scraping, rules and remote write.
+//
+// The network, the files of the Raft log, the free disk space, the wall clock, service discovery
+// and the object storage are replaced, so that faults can be injected into them. A node without
+// CPU time is simulated by pausing its network I/O; computing takes no simulated time.
+//
+// These parts of the server are left out:
+//
+//   - The HTTP server and Kubernetes discovery, because real sockets do not work in simulated time.
+//     Clients call the components directly. Backups and restores call the API's handler.
+//   - Query admission and tracing, because they depend on the memory and the global variables of the
+//     process, which all simulated nodes share. Rules use a plain PromQL engine.
+//   - Flags and remote read, because no run exercises them. A reload calls the components directly.
+package simulation
