@@ -5,9 +5,9 @@
 // entries of package fsm with hashicorp/raft, and knows nothing about the HTTP API or PromQL. The
 // entry point is Node.
 //
-// docs/background/architecture.md describes writes, reads and membership changes. The rules for
-// each are documented with the code that enforces them: Node.Propose, Node.ReadIndex, elector,
-// progressMonitor, bootstrapper and membership.
+// docs/background/architecture.md gives an overview. The rules for writes, reads, elections and
+// membership changes are documented with the code that enforces them: Node.Propose, Node.ReadIndex,
+// elector, progressMonitor, bootstrapper and membership.
 //
 // # Files on disk
 //

@@ -145,6 +145,9 @@ func (m *membership) checkRemoval(ctx context.Context, id string) error {
 // notifyRemoved informs a node of its removal, so that it neither requests votes nor is added
 // again. It reports whether the node responded. One that did not is treated as down, and is added
 // again when it comes back.
+//
+// Such a node still considers itself a voter, but cannot disrupt the cluster: Raft ignores vote
+// requests from outside its configuration, and pre-vote keeps the node's term from increasing.
 func (m *membership) notifyRemoved(ctx context.Context, id string, r Removal) bool {
 	if !m.peers.Liveness(id).Alive() {
 		return false

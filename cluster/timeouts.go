@@ -22,7 +22,8 @@ func (t timeouts) settle() time.Duration { return t.election() / 10 }
 func (t timeouts) deposed() time.Duration { return 24 * t.election() }
 
 // campaign is the least time that the given election since the last leader may take. It doubles
-// each time, because the candidate and its voters must each sync their disks six times.
+// each time, because the candidate and its voters must each sync their disks six times. With the
+// default timeout, elections therefore succeed even if every sync takes 500 ms.
 func (t timeouts) campaign(number uint64) time.Duration { return t.election() << min(number, 3) }
 
 // request limits one request to another node, including the wait for an election.

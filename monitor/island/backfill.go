@@ -24,6 +24,10 @@ const (
 
 // backfill imports the samples that this node collected during outages and that the cluster lacks,
 // and then deletes the local store. It is idempotent, because it skips existing samples.
+//
+// pacer limits the search for those samples, so that it does not slow a cluster that has just
+// recovered. The imports take effect only in the term of ctx, because the next leader may let
+// another node backfill the same samples.
 func (i *Island) backfill(ctx context.Context, pacer *digest.Pacer) error {
 	select {
 	case i.backfilling <- struct{}{}:
