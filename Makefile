@@ -13,13 +13,20 @@ GOFLAGS     += -buildvcs=false -trimpath -tags=$(TAGS)
 CGO_ENABLED ?= 0
 export GOFLAGS CGO_ENABLED
 
-# Build information for "deucalion --version". Without git metadata the values are "unknown".
-VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
-REVISION ?= $(shell git rev-parse HEAD 2>/dev/null || echo unknown)
-BRANCH   ?= $(shell git rev-parse --abbrev-ref HEAD 2>/dev/null || echo unknown)
+# The version comes from the file VERSION. The command line can override VERSION and REVISION, but
+# the environment cannot, because other tools use these names too.
+VERSION       :=
+FILE_VERSION   = $(shell tr -s '[:space:]' ' ' <VERSION | grep -Ex ' ?[0-9]+\.[0-9]+\.[0-9]+(-[0-9A-Za-z.-]+)? ?')
+BUILD_VERSION  = $(or $(VERSION),$(strip $(FILE_VERSION)),$(error The file VERSION must hold one version such as 1.2.3 or 1.2.3-rc.0))
+
+# Build information for "deucalion --version". The revision distinguishes builds of one version. It
+# is "unknown" in a source archive, even if the archive was unpacked inside another repository.
+OWN_GIT  := test -e .git && git
+REVISION  = $(shell $(OWN_GIT) describe --always --dirty --abbrev=40 --exclude='*' 2>/dev/null || echo unknown)
+BRANCH   ?= $(shell $(OWN_GIT) rev-parse --abbrev-ref HEAD 2>/dev/null || echo unknown)
 DATE     ?= $(shell date -u +%Y%m%d-%H:%M:%S)
 INFO     := github.com/prometheus/common/version
-LDFLAGS  := -s -w -X $(INFO).Version=$(VERSION) -X $(INFO).Revision=$(REVISION) -X $(INFO).Branch=$(BRANCH) \
+LDFLAGS   = -s -w -X $(INFO).Version=$(BUILD_VERSION) -X $(INFO).Revision=$(REVISION) -X $(INFO).Branch=$(BRANCH) \
             -X $(INFO).BuildUser=$(shell id -un)@$(shell uname -n) -X $(INFO).BuildDate=$(DATE)
 
 # The unit test packages. The packages below test/ start real processes, and at most two of them
@@ -61,7 +68,8 @@ DEUCALION_PAIRS_TIME     ?= 5m
 DEUCALION_PAIRS_INTERVAL ?= 2s
 FUZZTIME                 ?= 10s
 BENCH_FLAGS              ?=
-# The released commits, oldest first. "make compatibility" compares this tree with each of them.
+# The commits of the releases in CONTRIBUTING.md, oldest first. "make compatibility" compares this
+# tree with each of them.
 RELEASES                 := febe96c 4d36677 f953d4e4
 # "make upgrade" starts from PREVIOUS. It tests the change of the log format level from OLDER_FORMAT,
 # the latest release with a lower level.
@@ -100,23 +108,21 @@ image-root: $(BUILT_PAGE) ## assemble the files of the container image in bin/im
 	cp /etc/ssl/certs/ca-certificates.crt bin/image/root/etc/ssl/certs/
 
 image: $(if $(filter prebuilt,$(TARGET)),image-root) ## build the container image deucalion:VERSION; TARGET=prebuilt compiles on the host and needs no registry
-	docker build --file deploy/docker/Dockerfile --target $(or $(TARGET),release) --tag deucalion:$(VERSION) \
-	  --build-arg VERSION='$(VERSION)' --build-arg REVISION='$(REVISION)' --build-arg BRANCH='$(BRANCH)' \
+	docker build --file deploy/docker/Dockerfile --target $(or $(TARGET),release) --tag deucalion:$(BUILD_VERSION) \
+	  --build-arg VERSION='$(BUILD_VERSION)' --build-arg REVISION='$(REVISION)' --build-arg BRANCH='$(BRANCH)' \
 	  --build-arg CREATED="$$(date -u +%Y-%m-%dT%H:%M:%SZ)" .
 
-ifeq ($(filter release,$(MAKECMDGOALS))$(origin VERSION),releasefile)
-$(error VERSION is required, for example "make release VERSION=0.1.0")
-endif
 # Releases are reproducible: they carry the date of the commit, and no user or host name.
-RELEASE = cd deploy/release && $(GO) run . --epoch="$$(git log -1 --format=%ct 2>/dev/null || echo 0)" \
-  --revision="$$(git describe --always --dirty --abbrev=40 --exclude=\* 2>/dev/null || echo unknown)"
+RELEASE = cd deploy/release && $(GO) run . --version="$(BUILD_VERSION)" --revision="$(REVISION)" \
+  --epoch=$(shell $(OWN_GIT) log -1 --format=%ct 2>/dev/null || echo 0)
 PLATFORMS ?= linux/amd64,linux/arm64,darwin/amd64,darwin/arm64
 
 release: $(PAGE) ## build the release artifacts of VERSION for PLATFORMS in dist/: archives, deb, rpm, image context, Helm chart
-	$(RELEASE) --version='$(VERSION)' --platforms='$(PLATFORMS)'
+	$(RELEASE) --platforms='$(PLATFORMS)'
 
 release-test: $(BUILT_PAGE) ## build the Debian package twice, follow the installation guide with it, and check its defaults; Debian only
-	test/scripts/release.sh '$(RELEASE)'
+	cd deploy/release && $(GO) test -count 1 .
+	test/scripts/release.sh '$(RELEASE)' '$(BUILD_VERSION)'
 
 run: server ## run one node on :9090 with its data in data/
 	bin/deucalion --storage.tsdb.path=data

@@ -32,7 +32,7 @@ x-node: &node
     dockerfile: deploy/docker/Dockerfile
     target: ${DEUCALION_TARGET:-release} # for "prebuilt", see "make image"
     args:
-      VERSION: ${DEUCALION_VERSION:-latest}
+      VERSION: ${DEUCALION_VERSION:-} # empty selects the file VERSION
   restart: unless-stopped
   depends_on: {key: {condition: service_completed_successfully}}
   stop_grace_period: 2m # leadership transfer, drain and final snapshot take up to 90 s

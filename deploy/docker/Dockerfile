@@ -7,6 +7,7 @@
 ARG GO_VERSION=1.26
 
 FROM scratch AS base
+# A label cannot be read from a file, so "make image" passes these arguments.
 ARG VERSION=unknown
 ARG REVISION=unknown
 ARG CREATED=1970-01-01T00:00:00Z
@@ -45,7 +46,8 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 COPY --from=page /src/ui/embedded/dist ui/embedded/dist
-ARG VERSION=unknown
+# If VERSION is empty, make reads the file VERSION.
+ARG VERSION
 ARG REVISION=unknown
 ARG BRANCH=unknown
 ARG CREATED=1970-01-01T00:00:00Z

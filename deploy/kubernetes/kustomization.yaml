@@ -17,4 +17,4 @@ resources:
 - networkpolicy.yaml
 images:
 - name: deucalion
-  newTag: latest
+  newTag: 0.4.0-dev

@@ -39,8 +39,8 @@ type target struct{ os, arch, path string }
 
 func main() {
 	r := release{}
-	version := flag.String("version", "", "version to release, such as 0.1.0")
-	flag.StringVar(&r.revision, "revision", "commit to release", "commit that is released")
+	version := flag.String("version", "", "version to release, such as 1.2.3")
+	flag.StringVar(&r.revision, "revision", "unknown", "commit that is released")
 	epoch := flag.Int64("epoch", 0, "commit time, in seconds since the Unix epoch")
 	flag.StringVar(&r.root, "root", "../..", "root of the source tree")
 	flag.StringVar(&r.out, "out", "../../dist", "output directory; existing contents are deleted")
@@ -56,7 +56,7 @@ func main() {
 
 func (r *release) run(platforms, kinds []string) error {
 	if strings.Count(r.version, ".") < 2 || !semver.IsValid("v"+r.version) {
-		return fmt.Errorf("invalid version %q: use a semantic version such as 0.1.0", r.version)
+		return fmt.Errorf("invalid version %q: use a semantic version such as 1.2.3", r.version)
 	}
 	work, err := os.MkdirTemp("", "deucalion-release")
 	if err != nil {

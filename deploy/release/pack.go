@@ -16,7 +16,8 @@ import (
 	_ "github.com/goreleaser/nfpm/v2/rpm" // Registers the rpm format.
 )
 
-// pack builds a deb or rpm package.
+// pack builds a deb or rpm package. nfpm writes the version 1.2.3-dev as 1.2.3~dev, which both
+// formats sort before 1.2.3.
 func (r *release) pack(format string, t target) error {
 	unit, err := os.ReadFile(r.path("deploy/systemd/deucalion.service"))
 	if err != nil {

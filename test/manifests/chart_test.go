@@ -107,16 +107,20 @@ func TestChartMatchesManifests(t *testing.T) {
 	}
 }
 
-// TestGuide checks that the "helm install" command in the Kubernetes guide sets the image.
+// TestGuide checks that the "helm install" command in the Kubernetes guide names the file that
+// "helm package" writes, and selects the image that the guide pushes.
 func TestGuide(t *testing.T) {
 	text, err := os.ReadFile("../../docs/how-to/kubernetes.md")
 	require.NoError(t, err)
-	m := regexp.MustCompile(`(?s)helm install (\S+) \S+\.tgz .*? --set (\S+)`).FindStringSubmatch(string(text))
+	m := regexp.MustCompile(`(?s)helm install (\S+) (\S+\.tgz) .*? --set (\S+)`).FindStringSubmatch(string(text))
 	require.NotNil(t, m)
-	values, err := strvals.Parse(m[2])
+	chart, err := loader.Load(chartDir)
+	require.NoError(t, err)
+	require.Equal(t, chart.Name()+"-"+chart.Metadata.Version+".tgz", m[2])
+	values, err := strvals.Parse(m[3])
 	require.NoError(t, err)
 	got := render(t, m[1], values)
-	require.Contains(t, containerOf(got["StatefulSet "+m[1]])["image"], "registry.example.com/deucalion:")
+	require.Contains(t, string(text), "docker push "+containerOf(got["StatefulSet "+m[1]])["image"].(string)+"\n")
 }
 
 // TestValues checks that each chart value affects the rendered objects.

@@ -56,8 +56,9 @@ func TestValues(t *testing.T) {
 	all := yamlBlocks(t, "kubernetes.md")
 	var p v1.Prometheus
 	require.NoError(t, yaml.UnmarshalStrict([]byte(all[0]), &p))
+	_, tag, _ := strings.Cut(*p.Spec.Image, ":")
 	values := strings.NewReplacer(
-		"image: {registry: registry.example.com, repository: deucalion, tag: v0.1.0}", "image: registry.example.com/deucalion:v0.1.0",
+		"image: {registry: registry.example.com, repository: deucalion, tag: "+tag+"}", "image: registry.example.com/deucalion:"+tag,
 		"replicaExternalLabelNameClear: true", `replicaExternalLabelName: ""`,
 	).Replace(all[1])
 	var stack struct {

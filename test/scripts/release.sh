@@ -2,12 +2,13 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 #
-# release.sh COMMAND: builds the Debian package twice to check that the build is reproducible,
-# and follows the installation guide with it on simulated machines. It then installs the package on
-# this machine, checks that the node starts with its defaults and serves a query, and uninstalls it.
-# COMMAND is the build command of "make release".
+# release.sh COMMAND VERSION: builds the Debian package twice to check that the build is
+# reproducible, and follows the installation guide with it on simulated machines. It then installs
+# the package on this machine, checks that the binary reports VERSION and that the node starts with
+# its defaults and serves a query, and uninstalls it. COMMAND is the build command of "make release".
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+version=${2#v}
 
 test/scripts/debian-install.sh curl jq ip=iproute2 iptables unshare=util-linux
 test/scripts/debian-haproxy.sh
@@ -34,7 +35,7 @@ trap finish EXIT
 
 arch=$(dpkg --print-architecture)
 for run in 1 2; do
-  (eval "$1 --version=v0.0.1 --kinds=deb --platforms=linux/$arch --out=$out/$run")
+  (eval "$1 --kinds=deb --platforms=linux/$arch --out=$out/$run")
 done
 diff -r "$out/1" "$out/2"
 echo "the two builds are identical:"
@@ -46,6 +47,8 @@ package=("$out"/1/*.deb)
 
 installed=yes
 "${sudo[@]}" dpkg --install "$out"/1/*.deb
+reported=$(/usr/bin/deucalion --version)
+[[ $reported == "deucalion, version $version "* ]] || { echo "expected version $version, got: $reported" >&2; exit 1; }
 
 # The script in $ask polls until the node has scraped itself.
 # shellcheck disable=SC2016
