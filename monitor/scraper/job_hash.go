@@ -18,7 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/drift"
 )
 
-// Nodes of release f953d4e4 compare their jobs through these peer endpoints.
+// Nodes of version 0.3.0 compare their jobs through these peer endpoints.
 const (
 	// jobsPath serves pairs of jobKey and hashJob for a node's jobs.
 	jobsPath = "/scrape/jobs"

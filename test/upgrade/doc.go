@@ -17,5 +17,7 @@
 // its bucket. TestMakeMarks and TestMakeCatalog recorded them, with DEUCALION_FIXTURE set.
 //
 // TestSurface compares this version with testdata/*/surface.json, which lists the flags, commands,
-// routes, metrics, alerts and JSON fields of each release. v0.1 is commit febe96c.
+// routes, metrics, alerts and JSON fields of each release.
+//
+// CONTRIBUTING.md maps the versions to their commits and to the names in testdata.
 package upgrade
