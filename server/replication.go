@@ -30,7 +30,7 @@ func (s *Server) replicationOptions(httpAddr net.Addr) node.ReplicationOptions {
 	cfg := &s.cfg
 	c := cfg.Cluster.Node
 	c.HTTPAddress = httpAddr.String()
-	c.Version = version.Version
+	c.Version = nodeVersion(version.Version, version.GetRevision())
 	c.MaxStaleness = cfg.Web.API.Reads.MaxStaleness
 	if timeout := cmp.Or(c.ElectionTimeout, cluster.DefaultElectionTimeout); c.MaxStaleness > 0 && c.MaxStaleness < 2*timeout {
 		s.logger.Warn("--query.max-staleness is less than twice --cluster.election-timeout, so bounded reads can fail while a silent leader is replaced",

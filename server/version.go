@@ -4,6 +4,8 @@
 package server
 
 import (
+	"strings"
+
 	"github.com/prometheus/common/version"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 )
@@ -32,4 +34,14 @@ func apiBuildInfo() *v1.PrometheusVersion {
 	info := buildInfo()
 	info.Version = prometheusVersion
 	return info
+}
+
+// nodeVersion returns the version that a node shows in /api/v1/cluster. Many builds share a
+// pre-release version, so it gets the revision as build metadata. Otherwise the web UI could not
+// report an unfinished upgrade between two such builds.
+func nodeVersion(release, revision string) string {
+	if !strings.Contains(release, "-") || revision == "unknown" {
+		return release
+	}
+	return release + "+" + revision[:min(len(revision), 8)]
 }

@@ -40,3 +40,10 @@ func TestUpstreamMainIsUnchanged(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, upstreamMainSHA256, fmt.Sprintf("%x", sha256.Sum256(text)))
 }
+
+func TestNodeVersion(t *testing.T) {
+	require.Equal(t, "1.2.3", nodeVersion("1.2.3", "0123456789abcdef"))
+	require.Equal(t, "1.2.3-dev+01234567", nodeVersion("1.2.3-dev", "0123456789abcdef"))
+	require.Equal(t, "1.2.3-dev+abc", nodeVersion("1.2.3-dev", "abc"))
+	require.Equal(t, "1.2.3-dev", nodeVersion("1.2.3-dev", "unknown"))
+}

@@ -22,8 +22,9 @@ import (
 	"github.com/deucaliondb/deucalion/server"
 )
 
-// devVersion is the version of a binary that was built without -ldflags.
-const devVersion = "0.1.0-dev"
+// devVersion is the version of a binary that was built without -ldflags. It is a copy of the
+// file VERSION; TestCopiesOfVersion compares them.
+const devVersion = "0.4.0-dev"
 
 // Exit codes. They match those of Prometheus.
 const (
