@@ -18,7 +18,7 @@ type row struct {
 	stock, node  *outcome
 }
 
-// table formats the rows that have run as Markdown, for docs/how-to/size.md.
+// table formats the rows that have run as Markdown.
 func table(rows []*row) string {
 	var b strings.Builder
 	method := "GOMEMLIMIT and a watcher"
