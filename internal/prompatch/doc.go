@@ -14,7 +14,7 @@
 //	scrape_config.go    ScrapeConfigOf     the job of a scraped target      TestScrapeConfigOf
 //	scrape_hook.go      InstallScrapeHook  observe scrapes, recover panics  TestScrapeHook
 //	scrape_intercept.go Intercept          bound responses and caches       TestScrapeCacheSize
-//	scrape_loop.go      ScrapeLoops        scrape ahead of schedule         TestScrapeLoops
+//	scrape_loop.go      ScrapeLoops        find the loops to patch          TestScrapeLoops
 //	scrape_share.go     ReleaseScratch     smaller scrape caches            TestScrapeCachesShareMemory
 //	scrape_stale.go     SkipStaleMarkers   move a target without waiting    TestLostDiscovery
 //	scrape_offset.go    SetScrapeHostname  same scrape times on all nodes   TestSetScrapeHostname
@@ -28,5 +28,7 @@
 // tests can share a process. The other patches affect only the object or the call that they are
 // applied to.
 //
-// TestPatchesAreConfined fails if other product code starts to use the same techniques.
+// TestPatchesAreConfined fails if other product code starts to use the same techniques. Other
+// packages do copy Prometheus's behavior and formats, and match its error texts;
+// docs/how-to/upgrade-prometheus-dependency.md lists them.
 package prompatch
