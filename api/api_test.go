@@ -39,6 +39,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/testkit/fakeheap"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -103,17 +104,10 @@ func engineOptions(parse parser.Parser) promql.EngineOpts {
 	}
 }
 
-// emptyHeap is a memory.Heap with the given limit and nothing in it.
-type emptyHeap int64
-
-func (h emptyHeap) Limit() int64        { return int64(h) }
-func (emptyHeap) Live() (int64, uint64) { return 0, 1 }
-func (emptyHeap) Collect()              {}
-
 func newBudget(t *testing.T, f *fsm.FSM, registry prometheus.Registerer, limit int64) *admission.Budget {
 	b := admission.New(admission.Options{
 		MaxWait: 30 * time.Second, Series: f.SeriesCount, Logger: slog.New(slog.DiscardHandler), Registerer: registry,
-		Memory: memory.NewWithHeap(emptyHeap(limit)),
+		Memory: memory.NewWithHeap(fakeheap.Empty(limit)),
 	})
 	t.Cleanup(func() { require.NoError(t, b.Close()) })
 	return b

@@ -16,18 +16,12 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/internal/testkit/fakeheap"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
-// fixedHeap is an empty heap with the given limit.
-type fixedHeap int64
-
-func (h fixedHeap) Limit() int64        { return int64(h) }
-func (fixedHeap) Live() (int64, uint64) { return 0, 0 }
-func (fixedHeap) Collect()              {}
-
 // smallPolicy returns a policy that allows about 3.5 MB of samples.
-func smallPolicy() *memory.Policy { return memory.NewWithHeap(fixedHeap(40 << 20)) }
+func smallPolicy() *memory.Policy { return memory.NewWithHeap(fakeheap.Empty(40 << 20)) }
 
 func usedForSamples(p *memory.Policy) int64 {
 	return p.Used(memory.Samples) + p.Used(memory.OutOfOrder) + p.Used(memory.Histograms)

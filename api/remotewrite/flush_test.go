@@ -4,7 +4,6 @@
 package remotewrite
 
 import (
-	"context"
 	"errors"
 	"strconv"
 	"testing"
@@ -13,36 +12,21 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/api/internal/solo"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/testkit/fakeheap"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// directLog applies each entry immediately.
-type directLog struct {
-	f     *fsm.FSM
-	index uint64
-}
-
-func (l *directLog) Propose(_ context.Context, entry []byte) (fsm.Result, error) {
-	if err := l.f.Check(entry); err != nil {
-		return fsm.Result{}, err
-	}
-	l.index++
-	defer l.f.Publish(l.index, 1)
-	return l.f.Apply(l.index, 1, entry), nil
-}
-
-func (l *directLog) ReadIndex(context.Context) (uint64, error) { return l.index, nil }
-
 // A request that needs the memory of the samples fits when it is retried, even if nothing else is
 // written in the meantime.
 func TestLargeRequestStartsFlush(t *testing.T) {
-	policy := memory.NewWithHeap(fixedHeap(memory.LimitFor(20 << 20)))
+	policy := memory.NewWithHeap(fakeheap.Empty(memory.LimitFor(20 << 20)))
 	f, err := fsm.Open(fsm.Options{Dir: t.TempDir(), Memory: policy}, "")
 	require.NoError(t, err)
 	defer func() { require.NoError(t, f.Close()) }()
-	log := &directLog{f: f}
+	log := &solo.Node{FSM: f}
 	h := New(Config{FSM: f, Proposer: log})
 	write := func(from, to int64) {
 		b := f.NewBatch()

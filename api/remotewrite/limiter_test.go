@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/internal/testkit/fakeheap"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
@@ -30,16 +31,9 @@ func TestOneLargeRequestCanFinish(t *testing.T) {
 	require.True(t, r.tryReserve(&second, 600))
 }
 
-// fixedHeap is a memory.Heap with the given limit and nothing in it.
-type fixedHeap int64
-
-func (h fixedHeap) Limit() int64        { return int64(h) }
-func (fixedHeap) Live() (int64, uint64) { return 0, 1 }
-func (fixedHeap) Collect()              {}
-
 // A request is too large only if it would not fit even after the node's other work has finished.
 func TestLimitFollowsPolicy(t *testing.T) {
-	policy := memory.NewWithHeap(fixedHeap(200 << 20))
+	policy := memory.NewWithHeap(fakeheap.Empty(200 << 20))
 	h := &Handler{limiter: newMemoryLimiter(policy, math.MaxInt64)}
 	series, queries := policy.Allowance(memory.Series), int64(30<<20)
 	policy.Track(memory.Series, func() int64 { return series })

@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/internal/testkit/fakeheap"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -32,16 +33,9 @@ type fakeNode struct {
 	offenders []fsm.Offender // Reported by all other nodes.
 }
 
-// fixedHeap is an empty heap with the given limit.
-type fixedHeap int64
-
-func (h fixedHeap) Limit() int64        { return int64(h) }
-func (fixedHeap) Live() (int64, uint64) { return 0, 0 }
-func (fixedHeap) Collect()              {}
-
 func newFakeNode(t *testing.T, memoryLimit int64) *fakeNode {
 	f, err := fsm.Open(fsm.Options{
-		Dir: t.TempDir(), Storage: storage.Options{Manual: true}, Memory: memory.NewWithHeap(fixedHeap(memoryLimit)),
+		Dir: t.TempDir(), Storage: storage.Options{Manual: true}, Memory: memory.NewWithHeap(fakeheap.Empty(memoryLimit)),
 	}, "")
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, f.Close()) })

@@ -46,12 +46,15 @@ func (n *Node) Fail(err error) {
 	n.err = err
 }
 
-// Propose applies entry at the next index.
+// Propose checks entry as a leader does, and applies it at the next index.
 func (n *Node) Propose(_ context.Context, entry []byte) (fsm.Result, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.err != nil {
 		return fsm.Result{}, n.err
+	}
+	if err := n.FSM.Check(entry); err != nil {
+		return fsm.Result{}, err
 	}
 	n.index++
 	r := n.FSM.Apply(n.index, 1, entry)

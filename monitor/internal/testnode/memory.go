@@ -11,20 +11,15 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
+	"github.com/deucaliondb/deucalion/internal/testkit/fakeheap"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
 // MemoryPolicy returns a policy for an otherwise idle node whose consumers may use about the given
 // bytes together.
 func MemoryPolicy(usable int64) *memory.Policy {
-	return memory.NewWithHeap(emptyHeap{limit: memory.LimitFor(usable)})
+	return memory.NewWithHeap(fakeheap.Empty(memory.LimitFor(usable)))
 }
-
-type emptyHeap struct{ limit int64 }
-
-func (h emptyHeap) Limit() int64        { return h.limit }
-func (emptyHeap) Live() (int64, uint64) { return 0, 0 }
-func (emptyHeap) Collect()              {}
 
 // LiveHeap returns the live heap of the process, without the contents of any sync.Pool.
 func LiveHeap() int64 {
