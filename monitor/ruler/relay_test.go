@@ -88,7 +88,7 @@ func startRelay(ctx context.Context, t *testing.T, configs ...string) *relayHarn
 		sd, err := discovery.CreateAndRegisterSDMetrics(reg)
 		require.NoError(t, err)
 		r, err := New(Options{
-			Cluster: p, Peers: p, Transport: fakeAlertmanagers{h, p.id}, QueueCapacity: 100, MaxBatchSize: 1,
+			Cluster: p, Peers: p, Transport: fakeAlertmanagers{h, p.ID()}, QueueCapacity: 100, MaxBatchSize: 1,
 			State: emptyState{}, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: reg,
 		})
 		require.NoError(t, err)

@@ -7,6 +7,7 @@ import (
 	"bufio"
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -40,6 +41,7 @@ import (
 type failoverCluster struct {
 	*testnode.Solo
 	t            *testing.T
+	network      *testnode.Network
 	nodes        []*failoverNode
 	latency      atomic.Int64 // How long a target takes to respond, in nanoseconds.
 	requests     atomic.Int64
@@ -48,23 +50,13 @@ type failoverCluster struct {
 
 type failoverNode struct {
 	*singleNode
-	id      string
 	cluster *failoverCluster
 	crashed atomic.Bool // Whether the node's requests and commits are lost.
-	removed atomic.Bool // Whether the node is missing from the member list.
 }
 
-func (n *failoverNode) ID() string { return n.id }
-
-func (n *failoverNode) Members() (members []cluster.Member) {
-	for _, other := range n.cluster.nodes {
-		if !other.removed.Load() {
-			m := other.singleNode.Members()[0]
-			m.ID = other.id
-			members = append(members, m)
-		}
-	}
-	return members
+// AskPeer fails, so that only the member list moves targets.
+func (*failoverNode) AskPeer(context.Context, string, string, string, http.Header, io.Reader) (*http.Response, error) {
+	return nil, cluster.ErrStopped
 }
 
 func (n *failoverNode) Propose(ctx context.Context, entry []byte) (fsm.Result, error) {
@@ -98,14 +90,12 @@ func (n *failoverNode) dial(context.Context, string, string) (net.Conn, error) {
 }
 
 func startFailoverCluster(t *testing.T, latency time.Duration, yaml string) *failoverCluster {
-	c := &failoverCluster{Solo: testnode.NewSolo(t), t: t}
+	c := &failoverCluster{Solo: testnode.NewSolo(t), t: t, network: testnode.NewNetwork("n1", "n2", "n3")}
 	c.latency.Store(int64(latency))
 	_, err := c.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelSlots}))
 	require.NoError(t, err)
-	for _, id := range []string{"n1", "n2", "n3"} {
-		n := &failoverNode{id: id, cluster: c, singleNode: &singleNode{
-			Solo: c.Solo, registry: prometheus.NewRegistry(), attributes: map[string]func() any{},
-		}}
+	for _, peer := range c.network.Peers {
+		n := &failoverNode{cluster: c, singleNode: &singleNode{Solo: c.Solo, Peer: peer, registry: prometheus.NewRegistry()}}
 		sd, err := discovery.CreateAndRegisterSDMetrics(n.registry)
 		require.NoError(t, err)
 		n.Scraper, err = scraper.New(scraper.Options{
@@ -152,9 +142,12 @@ func (c *failoverCluster) configure(yaml string) {
 
 // crash crashes a node, and returns when the other nodes have detected that.
 func (c *failoverCluster) crash(node int, detection time.Duration) {
-	c.nodes[node].crashed.Store(true)
+	crashed := c.nodes[node]
+	crashed.crashed.Store(true)
 	time.Sleep(detection)
-	c.nodes[node].removed.Store(true)
+	for _, n := range c.nodes {
+		c.network.Cut(n.ID(), crashed.ID())
+	}
 }
 
 // stall makes all commits wait for d, as if there were no leader.

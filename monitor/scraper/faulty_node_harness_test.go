@@ -6,14 +6,12 @@ package scraper
 import (
 	"bufio"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync"
@@ -37,7 +35,6 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/agreed"
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
@@ -62,10 +59,10 @@ type fakeNodes struct {
 	t         *testing.T
 	targets   int
 	nodes     []*fakeNode
+	network   *testnode.Network
 	agreement *testnode.Agreement // Nothing is agreed unless a test calls agree.
 
 	mu       sync.Mutex // Protects the fields below, and the faults of the nodes.
-	cut      map[[2]string]bool
 	requests int
 	up       map[string][]upSample // By instance.
 }
@@ -80,10 +77,8 @@ type upSample struct {
 // fakeNode implements Cluster and the storage interfaces for one node.
 type fakeNode struct {
 	*Scraper
-	c          *fakeNodes
-	id         string
-	mux        http.ServeMux
-	attributes map[string]func() any
+	*testnode.Peer
+	c *fakeNodes
 
 	clockAhead atomic.Int64 // How far the clock is ahead of the trusted time, in nanoseconds.
 	ownMachine atomic.Bool  // Whether the node sees each node on its own machine.
@@ -91,7 +86,6 @@ type fakeNode struct {
 	response    response
 	commitErr   error
 	commitDelay time.Duration
-	oldVersion  bool
 	reloaded    bool // Whether a reload has changed the job.
 }
 
@@ -99,10 +93,10 @@ type fakeNode struct {
 // If that is negative, they have no jobs.
 func runFakeNodes(t *testing.T, mode ShardMode, targets int, test func(*fakeNodes)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &fakeNodes{t: t, targets: targets, cut: map[[2]string]bool{}, up: map[string][]upSample{}}
+		c := &fakeNodes{t: t, targets: targets, network: testnode.NewNetwork("n1", "n2", "n3"), up: map[string][]upSample{}}
 		c.agreement = testnode.NewAgreement("n1", "n2", "n3")
-		for _, id := range []string{"n1", "n2", "n3"} {
-			n := &fakeNode{c: c, id: id, attributes: map[string]func() any{}}
+		for _, peer := range c.network.Peers {
+			n := &fakeNode{Peer: peer, c: c}
 			registry := prometheus.NewRegistry()
 			sd, err := discovery.CreateAndRegisterSDMetrics(registry)
 			require.NoError(t, err)
@@ -244,52 +238,12 @@ func (n *fakeNode) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	return client, ctx.Err()
 }
 
-func (n *fakeNode) ID() string                                 { return n.id }
-func (n *fakeNode) Leader() (string, bool)                     { return "n1", true }
-func (n *fakeNode) Agreement() *agreed.Registry                { return n.c.agreement.Registry(n.id) }
-func (n *fakeNode) MembersChanged() <-chan struct{}            { return nil }
-func (n *fakeNode) HandlePeers(pattern string, h http.Handler) { n.mux.Handle(pattern, h) }
-func (n *fakeNode) Tell(name string, value func() any)         { n.attributes[name] = value }
+func (n *fakeNode) Agreement() *agreed.Registry { return n.c.agreement.Registry(n.ID()) }
 
 func (n *fakeNode) WhileLeading(fn func(context.Context)) {
-	if n.id == "n1" {
+	if n.ID() == "n1" {
 		go fn(n.ctx)
 	}
-}
-
-// Members reports a node behind a cut link through a third node, and omits it if there is none.
-func (n *fakeNode) Members() (members []cluster.Member) {
-	n.c.mu.Lock()
-	defer n.c.mu.Unlock()
-	for _, other := range n.c.nodes {
-		m := cluster.Member{ID: other.id, Told: map[string]json.RawMessage{}, Stale: n.c.cut[[2]string{n.id, other.id}]}
-		for _, relay := range n.c.nodes {
-			if m.Stale && !n.c.cut[[2]string{n.id, relay.id}] && !n.c.cut[[2]string{relay.id, other.id}] {
-				m.Relay = relay.id
-			}
-		}
-		if m.Stale && m.Relay == "" {
-			continue
-		}
-		for name, get := range other.attributes {
-			if b, _ := json.Marshal(get()); string(b) != "null" && (!other.oldVersion || name != stateAttribute.Name()) {
-				m.Told[name] = b
-			}
-		}
-		members = append(members, m)
-	}
-	return members
-}
-
-func (n *fakeNode) AskPeer(ctx context.Context, id, method, uri string, _ http.Header, body io.Reader) (*http.Response, error) {
-	var cut bool
-	if n.c.locked(func() { cut = n.c.cut[[2]string{n.id, id}] }); cut {
-		<-ctx.Done()
-		return nil, ctx.Err()
-	}
-	w := httptest.NewRecorder()
-	n.c.nodes[id[1]-'1'].mux.ServeHTTP(w, httptest.NewRequestWithContext(ctx, method, uri, body))
-	return w.Result(), nil
 }
 
 func (n *fakeNode) AppenderV2(context.Context) storage.AppenderV2 { return &upAppender{node: n} }
@@ -304,7 +258,7 @@ func (a *upAppender) Append(_ storage.SeriesRef, ls labels.Labels, _, t int64, v
 	_ *histogram.Histogram, _ *histogram.FloatHistogram, _ storage.AppendV2Options,
 ) (storage.SeriesRef, error) {
 	if ls.Get(model.MetricNameLabel) == "up" {
-		a.samples = append(a.samples, upSample{a.node.id, ls, time.UnixMilli(t), v})
+		a.samples = append(a.samples, upSample{a.node.ID(), ls, time.UnixMilli(t), v})
 	}
 	return storage.SeriesRef(ls.Hash()), nil
 }

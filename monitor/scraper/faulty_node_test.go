@@ -98,7 +98,7 @@ func TestSharedFailureMovesNothing(t *testing.T) {
 // An older version does not take over declined targets, so none may be left to it.
 func TestDeclinedTargetsAvoidOldNodes(t *testing.T) {
 	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
-		c.locked(func() { c.nodes[1].oldVersion = true })
+		c.nodes[1].Tell(stateAttribute.Name(), func() any { return nil })
 		time.Sleep(30 * time.Second)
 		share := testutil.ToFloat64(c.nodes[1].targets)
 		c.respond(unauthorized, c.nodes[0])
@@ -115,7 +115,7 @@ func TestFailedScrapePool(t *testing.T) {
 	dir := t.TempDir()
 	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
 		for _, n := range c.nodes {
-			n.configure(c.targets, fmt.Sprintf("tls_config: {ca_file: %q},", filepath.Join(dir, n.id)))
+			n.configure(c.targets, fmt.Sprintf("tls_config: {ca_file: %q},", filepath.Join(dir, n.ID())))
 		}
 		up, _ := c.observe(2 * time.Minute)
 		require.Empty(c.t, up, "Prometheus scrapes nothing either")
@@ -125,8 +125,8 @@ func TestFailedScrapePool(t *testing.T) {
 
 		var repaired []string
 		for _, n := range c.nodes {
-			require.NoError(c.t, os.WriteFile(filepath.Join(dir, n.id), ca, 0o600))
-			repaired = append(repaired, n.id)
+			require.NoError(c.t, os.WriteFile(filepath.Join(dir, n.ID()), ca, 0o600))
+			repaired = append(repaired, n.ID())
 			time.Sleep(10 * time.Second)
 			c.requireSteady(repaired...)
 		}
@@ -183,7 +183,8 @@ func TestStaggeredRemoval(t *testing.T) {
 func TestCutLink(t *testing.T) {
 	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
 		time.Sleep(30 * time.Second)
-		c.locked(func() { c.cut[[2]string{"n2", "n3"}], c.cut[[2]string{"n3", "n2"}] = true, true })
+		c.network.Cut("n2", "n3")
+		c.network.Cut("n3", "n2")
 		c.requireSteady("n1", "n2", "n3")
 		c.respond(unauthorized, c.nodes[2])
 		time.Sleep(30 * time.Second)
@@ -196,7 +197,8 @@ func TestCutLink(t *testing.T) {
 func TestStaleReportExpires(t *testing.T) {
 	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
 		time.Sleep(30 * time.Second)
-		c.locked(func() { c.cut[[2]string{"n1", "n3"}], c.cut[[2]string{"n2", "n3"}] = true, true })
+		c.network.Cut("n1", "n3")
+		c.network.Cut("n2", "n3")
 		require.NoError(c.t, c.nodes[2].Stop(context.Background()))
 		time.Sleep(5 * time.Second)
 		c.requireSteady("n1", "n2")
@@ -274,7 +276,7 @@ func TestSharedStallMovesNothing(t *testing.T) {
 		}
 		time.Sleep(30 * time.Second)
 		for _, n := range c.nodes {
-			require.Zero(c.t, testutil.ToFloat64(n.moves.WithLabelValues("in")), n.id)
+			require.Zero(c.t, testutil.ToFloat64(n.moves.WithLabelValues("in")), n.ID())
 		}
 	})
 }

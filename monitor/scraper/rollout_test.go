@@ -80,7 +80,8 @@ func TestNodeThatStartsWithAnotherFile(t *testing.T) {
 				c.requireSteady("n2", "n3")
 				require.NotEmpty(c.t, c.nodes[0].configHealth().Detail)
 
-				c.locked(func() { c.cut[[2]string{"n1", "n2"}], c.cut[[2]string{"n1", "n3"}] = true, true })
+				c.network.Cut("n1", "n2")
+				c.network.Cut("n1", "n3")
 				time.Sleep(15 * time.Second)
 				require.EqualValues(c.t, c.targets, testutil.ToFloat64(c.nodes[0].targets), "no live node has the agreed settings")
 			})

@@ -5,10 +5,7 @@ package scraper_test
 
 import (
 	"context"
-	"encoding/json"
-	"io"
 	"log/slog"
-	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -23,7 +20,6 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 	"github.com/deucaliondb/deucalion/monitor/scraper"
@@ -32,37 +28,15 @@ import (
 // singleNode is a Scraper on a fake single-node cluster without Raft.
 type singleNode struct {
 	*testnode.Solo
+	*testnode.Peer
 	*scraper.Scraper
-	registry   *prometheus.Registry
-	attributes map[string]func() any
-}
-
-func (a *singleNode) ID() string                          { return "n1" }
-func (a *singleNode) Leader() (string, bool)              { return "n1", true }
-func (a *singleNode) Ready() error                        { return nil }
-func (a *singleNode) MembersChanged() <-chan struct{}     { return nil }
-func (a *singleNode) Machines() (map[string]string, bool) { return nil, false }
-func (a *singleNode) HandlePeers(string, http.Handler)    {}
-func (a *singleNode) Tell(name string, value func() any)  { a.attributes[name] = value }
-
-func (a *singleNode) AskPeer(context.Context, string, string, string, http.Header, io.Reader) (*http.Response, error) {
-	return nil, cluster.ErrStopped
-}
-
-func (a *singleNode) Members() []cluster.Member {
-	m := cluster.Member{ID: a.ID(), Told: map[string]json.RawMessage{}}
-	for name, value := range a.attributes {
-		if v := value(); v != nil {
-			m.Told[name], _ = json.Marshal(v)
-		}
-	}
-	return []cluster.Member{m}
+	registry *prometheus.Registry
 }
 
 // startSingleNode starts a guarded Scraper with the given configuration.
 func startSingleNode(t *testing.T, yaml string, modify ...func(*scraper.Options)) *singleNode {
 	t.Helper()
-	a := &singleNode{Solo: testnode.NewSolo(t), registry: prometheus.NewRegistry(), attributes: map[string]func() any{}}
+	a := &singleNode{Solo: testnode.NewSolo(t), Peer: testnode.NewNetwork("n1").Peers[0], registry: prometheus.NewRegistry()}
 	sd, err := discovery.CreateAndRegisterSDMetrics(a.registry)
 	require.NoError(t, err)
 	o := scraper.Options{

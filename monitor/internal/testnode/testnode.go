@@ -1,8 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package testnode provides nodes for the tests of the monitor packages: either a real three-node
-// cluster with disks and sockets, or a single state machine with an in-memory log.
+// Package testnode provides nodes for the tests of the monitor packages: a real three-node cluster
+// with disks and sockets, a single state machine with an in-memory log, and fake nodes that are
+// connected in memory.
 package testnode
 
 import (
