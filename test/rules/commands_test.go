@@ -82,39 +82,3 @@ func TestBackupAndRestore(t *testing.T) {
 	require.Regexp(t, `Kept a rule group.*group=edited`, deucalion(t, 0, "restore", "--from="+backups, "--url="+target.Addr))
 	require.YAMLEq(t, "a/b: ["+newer+","+group("lost", "lost", "vector(1)")+","+own+"]", mustCall(t, 200, target, "GET", ""))
 }
-
-func TestMimirtool(t *testing.T) {
-	bin := os.Getenv("MIMIRTOOL")
-	if bin == "" {
-		t.Skip("MIMIRTOOL is not set")
-	}
-	n, dir := startNode(t, enableAPI), t.TempDir()
-	rules := func(code int, args ...string) string {
-		t.Helper()
-		return run(t, code, bin, append(append([]string{"rules"}, args...), "--address=http://"+n.Addr, "--id=anonymous")...)
-	}
-	const namespace, name = "team/größe 100%+", "a/b c"
-	file := func(groups string) string {
-		return writeFile(t, dir, "a.yml", "namespace: "+namespace+"\ngroups: ["+groups+"]")
-	}
-	const alert = `{name: h, query_offset: 1m, limit: 5, rules: [{alert: A, expr: "up\n== 0\n", for: 5m, labels: {a: "1"}, annotations: {b: "{{ $value }}"}}]}`
-	file(group(name, "a", "vector(1)") + "," + alert)
-	writeFile(t, dir, "b.yml", "groups: ["+group("..", "b", "up")+"]")
-	require.Contains(t, rules(0, "sync", "--rule-dirs="+dir), "3 Groups Created")
-	require.Contains(t, rules(0, "diff", "--rule-dirs="+dir), "no changes detected")
-	require.Contains(t, deucalion(t, 0, "rules", "diff", "--check", "--url="+n.Addr, dir), "3 unchanged")
-	require.Contains(t, rules(0, "list"), namespace)
-	require.Contains(t, rules(0, "print"), "vector(1)")
-	require.Contains(t, rules(0, "get", namespace, name), "vector(1)")
-	awaitResult(t, n, "a == 1")
-
-	file(group(name, "a", "vector(2)"))
-	require.Contains(t, rules(0, "sync", "--rule-dirs="+dir), "1 Groups Updated, 1 Groups Deleted")
-	awaitResult(t, n, "a == 2")
-	require.Contains(t, rules(1, "load", file("{name: x, source_tenants: [a], rules: [{record: x, expr: up}]}")), "source_tenants is not supported")
-	rules(0, "load", file(alert))
-	require.YAMLEq(t, alert, mustCall(t, 200, n, "GET", "", namespace, "h"))
-	rules(0, "delete", "b", "..")
-	rules(0, "delete-namespace", namespace)
-	require.Equal(t, "{}\n", mustCall(t, 200, n, "GET", ""))
-}

@@ -4,5 +4,4 @@
 // Package rules tests the rules API and its commands on real processes.
 //
 // TestMimirClient builds mimirtool's client package, which takes minutes with an empty build cache.
-// TestMimirtool runs only if the environment variable MIMIRTOOL holds the path of that program.
 package rules
