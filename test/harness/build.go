@@ -35,7 +35,7 @@ func run(m *testing.M, tags []string) int {
 		return 1
 	}
 	defer os.RemoveAll(private)
-	variant := "deucalion-" + strings.Join(tags, ",") + os.Getenv("DEUCALION_BUILD_TAGS")
+	variant := "deucalion-" + strings.Join(tags, ",")
 	if os.Getenv("DEUCALION_RACE") == "1" {
 		variant += "-race"
 	}

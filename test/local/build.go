@@ -16,8 +16,8 @@ import (
 // Build compiles cmd/deucalion into dir and returns the path of the binary. overlay is a file for
 // "go build -overlay", or empty for none.
 //
-// The comma-separated tags in DEUCALION_BUILD_TAGS are added to tags, and DEUCALION_RACE=1 enables
-// the race detector. If DEUCALION_BIN is set, Build returns that binary and compiles nothing.
+// DEUCALION_RACE=1 enables the race detector. If DEUCALION_BIN is set, Build returns that binary
+// and compiles nothing.
 func Build(ctx context.Context, dir, overlay string, tags ...string) (string, error) {
 	if bin := os.Getenv("DEUCALION_BIN"); bin != "" {
 		return filepath.Abs(bin)
@@ -33,9 +33,6 @@ func Build(ctx context.Context, dir, overlay string, tags ...string) (string, er
 	}
 	if os.Getenv("DEUCALION_RACE") == "1" {
 		args = append(args, "-race")
-	}
-	if more := os.Getenv("DEUCALION_BUILD_TAGS"); more != "" {
-		tags = append(slices.Clone(tags), strings.Split(more, ",")...)
 	}
 	// Cloud service discovery is about 90% of the code to compile and link, and no test suite uses
 	// it.

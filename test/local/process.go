@@ -18,15 +18,8 @@ import (
 	"time"
 )
 
-// Errors returned by this package.
-var (
-	// ErrRunning is returned when starting a server that is already running.
-	ErrRunning = errors.New("already running")
-	// ErrExited is returned when a process exits while the caller waits for it to become ready.
-	ErrExited = errors.New("process exited")
-	// ErrSlowStop is returned by Stop when the process had to be killed after SIGTERM.
-	ErrSlowStop = errors.New("did not stop in time, killed")
-)
+// ErrExited is returned when a process exits while the caller waits for it to become ready.
+var ErrExited = errors.New("process exited")
 
 // Process is a running or exited child process. Safe for concurrent use.
 type Process struct {
@@ -93,7 +86,7 @@ func (p *Process) Kill() error {
 }
 
 // Stop sends SIGTERM and waits for the process to exit. It returns an error for a non-zero exit
-// code. After the timeout, it kills the process and returns an error that wraps ErrSlowStop.
+// code. After the timeout, it kills the process and returns an error.
 func (p *Process) Stop(timeout time.Duration) error {
 	if err := p.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return err
@@ -104,7 +97,7 @@ func (p *Process) Stop(timeout time.Duration) error {
 	case <-p.done:
 		return p.err
 	case <-timer.C:
-		return errors.Join(fmt.Errorf("%w: pid %d after %s", ErrSlowStop, p.PID(), timeout), p.Kill())
+		return errors.Join(fmt.Errorf("pid %d did not stop within %s, killed", p.PID(), timeout), p.Kill())
 	}
 }
 

@@ -53,13 +53,13 @@ func (s *Server) Wrap(command ...string) {
 }
 
 // Start starts the server without waiting for it to become ready. The NAME=value pairs in env apply
-// to this run only. If the server is already running, the error wraps ErrRunning.
+// to this run only. It fails if the server is already running.
 func (s *Server) Start(env ...string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.proc != nil {
 		if exited, _ := s.proc.Exited(); !exited {
-			return fmt.Errorf("%s: %w", s.Name, ErrRunning)
+			return fmt.Errorf("%s: already running", s.Name)
 		}
 	}
 	proc, err := StartProcess(s.bin, s.args, s.Log, env...)
