@@ -62,8 +62,8 @@ func TestMissing(t *testing.T) {
 	require.ErrorIs(t, err, os.ErrNotExist, "a repeated backfill wrote a block")
 }
 
-// A make-up scrape is up to half an interval late, and fills the same slot as a scheduled scrape.
-func TestMissingWithMakeUpScrapes(t *testing.T) {
+// A scrape that is up to half an interval late fills the same slot as a punctual one.
+func TestMissingWithLateScrapes(t *testing.T) {
 	const begin = int64(1_700_000_000_000)
 	local, state := openTestStore(t), openTestStore(t)
 	write(t, local, "single", begin+60_000)

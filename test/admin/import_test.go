@@ -57,7 +57,7 @@ func TestImport(t *testing.T) {
 	harness.Await(t, 90*time.Second, "the import", func(ctx context.Context) error {
 		b, err := exec.CommandContext(ctx, os.Getenv("DEUCALION_BIN"), "import", "--url=http://"+importer.Addr, dir).CombinedOutput()
 		if out = string(b); err != nil {
-			return fmt.Errorf("%w: %s", err, out) // Gossip may still consider the killed node alive.
+			return fmt.Errorf("%w: %s", err, out) // The others may still consider the killed node alive.
 		}
 		return nil
 	})

@@ -27,7 +27,7 @@ const (
 	interval = 4 * time.Second
 	// waitTimeout limits each wait for an expected event.
 	waitTimeout = 2 * time.Minute
-	// detection is an upper bound on the time that gossip needs to detect a dead node.
+	// detection is an upper bound on the time that the other nodes need to detect a dead node.
 	detection = 20 * time.Second
 	// takeoverDelay is an upper bound on the time that a node needs to start scraping the targets
 	// that it took over, including the latency of the request.
