@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
 
 func (n *fakeNode) Machines() (map[string]string, bool) {
@@ -73,7 +74,7 @@ func TestNodeWithWrongClockScrapesItsLocalTargets(t *testing.T) {
 
 // A timestamp of the target may be correct already, or may come from the wrong clock.
 func TestWrongClockDropsTimestampsOfTheTarget(t *testing.T) {
-	stored := &upAppender{node: &fakeNode{}}
+	stored := &upAppender{node: &fakeNode{Peer: testnode.NewNetwork("n1").Peers[0]}}
 	app := shiftingAppender{AppenderV2: stored, start: 130_000, by: -30_000}
 	add := func(at int64) error {
 		_, err := app.Append(0, labels.FromStrings("__name__", "up"), 0, at, 1, nil, nil, storage.AppendV2Options{})
