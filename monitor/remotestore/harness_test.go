@@ -210,13 +210,17 @@ type solo struct {
 	resign   func()
 }
 
-func newSolo(t *testing.T, c *config.Config) *solo {
+func newSolo(t *testing.T, c *config.Config, options ...func(*ShipperOptions)) *solo {
 	t.Helper()
 	s := &solo{t: t, log: testnode.NewSolo(t), registry: prometheus.NewRegistry(), resign: func() {}}
-	var err error
-	s.Shipper, err = NewShipper(ShipperOptions{
+	o := ShipperOptions{
 		Log: s.log, FSM: s.log.FSM, Dir: t.TempDir(), FlushDeadline: 6 * time.Second, Logger: testnode.Logger(t), Registerer: s.registry,
-	})
+	}
+	for _, apply := range options {
+		apply(&o)
+	}
+	var err error
+	s.Shipper, err = NewShipper(o)
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		require.NoError(t, s.Stop(context.Background()))

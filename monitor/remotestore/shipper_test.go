@@ -212,11 +212,8 @@ func TestRemoteWriteReload(t *testing.T) {
 func TestRemovedEndpointIsDrained(t *testing.T) {
 	to := newSink(t)
 	to.setStatus(http.StatusServiceUnavailable)
-	s := newSolo(t, to.conf(t))
+	s := newSolo(t, to.conf(t), func(o *ShipperOptions) { o.FlushDeadline = testnode.Timeout })
 	s.awaitPositions(1)
-	s.resign()
-	s.opts.FlushDeadline = testnode.Timeout
-	s.lead()
 	want := []string{s.add("m", 1000, 1)}
 	require.Eventually(t, func() bool { return to.attempts() > 0 }, testnode.Timeout, 5*time.Millisecond)
 	want = append(want, s.add("m", 2000, 2)) // Stays in the log, because the feed waits for its queue.

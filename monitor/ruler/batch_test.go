@@ -128,7 +128,7 @@ func TestFailedCommitIsReportedOnItsRules(t *testing.T) {
 		require.Equal(t, want, s.group("g").Rules()[i].Health(), "rule %d", i)
 	}
 	require.EqualValues(t, 2, testnode.Sum(t, s.leader.metrics, "prometheus_rule_evaluation_failures_total"))
-	s.failCommit = nil
+	s.failCommits(nil)
 	s.evaluate("g", 2)
 	require.True(t, s.isStale("gone", 2), "the lost marker is written again")
 }
@@ -164,10 +164,10 @@ func TestAlertDoesNotWaitForLaterRules(t *testing.T) {
 		s.failOver()
 		defer func(own *termNotifier) { s.leader.notifier = own }(s.leader.notifier)
 		s.leader.notifier = am.notifier
-		s.failCommit = func(int64) bool {
+		s.failCommits(func(int64) bool {
 			time.Sleep(time.Second)
 			return false
-		}
+		})
 		var evaluation sync.WaitGroup
 		defer evaluation.Wait()
 		evaluation.Go(func() { s.evaluate("g", 1) })

@@ -44,14 +44,17 @@ type failoverHarness struct {
 	config     *loadedConfig
 	leader     *term
 	commits    atomic.Int64
-	failCommit func(commit int64) bool // Decides whether the n-th commit fails. May be nil.
+	commitHook atomic.Pointer[func(commit int64) bool] // Running groups read it.
 }
+
+// failCommits sets the function that decides whether the n-th commit fails. It may be nil.
+func (s *failoverHarness) failCommits(fails func(commit int64) bool) { s.commitHook.Store(&fails) }
 
 func (*failoverHarness) WhileLeading(func(ctx context.Context)) {}
 
 func (*failoverHarness) ConfirmLeader(context.Context) error { return nil }
 
-// failingAppendable fails the commits that failoverHarness.failCommit selects.
+// failingAppendable fails the commits that failoverHarness.failCommits selects.
 type failingAppendable struct {
 	*appender.Appendable
 	harness *failoverHarness
@@ -67,7 +70,7 @@ type failingAppender struct {
 }
 
 func (a failingAppender) Commit() error {
-	if n := a.harness.commits.Add(1); a.harness.failCommit != nil && a.harness.failCommit(n) {
+	if n, fails := a.harness.commits.Add(1), *a.harness.commitHook.Load(); fails != nil && fails(n) {
 		return errors.Join(errors.New("injected commit failure"), a.Rollback())
 	}
 	return a.AppenderV2.Commit()
@@ -118,7 +121,7 @@ func (s *failoverHarness) load(content string) error {
 }
 
 func (s *failoverHarness) startLeader() {
-	s.failCommit = nil
+	s.failCommits(nil)
 	var err error
 	s.leader, err = s.ruler.newTerm(s.t.Context(), s.config)
 	require.NoError(s.t, err)
@@ -134,7 +137,7 @@ func (s *failoverHarness) failOver() {
 // crashAfter simulates a crash of the leader by failing every commit after the next n.
 func (s *failoverHarness) crashAfter(n int64) {
 	s.commits.Store(0)
-	s.failCommit = func(commit int64) bool { return commit > n }
+	s.failCommits(func(commit int64) bool { return commit > n })
 }
 
 func (s *failoverHarness) group(name string) *rules.Group {

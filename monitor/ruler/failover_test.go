@@ -149,10 +149,10 @@ func testFailoverWithFailingRules(t *testing.T) {
 	s.write("gate", 1, 2)
 	s.write(`whole{of="other"}`, 1, 1)
 	s.commits.Store(0)
-	s.failCommit = func(commit int64) bool { return commit == 3 } // The second rule named Twin.
+	s.failCommits(func(commit int64) bool { return commit == 3 }) // The second rule named Twin.
 	s.evaluate("g", 1)
 	require.Len(t, s.fsm.Owned(ownerName(groupKey(s.group("g"))), s.slot("g", 1).UnixMilli()), 1+2, "want the series half and the two series of the second rule named Twin")
-	s.failCommit = nil
+	s.failCommits(nil)
 	s.evaluate("g", 2)
 	require.True(t, s.isStale("half", 2))
 	require.Len(t, s.live(`ALERTS{alertname="Twin"}`, 2), 2)

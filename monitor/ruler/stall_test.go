@@ -48,12 +48,12 @@ func TestSlowConfirmationDropsNoEvaluation(t *testing.T) {
 func TestStalledCommitDropsNoEvaluation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newFailoverHarness(t, tickGroup)
-		s.failCommit = func(commit int64) bool {
+		s.failCommits(func(commit int64) bool {
 			if commit == 11 {
 				time.Sleep(9 * time.Second)
 			}
 			return false
-		}
+		})
 		time.Sleep(33 * time.Second)
 		s.requireAllTicks(time.Now())
 	})
@@ -66,10 +66,10 @@ func TestCatchUpYieldsToCurrentSlot(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		s.leader.stop()
 		time.Sleep(40 * time.Second)
-		s.failCommit = func(int64) bool {
+		s.failCommits(func(int64) bool {
 			time.Sleep(300 * time.Millisecond)
 			return false
-		}
+		})
 		var err error
 		s.leader, err = s.ruler.newTerm(t.Context(), s.config)
 		require.NoError(t, err)
