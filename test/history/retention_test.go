@@ -124,8 +124,8 @@ func oldBlock(t *testing.T, from, to time.Time) (dir string, samples []client.Sa
 	return dir, samples
 }
 
-// awaitBlocks waits until the bucket has exactly the wanted samples, in at most the given number of
-// blocks.
+// awaitBlocks waits until the bucket has exactly the wanted samples, and the cluster has at most the
+// given number of blocks in it.
 func (p bucketFixture) awaitBlocks(t *testing.T, want client.Data, blocks int) {
 	t.Helper()
 	b, err := bucket.OpenPath(p.config)
@@ -133,8 +133,13 @@ func (p bucketFixture) awaitBlocks(t *testing.T, want client.Data, blocks int) {
 	harness.Await(t, 2*time.Minute, "the bucket to hold the expected samples", func(ctx context.Context) error {
 		all, err := bucket.List(ctx, b, slog.New(slog.DiscardHandler))
 		all = slices.DeleteFunc(all, func(m *bucket.Meta) bool { return m.Thanos.Downsample.Resolution != 0 })
-		if err != nil || len(all) > blocks {
-			return errors.Join(err, fmt.Errorf("the bucket has %d blocks", len(all)))
+		if err != nil {
+			return err
+		}
+		// The cluster keeps the blocks that Thanos Compact has merged, so the output is in addition.
+		own := slices.DeleteFunc(slices.Clone(all), func(m *bucket.Meta) bool { return m.Thanos.Source == "compactor" })
+		if len(own) > blocks {
+			return fmt.Errorf("the bucket has %d blocks", len(own))
 		}
 		have, dir := client.Data{}, t.TempDir()
 		for _, m := range bucket.WithoutCompacted(all) {

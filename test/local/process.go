@@ -112,10 +112,12 @@ func (p *Process) Exited() (bool, error) {
 }
 
 // Poll calls f every 20 ms until f returns nil or an error that wraps ErrExited, or until ctx is
-// done. The returned error includes f's last error.
+// done. The returned error includes f's last errors.
 func Poll(ctx context.Context, f func(context.Context) error) error {
 	ticker := time.NewTicker(20 * time.Millisecond)
 	defer ticker.Stop()
+	// The last call may fail only because ctx is done, which would hide the cause.
+	var previous error
 	for {
 		err := f(ctx)
 		if err == nil {
@@ -124,6 +126,10 @@ func Poll(ctx context.Context, f func(context.Context) error) error {
 		if errors.Is(err, ErrExited) {
 			return err
 		}
+		if ctx.Err() != nil {
+			return errors.Join(ctx.Err(), previous, err)
+		}
+		previous = err
 		select {
 		case <-ctx.Done():
 			return errors.Join(ctx.Err(), err)
