@@ -120,7 +120,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}.'
-      description: 'The offset is relative to the clocks of the other nodes. The node is not ready, gives up leadership if another node can lead, stops scraping, and returns status 503 for samples whose validity depends on which clock is right. Correct the clock and make sure that NTP is running. The node resumes automatically.'
+      description: 'The offset is relative to the clocks of the other nodes. The node is not ready, gives up leadership if another node can lead, leaves all but its localhost targets to the other nodes, and returns status 503 for samples whose validity depends on which clock is right. Correct the clock and make sure that NTP is running. The node resumes automatically.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionclockoff
   - alert: DeucalionNodeIDConflict
     expr: increase(deucalion_gossip_node_id_conflicts_total[15m]) > 0
@@ -265,7 +265,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The 99th percentile of the Raft log write latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}.'
-      description: 'The disk is slow to fsync, for example because of another process, a failing device or exhausted burst credits. If this affects the leader or a majority of the nodes, it delays every write. The node exits if a write takes more than five seconds.'
+      description: 'The disk is slow to fsync, for example because of another process, a failing device or exhausted burst credits. If this affects the leader or a majority of the nodes, it delays every write.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionlogwriteslow
   - alert: DeucalionSamplesRefused
     expr: sum by (job) (rate(deucalion_remote_write_refused_samples_total[10m])) / (sum by (job) (rate(deucalion_remote_write_refused_samples_total[10m])) + sum by (job) (rate(deucalion_remote_write_samples_total[10m]))) > 0.01
