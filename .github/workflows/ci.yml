@@ -1,5 +1,5 @@
 # Every change must pass .ci/run before it is merged. The script installs its own dependencies.
-# The most expensive checks run only in nightly.yml; CONTRIBUTING.md lists them.
+# nightly.yml has the most expensive checks.
 name: ci
 on:
   push: {branches: [main]}

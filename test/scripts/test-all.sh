@@ -3,7 +3,7 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # Runs the checks that every change must pass on a Debian machine with Go, installs their
-# dependencies, and prints a summary. FULL=1 adds the checks that otherwise run only nightly; see
+# dependencies, and prints a summary. FULL=1 adds the most expensive checks; see
 # CONTRIBUTING.md. It stops at the first failure unless DEUCALION_KEEP_GOING is set.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
