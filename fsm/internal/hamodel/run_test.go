@@ -25,19 +25,27 @@ type run struct {
 	t         *testing.T
 	leader    *node
 	partners  partners
-	until     int64     // The replicas outlive the scenario, so that no checked sample is in flight.
 	requests  []request // In order of arrival.
 	delivered int       // Number of requests that were applied.
 	refused   []fsm.RejectedSample
 	restarts  []int // The follower restarts before the requests with these numbers.
 }
 
-func newRun(t *testing.T, s *scenario, level uint32) *run {
-	r := &run{scenario: s, t: t, partners: partners{}, leader: openCluster(t, level, s.window), until: s.end + 6*s.unit + minute}
+// until returns the time at which the replicas stop. They outlive the scenario, so that no checked
+// sample is in flight.
+func (s *scenario) until() int64 { return s.end + 6*s.unit + minute }
+
+// allRequests returns the requests of all replicas, in order of arrival.
+func (s *scenario) allRequests() (all []request) {
 	for i := range s.queues {
-		r.requests = append(r.requests, newReplica(s, i).requests(r.until)...)
+		all = append(all, newReplica(s, i).requests(s.until())...)
 	}
-	slices.SortStableFunc(r.requests, func(a, b request) int { return cmp.Compare(a.at, b.at) })
+	slices.SortStableFunc(all, func(a, b request) int { return cmp.Compare(a.at, b.at) })
+	return all
+}
+
+func newRun(t *testing.T, s *scenario, level uint32) *run {
+	r := &run{scenario: s, t: t, partners: partners{}, leader: openCluster(t, level, s.window), requests: s.allRequests()}
 	// The state is most complex during a fault.
 	random := s.random(2)
 	for range 2 {
@@ -119,7 +127,7 @@ func (r *run) delay(now int64) (d int64) {
 
 // compareQueries runs the scenario and returns the queries with wrong results.
 func (r *run) compareQueries() []failure {
-	o, checks, random := newOracle(r.t, r.scenario, r.until), r.checks(), r.random(3)
+	o, checks, random := newOracle(r.t, r.scenario, r.until()), r.checks(), r.random(3)
 	o.partners = r.partners
 	for now := r.warmUp(); now < r.end; now += between(random, 1, 2*r.unit) {
 		r.deliverUntil(now)
