@@ -22,10 +22,10 @@ type dedupResult struct {
 	deduplicated []uint32 // Positions of the samples that were dropped or held, in ascending order.
 	// released counts the samples that were held earlier and have now been stored. extras lists them
 	// if a LogReader needs them.
-	released int
-	extras   []refusals.ExtraSample
-	deferred int // Number of held samples that are from the elected replica, and so are no copies.
-	junior   int // Number of samples whose series a replica with a lower number also sends.
+	released  int
+	extras    []refusals.ExtraSample
+	deferred  int // Number of held samples that are from the elected replica, and so are no copies.
+	secondary int // Number of samples whose series a replica with a lower number also sends.
 }
 
 // Replicas returns the known HA replicas. It omits those that have sent only exemplars so far.
@@ -52,7 +52,7 @@ func (a *appendOp) recordExtra(id uint64, x storage.Sample) {
 func (a *appendOp) recordStandby(replica string) {
 	n := len(a.dedup.deduplicated)
 	if a.families {
-		n = a.dedup.junior
+		n = a.dedup.secondary
 	}
 	a.f.table.Load().Senders.SetStandby(replica, 2*n > int(a.pos))
 }

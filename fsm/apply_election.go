@@ -45,8 +45,8 @@ func (a *appendOp) elect(u pendingSample, s *table.Series) error {
 }
 
 func (a *appendOp) observe(m *election.Member, x storage.Sample) (election.Verdict, []election.Release) {
-	if m.HasSenior(a.sender.Replica) {
-		a.dedup.junior++
+	if m.HasLowerReplica(a.sender.Replica) {
+		a.dedup.secondary++
 	}
 	return a.f.table.Load().Elections.Observe(m, x, a.sender.Replica, a.f.maxT.Load(), a.sentTo)
 }
@@ -93,8 +93,8 @@ func (a *appendOp) tryElectedFloat(p *table.Page, id uint64, x *record.RefSample
 // carryOutStep is carryOut for the fast path, which has processed a sample at t.
 func (a *appendOp) carryOutStep(own *election.Slot, step election.Step, t int64) error {
 	by := a.sender.Replica
-	if own.HasSenior(by) {
-		a.dedup.junior++
+	if own.HasLowerReplica(by) {
+		a.dedup.secondary++
 	}
 	if step != election.Completed {
 		if step == election.HeldDeferred {
@@ -246,9 +246,9 @@ func (a *appendOp) storeLate(u pendingSample, s *table.Series, verdict election.
 		return false, nil // It is held, and stored if no other replica has the series.
 	}
 	m := s.Member()
-	overtaken := verdict == election.Backfill || m.IsOvertaken(u.x.T)
+	needsNoWindow := verdict == election.Backfill || m.MayFillWithoutWindow(u.x.T)
 	if verdict == election.FillGap {
-		fills, err := a.fillsGap(s, u.x, overtaken || a.f.Settings().OutOfOrderWindow > 0)
+		fills, err := a.fillsGap(s, u.x, needsNoWindow || a.f.Settings().OutOfOrderWindow > 0)
 		if !fills || err != nil {
 			return false, err
 		}
@@ -258,13 +258,13 @@ func (a *appendOp) storeLate(u pendingSample, s *table.Series, verdict election.
 		// The series may have been taken from a standby while this queue was stuck.
 		every := m.Interval()
 		before, after, err := a.f.store.Around(s.Labels, u.x.T, every)
-		if err != nil || before != storage.NoTime && after != math.MaxInt64 && after-before <= every+every/10 &&
-			(m.IsInTermOf(a.sender.Replica, before) || m.IsInTermOf(a.sender.Replica, after)) {
+		covered := before != storage.NoTime && after != math.MaxInt64 && after-before <= every+every/10
+		if err != nil || covered && (m.WasElectedAt(a.sender.Replica, before) || m.WasElectedAt(a.sender.Replica, after)) {
 			return false, err
 		}
 	}
 	switch {
-	case effect, reason == OutOfOrder && overtaken:
+	case effect, reason == OutOfOrder && needsNoWindow:
 		// The sample is also held, and the memtable may modify a histogram that it is given.
 		a.storeSample(s, lastT, election.Clone(u.x), a.sender.Replica)
 		if !u.x.IsStale() {
@@ -299,13 +299,13 @@ func (a *appendOp) fillsGap(s *table.Series, x storage.Sample, storable bool) (b
 	case !pairs.FillsGap(x.T, every, before, after):
 		return false, nil
 	}
-	for rival := range s.Member().Rivals() {
-		if ended, err := a.meetsMarker(rival, x); err != nil {
+	for other := range s.Member().Conflicting() {
+		if ended, err := a.meetsMarker(other, x); err != nil {
 			return false, err
 		} else if ended {
 			continue
 		}
-		if before, after, err := a.f.store.Around(rival.Labels, x.T, every/2); err != nil || before != storage.NoTime || after != math.MaxInt64 {
+		if before, after, err := a.f.store.Around(other.Labels, x.T, every/2); err != nil || before != storage.NoTime || after != math.MaxInt64 {
 			return false, err
 		}
 	}

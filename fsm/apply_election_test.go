@@ -158,11 +158,11 @@ func TestElection(t *testing.T) {
 			steady(0, 30, histogram, histogram) + "a240:low,inf" + steady(45, 225, "", "low") + steady(45, 225, "", "inf"),
 			map[string]string{"low": standbyBacklog, "inf": standbyBacklog},
 		},
-		"the end of the target replaces a torn scrape": {
+		"the end of the target replaces a partial scrape": {
 			"a0:low,inf b0.5:low,inf a2:low,inf b2.5:low,inf a4:low b4.5:low,inf=s b12.5:low,inf a14:low,inf b14.5:low,inf a16:low,inf",
 			map[string]string{"low": "0 2 4.5=s 12.5 14.5", "inf": "0 2 4.5=s 12.5 14.5"},
 		},
-		"an intact standby is preferred to a torn one": {
+		"a whole scrape of a standby is preferred to a partial one": {
 			"a0:low,inf b8:low,inf c9:low,inf a15:low,inf b23:low,inf c24:low,inf" +
 				" a30:low,inf b38:low c39:low,inf c54:low,inf b53:low,inf c69:low,inf",
 			map[string]string{"low": "0 15 30 39 54 69", "inf": "0 15 30 39 54 69"},
@@ -179,7 +179,7 @@ func TestElection(t *testing.T) {
 			steady(0, 15, histogram, "") + "a30:low a45:low" + steady(60, 105, "", histogram) + "a30:inf a45:inf",
 			map[string]string{"low": "0 15 30 45 68 83 98 113", "inf": "0 15 30 45 68 83 98 113"},
 		},
-		"a late queue does not double an adopted series": {
+		"a late queue does not double a series that came from a standby": {
 			steady(0, 165, "low", histogram) + steady(180, 210, "", histogram) + "a15:inf a30:inf",
 			map[string]string{"inf": "8 23 38 53 68 83 98 113 128 143 158 173 188 203 218"},
 		},

@@ -17,12 +17,12 @@ const LevelGracePeriod = 14
 // An older leader would not update it.
 const LevelAgreedConfig = 13
 
-// LevelScrapedSeries is the first level at which a ScrapeSlot may name its job, and the state records
-// the series of each target.
+// LevelScrapedSeries is the first level at which a ScrapeSlot may name its job, and the state
+// records the series of each target.
 const LevelScrapedSeries = 13
 
-// LevelLoneMarkers is the first level at which a stale marker is stored even if its series is not in
-// the series table.
+// LevelLoneMarkers is the first level at which a stale marker is stored even if its series is not
+// in the series table.
 const LevelLoneMarkers = 13
 
 // LevelRetentionRules is the first level at which samples can expire by selector.
@@ -33,9 +33,9 @@ const LevelRetentionRules = 12
 const LevelRuleGroups = 12
 
 // LevelStrictElections is the first level at which HA deduplication holds a minute of samples at
-// short intervals, distrusts the rule results of a restarted replica for longer, ends an alert
+// short intervals, holds back the rule results of a restarted replica for longer, ends an alert
 // state whose stale marker was lost, does not thin a lone sender that changes its name after it had
-// a partner, and leaves a gap if filling it would tear a histogram apart or reset a counter.
+// a partner, and leaves a gap if filling it would store part of a histogram or reset a counter.
 const LevelStrictElections = 12
 
 // LevelFamilies is the first level at which HA deduplication elects one replica per metric family

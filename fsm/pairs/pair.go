@@ -179,7 +179,7 @@ func (p *Pair) fromElected(x storage.Sample, down bool, by Replica, last int64) 
 	if p.Spare.By != 0 && 2*(x.T-last) < int64(p.Every) {
 		return deduplicated // Too close to the sample that was stored from the other replica.
 	}
-	return Verdict{Bridge: p.gapFiller(x, by, last)}
+	return Verdict{Bridge: p.standbyInGap(x, by, last)}
 }
 
 // fromStandby deduplicates an in-order sample from a replica that is not elected.
@@ -193,7 +193,7 @@ func (p *Pair) fromStandby(x storage.Sample, down bool, by Sender, last int64) V
 	gap := x.T - last
 	switch {
 	case 2*gap >= 3*every: // The elected replica is silent, so fail over.
-		v := Verdict{Bridge: p.gapFiller(x, by.Replica, last)}
+		v := Verdict{Bridge: p.standbyInGap(x, by.Replica, last)}
 		before := StandbySample{}
 		// Keep the timestamp of the old replica's last sample, to measure its interval when it
 		// returns.
@@ -257,9 +257,9 @@ func (p *Pair) interval(x storage.Sample, by Replica) int64 {
 	return every
 }
 
-// gapFiller returns the standby sample if it lies in the gap that storing x would otherwise leave,
-// and nil if not.
-func (p *Pair) gapFiller(x storage.Sample, by Replica, last int64) *StandbySample {
+// standbyInGap returns the standby sample if it lies in the gap that storing x would otherwise
+// leave, and nil if not.
+func (p *Pair) standbyInGap(x storage.Sample, by Replica, last int64) *StandbySample {
 	every := p.interval(x, by)
 	if p.Spare.By != 0 && every > 0 && 2*(x.T-last) >= 3*every && 2*(p.Spare.T-last) >= every && 2*(x.T-p.Spare.T) >= every {
 		return new(p.Spare)

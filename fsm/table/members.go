@@ -69,7 +69,7 @@ func (t *Table) Attach(s *Series, m *election.Member) {
 // Leave discards the HA deduplication state of s, if it has any.
 func (t *Table) Leave(s *Series) {
 	if m := s.Member(); m != nil {
-		t.Senders.MoveSeries(m.Holder(), 0)
+		t.Senders.MoveSeries(m.Source(), 0)
 		t.Elections.Remove(m)
 		s.page.members.all[slot(s.ID)] = nil
 	}
@@ -107,7 +107,7 @@ func (t *Table) ResetElections(batches [][]byte) error {
 	}
 	attach := func(m *election.Member) {
 		t.Attach(t.ByID(m.ID), m)
-		t.Senders.MoveSeries(0, m.Holder())
+		t.Senders.MoveSeries(0, m.Source())
 	}
 	for _, batch := range batches {
 		if err := t.Elections.Decode(batch, series, attach); err != nil {

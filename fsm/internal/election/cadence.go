@@ -19,19 +19,19 @@ type cadence struct {
 	lag uint32
 }
 
-// heard estimates the time at which the replica's newest sample arrived.
-func (c *cadence) heard() int64 { return c.newest + int64(c.lag) }
+// lastSeen estimates the time at which the replica's newest sample arrived.
+func (c *cadence) lastSeen() int64 { return c.newest + int64(c.lag) }
 
 // advance records the first sample of a new scrape at t. newest is the newest timestamp of the
 // family, and clock that of the whole state.
 func (c *cadence) advance(t, newest, clock int64, every uint32) {
 	// The other replicas show how late the sample is, but only up to their newest scrape. The clock
 	// is more exact, but would count the lag that all replicas have in common.
-	heard := newest + int64(every)
+	arrival := newest + int64(every)
 	if c.newest != storage.NoTime {
-		heard = max(heard, t+int64(c.lag))
+		arrival = max(arrival, t+int64(c.lag))
 	}
-	c.newest, c.lag = t, clamp32(max(t, newest, min(heard, clock))-t)
+	c.newest, c.lag = t, clamp32(max(t, newest, min(arrival, clock))-t)
 }
 
 // learnInterval returns the family's interval, given the distance between the replica's last two
@@ -50,21 +50,17 @@ func (c *cadence) isAligned(other *cadence, every uint32, before bool) (aligned,
 	if d := c.newest - other.newest; d == 0 || every > 0 && d%int64(every) == 0 {
 		return true, true
 	}
-	return before && (every == 0 || c.distance != every || other.distance != every), false
+	bothRegular := every > 0 && c.distance == every && other.distance == every
+	return before && !bothRegular, false
 }
 
-// patienceFor returns how long a replica may be silent before it is considered dead. At very short
-// intervals, that must be decided before the other replica's held samples overflow.
-func patienceFor(every int64) int64 { return min(every*3/2+queueDelay, longestHold(every, minHeld)) }
+// failoverTimeout returns how long a replica may be silent before it is considered dead. At very
+// short intervals, that must be decided before the other replica's held samples overflow.
+func failoverTimeout(every int64) int64 {
+	return min(every*3/2+queueDelay, longestHold(every, minHeld))
+}
 
 // longestHold returns for how long the samples of a replica can be held.
 func longestHold(every int64, capacity int) int64 { return max(every, 1000) * int64(capacity-1) }
-
-// CounterHorizon returns how far apart the samples of two replicas can be and still be compared to
-// keep a counter from going back.
-func CounterHorizon(every int64) int64 { return max(4*every, 60_000) + jitter }
-
-// isGap reports whether at least one scrape is missing between two timestamps.
-func isGap(from, to, every int64) bool { return to > from+every*3/2+jitter }
 
 func clamp32(ms int64) uint32 { return uint32(min(ms, math.MaxUint32)) }

@@ -2,22 +2,47 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package election implements HA deduplication from log format level 11 on. It builds one copy of
-// each series from the samples of several replicas that observe the same targets.
+// each series from the samples of several replicas that observe the same targets. Package pairs has
+// the rules of the levels 8 to 10, and docs/background/ha-election.md has a state diagram.
 //
-// The unit of deduplication is the scrape of a metric family: the samples that one replica has for
-// the series of a family (see package metricfamily) at one timestamp. Each family has an elected
-// replica, whose scrapes are stored. Samples that cannot be decided yet are held:
+// # The rules are frozen
 //
-//   - Those of a standby, until the elected replica has covered their time.
-//   - Those of an incomplete scrape. Senders spread the series of a family over queues with
-//     independent lag, so a crash would otherwise leave part of a histogram stored.
-//   - Those of a scrape that says that the target is lost, or that follows a gap, until the other
-//     replicas have confirmed it.
+// All decisions follow from the order of the log and the timestamps of the samples. Nodes of
+// different releases apply the same log, so they would diverge if a rule, a constant or the
+// snapshot encoding changed. Each fix would need a new log format level, and the old behavior would
+// have to stay. A newly found deviation from the ideal result is therefore documented as a limit in
+// docs/how-to/ha-deduplication.md, and not fixed. TestHARulesAreFrozen in package hamodel pins the
+// behavior, and TestHAKnownDeviations ties the deviations to their limits.
 //
-// Nothing is held for a sender that has no live partner. The election is sticky, because a replica
-// that has just returned has the worst data. The rules are in rules.go.
+// # Terms
 //
-// All decisions follow from the order of the log and the timestamps of the samples, so a change of
-// any rule or constant needs a new log format level. Package pairs has the rule of the levels 8 to
-// 10.
+//   - A family is a set of series that must come from the same replica, such as those of a
+//     histogram; see package metricfamily. Its series are its members. Each family has its own
+//     election. The job and instance labels are no safe key, because different pairs share them.
+//   - A scrape is the set of samples that one replica has for a family at one timestamp. The result
+//     of a rule evaluation counts as a scrape too.
+//   - The scrapes of the elected replica are stored. The other replicas are standbys. There is no
+//     failback, because a replica that has just returned has the worst data.
+//   - An epoch is the time range for which one replica is elected.
+//   - A replica is alive until it has been silent for the failover timeout. A sender without a live
+//     standby is alone, and nothing is held for it.
+//   - A sample is held while it cannot be decided yet, and released when it is to be stored.
+//   - A scrape is final once no further sample of it is expected. A final scrape is partial if one
+//     of its samples was lost. Both matter because senders spread the series of a family over
+//     queues with independent lag.
+//   - The quality of a scrape is down, degraded or healthy. A scrape is outranked if another
+//     replica has a better one for the same time.
+//
+// # The path of a sample
+//
+// Tracker.Observe records the arrival (replica.go) and holds the sample, or returns a verdict if
+// the sample is late (observe.go). The family then chooses the scrapes that it can store
+// (rules.go), based on their completeness (scrape.go), their quality (quality.go) and the gaps that
+// they leave (gap.go). It releases their samples (commit.go), unless a counter would go back
+// (counter.go).
+//
+// The rules also run for families that receive no samples (sweep.go), and on a copy of a family for
+// queries (preview.go). Nearly all samples take a fast path with the same effect (steady.go).
+//
+// Timestamps and durations are in milliseconds.
 package election

@@ -72,40 +72,40 @@ func bits(flags ...bool) (out uint32) {
 	return out
 }
 
-// putFamily encodes timestamps relative to f.to. The subtraction may overflow, which the addition
-// in the decoder undoes.
+// putFamily encodes timestamps relative to f.storedTo. The subtraction may overflow, which the
+// addition in the decoder undoes.
 func (e *encoder) putFamily(f *family) {
-	e.PutVarint64(f.to)
-	e.PutVarint64(f.cut - f.to)
-	e.PutVarint64(f.since - f.to)
-	e.putAll(uint32(f.elected), f.every, f.touched, uint32(f.idle), bits(f.down, f.aligned, f.guarded, f.keyed, f.suspect))
+	e.PutVarint64(f.storedTo)
+	e.PutVarint64(f.epochStart - f.storedTo)
+	e.PutVarint64(f.gaplessSince - f.storedTo)
+	e.putAll(uint32(f.elected), f.every, f.touched, uint32(f.idle), bits(f.down, f.aligned, f.justElected, f.joinable, f.unconfirmedDrop))
 	e.PutUvarint(len(f.replicas))
 	for _, r := range f.replicas {
-		e.PutVarint64(r.newest - f.to)
+		e.PutVarint64(r.newest - f.storedTo)
 		e.putAll(uint32(r.id), r.distance, r.lag, uint32(r.quality), bits(r.overlaps))
 	}
-	e.PutUvarint(len(f.pastTerms()))
-	for _, x := range f.pastTerms() {
-		e.PutVarint64(x.from - f.to)
-		e.PutVarint64(x.to - f.to)
+	e.PutUvarint(len(f.pastEpochs()))
+	for _, x := range f.pastEpochs() {
+		e.PutVarint64(x.from - f.storedTo)
+		e.PutVarint64(x.to - f.storedTo)
 		e.putAll(uint32(x.by))
 	}
 	e.PutUvarint(len(f.members))
 	for _, m := range f.members {
-		e.putMember(e.view.ofMember(m), f.to)
+		e.putMember(e.view.ofMember(m), f.storedTo)
 	}
 }
 
-func (e *encoder) putMember(m *Member, to int64) {
+func (e *encoder) putMember(m *Member, storedTo int64) {
 	if e.PutUvarint64(m.ID); m.ID == 0 {
 		record.EncodeLabels(&e.Encbuf, m.Labels)
 	}
-	e.PutVarint64(m.lastT - to)
+	e.PutVarint64(m.lastT - storedTo)
 	e.PutBEFloat64(m.lastV)
-	e.putAll(uint32(m.by), uint32(m.guest), uint32(m.trust-outOfStep), uint32(m.steady), uint32(m.rises))
+	e.putAll(uint32(m.source), uint32(m.fallback), uint32(m.presence-presenceAfterSkip), uint32(m.sinceFall), uint32(m.rises))
 	e.PutUvarint(len(m.held))
 	for _, h := range m.held {
-		e.PutVarint64(h.t - to)
+		e.PutVarint64(h.t - storedTo)
 		e.PutBEFloat64(h.v)
 		e.putAll(uint32(h.by), uint32(h.quality), bits(h.stale, h.fell, h.full != nil))
 		if h.full != nil {
@@ -167,23 +167,23 @@ func (d *decoder) length() int {
 }
 
 func (d *decoder) family() {
-	f := &family{pace: new(pace), to: d.Varint64()}
-	f.cut, f.since = f.to+d.Varint64(), f.to+d.Varint64()
+	f := &family{steady: new(steadyFamily), storedTo: d.Varint64()}
+	f.epochStart, f.gaplessSince = f.storedTo+d.Varint64(), f.storedTo+d.Varint64()
 	f.elected, f.every, f.touched, f.idle = d.replicaID(), d.Uvarint32(), d.Uvarint32(), uint8(d.Uvarint32())
 	b := d.Uvarint32()
-	f.flags = flags{down: b&1 != 0, aligned: b&2 != 0, guarded: b&4 != 0, keyed: b&8 != 0, suspect: b&16 != 0}
+	f.flags = flags{down: b&1 != 0, aligned: b&2 != 0, justElected: b&4 != 0, joinable: b&8 != 0, unconfirmedDrop: b&16 != 0}
 	f.replicas = make([]replica, d.length())
 	for i := range f.replicas {
 		r := &f.replicas[i]
-		r.newest, r.id, r.distance, r.lag = f.to+d.Varint64(), d.replicaID(), d.Uvarint32(), d.Uvarint32()
+		r.newest, r.id, r.distance, r.lag = f.storedTo+d.Varint64(), d.replicaID(), d.Uvarint32(), d.Uvarint32()
 		r.quality, r.overlaps = quality(d.Uvarint32()), d.Uvarint32() != 0
 	}
 	d.t.effects.bytes += int64(len(f.replicas)) * replicaBytes
-	terms := make([]term, d.length())
-	for i := range terms {
-		terms[i] = term{f.to + d.Varint64(), f.to + d.Varint64(), d.replicaID()}
+	epochs := make([]epoch, d.length())
+	for i := range epochs {
+		epochs[i] = epoch{f.storedTo + d.Varint64(), f.storedTo + d.Varint64(), d.replicaID()}
 	}
-	f.setTerms(terms, &d.t.effects)
+	f.setEpochs(epochs, &d.t.effects)
 	for n := d.length(); n > 0 && d.Err() == nil; n-- {
 		d.member(f)
 	}
@@ -202,13 +202,13 @@ func (d *decoder) member(f *family) {
 		d.E = errCorrupt
 		return
 	}
-	m := newMember(ls, id, f.to+d.Varint64())
-	m.lastV, m.by, m.guest = d.Be64Float64(), d.replicaID(), d.replicaID()
-	m.trust, m.steady, m.rises = int8(d.Uvarint32())+outOfStep, uint8(d.Uvarint32()), uint8(d.Uvarint32())
+	m := newMember(ls, id, f.storedTo+d.Varint64())
+	m.lastV, m.source, m.fallback = d.Be64Float64(), d.replicaID(), d.replicaID()
+	m.presence, m.sinceFall, m.rises = int8(d.Uvarint32())+presenceAfterSkip, uint8(d.Uvarint32()), uint8(d.Uvarint32())
 	m.held = make([]heldSample, d.length())
 	for i := range m.held {
 		h := &m.held[i]
-		h.t, h.v, h.by, h.quality = f.to+d.Varint64(), d.Be64Float64(), d.replicaID(), quality(d.Uvarint32())
+		h.t, h.v, h.by, h.quality = f.storedTo+d.Varint64(), d.Be64Float64(), d.replicaID(), quality(d.Uvarint32())
 		b := d.Uvarint32()
 		if h.stale, h.fell = b&1 != 0, b&2 != 0; b&4 != 0 {
 			d.full = append(d.full, h)

@@ -15,8 +15,9 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// A standby takes over only when a later sample proves that the elected replica has stopped. A query
-// for the present cannot wait for that, so it is shown the samples that the takeover would store.
+// A standby takes over only when a later sample proves that the elected replica has stopped. A
+// query for the present cannot wait for that, so it is shown the samples that the takeover would
+// store. Remote read, remote write and backups see only stored samples.
 
 // Selector describes a PromQL selector. Times are in milliseconds.
 type Selector struct {
@@ -76,7 +77,8 @@ func (t *Tracker) Preview(ctx context.Context, s Selector) ([]Tail, error) {
 	for f := range t.overdueFamilies(ctx, &s) {
 		e.released = e.released[:0]
 		now := max(s.End, f.newest())
-		f.advance(&moment{now: now, takeover: s.due(f), capacity: f.capacity(&e), preview: true, sentTo: s.SentTo}, &e)
+		c := ruleContext{now: now, takeoverAge: s.due(f), capacity: f.capacity(&e), preview: true, sentTo: s.SentTo}
+		f.advance(&c, &e)
 		slices.SortStableFunc(e.released, func(a, b Release) int { return labels.Compare(a.Member.Labels, b.Member.Labels) })
 		var last *Member
 		for _, r := range e.released {
@@ -107,7 +109,9 @@ func (t *Tracker) overdueFamilies(ctx context.Context, s *Selector) iter.Seq[*fa
 				copies = copies[:0]
 				t.RLock()
 				for _, f := range batch {
-					if v := view.ofFamily(f); v.idle != settled && s.End >= v.to+s.due(v) && v.isUndecided() && slices.ContainsFunc(f.members, s.matches) {
+					v := view.ofFamily(f)
+					overdue := v.idle != settled && s.End >= v.storedTo+s.due(v)
+					if overdue && v.isUndecided() && slices.ContainsFunc(f.members, s.matches) {
 						copies = append(copies, f.clone())
 					}
 				}
@@ -140,5 +144,7 @@ func (t *Tracker) candidates(s *Selector) (out [][]*family) {
 
 // isUndecided reports whether a replica has sent something that the stored scrapes do not reflect.
 func (f *family) isUndecided() bool {
-	return slices.ContainsFunc(f.replicas, func(r replica) bool { return r.newest > f.to || r.quality == lost && !f.down })
+	return slices.ContainsFunc(f.replicas, func(r replica) bool {
+		return r.newest > f.storedTo || r.quality == down && !f.down
+	})
 }

@@ -168,7 +168,7 @@ func TestSteadyPath(t *testing.T) {
 				same("the preview", func(d *driver) any { return fmt.Sprint(d.Preview(t.Context(), s)) })
 			case choice < 300:
 				require.Equal(t, want.Encode(), got.Encode(), "seed %d, sample %d", seed, n)
-				same("HasSenior", func(d *driver) any { return d.members[a.series].HasSenior(a.by) })
+				same("HasLowerReplica", func(d *driver) any { return d.members[a.series].HasLowerReplica(a.by) })
 			}
 		}
 		fast += got.fast
@@ -198,5 +198,5 @@ func (d *driver) disturb(choice int, a arrival) {
 
 func TestSteadyStateFitsCacheLines(t *testing.T) {
 	require.LessOrEqual(t, unsafe.Sizeof(Slot{}), uintptr(64))
-	require.LessOrEqual(t, unsafe.Sizeof(pace{}), uintptr(64))
+	require.LessOrEqual(t, unsafe.Sizeof(steadyFamily{}), uintptr(64))
 }

@@ -16,8 +16,9 @@ import (
 // sweepPeriod is the time between sweeps, in milliseconds of the newest timestamp in the state.
 const sweepPeriod = 15_000
 
-// termLifetime is how long a past term is kept. Prometheus buffers about two hours of samples.
-const termLifetime = 2 * 3600_000
+// idleSweeps is the number of sweeps without a sample after which a family is idle. One is not
+// enough, because after an outage of the cluster the clock jumps before the senders have resumed.
+const idleSweeps = 2
 
 // settled is the value of family.idle once nothing is left to decide.
 const settled = math.MaxUint8
@@ -28,12 +29,15 @@ func period(clock int64) uint32 { return uint32(max(clock, 0) / sweepPeriod) }
 // advanced from before to after.
 func IsSweepDue(before, after int64) bool { return period(before) != period(after) }
 
-// Sweep lets the idle families decide, and forgets obsolete state. It passes the released samples of
-// each family to store, and stops at the first error.
+// Sweep lets the idle families decide, and forgets obsolete state. It passes the released samples
+// of each family to store, and stops at the first error.
 func (t *Tracker) Sweep(clock int64, store func([]Release) error) error {
 	for _, l := range t.families {
 		f := l.family
-		if l.pace.size > 0 && l.sweepSteady(period(clock), &t.effects) || f.idle == settled || len(f.members) == 0 {
+		if l.steady.size > 0 && l.sweepSteady(period(clock), &t.effects) {
+			continue
+		}
+		if f.idle == settled || len(f.members) == 0 {
 			continue
 		}
 		f.leaveSteady(t.begin())
@@ -54,14 +58,16 @@ func (t *Tracker) Sweep(clock int64, store func([]Release) error) error {
 
 // sweepSteady sweeps a steady family and returns true, unless that requires the general form.
 func (l listed) sweepSteady(now uint32, e *effects) bool {
-	p := l.pace
-	patience := patienceFor(int64(p.every))
-	if p.idle > 0 && silenceSince(p.touched, now) >= patience || p.standbyID != 0 && p.standby.isForgotten(p.to, patience) {
+	p := l.steady
+	timeout := failoverTimeout(int64(p.every))
+	idle := p.idle > 0 && silenceSince(p.touched, now) >= timeout
+	forgetsStandby := p.standbyID != 0 && p.standby.isForgotten(p.storedTo, timeout)
+	if idle || forgetsStandby {
 		return false
 	}
-	if p.idle = min(p.idle+1, 2); p.hasTerms {
-		l.expireTerm(p.to, e)
-		p.hasTerms = l.terms != nil
+	if p.idle = min(p.idle+1, idleSweeps); p.hasEpochs {
+		l.expireEpoch(p.storedTo, e)
+		p.hasEpochs = l.epochs != nil
 	}
 	return true
 }
@@ -69,47 +75,42 @@ func (l listed) sweepSteady(now uint32, e *effects) bool {
 // silenceSince returns the time between two sweep periods, both of which count only in part.
 func silenceSince(touched, now uint32) int64 { return int64(int32(now-touched)-1) * sweepPeriod }
 
-// isForgotten reports whether a standby has been silent for too long, given the newest stored scrape.
-func (c *cadence) isForgotten(to, patience int64) bool { return c.heard()+patience+forgetDelay < to }
-
-func (f *family) expireTerm(to int64, e *effects) {
-	if terms := f.pastTerms(); len(terms) > 0 && terms[0].to+termLifetime < to {
-		f.setTerms(terms[1:], e)
-	}
+// isForgotten reports whether a standby has been silent for too long before storedTo.
+func (c *cadence) isForgotten(storedTo, timeout int64) bool {
+	return c.lastSeen()+timeout+forgetDelay < storedTo
 }
 
 func (f *family) sweep(now uint32, e *effects) {
-	// After an outage of the cluster, the clock jumps before the senders have resumed. A family is
-	// therefore idle only from the second sweep on.
-	f.idle = min(f.idle+1, 2)
-	if silence := silenceSince(f.touched, now); f.idle == 2 && silence >= f.patience() {
-		at := f.momentAt(f.newest()+silence, e)
-		at.giveUp += f.interval() // Prometheus delays the stale markers of a removed target.
-		f.advance(&at, e)
-		if silence >= at.giveUp+f.patience() {
+	f.idle = min(f.idle+1, idleSweeps)
+	if silence := silenceSince(f.touched, now); f.idle == idleSweeps && silence >= f.timeout() {
+		c := f.contextAt(f.newest()+silence, e)
+		c.maxWait += f.interval() // Prometheus delays the stale markers of a removed target.
+		f.advance(&c, e)
+		if silence >= c.maxWait+f.timeout() {
 			for _, m := range f.members {
-				f.adopt(m, at.now, e)
+				f.fallBack(m, c.now, e)
 			}
 			f.idle = settled
 		}
 	}
 	for i := len(f.replicas) - 1; i >= 0; i-- {
-		if r := &f.replicas[i]; r.id != f.elected && r.isForgotten(f.to, f.patience()) {
+		if r := &f.replicas[i]; r.id != f.elected && r.isForgotten(f.storedTo, f.timeout()) {
 			f.removeReplica(r.id, e)
 		}
 	}
-	f.expireTerm(f.to, e)
+	f.expireEpoch(f.storedTo, e)
 }
 
 // removeUnstored removes the members that have no stored sample and are no longer being sent.
 func (t *Tracker) removeUnstored(f *family) {
 	recent := storage.NoTime
-	if f.to != storage.NoTime {
-		recent = f.to - f.patience() - forgetDelay
+	if f.storedTo != storage.NoTime {
+		recent = f.storedTo - f.timeout() - forgetDelay
 	}
+	isRecent := func(h heldSample) bool { return h.t > recent }
 	for i := len(f.members) - 1; i >= 0; i-- {
 		m := f.members[i]
-		if m.ID == 0 && (f.idle == settled || !slices.ContainsFunc(m.held, func(h heldSample) bool { return h.t > recent })) {
+		if m.ID == 0 && (f.idle == settled || !slices.ContainsFunc(m.held, isRecent)) {
 			t.Remove(m)
 		}
 	}

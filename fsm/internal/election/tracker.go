@@ -4,7 +4,6 @@
 package election
 
 import (
-	"iter"
 	"math"
 	"slices"
 	"sync"
@@ -36,11 +35,11 @@ type Tracker struct {
 	effects  effects
 }
 
-// listed is a family in Tracker.families. It repeats the pace, because that is all that a sweep
-// reads of a steady family.
+// listed is a family in Tracker.families. It repeats family.steady, because a sweep reads nothing
+// else of a steady family.
 type listed struct {
 	*family
-	pace *pace
+	steady *steadyFamily
 }
 
 // effects collects the results of the decisions of a family, and says which rules apply to them.
@@ -54,35 +53,9 @@ type effects struct {
 // not contain the setting.
 func (t *Tracker) SetStrict(strict bool) { t.effects.strict = strict }
 
-// Release is a sample that the caller must store as the newest one of its series.
-type Release struct {
-	Member *Member
-	storage.Sample
-	From pairs.Replica // The replica that sent it.
-	// Before and After are the values of Member.Holder around the sample.
-	Before, After pairs.Replica
-}
-
-// Verdict says what to do with an observed sample that is not among the released ones.
-type Verdict uint8
-
-const (
-	// Standby means that the sample is a copy. It may still be released if its replica takes over.
-	Standby Verdict = iota
-	// Deferred means that the sample is from the elected replica and will normally be released.
-	Deferred
-	// Admit means that the sample is a retry or out of order, and the normal rules apply.
-	Admit
-	// Backfill means that the sample is the rest of a stored scrape. Only the change of replica has
-	// made it out of order, so it must be stored even without an out-of-order window.
-	Backfill
-	// FillGap means that the sample is a copy unless the stored series has a gap around it.
-	FillGap
-)
-
 // The heap memory of a family and of a member, including their entries in the indexes.
 const (
-	familyBytes = int64(unsafe.Sizeof(family{})+unsafe.Sizeof(pace{})) + 32
+	familyBytes = int64(unsafe.Sizeof(family{})+unsafe.Sizeof(steadyFamily{})) + 32
 	memberBytes = int64(unsafe.Sizeof(Member{})) + 12
 	keyBytes    = 32
 )
@@ -128,9 +101,9 @@ func (t *Tracker) Join(ls labels.Labels, id uint64, lastT int64) *Member {
 	key, grouped := metricfamily.Key(ls)
 	f := t.byKey[key]
 	if !grouped || f == nil || len(f.members) == maxMembers {
-		keyed := grouped && f == nil
+		joinable := grouped && f == nil
 		f = newFamily()
-		f.keyed = keyed
+		f.joinable = joinable
 		t.addFamily(f, ls)
 	}
 	f.leaveSteady(&t.effects)
@@ -146,9 +119,9 @@ func (t *Tracker) addFamily(f *family, ls labels.Labels) {
 		t.byKey, t.byName = map[uint64]*family{}, map[string][]*family{}
 	}
 	name := metricfamily.BaseName(ls.Get(model.MetricNameLabel))
-	t.families, t.byName[name] = append(t.families, listed{f, f.pace}), append(t.byName[name], f)
+	t.families, t.byName[name] = append(t.families, listed{f, f.steady}), append(t.byName[name], f)
 	t.bytes.Add(familyBytes)
-	if f.keyed {
+	if f.joinable {
 		key, _ := metricfamily.Key(ls)
 		t.byKey[key] = f
 		t.bytes.Add(keyBytes)
@@ -169,55 +142,13 @@ func (t *Tracker) Observe(m *Member, x storage.Sample, by pairs.Replica, clock, 
 	f, e := m.family, t.begin()
 	f.leaveSteady(e)
 	f.touched, f.idle = period(clock), 0
-	h, before := m.describe(x, by), f.to
+	h, before := m.describe(x, by), f.storedTo
 	verdict := f.observe(m, h, max(clock, sentTo), e)
 	// Checking only once per scrape keeps the work linear in the size of the family.
-	if f.to != before && h.full == nil && f.qualifies() {
+	if f.storedTo != before && h.full == nil && f.canBeSteady() {
 		f.enterSteady(e)
 	}
 	return verdict, t.finish()
-}
-
-// The next methods describe m as of the last call of Observe for its family.
-
-// Interval returns the scrape interval of the series in milliseconds, or a guess.
-func (m *Member) Interval() int64 { return m.family.interval() }
-
-// IsInTermOf reports whether a replica was elected for the timestamp t.
-func (m *Member) IsInTermOf(by pairs.Replica, t int64) bool { return m.family.ownerAt(t) == by }
-
-// Rivals yields the series that must not have samples at the same time as m: the other state of an
-// alert, and other spellings of a bound.
-func (m *Member) Rivals() iter.Seq[*Member] {
-	return func(yield func(*Member) bool) {
-		for _, other := range m.family.members {
-			if other != m && other.role == m.role && !yield(other) {
-				return
-			}
-		}
-	}
-}
-
-// IsOvertaken reports whether a sample at t may fill a gap without an out-of-order window. It must be
-// so recent that the ordinary lag of a queue explains it. Gaps are filled series by series, which
-// could tear a histogram apart, and the results of rules may come from a replica that lacks data.
-func (m *Member) IsOvertaken(t int64) bool {
-	f := m.family
-	return !f.keyed && len(f.members) == 1 && m.kind != recordedKind && t+f.interval()+holdDelay >= f.to
-}
-
-// HasSenior reports whether a replica with a lower number than by also sends the series. This
-// distinguishes the replicas of a pair in the same way for all series.
-func (m *Member) HasSenior(by pairs.Replica) bool {
-	if m.family.isSteady() {
-		return m.slot.HasSenior(by)
-	}
-	for i := range m.family.replicas {
-		if m.family.replicas[i].id < by {
-			return true
-		}
-	}
-	return false
 }
 
 // Remove forgets a series and its held samples.
@@ -229,9 +160,9 @@ func (t *Tracker) Remove(m *Member) {
 	f.members = slices.DeleteFunc(f.members, func(x *Member) bool { return x == m })
 	t.members.Add(-1)
 	if len(f.members) == 0 { // Compact removes the family from the lists.
-		f.setTerms(nil, e)
+		f.setEpochs(nil, e)
 		e.bytes -= familyBytes + int64(len(f.replicas))*replicaBytes
-		if f.keyed {
+		if f.joinable {
 			key, _ := metricfamily.Key(m.Labels)
 			delete(t.byKey, key)
 			e.bytes -= keyBytes
@@ -279,8 +210,8 @@ func (t *Tracker) Delete(d storage.Deletion) {
 func (t *Tracker) LowerTimes(at int64) {
 	for _, f := range t.families {
 		f.leaveSteady(&t.effects)
-		f.to, f.cut, f.since, f.touched = min(f.to, at), min(f.cut, at), min(f.since, at), period(at)
-		f.setTerms(nil, &t.effects)
+		f.storedTo, f.epochStart, f.gaplessSince, f.touched = min(f.storedTo, at), min(f.epochStart, at), min(f.gaplessSince, at), period(at)
+		f.setEpochs(nil, &t.effects)
 		for i := range f.replicas {
 			f.replicas[i].newest, f.replicas[i].lag = min(f.replicas[i].newest, at), 0
 		}

@@ -14,9 +14,9 @@ import (
 
 // trend is what the name and the stored values of a series say about its next value.
 type trend struct {
-	steady uint8 // Number of stored samples since the value last fell, up to steadySamples.
-	rises  uint8 // Number of increases since the value last fell, up to steadyRises.
-	kind   kind
+	sinceFall uint8 // Number of stored samples since the value last fell, up to monotoneSamples.
+	rises     uint8 // Number of increases since the value last fell, up to monotoneRises.
+	kind      kind
 }
 
 // kind is what the labels of a series say about its values.
@@ -30,15 +30,15 @@ const (
 	counterKind
 )
 
-// A series that is not named like a counter is considered monotone after steadyRises increases,
-// unless it has fallen within the last steadySamples samples.
+// A series that is not named like a counter is considered monotone after monotoneRises increases,
+// unless it has fallen within the last monotoneSamples samples.
 const (
-	steadySamples = 20
-	steadyRises   = 3
+	monotoneSamples = 20
+	monotoneRises   = 3
 )
 
 func newTrend(ls labels.Labels) trend {
-	t := trend{steady: steadySamples}
+	t := trend{sinceFall: monotoneSamples}
 	switch name := ls.Get(model.MetricNameLabel); {
 	case name == "up":
 		t.kind = upKind
@@ -54,36 +54,36 @@ func newTrend(ls labels.Labels) trend {
 
 // isMonotone reports whether the series looks like a counter.
 func (t *trend) isMonotone() bool {
-	return t.kind == counterKind || t.rises == steadyRises && t.steady == steadySamples
+	return t.kind == counterKind || t.rises == monotoneRises && t.sinceFall == monotoneSamples
 }
 
 // follow records that v was stored after last.
 func (t *trend) follow(last, v float64) {
-	t.steady = min(t.steady+1, steadySamples)
+	t.sinceFall = min(t.sinceFall+1, monotoneSamples)
 	switch {
 	case v < last/2 && t.isMonotone(): // A counter reset.
 	case v < last:
-		t.steady, t.rises = 0, 0
+		t.sinceFall, t.rises = 0, 0
 	case v > last:
-		t.rises = min(t.rises+1, steadyRises)
+		t.rises = min(t.rises+1, monotoneRises)
 	}
 }
 
-// rate returns the quality of a value that is not a stale marker, given the last stored one.
-func (t *trend) rate(last, v float64, aligned bool) quality {
+// qualityOf returns the quality of a value that is not a stale marker, given the last stored one.
+func (t *trend) qualityOf(last, v float64, aligned bool) quality {
 	switch {
 	case t.kind == upKind && v == 0:
-		return lost
+		return down
 	// Recorded values are only compared if the replicas evaluate at the same times. Otherwise the
 	// preference for the higher one would bias a noisy series.
-	case t.kind == pendingKind, t.kind == recordedKind && aligned && t.collapses(last, v):
-		return doubtful
+	case t.kind == pendingKind, t.kind == recordedKind && aligned && t.dropsSharply(last, v):
+		return degraded
 	}
-	return sound
+	return healthy
 }
 
-// collapses reports whether v is too far below the stored value to be explained by the offset between
-// two replicas. A sum of counters falls by only a fraction when a replica loses one target.
-func (t *trend) collapses(last, v float64) bool {
+// dropsSharply reports whether v is too far below the stored value to be explained by the offset
+// between two replicas. A sum of counters falls only a little when a replica loses one target.
+func (t *trend) dropsSharply(last, v float64) bool {
 	return last > 0 && (v < last/2 || t.isMonotone() && v < last*0.99)
 }

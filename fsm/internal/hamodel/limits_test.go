@@ -161,9 +161,9 @@ func (s *scenario) alertChanges(instance string, w span) bool {
 // endDelay returns how much longer than usual a live query may show a series that has ended. If a
 // replica has stopped, the lag of the healthy one delays the moment at which its markers count.
 func (s *scenario) endDelay(t int64) int64 {
-	patience := max(s.interval, s.ruleInterval)*3/2 + queueDelay
-	if s.anyFault(func(f fault) bool { return (f.stops() || f.kind == hang) && f.overlaps(span{t - 3*patience, t}) }) {
-		return min(patience, s.queues[s.healthyAt(t)].usualLag())
+	failoverTimeout := max(s.interval, s.ruleInterval)*3/2 + queueDelay
+	if s.anyFault(func(f fault) bool { return (f.stops() || f.kind == hang) && f.overlaps(span{t - 3*failoverTimeout, t}) }) {
+		return min(failoverTimeout, s.queues[s.healthyAt(t)].usualLag())
 	}
 	return 0
 }
@@ -213,7 +213,7 @@ func (s *scenario) rulesOnPartialData(c check, instance string, w span) bool {
 }
 
 // mayBeOutOfOrder reports whether a sample may be stored after a newer one of its series: to fill a
-// gap, or to complete a scrape that a backlog has torn apart.
+// gap, or to complete a scrape that a backlog has split up.
 func (s *scenario) mayBeOutOfOrder(t int64, stored []storage.Sample) bool {
 	return s.window > 0 || s.precedesStart(t, stored) || s.anyFault(func(f fault) bool { return s.backlog(f).contains(t) })
 }

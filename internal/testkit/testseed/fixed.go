@@ -40,7 +40,7 @@ var regressions = map[string][]uint64{
 		182,  // A stale marker yielded to a much later scrape.
 		213,  // A replica was forgotten during an outage, so its late series came from a standby.
 		331,  // A query showed the rules of the wrong one of two standbys.
-		437,  // A late series did not complete a scrape that was a term of its own.
+		437,  // A late series did not complete a scrape that was an epoch of its own.
 		454,  // A returning replica overtook the first samples of new series.
 		469,  // A series in a stuck queue was no longer awaited after the lookback.
 		481,  // A gap was filled with the other state of an alert.
@@ -50,7 +50,7 @@ var regressions = map[string][]uint64{
 		680,  // A filled gap lacked the stale marker from the same entry.
 		686,  // The first scrapes of two replicas were both stored, a millisecond apart.
 		697,  // A restarted standby took over from one that lagged, and left a gap.
-		713,  // Filling a gap without an out-of-order window tore a histogram apart.
+		713,  // Filling a gap without an out-of-order window stored part of a histogram.
 		810,  // The end of the pending state kept the firing state from filling a gap.
 		824,  // The firing state overtook the pending one, and both were stored.
 		832,  // A recorded value that fell was dropped while the standby lagged.
