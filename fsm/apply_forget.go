@@ -62,8 +62,7 @@ func (f *FSM) SeriesLevelAfter(x entry.Forget) float64 {
 			left = left.plus(sizeOf(s.Labels))
 		}
 	}
-	level, _ := f.limiter.limit.Load().level(left)
-	return level
+	return f.limiter.limit.Load().usage(left)
 }
 
 // neighborReach is how far coveredByStored looks for stored samples, in milliseconds. It is one and

@@ -42,7 +42,7 @@ type Batch struct {
 
 	gap storage.Gap // For precheckOld. A sample that it misses is found when the entry is applied.
 
-	reservation *reservation // Room for entry.Series, or nil.
+	reservation *reservation // Counts entry.Series against the series limit. It may be nil.
 	rejection   limitRejection
 	offender    *Offender // The offender that was last recorded, or nil.
 

@@ -22,7 +22,7 @@ import (
 type limitRejection struct {
 	labels labels.Labels
 	cause  fairshare.Cause
-	level  seriesSize // Includes the pending series.
+	size   seriesSize // Includes the pending series.
 }
 
 // seriesLimitError is an ErrTooManySeries with a more specific text.
@@ -47,7 +47,7 @@ func (b *Batch) UseSeriesReserve() {
 }
 
 // SeriesLimitError returns nil if the series limit has rejected no sample of the batch so far.
-// Otherwise it returns an ErrTooManySeries that names the offender and a remedy.
+// Otherwise it returns an ErrTooManySeries that names the cause and a remedy.
 func (b *Batch) SeriesLimitError() error {
 	if b.rejection.cause == fairshare.None {
 		return nil
@@ -80,9 +80,9 @@ func (b *Batch) reserve() *reservation {
 	return b.reservation
 }
 
-// releaseCommitted gives up the room of the next n new series once this node has applied the entry
-// at index, which creates them. If that waited for the end of the batch, the series of a large batch
-// would count twice for most of its commit: in the table, and as pending.
+// releaseCommitted releases the reservation for the next n new series once this node has applied
+// the entry at index, which creates them. If that waited for the end of the batch, the series of a
+// large batch would count twice for most of its commit: in the table, and as pending.
 func (b *Batch) releaseCommitted(n int, index uint64) {
 	if b.reservation == nil {
 		return
@@ -116,12 +116,12 @@ func (b *Batch) recordRejection() {
 func (b *Batch) seriesLimitAdvice() string {
 	var text strings.Builder
 	text.WriteString("too many series, new series are rejected")
-	if blame := b.blame(); blame != "" {
-		fmt.Fprintf(&text, ": %s; drop it at the source and delete the series", blame)
+	if cause := b.describeCause(); cause != "" {
+		fmt.Fprintf(&text, ": %s; drop it at the source and delete the series", cause)
 	}
 	l := b.f.SeriesLimit()
-	switch _, closest := l.level(b.rejection.level); {
-	case l.Short != "":
+	switch closest := l.closest(b.rejection.size); {
+	case l.hasLowMemoryNode():
 		fmt.Fprintf(&text, ", or give node %s more memory, because it is running low", l.Short)
 	case closest == bySeries:
 		fmt.Fprintf(&text, ", or raise the limit of %d, which is set by --storage.max-series or the memory of node %s", l.Series, l.Node)
@@ -133,8 +133,8 @@ func (b *Batch) seriesLimitAdvice() string {
 	return text.String()
 }
 
-// blame names the offender of the first rejection. It returns "" if there is none.
-func (b *Batch) blame() string {
+// describeCause names the job or metric that has caused the first rejection, or returns "".
+func (b *Batch) describeCause() string {
 	ls := b.rejection.labels
 	job, metric := ls.Get(model.JobLabel), fairshare.MetricOf(ls)
 	growing := func(metric, label string) string {
@@ -151,15 +151,15 @@ func (b *Batch) blame() string {
 		return ""
 	case cause == fairshare.Rule:
 		return fmt.Sprintf("rule %.200s exceeds its fair share", metric)
-	case cause == fairshare.ManyJobs:
+	case cause == fairshare.MetricInManyJobs:
 		return fmt.Sprintf("metric %.200s is growing in too many jobs, such as %.200q", metric, job)
-	case cause == fairshare.ManyTenants && job != "":
+	case cause == fairshare.ManySmallJobs && job != "":
 		return fmt.Sprintf("label job has too many new values, such as %.200q", job)
-	case cause == fairshare.ManyTenants:
+	case cause == fairshare.ManySmallJobs:
 		return fmt.Sprintf("too many metrics without a job label are growing, such as %.200s", metric)
 	case job == "":
 		return growing(metric, b.growingLabel())
-	case cause == fairshare.Tenant:
+	case cause == fairshare.Job:
 		return fmt.Sprintf("job %.200q exceeds its fair share with many metrics, such as %.200s", job, metric)
 	default:
 		return fmt.Sprintf("job %.200q exceeds its fair share: %s", job, growing(metric, b.growingLabel()))
@@ -167,7 +167,8 @@ func (b *Batch) blame() string {
 }
 
 // growingLabel returns the label with the most values among recent series that have the job and
-// metric of the first rejection. Those of a failing scrape are only in the batch, never in the table.
+// metric of the first rejection. Those of a failing scrape are only in the batch, never in the
+// table.
 func (b *Batch) growingLabel() string {
 	const maxScanned, maxSampled = 2000, 100
 	rejected := b.rejection.labels

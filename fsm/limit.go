@@ -14,10 +14,10 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/internal/fairshare"
 )
 
-// SeriesLimit determines when a Batch rejects the new series of tenants that exceed their fair
-// share. Other tenants may use a reserve above the limit; see package fairshare. Samples of
-// existing series are not affected. Only the proposer enforces the limit, and Apply never does, so
-// nodes need not agree on it.
+// SeriesLimit determines when a Batch rejects the new series of jobs that exceed their fair share.
+// Other jobs may use a reserve above the limit; see package fairshare. Samples of existing series
+// are not affected. Only the proposer enforces the limit, and Apply never does, so nodes need not
+// agree on it.
 type SeriesLimit struct {
 	// Series limits the number of series, and LabelBytes the total size of their labels. 0 means no
 	// limit.
@@ -25,7 +25,7 @@ type SeriesLimit struct {
 	// Node and LabelNode are the nodes whose capacities set Series and LabelBytes, respectively.
 	Node, LabelNode string
 	// Short is the ID of a node that is currently low on memory, or empty. While it is set, only
-	// rule output and reserved series are created.
+	// rule output and the series that report on a scrape are created.
 	Short string
 
 	// Bytes limits the size of all series, as computed by NominalBytes. 0 means no limit.
@@ -36,7 +36,7 @@ type SeriesLimit struct {
 	BytesSeries int64
 }
 
-// SeriesReserve is the fraction by which tenants within their fair share may exceed a SeriesLimit.
+// SeriesReserve is the fraction by which jobs within their fair share may exceed a SeriesLimit.
 const SeriesReserve = fairshare.Reserve
 
 // exhaustedLogInterval is how often a node repeats the warning that all new series are rejected.
@@ -50,6 +50,8 @@ func (l SeriesLimit) Effective() (series int64, node string) {
 	}
 	return l.Series, l.Node
 }
+
+func (l *SeriesLimit) hasLowMemoryNode() bool { return l.Short != "" }
 
 // seriesSize is the size of a set of series.
 type seriesSize struct{ series, labelBytes int64 }
@@ -70,8 +72,8 @@ const (
 	numDimensions
 )
 
-// fraction returns s as a fraction of one limit, or 0 if that limit is not set.
-func (l *SeriesLimit) fraction(d dimension, s seriesSize) float64 {
+// usageOf returns s as a fraction of one limit, or 0 if that limit is not set.
+func (l *SeriesLimit) usageOf(d dimension, s seriesSize) float64 {
 	used, limit := s.series, l.Series
 	switch d {
 	case byLabelBytes:
@@ -85,18 +87,37 @@ func (l *SeriesLimit) fraction(d dimension, s seriesSize) float64 {
 	return float64(used) / float64(limit)
 }
 
-// level returns s as a fraction of the limit that it is closest to, and that limit.
-func (l *SeriesLimit) level(s seriesSize) (level float64, closest dimension) {
+// closest returns the limit of which s uses the largest fraction.
+func (l *SeriesLimit) closest(s seriesSize) (closest dimension) {
+	highest := 0.0
 	for d := range numDimensions {
-		if x := l.fraction(d, s); x > level {
-			level, closest = x, d
+		if usage := l.usageOf(d, s); usage > highest {
+			highest, closest = usage, d
 		}
 	}
-	return level, closest
+	return closest
 }
 
-// seriesLimiter enforces the SeriesLimit for the batches of this node. It is safe for concurrent
-// use.
+// usage returns s as a fraction of the closest limit. At 1, the limit is reached.
+func (l *SeriesLimit) usage(s seriesSize) (usage float64) {
+	for d := range numDimensions {
+		usage = max(usage, l.usageOf(d, s))
+	}
+	return usage
+}
+
+// headroom returns the fraction of the limit that is still available to new series of a class.
+// applied is the size of the series table, and withPending includes the series of batches in
+// flight.
+func (l *SeriesLimit) headroom(class fairshare.Class, applied, withPending seriesSize) float64 {
+	afterPending := class.Ceiling() - l.usage(withPending)
+	// Pending series may never be committed, or be pending in several batches. That must not cost
+	// other jobs their series, so half of the unused reserve always stays available.
+	unusedReserve := class.Ceiling() - max(l.usage(applied), 1)
+	return max(afterPending, unusedReserve/2)
+}
+
+// seriesLimiter enforces the SeriesLimit for the batches of this node. Safe for concurrent use.
 type seriesLimiter struct {
 	limit      atomic.Pointer[SeriesLimit]
 	pending    pendingSeries
@@ -112,21 +133,22 @@ type seriesLimiter struct {
 func (f *FSM) LimitSeries(l SeriesLimit) {
 	f.limiter.limit.Store(&l)
 	f.releasePending()
-	if level, _ := l.level(f.tableSize().plus(f.limiter.pending.size())); level <= fairshare.ChargedFrom {
+	if l.usage(f.tableSize().plus(f.limiter.pending.size())) <= fairshare.AccountingThreshold {
 		f.withShares(func(s *shareTracker) { s.free() })
 	}
 	f.logExhausted(&l)
 }
 
-// logExhausted warns while l rejects the new series of every job. That happens without any
-// offender when a node returns that the series have outgrown.
+// logExhausted warns while l rejects the new series of every job. That can happen although no job
+// exceeds its share, when a node returns that the series have outgrown.
 func (f *FSM) logExhausted(l *SeriesLimit) {
 	node := l.Short
-	if level, closest := l.level(f.tableSize()); node == "" && level >= fairshare.Ordinary.Ceiling() {
-		node = [numDimensions]string{bySeries: l.Node, byLabelBytes: l.LabelNode, byBytes: l.BytesNode}[closest]
+	if size := f.tableSize(); !l.hasLowMemoryNode() && l.usage(size) >= fairshare.Ordinary.Ceiling() {
+		node = [numDimensions]string{bySeries: l.Node, byLabelBytes: l.LabelNode, byBytes: l.BytesNode}[l.closest(size)]
 	}
 	now, last := time.Now().UnixNano(), f.limiter.warnedAt.Load()
-	if node != "" && time.Duration(now-last) >= exhaustedLogInterval && f.limiter.warnedAt.CompareAndSwap(last, now) {
+	due := time.Duration(now-last) >= exhaustedLogInterval
+	if node != "" && due && f.limiter.warnedAt.CompareAndSwap(last, now) {
 		limit, _ := l.Effective()
 		f.logger.Warn("Rejecting the new series of all jobs because the series exceed the capacity of a node; "+
 			"give that node more memory, raise its --storage.max-series, or stop it",
@@ -139,10 +161,7 @@ func (f *FSM) SeriesLimit() SeriesLimit { return *f.limiter.limit.Load() }
 
 // SeriesLevel returns the size of the series table as a fraction of the series limit, or 0 if there
 // is no limit.
-func (f *FSM) SeriesLevel() float64 {
-	level, _ := f.limiter.limit.Load().level(f.tableSize())
-	return level
-}
+func (f *FSM) SeriesLevel() float64 { return f.limiter.limit.Load().usage(f.tableSize()) }
 
 // ExceedsSeriesLimit reports whether the series limit forbids creating the series ls in a separate
 // local store, such as that of island mode, that already has the given number of series. A series
@@ -150,7 +169,8 @@ func (f *FSM) SeriesLevel() float64 {
 func (f *FSM) ExceedsSeriesLimit(series int64, ls labels.Labels) bool {
 	l := f.limiter.limit.Load()
 	limit, _ := l.Effective()
-	return (l.Short != "" || limit > 0 && series >= limit) && f.table.Load().ByLabels(ls) == nil
+	full := l.hasLowMemoryNode() || limit > 0 && series >= limit
+	return full && f.table.Load().ByLabels(ls) == nil
 }
 
 // ExceedsFairShare reports whether a job is losing new series to the series limit, or would lose
@@ -159,14 +179,15 @@ func (f *FSM) ExceedsFairShare(job string) (exceeds bool) {
 	if f.limiter.offenders.hasJob(job) {
 		return true
 	}
-	level := f.SeriesLevel()
-	if level < 1 {
+	usage := f.SeriesLevel()
+	if usage < 1 {
 		return false
 	}
 	f.withShares(func(s *shareTracker) {
 		t := f.table.Load()
 		s.update(t, f.limiter.limit.Load(), f.tableSize())
-		exceeds = s.ledger.Exceeds(uint64(t.TenantOf(labels.FromStrings(model.JobLabel, job))), fairshare.Ordinary.Ceiling()-level)
+		jobID := t.TenantOf(labels.FromStrings(model.JobLabel, job))
+		exceeds = s.ledger.Exceeds(uint64(jobID), fairshare.Ordinary.Ceiling()-usage)
 	})
 	return exceeds
 }
@@ -187,30 +208,26 @@ func (f *FSM) releasePending() {
 	}
 }
 
-// admitSeries decides whether a batch may create the series ls. Close to the limit, it charges an
-// admitted series to r.
+// admitSeries decides whether a batch may create the series ls. Close to the limit, it adds the
+// cost of an admitted series to r.
 func (f *FSM) admitSeries(ls labels.Labels, class fairshare.Class, r *reservation) (cause fairshare.Cause) {
 	f.releasePending()
 	l, applied := f.limiter.limit.Load(), f.tableSize()
-	if l.Short != "" && class == fairshare.Ordinary {
+	if l.hasLowMemoryNode() && class == fairshare.Ordinary {
 		return fairshare.Exhausted
 	}
-	before := applied.plus(f.limiter.pending.size())
-	after := before.plus(sizeOf(ls))
-	level, _ := l.level(after)
-	if level <= fairshare.ChargedFrom {
+	withPending := applied.plus(f.limiter.pending.size())
+	withNew := withPending.plus(sizeOf(ls))
+	usage := l.usage(withNew)
+	if usage <= fairshare.AccountingThreshold {
 		return fairshare.None
 	}
-	// Pending series may take only half of the room. They may never be committed, or be pending in
-	// several batches, which must not cost other tenants their series.
-	beforeLevel, _ := l.level(before)
-	appliedLevel, _ := l.level(applied)
-	room := max(class.Ceiling()-beforeLevel, (class.Ceiling()-max(appliedLevel, 1))/2)
+	headroom := l.headroom(class, applied, withPending)
 	f.withShares(func(s *shareTracker) {
-		s.update(f.table.Load(), l, after)
-		c := s.charge(ls)
-		if level > 1 {
-			cause = s.ledger.Check(c, class, room)
+		s.update(f.table.Load(), l, withNew)
+		c := s.costOf(ls)
+		if usage > 1 {
+			cause = s.ledger.Check(c, class, headroom)
 		}
 		if cause == fairshare.None {
 			s.reserve(r, c)

@@ -17,27 +17,27 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/internal/fairshare"
 )
 
-// Offender describes series that exceed their fair share of the series limit. An empty field
-// matches any value.
+// Offender selects the series of a job or metric that exceeds its fair share of the series limit.
+// An empty field matches any value.
 type Offender struct {
 	Job    string `json:"job,omitempty"`
 	Metric string `json:"metric,omitempty"`
-	// Label is set if neither a job nor a metric is to blame. It is the label with too many new
+	// Label is set if no single job or metric is the cause. It is the label with too many new
 	// values: job or __name__.
 	Label string `json:"label,omitempty"`
 }
 
-// offenderOf returns the offender that is to blame for the rejection of ls.
+// offenderOf returns the job or metric that has caused the rejection of ls.
 func offenderOf(ls labels.Labels, cause fairshare.Cause) Offender {
 	o := Offender{Job: ls.Get(model.JobLabel), Metric: ls.Get(model.MetricNameLabel)}
 	switch {
-	case cause == fairshare.ManyTenants && o.Job != "":
+	case cause == fairshare.ManySmallJobs && o.Job != "":
 		return Offender{Label: model.JobLabel}
-	case cause == fairshare.ManyTenants:
+	case cause == fairshare.ManySmallJobs:
 		return Offender{Label: model.MetricNameLabel}
-	case cause == fairshare.Rule, cause == fairshare.ManyJobs:
+	case cause == fairshare.Rule, cause == fairshare.MetricInManyJobs:
 		o.Job = ""
-	case cause == fairshare.Tenant && o.Job != "":
+	case cause == fairshare.Job && o.Job != "":
 		o.Metric = ""
 	}
 	return o
@@ -60,7 +60,7 @@ const (
 // Offenders returns the offenders whose series this node has rejected within OffenderTTL, sorted.
 func (f *FSM) Offenders() []Offender { return f.limiter.offenders.list() }
 
-// offenderLog holds the time of the last rejection of each recent offender. Safe for concurrent use.
+// offenderLog holds the time of each recent offender's last rejection. Safe for concurrent use.
 type offenderLog struct {
 	mu   sync.Mutex
 	last map[Offender]time.Time
@@ -70,7 +70,9 @@ func (l *offenderLog) add(o Offender) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.expire()
-	if _, known := l.last[o]; !known && len(l.last) >= maxOffenders || len(o.Job)+len(o.Metric) > maxOffenderBytes {
+	_, listed := l.last[o]
+	listFull, tooLong := len(l.last) >= maxOffenders, len(o.Job)+len(o.Metric) > maxOffenderBytes
+	if !listed && listFull || tooLong {
 		return
 	}
 	if l.last == nil {

@@ -11,19 +11,20 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/internal/fairshare"
 )
 
-// reservation holds the room for the new series of one batch until they are in the series table.
+// reservation counts the new series of one batch against the limit until they are in the series
+// table.
 type reservation struct {
-	size    seriesSize
-	charges []fairshare.Charge // Only for the series that were admitted close to the limit.
-	index   uint64             // Log index of the series, or 0 if it was not committed.
+	size  seriesSize
+	costs []fairshare.Cost // Only for the series that were admitted close to the limit.
+	index uint64           // Log index of the series, or 0 if it was not committed.
 }
 
 // cut moves the oldest series of r, which have the given size, to a new reservation.
 func (r *reservation) cut(size seriesSize) *reservation {
 	r.size = r.size.plus(seriesSize{-size.series, -size.labelBytes})
-	n := max(0, len(r.charges)-int(r.size.series)) // The charges belong to the newest series.
-	part := &reservation{size: size, charges: r.charges[:n:n]}
-	r.charges = r.charges[n:]
+	n := max(0, len(r.costs)-int(r.size.series)) // The costs belong to the newest series.
+	part := &reservation{size: size, costs: r.costs[:n:n]}
+	r.costs = r.costs[n:]
 	return part
 }
 
@@ -63,8 +64,8 @@ func (p *pendingSeries) schedule(r *reservation) {
 }
 
 // releaseApplied releases the reservations of all entries up to the applied index, and returns
-// those that have charges.
-func (p *pendingSeries) releaseApplied(applied uint64) (charged []*reservation) {
+// those that have costs.
+func (p *pendingSeries) releaseApplied(applied uint64) (withCosts []*reservation) {
 	if first := p.firstRelease.Load(); first == 0 || first > applied+1 {
 		return nil
 	}
@@ -76,8 +77,8 @@ func (p *pendingSeries) releaseApplied(applied uint64) (charged []*reservation) 
 		}
 		p.series.Add(-r.size.series)
 		p.labelBytes.Add(-r.size.labelBytes)
-		if len(r.charges) > 0 {
-			charged = append(charged, r)
+		if len(r.costs) > 0 {
+			withCosts = append(withCosts, r)
 		}
 		return true
 	})
@@ -85,5 +86,5 @@ func (p *pendingSeries) releaseApplied(applied uint64) (charged []*reservation) 
 	for _, r := range p.releases {
 		p.schedule(r)
 	}
-	return charged
+	return withCosts
 }

@@ -12,12 +12,12 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/table"
 )
 
-// dimensionSlack is how far another limit must be ahead for the charges to be computed in its unit.
+// dimensionSlack is how far another limit must be ahead for the costs to be computed in its unit.
 // Without it, two limits that are equally close would cause constant recounts.
 const dimensionSlack = 0.02
 
-// shareTracker keeps a ledger in line with the newest series of the table, and with the pending
-// series of this node's batches. It holds no memory while the limit is far.
+// shareTracker keeps a ledger of the costs of the newest series of the table, and of the pending
+// series of this node's batches. It holds no memory far below the limit.
 type shareTracker struct {
 	ledger  *fairshare.Ledger
 	pending map[*reservation]struct{}
@@ -29,7 +29,7 @@ type shareTracker struct {
 	limit     SeriesLimit
 	dimension dimension
 
-	charged         seriesSize // The series of the table that are in the ledger.
+	accounted       seriesSize // The series of the table that are in the ledger.
 	firstID, lastID uint64     // The range of their IDs.
 }
 
@@ -42,68 +42,71 @@ func (s *shareTracker) memoryBytes() int64 {
 	return s.ledger.MemoryBytes()
 }
 
-// update charges the series that were added to t since the last call. It starts over if series were
-// dropped or the limit has changed. total includes the pending series.
+// update adds the costs of the series that were added to t since the last call. It rebuilds the
+// ledger if the old costs no longer apply. total includes the pending series.
 func (s *shareTracker) update(t *table.Table, l *SeriesLimit, total seriesSize) {
-	level, closest := l.level(total)
-	sameLimit := l.Series == s.limit.Series && l.LabelBytes == s.limit.LabelBytes && l.Bytes == s.limit.Bytes
-	if drops := t.Drops(); t != s.table || drops != s.drops || !sameLimit || l.fraction(s.dimension, total) < level-dimensionSlack {
+	drops := t.Drops()
+	tableChanged := t != s.table || drops != s.drops
+	limitChanged := l.Series != s.limit.Series || l.LabelBytes != s.limit.LabelBytes || l.Bytes != s.limit.Bytes
+	otherLimitIsCloser := l.usageOf(s.dimension, total) < l.usage(total)-dimensionSlack
+	if tableChanged || limitChanged || otherLimitIsCloser {
 		*s = shareTracker{
 			ledger: fairshare.NewLedger(), pending: s.pending,
-			table: t, drops: drops, limit: *l, dimension: closest, firstID: math.MaxUint64,
+			table: t, drops: drops, limit: *l, dimension: l.closest(total), firstID: math.MaxUint64,
 		}
 		for r := range s.pending {
-			for _, c := range r.charges {
+			for _, c := range r.costs {
 				s.ledger.Add(c)
 			}
 		}
 	}
 	if n := t.N.Load(); n != s.series {
 		s.series = n
-		// Series beyond the highest ceiling need no charges, because nothing is admitted there.
-		level := min(l.fraction(s.dimension, seriesSize{n, t.Bytes.Load()}), fairshare.Report.Ceiling())
-		s.chargeNewest(level - fairshare.ChargedFrom)
+		// Series beyond the highest ceiling need no costs, because nothing is admitted there.
+		usage := min(l.usageOf(s.dimension, seriesSize{n, t.Bytes.Load()}), fairshare.Report.Ceiling())
+		s.accountNewest(usage - fairshare.AccountingThreshold)
 	}
 }
 
-// chargeNewest charges the newest series of the table until they add up to the given fraction of
-// the limit.
-func (s *shareTracker) chargeNewest(fraction float64) {
+// accountNewest adds the newest series of the table to the ledger until they add up to the given
+// fraction of the limit.
+func (s *shareTracker) accountNewest(fraction float64) {
 	var added []*table.Series
 	for x := range s.table.Newest(s.lastID) {
-		if s.limit.fraction(s.dimension, s.charged) >= fraction {
+		if s.limit.usageOf(s.dimension, s.accounted) >= fraction {
 			break
 		}
 		added = append(added, x)
-		s.charged = s.charged.plus(sizeOf(x.Labels))
+		s.accounted = s.accounted.plus(sizeOf(x.Labels))
 		s.firstID, s.lastID = min(s.firstID, x.ID), max(s.lastID, x.ID)
 	}
-	for _, x := range added { // The charges depend on firstID.
-		s.ledger.Add(s.charge(x.Labels))
+	for _, x := range added { // The costs depend on firstID.
+		s.ledger.Add(s.costOf(x.Labels))
 	}
 }
 
-func (s *shareTracker) charge(ls labels.Labels) fairshare.Charge {
-	tenant := s.table.TenantOf(ls)
-	return fairshare.NewCharge(ls, uint64(tenant), s.table.TenantPredates(tenant, s.firstID), s.limit.fraction(s.dimension, sizeOf(ls)))
+func (s *shareTracker) costOf(ls labels.Labels) fairshare.Cost {
+	job := s.table.TenantOf(ls)
+	established := s.table.TenantPredates(job, s.firstID)
+	return fairshare.NewCost(ls, uint64(job), established, s.limit.usageOf(s.dimension, sizeOf(ls)))
 }
 
-func (s *shareTracker) reserve(r *reservation, c fairshare.Charge) {
+func (s *shareTracker) reserve(r *reservation, c fairshare.Cost) {
 	if s.pending == nil {
 		s.pending = map[*reservation]struct{}{}
 	}
 	s.pending[r] = struct{}{}
-	r.charges = append(r.charges, c)
+	r.costs = append(r.costs, c)
 	s.ledger.Add(c)
 }
 
-// cut is r.cut for a reservation that may have charges.
+// cut is r.cut for a reservation that may have costs.
 func (s *shareTracker) cut(r *reservation, size seriesSize) *reservation {
 	part := r.cut(size)
-	if len(part.charges) > 0 {
+	if len(part.costs) > 0 {
 		s.pending[part] = struct{}{}
 	}
-	if len(r.charges) == 0 {
+	if len(r.costs) == 0 {
 		delete(s.pending, r)
 	}
 	return part
@@ -114,7 +117,7 @@ func (s *shareTracker) release(r *reservation) {
 	if s.ledger == nil {
 		return
 	}
-	for _, c := range r.charges {
+	for _, c := range r.costs {
 		s.ledger.Remove(c)
 	}
 }

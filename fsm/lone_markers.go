@@ -16,7 +16,7 @@ import (
 
 // From entry.LevelLoneMarkers on, a stale marker creates its series, because the samples before it
 // may still arrive, or may belong to a series that was forgotten. Such a series has ended, and must
-// not take the room of a live one for an hour, so it is forgotten early. That is done in batches,
+// not take the place of a live one for an hour, so it is forgotten early. That is done in batches,
 // because it scans the table and makes admission look up the samples up to the marker's time.
 
 const (

@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 )
 
-// TenantID identifies a tenant, the unit among which the series limit is shared: a job or, for
+// TenantID identifies a tenant, the unit that has a fair share of the series limit: a job or, for
 // series without a job label, a metric name. It is a hash that is only valid in this process.
 type TenantID uint64
 
