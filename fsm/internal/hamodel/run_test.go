@@ -98,13 +98,22 @@ func (r *run) requireCorrectQueries() {
 
 // requireConsistent checks the invariants that hold at the end of every run.
 func (r *run) requireConsistent(stored map[string][]storage.Sample) {
-	for _, x := range r.refused {
-		if t := x.T - base; !r.mayBeRejected(x.Labels.Get("instance"), t, stored[x.Labels.String()]) {
-			r.t.Fatalf("rejected %s at %s: %s\n%s%s", x.Labels, seconds(t), x.Reason, r.scenario, r.history(x.Labels.String(), span{t - 5*r.unit, t + 5*r.unit}, stored))
-		}
+	if x, found := r.wrongRejection(stored); found {
+		t := x.T - base
+		r.t.Fatalf("rejected %s at %s: %s\n%s%s", x.Labels, seconds(t), x.Reason, r.scenario, r.history(x.Labels.String(), span{t - 5*r.unit, t + 5*r.unit}, stored))
 	}
 	r.requireLogMatchesStorage(stored)
 	r.leader.requireSameDigest()
+}
+
+// wrongRejection returns the first rejected sample that should have been stored or deduplicated.
+func (r *run) wrongRejection(stored map[string][]storage.Sample) (_ fsm.RejectedSample, found bool) {
+	for _, x := range r.refused {
+		if !r.mayBeRejected(x.Labels.Get("instance"), x.T-base, stored[x.Labels.String()]) {
+			return x, true
+		}
+	}
+	return fsm.RejectedSample{}, false
 }
 
 // delay returns how far a live result may be behind the present. The elected replica may be any that

@@ -23,6 +23,7 @@ var regressions = map[string][]uint64{
 		164, // A gauge was taken for a counter when a sender that once had a partner changed its name.
 		175, // The same after a second change of name.
 	},
+	// The rules of the election are frozen, so a new deviation belongs in TestHAKnownDeviations.
 	"TestHAQueries": {
 		1,    // Queries saw the rules of a standby with an empty disk.
 		6,    // After an outage, the late series of a histogram came from a standby.
