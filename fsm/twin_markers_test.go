@@ -18,6 +18,9 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
+// minMarkerEntries is the length of the log that the pinned seeds of TestTwinMarkers need.
+const minMarkerEntries = 160
+
 // TestTwinMarkers is TestTwin at the level that records scraped series and stores lone markers. It
 // has more stale markers, and no HA replicas.
 func TestTwinMarkers(t *testing.T) {
@@ -29,7 +32,7 @@ func TestTwinMarkers(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := newTwin(t, seed)
 			w.level = entry.LevelScrapedSeries
-			w.run(envInt("DEUCALION_TWIN_ENTRIES", 120))
+			w.run(max(envInt("DEUCALION_TWIN_ENTRIES", 0), minMarkerEntries))
 			t.Log(w.events)
 		})
 	}
@@ -62,12 +65,14 @@ type modelTarget struct {
 // beginAppend sets the fields of the model that describe the entry e.
 func (m *twinModel) beginAppend(e *entry.Append) {
 	slot := e.Claim.Slot
-	m.scrape, m.slot, m.lone = nil, slot, map[int]int64{}
+	m.scrape, m.slot, m.lone, m.unended = nil, slot, map[int]int64{}, nil
 	m.storesLone = m.settings.MinVersion >= entry.LevelLoneMarkers && (slot.Job != "" || slot.Target == 0)
 	if slot.Job == "" {
 		return
 	}
-	switch m.scrape = m.targets[slot.Target]; {
+	m.scrape = m.targets[slot.Target]
+	m.repeated = m.scrape != nil && slot.At == m.scrape.at
+	switch {
 	case m.scrape == nil:
 		m.scrape = &modelTarget{slot.At, slot.At, slot.At - 1, map[uint64]bool{}}
 		m.targets[slot.Target] = m.scrape
@@ -89,6 +94,9 @@ func (m *twinModel) isMarkerDue(s int, t int64) bool {
 			return at >= t-neighborReach && at < t && committed(at) != "" && committed(at) != "stale"
 		})
 	}
+	if m.repeated && row.lastT == t && m.scrape.ids[row.id] {
+		m.unended = append(m.unended, row.id)
+	}
 	takenOver := row.lastT > m.scrape.previous && m.slot.At == m.scrape.at
 	return row.lastT < t && !takenOver && (m.scrape.ids[row.id] || committed(row.lastT) != "stale")
 }
@@ -96,7 +104,7 @@ func (m *twinModel) isMarkerDue(s int, t int64) bool {
 // finishAppend records the series of a scrape, and forgets those that only have a stale marker. The
 // table is so small that they never wait.
 func (m *twinModel) finishAppend(samples []genSample) {
-	var tracked []uint64
+	tracked := m.unended
 	for _, g := range samples {
 		row := m.table[g.series]
 		if m.scrape == nil || row == nil || m.slot.At < m.scrape.at && row.lastT != g.sample.T {

@@ -62,6 +62,8 @@ type twinModel struct {
 	targets    map[uint64]*modelTarget
 
 	// These fields describe the current entry. See beginAppend.
+	repeated   bool     // The target already has a scrape with this time.
+	unended    []uint64 // The series that still need a marker, because theirs has the time of a sample.
 	slot       entry.ScrapeSlot
 	scrape     *modelTarget
 	storesLone bool

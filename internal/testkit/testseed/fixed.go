@@ -72,6 +72,10 @@ var regressions = map[string][]uint64{
 		3, // An optional reservation left no memory for the series that info selects.
 		6, // The test expected a fixed order from a single step that precedes the end.
 	},
+	"TestTwinMarkers": {
+		// The model ended a series whose marker had the time of its last sample.
+		667977446, 667977451, 667977475,
+	},
 	"TestTwin": {
 		1373247301, // An HA sender without samples is in the state, but not in the status.
 		1373247320, // The model filled a gap with an expired standby sample.
