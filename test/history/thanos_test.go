@@ -89,7 +89,8 @@ func TestThanos(t *testing.T) {
 		serve()
 	}
 	c := p.cluster(t, 3)
-	end := lastHalfHour()
+	// Thanos Compact has work only if the cluster leaves it more than 8 hours of two-hour blocks.
+	end := uncompactedEnd(16 * time.Hour)
 	start := end.Add(-5 * 24 * time.Hour)
 	want := client.Data{}
 	for i := range 6 {
