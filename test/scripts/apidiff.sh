@@ -44,14 +44,19 @@ done
 
 # Every released name must be kept, so a new one needs a reason. The list must match exactly, so that
 # a release empties it.
-"$apidiff" -m "$dir/released" "$dir/current" 2>/dev/null | sed -nE "s|$module/||; s|^- (.*): added$|\1|p" |
+if ! "$apidiff" -m "$dir/released" "$dir/current" >"$dir/changes" 2>"$dir/log"; then
+  cat "$dir/log" >&2
+  exit 1
+fi
+sed -nE "s|$module/||; s|^- (.*): added$|\1|p" "$dir/changes" |
   sed -E '/^package (test|cmd)\//d' | sort -u >"$dir/added"
 if awk '!/^#/ {for (i = 2; i <= NF; i++) print "./" $1 "." $i}' "$additions" | sort |
   diff --unified=0 --label "$additions" --label "added since $ref" - "$dir/added"; then
   echo "The Go API has not grown since $ref, except as listed in $additions."
 else
   echo "Unexport each new name (+) or move it under internal/. If another package needs it, list it in" >&2
-  echo "$additions with the reason. Remove the names (-) that are not new." >&2
+  echo "$additions with the reason. A new package cannot be listed." >&2
+  echo "Remove the names (-) that are not new." >&2
   result=1
 fi
 exit $result
