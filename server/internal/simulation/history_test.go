@@ -29,7 +29,7 @@ const (
 	// uploaded for one more day.
 	maxUploadLag = 20 * time.Hour
 	// pastGracePeriod is slightly longer than the time for which the bucket keeps replaced blocks.
-	pastGracePeriod = 49 * time.Hour
+	pastGracePeriod = 73 * time.Hour
 	// scrapeEvery is the time between two samples of a series.
 	scrapeEvery = 5 * time.Minute
 	// commitTimeout bounds the retries of a write during consecutive faults.
