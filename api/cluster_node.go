@@ -136,6 +136,7 @@ type (
 		OutOfOrderWindow    time.Duration `json:"out_of_order_window_ns"`
 		MaxExemplars        int64         `json:"max_exemplars"`
 		ReplicaLabels       []string      `json:"replica_labels,omitempty"`
+		UndoWindow          time.Duration `json:"undo_window_ns,omitzero"`
 		ExemplarCapacity    int64         `json:"exemplar_capacity,omitzero"`
 	}
 

@@ -363,6 +363,7 @@
                                               retention_size_bytes: {type: integer, description: Local retention size. 0 means no limit.}
                                               retention_percentage: {type: number, description: Set if the retention size is configured as a share of the disk.}
                                               retention_policy: {type: string, description: 'Hash of the retention policy file, or none if it has no rules. Absent without a file.'}
+                                              undo_window_ns: {type: integer, description: Undo window of the retention. Negative if it is disabled.}
                                               bucket: {type: boolean, description: Whether object storage is configured.}
                                               bucket_retention_ns: {type: integer, description: Retention time in object storage. 0 means no limit.}
                                               out_of_order_window_ns: {type: integer, description: Out-of-order time window.}

@@ -22,6 +22,9 @@ type Retention struct {
 	// Policy is the hash of the node's retention policy. It is "none" if the policy file has no
 	// rules, and "" if the node has no policy file.
 	Policy string
+	// UndoWindow is how long a shortened retention can be reverted without loss. 0 selects the
+	// default of 72 hours, and a negative value disables the window.
+	UndoWindow time.Duration
 }
 
 // RetentionVote is one voter's input to local retention. It is zero for an absent voter.
@@ -34,6 +37,8 @@ type RetentionVote struct {
 	Known     bool
 	Retention Retention
 	Bucket    bool
+	// BucketRetention is only valid with Bucket. 0 means no limit.
+	BucketRetention time.Duration
 }
 
 // SetDefaultRetention provides this node's vote if Config.Retention is nil. It must be called
@@ -74,8 +79,11 @@ func retentionVotes(voters []string, reports map[string]peers.Report) []Retentio
 		// The vote stays unknown if the settings are not reported, stale or undecodable.
 		if settings := attribute.Lookup(settingsAttr, reports, id); settings.State == attribute.Present {
 			v := settings.Value
-			vote.Known, vote.Bucket = true, v.Bucket
-			vote.Retention = Retention{Time: v.RetentionTime, Size: v.RetentionSize, Percentage: v.RetentionPercentage, Policy: v.RetentionPolicy}
+			vote.Known, vote.Bucket, vote.BucketRetention = true, v.Bucket, v.BucketRetention
+			vote.Retention = Retention{
+				Time: v.RetentionTime, Size: v.RetentionSize, Percentage: v.RetentionPercentage, Policy: v.RetentionPolicy,
+				UndoWindow: v.UndoWindow,
+			}
 		}
 	}
 	return votes

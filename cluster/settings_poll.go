@@ -77,6 +77,7 @@ func (s *settingsPoller) ownValues() agreement.Values {
 	if s.retention != nil {
 		r := s.retention()
 		v.RetentionTime, v.RetentionSize, v.RetentionPercentage, v.RetentionPolicy = r.Time, r.Size, r.Percentage, r.Policy
+		v.UndoWindow = r.UndoWindow
 	}
 	return v
 }
@@ -89,7 +90,7 @@ func (s *settingsPoller) cachedReports() map[string]peers.Report {
 // poll collects the votes from fresh reports of the other nodes. This node's vote comes first.
 func (s *settingsPoller) poll(fresh map[string]peers.Report) agreement.Poll {
 	voters := s.raft.voters()
-	p := agreement.Poll{Voters: len(voters), RetentionPolicy: s.fsm.RetentionPolicy().Hash()}
+	p := agreement.Poll{Voters: len(voters), RetentionPolicy: s.fsm.RetentionPolicy().Hash(), Times: s.fsm.RetentionState().Times}
 	if slices.Contains(voters, s.id) {
 		p.Values = append(p.Values, s.ownValues())
 		p.Labels = append(p.Labels, s.ownSettings().ExternalLabels)

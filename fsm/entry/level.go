@@ -9,7 +9,11 @@ import "github.com/deucaliondb/deucalion/internal/kv"
 // contain something that older binaries cannot apply: a new kind of entry, or new semantics for an
 // existing one. A cluster uses the level in Settings.MinVersion, which the leader raises once every
 // member supports the new level.
-const Level = 14
+const Level = 15
+
+// LevelUndoWindow is the first level at which the state records the retention times in effect, so
+// that shortening them can be undone.
+const LevelUndoWindow = 15
 
 // LevelGracePeriod is the first level at which a change of the retention policy can be undone, and
 // at which a size limit removes expired samples first.

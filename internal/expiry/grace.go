@@ -21,6 +21,7 @@ const (
 // GracePeriod expires it. The samples in between are hidden, and return if the policy is reverted.
 type State struct {
 	Policy Policy
+	Times  Times
 	// Grace is nil unless the policy has changed within the last GracePeriod.
 	Grace *Grace
 }

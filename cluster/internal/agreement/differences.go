@@ -21,6 +21,7 @@ const (
 	nameRetentionTime   = "storage.tsdb.retention.time"
 	nameRetentionSize   = "storage.tsdb.retention.size"
 	nameRetentionPolicy = "storage.retention.policy-file"
+	nameUndoWindow      = "storage.retention.undo-window"
 	nameBucket          = "objstore.config-file"
 	nameBucketRetention = "objstore.retention"
 	nameWindow          = "storage.tsdb.out_of_order_time_window"
@@ -36,7 +37,7 @@ const UntilUpgraded = "none until all nodes are upgraded"
 
 // Names lists every possible Difference.Setting.
 var Names = []string{
-	nameRetentionTime, nameRetentionSize, nameRetentionPolicy, nameBucket, nameBucketRetention,
+	nameRetentionTime, nameRetentionSize, nameRetentionPolicy, nameUndoWindow, nameBucket, nameBucketRetention,
 	nameWindow, nameExemplars, nameReplicaLabels, nameExternalLabels,
 }
 
@@ -72,6 +73,9 @@ func (p Poll) Differences(node Values, nodeLabels labels.Labels, current entry.S
 		compare(nameRetentionPolicy, own, expiry.Name(p.RetentionPolicy))
 	} else if own != expiry.NoRules {
 		compare(nameRetentionPolicy, own, UntilUpgraded)
+	}
+	if p.Times.Known() {
+		compare(nameUndoWindow, model.Duration(expiry.UndoWindowOf(node.UndoWindow)).String(), model.Duration(p.Times.UndoWindow).String())
 	}
 	if current.MinVersion >= entry.LevelOwnership {
 		compare(nameBucket, formatSet(node.Bucket), formatSet(current.Bucket))

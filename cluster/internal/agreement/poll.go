@@ -18,6 +18,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/expiry"
 	"github.com/deucaliondb/deucalion/internal/util/tally"
 )
 
@@ -33,6 +34,8 @@ type Values struct {
 	OutOfOrderWindow    time.Duration `json:"out_of_order_window_ns"`
 	MaxExemplars        int64         `json:"max_exemplars"`
 	ReplicaLabels       []string      `json:"replica_labels,omitempty"`
+	// UndoWindow is the argument of expiry.UndoWindowOf.
+	UndoWindow time.Duration `json:"undo_window_ns,omitzero"`
 	// ExemplarCapacity is the number of exemplars that fit in the node's memory. 0 means no limit.
 	ExemplarCapacity int64 `json:"exemplar_capacity,omitzero"`
 }
@@ -50,6 +53,8 @@ type Poll struct {
 	Restarting []Values
 	// RetentionPolicy is the hash of the retention policy in effect, or "" if there is none.
 	RetentionPolicy string
+	// Times are the retention times in effect.
+	Times expiry.Times
 }
 
 // tally returns the given values as the votes of the poll's voters.
