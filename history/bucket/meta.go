@@ -16,6 +16,7 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
+	"github.com/deucaliondb/deucalion/internal/expiry"
 )
 
 // Meta is the meta.json of a block.
@@ -60,6 +61,19 @@ type Origin struct {
 	Mirror bool `json:"mirror,omitempty"`
 	// Adopted reports that the block is a rewrite of an adopted block.
 	Adopted bool `json:"adopted,omitempty"`
+	// Removals is nil unless a compaction after version 0.4.0 wrote the block.
+	Removals *Removals `json:"removals,omitempty"`
+}
+
+// Removals records which samples of its sources a compacted block may lack, over all generations of
+// compaction. It tells a restore whether the block can stand in for a source that is gone.
+type Removals struct {
+	// KnownAfter is the log index of the last rewrite that left no such record, or 0.
+	KnownAfter uint64 `json:"known_after,omitempty"`
+	// NewestDelete is the log index of the newest delete that was applied, or 0.
+	NewestDelete uint64 `json:"newest_delete,omitempty"`
+	// Expired has the retention policies that were applied, by the log index of the compaction.
+	Expired map[uint64]expiry.Policy `json:"expired,omitempty"`
 }
 
 // OriginVersion is the current Origin.Version.

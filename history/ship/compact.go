@@ -151,6 +151,7 @@ func (l *leader) rewrite(term context.Context, x span) (err error) {
 		return err
 	}
 	c.Expiry = l.removable(c)
+	origin.Removals = removalsOf(c, x, inputs, origin)
 	dir, m, err := l.opts.Samples.Store.Compact(term, c, x.blocks, tsdb.BlockMeta{MinTime: x.from, MaxTime: x.to})
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	if err != nil {

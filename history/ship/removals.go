@@ -1,0 +1,45 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ship
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/expiry"
+)
+
+// removalsOf returns the record for the block that replaces a span. metas are those of the span's
+// blocks, and c has the deletes and the policy that the compaction applies.
+func removalsOf(c catalog.Catalog, x span, metas []*bucket.Meta, at bucket.Origin) *bucket.Removals {
+	r := &bucket.Removals{Expired: map[uint64]expiry.Policy{}}
+	for _, m := range metas {
+		switch o := m.Origin(); {
+		case o == nil || !sameCluster(o.Cluster, at.Cluster): // Its indexes refer to another log.
+		case o.Removals != nil:
+			r.KnownAfter = max(r.KnownAfter, o.Removals.KnownAfter)
+			r.NewestDelete = max(r.NewestDelete, o.Removals.NewestDelete)
+			maps.Copy(r.Expired, o.Removals.Expired)
+		case len(m.Sources()) > 1:
+			r.KnownAfter = max(r.KnownAfter, o.Index)
+		}
+	}
+	deletes := slices.Clone(c.Changes)
+	for _, m := range c.Masks {
+		deletes = append(deletes, m.Change)
+	}
+	for _, d := range deletes {
+		if slices.ContainsFunc(x.blocks, func(b catalog.Block) bool { return b.Predates(d) }) {
+			r.NewestDelete = max(r.NewestDelete, d.Index)
+		}
+	}
+	if policy := c.Expiry.Policy(); policy.HighestCutoff() > x.from {
+		// The record must not grow with each rewrite under an unchanged policy.
+		maps.DeleteFunc(r.Expired, func(_ uint64, old expiry.Policy) bool { return policy.Covers(old) })
+		r.Expired[at.Index] = policy
+	}
+	return r
+}
