@@ -11,6 +11,7 @@ import (
 	"maps"
 	"net/http"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 
@@ -18,7 +19,9 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/history/cold"
 	"github.com/deucaliondb/deucalion/history/ship"
+	"github.com/deucaliondb/deucalion/internal/expiry"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/rulegroups"
 	"github.com/deucaliondb/deucalion/storage/plan"
@@ -49,14 +52,14 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 	h.Index, _ = a.cfg.FSM.Applied()
 	h.Terms = a.cfg.FSM.Terms()
 	h.ReplicaLabels = a.cfg.FSM.Settings().ReplicaLabelNames()
-	h.RetentionPolicy = a.cfg.FSM.RetentionState().Hiding()
-	h.Retention = &client.Retention{
-		Cutoff: a.cfg.FSM.Cutoff(), Bucket: a.longTermExporter() != nil,
-		BucketRetention: h.RetentionPolicy.Extend(a.cfg.FSM.Settings().BucketRetention),
-	}
+	state := a.cfg.FSM.RetentionState()
+	h.RetentionPolicy, h.Retention = state.Hiding(), a.describeRetention(state)
 	var err error
 	if h.LongTerm, err = ship.Describe(a.cfg.FSM); err != nil {
 		return adminResult{}, err
+	}
+	if file := a.cfg.Status.Flags["objstore.config-file"]; file != "" && h.LongTerm != nil {
+		h.LongTerm.ConfigFile, _ = filepath.Abs(file) // Without the path, a restore asks for the file.
 	}
 	if r.FormValue("rule_groups") == "true" {
 		if h.RuleGroups, err = rulegroups.List(a.cfg.FSM, ""); err != nil {
@@ -70,12 +73,28 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 	return adminResult{index: h.Index, data: h}, nil
 }
 
+func (a admin) describeRetention(state expiry.State) *client.Retention {
+	r := &client.Retention{
+		Cutoff: a.cfg.FSM.Cutoff(), Bucket: a.longTermExporter() != nil,
+		BucketRetention: state.Hiding().Extend(a.cfg.FSM.Settings().BucketRetention),
+		Longest:         state.Times.Longest(), UndoWindow: new(state.UndoWindow()),
+	}
+	for _, replaced := range state.Previous() {
+		r.UndoUntil = max(r.UndoUntil, replaced.Until)
+	}
+	return r
+}
+
 // export sends the samples in [start, end) as a tar archive of one block, or 204 if there are none.
 // With long_term=true, it includes the samples in long-term storage.
 func (a admin) export(w http.ResponseWriter, r *http.Request) {
 	mint, maxt, err := rangeParams(r)
 	if err == nil && mint >= maxt {
 		err = errors.New("end timestamp must be after start time")
+	}
+	_, queriesBucket := a.cfg.Exact.(*cold.Samples)
+	if r.FormValue("complete") == "true" && a.cfg.FSM.Settings().Bucket && !queriesBucket {
+		err = errors.New("this node cannot export long-term storage, because it runs with --objstore.cache-size=0")
 	}
 	if err != nil {
 		respondError(w, badData(err))

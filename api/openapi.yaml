@@ -769,7 +769,7 @@
                 - {name: rule_groups, in: query, required: false, schema: {type: boolean}, description: Whether to add the stored rule groups as data.rule_groups.}
             responses:
                 "403": {description: Roles are configured and the caller lacks the role backup.}
-                "200": {description: 'data lists the two-hour partitions, and the log index at which the list was made. data.retention has the cutoff in milliseconds, bucket and bucket_retention_ns.'}
+                "200": {description: 'data lists the two-hour partitions, and the log index at which the list was made. data.retention has the cutoff in milliseconds, bucket, bucket_retention_ns, longest_ns (how far back queries reach), undo_window_ns and, while an undo window is open, undo_until in milliseconds. data.long_term.config_file is the path of the bucket file on the node.'}
     /admin/tsdb/export:
         get:
             tags: [admin]
@@ -780,6 +780,7 @@
                 - {name: start, in: query, required: true, schema: {type: string}, description: Start of the time range.}
                 - {name: end, in: query, required: true, schema: {type: string}, description: 'End of the time range, exclusive.'}
                 - {name: long_term, in: query, required: false, schema: {type: boolean}, description: Whether to include the samples in long-term storage.}
+                - {name: complete, in: query, required: false, schema: {type: boolean}, description: Whether to fail with status 400 if queries of long-term storage are disabled on the node.}
             responses:
                 "503": {description: Long-term storage cannot be read. Retry later.}
                 "403": {description: Roles are configured and the caller lacks the role backup.}

@@ -22,7 +22,9 @@ func backupCommand(stdout, stderr io.Writer) job {
 	app := kingpin.New("deucalion backup", "Back up all data on the nodes of a cluster. Blocks of earlier backups are verified, and reused or repaired. "+
 		"The server must run with --web.enable-admin-api. See also \"deucalion backup list\", \"deucalion backup verify\" and \"deucalion backup delete\".")
 	to := app.Flag("to", "Destination. "+locationHelp).Required().String()
-	keep := app.Flag("keep", "Number of backups of this cluster to keep. Older ones are removed after a successful backup. 0 keeps all.").Default("0").Int()
+	keep := app.Flag("keep", "Number of backups of this cluster to keep. Older ones are removed after a successful backup, "+
+		"but the last one before a delete or a shorter retention stays for the undo window. 0 keeps all.").Default("0").Int()
+	selfContained := app.Flag("self-contained", "Also copy long-term storage, incrementally, so that a restore does not need the cluster's bucket.").Bool()
 	tempDir := tempDirFlag(app)
 	node := addNodeFlags(app)
 	return job{app: app, node: node, action: "making a backup", work: func(ctx context.Context) error {
@@ -38,15 +40,16 @@ func backupCommand(stdout, stderr io.Writer) job {
 			return err
 		}
 		repo := backup.NewRepository(b, temp, commandLogger(stderr))
-		made, err := repo.Take(ctx, node.URL)
+		take := repo.Take
+		if *selfContained {
+			take = repo.TakeSelfContained
+		}
+		made, err := take(ctx, node.URL)
 		if err != nil {
 			return err
 		}
 		fmt.Fprintf(stdout, "backup %s of cluster %s at log index %d: %s\n", made.Name(), made.ClusterID, made.Index, backupSize(made))
-		printPolicyExclusions(stderr, made.RetentionPolicy)
-		if t := made.LongTerm; t != nil && t.Kept > 0 {
-			fmt.Fprintf(stderr, "long-term storage is not copied; samples before %s may be only in its bucket\n", formatTime(t.Kept))
-		}
+		printBackupExclusions(stderr, made)
 		if *keep == 0 {
 			return nil
 		}
@@ -61,10 +64,24 @@ func backupCommand(stdout, stderr io.Writer) job {
 	}}
 }
 
+func printBackupExclusions(w io.Writer, b *backup.Backup) {
+	printPolicyExclusions(w, "excluded by", b.RetentionPolicy)
+	if r := b.Retention; r != nil && r.UndoUntil != 0 {
+		fmt.Fprintf(w, "warning: the backup lacks any samples that a recent change of the retention hides; the change can be undone until %s\n",
+			formatTime(r.UndoUntil))
+	}
+	if t := b.LongTerm; t != nil && t.Kept > 0 && !b.SelfContained {
+		fmt.Fprintf(w, "long-term storage is not copied; samples before %s may be only in its bucket; --self-contained copies them\n", formatTime(t.Kept))
+	}
+}
+
 func backupSize(b *backup.Backup) string {
 	size := fmt.Sprintf("%d blocks, %s", len(b.Blocks), formatBytes(b.Bytes()))
 	if n := len(b.RuleGroups); n > 0 {
 		size += fmt.Sprintf(", %d rule groups", n)
+	}
+	if b.SelfContained {
+		size += ", self-contained"
 	}
 	return size
 }
@@ -108,7 +125,11 @@ func backupListCommand(stdout, stderr io.Writer) job {
 			if !ok {
 				start, end = "-", "-"
 			}
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\n", b.Name(), b.ClusterID, labels.FromMap(b.Labels), start, end, len(b.Blocks), formatBytes(b.Bytes()))
+			size := formatBytes(b.Bytes())
+			if b.SelfContained {
+				size += " (self-contained)"
+			}
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\n", b.Name(), b.ClusterID, labels.FromMap(b.Labels), start, end, len(b.Blocks), size)
 		}
 		for _, name := range unreadable {
 			fmt.Fprintf(w, "%s\tunreadable\t-\t-\t-\t-\t-\n", name)
@@ -127,9 +148,11 @@ func backupRange(b *backup.Backup) (from, to string, ok bool) {
 }
 
 func backupVerifyCommand(stdout, stderr io.Writer) job {
-	app := kingpin.New("deucalion backup verify", "Read a backup and compare it with its checksums.")
+	app := kingpin.New("deucalion backup verify", "Read a backup and the blocks of long-term storage that it refers to, and compare them with their checksums.")
 	from := app.Flag("from", "Location of the backups. "+locationHelp).Required().String()
 	name := app.Flag("backup", "Name of the backup. Default: the newest backup of each cluster.").String()
+	openLongTerm := longTermFlag(app)
+	acceptGaps := app.Flag("accept-gaps", "Exit with 0 even if blocks of long-term storage are missing or corrupt, or if their bucket is not found.").Bool()
 	selector := clusterSelectorFlags(app)
 	tempDir := tempDirFlag(app)
 	asJSON := outputFlag(app)
@@ -142,15 +165,30 @@ func backupVerifyCommand(stdout, stderr io.Writer) job {
 		if err != nil {
 			return err
 		}
+		longTerm, err := openLongTerm()
+		if err != nil {
+			return err
+		}
 		repo, s := backup.NewRepository(b, temp, commandLogger(stderr)), selector()
 		s.Name = *name
 		selected, err := repo.Select(ctx, s)
 		var rows []backupJSON
 		for _, b := range selected {
 			failure := repo.Verify(ctx, b, progress(stderr, "checked"))
-			err, rows = errors.Join(err, failure), append(rows, newBackupJSON(b, failure))
-			if failure == nil && !asJSON() {
-				fmt.Fprintf(stdout, "backup %s is good: %s, cluster %s %s\n", b.Name(), backupSize(b), b.ClusterID, labels.FromMap(b.Labels))
+			intact, gaps, unread := repo.VerifyReferences(ctx, b, longTerm)
+			failure = errors.Join(failure, unread)
+			incomplete := incompleteBackup(b, gaps)
+			rows = append(rows, newBackupJSON(b, errors.Join(failure, incomplete)))
+			if !*acceptGaps {
+				failure = errors.Join(failure, incomplete)
+			}
+			err = errors.Join(err, failure)
+			switch {
+			case failure != nil || asJSON():
+			case incomplete != nil:
+				fmt.Fprintln(stdout, incomplete)
+			default:
+				printGoodBackup(stdout, b, intact)
 			}
 		}
 		if asJSON() && len(rows) > 0 {
@@ -158,6 +196,26 @@ func backupVerifyCommand(stdout, stderr io.Writer) job {
 		}
 		return err
 	}}
+}
+
+// incompleteBackup returns an error that lists the gaps, or nil if there are none.
+func incompleteBackup(b *backup.Backup, gaps []backup.Gap) error {
+	if len(gaps) == 0 {
+		return nil
+	}
+	errs := []error{fmt.Errorf("%s has gaps in long-term storage, which only --accept-gaps tolerates", b)}
+	for _, g := range gaps {
+		errs = append(errs, fmt.Errorf("possibly missing: %s", g))
+	}
+	return errors.Join(errs...)
+}
+
+func printGoodBackup(w io.Writer, b *backup.Backup, longTermBlocks int) {
+	size := backupSize(b)
+	if longTermBlocks > 0 {
+		size += fmt.Sprintf(", %d blocks in long-term storage", longTermBlocks)
+	}
+	fmt.Fprintf(w, "backup %s is good: %s, cluster %s %s\n", b.Name(), size, b.ClusterID, labels.FromMap(b.Labels))
 }
 
 func backupDeleteCommand(stdout, stderr io.Writer) job {

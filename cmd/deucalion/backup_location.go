@@ -49,13 +49,29 @@ func openDestination(location string) (objstore.Bucket, error) {
 }
 
 // openSource opens the location in --from, which must exist.
-func openSource(location string) (objstore.Bucket, error) {
-	info, err := statLocation("--from", location)
+func openSource(location string) (objstore.Bucket, error) { return openExisting("--from", location) }
+
+// longTermFlag adds --long-term-storage, and returns a function that opens it. The bucket is nil if
+// the flag is not given.
+func longTermFlag(app *kingpin.Application) func() (objstore.Bucket, error) {
+	var given bool
+	location := app.Flag("long-term-storage", "Long-term storage of the cluster that made the backup. "+locationHelp+
+		" Default: --from, or the cluster's --objstore.config-file if that path exists on this machine.").IsSetByUser(&given).String()
+	return func() (objstore.Bucket, error) {
+		if !given {
+			return nil, nil
+		}
+		return openExisting("--long-term-storage", *location)
+	}
+}
+
+func openExisting(flag, location string) (objstore.Bucket, error) {
+	info, err := statLocation(flag, location)
 	if err != nil {
 		return nil, err
 	}
 	if info == nil {
-		return nil, fmt.Errorf("--from: %s does not exist; %s", location, locationRemedy)
+		return nil, fmt.Errorf("%s: %s does not exist; %s", flag, location, locationRemedy)
 	}
 	return bucket.OpenPath(location)
 }

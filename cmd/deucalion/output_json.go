@@ -86,12 +86,14 @@ type backupJSON struct {
 	Blocks    int               `json:"blocks"`
 	Bytes     int64             `json:"bytes"`
 	Error     string            `json:"error"`
+
+	SelfContained bool `json:"self_contained"`
 }
 
 func newBackupJSON(b *backup.Backup, failure error) backupJSON {
 	row := backupJSON{
 		Name: b.Name(), ClusterID: b.ClusterID, Labels: map[string]string{},
-		Time: new(formatTime(b.Time.UnixMilli())), Blocks: len(b.Blocks), Bytes: b.Bytes(),
+		Time: new(formatTime(b.Time.UnixMilli())), Blocks: len(b.Blocks), Bytes: b.Bytes(), SelfContained: b.SelfContained,
 	}
 	maps.Copy(row.Labels, b.Labels)
 	if from, to, ok := backupRange(b); ok {

@@ -18,7 +18,7 @@ import (
 )
 
 func restoreCommand(stdout, stderr io.Writer) job {
-	app := kingpin.New("deucalion restore", "Fill a new cluster from a backup, and from the blocks that the old cluster or a Thanos sidecar uploaded to the same bucket. "+
+	app := kingpin.New("deucalion restore", "Fill a new cluster from a backup, and from the blocks that the old cluster or a Thanos sidecar uploaded to long-term storage. "+
 		"The samples on all nodes are then compared with the source. The server must run with --web.enable-admin-api.")
 	r := &backup.Restore{Logger: commandLogger(stderr), Progress: progress(stderr, "restored")}
 	var plan backup.Plan
@@ -27,6 +27,9 @@ func restoreCommand(stdout, stderr io.Writer) job {
 	r.Planned = func(p backup.Plan) {
 		plan = p
 		printRestorePlan(stdout, p)
+		if r.IgnoreLaterDeletes {
+			fmt.Fprintf(stdout, "ignoring the deletes in long-term storage after the backup: %d\n", p.LaterDeletes)
+		}
 		if p.Backup != nil && len(p.Backup.RuleGroups) > 0 && !r.SkipRuleGroups {
 			fmt.Fprintf(stdout, "restoring stored rule groups: %d; the target cluster will evaluate them and send their alerts\n", len(p.Backup.RuleGroups))
 		}
@@ -34,6 +37,9 @@ func restoreCommand(stdout, stderr io.Writer) job {
 	from := app.Flag("from", "Location of the backups. "+locationHelp).Required().String()
 	app.Flag("backup", "Name of the backup. Default: the newest backup of the source cluster.").StringVar(&r.Name)
 	until := app.Flag("until", "Skip samples after this time (RFC 3339).").String()
+	openLongTerm := longTermFlag(app)
+	app.Flag("ignore-later-deletes", "Also restore the samples in long-term storage that were deleted after the backup.").BoolVar(&r.IgnoreLaterDeletes)
+	app.Flag("accept-gaps", "Exit with 0 even if samples are possibly missing or blocks are corrupt. The summary lists them.").BoolVar(&r.AcceptGaps)
 	app.Flag("skip-rule-groups", "Do not restore the rule groups of the rules API.").BoolVar(&r.SkipRuleGroups)
 	app.Flag("only-rule-groups", "Restore only the rule groups of the rules API.").BoolVar(&r.OnlyRuleGroups)
 	selector := clusterSelectorFlags(app)
@@ -48,6 +54,9 @@ func restoreCommand(stdout, stderr io.Writer) job {
 		if r.From, err = openSource(*from); err != nil {
 			return err
 		}
+		if r.LongTerm, err = openLongTerm(); err != nil {
+			return err
+		}
 		if r.TempDir, err = tempDir(); err != nil {
 			return err
 		}
@@ -57,6 +66,8 @@ func restoreCommand(stdout, stderr io.Writer) job {
 		}
 		if err == nil && !r.OnlyRuleGroups {
 			printRestoreResult(stdout, plan, result, r.Until)
+		} else {
+			printLaterDeletes(stdout, result)
 		}
 		return err
 	}}
@@ -88,37 +99,69 @@ func printRestoreResult(w io.Writer, p backup.Plan, r backup.Result, until time.
 	if r.SizeLimit && !p.Bucket {
 		fmt.Fprintln(w, "note: the target cluster will drop the oldest samples if they exceed --storage.tsdb.retention.size")
 	}
-	var except strings.Builder
-	if !r.ExpiredBefore.IsZero() {
-		fmt.Fprintf(&except, "excluded by the retention: samples before %s\n", formatTime(r.ExpiredBefore.UnixMilli()))
-	}
-	printPolicyExclusions(&except, r.Policy)
-	if !until.IsZero() {
-		fmt.Fprintf(&except, "excluded by --until: samples after %s\n", formatTime(until.UnixMilli()))
-	}
-	if p.Deletes > 0 {
-		fmt.Fprintf(&except, "excluded by %d recorded deletes: the matching samples in long-term storage\n", p.Deletes)
-	}
-	if len(r.Unchecked) > 0 {
-		from, to := r.Unchecked[0].MinTime, r.Unchecked[0].MaxTime
-		for _, b := range r.Unchecked {
-			from, to = min(from, b.MinTime), max(to, b.MaxTime)
+	if b := p.Backup; b != nil {
+		printPolicyExclusions(w, "left out of the backup by", b.RetentionPolicy)
+		for _, h := range b.Holds {
+			fmt.Fprintf(w, "note: %s before this backup; backup %s may have more samples\n", h.Reason, h.Backup)
 		}
-		fmt.Fprintf(&except, "possibly missing: %d blocks of long-term storage from %s to %s, which the backup only refers to; "+
-			"they are in another location, or have since been compacted, rewritten or removed\n", len(r.Unchecked), formatTime(from), formatTime(to))
 	}
-	if except.Len() == 0 {
+	var except strings.Builder
+	printExclusions(&except, p, r, until)
+	for _, g := range r.Gaps {
+		fmt.Fprintf(&except, "possibly missing: %s\n", g)
+	}
+	for _, err := range r.Unreadable {
+		fmt.Fprintf(&except, "unreadable: %s\n", err)
+	}
+	switch gaps := len(r.Gaps) + len(r.Unreadable); {
+	case gaps > 0:
+		fmt.Fprintf(w, "%sRestore finished with %d accepted gaps.\n", &except, gaps)
+	case except.Len() > 0:
+		fmt.Fprintf(w, "%sRestore complete: the cluster serves every sample of the source, with the exceptions above.\n", &except)
+	default:
 		fmt.Fprintln(w, "Restore complete: the cluster serves every sample of the source.")
-		return
 	}
-	fmt.Fprintf(w, "%sRestore complete: the cluster serves every sample of the source, with the exceptions above.\n", &except)
 }
 
-func printPolicyExclusions(w io.Writer, p expiry.Policy) {
+// printExclusions counts the samples and blocks that a restore has left out on purpose.
+func printExclusions(w io.Writer, p backup.Plan, r backup.Result, until time.Time) {
+	if !r.ExpiredBefore.IsZero() {
+		fmt.Fprintf(w, "excluded by the retention: samples before %s (%d whole blocks, and %d samples of other blocks)\n",
+			formatTime(r.ExpiredBefore.UnixMilli()), p.Expired, r.Expired)
+	}
+	printPolicyExclusions(w, "excluded by", r.Policy)
+	if r.ExpiredByPolicy > 0 {
+		fmt.Fprintf(w, "  in total: %d samples of the downloaded blocks\n", r.ExpiredByPolicy)
+	}
+	if !until.IsZero() {
+		fmt.Fprintf(w, "excluded by --until: samples after %s (in %d blocks)\n", formatTime(until.UnixMilli()), r.AfterUntil)
+	}
+	if p.Deletes > 0 {
+		fmt.Fprintf(w, "excluded by %d recorded deletes: the matching samples in long-term storage\n", p.Deletes)
+	}
+	printLaterDeletes(w, r)
+}
+
+func printLaterDeletes(w io.Writer, r backup.Result) {
+	if r.Deleted > 0 {
+		fmt.Fprintf(w, "excluded by deletes after the backup: %d samples; to get them back, restore again with --ignore-later-deletes\n", r.Deleted)
+	}
+	if r.MoreDeleted {
+		fmt.Fprintln(w, "excluded by deletes after the backup: an unknown number of samples in blocks that are gone or unreadable; "+
+			"--ignore-later-deletes lists those blocks")
+	}
+}
+
+// printPolicyExclusions prints the cutoffs of p, under a heading that starts with verb.
+func printPolicyExclusions(w io.Writer, verb string, p expiry.Policy) {
 	if p.HighestCutoff() == expiry.NoCutoff {
 		return
 	}
-	fmt.Fprintln(w, "excluded by the retention policy, whose first matching rule applies:")
+	if p[0].IsDefault() { // There is no policy, but a shortened retention time hides samples.
+		fmt.Fprintf(w, "%s the retention time, for all series: samples before %s\n", verb, formatTime(p[0].Cutoff))
+		return
+	}
+	fmt.Fprintln(w, verb, "the retention policy, whose first matching rule applies:")
 	for _, rule := range p {
 		excluded := "nothing"
 		if rule.Cutoff != expiry.NoCutoff {

@@ -4,10 +4,12 @@
 package main
 
 import (
+	"io"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/history/backup"
@@ -26,7 +28,10 @@ func TestRestoreSummaryNamesExceptions(t *testing.T) {
 		"every sample of the source.":          {},
 		"retention: samples before 1970-01-02": {ExpiredBefore: time.Unix(86400, 0)},
 		"series: samples before 1970-01-02":    {Policy: expiry.Policy{{Cutoff: 86400_000}}},
-		"possibly missing: 1 blocks":           {Unchecked: []backup.Block{{}}},
+		"possibly missing: 1 blocks":           {Gaps: []backup.Gap{{Blocks: make([]ulid.ULID, 1)}}},
+		"finished with 1 accepted gaps":        {Unreadable: []error{io.ErrUnexpectedEOF}},
+		"after the backup: 7 samples":          {Deleted: 7},
+		"--ignore-later-deletes":               {MoreDeleted: true},
 	} {
 		var out strings.Builder
 		printRestoreResult(&out, backup.Plan{}, r, time.Time{})

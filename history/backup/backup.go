@@ -6,7 +6,7 @@
 // Several clusters may share a repository. All its objects are below backup/:
 //
 //	<name>.json     the manifest of a backup: its cluster, blocks, exemplars, metadata and rules
-//	<ULID>/...      a two-hour block, in the layout of package bucket
+//	<ULID>/...      a block of two hours or two days, in the layout of package bucket
 //	<name>.running  the blocks that a running backup uses (lease.go)
 //	<name>.pruning  present while blocks are being removed (lease.go)
 //	<name>.garbage  the blocks of a removed or failed backup (prune.go)
@@ -32,6 +32,8 @@ const folder = "backup"
 type Repository struct {
 	// objects is restricted to folder, so that nothing else in the bucket can be changed.
 	objects objstore.Bucket
+	// root is the whole location, which may also be long-term storage. It is only read.
+	root    objstore.Bucket
 	tempDir string
 	logger  *slog.Logger
 }
@@ -39,7 +41,9 @@ type Repository struct {
 // NewRepository returns the repository in a bucket. Blocks are staged in tempDir, or in the
 // system's temporary directory if tempDir is empty.
 func NewRepository(b objstore.Bucket, tempDir string, logger *slog.Logger) *Repository {
-	return &Repository{objstore.NewPrefixedBucket(retryingBucket{b, cmp.Or(logger, slog.Default())}, folder), tempDir, logger}
+	logger = cmp.Or(logger, slog.Default())
+	root := retryingBucket{b, logger}
+	return &Repository{objects: objstore.NewPrefixedBucket(root, folder), root: root, tempDir: tempDir, logger: logger}
 }
 
 // Take is shorthand for [Repository.Take].
@@ -48,7 +52,7 @@ func Take(ctx context.Context, to objstore.Bucket, base *url.URL, logger *slog.L
 }
 
 // Verify checks the named backup, or the newest one if name is empty. Without a name it fails if
-// the bucket has backups of several clusters.
+// the bucket has backups of several clusters. See also [Repository.VerifyReferences].
 func Verify(ctx context.Context, in objstore.Bucket, name string, progress func(total int64) client.Progress) (*Backup, error) {
 	r := NewRepository(in, "", slog.Default())
 	newest, err := r.Select(ctx, Selector{Name: name})

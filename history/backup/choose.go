@@ -13,7 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
@@ -48,11 +47,10 @@ func (r *restorer) choose(ctx context.Context) (b *Backup, longTerm []blockRange
 	if err := r.refresh(ctx); err != nil {
 		return nil, nil, err
 	}
-	contents, err := bucket.Read(ctx, r.from, map[ulid.ULID]*bucket.Meta{}, r.Logger)
+	contents, err := r.readContents(ctx, r.from)
 	if err != nil {
 		return nil, nil, err
 	}
-	contents.Whole = slices.DeleteFunc(contents.Whole, func(m *bucket.Meta) bool { return m.Thanos.Downsample.Resolution != 0 })
 	s := Selector{Name: r.Name, ClusterID: r.ClusterID, Labels: r.Labels}
 	var want labels.Labels
 	if s.Name != "" {
@@ -69,15 +67,8 @@ func (r *restorer) choose(ctx context.Context) (b *Backup, longTerm []blockRange
 	if r.plan.Backup, r.plan.Labels = b, want; r.OnlyRuleGroups {
 		return b, nil, nil
 	}
-	// The labels of these blocks are unknown, so they may be this cluster's.
-	for _, id := range slices.SortedFunc(maps.Keys(contents.Unreadable), ulid.ULID.Compare) {
-		r.skipped = append(r.skipped, fmt.Errorf("block %s, of an unknown cluster: %w", id, contents.Unreadable[id]))
-	}
-	for id := range contents.Parts {
-		// A failed read only causes an extra warning.
-		if mark, _ := bucket.ReadMark(ctx, r.from, id); mark == nil {
-			r.Logger.Warn("Ignoring a block without meta.json; its upload is incomplete, or the file was lost", "block", id)
-		}
+	if b == nil && r.IgnoreLaterDeletes {
+		return nil, nil, errors.New("--ignore-later-deletes needs a backup from before the deletes, but --from has no backup of the source cluster")
 	}
 	longTerm, err = r.longTermRanges(ctx, contents)
 	return b, longTerm, err

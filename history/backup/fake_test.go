@@ -33,6 +33,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/internal/rulegroups"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/plan"
@@ -56,6 +57,8 @@ type fakeCluster struct {
 	dropImports bool
 
 	retention, majorityRetention string
+	flags                        map[string]string
+	inventory                    ship.Inventory
 
 	beforeExport func(partition int)
 	editDigest   func(*report.Report)
@@ -109,13 +112,13 @@ func (c *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		assert.NoError(c.t, json.NewDecoder(r.Body).Decode(&change))
 		c.RuleGroups = change.Set
 	case "export":
-		if r.FormValue("long_term") == "true" {
-			c.exportServed(w, r)
-			return
-		}
 		i := int(millis(r.FormValue("start")) / plan.Partition)
 		if c.exports++; c.beforeExport != nil {
 			c.beforeExport(i)
+		}
+		if r.FormValue("long_term") == "true" {
+			c.exportServed(w, r)
+			return
 		}
 		if c.content != nil {
 			assert.NoError(c.t, client.Pack(w, c.content[i].write(c.t, i)))
@@ -125,6 +128,12 @@ func (c *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	case "query_exemplars":
 		data = []any{}
+	case "flags":
+		if c.flags != nil {
+			data = c.flags
+		}
+	case "blocks":
+		data = c.inventory
 	case "runtimeinfo":
 		data = map[string]string{"storageRetention": c.retention}
 	case "cluster":

@@ -22,53 +22,24 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-// deletionGracePeriod is how long a block stays in the bucket after it has been marked for
-// deletion.
-const deletionGracePeriod = 48 * time.Hour
-
 // longTermRanges returns the block ranges in long-term storage that the backup is not known to
-// hold.
+// hold. contents are those of r.from.
 func (r *restorer) longTermRanges(ctx context.Context, contents *bucket.Contents) (parts []blockRange, err error) {
 	b := r.plan.Backup
-	s := ship.Source{Labels: r.plan.Labels, ReplicaLabels: r.target.ReplicaLabels, Target: r.target.ClusterID}
-	if b != nil {
-		s.Backup, s.LongTerm = &bucket.Origin{
-			Cluster: b.ClusterID, Index: b.Index, Terms: b.Terms, Time: b.Time.UnixMilli(),
-		}, b.LongTerm
-	}
-	if r.source, err = ship.Recover(ctx, r.from, contents.Whole, s); err != nil {
-		return nil, fmt.Errorf("read the catalog of the source cluster: %w", err)
-	}
-	kept, err := r.kept(ctx)
-	if err != nil {
+	if err := r.readLongTerm(ctx, contents); err != nil {
 		return nil, err
 	}
-	if t := r.target.LongTerm; t != nil {
-		if r.served, err = catalog.Decode(t.Blocks); err != nil {
-			return nil, err
-		}
-	}
-	replaced, err := r.replaced(ctx, contents, kept)
-	if err != nil {
-		return nil, err
-	}
-	r.source.Catalog.Blocks = append(r.source.Catalog.Blocks, replaced...)
+	r.checkUnreadable(ctx)
 	r.checkUnmatched()
-	r.checkListed(contents, kept)
 	r.logRecords()
-	sizes := map[ulid.ULID]int64{}
-	for _, m := range slices.Concat(contents.Whole, contents.Marked) {
-		// A foreign block may not record its size, but must still count toward the progress.
-		sizes[m.ULID] = max(m.Bytes(), 1)
-	}
 	for _, x := range r.source.Catalog.Blocks {
-		p := fullRange(Block{x.ULID, x.MinTime, x.MaxTime, sizes[x.ULID]}, true)
+		// A foreign block may not record its size, but must still count toward the progress.
+		p := fullRange(Block{x.ULID, x.MinTime, x.MaxTime, max(r.metas[x.ULID].Bytes(), 1)}, true)
 		if p.entry = x; x.Mirror {
-			p = p.clip(p.mint, kept-1)
+			p = p.clip(p.mint, r.kept-1)
 		}
 		if p.mint <= p.maxt {
 			parts = append(parts, p)
@@ -80,8 +51,73 @@ func (r *restorer) longTermRanges(ctx context.Context, contents *bucket.Contents
 	return parts, nil
 }
 
-// kept returns the time from which the backup has all samples of the Mirror blocks.
-func (r *restorer) kept(ctx context.Context) (int64, error) {
+// readLongTerm finds long-term storage, and fills r.source with the blocks to restore from it and
+// the deletes to apply. contents are those of r.from.
+func (r *restorer) readLongTerm(ctx context.Context, contents *bucket.Contents) (err error) {
+	b := r.plan.Backup
+	if r.references, err = referencesOf(b); err != nil {
+		return err
+	}
+	if t := r.target.LongTerm; t != nil {
+		if r.served, err = catalog.Decode(t.Blocks); err != nil {
+			return err
+		}
+	}
+	if r.location, err = r.examine(ctx, r.from, contents); err != nil {
+		return err
+	}
+	r.locate(ctx)
+	if r.kept, err = r.keptFrom(ctx); err != nil {
+		return err
+	}
+	r.splitDeletes()
+	if err := r.addReplaced(ctx); err != nil {
+		return err
+	}
+	c := &r.source.Catalog
+	if b != nil && b.SelfContained {
+		c.Blocks = slices.DeleteFunc(c.Blocks, func(x catalog.Block) bool { return hasBlock(r.source.Listed, x.ULID) })
+	}
+	if r.IgnoreLaterDeletes {
+		c.Masks, c.InheritedMasks = r.earlier.Masks, r.earlier.InheritedMasks
+	}
+	return nil
+}
+
+// referencesOf returns the blocks of long-term storage from which the cluster served samples that
+// its backup does not hold. b may be nil.
+func referencesOf(b *Backup) ([]catalog.Block, error) {
+	if b == nil || b.SelfContained || !b.hadBucket() {
+		return nil, nil
+	}
+	c, err := catalogOf(b.LongTerm)
+	return slices.DeleteFunc(c.Blocks, func(x catalog.Block) bool {
+		return x.Mirrored() && x.MinTime >= c.Kept || c.Hiding(x).CoversBlock(x)
+	}), err
+}
+
+func hasBlock(list []catalog.Block, id ulid.ULID) bool {
+	return slices.ContainsFunc(list, func(x catalog.Block) bool { return x.ULID == id })
+}
+
+// checkUnreadable reports the blocks without a valid meta.json. Their labels are unknown, so they
+// may be the source's. Those that the backup refers to are left to findGaps.
+func (r *restorer) checkUnreadable(ctx context.Context) {
+	for _, id := range slices.SortedFunc(maps.Keys(r.contents.Unreadable), ulid.ULID.Compare) {
+		if !hasBlock(r.source.Listed, id) {
+			r.skipped = append(r.skipped, fmt.Errorf("block %s, of an unknown cluster: %w", id, r.contents.Unreadable[id]))
+		}
+	}
+	for id := range r.contents.Parts {
+		// A failed read only causes an extra warning.
+		if mark, _ := bucket.ReadMark(ctx, r.from, id); mark == nil {
+			r.Logger.Warn("Ignoring a block without meta.json; its upload is incomplete, or the file was lost", "block", id)
+		}
+	}
+}
+
+// keptFrom returns the time from which the backup has all samples of the Mirror blocks.
+func (r *restorer) keptFrom(ctx context.Context) (int64, error) {
 	b := r.plan.Backup
 	switch {
 	case b != nil && b.LongTerm != nil:
@@ -168,95 +204,39 @@ func (r *restorer) logRecords() {
 	}
 }
 
-// checkListed reports the blocks that the source queried at the time of its backup, and that can no
-// longer be read. They are missing if they have neither a successor nor a deletion mark.
-func (r *restorer) checkListed(contents *bucket.Contents, kept int64) {
-	accounted := map[ulid.ULID]bool{}
-	for _, m := range slices.Concat(contents.Whole, contents.Marked) {
-		accounted[m.ULID] = true
-		for _, id := range m.Sources() {
-			accounted[id] = true
-		}
+// addReplaced adds the blocks that have been marked for deletion since the backup, because a delete
+// or a retention rule may have removed samples from their successors.
+func (r *restorer) addReplaced(ctx context.Context) error {
+	// Without the owner record, the deletes that the successors reflect are unknown.
+	if !r.source.HasRecord && !r.IgnoreLaterDeletes {
+		return nil
 	}
-	var missing []error
-	for _, x := range r.source.Listed {
-		_, readable := r.source.Catalog.Find(x.ULID)
-		servedElsewhere := !r.source.HasRecord && r.queriesBlock(x)
-		if readable || servedElsewhere || !r.needs(x, kept) || contents.Unreadable[x.ULID] != nil {
+	candidates, err := r.deletedUploads(ctx)
+	if err != nil {
+		return err
+	}
+	c := &r.source.Catalog
+	for _, x := range slices.Concat(r.references, candidates) {
+		if hasBlock(c.Blocks, x.ULID) || r.metas[x.ULID] == nil || !x.Readable() || x.Owner == catalog.Unclassified {
 			continue
 		}
-		r.result.Unchecked = append(r.result.Unchecked, Block{x.ULID, x.MinTime, x.MaxTime, x.Bytes()})
-		if !accounted[x.ULID] {
-			missing = append(missing, fmt.Errorf("block %s (%s to %s) is missing from long-term storage",
-				x.ULID, formatTime(x.MinTime), formatTime(x.MaxTime)))
-		}
-	}
-	switch {
-	case len(missing) == 0:
-	case !r.source.HasRecord:
-		r.Logger.Warn("The source cluster also queried long-term storage that is not in this location; "+
-			"give that bucket to the target cluster, or restore from it too", "blocks", len(missing))
-	case time.Since(r.plan.Backup.Time) < deletionGracePeriod:
-		r.skipped = append(r.skipped, missing...)
-	default:
-		for _, err := range missing {
-			r.Logger.Warn("A block has expired, been deleted or been lost since the backup", "err", err)
-		}
-	}
-}
-
-// deletes returns the deletes that a block of long-term storage does not reflect.
-func (r *restorer) deletes(b catalog.Block) catalog.Deletes {
-	return append(r.source.Catalog.Pending(b), r.source.Catalog.Inherited(b)...)
-}
-
-// countDeletes returns the number of recorded deletes that affect any of the block ranges.
-func (r *restorer) countDeletes(parts []blockRange) (n int) {
-	count := func(masks []catalog.Mask, concerns func(catalog.Block, catalog.Mask) bool) {
-		for _, m := range masks {
-			if slices.ContainsFunc(parts, func(p blockRange) bool { return p.longTerm && concerns(p.entry, m) }) {
-				n++
-			}
-		}
-	}
-	count(r.source.Catalog.Masks, func(b catalog.Block, m catalog.Mask) bool { return b.Predates(m.Change) })
-	count(r.source.Catalog.InheritedMasks, catalog.Block.Inherits)
-	return n
-}
-
-// replaced returns the blocks that the source queried at the time of its backup, and that have since
-// been marked for deletion. A successor is no substitute, because a retention rule may have removed
-// samples from it.
-func (r *restorer) replaced(ctx context.Context, contents *bucket.Contents, kept int64) (out []catalog.Block, err error) {
-	metas := map[ulid.ULID]*bucket.Meta{}
-	for _, m := range slices.Concat(contents.Whole, contents.Marked) {
-		metas[m.ULID] = m
-	}
-	for _, x := range r.source.Listed {
-		_, current := r.source.Catalog.Find(x.ULID)
-		// Without the owner record, the deletes that the successor reflects are unknown.
-		if current || metas[x.ULID] == nil || !r.source.HasRecord || !x.Readable() || x.Owner == catalog.Unclassified || !r.needs(x, kept) {
-			continue
-		}
-		switch err := bucket.Check(ctx, r.from, metas[x.ULID]); {
+		switch err := bucket.Check(ctx, r.from, r.metas[x.ULID]); {
 		case errors.Is(err, bucket.ErrCorrupt): // Its deletion has begun.
 		case err != nil:
-			return nil, err
+			return err
 		default:
-			if x.Owner == catalog.Own {
-				x.Owner = catalog.Foreign // The deletes of later clusters apply to it.
-			}
-			out = append(out, x)
+			c.Blocks = append(c.Blocks, asForeign(x))
 		}
 	}
-	return out, nil
+	return nil
 }
 
-// needs reports whether a block that the backup refers to may have samples to restore that the
-// backup itself lacks.
-func (r *restorer) needs(x catalog.Block, kept int64) bool {
-	return (!x.Mirrored() || x.MinTime < kept) && !r.deletes(x).CoversBlock(x) &&
-		(r.Until.IsZero() || x.MinTime <= r.Until.UnixMilli())
+// asForeign returns a block of the source to which the deletes of later clusters apply.
+func asForeign(x catalog.Block) catalog.Block {
+	if x.Owner == catalog.Own {
+		x.Owner = catalog.Foreign
+	}
+	return x
 }
 
 // rangesToRestore combines the blocks of the backup, which may be nil, with the ranges from

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -21,6 +22,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
+	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/expiry"
 	"github.com/deucaliondb/deucalion/internal/rulegroups"
@@ -56,6 +58,14 @@ type Backup struct {
 	RetentionPolicy expiry.Policy `json:"retention_policy,omitempty"`
 	// RuleGroups are the groups of the rules API. Older releases ignore them.
 	RuleGroups []rulegroups.Group `json:"rule_groups,omitempty"`
+	// Retention is the cluster's retention after the last export. Older manifests have none.
+	Retention *client.Retention `json:"retention,omitempty"`
+	// Holds name the earlier backups that pruning must keep for now.
+	Holds []Hold `json:"holds,omitempty"`
+	// SelfContained reports that Blocks include the samples of long-term storage.
+	SelfContained bool `json:"self_contained,omitempty"`
+	// Copied has a fingerprint of the long-term storage that went into a block, by its MinTime.
+	Copied map[int64]string `json:"copied,omitempty"`
 
 	name string
 }
@@ -102,6 +112,17 @@ func (b *Backup) blockIDs() (ids []ulid.ULID) {
 	return ids
 }
 
+// indexOf returns the index of the block with exactly the given time range, or -1.
+func (b *Backup) indexOf(minTime, maxTime int64) int {
+	return slices.IndexFunc(b.Blocks, func(x Block) bool { return x.MinTime == minTime && x.MaxTime == maxTime })
+}
+
+// hadBucket reports whether the cluster queried the blocks in LongTerm. The catalog outlives a
+// bucket that is removed from the configuration.
+func (b *Backup) hadBucket() bool {
+	return b.LongTerm != nil && (b.Retention == nil || b.Retention.Bucket)
+}
+
 // follows reports whether b is a backup of the same cluster as old, in the same or a later state.
 // This defines which backups belong to a cluster. Neither the labels nor the cluster ID suffice: a
 // replacement cluster has the labels of the lost one, and a disk clone also has its ID, but its log
@@ -116,6 +137,14 @@ func (b *Backup) follows(old *Backup) bool {
 		return false
 	}
 	return len(old.Terms) == 0 || b.Terms.Shared(old.Index, old.Terms) == old.Index
+}
+
+// sharesLog reports whether the log indexes of o, which may be nil, can be compared with b.Index.
+func (b *Backup) sharesLog(o *bucket.Origin) bool {
+	if o == nil || o.Cluster != b.ClusterID && !identity.Replaces(o.Cluster, b.ClusterID) {
+		return false
+	}
+	return b.Terms.Shared(o.Index, o.Terms) >= min(b.Index, o.Index)
 }
 
 func checksumTrailer(body []byte) []byte {

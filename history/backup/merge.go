@@ -30,8 +30,8 @@ import (
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
-// pairCacheBytes bounds the page cache through which the blocks of an HA pair are read.
-const pairCacheBytes = 256 << 20
+// cacheBytes bounds the page cache through which package cold reads blocks.
+const cacheBytes = 256 << 20
 
 var everySeries = labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
 
@@ -126,7 +126,7 @@ func (m *merger) openPairs(parts []blockRange, logger *slog.Logger) (err error) 
 	}
 	if len(m.pairs.Blocks) > 0 {
 		m.store, err = cold.Open(cold.Options{
-			Bucket: stagedBucket(m.work), Dir: filepath.Join(m.work, "cache"), Bytes: pairCacheBytes,
+			Bucket: stagedBucket(m.work), Dir: filepath.Join(m.work, "cache"), Bytes: cacheBytes,
 			Logger: logger, Registerer: prometheus.NewRegistry(),
 		})
 	}

@@ -22,7 +22,7 @@ import (
 const garbageSuffix = ".garbage"
 
 // Prune keeps newest and the keep-1 backups before it, and removes the older backups of the same
-// cluster. It returns the names of the removed backups.
+// cluster, except for those in newest.Holds. It returns the names of the removed backups.
 func (r *Repository) Prune(ctx context.Context, newest *Backup, keep int) (removed []string, err error) {
 	if keep < 1 {
 		return nil, errors.New("at least one backup must be kept")
@@ -47,6 +47,11 @@ func (r *Repository) Prune(ctx context.Context, newest *Backup, keep int) (remov
 		// Two concurrent backups of an idle cluster have the same log position, so each follows the
 		// other. Break the tie, so that they do not remove each other.
 		if b.follows(newest) && cmp.Or(b.Time.Compare(newest.Time), cmp.Compare(b.Name(), newest.Name())) > 0 {
+			continue
+		}
+		if h, held := newest.holdOn(b.Name()); held {
+			r.logger.Warn("Keeping the last complete backup during the undo window; \"deucalion backup delete\" removes it earlier",
+				"name", b.Name(), "reason", h.Reason, "until", formatTime(h.Until.UnixMilli()))
 			continue
 		}
 		if err := r.discard(ctx, b); err != nil {

@@ -25,7 +25,6 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/internal/expiry"
 )
 
@@ -33,7 +32,7 @@ import (
 const batchBytes = 1 << 30
 
 // Restore loads a new cluster from a backup, and from the blocks that the old cluster uploaded to
-// long-term storage in the same bucket. Samples that the new cluster already has are kept.
+// long-term storage. Samples that the new cluster already has are kept.
 type Restore struct {
 	From objstore.Bucket
 	To   *url.URL // The URL of any node. The admin API must be enabled.
@@ -44,6 +43,14 @@ type Restore struct {
 	ClusterID string
 	// Until excludes later samples, unless it is zero.
 	Until time.Time
+	// LongTerm is the long-term storage of the source cluster. If it is nil, the restore tries From,
+	// and then the bucket files of the source and the target cluster.
+	LongTerm objstore.Bucket
+	// IgnoreLaterDeletes also restores the samples of long-term storage that were deleted after the
+	// backup.
+	IgnoreLaterDeletes bool
+	// AcceptGaps lets the restore succeed despite Result.Gaps and Result.Unreadable.
+	AcceptGaps bool
 	// SkipRuleGroups leaves out the groups of the rules API.
 	SkipRuleGroups bool
 	// OnlyRuleGroups restores nothing but those groups.
@@ -76,6 +83,9 @@ type Plan struct {
 	Served int
 	// Deletes counts the recorded deletes that are applied to the blocks from long-term storage.
 	Deletes int
+	// LaterDeletes counts the deletes after the backup that may affect long-term storage, whether
+	// they are applied or ignored.
+	LaterDeletes int
 }
 
 // Result describes what a restore has done, and what it has left out.
@@ -90,9 +100,21 @@ type Result struct {
 	Policy expiry.Policy
 	// SizeLimit reports that the target's nodes drop their oldest samples when they exceed a size.
 	SizeLimit bool
-	// Unchecked are the blocks of long-term storage that the backup only refers to, and that are not
-	// in the source location. Their successors, if any, are restored, but may have fewer samples.
+	// Expired and ExpiredByPolicy count the samples of the downloaded blocks that the target's
+	// retention and its policy exclude.
+	Expired, ExpiredByPolicy int64
+	// AfterUntil counts the blocks that Restore.Until excludes entirely or in part.
+	AfterUntil int
+	// Deleted counts the samples that the deletes after the backup leave out. MoreDeleted reports
+	// that there may be others, in blocks that can no longer be read.
+	Deleted     int64
+	MoreDeleted bool
+	// Gaps are the time ranges that may be incomplete.
+	Gaps []Gap
+	// Unchecked are the blocks of Gaps. Their successors, if any, are restored.
 	Unchecked []Block
+	// Unreadable has an error for each corrupt block.
+	Unreadable []error
 	// RuleGroups counts the groups that the target now has as in the backup, and KeptRuleGroups
 	// those of which it has kept its own, different version.
 	RuleGroups, KeptRuleGroups int
@@ -103,17 +125,36 @@ var errAllLater = errors.New("all samples are later than --until")
 // restorer holds the state of a running restore.
 type restorer struct {
 	*Restore
-	from           objstore.Bucket // From, with retries.
+	location
 	node           *node
 	repo           *Repository
 	result         Result
 	localRetention time.Duration
+	retentionUnset bool // The target has the default retention time.
 	plan           Plan
 	target         *client.History
-	source         *ship.Recovered
+	references     []catalog.Block // See referencesOf.
+	kept           int64           // See keptFrom.
+	earlier, later catalog.Catalog // The deletes before and after the backup.
 	served         []catalog.Block // The blocks that the target queries in its own bucket.
 	// These failures are reported at the end, so that as much as possible is restored.
 	skipped, unconfirmed []error
+}
+
+func newRestorer(r *Restore, repo *Repository) *restorer {
+	x := &restorer{Restore: r, repo: repo, location: location{from: repo.root}}
+	if r.LongTerm != nil {
+		x.from = retryingBucket{r.LongTerm, r.Logger}
+	}
+	return x
+}
+
+// until returns the time of the last sample to restore.
+func (r *Restore) until() int64 {
+	if r.Until.IsZero() {
+		return math.MaxInt64
+	}
+	return r.Until.UnixMilli()
 }
 
 // Run restores the data. It succeeds only if the cluster serves every sample of the source, apart
@@ -122,11 +163,13 @@ func (r *Restore) Run(ctx context.Context) error {
 	if r.OnlyRuleGroups && (r.SkipRuleGroups || !r.Until.IsZero()) {
 		return errors.New("--only-rule-groups cannot be combined with --skip-rule-groups or --until")
 	}
-	x := &restorer{
-		Restore: r, from: retryingBucket{r.From, r.Logger}, node: newNode(r.To, r.Logger),
-		repo: NewRepository(r.From, r.TempDir, r.Logger),
+	if r.OnlyRuleGroups && r.IgnoreLaterDeletes {
+		return errors.New("--only-rule-groups restores no samples, so it cannot be combined with --ignore-later-deletes")
 	}
+	x := newRestorer(r, NewRepository(r.From, r.TempDir, r.Logger))
+	x.node = newNode(r.To, r.Logger)
 	err := x.run(ctx)
+	x.result.Unreadable = x.skipped
 	if r.Finished != nil {
 		r.Finished(x.result)
 	}
@@ -150,26 +193,32 @@ func (r *restorer) run(ctx context.Context) error {
 	if b != nil && ctx.Err() == nil && !errors.Is(err, errAllLater) {
 		err = errors.Join(err, r.restoreRuleGroups(ctx, b))
 	}
-	if len(r.skipped) > 0 {
-		err = errors.Join(err, fmt.Errorf("%d blocks could not be read; "+
-			"repair them or choose another backup with --backup, then restore again:\n%w", len(r.skipped), errors.Join(r.skipped...)))
-	}
-	return errors.Join(err, errors.Join(r.unconfirmed...))
+	return errors.Join(err, r.gapsError(), errors.Join(r.unconfirmed...))
 }
 
 // restoreSamples restores the samples, exemplars and metadata.
 func (r *restorer) restoreSamples(ctx context.Context, longTerm []blockRange) error {
 	parts := rangesToRestore(r.plan.Backup, longTerm, r.Until)
-	if len(parts) == 0 && len(rangesToRestore(r.plan.Backup, longTerm, time.Time{})) > 0 {
+	all := rangesToRestore(r.plan.Backup, longTerm, time.Time{})
+	oldest := int64(math.MaxInt64)
+	for _, p := range all {
+		oldest = min(oldest, p.mint)
+		if p.maxt > r.until() {
+			r.result.AfterUntil++
+		}
+	}
+	for _, x := range r.references {
+		oldest = min(oldest, x.MinTime)
+	}
+	if len(all) > 0 && oldest > r.until() {
 		return errAllLater
 	}
 	if err := r.readRetention(ctx); err != nil {
 		return err
 	}
-	if len(parts) > 0 {
-		defer r.recordExclusions(parts[0].mint)
-	}
-	parts = r.prepare(parts)
+	defer r.recordExclusions(oldest)
+	r.findGaps(ctx)
+	parts = r.prepare(ctx, parts)
 	if r.plan.Expired > 0 && r.plan.Served == 0 && len(parts) == 0 {
 		return fmt.Errorf("all samples are older than the retention of the target cluster, which reaches back to %s; %s",
 			formatTime(r.cutoff()), r.plan.Remedy())
@@ -177,6 +226,7 @@ func (r *restorer) restoreSamples(ctx context.Context, longTerm []blockRange) er
 	if r.Planned != nil {
 		r.Planned(r.plan)
 	}
+	r.recordDeleted(ctx)
 	progress := r.Progress(bytesOf(parts))
 	for len(parts) > 0 {
 		// Overlapping ranges go into one batch, because they can only be compared together.
@@ -197,12 +247,20 @@ func (r *restorer) restoreSamples(ctx context.Context, longTerm []blockRange) er
 }
 
 // prepare fills in the plan and returns the block ranges to download.
-func (r *restorer) prepare(parts []blockRange) []blockRange {
+func (r *restorer) prepare(ctx context.Context, parts []blockRange) []blockRange {
 	cutoff := r.cutoff()
-	r.plan.Deletes = r.countDeletes(slices.DeleteFunc(slices.Clone(parts), func(p blockRange) bool { return p.maxt < cutoff }))
+	var retained []catalog.Block
+	for _, p := range parts {
+		if p.longTerm && p.maxt >= cutoff {
+			retained = append(retained, p.entry)
+		}
+	}
+	r.plan.Deletes = countDeletes(r.source.Catalog, retained)
+	r.plan.LaterDeletes = countDeletes(r.later, slices.Concat(retained, r.references))
 	parts = slices.DeleteFunc(parts, func(p blockRange) bool {
 		switch {
-		case p.longTerm && !r.belongsOnNodes(p) && r.queriesBlock(p.entry):
+		// The target may not have noticed yet that the block has lost an object.
+		case p.longTerm && !r.belongsOnNodes(p) && r.queriesBlock(p.entry) && bucket.Check(ctx, r.from, r.metas[p.block.ULID]) == nil:
 			r.plan.Served++
 		case p.maxt < cutoff:
 			r.plan.Expired++
@@ -256,6 +314,9 @@ func (r *restorer) importBatch(ctx context.Context, parts []blockRange, progress
 	merged, err := r.merge(ctx, work, staged)
 	if err != nil {
 		return fmt.Errorf("merge overlapping blocks: %w", err)
+	}
+	if err := r.countExpired(ctx, merged); err != nil {
+		return fmt.Errorf("count expired samples: %w", err)
 	}
 	// The upload also contains meta.json and tombstones, which the total does not include.
 	total, shown := bytesOf(parts), int64(0)

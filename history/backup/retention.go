@@ -12,9 +12,16 @@ import (
 	"time"
 
 	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/storage/plan"
 )
+
+// defaultRetention is the retention time of a server on which none is configured.
+const defaultRetention = 15 * 24 * time.Hour
 
 // clusterStatus is the part of /api/v1/cluster that a restore needs.
 type clusterStatus struct {
@@ -57,6 +64,15 @@ func (r *restorer) readRetention(ctx context.Context) error {
 			r.plan.Retention = max(r.plan.Retention, r.localRetention)
 		}
 	}
+	if r.plan.Bucket || r.result.SizeLimit || r.localRetention != defaultRetention {
+		return nil
+	}
+	flags, err := get[map[string]string](ctx, r.node, "api/v1/status/flags", nil)
+	if err != nil {
+		return err
+	}
+	chosen, _ := model.ParseDuration((*flags)["storage.tsdb.retention.time"]) // 0 if it is unset.
+	r.retentionUnset = time.Duration(chosen) != defaultRetention
 	return nil
 }
 
@@ -106,10 +122,66 @@ func (r *restorer) recordExclusions(oldest int64) {
 	if cutoff := r.cutoff(); cutoff > oldest {
 		r.result.ExpiredBefore = time.UnixMilli(cutoff)
 	}
-	// The replicated cutoffs lag behind, especially in a new cluster.
-	if p := r.target.RetentionPolicy.At(time.Now().UnixMilli()); p.HighestCutoff() > oldest {
+	if p := r.targetPolicy(); p.HighestCutoff() > oldest {
 		r.result.Policy = p
 	}
+	// A forgotten flag is no decision to drop history.
+	dropped := r.plan.Expired > 0 || r.result.Expired > 0
+	if dropped && r.retentionUnset && r.sourceKeptLonger(oldest) {
+		r.result.Gaps = append(r.result.Gaps, Gap{
+			MinTime: oldest, MaxTime: r.cutoff(),
+			Cause: "the target cluster has the default retention of 15d, but the source kept samples for longer; set --storage.tsdb.retention.time",
+		})
+	}
+}
+
+// sourceKeptLonger reports whether the source, whose first block starts at oldest, had a longer
+// retention than the target.
+func (r *restorer) sourceKeptLonger(oldest int64) bool {
+	b := r.plan.Backup
+	switch {
+	case b == nil:
+		return true
+	case b.longestRetention() != 0:
+		return b.longestRetention() > r.localRetention
+	}
+	// The first block starts up to one partition before the cutoff, which itself lags.
+	return oldest < b.Time.Add(-r.localRetention).UnixMilli()-2*plan.Partition
+}
+
+// targetPolicy returns the target's policy at this moment. The replicated cutoffs lag behind,
+// especially in a new cluster.
+func (r *restorer) targetPolicy() expiry.Policy {
+	return r.target.RetentionPolicy.At(time.Now().UnixMilli())
+}
+
+// countExpired adds the samples of the blocks that the target does not retain to the result.
+func (r *restorer) countExpired(ctx context.Context, staged []stagedBlock) (err error) {
+	cutoff, policy := r.cutoff(), r.targetPolicy()
+	count := func(q storage.Querier) error {
+		set := q.Select(ctx, false, nil, everySeries)
+		for set.Next() {
+			retainedFrom := max(cutoff, policy.Cutoff(set.At().Labels()))
+			it := set.At().Iterator(nil)
+			for it.Next() != chunkenc.ValNone && it.AtT() < retainedFrom {
+				if it.AtT() < cutoff {
+					r.result.Expired++
+				} else {
+					r.result.ExpiredByPolicy++
+				}
+			}
+			if it.Err() != nil {
+				return it.Err()
+			}
+		}
+		return set.Err()
+	}
+	for _, b := range staged {
+		if err == nil && b.mint < max(cutoff, policy.HighestCutoff()) {
+			err = withQuerier(b.dir, b.mint, b.maxt, count)
+		}
+	}
+	return err
 }
 
 // Remedy says how to make the target cluster keep the samples that its retention excludes.

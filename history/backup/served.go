@@ -7,8 +7,12 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
+
+	"github.com/oklog/ulid/v2"
 
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -37,6 +41,21 @@ func (r *restorer) queriesBlock(x catalog.Block) bool {
 		}
 	}
 	return true
+}
+
+// intactInTarget returns the blocks that the target cluster finds in its bucket at this moment. Its
+// catalog is no proof, because it learns of a loss only at the next listing.
+func (r *restorer) intactInTarget(ctx context.Context) map[ulid.ULID]bool {
+	inventory, err := get[ship.Inventory](ctx, r.node, "api/v1/admin/bucket/blocks", nil)
+	if err != nil {
+		r.Logger.Warn("Cannot list the bucket of the target cluster", "err", err)
+		return nil
+	}
+	intact := map[ulid.ULID]bool{}
+	for _, b := range inventory.Blocks {
+		intact[b.ULID] = strings.HasPrefix(b.State, "ok")
+	}
+	return intact
 }
 
 // withoutServed removes the blocks whose samples the target cluster already serves, because an

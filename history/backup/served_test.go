@@ -83,6 +83,7 @@ func TestRestoreReportsExclusions(t *testing.T) {
 		require.NoError(t, target.restore(s.bucket, Restore{Finished: func(r Result) { result = r }}))
 		require.Equal(t, "b", target.restored())
 		require.WithinDuration(t, cutoff, result.ExpiredBefore, time.Minute)
+		require.EqualValues(t, 1, result.Expired)
 	}
 }
 
@@ -100,6 +101,8 @@ func TestRestoreReadsBlocksRewrittenAfterTheBackup(t *testing.T) {
 	require.Empty(t, result.Unchecked)
 
 	require.NoError(t, s.bucket.Delete(t.Context(), original.ULID.String()+"/index"))
+	require.ErrorContains(t, newCluster(t, "new", "eu").restore(s.bucket, r), "possibly missing")
+	r.AcceptGaps = true
 	s.requireRestored(samples{"kept": {3}}, r)
 	require.Len(t, result.Unchecked, 1)
 }

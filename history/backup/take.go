@@ -26,10 +26,18 @@ const partitionsPath = "api/v1/admin/tsdb/partitions"
 
 // Take backs up the cluster that node belongs to. Blocks that the repository already has are read
 // back, and uploaded again if they are missing or corrupt.
-func (r *Repository) Take(ctx context.Context, node *url.URL) (_ *Backup, err error) {
-	t := &backupRun{Repository: r, node: newNode(node, r.logger), backup: &Backup{Version: version, Time: time.Now().UTC()}}
+func (r *Repository) Take(ctx context.Context, node *url.URL) (*Backup, error) {
+	return r.take(ctx, node, &Backup{})
+}
+
+func (r *Repository) take(ctx context.Context, node *url.URL, b *Backup) (_ *Backup, err error) {
+	b.Version, b.Time = version, time.Now().UTC()
+	t := &backupRun{Repository: r, node: newNode(node, r.logger), backup: b}
 	t.backup.name = newName(t.backup.Time)
 	partitions, reusable, err := t.plan(ctx)
+	if err == nil && b.SelfContained {
+		partitions, err = t.withLongTerm(partitions)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -48,6 +56,9 @@ func (r *Repository) Take(ctx context.Context, node *url.URL) (_ *Backup, err er
 	if err := t.addExemplarsAndMetadata(ctx); err != nil {
 		return nil, err
 	}
+	if err := t.addHolds(ctx); err != nil {
+		return nil, err
+	}
 	if err := t.commit(ctx); err != nil {
 		return nil, err
 	}
@@ -60,6 +71,8 @@ type backupRun struct {
 	node   *node
 	backup *Backup
 	lease  *lease
+	// existing are the backups of all clusters when the run began.
+	existing []*Backup
 }
 
 // plan returns the cluster's partitions, and the base backup that their Changed flags refer to.
@@ -76,8 +89,9 @@ func (t *backupRun) plan(ctx context.Context) (_ []client.Partition, base *Backu
 	if err != nil {
 		return nil, nil, err
 	}
+	t.existing = l.Backups
 	for _, b := range slices.Backward(l.Backups) {
-		if !t.canBuildOn(b) {
+		if !t.canBuildOn(b) || b.SelfContained != t.backup.SelfContained {
 			continue
 		}
 		if partitions, err = t.readPartitions(ctx, b.Index); err != nil || t.canBuildOn(b) {
@@ -105,12 +119,13 @@ func (t *backupRun) readPartitions(ctx context.Context, since uint64) ([]client.
 	}
 	t.backup.ClusterID, t.backup.Index, t.backup.Terms, t.backup.Labels = h.ClusterID, h.Index, h.Terms, h.Labels
 	t.backup.LongTerm, t.backup.RetentionPolicy, t.backup.RuleGroups = h.LongTerm, h.RetentionPolicy, h.RuleGroups
+	t.backup.Retention = h.Retention
 	return h.Partitions, nil
 }
 
-// updateRetention accounts for the samples that have expired during an export. The manifest must
-// describe what its blocks lack, or later backups would reuse them after a policy is reverted.
-func (t *backupRun) updateRetention(ctx context.Context) error {
+// updateRetention accounts for the samples that have expired during the export of p. The manifest
+// must describe what its blocks lack, or later backups would reuse them after a policy is reverted.
+func (t *backupRun) updateRetention(ctx context.Context, p client.Partition) error {
 	h, err := get[client.History](ctx, t.node, partitionsPath, nil)
 	if err != nil {
 		return err
@@ -118,17 +133,18 @@ func (t *backupRun) updateRetention(ctx context.Context) error {
 	if !h.RetentionPolicy.Covers(t.backup.RetentionPolicy) {
 		return errors.New("the retention policy changed during the backup; run the backup again")
 	}
-	t.backup.RetentionPolicy = h.RetentionPolicy
+	t.backup.RetentionPolicy, t.backup.Retention = h.RetentionPolicy, h.Retention
 	if t.backup.LongTerm != nil && h.LongTerm != nil {
 		t.backup.LongTerm.Kept = max(t.backup.LongTerm.Kept, h.LongTerm.Kept)
 	}
-	return nil
+	return t.confirmCopy(h, p)
 }
 
 // add adds the block of one partition to the backup, unless the partition has no samples.
 func (t *backupRun) add(ctx context.Context, p client.Partition, base *Backup) error {
 	unchanged := !p.Changed && t.backup.RetentionPolicy.AgreesOn(base.RetentionPolicy, p.Start, p.End)
-	if i := slices.IndexFunc(base.Blocks, func(x Block) bool { return x.MinTime == p.Start }); i >= 0 && unchanged {
+	sameCopy := t.backup.Copied[p.Start] == base.Copied[p.Start]
+	if i := base.indexOf(p.Start, p.End); i >= 0 && unchanged && sameCopy {
 		err := t.checkBlock(ctx, base.Blocks[i])
 		if err == nil {
 			t.backup.Blocks = append(t.backup.Blocks, base.Blocks[i])
@@ -144,9 +160,13 @@ func (t *backupRun) add(ctx context.Context, p client.Partition, base *Backup) e
 	}
 	defer os.RemoveAll(work)
 	dir := filepath.Join(work, "block")
-	found, err := t.node.download(ctx, dir, func() (bool, error) { return client.Fetch(ctx, t.node.url, p, t.backup.Index, dir) })
+	fetch := client.Fetch
+	if t.backup.SelfContained {
+		fetch = client.FetchComplete
+	}
+	found, err := t.node.download(ctx, dir, func() (bool, error) { return fetch(ctx, t.node.url, p, t.backup.Index, dir) })
 	if err == nil {
-		err = t.updateRetention(ctx)
+		err = t.updateRetention(ctx, p)
 	}
 	if err != nil || !found {
 		return err

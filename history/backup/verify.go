@@ -10,10 +10,13 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb"
+	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
 )
 
@@ -39,6 +42,56 @@ func (r *Repository) Verify(ctx context.Context, b *Backup, progress func(total 
 			b, len(corrupt), len(b.Blocks), errors.Join(corrupt...))
 	}
 	return nil
+}
+
+// VerifyReferences reads the blocks of long-term storage that a backup refers to, or their
+// successors. It returns how many are intact, and the gaps that a restore with IgnoreLaterDeletes
+// and unlimited retention would have. longTerm has the meaning of Restore.LongTerm.
+func (r *Repository) VerifyReferences(ctx context.Context, b *Backup, longTerm objstore.Bucket) (intact int, _ []Gap, err error) {
+	// Read the manifest again, because List omits the catalog.
+	if b, err = readManifest(ctx, r.objects, b.Name()); err != nil {
+		return 0, nil, err
+	}
+	if references, err := referencesOf(b); len(references) == 0 {
+		return 0, nil, err
+	}
+	x := newRestorer(&Restore{LongTerm: longTerm, IgnoreLaterDeletes: true, TempDir: r.tempDir, Logger: r.logger}, r)
+	x.target, x.plan = &client.History{}, Plan{Backup: b, Labels: labels.FromMap(b.Labels)}
+	contents, err := x.readContents(ctx, x.from)
+	if err == nil {
+		err = x.readLongTerm(ctx, contents)
+	}
+	if err != nil {
+		return 0, nil, fmt.Errorf("read long-term storage: %w", err)
+	}
+	holders := x.findGaps(ctx)
+	r.logger.Info("Reading the blocks of long-term storage that the backup refers to", "blocks", len(holders))
+	for _, holder := range holders {
+		switch err := x.verifyLongTerm(ctx, holder); {
+		case errors.Is(err, bucket.ErrCorrupt):
+			x.addGap(holder, err.Error())
+		case err != nil:
+			return 0, nil, fmt.Errorf("read block %s of long-term storage: %w", holder.ULID, err)
+		default:
+			intact++
+		}
+	}
+	return intact, x.result.Gaps, nil
+}
+
+// verifyLongTerm compares a block with its checksums, or decodes it if it has none.
+func (r *restorer) verifyLongTerm(ctx context.Context, x catalog.Block) error {
+	if m := r.metas[x.ULID]; m.HasChecksums() {
+		return bucket.Verify(ctx, r.from, m)
+	}
+	work, err := os.MkdirTemp(r.TempDir, "deucalion-verify-")
+	if err != nil {
+		return err
+	}
+	p := fullRange(Block{ULID: x.ULID, MinTime: x.MinTime, MaxTime: x.MaxTime}, true)
+	p.entry = x
+	_, err = r.stage(ctx, p, p.stagedDir(work))
+	return errors.Join(err, os.RemoveAll(work))
 }
 
 // checkBlock downloads and verifies a block in the same way as a restore.

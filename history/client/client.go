@@ -200,6 +200,12 @@ type Retention struct {
 	Bucket bool `json:"bucket"`
 	// BucketRetention is the age at which blocks expire there, or 0 if they never do.
 	BucketRetention time.Duration `json:"bucket_retention_ns"`
+	// Longest is how far back queries reach, or 0 until all nodes support the undo window.
+	Longest time.Duration `json:"longest_ns,omitempty"`
+	// UndoWindow is the length of the undo window. It is nil if the server runs an older release.
+	UndoWindow *time.Duration `json:"undo_window_ns,omitempty"`
+	// UndoUntil is the end of the last open undo window in Unix milliseconds, or 0 if none is open.
+	UndoUntil int64 `json:"undo_until,omitempty"`
 }
 
 // Partition is a time range in Unix milliseconds. End is exclusive.
@@ -219,6 +225,11 @@ func Fetch(ctx context.Context, base *url.URL, p Partition, index uint64, dir st
 // FetchServed is like Fetch, but includes long-term storage if Retention.Bucket is set.
 func FetchServed(ctx context.Context, base *url.URL, p Partition, index uint64, dir string) (some bool, err error) {
 	return fetch(ctx, base, url.Values{"long_term": {"true"}}, p, index, dir)
+}
+
+// FetchComplete is like FetchServed, but fails if the node does not query the cluster's bucket.
+func FetchComplete(ctx context.Context, base *url.URL, p Partition, index uint64, dir string) (some bool, err error) {
+	return fetch(ctx, base, url.Values{"long_term": {"true"}, "complete": {"true"}}, p, index, dir)
 }
 
 func fetch(ctx context.Context, base *url.URL, params url.Values, p Partition, index uint64, dir string) (some bool, err error) {

@@ -15,4 +15,7 @@ type LongTerm struct {
 	// Deletes are the cluster's own. Inherited are those of earlier clusters that it applies.
 	Deletes   []catalog.Mask `json:"deletes,omitempty"`
 	Inherited []catalog.Mask `json:"inherited,omitempty"`
+	// ConfigFile is the absolute path of the node's --objstore.config-file. The content of that file
+	// is never recorded, because it holds credentials.
+	ConfigFile string `json:"config_file,omitempty"`
 }

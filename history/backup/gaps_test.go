@@ -1,0 +1,198 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package backup
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/stretchr/testify/require"
+	"github.com/thanos-io/objstore"
+
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/history/ship"
+	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/storage/plan"
+)
+
+// refer makes the source's next backup refer to blocks whose samples have left the nodes.
+func (s source) refer(listed ...catalog.Block) {
+	s.LongTerm = &client.LongTerm{Kept: 500 * minute, Blocks: catalog.Encode(listed)}
+	s.record("a", 1, 300)
+}
+
+// replace uploads the successor of a block in partition 0, and marks that block.
+func (s source) replace(x catalog.Block, content samples, removals *bucket.Removals) {
+	origin := s.mirror(150)
+	origin.Removals = removals
+	edit(s.t, s.bucket, s.upload(0, content, origin).ULID.String()+"/meta.json", func(text string) string {
+		return strings.Replace(text, `"sources": [`, fmt.Sprintf(`"sources": [%q,`, x.ULID), 1)
+	})
+	put(s.t, s.bucket, x.ULID.String()+"/deletion-mark.json", "{}")
+}
+
+func causes(gaps []Gap) string {
+	var all []string
+	for _, g := range gaps {
+		all = append(all, g.Cause)
+	}
+	return strings.Join(all, "\n")
+}
+
+func verifiedGaps(t *testing.T, in objstore.Bucket, b *Backup, longTerm objstore.Bucket) string {
+	_, gaps, err := NewRepository(in, "", quiet).VerifyReferences(t.Context(), b, longTerm)
+	require.NoError(t, err)
+	return causes(gaps)
+}
+
+func TestLaterDeletes(t *testing.T) {
+	for _, state := range []string{"pending", "rewritten", "by a later cluster", "of all series"} {
+		t.Run(state, func(t *testing.T) {
+			s := newSource(t)
+			x := s.upload(0, samples{"earlier": {1}, "later": {2, 3}, "kept": {4}}, s.mirror(50))
+			s.refer(x)
+			s.LongTerm.Deletes = []catalog.Mask{deleted("earlier", 90)}
+			at := s.backUp(s.bucket).Time.UnixMilli()
+			left, count := samples{"kept": {4}}, 2
+			switch state {
+			case "by a later cluster":
+				s.record("b", at+1, at+3, deleted("later", uint64(at+2)))
+			case "of all series":
+				m := deleted("", 120)
+				m.Selectors = [][]*labels.Matcher{{everySeries}}
+				s.record("a", 1, 300, m)
+				put(t, s.bucket, x.ULID.String()+"/deletion-mark.json", "{}")
+				left, count = samples{}, 3
+			case "rewritten":
+				s.replace(x, left, nil)
+				fallthrough
+			default:
+				s.record("a", 1, 300, deleted("later", 120), deleted("earlier", 130), deleted("later", 140))
+			}
+			var result Result
+			s.requireRestored(left, Restore{Finished: func(r Result) { result = r }})
+			require.Equal(t, Result{Deleted: int64(count)}, result)
+			s.requireRestored(samples{"later": {2, 3}, "kept": {4}}, Restore{IgnoreLaterDeletes: true})
+		})
+	}
+
+	t.Run("of an HA pair, and of an upload after the backup", func(t *testing.T) {
+		s := newSource(t)
+		a, b := s.upload(0, samples{"m": {2, 4, 6}}, nil, "replica", "A"), s.upload(0, samples{"m": {3, 5}}, nil, "replica", "B")
+		a.Replica, b.Replica = "A", "B"
+		s.refer(a, b)
+		require.ErrorContains(t, s.restore(s.bucket, Restore{IgnoreLaterDeletes: true}), "needs a backup")
+		s.backUp(s.bucket)
+		put(t, s.bucket, s.upload(1, samples{"m": {121}}, s.mirror(110)).ULID.String()+"/deletion-mark.json", "{}")
+		s.record("a", 1, 300, deleted("m", 120))
+		s.requireRestored(samples{}, Restore{Finished: func(r Result) { require.Equal(t, Result{Deleted: 4}, r) }})
+		s.requireRestored(samples{"m": {2, 4, 6, 121}}, Restore{IgnoreLaterDeletes: true})
+	})
+}
+
+func TestOriginalIsGone(t *testing.T) {
+	policy := expiry.Policy{{Matchers: deleted("debug", 0).Selectors[0], Retention: time.Hour, Cutoff: 999 * minute}}
+	expiredAt := func(index uint64) *bucket.Removals {
+		return &bucket.Removals{Expired: map[uint64]expiry.Policy{index: policy}}
+	}
+	for name, c := range map[string]struct {
+		lost            bool
+		removals        *bucket.Removals
+		targetPolicy    expiry.Policy
+		restore, verify string
+	}{
+		"lost":                     {lost: true, restore: causeGone, verify: causeGone},
+		"compacted":                {removals: &bucket.Removals{KnownAfter: 80, NewestDelete: 90}},
+		"older release":            {restore: causeRewritten, verify: causeRewritten},
+		"older release in between": {removals: &bucket.Removals{KnownAfter: 110}, restore: causeRewritten, verify: causeRewritten},
+		"later delete":             {removals: &bucket.Removals{NewestDelete: 120}, verify: causeDeleted},
+		"earlier policy":           {removals: expiredAt(40)},
+		"reverted policy":          {removals: expiredAt(150), restore: causeExpired, verify: causeExpired},
+		"intended policy":          {removals: expiredAt(150), targetPolicy: policy, verify: causeExpired},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSource(t)
+			x := s.upload(0, samples{"m": {1}}, s.mirror(50))
+			s.refer(x)
+			made := s.backUp(s.bucket)
+			made.Time = made.Time.AddDate(-1, 0, 0) // Age excuses nothing.
+			require.NoError(t, NewRepository(s.bucket, "", quiet).writeManifest(t.Context(), made))
+			if !c.lost {
+				s.replace(x, samples{"m": {1}}, c.removals)
+			}
+			require.NoError(t, bucket.Delete(t.Context(), s.bucket, x.ULID, false))
+			require.Equal(t, c.verify, verifiedGaps(t, s.bucket, made, nil))
+
+			target := newCluster(t, "new", "eu")
+			target.RetentionPolicy = c.targetPolicy
+			for _, accept := range []bool{false, true} {
+				err := target.restore(s.bucket, Restore{AcceptGaps: accept, Finished: func(r Result) {
+					require.Equal(t, c.restore, causes(r.Gaps))
+					require.Equal(t, c.verify == causeDeleted, r.MoreDeleted)
+				}})
+				require.Equal(t, accept || c.restore == "", err == nil, "%v", err)
+			}
+		})
+	}
+}
+
+func TestLongTermStorageElsewhere(t *testing.T) {
+	s, backups, file := newSource(t), objstore.NewInMemBucket(), filepath.Join(t.TempDir(), "bucket.yml")
+	config := fmt.Appendf(nil, "{type: FILESYSTEM, config: {directory: %q}}", t.TempDir())
+	var err error
+	s.bucket, err = bucket.Open(config)
+	require.NoError(t, err)
+	x := s.upload(0, samples{"m": {1}}, s.mirror(50))
+	s.refer(x)
+	s.LongTerm.ConfigFile = file
+	made, elsewhere := s.backUp(backups), source{s.fakeCluster, backups}
+
+	require.Equal(t, causeElsewhere, verifiedGaps(t, backups, made, nil))
+	require.Empty(t, verifiedGaps(t, backups, made, s.bucket))
+	elsewhere.requireRestored(samples{"m": {1}}, Restore{LongTerm: s.bucket})
+
+	target := bucketTarget(t, "1d", x)
+	target.inventory.Blocks = []ship.BlockInfo{{ULID: x.ULID, State: "missing"}}
+	require.ErrorContains(t, target.restore(backups, Restore{}), "--long-term-storage")
+	target.inventory.Blocks[0].State = "ok"
+	require.NoError(t, target.restore(backups, Restore{}))
+
+	require.NoError(t, os.WriteFile(file, config, 0o600))
+	require.Empty(t, verifiedGaps(t, backups, made, nil))
+	elsewhere.requireRestored(samples{"m": {1}}, Restore{})
+
+	edit(t, s.bucket, x.ULID.String()+"/chunks/000001", flipBit)
+	require.Contains(t, verifiedGaps(t, backups, made, nil), "checksum")
+	require.NoError(t, s.bucket.Delete(t.Context(), x.ULID.String()+"/index"))
+	require.ErrorContains(t, target.restore(backups, Restore{}), "1 blocks could not be read")
+}
+
+func TestDefaultRetentionIsNoDecision(t *testing.T) {
+	for _, c := range []struct {
+		source time.Duration
+		flag   string
+		fails  bool
+	}{{expiry.Forever, "0s", true}, {0, "0s", true}, {expiry.Forever, "15d", false}, {defaultRetention, "0s", false}} {
+		s := newSource(t, samples{"old": {1}})
+		s.Retention = &client.Retention{Longest: c.source}
+		s.backUp(s.bucket)
+		recent := time.Now().Add(-24*time.Hour).UnixMilli() / plan.Partition
+		s.upload(int(recent), samples{"recent": {recent * 120}}, nil)
+		target := newCluster(t, "new", "eu")
+		target.retention, target.flags = "15d", map[string]string{"storage.tsdb.retention.time": c.flag}
+		if err := target.restore(s.bucket, Restore{}); c.fails {
+			require.ErrorContains(t, err, "default retention")
+		} else {
+			require.NoError(t, err)
+		}
+		require.Equal(t, "recent", target.restored())
+	}
+}

@@ -1,0 +1,153 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package backup
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/expiry"
+)
+
+// Hold protects the last backup before a loss of samples from pruning, for one undo window.
+//
+// Each manifest passes its holds on to the next one. They do not follow the cluster's own window,
+// because the backup matters most when that window has ended early.
+type Hold struct {
+	Backup string    `json:"backup"`
+	Until  time.Time `json:"until"`
+	// Reason is the event after the backup, such as "samples were deleted".
+	Reason string `json:"reason"`
+}
+
+// holdOn returns the hold that b records for the named backup.
+func (b *Backup) holdOn(name string) (Hold, bool) {
+	i := slices.IndexFunc(b.Holds, func(h Hold) bool { return h.Backup == name })
+	if i < 0 {
+		return Hold{}, false
+	}
+	return b.Holds[i], true
+}
+
+// addHolds records the holds that have not ended, and adds one for the previous backup if that has
+// samples which the cluster has since lost ahead of time.
+func (t *backupRun) addHolds(ctx context.Context) error {
+	b := t.backup
+	add := func(h Hold) {
+		if _, held := b.holdOn(h.Backup); !held && h.Until.After(b.Time) {
+			b.Holds = append(b.Holds, h)
+		}
+	}
+	var previous *Backup
+	for _, old := range t.existing {
+		if !b.follows(old) {
+			continue
+		}
+		for _, h := range old.Holds {
+			add(h)
+		}
+		if previous == nil || old.follows(previous) {
+			previous = old
+		}
+	}
+	if previous == nil {
+		return nil
+	}
+	reason, err := t.lossSince(ctx, previous)
+	if reason != "" {
+		add(Hold{Backup: previous.Name(), Until: holdEnd(previous, b), Reason: reason})
+	}
+	return err
+}
+
+// lossSince returns why the new backup lacks samples of an old one, or "" if they have only aged.
+func (t *backupRun) lossSince(ctx context.Context, old *Backup) (reason string, err error) {
+	const deleted = "samples were deleted"
+	b := t.backup
+	switch {
+	case retentionShortened(old, b):
+		return "the retention was shortened", nil
+	case old.SelfContained && !b.SelfContained && b.hadBucket():
+		return "--self-contained was left out", nil
+	case b.LongTerm != nil && slices.ContainsFunc(b.LongTerm.Deletes, func(m catalog.Mask) bool { return m.Index > old.Index }):
+		return deleted, nil
+	case b.Retention == nil:
+		return "", nil
+	}
+	for _, x := range old.Blocks {
+		_, copied := old.Copied[x.MinTime]
+		aged := x.MinTime < b.Retention.Cutoff || !b.RetentionPolicy.AgreesOn(old.RetentionPolicy, x.MinTime, x.MaxTime)
+		if copied || aged {
+			continue
+		}
+		if shrunk, err := t.shrunk(ctx, x); shrunk || err != nil {
+			return deleted, err
+		}
+	}
+	return "", nil
+}
+
+// shrunk reports whether the new backup has fewer samples than the block x in its time range.
+func (t *backupRun) shrunk(ctx context.Context, x Block) (bool, error) {
+	i := t.backup.indexOf(x.MinTime, x.MaxTime)
+	if i < 0 || t.backup.Blocks[i].ULID == x.ULID {
+		return i < 0, nil
+	}
+	before, err := bucket.ReadMeta(ctx, t.objects, x.ULID)
+	if before == nil {
+		return false, err
+	}
+	after, err := bucket.ReadMeta(ctx, t.objects, t.backup.Blocks[i].ULID)
+	return after != nil && after.Stats.NumSamples < before.Stats.NumSamples, err
+}
+
+// retentionShortened reports whether the settings of b may expire a sample earlier than those of old.
+func retentionShortened(old, b *Backup) bool {
+	now := b.Time.UnixMilli()
+	if old.longestRetention() == 0 || b.longestRetention() == 0 {
+		// The retention times are unknown, so a new undo window is the only sign of their change.
+		return b.undoUntil() > old.undoUntil() || !old.RetentionPolicy.At(now).Covers(b.RetentionPolicy.At(now))
+	}
+	return !old.allRules().At(now).Covers(b.allRules().At(now))
+}
+
+// allRules returns the retention policy, with a last rule for the retention time.
+func (b *Backup) allRules() expiry.Policy {
+	if b.RetentionPolicy.HasDefault() {
+		return b.RetentionPolicy
+	}
+	return append(slices.Clip(b.RetentionPolicy), expiry.Rule{Retention: b.longestRetention()})
+}
+
+// holdEnd returns when the undo window for a change between two backups has certainly ended. That
+// change may have shortened the window too.
+func holdEnd(old, b *Backup) time.Time {
+	window := max(old.undoWindow(), b.undoWindow())
+	return time.UnixMilli(max(b.Time.Add(window).UnixMilli(), b.undoUntil())).UTC()
+}
+
+// longestRetention returns how far back the cluster's queries reached, or 0 if that is unknown.
+func (b *Backup) longestRetention() time.Duration {
+	if b.Retention == nil {
+		return 0
+	}
+	return b.Retention.Longest
+}
+
+func (b *Backup) undoUntil() int64 {
+	if b.Retention == nil {
+		return 0
+	}
+	return b.Retention.UndoUntil
+}
+
+func (b *Backup) undoWindow() time.Duration {
+	if b.Retention == nil || b.Retention.UndoWindow == nil {
+		return expiry.DefaultUndoWindow
+	}
+	return *b.Retention.UndoWindow
+}

@@ -1,0 +1,130 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package backup
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+
+	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/history/cold"
+	"github.com/deucaliondb/deucalion/storage/plan"
+)
+
+const (
+	// copyWindow is the time range of a fully compacted block in long-term storage.
+	copyWindow = 24 * plan.Partition
+	// unstableCopy takes the place of a fingerprint if the next backup must export the range again.
+	unstableCopy = "unstable"
+)
+
+// TakeSelfContained is like Take, but also copies long-term storage.
+//
+// The node exports the bucket's blocks as it serves them, with deletes applied and HA pairs
+// deduplicated. The copies are therefore ordinary blocks of the backup, which every release can
+// verify, prune and restore.
+func (r *Repository) TakeSelfContained(ctx context.Context, node *url.URL) (*Backup, error) {
+	return r.take(ctx, node, &Backup{SelfContained: true, Copied: map[int64]string{}})
+}
+
+// withLongTerm adds the time ranges of long-term storage to the partitions of the nodes, and records
+// their fingerprints.
+func (t *backupRun) withLongTerm(local []client.Partition) ([]client.Partition, error) {
+	b := t.backup
+	if !b.hadBucket() {
+		return local, nil
+	}
+	if b.Retention == nil || b.Retention.UndoWindow == nil {
+		return nil, errors.New("the node runs an older release; upgrade it to make a self-contained backup")
+	}
+	c, err := catalogOf(b.LongTerm)
+	if err != nil {
+		return nil, err
+	}
+	all := copyRanges(c, local)
+	for _, p := range all {
+		if sum := fingerprint(c, local, p); sum != "" {
+			b.Copied[p.Start] = sum
+		}
+	}
+	return all, nil
+}
+
+// copyRanges returns sorted, disjoint ranges that cover the local partitions and the blocks of c. A
+// window without local samples is one range, so that a compacted block is read and indexed once.
+func copyRanges(c catalog.Catalog, local []client.Partition) []client.Partition {
+	hasLocal := map[int64]bool{}
+	for _, p := range local {
+		hasLocal[plan.Window(p.Start, copyWindow)] = true
+	}
+	ranges := map[int64]client.Partition{}
+	for _, x := range c.Blocks {
+		for at := x.MinTime; at < x.MaxTime; {
+			width := int64(copyWindow)
+			if hasLocal[plan.Window(at, copyWindow)] {
+				width = plan.Partition
+			}
+			start := plan.Window(at, width) * width
+			at = start + width
+			ranges[start] = client.Partition{Start: start, End: at}
+		}
+	}
+	for _, p := range local {
+		ranges[p.Start] = p
+	}
+	return slices.SortedFunc(maps.Values(ranges), func(a, b client.Partition) int { return cmp.Compare(a.Start, b.Start) })
+}
+
+// fingerprint identifies the blocks and deletes that an export of p reads in long-term storage. It
+// is empty if the export reads only local samples.
+func fingerprint(c catalog.Catalog, local []client.Partition, p client.Partition) string {
+	var text []byte
+	for _, x := range c.Blocks {
+		onNodes := x.Mirrored() && p.Start >= c.Kept
+		if x.Overlaps(p.Start, p.End-1) && !onNodes {
+			text = fmt.Appendln(text, x.ULID, x.Rank(), x.Replica, c.Hiding(x))
+		}
+	}
+	if text == nil {
+		return ""
+	}
+	// A partition that has lost its last local sample is no longer listed, so it has no Changed flag.
+	hasLocal := slices.ContainsFunc(local, func(l client.Partition) bool { return l.Start == p.Start })
+	sum := sha256.Sum256(fmt.Append(text, hasLocal))
+	return fmt.Sprintf("%x", sum[:16])
+}
+
+// confirmCopy invalidates the fingerprint of p unless it describes the export. h is the state of
+// the cluster after that export.
+func (t *backupRun) confirmCopy(h *client.History, p client.Partition) error {
+	planned, copied := t.backup.Copied[p.Start]
+	if !copied {
+		return nil
+	}
+	if h.Retention == nil || !h.Retention.Bucket {
+		return errors.New("the cluster stopped using its bucket during the backup; run the backup again")
+	}
+	c, err := catalogOf(h.LongTerm)
+	tooRecent := p.End > t.backup.Time.Add(-cold.MinBlockAge).UnixMilli()
+	if tooRecent || fingerprint(c, h.Partitions, p) != planned {
+		t.backup.Copied[p.Start] = unstableCopy
+	}
+	return err
+}
+
+// catalogOf decodes t, which may be nil.
+func catalogOf(t *client.LongTerm) (catalog.Catalog, error) {
+	if t == nil {
+		return catalog.Catalog{}, nil
+	}
+	listed, err := catalog.Decode(t.Blocks)
+	return catalog.Catalog{Blocks: listed, Masks: t.Deletes, InheritedMasks: t.Inherited, Kept: t.Kept}, err
+}

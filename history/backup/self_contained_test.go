@@ -1,0 +1,72 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package backup
+
+import (
+	"context"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/thanos-io/objstore"
+
+	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/client"
+)
+
+func TestSelfContained(t *testing.T) {
+	s, backups := newSource(t), objstore.NewInMemBucket()
+	repo, withoutBucket := NewRepository(backups, "", quiet), source{s.fakeCluster, backups}
+	var listed []catalog.Block
+	serve := func(partition int, content samples) {
+		listed, s.inBucket = append(listed, s.upload(partition, content, nil)), append(s.inBucket, content.write(t, partition))
+		s.refer(listed...)
+	}
+	take := func(exports int) *Backup {
+		t.Helper()
+		s.exports = 0
+		made, err := repo.TakeSelfContained(t.Context(), s.url)
+		require.NoError(t, err)
+		require.Equal(t, exports, s.exports)
+		_, err = repo.Prune(t.Context(), made, 1)
+		require.NoError(t, err)
+		require.NoError(t, verifyBackup(t, backups, made))
+		require.Empty(t, verifiedGaps(t, backups, made, nil))
+		require.Equal(t, 1+len(made.Blocks), topLevel(t, backups))
+		return made
+	}
+	serve(0, samples{"a": {1}})
+	serve(24, samples{"b": {2881}})
+	_, err := repo.TakeSelfContained(t.Context(), s.url)
+	require.ErrorContains(t, err, "older release")
+	s.Retention = &client.Retention{Bucket: true, UndoWindow: new(time.Duration)}
+
+	// An interrupted run leaves its first block behind, but no backup.
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	s.beforeExport = func(partition int) {
+		if partition == 24 && ctx.Err() == nil {
+			cancel()
+			panic(http.ErrAbortHandler)
+		}
+	}
+	_, err = repo.TakeSelfContained(ctx, s.url)
+	require.ErrorIs(t, err, context.Canceled)
+	_, err = repo.Select(t.Context(), Selector{})
+	require.ErrorIs(t, err, errNoBackup)
+
+	take(2)
+	edit(t, backups, blockObject(take(0), 0, "index"), flipBit)
+	take(1)
+	serve(1, samples{"c": {121}})
+	take(1)
+	withoutBucket.requireRestored(samples{"a": {1}, "b": {2881}, "c": {121}}, Restore{})
+
+	m := deleted("a", 90)
+	m.Maxt = 5 * minute
+	s.LongTerm.Deletes, s.inBucket = []catalog.Mask{m}, s.inBucket[1:]
+	take(1)
+	withoutBucket.requireRestored(samples{"b": {2881}, "c": {121}}, Restore{})
+}
