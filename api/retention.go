@@ -12,8 +12,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/prometheus/prometheus/model/labels"
-
 	"github.com/deucaliondb/deucalion/internal/expiry"
 	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/internal/preview"
@@ -127,28 +125,9 @@ func (a admin) previewRetention(_ http.ResponseWriter, r *http.Request) (adminRe
 	if err != nil {
 		return adminResult{}, err
 	}
-	result.Warnings = slices.Concat(expiry.Warnings(text), result.Warnings,
-		unstoredLabelWarnings(rules, a.externalLabels(), a.cfg.FSM.Settings().ReplicaLabelNames()))
-	return adminResult{data: result}, nil
-}
-
-// unstoredLabelWarnings returns a warning for each external or replica label in a selector. The
-// stored series lack these labels, so a negative matcher on one of them selects every series.
-func unstoredLabelWarnings(rules expiry.Policy, external labels.Labels, replicaLabels []string) (warnings []string) {
+	result.Warnings = slices.Concat(expiry.Warnings(text), result.Warnings)
 	for _, rule := range rules {
-		for _, m := range rule.Matchers {
-			switch {
-			case slices.Contains(replicaLabels, m.Name):
-				effect := "no"
-				if m.Matches("") {
-					effect = "every"
-				}
-				warnings = append(warnings, fmt.Sprintf("%s uses the HA replica label %q, which is removed before series are stored "+
-					"(--web.remote-write-receiver.replica-label), so %s matches %s series without that label", rule.Selector(), m.Name, m, effect))
-			case external.Has(m.Name):
-				warnings = append(warnings, fmt.Sprintf("%s uses the external label %q, which is not added to the stored series", rule.Selector(), m.Name))
-			}
-		}
+		result.Warnings = append(result.Warnings, a.unstoredLabelWarnings(rule.Selector(), rule.Matchers)...)
 	}
-	return warnings
+	return adminResult{data: result}, nil
 }
