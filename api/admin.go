@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/httputil"
 
 	"github.com/deucaliondb/deucalion/cluster/suspects"
@@ -28,6 +29,9 @@ type AdminOptions struct {
 	// ChangesFull reports whether too many deletes are waiting to be applied to object storage, in
 	// which case new deletes are rejected. It is nil if the node has no object storage.
 	ChangesFull func() bool
+	// Stored is like Config.Exact, but includes object storage even if queries leave it out, because
+	// deletes still apply there. If it is nil, Config.Exact is used.
+	Stored storage.Queryable
 }
 
 // admin serves the endpoints under /api/v1/admin. adminServer also serves the ones that Prometheus
@@ -48,6 +52,7 @@ type adminCall func(http.ResponseWriter, *http.Request) (adminResult, error)
 // routes registers the admin endpoints.
 func (a admin) routes(handle func(methods, path string, h http.HandlerFunc)) {
 	handle("POST PUT DELETE", "/admin/tsdb/delete_series", a.serve(a.deleteSeries))
+	handle("POST", "/admin/tsdb/delete_series/preview", a.serve(a.previewDelete))
 	handle("POST PUT", "/admin/tsdb/clean_tombstones", a.serve(a.cleanTombstones))
 	handle("POST PUT", "/admin/tsdb/snapshot", a.serve(a.snapshot))
 	handle("POST PUT", "/admin/tsdb/import", a.serve(a.importBlocks))

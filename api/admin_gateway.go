@@ -73,6 +73,9 @@ func (s adminServer) gateway(call grpc.MethodHandler) http.HandlerFunc {
 // readGateway decodes a gateway request into message. The URL parameter skip_head is validated but
 // has no effect.
 func readGateway(r *http.Request, body []byte, message proto.Message) error {
+	if err := rejectDryRun(r.URL.Query()); err != nil {
+		return err
+	}
 	if len(body) > 0 {
 		if err := protojson.Unmarshal(body, message); err != nil {
 			return err

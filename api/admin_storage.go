@@ -31,12 +31,12 @@ const (
 // deleteSeries deletes the samples selected by the match[] parameters atomically, in one log entry.
 // After it returns, no node serves the deleted samples.
 func (a admin) deleteSeries(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+	if err := rejectDryRun(r.Form); err != nil {
+		return adminResult{}, badData(err)
+	}
 	selectors, mint, maxt, err := parseDelete(r, a.cfg.Parser)
 	if err != nil {
 		return adminResult{}, badData(err)
-	}
-	if mint > maxt {
-		return adminResult{}, badData(errEndBeforeStart)
 	}
 	return a.deleteSelected(r.Context(), selectors, mint, maxt)
 }
@@ -62,6 +62,9 @@ func (a admin) deleteSelected(ctx context.Context, selectors [][]*labels.Matcher
 
 // cleanTombstones rewrites the blocks that contain deleted samples, on every node.
 func (a admin) cleanTombstones(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+	if err := rejectDryRun(r.Form); err != nil {
+		return adminResult{}, badData(err)
+	}
 	return a.clean(r.Context())
 }
 

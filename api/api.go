@@ -130,6 +130,7 @@ type API struct {
 	caughtUp    atomic.Bool    // whether the node has caught up at least once
 	exports     *promgate.Gate // limits concurrent block exports, which use disk space
 	ruleParsers *promgate.Gate // limits concurrent parsing of rule groups, which uses memory
+	dryRuns     *promgate.Gate // limits concurrent dry runs of deletes, which use CPU
 	previewing  atomic.Bool    // whether a preview of a retention policy is running
 	metrics     *metrics
 	prometheus  *v1.API
@@ -148,6 +149,7 @@ func newAPI(cfg Config) *API {
 		startTime:   time.Now().UTC(),
 		exports:     promgate.New(maxConcurrentExports),
 		ruleParsers: promgate.New(maxRuleParsers),
+		dryRuns:     promgate.New(maxConcurrentDryRuns),
 		metrics:     newMetrics(cfg.Registerer, cfg.Cluster),
 	}
 	a.registerFeatures()

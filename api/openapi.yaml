@@ -589,6 +589,23 @@
             responses:
                 "403": {description: Roles are configured and the caller lacks the role read.}
                 "200": {description: 'data.policy and data.node_policy are the hashes of the policy in effect and of this node''s file, or none. data.paused is true while no majority has the policy in effect, and data.warnings describes such problems. data.rules lists match, retention and, once there is one, the cutoff in milliseconds. The last rule has an empty match and applies to all other series. data.limits has this node''s size_bytes and, with a bucket, the time limits nodes and bucket. data.hidden is set during a grace period, which ends at data.hidden.until. data.hidden.rules lists match, the estimated samples, series, local_bytes and bucket_bytes, and removed_from in milliseconds. data.hidden.incomplete says why samples may be missing from the count.'}
+    /admin/tsdb/delete_series/preview:
+        post:
+            tags: [admin]
+            summary: Count the samples that delete_series would remove
+            description: A dry run, which changes nothing. It is a linearizable read of the node and of object storage, and never returns a partial count.
+            operationId: previewDeleteSeries
+            parameters:
+                - {name: 'match[]', in: query, required: true, schema: {type: array, items: {type: string}}, description: Series selectors.}
+                - {name: start, in: query, required: false, schema: {type: string}, description: 'RFC 3339 or Unix seconds, inclusive.'}
+                - {name: end, in: query, required: false, schema: {type: string}, description: 'RFC 3339 or Unix seconds, inclusive.'}
+            responses:
+                "200": {description: 'data has the numbers of series and samples, their min_time and max_time (Unix milliseconds, or 0 without samples), the labels of up to 20 series as examples, and warnings. matches_everything is true if no sample would be left in the time range.'}
+                "400": {description: delete_series would reject these parameters.}
+                "403": {description: Roles are configured and the caller lacks the role admin.}
+                "422": {description: 'The count needs more memory than the node has for queries, or a block is corrupt.'}
+                "503": {description: 'There is no quorum, or object storage cannot be read.'}
+                "504": {description: The count took more than 5 minutes.}
     /admin/retention/preview:
         post:
             tags: [admin]

@@ -41,6 +41,9 @@ func parseDelete(r *http.Request, parse parser.Parser) (selectors [][]*labels.Ma
 		}
 		selectors = append(selectors, matchers)
 	}
+	if mint > maxt {
+		return nil, 0, 0, errEndBeforeStart
+	}
 	return selectors, mint, maxt, nil
 }
 

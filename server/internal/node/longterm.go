@@ -42,6 +42,8 @@ type LongTerm struct {
 	Queryable promstorage.SampleAndChunkQueryable
 	// Exact returns every sample as it is stored. See api.Config.Exact.
 	Exact promstorage.SampleAndChunkQueryable
+	// Stored is like Exact, but includes the bucket even if queries against it are disabled.
+	Stored promstorage.Queryable
 	// Admin implements the bucket admin API. StartUploads sets it if there is a bucket.
 	Admin *ship.Admin
 
@@ -65,7 +67,7 @@ func OpenLongTerm(env Env, r *Replication, o LongTermOptions) (*LongTerm, error)
 	l.watchHiddenSamples(env)
 	exact := ship.NewQueryable(r.FSM, r.FSM.ExactQueryable(), r.bucketCache, true)
 	queryable := ship.NewQueryable(r.FSM, r.Island.Source(), r.bucketCache, false)
-	l.Exact, l.Queryable = exact, queryable
+	l.Exact, l.Stored, l.Queryable = exact, exact, queryable
 	if l.bucket == nil {
 		return l, nil
 	}

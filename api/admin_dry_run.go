@@ -1,0 +1,114 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+
+	"github.com/deucaliondb/deucalion/internal/dryrun"
+)
+
+const (
+	deletePreviewPath = "/api/v1/admin/tsdb/delete_series/preview"
+	// A dry run decodes every selected sample, which keeps one CPU busy.
+	maxConcurrentDryRuns = 2
+	dryRunTimeout        = 5 * time.Minute
+)
+
+// previewDelete reports the samples that deleteSeries would remove. It has its own route, because
+// Prometheus and older nodes would ignore a parameter of delete_series, and delete the samples.
+func (a admin) previewDelete(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+	selectors, mint, maxt, err := parseDelete(r, a.cfg.Parser)
+	if err != nil {
+		return adminResult{}, badData(err)
+	}
+	warnings := a.deleteWarnings(r.Form["match[]"], selectors)
+	ctx, cancel := context.WithTimeout(r.Context(), dryRunTimeout)
+	defer cancel()
+	if err := a.dryRuns.Start(ctx); err != nil {
+		return adminResult{}, fmt.Errorf("wait for other dry runs on this node: %w", err)
+	}
+	defer a.dryRuns.Done()
+	if err := a.awaitConsistency(ctx, Linearizable, 0); err != nil {
+		return adminResult{}, err
+	}
+	result, err := a.countDelete(ctx, dryrun.Delete{Selectors: selectors, Mint: mint, Maxt: maxt}, queryText(r))
+	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		// The warnings may explain why the selectors match so much.
+		reason := fmt.Sprintf("the samples could not be counted within %s: select fewer series or a shorter time range", dryRunTimeout)
+		return adminResult{}, apiError{error: errors.New(strings.Join(slices.Insert(warnings, 0, reason), "; ")), code: http.StatusGatewayTimeout}
+	}
+	if err != nil {
+		return adminResult{}, fmt.Errorf("cannot count the samples in this time range: %w", err)
+	}
+	result.Warnings = append(result.Warnings, warnings...)
+	return adminResult{data: result}, nil
+}
+
+// countDelete runs a dry run within the memory budget of queries.
+func (a admin) countDelete(ctx context.Context, d dryrun.Delete, text string) (*dryrun.Result, error) {
+	ctx, read := a.cfg.Budget.Begin(ctx, deletePreviewPath, text)
+	defer read.End()
+	if err := read.Err(); err != nil {
+		return nil, err
+	}
+	var stored storage.Queryable = a.cfg.Exact
+	if a.cfg.Admin.Stored != nil {
+		stored = a.cfg.Admin.Stored
+	}
+	result, err := d.Count(ctx, stored)
+	if err == nil && result.Series > 0 {
+		var spares bool
+		spares, err = d.SparesSeries(ctx, a.cfg.FSM.ExactQueryable(), stored)
+		result.MatchesEverything = !spares
+	}
+	return result, cmp.Or(read.Err(), err)
+}
+
+// deleteWarnings returns the reasons why a delete may remove other samples than the user expects.
+// texts are the selectors as the user wrote them.
+func (a admin) deleteWarnings(texts []string, selectors [][]*labels.Matcher) (warnings []string) {
+	for i, matchers := range selectors {
+		unstored := a.unstoredLabelWarnings(texts[i], matchers)
+		warnings = append(warnings, unstored...)
+		if len(unstored) == 0 && labels.Selector(matchers).Matches(labels.EmptyLabels()) {
+			warnings = append(warnings, texts[i]+" matches every series that lacks its labels; add a metric name to narrow it")
+		}
+	}
+	if a.cfg.Retention.Hidden != nil && a.cfg.Retention.Hidden() != nil {
+		warnings = append(warnings, "the retention has changed within the undo window: the delete also destroys any matching samples "+
+			"that the change hides, which are not counted here; see `deucalion retention show`")
+	}
+	return warnings
+}
+
+// rejectDryRun returns an error if the parameters of a destructive call ask for a dry run, in any
+// likely spelling. Serving the dry run instead would teach a habit that destroys data on servers
+// that ignore the parameter.
+func rejectDryRun(params url.Values) error {
+	separators := strings.NewReplacer("_", "", "-", "")
+	enabled := func(value string) bool {
+		on, err := strconv.ParseBool(value)
+		return on || err != nil
+	}
+	for name, values := range params {
+		word := separators.Replace(strings.ToLower(name))
+		if slices.Contains([]string{"dry", "dryrun", "preview"}, word) && slices.ContainsFunc(values, enabled) {
+			return fmt.Errorf("unknown parameter %q, so nothing was changed; for a dry run of a delete, use POST %s", name, deletePreviewPath)
+		}
+	}
+	return nil
+}

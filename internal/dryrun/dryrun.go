@@ -1,0 +1,153 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package dryrun counts the samples that a delete would remove. The API serves the result, and the
+// command line prints it.
+package dryrun
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+)
+
+const (
+	maxExamples = 20
+	// samplesPerCheck is the number of samples between two checks for cancellation.
+	samplesPerCheck = 1 << 16
+)
+
+// Result describes the samples that a delete would remove.
+type Result struct {
+	Series int64 `json:"series"`
+	// Samples counts a native histogram or a stale marker as one sample.
+	Samples int64 `json:"samples"`
+	// MinTime and MaxTime are the times of the oldest and the newest sample, in Unix milliseconds.
+	// They are 0 if there are no samples.
+	MinTime int64 `json:"min_time"`
+	MaxTime int64 `json:"max_time"`
+	// MatchesEverything reports that the time range has samples, and that none would be left.
+	MatchesEverything bool `json:"matches_everything"`
+	// Examples are the first few series.
+	Examples []labels.Labels `json:"examples"`
+	Warnings []string        `json:"warnings"`
+}
+
+// Exceeds reports whether r, a recount up to confirmed.MaxTime, has more data than the user has
+// confirmed. It tolerates one more sample per series, because a busy cluster always has scrapes in
+// flight. The web UI applies the same rule.
+func (r *Result) Exceeds(confirmed *Result) bool {
+	moreSeries := r.Series > confirmed.Series
+	moreSamples := r.Samples > confirmed.Samples+confirmed.Series
+	older := r.Samples > 0 && r.MinTime < confirmed.MinTime
+	return moreSeries || moreSamples || older
+}
+
+// Delete selects the samples in the closed range [Mint, Maxt] of the series that match any of at
+// least one selector. Its methods need exact queryables, which return no series without samples and
+// fail instead of returning a partial result.
+type Delete struct {
+	Selectors  [][]*labels.Matcher
+	Mint, Maxt int64
+}
+
+// Count reads the selected samples, one series at a time. It does not set MatchesEverything.
+func (d Delete) Count(ctx context.Context, stored storage.Queryable) (*Result, error) {
+	r := &Result{MinTime: math.MaxInt64, MaxTime: math.MinInt64, Examples: []labels.Labels{}, Warnings: []string{}}
+	var it chunkenc.Iterator
+	for i, selector := range d.Selectors {
+		found := false
+		err := d.eachSeries(ctx, stored, selector, func(s storage.Series) error {
+			found = true
+			if matchesAny(d.Selectors[:i], s.Labels()) {
+				return nil // It has been counted for an earlier selector.
+			}
+			it = s.Iterator(it)
+			return r.add(ctx, s.Labels(), it)
+		})
+		if err != nil {
+			return nil, err
+		}
+		if !found {
+			r.Warnings = append(r.Warnings, fmt.Sprintf("%s matches no series in the time range", &parser.VectorSelector{LabelMatchers: selector}))
+		}
+	}
+	if r.Samples == 0 {
+		r.MinTime, r.MaxTime = 0, 0
+	}
+	return r, nil
+}
+
+func (r *Result) add(ctx context.Context, series labels.Labels, it chunkenc.Iterator) error {
+	r.Series++
+	if len(r.Examples) < maxExamples {
+		r.Examples = append(r.Examples, series.Copy())
+	}
+	for it.Next() != chunkenc.ValNone {
+		t := it.AtT()
+		r.MinTime, r.MaxTime = min(r.MinTime, t), max(r.MaxTime, t)
+		r.Samples++
+		if r.Samples%samplesPerCheck == 0 && ctx.Err() != nil {
+			return ctx.Err()
+		}
+	}
+	return it.Err()
+}
+
+var errSpared = errors.New("found a series that no selector matches")
+
+// SparesSeries reports whether any source has a series in the time range that no selector matches.
+// It stops at the first such series, so the cheapest source should come first.
+func (d Delete) SparesSeries(ctx context.Context, sources ...storage.Queryable) (bool, error) {
+	for _, source := range sources {
+		// A spared series fails at least one matcher of every selector, and thus of the first.
+		for _, m := range d.Selectors[0] {
+			inverse, err := m.Inverse()
+			if err != nil {
+				return false, err
+			}
+			err = d.eachSeries(ctx, source, []*labels.Matcher{inverse}, func(s storage.Series) error {
+				if matchesAny(d.Selectors, s.Labels()) {
+					return nil
+				}
+				return errSpared
+			})
+			if errors.Is(err, errSpared) {
+				return true, nil
+			}
+			if err != nil {
+				return false, err
+			}
+		}
+	}
+	return false, nil
+}
+
+func (d Delete) eachSeries(ctx context.Context, source storage.Queryable, selector []*labels.Matcher, visit func(storage.Series) error) (err error) {
+	q, err := source.Querier(d.Mint, d.Maxt)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, q.Close()) }()
+	set := q.Select(ctx, true, nil, slices.Clone(selector)...) // Select may reorder the matchers.
+	for ctx.Err() == nil && set.Next() {
+		if err := visit(set.At()); err != nil {
+			return err
+		}
+	}
+	if err := set.Err(); err != nil {
+		return err
+	}
+	return ctx.Err()
+}
+
+func matchesAny(selectors [][]*labels.Matcher, series labels.Labels) bool {
+	return slices.ContainsFunc(selectors, func(s []*labels.Matcher) bool { return labels.Selector(s).Matches(series) })
+}
