@@ -167,8 +167,8 @@ func bucketAdoptCommand(stdout, _ io.Writer) job {
 			return err
 		}
 		if !*yes {
-			if err := confirmAdoption(ctx, os.Stdin, stdout); err != nil {
-				return err
+			if !confirmed(ctx, bufio.NewReader(os.Stdin), stdout, "yes") {
+				return errors.New("not confirmed, so nothing was adopted; scripts can use --yes")
 			}
 			form.Set("plan", plan.ID) // The operator has agreed to this plan only.
 		}
@@ -211,21 +211,4 @@ func printAdoptPlan(w io.Writer, plan *ship.AdoptPlan, discard bool) error {
 	}
 	printWarnings(w, plan.Warnings)
 	return nil
-}
-
-func confirmAdoption(ctx context.Context, in io.Reader, out io.Writer) error {
-	fmt.Fprint(out, "Type \"yes\" to continue: ")
-	answer := make(chan string, 1)
-	go func() {
-		line, _ := bufio.NewReader(in).ReadString('\n') // EOF counts as "no".
-		answer <- strings.ToLower(strings.TrimSpace(line))
-	}()
-	select {
-	case <-ctx.Done():
-	case line := <-answer:
-		if line == "yes" || line == "y" {
-			return nil
-		}
-	}
-	return errors.New("not confirmed, so nothing was adopted; scripts can use --yes")
 }

@@ -50,6 +50,7 @@ func commands() command {
 			{"forget", "drop a lost block from the catalog, so that queries succeed without it", bucketForgetCommand, nil},
 		}},
 		{"completion", "print a completion script for bash, zsh or fish", completionCommand, nil},
+		{"delete-series", "delete series, after showing the samples that match", deleteSeriesCommand, nil},
 		{"digest", "compare the data of all nodes", digestCommand, nil},
 		{"healthcheck", "check whether a node is ready", healthcheckCommand, nil},
 		{"help", "show the help of a command", helpCommand, nil},

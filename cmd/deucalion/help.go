@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"regexp"
 	"strings"
 
 	"github.com/alecthomas/kingpin/v2"
@@ -22,11 +23,19 @@ func commandsHelp() string {
 	return b.String()
 }
 
+// serverFlag finds the server flag that the help of a command asks for.
+var serverFlag = regexp.MustCompile(`--web\.enable-[a-z-]+`)
+
 func (c command) printGroupHelp(w io.Writer) {
-	fmt.Fprintf(w, "usage: deucalion %s <command> [<flags>]\n\n%s%s. The server must run with --web.enable-admin-api.\n\nCommands (each has its own --help):\n",
+	fmt.Fprintf(w, "usage: deucalion %s <command> [<flags>]\n\n%s%s.\n\nCommands (each has its own --help):\n",
 		c.name, strings.ToUpper(c.help[:1]), c.help[1:])
 	for _, sub := range c.subcommands {
-		fmt.Fprintf(w, "  %-7s %s\n", sub.name, sub.help)
+		text := sub.help
+		flag := serverFlag.FindString(sub.define(io.Discard, io.Discard).app.Help)
+		if flag != "" {
+			text += " (the server needs " + flag + ")"
+		}
+		fmt.Fprintf(w, "  %-7s %s\n", sub.name, text)
 	}
 }
 

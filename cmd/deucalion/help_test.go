@@ -6,6 +6,7 @@ package main
 import (
 	"io"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -29,6 +30,35 @@ func TestHelpAndVersionCommands(t *testing.T) {
 	got, _, code := runCLI(t, "version")
 	require.Zero(t, code)
 	require.Equal(t, want, got)
+}
+
+// Each command runs against a server without optional APIs, whose error names the missing flag.
+func TestHelpNamesRequiredServerFlag(t *testing.T) {
+	base, required := launch(t, t.TempDir()).ready(t), requiredArgs(t)
+	eachCommand(commands(), nil, func(path []string, c command) {
+		if c.define == nil {
+			return
+		}
+		var needed []string
+		if c.define(io.Discard, io.Discard).node != nil {
+			args := append(slices.Clone(path), "--url="+base)
+			if arg, ok := required[strings.Join(path, " ")]; ok {
+				args = append(args, arg)
+			}
+			_, stderr, code := runCLI(t, args...)
+			needed = serverFlag.FindAllString(stderr, 1)
+			require.Equal(t, needed == nil, code == exitOK, "%s: %s", path, stderr)
+		}
+		help, _, _ := runCLI(t, append([]string{"help"}, path...)...)
+		require.Equal(t, needed, serverFlag.FindAllString(help, -1), path)
+
+		if group, _ := findCommand(path[:1]); group.define == nil {
+			help, _, _ = runCLI(t, "help", group.name)
+			introduction, _, _ := strings.Cut(help, "Commands")
+			line := regexp.MustCompile(`(?m)^  ` + c.name + ` .*`).FindString(help)
+			require.Equal(t, needed, serverFlag.FindAllString(introduction+line, -1), path)
+		}
+	})
 }
 
 func TestCommandsReference(t *testing.T) {

@@ -58,12 +58,25 @@ func mutualTLSServer(t *testing.T, dir string, h http.HandlerFunc) (address stri
 
 const clientTLS = "tls_config: {ca_file: cert.pem, cert_file: cert.pem, key_file: key.pem}\n"
 
-func TestEveryCommandUsesHTTPConfig(t *testing.T) {
+// requiredArgs returns, for each command that calls a node, the argument that it cannot run without.
+func requiredArgs(t *testing.T) map[string]string {
+	t.Helper()
 	dir, block := t.TempDir(), t.TempDir()
 	for _, name := range []string{"meta.json", "index", "chunks/000001"} {
 		require.NoError(t, os.MkdirAll(filepath.Join(block, "chunks"), 0o777))
 		require.NoError(t, os.WriteFile(filepath.Join(block, name), nil, 0o666))
 	}
+	policy := filepath.Join(dir, "retention.yml")
+	require.NoError(t, os.WriteFile(policy, []byte("rules: []"), 0o666))
+	return map[string]string{
+		"backup": "--to=" + t.TempDir(), "restore": "--from=" + t.TempDir(), "import": block,
+		"remove-peer": "--id=n1", "quarantine lift": "--all", "bucket forget": "--block=x",
+		"rules diff": t.TempDir(), "rules sync": t.TempDir(), "retention preview": policy, "delete-series": "--match=up",
+	}
+}
+
+func TestEveryCommandUsesHTTPConfig(t *testing.T) {
+	dir, required := t.TempDir(), requiredArgs(t)
 	address := mutualTLSServer(t, dir, func(w http.ResponseWriter, r *http.Request) {
 		if _, password, _ := r.BasicAuth(); password != "hunter2" || !strings.HasPrefix(r.URL.Path, "/p/") {
 			w.WriteHeader(http.StatusUnauthorized)
@@ -72,13 +85,6 @@ func TestEveryCommandUsesHTTPConfig(t *testing.T) {
 		http.Error(w, `{"status":"error","error":"the role admin is required"}`, http.StatusForbidden)
 	})
 	config := httpConfigFlag(t, dir, clientTLS+"basic_auth: {username: me, password: hunter2}")
-	policy := filepath.Join(dir, "retention.yml")
-	require.NoError(t, os.WriteFile(policy, []byte("rules: []"), 0o666))
-	required := map[string]string{
-		"backup": "--to=" + t.TempDir(), "restore": "--from=" + t.TempDir(), "import": block,
-		"remove-peer": "--id=n1", "quarantine lift": "--all", "bucket forget": "--block=x",
-		"rules diff": t.TempDir(), "rules sync": t.TempDir(), "retention preview": policy,
-	}
 	tested := 0
 	eachCommand(commands(), nil, func(path []string, c command) {
 		if c.define == nil || c.define(io.Discard, io.Discard).app.GetFlag("url") == nil {

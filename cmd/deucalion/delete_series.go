@@ -1,0 +1,177 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/alecthomas/kingpin/v2"
+
+	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/dryrun"
+)
+
+const (
+	deleteSeriesPath = "api/v1/admin/tsdb/delete_series"
+	// deleteRequestTimeout exceeds the server's own timeouts, whose errors are more specific.
+	deleteRequestTimeout = 6 * time.Minute
+)
+
+// seriesDeletion is a run of "deucalion delete-series".
+type seriesDeletion struct {
+	node                          *url.URL
+	form                          url.Values // the parameters of both the dry run and the delete
+	dryRun, yes, allowAll, asJSON bool
+	stdin                         *bufio.Reader
+	stdout, stderr                io.Writer
+}
+
+func deleteSeriesCommand(stdout, stderr io.Writer) job {
+	app := kingpin.New("deucalion delete-series", "Delete series from all nodes and from object storage. It shows the series, samples and time range, and asks first. "+
+		"Only a backup can undo a delete. The server must run with --web.enable-admin-api.")
+	d := &seriesDeletion{stdin: bufio.NewReader(os.Stdin), stdout: stdout, stderr: stderr}
+	var hasStart, hasEnd bool
+	match := app.Flag("match", `Series selector, for example up{job="old"}. Repeatable: a series is deleted if it matches any of them.`).Required().Strings()
+	start := app.Flag("start", "Start of the time range, inclusive (RFC 3339 or Unix seconds). Default: the oldest sample.").IsSetByUser(&hasStart).String()
+	end := app.Flag("end", "End of the time range, inclusive (RFC 3339 or Unix seconds). Default: the newest sample.").IsSetByUser(&hasEnd).String()
+	app.Flag("dry-run", "Show the series, samples and time range, and exit.").BoolVar(&d.dryRun)
+	app.Flag("yes", "Do not ask for confirmation.").BoolVar(&d.yes)
+	app.Flag("allow-all", "With --yes, delete even if the selectors match every series in the time range.").BoolVar(&d.allowAll)
+	node := addNodeFlags(app)
+	asJSON := outputFlag(app)
+	app.Action(func(*kingpin.ParseContext) error {
+		// An unset variable in a script must not widen the range.
+		if hasStart && *start == "" || hasEnd && *end == "" {
+			return errors.New("--start and --end must not be empty; omit the flag to leave that side of the range open")
+		}
+		if asJSON() && !d.dryRun && !d.yes {
+			return errors.New("--output=json needs --dry-run or --yes")
+		}
+		return nil
+	})
+	return job{app: app, node: node, action: "deleting series", work: func(ctx context.Context) error {
+		d.node, d.asJSON = node.URL, asJSON()
+		d.form = url.Values{"match[]": *match, "start": {*start}, "end": {*end}}
+		return d.run(ctx)
+	}}
+}
+
+func (d *seriesDeletion) run(ctx context.Context) error {
+	plan, err := d.preview(ctx)
+	if err != nil {
+		return err
+	}
+	if err := d.print(plan); err != nil {
+		return err
+	}
+	if d.dryRun || plan.Samples == 0 {
+		d.printOutcome("Nothing was deleted.")
+		return nil
+	}
+	// Samples that are newer than the preview must survive.
+	d.form.Set("end", client.Seconds(plan.MaxTime))
+	if !d.yes {
+		plan, err = d.confirm(ctx, plan)
+	} else if plan.MatchesEverything && !d.allowAll {
+		err = errors.New("the selectors match every series, so nothing was deleted; add --allow-all if that is intended")
+	}
+	if err != nil {
+		return err
+	}
+	if err := d.commit(ctx); err != nil {
+		return fmt.Errorf("%w; --dry-run shows whether the delete has taken effect", err)
+	}
+	d.printOutcome(fmt.Sprintf("Deleted %d samples of %d series.", plan.Samples, plan.Series))
+	return nil
+}
+
+func (d *seriesDeletion) preview(ctx context.Context) (*dryrun.Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, deleteRequestTimeout)
+	defer cancel()
+	plan, err := client.PostForm[dryrun.Result](ctx, d.node, deleteSeriesPath+"/preview", d.form)
+	if err != nil {
+		return nil, fmt.Errorf("the dry run failed, so nothing was deleted: %w", err)
+	}
+	return plan, nil
+}
+
+// confirm asks for confirmation and returns a recount, because an import or a lagging sender may
+// have added samples during the wait. In that case it asks again.
+func (d *seriesDeletion) confirm(ctx context.Context, plan *dryrun.Result) (*dryrun.Result, error) {
+	for {
+		phrase := "yes"
+		if plan.MatchesEverything {
+			phrase = "delete everything"
+		}
+		fmt.Fprintln(d.stderr, "Only a backup can undo a delete.")
+		if !confirmed(ctx, d.stdin, d.stderr, phrase) {
+			return nil, errors.New("not confirmed, so nothing was deleted; scripts can use --yes")
+		}
+		recount, err := d.preview(ctx)
+		if err != nil || !recount.Exceeds(plan) {
+			return recount, err
+		}
+		plan = recount
+		fmt.Fprint(d.stdout, "\nMore samples match than before, so nothing was deleted yet.\n\n")
+		if err := d.print(plan); err != nil {
+			return nil, err
+		}
+	}
+}
+
+func (d *seriesDeletion) commit(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, deleteRequestTimeout)
+	defer cancel()
+	header := map[string]string{"Content-Type": "application/x-www-form-urlencoded"}
+	resp, err := client.Do(ctx, d.node, http.MethodPost, deleteSeriesPath, header, strings.NewReader(d.form.Encode()))
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusNoContent {
+		return client.ResponseError(resp)
+	}
+	return nil
+}
+
+func (d *seriesDeletion) print(plan *dryrun.Result) error {
+	if d.asJSON {
+		return printJSON(d.stdout, plan)
+	}
+	var b strings.Builder
+	for _, series := range plan.Examples {
+		fmt.Fprintln(&b, series)
+	}
+	more := plan.Series - int64(len(plan.Examples))
+	if more > 0 {
+		fmt.Fprintf(&b, "and %d more series\n", more)
+	}
+	if plan.Samples > 0 {
+		fmt.Fprintf(&b, "\nThis would delete %d samples of %d series, from %s to %s.\n",
+			plan.Samples, plan.Series, formatTime(plan.MinTime), formatTime(plan.MaxTime))
+	}
+	printWarnings(&b, plan.Warnings)
+	if plan.MatchesEverything {
+		fmt.Fprintln(&b, "THIS MATCHES EVERYTHING: every series would lose all of its samples in the time range.")
+	}
+	_, err := io.WriteString(d.stdout, b.String())
+	return err
+}
+
+func (d *seriesDeletion) printOutcome(text string) {
+	w := d.stdout
+	if d.asJSON {
+		w = d.stderr
+	}
+	fmt.Fprintln(w, text)
+}
