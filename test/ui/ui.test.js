@@ -296,6 +296,115 @@ test('the TSDB status page works before the first sample', async () => {
   await page.context().close();
 });
 
+/** Opens the TSDB status page, and records the names of the admin calls that it makes. */
+async function openAdminForm(name) {
+  const page = await open('tsdb-status');
+  const calls = [];
+  page.on('request', (r) => calls.push(...r.url().split('/admin/tsdb/').slice(1)));
+  const form = page.getByRole('region', { name });
+  const preview = async (selectors) => {
+    await form.getByLabel('Selectors').fill(selectors);
+    await form.getByRole('button', { name: 'Preview' }).click();
+  };
+  return { page, form, calls, preview, dialog: page.getByRole('dialog') };
+}
+
+test('the delete form warns of a selector that matches everything', async () => {
+  const { page, calls, preview, dialog } = await openAdminForm('Delete series');
+  await preview('{cluster!="<b>test</b>"}');
+  await dialog.getByText('This matches everything').waitFor();
+  await dialog.getByText('{cluster!="<b>test</b>"} uses the external label').waitFor();
+  await accessible(page, 'delete everything');
+  assert.ok(await dialog.getByRole('button', { name: 'Delete' }).isDisabled());
+  await dialog.getByRole('textbox').fill('delete everything');
+  await dialog.getByRole('button', { name: 'Delete' }).click({ trial: true });
+  await dialog.getByRole('button', { name: 'Cancel' }).click();
+  await preview('no_such_metric');
+  await dialog.getByText('No samples match').waitFor();
+  assert.ok(await dialog.getByRole('button', { name: 'Delete' }).isDisabled());
+  assert.deepEqual(calls, ['delete_series/preview', 'delete_series/preview']);
+  await page.context().close();
+});
+
+test('the delete form deletes only the samples that were confirmed', async () => {
+  const { page, form, calls, preview, dialog } = await openAdminForm('Delete series');
+  const selector = 'scrape_series_added{job="app"}';
+  const times = async () => {
+    const { result } = await cluster.api(follower, `/query?consistency=linearizable&query=${selector}[1h]`);
+    return result.flatMap((s) => s.values.map(([t]) => Math.round(t * 1000)));
+  };
+  await until('both targets are scraped', async () => (await cluster.api(follower, `/series?match[]=${selector}`)).length === 2);
+  let end;
+  // The first preview misses a series, as if that were imported afterward.
+  const missOne = async (route) => {
+    const json = await (await route.fetch()).json();
+    json.data.series--;
+    end = json.data.max_time;
+    await route.fulfill({ json });
+  };
+  await page.route('**/delete_series/preview', missOne, { times: 1 });
+  await preview(`${selector}\n\n${selector}`);
+  await dialog.getByRole('button', { name: 'Delete' }).click();
+  await dialog.getByText('More samples match than before').waitFor();
+  await accessible(page, 'delete');
+  assert.ok(!calls.includes('delete_series'));
+  const later = await until('newer samples arrive', async () => (await times()).find((t) => t > end + 1000));
+  const doomed = (await times()).filter((t) => t <= end).length;
+  await dialog.getByRole('button', { name: 'Delete' }).click();
+  const outcome = await form.getByText(/^Deleted/).innerText();
+  assert.equal(outcome.replaceAll('\u202f', ''), `Deleted ${doomed} samples of 2 series.`);
+  const left = await times();
+  assert.ok(left.includes(later) && left.every((t) => t > end), `${left} are left after ${end}`);
+  await page.context().close();
+});
+
+test('the admin forms explain bad input, an old node, a missing role and a disabled API', async () => {
+  const { page, form, calls, preview } = await openAdminForm('Delete series');
+  await form.getByLabel('End').fill('yesterday');
+  await preview('up');
+  await form.getByText('The end "yesterday" is not a time').waitFor();
+  await form.getByLabel('End').clear();
+  await preview('up{');
+  await form.getByText('parse error').waitFor();
+  for (const [status, text] of [[404, 'too old for a dry run'], [403, 'Access denied']]) {
+    await page.route('**/delete_series/preview', (route) => route.fulfill({ status, body: 'rejected' }));
+    await preview('up');
+    await form.getByText(text).waitFor();
+  }
+  assert.ok(!calls.includes('delete_series'));
+  await page.route('**/api/v1/features', (route) => route.fulfill({ json: { status: 'success', data: { api: { admin: false } } } }));
+  await page.reload();
+  await form.getByText('Requires --web.enable-admin-api').waitFor();
+  for (const name of ['Preview', 'Clean tombstones']) assert.ok(await page.getByRole('button', { name }).isDisabled());
+  await page.context().close();
+});
+
+test('the clean form warns before it ends the undo window', async () => {
+  const { page, form, calls, dialog } = await openAdminForm('Clean tombstones');
+  const end = Date.UTC(2030, 5, 15);
+  const hidden = { until: end, rules: [{ match: '', samples: 480, series: 2, local_bytes: 900, bucket_bytes: 0, removed_from: end }] };
+  const data = { ...(await cluster.api(follower, '/status/retention')), hidden };
+  for (const [response, warning] of [
+    [{ json: { status: 'success', data } }, /hides about 480 samples.*2030-06-15/],
+    [{ status: 500, body: 'broken' }, 'This may end an undo window'],
+  ]) {
+    await page.route('**/status/retention', (route) => route.fulfill(response));
+    await form.getByRole('button').click();
+    await dialog.getByText(warning).waitFor();
+    await accessible(page, 'clean');
+    assert.ok(await dialog.getByRole('button', { name: 'Clean' }).isDisabled());
+    await dialog.getByLabel('Destroy the hidden samples').check();
+    await dialog.getByRole('button', { name: 'Clean' }).click({ trial: true });
+    await dialog.getByRole('button', { name: 'Cancel' }).click();
+  }
+  await page.unroute('**/status/retention');
+  await form.getByRole('button').click();
+  await dialog.getByRole('button', { name: 'Clean' }).click();
+  await form.getByText('The tombstones were cleaned').waitFor();
+  assert.deepEqual(calls, ['clean_tombstones']);
+  await page.context().close();
+});
+
 test('the long-term storage timeline shows local and uploaded ranges', async () => {
   const page = await open('tsdb-status');
   const lane = (name) => page.locator('.lane', { hasText: name });

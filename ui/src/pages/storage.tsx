@@ -2,6 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 import { useState } from 'preact/hooks';
+import { AdminForms } from '../admin/forms';
 import { clusterStatus } from '../cluster/status';
 import * as f from '../format';
 import { useData } from '../hooks';
@@ -65,6 +66,7 @@ export default function StoragePage() {
           </div>
         </>
       )}
+      <AdminForms onChange={() => (status.reload(), blocks.reload())} />
       <RequestStatus of={blocks} subject="blocks" />
       {blocks.data && (
         <section class="card">

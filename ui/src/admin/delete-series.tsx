@@ -1,0 +1,187 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+import { useEffect, useMemo, useState } from 'preact/hooks';
+import { APIError, type Params } from '../api';
+import { DescriptionList, Dialog, Notice, Series, Time } from '../components';
+import * as f from '../format';
+import { localTime } from '../settings';
+import type { Labels } from '../types';
+import { Failure, post, useRequest } from './request';
+
+/** The response of a dry run. */
+interface Preview {
+  series: number;
+  samples: number;
+  min_time: number;
+  max_time: number;
+  matches_everything: boolean;
+  examples: Labels[];
+  warnings: string[];
+}
+
+/** A delete that awaits confirmation. */
+interface Plan {
+  params: Params;
+  preview: Preview;
+  grown?: boolean; // The user has confirmed a smaller preview.
+}
+
+async function dryRun(params: Params, signal: AbortSignal): Promise<Preview> {
+  try {
+    return await post<Preview>('delete_series/preview', params, 6, signal);
+  } catch (e) {
+    if (e instanceof APIError && e.status === 404) throw new Error('The node that responded is too old for a dry run, so nothing was deleted. Use an upgraded node.');
+    throw e;
+  }
+}
+
+/** The rule of dryrun.Result.Exceeds: only one scrape in flight per series is tolerated. */
+const exceeds = (recount: Preview, confirmed: Preview) =>
+  recount.series > confirmed.series ||
+  recount.samples > confirmed.samples + confirmed.series ||
+  (recount.samples > 0 && recount.min_time < confirmed.min_time);
+
+function parseForm(form: FormData, local: boolean): Params {
+  const text = (name: string) => String(form.get(name)).trim();
+  const seconds = (name: string) => {
+    if (!text(name)) return undefined;
+    const ms = f.parseTime(text(name), local);
+    if (ms === undefined) throw new Error(`The ${name} "${text(name)}" is not a time such as 2026-01-31 14:05:00.`);
+    return ms / 1000;
+  };
+  const selectors = text('selectors').split('\n');
+  return { 'match[]': selectors.filter((s) => s.trim()), start: seconds('start'), end: seconds('end') };
+}
+
+export function DeleteSeries({ onChange }: { onChange: () => void }) {
+  const local = localTime.use();
+  const [plan, setPlan] = useState<Plan>();
+  const [deleted, setDeleted] = useState<Preview>();
+  const [deleting, setDeleting] = useState(false);
+  const request = useRequest();
+  // Leaving the page stops a dry run, and thus a delete that has not been sent yet.
+  const mounted = useMemo(() => new AbortController(), []);
+  useEffect(() => () => mounted.abort(), []);
+
+  const showPreview = async (form: FormData) => {
+    setDeleted(undefined);
+    setDeleting(false);
+    const params = parseForm(form, local);
+    const preview = await dryRun(params, mounted.signal);
+    // Samples that are newer than the preview must survive.
+    setPlan({ params: { ...params, end: preview.max_time / 1000 }, preview });
+  };
+  const commit = async ({ params, preview }: Plan) => {
+    setPlan(undefined);
+    const recount = await dryRun(params, mounted.signal);
+    if (exceeds(recount, preview)) return setPlan({ params, preview: recount, grown: true });
+    setDeleting(true);
+    await post('delete_series', params, 1);
+    setDeleted(recount);
+    onChange();
+  };
+  const submit = (e: Event) => {
+    e.preventDefault();
+    const form = new FormData(e.currentTarget as HTMLFormElement);
+    void request.run(() => showPreview(form));
+  };
+  const zone = local ? 'local time' : 'UTC';
+  return (
+    <>
+      <form class="column" onSubmit={submit}>
+        <label class="labelled">
+          Selectors, one per line
+          <textarea name="selectors" class="mono" rows={2} required spellcheck={false} placeholder={'up{job="old"}'} />
+        </label>
+        <div class="row">
+          <label class="labelled">
+            Start ({zone})
+            <input name="start" placeholder="Oldest sample" />
+          </label>
+          <label class="labelled">
+            End ({zone})
+            <input name="end" placeholder="Newest sample" />
+          </label>
+        </div>
+        <div class="row">
+          <button type="submit" class="btn" disabled={request.busy}>
+            Preview
+          </button>
+          <span class="dim" role="status">
+            {!request.busy ? 'Nothing is deleted until you confirm.' : deleting ? 'Deleting…' : 'Counting the samples…'}
+          </span>
+        </div>
+      </form>
+      {deleted && (
+        <Notice tone="ok">
+          Deleted {f.plural(deleted.samples, 'sample')} of {f.count(deleted.series)} series.
+        </Notice>
+      )}
+      <Failure title={deleting ? 'The delete failed. A preview shows whether it has taken effect.' : 'The preview failed'} error={request.error} />
+      {plan && <Confirmation plan={plan} onConfirm={() => request.run(() => commit(plan))} onClose={() => setPlan(undefined)} />}
+    </>
+  );
+}
+
+const phrase = 'delete everything';
+
+function Confirmation({ plan, onConfirm, onClose }: { plan: Plan; onConfirm: () => void; onClose: () => void }) {
+  const [typed, setTyped] = useState('');
+  const p = plan.preview;
+  return (
+    <Dialog title={p.samples ? `Delete ${f.count(p.series)} series?` : 'No samples match'} onClose={onClose}>
+      {plan.grown && <Notice tone="warn">More samples match than before, so nothing was deleted yet.</Notice>}
+      {p.matches_everything && (
+        <Notice tone="bad" title="This matches everything">
+          Every series would lose all of its samples in the time range.
+        </Notice>
+      )}
+      {p.warnings.map((text, i) => (
+        <Notice key={i} tone="warn">
+          {text}
+        </Notice>
+      ))}
+      {p.samples > 0 && <Summary of={p} />}
+      {p.matches_everything && (
+        <label class="labelled">
+          Type "{phrase}" to continue
+          <input value={typed} autocomplete="off" onInput={(e) => setTyped(e.currentTarget.value)} />
+        </label>
+      )}
+      <div class="row end">
+        <button type="button" class="btn" onClick={onClose}>
+          Cancel
+        </button>
+        <button type="button" class="btn danger" disabled={!p.samples || (p.matches_everything && typed.trim() !== phrase)} onClick={onConfirm}>
+          Delete
+        </button>
+      </div>
+    </Dialog>
+  );
+}
+
+function Summary({ of }: { of: Preview }) {
+  const more = of.series - of.examples.length;
+  return (
+    <>
+      <DescriptionList
+        of={[
+          ['Series', f.count(of.series)],
+          ['Samples', f.count(of.samples)],
+          ['Oldest sample', <Time at={of.min_time} />],
+          ['Newest sample', <Time at={of.max_time} />],
+        ]}
+      />
+      <ul class="matched-series" aria-label="Matching series" tabIndex={0}>
+        {of.examples.map((labels, i) => (
+          <li key={i}>
+            <Series metric={labels} />
+          </li>
+        ))}
+        {more > 0 && <li class="dim">and {f.count(more)} more series</li>}
+      </ul>
+      <p>The delete applies to all nodes and to long-term storage. Only a backup can undo it.</p>
+    </>
+  );
+}
