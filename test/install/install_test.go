@@ -72,12 +72,19 @@ func (s *site) adminAPI(t *testing.T) {
 	s.run(t, "deucalion transfer-leader --http.config.file=http.yml --url="+balancerURL)
 }
 
-// changeConfiguration rolls out a rule, and a role for a client certificate.
+// changeConfiguration rolls out a rule, a user, a policy file, and a role for a client certificate.
 func (s *site) changeConfiguration(t *testing.T) {
 	s.run(t, "mkdir rules",
 		"echo 'groups: [{name: new, rules: [{record: added, expr: vector(7)}]}]' >rules/new.yml",
+		`htpasswd -nbB added secret | sed -n 's/:/: /; s/^./  &/p' >>web.yml`,
+		"sed -i 's/^users: {/&added: [read], /' roles.yml",
+		"echo 'rules: []' >retention.yml",
 		"echo 'certificates: {monitor.example.com: [read]}' >>roles.yml")
 	s.run(t, blocks(t, "change-configuration.md", "With a shell")...)
+	for _, n := range s.nodes {
+		s.run(t, "curl -fsS --cacert ca.pem -u added:secret https://"+n.Name+":9090/api/v1/labels")
+		n.Must(t, "test -s /etc/deucalion/retention.yml")
+	}
 	s.run(t, blocks(t, "security.md", "Certificates")...)
 	s.run(t, blocks(t, "security.md", "Credentials for commands")...)
 }
