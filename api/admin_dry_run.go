@@ -35,7 +35,6 @@ func (a admin) previewDelete(_ http.ResponseWriter, r *http.Request) (adminResul
 	if err != nil {
 		return adminResult{}, badData(err)
 	}
-	warnings := a.deleteWarnings(r.Form["match[]"], selectors)
 	ctx, cancel := context.WithTimeout(r.Context(), dryRunTimeout)
 	defer cancel()
 	if err := a.dryRuns.Start(ctx); err != nil {
@@ -45,6 +44,7 @@ func (a admin) previewDelete(_ http.ResponseWriter, r *http.Request) (adminResul
 	if err := a.awaitConsistency(ctx, Linearizable, 0); err != nil {
 		return adminResult{}, err
 	}
+	warnings := a.deleteWarnings(r.Form["match[]"], selectors)
 	result, err := a.countDelete(ctx, dryrun.Delete{Selectors: selectors, Mint: mint, Maxt: maxt}, queryText(r))
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		// The warnings may explain why the selectors match so much.

@@ -50,9 +50,9 @@ func (r *Result) Exceeds(confirmed *Result) bool {
 	return moreSeries || moreSamples || older
 }
 
-// Delete selects the samples in the closed range [Mint, Maxt] of the series that match any of at
-// least one selector. Its methods need exact queryables, which return no series without samples and
-// fail instead of returning a partial result.
+// Delete selects the samples in the closed range [Mint, Maxt] of the series that match any
+// selector. Selectors must not be empty. The methods need exact queryables, which omit series
+// without samples, and fail instead of returning a partial result.
 type Delete struct {
 	Selectors  [][]*labels.Matcher
 	Mint, Maxt int64
