@@ -75,7 +75,7 @@ RELEASES                 := febe96c 4d36677 f953d4e4 4f8a2e55
 # "make upgrade" starts from PREVIOUS. It tests the change of the log format level from OLDER_FORMAT,
 # the latest release with a lower level.
 PREVIOUS                 ?= $(lastword $(RELEASES))
-OLDER_FORMAT             ?= f953d4e4
+OLDER_FORMAT             ?= 4f8a2e55
 
 # The web UI needs Node.js 20.19 or newer. Without it, the binary serves a placeholder page.
 PAGE := ui/embedded/dist/index.html

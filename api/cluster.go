@@ -35,6 +35,8 @@ type ClusterStatus struct {
 	Nodes   []peers.Status `json:"nodes"`
 	// Configuration is nil if the responding node runs an older release.
 	Configuration *rollout.Status `json:"configuration,omitempty"`
+	// RetentionWarning is set while a change of the retention hides samples.
+	RetentionWarning string `json:"retention_warning,omitempty"`
 }
 
 // clusterResponse is the data that /api/v1/cluster serves. Its Nodes field overrides that of
@@ -90,9 +92,12 @@ func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 		},
 		Nodes: make([]nodeStatus, 0, len(members)),
 	}
+	if a.cfg.Retention.Hidden != nil {
+		resp.RetentionWarning = a.cfg.Retention.Hidden().Warning()
+	}
 
 	var warnings []string
-	for _, warning := range []string{resp.Warning(), a.islandNotice(), RolesWarning(members)} {
+	for _, warning := range []string{resp.Warning(), a.islandNotice(), resp.RetentionWarning, RolesWarning(members)} {
 		if warning != "" {
 			warnings = append(warnings, warning)
 		}

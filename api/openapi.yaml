@@ -45,6 +45,7 @@
                                               metric: {type: string, description: Metric name.}
                                               series: {type: integer, description: Number of series.}
                                               label: {type: string, description: Label with the most distinct values in a sample of these series.}
+                                    retention_warning: {type: string, description: Set while a change of the retention hides samples.}
                                     senders:
                                       type: array
                                       description: Replicas of HA pairs that send samples with remote write.
@@ -584,11 +585,11 @@
     /status/retention:
         get:
             tags: [status]
-            summary: Get the retention policy in effect
+            summary: Get the retention in effect
             operationId: retentionPolicy
             responses:
                 "403": {description: Roles are configured and the caller lacks the role read.}
-                "200": {description: 'data.policy and data.node_policy are the hashes of the policy in effect and of this node''s file, or none. data.paused is true while no majority has the policy in effect, and data.warnings describes such problems. data.rules lists match, retention and, once there is one, the cutoff in milliseconds. The last rule has an empty match and applies to all other series. data.limits has this node''s size_bytes and, with a bucket, the time limits nodes and bucket. data.hidden is set during a grace period, which ends at data.hidden.until. data.hidden.rules lists match, the estimated samples, series, local_bytes and bucket_bytes, and removed_from in milliseconds. data.hidden.incomplete says why samples may be missing from the count.'}
+                "200": {description: 'data.policy and data.node_policy are the hashes of the policy in effect and of this node''s file, or none. data.paused is true while no majority has the policy in effect, and data.warnings describes such problems. data.rules lists match, retention and, once there is one, the cutoff in milliseconds. The last rule has an empty match and applies to all other series. data.limits has the size_bytes in effect and, with a bucket, the time limits nodes and bucket. data.undo_window is the length of the undo window. data.hidden is set while one is open, until data.hidden.until. data.hidden.changes describes the shortened settings. data.hidden.rules lists match, the estimated samples, series, local_bytes and bucket_bytes, and min_time, max_time and removed_from in milliseconds. data.hidden.incomplete says why samples may be missing from the count.'}
     /admin/tsdb/delete_series/preview:
         post:
             tags: [admin]

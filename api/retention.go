@@ -10,8 +10,10 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/expiry"
 	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/internal/preview"
@@ -20,7 +22,7 @@ import (
 // RetentionOptions provides the parts of the retention policy that depend on this node's
 // configuration. All functions are optional.
 type RetentionOptions struct {
-	// Own returns the cluster.Retention.Policy of this node, and how long it would keep the series
+	// Own returns the cluster.Retention.Policy of this node, and how long the cluster keeps the series
 	// that match no rule.
 	Own func() (policy string, otherSeries time.Duration)
 	// Paused reports whether the policy in effect lacks a majority.
@@ -29,9 +31,9 @@ type RetentionOptions struct {
 	NoQuorum func() bool
 	// Preview estimates the effect of the rules of a policy file.
 	Preview func(context.Context, expiry.Policy) (*preview.Result, error)
-	// Limits returns the limits of this node that apply in addition to a policy.
+	// Limits returns the limits that apply in addition to a policy.
 	Limits func() expiry.Limits
-	// Hidden describes the grace period. It returns nil if there is none.
+	// Hidden describes the undo window. It returns nil if none is open.
 	Hidden func() *preview.Hidden
 }
 
@@ -48,12 +50,14 @@ type RetentionStatus struct {
 	Warnings   []string `json:"warnings,omitempty"`
 	// Limits apply in addition to the rules.
 	Limits expiry.Limits `json:"limits,omitzero"`
-	// Hidden is set during the grace period after a change of the policy.
+	// UndoWindow is a duration as in a flag. It is empty until all nodes support the window.
+	UndoWindow string `json:"undo_window,omitempty"`
+	// Hidden is set during the undo window after a change of the retention.
 	Hidden *preview.Hidden `json:"hidden,omitempty"`
 }
 
-// retentionStatus serves the retention policy that is in effect.
-func (a *API) retentionStatus(w http.ResponseWriter, _ *http.Request) {
+// retentionStatus serves the retention that is in effect.
+func (a *API) retentionStatus(w http.ResponseWriter, r *http.Request) {
 	own, otherSeries := "", expiry.Forever
 	if a.cfg.Retention.Own != nil {
 		own, otherSeries = a.cfg.Retention.Own()
@@ -66,6 +70,9 @@ func (a *API) retentionStatus(w http.ResponseWriter, _ *http.Request) {
 	}
 	if a.cfg.Retention.Hidden != nil {
 		s.Hidden = a.cfg.Retention.Hidden()
+	}
+	if state.Times.Known() {
+		s.UndoWindow = expiry.FormatRetention(state.UndoWindow())
 	}
 	if !p.HasDefault() {
 		s.Rules = append(p[:len(p):len(p)], expiry.Rule{Retention: otherSeries, Cutoff: expiry.NoCutoff})
@@ -95,7 +102,18 @@ func (a *API) retentionStatus(w http.ResponseWriter, _ *http.Request) {
 		s.Warnings = append(s.Warnings, fmt.Sprintf("node %s has another policy (%s), which is not in effect; "+
 			"a policy takes effect once all nodes support it and a majority has loaded it", a.id, s.NodePolicy))
 	}
+	s.Warnings = append(s.Warnings, a.retentionDifferences(r.Context())...)
 	respond(w, s)
+}
+
+// retentionDifferences describes the nodes whose retention settings are not in effect.
+func (a *API) retentionDifferences(ctx context.Context) []string {
+	ctx, cancel := context.WithTimeout(ctx, clusterStatusTimeout)
+	defer cancel()
+	return slices.DeleteFunc(cluster.SettingsWarnings(a.cfg.Cluster.Nodes(ctx)), func(warning string) bool {
+		setting, _, _ := strings.Cut(warning, " ")
+		return !strings.Contains(setting, "retention") && !strings.HasPrefix(setting, "objstore.")
+	})
 }
 
 // previewRetention estimates the effect of the policy file in the request body. It changes nothing.

@@ -11,6 +11,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+// queryCutoff returns the time before which the retention time has dropped or hidden all samples.
+func (n *testNode) queryCutoff() int64 {
+	deferred, _ := n.fsm.RetentionState().Deferred()
+	return max(deferred.Cutoff, n.fsm.Cutoff())
+}
+
 // The cutoff follows the retention time of a majority in both directions, within two seconds.
 func TestRetentionTimeOfAMajority(t *testing.T) {
 	simulate(t, func(t *sim) {

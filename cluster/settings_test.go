@@ -102,7 +102,7 @@ func TestApplySettings(t *testing.T) {
 			require.NoError(t, n.ApplySettings(t.Context()))
 			require.Equal(t, want, n.fsm.Settings().OutOfOrderWindow)
 			require.Equal(t, want.String(), n.ExternalLabels(labels.EmptyLabels()).Get("window"))
-			require.Equal(t, n.fsm.MaxTime()-age.Load()/1e6, n.fsm.Cutoff(), "retention")
+			require.Equal(t, n.fsm.MaxTime()-age.Load()/1e6, n.queryCutoff(), "retention")
 		}
 		leader, rest := leaderOf(t, nodes)
 		rest[0].stop()
@@ -162,7 +162,7 @@ func TestRetentionIgnoresTheFuture(t *testing.T) {
 		t.retention = func(string) (time.Duration, int64) { return time.Hour, 0 }
 		n.start()
 		n.waitReady()
-		n.eventually("the retention cutoff is set", func() bool { return n.fsm.Cutoff() != storage.NoTime })
-		require.Less(t, n.fsm.Cutoff(), now.UnixMilli())
+		n.eventually("the retention cutoff is set", func() bool { return n.queryCutoff() != storage.NoTime })
+		require.Less(t, n.queryCutoff(), now.UnixMilli())
 	})
 }

@@ -55,7 +55,9 @@ func (f *FSM) Apply(index, term uint64, b []byte) Result {
 	case entry.Expiry:
 		err = f.applyExpiry(index, expiry.State{Policy: x.Policy}, p)
 	case entry.GracePeriod:
-		err = f.applyGracePeriod(index, x, p)
+		err = f.applyRetention(index, entry.Retention(x), p)
+	case entry.Retention:
+		err = f.applyRetention(index, x, p)
 	case entry.Purge:
 		err = f.applyPurge(index, int64(x))
 	case entry.ClockBack:

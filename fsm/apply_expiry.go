@@ -21,11 +21,11 @@ const policyCleanupPrefix = "retention-policy-"
 // RetentionPolicy returns the retention policy that is in effect, with its cutoffs.
 func (f *FSM) RetentionPolicy() expiry.Policy { return f.RetentionState().Policy }
 
-// RetentionState returns the retention policy that is in effect, and its grace period.
+// RetentionState returns the retention settings that are in effect, and their undo window.
 func (f *FSM) RetentionState() expiry.State { return f.store.Expiry().State() }
 
-// applyGracePeriod applies x, unless the grace period that it continues has ended.
-func (f *FSM) applyGracePeriod(index uint64, x entry.GracePeriod, payload []byte) error {
+// applyRetention applies x, unless the undo window that it continues has ended.
+func (f *FSM) applyRetention(index uint64, x entry.Retention, payload []byte) error {
 	if x.Continues && f.RetentionState().Grace == nil {
 		return nil
 	}
@@ -47,9 +47,13 @@ func (f *FSM) applyExpiry(index uint64, s expiry.State, payload []byte) error {
 	var changes kv.Changes
 	kv.RetentionPolicy.Delete(&changes)
 	kv.RetentionGrace.Delete(&changes)
-	if s.Grace != nil {
+	kv.RetentionState.Delete(&changes)
+	switch {
+	case s.Times.Known():
+		kv.RetentionState.Set(&changes, slices.Clone(payload))
+	case s.Grace != nil:
 		kv.RetentionGrace.Set(&changes, slices.Clone(payload))
-	} else if len(s.Policy) > 0 {
+	case len(s.Policy) > 0:
 		kv.RetentionPolicy.Set(&changes, slices.Clone(payload))
 	}
 	if s.Hiding().Hash() != old.Policy().Hash() {
@@ -63,22 +67,32 @@ func (f *FSM) applyExpiry(index uint64, s expiry.State, payload []byte) error {
 	return nil
 }
 
-// applyClean starts an operator's tombstone cleanup, which also ends a grace period.
+// applyClean starts an operator's tombstone cleanup, which also ends the undo window.
 func (f *FSM) applyClean(index uint64, id string) error {
 	if s := f.RetentionState(); s.Grace != nil {
-		_, payload, err := entry.Open(entry.EncodeExpiry(entry.Expiry{Policy: s.Policy}))
-		if err == nil {
-			err = f.deleteHidden(index, math.MaxInt64)
-		}
-		if err == nil {
-			err = f.applyExpiry(index, expiry.State{Policy: s.Policy}, payload)
-		}
-		if err != nil {
+		f.logger.Warn("A tombstone cleanup has ended the undo window of the retention; hidden samples are now removed", "index", index)
+		if err := f.endUndoWindow(index, expiry.State{Policy: s.Policy, Times: s.Times}); err != nil {
 			return err
 		}
 	}
 	f.applyCleanup(id)
 	return nil
+}
+
+// endUndoWindow deletes the hidden samples, and applies a state without previous settings.
+func (f *FSM) endUndoWindow(index uint64, next expiry.State) error {
+	encoded := entry.EncodeExpiry(entry.Expiry{Policy: next.Policy})
+	if next.Times.Known() {
+		encoded = entry.EncodeRetention(entry.Retention{State: next})
+	}
+	_, payload, err := entry.Open(encoded)
+	if err != nil {
+		return err
+	}
+	if err := f.deleteHidden(index, math.MaxInt64); err != nil {
+		return err
+	}
+	return f.applyExpiry(index, next, payload)
 }
 
 // applyPurge deletes the expired local samples before a time, and starts to free their space.
@@ -111,7 +125,9 @@ func isPolicyCleanup(id string) bool { return strings.HasPrefix(id, policyCleanu
 // deleteHidden deletes the local samples before a time that the policy hides from queries.
 func (f *FSM) deleteHidden(index uint64, before int64) error {
 	// Raise the cutoff first, because the blocks that it drops need no rewrite.
-	if r, ok := f.RetentionState().Deferred(); ok && !f.Settings().Bucket {
+	// Before entry.LevelUndoWindow, a deferred cutoff did not respect the retention of a bucket.
+	s := f.RetentionState()
+	if r, ok := s.Deferred(); ok && (!f.Settings().Bucket || s.Times.Bucket != 0) {
 		f.applyCutoff(min(r.Cutoff, before))
 	}
 	return f.deleteExpired(index, storage.NewExpiry(f.RetentionPolicy()), before)
@@ -137,7 +153,10 @@ func (f *FSM) deleteExpired(index uint64, e *storage.Expiry, before int64) error
 // storedExpiry returns the retention policy in the values of a snapshot.
 func storedExpiry(values kv.Reader) (*storage.Expiry, error) {
 	key, kind := kv.RetentionPolicy, entry.KindExpiry
-	if kv.RetentionGrace.Exists(values) {
+	switch {
+	case kv.RetentionState.Exists(values):
+		key, kind = kv.RetentionState, entry.KindRetention
+	case kv.RetentionGrace.Exists(values):
 		key, kind = kv.RetentionGrace, entry.KindGracePeriod
 	}
 	payload, found, err := key.Get(values)
@@ -148,8 +167,11 @@ func storedExpiry(values kv.Reader) (*storage.Expiry, error) {
 	if err != nil {
 		return nil, fmt.Errorf("decode the retention policy: %w", err)
 	}
-	if g, ok := x.(entry.GracePeriod); ok {
-		return storage.NewExpiryOf(g.State), nil
+	switch x := x.(type) {
+	case entry.Retention:
+		return storage.NewExpiryOf(x.State), nil
+	case entry.GracePeriod:
+		return storage.NewExpiryOf(x.State), nil
 	}
 	return storage.NewExpiry(x.(entry.Expiry).Policy), nil
 }

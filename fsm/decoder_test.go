@@ -16,13 +16,13 @@ import (
 
 // The levels are stored on disk and sent between nodes, so they must not change.
 func TestLevels(t *testing.T) {
-	require.EqualValues(t, 14, entry.Level)
+	require.EqualValues(t, 15, entry.Level)
 	for k, want := range map[entry.Kind]uint32{
 		0: 0, entry.KindAppend: 1, entry.KindDelete: 1, entry.KindClean: 1, entry.KindCutoff: 1, entry.KindUserSnapshot: 1,
 		entry.KindNoop: 1, entry.KindSettings: 1,
 		entry.KindDigest: 2, entry.KindShipped: 3, entry.KindImport: 5, entry.KindClockBack: 6, entry.KindCompatibleSnapshot: 7,
 		entry.KindLowerCutoff: 9, entry.KindGuardedCutoff: 9, entry.KindForget: 10, entry.KindExpiry: 12,
-		entry.KindGracePeriod: 14, entry.KindPurge: 14, entry.KindPurge + 1: 0, 255: 0,
+		entry.KindGracePeriod: 14, entry.KindPurge: 14, entry.KindRetention: 15, entry.KindRetention + 1: 0, 255: 0,
 	} {
 		require.Equal(t, want, k.Level(), k)
 		require.Equal(t, want, entry.KindOf([]byte{entryVersion, byte(k)}).Level())

@@ -158,6 +158,10 @@ func FuzzGuardedCutoff(f *testing.F) {
 
 func FuzzExpiry(f *testing.F) { fuzzPolicy(f, "expiry", entry.KindExpiry, entry.EncodeExpiry) }
 
+func FuzzRetention(f *testing.F) {
+	fuzzPolicy(f, "retention", entry.KindRetention, entry.EncodeRetention)
+}
+
 func FuzzGracePeriod(f *testing.F) {
 	fuzzPolicy(f, "grace-period", entry.KindGracePeriod, entry.EncodeGracePeriod)
 }

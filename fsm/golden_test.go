@@ -230,9 +230,15 @@ func TestGoldenOtherKinds(t *testing.T) {
 	decoded := goldenKind[entry.Expiry](t, "expiry", entry.KindExpiry, entry.EncodeExpiry(entry.Expiry{Policy: policy})).Policy
 	require.Equal(t, policy.Hash(), decoded.Hash())
 	require.Equal(t, []int64{base - 48*60*minute, math.MinInt64, base - 60*minute}, []int64{decoded[0].Cutoff, decoded[1].Cutoff, decoded[2].Cutoff})
-	grace := entry.GracePeriod{Continues: true, State: expiry.NewState(policy[:1], expiry.State{Policy: policy}.ReplacedBy(nil, base+1), time.Hour, base)}
+	times := expiry.Times{Local: policy[:1].Extend(time.Hour)}
+	previous := expiry.State{Policy: policy}.ReplacedBy(nil, expiry.Times{}, base+1)
+	grace := entry.GracePeriod{Continues: true, State: expiry.NewState(policy[:1], times, previous, base)}
 	encoded := entry.EncodeGracePeriod(grace)
 	require.Equal(t, encoded, entry.EncodeGracePeriod(goldenKind[entry.GracePeriod](t, "grace-period", entry.KindGracePeriod, encoded)))
+	old := expiry.State{Times: expiry.Times{Local: expiry.Forever, Bucket: 5 * time.Hour, UndoWindow: 4 * time.Hour}}
+	times = expiry.Times{Local: time.Hour, Bucket: 2 * time.Hour, UndoWindow: 3 * time.Hour}
+	shortened := entry.Retention{Continues: true, State: expiry.NewState(nil, times, old.ReplacedBy(nil, times, base+1), base)}
+	require.Equal(t, shortened, goldenKind[entry.Retention](t, "retention", entry.KindRetention, entry.EncodeRetention(shortened)))
 	require.EqualValues(t, base, goldenKind[entry.Purge](t, "purge", entry.KindPurge, entry.EncodePurge(base)))
 	guarded := entry.GuardedCutoff{To: base, Seen: 300}
 	require.Equal(t, guarded, goldenKind[entry.GuardedCutoff](t, "guarded-cutoff", entry.KindGuardedCutoff,

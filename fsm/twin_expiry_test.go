@@ -25,15 +25,22 @@ import (
 func (w *twin) stepExpiry() {
 	old := w.model.retention
 	p, previous := old.Policy, old.Previous()
+	times := expiry.Times{Local: 2 * time.Hour}
+	if w.recordsTimes {
+		times.Local = oneOf(w, []time.Duration{time.Hour, 2 * time.Hour, expiry.Forever})
+	}
 	if len(p) == 0 || w.chance(60) {
 		if p = w.drawPolicy(); w.gracePeriods {
-			previous = old.ReplacedBy(p, w.now)
+			previous = old.ReplacedBy(p, times, w.now)
 		}
 	}
 	if len(previous) > 0 && w.chance(40) {
 		previous = previous[1:]
 	}
-	s := expiry.NewState(p, previous, 2*time.Hour, w.now)
+	s := expiry.NewState(p, times, previous, w.now)
+	if !w.recordsTimes {
+		s.Times = expiry.Times{}
+	}
 	w.model.next(w, func(m *twinModel) { m.setPolicy(s) })
 	w.apply(encodeState(s), nil, false)
 	if w.gracePeriods && w.chance(15) {
@@ -64,15 +71,21 @@ func (w *twin) drawPolicy() (p expiry.Policy) {
 	return p
 }
 
-// TestTwinGracePeriods is TestTwin with frequent changes of the policy, which have grace periods.
+// TestTwinGracePeriods is TestTwin with frequent changes of the retention, which have undo windows. It
+// runs with the entries of entry.LevelGracePeriod, and with those that record the retention times.
 func TestTwinGracePeriods(t *testing.T) {
-	w := newTwin(t, testseed.List(t, "DEUCALION_TWIN_SEED", 1)[0])
-	w.gracePeriods = true
-	w.run(120)
-	require.Positive(t, w.events["hidden sample shown again"])
+	for _, recordsTimes := range []bool{false, true} {
+		w := newTwin(t, testseed.List(t, "DEUCALION_TWIN_SEED", 1)[0])
+		w.gracePeriods, w.recordsTimes = true, recordsTimes
+		w.run(120)
+		require.Positive(t, w.events["hidden sample shown again"])
+	}
 }
 
 func encodeState(s expiry.State) []byte {
+	if s.Times.Known() {
+		return entry.EncodeRetention(entry.Retention{State: s})
+	}
 	if s.Grace == nil {
 		return entry.EncodeExpiry(entry.Expiry{Policy: s.Policy})
 	}
@@ -91,9 +104,12 @@ func (m *twinModel) setPolicy(next expiry.State) {
 	}
 	delete(m.values, kv.RetentionPolicy.Name())
 	delete(m.values, kv.RetentionGrace.Name())
-	if m.retention = next; next.Grace != nil {
+	switch m.retention = next; {
+	case next.Times.Known():
+		m.values[kv.RetentionState.Name()] = payloadOf(encodeState(next))
+	case next.Grace != nil:
 		m.values[kv.RetentionGrace.Name()] = payloadOf(encodeState(next))
-	} else if len(next.Policy) > 0 {
+	case len(next.Policy) > 0:
 		m.values[kv.RetentionPolicy.Name()] = payloadOf(encodeState(next))
 	}
 	m.removeIf(m.hasExpired)
@@ -126,7 +142,7 @@ func (m *twinModel) purge(before int64) {
 func (m *twinModel) endGracePeriod() {
 	if m.retention.Grace != nil {
 		m.removeHidden(math.MaxInt64)
-		m.setPolicy(expiry.State{Policy: m.retention.Policy})
+		m.setPolicy(expiry.State{Policy: m.retention.Policy, Times: m.retention.Times})
 	}
 }
 

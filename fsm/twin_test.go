@@ -201,6 +201,7 @@ type twin struct {
 	watchers []*watcher
 
 	gracePeriods bool // Whether changes of the retention policy have them.
+	recordsTimes bool // Whether the retention entries are those of entry.LevelUndoWindow.
 }
 
 func newTwin(t *testing.T, seed uint64) *twin {

@@ -79,7 +79,7 @@ func (s *Server) localRetention() cluster.Retention {
 	c := s.reloader.config()
 	limits := s.retentionLimits(c)
 	return cluster.Retention{
-		Time: limits.time, Size: limits.size, Policy: c.policy.vote,
+		Time: limits.time, Size: limits.size, Policy: c.policy.vote, UndoWindow: s.cfg.Storage.UndoWindow,
 		Percentage: c.file.StorageConfig.TSDBConfig.Retention.Percentage,
 	}
 }

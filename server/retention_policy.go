@@ -74,34 +74,65 @@ func (s *Server) retentionLimits(c *configuration) retentionLimits {
 	return limits
 }
 
-// defaultRetention returns how long this node would keep the series that match no rule, on the nodes
-// or in object storage.
-func (s *Server) defaultRetention() time.Duration {
-	local := cmp.Or(s.reloader.config().retentionTime(), expiry.Forever)
-	if s.cfg.LongTerm.ConfigFile == "" {
-		return local
+// retentionInEffect returns the cluster's retention times and size limit. This node's own values
+// stand in for those that are unknown without a quorum.
+func (s *Server) retentionInEffect(repl *node.Replication) (expiry.Times, int64) {
+	times, size, ok := retention.InEffect(repl.FSM.RetentionState(), repl.Cluster.CachedRetentionVotes())
+	own := s.localRetention()
+	if !ok {
+		size = own.Size
 	}
-	return max(local, cmp.Or(s.cfg.LongTerm.Retention, expiry.Forever))
+	if !times.Known() {
+		times.Local = cmp.Or(own.Time, expiry.Forever)
+		if settings := s.localSettings(); settings.Bucket {
+			times.Bucket = cmp.Or(settings.BucketRetention, expiry.Forever)
+		}
+	}
+	return times, size
 }
 
-// limitsUnder returns the limits that this node applies in addition to a policy.
-func (s *Server) limitsUnder(p expiry.Policy) expiry.Limits {
-	local := s.reloader.config().retention(s.cfg.DataDir)
-	l := expiry.Limits{SizeBytes: local.size}
-	if s.cfg.LongTerm.ConfigFile != "" {
-		l.Nodes = expiry.FormatRetention(cmp.Or(local.time, expiry.Forever))
-		l.Bucket = expiry.FormatRetention(cmp.Or(p.Extend(s.cfg.LongTerm.Retention), expiry.Forever))
+// localLimits returns the limits that are in effect for local storage.
+func (s *Server) localLimits(repl *node.Replication) retentionLimits {
+	times, size := s.retentionInEffect(repl)
+	if times.Local == expiry.Forever {
+		return retentionLimits{size: size}
+	}
+	return retentionLimits{time: times.Local, size: size}
+}
+
+// defaultRetention returns how long the cluster keeps the series that match no rule, on the nodes or
+// in object storage.
+func (s *Server) defaultRetention(repl *node.Replication) time.Duration {
+	if p := repl.FSM.RetentionPolicy(); p.HasDefault() {
+		return p[len(p)-1].Retention
+	}
+	times, _ := s.retentionInEffect(repl)
+	return times.Longest()
+}
+
+// formatLimits returns the limits that apply in addition to a policy.
+func formatLimits(t expiry.Times, size int64) expiry.Limits {
+	l := expiry.Limits{SizeBytes: size}
+	if t.Bucket != 0 {
+		l.Nodes, l.Bucket = expiry.FormatRetention(t.Local), expiry.FormatRetention(t.Bucket)
 	}
 	return l
 }
 
 // previewPolicy returns the effect that the rules of a policy file would have now.
-func (s *Server) previewPolicy(ctx context.Context, rules expiry.Policy) (*preview.Result, error) {
-	result, err := s.longTerm.PreviewPolicy(ctx, append(rules, expiry.Rule{Retention: s.defaultRetention()}), rules.Extend(s.cfg.LongTerm.Retention))
+func (s *Server) previewPolicy(ctx context.Context, repl *node.Replication, rules expiry.Policy) (*preview.Result, error) {
+	times, size := s.retentionInEffect(repl)
+	if times.Bucket != 0 {
+		if repl.FSM.RetentionPolicy().HasDefault() { // The policy that is being replaced has extended the time.
+			times.Bucket = s.cfg.LongTerm.Retention
+		}
+		times.Bucket = cmp.Or(rules.Extend(times.Bucket), expiry.Forever)
+	}
+	result, err := s.longTerm.PreviewPolicy(ctx, append(rules, expiry.Rule{Retention: s.defaultRetention(repl)}), times.Bucket)
 	if err != nil {
 		return nil, err
 	}
-	result.Limits = s.limitsUnder(rules)
+	result.Limits = formatLimits(times, size)
 	return result, nil
 }
 
@@ -109,11 +140,13 @@ func (s *Server) previewPolicy(ctx context.Context, rules expiry.Policy) (*previ
 func (s *Server) retentionOptions(repl *node.Replication) api.RetentionOptions {
 	votes, policy := repl.Cluster.CachedRetentionVotes, repl.FSM.RetentionPolicy
 	return api.RetentionOptions{
-		Own:      func() (string, time.Duration) { return s.reloader.config().policy.vote, s.defaultRetention() },
+		Own:      func() (string, time.Duration) { return s.reloader.config().policy.vote, s.defaultRetention(repl) },
 		Paused:   func() bool { return retention.IsPaused(policy(), votes()) },
 		NoQuorum: func() bool { return !retention.HasQuorum(votes()) },
-		Preview:  s.previewPolicy,
-		Limits:   func() expiry.Limits { return s.limitsUnder(policy()) },
-		Hidden:   func() *preview.Hidden { return s.longTerm.HiddenSamples() },
+		Preview: func(ctx context.Context, rules expiry.Policy) (*preview.Result, error) {
+			return s.previewPolicy(ctx, repl, rules)
+		},
+		Limits: func() expiry.Limits { return formatLimits(s.retentionInEffect(repl)) },
+		Hidden: func() *preview.Hidden { return s.longTerm.HiddenSamples() },
 	}
 }

@@ -81,7 +81,7 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 	c.Site.CORSOrigin = origin.Regexp
 
 	c.Status.BuildInfo = apiBuildInfo()
-	c.Status.Retention = func() string { return s.retentionLimits(s.reloader.config()).String() }
+	c.Status.Retention = func() string { return s.localLimits(repl).String() }
 	c.Retention = s.retentionOptions(repl)
 	c.Status.LastReload = s.reloader.lastReload
 	c.Status.Notifications = s.notifications

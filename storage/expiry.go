@@ -27,19 +27,19 @@ type Expiry struct {
 	ids     []uint64 // ids[i] is a hash of the selectors and exceptions of deletes[i].
 
 	state     expiry.State
-	removable *Expiry // Only used during a grace period.
+	removable *Expiry // Only used during the undo window.
 }
 
 // NewExpiry returns the Expiry for the cutoffs in p.
 func NewExpiry(p expiry.Policy) *Expiry { return NewExpiryOf(expiry.State{Policy: p}) }
 
-// NewExpiryOf is like NewExpiry for a policy that may be in a grace period.
+// NewExpiryOf is like NewExpiry for a whole retention state.
 func NewExpiryOf(s expiry.State) *Expiry {
 	p := s.Hiding()
 	e := &Expiry{policy: p, highest: p.HighestCutoff(), state: s}
 	if s.Grace != nil {
 		e.removable = NewExpiry(s.Removable())
-	} else if len(p) == 0 {
+	} else if len(p) == 0 && !s.Times.Known() {
 		return nil
 	}
 	selector := func(r expiry.Rule) []*labels.Matcher {

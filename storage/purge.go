@@ -22,7 +22,7 @@ func (b *block) dueAt() int64 { return min(b.MaxTime(), b.MinTime()+plan.ExpiryS
 // must be held.
 func (s *Store) purgeOne() (bool, error) {
 	e := s.Expiry().Removable()
-	if e == nil {
+	if len(e.Policy()) == 0 {
 		return false, nil
 	}
 	all := s.pinBlocks()

@@ -156,9 +156,9 @@ func (c *fakeCluster) lostTime() time.Duration {
 // absent is a voter that does not respond.
 var absent cluster.RetentionVote
 
-// voter returns a vote with the given limits.
+// voter returns a vote with the given limits, and an undo window of one day.
 func voter(age time.Duration, size int64) cluster.RetentionVote {
-	return cluster.RetentionVote{Responded: true, Known: true, Retention: cluster.Retention{Time: age, Size: size}}
+	return cluster.RetentionVote{Responded: true, Known: true, Retention: cluster.Retention{Time: age, Size: size, UndoWindow: day}}
 }
 
 func withBucket(v cluster.RetentionVote) cluster.RetentionVote {

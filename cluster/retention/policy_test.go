@@ -69,7 +69,7 @@ func TestPolicyNeedsAMajority(t *testing.T) {
 			c.run(time.Minute)
 			c.requireOldest(9*day, why)
 		}
-		require.Zero(t, c.entries[entry.KindExpiry]+c.entries[entry.KindGracePeriod])
+		require.Empty(t, c.f.RetentionPolicy())
 
 		c.votes = votes{plain, short, short}
 		clear(c.policies)
@@ -88,7 +88,7 @@ func TestPolicyPausesWithoutAMajority(t *testing.T) {
 		c.votes = three(short)
 		c.run(time.Hour)
 		c.requireOldest(2*day-time.Hour, "the cutoff follows the clock")
-		require.InDelta(t, 60, c.entries[entry.KindGracePeriod], 2)
+		require.InDelta(t, 60, c.entries[entry.KindRetention], 2)
 
 		c.votes = votes{short, absent, c.withPolicy(longRule)}
 		c.elect()
@@ -98,7 +98,7 @@ func TestPolicyPausesWithoutAMajority(t *testing.T) {
 		c.votes = three(voter(10*day, 0))
 		c.run(time.Hour)
 		require.Empty(t, c.f.RetentionPolicy(), "removing the flag removes a policy that only shortens")
-		c.requireOldest(9*day, "the policy was removed within its grace period")
+		c.requireOldest(9*day, "the policy was removed within its undo window")
 	})
 }
 

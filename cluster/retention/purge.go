@@ -69,7 +69,7 @@ func (rc *controller) purgeFirst(ctx context.Context, v votes, u uploads) (int64
 	}
 	rc.lastPurge = time.Now()
 	if rc.fsm.RetentionState().Grace != nil {
-		rc.logger.Warn("Removing expired samples from the nodes during their grace period, because the retention size is exceeded or disk space is low",
+		rc.logger.Warn("Removing hidden samples from the nodes during the undo window, because the retention size is exceeded or disk space is low",
 			"before", formatCutoff(before))
 	}
 	return storage.NoTime, nil

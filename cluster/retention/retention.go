@@ -7,8 +7,9 @@
 // The leader raises the cutoff as far as a majority of the voters agrees (votes.go), but not past
 // samples that still have to be uploaded, unless uploads have stalled for too long (stall.go,
 // force.go). It lowers the cutoff when a majority has raised its retention (lower.go). It also
-// replicates the retention policy of a majority, with a cutoff for each rule (policy.go), and
-// removes expired samples before a size limit drops live ones (purge.go).
+// replicates the retention policy and times of a majority (policy.go, times.go), keeps the samples of
+// replaced settings during the undo window (undo.go), and removes expired samples before a size limit
+// drops live ones (purge.go).
 package retention
 
 import (
@@ -70,6 +71,9 @@ type controller struct {
 	lastPurge time.Time // When this node last proposed a purge, or else became the leader.
 	stall     stallTimer
 	paused    bool // Whether the last run found no majority for the retention policy.
+
+	beganEmpty      bool // Whether the cluster had no samples when this node became the leader.
+	awaitingUpgrade bool // The last result of awaitsUpgrade.
 }
 
 // Register registers the retention leader tasks with n, which must not have been started yet.
@@ -122,23 +126,20 @@ func RegisterWithPolicy(
 func (rc *controller) beginTerm() {
 	s, _ := load(rc.fsm, stallKey)
 	rc.stall, rc.lastPurge = stallTimer{stall: s}, time.Now()
+	rc.beganEmpty = rc.fsm.MaxTime() == storage.NoTime
 }
 
 // updateCutoff is the retention leader task.
 func (rc *controller) updateCutoff(ctx context.Context) error {
 	// Dropping samples needs a fresh majority, so the voters are polled and no cached vote counts.
 	votes := votes(rc.cluster.RetentionVotes(ctx))
-	age := votes.age()
-	policyErr := rc.updatePolicy(ctx, votes)
+	policyErr := rc.updateState(ctx, votes)
 	if rc.fsm.MaxTime() == storage.NoTime {
 		return policyErr
 	}
-	if !rc.fsm.Settings().Bucket {
-		// The votes include the nodes' own policies, but those may differ from the one in effect.
-		age = rc.fsm.RetentionState().Extend(age)
-	}
+	age, stalledAge := rc.removalAges(votes)
 	byTime, uploads := rc.timeCutoff(age), rc.uploads(votes)
-	rc.stall.observe(uploads, age, votes.sizeCutoff() > max(uploads.hold, rc.fsm.Cutoff()))
+	rc.stall.observe(uploads, stalledAge, votes.sizeCutoff() > max(uploads.hold, rc.fsm.Cutoff()))
 	bySize, purgeErr := rc.purgeFirst(ctx, votes, uploads)
 	if policyErr != nil && !votes.disksLow() {
 		bySize = storage.NoTime // The policy that could not take effect may free enough space.
@@ -146,9 +147,14 @@ func (rc *controller) updateCutoff(ctx context.Context) error {
 	// A failure to write a record must not keep the cutoff from freeing disk space.
 	sizeErr := rc.recordSizeLimit(ctx, votes, bySize)
 
+	oldest, _ := rc.fsm.StartTime() // Never fails.
 	err := rc.advance(ctx, min(max(byTime, bySize), uploads.hold), uploads)
+	if cutoff := rc.fsm.Cutoff(); bySize > byTime && cutoff > oldest {
+		rc.logger.Info("Dropped the oldest local samples because the retention size is exceeded",
+			"from", formatCutoff(oldest), "to", formatCutoff(cutoff))
+	}
 	if err == nil {
-		err = rc.force(ctx, votes, byTime, bySize)
+		err = rc.force(ctx, votes, rc.timeCutoff(stalledAge), bySize)
 	}
 	if err == nil {
 		err = rc.lower(ctx, votes)
@@ -156,9 +162,9 @@ func (rc *controller) updateCutoff(ctx context.Context) error {
 	return errors.Join(err, policyErr, purgeErr, sizeErr, rc.recordStall(ctx))
 }
 
-// timeCutoff returns the cutoff for a retention time, or storage.NoTime if age is 0.
+// timeCutoff returns the cutoff for a retention time, or storage.NoTime if nothing expires.
 func (rc *controller) timeCutoff(age time.Duration) int64 {
-	if age <= 0 {
+	if age <= 0 || age == expiry.Forever || rc.fsm.MaxTime() == storage.NoTime {
 		return storage.NoTime
 	}
 	sure, _ := rc.cluster.Newest() // A sample from the future must not expire the present.

@@ -67,6 +67,7 @@ func TestCutoffFollowsRetentionTime(t *testing.T) {
 		} {
 			c.votes = step.votes
 			c.run(0)
+			c.pass(day)
 			c.requireCutoff(step.want, step.why)
 		}
 		c.votes = three(voter(0, 0))

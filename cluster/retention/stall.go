@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/expiry"
 	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
@@ -94,7 +95,7 @@ func (t *stallTimer) observe(u uploads, age time.Duration, sizeWaiting bool) {
 		}
 	}
 	t.Position, t.SizeWaiting, t.Limit, t.lastDue = u.position, sizeWaiting, 0, time.Time{}
-	if age > 0 {
+	if age != expiry.Forever {
 		t.Limit = max(age, minTimeStall)
 	}
 	if u.due {

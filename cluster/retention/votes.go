@@ -53,13 +53,13 @@ func watchVotes(term context.Context, n *cluster.Node, f *fsm.FSM) {
 	last := ""
 	for term.Err() == nil {
 		cluster.Sleep(term, tick.Until(watchInterval))
-		now := fmt.Sprint(f.Settings().MinVersion, f.Settings().Bucket)
+		now := fmt.Sprint(f.Settings().MinVersion, f.Settings().Bucket, len(f.RetentionState().Previous()))
 		if len(f.RetentionState().Hiding()) > 0 { // The cutoffs follow the newest sample, which an import can move.
 			now += fmt.Sprint(" ", f.MaxTime()/time.Hour.Milliseconds())
 		}
 		for _, v := range n.CachedRetentionVotes() {
-			now += fmt.Sprintln(v.Known, v.Retention.Time, v.Retention.Size > 0, v.Retention.Policy, v.Bucket, v.Report.Disk,
-				purgedAttr.Get(v.Report).Or(purged{}).Index)
+			now += fmt.Sprintln(v.Known, v.Retention.Time, v.Retention.Size > 0, v.Retention.Policy, v.Retention.UndoWindow,
+				v.Bucket, v.BucketRetention, v.Report.Disk, purgedAttr.Get(v.Report).Or(purged{}).Index)
 		}
 		if now != last {
 			last = now

@@ -19,6 +19,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/history/ship"
+	"github.com/deucaliondb/deucalion/internal/expiry"
 )
 
 func bucketListCommand(stdout, stderr io.Writer) job {
@@ -192,10 +193,11 @@ func printAdoptPlan(w io.Writer, plan *ship.AdoptPlan, discard bool) error {
 		return err
 	}
 	fmt.Fprintf(w, "\nThe cluster %s adopts %s. From then on, its deletes and retention remove their samples.\n", plan.Labels, countBlocks(len(plan.Blocks)))
+	after := fmt.Sprintf("after %.0f hours", max(plan.DeletionDelay, expiry.MinDeletionDelay).Hours())
 	for _, x := range [][2]string{
-		{"expire", "DELETED after 48 hours, because of the retention of " + plan.Retention},
-		{"delete", "DELETED after 48 hours, because of an earlier delete"},
-		{"clean up", "deleted after 48 hours, because the original writer has replaced or emptied the data"},
+		{"expire", "DELETED " + after + ", because of the retention of " + plan.Retention},
+		{"delete", "DELETED " + after + ", because of an earlier delete"},
+		{"clean up", "deleted " + after + ", because the original writer has replaced or emptied the data"},
 		{"rewrite", "rewritten if earlier deletes or the retention policy match any samples"},
 	} {
 		if n := effects[x[0]]; n > 0 {

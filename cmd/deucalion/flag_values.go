@@ -4,6 +4,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -106,6 +107,18 @@ func (r *retentionTime) Set(s string) error {
 	r.written = s
 	return r.Duration.Set(s)
 }
+
+// undoWindow is a duration flag that stores 0 as a negative value, because 0 selects the default in
+// server.StorageConfig.
+type undoWindow model.Duration
+
+func (w *undoWindow) Set(s string) error {
+	d, err := model.ParseDuration(s)
+	*w = undoWindow(cmp.Or(d, -1))
+	return err
+}
+
+func (w *undoWindow) String() string { return model.Duration(max(*w, 0)).String() }
 
 // warnAboutMonths logs a warning for each retention flag that was probably meant as months.
 func warnAboutMonths(app *kingpin.Application, logger *slog.Logger) {

@@ -88,6 +88,9 @@ func printClusterWarnings(w io.Writer, a *api.ClusterStatus) {
 			fmt.Fprintf(w, "warning: %s\n", c.Warning(n.ID))
 		}
 	}
+	if a.RetentionWarning != "" {
+		fmt.Fprintf(w, "warning: %s\n", a.RetentionWarning)
+	}
 	if detail := api.RolesWarning(a.Nodes); detail != "" {
 		fmt.Fprintf(w, "warning: %s\n", detail)
 	}

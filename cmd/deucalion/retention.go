@@ -21,7 +21,7 @@ import (
 )
 
 func retentionShowCommand(stdout, _ io.Writer) job {
-	app := kingpin.New("deucalion retention show", "Show the retention policy that is in effect, and the samples that a recent change has hidden.")
+	app := kingpin.New("deucalion retention show", "Show the retention that is in effect, and the samples that a recent change has hidden.")
 	node := addNodeFlags(app)
 	asJSON := outputFlag(app)
 	return job{app: app, node: node, action: "reading the retention policy", work: func(ctx context.Context) error {
@@ -39,6 +39,9 @@ func retentionShowCommand(stdout, _ io.Writer) job {
 		}
 		fmt.Fprintf(t, "\nPolicy in effect: %s\n", s.Policy)
 		printLimits(t, s.Limits)
+		if s.UndoWindow != "" {
+			fmt.Fprintf(t, "Undo window: %s\n", s.UndoWindow)
+		}
 		printHidden(t, s.Hidden)
 		printWarnings(t, s.Warnings)
 		return t.Flush()
@@ -97,7 +100,7 @@ func printHidden(w io.Writer, h *preview.Hidden) {
 	if h == nil {
 		return
 	}
-	fmt.Fprintf(w, "\nThe policy has changed recently. Its grace period ends at %s.\n", formatTime(h.Until))
+	fmt.Fprintf(w, "\nThe retention has changed recently. The undo window ends at %s.\n", formatTime(h.Until))
 	if h.Incomplete != "" {
 		fmt.Fprintf(w, "The count of the hidden samples is incomplete: %s.\n", h.Incomplete)
 	} else if len(h.Rules) == 0 {
@@ -111,7 +114,14 @@ func printHidden(w io.Writer, h *preview.Hidden) {
 		fmt.Fprintf(w, "%d\t%d\t%s\t%s\t%s\t%s\n", r.Samples, r.Series, formatBytes(r.LocalBytes), formatBytes(r.BucketBytes),
 			formatTime(r.RemovedFrom), cmp.Or(r.Match, otherSeries))
 	}
-	fmt.Fprintln(w, "\nTo get the hidden samples back, revert the policy file before they are removed. To remove them now, call /api/v1/admin/tsdb/clean_tombstones.")
+	fmt.Fprintln(w)
+	if from, to := h.Range(); to.UnixMilli() != 0 { // Older releases report no range.
+		fmt.Fprintf(w, "Hidden time range: %s to %s\n", formatTime(from.UnixMilli()), formatTime(to.UnixMilli()))
+	}
+	for _, change := range h.Changes {
+		fmt.Fprintf(w, "Change: %s\n", change)
+	}
+	fmt.Fprintln(w, "To get the hidden samples back, revert the change on all nodes before they are removed. To remove them now, call /api/v1/admin/tsdb/clean_tombstones.")
 }
 
 const otherSeries = "all other series"

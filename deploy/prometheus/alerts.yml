@@ -385,10 +385,10 @@ groups:
     expr: max by (job) (deucalion_retention_hidden_removal_timestamp_seconds) and max by (job) (deucalion_retention_hidden_samples) != 0
     for: 2m
     labels:
-      severity: warning
+      severity: critical
     annotations:
-      summary: 'A change of the retention policy hides samples in cluster {{ $labels.job }}. They are removed from {{ $value | humanizeTimestamp }}.'
-      description: '"deucalion retention show" lists the samples by rule. If the change is a mistake, revert the policy file on all nodes before that time, and the samples return.'
+      summary: 'A change of the retention hides samples in cluster {{ $labels.job }}. They are removed from {{ $value | humanizeTimestamp }}.'
+      description: '"deucalion retention show" lists the change and the samples. If the change is a mistake, revert it on all nodes before that time, and the samples return.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionretentionhidessamples
   - alert: DeucalionFlushFailing
     expr: increase(deucalion_storage_flush_failures_total[15m]) > 0 or increase(deucalion_storage_merge_failures_total[15m]) > 0

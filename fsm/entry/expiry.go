@@ -39,11 +39,84 @@ type GracePeriod struct {
 
 // EncodeGracePeriod returns the entry for x.
 func EncodeGracePeriod(x GracePeriod) []byte {
-	b, g := append(newEntry(KindGracePeriod), 0), x.State.Grace
-	if x.Continues {
-		b[headerSize] = 1
+	b := appendPolicy(appendFlag(newEntry(KindGracePeriod), x.Continues), x.State.Policy)
+	return seal(appendGrace(b, x.State.Grace))
+}
+
+func decodeGracePeriod(p []byte) (x GracePeriod, err error) {
+	d := encoding.Decbuf{B: p}
+	x.Continues = d.Byte() != 0
+	if x.State.Policy, err = readPolicy(&d); err != nil {
+		return GracePeriod{}, err
 	}
-	b = appendPolicy(b, x.State.Policy)
+	if x.State.Grace, err = readGrace(&d, x.State.Policy); err != nil {
+		return GracePeriod{}, err
+	}
+	return x, Done(&d)
+}
+
+// Retention is an entry that replaces the whole retention state, including the retention times. From
+// LevelUndoWindow on, it takes the place of Expiry and GracePeriod.
+type Retention struct {
+	State expiry.State
+	// Continues is as in GracePeriod.
+	Continues bool
+}
+
+// EncodeRetention returns the entry for x.
+func EncodeRetention(x Retention) []byte {
+	s := x.State
+	b := appendPolicy(appendFlag(newEntry(KindRetention), x.Continues), s.Policy)
+	b = appendFlag(appendTimes(b, s.Times), s.Grace != nil)
+	if s.Grace != nil {
+		b = appendGrace(b, s.Grace)
+	}
+	for _, old := range s.Previous() {
+		b = appendTimes(b, old.Times)
+	}
+	return seal(b)
+}
+
+func decodeRetention(p []byte) (x Retention, err error) {
+	d, s := encoding.Decbuf{B: p}, &x.State
+	x.Continues = d.Byte() != 0
+	if s.Policy, err = readPolicy(&d); err != nil {
+		return Retention{}, err
+	}
+	s.Times = readTimes(&d)
+	if d.Err() == nil && !s.Times.Known() {
+		return Retention{}, fmt.Errorf("%w: the retention time is missing", ErrFormat)
+	}
+	if d.Byte() != 0 {
+		if s.Grace, err = readGrace(&d, s.Policy); err != nil {
+			return Retention{}, err
+		}
+	}
+	for i := range s.Previous() {
+		s.Grace.Previous[i].Times = readTimes(&d)
+	}
+	return x, Done(&d)
+}
+
+func appendFlag(b []byte, set bool) []byte {
+	if set {
+		return append(b, 1)
+	}
+	return append(b, 0)
+}
+
+func appendTimes(b []byte, t expiry.Times) []byte {
+	for _, d := range []time.Duration{t.Local, t.Bucket, t.UndoWindow} {
+		b = binary.AppendVarint(b, int64(d))
+	}
+	return b
+}
+
+func readTimes(d *encoding.Decbuf) expiry.Times {
+	return expiry.Times{Local: time.Duration(d.Varint64()), Bucket: time.Duration(d.Varint64()), UndoWindow: time.Duration(d.Varint64())}
+}
+
+func appendGrace(b []byte, g *expiry.Grace) []byte {
 	for _, t := range g.Removal {
 		b = binary.AppendVarint(b, t)
 	}
@@ -52,31 +125,27 @@ func EncodeGracePeriod(x GracePeriod) []byte {
 	for _, old := range g.Previous {
 		b = binary.AppendVarint(binary.AppendVarint(appendPolicy(b, old.Policy), int64(old.Longest)), old.Until)
 	}
-	return seal(b)
+	return b
 }
 
-func decodeGracePeriod(p []byte) (x GracePeriod, err error) {
-	d, g := encoding.Decbuf{B: p}, &expiry.Grace{}
-	x.Continues, x.State.Grace = d.Byte() != 0, g
-	if x.State.Policy, err = readPolicy(&d); err != nil {
-		return GracePeriod{}, err
-	}
-	for _, r := range x.State.Policy {
+func readGrace(d *encoding.Decbuf, p expiry.Policy) (*expiry.Grace, error) {
+	g := &expiry.Grace{}
+	for _, r := range p {
 		t := d.Varint64()
 		if d.Err() == nil && t > r.Cutoff {
-			return GracePeriod{}, fmt.Errorf("%w: a retention rule removes samples that it does not hide", ErrFormat)
+			return nil, fmt.Errorf("%w: a retention rule removes samples that it does not hide", ErrFormat)
 		}
 		g.Removal = append(g.Removal, t)
 	}
 	g.Deferred = expiry.Rule{Retention: time.Duration(d.Varint64()), Cutoff: d.Varint64()}
 	for n := d.Uvarint64(); n > 0 && d.Err() == nil; n-- {
-		old, err := readPolicy(&d)
+		old, err := readPolicy(d)
 		if err != nil {
-			return GracePeriod{}, err
+			return nil, err
 		}
 		g.Previous = append(g.Previous, expiry.Previous{Policy: old, Longest: time.Duration(d.Varint64()), Until: d.Varint64()})
 	}
-	return x, Done(&d)
+	return g, nil
 }
 
 // Purge is an entry that frees disk space. It deletes the local samples before a time, in

@@ -33,6 +33,7 @@ const (
 	KindExpiry             Kind = 16
 	KindGracePeriod        Kind = 17
 	KindPurge              Kind = 18
+	KindRetention          Kind = 19
 )
 
 // kinds holds, for each known kind, its name (used as a metric label value), the level that
@@ -68,6 +69,7 @@ var kinds = [...]struct {
 	KindExpiry:      {"expiry", LevelRetentionRules, untyped(decodeExpiry)},
 	KindGracePeriod: {"grace_period", LevelGracePeriod, untyped(decodeGracePeriod)},
 	KindPurge:       {"purge", LevelGracePeriod, fromDecbuf(func(d *encoding.Decbuf) any { return Purge(d.Varint64()) })},
+	KindRetention:   {"retention", LevelUndoWindow, untyped(decodeRetention)},
 }
 
 // untyped adapts a typed decoder to the signature in kinds.

@@ -170,7 +170,7 @@ func (mg *Migrator) verify(ctx context.Context, s source, r record, previous *re
 	defer q.Close()
 	// Read the retention after creating the querier, so that this cutoff is at least as recent as
 	// the one by which the querier hides samples.
-	retention, policy := mg.opts.Imports.Retention(), mg.opts.FSM.RetentionPolicy()
+	retention, policy := mg.opts.Imports.Retention(), mg.opts.FSM.RetentionState().Hiding()
 	for _, dir := range s.dirs {
 		n, err := samplecount.Missing(ctx, dir, max(from, retention.Cutoff), to, q, policy.Cutoff)
 		if err != nil {

@@ -37,10 +37,10 @@ type State struct {
 	FencedUntil int64 `json:"fenced_until,omitempty"`
 	// InheritedFor is the scope for which Catalog.InheritedMasks were loaded.
 	InheritedFor Scope `json:"inherited_for,omitempty,string"`
-	// DefaultRetention is the retention of the default rule of the retention policy, or 0 if there is
-	// none. DefaultSince is when the leader first saw that value, in Unix milliseconds.
+	// Deprecated: The undo window of the retention has replaced DefaultRetention.
 	DefaultRetention time.Duration `json:"default_retention_ns,omitzero"`
-	DefaultSince     int64         `json:"default_since,omitempty"`
+	// Deprecated: The undo window of the retention has replaced DefaultSince.
+	DefaultSince int64 `json:"default_since,omitempty"`
 	// Gaps are blocks that may belong to the cluster's long-term storage but cannot be queried.
 	Gaps []Gap `json:"gaps,omitempty"`
 	// Redundant are blocks that have a deletion mark without a proof, and whose samples were all

@@ -49,6 +49,8 @@ type AdoptPlan struct {
 	// Deletes describe the inherited deletes that are confirmed or discarded.
 	Deletes  []string `json:"deletes,omitempty"`
 	Warnings []string `json:"warnings,omitempty"`
+	// DeletionDelay is the time after which the adoption deletes blocks. Older releases omit it.
+	DeletionDelay time.Duration `json:"deletion_delay_ns,omitzero"`
 }
 
 // AdoptItem is a block and the effect of its adoption.
@@ -69,7 +71,7 @@ func (a *Admin) Adopt(ctx context.Context, r AdoptRequest) (*AdoptPlan, error) {
 	if err = cmp.Or(unreachable, err); err != nil {
 		return nil, err
 	}
-	plan := &AdoptPlan{Labels: s.identity.labels.String(), Blocks: []AdoptItem{}}
+	plan := &AdoptPlan{Labels: s.identity.labels.String(), Blocks: []AdoptItem{}, DeletionDelay: s.catalog.Expiry.State().DeletionDelay()}
 	if retention := bucketRetention(a.opts.FSM); retention > 0 {
 		plan.Retention = model.Duration(retention).String()
 	}

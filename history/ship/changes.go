@@ -90,7 +90,7 @@ func (l *leader) maskOf(blocks []catalog.Block, x fsm.Change) catalog.Mask {
 }
 
 // pruneMasks drops unneeded masks if there are too many, and returns the remaining ones. A mask is
-// kept while any block that predates it exists. It is also kept for the grace period, during which
+// kept while any block that predates it exists. It is also kept for the deletion delay, during which
 // an upload that began before the delete may still appear.
 func (e *edit) pruneMasks() []catalog.Mask {
 	masks := slices.Clone(e.base.Masks)
@@ -98,7 +98,7 @@ func (e *edit) pruneMasks() []catalog.Mask {
 		return masks
 	}
 	return e.dropMasks(masks, func(m catalog.Mask) bool {
-		return time.Since(time.UnixMilli(m.Time)) > gracePeriod && !slices.ContainsFunc(e.blocks, func(b catalog.Block) bool {
+		return time.Since(time.UnixMilli(m.Time)) > e.base.Expiry.State().DeletionDelay() && !slices.ContainsFunc(e.blocks, func(b catalog.Block) bool {
 			return b.Predates(m.Change)
 		})
 	})

@@ -112,7 +112,7 @@ func (l *leader) compact(term context.Context, c catalog.Catalog) (more bool, er
 		err := l.update(term, func(e *edit) error { e.replace(wiped, nil); return nil })
 		return err == nil, err
 	}
-	c.Expiry = l.removable(c)
+	c.Expiry = c.Expiry.Removable()
 	all := compactions(c, l.scope, UploadPosition(l.opts.FSM))
 	slices.SortStableFunc(all, func(a, b span) int { return l.compareLastFailure(a.blocks[0].ULID, b.blocks[0].ULID) })
 	for _, x := range all {
@@ -150,7 +150,7 @@ func (l *leader) rewrite(term context.Context, x span) (err error) {
 	if err != nil {
 		return err
 	}
-	c.Expiry = l.removable(c)
+	c.Expiry = c.Expiry.Removable()
 	origin.Removals = removalsOf(c, x, inputs, origin)
 	dir, m, err := l.opts.Samples.Store.Compact(term, c, x.blocks, tsdb.BlockMeta{MinTime: x.from, MaxTime: x.to})
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()

@@ -18,9 +18,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/kv"
 )
 
-// gracePeriod is the time between marking a block and deleting it, as in Thanos. During that time,
-// other readers may still use an older listing, and an operator can correct a wrong retention.
-const gracePeriod = 48 * time.Hour
+// abandonAfter is the age at which a partial upload is removed, as in Thanos.
+const abandonAfter = 48 * time.Hour
 
 // sweep calls dispose for the retired blocks and the abandoned uploads that are due.
 func (l *leader) sweep(term context.Context, c catalog.Catalog) (more bool, failed error) {
@@ -92,8 +91,9 @@ func (l *leader) dispose(ctx context.Context, c catalog.Catalog, id ulid.ULID) (
 		return 0, err
 	}
 	ours := mark != nil && mark.Valid() && mark.Proof != nil && slices.Contains(c.Clusters, mark.Proof.Cluster)
+	delay := c.Expiry.State().DeletionDelay()
 	if ours {
-		if wait = time.Unix(mark.DeletionTime, 0).Add(gracePeriod).Sub(now(l.opts.Cluster)); wait > 0 {
+		if wait = time.Unix(mark.DeletionTime, 0).Add(delay).Sub(now(l.opts.Cluster)); wait > 0 {
 			return wait, nil
 		}
 	}
@@ -108,7 +108,7 @@ func (l *leader) dispose(ctx context.Context, c catalog.Catalog, id ulid.ULID) (
 		}
 	}
 	if !ours {
-		return gracePeriod, l.mark(ctx, b, m)
+		return delay, l.mark(ctx, b, m)
 	}
 	if err := bucket.Delete(ctx, l.store, id, b.Proof == catalog.Deleted); err != nil {
 		return 0, err
@@ -119,7 +119,7 @@ func (l *leader) dispose(ctx context.Context, c catalog.Catalog, id ulid.ULID) (
 
 // abandoned reports whether an upload of this cluster was never completed and will not be resumed.
 func (l *leader) abandoned(ctx context.Context, id ulid.ULID) (wait time.Duration, abandoned bool, err error) {
-	if wait = id.Timestamp().Add(gracePeriod).Sub(now(l.opts.Cluster)); wait > 0 {
+	if wait = id.Timestamp().Add(abandonAfter).Sub(now(l.opts.Cluster)); wait > 0 {
 		return wait, false, nil
 	}
 	// Only an intent with the current scope permits a deletion. A clone of the cluster that has
@@ -133,13 +133,15 @@ func (l *leader) abandoned(ctx context.Context, id ulid.ULID) (wait time.Duratio
 }
 
 // proofHolds checks the proof of a retired block again. With final, the successor of a superseded
-// block is examined in the bucket instead of in the catalog.
+// block is examined in the bucket instead of in the catalog, and an expired block must be outside
+// every retention of the undo window.
 func (l *leader) proofHolds(ctx context.Context, c catalog.Catalog, b catalog.Block, final bool) (bool, error) {
 	switch b.Proof {
 	case catalog.Deleted:
 		return true, nil
 	case catalog.Expired:
-		return b.MaxTime <= expiryHorizon(l.opts), nil
+		undoable := b.MaxTime > now(l.opts.Cluster).Add(-c.Expiry.State().KeptInBucket()).UnixMilli()
+		return b.MaxTime <= expiryHorizon(l.opts) && (!final || !undoable), nil
 	case catalog.Superseded:
 		successor, listed := c.Find(b.Successor)
 		if !listed || successor.Proof != 0 {
@@ -154,11 +156,11 @@ func (l *leader) proofHolds(ctx context.Context, c catalog.Catalog, b catalog.Bl
 	return false, nil
 }
 
-// mark writes the deletion mark of a block, which starts its grace period. m is nil if the block
+// mark writes the deletion mark of a block, which starts its deletion delay. m is nil if the block
 // has lost its meta.json.
 func (l *leader) mark(ctx context.Context, b catalog.Block, m *bucket.Meta) error {
 	// Use the later of the local and the cluster's time, so that a slow clock cannot shorten the
-	// grace period.
+	// delay.
 	_, later := l.opts.Cluster.Newest()
 	mark := bucket.DeletionMark{
 		ID: b.ULID, DeletionTime: later.Add(-peers.MaxAhead).Unix(), Details: b.Proof.String(),

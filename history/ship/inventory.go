@@ -129,7 +129,7 @@ func (s *survey) listedState(b catalog.Block) string {
 	case b.Proof != 0 && !b.Writable(s.identity.scope):
 		return b.Proof.String() + ", awaits adoption"
 	case b.Proof != 0 && o.marked():
-		return b.Proof.String() + ", removal after " + formatTime(o.mark.DeletionTime*1000+gracePeriod.Milliseconds())
+		return b.Proof.String() + ", removal after " + formatTime(o.mark.DeletionTime*1000+s.catalog.Expiry.State().DeletionDelay().Milliseconds())
 	case b.Proof != 0:
 		return b.Proof.String()
 	case o.gone:

@@ -140,7 +140,7 @@ func (s *shipper) open() (objstore.Bucket, error) {
 }
 
 // now returns the earlier of this node's clock and the cluster's, so that one clock that is ahead
-// can neither expire a block nor shorten its grace period.
+// can neither expire a block nor shorten its deletion delay.
 func now(n *cluster.Node) time.Time {
 	sure, _ := n.Newest()
 	return sure.Add(-peers.MaxAhead)

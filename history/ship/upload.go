@@ -30,7 +30,7 @@ import (
 
 // resumeWithin is how long a failed upload is retried under the same ULID. It is shorter than the
 // age at which this cluster or Thanos Compact removes a partial upload.
-const resumeWithin = gracePeriod / 2
+const resumeWithin = abandonAfter / 2
 
 // uploadNext uploads the next two-hour range, once the log accepts no more samples for it.
 func (l *leader) uploadNext(term context.Context, c catalog.Catalog) (more bool, err error) {

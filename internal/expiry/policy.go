@@ -6,7 +6,7 @@
 //
 // A node loads a policy from a file (file.go). Once a majority of the voters has the same one, the
 // leader replicates it together with a cutoff for each rule (package cluster/retention). Queries
-// hide the samples below the cutoffs, and compactions remove them after a grace period (grace.go).
+// hide the samples below the cutoffs, and compactions remove them after the undo window (state.go).
 package expiry
 
 import (

@@ -31,6 +31,24 @@ func (t Times) Known() bool { return t.Local != 0 }
 // Longest returns how far back queries reach.
 func (t Times) Longest() time.Duration { return max(t.Local, t.Bucket) }
 
+// Usual returns t without the extension by a long rule of p.
+func (t Times) Usual(p Policy) Times {
+	if p.HasDefault() {
+		usual := p[len(p)-1].Retention
+		t.Local, t.Bucket = min(t.Local, usual), min(t.Bucket, usual)
+	}
+	return t
+}
+
+// String formats t for the log.
+func (t Times) String() string {
+	text := FormatRetention(t.Local) + " on the nodes, "
+	if t.Bucket != 0 {
+		text += FormatRetention(t.Bucket) + " in the bucket, "
+	}
+	return text + "undo window " + FormatRetention(t.UndoWindow)
+}
+
 // Reductions describes the retention times that are shorter in t than in old.
 func (t Times) Reductions(old Times) (changes []string) {
 	compare := func(name string, from, to time.Duration) {
@@ -63,6 +81,15 @@ func (s State) UndoWindow() time.Duration {
 	return s.Times.UndoWindow
 }
 
+// LongestUndoWindow is like UndoWindow, but includes the previous settings.
+func (s State) LongestUndoWindow() time.Duration {
+	longest := s.UndoWindow()
+	for _, old := range s.Previous() {
+		longest = max(longest, old.Times.UndoWindow)
+	}
+	return longest
+}
+
 // DeletionDelay returns how long a block stays in the bucket after it was marked for deletion. A
 // backup can rely on the blocks that it refers to for that long.
-func (s State) DeletionDelay() time.Duration { return max(s.UndoWindow(), MinDeletionDelay) }
+func (s State) DeletionDelay() time.Duration { return max(s.LongestUndoWindow(), MinDeletionDelay) }

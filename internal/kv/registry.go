@@ -43,6 +43,9 @@ var (
 	// the latest entry.GracePeriod.
 	RetentionGrace = newKey("retention/grace", ownerEncoded)
 
+	// RetentionState is the payload of the latest entry.Retention. It replaces the two keys above.
+	RetentionState = newKey("retention/state", ownerEncoded)
+
 	// LastPurge is the log index of the latest entry.Purge.
 	LastPurge = newKey("retention/last-purge", uvarint)
 

@@ -17,7 +17,7 @@ import (
 func TestRegistryIsPinned(t *testing.T) {
 	var c Changes
 	raw, object := []byte("raw"), map[string]int{"a": 1}
-	for _, k := range []Key[[]byte]{HistoryBlocks, HistoryRetired, RetentionPolicy, RetentionGrace, LoneMarkers} {
+	for _, k := range []Key[[]byte]{HistoryBlocks, HistoryRetired, RetentionPolicy, RetentionGrace, RetentionState, LoneMarkers} {
 		k.Set(&c, raw)
 	}
 	for _, m := range []Map[[]byte]{ScrapeSlots, ScrapedTargets, HistoryChanges, HistoryPastDeletes, RuleAlerts, HistoryAdded, AgreedConfig} {
@@ -65,6 +65,7 @@ func TestRegistryIsPinned(t *testing.T) {
 		"machines/tags":                   asJSON,
 		"retention/policy":                raw,
 		"retention/grace":                 raw,
+		"retention/state":                 raw,
 		"retention/last-purge":            {0xac, 0x02},
 		"retention/purged-before":         []byte("1700000000000"),
 		"retention/size-limit":            asJSON,

@@ -5,7 +5,13 @@
 // computes, the API serves and the command line prints.
 package preview
 
-import "github.com/deucaliondb/deucalion/internal/expiry"
+import (
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/deucaliondb/deucalion/internal/expiry"
+)
 
 // Result is the effect of a policy, in addition to the deletes and the retention that are already in
 // effect.
@@ -32,10 +38,12 @@ type Effect struct {
 	BucketBytes int64 `json:"bucket_bytes"`
 }
 
-// Hidden describes the samples that a revert of the retention policy would bring back.
+// Hidden describes the samples that a revert of the retention settings would bring back.
 type Hidden struct {
-	// Until is the end of the grace period of the latest change, in Unix milliseconds.
+	// Until is the end of the undo window of the latest change, in Unix milliseconds.
 	Until int64 `json:"until"`
+	// Changes describes how the settings were shortened.
+	Changes []string `json:"changes,omitempty"`
 	// Rules omits the rules that hide nothing.
 	Rules []HiddenByRule `json:"rules"`
 	// Incomplete is the reason why samples may be missing from the count, if there is one.
@@ -50,6 +58,9 @@ type HiddenByRule struct {
 	Series      int64  `json:"series"`
 	LocalBytes  int64  `json:"local_bytes"`
 	BucketBytes int64  `json:"bucket_bytes"`
+	// MinTime and MaxTime enclose the samples, in Unix milliseconds.
+	MinTime int64 `json:"min_time"`
+	MaxTime int64 `json:"max_time"`
 	// RemovedFrom is when the first of the samples can be removed, in Unix milliseconds.
 	RemovedFrom int64 `json:"removed_from"`
 }
@@ -61,4 +72,30 @@ func (h *Hidden) Total() (samples, removedFrom int64) {
 		samples, removedFrom = samples+r.Samples, min(removedFrom, r.RemovedFrom)
 	}
 	return samples, removedFrom
+}
+
+// Range returns the time range that encloses the samples. h must have rules.
+func (h *Hidden) Range() (from, to time.Time) {
+	mint, maxt := int64(math.MaxInt64), int64(math.MinInt64)
+	for _, r := range h.Rules {
+		mint, maxt = min(mint, r.MinTime), max(maxt, r.MaxTime)
+	}
+	return time.UnixMilli(mint).UTC(), time.UnixMilli(maxt).UTC()
+}
+
+// Warning returns a sentence for operators, or "" if h is nil or nothing is hidden.
+func (h *Hidden) Warning() string {
+	if h == nil {
+		return ""
+	}
+	samples, removedFrom := h.Total()
+	effect := "may hide samples"
+	if samples > 0 {
+		from, to := h.Range()
+		effect = fmt.Sprintf("hides about %d samples from %s to %s", samples, from.Format(time.RFC3339), to.Format(time.RFC3339))
+	} else if h.Incomplete == "" || len(h.Changes) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("a change of the retention %s; revert it before %s to keep them, see `deucalion retention show`",
+		effect, time.UnixMilli(removedFrom).UTC().Format(time.RFC3339))
 }

@@ -165,7 +165,7 @@ func TestRetentionPolicy(t *testing.T) {
 	require.NoError(t, strict.load(strict.Nodes[0], "rules:\n- {match: '{job=\"raw\"}', retention: 12h}\n"+recordedFor9))
 	require.Contains(t, strict.run(strict.Nodes[0], "restore", "--from="+repository), "Restore complete")
 
-	// After the grace period, a node misses the removal of the rule, and must not reveal any samples.
+	// After the undo window, a node misses the removal of the rule, and must not reveal any samples.
 	resp, err := cl.Post(t.Context(), "/api/v1/admin/tsdb/clean_tombstones", nil)
 	require.NoError(t, err)
 	require.NoError(t, resp.Err())

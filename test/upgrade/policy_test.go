@@ -76,6 +76,36 @@ func TestGracePeriod(t *testing.T) {
 	buckettest.AwaitSamples(t, "the hidden samples", s.Data, s.node.Client().ReadAll)
 }
 
+// undoRelease is a site recorded at log format level 15, with one shortened retention time in its
+// snapshot and another in its Raft log. Its data includes the samples that they hide.
+const undoRelease = "testdata/v0.4-level15/undo"
+
+// TestMakeUndoWindow records undoRelease with this tree's binary.
+func TestMakeUndoWindow(t *testing.T) {
+	if os.Getenv(fixtureEnv) == "" {
+		t.Skip("needs DEUCALION_FIXTURE")
+	}
+	s := newSite(t)
+	s.restart("")
+	s.write(0, 3*day+1, "orders")
+	all := maps.Clone(s.Data)
+	s.retention = "2d"
+	s.restart("")
+	s.expire("orders", day)
+	s.retention = "1d"
+	s.restart("")
+	s.expire("orders", 2*day)
+	s.Data = all
+	s.save(undoRelease)
+}
+
+// TestUndoWindow reverts a retention time that was stored at log format level 15.
+func TestUndoWindow(t *testing.T) {
+	s := openSite(t, undoRelease)
+	s.restart("")
+	buckettest.AwaitSamples(t, "the hidden samples", s.Data, s.node.Client().ReadAll)
+}
+
 // TestMakePolicy records policyRelease with this tree's binary.
 func TestMakePolicy(t *testing.T) {
 	if os.Getenv(fixtureEnv) == "" {

@@ -4,6 +4,7 @@
 package upgrade_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -44,6 +45,7 @@ type site struct {
 	siteRecord
 	t           *testing.T
 	dir, bucket string
+	retention   string // The retention time for the next restart, if it should expire samples.
 	node        *local.Server
 }
 
@@ -78,7 +80,7 @@ func (s *site) save(release string) {
 func (s *site) restart(bin string, flags ...string) {
 	s.t.Helper()
 	s.stop()
-	flags = append(flags, "--config.file="+externalLabelsConfig(s.t), "--storage.tsdb.retention.time=100y")
+	flags = append(flags, "--config.file="+externalLabelsConfig(s.t), "--storage.tsdb.retention.time="+cmp.Or(s.retention, "100y"))
 	s.node = harness.Prepare(s.t, local.ClusterOptions{Bin: bin, Dir: s.dir, Nodes: 1, Flags: flags}).Nodes[0]
 	start(s.t, s.node)
 }
@@ -175,12 +177,12 @@ func (s *site) awaitCompacted(until int64) {
 	})
 }
 
-// sweep backdates all deletion marks beyond their grace period, restarts the node and waits until
+// sweep backdates all deletion marks beyond the deletion delay, restarts the node and waits until
 // the marked blocks are deleted.
 func (s *site) sweep() {
 	s.t.Helper()
 	s.stop()
-	buckettest.DateMarks(s.t, s.bucket, time.Now().Add(-72*time.Hour))
+	buckettest.DateMarks(s.t, s.bucket, time.Now().Add(-73*time.Hour))
 	s.restart("", s.bucketFlag())
 	s.awaitBlocks("the deletion of marked blocks", func(_ string, b buckettest.Block) bool { return b.Mark == nil })
 }

@@ -256,6 +256,7 @@ export interface Cluster {
    */
   series?: { used: number; limit?: number; limited_by?: string; short?: string; top: { metric: string; series: number; label?: string }[] };
   senders?: Sender[];
+  retention_warning?: string;
   nodes: ClusterNode[];
 }
 
@@ -267,11 +268,13 @@ export interface RetentionStatus {
   rules: { match: string; retention: string; cutoff?: number }[];
   /** The time limits are only set with a bucket. */
   limits?: { size_bytes?: number; nodes?: string; bucket?: string };
-  /** Set during the grace period after a change of the policy. */
+  undo_window?: string;
+  /** Set during the undo window after a change of the retention. */
   hidden?: {
+    changes?: string[];
     until: number;
     incomplete?: string;
-    rules: { match: string; samples: number; series: number; local_bytes: number; bucket_bytes: number; removed_from: number }[];
+    rules: { match: string; samples: number; series: number; local_bytes: number; bucket_bytes: number; min_time?: number; max_time?: number; removed_from: number }[];
   };
 }
 

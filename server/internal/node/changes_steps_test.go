@@ -128,7 +128,7 @@ func (m *cacheModel) moveCutoff() {
 }
 
 func (m *cacheModel) setPolicy(p expiry.Policy, previous []expiry.Previous) {
-	if s := expiry.NewState(p, previous, 0, now()); s.Grace != nil {
+	if s := expiry.NewState(p, expiry.Times{Local: expiry.Forever}, previous, now()); s.Grace != nil {
 		m.apply(entry.EncodeGracePeriod(entry.GracePeriod{State: s}))
 	}
 }
@@ -137,7 +137,7 @@ func (m *cacheModel) setPolicy(p expiry.Policy, previous []expiry.Previous) {
 func (m *cacheModel) changePolicy() {
 	p, err := expiry.Parse(fmt.Appendf(nil, `rules: [{match: '{i="%d"}', retention: 2h}]`, m.rng.IntN(4)))
 	require.NoError(m, err)
-	m.setPolicy(p, m.f.RetentionState().ReplacedBy(p, math.MaxInt64))
+	m.setPolicy(p, m.f.RetentionState().ReplacedBy(p, expiry.Times{}, math.MaxInt64))
 }
 
 func (m *cacheModel) advancePolicy() {

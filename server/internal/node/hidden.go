@@ -4,10 +4,12 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -41,19 +43,21 @@ type hiddenCount struct {
 // countInputs are the values whose change makes a count obsolete.
 type countInputs struct {
 	previous        int
-	until           int64 // Of the newest previous policy, which identifies the latest change.
+	until           int64 // Of the newest previous settings.
+	policy          string
+	times           expiry.Times
 	bucketRetention time.Duration
 }
 
 func (l *LongTerm) countInputs(s expiry.State) (in countInputs) {
 	if previous := s.Previous(); len(previous) > 0 {
-		in = countInputs{len(previous), previous[len(previous)-1].Until, l.repl.FSM.Settings().BucketRetention}
+		in = countInputs{len(previous), previous[len(previous)-1].Until, s.Policy.Hash(), s.Times, l.repl.FSM.Settings().BucketRetention}
 	}
 	return in
 }
 
-// HiddenSamples returns the latest count of the samples that a revert of the retention policy would
-// bring back. It returns nil outside a grace period.
+// HiddenSamples returns the latest count of the samples that a revert of the retention settings would
+// bring back. It returns nil outside an undo window.
 func (l *LongTerm) HiddenSamples() *preview.Hidden {
 	s := l.repl.FSM.RetentionState()
 	if s.Grace == nil {
@@ -62,9 +66,13 @@ func (l *LongTerm) HiddenSamples() *preview.Hidden {
 	if count := l.hidden.Load(); count != nil && count.of == l.countInputs(s) {
 		return count.Hidden
 	}
-	h := policyeffect.NewHiddenCounter(s).Result()
+	h := l.newHiddenCounter(s).Result()
 	h.Incomplete = "the node is still counting them"
 	return h
+}
+
+func (l *LongTerm) newHiddenCounter(s expiry.State) *policyeffect.HiddenCounter {
+	return policyeffect.NewHiddenCounter(s, min(l.repl.FSM.MaxTime(), time.Now().UnixMilli()))
 }
 
 // watchHiddenSamples keeps HiddenSamples current. Each node counts for itself, so that the alert
@@ -73,19 +81,26 @@ func (l *LongTerm) watchHiddenSamples(env Env) {
 	logger, failures := env.ComponentLogger("retention"), l.registerHiddenMetrics(env.Registerer)
 	env.Shutdown.Go(func(ctx context.Context) {
 		var due time.Time
+		var logged countInputs
 		for ; ctx.Err() == nil; cluster.Sleep(ctx, tick.Until(time.Second)) {
 			s, last := l.repl.FSM.RetentionState(), l.hidden.Load()
 			inputs := l.countInputs(s)
 			if s.Grace == nil || last != nil && last.of == inputs && time.Now().Before(due) {
 				continue
 			}
-			start, counter := time.Now(), policyeffect.NewHiddenCounter(s)
+			start, counter := time.Now(), l.newHiddenCounter(s)
 			err := l.countHidden(ctx, s, counter)
 			h, pause := counter.Result(), max(minRecount, recountFactor*time.Since(start))
 			if err != nil && ctx.Err() == nil {
 				failures.Inc()
-				logger.Warn("Failed to count the samples that the retention policy hides, will retry", "err", err)
+				logger.Warn("Failed to count the samples that a change of the retention hides, will retry", "err", err)
 				h.Incomplete, pause = err.Error(), min(pause, failedRecount)
+			}
+			if samples, removedFrom := h.Total(); samples > 0 && logged != inputs {
+				logged = inputs
+				from, to := h.Range()
+				logger.Warn("A change of the retention hides samples; revert it on all nodes to get them back",
+					"samples", samples, "from", from, "to", to, "removed_from", time.UnixMilli(removedFrom).UTC(), "changes", strings.Join(h.Changes, "; "))
 			}
 			l.hidden.Store(&hiddenCount{h, inputs})
 			due = time.Now().Add(pause)
@@ -96,7 +111,7 @@ func (l *LongTerm) watchHiddenSamples(env Env) {
 func (l *LongTerm) registerHiddenMetrics(reg prometheus.Registerer) (failures prometheus.Counter) {
 	promauto.With(reg).NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "deucalion_retention_hidden_samples",
-		Help: "Estimated number of samples that a recent change of the retention policy hides, and that a revert would bring back. NaN while it is unknown whether there are any.",
+		Help: "Estimated number of samples that a recent change of the retention time, the bucket's retention or the retention policy hides, and that a revert would bring back. NaN while it is unknown whether there are any.",
 	}, func() float64 {
 		h := l.HiddenSamples()
 		if h == nil {
@@ -109,7 +124,7 @@ func (l *LongTerm) registerHiddenMetrics(reg prometheus.Registerer) (failures pr
 	})
 	promauto.With(reg).NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "deucalion_retention_hidden_removal_timestamp_seconds",
-		Help: "Time from which the hidden samples are removed, or 0 if the retention policy is not in a grace period.",
+		Help: "Time from which the hidden samples are removed, or 0 outside the undo window of a change of the retention.",
 	}, func() float64 {
 		h := l.HiddenSamples()
 		if h == nil {
@@ -141,20 +156,21 @@ func (l *LongTerm) countHidden(ctx context.Context, s expiry.State, counter *pol
 	}
 	c.Expiry = c.Expiry.Removable()
 	older := func(b catalog.Block, retention time.Duration) bool {
-		return retention > 0 && b.MaxTime <= time.Now().Add(-retention).UnixMilli()
+		return b.MaxTime <= time.Now().Add(-retention).UnixMilli()
 	}
+	served := cmp.Or(s.Policy.Extend(inputs.bucketRetention), expiry.Forever)
 	for _, b := range slices.Concat(c.Blocks, c.Retired) {
 		if l.countInputs(f.RetentionState()) != inputs {
 			return nil // The count is obsolete.
 		}
-		if !b.Readable() || b.Proof != 0 && b.Proof != catalog.Expired || older(b, s.Extend(inputs.bucketRetention)) {
+		if !b.Readable() || b.Proof != 0 && b.Proof != catalog.Expired || older(b, max(served, s.KeptInBucket())) {
 			continue
 		}
 		local := b.MaxTime
 		if b.Mirrored() {
 			local = min(max(c.Kept, b.MinTime), b.MaxTime)
 		}
-		whole := older(b, s.Policy.Extend(inputs.bucketRetention))
+		whole := older(b, served)
 		for _, p := range []policyeffect.Part{
 			{From: b.MinTime, To: local, Where: policyeffect.Bucket, Whole: whole},
 			{From: local, To: b.MaxTime, Where: policyeffect.Bucket, Copy: true},

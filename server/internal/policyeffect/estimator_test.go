@@ -80,10 +80,25 @@ func TestHiddenSamples(t *testing.T) {
 		3 * 60: nil,
 		0:      policy(t, `{job="billing"}`, "9h").WithDefault(5 * time.Hour),
 	} {
-		c := NewHiddenCounter(expiry.NewState(p, old.ReplacedBy(p, 34*hour), 5*time.Hour, 10*hour))
+		previous := []expiry.Previous{{Policy: old.Policy, Longest: 8 * time.Hour, Until: 34 * hour}}
+		c := NewHiddenCounter(expiry.NewState(p, expiry.Times{Local: p.Extend(5 * time.Hour)}, previous, 10*hour), 10*hour)
 		require.NoError(t, c.Add(t.Context(), s, Part{To: 10 * hour}))
 		require.NoError(t, c.Add(t.Context(), s, Part{To: 10 * hour, Where: Bucket, Copy: true}))
 		samples, removedFrom := c.Result().Total()
 		require.Equal(t, []int64{want, 34 * hour}, []int64{samples, removedFrom})
 	}
+}
+
+// After two changes, the oldest samples are removed when the first window ends.
+func TestSamplesHiddenByRetentionTime(t *testing.T) {
+	s := expiry.State{Times: expiry.Times{Local: 8 * time.Hour}}
+	for i, age := range []time.Duration{5 * time.Hour, 2 * time.Hour} {
+		times := expiry.Times{Local: age}
+		s = expiry.NewState(nil, times, s.ReplacedBy(nil, times, int64(80+i)*hour), 10*hour)
+	}
+	c := NewHiddenCounter(s, 10*hour)
+	require.NoError(t, c.Add(t.Context(), source(t), Part{To: 10 * hour}))
+	require.Contains(t, c.Result().Warning(), "720 samples from 1970-01-01T02:00:00Z to 1970-01-01T07:59:")
+	require.Contains(t, c.Result().Warning(), "before 1970-01-04T08:00:00Z")
+	require.Contains(t, c.Result().Changes, "shortened storage.tsdb.retention.time from 8h to 2h")
 }

@@ -4,7 +4,6 @@
 package policyeffect
 
 import (
-	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -21,7 +20,7 @@ import (
 // bucket may cost a request.
 var decodedChunks = [...]int{Local: 4096, Bucket: 64, ReadOnly: 64}
 
-// HiddenCounter adds up the samples that the policy in effect hides, but a previous one would show.
+// HiddenCounter adds up the samples that the settings in effect hide, but previous ones would show.
 type HiddenCounter struct {
 	// policy and the previous ones end with a default rule.
 	policy   expiry.Policy
@@ -30,17 +29,24 @@ type HiddenCounter struct {
 	removable expiry.Policy
 	rules     []preview.HiddenByRule
 	series    []distinct
+	changes   []string
 }
 
-// NewHiddenCounter returns a counter for a state.
-func NewHiddenCounter(s expiry.State) *HiddenCounter {
-	c := &HiddenCounter{policy: s.Hiding(), removable: s.Removable()}
+// NewHiddenCounter returns a counter for a state. The retention times count back from now, in
+// milliseconds.
+func NewHiddenCounter(s expiry.State, now int64) *HiddenCounter {
+	c := &HiddenCounter{policy: s.Hiding(), removable: s.Removable(), changes: s.Reductions()}
 	if !c.policy.HasDefault() {
 		c.policy = append(slices.Clip(c.policy), expiry.Rule{Retention: expiry.Forever, Cutoff: expiry.NoCutoff})
 	}
 	for _, old := range s.Previous() {
-		// A policy without a default rule leaves the other series to the same retention time.
-		old.Policy = append(slices.Clip(old.Policy), c.policy[len(c.policy)-1])
+		// A policy without a default rule leaves the other series to the retention time. If that is
+		// unknown or unchanged, the current cutoff applies.
+		other := c.policy[len(c.policy)-1]
+		if old.Times.Known() && old.Longest != min(other.Retention, s.Times.Longest()) {
+			other = expiry.Policy{{Retention: old.Longest}}.At(now)[0]
+		}
+		old.Policy = append(slices.Clip(old.Policy), other)
 		c.previous = append(c.previous, old)
 	}
 	c.rules, c.series = make([]preview.HiddenByRule, len(c.policy)), make([]distinct, len(c.policy))
@@ -49,7 +55,7 @@ func NewHiddenCounter(s expiry.State) *HiddenCounter {
 
 // Result returns the totals.
 func (c *HiddenCounter) Result() *preview.Hidden {
-	h := &preview.Hidden{Rules: []preview.HiddenByRule{}}
+	h := &preview.Hidden{Rules: []preview.HiddenByRule{}, Changes: c.changes}
 	for _, old := range c.previous {
 		h.Until = max(h.Until, old.Until)
 	}
@@ -109,7 +115,11 @@ func (c *HiddenCounter) Add(ctx context.Context, s *view.Source, p Part) error {
 		}
 		c.series[i].add(x.labels.Hash())
 		r, until := &c.rules[i], c.keptUntil(x.labels, hidden.oldest)
-		if r.RemovedFrom = min(cmp.Or(r.RemovedFrom, until), until); !p.Copy {
+		if r.RemovedFrom == 0 {
+			r.RemovedFrom, r.MinTime, r.MaxTime = until, hidden.oldest, hidden.newest
+		}
+		r.RemovedFrom, r.MinTime, r.MaxTime = min(r.RemovedFrom, until), min(r.MinTime, hidden.oldest), max(r.MaxTime, hidden.newest)
+		if !p.Copy {
 			r.Samples += int64(math.Ceil(hidden.samples))
 		}
 		if p.Where == Local {
@@ -121,7 +131,7 @@ func (c *HiddenCounter) Add(ctx context.Context, s *view.Source, p Part) error {
 	})
 }
 
-// keptUntil returns the end of the grace period of the sample of a series at time t.
+// keptUntil returns the end of the undo window of the sample of a series at time t.
 func (c *HiddenCounter) keptUntil(ls labels.Labels, t int64) (until int64) {
 	for _, old := range c.previous {
 		if old.Policy.Cutoff(ls) <= t {

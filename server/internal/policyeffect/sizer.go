@@ -59,6 +59,7 @@ type series struct {
 type extent struct {
 	found   bool
 	oldest  int64
+	newest  int64
 	bytes   int64
 	samples float64
 }
@@ -116,6 +117,7 @@ func (z *sizer) measure(ctx context.Context, s series, from, to int64) (x extent
 		if !x.found {
 			x.found, x.oldest = true, first
 		}
+		x.newest = end - 1
 		x.bytes, x.samples = x.bytes+int64(bytes), x.samples+samples
 	}
 	return x, nil

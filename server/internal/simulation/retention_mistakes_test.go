@@ -175,7 +175,7 @@ func (r *mistakeRun) revertTooLate(int) {
 	r.backUp()
 	r.makeMistake()
 	if r.rng.IntN(2) == 0 {
-		r.w.restart(expiry.GracePeriod)
+		r.w.restart(expiry.DefaultUndoWindow)
 	} else {
 		r.cleanTombstones()
 	}

@@ -295,7 +295,7 @@ func TestBucketRetentionPolicy(t *testing.T) {
 		w.requireSamples(refunds, old)
 		require.Equal(w, old[0], w.storedInBucket(orders)[0], "no block is rewritten during the grace period")
 		require.Positive(w, w.gauge("deucalion_retention_hidden_samples"))
-		w.restart(expiry.GracePeriod)
+		w.restart(expiry.DefaultUndoWindow)
 		stored := w.storedInBucket(orders)
 		require.True(w, stored[0].t <= cutoff && stored[0].t > cutoff-(2*day).Milliseconds(), "the bucket has orders from %s", formatTime(stored[0].t))
 		require.Equal(w, old, w.storedInBucket(refunds), "the rule is longer than the bucket's retention")
@@ -322,15 +322,15 @@ func TestBucketRetentionPolicy(t *testing.T) {
 
 		w.machines[0].loadPolicy(policy, 0)
 		w.restart(0)
-		w.restart(expiry.GracePeriod)
+		w.restart(expiry.DefaultUndoWindow)
 		require.Equal(w, "rewrite", w.adopt(ship.AdoptRequest{}).Blocks[0].Effect)
 		require.True(w, w.isMarked(sidecar), "the adopted block has only expired samples")
 	})
 }
 
 // A long rule turns the bucket's retention into a default rule. A mistake in that flag must still be
-// revocable for the grace period, although such a rule causes rewrites.
-func TestBucketDefaultRuleHasAGracePeriod(t *testing.T) {
+// revocable during the undo window, although such a rule causes rewrites.
+func TestBucketDefaultRuleHasAnUndoWindow(t *testing.T) {
 	scenario(t, func(w *world, written []sample) {
 		w.dropLocal()
 		setRetention := func(d, pause time.Duration) {
@@ -343,7 +343,7 @@ func TestBucketDefaultRuleHasAGracePeriod(t *testing.T) {
 		setRetention(day, 0)
 		lastDay := since(written, written[len(written)-1].t-day.Milliseconds())
 		w.requireSamples(orders, lastDay)
-		w.restart(47 * time.Hour)
+		w.restart(71 * time.Hour)
 		setRetention(365*day, 0)
 		w.requireSamples(orders, written)
 

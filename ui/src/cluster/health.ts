@@ -155,6 +155,9 @@ export function checkHealth(c: Cluster): Finding[] {
       `Check the logs from before the crashes. One node will retry it at ${new Date(w.until).toLocaleTimeString()}.`,
     );
   }
+  if (c.retention_warning) {
+    add('bad', 'A change of the retention hides samples.', 'The TSDB status page lists them. Revert the change before they are removed, unless it is intended.');
+  }
   const history = c.nodes.find((n) => n.role === 'leader')?.history;
   if (history?.missing) {
     add(

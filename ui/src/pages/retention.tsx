@@ -14,7 +14,7 @@ export function Retention() {
     <>
       <RequestStatus of={status} subject="the retention policy" />
       {s?.warnings?.map((text) => (
-        <Notice key={text} tone="warn" title="Retention policy">
+        <Notice key={text} tone="warn" title="Retention">
           {text}
         </Notice>
       ))}
@@ -23,7 +23,7 @@ export function Retention() {
         <section class="card">
           <header>
             <h2>Retention policy</h2>
-            <span class="dim">{s.policy === 'none' ? 'No rules are in effect.' : `Policy ${s.policy} is ${s.paused ? 'paused' : 'in effect'}. The first matching rule applies.`} {describeLimits(s.limits)}</span>
+            <span class="dim">{s.policy === 'none' ? 'No rules are in effect.' : `Policy ${s.policy} is ${s.paused ? 'paused' : 'in effect'}. The first matching rule applies.`} {describeLimits(s.limits)} {s.undo_window && `Undo window: ${s.undo_window}.`}</span>
           </header>
           <Table
             label="Retention rules"
@@ -47,7 +47,7 @@ function describeLimits(limits: RetentionStatus['limits']): string {
   return size + times.replaceAll('forever', 'none');
 }
 
-/** Shows the samples that a revert of the policy would bring back. */
+/** Shows the samples that a revert of the retention settings would bring back. */
 function HiddenSamples({ hidden }: { hidden: NonNullable<RetentionStatus['hidden']> }) {
   return (
     <>
@@ -60,7 +60,7 @@ function HiddenSamples({ hidden }: { hidden: NonNullable<RetentionStatus['hidden
         <section class="card">
           <header>
             <h2>Hidden samples</h2>
-            <span class="dim">The retention policy has changed. To get these samples back, revert it before they are removed.</span>
+            <span class="dim">The retention has changed{hidden.changes && `: ${hidden.changes.join('; ')}`}. To get these samples back, revert the change before they are removed.</span>
           </header>
           <Table
             label="Hidden samples by rule"
@@ -72,6 +72,8 @@ function HiddenSamples({ hidden }: { hidden: NonNullable<RetentionStatus['hidden
               { name: 'Series', cell: (r) => f.count(r.series), right: true },
               { name: 'Per node', cell: (r) => f.bytes(r.local_bytes), right: true },
               { name: 'In bucket', cell: (r) => f.bytes(r.bucket_bytes), right: true },
+              { name: 'Oldest', cell: (r) => (r.min_time === undefined ? '–' : <Time at={r.min_time} />), class: 'nowrap' },
+              { name: 'Newest', cell: (r) => (r.max_time === undefined ? '–' : <Time at={r.max_time} />), class: 'nowrap' },
               { name: 'Removed from', cell: (r) => <Time at={r.removed_from} />, class: 'nowrap' },
             ]}
           />

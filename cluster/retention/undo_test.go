@@ -41,7 +41,7 @@ func (c *fakeCluster) compact() {
 	}
 }
 
-// withLongRule stores 12 days under a rule that has been in effect for more than a grace period.
+// withLongRule stores 12 days under a rule that has been in effect for more than an undo window.
 func (c *fakeCluster) withLongRule() {
 	for d := 12 * day; d >= 0; d -= day {
 		c.write(d, d)
@@ -62,7 +62,7 @@ func TestRevert(t *testing.T) {
 			"one clock is ahead": {func(c *fakeCluster) { c.skew = 3 * day; c.pass(time.Hour) }, false},
 			"no majority":        {func(c *fakeCluster) { c.votes = votes{c.votes[0], absent, absent}; c.pass(2 * day) }, false},
 			"tombstone cleanup": {func(c *fakeCluster) {
-				overtaken := entry.EncodeGracePeriod(entry.GracePeriod{State: c.f.RetentionState(), Continues: true})
+				overtaken := entry.EncodeRetention(entry.Retention{State: c.f.RetentionState(), Continues: true})
 				for _, e := range [][]byte{entry.EncodeClean("c"), overtaken} {
 					_, err := c.Propose(c.Context(), e)
 					require.NoError(c, err)

@@ -1,0 +1,180 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package retention
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/expiry"
+)
+
+// configure gives all nodes the same settings, and runs the leader and all compactions.
+func (c *fakeCluster) configure(v cluster.RetentionVote) {
+	c.votes = three(v)
+	c.pass(0)
+}
+
+// withHistory stores one sample per day for 12 days.
+func (c *fakeCluster) withHistory(v cluster.RetentionVote) {
+	c.configure(v)
+	for d := 12 * day; d >= 0; d -= day {
+		c.write(d, d)
+	}
+	c.run(0)
+	c.compact()
+}
+
+func withUndoWindow(v cluster.RetentionVote, window time.Duration) cluster.RetentionVote {
+	v.Retention.UndoWindow = window
+	return v
+}
+
+func archiving(local, bucket time.Duration) cluster.RetentionVote {
+	v := withBucket(voter(local, 0))
+	v.BucketRetention = bucket
+	return v
+}
+
+func TestRevertRetentionTime(t *testing.T) {
+	short := voter(5*day, 0)
+	for name, x := range map[string]struct {
+		meanwhile func(*fakeCluster)
+		left      time.Duration
+	}{
+		"in time":            {func(c *fakeCluster) { c.pass(day - time.Second) }, 12 * day},
+		"too late":           {func(c *fakeCluster) { c.pass(day) }, 5 * day},
+		"one clock is ahead": {func(c *fakeCluster) { c.skew = 3 * day; c.pass(time.Hour) }, 12 * day},
+		"all nodes are down": {func(*fakeCluster) { time.Sleep(9 * day) }, 12 * day},
+		"half reverted": {func(c *fakeCluster) {
+			c.votes = votes{short, voter(0, 0), absent}
+			c.pass(2 * day)
+			c.requireOldest(5*day, "no majority has reverted it")
+		}, 12 * day},
+		"the window is disabled": {func(c *fakeCluster) { c.configure(withUndoWindow(short, -1)); c.pass(time.Hour) }, 12 * day},
+		"a second change has its own window": {func(c *fakeCluster) {
+			c.pass(day / 2)
+			c.configure(voter(2*day, 0))
+			c.pass(day / 2)
+			c.requireOldest(2*day, "the second change")
+		}, 5 * day},
+		"many changes": {func(c *fakeCluster) {
+			for d := 20 * time.Hour; d > 0; d -= time.Hour {
+				c.configure(voter(d, 0))
+			}
+		}, 12 * day},
+		"tombstone cleanup": {func(c *fakeCluster) {
+			_, err := c.Propose(c.Context(), entry.EncodeClean("c"))
+			require.NoError(c, err)
+		}, 5 * day},
+		"a size limit takes the oldest": {func(c *fakeCluster) { c.finishPurge(c.ago(11 * day)) }, 11 * day},
+	} {
+		for _, right := range []cluster.RetentionVote{voter(20*day, 0), voter(0, 1<<40)} {
+			simulate(t, func(c *fakeCluster) {
+				c.withHistory(right)
+				c.configure(short)
+				c.requireOldest(5*day, name)
+				x.meanwhile(c)
+				c.configure(right)
+				c.requireOldest(x.left, name)
+			})
+		}
+	}
+}
+
+func TestLengthOfUndoWindow(t *testing.T) {
+	for _, x := range []struct{ before, after, want time.Duration }{{0, 0, 3 * day}, {9 * day, 0, 9 * day}, {day, -1, day}, {-1, -1, 0}} {
+		simulate(t, func(c *fakeCluster) {
+			c.withHistory(withUndoWindow(voter(20*day, 0), x.before))
+			c.configure(withUndoWindow(voter(5*day, 0), x.after))
+			require.Equal(t, max(x.want, 2*day), c.f.RetentionState().DeletionDelay())
+			for range x.want / day {
+				c.requireCutoff(20*day, "during the window")
+				c.pass(day)
+			}
+			c.requireCutoff(5*day, "after the window")
+		})
+	}
+}
+
+func TestRestartsBesideAnOddNodeOpenNoWindow(t *testing.T) {
+	simulate(t, func(c *fakeCluster) {
+		usual := archiving(5*day, 9*day)
+		c.withHistory(usual)
+		for _, odd := range []cluster.RetentionVote{voter(0, 0), archiving(0, 0), withUndoWindow(archiving(day, day), -1), absent} {
+			for _, c.votes = range []votes{{usual, odd, absent}, {usual, odd, usual}} {
+				c.pass(time.Hour)
+			}
+		}
+		require.Equal(t, 1, c.entries[entry.KindRetention])
+	})
+}
+
+func TestShorterRetentionWithBucket(t *testing.T) {
+	for name, x := range map[string]struct {
+		before, after          cluster.RetentionVote
+		cutoff, served, bucket time.Duration
+	}{
+		"the bucket has the samples": {archiving(10*day, 0), archiving(2*day, 0), 2 * day, 2 * day, expiry.Forever},
+		"both are shortened":         {archiving(10*day, 30*day), archiving(2*day, 3*day), 2 * day, 2 * day, 30 * day},
+		"only the nodes have them":   {archiving(10*day, 4*day), archiving(2*day, 4*day), 10 * day, 4 * day, 4 * day},
+		"the new bucket is short":    {voter(10*day, 0), archiving(2*day, 4*day), 10 * day, 4 * day, 4 * day},
+		"the bucket is forgotten":    {archiving(10*day, 30*day), voter(2*day, 0), 10 * day, 2 * day, 30 * day},
+	} {
+		simulate(t, func(c *fakeCluster) {
+			c.uploadedTo(c.ago(0))
+			c.withHistory(x.before)
+			c.configure(x.after)
+			c.requireCutoff(x.cutoff, name)
+			c.requireOldest(x.served, name)
+			require.Equal(t, x.bucket, c.f.RetentionState().KeptInBucket(), name)
+			c.pass(day)
+			c.requireCutoff(2*day, name)
+		})
+	}
+}
+
+func TestStalledUploadsKeepThePreviousRetention(t *testing.T) {
+	simulate(t, func(c *fakeCluster) {
+		c.uploadedTo(0)
+		c.withHistory(archiving(20*day, 0))
+		c.run(25 * time.Hour)
+		c.configure(archiving(time.Hour, 0))
+		c.requireOldest(12*day, "only the nodes have the samples")
+	})
+}
+
+func TestFlagIsForgottenInTheUpgrade(t *testing.T) {
+	for _, right := range []cluster.RetentionVote{voter(20*day, 0), voter(0, 1<<40), voter(5*day, 0)} {
+		simulateAt(t, entry.LevelUndoWindow-1, func(c *fakeCluster) {
+			c.withHistory(right)
+			c.configure(voter(5*day, 0))
+			c.setWindow(0) // This raises the level.
+			c.pass(0)
+			c.requireOldest(5*day, "all nodes are upgraded")
+			if right.Retention.Time == 5*day {
+				require.Nil(t, c.f.RetentionState().Grace, "nothing has changed")
+				return
+			}
+			c.configure(right)
+			c.requireOldest(12*day, "reverted")
+		})
+	}
+}
+
+func TestChangeIsLoggedWithItsRange(t *testing.T) {
+	simulate(t, func(c *fakeCluster) {
+		right := voter(20*day, 0)
+		c.withHistory(right)
+		require.Contains(t, c.warningsOf(three(voter(5*day, 0))),
+			`from 20d to 5d" from=1999-12-12T00:00:00Z to=1999-12-27T00:00:00Z undo_until=2000-01-02T00:00:00Z`)
+		require.Empty(t, c.warningsOf(three(right)))
+		require.NotEmpty(t, c.warningsOf(three(c.withPolicy(shortRule))))
+		require.Empty(t, c.warningsOf(three(right)), "a revert is no mistake")
+	})
+}

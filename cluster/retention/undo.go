@@ -1,0 +1,225 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package retention
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+const (
+	// cutoffLag is how far the cutoff may be behind after a restart with unchanged settings.
+	cutoffLag = 2 * time.Hour
+	// maxWindowSkew is how far the end of an undo window may be beyond its expected time before it is
+	// attributed to a wrong clock.
+	maxWindowSkew = 24 * time.Hour
+)
+
+// updateState replicates the retention policy and times of a majority, and advances their cutoffs.
+// Without a majority the policy in effect is paused: it keeps its cutoffs, and no more samples expire.
+func (rc *controller) updateState(ctx context.Context, v votes) error {
+	level := rc.fsm.Settings().MinVersion
+	if level < entry.LevelRetentionRules {
+		return nil
+	}
+	have := rc.fsm.RetentionState()
+	p, active, fetchErr := rc.agreedPolicy(ctx, v, have.Policy)
+	rc.logPause(v, have.Policy, active)
+	times, confirmed := v.times(have.Times, p)
+	if !times.Known() {
+		return fetchErr
+	}
+	newTimes := level >= entry.LevelUndoWindow && times != have.Times
+	newPolicy := p.Hash() != have.Policy.Hash()
+	changed := newTimes || newPolicy
+	switch {
+	case have.Times.Known(), !newTimes:
+	case newPolicy:
+		have.Times = rc.unrecordedTimes(times.Usual(p))
+	default:
+		have.Times = rc.unrecordedTimes(times)
+	}
+	next := rc.nextState(have, p, times, changed, active && confirmed)
+	_, never := rc.cluster.Newest()
+	hiding := have.Hiding()
+	switch {
+	case changed, !sameUndoWindow(have, next):
+	case isAhead(hiding, hiding.At(min(rc.fsm.MaxTime(), never.UnixMilli()))):
+		// The clocks were ahead and have been corrected. The old cutoffs could hide new samples.
+	case !active || !isAhead(next.Hiding(), hiding):
+		return fetchErr
+	}
+	if err := rc.replicate(ctx, v, have, next, changed); err != nil {
+		return fmt.Errorf("replicate the retention settings: %w", err)
+	}
+	if changed {
+		rc.logChange(have, next)
+	} else if have.Grace != nil && next.Grace == nil {
+		rc.logger.Info("The undo window of the retention has ended; expired samples are now removed", "policy", expiry.Name(p.Hash()))
+	}
+	return fetchErr
+}
+
+// unrecordedTimes returns the times that were in effect before t, for a state that does not record
+// them because it is from an older release or was salvaged. Only the stored samples reveal that a
+// retention flag was forgotten on that occasion.
+func (rc *controller) unrecordedTimes(t expiry.Times) expiry.Times {
+	oldest, _ := rc.fsm.StartTime() // Never fails.
+	cutoff, next := rc.fsm.Cutoff(), rc.timeCutoff(t.Local)
+	switch {
+	case rc.beganEmpty, next == storage.NoTime, oldest >= next-cutoffLag.Milliseconds():
+	case cutoff == storage.NoTime:
+		t.Local = expiry.Forever
+	default:
+		t.Local += time.UnixMilli(next).Sub(time.UnixMilli(cutoff)).Round(time.Hour)
+	}
+	return t
+}
+
+// nextState returns the state that the settings p and t should have now. An undo window ends only
+// while a majority confirms them.
+func (rc *controller) nextState(have expiry.State, p expiry.Policy, t expiry.Times, changed, confirmed bool) expiry.State {
+	// One wrong clock must neither expire samples early nor shorten the window.
+	sure, never := rc.cluster.Newest()
+	now, latest := sure.Add(-peers.MaxAhead).UnixMilli(), never.Add(-peers.MaxAhead)
+	// A node that has lost its flags shortens the window together with the retention.
+	window := max(have.Times.UndoWindow, t.UndoWindow)
+	previous := slices.Clone(have.Previous())
+	switch {
+	case rc.fsm.Settings().MinVersion < entry.LevelGracePeriod:
+	case changed && window > 0:
+		previous = have.ReplacedBy(p, t, latest.Add(window).UnixMilli())
+	case confirmed:
+		previous = slices.DeleteFunc(previous, func(old expiry.Previous) bool { return old.Until <= now })
+		lastEnd := latest.Add(max(window, have.LongestUndoWindow())).UnixMilli()
+		for i := range previous {
+			if previous[i].Until > lastEnd+maxWindowSkew.Milliseconds() {
+				previous[i].Until = lastEnd
+			}
+		}
+	}
+	return expiry.NewState(p, t, previous, min(rc.fsm.MaxTime(), now))
+}
+
+// sameUndoWindow reports whether two states with the same settings differ only in their cutoffs.
+func sameUndoWindow(a, b expiry.State) bool {
+	x, _ := a.Deferred()
+	y, _ := b.Deferred()
+	return x.Retention == y.Retention && slices.EqualFunc(a.Previous(), b.Previous(), func(a, b expiry.Previous) bool { return a.Until == b.Until })
+}
+
+// isAhead reports whether a cutoff of a is at least cutoffStep above that of the same rule in b.
+func isAhead(a, b expiry.Policy) bool {
+	for i := range a {
+		if a[i].Cutoff >= b[i].Cutoff+cutoffStep.Milliseconds() {
+			return true
+		}
+	}
+	return false
+}
+
+// replicate commits the step from one state to the next. changed is set if their settings differ.
+func (rc *controller) replicate(ctx context.Context, v votes, have, next expiry.State, changed bool) error {
+	// The cutoff must take over from the deferred one first, or samples would reappear in between.
+	if len(next.Previous()) < len(have.Previous()) {
+		deferred, _ := have.Deferred()
+		u := rc.uploads(v)
+		if to := min(deferred.Cutoff, rc.timeCutoff(next.KeptLocally(true)), u.hold); to > rc.fsm.Cutoff() {
+			if err := rc.raise(ctx, to, u); err != nil {
+				return err
+			}
+		}
+	}
+	var e []byte
+	switch continues := !changed && next.Grace != nil; {
+	case have.Times.Known():
+		e = entry.EncodeRetention(entry.Retention{State: next, Continues: continues})
+	case next.Grace != nil:
+		e = entry.EncodeGracePeriod(entry.GracePeriod{State: next, Continues: continues})
+	default:
+		e = entry.EncodeExpiry(entry.Expiry{Policy: next.Policy})
+	}
+	_, err := rc.cluster.ProposeAsLeader(ctx, e)
+	return err
+}
+
+// removalAges returns the ages at which the nodes may drop samples that are uploaded or need no
+// upload, and samples whose upload has stalled. Both are expiry.Forever without a majority.
+func (rc *controller) removalAges(v votes) (uploaded, stalled time.Duration) {
+	agreed, s := v.age(), rc.fsm.RetentionState()
+	if !rc.fsm.Settings().Bucket {
+		agreed = s.Policy.Extend(agreed)
+	}
+	if agreed == 0 {
+		return expiry.Forever, expiry.Forever
+	}
+	if !s.Times.Known() {
+		s.Times, _ = v.times(s.Times, s.Policy)
+		if rc.awaitsUpgrade(s) && !v.disksLow() {
+			return expiry.Forever, expiry.Forever
+		}
+	}
+	if s.Times.Bucket != 0 && v.disksLow() {
+		return agreed, agreed // A purge would not remove the local samples that queries still return.
+	}
+	return max(agreed, s.KeptLocally(true)), max(agreed, s.KeptLocally(false))
+}
+
+// awaitsUpgrade reports whether the retention time in s has been shortened, although the log format
+// level does not allow an undo window yet.
+func (rc *controller) awaitsUpgrade(s expiry.State) bool {
+	was := rc.awaitingUpgrade
+	kept := max(s.KeptLocally(true), s.Times.Bucket)
+	rc.awaitingUpgrade = s.Times.UndoWindow > 0 && rc.unrecordedTimes(s.Times).Local-cutoffLag > kept
+	if rc.awaitingUpgrade && !was {
+		rc.logger.Warn("A shorter retention time waits until all nodes are upgraded and running; check --storage.tsdb.retention.time",
+			"retention", expiry.FormatRetention(s.Times.Local))
+	}
+	return rc.awaitingUpgrade
+}
+
+// logChange logs new settings, with a warning if they can expire samples earlier.
+func (rc *controller) logChange(old, next expiry.State) {
+	logger := rc.logger.With("policy", expiry.Name(next.Policy.Hash()), "previous", expiry.Name(old.Policy.Hash()))
+	if next.Policy.Hash() != old.Policy.Hash() {
+		logger.Info("A new retention policy is in effect")
+	}
+	if old.Times.Known() && next.Times != old.Times {
+		rc.logger.Info("New retention times are in effect", "times", next.Times, "previous", old.Times)
+	}
+	reverted := slices.ContainsFunc(old.Previous(), func(p expiry.Previous) bool {
+		return p.Policy.Hash() == next.Policy.Hash() && (p.Times == next.Times || !p.Times.Known())
+	})
+	changes, hiddenBefore := next.Policy.Reductions(old.Policy), next.Hiding().HighestCutoff()
+	before, after := old.Times.Usual(old.Policy), next.Times.Usual(next.Policy)
+	if after.Longest() < before.Longest() {
+		changes = append(changes, after.Reductions(before)...)
+		hiddenBefore = max(hiddenBefore, rc.timeCutoff(after.Longest()))
+	}
+	logger = logger.With("changes", strings.Join(changes, "; "),
+		"from", formatCutoff(rc.timeCutoff(old.Times.Longest())), "to", formatCutoff(hiddenBefore))
+
+	const event = "The new retention settings can expire samples earlier"
+	switch previous := next.Previous(); {
+	case reverted:
+		// If that hides samples in turn, each node warns once it has counted them.
+		rc.logger.Info("The retention settings were reverted within the undo window")
+	case len(changes) == 0:
+	case rc.fsm.Settings().MinVersion < entry.LevelGracePeriod:
+		logger.Warn(event + ", and expired samples cannot be recovered because not all nodes are upgraded")
+	case max(old.Times.UndoWindow, next.Times.UndoWindow) == 0:
+		logger.Warn(event + ", and expired samples cannot be recovered because --storage.retention.undo-window is 0")
+	case len(previous) > 0:
+		logger.Warn(event+"; if this is not intended, revert them on all nodes within the undo window",
+			"undo_until", formatCutoff(previous[len(previous)-1].Until))
+	}
+}
