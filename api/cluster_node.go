@@ -65,10 +65,12 @@ type nodeStatus struct {
 	ConfigInEffect      *reported[string]                     `json:"configuration_in_effect,omitempty"`
 	Degraded            *reported[[]health.Condition]         `json:"degraded,omitempty"`
 	Digest              *reported[digest.Status]              `json:"digest,omitempty"`
+	DirectoryID         *reported[string]                     `json:"directory_id,omitempty"`
 	Elections           *reported[[]peers.Election]           `json:"elections,omitempty"`
 	ExternalLabels      *reported[map[string]string]          `json:"external_labels,omitempty"`
 	Quarantined         *reported[[]suspects.QuarantinedWork] `json:"held_back,omitempty"`
 	LongTermStorage     *reported[ship.Status]                `json:"history,omitempty"`
+	InheritedSize       *reported[inheritedSize]              `json:"inherited_size,omitempty"`
 	Island              *reported[islandState]                `json:"island,omitempty"`
 	LastCrash           *reported[inflight.Crash]             `json:"last_end,omitempty"`
 	Loopback            *reported[string]                     `json:"loopback,omitempty"`
@@ -102,6 +104,14 @@ type (
 	bucketCheck struct {
 		Token string `json:"token"`
 		Found bool   `json:"found"`
+	}
+
+	// inheritedSize measures a node's blocks against a size limit that it inherits.
+	inheritedSize struct {
+		Bytes      int64   `json:"bytes"`
+		Percentage float64 `json:"percentage"`
+		Cutoff     int64   `json:"size_cutoff"`
+		Purged     uint64  `json:"purged"`
 	}
 
 	// islandState describes a node's current or latest period in island mode.
@@ -154,9 +164,10 @@ type (
 
 	// settingDifference is a setting whose value on a node is not the one in effect.
 	settingDifference struct {
-		Setting  string `json:"setting"`
-		Value    string `json:"value"`
-		InEffect string `json:"in_effect"`
+		Setting       string   `json:"setting"`
+		Value         string   `json:"value"`
+		InEffect      string   `json:"in_effect"`
+		InheritedFrom []string `json:"inherited_from,omitempty"`
 	}
 )
 
@@ -184,10 +195,12 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	decodeAttribute(d, "configuration_in_effect", &node.ConfigInEffect)
 	decodeAttribute(d, "degraded", &node.Degraded)
 	decodeAttribute(d, "digest", &node.Digest)
+	decodeAttribute(d, "directory_id", &node.DirectoryID)
 	decodeAttribute(d, "elections", &node.Elections)
 	decodeAttribute(d, "external_labels", &node.ExternalLabels)
 	decodeAttribute(d, "held_back", &node.Quarantined)
 	decodeAttribute(d, "history", &node.LongTermStorage)
+	decodeAttribute(d, "inherited_size", &node.InheritedSize)
 	decodeAttribute(d, "island", &node.Island)
 	decodeAttribute(d, "last_end", &node.LastCrash)
 	decodeAttribute(d, "loopback", &node.Loopback)

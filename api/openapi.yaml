@@ -83,6 +83,7 @@
                                                     section: {type: string, description: 'Name of the section or setting. It is config_hash while the cluster has nodes of an older release, which compare whole files.'}
                                                     items: {type: array, items: {type: string}, description: 'Up to ten jobs, static targets (as job and address) or remote_write endpoints.'}
                                                     omitted: {type: integer, description: Number of further items.}
+                                                    inherited_from: {type: array, items: {type: string}, description: 'Set if the node is new and has no vote on this difference. The voters that have the value in effect.'}
                                               own:
                                                 type: array
                                                 description: Items that only a minority has, and machine-local ones with other settings. They do not count as differences.
@@ -93,6 +94,7 @@
                                                     section: {type: string, description: 'Name of the section or setting. It is config_hash while the cluster has nodes of an older release, which compare whole files.'}
                                                     items: {type: array, items: {type: string}, description: 'Up to ten jobs, static targets (as job and address) or remote_write endpoints.'}
                                                     omitted: {type: integer, description: Number of further items.}
+                                                    inherited_from: {type: array, items: {type: string}, description: 'Set if the node is new and has no vote on this difference. The voters that have the value in effect.'}
                                     nodes:
                                       type: array
                                       description: 'Members of the Raft configuration. An unreachable member has no attributes, and its indexes are 0.'
@@ -311,6 +313,16 @@
                                                     name: {type: string, description: Query text or target URL. May be truncated.}
                                                     since: {type: string, format: date-time, description: Start time.}
                                                     first: {type: boolean, description: Whether the same operation had never completed before.}
+                                          directory_id: {type: string, description: Random ID of the data directory. It changes when the node is wiped.}
+                                          inherited_size:
+                                            type: object
+                                            description: Set if the node inherits another size limit than its own. It replaces size_cutoff and purged.
+                                            required: [bytes, percentage, size_cutoff, purged]
+                                            properties:
+                                              bytes: {type: integer, description: 'Inherited limit, or 0 for none.'}
+                                              percentage: {type: number, description: 'Inherited share of the disk, or 0.'}
+                                              size_cutoff: {type: integer, description: Lowest cutoff in Unix milliseconds that would satisfy the limit. The lowest 64-bit integer if the node is within it.}
+                                              purged: {type: integer, description: 'Log index of the latest purge if the node has finished it, or 0.'}
                                           loopback: {type: string, description: Hash that is equal on nodes that have the same localhost. It changes with a reboot.}
                                           memory:
                                             type: object
@@ -381,6 +393,7 @@
                                                 setting: {type: string, description: Name of the flag or configuration field.}
                                                 value: {type: string, description: Value on this node.}
                                                 in_effect: {type: string, description: Cluster-wide value.}
+                                                inherited_from: {type: array, items: {type: string}, description: 'Set if the node is new and has no vote on this difference. The voters that have the value in effect.'}
                                           size_cutoff: {type: integer, description: Set if the node exceeds its retention size. The lowest cutoff in Unix milliseconds that would satisfy it.}
                                           purged:
                                             type: object

@@ -48,6 +48,9 @@ type configAgreement struct {
 	limiter  liblog.Limiter
 	failures prometheus.Counter
 
+	directoryID string
+	inheritance *inheritanceCache
+
 	mu               sync.Mutex // Protects the fields below.
 	fetched          map[string]fetchedReport
 	committed        agreed.Config
@@ -65,11 +68,13 @@ type fetchedReport struct {
 // that a slow peer does not delay them.
 func (a *configAgreement) followState(ctx context.Context) {
 	for {
+		inheritanceChanged := a.fsm.Changed(kv.Inheritance.Prefix())
 		_, changed := a.update()
 		select {
 		case <-ctx.Done():
 			return
 		case <-changed:
+		case <-inheritanceChanged:
 		}
 	}
 }
@@ -142,6 +147,7 @@ func (a *configAgreement) update() (agreed.Config, <-chan struct{}) {
 		a.committed = agreed.Read(a.fsm)
 	}
 	v := agreed.View{Self: a.id, Voters: a.raft.voters(), Members: map[string]agreed.Member{}}
+	v.Directories, v.Inheritance = map[string]string{a.id: a.directoryID}, a.inheritance.get().Records
 	if len(v.Voters) > 1 {
 		v.Agreed = a.committed
 	}
@@ -156,7 +162,7 @@ func (a *configAgreement) update() (agreed.Config, <-chan struct{}) {
 			m.Report, m.Current = a.reportLocked(id, summary)
 			m.Current = m.Current && fresh
 		}
-		v.Members[id] = m
+		v.Members[id], v.Directories[id] = m, voterOf(id, r).Directory
 	}
 	maps.DeleteFunc(a.fetched, func(id string, _ fetchedReport) bool { _, live := v.Members[id]; return !live })
 	a.registry.Update(v)
@@ -192,6 +198,8 @@ func (a *configAgreement) commit(ctx context.Context) error {
 		return fmt.Errorf("commit the agreed configuration: %w", err)
 	}
 	committed, _ = a.update()
-	a.logger.Info("A majority of the voters has changed the configuration", "configuration", committed.Digest())
+	if len(view.Voters) > 1 {
+		a.logger.Info("A majority of the voters has changed the configuration", "configuration", committed.Digest())
+	}
 	return nil
 }

@@ -54,9 +54,11 @@ func (n *Node) buildRequestPath() {
 
 // buildLeaderRoles creates the components that do most of their work on the leader.
 func (n *Node) buildLeaderRoles() {
+	inheritance := &inheritanceCache{fsm: n.fsm}
 	n.settingsPoller = &settingsPoller{
 		id: n.id, raft: n.raft, fsm: n.fsm, peers: n.peers, freshness: n.freshness,
 		configured: n.cfg.Settings, retention: n.cfg.Retention,
+		dir: n.cfg.Dir, directoryID: n.directoryID, inheritance: inheritance,
 	}
 	n.settings = &settingsReplicator{
 		identity: n.identity, raft: n.raft, fsm: n.fsm, network: n.network, peers: n.peers,
@@ -65,13 +67,19 @@ func (n *Node) buildLeaderRoles() {
 	n.config = &configAgreement{
 		id: n.id, registry: agreed.NewRegistry(n.id), raft: n.raft, fsm: n.fsm, peers: n.peers, calls: n.network.calls,
 		timeout: n.cfg.ElectionTimeout, put: n.PutAsLeader, logger: n.logger, failures: n.metrics.configFetchFailures,
-		fetched: map[string]fetchedReport{},
+		fetched: map[string]fetchedReport{}, directoryID: n.directoryID, inheritance: inheritance,
 	}
 	n.leadership = &leadership{
 		timeouts: n.timeouts(), raft: n.raft, life: n.life, commits: &n.progress.commits, initCluster: n.settings.initCluster,
 		logger: n.logger, taskFailures: n.metrics.leaderTaskFailures,
 		termChanged: make(chan struct{}),
 	}
+	recorder := &inheritanceRecorder{
+		raft: n.raft, fsm: n.fsm, peers: n.peers, cache: inheritance, poller: n.settingsPoller, config: n.config,
+		ownReport: func() peers.Report { return n.status.report(peers.PollRequest{}) }, put: n.PutAsLeader, logger: n.logger,
+	}
+	// A reload runs this task first, because the others count the votes that it determines.
+	n.AddLeaderTask(LeaderTask{Name: "inheritance", Every: settingsInterval, Do: recorder.reconcile, OnReload: true})
 	n.elector = &elector{
 		id: n.id, timeouts: n.timeouts(), raft: n.raft, peers: n.peers, progress: n.progress, paths: n.paths, recovery: n.recovery,
 		logger: n.logger, campaigns: n.metrics.campaigns,
@@ -83,7 +91,7 @@ func (n *Node) buildLeaderRoles() {
 	n.membership = &membership{
 		id: n.id, identity: n.identity, raft: n.raft, leader: n.leaderClient, fsm: n.fsm, life: n.life,
 		network: n.network, peers: n.peers, transferrer: n.transferrer, logger: n.logger,
-		passedChecks: make(map[string]int),
+		levels: n.levels, inheritance: inheritance, passedChecks: make(map[string]int),
 	}
 }
 

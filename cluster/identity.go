@@ -3,7 +3,16 @@
 
 package cluster
 
-import "github.com/deucaliondb/deucalion/fsm"
+import (
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+
+	"github.com/deucaliondb/deucalion/cluster/identity"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
+)
 
 // clusterIdentity knows which cluster this node belongs to.
 type clusterIdentity struct {
@@ -20,4 +29,21 @@ func (c *clusterIdentity) clusterID() string {
 		return id
 	}
 	return c.persisted
+}
+
+// loadDirectoryID returns the random ID of the data directory, which it creates if necessary. A lost
+// ID costs the node only its votes on the settings in which it differs from the cluster.
+func loadDirectoryID(raftDir string, logger *slog.Logger) (string, error) {
+	name := filepath.Join(raftDir, "directory-id")
+	stored, err := durable.ReadLine(name)
+	switch {
+	case err == nil && len(stored) > 0:
+		return string(stored), nil
+	case err == nil, errors.Is(err, durable.ErrChecksum):
+		logger.Warn("Directory ID file is corrupt; rewriting it", "file", name)
+	case !errors.Is(err, os.ErrNotExist):
+		return "", err
+	}
+	id := identity.Random(8)
+	return id, durable.ReplaceLine(name, []byte(id))
 }

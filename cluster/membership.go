@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 )
 
@@ -41,6 +42,8 @@ type membership struct {
 	network     *network
 	peers       *peers.Table
 	transferrer *transferrer
+	levels      *formatLevels
+	inheritance *inheritanceCache
 	logger      *slog.Logger
 	logLimiter  liblog.Limiter
 
@@ -142,5 +145,12 @@ func (m *membership) readyToPromote(ctx context.Context, id string) bool {
 		return false
 	}
 	m.passedChecks[id]++
-	return m.passedChecks[id] >= promotionChecks
+	return m.passedChecks[id] >= promotionChecks && !m.awaitsFounders()
+}
+
+// awaitsFounders reports whether the first inheritance record is about to be written. It gives every
+// voter its own vote, so it must not include a new node.
+func (m *membership) awaitsFounders() bool {
+	level := max(m.fsm.Settings().MinVersion, m.levels.common())
+	return level >= entry.LevelInheritance && len(m.inheritance.get().Records) == 0
 }

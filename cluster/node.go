@@ -34,13 +34,14 @@ type Node struct {
 	// Deprecated: Use the methods AppliedEntry, FirstLogIndex, AllApplied and IsCompacted of Node.
 	*raftlog.Reader
 
-	cfg      Config
-	id       string
-	identity *clusterIdentity
-	started  time.Time
-	logger   *slog.Logger
-	metrics  *metrics
-	life     *lifecycle
+	cfg         Config
+	id          string
+	identity    *clusterIdentity
+	directoryID string // See loadDirectoryID.
+	started     time.Time
+	logger      *slog.Logger
+	metrics     *metrics
+	life        *lifecycle
 
 	// Local state.
 	fsm           *fsm.FSM

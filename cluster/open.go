@@ -64,6 +64,9 @@ func Open(cfg Config, f *fsm.FSM, s *snapshots.Store) (_ *Node, err error) {
 	if err := n.checkDiskSpace(); err != nil {
 		return nil, err
 	}
+	if n.directoryID, err = loadDirectoryID(dir, n.logger); err != nil {
+		return nil, err
+	}
 	if err := n.openLog(isNew); err != nil {
 		return nil, err
 	}

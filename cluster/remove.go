@@ -35,6 +35,9 @@ type Removal struct {
 	// Running is true if the node was up and acknowledged its removal. Its process keeps running
 	// outside the cluster, and rejoins only if it is restarted.
 	Running bool `json:"running"`
+	// Released lists the flags and configuration sections that other voters inherited from this node
+	// alone. Their own values count from now on.
+	Released []string `json:"released,omitempty"`
 }
 
 // RemovePeer removes node id from the Raft configuration and returns when the change is committed.
@@ -103,11 +106,16 @@ func (m *membership) removeAsLeader(ctx context.Context, req adminRequest) (*Rem
 		}
 		return nil, errNotLeader // The caller retries on the new leader.
 	}
+	released := m.inheritance.get().Records.HeldOnlyBy(id)
 	f := m.raft.get().RemoveServer(raft.ServerID(id), 0, configChangeTimeout)
 	if err := m.awaitChange(ctx, f); err != nil {
 		return nil, fmt.Errorf("remove node %s: %w", id, err)
 	}
-	removal := &Removal{Index: f.Index(), Voters: m.raft.voters()}
+	removal := &Removal{Index: f.Index(), Voters: m.raft.voters(), Released: released}
+	if len(released) > 0 {
+		m.logger.Warn("Removed the last voter that had some of the settings in effect; the values of the remaining nodes count from now on",
+			"id", id, "settings", strings.Join(released, ", "))
+	}
 	removal.Running = m.notifyRemoved(ctx, id, *removal)
 	m.logger.Info("Node removed", "id", id, "requested_on", req.Requester, "index", f.Index(), "voters", removal.Voters)
 	return removal, nil

@@ -27,7 +27,8 @@ type Retention struct {
 	UndoWindow time.Duration
 }
 
-// RetentionVote is one voter's input to local retention. It is zero for an absent voter.
+// RetentionVote is one voter's input to local retention. It is zero for an absent voter. The
+// vote of a new node has the values in effect in place of those on which the node has no vote yet.
 type RetentionVote struct {
 	// Responded reports whether Report is valid.
 	Responded bool
@@ -61,24 +62,28 @@ func (n *Node) AgreedRetention(ctx context.Context) time.Duration {
 func (n *Node) RetentionVotes(ctx context.Context) []RetentionVote {
 	reports := n.peers.Poll(ctx, n.raft.otherVoters()...)
 	reports[n.id] = n.status.report(peers.PollRequest{})
-	return retentionVotes(n.raft.voters(), reports)
+	return n.settingsPoller.retentionVotes(n.raft.voters(), reports)
 }
 
 // CachedRetentionVotes is like RetentionVotes, but uses the reports of the last second instead of
 // polling.
 func (n *Node) CachedRetentionVotes() []RetentionVote {
 	voters := n.raft.voters()
-	return retentionVotes(voters, n.peers.Fresh(voters))
+	return n.settingsPoller.retentionVotes(voters, n.peers.Fresh(voters))
 }
 
-func retentionVotes(voters []string, reports map[string]peers.Report) []RetentionVote {
+func (s *settingsPoller) retentionVotes(voters []string, reports map[string]peers.Report) []RetentionVote {
+	in := s.inheritance.get()
 	votes := make([]RetentionVote, len(voters))
 	for i, id := range voters {
 		vote := &votes[i]
 		vote.Report, vote.Responded = reports[id]
 		// The vote stays unknown if the settings are not reported, stale or undecodable.
 		if settings := attribute.Lookup(settingsAttr, reports, id); settings.State == attribute.Present {
-			v := settings.Value
+			v := s.voteOf(in, id, vote.Report, settings.Value)
+			if !sameSizeLimit(v, settings.Value) {
+				vote.Report = withInheritedSize(vote.Report, v)
+			}
 			vote.Known, vote.Bucket, vote.BucketRetention = true, v.Bucket, v.BucketRetention
 			vote.Retention = Retention{
 				Time: v.RetentionTime, Size: v.RetentionSize, Percentage: v.RetentionPercentage, Policy: v.RetentionPolicy,

@@ -14,6 +14,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/inherit"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
@@ -27,6 +28,9 @@ func SettingsWarnings(members []peers.Status) (warnings []string) {
 		// A member that is unreachable or whose field is undecodable causes no warning.
 		for _, d := range differencesField.Get(m).Or(nil) {
 			text := fmt.Sprintf("%s is %s on node %s, but the cluster-wide value is %s", d.Setting, d.Value, m.ID, d.InEffect)
+			if len(d.InheritedFrom) > 0 {
+				text += "; the node " + inherit.Explain(d.InheritedFrom)
+			}
 			if d.InEffect != agreement.UntilUpgraded {
 				text += "; configure all nodes alike"
 			}
@@ -47,7 +51,7 @@ func (s *settingsPoller) currentPoll() (p agreement.Poll, ok bool) {
 }
 
 func (s *settingsPoller) ownDifferences(p agreement.Poll) []agreement.Difference {
-	return p.Differences(s.ownValues(), s.ownSettings().ExternalLabels, s.fsm.Settings())
+	return s.inheritance.get().Annotate(s.id, p.Differences(s.ownValues(), s.ownSettings().ExternalLabels, s.fsm.Settings()))
 }
 
 // currentDifferences returns the value of differencesField, or false if it cannot be known yet.
@@ -89,7 +93,8 @@ func (s *settingsPoller) watchDifferences(ctx context.Context, logger *slog.Logg
 		for id, r := range s.cachedReports() {
 			// There is nothing to compare if the settings are not reported or are undecodable.
 			if v := settingsAttr.Get(r); v.State == attribute.Present {
-				log.Observe(id, p.Differences(v.Value, reportedLabels(r), s.fsm.Settings()))
+				differences := p.Differences(v.Value, reportedLabels(r), s.fsm.Settings())
+				log.Observe(id, s.inheritance.get().Annotate(id, differences))
 			}
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/inherit"
 )
 
 // restartGrace is how long a voter that stopped responding is assumed to be restarting.
@@ -34,13 +35,16 @@ func (n *Node) SetBucketRetention(retention time.Duration) {
 }
 
 // settingsPoller collects the voters' votes on the cluster-wide settings. A node's vote is the
-// value that it is configured with.
+// value that it is configured with, unless it inherits another one.
 type settingsPoller struct {
 	id        string // The ID of this node.
 	raft      *raftHandle
 	fsm       *fsm.FSM
 	peers     *peers.Table
 	freshness *flow.Freshness
+
+	dir, directoryID string // The path and the ID of the data directory.
+	inheritance      *inheritanceCache
 
 	configured      func() entry.Settings // Config.Settings. May be nil.
 	retention       func() Retention      // Config.Retention, or the default set before Start. May be nil.
@@ -65,7 +69,7 @@ func (s *settingsPoller) ownSettings() entry.Settings {
 	return own
 }
 
-// ownValues returns this node's vote on the cluster-wide settings.
+// ownValues returns the cluster-wide settings as this node is configured.
 func (s *settingsPoller) ownValues() agreement.Values {
 	own := s.ownSettings()
 	v := agreement.Values{
@@ -89,31 +93,66 @@ func (s *settingsPoller) cachedReports() map[string]peers.Report {
 
 // poll collects the votes from fresh reports of the other nodes. This node's vote comes first.
 func (s *settingsPoller) poll(fresh map[string]peers.Report) agreement.Poll {
+	return s.pollUnder(s.inheritance.get(), fresh)
+}
+
+// pollUnder is like poll, under an inheritance that need not be committed.
+func (s *settingsPoller) pollUnder(in agreement.Inheritance, fresh map[string]peers.Report) agreement.Poll {
 	voters := s.raft.voters()
 	p := agreement.Poll{Voters: len(voters), RetentionPolicy: s.fsm.RetentionPolicy().Hash(), Times: s.fsm.RetentionState().Times}
+	addLabels := func(voter inherit.Voter, own labels.Labels) {
+		p.Labels = append(p.Labels, own)
+		p.LabelVotes = append(p.LabelVotes, in.LabelVote(voter, own, s.fsm.Settings().ExternalLabels))
+	}
 	if slices.Contains(voters, s.id) {
-		p.Values = append(p.Values, s.ownValues())
-		p.Labels = append(p.Labels, s.ownSettings().ExternalLabels)
+		p.Values = append(p.Values, s.ownVote(in, s.ownValues()))
+		addLabels(s.self(), s.ownSettings().ExternalLabels)
 	}
 	for _, id := range voters {
 		if id == s.id {
 			continue
 		}
-		switch vote := attribute.Lookup(settingsAttr, fresh, id); vote.State {
+		switch own := attribute.Lookup(settingsAttr, fresh, id); own.State {
 		case attribute.Present:
-			p.Labels = append(p.Labels, reportedLabels(fresh[id]))
-			p.Values = append(p.Values, vote.Value)
+			addLabels(voterOf(id, fresh[id]), reportedLabels(fresh[id]))
+			p.Values = append(p.Values, s.voteOf(in, id, fresh[id], own.Value))
 		case attribute.NotReported, attribute.Undecodable:
 			// The voter runs another version. It counts as responding, but supports no value.
-			p.Labels = append(p.Labels, reportedLabels(fresh[id]))
+			addLabels(voterOf(id, fresh[id]), reportedLabels(fresh[id]))
 		case attribute.Stale:
 			last, _ := s.peers.Within(id, restartGrace)
-			if vote := settingsAttr.Get(last); vote.State == attribute.Present {
-				p.Restarting = append(p.Restarting, vote.Value)
+			if own := settingsAttr.Get(last); own.State == attribute.Present {
+				p.Restarting = append(p.Restarting, s.voteOf(in, id, last, own.Value))
 			}
 		}
 	}
 	return p
+}
+
+func (s *settingsPoller) self() inherit.Voter {
+	return inherit.Voter{ID: s.id, Directory: s.directoryID}
+}
+
+// ownVote returns this node's vote, given its own values.
+func (s *settingsPoller) ownVote(in agreement.Inheritance, own agreement.Values) agreement.Values {
+	vote := in.Vote(s.self(), own)
+	if vote.RetentionPercentage > 0 && !sameSizeLimit(own, vote) {
+		vote.RetentionSize = s.shareOfDisk(vote.RetentionPercentage)
+	}
+	return vote
+}
+
+// voteOf returns the vote of the sender of r, given its own values.
+func (s *settingsPoller) voteOf(in agreement.Inheritance, id string, r peers.Report, own agreement.Values) agreement.Values {
+	vote := in.Vote(voterOf(id, r), own)
+	if vote.RetentionPercentage > 0 && !sameSizeLimit(own, vote) {
+		size, measured := measurementFor(vote, r)
+		if !measured { // The sender is still catching up. This node's disk stands in for its own.
+			size.Bytes = s.shareOfDisk(vote.RetentionPercentage)
+		}
+		vote.RetentionSize = size.Bytes
+	}
+	return vote
 }
 
 // reportedLabels returns a node's external labels. They count as empty if they are not reported or

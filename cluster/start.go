@@ -141,6 +141,8 @@ func (n *Node) gossipMeta() gossip.Meta {
 // publishAttributes publishes the node attributes and status fields of this package.
 func (n *Node) publishAttributes() {
 	settingsAttr.Publish(n, n.settingsPoller.ownValues)
+	directoryAttr.Publish(n, func() string { return n.directoryID })
+	inheritedSizeAttr.PublishOptional(n, n.settingsPoller.measureInheritedSize)
 	labelsAttr.Publish(n, func() labels.Labels { return n.settingsPoller.ownSettings().ExternalLabels })
 	configAttr.PublishOptional(n, func() (agreed.Summary, bool) {
 		_, summary := n.Agreement().Own()

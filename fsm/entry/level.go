@@ -15,6 +15,9 @@ const Level = 15
 // that shortening them can be undone.
 const LevelUndoWindow = 15
 
+// LevelInheritance is the first level at which new nodes inherit the settings in effect.
+const LevelInheritance = 15
+
 // LevelGracePeriod is the first level at which a change of the retention policy can be undone, and
 // at which a size limit removes expired samples first.
 const LevelGracePeriod = 14

@@ -11,8 +11,10 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/agreed"
 	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/health"
+	"github.com/deucaliondb/deucalion/internal/inherit"
 	"github.com/deucaliondb/deucalion/internal/util/tally"
 )
 
@@ -111,21 +113,25 @@ type voterCheck struct {
 	recordCheck
 }
 
-// voterRecordChecks returns the latest record check of each reachable voter that has a bucket.
-func (s *shipper) voterRecordChecks() tally.Tally[voterCheck] {
-	voters, reports := s.opts.Cluster.Voters(), s.opts.Cluster.Reports()
-	checks := tally.Tally[voterCheck]{Voters: len(voters)}
-	for _, id := range voters {
-		if id == s.opts.Cluster.ID() {
-			checks.Votes = append(checks.Votes, voterCheck{id, s.lastRecordCheck()})
+// voterRecordChecks returns the latest record check of each reachable voter that has a bucket. New
+// nodes that have never had the cluster's bucket do not count as voters, so that they can neither
+// stop the uploads nor move them to another bucket.
+func (s *shipper) voterRecordChecks() (checks tally.Tally[voterCheck]) {
+	own, reports, view := s.lastRecordCheck(), s.opts.Cluster.Reports(), agreed.Of(s.opts.Cluster).View()
+	for _, id := range s.opts.Cluster.Voters() {
+		check, known := own, true
+		if id != s.opts.Cluster.ID() {
+			r := attribute.Lookup(recordCheckAttr, reports, id)
+			check, known = r.Value, r.State == attribute.Present
+		}
+		inheritsFlag := view.Inherits(id, inherit.Flags, inherit.BucketFlag)
+		neverFound := own.Token != "" && !check.Found && view.Inherits(id, inherit.BucketIdentity, inherit.BucketFlag)
+		if inheritsFlag || neverFound {
 			continue
 		}
-		switch r := attribute.Lookup(recordCheckAttr, reports, id); r.State {
-		case attribute.Present:
-			checks.Votes = append(checks.Votes, voterCheck{id, r.Value})
-		case attribute.NotReported, attribute.Stale, attribute.Undecodable:
-			// The voter has no bucket or its result is unknown, so it does not count toward a
-			// quorum.
+		checks.Voters++
+		if known {
+			checks.Votes = append(checks.Votes, voterCheck{id, check})
 		}
 	}
 	return checks

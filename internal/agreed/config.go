@@ -34,6 +34,9 @@ const (
 	WriteRelabeling Section = "write_relabel_configs" // By remote-write endpoint.
 )
 
+// Sections lists all sections.
+var Sections = []Section{Jobs, StaticTargets, Rules, AlertRelabeling, WriteRelabeling}
+
 // Whole is the ID of the only item of a section that is agreed as a whole.
 const Whole = ""
 

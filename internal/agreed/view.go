@@ -4,9 +4,11 @@
 package agreed
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
+	"github.com/deucaliondb/deucalion/internal/inherit"
 	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/internal/util/tally"
 )
@@ -20,6 +22,10 @@ type View struct {
 	Agreed Config
 	// Members holds the live members, including this node.
 	Members map[string]Member
+	// Directories holds the ID of each live member's data directory.
+	Directories map[string]string
+	// Inheritance says whose votes are replaced. It is empty below entry.LevelInheritance.
+	Inheritance inherit.Records
 }
 
 // Member is the configuration of a live member.
@@ -60,7 +66,7 @@ func (v *View) Holders(section Section, id string) (nodes []string) {
 	return nodes
 }
 
-// Confirms reports whether the files of a majority of the voters have the given hash right now.
+// Confirms reports whether a majority of the voters has or inherits the given hash right now.
 // Removed stands for lacking the item. Destroying data requires this, because the committed hash
 // may be about to change.
 func (v *View) Confirms(section Section, id, hash string) bool {
@@ -93,11 +99,22 @@ func (v *View) votes(section Section, id string) tally.Tally[string] {
 	t := tally.Tally[string]{Voters: len(v.Voters)}
 	for _, node := range v.Voters {
 		m := v.Members[node]
-		if hashes, loaded := m.Loaded[section]; loaded && m.Current {
-			t.Votes = append(t.Votes, hashes.vote(id))
+		hashes, loaded := m.Loaded[section]
+		if !loaded || !m.Current {
+			continue
 		}
+		vote := hashes.vote(id)
+		if hash, inherits := v.inherited(node, string(section), id); inherits && t.Voters > 1 {
+			vote = cmp.Or(hash, Removed)
+		}
+		t.Votes = append(t.Votes, vote)
 	}
 	return t
+}
+
+// anyVoterHas reports whether the files of a voter have an item, whatever its vote.
+func (v *View) anyVoterHas(section Section, id string) bool {
+	return slices.ContainsFunc(v.Voters, func(node string) bool { return v.Members[node].Loaded[section].vote(id) != Removed })
 }
 
 // Decide returns the changes that the leader should commit, as one log entry:
@@ -127,7 +144,7 @@ func (v *View) Decide(committed Config) (changes kv.Changes) {
 	for section, ids := range items {
 		for id := range ids {
 			key, have := string(section)+"/"+id, committed[section][id]
-			switch want := decide(v.votes(section, id), have); want {
+			switch want := v.decide(section, id, have); want {
 			case have:
 			case "":
 				kv.AgreedConfig.Delete(&changes, key)
@@ -140,15 +157,17 @@ func (v *View) Decide(committed Config) (changes kv.Changes) {
 }
 
 // decide returns the hash that should replace have. Both are "" if nothing is agreed.
-func decide(t tally.Tally[string], have string) string {
-	if t.Voters == 1 {
+func (v *View) decide(section Section, id, have string) string {
+	t := v.votes(section, id)
+	// A single node commits its configuration only for new nodes to inherit.
+	if t.Voters == 1 && len(v.Inheritance) == 0 {
 		return ""
 	}
 	winner, ok := tally.Majority(t)
 	complete := len(t.Votes) == t.Voters
 	switch {
 	case ok && winner == Removed:
-		if have == "" || complete && t.Count(func(vote string) bool { return vote != Removed }) == 0 {
+		if have == "" || complete && !v.anyVoterHas(section, id) {
 			return ""
 		}
 		return Removed

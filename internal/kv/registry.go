@@ -14,6 +14,8 @@ var (
 	// Rules contains the state of rule evaluation. After a loss of quorum, monitor/island replaces
 	// it with the state of a node that kept evaluating rules.
 	Rules = Namespace{"rules/"}
+	// Inheritance contains the facts that keep new nodes from outvoting the settings in effect.
+	Inheritance = Namespace{"inherit/"}
 )
 
 // Keys that the state machine (package fsm) writes while it applies log entries.
@@ -107,6 +109,15 @@ const LevelStoredRuleGroups = 12
 // AgreedConfig holds the hashes of the agreed configuration, from entry.LevelAgreedConfig on. The ID
 // is an agreed.Section, a slash and the item's ID.
 var AgreedConfig = newMap("agreed/", ownerEncoded)
+
+// Keys owned by cluster, from entry.LevelInheritance on.
+var (
+	// InheritanceRecords holds the inherit.Record of each group of settings.
+	InheritanceRecords = newJSONMap("inherit/group/")
+
+	// FlagsInEffect holds the inherit.Values in effect of the group inherit.Flags.
+	FlagsInEffect = newJSONKey("inherit/flags")
+)
 
 // Keys owned by history/catalog, and written by history/ship.
 var (

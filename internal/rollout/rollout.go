@@ -49,6 +49,8 @@ type Section struct {
 	Name    string   `json:"section"`
 	Items   []string `json:"items,omitempty"`
 	Omitted int      `json:"omitted,omitempty"` // The number of further items.
+	// InheritedFrom lists the voters that have the values in effect, if the node has no vote on them.
+	InheritedFrom []string `json:"inherited_from,omitempty"`
 }
 
 // Format returns a list of sections as text, such as "rule_files, scrape_configs (api, web)".

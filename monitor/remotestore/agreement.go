@@ -111,6 +111,19 @@ func (t *shipTerm) awaitsSuccessor(e *endpoint) bool {
 	return true
 }
 
+// lacksAgreedEndpoint reports whether this node's file lacks an agreed endpoint that no majority
+// votes to remove. New nodes inherit an endpoint without knowing it, so any position may be its own.
+func (s *Shipper) lacksAgreedEndpoint() bool {
+	view := s.agreement.View()
+	for id, hash := range view.Agreed[agreed.WriteRelabeling] {
+		_, has := view.Own()[agreed.WriteRelabeling][id]
+		if !has && hash != agreed.Removed && !view.Confirms(agreed.WriteRelabeling, id, agreed.Removed) {
+			return true
+		}
+	}
+	return false
+}
+
 // checkAgreement is the health check for health.RemoteWriteDiffers.
 func (s *Shipper) checkAgreement() health.Result {
 	endpoints := s.currentEndpoints()

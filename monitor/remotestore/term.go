@@ -185,13 +185,13 @@ func (t *shipTerm) stop() {
 // That takes fresh reports of a majority, because the leader's configuration may be the one that is
 // wrong, and the agreed one may be about to change.
 func (t *shipTerm) expiredPositions(known map[string]uint64) (keys []string) {
-	votes := t.freshVotes()
+	votes, outvoted := t.freshVotes(), t.lacksAgreedEndpoint()
 	for key := range known {
 		hash := shortHash(key)
 		unused := votes.Holds(func(infos []endpointInfo) bool {
 			return !slices.ContainsFunc(infos, func(e endpointInfo) bool { return e.Position == hash })
 		})
-		if t.feeds[key] != nil || !unused {
+		if t.feeds[key] != nil || !unused || outvoted {
 			delete(t.orphans, key)
 		} else if since, ok := t.orphans[key]; !ok {
 			t.orphans[key] = time.Now()

@@ -89,6 +89,8 @@ func (s *Scraper) configHealth() health.Result {
 		switch {
 		case job.kept:
 			kept = append(kept, name)
+		case v.Inherits(v.Self, string(agreed.Jobs), name) && s.inventory.Load().onlyPinned(name):
+			// The first node's settings of a machine-local job are agreed, but bind no other machine.
 		case !v.Allows(agreed.Jobs, name, job.hash):
 			outvoted = append(outvoted, name)
 		}

@@ -15,8 +15,9 @@ import (
 // These types hold the parts of package cluster's attributes that a Status needs.
 type (
 	setting struct {
-		Name  string `json:"setting"`
-		Value string `json:"value"`
+		Name          string   `json:"setting"`
+		Value         string   `json:"value"`
+		InheritedFrom []string `json:"inherited_from"`
 	}
 	retentionLimits struct {
 		Time       time.Duration `json:"retention_time_ns"`
@@ -35,9 +36,10 @@ var (
 // exceeds the memory of the smallest node.
 func (c comparison) differingSettings(m peers.Status) (out []rollout.Section) {
 	for _, s := range differencesField.Get(m).Or(nil) {
-		lacks := func(other peers.Status) bool { return !slices.Contains(differencesField.Get(other).Or(nil), s) }
+		same := func(o setting) bool { return o.Name == s.Name && o.Value == s.Value }
+		lacks := func(other peers.Status) bool { return !slices.ContainsFunc(differencesField.Get(other).Or(nil), same) }
 		if slices.ContainsFunc(c.members, lacks) {
-			out = append(out, rollout.Section{Name: s.Name})
+			out = append(out, rollout.Section{Name: s.Name, InheritedFrom: s.InheritedFrom})
 		}
 	}
 	return out

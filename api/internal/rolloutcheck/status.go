@@ -13,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/agreed"
 	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/inherit"
 	"github.com/deucaliondb/deucalion/internal/rollout"
 	"github.com/deucaliondb/deucalion/internal/util/tally"
 )
@@ -74,13 +75,32 @@ func (c comparison) node(m peers.Status) rollout.Node {
 	case reloadFailedField.Get(m).Or(false):
 		n.State, n.Detail = rollout.ReloadFailed, "failed its last reload and keeps its previous configuration"
 	case len(n.Differences) > 0:
-		n.State, n.Detail = rollout.Differs, "differs in "+rollout.Format(n.Differences)
+		n.State, n.Detail = rollout.Differs, "differs in "+rollout.Format(n.Differences)+explainInheritance(n.Differences)
 	case pending != "":
 		n.State, n.Detail = rollout.Pending, pending
 	case c.retentionUnsettled(m):
 		n.State, n.Detail = rollout.Pending, "has other retention limits than another node"
 	}
 	return n
+}
+
+// explainInheritance returns the end of the detail of a node that inherits some of its differences.
+func explainInheritance(differences []rollout.Section) string {
+	var names, holders []string
+	for _, s := range differences {
+		if len(s.InheritedFrom) > 0 {
+			names, holders = append(names, s.Name), append(holders, s.InheritedFrom...)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	slices.Sort(holders)
+	text := "it " + inherit.Explain(slices.Compact(holders))
+	if len(names) < len(differences) {
+		text = "for " + strings.Join(names, ", ") + ", " + text
+	}
+	return "; " + text
 }
 
 func isOlderRelease(m peers.Status) bool {
@@ -122,7 +142,8 @@ func (c comparison) compareItems(m peers.Status) (differences, own []rollout.Sec
 				continue
 			}
 			votes := c.votes(section, id)
-			if _, decided := tally.Majority(votes); decided {
+			_, hasHeirs := c.view.Inheritance[string(section)].Settings[id]
+			if _, decided := tally.Majority(votes); decided && !hasHeirs {
 				pending = "has a configuration that the leader has not committed yet"
 			} else if len(votes.Votes) >= peers.Majority(votes.Voters) {
 				differing[section] = append(differing[section], id)
@@ -145,7 +166,11 @@ func (c comparison) compareItems(m peers.Status) (differences, own []rollout.Sec
 	} else if applied != c.inEffect {
 		pending = "is switching to another configuration"
 	}
-	return sections(differing), sections(minority), pending
+	differences = sections(differing)
+	for i, s := range differences {
+		differences[i].InheritedFrom = c.view.Inheritance[s.Name].Holders(m.ID, differing[agreed.Section(s.Name)]...)
+	}
+	return differences, sections(minority), pending
 }
 
 // isMachineLocal reports whether an item has only machine-local targets on some member, and other

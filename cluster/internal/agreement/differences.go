@@ -14,6 +14,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/internal/inherit"
 )
 
 // Settings are named after their flag or their key in the configuration file.
@@ -22,12 +23,12 @@ const (
 	nameRetentionSize   = "storage.tsdb.retention.size"
 	nameRetentionPolicy = "storage.retention.policy-file"
 	nameUndoWindow      = "storage.retention.undo-window"
-	nameBucket          = "objstore.config-file"
+	nameBucket          = inherit.BucketFlag
 	nameBucketRetention = "objstore.retention"
 	nameWindow          = "storage.tsdb.out_of_order_time_window"
 	nameExemplars       = "storage.exemplars.max_exemplars"
 	nameReplicaLabels   = "web.remote-write-receiver.replica-label"
-	nameExternalLabels  = "global.external_labels"
+	nameExternalLabels  = inherit.ExternalLabels
 
 	unlimited = "unlimited"
 )
@@ -47,6 +48,8 @@ type Difference struct {
 	Setting  string `json:"setting"`
 	Value    string `json:"value"`
 	InEffect string `json:"in_effect"`
+	// InheritedFrom lists the voters that have the value in effect, if the node has no vote on it.
+	InheritedFrom []string `json:"inherited_from,omitempty"`
 }
 
 // Differences compares one node's values and external labels with the settings in effect. It skips
@@ -54,7 +57,7 @@ type Difference struct {
 func (p Poll) Differences(node Values, nodeLabels labels.Labels, current entry.Settings) (out []Difference) {
 	compare := func(setting, value, inEffect string) {
 		if value != inEffect {
-			out = append(out, Difference{setting, value, inEffect})
+			out = append(out, Difference{Setting: setting, Value: value, InEffect: inEffect})
 		}
 	}
 	// A policy can extend the retention times, so they say nothing about the flags of a node that has

@@ -16,11 +16,15 @@ import (
 // Operator's replica label). A label is added, changed or removed when a majority agrees. If every voter
 // has a new label but no value has a majority, it is a per-node label and gets the first voter's value.
 func (p Poll) externalLabels(current labels.Labels, isNew bool) labels.Labels {
-	next := labels.NewBuilder(current)
+	next, votes := labels.NewBuilder(current), p.LabelVotes
+	if votes == nil {
+		votes = p.Labels
+	}
 	for _, name := range labelNames(append([]labels.Labels{current}, p.Labels...)...) {
-		t := p.labelValues(name)
+		t := p.labelValues(votes, name)
 		winner, agreed := tally.Majority(t)
 		switch {
+		case current.Has(name) && p.isPerNode(name): // Heirs would follow one node's own value.
 		case agreed:
 			next.Set(name, winner)
 		case !current.Has(name) && !slices.Contains(t.Votes, "") && (isNew || len(t.Votes) == p.Voters):
@@ -34,18 +38,24 @@ func (p Poll) externalLabels(current labels.Labels, isNew bool) labels.Labels {
 func (p Poll) sharedLabels(ls labels.Labels) labels.Labels {
 	shared := labels.NewBuilder(ls)
 	ls.Range(func(l labels.Label) {
-		t := p.labelValues(l.Name)
-		if _, agreed := tally.Majority(t); !agreed && !slices.Contains(t.Votes, "") {
+		if p.isPerNode(l.Name) {
 			shared.Del(l.Name)
 		}
 	})
 	return shared.Labels()
 }
 
+// isPerNode reports whether every responding voter has a label, and no value has a majority.
+func (p Poll) isPerNode(name string) bool {
+	t := p.labelValues(p.Labels, name)
+	_, agreed := tally.Majority(t)
+	return !agreed && !slices.Contains(t.Votes, "")
+}
+
 // labelValues returns each responding voter's value of a label, "" for a voter that lacks it.
-func (p Poll) labelValues(name string) tally.Tally[string] {
-	values := make([]string, len(p.Labels))
-	for i, ls := range p.Labels {
+func (p Poll) labelValues(sets []labels.Labels, name string) tally.Tally[string] {
+	values := make([]string, len(sets))
+	for i, ls := range sets {
 		values[i] = ls.Get(name)
 	}
 	return tally.Tally[string]{Voters: p.Voters, Votes: values}

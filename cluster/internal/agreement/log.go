@@ -6,7 +6,9 @@ package agreement
 import (
 	"log/slog"
 	"maps"
+	"reflect"
 	"slices"
+	"strings"
 )
 
 // stableObservations is the number of consecutive observations after which a difference is logged.
@@ -34,12 +36,17 @@ func NewLog(logger *slog.Logger) *Log {
 // Observe records a node's current differences, and logs them once they are stable.
 func (l *Log) Observe(node string, now []Difference) {
 	state := l.nodes[node]
-	if !slices.Equal(now, state.seen) {
+	if !slices.EqualFunc(now, state.seen, Difference.equal) {
 		state.seen, state.count = now, 0
 	}
 	if state.count++; state.count == stableObservations {
 		for _, d := range now {
-			if !slices.Contains(state.logged, d) {
+			switch {
+			case slices.ContainsFunc(state.logged, d.equal):
+			case len(d.InheritedFrom) > 0:
+				l.logger.Warn("A new node's setting differs from the cluster-wide value and has no effect while a voter that has that value remains. Configure all nodes alike before removing those voters",
+					"id", node, "setting", d.Setting, "value", d.Value, "in_effect", d.InEffect, "inherited_from", strings.Join(d.InheritedFrom, ","))
+			default:
 				l.logger.Warn("A node's setting differs from the cluster-wide value and has no effect. Configure all nodes alike, then reload or restart them",
 					"id", node, "setting", d.Setting, "value", d.Value, "in_effect", d.InEffect)
 			}
@@ -51,6 +58,8 @@ func (l *Log) Observe(node string, now []Difference) {
 	}
 	l.nodes[node] = state
 }
+
+func (d Difference) equal(other Difference) bool { return reflect.DeepEqual(d, other) }
 
 // ForgetOthers drops the state of all other nodes, so that their differences are logged again when
 // they are next observed.

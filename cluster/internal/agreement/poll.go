@@ -44,11 +44,13 @@ type Values struct {
 type Poll struct {
 	// Voters is the number of voters in the Raft configuration.
 	Voters int
-	// Values has one element per voter with a fresh report. Releases before
+	// Values has the vote (Inheritance.Vote) of each voter with a fresh report. Releases before
 	// entry.LevelOwnership report none.
 	Values []Values
 	// Labels has the external labels of every voter with a fresh report, whatever its release.
 	Labels []labels.Labels
+	// LabelVotes is Labels with the inherited values in place. Nil means that nothing is inherited.
+	LabelVotes []labels.Labels
 	// Restarting has the last values of the voters that stopped responding only recently.
 	Restarting []Values
 	// RetentionPolicy is the hash of the retention policy in effect, or "" if there is none.

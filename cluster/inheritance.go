@@ -1,0 +1,171 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/inherit"
+	"github.com/deucaliondb/deucalion/internal/kv"
+)
+
+var (
+	// directoryAttr distinguishes a wiped node from the earlier node with its ID.
+	directoryAttr = attribute.NewKey[string]("directory_id")
+	// ownerRecordAttr is published by package ship. Token is "" until the node has looked for the
+	// cluster's owner record in its bucket.
+	ownerRecordAttr = attribute.NewKey[ownerRecordCheck]("bucket")
+
+	inheritanceRecords = kv.BindJSONMap[inherit.Record](kv.InheritanceRecords)
+	flagsInEffect      = kv.BindJSON[inherit.Values](kv.FlagsInEffect)
+)
+
+type ownerRecordCheck struct {
+	Token string `json:"token"`
+	Found bool   `json:"found"`
+}
+
+// voterOf identifies the sender of a report.
+func voterOf(id string, r peers.Report) inherit.Voter {
+	directory, _ := directoryAttr.Get(r).LastKnown()
+	return inherit.Voter{ID: id, Directory: directory}
+}
+
+// inheritanceCache decodes the replicated inheritance once per change. Safe for concurrent use.
+type inheritanceCache struct {
+	fsm *fsm.FSM
+
+	mu      sync.Mutex // Protects the fields below.
+	state   agreement.Inheritance
+	changed <-chan struct{} // Closed when state is outdated. Nil before the first read.
+}
+
+func (c *inheritanceCache) get() agreement.Inheritance {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.changed != nil && !isClosed(c.changed) {
+		return c.state
+	}
+	c.changed = c.fsm.Changed(kv.Inheritance.Prefix())
+	// An undecodable value counts as missing, so the leader replaces it.
+	snapshot := kv.Inheritance.Snapshot(c.fsm)
+	c.state.Flags, _, _ = flagsInEffect.Get(snapshot)
+	c.state.Records = inherit.Records{}
+	for _, item := range inheritanceRecords.List(snapshot) {
+		c.state.Records[item.ID] = item.Value
+	}
+	return c.state
+}
+
+// inheritanceRecorder runs on the leader and replicates which voters inherit which settings. See
+// package inherit.
+type inheritanceRecorder struct {
+	raft      *raftHandle
+	fsm       *fsm.FSM
+	peers     *peers.Table
+	cache     *inheritanceCache
+	poller    *settingsPoller
+	config    *configAgreement
+	ownReport func() peers.Report
+	put       func(context.Context, kv.Changes) error
+	logger    *slog.Logger
+}
+
+// reconcile is the leader task.
+func (r *inheritanceRecorder) reconcile(ctx context.Context) error {
+	if r.fsm.Settings().MinVersion < entry.LevelInheritance {
+		return nil
+	}
+	r.config.fetch(ctx)
+	have, reports := r.cache.get(), r.peers.Fresh(r.raft.otherVoters())
+	reports[r.poller.id] = r.ownReport() // The cached one may predate a reload.
+	next := agreement.Inheritance{Records: r.nextRecords(have, reports), Flags: have.Flags}
+	poll := r.poller.pollUnder(next, reports)
+	if !poll.HasQuorum() {
+		return errNotLeader
+	}
+	next.Flags = poll.FlagsInEffect(have.Flags, r.fsm.Settings())
+
+	var changes kv.Changes
+	if !maps.Equal(next.Flags, have.Flags) {
+		flagsInEffect.Set(&changes, next.Flags)
+	}
+	for group, record := range next.Records {
+		if !reflect.DeepEqual(record, have.Records[group]) {
+			inheritanceRecords.Set(&changes, group, record)
+		}
+	}
+	if changes.Empty() {
+		return nil
+	}
+	if err := r.put(ctx, changes); err != nil {
+		return fmt.Errorf("record which nodes inherit settings: %w", err)
+	}
+	r.logChanges(have.Records, next.Records)
+	return nil
+}
+
+// nextRecords gathers the inputs of inherit.Record.Next for every group.
+func (r *inheritanceRecorder) nextRecords(have agreement.Inheritance, reports map[string]peers.Report) inherit.Records {
+	committed, _ := r.config.update()
+	view, next := r.config.registry.View(), inherit.Records{}
+	for _, section := range agreed.Sections {
+		next[string(section)] = view.NextRecord(section, committed)
+	}
+	decide := func(group string, inEffect inherit.Values, valuesOf func(id string) (_ inherit.Values, known bool)) {
+		voters := make([]inherit.Voter, len(view.Voters))
+		for i, id := range view.Voters {
+			voters[i].ID = id
+			if values, known := valuesOf(id); known {
+				voters[i] = voterOf(id, reports[id])
+				voters[i].Values = values
+			}
+		}
+		next[group] = have.Records[group].Next(voters, inEffect)
+	}
+	decide(inherit.Flags, have.Flags, func(id string) (inherit.Values, bool) {
+		own := attribute.Lookup(settingsAttr, reports, id)
+		return own.Value.Flags(), own.State == attribute.Present
+	})
+	decide(inherit.ExternalLabels, r.fsm.Settings().ExternalLabels.Map(), func(id string) (inherit.Values, bool) {
+		own := attribute.Lookup(labelsAttr, reports, id)
+		return own.Value.Map(), own.State == attribute.Present
+	})
+	decide(inherit.BucketIdentity, inherit.Values{inherit.BucketFlag: "true"}, func(id string) (inherit.Values, bool) {
+		check := attribute.Lookup(ownerRecordAttr, reports, id).Value
+		return inherit.Values{inherit.BucketFlag: strconv.FormatBool(check.Found)}, check.Token != ""
+	})
+	return next
+}
+
+func (r *inheritanceRecorder) logChanges(before, after inherit.Records) {
+	without := func(names, excluded []string) string {
+		return strings.Join(slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(excluded, name) }), ", ")
+	}
+	for _, id := range r.raft.voters() {
+		was, is := before.InheritedBy(id), after.InheritedBy(id)
+		if names := without(is, was); names != "" {
+			r.logger.Info("A new node inherits the settings in which it differs, and has no vote on them while a voter that has them remains",
+				"id", id, "settings", names)
+		}
+		if names := without(was, is); names != "" {
+			r.logger.Info("A node now votes on settings that it inherited, because it has them or the last voter that had them has left",
+				"id", id, "settings", names)
+		}
+	}
+}

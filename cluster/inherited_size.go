@@ -1,0 +1,87 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"encoding/json"
+	"maps"
+
+	promruntime "github.com/prometheus/prometheus/util/runtime"
+
+	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// A vote on the size limit includes a measurement of the voter's blocks. A node that inherits the
+// limit measures its blocks against that limit too, so that the limit is enforced while the voters
+// that have it are down.
+
+// inheritedSizeAttr is published by a node whose size limit is replaced with an inherited one.
+var inheritedSizeAttr = attribute.NewKey[inheritedSize]("inherited_size")
+
+// The attributes in which package retention publishes the measurements for a node's own limit.
+const (
+	sizeCutoffName = "size_cutoff"
+	purgedName     = "purged"
+)
+
+// inheritedSize names the limit along with the measurement, because the node's state may be outdated.
+type inheritedSize struct {
+	Bytes      int64   `json:"bytes"`
+	Percentage float64 `json:"percentage"`
+	Cutoff     int64   `json:"size_cutoff"` // storage.NoTime if the blocks are within the limit.
+	Purged     uint64  `json:"purged"`      // The index of the latest purge if it has finished, or 0.
+}
+
+func sameSizeLimit(a, b agreement.Values) bool {
+	return a.RetentionPercentage == b.RetentionPercentage && (a.RetentionPercentage > 0 || a.RetentionSize == b.RetentionSize)
+}
+
+// measureInheritedSize returns the value of inheritedSizeAttr.
+func (s *settingsPoller) measureInheritedSize() (_ inheritedSize, inherits bool) {
+	own := s.ownValues()
+	vote := s.ownVote(s.inheritance.get(), own)
+	if sameSizeLimit(own, vote) {
+		return inheritedSize{}, false
+	}
+	size := inheritedSize{Bytes: vote.RetentionSize, Percentage: vote.RetentionPercentage, Cutoff: storage.NoTime}
+	if index, finished := s.fsm.FinishedPurge(); finished { // Read first, so that Cutoff reflects the purge.
+		size.Purged = index
+	}
+	if size.Bytes > 0 {
+		if cutoff, exceeded := s.fsm.Storage().CutoffForSize(size.Bytes); exceeded {
+			size.Cutoff = cutoff
+		}
+	}
+	return size, true
+}
+
+// shareOfDisk converts a percentage of this node's disk to bytes.
+func (s *settingsPoller) shareOfDisk(percentage float64) int64 {
+	return int64(float64(promruntime.FsSize(s.dir)) * percentage / 100)
+}
+
+// measurementFor returns the measurement in r, if it was made for the size limit of vote.
+func measurementFor(vote agreement.Values, r peers.Report) (inheritedSize, bool) {
+	size, ok := inheritedSizeAttr.Get(r).LastKnown()
+	return size, ok && sameSizeLimit(vote, agreement.Values{RetentionSize: size.Bytes, RetentionPercentage: size.Percentage})
+}
+
+// withInheritedSize returns r as if its sender were configured with the size limit of vote.
+func withInheritedSize(r peers.Report, vote agreement.Values) peers.Report {
+	r.Told = maps.Clone(r.Told)
+	delete(r.Told, sizeCutoffName)
+	delete(r.Told, purgedName)
+	size, measured := measurementFor(vote, r)
+	// Encoding integers cannot fail.
+	if measured && size.Cutoff != storage.NoTime {
+		r.Told[sizeCutoffName], _ = json.Marshal(size.Cutoff)
+	}
+	if measured && size.Purged > 0 {
+		r.Told[purgedName], _ = json.Marshal(map[string]any{"index": size.Purged, sizeCutoffName: size.Cutoff})
+	}
+	return r
+}

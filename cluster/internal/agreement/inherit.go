@@ -1,0 +1,143 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package agreement
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/internal/inherit"
+)
+
+// flag is a setting of the group inherit.Flags. Its value is a JSON object with some fields of
+// Values, so decoding it into a node's Values replaces exactly this setting.
+type flag struct {
+	// fields returns the same fields for all Values that have the same effect.
+	fields func(Values) object
+	// limit is set if the lowest limit of a majority takes effect, even if no majority has it exactly.
+	limit func(Values) int64
+}
+
+type object = map[string]any
+
+var flags = map[string]flag{
+	nameRetentionTime: {
+		func(v Values) object { return object{"retention_time_ns": v.RetentionTime} },
+		func(v Values) int64 { return int64(v.RetentionTime) },
+	},
+	nameRetentionSize: {
+		func(v Values) object {
+			if v.RetentionPercentage > 0 {
+				v.RetentionSize = 0 // It depends on the node's disk.
+			}
+			return object{"retention_size_bytes": v.RetentionSize, "retention_percentage": v.RetentionPercentage}
+		},
+		func(v Values) int64 { return v.RetentionSize },
+	},
+	nameUndoWindow: {
+		func(v Values) object { return object{"undo_window_ns": v.undoWindow()} },
+		func(v Values) int64 { return int64(v.undoWindow()) },
+	},
+	nameBucketRetention: {
+		func(v Values) object {
+			if !v.Bucket { // A node without a bucket does not have an unlimited retention.
+				return object{}
+			}
+			return object{"bucket_retention_ns": v.BucketRetention}
+		},
+		func(v Values) int64 { return int64(v.bucketRetention()) },
+	},
+	nameRetentionPolicy: {fields: func(v Values) object { return object{"retention_policy": v.RetentionPolicy} }},
+	nameBucket:          {fields: func(v Values) object { return object{"bucket": v.Bucket} }},
+	nameWindow:          {fields: func(v Values) object { return object{"out_of_order_window_ns": v.OutOfOrderWindow} }},
+	nameExemplars:       {fields: func(v Values) object { return object{"max_exemplars": v.MaxExemplars} }},
+	nameReplicaLabels: {fields: func(v Values) object {
+		return object{"replica_labels": slices.Compact(slices.Sorted(slices.Values(v.ReplicaLabels)))}
+	}},
+}
+
+// undoWindow returns UndoWindow with the default spelled out, and -1 for a disabled window.
+func (v Values) undoWindow() time.Duration { return cmp.Or(expiry.UndoWindowOf(v.UndoWindow), -1) }
+
+func (f flag) encode(v Values) string {
+	b, _ := json.Marshal(f.fields(v)) // The fields are also published as JSON.
+	return string(b)
+}
+
+// Flags returns v as the values of the group inherit.Flags.
+func (v Values) Flags() inherit.Values {
+	out := make(inherit.Values, len(flags))
+	for name, f := range flags {
+		out[name] = f.encode(v)
+	}
+	return out
+}
+
+// FlagsInEffect returns the values of the group inherit.Flags that should replace last, which is
+// empty at first. They need a record of their own, because the state has no size limit, and holds
+// other values only after adjustments. The poll must have a quorum.
+func (p Poll) FlagsInEffect(last inherit.Values, current entry.Settings) inherit.Values {
+	next := Values{
+		RetentionPolicy: p.RetentionPolicy, Bucket: current.Bucket, OutOfOrderWindow: current.OutOfOrderWindow,
+		MaxExemplars: current.MaxExemplars, ReplicaLabels: SplitNames(current.ReplicaLabels),
+	}.Flags()
+	maps.Copy(next, last)
+	for name, f := range flags {
+		// An absent voter raises the lowest limit only until it returns.
+		if f.limit != nil && (len(p.Values) == p.Voters || last[name] == "") {
+			next[name] = f.encode(lowestLimit(p.tally(p.Values), f.limit))
+		}
+		next[name] = elect(p, next[name], false, f.encode)
+	}
+	return next
+}
+
+// Inheritance is the replicated state that turns a voter's configuration into its vote.
+type Inheritance struct {
+	Records inherit.Records
+	Flags   inherit.Values // See Poll.FlagsInEffect.
+}
+
+// Vote returns a voter's own values with the inherited ones in their place. An inherited
+// RetentionPercentage comes with a RetentionSize of 0.
+func (in Inheritance) Vote(voter inherit.Voter, own Values) Values {
+	own.ReplicaLabels = slices.Clone(own.ReplicaLabels) // Decoding would overwrite the caller's array.
+	for name, f := range flags {
+		value, inherits := in.Records[inherit.Flags].Inherited(voter, name, in.Flags[name])
+		if inherits && value != f.encode(own) {
+			_ = json.Unmarshal([]byte(value), &own) // The value is a result of flag.encode.
+		}
+	}
+	return own
+}
+
+// LabelVote is like Vote for the external labels.
+func (in Inheritance) LabelVote(voter inherit.Voter, own, inEffect labels.Labels) labels.Labels {
+	record, vote := in.Records[inherit.ExternalLabels], labels.NewBuilder(own)
+	for _, name := range slices.AppendSeq(labelNames(own, inEffect), maps.Keys(record.Settings)) {
+		if value, inherits := record.Inherited(voter, name, inEffect.Get(name)); inherits {
+			vote.Set(name, value)
+		}
+	}
+	return vote.Labels()
+}
+
+// Annotate sets InheritedFrom in a node's differences, and returns them.
+func (in Inheritance) Annotate(node string, differences []Difference) []Difference {
+	for i, d := range differences {
+		holders := in.Records[inherit.Flags].Holders(node, d.Setting)
+		if record := in.Records[inherit.ExternalLabels]; d.Setting == nameExternalLabels {
+			holders = record.Holders(node, slices.Collect(maps.Keys(record.Settings))...)
+		}
+		differences[i].InheritedFrom = holders
+	}
+	return differences
+}

@@ -1,0 +1,182 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package inherit keeps new nodes from outvoting the settings in effect.
+//
+// A voter whose data directory has never run with the value in effect of a setting is an heir: its
+// vote is replaced with that value. All tallies count the replaced votes, so a majority still means
+// a majority of all voters. An heir gains its own vote, permanently, when it has the value itself or
+// when the last voter that had the value leaves. If the established voters all change the value
+// instead, the heirs follow their majority.
+//
+// The leader replicates one [Record] for each group of settings, and updates it with [Record.Next].
+package inherit
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/deucaliondb/deucalion/internal/util/tally"
+)
+
+// Values holds the values of a group of settings, by name. "" means that a setting is absent.
+type Values map[string]string
+
+// Voter is a voter's report on a group of settings.
+type Voter struct {
+	ID string
+	// Directory identifies the voter's data directory. It is "" if Values is unknown, because the
+	// voter does not respond or has not loaded the group yet.
+	Directory string
+	Values    Values
+}
+
+func (v Voter) reported() bool { return v.Directory != "" }
+
+func (v Voter) has(name, value string) bool { return v.reported() && v.Values[name] == value }
+
+// Record says which voters inherit which settings of a group. It is immutable, and its encoding is
+// stored. Under the zero Record, every voter has its own vote.
+type Record struct {
+	// Directories holds the data directory of each voter whose values have been compared with those
+	// in effect. It is "" for a founding voter that has not reported yet.
+	Directories map[string]string `json:"directories"`
+	// Settings holds the settings that have heirs, by name.
+	Settings map[string]Setting `json:"settings,omitempty"`
+}
+
+// Setting is a setting that some voters inherit.
+type Setting struct {
+	Value string   `json:"value"` // The vote of the heirs.
+	Heirs []string `json:"heirs"`
+	// Holders are the voters that had Value in their latest report.
+	Holders []string `json:"holders,omitempty"`
+}
+
+// Exists reports whether the leader has written the record.
+func (r Record) Exists() bool { return r.Directories != nil }
+
+// isNew reports whether v has joined, or has lost its data, since the record was written.
+func (r Record) isNew(v Voter) bool {
+	directory, known := r.Directories[v.ID]
+	replaced := v.reported() && directory != "" && directory != v.Directory
+	return r.Exists() && (!known || replaced)
+}
+
+// Inherited returns the value that replaces v's vote on a setting, or false if v has its own vote.
+// A voter that the record does not know yet inherits everything, so no tally can see its own values
+// before the leader has compared them.
+func (r Record) Inherited(v Voter, name, inEffect string) (value string, ok bool) {
+	if r.isNew(v) {
+		return inEffect, true
+	}
+	s := r.Settings[name]
+	return s.Value, slices.Contains(s.Heirs, v.ID)
+}
+
+// Holders returns the voters from which a node inherits any of the given settings, sorted.
+func (r Record) Holders(node string, names ...string) (holders []string) {
+	for _, name := range names {
+		if s := r.Settings[name]; slices.Contains(s.Heirs, node) {
+			holders = append(holders, s.Holders...)
+		}
+	}
+	slices.Sort(holders)
+	return slices.Compact(holders)
+}
+
+// Next returns the record that should replace r, given all voters and the values in effect. The
+// voters of the first record all have their own votes, which covers both a bootstrap and an upgrade.
+func (r Record) Next(voters []Voter, inEffect Values) Record {
+	known := slices.DeleteFunc(slices.Clone(voters), r.isNew)
+	// New voters wait for the report of a known one, whose values may not be in effect yet.
+	canCompare := len(known) == 0 || slices.ContainsFunc(known, Voter.reported)
+	joined := slices.DeleteFunc(slices.Clone(voters), func(v Voter) bool { return !canCompare || !v.reported() || !r.isNew(v) })
+
+	next := Record{Directories: map[string]string{}}
+	for _, v := range slices.Concat(known, joined) {
+		next.Directories[v.ID] = r.Directories[v.ID]
+		if v.reported() {
+			next.Directories[v.ID] = v.Directory
+		}
+	}
+	names := slices.Collect(maps.Keys(r.Settings))
+	if len(joined) > 0 {
+		names = slices.AppendSeq(names, maps.Keys(inEffect))
+		for _, v := range voters {
+			names = slices.AppendSeq(names, maps.Keys(v.Values))
+		}
+	}
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		s := r.nextSetting(name, inEffect[name], known, joined)
+		if len(s.Heirs) == 0 {
+			continue
+		}
+		if next.Settings == nil {
+			next.Settings = map[string]Setting{}
+		}
+		next.Settings[name] = s
+	}
+	return next
+}
+
+// nextSetting decides one setting. known are the voters in r that remain, and joined are the new ones.
+func (r Record) nextSetting(name, inEffect string, known, joined []Voter) Setting {
+	last, hadHeirs := r.Settings[name]
+	if !hadHeirs || last.Value != inEffect {
+		last.Holders = slices.Collect(maps.Keys(r.Directories)) // Any voter may have the value.
+	}
+	var established []Voter
+	heirs := slices.Clone(joined)
+	for _, v := range known {
+		if slices.Contains(last.Heirs, v.ID) {
+			heirs = append(heirs, v)
+		} else {
+			established = append(established, v)
+		}
+	}
+	holderRemains := slices.ContainsFunc(established, func(v Voter) bool {
+		return v.has(name, inEffect) || !v.reported() && slices.Contains(last.Holders, v.ID)
+	})
+	holderLeft := len(established) == 0 || slices.ContainsFunc(last.Holders, func(id string) bool {
+		return !slices.ContainsFunc(known, func(v Voter) bool { return v.ID == id })
+	})
+	heirHasValue := slices.ContainsFunc(heirs, func(v Voter) bool { return v.has(name, inEffect) })
+	successor, hasSuccessor := majority(established, name)
+
+	next := Setting{Value: inEffect}
+	switch {
+	case holderRemains:
+	case hasSuccessor && !holderLeft: // The established voters have changed the value.
+		next.Value = successor
+	case heirHasValue:
+	case holderLeft, !hadHeirs: // There is nobody to inherit from.
+		return Setting{}
+	}
+	for _, v := range established {
+		if v.has(name, next.Value) || !v.reported() && slices.Contains(last.Holders, v.ID) {
+			next.Holders = append(next.Holders, v.ID)
+		}
+	}
+	for _, v := range heirs {
+		if v.has(name, next.Value) {
+			next.Holders = append(next.Holders, v.ID)
+		} else {
+			next.Heirs = append(next.Heirs, v.ID)
+		}
+	}
+	slices.Sort(next.Holders)
+	slices.Sort(next.Heirs)
+	return next
+}
+
+func majority(voters []Voter, name string) (string, bool) {
+	t := tally.Tally[string]{Voters: len(voters)}
+	for _, v := range voters {
+		if v.reported() {
+			t.Votes = append(t.Votes, v.Values[name])
+		}
+	}
+	return tally.Majority(t)
+}
