@@ -510,7 +510,7 @@
                 - {name: id, in: query, required: true, schema: {type: string}, description: ID of the node to remove.}
             responses:
                 "403": {description: Roles are configured and the caller lacks the role admin.}
-                "200": {description: The removal is committed.}
+                "200": {description: The removal is committed. data.released lists the settings that other voters inherited from this node alone. Their own values count from now on.}
                 "404": {description: No member has this ID.}
                 "409": {description: The request is unsafe in the current state of the cluster. Nothing was changed.}
                 "503": {description: There is no leader.}

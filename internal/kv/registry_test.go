@@ -23,10 +23,10 @@ func TestRegistryIsPinned(t *testing.T) {
 	for _, m := range []Map[[]byte]{ScrapeSlots, ScrapedTargets, HistoryChanges, HistoryPastDeletes, RuleAlerts, HistoryAdded, AgreedConfig} {
 		m.Set(&c, HexID(255), raw)
 	}
-	for _, k := range []JSONKey{RetentionStall, RetentionSizeLimit, IslandRecord, HistoryInherited, HistoryReview, HistoryState} {
+	for _, k := range []JSONKey{RetentionStall, RetentionSizeLimit, IslandRecord, HistoryInherited, HistoryReview, HistoryState, FlagsInEffect} {
 		BindJSON[map[string]int](k).Set(&c, object)
 	}
-	for _, m := range []JSONMap{NodeCapacity, RuleGroups, HistoryMasks, Migrations, StoredRuleGroups} {
+	for _, m := range []JSONMap{NodeCapacity, RuleGroups, HistoryMasks, Migrations, StoredRuleGroups, InheritanceRecords} {
 		BindJSONMap[map[string]int](m).Set(&c, "id", object)
 	}
 	BindJSON[map[string]int](MachineTags).Set(&c, object)
@@ -79,6 +79,8 @@ func TestRegistryIsPinned(t *testing.T) {
 		"ship/barrier":                    nil,
 		"ship/until":                      []byte("2000"),
 		"agreed/00000000000000ff":         raw,
+		"inherit/flags":                   asJSON,
+		"inherit/group/id":                asJSON,
 		"stored-rules/id":                 asJSON,
 	}, got)
 	require.Len(t, got, len(registered), "every registered handle must be pinned here")

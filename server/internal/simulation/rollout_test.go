@@ -252,7 +252,7 @@ func (run *rolloutRun) readFiles(m *machine, c *config.Config) {
 	}
 	require.NoError(run, os.WriteFile(path, []byte(files.ruleFile()), 0o644))
 	text := files.config(path)
-	if m != run.machines[2] { // The nodes never agree on this job, which must not matter.
+	if m.id != "n3" { // The nodes never agree on this job, which must not matter.
 		text += fmt.Sprintf("\n- {job_name: machine, static_configs: [{targets: ['localhost:9100'], labels: {rack: %s}}]}", m.id)
 	}
 	loaded, err := config.Load(text, slog.New(slog.DiscardHandler))

@@ -1,0 +1,35 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package agreement
+
+import (
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/internal/inherit"
+)
+
+func TestEverySettingIsInherited(t *testing.T) {
+	require.ElementsMatch(t, Names, append(slices.Collect(maps.Keys(flags)), nameExternalLabels))
+	all := []Values{
+		{UndoWindow: -1, Bucket: true},
+		{UndoWindow: time.Minute, Bucket: true, RetentionPercentage: 80},
+		{
+			RetentionTime: 1, RetentionSize: 2, RetentionPolicy: "policy", Bucket: true, BucketRetention: 3,
+			OutOfOrderWindow: 4, MaxExemplars: 5, ReplicaLabels: []string{"a", "b"}, UndoWindow: time.Hour,
+		},
+	}
+	records := inherit.Records{inherit.Flags: {Directories: map[string]string{"first": "1"}}}
+	for _, inEffect := range all {
+		for _, own := range append(all, Values{}) {
+			in := Inheritance{Records: records, Flags: inEffect.Flags()}
+			require.Equal(t, inEffect, in.Vote(inherit.Voter{ID: "new", Directory: "2"}, own))
+			require.Equal(t, own, in.Vote(inherit.Voter{ID: "first", Directory: "1"}, own))
+		}
+	}
+}
