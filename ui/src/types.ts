@@ -153,7 +153,7 @@ export interface ClusterNode {
   /** Absent if the node enforces no roles. */
   roles_hash?: string;
   /** Cluster-wide settings whose value on this node differs from the value in effect. */
-  settings_differences?: { setting: string; value: string; in_effect: string }[];
+  settings_differences?: { setting: string; value: string; in_effect: string; inherited_from?: string[] }[];
   /** Faults that leave the node running but unable to do part of its work. */
   degraded?: { reason: string; detail: string; since: string }[];
   /** limit_bytes is 0 if the node has no limit. */
@@ -233,6 +233,8 @@ export interface ConfigSection {
   section: string;
   items?: string[];
   omitted?: number;
+  /** The voters that have the value in effect, if the node is new and has no vote on it. */
+  inherited_from?: string[];
 }
 export type RolloutState = 'agrees' | 'differs' | 'reload_failed' | 'pending' | 'unreachable';
 export interface Rollout {

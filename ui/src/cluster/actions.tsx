@@ -30,11 +30,15 @@ export const transfer = (id = ''): Action => ({
   },
 });
 
-export const remove = (id: string): Action => ({
+/** held lists the settings that other nodes inherit from this node alone. */
+export const remove = (id: string, held: string[]): Action => ({
   title: `Remove ${id} from the cluster?`,
   description:
     `Remove ${id} only if it is permanently lost. Its data is replicated on the other nodes. ` +
-    'If it is restarted, it rejoins the cluster.',
+    'If it is restarted, it rejoins the cluster.' +
+    (held.length
+      ? ` Warning: it is the last voter with the values in effect of ${held.join(', ')}. The other nodes' own values will count.`
+      : ''),
   button: `Remove ${id}`,
   danger: true,
   run: async () => {

@@ -16,11 +16,33 @@ export function SettingsDifferences({ node }: { node: ClusterNode }) {
             <dd>
               <strong class="warn-text">{d.value}</strong> on this node, <strong>{d.in_effect}</strong> in effect
             </dd>
+            <Inherited from={d.inherited_from} />
           </div>
         ))}
       </dl>
     </div>
   );
+}
+
+function Inherited({ from }: { from?: string[] }) {
+  return from?.length ? <dd class="dim">Inherited from {from.join(', ')}. No vote until this node matches.</dd> : null;
+}
+
+/** Explains what a new node waits for. Returns undefined if it inherits none of the differences. */
+export function inheritanceAdvice(differences: { inherited_from?: string[] }[]) {
+  const holders = [...new Set(differences.flatMap((d) => d.inherited_from ?? []))].join(', ');
+  if (!holders) return undefined;
+  return `It is new, and inherits from ${holders}. Give it the same flags and files. Its own values count once you remove or wipe ${holders}.`;
+}
+
+/** Returns the settings and sections that other nodes inherit from this node alone. */
+export function heldOnlyBy(cluster: Cluster, id: string) {
+  const fromNode = (d: { inherited_from?: string[] }) => d.inherited_from?.join() === id;
+  const names = cluster.nodes.flatMap((n) => [
+    ...(n.settings_differences ?? []).filter(fromNode).map((d) => d.setting),
+    ...differingSections(cluster, n).filter(fromNode).map((d) => d.section),
+  ]);
+  return [...new Set(names)];
 }
 
 /** Returns the node's part of the rollout status. Older releases report none. */
@@ -53,6 +75,7 @@ function Sections({ title, sections, warn }: { title: string; sections: ConfigSe
               {s.items?.join(', ') ?? 'compared as a whole'}
               {s.omitted ? ` and ${s.omitted} more` : ''}
             </dd>
+            <Inherited from={s.inherited_from} />
           </div>
         ))}
       </dl>

@@ -4,7 +4,7 @@
 import { bytes, count, plural } from '../format';
 import type { Tone } from '../components';
 import type { Cluster, ClusterNode } from '../types';
-import { differingSections, rolloutOf } from './differences';
+import { differingSections, inheritanceAdvice, rolloutOf } from './differences';
 
 /** One result of the health check. */
 export interface Finding {
@@ -123,7 +123,8 @@ export function checkHealth(c: Cluster): Finding[] {
       add(
         'warn',
         `${n.id} differs from the cluster-wide settings in ${names(settings)}.`,
-        'The cluster uses the values of a majority of the voters. Configure all nodes identically, then reload or restart them.',
+        inheritanceAdvice(n.settings_differences) ??
+          'The cluster uses the values of a majority of the voters. Configure all nodes identically, then reload or restart them.',
       );
     }
     if (n.catch_up) {
@@ -201,7 +202,8 @@ export function checkHealth(c: Cluster): Finding[] {
       add(
         'warn',
         `${n.id} differs from the configuration in effect in ${names(sections)}.`,
-        'The cluster follows a majority of the voters. Deploy the same files to all nodes and reload them.',
+        inheritanceAdvice(differingSections(c, n)) ??
+          'The cluster follows a majority of the voters. Deploy the same files to all nodes and reload them.',
       );
     }
   }

@@ -8,7 +8,7 @@ import { Badge, Time, Loading, type Tone } from '../components';
 import type { Cluster, ClusterNode, Role, RolloutState } from '../types';
 import { ConfirmDialog, consistencyCheck, remove, snapshot, transfer, type Action } from './actions';
 import { DegradedConditions } from './degraded';
-import { ConfigurationDifferences, rolloutOf, SettingsDifferences } from './differences';
+import { ConfigurationDifferences, rolloutOf, SettingsDifferences, heldOnlyBy } from './differences';
 import { checkHealth, hasQuorum, nodeTone, type Finding } from './health';
 import { clusterStatus } from './status';
 import { Replicas } from './replicas';
@@ -207,7 +207,7 @@ function NodeCard({ node: n, commitIndex, isLocal, cluster, onAction }: CardProp
           </button>
         )}
         {onAction && down && (
-          <button type="button" class="small" onClick={() => onAction(remove(n.id))}>
+          <button type="button" class="small" onClick={() => onAction(remove(n.id, heldOnlyBy(cluster, n.id)))}>
             Remove node
           </button>
         )}
