@@ -115,7 +115,7 @@ func (m *fitnessMonitor) checkBucketConfigured() health.Result {
 	if !m.settings.poll(m.settings.cachedReports()).MajorityHasBucket() {
 		return health.Result{}
 	}
-	return health.Degradedf("a majority of the voters uses object storage, but this node has none; set --objstore.config-file")
+	return health.Degradedf("the cluster uses object storage, but this node has none; set --objstore.config-file")
 }
 
 // remeasure commits an empty entry if the log is idle and a node needs another write to confirm or

@@ -153,7 +153,7 @@ func (s *Shipper) compareWithAgreed(endpoints []*endpoint) health.Result {
 	own := hashesOf(endpoints)
 	for id, hash := range want {
 		if _, ok := own[id]; !ok && hash != agreed.Removed && !confirmed(id, agreed.Removed) {
-			return health.Degradedf("it lacks a remote_write endpoint on which a majority of the voters has agreed" + advice)
+			return health.Degradedf("it lacks a remote_write endpoint of the configuration in effect" + advice)
 		}
 	}
 	return health.OK()

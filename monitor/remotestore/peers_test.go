@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/agreed"
 	"github.com/deucaliondb/deucalion/internal/health"
+	"github.com/deucaliondb/deucalion/internal/inherit"
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
 
@@ -168,4 +169,25 @@ func TestPositionSurvivesSecretInURL(t *testing.T) {
 	index, known := s.resumeIndex(s.endpoints[0])
 	require.True(t, known)
 	require.EqualValues(t, 7, index)
+}
+
+func TestNewNodesKeepThePositionOfAnInheritedEndpoint(t *testing.T) {
+	first, s := follower(t, "{url: 'http://store/'}"), follower(t, "")
+	s.opts.Cluster = fakeCluster{a: first.report(), b: s.report()}
+	own, _ := s.agreement.Own()
+	view := agreed.View{
+		Self: "self", Voters: []string{"self", "a", "b"}, Members: map[string]agreed.Member{"b": {Report: own, Current: true}},
+		Agreed: agreed.Config{agreed.WriteRelabeling: hashesOf(first.endpoints)},
+	}
+	positions := map[string]uint64{first.endpoints[0].key: 1}
+	for wantExpired, record := range []inherit.Record{{Directories: map[string]string{"a": "1"}}, {}} {
+		view.Inheritance = inherit.Records{string(agreed.WriteRelabeling): record}
+		s.agreement.Update(view)
+		synctest.Test(t, func(t *testing.T) {
+			term := &shipTerm{Shipper: s, orphans: map[string]time.Time{}}
+			require.Empty(t, term.expiredPositions(positions))
+			time.Sleep(orphanRetention)
+			require.Len(t, term.expiredPositions(positions), wantExpired)
+		})
+	}
 }

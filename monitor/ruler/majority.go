@@ -175,9 +175,9 @@ func (r *Ruler) checkRules() (result health.Result) {
 	rules, want := v.Own()[agreed.Rules][agreed.Whole], v.Agreed[agreed.Rules][agreed.Whole]
 	switch {
 	case v.Outvoted(agreed.Rules, agreed.Whole):
-		result = health.Degradedf("its rules (hash %s) differ from those of the majority (hash %s); check its rule files and reload it", rules, want)
+		result = health.Degradedf("its rules (hash %s) differ from those in effect (hash %s); check its rule files and reload it", rules, want)
 	case v.Outvoted(agreed.AlertRelabeling, agreed.Whole):
-		result = health.Degradedf("its alert_relabel_configs differ from those of the majority; " +
+		result = health.Degradedf("its alert_relabel_configs differ from those in effect; " +
 			"check the alerting section of its configuration file and reload it")
 	case rules != "" && (rules == want || v.Confirms(agreed.Rules, agreed.Whole, rules)):
 		result = health.OK()

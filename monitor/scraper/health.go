@@ -98,14 +98,14 @@ func (s *Scraper) configHealth() health.Result {
 	list := func(names []string) string { return strings.Join(slices.Sorted(slices.Values(names)), ", ") }
 	switch withheld := s.withheld.Load(); {
 	case len(outvoted) > 0:
-		return health.Degradedf("a majority of the voters lacks its scrape jobs (%.200s) or has other settings for them, so it leaves their targets to other nodes"+advice, list(outvoted))
+		return health.Degradedf("the configuration in effect lacks its scrape jobs (%.200s) or has other settings for them, so it leaves their targets to other nodes"+advice, list(outvoted))
 	case len(kept) > 0:
 		return health.Degradedf("its file changes or removes scrape jobs (%.200s), which keep their previous settings until a majority has the change", list(kept))
 	case len(withheld.duplicates) > 0:
 		return health.Degradedf("its scrape jobs (%.200s) are not the majority's and would duplicate targets of other jobs, so it skips those"+advice,
 			list(withheld.duplicates))
 	case len(withheld.statics) > 0:
-		return health.Degradedf("a majority of the voters lacks its static targets (%.200s) or has other labels for them, so it skips those"+advice, list(withheld.statics))
+		return health.Degradedf("the configuration in effect lacks its static targets (%.200s) or has other labels for them, so it skips those"+advice, list(withheld.statics))
 	}
 	return health.OK()
 }

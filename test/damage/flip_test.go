@@ -53,6 +53,7 @@ var corruptions = []struct {
 	{"block, index", "snapshots-raft/*/data/*/0*/index", atFraction(0.5), msgSnapshotQuarantined, "", snapshots},
 	{"snapshot, tables", "snapshots-raft/*/data/state", atFraction(0.5), msgSnapshotQuarantined, "", snapshots},
 	{"block, metadata", "snapshots-raft/*/data/*/0*/meta.json", atFraction(0.5), msgSnapshotQuarantined, "", snapshots},
+	{"directory id", "raft/directory-id", atOffset(0), "Directory ID file is corrupt; rewriting it", "", ""},
 }
 
 const (

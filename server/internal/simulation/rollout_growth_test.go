@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	apiclient "github.com/deucaliondb/deucalion/history/client"
 	progress "github.com/deucaliondb/deucalion/internal/rollout"
@@ -111,7 +112,12 @@ func TestGrowthKeepsTheSizeLimit(t *testing.T) {
 			w.awaitHealthy()
 			w.growToThree(storageFlags{retentionSize: 1 - limit})
 			w.machines[0].stop()
-			w.push(orders, scraped(ago(3*day), ago(0)))
+			w.machines = w.machines[1:] // The client writes to the first machine.
+			w.push(orders, scraped(ago(day), ago(0)))
+			w.must(func(ctx context.Context, p *process) error { // This flushes the memtables.
+				_, err := p.cluster.Propose(ctx, entry.EncodeClean())
+				return err
+			})
 			time.Sleep(3 * time.Minute)
 			state := w.machines[1].running.Load().fsm
 			require.Equal(w, limit > 0, state.Cutoff() != storage.NoTime)
