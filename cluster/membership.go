@@ -82,7 +82,7 @@ func (m *membership) reconcile(ctx context.Context) error {
 			m.logger.Info("Adding a node as non-voter", "id", node.ID, "address", node.Address)
 			f := m.raft.get().AddNonvoter(raft.ServerID(node.ID), uniqueAddress(node, servers), 0, configChangeTimeout)
 			return m.awaitChange(ctx, f)
-		case isMember && s.Suffrage != raft.Voter && m.readyToPromote(ctx, node.ID):
+		case isMember && s.Suffrage != raft.Voter && m.readyToPromote(ctx, node.ID) && !m.awaitsFounders():
 			delete(m.passedChecks, node.ID)
 			m.logger.Info("Promoting a node to voter because it has caught up", "id", node.ID)
 			return m.awaitChange(ctx, m.raft.get().AddVoter(s.ID, s.Address, 0, configChangeTimeout))
@@ -145,7 +145,7 @@ func (m *membership) readyToPromote(ctx context.Context, id string) bool {
 		return false
 	}
 	m.passedChecks[id]++
-	return m.passedChecks[id] >= promotionChecks && !m.awaitsFounders()
+	return m.passedChecks[id] >= promotionChecks
 }
 
 // awaitsFounders reports whether the first inheritance record is about to be written. It gives every
