@@ -67,6 +67,9 @@ func (p Poll) Differences(node Values, nodeLabels labels.Labels, current entry.S
 	if known := p.tally(p.Values, p.Restarting); len(known.Votes) >= known.Quorum() {
 		byTime := lowestLimit(known, Values.retentionTime)
 		bySize := lowestLimit(known, func(v Values) int64 { return v.RetentionSize })
+		if p.Times.Known() { // Unlike the lowest limit, the recorded time stays as it is in a tie.
+			byTime.RetentionTime = p.Times.Local
+		}
 		if samePolicy {
 			compare(nameRetentionTime, formatAge(node.RetentionTime), formatAge(byTime.RetentionTime))
 		}
@@ -109,7 +112,7 @@ func (p Poll) formatExemplars(size int64) string {
 }
 
 func formatAge(d time.Duration) string {
-	if d == 0 {
+	if d == 0 || d == expiry.Forever {
 		return unlimited
 	}
 	return model.Duration(d).String()

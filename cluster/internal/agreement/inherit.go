@@ -91,13 +91,35 @@ func (p Poll) FlagsInEffect(last inherit.Values, current entry.Settings) inherit
 	}.Flags()
 	maps.Copy(next, last)
 	for name, f := range flags {
-		// An absent voter raises the lowest limit only until it returns.
-		if f.limit != nil && (len(p.Values) == p.Voters || last[name] == "") {
-			next[name] = f.encode(lowestLimit(p.tally(p.Values), f.limit))
+		if f.limit != nil {
+			next[name] = p.followLimit(f, last[name])
 		}
 		next[name] = elect(p, next[name], false, f.encode)
 	}
 	return next
+}
+
+// followLimit moves a limit from last as far as a majority supports, as package retention does. A tie
+// or an absent voter changes nothing.
+func (p Poll) followLimit(f flag, last string) string {
+	votes := p.tally(p.Values)
+	atMost := lowestLimit(votes, f.limit)
+	atLeast, known := votes.Quantile(func(a, b Values) int { return compareLimits(f.limit(b), f.limit(a)) })
+	have := Values{Bucket: true}
+	if err := json.Unmarshal([]byte(last), &have); err != nil { // Nothing is recorded yet.
+		return f.encode(atMost)
+	}
+	if i := slices.IndexFunc(p.Values, func(v Values) bool { return f.encode(v) == last }); i >= 0 {
+		have = p.Values[i] // It has the size in bytes of a percentage.
+	}
+	switch {
+	case !known:
+	case compareLimits(f.limit(have), f.limit(atMost)) > 0:
+		return f.encode(atMost)
+	case compareLimits(f.limit(have), f.limit(atLeast)) < 0:
+		return f.encode(atLeast)
+	}
+	return last
 }
 
 // Inheritance is the replicated state that turns a voter's configuration into its vote.

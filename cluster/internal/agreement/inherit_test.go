@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/inherit"
 )
 
@@ -31,5 +32,23 @@ func TestEverySettingIsInherited(t *testing.T) {
 			require.Equal(t, inEffect, in.Vote(inherit.Voter{ID: "new", Directory: "2"}, own))
 			require.Equal(t, own, in.Vote(inherit.Voter{ID: "first", Directory: "1"}, own))
 		}
+	}
+}
+
+func TestLimitInEffect(t *testing.T) {
+	for name, tc := range map[string]struct {
+		votes []time.Duration
+		want  time.Duration
+	}{
+		"tie with a longer one":  {[]time.Duration{5, 9}, 5},
+		"tie with a shorter one": {[]time.Duration{5, 1}, 5},
+		"all longer":             {[]time.Duration{7, 0}, 7},
+		"median":                 {[]time.Duration{1, 2, 9}, 2},
+	} {
+		p := Poll{Voters: 3}
+		for _, age := range tc.votes {
+			p.Values = append(p.Values, Values{RetentionTime: age})
+		}
+		require.Equal(t, Values{RetentionTime: tc.want}.Flags(), p.FlagsInEffect(Values{RetentionTime: 5}.Flags(), entry.Settings{}), name)
 	}
 }
