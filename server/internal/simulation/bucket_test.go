@@ -213,7 +213,7 @@ func TestBucketExpiry(t *testing.T) {
 		require.True(w, w.isMarked(oldest.ULID))
 		require.EqualValues(w, 1, w.gauge("deucalion_ship_blocks_awaiting_adoption"))
 
-		// Raising the retention revokes the expiry, even after the grace period.
+		// Raising the retention revokes the expiry, even after the undo window.
 		w.bucketRetention = 100 * day
 		w.restart(pastGracePeriod)
 		w.requireSamples(orders, written)
@@ -227,7 +227,7 @@ func TestBucketExpiry(t *testing.T) {
 		plan := w.adopt(ship.AdoptRequest{})
 		require.Len(w, plan.Blocks, 1)
 		require.Equal(w, "expire", plan.Blocks[0].Effect)
-		w.restart(47 * time.Hour)
+		w.restart(71 * time.Hour)
 		require.Len(w, w.bucket.objectsOf(foreign), len(untouched)+1, "only the mark is new")
 		w.restart(2 * time.Hour)
 		require.Empty(w, w.bucket.objectsOf(foreign))
