@@ -93,7 +93,10 @@ func (s *store) list(id string) (x entry.Import, err error) {
 // hasFiles reports whether all files of x are present and pass the checks that blocks get at
 // startup; see blocks.Files.Check. Files that this process wrote are not checked again. An error
 // means that the files cannot be read.
-func (s *store) hasFiles(x entry.Import) (bool, error) {
+func (s *store) hasFiles(x entry.Import) (bool, error) { return s.checkFiles(x, false) }
+
+// checkFiles is like hasFiles. With full, it also verifies the checksums of the chunk files.
+func (s *store) checkFiles(x entry.Import, full bool) (bool, error) {
 	s.mu.Lock()
 	checked := s.checked[x.ID]
 	s.mu.Unlock()
@@ -107,12 +110,12 @@ func (s *store) hasFiles(x entry.Import) (bool, error) {
 		return false, nil
 	}
 	for _, b := range x.Blocks {
-		err := b.Check(s.path(x.ID), false, nil)
+		err := b.Check(s.path(x.ID), full, nil)
 		if durable.IsSystemError(err) {
 			return false, err
 		}
 		if err != nil {
-			s.logger.Error("A file of an import is corrupt; fetching it again", "id", x.ID, "err", err)
+			s.logger.Error("A file of an import is corrupt, so it is not used", "id", x.ID, "err", err)
 			return false, nil
 		}
 	}
@@ -147,9 +150,11 @@ func OpenOffline(dataDir string, logger *slog.Logger, missing func(index uint64)
 	return &Offline{newStore(dataDir, logger), missing}
 }
 
-// Ensure implements fsm.ImportFiles. It returns fsm.ErrSkipImport if the files are missing.
+// Ensure implements fsm.ImportFiles. It returns fsm.ErrSkipImport if the files are missing or
+// corrupt. It verifies the chunks too, because no peer can repair them later.
 func (o *Offline) Ensure(_ context.Context, index uint64, x entry.Import) (string, error) {
-	if present, err := o.store.hasFiles(x); err != nil || present {
+	present, err := o.store.checkFiles(x, true)
+	if err != nil || present {
 		return o.store.path(x.ID), err
 	}
 	o.missing(index)

@@ -125,7 +125,7 @@ func (r *replay) Ensure(ctx context.Context, index uint64, x entry.Import) (stri
 			r.salvager.Lost = r.salvager.Lost.Add(timeRange(f))
 		}
 		if index > r.Snapshot {
-			r.problem("the blocks of the import at index %d are missing, so the import is skipped; import them again", index)
+			r.problem("the blocks of the import at index %d are missing or corrupt, so the import is skipped; import them again", index)
 		}
 	}).Ensure(ctx, index, x)
 }
