@@ -80,7 +80,10 @@ func (a admin) describeRetention(state expiry.State) *client.Retention {
 		Longest:         state.Times.Longest(), UndoWindow: new(state.UndoWindow()),
 	}
 	for _, replaced := range state.Previous() {
-		r.UndoUntil = max(r.UndoUntil, replaced.Until)
+		// A shorter local retention hides nothing while the bucket serves the samples.
+		if replaced.Times.Longest() > r.Longest || replaced.Policy.Hash() != state.Policy.Hash() {
+			r.UndoUntil = max(r.UndoUntil, replaced.Until)
+		}
 	}
 	return r
 }

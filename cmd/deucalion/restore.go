@@ -129,7 +129,10 @@ func printExclusions(w io.Writer, p backup.Plan, r backup.Result, until time.Tim
 		fmt.Fprintf(w, "excluded by the retention: samples before %s (%d whole blocks, and %d samples of other blocks)\n",
 			formatTime(r.ExpiredBefore.UnixMilli()), p.Expired, r.Expired)
 	}
-	printPolicyExclusions(w, "excluded by", r.Policy)
+	// During an undo window, the retention time also appears as a default rule.
+	if r.ExpiredBefore.IsZero() || len(r.Policy) > 0 && !r.Policy[0].IsDefault() {
+		printPolicyExclusions(w, "excluded by", r.Policy)
+	}
 	if r.ExpiredByPolicy > 0 {
 		fmt.Fprintf(w, "  in total: %d samples of the downloaded blocks\n", r.ExpiredByPolicy)
 	}

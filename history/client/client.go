@@ -204,7 +204,7 @@ type Retention struct {
 	Longest time.Duration `json:"longest_ns,omitempty"`
 	// UndoWindow is the length of the undo window. It is nil if the server runs an older release.
 	UndoWindow *time.Duration `json:"undo_window_ns,omitempty"`
-	// UndoUntil is the end of the last open undo window in Unix milliseconds, or 0 if none is open.
+	// UndoUntil is the end of the last undo window that may hide samples, in Unix milliseconds, or 0.
 	UndoUntil int64 `json:"undo_until,omitempty"`
 }
 
