@@ -26,7 +26,13 @@ func (j *preparation) countExpiredByPolicy(ctx context.Context, p storage.Prepar
 }
 
 func (j *preparation) reportPolicy() {
-	if r := j.report; r.ExpiredByPolicy > 0 {
+	r := j.report
+	switch {
+	case r.ExpiredByPolicy == 0:
+	case len(j.fsm.RetentionPolicy()) == 0:
+		r.Warnings = append(r.Warnings, fmt.Sprintf(
+			"the recently shortened retention time hides %d of the %d samples; to keep them, raise it within the undo window", r.ExpiredByPolicy, r.Samples))
+	default:
 		r.Warnings = append(r.Warnings, fmt.Sprintf(
 			"the retention policy removes %d of the %d samples; to keep them, change the policy and import again", r.ExpiredByPolicy, r.Samples))
 	}
