@@ -72,10 +72,10 @@ BENCH_FLAGS              ?=
 # The commits of the releases in CONTRIBUTING.md, oldest first. "make compatibility" compares this
 # tree with each of them.
 RELEASES                 := febe96c 4d36677 f953d4e4 4f8a2e55
-# "make upgrade" starts from PREVIOUS. It tests the change of the log format level from OLDER_FORMAT,
-# the latest release with a lower level.
+# "make upgrade" starts from PREVIOUS. It also starts from OLDER_FORMAT, the latest release with a
+# lower log format level than PREVIOUS, so that it always tests a change of the level.
 PREVIOUS                 ?= $(lastword $(RELEASES))
-OLDER_FORMAT             ?= 4f8a2e55
+OLDER_FORMAT             ?= f953d4e4
 
 # The web UI needs Node.js 20.19 or newer. Without it, the binary serves a placeholder page.
 PAGE := ui/embedded/dist/index.html
