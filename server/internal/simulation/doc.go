@@ -32,6 +32,9 @@
 //   - TestRetentionPolicy changes the policy files of some nodes during faults and quorum losses.
 //   - TestRetentionMistakes reverts wrong policies, in time or too late, between deletes, size limits
 //     and backups. It ends with restores into the same bucket, a new one and none.
+//   - TestRetentionChanges shortens the retention time, the bucket's retention and the policy, alone
+//     and stacked, and adds and wipes nodes that have default settings. Queries must follow each
+//     change, a revert within the undo window must return every sample, and a later one none.
 //   - TestRollingUpgrade raises the log format level of one node at a time, while the upgraded ones
 //     already have a retention policy and get changes of rule groups.
 //   - TestRollout changes the configuration node by node, with reloads, restarts, crashes and a

@@ -52,9 +52,13 @@ type storageFlags struct {
 	retentionSize   int64         // local size limit; 0 is none
 	bucketRetention time.Duration // bucket retention; 0 keeps everything
 	name            string        // value of the external label "cluster"; "" stands for "sim"
+	unlabeled       bool          // whether the node has no external labels
 }
 
 func (f storageFlags) externalLabels() labels.Labels {
+	if f.unlabeled {
+		return labels.EmptyLabels()
+	}
 	return labels.FromStrings("cluster", cmp.Or(f.name, "sim"))
 }
 

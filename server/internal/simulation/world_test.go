@@ -103,9 +103,9 @@ func inWorld(t *testing.T, seed uint64, faults int, play func(w *world)) {
 			T: t, seed: seed, dir: dir, net: simnet.New(seed, 100*time.Microsecond, 300*time.Microsecond), leaders: map[uint64]string{},
 			logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level})),
 		}
+		defer time.Sleep(time.Minute) // Let goroutines that briefly outlive their node finish.
 		play(w)
 		simulated = time.Since(start)
-		time.Sleep(time.Minute) // Let goroutines that briefly outlive their node finish.
 	})
 	t.Logf("%d faults in %s of simulated time and %s of real time", faults, simulated.Round(time.Second), time.Since(real).Round(time.Second))
 }
