@@ -46,6 +46,9 @@ func (s *Server) Client() *client.Client { return client.New("http://" + s.Addr)
 // AddFlags appends flags to the server's command line, from its next start on.
 func (s *Server) AddFlags(flags ...string) { s.args = slices.Concat(s.args, flags) }
 
+// SetFlags replaces the server's command line, from its next start on. Do not combine it with Wrap.
+func (s *Server) SetFlags(flags ...string) { s.args = slices.Clone(flags) }
+
 // Wrap prepends command to the server's command line. The command must replace itself with the
 // server by exec. Call Wrap before the first start.
 func (s *Server) Wrap(command ...string) {
