@@ -31,8 +31,8 @@ func (s *storeState) ExactQuerier(mint, maxt int64) (storage.Querier, error) {
 	return s.querier(visible, mint, maxt, true)
 }
 
-// RetainedQuerier is like ExactQuerier, but includes the samples that are hidden during the grace
-// period of a retention policy.
+// RetainedQuerier is like ExactQuerier, but includes the samples that are hidden during the undo
+// window of the retention.
 func (s *storeState) RetainedQuerier(mint, maxt int64) (storage.Querier, error) {
 	return s.querier(retained, mint, maxt, true)
 }

@@ -30,7 +30,7 @@ type tier struct {
 	rank uint64
 }
 
-// scope selects the samples that a reader sees during the grace period of a retention policy.
+// scope selects the samples that a reader sees during the undo window of the retention.
 type scope int
 
 const (
