@@ -51,7 +51,10 @@ func TestIdleClusterIsQuiet(t *testing.T) {
 			h.CommitTimeout, h.Network = commitTimeout, countingNetwork{h.Network, &writes}
 		}
 		leader, followers := leaderOf(t, startCluster(t, nil))
-		time.Sleep(5 * time.Second)
+		// The first leader tasks write concurrently, so group commit expects a second writer once.
+		time.Sleep(2 * time.Second)
+		leader.mustWrite(-1)
+		time.Sleep(3 * time.Second)
 		before := writes.Load()
 		time.Sleep(time.Second)
 		require.Less(t, writes.Load()-before, int64(time.Second/commitTimeout)/2)
