@@ -54,7 +54,7 @@ func TestNewNodesInheritSettings(t *testing.T) {
 		check(0, first, time.Hour)
 		require.Contains(t, cluster.SettingsWarnings(heir.Nodes(t.Context())),
 			"storage.tsdb.retention.time is 1m on node n1, but the cluster-wide value is 1h; the node inherits from n0 "+
-				"and has no vote until it matches, but its own values count if n0 is removed or wiped; configure all nodes alike")
+				"and has no vote on this until it matches, but its own values count if n0 is removed or wiped; configure all nodes alike")
 
 		for _, n := range nodes {
 			n.stop()

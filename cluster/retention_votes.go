@@ -80,6 +80,9 @@ func (s *settingsPoller) retentionVotes(voters []string, reports map[string]peer
 		vote.Report, vote.Responded = reports[id]
 		// The vote stays unknown if the settings are not reported, stale or undecodable.
 		if settings := attribute.Lookup(settingsAttr, reports, id); settings.State == attribute.Present {
+			if id == s.id {
+				settings.Value = s.ownValues() // A cached report may predate a reload.
+			}
 			v := s.voteOf(in, id, vote.Report, settings.Value)
 			if !sameSizeLimit(v, settings.Value) {
 				vote.Report = withInheritedSize(vote.Report, v)

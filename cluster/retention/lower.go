@@ -5,6 +5,7 @@ package retention
 
 import (
 	"context"
+	"log/slog"
 	"time"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -43,6 +44,17 @@ func (rc *controller) recordSizeLimit(ctx context.Context, v votes, bySize int64
 		}
 	}
 	return store(ctx, rc, sizeLimitKey, &record)
+}
+
+// logSizeDrop logs that the size limit has dropped the samples in [from, to). That is routine, unless
+// it is the first drop or the limit was lowered since the last one.
+func (rc *controller) logSizeDrop(ctx context.Context, v votes, last sizeLimit, from, to int64) {
+	level, bytes := slog.LevelInfo, v.supportedLimit(retentionSize)
+	if last.Bytes == 0 || last.Cutoff == storage.NoTime || bytes < last.Bytes-last.Bytes/100 {
+		level = slog.LevelWarn
+	}
+	rc.logger.Log(ctx, level, "Dropped the oldest local samples because the retention size is exceeded; only a bucket or a backup can return them",
+		"from", formatCutoff(from), "to", formatCutoff(to), "limit_bytes", bytes)
 }
 
 // lower lowers the cutoff if a majority has reported a retention that reaches further back.

@@ -72,8 +72,9 @@ type controller struct {
 	stall     stallTimer
 	paused    bool // Whether the last run found no majority for the retention policy.
 
-	beganEmpty      bool // Whether the cluster had no samples when this node became the leader.
-	awaitingUpgrade bool // The last result of awaitsUpgrade.
+	// The state when this node became the leader, for unrecordedTimes.
+	beganEmpty bool
+	beganWith  entry.Settings
 }
 
 // Register registers the retention leader tasks with n, which must not have been started yet.
@@ -126,7 +127,7 @@ func RegisterWithPolicy(
 func (rc *controller) beginTerm() {
 	s, _ := load(rc.fsm, stallKey)
 	rc.stall, rc.lastPurge = stallTimer{stall: s}, time.Now()
-	rc.beganEmpty = rc.fsm.MaxTime() == storage.NoTime
+	rc.beganEmpty, rc.beganWith = rc.fsm.MaxTime() == storage.NoTime, rc.fsm.Settings()
 }
 
 // updateCutoff is the retention leader task.
@@ -144,14 +145,14 @@ func (rc *controller) updateCutoff(ctx context.Context) error {
 	if policyErr != nil && !votes.disksLow() {
 		bySize = storage.NoTime // The policy that could not take effect may free enough space.
 	}
+	lastDrop, _ := load(rc.fsm, sizeLimitKey)
 	// A failure to write a record must not keep the cutoff from freeing disk space.
 	sizeErr := rc.recordSizeLimit(ctx, votes, bySize)
 
 	oldest, _ := rc.fsm.StartTime() // Never fails.
 	err := rc.advance(ctx, min(max(byTime, bySize), uploads.hold), uploads)
 	if cutoff := rc.fsm.Cutoff(); bySize > byTime && cutoff > oldest {
-		rc.logger.Info("Dropped the oldest local samples because the retention size is exceeded",
-			"from", formatCutoff(oldest), "to", formatCutoff(cutoff))
+		rc.logSizeDrop(ctx, votes, lastDrop, oldest, cutoff)
 	}
 	if err == nil {
 		err = rc.force(ctx, votes, rc.timeCutoff(stalledAge), bySize)

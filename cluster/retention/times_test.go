@@ -4,6 +4,7 @@
 package retention
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -153,9 +154,11 @@ func TestFlagIsForgottenInTheUpgrade(t *testing.T) {
 	for _, right := range []cluster.RetentionVote{voter(20*day, 0), voter(0, 1<<40), voter(5*day, 0)} {
 		simulateAt(t, entry.LevelUndoWindow-1, func(c *fakeCluster) {
 			c.withHistory(right)
-			c.configure(voter(5*day, 0))
+			vote := DelayUntilUpgraded(c.f, func() cluster.Retention { return voter(5*day, 0).Retention }, c.leader.logger)
+			require.Equal(t, right.Retention.Time, vote().Time)
+			c.configure(voter(vote().Time, 0))
 			c.setWindow(0) // This raises the level.
-			c.pass(0)
+			c.configure(voter(vote().Time, 0))
 			c.requireOldest(5*day, "all nodes are upgraded")
 			if right.Retention.Time == 5*day {
 				require.Nil(t, c.f.RetentionState().Grace, "nothing has changed")
@@ -165,6 +168,35 @@ func TestFlagIsForgottenInTheUpgrade(t *testing.T) {
 			c.requireOldest(12*day, "reverted")
 		})
 	}
+}
+
+func TestBucketIsShortenedInTheUpgrade(t *testing.T) {
+	for want, v := range map[string]cluster.RetentionVote{
+		"removed objstore.config-file":                voter(2*day, 0),
+		"shortened objstore.retention from 30d to 3d": archiving(2*day, 3*day),
+		"": archiving(2*day, 30*day),
+	} {
+		simulateAt(t, entry.LevelUndoWindow-1, func(c *fakeCluster) {
+			_, err := c.Propose(c.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelUndoWindow - 1, Bucket: true, BucketRetention: 30 * day}))
+			require.NoError(t, err)
+			c.uploadedTo(c.ago(0))
+			c.withHistory(archiving(2*day, 30*day))
+			c.elect()
+			c.setWindow(0) // This raises the level.
+			c.votes = three(v)
+			c.run(0)
+			require.Equal(t, want, strings.Join(c.f.RetentionState().Reductions(), "; "))
+		})
+	}
+}
+
+func TestNewSizeLimitIsLogged(t *testing.T) {
+	simulate(t, func(c *fakeCluster) {
+		c.withHistory(voter(0, 0))
+		require.Contains(t, c.warningsOf(three(exceeding(voter(0, 1000), c.ago(9*day)))), "from=1999-12-20T00:00:00Z to=1999-12-23T00:00:00Z")
+		require.Empty(t, c.warningsOf(three(exceeding(voter(0, 1000), c.ago(8*day)))), "the limit is unchanged")
+		require.NotEmpty(t, c.warningsOf(three(exceeding(voter(0, 10), c.ago(day)))))
+	})
 }
 
 func TestChangeIsLoggedWithItsRange(t *testing.T) {

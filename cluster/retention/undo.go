@@ -13,16 +13,11 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/expiry"
-	"github.com/deucaliondb/deucalion/storage"
 )
 
-const (
-	// cutoffLag is how far the cutoff may be behind after a restart with unchanged settings.
-	cutoffLag = 2 * time.Hour
-	// maxWindowSkew is how far the end of an undo window may be beyond its expected time before it is
-	// attributed to a wrong clock.
-	maxWindowSkew = 24 * time.Hour
-)
+// maxWindowSkew is how far the end of an undo window may be beyond its expected time before it is
+// attributed to a wrong clock.
+const maxWindowSkew = 24 * time.Hour
 
 // updateState replicates the retention policy and times of a majority, and advances their cutoffs.
 // Without a majority the policy in effect is paused: it keeps its cutoffs, and no more samples expire.
@@ -63,26 +58,10 @@ func (rc *controller) updateState(ctx context.Context, v votes) error {
 	}
 	if changed {
 		rc.logChange(have, next)
-	} else if have.Grace != nil && next.Grace == nil {
-		rc.logger.Info("The undo window of the retention has ended; expired samples are now removed", "policy", expiry.Name(p.Hash()))
+	} else if len(next.Previous()) < len(have.Previous()) {
+		rc.logger.Info("The undo window of a change of the retention has ended; its hidden samples are now removed", "policy", expiry.Name(p.Hash()))
 	}
 	return fetchErr
-}
-
-// unrecordedTimes returns the times that were in effect before t, for a state that does not record
-// them because it is from an older release or was salvaged. Only the stored samples reveal that a
-// retention flag was forgotten on that occasion.
-func (rc *controller) unrecordedTimes(t expiry.Times) expiry.Times {
-	oldest, _ := rc.fsm.StartTime() // Never fails.
-	cutoff, next := rc.fsm.Cutoff(), rc.timeCutoff(t.Local)
-	switch {
-	case rc.beganEmpty, next == storage.NoTime, oldest >= next-cutoffLag.Milliseconds():
-	case cutoff == storage.NoTime:
-		t.Local = expiry.Forever
-	default:
-		t.Local += time.UnixMilli(next).Sub(time.UnixMilli(cutoff)).Round(time.Hour)
-	}
-	return t
 }
 
 // nextState returns the state that the settings p and t should have now. An undo window ends only
@@ -164,27 +143,11 @@ func (rc *controller) removalAges(v votes) (uploaded, stalled time.Duration) {
 	}
 	if !s.Times.Known() {
 		s.Times, _ = v.times(s.Times, s.Policy)
-		if rc.awaitsUpgrade(s) && !v.disksLow() {
-			return expiry.Forever, expiry.Forever
-		}
 	}
 	if s.Times.Bucket != 0 && v.disksLow() {
 		return agreed, agreed // A purge would not remove the local samples that queries still return.
 	}
 	return max(agreed, s.KeptLocally(true)), max(agreed, s.KeptLocally(false))
-}
-
-// awaitsUpgrade reports whether the retention time in s has been shortened, although the log format
-// level does not allow an undo window yet.
-func (rc *controller) awaitsUpgrade(s expiry.State) bool {
-	was := rc.awaitingUpgrade
-	kept := max(s.KeptLocally(true), s.Times.Bucket)
-	rc.awaitingUpgrade = s.Times.UndoWindow > 0 && rc.unrecordedTimes(s.Times).Local-cutoffLag > kept
-	if rc.awaitingUpgrade && !was {
-		rc.logger.Warn("A shorter retention time waits until all nodes are upgraded and running; check --storage.tsdb.retention.time",
-			"retention", expiry.FormatRetention(s.Times.Local))
-	}
-	return rc.awaitingUpgrade
 }
 
 // logChange logs new settings, with a warning if they can expire samples earlier.

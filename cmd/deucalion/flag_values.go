@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 	"unicode"
 
 	"github.com/alecthomas/kingpin/v2"
@@ -108,14 +109,23 @@ func (r *retentionTime) Set(s string) error {
 	return r.Duration.Set(s)
 }
 
+// maxUndoWindow catches typos, because lowering the flag again takes as long as the window.
+const maxUndoWindow = 365 * 24 * time.Hour
+
 // undoWindow is a duration flag that stores 0 as a negative value, because 0 selects the default in
 // server.StorageConfig.
 type undoWindow model.Duration
 
 func (w *undoWindow) Set(s string) error {
 	d, err := model.ParseDuration(s)
+	if err != nil {
+		return fmt.Errorf("--storage.retention.undo-window: %w", err)
+	}
+	if time.Duration(d) > maxUndoWindow {
+		return fmt.Errorf("--storage.retention.undo-window must be at most %s", model.Duration(maxUndoWindow))
+	}
 	*w = undoWindow(cmp.Or(d, -1))
-	return err
+	return nil
 }
 
 func (w *undoWindow) String() string { return model.Duration(max(*w, 0)).String() }

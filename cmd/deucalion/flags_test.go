@@ -40,6 +40,8 @@ func TestBadFlags(t *testing.T) {
 		{"--cluster.snapshot-max-rate=fast"},
 		{"--storage.tsdb.path="},
 		{"--storage.tsdb.retention.size=5"},
+		{"--storage.retention.undo-window=72"},
+		{"--storage.retention.undo-window=72y"},
 		{"--storage.remote.read-sample-limit=1.5"},
 		{"--web.remote-write-receiver.accepted-protobuf-messages=x"},
 		{"--web.remote-write-receiver.accepted-protobuf-messages=prometheus.WriteRequest", "--web.remote-write-receiver.accepted-protobuf-messages=prometheus.WriteRequest"},

@@ -158,7 +158,7 @@ func printRemoval(w io.Writer, id string, r *cluster.Removal) {
 	fmt.Fprintf(w, "node %s removed at log index %d; voters now: %s\n", id, r.Index, strings.Join(r.Voters, ", "))
 	if len(r.Released) > 0 {
 		fmt.Fprintf(w, "warning: node %s was the last voter with the values in effect of %s. The remaining nodes' own values count from now on. "+
-			"If that is a mistake, give them the flags and files of node %s.\n", id, strings.Join(r.Released, ", "), id)
+			"If that is a mistake, give them the flags and files of node %s. Samples that a size limit has dropped do not return.\n", id, strings.Join(r.Released, ", "), id)
 	}
 	if r.Running {
 		fmt.Fprintf(w, "Node %s is still running but no longer participates. It would rejoin after a restart, so stop it and disable its service.\n", id)

@@ -101,6 +101,9 @@ func printHidden(w io.Writer, h *preview.Hidden) {
 		return
 	}
 	fmt.Fprintf(w, "\nThe retention has changed recently. The undo window ends at %s.\n", formatTime(h.Until))
+	for _, change := range h.Changes {
+		fmt.Fprintf(w, "Change: %s\n", change)
+	}
 	if h.Incomplete != "" {
 		fmt.Fprintf(w, "The count of the hidden samples is incomplete: %s.\n", h.Incomplete)
 	} else if len(h.Rules) == 0 {
@@ -117,9 +120,6 @@ func printHidden(w io.Writer, h *preview.Hidden) {
 	fmt.Fprintln(w)
 	if from, to := h.Range(); to.UnixMilli() != 0 { // Older releases report no range.
 		fmt.Fprintf(w, "Hidden time range: %s to %s\n", formatTime(from.UnixMilli()), formatTime(to.UnixMilli()))
-	}
-	for _, change := range h.Changes {
-		fmt.Fprintf(w, "Change: %s\n", change)
 	}
 	fmt.Fprintln(w, "To get the hidden samples back, revert the change on all nodes before they are removed. To remove them now, call /api/v1/admin/tsdb/clean_tombstones.")
 }

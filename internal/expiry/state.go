@@ -113,15 +113,30 @@ func (s State) KeptInBucket() time.Duration {
 
 // Reductions describes how the settings in effect can expire samples earlier than the previous ones.
 func (s State) Reductions() (changes []string) {
+	var longest Times
 	for _, old := range s.Previous() {
-		times := s.Times.Usual(s.Policy).Reductions(old.Times.Usual(old.Policy))
-		for _, c := range slices.Concat(times, s.Policy.Reductions(old.Policy)) {
+		usual := old.Times.Usual(old.Policy)
+		longest.Local, longest.Bucket = max(longest.Local, usual.Local), max(longest.Bucket, usual.Bucket)
+		for _, c := range s.Policy.Reductions(old.rules()) {
 			if !slices.Contains(changes, c) {
 				changes = append(changes, c)
 			}
 		}
 	}
-	return changes
+	return append(s.Times.Usual(s.Policy).Reductions(longest), changes...)
+}
+
+// rules returns the policy with a default rule for the retention time, if that is known.
+func (old Previous) rules() Policy {
+	if old.Policy.HasDefault() || !old.Times.Known() {
+		return old.Policy
+	}
+	return append(slices.Clip(old.Policy), Rule{Retention: old.Longest})
+}
+
+// BucketRemoved reports whether the cluster has lost its bucket within the undo window.
+func (s State) BucketRemoved() bool {
+	return s.Times.Bucket == 0 && slices.ContainsFunc(s.Previous(), func(old Previous) bool { return old.Times.Bucket != 0 })
 }
 
 // ReplacedBy returns the previous settings once p and t have replaced those of s. until is the end

@@ -58,5 +58,5 @@ func Explain(holders []string) string {
 	if len(holders) > 1 {
 		verb = " are"
 	}
-	return "inherits from " + list + " and has no vote until it matches, but its own values count if " + list + verb + " removed or wiped"
+	return "inherits from " + list + " and has no vote on this until it matches, but its own values count if " + list + verb + " removed or wiped"
 }

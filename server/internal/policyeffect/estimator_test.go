@@ -102,3 +102,10 @@ func TestSamplesHiddenByRetentionTime(t *testing.T) {
 	require.Contains(t, c.Result().Warning(), "before 1970-01-04T08:00:00Z")
 	require.Contains(t, c.Result().Changes, "shortened storage.tsdb.retention.time from 8h to 2h")
 }
+
+func TestRemovedBucketIsReported(t *testing.T) {
+	old, times := expiry.State{Times: expiry.Times{Local: time.Hour, Bucket: expiry.Forever}}, expiry.Times{Local: time.Hour}
+	h := NewHiddenCounter(expiry.NewState(nil, times, old.ReplacedBy(nil, times, hour), 0), 0).Result()
+	require.Equal(t, []string{"removed objstore.config-file"}, h.Changes)
+	require.Contains(t, h.Warning(), "may hide samples")
+}

@@ -29,13 +29,13 @@ type HiddenCounter struct {
 	removable expiry.Policy
 	rules     []preview.HiddenByRule
 	series    []distinct
-	changes   []string
+	state     expiry.State
 }
 
 // NewHiddenCounter returns a counter for a state. The retention times count back from now, in
 // milliseconds.
 func NewHiddenCounter(s expiry.State, now int64) *HiddenCounter {
-	c := &HiddenCounter{policy: s.Hiding(), removable: s.Removable(), changes: s.Reductions()}
+	c := &HiddenCounter{policy: s.Hiding(), removable: s.Removable(), state: s}
 	if !c.policy.HasDefault() {
 		c.policy = append(slices.Clip(c.policy), expiry.Rule{Retention: expiry.Forever, Cutoff: expiry.NoCutoff})
 	}
@@ -55,7 +55,10 @@ func NewHiddenCounter(s expiry.State, now int64) *HiddenCounter {
 
 // Result returns the totals.
 func (c *HiddenCounter) Result() *preview.Hidden {
-	h := &preview.Hidden{Rules: []preview.HiddenByRule{}, Changes: c.changes}
+	h := &preview.Hidden{Rules: []preview.HiddenByRule{}, Changes: c.state.Reductions()}
+	if c.state.BucketRemoved() {
+		h.Incomplete = "the samples in the bucket are not counted, because a majority of the nodes lacks --objstore.config-file"
+	}
 	for _, old := range c.previous {
 		h.Until = max(h.Until, old.Until)
 	}

@@ -1,0 +1,87 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package retention
+
+import (
+	"cmp"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// A state from an older release or from a salvage does not record the retention times. Only its
+// samples and uploads reveal that a retention flag was forgotten on that occasion.
+
+// cutoffLag is how far the cutoff may be behind after a restart with unchanged settings.
+const cutoffLag = 2 * time.Hour
+
+// earlierAge returns the retention time under which f has kept its samples, if that is clearly longer
+// than age. Otherwise it returns age.
+func earlierAge(f *fsm.FSM, age time.Duration, now time.Time) time.Duration {
+	if age == expiry.Forever || f.MaxTime() == storage.NoTime {
+		return age
+	}
+	newest := time.UnixMilli(min(f.MaxTime(), now.UnixMilli()))
+	oldest, _ := f.StartTime() // Never fails.
+	switch cutoff := f.Cutoff(); {
+	case oldest >= newest.Add(-age).Add(-cutoffLag).UnixMilli():
+		return age
+	case cutoff == storage.NoTime:
+		return expiry.Forever
+	default:
+		return newest.Sub(time.UnixMilli(cutoff)).Round(time.Hour)
+	}
+}
+
+// unrecordedTimes returns the times that were in effect before t.
+func (rc *controller) unrecordedTimes(t expiry.Times) expiry.Times {
+	if rc.beganEmpty {
+		return t
+	}
+	sure, _ := rc.cluster.Newest()
+	t.Local = earlierAge(rc.fsm, t.Local, sure)
+	uploadedTo, hasUploaded, _ := kv.UploadPosition.Get(rc.fsm)
+	uploadedRecently := hasUploaded && uploadedTo > rc.fsm.MaxTime()-t.UndoWindow.Milliseconds()
+	switch {
+	case rc.beganWith.Bucket:
+		t.Bucket = max(t.Bucket, cmp.Or(rc.beganWith.BucketRetention, expiry.Forever))
+	case t.Bucket == 0 && uploadedRecently: // The bucket was removed under an earlier leader.
+		t.Bucket = expiry.Forever
+	}
+	return t
+}
+
+// DelayUntilUpgraded wraps a cluster.Config.Retention, so that the node votes for a shorter retention
+// time only once the cluster supports the undo window. An older leader would drop the samples at once.
+func DelayUntilUpgraded(f *fsm.FSM, configured func() cluster.Retention, logger *slog.Logger) func() cluster.Retention {
+	var warn sync.Once
+	return func() cluster.Retention {
+		vote, settings := configured(), f.Settings()
+		upgrading := settings.MinVersion > 0 && settings.MinVersion < entry.LevelUndoWindow && f.Level() >= entry.LevelUndoWindow
+		if !upgrading || vote.Time == 0 || vote.UndoWindow < 0 || f.Storage().LowDisk() {
+			return vote
+		}
+		earlier := earlierAge(f, vote.Time, time.Now())
+		bucketHasAll := settings.Bucket && (settings.BucketRetention == 0 || settings.BucketRetention >= earlier)
+		if earlier == vote.Time || bucketHasAll {
+			return vote
+		}
+		warn.Do(func() {
+			logger.Warn("This node has older samples than its retention time allows, and keeps them until all nodes are upgraded; check --storage.tsdb.retention.time",
+				"retention", expiry.FormatRetention(vote.Time))
+		})
+		vote.Time = earlier
+		if earlier == expiry.Forever {
+			vote.Time = 0
+		}
+		return vote
+	}
+}
