@@ -88,7 +88,7 @@ func (a admin) deleteWarnings(texts []string, selectors [][]*labels.Matcher) (wa
 			warnings = append(warnings, texts[i]+" matches every series that lacks its labels; add a metric name to narrow it")
 		}
 	}
-	if a.cfg.Retention.Hidden != nil && a.cfg.Retention.Hidden() != nil {
+	if a.hidesSamples() {
 		warnings = append(warnings, "the retention has changed within the undo window: the delete also destroys any matching samples "+
 			"that the change hides, which are not counted here; see `deucalion retention show`")
 	}

@@ -92,8 +92,11 @@ func TestDryRunCounts(t *testing.T) {
 }
 
 func TestDryRunWarnsOfHiddenSamples(t *testing.T) {
-	i := newInstance(t, func(c *api.Config) { c.Retention.Hidden = func() *preview.Hidden { return &preview.Hidden{} } })
+	hidden := &preview.Hidden{Rules: []preview.HiddenByRule{{Samples: 1}}}
+	i := newInstance(t, func(c *api.Config) { c.Retention.Hidden = func() *preview.Hidden { return hidden } })
 	require.Contains(t, fmt.Sprint(i.dryRun(t, "match[]=a").Warnings), "also destroys any matching samples")
+	i = newInstance(t, func(c *api.Config) { c.Retention.Hidden = func() *preview.Hidden { return &preview.Hidden{} } })
+	require.NotContains(t, fmt.Sprint(i.dryRun(t, "match[]=a").Warnings), "undo window")
 }
 
 func TestDryRunErrors(t *testing.T) {

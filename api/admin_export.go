@@ -79,6 +79,12 @@ func (a admin) describeRetention(state expiry.State) *client.Retention {
 		BucketRetention: state.Hiding().Extend(a.cfg.FSM.Settings().BucketRetention),
 		Longest:         state.Times.Longest(), UndoWindow: new(state.UndoWindow()),
 	}
+	if a.cfg.Retention.Limits != nil {
+		r.SizeBytes = a.cfg.Retention.Limits().SizeBytes
+	}
+	if !a.hidesSamples() {
+		return r
+	}
 	for _, replaced := range state.Previous() {
 		// A shorter local retention hides nothing while the bucket serves the samples.
 		if replaced.Times.Longest() > r.Longest || replaced.Policy.Hash() != state.Policy.Hash() {
@@ -86,6 +92,11 @@ func (a admin) describeRetention(state expiry.State) *client.Retention {
 		}
 	}
 	return r
+}
+
+// hidesSamples reports whether a recent change of the retention may hide samples.
+func (a admin) hidesSamples() bool {
+	return a.cfg.Retention.Hidden != nil && a.cfg.Retention.Hidden().Warning() != ""
 }
 
 // export sends the samples in [start, end) as a tar archive of one block, or 204 if there are none.

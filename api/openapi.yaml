@@ -786,7 +786,7 @@
                     application/x-tar: {schema: {type: string, format: binary}}
             responses:
                 "403": {description: Roles are configured and the caller lacks the role admin.}
-                "200": {description: "data summarizes the import. data.expired counts the samples that were left out because they are older than the retention, and data.warnings names their blocks. data.expired_by_policy counts the imported samples that the retention policy removes. data.deduplicated counts the samples that were left out in favor of another HA replica."}
+                "200": {description: "data summarizes the import. data.expired counts the samples that were left out because they are older than the retention, and data.warnings names their blocks. data.expired_by_policy counts the imported samples that the retention policy removes. data.expected_cutoff is the time in milliseconds before which a size limit is about to drop all samples. data.deduplicated counts the samples that were left out in favor of another HA replica."}
                 "400": {description: The archive or one of its blocks is invalid. Nothing was imported.}
                 "503": {description: 'There is no quorum, or not enough free disk space. Retry later.'}
     /admin/tsdb/partitions:
@@ -800,7 +800,7 @@
                 - {name: rule_groups, in: query, required: false, schema: {type: boolean}, description: Whether to add the stored rule groups as data.rule_groups.}
             responses:
                 "403": {description: Roles are configured and the caller lacks the role backup.}
-                "200": {description: 'data lists the two-hour partitions, and the log index at which the list was made. data.retention has the cutoff in milliseconds, bucket, bucket_retention_ns, longest_ns (how far back queries reach), undo_window_ns and, while an undo window is open, undo_until in milliseconds. data.long_term.config_file is the path of the bucket file on the node.'}
+                "200": {description: 'data lists the two-hour partitions, and the log index at which the list was made. data.retention has the cutoff in milliseconds, bucket, bucket_retention_ns, longest_ns (how far back queries reach), size_bytes (the size limit), undo_window_ns and, while an undo window hides samples, undo_until in milliseconds. data.long_term.config_file is the path of the bucket file on the node.'}
     /admin/tsdb/export:
         get:
             tags: [admin]

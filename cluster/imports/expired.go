@@ -42,6 +42,9 @@ func (m *Importer) reportExpired(ctx context.Context, r *Report, blocks []instal
 		return nil
 	}
 	now := m.Retention()
+	if now.Expected > now.Agreed && !m.fsm.Settings().Bucket {
+		r.ExpectedCutoff = now.Expected
+	}
 	for _, k := range blocks {
 		// Lowering the cutoff deletes the samples below it, so the higher of the two values
 		// applies.

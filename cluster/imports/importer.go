@@ -62,6 +62,9 @@ type Report struct {
 	Expired uint64 `json:"expired,omitempty"`
 	// ExpiredByPolicy is the number of the Samples that the retention policy removes.
 	ExpiredByPolicy uint64 `json:"expired_by_policy,omitempty"`
+	// ExpectedCutoff is the time, in Unix milliseconds, before which a size limit is about to drop
+	// all samples, or 0.
+	ExpectedCutoff int64 `json:"expected_cutoff,omitempty"`
 	// Duplicates is the number of samples that were ignored because their series already had a
 	// sample at that timestamp.
 	Duplicates int64 `json:"duplicates"`

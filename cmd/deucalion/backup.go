@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/history/backup"
+	"github.com/deucaliondb/deucalion/internal/util/plural"
 )
 
 func backupCommand(stdout, stderr io.Writer) job {
@@ -23,7 +24,7 @@ func backupCommand(stdout, stderr io.Writer) job {
 		"The server must run with --web.enable-admin-api. See also \"deucalion backup list\", \"deucalion backup verify\" and \"deucalion backup delete\".")
 	to := app.Flag("to", "Destination. "+locationHelp).Required().String()
 	keep := app.Flag("keep", "Number of backups of this cluster to keep. Older ones are removed after a successful backup, "+
-		"but the last one before a delete or a shorter retention stays for the undo window. 0 keeps all.").Default("0").Int()
+		"but the last one before a loss of samples stays for the undo window. 0 keeps all.").Default("0").Int()
 	selfContained := app.Flag("self-contained", "Also copy long-term storage, incrementally, so that a restore does not need the cluster's bucket.").Bool()
 	tempDir := tempDirFlag(app)
 	node := addNodeFlags(app)
@@ -31,7 +32,7 @@ func backupCommand(stdout, stderr io.Writer) job {
 		if *keep < 0 {
 			return errors.New("--keep must not be negative; 0 keeps all backups")
 		}
-		b, err := openDestination(*to)
+		b, err := openRoot(ctx, openDestination, *to)
 		if err != nil {
 			return err
 		}
@@ -76,9 +77,9 @@ func printBackupExclusions(w io.Writer, b *backup.Backup) {
 }
 
 func backupSize(b *backup.Backup) string {
-	size := fmt.Sprintf("%d blocks, %s", len(b.Blocks), formatBytes(b.Bytes()))
+	size := fmt.Sprintf("%s, %s", countBlocks(len(b.Blocks)), formatBytes(b.Bytes()))
 	if n := len(b.RuleGroups); n > 0 {
-		size += fmt.Sprintf(", %d rule groups", n)
+		size += ", " + plural.Count(n, "rule group")
 	}
 	if b.SelfContained {
 		size += ", self-contained"
@@ -99,7 +100,7 @@ func backupListCommand(stdout, stderr io.Writer) job {
 	selector := clusterSelectorFlags(app)
 	asJSON := outputFlag(app)
 	return job{app: app, action: "listing backups", work: func(ctx context.Context) error {
-		b, err := openSource(*from)
+		b, err := openRoot(ctx, openSource, *from)
 		if err != nil {
 			return err
 		}
@@ -157,7 +158,7 @@ func backupVerifyCommand(stdout, stderr io.Writer) job {
 	tempDir := tempDirFlag(app)
 	asJSON := outputFlag(app)
 	return job{app: app, action: "checking the backup", work: func(ctx context.Context) error {
-		b, err := openSource(*from)
+		b, err := openRoot(ctx, openSource, *from)
 		if err != nil {
 			return err
 		}
@@ -165,7 +166,7 @@ func backupVerifyCommand(stdout, stderr io.Writer) job {
 		if err != nil {
 			return err
 		}
-		longTerm, err := openLongTerm()
+		longTerm, err := openLongTerm(ctx)
 		if err != nil {
 			return err
 		}
@@ -175,20 +176,23 @@ func backupVerifyCommand(stdout, stderr io.Writer) job {
 		var rows []backupJSON
 		for _, b := range selected {
 			failure := repo.Verify(ctx, b, progress(stderr, "checked"))
-			intact, gaps, unread := repo.VerifyReferences(ctx, b, longTerm)
+			references, unread := repo.VerifyReferences(ctx, b, longTerm)
 			failure = errors.Join(failure, unread)
-			incomplete := incompleteBackup(b, gaps)
+			incomplete := incompleteBackup(b, references.Gaps)
 			rows = append(rows, newBackupJSON(b, errors.Join(failure, incomplete)))
 			if !*acceptGaps {
 				failure = errors.Join(failure, incomplete)
 			}
 			err = errors.Join(err, failure)
+			for _, g := range references.Expired {
+				fmt.Fprintf(stderr, "expired since backup %s: %s\n", b.Name(), g)
+			}
 			switch {
 			case failure != nil || asJSON():
 			case incomplete != nil:
 				fmt.Fprintln(stdout, incomplete)
 			default:
-				printGoodBackup(stdout, b, intact)
+				printGoodBackup(stdout, b, references.Intact)
 			}
 		}
 		if asJSON() && len(rows) > 0 {
@@ -213,7 +217,7 @@ func incompleteBackup(b *backup.Backup, gaps []backup.Gap) error {
 func printGoodBackup(w io.Writer, b *backup.Backup, longTermBlocks int) {
 	size := backupSize(b)
 	if longTermBlocks > 0 {
-		size += fmt.Sprintf(", %d blocks in long-term storage", longTermBlocks)
+		size += fmt.Sprintf(", %s in long-term storage", countBlocks(longTermBlocks))
 	}
 	fmt.Fprintf(w, "backup %s is good: %s, cluster %s %s\n", b.Name(), size, b.ClusterID, labels.FromMap(b.Labels))
 }
@@ -223,7 +227,7 @@ func backupDeleteCommand(stdout, stderr io.Writer) job {
 	from := app.Flag("from", "Location of the backups. "+locationHelp).Required().String()
 	name := app.Flag("backup", "Name of the backup.").Required().String()
 	return job{app: app, action: "deleting the backup", work: func(ctx context.Context) error {
-		b, err := openSource(*from)
+		b, err := openRoot(ctx, openSource, *from)
 		if err != nil {
 			return err
 		}

@@ -4,6 +4,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,10 +12,12 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"time"
 
 	"github.com/alecthomas/kingpin/v2"
 	"github.com/thanos-io/objstore"
 
+	"github.com/deucaliondb/deucalion/history/backup"
 	"github.com/deucaliondb/deucalion/history/bucket"
 )
 
@@ -51,17 +54,43 @@ func openDestination(location string) (objstore.Bucket, error) {
 // openSource opens the location in --from, which must exist.
 func openSource(location string) (objstore.Bucket, error) { return openExisting("--from", location) }
 
+// openRoot opens a location with open, and rejects it if it is one level too deep.
+func openRoot(ctx context.Context, open func(string) (objstore.Bucket, error), location string) (objstore.Bucket, error) {
+	b, err := open(location)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	// The credentials may be limited to backup/. The command itself reports other failures.
+	if tooDeep, _ := backup.IsFolder(ctx, b); !tooDeep {
+		return b, nil
+	}
+	if info, err := os.Stat(location); err == nil && !info.IsDir() {
+		return nil, fmt.Errorf("%s points at the backup/ folder of a backup location; remove that folder from its prefix or directory", location)
+	}
+	dir, err := filepath.Abs(location)
+	if err != nil {
+		return nil, err
+	}
+	if filepath.Base(dir) != "backup" {
+		return nil, fmt.Errorf("%s has the contents of a backup/ folder; move or mount them at %s", location, filepath.Join(dir, "backup"))
+	}
+	return nil, fmt.Errorf("%s is the backup/ folder of a backup location; pass its parent, %s", location, filepath.Dir(dir))
+}
+
 // longTermFlag adds --long-term-storage, and returns a function that opens it. The bucket is nil if
 // the flag is not given.
-func longTermFlag(app *kingpin.Application) func() (objstore.Bucket, error) {
+func longTermFlag(app *kingpin.Application) func(context.Context) (objstore.Bucket, error) {
 	var given bool
 	location := app.Flag("long-term-storage", "Long-term storage of the cluster that made the backup. "+locationHelp+
 		" Default: --from, or the cluster's --objstore.config-file if that path exists on this machine.").IsSetByUser(&given).String()
-	return func() (objstore.Bucket, error) {
+	open := func(path string) (objstore.Bucket, error) { return openExisting("--long-term-storage", path) }
+	return func(ctx context.Context) (objstore.Bucket, error) {
 		if !given {
 			return nil, nil
 		}
-		return openExisting("--long-term-storage", *location)
+		return openRoot(ctx, open, *location)
 	}
 }
 

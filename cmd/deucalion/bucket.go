@@ -20,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/internal/util/plural"
 )
 
 func bucketListCommand(stdout, stderr io.Writer) job {
@@ -53,12 +54,7 @@ func blockColumns(b ship.BlockInfo) string {
 	return fmt.Sprintf("%s\t%s\t%s\t%s\t%s", b.ULID, formatTime(b.MinTime), formatTime(b.MaxTime), formatBytes(b.Bytes), b.Labels)
 }
 
-func countBlocks(n int) string {
-	if n == 1 {
-		return "1 block"
-	}
-	return fmt.Sprintf("%d blocks", n)
-}
+func countBlocks(n int) string { return plural.Count(n, "block") }
 
 func printWarnings(w io.Writer, warnings []string) {
 	for _, text := range warnings {

@@ -15,10 +15,11 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/backup"
 	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/internal/util/plural"
 )
 
 func restoreCommand(stdout, stderr io.Writer) job {
-	app := kingpin.New("deucalion restore", "Fill a new cluster from a backup, and from the blocks that the old cluster or a Thanos sidecar uploaded to long-term storage. "+
+	app := kingpin.New("deucalion restore", "Fill a new cluster, or return lost or deleted samples to a running one, from a backup, and from the blocks that the old cluster or a Thanos sidecar uploaded to long-term storage. "+
 		"The samples on all nodes are then compared with the source. The server must run with --web.enable-admin-api.")
 	r := &backup.Restore{Logger: commandLogger(stderr), Progress: progress(stderr, "restored")}
 	var plan backup.Plan
@@ -27,7 +28,7 @@ func restoreCommand(stdout, stderr io.Writer) job {
 	r.Planned = func(p backup.Plan) {
 		plan = p
 		printRestorePlan(stdout, p)
-		if r.IgnoreLaterDeletes {
+		if r.IgnoreLaterDeletes && p.LaterDeletes > 0 {
 			fmt.Fprintf(stdout, "ignoring the deletes in long-term storage after the backup: %d\n", p.LaterDeletes)
 		}
 		if p.Backup != nil && len(p.Backup.RuleGroups) > 0 && !r.SkipRuleGroups {
@@ -51,10 +52,10 @@ func restoreCommand(stdout, stderr io.Writer) job {
 				return fmt.Errorf("--until: %q is not a time such as 2026-12-24T18:00:00Z", *until)
 			}
 		}
-		if r.From, err = openSource(*from); err != nil {
+		if r.From, err = openRoot(ctx, openSource, *from); err != nil {
 			return err
 		}
-		if r.LongTerm, err = openLongTerm(); err != nil {
+		if r.LongTerm, err = openLongTerm(ctx); err != nil {
 			return err
 		}
 		if r.TempDir, err = tempDir(); err != nil {
@@ -67,7 +68,7 @@ func restoreCommand(stdout, stderr io.Writer) job {
 		if err == nil && !r.OnlyRuleGroups {
 			printRestoreResult(stdout, plan, result, r.Until)
 		} else {
-			printLaterDeletes(stdout, result)
+			printDeletedAndUncounted(stdout, result)
 		}
 		return err
 	}}
@@ -75,19 +76,19 @@ func restoreCommand(stdout, stderr io.Writer) job {
 
 func printRestorePlan(w io.Writer, p backup.Plan) {
 	if p.Backup != nil {
-		fmt.Fprintf(w, "restoring %s: %d blocks\n", p.Backup, p.BackupBlocks)
+		fmt.Fprintf(w, "restoring %s: %s\n", p.Backup, countBlocks(p.BackupBlocks))
 	}
 	if p.BucketBlocks > 0 {
-		fmt.Fprintf(w, "restoring long-term storage of %s: %d blocks\n", p.Labels, p.BucketBlocks)
+		fmt.Fprintf(w, "restoring long-term storage of %s: %s\n", p.Labels, countBlocks(p.BucketBlocks))
 	}
 	if p.Deletes > 0 {
 		fmt.Fprintf(w, "applying the recorded deletes to long-term storage: %d\n", p.Deletes)
 	}
 	if p.Served > 0 {
-		fmt.Fprintf(w, "blocks skipped: %d; the target cluster already serves them from its bucket\n", p.Served)
+		fmt.Fprintf(w, "blocks skipped: %d; the target cluster already serves them from its bucket, and has verified them\n", p.Served)
 	}
 	if p.Expired > 0 {
-		fmt.Fprintf(w, "warning: skipping %d blocks that are older than the retention of the target cluster; to get them, %s\n", p.Expired, p.Remedy())
+		fmt.Fprintf(w, "warning: skipping %s older than the retention of the target cluster; to get the samples, %s\n", countBlocks(p.Expired), p.Remedy())
 	}
 }
 
@@ -96,7 +97,7 @@ func printRestoreResult(w io.Writer, p backup.Plan, r backup.Result, until time.
 	if r.Identical > 0 {
 		fmt.Fprintf(w, "blocks compared and not imported: %d; the target cluster already serves every sample of them that it retains\n", r.Identical)
 	}
-	if r.SizeLimit && !p.Bucket {
+	if r.SizeLimit && !p.Bucket && r.OverSize == 0 {
 		fmt.Fprintln(w, "note: the target cluster will drop the oldest samples if they exceed --storage.tsdb.retention.size")
 	}
 	if b := p.Backup; b != nil {
@@ -106,28 +107,41 @@ func printRestoreResult(w io.Writer, p backup.Plan, r backup.Result, until time.
 		}
 	}
 	var except strings.Builder
-	printExclusions(&except, p, r, until)
+	printExclusions(&except, r, until)
 	for _, g := range r.Gaps {
 		fmt.Fprintf(&except, "possibly missing: %s\n", g)
 	}
 	for _, err := range r.Unreadable {
 		fmt.Fprintf(&except, "unreadable: %s\n", err)
 	}
+	for _, g := range r.Holes {
+		fmt.Fprintf(w, "warning: found no %s\n", g)
+	}
+	served := "every sample of the source"
+	if p.Backup == nil {
+		fmt.Fprintln(w, "note: without a backup, there is no list of the blocks that the bucket should have")
+		served = "the samples of the blocks that were found"
+	}
 	switch gaps := len(r.Gaps) + len(r.Unreadable); {
 	case gaps > 0:
-		fmt.Fprintf(w, "%sRestore finished with %d accepted gaps.\n", &except, gaps)
-	case except.Len() > 0:
-		fmt.Fprintf(w, "%sRestore complete: the cluster serves every sample of the source, with the exceptions above.\n", &except)
+		fmt.Fprintf(w, "%sRestore finished with %s.\n", &except, plural.Count(gaps, "accepted gap"))
+	case r.OverSize > 0:
+		fmt.Fprintf(w, "%sRestore finished, but the samples do not fit; to keep all, raise --storage.tsdb.retention.size and restore again.\n", &except)
+	case except.Len() > 0 || p.Deletes > 0:
+		fmt.Fprintf(w, "%sRestore complete: the cluster serves %s, with the exceptions above.\n", &except, served)
 	default:
-		fmt.Fprintln(w, "Restore complete: the cluster serves every sample of the source.")
+		fmt.Fprintf(w, "Restore complete: the cluster serves %s.\n", served)
 	}
 }
 
-// printExclusions counts the samples and blocks that a restore has left out on purpose.
-func printExclusions(w io.Writer, p backup.Plan, r backup.Result, until time.Time) {
+// printExclusions counts the samples that a restore has left out on purpose.
+func printExclusions(w io.Writer, r backup.Result, until time.Time) {
 	if !r.ExpiredBefore.IsZero() {
-		fmt.Fprintf(w, "excluded by the retention: samples before %s (%d whole blocks, and %d samples of other blocks)\n",
-			formatTime(r.ExpiredBefore.UnixMilli()), p.Expired, r.Expired)
+		fmt.Fprintf(w, "excluded by the retention: %s before %s\n", plural.Count(r.Expired, "sample"), formatTime(r.ExpiredBefore.UnixMilli()))
+	}
+	if r.OverSize > 0 {
+		fmt.Fprintf(w, "excluded by the size limit: the cluster is expected to drop about %s before %s\n",
+			plural.Count(r.OverSize, "sample"), formatTime(r.OverSizeBefore.UnixMilli()))
 	}
 	// During an undo window, the retention time also appears as a default rule.
 	if r.ExpiredBefore.IsZero() || len(r.Policy) > 0 && !r.Policy[0].IsDefault() {
@@ -137,21 +151,17 @@ func printExclusions(w io.Writer, p backup.Plan, r backup.Result, until time.Tim
 		fmt.Fprintf(w, "  in total: %d samples of the downloaded blocks\n", r.ExpiredByPolicy)
 	}
 	if !until.IsZero() {
-		fmt.Fprintf(w, "excluded by --until: samples after %s (in %d blocks)\n", formatTime(until.UnixMilli()), r.AfterUntil)
+		fmt.Fprintf(w, "excluded by --until: %s after %s\n", plural.Count(r.AfterUntil, "sample"), formatTime(until.UnixMilli()))
 	}
-	if p.Deletes > 0 {
-		fmt.Fprintf(w, "excluded by %d recorded deletes: the matching samples in long-term storage\n", p.Deletes)
-	}
-	printLaterDeletes(w, r)
+	printDeletedAndUncounted(w, r)
 }
 
-func printLaterDeletes(w io.Writer, r backup.Result) {
+func printDeletedAndUncounted(w io.Writer, r backup.Result) {
 	if r.Deleted > 0 {
 		fmt.Fprintf(w, "excluded by deletes after the backup: %d samples; to get them back, restore again with --ignore-later-deletes\n", r.Deleted)
 	}
-	if r.MoreDeleted {
-		fmt.Fprintln(w, "excluded by deletes after the backup: an unknown number of samples in blocks that are gone or unreadable; "+
-			"--ignore-later-deletes lists those blocks")
+	for _, g := range r.Uncounted {
+		fmt.Fprintf(w, "excluded, but not counted: %s\n", g)
 	}
 }
 

@@ -5,6 +5,8 @@ package main
 
 import (
 	"io"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -25,16 +27,29 @@ func TestSkippedBlocksNameBothRemedies(t *testing.T) {
 
 func TestRestoreSummaryNamesExceptions(t *testing.T) {
 	for want, r := range map[string]backup.Result{
-		"every sample of the source.":          {},
-		"retention: samples before 1970-01-02": {ExpiredBefore: time.Unix(86400, 0)},
-		"series: samples before 1970-01-02":    {Policy: expiry.Policy{{Cutoff: 86400_000}}},
-		"possibly missing: 1 blocks":           {Gaps: []backup.Gap{{Blocks: make([]ulid.ULID, 1)}}},
-		"finished with 1 accepted gaps":        {Unreadable: []error{io.ErrUnexpectedEOF}},
-		"after the backup: 7 samples":          {Deleted: 7},
-		"--ignore-later-deletes":               {MoreDeleted: true},
+		"every sample of the source.":            {},
+		"retention: 5 samples before 1970-01-02": {Expired: 5, ExpiredBefore: time.Unix(86400, 0)},
+		"series: samples before 1970-01-02":      {Policy: expiry.Policy{{Cutoff: 86400_000}}},
+		"possibly missing: 1 block with":         {Gaps: []backup.Gap{{Blocks: make([]ulid.ULID, 1)}}},
+		"finished with 1 accepted gap.":          {Unreadable: []error{io.ErrUnexpectedEOF}},
+		"after the backup: 7 samples":            {Deleted: 7},
+		"not counted: samples from 1970":         {Uncounted: []backup.Gap{{}}},
+		"found no samples from 1970":             {Holes: []backup.Gap{{}}},
+		"the samples do not fit":                 {OverSize: 3},
 	} {
 		var out strings.Builder
-		printRestoreResult(&out, backup.Plan{}, r, time.Time{})
+		printRestoreResult(&out, backup.Plan{Backup: &backup.Backup{}}, r, time.Time{})
 		require.Contains(t, out.String(), want)
 	}
+}
+
+func TestLocationOneLevelTooDeep(t *testing.T) {
+	parent := t.TempDir()
+	folder := filepath.Join(parent, "backup")
+	require.NoError(t, os.Mkdir(folder, 0o700))
+	require.NoError(t, os.WriteFile(filepath.Join(folder, "20261224T020000Z-5c1e90ab.json"), []byte("{}"), 0o600))
+	_, err := openRoot(t.Context(), openSource, folder+"/")
+	require.ErrorContains(t, err, "pass its parent, "+parent)
+	_, err = openRoot(t.Context(), openSource, parent)
+	require.NoError(t, err)
 }

@@ -47,6 +47,13 @@ func (r *restorer) choose(ctx context.Context) (b *Backup, longTerm []blockRange
 	if err := r.refresh(ctx); err != nil {
 		return nil, nil, err
 	}
+	tooDeep, err := IsFolder(ctx, r.repo.root)
+	if err != nil {
+		return nil, nil, err
+	}
+	if tooDeep {
+		return nil, nil, errors.New("--from is the backup/ folder of a backup location; pass its parent")
+	}
 	contents, err := r.readContents(ctx, r.from)
 	if err != nil {
 		return nil, nil, err

@@ -86,7 +86,11 @@ func (r *restorer) recordDeleted(ctx context.Context) {
 	// A failure must not stop the restore, because a delete also writes off an unreadable block.
 	if err := r.countDeleted(ctx); err != nil {
 		r.Logger.Warn("Cannot count all samples that were deleted after the backup", "err", err)
-		r.result.MoreDeleted = true
+		for _, x := range r.source.Catalog.Blocks {
+			if len(r.later.Hiding(x)) > 0 {
+				r.addUncounted(x, causeCountFailed)
+			}
+		}
 	}
 }
 

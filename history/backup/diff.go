@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/expiry"
 )
 
 // diffWindow is the time range, in milliseconds, that the target exports at once for a comparison.
@@ -43,7 +44,9 @@ func (r *restorer) diff(ctx context.Context, b stagedBlock, d *difference) error
 			return err
 		}
 		err = withQuerier(b.dir, p.Start, p.End-1, func(want storage.Querier) error {
-			compare := func(have storage.Querier) error { return r.diffSeries(ctx, want, have, d) }
+			compare := func(have storage.Querier) error {
+				return d.addAll(ctx, want, have, r.cutoff(), r.target.RetentionPolicy)
+			}
 			if !found {
 				return compare(storage.NoopQuerier())
 			}
@@ -56,9 +59,10 @@ func (r *restorer) diff(ctx context.Context, b stagedBlock, d *difference) error
 	return nil
 }
 
-func (r *restorer) diffSeries(ctx context.Context, source, target storage.Querier, d *difference) error {
+// addAll compares the samples that neither the cutoff nor the policy expires.
+func (d *difference) addAll(ctx context.Context, source, target storage.Querier, cutoff int64, policy expiry.Policy) error {
 	want, have := source.Select(ctx, true, nil, everySeries), target.Select(ctx, true, nil, everySeries)
-	more, cutoff := have.Next(), r.cutoff()
+	more := have.Next()
 	for want.Next() && ctx.Err() == nil {
 		ls, samples := want.At().Labels(), chunkenc.NewNopIterator()
 		for more && labels.Compare(have.At().Labels(), ls) < 0 {
@@ -67,7 +71,7 @@ func (r *restorer) diffSeries(ctx context.Context, source, target storage.Querie
 		if more && labels.Equal(have.At().Labels(), ls) {
 			samples = have.At().Iterator(nil)
 		}
-		if err := d.add(want.At(), samples, max(cutoff, r.target.RetentionPolicy.Cutoff(ls))); err != nil {
+		if err := d.add(want.At(), samples, max(cutoff, policy.Cutoff(ls))); err != nil {
 			return err
 		}
 	}

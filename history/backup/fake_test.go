@@ -58,7 +58,8 @@ type fakeCluster struct {
 
 	retention, majorityRetention string
 	flags                        map[string]string
-	inventory                    ship.Inventory
+	verified                     ship.VerifyResult
+	report                       imports.Report
 
 	beforeExport func(partition int)
 	editDigest   func(*report.Report)
@@ -132,8 +133,8 @@ func (c *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if c.flags != nil {
 			data = c.flags
 		}
-	case "blocks":
-		data = c.inventory
+	case "verify":
+		data = c.verified
 	case "runtimeinfo":
 		data = map[string]string{"storageRetention": c.retention}
 	case "cluster":
@@ -142,7 +143,7 @@ func (c *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	case "import":
 		c.unpack(r.Body)
-		data = imports.Report{}
+		data = c.report
 	case "digest":
 		data = c.digest(r)
 	}

@@ -8,7 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
+	"strings"
 
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/tsdb"
@@ -16,6 +16,8 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/internal/util/plural"
+	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
 // Gap is a time range that may lack samples which nobody chose to leave out. Times are in
@@ -29,13 +31,23 @@ type Gap struct {
 
 // The causes of gaps in long-term storage.
 const (
-	causeElsewhere = "long-term storage was not found; pass its bucket file with --long-term-storage"
+	causeElsewhere = "long-term storage was not found in %s; pass its bucket file with --long-term-storage"
 	causeGone      = "missing from long-term storage: lost, expired or deleted since the backup"
 	causeDeleted   = "rewritten for a delete after the backup, and the originals are gone"
 	causeExpired   = "rewritten under a retention policy after the backup, and the originals are gone"
 	causeRewritten = "rewritten after the backup without a record of the removed samples, and the originals are gone"
 	causeNoRecord  = "replaced after the backup, and the owner record with the deletes is gone; --ignore-later-deletes reads the originals"
 	causeNoCatalog = "possibly rewritten for a later delete, and the backup does not list the originals"
+)
+
+// The causes in Result.Uncounted, besides causeDeleted and causeNoRecord, and in Result.Holes.
+const (
+	causeAged        = "older than the retention, and not found in long-term storage"
+	causePolicy      = "expired under the retention policy, and not found in long-term storage"
+	causeLater       = "later than --until, and not found in long-term storage"
+	causeAllDeleted  = "deleted entirely after the backup, and not found in long-term storage"
+	causeCountFailed = "subject to a delete after the backup, and not all readable"
+	causeHole        = "either the source had none, or their blocks are lost"
 )
 
 // maxNamedBlocks limits the length of the description of a gap.
@@ -48,22 +60,47 @@ func (g Gap) String() string {
 	case n > maxNamedBlocks:
 		text = fmt.Sprintf("%d blocks with %s, the first of them %v", n, text, g.Blocks[:maxNamedBlocks])
 	case n > 0:
-		text = fmt.Sprintf("%d blocks with %s %v", n, text, g.Blocks)
+		text = fmt.Sprintf("%s with %s %v", plural.Count(n, "block"), text, g.Blocks)
 	}
 	return text + ": " + g.Cause
 }
 
-// addGap records a block as a gap, or extends the previous gap if that is adjacent.
+// addGap records a block as a gap.
 func (r *restorer) addGap(x catalog.Block, cause string) {
 	r.result.Unchecked = append(r.result.Unchecked, Block{x.ULID, x.MinTime, x.MaxTime, x.Bytes()})
-	if n := len(r.result.Gaps); n > 0 {
-		last := &r.result.Gaps[n-1]
+	r.result.Gaps = appendGap(r.result.Gaps, x, cause)
+}
+
+func (r *restorer) addUncounted(x catalog.Block, cause string) {
+	r.result.Uncounted = appendGap(r.result.Uncounted, x, cause)
+}
+
+// appendGap adds a block to gaps. It extends the last gap if that is adjacent.
+func appendGap(gaps []Gap, x catalog.Block, cause string) []Gap {
+	if n := len(gaps); n > 0 {
+		last := &gaps[n-1]
 		if last.Cause == cause && last.MinTime <= x.MinTime && x.MinTime <= last.MaxTime {
 			last.MaxTime, last.Blocks = max(last.MaxTime, x.MaxTime), append(last.Blocks, x.ULID)
-			return
+			return gaps
 		}
 	}
-	r.result.Gaps = append(r.result.Gaps, Gap{x.MinTime, x.MaxTime, []ulid.ULID{x.ULID}, cause})
+	return append(gaps, Gap{x.MinTime, x.MaxTime, []ulid.ULID{x.ULID}, cause})
+}
+
+// findHoles records the wanted time ranges between the sorted parts of a source without a backup.
+func (r *restorer) findHoles(parts []blockRange) {
+	if r.plan.Backup != nil || len(parts) == 0 {
+		return
+	}
+	const minHole = plan.Partition / 2 // The blocks of Prometheus begin at their first sample.
+	end := parts[0].mint
+	for _, p := range parts {
+		wanted := p.mint > r.cutoff() && end <= r.until()
+		if wanted && p.mint-end >= minHole {
+			r.result.Holes = append(r.result.Holes, Gap{MinTime: end, MaxTime: p.mint, Cause: causeHole})
+		}
+		end = max(end, p.maxt+1)
+	}
 }
 
 // gapsError returns an error for the gaps and the unreadable blocks, unless they are accepted.
@@ -76,8 +113,8 @@ func (r *restorer) gapsError() error {
 		errs = append(errs, fmt.Errorf("possibly missing: %s", g))
 	}
 	if len(r.skipped) > 0 {
-		errs = append(errs, fmt.Errorf("%d blocks could not be read; repair them or choose another backup with --backup:\n%w",
-			len(r.skipped), errors.Join(r.skipped...)))
+		errs = append(errs, fmt.Errorf("%s could not be read; repair the objects or choose another backup with --backup:\n%w",
+			plural.Count(len(r.skipped), "block"), errors.Join(r.skipped...)))
 	}
 	return errors.Join(errs...)
 }
@@ -86,26 +123,23 @@ func (r *restorer) gapsError() error {
 // samples are neither available nor excluded on purpose. It returns the blocks that hold the
 // available samples.
 func (r *restorer) findGaps(ctx context.Context) (holders []catalog.Block) {
-	intact := sync.OnceValue(func() map[ulid.ULID]bool { return r.intactInTarget(ctx) })
 	for _, x := range r.references {
-		everySample := expiry.Policy{{Cutoff: x.MaxTime}}
-		switch {
-		case hasBlock(r.source.Catalog.Blocks, x.ULID):
+		if hasBlock(r.source.Catalog.Blocks, x.ULID) {
 			holders = append(holders, x)
-		case x.MinTime > r.until():
-			r.result.AfterUntil++
-		case x.MaxTime <= r.cutoff():
-			r.plan.Expired++
-		case r.excludes(everySample, x):
-		case r.deletes(asForeign(x)).CoversBlock(x):
-			r.result.MoreDeleted = true
-		case r.queriesBlock(x) && intact()[x.ULID]:
-			r.plan.Served++
+			continue
+		}
+		successor, cause := r.successorOf(x)
+		switch unwanted := r.whyUnwanted(x); {
+		case unwanted != "":
+			if cause != "" || unwanted == causeAllDeleted { // Otherwise the successor is counted.
+				r.addUncounted(x, unwanted)
+			}
+		case r.leaveToTarget(ctx, x):
+		case cause != "":
+			r.addGap(x, cause)
 		default:
-			successor, cause := r.successorOf(x)
-			if cause != "" {
-				r.addGap(x, cause)
-			} else if !hasBlock(holders, successor.ULID) {
+			r.recordRewrite(x, successor)
+			if !hasBlock(holders, successor.ULID) {
 				holders = append(holders, successor)
 			}
 		}
@@ -114,6 +148,33 @@ func (r *restorer) findGaps(ctx context.Context) (holders []catalog.Block) {
 		r.findUnlistedGaps()
 	}
 	return holders
+}
+
+// whyUnwanted returns why all samples of the missing block x are excluded on purpose, or "".
+func (r *restorer) whyUnwanted(x catalog.Block) string {
+	everySample := expiry.Policy{{Cutoff: x.MaxTime}}
+	switch {
+	case x.MinTime > r.until():
+		return causeLater
+	case x.MaxTime <= r.cutoff():
+		return causeAged
+	case r.excludes(everySample, x):
+		return causePolicy
+	case r.deletes(asForeign(x)).CoversBlock(x):
+		return causeAllDeleted
+	}
+	return ""
+}
+
+// recordRewrite records x as uncounted if the successor that stands in for it reflects a later delete.
+func (r *restorer) recordRewrite(x, successor catalog.Block) {
+	switch o := r.metas[successor.ULID].Origin(); {
+	case o == nil || o.Removals.NewestDelete <= r.plan.Backup.Index:
+	case r.metas[x.ULID] != nil && !r.source.HasRecord:
+		r.addUncounted(x, causeNoRecord)
+	default:
+		r.addUncounted(x, causeDeleted)
+	}
 }
 
 // findUnlistedGaps records the blocks that may reflect a later delete, for a backup of a release
@@ -133,7 +194,7 @@ func (r *restorer) successorOf(x catalog.Block) (_ catalog.Block, cause string) 
 	case r.contents.Unreadable[x.ULID] != nil:
 		cause = r.contents.Unreadable[x.ULID].Error()
 	case !r.source.HasRecord && r.lacks(r.source.Listed) == len(r.source.Listed):
-		cause = causeElsewhere
+		cause = fmt.Sprintf(causeElsewhere, strings.Join(r.tried, " or "))
 	default:
 		cause = causeGone
 	}
@@ -167,11 +228,8 @@ func (r *restorer) whyIncomplete(o *bucket.Origin, x catalog.Block) string {
 			return causeExpired
 		}
 	}
-	if o.Removals.NewestDelete > b.Index {
-		if r.IgnoreLaterDeletes {
-			return causeDeleted
-		}
-		r.result.MoreDeleted = true
+	if o.Removals.NewestDelete > b.Index && r.IgnoreLaterDeletes {
+		return causeDeleted
 	}
 	return ""
 }

@@ -18,7 +18,6 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/internal/expiry"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
@@ -48,9 +47,9 @@ func causes(gaps []Gap) string {
 }
 
 func verifiedGaps(t *testing.T, in objstore.Bucket, b *Backup, longTerm objstore.Bucket) string {
-	_, gaps, err := NewRepository(in, "", quiet).VerifyReferences(t.Context(), b, longTerm)
+	references, err := NewRepository(in, "", quiet).VerifyReferences(t.Context(), b, longTerm)
 	require.NoError(t, err)
-	return causes(gaps)
+	return causes(references.Gaps)
 }
 
 func TestLaterDeletes(t *testing.T) {
@@ -136,7 +135,7 @@ func TestOriginalIsGone(t *testing.T) {
 			for _, accept := range []bool{false, true} {
 				err := target.restore(s.bucket, Restore{AcceptGaps: accept, Finished: func(r Result) {
 					require.Equal(t, c.restore, causes(r.Gaps))
-					require.Equal(t, c.verify == causeDeleted, r.MoreDeleted)
+					require.Equal(t, c.verify == causeDeleted, causes(r.Uncounted) == causeDeleted)
 				}})
 				require.Equal(t, accept || c.restore == "", err == nil, "%v", err)
 			}
@@ -155,14 +154,15 @@ func TestLongTermStorageElsewhere(t *testing.T) {
 	s.LongTerm.ConfigFile = file
 	made, elsewhere := s.backUp(backups), source{s.fakeCluster, backups}
 
-	require.Equal(t, causeElsewhere, verifiedGaps(t, backups, made, nil))
+	require.Equal(t, fmt.Sprintf(causeElsewhere, "--from or "+file), verifiedGaps(t, backups, made, nil))
 	require.Empty(t, verifiedGaps(t, backups, made, s.bucket))
 	elsewhere.requireRestored(samples{"m": {1}}, Restore{LongTerm: s.bucket})
 
 	target := bucketTarget(t, "1d", x)
-	target.inventory.Blocks = []ship.BlockInfo{{ULID: x.ULID, State: "missing"}}
-	require.ErrorContains(t, target.restore(backups, Restore{}), "--long-term-storage")
-	target.inventory.Blocks[0].State = "ok"
+	target.verified.Fault = "index is missing"
+	require.ErrorContains(t, target.restore(backups, Restore{}), "index is missing")
+	require.ErrorContains(t, target.restore(backups, Restore{LongTerm: s.bucket}), "in the bucket of the target cluster")
+	target.verified.Fault = ""
 	require.NoError(t, target.restore(backups, Restore{}))
 
 	require.NoError(t, os.WriteFile(file, config, 0o600))
@@ -172,7 +172,7 @@ func TestLongTermStorageElsewhere(t *testing.T) {
 	edit(t, s.bucket, x.ULID.String()+"/chunks/000001", flipBit)
 	require.Contains(t, verifiedGaps(t, backups, made, nil), "checksum")
 	require.NoError(t, s.bucket.Delete(t.Context(), x.ULID.String()+"/index"))
-	require.ErrorContains(t, target.restore(backups, Restore{}), "1 blocks could not be read")
+	require.ErrorContains(t, bucketTarget(t, "1d").restore(backups, Restore{}), "1 block could not be read")
 }
 
 func TestDefaultRetentionIsNoDecision(t *testing.T) {
@@ -195,4 +195,38 @@ func TestDefaultRetentionIsNoDecision(t *testing.T) {
 		}
 		require.Equal(t, "recent", target.restored())
 	}
+}
+
+func TestVerifyExcusesOnlyExpiry(t *testing.T) {
+	for retention, gap := range map[time.Duration]string{0: causeGone, time.Hour: ""} {
+		s := newSource(t)
+		x := s.upload(0, samples{"m": {1}}, s.mirror(50))
+		s.refer(x)
+		s.Retention = &client.Retention{Bucket: true, BucketRetention: retention}
+		made := s.backUp(s.bucket)
+		edit(t, s.bucket, x.ULID.String()+"/meta.json", strings.NewReplacer("7200000", "3600000").Replace)
+		require.Contains(t, verifiedGaps(t, s.bucket, made, nil), "shorter time range")
+
+		require.NoError(t, bucket.Delete(t.Context(), s.bucket, x.ULID, false))
+		got, err := NewRepository(s.bucket, "", quiet).VerifyReferences(t.Context(), made, nil)
+		require.NoError(t, err)
+		require.Equal(t, gap, causes(got.Gaps))
+		require.Len(t, got.Expired, 1-len(got.Gaps))
+	}
+}
+
+func TestHolesWithoutBackup(t *testing.T) {
+	s := newSource(t)
+	for _, partition := range []int64{0, 1, 3} {
+		s.upload(int(partition), samples{"m": {120 * partition}}, nil)
+	}
+	s.requireRestored(samples{"m": {0, 120, 360}}, Restore{Finished: func(r Result) {
+		require.Equal(t, []Gap{{MinTime: 240 * minute, MaxTime: 360 * minute, Cause: causeHole}}, r.Holes)
+	}})
+}
+
+func TestBackupFolderIsNoLongTermStorage(t *testing.T) {
+	s := newSource(t, samples{"m": {1}})
+	s.backUp(s.bucket)
+	require.ErrorContains(t, s.restore(objstore.NewPrefixedBucket(s.bucket, folder), Restore{}), "pass its parent")
 }

@@ -4,11 +4,13 @@
 package backup
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"math"
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/expiry"
 )
@@ -65,44 +67,36 @@ func (t *backupRun) addHolds(ctx context.Context) error {
 }
 
 // lossSince returns why the new backup lacks samples of an old one, or "" if they have only aged.
+// The cases come first because a comparison sees neither the bucket nor a change of the limits.
 func (t *backupRun) lossSince(ctx context.Context, old *Backup) (reason string, err error) {
-	const deleted = "samples were deleted"
 	b := t.backup
 	switch {
-	case retentionShortened(old, b):
+	case retentionShortened(old, b), sizeLowered(old, b):
 		return "the retention was shortened", nil
 	case old.SelfContained && !b.SelfContained && b.hadBucket():
 		return "--self-contained was left out", nil
 	case b.LongTerm != nil && slices.ContainsFunc(b.LongTerm.Deletes, func(m catalog.Mask) bool { return m.Index > old.Index }):
-		return deleted, nil
+		return "samples were deleted", nil
 	case b.Retention == nil:
 		return "", nil
 	}
-	for _, x := range old.Blocks {
-		_, copied := old.Copied[x.MinTime]
-		aged := x.MinTime < b.Retention.Cutoff || !b.RetentionPolicy.AgreesOn(old.RetentionPolicy, x.MinTime, x.MaxTime)
-		if copied || aged {
-			continue
-		}
-		if shrunk, err := t.shrunk(ctx, x); shrunk || err != nil {
-			return deleted, err
-		}
+	switch err := t.compareWith(ctx, old); {
+	case errors.Is(err, errLost):
+		return errLost.Error(), nil
+	case err != nil && ctx.Err() == nil:
+		t.logger.Warn("Cannot compare the backup with the previous one", "err", err)
+		return "samples may have been lost", nil
 	}
-	return "", nil
+	return "", ctx.Err()
 }
 
-// shrunk reports whether the new backup has fewer samples than the block x in its time range.
-func (t *backupRun) shrunk(ctx context.Context, x Block) (bool, error) {
-	i := t.backup.indexOf(x.MinTime, x.MaxTime)
-	if i < 0 || t.backup.Blocks[i].ULID == x.ULID {
-		return i < 0, nil
+// sizeLowered reports whether b has a lower size limit than old, and no bucket for the excess.
+func sizeLowered(old, b *Backup) bool {
+	oldIsKnown := old.Retention != nil && old.Retention.UndoWindow != nil
+	if !oldIsKnown || b.Retention == nil || b.Retention.Bucket {
+		return false
 	}
-	before, err := bucket.ReadMeta(ctx, t.objects, x.ULID)
-	if before == nil {
-		return false, err
-	}
-	after, err := bucket.ReadMeta(ctx, t.objects, t.backup.Blocks[i].ULID)
-	return after != nil && after.Stats.NumSamples < before.Stats.NumSamples, err
+	return cmp.Or(b.Retention.SizeBytes, math.MaxInt64) < cmp.Or(old.Retention.SizeBytes, math.MaxInt64)
 }
 
 // retentionShortened reports whether the settings of b may expire a sample earlier than those of old.

@@ -17,17 +17,29 @@ import (
 
 func TestPruneKeepsTheLastCompleteBackup(t *testing.T) {
 	rule := expiry.Rule{Matchers: deleted("m", 0).Selectors[0], Retention: time.Hour, Cutoff: 5}
+	moved := func(retention time.Duration, listed ...catalog.Block) func(*fakeCluster) {
+		return func(c *fakeCluster) {
+			c.partitions, c.LongTerm = nil, &client.LongTerm{Blocks: catalog.Encode(listed)}
+			c.Retention.Cutoff, c.Retention.Bucket, c.Retention.BucketRetention = 120*minute, true, retention
+		}
+	}
 	for name, c := range map[string]struct {
 		change func(*fakeCluster)
 		held   bool
 	}{
-		"aging":                   {func(c *fakeCluster) { c.set(0, "m"); c.partitions[0].samples, c.Retention.Cutoff = 5, 5 }, false},
+		"aging":                   {func(c *fakeCluster) { c.set(0, "m"); c.partitions[0].samples, c.Retention.Cutoff = 5, 10 }, false},
 		"new samples":             {func(c *fakeCluster) { c.set(0, "m"); c.partitions[0].samples++ }, false},
 		"longer time":             {func(c *fakeCluster) { c.Retention.Longest *= 2 }, false},
 		"shorter time":            {func(c *fakeCluster) { c.Retention.Longest /= 2 }, true},
 		"shorter time and window": {func(c *fakeCluster) { c.Retention.Longest /= 2; *c.Retention.UndoWindow = 0 }, true},
 		"policy":                  {func(c *fakeCluster) { c.RetentionPolicy = expiry.Policy{rule} }, true},
 		"policy on an old node":   {func(c *fakeCluster) { c.RetentionPolicy, c.Retention = expiry.Policy{rule}, nil }, true},
+		"lower size":              {func(c *fakeCluster) { c.Retention.SizeBytes, c.Retention.Cutoff = 500, 10 }, true},
+		"higher size":             {func(c *fakeCluster) { c.Retention.SizeBytes *= 2 }, false},
+		"delete and growth":       {func(c *fakeCluster) { c.set(0, "other"); c.partitions[0].samples++ }, true},
+		"moved to the bucket":     {moved(0, catalog.Block{MaxTime: 120 * minute}), false},
+		"expired in the bucket":   {moved(time.Hour), false},
+		"lost in the bucket":      {moved(0), true},
 		"local delete":            {func(c *fakeCluster) { c.set(0, "m"); c.partitions[0].samples-- }, true},
 		"delete in the bucket":    {func(c *fakeCluster) { c.LongTerm = &client.LongTerm{Deletes: []catalog.Mask{deleted("x", c.Index)}} }, true},
 	} {
@@ -39,7 +51,7 @@ func TestPruneKeepsTheLastCompleteBackup(t *testing.T) {
 				require.NoError(t, err)
 				require.ElementsMatch(t, want, names)
 			}
-			cluster.Retention = &client.Retention{Longest: 48 * time.Hour, UndoWindow: new(expiry.DefaultUndoWindow)}
+			cluster.Retention = &client.Retention{SizeBytes: 1000, Longest: 48 * time.Hour, UndoWindow: new(expiry.DefaultUndoWindow)}
 			cluster.backUp(b)
 			complete := cluster.backUp(b)
 			cluster.Index++

@@ -15,6 +15,8 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/thanos-io/objstore"
+
+	"github.com/deucaliondb/deucalion/internal/util/plural"
 )
 
 var errNoBackup = errors.New("no backup found")
@@ -52,6 +54,19 @@ func (r *Repository) List(ctx context.Context) (*Listing, error) {
 		return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(a.Index, b.Index))
 	})
 	return l, nil
+}
+
+// IsFolder reports whether a location is the backup/ folder of a repository, in which the blocks of
+// the backups would pass for long-term storage.
+func IsFolder(ctx context.Context, location objstore.Bucket) (bool, error) {
+	isManifest := func(name string) bool { return !timeOf(name).IsZero() }
+	// Earlier releases could create a repository inside another one.
+	names, err := listNames(ctx, objstore.NewPrefixedBucket(location, folder), manifestSuffix)
+	if err != nil || slices.ContainsFunc(names, isManifest) {
+		return false, err
+	}
+	names, err = listNames(ctx, location, manifestSuffix)
+	return slices.ContainsFunc(names, isManifest), err
 }
 
 // notFound reports whether err or an error that it wraps means that an object does not exist.
@@ -186,7 +201,7 @@ func describe(newest []*Backup) string {
 	var text strings.Builder
 	text.WriteString("\nThe newest backup of each cluster:")
 	for _, b := range newest {
-		fmt.Fprintf(&text, "\n  %s: %d blocks, %.1f MiB", b, len(b.Blocks), float64(b.Bytes())/(1<<20))
+		fmt.Fprintf(&text, "\n  %s: %s, %.1f MiB", b, plural.Count(len(b.Blocks), "block"), float64(b.Bytes())/(1<<20))
 	}
 	return text.String()
 }

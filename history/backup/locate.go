@@ -74,6 +74,9 @@ func (r *restorer) locate(ctx context.Context) {
 		files = append(files, t.ConfigFile)
 	}
 	for _, file := range slices.Compact(files) {
+		if file != "" {
+			r.tried = append(r.tried, file)
+		}
 		lacking := r.lacks(r.references)
 		if info, err := os.Stat(file); lacking == 0 || err != nil || !info.Mode().IsRegular() {
 			continue

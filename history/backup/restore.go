@@ -12,9 +12,11 @@ import (
 	"net/url"
 	"os"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/thanos-io/objstore"
@@ -26,6 +28,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
 // batchBytes is roughly how much is staged on the local disk and imported at once.
@@ -100,15 +103,21 @@ type Result struct {
 	Policy expiry.Policy
 	// SizeLimit reports that the target's nodes drop their oldest samples when they exceed a size.
 	SizeLimit bool
-	// Expired and ExpiredByPolicy count the samples of the downloaded blocks that the target's
-	// retention and its policy exclude.
+	// OverSize estimates how many restored samples that limit drops. They are before OverSizeBefore.
+	OverSize       int64
+	OverSizeBefore time.Time
+	// Expired counts the samples that the target's retention excludes, and ExpiredByPolicy the other
+	// samples of the downloaded blocks that its policy excludes.
 	Expired, ExpiredByPolicy int64
-	// AfterUntil counts the blocks that Restore.Until excludes entirely or in part.
-	AfterUntil int
-	// Deleted counts the samples that the deletes after the backup leave out. MoreDeleted reports
-	// that there may be others, in blocks that can no longer be read.
-	Deleted     int64
-	MoreDeleted bool
+	// AfterUntil counts the samples that Restore.Until excludes.
+	AfterUntil int64
+	// Deleted counts the samples that the deletes after the backup leave out.
+	Deleted int64
+	// Uncounted are the blocks with samples that are excluded on purpose, but cannot be counted.
+	Uncounted []Gap
+	// Holes are the time ranges between the blocks of a source without a backup. They do not fail the
+	// restore, because downtime of the source leaves them too.
+	Holes []Gap
 	// Gaps are the time ranges that may be incomplete.
 	Gaps []Gap
 	// Unchecked are the blocks of Gaps. Their successors, if any, are restored.
@@ -137,14 +146,18 @@ type restorer struct {
 	kept           int64           // See keptFrom.
 	earlier, later catalog.Catalog // The deletes before and after the backup.
 	served         []catalog.Block // The blocks that the target queries in its own bucket.
+	tried          []string        // The places in which long-term storage was sought.
+	verifyErr      error           // Why the target cannot verify blocks.
+	imported       []importedBlock // See countOverSize.
 	// These failures are reported at the end, so that as much as possible is restored.
 	skipped, unconfirmed []error
 }
 
 func newRestorer(r *Restore, repo *Repository) *restorer {
-	x := &restorer{Restore: r, repo: repo, location: location{from: repo.root}}
+	x := &restorer{Restore: r, repo: repo, location: location{from: repo.root}, tried: []string{"--from"}}
 	if r.LongTerm != nil {
 		x.from = retryingBucket{r.LongTerm, r.Logger}
+		x.tried = []string{"--long-term-storage"}
 	}
 	return x
 }
@@ -203,9 +216,6 @@ func (r *restorer) restoreSamples(ctx context.Context, longTerm []blockRange) er
 	oldest := int64(math.MaxInt64)
 	for _, p := range all {
 		oldest = min(oldest, p.mint)
-		if p.maxt > r.until() {
-			r.result.AfterUntil++
-		}
 	}
 	for _, x := range r.references {
 		oldest = min(oldest, x.MinTime)
@@ -218,8 +228,9 @@ func (r *restorer) restoreSamples(ctx context.Context, longTerm []blockRange) er
 	}
 	defer r.recordExclusions(oldest)
 	r.findGaps(ctx)
+	r.findHoles(all)
 	parts = r.prepare(ctx, parts)
-	if r.plan.Expired > 0 && r.plan.Served == 0 && len(parts) == 0 {
+	if r.skipsExpired() && r.plan.Served == 0 && len(parts) == 0 {
 		return fmt.Errorf("all samples are older than the retention of the target cluster, which reaches back to %s; %s",
 			formatTime(r.cutoff()), r.plan.Remedy())
 	}
@@ -227,6 +238,7 @@ func (r *restorer) restoreSamples(ctx context.Context, longTerm []blockRange) er
 		r.Planned(r.plan)
 	}
 	r.recordDeleted(ctx)
+	r.countAfterUntil(ctx, all)
 	progress := r.Progress(bytesOf(parts))
 	for len(parts) > 0 {
 		// Overlapping ranges go into one batch, because they can only be compared together.
@@ -259,11 +271,10 @@ func (r *restorer) prepare(ctx context.Context, parts []blockRange) []blockRange
 	r.plan.LaterDeletes = countDeletes(r.later, slices.Concat(retained, r.references))
 	parts = slices.DeleteFunc(parts, func(p blockRange) bool {
 		switch {
-		// The target may not have noticed yet that the block has lost an object.
-		case p.longTerm && !r.belongsOnNodes(p) && r.queriesBlock(p.entry) && bucket.Check(ctx, r.from, r.metas[p.block.ULID]) == nil:
-			r.plan.Served++
+		case p.longTerm && !r.belongsOnNodes(p) && r.leaveToTarget(ctx, p.entry):
 		case p.maxt < cutoff:
 			r.plan.Expired++
+			r.result.Expired += r.countSkipped(ctx, p)
 		default:
 			// An operator writes off a lost block by deleting its time range, so such a block must
 			// not be read.
@@ -300,14 +311,14 @@ func (r *restorer) importBatch(ctx context.Context, parts []blockRange, progress
 	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
 	var staged []blockRange
 	for _, p := range parts {
-		found, err := r.stage(ctx, p, p.stagedDir(work))
+		samples, err := r.stage(ctx, p, p.stagedDir(work))
 		if err != nil {
 			err = fmt.Errorf("block %s (%s to %s): %w", p.block.ULID, formatTime(p.block.MinTime), formatTime(p.block.MaxTime), err)
 			if !errors.Is(err, bucket.ErrCorrupt) {
 				return err
 			}
 			r.skipped = append(r.skipped, err)
-		} else if found { // The server rejects empty blocks.
+		} else if samples > 0 { // The server rejects empty blocks.
 			staged = append(staged, p)
 		}
 	}
@@ -315,7 +326,8 @@ func (r *restorer) importBatch(ctx context.Context, parts []blockRange, progress
 	if err != nil {
 		return fmt.Errorf("merge overlapping blocks: %w", err)
 	}
-	if err := r.countExpired(ctx, merged); err != nil {
+	cutoff := r.cutoff()
+	if err := r.countExpired(ctx, merged, cutoff); err != nil {
 		return fmt.Errorf("count expired samples: %w", err)
 	}
 	// The upload also contains meta.json and tombstones, which the total does not include.
@@ -351,19 +363,23 @@ func (r *restorer) importBatch(ctx context.Context, parts []blockRange, progress
 		r.unconfirmed = append(r.unconfirmed, fmt.Errorf("check the imported samples from %s to %s: %w",
 			formatTime(merged[0].mint), formatTime(merged[len(merged)-1].maxt), err))
 	}
-	return nil
+	return r.countOverSize(ctx, merged, cutoff, report.ExpectedCutoff)
 }
 
 // stage downloads a block to dir, removes the samples that are deleted or outside the range p, and
-// reports whether any samples remain.
-func (r *restorer) stage(ctx context.Context, p blockRange, dir string) (found bool, err error) {
-	if p.longTerm {
-		err = bucket.Download(ctx, r.from, p.block.ULID, dir)
-	} else {
+// returns the number of samples that remain.
+func (r *restorer) stage(ctx context.Context, p blockRange, dir string) (samples uint64, err error) {
+	if !p.longTerm {
 		err = r.repo.download(ctx, p.block, dir)
+	} else if err = r.checkRange(p.entry); err == nil {
+		err = bucket.Download(ctx, r.from, p.block.ULID, dir)
 	}
-	if err != nil || !p.longTerm && p.whole() {
-		return err == nil, err
+	if err != nil {
+		return 0, err
+	}
+	if !p.longTerm && p.whole() {
+		m, err := blocks.ReadMeta(dir)
+		return max(m.Stats.NumSamples, 1), err // No checksum covers the count, and the block is not empty.
 	}
 	var d digest.Range
 	if err = r.trim(ctx, p, dir); err == nil {
@@ -372,9 +388,11 @@ func (r *restorer) stage(ctx context.Context, p blockRange, dir string) (found b
 	}
 	// A full local disk does not mean that the block is corrupt.
 	if err != nil && ctx.Err() == nil && !errors.Is(err, syscall.ENOSPC) {
-		err = fmt.Errorf("%w: %w", bucket.ErrCorrupt, err)
+		// TSDB's sample querier names every block by the zero ULID.
+		text := strings.ReplaceAll(err.Error(), " from block "+ulid.ULID{}.String(), "")
+		err = fmt.Errorf("%w: %s", bucket.ErrCorrupt, text)
 	}
-	return d.Samples > 0, err
+	return d.Samples, err
 }
 
 // trim adds tombstones to a staged block for the samples that are deleted or outside the range p.

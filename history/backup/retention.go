@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -126,13 +127,18 @@ func (r *restorer) recordExclusions(oldest int64) {
 		r.result.Policy = p
 	}
 	// A forgotten flag is no decision to drop history.
-	dropped := r.plan.Expired > 0 || r.result.Expired > 0
+	dropped := r.skipsExpired() || r.result.Expired > 0
 	if dropped && r.retentionUnset && r.sourceKeptLonger(oldest) {
 		r.result.Gaps = append(r.result.Gaps, Gap{
 			MinTime: oldest, MaxTime: r.cutoff(),
 			Cause: "the target cluster has the default retention of 15d, but the source kept samples for longer; set --storage.tsdb.retention.time",
 		})
 	}
+}
+
+// skipsExpired reports whether whole blocks, present or not, are outside the target's retention.
+func (r *restorer) skipsExpired() bool {
+	return r.plan.Expired > 0 || slices.ContainsFunc(r.result.Uncounted, func(g Gap) bool { return g.Cause == causeAged })
 }
 
 // sourceKeptLonger reports whether the source, whose first block starts at oldest, had a longer
@@ -156,8 +162,8 @@ func (r *restorer) targetPolicy() expiry.Policy {
 }
 
 // countExpired adds the samples of the blocks that the target does not retain to the result.
-func (r *restorer) countExpired(ctx context.Context, staged []stagedBlock) (err error) {
-	cutoff, policy := r.cutoff(), r.targetPolicy()
+func (r *restorer) countExpired(ctx context.Context, staged []stagedBlock, cutoff int64) (err error) {
+	policy := r.targetPolicy()
 	count := func(q storage.Querier) error {
 		set := q.Select(ctx, false, nil, everySeries)
 		for set.Next() {

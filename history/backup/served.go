@@ -5,13 +5,15 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"net/http"
+	"net/url"
 	"slices"
-	"strings"
-
-	"github.com/oklog/ulid/v2"
+	"time"
 
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -31,6 +33,9 @@ func (r *restorer) queriesBlock(x catalog.Block) bool {
 	if i < 0 || bucketRemoved || !r.served[i].Readable() || r.served[i].Replica != x.Replica {
 		return false
 	}
+	if r.served[i].MinTime > x.MinTime || r.served[i].MaxTime < x.MaxTime {
+		return false
+	}
 	target := catalog.Catalog{Masks: r.target.LongTerm.Deletes, InheritedMasks: r.target.LongTerm.Inherited}
 	applied := r.deletes(x)
 	for _, d := range append(target.Pending(r.served[i]), target.Inherited(r.served[i])...) {
@@ -43,19 +48,45 @@ func (r *restorer) queriesBlock(x catalog.Block) bool {
 	return true
 }
 
-// intactInTarget returns the blocks that the target cluster finds in its bucket at this moment. Its
-// catalog is no proof, because it learns of a loss only at the next listing.
-func (r *restorer) intactInTarget(ctx context.Context) map[ulid.ULID]bool {
-	inventory, err := get[ship.Inventory](ctx, r.node, "api/v1/admin/bucket/blocks", nil)
-	if err != nil {
-		r.Logger.Warn("Cannot list the bucket of the target cluster", "err", err)
-		return nil
+// leaveToTarget reports whether the block x needs no import, because the target cluster queries it
+// and has just read it. A corrupt copy is recorded as a failure. An import would not help, because
+// queries would still read that copy.
+func (r *restorer) leaveToTarget(ctx context.Context, x catalog.Block) bool {
+	if !r.queriesBlock(x) || r.verifyErr != nil {
+		return false
 	}
-	intact := map[ulid.ULID]bool{}
-	for _, b := range inventory.Blocks {
-		intact[b.ULID] = strings.HasPrefix(b.State, "ok")
+	v, err := r.verifyInTarget(ctx, x)
+	switch {
+	case err != nil:
+		r.Logger.Warn("The target cluster cannot verify a block in its bucket; reading the source instead", "block", x.ULID, "err", err)
+		// Status 400 means that the block is gone. Other failures would delay every further block.
+		var status *client.StatusError
+		if !errors.As(err, &status) || status.Code != http.StatusBadRequest {
+			r.verifyErr = err
+		}
+	case v.Fault != "":
+		r.skipped = append(r.skipped, fmt.Errorf("block %s (%s to %s) in the bucket of the target cluster: %s; "+
+			`replace its objects and run "deucalion bucket verify", or move it out and run "deucalion bucket forget"`,
+			x.ULID, formatTime(x.MinTime), formatTime(x.MaxTime), v.Fault))
+	default:
+		r.plan.Served++
+		r.Logger.Info("Verified a block in the bucket of the target cluster", "block", x.ULID, "verified", r.plan.Served, "in_bucket", len(r.served))
 	}
-	return intact
+	return err == nil
+}
+
+// verifyInTarget has the target cluster compare one of r.served with its checksums.
+func (r *restorer) verifyInTarget(ctx context.Context, x catalog.Block) (v *ship.VerifyResult, err error) {
+	const minTimeout, minBytesPerSecond = 5 * time.Minute, 1 << 20
+	i := slices.IndexFunc(r.served, func(b catalog.Block) bool { return b.ULID == x.ULID })
+	transfer := time.Duration(r.served[i].Bytes()/minBytesPerSecond) * time.Second
+	ctx, cancel := context.WithTimeout(ctx, minTimeout+transfer)
+	defer cancel()
+	err = r.node.Do(ctx, func() error {
+		v, err = client.PostForm[ship.VerifyResult](ctx, r.To, "api/v1/admin/bucket/verify", url.Values{"block": {x.ULID.String()}})
+		return err
+	})
+	return v, err
 }
 
 // withoutServed removes the blocks whose samples the target cluster already serves, because an

@@ -83,7 +83,7 @@ func TestRestoreReportsExclusions(t *testing.T) {
 		require.NoError(t, target.restore(s.bucket, Restore{Finished: func(r Result) { result = r }}))
 		require.Equal(t, "b", target.restored())
 		require.WithinDuration(t, cutoff, result.ExpiredBefore, time.Minute)
-		require.EqualValues(t, 1, result.Expired)
+		require.EqualValues(t, 2, result.Expired)
 	}
 }
 
@@ -134,4 +134,14 @@ func TestSameValue(t *testing.T) {
 	require.False(t, same(hist(1, 1), hist(1, 0, 1)))
 	require.False(t, same(float(1), float(2)))
 	require.False(t, same(float(1), hist(1, 1)))
+}
+
+func TestRestoreCountsLaterAndOversizeSamples(t *testing.T) {
+	s := newSource(t, samples{"m": {1, 2}}, samples{"m": {121, 140, 200}}, samples{"m": {241, 242, 243}})
+	s.backUp(s.bucket)
+	target := newCluster(t, "new", "eu")
+	target.retention, target.Retention, target.report.ExpectedCutoff = "1GiB", &client.Retention{}, 130*minute
+	require.NoError(t, target.restore(s.bucket, Restore{Until: time.UnixMilli(150 * minute), Finished: func(r Result) {
+		require.Equal(t, Result{AfterUntil: 4, SizeLimit: true, OverSize: 3, OverSizeBefore: time.UnixMilli(130 * minute)}, r)
+	}}))
 }

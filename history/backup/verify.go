@@ -44,54 +44,74 @@ func (r *Repository) Verify(ctx context.Context, b *Backup, progress func(total 
 	return nil
 }
 
+// References is the state of the blocks of long-term storage that a backup refers to.
+type References struct {
+	Intact int
+	// Expired are the blocks that are gone, as the retention recorded in the backup demands.
+	Expired []Gap
+	// Gaps are those of a restore with IgnoreLaterDeletes and that retention.
+	Gaps []Gap
+}
+
 // VerifyReferences reads the blocks of long-term storage that a backup refers to, or their
-// successors. It returns how many are intact, and the gaps that a restore with IgnoreLaterDeletes
-// and unlimited retention would have. longTerm has the meaning of Restore.LongTerm.
-func (r *Repository) VerifyReferences(ctx context.Context, b *Backup, longTerm objstore.Bucket) (intact int, _ []Gap, err error) {
+// successors. longTerm has the meaning of Restore.LongTerm.
+func (r *Repository) VerifyReferences(ctx context.Context, b *Backup, longTerm objstore.Bucket) (_ References, err error) {
 	// Read the manifest again, because List omits the catalog.
 	if b, err = readManifest(ctx, r.objects, b.Name()); err != nil {
-		return 0, nil, err
+		return References{}, err
 	}
 	if references, err := referencesOf(b); len(references) == 0 {
-		return 0, nil, err
+		return References{}, err
 	}
 	x := newRestorer(&Restore{LongTerm: longTerm, IgnoreLaterDeletes: true, TempDir: r.tempDir, Logger: r.logger}, r)
-	x.target, x.plan = &client.History{}, Plan{Backup: b, Labels: labels.FromMap(b.Labels)}
+	x.target, x.plan = &client.History{RetentionPolicy: b.RetentionPolicy}, Plan{Backup: b, Labels: labels.FromMap(b.Labels)}
+	if b.Retention != nil {
+		x.localRetention = b.Retention.BucketRetention
+	}
 	contents, err := x.readContents(ctx, x.from)
 	if err == nil {
 		err = x.readLongTerm(ctx, contents)
 	}
 	if err != nil {
-		return 0, nil, fmt.Errorf("read long-term storage: %w", err)
+		return References{}, fmt.Errorf("read long-term storage: %w", err)
 	}
 	holders := x.findGaps(ctx)
 	r.logger.Info("Reading the blocks of long-term storage that the backup refers to", "blocks", len(holders))
+	intact := 0
 	for _, holder := range holders {
 		switch err := x.verifyLongTerm(ctx, holder); {
 		case errors.Is(err, bucket.ErrCorrupt):
 			x.addGap(holder, err.Error())
 		case err != nil:
-			return 0, nil, fmt.Errorf("read block %s of long-term storage: %w", holder.ULID, err)
+			return References{}, fmt.Errorf("read block %s of long-term storage: %w", holder.ULID, err)
 		default:
 			intact++
 		}
 	}
-	return intact, x.result.Gaps, nil
+	return References{Intact: intact, Expired: x.result.Uncounted, Gaps: x.result.Gaps}, nil
 }
 
 // verifyLongTerm compares a block with its checksums, or decodes it if it has none.
 func (r *restorer) verifyLongTerm(ctx context.Context, x catalog.Block) error {
+	if err := r.checkRange(x); err != nil {
+		return err
+	}
 	if m := r.metas[x.ULID]; m.HasChecksums() {
 		return bucket.Verify(ctx, r.from, m)
 	}
-	work, err := os.MkdirTemp(r.TempDir, "deucalion-verify-")
-	if err != nil {
-		return err
-	}
 	p := fullRange(Block{ULID: x.ULID, MinTime: x.MinTime, MaxTime: x.MaxTime}, true)
 	p.entry = x
-	_, err = r.stage(ctx, p, p.stagedDir(work))
-	return errors.Join(err, os.RemoveAll(work))
+	_, err := r.decode(ctx, p)
+	return err
+}
+
+// checkRange compares the meta.json of a block of long-term storage, which has no checksum, with
+// the catalog entry x.
+func (r *restorer) checkRange(x catalog.Block) error {
+	if m := r.metas[x.ULID]; m.MinTime > x.MinTime || m.MaxTime < x.MaxTime {
+		return fmt.Errorf("%w: %s/meta.json has a shorter time range than the backup recorded", bucket.ErrCorrupt, x.ULID)
+	}
+	return nil
 }
 
 // checkBlock downloads and verifies a block in the same way as a restore.

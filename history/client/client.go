@@ -202,6 +202,8 @@ type Retention struct {
 	BucketRetention time.Duration `json:"bucket_retention_ns"`
 	// Longest is how far back queries reach, or 0 until all nodes support the undo window.
 	Longest time.Duration `json:"longest_ns,omitempty"`
+	// SizeBytes is the size limit of the nodes, or 0 if there is none.
+	SizeBytes int64 `json:"size_bytes,omitempty"`
 	// UndoWindow is the length of the undo window. It is nil if the server runs an older release.
 	UndoWindow *time.Duration `json:"undo_window_ns,omitempty"`
 	// UndoUntil is the end of the last undo window that may hide samples, in Unix milliseconds, or 0.

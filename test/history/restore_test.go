@@ -77,7 +77,7 @@ func TestRestoreBeyondTheNodes(t *testing.T) {
 	selfContained := documentedCommand(t, "backup .*--self-contained", copies, n.Addr)
 	require.Contains(t, runCommand(t, selfContained...), "Stored a block")
 	require.NotContains(t, runCommand(t, selfContained...), "Stored a block")
-	require.Regexp(t, "is good: .* blocks in long-term storage", runCommand(t, "backup", "verify", "--from="+backups))
+	require.Regexp(t, "is good: .* blocks? in long-term storage", runCommand(t, "backup", "verify", "--from="+backups))
 
 	postTo(t, n.Addr, "/api/v1/admin/tsdb/delete_series?match[]="+url.QueryEscape(`{i="1"}`))
 	harness.Await(t, time.Minute, "both deletes to reach the owner record", func(context.Context) error {

@@ -73,7 +73,7 @@ func TestRulesAPIInRollingUpgrade(t *testing.T) {
 
 	// The earlier release still opens a backup that has rule groups.
 	backups := t.TempDir()
-	require.Contains(t, runCommand(t, "backup", "--to="+backups, "--url="+c.Nodes[0].Addr), "1 rule groups")
+	require.Contains(t, runCommand(t, "backup", "--to="+backups, "--url="+c.Nodes[0].Addr), "1 rule group\n")
 	out, err := exec.CommandContext(t.Context(), previous, "backup", "verify", "--from="+backups).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 }

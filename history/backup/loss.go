@@ -1,0 +1,94 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package backup
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+
+	"github.com/prometheus/prometheus/storage"
+
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/catalog"
+)
+
+var errLost = errors.New("samples were deleted or lost")
+
+// compareWith returns errLost if an old backup has a sample that has not expired, and that the new
+// one neither holds nor refers to. It reads only the blocks that differ.
+func (t *backupRun) compareWith(ctx context.Context, old *Backup) error {
+	expected, err := t.backup.expectedRanges()
+	if err != nil {
+		return err
+	}
+	uncovered := expected
+	for _, x := range t.backup.Blocks {
+		uncovered = uncovered.Remove(catalog.Range{From: x.MinTime, To: x.MaxTime})
+		shared := within(expected, x)
+		overlaps := func(o Block) bool { return len(within(shared, o)) > 0 }
+		if slices.Contains(old.Blocks, x) || !slices.ContainsFunc(old.Blocks, overlaps) {
+			continue
+		}
+		err := t.withBlock(ctx, x, func(dir string) error {
+			return withQuerier(dir, x.MinTime, x.MaxTime-1, func(have storage.Querier) error {
+				return t.compareRanges(ctx, old, shared, have)
+			})
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return t.compareRanges(ctx, old, uncovered, storage.NoopQuerier())
+}
+
+// compareRanges returns errLost if have lacks an unexpired sample that old has in the ranges.
+func (t *backupRun) compareRanges(ctx context.Context, old *Backup, ranges catalog.Ranges, have storage.Querier) error {
+	for _, x := range old.Blocks {
+		for _, part := range within(ranges, x) {
+			var d difference
+			err := t.withBlock(ctx, x, func(dir string) error {
+				return withQuerier(dir, part.From, part.To-1, func(want storage.Querier) error {
+					return d.addAll(ctx, want, have, part.From, t.backup.RetentionPolicy)
+				})
+			})
+			if err != nil && !errors.Is(err, bucket.ErrCorrupt) { // A corrupt block is not worth keeping.
+				return err
+			}
+			if d.missing+d.changed > 0 {
+				return errLost
+			}
+		}
+	}
+	return nil
+}
+
+// expectedRanges returns the time ranges that have neither expired nor been left to long-term
+// storage. b.Retention must be set.
+func (b *Backup) expectedRanges() (catalog.Ranges, error) {
+	local := b.Retention.Cutoff
+	if !b.hadBucket() {
+		return catalog.Ranges{{From: local, To: math.MaxInt64}}, nil
+	}
+	inBucket := cutoffFor(b.Retention.BucketRetention) + expiryMargin.Milliseconds()
+	expected := catalog.Ranges{{From: min(local, inBucket), To: math.MaxInt64}}
+	if b.SelfContained {
+		return expected, nil
+	}
+	c, err := catalogOf(b.LongTerm)
+	for _, x := range c.Blocks {
+		left := catalog.Range{From: x.MinTime, To: min(x.MaxTime, max(local, c.Kept))}
+		if x.Readable() && left.From < left.To {
+			expected = expected.Remove(left)
+		}
+	}
+	return expected, err
+}
+
+// within returns the parts of the ranges that the block x covers.
+func within(ranges catalog.Ranges, x Block) catalog.Ranges {
+	before, after := catalog.Range{From: math.MinInt64, To: x.MinTime}, catalog.Range{From: x.MaxTime, To: math.MaxInt64}
+	return ranges.Remove(before).Remove(after)
+}
