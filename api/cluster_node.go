@@ -146,6 +146,8 @@ type (
 		OutOfOrderWindow    time.Duration `json:"out_of_order_window_ns"`
 		MaxExemplars        int64         `json:"max_exemplars"`
 		ReplicaLabels       []string      `json:"replica_labels,omitempty"`
+		DefaultRule         time.Duration `json:"default_rule_ns,omitzero"`
+		BucketDefaultRule   time.Duration `json:"bucket_default_rule_ns,omitzero"`
 		UndoWindow          time.Duration `json:"undo_window_ns,omitzero"`
 		ExemplarCapacity    int64         `json:"exemplar_capacity,omitzero"`
 	}

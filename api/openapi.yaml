@@ -376,6 +376,8 @@
                                               retention_size_bytes: {type: integer, description: Local retention size. 0 means no limit.}
                                               retention_percentage: {type: number, description: Set if the retention size is configured as a share of the disk.}
                                               retention_policy: {type: string, description: 'Hash of the retention policy file, or none if it has no rules. Absent without a file.'}
+                                              default_rule_ns: {type: integer, description: 'Retention of the series without a rule, if a longer rule extends retention_time_ns.'}
+                                              bucket_default_rule_ns: {type: integer, description: The same for bucket_retention_ns.}
                                               undo_window_ns: {type: integer, description: Undo window of the retention. Negative if it is disabled.}
                                               bucket: {type: boolean, description: Whether object storage is configured.}
                                               bucket_retention_ns: {type: integer, description: Retention time in object storage. 0 means no limit.}

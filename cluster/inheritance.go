@@ -146,6 +146,9 @@ func (r *inheritanceRecorder) nextRecords(have agreement.Inheritance, reports ma
 		own := attribute.Lookup(labelsAttr, reports, id)
 		return own.Value.Map(), own.State == attribute.Present
 	})
+	if !r.fsm.Settings().Bucket { // All voters have a say in the choice of a future bucket.
+		have.Records = nil
+	}
 	decide(inherit.BucketIdentity, inherit.Values{inherit.BucketFlag: "true"}, func(id string) (inherit.Values, bool) {
 		check := attribute.Lookup(ownerRecordAttr, reports, id).Value
 		return inherit.Values{inherit.BucketFlag: strconv.FormatBool(check.Found)}, check.Token != ""

@@ -5,6 +5,7 @@ package cluster_test
 
 import (
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/inherit"
 )
 
 // startGrown starts a single-node cluster, to which the nodes for the other settings are added at once.
@@ -94,6 +96,36 @@ func TestWipingAllNodesChangesSettingsWithTheLast(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			require.Equal(t, want, n.voted(), "after wiping n%d", i)
 		}
+	})
+}
+
+func TestNodesThatPredateTheBucketVoteOnIt(t *testing.T) {
+	simulate(t, func(t *sim) {
+		nodes, configs := startGrown(t, entry.Settings{}, entry.Settings{}, entry.Settings{})
+		for _, c := range configs {
+			c.set(entry.Settings{Bucket: true})
+		}
+		time.Sleep(5 * time.Second)
+		require.True(t, nodes[0].voted().Bucket)
+		require.False(t, nodes[0].Agreement().View().Inherits("n1", inherit.BucketIdentity, inherit.BucketFlag))
+	})
+}
+
+func TestLowDisksAllowAShorterRetention(t *testing.T) {
+	simulate(t, func(t *sim) {
+		var age atomic.Int64
+		t.retention = func(string) (time.Duration, int64) { return time.Duration(age.Load()), 0 }
+		nodes, free := startWithDisks(t)
+		waitLevel(t, nodes)
+		for _, f := range free {
+			f.Store(minFree - 1)
+		}
+		for _, n := range nodes {
+			n.waitDisk("low")
+		}
+		age.Store(int64(time.Hour))
+		require.NoError(t, nodes[0].ApplySettings(t.Context()))
+		require.Equal(t, time.Hour, nodes[0].fsm.RetentionState().Times.Local)
 	})
 }
 

@@ -22,13 +22,13 @@ func (n *Node) Put(ctx context.Context, term uint64, changes kv.Changes) error {
 	return fsm.KVWriter{Proposer: n}.Put(ctx, term, changes)
 }
 
-// PutAsLeader is like Put, but fails unless this node is the leader. It uses ProposeAsLeader, so
-// the entry is never forwarded or retried, and needs no fencing term.
+// PutAsLeader is like Put, but fails unless this node is the leader. As with ProposeAsLeader, the entry
+// is never forwarded or retried, and needs no fencing term. Low disks do not reject it.
 func (n *Node) PutAsLeader(ctx context.Context, changes kv.Changes) error {
 	data, err := fsm.EncodePut(kv.Unfenced, changes)
 	if data == nil {
 		return err
 	}
-	_, err = n.ProposeAsLeader(ctx, data)
+	_, err = n.proposer.proposeLocally(ctx, data, true)
 	return err
 }

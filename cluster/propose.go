@@ -98,7 +98,7 @@ func (p *proposer) propose(ctx context.Context, data []byte) (fsm.Result, error)
 	defer ticket.Release()
 	res, attempts, err := retry(ctx, p.leader, func(ctx, leaderCtx context.Context) (fsm.Result, error) {
 		if p.raft.isLeader() {
-			return p.checkAndCommit(ctx, data, ticket)
+			return p.checkAndCommit(ctx, data, ticket, false)
 		}
 		return p.forward(ctx, leaderCtx, data)
 	})
@@ -108,6 +108,11 @@ func (p *proposer) propose(ctx context.Context, data []byte) (fsm.Result, error)
 
 // proposeAsLeader implements Node.ProposeAsLeader.
 func (p *proposer) proposeAsLeader(ctx context.Context, data []byte) (fsm.Result, error) {
+	return p.proposeLocally(ctx, data, false)
+}
+
+// proposeLocally is proposeAsLeader. isRecord marks an append that only holds a leader task's records.
+func (p *proposer) proposeLocally(ctx context.Context, data []byte, isRecord bool) (fsm.Result, error) {
 	if !p.raft.isLeader() {
 		return fsm.Result{}, errNotLeader
 	}
@@ -118,7 +123,7 @@ func (p *proposer) proposeAsLeader(ctx context.Context, data []byte) (fsm.Result
 	defer ticket.Release()
 	ctx, cancel := context.WithTimeout(ctx, p.leader.timeouts.request())
 	defer cancel()
-	res, err := p.checkAndCommit(ctx, data, ticket)
+	res, err := p.checkAndCommit(ctx, data, ticket, isRecord)
 	if err == nil && res.Err != "" {
 		err = errors.New(res.Err)
 	}
@@ -180,7 +185,7 @@ func (p *proposer) handlePropose(ctx context.Context, data []byte) ([]byte, erro
 		return nil, err
 	}
 	defer ticket.Release()
-	res, err := p.checkAndCommit(ctx, data, ticket)
+	res, err := p.checkAndCommit(ctx, data, ticket, false)
 	if err != nil {
 		return nil, err
 	}
@@ -190,8 +195,8 @@ func (p *proposer) handlePropose(ctx context.Context, data []byte) ([]byte, erro
 // checkAndCommit validates an entry on the leader and commits it. An entry that would make the FSM
 // fail is rejected regardless of its origin: once in the log, it would stop every node, and do so
 // again after every restart.
-func (p *proposer) checkAndCommit(ctx context.Context, data []byte, t *flow.Ticket) (fsm.Result, error) {
-	if err := p.checkDiskSpace(data); err != nil {
+func (p *proposer) checkAndCommit(ctx context.Context, data []byte, t *flow.Ticket, isRecord bool) (fsm.Result, error) {
+	if err := p.checkDiskSpace(data, isRecord); err != nil {
 		return fsm.Result{}, err
 	}
 	if err := p.backpressure.admit(ctx, data); err != nil {
@@ -209,12 +214,13 @@ func (p *proposer) checkAndCommit(ctx context.Context, data []byte, t *flow.Tick
 }
 
 // checkDiskSpace returns an error if the leader or a majority of the nodes lacks the disk space for
-// the entry. Sample appends are rejected first, because other kinds of entries may free space.
-func (p *proposer) checkDiskSpace(data []byte) error {
+// the entry. Sample appends are rejected first, because other kinds of entries may free space, and
+// a shorter retention may need a record to take effect.
+func (p *proposer) checkDiskSpace(data []byte, isRecord bool) error {
 	switch level := p.disk.Level(); {
 	case level == diskspace.Critical:
 		return p.disk.Err()
-	case entry.KindOf(data) != entry.KindAppend:
+	case isRecord, entry.KindOf(data) != entry.KindAppend:
 		return nil
 	case level == diskspace.Low && p.disk.QuorumHasSpace():
 		// The caller retries on the next leader.

@@ -22,6 +22,8 @@ type Retention struct {
 	// Policy is the hash of the node's retention policy. It is "none" if the policy file has no
 	// rules, and "" if the node has no policy file.
 	Policy string
+	// DefaultRule is how long the policy keeps the series without a rule, or 0 if no rule is longer.
+	DefaultRule time.Duration
 	// UndoWindow is how long a shortened retention can be reverted without loss. 0 selects the
 	// default of 72 hours, and a negative value disables the window.
 	UndoWindow time.Duration

@@ -82,6 +82,11 @@ func (s *settingsPoller) ownValues() agreement.Values {
 		r := s.retention()
 		v.RetentionTime, v.RetentionSize, v.RetentionPercentage, v.RetentionPolicy = r.Time, r.Size, r.Percentage, r.Policy
 		v.UndoWindow = r.UndoWindow
+		if v.Bucket {
+			v.BucketDefaultRule = r.DefaultRule
+		} else {
+			v.DefaultRule = r.DefaultRule
+		}
 	}
 	return v
 }

@@ -80,6 +80,7 @@ func (s *Server) localRetention() cluster.Retention {
 	limits := s.retentionLimits(c)
 	return cluster.Retention{
 		Time: limits.time, Size: limits.size, Policy: c.policy.vote, UndoWindow: s.cfg.Storage.UndoWindow,
-		Percentage: c.file.StorageConfig.TSDBConfig.Retention.Percentage,
+		DefaultRule: c.policy.policy.DefaultRetention(),
+		Percentage:  c.file.StorageConfig.TSDBConfig.Retention.Percentage,
 	}
 }

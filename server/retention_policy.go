@@ -104,7 +104,7 @@ func (s *Server) localLimits(repl *node.Replication) retentionLimits {
 // in object storage.
 func (s *Server) defaultRetention(repl *node.Replication) time.Duration {
 	if p := repl.FSM.RetentionPolicy(); p.HasDefault() {
-		return p[len(p)-1].Retention
+		return p.DefaultRetention()
 	}
 	times, _ := s.retentionInEffect(repl)
 	return times.Longest()

@@ -154,6 +154,14 @@ func (p Policy) WithBucketDefault(local, bucket time.Duration) Policy {
 // HasDefault reports whether WithDefault has added a rule to p.
 func (p Policy) HasDefault() bool { return len(p) > 0 && p[len(p)-1].IsDefault() }
 
+// DefaultRetention returns the retention of the default rule, or 0 if there is none.
+func (p Policy) DefaultRetention() time.Duration {
+	if !p.HasDefault() {
+		return 0
+	}
+	return p[len(p)-1].Retention
+}
+
 // At returns p with the cutoffs for the time now, in milliseconds. If now is NoCutoff, nothing has
 // expired.
 func (p Policy) At(now int64) Policy {

@@ -34,7 +34,7 @@ func (t Times) Longest() time.Duration { return max(t.Local, t.Bucket) }
 // Usual returns t without the extension by a long rule of p.
 func (t Times) Usual(p Policy) Times {
 	if p.HasDefault() {
-		usual := p[len(p)-1].Retention
+		usual := p.DefaultRetention()
 		t.Local, t.Bucket = min(t.Local, usual), min(t.Bucket, usual)
 	}
 	return t

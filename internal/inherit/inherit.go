@@ -124,9 +124,6 @@ func (r Record) Next(voters []Voter, inEffect Values) Record {
 // nextSetting decides one setting. known are the voters in r that remain, and joined are the new ones.
 func (r Record) nextSetting(name, inEffect string, known, joined []Voter) Setting {
 	last, hadHeirs := r.Settings[name]
-	if !hadHeirs || last.Value != inEffect {
-		last.Holders = slices.Collect(maps.Keys(r.Directories)) // Any voter may have the value.
-	}
 	var established []Voter
 	heirs := slices.Clone(joined)
 	for _, v := range known {
@@ -136,6 +133,13 @@ func (r Record) nextSetting(name, inEffect string, known, joined []Voter) Settin
 			established = append(established, v)
 		}
 	}
+	successor, hasSuccessor := majority(established, name)
+	if hadHeirs && hasSuccessor && successor == last.Value {
+		inEffect = successor // If it is not in effect yet, it is about to be.
+	}
+	if !hadHeirs || last.Value != inEffect {
+		last.Holders = slices.Collect(maps.Keys(r.Directories)) // Any voter may have the value.
+	}
 	holderRemains := slices.ContainsFunc(established, func(v Voter) bool {
 		return v.has(name, inEffect) || !v.reported() && slices.Contains(last.Holders, v.ID)
 	})
@@ -143,7 +147,6 @@ func (r Record) nextSetting(name, inEffect string, known, joined []Voter) Settin
 		return !slices.ContainsFunc(known, func(v Voter) bool { return v.ID == id })
 	})
 	heirHasValue := slices.ContainsFunc(heirs, func(v Voter) bool { return v.has(name, inEffect) })
-	successor, hasSuccessor := majority(established, name)
 
 	next := Setting{Value: inEffect}
 	switch {

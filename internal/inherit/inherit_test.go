@@ -88,3 +88,11 @@ func TestRecordHoldsOnlyDifferences(t *testing.T) {
 	require.JSONEq(t, `{"directories": {"a": "1", "b": "2"}, "settings": {"other": {"value": "x", "heirs": ["b"], "holders": ["a"]}}}`, string(stored))
 	require.Equal(t, Record{Directories: map[string]string{"a": "1"}}, record.Next(voters[:1], inEffect))
 }
+
+func TestPendingChangeSurvivesADownVoter(t *testing.T) {
+	var record Record
+	for _, voters := range []string{"a=x b=x c=x", "a=x b=x c=x d=z e=z", "a=x b=x c=y d=z e=z", "a=y b=y c d=z e=z", "a=y b=y c d=z e=z"} {
+		record = record.Next(parseVoters(voters), Values{"setting": "x"})
+	}
+	require.Equal(t, "y", record.Settings["setting"].Value)
+}

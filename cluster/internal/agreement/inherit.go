@@ -30,7 +30,9 @@ type object = map[string]any
 
 var flags = map[string]flag{
 	nameRetentionTime: {
-		func(v Values) object { return object{"retention_time_ns": v.RetentionTime} },
+		func(v Values) object {
+			return object{"retention_time_ns": v.RetentionTime, "default_rule_ns": v.DefaultRule}
+		},
 		func(v Values) int64 { return int64(v.RetentionTime) },
 	},
 	nameRetentionSize: {
@@ -51,7 +53,7 @@ var flags = map[string]flag{
 			if !v.Bucket { // A node without a bucket does not have an unlimited retention.
 				return object{}
 			}
-			return object{"bucket_retention_ns": v.BucketRetention}
+			return object{"bucket_retention_ns": v.BucketRetention, "bucket_default_rule_ns": v.BucketDefaultRule}
 		},
 		func(v Values) int64 { return int64(v.bucketRetention()) },
 	},
@@ -113,7 +115,7 @@ func (p Poll) followLimit(f flag, last string) string {
 		have = p.Values[i] // It has the size in bytes of a percentage.
 	}
 	switch {
-	case !known:
+	case !known, last == f.encode(atMost), last == f.encode(atLeast):
 	case compareLimits(f.limit(have), f.limit(atMost)) > 0:
 		return f.encode(atMost)
 	case compareLimits(f.limit(have), f.limit(atLeast)) < 0:

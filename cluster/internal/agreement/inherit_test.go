@@ -21,7 +21,7 @@ func TestEverySettingIsInherited(t *testing.T) {
 		{UndoWindow: -1, Bucket: true},
 		{UndoWindow: time.Minute, Bucket: true, RetentionPercentage: 80},
 		{
-			RetentionTime: 1, RetentionSize: 2, RetentionPolicy: "policy", Bucket: true, BucketRetention: 3,
+			DefaultRule: 6, BucketDefaultRule: 7, RetentionTime: 1, RetentionSize: 2, RetentionPolicy: "policy", Bucket: true, BucketRetention: 3,
 			OutOfOrderWindow: 4, MaxExemplars: 5, ReplicaLabels: []string{"a", "b"}, UndoWindow: time.Hour,
 		},
 	}
@@ -33,6 +33,22 @@ func TestEverySettingIsInherited(t *testing.T) {
 			require.Equal(t, own, in.Vote(inherit.Voter{ID: "first", Directory: "1"}, own))
 		}
 	}
+}
+
+func TestLongRuleDoesNotHideAForgottenFlag(t *testing.T) {
+	first, added := Values{RetentionTime: 365, DefaultRule: 90}.Flags(), Values{RetentionTime: 365, DefaultRule: 15}.Flags()
+	voters := []inherit.Voter{{ID: "first", Directory: "1", Values: first}, {ID: "new", Directory: "2", Values: added}}
+	record := inherit.Record{}.Next(voters[:1], first).Next(voters, first)
+	require.Equal(t, []string{"first"}, record.Holders("new", nameRetentionTime))
+}
+
+func TestTieBetweenPercentagesSettles(t *testing.T) {
+	of := func(percentage float64, bytes int64) Values {
+		return Values{RetentionPercentage: percentage, RetentionSize: bytes}
+	}
+	p := Poll{Voters: 4, Values: []Values{of(50, 1), of(60, 4), of(60, 2), of(50, 3)}}
+	first := p.FlagsInEffect(nil, entry.Settings{})
+	require.Equal(t, first, p.FlagsInEffect(first, entry.Settings{}))
 }
 
 func TestLimitInEffect(t *testing.T) {
