@@ -50,10 +50,12 @@ func (rc *controller) purgeFirst(ctx context.Context, v votes, u uploads) (int64
 	last, _, _ := kv.LastPurge.Get(rc.fsm)
 	remaining, finished := v.afterPurge(last)
 	waited := time.Since(rc.lastPurge)
+	// A deferred cutoff drops whole blocks, so it need not wait for a rewrite that may never fit.
+	_, deferred := rc.fsm.RetentionState().Deferred()
 	switch {
 	case finished:
 		bySize = remaining
-	case bySize == storage.NoTime, waited < lowDiskPurgeWait, !low && waited < purgeWait:
+	case bySize == storage.NoTime && !deferred, waited < lowDiskPurgeWait, !low && waited < purgeWait:
 		return storage.NoTime, nil
 	}
 	// A low disk shows the effect of a purge only after the next Raft snapshots.

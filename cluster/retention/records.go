@@ -34,8 +34,7 @@ func store[T any](ctx context.Context, rc *controller, key kv.Key[T], record *T)
 		key.Set(&changes, *record)
 	}
 	changes.DropUnchanged(rc.fsm)
-	// Full disks reject records but accept cutoffs. The reload that shortens the retention must not
-	// fail for that reason, and the next run of the task retries.
+	// A reload must not fail because full disks reject a record. The next run of the task retries.
 	if err := rc.cluster.PutAsLeader(ctx, changes); err != nil && !errors.Is(err, cluster.ErrDiskFull) {
 		return fmt.Errorf("record %s: %w", key.Name(), err)
 	}

@@ -73,8 +73,8 @@ type controller struct {
 	paused    bool // Whether the last run found no majority for the retention policy.
 
 	// The state when this node became the leader, for unrecordedTimes.
-	beganEmpty bool
-	beganWith  entry.Settings
+	beganAt   int64 // The time of the newest sample.
+	beganWith entry.Settings
 }
 
 // Register registers the retention leader tasks with n, which must not have been started yet.
@@ -127,7 +127,7 @@ func RegisterWithPolicy(
 func (rc *controller) beginTerm() {
 	s, _ := load(rc.fsm, stallKey)
 	rc.stall, rc.lastPurge = stallTimer{stall: s}, time.Now()
-	rc.beganEmpty, rc.beganWith = rc.fsm.MaxTime() == storage.NoTime, rc.fsm.Settings()
+	rc.beganAt, rc.beganWith = rc.fsm.MaxTime(), rc.fsm.Settings()
 }
 
 // updateCutoff is the retention leader task.

@@ -157,7 +157,8 @@ func TestFlagIsForgottenInTheUpgrade(t *testing.T) {
 			vote := DelayUntilUpgraded(c.f, func() cluster.Retention { return voter(5*day, 0).Retention }, c.leader.logger)
 			require.Equal(t, right.Retention.Time, vote().Time)
 			c.configure(voter(vote().Time, 0))
-			c.setWindow(0) // This raises the level.
+			c.configure(voter(5*day, 0)) // The followers apply the new level before the leader.
+			c.setWindow(0)               // This raises the level.
 			c.configure(voter(vote().Time, 0))
 			c.requireOldest(5*day, "all nodes are upgraded")
 			if right.Retention.Time == 5*day {
@@ -166,6 +167,38 @@ func TestFlagIsForgottenInTheUpgrade(t *testing.T) {
 			}
 			c.configure(right)
 			c.requireOldest(12*day, "reverted")
+		})
+	}
+}
+
+func TestOutageInTheUpgradeIsNoChange(t *testing.T) {
+	simulateAt(t, entry.LevelUndoWindow-1, func(c *fakeCluster) {
+		usual := voter(5*day, 0)
+		c.withHistory(usual)
+		time.Sleep(day)
+		vote := DelayUntilUpgraded(c.f, func() cluster.Retention { return usual.Retention }, c.leader.logger)
+		require.Equal(t, usual.Retention, vote())
+		c.elect()
+		c.write(-day, -day)
+		require.Equal(t, usual.Retention, vote())
+		c.setWindow(0) // This raises the level.
+		c.run(0)
+		require.Nil(t, c.f.RetentionState().Grace)
+	})
+}
+
+// The nodes never report a finished purge, as if a rewrite did not fit on their disks.
+func TestLowDisksEndTheWindowInSteps(t *testing.T) {
+	for _, x := range [][2]cluster.RetentionVote{{voter(20*day, 0), voter(2*day, 0)}, {archiving(20*day, 4*day), archiving(2*day, 4*day)}} {
+		simulate(t, func(c *fakeCluster) {
+			c.uploadedTo(c.ago(0))
+			c.withHistory(x[0])
+			x[1].Report.Disk = "low"
+			c.configure(x[1])
+			c.run(taskInterval)
+			require.InDelta(t, c.ago(10*day), c.f.Cutoff(), float64(day.Milliseconds()), "the oldest quarter")
+			c.run(30 * time.Minute)
+			require.Equal(t, c.ago(2*day), c.f.Storage().StartTime(), "the disks stay low")
 		})
 	}
 }

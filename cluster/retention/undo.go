@@ -142,10 +142,18 @@ func (rc *controller) removalAges(v votes) (uploaded, stalled time.Duration) {
 		return expiry.Forever, expiry.Forever
 	}
 	if !s.Times.Known() {
+		// The voters stop delaying a shorter time as soon as the log format level rises.
 		s.Times, _ = v.times(s.Times, s.Policy)
+		if earlier := rc.unrecordedTimes(s.Times).Local; s.Times.UndoWindow > 0 && awaitsUndoWindow(rc.fsm, earlier) {
+			s.Times.Local = earlier
+		}
 	}
-	if s.Times.Bucket != 0 && v.disksLow() {
-		return agreed, agreed // A purge would not remove the local samples that queries still return.
+	// With a bucket, the nodes may also keep samples that are not hidden, which no purge removes.
+	deferred, _ := s.Deferred()
+	oldest, _ := rc.fsm.StartTime() // Never fails.
+	hiddenArePurged := deferred.Cutoff < min(oldest, rc.fsm.MaxTime())+purgeSlack
+	if s.Times.Bucket != 0 && v.disksLow() && hiddenArePurged {
+		return agreed, agreed
 	}
 	return max(agreed, s.KeptLocally(true)), max(agreed, s.KeptLocally(false))
 }

@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
@@ -22,6 +23,21 @@ import (
 
 // cutoffLag is how far the cutoff may be behind after a restart with unchanged settings.
 const cutoffLag = 2 * time.Hour
+
+// cutoffFollows reports whether the cutoff is as high as a retention time required when the newest
+// sample had the given time. Callers pass an early time, because the cutoff lags by the length of an
+// outage once the first new sample arrives.
+func cutoffFollows(f *fsm.FSM, age time.Duration, newest int64) bool {
+	return newest != storage.NoTime && f.Cutoff() >= newest-age.Milliseconds()-cutoffLag.Milliseconds()
+}
+
+// awaitsUndoWindow reports whether the nodes should keep an earlier retention time until the state
+// records it.
+func awaitsUndoWindow(f *fsm.FSM, earlier time.Duration) bool {
+	settings := f.Settings()
+	bucketHasAll := settings.Bucket && cmp.Or(settings.BucketRetention, expiry.Forever) >= earlier
+	return f.Level() >= entry.LevelUndoWindow && !bucketHasAll && !f.Storage().LowDisk()
+}
 
 // earlierAge returns the retention time under which f has kept its samples, if that is clearly longer
 // than age. Otherwise it returns age.
@@ -43,11 +59,12 @@ func earlierAge(f *fsm.FSM, age time.Duration, now time.Time) time.Duration {
 
 // unrecordedTimes returns the times that were in effect before t.
 func (rc *controller) unrecordedTimes(t expiry.Times) expiry.Times {
-	if rc.beganEmpty {
+	if rc.beganAt == storage.NoTime {
 		return t
 	}
-	sure, _ := rc.cluster.Newest()
-	t.Local = earlierAge(rc.fsm, t.Local, sure)
+	if sure, _ := rc.cluster.Newest(); !cutoffFollows(rc.fsm, t.Local, rc.beganAt) {
+		t.Local = earlierAge(rc.fsm, t.Local, sure)
+	}
 	uploadedTo, hasUploaded, _ := kv.UploadPosition.Get(rc.fsm)
 	uploadedRecently := hasUploaded && uploadedTo > rc.fsm.MaxTime()-t.UndoWindow.Milliseconds()
 	switch {
@@ -63,15 +80,20 @@ func (rc *controller) unrecordedTimes(t expiry.Times) expiry.Times {
 // time only once the cluster supports the undo window. An older leader would drop the samples at once.
 func DelayUntilUpgraded(f *fsm.FSM, configured func() cluster.Retention, logger *slog.Logger) func() cluster.Retention {
 	var warn sync.Once
+	var unchanged atomic.Int64 // A retention time that the cutoff was seen to follow.
 	return func() cluster.Retention {
-		vote, settings := configured(), f.Settings()
-		upgrading := settings.MinVersion > 0 && settings.MinVersion < entry.LevelUndoWindow && f.Level() >= entry.LevelUndoWindow
-		if !upgrading || vote.Time == 0 || vote.UndoWindow < 0 || f.Storage().LowDisk() {
+		vote, level := configured(), f.Settings().MinVersion
+		if level == 0 || level >= entry.LevelUndoWindow || vote.Time == 0 || vote.UndoWindow < 0 {
+			return vote
+		}
+		if cutoffFollows(f, vote.Time, f.MaxTime()) {
+			unchanged.Store(int64(vote.Time))
+		}
+		if unchanged.Load() == int64(vote.Time) {
 			return vote
 		}
 		earlier := earlierAge(f, vote.Time, time.Now())
-		bucketHasAll := settings.Bucket && (settings.BucketRetention == 0 || settings.BucketRetention >= earlier)
-		if earlier == vote.Time || bucketHasAll {
+		if earlier == vote.Time || !awaitsUndoWindow(f, earlier) {
 			return vote
 		}
 		warn.Do(func() {
