@@ -188,8 +188,9 @@ test('native histograms render as bars and as a heatmap, and exemplars can be op
   await page.goto(`${follower.url}/${query({ expr: 'app_requests_total', tab: 'graph', range_input: '1m', show_exemplars: '1' })}`);
   await page.locator('.u-over').waitFor();
   // The exemplar values are far below the counter's, so they are drawn at the bottom edge.
-  const box = await page.locator('.u-over').boundingBox();
   await until('an exemplar opens', async () => {
+    const box = await page.locator('.u-over').boundingBox();
+    if (!box) return false; // The chart is being redrawn.
     for (let x = box.width; x > 0; x -= 8) {
       await page.mouse.click(box.x + x, box.y + box.height - 1);
       if (await page.getByText('4bf92f3577b34da6').count()) return true;
