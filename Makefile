@@ -144,7 +144,7 @@ check: format ## check formatting and run the unit tests; 3 minutes on two cores
 test: check ## run "check" and the essential process-level tests; under 10 minutes on two cores
 	$(GO) test -short -timeout 10m -p 1 -count 1 $(ESSENTIAL) # The test cache cannot see changes to the binary.
 
-test-all: ## install dependencies and run the checks for every change; 35 to 40 minutes on two cores; FULL=1 adds the most expensive checks
+test-all: ## install dependencies and run the checks for every change; about 45 minutes on two cores; FULL=1 adds the most expensive checks
 	test/scripts/test-all.sh
 
 # Each suite runs in its own make process, so that the others still run after one has failed.
