@@ -10,6 +10,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/diskbudget"
 )
 
 // buildComponents creates the components in dependency order. The log and the listener must be
@@ -125,8 +126,9 @@ func (n *Node) buildMaintenance() {
 		beingFetched: func(id string) bool { return n.RecentlyFetched(snapshots.Kind, id) },
 		testHook:     n.cfg.Hooks.Snapshot,
 	}
-	// Purges may use the space between the levels Low and Critical, because they end the shortage.
-	n.fsm.Storage().SetReserveCheck(func(bytes int64) bool { return n.disk.Fits(n.cfg.Dir, bytes-n.cfg.MinFree/2) == nil })
+	n.DiskBudget().Configure(diskbudget.Config{
+		MinFree: n.cfg.MinFree, LogBytes: int64(n.cfg.LogSegmentBytes), DiskSpace: n.cfg.Hooks.Room,
+	})
 	target := &catchUpTarget{fsm: n.fsm, snapshotter: n.snapshotter, disk: n.disk}
 	n.fetcher = snapshots.NewFetcher(n.snapshots, target, n.network.calls, n.cfg.Registerer)
 	n.health = &healthMonitor{

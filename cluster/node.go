@@ -20,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/health"
 )
 
@@ -118,6 +119,9 @@ func (n *Node) TrustedTime() (now time.Time, clockOff bool) {
 	_, now, clockOff = n.clock.Now()
 	return now, clockOff
 }
+
+// DiskBudget returns the budget in which operations on this node reserve disk space.
+func (n *Node) DiskBudget() *diskbudget.Budget { return n.fsm.Storage().DiskBudget() }
 
 // Fits returns an error that wraps ErrDiskFull if the disk that holds dir does not have enough free
 // space for the given number of additional bytes.

@@ -13,6 +13,7 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/tsdb"
 
+	"github.com/deucaliondb/deucalion/internal/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 	"github.com/deucaliondb/deucalion/internal/util/journal"
 	"github.com/deucaliondb/deucalion/storage/blocks"
@@ -26,6 +27,7 @@ type storeState struct {
 	opts    Options
 	folder  *blocks.Folder
 	metrics *metrics
+	disk    *diskbudget.Budget
 
 	ctx    context.Context // Canceled by Interrupt and Close.
 	cancel context.CancelFunc

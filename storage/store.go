@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"github.com/deucaliondb/deucalion/internal/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/journal"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
@@ -62,6 +63,7 @@ func Open(o Options) (*Store, error) {
 		preloaded:   map[ulid.ULID]preloadedBlock{},
 	}
 	l.ledger.register(o.Memory)
+	l.disk = diskbudget.New(o.Dir, l.flushBytes, o.Logger, o.Registerer)
 	l.drained.L = &l.mu
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.metrics = newMetrics(o.Registerer, l)

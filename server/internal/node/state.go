@@ -39,6 +39,8 @@ func OpenState(env Env, opts storage.Options, startTimestamps bool) (*State, err
 	}
 	s := &State{FSM: f, snapshots: store}
 	env.Shutdown.Defer(s.close)
+	// Restoring starts compactions, but only cluster.Open knows how much space they must leave.
+	f.Storage().DiskBudget().Pause()
 	if err := store.Restore(f); err != nil {
 		return nil, err
 	}

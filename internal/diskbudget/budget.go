@@ -1,0 +1,204 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package diskbudget divides a node's free disk space among the operations that can wait:
+// compactions, cleanups, imports, catch-ups and caches. Each reserves its output before it starts.
+//
+// Flushes, memtable files and the Raft log cannot wait, and reserve nothing. Instead, reservations
+// leave space for them above --storage.min-free, so that maintenance does not stop writes.
+package diskbudget
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/deucaliondb/deucalion/internal/util/durable"
+)
+
+// Kind names an operation in metrics and log messages.
+type Kind string
+
+// The operations that reserve disk space.
+const (
+	Compaction Kind = "compaction"
+	Cleanup    Kind = "cleanup" // Removes deleted or expired samples from a local block.
+	Bucket     Kind = "bucket"  // Builds a block for object storage.
+	Import     Kind = "import"
+	CatchUp    Kind = "catch_up"
+	Snapshot   Kind = "snapshot" // A user snapshot or an export.
+)
+
+var kinds = []Kind{Compaction, Cleanup, Bucket, Import, CatchUp, Snapshot}
+
+// RetryInterval is how often a postponed operation should try again. There is no notification,
+// because other programs can free space too.
+const RetryInterval = 5 * time.Second
+
+// Unlimited is the size of a disk that cannot be measured. Small multiples of it do not overflow.
+const Unlimited = int64(math.MaxInt64 / 1024)
+
+// blocksPerDisk limits the size of a block, so that any block can be rewritten on a disk that is a
+// tenth larger than its data.
+const blocksPerDisk = 16
+
+// Config holds the settings that depend on the Raft node.
+type Config struct {
+	// MinFree is --storage.min-free.
+	MinFree int64
+	// LogBytes is the space that is left for the growth of the Raft log.
+	LogBytes int64
+	// DiskSpace replaces durable.DiskSpace if it is not nil.
+	DiskSpace func(dir string) (free, total int64, err error)
+	// ReleasePinned implements Budget.ReleasePinned. It may be nil.
+	ReleasePinned func(context.Context)
+
+	paused bool
+}
+
+// Budget tracks the reservations on one file system. It is safe for concurrent use. A nil Budget
+// grants every reservation.
+type Budget struct {
+	dir        string
+	flushBytes func() int64
+	config     atomic.Pointer[Config]
+	shortages  *shortages
+
+	// mu is held while the disk is measured, so that two callers cannot reserve the same space.
+	mu       sync.Mutex
+	granted  map[*Reservation]struct{}
+	reserved atomic.Int64 // The total size of granted.
+}
+
+// New returns the Budget for the file system of dir. flushBytes returns the space that is needed to
+// write the samples in memory, and must not block. reg may be nil.
+func New(dir string, flushBytes func() int64, logger *slog.Logger, reg prometheus.Registerer) *Budget {
+	b := &Budget{dir: dir, flushBytes: flushBytes, shortages: newShortages(logger, reg), granted: map[*Reservation]struct{}{}}
+	b.Configure(Config{})
+	b.registerMetrics(reg)
+	return b
+}
+
+// Configure replaces the settings and ends a Pause.
+func (b *Budget) Configure(c Config) {
+	if c.DiskSpace == nil {
+		c.DiskSpace = durable.DiskSpace
+	}
+	b.config.Store(&c)
+}
+
+// Pause rejects all reservations until the next call to Configure. It covers the time at startup
+// when the blocks are loaded but the settings are not known yet.
+func (b *Budget) Pause() { b.Configure(Config{paused: true}) }
+
+// MaxBlockBytes returns the size of the largest block that should be written to this disk.
+func (b *Budget) MaxBlockBytes() int64 {
+	if b == nil {
+		return Unlimited
+	}
+	_, total, err := b.config.Load().DiskSpace(b.dir)
+	if err != nil || total <= 0 {
+		return Unlimited
+	}
+	return total / blocksPerDisk
+}
+
+// Available returns the size of the largest reservation that Reserve would grant now.
+func (b *Budget) Available() int64 {
+	if b == nil {
+		return Unlimited
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return max(0, b.measureLocked().available())
+}
+
+// Reserve reserves space for the output of an operation. If the output does not fit, Reserve
+// records that in a metric and the log, and returns an error that wraps durable.ErrDiskFull.
+func (b *Budget) Reserve(kind Kind, bytes int64) (*Reservation, error) {
+	return b.reserve(kind, bytes, space.available)
+}
+
+// ReserveToFree is like Reserve, for a rewrite that removes deleted or expired samples. Such a
+// rewrite may use more of the disk, because it can end a shortage.
+func (b *Budget) ReserveToFree(kind Kind, bytes int64) (*Reservation, error) {
+	return b.reserve(kind, bytes, space.availableToFree)
+}
+
+func (b *Budget) reserve(kind Kind, bytes int64, limit func(space) int64) (*Reservation, error) {
+	r := &Reservation{budget: b, bytes: max(0, bytes)}
+	if b == nil {
+		return r, nil
+	}
+	if b.config.Load().paused {
+		return nil, fmt.Errorf("%w: no space can be reserved until the node has started", durable.ErrDiskFull)
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	s := b.measureLocked()
+	available := limit(s)
+	if r.bytes > available {
+		err := fmt.Errorf("%w: %d bytes are needed, but only %d of %d free bytes are available; "+
+			"the rest is kept for --storage.min-free (%d), flushes, the Raft log and running operations",
+			durable.ErrDiskFull, r.bytes, max(0, available), s.free, s.minFree)
+		b.shortages.record(kind, err)
+		return nil, err
+	}
+	b.granted[r] = struct{}{}
+	b.reserved.Add(r.bytes)
+	return r, nil
+}
+
+// ReleasePinned frees the replaced blocks that Raft snapshots still link to, if they take enough
+// space to be worth a snapshot, and waits for that. A series of rewrites calls it after each one, so
+// that the old copies do not pile up. It must not be called from the apply goroutine.
+func (b *Budget) ReleasePinned(ctx context.Context) {
+	if b == nil {
+		return
+	}
+	if release := b.config.Load().ReleasePinned; release != nil {
+		release(ctx)
+	}
+}
+
+func (b *Budget) measureLocked() space {
+	c := b.config.Load()
+	if c.paused {
+		return space{}
+	}
+	s := space{minFree: c.MinFree, log: c.LogBytes, flush: b.flushBytes()}
+	// In this order, bytes that are written meanwhile count twice rather than not at all.
+	for r := range b.granted {
+		s.unwritten += r.unwrittenLocked()
+	}
+	var err error
+	if s.free, _, err = c.DiskSpace(b.dir); err != nil {
+		s.free = Unlimited
+	}
+	return s
+}
+
+// space is a measurement of the disk, in bytes.
+type space struct {
+	free       int64
+	unwritten  int64 // Reserved, but still part of free.
+	minFree    int64
+	flush, log int64
+}
+
+func (s space) available() int64 { return s.free - s.unwritten - s.minFree - s.flush - s.log }
+
+func (s space) availableToFree() int64 {
+	floor := s.minFree
+	if s.free < s.minFree {
+		// The node already rejects samples. It accepts other log entries down to half of minFree.
+		floor /= 2
+	}
+	return s.free - s.unwritten - floor - s.flush
+}
