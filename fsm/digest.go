@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -44,8 +45,7 @@ type RangeDigest = digest.Range
 
 // digestRunner computes digests in the background, one at a time.
 type digestRunner struct {
-	store        *storage.Store
-	takeSnapshot func() (*Snapshot, error)
+	takeSnapshot func([]entry.TimeRange) (*Snapshot, error)
 	background   *backgroundGroup
 	logger       *slog.Logger
 	failures     prometheus.Counter
@@ -69,8 +69,7 @@ func (d *digestRunner) start(index uint64, e entry.Digest) {
 		job.finish(DigestResult{ID: e.ID, Index: index, Busy: true, Err: "another digest is already running"})
 		return
 	}
-	d.store.Freeze()
-	s, err := d.takeSnapshot()
+	s, err := d.takeSnapshot(e.Ranges)
 	d.background.run(func(ctx context.Context) {
 		var r DigestResult
 		if err == nil {
@@ -90,6 +89,14 @@ func (d *digestRunner) start(index uint64, e entry.Digest) {
 	})
 }
 
+// snapshotOfRanges returns a snapshot of the tables and of the samples in ranges.
+func (f *FSM) snapshotOfRanges(ranges []entry.TimeRange) (*Snapshot, error) {
+	wanted := func(mint, maxt int64) bool {
+		return slices.ContainsFunc(ranges, func(x entry.TimeRange) bool { return x.Mint <= maxt && mint <= x.Maxt })
+	}
+	return f.snapshotWith(func() *storage.Snapshot { return f.store.PartialSnapshot(wanted) })
+}
+
 // SkipDigests makes this node skip the digest entries up to index, which is the end of the log at
 // startup. Nobody is waiting for their results any more, and replaying the log would start several
 // of them at once.
@@ -104,10 +111,10 @@ func (f *FSM) WaitDigest(ctx context.Context, id string) (DigestResult, error) {
 // digest hashes the state in the snapshot.
 func (s *Snapshot) digest(ctx context.Context, e entry.Digest) (r DigestResult, err error) {
 	start := time.Now()
-	p := digest.NewPacer(e.Hurry)
 	if err := s.samples.Flush(); err != nil {
 		return r, fmt.Errorf("write blocks: %w", err)
 	}
+	p := digest.NewPacer(e.Hurry)
 	state := s.fullState()
 	s.table.Release() // Release the table early, because hashing may take a long time.
 	r.StateHash, err = digest.State(ctx, state, p)

@@ -25,8 +25,7 @@ import (
 
 // digestNow computes a digest of the current state. It must be called from the apply goroutine.
 func (f *FSM) digestNow(mint, maxt int64) (DigestResult, error) {
-	f.store.Freeze()
-	s, err := f.Snapshot()
+	s, err := f.snapshotOfRanges([]entry.TimeRange{{Mint: mint, Maxt: maxt}})
 	if err != nil {
 		return DigestResult{}, err
 	}

@@ -162,8 +162,7 @@ func Open(o Options, from string) (*FSM, error) {
 		open:        map[*job[error]]string{},
 	}
 	f.digests = &digestRunner{
-		store:        f.store,
-		takeSnapshot: f.Snapshot,
+		takeSnapshot: f.snapshotOfRanges,
 		background:   f.background,
 		logger:       f.logger,
 		failures:     f.metrics.digestFailures,

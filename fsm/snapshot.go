@@ -34,7 +34,10 @@ type Snapshot struct {
 
 // Snapshot captures the state as of the last published entry. It is quick, because it references
 // blocks and memtables and copies the tables in memory. It must be called from the apply goroutine.
-func (f *FSM) Snapshot() (*Snapshot, error) {
+func (f *FSM) Snapshot() (*Snapshot, error) { return f.snapshotWith(f.store.Snapshot) }
+
+// snapshotWith is like Snapshot, with the samples that capture returns.
+func (f *FSM) snapshotWith(capture func() *storage.Snapshot) (*Snapshot, error) {
 	if err := f.Err(); err != nil {
 		return nil, err
 	}
@@ -42,7 +45,7 @@ func (f *FSM) Snapshot() (*Snapshot, error) {
 	// List the cleanups before capturing the samples, because a cleanup that finishes in between
 	// may not be reflected in them.
 	cleanups := f.tasks.pendingCleanups()
-	samples := f.store.Snapshot()
+	samples := capture()
 	t := f.table.Load()
 	index, term := f.Applied()
 	s := &Snapshot{metrics: f.metrics, health: f.health, samples: samples, table: t.Copy()}

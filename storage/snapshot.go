@@ -58,17 +58,39 @@ func (s *Store) Snapshot() *Snapshot {
 	if p.active == nil {
 		s.Freeze()
 	}
+	p.hold(func(_, _ int64) bool { return true })
+	return p
+}
+
+// PartialSnapshot returns a point-in-time view for Snapshot.ExactQuerier. It only holds the blocks
+// and memtables whose closed time range is wanted, and only freezes the active memtable if that is
+// one of them. Must be called from the apply goroutine.
+func (s *Store) PartialSnapshot(wanted func(mint, maxt int64) bool) *Snapshot {
+	if wanted(s.active.Bounds()) {
+		s.Freeze()
+	}
+	p := &Snapshot{s: s.storeState, cutoff: s.cutoff.Load(), expiry: s.Expiry()}
+	p.hold(wanted)
+	return p
+}
+
+// hold adds the wanted blocks and frozen memtables to the snapshot.
+func (p *Snapshot) hold(wanted func(mint, maxt int64) bool) {
+	s := p.s
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for _, b := range s.blocks {
-		b.Pin()
-		p.blocks = append(p.blocks, b.viewLocked())
+		if wanted(b.MinTime(), b.MaxTime()-1) {
+			b.Pin()
+			p.blocks = append(p.blocks, b.viewLocked())
+		}
 	}
 	for _, m := range s.frozen {
-		m.acquire()
-		p.mems = append(p.mems, frozenView{m, m.deletes})
+		if wanted(m.Bounds()) {
+			m.acquire()
+			p.mems = append(p.mems, frozenView{m, m.deletes})
+		}
 	}
-	return p
 }
 
 // Expiry returns the retention policy at the time of the snapshot.
@@ -181,6 +203,9 @@ func (p *Snapshot) ExactQuerier(mint, maxt int64) (storage.Querier, error) {
 		if err := q.addBlock(h, p.expiry); err != nil {
 			return nil, errors.Join(err, q.Close())
 		}
+	}
+	for _, source := range q.Sources {
+		source.Chunks = p.s.folder.Recycling(source.Chunks)
 	}
 	return q, nil
 }

@@ -9,7 +9,6 @@ package digest
 import (
 	"context"
 	"fmt"
-	"math"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
+	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 )
 
 // Range is the digest of the samples in a time range.
@@ -142,7 +142,7 @@ func (h *hasher) metadata(ctx context.Context, source snapshot.MetadataSource, p
 func Samples(ctx context.Context, q promstorage.Querier, x entry.TimeRange, p *Pacer) (out Range, err error) {
 	out.TimeRange = x
 	all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
-	set := q.Select(ctx, true, &promstorage.SelectHints{Start: x.Mint, End: x.Maxt}, all)
+	set := q.Select(selectopts.WithSinglePass(ctx), true, &promstorage.SelectHints{Start: x.Mint, End: x.Maxt}, all)
 	h, whole := newHasher(), newHasher()
 	var it chunkenc.Iterator
 	for set.Next() {
@@ -150,17 +150,9 @@ func Samples(ctx context.Context, q promstorage.Querier, x entry.TimeRange, p *P
 		it = s.Iterator(it)
 		h.reset()
 		h.labels(s.Labels())
-		n := uint64(0)
-		last := int64(math.MinInt64)
-		for vt := it.Next(); vt != chunkenc.ValNone; vt = it.Next() {
-			if err := p.Step(ctx); err != nil {
-				return out, err
-			}
-			if t := it.AtT(); n > 0 && t == last {
-				continue
-			}
-			last = h.sample(it, vt)
-			n++
+		n, err := h.samples(ctx, it, p)
+		if err != nil {
+			return out, err
 		}
 		if err := it.Err(); err != nil {
 			return out, fmt.Errorf("%s: %w", s.Labels(), err)

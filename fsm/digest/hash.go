@@ -4,6 +4,7 @@
 package digest
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
 	"math"
@@ -11,9 +12,11 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
+	"github.com/deucaliondb/deucalion/internal/query/fastpath"
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -22,6 +25,11 @@ import (
 type hasher struct {
 	d   *xxhash.Digest
 	buf []byte
+
+	// Reused for each sample.
+	single   fastpath.Single
+	intBuf   histogram.Histogram
+	floatBuf histogram.FloatHistogram
 }
 
 func newHasher() *hasher { return &hasher{d: xxhash.New(), buf: make([]byte, 0, 4096)} }
@@ -56,6 +64,10 @@ func (h *hasher) f64(v float64) { h.u64(math.Float64bits(v)) }
 
 func (h *hasher) str(s string) {
 	h.u64(uint64(len(s)))
+	if len(h.buf)+len(s) <= cap(h.buf) {
+		h.buf = append(h.buf, s...)
+		return
+	}
 	h.flush()
 	_, _ = h.d.WriteString(s)
 }
@@ -78,14 +90,71 @@ const (
 	hashGauge = 1 << 8 // ORed into the type of a gauge histogram.
 )
 
-// sample hashes the iterator's current sample and returns its timestamp. It ignores details that
-// depend on the layout: the type of a stale marker, the counter reset hint, and the spans and empty
-// buckets of a histogram.
-func (h *hasher) sample(it chunkenc.Iterator, vt chunkenc.ValueType) int64 {
-	return h.value(storage.SampleAt(it, vt))
+// samples hashes the samples of a series and returns their number. Of several samples with the same
+// timestamp, only the first counts.
+func (h *hasher) samples(ctx context.Context, it chunkenc.Iterator, p *Pacer) (n uint64, err error) {
+	last := int64(math.MinInt64) // Not a valid timestamp.
+	for vt := it.Next(); vt != chunkenc.ValNone; vt = it.Next() {
+		if err := p.Step(ctx); err != nil {
+			return n, err
+		}
+		switch {
+		case it.AtT() == last:
+		case vt == chunkenc.ValFloat && it.AtST() == 0:
+			n += h.floatBatch(h.single.Batch(it, math.MaxInt64))
+		default:
+			h.value(h.sampleAt(it, vt))
+			n++
+		}
+		last = it.AtT()
+	}
+	return n, p.Step(ctx)
 }
 
-func (h *hasher) value(x storage.Sample) int64 {
+// floatBatch is a faster form of value for floats without start timestamps. It returns the number
+// of distinct timestamps.
+func (h *hasher) floatBatch(times []int64, values []float64) (n uint64) {
+	const sampleBytes = 24
+	if len(h.buf)+sampleBytes*len(times) > cap(h.buf) {
+		h.flush()
+	}
+	buf := h.buf
+	for i, t := range times {
+		if i > 0 && t == times[i-1] {
+			continue
+		}
+		n++
+		buf = binary.LittleEndian.AppendUint64(buf, uint64(t))
+		if value.IsStaleNaN(values[i]) {
+			buf = binary.LittleEndian.AppendUint64(buf, hashStale)
+			continue
+		}
+		buf = binary.LittleEndian.AppendUint64(buf, hashFloat)
+		if !plant.BlindDigest {
+			buf = binary.LittleEndian.AppendUint64(buf, math.Float64bits(values[i]))
+		}
+	}
+	h.buf = buf
+	return n
+}
+
+// sampleAt is like storage.SampleAt, but a histogram is only valid until the next call.
+func (h *hasher) sampleAt(it chunkenc.Iterator, vt chunkenc.ValueType) storage.Sample {
+	x := storage.Sample{ST: it.AtST()}
+	switch vt {
+	case chunkenc.ValHistogram:
+		x.T, x.H = it.AtHistogram(&h.intBuf)
+	case chunkenc.ValFloatHistogram:
+		x.T, x.FH = it.AtFloatHistogram(&h.floatBuf)
+	default:
+		x.T, x.V = it.At()
+	}
+	return x
+}
+
+// value hashes a sample. It ignores details that depend on the layout: the type of a stale marker,
+// the counter reset hint, and the spans and empty buckets of a histogram.
+func (h *hasher) value(x storage.Sample) {
 	h.i64(x.T)
 	if x.ST != 0 { // Samples without a start timestamp hash as in older versions.
 		h.u64(hashStart)
@@ -104,7 +173,6 @@ func (h *hasher) value(x storage.Sample) int64 {
 			h.f64(x.V)
 		}
 	}
-	return x.T
 }
 
 // pairs hashes the HA deduplication state of the replicas and their series.
@@ -146,7 +214,8 @@ func (h *hasher) histogram(x *histogram.Histogram) {
 	h.u64(x.ZeroCount)
 	h.u64(x.Count)
 	h.f64(x.Sum)
-	buckets(h, func(n uint64) uint64 { return n }, x.PositiveBucketIterator(), x.NegativeBucketIterator())
+	buckets(h, x.PositiveSpans, x.PositiveBuckets, addDelta)
+	buckets(h, x.NegativeSpans, x.NegativeBuckets, addDelta)
 	h.floats(x.CustomValues)
 }
 
@@ -157,23 +226,41 @@ func (h *hasher) floatHistogram(x *histogram.FloatHistogram) {
 	h.f64(x.ZeroCount)
 	h.f64(x.Count)
 	h.f64(x.Sum)
-	buckets(h, math.Float64bits, x.PositiveBucketIterator(), x.NegativeBucketIterator())
+	buckets(h, x.PositiveSpans, x.PositiveBuckets, floatCount)
+	buckets(h, x.NegativeSpans, x.NegativeBuckets, floatCount)
 	h.floats(x.CustomValues)
 }
 
-// buckets hashes the index and count of the non-empty buckets on each side.
-func buckets[C histogram.BucketCount](h *hasher, bits func(C) uint64, sides ...histogram.BucketIterator[C]) {
-	for _, it := range sides {
-		used := uint64(0)
-		for it.Next() {
-			if b := it.At(); b.Count != 0 { // Also skips negative zero.
-				h.i64(int64(b.Index))
-				h.u64(bits(b.Count))
+// buckets hashes the index and count of the non-empty buckets on one side. decode returns the bits
+// of a count from those of the previous one. Prometheus's bucket iterators would allocate memory
+// and compute the bounds of each bucket.
+func buckets[C int64 | float64](h *hasher, spans []histogram.Span, encoded []C, decode func(uint64, C) uint64) {
+	var index int32
+	var count, used uint64
+	for _, span := range spans {
+		index += span.Offset
+		n := min(int(span.Length), len(encoded))
+		for _, c := range encoded[:n] {
+			count = decode(count, c)
+			if count != 0 {
+				h.i64(int64(index))
+				h.u64(count)
 				used++
 			}
+			index++
 		}
-		h.u64(used)
+		encoded = encoded[n:]
 	}
+	h.u64(used)
+}
+
+func addDelta(previous uint64, delta int64) uint64 { return previous + uint64(delta) }
+
+func floatCount(_ uint64, count float64) uint64 {
+	if count == 0 { // Includes negative zero.
+		return 0
+	}
+	return math.Float64bits(count)
 }
 
 func (h *hasher) floats(vs []float64) {

@@ -107,7 +107,7 @@ func (m *mergeSet) mergeCurrent(least *sourceSet) bool {
 	for _, x := range all {
 		x.labels = ls
 	}
-	m.cur = merge(all)
+	m.cur = merge(all, least.reused)
 	return true
 }
 
@@ -130,8 +130,8 @@ func (*mergeSet) Warnings() annotations.Annotations { return nil }
 
 // merge merges the copies of one series from several sources. At equal timestamps, the source with
 // the lower rank wins.
-func merge(all []*series) storage.Series {
-	if out := concat(all); out != nil {
+func merge(all []*series, reused *reusedSeries) storage.Series {
+	if out := concat(all, reused); out != nil {
 		return out
 	}
 	rank := func(s *series) uint64 { return s.parts[0].source.Rank }
@@ -140,7 +140,7 @@ func merge(all []*series) storage.Series {
 	for n < len(all) && rank(all[n]) == rank(all[0]) {
 		n++
 	}
-	var out storage.Series = concat(all[:n])
+	var out storage.Series = concat(all[:n], reused)
 	if out == (*series)(nil) {
 		same := make([]storage.Series, n)
 		for i, s := range all[:n] {
@@ -155,12 +155,18 @@ func merge(all []*series) storage.Series {
 }
 
 // concat concatenates the copies of one series in time order. It returns nil if any of them
-// overlap.
-func concat(all []*series) *series {
+// overlap. reused may be nil.
+func concat(all []*series, reused *reusedSeries) *series {
 	if len(all) == 1 {
 		return all[0]
 	}
-	parts := make([]part, 0, len(all))
+	var out *series
+	if reused != nil {
+		out = &reused.joined
+	} else {
+		out = &series{}
+	}
+	parts := slices.Grow(out.parts[:0], len(all))
 	for _, s := range all {
 		parts = append(parts, s.parts...)
 	}
@@ -170,5 +176,6 @@ func concat(all []*series) *series {
 			return nil
 		}
 	}
-	return &series{labels: all[0].labels, parts: parts, trim: noTrim}
+	out.labels, out.parts, out.trim = all[0].labels, parts, noTrim
+	return out
 }

@@ -61,7 +61,14 @@ func (q *Querier) Select(ctx context.Context, _ bool, h *storage.SelectHints, ms
 	}
 	remote.Wait()
 	keepsHints := !q.Exact && (selectopts.ResetHints(ctx) || h != nil && h.Range > 0 && slices.Contains(resetFunctions, h.Func))
-	trimmed := mergeSets(&trimSet{mint: mint, maxt: end, exact: q.Exact, newest: newest, keepsHints: keepsHints, onError: q.Note}, sets)
+	trim := &trimSet{mint: mint, maxt: end, exact: q.Exact, newest: newest, keepsHints: keepsHints, onError: q.Note}
+	if selectopts.SinglePass(ctx) {
+		exact, trim.exact = false, false
+		for _, s := range sets {
+			s.reused = &reusedSeries{}
+		}
+	}
+	trimmed := mergeSets(trim, sets)
 	if !exact && limit == 0 {
 		return trimmed
 	}

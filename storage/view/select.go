@@ -125,9 +125,14 @@ type sourceSet struct {
 	arena      *arena.Arena  // May be nil.
 	freeMetas  []chunks.Meta // Unused remainder of the current batch of chunk metas.
 	freeSeries []series      // Unused remainder of the current batch of series.
+	reused     *reusedSeries // Takes the place of the batches under selectopts.SinglePass.
 	cur        *series
 	err        error
 }
+
+// reusedSeries is the memory for the current series of a source, and for its concatenation with
+// the same series of other sources.
+type reusedSeries struct{ own, joined series }
 
 // overlappingChunks returns the chunks that overlap [mint, maxt]. metas must be in time order.
 func overlappingChunks(metas []chunks.Meta, mint, maxt int64) []chunks.Meta {
@@ -181,7 +186,7 @@ func (s *sourceSet) decode() bool {
 
 // labels returns the labels of the current series in a form that the caller may retain.
 func (s *sourceSet) labels() labels.Labels {
-	if s.keyIsScratch {
+	if s.keyIsScratch && s.reused == nil {
 		return s.b.Labels()
 	}
 	return s.key
@@ -215,14 +220,22 @@ func (s *sourceSet) load() *series {
 		}
 	}
 	p := part{source: s.source, ref: s.ref, mint: found[0].MinTime, maxt: found[len(found)-1].MaxTime, until: s.maxt}
+	if s.reused != nil {
+		p.chunks = found
+		return s.reused.own.setPart(p)
+	}
 	if len(found) <= s.source.Held {
 		p.chunks = arena.Take(s.arena, &s.freeMetas, len(found), metaBatchSize)
 		copy(p.chunks, found)
 	}
-	x := &arena.Take(s.arena, &s.freeSeries, 1, seriesBatchSize)[0]
-	x.one[0], x.trim = p, noTrim
-	x.parts = x.one[:]
-	return x
+	return arena.Take(s.arena, &s.freeSeries, 1, seriesBatchSize)[0].setPart(p)
+}
+
+// setPart makes p the only part of s, and returns s.
+func (s *series) setPart(p part) *series {
+	s.one[0], s.trim = p, noTrim
+	s.parts = s.one[:]
+	return s
 }
 
 // At implements storage.SeriesSet.

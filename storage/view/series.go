@@ -134,6 +134,10 @@ func (i *iterator) openPart() {
 	}
 }
 
+// chunkRecycler is a chunk reader that takes back the chunks that it has returned. Their bytes stay
+// valid.
+type chunkRecycler interface{ Recycle(*chunkenc.XORChunk) }
+
 func (i *iterator) openChunk() bool {
 	m := i.chunks[0]
 	i.chunks = i.chunks[1:]
@@ -147,6 +151,9 @@ func (i *iterator) openChunk() bool {
 			i.xor = &xorIterator{}
 		}
 		i.xor.reset(x.Bytes())
+		if r, ok := i.chunkReader.(chunkRecycler); ok {
+			r.Recycle(x)
+		}
 		i.raw = i.xor
 		if len(i.deletedIntervals) == 0 && m.MaxTime <= i.trim.maxt {
 			i.fast = i.xor

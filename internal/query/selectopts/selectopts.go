@@ -44,3 +44,15 @@ func WithoutHeldSamples(ctx context.Context) context.Context {
 
 // NoHeldSamples reports whether ctx is derived from WithoutHeldSamples.
 func NoHeldSamples(ctx context.Context) bool { return ctx.Value(noHeldSamplesKey{}) != nil }
+
+type singlePassKey struct{}
+
+// WithSinglePass returns a context for a Select call whose caller is done with each series and its
+// labels before it calls Next again, so their memory can be reused. The caller must also accept
+// series without samples, and stale markers of any type.
+func WithSinglePass(ctx context.Context) context.Context {
+	return context.WithValue(ctx, singlePassKey{}, true)
+}
+
+// SinglePass reports whether ctx is derived from WithSinglePass.
+func SinglePass(ctx context.Context) bool { return ctx.Value(singlePassKey{}) != nil }
