@@ -27,7 +27,7 @@ type Cardinality struct {
 
 	// mu guards the fields below. It is held while counting.
 	mu     sync.Mutex
-	seen   map[uint64]*Rows // The rows that counts reflects, by page number.
+	seen   []*Rows // The rows that counts reflects.
 	counts map[string]*valueCounts
 	series int
 	label  string
@@ -59,21 +59,12 @@ func (c *Cardinality) Count(t *Table) {
 	c.count(t.share())
 }
 
-// count updates the counts to the given rows. Shared rows are immutable (see Page.mutableRows), so
-// a page with the same pointer as last time can be skipped.
-func (c *Cardinality) count(now map[uint64]*Rows) {
+// count updates the counts to the given rows.
+func (c *Cardinality) count(now []*Rows) {
 	if c.counts == nil {
 		c.counts = map[string]*valueCounts{}
 	}
-	none := &Rows{}
-	for page, r := range now {
-		c.replace(cmp.Or(c.seen[page], none), r)
-	}
-	for page, r := range c.seen {
-		if now[page] == nil {
-			c.replace(r, none)
-		}
-	}
+	c.replace(rowCursor{rest: changedRows(c.seen, now)}, rowCursor{rest: changedRows(now, c.seen)})
 	c.seen = now
 	values := 0
 	for name, x := range c.counts {
@@ -86,22 +77,24 @@ func (c *Cardinality) count(now map[uint64]*Rows) {
 	c.numSeries.Store(int64(c.series))
 }
 
-func (c *Cardinality) replace(old, now *Rows) {
-	if old == now {
-		return
-	}
-	for i := range now.series {
-		if was, is := old.series[i], now.series[i]; was != is {
+// replace counts the difference between two lists of series. It matches them by ID, because a
+// compaction moves series to other slots.
+func (c *Cardinality) replace(old, now rowCursor) {
+	for was, is := old.next(), now.next(); was != nil || is != nil; {
+		switch {
+		case was == is:
+			was, is = old.next(), now.next()
+		case is == nil, was != nil && was.ID <= is.ID:
 			c.add(was, -1)
+			was = old.next()
+		default:
 			c.add(is, 1)
+			is = now.next()
 		}
 	}
 }
 
 func (c *Cardinality) add(s *Series, n int) {
-	if s == nil {
-		return
-	}
 	c.series += n
 	s.Labels.Range(func(l labels.Label) {
 		v := c.counts[l.Name]
@@ -237,9 +230,9 @@ func (c *Cardinality) Growth(t *Table) MetricSeries {
 }
 
 // eachNewestFirst calls fn for each series, from the newest to the oldest, until it returns false.
-func eachNewestFirst(all map[uint64]*Rows, fn func(*Series) bool) {
-	for _, page := range slices.Backward(slices.Sorted(maps.Keys(all))) {
-		for _, s := range slices.Backward(all[page].series[:]) {
+func eachNewestFirst(all []*Rows, fn func(*Series) bool) {
+	for _, r := range slices.Backward(all) {
+		for _, s := range slices.Backward(r.series[:]) {
 			if s != nil && !fn(s) {
 				return
 			}

@@ -4,7 +4,7 @@
 package table
 
 import (
-	"maps"
+	"iter"
 	"slices"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -12,15 +12,14 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 )
 
-// share returns an immutable view of the rows of all pages, by page number. The caller must not
-// modify it. Safe for concurrent use.
-func (t *Table) share() map[uint64]*Rows {
+// share returns an immutable view of the rows of all slabs, in order. Safe for concurrent use.
+func (t *Table) share() []*Rows {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	out := make(map[uint64]*Rows, len(t.pages))
-	for k, p := range t.pages {
-		p.shared = true
-		out[k] = p.rows
+	out := make([]*Rows, len(t.slabs))
+	for i, b := range t.slabs {
+		b.shared = true
+		out[i] = b.rows
 	}
 	return out
 }
@@ -29,27 +28,24 @@ func (t *Table) share() map[uint64]*Rows {
 type Copy struct {
 	table *Table
 	n     int64
-	pages []uint64 // Page numbers in ascending order.
-	rows  map[uint64]*Rows
-	lastT [][pageSize]int64 // Parallel to pages.
-	pairs map[uint64]*[pageSize]pairs.Pair
+	// These have one element per slab.
+	rows  []*Rows
+	lastT [][slabSize]int64
+	pairs []*[slabSize]pairs.Pair
 }
 
 // Copy returns a point-in-time copy of the table, which the caller must Release. Must be called
 // from the apply goroutine.
 func (t *Table) Copy() *Copy {
 	c := &Copy{table: t, n: t.N.Load(), rows: t.share()}
-	c.pages = slices.Sorted(maps.Keys(c.rows))
-	if spare := t.spareTimes.Swap(nil); spare != nil {
+	n := len(c.rows)
+	if spare := t.spareTimes.Swap(nil); spare != nil && cap(*spare) <= 2*n {
 		c.lastT = *spare
 	}
-	c.lastT = slices.Grow(c.lastT[:0], len(c.pages))[:len(c.pages)]
-	c.pairs = map[uint64]*[pageSize]pairs.Pair{}
-	for i, k := range c.pages {
-		if p := t.pages[k]; p.pairs != nil {
-			c.pairs[k], p.pairsShared = p.pairs, true
-		}
-		from, to := &t.pages[k].lastT, &c.lastT[i]
+	c.lastT, c.pairs = slices.Grow(c.lastT[:0], n)[:n], make([]*[slabSize]pairs.Pair, n)
+	for i, b := range t.slabs {
+		c.pairs[i], b.pairsShared = b.pairs, b.pairs != nil
+		from, to := &b.lastT, &c.lastT[i]
 		for j := range from {
 			to[j] = from[j].Load()
 		}
@@ -69,16 +65,28 @@ func (c *Copy) Release() {
 // List returns all series sorted by ID, and all owners sorted by name. It may be called from any
 // goroutine.
 func (c *Copy) List() (all []snapshot.Series, owners []snapshot.Owner) {
-	all = make([]snapshot.Series, 0, c.n)
-	owned := map[string][]uint64{}
-	for i, k := range c.pages {
-		r := c.rows[k]
-		for j, s := range r.series {
-			if s == nil {
-				continue
+	return slices.AppendSeq(make([]snapshot.Series, 0, c.n), c.All()), c.Owners()
+}
+
+// All yields the series of List without allocating them.
+func (c *Copy) All() iter.Seq[snapshot.Series] {
+	return func(yield func(snapshot.Series) bool) {
+		for i, r := range c.rows {
+			for j, s := range &r.series {
+				if s != nil && !yield(snapshot.Series{ID: s.ID, LastT: c.lastT[i][j], Kind: byte(r.kinds[j]), Labels: s.Labels}) {
+					return
+				}
 			}
-			all = append(all, snapshot.Series{ID: s.ID, LastT: c.lastT[i][j], Kind: byte(r.kinds[j]), Labels: s.Labels})
-			if o := r.owner(uint64(j)); o != nil {
+		}
+	}
+}
+
+// Owners returns the owners of List.
+func (c *Copy) Owners() (owners []snapshot.Owner) {
+	owned := map[string][]uint64{}
+	for _, r := range c.rows {
+		for j, s := range &r.series {
+			if o := r.owner(uint64(j)); s != nil && o != nil {
 				owned[o.name] = append(owned[o.name], s.ID)
 			}
 		}
@@ -86,14 +94,13 @@ func (c *Copy) List() (all []snapshot.Series, owners []snapshot.Owner) {
 	for _, name := range entry.SortedKeys(owned) {
 		owners = append(owners, snapshot.Owner{Name: name, Series: owned[name]})
 	}
-	return all, owners
+	return owners
 }
 
 // Pairs returns the HA deduplication state of all Paired series, sorted by ID. It may be called
 // from any goroutine.
 func (c *Copy) Pairs() (all []snapshot.Pair) {
-	for _, k := range c.pages {
-		of := c.pairs[k]
+	for k, of := range c.pairs {
 		for j, s := range c.rows[k].series {
 			if of != nil && s != nil && of[j].Last != 0 {
 				all = append(all, snapshot.Pair{ID: s.ID, Pair: of[j]})

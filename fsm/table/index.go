@@ -3,7 +3,10 @@
 
 package table
 
-import "math/bits"
+import (
+	"math/bits"
+	"slices"
+)
 
 // hashIndex is a hash table from key hashes to series. It needs one pointer per series, a quarter
 // of the memory of a Go map, because buckets are chained through Series.next. It grows by one
@@ -40,11 +43,25 @@ func (x *hashIndex) add(s *Series) {
 	split := x.bucketToSplit()
 	s, *split = *split, nil
 	x.buckets = append(x.buckets, nil)
+	x.linkChain(s)
+}
+
+func (x *hashIndex) linkChain(s *Series) {
 	for s != nil {
 		next := s.next
 		x.link(s)
 		s = next
 	}
+}
+
+// shrink undoes the splits that the current number of series does not need.
+func (x *hashIndex) shrink() {
+	for n := len(x.buckets) - 1; n >= max(x.series, 1); n-- {
+		s := x.buckets[n]
+		x.buckets = x.buckets[:n]
+		x.linkChain(s)
+	}
+	x.buckets = slices.Clone(x.buckets)
 }
 
 // bucketToSplit returns the bucket that is split when the next bucket is added.

@@ -5,8 +5,6 @@ package table
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
 
@@ -17,10 +15,10 @@ import (
 // This file links the series to Table.Elections. All functions must be called from the apply
 // goroutine, which must hold the lock of the tracker unless a function says otherwise.
 
-// memberPage is the HA deduplication state of the series in a Page.
-type memberPage struct {
-	slots [pageSize]election.Slot
-	all   [pageSize]*election.Member
+// memberSlab is the HA deduplication state of the series in a slab.
+type memberSlab struct {
+	slots [slabSize]election.Slot
+	all   [slabSize]*election.Member
 }
 
 // Member returns the HA deduplication state of a series, or nil if it has none. It needs no lock.
@@ -28,7 +26,7 @@ func (p *Page) Member(id uint64) *election.Member {
 	if p.members == nil {
 		return nil
 	}
-	return p.members.all[slot(id)]
+	return p.members.all[p.slot(id)]
 }
 
 // Slot returns the state of a series for the fast path of HA deduplication, or nil.
@@ -36,11 +34,11 @@ func (p *Page) Slot(id uint64) *election.Slot {
 	if p.members == nil {
 		return nil
 	}
-	return &p.members.slots[slot(id)]
+	return &p.members.slots[p.slot(id)]
 }
 
 // Member is like Page.Member.
-func (s *Series) Member() *election.Member { return s.page.Member(s.ID) }
+func (s *Series) Member() *election.Member { return s.page.Load().Member(s.ID) }
 
 // Join returns the HA deduplication state of s, and creates it if necessary.
 func (t *Table) Join(s *Series) *election.Member {
@@ -58,12 +56,13 @@ func (t *Table) Join(s *Series) *election.Member {
 
 // Attach makes m the HA deduplication state of s.
 func (t *Table) Attach(s *Series, m *election.Member) {
-	if s.page.members == nil {
-		s.page.members = new(memberPage)
-		t.size.memberPages.Add(1)
+	p := s.page.Load()
+	if p.members == nil {
+		p.members = new(memberSlab)
+		t.size.memberSlabs.Add(1)
 	}
-	m.Attach(s.ID, s.page.Slot(s.ID))
-	s.page.members.all[slot(s.ID)] = m
+	m.Attach(s.ID, p.Slot(s.ID))
+	p.members.all[p.slot(s.ID)] = m
 }
 
 // Leave discards the HA deduplication state of s, if it has any.
@@ -71,7 +70,8 @@ func (t *Table) Leave(s *Series) {
 	if m := s.Member(); m != nil {
 		t.Senders.MoveSeries(m.Source(), 0)
 		t.Elections.Remove(m)
-		s.page.members.all[slot(s.ID)] = nil
+		p := s.page.Load()
+		p.members.all[p.slot(s.ID)] = nil
 	}
 }
 
@@ -80,8 +80,7 @@ func (t *Table) Leave(s *Series) {
 func (t *Table) ConvertPairs(clock int64) {
 	t.Elections.Lock()
 	defer t.Elections.Unlock()
-	for _, k := range slices.Sorted(maps.Keys(t.pages)) {
-		p := t.pages[k]
+	for _, p := range t.slabs {
 		if p.pairs == nil {
 			continue
 		}
@@ -92,7 +91,7 @@ func (t *Table) ConvertPairs(clock int64) {
 			}
 		}
 		p.pairs, p.pairsShared = nil, false
-		t.size.pairPages.Add(-1)
+		t.size.pairSlabs.Add(-1)
 	}
 }
 

@@ -42,11 +42,9 @@ func (t *Table) SetOwner(s *Series, o *Owner) {
 			delete(t.owners, old.name)
 		}
 	}
-	r := s.page.mutableRows()
-	if r.owners == nil {
-		r.owners = new([pageSize]*Owner)
-	}
-	if r.owners[slot(s.ID)] = o; o != nil {
+	p := s.page.Load()
+	p.mutableRows().setOwner(p.slot(s.ID), o)
+	if o != nil {
 		o.series[s] = struct{}{}
 		t.size.owned.Add(1)
 		t.owners[o.name] = o

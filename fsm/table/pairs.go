@@ -12,17 +12,17 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 )
 
-// Pair returns the HA deduplication state of s for modification. If its page has no such state,
+// Pair returns the HA deduplication state of s for modification. If its slab has no such state,
 // Pair allocates it if make is true and returns nil otherwise. Must be called from the apply
 // goroutine.
 func (s *Series) Pair(make bool) *pairs.Pair {
-	p := s.page
+	p := s.page.Load()
 	switch {
 	case p.pairs == nil && !make:
 		return nil
 	case p.pairs == nil:
-		p.pairs = new([pageSize]pairs.Pair)
-		p.size.pairPages.Add(1)
+		p.pairs = new([slabSize]pairs.Pair)
+		p.size.pairSlabs.Add(1)
 	}
 	return p.Pair(s.ID)
 }
@@ -33,16 +33,16 @@ func (p *Page) Pair(id uint64) *pairs.Pair {
 		own := *p.pairs
 		p.pairs, p.pairsShared = &own, false
 	}
-	return &p.pairs[slot(id)]
+	return &p.pairs[p.slot(id)]
 }
 
 // Paired reports whether HA replicas have sent samples of the series.
-func (p *Page) Paired(id uint64) bool { return p.pairs != nil && p.pairs[slot(id)].Last != 0 }
+func (p *Page) Paired(id uint64) bool { return p.pairs != nil && p.pairs[p.slot(id)].Last != 0 }
 
 // ChangePairs calls change on the deduplication state of each Paired series for which concerned
 // returns true. Must be called from the apply goroutine.
 func (t *Table) ChangePairs(concerned func(labels.Labels, *pairs.Pair) bool, change func(*pairs.Pair)) {
-	for _, p := range t.pages {
+	for _, p := range t.slabs {
 		if p.pairs == nil {
 			continue
 		}

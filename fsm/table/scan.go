@@ -5,7 +5,7 @@ package table
 
 import (
 	"iter"
-	"maps"
+	"math"
 	"slices"
 )
 
@@ -13,10 +13,8 @@ import (
 // yields, and may miss concurrent changes. Safe for concurrent use.
 func (t *Table) Newest(after uint64) iter.Seq[*Series] {
 	return func(yield func(*Series) bool) {
-		var buf []*Series
-		for _, number := range slices.Backward(t.pagesFrom(after >> pageBits)) {
-			buf = t.appendPage(buf[:0], number, after)
-			for _, s := range slices.Backward(buf) {
+		for buf := t.appendNewest(nil, after, math.MaxUint64); len(buf) > 0; buf = t.appendNewest(buf[:0], after, buf[len(buf)-1].ID-1) {
+			for _, s := range buf {
 				if !yield(s) {
 					return
 				}
@@ -25,27 +23,18 @@ func (t *Table) Newest(after uint64) iter.Seq[*Series] {
 	}
 }
 
-// pagesFrom returns the numbers of the pages from first on, in ascending order.
-func (t *Table) pagesFrom(first uint64) []uint64 {
+// appendNewest appends the newest series with an ID in (after, last], up to about a slab of them.
+func (t *Table) appendNewest(out []*Series, after, last uint64) []*Series {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	if t.lastID>>pageBits == first {
-		return []uint64{first}
-	}
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(t.pages)), func(n uint64) bool { return n < first })
-}
-
-// appendPage appends the series of a page that have an ID above after.
-func (t *Table) appendPage(out []*Series, number, after uint64) []*Series {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	p := t.pages[number]
-	if p == nil {
-		return out
-	}
-	for id := max(after+1, number<<pageBits); id <= t.lastID && p.Has(id); id++ {
-		if s := p.Series(id); s != nil {
-			out = append(out, s)
+	for _, p := range slices.Backward(t.pages[:t.search(last)]) {
+		for id := min(last, p.first+uint64(p.n)-1); id > after && p.Has(id); id-- {
+			if s := p.Series(id); s != nil {
+				out = append(out, s)
+			}
+		}
+		if p.first <= after || len(out) >= slabSize {
+			break
 		}
 	}
 	return out
@@ -54,23 +43,45 @@ func (t *Table) appendPage(out []*Series, number, after uint64) []*Series {
 // HasIdle reports whether the newest sample of any series is older than before. Safe for concurrent
 // use.
 func (t *Table) HasIdle(before int64) bool {
-	for _, number := range t.pagesFrom(0) {
-		if t.pageHasIdle(number, before) {
-			return true
-		}
-	}
-	return false
-}
-
-func (t *Table) pageHasIdle(number uint64, before int64) bool {
 	t.mu.RLock()
-	defer t.mu.RUnlock()
-	if p := t.pages[number]; p != nil {
-		for i, s := range &p.rows.series {
-			if s != nil && p.lastT[i].Load() < before {
+	slabs := t.slabs
+	t.mu.RUnlock()
+	return slices.ContainsFunc(slabs, func(b *slab) bool {
+		t.mu.RLock()
+		defer t.mu.RUnlock()
+		for i, s := range &b.rows.series {
+			if s != nil && b.lastT[i].Load() < before {
 				return true
 			}
 		}
+		return false
+	})
+}
+
+// changedRows returns the elements of rows that other does not have in the same place. Shared rows
+// are immutable (see slab.mutableRows), so equal pointers mean equal content.
+func changedRows(rows, other []*Rows) (out []*Rows) {
+	for i, r := range rows {
+		if i >= len(other) || other[i] != r {
+			out = append(out, r)
+		}
 	}
-	return false
+	return out
+}
+
+// rowCursor iterates over the series of shared rows.
+type rowCursor struct {
+	rest []*Rows
+	slot int
+}
+
+// next returns the next series, or nil at the end.
+func (c *rowCursor) next() (s *Series) {
+	for s == nil && len(c.rest) > 0 {
+		s = c.rest[0].series[c.slot]
+		if c.slot++; c.slot == slabSize {
+			c.rest, c.slot = c.rest[1:], 0
+		}
+	}
+	return s
 }

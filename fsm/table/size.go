@@ -13,10 +13,11 @@ import (
 // Heap sizes of the parts of a table.
 const (
 	seriesBytes = int64(unsafe.Sizeof(Series{})) + 10 // Includes its bucket in the hashIndex.
-	// pageBytes includes the timestamp buffer that is kept for snapshots.
-	pageBytes    = int64(unsafe.Sizeof(Page{})+unsafe.Sizeof(Rows{})) + 8*pageSize
-	pairsBytes   = int64(unsafe.Sizeof([pageSize]pairs.Pair{}))
-	membersBytes = int64(unsafe.Sizeof(memberPage{}))
+	pageBytes   = int64(unsafe.Sizeof(Page{})) + 16   // Includes its entries in the layout.
+	// slabBytes includes the timestamp buffer that is kept for snapshots.
+	slabBytes    = int64(unsafe.Sizeof(slab{})+unsafe.Sizeof(Rows{})) + 8*slabSize
+	pairsBytes   = int64(unsafe.Sizeof([slabSize]pairs.Pair{}))
+	membersBytes = int64(unsafe.Sizeof(memberSlab{}))
 	// ownedBytes covers a series in Owner.series and in Rows.owners.
 	ownedBytes  = 32
 	tenantBytes = 40
@@ -25,20 +26,25 @@ const (
 )
 
 // size counts the parts of a table, so that its memory can be computed without a lock.
-type size struct{ pages, pairPages, memberPages, labels, owned, tenants atomic.Int64 }
+type size struct{ slabs, pages, pairSlabs, memberSlabs, labels, owned, tenants atomic.Int64 }
+
+func (s *size) setLayout(l *layout) {
+	s.slabs.Store(int64(len(l.slabs)))
+	s.pages.Store(int64(len(l.pages)))
+}
 
 // MemoryBytes returns the heap memory of the table, including the label sets but not the HA
 // deduplication state. It does not lock t.
 func (t *Table) MemoryBytes() int64 {
 	labelSets := t.Bytes.Load()
 	labelSets += labelSets / 16 // The allocator rounds up to a size class.
-	return labelSets + t.N.Load()*seriesBytes + t.size.pages.Load()*pageBytes +
+	return labelSets + t.N.Load()*seriesBytes + t.size.slabs.Load()*slabBytes + t.size.pages.Load()*pageBytes +
 		t.size.owned.Load()*ownedBytes + t.size.tenants.Load()*tenantBytes
 }
 
 // PairBytes returns the heap memory of the HA deduplication state. It does not lock t.
 func (t *Table) PairBytes() int64 {
-	return t.size.pairPages.Load()*pairsBytes + t.size.memberPages.Load()*membersBytes + t.Elections.MemoryBytes()
+	return t.size.pairSlabs.Load()*pairsBytes + t.size.memberSlabs.Load()*membersBytes + t.Elections.MemoryBytes()
 }
 
 // NumLabels returns the number of labels of all series. It does not lock t.

@@ -30,16 +30,17 @@ const (
 	FloatHistogram Kind = 2
 )
 
-// Series is a row of the series table. It is 64 bytes, the size of a cache line.
+// Series is a row of the series table. It is 80 bytes, a size class of the allocator.
 type Series struct {
 	ID     uint64
 	Labels labels.Labels
 
-	page    *Page       // Holds the remaining fields of the series.
-	Dropped atomic.Bool // Set when the series is removed from the table, which invalidates its ID.
-	keyLen  uint32      // Length of the key. See AppendKey.
-	keySum  uint64      // Hash of the key.
-	next    *Series     // Next series in the hashIndex bucket. Guarded by Table.mu.
+	page    atomic.Pointer[Page] // Holds the remaining fields of the series.
+	Dropped atomic.Bool          // Set when the series is removed from the table, which invalidates its ID.
+	keyLen  uint32               // Length of the key. See AppendKey.
+	keySum  uint64               // Hash of the key.
+	sum     uint64               // See Sums.
+	next    *Series              // Next series in the hashIndex bucket. Guarded by Table.mu.
 
 	// After is the series that followed this one in the latest request that contained it. It
 	// predicts the next series, because most clients send series in a stable order. The replicas of
@@ -64,13 +65,12 @@ type Table struct {
 
 	size       size
 	drops      atomic.Uint64
-	spareTimes atomic.Pointer[[][pageSize]int64] // A reusable timestamp buffer. See Copy.Release.
+	spareTimes atomic.Pointer[[][slabSize]int64] // A reusable timestamp buffer. See Copy.Release.
 
-	// mu guards the fields below. Only the apply goroutine writes them, so it may read pages
-	// without the lock.
+	// mu guards the fields below. Only the apply goroutine writes them, so it may read the
+	// layout without the lock.
 	mu sync.RWMutex
-	// Keyed by id >> pageBits. IDs are never reused, so empty pages are deleted.
-	pages   map[uint64]*Page
+	layout
 	byHash  hashIndex
 	owners  map[string]*Owner
 	tenants map[TenantID]tenant
@@ -82,7 +82,6 @@ type Table struct {
 func New(sums *Sums, classes uint64) *Table {
 	t := &Table{
 		sums:    sums,
-		pages:   map[uint64]*Page{},
 		NextID:  1,
 		byHash:  hashIndex{classes: classes, buckets: []*Series{nil}},
 		owners:  map[string]*Owner{},
@@ -104,7 +103,12 @@ func (t *Table) ByID(id uint64) *Series {
 
 // Page returns the page for a series ID, or nil if there is none. Must be called from the apply
 // goroutine.
-func (t *Table) Page(id uint64) *Page { return t.pages[id>>pageBits] }
+func (t *Table) Page(id uint64) *Page {
+	if i := t.search(id); i > 0 && t.pages[i-1].Has(id) {
+		return t.pages[i-1]
+	}
+	return nil
+}
 
 // LookUp is like ByID, but safe for concurrent use.
 func (t *Table) LookUp(id uint64) *Series {
@@ -167,17 +171,20 @@ func (t *Table) insert(id uint64, ls labels.Labels) *Series {
 	var buf [512]byte
 	key := keyOf(buf[:0], ls)
 	keySum, sum, tenant := maphash.Bytes(t.sums.Seed, key), t.sums.ofLabels(ls), t.TenantOf(ls)
-	t.mu.Lock()
-	p := t.pages[id>>pageBits]
-	if p == nil {
-		p = &Page{number: id >> pageBits, rows: &Rows{}, size: &t.size}
-		t.size.pages.Add(1)
-		t.pages[id>>pageBits] = p
+	s := &Series{ID: id, Labels: ls, keyLen: uint32(len(key)), keySum: keySum, sum: sum}
+	if id <= t.lastID { // Frees the slot that the ID may have had, and then restores the order.
+		t.Elections.Lock()
+		defer t.Elections.Unlock()
+		t.compact()
+		defer t.compact()
 	}
-	i := id & (pageSize - 1)
-	s := &Series{ID: id, Labels: ls, page: p, keyLen: uint32(len(key)), keySum: keySum}
-	p.mutableRows().series[i], p.sums[i] = s, sum
-	p.used++
+	t.mu.Lock()
+	p := t.allocate(id, &t.size)
+	s.page.Store(p)
+	p.mutableRows().series[p.slot(id)] = s
+	if p.n == 1 {
+		t.size.setLayout(&t.layout)
+	}
 	t.byHash.add(s)
 	t.countTenant(tenant, s, 1)
 	t.lastID = max(t.lastID, id)
@@ -188,17 +195,19 @@ func (t *Table) insert(id uint64, ls labels.Labels) *Series {
 	return s
 }
 
-// Restore adds a series from a snapshot. Must be called from the apply goroutine.
+// Restore adds a series from a snapshot. It is slow unless the IDs ascend. Must be called from the
+// apply goroutine.
 func (t *Table) Restore(x snapshot.Series) {
 	s := t.insert(x.ID, x.Labels)
 	s.LastT().Store(x.LastT)
-	s.page.rows.kinds[slot(s.ID)] = Kind(x.Kind)
+	p := s.page.Load()
+	p.rows.kinds[p.slot(s.ID)] = Kind(x.Kind)
 }
 
 // LowerTimes clamps the newest timestamp of every series to at, after the clocks were set back.
 // Must be called from the apply goroutine.
 func (t *Table) LowerTimes(at int64) {
-	for _, p := range t.pages {
+	for _, p := range t.slabs {
 		for i := range p.lastT {
 			if p.lastT[i].Load() > at {
 				p.lastT[i].Store(at)
@@ -217,31 +226,21 @@ func (t *Table) Drop(gone func(ls labels.Labels, lastT int64) bool) (dropped int
 	t.Elections.Lock()
 	defer t.Elections.Unlock()
 	defer t.Elections.Compact()
-	for k, p := range t.pages {
+	for _, p := range t.slabs {
 		for i, s := range p.rows.series {
 			if s == nil || !gone(s.Labels, p.lastT[i].Load()) {
 				continue
 			}
 			t.unlink(s)
-			p.used--
 			dropped++
-		}
-		if p.used == 0 {
-			t.mu.Lock()
-			delete(t.pages, k)
-			t.mu.Unlock()
-			t.size.pages.Add(-1)
-			if p.pairs != nil {
-				t.size.pairPages.Add(-1)
-			}
-			if p.members != nil {
-				t.size.memberPages.Add(-1)
-			}
 		}
 	}
 	t.N.Add(int64(-dropped))
 	if dropped > 0 {
 		t.drops.Add(1)
+	}
+	if t.needsCompaction() {
+		t.compact()
 	}
 	return dropped
 }
@@ -263,7 +262,8 @@ func (t *Table) unlink(s *Series) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s.page.mutableRows().series[slot(s.ID)] = nil
+	p := s.page.Swap(droppedPage)
+	p.mutableRows().series[p.slot(s.ID)] = nil
 	t.byHash.remove(s)
 	t.countTenant(t.TenantOf(s.Labels), s, -1)
 }

@@ -172,6 +172,13 @@ func (t *Tracker) Remove(m *Member) {
 	t.finish()
 }
 
+// VacateSlot moves the state of m out of its Slot, so that Member.Attach can give it another one. It
+// has no effect on any verdict.
+func (t *Tracker) VacateSlot(m *Member) {
+	m.family.leaveSteady(&t.effects)
+	t.finish()
+}
+
 // Compact frees the families whose members have all been removed.
 func (t *Tracker) Compact() {
 	if !t.emptied {
