@@ -9,6 +9,7 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -24,7 +25,20 @@ const (
 	minHeadroomBytes = 16 << 20
 	// gcPercentStep keeps changes of GOGC rare, because each one stops the world.
 	gcPercentStep = 5
+	// backgroundDiscount divides the allocations during background work.
+	backgroundDiscount = 32
 )
+
+// backgroundWork counts calls of BeginBackgroundWork. Like the heap, it belongs to the process.
+var backgroundWork struct{ begun, ended atomic.Uint64 }
+
+// BeginBackgroundWork announces work for which nobody waits, such as writing a block. Until end is
+// called, a Pacer prefers more collections to a larger heap, because such work would otherwise set
+// the peak memory of a quiet node. The headroom that other load has already needed is kept.
+func BeginBackgroundWork() (end func()) {
+	backgroundWork.begun.Add(1)
+	return func() { backgroundWork.ended.Add(1) }
+}
 
 // Pacer sets GOGC. Most of a node's heap is long-lived series, so a fixed GOGC lets a node that
 // allocates little hold minutes of garbage. An adaptive Pacer lowers GOGC on such a node, and raises
@@ -33,6 +47,7 @@ type Pacer struct {
 	mu       sync.Mutex // Protects the fields below.
 	adaptive bool
 	pace     pace
+	ended    uint64 // backgroundWork.ended at the last adaptation.
 }
 
 // Set sets GOGC to percent. If adaptive is true, percent is only the upper bound.
@@ -74,6 +89,7 @@ func (p *Pacer) adapt(now time.Time) bool {
 	s := [...]metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/heap/allocs:bytes"}}
 	metrics.Read(s[:])
 	before := p.pace.percent
+	p.pace.background, p.ended = backgroundWork.begun.Load() > p.ended, backgroundWork.ended.Load()
 	p.pace.observe(now, s[0].Value.Uint64(), s[1].Value.Uint64())
 	if p.pace.percent != before {
 		debug.SetGCPercent(p.pace.percent)
@@ -86,6 +102,8 @@ type pace struct {
 	percent, maxPercent int
 	neededAt            time.Time         // When the load last needed the current percent.
 	recent              []allocationTotal // Oldest first. Covers paceWindow.
+	background          bool              // Background work has run since the last observation.
+	discounted          uint64            // Allocations that recent leaves out.
 }
 
 type allocationTotal struct {
@@ -95,6 +113,12 @@ type allocationTotal struct {
 
 // observe updates p.percent, given the live heap and the bytes allocated since the process started.
 func (p *pace) observe(now time.Time, live, allocated uint64) {
+	if n := len(p.recent); p.background && n > 0 {
+		fresh := allocated - p.discounted - p.recent[n-1].bytes
+		p.discounted += fresh - fresh/backgroundDiscount
+		p.neededAt = now
+	}
+	allocated -= p.discounted
 	p.recent = append(p.recent, allocationTotal{now, allocated})
 	for len(p.recent) > 1 && now.Sub(p.recent[1].at) >= paceWindow {
 		p.recent = p.recent[1:]
