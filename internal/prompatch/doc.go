@@ -8,6 +8,7 @@
 //
 //	File                Entry point        Purpose                          Guarded by
 //	active_alerts.go    ActiveAlerts       restore alerts after a failover  TestActiveAlerts
+//	block_files.go      MappedFiles        release pages after a scan       TestMappedFiles
 //	config_defaults.go  ConfigDefaults     let flags set config defaults    TestConfigDefaults
 //	expression.go       ReplaceExpression  stream or batch a query          TestReplaceExpression
 //	queue_manager.go    QueueManager       remote write without a WAL       TestQueueManager

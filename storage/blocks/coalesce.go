@@ -101,12 +101,14 @@ func recode(parts []chunkenc.Chunk, e chunkenc.Encoding) (chunkenc.Chunk, error)
 		size += c.NumSamples()
 	}
 	if e == chunkenc.EncXOR && size <= maxCoalescedSamples {
-		times, values := make([]int64, 0, size), make([]float64, 0, size)
-		err := eachFloat(parts, func(_, t int64, v float64) { times, values = append(times, t), append(values, v) })
+		var times [maxCoalescedSamples]int64
+		var values [maxCoalescedSamples]float64
+		n := 0
+		err := eachFloat(parts, func(_, t int64, v float64) { times[n], values[n], n = t, v, n+1 })
 		if err != nil {
 			return nil, err
 		}
-		return mem.EncodeOptimalXOR(times, values)
+		return mem.EncodeOptimalXOR(times[:n], values[:n])
 	}
 	own, err := chunkenc.NewEmptyChunk(e)
 	if err != nil {

@@ -27,7 +27,8 @@ const maxOlderCachedSeries = 100_000
 
 // labelCache maps the series refs of one block to label sets.
 type labelCache struct {
-	dir    string   // Identifies the block.
+	dir    string // Identifies the block.
+	block  *Block
 	refs   []uint32 // In ascending order.
 	labels []labels.Labels
 }
@@ -46,7 +47,7 @@ func (b *Block) CacheLabels(ctx context.Context, inMemory []labels.Labels) error
 		return err
 	}
 	n := min(len(inMemory), int(b.Meta().Stats.NumSeries))
-	k := &labelCache{dir: b.Dir(), refs: make([]uint32, 0, n), labels: make([]labels.Labels, 0, n)}
+	k := &labelCache{dir: b.Dir(), block: b, refs: make([]uint32, 0, n), labels: make([]labels.Labels, 0, n)}
 	var s labels.ScratchBuilder
 	var ls labels.Labels
 	for all.Next() {
@@ -63,7 +64,12 @@ func (b *Block) CacheLabels(ctx context.Context, inMemory []labels.Labels) error
 	}
 	f, dir := b.folder, b.Dir() // The timer must keep neither the block nor the cache in memory.
 	f.labelCaches.add(k)
-	time.AfterFunc(labelCacheTTL, func() { f.labelCaches.drop(dir) })
+	time.AfterFunc(labelCacheTTL, func() {
+		if k := f.labelCaches.get(dir); k != nil {
+			k.block.releasePages() // Rules and instant queries no longer read the block.
+		}
+		f.labelCaches.drop(dir)
+	})
 	return all.Err()
 }
 

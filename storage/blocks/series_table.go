@@ -109,13 +109,15 @@ func (b *Block) Index() (tsdb.IndexReader, error) {
 	} else if err != nil {
 		return nil, errors.Join(fmt.Errorf("index of block %s: %w", b.Dir(), err), x.Close())
 	}
-	return &indexReader{x, &b.series, b.folder.labelCaches.get(b.Dir())}, nil
+	return &indexReader{IndexReader: x, seriesTable: &b.series, block: b, cache: b.folder.labelCaches.get(b.Dir())}, nil
 }
 
 type indexReader struct {
 	tsdb.IndexReader
 	*seriesTable
+	block *Block
 	cache *labelCache // May be nil.
+	scan  scan
 }
 
 // Series implements tsdb.IndexReader.
@@ -127,6 +129,11 @@ func (x *indexReader) Series(ref storage.SeriesRef, b *labels.ScratchBuilder, me
 	}
 	if err != nil {
 		return fmt.Errorf("series %d of block %s: %w", ref, x.dir, err)
+	}
+	if metas == nil {
+		x.countRead(0)
+	} else {
+		x.countRead(len(*metas))
 	}
 	return nil
 }

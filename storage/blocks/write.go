@@ -21,6 +21,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
+
+	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
 const (
@@ -139,6 +141,7 @@ func create(
 			err = errors.Join(err, os.RemoveAll(dir))
 		}
 	}()
+	defer memory.BeginBackgroundWork()()
 	m.Version = 1 // Set it in the returned meta too, because the uploader writes meta.json again.
 	chunkWriter, err := newSegmentWriter(filepath.Join(dir, "chunks"), segment)
 	if err != nil {

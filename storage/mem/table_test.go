@@ -102,7 +102,7 @@ func TestWindows(t *testing.T) {
 			least = min(least, sum)
 		}
 		sum := 0
-		for i, w := range optimalWindows(changes) {
+		for i, w := range optimalWindows(changes, nil) {
 			l, z := zeros(changes[i])
 			require.True(t, w.leading <= l && w.trailing <= z)
 			if sum += 64 - int(w.leading) - int(w.trailing); w.first {

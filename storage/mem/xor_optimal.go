@@ -9,18 +9,21 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
+// stackSamples is the size of a chunk up to which its encoding leaves no garbage.
+const stackSamples = 180
+
 // EncodeOptimalXOR encodes at most 255 float samples, in time order, into the smallest XOR chunk
 // that the format allows. Because all values are known in advance, it can choose each window to
 // suit the values that follow (see run.writeChange). The result is a standard XOR chunk.
 func EncodeOptimalXOR(times []int64, values []float64) (chunkenc.Chunk, error) {
-	r := run{maxt: math.MinInt64}
-	changes := make([]uint64, 0, len(values))
+	r := run{maxt: math.MinInt64, bytes: allocBytes(initialChunkBytes + len(values))}
+	changes := make([]uint64, 0, stackSamples)
 	for i := 1; i < len(values); i++ {
 		if x := math.Float64bits(values[i]) ^ math.Float64bits(values[i-1]); x != 0 {
 			changes = append(changes, x)
 		}
 	}
-	best := optimalWindows(changes)
+	best := optimalWindows(changes, make([]window, 0, stackSamples))
 	for i, t := range times {
 		if i == 0 {
 			r.addFloat(t, values[0])
@@ -62,15 +65,15 @@ func (s *span) width() int { return 64 - int(s.leading) - int(s.trailing) }
 
 // optimalWindows returns the window for each change that minimizes the total number of bits. It
 // uses dynamic programming: for each change it finds the best span that ends there, given the best
-// encodings of all shorter prefixes.
-func optimalWindows(changes []uint64) []window {
-	last := make([]span, len(changes)) // last[i] is the best span that ends with change i.
-	var open []span                    // Spans that may still become the best one.
-	bits := 0                          // Lowest cost of the changes so far.
+// encodings of all shorter prefixes. The result uses buf if it fits.
+func optimalWindows(changes []uint64, buf []window) []window {
+	last := make([]span, 0, stackSamples) // last[i] is the best span that ends with change i.
+	open := make([]span, 0, stackSamples) // Spans that may still become the best one.
+	bits := 0                             // Lowest cost of the changes so far.
 	for i, x := range changes {
 		leading, trailing := zeros(x)
 		open = append(open, span{i, bits + windowBits, leading, trailing})
-		bits = math.MaxInt
+		bits, last = math.MaxInt, append(last, span{})
 		kept := open[:0]
 		for k := range open {
 			s := open[k]
@@ -87,7 +90,7 @@ func optimalWindows(changes []uint64) []window {
 		}
 		open = kept
 	}
-	out := make([]window, len(changes))
+	out := append(buf, make([]window, len(changes))...)
 	for end := len(changes); end > 0; {
 		s := last[end-1]
 		for i := s.from; i < end; i++ {

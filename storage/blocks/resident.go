@@ -1,0 +1,72 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package blocks
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+
+	"github.com/prometheus/prometheus/tsdb/index"
+	"golang.org/x/sys/unix"
+
+	"github.com/deucaliondb/deucalion/internal/prompatch"
+)
+
+// Compactions, uploads and consistency checks scan all series of a block once. The mapped pages
+// would then count as resident memory for as long as the block exists, so a scan releases them as it
+// goes. They stay in the page cache, and a query that needs one again pays a minor page fault.
+
+// releaseInterval is the number of series and chunks that a scan reads between two releases, which
+// is a few megabytes.
+const releaseInterval = 1 << 15
+
+// scan is the progress of an indexReader that has asked for all series.
+type scan struct {
+	begun atomic.Bool
+	read  atomic.Int64 // Number of series and chunks.
+}
+
+// Postings implements tsdb.IndexReader.
+func (x *indexReader) Postings(ctx context.Context, name string, values ...string) (index.Postings, error) {
+	if all, _ := index.AllPostingsKey(); name == all {
+		x.scan.begun.Store(true)
+	}
+	return x.IndexReader.Postings(ctx, name, values...)
+}
+
+// countRead records that a series with that many chunks was read.
+func (x *indexReader) countRead(chunks int) {
+	if n := int64(1 + chunks); x.scan.begun.Load() && x.scan.read.Add(n)%releaseInterval < n {
+		x.block.releasePages()
+	}
+}
+
+// Close implements tsdb.IndexReader.
+func (x *indexReader) Close() error {
+	if x.scan.read.Load() >= releaseInterval {
+		x.block.releasePages()
+	}
+	return x.IndexReader.Close()
+}
+
+// releasePages removes the block's files from the resident memory of the process.
+func (b *Block) releasePages() {
+	// Without a reader, the files could be unmapped meanwhile, and their addresses be reused.
+	r, err := b.Block.Index()
+	if err != nil {
+		return // The block is being closed.
+	}
+	defer r.Close()
+	files, err := prompatch.MappedFiles(b.Block)
+	if b.series.open() == nil {
+		files = append(files, b.series.file)
+	}
+	for _, f := range files {
+		err = errors.Join(err, unix.Madvise(f.Bytes(), unix.MADV_DONTNEED))
+	}
+	if err != nil {
+		b.folder.logger.Debug("Cannot release the mapped pages of a block", "block", b.Dir(), "err", err)
+	}
+}
