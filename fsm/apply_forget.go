@@ -33,7 +33,9 @@ func (f *FSM) applyForget(x entry.Forget) {
 	f.storedTo = max(f.storedTo, newest)
 	f.setForgottenTo(max(f.forgottenTo(), newest))
 	f.afterSeriesDropped(n)
-	f.freezeAfterDrop(n)
+	if f.store.ActiveMinTime() <= newest { // Otherwise the series have already been flushed.
+		f.freezeAfterDrop(n)
+	}
 }
 
 // forgottenTo returns the newest timestamp of any forgotten series, or storage.NoTime.

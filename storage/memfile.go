@@ -11,6 +11,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/common/model"
@@ -29,6 +30,10 @@ const (
 	// minFlushSamples applies instead.
 	flushSamplesPerSeries = 240
 	minFlushSamples       = 12 << 20
+	// From flushAge on, agedSamplesPerSeries are enough. Flushes that far apart cost little CPU time,
+	// and a second chunk would double the memory of a series in the memtable.
+	flushAge             = 20 * time.Minute
+	agedSamplesPerSeries = 60
 
 	// rewriteBytes is how much of a memtable file is in memory while the file is rewritten.
 	rewriteBytes = 2 << 20
@@ -43,7 +48,11 @@ type SeriesResolver func(labels.Labels) (labels.Labels, *Ref)
 func (m *memtable) worthFlushing() bool {
 	series, _ := m.Counts()
 	mint, maxt := m.Bounds()
-	return m.Samples() >= max(flushSamplesPerSeries*int64(series), minFlushSamples) || maxt-mint >= partition || len(m.deletes) > 0
+	perSeries := int64(flushSamplesPerSeries)
+	if time.Since(m.created) >= flushAge {
+		perSeries = agedSamplesPerSeries
+	}
+	return m.Samples() >= max(perSeries*int64(series), minFlushSamples) || maxt-mint >= partition || len(m.deletes) > 0
 }
 
 // writeMemFile creates a memtable file, which holds samples in their in-memory format, in a new

@@ -27,7 +27,8 @@ type memtable struct {
 	*mem.Table
 	// gen identifies the memtable, because series refs are only valid within one generation. At one
 	// freeze per second, it stays unique for a century.
-	gen uint32
+	gen     uint32
+	created time.Time
 
 	// The apply goroutine writes these fields while the memtable is active. Other goroutines read
 	// them only after the freeze.
@@ -56,7 +57,7 @@ type memtable struct {
 }
 
 func (s *storeState) newMemtable() *memtable {
-	m := &memtable{Table: mem.New(), store: s, gen: uint32(s.gen.Add(1)), maxDeletedTime: math.MinInt64}
+	m := &memtable{Table: mem.New(), store: s, created: time.Now(), gen: uint32(s.gen.Add(1)), maxDeletedTime: math.MinInt64}
 	m.LimitAppenders(s.pressure.freezeBytes.Load() / appenderDivisor)
 	m.refs.Store(1)
 	return m
