@@ -115,9 +115,9 @@ func (s *Snapshot) digest(ctx context.Context, e entry.Digest) (r DigestResult, 
 		return r, fmt.Errorf("write blocks: %w", err)
 	}
 	p := digest.NewPacer(e.Hurry)
-	state := s.fullState()
-	s.table.Release() // Release the table early, because hashing may take a long time.
-	r.StateHash, err = digest.State(ctx, state, p)
+	s.state.Owners, s.state.Pairs = s.table.Owners(), s.table.Pairs()
+	r.StateHash, err = digest.StateWithSeries(ctx, &s.state, s.table.All(), p)
+	s.table.Release() // Release the table early, because hashing the samples may take a long time.
 	if err != nil {
 		return r, err
 	}
@@ -132,6 +132,7 @@ func (s *Snapshot) digest(ctx context.Context, e entry.Digest) (r DigestResult, 
 		if err = errors.Join(err, q.Close()); err != nil {
 			return r, fmt.Errorf("hash samples from %d to %d: %w", x.Mint, x.Maxt, err)
 		}
+		s.metrics.digestSamples.Add(float64(rd.Samples))
 		r.Ranges = append(r.Ranges, rd)
 	}
 	r.Seconds = time.Since(start).Seconds()

@@ -21,6 +21,7 @@ type metrics struct {
 	snapshotHold, snapshotPersist           prometheus.Histogram
 
 	snapshotFailures, taskFailures, digestFailures prometheus.Counter
+	digestSamples                                  prometheus.Counter
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
@@ -55,6 +56,8 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 			"Tombstone cleanups and user snapshots that failed on this node.")),
 		digestFailures: p.NewCounter(opts("digest_failures_total",
 			"Digests that this node failed to compute, which may mean that it cannot read its own data.")),
+		digestSamples: p.NewCounter(opts("digest_samples_total",
+			"Samples that this node has hashed for consistency checks.")),
 	}
 	m.deduplicated = p.NewCounter(prometheus.CounterOpts{
 		Name: "deucalion_replica_twin_samples_total",

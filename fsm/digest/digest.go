@@ -9,6 +9,8 @@ package digest
 import (
 	"context"
 	"fmt"
+	"iter"
+	"slices"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
@@ -37,6 +39,11 @@ type Range struct {
 // Fields that were added in later versions are only hashed if they are set, so that older versions
 // compute the same hash.
 func State(ctx context.Context, s *snapshot.State, p *Pacer) (string, error) {
+	return StateWithSeries(ctx, s, slices.Values(s.Series), p)
+}
+
+// StateWithSeries is like State, but streams the series instead of reading s.Series.
+func StateWithSeries(ctx context.Context, s *snapshot.State, series iter.Seq[snapshot.Series], p *Pacer) (string, error) {
 	h := newHasher()
 	c := s.Header
 	for _, v := range []int64{
@@ -60,15 +67,8 @@ func State(ctx context.Context, s *snapshot.State, p *Pacer) (string, error) {
 	for _, id := range c.Requests {
 		h.str(id)
 	}
-	h.u64(uint64(len(s.Series)))
-	for _, x := range s.Series {
-		h.u64(x.ID)
-		h.i64(x.LastT)
-		h.u64(uint64(x.Kind))
-		h.labels(x.Labels)
-		if err := p.Step(ctx); err != nil {
-			return "", err
-		}
+	if err := h.series(ctx, series, p); err != nil {
+		return "", err
 	}
 	exemplars := s.AllExemplars()
 	h.u64(uint64(exemplars.Len()))
@@ -113,6 +113,24 @@ func State(ctx context.Context, s *snapshot.State, p *Pacer) (string, error) {
 		h.str(string(batch))
 	}
 	return h.text(), nil
+}
+
+func (h *hasher) series(ctx context.Context, all iter.Seq[snapshot.Series], p *Pacer) error {
+	count := uint64(0)
+	for range all {
+		count++
+	}
+	h.u64(count)
+	for x := range all {
+		h.u64(x.ID)
+		h.i64(x.LastT)
+		h.u64(uint64(x.Kind))
+		h.labels(x.Labels)
+		if err := p.Step(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (h *hasher) metadata(ctx context.Context, source snapshot.MetadataSource, p *Pacer) error {
