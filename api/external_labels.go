@@ -10,6 +10,8 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
+	"github.com/deucaliondb/deucalion/storage/view"
 )
 
 // externalLabelsQueryable matches series as external clients see them: a series that lacks an
@@ -64,7 +66,7 @@ func (q viewQuerier) Select(ctx context.Context, _ bool, hints *storage.SelectHi
 		found := &filteredSet[storage.Series]{q.Querier.Select(ctx, true, hints, g.matchers...), q.externalView, filters}
 		sets = append(sets, &labeledSet[storage.Series]{SeriesSet: found, missing: g.missing, withLabels: withLabels})
 	}
-	return storage.NewMergeSeriesSet(sets, 0, storage.ChainedSeriesMerge)
+	return rankmerge.Sets(view.Overlay, sets...)
 }
 
 type viewChunkQuerier struct {
@@ -86,7 +88,7 @@ func (q viewChunkQuerier) Select(ctx context.Context, _ bool, hints *storage.Sel
 		found := &filteredSet[storage.ChunkSeries]{q.ChunkQuerier.Select(ctx, true, hints, g.matchers...), q.externalView, filters}
 		sets = append(sets, &labeledSet[storage.ChunkSeries]{SeriesSet: found, missing: g.missing, withLabels: withLabels})
 	}
-	return storage.NewMergeChunkSeriesSet(sets, 0, storage.NewCompactingChunkSeriesMerger(storage.ChainedSeriesMerge))
+	return rankmerge.ChunkSets(view.Overlay, sets...)
 }
 
 // splitMatchers splits ms into the matchers to pass to the storage, and the matchers to apply to

@@ -19,9 +19,11 @@ import (
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 
+	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
 	"github.com/deucaliondb/deucalion/internal/query/replicas"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blocks"
+	"github.com/deucaliondb/deucalion/storage/view"
 )
 
 // Dedup decides whether an import is treated as a second HA replica. Such an import only fills the
@@ -230,7 +232,7 @@ func union(all ...replicas.Selector) replicas.Selector {
 		for _, one := range all {
 			sets = append(sets, one(ctx, ms...))
 		}
-		return promstorage.NewMergeSeriesSet(sets, 0, promstorage.ChainedSeriesMerge)
+		return rankmerge.Sets(view.Overlay, sets...)
 	}
 }
 

@@ -19,8 +19,10 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blocks"
+	"github.com/deucaliondb/deucalion/storage/view"
 )
 
 // expiryMargin excludes the samples that may expire during the comparison.
@@ -43,7 +45,7 @@ func digestOf(ctx context.Context, dirs []string, x entry.TimeRange) (digest.Ran
 		defer q.Close()
 		qs = append(qs, q)
 	}
-	return digest.Samples(ctx, promstorage.NewMergeQuerier(qs, nil, promstorage.ChainedSeriesMerge), x, digest.NewPacer(true))
+	return digest.Samples(ctx, rankmerge.Queriers(view.Overlay, qs...), x, digest.NewPacer(true))
 }
 
 // compare checks that every node serves the samples of the imported blocks, which are sorted by time.

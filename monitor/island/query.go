@@ -10,6 +10,9 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
+
+	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
+	storageview "github.com/deucaliondb/deucalion/storage/view"
 )
 
 // source queries the replicated state. In island mode it also queries the local store, and adds a
@@ -33,7 +36,7 @@ func (s source) Querier(mint, maxt int64) (storage.Querier, error) {
 		e.release()
 		return nil, errors.Join(err, replicated.Close())
 	}
-	both := storage.NewMergeQuerier([]storage.Querier{replicated, local}, nil, storage.ChainedSeriesMerge)
+	both := rankmerge.Queriers(storageview.Overlay, replicated, local)
 	return &querier{both, e.store, errors.New(e.notice())}, nil
 }
 

@@ -5,6 +5,7 @@ package remotestore
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math"
@@ -17,6 +18,8 @@ import (
 	"github.com/prometheus/prometheus/storage/remote"
 
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
+	"github.com/deucaliondb/deucalion/storage/view"
 )
 
 // Reader serves queries by merging the local data with that of the configured remote_read
@@ -30,29 +33,13 @@ type Reader struct {
 	health atomic.Pointer[map[string]*readHealth]
 }
 
-// readOnlyStorage adapts a queryable to the storage.Storage that storage.NewFanout requires. Its
-// appendables are nil and must not be used.
-type readOnlyStorage struct {
-	storage.Appendable
-	storage.AppendableV2
-	storage.SampleAndChunkQueryable
-	start func() (int64, error)
-}
-
-func (p readOnlyStorage) StartTime() (int64, error) { return p.start() }
-
-func (readOnlyStorage) Close() error { return nil }
-
 // NewReader returns a Reader that merges remote data with local, which must include the data of f.
 // It has no endpoints until ApplyConfig is called. The metrics of its clients are collected by
 // Global in package libmetrics.
-func NewReader(f *fsm.FSM, local storage.SampleAndChunkQueryable, logger *slog.Logger) *Reader {
+func NewReader(f *fsm.FSM, local storage.SampleAndChunkQueryable, _ *slog.Logger) *Reader {
 	r := &Reader{fsm: f}
 	r.endpoints.Store(&[]storage.SampleAndChunkQueryable{})
-	never := func() (int64, error) { return math.MaxInt64, nil }
-	r.SampleAndChunkQueryable = storage.NewFanout(logger,
-		readOnlyStorage{SampleAndChunkQueryable: local, start: f.StartTime},
-		readOnlyStorage{SampleAndChunkQueryable: remoteQueryable{r}, start: never})
+	r.SampleAndChunkQueryable = fanout{r, local}
 	return r
 }
 
@@ -109,28 +96,49 @@ func (r *Reader) ApplyConfig(file *config.Config) error {
 	return nil
 }
 
-// remoteQueryable queries all endpoints of a Reader.
-type remoteQueryable struct{ reader *Reader }
-
-func (f remoteQueryable) Querier(mint, maxt int64) (storage.Querier, error) {
-	queriers, err := openAll(f, func(s storage.SampleAndChunkQueryable) (storage.Querier, error) { return s.Querier(mint, maxt) })
-	return storage.NewMergeQuerier(nil, queriers, storage.ChainedSeriesMerge), err
+// fanout queries the local data and all endpoints of a Reader. At equal timestamps, the local sample
+// wins, and then that of the first endpoint in the configuration.
+type fanout struct {
+	reader *Reader
+	local  storage.SampleAndChunkQueryable
 }
 
-func (f remoteQueryable) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
+func (f fanout) Querier(mint, maxt int64) (storage.Querier, error) {
+	queriers, err := openAll(f, func(s storage.SampleAndChunkQueryable) (storage.Querier, error) { return s.Querier(mint, maxt) })
+	if err != nil {
+		return nil, err
+	}
+	return rankmerge.Fanout(view.Overlay, queriers...), nil
+}
+
+func (f fanout) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
 	queriers, err := openAll(f, func(s storage.SampleAndChunkQueryable) (storage.ChunkQuerier, error) {
 		return s.ChunkQuerier(mint, maxt)
 	})
-	return storage.NewMergeChunkQuerier(nil, queriers, storage.NewCompactingChunkSeriesMerger(storage.ChainedSeriesMerge)), err
+	if err != nil {
+		return nil, err
+	}
+	return rankmerge.ChunkFanout(view.Overlay, queriers...), nil
 }
 
-func openAll[Q any](f remoteQueryable, open func(storage.SampleAndChunkQueryable) (Q, error)) (out []Q, err error) {
+// openAll returns the local querier, followed by those of the endpoints that serve the range.
+func openAll[Q storage.LabelQuerier](f fanout, open func(storage.SampleAndChunkQueryable) (Q, error)) ([]Q, error) {
+	local, err := open(f.local)
+	if err != nil {
+		return nil, err
+	}
+	all := []Q{local}
 	for _, s := range *f.reader.endpoints.Load() {
 		q, err := open(s)
 		if err != nil {
+			for _, opened := range all {
+				err = errors.Join(err, opened.Close())
+			}
 			return nil, err
 		}
-		out = append(out, q)
+		if any(q) != storage.NoopQuerier() && any(q) != storage.NoopChunkedQuerier() {
+			all = append(all, q)
+		}
 	}
-	return out, nil
+	return all, nil
 }

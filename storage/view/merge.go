@@ -5,6 +5,7 @@ package view
 
 import (
 	"cmp"
+	"container/heap"
 	"math"
 	"slices"
 
@@ -13,13 +14,16 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 )
 
-// mergeSet merges the series of several sources in label order. It is optimized for the common case
-// that a series is in all sources, with consecutive time ranges.
+// mergeSet merges the series of several sources in label order. Its work for a series depends on
+// the sources that have the series, because the others wait in a heap. Sources that have the same
+// series, which is the common case, bypass the heap.
 type mergeSet struct {
-	to   *trimSet
-	sets []*sourceSet // The sets that are not exhausted yet.
-	cur  storage.Series
-	err  error
+	to      *trimSet
+	current []*sourceSet // The sets that are at the current series, sorted by loadOrder.
+	waiting setHeap      // The sets that are at a later series.
+	parts   []part       // Reused for each series under selectopts.SinglePass, and otherwise nil.
+	cur     storage.Series
+	err     error
 }
 
 // mergeSets makes the union of sets the input of to, and returns to.
@@ -28,14 +32,16 @@ func mergeSets(to *trimSet, sets []*sourceSet) storage.SeriesSet {
 		to.SeriesSet = sets[0]
 		return to
 	}
-	m := &mergeSet{to: to, sets: sets}
-	to.SeriesSet = m
-	for _, s := range sets {
-		s.merging = true // Makes the first advance move s to its first series.
+	for i, s := range sets {
+		s.position = i
 	}
 	if to.newest {
-		slices.SortStableFunc(m.sets, func(a, b *sourceSet) int { return cmp.Compare(b.lastTime(), a.lastTime()) })
+		slices.SortStableFunc(sets, func(a, b *sourceSet) int { return cmp.Compare(b.lastTime(), a.lastTime()) })
 	}
+	for i, s := range sets {
+		s.loadOrder = i
+	}
+	to.SeriesSet = &mergeSet{to: to, current: sets}
 	return to
 }
 
@@ -48,45 +54,75 @@ func (s *sourceSet) lastTime() int64 {
 
 // Next implements storage.SeriesSet.
 func (m *mergeSet) Next() bool {
-	for m.advance() {
-		least := m.sets[0]
-		least.merging = true
-		for i, s := range m.sets[1:] {
-			order := compare(s.key, least.key)
-			if s.merging = order <= 0; order < 0 {
-				least = s
-				for _, before := range m.sets[:i+1] {
-					before.merging = false
-				}
-			}
+	for m.err == nil {
+		m.advanceCurrent()
+		m.takeWaiting()
+		if m.err != nil || len(m.current) == 0 {
+			return false
 		}
-		if m.mergeCurrent(least) {
+		if m.mergeCurrent() {
 			return true
 		}
 	}
 	return false
 }
 
-// advance moves on each set whose current series was consumed, and reports whether any series
-// remain.
-func (m *mergeSet) advance() bool {
-	for i := 0; i < len(m.sets) && m.err == nil; i++ {
-		if s := m.sets[i]; s.merging && !s.advance() {
-			m.err, m.sets = s.Err(), slices.Delete(m.sets, i, i+1)
-			i--
+// advanceCurrent moves each current set to its next series. Only the sets with the least labels
+// stay current.
+func (m *mergeSet) advanceCurrent() {
+	n := 0
+	for _, s := range m.current {
+		if !s.advance() {
+			if m.err = s.Err(); m.err != nil {
+				return
+			}
+			continue
 		}
+		if n > 0 {
+			switch order := compare(s.key, m.current[0].key); {
+			case order > 0:
+				m.waiting.add(s)
+				continue
+			case order < 0:
+				m.waiting.add(m.current[:n]...)
+				n = 0
+			}
+		}
+		m.current[n] = s
+		n++
 	}
-	return m.err == nil && len(m.sets) > 0
+	m.current = m.current[:n]
 }
 
-// mergeCurrent sets m.cur to the merge of the current series of all sets that have the same labels
-// as least. It returns false on error, or if none of them has samples in the range.
-func (m *mergeSet) mergeCurrent(least *sourceSet) bool {
+// takeWaiting makes the waiting sets current that have the least labels of all sets.
+func (m *mergeSet) takeWaiting() {
+	taken := false
+	for len(m.waiting) > 0 {
+		if len(m.current) > 0 {
+			order := compare(m.waiting[0].key, m.current[0].key)
+			if order > 0 {
+				break
+			}
+			if order < 0 {
+				m.waiting.add(m.current...)
+				m.current = m.current[:0]
+			}
+		}
+		m.current, taken = append(m.current, heap.Pop(&m.waiting).(*sourceSet)), true
+	}
+	if taken {
+		slices.SortFunc(m.current, func(a, b *sourceSet) int { return a.loadOrder - b.loadOrder })
+	}
+}
+
+// mergeCurrent sets m.cur to the merge of the series of the current sets. It returns false on
+// error, or if none of them has samples in the range.
+func (m *mergeSet) mergeCurrent() bool {
 	// Allocated on the stack, where storing pointers needs no GC write barrier.
 	all := make([]*series, 0, 8)
 	var ls labels.Labels
-	for _, s := range m.sets {
-		if !s.merging || len(all) > 0 && m.to.newest && all[0].surelyAfter(s.source.MaxTime, m.to) {
+	for _, s := range m.current {
+		if len(all) > 0 && m.to.newest && all[0].surelyAfter(s.source.MaxTime, m.to) {
 			continue
 		}
 		if x := s.load(); x != nil {
@@ -102,12 +138,9 @@ func (m *mergeSet) mergeCurrent(least *sourceSet) bool {
 		return false
 	}
 	if ls.IsEmpty() {
-		ls = least.labels()
+		ls = m.current[0].labels()
 	}
-	for _, x := range all {
-		x.labels = ls
-	}
-	m.cur = merge(all, least.reused)
+	m.cur = m.merge(ls, all)
 	return true
 }
 
@@ -128,54 +161,46 @@ func (m *mergeSet) Err() error { return m.err }
 // Warnings implements storage.SeriesSet.
 func (*mergeSet) Warnings() annotations.Annotations { return nil }
 
-// merge merges the copies of one series from several sources. At equal timestamps, the source with
-// the lower rank wins.
-func merge(all []*series, reused *reusedSeries) storage.Series {
-	if out := concat(all, reused); out != nil {
+// merge merges the copies of one series from several sources.
+func (m *mergeSet) merge(ls labels.Labels, all []*series) storage.Series {
+	out := all[0]
+	out.labels = ls
+	if len(all) == 1 {
 		return out
 	}
-	rank := func(s *series) uint64 { return s.parts[0].source.Rank }
-	slices.SortStableFunc(all, func(a, b *series) int { return cmp.Compare(rank(a), rank(b)) })
-	n := 1
-	for n < len(all) && rank(all[n]) == rank(all[0]) {
-		n++
+	parts := slices.Grow(m.parts[:0], len(all))[:len(all)]
+	if m.current[0].reused != nil {
+		m.parts = parts
 	}
-	var out storage.Series = concat(all[:n], reused)
-	if out == (*series)(nil) {
-		same := make([]storage.Series, n)
-		for i, s := range all[:n] {
-			same[i] = s
-		}
-		out = storage.ChainedSeriesMerge(same...)
-	}
-	for _, s := range all[n:] {
-		out = Overlay(out, s)
-	}
-	return out
-}
-
-// concat concatenates the copies of one series in time order. It returns nil if any of them
-// overlap. reused may be nil.
-func concat(all []*series, reused *reusedSeries) *series {
-	if len(all) == 1 {
-		return all[0]
-	}
-	var out *series
-	if reused != nil {
-		out = &reused.joined
-	} else {
-		out = &series{}
-	}
-	parts := slices.Grow(out.parts[:0], len(all))
-	for _, s := range all {
-		parts = append(parts, s.parts...)
+	for i, s := range all {
+		parts[i] = s.parts[0]
 	}
 	slices.SortFunc(parts, func(a, b part) int { return cmp.Compare(a.mint, b.mint) })
 	for i := range parts[1:] {
 		if parts[i+1].mint <= parts[i].maxt {
-			return nil
+			return newOverlappingSeries(ls, parts)
 		}
 	}
-	out.labels, out.parts, out.trim = all[0].labels, parts, noTrim
+	out.parts = parts
 	return out
+}
+
+// setHeap is a heap.Interface that orders sets by the labels of their current series.
+type setHeap []*sourceSet
+
+func (h setHeap) Len() int           { return len(h) }
+func (h setHeap) Less(i, j int) bool { return compare(h[i].key, h[j].key) < 0 }
+func (h setHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+func (h *setHeap) Push(s any)        { *h = append(*h, s.(*sourceSet)) }
+
+func (h *setHeap) Pop() any {
+	last := (*h)[len(*h)-1]
+	*h = (*h)[:len(*h)-1]
+	return last
+}
+
+func (h *setHeap) add(sets ...*sourceSet) {
+	for _, s := range sets {
+		heap.Push(h, s)
+	}
 }

@@ -25,7 +25,7 @@ type newestReader interface {
 // only samples after t.
 func (s *series) surelyAfter(t int64, in *trimSet) bool {
 	p := &s.parts[0]
-	if p.source.Gone != nil || len(p.chunks) == 0 || p.mint <= t {
+	if p.set.source.Gone != nil || len(p.chunks) == 0 || p.mint <= t {
 		return false
 	}
 	last := p.chunks[len(p.chunks)-1]

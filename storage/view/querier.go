@@ -65,7 +65,7 @@ func (q *Querier) Select(ctx context.Context, _ bool, h *storage.SelectHints, ms
 	if selectopts.SinglePass(ctx) {
 		exact, trim.exact = false, false
 		for _, s := range sets {
-			s.reused = &reusedSeries{}
+			s.reused = &series{}
 		}
 	}
 	trimmed := mergeSets(trim, sets)

@@ -39,14 +39,14 @@ type Source struct {
 	// if the source has no deletes.
 	Gone func(storage.SeriesRef, labels.Labels) (tombstones.Intervals, error)
 	// Rank breaks ties between sources that have a sample at the same timestamp. The lower rank
-	// wins.
+	// wins, and among equal ranks the source that comes first in Querier.Sources.
 	Rank uint64
 	// Held is the maximum number of chunk metas that Select keeps in memory per series. For a
 	// series with more, they are looked up again when it is iterated. This bounds memory, because a
 	// query holds all its series at once and a series has thousands of chunks per year.
 	Held int
 	// Ahead, if set, wraps postings to prefetch the index entry of each series shortly before it is
-	// read, and also its chunks if withChunks is true.
+	// read, and also its chunks if withChunks is true. The result may implement chunkPrefetcher.
 	Ahead func(p index.Postings, withChunks bool) index.Postings
 	// Mapped is true if the strings returned by Index become invalid when it is closed. It must be
 	// false for a memtable, whose reader assigns labels in a form that Overwrite does not see.
@@ -75,6 +75,7 @@ func (s *Source) find(ctx context.Context, mint, maxt int64, newest bool, ms ...
 		out.index = x.WithArena(out.arena)
 	}
 	out.postings = s.withPrefetch(out.index.SortedPostings(p), true)
+	out.prefetcher, _ = out.postings.(chunkPrefetcher)
 	if x, ok := out.index.(newestReader); ok && out.newest {
 		out.index = x.Newest(mint, maxt)
 	} else if ok {
@@ -82,6 +83,13 @@ func (s *Source) find(ctx context.Context, mint, maxt int64, newest bool, ms ...
 	}
 	out.cache, _ = s.Index.(labelCacher)
 	return out
+}
+
+// chunkPrefetcher is a postings list that follows the reading of its series. PromQL selects all
+// series before it reads any, so a cache may be too small to prefetch during the selection alone.
+type chunkPrefetcher interface {
+	// WillRead is called before the chunks of a series are read, possibly by several goroutines.
+	WillRead(storage.SeriesRef, []chunks.Meta)
 }
 
 // arenaUser is an index reader that can take the memory for its results from an arena.
@@ -112,12 +120,14 @@ type sourceSet struct {
 	mint, maxt  int64
 	newest      bool // Only the chunk with the newest sample is needed.
 	postings    index.Postings
+	prefetcher  chunkPrefetcher // May be nil.
+	position    int             // Index of the source in Querier.Sources.
+	loadOrder   int             // A mergeSet loads the copies of a series in this order.
 
 	ref          storage.SeriesRef
 	key          labels.Labels // Labels of the current series.
 	keyIsScratch bool          // Whether key points into scratch, which the next series overwrites.
 	decoded      bool          // Whether b and metas hold the current series.
-	merging      bool          // Whether the current series is part of the mergeSet's current series.
 	b            labels.ScratchBuilder
 	scratch      labels.Labels
 	metas        []chunks.Meta
@@ -125,14 +135,10 @@ type sourceSet struct {
 	arena      *arena.Arena  // May be nil.
 	freeMetas  []chunks.Meta // Unused remainder of the current batch of chunk metas.
 	freeSeries []series      // Unused remainder of the current batch of series.
-	reused     *reusedSeries // Takes the place of the batches under selectopts.SinglePass.
+	reused     *series       // Takes the place of the batches under selectopts.SinglePass.
 	cur        *series
 	err        error
 }
-
-// reusedSeries is the memory for the current series of a source, and for its concatenation with
-// the same series of other sources.
-type reusedSeries struct{ own, joined series }
 
 // overlappingChunks returns the chunks that overlap [mint, maxt]. metas must be in time order.
 func overlappingChunks(metas []chunks.Meta, mint, maxt int64) []chunks.Meta {
@@ -205,9 +211,9 @@ func (s *sourceSet) load() *series {
 	if s.newest {
 		found = found[len(found)-1:]
 	}
+	var deleted tombstones.Intervals
 	if s.source.Gone != nil {
-		deleted, err := s.source.Gone(s.ref, s.key)
-		if s.err = err; err != nil {
+		if deleted, s.err = s.source.Gone(s.ref, s.key); s.err != nil {
 			return nil
 		}
 		found = slices.DeleteFunc(found, func(m chunks.Meta) bool {
@@ -219,10 +225,10 @@ func (s *sourceSet) load() *series {
 			return nil
 		}
 	}
-	p := part{source: s.source, ref: s.ref, mint: found[0].MinTime, maxt: found[len(found)-1].MaxTime, until: s.maxt}
+	p := part{set: s, ref: s.ref, mint: found[0].MinTime, maxt: found[len(found)-1].MaxTime, hasSample: s.hasVisibleBound(found, deleted)}
 	if s.reused != nil {
 		p.chunks = found
-		return s.reused.own.setPart(p)
+		return s.reused.setPart(p)
 	}
 	if len(found) <= s.source.Held {
 		p.chunks = arena.Take(s.arena, &s.freeMetas, len(found), metaBatchSize)
@@ -238,6 +244,20 @@ func (s *series) setPart(p part) *series {
 	return s
 }
 
+// hasVisibleBound reports whether the first or last sample of any chunk is in the range and is not
+// deleted.
+func (s *sourceSet) hasVisibleBound(metas []chunks.Meta, deleted tombstones.Intervals) bool {
+	visible := func(t int64) bool {
+		return s.mint <= t && t <= s.maxt && !(tombstones.Interval{Mint: t, Maxt: t}).IsSubrange(deleted)
+	}
+	for i := range metas {
+		if visible(metas[i].MaxTime) || visible(metas[i].MinTime) {
+			return true
+		}
+	}
+	return false
+}
+
 // At implements storage.SeriesSet.
 func (s *sourceSet) At() storage.Series { return s.cur }
 
@@ -249,9 +269,9 @@ func (*sourceSet) Warnings() annotations.Annotations { return nil }
 
 // part is the portion of a series that is stored in one source.
 type part struct {
-	source     *Source
+	set        *sourceSet
 	ref        storage.SeriesRef
 	mint, maxt int64         // Bounds of the chunks that overlap the query range.
-	until      int64         // End of the query range.
+	hasSample  bool          // Whether the index alone proves that there is a sample in the range.
 	chunks     []chunks.Meta // Nil if there are more than Source.Held.
 }

@@ -5,6 +5,7 @@ package view
 
 import (
 	"math"
+	"slices"
 	"sort"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -31,13 +32,21 @@ func (s *series) Labels() labels.Labels { return s.labels }
 // NumSources returns the number of sources that have samples of the series.
 func (s *series) NumSources() int { return len(s.parts) }
 
+// surelyHasSample reports whether the series is known to have a sample without reading a chunk.
+func (s *series) surelyHasSample() bool {
+	return slices.ContainsFunc(s.parts, func(p part) bool {
+		// Trim may have narrowed the range since the selection.
+		return p.hasSample && s.trim.mint <= p.set.mint && p.set.maxt <= s.trim.maxt
+	})
+}
+
 // ExtraBytes returns the memory that the series holds beyond that of a series with one chunk. It
 // leaves out remote sources, which reserve their own memory.
 func (s *series) ExtraBytes() int {
 	const partBytes, metaBytes = 80, 40
 	n := -partBytes - metaBytes
 	for i := range s.parts {
-		if p := &s.parts[i]; p.source.Ahead == nil {
+		if p := &s.parts[i]; p.set.source.Ahead == nil {
 			n += partBytes + metaBytes*len(p.chunks)
 		}
 	}
@@ -85,7 +94,7 @@ type iterator struct {
 	from             int64
 	labels           labels.Labels
 	parts            []part               // Parts after the current one.
-	chunkReader      tsdb.ChunkReader     // Chunk reader of the current part.
+	set              *sourceSet           // Origin of the current part.
 	chunks           []chunks.Meta        // Remaining chunks of the current part.
 	deletedIntervals tombstones.Intervals // Deleted intervals of the current part.
 	end              int64                // Max time of the current chunk.
@@ -124,13 +133,16 @@ func (i *iterator) open(t int64) bool {
 func (i *iterator) openPart() {
 	p := &i.parts[0]
 	i.parts = i.parts[1:]
-	i.chunkReader, i.chunks, i.deletedIntervals = p.source.Chunks, p.chunks, nil
+	i.set, i.chunks, i.deletedIntervals = p.set, p.chunks, nil
 	if p.chunks == nil {
-		i.err = p.source.Index.Series(p.ref, &i.b, &i.metaBuf)
-		i.chunks = overlappingChunks(i.metaBuf, p.mint, p.until)
+		i.err = p.set.source.Index.Series(p.ref, &i.b, &i.metaBuf)
+		i.chunks = overlappingChunks(i.metaBuf, p.mint, p.set.maxt)
 	}
-	if p.source.Gone != nil && i.err == nil {
-		i.deletedIntervals, i.err = p.source.Gone(p.ref, i.labels)
+	if p.set.prefetcher != nil && i.err == nil {
+		p.set.prefetcher.WillRead(p.ref, i.chunks)
+	}
+	if p.set.source.Gone != nil && i.err == nil {
+		i.deletedIntervals, i.err = p.set.source.Gone(p.ref, i.labels)
 	}
 }
 
@@ -141,7 +153,7 @@ type chunkRecycler interface{ Recycle(*chunkenc.XORChunk) }
 func (i *iterator) openChunk() bool {
 	m := i.chunks[0]
 	i.chunks = i.chunks[1:]
-	c, iterable, err := i.chunkReader.ChunkOrIterable(m)
+	c, iterable, err := i.set.source.Chunks.ChunkOrIterable(m)
 	if i.err = err; err != nil {
 		return false
 	}
@@ -151,7 +163,7 @@ func (i *iterator) openChunk() bool {
 			i.xor = &xorIterator{}
 		}
 		i.xor.reset(x.Bytes())
-		if r, ok := i.chunkReader.(chunkRecycler); ok {
+		if r, ok := i.set.source.Chunks.(chunkRecycler); ok {
 			r.Recycle(x)
 		}
 		i.raw = i.xor

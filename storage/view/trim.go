@@ -33,12 +33,18 @@ type trimSet struct {
 // At implements storage.SeriesSet. A *series does its own trimming, because wrapping its iterator
 // would add significant overhead per sample.
 func (s *trimSet) At() storage.Series {
-	x := s.SeriesSet.At()
-	if own, ok := x.(*series); ok {
-		own.trim = s
-		return own
+	switch x := s.SeriesSet.At().(type) {
+	case *series:
+		x.trim = s
+		return x
+	case *overlappingSeries:
+		for _, run := range x.runs {
+			run.trim = s
+		}
+		return x
+	default:
+		return &trimSeries{x, s, s.mint}
 	}
-	return &trimSeries{x, s, s.mint}
 }
 
 func (s *trimSet) Err() error { return s.onError(s.SeriesSet.Err()) }
@@ -152,13 +158,23 @@ type nonEmptySet struct {
 
 func (s *nonEmptySet) Next() bool {
 	for s.err == nil && (s.limit == 0 || s.n < s.limit) && s.SeriesSet.Next() {
-		s.it = s.At().Iterator(s.it)
-		if s.it.Next() != chunkenc.ValNone {
+		if s.hasSample(s.At()) {
 			s.n++
 			return true
 		}
-		s.err = s.it.Err()
 	}
+	return false
+}
+
+func (s *nonEmptySet) hasSample(x storage.Series) bool {
+	if own, ok := x.(interface{ surelyHasSample() bool }); ok && own.surelyHasSample() {
+		return true
+	}
+	s.it = x.Iterator(s.it)
+	if s.it.Next() != chunkenc.ValNone {
+		return true
+	}
+	s.err = s.it.Err()
 	return false
 }
 

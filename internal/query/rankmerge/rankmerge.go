@@ -1,7 +1,9 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package rankmerge merges queriers in an order of precedence.
+// Package rankmerge merges queriers and series sets in an order of precedence. It replaces
+// storage.ChainedSeriesMerge where sources may disagree at a timestamp, because the winner of that
+// merge depends on where the iteration began.
 package rankmerge
 
 import (
@@ -11,25 +13,59 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/util/annotations"
 )
+
+// Combine merges two versions of a series, of which the first takes precedence.
+type Combine func(first, second storage.Series) storage.Series
 
 // Queriers returns a querier that merges the given queriers, and closes them when it is closed.
 // The versions of a series that several of them have are passed to combine in the order of the
 // queriers.
-func Queriers(combine func(first, second storage.Series) storage.Series, queriers ...storage.Querier) storage.Querier {
+func Queriers(combine Combine, queriers ...storage.Querier) storage.Querier {
+	return mappedQuerier{storage.NewMergeQuerier(rankQueriers(queriers), nil, combine.merge), unranked}
+}
+
+// Fanout is like Queriers, but the errors of all queriers except the first become warnings.
+func Fanout(combine Combine, queriers ...storage.Querier) storage.Querier {
+	if len(queriers) == 1 {
+		return queriers[0]
+	}
+	ranked := rankQueriers(queriers)
+	return mappedQuerier{storage.NewMergeQuerier(ranked[:1], ranked[1:], combine.merge), unranked}
+}
+
+// Sets is like Queriers for sorted series sets.
+func Sets(combine Combine, sets ...storage.SeriesSet) storage.SeriesSet {
+	if len(sets) == 1 {
+		return sets[0]
+	}
+	ranked := make([]storage.SeriesSet, len(sets))
+	for rank, s := range sets {
+		ranked[rank] = mappedSet[storage.Series]{s, withRank(rank)}
+	}
+	return mappedSet[storage.Series]{storage.NewMergeSeriesSet(ranked, 0, combine.merge), unranked}
+}
+
+func (combine Combine) merge(all ...storage.Series) storage.Series {
+	slices.SortFunc(all, func(a, b storage.Series) int { return cmp.Compare(a.(rankedSeries).rank, b.(rankedSeries).rank) })
+	series := unranked(all[0])
+	for _, s := range all[1:] {
+		series = combine(series, unranked(s))
+	}
+	return series
+}
+
+func rankQueriers(queriers []storage.Querier) []storage.Querier {
 	ranked := make([]storage.Querier, len(queriers))
 	for rank, q := range queriers {
-		ranked[rank] = mappedQuerier{q, func(s storage.Series) storage.Series { return rankedSeries{s, rank} }}
+		ranked[rank] = mappedQuerier{q, withRank(rank)}
 	}
-	merged := storage.NewMergeQuerier(ranked, nil, func(all ...storage.Series) storage.Series {
-		slices.SortFunc(all, func(a, b storage.Series) int { return cmp.Compare(a.(rankedSeries).rank, b.(rankedSeries).rank) })
-		series := unranked(all[0])
-		for _, s := range all[1:] {
-			series = combine(series, unranked(s))
-		}
-		return series
-	})
-	return mappedQuerier{merged, unranked}
+	return ranked
+}
+
+func withRank(rank int) func(storage.Series) storage.Series {
+	return func(s storage.Series) storage.Series { return rankedSeries{s, rank} }
 }
 
 // rankedSeries records which querier a series is from, because Prometheus passes the series to the
@@ -54,12 +90,20 @@ type mappedQuerier struct {
 }
 
 func (q mappedQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
-	return mappedSet{q.Querier.Select(ctx, sorted, hints, ms...), q.apply}
+	return mappedSet[storage.Series]{q.Querier.Select(ctx, sorted, hints, ms...), q.apply}
 }
 
-type mappedSet struct {
-	storage.SeriesSet
-	apply func(storage.Series) storage.Series
+// seriesSet is a storage.SeriesSet or a storage.ChunkSeriesSet.
+type seriesSet[S any] interface {
+	Next() bool
+	At() S
+	Err() error
+	Warnings() annotations.Annotations
 }
 
-func (s mappedSet) At() storage.Series { return s.apply(s.SeriesSet.At()) }
+type mappedSet[S any] struct {
+	seriesSet[S]
+	apply func(S) S
+}
+
+func (s mappedSet[S]) At() S { return s.apply(s.seriesSet.At()) }
