@@ -129,6 +129,11 @@ func TestDigestFindsOneChangedValue(t *testing.T) {
 		r = leader.digest(everything)
 		require.Equal(t, digest.Incomplete, r.Result)
 		require.EqualValues(t, 1, leader.metric("deucalion_cluster_digest_mismatch"), "an incomplete check must not clear the mismatch")
+
+		restartFromSnapshots(leader, good)
+		for _, n := range []*testNode{leader, good} {
+			require.EqualValues(t, 1, n.metric("deucalion_cluster_digest_mismatch"), "a restart must not clear the mismatch")
+		}
 	})
 }
 
@@ -279,13 +284,6 @@ func TestScheduledDigestFindsOneChangedValue(t *testing.T) {
 		t.digests = 200 * time.Millisecond
 		nodes := startCluster(t, nil)
 		nodes[0].writeMany(0, 40)
-		// A much later sample makes the partition of the earlier ones complete.
-		b := nodes[0].fsm.NewBatch()
-		b.Series(labels.FromStrings("__name__", "late"))
-		b.Add(storage.Sample{T: 4 * time.Hour.Milliseconds(), V: 1})
-		_, err := b.Commit(t.Context(), nodes[0])
-		require.NoError(t, err)
-		b.Release()
 		leader, rest := leaderOf(t, nodes)
 		bad := rest[0]
 		for _, n := range nodes {
@@ -302,6 +300,7 @@ func TestScheduledDigestFindsOneChangedValue(t *testing.T) {
 		bad.cfg.Logger = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelError}))
 		bad.start()
 		bad.waitReady()
+		leader.writeAtHour(4) // Completes the partition of the earlier samples.
 
 		for _, n := range nodes {
 			n.eventually("the mismatch metric is set", func() bool {
@@ -313,5 +312,80 @@ func TestScheduledDigestFindsOneChangedValue(t *testing.T) {
 			})
 		}
 		bad.eventually("the changed node logs the mismatch", func() bool { return bytes.Contains([]byte(log.String()), []byte("differ")) })
+	})
+}
+
+func (n *testNode) writeAtHour(hour int64) {
+	n.t.Helper()
+	b := n.fsm.NewBatch()
+	defer b.Release()
+	b.Series(labels.FromStrings("__name__", "later"))
+	b.Add(storage.Sample{T: hour * time.Hour.Milliseconds(), V: 1})
+	_, err := b.Commit(n.t.Context(), n)
+	require.NoError(n.t, err)
+}
+
+func restartFromSnapshots(nodes ...*testNode) {
+	for _, n := range nodes {
+		require.NoError(n.t, n.Snapshot(n.t.Context()))
+	}
+	for _, n := range nodes {
+		n.cfg.ListenAddress = n.ListenAddress()
+		n.stop()
+	}
+	for _, n := range nodes {
+		n.start()
+	}
+	for _, n := range nodes {
+		n.waitReady()
+	}
+}
+
+func TestScheduledDigestHashesOnlyChanges(t *testing.T) {
+	simulate(t, func(t *sim) {
+		t.digests = 200 * time.Millisecond
+		nodes := startCluster(t, nil)
+		n := nodes[0]
+		hashed := func() int {
+			for range 3 {
+				index, _ := n.fsm.Applied()
+				n.eventually("another check passes", func() bool {
+					s := n.statusOf(n.ID())
+					return s != nil && s.Index > index && s.Result == digest.Equal
+				})
+			}
+			require.Zero(t, n.metric("deucalion_cluster_digest_backlog_seconds"))
+			return int(n.metric("deucalion_fsm_digest_samples_total"))
+		}
+		remove := func(i string) {
+			selectors := [][]*labels.Matcher{{labels.MustNewMatcher(labels.MatchEqual, "i", i)}}
+			_, err := n.Propose(t.Context(), entry.EncodeDelete(entry.Delete{Selectors: selectors, Mint: math.MinInt64, Maxt: math.MaxInt64}))
+			require.NoError(t, err)
+		}
+		n.writeMany(0, 40)
+		require.Zero(t, hashed())
+		require.Empty(t, n.fsm.Storage().BlockMetas(), "a check of the tables needs no flush")
+		n.writeAtHour(4)
+		require.Equal(t, 40, hashed())
+		n.writeAtHour(8)
+		require.Equal(t, 41, hashed())
+		remove("17")
+		require.Equal(t, 41+39, hashed(), "only the partition of the deleted series is checked again")
+
+		restartFromSnapshots(nodes...)
+		require.Zero(t, hashed())
+		require.EqualValues(t, 41, n.digestOfAll(everything).Nodes[0].Result.Ranges[0].Samples, "a manual check reads everything")
+
+		before := hashed()
+		n.mustImport(blockOf(t, 40, 45))
+		require.Equal(t, before+44, hashed(), "only the partition of the import is checked again")
+
+		nodes[2].stop()
+		n.writeAtHour(12)
+		n.eventually("the checks count as unfinished", func() bool { return n.metric("deucalion_cluster_digest_unfinished_checks") >= 3 })
+		require.NotZero(t, n.metric("deucalion_cluster_digest_backlog_seconds"))
+		nodes[2].start()
+		hashed()
+		require.LessOrEqual(t, n.metric("deucalion_cluster_digest_unfinished_checks"), 1.0)
 	})
 }

@@ -102,7 +102,7 @@ func (n *testNode) start() {
 	s, err := snapshots.Open(n.cfg.Dir, n.cfg.Logger)
 	require.NoError(n.t, err)
 	n.cfg.Registerer = prometheus.NewRegistry()
-	n.fsm, err = fsm.Open(fsm.Options{Dir: n.cfg.Dir, Logger: n.cfg.Logger, Storage: n.storage, Level: n.level}, "")
+	n.fsm, err = fsm.Open(fsm.Options{Dir: n.cfg.Dir, Logger: n.cfg.Logger, Storage: n.storage, Level: n.level, Registerer: n.cfg.Registerer}, "")
 	require.NoError(n.t, err)
 	require.NoError(n.t, s.Restore(n.fsm))
 	limits := n.t.retention

@@ -4,6 +4,8 @@
 package fsm
 
 import (
+	"time"
+
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -27,9 +29,11 @@ func (f *FSM) applyDelete(index uint64, d entry.Delete, payload []byte) error {
 	// the deleted samples.
 	defer f.erasures.Add(1)
 	x := storage.Deletion{Mint: d.Mint, Maxt: d.Maxt, Selectors: d.Selectors, Except: d.Except}
+	edit := Edit{Index: index, Range: entry.TimeRange{Mint: d.Mint, Maxt: d.Maxt}, DeletedAt: time.Now()}
 	if err := f.store.DeleteMatching(x); err != nil {
 		return err
 	}
+	f.edits.add(edit)
 	f.dropStandbySamples(x)
 	if f.Settings().MinVersion >= entry.LevelEndedSeries {
 		f.dropEmptiedSeries(x)

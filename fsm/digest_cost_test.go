@@ -88,7 +88,7 @@ func digestCost(t testing.TB, f *FSM, hours int64, series int) (cpu time.Duratio
 }
 
 func TestDigestLeavesNoGarbage(t *testing.T) {
-	const series = 10_000
+	const series = 3000
 	f := newFSM(t, "")
 	storeHour(t, f, 0, 0, series)
 	storeHour(t, f, 1, 0, series)

@@ -52,6 +52,8 @@ type FSM struct {
 	metrics *metrics
 	decoder decoder
 
+	edits editLog // See EditsSince.
+
 	// The replicated state. Only the apply goroutine writes it. The fields that other goroutines
 	// read are atomic or have their own locks.
 

@@ -71,6 +71,7 @@ func (f *FSM) applyImport(index uint64, x entry.Import) error {
 		return err
 	}
 	for _, b := range x.Blocks {
+		f.edits.add(Edit{Index: index, Range: entry.TimeRange{Mint: b.MinTime, Maxt: b.MaxTime - 1}})
 		f.maxT.Store(max(f.maxT.Load(), b.MaxTime-1))
 		f.storedTo = max(f.storedTo, b.MaxTime-1)
 	}

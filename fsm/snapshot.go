@@ -199,5 +199,6 @@ func (f *FSM) restoreTables(st *snapshot.State, streamed *streamedTables) {
 	f.recountExemplarLabels()
 	f.metadata.reset(h.MetadataSince, streamed.oldMetadata, streamed.youngMetadata)
 	f.values.reset(st.Values)
+	f.restoreEdits()
 	f.minValidTime = f.lowestValidTime()
 }

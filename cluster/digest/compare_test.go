@@ -128,7 +128,12 @@ func TestFindings(t *testing.T) {
 	f.expire(100)
 	require.False(t, f.any(), "retention has deleted the range")
 	for i := range int64(3 * maxFindings) {
-		add([]entry.TimeRange{{Mint: i, Maxt: i}}, "sx", "sy")
+		add([]entry.TimeRange{{Mint: 2 * i, Maxt: 2 * i}}, "sx", "sy")
 	}
-	require.Len(t, f.ranges, maxFindings)
+	require.Len(t, f.Ranges, maxFindings)
+	for i := range int64(3 * maxFindings) {
+		require.NotEmpty(t, f.Ranges.within(2*i, 2*i), "the limit must not drop a finding")
+	}
+	require.True(t, add([]entry.TimeRange{day}, "sx", "sx"))
+	require.False(t, add([]entry.TimeRange{{Mint: 100, Maxt: 999}}, "sx", "sx"), "a finding can be cleared in parts")
 }

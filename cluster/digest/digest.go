@@ -81,8 +81,8 @@ type Options struct {
 	Cluster *cluster.Node
 	FSM     *fsm.FSM
 	// Interval is how often the leader starts a comparison. Zero means one hour, and a negative
-	// value disables periodic comparisons. A shorter interval finds corruption sooner, but each
-	// comparison reads the newest partitions and one older day on every node.
+	// value disables periodic comparisons. Each one hashes the tables, and the time ranges that are
+	// new or have changed.
 	Interval   time.Duration
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
@@ -94,11 +94,12 @@ type Comparer struct {
 	started  time.Time
 	count    *prometheus.CounterVec
 	outcomes outcomes
+	storeMu  sync.Mutex // Orders the writes of the findings.
 }
 
 // New returns a Comparer and registers it with o.Cluster, which must not have been started yet.
 func New(o Options) *Comparer {
-	c := &Comparer{Options: o, started: time.Now()}
+	c := &Comparer{Options: o, started: time.Now(), outcomes: outcomes{fsm: o.FSM}}
 	if c.Interval == 0 {
 		c.Interval = time.Hour
 	}
@@ -114,11 +115,25 @@ func New(o Options) *Comparer {
 		Name: "deucalion_cluster_digest_mismatch",
 		Help: "1 while the latest consistency check of any time range, or of the tables, found members that differ or cannot read their data.",
 	}, func() float64 {
-		if c.outcomes.hasFindings(o.FSM.Cutoff()) {
+		found := c.outcomes.findings()
+		if found.any() {
 			return 1
 		}
 		return 0
 	})
+	f.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "deucalion_cluster_digest_unfinished_checks",
+		Help: "Number of consecutive scheduled consistency checks that have not finished on all members, including a running one.",
+	}, func() float64 {
+		if !c.isScheduled() {
+			return 0
+		}
+		return float64(c.progress().Unfinished)
+	})
+	f.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "deucalion_cluster_digest_backlog_seconds",
+		Help: "Total length of the new or changed time ranges that await a scheduled consistency check.",
+	}, c.backlogSeconds)
 	wire.HandleLongPoll(o.Cluster.Calls(), callCompute, c.compute)
 	wire.HandleJSON(o.Cluster.Calls(), callOutcome, c.handleOutcome)
 	statusField.Publish(o.Cluster, c.outcomes.status)
@@ -238,8 +253,8 @@ func (c *Comparer) log(r *Report) {
 	}
 }
 
-// broadcast sends the report to all members. It does not retry, because a member that misses it
-// will receive the next one.
+// broadcast sends the report to all members. It does not retry, because the leader
+// replicates the findings.
 func (c *Comparer) broadcast(ctx context.Context, r *Report) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), outcomeTimeout)
 	defer cancel()
@@ -255,10 +270,13 @@ func (c *Comparer) broadcast(ctx context.Context, r *Report) {
 }
 
 // handleOutcome records the report of a comparison.
-func (c *Comparer) handleOutcome(_ context.Context, r Report) (none struct{}, err error) {
+func (c *Comparer) handleOutcome(ctx context.Context, r Report) (none struct{}, err error) {
 	if c.outcomes.add(&r, c.Cluster.ID()) {
 		c.Logger.Error("This node's data differs from that of the other members, or cannot be read",
 			"index", r.Index, "result", r.Result)
+	}
+	if c.Cluster.IsLeader() {
+		return none, c.storeFindings(ctx) // After an error, the leader task tries again.
 	}
 	return none, nil
 }

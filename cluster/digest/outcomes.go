@@ -4,26 +4,34 @@
 package digest
 
 import (
-	"slices"
+	"context"
+	"math"
 	"sync"
 	"time"
 
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/kv"
 )
+
+var findingsKey = kv.BindJSON[findings](kv.DigestFindings)
 
 // findings tracks the parts whose latest comparison found a mismatch or an error. It is not safe
 // for concurrent use.
 type findings struct {
-	tables bool
-	ranges []entry.TimeRange
+	// Version grows with each report, and is at least the log index of the latest one.
+	Version uint64   `json:"version"`
+	Tables  bool     `json:"tables"`
+	Ranges  rangeSet `json:"ranges"`
 }
 
-// maxFindings limits the number of tracked ranges. One is enough to trigger the alert.
+// maxFindings limits the number of tracked ranges. Beyond it, the oldest ones are merged.
 const maxFindings = 64
 
-// add updates the findings from a report. A range that is now equal clears the findings that it
-// contains. An incomplete comparison clears nothing.
+// add updates the findings from a report. A range that is now equal is removed from the
+// findings. An incomplete comparison clears nothing.
 func (f *findings) add(r *Report) {
+	f.Version = max(f.Version+1, r.Index)
 	worst := r.resultIfEqual()
 	for part := -1; part < len(r.Ranges); part++ {
 		bad := len(r.minority(part)) > 0 || worst == Failed
@@ -31,23 +39,26 @@ func (f *findings) add(r *Report) {
 			continue
 		}
 		if part < 0 {
-			f.tables = bad
+			f.Tables = bad
 			continue
 		}
-		x := r.Ranges[part]
-		f.ranges = slices.DeleteFunc(f.ranges, x.Contains)
-		if bad && len(f.ranges) < maxFindings {
-			f.ranges = append(f.ranges, x)
+		if bad {
+			f.Ranges = f.Ranges.with(r.Ranges[part])
+		} else {
+			f.Ranges = f.Ranges.without(r.Ranges[part])
 		}
+	}
+	if excess := len(f.Ranges) - maxFindings; excess > 0 {
+		f.Ranges = f.Ranges.with(entry.TimeRange{Mint: f.Ranges[0].Mint, Maxt: f.Ranges[excess].Maxt})
 	}
 }
 
 // expire forgets the ranges that retention has deleted.
 func (f *findings) expire(cutoff int64) {
-	f.ranges = slices.DeleteFunc(f.ranges, func(x entry.TimeRange) bool { return x.Maxt < cutoff })
+	f.Ranges = f.Ranges.within(cutoff, math.MaxInt64)
 }
 
-func (f *findings) any() bool { return f.tables || len(f.ranges) > 0 }
+func (f *findings) any() bool { return f.Tables || len(f.Ranges) > 0 }
 
 // Status is the result of the latest comparison that a node has received since it started.
 type Status struct {
@@ -58,14 +69,13 @@ type Status struct {
 	Differing bool `json:"differing"`
 }
 
-// outcomes holds the comparison results that this node has received. It is not persisted, because
-// the next comparison finds a problem again. Safe for concurrent use.
+// outcomes holds the comparison results that this node has received. Safe for concurrent use.
 type outcomes struct {
-	mu     sync.Mutex // Protects the fields below.
-	last   *Status
-	seen   time.Time         // When the latest scheduled report arrived.
-	ranges []entry.TimeRange // Time ranges of that report.
-	found  findings
+	fsm *fsm.FSM
+
+	mu    sync.Mutex // Protects the fields below.
+	last  *Status
+	found findings // Newer than the replicated findings until a leader has stored them.
 }
 
 // add records a report. It returns true if the report is the latest one and shows that node self
@@ -73,10 +83,8 @@ type outcomes struct {
 func (o *outcomes) add(r *Report, self string) (differing bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	o.refreshLocked()
 	o.found.add(r)
-	if r.Scheduled {
-		o.seen, o.ranges = time.Now(), r.Ranges
-	}
 	if o.last != nil && r.Index <= o.last.Index {
 		return false
 	}
@@ -96,18 +104,32 @@ func (o *outcomes) status() *Status {
 	return o.last
 }
 
-// scheduled returns the arrival time and the ranges of the latest scheduled report.
-func (o *outcomes) scheduled() (time.Time, []entry.TimeRange) {
+// findings returns the current findings, without the ranges below the retention cutoff.
+func (o *outcomes) findings() findings {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.seen, o.ranges
+	o.refreshLocked()
+	return o.found
 }
 
-// hasFindings reports whether the latest comparison of any part of the data found a problem. Ranges
-// below the retention cutoff are ignored.
-func (o *outcomes) hasFindings(cutoff int64) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.found.expire(cutoff)
-	return o.found.any()
+// refreshLocked adopts the replicated findings, unless this node has received a later report.
+func (o *outcomes) refreshLocked() {
+	stored, _, err := findingsKey.Get(o.fsm)
+	if err == nil && stored.Version >= o.found.Version {
+		o.found = stored
+	}
+	o.found.expire(o.fsm.Cutoff())
+}
+
+// storeFindings replicates the leader's findings, because no check would find them again after a
+// restart if their range counts as checked. It writes nothing while there are no findings.
+func (c *Comparer) storeFindings(ctx context.Context) error {
+	c.storeMu.Lock()
+	defer c.storeMu.Unlock()
+	found := c.outcomes.findings()
+	stored, _, _ := findingsKey.Get(c.FSM) // An unreadable value counts as empty.
+	if found.Version == stored.Version || !found.any() && !stored.any() {
+		return nil
+	}
+	return store(ctx, c, findingsKey, found)
 }

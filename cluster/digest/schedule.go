@@ -5,83 +5,122 @@ package digest
 
 import (
 	"context"
+	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/kv"
 )
-
-// schedule is the leader task that starts periodic comparisons. It measures the interval from the
-// last report that this node received, so that a leader change neither adds nor skips a comparison.
-func (c *Comparer) schedule(ctx context.Context) error {
-	last, before := c.outcomes.scheduled()
-	if last.IsZero() {
-		last = c.started
-	}
-	if time.Since(last) < c.Interval || len(c.Cluster.Servers()) < 2 ||
-		c.Cluster.CheckFormatLevel(entry.EncodeDigest(entry.Digest{})) != nil {
-		return nil
-	}
-	_, err := c.digest(ctx, c.ranges(time.Now(), before), true)
-	return err
-}
-
-// ranges returns the time ranges for a scheduled comparison: the complete partitions added during
-// the last interval, and one older day in rotation. If there are no samples, it returns nil and
-// only the tables are compared.
-func (c *Comparer) ranges(now time.Time, before []entry.TimeRange) []entry.TimeRange {
-	maxT := c.FSM.MaxTime()
-	start, err := c.FSM.StartTime()
-	if maxT == math.MinInt64 || err != nil || start == math.MaxInt64 {
-		return nil
-	}
-	window := max(c.FSM.Settings().OutOfOrderWindow, minSampleAge)
-	return planDigest(start, maxT-window.Milliseconds(), c.Interval, before, now)
-}
 
 const (
-	digestPartition = int64(2 * time.Hour / time.Millisecond)
-	digestDay       = int64(24 * time.Hour / time.Millisecond)
-	// minSampleAge is the minimum age of compared samples, so that few samples arrive in a range
-	// after it has been compared.
+	// minSampleAge is the minimum age of checked samples. Without an out-of-order window, older ones
+	// can no longer be appended.
 	minSampleAge = time.Hour
-	// maxPartitions limits the length of the newest range in one comparison.
-	maxPartitions = 12
+	// backlogInterval limits the interval while the previous check has left a backlog. A check does
+	// bounded work, so a long interval could not keep up with the new samples.
+	backlogInterval = time.Hour
+	// startDelay gives the other members time to come back after a restart of the cluster.
+	startDelay = 5 * time.Minute
 )
 
-// planDigest chooses the ranges to compare from [start, end). before holds the ranges of the
-// previous comparison, and the rotating day moves one day back from there.
-func planDigest(start, end int64, interval time.Duration, before []entry.TimeRange, now time.Time) []entry.TimeRange {
-	end = floorTo(end, digestPartition)
-	if end <= start {
+// schedule is the leader task that keeps the progress up to date and starts the periodic checks.
+func (c *Comparer) schedule(ctx context.Context) error {
+	if err := c.storeFindings(ctx); err != nil {
+		return err
+	}
+	if !c.isScheduled() || c.Cluster.CheckFormatLevel(entry.EncodeDigest(entry.Digest{})) != nil {
 		return nil
 	}
-	parts := min(maxPartitions, 1+(interval.Milliseconds()-1)/digestPartition)
-	newest := entry.TimeRange{Mint: max(floorTo(start, digestPartition), end-parts*digestPartition), Maxt: end - 1}
-	out := []entry.TimeRange{newest}
-	if newest.Mint <= start {
-		return out
+	p := c.progress()
+	before := p.Checked
+	// In this order, the edits include all up to the index, and the blocks reflect the edits.
+	index, _ := c.FSM.Applied()
+	edits := c.FSM.EditsSince(p.Index)
+	data := c.localData()
+	p.invalidate(edits, data)
+	p.Index = index
+	if p.isDue(time.Now(), c.started, c.Interval) {
+		return c.check(ctx, p, data)
 	}
-	first, last := floorTo(start, digestDay), floorTo(newest.Mint-1, digestDay)
-	// Without a previous comparison, derive the day from the clock. Otherwise a cluster that
-	// restarts every day would always check the same days.
-	day := last
-	if n := (last-first)/digestDay + 1; n > 1 {
-		day -= (now.UnixMilli() / max(1, interval.Milliseconds())) % n * digestDay
+	// Record edits promptly, because a node that restores a snapshot no longer knows their ranges.
+	hasNewEdits := len(edits) > 0 && len(before) > 0
+	if hasNewEdits || !slices.Equal(before, p.Checked) {
+		return store(ctx, c, progressKey, p)
 	}
-	if len(before) > 1 {
-		day = floorTo(before[1].Mint, digestDay) - digestDay
-		if day < first || day > last {
-			day = last
-		}
-	}
-	return append(out, entry.TimeRange{Mint: day, Maxt: min(day+digestDay, end) - 1})
+	return nil
 }
 
-func floorTo(t, unit int64) int64 {
-	r := t % unit
-	if r < 0 {
-		r += unit
+func (c *Comparer) isScheduled() bool { return c.Interval > 0 && len(c.Cluster.Servers()) > 1 }
+
+// isDue reports whether a leader that is running since nodeStart should start a check.
+func (p *progress) isDue(now, nodeStart time.Time, interval time.Duration) bool {
+	uptime := now.Sub(nodeStart)
+	if p.Started.IsZero() {
+		return uptime >= interval
 	}
-	return t - r
+	if p.Behind {
+		interval = min(interval, backlogInterval)
+	}
+	// The clock of the previous leader may have been far ahead.
+	return now.Sub(p.Started).Abs() >= interval && uptime >= min(interval, startDelay)
+}
+
+// check runs one scheduled check. It records the start first, so that a check which loses its
+// leader counts as unfinished and is not repeated at once.
+func (c *Comparer) check(ctx context.Context, p progress, data localData) error {
+	ranges := p.next(data, c.outcomes.findings().Ranges)
+	p.Started, p.Behind = time.Now().UTC(), len(p.backlog(data).without(ranges...)) > 0
+	p.Unfinished++
+	if err := store(ctx, c, progressKey, p); err != nil {
+		return err
+	}
+	r, err := c.digest(ctx, ranges, true)
+	if err != nil || r.Result == Incomplete {
+		return err
+	}
+	p.Unfinished = 0
+	if r.Result == Equal {
+		p.Checked = p.Checked.with(ranges...).within(data.settled.Mint, data.settled.Maxt)
+	}
+	return store(ctx, c, progressKey, p)
+}
+
+// progress returns the replicated progress. If that is unreadable, the check starts over.
+func (c *Comparer) progress() progress {
+	p, _, err := progressKey.Get(c.FSM)
+	if err != nil {
+		return progress{}
+	}
+	return p
+}
+
+func (c *Comparer) localData() localData {
+	start := max(c.FSM.Storage().StartTime(), c.FSM.Cutoff())
+	window := max(c.FSM.Settings().OutOfOrderWindow, minSampleAge).Milliseconds()
+	horizon := max(c.FSM.MaxTime(), math.MinInt64+window) - window
+	settled := entry.TimeRange{Mint: partitionStart(start), Maxt: partitionStart(horizon) - 1}
+	return localData{settled: settled, blocks: c.FSM.Storage().BlockMetas()}
+}
+
+func (c *Comparer) backlogSeconds() (total float64) {
+	if !c.isScheduled() {
+		return 0
+	}
+	p := c.progress()
+	for _, x := range p.backlog(c.localData()) {
+		total += float64(x.Maxt-x.Mint+1) / 1000
+	}
+	return total
+}
+
+// store writes a replicated value. It fails unless this node is the leader.
+func store[T any](ctx context.Context, c *Comparer, key kv.Key[T], value T) error {
+	var changes kv.Changes
+	key.Set(&changes, value)
+	if err := c.Cluster.PutAsLeader(ctx, changes); err != nil {
+		return fmt.Errorf("write %s: %w", key.Name(), err)
+	}
+	return nil
 }

@@ -4,46 +4,114 @@
 package digest
 
 import (
+	"math"
 	"testing"
 	"time"
 
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
-func TestPlanDigest(t *testing.T) {
-	const h = int64(time.Hour / time.Millisecond)
-	start := 1000*24*h + 5*h // Day 1000, 05:00.
-	require.Empty(t, planDigest(start, start, time.Hour, nil, time.UnixMilli(0)))
-	require.Empty(t, planDigest(start, start+h/2, time.Hour, nil, time.UnixMilli(0)), "no partition is complete")
-	require.Equal(t, []entry.TimeRange{{Mint: start - h, Maxt: start + h - 1}},
-		planDigest(start, start+2*h, time.Hour, nil, time.UnixMilli(0)))
+var allTime = entry.TimeRange{Mint: math.MinInt64, Maxt: math.MaxInt64}
 
-	end := start + 10*24*h + 90*60_000 // Day 1010, 06:30.
-	newest := entry.TimeRange{Mint: 1010*24*h + 4*h, Maxt: 1010*24*h + 6*h - 1}
-	for _, interval := range []time.Duration{time.Minute, time.Hour, 2 * time.Hour} {
-		require.Equal(t, newest, planDigest(start, end, interval, nil, time.UnixMilli(0))[0])
-	}
-	require.Equal(t, newest.Mint-4*h, planDigest(start, end, 6*time.Hour, nil, time.UnixMilli(0))[0].Mint,
-		"a six-hour interval covers three partitions")
+// span returns the partitions [from, to).
+func span(from, to int64) entry.TimeRange {
+	return entry.TimeRange{Mint: from * plan.Partition, Maxt: to*plan.Partition - 1}
+}
 
-	// Eleven consecutive comparisons cover all eleven days, regardless of where they start.
-	for _, now := range []int64{0, 3 * h, 1 << 45} {
-		days := map[int64]bool{}
-		var before []entry.TimeRange
-		for range 11 {
-			before = planDigest(start, end, time.Hour, before, time.UnixMilli(now))
-			require.Len(t, before, 2)
-			require.Zero(t, before[1].Mint%(24*h))
-			require.Less(t, before[1].Maxt, end)
-			days[before[1].Mint/(24*h)] = true
-		}
-		require.Len(t, days, 11)
+// dataOf returns one block for each range, with the given number of samples per partition.
+func dataOf(samples int64, ranges ...entry.TimeRange) localData {
+	d := localData{settled: entry.TimeRange{Mint: ranges[0].Mint, Maxt: ranges[len(ranges)-1].Maxt}}
+	for _, x := range ranges {
+		stats := tsdb.BlockStats{NumSamples: uint64((x.Maxt + 1 - x.Mint) / plan.Partition * samples)}
+		d.blocks = append(d.blocks, tsdb.BlockMeta{MinTime: x.Mint + 7, MaxTime: x.Maxt - 7, Stats: stats})
 	}
-	// The previously compared day has since been deleted.
-	gone := []entry.TimeRange{newest, {Mint: 900 * 24 * h, Maxt: 901*24*h - 1}}
-	require.Equal(t, 1010*24*h, planDigest(start, end, time.Hour, gone, time.UnixMilli(0))[1].Mint)
-	require.NotPanics(t, func() { planDigest(-100*24*h-1, 0, time.Hour, nil, time.UnixMilli(0)) })
-	require.Equal(t, int64(-2), floorTo(-1, 2))
+	return d
+}
+
+// pass returns the ranges of a check that finds no difference.
+func (p *progress) pass(data localData, edits ...fsm.Edit) rangeSet {
+	p.invalidate(edits, data)
+	ranges := p.next(data, nil)
+	p.Checked = p.Checked.with(ranges...)
+	return ranges
+}
+
+func TestEachPartitionIsCheckedOnce(t *testing.T) {
+	var p progress
+	data := dataOf(1, span(-10, 20))
+	for _, want := range []rangeSet{{span(-10, 0), span(17, 20)}, {span(5, 17)}, {span(0, 5)}, nil} {
+		require.Equal(t, want, p.pass(data))
+	}
+	for i := range int64(100) { // The retention cutoff moves along.
+		data = dataOf(1, span(i-9, i+21))
+		require.Equal(t, rangeSet{span(i+20, i+21)}, p.pass(data))
+		require.Empty(t, p.pass(data))
+	}
+	require.Empty(t, p.pass(dataOf(1, span(90, 115))), "a wider out-of-order window")
+	require.Equal(t, rangeSet{span(115, 120)}, p.pass(data), "late samples may have arrived")
+	require.Equal(t, rangeSet{span(95, 96)}, p.next(data, rangeSet{span(95, 96)}), "a finding is checked again")
+}
+
+func TestWorkOfOneCheckIsBounded(t *testing.T) {
+	require.Equal(t, rangeSet{span(98, 100)}, new(progress).pass(dataOf(960e6, span(0, 100))))
+	require.Equal(t, rangeSet{span(98, 100)}, new(progress).next(dataOf(960e6, span(0, 100)), rangeSet{allTime}))
+	require.Equal(t, rangeSet{span(0, 1e5)}, new(progress).pass(dataOf(1, span(0, 2), span(1e5-2, 1e5))), "a gap is free")
+}
+
+func TestRepeatedEditsDoNotStarveTheBacklog(t *testing.T) {
+	var p progress
+	var seen rangeSet
+	for range 10 {
+		seen = seen.with(p.pass(dataOf(1, span(0, 120)), fsm.Edit{Range: allTime})...)
+	}
+	require.Equal(t, rangeSet{span(0, 120)}, seen)
+}
+
+func TestScatteredEditsDrain(t *testing.T) {
+	data, p := dataOf(1, span(0, 1200)), progress{Checked: rangeSet{span(0, 1200)}}
+	for i := range int64(600) {
+		p.invalidate([]fsm.Edit{{Range: span(2*i, 2*i+1)}}, data)
+	}
+	require.Len(t, p.Checked, maxCheckedRanges)
+	for range 100 {
+		require.LessOrEqual(t, len(p.pass(data)), entry.MaxDigestRanges)
+	}
+	require.Empty(t, p.backlog(data))
+}
+
+func TestDeleteInvalidatesOnlyAffectedBlocks(t *testing.T) {
+	// A cleanup has removed the block of partition 50, and has rewritten that of partition 80.
+	data := dataOf(1, span(0, 20), span(20, 21), span(21, 50), span(51, 80), span(80, 81), span(81, 99))
+	data.blocks[1].Stats.NumTombstones = 1
+	data.blocks[4].ULID = ulid.MustNew(1000, nil)
+	p := progress{Checked: rangeSet{data.settled}}
+	require.Equal(t, rangeSet{span(20, 21), span(50, 51), span(80, 81)},
+		p.pass(data, fsm.Edit{Range: allTime, DeletedAt: time.UnixMilli(1000)}))
+	require.Equal(t, rangeSet{span(0, 1)}, p.pass(data, fsm.Edit{Range: entry.TimeRange{Mint: 5, Maxt: 6}}), "an import")
+}
+
+func TestIsDue(t *testing.T) {
+	const day = 24 * time.Hour
+	now := time.Unix(1e9, 0)
+	for name, tc := range map[string]struct {
+		progress
+		uptime time.Duration
+		want   bool
+	}{
+		"new cluster":    {progress{}, time.Hour, false},
+		"first check":    {progress{}, day, true},
+		"recent check":   {progress{Started: now.Add(-time.Hour)}, day, false},
+		"backlog":        {progress{Started: now.Add(-time.Hour), Behind: true}, day, true},
+		"just restarted": {progress{Started: now.Add(-day)}, time.Minute, false},
+		"restarted":      {progress{Started: now.Add(-day)}, time.Hour, true},
+		"wrong clock":    {progress{Started: now.Add(365 * day)}, day, true},
+	} {
+		require.Equal(t, tc.want, tc.isDue(now, now.Add(-tc.uptime), day), name)
+	}
 }

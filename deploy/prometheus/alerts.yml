@@ -213,6 +213,16 @@ groups:
       summary: 'The nodes of cluster {{ $labels.job }} hold different data at the same log index, or a node cannot read its data.'
       description: 'This indicates faulty hardware or a bug. /api/v1/cluster and "deucalion digest" identify the node. Remove it from the load balancer. If a quorum of the others agrees, move its data directory aside, keep it for a bug report, and let the node fetch its state from them. Otherwise leave all directories in place, and report the problem.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondigestmismatch
+  # The gauge includes a running check, so the hold is longer than the time limit of a check.
+  - alert: DeucalionDigestIncomplete
+    expr: max by (job) (deucalion_cluster_digest_unfinished_checks) >= 3
+    for: 20m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The last {{ $value }} consistency checks of cluster {{ $labels.job }} did not finish.'
+      description: 'A difference between the nodes could go unnoticed. A member is down or too slow to hash its data within 15 minutes, or the leader keeps changing. The log of the leader names the member.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondigestincomplete
   - alert: DeucalionBlockDamaged
     expr: deucalion_storage_damaged == 1
     labels:

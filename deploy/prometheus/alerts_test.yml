@@ -76,6 +76,19 @@ tests:
   - {eval_time: 25m, alertname: DeucalionStateHealed}
   - {eval_time: 25m, alertname: DeucalionDigestMismatch}
 
+- name: consistency checks do not finish
+  interval: 1m
+  input_series:
+  - series: deucalion_cluster_digest_unfinished_checks{job="d",instance="a"}
+    values: 2x30 3x30
+  - series: deucalion_cluster_digest_unfinished_checks{job="third check passes",instance="a"}
+    values: 2x30 3x15 0x15
+  promql_expr_test:
+  - expr: group by (job) (last_over_time(ALERTS{alertstate="firing",alertname="DeucalionDigestIncomplete"}[1h]))
+    eval_time: 55m
+    exp_samples:
+    - {labels: '{job="d"}', value: 1}
+
 - name: one node cannot load a stored rule group
   interval: 1m
   input_series:

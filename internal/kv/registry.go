@@ -82,6 +82,15 @@ var (
 	RetentionSizeLimit = newJSONKey("retention/size-limit")
 )
 
+// Keys owned by cluster/digest. Older releases store them without reading them.
+var (
+	// DigestProgress holds the time ranges that the scheduled consistency check has found equal.
+	DigestProgress = newJSONKey("digest/progress")
+
+	// DigestFindings holds the parts of the data in which a consistency check has found a problem.
+	DigestFindings = newJSONKey("digest/findings")
+)
+
 // Keys owned by monitor/ruler and monitor/island.
 var (
 	// RuleGroups holds the time of the latest evaluation and the interval of each rule group. The

@@ -30,6 +30,8 @@ func TestRegistryIsPinned(t *testing.T) {
 		BindJSONMap[map[string]int](m).Set(&c, "id", object)
 	}
 	BindJSON[map[string]int](MachineTags).Set(&c, object)
+	BindJSON[map[string]int](DigestProgress).Set(&c, object)
+	BindJSON[map[string]int](DigestFindings).Set(&c, object)
 	LastImport.Set(&c, 300)
 	LastPurge.Set(&c, 300)
 	ForgottenTo.Set(&c, 1_700_000_000_000)
@@ -47,6 +49,8 @@ func TestRegistryIsPinned(t *testing.T) {
 	require.Equal(t, map[string][]byte{
 		"adopt/id":                        asJSON,
 		"capacity/id":                     asJSON,
+		"digest/findings":                 asJSON,
+		"digest/progress":                 asJSON,
 		"history/added/00000000000000ff":  raw,
 		"history/blocks":                  raw,
 		"history/change/00000000000000ff": raw,
