@@ -26,11 +26,11 @@ func podSeries(i int) labels.Labels {
 		"instance", "node-"+strconv.Itoa(i/10_000), "job", "kubelet", "namespace", "production", "pod", "web-"+strconv.Itoa(i/100))
 }
 
-// storeHour stores one hour of scrapes of the series [from, to) in a block, bypassing the series
+// storeHour stores one hour of scrapes of n series in a block, bypassing the series
 // table. A third each are constants, counters and gauges that use all bits.
-func storeHour(t testing.TB, f *FSM, hour int64, from, to int) {
-	rng := rand.New(rand.NewPCG(uint64(hour), uint64(from)))
-	for i := from; i < to; i++ {
+func storeHour(t testing.TB, f *FSM, hour int64, n int) {
+	rng := rand.New(rand.NewPCG(uint64(hour), 0))
+	for i := range n {
 		var ref storage.Ref
 		a, ls, v := f.store.Appender(), podSeries(i), 1.0
 		for k := range int64(scrapesPerHour) {
@@ -90,8 +90,8 @@ func digestCost(t testing.TB, f *FSM, hours int64, series int) (cpu time.Duratio
 func TestDigestLeavesNoGarbage(t *testing.T) {
 	const series = 3000
 	f := newFSM(t, "")
-	storeHour(t, f, 0, 0, series)
-	storeHour(t, f, 1, 0, series)
+	storeHour(t, f, 0, series)
+	storeHour(t, f, 1, series)
 	addLiveSeries(t, f, series)
 	_, bytes := digestCost(t, f, 2, series)
 	// The race detector makes sync.Pool drop some chunk objects.
@@ -106,9 +106,7 @@ func BenchmarkAgeingConsistencyCheck(b *testing.B) {
 	for b.Loop() {
 		f := newFSM(b, "")
 		for hour := range int64(hours) {
-			for from := 0; from < stored; from += 100_000 {
-				storeHour(b, f, hour, from, from+100_000)
-			}
+			storeHour(b, f, hour, stored)
 		}
 		samples, sampleBytes := digestCost(b, f, hours, stored)
 		addLiveSeries(b, f, series)

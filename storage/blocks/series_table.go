@@ -122,7 +122,7 @@ type indexReader struct {
 
 // Series implements tsdb.IndexReader.
 func (x *indexReader) Series(ref storage.SeriesRef, b *labels.ScratchBuilder, metas *[]chunks.Meta) error {
-	d := encoding.NewDecbufUvarintAt(x.data, int(ref)*entrySize, durable.Castagnoli)
+	d := encoding.NewDecbufUvarintAt(&x.data, int(ref)*entrySize, durable.Castagnoli) // A pointer avoids an allocation.
 	err := d.Err()
 	if err == nil {
 		err = x.decodeSeries(d.Get(), b, metas)
