@@ -99,6 +99,7 @@ func scrapeCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 	var o compare.ScrapeOptions
 	cmd.Flag("targets", "Number of targets. Can be repeated to measure several sizes. 0 measures idle servers.").Default("0", "200", "1000").IntsVar(&o.Targets)
 	cmd.Flag("series", "Number of series per target.").Default("1000").IntVar(&o.Series)
+	cmd.Flag("churn", "Share of the targets that is replaced per hour.").Default("0").Float64Var(&o.Churn)
 	cmd.Flag("rule-groups", "Number of groups of 7 rules.").Default("20").IntVar(&o.RuleGroups)
 	cmd.Flag("duration", "Duration of each measurement, after a warm-up.").Default("3m").DurationVar(&o.Duration)
 	cmd.Flag("stock", "Path of the stock prometheus binary.").Default("prometheus").StringVar(&o.Stock)

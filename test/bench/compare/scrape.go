@@ -4,13 +4,17 @@
 package compare
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/deucaliondb/deucalion/test/bench"
 	"github.com/deucaliondb/deucalion/test/local"
@@ -20,6 +24,8 @@ const (
 	scrapeInterval = 15 * time.Second
 	// scrapeWarmUp covers the discovery of the targets and the creation of their series.
 	scrapeWarmUp = 5 * scrapeInterval
+	// usageInterval is short enough to see the peak of a flush.
+	usageInterval = 2 * time.Second
 )
 
 var errTargetsDown = errors.New("not all targets are up, so the machine is too small for this load")
@@ -30,6 +36,7 @@ type ScrapeOptions struct {
 	Targets    []int // The sizes to measure. 0 means idle servers.
 	Series     int   // Per target.
 	RuleGroups int
+	Churn      float64 // The share of the targets that is replaced per hour.
 	Duration   time.Duration
 }
 
@@ -73,25 +80,49 @@ func scrapeOnce(ctx context.Context, o ScrapeOptions, targets int) error {
 	if err != nil {
 		return err
 	}
-	if err := addTargets(targetFile, farm.Listener.Addr().String(), targets); err != nil {
+	addr := farm.Listener.Addr().String()
+	if err := writeTargets(targetFile, addr, targets, 0); err != nil {
 		return err
 	}
-	return measureScrapes(ctx, o, targets, append([]*local.Server{stock.Server, leader}, c.Followers(leader)...))
+	churning, stop := context.WithCancel(ctx)
+	var churn errgroup.Group
+	if o.Churn > 0 && targets > 0 {
+		churn.Go(func() error { return replaceTargets(churning, targetFile, addr, targets, o.Churn) })
+	}
+	err = measureScrapes(ctx, o, targets, append([]*local.Server{stock.Server, leader}, c.Followers(leader)...))
+	stop()
+	return errors.Join(err, churn.Wait())
+}
+
+// watchUsages returns the usage of the servers at short intervals throughout d, after a warm-up.
+func watchUsages(ctx context.Context, servers []*local.Server, d time.Duration) (history [][]processUsage, _ error) {
+	wait := min(scrapeWarmUp, d)
+	for end := time.Now().Add(wait + d); len(history) == 0 || wait > 0; wait = min(usageInterval, time.Until(end)) {
+		if err := sleep(ctx, wait); err != nil {
+			return nil, err
+		}
+		now, err := readUsages(servers)
+		if err != nil {
+			return nil, err
+		}
+		history = append(history, now)
+	}
+	return history, nil
+}
+
+func memoryRatio(u []processUsage) float64 {
+	return float64(u[1].RSS+u[2].RSS+u[3].RSS) / float64(u[0].RSS)
 }
 
 // measureScrapes prints the cost of the servers, which are Prometheus, the leader and its
 // followers.
 func measureScrapes(ctx context.Context, o ScrapeOptions, targets int, servers []*local.Server) error {
-	var at [2][]processUsage
-	for i, wait := range []time.Duration{min(scrapeWarmUp, o.Duration), o.Duration} {
-		err := sleep(ctx, wait)
-		if err != nil {
-			return err
-		}
-		if at[i], err = readUsages(servers); err != nil {
-			return err
-		}
+	history, err := watchUsages(ctx, servers, o.Duration)
+	if err != nil {
+		return err
 	}
+	at := [2][]processUsage{history[0], history[len(history)-1]}
+	slices.SortFunc(history, func(a, b []processUsage) int { return cmp.Compare(memoryRatio(a), memoryRatio(b)) })
 	fmt.Fprintf(o.Out, "\n%d targets of %d series, for %s\n%-42s %10s %10s %10s %10s %12s\n",
 		targets, o.Series, o.Duration, "", "Prometheus", "leader", "follower", "follower", "3 nodes to 1")
 	row := func(name string, value func(i int) float64) {
@@ -101,11 +132,15 @@ func measureScrapes(ctx context.Context, o ScrapeOptions, targets int, servers [
 	cpu := func(i int) float64 { return 100 * (at[1][i].CPU - at[0][i].CPU).Seconds() / o.Duration.Seconds() }
 	row("CPU (% of a core)", cpu)
 	row("CPU, relative to Prometheus", func(i int) float64 { return cpu(i) / cpu(0) })
-	row("resident memory (MiB)", func(i int) float64 { return float64(at[1][i].RSS) / (1 << 20) })
+	row("resident MiB, at the median ratio", func(i int) float64 { return float64(history[len(history)/2][i].RSS) / (1 << 20) })
+	row("resident MiB, at the highest ratio", func(i int) float64 { return float64(history[len(history)-1][i].RSS) / (1 << 20) })
 	if targets == 0 {
 		return nil
 	}
 	row("written to disk (MiB)", func(i int) float64 { return float64(at[1][i].written-at[0][i].written) / (1 << 20) })
+	if o.Churn > 0 { // The newest targets may not have been scraped yet.
+		targets -= 1 + int(o.Churn*float64(targets)*scrapeWarmUp.Hours())
+	}
 	for _, s := range servers[:2] {
 		if err := checkAndFlush(ctx, s, targets); err != nil {
 			return fmt.Errorf("%s: %w", s.Name, err)
@@ -119,13 +154,13 @@ func measureScrapes(ctx context.Context, o ScrapeOptions, targets int, servers [
 }
 
 // checkAndFlush verifies that a server has done the work, and then makes it write its recent
-// samples to a block, which it does on its own only every two hours.
+// samples to a block, which Prometheus does on its own only every two hours.
 func checkAndFlush(ctx context.Context, s *local.Server, targets int) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	c := s.Client()
 	defer c.Close()
-	res, err := c.Query(ctx, fmt.Sprint("count(up == 1) == ", targets), time.Now().UnixMilli())
+	res, err := c.Query(ctx, fmt.Sprint("count(up == 1) >= ", targets), time.Now().UnixMilli())
 	if err != nil {
 		return err
 	}

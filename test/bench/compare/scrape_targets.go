@@ -5,6 +5,7 @@ package compare
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -51,10 +52,24 @@ func scrapeConfig(targets int, targetFile, ruleFile string) string {
 	return b.String()
 }
 
-// addTargets writes all targets to targetFile at once. They are paths of the server at addr.
-func addTargets(targetFile, addr string, targets int) error {
+// replaceTargets replaces the given share of the targets per hour, until ctx is canceled.
+func replaceTargets(ctx context.Context, targetFile, addr string, targets int, share float64) error {
+	for replaced := 1; sleep(ctx, time.Duration(float64(time.Hour)/share/float64(targets))) == nil; replaced++ {
+		if err := writeTargets(targetFile, addr, targets, replaced); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// writeTargets writes all targets to targetFile at once. They are paths of the server at addr. Half
+// of them are permanent, and the others have been replaced in turn.
+func writeTargets(targetFile, addr string, targets, replaced int) error {
 	var b bytes.Buffer
 	for i := range targets {
+		if i >= targets/2 {
+			i += replaced
+		}
 		fmt.Fprintf(&b, "- {targets: [%q], labels: {__metrics_path__: /t%d, instance: host-%[2]d}}\n", addr, i)
 	}
 	return errors.Join(os.WriteFile(targetFile+".tmp", b.Bytes(), 0o644), os.Rename(targetFile+".tmp", targetFile))
