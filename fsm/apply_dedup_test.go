@@ -18,7 +18,7 @@ import (
 )
 
 // newDedupFSM opens a state machine with HA deduplication enabled.
-func newDedupFSM(t *testing.T, window time.Duration) (*FSM, *raftLog) {
+func newDedupFSM(t testing.TB, window time.Duration) (*FSM, *raftLog) {
 	f, l := newSingleNode(t)
 	l.apply(t, entry.EncodeSettings(entry.Settings{
 		MinVersion: entry.Level, OutOfOrderWindow: window, MaxExemplars: 10,

@@ -30,6 +30,13 @@ func TestPaceFollowsAllocations(t *testing.T) {
 	require.Equal(t, 75, run(1, 300, 1000), "a burst")
 	require.Equal(t, 75, run(60, 300, 1), "the burst may repeat")
 	require.Equal(t, 20, run(30, 300, 1), "the burst is over")
+	p.background = true
+	require.Equal(t, 20, run(60, 300, 100), "a compaction")
+	p.background = false
+	require.Equal(t, 20, run(1, 300, 1), "right after the compaction")
+	require.Equal(t, 50, run(120, 300, 10))
+	p.background = true
+	require.Equal(t, 50, run(600, 300, 110), "a steady load keeps its headroom during a compaction")
 }
 
 func TestPacerKeepsFixedPercent(t *testing.T) {
