@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/prometheus/prometheus/model/exemplar"
@@ -14,6 +15,8 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/planner"
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 )
 
 // withAdmission runs each request as an admission.Read, which holds its memory reservation until
@@ -31,8 +34,22 @@ func (a *API) withAdmission(kind string, text func(*http.Request) string, next h
 			defer guard.close()
 			w = guard
 		}
-		next(&admissionStatusWriter{w, read}, r.WithContext(ctx))
+		var task *scheduler.Task
+		if slices.Contains(labelRoutes, strings.TrimPrefix(kind, "/api/v1")) {
+			ctx, task = a.schedule(ctx, read)
+			defer task.End()
+		}
+		next(&admissionStatusWriter{w, read, task}, r.WithContext(ctx))
 	}
+}
+
+// schedule lets a read take turns with PromQL queries. The task is nil if the engine has no
+// scheduler.
+func (a *API) schedule(ctx context.Context, read *admission.Read) (context.Context, *scheduler.Task) {
+	if engine, ok := a.cfg.Engine.(*planner.Engine); ok {
+		return engine.Schedule(ctx, read)
+	}
+	return ctx, nil
 }
 
 // queryText returns the query or the selectors of a request.
@@ -46,6 +63,17 @@ func queryText(r *http.Request) string {
 type admissionStatusWriter struct {
 	http.ResponseWriter
 	read *admission.Read
+	task *scheduler.Task // May be nil.
+}
+
+// Write first gives up everything but the read's memory, because the client may be slow. A series
+// call that has stopped at its limit still has the turn.
+func (w *admissionStatusWriter) Write(p []byte) (int, error) {
+	if w.task != nil {
+		w.task.Release()
+		w.read.ReleaseTurn()
+	}
+	return w.ResponseWriter.Write(p)
 }
 
 func (w *admissionStatusWriter) WriteHeader(code int) {

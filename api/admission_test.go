@@ -26,7 +26,7 @@ import (
 // eighth of a limit this low.
 func newLimitedInstance(t *testing.T, limit int64) *instance {
 	i := newInstance(t, func(c *api.Config) {
-		c.Budget = newBudget(t, c.FSM, prometheus.NewRegistry(), limit)
+		c.Budget = newBudget(t, prometheus.NewRegistry(), limit)
 		c.Engine = planner.New(engineOptions(c.Parser), planner.Options{Budget: c.Budget})
 		c.Source = c.Budget.Charge(c.Source, admission.SeriesAPIFootprint)
 	})
@@ -47,7 +47,7 @@ func TestOversizedReadsAreRejected(t *testing.T) {
 	for _, target := range []string{
 		"/api/v1/query?query=m", "/api/v1/query?query=sum(m)", "/api/v1/query?query=m[1m]", "/api/v1/query?query=m/m",
 		fmt.Sprintf("/api/v1/query_range?query=m&start=%d&end=%d&step=1", now-60, now+1),
-		"/api/v1/series?match[]=m", "/api/v1/labels", "/api/v1/label/n/values", "/federate?match[]=m",
+		"/api/v1/series?match[]=m", "/api/v1/label/n/values", "/federate?match[]=m",
 	} {
 		a := i.get(target)
 		require.Equal(t, http.StatusUnprocessableEntity, a.code, "%s: %s", target, a.text)
@@ -70,6 +70,12 @@ func TestOversizedReadsAreRejected(t *testing.T) {
 	require.Equal(t, codes.ResourceExhausted, status.Code(err), err)
 
 	require.Equal(t, http.StatusOK, i.get(`/api/v1/query?query=m{n="7"}`).code, "small queries must still succeed")
+	for _, target := range []string{"/api/v1/labels", "/api/v1/label/n/values?limit=5"} {
+		require.Equal(t, http.StatusOK, i.get(target).code, "%s needs memory only for its result", target)
+	}
+	values, err := store.LabelValues(t.Context(), &storepb.LabelValuesRequest{End: math.MaxInt64, Label: "n", Limit: 3})
+	require.NoError(t, err)
+	require.Equal(t, []string{"0", "1", "10"}, values.GetValues())
 }
 
 // Queries that each fit in memory must all succeed, by waiting for each other.

@@ -36,7 +36,6 @@ import (
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/api/internal/solo"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
-	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/testkit/fakeheap"
@@ -57,7 +56,7 @@ func newInstance(t *testing.T, change func(*api.Config)) *instance {
 	parse := parser.NewParser(parser.Options{})
 	prometheusConfig, err := config.Load("global: {external_labels: {dc: x}}", slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
-	budget := newBudget(t, n.FSM, registry, math.MaxInt64)
+	budget := newBudget(t, registry, math.MaxInt64)
 	cfg := api.Config{
 		FSM: n.FSM, Cluster: n, Source: n.FSM, Exact: n.FSM.ExactQueryable(),
 		Oldest: func() int64 { t, _ := n.FSM.StartTime(); return t },
@@ -104,9 +103,9 @@ func engineOptions(parse parser.Parser) promql.EngineOpts {
 	}
 }
 
-func newBudget(t *testing.T, f *fsm.FSM, registry prometheus.Registerer, limit int64) *admission.Budget {
+func newBudget(t *testing.T, registry prometheus.Registerer, limit int64) *admission.Budget {
 	b := admission.New(admission.Options{
-		MaxWait: 30 * time.Second, Series: f.SeriesCount, Logger: slog.New(slog.DiscardHandler), Registerer: registry,
+		MaxWait: 30 * time.Second, Logger: slog.New(slog.DiscardHandler), Registerer: registry,
 		Memory: memory.NewWithHeap(fakeheap.Empty(limit)),
 	})
 	t.Cleanup(func() { require.NoError(t, b.Close()) })

@@ -21,9 +21,11 @@ import (
 
 // readRoutes are the routes of Prometheus's API that read stored data and therefore have a
 // consistency level.
-var readRoutes = []string{
-	"/query", "/query_range", "/query_exemplars", "/labels", "/label/:name/values", "/series",
-	"/search/metric_names", "/search/label_names", "/search/label_values", "/query_cost", "/query_range_cost",
+var readRoutes = append([]string{"/query", "/query_range", "/query_exemplars", "/query_cost", "/query_range_cost"}, labelRoutes...)
+
+// labelRoutes are the read routes that return labels and no samples.
+var labelRoutes = []string{
+	"/labels", "/label/:name/values", "/series", "/search/metric_names", "/search/label_names", "/search/label_values",
 }
 
 // router registers handlers and records their paths, which http.ServeMux cannot list.

@@ -46,15 +46,23 @@ type searcher struct{ storage.Querier }
 var _ storage.Searcher = searcher{}
 
 func (s searcher) SearchLabelNames(ctx context.Context, hints *storage.SearchHints, matchers ...*labels.Matcher) storage.SearchResultSet {
-	names, warnings, err := s.LabelNames(ctx, &storage.LabelHints{}, matchers...)
+	names, warnings, err := s.LabelNames(ctx, searchLimit(hints), matchers...)
 	return storage.NewSearchResultSetFromSliceAndError(storage.ApplySearchHints(names, hints), warnings, err)
 }
 
 func (s searcher) SearchLabelValues(
 	ctx context.Context, name string, hints *storage.SearchHints, matchers ...*labels.Matcher,
 ) storage.SearchResultSet {
-	values, warnings, err := s.LabelValues(ctx, name, &storage.LabelHints{}, matchers...)
+	values, warnings, err := s.LabelValues(ctx, name, searchLimit(hints), matchers...)
 	return storage.NewSearchResultSetFromSliceAndError(storage.ApplySearchHints(values, hints), warnings, err)
+}
+
+// searchLimit returns the limit for the storage. A search that filters or reorders needs all values.
+func searchLimit(h *storage.SearchHints) *storage.LabelHints {
+	if h == nil || h.Filter != nil || h.OrderBy != storage.OrderByValueAsc {
+		return &storage.LabelHints{}
+	}
+	return &storage.LabelHints{Limit: h.Limit, LimitSmallest: true}
 }
 
 // metricSearchKey is the context key that marks a search for metric names.

@@ -23,6 +23,7 @@ type stallGuard struct {
 	http.ResponseWriter
 	ctx   context.Context
 	timer *time.Timer // nil before the first write
+	stop  func() bool // stops watching ctx; may be nil
 
 	mu     sync.Mutex
 	closed bool // The handler has returned, so the connection may serve another request.
@@ -36,7 +37,7 @@ func (g *stallGuard) Write(p []byte) (written int, err error) {
 	if g.timer == nil {
 		// A read that has been aborted already must still send its error.
 		if g.timer = time.AfterFunc(stallTimeout, g.disconnect); g.ctx.Err() == nil {
-			context.AfterFunc(g.ctx, g.disconnect)
+			g.stop = context.AfterFunc(g.ctx, g.disconnect)
 		}
 	}
 	defer g.timer.Stop()
@@ -59,6 +60,9 @@ func (g *stallGuard) disconnect() {
 }
 
 func (g *stallGuard) close() {
+	if g.stop != nil {
+		g.stop() // Otherwise the end of each read would start a goroutine.
+	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.closed = true

@@ -22,6 +22,8 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/storepb"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
+	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 	"github.com/deucaliondb/deucalion/internal/query/syntax"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
@@ -58,7 +60,8 @@ func (s *storeServer) beginRead(ctx context.Context, method string, ms []*labels
 		return nil, nil, status.FromContextError(err).Err()
 	}
 	ctx, read := s.cfg.Budget.Begin(ctx, "/thanos.Store/"+method, (&parser.VectorSelector{LabelMatchers: ms}).String())
-	done = func() { read.End(); s.gate.Done() }
+	ctx, task := s.schedule(ctx, read)
+	done = func() { task.End(); read.End(); s.gate.Done() }
 	if rejection := read.Refusal(); rejection != nil {
 		done()
 		return nil, nil, admissionStatus(rejection)
@@ -90,9 +93,6 @@ func storeMatchers(ms []*labels.Matcher, external labels.Labels) (stored []*labe
 		case !m.Matches(v):
 			return nil, false
 		}
-	}
-	if len(stored) == 0 {
-		stored = append(stored, labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".+"))
 	}
 	return stored, true
 }
@@ -131,9 +131,6 @@ func parseStoreMatchers(in []*storepb.LabelMatcher) (out []*labels.Matcher, err 
 		}
 		out = append(out, matcher)
 	}
-	if len(out) == 0 {
-		out = append(out, labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".+"))
-	}
 	return out, nil
 }
 
@@ -160,6 +157,13 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 	if !canMatch {
 		return nil
 	}
+	if len(stored) == 0 {
+		stored = append(stored, labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".+"))
+	}
+	hints := &storage.SelectHints{Start: r.GetMinTime(), End: r.GetMaxTime(), Limit: int(r.GetLimit())}
+	if r.GetSkipChunks() {
+		ctx, hints.Func = selectopts.WithLabelsOnly(ctx), "series"
+	}
 	q, err := s.cfg.Budget.Charge(s.cfg.Exact, admission.StoreAPIFootprint).ChunkQuerier(r.GetMinTime(), r.GetMaxTime())
 	if err != nil {
 		return err
@@ -167,7 +171,7 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 	q = view.CompatibleChunks(q, func(context.Context) bool { return true })
 	defer func() { err = errors.Join(err, q.Close()) }()
 	var all []relabeledSeries
-	set := q.Select(ctx, true, &storage.SelectHints{Start: r.GetMinTime(), End: r.GetMaxTime(), Limit: int(r.GetLimit())}, stored...)
+	set := q.Select(ctx, true, hints, stored...)
 	for set.Next() {
 		b := labels.NewBuilder(set.At().Labels())
 		external.Range(func(l labels.Label) { b.Set(l.Name, l.Value) })
@@ -178,6 +182,7 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 	}
 	// Adding and removing labels changes the order.
 	slices.SortStableFunc(all, func(a, b relabeledSeries) int { return labels.Compare(a.labels, b.labels) })
+	scheduler.FromContext(ctx).Release() // The client may be slow.
 	for _, x := range all {
 		series := &storepb.Series{Labels: pbLabels(x.labels)}
 		if !r.GetSkipChunks() {
@@ -217,7 +222,11 @@ func chunksOf(s storage.ChunkSeries) (out []*storepb.AggrChunk, err error) {
 func (s *storeServer) LabelNames(ctx context.Context, r *storepb.LabelNamesRequest) (*storepb.LabelNamesResponse, error) {
 	names, err := s.labels(ctx, "LabelNames", r.GetStart(), r.GetEnd(), r.GetMatchers(),
 		func(ctx context.Context, q storage.ChunkQuerier, ms []*labels.Matcher) ([]string, error) {
-			names, _, err := q.LabelNames(ctx, nil, ms...)
+			hints := &storage.LabelHints{}
+			if r.GetLimit() > 0 { // The replica labels are removed afterwards.
+				hints.Limit = int(r.GetLimit()) + len(r.GetWithoutReplicaLabels())
+			}
+			names, _, err := q.LabelNames(ctx, hints, ms...)
 			if len(names) > 0 {
 				s.externalLabels().Range(func(l labels.Label) { names = append(names, l.Name) })
 			}
@@ -236,7 +245,7 @@ func (s *storeServer) LabelValues(ctx context.Context, r *storepb.LabelValuesReq
 		func(ctx context.Context, q storage.ChunkQuerier, ms []*labels.Matcher) ([]string, error) {
 			v := s.externalLabels().Get(r.GetLabel())
 			if v == "" {
-				values, _, err := q.LabelValues(ctx, r.GetLabel(), nil, ms...)
+				values, _, err := q.LabelValues(ctx, r.GetLabel(), &storage.LabelHints{Limit: int(r.GetLimit())}, ms...)
 				return values, err
 			}
 			names, _, err := q.LabelNames(ctx, &storage.LabelHints{Limit: 1}, ms...)
@@ -263,7 +272,7 @@ func (s *storeServer) labels(
 		return nil, err
 	}
 	defer done()
-	q, err := s.cfg.Budget.Charge(s.cfg.FSM, admission.StoreAPIFootprint).ChunkQuerier(mint, maxt)
+	q, err := s.cfg.Budget.Charge(s.cfg.Exact, admission.StoreAPIFootprint).ChunkQuerier(mint, maxt)
 	if err != nil {
 		return nil, err
 	}

@@ -29,9 +29,9 @@ type queryPath struct {
 }
 
 // newReadBudget returns the memory budget that all reads share.
-func newReadBudget(env node.Env, cfg QueryConfig, f *fsm.FSM, quarantine *suspects.Quarantine) *admission.Budget {
+func newReadBudget(env node.Env, cfg QueryConfig, quarantine *suspects.Quarantine) *admission.Budget {
 	budget := admission.New(admission.Options{
-		MaxWait: cfg.Engine.Timeout, Series: f.SeriesCount, Memory: env.Memory,
+		MaxWait: cfg.Engine.Timeout, Memory: env.Memory,
 		Track: func(ctx context.Context, text string) (func(), error) {
 			return quarantine.Begin(ctx, suspects.Read, text)
 		},

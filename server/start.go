@@ -54,7 +54,7 @@ func (s *Server) start() (err error) {
 	s.quarantine = node.StartQuarantine(env, s.replication.Cluster, s.activity)
 
 	// Query path.
-	budget := newReadBudget(env, cfg.Query, state.FSM, s.quarantine)
+	budget := newReadBudget(env, cfg.Query, s.quarantine)
 	if s.longTerm, err = openLongTerm(env, cfg.LongTerm, s.replication, s.reloader); err != nil {
 		return err
 	}

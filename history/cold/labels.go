@@ -4,9 +4,8 @@
 package cold
 
 import (
+	"cmp"
 	"context"
-	"slices"
-	"sync"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -15,37 +14,37 @@ import (
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
+// maxConcurrentSearches limits the blocks that one label call searches concurrently. Each search
+// holds a list of values, and repeats the work of the others until they have added their results.
+const maxConcurrentSearches = 8
+
 // LabelValues implements storage.Querier.
 func (q *querier) LabelValues(ctx context.Context, name string, hints *storage.LabelHints, ms ...*labels.Matcher) ([]string, annotations.Annotations, error) {
-	return q.strings(ctx, hints, func(one *view.Querier) ([]string, annotations.Annotations, error) {
-		return one.LabelValues(ctx, name, nil, ms...)
-	})
+	return q.lookUp(ctx, view.LookUpLabelValues(ctx, name, hints, ms))
 }
 
 // LabelNames implements storage.Querier.
 func (q *querier) LabelNames(ctx context.Context, hints *storage.LabelHints, ms ...*labels.Matcher) ([]string, annotations.Annotations, error) {
-	return q.strings(ctx, hints, func(one *view.Querier) ([]string, annotations.Annotations, error) {
-		return one.LabelNames(ctx, nil, ms...)
-	})
+	return q.lookUp(ctx, view.LookUpLabelNames(ctx, hints, ms))
 }
 
-func (q *querier) strings(ctx context.Context, hints *storage.LabelHints, ask func(*view.Querier) ([]string, annotations.Annotations, error)) ([]string, annotations.Annotations, error) {
-	var mu sync.Mutex
-	var found []string
-	warnings, err := q.each(ctx, q.mint, q.maxt, q.partial || q.partialLabels, func(_ int, _ *reader, s *view.Source) error {
-		some, _, err := ask(&view.Querier{Sources: []*view.Source{s}, MinTime: q.mint, MaxTime: q.maxt, Note: func(err error) error { return err }})
-		mu.Lock()
-		defer mu.Unlock()
-		found = append(found, some...)
-		return err
+func (q *querier) lookUp(ctx context.Context, l *view.LabelLookup) ([]string, annotations.Annotations, error) {
+	searches := make(chan struct{}, maxConcurrentSearches)
+	warnings, err := q.each(ctx, q.mint, q.maxt, q.partial || q.partialLabels, func(_ int, r *reader, s *view.Source) error {
+		// The block stays open until Close, but needs its pages only during the search.
+		r.data.window.reset()
+		defer r.data.window.reset()
+		select {
+		case searches <- struct{}{}:
+			defer func() { <-searches }()
+		case <-r.ctx.Done():
+			return context.Cause(r.ctx)
+		}
+		return l.Search(s, q.mint, q.maxt)
 	})
-	if err != nil {
+	found, memoryErr := l.Result()
+	if err := cmp.Or(memoryErr, err); err != nil {
 		return nil, nil, err
-	}
-	slices.Sort(found)
-	found = slices.Compact(found)
-	if hints != nil && hints.Limit > 0 && len(found) > hints.Limit {
-		found = found[:hints.Limit]
 	}
 	return found, warnings, nil
 }

@@ -61,15 +61,24 @@ func (q *querier) Select(ctx context.Context, sorted bool, hints *storage.Select
 func (q *querier) LabelValues(ctx context.Context, name string, hints *storage.LabelHints,
 	matchers ...*labels.Matcher,
 ) ([]string, annotations.Annotations, error) {
-	values, warnings, err := q.Querier.LabelValues(ctx, name, hints, matchers...)
+	values, warnings, err := q.Querier.LabelValues(ctx, name, smallest(hints), matchers...)
 	return values, q.warn(warnings), err
 }
 
 func (q *querier) LabelNames(ctx context.Context, hints *storage.LabelHints,
 	matchers ...*labels.Matcher,
 ) ([]string, annotations.Annotations, error) {
-	names, warnings, err := q.Querier.LabelNames(ctx, hints, matchers...)
+	names, warnings, err := q.Querier.LabelNames(ctx, smallest(hints), matchers...)
 	return names, q.warn(warnings), err
+}
+
+// smallest makes the local store apply a limit as the replicated state does. By default, TSDB keeps
+// the values that it has seen first.
+func smallest(hints *storage.LabelHints) *storage.LabelHints {
+	if hints == nil {
+		return nil
+	}
+	return &storage.LabelHints{Limit: hints.Limit, LimitSmallest: true}
 }
 
 func (q *querier) Close() error {

@@ -26,16 +26,17 @@ import (
 // stores the offset of every symbol, at a cost of four bytes each. If that would exceed maxBytes,
 // it stores every second, fourth, ... offset, down to the density of TSDB's reader.
 type seriesTable struct {
-	dir        string
-	maxBytes   int64
-	once       sync.Once
-	file       *fileutil.MmapFile
-	data       byteSlice
-	numSymbols int
-	strideBits int
-	symbols    []uint32 // Offset in data of every (1<<strideBits)-th symbol.
-	err        error
-	list       atomic.Pointer[seriesList]
+	dir         string
+	maxBytes    int64
+	once        sync.Once
+	file        *fileutil.MmapFile
+	data        byteSlice
+	numSymbols  int
+	strideBits  int
+	symbols     []uint32 // Offset in data of every (1<<strideBits)-th symbol.
+	err         error
+	list        atomic.Pointer[seriesList]
+	labelStarts atomic.Pointer[map[string]int] // See loadLabelStarts.
 }
 
 // byteSlice implements index.ByteSlice.

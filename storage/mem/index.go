@@ -54,17 +54,23 @@ func (x indexReader) LabelValues(_ context.Context, name string, hints *storage.
 	if len(ms) > 0 {
 		return nil, errUnsupported
 	}
-	values := slices.Clone(x.index().labelValues(name))
-	if hints != nil && hints.Limit > 0 && len(values) > hints.Limit {
-		values = values[:hints.Limit]
-	}
-	return values, nil
+	values, _ := hints.ApplyLimit(x.index().labelValues(name))
+	return slices.Clone(values), nil
 }
 
-func (x indexReader) SortedLabelValues(ctx context.Context, name string, hints *storage.LabelHints, ms ...*labels.Matcher) ([]string, error) {
-	vs, err := x.LabelValues(ctx, name, hints, ms...)
-	slices.Sort(vs)
-	return vs, err
+func (x indexReader) SortedLabelValues(_ context.Context, name string, hints *storage.LabelHints, ms ...*labels.Matcher) ([]string, error) {
+	if len(ms) > 0 {
+		return nil, errUnsupported
+	}
+	texts, order := x.valueOrder(name)
+	if hints != nil && hints.Limit > 0 {
+		order = order[:min(len(order), hints.Limit)]
+	}
+	values := make([]string, len(order))
+	for i, number := range order {
+		values[i] = texts[number]
+	}
+	return values, nil
 }
 
 func (x indexReader) LabelNames(_ context.Context, ms ...*labels.Matcher) ([]string, error) {
@@ -175,23 +181,7 @@ func (t *Table) ranks() []uint32 {
 		return old
 	}
 	compare := func(a, b uint32) int { return labels.Compare(sets.at(int(a)), sets.at(int(b))) }
-	sorted, fresh := make([]uint32, len(old)), make([]uint32, sets.n-len(old))
-	for i, r := range old {
-		sorted[r] = uint32(i)
-	}
-	for i := range fresh {
-		fresh[i] = uint32(len(old) + i)
-	}
-	slices.SortFunc(fresh, compare)
-	ranks := make([]uint32, sets.n)
-	for rank := range ranks {
-		next := &sorted
-		if len(sorted) == 0 || len(fresh) > 0 && compare(fresh[0], sorted[0]) < 0 {
-			next = &fresh
-		}
-		ranks[(*next)[0]] = uint32(rank)
-		*next = (*next)[1:]
-	}
+	ranks := invert(extendOrder(invert(old), sets.n, compare))
 	t.order.Store(&ranks)
 	return ranks
 }

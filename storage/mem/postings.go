@@ -31,6 +31,9 @@ type valueIndex struct {
 	// lists are encoded by appendRef. They are append-only, so a slice read under the lock stays
 	// valid after unlocking.
 	lists [][]byte
+	// order holds the first len(order) numbers of Dict, sorted by their values. It is built on
+	// demand and never modified in place.
+	order []uint32
 }
 
 // valuePostings locates the series that have one label value. It avoids allocating a list for a

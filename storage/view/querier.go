@@ -38,10 +38,13 @@ var resetFunctions = []string{"rate", "increase", "irate", "resets"}
 func (q *Querier) Select(ctx context.Context, _ bool, h *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
 	mint, maxt, exact, limit := q.MinTime, q.MaxTime, q.Exact, 0
 	if h != nil {
-		mint, maxt, exact, limit = max(h.Start, mint), min(h.End, maxt), exact || h.Func == "series", h.Limit
+		mint, maxt, limit = max(h.Start, mint), min(h.End, maxt), h.Limit
 	}
 	if len(q.Sources) == 0 || mint > maxt {
 		return storage.EmptySeriesSet()
+	}
+	if h != nil && h.Func == "series" && (!q.Exact || selectopts.LabelsOnly(ctx)) {
+		return q.selectLabels(ctx, mint, maxt, limit, ms)
 	}
 	newest := selectopts.LatestOnly(ctx) && !exact
 	sets := make([]*sourceSet, len(q.Sources))

@@ -58,7 +58,7 @@ func execStock(t testing.TB, data promstorage.Queryable, q request, observe obse
 func execOurs(t testing.TB, store *storage.Store, q request, observe observer) (method planner.Method) {
 	budget := admission.New(admission.Options{
 		MaxWait: never, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
-		Series: func() int64 { return 0 },
+
 		Memory: memory.NewWithHeap(&emptyHeap{limit: memory.LimitFor(cmp.Or(q.memory, 64<<30))}),
 	})
 	defer func() { require.NoError(t, budget.Close()) }()

@@ -44,7 +44,7 @@ var skippedEvals = map[string]map[string]string{
 func TestPromQL(t *testing.T) {
 	n := startFollower(t, startCluster(t))
 	budget := admission.New(admission.Options{
-		MaxWait: time.Minute, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(), Series: func() int64 { return 0 },
+		MaxWait: time.Minute, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
 	})
 	t.Cleanup(func() { require.NoError(t, budget.Close()) })
 	engine := planner.New(promql.EngineOpts{ // Same options as promqltest.NewTestEngine.

@@ -34,8 +34,6 @@ type Options struct {
 	// Track registers a read with crash-loop protection. It returns a function to call when the
 	// read finishes, or an error if the read is quarantined. Optional.
 	Track func(ctx context.Context, text string) (end func(), err error)
-	// Series returns the number of stored series.
-	Series func() int64
 	// Memory is the node's memory policy. Optional.
 	Memory *memory.Policy
 }

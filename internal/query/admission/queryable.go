@@ -14,12 +14,11 @@ import (
 // Charge wraps q so that each selected series is charged to the Read in the context before the
 // caller receives it.
 func (b *Budget) Charge(q storage.SampleAndChunkQueryable, perSeries Footprint) storage.SampleAndChunkQueryable {
-	return &queryable{q, b, perSeries}
+	return &queryable{q, perSeries}
 }
 
 type queryable struct {
 	storage.SampleAndChunkQueryable
-	budget    *Budget
 	perSeries Footprint
 }
 
@@ -124,8 +123,16 @@ const (
 	labelValueCopies   = 3  // copies of the text: as stored, as JSON, and while the JSON buffer grows
 )
 
-// labelQuerier reserves memory for label names and values. The storage returns them all at once, so
-// it first reserves for the worst case of one value per series.
+// LabelBytes returns the memory needed to look up and send label names or values.
+func LabelBytes(all []string) (bytes int64) {
+	for _, s := range all {
+		bytes += labelValueOverhead + labelValueCopies*int64(len(s))
+	}
+	return bytes
+}
+
+// labelQuerier keeps memory reserved for the label names and values that it returns, and releases
+// the rest of the memory that the storage has reserved to find them.
 type labelQuerier struct {
 	storage.LabelQuerier
 	parent *queryable
@@ -153,16 +160,9 @@ func (q *labelQuerier) list(
 		return get()
 	}
 	before := r.Reserved()
-	if err := r.reserve(ctx, labelValueOverhead*q.parent.budget.opts.Series()); err != nil {
-		return nil, nil, err
-	}
 	found, warnings, err := get()
 	if err != nil {
 		return nil, warnings, err
 	}
-	after := before
-	for _, s := range found {
-		after += labelValueOverhead + labelValueCopies*int64(len(s))
-	}
-	return found, warnings, r.Resize(ctx, after)
+	return found, warnings, r.Resize(ctx, before+LabelBytes(found))
 }

@@ -43,7 +43,7 @@ func newBudgetOf(t *testing.T, capacity int64) (*Budget, *fakeHeap) {
 	h.collections.Store(1)
 	b := New(Options{
 		MaxWait: time.Minute, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
-		Series: func() int64 { return 0 }, Memory: memory.NewWithHeap(h),
+		Memory: memory.NewWithHeap(h),
 	})
 	t.Cleanup(func() { require.NoError(t, b.Close()) })
 	require.Equal(t, capacity, b.capacity())

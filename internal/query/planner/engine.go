@@ -73,6 +73,12 @@ func New(engineOpts promql.EngineOpts, o Options) *Engine {
 	return e
 }
 
+// Schedule lets a read other than a PromQL query take turns with the queries. The caller must end
+// the task.
+func (e *Engine) Schedule(ctx context.Context, read *admission.Read) (context.Context, *scheduler.Task) {
+	return e.scheduler.Begin(ctx, scheduler.Options{Stalled: read.ReleaseTurn, StallTime: stallTime})
+}
+
 // withArena returns a context with an arena, if one is idle.
 func (e *Engine) withArena(ctx context.Context) (_ context.Context, release func()) {
 	select {

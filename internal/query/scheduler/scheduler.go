@@ -69,7 +69,7 @@ type Options struct {
 }
 
 // Task is the CPU-bound work of one query. All its goroutines run and sleep together. Yield,
-// Widen and Release do nothing for a nil Task.
+// Widen, Release and End do nothing for a nil Task.
 type Task struct {
 	scheduler *Scheduler
 	opts      Options
@@ -196,6 +196,9 @@ func Block(ctx context.Context) (done func()) {
 
 // End finishes the task. Yield no longer blocks afterwards.
 func (t *Task) End() {
+	if t == nil {
+		return
+	}
 	s := t.scheduler
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -23,6 +23,17 @@ func WithoutLatestOnly(ctx context.Context) context.Context {
 // LatestOnly reports whether ctx is derived from WithLatestOnly.
 func LatestOnly(ctx context.Context) bool { return ctx.Value(latestOnlyKey{}) != nil }
 
+type labelsOnlyKey struct{}
+
+// WithLabelsOnly returns a context in which even an exact querier omits the samples if the hints
+// name the function "series". Remote read does not use it, because it cannot stream such series.
+func WithLabelsOnly(ctx context.Context) context.Context {
+	return context.WithValue(ctx, labelsOnlyKey{}, true)
+}
+
+// LabelsOnly reports whether ctx is derived from WithLabelsOnly.
+func LabelsOnly(ctx context.Context) bool { return ctx.Value(labelsOnlyKey{}) != nil }
+
 type resetHintsKey struct{}
 
 // WithResetHints returns a context for a Select call whose caller detects the counter resets of

@@ -99,7 +99,7 @@ func newCacheModel(t *testing.T, seed uint64, withBucket bool) *cacheModel {
 		}
 		return stored.Querier(mint, maxt)
 	})
-	m.budget = admission.New(admission.Options{MaxWait: time.Minute, Series: f.SeriesCount, Logger: logger, Registerer: registry})
+	m.budget = admission.New(admission.Options{MaxWait: time.Minute, Logger: logger, Registerer: registry})
 	t.Cleanup(func() { require.NoError(t, errors.Join(m.budget.Close(), f.Close())) })
 	m.cache = resultcache.New(resultcache.Options{Source: newSampleChanges(f, withBucket, func() bool { return m.island }), MaxBytes: 1 << 24})
 	m.engine = planner.New(promql.EngineOpts{

@@ -41,7 +41,7 @@ func (p *process) apiContext() context.Context {
 
 func (p *process) newAPI() http.Handler {
 	registry, logger := prometheus.NewRegistry(), p.m.w.logger
-	budget := admission.New(admission.Options{MaxWait: time.Minute, Series: p.fsm.SeriesCount, Logger: logger, Registerer: registry})
+	budget := admission.New(admission.Options{MaxWait: time.Minute, Logger: logger, Registerer: registry})
 	p.m.w.Cleanup(func() { require.NoError(p.m.w, budget.Close()) })
 	c := api.Config{
 		FSM: p.fsm, Cluster: p.cluster, Source: p.longTerm.Queryable, Exact: p.longTerm.Exact, Oldest: p.longTerm.MinTime,
