@@ -11,10 +11,10 @@ import (
 	"path"
 	"path/filepath"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/oklog/ulid/v2"
-	"github.com/prometheus/prometheus/tsdb/fileutil"
 	"github.com/prometheus/prometheus/tsdb/index"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
@@ -32,6 +32,7 @@ const tocSize = 6*8 + 4
 type block struct {
 	id     ulid.ULID
 	cache  *pages.Cache
+	budget *prefetchBudget
 	header string // path of the index header file
 	index  *pages.Object
 	chunks []*pages.Object
@@ -55,9 +56,9 @@ type openIndex struct {
 	data *indexBytes
 }
 
-func newBlock(c *pages.Cache, headers string, of catalog.Block) *block {
+func newBlock(budget *prefetchBudget, headers string, of catalog.Block) *block {
 	id := of.ULID.String()
-	b := &block{id: of.ULID, cache: c, header: filepath.Join(headers, id)}
+	b := &block{id: of.ULID, cache: budget.cache, budget: budget, header: filepath.Join(headers, id)}
 	for i, size := range of.Sizes {
 		if i == 0 {
 			b.index = pages.NewObject(path.Join(id, bucket.IndexFile), size)
@@ -133,8 +134,17 @@ func (b *block) lastUse() time.Time {
 // use.
 func (b *block) close() {
 	if b.opened != nil {
-		_ = b.opened.data.file.Close()
+		_ = syscall.Munmap(b.opened.data.header)
 		b.opened = nil
+	}
+}
+
+// closeIfIdle frees the memory of the index if no query has opened the block since the given time.
+func (b *block) closeIfIdle(since time.Time) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.users == 0 && b.used.Before(since) {
+		b.close()
 	}
 }
 
@@ -159,27 +169,36 @@ func (b *block) open(ctx context.Context) (_ *openIndex, err error) {
 	}
 	for attempt := range 2 { // If the local copy is corrupt, download the header again.
 		x := &indexBytes{window: newWindow(b.cache, b.index, indexPages)}
-		if _, err := os.Stat(b.header); err != nil || attempt > 0 {
-			if err := x.writeHeader(ctx, b.header); err != nil {
+		if info, err := os.Stat(b.header); err != nil || info.Size() != b.index.Size || attempt > 0 {
+			if err := x.writeHeader(ctx, b.header, b.budget); err != nil {
 				return nil, err
 			}
 		}
-		if x.file, err = fileutil.OpenMmapFile(b.header); err != nil {
+		if x.header, err = mapFile(b.header, b.index.Size); err != nil {
 			return nil, err
 		}
-		x.header = x.file.Bytes()
 		var r *index.Reader
-		if int64(len(x.header)) != b.index.Size {
-			err = errors.New("index header has the wrong size")
-		} else if err = x.parseTOC(x.header[len(x.header)-tocSize:]); err == nil {
+		if err = x.parseTOC(x.header[len(x.header)-tocSize:]); err == nil {
 			// NewReader verifies all checksums in the header.
 			if r, err = index.NewReader(x, index.DecodePostingsRaw); err == nil {
 				return &openIndex{r, x}, nil
 			}
 		}
-		err = errors.Join(fmt.Errorf("%w: %w", pages.ErrCorrupt, err), x.file.Close())
+		err = errors.Join(fmt.Errorf("%w: %w", pages.ErrCorrupt, err), syscall.Munmap(x.header))
 	}
 	return nil, err
+}
+
+// mapFile maps a file into memory. Unlike TSDB's function, it keeps no descriptor, because a query
+// may open thousands of blocks.
+func mapFile(name string, size int64) ([]byte, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	data, err := syscall.Mmap(int(f.Fd()), 0, int(size), syscall.PROT_READ, syscall.MAP_SHARED)
+	return data, os.NewSyscallError("mmap", err)
 }
 
 // byteSlice implements index.ByteSlice for a section of an index that is decoded on its own.
@@ -192,8 +211,7 @@ func (t byteSlice) Range(start, end int) []byte { return t[start:end] }
 // where possible, and from the page cache otherwise.
 type indexBytes struct {
 	*window
-	symbols, tables int64 // The header covers the offsets before symbols and from tables on.
-	file            *fileutil.MmapFile
+	symbols, tables int64  // The header covers the offsets before symbols and from tables on.
 	header          []byte // The mapped header: a sparse file of the same size as the index.
 }
 
@@ -228,10 +246,11 @@ func (x *indexBytes) parseTOC(toc []byte) error {
 }
 
 // writeHeader downloads the header into a sparse file.
-func (x *indexBytes) writeHeader(ctx context.Context, name string) error {
+func (x *indexBytes) writeHeader(ctx context.Context, name string, budget *prefetchBudget) error {
+	defer x.reset()
 	ends := []int{0, int((x.object.Size - 1) / pages.Size)}
 	// A query reads most of a small index anyway, and a request costs more than a few extra pages.
-	if ends[1] < smallIndex {
+	if ends[1] < min(smallIndex, budget.share()) {
 		ends = pageRange(0, ends[1])
 	}
 	if err := x.cache.Fetch(ctx, x.object, ends); err != nil {
@@ -250,11 +269,8 @@ func (x *indexBytes) writeHeader(ctx context.Context, name string) error {
 	}
 	err = f.Truncate(x.object.Size)
 	for _, part := range [][2]int64{{0, x.symbols}, {x.tables, x.object.Size}} {
-		for at := part[0]; at < part[1] && err == nil; at += headerBatchBytes {
-			var data []byte
-			if data, err = x.bytes(ctx, at, min(part[1], at+headerBatchBytes)); err == nil {
-				_, err = f.WriteAt(data, at)
-			}
+		if err == nil {
+			err = x.download(ctx, f, part[0], part[1], budget)
 		}
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
@@ -263,9 +279,32 @@ func (x *indexBytes) writeHeader(ctx context.Context, name string) error {
 	return os.Rename(f.Name(), name)
 }
 
+// download copies the bytes in [start, end) to the same offsets of f.
+func (x *indexBytes) download(ctx context.Context, f *os.File, start, end int64, budget *prefetchBudget) error {
+	last, fetched := int((end-1)/pages.Size), -1
+	for n := int(start / pages.Size); n <= last; n++ {
+		if n > fetched {
+			memoryShare := headerPagesInFlight / min(int(budget.readers.Load()), maxConcurrentBlocks)
+			fetched = min(last, n+min(budget.batchPages(), memoryShare)-1)
+			if err := x.cache.Fetch(ctx, x.object, pageRange(n, fetched)); err != nil {
+				return err
+			}
+		}
+		data, err := x.cache.Read(ctx, x.object, n)
+		if err != nil {
+			return err
+		}
+		at := int64(n) * pages.Size
+		if _, err := f.WriteAt(data[max(0, start-at):min(int64(len(data)), end-at)], max(start, at)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 const (
-	// headerBatchBytes is the amount of a header that is fetched at a time.
-	headerBatchBytes = 4 << 20
+	// headerPagesInFlight limits the memory of the header downloads of a query.
+	headerPagesInFlight = 1024
 	// smallIndex is the size, in pages, up to which an index is fetched whole.
 	smallIndex = 16
 )

@@ -4,8 +4,12 @@
 package cold
 
 import (
+	"cmp"
 	"context"
+	"fmt"
+	"math"
 	"slices"
+	"sync/atomic"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -16,16 +20,18 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/deucaliondb/deucalion/history/pages"
-	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
 const (
-	// prefetchBytes and prefetchSeries limit one prefetch batch of a block, in chunk bytes and in
-	// series.
-	prefetchBytes  = 4 << 20
-	prefetchSeries = 4096
+	// maxBatchPages and maxBatchSeries limit one prefetch batch of a block.
+	maxBatchPages  = 64
+	maxBatchSeries = 4096
+	// sharedPages is the number of pages that a batch usually shares with the previous one.
+	sharedPages = 2
+	// All queries together prefetch about 1/prefetchShare of the page cache.
+	prefetchShare = 3
 	// estimatedChunkSize is the assumed size of a chunk, which the index does not record. The rest
 	// of a longer chunk is fetched when the chunk is read.
 	estimatedChunkSize = 1 << 10
@@ -33,151 +39,174 @@ const (
 	refSize = 16
 )
 
-// prefetchPostings wraps p so that the index entries of its series, and their chunks if withChunks
-// is set, are fetched in batches. The next batch is fetched while the current one is read.
-func (r *reader) prefetchPostings(p index.Postings, withChunks bool) index.Postings {
-	refs, err := index.ExpandPostings(p)
-	if err != nil {
-		return index.ErrPostings(err)
-	}
-	a := &prefetchingPostings{r: r, refs: refs, at: -1, withChunks: withChunks}
-	if len(refs) > 0 {
-		a.startBatch(0)
-	}
-	return a
+// prefetchBudget divides the page cache among the blocks that queries have open.
+type prefetchBudget struct {
+	cache   *pages.Cache
+	readers atomic.Int64
 }
 
-// prefetch loads the index entries and chunks of all matching series into the cache.
-func (r *reader) prefetch(s *view.Source, ms []*labels.Matcher) error {
+// share returns the number of pages that one query may prefetch from one block.
+func (b *prefetchBudget) share() int { return b.shareAmong(1) }
+
+// shareAmong is like share, but assumes at least that many readers.
+func (b *prefetchBudget) shareAmong(readers int) int {
+	return b.cache.Capacity() / prefetchShare / max(readers, int(b.readers.Load()))
+}
+
+// batchPages returns the size of a batch. A share holds one that is read and one that is fetched.
+func (b *prefetchBudget) batchPages() int { return max(1, min(b.share()/2, maxBatchPages)) }
+
+// batch is a run of selected series whose pages are pinned in the cache.
+type batch struct {
+	end           storage.SeriesRef // exclusive
+	series, pages int
+	unpins        []func()
+}
+
+func (b batch) unpin() {
+	for _, unpin := range b.unpins {
+		unpin()
+	}
+}
+
+// prefetch loads the matching series into the cache to find out whether the block is readable. It
+// stops at the reader's limit or after maxPages, because further pages could be evicted before the
+// query reads them.
+func (r *reader) prefetch(s *view.Source, ms []*labels.Matcher, maxPages int, withChunks bool) error {
 	// The call sorts its argument.
 	p, err := tsdb.PostingsForMatchers(r.ctx, s.Index, slices.Clone(ms)...)
 	if err != nil {
 		return err
 	}
-	refs, err := index.ExpandPostings(p)
-	for err == nil && len(refs) > 0 {
-		var n int
-		n, err = r.fetch(refs[:min(len(refs), prefetchSeries)], true)
-		refs = refs[n:]
+	maxSeries := cmp.Or(r.limit, math.MaxInt)
+	if r.cache.Unavailable() { // Any page that is not cached would fail the query.
+		maxPages = math.MaxInt
 	}
-	return err
-}
-
-type prefetchingPostings struct {
-	r          *reader
-	refs       []storage.SeriesRef
-	at         int
-	withChunks bool
-
-	until int      // prefetching of refs[:until] has finished or failed
-	next  chan int // receives the end of the batch in flight
-	err   error
-}
-
-// startBatch prefetches a batch that starts at refs[i]. It ignores errors, because the query hits
-// the same error when it reads the series.
-func (a *prefetchingPostings) startBatch(i int) {
-	next := make(chan int, 1)
-	a.next = next
-	a.r.prefetches.Go(func() {
-		some := a.refs[i:min(len(a.refs), i+prefetchSeries)]
-		n, err := a.r.fetch(some, a.withChunks)
+	list := &refList{postings: p}
+	for next := list.first(0); next != endRef && maxSeries > 0 && maxPages >= 0; {
+		b, err := r.fetchBatch(list.from(next, min(maxSeries, maxBatchSeries)), min(maxPages, maxBatchPages), withChunks)
+		b.unpin()
 		if err != nil {
-			n = len(some)
+			return err
 		}
-		next <- i + n
-	})
+		list.refs = list.refs[b.series:]
+		next, maxSeries, maxPages = list.first(b.end), maxSeries-b.series, maxPages-b.pages
+	}
+	return p.Err()
 }
 
-// Next implements index.Postings.
-func (a *prefetchingPostings) Next() bool {
-	if a.err != nil || a.at+1 >= len(a.refs) {
-		return false
+// fetchBatch loads the index entries, and the chunks if withChunks is set, of as many of the series
+// as fit in maxPages, but of at least one. The batch is valid even if there is an error.
+func (r *reader) fetchBatch(refs []storage.SeriesRef, maxPages int, withChunks bool) (batch, error) {
+	if last := refs[len(refs)-1]; int64(last)*refSize >= r.block.index.Size {
+		return batch{end: last + 1, series: len(refs)}, fmt.Errorf("%w: series %d is outside the index", pages.ErrCorrupt, last)
 	}
-	if a.at++; a.at < a.until {
-		return true
+	want, n := pageSet{}, 0
+	for n < len(refs) && (n == 0 || want.size() < maxPages || entryPage(refs[n]) == entryPage(refs[n-1])) {
+		want.add(r.block.index, entryPage(refs[n]))
+		n++
 	}
-	defer scheduler.Block(a.r.ctx)()
-	select {
-	case a.until = <-a.next:
-	case <-a.r.ctx.Done():
-		a.err = context.Cause(a.r.ctx)
-		return false
+	b, err := r.pinAndFetch(refs[:n], want)
+	if err != nil || !withChunks {
+		return b, err
 	}
-	if a.until < len(a.refs) {
-		a.startBatch(a.until)
+	want, n, err = r.planChunks(refs[:n], maxPages)
+	if err != nil {
+		return b, err
 	}
-	return true
+	defer b.unpin()
+	return r.pinAndFetch(refs[:n], want)
 }
 
-// Seek implements index.Postings.
-func (a *prefetchingPostings) Seek(v storage.SeriesRef) bool {
-	for a.at < 0 || a.refs[a.at] < v {
-		if !a.Next() {
-			return false
-		}
-	}
-	return true
-}
-
-// At implements index.Postings.
-func (a *prefetchingPostings) At() storage.SeriesRef { return a.refs[a.at] }
-
-// Err implements index.Postings.
-func (a *prefetchingPostings) Err() error { return a.err }
-
-// fetch loads the index entries of the series into the cache. If withChunks is set, it also loads
-// the chunks of as many series as fit in prefetchBytes, but of at least one. It returns the number
-// of series that are complete.
-func (r *reader) fetch(refs []storage.SeriesRef, withChunks bool) (n int, err error) {
+// planChunks returns the pages of the first n series, whose chunks fill maxPages.
+func (r *reader) planChunks(refs []storage.SeriesRef, maxPages int) (want pageSet, n int, err error) {
 	defer catch(&err)
-	var want []int
-	for _, ref := range refs {
-		want = appendPage(want, int(int64(ref)*refSize/pages.Size))
-	}
-	if err := r.cache.Fetch(r.ctx, r.block.index, want); err != nil || !withChunks {
-		return len(refs), err
-	}
-	segments := make([][]int, len(r.chunks))
-	total := 0
 	var b labels.ScratchBuilder
 	var metas []chunks.Meta
 	// Only the chunk metadata is needed, so skip the symbol lookups.
 	only := index.Decoder{LookupSymbol: func(context.Context, uint32) (string, error) { return "", nil }}
-	for ; n < len(refs) && total < prefetchBytes; n++ {
+	for ; n < len(refs) && want.size() <= maxPages+sharedPages; n++ {
 		d := encoding.NewDecbufUvarintAt(r.data, int(refs[n])*refSize, durable.Castagnoli)
 		if d.Err() != nil {
-			return n, d.Err()
+			return nil, 0, d.Err()
 		}
 		if err := only.Series(d.Get(), &b, &metas); err != nil {
-			return n, err
+			return nil, 0, err
 		}
-		for _, m := range metas {
-			segment, at := chunks.BlockChunkRef(m.Ref).Unpack()
-			if m.MaxTime < r.mint || m.MinTime > r.maxt || segment >= len(segments) {
-				continue
-			}
-			have := len(segments[segment])
-			for k := at / pages.Size; k <= int(min(int64(at)+estimatedChunkSize, r.chunks[segment].Size-1)/pages.Size); k++ {
-				segments[segment] = appendPage(segments[segment], k)
-			}
-			total += (len(segments[segment]) - have) * pages.Size
-		}
+		want.add(r.block.index, entryPage(refs[n]))
+		r.addChunks(&want, metas)
 	}
-	var all errgroup.Group
-	for i, want := range segments {
-		all.Go(func() error {
-			slices.Sort(want)
-			return r.cache.Fetch(r.ctx, r.chunks[i], slices.Compact(want))
-		})
-	}
-	return n, all.Wait()
+	return want, n, nil
 }
 
-// appendPage appends page n unless the list already ends with it.
-func appendPage(list []int, n int) []int {
-	if len(list) > 0 && list[len(list)-1] == n {
-		return list
+// pinAndFetch returns a batch of the given series and pages. It skips pages that cannot be pinned,
+// because they would be evicted and downloaded again, except in an outage, which it must report.
+func (r *reader) pinAndFetch(refs []storage.SeriesRef, want pageSet) (batch, error) {
+	b := batch{end: refs[len(refs)-1] + 1, series: len(refs), pages: want.size()}
+	var all errgroup.Group
+	for _, w := range want {
+		slices.Sort(w.pages)
+		list := slices.Compact(w.pages)
+		unpin, pinned := r.cache.Pin(w.object, list)
+		if pinned {
+			b.unpins = append(b.unpins, unpin)
+		}
+		if pinned || r.cache.Unavailable() {
+			all.Go(func() error { return r.cache.Fetch(r.ctx, w.object, list) })
+		}
 	}
-	return append(list, n)
+	return b, all.Wait()
+}
+
+// isCached reports whether the chunks can be read without another request.
+func (r *reader) isCached(metas []chunks.Meta) bool {
+	var want pageSet
+	r.addChunks(&want, metas)
+	return !slices.ContainsFunc(want, func(w objectPages) bool { return !r.cache.Contains(w.object, w.pages) })
+}
+
+// addChunks adds the pages of the chunks that overlap the reader's range.
+func (r *reader) addChunks(to *pageSet, metas []chunks.Meta) {
+	for _, m := range metas {
+		segment, at := chunks.BlockChunkRef(m.Ref).Unpack()
+		if m.MaxTime < r.mint || m.MinTime > r.maxt || segment >= len(r.chunks) {
+			continue
+		}
+		o := r.chunks[segment]
+		last := int(min(int64(at)+estimatedChunkSize, o.Size-1) / pages.Size)
+		for n := at / pages.Size; n <= last; n++ {
+			to.add(o, n)
+		}
+	}
+}
+
+// entryPage returns the page of the index in which the entry of a series starts.
+func entryPage(ref storage.SeriesRef) int { return int(int64(ref) * refSize / pages.Size) }
+
+// pageSet lists pages of a few objects.
+type pageSet []objectPages
+
+type objectPages struct {
+	object *pages.Object
+	pages  []int
+}
+
+// add adds page n unless it is one of the latest two, which covers chunks that cross a page boundary.
+func (s *pageSet) add(o *pages.Object, n int) {
+	for i := range *s {
+		if w := &(*s)[i]; w.object == o {
+			if !slices.Contains(w.pages[max(0, len(w.pages)-2):], n) {
+				w.pages = append(w.pages, n)
+			}
+			return
+		}
+	}
+	*s = append(*s, objectPages{o, []int{n}})
+}
+
+func (s pageSet) size() (n int) {
+	for _, w := range s {
+		n += len(w.pages)
+	}
+	return n
 }

@@ -152,7 +152,7 @@ func (q *querier) Select(ctx context.Context, _ bool, hints *storage.SelectHints
 	if mint > maxt {
 		return storage.EmptySeriesSet()
 	}
-	sources, warnings, err := q.sources(ctx, mint, maxt, partial, ms)
+	sources, warnings, err := q.sources(ctx, mint, maxt, partial, hints, ms)
 	if err != nil {
 		return storage.ErrSeriesSet(err)
 	}
@@ -163,11 +163,15 @@ func (q *querier) Select(ctx context.Context, _ bool, hints *storage.SelectHints
 
 // sources returns a source for each of q.blocks, so that their order is the same on all nodes. The
 // source is nil if the block is outside the closed range or is left out.
-func (q *querier) sources(ctx context.Context, mint, maxt int64, partial bool, ms []*labels.Matcher) ([]*view.Source, annotations.Annotations, error) {
+func (q *querier) sources(ctx context.Context, mint, maxt int64, partial bool, hints *storage.SelectHints, ms []*labels.Matcher) ([]*view.Source, annotations.Annotations, error) {
 	sources := make([]*view.Source, len(q.blocks))
 	warnings, err := q.each(ctx, mint, maxt, partial, func(i int, r *reader, s *view.Source) (err error) {
+		if hints != nil && hints.Limit > 0 {
+			r.limit = min(hints.Limit, math.MaxInt-1) + 1 // A merge looks one series ahead.
+		}
 		if partial { // An error while iterating would come too late for a warning.
-			err = r.prefetch(s, ms)
+			withChunks := hints == nil || hints.Func != "series"
+			err = r.prefetch(s, ms, r.budget.shareAmong(len(q.blocks)), withChunks)
 		}
 		if err == nil {
 			sources[i] = s

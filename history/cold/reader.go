@@ -33,13 +33,19 @@ type reader struct {
 	cancel     context.CancelFunc
 	mint, maxt int64
 	prefetches sync.WaitGroup // prefetches in flight
+	limit      int            // number of series after which the query probably stops, or 0
+
+	aheadMu sync.Mutex   // guards windows, and each readahead and refList of the reader
+	windows []*readahead // those that may have pinned pages, least recently extended first
 }
 
 // read opens the block for a query. ctx is the context of the query, and opening limits the time to
 // open the block.
 func (b *block) read(ctx, opening context.Context, mint, maxt int64) (*reader, error) {
+	b.budget.readers.Add(1)
 	x, err := b.acquire(opening)
 	if err != nil {
+		b.budget.readers.Add(-1)
 		return nil, err
 	}
 	r := &reader{block: b, openIndex: x, mint: mint, maxt: maxt}
@@ -51,6 +57,10 @@ func (r *reader) close() {
 	defer scheduler.Block(r.ctx)()
 	r.cancel()
 	r.prefetches.Wait()
+	for _, w := range r.windows {
+		w.releaseBefore(endRef)
+	}
+	r.budget.readers.Add(-1)
 	r.release()
 }
 

@@ -102,7 +102,7 @@ func (q *replicaQuerier) Select(ctx context.Context, sorted bool, h *storage.Sel
 		return storage.EmptySeriesSet()
 	}
 	from, to := replicas.Widen(mint, maxt)
-	sources, warnings, err := q.sources(ctx, from, to, q.partial, replicas.FamilyMatchers(ms))
+	sources, warnings, err := q.sources(ctx, from, to, q.partial, nil, replicas.FamilyMatchers(ms))
 	if err != nil {
 		return storage.ErrSeriesSet(err)
 	}
@@ -129,7 +129,11 @@ func (q *replicaQuerier) Select(ctx context.Context, sorted bool, h *storage.Sel
 			return &accountedSet{SeriesSet: one.Select(ctx, true, nil, ms...), ctx: ctx, blocks: int64(len(one.Sources))}
 		})
 	}
-	return warnSet{view.NonEmpty(merge.Select(selectopts.WithoutLatestOnly(ctx), ms...), 0), warnings}
+	set := merge.Select(selectopts.WithoutLatestOnly(ctx), ms...)
+	if q.exact { // The check reads all samples, and PromQL would read them again much later.
+		set = view.NonEmpty(set, 0)
+	}
+	return warnSet{set, warnings}
 }
 
 // batchedReserve returns a function that reserves memory from the budget of the query in ctx.

@@ -18,6 +18,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
+	"time"
 
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/client_golang/prometheus"
@@ -33,6 +35,8 @@ const (
 	// reservedDiskSpace is the free disk space that the cache leaves for local storage. When the
 	// disk is nearly full, Tidy empties the page cache.
 	reservedDiskSpace = 1 << 30
+	// idleTimeout is how long the index of a block stays in memory after the last query.
+	idleTimeout = 15 * time.Minute
 	// blockDir is the name pattern of the temporary directories in which blocks are built.
 	blockDir = "block-*"
 )
@@ -52,7 +56,8 @@ type Options struct {
 // Store reads blocks from object storage through a local cache. It is safe for concurrent use.
 type Store struct {
 	Options
-	pages *pages.Cache
+	pages  *pages.Cache
+	budget prefetchBudget
 
 	mu     sync.Mutex // guards blocks
 	blocks map[ulid.ULID]*block
@@ -72,6 +77,7 @@ func Open(o Options) (*Store, error) {
 		Bucket: o.Bucket, Dir: o.Dir, Bytes: o.Bytes - o.Bytes/headerShare, Logger: o.Logger, Registerer: o.Registerer,
 		Room: func() bool { return o.Room(reservedDiskSpace) },
 	})
+	s.budget.cache = s.pages
 	// Remove temporary blocks left by a crash. Glob only fails for a malformed pattern.
 	left, _ := filepath.Glob(filepath.Join(o.Dir, blockDir))
 	for _, dir := range left {
@@ -95,15 +101,15 @@ func (s *Store) block(of catalog.Block) *block {
 	defer s.mu.Unlock()
 	b := s.blocks[of.ULID]
 	if b == nil || b.index == nil { // A block without an index may have been repaired since.
-		b = newBlock(s.pages, s.headers(), of)
+		b = newBlock(&s.budget, s.headers(), of)
 		s.blocks[of.ULID] = b
 	}
 	return b
 }
 
-// Tidy deletes the index headers of blocks that have left the catalog, and evicts the least
-// recently used headers while they exceed their share of the cache. If the disk is nearly full, it
-// also empties the page cache.
+// Tidy closes idle blocks, deletes the index headers of blocks that have left the catalog, and
+// evicts headers that exceed their share of the cache. If the disk is nearly full, it also empties
+// the page cache.
 func (s *Store) Tidy(c catalog.Catalog) {
 	wanted := map[string]bool{}
 	for _, b := range c.Blocks {
@@ -112,6 +118,7 @@ func (s *Store) Tidy(c catalog.Catalog) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id, b := range s.blocks {
+		b.closeIfIdle(time.Now().Add(-idleTimeout))
 		if !wanted[id.String()] && b.drop() {
 			delete(s.blocks, id)
 		}
@@ -127,21 +134,52 @@ func (s *Store) Tidy(c catalog.Catalog) {
 		s.Logger.Warn("Disk is nearly full; clearing the object storage query cache")
 		err = errors.Join(err, s.pages.Clear())
 	}
-	size := durable.Size(s.headers())
-	used := make([]*block, 0, len(s.blocks))
-	for _, b := range s.blocks {
-		used = append(used, b)
-	}
-	slices.SortFunc(used, func(a, b *block) int { return a.lastUse().Compare(b.lastUse()) })
-	for _, b := range used {
-		if size <= s.Bytes/headerShare {
-			break
-		}
-		if has := durable.Size(b.header); b.drop() {
-			size -= has
-		}
-	}
+	err = errors.Join(err, s.evictHeadersLocked())
 	if err != nil {
 		s.Logger.Warn("Failed to clean up the object storage query cache", "err", err)
 	}
+}
+
+// evictHeadersLocked deletes the least recently used headers while they exceed their share.
+func (s *Store) evictHeadersLocked() error {
+	type header struct {
+		name  string
+		bytes int64
+		used  time.Time
+		block *block // nil if only an earlier process has used the header
+	}
+	var all []header
+	var total int64
+	entries, err := os.ReadDir(s.headers())
+	for _, e := range entries {
+		id, parseErr := ulid.ParseStrict(e.Name())
+		info, statErr := e.Info()
+		if parseErr != nil || statErr != nil {
+			continue // A download in progress.
+		}
+		h := header{e.Name(), allocatedBytes(info), info.ModTime(), s.blocks[id]}
+		if h.block != nil {
+			h.used = h.block.lastUse()
+		}
+		all, total = append(all, h), total+h.bytes
+	}
+	slices.SortFunc(all, func(a, b header) int { return a.used.Compare(b.used) })
+	for _, h := range all {
+		if total <= s.Bytes/headerShare {
+			break
+		}
+		if h.block == nil {
+			err = errors.Join(err, os.Remove(filepath.Join(s.headers(), h.name)))
+		} else if !h.block.drop() {
+			continue
+		}
+		total -= h.bytes
+	}
+	return err
+}
+
+// allocatedBytes returns the disk space of a file, which is less than its size if it is sparse.
+func allocatedBytes(info os.FileInfo) int64 {
+	const statBlockSize = 512
+	return info.Sys().(*syscall.Stat_t).Blocks * statBlockSize
 }

@@ -120,7 +120,9 @@ type Cache struct {
 	slots     []slot
 	slotByKey map[key]int
 	pending   map[key]*pendingPage
-	hand      int // the CLOCK hand: the next slot to consider for eviction
+	pins      map[key]int // reference counts; see Pin
+	diskFull  bool        // the latest attempt to add a slot failed for lack of disk space
+	hand      int         // the CLOCK hand: the next slot to consider for eviction
 }
 
 // failure is the error of a request, and its time.
@@ -166,7 +168,7 @@ func Open(o Options) (*Cache, error) {
 	if err := os.MkdirAll(o.Dir, 0o777); err != nil {
 		return nil, err
 	}
-	c := &Cache{Options: o, semaphore: make(chan struct{}, maxConcurrentRequests), slotByKey: map[key]int{}, pending: map[key]*pendingPage{}}
+	c := &Cache{Options: o, semaphore: make(chan struct{}, maxConcurrentRequests), slotByKey: map[key]int{}, pending: map[key]*pendingPage{}, pins: map[key]int{}}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	var err error
 	if c.pages, err = os.OpenFile(filepath.Join(o.Dir, "pages"), os.O_RDWR|os.O_CREATE, 0o666); err != nil {

@@ -77,8 +77,8 @@ func (c *Cache) Clear() error {
 	return errors.Join(c.index.Truncate(0), c.pages.Truncate(0))
 }
 
-// store writes a page into a free or evicted slot. The page is not cached if all slots are being
-// read or the write fails.
+// store writes a page into a free or evicted slot. The page is not cached if all slots are in
+// use or the write fails.
 func (c *Cache) store(k key, data []byte) {
 	c.mu.Lock()
 	i := c.allocateSlotLocked()
@@ -102,11 +102,13 @@ func (c *Cache) store(k key, data []byte) {
 	c.slotByKey[k] = i
 }
 
-// allocateSlotLocked returns a slot for a new page, or -1 if all slots are being read. The slot is
-// pinned with one reader until the page has been written. A slot that was used since the CLOCK hand
+// allocateSlotLocked returns a slot for a new page, or -1 if all slots are in use. The slot
+// has one reader until the page has been written. A slot that was used since the CLOCK hand
 // last passed gets a second chance.
 func (c *Cache) allocateSlotLocked() int {
-	if len(c.slots) < c.limit() && (c.Room == nil || c.Room()) {
+	mayGrow := len(c.slots) < c.limit()
+	c.diskFull = mayGrow && c.Room != nil && !c.Room()
+	if mayGrow && !c.diskFull {
 		c.slots = append(c.slots, slot{readers: 1})
 		return len(c.slots) - 1
 	}
@@ -114,7 +116,7 @@ func (c *Cache) allocateSlotLocked() int {
 		i := c.hand
 		c.hand = (c.hand + 1) % len(c.slots)
 		s := &c.slots[i]
-		if s.readers > 0 {
+		if s.readers > 0 || c.pins[s.key] > 0 {
 			continue
 		}
 		if s.used {

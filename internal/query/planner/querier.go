@@ -72,7 +72,7 @@ func (p *plan) selectFor(s *selection) {
 	if p.cached != nil && !p.cached.untracked { // A part of the range must not show any either.
 		ctx = selectopts.WithoutHeldSamples(ctx)
 	}
-	s.set = p.selectSeries(ctx, false, &h, s.selector.LabelMatchers)
+	s.set = p.selectSeries(selectopts.WatchDeferredFetch(ctx, &s.fetchDeferred), false, &h, s.selector.LabelMatchers)
 }
 
 // selectForInfo serves the function info, which selects further series during the evaluation.

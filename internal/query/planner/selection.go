@@ -5,6 +5,7 @@ package planner
 
 import (
 	"math"
+	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -31,6 +32,9 @@ type selection struct {
 	labelBytes int64 // total of all series
 	shared     bool  // All series implement fastpath.SharedSeries. Those of remote read do not.
 
+	fetchDeferred atomic.Bool // see selectopts.WatchDeferredFetch
+	unfetched     int         // number of series at the end whose chunks are still in object storage
+
 	measured bool
 	// The statistics are upper bounds or assumptions until measure is called.
 	points         float64 // steps at which a series has a value, summed over all series
@@ -50,6 +54,9 @@ type sized interface{ ExtraBytes() int }
 // seriesPerCheck is how many series load reads before it yields and checks for cancellation again.
 const seriesPerCheck = 64
 
+// minSampled is the number of series that may be sampled even if they have to be downloaded.
+const minSampled = 4
+
 // load reads the series and charges them to m. A storage error is left for the engine to find.
 func (s *selection) load(y *yielder, m *admission.Meter) error {
 	a := arena.FromContext(y.ctx)
@@ -59,6 +66,9 @@ func (s *selection) load(y *yielder, m *admission.Meter) error {
 			if err := y.yield(); err != nil {
 				return err
 			}
+		}
+		if n > minSampled && s.fetchDeferred.Load() {
+			s.unfetched++
 		}
 		series := s.set.At()
 		_, isShared := series.(fastpath.SharedSeries)
@@ -89,14 +99,15 @@ func operandSelection(v *parser.VectorSelector, o stream.Operand) *selection {
 	return s
 }
 
-// sample calls visit for up to n series that are spread over the selection, and returns their
+// sample calls visit for up to n series that are spread over the fetched ones, and returns their
 // number. It uses the golden ratio, because a fixed stride could coincide with a pattern in the
 // labels.
 func (s *selection) sample(y *yielder, n int, visit func(storage.Series)) float64 {
-	n = min(n, len(s.series))
+	fetched := len(s.series) - s.unfetched
+	n = min(n, fetched)
 	for i := 0; i < n && y.yield() == nil; i++ {
 		_, jitter := math.Modf(float64(i) * math.Phi)
-		from, to := i*len(s.series)/n, (i+1)*len(s.series)/n
+		from, to := i*fetched/n, (i+1)*fetched/n
 		visit(s.series[from+int(jitter*float64(to-from))])
 	}
 	return float64(max(n, 1))
