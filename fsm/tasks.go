@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// maxRunningTasks limits the concurrent tombstone cleanups and user snapshots, because each
-	// user snapshot pins memtables and blocks.
+	// maxRunningTasks limits the concurrent user snapshots, because each pins memtables and blocks.
+	// Tombstone cleanups have the same limit but count separately, as they may wait for disk space.
 	maxRunningTasks = 16
 	// maxTaskResults is the number of tasks that are remembered for WaitTask.
 	maxTaskResults = 1024
@@ -51,7 +51,13 @@ func (t *taskRunner) start(id string, isCleanup bool, work func(context.Context)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.open) >= maxRunningTasks {
+	sameKind := 0
+	for _, cleanupID := range t.open {
+		if (cleanupID != "") == isCleanup {
+			sameKind++
+		}
+	}
+	if sameKind >= maxRunningTasks {
 		t.failures.Inc()
 		j.finish(fmt.Errorf("%d tombstone cleanups and snapshots are already running; try again later", len(t.open)))
 		return false
@@ -89,13 +95,7 @@ func (t *taskRunner) pendingCleanups() []string {
 	return slices.Compact(slices.DeleteFunc(ids, func(id string) bool { return id == "" }))
 }
 
-func (t *taskRunner) startCleanup(id string) {
-	clean := t.store.Clean
-	if isPolicyCleanup(id) {
-		clean = t.store.CleanWithSpace
-	}
-	t.start(id, true, clean)
-}
+func (t *taskRunner) startCleanup(id string) { t.start(id, true, t.store.Clean) }
 
 // WaitTask waits until this node has finished a tombstone cleanup or user snapshot, and returns the
 // task's error. It returns ErrUnknownTask if the entry has not been applied yet or was applied too

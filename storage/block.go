@@ -6,6 +6,7 @@ package storage
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
@@ -20,6 +21,12 @@ type block struct {
 	// purged identifies rules of the retention policy that apply to no series of the block. See
 	// Expiry.Due.
 	purged atomic.Uint64
+
+	// Store.compactMu guards the fields below.
+	size      measurement // See measureBlock.
+	purgeSize measurement // Like size, but expired samples count as dead too.
+	backoff   time.Duration
+	retryAt   time.Time // After failed rewrites, the block is left alone until then.
 }
 
 // deleteState describes which samples of a block are hidden at one point in time.

@@ -9,95 +9,109 @@ import (
 	"slices"
 	"time"
 
-	"github.com/oklog/ulid/v2"
-
-	"github.com/deucaliondb/deucalion/storage/plan"
+	"github.com/deucaliondb/deucalion/internal/diskbudget"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
 // Clean runs a tombstone cleanup. It rewrites every block that contains deleted samples, after
 // waiting for frozen memtables with deletes to be flushed, and returns when all of them are
 // replaced. Call Freeze first, or a later flush of the active memtable may write deleted samples to
-// disk.
+// disk. A block whose copy does not fit on the disk is retried until it does.
 //
 // Clean does not wait for deletes that arrive after it starts. If the store is Reset during the
 // call, Clean starts over on the new content. It may be called at any time from any goroutine
 // except the apply goroutine.
 func (s *Store) Clean(ctx context.Context) error {
-	return s.clean(ctx, func(int64) bool { return false })
-}
-
-// lowDiskPoll is how often a paused cleanup checks for disk space.
-const lowDiskPoll = 10 * time.Second
-
-var errPaused = errors.New("the cleanup is paused")
-
-// CleanWithSpace is like Clean, but pauses while the disk has no space for a rewrite. It is meant
-// for cleanups that no operator has asked for.
-func (s *Store) CleanWithSpace(ctx context.Context) error {
-	for {
-		if err := s.clean(ctx, s.lacksSpace); !errors.Is(err, errPaused) {
-			return err
-		}
-		select {
-		case <-time.After(lowDiskPoll):
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-}
-
-func (s *Store) lacksSpace(bytes int64) bool {
-	fits := s.fitsReserve.Load()
-	return s.LowDisk() && (fits == nil || !(*fits)(bytes))
-}
-
-// clean implements Clean. It returns errPaused if paused returns true before a rewrite.
-func (s *Store) clean(ctx context.Context, paused func(bytes int64) bool) error {
 	for {
 		before := s.resetCount()
-		if err := s.cleanOnce(ctx, paused); err != nil || s.resetCount() == before {
+		if err := s.cleanOnce(ctx); err != nil || s.resetCount() == before {
 			return err
 		}
 	}
 }
 
-func (s *Store) cleanOnce(ctx context.Context, paused func(bytes int64) bool) error {
+func (s *Store) cleanOnce(ctx context.Context) error {
 	if err := s.awaitDeletesFlushed(ctx); err != nil {
 		return err
 	}
-	s.compactMu.Lock()
-	defer s.compactMu.Unlock()
 	dirty, err := s.blocksWithTombstones()
-	if err != nil {
-		return err
+	for err == nil {
+		dirty, err = s.cleanBlocks(ctx, dirty)
+		if err != nil || len(dirty) == 0 {
+			break
+		}
+		select {
+		case <-time.After(diskbudget.RetryInterval):
+		case <-ctx.Done():
+		case <-s.ctx.Done():
+		}
 	}
+	return err
+}
+
+// cleanBlocks rewrites blocks, and returns those that do not fit on the disk. A block that fails
+// does not keep the others from being cleaned.
+func (s *Store) cleanBlocks(ctx context.Context, dirty []*block) (postponed []*block, failed error) {
 	for _, b := range dirty {
 		if err := errors.Join(ctx.Err(), s.ctx.Err()); err != nil {
-			return err
+			return nil, err
 		}
-		if paused(b.Bytes) {
-			return errPaused
+		switch done, err := s.cleanBlock(ctx, b); {
+		case errors.Is(err, durable.ErrWrite):
+			return nil, err
+		case err != nil:
+			failed = err
+		case !done:
+			postponed = append(postponed, b)
 		}
-		if err := s.reportWriteError(s.compact([]ulid.ULID{b.ID})); err != nil {
-			return err
-		}
-		s.metrics.cleanedBlocks.Inc()
 	}
-	return nil
+	return postponed, failed
+}
+
+// cleanBlock rewrites b if it is still installed and fits on the disk, and reports whether it is
+// gone. Compactions can run between two calls.
+func (s *Store) cleanBlock(ctx context.Context, b *block) (done bool, err error) {
+	s.compactMu.Lock()
+	defer s.compactMu.Unlock()
+	if !s.pinIfInstalled(b) {
+		return true, s.ctx.Err() // Close also uninstalls the blocks.
+	}
+	err = s.measureBlock(b)
+	b.Unpin()
+	if err != nil {
+		return false, err
+	}
+	r := s.reserveCleanup(b)
+	if r == nil {
+		return false, nil
+	}
+	defer kick(s.kickCompact) // The smaller block may be worth compacting.
+	return true, s.runRewrite(ctx, r)
+}
+
+func (s *Store) pinIfInstalled(b *block) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	installed := slices.Contains(s.blocks, b)
+	if installed {
+		b.Pin()
+	}
+	return installed
 }
 
 // blocksWithTombstones returns the blocks that contain deleted samples or duplicates from an
-// import.
-func (s *Store) blocksWithTombstones() (out []plan.Block, err error) {
+// import, without pinning them. It waits for the running compaction, so any rewrite that replaces
+// one of the blocks starts later and removes these samples.
+func (s *Store) blocksWithTombstones() (out []*block, err error) {
+	s.compactMu.Lock()
+	defer s.compactMu.Unlock()
 	for _, b := range s.pinBlocks() {
 		if err == nil {
 			err = errors.Join(s.deduplicate(b), s.resolveDeletes(b, nil))
 		}
-		s.mu.RLock()
-		if b.tombs.N > 0 {
-			out = append(out, plan.Block{ID: b.Files.ULID, Bytes: b.Size()})
+		if s.viewOf(b).tombs.N > 0 {
+			out = append(out, b)
 		}
-		s.mu.RUnlock()
 		b.Unpin()
 	}
 	return out, err

@@ -5,60 +5,11 @@ package storage
 
 import (
 	"slices"
-	"time"
-
-	"github.com/oklog/ulid/v2"
 
 	"github.com/deucaliondb/deucalion/internal/testkit/fault"
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 	"github.com/deucaliondb/deucalion/storage/blocks"
-	"github.com/deucaliondb/deucalion/storage/plan"
 )
-
-// SetLowDisk sets whether the disk is nearly full. Compactions are paused while it is, because a
-// compaction needs space for its output before it frees its inputs.
-func (s *Store) SetLowDisk(low bool) {
-	s.lowDisk.Store(low)
-	kick(s.kickCompact)
-}
-
-// SetReserveCheck lets CleanWithSpace rewrite a block although disk space is low, if fits reports
-// that a copy of that size leaves enough space for the log.
-func (s *Store) SetReserveCheck(fits func(bytes int64) bool) { s.fitsReserve.Store(&fits) }
-
-// LowDisk returns the value last passed to SetLowDisk.
-func (s *Store) LowDisk() bool { return s.lowDisk.Load() }
-
-// CompactOne runs the next compaction that package plan selects or, if there is none, purges one
-// block of expired samples. It reports whether there was any work. It does nothing while disk space
-// is low.
-func (s *Store) CompactOne() (bool, error) {
-	if s.LowDisk() {
-		return false, nil
-	}
-	s.compactMu.Lock()
-	defer s.compactMu.Unlock()
-	s.mu.RLock()
-	var blocks []plan.Block
-	now := NoTime
-	for _, b := range s.blocks {
-		blocks = append(blocks, plan.Block{ID: b.Files.ULID, MinTime: b.MinTime(), MaxTime: b.MaxTime(), Bytes: b.Size()})
-		now = max(now, b.MaxTime())
-	}
-	s.mu.RUnlock()
-	cutoff, e := s.cutoff.Load(), s.Expiry()
-	chosen := plan.NextExpiring(blocks, now, plan.MaxSpan(s.opts.MaxBlockSpan, now, cutoff), cutoff, append(e.cutoffs(), e.Removable().cutoffs()...))
-	if len(chosen) == 0 {
-		return s.purgeOne()
-	}
-	start := time.Now()
-	if err := s.reportWriteError(s.compact(chosen)); err != nil {
-		return true, err
-	}
-	s.metrics.compactions.Inc()
-	s.metrics.compactionSeconds.Observe(time.Since(start).Seconds())
-	return true, nil
-}
 
 // compact replaces the source blocks with one block that omits their deleted and expired samples,
 // or with no block if no samples remain. With splitAt, it splits a single source at those
@@ -66,11 +17,11 @@ func (s *Store) CompactOne() (bool, error) {
 //
 // Deletes that arrive during the compaction are collected in s.compactionDeletes and applied to the
 // output block.
-func (s *Store) compact(sources []ulid.ULID, splitAt ...int64) error {
+func (s *Store) compact(sources []*block, splitAt ...int64) error {
 	s.mu.Lock()
 	var old []blockView
 	for _, b := range s.blocks {
-		if slices.Contains(sources, b.Files.ULID) {
+		if slices.Contains(sources, b) {
 			old = append(old, b.viewLocked())
 		}
 	}

@@ -104,3 +104,13 @@ func (s *storeState) SettleOne() (bool, error) { return s.ResolveDeletesOne() }
 //
 // Deprecated: Use DeduplicateOne.
 func (s *storeState) CompareOne() (bool, error) { return s.DeduplicateOne() }
+
+// SetReserveCheck does nothing.
+//
+// Deprecated: Rewrites reserve their space in the DiskBudget.
+func (s *Store) SetReserveCheck(func(bytes int64) bool) {}
+
+// CleanWithSpace calls Clean.
+//
+// Deprecated: Use Clean, which waits for disk space too.
+func (s *Store) CleanWithSpace(ctx context.Context) error { return s.Clean(ctx) }

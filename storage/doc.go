@@ -38,7 +38,7 @@
 //
 //	flush.go       writes frozen memtables to blocks
 //	tombstones.go  resolves deletes, and the duplicates in imported blocks, into tombstones
-//	compact.go     compacts blocks
+//	rewrite.go     compacts blocks and drops tombstones, within the disk budget
 //	purge.go       rewrites blocks to remove the samples that a retention policy has expired
 //	scrub.go       verifies the checksums of blocks
 //	memtable.go    indexes the new series of the active memtable
@@ -50,7 +50,7 @@
 //
 // Locks are acquired in this order:
 //
-//  1. Store.compactMu, held for the duration of a compaction or tombstone cleanup.
+//  1. Store.compactMu, held for the duration of one rewrite of blocks.
 //  2. At most one of importDedup.mu, block.resolveMu and memtable.flushMu, held while a block is
 //     read or written.
 //  3. storeState.mu, held only briefly.

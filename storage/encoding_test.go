@@ -175,6 +175,6 @@ func TestFloatEncoding(t *testing.T) {
 		require.NoError(t, err)
 	}
 	require.ElementsMatch(t, []chunkenc.Encoding{chunkenc.EncXOR2, chunkenc.EncXOR}, of())
-	require.NoError(t, x.compact([]ulid.ULID{x.blocks[0].Files.ULID, x.blocks[1].Files.ULID}))
+	require.NoError(t, x.compact(x.blocks[:2]))
 	require.Equal(t, []chunkenc.Encoding{chunkenc.EncXOR}, of())
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/storage/blocks"
+	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
-// bytesPerSample is a generous estimate of the size of a sample on disk. It is only used to
-// preallocate chunk segments.
+// bytesPerSample is a generous estimate of the size of a sample on disk.
 const bytesPerSample = 4
 
 // FlushOne writes the oldest frozen memtable to blocks and installs them. It reports whether there
@@ -75,7 +75,7 @@ func (s *storeState) installFlushed(m *memtable, flushed []*blocks.Block) {
 	m.release()
 }
 
-// flushMemtable returns the blocks of a frozen memtable, one per partition. They contain all of its
+// flushMemtable returns the blocks of a frozen memtable. They contain all of its
 // samples, including deleted ones. The blocks are written only once, for the first caller, which is
 // either FlushOne or a snapshot.
 //
@@ -95,10 +95,8 @@ func (s *storeState) flushMemtable(m *memtable) (_ []*blocks.Block, err error) {
 			}
 		}
 	}()
-	mint, maxt := m.Bounds()
-	for _, p := range m.Partitions() {
-		lo, hi := max(p*partition, mint), min((p+1)*partition-1, maxt)
-		b, err := s.folder.Make(s.ctx, tsdb.BlockMeta{MinTime: lo, MaxTime: hi + 1}, m.pos, m.Samples()*bytesPerSample, m.Reader(lo, hi))
+	for _, partitions := range s.groupPartitions(m) {
+		b, err := s.flushPartitions(m, partitions)
 		if b != nil {
 			flushed = append(flushed, b)
 		}
@@ -118,6 +116,33 @@ func (s *storeState) flushMemtable(m *memtable) (_ []*blocks.Block, err error) {
 	}
 	m.blocks = flushed
 	return flushed, nil
+}
+
+// groupPartitions returns the partitions of m for each of its blocks. Normally each partition gets
+// a block, but a backfill can put a few samples into thousands of them.
+func (s *storeState) groupPartitions(m *memtable) [][]int64 {
+	// Live samples are in the newest partitions, and must compact with those of the next flushes.
+	const livePartitions = 2
+	all := m.Partitions()
+	older := max(0, len(all)-livePartitions)
+	_, newest := m.Bounds()
+	groups := plan.Group(all[:older], func(p int64) int64 { return p * partition }, s.maxBlockSpan(newest))
+	return slices.AppendSeq(groups, slices.Chunk(all[older:], 1))
+}
+
+// flushPartitions writes the samples of m in the given partitions to one block.
+func (s *storeState) flushPartitions(m *memtable, partitions []int64) (*blocks.Block, error) {
+	mint, maxt := m.Bounds()
+	first, last := partitions[0], partitions[len(partitions)-1]
+	mint, maxt = max(first*partition, mint), min((last+1)*partition-1, maxt)
+	from := []tsdb.BlockReader{m.Reader(mint, maxt)}
+	if first != last {
+		// A memtable has a chunk per partition. Small chunks are only coalesced when readers are
+		// merged, and a wide block may never be compacted.
+		middle := partitions[len(partitions)/2] * partition
+		from = []tsdb.BlockReader{m.Reader(mint, middle-1), m.Reader(middle, maxt)}
+	}
+	return s.folder.Make(s.ctx, tsdb.BlockMeta{MinTime: mint, MaxTime: maxt + 1}, m.pos, m.Samples()*bytesPerSample, from...)
 }
 
 // hasMemoryForLabelCache reports whether the labels of m may stay in memory after its flush. They

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// partition is the maximum time span of a flushed block, in milliseconds.
+	// partition is the usual time span of a flushed block, in milliseconds.
 	partition = plan.Partition
 
 	// maxFrozen limits the number of full memtables that are waiting to be flushed. At the limit,
@@ -36,9 +36,9 @@ type Options struct {
 	// is 128 Mi. A snapshot or the allowance of memory.Samples usually freezes it earlier.
 	FreezeSamples int64
 
-	// MaxBlockSpan limits the time span of a compacted block. The span is also limited to a tenth
-	// of the retention period. Longer blocks are cheaper to query, but retention drops them later.
-	// The default is 31 days.
+	// MaxBlockSpan limits the time span of a compacted block. Longer blocks are cheaper to query, but
+	// retention drops them later. Values below two hours count as two hours. The default is a tenth
+	// of the retention period, and at most 31 days.
 	MaxBlockSpan time.Duration
 
 	// ScrubInterval is how often the checksums of all blocks are verified, reading at 32 MiB/s. If
@@ -77,7 +77,6 @@ type Options struct {
 
 func (o *Options) setDefaults() {
 	o.FreezeSamples = cmp.Or(o.FreezeSamples, 128<<20)
-	o.MaxBlockSpan = cmp.Or(o.MaxBlockSpan, 31*24*time.Hour)
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.OnWriteError == nil {
 		o.OnWriteError = func(error) {}

@@ -5,10 +5,8 @@ package storage
 
 import (
 	"fmt"
-	"slices"
 
-	"github.com/oklog/ulid/v2"
-
+	"github.com/deucaliondb/deucalion/internal/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
@@ -17,41 +15,72 @@ import (
 // except that a large block is split earlier.
 func (b *block) dueAt() int64 { return min(b.MaxTime(), b.MinTime()+plan.ExpirySpan+1) }
 
-// purgeOne examines the oldest block for which a retention rule has become due, and rewrites it if
-// the rule applies to any of its series. It reports whether there was such a block. s.compactMu
-// must be held.
-func (s *Store) purgeOne() (bool, error) {
+// nextPurge returns the rewrite of the oldest block that has series for which a retention rule has
+// become due, and that fits on the disk. s.compactMu must be held.
+func (s *Store) nextPurge(from []*block) (*rewrite, error) {
 	e := s.Expiry().Removable()
-	if len(e.Policy()) == 0 {
-		return false, nil
+	for _, b := range from {
+		needed, err := s.needsPurge(b, e)
+		if err != nil {
+			backOff(b)
+			return nil, fmt.Errorf("find expired series in block %s: %w", b.Dir(), s.reportCorruption(s.reportReadError(err)))
+		}
+		if !needed {
+			continue
+		}
+		if r := s.reservePurge(b, e); r != nil {
+			return r, nil
+		}
+		s.retryLater()
 	}
-	all := s.pinBlocks()
-	i := slices.IndexFunc(all, func(b *block) bool {
-		due, stamp := e.Due(b.dueAt())
-		return len(due) > 0 && stamp != b.purged.Load()
-	})
-	if i < 0 {
-		unpin(all...)
-		return false, nil
-	}
-	b := all[i]
-	unpin(slices.Delete(all, i, i+1)...)
-	defer b.Unpin()
+	return nil, nil
+}
 
+// needsPurge reports whether a rule that is due applies to a series of b. If so, it updates
+// b.purgeSize. It remembers either result, so that a postponed purge does not read the index again.
+func (s *Store) needsPurge(b *block, e *Expiry) (bool, error) {
 	due, stamp := e.Due(b.dueAt())
-	switch applies, err := s.anyApplies(due, b); {
-	case err != nil:
-		return true, fmt.Errorf("find expired series in block %s: %w", b.Dir(), s.reportCorruption(durable.MarkCorruption(s.reportReadError(err))))
-	case !applies:
-		b.purged.Store(stamp)
+	if len(due) == 0 || stamp == b.purged.Load() {
+		return false, nil
+	}
+	view := s.viewOf(b)
+	if b.purgeSize.rules == stamp && b.purgeSize.tombs == view.tombs {
 		return true, nil
 	}
-	splitAt := plan.SplitTimes(plan.Block{MinTime: b.MinTime(), MaxTime: b.MaxTime()}, e.cutoffs())
-	if err := s.reportWriteError(s.compact([]ulid.ULID{b.Files.ULID}, splitAt...)); err != nil {
-		return true, err
+	switch applies, err := s.anyApplies(due, b); {
+	case err != nil:
+		return false, durable.MarkCorruption(err)
+	case !applies:
+		b.purged.Store(stamp)
+		return false, nil
 	}
-	s.metrics.purgedBlocks.Inc()
+	source, err := view.source(s.ctx, due...)
+	if err != nil {
+		return false, err
+	}
+	size, err := sizeOf(s.ctx, source)
+	if err != nil {
+		return false, err
+	}
+	b.purgeSize = measurement{Size: size, tombs: view.tombs, rules: stamp}
 	return true, nil
+}
+
+// reservePurge returns the rewrite of b, or nil if it does not fit on the disk. Each part of a split
+// may repeat the whole index, so a block is split into fewer parts if space is short.
+func (s *Store) reservePurge(b *block, e *Expiry) *rewrite {
+	// The first two times enclose the cutoff. Without them, the output would be due again at once.
+	const minSplits = 2
+	size := b.purgeSize.Size
+	splitAt := plan.SplitTimes(plan.Block{MinTime: b.MinTime(), MaxTime: b.MaxTime()}, e.cutoffs())
+	perSplit := min(size.IndexBytes, size.LiveBytes())
+	affordable := (s.disk.Available() - spaceToWrite(size)) / perSplit
+	splits := min(int64(len(splitAt)), max(affordable, minSplits))
+	reserved, err := s.disk.ReserveToFree(diskbudget.Cleanup, spaceToWrite(size)+splits*perSplit)
+	if err != nil { // The budget has reported the shortage.
+		return nil
+	}
+	return &rewrite{sources: []*block{b}, splitAt: splitAt[:splits], reserved: reserved, done: s.metrics.purgedBlocks}
 }
 
 func (s *Store) anyApplies(dels []Deletion, b *block) (bool, error) {

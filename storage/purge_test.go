@@ -6,7 +6,6 @@ package storage
 import (
 	"math"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
@@ -104,9 +103,9 @@ func TestPurgeSplitsLargeBlocks(t *testing.T) {
 	p := parsePolicy(t, "rules: [{match: debug, retention: 9d}]").At(end)
 	x.SetExpiry(NewExpiry(p))
 	want := x.all()
-	x.SetLowDisk(true)
+	x.setDisk(0, largeDisk)
 	require.Zero(t, x.compactAll(), "a rewrite needs free space")
-	x.SetLowDisk(false)
+	x.setDisk(largeDisk, largeDisk)
 	x.compactAll()
 	require.Equal(t, want, x.all())
 	require.Equal(t, p[0].Cutoff, x.oldestOnDisk("debug"))
@@ -128,20 +127,4 @@ func TestPurgeLeavesOtherBlocksAlone(t *testing.T) {
 	require.Equal(t, before, x.BlockMetas())
 	require.Equal(t, "kept: 0=1 60=1\n", x.all())
 	require.False(t, x.blocks[0].viewLocked().tier(x.Expiry()).hasDeletes, "queries need not filter a block that was examined")
-}
-
-func TestCleanWithSpaceWaitsForTheDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		x := openManual(t)
-		x.fillBlock(base, base+2*hourMillis, "debug", "raw")
-		x.delete("debug", base, base)
-		x.SetLowDisk(true)
-		done := make(chan error)
-		go func() { done <- x.CleanWithSpace(t.Context()) }()
-		time.Sleep(time.Hour)
-		require.Equal(t, base, x.oldestOnDisk("debug"))
-		x.SetLowDisk(false)
-		require.NoError(t, <-done)
-		require.Equal(t, base+hourMillis, x.oldestOnDisk("debug"))
-	})
 }

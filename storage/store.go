@@ -41,12 +41,12 @@ type Store struct {
 	// liveSeries is set by SetLiveSeries. Only the apply goroutine uses it.
 	liveSeries int64
 	stallLog   *liblog.Limiter
-	// fitsReserve is nil until SetReserveCheck is called.
-	fitsReserve atomic.Pointer[func(bytes int64) bool]
-	// lowDisk pauses compactions. See SetLowDisk.
-	lowDisk atomic.Bool
+	// retentionSize is nil until SetRetentionSize is called.
+	retentionSize atomic.Pointer[func() int64]
+	lowDisk       atomic.Bool
 	// compactMu serializes compactions and tombstone cleanups, because both replace blocks.
-	compactMu sync.Mutex
+	compactMu  sync.Mutex
+	retryTimer *time.Timer // See retryLater. Guarded by compactMu.
 }
 
 // Open deletes the contents of o.Dir and opens an empty store in it.
@@ -80,15 +80,16 @@ func Open(o Options) (*Store, error) {
 	}
 	s.Reset(c, NoTime, nil)
 	if !o.Manual {
-		s.wg.Go(func() { s.runWorker("Memtable flush failed", s.FlushOne, s.kickFlush, s.metrics.flushFailures) })
+		s.wg.Go(func() { s.runWorker("Memtable flush failed", s.FlushOne, s.kickFlush, s.metrics.flushFailures, retryMax) })
 		s.wg.Go(func() {
-			s.runWorker("Block compaction failed", s.CompactOne, s.kickCompact, s.metrics.compactionFailures)
+			// The blocks that fail back off instead of the worker, so that the others need not wait.
+			s.runWorker("Block compaction failed", s.CompactOne, s.kickCompact, s.metrics.compactionFailures, retryMin)
 		})
 		s.wg.Go(func() {
-			s.runWorker("Failed to resolve deletes into tombstones", s.ResolveDeletesOne, s.kickResolve, s.metrics.resolveFailures)
+			s.runWorker("Failed to resolve deletes into tombstones", s.ResolveDeletesOne, s.kickResolve, s.metrics.resolveFailures, retryMax)
 		})
 		s.wg.Go(func() {
-			s.runWorker("Failed to deduplicate an imported block", s.DeduplicateOne, s.kickDedup, s.metrics.resolveFailures)
+			s.runWorker("Failed to deduplicate an imported block", s.DeduplicateOne, s.kickDedup, s.metrics.resolveFailures, retryMax)
 		})
 		s.wg.Go(s.scrubLoop)
 		s.wg.Go(s.prepareLoop)
@@ -99,7 +100,7 @@ func Open(o Options) (*Store, error) {
 // runWorker calls step until it reports that there is no more work, and then waits for the next
 // kick. It retries errors with exponential backoff, except that it exits after a disk write failure
 // (durable.ErrWrite).
-func (s *Store) runWorker(name string, step func() (bool, error), kick <-chan struct{}, failures prometheus.Counter) {
+func (s *Store) runWorker(name string, step func() (bool, error), kick <-chan struct{}, failures prometheus.Counter, maxWait time.Duration) {
 	wait := retryMin
 	for s.ctx.Err() == nil {
 		worked, err := step()
@@ -115,7 +116,7 @@ func (s *Store) runWorker(name string, step func() (bool, error), kick <-chan st
 			case <-time.After(wait):
 			case <-s.ctx.Done():
 			}
-			wait = min(2*wait, retryMax)
+			wait = min(2*wait, maxWait)
 			continue
 		case worked:
 			wait = retryMin
@@ -202,6 +203,15 @@ func (s *Store) Close() error {
 	s.folder.Close()
 	return errors.Join(errs...)
 }
+
+// SetLowDisk records whether the disk is nearly full, and retries postponed rewrites.
+func (s *Store) SetLowDisk(low bool) {
+	s.lowDisk.Store(low)
+	kick(s.kickCompact)
+}
+
+// LowDisk returns the value last passed to SetLowDisk.
+func (s *Store) LowDisk() bool { return s.lowDisk.Load() }
 
 // SetPosition sets the log position of subsequent appends and deletes. Blocks record it in
 // blocks.Files.Pos. Must be called from the apply goroutine.

@@ -110,6 +110,9 @@ func (s *storeState) resolveDeletes(b *block, dup seriesIntervals) error {
 		b.dedup = nil
 	}
 	s.drained.Broadcast()
+	if tombs != old.tombs {
+		kick(s.kickCompact)
+	}
 	return nil
 }
 

@@ -102,6 +102,10 @@ func RegisterWithPolicy(
 		age, size := limits()
 		return cluster.Retention{Time: age, Size: size}
 	})
+	f.Storage().SetRetentionSize(func() int64 {
+		_, size := limits()
+		return size
+	})
 	sizeCutoff := func() (cutoff int64, exceeded bool) {
 		if _, size := limits(); size > 0 {
 			if cutoff, exceeded = f.Storage().CutoffForSize(size); exceeded {

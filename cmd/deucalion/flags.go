@@ -30,6 +30,11 @@ import (
 // kubernetesBootstrapExpect is the default of --cluster.bootstrap-expect with --cluster.kubernetes.
 const kubernetesBootstrapExpect = 3
 
+const (
+	maxBlockDurationFlag    = "storage.tsdb.max-block-duration"
+	defaultMaxBlockDuration = "31d"
+)
+
 // options holds the parsed server flags. Flags that also exist in Prometheus have the same name,
 // default and meaning. Most flags write directly into the server configuration.
 type options struct {
@@ -40,6 +45,7 @@ type options struct {
 
 	featureList         []string
 	remoteWriteReceiver bool
+	maxBlockDurationSet bool
 	logSegmentBytes     units.Base2Bytes
 	log                 promslog.Config
 	// logLevel is the value of --log.level. The level in log also follows the configuration file.
@@ -77,6 +83,13 @@ func parseFlags(args []string, stdout, stderr io.Writer) (o *options, exit *int,
 	values := flagValues(app)
 	defaults, err := ignoredFlagDefaults()
 	maps.Copy(values, defaults)
+	if values[maxBlockDurationFlag] == values["storage.tsdb.min-block-duration"] {
+		// Equal durations would make a Thanos sidecar wait for blocks to upload. See ignoredFlags.
+		values[maxBlockDurationFlag] = defaultMaxBlockDuration
+	}
+	if !o.maxBlockDurationSet {
+		o.server.Storage.Options.MaxBlockSpan = 0
+	}
 	o.server.Web.API.Status.Flags = values
 	return o, nil, err
 }
@@ -133,6 +146,8 @@ func (o *options) storageFlags(app *kingpin.Application) {
 		SetValue(&retentionTime{Duration: (*model.Duration)(&o.server.Storage.RetentionTime)})
 	app.Flag("storage.tsdb.retention.size", "Maximum number of bytes that can be stored for blocks. A unit is required, supported units: B, KB, MB, GB, TB, PB, EB. Ex: \"512MB\". Based on powers-of-2, so 1KB is 1024B. The oldest samples are dropped once a majority of the nodes exceeds the limit. Must be the same on all nodes.").
 		BytesVar((*units.Base2Bytes)(&o.server.Storage.RetentionSize))
+	app.Flag(maxBlockDurationFlag, "Maximum time span of a compacted block on this node. Values below 2h count as 2h. If the flag is 0 or not set, the span is also limited to a tenth of the retention.").
+		Default(defaultMaxBlockDuration).IsSetByUser(&o.maxBlockDurationSet).SetValue((*model.Duration)(&o.server.Storage.Options.MaxBlockSpan))
 	app.Flag("storage.scrub-interval", "Interval at which all blocks on disk are verified against their checksums. 0 verifies them only after corruption is detected. A node that finds corruption restarts and repairs itself from the other nodes.").
 		Default("1d").SetValue((*model.Duration)(&o.server.Storage.Options.ScrubInterval))
 	app.Flag("storage.retention.policy-file", "Path to a file with retention times by series selector. Series that match no rule keep the usual retention time. The file is reloaded with the configuration. Cluster-wide: a policy takes effect once a majority of the voters has it.").

@@ -42,7 +42,6 @@ func (g *ignoredFlags) flags(app *kingpin.Application) {
 	bytes := func(f *kingpin.FlagClause) { f.BytesVar(new(units.Base2Bytes)) }
 
 	duration(flag("storage.tsdb.min-block-duration", noUpload).Hidden().Default("2h"))
-	duration(flag("storage.tsdb.max-block-duration", noUpload).Hidden().Default("31d"))
 	bytes(flag("storage.tsdb.max-block-chunk-segment-size", ownCompaction).Hidden().Default("512MB"))
 	bytes(flag("storage.tsdb.wal-segment-size", noWAL).Hidden().Default("128MB"))
 	flag("storage.tsdb.wal-compression", noWAL).Hidden().Default("true").Bool()

@@ -137,6 +137,19 @@ func TestIgnoredFlags(t *testing.T) {
 	require.Error(t, err)
 }
 
+func TestMaxBlockDuration(t *testing.T) {
+	for flag, want := range map[string]time.Duration{
+		"--storage.tsdb.min-block-duration=2h":  0,
+		"--storage.tsdb.max-block-duration=0s":  0,
+		"--storage.tsdb.max-block-duration=2h":  2 * time.Hour,
+		"--storage.tsdb.max-block-duration=31d": 31 * 24 * time.Hour,
+	} {
+		o, err := parse(t, flag)
+		require.NoError(t, err)
+		require.Equal(t, want, o.server.Storage.Options.MaxBlockSpan, flag)
+	}
+}
+
 // A Thanos sidecar expects to upload blocks if the minimum and maximum block durations are equal.
 // It would find none here and stay silent, so the API reports different durations, which makes the
 // sidecar fail at startup. With the third flag the sidecar skips that check, so the flag is

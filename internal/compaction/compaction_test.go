@@ -43,3 +43,13 @@ func TestSelect(t *testing.T) {
 		require.Equal(t, x.want, Select(positions, func(i int) Size { return x.group[i] }, x.maxBytes), name)
 	}
 }
+
+func TestCleanups(t *testing.T) {
+	few := Tombstoned{Size: Size{Bytes: 1000, DeadBytes: 10}, Series: minTombstones, Tombstones: minTombstones / 2}
+	wasteful, cheap, huge := few, few, few
+	wasteful.DeadBytes, cheap.Bytes, huge.Series = 200, 500, 100*minTombstones
+	require.Empty(t, Cleanups([]Tombstoned{few, {}, few}))
+	require.Equal(t, []int{1}, Cleanups([]Tombstoned{few, wasteful, few}))
+	require.Equal(t, []int{2}, Cleanups([]Tombstoned{few, few, cheap}), "small deletes add up")
+	require.Empty(t, Cleanups([]Tombstoned{few, few, huge}), "a large store can afford more")
+}

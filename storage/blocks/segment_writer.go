@@ -4,14 +4,12 @@
 package blocks
 
 import (
-	"errors"
 	"fmt"
 	"hash/crc32"
 	"os"
 	"path/filepath"
 
 	"github.com/prometheus/prometheus/tsdb/chunks"
-	"github.com/prometheus/prometheus/tsdb/fileutil"
 )
 
 const (
@@ -21,7 +19,8 @@ const (
 )
 
 // segmentWriter writes the chunk segments of a block. It implements tsdb.ChunkWriter, and writes
-// the same bytes as chunks.Writer without that type's 8 MiB buffer.
+// the same bytes as chunks.Writer without that type's 8 MiB buffer. It does not preallocate
+// segments either, so that a block never takes more disk space than was reserved for it.
 type segmentWriter struct {
 	dir         string
 	segmentSize uint64
@@ -68,9 +67,6 @@ func (w *segmentWriter) nextSegment() (err error) {
 	if w.out, err = createFile(filepath.Join(w.dir, fmt.Sprintf("%06d", w.segments))); err != nil {
 		return err
 	}
-	if err := fileutil.Preallocate(w.out.file.File, int64(w.segmentSize), true); err != nil {
-		return fmt.Errorf("preallocate chunk segment: %w", err)
-	}
 	w.out.writeUint32(chunks.MagicChunks)
 	w.out.write([]byte{segmentVersion, 0, 0, 0})
 	return nil
@@ -83,5 +79,5 @@ func (w *segmentWriter) Close() error {
 		return nil
 	}
 	w.out = nil
-	return errors.Join(out.file.Truncate(int64(out.pos)), out.close())
+	return out.close()
 }

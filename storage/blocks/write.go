@@ -46,8 +46,6 @@ func (f *Folder) Write(ctx context.Context, dir string, m tsdb.BlockMeta, size i
 	}
 	x := Files{ULID: m.ULID}
 	floats := f.floats()
-	// Segments are preallocated in full. For a small block, the default size would waste time and
-	// disk space that may not be available.
 	segment := min(max(size, minSegment), chunks.DefaultChunkSegmentSize)
 	m, err := create(ctx, x.Dir(dir), m, segment, func(m *tsdb.BlockMeta, cw tsdb.ChunkWriter, iw tsdb.IndexWriter) error {
 		w := chunkWriter{cw, floats, f.metrics, m.Compaction.Level}

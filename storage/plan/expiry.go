@@ -4,6 +4,7 @@
 package plan
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -17,15 +18,21 @@ const (
 	ExpirySpan = Partition * levelFactor * levelFactor
 	// cutoffSlack is how far the cutoff of the longest rule may be ahead of the cluster's cutoff.
 	cutoffSlack = Partition
+	// maxSplits limits the blocks that one split creates, because each needs file descriptors.
+	maxSplits = 32
 )
 
 // NextExpiring is like Next for a store with the retention cutoff global, and a retention policy
 // whose rules have the given cutoffs.
 func NextExpiring(blocks []Block, now int64, maxSpan time.Duration, global int64, cutoffs []int64) []ulid.ULID {
+	return planExpiring(blocks, now, maxSpan.Milliseconds(), math.MaxInt64, global, cutoffs)
+}
+
+func planExpiring(blocks []Block, now, maxSpan, maxBytes, global int64, cutoffs []int64) []ulid.ULID {
 	if len(cutoffs) == 0 {
-		return Next(blocks, now, maxSpan)
+		return planWindows(blocks, now, maxSpan, maxBytes)
 	}
-	if p := Next(blocks, now, min(maxSpan, time.Duration(ExpirySpan)*time.Millisecond)); len(p) > 0 {
+	if p := planWindows(blocks, now, min(maxSpan, ExpirySpan), maxBytes); len(p) > 0 {
 		return p
 	}
 	for _, cutoff := range cutoffs {
@@ -36,13 +43,14 @@ func NextExpiring(blocks []Block, now int64, maxSpan time.Duration, global int64
 		// The cluster's cutoff drops whole blocks right after this rule, so the rule does not limit
 		// their span. Instead, a large block is split when the rule reaches it, and its parts must
 		// not be compacted again.
-		blocks = slices.DeleteFunc(slices.Clone(blocks), func(b Block) bool { return b.MinTime < cutoff+maxSpan.Milliseconds() })
+		blocks = slices.DeleteFunc(slices.Clone(blocks), func(b Block) bool { return b.MinTime < cutoff+maxSpan })
 	}
-	return planLevels(blocks, now, maxSpan.Milliseconds())
+	return planLevels(blocks, now, maxSpan, maxBytes)
 }
 
 // SplitTimes returns the times at which to split a block, so that each of the cutoffs has either
 // passed a part, or needs at most ExpirySpan to do so. It returns nil if no cutoff is in the block.
+// The last part of a very wide block stays wide, and is split again when a cutoff is in it.
 func SplitTimes(b Block, cutoffs []int64) (times []int64) {
 	first := b.MaxTime
 	for _, cutoff := range cutoffs {
@@ -53,7 +61,7 @@ func SplitTimes(b Block, cutoffs []int64) (times []int64) {
 	if first == b.MaxTime || b.MaxTime-b.MinTime <= ExpirySpan {
 		return nil
 	}
-	for t := Window(first, ExpirySpan) * ExpirySpan; t < b.MaxTime; t += ExpirySpan {
+	for t := Window(first, ExpirySpan) * ExpirySpan; t < b.MaxTime && len(times) < maxSplits; t += ExpirySpan {
 		if t > b.MinTime {
 			times = append(times, t)
 		}

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/oklog/ulid/v2"
+
+	"github.com/deucaliondb/deucalion/internal/compaction"
 )
 
 // Partition is the time span of the smallest blocks, in milliseconds. It equals Prometheus's
@@ -25,6 +27,12 @@ type Block struct {
 	ID               ulid.ULID
 	MinTime, MaxTime int64
 	Bytes            int64
+	// These sizes are optional. See compaction.Size.
+	DeadBytes, IndexBytes, TableBytes int64
+}
+
+func (b Block) size() compaction.Size {
+	return compaction.Size{Bytes: b.Bytes, DeadBytes: b.DeadBytes, IndexBytes: b.IndexBytes, TableBytes: b.TableBytes}
 }
 
 const (
@@ -37,6 +45,11 @@ const (
 	// levelFactor is the ratio between the window widths of consecutive levels: 2h, 6h, 18h and so
 	// on, as in Prometheus.
 	levelFactor = 3
+	// maxInputs limits the blocks of one compaction, because each needs memory for its readers.
+	maxInputs = 32
+	// rangeTolerance is the inverse of the share by which the bounds of two blocks may differ if they
+	// are to count as covering the same time range.
+	rangeTolerance = 8
 )
 
 // MaxSpan returns the maximum time span of a compacted block, which never exceeds most. As in
@@ -56,22 +69,38 @@ func MaxSpan(most time.Duration, now, cutoff int64) time.Duration {
 // newest blocks. Each out-of-order sample would then cause a rewrite of the block that it falls
 // into.
 func Next(blocks []Block, now int64, maxSpan time.Duration) []ulid.ULID {
-	if p := planPartitions(blocks, now); len(p) > 0 {
+	return planWindows(blocks, now, maxSpan.Milliseconds(), math.MaxInt64)
+}
+
+// NextWithin is like NextExpiring, but limits the output to maxBytes. It also compacts blocks that
+// fit in no window, if that hardly widens them. The blocks must be sorted by MinTime.
+func NextWithin(blocks []Block, now int64, maxSpan time.Duration, maxBytes, global int64, cutoffs []int64) []ulid.ULID {
+	if p := planExpiring(blocks, now, maxSpan.Milliseconds(), maxBytes, global, cutoffs); len(p) > 0 {
 		return p
 	}
-	return planLevels(blocks, now, maxSpan.Milliseconds())
+	return planSameRange(blocks, maxBytes)
+}
+
+func planWindows(blocks []Block, now, maxSpan, maxBytes int64) []ulid.ULID {
+	if p := planPartitions(blocks, now, maxBytes); len(p) > 0 {
+		return p
+	}
+	return planLevels(blocks, now, maxSpan, maxBytes)
 }
 
 // planPartitions selects the blocks of one partition. It needs two blocks if the partition is
 // complete and cold, and maxHotBlocks otherwise.
-func planPartitions(blocks []Block, now int64) []ulid.ULID {
+func planPartitions(blocks []Block, now, maxBytes int64) []ulid.ULID {
 	for start, group := range windows(blocks, Partition) {
-		cold := start+Partition+Partition/2 <= now
-		if !cold {
+		hot := start+Partition+Partition/2 > now
+		if hot {
 			group = withoutDominant(group)
 		}
-		if len(group) >= maxHotBlocks || (cold && len(group) >= 2) {
-			return ids(group)
+		if hot && len(group) < maxHotBlocks {
+			continue
+		}
+		if p := choose(group, maxBytes); len(p) > 0 {
+			return p
 		}
 	}
 	return nil
@@ -93,31 +122,55 @@ func withoutDominant(group []Block) []Block {
 	return group
 }
 
-// planLevels selects the blocks of one complete window for compaction into a larger block. Small
-// blocks that arrive in an already compacted window are left alone until there are two of them, or
-// they reach a tenth of the size of the large block. Compacting each one immediately would rewrite
-// the whole window for a few samples.
-func planLevels(blocks []Block, now, maxSpan int64) []ulid.ULID {
+// planLevels selects blocks of one complete window for compaction into a larger block.
+func planLevels(blocks []Block, now, maxSpan, maxBytes int64) []ulid.ULID {
 	for w := Partition * levelFactor; w <= maxSpan; w *= levelFactor {
 		for start, group := range windows(blocks, w) {
-			if start+w+Partition > now || len(group) < 2 {
+			if start+w+Partition > now {
 				continue
 			}
-			if len(group) >= levelFactor || worthwhile(group) {
-				return ids(group)
+			if p := choose(group, maxBytes); len(p) > 0 {
+				return p
 			}
 		}
 	}
 	return nil
 }
 
-func worthwhile(group []Block) bool {
-	var sum, largest int64
-	for _, b := range group {
-		sum += b.Bytes
-		largest = max(largest, b.Bytes)
+// planSameRange selects blocks that are wider than a partition and cover about the same time range.
+// Repeated backfills and imports produce them, and they would pile up if no window contains them.
+func planSameRange(blocks []Block, maxBytes int64) []ulid.ULID {
+	for i, first := range blocks {
+		span := first.MaxTime - first.MinTime
+		if span <= Partition {
+			continue
+		}
+		tolerance := span / rangeTolerance
+		var group []Block
+		for _, b := range blocks[i:] {
+			if b.MinTime > first.MinTime+tolerance {
+				break
+			}
+			if first.MaxTime-tolerance <= b.MaxTime && b.MaxTime <= first.MaxTime+tolerance {
+				group = append(group, b)
+			}
+		}
+		if p := choose(group, maxBytes); len(p) > 0 {
+			return p
+		}
 	}
-	return sum-largest >= largest/10
+	return nil
+}
+
+// choose returns the blocks of a group that are worth compacting and fit in maxBytes, or nil.
+func choose(group []Block, maxBytes int64) []ulid.ULID {
+	for part := range slices.Chunk(compaction.Select(group, Block.size, maxBytes), maxInputs) {
+		chosen := compaction.Worthwhile(part, Block.size)
+		if len(chosen) > 0 {
+			return ids(chosen)
+		}
+	}
+	return nil
 }
 
 // windows groups blocks by the aligned window of width w that fully contains them, and yields the

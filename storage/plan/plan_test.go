@@ -59,8 +59,8 @@ func TestPlan(t *testing.T) {
 		{name: "block that crosses a window boundary is excluded", spans: []Block{block(0, 2, mib), block(2, 4, mib), block(4, 8, mib)}, now: 12, want: []int{0, 1}},
 
 		{name: "one small out-of-order block is left alone", spans: []Block{block(0, 6, 100*mib), block(3, 3.1, mib)}, now: 100},
-		{name: "out-of-order block of a tenth of the size", spans: []Block{block(0, 6, 100*mib), block(3, 3.1, 10*mib)}, now: 100, want: []int{0, 1}},
-		{name: "several out-of-order blocks", spans: []Block{block(0, 6, 100*mib), block(1, 1.1, mib), block(3, 3.1, mib)}, now: 100, want: []int{0, 1, 2}},
+		{name: "out-of-order block of a quarter of the size", spans: []Block{block(0, 6, 100*mib), block(3, 3.1, 25*mib)}, now: 100, want: []int{0, 1}},
+		{name: "several out-of-order blocks", spans: []Block{block(0, 6, 100*mib), block(1, 1.1, mib), block(3, 3.1, mib)}, now: 100, want: []int{1, 2}},
 		{name: "out-of-order blocks in one partition first", spans: []Block{block(0, 6, 100*mib), block(3, 3.1, mib), block(3.1, 3.2, mib)}, now: 100, want: []int{1, 2}},
 		{name: "out-of-order block in a larger window", spans: []Block{block(0, 18, 100*mib), block(3, 3.1, mib)}, now: 100},
 
@@ -175,4 +175,15 @@ func TestMaxSpan(t *testing.T) {
 	require.Equal(t, 31*24*time.Hour, MaxSpan(31*24*time.Hour, base, -base))
 	require.Equal(t, 2*time.Hour, MaxSpan(2*time.Hour, base, base-1))
 	require.Equal(t, 36*time.Hour, MaxSpan(31*24*time.Hour, base, base-15*12*Partition))
+}
+
+func TestManyInputs(t *testing.T) {
+	all := numbered(slices.Repeat([]Block{block(0, 1, mib)}, 1000))
+	require.Len(t, Next(all, 100*hour, 2*time.Hour), maxInputs)
+}
+
+func TestBlocksThatFitInNoWindow(t *testing.T) {
+	all := numbered([]Block{block(0, 1000, mib), block(1, 500, mib), block(2, 1001, mib), block(500, 1000, mib)})
+	require.Equal(t, []ulid.ULID{all[0].ID, all[2].ID}, NextWithin(all, 2000*hour, 18*time.Hour, 10*mib, math.MinInt64, nil))
+	require.Len(t, SplitTimes(block(0, 100_000, mib), []int64{hour}), maxSplits)
 }
