@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/history/cold"
 	"github.com/deucaliondb/deucalion/history/ship"
+	"github.com/deucaliondb/deucalion/internal/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/expiry"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/rulegroups"
@@ -169,7 +170,16 @@ func (a admin) longTermExporter() exporter {
 	return nil
 }
 
-func (a admin) writeBlock(ctx context.Context, m tsdb.BlockMeta, longTerm bool) (string, tsdb.BlockMeta, error) {
+// writeBlock writes a block for an export, within the disk budget.
+func (a admin) writeBlock(ctx context.Context, m tsdb.BlockMeta, longTerm bool) (dir string, _ tsdb.BlockMeta, err error) {
+	err = a.cfg.FSM.Storage().DiskBudget().ReserveWhile(ctx, diskbudget.Snapshot, func(ctx context.Context) (err error) {
+		dir, m, err = a.writeSamples(ctx, m, longTerm)
+		return err
+	})
+	return dir, m, err
+}
+
+func (a admin) writeSamples(ctx context.Context, m tsdb.BlockMeta, longTerm bool) (string, tsdb.BlockMeta, error) {
 	e := a.longTermExporter()
 	if !longTerm || e == nil {
 		return a.cfg.FSM.WriteBlock(ctx, m)

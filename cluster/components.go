@@ -118,7 +118,7 @@ func (n *Node) buildMaintenance() {
 	}
 	n.snapshotter = &snapshotter{
 		raft: n.raft, fsm: n.fsm, life: n.life, log: n.log, store: n.snapshots, freshness: n.freshness,
-		logger: n.logger, metrics: n.metrics,
+		machine: n.machine, logger: n.logger, metrics: n.metrics,
 		limits: snapshotLimits{
 			logBytes: n.cfg.SnapshotLogBytes, entries: n.cfg.SnapshotEntries, age: n.cfg.SnapshotAge,
 			trailingBytes: n.cfg.TrailingLogBytes,
@@ -126,16 +126,14 @@ func (n *Node) buildMaintenance() {
 		beingFetched: func(id string) bool { return n.RecentlyFetched(snapshots.Kind, id) },
 		testHook:     n.cfg.Hooks.Snapshot,
 	}
-	n.DiskBudget().Configure(diskbudget.Config{
-		MinFree: n.cfg.MinFree, LogBytes: int64(n.cfg.LogSegmentBytes), DiskSpace: n.cfg.Hooks.Room,
-	})
+	n.buildReclaimer()
 	target := &catchUpTarget{fsm: n.fsm, snapshotter: n.snapshotter, disk: n.disk}
 	n.fetcher = snapshots.NewFetcher(n.snapshots, target, n.network.calls, n.cfg.Registerer)
 	n.health = &healthMonitor{
 		id: n.id, raft: n.raft, peers: n.peers, clock: n.clock, disk: n.disk, transferrer: n.transferrer,
 		progress: n.progress, elector: n.elector, logger: n.logger,
-		onDiskLevel: func(l diskspace.Level) {
-			n.fsm.Storage().SetLowDisk(l != diskspace.OK)
+		onDiskLevel: func(diskspace.Level) {
+			n.reclaimer.diskChanged()
 			n.fetcher.DiskChanged()
 		},
 	}
@@ -144,6 +142,7 @@ func (n *Node) buildMaintenance() {
 		raft: n.raft, fsm: n.fsm, life: n.life, network: n.network, peers: n.peers, clock: n.clock,
 		disk: n.disk, recovery: n.recovery, attributes: &n.attributes, fitness: n.fitness, elector: n.elector,
 		process: peers.Process{Run: identity.Random(8), ElectionTimeout: n.cfg.ElectionTimeout}, stopping: &n.draining,
+		reclaimer: n.reclaimer,
 	}
 	n.peers.Configure(peers.Options{
 		ID: n.id, Run: n.status.process.Run, Timeout: n.cfg.ElectionTimeout, Report: n.status.report, Dial: n.network.testDial,
@@ -151,6 +150,18 @@ func (n *Node) buildMaintenance() {
 	n.repairer = &repairer{
 		id: n.id, dir: n.cfg.Dir, raft: n.raft, fsm: n.fsm, life: n.life, status: n.status, logger: n.logger,
 	}
+}
+
+// buildReclaimer creates the reclaimer and configures the disk budget.
+func (n *Node) buildReclaimer() {
+	n.reclaimer = &reclaimer{
+		raft: n.raft, fsm: n.fsm, life: n.life, log: n.log.Log, peers: n.peers, disk: n.disk, store: n.snapshots,
+		snapshotter: n.snapshotter, logger: n.logger, failures: n.metrics.reclaimFailures, requests: make(chan chan struct{}),
+	}
+	n.DiskBudget().Configure(diskbudget.Config{
+		MinFree: n.cfg.MinFree, DiskSpace: n.cfg.Hooks.Room, Low: n.reclaimer.isLow, ReleasePinned: n.reclaimer.releaseIfUrgent,
+		LogBytes: int64(n.cfg.LogSegmentBytes), // The next segment is allocated at once.
+	})
 }
 
 // hasPeers reports whether the node is configured to look for other nodes.

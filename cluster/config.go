@@ -95,7 +95,7 @@ type Config struct {
 	// half of it, the node accepts no entries at all. It resumes when the free space is 10% above
 	// the threshold.
 	//
-	// If the value is too low, a flush or compaction that is already running can fill the disk.
+	// If the value is too low, a flush that is already running can fill the disk.
 	// With the WAL, it is raised to at least two segments, because the next segment is preallocated
 	// and must fit for as long as the node writes to its log.
 	MinFree int64

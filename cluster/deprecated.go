@@ -12,6 +12,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/diskbudget"
 )
 
 // Tell publishes a node attribute.
@@ -97,4 +98,14 @@ func (n *Node) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 		return "", fmt.Errorf("the address of node %s is unknown", id)
 	}
 	return raftnet.Target(string(id), addr), nil
+}
+
+// Fits returns an error that wraps ErrDiskFull if the disk of the data directory does not have enough
+// free space for the given number of additional bytes.
+//
+// Deprecated: Reserve the space in DiskBudget.
+func (n *Node) Fits(_ string, bytes int64) error {
+	r, err := n.DiskBudget().Reserve(diskbudget.Import, bytes)
+	r.Release()
+	return err
 }

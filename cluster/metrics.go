@@ -22,6 +22,7 @@ const partSnapshot = "snapshot"
 // when they are collected.
 type metrics struct {
 	proposals        *prometheus.CounterVec
+	reclaimFailures  prometheus.Counter
 	proposalRetries  prometheus.Counter
 	proposalDuration prometheus.Histogram
 	throttled        *prometheus.CounterVec
@@ -81,6 +82,8 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	return &metrics{
 		proposals: counterVec("deucalion_cluster_proposals_total",
 			"Proposals completed on this node, by result.", "result", "ok", "overloaded", "disk_full", "no_leader", "error"),
+		reclaimFailures: counter("deucalion_disk_reclaim_failures_total",
+			"Failed attempts to free the blocks that only Raft snapshots and imports keep on disk."),
 		proposalRetries: counter("deucalion_cluster_proposal_retries_total",
 			"Proposal attempts that were retried, for example after an election or a lost connection."),
 		proposalDuration: histogram("deucalion_cluster_proposal_duration_seconds",
@@ -176,6 +179,8 @@ func (n *Node) registerGauges(reg prometheus.Registerer) {
 	boolGauge("deucalion_cluster_recovering", "1 while this node does not vote because it lost its Raft log or its recorded vote.", n.recovery.Active)
 	gauge("deucalion_storage_free_bytes", "Free space on the disk of the data directory, or 0 if it is not monitored.",
 		func() float64 { return float64(n.disk.Free()) })
+	gauge("deucalion_disk_pinned_bytes", "Size of the replaced and expired blocks that Raft snapshots and imports still keep on disk.",
+		func() float64 { return float64(n.reclaimer.pins().Bytes) })
 	gauge("deucalion_storage_disk_low", "1 if the disk is nearly full, 2 if it is so full that this node accepts no log entries.",
 		func() float64 { return float64(n.disk.Level()) })
 	gauge("deucalion_cluster_clock_offset_seconds",

@@ -83,6 +83,7 @@ type Node struct {
 	membership     *membership
 	bootstrapper   *bootstrapper
 	snapshotter    *snapshotter
+	reclaimer      *reclaimer
 	health         *healthMonitor
 	fitness        *fitnessMonitor
 	stepDown       *stepDown
@@ -122,10 +123,6 @@ func (n *Node) TrustedTime() (now time.Time, clockOff bool) {
 
 // DiskBudget returns the budget in which operations on this node reserve disk space.
 func (n *Node) DiskBudget() *diskbudget.Budget { return n.fsm.Storage().DiskBudget() }
-
-// Fits returns an error that wraps ErrDiskFull if the disk that holds dir does not have enough free
-// space for the given number of additional bytes.
-func (n *Node) Fits(dir string, bytes int64) error { return n.disk.Fits(dir, bytes) }
 
 func (n *Node) timeouts() timeouts { return timeouts(n.cfg.ElectionTimeout) }
 

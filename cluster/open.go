@@ -117,21 +117,6 @@ func newNode(cfg Config, id string, f *fsm.FSM, s *snapshots.Store, r *recovery.
 	return n
 }
 
-// checkDiskSpace returns an error if the disk is too full to start. Before it gives up, it deletes
-// any partly fetched snapshot, which may be the reason that the disk is full.
-func (n *Node) checkDiskSpace() error {
-	err := n.disk.CheckStart()
-	if err == nil {
-		return nil
-	}
-	dropped, dropErr := n.snapshots.DropFetched()
-	if dropErr != nil || !dropped {
-		return errors.Join(err, dropErr)
-	}
-	n.logger.Warn("Not enough disk space to start; deleted the partial download of another node's snapshot", "err", err)
-	return n.disk.CheckStart()
-}
-
 // listen opens the cluster port and creates the RPC client and the peer table.
 func (n *Node) listen() error {
 	credentials, err := n.cfg.Credentials(n.id)

@@ -16,10 +16,12 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/machine"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
@@ -76,6 +78,7 @@ type snapshotLimits struct {
 type snapshotter struct {
 	raft      *raftHandle
 	fsm       *fsm.FSM
+	machine   *machine.Machine
 	life      *lifecycle
 	log       *raftlog.Stores
 	store     *snapshots.Store
@@ -99,8 +102,6 @@ func (s *snapshotter) run(ctx context.Context) {
 	lastTime := start
 	jitter := snapshotJitter()
 	var retryAt time.Time
-	// The size of the blocks at the older of the two retained snapshots, and its peak since the newer.
-	var olderSize, peakSize int64
 	for Sleep(ctx, snapshotCheckInterval); ctx.Err() == nil; Sleep(ctx, tick.Until(snapshotCheckInterval)) {
 		// A snapshot during the replay would delay readiness, and would not shorten the log until
 		// the replay is over.
@@ -113,11 +114,7 @@ func (s *snapshotter) run(ctx context.Context) {
 			continue
 		}
 		now := progress{s.log.Written(), s.fsm.Erasures(), s.fsm.ApplyTime()}
-		// The snapshots have hard links to the blocks that were dropped or rewritten since.
-		size := s.fsm.Storage().BlocksSize()
-		peakSize = max(peakSize, size)
-		freesSpace := size < max(olderSize, peakSize) && s.fsm.Storage().LowDisk()
-		if !freesSpace && !s.isDue(last, now, applied-index, time.Since(lastTime), jitter) {
+		if !s.isDue(last, now, applied-index, time.Since(lastTime), jitter) {
 			continue
 		}
 		began := time.Now()
@@ -129,7 +126,6 @@ func (s *snapshotter) run(ctx context.Context) {
 			continue
 		}
 		last, lastTime, jitter = now, time.Now(), snapshotJitter()
-		olderSize, peakSize = peakSize, size
 		// Slow snapshots must not follow each other only because entries were applied meanwhile.
 		last.applyTime += max(0, 3*time.Since(began)-applyTimePerSnapshot)
 		s.updateTrailingLogs()
@@ -192,7 +188,7 @@ func (s *snapshotter) snapshotWithRetry(ctx context.Context) error {
 	}
 }
 
-// snapshot takes a Raft snapshot. It fails if nothing was applied since the last one or a
+// snapshot takes a Raft snapshot. It fails if nothing was applied since startup or a
 // configuration change is pending. Canceling ctx stops the wait, but not the snapshot.
 func (s *snapshotter) snapshot(ctx context.Context) error {
 	s.mu.Lock()
@@ -218,6 +214,26 @@ func (s *snapshotter) snapshot(ctx context.Context) error {
 		s.metrics.snapshots.WithLabelValues("error").Inc()
 	}
 	return err
+}
+
+// refresh takes a snapshot even if no entry was applied since the last one, because the blocks change
+// without entries.
+func (s *snapshotter) refresh(ctx context.Context) error {
+	err := s.snapshotWithRetry(ctx)
+	if !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+		return err
+	}
+	// hashicorp/raft takes no snapshot until it has applied an entry since startup, which a node with a
+	// full disk may never do. The state is then still that of the newest snapshot. Test:
+	// TestFullDisksFreeThemselves.
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	state, err := s.machine.Snapshot()
+	if err != nil {
+		return err
+	}
+	defer state.Release()
+	return s.store.Repeat(state)
 }
 
 // updateTrailingLogs converts Config.TrailingLogBytes into Raft's TrailingLogs, a number of
@@ -254,6 +270,16 @@ func (t *catchUpTarget) Snapshot(ctx context.Context) error {
 	return nil
 }
 
-func (t *catchUpTarget) Fits(dir string, bytes int64) error { return t.disk.Fits(dir, bytes) }
+// Reserve takes precedence over compactions, because the node cannot apply the retention cutoff, or
+// do anything else, until it has caught up.
+func (t *catchUpTarget) Reserve(bytes int64) (*diskbudget.Reservation, error) {
+	return t.fsm.Storage().DiskBudget().ReserveToFree(diskbudget.CatchUp, bytes)
+}
+
+func (t *catchUpTarget) Fits(_ string, bytes int64) error {
+	r, err := t.Reserve(bytes)
+	r.Release()
+	return err
+}
 
 func (t *catchUpTarget) Full() error { return t.disk.Full() }

@@ -37,6 +37,10 @@ func (n *Node) Start() (err error) {
 			err = errors.Join(durable.WithAdvice(err, n.cfg.Dir), n.stopErr)
 		}
 	}()
+	if err := n.reclaimToStart(); err != nil {
+		return err
+	}
+	n.reclaimer.diskChanged()
 	hadState, err := raft.HasExistingState(n.log.Log, n.log.Stable, n.snapshots)
 	if err != nil {
 		return err
@@ -214,6 +218,7 @@ func (n *Node) startGoroutines() {
 	n.Go(n.stepDown.run)
 	n.Go(func(ctx context.Context) { n.progress.run(ctx, n.readIndexer) })
 	n.Go(n.snapshotter.run)
+	n.Go(n.reclaimer.run)
 	n.Go(n.fileServer.Expire)
 	n.Go(n.fetcher.Run)
 	n.Go(n.watchFSM)

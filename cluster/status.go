@@ -59,6 +59,7 @@ type statusReporter struct {
 	fitness    *fitnessMonitor
 	elector    *elector
 	process    peers.Process
+	reclaimer  *reclaimer
 	stopping   *atomic.Bool
 }
 
@@ -86,6 +87,8 @@ func (s *statusReporter) report(req peers.PollRequest) peers.Report {
 		Fitness:      s.fitness.report(),
 		Told:         s.attributes.encode(req.All),
 	}
+	// The level may have returned to OK since it was read.
+	r.Reclaiming = r.Disk != "" && (s.reclaimer.reclaiming() || s.disk.Level() == diskspace.OK)
 	r.Process.Stopping = s.stopping.Load()
 	r.Hears, r.Candidacy = s.elector.report(term)
 	if err := s.fsm.Corruption(); err != nil {

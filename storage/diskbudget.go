@@ -3,11 +3,32 @@
 
 package storage
 
-import "github.com/deucaliondb/deucalion/internal/diskbudget"
+import (
+	"context"
+	"path/filepath"
+
+	"github.com/deucaliondb/deucalion/internal/diskbudget"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
+)
 
 // DiskBudget returns the budget of the disk that holds the store.
 func (s *storeState) DiskBudget() *diskbudget.Budget { return s.disk }
 
-// flushBytes estimates the disk space that the memtables will need. Each can be on the disk twice:
-// as a file in a Raft snapshot, and as a block.
-func (s *storeState) flushBytes() int64 { return 2 * max(0, s.ledger.total()) }
+// flushBytes estimates the disk space that the next flush or Raft snapshot needs for the memtables.
+func (s *storeState) flushBytes() int64 { return max(0, s.ledger.total()) }
+
+// withSpace runs write with a reservation for the bytes that it adds to dir.
+func (s *storeState) withSpace(kind diskbudget.Kind, bytes int64, dir string, write func() error) error {
+	space, err := s.disk.Reserve(kind, bytes)
+	if err != nil {
+		return err
+	}
+	defer space.Release()
+	space.Track(dir)
+	return write()
+}
+
+// reencode is Reencode without start timestamps, within the disk budget.
+func (s *storeState) reencode(ctx context.Context, kind diskbudget.Kind, dir string) error {
+	return s.withSpace(kind, durable.Size(dir), filepath.Dir(dir), func() error { return Reencode(ctx, dir, false) })
+}

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
+	"github.com/deucaliondb/deucalion/internal/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/view"
@@ -41,7 +42,7 @@ func (s *storeState) readable(e chunkenc.Encoding) bool {
 
 // makeCompatible rewrites the block in dir in place if it has chunks that some versions of
 // Prometheus or Thanos cannot read.
-func makeCompatible(ctx context.Context, dir string) error {
+func (s *storeState) makeCompatible(ctx context.Context, dir string) error {
 	compatible := true
 	err := withBlock(dir, func(b *tsdb.Block) error {
 		return eachSeries(b, func(x blockSeries) error {
@@ -58,7 +59,7 @@ func makeCompatible(ctx context.Context, dir string) error {
 	if err != nil || compatible {
 		return err
 	}
-	return Reencode(ctx, dir, false)
+	return s.reencode(ctx, diskbudget.Snapshot, dir)
 }
 
 // Reencode rewrites the block in dir in place, using the oldest chunk encoding that can hold each

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
+	"github.com/deucaliondb/deucalion/internal/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
@@ -41,7 +42,7 @@ type Prepared struct {
 func (s *storeState) PrepareImport(ctx context.Context, src, dst string, maxTime int64, trusted bool) (Prepared, error) {
 	p, err := s.prepareImport(ctx, src, dst, maxTime, trusted)
 	if errors.Is(err, errNewerEncoding) {
-		if err = Reencode(ctx, src, false); err == nil {
+		if err = s.reencode(ctx, diskbudget.Import, src); err == nil {
 			p, err = s.prepareImport(ctx, src, dst, maxTime, false)
 		}
 	}
@@ -63,6 +64,12 @@ func (s *storeState) prepareImport(ctx context.Context, src, dst string, maxTime
 	}
 	// Rewrite the block so that we build the index ourselves and do not depend on what another
 	// writer included or omitted. Chunks are copied byte for byte.
+	space, err := s.disk.Reserve(diskbudget.Import, durable.Size(src))
+	if err != nil {
+		return Prepared{}, err
+	}
+	defer space.Release()
+	space.Track(dst)
 	var written blocks.Files
 	err = withBlock(src, func(b *tsdb.Block) (err error) {
 		written, err = s.folder.Write(ctx, dst, tsdb.BlockMeta{MinTime: b.MinTime(), MaxTime: b.MaxTime()}, b.Size(), b)

@@ -42,6 +42,15 @@ func (s *storeState) PreloadImport(ctx context.Context, dir string, from []block
 	return nil
 }
 
+// DiscardPreloaded undoes PreloadImport for an import that will not be applied.
+func (s *storeState) DiscardPreloaded(from []blocks.Files) {
+	for _, f := range from {
+		if b := s.takePreloaded(f.ULID); b != nil {
+			b.Unpin()
+		}
+	}
+}
+
 // addPreloaded keeps b open for an import. It returns the blocks that the caller must unpin: those
 // that expired or that b replaces, and b itself if it cannot be kept.
 func (s *storeState) addPreloaded(b *block) (drop []*block) {

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
+	"github.com/deucaliondb/deucalion/internal/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/mem"
@@ -157,7 +158,7 @@ func (p *Snapshot) PersistClean(ctx context.Context, dst string) ([]blocks.Files
 func (p *Snapshot) PersistCompatible(ctx context.Context, dst string) error {
 	written, err := p.PersistClean(ctx, dst)
 	for i := 0; err == nil && i < len(written); i++ {
-		err = p.s.reportWriteError(makeCompatible(ctx, written[i].Dir(dst)))
+		err = p.s.reportWriteError(p.s.makeCompatible(ctx, written[i].Dir(dst)))
 	}
 	return err
 }
@@ -175,7 +176,10 @@ func (p *Snapshot) persist(ctx context.Context, dst string, dels []Deletion, cle
 		switch {
 		case err != nil:
 		case clean && x.Dead.N > 0:
-			f, err = p.s.folder.Compact(ctx, dst, x)
+			err = p.s.withSpace(diskbudget.Snapshot, h.b.Size(), dst, func() (err error) {
+				f, err = p.s.folder.Compact(ctx, dst, x)
+				return err
+			})
 		default:
 			f, err = f.Link(h.b.Dir(), dst, x.Dead)
 		}

@@ -3,6 +3,12 @@
 
 package diskspace
 
+import (
+	"fmt"
+
+	"github.com/deucaliondb/deucalion/internal/util/durable"
+)
+
 // Min returns the number of bytes that are kept free, or 0 if the disk is not monitored.
 //
 // Deprecated: This is the value that was passed to New.
@@ -22,3 +28,16 @@ func (d *Disk) MajorityHasRoom() bool { return d.QuorumHasSpace() }
 //
 // Deprecated: Use UpdateQuorum.
 func (d *Disk) Compare(voters, withSpace, low int) { d.UpdateQuorum(voters, withSpace, low) }
+
+// Fits returns an error that wraps durable.ErrDiskFull if writing that many more bytes to dir would
+// leave less than --storage.min-free. It returns nil if free space cannot be determined.
+//
+// Deprecated: Reserve the space in cluster.Node.DiskBudget, which accounts for other operations.
+func (d *Disk) Fits(dir string, bytes int64) error {
+	free, _, err := d.statfs(dir)
+	if err != nil || free >= bytes+d.minFree {
+		return nil
+	}
+	return fmt.Errorf("%w: %d bytes free, but %d are needed: %d for the new data and %d for --storage.min-free",
+		durable.ErrDiskFull, free, bytes+d.minFree, bytes, d.minFree)
+}

@@ -156,15 +156,10 @@ func (d *Disk) Full() error {
 	return d.Err()
 }
 
-// Fits returns an error that wraps durable.ErrDiskFull if writing that many more bytes to dir would
-// leave less than --storage.min-free. It returns nil if free space cannot be determined.
-func (d *Disk) Fits(dir string, bytes int64) error {
-	free, _, err := d.statfs(dir)
-	if err != nil || free >= bytes+d.minFree {
-		return nil
-	}
-	return fmt.Errorf("%w: %d bytes free, but %d are needed: %d for the new data and %d for --storage.min-free",
-		durable.ErrDiskFull, free, bytes+d.minFree, bytes, d.minFree)
+// RecoversWith reports whether freeing that many bytes in the data directory would end a shortage.
+func (d *Disk) RecoversWith(bytes int64) bool {
+	free, _, err := d.statfs(d.dirs[0])
+	return err == nil && d.nextLevel(Low, free+bytes) == OK
 }
 
 // Free returns the free bytes at the last measurement.

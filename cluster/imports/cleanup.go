@@ -7,9 +7,11 @@ import (
 	"context"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/wire"
 )
 
 // cleanupLoop periodically deletes the imports that are no longer needed, until ctx is done.
@@ -30,13 +32,57 @@ func (m *Importer) cleanup() {
 		if strings.HasSuffix(id, uploadSuffix) || !m.obsolete(id) {
 			continue
 		}
-		m.logger.Info("Removing the files of an import that is no longer needed", "id", id)
-		m.drop(id)
-		m.mu.Lock()
-		delete(m.lastUsed, id)
-		delete(m.indexes, id)
-		m.mu.Unlock()
+		m.remove(id)
 	}
+}
+
+// remove deletes the files of an import and forgets it.
+func (m *Importer) remove(id string) {
+	m.logger.Info("Removing the files of an import that is no longer needed", "id", id)
+	if x, err := m.list(id); err == nil {
+		m.fsm.Storage().DiscardPreloaded(x.Blocks)
+	}
+	m.drop(id)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.lastUsed, id)
+	delete(m.applied, id)
+}
+
+func (m *Importer) busyLocked(id string) bool {
+	return m.fetches[id] != nil || m.runningID.Load() == id
+}
+
+const (
+	callAbort    = "import-abort"
+	abortTimeout = 3 * time.Second
+)
+
+// abort deletes the files of an import that was never proposed from the other members, because each
+// retry would otherwise leave another copy there. A member that misses the call deletes its copy
+// after orphanRetention.
+func (m *Importer) abort(id string) {
+	ctx, cancel := context.WithTimeout(m.cluster.Context(), abortTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	for _, member := range m.cluster.Servers() {
+		if member != m.cluster.ID() && m.cluster.Alive(member) {
+			wg.Go(func() { _, _ = wire.CallJSON[struct{}](ctx, m.cluster.Calls(), member, callAbort, id) })
+		}
+	}
+	wg.Wait()
+}
+
+func (m *Importer) handleAbort(_ context.Context, id string) (none struct{}, err error) {
+	m.mu.Lock()
+	_, known := m.lastUsed[id]
+	_, applied := m.applied[id]
+	busy := m.busyLocked(id)
+	m.mu.Unlock()
+	if known && !applied && !busy {
+		m.remove(id)
+	}
+	return none, nil
 }
 
 // obsolete reports whether the files of an import can be deleted.
@@ -46,7 +92,7 @@ func (m *Importer) obsolete(id string) bool {
 	if !known {
 		m.lastUsed[id] = time.Now()
 	}
-	busy := m.fetches[id] != nil || m.runningID.Load() == id
+	busy := m.busyLocked(id)
 	m.mu.Unlock()
 	if busy || m.cluster.RecentlyFetched(filesKind, id) {
 		return false

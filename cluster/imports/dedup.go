@@ -185,6 +185,11 @@ func (j *preparation) writeFill(ctx context.Context, b seenBlock, whole storage.
 	if err != nil {
 		return s, err
 	}
+	space, err := j.reserve(dir, whole.Bytes())
+	if err != nil {
+		return s, err
+	}
+	defer space.Release()
 	merge := &replicas.Merge{Stored: around, Replicas: []replicas.Selector{added}, MinTime: mint, MaxTime: maxt}
 	meta, err := blocks.Write(ctx, dir, tsdb.BlockMeta{ULID: whole.ULID, MinTime: whole.MinTime, MaxTime: whole.MaxTime},
 		func() promstorage.SeriesSet { return merge.Select(ctx, everySeries) })

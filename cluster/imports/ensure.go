@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/internal/reclaim"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
@@ -25,6 +26,9 @@ const (
 	// By then its proposal has long since failed.
 	orphanRetention = time.Hour
 	cleanupInterval = time.Minute
+
+	// unknownIndex stands for an unreadable log index, and never counts as compacted.
+	unknownIndex = math.MaxUint64
 
 	// Bounds of the exponential backoff between failed attempts.
 	retryMin = 100 * time.Millisecond
@@ -50,7 +54,7 @@ func (m *Importer) Ensure(ctx context.Context, index uint64, x entry.Import) (st
 		}
 		switch {
 		case err == nil:
-			return m.recordIndex(x.ID, index), nil
+			return m.recordIndex(x, index), nil
 		case ctx.Err() != nil || m.cluster.Context().Err() != nil:
 			return "", errors.Join(err, cluster.ErrStopped)
 		case errors.Is(err, wire.ErrGone):
@@ -78,7 +82,7 @@ func (m *Importer) fetchFromPeers(ctx context.Context, x entry.Import) error {
 	if err := os.Remove(filepath.Join(m.path(x.ID), listFile)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	f, started := m.startFetch(x, from)
+	f, started := m.startFetch(x, from, true)
 	select {
 	case <-f.done:
 		if f.err != nil && !started {
@@ -96,9 +100,10 @@ func (m *Importer) fetchFromPeers(ctx context.Context, x entry.Import) error {
 // recordIndex records the log index of an import and returns its directory. The index is persisted
 // in the background, because the apply goroutine must not wait for the disk. A crash before then is
 // harmless, because the entry is applied again.
-func (m *Importer) recordIndex(id string, index uint64) string {
+func (m *Importer) recordIndex(x entry.Import, index uint64) string {
+	id := x.ID
 	m.mu.Lock()
-	m.indexes[id] = index
+	m.applied[id] = reclaim.Import{ID: id, Index: index, Blocks: x.Blocks}
 	m.mu.Unlock()
 	m.cluster.Go(func(ctx context.Context) { m.persistIndex(ctx, id, index) })
 	return m.path(id)
@@ -120,14 +125,14 @@ func (m *Importer) persistIndex(ctx context.Context, id string, index uint64) {
 // logIndex returns the log index of an import. ok is false if the import has not been applied.
 func (m *Importer) logIndex(id string) (index uint64, ok bool) {
 	m.mu.Lock()
-	index, ok = m.indexes[id]
+	x, ok := m.applied[id]
 	m.mu.Unlock()
 	if ok {
-		return index, true
+		return x.Index, true
 	}
 	b, err := os.ReadFile(filepath.Join(m.path(id), indexFile))
 	if durable.IsSystemError(err) {
-		return math.MaxUint64, true // The index is unknown, so never treat it as compacted.
+		return unknownIndex, true
 	}
 	if err != nil {
 		return 0, false

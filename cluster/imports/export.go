@@ -17,9 +17,6 @@ import (
 // Export writes the samples that source has in the time range of meta as a block into a temporary
 // directory, which the caller must remove. A restore compares that block with what it imports.
 func (m *Importer) Export(ctx context.Context, source storage.Queryable, meta tsdb.BlockMeta) (dir string, _ tsdb.BlockMeta, err error) {
-	if err := m.cluster.Fits(m.dir, 0); err != nil {
-		return "", meta, err
-	}
 	if dir, err = os.MkdirTemp(m.dir, "export-*"+uploadSuffix); err != nil {
 		return "", meta, err
 	}

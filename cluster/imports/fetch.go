@@ -16,6 +16,8 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/diskbudget"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
 const (
@@ -74,7 +76,7 @@ func (m *Importer) handleFetch(ctx context.Context, r fetchRequest) (none struct
 	if _, err := m.list(r.Import.ID); err == nil {
 		return none, nil
 	}
-	f, _ := m.startFetch(r.Import, []string{r.From})
+	f, _ := m.startFetch(r.Import, []string{r.From}, false)
 	select {
 	case <-f.done:
 		return none, f.err
@@ -91,8 +93,8 @@ type fetch struct {
 
 // startFetch starts downloading the files of x from one of the given nodes. If a download is
 // already running, possibly from other nodes, it returns that download and false. done may never be
-// closed if this node is stopping.
-func (m *Importer) startFetch(x entry.Import, from []string) (f *fetch, started bool) {
+// closed if this node is stopping. blocksLog is set if log entries wait for the download.
+func (m *Importer) startFetch(x entry.Import, from []string, blocksLog bool) (f *fetch, started bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if f := m.fetches[x.ID]; f != nil {
@@ -101,7 +103,7 @@ func (m *Importer) startFetch(x entry.Import, from []string) (f *fetch, started 
 	f = &fetch{done: make(chan struct{})}
 	m.fetches[x.ID] = f
 	m.cluster.Go(func(ctx context.Context) {
-		if f.err = m.fetchFrom(ctx, x, from); f.err == nil {
+		if f.err = m.fetchFrom(ctx, x, from, blocksLog); f.err == nil {
 			m.lookAhead(ctx, x)
 		}
 		m.mu.Lock()
@@ -122,10 +124,17 @@ func (m *Importer) lookAhead(ctx context.Context, x entry.Import) {
 }
 
 // fetchFrom tries the nodes in order. The error wraps wire.ErrGone if none of them has the files.
-func (m *Importer) fetchFrom(ctx context.Context, x entry.Import, from []string) error {
-	if err := m.cluster.Fits(m.dir, x.Bytes()); err != nil {
+func (m *Importer) fetchFrom(ctx context.Context, x entry.Import, from []string, blocksLog bool) error {
+	reserve := m.cluster.DiskBudget().Reserve
+	if blocksLog { // The waiting entries include those that free space.
+		reserve = m.cluster.DiskBudget().ReserveToFree
+	}
+	space, err := reserve(diskbudget.Import, x.Bytes()-durable.Size(m.path(x.ID)))
+	if err != nil {
 		return err
 	}
+	defer space.Release()
+	space.Track(m.path(x.ID))
 	var errs []error
 	gone := 0
 	for _, id := range from {

@@ -9,8 +9,9 @@
 //
 // A member that lacks the files when it applies the entry, for example because it was down, first
 // fetches them from any other member. Each member therefore keeps the files for as long as its log
-// may hold the entry (ensure.go). This takes no extra disk space, because the installed blocks are
-// hard links to the same files.
+// may hold the entry (ensure.go). This takes no extra disk space while the installed blocks are
+// hard links to the same files. Once they are replaced, the node truncates its log early and deletes
+// the files (cluster/reclaimer.go).
 //
 //	<Dir>/imports/<id>/<ULID>/...   the blocks
 //	<Dir>/imports/<id>/list         the import as JSON, written once all files are durable
@@ -36,6 +37,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/identity"
+	"github.com/deucaliondb/deucalion/cluster/internal/reclaim"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -100,10 +102,10 @@ type Importer struct {
 	fetched prometheus.Counter
 	waiting prometheus.Gauge
 
-	mu       sync.Mutex           // Protects the fields below.
-	fetches  map[string]*fetch    // Running downloads by import ID.
-	indexes  map[string]uint64    // Log indexes of the imports applied by this process.
-	lastUsed map[string]time.Time // When each import was last used or first seen.
+	mu       sync.Mutex                // Protects the fields below.
+	fetches  map[string]*fetch         // Running downloads by import ID.
+	applied  map[string]reclaim.Import // The applied imports by ID.
+	lastUsed map[string]time.Time      // When each import was last used or first seen.
 }
 
 // New returns an Importer and registers it with n, which must not have been started yet.
@@ -117,7 +119,7 @@ func New(dataDir string, n *cluster.Node, f *fsm.FSM, logger *slog.Logger, reg p
 		waiting: metrics.NewGauge(prometheus.GaugeOpts{
 			Name: "deucalion_raft_import_waiting", Help: "1 while this node cannot apply log entries because the blocks of an import are missing or unreadable.",
 		}),
-		fetches: make(map[string]*fetch), indexes: make(map[string]uint64), lastUsed: make(map[string]time.Time),
+		fetches: make(map[string]*fetch), applied: make(map[string]reclaim.Import), lastUsed: make(map[string]time.Time),
 	}
 	if err := durable.MkdirAll(m.dir, 0o755); err != nil {
 		return nil, err
@@ -127,12 +129,14 @@ func New(dataDir string, n *cluster.Node, f *fsm.FSM, logger *slog.Logger, reg p
 		err = errors.Join(err, os.RemoveAll(dir))
 	}
 	// The previous process may have been killed before it synced an import that is in the log.
-	err = errors.Join(err, durable.SyncTree(m.dir))
+	err = errors.Join(err, durable.SyncTree(m.dir), m.loadApplied())
+	n.SetImports(appliedImports{m})
 	f.SetImportFiles(m)
 	n.ServeFiles(filesKind, m.files())
 	n.CheckEntries(m.checkEntry)
 	wire.HandleLongPoll(n.Calls(), callFetch, m.handleFetch)
 	wire.HandleJSON(n.Calls(), callTurn, m.handleTurn)
+	wire.HandleJSON(n.Calls(), callAbort, m.handleAbort)
 	n.Go(m.cleanupLoop)
 	return m, err
 }
@@ -191,7 +195,9 @@ func (m *Importer) run(ctx context.Context, from source) (*Report, error) {
 		return report, err
 	}
 	if err == nil {
-		err = m.distribute(ctx, x)
+		if err = m.distribute(ctx, x); err != nil {
+			m.abort(x.ID)
+		}
 	}
 	if err != nil {
 		m.drop(x.ID)
@@ -205,7 +211,7 @@ func (m *Importer) run(ctx context.Context, from source) (*Report, error) {
 		return nil, err // The entry may still commit, so keep the files.
 	}
 	if res.Late {
-		m.drop(x.ID)
+		m.remove(x.ID)
 		return nil, fsm.ErrTermOver
 	}
 	report.Index = res.Index

@@ -55,9 +55,11 @@ func (m *Importer) linkOrCopy(from, to string) error {
 	if err != nil {
 		return err
 	}
-	if err := m.cluster.Fits(m.dir, info.Size()); err != nil {
+	space, err := m.reserve(to, info.Size())
+	if err != nil {
 		return fmt.Errorf("copy %s: %w", from, err)
 	}
+	defer space.Release()
 	if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
 		return err
 	}

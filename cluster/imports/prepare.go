@@ -130,6 +130,10 @@ func (j *preparation) add(ctx context.Context, b stagedBlock) error {
 	if err != nil {
 		return err
 	}
+	// Only one block at a time is on the disk twice.
+	if err := os.RemoveAll(b.dir); err != nil {
+		return err
+	}
 	if whole.MaxTime-1 > j.safeUntil.UnixMilli() {
 		return fmt.Errorf("%w, and block %s is in the future according to one of the clocks: retry later or on another node",
 			cluster.ErrClockOff, whole.ULID)

@@ -11,7 +11,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"os"
 	"path"
 	"path/filepath"
@@ -66,12 +65,14 @@ func (m *Importer) unpack(ctx context.Context, dir string, tarball io.Reader) (n
 		if files++; files > maxImportFiles || len(blocks) > maxImportBlocks {
 			return 0, fmt.Errorf("%w: more than %d blocks or %d files", ErrRejected, maxImportBlocks, maxImportFiles)
 		}
-		// Reserve twice the size, because the block is rewritten. Clamp it to avoid overflow,
-		// because a sparse file can claim any size.
-		if err := m.cluster.Fits(m.dir, 2*min(h.Size, math.MaxInt64/4)); err != nil {
+		file := filepath.Join(dir, strconv.Itoa(k), filepath.FromSlash(parts[2]))
+		space, err := m.reserve(file, h.Size)
+		if err != nil {
 			return 0, err
 		}
-		if err := unpackFile(filepath.Join(dir, strconv.Itoa(k), filepath.FromSlash(parts[2])), in, h.Size); err != nil {
+		err = unpackFile(file, in, h.Size)
+		space.Release()
+		if err != nil {
 			return 0, err
 		}
 	}

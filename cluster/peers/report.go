@@ -44,6 +44,8 @@ type Report struct {
 	Disk    string `json:"disk,omitempty"`
 	Damaged string `json:"damaged,omitempty"` // Describes corrupt data on the node's disk.
 	Err     string `json:"err,omitempty"`     // Why the node has stopped taking part in Raft.
+	// Reclaiming is set if Disk is, but the node expects to recover without dropping samples.
+	Reclaiming bool `json:"reclaiming,omitempty"`
 	// ClockOffset is how many seconds the node's clock is ahead of the trusted time. ClockOff is
 	// true if the offset is too large. See Clock.
 	ClockOffset float64 `json:"clock_offset_seconds"`

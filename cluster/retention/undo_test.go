@@ -152,3 +152,17 @@ func TestLowDiskRemovesHiddenSamples(t *testing.T) {
 		require.Equal(t, c.ago(10*day), c.f.Storage().StartTime(), "whole blocks are dropped")
 	})
 }
+
+func TestReclaimingDisksKeepHiddenSamples(t *testing.T) {
+	simulate(t, func(c *fakeCluster) {
+		c.withLongRule()
+		c.load("rules: []")
+		for _, reclaiming := range []bool{true, false} {
+			for i := range c.votes {
+				c.votes[i].Report.Disk, c.votes[i].Report.Reclaiming = "low", reclaiming
+			}
+			c.run(5 * time.Minute)
+			require.Equal(t, reclaiming, c.entries[entry.KindPurge] == 0)
+		}
+	})
+}

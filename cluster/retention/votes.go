@@ -59,7 +59,7 @@ func watchVotes(term context.Context, n *cluster.Node, f *fsm.FSM) {
 		}
 		for _, v := range n.CachedRetentionVotes() {
 			now += fmt.Sprintln(v.Known, v.Retention.Time, v.Retention.Size > 0, v.Retention.Policy, v.Retention.UndoWindow,
-				v.Bucket, v.BucketRetention, v.Report.Disk, purgedAttr.Get(v.Report).Or(purged{}).Index)
+				v.Bucket, v.BucketRetention, v.Report.Disk, v.Report.Reclaiming, purgedAttr.Get(v.Report).Or(purged{}).Index)
 		}
 		if now != last {
 			last = now
@@ -102,9 +102,9 @@ func retentionTime(r cluster.Retention) int64 { return int64(r.Time) }
 func retentionSize(r cluster.Retention) int64 { return r.Size }
 
 // disksLow reports whether a majority has less free space than --storage.min-free. The cluster
-// then rejects writes.
+// then rejects writes. Nodes that are about to free enough space by themselves do not count.
 func (v votes) disksLow() bool {
-	return v.tally().Holds(func(vote cluster.RetentionVote) bool { return vote.Report.Disk != "" })
+	return v.tally().Holds(func(vote cluster.RetentionVote) bool { return vote.Report.Disk != "" && !vote.Report.Reclaiming })
 }
 
 // noBucket reports whether a majority confirms that it has no bucket. Older releases do not report

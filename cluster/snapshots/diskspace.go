@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/deucaliondb/deucalion/internal/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
@@ -15,10 +16,23 @@ import (
 // because otherwise a partial download could keep the disk full and prevent the node from ever
 // catching up. The next offer that fits starts from scratch.
 
-// checkSpace returns an error unless size bytes fit on disk. Bytes already in dir count as
-// downloaded.
-func (f *fetch) checkSpace(size int64, dir string) error {
-	return f.node.Fits(f.store.dir, max(0, size-durable.Size(dir)))
+// reserver is a Node that has a disk budget.
+type reserver interface {
+	Reserve(bytes int64) (*diskbudget.Reservation, error)
+}
+
+// reserve replaces the reservation of the fetch with one for size bytes in dir. Bytes already in dir
+// count as downloaded.
+func (f *fetch) reserve(size int64, dir string) (err error) {
+	missing := max(0, size-durable.Size(dir))
+	budget, ok := f.node.(reserver)
+	if !ok {
+		return f.node.Fits(f.store.dir, missing)
+	}
+	f.space.Release()
+	f.space, err = budget.Reserve(missing)
+	f.space.Track(dir)
+	return err
 }
 
 // checkStillTooLarge returns an error if o did not fit before and still does not. It avoids

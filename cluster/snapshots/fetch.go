@@ -16,6 +16,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/files"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
+	"github.com/deucaliondb/deucalion/internal/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/testkit/fault"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
@@ -28,6 +29,7 @@ type fetch struct {
 	start  time.Time
 	logged time.Time    // When progress was last logged.
 	unpin  func() error // Releases the base snapshot.
+	space  *diskbudget.Reservation
 }
 
 // run downloads and assembles the snapshot. It can be retried after any error, even after a
@@ -39,11 +41,12 @@ func (f *fetch) run(ctx context.Context) error {
 	wg.Go(func() { f.keepAlive(keepAliveCtx) })
 	defer wg.Wait()
 	defer cancel()
+	defer func() { f.space.Release() }()
 	if err := f.prepareStageDir(); err != nil {
 		return err
 	}
 	state := f.offer.manifest.State
-	if err := f.checkSpace(state.Size, f.stageDir(f.offer)); err != nil {
+	if err := f.reserve(state.Size, f.stageDir(f.offer)); err != nil {
 		return err
 	}
 	if err := f.source().Fetch(ctx, state.Path, state, f.statePath(), f.received); err != nil {
@@ -152,7 +155,7 @@ func (f *fetch) makePlan(ctx context.Context) (*snapshot.CatchUp, error) {
 		}
 		p.FetchBytes, p.KeptBytes = f.offer.manifest.State.Size+plan.FetchBytes(), plan.KeepBytes()
 	})
-	if err := f.checkSpace(plan.FetchBytes(), f.blocksDir()); err != nil {
+	if err := f.reserve(plan.FetchBytes(), f.blocksDir()); err != nil {
 		return nil, err
 	}
 	args := append(f.logAttrs(), "fetch_blocks", len(plan.Fetch), "keep_blocks", len(plan.Keep))

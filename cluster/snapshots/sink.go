@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
@@ -34,7 +35,12 @@ func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, conf ra
 	k.meta.Raft = raft.SnapshotMeta{
 		Version: version, Index: index, Term: term, Configuration: conf, ConfigurationIndex: confIndex,
 	}
-	for msec := time.Now().UnixMilli(); ; msec++ {
+	msec := time.Now().UnixMilli()
+	// The time orders the snapshots of one index, even if the clock was set back.
+	if newest, ok := parseSnapshotID(s.NewestID()); ok && newest.index == index {
+		msec = max(msec, newest.msec+1)
+	}
+	for ; ; msec++ {
 		k.meta.Raft.ID = snapshotID{term: term, index: index, msec: msec}.String()
 		k.dir = filepath.Join(s.dir, k.meta.Raft.ID) + durable.TmpSuffix
 		if _, err := os.Stat(filepath.Join(s.dir, k.meta.Raft.ID)); err == nil {
@@ -109,6 +115,9 @@ func (k *sink) finish() error {
 	}
 	offer, err := k.store.offer(k.meta.Raft, k.dataDir())
 	if err != nil {
+		return err
+	}
+	if k.meta.manifest, err = snapshot.ReadManifest(k.dataDir()); err != nil {
 		return err
 	}
 	k.meta.Raft.Size = int64(len(offer))

@@ -62,6 +62,7 @@ type Store struct {
 
 	mu           sync.Mutex        // Protects the fields below and the entries of dir.
 	corruptIndex uint64            // See CorruptIndex.
+	noFallback   bool              // See DropOlder.
 	retained     []*storedSnapshot // Complete, valid snapshots, newest first.
 }
 
@@ -70,7 +71,8 @@ type Store struct {
 type storedSnapshot struct {
 	Raft raft.SnapshotMeta `json:"raft"`
 
-	pins int // Number of users of the files. Protected by Store.mu.
+	manifest snapshot.Manifest
+	pins     int // Number of users of the files. Protected by Store.mu.
 }
 
 const (
@@ -168,6 +170,9 @@ func (s *Store) load(name string, verify func(string) error) error {
 	}
 	if err == nil {
 		err = verify(filepath.Join(dir, dataName))
+	}
+	if err == nil {
+		x.manifest, err = snapshot.ReadManifest(filepath.Join(dir, dataName))
 	}
 	if err == nil {
 		s.retained = append(s.retained, x)
@@ -292,10 +297,14 @@ func (s *Store) Latest() (dir string, ok bool) {
 	return s.dataDir(id), true
 }
 
-// Oldest returns the index of the oldest retained snapshot, or 0 if there are fewer than two.
+// Oldest returns the index of the oldest retained snapshot, or 0 if there are fewer than two,
+// because the fallback is then to replay the whole log. See DropOlder for the exception.
 func (s *Store) Oldest() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.noFallback && len(s.retained) == 1 {
+		return s.retained[0].Raft.Index
+	}
 	if len(s.retained) < retainSnapshots {
 		return 0
 	}
@@ -338,15 +347,8 @@ func (s *Store) publish(x *storedSnapshot, tmp string) error {
 	fault.Point(fault.SnapshotAfterRename)
 	s.retained = append(s.retained, x)
 	s.sortLocked()
-	for len(s.retained) > retainSnapshots {
-		old := s.retained[len(s.retained)-1]
-		s.retained = s.retained[:len(s.retained)-1]
-		if old.pins > 0 {
-			continue // The last unpin deletes it.
-		}
-		if err := s.removeLocked(old.Raft.ID); err != nil { // This does not affect the new snapshot.
-			s.logger.Error("Failed to remove old Raft snapshot", "err", err)
-		}
+	if err := s.reapLocked(retainSnapshots); err != nil { // This does not affect the new snapshot.
+		s.logger.Error("Failed to remove old Raft snapshot", "err", err)
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/internal/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/query/samplecount"
 )
 
@@ -44,9 +45,14 @@ func (mg *Migrator) migrate(ctx context.Context, name, head string) (imported ui
 	s := source{name: name, dirs: []string{filepath.Join(mg.opts.Dir, name)}}
 	if name == walName {
 		err = mg.retry(ctx, name, func() error {
-			h, err := ReplayHead(ctx, mg.opts.Dir, filepath.Join(mg.workDir(), "head"))
-			s.dirs, s.corruption = h.Blocks, h.Corruption
-			return err
+			return mg.opts.Cluster.DiskBudget().ReserveWhile(ctx, diskbudget.Import, func(ctx context.Context) error {
+				h, err := ReplayHead(ctx, mg.opts.Dir, filepath.Join(mg.workDir(), "head"))
+				s.dirs, s.corruption = h.Blocks, h.Corruption
+				if err != nil {
+					_ = os.RemoveAll(mg.workDir()) // Free the space until the next attempt.
+				}
+				return err
+			})
 		})
 		if err != nil {
 			return 0, err

@@ -118,6 +118,7 @@ func canOpen(block string) (ok bool) {
 func openRepaired(dir string) (db *tsdb.DB, losses []string, err error) {
 	o := tsdb.DefaultOptions()
 	o.RetentionDuration, o.NoLockfile = 0, true
+	o.MaxBlockChunkSegmentSize = 8 << 20 // TSDB preallocates each segment, by default with 512 MiB.
 	// Keep everything that the log may hold: start timestamps and out-of-order samples.
 	o.EnableSTStorage, o.FloatChunkEncoding, o.EnableHistogramSTEncoding = true, chunkenc.EncXOR2, true
 	o.OutOfOrderTimeWindow = (100 * 365 * 24 * time.Hour).Milliseconds()

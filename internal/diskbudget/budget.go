@@ -56,6 +56,9 @@ type Config struct {
 	LogBytes int64
 	// DiskSpace replaces durable.DiskSpace if it is not nil.
 	DiskSpace func(dir string) (free, total int64, err error)
+	// Low reports whether the node rejects samples for lack of space, which it keeps doing until it
+	// has somewhat more than MinFree. It may be nil.
+	Low func() bool
 	// ReleasePinned implements Budget.ReleasePinned. It may be nil.
 	ReleasePinned func(context.Context)
 
@@ -119,20 +122,28 @@ func (b *Budget) Available() int64 {
 	return max(0, b.measureLocked().available())
 }
 
+// Reserved returns the total size of the current reservations.
+func (b *Budget) Reserved() int64 {
+	if b == nil {
+		return 0
+	}
+	return b.reserved.Load()
+}
+
 // Reserve reserves space for the output of an operation. If the output does not fit, Reserve
 // records that in a metric and the log, and returns an error that wraps durable.ErrDiskFull.
 func (b *Budget) Reserve(kind Kind, bytes int64) (*Reservation, error) {
 	return b.reserve(kind, bytes, space.available)
 }
 
-// ReserveToFree is like Reserve, for a rewrite that removes deleted or expired samples. Such a
-// rewrite may use more of the disk, because it can end a shortage.
+// ReserveToFree is like Reserve, for an operation that can end a shortage, such as the removal of
+// deleted or expired samples. It may use more of the disk.
 func (b *Budget) ReserveToFree(kind Kind, bytes int64) (*Reservation, error) {
 	return b.reserve(kind, bytes, space.availableToFree)
 }
 
 func (b *Budget) reserve(kind Kind, bytes int64, limit func(space) int64) (*Reservation, error) {
-	r := &Reservation{budget: b, bytes: max(0, bytes)}
+	r := &Reservation{budget: b, bytes: min(max(0, bytes), Unlimited)}
 	if b == nil {
 		return r, nil
 	}
@@ -144,9 +155,11 @@ func (b *Budget) reserve(kind Kind, bytes int64, limit func(space) int64) (*Rese
 	s := b.measureLocked()
 	available := limit(s)
 	if r.bytes > available {
-		err := fmt.Errorf("%w: %d bytes are needed, but only %d of %d free bytes are available; "+
-			"the rest is kept for --storage.min-free (%d), flushes, the Raft log and running operations",
-			durable.ErrDiskFull, r.bytes, max(0, available), s.free, s.minFree)
+		kept := s.free - available
+		minFree := min(s.minFree, kept)
+		err := fmt.Errorf("%w: %d bytes free, but %d are needed: %d for the new data and %d for --storage.min-free, "+
+			"plus %d for flushes, the Raft log and running operations",
+			durable.ErrDiskFull, s.free, r.bytes+kept, r.bytes, minFree, kept-minFree)
 		b.shortages.record(kind, err)
 		return nil, err
 	}
@@ -172,7 +185,7 @@ func (b *Budget) measureLocked() space {
 	if c.paused {
 		return space{}
 	}
-	s := space{minFree: c.MinFree, log: c.LogBytes, flush: b.flushBytes()}
+	s := space{minFree: c.MinFree, log: c.LogBytes, flush: b.flushBytes(), low: c.Low != nil && c.Low()}
 	// In this order, bytes that are written meanwhile count twice rather than not at all.
 	for r := range b.granted {
 		s.unwritten += r.unwrittenLocked()
@@ -190,13 +203,14 @@ type space struct {
 	unwritten  int64 // Reserved, but still part of free.
 	minFree    int64
 	flush, log int64
+	low        bool // See Config.Low.
 }
 
 func (s space) available() int64 { return s.free - s.unwritten - s.minFree - s.flush - s.log }
 
 func (s space) availableToFree() int64 {
 	floor := s.minFree
-	if s.free < s.minFree {
+	if s.low || s.free < s.minFree {
 		// The node already rejects samples. It accepts other log entries down to half of minFree.
 		floor /= 2
 	}

@@ -89,9 +89,9 @@ func (l *LongTerm) openCache(env Env) (err error) {
 	}
 	l.bucket = bucket.OpenLazy(l.opts.OpenBucket)
 	l.repl.bucketCache, err = cold.Open(cold.Options{
-		Bucket: l.bucket, Dir: filepath.Join(env.Dir, "objstore-cache"),
+		Bucket: l.bucket, Dir: filepath.Join(env.Dir, bucketCacheDir),
 		Bytes:  cmp.Or(l.opts.CacheBytes, maintenanceCacheBytes),
-		Room:   func(bytes int64) bool { return l.repl.Cluster.Fits(env.Dir, bytes) == nil },
+		Room:   func(bytes int64) bool { return cacheHasSpace(l.repl.FSM.Storage(), bytes) },
 		Logger: env.ComponentLogger("history"), Registerer: env.Registerer,
 	})
 	return err

@@ -26,6 +26,7 @@ type State struct {
 // OpenState opens the state machine and restores the newest Raft snapshot into it. With
 // startTimestamps, the start timestamps of samples are stored.
 func OpenState(env Env, opts storage.Options, startTimestamps bool) (*State, error) {
+	removeScratch(env)
 	store, err := snapshots.Open(env.Dir, env.Logger)
 	if err != nil {
 		return nil, fmt.Errorf("open snapshots: %w", err)

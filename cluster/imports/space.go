@@ -1,0 +1,45 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package imports
+
+import (
+	"maps"
+	"os"
+	"slices"
+
+	"github.com/deucaliondb/deucalion/cluster/internal/reclaim"
+	"github.com/deucaliondb/deucalion/internal/diskbudget"
+)
+
+// reserve reserves disk space for writing bytes to a file or directory.
+func (m *Importer) reserve(path string, bytes int64) (*diskbudget.Reservation, error) {
+	space, err := m.cluster.DiskBudget().Reserve(diskbudget.Import, bytes)
+	space.Track(path)
+	return space, err
+}
+
+// loadApplied finds the imports that earlier processes have applied. Those with unreadable files are
+// left to cleanup.
+func (m *Importer) loadApplied() error {
+	dirs, err := os.ReadDir(m.dir)
+	for _, dir := range dirs {
+		id := dir.Name()
+		index, applied := m.logIndex(id)
+		if x, err := m.list(id); err == nil && applied && index != unknownIndex {
+			m.applied[id] = reclaim.Import{ID: id, Index: index, Blocks: x.Blocks}
+		}
+	}
+	return err
+}
+
+// appliedImports implements reclaim.Imports.
+type appliedImports struct{ *Importer }
+
+func (m appliedImports) List() []reclaim.Import {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.DeleteFunc(slices.Collect(maps.Values(m.applied)), func(x reclaim.Import) bool { return m.busyLocked(x.ID) })
+}
+
+func (m appliedImports) Remove(id string) { m.remove(id) }

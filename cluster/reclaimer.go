@@ -1,0 +1,230 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/cluster/internal/reclaim"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/raftlog"
+	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
+)
+
+const (
+	reclaimInterval = 5 * time.Second
+	// The pause after a release is reclaimPauseFactor times its duration, and at least reclaimPause.
+	// Urgent releases do not wait for it.
+	reclaimPause       = 15 * time.Second
+	reclaimPauseFactor = 20
+	// reclaimTimeout limits the wait for a release.
+	reclaimTimeout = 2 * time.Minute
+	// maxReclaimWait is how long retention waits for a node with a low disk to free space by itself.
+	maxReclaimWait = 10 * time.Minute
+)
+
+// SetImports lets the node delete the files of imports whose blocks have been replaced. Package
+// imports calls it before Start.
+func (n *Node) SetImports(imports reclaim.Imports) { n.reclaimer.imports = imports }
+
+// reclaimer frees pinned blocks; see package reclaim. It needs no new log entry and no quorum,
+// because full disks may prevent both.
+type reclaimer struct {
+	raft        *raftHandle
+	fsm         *fsm.FSM
+	life        *lifecycle
+	log         raftlog.LogStore
+	peers       *peers.Table
+	disk        *diskspace.Disk
+	store       *snapshots.Store
+	snapshotter *snapshotter
+	imports     reclaim.Imports // May be nil.
+	logger      *slog.Logger
+	failures    prometheus.Counter
+
+	// requests asks run for a step, after which run closes the channel that it has received.
+	requests chan chan struct{}
+	lowSince atomic.Pointer[time.Time] // Nil while there is enough free space.
+
+	// Used only by run.
+	pausedUntil, retryAt time.Time
+}
+
+func (r *reclaimer) run(ctx context.Context) {
+	r.pausedUntil = time.Now().Add(reclaimPause)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.Next(reclaimInterval):
+			r.step(ctx)
+		case done := <-r.requests:
+			r.step(ctx)
+			close(done)
+		}
+	}
+}
+
+// releaseIfUrgent implements diskbudget.Budget.ReleasePinned.
+func (r *reclaimer) releaseIfUrgent(ctx context.Context) {
+	started := r.raft.get() != nil
+	if !started || r.urgency() != reclaim.Now {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, reclaimTimeout)
+	defer cancel()
+	defer context.AfterFunc(r.life.ctx, cancel)()
+	done := make(chan struct{})
+	select {
+	case r.requests <- done:
+	case <-ctx.Done():
+	}
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+}
+
+func (r *reclaimer) step(ctx context.Context) {
+	defer r.publishShortage()
+	// After corruption, a pinned block may be the only intact copy.
+	if r.fsm.Err() != nil || r.fsm.Corruption() != nil || r.life.isStopped() || time.Now().Before(r.retryAt) {
+		return
+	}
+	var err error
+	start, urgency := time.Now(), r.urgency()
+	if urgency == reclaim.Now || urgency == reclaim.Soon && start.After(r.pausedUntil) {
+		err = r.replaceSnapshots(ctx)
+		r.pausedUntil = time.Now().Add(max(reclaimPause, reclaimPauseFactor*time.Since(start)))
+	}
+	err = errors.Join(err, r.removeImports(r.neededByPeer))
+	if err != nil && ctx.Err() == nil {
+		r.retryAt = time.Now().Add(snapshotRetryInterval)
+		r.failures.Inc()
+		r.logger.Warn("Failed to free the disk space of replaced blocks; will retry", "err", err)
+	}
+}
+
+func (r *reclaimer) pins() reclaim.Pins {
+	var imports []reclaim.Import
+	if r.imports != nil {
+		applied, _ := r.fsm.Applied()
+		// The blocks of a later import are not live yet.
+		imports = slices.DeleteFunc(r.imports.List(), func(x reclaim.Import) bool { return x.Index > applied })
+	}
+	inSnapshots, _ := r.store.Contents()
+	live := map[ulid.ULID]bool{}
+	for _, m := range r.fsm.Storage().BlockMetas() {
+		live[m.ULID] = true
+	}
+	return reclaim.Find(live, inSnapshots, imports, r.store.Oldest())
+}
+
+func (r *reclaimer) urgency() reclaim.Urgency {
+	pinned := r.pins().AwaitingSnapshot
+	if pinned == 0 {
+		return reclaim.None // Skip measuring the disk.
+	}
+	budget := r.fsm.Storage().DiskBudget()
+	_, snapshotBytes := r.store.Contents()
+	return reclaim.Usage{
+		Pinned: pinned, Live: r.fsm.Storage().BlocksSize(), Snapshot: snapshotBytes,
+		Available: budget.Available(), MaxBlock: budget.MaxBlockBytes(), Low: r.isLow(),
+	}.Urgency()
+}
+
+func (r *reclaimer) isLow() bool { return r.disk.Level() != diskspace.OK }
+
+// replaceSnapshots takes snapshots until the retained ones pin nothing. The node thus keeps a
+// fallback for a corrupt snapshot, which it only gives up if the disk is low and it cannot take one.
+func (r *reclaimer) replaceSnapshots(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, reclaimTimeout)
+	defer cancel()
+	// The download keeps the snapshot on disk anyway, and can only be installed while it is the newest.
+	fetched := r.snapshotter.beingFetched(r.store.NewestID())
+	for range reclaim.Snapshots {
+		if fetched || err != nil || r.pins().AwaitingSnapshot == 0 {
+			break
+		}
+		err = r.snapshotter.refresh(ctx)
+	}
+	if (fetched || err != nil) && r.isLow() {
+		err = errors.Join(err, r.store.DropOlder())
+	}
+	return err
+}
+
+// removeImports deletes the imports that pin blocks, except for the needed ones.
+//
+// A node must never send an import's entry without having its files, so it first truncates the log
+// before the entry. That is enough, because Raft sends an entry with the term of the previous one,
+// and sends a snapshot if it cannot read that term. The entry itself may be the last one, which Raft
+// needs.
+func (r *reclaimer) removeImports(needed func(index uint64) bool) error {
+	for _, x := range r.pins().Imports {
+		if needed(x.Index) {
+			continue
+		}
+		truncated, err := r.truncateBefore(x.Index)
+		if err != nil {
+			return err
+		}
+		if truncated {
+			r.imports.Remove(x.ID)
+		}
+	}
+	return nil
+}
+
+// truncateBefore reports whether it could remove all entries before index. The log keeps those that
+// Node.keepLogFrom asks for.
+func (r *reclaimer) truncateBefore(index uint64) (bool, error) {
+	first, last, err := raftlog.Bounds(r.log)
+	if err == nil && first < index && index <= last {
+		if err = r.log.DeleteRange(first, index-1); err == nil {
+			first, err = r.log.FirstIndex()
+		}
+	}
+	return first == 0 || first >= index, err
+}
+
+func (r *reclaimer) neededByPeer(index uint64) bool {
+	return slices.ContainsFunc(r.raft.otherMembers(), func(id string) bool {
+		report, _ := r.peers.Get(id)
+		return reclaim.NeedsImport(report, r.peers.Liveness(id).Alive(), index)
+	})
+}
+
+// diskChanged must be called when the disk level has changed.
+func (r *reclaimer) diskChanged() {
+	if r.isLow() {
+		r.lowSince.CompareAndSwap(nil, new(time.Now()))
+	} else {
+		r.lowSince.Store(nil)
+	}
+	r.publishShortage()
+}
+
+func (r *reclaimer) publishShortage() { r.fsm.Storage().SetLowDisk(r.isLow() && !r.reclaiming()) }
+
+// reclaiming reports whether the disk is low only because of pinned blocks and running rewrites.
+// That ends by itself, so it is no reason to destroy samples.
+func (r *reclaimer) reclaiming() bool {
+	since := r.lowSince.Load()
+	if !r.isLow() || since != nil && time.Since(*since) > maxReclaimWait {
+		return false
+	}
+	return r.disk.RecoversWith(r.pins().Bytes + r.fsm.Storage().DiskBudget().Reserved())
+}

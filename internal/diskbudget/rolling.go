@@ -1,0 +1,51 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package diskbudget
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+const (
+	// rollingBytes exceeds what a block writer produces within rollingInterval.
+	rollingBytes    = 16 << 20
+	rollingInterval = 50 * time.Millisecond
+)
+
+// ReserveWhile runs write, whose output is temporary and of unknown size. It keeps a small
+// reservation ahead of the output. If that no longer fits, it cancels the context of write and returns
+// the error of the reservation. The limit is that of ReserveToFree, so that a node with a low disk can
+// still be backed up.
+func (b *Budget) ReserveWhile(ctx context.Context, kind Kind, write func(context.Context) error) error {
+	bytes := min(rollingBytes, b.MaxBlockBytes())
+	r, full := b.ReserveToFree(kind, bytes)
+	if full != nil {
+		return full
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		defer cancel()
+		for full == nil {
+			select {
+			case <-ctx.Done():
+				r.Release()
+				return
+			case <-time.After(rollingInterval):
+				r.Release()
+				r, full = b.ReserveToFree(kind, bytes)
+			}
+		}
+	})
+	err := write(ctx)
+	cancel()
+	wg.Wait()
+	if err != nil && full != nil {
+		return full
+	}
+	return err
+}
