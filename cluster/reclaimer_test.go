@@ -50,7 +50,7 @@ func TestIdleNodesFreeReplacedBlocks(t *testing.T) {
 			require.NoError(t, n.Snapshot(t.Context()))
 			require.NoError(t, n.fsm.Storage().Clean(t.Context()))
 		}
-		time.Sleep(time.Minute)
+		time.Sleep(30 * time.Second)
 		for _, n := range up {
 			require.False(t, hasBlock(n.cfg.Dir, block))
 			require.Zero(t, n.metric("deucalion_disk_pinned_bytes"))
@@ -60,11 +60,48 @@ func TestIdleNodesFreeReplacedBlocks(t *testing.T) {
 		down.waitCount(500)
 		for _, n := range nodes {
 			n.crash()
-		}
-		for _, n := range nodes {
 			n.start()
 			n.waitCount(500)
 		}
+	})
+}
+
+// The members keep an import for a node that has its entry but not its files. If they forget that
+// node in a restart, it repairs itself from a snapshot.
+func TestNodeThatNeedsAFreedImport(t *testing.T) {
+	simulate(t, func(t *sim) {
+		nodes := startCluster(t, tinyDisk)
+		waitLevel(t, nodes)
+		leader, rest := leaderOf(t, nodes)
+		up, late := []*testNode{leader, rest[0]}, rest[1]
+		late.crash()
+		time.Sleep(2 * time.Second)
+		block := leader.importDuplicate()
+		late.cfg.Hooks.Room = fakeDiskSpace(func() int64 { return 0 })
+		late.start()
+		late.eventually("waiting", func() bool { return late.metric("deucalion_raft_import_waiting") == 1 })
+		for _, n := range up {
+			require.NoError(t, n.fsm.Storage().Clean(t.Context()))
+		}
+		time.Sleep(10 * time.Second)
+		late.crash()
+		for _, n := range up {
+			require.True(t, hasBlock(n.cfg.Dir, block))
+			n.cfg.ListenAddress = n.ListenAddress()
+			n.stop()
+			n.start()
+			n.waitReady()
+		}
+		time.Sleep(15 * time.Second)
+
+		var exits atomic.Bool
+		late.cfg.OnFatal = func(error) { exits.Store(true) }
+		tinyDisk(&late.cfg)
+		late.start()
+		late.eventually("the node exits for a repair", exits.Load)
+		late.stop()
+		late.start()
+		late.waitCount(500)
 	})
 }
 
@@ -140,7 +177,7 @@ func TestImportThatDoesNotFitLeavesNoFiles(t *testing.T) {
 		waitLevel(t, nodes)
 		free[nodes[2].ID()].Store(minFree + 1<<20)
 		_, err := nodes[0].Import(t.Context(), blockOf(t, 0, 30))
-		require.ErrorIs(t, err, cluster.ErrDiskFull)
+		require.ErrorContains(t, err, "node n2: disk is full")
 		time.Sleep(time.Second)
 		for _, n := range nodes {
 			require.NoError(t, n.Ready())

@@ -58,7 +58,7 @@ func (m *Importer) Ensure(ctx context.Context, index uint64, x entry.Import) (st
 		case ctx.Err() != nil || m.cluster.Context().Err() != nil:
 			return "", errors.Join(err, cluster.ErrStopped)
 		case errors.Is(err, wire.ErrGone):
-			return "", fmt.Errorf("%w: %w", errFilesGone, err)
+			return "", fmt.Errorf("%w: %w", errFilesGone, errors.Join(err, m.repairIfSuperseded(ctx, index)))
 		}
 		m.waiting.Set(1)
 		m.logger.Error("Failed to fetch or read the blocks of an import; will retry", "id", x.ID, "index", index, "err", err,

@@ -137,6 +137,7 @@ func New(dataDir string, n *cluster.Node, f *fsm.FSM, logger *slog.Logger, reg p
 	wire.HandleLongPoll(n.Calls(), callFetch, m.handleFetch)
 	wire.HandleJSON(n.Calls(), callTurn, m.handleTurn)
 	wire.HandleJSON(n.Calls(), callAbort, m.handleAbort)
+	wire.HandleJSON(n.Calls(), callSuperseded, m.handleSuperseded)
 	n.Go(m.cleanupLoop)
 	return m, err
 }

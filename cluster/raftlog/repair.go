@@ -109,9 +109,15 @@ func (h *repairingLog) repair() error {
 	return h.stable.Set(keyRepairEntry, nil)
 }
 
+// GetLog also works around raft-wal returning truncated entries while they are in the segment that it
+// appends to. A leader would send them, although it may have deleted the files of their imports. Test:
+// TestIdleNodesFreeReplacedBlocks in package cluster.
 func (h *repairingLog) GetLog(i uint64, l *raft.Log) error {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
+	if first, err := h.LogStore.FirstIndex(); err == nil && i < first {
+		return raft.ErrLogNotFound
+	}
 	return h.LogStore.GetLog(i, l)
 }
 
