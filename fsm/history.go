@@ -69,32 +69,31 @@ func (f *FSM) recordChange(index uint64, payload []byte) {
 	if f.Settings().MinVersion < entry.LevelHistory || !kv.HistoryBlocks.Exists(f) {
 		return
 	}
-	var changes kv.Changes
-	kv.HistoryChanges.Set(&changes, kv.HexID(index), slices.Clone(payload))
-	recorded := kv.HistoryChanges.List(f)
-	count, bytes := len(recorded), totalSize(recorded)
-	for _, oldest := range recorded {
+	changes := map[string][]byte{ChangeKey(index): slices.Clone(payload)}
+	count, bytes := f.recordedChanges()
+	for key, oldest := range f.values.scan(HistoryChange) {
 		if count < maxChanges && bytes+len(payload) <= maxChangeBytes {
 			break
 		}
-		kv.HistoryChanges.Delete(&changes, oldest.ID)
-		count, bytes = count-1, bytes-len(oldest.Value)
+		changes[key] = nil
+		count, bytes = count-1, bytes-len(oldest)
 	}
-	f.values.apply(changes)
+	f.values.put(changes)
 }
 
-func totalSize(items []kv.Item[[]byte]) (bytes int) {
-	for _, item := range items {
-		bytes += len(item.Value)
+// recordedChanges returns the number and the total size of the recorded changes.
+func (f *FSM) recordedChanges() (count, bytes int) {
+	for _, payload := range f.values.scan(HistoryChange) {
+		count, bytes = count+1, bytes+len(payload)
 	}
-	return bytes
+	return count, bytes
 }
 
 // ChangesFull reports whether so many changes are waiting for long-term storage that further ones
 // should be rejected.
 func (f *FSM) ChangesFull() bool {
-	recorded := kv.HistoryChanges.List(f)
-	return len(recorded) > maxChanges/2 || totalSize(recorded) > maxChangeBytes/2
+	count, bytes := f.recordedChanges()
+	return count > maxChanges/2 || bytes > maxChangeBytes/2
 }
 
 // recordImportChange records the time range of an import as a change for long-term storage.

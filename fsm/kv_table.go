@@ -4,10 +4,13 @@
 package fsm
 
 import (
+	"iter"
 	"maps"
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/google/btree"
 
 	"github.com/deucaliondb/deucalion/internal/kv"
 )
@@ -24,12 +27,23 @@ func (f *FSM) Values(prefix string) map[string][]byte { return f.values.Values(p
 func (f *FSM) Changed(prefix string) <-chan struct{} { return f.values.changed(prefix) }
 
 // kvTable is this node's copy of the replicated key-value store. Package kv declares its keys. Any
-// goroutine may read it, but only the apply goroutine writes it.
+// goroutine may read it, but only the apply goroutine writes it. The keys are ordered, so that
+// reading a prefix does not visit the keys of every scrape target.
 type kvTable struct {
 	mu      sync.RWMutex
-	byKey   kv.Snapshot
+	byKey   *btree.BTreeG[kvPair]
 	watches []kvWatch // At most one for each prefix.
 }
+
+// kvTreeDegree is half the maximum number of children of a B-tree node.
+const kvTreeDegree = 16
+
+type kvPair struct {
+	key   string
+	value []byte
+}
+
+func (p kvPair) less(other kvPair) bool { return p.key < other.key }
 
 // kvWatch holds a channel to close at the next change of a key with the prefix.
 type kvWatch struct {
@@ -65,14 +79,23 @@ func (t *kvTable) notifyLocked(key string) {
 func (t *kvTable) Value(key string) []byte {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return t.byKey[key]
+	p, _ := t.byKey.Get(kvPair{key: key})
+	return p.value
 }
 
 // Values implements kv.Reader.
-func (t *kvTable) Values(prefix string) map[string][]byte {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	return t.byKey.Values(prefix)
+func (t *kvTable) Values(prefix string) map[string][]byte { return maps.Collect(t.scan(prefix)) }
+
+// scan yields the keys that start with prefix and their values, in the order of the keys. The loop
+// body must not use the table, because scan holds its lock.
+func (t *kvTable) scan(prefix string) iter.Seq2[string, []byte] {
+	return func(yield func(string, []byte) bool) {
+		t.mu.RLock()
+		defer t.mu.RUnlock()
+		t.byKey.AscendGreaterOrEqual(kvPair{key: prefix}, func(p kvPair) bool {
+			return strings.HasPrefix(p.key, prefix) && yield(p.key, p.value)
+		})
+	}
 }
 
 // put atomically applies encoded changes. A nil value deletes its key.
@@ -84,9 +107,9 @@ func (t *kvTable) put(changes map[string][]byte) {
 	defer t.mu.Unlock()
 	for key, v := range changes {
 		if v == nil {
-			delete(t.byKey, key)
+			t.byKey.Delete(kvPair{key: key})
 		} else {
-			t.byKey[key] = v
+			t.byKey.ReplaceOrInsert(kvPair{key, v})
 		}
 		t.notifyLocked(key)
 	}
@@ -101,20 +124,22 @@ func (t *kvTable) apply(changes kv.Changes) {
 	t.put(encoded)
 }
 
+// copy returns all keys and values. It must be called from the apply goroutine.
 func (t *kvTable) copy() map[string][]byte {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	return maps.Clone(t.byKey)
+	all := make(map[string][]byte, t.byKey.Len())
+	maps.Insert(all, t.scan(""))
+	return all
 }
 
-// reset atomically replaces the contents of the table. It takes ownership of all.
+// reset atomically replaces the contents of the table. It takes ownership of the values in all.
 func (t *kvTable) reset(all map[string][]byte) {
-	if all == nil {
-		all = map[string][]byte{}
+	tree := btree.NewG(kvTreeDegree, kvPair.less)
+	for key, value := range all {
+		tree.ReplaceOrInsert(kvPair{key, value})
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.byKey = all
+	t.byKey = tree
 	for _, w := range t.watches {
 		close(w.done)
 	}

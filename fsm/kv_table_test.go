@@ -4,9 +4,14 @@
 package fsm
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/fsm/internal/idset"
+	"github.com/deucaliondb/deucalion/internal/kv"
 )
 
 func TestKVWatch(t *testing.T) {
@@ -30,5 +35,55 @@ func TestKVWatch(t *testing.T) {
 		require.False(t, closed(first), name)
 		change()
 		require.True(t, closed(first) && closed(second), name)
+	}
+}
+
+func TestKVPrefixReads(t *testing.T) {
+	want := kv.Snapshot{"": {1}, "a": {}, "a/": {2}, "a/\xff": {3}, "a0": {4}}
+	var table kvTable
+	table.reset(want)
+	for i := range 1000 {
+		key := fmt.Sprint("a/", i)
+		want[key] = []byte{byte(i)}
+		table.put(map[string][]byte{key: want[key]})
+		if old := fmt.Sprint("a/", i/2); i%3 == 0 {
+			delete(want, old)
+			table.put(map[string][]byte{old: nil})
+		}
+	}
+	for _, prefix := range []string{"", "a", "a/", "a/1", "a/999", "a/\xff", "b"} {
+		require.Equal(t, want.Values(prefix), table.Values(prefix), prefix)
+		require.Equal(t, want.Value(prefix), table.Value(prefix), prefix)
+	}
+	require.EqualValues(t, want, table.copy())
+}
+
+// BenchmarkKV measures the frequent operations on the key-value store for few and many targets.
+func BenchmarkKV(b *testing.B) {
+	for _, targets := range []uint64{20, 20_000} {
+		f, _ := newSingleNode(b)
+		scrape := func(i uint64) {
+			slot := entry.ScrapeSlot{Target: i*7919%targets + 1, At: 1, Every: 15_000, Job: "job"}
+			takeSlot(&f.values, slot)
+			var series idset.Builder
+			series.Add(slot.Target)
+			var changes kv.Changes
+			scrapedTarget{slot: slot, series: series.Set()}.save(&changes)
+			f.values.apply(changes)
+		}
+		for i := range targets {
+			scrape(i)
+		}
+		f.values.put(map[string][]byte{HistoryBlocks: {0}})
+		run := func(name string, op func(uint64)) {
+			b.Run(fmt.Sprintf("%s/targets=%d", name, targets), func(b *testing.B) {
+				for i := uint64(0); b.Loop(); i++ {
+					op(i)
+				}
+			})
+		}
+		run("read catalog", func(uint64) { kv.History.Snapshot(f) })
+		run("record scrape", scrape)
+		run("list targets", func(uint64) { f.ScrapedTargets() })
 	}
 }

@@ -47,21 +47,32 @@ func (a *appendOp) recordLoneMarkers() {
 		return
 	}
 	before, _, _ := kv.LoneMarkers.Get(a.f)
-	slices.Sort(a.backfilled)
-	var list []byte
-	for _, part := range [][]byte{before, a.loneMarkers} {
-		for record := range slices.Chunk(part, loneMarkerSize) {
-			// Remote write needs the series to send the samples that refer to it by ID.
-			if _, found := slices.BinarySearch(a.backfilled, binary.LittleEndian.Uint64(record)); !found {
-				list = append(list, record...)
-			}
-		}
+	list := slices.Concat(before, a.loneMarkers)
+	if len(a.backfilled) > 0 {
+		// Remote write needs the series to send the samples that refer to it by ID.
+		list = removeLoneMarkers(list, a.backfilled)
 	}
 	if int64(len(list)/loneMarkerSize) > a.f.SeriesCount()/loneMarkerDivisor {
 		a.f.forgetLoneMarkers(list)
 		list = nil
 	}
 	a.f.values.put(map[string][]byte{kv.LoneMarkers.Name(): list})
+}
+
+// removeLoneMarkers removes the records of the given series from list in place, and sorts ids. It
+// returns nil if no record is left.
+func removeLoneMarkers(list []byte, ids []uint64) []byte {
+	slices.Sort(ids)
+	kept := list[:0]
+	for record := range slices.Chunk(list, loneMarkerSize) {
+		if _, found := slices.BinarySearch(ids, binary.LittleEndian.Uint64(record)); !found {
+			kept = append(kept, record...)
+		}
+	}
+	if len(kept) == 0 {
+		return nil
+	}
+	return kept
 }
 
 // forgetLoneMarkers drops the series in list whose newest sample is still the marker.

@@ -41,20 +41,25 @@ var scrapedTargets = kv.BindMap(kv.ScrapedTargets, kv.Codec[scrapedTarget]{
 		}
 		return x.series.Append(entry.AppendString(b, x.slot.Job)), nil
 	},
-	Decode: func(b []byte) (x scrapedTarget, err error) {
-		if len(b) < 8 {
-			return x, entry.ErrFormat
+	Decode: func(b []byte) (scrapedTarget, error) {
+		x, series, err := decodeScrapeHeader(b)
+		if err == nil {
+			x.series, err = idset.Decode(series)
 		}
-		d := encoding.Decbuf{B: b[8:]}
-		x.slot = entry.ScrapeSlot{Target: binary.LittleEndian.Uint64(b), At: d.Varint64(), Every: d.Varint64()}
-		x.newest, x.previous, x.slot.Job = x.slot.At+d.Varint64(), x.slot.At+d.Varint64(), entry.ReadString(&d)
-		if d.Err() != nil {
-			return x, d.Err()
-		}
-		x.series, err = idset.Decode(d.B)
 		return x, err
 	},
 })
+
+// decodeScrapeHeader decodes a record except for its series, which it returns in encoded form.
+func decodeScrapeHeader(b []byte) (x scrapedTarget, series []byte, err error) {
+	if len(b) < 8 {
+		return x, nil, entry.ErrFormat
+	}
+	d := encoding.Decbuf{B: b[8:]}
+	x.slot = entry.ScrapeSlot{Target: binary.LittleEndian.Uint64(b), At: d.Varint64(), Every: d.Varint64()}
+	x.newest, x.previous, x.slot.Job = x.slot.At+d.Varint64(), x.slot.At+d.Varint64(), entry.ReadString(&d)
+	return x, d.B, d.Err()
+}
 
 // scrapedTargetKey includes the job, because two jobs may scrape the same URL with the same labels
 // and keep different metrics.
@@ -66,8 +71,10 @@ func scrapedTargetKey(s entry.ScrapeSlot) kv.Key[scrapedTarget] {
 // marker. Only Target, At, Every and Job are set.
 func (f *FSM) ScrapedTargets() []entry.ScrapeSlot {
 	var out []entry.ScrapeSlot
-	for _, x := range scrapedTargets.List(f) {
-		out = append(out, x.Value.slot)
+	for _, record := range f.values.scan(scrapedTargets.Prefix()) {
+		if x, _, err := decodeScrapeHeader(record); err == nil {
+			out = append(out, x.slot)
+		}
 	}
 	return out
 }
