@@ -4,6 +4,7 @@
 package election
 
 import (
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -195,6 +196,18 @@ func (t *Tracker) Compact() {
 			delete(t.byName, name)
 		}
 	}
+	if len(t.families) < cap(t.families)/4 {
+		t.shrink()
+	}
+}
+
+// shrink reallocates the indexes, which would otherwise keep the size of the largest burst.
+func (t *Tracker) shrink() {
+	byName := make(map[string][]*family, len(t.byName))
+	for name, all := range t.byName {
+		byName[name] = slices.Clone(all)
+	}
+	t.families, t.byKey, t.byName = slices.Clone(t.families), maps.Collect(maps.All(t.byKey)), byName
 }
 
 // Delete discards the held samples that a delete covers, so that they cannot be stored later.
