@@ -87,5 +87,6 @@ func (f *FSM) Apply(index, term uint64, b []byte) Result {
 	}
 	f.refusals.Add(index, r.Unknown || r.Late || r.Taken, nil, positions, r.dedup.deduplicated, r.skipped)
 	f.releases.add(index, &r.dedup)
+	f.releaseOutcomes(index)
 	return r
 }

@@ -40,9 +40,10 @@ const firstSyntheticRef = uint64(1) << 62
 // concurrently with the apply goroutine, but is not itself safe for concurrent use.
 //
 // An entry does not record which of its samples were rejected. The FSM remembers that only for
-// entries that this process has applied, up to the latest million rejections. In older entries, all
-// samples are treated as accepted. The exception is entries from HA replicas, about half of whose
-// samples are deduplicated; for those, the reader looks up each sample in storage.
+// entries that this process has applied and that are recent or still to be sent by remote write, up
+// to a million rejections. In other entries, all samples are treated as accepted. The exception is
+// entries from HA replicas, about half of whose samples are deduplicated; for those, the reader looks
+// up each sample in storage.
 type LogReader struct {
 	f               *FSM
 	entry           entry.Append

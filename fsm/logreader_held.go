@@ -37,7 +37,7 @@ func (l *releaseLog) add(index uint64, d *dedupResult) {
 		l.Skip(index)
 		return
 	}
-	l.Add(index, false, slices.Clone(d.extras))
+	l.Add(index, false, d.extras)
 }
 
 // addExtras adds the held samples that were stored with the current entry.

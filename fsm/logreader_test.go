@@ -162,3 +162,30 @@ func TestLogReaderReturnsMetadata(t *testing.T) {
 	l.apply(t, e.Encode())
 	require.Empty(t, describe(4))
 }
+
+func TestRejectionsAreKeptUntilSent(t *testing.T) {
+	f, _ := newSingleNode(t)
+	index := uint64(minOutcomes)
+	apply := func(e []byte) uint64 {
+		index += minOutcomes
+		require.Empty(t, f.Apply(index, 1, e).Err)
+		return index
+	}
+	isRemembered := func(index uint64) bool {
+		v, _ := f.refusals.Of(index)
+		return v.None
+	}
+	fromOldTerm := (&entry.Append{Claim: entry.WriteOptions{Term: 99}}).Encode()
+
+	rejected := apply(fromOldTerm)
+	require.True(t, isRemembered(rejected))
+	apply(entry.EncodeNoop())
+	require.False(t, isRemembered(rejected), "there is no endpoint")
+
+	apply(entry.EncodeShipped(entry.Shipped{Positions: map[string]uint64{"a": index, "b": index}}))
+	rejected = apply(fromOldTerm)
+	apply(entry.EncodeShipped(entry.Shipped{Positions: map[string]uint64{"a": rejected, "b": rejected - 1}}))
+	require.True(t, isRemembered(rejected))
+	apply(entry.EncodeShipped(entry.Shipped{Positions: map[string]uint64{"b": rejected}}))
+	require.False(t, isRemembered(rejected))
+}

@@ -18,6 +18,28 @@ func (f *FSM) SendPositions() map[string]uint64 { return f.positions.copy() }
 // no endpoint.
 func (f *FSM) MinSendPosition() (index uint64, ok bool) { return f.positions.lowest() }
 
+const (
+	// minOutcomes is the number of recent entries whose outcomes are kept in any case, because a new
+	// remote-write endpoint starts to read before its position is recorded.
+	minOutcomes = 1 << 14
+	// releaseEvery is the number of entries between two releases of outcomes.
+	releaseEvery = 1 << 8
+)
+
+// releaseOutcomes frees the records of rejected and released samples that remote write no longer
+// needs. index is that of the entry that was just applied.
+func (f *FSM) releaseOutcomes(index uint64) {
+	if index%releaseEvery != 0 || index <= minOutcomes {
+		return
+	}
+	upTo := index - minOutcomes
+	if sent, ok := f.positions.lowest(); ok {
+		upTo = min(upTo, sent)
+	}
+	f.refusals.Release(upTo)
+	f.releases.Release(upTo)
+}
+
 // sendPositions records how much of the log has been sent to each remote-write endpoint. Any
 // goroutine may read it, but only the apply goroutine writes it.
 type sendPositions struct {

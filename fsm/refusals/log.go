@@ -20,8 +20,8 @@ type ExtraSample struct {
 	storage.Sample
 }
 
-// maxRefusals limits the total number of runs in a Log. That is 8 MiB, plus as much again in
-// overhead if every entry has only one. An extra sample takes the memory of extraSize runs.
+// maxRefusals limits the total number of runs in a Log, which then holds 16 MiB. An extra sample
+// counts as extraSize runs.
 const (
 	maxRefusals = 1 << 20
 	extraSize   = 6
@@ -30,11 +30,10 @@ const (
 // Log holds the Refusals of the most recent append entries. The apply goroutine writes it. Safe for
 // concurrent use.
 type Log struct {
-	mu    sync.Mutex // mu guards the fields below.
-	since uint64     // There is no information about entries up to this index.
-	known map[uint64]Refusals
-	order []uint64 // The keys of known, oldest first.
-	size  int
+	mu     sync.Mutex // mu guards the fields below.
+	since  uint64     // There is no information about entries up to this index.
+	runs   queue[Run] // A single empty run stands for Refusals.None.
+	extras queue[ExtraSample]
 }
 
 // Refusals describes how the stored samples differ from those in one append entry.
@@ -47,37 +46,28 @@ type Refusals struct {
 // Run is a half-open range [From, End) of sample positions.
 type Run struct{ From, End uint32 }
 
-// size returns how much v counts toward maxRefusals, which is 0 for the zero value.
-func (v Refusals) size() int {
-	if v.None {
-		return 1
-	}
-	return len(v.Refused) + extraSize*len(v.Also)
-}
+// size returns how much the contents of l count toward maxRefusals.
+func (l *Log) size() int { return len(l.runs.items) + extraSize*len(l.extras.items) }
 
 // Add records the outcome of the entry at index. none means that the whole entry was rejected, also
 // lists the extra samples that were stored, and positions lists the samples that were not stored.
-// The oldest records are evicted when the Log is full.
+// The oldest records are evicted when the Log is full. If entries are replayed, Add discards the
+// earlier records from index on.
 func (l *Log) Add(index uint64, none bool, also []ExtraSample, positions ...[]uint32) {
-	v := Refusals{none, runsOf(positions...), also}
-	if v.size() == 0 {
-		return
+	runs := runsOf(positions...)
+	if none {
+		runs = []Run{{}}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.known == nil {
-		l.known = map[uint64]Refusals{}
-	}
-	if _, exists := l.known[index]; !exists {
-		l.order = append(l.order, index)
-	}
-	l.size += v.size() - l.known[index].size()
-	l.known[index] = v
-	for l.size > maxRefusals && len(l.order) > 1 {
-		l.since = max(l.since, l.order[0])
-		l.size -= l.known[l.order[0]].size()
-		delete(l.known, l.order[0])
-		l.order = l.order[1:]
+	l.runs.put(index, runs)
+	l.extras.put(index, also)
+	for l.size() > maxRefusals {
+		oldest := min(l.runs.oldest(), l.extras.oldest())
+		if oldest == index {
+			break
+		}
+		l.releaseLocked(oldest)
 	}
 }
 
@@ -86,15 +76,32 @@ func (l *Log) Add(index uint64, none bool, also []ExtraSample, positions ...[]ui
 func (l *Log) Of(index uint64) (v Refusals, known bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.known[index], index > l.since
+	v = Refusals{Refused: l.runs.get(index), Also: l.extras.get(index)}
+	if len(v.Refused) == 1 && v.Refused[0] == (Run{}) {
+		v.None, v.Refused = true, nil
+	}
+	return v, index > l.since
 }
 
-// Skip records that the Log has no information about the entries up to index, because this node did
-// not apply them itself.
+// Skip records that the Log has no complete information about the entries up to index, for example
+// because this node did not apply them itself.
 func (l *Log) Skip(index uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.since = max(l.since, index)
+}
+
+// Release is like Skip, but also frees the records of the entries up to index.
+func (l *Log) Release(index uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.releaseLocked(index)
+}
+
+func (l *Log) releaseLocked(index uint64) {
+	l.since = max(l.since, index)
+	l.runs.release(index)
+	l.extras.release(index)
 }
 
 // runsOf sorts positions and combines consecutive ones into runs.
