@@ -38,7 +38,7 @@ type guard struct {
 	options Options
 
 	bytes   atomic.Int64 // Payload bytes written, plus those read while replay is set.
-	entries atomic.Int64
+	sizes   meanSize
 	replay  atomic.Bool
 	latency recentWrites
 
@@ -150,7 +150,7 @@ func (g *guard) StoreLogs(ls []*raft.Log) error {
 		n += int64(len(l.Data))
 	}
 	g.bytes.Add(n)
-	g.entries.Add(int64(len(ls)))
+	g.sizes.add(len(ls), n)
 	g.options.Metrics.bytes.Add(float64(n))
 	return nil
 }
@@ -176,7 +176,7 @@ func (g *guard) GetLog(i uint64, l *raft.Log) error {
 	}
 	if err == nil && g.replay.Load() {
 		g.bytes.Add(int64(len(l.Data)))
-		g.entries.Add(1)
+		g.sizes.add(1, int64(len(l.Data)))
 	}
 	return err
 }
@@ -215,6 +215,7 @@ func (g *guard) DeleteRange(lo, hi uint64) error {
 		if hi < lo {
 			return nil
 		}
+		g.sizes.limitWeight(last - hi)
 	}
 	err = g.do("log truncation", func() error { return g.LogStore.DeleteRange(lo, hi) })
 	fault.Point(fault.LogAfterTruncate)

@@ -263,12 +263,9 @@ func (s *Stores) Written() int64 { return s.guard.bytes.Load() }
 // so that replayed entries also count toward the next snapshot.
 func (s *Stores) CountReads(on bool) { s.guard.replay.Store(on) }
 
-// MeanBytes returns the mean size, at least 1, of the entries counted by Written. ok is false if
-// there were none.
-func (s *Stores) MeanBytes() (bytes int64, ok bool) {
-	n := s.guard.entries.Load()
-	return max(s.guard.bytes.Load()/max(n, 1), 1), n > 0
-}
+// MeanBytes estimates the mean size, at least 1, of the entries in the log. ok is false if Written
+// has counted none.
+func (s *Stores) MeanBytes() (bytes int64, ok bool) { return s.guard.sizes.get() }
 
 // Close stops the guard and then closes the files.
 func (s *Stores) Close() error {
