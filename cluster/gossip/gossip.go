@@ -165,7 +165,7 @@ func (g *Gossip) Member(id string) (m Member, alive bool) {
 }
 
 // Address returns a node's last known address, which may be from before a restart, or "" if the
-// node was never seen.
+// node was never seen or has been removed.
 func (g *Gossip) Address(id string) string {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -27,6 +27,7 @@ const (
 	joinInterval      = 10 * time.Second // Join interval otherwise.
 	displacedTime     = 15 * time.Second
 	refreshInterval   = 500 * time.Millisecond
+	forgetInterval    = 10 * time.Minute
 	resolveTimeout    = 3 * time.Second
 	defaultPort       = 9190 // Used for peers without a port.
 	maxJoinPerRound   = 64   // Limits the work for a name that resolves to very many addresses.
@@ -123,7 +124,12 @@ func (g *Gossip) isDisplaced() bool {
 func (g *Gossip) refreshLoop() {
 	var written map[string]string
 	defer func() { g.persistSeen(written) }() // The node may stop right after it has met its peers.
+	forgottenAt := time.Now()
 	for g.sleep(tick.Until(refreshInterval)) {
+		if time.Since(forgottenAt) >= forgetInterval {
+			g.forgetRemoved()
+			forgottenAt = time.Now()
+		}
 		written = g.persistSeen(written)
 		g.expireMoved()
 		sent, _ := g.Member(g.config.ID)
@@ -134,6 +140,17 @@ func (g *Gossip) refreshLoop() {
 			g.config.Logger.Debug("Gossip metadata update was not acknowledged", "err", err)
 		}
 	}
+}
+
+// forgetRemoved forgets the nodes that are neither alive nor in the Raft configuration.
+func (g *Gossip) forgetRemoved() {
+	members := g.config.Members()
+	if len(members) == 0 {
+		return // This node has not joined yet.
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	maps.DeleteFunc(g.known, func(id string, _ Member) bool { return !g.alive[id] && !slices.Contains(members, id) })
 }
 
 // missingMembers returns the last known addresses of the members of the Raft configuration that are

@@ -18,6 +18,9 @@ import (
 // shows whether the process has exited.
 const minRetryDelay = 2 * time.Millisecond
 
+// forgetAfter is how long the Table keeps the last report of a removed node.
+const forgetAfter = time.Hour
+
 // watchRequest extends a poll. Older releases ignore the additional fields and respond at once.
 type watchRequest struct {
 	PollRequest
@@ -65,7 +68,19 @@ func (t *Table) Watch(ctx context.Context, wg *sync.WaitGroup, ids []string) {
 			t.changeLocked()
 		}
 		t.updateLocked(m)
+		if id != t.opts.ID && t.isObsoleteLocked(m) {
+			delete(t.members, id)
+		}
 	}
+}
+
+// isObsoleteLocked reports whether m is not a member, and has not been in contact for forgetAfter.
+func (t *Table) isObsoleteLocked(m *member) bool {
+	if m.stopWatch != nil {
+		return false
+	}
+	now := t.awake.Now()
+	return min(now.Sub(m.watchedAt), now.Sub(m.respondedAt), now.Sub(m.heardAt), now.Sub(m.refusedAt)) > forgetAfter
 }
 
 // watch keeps a request to node id open until ctx is done.

@@ -142,9 +142,8 @@ type Config struct {
 // when it shuts down.
 func New(c Config) Transport {
 	timeout := RPCTimeout(c.Door.ElectionTimeout())
-	t := Transport{NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		ServerAddressProvider: addressProvider(c.Address),
-		Logger:                c.Logger,
+	t := Transport{NetworkTransport: newNetworkTransport(c.Address, raft.NetworkTransportConfig{
+		Logger: c.Logger,
 		Stream: &streamLayer{
 			Listener: c.Door.Listener(wire.Raft), advertise: stringAddr(c.Advertise),
 			transport: c.Door,

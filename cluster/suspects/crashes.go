@@ -135,9 +135,7 @@ func (q *Quarantine) recordSuccess(id uint64, kind Kind, s success) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if kind != Write { // A write is not repeated after it has succeeded.
-		if len(q.successes) >= maxSuccesses {
-			clear(q.successes)
-		}
+		q.expireSuccessesLocked(s.began)
 		if s.began >= q.successes[id].began {
 			q.successes[id] = s
 		}
@@ -147,6 +145,17 @@ func (q *Quarantine) recordSuccess(id uint64, kind Kind, s success) {
 			q.crashes[run] = e
 			q.changedLocked()
 		}
+	}
+}
+
+// expireSuccessesLocked forgets the work that no longer runs, such as the scrapes of removed targets.
+func (q *Quarantine) expireSuccessesLocked(now time.Duration) {
+	switch {
+	case len(q.successes) >= maxSuccesses:
+		q.successes = map[uint64]success{}
+	case now-q.expiredAt >= successTTL:
+		q.expiredAt = now
+		maps.DeleteFunc(q.successes, func(_ uint64, s success) bool { return now-s.began > successTTL })
 	}
 }
 

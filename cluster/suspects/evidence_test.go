@@ -164,3 +164,13 @@ func TestCrashNeedsProof(t *testing.T) {
 		require.Zero(t, crashes())
 	})
 }
+
+func TestSuccessesOfRemovedTargetsExpire(t *testing.T) {
+	const hours = 1000
+	q := Quarantine{successes: map[uint64]success{}}
+	for i := range uint64(hours) {
+		q.recordSuccess(i, Scrape, success{began: time.Duration(i) * time.Hour})
+		require.Contains(t, q.successes, i-min(i, uint64(successTTL/time.Hour)))
+	}
+	require.LessOrEqual(t, len(q.successes), 10)
+}

@@ -62,6 +62,9 @@ const (
 	pollInterval = 20 * time.Millisecond
 	// maxSuccesses limits the number of work items that are remembered as successful.
 	maxSuccesses = 100_000
+	// successTTL is how long a success is remembered at least. Older crashes are ignored, so it cannot
+	// clear work of any crash after that.
+	successTTL = maxQuarantine + crashWindow
 )
 
 // ErrQuarantined is returned for quarantined work, which may have crashed nodes.
@@ -125,6 +128,7 @@ type Quarantine struct {
 
 	mu        sync.Mutex         // Protects the fields below.
 	successes map[uint64]success // The latest success of each work item on this node.
+	expiredAt time.Duration      // When old successes were last deleted, relative to started.
 	epoch     uint64             // Incremented by each crash and each report of one.
 	marks     uint64             // See message.Marks.
 	trials    map[uint64]*trial  // New work in progress on this node.

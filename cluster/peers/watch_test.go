@@ -1,0 +1,26 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package peers
+
+import (
+	"maps"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestRemovedNodesAreForgotten(t *testing.T) {
+	table := NewTable(nil, nil)
+	table.Configure(Options{ID: "self", Timeout: StaleAfter})
+	now := table.awake.Now()
+	table.members = map[string]*member{
+		"self":    {},
+		"down":    {stopWatch: func() {}, respondedAt: now.Add(-2 * forgetAfter)},
+		"removed": {stopWatch: func() {}, respondedAt: now.Add(-2 * forgetAfter)},
+		"joining": {respondedAt: now},
+	}
+	table.Watch(t.Context(), nil, []string{"down"})
+	require.Equal(t, []string{"down", "joining", "self"}, slices.Sorted(maps.Keys(table.members)))
+}
