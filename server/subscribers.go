@@ -11,6 +11,8 @@ import (
 	common "github.com/prometheus/common/config"
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/util/logging"
+
+	"github.com/deucaliondb/deucalion/internal/util/libmetrics"
 )
 
 // scrapeSubscriber returns the subscriber that passes the scrape jobs to apply.
@@ -30,6 +32,9 @@ func scrapeSubscriber(apply applyFunc, options []common.HTTPClientOption) subscr
 // job's CA file leaves the targets to other nodes, so the file must block neither a start nor
 // changes of other jobs.
 func checkJobs(c, previous *configuration, options []common.HTTPClientOption) error {
+	// A client under the job's name would leave connection metrics behind if the reload fails.
+	const clientName = "deucalion_config_check"
+	defer libmetrics.DeleteDialers(func(name string) bool { return name == clientName })
 	before := map[string]*config.ScrapeConfig{}
 	if previous != nil {
 		for _, job := range previous.jobs {
@@ -40,7 +45,7 @@ func checkJobs(c, previous *configuration, options []common.HTTPClientOption) er
 	for _, job := range c.jobs {
 		err := checkLogFile(job.ScrapeFailureLogFile)
 		if err == nil && previous != nil && !reflect.DeepEqual(before[job.JobName], job) {
-			_, err = common.NewClientFromConfig(job.HTTPClientConfig, job.JobName, options...)
+			_, err = common.NewClientFromConfig(job.HTTPClientConfig, clientName, options...)
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("job %q: %w", job.JobName, err))

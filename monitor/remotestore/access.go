@@ -118,6 +118,7 @@ func (a *accessState) requestFailed(id string) {
 	if a.failedAt == nil {
 		a.failedAt = map[string]time.Time{}
 	}
+	maps.DeleteFunc(a.failedAt, func(_ string, at time.Time) bool { return time.Since(at) >= doubtPeriod })
 	a.failedAt[id] = time.Now()
 }
 
@@ -135,12 +136,7 @@ func (a *accessState) requestSucceeded(id string) {
 func (a *accessState) get(id string) (_ probeOutcome, failed bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	at, failed := a.failedAt[id]
-	if failed && time.Since(at) >= doubtPeriod {
-		delete(a.failedAt, id)
-		failed = false
-	}
-	return a.probes[id], failed
+	return a.probes[id], time.Since(a.failedAt[id]) < doubtPeriod
 }
 
 func (a *accessState) setProbes(probes map[string]probeOutcome) {

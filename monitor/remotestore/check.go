@@ -12,4 +12,7 @@ func CheckWriteConfig(c *config.Config) error {
 }
 
 // CheckReadConfig returns the error that Reader.ApplyConfig would return for c.
-func CheckReadConfig(c *config.Config) error { return new(Reader).ApplyConfig(c) }
+func CheckReadConfig(c *config.Config) error {
+	_, err := new(Reader).replaceEndpoints(c)
+	return err
+}

@@ -68,7 +68,7 @@ func (f *feed) start(ctx context.Context, index uint64, prev *feed) {
 	ctx, f.cancel = context.WithCancel(ctx)
 	f.done = make(chan struct{})
 	f.delivered.Store(&logPosition{index: index})
-	f.shipper.metrics.initEndpoint(f.endpoint.name)
+	f.shipper.metrics.feedStarted(f.endpoint.name)
 	f.sender = &sender{shipper: f.shipper, endpoint: f.endpoint}
 	go func() {
 		defer close(f.done)
@@ -79,6 +79,7 @@ func (f *feed) start(ctx context.Context, index uint64, prev *feed) {
 		for ctx.Err() == nil {
 			f.run(ctx)
 		}
+		f.shipper.metrics.feedStopped(f.endpoint.name)
 	}()
 }
 

@@ -4,7 +4,9 @@
 package remotestore
 
 import (
+	"slices"
 	"strings"
+	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
@@ -29,6 +31,10 @@ type shipMetrics struct {
 	// queues collects the metrics of Prometheus's queues. It omits the WAL metrics, because there
 	// is no WAL, and the highest timestamp, which is the same for all queues.
 	queues *libmetrics.Collector
+
+	mu         sync.Mutex     // Protects the fields below.
+	feeds      map[string]int // The number of running feeds of each endpoint that has counters, by name.
+	configured []*endpoint
 }
 
 const highestTimestamp = "prometheus_remote_storage_highest_timestamp_in_seconds"
@@ -42,6 +48,7 @@ func newShipMetrics(reg prometheus.Registerer, f *fsm.FSM) *shipMetrics {
 		return p.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, []string{label})
 	}
 	m := &shipMetrics{
+		feeds: map[string]int{},
 		position: gauge("deucalion_remote_storage_position",
 			"Raft log index up to which all samples have been delivered to the remote-write endpoint. Exported by the leader only."),
 		behind: gauge("deucalion_remote_storage_behind_entries",
@@ -82,10 +89,46 @@ func newShipMetrics(reg prometheus.Registerer, f *fsm.FSM) *shipMetrics {
 	return m
 }
 
-// initEndpoint exports the counters of an endpoint with the value zero, so that rate() sees their
+func (m *shipMetrics) endpointCounters() []*prometheus.CounterVec {
+	return []*prometheus.CounterVec{m.skipped, m.lost, m.rewinds, m.rejected, m.dropped, m.relayed}
+}
+
+// feedStarted exports the counters of an endpoint with the value zero, so that rate() sees their
 // first increase.
-func (m *shipMetrics) initEndpoint(name string) {
-	for _, v := range []*prometheus.CounterVec{m.skipped, m.lost, m.rewinds, m.rejected, m.dropped, m.relayed} {
+func (m *shipMetrics) feedStarted(name string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.feeds[name]++
+	for _, v := range m.endpointCounters() {
 		v.WithLabelValues(name)
+	}
+}
+
+func (m *shipMetrics) feedStopped(name string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.feeds[name]--
+	m.deleteUnusedLocked()
+}
+
+func (m *shipMetrics) setConfigured(endpoints []*endpoint) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.configured = endpoints
+	m.deleteUnusedLocked()
+}
+
+// deleteUnusedLocked deletes the counters of removed endpoints whose feeds have stopped. A former
+// leader keeps those of the other endpoints, because their last increase may not be scraped yet.
+func (m *shipMetrics) deleteUnusedLocked() {
+	for name, running := range m.feeds {
+		configured := slices.ContainsFunc(m.configured, func(e *endpoint) bool { return e.name == name })
+		if configured || running > 0 {
+			continue
+		}
+		delete(m.feeds, name)
+		for _, v := range m.endpointCounters() {
+			v.DeleteLabelValues(name)
+		}
 	}
 }

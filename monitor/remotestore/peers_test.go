@@ -51,6 +51,7 @@ func follower(t *testing.T, sections string) *Shipper {
 	t.Helper()
 	log := testnode.NewSolo(t)
 	s := &Shipper{
+		metrics:   &shipMetrics{},
 		opts:      ShipperOptions{Log: log, FSM: log.FSM, Logger: promslog.NewNopLogger()},
 		agreement: agreed.NewRegistry("self"), changed: make(chan struct{}),
 	}

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
+	"github.com/deucaliondb/deucalion/internal/util/libmetrics"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
@@ -63,22 +65,38 @@ func (r *Reader) localStart() (int64, error) {
 
 // ApplyConfig applies the remote_read sections of file. On error, nothing changes.
 func (r *Reader) ApplyConfig(file *config.Config) error {
+	urls, err := r.replaceEndpoints(file)
+	if err != nil {
+		return err
+	}
+	libmetrics.DeleteGlobal("prometheus_remote_read_client_", func(ls prometheus.Labels) bool {
+		return ls["url"] != urls[ls["remote_name"]]
+	})
+	return nil
+}
+
+// replaceEndpoints creates the clients for file. It returns their URLs by name, as their metrics
+// show them.
+func (r *Reader) replaceEndpoints(file *config.Config) (map[string]string, error) {
+	urls := map[string]string{}
 	health := map[string]*readHealth{}
 	previous := *cmp.Or(r.health.Load(), &health)
 	endpoints, known := []storage.SampleAndChunkQueryable{}, map[string]bool{}
 	for _, rr := range file.RemoteReadConfigs {
 		hash, err := sectionHash("read", rr, rr.URL, known)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		c := *rr
 		moveCredentials(&c.URL, &c.HTTPClientConfig)
-		client, err := newReadClient(cmp.Or(rr.Name, hash[:6]), &remote.ClientConfig{
+		name := cmp.Or(rr.Name, hash[:6])
+		urls[name] = redactQuery(c.URL).String()
+		client, err := newReadClient(name, &remote.ClientConfig{
 			URL: c.URL, Timeout: c.RemoteTimeout, ChunkedReadLimit: c.ChunkedReadLimit,
 			HTTPClientConfig: c.HTTPClientConfig, Headers: c.Headers,
 		})
 		if err != nil {
-			return fmt.Errorf("remote_read %s: %w", rr.URL.Redacted(), err)
+			return nil, fmt.Errorf("remote_read %s: %w", rr.URL.Redacted(), err)
 		}
 		external, required := labels.EmptyLabels(), []*labels.Matcher{}
 		if rr.FilterExternalLabels {
@@ -93,7 +111,7 @@ func (r *Reader) ApplyConfig(file *config.Config) error {
 	}
 	r.health.Store(&health)
 	r.endpoints.Store(&endpoints)
-	return nil
+	return urls, nil
 }
 
 // fanout queries the local data and all endpoints of a Reader. At equal timestamps, the local sample

@@ -135,6 +135,7 @@ func (s *Shipper) replaceEndpoints(endpoints []*endpoint) {
 		return want[e.id] != e.relabeling || own[e.id] == e.relabeling
 	})
 	s.endpoints = endpoints
+	s.metrics.setConfigured(endpoints)
 	s.agreement.Set(agreed.WriteRelabeling, own)
 	s.agreement.Keep(agreed.WriteRelabeling, hashesOf(s.previous))
 	close(s.changed)

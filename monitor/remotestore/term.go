@@ -179,12 +179,17 @@ func (t *shipTerm) stop() {
 	t.metrics.position.Reset()
 	t.metrics.behind.Reset()
 	t.metrics.failing.Reset()
+	clear(t.feeds) // The Shipper keeps its last term, and each queue holds the labels of all series.
 }
 
 // expiredPositions returns the keys of the positions that have been unused for orphanRetention.
 // That takes fresh reports of a majority, because the leader's configuration may be the one that is
 // wrong, and the agreed one may be about to change.
 func (t *shipTerm) expiredPositions(known map[string]uint64) (keys []string) {
+	maps.DeleteFunc(t.orphans, func(key string, _ time.Time) bool {
+		_, exists := known[key]
+		return !exists
+	})
 	votes, outvoted := t.freshVotes(), t.lacksAgreedEndpoint()
 	for key := range known {
 		hash := shortHash(key)

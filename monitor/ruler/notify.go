@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/prometheus/rules"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/util/libmetrics"
 )
 
 // drainTimeout limits the time spent sending queued alerts during shutdown.
@@ -38,6 +39,7 @@ const maxNotifyResponseBytes = 64 << 10
 // leader's alerts.
 type termNotifier struct {
 	manager       *notifier.Manager
+	metrics       *prometheus.Registry
 	discovery     *alertmanagerDiscovery
 	relay         *alertRelay // Nil in island mode and without Options.Peers.
 	confirmLeader func(context.Context) error
@@ -57,10 +59,10 @@ type termNotifier struct {
 }
 
 // startNotifier starts a notifier that knows the Alertmanagers discovered so far.
-func (r *Ruler) startNotifier(ctx context.Context, cfg *loadedConfig, reg prometheus.Registerer) (*termNotifier, error) {
+func (r *Ruler) startNotifier(ctx context.Context, cfg *loadedConfig, reg *prometheus.Registry) (*termNotifier, error) {
 	logger := r.logger.With("component", "notifier")
 	n := &termNotifier{
-		discovery: r.discovery, confirmLeader: r.confirmLeader, transport: r.opts.Transport,
+		discovery: r.discovery, confirmLeader: r.confirmLeader, transport: r.opts.Transport, metrics: reg,
 		feed: make(chan map[string][]*targetgroup.Group), mu: make(chan struct{}, 1),
 	}
 	if r.opts.Peers != nil && !withoutQuorum(ctx) {
@@ -130,16 +132,24 @@ func (n *termNotifier) watch(discovered <-chan struct{}) {
 // updateLocked gives the manager a queue for each Alertmanager that any node has discovered.
 func (n *termNotifier) updateLocked() {
 	n.setTargets(n.discovery.groupsFor(n.entries))
-	if n.relay == nil {
-		return
+	if n.relay != nil {
+		n.remote = peerAlertmanagers(n.relay.peers)
+		n.setTargets(map[string][]*targetgroup.Group{discoveryKey(0): relayTargets(n.remote, n.manager.Alertmanagers())})
+		n.relay.setQueues(n.queues())
 	}
-	n.remote = peerAlertmanagers(n.relay.peers)
-	n.setTargets(map[string][]*targetgroup.Group{discoveryKey(0): relayTargets(n.remote, n.manager.Alertmanagers())})
-	var queues []string
+	// The manager deletes the metrics of a removed queue, but a request in flight creates them again.
+	queues := n.queues()
+	libmetrics.Delete(n.metrics, "prometheus_notifications_", func(ls prometheus.Labels) bool {
+		return !slices.Contains(queues, ls["alertmanager"])
+	})
+}
+
+// queues returns the URLs of the manager's queues.
+func (n *termNotifier) queues() (urls []string) {
 	for _, u := range n.manager.Alertmanagers() {
-		queues = append(queues, u.String())
+		urls = append(urls, u.String())
 	}
-	n.relay.setQueues(queues)
+	return urls
 }
 
 // setTargets returns after the manager has processed groups. The manager accepts the second, empty

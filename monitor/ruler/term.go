@@ -165,12 +165,12 @@ func (t *term) update() error {
 		t.sources.Store(old)
 		return err
 	}
-	// Clients can create and delete any number of groups within one term.
+	// Reloads and clients can create and delete any number of groups within one term.
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	maps.DeleteFunc(t.groups, func(key string, s *groupState) bool {
+	maps.DeleteFunc(t.groups, func(key string, _ *groupState) bool {
 		_, exists := next.isStored[key]
-		return !exists && s.stored.Load()
+		return !exists
 	})
 	return nil
 }

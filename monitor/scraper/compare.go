@@ -156,7 +156,7 @@ func (c *discoveryComparer) run(ctx context.Context, changed func()) {
 }
 
 // compare fetches the lists whose hashes have changed, and reports whether the result affects the
-// assignment. It remembers the targets of nodes that have left, because their machines still have
+// assignment. It remembers the targets of nodes that are down, because their machines still have
 // the same machine-local targets. See assignment.localOwner.
 func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
 	own := c.own.Load()
@@ -179,6 +179,9 @@ func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
 		if scrapingAttribute.Get(m).Reported() {
 			next.lists, differ = append(next.lists, o.keys), differ || o.hash != own.hash
 		}
+	}
+	if len(c.peers) > len(next.lists) {
+		c.forgetRemovedNodes()
 	}
 	before, counts := c.latest(), map[string]int{}
 	for id, o := range c.peers {
@@ -207,6 +210,15 @@ func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
 		return true
 	}
 	return !reflect.DeepEqual(next.declined, before.declined) || !slices.Equal(next.unknown, before.unknown)
+}
+
+// forgetRemovedNodes drops the targets of the nodes that are no longer members of the cluster.
+func (c *discoveryComparer) forgetRemovedNodes() {
+	members, _ := c.view.cluster.Machines()
+	maps.DeleteFunc(c.peers, func(id string, _ *peerTargets) bool {
+		_, isMember := members[id]
+		return len(members) > 0 && !isMember
+	})
 }
 
 // updatePeer brings the lists of a peer up to date and returns them.

@@ -117,7 +117,8 @@ func (s *Scraper) activate(jobs jobConfigs) error {
 		err = errors.Join(s.memory.finder.Refresh(), s.manager.ApplyConfig(unlimited))
 	}
 	s.managerBusy.Unlock()
-	s.effective.Store(&jobs)
+	before := s.effective.Swap(&jobs)
+	s.removed.update(*before, jobs)
 	jobs.register(s.agreement.Keep, func(job jobConfig) bool { return job.kept })
 	s.clients.reset()
 	s.wakeUp()

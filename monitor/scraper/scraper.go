@@ -124,7 +124,8 @@ type Scraper struct {
 	active     atomic.Pointer[activeJobs] // Set before the first scrape.
 
 	agreement     *agreed.Registry
-	configMu      sync.Mutex // Held while jobs are applied. Protects file and loaded.
+	configMu      sync.Mutex // Held while jobs are applied. Protects removed, file and loaded.
+	removed       removedJobs
 	file          *config.Config
 	loaded        jobConfigs                 // The jobs of file.
 	effective     atomic.Pointer[jobConfigs] // The jobs that run. Never nil.
@@ -178,7 +179,7 @@ func New(o Options) (*Scraper, error) {
 		discoveryInterval: time.Duration(o.Scrape.DiscoveryReloadInterval),
 		source:            o.Source, memory: newScrapeMemory(o), maxStall: cmp.Or(o.MaxStall, defaultMaxStall),
 		updates: make(chan map[string][]*targetgroup.Group, 1),
-		wake:    make(chan struct{}, 1), stopping: make(chan struct{}),
+		wake:    make(chan struct{}, 1), stopping: make(chan struct{}), removed: removedJobs{},
 	}
 	if s.discoveryInterval <= 0 {
 		s.discoveryInterval = 5 * time.Second
@@ -277,6 +278,7 @@ func (s *Scraper) Start() {
 	s.running.Go(func() { s.comparer.run(s.ctx, s.wakeUp) })
 	s.running.Go(func() { s.prober.run(s.ctx) })
 	s.running.Go(s.runDecliner)
+	s.running.Go(s.runJobCleanup)
 	if s.source != nil {
 		s.running.Go(s.runCoverage)
 	}

@@ -61,12 +61,7 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 			r.Collect(out)
 			continue
 		}
-		in := make(chan prometheus.Metric)
-		go func() {
-			r.Collect(in)
-			close(in)
-		}()
-		for x := range in {
+		for _, x := range receiveAll(r.Collect) {
 			if c.Filter(nameOf(x.Desc())) {
 				out <- x
 			}

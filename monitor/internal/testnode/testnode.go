@@ -55,3 +55,20 @@ func Sum(tb testing.TB, from prometheus.Gatherer, name string) (sum float64) {
 	}
 	return sum
 }
+
+// Labeled returns the metric name of each series that has a label with the given value.
+func Labeled(tb testing.TB, from prometheus.Gatherer, value string) (names []string) {
+	tb.Helper()
+	families, err := from.Gather()
+	require.NoError(tb, err)
+	for _, f := range families {
+		for _, m := range f.GetMetric() {
+			for _, l := range m.GetLabel() {
+				if l.GetValue() == value {
+					names = append(names, f.GetName())
+				}
+			}
+		}
+	}
+	return names
+}

@@ -1,0 +1,27 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+type twoMachines struct{ *fakeCluster }
+
+func (twoMachines) Machines() (map[string]string, bool) {
+	return map[string]string{"n1": "a", "down": "b"}, true
+}
+
+func TestTargetsOfRemovedNodesAreForgotten(t *testing.T) {
+	c := discoveryComparer{
+		view:  &memberView{twoMachines{&fakeCluster{}}},
+		peers: map[string]*peerTargets{"down": {}, "removed": {}},
+	}
+	c.setOwn([]uint64{1})
+	c.compare(t.Context(), time.Now())
+	require.Equal(t, map[string]*peerTargets{"down": {}}, c.peers)
+}
