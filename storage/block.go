@@ -21,6 +21,8 @@ type block struct {
 	// purged identifies rules of the retention policy that apply to no series of the block. See
 	// Expiry.Due.
 	purged atomic.Uint64
+	// occupied caches the partitions in which a sparse block has samples.
+	occupied atomic.Pointer[[]int64]
 
 	// Store.compactMu guards the fields below.
 	size      measurement // See measureBlock.

@@ -18,7 +18,6 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/journal"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/mem"
-	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
 // storeState is the part of a Store that is shared with snapshots, metrics and the background
@@ -157,28 +156,6 @@ func (s *storeState) BlockMetas() []tsdb.BlockMeta {
 		ms[i].Stats.NumTombstones = b.numTombstones()
 	}
 	return ms
-}
-
-// Partitions returns the partitions that may contain samples, numbered as by plan.Window with width
-// plan.Partition. The value is true if the partition may have received samples after the log
-// position since (see SetPosition). Deletes do not count as changes.
-func (s *storeState) Partitions(since uint64) map[int64]bool {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	all := map[int64]bool{}
-	add := func(mint, maxt int64, changed bool) {
-		for w := plan.Window(max(mint, s.cutoff.Load()), plan.Partition); w <= plan.Window(maxt, plan.Partition); w++ {
-			all[w] = all[w] || changed
-		}
-	}
-	for _, b := range s.blocks {
-		add(b.MinTime(), b.MaxTime()-1, b.Files.Pos == 0 || b.Files.Pos > since)
-	}
-	for _, m := range s.memtablesLocked() {
-		mint, maxt := m.Bounds()
-		add(mint, maxt, true)
-	}
-	return all
 }
 
 // CutoffForSize returns the lowest cutoff that reduces the total size of the blocks to at most

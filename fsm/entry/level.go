@@ -18,6 +18,9 @@ const LevelUndoWindow = 15
 // LevelInheritance is the first level at which new nodes inherit the settings in effect.
 const LevelInheritance = 15
 
+// LevelLineage is the level from which the bucket catalog records the lineage of rewritten blocks.
+const LevelLineage = 15
+
 // LevelGracePeriod is the first level at which a change of the retention policy can be undone, and
 // at which a size limit removes expired samples first.
 const LevelGracePeriod = 14

@@ -123,7 +123,9 @@ func (r *restorer) gapsError() error {
 // samples are neither available nor excluded on purpose. It returns the blocks that hold the
 // available samples.
 func (r *restorer) findGaps(ctx context.Context) (holders []catalog.Block) {
-	for _, x := range r.references {
+	needed := slices.Clone(r.references)
+	for i := 0; i < len(needed); i++ {
+		x := needed[i]
 		if hasBlock(r.source.Catalog.Blocks, x.ULID) {
 			holders = append(holders, x)
 			continue
@@ -139,6 +141,7 @@ func (r *restorer) findGaps(ctx context.Context) (holders []catalog.Block) {
 			r.addGap(x, cause)
 		default:
 			r.recordRewrite(x, successor)
+			needed = r.appendParts(needed, x, successor)
 			if !hasBlock(holders, successor.ULID) {
 				holders = append(holders, successor)
 			}
@@ -148,6 +151,23 @@ func (r *restorer) findGaps(ctx context.Context) (holders []catalog.Block) {
 		r.findUnlistedGaps()
 	}
 	return holders
+}
+
+// appendParts adds the blocks to needed that replace x together with its successor.
+func (r *restorer) appendParts(needed []catalog.Block, x, successor catalog.Block) []catalog.Block {
+	o := r.metas[successor.ULID].Origin()
+	if o == nil {
+		return needed
+	}
+	for _, p := range o.Removals.Parts {
+		// A rewrite that was complete before x was written has taken no samples from x.
+		if p.Index > x.Index && x.Overlaps(p.MinTime, p.MaxTime-1) && !hasBlock(needed, p.ULID) {
+			part := x
+			part.ULID, part.MinTime, part.MaxTime = p.ULID, p.MinTime, p.MaxTime
+			needed = append(needed, part)
+		}
+	}
+	return needed
 }
 
 // whyUnwanted returns why all samples of the missing block x are excluded on purpose, or "".

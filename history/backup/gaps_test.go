@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
@@ -95,6 +96,21 @@ func TestLaterDeletes(t *testing.T) {
 		s.requireRestored(samples{}, Restore{Finished: func(r Result) { require.Equal(t, Result{Deleted: 4}, r) }})
 		s.requireRestored(samples{"m": {2, 4, 6, 121}}, Restore{IgnoreLaterDeletes: true})
 	})
+}
+
+func TestEveryPartOfARewriteIsNeeded(t *testing.T) {
+	s := newSource(t)
+	x := s.upload(0, samples{"m": {1, 100}}, s.mirror(50))
+	s.refer(x)
+	made := s.backUp(s.bucket)
+	first := s.upload(0, samples{"m": {1}}, s.mirror(140))
+	part := bucket.Part{BlockDesc: tsdb.BlockDesc{ULID: first.ULID, MaxTime: 60 * minute}, Index: 150}
+	s.replace(x, samples{"m": {100}}, &bucket.Removals{Parts: []bucket.Part{part}})
+	require.NoError(t, bucket.Delete(t.Context(), s.bucket, x.ULID, false))
+	s.requireRestored(samples{"m": {1, 100}}, Restore{})
+
+	require.NoError(t, bucket.Delete(t.Context(), s.bucket, first.ULID, false))
+	require.Equal(t, causeGone, verifiedGaps(t, s.bucket, made, nil))
 }
 
 func TestOriginalIsGone(t *testing.T) {

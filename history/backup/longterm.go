@@ -225,6 +225,7 @@ func (r *restorer) addReplaced(ctx context.Context) error {
 		case err != nil:
 			return err
 		default:
+			x.Lineage = r.metas[x.ULID].Precedence()
 			c.Blocks = append(c.Blocks, asForeign(x))
 		}
 	}

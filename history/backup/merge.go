@@ -145,7 +145,7 @@ func (m *merger) write(ctx context.Context, dir string, parts []blockRange, maxt
 		}
 	}()
 	for _, p := range slices.SortedStableFunc(slices.Values(parts), func(a, b blockRange) int {
-		return cmp.Compare(a.rank(), b.rank())
+		return cmp.Or(cmp.Compare(a.rank(), b.rank()), catalog.ComparePrecedence(a.entry, b.entry))
 	}) {
 		if p.entry.Replica != "" {
 			continue

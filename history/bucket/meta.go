@@ -16,6 +16,7 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
+	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/expiry"
 )
 
@@ -63,6 +64,8 @@ type Origin struct {
 	Adopted bool `json:"adopted,omitempty"`
 	// Removals is nil unless a compaction after version 0.4.0 wrote the block.
 	Removals *Removals `json:"removals,omitempty"`
+	// Lineage is zero up to version 0.4.0.
+	Lineage catalog.Lineage `json:"lineage,omitzero"`
 }
 
 // Removals records which samples of its sources a compacted block may lack, over all generations of
@@ -74,6 +77,15 @@ type Removals struct {
 	NewestDelete uint64 `json:"newest_delete,omitempty"`
 	// Expired has the retention policies that were applied, by the log index of the compaction.
 	Expired map[uint64]expiry.Policy `json:"expired,omitempty"`
+	// Parts hold the remaining samples of the sources that were rewritten in several parts.
+	Parts []Part `json:"parts,omitempty"`
+}
+
+// Part is one of several blocks that replace a block together.
+type Part struct {
+	tsdb.BlockDesc
+	// Index is the log index at which the last of these blocks was written.
+	Index uint64 `json:"index"`
 }
 
 // OriginVersion is the current Origin.Version.
@@ -86,6 +98,15 @@ func (m *Meta) Origin() *Origin {
 		return nil
 	}
 	return m.Thanos.Extensions.Origin
+}
+
+// Precedence returns the fields of the block's lineage that determine its precedence.
+func (m *Meta) Precedence() catalog.Lineage {
+	o := m.Origin()
+	if o == nil {
+		return catalog.Lineage{}
+	}
+	return catalog.Lineage{FirstWritten: o.Lineage.FirstWritten, FirstULID: o.Lineage.FirstULID}
 }
 
 // Sources returns the blocks whose samples went into this one. Before log level 9 a cluster also

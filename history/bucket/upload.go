@@ -155,7 +155,7 @@ func Put(ctx context.Context, b objstore.Bucket, dir string, m *Meta) error {
 	if err != nil && !errors.Is(err, ErrBadMeta) || stored != nil && stored.MinTime == m.MinTime && stored.MaxTime == m.MaxTime && slices.Equal(stored.Thanos.Files, m.Thanos.Files) {
 		return err
 	}
-	text, err := json.MarshalIndent(m, "", "\t")
+	text, err := m.encode()
 	if err != nil {
 		return err
 	}
@@ -167,6 +167,15 @@ func Put(ctx context.Context, b objstore.Bucket, dir string, m *Meta) error {
 		return err
 	}
 	return verifyFile(ctx, b, m.ULID, want)
+}
+
+// encode returns the text of meta.json. That of an imported block is not indented, because a small
+// import over a long time consists mostly of these files.
+func (m *Meta) encode() ([]byte, error) {
+	if o := m.Origin(); o != nil && o.Imported {
+		return json.Marshal(m)
+	}
+	return json.MarshalIndent(m, "", "\t")
 }
 
 // Download copies a block into the new directory dir.

@@ -56,6 +56,7 @@ type Block struct {
 	Proof Proof
 	// Successor is the block that replaces this one, if Proof is Superseded.
 	Successor ulid.ULID
+	Lineage   Lineage
 }
 
 // Owner determines whether the cluster may rewrite and delete a block. The numeric values are
@@ -132,19 +133,6 @@ func (b Block) Readable() bool { return b.Health == Healthy || b.Health == NoMet
 
 // Overlaps reports whether the block overlaps the closed interval [mint, maxt].
 func (b Block) Overlaps(mint, maxt int64) bool { return b.MinTime <= maxt && mint < b.MaxTime }
-
-// Rank returns the precedence of the block. If several blocks have a sample of a series at the same
-// timestamp, the block with the lowest rank wins.
-func (b Block) Rank() uint64 {
-	rank := b.Index
-	if b.Owner == Adopted {
-		rank = 0 // Rewriting an adopted block must not change which sample wins.
-	}
-	if b.Imported {
-		rank |= 1 << 63
-	}
-	return rank
-}
 
 // Bytes returns the total size of the block's index and chunks.
 func (b Block) Bytes() (n int64) {

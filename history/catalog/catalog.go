@@ -12,7 +12,7 @@
 package catalog
 
 import (
-	"maps"
+	"bytes"
 	"math"
 	"sync"
 
@@ -62,9 +62,10 @@ func Of(f *fsm.FSM) (Catalog, error) { return NewReader(f).Get() }
 type Reader struct {
 	fsm *fsm.FSM
 
-	mu      sync.Mutex // Guards the fields below.
-	values  kv.Snapshot
-	decoded Catalog
+	mu       sync.Mutex      // Guards the fields below.
+	outdated <-chan struct{} // Closed once the catalog differs from values.
+	values   kv.Snapshot
+	decoded  Catalog
 }
 
 // NewReader returns a Reader for the state of f.
@@ -77,19 +78,38 @@ func (r *Reader) Get() (Catalog, error) {
 	// Read the cutoff first. A range is recorded as uploaded before the cutoff passes it, so the
 	// catalog then lists every range before the cutoff.
 	cutoff := r.fsm.Cutoff()
-	values := kv.History.Snapshot(r.fsm)
-	// Stored values are immutable, so comparing their addresses is enough.
-	same := func(a, b []byte) bool { return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0]) }
-	if r.values == nil || !maps.EqualFunc(r.values, values, same) {
-		c, err := decode(values)
-		if err != nil {
-			return Catalog{}, err
-		}
-		r.values, r.decoded = values, c
+	if err := r.refresh(); err != nil {
+		return Catalog{}, err
 	}
 	c := r.decoded
 	c.Cutoff, c.Kept, c.Expiry = cutoff, max(c.First, cutoff), r.fsm.Storage().Expiry()
 	return c, nil
+}
+
+// refresh decodes the catalog if it has changed.
+func (r *Reader) refresh() error {
+	select {
+	case <-r.outdated:
+	default:
+		if r.outdated != nil {
+			return nil
+		}
+	}
+	outdated := r.fsm.Changed(kv.History.Prefix())
+	values := kv.History.Snapshot(r.fsm)
+	// Masks are many and rarely change, and decoding one compiles its regular expressions.
+	unchanged := make(map[string]Mask, len(r.decoded.Masks))
+	for _, m := range r.decoded.Masks {
+		id := kv.HexID(m.Index)
+		if key := storedMasks.Key(id).Name(); bytes.Equal(r.values[key], values[key]) {
+			unchanged[id] = m
+		}
+	}
+	c, err := decode(values, unchanged)
+	if err == nil {
+		r.outdated, r.values, r.decoded = outdated, values, c
+	}
+	return err
 }
 
 func (c *Catalog) find(id ulid.ULID) *Block {

@@ -5,6 +5,7 @@ package catalog
 
 import (
 	"math"
+	"strings"
 	"testing"
 
 	"github.com/oklog/ulid/v2"
@@ -80,6 +81,17 @@ func TestEncodeOwnership(t *testing.T) {
 	require.Error(t, err)
 }
 
+// The recording is of log format level 15, and must stay readable.
+func TestEncodeLineage(t *testing.T) {
+	id := func(first string) string { return first + strings.Repeat("\x00", 15) }
+	recorded := "\x01" + id("\x01") + "\x00\x0a\x00\x00\x00" + "\x01\x60" + strings.Repeat("\x00", 14) + "\x0e" + id("\x02") + id("\x03")
+	list := []Block{{ULID: ulid.ULID{1}, MaxTime: 5, Owner: Own, Lineage: Lineage{7, ulid.ULID{2}, ulid.ULID{3}}}}
+	require.Equal(t, recorded, string(Encode(list)))
+	have, err := Decode([]byte(recorded))
+	require.NoError(t, err)
+	require.Equal(t, list, have)
+}
+
 // If an adoption races with the leader's rewrite of the block lists, it must change only the owner
 // of the blocks.
 func TestAddedChangesOnlyTheOwner(t *testing.T) {
@@ -92,7 +104,7 @@ func TestAddedChangesOnlyTheOwner(t *testing.T) {
 		Block{ULID: listed.ULID, Owner: Adopted, Scope: 7}, Block{ULID: retired.ULID, Owner: Adopted, Scope: 7}, imported)
 	values, err := changes.Encoded()
 	require.NoError(t, err)
-	c, err := decode(values)
+	c, err := decode(values, nil)
 	require.NoError(t, err)
 	listed.Owner, listed.Scope, retired.Owner, retired.Scope = Adopted, 7, Adopted, 7
 	require.Equal(t, []Block{listed, imported}, c.Blocks)
@@ -100,7 +112,7 @@ func TestAddedChangesOnlyTheOwner(t *testing.T) {
 }
 
 func TestDecodeEmptyStore(t *testing.T) {
-	c, err := decode(kv.Snapshot{})
+	c, err := decode(kv.Snapshot{}, nil)
 	require.NoError(t, err)
 	require.Equal(t, Catalog{First: math.MaxInt64}, c)
 }
@@ -115,7 +127,7 @@ func TestDecodeRejectsInvalidValues(t *testing.T) {
 		kv.HistoryUploading.Key("not a ULID").Name(), kv.HistorySuspects.Key("not a ULID").Name(),
 	} {
 		for _, value := range [][]byte{{}, {0xff}} {
-			_, err := decode(kv.Snapshot{key: value})
+			_, err := decode(kv.Snapshot{key: value}, nil)
 			require.ErrorContains(t, err, key)
 		}
 	}

@@ -20,6 +20,8 @@ const (
 	flagNoCompact
 	flagRuleStamp // This and the next flag are only set from entry.LevelRetentionRules on.
 	flagRuleMatch
+	flagPrecedence // This and the next flag are only set from entry.LevelLineage on.
+	flagPart
 )
 
 // Encode returns the stored form of a block list. The fields that entry.LevelOwnership introduced
@@ -41,7 +43,8 @@ func Encode(list []Block) []byte {
 	}
 	for _, x := range list {
 		flags := bit(x.Mirror, flagMirror) | bit(x.Masked, flagMasked) | bit(x.NoCompact, flagNoCompact) |
-			bit(x.RuleStamp != 0, flagRuleStamp) | bit(x.RuleMatch, flagRuleMatch)
+			bit(x.RuleStamp != 0, flagRuleStamp) | bit(x.RuleMatch, flagRuleMatch) |
+			bit(x.Lineage != Lineage{}, flagPrecedence) | bit(!x.Lineage.PartOf.IsZero(), flagPart)
 		b = append(b, byte(x.Owner), flags, byte(x.Health), byte(x.Proof))
 		b = binary.BigEndian.AppendUint64(b, uint64(x.Scope))
 		b = binary.AppendUvarint(binary.AppendVarint(b, x.Written), x.Checked)
@@ -51,6 +54,12 @@ func Encode(list []Block) []byte {
 		}
 		if x.RuleStamp != 0 {
 			b = binary.BigEndian.AppendUint64(b, x.RuleStamp)
+		}
+		if flags&flagPrecedence != 0 {
+			b = append(binary.AppendVarint(b, x.Lineage.FirstWritten), x.Lineage.FirstULID[:]...)
+		}
+		if flags&flagPart != 0 {
+			b = append(b, x.Lineage.PartOf[:]...)
 		}
 	}
 	return b
@@ -100,6 +109,12 @@ func (b *Block) decodeOwnership(d *encoding.Decbuf) {
 	}
 	if flags&flagRuleStamp != 0 {
 		b.RuleStamp, b.RuleMatch = d.Be64(), flags&flagRuleMatch != 0
+	}
+	if flags&flagPrecedence != 0 {
+		b.Lineage.FirstWritten, b.Lineage.FirstULID = d.Varint64(), decodeULID(d)
+	}
+	if flags&flagPart != 0 {
+		b.Lineage.PartOf = decodeULID(d)
 	}
 }
 

@@ -77,8 +77,8 @@ func SetState(changes *kv.Changes, state State) { storedState.Set(changes, state
 
 // decode builds a catalog, except for Cutoff and Kept, from a snapshot of kv.History. It fails if
 // any value is undecodable, because acting on a partial catalog could delete blocks that are needed
-// or return samples that were deleted.
-func decode(values kv.Snapshot) (Catalog, error) {
+// or return samples that were deleted. masks holds those that are already decoded, by ID.
+func decode(values kv.Snapshot, masks map[string]Mask) (Catalog, error) {
 	c := Catalog{First: math.MaxInt64}
 	err := errors.Join(
 		load(values, storedBlocks, &c.Blocks),
@@ -90,7 +90,7 @@ func decode(values kv.Snapshot) (Catalog, error) {
 		loadIDs(values, kv.HistoryUploading, &c.Uploading),
 		loadIDs(values, kv.HistorySuspects, &c.Suspects),
 		loadIDs(values, storedAdded, &c.Added),
-		c.loadMasks(values),
+		c.loadMasks(values, masks),
 		c.loadChanges(values),
 	)
 	if err != nil {
@@ -127,12 +127,15 @@ func loadIDs[T any](values kv.Snapshot, m kv.Map[T], dst *[]ulid.ULID) error {
 	return nil
 }
 
-func (c *Catalog) loadMasks(values kv.Snapshot) error {
-	for _, item := range storedMasks.List(values) {
-		if item.Err != nil {
-			return item.Err
+func (c *Catalog) loadMasks(values kv.Snapshot, decoded map[string]Mask) error {
+	for _, id := range storedMasks.IDs(values) {
+		m, ok := decoded[id]
+		if !ok {
+			if err := load(values, storedMasks.Key(id), &m); err != nil {
+				return err
+			}
 		}
-		c.Masks = append(c.Masks, item.Value)
+		c.Masks = append(c.Masks, m)
 	}
 	return nil
 }

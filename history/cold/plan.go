@@ -86,7 +86,7 @@ func (s *Samples) localStart(c catalog.Catalog) int64 {
 func (s *Samples) execute(p queryPlan, q storage.Querier) storage.Querier {
 	remote := func(blocks []catalog.Block, maxt int64) *querier {
 		return &querier{
-			store: s.Store, catalog: p.catalog, blocks: blocks, mint: p.mint, maxt: maxt, exact: s.Exact,
+			store: s.Store, catalog: p.catalog, blocks: catalog.ByPrecedence(blocks), mint: p.mint, maxt: maxt, exact: s.Exact,
 			partial: s.partial || !s.Exact && p.mint >= s.localStart(p.catalog), partialLabels: !s.Exact && p.mint < unbounded,
 		}
 	}

@@ -39,7 +39,7 @@ var errNoStore = errors.New("the cluster keeps history in object storage, but th
 // view.Querier. The blocks of HA replicas are deduplicated.
 func (s *Store) Querier(c catalog.Catalog, mint, maxt int64, exact bool) storage.Querier {
 	if !needsDedup(c.Blocks, mint, maxt, math.MaxInt64) {
-		return &querier{store: s, catalog: c, blocks: c.Blocks, mint: mint, maxt: maxt, exact: exact}
+		return &querier{store: s, catalog: c, blocks: catalog.ByPrecedence(c.Blocks), mint: mint, maxt: maxt, exact: exact}
 	}
 	rest := withoutReplicas(c)
 	stored := storage.QueryableFunc(func(from, to int64) (storage.Querier, error) { return s.Querier(rest, from, to, exact), nil })

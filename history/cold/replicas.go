@@ -70,6 +70,7 @@ func (s *Store) ReplicaQuerier(c catalog.Catalog, stored storage.Queryable, mint
 // newReplicaQuerier makes q read the replicas' blocks in its catalog.
 func newReplicaQuerier(q *querier, stored storage.Queryable) storage.Querier {
 	q.blocks = slices.DeleteFunc(slices.Clone(q.catalog.Blocks), func(b catalog.Block) bool { return !isReplica(b) })
+	slices.SortFunc(q.blocks, catalog.ComparePrecedence)
 	return &replicaQuerier{querier: q, stored: stored}
 }
 

@@ -20,18 +20,32 @@ import (
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
+// Inputs returns the exact samples of the given blocks, minus the deletes and expired samples of c,
+// as the source for a new block. Inherited deletes are not applied, because they can be discarded.
+func (s *Store) Inputs(c catalog.Catalog, inputs []catalog.Block) storage.Queryable {
+	c.InheritedMasks, inputs = nil, catalog.ByPrecedence(inputs)
+	return storage.QueryableFunc(func(mint, maxt int64) (storage.Querier, error) {
+		return &querier{store: s, catalog: c, blocks: inputs, mint: mint, maxt: maxt, exact: true, internal: true}, nil
+	})
+}
+
 // Compact writes the samples of the input blocks, minus the deletes and expired samples of c, as a
 // block into a new directory, which the caller removes. It reads nothing but the inputs. It returns
 // m with the statistics of the block; if there are no samples there is no block.
+//
+// Deprecated: It ignores the disk budget. Use Inputs.
 func (s *Store) Compact(ctx context.Context, c catalog.Catalog, inputs []catalog.Block, m tsdb.BlockMeta) (dir string, _ tsdb.BlockMeta, err error) {
-	c.InheritedMasks = nil
-	return s.write(ctx, &querier{store: s, catalog: c, blocks: inputs, mint: m.MinTime, maxt: m.MaxTime - 1, exact: true, internal: true}, m)
+	q, err := s.Inputs(c, inputs).Querier(m.MinTime, m.MaxTime-1)
+	if err != nil {
+		return "", m, err
+	}
+	return s.write(ctx, q, m)
 }
 
 // WriteBlock is like Store.Compact, but writes the samples that a query returns for [m.MinTime,
 // m.MaxTime).
 //
-// Deprecated: The result may include samples of other writers. Use Store.Compact.
+// Deprecated: The result may include samples of other writers. Use Store.Inputs.
 func (s *Samples) WriteBlock(ctx context.Context, m tsdb.BlockMeta) (dir string, _ tsdb.BlockMeta, err error) {
 	q, err := s.Querier(m.MinTime, m.MaxTime-1)
 	if err != nil {

@@ -66,7 +66,7 @@ func (a *Admin) Verify(ctx context.Context, id ulid.ULID) (*VerifyResult, error)
 		}
 	}
 	var v VerifyResult
-	if err := verifyBlock(ctx, store, a.opts.Samples.Store, id); errors.Is(err, bucket.ErrCorrupt) ||
+	if err := verifyBlock(ctx, store, a.opts, id); errors.Is(err, bucket.ErrCorrupt) ||
 		errors.Is(err, bucket.ErrBadMeta) {
 		v.Fault = err.Error()
 	} else if err != nil {

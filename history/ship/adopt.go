@@ -107,7 +107,7 @@ func (a *Admin) Adopt(ctx context.Context, r AdoptRequest) (*AdoptPlan, error) {
 	}
 	var changes kv.Changes
 	if len(blocks) > 0 {
-		catalog.AddBlocks(&changes, ulid.Make(), blocks...)
+		catalog.AddBlocks(&changes, ulid.Make(), storable(a.opts.FSM, blocks...)...)
 	}
 	if len(plan.Deletes) > 0 {
 		catalog.SetReview(&changes, review)

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
@@ -19,10 +18,9 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/compaction"
 	"github.com/deucaliondb/deucalion/internal/kv"
-	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/plan"
-	"github.com/deucaliondb/deucalion/storage/view"
 )
 
 // Backfiller backfills long-term storage: it uploads imported samples that are older than the local
@@ -34,7 +32,7 @@ type Backfiller struct {
 	// Appendable commits changes to the catalog. It is usually the *cluster.Node.
 	Appendable kv.Writer
 	Labels     func() labels.Labels // Returns the external labels in effect.
-	Dir        string               // A scratch directory with enough space for one block.
+	Dir        string               // A scratch directory on the disk of FSM.
 }
 
 // Put uploads the samples of the block in dir that are older than before. It rounds before up to a
@@ -47,39 +45,35 @@ func (bf *Backfiller) Put(ctx context.Context, dir string, before int64) error {
 	defer b.Close()
 	end := min(before, b.MaxTime())
 	end = (plan.Window(end-1, plan.Partition) + 1) * plan.Partition
-	for from := plan.Window(b.MinTime(), compactionWindow) * compactionWindow; from < end; from += compactionWindow {
-		if err := bf.put(ctx, b, from, min(from+compactionWindow, end)); err != nil {
+	samples := storage.QueryableFunc(func(mint, maxt int64) (storage.Querier, error) { return tsdb.NewBlockQuerier(b, mint, maxt) })
+	source := uploadBuilder(bf.Dir, bf.FSM.Storage().DiskBudget(), samples)
+	reader := catalog.NewReader(bf.FSM)
+	for from := floor(b.MinTime(), compactionWindow); ; {
+		rest, found, err := source.skipEmpty(ctx, catalog.Range{From: from, To: end}, compactionWindow)
+		if err != nil || !found {
+			return err
+		}
+		window := catalog.Range{From: rest.From, To: min(floor(rest.From, compactionWindow)+compactionWindow, end)}
+		origin := originOf(bf.FSM)
+		origin.Imported = true
+		out, err := source.buildPrefix(ctx, window, compaction.Size{})
+		if err == nil && !out.empty() {
+			err = bf.put(ctx, reader, out, origin)
+		}
+		if err = errors.Join(err, os.RemoveAll(out.dir)); err != nil {
 			return fmt.Errorf("upload old samples: %w", err)
 		}
+		from = out.MaxTime
 	}
-	return nil
 }
 
-// put uploads the samples of b in [from, to) as one block, and adds that block to the catalog.
-func (bf *Backfiller) put(ctx context.Context, b *tsdb.Block, from, to int64) (err error) {
-	origin := originOf(bf.FSM)
-	origin.Imported = true
-	dir, err := os.MkdirTemp(bf.Dir, "block-*")
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	q, err := tsdb.NewBlockQuerier(b, from, to-1)
-	if err != nil {
-		return err
-	}
-	all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
-	m, err := blocks.Write(ctx, dir, tsdb.BlockMeta{MinTime: from, MaxTime: to}, func() storage.SeriesSet {
-		return view.WithoutStartTimestamps(q.Select(ctx, true, nil, all))
-	})
-	if err = errors.Join(err, q.Close()); err != nil || m.Stats.NumSamples == 0 {
-		return err
-	}
+// put uploads a block and adds it to the catalog.
+func (bf *Backfiller) put(ctx context.Context, reader *catalog.Reader, out builtBlock, origin bucket.Origin) error {
 	in, err := bf.Open()
 	if err != nil {
 		return err
 	}
-	c, err := catalog.Of(bf.FSM)
+	c, err := reader.Get()
 	if err != nil {
 		return err
 	}
@@ -87,7 +81,7 @@ func (bf *Backfiller) put(ctx context.Context, b *tsdb.Block, from, to int64) (e
 	if err := requireRecord(ctx, u.store, c); err != nil {
 		return err
 	}
-	block, err := u.upload(ctx, c, dir, newMeta(m, bf.Labels(), origin), nil)
+	block, err := u.upload(ctx, c, out.dir, newMeta(out.BlockMeta, bf.Labels(), origin), nil)
 	if err != nil {
 		return err
 	}
@@ -95,7 +89,7 @@ func (bf *Backfiller) put(ctx context.Context, b *tsdb.Block, from, to int64) (e
 		block.Owner = catalog.Unclassified // Older nodes must be able to decode the block list.
 	}
 	var changes kv.Changes
-	catalog.AddBlocks(&changes, block.ULID, *block)
+	catalog.AddBlocks(&changes, block.ULID, storable(bf.FSM, *block)...)
 	kv.HistoryUploading.Delete(&changes, block.ULID.String())
 	return put(ctx, bf.Appendable, changes)
 }

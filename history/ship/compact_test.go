@@ -13,15 +13,17 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
 // All times in this test are in hours.
 func TestCompactions(t *testing.T) {
-	const hour, scope = plan.Partition / 2, catalog.Scope(7)
+	const scope = catalog.Scope(7)
 	type option = func(*catalog.Block)
+	var written int64
 	block := func(from, to int64, options ...option) catalog.Block {
-		b := catalog.Block{MinTime: from * hour, MaxTime: to * hour, Owner: catalog.Own, Scope: scope}
+		b := catalog.Block{MinTime: from * hour, MaxTime: to * hour, Owner: catalog.Own, Scope: scope, Sizes: []int64{1, 9}}
+		written++
+		b.ULID, b.Written = ulid.ULID{byte(written)}, written
 		for _, o := range options {
 			o(&b)
 		}
@@ -35,6 +37,9 @@ func TestCompactions(t *testing.T) {
 		imported  = func(b *catalog.Block) { b.Imported = true }
 		noCompact = func(b *catalog.Block) { b.NoCompact = true }
 		corrupt   = func(b *catalog.Block) { b.Health = catalog.Corrupt }
+		large     = func(b *catalog.Block) { b.Sizes[1] = 400 }
+		hugeIndex = func(b *catalog.Block) { b.Sizes[0] = 2 << 30 }
+		huge      = func(b *catalog.Block) { b.Sizes[1] = 6 << 30 }
 		noMeta    = func(b *catalog.Block) { b.Health = catalog.NoMeta }
 	)
 	type blocks = []catalog.Block
@@ -47,21 +52,27 @@ func TestCompactions(t *testing.T) {
 		"unfinished window":     {blocks{block(48, 50), block(50, 52)}, nil, 52, ""},
 		"finished window":       {blocks{block(48, 50), block(50, 52), block(94, 96)}, nil, 96, "48-96:3"},
 		"overlap":               {blocks{block(48, 50), block(48, 50), block(50, 52)}, nil, 52, "48-50:2"},
-		"block of many windows": {blocks{block(0, 336), block(336, 338), block(338, 340)}, nil, 384, "336-384:2"},
-		"block across two":      {blocks{block(40, 60), block(60, 62), block(62, 64, masked)}, nil, 96, "62-64:1"},
+		"block of many windows": {blocks{block(0, 336), block(336, 338), block(338, 340)}, nil, 384, "336-340:2"},
+		"block across two":      {blocks{block(40, 60), block(60, 62), block(62, 64, masked)}, nil, 96, "60-64:2 62-64:1"},
 		"lost meta.json":        {blocks{block(48, 96, noMeta)}, nil, 96, "48-96:1"},
 		"foreign":               {blocks{block(48, 50, foreign, masked), block(50, 52, foreign), block(50, 52)}, nil, 96, ""},
 		"other labels":          {blocks{block(48, 50, relabeled, masked), block(50, 52, relabeled)}, nil, 96, ""},
 		"adopted only singly":   {blocks{block(48, 50, adopted, masked), block(48, 50, adopted), block(48, 50)}, nil, 96, "48-50:1"},
 		"excluded inputs": {blocks{
 			block(48, 50, noCompact, masked), block(50, 52, corrupt), block(52, 54), block(54, 56),
-		}, nil, 96, "48-96:2"},
+		}, nil, 96, "52-56:2"},
+		"small beside large":      {blocks{block(48, 96, large), block(48, 96, imported)}, nil, 96, ""},
+		"small among themselves":  {blocks{block(48, 96, large), block(48, 50), block(50, 52)}, nil, 96, "48-52:2"},
+		"small around large":      {blocks{block(48, 50), block(48, 96, large), block(48, 50)}, nil, 96, ""},
+		"import across uploads":   {blocks{block(48, 50, large), block(48, 52, imported), block(50, 52, large)}, nil, 52, ""},
+		"index limit":             {blocks{block(48, 50, hugeIndex), block(50, 52, hugeIndex)}, nil, 96, ""},
+		"size limit":              {blocks{block(48, 50, huge), block(50, 52, huge)}, nil, 96, ""},
 		"upload pending":          {blocks{block(48, 50), block(50, 52)}, catalog.Ranges{{From: 60 * hour, To: 62 * hour}}, 96, ""},
 		"import ahead of uploads": {blocks{block(48, 50), block(48, 54, imported)}, nil, 50, ""},
 	} {
 		c := catalog.Catalog{Blocks: x.blocks, State: catalog.State{Dirty: x.dirty}}
 		var have []string
-		for _, s := range compactions(c, scope, x.until*hour) {
+		for _, s := range (planner{c, scope, x.until * hour, 10 << 30}).spans() {
 			have = append(have, fmt.Sprintf("%d-%d:%d", s.from/hour, s.to/hour, len(s.blocks)))
 		}
 		require.Equal(t, x.want, strings.Join(have, " "), name)

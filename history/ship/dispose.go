@@ -143,17 +143,29 @@ func (l *leader) proofHolds(ctx context.Context, c catalog.Catalog, b catalog.Bl
 		undoable := b.MaxTime > now(l.opts.Cluster).Add(-c.Expiry.State().KeptInBucket()).UnixMilli()
 		return b.MaxTime <= expiryHorizon(l.opts) && (!final || !undoable), nil
 	case catalog.Superseded:
-		successor, listed := c.Find(b.Successor)
-		if !listed || successor.Proof != 0 {
-			return true, nil // The successor was itself retired, with a proof of its own.
+		successors := partsOf(c, b.ULID)
+		if successor, listed := c.Find(b.Successor); listed {
+			successors = append(successors, successor)
 		}
-		if !successor.Readable() || !final {
-			return successor.Readable(), nil
-		}
-		err := bucket.CheckSizes(ctx, l.store, successor.ULID, successor.Sizes)
-		return err == nil, err
+		return l.intact(ctx, successors, final)
 	}
 	return false, nil
+}
+
+// intact reports whether each block is readable, or was itself retired with a proof of its own.
+func (l *leader) intact(ctx context.Context, blocks []catalog.Block, examine bool) (bool, error) {
+	for _, b := range blocks {
+		switch {
+		case b.Proof != 0:
+		case !b.Readable():
+			return false, nil
+		case examine:
+			if err := bucket.CheckSizes(ctx, l.store, b.ULID, b.Sizes); err != nil {
+				return false, err
+			}
+		}
+	}
+	return true, nil
 }
 
 // mark writes the deletion mark of a block, which starts its deletion delay. m is nil if the block

@@ -103,7 +103,7 @@ func (l *leader) update(term context.Context, change func(*edit) error) error {
 	if err := change(e); err != nil {
 		return err
 	}
-	catalog.SetBlocks(&e.changes, c, e.blocks)
+	catalog.SetBlocks(&e.changes, c, storable(l.opts.FSM, e.blocks...))
 	catalog.SetState(&e.changes, e.state)
 	kv.UploadPosition.Set(&e.changes, e.until)
 	e.changes.DropUnchanged(l.opts.FSM)

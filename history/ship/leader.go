@@ -24,12 +24,22 @@ type leader struct {
 	scope  catalog.Scope
 	// uncertain reports that a commit failed and may still be applied.
 	uncertain bool
+	// failedComparisons counts consecutive failures; see maxFailedComparisons.
+	failedComparisons int
 	// notBefore delays the retries of tasks, and of single blocks within a task.
 	notBefore map[any]time.Time
 	failedAt  map[ulid.ULID]time.Time
+	// current is the version that the running task sees. resting holds the version in which a task
+	// last found no work.
+	current version
+	resting map[string]version
 
 	record  recordState
 	listing listingState
+}
+
+func newLeader(s *shipper) *leader {
+	return &leader{shipper: s, notBefore: map[any]time.Time{}, failedAt: map[ulid.ULID]time.Time{}, resting: map[string]version{}}
 }
 
 // task is a recurring leader task. Each call of run does one unit of work, and returns more if it
@@ -41,7 +51,7 @@ type task struct {
 
 // lead runs the tasks in turn until the leadership term is over.
 func (s *shipper) lead(term context.Context) {
-	l := &leader{shipper: s, notBefore: map[any]time.Time{}, failedAt: map[ulid.ULID]time.Time{}}
+	l := newLeader(s)
 	defer s.clearErrors()
 	tasks := []task{
 		{"record changes", l.foldChanges},
@@ -51,15 +61,15 @@ func (s *shipper) lead(term context.Context) {
 		{"upload", l.uploadNext},
 		{"upload again", l.uploadDirty},
 		{"verify blocks", l.verifySuspect},
-		{"match deletes", l.matchDeletes},
+		{matchTask, l.matchDeletes},
 		{"match expired series", l.matchExpired},
-		{"compact", l.compact},
+		{compactTask, l.compact},
 		{"delete blocks", l.sweep},
 	}
 	for term.Err() == nil {
 		busy := false
 		for _, t := range tasks {
-			if term.Err() == nil && l.due(t.name) {
+			if term.Err() == nil && l.due(t.name) && !l.rests(t.name) {
 				busy = l.run(term, t) || busy
 			}
 		}
@@ -71,6 +81,7 @@ func (s *shipper) lead(term context.Context) {
 
 // run calls a task once, and records its error. It reports whether the task has more work.
 func (l *leader) run(term context.Context, t task) (more bool) {
+	l.current = l.version()
 	c, ready, err := l.prepare(term)
 	if ready {
 		more, err = t.run(term, c)

@@ -15,6 +15,8 @@ import (
 	"github.com/deucaliondb/deucalion/history/catalog"
 )
 
+const matchTask = "match deletes"
+
 // matchDeletes determines for each block whether pending deletes match any of its samples, and sets
 // Masked or Checked accordingly.
 func (l *leader) matchDeletes(term context.Context, c catalog.Catalog) (more bool, failed error) {
@@ -25,8 +27,11 @@ func (l *leader) matchDeletes(term context.Context, c catalog.Catalog) (more boo
 	affected := map[ulid.ULID]bool{}
 	start := time.Now()
 	unmatched := slices.DeleteFunc(slices.Clone(c.Blocks), func(b catalog.Block) bool {
-		return b.Masked || max(b.Index, b.Checked) >= newest || !b.Readable()
+		return b.Masked || max(b.Index, b.Checked) >= newest || !b.Readable() || len(c.Pending(b)) == 0
 	})
+	if len(unmatched) == 0 {
+		l.rest(matchTask)
+	}
 	slices.SortStableFunc(unmatched, func(a, b catalog.Block) int { return l.compareLastFailure(a.ULID, b.ULID) })
 	for _, b := range unmatched {
 		key := blockTask{"match", b.ULID}
@@ -34,9 +39,6 @@ func (l *leader) matchDeletes(term context.Context, c catalog.Catalog) (more boo
 			continue
 		}
 		deletes := c.Pending(b)
-		if len(deletes) == 0 {
-			continue
-		}
 		matches, err := true, error(nil)
 		if !deletes.CoversBlock(b) {
 			matches, err = l.opts.Samples.Store.Affected(term, b, deletes)

@@ -96,7 +96,7 @@ func (id identity) replicaOf(m *bucket.Meta) string {
 // classify returns the catalog entry for a block, without its sizes and health. readable is false
 // if the block is not part of the cluster's long-term storage.
 func (id identity) classify(m *bucket.Meta) (b catalog.Block, readable bool) {
-	b = catalog.Block{ULID: m.ULID, MinTime: m.MinTime, MaxTime: m.MaxTime, Written: writtenAt(m)}
+	b = catalog.Block{ULID: m.ULID, MinTime: m.MinTime, MaxTime: m.MaxTime, Written: writtenAt(m), Lineage: m.Precedence()}
 	o := m.Origin()
 	b.Imported = o != nil && o.Imported
 	extra, matches := id.extraLabels(m)
@@ -106,6 +106,9 @@ func (id identity) classify(m *bucket.Meta) (b catalog.Block, readable bool) {
 		return b, readable
 	}
 	index, past := id.shared(o)
+	if past { // The part of a clone may lack samples that only the clone has deleted.
+		b.Lineage = o.Lineage
+	}
 	switch scope := catalog.ScopeOf(labels.FromMap(m.Thanos.Labels)); {
 	case o.Adopted:
 		if readable {

@@ -24,10 +24,21 @@ func UploadPosition(f *fsm.FSM) int64 {
 // math.MaxInt64 if the cluster has no bucket. configured reports whether this node has a bucket. It
 // only matters before entry.LevelOwnership, from which on the majority's setting is replicated.
 func OldestNotUploaded(f *fsm.FSM, configured bool) int64 {
+	return OldestNotUploadedFunc(f, configured)()
+}
+
+// OldestNotUploadedFunc is OldestNotUploaded for repeated calls. It decodes the catalog only after a
+// change.
+func OldestNotUploadedFunc(f *fsm.FSM, configured bool) func() int64 {
+	reader := catalog.NewReader(f)
+	return func() int64 { return oldestNotUploaded(f, reader, configured) }
+}
+
+func oldestNotUploaded(f *fsm.FSM, reader *catalog.Reader, configured bool) int64 {
 	if s := f.Settings(); !s.Bucket && (s.MinVersion >= entry.LevelOwnership || !configured) {
 		return math.MaxInt64
 	}
-	c, err := catalog.Of(f)
+	c, err := reader.Get()
 	if err != nil || c.Created == 0 { // An earlier version may have skipped ranges.
 		return math.MinInt64
 	}

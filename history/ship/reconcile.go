@@ -153,6 +153,8 @@ func (l *leader) observe(ctx context.Context, c catalog.Catalog, id identity) er
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+	maps.DeleteFunc(l.listing.reported, func(id ulid.ULID, _ bool) bool { return !present[id] })
+	l.pruneRetries()
 	l.backOff(previous)
 	l.publishUnreadable(c)
 	return nil
@@ -175,6 +177,8 @@ func (p prober) due(id ulid.ULID, o *observation) bool {
 		return false // It belongs to another cluster, and meta.json does not change.
 	case !listed && o.meta == nil && !o.marked():
 		return true // It may be the result of a compaction whose inputs are marked by now.
+	case !listed && o.meta == nil && o.mark.Details == bucket.Emptied:
+		return false // Only the mark is left, which is never deleted.
 	case listed && b.Proof == 0 && (b.MaxTime > p.catalog.Cutoff || b.Health != catalog.Healthy):
 		return time.Since(o.at) >= listInterval
 	}

@@ -31,8 +31,10 @@ func Describe(f *fsm.FSM) (*client.LongTerm, error) {
 	if err != nil || c.First == math.MaxInt64 {
 		return nil, err
 	}
+	// Earlier releases must be able to decode the blocks. A restore finds lineages in meta.json.
+	listed := catalog.Encode(withoutLineage(c.Blocks))
 	out := &client.LongTerm{
-		Kept: c.Kept, Blocks: catalog.Encode(c.Blocks), Deletes: slices.Clone(c.Masks), Inherited: c.InheritedMasks,
+		Kept: c.Kept, Blocks: listed, Deletes: slices.Clone(c.Masks), Inherited: c.InheritedMasks,
 	}
 	for _, x := range c.Changes {
 		if len(x.Selectors) > 0 {
@@ -234,6 +236,7 @@ func (r *Recovered) addBlocks(s Source, metas []*bucket.Meta, state bucket.Origi
 	for _, m := range metas {
 		b, ok := id.classify(m)
 		if known, isListed := listed[m.ULID]; known.Owner != catalog.Unclassified {
+			known.Lineage = b.Lineage
 			b, ok = known, true
 		} else {
 			b.Mirror = s.mirrors(b, m)

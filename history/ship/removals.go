@@ -23,9 +23,13 @@ func removalsOf(c catalog.Catalog, x span, metas []*bucket.Meta, at bucket.Origi
 			r.KnownAfter = max(r.KnownAfter, o.Removals.KnownAfter)
 			r.NewestDelete = max(r.NewestDelete, o.Removals.NewestDelete)
 			maps.Copy(r.Expired, o.Removals.Expired)
+			r.Parts = append(r.Parts, o.Removals.Parts...)
 		case len(m.Sources()) > 1:
 			r.KnownAfter = max(r.KnownAfter, o.Index)
 		}
+	}
+	for _, m := range metas { // A part that is merged back is no longer missing.
+		r.Parts = slices.DeleteFunc(r.Parts, func(p bucket.Part) bool { return slices.Contains(m.Sources(), p.ULID) })
 	}
 	deletes := slices.Clone(c.Changes)
 	for _, m := range c.Masks {

@@ -6,12 +6,14 @@ package ship
 import (
 	"context"
 	"errors"
+	"maps"
 	"time"
 
 	"github.com/oklog/ulid/v2"
 
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/pages"
+	"github.com/deucaliondb/deucalion/internal/kv"
 )
 
 // blockTask identifies the work of one task on one block. It is a key of leader.notBefore.
@@ -31,6 +33,40 @@ func (l *leader) due(key any) bool {
 
 // delay keeps a task or blockTask from running for d.
 func (l *leader) delay(key any, d time.Duration) { l.notBefore[key] = time.Now().Add(d) }
+
+// version identifies a state of the catalog and the upload position.
+type version struct {
+	outdated <-chan struct{}
+	until    int64
+	at       time.Time
+}
+
+func (l *leader) version() version {
+	return version{l.opts.FSM.Changed(kv.History.Prefix()), UploadPosition(l.opts.FSM), time.Now()}
+}
+
+// maxRest is how long a resting task can miss a change of its other inputs, such as the disk size.
+const maxRest = time.Minute
+
+// rest suspends the running task until the catalog changes, because searching all blocks for work at
+// every poll would cost more with each year.
+func (l *leader) rest(task string) { l.resting[task] = l.current }
+
+func (l *leader) rests(task string) bool {
+	v := l.resting[task]
+	select {
+	case <-v.outdated:
+		return false
+	default:
+		return time.Since(v.at) < maxRest && v.until == UploadPosition(l.opts.FSM)
+	}
+}
+
+// pruneRetries forgets the delays that have passed, and the failures of blocks that are gone.
+func (l *leader) pruneRetries() {
+	maps.DeleteFunc(l.notBefore, func(_ any, t time.Time) bool { return t.Before(time.Now()) })
+	maps.DeleteFunc(l.failedAt, func(id ulid.ULID, _ time.Time) bool { return l.listing.seen[id] == nil })
+}
 
 // blockFailed delays the retry of a task. If the error suggests corruption, it also requests a
 // verification of the blocks. It returns err, joined with any error from that request.

@@ -41,7 +41,9 @@ func (r *review) run() {
 	for i := range r.blocks {
 		r.refresh(&r.blocks[i])
 	}
-	r.dropCompacted(r.discover())
+	added := r.discover()
+	r.commitRewrites(added)
+	r.dropCompacted(added)
 	r.dropVanished()
 	r.reviveInputs()
 	for i := range r.blocks {
@@ -104,6 +106,9 @@ func (r *review) refresh(b *catalog.Block) {
 		return
 	}
 	b.NoCompact, b.Sizes = o.noCompact, o.sizes
+	if o.meta != nil && b.Lineage == (catalog.Lineage{}) {
+		b.Lineage = o.meta.Precedence() // See storable.
+	}
 	health := o.health()
 	// Only a checksum verification can clear the Corrupt state.
 	if b.Health == catalog.Corrupt || b.Health == health {
@@ -209,6 +214,28 @@ func (r *review) healthyMeta(b catalog.Block) *bucket.Meta {
 	return nil
 }
 
+// commitRewrites retires the inputs of the rewrites that were uploaded but not committed. Inputs and
+// output would otherwise both stay, if they are too large to be merged.
+func (r *review) commitRewrites(added map[ulid.ULID]bool) {
+	for _, id := range r.base.Uploading {
+		if !added[id] {
+			continue
+		}
+		b := r.block(id)
+		m := r.healthyMeta(*b)
+		// The indexes differ if a clone has completed the upload.
+		if m == nil || !b.Writable(r.scope) || b.Index != m.Origin().Index {
+			continue
+		}
+		b.Inputs = len(m.Compaction.Parents)
+		for _, parent := range m.Compaction.Parents {
+			if input := r.block(parent.ULID); input != nil && input.Proof == 0 && rewritable(*input, r.scope) {
+				input.Proof, input.Successor = catalog.Superseded, id
+			}
+		}
+	}
+}
+
 // dropCompacted takes blocks out of service whose samples have been compacted into other blocks.
 // This applies to the inputs of Thanos Compact until it has marked them for deletion, and to the
 // marked inputs of a compaction that a disk rollback has discarded.
@@ -296,9 +323,13 @@ func (r *review) reviveInputs() {
 		if broken.Readable() || broken.Proof != 0 {
 			continue
 		}
+		if original := r.block(broken.Lineage.PartOf); original != nil && original.Proof == 0 && original.Readable() {
+			broken.Proof, broken.Successor = catalog.Superseded, original.ULID
+			continue
+		}
 		var inputs []*catalog.Block
 		for k, b := range r.blocks {
-			if b.Proof == catalog.Superseded && b.Successor == broken.ULID {
+			if b.Proof == catalog.Superseded && (b.Successor == broken.ULID || b.ULID == broken.Lineage.PartOf) {
 				inputs = append(inputs, &r.blocks[k])
 			}
 		}

@@ -13,6 +13,7 @@
 //   - match.go finds the blocks that have samples matching a delete.
 //   - expire.go finds the blocks that have series which the retention policy has expired.
 //   - compact.go compacts the cluster's own blocks, and rewrites blocks to remove such samples.
+//     plan.go chooses the blocks, and rewrite.go replaces them.
 //   - dispose.go marks and deletes blocks. No other code does.
 //
 // The cluster reads every block that has its external labels, but changes only the blocks that it
@@ -41,6 +42,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/cold"
+	"github.com/deucaliondb/deucalion/internal/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/health"
 	"github.com/deucaliondb/deucalion/internal/kv"
 )
@@ -48,6 +50,8 @@ import (
 const (
 	pollInterval  = time.Second
 	retryInterval = 15 * time.Second
+	// taskSlice limits how long a task that processes many blocks keeps the other tasks waiting.
+	taskSlice = 5 * time.Second
 )
 
 // ErrNoLabels is returned for a cluster without external labels.
@@ -118,6 +122,8 @@ func Start(o Options) error {
 	o.Cluster.WhileLeading(s.lead)
 	return nil
 }
+
+func (s *shipper) disk() *diskbudget.Budget { return s.opts.FSM.Storage().DiskBudget() }
 
 // open returns the bucket, opening it on first use.
 func (s *shipper) open() (objstore.Bucket, error) {

@@ -5,7 +5,6 @@ package ship
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"math"
@@ -13,24 +12,17 @@ import (
 	"slices"
 	"time"
 
-	"github.com/oklog/ulid/v2"
-	"github.com/prometheus/common/model"
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
-	"github.com/prometheus/prometheus/tsdb"
-	"github.com/thanos-io/objstore"
 
-	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/internal/kv"
-	"github.com/deucaliondb/deucalion/storage/blocks"
+	"github.com/deucaliondb/deucalion/internal/compaction"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage/plan"
-	"github.com/deucaliondb/deucalion/storage/view"
 )
 
-// resumeWithin is how long a failed upload is retried under the same ULID. It is shorter than the
-// age at which this cluster or Thanos Compact removes a partial upload.
-const resumeWithin = abandonAfter / 2
+// maxFailedComparisons is the number of attempts to find the samples that earlier uploads lack. All
+// samples are uploaded after that, because a corrupt or archived block must not stop the uploads.
+const maxFailedComparisons = 3
 
 // uploadNext uploads the next two-hour range, once the log accepts no more samples for it.
 func (l *leader) uploadNext(term context.Context, c catalog.Catalog) (more bool, err error) {
@@ -47,152 +39,146 @@ func (l *leader) uploadNext(term context.Context, c catalog.Catalog) (more bool,
 	if oldest >= decided {
 		return false, nil
 	}
-	from = floor(max(from, oldest), plan.Partition)
-	r := catalog.Range{From: from, To: from + plan.Partition}
-	if r.To > decided {
+	r := catalog.Range{From: floor(max(from, oldest), plan.Partition), To: floor(decided, plan.Partition)}
+	if r.From >= r.To {
 		return false, nil
 	}
-	return l.uploadLocal(term, c, r, func(e *edit) { e.until = r.To })
+	if ok, err := l.mayUpload(term, c); !ok {
+		return false, err
+	}
+	r.To = l.stepEnd(r, plan.Partition)
+	return l.uploadLocal(term, r, func(e *edit, end int64) {
+		e.until = r.To
+		e.state.Dirty = e.state.Dirty.Add(catalog.Range{From: end, To: r.To})
+	})
 }
 
-// uploadDirty uploads a range again because an import has changed it or its block is lost.
+// uploadDirty uploads the samples that the bucket lacks before the upload position, because of an
+// import, a lost block, or an upload that did not fit on the disk in one piece.
 func (l *leader) uploadDirty(term context.Context, c catalog.Catalog) (more bool, err error) {
 	if len(c.Dirty) == 0 {
 		return false, nil
 	}
 	r := c.Dirty[0]
-	done := func(e *edit) { e.state.Dirty = e.state.Dirty.Remove(catalog.Range{From: math.MinInt64, To: r.To}) }
-	if r.To <= c.Cutoff { // Retention has already dropped the range and counted the loss.
-		return true, l.update(term, func(e *edit) error { done(e); return nil })
+	done := func(e *edit, end int64) {
+		e.state.Dirty = e.state.Dirty.Remove(catalog.Range{From: math.MinInt64, To: end})
 	}
-	r.From = floor(max(r.From, c.Cutoff), plan.Partition)
-	r.To = min(r.To, floor(r.From, compactionWindow)+compactionWindow)
-	return l.uploadLocal(term, c, r, done)
+	if r.To <= c.Cutoff { // Retention has already dropped the range and counted the loss.
+		return true, l.update(term, func(e *edit) error { done(e, r.To); return nil })
+	}
+	if ok, err := l.mayUpload(term, c); !ok {
+		return false, err
+	}
+	if r.From < c.Cutoff {
+		r.From = max(r.From, floor(c.Cutoff, plan.Partition))
+	}
+	r.To = l.stepEnd(r, compactionWindow)
+	return l.uploadLocal(term, r, done)
 }
 
-// uploadLocal uploads the local samples of a range as a new block, and commits the block together
-// with the changes that done makes. The new block only replaces unreadable blocks that were made
-// from the same local samples.
-func (l *leader) uploadLocal(term context.Context, c catalog.Catalog, r catalog.Range, done func(*edit)) (more bool, err error) {
+// stepEnd returns the end of the first aligned step of r. If that step has no local samples, it
+// returns the end of all empty steps, so that they take one log entry together.
+func (l *leader) stepEnd(r catalog.Range, step int64) int64 {
+	firstEnd := floor(r.From, step) + step
+	if firstEnd >= r.To {
+		return r.To
+	}
+	emptyUntil := r.To
+	for p := range l.opts.FSM.Storage().Partitions(0) {
+		if start := p * plan.Partition; start+plan.Partition > r.From {
+			emptyUntil = min(emptyUntil, floor(start, step))
+		}
+	}
+	return max(firstEnd, emptyUntil)
+}
+
+// mayUpload reports whether local samples may be uploaded now.
+func (l *leader) mayUpload(term context.Context, c catalog.Catalog) (bool, error) {
 	if err := l.opts.Incomplete(term); err != nil {
 		l.opts.Logger.Debug("Upload is waiting", "reason", err)
 		return false, nil
 	}
-	if ok, err := l.mayWrite(c); !ok {
-		return false, err
-	}
-	origin := originOf(l.opts.FSM) // Read the log position before the samples.
+	return l.mayWrite(c)
+}
+
+// uploadLocal uploads the local samples from the start of r as a new block, as far as they fit on the
+// disk. It commits the block together with the changes that done makes for the block's end. The new
+// block only replaces unreadable blocks that were made from the same local samples.
+func (l *leader) uploadLocal(term context.Context, r catalog.Range, done func(e *edit, end int64)) (more bool, err error) {
+	origin := originOf(l.opts.FSM) // Read the log position before the samples and the catalog.
 	origin.Mirror = true
-	dir, m, err := l.writeLocal(term, r)
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	if err == nil {
-		c, err = l.catalog.Get() // The cutoff may have moved while the block was written.
-	}
+	out, err := l.buildLocal(term, r)
+	defer func() { err = errors.Join(err, os.RemoveAll(out.dir)) }()
 	if err != nil {
 		return false, err
 	}
-	repaired := slices.DeleteFunc(slices.Clone(c.Blocks), func(b catalog.Block) bool {
-		return b.Readable() || !b.Mirror || b.MinTime < max(r.From, c.Kept) || b.MaxTime > r.To
-	})
+	c, err := l.catalog.Get() // The cutoff may have moved while the block was written.
+	if err != nil {
+		return false, err
+	}
+	r.To = out.MaxTime
+	repaired := repairedBy(c, r)
 	var b *catalog.Block
-	if m.Stats.NumSamples > 0 {
-		if b, err = l.uploader().upload(term, c, dir, newMeta(m, l.labels, origin), l.knownMetas(repaired)); err != nil {
+	if !out.empty() {
+		if b, err = l.uploader().upload(term, c, out.dir, newMeta(out.BlockMeta, l.labels, origin), l.knownMetas(repaired)); err != nil {
 			return false, fmt.Errorf("range from %s: %w", formatTime(r.From), err)
 		}
 	}
 	err = l.update(term, func(e *edit) error {
 		e.replace(repaired, b)
-		done(e)
+		done(e, r.To)
 		return nil
 	})
 	if err == nil && b != nil {
 		l.opts.Logger.Info("Uploaded block", "block", b.ULID,
-			"from", formatTime(r.From), "to", formatTime(r.To), "samples", m.Stats.NumSamples, "repairs", len(repaired))
+			"from", formatTime(r.From), "to", formatTime(r.To), "samples", out.Stats.NumSamples, "repairs", len(repaired))
 	}
 	return err == nil, err
 }
 
-// writeLocal writes the local samples of a range as a block into a new directory, which the caller
-// removes. It omits start timestamps, because Thanos cannot read the chunks that store them. It
+// repairedBy returns the unreadable blocks whose repair the upload of r completes. The whole range
+// of such a block has been dirty, so the times that no longer are have been uploaded again.
+func repairedBy(c catalog.Catalog, r catalog.Range) (repaired []catalog.Block) {
+	stillDirty := c.Dirty.Remove(r)
+	for _, b := range c.Blocks {
+		local := b.Mirror && b.MinTime >= c.Kept
+		endsHere := r.From < b.MaxTime && b.MaxTime <= r.To
+		if !b.Readable() && local && endsHere && !stillDirty.Overlaps(rangeOf(b)) {
+			repaired = append(repaired, b)
+		}
+	}
+	return repaired
+}
+
+// buildLocal builds a block from the local samples at the start of r that earlier uploads lack. It
 // includes hidden samples, because the nodes may drop them before the policy is reverted.
-func (l *leader) writeLocal(ctx context.Context, r catalog.Range) (dir string, m tsdb.BlockMeta, err error) {
-	if dir, err = l.opts.Samples.Store.TempDir(); err != nil {
-		return "", m, err
-	}
-	q, err := l.opts.FSM.Storage().RetainedQuerier(r.From, r.To-1)
-	if err == nil {
-		all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
-		m, err = blocks.Write(ctx, dir, tsdb.BlockMeta{MinTime: r.From, MaxTime: r.To}, func() storage.SeriesSet {
-			return view.WithoutStartTimestamps(q.Select(ctx, true, nil, all))
-		})
-		err = errors.Join(err, q.Close())
-	}
-	l.opts.FSM.StopOnWriteError(err)
-	return dir, m, err
-}
-
-func newMeta(m tsdb.BlockMeta, external labels.Labels, origin bucket.Origin) *bucket.Meta {
-	meta := &bucket.Meta{BlockMeta: m, Thanos: bucket.Thanos{Labels: external.Map()}}
-	meta.Thanos.Extensions.Origin = &origin
-	return meta
-}
-
-// uploader uploads blocks on behalf of a cluster.
-type uploader struct {
-	store  objstore.Bucket
-	writer kv.Writer
-	scope  catalog.Scope
-}
-
-func (l *leader) uploader() uploader { return uploader{l.store, l.opts.writer(), l.scope} }
-
-// upload assigns a ULID to the block in dir, uploads and verifies the block, and returns its
-// catalog entry. It first commits the intent to upload, because a partial upload may only be
-// deleted later if it was recorded.
-func (u uploader) upload(ctx context.Context, c catalog.Catalog, dir string, m *bucket.Meta, replaces []*bucket.Meta) (*catalog.Block, error) {
-	if err := m.Describe(dir); err != nil {
-		return nil, err
-	}
-	id, err := blockID(c, m, replaces)
+func (l *leader) buildLocal(ctx context.Context, r catalog.Range) (builtBlock, error) {
+	c, err := l.catalog.Get()
 	if err != nil {
-		return nil, err
+		return builtBlock{}, err
 	}
-	m.SetID(id, replaces...)
-	if !slices.Contains(c.Uploading, id) {
-		var intent kv.Changes
-		kv.HistoryUploading.Set(&intent, id.String(), int64(u.scope))
-		if err := put(ctx, u.writer, intent); err != nil {
-			return nil, err
+	c.Expiry = c.Expiry.Removable()
+	store, local := l.opts.Samples.Store, storage.QueryableFunc(l.opts.FSM.Storage().RetainedQuerier)
+	// Imported blocks do not count, because local samples take precedence over them.
+	uploaded := slices.DeleteFunc(slices.Clone(c.Blocks), func(b catalog.Block) bool {
+		return b.Owner != catalog.Own || b.Scope != l.scope || b.Imported || !b.Readable() || !b.Overlaps(r.From, r.To-1)
+	})
+	if len(uploaded) > 0 && len(repairedBy(c, r)) == 0 {
+		missing := difference(local, store.Inputs(c, uploaded))
+		out, err := uploadBuilder(store.Dir, l.disk(), missing).buildPrefix(ctx, r, compaction.Size{})
+		if err == nil || errors.Is(err, durable.ErrDiskFull) {
+			l.failedComparisons = 0
+			return out, err
 		}
-	}
-	if err := bucket.Put(ctx, u.store, dir, m); err != nil {
-		return nil, err
-	}
-	sizes, err := m.Sizes(ctx, u.store)
-	o := m.Origin()
-	return &catalog.Block{
-		ULID: id, MinTime: m.MinTime, MaxTime: m.MaxTime, Sizes: sizes, Index: o.Index, Imported: o.Imported,
-		Owner: catalog.Own, Scope: u.scope, Mirror: o.Mirror, Written: writtenAt(m),
-	}, err
-}
-
-// blockID returns a ULID with the current time, whose entropy is a hash of the content and the
-// writer. This lets a retry find its earlier intent and resume that upload. Blocks from different
-// clusters, with different labels or with different known deletes never share a ULID.
-func blockID(c catalog.Catalog, m *bucket.Meta, replaces []*bucket.Meta) (id ulid.ULID, err error) {
-	o, h := m.Origin(), sha256.New()
-	fmt.Fprintln(h, m.Thanos.Files, m.MinTime, m.MaxTime, m.Thanos.Labels, o.Cluster, o.Imported, o.Mirror, c.NewestDelete())
-	for _, old := range replaces {
-		fmt.Fprintln(h, old.ULID)
-	}
-	entropy := h.Sum(nil)[:10]
-	for _, earlier := range c.Uploading {
-		if _, listed := c.Find(earlier); !listed && slices.Equal(earlier.Entropy(), entropy) &&
-			time.Since(earlier.Timestamp()) < resumeWithin {
-			return earlier, nil
+		if l.failedComparisons++; l.failedComparisons < maxFailedComparisons {
+			return out, fmt.Errorf("compare local samples with earlier uploads: %w", err)
 		}
+		l.failedComparisons = 0
+		l.opts.Logger.Warn("Cannot compare local samples with earlier uploads; uploading the whole range", "from", formatTime(r.From), "err", err)
 	}
-	return id, errors.Join(id.SetTime(ulid.Timestamp(time.Now())), id.SetEntropy(entropy))
+	out, err := uploadBuilder(store.Dir, l.disk(), local).buildPrefix(ctx, r, compaction.Size{})
+	l.opts.FSM.StopOnWriteError(err)
+	return out, err
 }
 
 func formatTime(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }

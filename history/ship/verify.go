@@ -12,15 +12,13 @@ import (
 	"time"
 
 	"github.com/oklog/ulid/v2"
-	"github.com/prometheus/common/model"
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/history/cold"
+	"github.com/deucaliondb/deucalion/internal/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/kv"
 )
 
@@ -42,7 +40,7 @@ func (l *leader) verifySuspect(term context.Context, c catalog.Catalog) (more bo
 		return false, err
 	}
 	id := c.Suspects[i]
-	fault := verifyBlock(term, l.store, l.opts.Samples.Store, id)
+	fault := verifyBlock(term, l.store, l.opts, id)
 	if fault != nil && !errors.Is(fault, bucket.ErrCorrupt) && !errors.Is(fault, bucket.ErrBadMeta) {
 		l.delay(blockTask{"verify", id}, retryDelay(fault))
 		return true, fmt.Errorf("block %s: %w", id, fault)
@@ -72,7 +70,7 @@ var errChecksum = errors.New("checksum verification failed")
 
 // verifyBlock reads a whole block, bypassing the cache. If meta.json has no checksums, as with most
 // Thanos blocks, it checks the CRCs of the index and of every chunk instead.
-func verifyBlock(ctx context.Context, b objstore.BucketReader, scratch *cold.Store, id ulid.ULID) (err error) {
+func verifyBlock(ctx context.Context, b objstore.BucketReader, o Options, id ulid.ULID) (err error) {
 	m, err := bucket.LoadMeta(ctx, b, id)
 	if err == nil && m == nil {
 		err = fmt.Errorf("%w: %s/meta.json is missing", bucket.ErrCorrupt, id)
@@ -93,14 +91,17 @@ func verifyBlock(ctx context.Context, b objstore.BucketReader, scratch *cold.Sto
 	if err != nil {
 		return err
 	}
-	if size := (catalog.Block{Sizes: sizes}).Bytes(); !scratch.Room(size) {
-		return fmt.Errorf("not enough disk space to download %d bytes", size)
+	reservation, err := o.FSM.Storage().DiskBudget().Reserve(diskbudget.Bucket, catalog.Block{Sizes: sizes}.Bytes())
+	if err != nil {
+		return fmt.Errorf("download the block: %w", err)
 	}
-	dir, err := scratch.TempDir()
+	defer reservation.Release()
+	dir, err := o.Samples.Store.TempDir()
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	reservation.Track(dir)
 	if err := bucket.Download(ctx, b, id, dir); err != nil {
 		return err
 	}
@@ -126,7 +127,7 @@ func readAllSamples(ctx context.Context, dir string) (err error) {
 		return err
 	}
 	defer q.Close()
-	set := q.Select(ctx, false, nil, labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*"))
+	set := q.Select(ctx, false, nil, everySeries)
 	var it chunkenc.Iterator
 	for set.Next() {
 		it = set.At().Iterator(it)

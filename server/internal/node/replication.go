@@ -97,7 +97,7 @@ func StartReplication(env Env, state *State, o ReplicationOptions) (*Replication
 		own := o.Cluster.Retention()
 		return own.Time, own.Size
 	}
-	notUploaded := func() int64 { return ship.OldestNotUploaded(f, o.HasBucket) }
+	notUploaded := ship.OldestNotUploadedFunc(f, o.HasBucket)
 	retention.RegisterWithPolicy(c, f, limits, o.RetentionPolicy, notUploaded, env.ComponentLogger("retention"), reg)
 	memoryField.Publish(c, env.Memory.Report)
 	startCapacity := capacity.Register(c, f, o.MaxSeries, reg)

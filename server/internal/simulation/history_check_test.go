@@ -6,7 +6,6 @@
 package simulation_test
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +24,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/ship"
+	"github.com/deucaliondb/deucalion/internal/compaction"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
@@ -131,17 +131,19 @@ func (s *historyLoad) uploaded(p *process) (c catalog.Catalog, until int64, err 
 	if n := p.metric("deucalion_ship_pending_changes") + p.metric("deucalion_ship_missing_blocks"); n > 0 {
 		return c, 0, fmt.Errorf("%v changes are pending or blocks are missing", n)
 	}
-	for own := ownBlocks(c); len(own) > 0; {
-		n, end := 1, own[0].MaxTime
-		for ; n < len(own) && own[n].MinTime < end; n++ {
-			end = max(end, own[n].MaxTime)
+	// A small block may stay beside a large one, and an import beyond the upload position waits for
+	// the local samples of its time.
+	own := catalog.ByPrecedence(ownBlocks(c))
+	size := func(b catalog.Block) compaction.Size { return compaction.Size{Bytes: b.Bytes()} }
+	for i, a := range own {
+		k := slices.IndexFunc(own[i+1:], func(b catalog.Block) bool { return b.Overlaps(a.MinTime, a.MaxTime-1) })
+		if k < 0 || a.MaxTime > until {
+			continue
 		}
-		// An import beyond the upload position waits for the local samples of its time, and so do all
-		// blocks that overlap it.
-		if n > 1 && end <= until {
-			return c, 0, fmt.Errorf("%d overlapping blocks from %s to %s have not been compacted", n, formatTime(own[0].MinTime), formatTime(end))
+		b := own[i+1+k]
+		if a.MinTime == b.MinTime && a.MaxTime == b.MaxTime && compaction.Worthwhile([]catalog.Block{a, b}, size) != nil {
+			return c, 0, fmt.Errorf("blocks of similar size from %s to %s have not been compacted", formatTime(a.MinTime), formatTime(a.MaxTime))
 		}
-		own = own[n:]
 	}
 	return c, until, nil
 }
@@ -202,9 +204,7 @@ func (s *historyLoad) checkNoOrphans() {
 // returns samples before end, because the blocks may hold an incomplete set of later samples.
 func (s *historyLoad) readWithTSDB(c catalog.Catalog, end int64) (map[string][]sample, error) {
 	out := map[string][]sample{}
-	own := ownBlocks(c)
-	slices.SortStableFunc(own, func(a, b catalog.Block) int { return cmp.Compare(a.Rank(), b.Rank()) })
-	for _, b := range own {
+	for _, b := range catalog.ByPrecedence(ownBlocks(c)) {
 		dir, err := os.MkdirTemp(s.w.dir, "plain-")
 		if err != nil {
 			return nil, err

@@ -1,0 +1,60 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ship
+
+import (
+	"slices"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/catalog"
+)
+
+// storesLineage reports whether all nodes can decode a catalog with lineages.
+func storesLineage(f *fsm.FSM) bool { return f.Settings().MinVersion >= entry.LevelLineage }
+
+// storable returns the blocks in a form that all nodes can decode. After a rolling upgrade, the next
+// listing restores their precedence from meta.json.
+func storable(f *fsm.FSM, blocks ...catalog.Block) []catalog.Block {
+	if storesLineage(f) {
+		return blocks
+	}
+	return withoutLineage(blocks)
+}
+
+func withoutLineage(blocks []catalog.Block) []catalog.Block {
+	blocks = slices.Clone(blocks)
+	for i := range blocks {
+		blocks[i].Lineage = catalog.Lineage{}
+	}
+	return blocks
+}
+
+// lineageOfNew returns the lineage that places a block with new samples after the blocks that it
+// overlaps, even if their writer's clock was ahead of this node's.
+func lineageOfNew(c catalog.Catalog, m *bucket.Meta) (l catalog.Lineage) {
+	for _, b := range slices.Concat(c.Blocks, c.Retired) {
+		written := b.Precedence().FirstWritten
+		if b.Overlaps(m.MinTime, m.MaxTime-1) && written >= m.Origin().Time {
+			l.FirstWritten = max(l.FirstWritten, written+1)
+		}
+	}
+	return l
+}
+
+// partsOf returns the parts into which a block has been rewritten, except those that have been
+// replaced since.
+func partsOf(c catalog.Catalog, id ulid.ULID) (parts []catalog.Block) {
+	for _, list := range [][]catalog.Block{c.Retired, c.Blocks} {
+		for _, b := range list {
+			if b.Lineage.PartOf == id && (b.Proof == 0 || b.Proof == catalog.Expired) {
+				parts = append(parts, b)
+			}
+		}
+	}
+	return parts
+}

@@ -1,0 +1,187 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ship
+
+import (
+	"slices"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/compaction"
+	"github.com/deucaliondb/deucalion/storage/plan"
+)
+
+// compactionWindow is the time range of a fully compacted block. Thanos also has a compaction level
+// of two days.
+const compactionWindow = 24 * plan.Partition
+
+// span is a set of blocks in the time range [from, to) that are rewritten together.
+type span struct {
+	from, to int64
+	blocks   []catalog.Block // Sorted by precedence.
+}
+
+func spanOf(blocks ...catalog.Block) span {
+	x := span{blocks[0].MinTime, blocks[0].MaxTime, blocks}
+	for _, b := range blocks {
+		x.from, x.to = min(x.from, b.MinTime), max(x.to, b.MaxTime)
+	}
+	return x
+}
+
+func (x span) size() (total compaction.Size) {
+	for _, b := range x.blocks {
+		total = total.Add(sizeOf(b))
+	}
+	return total
+}
+
+func sizeOf(b catalog.Block) compaction.Size {
+	if len(b.Sizes) == 0 {
+		return compaction.Size{}
+	}
+	return compaction.Size{Bytes: b.Bytes(), IndexBytes: b.Sizes[0]}
+}
+
+func rangeOf(b catalog.Block) catalog.Range { return catalog.Range{From: b.MinTime, To: b.MaxTime} }
+
+// rewritable reports whether compaction may read and replace a block.
+func rewritable(b catalog.Block, scope catalog.Scope) bool {
+	return b.Writable(scope) && !b.NoCompact && (b.Health == catalog.Healthy || b.Health == catalog.NoMeta && b.Owner == catalog.Own)
+}
+
+// planner chooses the blocks to rewrite. It does no I/O.
+type planner struct {
+	catalog  catalog.Catalog
+	scope    catalog.Scope
+	until    int64 // The upload position.
+	maxBytes int64 // The maximum size of a merged block.
+}
+
+// group identifies blocks that may be merged.
+type group struct {
+	catalog.Range
+	imported bool
+}
+
+// groupOf returns the block's compaction window once that is fully uploaded. Until then, only blocks
+// with the same time range are merged, so that an import across many uploads does not rewrite them.
+func (p planner) groupOf(b catalog.Block) group {
+	start := floor(b.MinTime, compactionWindow)
+	if end := start + compactionWindow; b.MaxTime <= end && end <= p.until {
+		return group{Range: catalog.Range{From: start, To: end}}
+	}
+	// Imported samples lose their lower precedence when they are merged with other blocks, so the
+	// local samples of the range must be uploaded first.
+	return group{rangeOf(b), b.Imported && b.MaxTime > p.until}
+}
+
+// mustRewrite reports whether a block is rewritten whatever that costs, because deleted and expired
+// samples have to leave the bucket.
+func (p planner) mustRewrite(b catalog.Block) bool {
+	return rewritable(b, p.scope) && (p.catalog.NeedsRewrite(b) || b.Health == catalog.NoMeta)
+}
+
+// spans returns the merges that are worthwhile, followed by each block that must be rewritten. A
+// block can be in both, so that a merge without disk space does not delay a delete.
+func (p planner) spans() []span {
+	due, hasParts := map[ulid.ULID]bool{}, map[ulid.ULID]bool{}
+	for _, b := range p.catalog.Blocks {
+		due[b.ULID], hasParts[b.Lineage.PartOf] = p.mustRewrite(b), true
+	}
+	var merges, singles []span
+	var groups []group
+	members := map[group][]catalog.Block{}
+	for _, b := range p.catalog.Blocks {
+		// The parts of an unfinished rewrite are the record of its progress.
+		if !rewritable(b, p.scope) || due[b.Lineage.PartOf] {
+			continue
+		}
+		if due[b.ULID] {
+			singles = append(singles, spanOf(b))
+		}
+		// Adopted blocks are never merged, because that would interleave the samples of an HA pair.
+		g := p.groupOf(b)
+		if b.Owner != catalog.Own || due[b.ULID] && hasParts[b.ULID] || p.catalog.Dirty.Overlaps(g.Range) {
+			continue
+		}
+		if members[g] == nil {
+			groups = append(groups, g)
+		}
+		members[g] = append(members[g], b)
+	}
+	for _, g := range groups {
+		if inputs := p.choose(catalog.ByPrecedence(members[g])); inputs != nil {
+			merges = append(merges, spanOf(inputs...))
+		}
+	}
+	return append(merges, singles...)
+}
+
+// choose returns the candidates to merge, or nil. Both lists are sorted by precedence.
+func (p planner) choose(candidates []catalog.Block) []catalog.Block {
+	inputs := compaction.Select(candidates, sizeOf, p.maxBytes)
+	if inputs == nil {
+		return nil
+	}
+	obstacle, found := p.overtaken(inputs)
+	if !found {
+		return inputs
+	}
+	i, _ := slices.BinarySearchFunc(candidates, obstacle, catalog.ComparePrecedence)
+	if inputs = p.choose(candidates[:i]); inputs != nil {
+		return inputs
+	}
+	return p.choose(candidates[i:])
+}
+
+// overtaken returns a block that wins against one of the inputs, but would lose against their merge,
+// which has the precedence of the first input.
+func (p planner) overtaken(inputs []catalog.Block) (_ catalog.Block, found bool) {
+	for _, other := range p.neighbors(spanOf(inputs...)) {
+		loses := func(b catalog.Block) bool {
+			return other.Overlaps(b.MinTime, b.MaxTime-1) && catalog.ComparePrecedence(other, b) < 0
+		}
+		if catalog.ComparePrecedence(inputs[0], other) < 0 && slices.ContainsFunc(inputs, loses) {
+			return other, true
+		}
+	}
+	return catalog.Block{}, false
+}
+
+// neighbors returns the other blocks in the time range of a span. It omits those of HA replicas,
+// which only fill gaps, unless the span is from the same replica.
+func (p planner) neighbors(x span) (out []catalog.Block) {
+	for _, b := range p.catalog.Blocks {
+		isInput := func(input catalog.Block) bool { return input.ULID == b.ULID }
+		if b.Overlaps(x.from, x.to-1) && b.Replica == x.blocks[0].Replica && !slices.ContainsFunc(x.blocks, isInput) {
+			out = append(out, b)
+		}
+	}
+	return out
+}
+
+// needsLineage reports whether the output of a span would lose its precedence without a lineage.
+func (p planner) needsLineage(x span) bool {
+	first := x.blocks[0]
+	return slices.ContainsFunc(p.neighbors(x), func(b catalog.Block) bool {
+		return b.Rank() == first.Rank() && catalog.ComparePrecedence(first, b) < 0
+	})
+}
+
+// shrink returns a merge of fewer blocks if that makes x fit into the available disk space.
+func (p planner) shrink(x span, available int64) span {
+	for smaller := x; ; {
+		if scratchBytes(smaller.size()) <= available {
+			return smaller
+		}
+		p.maxBytes = smaller.size().Bytes*3/4 - 1
+		inputs := p.choose(x.blocks)
+		if inputs == nil {
+			return x
+		}
+		smaller = spanOf(inputs...)
+	}
+}

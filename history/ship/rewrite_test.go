@@ -1,0 +1,89 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ship
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/kv"
+)
+
+func TestDeleteInABlockLargerThanTheDisk(t *testing.T) {
+	const available = 150 << 10
+	h := newHarness(t)
+	// The block has no samples in its middle and at its end.
+	want := generate("m", 30, catalog.Range{To: 12 * hour}, minute, 1).fill(generate("m", 30, catalog.Range{From: 26 * hour, To: 40 * hour}, minute, 1))
+	h.backfill(want, window)
+	original := h.get().Blocks[0]
+	require.Greater(t, original.Bytes(), int64(2*available))
+	h.delete("m0")
+	delete(want, "m0")
+
+	h.setDisk(0, 1<<20)
+	h.settle()
+	require.Empty(t, h.get().Retired, "the rewrite must be postponed")
+
+	h.setDisk(available, 1<<20)
+	before := h.written()
+	for h.step() {
+		h.requireSamples(want, h.get(), 0)
+		h.elect(h.shipper)
+	}
+	require.LessOrEqual(t, h.peakScratch, int64(available))
+	require.Less(t, h.written()-before, original.Bytes()*5/4, "each leader must resume the rewrite")
+	parts := h.get().Blocks
+	h.requireSamples(want, catalog.Catalog{Blocks: parts}, 0)
+	metas, err := h.loadMetas(t.Context(), parts)
+	require.NoError(t, err)
+	last := len(parts) - 1
+	require.NotContains(t, metas[0].Sources(), original.ULID)
+	require.Contains(t, metas[last].Sources(), original.ULID)
+	require.Len(t, metas[last].Origin().Removals.Parts, last)
+
+	// The original protects against the loss of any part.
+	require.NoError(t, h.objects.Delete(t.Context(), parts[0].ULID.String()+"/index"))
+	holds, _ := h.proofHolds(t.Context(), h.get(), h.get().Retired[0], true)
+	require.False(t, holds)
+	h.list()
+	h.settle()
+	require.Empty(t, unhealthyBlocks(h.get()))
+	h.requireSamples(want, catalog.Catalog{Blocks: h.get().Blocks}, 0)
+}
+
+func TestMergesFitOnTheDisk(t *testing.T) {
+	const available = 150 << 10
+	h, want := newHarness(t), generate("m", 15, window, minute, 1)
+	h.write(want)
+	for from := window.From; from < window.To; from += 4 * hour {
+		h.upload(catalog.Range{From: from, To: from + 4*hour})
+	}
+	h.setDisk(available, 1<<40)
+	h.settle()
+	require.LessOrEqual(t, h.peakScratch, int64(available))
+	require.Less(t, len(h.get().Blocks), 12)
+
+	h.setDisk(1<<40, 1<<40)
+	h.settle()
+	require.Len(t, h.get().Blocks, 1)
+	h.requireSamples(want, h.get(), 0)
+}
+
+func TestListingCommitsAnUploadedRewrite(t *testing.T) {
+	h := newHarness(t)
+	h.backfill(generate("a", 1, window, hour, 1), window)
+	h.backfill(generate("b", 1, window, hour, 1), window)
+	inputs := h.get().Blocks
+	h.settle()
+	want := h.get()
+	h.edit(func(e *edit) {
+		e.blocks = inputs
+		kv.HistoryUploading.Set(&e.changes, want.Blocks[0].ULID.String(), int64(h.scope))
+	})
+	h.list()
+	require.Equal(t, want.Blocks, h.get().Blocks)
+	require.Equal(t, want.Retired, h.get().Retired)
+}
