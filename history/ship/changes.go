@@ -104,6 +104,19 @@ func (e *edit) pruneMasks() []catalog.Mask {
 	})
 }
 
+// expireMasks drops the masks whose time range is before the horizon of the bucket's retention, once
+// no block is left in that range that a longer retention could bring back.
+func (e *edit) expireMasks(horizon int64) {
+	e.dropMasks(slices.Clone(e.base.Masks), func(m catalog.Mask) bool {
+		if m.Maxt >= horizon || time.Since(time.UnixMilli(m.Time)) <= e.base.Expiry.State().DeletionDelay() {
+			return false
+		}
+		hasBlock := slices.ContainsFunc(e.blocks, func(b catalog.Block) bool { return b.Overlaps(m.Mint, m.Maxt) })
+		hasGap := slices.ContainsFunc(e.state.Gaps, func(g catalog.Gap) bool { return g.From <= m.Maxt && m.Mint < g.To })
+		return !hasBlock && !hasGap
+	})
+}
+
 func (e *edit) dropMasks(masks []catalog.Mask, drop func(catalog.Mask) bool) []catalog.Mask {
 	return slices.DeleteFunc(masks, func(m catalog.Mask) bool {
 		if !drop(m) {

@@ -124,7 +124,13 @@ func (h *harness) elect(s *shipper) {
 
 func (h *harness) Propose(_ context.Context, e []byte) (fsm.Result, error) {
 	index, _ := h.fsm.Applied()
+	defer h.fsm.Publish(index+1, 1)
 	return h.fsm.Apply(index+1, 1, e), h.fsm.Err()
+}
+
+func (h *harness) ReadIndex(context.Context) (uint64, error) {
+	index, _ := h.fsm.Applied()
+	return index, nil
 }
 
 func (h *harness) apply(e []byte) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
 )
 
 // precedenceModel holds the first value that each kind of writer has written.
@@ -102,7 +103,7 @@ func (m *precedenceModel) run() {
 }
 
 func TestFirstWriteWins(t *testing.T) {
-	for seed := range uint64(40) {
+	for _, seed := range testseed.List(t, "DEUCALION_PRECEDENCE_SEED", 4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			(&precedenceModel{newHarness(t), rand.New(rand.NewPCG(seed, 0)), samples{}, samples{}}).run()
 		})

@@ -126,26 +126,30 @@ func (p planner) choose(candidates []catalog.Block) []catalog.Block {
 	if inputs == nil {
 		return nil
 	}
-	obstacle, found := p.overtaken(inputs)
+	late, found := p.overtaker(inputs)
 	if !found {
 		return inputs
 	}
-	i, _ := slices.BinarySearchFunc(candidates, obstacle, catalog.ComparePrecedence)
+	i, _ := slices.BinarySearchFunc(candidates, late, catalog.ComparePrecedence)
 	if inputs = p.choose(candidates[:i]); inputs != nil {
 		return inputs
 	}
 	return p.choose(candidates[i:])
 }
 
-// overtaken returns a block that wins against one of the inputs, but would lose against their merge,
-// which has the precedence of the first input.
-func (p planner) overtaken(inputs []catalog.Block) (_ catalog.Block, found bool) {
-	for _, other := range p.neighbors(spanOf(inputs...)) {
-		loses := func(b catalog.Block) bool {
-			return other.Overlaps(b.MinTime, b.MaxTime-1) && catalog.ComparePrecedence(other, b) < 0
-		}
-		if catalog.ComparePrecedence(inputs[0], other) < 0 && slices.ContainsFunc(inputs, loses) {
-			return other, true
+// overtaker returns the first input that loses against another block, but could win against it as a
+// part of the merge, which has the precedence of inputs[0].
+func (p planner) overtaker(inputs []catalog.Block) (_ catalog.Block, found bool) {
+	first := inputs[0]
+	// The parts of one block share their precedence, so the merge could also precede an earlier part.
+	notAhead := slices.DeleteFunc(p.neighbors(spanOf(inputs...)), func(other catalog.Block) bool {
+		return catalog.ComparePrecedence(other, first) < 0 && other.Precedence() != first.Precedence()
+	})
+	for _, b := range inputs[1:] {
+		for _, other := range notAhead {
+			if other.Overlaps(b.MinTime, b.MaxTime-1) && catalog.ComparePrecedence(other, b) < 0 {
+				return b, true
+			}
 		}
 	}
 	return catalog.Block{}, false

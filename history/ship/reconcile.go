@@ -106,6 +106,7 @@ func (l *leader) reconcile(term context.Context, c catalog.Catalog) (bool, error
 			return err
 		}
 		r.run()
+		e.expireMasks(r.horizon)
 		e.state.Listed = true
 		return nil
 	})

@@ -9,6 +9,8 @@ package testseed
 // A seed that ever failed is added here, in the commit that fixes the bug, and is never removed.
 // It stays even if the bug was in the test.
 var regressions = map[string][]uint64{
+	// A merge with a later part of a block overtook an earlier part.
+	"TestFirstWriteWins": {18, 21, 28},
 	"TestLives": {
 		// A node made up for a scrape of its own that it had not applied yet. The seed also restarts
 		// an HA replica within 100 ms, which the test took for a duplicate.
