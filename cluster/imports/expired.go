@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"time"
 
 	"github.com/deucaliondb/deucalion/internal/query/samplecount"
@@ -33,6 +32,8 @@ type installedBlock struct {
 	dir    string
 	report int   // Index in Report.Blocks.
 	cutoff int64 // Retention cutoff when the block was prepared.
+	// The block in dir may combine several. This one has its samples in [minTime, maxTime).
+	minTime, maxTime int64
 }
 
 // reportExpired adjusts the report of a committed import for samples that are outside the
@@ -54,7 +55,7 @@ func (m *Importer) reportExpired(ctx context.Context, r *Report, blocks []instal
 		}
 		switch {
 		case b.MinTime < cutoff:
-			expired, err := samplecount.Count(ctx, k.dir, math.MinInt64, cutoff-1)
+			expired, err := samplecount.Count(ctx, k.dir, k.minTime, min(k.maxTime, cutoff)-1)
 			if err != nil {
 				return fmt.Errorf("count the expired samples of block %s: %w", k.name, err)
 			}

@@ -69,6 +69,9 @@ func (m *Importer) prepareBlocks(
 	if len(x.Blocks) == 0 {
 		return r, job.installs, os.RemoveAll(m.path(x.ID))
 	}
+	if err := job.combineBlocks(ctx); err != nil {
+		return nil, nil, err
+	}
 	return r, job.installs, m.finish(*x)
 }
 
@@ -189,7 +192,23 @@ func (j *preparation) place(ctx context.Context, name string, p storage.Prepared
 		}
 	}
 	j.entry.Blocks = append(j.entry.Blocks, p.Files)
-	j.installs = append(j.installs, installedBlock{name: name, dir: dir, report: len(j.report.Blocks), cutoff: cutoff})
+	j.installs = append(j.installs, installedBlock{
+		name: name, dir: dir, minTime: p.MinTime, maxTime: p.MaxTime, report: len(j.report.Blocks), cutoff: cutoff,
+	})
+	return nil
+}
+
+// combineBlocks keeps an import of very many blocks from exhausting the file descriptors of all nodes.
+func (j *preparation) combineBlocks(ctx context.Context) error {
+	parent := j.path(j.entry.ID)
+	combined, into, err := j.fsm.Storage().CombineImport(ctx, parent, j.entry.Blocks)
+	if err != nil {
+		return err
+	}
+	j.entry.Blocks = combined
+	for i := range j.installs {
+		j.installs[i].dir = combined[into[i]].Dir(parent)
+	}
 	return nil
 }
 
