@@ -40,7 +40,7 @@ func TestCleanTombstones(t *testing.T) {
 	require.NoError(t, cl.Delete(t.Context(), url.Values{"match[]": {`{job=~"drop.*"}`}}))
 	require.NoError(t, cl.Clean(t.Context()))
 	for _, n := range c.Nodes {
-		// Poll, because a running compaction preallocates its output files.
+		// Poll, because replaced blocks are removed in the background.
 		harness.Await(t, 10*time.Second, "disk space to be reclaimed on "+n.Name, func(context.Context) error {
 			if after := blockBytes(t, n); after >= before[n.Name]/2 {
 				return fmt.Errorf("%d bytes of chunks, %d before", after, before[n.Name])
