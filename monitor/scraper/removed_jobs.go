@@ -7,39 +7,50 @@ import (
 	"maps"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/util/libmetrics"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // Prometheus never deletes the net_conntrack_dialer_* series of a job. Deleting them once is not
-// enough, because a connection that is closed later creates one of them again.
+// enough, because a connection that is closed later creates one of them again. Likewise, a sync
+// of the targets that races with a reload creates the series of a stopped scrape pool again.
 const (
 	jobCleanupInterval = 10 * time.Second
 	// jobCleanupPeriod exceeds the five minutes after which a client closes an idle connection.
 	jobCleanupPeriod = 10 * time.Minute
 )
 
-// removedJobs holds the time at which each recently removed job was stopped.
-type removedJobs map[string]time.Time
+// removedJobs deletes the metrics of recently removed jobs. Not safe for concurrent use.
+type removedJobs struct {
+	registerer prometheus.Registerer // Has the metrics of the scrape manager.
+	stoppedAt  map[string]time.Time
+}
 
 // update records that the running jobs have changed.
-func (r removedJobs) update(before, after jobConfigs) {
+func (r *removedJobs) update(before, after jobConfigs) {
 	for name := range before {
-		r[name] = time.Now()
+		r.stoppedAt[name] = time.Now()
 	}
 	for name := range after {
-		delete(r, name)
+		delete(r.stoppedAt, name)
 	}
 	r.deleteMetrics()
 }
 
-func (r removedJobs) deleteMetrics() {
-	if len(r) == 0 {
+func (r *removedJobs) contains(job string) bool { return !r.stoppedAt[job].IsZero() }
+
+func (r *removedJobs) deleteMetrics() {
+	if len(r.stoppedAt) == 0 {
 		return
 	}
-	libmetrics.DeleteDialers(func(name string) bool { return !r[name].IsZero() })
-	maps.DeleteFunc(r, func(_ string, at time.Time) bool { return time.Since(at) > jobCleanupPeriod })
+	libmetrics.DeleteDialers(r.contains)
+	if registry, ok := r.registerer.(*prometheus.Registry); ok {
+		libmetrics.Delete(registry, "prometheus_target_", func(ls prometheus.Labels) bool { return r.contains(ls["scrape_job"]) })
+	}
+	maps.DeleteFunc(r.stoppedAt, func(_ string, at time.Time) bool { return time.Since(at) > jobCleanupPeriod })
 }
 
 // runJobCleanup deletes the metrics of removed jobs until s.ctx is done.

@@ -29,6 +29,9 @@ func TestRemovedJobLeavesNoMetrics(t *testing.T) {
 		n.configure(t, "scrape_configs: [{job_name: lasting}]")
 		require.Empty(t, metricsOf("passing"))
 		conntrack.PreRegisterDialerMetrics("passing") // Like a connection that is closed late.
+		lateSync := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "prometheus_target_late_sync"}, []string{"scrape_job"})
+		n.registry.MustRegister(lateSync)
+		lateSync.WithLabelValues("passing")
 		require.Empty(t, metricsOf("passing"))
 		require.Equal(t, all, metricsOf("lasting"))
 

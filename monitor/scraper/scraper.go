@@ -179,7 +179,8 @@ func New(o Options) (*Scraper, error) {
 		discoveryInterval: time.Duration(o.Scrape.DiscoveryReloadInterval),
 		source:            o.Source, memory: newScrapeMemory(o), maxStall: cmp.Or(o.MaxStall, defaultMaxStall),
 		updates: make(chan map[string][]*targetgroup.Group, 1),
-		wake:    make(chan struct{}, 1), stopping: make(chan struct{}), removed: removedJobs{},
+		wake:    make(chan struct{}, 1), stopping: make(chan struct{}),
+		removed: removedJobs{registerer: o.Registerer, stoppedAt: map[string]time.Time{}},
 	}
 	if s.discoveryInterval <= 0 {
 		s.discoveryInterval = 5 * time.Second
