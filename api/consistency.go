@@ -129,8 +129,11 @@ func requestsLocal(r *http.Request) bool { return requestedLevel(r) == string(Lo
 // an error that explains why it does not.
 func (a *API) awaitConsistency(ctx context.Context, level ConsistencyLevel, minIndex uint64) error {
 	opts := a.cfg.Reads
-	ctx, cancel := context.WithTimeout(ctx, min(cmp.Or(opts.Timeout, maxConsistencyWait), maxConsistencyWait))
-	defer cancel()
+	if level == Linearizable || minIndex > 0 { // Other reads do not wait, so they need no timer.
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, min(cmp.Or(opts.Timeout, maxConsistencyWait), maxConsistencyWait))
+		defer cancel()
+	}
 	switch level {
 	case Bounded:
 		if s := a.cfg.Cluster.Staleness(); s > opts.MaxStaleness && !plant.IgnoreStaleness {

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	jsoniter "github.com/json-iterator/go"
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
@@ -107,6 +108,12 @@ func (c preallocatingCodec) Encode(resp *v1.Response) ([]byte, error) {
 	// Prometheus lists annotations in random order. Sorting makes equal answers equal byte for byte.
 	slices.Sort(resp.Warnings)
 	slices.Sort(resp.Infos)
+	if all, ok := resp.Data.([]string); ok && len(all) >= minListLength {
+		return encodeStrings(*resp, all)
+	}
+	if all, ok := resp.Data.([]labels.Labels); ok && len(all) >= minListLength {
+		return encodeLabelSets(*resp, all)
+	}
 	size := planner.JSONBytes(resp.Data)
 	if data, ok := resp.Data.(*v1.QueryData); ok {
 		size = planner.JSONBytes(data.Result)

@@ -167,6 +167,16 @@ func Routes() iter.Seq[string] { return maps.Keys(routes) }
 // Methods returns the full names of the gRPC methods in the table.
 func Methods() iter.Seq[string] { return maps.Keys(methods) }
 
+// wildcardRoutes are the keys of routes that contain a wildcard.
+var wildcardRoutes = func() (patterns []string) {
+	for pattern := range routes {
+		if strings.Contains(pattern, "*") {
+			patterns = append(patterns, pattern)
+		}
+	}
+	return patterns
+}()
+
 // ForPath returns the rule of a decoded path without the route prefix. If the table does not list
 // the path, the rule accepts only Admin.
 //
@@ -177,10 +187,10 @@ func ForPath(path string) (_ Rule, listed bool) {
 	if rule, ok := routes[path]; ok {
 		return rule, true
 	}
-	for pattern, rule := range routes {
-		before, after, ok := strings.Cut(pattern, "*")
-		if ok && strings.HasPrefix(path, before) && strings.HasSuffix(path[len(before):], after) {
-			return rule, true
+	for _, pattern := range wildcardRoutes {
+		before, after, _ := strings.Cut(pattern, "*")
+		if strings.HasPrefix(path, before) && strings.HasSuffix(path[len(before):], after) {
+			return routes[pattern], true
 		}
 	}
 	return Rule{Roles: Admin}, false

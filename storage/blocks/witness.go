@@ -66,7 +66,9 @@ func (x *indexReader) Witnesses(name string) func(value string) storage.SeriesRe
 			entryName, entryValue, offset := r.postingsEntry()
 			more = string(entryName) == name && !r.failed()
 			if more && string(entryValue) == value {
-				list := encoding.NewDecbufAt(x.data, int(offset), durable.Castagnoli)
+				// The list's checksum would mean reading all of it. A corrupt ref is unlikely to pass
+				// the checksum of a series entry.
+				list := encoding.NewDecbufAt(x.data, int(offset), nil)
 				list.Be32() // The number of series.
 				return storage.SeriesRef(list.Be32())
 			}

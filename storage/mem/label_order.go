@@ -4,6 +4,7 @@
 package mem
 
 import (
+	"math/bits"
 	"slices"
 	"strings"
 
@@ -59,90 +60,101 @@ func (t *Table) valueOrder(name string) (texts []string, order []uint32) {
 	return texts, order
 }
 
-// seriesOrder returns ref-1 of all series in label order.
-func (t *Table) seriesOrder() []uint32 {
-	ranks, cached := t.ranks(), t.byRank.Load()
+// seriesOrder returns the result of ranks and its inverse, which is ref-1 of all series in label
+// order.
+func (t *Table) seriesOrder() (ranks, order []uint32) {
+	cached := t.byRank.Load()
 	var old []uint32
 	if cached != nil {
 		old = *cached
 	}
-	if len(old) >= len(ranks) {
-		return old
+	ranks = t.ranks()
+	if len(old) == len(ranks) {
+		return ranks, old
 	}
-	order := invert(ranks)
-	if t.byRank.CompareAndSwap(cached, &order) {
-		t.size.index.Add(4 * int64(len(order)-len(old)))
+	inverse := invert(ranks)
+	if t.byRank.CompareAndSwap(cached, &inverse) {
+		t.size.index.Add(4 * int64(len(inverse)-len(old)))
 	}
-	return order
+	return ranks, inverse
 }
 
 const (
 	// fewPostings are sorted at once, which does not need the order of all series.
 	fewPostings = 256
-	// postingsPerMismatch is the number of postings that cost as much to sort as testing one series.
-	postingsPerMismatch = 8
+	// postingsPerMismatch is the number of postings that cost as much to read as testing one series.
+	postingsPerMismatch = 32
 )
 
 // LazilySortedPostings is like SortedPostings for a caller that stops early. p must be the postings
 // of ms.
 func (x indexReader) LazilySortedPostings(p index.Postings, ms []*labels.Matcher) index.Postings {
-	l := &lazilySorted{reader: x, matchers: ms, unread: p}
-	if l.readPostings(fewPostings); l.sorted != nil {
-		return l.sorted
+	first := make([]storage.SeriesRef, 0, fewPostings)
+	for len(first) < fewPostings && p.Next() {
+		first = append(first, p.At())
 	}
-	l.order = x.seriesOrder()
-	l.sets = x.labelSets()
+	if err := p.Err(); err != nil {
+		return index.ErrPostings(err)
+	}
+	if len(first) < fewPostings {
+		return x.SortedPostings(index.NewListPostings(first))
+	}
+	l := &lazilySorted{matchers: ms, postings: p}
+	l.ranks, l.order = x.seriesOrder()
+	l.sets, l.marked = x.labelSets(), make([]uint64, len(l.ranks)/64+1)
+	for _, ref := range first {
+		l.mark(ref)
+	}
 	return l
 }
 
-// lazilySorted tests all series in label order, which is fast if many of them match. For each one
-// that does not match it reads a few postings, and it switches to those once it has them all. So it
+// lazilySorted tests all series in label order, which is fast if most of them match. For each one
+// that does not match it reads a few postings, and it relies on those once it has them all. So it
 // costs at most about twice as much as the better of the two methods.
 type lazilySorted struct {
-	reader   indexReader
-	matchers labels.Selector
-	sets     labelSets
-	order    []uint32 // The series that have not been tested, as ref-1.
-	at       storage.SeriesRef
+	matchers     labels.Selector
+	sets         labelSets
+	ranks, order []uint32 // See seriesOrder.
+	next         int      // The first rank that has not been visited.
+	at           storage.SeriesRef
 
-	unread index.Postings
-	read   []storage.SeriesRef
-	sorted index.Postings // The series after at. Nil until unread is exhausted.
+	postings index.Postings
+	marked   []uint64 // A bitmap of the ranks of the postings that have been read.
+	complete bool     // Whether all postings have been read.
 }
 
-func (l *lazilySorted) readPostings(n int) {
-	for ; n > 0 && l.unread.Next(); n-- {
-		l.read = append(l.read, l.unread.At())
-	}
-	if n == 0 {
-		return
-	}
-	if l.at != 0 {
-		ranks := l.reader.ranks()
-		l.read = slices.DeleteFunc(l.read, func(ref storage.SeriesRef) bool { return ranks[ref-1] <= ranks[l.at-1] })
-	}
-	l.sorted = l.reader.SortedPostings(index.NewListPostings(l.read))
-	if err := l.unread.Err(); err != nil {
-		l.sorted = index.ErrPostings(err)
+func (l *lazilySorted) mark(ref storage.SeriesRef) {
+	rank := l.ranks[ref-1]
+	l.marked[rank/64] |= 1 << (rank % 64)
+}
+
+func (l *lazilySorted) readPostings() {
+	for range postingsPerMismatch {
+		if !l.postings.Next() {
+			l.complete = true
+			return
+		}
+		l.mark(l.postings.At())
 	}
 }
 
 // Next implements index.Postings.
 func (l *lazilySorted) Next() bool {
-	for l.sorted == nil && len(l.order) > 0 {
-		i := int(l.order[0])
-		l.order = l.order[1:]
-		if l.matchers.Matches(l.sets.at(i)) {
+	for l.next < len(l.order) {
+		i, marks := l.order[l.next], l.marked[l.next/64]>>(l.next%64)
+		switch {
+		case marks&1 != 0, !l.complete && l.matchers.Matches(l.sets.at(int(i))):
 			l.at = storage.SeriesRef(i + 1)
+			l.next++
 			return true
+		case l.complete:
+			l.next += min(bits.TrailingZeros64(marks), 64-l.next%64)
+		default:
+			l.readPostings()
+			l.next++
 		}
-		l.readPostings(postingsPerMismatch)
 	}
-	if l.sorted == nil || !l.sorted.Next() {
-		return false
-	}
-	l.at = l.sorted.At()
-	return true
+	return false
 }
 
 // Seek implements index.Postings.
@@ -159,4 +171,4 @@ func (l *lazilySorted) Seek(ref storage.SeriesRef) bool {
 func (l *lazilySorted) At() storage.SeriesRef { return l.at }
 
 // Err implements index.Postings.
-func (l *lazilySorted) Err() error { return l.unread.Err() }
+func (l *lazilySorted) Err() error { return l.postings.Err() }

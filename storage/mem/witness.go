@@ -17,12 +17,17 @@ func (x indexReader) Witnesses(name string) func(value string) storage.SeriesRef
 	p.mu.Lock()
 	v := p.names[name]
 	p.mu.Unlock()
+	next := 0 // A caller that skips no value follows v.order, which saves the hash lookups.
 	return func(value string) storage.SeriesRef {
 		if v == nil {
 			return 0
 		}
 		p.mu.Lock()
 		defer p.mu.Unlock()
+		if next < len(v.order) && v.Strings()[v.order[next]] == value {
+			next++
+			return storage.SeriesRef(v.postings[v.order[next-1]].last)
+		}
 		number, ok := v.Find(value)
 		if !ok {
 			return 0

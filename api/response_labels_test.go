@@ -1,0 +1,52 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"compress/gzip"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/util/httputil"
+	v1 "github.com/prometheus/prometheus/web/api/v1"
+	"github.com/stretchr/testify/require"
+)
+
+// Label values and label sets are encoded to the same bytes as in Prometheus.
+func TestListEncoding(t *testing.T) {
+	texts, sets := []string{"", "\u2028"}, []labels.Labels{labels.EmptyLabels()}
+	for i := range minListLength {
+		text := "a" + string(rune(i))
+		texts, sets = append(texts, text, string([]byte{byte(i)})), append(sets, labels.FromStrings(text, "1", "z", text))
+	}
+	for _, data := range []any{texts, sets} {
+		resp := &v1.Response{Status: "success", Data: data, Warnings: []string{`"data":[`}}
+		want, err := v1.JSONCodec{}.Encode(resp)
+		require.NoError(t, err)
+		got, err := preallocatingCodec{}.Encode(resp)
+		require.NoError(t, err)
+		require.Equal(t, string(want), string(got))
+	}
+}
+
+func TestPooledGzip(t *testing.T) {
+	echo := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.URL.Path) })
+	handler := withPooledGzip(httputil.CompressionHandler{Handler: echo}.ServeHTTP)
+	for i, accepted := range []string{"gzip", "gzip, deflate", "br, gzip"} {
+		path := fmt.Sprint("/", i)
+		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, path, nil)
+		r.Header.Set("Accept-Encoding", accepted)
+		handler(w, r)
+		require.Equal(t, "gzip", w.Header().Get("Content-Encoding"))
+		body, err := gzip.NewReader(w.Body)
+		require.NoError(t, err)
+		text, err := io.ReadAll(body)
+		require.NoError(t, err)
+		require.Equal(t, path, string(text))
+	}
+}
