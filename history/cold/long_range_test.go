@@ -106,10 +106,11 @@ func (h *longHistory) open(dir string, cacheBytes int64) *Store {
 	return s
 }
 
-// graph evaluates a query with one step per hour over the first n blocks.
-func (h *longHistory) graph(s *Store, text string, n int) string {
+// graph evaluates a query with one step per hour over n blocks.
+func (h *longHistory) graph(s *Store, text string, first, n int) string {
 	data := storage.QueryableFunc(func(mint, maxt int64) (storage.Querier, error) { return s.Querier(h.catalog, mint, maxt, false), nil })
-	q, err := h.engine.NewRangeQuery(h.tb.Context(), data, nil, text, time.UnixMilli(0), time.UnixMilli(int64(n)*span-1), time.Hour)
+	start, end := time.UnixMilli(int64(first)*span-1).Add(time.Hour), time.UnixMilli(int64(first+n)*span-1)
+	q, err := h.engine.NewRangeQuery(h.tb.Context(), data, nil, text, start, end, time.Hour)
 	if !assert.NoError(h.tb, err) {
 		return ""
 	}
@@ -126,7 +127,7 @@ func (h *longHistory) download(cacheBytes int64, queries ...string) (results []s
 	results = make([]string, len(queries))
 	var wg sync.WaitGroup
 	for i, text := range queries {
-		wg.Go(func() { results[i] = h.graph(s, text, len(h.catalog.Blocks)) })
+		wg.Go(func() { results[i] = h.graph(s, text, 0, len(h.catalog.Blocks)) })
 	}
 	wg.Wait()
 	_, ok := s.pages.Pin(pages.NewObject("other", 0), make([]int, s.pages.Capacity()*3/4))
@@ -227,9 +228,9 @@ func BenchmarkAgeingDownload(b *testing.B) {
 }
 
 // BenchmarkAgeingQueryRange reports the CPU time of a query with churn over 180 blocks, relative to
-// that over 18 blocks.
+// the mean of the same query over each tenth of them.
 func BenchmarkAgeingQueryRange(b *testing.B) {
-	const long, factor, rounds = 180, 10, 15
+	const long, factor, rounds = 180, 10, 9
 	h := newLongHistory(b, historyShape{blocks: long, pods: 200, samples: 120, churn: true})
 	s := h.open(b.TempDir(), 1<<30)
 	defer s.Close()
@@ -241,15 +242,15 @@ func BenchmarkAgeingQueryRange(b *testing.B) {
 	cost := func(blocks, repeats int) float64 {
 		runtime.GC()
 		before := cpuTime()
-		for range repeats {
-			h.graph(s, "sum(rate(a[1h]))", blocks)
+		for i := range repeats {
+			h.graph(s, "sum(rate(a[1h]))", i*blocks, blocks)
 		}
 		return (cpuTime() - before) / float64(repeats)
 	}
 	cost(long, 1) // Fills the cache.
 	ratios := make([]float64, rounds)
 	for i := range ratios {
-		ratios[i] = cost(long, 2) / cost(long/factor, 2*factor)
+		ratios[i] = cost(long, 1) / cost(long/factor, factor)
 	}
 	slices.Sort(ratios)
 	b.ReportMetric(ratios[rounds/2], "long/short")

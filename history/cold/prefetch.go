@@ -5,7 +5,6 @@ package cold
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"math"
 	"slices"
@@ -15,12 +14,9 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunks"
-	"github.com/prometheus/prometheus/tsdb/encoding"
-	"github.com/prometheus/prometheus/tsdb/index"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/deucaliondb/deucalion/history/pages"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
@@ -120,17 +116,11 @@ func (r *reader) fetchBatch(refs []storage.SeriesRef, maxPages int, withChunks b
 
 // planChunks returns the pages of the first n series, whose chunks fill maxPages.
 func (r *reader) planChunks(refs []storage.SeriesRef, maxPages int) (want pageSet, n int, err error) {
-	defer catch(&err)
 	var b labels.ScratchBuilder
 	var metas []chunks.Meta
-	// Only the chunk metadata is needed, so skip the symbol lookups.
-	only := index.Decoder{LookupSymbol: func(context.Context, uint32) (string, error) { return "", nil }}
+	x := indexReader{r.Reader, r}
 	for ; n < len(refs) && want.size() <= maxPages+sharedPages; n++ {
-		d := encoding.NewDecbufUvarintAt(r.data, int(refs[n])*refSize, durable.Castagnoli)
-		if d.Err() != nil {
-			return nil, 0, d.Err()
-		}
-		if err := only.Series(d.Get(), &b, &metas); err != nil {
+		if err := x.ChunkMetas(refs[n], &b, &metas); err != nil {
 			return nil, 0, err
 		}
 		want.add(r.block.index, entryPage(refs[n]))

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
+	"github.com/prometheus/prometheus/tsdb/encoding"
 	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
@@ -101,6 +102,22 @@ func (x *indexReader) Series(ref storage.SeriesRef, b *labels.ScratchBuilder, me
 		return context.Cause(x.r.ctx)
 	}
 	return x.Reader.Series(ref, b, metas)
+}
+
+// metaDecoder skips the symbol lookups, which are most of the cost of a short-lived series.
+var metaDecoder = index.Decoder{LookupSymbol: func(context.Context, uint32) (string, error) { return "", nil }}
+
+// ChunkMetas is like Series, but uses b only as scratch space.
+func (x *indexReader) ChunkMetas(ref storage.SeriesRef, b *labels.ScratchBuilder, metas *[]chunks.Meta) (err error) {
+	if x.r.ctx.Err() != nil || x.Version() == index.FormatV1 {
+		return x.Series(ref, b, metas)
+	}
+	defer catch(&err)
+	d := encoding.NewDecbufUvarintAt(x.r.data, int(ref)*refSize, durable.Castagnoli)
+	if d.Err() != nil {
+		return d.Err()
+	}
+	return metaDecoder.Series(d.Get(), b, metas)
 }
 
 // Postings implements tsdb.IndexReader.

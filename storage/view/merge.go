@@ -5,9 +5,9 @@ package view
 
 import (
 	"cmp"
-	"container/heap"
 	"math"
 	"slices"
+	"sort"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -15,12 +15,12 @@ import (
 )
 
 // mergeSet merges the series of several sources in label order. Its work for a series depends on
-// the sources that have the series, because the others wait in a heap. Sources that have the same
-// series, which is the common case, bypass the heap.
+// the sources that have the series, because the others wait in a queue. Sources that have the same
+// series, which is the common case, bypass the queue.
 type mergeSet struct {
 	to      *trimSet
 	current []*sourceSet // The sets that are at the current series, sorted by loadOrder.
-	waiting setHeap      // The sets that are at a later series.
+	waiting setQueue     // The sets that are at a later series.
 	parts   []part       // Reused for each series under selectopts.SinglePass, and otherwise nil.
 	cur     storage.Series
 	err     error
@@ -99,7 +99,7 @@ func (m *mergeSet) takeWaiting() {
 	taken := false
 	for len(m.waiting) > 0 {
 		if len(m.current) > 0 {
-			order := compare(m.waiting[0].key, m.current[0].key)
+			order := compare(m.waiting.least().key, m.current[0].key)
 			if order > 0 {
 				break
 			}
@@ -108,7 +108,7 @@ func (m *mergeSet) takeWaiting() {
 				m.current = m.current[:0]
 			}
 		}
-		m.current, taken = append(m.current, heap.Pop(&m.waiting).(*sourceSet)), true
+		m.current, taken = append(m.current, m.waiting.pop()), true
 	}
 	if taken {
 		slices.SortFunc(m.current, func(a, b *sourceSet) int { return a.loadOrder - b.loadOrder })
@@ -185,22 +185,21 @@ func (m *mergeSet) merge(ls labels.Labels, all []*series) storage.Series {
 	return out
 }
 
-// setHeap is a heap.Interface that orders sets by the labels of their current series.
-type setHeap []*sourceSet
+// setQueue is a priority queue of sets, sorted by the labels of their current series in descending
+// order. It needs half as many comparisons as a heap, and those cost far more than moving pointers.
+type setQueue []*sourceSet
 
-func (h setHeap) Len() int           { return len(h) }
-func (h setHeap) Less(i, j int) bool { return compare(h[i].key, h[j].key) < 0 }
-func (h setHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-func (h *setHeap) Push(s any)        { *h = append(*h, s.(*sourceSet)) }
+func (q *setQueue) least() *sourceSet { return (*q)[len(*q)-1] }
 
-func (h *setHeap) Pop() any {
-	last := (*h)[len(*h)-1]
-	*h = (*h)[:len(*h)-1]
-	return last
+func (q *setQueue) pop() *sourceSet {
+	s := q.least()
+	*q = (*q)[:len(*q)-1]
+	return s
 }
 
-func (h *setHeap) add(sets ...*sourceSet) {
-	for _, s := range sets {
-		heap.Push(h, s)
-	}
+// add inserts sets that are all at the same series.
+func (q *setQueue) add(sets ...*sourceSet) {
+	key := sets[0].key
+	at := sort.Search(len(*q), func(i int) bool { return labels.Compare((*q)[i].key, key) < 0 })
+	*q = slices.Insert(*q, at, sets...)
 }

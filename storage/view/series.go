@@ -130,12 +130,22 @@ func (i *iterator) open(t int64) bool {
 	return false
 }
 
+// metaReader is an index reader that can skip the labels of a series.
+type metaReader interface {
+	// ChunkMetas is like Series, but uses the builder only as scratch space.
+	ChunkMetas(storage.SeriesRef, *labels.ScratchBuilder, *[]chunks.Meta) error
+}
+
 func (i *iterator) openPart() {
 	p := &i.parts[0]
 	i.parts = i.parts[1:]
 	i.set, i.chunks, i.deletedIntervals = p.set, p.chunks, nil
 	if p.chunks == nil {
-		i.err = p.set.source.Index.Series(p.ref, &i.b, &i.metaBuf)
+		if x, ok := p.set.source.Index.(metaReader); ok {
+			i.err = x.ChunkMetas(p.ref, &i.b, &i.metaBuf)
+		} else {
+			i.err = p.set.source.Index.Series(p.ref, &i.b, &i.metaBuf)
+		}
 		i.chunks = overlappingChunks(i.metaBuf, p.mint, p.set.maxt)
 	}
 	if p.set.prefetcher != nil && i.err == nil {
