@@ -230,8 +230,14 @@ func BenchmarkAgeingDownload(b *testing.B) {
 // BenchmarkAgeingQueryRange reports the CPU time of a query with churn over 180 blocks, relative to
 // the mean of the same query over each tenth of them.
 func BenchmarkAgeingQueryRange(b *testing.B) {
+	b.Run("scraped", func(b *testing.B) { benchmarkQueryRange(b, 20, 1440) })
+	// The worst case for the CPU's caches, because each chunk comes from another block than the last.
+	b.Run("one-chunk-series", func(b *testing.B) { benchmarkQueryRange(b, 200, 120) })
+}
+
+func benchmarkQueryRange(b *testing.B, pods, samples int) {
 	const long, factor, rounds = 180, 10, 9
-	h := newLongHistory(b, historyShape{blocks: long, pods: 200, samples: 120, churn: true})
+	h := newLongHistory(b, historyShape{blocks: long, pods: pods, samples: samples, churn: true})
 	s := h.open(b.TempDir(), 1<<30)
 	defer s.Close()
 	cpuTime := func() float64 {
