@@ -113,7 +113,11 @@ func (p planner) spans() []span {
 		members[g] = append(members[g], b)
 	}
 	for _, g := range groups {
-		if inputs := p.choose(catalog.ByPrecedence(members[g])); inputs != nil {
+		switch inputs := p.choose(catalog.ByPrecedence(members[g])); len(inputs) {
+		case 0:
+		case len(members[g]): // Covering the whole window shows a restore that no block is lost.
+			merges = append(merges, span{g.From, g.To, inputs})
+		default:
 			merges = append(merges, spanOf(inputs...))
 		}
 	}

@@ -204,7 +204,7 @@ func before(all client.Data, end time.Time) client.Data {
 
 // requireEachRangeOnce checks that the blocks in the bucket come to cover the time from start to end
 // without gaps or overlaps. If a leader is killed between an upload and its catalog entry, the next
-// leader uploads the range again and then compacts the two blocks, so the check has to wait.
+// leader may upload the range again and compact the two blocks, so the check has to wait.
 func requireEachRangeOnce(t *testing.T, p bucketFixture, start, end time.Time) {
 	t.Helper()
 	b, err := bucket.OpenPath(p.config)

@@ -141,15 +141,25 @@ func (p bucketFixture) awaitBlocks(t *testing.T, want client.Data, blocks int) {
 		if len(own) > blocks {
 			return fmt.Errorf("the bucket has %d blocks", len(own))
 		}
-		have, dir := client.Data{}, t.TempDir()
+		have, imported, dir := client.Data{}, client.Data{}, t.TempDir()
 		for _, m := range bucket.WithoutCompacted(all) {
 			at := filepath.Join(dir, m.ULID.String())
 			if err := bucket.Download(ctx, b, m.ULID, at); err != nil {
 				return err
 			}
-			if err := readBlock(ctx, at, labels.FromMap(m.Thanos.Labels), have); err != nil {
+			to := have
+			if o := m.Origin(); o != nil && o.Imported {
+				to = imported
+			}
+			if err := readBlock(ctx, at, labels.FromMap(m.Thanos.Labels), to); err != nil {
 				return err
 			}
+		}
+		// A small import stays beside the uploads, which take precedence.
+		for key, samples := range imported {
+			have[key] = append(have[key], slices.DeleteFunc(samples, func(s client.Sample) bool {
+				return slices.ContainsFunc(have[key], func(x client.Sample) bool { return x.T == s.T })
+			})...)
 		}
 		if diff := client.Diff(want, sorted(have), 5); len(diff) > 0 {
 			return errors.New(strings.Join(diff, "\n"))
