@@ -105,7 +105,7 @@ func TestThanos(t *testing.T) {
 	compare := func(what string) {
 		t.Helper()
 		t.Log(what)
-		p.awaitBlocks(t, before(want, last), 2+24)
+		p.awaitBlocks(t, before(want, last), 2+24+1) // The import may stay beside a larger block.
 		p.requireThanosMatches(t, thanos, c.Nodes[0], c.Nodes[1], start, last,
 			`sum by (i) (m)`, `sum by (i) (rate(m[10m]))`, `sum(count_over_time(m{i="1"}[2h]))`, `max(max_over_time(m[1d]))`)
 	}
@@ -123,7 +123,7 @@ func TestThanos(t *testing.T) {
 	want[key] = append(more, want[key]...)
 	compare("after an import")
 
-	out, err := exec.CommandContext(t.Context(), thanos, "compact", "--data-dir="+t.TempDir(),
+	out, err := exec.CommandContext(t.Context(), thanos, "compact", "--data-dir="+t.TempDir(), "--compact.enable-vertical-compaction",
 		"--objstore.config-file="+p.config, "--consistency-delay=0s", "--http-address="+freeAddress(t)).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	require.NoError(t, harness.Leader(t, c).Kill()) // A new leader lists the bucket immediately.
