@@ -83,7 +83,7 @@ NODE := $(shell node -e 'const [a, b] = process.versions.node.split(".").map(Num
 BUILT_PAGE := $(if $(NODE),$(PAGE))
 
 .DEFAULT_GOAL := help
-.PHONY: help server build run cluster sharding check format test test-all explore tidy compatibility long processes precompile race race-core race-nodes overload fuzz lint bench bench-failover bench-catchup bench-history e2e faults kill crash power alerts simulation plants sidebyside pairs dedup-model differential memory recovery twin image image-root release release-test upgrade chart operator root-test page-test clean
+.PHONY: help server build run cluster sharding check format test test-all explore tidy compatibility long processes precompile race race-core race-nodes overload fuzz lint bench bench-failover bench-catchup bench-history e2e faults kill crash power alerts simulation ageing plants sidebyside pairs dedup-model differential memory recovery twin image image-root release release-test upgrade chart operator root-test page-test clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z][a-z0-9-]*:.*## /{printf "%-14s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
@@ -148,7 +148,7 @@ test-all: ## install dependencies and run the checks for every change; about 45 
 	test/scripts/test-all.sh
 
 # Each suite runs in its own make process, so that the others still run after one has failed.
-EXPLORED := twin differential simulation recovery crash power pairs faults fuzz
+EXPLORED := twin differential simulation ageing recovery crash power pairs faults fuzz
 explore: ## run the randomized suites with new seeds, and the fuzzers; needs root; EXPLORED selects suites
 	@failed=; for suite in $(EXPLORED); do \
 	  DEUCALION_EXPLORE=1 $(MAKE) --no-print-directory $$suite || failed="$$failed $$suite"; \
@@ -274,6 +274,10 @@ alerts: ## kill the leader every 20 s and count notifications in a real Alertman
 simulation: ## simulate a cluster for LIVES (4) runs of one hour with 250 faults each; DEUCALION_SIMULATION_SEED repeats a run, SIMULATION_TEST selects a test
 	DEUCALION_SIMULATION_LIVES=$(LIVES) $(GO) test -tags $(SIMULATION) -timeout 0 -count 1 -v ./server/internal/simulation \
 	  -run '$(if $(SIMULATION_TEST),^$(SIMULATION_TEST)$$,$(if $(DEUCALION_SIMULATION_GRAY),^TestGrayFailures$$,$(if $(DEUCALION_SIMULATION_SEED),^TestLife$$,$(SIMULATION_TESTS))))'
+
+# The test measures its whole process, so it does not share one with the other simulations.
+ageing: ## simulate DEUCALION_AGEING_MONTHS (25) months on small disks, and check that the last costs no more than the second
+	GOGC=400 $(GO) test -tags $(SIMULATION) -timeout 0 -count 1 -cpu 1 -v -run '^TestAgeing' ./server/internal/simulation
 
 upgrade: ## do a rolling upgrade under load from the commit PREVIOUS (the latest release) to this tree
 	test/scripts/debian-haproxy.sh

@@ -111,7 +111,7 @@ suite "build" build
 # other suites leave while they wait. The first job begins with the packages that later steps need.
 # The tests in these jobs must have no deadlines in real time.
 start "precompile, lint, chart" precompile lint chart operator
-start "simulation" simulation LIVES="$lives" DEUCALION_SIMULATION_TIMEOUT=0
+start "simulation, ageing" simulation ageing LIVES="$lives" DEUCALION_SIMULATION_TIMEOUT=0
 start "differential queries" differential
 start "injected bugs, simulated time" plants CLOCK=simulated
 
@@ -141,7 +141,7 @@ DEUCALION_RACE=1 suite "failovers with race detector" kill DEUCALION_FAILOVERS="
 DEUCALION_RACE=1 suite "crash points with race detector" crash DEUCALION_CRASH_ROUNDS=18
 suite "unit tests with race detector" "$race"
 collect "precompile, lint, chart"
-collect "simulation"
+collect "simulation, ageing"
 collect "differential queries"
 collect "injected bugs, simulated time"
 [ "$failures" -eq 0 ]

@@ -41,6 +41,8 @@
 //     straggler. It compares the series, stale markers and notifications with a model of one
 //     Prometheus that is reloaded once. "make simulation SIMULATION_TEST=TestRollout" runs it alone.
 //   - The TestBucket tests are fixed scenarios for lost objects, expiry and the grace period.
+//   - TestAgeing runs a steady load for two years on small disks, skipping the idle time, and compares
+//     the costs of the second month and the last. It has its own target, "make ageing".
 //
 // # Invariants
 //

@@ -102,26 +102,20 @@ func (p *process) start(logger *slog.Logger) error {
 		return err
 	}
 	activity := node.OpenActivity(env)
-	state, err := node.OpenState(env, storage.Options{FreezeSamples: 2000}, false)
+	opts := p.options()
+	state, err := node.OpenState(env, opts.storage, false)
 	if err != nil {
 		return err
 	}
 	env.Shutdown.DeferFunc(p.drainUsers)
-	repl, err := node.StartReplication(env, state, node.ReplicationOptions{
-		Cluster: p.clusterConfig(), DigestInterval: 5 * time.Minute, HasBucket: p.bucket != nil,
-		IslandAfter: islandAfter, IslandChanged: func(string) {}, RetentionPolicy: p.retentionPolicy,
-	})
+	repl, err := node.StartReplication(env, state, opts.replication)
 	if err != nil {
 		return err
 	}
 	p.fsm, p.cluster, p.imports, p.digests = repl.FSM, repl.Cluster, repl.Imports, repl.Digests
 	p.suspects = node.StartQuarantine(env, p.cluster, activity)
 
-	longTerm := node.LongTermOptions{CacheBytes: cacheBytes, FileLabels: p.externalLabels}
-	if p.bucket != nil {
-		longTerm.OpenBucket = func() (objstore.Bucket, error) { return bucketClient{p.bucket, &p.bucketDenied}, nil }
-	}
-	if p.longTerm, err = node.OpenLongTerm(env, repl, longTerm); err != nil {
+	if p.longTerm, err = node.OpenLongTerm(env, repl, opts.longTerm); err != nil {
 		return err
 	}
 	if err := p.startMonitoring(env, repl); err != nil {
@@ -141,6 +135,31 @@ func (p *process) start(logger *slog.Logger) error {
 	activity.WatchStartup(env, p.cluster, func() {})
 	env.Shutdown.DeferFunc(p.cluster.StopServing)
 	return nil
+}
+
+// nodeOptions configure the components of a process.
+type nodeOptions struct {
+	storage     storage.Options
+	replication node.ReplicationOptions
+	longTerm    node.LongTermOptions
+}
+
+func (p *process) options() nodeOptions {
+	o := nodeOptions{
+		storage: storage.Options{FreezeSamples: 2000},
+		replication: node.ReplicationOptions{
+			Cluster: p.clusterConfig(), DigestInterval: 5 * time.Minute, HasBucket: p.bucket != nil,
+			IslandAfter: islandAfter, IslandChanged: func(string) {}, RetentionPolicy: p.retentionPolicy,
+		},
+		longTerm: node.LongTermOptions{CacheBytes: cacheBytes, FileLabels: p.externalLabels},
+	}
+	if p.bucket != nil {
+		o.longTerm.OpenBucket = func() (objstore.Bucket, error) { return bucketClient{p.bucket, &p.bucketDenied}, nil }
+	}
+	if edit := p.m.w.editOptions; edit != nil {
+		edit(p, &o)
+	}
+	return o
 }
 
 // clusterConfig connects the node to the simulated network, disk and clock of its machine. The

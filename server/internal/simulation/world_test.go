@@ -67,6 +67,8 @@ type world struct {
 	rollbacks    bool        // whether disks are rolled back to earlier states
 	firstLevel   uint32      // machine.formatLevel of new machines
 	storageFlags
+	// editOptions, if not nil, changes the options with which a process starts.
+	editOptions func(*process, *nodeOptions)
 }
 
 // simulate runs a cluster through the faults of seed that have the given indexes.
