@@ -4,6 +4,8 @@
 package cluster
 
 import (
+	"golang.org/x/sync/semaphore"
+
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/identity"
@@ -118,7 +120,7 @@ func (n *Node) buildMaintenance() {
 	}
 	n.snapshotter = &snapshotter{
 		raft: n.raft, fsm: n.fsm, life: n.life, log: n.log, store: n.snapshots, freshness: n.freshness,
-		machine: n.machine, logger: n.logger, metrics: n.metrics,
+		machine: n.machine, logger: n.logger, metrics: n.metrics, turn: semaphore.NewWeighted(1),
 		limits: snapshotLimits{
 			logBytes: n.cfg.SnapshotLogBytes, entries: n.cfg.SnapshotEntries, age: n.cfg.SnapshotAge,
 			trailingBytes: n.cfg.TrailingLogBytes,

@@ -53,8 +53,8 @@ func (n *Node) HoldTransfer(on bool) { n.raft.transferring.Store(on) }
 
 // HoldSnapshots blocks the node's snapshots until release is called.
 func (n *Node) HoldSnapshots() (release func()) {
-	n.snapshotter.mu.Lock()
-	return sync.OnceFunc(n.snapshotter.mu.Unlock)
+	_ = n.snapshotter.turn.Acquire(context.Background(), 1)
+	return sync.OnceFunc(func() { n.snapshotter.turn.Release(1) })
 }
 
 // ListenAddress returns the address that the node listens on, which may not be the advertised one.

@@ -9,10 +9,10 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/flow"
@@ -90,7 +90,8 @@ type snapshotter struct {
 	beingFetched func(id string) bool // Reports whether another node is fetching the snapshot.
 	testHook     func() error         // Hooks.Snapshot.
 
-	mu sync.Mutex // Serializes snapshots.
+	// turn serializes snapshots. Unlike with a mutex, the wait for a stalled snapshot can time out.
+	turn *semaphore.Weighted
 }
 
 // run takes a snapshot whenever one is due, until ctx is done.
@@ -191,8 +192,10 @@ func (s *snapshotter) snapshotWithRetry(ctx context.Context) error {
 // snapshot takes a Raft snapshot. It fails if nothing was applied since startup or a
 // configuration change is pending. Canceling ctx stops the wait, but not the snapshot.
 func (s *snapshotter) snapshot(ctx context.Context) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	if err := s.turn.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer s.turn.Release(1)
 	start := time.Now()
 	err := s.raft.await(ctx, raftnet.LazyFuture(func() error {
 		if s.testHook != nil {
@@ -226,8 +229,10 @@ func (s *snapshotter) refresh(ctx context.Context) error {
 	// hashicorp/raft takes no snapshot until it has applied an entry since startup, which a node with a
 	// full disk may never do. The state is then still that of the newest snapshot. Test:
 	// TestFullDisksFreeThemselves.
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	if err := s.turn.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer s.turn.Release(1)
 	state, err := s.machine.Snapshot()
 	if err != nil {
 		return err
