@@ -49,6 +49,7 @@ type nodeStatus struct {
 	Disk            string   `json:"disk,omitempty"`
 	Corruption      string   `json:"damaged,omitempty"`
 	Err             string   `json:"err,omitempty"`
+	Reclaiming      bool     `json:"reclaiming,omitempty"`
 	ClockOffset     float64  `json:"clock_offset_seconds"`
 	ClockOff        bool     `json:"clock_off,omitempty"`
 
@@ -183,7 +184,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 		HTTPAddress: s.HTTPAddress, Version: s.Version, Level: s.Level, Leader: s.Leader, Term: s.Term,
 		AppliedIndex: s.AppliedIndex, CommitIndex: s.CommitIndex, LastIndex: s.LastIndex,
 		Voters: s.Voters, LeaderInContact: s.Hears, Recovering: s.Recovering, Disk: s.Disk,
-		Corruption: s.Damaged, Err: s.Err, ClockOffset: s.ClockOffset, ClockOff: s.ClockOff,
+		Corruption: s.Damaged, Err: s.Err, Reclaiming: s.Reclaiming, ClockOffset: s.ClockOffset, ClockOff: s.ClockOff,
 	}
 	decodeAttribute(d, "adopting", &node.Migration)
 	decodeAttribute(d, "alert_relabeling_hash", &node.AlertRelabelingHash)

@@ -123,6 +123,7 @@
                                           disk: {type: string, enum: [low, critical], description: Set if the node is low on disk space.}
                                           damaged: {type: string, description: Describes corrupt data on the node.}
                                           err: {type: string, description: Why the node is unreachable or has stopped taking part in Raft.}
+                                          reclaiming: {type: boolean, description: Whether a node that is low on disk space expects to recover without dropping samples.}
                                           clock_offset_seconds: {type: number, description: How far the clock is ahead of the time that the nodes agree on.}
                                           clock_off: {type: boolean, description: Whether the clock offset is too large for the node to be ready.}
                                           adopting:
