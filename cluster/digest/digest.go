@@ -94,12 +94,12 @@ type Comparer struct {
 	started  time.Time
 	count    *prometheus.CounterVec
 	outcomes outcomes
-	storeMu  sync.Mutex // Orders the writes of the findings.
+	storing  chan struct{} // A semaphore that orders the writes of the findings.
 }
 
 // New returns a Comparer and registers it with o.Cluster, which must not have been started yet.
 func New(o Options) *Comparer {
-	c := &Comparer{Options: o, started: time.Now(), outcomes: outcomes{fsm: o.FSM}}
+	c := &Comparer{Options: o, started: time.Now(), outcomes: outcomes{fsm: o.FSM}, storing: make(chan struct{}, 1)}
 	if c.Interval == 0 {
 		c.Interval = time.Hour
 	}

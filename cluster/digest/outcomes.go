@@ -124,8 +124,12 @@ func (o *outcomes) refreshLocked() {
 // storeFindings replicates the leader's findings, because no check would find them again after a
 // restart if their range counts as checked. It writes nothing while there are no findings.
 func (c *Comparer) storeFindings(ctx context.Context) error {
-	c.storeMu.Lock()
-	defer c.storeMu.Unlock()
+	select {
+	case c.storing <- struct{}{}:
+		defer func() { <-c.storing }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 	found := c.outcomes.findings()
 	stored, _, _ := findingsKey.Get(c.FSM) // An unreadable value counts as empty.
 	if found.Version == stored.Version || !found.any() && !stored.any() {
