@@ -135,7 +135,7 @@ func (o *options) webFlags(app *kingpin.Application) {
 	all := remoteapi.MessageTypes{remoteapi.WriteV1MessageType, remoteapi.WriteV2MessageType}
 	app.Flag("web.remote-write-receiver.accepted-protobuf-messages", fmt.Sprintf("List of the remote write protobuf messages to accept when receiving the remote writes. Supported values: %v", all.String())).
 		Default(all.Strings()...).SetValue(&messageTypes{&o.server.Web.API.Write.Accept})
-	app.Flag("web.remote-write-receiver.replica-label", "Label that distinguishes the replicas of an HA pair of Prometheus servers or agents, such as prometheus_replica. The label is removed, and the samples of the replicas are deduplicated into one series without gaps. Can be repeated. Cluster-wide: takes effect when a majority of the voters has the same labels.").
+	app.Flag("web.remote-write-receiver.replica-label", "Label that distinguishes the replicas of an HA pair of Prometheus servers or agents, such as prometheus_replica. The label is removed, and the samples of the replicas are deduplicated into one series. Can be repeated. Cluster-wide: takes effect when a majority of the voters has the same labels.").
 		PlaceHolder("<name>").SetValue((*labelNames)(&o.server.Storage.ReplicaLabels))
 }
 
