@@ -80,7 +80,9 @@ func Open(o Options) (*Store, error) {
 	}
 	s.Reset(c, NoTime, nil)
 	if !o.Manual {
-		s.wg.Go(func() { s.runWorker("Memtable flush failed", s.FlushOne, s.kickFlush, s.metrics.flushFailures, retryMax) })
+		s.wg.Go(func() {
+			s.runWorker("Memtable flush failed", s.FlushOne, s.kickFlush, s.metrics.flushFailures, retryMax)
+		})
 		s.wg.Go(func() {
 			// The blocks that fail back off instead of the worker, so that the others need not wait.
 			s.runWorker("Block compaction failed", s.CompactOne, s.kickCompact, s.metrics.compactionFailures, retryMin)
