@@ -42,5 +42,12 @@ func oldestNotUploaded(f *fsm.FSM, reader *catalog.Reader, configured bool) int6
 	if err != nil || c.Created == 0 { // An earlier version may have skipped ranges.
 		return math.MinInt64
 	}
-	return min(UploadPosition(f), c.OldestNotUploaded())
+	oldest := min(UploadPosition(f), c.OldestNotUploaded())
+	for _, b := range c.Blocks {
+		// A repair in several uploads only replaces the block if the nodes have kept its whole range.
+		if !b.Readable() && b.Mirror && b.MinTime >= c.Kept && c.Dirty.Overlaps(rangeOf(b)) {
+			oldest = min(oldest, b.MinTime)
+		}
+	}
+	return oldest
 }

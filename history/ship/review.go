@@ -224,7 +224,7 @@ func (r *review) commitRewrites(added map[ulid.ULID]bool) {
 		b := r.block(id)
 		m := r.healthyMeta(*b)
 		// The indexes differ if a clone has completed the upload.
-		if m == nil || !b.Writable(r.scope) || b.Index != m.Origin().Index {
+		if m == nil || !b.Writable(r.scope) || b.Index != m.Origin().Index || r.lacksPart(m.Origin()) {
 			continue
 		}
 		b.Inputs = len(m.Compaction.Parents)
@@ -234,6 +234,15 @@ func (r *review) commitRewrites(added map[ulid.ULID]bool) {
 			}
 		}
 	}
+}
+
+// lacksPart reports whether an earlier part of the rewrite that o completes is out of service. The
+// input may then be the only copy of that range.
+func (r *review) lacksPart(o bucket.Origin) bool {
+	return o.Removals != nil && slices.ContainsFunc(o.Removals.Parts, func(p bucket.Part) bool {
+		part := r.block(p.ULID)
+		return p.Index == o.Index && (part == nil || part.Proof == catalog.Superseded)
+	})
 }
 
 // dropCompacted takes blocks out of service whose samples have been compacted into other blocks.
