@@ -203,7 +203,9 @@ func (r *reclaimer) truncateBefore(index uint64) (bool, error) {
 func (r *reclaimer) neededByPeer(index uint64) bool {
 	return slices.ContainsFunc(r.raft.otherMembers(), func(id string) bool {
 		report, _ := r.peers.Get(id)
-		return reclaim.NeedsImport(report, r.peers.Liveness(id).Alive(), index)
+		alive := r.peers.Liveness(id).Alive()
+		// A member that is down can repair itself later, and must not stop the writes of the others.
+		return (alive || !r.isLow()) && reclaim.NeedsImport(report, alive, index)
 	})
 }
 

@@ -278,7 +278,7 @@ func (t *catchUpTarget) Snapshot(ctx context.Context) error {
 // Reserve takes precedence over compactions, because the node cannot apply the retention cutoff, or
 // do anything else, until it has caught up.
 func (t *catchUpTarget) Reserve(bytes int64) (*diskbudget.Reservation, error) {
-	return t.fsm.Storage().DiskBudget().ReserveToFree(diskbudget.CatchUp, bytes)
+	return t.fsm.Storage().DiskBudget().ReserveToCatchUp(diskbudget.CatchUp, bytes)
 }
 
 func (t *catchUpTarget) Fits(_ string, bytes int64) error {

@@ -127,7 +127,7 @@ func (m *Importer) lookAhead(ctx context.Context, x entry.Import) {
 func (m *Importer) fetchFrom(ctx context.Context, x entry.Import, from []string, blocksLog bool) error {
 	reserve := m.cluster.DiskBudget().Reserve
 	if blocksLog { // The waiting entries include those that free space.
-		reserve = m.cluster.DiskBudget().ReserveToFree
+		reserve = m.cluster.DiskBudget().ReserveToCatchUp
 	}
 	space, err := reserve(diskbudget.Import, x.Bytes()-durable.Size(m.path(x.ID)))
 	if err != nil {

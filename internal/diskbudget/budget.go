@@ -142,6 +142,12 @@ func (b *Budget) ReserveToFree(kind Kind, bytes int64) (*Reservation, error) {
 	return b.reserve(kind, bytes, space.availableToFree)
 }
 
+// ReserveToCatchUp is like ReserveToFree, but leaves no space for flushes. It is for data without
+// which the node applies no further entry, so that its memtable is not flushed before either.
+func (b *Budget) ReserveToCatchUp(kind Kind, bytes int64) (*Reservation, error) {
+	return b.reserve(kind, bytes, func(s space) int64 { return s.availableToFree() + s.flush })
+}
+
 func (b *Budget) reserve(kind Kind, bytes int64, limit func(space) int64) (*Reservation, error) {
 	r := &Reservation{budget: b, bytes: min(max(0, bytes), Unlimited)}
 	if b == nil {
