@@ -238,7 +238,7 @@ func (r *review) commitRewrites(added map[ulid.ULID]bool) {
 
 // lacksPart reports whether an earlier part of the rewrite that o completes is out of service. The
 // input may then be the only copy of that range.
-func (r *review) lacksPart(o bucket.Origin) bool {
+func (r *review) lacksPart(o *bucket.Origin) bool {
 	return o.Removals != nil && slices.ContainsFunc(o.Removals.Parts, func(p bucket.Part) bool {
 		part := r.block(p.ULID)
 		return p.Index == o.Index && (part == nil || part.Proof == catalog.Superseded)
