@@ -68,6 +68,12 @@ func TestReserveToFree(t *testing.T) {
 		r, err := b.ReserveToFree(Cleanup, limit)
 		require.NoError(t, err)
 		r.Release()
+
+		_, err = b.ReserveToCatchUp(CatchUp, limit+51)
+		require.ErrorIs(t, err, durable.ErrDiskFull)
+		r, err = b.ReserveToCatchUp(CatchUp, limit+50)
+		require.NoError(t, err, "a catch-up may use the space for flushes")
+		r.Release()
 	}
 }
 
