@@ -87,3 +87,29 @@ func TestListingCommitsAnUploadedRewrite(t *testing.T) {
 	require.Equal(t, want.Blocks, h.get().Blocks)
 	require.Equal(t, want.Retired, h.get().Retired)
 }
+
+func TestListingKeepsTheOriginalOfALostPart(t *testing.T) {
+	h := newHarness(t)
+	h.backfill(generate("m", 20, window, minute, 1), window)
+	h.delete("m0")
+	h.setDisk(0, 1<<20)
+	h.settle()
+	original := h.get().Blocks[0]
+	h.setDisk(150<<10, 1<<20)
+	h.settle()
+	parts := h.get().Blocks
+	require.Greater(t, len(parts), 1)
+
+	// The last part is not committed, and the first one has been found broken.
+	require.NoError(t, h.objects.Delete(t.Context(), parts[0].ULID.String()+"/index"))
+	h.edit(func(e *edit) {
+		last := parts[len(parts)-1].ULID
+		e.remove(last)
+		kv.HistoryUploading.Set(&e.changes, last.String(), int64(h.scope))
+		*e.block(original.ULID) = original
+		lost := e.block(parts[0].ULID)
+		lost.Proof, lost.Successor = catalog.Superseded, original.ULID
+	})
+	h.list()
+	require.Zero(t, newEdit(h.get(), 0).block(original.ULID).Proof)
+}
