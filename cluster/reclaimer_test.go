@@ -145,7 +145,7 @@ func TestFullDisksFreeThemselves(t *testing.T) {
 	}
 }
 
-// A node tells retention to wait while pinned blocks explain its shortage, but not forever.
+// Retention is postponed for a limited time if the disk is low only because of pinned blocks.
 func TestPinnedBlocksAreNoShortage(t *testing.T) {
 	simulate(t, func(t *sim) {
 		var free atomic.Int64
