@@ -31,6 +31,22 @@ func TestRepairFitsOnTheDisk(t *testing.T) {
 	h.requireSamples(want, h.get(), 0)
 }
 
+func TestRetentionWaitsForAWholeRepair(t *testing.T) {
+	h := newHarness(t)
+	oldest := OldestNotUploadedFunc(h.fsm, true)
+	h.write(generate("m", 1, window, hour, 1))
+	h.upload(window)
+	require.Equal(t, UploadPosition(h.fsm), oldest())
+
+	h.edit(func(e *edit) { e.setHealth(&e.blocks[0], catalog.Corrupt) })
+	h.upload(catalog.Range{To: 24 * hour})
+	require.Equal(t, window.From, oldest(), "the nodes must keep the half that is already repaired")
+
+	h.upload(catalog.Range{From: 24 * hour, To: window.To})
+	require.Empty(t, unhealthyBlocks(h.get()))
+	require.Equal(t, UploadPosition(h.fsm), oldest())
+}
+
 func TestUploadOnALowDisk(t *testing.T) {
 	h, want := newHarness(t), generate("m", 1, window, hour, 1)
 	h.write(want)
