@@ -7,8 +7,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/tsdb"
@@ -124,6 +126,7 @@ func (r *restorer) gapsError() error {
 // available samples.
 func (r *restorer) findGaps(ctx context.Context) (holders []catalog.Block) {
 	needed := slices.Clone(r.references)
+	emptied := sync.OnceValue(func() map[ulid.ULID]*bucket.Origin { return r.readEmptied(ctx) })
 	for i := 0; i < len(needed); i++ {
 		x := needed[i]
 		if hasBlock(r.source.Catalog.Blocks, x.ULID) {
@@ -137,14 +140,24 @@ func (r *restorer) findGaps(ctx context.Context) (holders []catalog.Block) {
 				r.addUncounted(x, unwanted)
 			}
 		case r.leaveToTarget(ctx, x):
-		case cause != "":
-			r.addGap(x, cause)
-		default:
-			r.recordRewrite(x, successor)
-			needed = r.appendParts(needed, x, successor)
+		case cause == "":
+			o := r.metas[successor.ULID].Origin()
+			r.recordRewrite(x, o)
+			needed = appendParts(needed, x, o)
 			if !hasBlock(holders, successor.ULID) {
 				holders = append(holders, successor)
 			}
+		default:
+			o := emptied()[x.ULID]
+			if o != nil {
+				cause = r.whyIncomplete(o, x)
+			}
+			if cause != "" {
+				r.addGap(x, cause)
+				continue
+			}
+			r.recordRewrite(x, o)
+			needed = appendParts(needed, x, o)
 		}
 	}
 	if b := r.plan.Backup; r.IgnoreLaterDeletes && b.LongTerm == nil && b.Retention == nil {
@@ -153,9 +166,33 @@ func (r *restorer) findGaps(ctx context.Context) (holders []catalog.Block) {
 	return holders
 }
 
-// appendParts adds the blocks to needed that replace x together with its successor.
-func (r *restorer) appendParts(needed []catalog.Block, x, successor catalog.Block) []catalog.Block {
-	o := r.metas[successor.ULID].Origin()
+// readEmptied returns the origins in the deletion marks of the blocks that had no samples left, by
+// source block. Such a mark is never deleted, and counts as a successor without samples.
+func (r *restorer) readEmptied(ctx context.Context) map[ulid.ULID]*bucket.Origin {
+	ids := slices.Collect(maps.Keys(r.contents.Parts))
+	for _, m := range r.contents.Marked {
+		ids = append(ids, m.ULID)
+	}
+	slices.SortFunc(ids, ulid.ULID.Compare) // The newest block of a source wins.
+	origins := map[ulid.ULID]*bucket.Origin{}
+	for _, id := range ids {
+		mark, err := bucket.ReadMark(ctx, r.from, id)
+		if err != nil {
+			r.Logger.Warn("Cannot read a deletion mark; deleted samples may be reported as a gap", "block", id, "err", err)
+		}
+		if mark == nil || mark.Proof == nil || !r.plan.Backup.sharesLog(mark.Proof.Origin) {
+			continue
+		}
+		origins[id] = mark.Proof.Origin
+		for _, source := range mark.Proof.Sources {
+			origins[source] = mark.Proof.Origin
+		}
+	}
+	return origins
+}
+
+// appendParts adds the blocks to needed that replace x together with a successor of the origin o.
+func appendParts(needed []catalog.Block, x catalog.Block, o *bucket.Origin) []catalog.Block {
 	if o == nil {
 		return needed
 	}
@@ -186,9 +223,9 @@ func (r *restorer) whyUnwanted(x catalog.Block) string {
 	return ""
 }
 
-// recordRewrite records x as uncounted if the successor that stands in for it reflects a later delete.
-func (r *restorer) recordRewrite(x, successor catalog.Block) {
-	switch o := r.metas[successor.ULID].Origin(); {
+// recordRewrite records x as uncounted if its successor, of the origin o, reflects a later delete.
+func (r *restorer) recordRewrite(x catalog.Block, o *bucket.Origin) {
+	switch {
 	case o == nil || o.Removals.NewestDelete <= r.plan.Backup.Index:
 	case r.metas[x.ULID] != nil && !r.source.HasRecord:
 		r.addUncounted(x, causeNoRecord)

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
@@ -111,6 +112,31 @@ func TestEveryPartOfARewriteIsNeeded(t *testing.T) {
 
 	require.NoError(t, bucket.Delete(t.Context(), s.bucket, first.ULID, false))
 	require.Equal(t, causeGone, verifiedGaps(t, s.bucket, made, nil))
+}
+
+func TestLastPartIsEmptied(t *testing.T) {
+	s := newSource(t)
+	x := s.upload(0, samples{"m": {1}, "secret": {100}}, s.mirror(50))
+	s.refer(x)
+	made := s.backUp(s.bucket)
+	first, last := s.upload(0, samples{"m": {1}}, s.mirror(140)), ulid.Make()
+	require.NoError(t, bucket.Delete(t.Context(), s.bucket, x.ULID, false))
+	markBy := func(cluster string) {
+		part := bucket.Part{BlockDesc: tsdb.BlockDesc{ULID: first.ULID, MaxTime: 60 * minute}, Index: 150}
+		origin := s.mirror(170)
+		origin.Cluster, origin.Removals = cluster, &bucket.Removals{NewestDelete: 160, Parts: []bucket.Part{part}}
+		proof := &bucket.Proof{Cluster: cluster, Sources: []ulid.ULID{x.ULID, last}, Origin: origin}
+		require.NoError(t, bucket.WriteMark(t.Context(), s.bucket, bucket.DeletionMark{ID: last, Details: bucket.Emptied, DeletionTime: 1, Proof: proof}))
+	}
+	markBy("another")
+	require.Equal(t, causeGone, verifiedGaps(t, s.bucket, made, nil))
+
+	markBy("a")
+	s.requireRestored(samples{"m": {1}}, Restore{Finished: func(r Result) { require.Equal(t, causeDeleted, causes(r.Uncounted)) }})
+	require.Equal(t, causeDeleted, verifiedGaps(t, s.bucket, made, nil))
+
+	require.NoError(t, bucket.Delete(t.Context(), s.bucket, first.ULID, false))
+	require.ErrorContains(t, newCluster(t, "new", "eu").restore(s.bucket, Restore{}), first.ULID.String())
 }
 
 func TestOriginalIsGone(t *testing.T) {

@@ -29,6 +29,9 @@ type Proof struct {
 	Reason  string `json:"reason"`
 	// Sources lists the source blocks of a block whose samples were all deleted.
 	Sources []ulid.ULID `json:"sources,omitempty"`
+	// Origin is the origin that a successor of such a block would have. It tells a restore why the
+	// samples were removed, and which blocks hold the other parts of the sources. It may be nil.
+	Origin *Origin `json:"origin,omitempty"`
 }
 
 // Emptied is the Details of the mark on a block whose samples were all deleted. No block replaces

@@ -108,7 +108,7 @@ func (l *leader) dispose(ctx context.Context, c catalog.Catalog, id ulid.ULID) (
 		}
 	}
 	if !ours {
-		return delay, l.mark(ctx, b, m)
+		return delay, l.mark(ctx, c, b, m)
 	}
 	if err := bucket.Delete(ctx, l.store, id, b.Proof == catalog.Deleted); err != nil {
 		return 0, err
@@ -170,7 +170,7 @@ func (l *leader) intact(ctx context.Context, blocks []catalog.Block, examine boo
 
 // mark writes the deletion mark of a block, which starts its deletion delay. m is nil if the block
 // has lost its meta.json.
-func (l *leader) mark(ctx context.Context, b catalog.Block, m *bucket.Meta) error {
+func (l *leader) mark(ctx context.Context, c catalog.Catalog, b catalog.Block, m *bucket.Meta) error {
 	// Use the later of the local and the cluster's time, so that a slow clock cannot shorten the
 	// delay.
 	_, later := l.opts.Cluster.Newest()
@@ -185,6 +185,7 @@ func (l *leader) mark(ctx context.Context, b catalog.Block, m *bucket.Meta) erro
 		if mark.Details = bucket.Emptied; m != nil {
 			mark.Proof.Sources = m.Sources()
 		}
+		mark.Proof.Origin = originOfEmptied(c, b, m, originOf(l.opts.FSM))
 	}
 	delete(l.listing.seen, b.ULID) // If the block is revived, the next listing must see the mark.
 	return bucket.WriteMark(ctx, l.store, mark)

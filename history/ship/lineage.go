@@ -58,3 +58,22 @@ func partsOf(c catalog.Catalog, id ulid.ULID) (parts []catalog.Block) {
 	}
 	return parts
 }
+
+// isLostPart reports whether b is a part that became unreadable and was replaced by its original.
+func isLostPart(b catalog.Block) bool {
+	return b.Proof == catalog.Superseded && b.Successor == b.Lineage.PartOf
+}
+
+// lostParts returns a minimal meta.json for each lost part of the originals. The block that replaces
+// the originals names these parts as sources, because backups and other parts may refer to them.
+func lostParts(c catalog.Catalog, originals []catalog.Block) (metas []*bucket.Meta) {
+	for _, b := range c.Retired {
+		isOriginal := func(x catalog.Block) bool { return x.ULID == b.Lineage.PartOf }
+		if isLostPart(b) && slices.ContainsFunc(originals, isOriginal) {
+			m := &bucket.Meta{}
+			m.SetID(b.ULID)
+			metas = append(metas, m)
+		}
+	}
+	return metas
+}

@@ -47,3 +47,20 @@ func removalsOf(c catalog.Catalog, x span, metas []*bucket.Meta, at bucket.Origi
 	}
 	return r
 }
+
+// originOfEmptied returns the record for the deletion mark of a block that has no samples left. m
+// may be nil. The result is nil if the deletes and the policy of c do not explain the removal, as
+// after a change of the policy, so that a restore reports a gap.
+func originOfEmptied(c catalog.Catalog, b catalog.Block, m *bucket.Meta, at bucket.Origin) *bucket.Origin {
+	c.Expiry = c.Expiry.Removable()
+	rewritten := b.Readable() && c.NeedsRewrite(b)
+	if !rewritten && !c.Pending(b).CoversBlock(b) {
+		return nil
+	}
+	var metas []*bucket.Meta
+	if m != nil {
+		metas = append(metas, m)
+	}
+	at.Removals = removalsOf(c, spanOf(b), metas, at)
+	return &at
+}

@@ -317,8 +317,9 @@ func (r *review) dropVanished() {
 			return false
 		}
 		if b.Proof != 0 {
-			// Otherwise dispose still has objects to delete.
-			return o.mark == nil || !b.Writable(r.scope)
+			// dispose still has to delete a mark, and the next rewrite has to name a lost part.
+			needed := o.mark != nil || isLostPart(b)
+			return !needed || !b.Writable(r.scope)
 		}
 		return accounted[b.ULID]
 	})

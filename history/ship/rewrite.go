@@ -60,8 +60,6 @@ func (l *leader) rewrite(term context.Context, x span) (err error) {
 		if successor, err = l.uploadRewritten(term, w); err != nil {
 			return err
 		}
-	} else if len(w.parts) > 0 {
-		successor = &w.parts[len(w.parts)-1]
 	}
 	var retired []catalog.Block
 	if w.last {
@@ -76,7 +74,7 @@ func (l *leader) rewrite(term context.Context, x span) (err error) {
 }
 
 // buildPart builds as much of a single block as fits on the disk and has no part yet. The result is
-// only empty if no samples remain.
+// only empty if the whole block has no samples left.
 func (w *rewriting) buildPart(ctx context.Context, b builder, available int64) (err error) {
 	original := w.blocks[0]
 	w.parts = slices.DeleteFunc(partsOf(w.catalog, original.ULID), func(p catalog.Block) bool { return !p.Readable() })
@@ -84,23 +82,35 @@ func (w *rewriting) buildPart(ctx context.Context, b builder, available int64) (
 	for _, p := range w.parts {
 		remaining = remaining.Remove(rangeOf(p))
 	}
+	remaining, err = w.buildFirst(ctx, b, remaining, available)
+	w.last = len(remaining) == 0
+	// If a delete has emptied the rest since the previous step, repeat samples of an earlier part,
+	// because only a last part names the original, and a block cannot be empty.
+	for i := len(w.parts) - 1; i >= 0 && err == nil && w.out.empty(); i-- {
+		_, err = w.buildFirst(ctx, b, catalog.Ranges{rangeOf(w.parts[i])}, available)
+	}
+	return err
+}
+
+// buildFirst builds w.out from the first samples in the given ranges. It returns the ranges from the
+// next sample on.
+func (w *rewriting) buildFirst(ctx context.Context, b builder, remaining catalog.Ranges, available int64) (_ catalog.Ranges, err error) {
 	for len(remaining) > 0 && w.out.empty() {
-		r, expected := fittingPrefix(original, remaining[0], available)
+		r, expected := fittingPrefix(w.blocks[0], remaining[0], available)
 		if w.out, err = b.buildPrefix(ctx, r, expected); err != nil {
-			return err
+			return nil, err
 		}
 		remaining = remaining.Remove(catalog.Range{From: r.From, To: w.out.MaxTime})
 		for found := false; len(remaining) > 0 && !found; {
 			if remaining[0], found, err = b.skipEmpty(ctx, remaining[0], minBlockSpan); err != nil {
-				return err
+				return nil, err
 			}
 			if !found {
 				remaining = remaining[1:]
 			}
 		}
 	}
-	w.last = len(remaining) == 0
-	return nil
+	return remaining, nil
 }
 
 // fittingPrefix halves r until that range of b is expected to fit on the disk and into an index.
@@ -139,6 +149,7 @@ func (l *leader) uploadRewritten(term context.Context, w *rewriting) (*catalog.B
 	if !w.last || len(w.parts) > 0 {
 		origin.Lineage.PartOf = first.ULID
 	}
+	inputs = append(inputs, lostParts(w.catalog, w.blocks)...)
 	origin.Removals = removalsOf(w.catalog, w.span, slices.Concat(inputs, parts), origin)
 	m := newMeta(w.out.BlockMeta, external, origin)
 	if w.last {

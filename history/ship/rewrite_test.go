@@ -4,10 +4,13 @@
 package ship
 
 import (
+	"slices"
 	"testing"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/kv"
 )
@@ -112,4 +115,63 @@ func TestListingKeepsTheOriginalOfALostPart(t *testing.T) {
 	})
 	h.list()
 	require.Zero(t, newEdit(h.get(), 0).block(original.ULID).Proof)
+}
+
+// startRewrite writes the first part of a block. The rest of the block has only the series late0.
+func startRewrite(t *testing.T) (h *harness, original catalog.Block, early samples) {
+	h, early = newHarness(t), generate("early", 1, catalog.Range{To: 2 * hour}, minute, 1)
+	late := generate("late", 1, catalog.Range{From: 46 * hour, To: window.To}, minute, 1)
+	h.backfill(generate("bulk", 1, window, minute/10, 1).fill(early).fill(late), window)
+	original = h.get().Blocks[0]
+	h.delete("bulk0")
+	h.setDisk(150<<10, 1<<10) // No merge fits.
+	h.step()
+	require.Len(t, h.get().Blocks, 2)
+	return h, original, early
+}
+
+// successorOf returns the meta.json of the block in service that names id as a source.
+func (h *harness) successorOf(id ulid.ULID) *bucket.Meta {
+	metas, err := h.loadMetas(h.Context(), h.get().Blocks)
+	require.NoError(h, err)
+	metas = slices.DeleteFunc(metas, func(m *bucket.Meta) bool { return m.ULID == id || !slices.Contains(m.Sources(), id) })
+	require.Len(h, metas, 1)
+	return metas[0]
+}
+
+func TestDeleteEmptiesTheRestOfARewrite(t *testing.T) {
+	h, original, want := startRewrite(t)
+	h.delete("late0")
+	h.settle()
+	h.requireSamples(want, catalog.Catalog{Blocks: h.get().Blocks}, 0)
+	require.Equal(t, h.get().NewestDelete(), h.successorOf(original.ULID).Origin().Removals.NewestDelete)
+}
+
+func TestDeleteEmptiesTheLastPart(t *testing.T) {
+	h, original, _ := startRewrite(t)
+	h.settle()
+	m := h.successorOf(original.ULID)
+	h.delete("late0")
+	h.settle()
+	c := h.get()
+	last, _ := c.Find(m.ULID)
+	require.Equal(t, catalog.Deleted, last.Proof)
+	removals := originOfEmptied(c, last, m, originOf(h.fsm)).Removals
+	require.Equal(t, c.NewestDelete(), removals.NewestDelete)
+	require.Equal(t, []bucket.Part{{BlockDesc: descOf(c.Blocks[0]), Index: last.Index}}, removals.Parts)
+
+	last.Health = catalog.Corrupt
+	require.Nil(t, originOfEmptied(c, last, m, originOf(h.fsm)), "a delete of some series does not explain a lost block")
+}
+
+func TestRewriteNamesALostPart(t *testing.T) {
+	h, _, _ := startRewrite(t)
+	h.settle()
+	lost, last := h.get().Blocks[0], h.get().Blocks[1]
+	require.NoError(t, bucket.Delete(t.Context(), h.objects, lost.ULID, false))
+	h.list()
+	h.list() // The rewrite may take longer than the listing interval.
+	h.settle()
+	o := h.successorOf(lost.ULID).Origin()
+	require.Equal(t, []bucket.Part{{BlockDesc: descOf(last), Index: o.Index}}, o.Removals.Parts)
 }
