@@ -13,8 +13,9 @@
 // testdata/*/elections holds HA elections that begin in the snapshot and end in the log, for the
 // rules of log format level 12.
 //
-// testdata/4d36677/marks and testdata/v0.1-level9/catalog each hold a data directory together with
-// its bucket. TestMakeMarks and TestMakeCatalog recorded them, with DEUCALION_FIXTURE set.
+// testdata/4d36677/marks, testdata/v0.1-level9/catalog and testdata/v0.4-level15/lineage each hold a
+// data directory together with its bucket. TestMakeMarks, TestMakeCatalog and TestMakeLineage
+// recorded them, with DEUCALION_FIXTURE set.
 //
 // TestSurface compares this version with testdata/*/surface.json, which lists the flags, commands,
 // routes, metrics, alerts and JSON fields of each release.
