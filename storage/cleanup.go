@@ -81,7 +81,7 @@ func (s *Store) cleanBlock(ctx context.Context, b *block) (done bool, err error)
 	if err != nil {
 		return false, err
 	}
-	r := s.reserveCleanup(b)
+	r := s.reserveCleanup(b, s.disk.ReserveToFree)
 	if r == nil {
 		return false, nil
 	}

@@ -76,7 +76,7 @@ func (s *Store) reservePurge(b *block, e *Expiry) *rewrite {
 	perSplit := min(size.IndexBytes, size.LiveBytes())
 	affordable := (s.disk.Available() - spaceToWrite(size)) / perSplit
 	splits := min(int64(len(splitAt)), max(affordable, minSplits))
-	reserved, err := s.disk.ReserveToFree(diskbudget.Cleanup, spaceToWrite(size)+splits*perSplit)
+	reserved, err := s.disk.ReserveToCleanUp(diskbudget.Cleanup, spaceToWrite(size)+splits*perSplit)
 	if err != nil { // The budget has reported the shortage.
 		return nil
 	}

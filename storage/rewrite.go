@@ -110,7 +110,11 @@ func (s *Store) nextCleanup(from []*block) *rewrite {
 		described[i] = compaction.Tombstoned{Size: b.size.Size, Series: b.Meta().Stats.NumSeries, Tombstones: b.size.tombs.N}
 	}
 	for _, i := range compaction.Cleanups(described) {
-		if r := s.reserveCleanup(from[i]); r != nil {
+		reserve := s.disk.ReserveToCleanUp
+		if !described[i].WorthRewriting(0) { // It frees memory, but would only prolong a disk shortage.
+			reserve = s.disk.Reserve
+		}
+		if r := s.reserveCleanup(from[i], reserve); r != nil {
 			return r
 		}
 		s.retryLater()
@@ -119,8 +123,8 @@ func (s *Store) nextCleanup(from []*block) *rewrite {
 }
 
 // reserveCleanup returns the rewrite of a measured block, or nil if it does not fit on the disk.
-func (s *Store) reserveCleanup(b *block) *rewrite {
-	reserved, err := s.disk.ReserveToFree(diskbudget.Cleanup, spaceToWrite(b.size.Size))
+func (s *Store) reserveCleanup(b *block, reserve func(diskbudget.Kind, int64) (*diskbudget.Reservation, error)) *rewrite {
+	reserved, err := reserve(diskbudget.Cleanup, spaceToWrite(b.size.Size))
 	if err != nil { // The budget has reported the shortage.
 		return nil
 	}

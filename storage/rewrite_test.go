@@ -129,6 +129,22 @@ func TestLargeDeleteFreesItsSpace(t *testing.T) {
 	require.Less(t, x.BlocksSize(), available)
 }
 
+// The input of a cleanup may stay pinned, so its output must not take the space of the Raft log.
+func TestAutomaticCleanupDoesNotMakeTheDiskLow(t *testing.T) {
+	const minFree, segment = 1 << 30, 64 << 20
+	for free, rewrites := range map[int64]int{minFree + 2*segment: 1, minFree + segment: 0, minFree - 1: 1} {
+		x := openManual(t)
+		x.fillPartitions(100, 1)
+		x.delete("s..", base, base+dayMillis)
+		_, err := x.ResolveDeletesOne()
+		require.NoError(t, err)
+		x.disk.Configure(diskbudget.Config{
+			MinFree: minFree, LogBytes: segment, DiskSpace: func(string) (int64, int64, error) { return free, largeDisk, nil },
+		})
+		require.Equal(t, rewrites, x.compactAll(), "with %d bytes free", free)
+	}
+}
+
 func TestSparseMemtableMakesFewBlocks(t *testing.T) {
 	for maxSpan, most := range map[time.Duration]int{0: 21, time.Hour: plan.MaxNewBlocks} {
 		x := openStore(t, Options{Manual: true, MaxBlockSpan: maxSpan})

@@ -114,12 +114,25 @@ func (b *Budget) MaxBlockBytes() int64 {
 
 // Available returns the size of the largest reservation that Reserve would grant now.
 func (b *Budget) Available() int64 {
-	if b == nil {
-		return Unlimited
+	return max(0, b.measure().available())
+}
+
+// Spare returns the unreserved space above --storage.min-free. It is negative below that.
+func (b *Budget) Spare() int64 { return b.measure().spare() }
+
+// CheckRaftSnapshot returns an error that wraps durable.ErrDiskFull if a Raft snapshot may not fit,
+// even in the space that reservations leave. The last snapshot has written lastBytes, and changed
+// says whether entries were applied since.
+func (b *Budget) CheckRaftSnapshot(lastBytes int64, changed bool) error {
+	s := b.measure()
+	needed := lastBytes + s.unwritten
+	if changed {
+		needed += s.flush
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return max(0, b.measureLocked().available())
+	if needed > s.free {
+		return fmt.Errorf("%w: %d bytes free, but a Raft snapshot and running operations may need %d", durable.ErrDiskFull, s.free, needed)
+	}
+	return nil
 }
 
 // Reserved returns the total size of the current reservations.
@@ -140,6 +153,18 @@ func (b *Budget) Reserve(kind Kind, bytes int64) (*Reservation, error) {
 // deleted or expired samples. It may use more of the disk.
 func (b *Budget) ReserveToFree(kind Kind, bytes int64) (*Reservation, error) {
 	return b.reserve(kind, bytes, space.availableToFree)
+}
+
+// ReserveToCleanUp is like ReserveToFree on a low disk, and otherwise like Reserve. It is for automatic
+// rewrites of local blocks. They must not use the space of the Raft log, because snapshots can pin
+// their inputs for long, and the next log segment would then stop writes.
+func (b *Budget) ReserveToCleanUp(kind Kind, bytes int64) (*Reservation, error) {
+	return b.reserve(kind, bytes, func(s space) int64 {
+		if s.isLow() {
+			return s.availableToFree()
+		}
+		return s.available()
+	})
 }
 
 // ReserveToCatchUp is like ReserveToFree, but leaves no space for flushes. It is for data without
@@ -186,6 +211,15 @@ func (b *Budget) ReleasePinned(ctx context.Context) {
 	}
 }
 
+func (b *Budget) measure() space {
+	if b == nil {
+		return space{free: Unlimited}
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.measureLocked()
+}
+
 func (b *Budget) measureLocked() space {
 	c := b.config.Load()
 	if c.paused {
@@ -212,11 +246,15 @@ type space struct {
 	low        bool // See Config.Low.
 }
 
-func (s space) available() int64 { return s.free - s.unwritten - s.minFree - s.flush - s.log }
+func (s space) isLow() bool { return s.low || s.free < s.minFree }
+
+func (s space) spare() int64 { return s.free - s.unwritten - s.minFree }
+
+func (s space) available() int64 { return s.spare() - s.flush - s.log }
 
 func (s space) availableToFree() int64 {
 	floor := s.minFree
-	if s.low || s.free < s.minFree {
+	if s.isLow() {
 		// The node already rejects samples. It accepts other log entries down to half of minFree.
 		floor /= 2
 	}
