@@ -23,34 +23,34 @@ import (
 // minBlock is the minimum size in bytes of each node's chunk files before the cleanup starts.
 const minBlock = 1 << 20
 
-// TestCleanTombstones deletes most of the data in blocks and requests a tombstone cleanup on a
-// follower. Every node must reclaim the disk space.
+// TestCleanTombstones deletes too little for an automatic rewrite, and requests a tombstone cleanup
+// on a follower. Every node must reclaim the disk space.
 func TestCleanTombstones(t *testing.T) {
 	c := harness.New(t)
 	_, cl := follower(t, c)
 	start := time.Now().Add(-50 * time.Minute).UnixMilli()
 	model := client.Data{}
-	for seed, job := range []string{"keep", "drop", "drop2", "drop3"} {
-		rows := fill.Grid{Job: job, Series: 50, Start: start, Step: 1000, Count: 1200}.Make(uint64(seed))
+	const kept, dropped = 198, 2 // Series.
+	for job, series := range map[string]int{"keep": kept, "drop": dropped} {
+		rows := fill.Grid{Job: job, Series: series, Start: start, Step: 1000, Count: 1200}.Make(uint64(series))
 		require.NoError(t, cl.Write(t.Context(), rows))
 		fill.Merge(model, rows)
 	}
 	before := awaitBlocks(t, c)
 
-	require.NoError(t, cl.Delete(t.Context(), url.Values{"match[]": {`{job=~"drop.*"}`}}))
+	require.NoError(t, cl.Delete(t.Context(), url.Values{"match[]": {`{job="drop"}`}}))
 	require.NoError(t, cl.Clean(t.Context()))
 	for _, n := range c.Nodes {
+		deleted := before[n.Name] * dropped / (kept + dropped)
 		// Poll, because replaced blocks are removed in the background.
 		harness.Await(t, 10*time.Second, "disk space to be reclaimed on "+n.Name, func(context.Context) error {
-			if after := blockBytes(t, n); after >= before[n.Name]/2 {
+			if after := blockBytes(t, n); after > before[n.Name]-deleted*3/4 {
 				return fmt.Errorf("%d bytes of chunks, %d before", after, before[n.Name])
 			}
 			return nil
 		})
 	}
-	for _, job := range []string{"drop", "drop2", "drop3"} {
-		fill.Erase(model, job, 0, start*2)
-	}
+	fill.Erase(model, "drop", 0, start*2)
 	requireData(t, c, client.Local, model, "cleaned")
 }
 
