@@ -9,6 +9,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/identity"
+	"github.com/deucaliondb/deucalion/cluster/internal/rebuild"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/internal/agreed"
@@ -129,7 +130,8 @@ func (n *Node) buildMaintenance() {
 		testHook:     n.cfg.Hooks.Snapshot,
 	}
 	n.buildReclaimer()
-	target := &catchUpTarget{fsm: n.fsm, snapshotter: n.snapshotter, disk: n.disk}
+	shortages := make(chan rebuild.Shortage)
+	target := &catchUpTarget{fsm: n.fsm, snapshotter: n.snapshotter, disk: n.disk, shortages: shortages}
 	n.fetcher = snapshots.NewFetcher(n.snapshots, target, n.network.calls, n.cfg.Registerer)
 	n.health = &healthMonitor{
 		id: n.id, raft: n.raft, peers: n.peers, clock: n.clock, disk: n.disk, transferrer: n.transferrer,
@@ -150,7 +152,7 @@ func (n *Node) buildMaintenance() {
 		ID: n.id, Run: n.status.process.Run, Timeout: n.cfg.ElectionTimeout, Report: n.status.report, Dial: n.network.testDial,
 	})
 	n.repairer = &repairer{
-		id: n.id, dir: n.cfg.Dir, raft: n.raft, fsm: n.fsm, life: n.life, status: n.status, logger: n.logger,
+		id: n.id, dir: n.cfg.Dir, raft: n.raft, fsm: n.fsm, life: n.life, status: n.status, logger: n.logger, shortages: shortages,
 	}
 }
 

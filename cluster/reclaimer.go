@@ -148,7 +148,7 @@ func (r *reclaimer) urgency() reclaim.Urgency {
 func (r *reclaimer) isLow() bool { return r.disk.Level() != diskspace.OK }
 
 // replaceSnapshots takes snapshots until the retained ones pin nothing. The node thus keeps a
-// fallback for a corrupt snapshot, which it only gives up if the disk is low and it cannot take one.
+// fallback for a corrupt snapshot, which it only gives up if it is short of space and cannot take one.
 func (r *reclaimer) replaceSnapshots(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, reclaimTimeout)
 	defer cancel()
@@ -158,12 +158,26 @@ func (r *reclaimer) replaceSnapshots(ctx context.Context) (err error) {
 		if fetched || err != nil || r.pins().AwaitingSnapshot == 0 {
 			break
 		}
-		err = r.snapshotter.refresh(ctx)
+		err = r.replaceOlderSnapshot(ctx)
 	}
 	if (fetched || err != nil) && r.isLow() {
 		err = errors.Join(err, r.store.DropOlder())
 	}
 	return err
+}
+
+// replaceOlderSnapshot takes a snapshot. If three do not fit on the disk, it deletes the older one
+// first, which may already free all pinned blocks.
+func (r *reclaimer) replaceOlderSnapshot(ctx context.Context) error {
+	if r.snapshotter.checkSpace() != nil {
+		if err := r.store.DropOlder(); err != nil || r.pins().AwaitingSnapshot == 0 {
+			return err
+		}
+		if err := r.snapshotter.checkSpace(); err != nil {
+			return err
+		}
+	}
+	return r.snapshotter.refresh(ctx)
 }
 
 // removeImports deletes the imports that pin blocks, except for the needed ones.

@@ -105,6 +105,59 @@ func TestNodeThatNeedsAFreedImport(t *testing.T) {
 	})
 }
 
+// The members keep an import for a node that is down only while they have enough disk space.
+func TestDownNodeDoesNotPinAnImportOnALowDisk(t *testing.T) {
+	simulate(t, func(t *sim) {
+		nodes, free := startWithDisks(t)
+		waitLevel(t, nodes)
+		leader, rest := leaderOf(t, nodes)
+		follower, late := rest[0], rest[1]
+		late.crash()
+		time.Sleep(2 * time.Second)
+		block := leader.importDuplicate()
+		late.cfg.MinFree, late.cfg.Hooks.Room = 0, fakeDiskSpace(func() int64 { return 0 })
+		late.start()
+		late.eventually("waiting", func() bool { return late.metric("deucalion_raft_import_waiting") == 1 })
+		require.NoError(t, follower.fsm.Storage().Clean(t.Context()))
+		keepsImport := func(freeBytes int64) bool {
+			free[follower.ID()].Store(freeBytes)
+			time.Sleep(15 * time.Second)
+			return hasBlock(follower.cfg.Dir, block)
+		}
+		require.True(t, keepsImport(minFree-1), "the node is up")
+		require.True(t, keepsImport(2*minFree))
+		late.crash()
+		require.True(t, keepsImport(2*minFree), "there is enough space")
+		require.False(t, keepsImport(minFree-1))
+	})
+}
+
+// A snapshot that fills the disk would stop the node.
+func TestReclaimerTakesNoSnapshotThatDoesNotFit(t *testing.T) {
+	simulate(t, func(t *sim) {
+		var free atomic.Int64
+		free.Store(2 * minFree)
+		cfg := cluster.Config{NodeID: "n0", MinFree: minFree}
+		cfg.Hooks.Room = fakeDiskSpace(free.Load)
+		n := startNode(t, cfg)
+		n.waitReady()
+		waitLevel(t, []*testNode{n})
+		require.NoError(t, n.Snapshot(t.Context()))
+		block := n.importDuplicate()
+		require.NoError(t, n.Snapshot(t.Context()))
+		require.NoError(t, n.fsm.Storage().Clean(t.Context()))
+		newest, manifest := n.newestSnapshot()
+
+		free.Store(manifest.State.Size - 1)
+		time.Sleep(time.Minute)
+		require.Equal(t, []string{newest}, n.snapshotDirs())
+		require.Positive(t, n.metric("deucalion_disk_reclaim_failures_total"))
+
+		free.Store(minFree / 4)
+		n.eventually("the block is freed", func() bool { return !hasBlock(n.cfg.Dir, block) })
+	})
+}
+
 // Up to 0.4.0, pinned blocks could fill all disks, which then accept no log entry.
 func TestFullDisksFreeThemselves(t *testing.T) {
 	for name, free := range map[string]int64{"low": minFree - 1, "critical": minFree / 4, "too full to start": 0} {

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/internal/rebuild"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -21,13 +22,16 @@ const (
 	repairRetryInterval = 10 * time.Second
 	// repairAnnounceDelay is the time between announcing a repair and starting it.
 	repairAnnounceDelay = 200 * time.Millisecond
+	// rebuildDelay gives the reclaimer and the caches time to free enough space for a catch-up.
+	rebuildDelay = 2 * reclaimPause
 )
 
 // repairAttr is present while a node is about to restart for a repair.
 var repairAttr = attribute.NewKey[bool]("repairs")
 
 // repairer restarts the node when one of its blocks is corrupt or its state has diverged. The next
-// start moves the bad data aside and fetches it from the other nodes.
+// start moves the bad data aside and fetches it from the other nodes. It also restarts a node whose
+// outdated data leaves no space for a catch-up; see package rebuild.
 //
 // The restart waits until the other members are healthy, and never happens in a single-node
 // cluster. Until then the node keeps running, unless it hit the corruption while applying the log.
@@ -42,40 +46,97 @@ type repairer struct {
 	logger *slog.Logger
 
 	announced atomic.Bool // Whether repairAttr is published.
+
+	shortages <-chan rebuild.Shortage
+	// No snapshot has fit since stuckSince, with the applied index at stuckAt. Used only by run.
+	stuckSince time.Time
+	stuckAt    uint64
 }
 
-// run waits for the FSM to report corruption, and then for this node's turn to restart.
+// run waits for a reason to restart, and then for this node's turn.
 func (r *repairer) run(ctx context.Context) {
-	select {
-	case <-ctx.Done():
-		return
-	case <-r.fsm.Corrupted():
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-r.fsm.Corrupted():
+			r.repairCorruption(ctx)
+			return
+		case s := <-r.shortages:
+			if r.needsRebuild(s) && r.tryRebuild(ctx, s) {
+				return
+			}
+		}
 	}
+}
+
+func (r *repairer) repairCorruption(ctx context.Context) {
 	err := r.fsm.Corruption()
-	for pause := time.Duration(0); ctx.Err() == nil; Sleep(ctx, pause) {
+	for ; ctx.Err() == nil; Sleep(ctx, repairRetryInterval) {
 		if voters := r.raft.voters(); len(voters) == 1 && voters[0] == r.id {
 			r.logger.Error("Data is corrupt and there is no other node to repair it from; restore the data directory from a backup", "err", err)
 			return
 		}
-		members := r.status.pollMembers(ctx)
-		other := firstRepairingPeer(members, r.id)
-		switch {
-		case !peers.MayRepair(r.id, members) || other != "" && other < r.id:
-			r.announced.Store(false)
-			pause = repairRetryInterval
+		if !r.takeTurn(ctx, r.status.pollMembers, peers.MayRepair) {
 			r.logger.Error("Data is corrupt; this node will restart to repair it once all other nodes are healthy", "err", err)
-		case !r.announced.Swap(true) || other != "":
-			// Check again after the announcement. Another node may have made the same decision at
-			// the same time, and restarting both would lose the quorum.
-			pause = repairAnnounceDelay
-		default:
-			if markErr := snapshots.VerifyAll(r.dir); markErr != nil {
-				r.logger.Error("Cannot write the marker that requests a repair at the next start", "err", markErr)
-			}
-			r.life.fatal(fmt.Errorf("%w; the next start repairs it from the other nodes", err))
-			return
+			continue
+		}
+		if markErr := snapshots.VerifyAll(r.dir); markErr != nil {
+			r.logger.Error("Cannot write the marker that requests a repair at the next start", "err", markErr)
+		}
+		r.life.fatal(fmt.Errorf("%w; the next start repairs it from the other nodes", err))
+		return
+	}
+}
+
+// needsRebuild reports whether a shortage has lasted for rebuildDelay, and a rebuild would end it.
+func (r *repairer) needsRebuild(s rebuild.Shortage) bool {
+	applied, _ := r.fsm.Applied()
+	rewriting := r.fsm.Storage().DiskBudget().Reserved() > 0
+	if r.stuckSince.IsZero() || applied != r.stuckAt || rewriting {
+		r.stuckSince, r.stuckAt = time.Now(), applied
+	}
+	if applied >= s.Index || time.Since(r.stuckSince) < rebuildDelay {
+		return false
+	}
+	return s.Helps(r.fsm.Storage().DiskBudget().Spare(), rebuild.FreeableBytes(r.dir))
+}
+
+// tryRebuild makes the node exit for a rebuild if that is safe now, and reports whether it did.
+func (r *repairer) tryRebuild(ctx context.Context, s rebuild.Shortage) bool {
+	// The membership that this node knows is as outdated as its data.
+	poll := func(ctx context.Context) []peers.Status { return r.status.pollVotersOf(ctx, s.Leader) }
+	if !r.takeTurn(ctx, poll, s.Safe) {
+		r.logger.Warn("Outdated data leaves no disk space for a catch-up; this node will restart to delete it once all other nodes are healthy")
+		return false
+	}
+	if err := rebuild.Request(r.dir); err != nil {
+		r.announced.Store(false)
+		r.logger.Error("Cannot write the marker that requests a rebuild at the next start", "err", err)
+		return false
+	}
+	r.life.fatal(rebuild.ErrRequested)
+	return true
+}
+
+// takeTurn reports whether this node may restart now. If so, it has announced the restart.
+func (r *repairer) takeTurn(
+	ctx context.Context, poll func(context.Context) []peers.Status, safe func(self string, members []peers.Status) bool,
+) bool {
+	for ; ctx.Err() == nil; Sleep(ctx, repairAnnounceDelay) {
+		members := poll(ctx)
+		other := firstRepairingPeer(members, r.id)
+		if !safe(r.id, members) || other != "" && other < r.id {
+			break
+		}
+		// Check again after the announcement. Another node may have made the same decision at the
+		// same time, and restarting both would lose the quorum.
+		if r.announced.Swap(true) && other == "" {
+			return true
 		}
 	}
+	r.announced.Store(false)
+	return false
 }
 
 // firstRepairingPeer returns the lowest ID among the other members that have announced a repair, or

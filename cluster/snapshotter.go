@@ -16,6 +16,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/internal/rebuild"
 	"github.com/deucaliondb/deucalion/cluster/machine"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
@@ -219,6 +220,15 @@ func (s *snapshotter) snapshot(ctx context.Context) error {
 	return err
 }
 
+// checkSpace returns an error if a snapshot may not fit on the disk. An optional snapshot must not
+// be tried then, because a failed write stops the node.
+func (s *snapshotter) checkSpace() error {
+	_, written := s.store.Contents()
+	index, _ := s.store.Newest()
+	applied, _ := s.fsm.Applied()
+	return s.fsm.Storage().DiskBudget().CheckRaftSnapshot(written, applied > index)
+}
+
 // refresh takes a snapshot even if no entry was applied since the last one, because the blocks change
 // without entries.
 func (s *snapshotter) refresh(ctx context.Context) error {
@@ -259,6 +269,7 @@ type catchUpTarget struct {
 	fsm         *fsm.FSM
 	snapshotter *snapshotter
 	disk        *diskspace.Disk
+	shortages   chan<- rebuild.Shortage
 }
 
 func (t *catchUpTarget) Applied() (index, term uint64) { return t.fsm.Applied() }
@@ -268,6 +279,9 @@ func (t *catchUpTarget) Applied() (index, term uint64) { return t.fsm.Applied() 
 func (t *catchUpTarget) Snapshot(ctx context.Context) error {
 	if t.fsm.Err() != nil {
 		return nil
+	}
+	if err := t.snapshotter.checkSpace(); err != nil {
+		return err
 	}
 	if err := t.snapshotter.snapshotWithRetry(ctx); !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		return err
@@ -279,6 +293,13 @@ func (t *catchUpTarget) Snapshot(ctx context.Context) error {
 // do anything else, until it has caught up.
 func (t *catchUpTarget) Reserve(bytes int64) (*diskbudget.Reservation, error) {
 	return t.fsm.Storage().DiskBudget().ReserveToCatchUp(diskbudget.CatchUp, bytes)
+}
+
+func (t *catchUpTarget) ReportShortage(s rebuild.Shortage) {
+	select {
+	case t.shortages <- s:
+	default: // The leader repeats its offer.
+	}
 }
 
 func (t *catchUpTarget) Fits(_ string, bytes int64) error {

@@ -128,6 +128,19 @@ func (s *statusReporter) pollMembers(ctx context.Context) []peers.Status {
 	return members
 }
 
+// pollVotersOf returns the status of the voters that leader knows, or nil if it does not confirm its
+// leadership.
+func (s *statusReporter) pollVotersOf(ctx context.Context, leader string) (voters []peers.Status) {
+	report, err := s.peers.PollOne(ctx, peers.PollRequest{}, leader)
+	if err != nil || !report.Leader {
+		return nil
+	}
+	for _, id := range report.Voters {
+		voters = append(voters, s.pollMember(ctx, raft.Server{ID: raft.ServerID(id), Suffrage: raft.Voter}))
+	}
+	return voters
+}
+
 // pollMember returns the status of one member. If it is unreachable, the status comes from gossip.
 func (s *statusReporter) pollMember(ctx context.Context, server raft.Server) peers.Status {
 	st := peers.Status{ID: string(server.ID), Voter: server.Suffrage == raft.Voter}

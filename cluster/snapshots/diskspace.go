@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/deucaliondb/deucalion/cluster/internal/rebuild"
 	"github.com/deucaliondb/deucalion/internal/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
@@ -14,11 +15,14 @@ import (
 // A fetch can need more disk space than is available. It does not start if it would eat into the
 // --storage.min-free reserve. If the disk fills up anyway, downloaded data is deleted first,
 // because otherwise a partial download could keep the disk full and prevent the node from ever
-// catching up. The next offer that fits starts from scratch.
+// catching up. The next offer that fits starts from scratch. If the node's own outdated data is in
+// the way, package rebuild removes it.
 
 // reserver is a Node that has a disk budget.
 type reserver interface {
 	Reserve(bytes int64) (*diskbudget.Reservation, error)
+	// ReportShortage is called for each offer that does not fit. It must not block.
+	ReportShortage(rebuild.Shortage)
 }
 
 // reserve replaces the reservation of the fetch with one for size bytes in dir. Bytes already in dir
@@ -43,6 +47,19 @@ func (c *Fetcher) checkStillTooLarge(o *offer) error {
 		return nil
 	}
 	return c.node.Fits(c.store.dir, max(p.FetchBytes, o.manifest.State.Size))
+}
+
+// rejectTooLarge gives up on o for lack of disk space.
+func (c *Fetcher) rejectTooLarge(o *offer, why error) {
+	c.tooLarge = o
+	c.discardDownloads(why)
+	budget, ok := c.node.(reserver)
+	p := c.Progress()
+	if ok && p != nil {
+		budget.ReportShortage(rebuild.Shortage{
+			Leader: o.Node, Index: o.Index, MissingBytes: max(p.FetchBytes, o.manifest.State.Size), TotalBytes: o.manifest.Bytes(),
+		})
+	}
 }
 
 // discardDownloads deletes all downloaded data. It keeps the progress, so that the status shows how

@@ -165,7 +165,7 @@ func (c *Fetcher) next() *offer {
 // fetch downloads o and records the outcome.
 func (c *Fetcher) fetch(ctx context.Context, o *offer) {
 	if err := c.checkStillTooLarge(o); err != nil {
-		c.discardDownloads(err)
+		c.rejectTooLarge(o, err)
 		return
 	}
 	running, cancel := context.WithCancelCause(ctx)
@@ -189,8 +189,7 @@ func (c *Fetcher) fetch(ctx context.Context, o *offer) {
 		c.metrics.completed.WithLabelValues("disk_full").Inc()
 		c.logger.Error("Not enough disk space for snapshot; deleted the partial download, will retry when space is available",
 			append(f.logAttrs(), "err", err)...)
-		c.tooLarge = o
-		c.discardDownloads(err)
+		c.rejectTooLarge(o, err)
 	default:
 		c.metrics.failures.Inc()
 		c.metrics.completed.WithLabelValues("dropped").Inc()

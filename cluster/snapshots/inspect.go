@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/deucaliondb/deucalion/cluster/internal/rebuild"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
@@ -55,5 +56,7 @@ func Find(dir string) (all []Found, _ error) {
 	return all, nil
 }
 
-// KeepAll cancels DropAfter for the data directory dir.
-func KeepAll(dir string) error { return durable.Remove(filepath.Join(dir, dropAfterName)) }
+// KeepAll cancels DropAfter and a pending rebuild for the data directory dir.
+func KeepAll(dir string) error {
+	return errors.Join(durable.Remove(filepath.Join(dir, dropAfterName)), rebuild.Cancel(dir))
+}

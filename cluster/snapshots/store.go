@@ -27,6 +27,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/deucaliondb/deucalion/cluster/internal/rebuild"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
@@ -88,7 +89,8 @@ type receiveFunc func(o *offer, dst string) error
 // must be called before Raft starts.
 func (s *Store) Attach(node string, onError func(error)) { s.node, s.onError = node, onError }
 
-// Open opens or creates the store in <dir>/snapshots-raft, where dir is the data directory.
+// Open opens or creates the store in <dir>/snapshots-raft, where dir is the data directory. As the
+// first step of a startup, it also deletes the state of a node that has exited for a rebuild.
 //
 // A snapshot with a corrupt meta.json, or one that fails snapshot.Verifier, is logged and renamed
 // to *.damaged, and the previous snapshot is used. Package raftlog then checks that the log reaches
@@ -99,6 +101,9 @@ func (s *Store) Attach(node string, onError func(error)) { s.node, s.onError = n
 // is verified and the marker is removed.
 func Open(dir string, logger *slog.Logger) (_ *Store, err error) {
 	defer func() { err = durable.WithAdvice(err, dir) }()
+	if err := rebuild.Run(dir, logger); err != nil {
+		return nil, err
+	}
 	mark := filepath.Join(dir, verifyAllName)
 	_, err = os.Stat(mark)
 	full := err == nil

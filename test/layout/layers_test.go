@@ -47,7 +47,9 @@ var tiers = []tier{
 		// The building blocks of cluster.Node.
 		"cluster/flow cluster/raftlog cluster/statefulset cluster/wire",
 		"cluster/files cluster/gossip cluster/identity cluster/peers",
-		"cluster/diskspace cluster/internal/* cluster/recovery cluster/snapshots cluster/transfer",
+		"cluster/diskspace cluster/recovery cluster/transfer",
+		"cluster/internal/*",
+		"cluster/snapshots",
 		"cluster/machine cluster/raftnet cluster/room",
 		"cluster",
 		// The features that run on top of it.

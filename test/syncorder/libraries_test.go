@@ -111,6 +111,12 @@ func TestMarkers(t *testing.T) {
 		tr.requireDurable(".", store.LogReplaced())
 		tr.requireDurable(".", snapshots.DropAfter(tr.root, 1))
 		tr.requireDurable(".", snapshots.KeepAll(tr.root))
+
+		tr.requireDurable(".", durable.MkdirAll(tr.abs("raft/wal"), 0o755))
+		tr.requireDurable(".", durable.ReplaceFile(tr.abs("rebuild-started"), nil))
+		_, err = snapshots.Open(tr.root, discard)
+		tr.requireDurable(".", err)
+		require.NoDirExists(t, tr.abs("raft/wal"))
 	})
 }
 

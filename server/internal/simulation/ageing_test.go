@@ -170,14 +170,17 @@ func (a *ageing) restartNodes(day int) {
 
 // takeNodeDown stops a node for so long that it needs a snapshot, and that it misses an import and
 // a delete. It is the node that serves the query for all samples at the end of the month.
-// A longer outage would not fit on the disk, because the node keeps its expired blocks while it
-// downloads the new ones.
+// Its disk cannot hold both its expired blocks and the new ones, so it exits once for a rebuild.
 func (a *ageing) takeNodeDown(day int) {
 	m := a.machines[daysPerMonth%len(a.machines)]
 	switch day {
-	case 20:
+	case 3:
 		m.stop()
 	case 28:
+		m.start()
+		require.Eventually(a, func() bool { return m.fatalError() != nil }, recoveryTimeout, time.Second)
+		require.ErrorContains(a, m.fatalError(), "outdated data")
+		m.stop()
 		a.awaitHealthy()
 		require.Positive(a, m.running.Load().metric("deucalion_raft_snapshot_installs_total"), "catch-ups from a snapshot")
 	}

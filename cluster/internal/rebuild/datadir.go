@@ -1,0 +1,118 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package rebuild
+
+import (
+	"errors"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster/raftlog"
+	"github.com/deucaliondb/deucalion/cluster/recovery"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
+)
+
+// Marker files in the data directory. The first is renamed to the second before anything is deleted.
+const (
+	requestedName = "rebuild-requested" // Holds the time of the request.
+	startedName   = "rebuild-started"
+)
+
+// requestTTL limits the age of a request, because the other nodes may lose their copies while this
+// one is down. It exceeds the longest restart delay of Kubernetes.
+const requestTTL = 10 * time.Minute
+
+// blockDirs returns the directories that link to the blocks of the state.
+func blockDirs(dir string) []string {
+	return []string{filepath.Join(dir, "snapshots-raft"), filepath.Join(dir, "imports"), filepath.Join(dir, "live")}
+}
+
+// FreeableBytes returns the space that a rebuild would free in the data directory dir. It omits files
+// that have other links, such as those in a user snapshot, and files that it cannot examine.
+func FreeableBytes(dir string) (bytes int64) {
+	links := map[uint64]int{} // By inode.
+	for _, root := range blockDirs(dir) {
+		_ = filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
+			var stat syscall.Stat_t
+			if err != nil || d.IsDir() || syscall.Lstat(path, &stat) != nil {
+				return nil
+			}
+			links[stat.Ino]++
+			if links[stat.Ino] == int(stat.Nlink) {
+				bytes += stat.Size
+			}
+			return nil
+		})
+	}
+	return bytes
+}
+
+// Request makes the next Run delete the state in the data directory dir.
+func Request(dir string) error {
+	return durable.ReplaceFile(filepath.Join(dir, requestedName), []byte(time.Now().Format(time.RFC3339)))
+}
+
+// Cancel withdraws a request, and abandons an interrupted Run.
+func Cancel(dir string) error {
+	return errors.Join(durable.Remove(filepath.Join(dir, requestedName)), durable.Remove(filepath.Join(dir, startedName)))
+}
+
+// Run deletes the snapshots, imports and Raft log in the data directory dir, if that was requested
+// recently or an earlier Run was interrupted. None of them may be open. The node keeps its identity,
+// term and vote, its user snapshots, and the samples from island mode.
+func Run(dir string, logger *slog.Logger) error {
+	if err := acceptRequest(dir, logger); err != nil {
+		return err
+	}
+	started := filepath.Join(dir, startedName)
+	switch _, err := os.Stat(started); {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return err
+	}
+	logger.Warn("Deleting this node's outdated data to make space for the leader's snapshot; it cannot vote until it has caught up")
+	raftDir := filepath.Join(dir, "raft")
+	state, err := recovery.Open(raftDir, false, logger)
+	if err != nil {
+		return err
+	}
+	// The node must stop voting before it forgets any entry.
+	if err := state.Begin("its outdated data was deleted to make space for a catch-up"); err != nil {
+		return err
+	}
+	logs := slices.Concat(raftlog.Files(raftDir, raftlog.WAL, false), raftlog.Files(raftDir, raftlog.BoltDB, false))
+	for _, path := range slices.Concat(logs, blockDirs(dir)) {
+		if err := durable.RemoveAll(path); err != nil {
+			return err
+		}
+	}
+	if err := errors.Join(durable.SyncDir(raftDir), durable.SyncDir(dir)); err != nil {
+		return err
+	}
+	return durable.Remove(started)
+}
+
+// acceptRequest marks a recent request as started, and removes any other.
+func acceptRequest(dir string, logger *slog.Logger) error {
+	requested := filepath.Join(dir, requestedName)
+	text, err := os.ReadFile(requested)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	at, err := time.Parse(time.RFC3339, string(text))
+	if err != nil || time.Since(at).Abs() > requestTTL {
+		logger.Warn("Keeping this node's outdated data, because the request to delete it has expired", "requested", string(text))
+		return durable.Remove(requested)
+	}
+	return durable.Rename(requested, filepath.Join(dir, startedName))
+}

@@ -1,0 +1,51 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package rebuild lets a node catch up whose disk cannot hold both its outdated state and the
+// leader's snapshot. The node exits, deletes its state at the next start, and then recovers like a
+// node that has lost its log (see package recovery).
+//
+// It deletes the whole state and not just the obsolete blocks, because a state that lacks blocks
+// must never be queried, offered to a peer or used to apply an entry.
+package rebuild
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/deucaliondb/deucalion/cluster/peers"
+)
+
+// ErrRequested is the error with which a node exits for a rebuild.
+var ErrRequested = errors.New("the leader's snapshot only fits on the disk without this node's outdated data; " +
+	"the next start deletes that data and catches up from the other nodes")
+
+// Shortage describes an offered snapshot that did not fit on the disk.
+type Shortage struct {
+	Leader string // The ID of the node that offered it.
+	Index  uint64
+	// MissingBytes is the part of TotalBytes that the local state cannot supply.
+	MissingBytes, TotalBytes int64
+}
+
+// Helps reports whether the snapshot fits after a rebuild, and only then. spare is the free space
+// above --storage.min-free, and freeable is the result of FreeableBytes.
+func (s Shortage) Helps(spare, freeable int64) bool {
+	return s.MissingBytes > spare && s.TotalBytes <= spare+freeable
+}
+
+// Safe reports whether node self may delete its state. All other voters must be healthy, and those
+// whose state is at least as new as the snapshot must form a quorum.
+func (s Shortage) Safe(self string, voters []peers.Status) bool {
+	others := slices.DeleteFunc(slices.Clone(voters), func(v peers.Status) bool { return v.ID == self })
+	copies := 0
+	for _, v := range others {
+		if v.Role == peers.RoleUnreachable || !v.CanVote() || v.Damaged != "" {
+			return false
+		}
+		if v.AppliedIndex >= s.Index {
+			copies++
+		}
+	}
+	return copies >= peers.Majority(len(voters))
+}

@@ -1,0 +1,54 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster_test
+
+import (
+	"errors"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cluster/internal/rebuild"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+)
+
+// A node deletes its outdated data if, and only if, that makes the leader's snapshot fit.
+func TestCatchUpBesideOutdatedData(t *testing.T) {
+	simulate(t, func(t *sim) {
+		l := newInSync(t, nil)
+		n := l.behind
+		n.crash()
+		fill := labels.MustNewMatcher(labels.MatchEqual, "__name__", "fill")
+		_, err := l.leader.Propose(t.Context(), entry.EncodeDelete(entry.Delete{
+			ID: "old", Selectors: [][]*labels.Matcher{{fill}}, Maxt: 2 * partitionMillis,
+		}))
+		require.NoError(t, err)
+		l.leader.fsm.Storage().RequestFreeze()
+		l.leader.padLog()
+		require.NoError(t, l.leader.fsm.Storage().Clean(t.Context()))
+		l.advance(t)
+
+		var size atomic.Int64
+		var exits atomic.Bool
+		dir := n.cfg.Dir
+		require.Less(t, rebuild.FreeableBytes(dir), l.leader.offered())
+		size.Store(l.leader.offered() - 1)
+		n.cfg.Hooks.Room = fakeDiskSpace(func() int64 { return max(0, size.Load()-rebuild.FreeableBytes(dir)) })
+		n.cfg.OnFatal = func(err error) { exits.Store(errors.Is(err, rebuild.ErrRequested)) }
+		n.start()
+		time.Sleep(time.Minute)
+		require.False(t, exits.Load(), "the snapshot would not fit on the empty disk either")
+
+		size.Store(l.leader.offered() + 20<<10)
+		n.eventually("the node exits for a rebuild", exits.Load)
+		n.crash()
+		n.start()
+		require.ErrorContains(t, n.Recovering(), "outdated data")
+		l.requireCaughtUp(t)
+		n.eventually("the node votes again", func() bool { return n.Recovering() == nil })
+	})
+}
