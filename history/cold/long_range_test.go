@@ -176,6 +176,24 @@ func TestLimitedSelectionsFetchLittle(t *testing.T) {
 	require.EqualValues(t, pages.Size, fetched(""))
 }
 
+func TestSingleChunkNeedsNoSecondIndexLookup(t *testing.T) {
+	const samples = 100
+	h := newLongHistory(t, historyShape{blocks: 1, pods: 1, samples: samples})
+	s := h.open(t.TempDir(), 1<<30)
+	defer s.Close()
+	q := &querier{store: s, blocks: h.catalog.Blocks, maxt: span}
+	defer q.Close()
+	sources, _, err := q.sources(t.Context(), 0, span, false, nil, nil)
+	require.NoError(t, err)
+	set := sources[0].Select(t.Context(), 0, span, everySeries)
+	require.True(t, set.Next())
+
+	sources[0].Index = nil // Another lookup would panic.
+	got, err := storage.ExpandSamples(set.At().Iterator(nil), nil)
+	require.NoError(t, err)
+	require.Len(t, got, samples)
+}
+
 func TestHeadersCostOnlyTheirDiskSpace(t *testing.T) {
 	const count = 3
 	h, dir := newLongHistory(t, historyShape{blocks: count, pods: 600, samples: 1}), t.TempDir()

@@ -67,7 +67,7 @@ func (r *reader) close() {
 
 // source returns the block as a query source that hides the samples matched by dels.
 func (r *reader) source(of catalog.Block, dels catalog.Deletes) *view.Source {
-	c := &chunkReader{ctx: r.ctx, pool: chunkenc.NewPool()}
+	c := &chunkReader{ctx: r.ctx}
 	for _, o := range r.chunks {
 		c.segments = append(c.segments, newWindow(r.cache, o, chunkPages))
 	}
@@ -161,7 +161,6 @@ func caught(f func() index.Postings) (p index.Postings) {
 type chunkReader struct {
 	ctx      context.Context
 	segments []*window
-	pool     chunkenc.Pool
 }
 
 // ChunkOrIterable implements tsdb.ChunkReader.
@@ -194,7 +193,7 @@ func (c *chunkReader) ChunkOrIterable(m chunks.Meta) (chunkenc.Chunk, chunkenc.I
 	if crc32.Checksum(body, durable.Castagnoli) != binary.BigEndian.Uint32(sum) {
 		return nil, nil, corrupt("checksum")
 	}
-	chunk, err := c.pool.Get(chunkenc.Encoding(body[0]), body[chunks.ChunkEncodingSize:])
+	chunk, err := chunkenc.FromData(chunkenc.Encoding(body[0]), body[chunks.ChunkEncodingSize:])
 	return chunk, nil, err
 }
 

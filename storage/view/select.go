@@ -233,6 +233,8 @@ func (s *sourceSet) load() *series {
 	if len(found) <= s.source.Held {
 		p.chunks = arena.Take(s.arena, &s.freeMetas, len(found), metaBatchSize)
 		copy(p.chunks, found)
+	} else if len(found) == 1 && found[0].Chunk == nil {
+		p.onlyChunk = found[0].Ref
 	}
 	return arena.Take(s.arena, &s.freeSeries, 1, seriesBatchSize)[0].setPart(p)
 }
@@ -274,4 +276,7 @@ type part struct {
 	mint, maxt int64         // Bounds of the chunks that overlap the query range.
 	hasSample  bool          // Whether the index alone proves that there is a sample in the range.
 	chunks     []chunks.Meta // Nil if there are more than Source.Held.
+	// onlyChunk, unless it is 0, is the part's single chunk. It saves a second index lookup, which
+	// misses the CPU's caches if consecutive series come from different blocks.
+	onlyChunk chunks.ChunkRef
 }

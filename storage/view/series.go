@@ -140,7 +140,10 @@ func (i *iterator) openPart() {
 	p := &i.parts[0]
 	i.parts = i.parts[1:]
 	i.set, i.chunks, i.deletedIntervals = p.set, p.chunks, nil
-	if p.chunks == nil {
+	if p.onlyChunk != 0 {
+		i.metaBuf = append(i.metaBuf[:0], chunks.Meta{Ref: p.onlyChunk, MinTime: p.mint, MaxTime: p.maxt})
+		i.chunks = i.metaBuf
+	} else if p.chunks == nil {
 		if x, ok := p.set.source.Index.(metaReader); ok {
 			i.err = x.ChunkMetas(p.ref, &i.b, &i.metaBuf)
 		} else {
