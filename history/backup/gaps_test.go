@@ -272,3 +272,16 @@ func TestBackupFolderIsNoLongTermStorage(t *testing.T) {
 	s.backUp(s.bucket)
 	require.ErrorContains(t, s.restore(objstore.NewPrefixedBucket(s.bucket, folder), Restore{}), "pass its parent")
 }
+
+func TestUploadBesideAMergedImportIsRead(t *testing.T) {
+	s := newSource(t)
+	x := s.upload(0, samples{"uploaded": {1}}, s.mirror(50))
+	x.Owner, x.Mirror, x.Index = catalog.Own, true, 50
+	s.refer(x)
+	s.LongTerm.Kept = 0
+	s.backUp(s.bucket)
+	mixed := s.mirror(150)
+	mixed.Mirror, mixed.Removals = false, &bucket.Removals{}
+	s.upload(0, samples{"imported": {1}}, mixed)
+	s.requireRestored(samples{"uploaded": {1}, "imported": {1}}, Restore{})
+}

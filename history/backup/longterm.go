@@ -38,7 +38,7 @@ func (r *restorer) longTermRanges(ctx context.Context, contents *bucket.Contents
 	for _, x := range r.source.Catalog.Blocks {
 		// A foreign block may not record its size, but must still count toward the progress.
 		p := fullRange(Block{x.ULID, x.MinTime, x.MaxTime, max(r.metas[x.ULID].Bytes(), 1)}, true)
-		if p.entry = x; x.Mirror {
+		if p.entry = x; x.Mirror && !r.overridesImport(x) {
 			p = p.clip(p.mint, r.kept-1)
 		}
 		if p.mint <= p.maxt {
@@ -49,6 +49,16 @@ func (r *restorer) longTermRanges(ctx context.Context, contents *bucket.Contents
 		r.Logger.Warn("The backup does not record deletes; repeat those that had not reached the blocks in long-term storage")
 	}
 	return parts, nil
+}
+
+// overridesImport reports whether the upload x takes precedence over a merge of uploads and imports.
+// The backup cannot stand in for x then, because it ranks after that merge.
+func (r *restorer) overridesImport(x catalog.Block) bool {
+	return x.MaxTime > r.kept && slices.ContainsFunc(r.source.Catalog.Blocks, func(other catalog.Block) bool {
+		o := r.metas[other.ULID].Origin()
+		mixed := o != nil && o.Removals != nil && !o.Mirror && !o.Imported
+		return mixed && x.Overlaps(other.MinTime, other.MaxTime-1) && catalog.ComparePrecedence(x, other) < 0
+	})
 }
 
 // readLongTerm finds long-term storage, and fills r.source with the blocks to restore from it and

@@ -56,8 +56,13 @@ func (s *Samples) plan(mint, maxt int64) (p queryPlan, err error) {
 	if from, to := replicaRange(c.Blocks, p.mint, p.maxt); from <= to {
 		p.dedup = needsDedup(c.Blocks, from, to, s.localStart(c))
 	}
+	mixed := mixedBlocks(c, p.mint, p.maxt)
 	for _, b := range c.Blocks {
-		if p.dedup && isReplica(b) || !b.Overlaps(p.mint, p.maxt) || b.Mirrored() && max(b.MinTime, p.mint) >= c.Kept {
+		if p.dedup && isReplica(b) || !b.Overlaps(p.mint, p.maxt) {
+			continue
+		}
+		local := b.Mirrored() && max(b.MinTime, p.mint) >= c.Kept
+		if local && !overridesAny(b, mixed) {
 			continue
 		}
 		p.blocks = append(p.blocks, b)
@@ -72,6 +77,24 @@ func (s *Samples) plan(mint, maxt int64) (p queryPlan, err error) {
 		p.blocks = slices.DeleteFunc(p.blocks, func(b catalog.Block) bool { return b.Imported })
 	}
 	return p, nil
+}
+
+// mixedBlocks returns the merges of uploads and imports in the closed range that overlap local
+// storage. They take precedence over it, so a query must also read the uploads that override them.
+func mixedBlocks(c catalog.Catalog, mint, maxt int64) (mixed []catalog.Block) {
+	for _, b := range c.Blocks {
+		if b.Owner == catalog.Own && !b.Mirror && !b.Imported && b.Overlaps(max(mint, c.Kept), maxt) {
+			mixed = append(mixed, b)
+		}
+	}
+	return mixed
+}
+
+// overridesAny reports whether b is readable and takes precedence over a block that it overlaps.
+func overridesAny(b catalog.Block, others []catalog.Block) bool {
+	return b.Readable() && slices.ContainsFunc(others, func(other catalog.Block) bool {
+		return b.Overlaps(other.MinTime, other.MaxTime-1) && catalog.ComparePrecedence(b, other) < 0
+	})
 }
 
 // localStart returns the time before which local storage has no samples.

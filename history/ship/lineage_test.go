@@ -12,6 +12,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/cold"
 	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
 )
 
@@ -108,4 +109,26 @@ func TestFirstWriteWins(t *testing.T) {
 			(&precedenceModel{newHarness(t), rand.New(rand.NewPCG(seed, 0)), samples{}, samples{}}).run()
 		})
 	}
+}
+
+func TestMergedImportLosesAgainstLocalSamples(t *testing.T) {
+	h, want := newHarness(t), generate("m", 3, window, minute, 1)
+	h.write(want)
+	h.upload(window)
+	h.backfill(samples{"m0": {0: -1}}, window)
+	h.write(samples{"n": {0: 1}})
+	h.upload(window)
+	h.settle()
+	require.Len(t, h.get().Blocks, 2, "the import and the small upload must be merged")
+
+	all := &cold.Samples{SampleAndChunkQueryable: h.fsm.Storage(), Store: h.opts.Samples.Store, Catalog: h.catalog.Get}
+	q, err := all.Querier(0, hour)
+	require.NoError(t, err)
+	defer q.Close()
+	set := q.Select(t.Context(), true, nil, everySeries)
+	require.True(t, set.Next())
+	it := set.At().Iterator(nil)
+	require.NotZero(t, it.Next())
+	_, got := it.At()
+	require.InDelta(t, want["m0"][0], got, 0)
 }
