@@ -178,6 +178,29 @@ func TestLabelCallsMatchModel(t *testing.T) {
 	})
 }
 
+// A block caches the sample times of label values. They must hold for every later range, also for
+// values with several series or several chunks.
+func TestLabelValuesWithMovingRange(t *testing.T) {
+	m := newLabelModel(t, 1, 2000)
+	for range 6 {
+		m.write(len(m.series) / 2)
+		m.freezeFlush()
+	}
+	m.compactAll()
+	for range 60 {
+		mint, maxt := m.randomRange()
+		q, err := m.Querier(mint, maxt)
+		require.NoError(t, err)
+		for _, name := range []string{"id", "pod"} {
+			_, want, _ := m.expected(mint, maxt, name, nil)
+			got, _, err := q.LabelValues(t.Context(), name, nil)
+			require.NoError(t, err)
+			require.Equal(t, want, got, "%s in [%d, %d]", name, mint-base, maxt-base)
+		}
+		require.NoError(t, q.Close())
+	}
+}
+
 // countingIndex counts the series and postings that are read. It hides the shortcuts of the index,
 // like a block in object storage.
 type countingIndex struct {

@@ -35,6 +35,7 @@ type Folder struct {
 	dirSeq atomic.Uint64
 
 	labelCaches labelCaches
+	valueSpans  valueSpanCache
 
 	mu       sync.Mutex // mu guards the fields below.
 	closed   bool

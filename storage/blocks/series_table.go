@@ -36,7 +36,7 @@ type seriesTable struct {
 	symbols     []uint32 // Offset in data of every (1<<strideBits)-th symbol.
 	err         error
 	list        atomic.Pointer[seriesList]
-	labelStarts atomic.Pointer[map[string]int] // See loadLabelStarts.
+	labelStarts atomic.Pointer[map[string]*labelStart] // See loadLabelStarts.
 }
 
 // byteSlice implements index.ByteSlice.

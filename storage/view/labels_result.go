@@ -89,7 +89,23 @@ func (r *labelResult) missing(sorted []string) []string {
 }
 
 func (r *labelResult) missingLocked(sorted []string) []string {
-	out, known := sorted[:0], r.sorted
+	if len(r.sorted) == 0 {
+		return sorted
+	}
+	r.blankKnownLocked(sorted)
+	return slices.DeleteFunc(sorted, func(s string) bool { return s == "" })
+}
+
+// blankKnown replaces the sorted strings that would not change the result with "", which is neither
+// a label name nor a value.
+func (r *labelResult) blankKnown(sorted []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.blankKnownLocked(sorted)
+}
+
+func (r *labelResult) blankKnownLocked(sorted []string) {
+	known := r.sorted
 	for i, s := range sorted {
 		if len(known) > 0 && known[0] < s {
 			at, _ := slices.BinarySearch(known, s)
@@ -97,16 +113,14 @@ func (r *labelResult) missingLocked(sorted []string) []string {
 		}
 		switch {
 		case len(known) == 0 && len(r.sorted) == r.limit:
-			return out
+			clear(sorted[i:])
+			return
 		case len(known) == 0:
-			return append(out, sorted[i:]...)
+			return
 		case known[0] == s:
-			known = known[1:]
-		default:
-			out = append(out, s)
+			sorted[i], known = "", known[1:]
 		}
 	}
-	return out
 }
 
 // add merges sorted strings into the result, and takes ownership of the slice. For mapped, see

@@ -4,6 +4,7 @@
 package view
 
 import (
+	"cmp"
 	"slices"
 	"sort"
 
@@ -30,7 +31,7 @@ func (s *labelSearch) addValues(name string, own []*labels.Matcher) error {
 		// The values are not skipped by position, because a memtable may have gained some.
 		first := sort.Search(len(values), func(i int) bool { return values[i] > last })
 		last = values[len(values)-1]
-		if err := s.addBatch(name, values[first:], own); err != nil {
+		if err := s.addBatch(name, values, first, own); err != nil {
 			return err
 		}
 		if len(values) < n || s.result.isCompleteAt(last) {
@@ -39,28 +40,68 @@ func (s *labelSearch) addValues(name string, own []*labels.Matcher) error {
 	}
 }
 
-func (s *labelSearch) addBatch(name string, values []string, own []*labels.Matcher) error {
-	if err := s.step(len(values)); err != nil {
+// rangeTester is an index reader that caches when the series of label values have samples.
+type rangeTester interface {
+	RangeTest(name string, numValues int, mint, maxt int64) func(position int, value string) (has, known bool)
+}
+
+// addBatch adds values from listed[first:], which it overwrites. listed holds the lowest values.
+func (s *labelSearch) addBatch(name string, listed []string, first int, own []*labels.Matcher) error {
+	var inRange func(int, string) (has, known bool)
+	tester, canTest := s.Index.(rangeTester)
+	if canTest && len(s.matchers) == 0 && s.Gone == nil && !s.allInRange() {
+		inRange = tester.RangeTest(name, len(listed), s.mint, s.maxt)
+	}
+	if err := s.step(len(listed) - first); err != nil {
 		return err
 	}
-	values = s.result.missing(values)
-	for _, m := range own {
-		matching := values[:0]
-		for _, v := range values {
-			if m.Matches(v) {
-				matching = append(matching, v)
-			}
-			if err := s.step(1); err != nil {
+	// Unwanted values are blanked rather than removed, because inRange needs the positions.
+	s.result.blankKnown(listed[first:])
+	var present, undecided []string
+	if inRange != nil {
+		present = listed[:0]
+	} else {
+		undecided = listed[:0]
+	}
+	for i := first; i < len(listed); i++ {
+		if i%yieldInterval == yieldInterval-1 {
+			if err := s.step(yieldInterval); err != nil {
 				return err
 			}
 		}
-		values = matching
+		value := listed[i]
+		if value == "" || !matchesAll(own, value) {
+			continue
+		}
+		var has, known bool
+		if inRange != nil {
+			has, known = inRange(i, value)
+		}
+		if has {
+			present = append(present, value)
+		} else if !known {
+			undecided = append(undecided, value)
+		}
 	}
-	values, err := s.presentValues(name, values)
+	if inRange != nil {
+		if err := cmp.Or(s.reserve(cap(undecided), stringBytes), s.result.add(present, s.Mapped)); err != nil {
+			return err
+		}
+	}
+	present, err := s.presentValues(name, undecided)
 	if err != nil {
 		return err
 	}
-	return s.result.add(values, s.Mapped)
+	return s.result.add(present, s.Mapped)
+}
+
+func matchesAll(ms []*labels.Matcher, value string) bool {
+	for _, m := range ms {
+		if !m.Matches(value) {
+			return false
+		}
+	}
+	return true
 }
 
 // presentValues filters values in place, and returns those of matching series with a sample in the

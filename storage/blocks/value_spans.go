@@ -1,0 +1,120 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package blocks
+
+import (
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+	"weak"
+
+	"github.com/prometheus/prometheus/storage"
+)
+
+// A label call whose range starts or ends within a block reads one series entry per value, which
+// costs several times as much as listing the values. Dashboards repeat the call with a range that
+// moves, so the times in those entries are cached.
+
+const (
+	// maxCachedSpans limits the cache of a Folder to 8 MiB.
+	maxCachedSpans = 1 << 20
+	// minCachedSpans is the number of values that are worth a cache entry and its timer.
+	minCachedSpans = 64
+)
+
+// A span packs the times of the first and last sample of a value's first series, in milliseconds
+// from the start of the block, and two flags. It is 0 if it is unknown.
+const (
+	spanTimeBits   = 31
+	maxSpanTime    = 1<<spanTimeBits - 1 // Almost 25 days.
+	spanKnown      = 1 << 62
+	spanOnlySeries = 1 << 63 // No other series has the value.
+)
+
+// valueSpanKey identifies the lowest values of a label in a block.
+type valueSpanKey struct {
+	block     weak.Pointer[Block]
+	name      string
+	numValues int
+}
+
+// valueSpanCache keeps each list of spans for labelCacheTTL. Safe for concurrent use.
+type valueSpanCache struct {
+	mu    sync.Mutex
+	lists map[valueSpanKey][]atomic.Uint64
+	size  int // The number of spans in all lists.
+}
+
+// get returns one span per value, for the caller to fill in, or nil if they are not cached.
+func (c *valueSpanCache) get(key valueSpanKey) []atomic.Uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	spans := c.lists[key]
+	if spans != nil || key.numValues < minCachedSpans || c.size+key.numValues > maxCachedSpans {
+		return spans
+	}
+	if c.lists == nil {
+		c.lists = map[valueSpanKey][]atomic.Uint64{}
+	}
+	key.name = strings.Clone(key.name) // It may be a part of a large request.
+	c.lists[key] = make([]atomic.Uint64, key.numValues)
+	c.size += key.numValues
+	time.AfterFunc(labelCacheTTL, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		delete(c.lists, key)
+		c.size -= key.numValues
+	})
+	return c.lists[key]
+}
+
+// RangeTest returns a function that reports whether any series with the given value of a label has
+// a sample in the closed range, and whether that is known. It ignores deletes. The values must be
+// passed in ascending order, each with its position among the lowest numValues of the label.
+// RangeTest returns nil if it would save no work.
+func (x *indexReader) RangeTest(name string, numValues int, mint, maxt int64) func(position int, value string) (has, known bool) {
+	spans := x.block.folder.valueSpans.get(valueSpanKey{weak.Make(x.block), name, numValues})
+	if spans == nil {
+		return nil
+	}
+	find, start := x.firstPostings(name), x.block.MinTime()
+	return func(position int, value string) (has, known bool) {
+		span := spans[position].Load()
+		if span == 0 {
+			span = x.readSpan(find(value))
+			spans[position].Store(span)
+		}
+		first, last := start+int64(span>>spanTimeBits&maxSpanTime), start+int64(span&maxSpanTime)
+		if last < mint || maxt < first {
+			return false, span&spanOnlySeries != 0
+		}
+		has = span != 0 && (mint <= first || last <= maxt)
+		return has, has
+	}
+}
+
+// readSpan returns the span of a value that has numSeries series, of which ref is the first.
+func (x *indexReader) readSpan(ref storage.SeriesRef, numSeries int) uint64 {
+	if ref == 0 {
+		return 0
+	}
+	r := x.chunkMetas(ref)
+	numChunks := r.uvarint()
+	first := uint64(r.varint() - x.block.MinTime())
+	last := first + r.uvarint()
+	for ; numChunks > 1 && !r.failed(); numChunks-- {
+		r.uvarint() // The ref of the previous chunk.
+		gap, length := r.uvarint(), r.uvarint()
+		last += gap + length
+	}
+	if r.failed() || max(first, last) > maxSpanTime {
+		return 0
+	}
+	span := spanKnown | first<<spanTimeBits | last
+	if numSeries == 1 {
+		span |= spanOnlySeries
+	}
+	return span
+}
