@@ -108,10 +108,10 @@ func (c preallocatingCodec) Encode(resp *v1.Response) ([]byte, error) {
 	// Prometheus lists annotations in random order. Sorting makes equal answers equal byte for byte.
 	slices.Sort(resp.Warnings)
 	slices.Sort(resp.Infos)
-	if all, ok := resp.Data.([]string); ok && len(all) >= minListLength {
+	if all, ok := resp.Data.([]string); ok && len(all) > 0 {
 		return encodeStrings(*resp, all)
 	}
-	if all, ok := resp.Data.([]labels.Labels); ok && len(all) >= minListLength {
+	if all, ok := resp.Data.([]labels.Labels); ok && len(all) > 0 {
 		return encodeLabelSets(*resp, all)
 	}
 	size := planner.JSONBytes(resp.Data)

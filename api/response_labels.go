@@ -5,6 +5,8 @@ package api
 
 import (
 	"bytes"
+	"net/http"
+	"strconv"
 	"strings"
 
 	jsoniter "github.com/json-iterator/go"
@@ -14,16 +16,19 @@ import (
 
 // Once a label or series call is answered from the index, most of its time goes into the response.
 
-// minListLength is the length from which encodeList is faster than Prometheus's codec.
-const minListLength = 1000
+// plainEnvelope is the encoding of a response that has only an empty list.
+var plainEnvelope = []byte(`{"status":"success","data":[]}`)
 
 // encodeList encodes resp with a list as its data. size estimates the encoding of the list, and
 // write writes its elements, each followed by a comma.
 func encodeList(resp v1.Response, size int, write func(*jsoniter.Stream)) ([]byte, error) {
-	resp.Data = []string{}
-	envelope, err := v1.JSONCodec{}.Encode(&resp)
-	if err != nil {
-		return nil, err
+	envelope := plainEnvelope
+	if resp.Status != "success" || len(resp.Warnings)+len(resp.Infos) > 0 {
+		resp.Data = []string{}
+		var err error
+		if envelope, err = (v1.JSONCodec{}).Encode(&resp); err != nil {
+			return nil, err
+		}
 	}
 	const marker = `"data":[` // No text of the user precedes it.
 	at := bytes.Index(envelope, []byte(marker)) + len(marker)
@@ -48,9 +53,14 @@ func encodeStrings(resp v1.Response, all []string) ([]byte, error) {
 }
 
 func encodeLabelSets(resp v1.Response, all []labels.Labels) ([]byte, error) {
-	size := 0
-	for _, ls := range all {
-		size += int(ls.ByteSize()) + ls.Len()*len(`"":"",`) + len("{},")
+	// Counting labels means decoding them, and neighbors tend to have the same number.
+	const countInterval = 16
+	size, numLabels := 0, 0
+	for i, ls := range all {
+		if i%countInterval == 0 {
+			numLabels = ls.Len()
+		}
+		size += int(ls.ByteSize()) + numLabels*len(`"":"",`) + len("{},")
 	}
 	return encodeList(resp, size, func(s *jsoniter.Stream) {
 		b := s.Buffer()
@@ -85,4 +95,36 @@ func appendString(b []byte, text string, s *jsoniter.Stream, escape func(*jsonit
 		}
 	}
 	return append(append(append(b, '"'), text...), '"')
+}
+
+// withContentLength sets the length of an uncompressed response, because chunked encoding takes up
+// to twice as many system calls. next must write its body in one call, as Prometheus's API does.
+func withContentLength(next http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		sized := &sizedResponse{ResponseWriter: w}
+		next(sized, r)
+		sized.sendHeader()
+	}
+}
+
+type sizedResponse struct {
+	http.ResponseWriter
+	code int // The status that has not been sent yet, or 0.
+}
+
+func (w *sizedResponse) WriteHeader(code int) { w.code = code }
+
+func (w *sizedResponse) Write(p []byte) (int, error) {
+	if w.code == http.StatusOK && len(p) > bufferedBytes && w.Header().Get("Content-Encoding") == "" {
+		w.Header().Set("Content-Length", strconv.Itoa(len(p)))
+	}
+	w.sendHeader()
+	return w.ResponseWriter.Write(p)
+}
+
+func (w *sizedResponse) sendHeader() {
+	if w.code != 0 {
+		w.ResponseWriter.WriteHeader(w.code)
+		w.code = 0
+	}
 }

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -20,12 +21,15 @@ import (
 // Label values and label sets are encoded to the same bytes as in Prometheus.
 func TestListEncoding(t *testing.T) {
 	texts, sets := []string{"", "\u2028"}, []labels.Labels{labels.EmptyLabels()}
-	for i := range minListLength {
+	for i := range 1000 {
 		text := "a" + string(rune(i))
 		texts, sets = append(texts, text, string([]byte{byte(i)})), append(sets, labels.FromStrings(text, "1", "z", text))
 	}
-	for _, data := range []any{texts, sets} {
-		resp := &v1.Response{Status: "success", Data: data, Warnings: []string{`"data":[`}}
+	warnings := []string{`"data":[`}
+	for _, resp := range []*v1.Response{
+		{Data: texts, Warnings: warnings}, {Data: sets, Warnings: warnings}, {Data: texts[:1], Infos: warnings}, {Data: texts}, {Data: sets[:1]},
+	} {
+		resp.Status = "success"
 		want, err := v1.JSONCodec{}.Encode(resp)
 		require.NoError(t, err)
 		got, err := preallocatingCodec{}.Encode(resp)
@@ -48,5 +52,19 @@ func TestPooledGzip(t *testing.T) {
 		text, err := io.ReadAll(body)
 		require.NoError(t, err)
 		require.Equal(t, path, string(text))
+	}
+}
+
+func TestContentLength(t *testing.T) {
+	list := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusOK)
+		fmt.Fprint(w, strings.Repeat("x", 5000))
+	})
+	handler := withPooledGzip(withContentLength(httputil.CompressionHandler{Handler: list}.ServeHTTP))
+	for encoding, want := range map[string]string{"identity": "5000", "gzip": "", "deflate": ""} {
+		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil)
+		r.Header.Set("Accept-Encoding", encoding)
+		handler(w, r)
+		require.Equal(t, want, w.Header().Get("Content-Length"), encoding)
 	}
 }

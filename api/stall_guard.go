@@ -17,12 +17,16 @@ const (
 	stallBytes   = 64 << 10
 )
 
+// bufferedBytes is the size of a response that net/http buffers until the handler returns.
+const bufferedBytes = 2048
+
 // stallGuard disconnects a client that has stalled, or whose read is aborted during the response.
 // Otherwise the memory of that response would stay reserved, and block other queries and rules.
 type stallGuard struct {
 	http.ResponseWriter
 	ctx   context.Context
-	timer *time.Timer // nil before the first write
+	size  int         // bytes passed to Write
+	timer *time.Timer // nil before the first write that can block
 	stop  func() bool // stops watching ctx; may be nil
 
 	mu     sync.Mutex
@@ -34,6 +38,10 @@ func newStallGuard(ctx context.Context, w http.ResponseWriter) *stallGuard {
 }
 
 func (g *stallGuard) Write(p []byte) (written int, err error) {
+	g.size += len(p)
+	if g.size <= bufferedBytes { // Starting a timer may wake another thread, which a small read notices.
+		return g.ResponseWriter.Write(p)
+	}
 	if g.timer == nil {
 		// A read that has been aborted already must still send its error.
 		if g.timer = time.AfterFunc(stallTimeout, g.disconnect); g.ctx.Err() == nil {
