@@ -33,6 +33,9 @@ var droppedPage = func() *Page {
 // slot returns the index of a series within its slab.
 func (p *Page) slot(id uint64) uint64 { return (id + uint64(p.offset)) % slabSize }
 
+// end returns the first ID after the page.
+func (p *Page) end() uint64 { return p.first + uint64(p.n) }
+
 // Has reports whether id belongs to the page. p may be nil.
 func (p *Page) Has(id uint64) bool { return p != nil && id-p.first < uint64(p.n) }
 

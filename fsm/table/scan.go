@@ -27,14 +27,16 @@ func (t *Table) Newest(after uint64) iter.Seq[*Series] {
 func (t *Table) appendNewest(out []*Series, after, last uint64) []*Series {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	for _, p := range slices.Backward(t.pages[:t.search(last)]) {
-		for id := min(last, p.first+uint64(p.n)-1); id > after && p.Has(id); id-- {
-			if s := p.Series(id); s != nil {
-				out = append(out, s)
+	for _, b := range slices.Backward(t.slabs[:t.search(last)]) {
+		for _, p := range slices.Backward(b.pages) {
+			for id := min(last, p.end()-1); id > after && p.Has(id); id-- {
+				if s := p.Series(id); s != nil {
+					out = append(out, s)
+				}
 			}
-		}
-		if p.first <= after || len(out) >= slabSize {
-			break
+			if p.first <= after || len(out) >= slabSize {
+				return out
+			}
 		}
 	}
 	return out

@@ -13,7 +13,7 @@ import (
 // Heap sizes of the parts of a table.
 const (
 	seriesBytes = int64(unsafe.Sizeof(Series{})) + 10 // Includes its bucket in the hashIndex.
-	pageBytes   = int64(unsafe.Sizeof(Page{})) + 16   // Includes its entries in the layout.
+	pageBytes   = int64(unsafe.Sizeof(Page{}))
 	// slabBytes includes the timestamp buffer that is kept for snapshots.
 	slabBytes    = int64(unsafe.Sizeof(slab{})+unsafe.Sizeof(Rows{})) + 8*slabSize
 	pairsBytes   = int64(unsafe.Sizeof([slabSize]pairs.Pair{}))
@@ -30,7 +30,7 @@ type size struct{ slabs, pages, pairSlabs, memberSlabs, labels, owned, tenants a
 
 func (s *size) setLayout(l *layout) {
 	s.slabs.Store(int64(len(l.slabs)))
-	s.pages.Store(int64(len(l.pages)))
+	s.pages.Store(int64(l.pages))
 }
 
 // MemoryBytes returns the heap memory of the table, including the label sets but not the HA

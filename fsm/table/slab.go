@@ -4,8 +4,10 @@
 package table
 
 import (
+	"cmp"
 	"maps"
 	"slices"
+	"sort"
 	"sync/atomic"
 
 	"github.com/deucaliondb/deucalion/fsm/pairs"
@@ -35,7 +37,8 @@ type slab struct {
 	// members replaces pairs from entry.LevelFamilies on. Only the apply goroutine uses it.
 	members *memberSlab
 
-	size *size // That of the table.
+	size  *size  // That of the table.
+	pages []Page // In the order of their IDs. Guarded like rows.
 
 	lastT [slabSize]atomic.Int64
 	refs  [slabSize]storage.Ref // Only used by the apply goroutine.
@@ -80,12 +83,12 @@ func (b *slab) mutableRows() *Rows {
 // is local to a node, so it can leave out the IDs of dropped series.
 type layout struct {
 	slabs  []*slab
-	pages  []*Page  // In the order of their IDs.
-	firsts []uint64 // The first ID of each page, so that a search reads no other page.
+	firsts []uint64 // The first ID of each slab, so that a search reads no other slab.
 	slots  int      // Number of slots in use, including those of dropped series.
+	pages  int
 }
 
-// search returns the number of pages that start at or before id.
+// search returns the number of slabs that start at or before id.
 func (l *layout) search(id uint64) int {
 	i, found := slices.BinarySearch(l.firsts, id)
 	if found {
@@ -94,19 +97,49 @@ func (l *layout) search(id uint64) int {
 	return i
 }
 
-// allocate gives the next free slot to id, which must have none, and returns its page.
+// page returns the page that has id, or nil.
+func (l *layout) page(id uint64) *Page {
+	n := l.search(id)
+	if n == 0 {
+		return nil
+	}
+	pages := l.slabs[n-1].pages
+	if p := &pages[sort.Search(len(pages)-1, func(i int) bool { return pages[i+1].first > id })]; p.Has(id) {
+		return p
+	}
+	return nil
+}
+
+// allocate gives the next free slot to id, and returns its page.
 func (l *layout) allocate(id uint64, sz *size) *Page {
 	slot := uint64(l.slots % slabSize)
 	l.slots++
 	if slot == 0 {
-		l.slabs = append(l.slabs, &slab{rows: &Rows{}, size: sz})
-	} else if p := l.pages[len(l.pages)-1]; p.first+uint64(p.n) == id {
-		p.n++
-		return p
+		l.slabs, l.firsts = append(l.slabs, &slab{rows: &Rows{}, size: sz}), append(l.firsts, id)
 	}
-	p, i := &Page{slab: l.slabs[len(l.slabs)-1], first: id, n: 1, offset: uint32(slot - id)}, l.search(id)
-	l.pages, l.firsts = slices.Insert(l.pages, i, p), slices.Insert(l.firsts, i, id)
+	b := l.slabs[len(l.slabs)-1]
+	if slot == 0 || b.pages[len(b.pages)-1].end() != id {
+		l.pages++
+		b.addPage(Page{slab: b, first: id, offset: uint32(slot - id)})
+	}
+	p := &b.pages[len(b.pages)-1]
+	p.n++
 	return p
+}
+
+func (b *slab) addPage(next Page) {
+	if n := len(b.pages); n == cap(b.pages) {
+		b.pages = append(make([]Page, 0, min(n+n/2+1, slabSize)), b.pages...)
+		for i := range b.pages { // The series must not keep the old array in memory.
+			p := &b.pages[i]
+			for id := p.first; p.Has(id); id++ {
+				if s := p.Series(id); s != nil {
+					s.page.Store(p)
+				}
+			}
+		}
+	}
+	b.pages = append(b.pages, next)
 }
 
 // needsCompaction reports whether dropped series waste enough slots to pay for moving the others.
@@ -122,12 +155,17 @@ func (t *Table) compact() {
 	var to layout
 	t.size.pairSlabs.Store(0)
 	t.size.memberSlabs.Store(0)
-	for _, from := range t.pages {
-		for id := from.first; from.Has(id); id++ {
-			if s := from.Series(id); s != nil {
-				t.move(s, from, to.allocate(id, &t.size))
+	all := make([]*Series, 0, t.N.Load())
+	for _, b := range t.slabs {
+		for _, s := range &b.rows.series {
+			if s != nil {
+				all = append(all, s)
 			}
 		}
+	}
+	slices.SortFunc(all, func(a, b *Series) int { return cmp.Compare(a.ID, b.ID) }) // See Restore.
+	for _, s := range all {
+		t.move(s, s.page.Load(), to.allocate(s.ID, &t.size))
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -103,12 +103,7 @@ func (t *Table) ByID(id uint64) *Series {
 
 // Page returns the page for a series ID, or nil if there is none. Must be called from the apply
 // goroutine.
-func (t *Table) Page(id uint64) *Page {
-	if i := t.search(id); i > 0 && t.pages[i-1].Has(id) {
-		return t.pages[i-1]
-	}
-	return nil
-}
+func (t *Table) Page(id uint64) *Page { return t.page(id) }
 
 // LookUp is like ByID, but safe for concurrent use.
 func (t *Table) LookUp(id uint64) *Series {
@@ -172,10 +167,9 @@ func (t *Table) insert(id uint64, ls labels.Labels) *Series {
 	key := keyOf(buf[:0], ls)
 	keySum, sum, tenant := maphash.Bytes(t.sums.Seed, key), t.sums.ofLabels(ls), t.TenantOf(ls)
 	s := &Series{ID: id, Labels: ls, keyLen: uint32(len(key)), keySum: keySum, sum: sum}
-	if id <= t.lastID { // Frees the slot that the ID may have had, and then restores the order.
+	if id <= t.lastID { // Compaction restores the order.
 		t.Elections.Lock()
 		defer t.Elections.Unlock()
-		t.compact()
 		defer t.compact()
 	}
 	t.mu.Lock()
