@@ -53,6 +53,7 @@ finish() {
   fi
 }
 trap finish EXIT
+trap 'exit 143' TERM INT HUP # Otherwise finish would see the exit code of the last command.
 
 # record NAME CODE [NOTE]: adds a result to the summary.
 record() {
