@@ -31,6 +31,7 @@ type labelCache struct {
 	block  *Block
 	refs   []uint32 // In ascending order.
 	labels []labels.Labels
+	expiry *time.Timer
 }
 
 // CacheLabels caches the label sets in inMemory that belong to series of the block, for
@@ -62,14 +63,8 @@ func (b *Block) CacheLabels(ctx context.Context, inMemory []labels.Labels) error
 			k.refs, k.labels = append(k.refs, uint32(all.At())), append(k.labels, inMemory[0])
 		}
 	}
-	f, dir := b.folder, b.Dir() // The timer must keep neither the block nor the cache in memory.
-	f.labelCaches.add(k)
-	time.AfterFunc(labelCacheTTL, func() {
-		if k := f.labelCaches.get(dir); k != nil {
-			k.block.releasePages() // Rules and instant queries no longer read the block.
-		}
-		f.labelCaches.drop(dir)
-	})
+	k.expiry = time.AfterFunc(labelCacheTTL, b.folder.labelCaches.expirer(b.Dir()))
+	b.folder.labelCaches.add(k)
 	return all.Err()
 }
 
@@ -86,6 +81,8 @@ func (c *labelCaches) add(k *labelCache) {
 	for _, older := range c.all {
 		if series += len(older.refs); series <= maxOlderCachedSeries {
 			kept = append(kept, older)
+		} else {
+			older.expiry.Stop()
 		}
 	}
 	c.all = kept
@@ -103,7 +100,21 @@ func (c *labelCaches) get(dir string) *labelCache {
 	return nil
 }
 
+// expirer returns the function for a cache's timer. It refers to neither the block nor the cache,
+// because the runtime keeps stopped timers for a while.
+func (c *labelCaches) expirer(dir string) func() {
+	return func() {
+		if k := c.get(dir); k != nil {
+			k.block.releasePages() // Rules and instant queries no longer read the block.
+		}
+		c.drop(dir)
+	}
+}
+
 func (c *labelCaches) drop(dir string) {
+	if k := c.get(dir); k != nil {
+		k.expiry.Stop()
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.all = slices.DeleteFunc(c.all, func(k *labelCache) bool { return k.dir == dir })

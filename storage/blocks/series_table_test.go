@@ -6,6 +6,7 @@ package blocks
 import (
 	"log/slog"
 	"testing"
+	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb"
@@ -73,7 +74,7 @@ func TestLabelCachesAreBounded(t *testing.T) {
 	require.Equal(t, series, caches.get(bs[1].Dir()).labels)
 
 	for _, dir := range []string{"large", "newest"} {
-		caches.add(&labelCache{dir: dir, refs: make([]uint32, maxOlderCachedSeries+1)})
+		caches.add(&labelCache{dir: dir, refs: make([]uint32, maxOlderCachedSeries+1), expiry: time.NewTimer(labelCacheTTL)})
 	}
 	require.Equal(t, []*labelCache{caches.get("newest")}, caches.all)
 }
