@@ -4,6 +4,8 @@
 package cluster_test
 
 import (
+	"context"
+	"io"
 	"os"
 	"path/filepath"
 	"testing"
@@ -68,6 +70,44 @@ func TestImportOfOldSamplesNeedsTheBucket(t *testing.T) {
 		}
 		require.Empty(t, n.importDirs())
 		require.Empty(t, n.mustImport(blockOf(t, 10, 25)).Warnings)
+	})
+}
+
+func TestImportUploadsOnlyOnceAllNodesHaveAcceptedIt(t *testing.T) {
+	simulate(t, func(t *sim) {
+		nodes, free := startWithDisks(t)
+		waitLevel(t, nodes)
+		n, followers := leaderOf(t, nodes)
+		_, err := n.Propose(t.Context(), entry.EncodeCutoff(1_000_010))
+		require.NoError(t, err)
+		uploads, uploadErr := 0, io.ErrClosedPipe
+		n.SetBackfillUploader(func(_ context.Context, dir string, _ int64) error {
+			require.FileExists(t, filepath.Join(dir, "index"))
+			uploads++
+			return uploadErr
+		})
+		dir := t.TempDir()
+		writeBlock(t, dir, 0, 4)
+		writeBlock(t, dir, 4, 25)
+		for _, full := range []*testNode{n, followers[0]} {
+			before := free[full.ID()].Swap(minFree + 1)
+			_, err = n.Import(t.Context(), packDir(t, dir))
+			require.ErrorContains(t, err, cluster.ErrDiskFull.Error())
+			require.ErrorContains(t, err, "node "+full.ID())
+			require.Zero(t, uploads)
+			free[full.ID()].Store(before)
+		}
+
+		_, err = n.Import(t.Context(), packDir(t, dir))
+		require.ErrorContains(t, err, "may already be in object storage")
+		for _, member := range nodes {
+			require.Empty(t, member.importDirs())
+		}
+
+		uploads, uploadErr = 0, nil
+		n.mustImport(packDir(t, dir))
+		require.Equal(t, 2, uploads)
+		require.Equal(t, 15, n.count())
 	})
 }
 

@@ -5,6 +5,8 @@ package imports
 
 import (
 	"context"
+	"fmt"
+	"os"
 	"time"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -41,6 +43,34 @@ func (m *Importer) catchUp(ctx context.Context) (uint64, error) {
 		err = m.fsm.Wait(ctx, index)
 	}
 	return index, err
+}
+
+// transfer sends the prepared blocks to the members and to the bucket. The members come first,
+// because they may reject the import, and an upload cannot be undone.
+func (j *preparation) transfer(ctx context.Context) error {
+	if err := j.distribute(ctx, *j.entry); err != nil || len(j.old) == 0 {
+		return err
+	}
+	for _, b := range j.old {
+		dir := b.Dir(j.uploadDir)
+		err := j.uploadOld(ctx, dir, j.before)
+		if err == nil {
+			err = os.RemoveAll(dir)
+		}
+		if err != nil {
+			return j.explainPartial(fmt.Errorf("node %s: %w", j.cluster.ID(), err))
+		}
+	}
+	// The uploads may have outlasted orphanRetention. Members that still have the files fetch nothing.
+	return j.explainPartial(j.distribute(ctx, *j.entry))
+}
+
+// explainPartial annotates an error that occurred after the uploads began.
+func (j *preparation) explainPartial(err error) error {
+	if err == nil || len(j.old) == 0 {
+		return err
+	}
+	return fmt.Errorf("%w; the oldest samples may already be in object storage, and repeating the import adds the rest", err)
 }
 
 // uploadRemainder uploads the samples that expired during the import, if the cutoff has advanced

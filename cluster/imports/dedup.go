@@ -219,9 +219,13 @@ func (j *preparation) existing(open *openBlocks, mint, maxt int64) (replicas.Sel
 	}
 	*open = append(*open, q)
 	all := []replicas.Selector{replicas.SelectorOf(q)}
-	for _, b := range j.entry.Blocks {
+	for i, b := range slices.Concat(j.old, j.entry.Blocks) {
+		parent := j.path(j.entry.ID)
+		if i < len(j.old) {
+			parent = j.uploadDir
+		}
 		if b.MinTime <= maxt && mint < b.MaxTime {
-			earlier, err := open.block(b.Dir(j.path(j.entry.ID)), mint, maxt)
+			earlier, err := open.block(b.Dir(parent), mint, maxt)
 			if err != nil {
 				return nil, err
 			}

@@ -31,6 +31,9 @@ const (
 // distribute makes the other members fetch the files of x. It succeeds once all live members, and
 // at least a quorum of voters, have them on disk.
 func (m *Importer) distribute(ctx context.Context, x entry.Import) error {
+	if len(x.Blocks) == 0 {
+		return nil
+	}
 	ids, voters := m.cluster.Servers(), m.cluster.Voters()
 	errs := make([]error, len(ids))
 	var wg sync.WaitGroup

@@ -157,7 +157,8 @@ func (m *Importer) touch(id string) {
 //
 // It can fail with ErrRejected, ErrBusy, cluster.ErrLevel, cluster.ErrDiskFull,
 // cluster.ErrClockOff, or any error of Propose. After the entry is committed, errors of AwaitAll
-// are returned together with the report.
+// are returned together with the report. Samples for the bucket are stored before the entry, so they
+// can remain after a failure. The error then says so.
 func (m *Importer) Import(ctx context.Context, tarball io.Reader) (*Report, error) {
 	stage := func(ctx context.Context, dir string) (int, error) { return m.unpack(ctx, dir, tarball) }
 	return m.run(ctx, source{stage: stage, dedup: dedupOf(ctx, DedupAuto)})
@@ -188,32 +189,34 @@ func (m *Importer) run(ctx context.Context, from source) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	report, installs, err := m.prepareBlocks(ctx, &x, from, before)
-	if err == nil && len(x.Blocks) == 0 { // All blocks are older than the cutoff, or redundant.
-		if report.Index, err = m.catchUp(ctx); err == nil {
-			_, err = m.cluster.AwaitAll(ctx, report.Index, "")
-		}
-		return report, err
-	}
-	if err == nil {
-		if err = m.distribute(ctx, x); err != nil {
-			m.abort(x.ID)
-		}
-	}
+	defer m.drop(x.ID + uploadSuffix)
+	job, err := m.prepareBlocks(ctx, &x, from, before)
 	if err != nil {
 		m.drop(x.ID)
 		return nil, err
+	}
+	if err := job.transfer(ctx); err != nil {
+		m.abort(x.ID)
+		m.drop(x.ID)
+		return nil, err
+	}
+	report := job.report
+	if len(x.Blocks) == 0 { // All blocks are older than the cutoff, or redundant.
+		if report.Index, err = m.catchUp(ctx); err == nil {
+			_, err = m.cluster.AwaitAll(ctx, report.Index, "")
+		}
+		return report, job.explainPartial(err)
 	}
 	m.lookAhead(ctx, x)
 	pctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	res, err := m.cluster.Propose(pctx, entry.EncodeImport(x))
 	if err != nil {
-		return nil, err // The entry may still commit, so keep the files.
+		return nil, job.explainPartial(err) // The entry may still commit, so keep the files.
 	}
 	if res.Late {
 		m.remove(x.ID)
-		return nil, fsm.ErrTermOver
+		return nil, job.explainPartial(fsm.ErrTermOver)
 	}
 	report.Index = res.Index
 	// A node that is down fetches the blocks before it applies later entries.
@@ -221,7 +224,7 @@ func (m *Importer) run(ctx context.Context, from source) (*Report, error) {
 	if err == nil {
 		err = m.uploadRemainder(ctx, x, before)
 	}
-	err = errors.Join(err, m.reportExpired(ctx, report, installs))
+	err = errors.Join(err, m.reportExpired(ctx, report, job.installs))
 	if st, err := m.fsm.ImportOutcome(ctx, x.ID); err == nil {
 		report.Duplicates += st.Refused
 	}

@@ -20,19 +20,26 @@ import (
 func (m *Importer) localBlocks(dirs []string) source {
 	return source{trusted: true, stage: func(ctx context.Context, to string) (int, error) {
 		for i, dir := range dirs {
-			files, err := BlockFiles(dir)
-			if err != nil {
+			if err := m.linkBlock(ctx, dir, filepath.Join(to, strconv.Itoa(i))); err != nil {
 				return 0, err
-			}
-			for _, file := range files {
-				src, dst := filepath.Join(dir, file), filepath.Join(to, strconv.Itoa(i), file)
-				if err := errors.Join(m.linkOrCopy(src, dst), ctx.Err()); err != nil {
-					return 0, err
-				}
 			}
 		}
 		return len(dirs), nil
 	}}
+}
+
+// linkBlock calls linkOrCopy for each file of the block in the directory from.
+func (m *Importer) linkBlock(ctx context.Context, from, to string) error {
+	files, err := BlockFiles(from)
+	if err != nil {
+		return err
+	}
+	for _, file := range files {
+		if err := errors.Join(m.linkOrCopy(filepath.Join(from, file), filepath.Join(to, file)), ctx.Err()); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // linkOrCopy creates the file to as a hard link to the file from. It copies the file if the kernel

@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/query/replicas"
 	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
 // source provides the blocks of an import. Its stage function writes them to the subdirectories 0
@@ -31,48 +32,41 @@ type source struct {
 	dedup   Dedup
 }
 
-// prepareBlocks validates and prepares the blocks from a source. It uploads samples older than
-// before if the node has a bucket, and adds the blocks that extend past the retention cutoff to
-// x.Blocks.
-func (m *Importer) prepareBlocks(
-	ctx context.Context, x *entry.Import, from source, before int64,
-) (r *Report, installs []installedBlock, err error) {
+// prepareBlocks validates and prepares the blocks from a source, and stores nothing yet. It adds the
+// blocks that extend past the retention cutoff to x.Blocks. If the node has a bucket, the blocks with
+// samples older than before stay in the upload directory, which the caller removes.
+func (m *Importer) prepareBlocks(ctx context.Context, x *entry.Import, from source, before int64) (*preparation, error) {
 	uploadDir := m.path(x.ID) + uploadSuffix
-	defer func() {
-		if err := os.RemoveAll(uploadDir); err != nil {
-			m.logger.Error("Failed to remove the upload directory of an import", "dir", uploadDir, "err", err)
-		}
-	}()
 	n, err := from.stage(ctx, uploadDir)
 	if err == nil && from.dedup != DedupNever {
 		err = m.acquireTurn(ctx, x.ID)
 	}
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	if err := os.Mkdir(m.path(x.ID), 0o755); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	job := &preparation{Importer: m, entry: x, from: from, before: before, uploadDir: uploadDir, report: &Report{}}
 	job.safeUntil, job.maxTime = m.cluster.Newest()
 	for _, b := range m.stagedBlocks(uploadDir, n) {
 		if err := job.add(ctx, b); err != nil {
-			return nil, nil, err
+			return nil, m.explainDiskFull(err, "a working copy of block "+b.ULID)
 		}
 	}
-	r = job.report
+	r := job.report
 	if len(r.Blocks) == 0 {
-		return nil, nil, fmt.Errorf("%w: %s", ErrRejected, strings.Join(r.Warnings, "; "))
+		return nil, fmt.Errorf("%w: %s", ErrRejected, strings.Join(r.Warnings, "; "))
 	}
 	job.reportDedup()
 	job.reportPolicy()
 	if len(x.Blocks) == 0 {
-		return r, job.installs, os.RemoveAll(m.path(x.ID))
+		return job, os.RemoveAll(m.path(x.ID))
 	}
 	if err := job.combineBlocks(ctx); err != nil {
-		return nil, nil, err
+		return nil, m.explainDiskFull(err, "a working copy of several blocks")
 	}
-	return r, job.installs, m.finish(*x)
+	return job, m.finish(*x)
 }
 
 // stagedBlock is a block as the source provided it.
@@ -110,6 +104,7 @@ type preparation struct {
 
 	report   *Report
 	installs []installedBlock
+	old      []blocks.Files // The blocks for the bucket, in uploadDir and in order of precedence.
 	dedupState
 }
 
@@ -172,21 +167,18 @@ func (j *preparation) add(ctx context.Context, b stagedBlock) error {
 	return nil
 }
 
-// place uploads the old samples of a prepared block, and adds the block to the entry if the nodes
-// keep any of its samples.
+// place queues a prepared block for upload if it has old samples, and adds it to the entry if the
+// nodes keep any of its samples.
 func (j *preparation) place(ctx context.Context, name string, p storage.Prepared) error {
 	cutoff, dir := j.fsm.Cutoff(), p.Dir(j.path(j.entry.ID))
 	// Preparing the blocks so far may have taken hours.
 	j.before = max(j.before, cutoff+backfillMargin.Milliseconds())
 	if j.uploadOld != nil && p.MinTime < j.before {
-		if err := j.uploadOld(ctx, dir, j.before); err != nil {
+		// The upload needs its own links, because combineBlocks may replace the block.
+		if err := j.linkBlock(ctx, dir, p.Dir(j.uploadDir)); err != nil {
 			return err
 		}
-		if j.from.dedup != DedupNever { // The next block is compared with the uploaded samples.
-			if _, err := j.catchUp(ctx); err != nil {
-				return err
-			}
-		}
+		j.old = append(j.old, p.Files)
 		if p.MaxTime <= cutoff {
 			return os.RemoveAll(dir)
 		}

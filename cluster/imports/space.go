@@ -4,10 +4,13 @@
 package imports
 
 import (
+	"errors"
+	"fmt"
 	"maps"
 	"os"
 	"slices"
 
+	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/internal/reclaim"
 	"github.com/deucaliondb/deucalion/internal/diskbudget"
 )
@@ -17,6 +20,15 @@ func (m *Importer) reserve(path string, bytes int64) (*diskbudget.Reservation, e
 	space, err := m.cluster.DiskBudget().Reserve(diskbudget.Import, bytes)
 	space.Track(path)
 	return space, err
+}
+
+// explainDiskFull adds the node and the failed step to an error of the disk budget, whose sizes cover
+// only that step. It returns other errors unchanged.
+func (m *Importer) explainDiskFull(err error, step string) error {
+	if !errors.Is(err, cluster.ErrDiskFull) {
+		return err
+	}
+	return fmt.Errorf("node %s has no space for %s: %w", m.cluster.ID(), step, err)
 }
 
 // loadApplied finds the imports that earlier processes have applied. Those with unreadable files are

@@ -35,6 +35,7 @@ func (m *Importer) unpack(ctx context.Context, dir string, tarball io.Reader) (n
 		return 0, err
 	}
 	in := tar.NewReader(strictEOFReader{tarball})
+	var received int64
 	for files := 0; ; {
 		h, err := in.Next()
 		if err == io.EOF {
@@ -68,8 +69,9 @@ func (m *Importer) unpack(ctx context.Context, dir string, tarball io.Reader) (n
 		file := filepath.Join(dir, strconv.Itoa(k), filepath.FromSlash(parts[2]))
 		space, err := m.reserve(file, h.Size)
 		if err != nil {
-			return 0, err
+			return 0, m.explainDiskFull(err, fmt.Sprintf("the next file of the import, after receiving %d bytes", received))
 		}
+		received += h.Size
 		err = unpackFile(file, in, h.Size)
 		space.Release()
 		if err != nil {

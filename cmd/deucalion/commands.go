@@ -110,7 +110,7 @@ func (c command) run(ctx context.Context, args []string, stdout, stderr io.Write
 	j.app.UsageWriter(stdout).ErrorWriter(stderr)
 	j.app.HelpFlag.Short('h')
 	j.app.Terminate(func(code int) { exit = &code })
-	_, err := j.app.Parse(args)
+	err := parseArgs(j.app, args)
 	if exit != nil { // After --help, kingpin keeps parsing and may report missing arguments.
 		return *exit
 	}

@@ -119,10 +119,10 @@ type undoWindow model.Duration
 func (w *undoWindow) Set(s string) error {
 	d, err := model.ParseDuration(s)
 	if err != nil {
-		return fmt.Errorf("--storage.retention.undo-window: %w", err)
+		return err
 	}
 	if time.Duration(d) > maxUndoWindow {
-		return fmt.Errorf("--storage.retention.undo-window must be at most %s", model.Duration(maxUndoWindow))
+		return fmt.Errorf("must be at most %s", model.Duration(maxUndoWindow))
 	}
 	*w = undoWindow(cmp.Or(d, -1))
 	return nil
@@ -138,6 +138,13 @@ func warnAboutMonths(app *kingpin.Application, logger *slog.Logger) {
 				logger.Warn("The retention may be shorter than intended", "flag", "--"+f.Name, "reason", warning)
 			}
 		}
+	}
+}
+
+// warnAboutShortBlocks logs a warning if the maximum block duration is too short to take effect.
+func warnAboutShortBlocks(maxSpan time.Duration, logger *slog.Logger) {
+	if maxSpan > 0 && maxSpan < 2*time.Hour {
+		logger.Warn("Raising the maximum block duration to 2h", "flag", "--"+maxBlockDurationFlag, "configured", model.Duration(maxSpan))
 	}
 }
 

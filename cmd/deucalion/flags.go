@@ -64,14 +64,16 @@ func parseFlags(args []string, stdout, stderr io.Writer) (o *options, exit *int,
 	app.HelpFlag.Short('h')
 	app.Terminate(func(code int) { exit = &code })
 	o.flags(app)
-	if _, err := app.Parse(args); err != nil || exit != nil {
+	if err := parseArgs(app, args); err != nil || exit != nil {
 		return nil, exit, err
 	}
 	if err := o.check(); err != nil {
 		return nil, nil, err
 	}
 	o.log.Writer = stderr
-	warnAboutMonths(app, promslog.New(&o.log))
+	logger := promslog.New(&o.log)
+	warnAboutMonths(app, logger)
+	warnAboutShortBlocks(o.server.Storage.Options.MaxBlockSpan, logger)
 	o.logLevel = o.log.Level.String()
 	o.server.Web.API.Write.DisableRemoteWrite = !o.remoteWriteReceiver
 	o.server.File.Optional = !o.configFileSet
@@ -154,7 +156,7 @@ func (o *options) storageFlags(app *kingpin.Application) {
 		PlaceHolder("<path>").StringVar(&o.server.Storage.RetentionPolicyFile)
 	app.Flag("storage.retention.undo-window", "How long samples are only hidden after the retention time, the retention of object storage or the retention policy was shortened, so that reverting the change loses nothing. 0 removes them at once. Replaced blocks stay in object storage for the same time, and at least 48h. Cluster-wide.").
 		Default("72h").SetValue((*undoWindow)(&o.server.Storage.UndoWindow))
-	app.Flag("storage.min-free", "Minimum free disk space. Below it, the node reports not ready, transfers leadership and rejects samples until space is available. Below half of it, the node also stops accepting Raft log entries. The default is capped at a tenth of the file system, and any value is raised to two segments of the Raft log. 0 disables the check. Units as for \"storage.tsdb.retention.size\".").
+	app.Flag("storage.min-free", "Minimum free disk space. Below it, the node reports not ready, transfers leadership and rejects samples until space is available. Below half of it, the node also stops accepting Raft log entries. The default is capped at a tenth of the file system, and any value is raised to two segments of the Raft log (128MiB). 0 disables the check. Units as for \"storage.tsdb.retention.size\".").
 		Default("1GiB").IsSetByUser(&o.minFreeSet).BytesVar((*units.Base2Bytes)(&o.server.Cluster.Node.MinFree))
 	app.Flag("storage.max-series", "Maximum number of series that this node can hold. The lowest limit of all running nodes applies: once it is reached, jobs above their fair share lose new series, and other jobs and rules use a reserve of up to 25% above it. The memory limit (GOMEMLIMIT) also limits the series, and is the only limit with \"auto\". 0 disables both limits.").
 		Default("auto").SetValue((*maxSeries)(&o.server.Storage.MaxSeries))

@@ -137,6 +137,22 @@ func TestIgnoredFlags(t *testing.T) {
 	require.Error(t, err)
 }
 
+func TestInvalidValueNamesItsFlag(t *testing.T) {
+	for _, flag := range []string{"--storage.tsdb.max-block-duration", "--storage.min-free", "--log.level"} {
+		_, err := parse(t, "--web.enable-admin-api", "--web.max-connections=5", flag, "5")
+		require.ErrorContains(t, err, flag+": ")
+	}
+}
+
+func TestShortMaxBlockDurationWarns(t *testing.T) {
+	for value, warns := range map[string]bool{"0s": false, "1m": true, "2h": false} {
+		var out bytes.Buffer
+		_, _, err := parseFlags([]string{"--storage.tsdb.max-block-duration=" + value}, &out, &out)
+		require.NoError(t, err)
+		require.Equal(t, warns, strings.Contains(out.String(), "block duration to 2h"), value)
+	}
+}
+
 func TestMaxBlockDuration(t *testing.T) {
 	for flag, want := range map[string]time.Duration{
 		"--storage.tsdb.min-block-duration=2h":  0,

@@ -8,14 +8,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/url"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/history/adopt"
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
 func importCommand(stdout, stderr io.Writer) job {
@@ -31,18 +34,7 @@ func importCommand(stdout, stderr io.Writer) job {
 		if err := set.collect(ctx, *dir, stderr); err != nil {
 			return err
 		}
-		var report *imports.Report
-		retrier := client.Retrier{Logger: commandLogger(stderr)}
-		err := retrier.Do(ctx, func() (err error) {
-			m := newProgressMeter(stderr, "sent", set.dirs...)
-			report, err = client.Import(ctx, node.URL, set.dirs, imports.Dedup(*dedup), func(n int64) {
-				m.add(n)
-				if m.done == m.total {
-					fmt.Fprintln(stderr, "verifying the blocks and replicating them to all nodes")
-				}
-			})
-			return err
-		})
+		report, err := set.send(ctx, node.URL, imports.Dedup(*dedup), stderr)
 		if err != nil {
 			return err
 		}
@@ -52,7 +44,7 @@ func importCommand(stdout, stderr io.Writer) job {
 		for _, b := range report.Blocks {
 			fmt.Fprintf(stdout, "%s  %s to %s  %d series  %d samples\n", b.ULID, formatTime(b.MinTime), formatTime(b.MaxTime), b.Series, b.Samples)
 		}
-		fmt.Fprintf(stdout, "imported at log index %d: %d samples, of which %d were already stored\n", report.Index, report.Samples, report.Duplicates)
+		fmt.Fprintf(stdout, "imported at log index %d: %d samples, of which %d were already stored on the nodes\n", report.Index, report.Samples, report.Duplicates)
 		if report.Deduplicated > 0 {
 			fmt.Fprintf(stdout, "left out %d of those samples as copies from a second HA replica\n", report.Deduplicated)
 		}
@@ -71,6 +63,29 @@ type importSet struct {
 	dirs       []string // oldest first
 	unreadable []error  // data that exists but cannot be read
 	tempDir    string   // temporary directory, if any
+}
+
+// send imports the blocks. It retries transient failures, but not a lack of disk space, because each
+// attempt would fill the disks again.
+func (s *importSet) send(ctx context.Context, to *url.URL, dedup imports.Dedup, progress io.Writer) (report *imports.Report, err error) {
+	var diskFull error
+	retrier := client.Retrier{Logger: commandLogger(progress)}
+	err = retrier.Do(ctx, func() (err error) {
+		m := newProgressMeter(progress, "sent", s.dirs...)
+		report, err = client.Import(ctx, to, s.dirs, dedup, func(n int64) {
+			m.add(n)
+			if m.done == m.total {
+				fmt.Fprintln(progress, "verifying the blocks and replicating them to all nodes")
+			}
+		})
+		// The status is 503, as for transient failures, so only the message identifies the cause.
+		if err != nil && strings.Contains(err.Error(), durable.ErrDiskFull.Error()) {
+			diskFull = fmt.Errorf("the import of %d bytes does not fit; free disk space or import fewer blocks: %w", m.total, err)
+			return nil
+		}
+		return err
+	})
+	return report, errors.Join(err, diskFull)
 }
 
 // collect finds the blocks in dir, which may be a block itself, and turns a write-ahead log into

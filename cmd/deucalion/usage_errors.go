@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/alecthomas/kingpin/v2"
 )
 
 const notShown = "not shown, because it may contain a password"
@@ -19,6 +21,31 @@ var (
 	quotedValues = regexp.MustCompile(`(?s)['"].*['"]`)
 	urlOrLogin   = regexp.MustCompile(`@|://`)
 )
+
+// parseArgs is like app.Parse, but names the flag that has an invalid value. kingpin does not report
+// the flag, so parseArgs sets the values again until one fails with the same error.
+func parseArgs(app *kingpin.Application, args []string) error {
+	_, err := app.Parse(args)
+	if err == nil {
+		return nil
+	}
+	parsed, syntaxErr := app.ParseContext(args)
+	if syntaxErr != nil {
+		return err
+	}
+	for _, element := range parsed.Elements {
+		clause, ok := element.Clause.(*kingpin.FlagClause)
+		if !ok {
+			continue
+		}
+		flag := clause.Model()
+		again := flag.Value.Set(*element.Value)
+		if again != nil && again.Error() == err.Error() {
+			return fmt.Errorf("--%s: %w", flag.Name, err)
+		}
+	}
+	return err
+}
 
 // usageError rewrites an error from kingpin, which quotes the offending argument. That argument may
 // be a URL whose flag was forgotten, or a piece of a password that the shell split at a space.

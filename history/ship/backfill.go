@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -18,8 +19,10 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/cold"
 	"github.com/deucaliondb/deucalion/internal/compaction"
 	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
@@ -33,6 +36,8 @@ type Backfiller struct {
 	Appendable kv.Writer
 	Labels     func() labels.Labels // Returns the external labels in effect.
 	Dir        string               // A scratch directory on the disk of FSM.
+	// Store reads the bucket, so that its samples are not uploaded again. It may be nil.
+	Store *cold.Store
 }
 
 // Put uploads the samples of the block in dir that are older than before. It rounds before up to a
@@ -56,7 +61,7 @@ func (bf *Backfiller) Put(ctx context.Context, dir string, before int64) error {
 		window := catalog.Range{From: rest.From, To: min(floor(rest.From, compactionWindow)+compactionWindow, end)}
 		origin := originOf(bf.FSM)
 		origin.Imported = true
-		out, err := source.buildPrefix(ctx, window, compaction.Size{})
+		out, err := bf.buildMissing(ctx, reader, source, window)
 		if err == nil && !out.empty() {
 			err = bf.put(ctx, reader, out, origin)
 		}
@@ -65,6 +70,30 @@ func (bf *Backfiller) Put(ctx context.Context, dir string, before int64) error {
 		}
 		from = out.MaxTime
 	}
+}
+
+// buildMissing builds a block from the samples at the start of r that the cluster's own blocks lack.
+// Other blocks do not count, because their writers may delete them.
+func (bf *Backfiller) buildMissing(ctx context.Context, reader *catalog.Reader, source builder, r catalog.Range) (builtBlock, error) {
+	c, err := reader.Get()
+	if err != nil {
+		return builtBlock{}, err
+	}
+	c.Expiry = c.Expiry.Removable()
+	scope := catalog.ScopeOf(bf.Labels())
+	uploaded := slices.DeleteFunc(slices.Clone(c.Blocks), func(b catalog.Block) bool {
+		return b.Owner != catalog.Own || b.Scope != scope || !b.Readable() || !b.Overlaps(r.From, r.To-1)
+	})
+	if bf.Store != nil && len(uploaded) > 0 {
+		missing := source
+		missing.samples = difference(source.samples, bf.Store.Inputs(c, uploaded))
+		out, err := missing.buildPrefix(ctx, r, compaction.Size{})
+		if err == nil || errors.Is(err, durable.ErrDiskFull) {
+			return out, err
+		}
+		// Upload everything, because the import may be meant to replace the unreadable samples.
+	}
+	return source.buildPrefix(ctx, r, compaction.Size{})
 }
 
 // put uploads a block and adds it to the catalog.

@@ -15,8 +15,8 @@ import (
 )
 
 // difference selects the samples of all, except those at which known has a sample of the same
-// series. Values are not compared, because the first write wins. Both must return exact results,
-// which have no counter reset hints.
+// series. Values are not compared, because the first write wins. known must return exact results.
+// The counter reset hints of all are not adjusted, so the result is only fit for writing a block.
 func difference(all, known storage.Queryable) storage.Queryable {
 	return storage.QueryableFunc(func(mint, maxt int64) (storage.Querier, error) {
 		a, err := all.Querier(mint, maxt)

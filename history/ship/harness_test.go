@@ -200,7 +200,7 @@ func (h *harness) block(s samples, r catalog.Range) (string, tsdb.BlockMeta) {
 func (h *harness) backfill(s samples, r catalog.Range) int64 {
 	dir, _ := h.block(s, r)
 	open := func() (objstore.Bucket, error) { return h.objects, nil }
-	bf := &Backfiller{Open: open, FSM: h.fsm, Appendable: h, Labels: h.opts.Labels, Dir: h.opts.Samples.Store.Dir}
+	bf := &Backfiller{Open: open, FSM: h.fsm, Appendable: h, Labels: h.opts.Labels, Dir: h.opts.Samples.Store.Dir, Store: h.opts.Samples.Store}
 	require.NoError(h, bf.Put(h.Context(), dir, r.To))
 	return durable.Size(dir)
 }

@@ -65,6 +65,19 @@ func TestEmptyRangesTakeOneStep(t *testing.T) {
 	h.requireSamples(want.fill(imported), h.get(), 0)
 }
 
+func TestRepeatedBackfillUploadsOnlyMissingSamples(t *testing.T) {
+	h, want := newHarness(t), generate("m", 3, window, hour, 1)
+	h.backfill(want, window)
+	before := h.written()
+	h.backfill(want, window)
+	require.Equal(t, before, h.written())
+	require.Len(t, h.get().Blocks, 1)
+
+	h.delete("m0")
+	h.backfill(want.fill(samples{"m1": {1: 7}}), window)
+	h.requireSamples(want, h.get(), 0)
+}
+
 // smallImports adds an hourly series to a range, by each way in which old samples reach the bucket.
 var smallImports = map[string]func(*harness, samples, catalog.Range){
 	"backfill": func(h *harness, s samples, r catalog.Range) { h.backfill(s, r) },

@@ -73,7 +73,9 @@ func OpenLongTerm(env Env, r *Replication, o LongTermOptions) (*LongTerm, error)
 	}
 	l.samples = exact
 	env.Shutdown.Go(exact.Run)
-	backfill := &ship.Backfiller{Open: l.bucket.Open, FSM: r.FSM, Appendable: r.Cluster, Labels: l.externalLabels, Dir: r.bucketCache.Dir}
+	backfill := &ship.Backfiller{
+		Open: l.bucket.Open, FSM: r.FSM, Appendable: r.Cluster, Labels: l.externalLabels, Dir: r.bucketCache.Dir, Store: r.bucketCache,
+	}
 	r.Imports.SetBackfillUploader(backfill.Put)
 	r.Imports.SetStored(exact.Owned())
 	if o.CacheBytes == 0 {
