@@ -43,7 +43,7 @@ func TestCatchUpBesideOutdatedData(t *testing.T) {
 		time.Sleep(time.Minute)
 		require.False(t, exits.Load(), "the snapshot would not fit on the empty disk either")
 
-		size.Store(l.leader.offered() + 20<<10)
+		size.Store(l.leader.offered()*21/20 + 10<<10)
 		n.eventually("the node exits for a rebuild", exits.Load)
 		n.crash()
 		n.start()

@@ -33,6 +33,9 @@ const (
 	reclaimTimeout = 2 * time.Minute
 	// maxReclaimWait is how long retention waits for a node with a low disk to free space by itself.
 	maxReclaimWait = 10 * time.Minute
+	// maxImportWait is how long a node with a low disk keeps a replaced import for a live member. That
+	// member may never fetch it, because its own disk is too small.
+	maxImportWait = time.Minute
 )
 
 // SetImports lets the node delete the files of imports whose blocks have been replaced. Package
@@ -215,6 +218,9 @@ func (r *reclaimer) truncateBefore(index uint64) (bool, error) {
 }
 
 func (r *reclaimer) neededByPeer(index uint64) bool {
+	if since := r.lowSince.Load(); since != nil && time.Since(*since) > maxImportWait {
+		return false
+	}
 	return slices.ContainsFunc(r.raft.otherMembers(), func(id string) bool {
 		report, _ := r.peers.Get(id)
 		alive := r.peers.Liveness(id).Alive()

@@ -105,8 +105,13 @@ func TestNodeThatNeedsAFreedImport(t *testing.T) {
 	})
 }
 
-// The members keep an import for a node that is down only while they have enough disk space.
-func TestDownNodeDoesNotPinAnImportOnALowDisk(t *testing.T) {
+// The members keep an import for a node that cannot fetch it only while they have enough disk space.
+func TestLateNodeDoesNotPinAnImportOnALowDisk(t *testing.T) {
+	t.Run("down", func(t *testing.T) { testLateNode(t, true) })
+	t.Run("stuck", func(t *testing.T) { testLateNode(t, false) })
+}
+
+func testLateNode(t *testing.T, crashes bool) {
 	simulate(t, func(t *sim) {
 		nodes, free := startWithDisks(t)
 		waitLevel(t, nodes)
@@ -126,6 +131,12 @@ func TestDownNodeDoesNotPinAnImportOnALowDisk(t *testing.T) {
 		}
 		require.True(t, keepsImport(minFree-1), "the node is up")
 		require.True(t, keepsImport(2*minFree))
+		if !crashes {
+			require.True(t, keepsImport(minFree-1))
+			time.Sleep(time.Minute)
+			require.False(t, keepsImport(minFree-1))
+			return
+		}
 		late.crash()
 		require.True(t, keepsImport(2*minFree), "there is enough space")
 		require.False(t, keepsImport(minFree-1))

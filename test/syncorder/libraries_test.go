@@ -8,6 +8,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
@@ -113,7 +114,7 @@ func TestMarkers(t *testing.T) {
 		tr.requireDurable(".", snapshots.KeepAll(tr.root))
 
 		tr.requireDurable(".", durable.MkdirAll(tr.abs("raft/wal"), 0o755))
-		tr.requireDurable(".", durable.ReplaceFile(tr.abs("rebuild-started"), nil))
+		tr.requireDurable(".", durable.ReplaceFile(tr.abs("rebuild-requested"), []byte(time.Now().Format(time.RFC3339))))
 		_, err = snapshots.Open(tr.root, discard)
 		tr.requireDurable(".", err)
 		require.NoDirExists(t, tr.abs("raft/wal"))

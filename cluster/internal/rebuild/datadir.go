@@ -77,16 +77,15 @@ func Run(dir string, logger *slog.Logger) error {
 	case err != nil:
 		return err
 	}
-	logger.Warn("Deleting this node's outdated data to make space for the leader's snapshot; it cannot vote until it has caught up")
 	raftDir := filepath.Join(dir, "raft")
 	state, err := recovery.Open(raftDir, false, logger)
 	if err != nil {
 		return err
 	}
-	// The node must stop voting before it forgets any entry.
-	if err := state.Begin("its outdated data was deleted to make space for a catch-up"); err != nil {
-		return err
+	if !state.Active() { // An older release, which ignores the marker, has caught up since.
+		return durable.Remove(started)
 	}
+	logger.Warn("Deleting this node's outdated data to make space for the leader's snapshot; it cannot vote until it has caught up")
 	logs := slices.Concat(raftlog.Files(raftDir, raftlog.WAL, false), raftlog.Files(raftDir, raftlog.BoltDB, false))
 	for _, path := range slices.Concat(logs, blockDirs(dir)) {
 		if err := durable.RemoveAll(path); err != nil {
@@ -113,6 +112,14 @@ func acceptRequest(dir string, logger *slog.Logger) error {
 	if err != nil || time.Since(at).Abs() > requestTTL {
 		logger.Warn("Keeping this node's outdated data, because the request to delete it has expired", "requested", string(text))
 		return durable.Remove(requested)
+	}
+	state, err := recovery.Open(filepath.Join(dir, "raft"), false, logger)
+	if err != nil {
+		return err
+	}
+	// The node must stop voting before it forgets any entry.
+	if err := state.Begin("its outdated data was deleted to make space for a catch-up"); err != nil {
+		return err
 	}
 	return durable.Rename(requested, filepath.Join(dir, startedName))
 }

@@ -31,7 +31,8 @@ type Shortage struct {
 // Helps reports whether the snapshot fits after a rebuild, and only then. spare is the free space
 // above --storage.min-free, and freeable is the result of FreeableBytes.
 func (s Shortage) Helps(spare, freeable int64) bool {
-	return s.MissingBytes > spare && s.TotalBytes <= spare+freeable
+	margin := s.TotalBytes / 20 // The leader's next snapshot may be larger.
+	return s.MissingBytes > spare && s.TotalBytes+margin <= spare+freeable
 }
 
 // Safe reports whether node self may delete its state. All other voters must be healthy, and those

@@ -20,9 +20,9 @@ import (
 
 func TestHelps(t *testing.T) {
 	s := Shortage{MissingBytes: 40, TotalBytes: 100}
-	require.True(t, s.Helps(39, 61))
-	require.True(t, s.Helps(-10, 110))
-	require.False(t, s.Helps(39, 60), "the disk is too small")
+	require.True(t, s.Helps(39, 66))
+	require.True(t, s.Helps(-10, 115))
+	require.False(t, s.Helps(39, 65), "the disk leaves no margin")
 	require.False(t, s.Helps(40, 100), "the missing blocks fit")
 }
 
@@ -76,6 +76,7 @@ func TestRun(t *testing.T) {
 		"requested":   {nothing, time.Minute, true},
 		"expired":     {nothing, time.Hour, false},
 		"canceled":    {Cancel, 0, false},
+		"rolled back": {func(dir string) error { return os.Rename(dir+"/"+requestedName, dir+"/"+startedName) }, 0, false},
 		"interrupted": {func(dir string) error { return acceptRequest(dir, logger) }, time.Hour, true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
