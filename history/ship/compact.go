@@ -37,7 +37,8 @@ func (l *leader) compact(term context.Context, c catalog.Catalog) (more bool, er
 	return l.rewriteNext(term, c)
 }
 
-// rewriteNext works on the first span that is due and fits on the disk.
+// rewriteNext works on the first span that is due and fits on the disk. If there is none, a
+// postponed rewrite is an error, because it keeps deleted samples in the bucket. A merge can wait.
 func (l *leader) rewriteNext(term context.Context, c catalog.Catalog) (more bool, err error) {
 	c.Expiry = c.Expiry.Removable()
 	p := planner{c, l.scope, UploadPosition(l.opts.FSM), l.disk().MaxBlockBytes()}
@@ -49,13 +50,14 @@ func (l *leader) rewriteNext(term context.Context, c catalog.Catalog) (more bool
 		l.rest(compactTask)
 	}
 	slices.SortStableFunc(all, func(a, b span) int { return l.compareLastFailure(a.blocks[0].ULID, b.blocks[0].ULID) })
-	start := time.Now()
+	start, waiting := time.Now(), false
 	for _, x := range all {
 		key := blockTask{"rewrite", x.blocks[0].ULID}
 		if len(x.blocks) > 1 {
 			key.task = "merge"
 		}
 		if !l.due(key) {
+			waiting = waiting || key == l.postponed
 			continue
 		}
 		if storesLineage(l.opts.FSM) {
@@ -66,12 +68,18 @@ func (l *leader) rewriteNext(term context.Context, c catalog.Catalog) (more bool
 			return true, nil
 		case !errors.Is(err, durable.ErrDiskFull):
 			return true, l.blockFailed(term, key, fmt.Errorf("range from %s: %w", formatTime(x.from), err), x.blocks...)
+		case key.task == "rewrite":
+			l.postponed, l.postponedErr, waiting = key, err, true
 		}
 		// The disk budget has counted and logged the postponement.
 		l.delay(key, min(retryInterval+wastedWorkFactor*time.Since(start), probeInterval))
 		if time.Since(start) > taskSlice {
 			return true, nil
 		}
+	}
+	if waiting {
+		return false, fmt.Errorf("cannot remove deleted or expired samples from block %s; enlarge the leader's disk or transfer the leadership: %w",
+			l.postponed.block, l.postponedErr)
 	}
 	return false, nil
 }

@@ -243,7 +243,9 @@ func (h *harness) step() bool {
 	matching, err := h.matchDeletes(h.Context(), h.get())
 	require.NoError(h, err)
 	more, err := h.rewriteNext(h.Context(), h.get())
-	require.NoError(h, err)
+	if err != nil {
+		require.ErrorIs(h, err, durable.ErrDiskFull, "only a postponement is expected")
+	}
 	require.Zero(h, h.scratch())
 	return matching || more
 }

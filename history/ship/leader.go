@@ -5,6 +5,7 @@ package ship
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -14,7 +15,11 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
+
+// diskFullLogInterval spaces the log messages about a full disk, which fails every task at every retry.
+const diskFullLogInterval = 5 * time.Minute
 
 // leader holds the state of one leadership term. Only the goroutine of that term may use it.
 type leader struct {
@@ -33,6 +38,9 @@ type leader struct {
 	// last found no work.
 	current version
 	resting map[string]version
+	// postponed is the latest rewrite that did not fit on the disk, and postponedErr is its error.
+	postponed    blockTask
+	postponedErr error
 
 	record  recordState
 	listing listingState
@@ -89,13 +97,24 @@ func (l *leader) run(term context.Context, t task) (more bool) {
 	l.setError(t.name, err)
 	if err != nil && term.Err() == nil {
 		l.metrics.failures.Inc()
-		l.opts.Logger.Warn("Object storage task failed, will retry", "task", t.name, "err", err)
+		l.logFailure(t, err)
 		// With more, the task has delayed only the failed block, and continues with the others.
 		if !more {
 			l.delay(t.name, retryInterval)
 		}
 	}
 	return more
+}
+
+func (l *leader) logFailure(t task, err error) {
+	if errors.Is(err, durable.ErrDiskFull) {
+		const key = "log a full disk"
+		if !l.due(key) {
+			return
+		}
+		l.delay(key, diskFullLogInterval)
+	}
+	l.opts.Logger.Warn("Object storage task failed, will retry", "task", t.name, "err", err)
 }
 
 // prepare returns the catalog for the next task. ready is false while no task may run.

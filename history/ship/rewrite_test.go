@@ -4,6 +4,8 @@
 package ship
 
 import (
+	"bytes"
+	"log/slog"
 	"slices"
 	"testing"
 
@@ -29,6 +31,14 @@ func TestDeleteInABlockLargerThanTheDisk(t *testing.T) {
 	h.setDisk(0, 1<<20)
 	h.settle()
 	require.Empty(t, h.get().Retired, "the rewrite must be postponed")
+	var log bytes.Buffer
+	h.opts.Logger = slog.New(slog.NewTextHandler(&log, nil))
+	for range 2 {
+		_, err := h.rewriteNext(t.Context(), h.get())
+		require.ErrorContains(t, err, "cannot remove deleted", "the status must show the postponement between attempts too")
+		h.logFailure(task{name: compactTask}, err)
+	}
+	require.Equal(t, 1, bytes.Count(log.Bytes(), []byte("task failed")))
 
 	h.setDisk(available, 1<<20)
 	before := h.written()
