@@ -102,6 +102,7 @@ func (r *reclaimer) releaseIfUrgent(ctx context.Context) {
 
 func (r *reclaimer) step(ctx context.Context) {
 	defer r.publishShortage()
+	r.fsm.Storage().DiskBudget().ClearCacheIfShort()
 	// After corruption, a pinned block may be the only intact copy.
 	if r.fsm.Err() != nil || r.fsm.Corruption() != nil || r.life.isStopped() || time.Now().Before(r.retryAt) {
 		return

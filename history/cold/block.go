@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path"
 	"path/filepath"
@@ -20,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/pages"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
@@ -31,6 +33,7 @@ const tocSize = 6*8 + 4
 // the index header. Everything else is read through the page cache.
 type block struct {
 	id     ulid.ULID
+	store  *Store
 	cache  *pages.Cache
 	budget *prefetchBudget
 	header string // path of the index header file
@@ -56,9 +59,9 @@ type openIndex struct {
 	data *indexBytes
 }
 
-func newBlock(budget *prefetchBudget, headers string, of catalog.Block) *block {
+func newBlock(s *Store, of catalog.Block) *block {
 	id := of.ULID.String()
-	b := &block{id: of.ULID, cache: budget.cache, budget: budget, header: filepath.Join(headers, id)}
+	b := &block{id: of.ULID, store: s, cache: s.pages, budget: &s.budget, header: filepath.Join(s.headers(), id)}
 	for i, size := range of.Sizes {
 		if i == 0 {
 			b.index = pages.NewObject(path.Join(id, bucket.IndexFile), size)
@@ -121,6 +124,9 @@ func (b *block) release() {
 	defer b.mu.Unlock()
 	if b.users--; b.users == 0 {
 		b.opened.data.window.reset()
+		if b.opened.data.inMemory {
+			b.close()
+		}
 	}
 }
 
@@ -169,12 +175,13 @@ func (b *block) open(ctx context.Context) (_ *openIndex, err error) {
 	}
 	for attempt := range 2 { // If the local copy is corrupt, download the header again.
 		x := &indexBytes{window: newWindow(b.cache, b.index, indexPages)}
-		if info, err := os.Stat(b.header); err != nil || info.Size() != b.index.Size || attempt > 0 {
-			if err := x.writeHeader(ctx, b.header, b.budget); err != nil {
-				return nil, err
-			}
+		info, statErr := os.Stat(b.header)
+		if statErr == nil && info.Size() == b.index.Size && attempt == 0 {
+			x.header, err = mapFile(b.header, b.index.Size)
+		} else {
+			err = b.fetchHeader(ctx, x)
 		}
-		if x.header, err = mapFile(b.header, b.index.Size); err != nil {
+		if err != nil {
 			return nil, err
 		}
 		var r *index.Reader
@@ -187,6 +194,31 @@ func (b *block) open(ctx context.Context) (_ *openIndex, err error) {
 		err = errors.Join(fmt.Errorf("%w: %w", pages.ErrCorrupt, err), syscall.Munmap(x.header))
 	}
 	return nil, err
+}
+
+// fetchHeader downloads and maps the header. If the disk budget has no space for it, the header is
+// kept in memory, so that a read neither stops writes nor fails on a low disk.
+func (b *block) fetchHeader(ctx context.Context, x *indexBytes) (err error) {
+	defer x.reset()
+	if err := x.fetchTOC(ctx, b.budget); err != nil {
+		return err
+	}
+	const padding = 3 * 4096 // The two parts have three ends that may not fill a file system block.
+	bytes := x.symbols + x.object.Size - x.tables + padding
+	space, fits := b.store.Disk.ReserveToCache(bytes)
+	if !fits {
+		if err := admission.Reserve(ctx, bytes); err != nil {
+			return err
+		}
+		return x.loadHeader(ctx, b.budget)
+	}
+	defer space.Release()
+	if err := x.writeHeader(ctx, b.header, b.budget); err != nil {
+		return err
+	}
+	b.store.headerBytes.Add(bytes)
+	x.header, err = mapFile(b.header, b.index.Size)
+	return err
 }
 
 // mapFile maps a file into memory. Unlike TSDB's function, it keeps no descriptor, because a query
@@ -207,12 +239,16 @@ type byteSlice []byte
 func (t byteSlice) Len() int                    { return len(t) }
 func (t byteSlice) Range(start, end int) []byte { return t[start:end] }
 
+// WriteAt implements io.WriterAt for ranges within t.
+func (t byteSlice) WriteAt(p []byte, off int64) (int, error) { return copy(t[off:], p), nil }
+
 // indexBytes implements index.ByteSlice for a whole index. It serves ranges from the header file
 // where possible, and from the page cache otherwise.
 type indexBytes struct {
 	*window
 	symbols, tables int64  // The header covers the offsets before symbols and from tables on.
 	header          []byte // The mapped header: a sparse file of the same size as the index.
+	inMemory        bool   // The header has no file, and is freed after its last query.
 }
 
 // Len implements index.ByteSlice.
@@ -245,9 +281,8 @@ func (x *indexBytes) parseTOC(toc []byte) error {
 	return nil
 }
 
-// writeHeader downloads the header into a sparse file.
-func (x *indexBytes) writeHeader(ctx context.Context, name string, budget *prefetchBudget) error {
-	defer x.reset()
+// fetchTOC downloads the table of contents and sets the bounds of the header.
+func (x *indexBytes) fetchTOC(ctx context.Context, budget *prefetchBudget) error {
 	ends := []int{0, int((x.object.Size - 1) / pages.Size)}
 	// A query reads most of a small index anyway, and a request costs more than a few extra pages.
 	if ends[1] < min(smallIndex, budget.share()) {
@@ -263,15 +298,32 @@ func (x *indexBytes) writeHeader(ctx context.Context, name string, budget *prefe
 	if err := x.parseTOC(toc); err != nil {
 		return fmt.Errorf("%w: %w", pages.ErrCorrupt, err)
 	}
+	return nil
+}
+
+// loadHeader downloads the header into an anonymous mapping, whose untouched pages take no memory.
+func (x *indexBytes) loadHeader(ctx context.Context, budget *prefetchBudget) error {
+	const flags = syscall.MAP_ANON | syscall.MAP_PRIVATE | syscall.MAP_NORESERVE
+	data, err := syscall.Mmap(-1, 0, int(x.object.Size), syscall.PROT_READ|syscall.PROT_WRITE, flags)
+	if err != nil {
+		return os.NewSyscallError("mmap", err)
+	}
+	if err := x.copyHeader(ctx, byteSlice(data), budget); err != nil {
+		return errors.Join(err, syscall.Munmap(data))
+	}
+	x.header, x.inMemory = data, true
+	return nil
+}
+
+// writeHeader downloads the header into a sparse file.
+func (x *indexBytes) writeHeader(ctx context.Context, name string, budget *prefetchBudget) error {
 	f, err := os.Create(name + durable.TmpSuffix)
 	if err != nil {
 		return err
 	}
 	err = f.Truncate(x.object.Size)
-	for _, part := range [][2]int64{{0, x.symbols}, {x.tables, x.object.Size}} {
-		if err == nil {
-			err = x.download(ctx, f, part[0], part[1], budget)
-		}
+	if err == nil {
+		err = x.copyHeader(ctx, f, budget)
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
@@ -279,8 +331,15 @@ func (x *indexBytes) writeHeader(ctx context.Context, name string, budget *prefe
 	return os.Rename(f.Name(), name)
 }
 
+func (x *indexBytes) copyHeader(ctx context.Context, to io.WriterAt, budget *prefetchBudget) error {
+	if err := x.download(ctx, to, 0, x.symbols, budget); err != nil {
+		return err
+	}
+	return x.download(ctx, to, x.tables, x.object.Size, budget)
+}
+
 // download copies the bytes in [start, end) to the same offsets of f.
-func (x *indexBytes) download(ctx context.Context, f *os.File, start, end int64, budget *prefetchBudget) error {
+func (x *indexBytes) download(ctx context.Context, f io.WriterAt, start, end int64, budget *prefetchBudget) error {
 	last, fetched := int((end-1)/pages.Size), -1
 	for n := int(start / pages.Size); n <= last; n++ {
 		if n > fetched {

@@ -67,6 +67,9 @@ func (q *querier) Close() error {
 	for _, r := range q.open {
 		r.close()
 	}
+	if len(q.open) > 0 {
+		q.store.trimHeaders()
+	}
 	q.open = nil
 	return nil
 }

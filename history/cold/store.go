@@ -18,6 +18,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -26,14 +27,16 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/pages"
+	"github.com/deucaliondb/deucalion/internal/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
 const (
-	// Index headers may use up to 1/headerShare of the cache size.
+	// Index headers may use up to 1/headerShare of the cache size. Only those of running queries can
+	// exceed it.
 	headerShare = 4
 	// reservedDiskSpace is the free disk space that the cache leaves for local storage. When the
-	// disk is nearly full, Tidy empties the page cache.
+	// disk is nearly full, Tidy empties the cache.
 	reservedDiskSpace = 1 << 30
 	// idleTimeout is how long the index of a block stays in memory after the last query.
 	idleTimeout = 15 * time.Minute
@@ -48,7 +51,9 @@ type Options struct {
 	Bytes  int64 // maximum total size of the files in Dir
 	// Room reports whether the disk would still have enough free space after using the given number
 	// of additional bytes. If it is nil, free space is not checked.
-	Room       func(bytes int64) bool
+	Room func(bytes int64) bool
+	// Disk grants the space for index headers, and clears the cache when it needs space. It may be nil.
+	Disk       *diskbudget.Budget
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
@@ -58,6 +63,9 @@ type Store struct {
 	Options
 	pages  *pages.Cache
 	budget prefetchBudget
+	// headerBytes is the disk space of the header files. Downloads add an estimate, which
+	// evictHeadersLocked corrects.
+	headerBytes atomic.Int64
 
 	mu     sync.Mutex // guards blocks
 	blocks map[ulid.ULID]*block
@@ -75,14 +83,20 @@ func Open(o Options) (*Store, error) {
 	var err error
 	s.pages, err = pages.Open(pages.Options{
 		Bucket: o.Bucket, Dir: o.Dir, Bytes: o.Bytes - o.Bytes/headerShare, Logger: o.Logger, Registerer: o.Registerer,
-		Room: func() bool { return o.Room(reservedDiskSpace) },
+		Room: func() bool { return o.Room(reservedDiskSpace) }, OtherBytes: s.headerBytes.Load,
 	})
+	if err != nil {
+		return nil, err
+	}
 	s.budget.cache = s.pages
-	// Remove temporary blocks left by a crash. Glob only fails for a malformed pattern.
+	// Remove temporary files left by a crash. Glob only fails for a malformed pattern.
 	left, _ := filepath.Glob(filepath.Join(o.Dir, blockDir))
-	for _, dir := range left {
+	downloads, _ := filepath.Glob(filepath.Join(s.headers(), "*"+durable.TmpSuffix))
+	for _, dir := range slices.Concat(left, downloads) {
 		err = errors.Join(err, os.RemoveAll(dir))
 	}
+	s.evictHeaders(s.Bytes / headerShare)
+	o.Disk.SetCache(diskbudget.Cache{Bytes: s.usedBytes, Clear: s.clear})
 	return s, err
 }
 
@@ -90,6 +104,8 @@ func (s *Store) headers() string { return filepath.Join(s.Dir, "headers") }
 
 // Close closes the Store. All queries must have finished.
 func (s *Store) Close() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	for _, b := range s.blocks {
 		b.close()
 	}
@@ -101,7 +117,7 @@ func (s *Store) block(of catalog.Block) *block {
 	defer s.mu.Unlock()
 	b := s.blocks[of.ULID]
 	if b == nil || b.index == nil { // A block without an index may have been repaired since.
-		b = newBlock(&s.budget, s.headers(), of)
+		b = newBlock(s, of)
 		s.blocks[of.ULID] = b
 	}
 	return b
@@ -109,8 +125,11 @@ func (s *Store) block(of catalog.Block) *block {
 
 // Tidy closes idle blocks, deletes the index headers of blocks that have left the catalog, and
 // evicts headers that exceed their share of the cache. If the disk is nearly full, it also empties
-// the page cache.
+// the cache.
 func (s *Store) Tidy(c catalog.Catalog) {
+	if s.usedBytes() > 0 && !s.Room(0) {
+		s.clear()
+	}
 	wanted := map[string]bool{}
 	for _, b := range c.Blocks {
 		wanted[b.ULID.String()] = true
@@ -130,18 +149,44 @@ func (s *Store) Tidy(c catalog.Catalog) {
 			err = errors.Join(err, os.Remove(filepath.Join(s.headers(), e.Name())))
 		}
 	}
-	if !s.Room(0) {
-		s.Logger.Warn("Disk is nearly full; clearing the object storage query cache")
-		err = errors.Join(err, s.pages.Clear())
-	}
-	err = errors.Join(err, s.evictHeadersLocked())
+	s.logCleanupError(errors.Join(err, s.evictHeadersLocked(s.Bytes/headerShare)))
+}
+
+func (s *Store) logCleanupError(err error) {
 	if err != nil {
 		s.Logger.Warn("Failed to clean up the object storage query cache", "err", err)
 	}
 }
 
-// evictHeadersLocked deletes the least recently used headers while they exceed their share.
-func (s *Store) evictHeadersLocked() error {
+func (s *Store) usedBytes() int64 { return s.pages.UsedBytes() + s.headerBytes.Load() }
+
+// clear deletes all pages, and the headers that no query is using.
+func (s *Store) clear() {
+	before := s.usedBytes()
+	s.evictHeaders(0)
+	s.logCleanupError(s.pages.Clear())
+	freed := before - s.usedBytes()
+	if freed > 0 {
+		s.Logger.Info("Cleared the object storage query cache to free disk space", "bytes", freed)
+	}
+}
+
+// trimHeaders enforces the share of the headers after a query has released its blocks.
+func (s *Store) trimHeaders() {
+	limit := s.Bytes / headerShare
+	if s.headerBytes.Load() > limit {
+		s.evictHeaders(limit)
+	}
+}
+
+func (s *Store) evictHeaders(limit int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.logCleanupError(s.evictHeadersLocked(limit))
+}
+
+// evictHeadersLocked deletes the least recently used headers while they exceed limit bytes.
+func (s *Store) evictHeadersLocked(limit int64) error {
 	type header struct {
 		name  string
 		bytes int64
@@ -150,6 +195,7 @@ func (s *Store) evictHeadersLocked() error {
 	}
 	var all []header
 	var total int64
+	estimate := s.headerBytes.Load()
 	entries, err := os.ReadDir(s.headers())
 	for _, e := range entries {
 		id, parseErr := ulid.ParseStrict(e.Name())
@@ -165,7 +211,7 @@ func (s *Store) evictHeadersLocked() error {
 	}
 	slices.SortFunc(all, func(a, b header) int { return a.used.Compare(b.used) })
 	for _, h := range all {
-		if total <= s.Bytes/headerShare {
+		if total <= limit {
 			break
 		}
 		if h.block == nil {
@@ -175,6 +221,7 @@ func (s *Store) evictHeadersLocked() error {
 		}
 		total -= h.bytes
 	}
+	s.headerBytes.Add(total - estimate) // Keeps the downloads that have finished meanwhile.
 	return err
 }
 

@@ -100,7 +100,9 @@ type Options struct {
 	Bytes  int64 // maximum total size of the cached pages
 	// Room reports whether there is enough free disk space for the cache to grow. If it is nil, the
 	// cache grows up to Bytes.
-	Room       func() bool
+	Room func() bool
+	// OtherBytes returns the size of the caller's own cached files, for the size metric. It may be nil.
+	OtherBytes func() int64
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
@@ -115,6 +117,9 @@ type Cache struct {
 	ctx          context.Context // parent of all requests; canceled by Close
 	cancel       context.CancelFunc
 	outage       atomic.Pointer[failure] // nil unless the most recent request failed with ErrUnavailable
+
+	// clearing is held for reading while a slot is read or written. It is acquired before mu.
+	clearing sync.RWMutex
 
 	mu        sync.Mutex // guards the fields below; not held while reading or fetching pages
 	slots     []slot
@@ -250,6 +255,8 @@ func (c *Cache) await(ctx context.Context, r *fetchResult) error {
 
 // readCached returns a page from disk, or nil if it is not cached or fails verification.
 func (c *Cache) readCached(o *Object, n int) []byte {
+	c.clearing.RLock()
+	defer c.clearing.RUnlock()
 	k := o.key(n)
 	c.mu.Lock()
 	i, ok := c.slotByKey[k]

@@ -21,9 +21,11 @@ func newMetrics(reg prometheus.Registerer, c *Cache) *metrics {
 	f.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "deucalion_history_cache_bytes", Help: "Size of the on-disk cache for object storage queries.",
 	}, func() float64 {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		return float64(len(c.slotByKey)) * Size
+		bytes := c.UsedBytes()
+		if c.OtherBytes != nil {
+			bytes += c.OtherBytes()
+		}
+		return float64(bytes)
 	})
 	return &metrics{
 		hits:          counter("deucalion_history_cache_hits_total", "Number of object storage pages that queries read from the on-disk cache."),

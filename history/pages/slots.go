@@ -8,7 +8,6 @@ import (
 	"errors"
 	"hash/crc32"
 	"io"
-	"slices"
 
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
@@ -66,13 +65,19 @@ func (c *Cache) load() error {
 	return nil
 }
 
-// Clear empties the cache to free disk space. It does nothing if a page is being read.
-func (c *Cache) Clear() error {
+// UsedBytes returns the size of the slots on disk.
+func (c *Cache) UsedBytes() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if slices.ContainsFunc(c.slots, func(s slot) bool { return s.readers > 0 }) {
-		return nil
-	}
+	return int64(len(c.slots)) * Size
+}
+
+// Clear empties the cache to free disk space. It waits for disk accesses, but not for the bucket.
+func (c *Cache) Clear() error {
+	c.clearing.Lock()
+	defer c.clearing.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.slots, c.slotByKey, c.hand = nil, map[key]int{}, 0
 	return errors.Join(c.index.Truncate(0), c.pages.Truncate(0))
 }
@@ -80,7 +85,13 @@ func (c *Cache) Clear() error {
 // store writes a page into a free or evicted slot. The page is not cached if all slots are in
 // use or the write fails.
 func (c *Cache) store(k key, data []byte) {
+	// Room is called without a lock, because it may wait for a caller of Clear.
+	belowLimit := c.UsedBytes()/Size < int64(c.limit())
+	diskFull := belowLimit && c.Room != nil && !c.Room()
+	c.clearing.RLock()
+	defer c.clearing.RUnlock()
 	c.mu.Lock()
+	c.diskFull = diskFull
 	i := c.allocateSlotLocked()
 	c.mu.Unlock()
 	if i < 0 {
@@ -106,9 +117,7 @@ func (c *Cache) store(k key, data []byte) {
 // has one reader until the page has been written. A slot that was used since the CLOCK hand
 // last passed gets a second chance.
 func (c *Cache) allocateSlotLocked() int {
-	mayGrow := len(c.slots) < c.limit()
-	c.diskFull = mayGrow && c.Room != nil && !c.Room()
-	if mayGrow && !c.diskFull {
+	if len(c.slots) < c.limit() && !c.diskFull {
 		c.slots = append(c.slots, slot{readers: 1})
 		return len(c.slots) - 1
 	}

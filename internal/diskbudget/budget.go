@@ -71,6 +71,7 @@ type Budget struct {
 	dir        string
 	flushBytes func() int64
 	config     atomic.Pointer[Config]
+	cache      atomic.Pointer[Cache]
 	shortages  *shortages
 
 	// mu is held while the disk is measured, so that two callers cannot reserve the same space.
@@ -112,9 +113,10 @@ func (b *Budget) MaxBlockBytes() int64 {
 	return total / blocksPerDisk
 }
 
-// Available returns the size of the largest reservation that Reserve would grant now.
+// Available returns the size of the largest reservation that Reserve would grant now, if it can
+// clear the whole cache.
 func (b *Budget) Available() int64 {
-	return max(0, b.measure().available())
+	return max(0, b.measure().available()+b.cacheBytes())
 }
 
 // Spare returns the unreserved space above --storage.min-free. It is negative below that.
@@ -181,6 +183,7 @@ func (b *Budget) reserve(kind Kind, bytes int64, limit func(space) int64) (*Rese
 	if b.config.Load().paused {
 		return nil, fmt.Errorf("%w: no space can be reserved until the node has started", durable.ErrDiskFull)
 	}
+	b.clearCacheToFit(r.bytes, limit)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := b.measureLocked()
@@ -194,9 +197,13 @@ func (b *Budget) reserve(kind Kind, bytes int64, limit func(space) int64) (*Rese
 		b.shortages.record(kind, err)
 		return nil, err
 	}
+	b.grantLocked(r)
+	return r, nil
+}
+
+func (b *Budget) grantLocked(r *Reservation) {
 	b.granted[r] = struct{}{}
 	b.reserved.Add(r.bytes)
-	return r, nil
 }
 
 // ReleasePinned frees the replaced blocks that Raft snapshots still link to, if they take enough

@@ -31,13 +31,13 @@ func removeScratch(env Env) {
 	}
 }
 
-// cacheHasSpace implements cold.Options.Room. The cache reserves nothing, because it can be dropped:
-// it grows only while the largest rewrite would still fit, and is cleared when the budget is used up.
-// The cache asks for no headroom to decide the latter.
+// cacheHasSpace implements cold.Options.Room. The page cache grows only while the largest rewrite
+// would still fit, so that reservations seldom have to clear it. Without headroom, the result says
+// whether the cache may stay.
 func cacheHasSpace(s *storage.Store, headroom int64) bool {
 	budget := s.DiskBudget()
 	if headroom > 0 {
 		headroom = min(max(headroom, s.BlocksSize()), budget.MaxBlockBytes())
 	}
-	return budget.Available() > headroom
+	return budget.AvailableToCache() > headroom
 }

@@ -89,10 +89,14 @@ func (l *LongTerm) openCache(env Env) (err error) {
 	if l.opts.FileLabels().IsEmpty() {
 		return ship.ErrNoLabels
 	}
+	if l.opts.CacheBytes < 0 {
+		env.Logger.Warn("--objstore.cache-size is negative, so object storage queries run without a cache; set a positive size, or 0 to disable them")
+	}
 	l.bucket = bucket.OpenLazy(l.opts.OpenBucket)
 	l.repl.bucketCache, err = cold.Open(cold.Options{
 		Bucket: l.bucket, Dir: filepath.Join(env.Dir, bucketCacheDir),
 		Bytes:  cmp.Or(l.opts.CacheBytes, maintenanceCacheBytes),
+		Disk:   l.repl.FSM.Storage().DiskBudget(),
 		Room:   func(bytes int64) bool { return cacheHasSpace(l.repl.FSM.Storage(), bytes) },
 		Logger: env.ComponentLogger("history"), Registerer: env.Registerer,
 	})
