@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/history/adopt"
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/health"
 )
@@ -28,6 +29,7 @@ import (
 var (
 	migrationAttr = attribute.NewKey[adopt.Progress]("adopting")
 	catchUpField  = attribute.NewField[snapshots.Progress]("catch_up")
+	historyField  = attribute.NewField[ship.Status]("history")
 )
 
 func peersCommand(stdout, stderr io.Writer) job {
@@ -86,6 +88,10 @@ func printClusterWarnings(w io.Writer, a *api.ClusterStatus) {
 	for _, n := range a.Nodes {
 		for _, c := range health.DegradedField.Get(n).Or(nil) {
 			fmt.Fprintf(w, "warning: %s\n", c.Warning(n.ID))
+		}
+		history := historyField.Get(n).Or(ship.Status{})
+		if history.Err != "" {
+			fmt.Fprintf(w, "warning: an object storage task is failing on node %s: %s\n", n.ID, history.Err)
 		}
 	}
 	if a.RetentionWarning != "" {
