@@ -4,6 +4,7 @@
 package scraper
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -11,7 +12,6 @@ import (
 	"maps"
 	"net/http"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/prometheus/prometheus/scrape"
@@ -50,9 +50,8 @@ const (
 type declinedTargets struct {
 	targetList
 	set         map[uint64]bool // Also holds the jobKey of each of withheld.jobs.
-	disputed    int             // The number of targets that were declined after second opinions.
 	failedPools []string        // The jobs whose scrape pools failed to start, sorted.
-	cause       string          // The job and the error of one failed pool, or else of one disputed target.
+	cause       string          // The job and the error of one failed pool, or else of one unreachable target.
 
 	unable int // The number of targets in set that this node fails to scrape.
 }
@@ -72,7 +71,7 @@ func (s *Scraper) serveDeclined(w http.ResponseWriter, _ *http.Request) {
 // decliner finds the targets that this node cannot scrape. Not safe for concurrent use.
 type decliner struct {
 	scraper      *Scraper
-	opinions     secondOpinions
+	failing      map[uint64]*failingTarget
 	keys         map[*scrape.Target]uint64 // Caches the keys of the failing targets.
 	peerDeclined keySets                   // The targets that each peer declined at the last update.
 	failingPeers map[string]bool           // The peers whose last request failed.
@@ -82,10 +81,7 @@ type decliner struct {
 
 // runDecliner keeps s.declined up to date until s.ctx is done.
 func (s *Scraper) runDecliner() {
-	d := decliner{
-		scraper: s, failingPeers: map[string]bool{},
-		opinions: secondOpinions{probe: s.prober.check, disputes: map[uint64]*dispute{}},
-	}
+	d := decliner{scraper: s, failing: map[uint64]*failingTarget{}, failingPeers: map[string]bool{}}
 	missingPools := map[string]*missingPool{}
 	for cluster.Sleep(s.ctx, declineInterval); s.ctx.Err() == nil; cluster.Sleep(s.ctx, tick.Until(declineInterval)) {
 		if !s.managerBusy.TryLock() {
@@ -93,16 +89,17 @@ func (s *Scraper) runDecliner() {
 		}
 		active := s.manager.TargetsActive()
 		s.managerBusy.Unlock()
-		inv, peers := s.inventory.Load(), d.peers()
+		inv := s.inventory.Load()
 		failedPools := s.checkPools(missingPools, inv, active, time.Now())
-		d.opinions.advance(d.failedScrapes(inv, active), peers, time.Now())
-		d.askPeers(s.ctx, peers)
+		due := d.dueTargets(d.failedScrapes(inv, active), time.Now())
+		d.probeLocally(due)
+		d.probeFromPeers(s.ctx, due)
+		d.probeLocally(due) // Starts this node's turn without waiting for the next tick.
+		s.prober.prune()
 		d.followPeers(time.Now())
 		next := &declinedTargets{failedPools: failedPools}
 		if len(failedPools) > 0 {
 			next.cause = describeFailure(failedPools[0], missingPools[failedPools[0]].err)
-		} else {
-			next.cause = d.disputeCause(inv)
 		}
 		d.publish(inv, next)
 		d.fetchEndpoints(s.ctx)
@@ -119,7 +116,7 @@ func (d *decliner) fetchEndpoints(ctx context.Context) {
 	d.endpointsFailing = err != nil
 }
 
-// peers returns the nodes that can give a second opinion and could take over a target.
+// peers returns the nodes that can probe a target and could take it over.
 func (d *decliner) peers() (ids []string) {
 	for _, m := range d.scraper.cluster.Members() {
 		state := stateAttribute.Get(m)
@@ -133,11 +130,12 @@ func (d *decliner) peers() (ids []string) {
 
 // failedScrapes returns the movable targets whose latest scrape failed in a way that may depend on
 // this node.
-func (d *decliner) failedScrapes(inv *inventory, active map[string][]*scrape.Target) map[uint64]failedScrape {
-	out, keys := map[uint64]failedScrape{}, map[*scrape.Target]uint64{}
+func (d *decliner) failedScrapes(inv *inventory, active map[string][]*scrape.Target) map[uint64]error {
+	out, keys := map[uint64]error{}, map[*scrape.Target]uint64{}
 	for job, targets := range active {
 		for _, t := range targets {
-			if !mayDependOnNode(t.LastError()) {
+			err := t.LastError()
+			if !mayDependOnNode(err) {
 				continue
 			}
 			key, cached := d.keys[t]
@@ -146,7 +144,7 @@ func (d *decliner) failedScrapes(inv *inventory, active map[string][]*scrape.Tar
 			}
 			keys[t] = key
 			if _, ok := inv.movable()[key]; ok {
-				out[key] = failedScrape{start: t.LastScrape(), duration: t.LastScrapeDuration(), err: t.LastError()}
+				out[key] = err
 			}
 		}
 	}
@@ -154,33 +152,74 @@ func (d *decliner) failedScrapes(inv *inventory, active map[string][]*scrape.Tar
 	return out
 }
 
-// askPeers sends the outstanding probe requests and records the verdicts.
-func (d *decliner) askPeers(ctx context.Context, peers []string) {
-	var wg sync.WaitGroup
-	requests, verdicts, errs := make([][]probeRequest, len(peers)), make([][]verdict, len(peers)), make([]error, len(peers))
-	for i, peer := range peers {
-		if requests[i] = d.opinions.requests(peer, time.Now()); len(requests[i]) > 0 {
-			wg.Go(func() { verdicts[i], errs[i] = requestProbes(ctx, d.scraper.cluster, peer, requests[i]) })
+// dueTargets updates d.failing from the failed scrapes, and returns the targets to probe.
+func (d *decliner) dueTargets(failed map[uint64]error, now time.Time) map[uint64]*failingTarget {
+	for key := range failed {
+		if d.failing[key] == nil {
+			d.failing[key] = &failingTarget{due: now}
 		}
 	}
-	wg.Wait()
-	for i, peer := range peers {
-		if errs[i] != nil && ctx.Err() == nil {
-			d.scraper.comparer.failures.Inc()
-			if !d.failingPeers[peer] {
-				d.scraper.logger.Warn("Cannot ask another node to probe failing targets, will retry", "other_node", peer, "err", errs[i])
-			}
+	due := map[uint64]*failingTarget{}
+	for key, t := range d.failing {
+		if t.recordScrape(failed[key], now) {
+			due[key] = t
+		} else if now.Sub(t.lastFailing) > probeMemory {
+			delete(d.failing, key)
 		}
-		if len(requests[i]) > 0 {
-			d.failingPeers[peer] = errs[i] != nil
+	}
+	return due
+}
+
+// probeLocally starts the probes for which it is this node's turn, and records their results.
+func (d *decliner) probeLocally(targets map[uint64]*failingTarget) {
+	for key, t := range targets {
+		age := time.Since(t.due)
+		if !t.ownTurn || age < 0 {
+			continue
 		}
-		for j, v := range verdicts[i] {
-			d.opinions.record(peer, requests[i][j].Key, v, time.Now())
+		status := d.scraper.prober.check(probeRequest{key, age}, !t.declined)
+		if status != probePending {
+			t.recordOwnProbe(status == probeFailed, time.Now())
 		}
 	}
 }
 
-func requestProbes(ctx context.Context, c Cluster, peer string, requests []probeRequest) ([]verdict, error) {
+// probeFromPeers does the same for the peers' turn, which lasts until one peer reaches the target
+// or none has a probe pending.
+func (d *decliner) probeFromPeers(ctx context.Context, targets map[uint64]*failingTarget) {
+	var requests []probeRequest
+	for key, t := range targets { // The random order keeps a full batch from starving any target.
+		age := time.Since(t.due)
+		if !t.ownTurn && age >= 0 && len(requests) < maxProbeBatch {
+			requests = append(requests, probeRequest{key, age})
+		}
+	}
+	if len(requests) == 0 {
+		return
+	}
+	results := make([][]probeStatus, len(requests))
+	for _, peer := range d.peers() {
+		statuses, err := requestProbes(ctx, d.scraper.cluster, peer, requests)
+		if err != nil && ctx.Err() == nil {
+			d.scraper.comparer.failures.Inc()
+			if !d.failingPeers[peer] {
+				d.scraper.logger.Warn("Cannot ask another node to probe failing targets, will retry", "other_node", peer, "err", err)
+			}
+		}
+		d.failingPeers[peer] = err != nil
+		for i, status := range statuses {
+			results[i] = append(results[i], status)
+		}
+	}
+	for i, r := range requests {
+		reached := slices.Contains(results[i], probeSucceeded)
+		if reached || !slices.Contains(results[i], probePending) {
+			targets[r.Key].recordPeerProbes(reached, time.Now())
+		}
+	}
+}
+
+func requestProbes(ctx context.Context, c Cluster, peer string, requests []probeRequest) ([]probeStatus, error) {
 	body, err := json.Marshal(requests)
 	if err != nil {
 		return nil, err
@@ -188,14 +227,14 @@ func requestProbes(ctx context.Context, c Cluster, peer string, requests []probe
 	if body, err = askPeer(ctx, c, peer, probePath, body); err != nil {
 		return nil, err
 	}
-	var verdicts []verdict
-	if err := json.Unmarshal(body, &verdicts); err != nil {
+	var statuses []probeStatus
+	if err := json.Unmarshal(body, &statuses); err != nil {
 		return nil, err
 	}
-	if len(verdicts) != len(requests) {
-		return nil, fmt.Errorf("got %d verdicts for %d targets", len(verdicts), len(requests))
+	if len(statuses) != len(requests) {
+		return nil, fmt.Errorf("got %d statuses for %d targets", len(statuses), len(requests))
 	}
-	return verdicts, nil
+	return statuses, nil
 }
 
 // followPeers declines the targets that a peer has just declined and that this node has just failed
@@ -205,32 +244,31 @@ func (d *decliner) followPeers(now time.Time) {
 	declined := d.scraper.comparer.latest().declined
 	for peer, keys := range declined {
 		for key := range keys {
-			if !d.peerDeclined[peer][key] && d.scraper.prober.failedSince(key, now.Add(-sharedFaultWindow)) {
-				d.opinions.decline(key, now)
+			if d.peerDeclined[peer][key] {
+				continue
+			}
+			if err := d.scraper.prober.errorSince(key, now.Add(-sharedFaultWindow)); err != nil {
+				d.failing[key] = cmp.Or(d.failing[key], &failingTarget{err: err})
+				d.failing[key].decline(now)
 			}
 		}
 	}
 	d.peerDeclined = declined
 }
 
-// disputeCause describes the failure of one declined target, preferably one with a known error. It
-// returns "" if there is none.
-func (d *decliner) disputeCause(inv *inventory) (cause string) {
-	for _, key := range slices.Sorted(maps.Keys(d.opinions.declined())) {
-		if t, ok := inv.movable()[key]; ok {
-			err := d.opinions.disputes[key].err
-			if cause = describeFailure(t.job.JobName, err); err != nil {
-				break
-			}
-		}
-	}
-	return cause
-}
-
 // publish adds the keys to next, and updates s.declined if it has changed.
 func (d *decliner) publish(inv *inventory, next *declinedTargets) {
-	next.set = d.opinions.declined()
-	next.disputed = len(next.set)
+	next.set = map[uint64]bool{}
+	var example uint64 // The largest key, so that the cause is stable.
+	for key, t := range d.failing {
+		if t.declined && inv.movable()[key].job != nil {
+			next.set[key] = true
+			example = max(example, key)
+		}
+	}
+	if next.cause == "" && len(next.set) > 0 {
+		next.cause = describeFailure(inv.movable()[example].job.JobName, d.failing[example].err)
+	}
 	if len(next.failedPools) > 0 {
 		for t := range inv.all {
 			if slices.Contains(next.failedPools, t.job.JobName) {
@@ -245,7 +283,7 @@ func (d *decliner) publish(inv *inventory, next *declinedTargets) {
 	}
 	maps.Copy(next.set, withheld.targets)
 	before := d.scraper.declined.Load()
-	if maps.Equal(next.set, before.set) && next.disputed == before.disputed && slices.Equal(next.failedPools, before.failedPools) &&
+	if maps.Equal(next.set, before.set) && slices.Equal(next.failedPools, before.failedPools) &&
 		next.cause == before.cause && next.unable == before.unable {
 		return
 	}

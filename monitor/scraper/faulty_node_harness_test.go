@@ -52,6 +52,7 @@ const (
 	garbage      response = "garbage"
 	refused      response = "refused"
 	blackhole    response = "blackhole"
+	onlyProbes   response = "only probes" // Scrapes time out.
 )
 
 // fakeNodes runs three Scrapers in simulated time, with fakes for Raft, storage and the targets.
@@ -218,8 +219,12 @@ func (n *fakeNode) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	client, server := net.Pipe()
 	go func() {
 		defer server.Close()
-		if _, err := http.ReadRequest(bufio.NewReader(server)); err != nil {
+		req, err := http.ReadRequest(bufio.NewReader(server))
+		if err != nil {
 			return
+		}
+		if r == onlyProbes && !req.Close { // Only probes disable keep-alive.
+			r = blackhole
 		}
 		status, format, body := "200 OK", "text/plain; version=0.0.4", "answer 42\n"
 		switch r {

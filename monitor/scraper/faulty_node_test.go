@@ -95,6 +95,53 @@ func TestSharedFailureMovesNothing(t *testing.T) {
 	}
 }
 
+// A node whose scrapes time out keeps its targets as long as it reaches them.
+func TestSlowScrapesMoveNothing(t *testing.T) {
+	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
+		time.Sleep(30 * time.Second)
+		slow := c.nodes[0]
+		slow.moves.Reset()
+		c.respond(onlyProbes, slow)
+		time.Sleep(5 * time.Minute)
+		require.Positive(c.t, testutil.ToFloat64(slow.prober.probes.WithLabelValues("success")))
+		require.Zero(c.t, testutil.ToFloat64(slow.moves.WithLabelValues("out")))
+		require.Empty(c.t, slow.scrapeHealth().Detail)
+		c.respond(metricsPage, slow)
+		time.Sleep(fakeInterval)
+		c.requireScraped(2, 1)
+	})
+}
+
+// Targets move within 5 seconds of their first failed scrape.
+func TestFaultyNodeLosesOneScrape(t *testing.T) {
+	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
+		time.Sleep(30 * time.Second)
+		c.respond(unauthorized, c.nodes[0])
+		time.Sleep(fakeInterval + 5*time.Second)
+		require.EqualValues(c.t, c.targets, testutil.ToFloat64(c.nodes[1].targets)+testutil.ToFloat64(c.nodes[2].targets))
+		c.requireScraped(2, 1)
+	})
+}
+
+// A target stops moving if two of three probes time out, but still leaves when all do.
+func TestIntermittentTimeoutsStopMovingTarget(t *testing.T) {
+	var target failingTarget
+	probe := func(failed bool) (declined bool) {
+		target.recordPeerProbes(true, target.due)
+		target.recordOwnProbe(failed, target.due.Add(10*time.Second))
+		return target.declined
+	}
+	for i := range 100 {
+		probe(true)
+		require.Equal(t, i < 3, probe(true), "cycle %d", i)
+		require.False(t, probe(false))
+	}
+	for range maxProbeFailures - 1 {
+		require.False(t, probe(true))
+	}
+	require.True(t, probe(true))
+}
+
 // An older version does not take over declined targets, so none may be left to it.
 func TestDeclinedTargetsAvoidOldNodes(t *testing.T) {
 	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
@@ -236,7 +283,7 @@ func TestDeclineExpiresWhenTargetIsDown(t *testing.T) {
 		time.Sleep(time.Minute)
 		require.NotEmpty(c.t, c.nodes[0].scrapeHealth().Detail)
 		c.respond(refused, c.nodes...)
-		time.Sleep(2 * reviewInterval)
+		time.Sleep(2 * probeMemory)
 		for _, n := range c.nodes {
 			require.Empty(c.t, n.scrapeHealth().Detail)
 		}

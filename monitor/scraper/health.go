@@ -61,22 +61,19 @@ func (s *Scraper) scrapeHealth() health.Result {
 	case len(declined.failedPools) > 0:
 		return health.Degradedf("scrape pools failed to start (%.200s), such as %s; see the log of the node",
 			strings.Join(declined.failedPools, ", "), declined.cause)
-	case declined.disputed > 0:
+	case declined.unable > 0:
 		return health.Degradedf("cannot scrape %d targets that another node reaches, such as one of %s; "+
-			"check credentials, certificates, proxy settings, DNS and firewall rules", declined.disputed, declined.cause)
+			"check credentials, certificates, proxy settings, DNS and firewall rules", declined.unable, declined.cause)
 	}
 	return health.OK()
 }
 
-// describeFailure describes an error of a job for a health detail. err may be nil. It omits the URL
-// of a request, because other nodes see the detail, and URL parameters may hold secrets.
+// describeFailure describes an error of a job for a health detail. It omits the URL of a request,
+// because other nodes see the detail, and URL parameters may hold secrets.
 func describeFailure(job string, err error) string {
 	var request *url.Error
 	if errors.As(err, &request) {
 		err = request.Err
-	}
-	if err == nil {
-		return fmt.Sprintf("job %.100q", job)
 	}
 	return fmt.Sprintf("job %.100q: %.200s", job, err)
 }

@@ -4,6 +4,7 @@
 package scraper
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -11,20 +12,13 @@ import (
 	"github.com/prometheus/prometheus/scrape"
 )
 
-const (
-	// poolRetryInterval is how often a node checks whether a failed scrape pool can start.
-	poolRetryInterval = 5 * time.Second
-	// poolStartTimeout is how long a pool may be missing without a known reason. The scrape manager
-	// starts no pools while it waits for the scrapes of removed targets.
-	poolStartTimeout = 30 * time.Second
-)
+// poolRetryInterval is how often a node checks whether a failed scrape pool can start.
+const poolRetryInterval = 5 * time.Second
 
 // missingPool is a job that has discovered targets but no scrape pool.
 type missingPool struct {
-	since   time.Time
 	checked time.Time
-	failed  bool
-	err     error // The result of the last attempt to create the job's HTTP client.
+	err     error // The latest failure to create the job's HTTP client. Nil if the pool is only late.
 }
 
 // checkPools returns the sorted jobs whose scrape pools have failed to start, and updates missing.
@@ -41,7 +35,7 @@ func (s *Scraper) checkPools(missing map[string]*missingPool, inv *inventory, ac
 	for _, job := range slices.Sorted(maps.Keys(jobs)) {
 		p := missing[job]
 		if p == nil {
-			p = &missingPool{since: now}
+			p = &missingPool{}
 			missing[job] = p
 		}
 		if now.Sub(p.checked) >= poolRetryInterval {
@@ -50,13 +44,12 @@ func (s *Scraper) checkPools(missing map[string]*missingPool, inv *inventory, ac
 				s.retryPools.Store(true)
 				s.wakeUp()
 			}
-			if !p.failed && (err != nil || now.Sub(p.since) >= poolStartTimeout) {
+			if err != nil && p.err == nil {
 				s.logger.Warn("Scrape pool failed to start, leaving its targets to other nodes until it does", "job", job, "err", err)
-				p.failed = true
 			}
-			p.checked, p.err = now, err
+			p.checked, p.err = now, cmp.Or(err, p.err)
 		}
-		if p.failed {
+		if p.err != nil {
 			failed = append(failed, job)
 		}
 	}

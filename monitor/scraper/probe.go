@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -27,34 +28,36 @@ import (
 )
 
 const (
-	// probePath is the peer endpoint that takes probeRequests and returns a verdict for each.
+	// probePath is the peer endpoint that takes probeRequests and returns a status for each.
 	probePath = "/scrape/probe"
-	// maxProbeBatch limits the targets in one request to probePath, and in each queue of probes.
+	// maxProbeBatch limits the targets in one request to probePath.
 	maxProbeBatch = 4096
 
-	// The probe budget is a number of concurrent probes. A probe that fails uses its share for at
-	// least failedProbeCost, which bounds the rate of requests to targets that are down. Successful
-	// probes are not slowed, so that a faulty node can shed thousands of targets in seconds.
-	// Retries have their own budget, so that targets that stay down cannot delay a new failure.
-	maxFirstProbes  = 256
-	maxRetryProbes  = 64
+	// A probe starts only while fewer than a limit are running. The limit is lowest for a retry, so
+	// that targets that stay down cannot delay a new failure. It is highest for an owner whose peer
+	// has reached the target, so that a faulty node can shed thousands of targets in seconds.
+	maxRetryProbes = 64
+	maxFirstProbes = 512
+	maxOwnerProbes = 4096
+	// failedProbeCost is how long a failed probe counts as running, at least. It bounds the rate of
+	// requests to targets that are down.
 	failedProbeCost = 5 * time.Second
 
 	// probeAgeSlack allows for the varying latency of the requests that poll for one result. It is
-	// less than declineInterval, so that one probe never answers two rounds.
+	// less than declineInterval, so that one probe never answers two turns.
 	probeAgeSlack = declineInterval / 2
 	// probeMemory is how long the result of a probe is kept.
 	probeMemory = 10 * time.Minute
 )
 
-// verdict is the answer to a probeRequest. Its values are sent between nodes.
-type verdict int
+// probeStatus is the response to a probeRequest. Its values are sent between nodes.
+type probeStatus int
 
 const (
-	verdictPending      verdict = iota // There is no result yet. The caller should ask again.
-	verdictReachable                   // The target responded with metrics.
-	verdictFailed                      // The request failed.
-	verdictUndiscovered                // The node does not have the target, or it is machine-local.
+	probePending      probeStatus = iota // There is no result yet. The caller should ask again.
+	probeSucceeded                       // The target responded with metrics.
+	probeFailed                          // The request failed.
+	probeUndiscovered                    // The node does not have the target, or it is machine-local.
 )
 
 // probeRequest asks a node whether it can scrape a target. It names the target only by key, so the
@@ -68,62 +71,57 @@ type probeRequest struct {
 // probeResult is the latest probe of a target.
 type probeResult struct {
 	start   time.Time
-	verdict verdict
-	queued  bool // Whether another probe is queued or running.
+	status  probeStatus
+	err     error
+	running bool // Whether another probe is running.
 }
 
 // prober requests targets as a scrape does, but discards the responses. Safe for concurrent use.
 type prober struct {
-	inventory    func() *inventory
-	request      func(context.Context, discoveredTarget) error
-	probes       *prometheus.CounterVec // By result.
-	first, retry chan discoveredTarget
+	scraper *Scraper
+	probes  *prometheus.CounterVec // By result.
+	running atomic.Int64
 
 	mu      sync.Mutex // Protects results.
 	results map[uint64]probeResult
 }
 
-func newProber(inventory func() *inventory, request func(context.Context, discoveredTarget) error) *prober {
-	return &prober{
-		inventory: inventory, request: request, results: map[uint64]probeResult{},
-		first: make(chan discoveredTarget, maxProbeBatch), retry: make(chan discoveredTarget, maxProbeBatch),
-	}
-}
-
-// check returns the result of a sufficiently recent probe. If there is none, it queues a probe
-// unless the queue is full. It does not block.
-func (p *prober) check(r probeRequest) verdict {
-	t, known := p.inventory().movable()[r.Key]
+// check returns the result of a sufficiently recent probe. If there is none, it starts a probe if
+// the limit allows, which is maxOwnerProbes if urgent is true. It does not block.
+func (p *prober) check(r probeRequest, urgent bool) probeStatus {
+	t, known := p.scraper.inventory.Load().movable()[r.Key]
 	if !known {
-		return verdictUndiscovered
+		return probeUndiscovered
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	last := p.results[r.Key]
-	if last.verdict != verdictPending && time.Since(last.start) <= r.MaxAge+probeAgeSlack {
-		return last.verdict
+	if last.status != probePending && time.Since(last.start) <= r.MaxAge+probeAgeSlack {
+		return last.status
 	}
-	if last.queued {
-		return verdictPending
+	limit := int64(maxFirstProbes)
+	if urgent {
+		limit = maxOwnerProbes
+	} else if last.status == probeFailed {
+		limit = maxRetryProbes
 	}
-	queue := p.first
-	if last.verdict == verdictFailed {
-		queue = p.retry
-	}
-	select {
-	case queue <- t:
-		last.queued = true
+	if !last.running && p.running.Load() < limit {
+		last.running = true
 		p.results[r.Key] = last
-	default:
+		p.running.Add(1)
+		go p.probe(p.scraper.ctx, t)
 	}
-	return verdictPending
+	return probePending
 }
 
-// failedSince reports whether the latest probe of a target started after since and failed.
-func (p *prober) failedSince(key uint64, since time.Time) bool {
+// errorSince returns the error of the latest probe of a target, if that started after since.
+func (p *prober) errorSince(key uint64, since time.Time) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.results[key].verdict == verdictFailed && p.results[key].start.After(since)
+	if p.results[key].start.Before(since) {
+		return nil
+	}
+	return p.results[key].err
 }
 
 // ServeHTTP serves probePath.
@@ -133,55 +131,32 @@ func (p *prober) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	verdicts := make([]verdict, len(requests))
+	statuses := make([]probeStatus, len(requests))
 	for i, request := range requests {
-		verdicts[i] = p.check(request)
+		statuses[i] = p.check(request, false)
 	}
-	_ = json.NewEncoder(w).Encode(verdicts) // The peer retries on failure.
+	_ = json.NewEncoder(w).Encode(statuses) // The peer retries on failure.
 }
 
-// run runs the queued probes until ctx is done.
-func (p *prober) run(ctx context.Context) {
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	wg.Go(func() { p.drain(ctx, p.first, maxFirstProbes) })
-	wg.Go(func() { p.drain(ctx, p.retry, maxRetryProbes) })
-	for cluster.Sleep(ctx, probeMemory); ctx.Err() == nil; cluster.Sleep(ctx, probeMemory) {
-		p.mu.Lock()
-		maps.DeleteFunc(p.results, func(_ uint64, r probeResult) bool { return !r.queued && time.Since(r.start) > probeMemory })
-		p.mu.Unlock()
-	}
-}
-
-// drain runs the probes in queue, at most limit at a time, until ctx is done.
-func (p *prober) drain(ctx context.Context, queue <-chan discoveredTarget, limit int) {
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	permits := make(chan struct{}, limit)
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case t := <-queue:
-			permits <- struct{}{} // The running probes return when ctx is done.
-			wg.Go(func() {
-				defer func() { <-permits }()
-				p.probe(ctx, t)
-			})
-		}
-	}
+// prune drops the results that are older than probeMemory.
+func (p *prober) prune() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	maps.DeleteFunc(p.results, func(_ uint64, r probeResult) bool { return !r.running && time.Since(r.start) > probeMemory })
 }
 
 func (p *prober) probe(ctx context.Context, t discoveredTarget) {
-	result, label := probeResult{start: time.Now(), verdict: verdictReachable}, "success"
-	if p.request(ctx, t) != nil {
-		result.verdict, label = verdictFailed, "failure"
+	defer p.running.Add(-1)
+	result, label := probeResult{start: time.Now(), status: probeSucceeded}, "success"
+	result.err = p.scraper.clients.request(ctx, t)
+	if result.err != nil {
+		result.status, label = probeFailed, "failure"
 	}
 	p.probes.WithLabelValues(label).Inc()
 	p.mu.Lock()
 	p.results[t.key] = result
 	p.mu.Unlock()
-	if result.verdict == verdictFailed {
+	if result.status == probeFailed {
 		cluster.Sleep(ctx, failedProbeCost-time.Since(result.start))
 	}
 }

@@ -247,7 +247,7 @@ func (s *Scraper) connectPeers(metrics promauto.Factory) {
 	s.agreement = agreed.Of(s.cluster)
 	s.effective.Store(&jobConfigs{})
 	s.withheld.Store(&withheld{})
-	s.prober = newProber(s.inventory.Load, s.clients.request)
+	s.prober = &prober{scraper: s, results: map[uint64]probeResult{}}
 	s.registerHealth(metrics)
 	s.cluster.HandlePeers(targetsPath, s.comparer)
 	s.cluster.HandlePeers(declinedPath, http.HandlerFunc(s.serveDeclined))
@@ -277,7 +277,6 @@ func (s *Scraper) Start() {
 	s.running.Go(s.followAgreement)
 	s.running.Go(s.runParticipation)
 	s.running.Go(func() { s.comparer.run(s.ctx, s.wakeUp) })
-	s.running.Go(func() { s.prober.run(s.ctx) })
 	s.running.Go(s.runDecliner)
 	s.running.Go(s.runJobCleanup)
 	if s.source != nil {
