@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package simulation simulates hours of operation of a three-node cluster in minutes, together with
+// Package simulation simulates hours of operation of a whole cluster in minutes, together with
 // clients, scrape targets, an Alertmanager, and a network and disks that fail. It uses simulated
 // time (testing/synctest), which advances whenever all goroutines are blocked.
 //
@@ -23,6 +23,9 @@
 //   - TestOutages repeatedly loses quorum for minutes. Set DEUCALION_SIMULATION_OUTAGES=yes to
 //     reproduce one of its runs.
 //   - TestGrayFailures half breaks one node at a time; see below.
+//   - TestFiveNodeGrayFailures and TestFiveNodeOutages are fixed scenarios that three nodes cannot
+//     have, such as two faults with a quorum, or two survivors without one. TestOutages and
+//     TestGrayFailures also run on five nodes, with DEUCALION_SIMULATION_NODES=5.
 //   - TestStoredRules changes the groups of the rules API during the faults of TestLives and
 //     TestOutages.
 //   - TestDisksGoBack rolls disks back to earlier states.

@@ -11,6 +11,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
@@ -72,17 +73,19 @@ var outages = []fault{
 	{"quorum loss", 2, func(s *injection) {
 		s.quorumLost = true
 		s.leader.kill(false)
-		s.followers[0].kill(s.rng.IntN(2) == 0)
+		for _, m := range s.minority() {
+			m.kill(s.rng.IntN(2) == 0)
+		}
 		s.duration = 30*time.Second + upTo(s.rng, 4*time.Minute)
 	}},
-	{"all isolated", 2, func(s *injection) {
+	{"three partitions", 2, func(s *injection) {
 		s.quorumLost = true
-		s.cut(append(append(both(s.leader, s.followers[0]), both(s.leader, s.followers[1])...), both(s.followers[0], s.followers[1])...))
+		s.cut(append(s.w.flowsAround(s.leader), s.w.flowsAround(s.minority()...)...))
 		s.duration = 30*time.Second + upTo(s.rng, 4*time.Minute)
 	}},
-	{"follower partitioned for minutes", 2, func(s *injection) {
-		s.quorumLost = true // The follower may be one of only two voters.
-		s.cut(append(both(s.leader, s.followers[0]), both(s.followers[0], s.followers[1])...))
+	{"minority partitioned for minutes", 2, func(s *injection) {
+		s.quorumLost = true // Another node may not be a voter yet.
+		s.cut(s.w.flowsAround(s.minority()...))
 		s.duration = 30*time.Second + upTo(s.rng, 4*time.Minute)
 	}},
 }
@@ -199,6 +202,9 @@ func (s *injection) randomMachine() *machine {
 	return s.followers[0]
 }
 
+// minority returns as many followers as the cluster can lose.
+func (s *injection) minority() []*machine { return s.followers[:len(s.followers)/2] }
+
 func (s *injection) all(f func(*machine)) {
 	for _, m := range s.w.machines {
 		f(m)
@@ -208,6 +214,18 @@ func (s *injection) all(f func(*machine)) {
 func flow(a, b *machine) simnet.Flow { return simnet.Flow{From: a.id, To: b.id} }
 
 func both(a, b *machine) []simnet.Flow { return []simnet.Flow{flow(a, b), flow(b, a)} }
+
+// flowsAround returns the flows between a group of machines and all others, in both directions.
+func (w *world) flowsAround(group ...*machine) (flows []simnet.Flow) {
+	for _, inside := range group {
+		for _, m := range w.machines {
+			if !slices.Contains(group, m) {
+				flows = append(flows, both(inside, m)...)
+			}
+		}
+	}
+	return flows
+}
 
 // cut blocks the given flows. In one of three cases, connections are reset instead of hanging.
 func (s *injection) cut(flows []simnet.Flow) { s.w.net.Cut(s.rng.IntN(3) == 0, flows...) }

@@ -107,11 +107,11 @@ var grayFaults = []grayFault{
 	},
 	{
 		name: "no inbound connections", scopes: oneNode, reason: health.Unreachable, unfit: true, network: true,
-		inject: func(p *phase, m *machine) { p.block(flow(p.healthy[0], m), flow(p.healthy[1], m)) },
+		inject: func(p *phase, m *machine) { p.block(p.flowsTo(m)...) },
 	},
 	{
 		name: "no outbound connections", scopes: oneNode, network: true,
-		inject: func(p *phase, m *machine) { p.block(flow(m, p.healthy[0]), flow(m, p.healthy[1])) },
+		inject: func(p *phase, m *machine) { p.block(p.flowsFrom(m)...) },
 	},
 	link("cut link", func(p *phase, a, b *machine) { p.net.Cut(p.rng.IntN(3) == 0, both(a, b)...) }),
 	link("one-way packet loss", func(p *phase, a, b *machine) { p.net.Cut(false, flow(a, b)) }),
@@ -155,7 +155,7 @@ func firewall(s service, reason health.Reason) grayFault {
 }
 
 // link returns a fault of the link between the affected node and a follower, in a random direction.
-// Only the third node counts as healthy, because either end may lose contact with the leader.
+// Only the other nodes count as healthy, because either end may lose contact with the leader.
 func link(name string, breakLink func(p *phase, from, to *machine)) grayFault {
 	return grayFault{name: name, scopes: oneNode, network: true, inject: func(p *phase, m *machine) {
 		from, to := m, p.healthy[0]

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/prometheus/storage/remote"
@@ -46,14 +47,14 @@ groups:
 `
 
 // grayConfig returns the Prometheus configuration of all nodes in TestGrayFailures.
-func grayConfig(rules string) string {
+func grayConfig(rules string, interval time.Duration) string {
 	return fmt.Sprintf(`
-global: {scrape_interval: 15s, scrape_timeout: 5s, evaluation_interval: 15s, external_labels: {cluster: sim}}
+global: {scrape_interval: %s, scrape_timeout: %s, evaluation_interval: %s, external_labels: {cluster: sim}}
 rule_files: ['%s']
 scrape_configs: [{job_name: gray, sim_sd_configs: [{addresses: ['%s']}]}]
 alerting: {alertmanagers: [{sim_sd_configs: [{addresses: ['%s:9093']}]}]}
 remote_write: [{url: 'http://%s:9201/write'}]
-`, rules, strings.Join(grayTargetAddresses(), "', '"), alertmanagerIP, remoteStoreIP)
+`, interval, interval/3, interval, rules, strings.Join(grayTargetAddresses(), "', '"), alertmanagerIP, remoteStoreIP)
 }
 
 func grayTargetAddresses() (out []string) {
@@ -73,8 +74,12 @@ func incidentStart(number int) time.Time {
 // services simulates the scrape targets, the Alertmanager and the remote_write endpoint of
 // TestGrayFailures, and records the requests that they receive.
 type services struct {
+	trouble atomic.Int32 // the value of the gauge "trouble" on all targets
+
 	mu            sync.Mutex // protects the fields below
 	unauthorized  map[client]bool
+	outOfZone     map[route]bool
+	lastScraper   map[string]string      // IP address by target; excludes rejected requests
 	scrapes       map[string][]time.Time // by target; includes rejected requests
 	notifications []notification
 	written       map[targetSample][]time.Time // when the remote_write endpoint received a sample
@@ -86,9 +91,12 @@ type client struct {
 	ip string
 }
 
+// route identifies the requests of one machine to one target.
+type route struct{ ip, target string }
+
 // notification is one alert in a request that the Alertmanager has accepted.
 type notification struct {
-	Labels           struct{ Alertname, Number string }
+	Labels           struct{ Alertname, Number, Instance string }
 	StartsAt, EndsAt time.Time
 	received         time.Time
 }
@@ -105,7 +113,10 @@ type targetSample struct {
 
 // startServices starts all services on the network of w.
 func startServices(w *world) (s *services, stop func()) {
-	s = &services{unauthorized: map[client]bool{}, scrapes: map[string][]time.Time{}, written: map[targetSample][]time.Time{}}
+	s = &services{
+		unauthorized: map[client]bool{}, outOfZone: map[route]bool{}, lastScraper: map[string]string{},
+		scrapes: map[string][]time.Time{}, written: map[targetSample][]time.Time{},
+	}
 	var servers []*http.Server
 	var wait sync.WaitGroup
 	serve := func(name service, address string, h http.HandlerFunc) {
@@ -120,7 +131,7 @@ func startServices(w *world) (s *services, stop func()) {
 	}
 	for _, address := range grayTargetAddresses() {
 		serve(scrapeTargets, address, func(w http.ResponseWriter, _ *http.Request) {
-			fmt.Fprintf(w, "incident %d\n", incidentAt(time.Now()))
+			fmt.Fprintf(w, "incident %d\ntrouble %d\n", incidentAt(time.Now()), s.trouble.Load())
 		})
 	}
 	serve(alertmanager, alertmanagerIP+":9093", s.receiveAlerts)
@@ -139,10 +150,13 @@ func (s *services) authorize(name service, next http.HandlerFunc) http.HandlerFu
 	return func(w http.ResponseWriter, req *http.Request) {
 		ip, _, _ := net.SplitHostPort(req.RemoteAddr)
 		s.mu.Lock()
+		unauthorized := s.unauthorized[client{name, ip}] || s.outOfZone[route{ip, req.Host}]
 		if name == scrapeTargets {
 			s.scrapes[req.Host] = append(s.scrapes[req.Host], time.Now())
+			if !unauthorized {
+				s.lastScraper[req.Host] = ip
+			}
 		}
-		unauthorized := s.unauthorized[client{name, ip}]
 		s.mu.Unlock()
 		if unauthorized {
 			http.Error(w, "wrong credentials", http.StatusUnauthorized)
@@ -158,10 +172,24 @@ func (s *services) revokeCredentials(name service, m *machine) {
 	s.unauthorized[client{name, m.ip}] = true
 }
 
+// confineToZones deals the targets out to the zones. Each target rejects the other zones' machines.
+func (s *services) confineToZones(zones ...[]*machine) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i, target := range grayTargetAddresses() {
+		for zone, machines := range zones {
+			for _, m := range machines {
+				s.outOfZone[route{m.ip, target}] = zone != i%len(zones)
+			}
+		}
+	}
+}
+
 func (s *services) restoreCredentials() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	clear(s.unauthorized)
+	clear(s.outOfZone)
 }
 
 // receiveAlerts implements the Alertmanager API.

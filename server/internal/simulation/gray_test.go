@@ -39,7 +39,8 @@ const (
 func TestGrayFailures(t *testing.T) {
 	selection := os.Getenv(envGray)
 	for seed := range seedsForLongRuns(t, grayRunCost) {
-		t.Logf("to repeat: make simulation SIMULATION_TEST=TestGrayFailures %s=%d %s='%s'", envSeed, seed, envGray, selection)
+		t.Logf("to repeat: make simulation SIMULATION_TEST=TestGrayFailures %s=%d %s=%d %s='%s'",
+			envNodes, clusterSize(t), envSeed, seed, envGray, selection)
 		plan := planPhases(t, seed, selection)
 		inWorld(t, seed, len(plan), func(w *world) { w.runGray(plan) })
 	}
@@ -97,7 +98,7 @@ type election struct {
 }
 
 func (w *world) runGray(plan []plannedPhase) {
-	w.withGrayCluster(func(g *grayRun) {
+	w.withGrayCluster(grayCluster{clusterSize(w.T), scrapeInterval, grayRules}, func(g *grayRun) {
 		time.Sleep(2 * time.Minute) // Wait until the alerts fire.
 		for _, planned := range plan {
 			g.runPhase(planned)
@@ -105,15 +106,22 @@ func (w *world) runGray(plan []plannedPhase) {
 	})
 }
 
+// grayCluster describes the cluster of a grayRun.
+type grayCluster struct {
+	nodes    int
+	interval time.Duration // of scrapes and rules
+	rules    string
+}
+
 // withGrayCluster calls play with a healthy cluster and its services, and then compares the nodes.
-func (w *world) withGrayCluster(play func(*grayRun)) {
-	g := &grayRun{world: w, rules: grayRules, setups: map[*machine]*nodeSetup{}}
+func (w *world) withGrayCluster(c grayCluster, play func(*grayRun)) {
+	g := &grayRun{world: w, rules: c.rules, setups: map[*machine]*nodeSetup{}}
 	var stopServices func()
 	g.services, stopServices = startServices(w)
 	defer stopServices()
 	w.bucket = newFlakyBucket(w.rng(5, 0))
-	w.config, w.editConfig = grayConfig(g.rulePath()), g.applySetup
-	w.startCluster()
+	w.config, w.editConfig = grayConfig(g.rulePath(), c.interval), g.applySetup
+	w.startNodes(c.nodes)
 	defer w.stopAll()
 	w.awaitHealthy()
 	ctx, cancel := context.WithCancel(w.Context())
@@ -234,7 +242,7 @@ func (p *phase) chooseNodes() {
 	case onLeader:
 		p.faulty, p.healthy, p.maxTransfers = []*machine{s.leader}, s.followers, 1
 	case onFollower:
-		p.faulty, p.healthy = s.followers[:1], []*machine{s.followers[1], s.leader}
+		p.faulty, p.healthy = s.followers[:1], slices.Concat(s.followers[1:], []*machine{s.leader})
 	case onAll:
 		p.faulty = p.machines
 	case onCluster:

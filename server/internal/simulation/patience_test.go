@@ -35,7 +35,7 @@ func playScene(t *testing.T, play func(s *scene)) {
 	inWorld(t, 1, 1, func(w *world) {
 		crashes := &crashCounter{w.logger.Handler(), new(atomic.Int32)}
 		w.logger = slog.New(crashes)
-		w.withGrayCluster(func(g *grayRun) {
+		w.withGrayCluster(grayCluster{3, scrapeInterval, grayRules}, func(g *grayRun) {
 			time.Sleep(3 * scrapeInterval)
 			planned := plannedPhase{grayFault: grayFault{name: t.Name(), seamless: true}, scope: onFollower}
 			p := &phase{grayRun: g, plannedPhase: planned, rng: w.rng(10, 0), start: time.Now()}

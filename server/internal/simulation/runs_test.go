@@ -31,6 +31,7 @@ const (
 	envSeed    = "DEUCALION_SIMULATION_SEED"
 	envFaults  = "DEUCALION_SIMULATION_FAULTS"  // a number of faults, or a list of fault indexes
 	envOutages = "DEUCALION_SIMULATION_OUTAGES" // if not empty, the faults are quorum losses
+	envNodes   = "DEUCALION_SIMULATION_NODES"   // the cluster size in TestOutages and TestGrayFailures
 	envRuns    = "DEUCALION_SIMULATION_LIVES"   // the number of runs
 	envTimeout = "DEUCALION_SIMULATION_TIMEOUT" // the limit on the real time of a run; 0 disables it
 
@@ -71,6 +72,15 @@ func runCount(t *testing.T) int {
 		return 1
 	}
 	return 2
+}
+
+// clusterSize returns the number of nodes for the tests that support several sizes.
+func clusterSize(t *testing.T) int {
+	t.Helper()
+	nodes, err := strconv.Atoi(cmp.Or(os.Getenv(envNodes), "3"))
+	require.NoError(t, err, envNodes)
+	require.Contains(t, []int{3, 5}, nodes, envNodes)
+	return nodes
 }
 
 // seeds yields the seeds for a test that executes its runs sequentially. It stops after the first
@@ -178,6 +188,7 @@ func shrink(t *testing.T, seed uint64, out string) string {
 			}
 		}
 	}
-	return fmt.Sprintf("make simulation %s=%s %s=%d %s=%s", envOutages, os.Getenv(envOutages), envSeed, seed, envFaults,
+	return fmt.Sprintf("make simulation %s=%s %s=%d %s=%d %s=%s",
+		envOutages, os.Getenv(envOutages), envNodes, clusterSize(t), envSeed, seed, envFaults,
 		strings.Trim(strings.ReplaceAll(fmt.Sprint(faults), " ", ","), "[]"))
 }

@@ -150,7 +150,11 @@ func (w *world) runFaults(faults []int) {
 	w.slowFaults = true
 	x := &weather{w: w}
 	defer x.serve()()
-	w.startCluster()
+	if os.Getenv(envOutages) != "" {
+		w.startNodes(clusterSize(w.T))
+	} else {
+		w.startCluster()
+	}
 	defer w.stopAll()
 	w.awaitHealthy()
 	ctx, cancel := context.WithCancel(w.Context())
