@@ -17,7 +17,6 @@
 //	scrape_intercept.go Intercept          bound responses and caches       TestScrapeCacheSize
 //	scrape_loop.go      ScrapeLoops        find the loops to patch          TestScrapeLoops
 //	scrape_share.go     ReleaseScratch     smaller scrape caches            TestScrapeCachesShareMemory
-//	scrape_stale.go     SkipStaleMarkers   move a target without waiting    TestLostDiscovery
 //	scrape_offset.go    SetScrapeHostname  same scrape times on all nodes   TestSetScrapeHostname
 //
 // The comment on each entry point says why the patch exists, what it relies on in Prometheus, what

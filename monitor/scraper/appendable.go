@@ -9,7 +9,9 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/scrape"
 	"github.com/prometheus/prometheus/storage"
 
@@ -23,10 +25,11 @@ import (
 // only after all appends have finished.
 type scrapeAppendable struct {
 	storage.AppendableV2
-	observe func(context.Context, *scrape.Target) *meteredLoop // Called at the start of each scrape.
-	queue   *commitQueue
-	ctx     context.Context
-	runID   uint64 // A random ID that differs between nodes and between restarts.
+	observe  func(context.Context, *scrape.Target) *meteredLoop // Called at the start of each scrape.
+	queue    *commitQueue
+	presence *presence
+	ctx      context.Context
+	runID    uint64 // A random ID that differs between nodes and between restarts.
 	// synthesizesST is whether scrape loops synthesize start timestamps.
 	synthesizesST bool
 }
@@ -56,7 +59,41 @@ func (a scrapeAppendable) forTarget(t *scrape.Target) storage.AppenderV2 {
 	if job, err := prompatch.ScrapeConfigOf(t); err == nil {
 		slot.Job, slot.TrackTimestamps = job.JobName, job.TrackTimestampsStaleness
 	}
-	return a.queue.appender(appender.WithClaim(a.ctx, entry.WriteOptions{Slot: slot}), a.AppendableV2, slot.Target, time.Duration(every))
+	app := a.queue.appender(appender.WithClaim(a.ctx, entry.WriteOptions{Slot: slot}), a.AppendableV2, slot.Target, time.Duration(every))
+	if _, island := app.(interface{ CommitsLocally() }); island {
+		// An island has no leader, so a loop ends its series if its target is gone, or if a reload has
+		// passed t to a new loop, whose samples protect the series that continue.
+		continued := time.Since(t.LastScrape()) < 2*time.Duration(every)
+		if continued || !a.presence.has(slot.Job, slot.Target) {
+			return app
+		}
+	}
+	return &finalMarkerFilter{AppenderV2: app}
+}
+
+// finalMarkerFilter discards the stale markers that a scrape loop writes after it has stopped. Only
+// that commit marks the report metrics as stale. See ended.go.
+type finalMarkerFilter struct {
+	storage.AppenderV2
+	final bool
+}
+
+// Append implements storage.AppenderV2.
+func (a *finalMarkerFilter) Append(ref storage.SeriesRef, ls labels.Labels, st, t int64, v float64,
+	h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options,
+) (storage.SeriesRef, error) {
+	if value.IsStaleNaN(v) && appender.IsReportMetric(o.MetricFamilyName) {
+		a.final = true
+	}
+	return a.AppenderV2.Append(ref, ls, st, t, v, h, fh, o)
+}
+
+// Commit implements storage.AppenderV2.
+func (a *finalMarkerFilter) Commit() error {
+	if a.final {
+		return a.Rollback()
+	}
+	return a.AppenderV2.Commit()
 }
 
 // targetHash returns the nonzero ID of a target in scrape slots. Targets that are scraped

@@ -47,14 +47,9 @@ type catalog struct {
 	jobs       *jobConfigs
 	configs    map[string]*config.ScrapeConfig // Of jobs.
 	sets       targetSets
+	completeAt map[string][]time.Time // By job, mechanism.completeAt when sets was read.
 	identities map[jobGroup][]identity
 	logger     *slog.Logger
-}
-
-// setConfigs replaces the scrape configurations.
-func (c *catalog) setConfigs(configs map[string]*config.ScrapeConfig) {
-	c.configs, c.identities = configs, nil
-	c.update(c.sets)
 }
 
 // update replaces the discovered targets.

@@ -35,14 +35,11 @@ func (w *wallClock) jump() time.Duration {
 	return by
 }
 
-// stopAllScrapes stops all scrape loops without stale markers, so that they can be restarted after
-// a clock jump. Prometheus aligns timestamps to a schedule that starts with a loop's first scrape
+// stopAllScrapes stops all scrape loops, so that they can be restarted after a clock jump.
+// Prometheus aligns timestamps to a schedule that starts with a loop's first scrape
 // and only moves forward. After the clock has been set back, all scrapes would get the same
 // timestamp until the clock has caught up.
 func (s *Scraper) stopAllScrapes(c *catalog) {
-	for job, targets := range s.manager.TargetsActive() {
-		s.manager.DisableEndOfRunStalenessMarkers(job, targets)
-	}
 	s.lost = lostTargets{}
 	s.updateTargets(c, &assignment{}, &handover{})
 	cluster.Sleep(s.ctx, 3*time.Duration(managerReloadInterval)) // Let the manager apply the empty update.

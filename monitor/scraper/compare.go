@@ -190,8 +190,7 @@ func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
 			if a.lost && !next.stillExists(key, true) {
 				grace = removalGrace
 			}
-			// A target must not move back to a peer that still lacks it. This node would hand it over
-			// without stale markers, and the peer would not write any either.
+			// A target must not move back to a peer that still lacks it.
 			if before.missing[id][key] || now.Sub(a.since) >= grace {
 				next.missing.add(id, key)
 				counts[id]++

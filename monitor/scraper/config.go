@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"github.com/prometheus/prometheus/config"
-	"github.com/prometheus/prometheus/discovery"
 
 	"github.com/deucaliondb/deucalion/internal/agreed"
 )
@@ -25,6 +24,8 @@ type jobConfig struct {
 	statics agreed.Hashes // The job's items in agreed.StaticTargets.
 	kept    bool          // Whether it is from before the last reload.
 	loaded  bool          // Whether the files have a job of this name.
+
+	mechanisms []*mechanism // Set by startDiscovery, before the job runs.
 }
 
 // jobConfigs holds jobs by name. It is immutable.
@@ -100,11 +101,12 @@ func dropsAgreed(v *agreed.View, job, next jobConfig) bool {
 // activate passes jobs to the scrape manager, to discovery and to runAssignment. s.configMu must be
 // held.
 func (s *Scraper) activate(jobs jobConfigs) error {
-	cfg, sdConfigs := *s.file, make(map[string]discovery.Configs, len(jobs))
+	discoveryErr := s.startDiscovery(jobs)
+	s.feed.switchTo(&jobs)
+	cfg := *s.file
 	cfg.ScrapeConfigs = nil
 	for _, name := range slices.Sorted(maps.Keys(jobs)) {
 		cfg.ScrapeConfigs = append(cfg.ScrapeConfigs, jobs[name].ScrapeConfig)
-		sdConfigs[name] = jobs[name].ServiceDiscoveryConfigs
 	}
 	unlimited, limited := withoutTargetLimits(&cfg)
 	if limited {
@@ -122,7 +124,7 @@ func (s *Scraper) activate(jobs jobConfigs) error {
 	jobs.register(s.agreement.Keep, func(job jobConfig) bool { return job.kept })
 	s.clients.reset()
 	s.wakeUp()
-	return errors.Join(err, s.discovery.ApplyConfig(sdConfigs))
+	return errors.Join(err, discoveryErr)
 }
 
 // followAgreement replaces kept jobs with the loaded ones when the cluster has moved on, until s.ctx

@@ -26,10 +26,10 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
-// When a target is removed, its scrape loop writes the stale markers. There is no such loop if the
-// target's owner has restarted, crashed or handed it over. The leader therefore looks for targets
-// without a recent scrape, asks the nodes about them, and ends those that no longer exist. A target
-// that exists must keep its series even if nobody scrapes it, as in a Prometheus that is down.
+// The leader writes all final stale markers, because a scrape loop cannot tell a removed target from
+// one that has moved. It ends a target that has missed two scrapes and that no live node has, once
+// their discovery has completed. A target that exists keeps its series even if nobody scrapes it, as
+// in a Prometheus that is down.
 
 const (
 	// The leader looks for idle targets when the next one may be due, but within these limits.
@@ -50,14 +50,14 @@ type targetEnder struct {
 	ended, failures prometheus.Counter
 }
 
-// EndRemovedTargets makes this node, whenever it is the leader, write the stale markers of targets
-// that were removed while no node was scraping them. All nodes of a cluster must call it.
+// EndRemovedTargets makes this node, whenever it is the leader, write the stale markers of removed
+// targets, which otherwise get none. All nodes of a cluster must call it.
 func (s *Scraper) EndRemovedTargets(node *cluster.Node, state *fsm.FSM, r prometheus.Registerer) {
 	e := &targetEnder{
 		scraper: s, node: node, state: state,
 		ended: promauto.With(r).NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_scrape_ended_targets_total",
-			Help: "Total number of removed targets whose stale markers the leader wrote because no scrape loop did.",
+			Help: "Total number of removed targets whose stale markers this node wrote as the leader.",
 		}),
 		failures: promauto.With(r).NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_scrape_end_failures_total",
@@ -85,7 +85,7 @@ func (e *targetEnder) run(ctx context.Context) {
 func idleTargets(all []entry.ScrapeSlot, now time.Time) (idle []entry.ScrapeSlot, wait time.Duration) {
 	wait = maxEndInterval
 	for _, t := range all {
-		// A scrape loop waits as long before it ends its target.
+		// Prometheus waits as long before it ends a target.
 		left := time.UnixMilli(t.At + 2*t.Every + t.Every/10).Sub(now)
 		if left <= 0 {
 			idle, left = append(idle, t), -left/10 // Back off while a target stays idle.
@@ -109,8 +109,8 @@ func (e *targetEnder) resolve(ctx context.Context, idle []entry.ScrapeSlot) erro
 		// Prometheus writes no stale markers when a whole job is removed or renamed.
 		if jobs[t.Job] == agreed.Removed || poll.allLack(t.Job) {
 			fsm.ForgetTarget(&forget, t)
-		} else if at, gone := poll.endOf(t, e.scraper.maxStall); gone {
-			commits.Go(func() error { return e.end(ctx, t, at) })
+		} else if poll.isRemoved(t, e.scraper.maxStall) {
+			commits.Go(func() error { return e.end(ctx, t, poll.markerTime(t, e.scraper.maxStall)) })
 		}
 	}
 	err := errors.Join(askErr, commits.Wait())
@@ -166,7 +166,7 @@ func (e *targetEnder) ask(ctx context.Context, targets []entry.ScrapeSlot) (pres
 	}
 	requests.Wait()
 	voters := e.node.Voters()
-	poll := presencePoll{at: time.Now(), voters: tally.Tally[presenceReport]{Voters: len(voters)}}
+	poll := presencePoll{at: time.Now(), asked: len(members), voters: tally.Tally[presenceReport]{Voters: len(voters)}}
 	for i, r := range reports {
 		if r == nil {
 			continue
@@ -181,6 +181,7 @@ func (e *targetEnder) ask(ctx context.Context, targets []entry.ScrapeSlot) (pres
 // presencePoll holds the reports of the nodes that have responded and know their targets.
 type presencePoll struct {
 	at     time.Time
+	asked  int // The number of live nodes.
 	all    []presenceReport
 	voters tally.Tally[presenceReport]
 }
@@ -193,35 +194,44 @@ func (p presencePoll) allLack(job string) bool {
 	})
 }
 
-// endOf reports whether the target whose last scrape is t no longer exists, and returns the time of
-// its stale markers.
-func (p presencePoll) endOf(t entry.ScrapeSlot, maxStall time.Duration) (at int64, gone bool) {
-	var lostAt int64 // The latest time at which a node has lost the target, or 0.
-	lostUnderAgreed, discovered := false, false
+// isRemoved reports whether the target whose last scrape is t no longer exists.
+func (p presencePoll) isRemoved(t entry.ScrapeSlot, maxStall time.Duration) bool {
+	idle := p.at.Sub(time.UnixMilli(t.At))
+	if len(p.all) < p.asked && idle < maxStall {
+		return false // A live node that has not responded may have scrapes in its queue.
+	}
+	allResponded, confirmed := len(p.voters.Votes) == p.voters.Voters, false
 	for _, r := range p.all {
-		job := r[t.Job]
-		if job.Has[t.Target] {
-			return 0, false
-		}
-		discovered = discovered || job.Discovered && !job.Outvoted
-		// If the scrapes continued long after the loss, the target belongs to another node alone.
-		if ago, lost := job.Lost[t.Target]; lost && p.at.Add(removalGrace-ago).UnixMilli() >= t.At {
-			lostAt, lostUnderAgreed = max(lostAt, p.at.Add(-ago).UnixMilli()), lostUnderAgreed || !job.Outvoted
+		job, hasJob := r[t.Job]
+		restarted := job.Uptime != 0 && job.Uptime < idle
+		switch {
+		case job.Has[t.Target]:
+			return false
+		case !hasJob, job.Outvoted: // The node also lacks the targets that the agreed settings keep.
+		case job.Discovered:
+			confirmed = true
+		case restarted:
+			return false
+		case allResponded:
+			// A mechanism that fails or finds nothing may never deliver. The target was scraped without
+			// it, and whichever node discovered the target has dropped it.
+			confirmed = true
 		}
 	}
-	// An outvoted node also loses the targets that the agreed settings keep, so a node that has those
-	// settings must confirm the loss.
-	removed := lostUnderAgreed || lostAt != 0 && discovered
-	majorityResponded := p.voters.Holds(func(presenceReport) bool { return true })
-	nobodyHas := discovered && p.voters.Voters == p.voters.Count(func(r presenceReport) bool {
-		job, has := r[t.Job]
-		return !has || job.Outvoted || job.Discovered
-	})
-	at = t.At + t.Every
-	// The target has outlived its last stored scrape, as during a loss of quorum, and island mode may
-	// yet supply the samples in between.
-	if lostAt > at+t.Every+maxStall.Milliseconds() {
-		at += (lostAt - t.At) / t.Every * t.Every
+	return confirmed && p.voters.Holds(func(presenceReport) bool { return true })
+}
+
+// markerTime returns the time of the first scrape that a removed target has missed. That follows t,
+// its last stored scrape, unless the target may have outlived t, as during a loss of quorum. Island
+// mode may then yet supply the samples in between.
+func (p presencePoll) markerTime(t entry.ScrapeSlot, maxStall time.Duration) int64 {
+	var scrapes int64 // Between t and the removal.
+	for _, r := range p.all {
+		since := r[t.Job].SinceRemoval
+		outlived := p.at.Add(-since).UnixMilli() - t.At
+		if since != 0 && outlived > 2*t.Every+maxStall.Milliseconds() {
+			scrapes = max(scrapes, outlived/t.Every)
+		}
 	}
-	return at, (removed && majorityResponded || nobodyHas) && at <= p.at.UnixMilli()
+	return min(t.At+(scrapes+1)*t.Every, p.at.UnixMilli())
 }

@@ -27,7 +27,6 @@ import (
 	"github.com/prometheus/prometheus/discovery"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/scrape"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
@@ -87,7 +86,6 @@ type fakeNode struct {
 	response    response
 	commitErr   error
 	commitDelay time.Duration
-	reloaded    bool // Whether a reload has changed the job.
 }
 
 // runFakeNodes runs test on a cluster whose nodes have each discovered the given number of targets.
@@ -129,8 +127,10 @@ func (n *fakeNode) configure(targets int, extra string) {
 
 // discover changes the result of service discovery without a reload.
 func (n *fakeNode) discover(targets int) {
-	sd := n.config(targets, "").ScrapeConfigs[0].ServiceDiscoveryConfigs
-	require.NoError(n.c.t, n.discovery.ApplyConfig(map[string]discovery.Configs{"j": sd}))
+	found := n.config(targets, "").ScrapeConfigs[0].ServiceDiscoveryConfigs[0].(discovery.StaticConfig)
+	m := (*n.effective.Load())["j"].mechanisms[0]
+	m.record(found)
+	require.NoError(n.c.t, n.discovery.ApplyConfig(map[string]discovery.Configs{"j": {m}})) // Causes an update.
 }
 
 func (n *fakeNode) config(targets int, extra string) *config.Config {
@@ -279,11 +279,6 @@ func (a *upAppender) Commit() (err error) {
 		if err = a.node.commitErr; err == nil {
 			for _, s := range a.samples {
 				stored := c.up[s.labels.Get("instance")]
-				// A loop that a reload has stopped writes a stale marker, which storage rejects if it is
-				// out of order.
-				if a.node.reloaded && value.IsStaleNaN(s.value) && len(stored) > 0 && s.at.Before(stored[len(stored)-1].at) {
-					continue
-				}
 				c.up[s.labels.Get("instance")] = append(stored, s)
 			}
 		}

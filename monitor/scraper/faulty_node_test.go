@@ -7,7 +7,6 @@ import (
 	"context"
 	"encoding/pem"
 	"fmt"
-	"math"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -15,7 +14,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
-	"github.com/prometheus/prometheus/model/value"
 	"github.com/stretchr/testify/require"
 )
 
@@ -182,7 +180,7 @@ func TestFailedScrapePool(t *testing.T) {
 }
 
 // Targets that one node's discovery loses have no gap and no stale markers. Once most nodes have
-// lost them, they go stale as in Prometheus.
+// lost them, they are no longer scraped.
 func TestLostDiscovery(t *testing.T) {
 	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
 		time.Sleep(30 * time.Second)
@@ -200,15 +198,24 @@ func TestLostDiscovery(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		c.nodes[1].discover(0)
 		c.nodes[2].discover(0)
-		up, _ := c.observe(3 * fakeInterval)
-		require.Len(c.t, up, c.targets)
-		for instance, samples := range up {
-			require.Equal(c.t, value.StaleNaN, math.Float64bits(samples[len(samples)-1].value), instance)
-		}
+		time.Sleep(7 * time.Second)
+		c.requireLeftToLeader()
 	})
 }
 
-// Removed targets go stale even if the nodes refresh their discovery so far apart that the targets
+// requireLeftToLeader checks that no node has a target or writes a sample for one.
+func (c *fakeNodes) requireLeftToLeader() {
+	up, _ := c.observe(3 * fakeInterval)
+	require.Empty(c.t, up)
+	for _, n := range c.nodes {
+		n.presence.mu.Lock()
+		has := n.presence.jobs["j"].has
+		n.presence.mu.Unlock()
+		require.Empty(c.t, has)
+	}
+}
+
+// Removed targets stop even if the nodes refresh their discovery so far apart that the targets
 // change owners in between.
 func TestStaggeredRemoval(t *testing.T) {
 	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
@@ -216,13 +223,8 @@ func TestStaggeredRemoval(t *testing.T) {
 			time.Sleep(40 * time.Second)
 			n.discover(0)
 		}
-		time.Sleep(3 * fakeInterval)
-		c.locked(func() {
-			require.Len(c.t, c.up, c.targets)
-			for instance, samples := range c.up {
-				require.Equal(c.t, value.StaleNaN, math.Float64bits(samples[len(samples)-1].value), instance)
-			}
-		})
+		time.Sleep(time.Second)
+		c.requireLeftToLeader()
 	})
 }
 

@@ -3,13 +3,7 @@
 
 package scraper
 
-import (
-	"time"
-
-	"github.com/prometheus/prometheus/scrape"
-
-	"github.com/deucaliondb/deucalion/internal/prompatch"
-)
+import "time"
 
 // handoverOverlap is how long a node keeps scraping a target that has moved to another node. The
 // new owner needs a few hundred milliseconds to learn of the change, and would miss a scrape that
@@ -37,21 +31,4 @@ func (h *handover) add(movedOut keySets) {
 		}
 	}
 	h.expired = time.After(handoverOverlap)
-}
-
-// finishHandover stops scraping the targets in h. It suppresses their stale markers, which would be
-// written two intervals later and could hide samples of the new owner that arrive late.
-func (s *Scraper) finishHandover(h *handover, c *catalog, current *assignment) {
-	_, own := c.ownTargets(current, nil)
-	s.disableStaleMarkers(func(job string, hash uint64) bool { return h.targets[job][hash] && !own[job][hash] })
-	*h = handover{}
-	s.updateTargets(c, current, h)
-}
-
-// disableStaleMarkers suppresses the end-of-run stale markers of the targets that match.
-func (s *Scraper) disableStaleMarkers(match func(job string, hash uint64) bool) {
-	err := prompatch.SkipStaleMarkers(s.manager, func(job string, t *scrape.Target) bool { return match(job, targetHash(t)) })
-	if err != nil {
-		s.logger.Error("Cannot suppress the stale markers of targets that have moved", "err", err)
-	}
 }

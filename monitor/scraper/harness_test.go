@@ -88,6 +88,7 @@ func (n *scrapeNode) start(mode scraper.ShardMode) {
 		Scrape: scrape.Options{DiscoveryReloadInterval: model.Duration(50 * time.Millisecond), ParseST: true},
 	})
 	require.NoError(n.t, err)
+	n.scraper.EndRemovedTargets(n.Node.Node, n.FSM, n.Registry)
 	n.scraper.Start()
 }
 

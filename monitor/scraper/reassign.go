@@ -32,7 +32,7 @@ const firstDiscoveryTimeout = 10 * time.Second
 func (s *Scraper) runAssignment() {
 	c := catalog{logger: s.logger, jobs: &jobConfigs{}}
 	current, handingOver, withholding := &assignment{}, &handover{}, &withholder{}
-	var pending targetSets   // The discovery update that is not applied yet, or nil.
+	var pending bool         // Whether discovery has results that are not applied yet.
 	var due <-chan time.Time // Fires when the next update is allowed. Nil if it is allowed now.
 	clock := newWallClock()
 	firstDiscovery := time.After(firstDiscoveryTimeout)
@@ -44,14 +44,16 @@ func (s *Scraper) runAssignment() {
 			outdated = true
 		}
 		if jobs := s.effective.Load(); jobs != c.jobs {
-			pending, outdated = s.switchJobs(&c, jobs, pending), true
+			s.switchJobs(&c, jobs)
+			outdated = true
 		}
-		if due == nil && pending != nil {
-			c.update(pending)
-			pending, due, outdated = nil, time.After(s.discoveryInterval), true
+		if due == nil && pending {
+			c.readDiscovery()
+			pending, due, outdated = false, time.After(s.discoveryInterval), true
 		}
 		changed, now := s.cluster.MembersChanged(), s.currentAssignment(current)
-		now.superseded = s.setWithheld(withholding.update(s.agreement.View(), &c, outdated, now, s.peerEndpoints.Load()))
+		s.withheld.Store(withholding.update(s.agreement.View(), &c, outdated, now, s.peerEndpoints.Load()))
+		now.superseded = s.withheld.Load().targets
 		if !reflect.DeepEqual(now, current) {
 			s.reassign(&c, current, now, handingOver)
 			current = now
@@ -64,46 +66,30 @@ func (s *Scraper) runAssignment() {
 		case <-changed:
 		case <-tick.Next(memberPollInterval):
 		case <-s.wake:
-		case discovered := <-s.discovery.SyncCh():
-			if discovered != nil { // Nil means that the channel was closed.
-				pending = DropOversizedLabels(discovered, s.logger)
-			}
+		case <-s.discovery.SyncCh():
+			pending = true
 		case <-firstDiscovery:
 			s.comparer.setOwn(c.keys(current.superseded))
 		case <-due:
 			due = nil
 		case <-handingOver.expired:
-			s.finishHandover(handingOver, &c, current)
+			*handingOver = handover{}
+			s.updateTargets(&c, current, handingOver)
 		}
 	}
 }
 
-// switchJobs applies new jobs to c. It returns the pending discovery update, adapted to them.
-func (s *Scraper) switchJobs(c *catalog, jobs *jobConfigs, pending targetSets) targetSets {
+// switchJobs applies new jobs to c, together with their own discovery results.
+func (s *Scraper) switchJobs(c *catalog, jobs *jobConfigs) {
 	for name, job := range *c.jobs {
 		if (*jobs)[name].hash != job.hash {
 			s.lost.forget(name) // Its targets change because of the settings, not because of discovery.
 		}
 	}
-	configs := jobs.scrapeConfigs()
-	adapt := func(sets targetSets) targetSets {
-		if sets == nil {
-			return nil
-		}
-		return DropOversizedLabels(withStaticTargets(sets, c.configs, configs), s.logger)
+	c.jobs, c.configs, c.identities = jobs, jobs.scrapeConfigs(), nil
+	if c.sets != nil {
+		c.readDiscovery()
 	}
-	c.jobs, c.sets, pending = jobs, adapt(c.sets), adapt(pending)
-	c.setConfigs(configs)
-	return pending
-}
-
-// setWithheld publishes w and returns its targets. They stop without stale markers, because another
-// node continues them or the leader ends them.
-func (s *Scraper) setWithheld(w *withheld) map[uint64]bool {
-	if before := s.withheld.Swap(w); before != w && len(w.targets) > 0 && !maps.Equal(before.targets, w.targets) {
-		s.disableStaleMarkers(func(job string, hash uint64) bool { return w.hashes[job][hash] })
-	}
-	return w.targets
 }
 
 // currentAssignment computes the assignment, given the previous one.
@@ -223,8 +209,7 @@ func (s *Scraper) reassign(c *catalog, from, to *assignment, handingOver *handov
 }
 
 // updateTargets sends the scrape manager the targets that this node owns, plus those that it is
-// still handing over. It does not block: it replaces an update that the manager has not received
-// yet.
+// still handing over.
 func (s *Scraper) updateTargets(c *catalog, current *assignment, handingOver *handover) {
 	s.comparer.setOwn(c.keys(current.superseded))
 	sets, targets := c.ownTargets(current, handingOver.targets)
@@ -234,9 +219,5 @@ func (s *Scraper) updateTargets(c *catalog, current *assignment, handingOver *ha
 	s.targets.Set(float64(targets.count()))
 	s.active.Store(&activeJobs{c.configs, targets})
 	s.targetLimit.update(c, targets)
-	select {
-	case <-s.updates:
-	default:
-	}
-	s.updates <- sets
+	s.feed.send(c.jobs, sets)
 }

@@ -13,15 +13,14 @@ import (
 )
 
 // takeoverTime is how long peers need to take over a target that this node's discovery has lost.
-const takeoverTime = discoveryGrace + 3*time.Second
+const takeoverTime = discoveryGrace + 5*time.Second
 
 // lostTargets holds the targets that have disappeared from this node's discovery while it scraped
 // them. One node cannot tell a removed target from a faulty discovery, so it keeps scraping until
-// one of two things happens. If most nodes lose the target too, it stops with stale markers.
-// Otherwise a peer takes over, and it stops without them. Not safe for concurrent use.
+// most nodes have lost the target too, or a peer has taken over. Not safe for concurrent use.
 type lostTargets struct {
 	identities map[jobGroup][]identity // The catalog at the last update.
-	scraped    keySets                 // The catalog's targets that were then scraped.
+	scraped    keySets                 // The targets that were then scraped.
 	targets    []lostTarget
 }
 
@@ -29,16 +28,16 @@ type lostTarget struct {
 	identity
 	job   string
 	group *targetgroup.Group // Holds only this target.
-	// until leaves the new owner time for one scrape, without which it could not write stale
-	// markers if it then loses the target too.
 	until time.Time
 }
 
-// due reports whether update would release a target.
+func (t lostTarget) expired(peers *comparison, now time.Time) bool {
+	return !now.Before(t.until) || !peers.stillExists(t.key, false)
+}
+
+// due reports whether a target has expired.
 func (l *lostTargets) due(peers *comparison, now time.Time) bool {
-	return slices.ContainsFunc(l.targets, func(t lostTarget) bool {
-		return !now.Before(t.until) || !peers.stillExists(t.key, false)
-	})
+	return slices.ContainsFunc(l.targets, func(t lostTarget) bool { return t.expired(peers, now) })
 }
 
 // forget stops tracking the current targets of a job.
@@ -47,9 +46,10 @@ func (l *lostTargets) forget(job string) {
 	l.targets = slices.DeleteFunc(l.targets, func(t lostTarget) bool { return t.job == job })
 }
 
-// update takes the catalog, its sorted keys, and those of its targets that this node scrapes. It
-// returns the targets that have passed to another node, and so must not be marked stale.
-func (l *lostTargets) update(c *catalog, keys []uint64, scraped keySets, peers *comparison, now time.Time) (passed keySets) {
+// retainLostTargets updates s.lost, and adds its targets to sets and targets, which hold the targets
+// of c that this node scrapes.
+func (s *Scraper) retainLostTargets(c *catalog, sets targetSets, targets keySets) {
+	l, keys, now := &s.lost, s.comparer.own.Load().keys, time.Now()
 	for at, ids := range l.identities {
 		if _, unchanged := c.identities[at]; unchanged {
 			continue
@@ -57,45 +57,18 @@ func (l *lostTargets) update(c *catalog, keys []uint64, scraped keySets, peers *
 		for i, id := range ids {
 			if l.scraped[at.job][id.hash] && !hasKey(keys, id.key) {
 				g := &targetgroup.Group{Source: at.group.Source, Labels: at.group.Labels, Targets: []model.LabelSet{at.group.Targets[i]}}
-				l.targets = append(l.targets, lostTarget{id, at.job, g, now.Add(takeoverTime + id.interval)})
+				l.targets = append(l.targets, lostTarget{id, at.job, g, now.Add(takeoverTime)})
 			}
 		}
 	}
-	l.identities, l.scraped, passed = c.identities, keySets{}, keySets{}
-	for job, hashes := range scraped {
-		l.scraped[job] = maps.Clone(hashes)
-	}
 	l.targets = slices.DeleteFunc(l.targets, func(t lostTarget) bool {
-		rediscovered := hasKey(keys, t.key)
-		switch {
-		case c.configs[t.job] == nil, scraped[t.job][t.hash], !rediscovered && !peers.stillExists(t.key, false):
-			return true
-		case rediscovered, !now.Before(t.until):
-			passed.add(t.job, t.hash)
-			return true
-		}
-		return false
-	})
-	return passed
-}
-
-// retainLostTargets adds the lost targets that this node still scrapes to sets and targets.
-func (s *Scraper) retainLostTargets(c *catalog, sets targetSets, targets keySets) {
-	for i, t := range s.lost.targets {
 		// The peers take over a declined job at once, and this node may be using the wrong URL.
-		if s.declined.Load().set[jobKey(t.job)] {
-			s.lost.targets[i].until = time.Now()
-		}
-	}
-	passed := s.lost.update(c, s.comparer.own.Load().keys, targets, s.comparer.latest(), time.Now())
-	for _, t := range s.lost.targets {
+		declined := s.declined.Load().set[jobKey(t.job)]
+		return declined || hasKey(keys, t.key) || t.expired(s.comparer.latest(), now)
+	})
+	for _, t := range l.targets {
 		sets[t.job] = append(sets[t.job], t.group)
 		targets.add(t.job, t.hash)
 	}
-	if len(passed) == 0 {
-		return
-	}
-	s.logger.Warn("Service discovery lost targets that other nodes still discover; they have taken over", "targets", passed.count())
-	s.moves.WithLabelValues("out").Add(float64(passed.count()))
-	s.disableStaleMarkers(func(job string, hash uint64) bool { return passed[job][hash] })
+	l.identities, l.scraped = c.identities, maps.Clone(targets)
 }

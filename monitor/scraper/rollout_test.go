@@ -27,7 +27,6 @@ func (n *fakeNode) load(jobs string) {
 	const targets = "'t0.test:80', 't1.test:80', 't2.test:80', 't3.test:80', 't4.test:80', 't5.test:80', 't6.test:80', 't7.test:80', 't8.test:80'"
 	cfg, err := config.Load("global: {scrape_interval: 15s}\nscrape_configs: ["+strings.ReplaceAll(jobs, "TARGETS", targets)+"]", slog.New(slog.DiscardHandler))
 	require.NoError(n.c.t, err)
-	n.c.locked(func() { n.reloaded = true })
 	require.NoError(n.c.t, n.ApplyConfig(cfg))
 }
 

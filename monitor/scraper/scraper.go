@@ -113,8 +113,7 @@ type Scraper struct {
 	manager           *scrape.Manager
 	// Held during the calls that block the manager until scrapes in flight have finished.
 	managerBusy sync.Mutex
-	// Feeds the scrape manager. Holds only the latest update.
-	updates chan map[string][]*targetgroup.Group
+	feed        targetFeed
 
 	options    scrape.Options
 	appendable scrapeAppendable
@@ -178,8 +177,8 @@ func New(o Options) (*Scraper, error) {
 		cluster: o.Cluster, suspects: o.Suspects, logger: o.Logger, mode: o.Mode,
 		discoveryInterval: time.Duration(o.Scrape.DiscoveryReloadInterval),
 		source:            o.Source, memory: newScrapeMemory(o), maxStall: cmp.Or(o.MaxStall, defaultMaxStall),
-		updates: make(chan map[string][]*targetgroup.Group, 1),
-		wake:    make(chan struct{}, 1), stopping: make(chan struct{}),
+		feed: targetFeed{updates: make(chan map[string][]*targetgroup.Group, 1)},
+		wake: make(chan struct{}, 1), stopping: make(chan struct{}),
 		removed: removedJobs{registerer: o.Registerer, stoppedAt: map[string]time.Time{}},
 	}
 	if s.discoveryInterval <= 0 {
@@ -206,6 +205,8 @@ func New(o Options) (*Scraper, error) {
 	var err error
 	s.appendable.observe, s.appendable.synthesizesST = s.observe, options.SynthesizeST
 	s.appendable.AppendableV2, s.appendable.queue = o.Appendable, newCommitQueue(o, s.maxStall, s.memory, &s.commits)
+	s.presence.started = time.Now()
+	s.appendable.presence = &s.presence
 	s.appendable.runID = rand.Uint64()
 	s.appendable.ctx, s.abort = context.WithCancel(context.Background())
 	s.manager, err = scrape.NewManager(&options, o.Logger.With("component", "scrape manager"),
@@ -272,7 +273,7 @@ func (s *Scraper) Manager() *scrape.Manager { return s.manager }
 // Start starts service discovery and scraping.
 func (s *Scraper) Start() {
 	s.running.Go(func() { _ = s.discovery.Run() }) // Run only returns the context's error.
-	s.running.Go(func() { _ = s.manager.Run(s.updates) })
+	s.running.Go(func() { _ = s.manager.Run(s.feed.updates) })
 	s.running.Go(s.runAssignment)
 	s.running.Go(s.followAgreement)
 	s.running.Go(s.runParticipation)

@@ -75,7 +75,7 @@ func catalogOf(t *testing.T, yaml string, groups ...*targetgroup.Group) *catalog
 	cfg, err := config.Load("scrape_configs:\n- job_name: j\n"+yaml, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	c := &catalog{}
-	c.setConfigs(map[string]*config.ScrapeConfig{"j": cfg.ScrapeConfigs[0]})
+	c.configs = map[string]*config.ScrapeConfig{"j": cfg.ScrapeConfigs[0]}
 	c.update(targetSets{"j": groups})
 	return c
 }

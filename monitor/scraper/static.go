@@ -5,9 +5,6 @@ package scraper
 
 import (
 	"fmt"
-	"maps"
-	"reflect"
-	"slices"
 	"strings"
 
 	"github.com/prometheus/common/model"
@@ -54,24 +51,4 @@ func hashStaticTargets(job *config.ScrapeConfig) agreed.Hashes {
 		hashes[id] = fmt.Sprint(sum)
 	}
 	return hashes
-}
-
-// withStaticTargets returns a copy of sets in which the static targets of the jobs from are replaced
-// with those of the jobs to. Discovery delivers them only seconds later, and until then the new
-// settings would apply to the old targets.
-func withStaticTargets(sets targetSets, from, to map[string]*config.ScrapeConfig) targetSets {
-	out := maps.Clone(sets)
-	for name, job := range to {
-		before, after := staticGroups(from[name]), staticGroups(job)
-		if reflect.DeepEqual(before, after) {
-			continue
-		}
-		sources := map[string]bool{}
-		for _, g := range slices.Concat(before, after) {
-			sources[g.Source] = true
-		}
-		others := slices.DeleteFunc(slices.Clone(sets[name]), func(g *targetgroup.Group) bool { return sources[g.Source] })
-		out[name] = append(others, after...)
-	}
-	return out
 }

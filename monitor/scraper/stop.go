@@ -41,9 +41,6 @@ func (s *Scraper) stop(ctx context.Context) error {
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
-		for job, targets := range s.manager.TargetsActive() {
-			s.manager.DisableEndOfRunStalenessMarkers(job, targets)
-		}
 		s.managerBusy.Lock()
 		s.manager.Stop()
 		s.managerBusy.Unlock()

@@ -32,7 +32,6 @@ const endpointsPath = "/scrape/endpoints"
 // withheld is an immutable result of withholder.update.
 type withheld struct {
 	targets map[uint64]bool // The keys of the targets that this node must not scrape.
-	hashes  keySets         // The same targets by job, as results of targetHash.
 	// jobs holds the agreed jobs that this node does not run with the agreed settings and static targets.
 	// It declines them, so that its peers need not wait until they notice that it lacks their targets.
 	jobs       []string
@@ -161,7 +160,7 @@ func (in withholdInputs) withhold(c *catalog) *withheld {
 		return out
 	}
 	taken, duplicates := in.agreedTargets(c), map[string]bool{}
-	out.targets, out.hashes = map[uint64]bool{}, keySets{}
+	out.targets = map[uint64]bool{}
 	for at, ids := range c.identities {
 		for i, id := range ids {
 			if id.hash == 0 || id.local && in.manyMachines {
@@ -174,7 +173,6 @@ func (in withholdInputs) withhold(c *catalog) *withheld {
 			if duplicate || in.minority[at.job] && in.waiting || in.outvoted[at.job] ||
 				len(in.statics) > 0 && in.statics[staticID(at.job, at.group.Targets[i], at.group.Labels)] {
 				out.targets[id.key] = true
-				out.hashes.add(at.job, id.hash)
 			}
 		}
 	}
