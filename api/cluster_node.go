@@ -117,10 +117,11 @@ type (
 
 	// islandState describes a node's current or latest period in island mode.
 	islandState struct {
-		Since  time.Time `json:"since,omitzero"`
-		Store  bool      `json:"store,omitempty"`
-		Newest time.Time `json:"newest,omitzero"`
-		Covers bool      `json:"covers,omitempty"`
+		Since         time.Time `json:"since,omitzero"`
+		Store         bool      `json:"store,omitempty"`
+		Newest        time.Time `json:"newest,omitzero"`
+		Covers        bool      `json:"covers,omitempty"`
+		FailedTargets int64     `json:"failed_targets,omitempty"`
 	}
 
 	// purgeState describes a node's blocks after it has removed expired samples.

@@ -292,7 +292,8 @@
                                               since: {type: string, format: date-time, description: When the node entered island mode. Absent unless it is in that mode now.}
                                               store: {type: boolean, description: Whether the node still has samples from island mode.}
                                               newest: {type: string, format: date-time, description: Time of the newest of those samples.}
-                                              covers: {type: boolean, description: 'Whether the node scrapes and alerts, in island mode or as part of a cluster that commits. Its peers then stay out of island mode.'}
+                                              covers: {type: boolean, description: 'Whether the node scrapes and alerts, in island mode or as part of a cluster that commits.'}
+                                              failed_targets: {type: integer, description: How many more targets fail in island mode than before the outage.}
                                           last_end:
                                             type: object
                                             description: Set if the previous process of this node crashed.

@@ -24,12 +24,13 @@ const (
 )
 
 // backfill imports the samples that this node collected during outages and that the cluster lacks,
-// and then deletes the local store. It is idempotent, because it skips existing samples.
+// and then deletes the local store. It is idempotent, because it skips existing samples. With
+// skipFailed, it leaves out the failed scrapes, and keeps the store for another call.
 //
 // pacer limits the search for those samples, so that it does not slow a cluster that has just
 // recovered. The imports take effect only in the term of ctx, because the next leader may let
 // another node backfill the same samples.
-func (i *Island) backfill(ctx context.Context, pacer *digest.Pacer) error {
+func (i *Island) backfill(ctx context.Context, pacer *digest.Pacer, skipFailed bool) error {
 	select {
 	case i.backfilling <- struct{}{}:
 		defer func() { <-i.backfilling }()
@@ -71,7 +72,7 @@ func (i *Island) backfill(ctx context.Context, pacer *digest.Pacer) error {
 		for from, end := o.From.Add(-outageMargin), o.To.Add(outageMargin); from.Before(end); from = from.Add(backfillBlockDuration) {
 			to := min(from.Add(backfillBlockDuration).UnixMilli(), end.UnixMilli()) - 1
 			block := filepath.Join(dir, strconv.FormatInt(from.UnixMilli(), 10))
-			wrote, err := s.writeMissing(ctx, i.opts.FSM, block, from.UnixMilli(), to, pacer)
+			wrote, err := s.writeMissing(ctx, i.opts.FSM, block, from.UnixMilli(), to, pacer, skipFailed)
 			if err != nil {
 				return err
 			}
@@ -88,6 +89,9 @@ func (i *Island) backfill(ctx context.Context, pacer *digest.Pacer) error {
 		i.backfilled.Add(float64(report.Samples))
 		i.logger.Info("Backfilled the samples that this node collected during quorum loss",
 			"samples", report.Samples, "blocks", len(report.Blocks))
+	}
+	if skipFailed {
+		return nil
 	}
 	return i.deleteStore(s)
 }

@@ -8,20 +8,20 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 )
 
-// gap is an outage whose samples are still in the local store of a former island. Rules resume
+// gap is an outage whose samples are still in the local stores of former islands. Rules resume
 // before the backfill, so they read the samples from there. Otherwise alerts would fire or resolve
 // for lack of data.
 type gap struct {
 	outage
-	node   string
-	newest time.Time // The time of the newest sample on node.
-	local  bool      // Whether node is this node.
+	islands []peer
+	self    string // The ID of this node.
 }
 
 // findGap returns the gap of the latest outage, or nil if no reachable node has its samples.
@@ -29,18 +29,12 @@ func (i *Island) findGap(r outageRecord) *gap {
 	if len(r.Outages) == 0 {
 		return nil
 	}
-	g := &gap{outage: r.latestOutages()}
-	g.newest = g.From
-	for _, m := range i.opts.Cluster.Members() {
-		if status, _ := statusAttribute.Get(m).LastKnown(); status.Store && status.Newest.After(g.newest) {
-			g.node, g.newest = m.ID, status.Newest
-		}
-	}
-	if g.node == "" {
+	o := r.latestOutages()
+	islands := peersWhere(i.opts.Cluster.Members(), func(s nodeStatus) bool { return s.Newest.After(o.From) })
+	if len(islands) == 0 {
 		return nil
 	}
-	g.local = g.node == i.opts.Cluster.ID()
-	return g
+	return &gap{o, islands, i.opts.Cluster.ID()}
 }
 
 // RuleSource returns the storage for the ruler. It adds to source the samples of the latest outage
@@ -61,41 +55,44 @@ type gapQuerier struct {
 	storage.Querier
 	source     storage.Queryable
 	island     *Island
-	gap        *gap // Nil once the querier has stopped reading from the gap's node.
+	gap        *gap
 	mint, maxt int64
 	opened     []io.Closer // The other queriers on which the results depend.
 }
 
 func (q *gapQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, matchers ...*labels.Matcher) storage.SeriesSet {
-	series, err := q.readGap(ctx, hints, matchers)
-	if err != nil {
-		return storage.ErrSeriesSet(err)
+	var fills [][]storage.Series
+	for _, p := range q.gap.islands {
+		series, err := q.readGap(ctx, p, hints, matchers)
+		if err != nil {
+			return storage.ErrSeriesSet(err)
+		}
+		if len(series) > 0 {
+			fills = append(fills, series)
+		}
 	}
-	replicated := q.Querier.Select(ctx, sorted, hints, matchers...)
-	if len(series) == 0 {
-		return replicated
+	set := q.Querier.Select(ctx, sorted, hints, matchers...) // After readGap, which may reopen it.
+	for _, series := range fills {
+		set = fillGap(set, series, sorted)
 	}
-	return fillGap(replicated, series, sorted)
+	return set
 }
 
-// readGap returns the matching series of the former island. Shortly after the outage, a failure
+// readGap returns the matching series of a former island. Shortly after the outage, a failure
 // fails the rule, which leaves its alerts as they are. Later the rules continue with the gap,
 // because alerting must not depend on one node.
-func (q *gapQuerier) readGap(ctx context.Context, hints *storage.SelectHints, matchers []*labels.Matcher) ([]storage.Series, error) {
+func (q *gapQuerier) readGap(ctx context.Context, p peer, hints *storage.SelectHints, matchers []*labels.Matcher) ([]storage.Series, error) {
 	i, g := q.island, q.gap
-	if g == nil {
-		return nil, nil
-	}
 	mint, maxt := q.mint, q.maxt
 	if hints != nil {
 		mint, maxt = hints.Start, hints.End
 	}
 	mint = max(mint, g.From.Add(-outageMargin).UnixMilli())
-	maxt = min(maxt, g.To.Add(outageMargin).UnixMilli(), g.newest.Add(time.Second).UnixMilli()) // The report may lag.
+	maxt = min(maxt, g.To.Add(outageMargin).UnixMilli(), p.Newest.Add(time.Second).UnixMilli()) // The report may lag.
 	if mint > maxt {
 		return nil, nil
 	}
-	series, err := q.read(ctx, mint, maxt, matchers)
+	series, err := q.read(ctx, p.id, mint, maxt, matchers)
 	if err == nil || ctx.Err() != nil {
 		return series, err
 	}
@@ -103,25 +100,29 @@ func (q *gapQuerier) readGap(ctx context.Context, hints *storage.SelectHints, ma
 		i.failures.Inc()
 		if i.logLimiter.Allow("read") {
 			i.logger.Warn("Cannot read the samples of the quorum loss from a former island; rules may lack them until the backfill",
-				"node", g.node, "err", err)
+				"node", p.id, "err", err)
 		}
 		if g.recent() {
-			return nil, fmt.Errorf("read the samples of the quorum loss from node %s: %w", g.node, err)
+			return nil, fmt.Errorf("read the samples of the quorum loss from node %s: %w", p.id, err)
 		}
 	}
-	i.gap.CompareAndSwap(g, nil)
+	others := slices.DeleteFunc(slices.Clone(g.islands), func(other peer) bool { return other.id == p.id })
+	rest := &gap{g.outage, others, g.self}
+	i.gap.CompareAndSwap(g, rest)
 	// The samples may have been imported since the querier was opened.
 	reopened, err := q.source.Querier(q.mint, q.maxt)
 	if err == nil {
-		q.gap, q.opened, q.Querier = nil, append(q.opened, q.Querier), reopened
+		q.gap, q.opened, q.Querier = rest, append(q.opened, q.Querier), reopened
 	}
 	return nil, err
 }
 
-// read returns the matching series in the local store of the gap's node.
-func (q *gapQuerier) read(ctx context.Context, mint, maxt int64, matchers []*labels.Matcher) (series []storage.Series, _ error) {
-	if !q.gap.local {
-		return q.island.readPeer(ctx, q.gap.node, mint, maxt, matchers)
+// read returns the matching series in the local store of a node.
+func (q *gapQuerier) read(
+	ctx context.Context, node string, mint, maxt int64, matchers []*labels.Matcher,
+) (series []storage.Series, _ error) {
+	if node != q.gap.self {
+		return q.island.readPeer(ctx, node, mint, maxt, matchers)
 	}
 	s := q.island.store.Load()
 	if s == nil || !s.acquire() {

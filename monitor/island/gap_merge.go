@@ -79,6 +79,7 @@ func (s filledSeries) Iterator(reuse chunkenc.Iterator) chunkenc.Iterator {
 	*it = filledIterator{
 		replicated: cursor{Iterator: s.Series.Iterator(it.replicated.Iterator)},
 		local:      cursor{Iterator: s.local.Iterator(it.local.Iterator)},
+		labels:     s.Labels(),
 		previous:   math.MinInt64,
 	}
 	it.replicated.next()
@@ -103,6 +104,7 @@ func (c *cursor) next() {
 type filledIterator struct {
 	*cursor           // The source of the current sample. Nil before the first one.
 	replicated, local cursor
+	labels            labels.Labels
 	previous          int64 // The time of the replicated sample before replicated.t.
 	switched          bool  // Whether the previous sample came from the other source.
 }
@@ -116,7 +118,11 @@ func (it *filledIterator) Next() chunkenc.ValueType {
 		last.next()
 	}
 	for it.local.t < math.MaxInt64 && it.isDuplicate(it.local.t) {
-		it.local.next()
+		if it.localWins() {
+			it.replicated.next()
+		} else {
+			it.local.next()
+		}
 		last = nil
 	}
 	if it.cursor = &it.replicated; it.local.t < it.replicated.t {
@@ -130,6 +136,13 @@ func (it *filledIterator) Next() chunkenc.ValueType {
 func (it *filledIterator) isDuplicate(t int64) bool {
 	const d = scrapeJitterMillis
 	return t-d < it.previous || t-d < it.replicated.t && it.replicated.t < t+d
+}
+
+// localWins reports whether both sources are at the same scrape, and only the local one succeeded.
+func (it *filledIterator) localWins() bool {
+	r, l := &it.replicated, &it.local
+	sameScrape := max(r.t-l.t, l.t-r.t) < scrapeJitterMillis && l.t-scrapeJitterMillis >= it.previous
+	return sameScrape && isFailure(it.labels, r, r.kind) && !isFailure(it.labels, l, l.kind)
 }
 
 func (it *filledIterator) Seek(t int64) chunkenc.ValueType {

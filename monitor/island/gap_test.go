@@ -35,7 +35,7 @@ func leaderWithGap(former *Island, o outage) *Island {
 		former.serveRead(w, httptest.NewRequestWithContext(ctx, method, uri, body))
 		return w.Result(), nil
 	}
-	i.gap.Store(&gap{outage: o, node: "former", newest: o.To})
+	i.gap.Store(&gap{outage: o, islands: []peer{{"former", nodeStatus{Newest: o.To}}}})
 	return i
 }
 
@@ -80,7 +80,7 @@ func TestRulesSeeTheOutage(t *testing.T) {
 	require.Equal(t, both[1:], got["both"], "Seek must skip a duplicate too")
 
 	former.gap.Store(leader.gap.Load())
-	former.gap.Load().local = true
+	former.gap.Load().self = "former"
 	got, err = selectAll(t, ruleQuerier(t, former, state.db), begin-60_000)
 	require.NoError(t, err)
 	require.Equal(t, want, got, "the former island is the leader")

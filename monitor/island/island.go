@@ -8,11 +8,12 @@
 // "island") scrapes all targets, evaluates all rules and notifies Alertmanagers on its own, like
 // one replica of a Prometheus HA pair. It writes to a local store, and its queries merge that store
 // with the replicated state. Rules need the samples of all targets, so islands cannot share the
-// work. Instead, only one of the nodes that hear each other becomes an island. The others stay idle,
-// so that they can form a quorum even if the island is overloaded (trigger.go).
+// work. When a majority is gone, every survivor is an island. When a majority is alive but stalled,
+// one island covers for the others, so that they have the CPU time to form a quorum (trigger.go,
+// cover.go).
 //
 // Once there is a leader again, the nodes leave island mode, and the cluster's data has a gap. The
-// leader takes over the rule state and resumes the rules, which read the gap from the former island
+// leader merges their rule states and resumes the rules, which read the gap from the former islands
 // (recovery.go, gap.go). It then has each former island backfill the samples that are still missing
 // (backfill.go). If the rest of the cluster kept its quorum while the node was cut off, there is no
 // gap and the local store is simply deleted. A heartbeat in the replicated state distinguishes the
@@ -36,6 +37,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/monitor/appender"
@@ -87,6 +89,9 @@ type Island struct {
 	progress atomic.Pointer[progress] // Never nil.
 	gap      atomic.Pointer[gap]      // Nil unless this node is the leader and a backfill is pending.
 
+	failedTargets atomic.Int64                // See nodeStatus.FailedTargets.
+	peerState     atomic.Pointer[kv.Snapshot] // The rule state of other islands. May be nil.
+
 	// The new series of the scrapes in progress.
 	pendingSeries, pendingBytes atomic.Int64
 
@@ -102,6 +107,7 @@ type Island struct {
 type episode struct {
 	*store
 	since   time.Time // Time of the last contact with a quorum.
+	entered time.Time
 	cancel  context.CancelFunc
 	running sync.WaitGroup // Tracks the goroutines that run Island.tasks.
 }
@@ -145,6 +151,7 @@ func (i *Island) dir() string { return filepath.Join(i.opts.Dir, "island") }
 func (i *Island) Start() {
 	i.opts.Cluster.WhileLeading(i.lead)
 	i.running.Go(i.watch)
+	i.running.Go(i.watchCover)
 }
 
 // Stop leaves island mode and stops all background work. The local store stays on disk for the next
@@ -192,7 +199,7 @@ func (i *Island) enter(since time.Time) {
 		i.logger.Error("Cannot replay the Raft log for island mode; some data from before the restart is unavailable until quorum is restored",
 			"err", err)
 	}
-	e := &episode{store: i.store.Load(), since: since}
+	e := &episode{store: i.store.Load(), since: since, entered: time.Now()}
 	r, err := i.readRecord()
 	if err != nil {
 		i.logger.Error("Cannot decode the outage record", "err", err)
@@ -200,6 +207,8 @@ func (i *Island) enter(since time.Time) {
 	if !r.olderThan(e.newest()) {
 		e.clearValues()
 	}
+	i.inheritRuleState(e.store)
+	i.failedTargets.Store(0)
 	ctx, cancel := context.WithCancel(context.WithValue(ruler.WithoutQuorum(i.ctx), storeKey{}, e.store))
 	e.cancel = cancel
 	i.active.Store(e)

@@ -28,9 +28,9 @@ const neighborRange = 15 * time.Minute
 // writeMissing writes a block to dir with the samples between mint and maxt that are in the local
 // store but not in state, and reports whether there are any. A sample counts as present if state
 // has a sample of the same series within half a scrape interval, because several islands scrape a
-// target at slightly different times.
+// target at slightly different times. skipFailed omits the samples of failed scrapes.
 func (s *store) writeMissing(
-	ctx context.Context, state storage.Queryable, dir string, mint, maxt int64, pacer *digest.Pacer,
+	ctx context.Context, state storage.Queryable, dir string, mint, maxt int64, pacer *digest.Pacer, skipFailed bool,
 ) (wrote bool, err error) {
 	local, err := s.db.Querier(mint, maxt)
 	if err != nil {
@@ -48,6 +48,7 @@ func (s *store) writeMissing(
 			SeriesSet:      local.Select(ctx, true, nil, all),
 			openReplicated: func() storage.SeriesSet { return replicated.Select(ctx, true, nil, all) },
 			step:           func() { _ = pacer.Step(ctx) }, // Write checks ctx itself.
+			skipFailed:     skipFailed,
 		}
 	})
 	return m.Stats.NumSamples > 0, err
@@ -60,6 +61,7 @@ type missingSeriesSet struct {
 	storage.SeriesSet
 	openReplicated func() storage.SeriesSet
 	step           func() // Called for each series of either set.
+	skipFailed     bool
 
 	replicated storage.SeriesSet // Nil until it is needed.
 	more       bool              // Whether replicated has a current series.
@@ -74,10 +76,14 @@ func (s *missingSeriesSet) Next() bool {
 func (s *missingSeriesSet) At() storage.Series {
 	local := s.SeriesSet.At()
 	return &storage.SeriesEntry{Lset: local.Labels(), SampleIteratorFn: func(chunkenc.Iterator) chunkenc.Iterator {
+		missing := local
 		if replicated := s.find(local.Labels()); replicated != nil {
-			return missingSeries{local, replicated}.Iterator(nil)
+			missing = missingSeries{local, replicated}
 		}
-		return local.Iterator(nil)
+		if s.skipFailed {
+			return successIterator{missing.Iterator(nil), local.Labels()}
+		}
+		return missing.Iterator(nil)
 	}}
 }
 

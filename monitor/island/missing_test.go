@@ -49,13 +49,13 @@ func TestMissing(t *testing.T) {
 	write(t, local, "own", begin, begin+15_000)
 	write(t, state, "theirs", begin)
 	dir := t.TempDir()
-	wrote, err := local.writeMissing(t.Context(), state.db, filepath.Join(dir, ulid.Make().String()), begin-1, begin+time.Hour.Milliseconds(), digest.NewPacer(false))
+	wrote, err := local.writeMissing(t.Context(), state.db, filepath.Join(dir, ulid.Make().String()), begin-1, begin+time.Hour.Milliseconds(), digest.NewPacer(false), false)
 	require.NoError(t, err)
 	require.True(t, wrote)
 	require.Equal(t, map[string][]int64{"both": {begin + 30_040, begin + 45_000}, "own": {begin, begin + 15_000}}, timestampsByMetric(t, dir))
 
 	again := filepath.Join(t.TempDir(), "fill")
-	wrote, err = local.writeMissing(t.Context(), local.db, again, begin-1, begin+time.Hour.Milliseconds(), digest.NewPacer(false))
+	wrote, err = local.writeMissing(t.Context(), local.db, again, begin-1, begin+time.Hour.Milliseconds(), digest.NewPacer(false), false)
 	require.NoError(t, err)
 	require.False(t, wrote)
 	_, err = os.Stat(again)
@@ -73,7 +73,7 @@ func TestMissingWithLateScrapes(t *testing.T) {
 	write(t, local, "sparse", begin+300_000)
 	write(t, state, "sparse", begin, begin+600_000)
 	dir := t.TempDir()
-	_, err := local.writeMissing(t.Context(), state.db, filepath.Join(dir, ulid.Make().String()), begin-1, begin+time.Hour.Milliseconds(), digest.NewPacer(false))
+	_, err := local.writeMissing(t.Context(), state.db, filepath.Join(dir, ulid.Make().String()), begin-1, begin+time.Hour.Milliseconds(), digest.NewPacer(false), false)
 	require.NoError(t, err)
 	require.Equal(t, map[string][]int64{
 		"late": {begin + 15_000, begin + 30_000, begin + 45_000}, "sparse": {begin + 300_000},

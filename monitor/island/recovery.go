@@ -19,12 +19,15 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/monitor/ruler"
 )
 
 const (
 	// peerPath is the peer endpoint from which the leader fetches a node's rule state (GET) and at
 	// which it starts the node's backfill (POST).
 	peerPath = "/island"
+	// successfulSamples requests a backfill without the failed scrapes. Older versions ignore it.
+	successfulSamples = "successful"
 	// maxResponseBytes limits the size of the rule state and of the samples that the leader reads
 	// from a node.
 	maxResponseBytes = 64 << 20
@@ -55,16 +58,22 @@ func (i *Island) lead(term context.Context) {
 }
 
 // leadCommitting restores the rule state, and then runs the leader's tasks and the backfills until
-// ctx is done.
+// ctx is done. It returns early if an island rejoins late, so that the next call merges its state.
 func (i *Island) leadCommitting(ctx context.Context) {
 	var tasks sync.WaitGroup
 	defer i.settled.Store(0)
 	defer i.gap.Store(nil)
 	defer tasks.Wait()
-	i.awaitRuleState(ctx)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	merged := i.awaitRuleState(ctx)
 	every, _ := i.opts.heartbeatTiming()
 	for started := false; ctx.Err() == nil; started = true {
 		r, err := i.readRecord()
+		members := i.opts.Cluster.Members()
+		if slices.ContainsFunc(formerIslands(r, members), func(p peer) bool { return !merged[p.id] }) {
+			return
+		}
 		i.gap.Store(i.findGap(r))
 		if !started {
 			for _, task := range i.leaderTasks {
@@ -75,7 +84,7 @@ func (i *Island) leadCommitting(ctx context.Context) {
 			err = i.replaceRuleState(ctx, kv.Changes{})
 		}
 		if err == nil {
-			if err = i.requestBackfills(ctx, r); err == nil || !r.latest().recent() {
+			if err = i.requestBackfills(ctx, r, members); err == nil || !r.latest().recent() {
 				i.settled.Store(cluster.TermOf(ctx))
 			}
 		}
@@ -88,7 +97,7 @@ func (i *Island) leadCommitting(ctx context.Context) {
 	}
 }
 
-// reportFailure counts and logs an error of the leader's work, unless it is expected.
+// reportFailure counts and logs an error of background work, unless it is expected.
 func (i *Island) reportFailure(ctx context.Context, msg string, err error) {
 	if err == nil || errors.Is(err, errNotYet) || ctx.Err() != nil {
 		return
@@ -107,7 +116,8 @@ func (i *Island) Recovered(term context.Context) bool {
 
 // awaitRuleState returns when the replicated rule state is the latest one, or when it is no longer
 // worth waiting for. The wait counts from the end of the outage, so an election does not restart it.
-func (i *Island) awaitRuleState(ctx context.Context) {
+// The result holds the IDs of the nodes that were asked for their state.
+func (i *Island) awaitRuleState(ctx context.Context) map[string]bool {
 	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout+readTimeout) // In case nothing commits.
 	defer cancel()
 	r, err := i.heartbeat(ctx)
@@ -115,62 +125,99 @@ func (i *Island) awaitRuleState(ctx context.Context) {
 		i.reportFailure(ctx, "Cannot commit a heartbeat to the outage record, will retry", err)
 		cluster.Sleep(ctx, checkInterval)
 	}
-	for ; r.RulesDue && ctx.Err() == nil; cluster.Sleep(ctx, checkInterval) {
-		err := i.restoreRuleState(ctx, r)
+	asked := map[string]bool{}
+	for ; ; cluster.Sleep(ctx, checkInterval) {
+		members := i.opts.Cluster.Members()
+		mayWait := ctx.Err() == nil && r.RulesDue && r.due().recent()
+		if mayWait && !hasLatestState(r, members, len(i.opts.Cluster.Servers())) {
+			continue
+		}
+		islands := formerIslands(r, members)
+		for _, p := range islands {
+			asked[p.id] = true
+		}
+		err := i.restoreRuleState(ctx, r, islands)
 		i.reportFailure(ctx, "Cannot restore the rule state from island mode; pending alerts may start over", err)
-		if err == nil || !errors.Is(err, errNotYet) && !r.due().recent() {
-			return
+		if err == nil || !mayWait {
+			return asked
 		}
 	}
 }
 
-// lastIsland returns the node that stayed in island mode the longest during the latest outage, or
-// "" if there is none. sure reports whether no other node can have much newer state: no member is
-// still an island, and either the state is recent or all of the given number of nodes have reported.
-func lastIsland(r outageRecord, members []cluster.Member, nodes int) (id string, sure bool) {
-	newest, reported, leaving := r.due().From, 0, false
-	for _, m := range members {
-		switch status, ok := statusAttribute.Get(m).LastKnown(); { // A stale report counts too.
-		case !ok:
-		case status.isIsland():
-			leaving = leaving || !m.Stale
-		default:
-			reported++
-			if status.Store && status.Newest.After(newest) {
-				id, newest = m.ID, status.Newest
-			}
-		}
+// formerIslands returns the nodes that have left island mode with a rule state to merge. Long after
+// an outage there are none, because an island was then merely cut off from a working cluster.
+func formerIslands(r outageRecord, members []cluster.Member) []peer {
+	if !r.RulesDue && time.Since(r.latest().To) > maxStateAge {
+		return nil
 	}
-	return id, !leaving && (reported == nodes || r.latest().To.Sub(newest) < maxStateAge)
+	return peersWhere(members, func(s nodeStatus) bool { return s.hasRejoined() && s.Newest.After(r.due().From) })
 }
 
-// restoreRuleState replaces the replicated rule state with that of the last island. Shortly after
-// the outage, it returns errNotYet if a node that may have newer state has not reported.
-func (i *Island) restoreRuleState(term context.Context, r outageRecord) error {
-	from, sure := lastIsland(r, i.opts.Cluster.Members(), len(i.opts.Cluster.Servers()))
-	if !sure && r.due().recent() {
-		return errNotYet
+// hasLatestState reports whether no other node can have much newer rule state than the members: no
+// member is still an island, and either the state is recent or all of the nodes have reported.
+func hasLatestState(r outageRecord, members []cluster.Member, nodes int) bool {
+	if slices.ContainsFunc(members, func(m cluster.Member) bool { return statusAttribute.Get(m).Value.isIsland() }) {
+		return false
+	}
+	isRecent := func(at time.Time) bool { return r.latest().To.Sub(at) < maxStateAge }
+	rejoined := peersWhere(members, nodeStatus.hasRejoined)
+	return len(rejoined) == nodes || isRecent(r.due().From) ||
+		slices.ContainsFunc(rejoined, func(p peer) bool { return isRecent(p.Newest) })
+}
+
+// restoreRuleState commits the merged rule state of the islands that respond.
+func (i *Island) restoreRuleState(term context.Context, r outageRecord, islands []peer) error {
+	if len(islands) == 0 {
+		return nil
+	}
+	replicated := kv.Rules.Snapshot(i.opts.FSM)
+	var base kv.Snapshot
+	if !r.RulesDue { // The rules have run since the outage.
+		base = replicated
+	}
+	values, err := i.fetchRuleState(term, base, islands)
+	if len(values) == 0 {
+		return err
+	}
+	for key := range replicated {
+		if _, ok := values[key]; !ok {
+			values[key] = nil // Deletes the key.
+		}
 	}
 	var changes kv.Changes
-	if from != "" {
-		ctx, cancel := context.WithTimeout(term, readTimeout)
-		defer cancel()
-		var values map[string][]byte
-		b, err := i.request(ctx, from, http.MethodGet)
-		if err == nil {
-			err = json.Unmarshal(b, &values)
-		}
-		if err != nil {
-			return fmt.Errorf("fetch rule state from node %s: %w", from, err)
-		}
-		for key := range kv.Rules.Snapshot(i.opts.FSM) {
-			if _, ok := values[key]; !ok {
-				values[key] = nil // Deletes the key.
+	kv.Rules.SetEncoded(&changes, values)
+	return errors.Join(err, i.replaceRuleState(term, changes))
+}
+
+// fetchRuleState merges base with the rule states of the islands. On error, the result is partial.
+func (i *Island) fetchRuleState(ctx context.Context, base kv.Snapshot, islands []peer) (kv.Snapshot, error) {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	states, errs := make([]map[string][]byte, len(islands)), make([]error, len(islands))
+	var requests sync.WaitGroup
+	for n, p := range islands {
+		requests.Go(func() {
+			b, err := i.request(ctx, p.id, http.MethodGet, "")
+			if err == nil {
+				err = json.Unmarshal(b, &states[n])
 			}
-		}
-		kv.Rules.SetEncoded(&changes, values)
+			if err != nil {
+				errs[n] = fmt.Errorf("fetch rule state from node %s: %w", p.id, err)
+			}
+		})
 	}
-	return i.replaceRuleState(term, changes)
+	requests.Wait()
+	merged, err := ruler.MergeStates(append(states, base)...)
+	return merged, errors.Join(append(errs, err)...)
+}
+
+// ruleState returns the replicated rule state with this node's local changes.
+func (i *Island) ruleState() kv.Snapshot {
+	values := kv.Rules.Snapshot(i.opts.FSM)
+	if s := i.store.Load(); s != nil {
+		s.overlay(values, kv.Rules.Prefix())
+	}
+	return values
 }
 
 // replaceRuleState commits changes to the rule state, and records that it is the latest one.
@@ -181,35 +228,38 @@ func (i *Island) replaceRuleState(term context.Context, changes kv.Changes) erro
 
 // requestBackfills has every former island backfill its samples. The nodes take turns, so that each
 // can skip the samples that the previous ones imported. Shortly after an outage, it returns
-// errNotYet if a node is still in island mode.
-func (i *Island) requestBackfills(term context.Context, r outageRecord) error {
-	members, g := i.opts.Cluster.Members(), i.gap.Load()
-	// The node that the rules read from goes first, so that they stop depending on it.
-	if at := slices.IndexFunc(members, func(m cluster.Member) bool { return g != nil && m.ID == g.node }); at > 0 {
-		members = slices.Concat(members[at:], members[:at])
+// errNotYet while more islands may rejoin.
+func (i *Island) requestBackfills(term context.Context, r outageRecord, members []cluster.Member) error {
+	islands := peersWhere(members, func(s nodeStatus) bool { return s.Store && s.hasRejoined() })
+	leaving := len(peersWhere(members, nodeStatus.isIsland)) > 0
+	missing := len(peersWhere(members, nodeStatus.hasRejoined)) < len(i.opts.Cluster.Servers())
+	failedScrapes := slices.ContainsFunc(islands, func(p peer) bool { return p.FailedTargets > 0 })
+	if r.latest().recent() && (leaving || missing && failedScrapes) {
+		return errNotYet
 	}
 	var errs []error
-	for _, m := range members {
-		status, ok := statusAttribute.Get(m).LastKnown() // A stale report counts too.
-		if !ok || !status.Store {
-			continue
+	backfill := func(p peer, samples string) {
+		query := fmt.Sprintf("?paced=1&term=%d&samples=%s", cluster.TermOf(term), samples)
+		if _, err := i.request(term, p.id, http.MethodPost, query); err != nil {
+			errs = append(errs, fmt.Errorf("node %s: %w", p.id, err))
 		}
-		if status.isIsland() {
-			if r.latest().recent() {
-				errs = append(errs, errNotYet)
-			}
-			continue
-		}
-		if _, err := i.request(term, m.ID, http.MethodPost); err != nil {
-			errs = append(errs, fmt.Errorf("node %s: %w", m.ID, err))
+	}
+	// The first write wins, so the successful scrapes of all islands go before any failed scrape.
+	// The last island can do both at once.
+	for n := range len(islands) - 1 {
+		backfill(islands[n], successfulSamples)
+	}
+	for _, p := range slices.Backward(islands) {
+		if len(errs) == 0 || !r.latest().recent() {
+			backfill(p, "all")
 		}
 	}
 	return errors.Join(errs...)
 }
 
 // request sends a request to the Island of node id and returns the response body.
-func (i *Island) request(term context.Context, id, method string) ([]byte, error) {
-	resp, err := i.askPeer(term, id, method, peerPath+"?paced=1&term="+strconv.FormatUint(cluster.TermOf(term), 10), nil, nil)
+func (i *Island) request(ctx context.Context, id, method, query string) ([]byte, error) {
+	resp, err := i.askPeer(ctx, id, method, peerPath+query, nil, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -221,22 +271,18 @@ func (i *Island) request(term context.Context, id, method string) ([]byte, error
 	return b, err
 }
 
-// ServeHTTP serves the leader's requests. GET returns this node's rule state, and POST backfills
+// ServeHTTP serves peerPath. GET returns this node's rule state, and POST backfills
 // its samples.
 func (i *Island) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodGet {
-		values := kv.Rules.Snapshot(i.opts.FSM)
-		if s := i.store.Load(); s != nil {
-			s.overlay(values, kv.Rules.Prefix())
-		}
-		_ = json.NewEncoder(w).Encode(values) // The leader retries if the response is incomplete.
+		_ = json.NewEncoder(w).Encode(i.ruleState()) // The peer retries if the response is incomplete.
 		return
 	}
 	term, err := strconv.ParseUint(r.FormValue("term"), 10, 64)
 	if err == nil {
 		// A leader of an older version delays its rules and its heartbeats until the backfill is done.
 		hurry := r.FormValue("paced") == ""
-		err = i.backfill(cluster.WithTerm(r.Context(), term), digest.NewPacer(hurry))
+		err = i.backfill(cluster.WithTerm(r.Context(), term), digest.NewPacer(hurry), r.FormValue("samples") == successfulSamples)
 	}
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)

@@ -12,7 +12,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 )
 
-func TestLastIsland(t *testing.T) {
+func TestFormerIslands(t *testing.T) {
 	end := time.Unix(1e9, 0)
 	idle, former := member("n1", nodeStatus{}), member("n2", nodeStatus{Store: true, Newest: end})
 	early := member("n3", nodeStatus{Store: true, Newest: end.Add(-5 * time.Minute)})
@@ -20,20 +20,24 @@ func TestLastIsland(t *testing.T) {
 	for name, tc := range map[string]struct {
 		outage  time.Duration
 		members []cluster.Member
-		id      string
+		ids     string
 		sure    bool
 	}{
 		"a slow failover does not wait for the dead leader": {12 * time.Second, []cluster.Member{idle}, "", true},
 		"a missing node may have been an island":            {time.Hour, []cluster.Member{idle, early}, "n3", false},
 		"an island until the end is good enough":            {time.Hour, []cluster.Member{idle, former}, "n2", true},
-		"the latest island wins":                            {time.Hour, []cluster.Member{idle, former, early}, "n2", true},
+		"all islands count":                                 {time.Hour, []cluster.Member{idle, former, early}, "n2n3", true},
 		"an island is about to leave":                       {30 * time.Second, []cluster.Member{idle, active}, "", false},
 		"a store from before the outage":                    {time.Minute, []cluster.Member{idle, idle, early}, "", true},
 	} {
 		r := outageRecord{Alive: end.Add(-tc.outage)}
 		r.beat(end, 10*time.Second)
-		id, sure := lastIsland(r, tc.members, 3)
-		require.Equal(t, []any{tc.id, tc.sure}, []any{id, sure}, name)
+		ids := ""
+		for _, p := range formerIslands(r, tc.members) {
+			ids += p.id
+		}
+		require.Equal(t, tc.ids, ids, name)
+		require.Equal(t, tc.sure, hasLatestState(r, tc.members, 3), name)
 	}
 }
 
@@ -47,7 +51,7 @@ func TestSecondOutageDuringRecovery(t *testing.T) {
 	r.beat(now, 10*time.Second)
 	require.Len(t, r.Outages, 2)
 	require.False(t, r.due().recent())
-	id, _ := lastIsland(r, []cluster.Member{member("n2", nodeStatus{Store: true, Newest: end.Add(-time.Second)})}, 3)
-	require.Equal(t, "n2", id)
+	islands := formerIslands(r, []cluster.Member{member("n2", nodeStatus{Store: true, Newest: end.Add(-time.Second)})})
+	require.Len(t, islands, 1)
 	require.Equal(t, outage{start, now}, r.latestOutages())
 }

@@ -4,6 +4,7 @@
 package island
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -14,15 +15,18 @@ import (
 
 // nodeStatus is the node attribute that describes a node's island mode.
 type nodeStatus struct {
-	Since  time.Time `json:"since,omitzero"`  // Start of the quorum loss. Zero unless in island mode.
+	Since  time.Time `json:"since,omitzero"`  // When the node entered island mode. Zero outside it.
 	Store  bool      `json:"store,omitempty"` // Whether the node has a local store.
 	Newest time.Time `json:"newest,omitzero"` // Time of the newest sample in the local store.
 	// Covers is set if the node scrapes and alerts, in island mode or as part of a cluster that
-	// commits. Its peers then stay out of island mode.
+	// commits. See trigger.survey for the effect on its peers.
 	Covers bool `json:"covers,omitempty"`
+	// FailedTargets is how many more targets fail in island mode than before the outage.
+	FailedTargets int64 `json:"failed_targets,omitempty"`
 }
 
-func (s nodeStatus) isIsland() bool { return !s.Since.IsZero() }
+func (s nodeStatus) isIsland() bool    { return !s.Since.IsZero() }
+func (s nodeStatus) hasRejoined() bool { return s.Since.IsZero() }
 
 // statusAttribute publishes a node's nodeStatus to its peers.
 var statusAttribute = attribute.NewKey[nodeStatus]("island")
@@ -30,7 +34,7 @@ var statusAttribute = attribute.NewKey[nodeStatus]("island")
 func (i *Island) status() nodeStatus {
 	var status nodeStatus
 	if e, err := i.active.Load(), i.opts.Cluster.Ready(); e != nil {
-		status.Since, status.Covers = e.since, !scraper.MustStopScraping(err)
+		status.Since, status.Covers = e.entered, !scraper.MustStopScraping(err)
 	} else {
 		// Readiness alone is not enough, because it may tolerate any staleness.
 		_, outage := i.opts.heartbeatTiming()
@@ -38,8 +42,28 @@ func (i *Island) status() nodeStatus {
 	}
 	if s := i.store.Load(); s != nil {
 		status.Store, status.Newest = true, s.newest()
+		status.FailedTargets = i.failedTargets.Load()
 	}
 	return status
+}
+
+// peer is a live member and its last known status, which may be stale.
+type peer struct {
+	id string
+	nodeStatus
+}
+
+// peersWhere returns the members whose status matches, starting with the fewest failed targets.
+// Where the samples of several islands are equally good, the first island wins.
+func peersWhere(members []cluster.Member, matches func(nodeStatus) bool) (peers []peer) {
+	for _, m := range members {
+		status, known := statusAttribute.Get(m).LastKnown()
+		if known && matches(status) {
+			peers = append(peers, peer{m.ID, status})
+		}
+	}
+	slices.SortStableFunc(peers, func(a, b peer) int { return cmp.Compare(a.FailedTargets, b.FailedTargets) })
+	return peers
 }
 
 // BackfillPending reports whether this node or a reachable peer has scraped in island mode and has

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
@@ -30,6 +31,7 @@ type view interface {
 	Leader() (id string, ok bool)
 	LastLeaderContact() time.Time
 	HasQuorum() bool
+	Voters() []string
 	ElectionTimeout() time.Duration
 	Members() []cluster.Member
 }
@@ -45,6 +47,7 @@ type trigger struct {
 	waited    time.Duration // Time without progress.
 	stalled   bool          // Whether the wait has expired since the last progress.
 	uncovered time.Duration // Time for which no peer has covered for this stalled node.
+	failed    int64         // The highest FailedTargets of this node since the last progress.
 }
 
 // check must be called once per checkInterval. It reports whether the node, whose status is self,
@@ -52,12 +55,15 @@ type trigger struct {
 func (t *trigger) check(self func() nodeStatus) bool {
 	t.waited += checkInterval
 	if c := t.cluster.LastLeaderContact(); c.After(t.contact) {
-		t.contact, t.wait, t.waited, t.stalled, t.uncovered = c, t.after, 0, false, 0
+		*t = trigger{cluster: t.cluster, after: t.after, wait: t.after, contact: c}
 	}
 	if t.stalled = t.stalled || t.expired(); !t.stalled {
 		return false
 	}
 	status := self()
+	if status.isIsland() {
+		t.failed = max(t.failed, status.FailedTargets)
+	}
 	covered, turn := t.survey(status)
 	if covered {
 		t.uncovered = 0
@@ -81,20 +87,43 @@ func (t *trigger) expired() bool {
 func (t *trigger) survey(self nodeStatus) (covered bool, turn int) {
 	id := t.cluster.ID()
 	leader, _ := t.cluster.Leader()
-	for _, m := range t.cluster.Members() {
+	members := t.cluster.Members()
+	mayBeOverloaded := majorityAlive(members, t.cluster.Voters())
+	for _, m := range members {
 		if m.ID == id || m.Stale {
+			continue
+		}
+		other := statusAttribute.Get(m).Value
+		if other.Covers && !other.isIsland() {
+			return true, 0 // The peer is part of a cluster that commits.
+		}
+		if !mayBeOverloaded {
 			continue
 		}
 		if id == leader || m.ID != leader && m.ID < id {
 			turn++
 		}
-		peer := statusAttribute.Get(m).Value
 		// Of two islands, the older one continues, because it has more data.
-		rivals := peer.isIsland() && self.isIsland() && self.Covers
-		older := cmp.Or(peer.Since.Compare(self.Since), cmp.Compare(m.ID, id)) < 0
-		covered = covered || peer.Covers && (!rivals || older)
+		competing := self.isIsland() && self.Covers
+		older := cmp.Or(other.Since.Compare(self.Since), cmp.Compare(m.ID, id)) < 0
+		// Dead targets and overload fail the scrapes of every node, so a node that has done no better
+		// stays idle.
+		scrapesAsWell := other.FailedTargets <= t.failed
+		covered = covered || other.Covers && scrapesAsWell && (!competing || older)
 	}
 	return covered, turn
+}
+
+// majorityAlive reports whether a majority of the voters is running. Unlike HasQuorum, it counts
+// the nodes that only a peer hears, because starved nodes barely hear each other.
+func majorityAlive(members []cluster.Member, voters []string) bool {
+	alive := 0
+	for _, m := range members {
+		if slices.Contains(voters, m.ID) {
+			alive++
+		}
+	}
+	return alive > len(voters)/2
 }
 
 // watch enters and leaves island mode, and keeps i.progress up to date.

@@ -18,6 +18,7 @@ const testAfter = 15 * time.Second
 // fakeCluster runs the triggers of three nodes. Nothing commits unless a test says so.
 type fakeCluster struct {
 	nodes   []*fakeNode
+	voters  []string
 	leader  string
 	timeout time.Duration
 	now     time.Time
@@ -31,7 +32,9 @@ type fakeNode struct {
 	contact  time.Time
 	commits  bool // Whether the node sees progress.
 	isolated bool
-	barred   bool // Whether the node must not scrape.
+	barred   bool  // Whether the node must not scrape.
+	failing  int64 // The targets that fail from the second check in island mode on.
+	relayed  bool  // Whether its peers hear of it only indirectly.
 }
 
 func newFakeCluster(after time.Duration) *fakeCluster {
@@ -40,6 +43,7 @@ func newFakeCluster(after time.Duration) *fakeCluster {
 		n := &fakeNode{fakeCluster: c, id: id}
 		n.trigger = trigger{cluster: n, after: after, wait: after, contact: c.now}
 		c.nodes = append(c.nodes, n)
+		c.voters = append(c.voters, id)
 	}
 	return c
 }
@@ -47,13 +51,16 @@ func newFakeCluster(after time.Duration) *fakeCluster {
 func (n *fakeNode) ID() string                     { return n.id }
 func (n *fakeNode) Leader() (string, bool)         { return n.leader, n.leader != "" }
 func (n *fakeNode) LastLeaderContact() time.Time   { return n.contact }
-func (n *fakeNode) HasQuorum() bool                { return len(n.Members()) >= 2 }
+func (n *fakeNode) HasQuorum() bool                { return len(n.Members()) > len(n.voters)/2 }
+func (n *fakeNode) Voters() []string               { return n.voters }
 func (n *fakeNode) ElectionTimeout() time.Duration { return n.timeout }
 
 func (n *fakeNode) Members() (members []cluster.Member) {
 	for _, other := range n.nodes {
 		if other == n || !n.isolated && !other.isolated {
-			members = append(members, member(other.id, other.status))
+			m := member(other.id, other.status)
+			m.Stale = other.relayed
+			members = append(members, m)
 		}
 	}
 	return members
@@ -74,7 +81,10 @@ func (c *fakeCluster) run(d time.Duration) (islands []string) {
 				n.contact = c.now
 			}
 			if n.trigger.check(func() nodeStatus { return n.status }) {
-				next[i], islands = nodeStatus{Since: n.trigger.contact, Covers: !n.barred}, append(islands, n.id)
+				next[i], islands = nodeStatus{Since: c.now, Covers: !n.barred}, append(islands, n.id)
+				if n.status.isIsland() {
+					next[i].Since, next[i].FailedTargets = n.status.Since, n.failing
+				}
 			}
 		}
 		for i, n := range c.nodes {
@@ -84,7 +94,7 @@ func (c *fakeCluster) run(d time.Duration) (islands []string) {
 	return islands
 }
 
-// Of the nodes that hear each other, one does the work, and the others stay free to form a quorum.
+// Of a stalled majority, one does the work, and the others stay free to form a quorum.
 func TestOneIslandAmongNodesThatHearEachOther(t *testing.T) {
 	c := newFakeCluster(testAfter)
 	c.leader = "n1"
@@ -97,7 +107,7 @@ func TestOneIslandAmongNodesThatHearEachOther(t *testing.T) {
 	c.nodes[0].isolated = true
 	require.Equal(t, []string{"n1", "n2", "n3"}, c.run(checkInterval))
 	c.nodes[0].isolated, c.nodes[1].isolated = false, false
-	require.Equal(t, []string{"n1"}, c.run(checkInterval))
+	require.Equal(t, []string{"n2"}, c.run(checkInterval), "the oldest island continues")
 }
 
 // An overloaded island stops without having to catch up first, and a node that cannot follow a
@@ -133,4 +143,42 @@ func TestPauseDoesNotStartIslandMode(t *testing.T) {
 
 func TestIslandModeCanBeDisabled(t *testing.T) {
 	require.Empty(t, newFakeCluster(0).run(time.Minute))
+}
+
+func TestEverySurvivorIsAnIsland(t *testing.T) {
+	c := newFakeCluster(testAfter)
+	c.voters = []string{"n1", "n2", "n4", "n5", "n6"} // n3 is a non-voter.
+	require.Len(t, c.run(testAfter), 3)
+	require.Len(t, c.run(time.Minute), 3)
+	c.nodes[2].commits = true
+	require.Empty(t, c.run(2*checkInterval), "a peer reaches a working majority")
+}
+
+func TestStarvedMajorityHasOneIsland(t *testing.T) {
+	c := newFakeCluster(testAfter)
+	c.voters = append(c.voters, "n4", "n5")
+	c.nodes[2].isolated = true
+	require.Len(t, c.run(time.Minute), 3)
+	c.nodes[2].isolated, c.nodes[2].relayed = false, true
+	require.Equal(t, []string{"n1"}, c.run(checkInterval))
+}
+
+func TestIslandWithFailedScrapesDoesNotCover(t *testing.T) {
+	c := newFakeCluster(testAfter)
+	c.nodes[0].failing = 1
+	require.Equal(t, []string{"n1", "n2"}, c.run(testAfter+c.timeout))
+	require.Equal(t, []string{"n1", "n2"}, c.run(time.Minute))
+	c.nodes[0].failing = 0
+	require.Equal(t, []string{"n1"}, c.run(2*checkInterval))
+}
+
+func TestDeadTargetsLeaveOneIsland(t *testing.T) {
+	c := newFakeCluster(testAfter)
+	for _, n := range c.nodes {
+		n.failing = 3
+	}
+	c.run(testAfter + 3*c.timeout)
+	for range 200 {
+		require.Equal(t, []string{"n1"}, c.run(checkInterval))
+	}
 }

@@ -64,10 +64,10 @@ func (a *savedAlert) labels() labels.Labels {
 // The encoding starts with a hash of the alerts' labels, states and times. If old has the same
 // hash, encodeAlerts returns old, which avoids a write. The hash excludes values and annotations,
 // because they change often and the next evaluation recomputes them.
-func encodeAlerts(rule *rules.AlertingRule, old []byte) []byte {
+func encodeAlerts(forEach func(func(*rules.Alert)), old []byte) []byte {
 	var alerts []savedAlert
 	sum := uint64(0) // A sum, because the alerts come in random order.
-	rule.ForEachActiveAlert(func(a *rules.Alert) {
+	forEach(func(a *rules.Alert) {
 		alerts = append(alerts, savedAlert{
 			Labels: a.Labels, Annotations: a.Annotations, Value: model.SampleValue(a.Value), State: a.State,
 			ActiveAt: a.ActiveAt, FiredAt: a.FiredAt, ResolvedAt: a.ResolvedAt, KeepFiringSince: a.KeepFiringSince,

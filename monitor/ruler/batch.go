@@ -97,8 +97,9 @@ func (c *committer) storeAlertsLocked(rule alertingRule) {
 		delete(b.values, key)
 	}
 	old := c.term.ruler.opts.State.Value(key)
-	value := encodeAlerts(rule.AlertingRule, old)
-	if bytes.Equal(old, value) {
+	value := encodeAlerts(rule.ForEachActiveAlert, old)
+	// An island keeps its own copy, because a leader may change the replicated one before the merge.
+	if bytes.Equal(old, value) && !c.term.islandMode {
 		return
 	}
 	if c.batch != nil && c.batch.stateBytes+len(value) > maxSharedStateBytes {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
 	"net/http"
 	"slices"
 	"sync"
@@ -41,7 +42,7 @@ type termNotifier struct {
 	manager       *notifier.Manager
 	metrics       *prometheus.Registry
 	discovery     *alertmanagerDiscovery
-	relay         *alertRelay // Nil in island mode and without Options.Peers.
+	relay         *alertRelay // Nil without Options.Peers.
 	confirmLeader func(context.Context) error
 	transport     http.RoundTripper // If nil, the client from the configuration is used.
 	ctx           context.Context   // Canceling it aborts requests to Alertmanagers.
@@ -65,10 +66,13 @@ func (r *Ruler) startNotifier(ctx context.Context, cfg *loadedConfig, reg *prome
 		discovery: r.discovery, confirmLeader: r.confirmLeader, transport: r.opts.Transport, metrics: reg,
 		feed: make(chan map[string][]*targetgroup.Group), mu: make(chan struct{}, 1),
 	}
-	if r.opts.Peers != nil && !withoutQuorum(ctx) {
+	if r.opts.Peers != nil {
 		n.relay = &alertRelay{
 			peers: r.opts.Peers, term: cluster.TermOf(ctx), confirmLeader: r.confirmLeader,
 			requests: r.metrics.relayed, logger: logger, routes: map[string]route{},
+		}
+		if withoutQuorum(ctx) {
+			n.relay.term = math.MaxUint64 // No election deposes an island.
 		}
 	}
 	// Detach from ctx, because a graceful shutdown drains the queue after the rules have stopped.

@@ -46,7 +46,12 @@ func (r *Ruler) joinPeers(p Peers) {
 			return hash, hash != ""
 		})
 	}
-	alertmanagersAttr.Publish(p, r.discovery.relayURLs)
+	alertmanagersAttr.Publish(p, func() []string {
+		if t := r.current.Load(); t != nil && t.islandMode {
+			return nil // An island sends its own alerts, and would only add the false ones of a broken peer.
+		}
+		return r.discovery.relayURLs()
+	})
 	p.AddHealthCheck(health.RulesDiffer, r.checkRules)
 	p.AddHealthCheck(health.StoredRules, r.stored.check)
 	p.AddHealthCheck(health.CannotNotify, func() health.Result {

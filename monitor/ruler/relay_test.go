@@ -299,22 +299,16 @@ func TestReloadWithEmptyEntryDoesNotDuplicateAlerts(t *testing.T) {
 func TestRelayIsRefused(t *testing.T) {
 	twoTenants := alerting("a") + "  - {static_configs: [{targets: [a]}], http_headers: {Tenant: {values: [other]}}}\n"
 	for name, c := range map[string]struct {
-		peer   string
-		term   uint64
-		island bool
+		peer string
+		term uint64
 	}{
 		"deposed leader":         {peer: alerting("a"), term: 2},
-		"island mode":            {peer: alerting("a"), term: 1, island: true},
 		"unknown to the peer":    {peer: alerting(), term: 1},
 		"URL of several entries": {peer: twoTenants, term: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				ctx := t.Context()
-				if c.island {
-					ctx = WithoutQuorum(ctx)
-				}
-				h := startRelay(ctx, t, alerting("a"), c.peer)
+				h := startRelay(t.Context(), t, alerting("a"), c.peer)
 				h.cluster.update(func() { h.cluster.term = c.term })
 				h.respond(http.StatusUnauthorized, "n1>a")
 				h.send("A")
@@ -323,4 +317,16 @@ func TestRelayIsRefused(t *testing.T) {
 			})
 		})
 	}
+}
+
+// An island covers for idle peers, so it must use their connections, whatever their term.
+func TestIslandRelays(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := startRelay(WithoutQuorum(t.Context()), t, alerting("a"), alerting("a"))
+		h.cluster.update(func() { h.cluster.term = 7 })
+		h.respond(http.StatusUnauthorized, "n1>a")
+		h.send("A")
+		require.Equal(t, []string{"n1>a", "n2>a"}, h.takeRequests())
+		h.requireCounts(1, 0)
+	})
 }

@@ -1,0 +1,70 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package island
+
+import (
+	"errors"
+	"math"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/fsm/digest"
+)
+
+// storeWithScrapes returns a store with one scrape every 10 seconds for each value of up.
+func storeWithScrapes(t *testing.T, first int64, up ...float64) *store {
+	s := openTestStore(t)
+	for n, v := range up {
+		app, at, x := s.db.Appender(t.Context()), first+int64(n)*10_000, 0.0
+		if v == 0 {
+			x = math.Float64frombits(value.StaleNaN)
+		}
+		_, upErr := app.Append(0, labels.FromStrings("__name__", "up"), at, v)
+		_, xErr := app.Append(0, labels.FromStrings("__name__", "x"), at, x)
+		require.NoError(t, errors.Join(upErr, xErr, app.Commit()))
+	}
+	return s
+}
+
+func TestRulesPreferSuccessfulScrapes(t *testing.T) {
+	former, state := &Island{}, openTestStore(t)
+	former.store.Store(storeWithScrapes(t, 10_000, 1, 0, 1, 0))
+	leader := leaderWithGap(former, outage{time.UnixMilli(0), time.UnixMilli(50_000)})
+	leader.store.Store(storeWithScrapes(t, 10_003, 0, 1, 0))
+	g := leader.gap.Load()
+	g.self, g.islands = "leader", append(g.islands, peer{"leader", nodeStatus{Newest: g.To}})
+	want := []int64{10_000, 20_003, 30_000, 40_000}
+	for range 2 {
+		got, err := selectAll(t, ruleQuerier(t, leader, state.db), 0)
+		require.NoError(t, err)
+		require.Equal(t, map[string][]int64{"up": want, "x": want}, got)
+		slices.Reverse(g.islands)
+	}
+}
+
+func TestBackfillCanSkipFailedScrapes(t *testing.T) {
+	local, state := storeWithScrapes(t, 10_000, 1, 0, 1, 0), storeWithScrapes(t, 10_003, 1)
+	for skipFailed, want := range map[bool][]int64{true: {30_000}, false: {20_000, 30_000, 40_000}} {
+		dir := t.TempDir()
+		_, err := local.writeMissing(t.Context(), state.db, filepath.Join(dir, ulid.Make().String()), 0, 50_000, digest.NewPacer(true), skipFailed)
+		require.NoError(t, err)
+		require.Equal(t, map[string][]int64{"up": want, "x": want}, timestampsByMetric(t, dir))
+	}
+}
+
+func TestCountTargets(t *testing.T) {
+	s := storeWithScrapes(t, 10_000, 1, 0)
+	for at, want := range map[int64][2]int64{15_000: {1, 0}, 25_000: {0, 1}, 600_000: {0, 0}} {
+		up, down, err := countTargets(t.Context(), s.db, time.UnixMilli(at))
+		require.NoError(t, err)
+		require.Equal(t, want, [2]int64{up, down}, at)
+	}
+}
