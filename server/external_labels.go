@@ -66,11 +66,21 @@ func (r *reloader) syncExternalLabels() {
 }
 
 // publishSettings waits until the leader has counted this node's new values for the cluster-wide
-// settings. It is not an error if a value has no majority yet.
+// settings. It is not an error if a value has no majority yet, or if there is no quorum, because the
+// next leader counts the values by itself.
 func (r *reloader) publishSettings() error {
+	const postponed = "Reloaded the configuration without a quorum; the cluster-wide settings do not change until it is restored"
+	if r.isIsland() {
+		r.logger.Warn(postponed)
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), settingsTimeout)
 	defer cancel()
 	if err := r.applySettings(ctx); err != nil {
+		if r.isIsland() || !r.hasQuorum() {
+			r.logger.Warn(postponed, "err", err)
+			return nil
+		}
 		err = fmt.Errorf("this node has the new configuration, but the cluster-wide settings (out-of-order window, exemplars, retention, external labels) "+
 			"are not in effect yet. They take effect once there is a leader and a majority of the voters has them: %w", err)
 		r.logger.Error("Error applying the cluster-wide settings of the config", "err", err)

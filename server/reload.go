@@ -40,6 +40,8 @@ type reloader struct {
 	clusterLabels func(own labels.Labels) labels.Labels
 	// applySettings submits this node's values for the cluster-wide settings to the leader.
 	applySettings func(context.Context) error
+	// isIsland reports whether this node is in island mode, and hasQuorum whether it hears a majority.
+	isIsland, hasQuorum func() bool
 	// holdHashes keeps the hashes that subscribers register from being published until release.
 	holdHashes func() (release func())
 	// reloadRoles reloads the roles file.
@@ -97,6 +99,7 @@ func newReloader(loader configLoader, initial *configuration, n *notifications.N
 // setCluster connects the reloader to the cluster. It must be called before applyInitial.
 func (r *reloader) setCluster(c *cluster.Node) {
 	r.clusterLabels, r.applySettings = c.ExternalLabels, c.ApplySettings
+	r.isIsland, r.hasQuorum = c.Agreement().Suspended, c.HasQuorum
 	r.holdHashes = c.Agreement().Hold
 }
 

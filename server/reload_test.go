@@ -28,6 +28,8 @@ func newTestReloader(t *testing.T, file FileConfig) *reloader {
 	r := s.reloader
 	r.clusterLabels = func(own labels.Labels) labels.Labels { return own }
 	r.applySettings = func(context.Context) error { return nil }
+	r.isIsland = func() bool { return false }
+	r.hasQuorum = func() bool { return true }
 	return r
 }
 
@@ -46,6 +48,17 @@ func TestReloadWithoutLeader(t *testing.T) {
 	require.ErrorContains(t, err, "this node has the new configuration, but")
 	ok, _ := r.lastReload()
 	require.True(t, ok)
+}
+
+func TestReloadWithoutQuorumSucceeds(t *testing.T) {
+	r := newTestReloader(t, FileConfig{Path: filepath.Join(t.TempDir(), "c.yml"), Optional: true})
+	waits := 0
+	r.applySettings = func(context.Context) error { waits++; return cluster.ErrNoLeader }
+	r.hasQuorum = func() bool { return false }
+	require.NoError(t, r.reload())
+	r.isIsland = func() bool { return true }
+	require.NoError(t, r.reload())
+	require.Equal(t, 1, waits, "an island must not wait for a leader")
 }
 
 // Automatic reloads detect every change since the last load, no matter what triggered that load,

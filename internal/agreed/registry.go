@@ -18,6 +18,9 @@ type Registry struct {
 	summary Summary
 	view    *View
 	changed chan struct{}
+
+	suspended bool  // See SetSuspended.
+	binding   *View // See Binding.
 }
 
 // NewRegistry returns the registry of a node that is the only voter until Update says otherwise.
@@ -87,7 +90,15 @@ func (r *Registry) setViewLocked(v View) {
 	if v.Members = members; reflect.DeepEqual(&v, r.view) {
 		return
 	}
-	r.view = &v
+	r.publishLocked(v)
+}
+
+func (r *Registry) publishLocked(v View) {
+	binding := v
+	if r.suspended {
+		binding.Agreed = nil
+	}
+	r.view, r.binding = &v, &binding
 	close(r.changed)
 	r.changed = make(chan struct{})
 }
@@ -97,6 +108,30 @@ func (r *Registry) View() *View {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.view
+}
+
+// Binding returns the view that decides which jobs and rules this node runs. It equals View, except
+// that nothing is agreed while the agreement is suspended. Votes and deletions must use View.
+func (r *Registry) Binding() *View {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.binding
+}
+
+// SetSuspended sets whether this node runs its own jobs and rules, whatever is agreed. It does so in
+// island mode, where a reload would otherwise wait for a commit that cannot happen.
+func (r *Registry) SetSuspended(suspended bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.suspended = suspended
+	r.publishLocked(*r.view)
+}
+
+// Suspended reports whether the agreement is suspended on this node.
+func (r *Registry) Suspended() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.suspended
 }
 
 // Changed returns a channel that is closed when the view changes. Call it before View, so that no

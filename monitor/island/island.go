@@ -211,6 +211,7 @@ func (i *Island) enter(since time.Time) {
 	i.failedTargets.Store(0)
 	ctx, cancel := context.WithCancel(context.WithValue(ruler.WithoutQuorum(i.ctx), storeKey{}, e.store))
 	e.cancel = cancel
+	i.opts.Cluster.Agreement().SetSuspended(true)
 	i.active.Store(e)
 	for _, task := range i.tasks {
 		e.running.Go(func() { task(ctx) })
@@ -230,6 +231,7 @@ func (i *Island) leave() {
 	if e == nil {
 		return
 	}
+	i.opts.Cluster.Agreement().SetSuspended(false)
 	e.cancel()
 	e.running.Wait()
 	if i.ctx.Err() == nil { // Otherwise the node is shutting down.

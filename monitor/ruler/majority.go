@@ -16,7 +16,7 @@ import (
 
 // This file makes the rules and the alert relabeling follow the agreed configuration:
 //
-//   - A node that is reloaded before the majority keeps the agreed settings.
+//   - A node that is reloaded before the majority keeps the agreed settings, except in island mode.
 //   - A leader that lacks them evaluates nothing while it waits for a leadership transfer.
 //   - A leader deletes the state of rules that it lacks only if the majority has the same rules.
 
@@ -53,7 +53,7 @@ func effectiveConfig(v *agreed.View, loaded, running *loadedConfig) *loadedConfi
 
 // activate puts the effective configuration for loaded into effect. r.applyMu must be held.
 func (r *Ruler) activate(loaded *loadedConfig) error {
-	cfg := effectiveConfig(r.agreement.View(), loaded, r.config)
+	cfg := effectiveConfig(r.agreement.Binding(), loaded, r.config)
 	if t := r.current.Load(); t != nil {
 		if err := r.applyToTerm(t, cfg); err != nil {
 			// Make discovery resend the Alertmanagers to the notifier.
@@ -120,7 +120,7 @@ func (r *Ruler) releaseKept() error {
 	if r.config == nil {
 		return nil
 	}
-	next := effectiveConfig(r.agreement.View(), r.loaded, r.config)
+	next := effectiveConfig(r.agreement.Binding(), r.loaded, r.config)
 	if next.hash == r.config.hash && next.relabelingHash == r.config.relabelingHash {
 		return nil
 	}

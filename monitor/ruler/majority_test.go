@@ -221,3 +221,15 @@ func TestReloadOfTheLeaderWaitsForTheMajority(t *testing.T) {
 	require.NoError(t, s.ruler.releaseKept())
 	require.Empty(t, s.leader.rules.AlertingRules())
 }
+
+func TestReloadInIslandMode(t *testing.T) {
+	s, _ := newMajorityHarness(t)
+	s.ruler.agreement.SetSuspended(true)
+	s.reload(otherRule)
+	require.Empty(t, s.leader.rules.AlertingRules())
+	require.False(t, s.leader.hasMajorityRules(), "the state of the removed alert must be kept")
+
+	s.ruler.agreement.SetSuspended(false)
+	require.Equal(t, agreed.Rules, s.ruler.lackedSection())
+	require.False(t, s.ruler.checkRules().CanLead)
+}

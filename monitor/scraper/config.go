@@ -76,7 +76,7 @@ func (s *Scraper) ApplyConfig(cfg *config.Config) error {
 // effectiveJobs returns the loaded jobs, except that a running job stays if it has the agreed settings
 // and the loaded one would give them up. s.configMu must be held.
 func (s *Scraper) effectiveJobs() jobConfigs {
-	v, jobs, running := s.agreement.View(), maps.Clone(s.loaded), s.effective.Load()
+	v, jobs, running := s.agreement.Binding(), maps.Clone(s.loaded), s.effective.Load()
 	for name, job := range *running {
 		next, loaded := s.loaded[name]
 		if v.Agreed[agreed.Jobs][name] == job.hash && dropsAgreed(v, job, next) && !s.inventory.Load().onlyPinned(name) {
