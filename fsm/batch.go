@@ -4,6 +4,7 @@
 package fsm
 
 import (
+	"iter"
 	"math"
 
 	"github.com/prometheus/prometheus/model/exemplar"
@@ -158,4 +159,22 @@ func (b *Batch) NewestTime() int64 {
 		return math.MinInt64
 	}
 	return b.cur.LastT().Load()
+}
+
+// Samples returns the samples that the batch sends to the log, so that the caller can store them
+// elsewhere if Commit fails. It omits those that this node has rejected or already stores.
+func (b *Batch) Samples() iter.Seq2[labels.Labels, storage.Sample] {
+	return func(yield func(labels.Labels, storage.Sample) bool) {
+		byID := b.labelsByID()
+		for id, x := range b.entry.Known.All() {
+			if !yield(byID[uint64(id)], x) {
+				return
+			}
+		}
+		for i, x := range b.entry.Fresh.All() {
+			if !yield(b.entry.Series[i].Labels, x) {
+				return
+			}
+		}
+	}
 }

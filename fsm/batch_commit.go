@@ -57,7 +57,7 @@ var (
 //
 // After an error, any of the entries may be committed, now or later; it is safe to send all samples
 // again. The exception is ErrBehind, which means that everything except the new series was
-// committed. After Commit, only Release may be called.
+// committed. After Commit, only Samples and Release may be called.
 func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
 	if err := b.checkLevelKnown(ctx, p); err != nil {
 		return Outcome{}, err

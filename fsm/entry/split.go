@@ -37,7 +37,9 @@ func (s *Samples) eachHistogram(f func(ref chunks.HeadSeriesRef, buckets int)) {
 // Relabel returns an Append in which the known series of e are fresh series, identified by labels
 // instead of IDs. names must contain every series ID in e.
 func (e *Append) Relabel(names map[uint64]labels.Labels) *Append {
-	out := &Append{Series: slices.Clone(e.Series), Fresh: e.Fresh, Metadata: e.Metadata, Claim: e.Claim, Replica: e.Replica}
+	out := &Append{Series: slices.Clone(e.Series), Metadata: e.Metadata, Claim: e.Claim, Replica: e.Replica}
+	// Copy the samples, because sorting those of the result must leave e intact.
+	out.Fresh.addAll(&e.Fresh, func(ref chunks.HeadSeriesRef) chunks.HeadSeriesRef { return ref })
 	at := make(map[string]chunks.HeadSeriesRef, len(out.Series))
 	for i, s := range out.Series {
 		at[string(s.Labels.Bytes(nil))] = chunks.HeadSeriesRef(i)

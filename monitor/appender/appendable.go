@@ -7,17 +7,20 @@ package appender
 
 import (
 	"context"
+	"iter"
 	"log/slog"
 	"math"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
+	own "github.com/deucaliondb/deucalion/storage"
 )
 
 // Options configures an Appendable.
@@ -76,8 +79,16 @@ func New(o Options) *Appendable {
 
 // AppenderV2 implements storage.AppendableV2. Canceling ctx aborts the appender's Commit.
 func (a *Appendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
+	return a.AppenderWithFallback(ctx, context.Background(), nil)
+}
+
+// AppenderWithFallback is like AppenderV2, but canceling abort also aborts Commit. If the commit of
+// a scrape fails, it passes the samples to fallback, and succeeds if fallback has stored them.
+func (a *Appendable) AppenderWithFallback(
+	ctx, abort context.Context, fallback func(iter.Seq2[labels.Labels, own.Sample]) (stored bool),
+) storage.AppenderV2 {
 	b := &appender{
-		appendable: a, ctx: ctx, batch: a.opts.FSM.NewBatch(),
+		appendable: a, ctx: ctx, abort: abort, fallback: fallback, batch: a.opts.FSM.NewBatch(),
 		oldest: math.MinInt64, newest: math.MaxInt64, returned: map[fsm.Reason]int{},
 	}
 	claim := ClaimOf(ctx)

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"math"
 	"slices"
 	"strings"
@@ -29,7 +30,8 @@ var errClosed = errors.New("appender was already committed or rolled back")
 // final decision is made when the log entry is applied.
 type appender struct {
 	appendable *Appendable
-	ctx        context.Context
+	ctx, abort context.Context
+	fallback   func(iter.Seq2[labels.Labels, own.Sample]) (stored bool)
 	batch      *fsm.Batch         // Nil after Commit or Rollback.
 	oldest     int64              // Earlier samples are rejected. In milliseconds.
 	newest     int64              // Later samples are rejected. In milliseconds.
@@ -211,13 +213,16 @@ func (b *appender) Commit() error {
 	if Panicking() {
 		return nil
 	}
-	out, err := b.batch.Commit(b.ctx, timeoutProposer{b.appendable})
+	out, err := b.commitToLog()
 	if errors.Is(err, fsm.ErrBehind) {
 		b.appendable.opts.Logger.Warn("Skipped new series because this node is lagging; they will be added by the next scrape or evaluation",
 			"err", err)
 		err = nil
 	}
 	if err != nil {
+		if b.fromScrape && b.fallback != nil && b.fallback(b.batch.Samples()) {
+			return nil
+		}
 		return fmt.Errorf("commit: %w", err)
 	}
 	for r, n := range out.Refused {
@@ -227,6 +232,18 @@ func (b *appender) Commit() error {
 		}
 	}
 	return nil
+}
+
+// commitToLog proposes nothing after a cancellation, because an expired scrape could duplicate one
+// by another node.
+func (b *appender) commitToLog() (fsm.Outcome, error) {
+	if err := errors.Join(context.Cause(b.ctx), b.abort.Err()); err != nil {
+		return fsm.Outcome{}, err
+	}
+	ctx, cancel := context.WithCancel(b.ctx)
+	defer cancel()
+	defer context.AfterFunc(b.abort, cancel)()
+	return b.batch.Commit(ctx, timeoutProposer{b.appendable})
 }
 
 // logMessage returns the log message for samples that were rejected for reason r. It is the same as

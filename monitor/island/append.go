@@ -5,13 +5,17 @@ package island
 
 import (
 	"context"
+	"errors"
+	"iter"
 	"sync/atomic"
+	"time"
 
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/storage"
 
+	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/monitor/appender"
@@ -52,10 +56,48 @@ func (r ruleAppendable) Put(ctx context.Context, term uint64, changes kv.Changes
 // AppenderV2 implements storage.AppendableV2 for scrapes. It writes to the local store in island
 // mode, and to the Raft log otherwise.
 func (i *Island) AppenderV2(ctx context.Context) storage.AppenderV2 {
+	untilIsland := i.untilIsland.Load() // Before i.active, so that enter cannot miss this scrape.
+	if app := i.localAppender(ctx); app != nil {
+		return app
+	}
+	return i.opts.Appendable.AppenderWithFallback(ctx, untilIsland.ctx, i.storeUncommitted)
+}
+
+// localAppender returns an appender for a scrape, or nil if the node is not in island mode.
+func (i *Island) localAppender(ctx context.Context) storage.AppenderV2 {
 	if e := i.active.Load(); e != nil && e.acquire() {
 		return &scrapeAppender{AppenderV2: e.db.AppenderV2(ctx), island: i, store: e.store}
 	}
-	return i.opts.Appendable.AppenderV2(ctx)
+	return nil
+}
+
+// storeUncommitted writes a scrape whose commit has failed to the local store, if island mode has
+// started or is about to, and reports whether it did. The Raft log may get the scrape too, which is
+// harmless, because queries and the backfill skip duplicates.
+func (i *Island) storeUncommitted(samples iter.Seq2[labels.Labels, own.Sample]) bool {
+	for i.active.Load() == nil && i.ctx.Err() == nil && i.expectsIsland() {
+		cluster.Sleep(i.ctx, checkInterval)
+	}
+	app := i.localAppender(i.ctx)
+	if app == nil {
+		return false
+	}
+	for ls, x := range samples {
+		// Other errors concern one sample, such as one whose exposed timestamp is out of order.
+		if _, err := app.Append(0, ls, x.ST, x.T, x.V, x.H, x.FH, storage.AOptions{}); errors.Is(err, errStoreFull) {
+			_ = app.Rollback()
+			return false
+		}
+	}
+	return app.Commit() == nil
+}
+
+// expectsIsland reports whether the cluster has stalled, and island mode is not overdue. It limits the
+// wait of a scrape, because a reload may have to wait for that scrape.
+func (i *Island) expectsIsland() bool {
+	stall, timeout := time.Since(i.opts.Cluster.LastLeaderContact()), i.opts.Cluster.ElectionTimeout()
+	overdue := min(i.opts.After, time.Minute) + electionTimeouts*timeout + MinAfter
+	return i.opts.After > 0 && stall >= timeout && stall < overdue
 }
 
 // ruleAppender writes a rule's samples and state to the local store.
@@ -184,9 +226,6 @@ func (a *scrapeAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t i
 	a.island.pendingBytes.Add(seriesBytes(ls))
 	return appender.RefOf(ref, ls), nil
 }
-
-// CommitsLocally tells the scraper that Commit does not wait for the Raft log.
-func (*scrapeAppender) CommitsLocally() {}
 
 func (a *scrapeAppender) Commit() error {
 	if appender.Panicking() {

@@ -92,6 +92,8 @@ type Island struct {
 	failedTargets atomic.Int64                // See nodeStatus.FailedTargets.
 	peerState     atomic.Pointer[kv.Snapshot] // The rule state of other islands. May be nil.
 
+	// untilIsland is canceled and replaced by enter, which redirects the scrapes that wait for the log.
+	untilIsland atomic.Pointer[progress]
 	// The new series of the scrapes in progress.
 	pendingSeries, pendingBytes atomic.Int64
 
@@ -139,6 +141,7 @@ func New(o Options) *Island {
 	o.FSM.Memory().Track(memory.Series, i.memoryBytes)
 	i.ctx, i.stop = context.WithCancel(context.Background())
 	i.progress.Store(newProgress())
+	i.untilIsland.Store(newProgress())
 	o.Cluster.HandlePeers(peerPath, i)
 	o.Cluster.HandlePeers(readPath, http.HandlerFunc(i.serveRead))
 	statusAttribute.Publish(o.Cluster, i.status)
@@ -213,6 +216,7 @@ func (i *Island) enter(since time.Time) {
 	e.cancel = cancel
 	i.opts.Cluster.Agreement().SetSuspended(true)
 	i.active.Store(e)
+	i.untilIsland.Swap(newProgress()).cancel()
 	for _, task := range i.tasks {
 		e.running.Go(func() { task(ctx) })
 	}

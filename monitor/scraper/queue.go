@@ -40,8 +40,8 @@ const (
 // commitQueue lets scrape loops continue while their commits wait, as during an election. It
 // commits the scrapes of each target in order. Safe for concurrent use.
 //
-// A queued scrape is dropped after maxStall. The queue holds at most half of the memory for scrapes.
-// If it is full, loops wait for their commits, and so skip scrapes.
+// After maxStall, a commit is canceled, which drops the scrape unless island mode stores it. The queue
+// holds at most half of the memory for scrapes. If it is full, loops wait, and so skip scrapes.
 type commitQueue struct {
 	maxStall time.Duration
 	memory   *scrapeMemory
@@ -83,13 +83,8 @@ func newCommitQueue(o Options, maxStall time.Duration, m *scrapeMemory, tracker 
 // appender returns the appender for one scrape of a target, which is scraped at the given interval.
 func (q *commitQueue) appender(ctx context.Context, to storage.AppendableV2, target uint64, interval time.Duration) storage.AppenderV2 {
 	ctx, cancel := context.WithCancelCause(ctx)
-	app := to.AppenderV2(ctx)
-	if _, local := app.(interface{ CommitsLocally() }); local {
-		cancel(nil)
-		return app // In island mode, a scrape must not wait behind those for the Raft log.
-	}
 	return &queuedAppender{
-		AppenderV2: app, queue: q, ctx: ctx, cancel: cancel, target: target,
+		AppenderV2: to.AppenderV2(ctx), queue: q, ctx: ctx, cancel: cancel, target: target,
 		wait: min(interval/5, maxCommitWait), bytes: queuedScrapeBytes,
 	}
 }
@@ -105,9 +100,9 @@ func (q *commitQueue) commit(a *queuedAppender) <-chan error {
 		if previous != nil {
 			<-previous // The timeout of the appendable limits this wait.
 		}
-		err := context.Cause(a.ctx)
-		if err != nil {
-			_ = a.AppenderV2.Rollback()
+		var err error
+		if a.ctx.Err() != nil {
+			err = a.AppenderV2.Commit() // This skips the Raft log, but island mode may store the scrape.
 		} else {
 			a.started.Store(true)
 			q.tracker.begin(time.Now())
@@ -164,7 +159,7 @@ func (q *commitQueue) detach(a *queuedAppender) bool {
 	return true
 }
 
-// expire drops a scrape that has waited for maxStall. A running commit continues as long as others
+// expire cancels a scrape that has waited for maxStall. A running commit continues as long as others
 // succeed. Otherwise a slow cluster would start every commit of a target too late to finish it.
 func (q *commitQueue) expire(a *queuedAppender) {
 	if !a.started.Load() || q.tracker.stalled(time.Now(), commitStallDelay) {

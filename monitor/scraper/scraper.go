@@ -206,7 +206,7 @@ func New(o Options) (*Scraper, error) {
 	s.appendable.observe, s.appendable.synthesizesST = s.observe, options.SynthesizeST
 	s.appendable.AppendableV2, s.appendable.queue = o.Appendable, newCommitQueue(o, s.maxStall, s.memory, &s.commits)
 	s.presence.started = time.Now()
-	s.appendable.presence = &s.presence
+	s.appendable.presence, s.appendable.isIsland = &s.presence, s.agreement.Suspended
 	s.appendable.runID = rand.Uint64()
 	s.appendable.ctx, s.abort = context.WithCancel(context.Background())
 	s.manager, err = scrape.NewManager(&options, o.Logger.With("component", "scrape manager"),
