@@ -69,8 +69,9 @@ type progressMonitor struct {
 	hasBacklog bool
 	warned     bool
 
-	mu   sync.Mutex // Protects seen.
-	seen time.Time
+	mu        sync.Mutex // Protects the fields below.
+	seen      time.Time
+	appliedAt time.Time // When the FSM last advanced.
 }
 
 // run runs a read index round every second and right after a leader change, until ctx is done.
@@ -118,6 +119,13 @@ func (p *progressMonitor) lastSeen() time.Time {
 	return p.seen
 }
 
+// advancing reports whether both the cluster and this node's FSM have recently made progress.
+func (p *progressMonitor) advancing() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return max(time.Since(p.seen), time.Since(p.appliedAt)) < p.timeouts.stall()
+}
+
 // observe checks whether the FSM has advanced. It must be called every checkInterval.
 func (p *progressMonitor) observe() {
 	applied, _ := p.fsm.Applied()
@@ -125,6 +133,9 @@ func (p *progressMonitor) observe() {
 		p.applied = applied
 		p.commits.advance()
 		p.backlog.advance()
+		p.mu.Lock()
+		p.appliedAt = time.Now()
+		p.mu.Unlock()
 	}
 	// A follower is also behind if the entries or the commit index do not reach it. That is not its
 	// own fault, and must not keep it from giving up on the leader.

@@ -11,6 +11,10 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 )
 
+// ErrLagging means that a node is not ready only because it applies the log too slowly. It is in
+// contact with a leader that commits, so it can still forward writes.
+var ErrLagging = errors.New("catching up")
+
 // Ready returns nil if this node may serve requests. That requires all of the following:
 //
 //   - It has caught up at least once with a commit index that the leader had after this node
@@ -20,7 +24,7 @@ import (
 //   - It is not shutting down and has not been removed from the cluster.
 //
 // Otherwise the error wraps ErrNotReady and names the unmet condition. If that condition is disk
-// space or the clock, it also wraps ErrDiskFull or ErrClockOff. Ready does not block.
+// space, the clock or lag, it also wraps ErrDiskFull, ErrClockOff or ErrLagging. Ready does not block.
 func (n *Node) Ready() error {
 	if err := n.checkReady(); err != nil {
 		return fmt.Errorf("%w: %w", ErrNotReady, err)
@@ -76,7 +80,11 @@ func (n *Node) checkReady() error {
 		return errors.New(n.network.explain(q.Warning()))
 	}
 	if staleness > n.cfg.MaxStaleness {
-		return fmt.Errorf("no confirmation from a leader for %s: %s", staleness.Round(time.Millisecond), n.network.explain(n.progress.cause()))
+		err := fmt.Errorf("no confirmation from a leader for %s: %s", staleness.Round(time.Millisecond), n.network.explain(n.progress.cause()))
+		if n.progress.advancing() && n.paths.leaderErr() == nil {
+			return fmt.Errorf("%w (%w)", err, ErrLagging)
+		}
+		return err
 	}
 	return n.paths.leaderErr()
 }

@@ -27,7 +27,7 @@ type Quorum struct {
 	FailureTolerance int `json:"failure_tolerance"`
 
 	missing     []string // Voters that are unreachable or unable to vote.
-	unreachable []string // The subset of missing that is unreachable.
+	unreachable []string // The subset of missing that is unreachable, and not known to be running.
 }
 
 func newQuorum(voters int, missing, unreachable []string) Quorum {
@@ -41,13 +41,17 @@ func Majority(voters int) int { return voters/2 + 1 }
 // Quorum returns the quorum as this node sees it. A voter is available if it has responded recently
 // or is this node.
 func (t *Table) Quorum(voters []string, self string) Quorum {
-	var unreachable []string
+	var missing, unreachable []string
 	for _, id := range voters {
-		if id != self && !t.Responsive(id) {
+		if id == self || t.Responsive(id) {
+			continue
+		}
+		missing = append(missing, id)
+		if t.Liveness(id) != Unreachable {
 			unreachable = append(unreachable, id)
 		}
 	}
-	return newQuorum(len(voters), unreachable, unreachable)
+	return newQuorum(len(voters), missing, unreachable)
 }
 
 // QuorumOf returns the quorum according to the members' own reports. A voter is available if it is
@@ -60,7 +64,7 @@ func QuorumOf(members []Status) Quorum {
 			continue
 		}
 		count++
-		if s.Role == RoleUnreachable {
+		if s.Role == RoleUnreachable && !s.Alive {
 			unreachable = append(unreachable, s.ID)
 		}
 		if s.Role == RoleUnreachable || !s.CanVote() {

@@ -108,6 +108,12 @@ var (
 // MachineTags distinguishes the machines that share an advertised host. It is owned by cluster.
 var MachineTags = newJSONKey("machines/tags")
 
+// ScrapeMembers holds the set of nodes that share the scrape targets. It is owned by monitor/scraper.
+var ScrapeMembers = newJSONKey("scraper/members")
+
+// LevelScrapeMembers is the first log format level at which every leader maintains ScrapeMembers.
+const LevelScrapeMembers = 15
+
 // StoredRuleGroups holds the groups of the rules API (rulegroups.Group). The ID is the namespace, a
 // zero byte and the group's name. It is outside Rules, so that an island cannot undo a change.
 var StoredRuleGroups = newJSONMap("stored-rules/")

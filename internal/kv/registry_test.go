@@ -29,6 +29,7 @@ func TestRegistryIsPinned(t *testing.T) {
 	for _, m := range []JSONMap{NodeCapacity, RuleGroups, HistoryMasks, Migrations, StoredRuleGroups, InheritanceRecords} {
 		BindJSONMap[map[string]int](m).Set(&c, "id", object)
 	}
+	BindJSON[map[string]int](ScrapeMembers).Set(&c, object)
 	BindJSON[map[string]int](MachineTags).Set(&c, object)
 	BindJSON[map[string]int](DigestProgress).Set(&c, object)
 	BindJSON[map[string]int](DigestFindings).Set(&c, object)
@@ -66,6 +67,7 @@ func TestRegistryIsPinned(t *testing.T) {
 		"history/uploading/id":            []byte("-7"),
 		"import/last":                     {0xac, 0x02},
 		"island/record":                   asJSON,
+		"scraper/members":                 asJSON,
 		"machines/tags":                   asJSON,
 		"retention/policy":                raw,
 		"retention/grace":                 raw,
