@@ -84,6 +84,7 @@ type nodeStatus struct {
 	RulesHash           *reported[string]                     `json:"rules_hash,omitempty"`
 	Scraping            *reported[bool]                       `json:"scrape,omitempty"`
 	ScrapingLocal       *reported[bool]                       `json:"scrape_local,omitempty"`
+	ScrapeMembers       *reported[scrapeMembers]              `json:"scrape_members,omitempty"`
 	ScrapeState         *reported[scrapeState]                `json:"scrape_state,omitempty"`
 	SeriesOffenders     *reported[[]fsm.Offender]             `json:"series_offenders,omitempty"`
 	Settings            *reported[nodeSettings]               `json:"settings,omitempty"`
@@ -128,6 +129,12 @@ type (
 	purgeState struct {
 		Index      uint64 `json:"index"`
 		SizeCutoff int64  `json:"size_cutoff"`
+	}
+
+	// scrapeMembers is the committed set of scraping nodes that a node has applied.
+	scrapeMembers struct {
+		Version uint64   `json:"version"`
+		Nodes   []string `json:"nodes,omitempty"`
 	}
 
 	// scrapeState describes the scrapes that a node leaves to other nodes.
@@ -217,6 +224,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	decodeAttribute(d, "rules_hash", &node.RulesHash)
 	decodeAttribute(d, "scrape", &node.Scraping)
 	decodeAttribute(d, "scrape_local", &node.ScrapingLocal)
+	decodeAttribute(d, "scrape_members", &node.ScrapeMembers)
 	decodeAttribute(d, "scrape_state", &node.ScrapeState)
 	decodeAttribute(d, "series_offenders", &node.SeriesOffenders)
 	decodeAttribute(d, "settings", &node.Settings)

@@ -362,6 +362,12 @@
                                           rules_hash: {type: string, description: Hash of the rules that the node has loaded. It should be the same on all nodes.}
                                           scrape: {type: boolean, description: Set while the node takes a share of the scrape targets.}
                                           scrape_local: {type: boolean, description: Set while the node scrapes the localhost targets of its machine despite a wrong clock.}
+                                          scrape_members:
+                                            type: object
+                                            description: The committed set of the nodes that share the scrape targets, as far as the node has applied it.
+                                            properties:
+                                              version: {type: integer, description: Number of changes of the set.}
+                                              nodes: {type: array, items: {type: string}, description: IDs of the nodes.}
                                           scrape_state:
                                             type: object
                                             description: The scrape jobs of the node, and the scrapes that it leaves to other nodes.

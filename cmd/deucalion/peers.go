@@ -86,6 +86,9 @@ func printClusterWarnings(w io.Writer, a *api.ClusterStatus) {
 		fmt.Fprintf(w, "warning: %s\n", detail)
 	}
 	for _, n := range a.Nodes {
+		if detail := linkWarning(n, a.Leader); detail != "" {
+			fmt.Fprintf(w, "warning: %s\n", detail)
+		}
 		for _, c := range health.DegradedField.Get(n).Or(nil) {
 			fmt.Fprintf(w, "warning: %s\n", c.Warning(n.ID))
 		}
@@ -103,6 +106,18 @@ func printClusterWarnings(w io.Writer, a *api.ClusterStatus) {
 	for _, detail := range cluster.SettingsWarnings(a.Nodes) {
 		fmt.Fprintf(w, "warning: %s\n", detail)
 	}
+}
+
+// linkWarning describes a running node that is cut off from a part of the cluster, or returns "".
+func linkWarning(n peers.Status, leader string) string {
+	const remedy = "check the network between the nodes, or run deucalion transfer-leader --id with a node that reaches all others"
+	switch {
+	case n.Role == peers.RoleUnreachable && n.Alive:
+		return fmt.Sprintf("node %s seems to be running, but does not respond to this node; %s", n.ID, remedy)
+	case n.Role != peers.RoleUnreachable && leader != "" && n.ID != leader && n.Hears == "" && n.Err == "":
+		return fmt.Sprintf("node %s is running, but does not follow the leader %s, so it can neither store samples nor help to commit them; %s", n.ID, leader, remedy)
+	}
+	return ""
 }
 
 // peerNotes returns the NOTES column for a node: its problems and its long-running operations.

@@ -34,6 +34,16 @@ func (s *ScraperView) Ready() error {
 	return err
 }
 
+// IslandRole reports whether this node is an island and scrapes all targets, or leaves all of them to
+// a peer that is one.
+func (s *ScraperView) IslandRole() (isIsland, covered bool) {
+	if s.island.active.Load() != nil {
+		return true, false
+	}
+	stalled := s.island.progress.Load().ctx.Err() != nil
+	return false, stalled && len(peersWhere(s.Node.Members(), nodeStatus.isIsland)) > 0
+}
+
 // Leader returns the ID of the leader, which is this node in island mode.
 func (s *ScraperView) Leader() (string, bool) {
 	if s.island.active.Load() != nil {

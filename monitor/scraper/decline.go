@@ -29,8 +29,7 @@ var stateAttribute = attribute.NewKey[scrapeState]("scrape_state")
 type scrapeState struct {
 	// DeclinedHash is the hash of the list at declinedPath. It is empty if the list is.
 	DeclinedHash string `json:"declined_hash,omitempty"`
-	// CannotCommit is true while the node is not ready, or its commits fail or stall. See
-	// commitTracker.
+	// CannotCommit is true while the node is cut off from the leader, or its commits fail or stall.
 	CannotCommit bool `json:"cannot_commit,omitempty"`
 	// JobsHash is the hash of the list at jobsPath. It is empty before the first configuration.
 	JobsHash string `json:"jobs_hash,omitempty"`
@@ -59,7 +58,7 @@ type declinedTargets struct {
 // state returns the value of stateAttribute.
 func (s *Scraper) state() scrapeState {
 	return scrapeState{
-		DeclinedHash: s.declined.Load().hash, CannotCommit: s.commits.unreliable(time.Now()), JobsHash: s.jobs.Load().hash,
+		DeclinedHash: s.declined.Load().hash, CannotCommit: s.cannotCommit(), JobsHash: s.jobs.Load().hash,
 	}
 }
 

@@ -89,6 +89,7 @@ func (n *scrapeNode) start(mode scraper.ShardMode) {
 	})
 	require.NoError(n.t, err)
 	n.scraper.EndRemovedTargets(n.Node.Node, n.FSM, n.Registry)
+	n.scraper.ReplicateMembers(n.Node.Node, n.FSM)
 	n.scraper.Start()
 }
 

@@ -30,6 +30,10 @@ func (s *Scraper) registerHealth(metrics promauto.Factory) {
 		Name: "deucalion_scrape_unscraped_targets",
 		Help: "Number of targets that this node has discovered and that have no recent up sample from any node.",
 	})
+	s.memberFailures = metrics.NewCounter(prometheus.CounterOpts{
+		Name: "deucalion_scrape_member_commit_failures_total",
+		Help: "Total number of the leader's failed attempts to commit the set of scraping nodes.",
+	})
 	s.coverageFailures = metrics.NewCounter(prometheus.CounterOpts{
 		Name: "deucalion_scrape_coverage_check_failures_total",
 		Help: "Total number of failed attempts to update deucalion_scrape_unscraped_targets.",

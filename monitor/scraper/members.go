@@ -26,10 +26,7 @@ const (
 	maxResponseBytes = 64 << 20
 )
 
-// memberView gives access to the members from which this node computes the assignment.
-//
-// A node leaves a target to a peer only on recent evidence that the peer scrapes it. Nodes whose
-// views differ may therefore scrape a target twice, but they never leave it to each other.
+// memberView gives access to the reports and the target lists of the live nodes.
 type memberView struct{ cluster Cluster }
 
 // members returns the live members. It omits this node if the others cannot reach it, because they

@@ -10,11 +10,9 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/attribute"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
-// scrapingAttribute is reported by the nodes that participate in scraping. Only its presence
-// matters. See memberView for how long a stale report counts.
+// scrapingAttribute is reported by the nodes that offer to scrape. Only its presence matters.
 var scrapingAttribute = attribute.NewKey[bool]("scrape")
 
 // localScrapingAttribute is reported by a node that does not participate because its clock is wrong,
@@ -22,62 +20,53 @@ var scrapingAttribute = attribute.NewKey[bool]("scrape")
 // presence matters.
 var localScrapingAttribute = attribute.NewKey[bool]("scrape_local")
 
-// participationInterval is how often a node decides whether it participates in scraping.
-const participationInterval = 500 * time.Millisecond
-
-// runParticipation keeps s.participating, which peers see as scrapingAttribute, up to date until
-// Stop is called.
-func (s *Scraper) runParticipation() {
-	defer s.participating.Store(false)
-	defer s.scrapingLocal.Store(false)
-	p := participation{grace: s.maxStall}
-	for {
-		err := s.cluster.Ready()
-		active := p.update(err, time.Now())
-		s.scrapingLocal.Store(p.local) // First, so that peers never see the machine without a scraper.
-		s.commits.setReady(err == nil)
-		s.participating.Store(active)
-		select {
-		case <-s.stopping:
-			return
-		case <-tick.Next(participationInterval):
-		}
-	}
-}
-
-// participation tracks whether a node participates in scraping.
+// participation is a node's report on its own ability to scrape. It is immutable.
 type participation struct {
-	// grace is how long a node keeps scraping while it is not ready for a transient reason, such as an
-	// election. Peers that can commit take over without waiting for that; see commitTracker.
-	grace     time.Duration
-	active    bool
-	lastReady time.Time // When the node was last ready.
-	// local is the value of localScrapingAttribute. It outlasts a wrong clock by the grace period,
-	// because peers do not count on a returning node at once.
-	local        bool
-	lastClockOff time.Time
+	offers   bool // See scrapingAttribute.
+	clockOff bool // See localScrapingAttribute.
+	cutOff   bool // Whether the node has stopped following a working leader.
+	wasReady bool // Whether the node has been ready since it started.
 }
 
-// update takes the result of Cluster.Ready and reports whether the node participates.
-func (p *participation) update(err error, now time.Time) bool {
+// next returns the participation after Cluster.Ready has returned err. A node must be ready to become
+// a member, but then keeps scraping through lag, elections and stalls until the leader removes it.
+func (p participation) next(err error, isMember bool) participation {
 	switch {
 	case err == nil:
-		p.active, p.lastReady = true, now
+		return participation{offers: true, wasReady: true}
 	case MustStopScraping(err):
-		p.active = false
-	default:
-		p.active = p.active && now.Sub(p.lastReady) < p.grace
+		return participation{clockOff: errors.Is(err, cluster.ErrClockOff), wasReady: p.wasReady}
 	}
-	clockOff := errors.Is(err, cluster.ErrClockOff)
-	if clockOff {
-		p.lastClockOff = now
-	}
-	p.local = clockOff || p.local && !MustStopScraping(err) && now.Sub(p.lastClockOff) < p.grace
-	return p.active
+	offers := p.offers && isMember
+	onlyLags := offers && errors.Is(err, cluster.ErrLagging)
+	return participation{offers: offers, cutOff: p.wasReady && !onlyLags, wasReady: p.wasReady}
 }
 
-// MustStopScraping reports whether a node that is not ready because of err must stop scraping
-// immediately, without a grace period. A node with a wrong clock keeps its local targets.
+// updateParticipation updates and returns s.participation.
+func (s *Scraper) updateParticipation(isMember bool) participation {
+	err := s.cluster.Ready()
+	if s.stopping.Load() {
+		err = cluster.ErrStopped
+	}
+	p := s.participation.Load().next(err, isMember)
+	s.participation.Store(&p)
+	// Failures during an outage say nothing about this node, and an idle node cannot disprove them.
+	active := s.active.Load()
+	if p.cutOff || !p.offers || active == nil || active.targets.count() == 0 {
+		s.commits.forgetFailures()
+	}
+	return p
+}
+
+// cannotCommit returns the value of scrapeState.CannotCommit.
+func (s *Scraper) cannotCommit() bool {
+	p, now := s.participation.Load(), time.Now()
+	commitsFail := s.commits.failing(now) || s.commits.stalled(now, commitStallDelay)
+	return p.cutOff || p.offers && commitsFail
+}
+
+// MustStopScraping reports whether a node that is not ready because of err must give up its
+// targets. A node with a wrong clock keeps its local targets.
 func MustStopScraping(err error) bool {
 	return errors.Is(err, cluster.ErrStopped) || errors.Is(err, cluster.ErrDiskFull) ||
 		errors.Is(err, cluster.ErrClockOff) || errors.Is(err, cluster.ErrFSMFailed)
@@ -86,10 +75,8 @@ func MustStopScraping(err error) bool {
 // lead makes this node scrape all targets for the duration of a leadership term. It is used in
 // ShardLeader mode.
 func (s *Scraper) lead(term context.Context) {
-	select {
-	case <-s.stopping:
+	if s.stopping.Load() {
 		return
-	default:
 	}
 	s.leading.Store(true)
 	s.wakeUp()

@@ -11,13 +11,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
@@ -105,66 +103,18 @@ func TestQueueUnderSustainedLatency(t *testing.T) {
 	})
 }
 
-// stalledCluster is a fakeCluster with a progress signal.
-type stalledCluster struct {
-	fakeCluster
-	contact time.Time
-}
-
-func (c *stalledCluster) LastLeaderContact() time.Time { return c.contact }
-
-// A node without a commit in flight does not take over from peers that wait for the same election.
-func TestIdleNodeNoticesSharedStall(t *testing.T) {
-	start := time.Now()
-	c := &stalledCluster{contact: start}
-	s := &Scraper{cluster: c}
-	require.True(t, s.canCommit(start.Add(time.Second)))
-	require.False(t, s.canCommit(start.Add(commitStallDelay)))
-	c.contact = start.Add(commitStallDelay)
-	require.False(t, s.canCommit(c.contact.Add(time.Second)), "the peers may not have reported their recovery yet")
-	require.True(t, s.canCommit(c.contact.Add(sharedStallSkew)))
-}
-
-// A node that sees its peers drop out during a stall, or recovers before them, does not add their
-// targets to its load.
-func TestStallKeepsMembers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := &stalledCluster{fakeCluster: fakeCluster{leader: "n1"}}
-		s, mine := &Scraper{cluster: c}, &assignment{}
-		s.connectPeers(promauto.With(nil))
-		see := func(d time.Duration, commits bool, members []cluster.Member) []string {
-			for c.members = members; d > 0; d -= time.Second {
-				if time.Sleep(time.Second); commits {
-					c.contact = time.Now()
-				}
-				mine = s.currentAssignment(mine)
-			}
-			return mine.members
-		}
-		all := []string{"n1", "n2", "n3"}
-		require.Equal(t, all, see(time.Second, true, scraping(all...)))
-		require.Equal(t, all, see(maxProgressAge, false, scraping(all...)))
-		require.Equal(t, all, see(20*time.Second, false, scraping("n1")))
-		slow := append(scraping("n1"), cluster.Member{ID: "n2"})
-		require.Equal(t, all[:2], see(time.Second, true, slow), "n3 is gone")
-		require.Equal(t, all[:2], see(15*time.Second, true, slow))
-		require.Equal(t, all[:1], see(5*time.Second, true, slow), "n2 has had its time")
-	})
-}
-
 // Scrapes that were queued during a quorum loss expire after it, which is not the node's fault.
 func TestFailuresOfQueuedScrapesAreExcused(t *testing.T) {
 	var c commitTracker
 	now := time.Now()
 	failTwice := func() {
 		c.record(context.DeadlineExceeded, now)
-		now = now.Add(commitFailureDelay)
+		now = now.Add(commitStallDelay)
 		c.record(context.DeadlineExceeded, now)
 	}
 	c.begin(now)
 	c.begin(now)
-	c.setReady(false)
-	c.setReady(true)
+	c.forgetFailures()
 	failTwice()
 	require.False(t, c.failing(now))
 

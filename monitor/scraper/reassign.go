@@ -4,23 +4,17 @@
 package scraper
 
 import (
-	"cmp"
 	"maps"
 	"reflect"
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // memberPollInterval is how often the member list is read without a notification from gossip. The
 // list also depends on the Raft configuration, whose changes cause no notification.
 const memberPollInterval = 500 * time.Millisecond
-
-// maxLeaderless is how long a participating node keeps its assignment without seeing the leader in
-// the member list. A partitioned node stops participating earlier.
-const maxLeaderless = 20 * time.Second
 
 // firstDiscoveryTimeout is how long a node waits for its first discovery update before it reports
 // that it has no targets. Without any jobs, that update never comes.
@@ -51,7 +45,7 @@ func (s *Scraper) runAssignment() {
 			c.readDiscovery()
 			pending, due, outdated = false, time.After(s.discoveryInterval), true
 		}
-		changed, now := s.cluster.MembersChanged(), s.currentAssignment(current)
+		changed, now := s.cluster.MembersChanged(), s.currentAssignment()
 		s.withheld.Store(withholding.update(s.agreement.Binding(), &c, outdated, now, s.peerEndpoints.Load()))
 		now.superseded = s.withheld.Load().targets
 		if !reflect.DeepEqual(now, current) {
@@ -92,14 +86,12 @@ func (s *Scraper) switchJobs(c *catalog, jobs *jobConfigs) {
 	}
 }
 
-// currentAssignment computes the assignment, given the previous one.
+// currentAssignment computes the assignment.
 //
-// A node takes its own participation from the member list, as its peers do, so it stops scraping
-// when they take over. A node that has just started or is partitioned does not see the leader in
-// that list. It keeps the previous members, because otherwise it would consider all other nodes
-// dead and scrape every target. If it still participates after maxLeaderless, it can commit, and
-// the previous members are too old to rely on.
-func (s *Scraper) currentAssignment(before *assignment) *assignment {
+// A node that offers to scrape takes its share even if it is not a member: its commits prove that it
+// has recovered, and older releases count on it. A member that withdraws keeps its share while there
+// is a leader that has yet to remove it, so that no scrape is missed.
+func (s *Scraper) currentAssignment() *assignment {
 	peers := s.comparer.latest()
 	now := &assignment{self: s.cluster.ID(), missing: peers.missing, declined: keySets{}}
 	maps.Copy(now.declined, peers.declined)
@@ -107,35 +99,34 @@ func (s *Scraper) currentAssignment(before *assignment) *assignment {
 	if machines, many := s.cluster.Machines(); many {
 		now.machines = machinesOf(machines)
 	}
+	live := s.cluster.Members()
+	isIsland, covered := s.islandRole()
+	var members []string
+	if !isIsland {
+		members = s.currentMembers(live)
+	}
+	isMember := slices.Contains(members, now.self)
+	own := s.updateParticipation(isMember)
 	leader, known := s.cluster.Leader()
-	canCommit := s.canCommit(time.Now())
-	seesLeader := false
-	for _, m := range s.view.members() {
-		seesLeader = seesLeader || known && m.ID == leader
-		if localScrapingAttribute.Get(m).Reported() {
+	awaitsRemoval := isMember && own.wasReady && known
+	takesShare := !covered && (own.offers || awaitsRemoval)
+	// No target can be left to a peer whose targets are unknown.
+	now.members = without(without(members, peers.unknown...), now.self)
+	var outdated []string // Releases that do not take over declined targets.
+	for _, m := range live {
+		if m.ID == now.self && takesShare && (isMember || !m.Unreachable) {
+			now.members = append(now.members, m.ID)
+		}
+		scrapesLocal := localScrapingAttribute.Get(m).Reported() || !hasWithdrawn(m)
+		if scrapesLocal && !m.Unreachable && !slices.Contains(now.members, m.ID) {
 			now.localOnly = append(now.localOnly, m.ID)
 		}
-		state, reportsState := stateAttribute.Get(m).LastKnown()
-		// If this node cannot commit either, taking over would only add load.
-		unreliable := m.ID != now.self && (state.CannotCommit && canCommit || slices.Contains(peers.unknown, m.ID))
-		if !scrapingAttribute.Get(m).Reported() || unreliable {
-			continue
-		}
-		now.members = append(now.members, m.ID)
-		if reportsState { // Older versions do not take over declined targets.
-			now.successors = append(now.successors, m.ID)
+		if scrapingAttribute.Get(m).Reported() && !stateAttribute.Get(m).Reported() {
+			outdated = append(outdated, m.ID)
 		}
 	}
-	if canCommit {
-		s.settled = now
-	} else {
-		s.keepSettledMembers(now)
-	}
-	if seesLeader || !slices.Contains(now.members, now.self) {
-		s.leaderlessSince = time.Time{}
-	} else if s.leaderlessSince = cmp.Or(s.leaderlessSince, time.Now()); time.Since(s.leaderlessSince) < maxLeaderless {
-		now.members, now.successors = before.members, before.successors
-	}
+	slices.Sort(now.members)
+	now.successors = without(now.members, outdated...)
 	switch {
 	case s.mode != ShardLeader:
 		now.candidates = now.members
@@ -147,49 +138,17 @@ func (s *Scraper) currentAssignment(before *assignment) *assignment {
 	return now
 }
 
-// keepSettledMembers adds the peers of s.settled to a. During a stall of the cluster and shortly
-// after it, a peer that seems to have dropped out is probably just slow, and scraping its targets
-// would prolong the stall. Only a peer that is gone from a cluster that commits is left out.
-func (s *Scraper) keepSettledMembers(a *assignment) {
-	if s.settled == nil {
-		return
+// islandRole is island.ScraperView.IslandRole for any Cluster.
+func (s *Scraper) islandRole() (isIsland, covered bool) {
+	if c, ok := s.cluster.(interface{ IslandRole() (bool, bool) }); ok {
+		return c.IslandRole()
 	}
-	stalled, heard := s.clusterStalled(time.Now()), s.cluster.Members()
-	for _, id := range s.settled.members {
-		isHeard := slices.ContainsFunc(heard, func(m cluster.Member) bool { return m.ID == id })
-		if id == a.self || slices.Contains(a.members, id) || !isHeard && !stalled {
-			continue
-		}
-		a.members = append(a.members, id)
-		if slices.Contains(s.settled.successors, id) {
-			a.successors = append(a.successors, id)
-		}
-	}
-	slices.Sort(a.members)
-	slices.Sort(a.successors)
+	return false, false
 }
 
-// clusterStalled reports whether the cluster's progress signal stands still.
-func (s *Scraper) clusterStalled(now time.Time) bool {
-	c, ok := s.cluster.(interface{ LastLeaderContact() time.Time })
-	return ok && now.Sub(c.LastLeaderContact()) >= maxProgressAge
-}
-
-// canCommit reports whether this node is fit to take over from peers that cannot commit. It turns
-// false earlier and true later than the node's own report, so that a shared stall moves no targets.
-// The longer the stall, the more time the peers get to catch up.
-func (s *Scraper) canCommit(now time.Time) bool {
-	patience := min(max(s.lastCommitFault.Sub(s.firstCommitFault), sharedStallSkew), commitRecoveryDelay)
-	recovered := now.Sub(s.lastCommitFault) >= patience
-	// A node that has no commit in flight learns of a stall only from the cluster.
-	if !s.clusterStalled(now) && s.cluster.Ready() == nil && !s.commits.failing(now) &&
-		!s.commits.stalled(now, commitStallDelay-sharedStallSkew) {
-		return recovered
-	}
-	if s.lastCommitFault = now; recovered {
-		s.firstCommitFault = now
-	}
-	return false
+// without returns a copy of nodes that lacks the excluded ones.
+func without(nodes []string, excluded ...string) []string {
+	return slices.DeleteFunc(slices.Clone(nodes), func(id string) bool { return slices.Contains(excluded, id) })
 }
 
 // reassign switches from one assignment to another.

@@ -143,10 +143,8 @@ type Scraper struct {
 	maxStall  time.Duration
 
 	// Only used by the goroutine of runAssignment.
-	lost                              lostTargets
-	leaderlessSince                   time.Time   // See currentAssignment.
-	settled                           *assignment // The latest assignment for which canCommit was true, or nil.
-	firstCommitFault, lastCommitFault time.Time   // See canCommit.
+	lost        lostTargets
+	localPolicy memberPolicy // See currentMembers.
 
 	targetLimit *targetLimiter
 
@@ -155,6 +153,7 @@ type Scraper struct {
 	panics  prometheus.Counter
 
 	unscraped        prometheus.Gauge
+	memberFailures   prometheus.Counter
 	coverageFailures prometheus.Counter
 	applyFailures    prometheus.Counter
 
@@ -163,10 +162,10 @@ type Scraper struct {
 	abort         context.CancelFunc // Aborts pending commits.
 	running       sync.WaitGroup
 	leading       atomic.Bool
-	participating atomic.Bool   // Whether this node offers to scrape.
-	scrapingLocal atomic.Bool   // See localScrapingAttribute.
-	wake          chan struct{} // Signals a change of leadership, configuration or peers' targets.
-	stopping      chan struct{} // Closed by Stop.
+	participation atomic.Pointer[participation] // Never nil.
+	members       atomic.Pointer[memberSet]     // The set in use. Never nil.
+	wake          chan struct{}                 // Signals a change of leadership, configuration or peers' targets.
+	stopping      atomic.Bool
 	stopOnce      sync.Once
 	retryPools    atomic.Bool // Asks runAssignment for an update, which starts the missing pools.
 }
@@ -178,7 +177,7 @@ func New(o Options) (*Scraper, error) {
 		discoveryInterval: time.Duration(o.Scrape.DiscoveryReloadInterval),
 		source:            o.Source, memory: newScrapeMemory(o), maxStall: cmp.Or(o.MaxStall, defaultMaxStall),
 		feed: targetFeed{updates: make(chan map[string][]*targetgroup.Group, 1)},
-		wake: make(chan struct{}, 1), stopping: make(chan struct{}),
+		wake: make(chan struct{}, 1),
 		removed: removedJobs{registerer: o.Registerer, stoppedAt: map[string]time.Time{}},
 	}
 	if s.discoveryInterval <= 0 {
@@ -241,6 +240,8 @@ func New(o Options) (*Scraper, error) {
 // attributes.
 func (s *Scraper) connectPeers(metrics promauto.Factory) {
 	s.view.cluster = s.cluster
+	s.participation.Store(&participation{})
+	s.members.Store(&memberSet{})
 	s.comparer = &discoveryComparer{view: &s.view, logger: s.logger, peers: map[string]*peerTargets{}}
 	s.inventory.Store(newInventory(&catalog{}, &assignment{}))
 	s.declined.Store(&declinedTargets{})
@@ -258,8 +259,8 @@ func (s *Scraper) connectPeers(metrics promauto.Factory) {
 	s.cluster.HandlePeers(probePath, s.prober)
 	s.cluster.HandlePeers(relayPath, &s.view)
 	publisher := attribute.PublisherFunc(s.cluster.Tell)
-	scrapingAttribute.PublishOptional(publisher, func() (value, ok bool) { return true, s.participating.Load() })
-	localScrapingAttribute.PublishOptional(publisher, func() (value, ok bool) { return true, s.scrapingLocal.Load() })
+	scrapingAttribute.PublishOptional(publisher, func() (value, ok bool) { return true, s.participation.Load().offers && !s.stopping.Load() })
+	localScrapingAttribute.PublishOptional(publisher, func() (value, ok bool) { return true, s.participation.Load().clockOff })
 	targetsAttribute.PublishOptional(publisher, s.comparer.ownHash)
 	stateAttribute.Publish(publisher, s.state)
 	if fields, ok := s.cluster.(attribute.FieldPublisher); ok {
@@ -276,7 +277,6 @@ func (s *Scraper) Start() {
 	s.running.Go(func() { _ = s.manager.Run(s.feed.updates) })
 	s.running.Go(s.runAssignment)
 	s.running.Go(s.followAgreement)
-	s.running.Go(s.runParticipation)
 	s.running.Go(func() { s.comparer.run(s.ctx, s.wakeUp) })
 	s.running.Go(s.runDecliner)
 	s.running.Go(s.runJobCleanup)

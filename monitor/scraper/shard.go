@@ -29,7 +29,7 @@ type assignment struct {
 	self       string
 	members    []string  // The participating nodes, sorted.
 	candidates []string  // The members that may own non-local targets.
-	localOnly  []string  // The nodes that report localScrapingAttribute.
+	localOnly  []string  // The other nodes that scrape the local targets of their machines.
 	machines   []machine // Sorted by name. Empty if the cluster has only ever had one machine.
 	missing    keySets   // By node, the targets that it has not discovered.
 	declined   keySets   // By node, the targets that it cannot scrape.

@@ -11,10 +11,8 @@ import (
 	"net/http"
 	"reflect"
 	"testing"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/discovery"
@@ -144,24 +142,17 @@ func TestMoves(t *testing.T) {
 }
 
 func TestParticipation(t *testing.T) {
-	const participationGrace = defaultMaxStall
-	p := participation{grace: participationGrace}
-	now := time.Now()
-	update := func(err error, after time.Duration) bool {
-		now = now.Add(after)
-		return p.update(err, now)
-	}
 	transient := fmt.Errorf("%w: no leader", cluster.ErrNotReady)
-	require.False(t, update(transient, 0), "a node that has never been ready must not participate")
-	require.True(t, update(nil, time.Second))
-	require.True(t, update(transient, time.Second), "a node must keep participating during an election")
-	require.True(t, update(nil, participationGrace))
-	require.True(t, update(transient, participationGrace-1))
-	require.False(t, update(transient, 1))
-	require.False(t, update(transient, 1))
+	require.Zero(t, participation{}.next(transient, true), "a node that has never been ready must not participate")
+	ready := participation{}.next(nil, false)
+	require.True(t, ready.offers)
+	require.Equal(t, ready, ready.next(cluster.ErrLagging, true), "a member may lag")
+	cutOff := ready.next(transient, true)
+	require.True(t, cutOff.cutOff)
+	require.True(t, cutOff.offers, "a member must keep participating during an election")
+	require.False(t, cutOff.next(cluster.ErrLagging, false).offers, "a removed node must catch up first")
 	for _, cause := range []error{cluster.ErrStopped, cluster.ErrDiskFull, cluster.ErrClockOff, cluster.ErrFSMFailed} {
-		require.True(t, update(nil, 1))
-		require.False(t, update(errors.Join(cluster.ErrNotReady, cause), 1))
+		require.False(t, ready.next(errors.Join(cluster.ErrNotReady, cause), true).offers)
 	}
 }
 
@@ -187,31 +178,6 @@ func scraping(ids ...string) []cluster.Member {
 		out = append(out, cluster.Member{ID: id, Told: map[string]json.RawMessage{scrapingAttribute.Name(): []byte("true")}})
 	}
 	return out
-}
-
-// To a partitioned node, all other nodes appear to be dead. It must not take over their targets.
-func TestPartitionedNodeKeepsItsTargets(t *testing.T) {
-	v := &fakeCluster{}
-	s := &Scraper{cluster: v, mode: ShardSpread}
-	s.connectPeers(promauto.With(nil))
-	mine := &assignment{}
-	see := func(leader string, members []cluster.Member) []string {
-		v.leader, v.members = leader, members
-		mine = s.currentAssignment(mine)
-		return mine.members
-	}
-	require.Empty(t, see("", scraping("n1")), "the node has just started")
-	require.Empty(t, see("n2", scraping("n1")), "the leader is known, but not yet in the member list")
-	require.Equal(t, []string{"n1", "n2", "n3"}, see("n2", scraping("n1", "n2", "n3")))
-	require.Equal(t, []string{"n1", "n2", "n3"}, see("", scraping("n1")), "the node is partitioned")
-	require.Equal(t, []string{"n1", "n2", "n3"}, see("", scraping("n1", "n3")), "an election is in progress")
-	require.Equal(t, []string{"n1", "n3"}, see("n3", scraping("n1", "n3")))
-
-	others := append([]cluster.Member{{ID: "n1"}}, scraping("n3")...)
-	require.Equal(t, []string{"n3"}, see("", others), "a node that stops participating gives up its targets, even without a leader")
-	for key := range uint64(5) {
-		require.Equal(t, "n3", mine.owner(key))
-	}
 }
 
 // A target has the same scrape offset on nodes with different hostnames. The offset still depends

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// leaveTimeout limits how long a stopping node keeps scraping while it waits for its departure
-	// to appear in the member list.
+	// leaveTimeout limits how long a stopping node keeps scraping while it waits for its removal
+	// from the set of scraping nodes.
 	leaveTimeout = 3 * time.Second
 	// commitGrace is how long commits may continue after that. Without a quorum, as when all nodes
 	// stop together, they would otherwise delay shutdown for their full timeout.
@@ -31,10 +31,9 @@ func (s *Scraper) Stop(ctx context.Context) error {
 }
 
 func (s *Scraper) stop(ctx context.Context) error {
-	close(s.stopping)
-	if s.awaitDeparture(ctx); s.anyParticipant(false) {
-		cluster.Sleep(ctx, handoverOverlap)
-	}
+	s.stopping.Store(true)
+	s.wakeUp()
+	s.awaitTakeover(ctx)
 	s.cancel()
 	defer time.AfterFunc(commitGrace, s.abort).Stop()
 	defer s.abort()
@@ -56,25 +55,16 @@ func (s *Scraper) stop(ctx context.Context) error {
 	}
 }
 
-// awaitDeparture waits until the member list, which all nodes use, shows that this node no longer
-// participates.
-func (s *Scraper) awaitDeparture(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
-	defer cancel()
-	for s.anyParticipant(true) {
-		select {
-		case <-ctx.Done():
+// awaitTakeover waits until this node is no longer a member and the other nodes have had time to
+// take over, unless none of them offers to.
+func (s *Scraper) awaitTakeover(ctx context.Context) {
+	self, deadline := s.cluster.ID(), time.Now().Add(leaveTimeout)
+	canTakeOver := func(m cluster.Member) bool { return m.ID != self && scrapingAttribute.Get(m).Reported() }
+	for ctx.Err() == nil && slices.ContainsFunc(s.cluster.Members(), canTakeOver) {
+		if !slices.Contains(s.members.Load().Nodes, self) || time.Now().After(deadline) {
+			cluster.Sleep(ctx, handoverOverlap)
 			return
-		case <-s.cluster.MembersChanged():
-		case <-time.After(participationInterval):
 		}
+		cluster.Sleep(ctx, memberPollInterval/5)
 	}
-}
-
-// anyParticipant reports whether the member list shows this node (if self is true) or any other
-// node (if self is false) as participating.
-func (s *Scraper) anyParticipant(self bool) bool {
-	return slices.ContainsFunc(s.cluster.Members(), func(m cluster.Member) bool {
-		return scrapingAttribute.Get(m).Reported() && (m.ID == s.cluster.ID()) == self
-	})
 }

@@ -33,6 +33,7 @@ func StartScraper(env Env, r *Replication, quarantine *suspects.Quarantine, o sc
 	if err != nil {
 		return nil, fmt.Errorf("start scraping: %w", err)
 	}
+	s.ReplicateMembers(r.Cluster, r.FSM)
 	s.EndRemovedTargets(r.Cluster, r.FSM, env.Registerer)
 	s.Start()
 	env.Shutdown.DeferBestEffort(scrapeTimeout, s.Stop, env.Logger, "Aborted in-flight scrapes during shutdown")

@@ -1,0 +1,97 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
+)
+
+// memberSet is the committed set of the nodes that share the targets.
+type memberSet struct {
+	Version uint64   `json:"version"`         // Counts the changes. 0 if no set is committed.
+	Nodes   []string `json:"nodes,omitempty"` // Sorted.
+}
+
+var (
+	membersKey = kv.BindJSON[memberSet](kv.ScrapeMembers)
+	// membersAttribute is the value of membersKey that a node has applied. All nodes use the newest
+	// one, so a follower that lags takes over targets as early as the others.
+	membersAttribute = attribute.NewKey[memberSet]("scrape_members")
+)
+
+// ReplicateMembers makes this node, whenever it is the leader, commit the set of nodes that share
+// the targets. All nodes of a cluster must call it before Start, or none.
+func (s *Scraper) ReplicateMembers(node *cluster.Node, state *fsm.FSM) {
+	membersAttribute.PublishOptional(node, func() (memberSet, bool) {
+		set, found, err := membersKey.Get(state)
+		return set, found && err == nil
+	})
+	node.WhileLeading(func(term context.Context) { s.maintainMembers(term, node, state) })
+}
+
+// maintainMembers keeps membersKey up to date during a leadership term.
+func (s *Scraper) maintainMembers(term context.Context, node *cluster.Node, state *fsm.FSM) {
+	var policy memberPolicy
+	start := time.Now()
+	for term.Err() == nil {
+		changed := node.MembersChanged()
+		current, _, _ := membersKey.Get(state) // An undecodable set is replaced.
+		o := s.observeMembers(node)
+		if o.progress.Before(start) {
+			o.progress = start // A term starts with a commit.
+		}
+		next := policy.next(current.Nodes, o)
+		if !slices.Equal(next, current.Nodes) && state.Settings().MinVersion >= kv.LevelScrapeMembers {
+			var changes kv.Changes
+			membersKey.Set(&changes, memberSet{current.Version + 1, next})
+			if err := node.PutAsLeader(term, changes); err != nil && term.Err() == nil {
+				s.memberFailures.Inc()
+				s.logger.Warn("Cannot commit the set of scraping nodes, will retry", "members", next, "err", err)
+			}
+		}
+		select {
+		case <-term.Done():
+		case <-changed:
+		case <-tick.Next(memberPollInterval):
+		}
+	}
+}
+
+func (s *Scraper) observeMembers(c Cluster) observation {
+	now := time.Now()
+	leader, _ := c.Leader()
+	o := observation{
+		now: now, live: c.Members(), progress: now, isLeader: leader == c.ID(),
+		slow: s.commits.stalled(now, commitStallDelay/2),
+	}
+	if c, ok := c.(interface{ LastLeaderContact() time.Time }); ok {
+		o.progress = c.LastLeaderContact()
+	}
+	return o
+}
+
+// currentMembers returns the newest committed set that a live node reports. There is none while an
+// older release may lead, so each node then applies the leader's policy by itself.
+func (s *Scraper) currentMembers(live []cluster.Member) []string {
+	newest := memberSet{Nodes: s.members.Load().Nodes}
+	for _, m := range live {
+		set, _ := membersAttribute.Get(m).LastKnown()
+		if set.Version > newest.Version {
+			newest = set
+		}
+	}
+	if newest.Version == 0 {
+		newest.Nodes = s.localPolicy.next(newest.Nodes, s.observeMembers(s.cluster))
+	}
+	s.members.Store(&newest)
+	return newest.Nodes
+}
