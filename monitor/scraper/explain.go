@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/model/textparse"
 	"github.com/prometheus/prometheus/scrape"
 
+	"github.com/deucaliondb/deucalion/internal/prompatch"
 	own "github.com/deucaliondb/deucalion/storage"
 )
 
@@ -29,25 +30,12 @@ type activeJobs struct {
 	targets keySets
 }
 
-// jobOf returns the configuration of a target, which scrape.Target does not expose. It returns nil
-// if this node no longer scrapes the target.
-func (s *Scraper) jobOf(t *scrape.Target) *config.ScrapeConfig {
-	now := s.active.Load()
-	unique := targetHash(t)
-	for job, targets := range now.targets {
-		if targets[unique] {
-			return now.configs[job]
-		}
-	}
-	return nil
-}
-
 // explainPanic returns the error for a scrape that panicked. The panic does not identify the metric
 // that caused it, so explainPanic repeats the parsing.
 func (s *Scraper) explainPanic(a *attempt, reason any) error {
 	generic := fmt.Errorf("the scrape panicked: %v", reason)
-	job := s.jobOf(a.target)
-	if job == nil {
+	job, err := prompatch.ScrapeConfigOf(a.target)
+	if err != nil {
 		return generic
 	}
 	body, kind := a.loop.response()

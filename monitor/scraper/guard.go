@@ -36,7 +36,7 @@ func (s *Scraper) observe(ctx context.Context, t *scrape.Target) *meteredLoop {
 		return nil // The appender is for the final stale markers.
 	}
 	prompatch.ObserveScrape(t, &attempt{
-		scraper: s, target: t, loop: loop, lastScrape: t.LastScrape(), lastErr: t.LastError(), start: time.Now(),
+		scraper: s, target: t, loop: loop, lastErr: t.LastError(), start: time.Now(),
 		limitErr: s.targetLimit.check(t),
 	})
 	return loop
@@ -47,7 +47,6 @@ type attempt struct {
 	scraper    *Scraper
 	target     *scrape.Target
 	loop       *meteredLoop // May be nil.
-	lastScrape time.Time    // Time of the previous scrape by this node, or zero.
 	lastErr    error        // Error of the previous scrape.
 	start      time.Time
 	limitErr   error // Set if the job exceeds its target_limit.
