@@ -134,7 +134,7 @@ func TestIntermittentTimeoutsStopMovingTarget(t *testing.T) {
 		require.Equal(t, i < 3, probe(true), "cycle %d", i)
 		require.False(t, probe(false))
 	}
-	for range maxProbeFailures - 1 {
+	for range flappingProbeFailures - 1 {
 		require.False(t, probe(true))
 	}
 	require.True(t, probe(true))

@@ -24,8 +24,9 @@ const (
 	// if it took longer than slowProbe, because repeating a timeout prolongs the gap.
 	minProbeFailures = 3
 	slowProbe        = 3 * time.Second
-	// maxProbeFailures limits that number for a target that fails intermittently.
-	maxProbeFailures = 8
+	// A target that has recovered flappingRecoveries times needs flappingProbeFailures instead.
+	flappingRecoveries    = 3
+	flappingProbeFailures = 8
 
 	minProbeBackoff = 10 * time.Second
 	maxProbeBackoff = 2 * time.Minute
@@ -60,16 +61,18 @@ type failingTarget struct {
 	ownTurn bool      // Whether this node sends that probe, or its peers.
 	backoff time.Duration
 
-	failures  int // The consecutive failed probes of this node.
-	successes int // All successful probes of this node. They show that failures are intermittent.
+	failures   int // The consecutive failed probes of this node.
+	recoveries int // The successful probes of this node, each of which followed a failure.
 }
+
+func (t *failingTarget) flapping() bool { return t.recoveries >= flappingRecoveries }
 
 // recordScrape takes the error of the latest scrape, which is nil if the target has recovered or
 // left this node. It reports whether a probe is due.
 func (t *failingTarget) recordScrape(err error, now time.Time) bool {
 	if err == nil && !t.declined {
 		t.ownTurn, t.failures = false, 0
-		if now.After(t.due) {
+		if !t.flapping() || now.After(t.due) {
 			t.due, t.backoff = now, 0 // The next failure is a new outage.
 		}
 		return false
@@ -98,7 +101,7 @@ func (t *failingTarget) recordPeerProbes(reached bool, now time.Time) {
 func (t *failingTarget) recordOwnProbe(failed bool, now time.Time) {
 	switch {
 	case !failed:
-		t.successes++
+		t.recoveries++
 		if t.declined {
 			t.declined, t.backoff = false, 0
 		}
@@ -108,7 +111,10 @@ func (t *failingTarget) recordOwnProbe(failed bool, now time.Time) {
 	default:
 		t.failures++
 		confirmed := t.failures >= minProbeFailures || now.Sub(t.due) > slowProbe
-		if confirmed && t.failures >= min(t.successes, maxProbeFailures) {
+		if t.flapping() {
+			confirmed = t.failures >= flappingProbeFailures
+		}
+		if confirmed {
 			t.decline(now)
 		} else {
 			t.ownTurn, t.due = false, now
