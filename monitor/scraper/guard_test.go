@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/encoding/protodelim"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 	"github.com/deucaliondb/deucalion/monitor/scraper"
 )
@@ -91,7 +92,10 @@ func TestScrapePanicIsRecovered(t *testing.T) {
 	yaml += fmt.Sprintf("- {job_name: good, static_configs: [{targets: ['%s']}]}\n", s.Listener.Addr())
 	yaml += fmt.Sprintf("- {job_name: found, static_configs: [{targets: ['%s'], labels: {team: %s}}]}\n", s.Listener.Addr(), large)
 
-	n := startSingleNode(t, yaml)
+	n := startSingleNode(t, "")
+	_, err := n.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelScrapedSeries}))
+	require.NoError(t, err)
+	n.configure(t, yaml)
 	n.awaitHealth(t, len(pages)+2, func(job string) bool { return job != "found" })
 	serveBad.Store(true)
 	n.awaitHealth(t, len(pages)+2, func(job string) bool { return job == "good" })
