@@ -142,6 +142,7 @@ type (
 		DeclinedHash string `json:"declined_hash,omitempty"`
 		CannotCommit bool   `json:"cannot_commit,omitempty"`
 		JobsHash     string `json:"jobs_hash,omitempty"`
+		SourcesHash  string `json:"sources_hash,omitempty"`
 	}
 
 	// nodeSettings holds a node's configured values for the cluster-wide settings.

@@ -375,6 +375,7 @@
                                               declined_hash: {type: string, description: Hash of the targets and jobs that the node leaves to other nodes.}
                                               cannot_commit: {type: boolean, description: Set while the scrapes of the node fail to commit.}
                                               jobs_hash: {type: string, description: Hash of the settings that determine which samples the scrape jobs of the node store.}
+                                              sources_hash: {type: string, description: Hash of the labels and URLs of the targets of the node.}
                                           settings:
                                             type: object
                                             description: Values of the cluster-wide settings as this node is configured.

@@ -4,6 +4,7 @@
 package scraper
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -49,6 +50,7 @@ type discoveryComparer struct {
 	view     *memberView
 	logger   *slog.Logger
 	failures prometheus.Counter // Failed requests to peers.
+	withheld *atomic.Pointer[withheld]
 
 	own    atomic.Pointer[targetList] // This node's targets. Nil until they are known.
 	result atomic.Pointer[comparison] // Nil before the first comparison.
@@ -65,6 +67,9 @@ type comparison struct {
 	unknown  []string   // The peers whose target lists cannot be fetched.
 	lists    [][]uint64 // The discovered targets of each participating peer.
 	lacking  int        // The number of targets that this node has lacked for lackingGrace.
+
+	sources  map[string]nodeSources // By live peer.
+	compared bool                   // False from the start until any peer's targets are known, or given up on.
 }
 
 // peersWith returns the number of participating peers that have discovered a target.
@@ -110,6 +115,7 @@ type peerTargets struct {
 	missing      map[uint64]absence // The targets of this node that the peer lacks.
 	declined     map[uint64]bool    // Immutable.
 	declinedHash string
+	sources      sourceList
 	failingSince time.Time // Since when requests to the peer fail, or zero.
 }
 
@@ -122,12 +128,13 @@ type absence struct {
 // setOwn sets the sorted keys of the targets that this node has discovered.
 func (c *discoveryComparer) setOwn(keys []uint64) { c.own.Store(newTargetList(keys)) }
 
+// ownTargets returns this node's targets. The list is zero until they are known.
+func (c *discoveryComparer) ownTargets() *targetList { return cmp.Or(c.own.Load(), &targetList{}) }
+
 // ownHash returns the hash of this node's targets, or false if they are not known yet.
 func (c *discoveryComparer) ownHash() (string, bool) {
-	if own := c.own.Load(); own != nil {
-		return own.hash, true
-	}
-	return "", false
+	hash := c.ownTargets().hash
+	return hash, hash != ""
 }
 
 // latest returns the result of the latest comparison.
@@ -140,9 +147,7 @@ func (c *discoveryComparer) latest() *comparison {
 
 // ServeHTTP serves the keys of this node's targets to a peer.
 func (c *discoveryComparer) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
-	if own := c.own.Load(); own != nil {
-		_ = binary.Write(w, binary.LittleEndian, own.keys) // The peer retries on failure.
-	}
+	_ = binary.Write(w, binary.LittleEndian, c.ownTargets().keys) // The peer retries on failure.
 }
 
 // run keeps the comparison up to date until ctx is done, and calls changed after each change that
@@ -159,11 +164,8 @@ func (c *discoveryComparer) run(ctx context.Context, changed func()) {
 // assignment. It remembers the targets of nodes that are down, because their machines still have
 // the same machine-local targets. See assignment.localOwner.
 func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
-	own := c.own.Load()
-	if own == nil {
-		return false
-	}
-	next, differ := &comparison{missing: keySets{}, declined: keySets{}}, false
+	own, differ := c.ownTargets(), false
+	next := &comparison{missing: keySets{}, declined: keySets{}, sources: map[string]nodeSources{}}
 	for _, m := range c.view.members() {
 		if hash, _ := targetsAttribute.Get(m).LastKnown(); m.ID == c.view.cluster.ID() || hash == "" {
 			continue
@@ -172,6 +174,9 @@ func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
 		if !o.failingSince.IsZero() && now.Sub(o.failingSince) >= discoveryGrace {
 			next.unknown = append(next.unknown, m.ID)
 			continue
+		}
+		if o.sources.hash != "" {
+			next.sources[m.ID] = nodeSources{o.sources.byID, o.keys}
 		}
 		if len(o.declined) > 0 {
 			next.declined[m.ID] = o.declined
@@ -184,6 +189,7 @@ func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
 		c.forgetRemovedNodes()
 	}
 	before, counts := c.latest(), map[string]int{}
+	next.compared = before.compared || len(next.sources)+len(next.unknown) > 0
 	for id, o := range c.peers {
 		for key, a := range o.missing {
 			grace := discoveryGrace
@@ -208,7 +214,8 @@ func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
 			"missing", counts)
 		return true
 	}
-	return !reflect.DeepEqual(next.declined, before.declined) || !slices.Equal(next.unknown, before.unknown)
+	return !reflect.DeepEqual(next.declined, before.declined) || !slices.Equal(next.unknown, before.unknown) ||
+		!reflect.DeepEqual(next.sources, before.sources)
 }
 
 // forgetRemovedNodes drops the targets of the nodes that are no longer members of the cluster.
@@ -230,6 +237,9 @@ func (c *discoveryComparer) updatePeer(ctx context.Context, m cluster.Member, ow
 	err := c.updateDiscovered(ctx, m, o, own, now)
 	if err == nil {
 		err = c.updateDeclined(ctx, m, o)
+	}
+	if err == nil {
+		err = c.updateSources(ctx, m, o)
 	}
 	if err == nil {
 		o.failingSince = time.Time{}
@@ -277,6 +287,22 @@ func (c *discoveryComparer) updateDeclined(ctx context.Context, m cluster.Member
 	}
 	if len(keys) > 0 {
 		o.declinedHash = newTargetList(keys).hash // The list may be newer than the attribute.
+	}
+	return nil
+}
+
+func (c *discoveryComparer) updateSources(ctx context.Context, m cluster.Member, o *peerTargets) error {
+	state, _ := stateAttribute.Get(m).LastKnown()
+	hash := cmp.Or(state.SourcesHash, o.hash) // Version 0.4.0 reports no hash of its sources.
+	switch own := c.withheld.Load().sources; {
+	case hash == own.hash:
+		o.sources = *own
+	case hash != o.sources.hash:
+		pairs, err := c.fetch(ctx, m.ID, sourcesPath)
+		if err != nil && state.SourcesHash != "" { // Versions before 0.4.0 lack the endpoint.
+			return err
+		}
+		o.sources = sourceList{newSourceList(pairs).byID, hash}
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
 
 	"github.com/deucaliondb/deucalion/internal/agreed"
@@ -20,10 +21,11 @@ import (
 // jobConfig is an immutable scrape configuration together with its hashes.
 type jobConfig struct {
 	*config.ScrapeConfig
-	hash    string        // The job's item in agreed.Jobs.
-	statics agreed.Hashes // The job's items in agreed.StaticTargets.
-	kept    bool          // Whether it is from before the last reload.
-	loaded  bool          // Whether the files have a job of this name.
+	hash         string                    // The job's item in agreed.Jobs.
+	statics      agreed.Hashes             // The job's items in agreed.StaticTargets.
+	staticLabels map[string]model.LabelSet // By staticID.
+	kept         bool                      // Whether it is from before the last reload.
+	loaded       bool                      // Whether the files have a job of this name.
 
 	mechanisms []*mechanism // Set by startDiscovery, before the job runs.
 }
@@ -62,7 +64,8 @@ func (s *Scraper) ApplyConfig(cfg *config.Config) error {
 	}
 	loaded := jobConfigs{}
 	for _, job := range cfg.ScrapeConfigs {
-		loaded[job.JobName] = jobConfig{ScrapeConfig: job, hash: agreedHash(job), statics: hashStaticTargets(job), loaded: true}
+		statics, staticLabels := hashStaticTargets(job)
+		loaded[job.JobName] = jobConfig{ScrapeConfig: job, hash: agreedHash(job), statics: statics, staticLabels: staticLabels, loaded: true}
 	}
 	s.configMu.Lock()
 	defer s.configMu.Unlock()
@@ -77,9 +80,10 @@ func (s *Scraper) ApplyConfig(cfg *config.Config) error {
 // and the loaded one would give them up. s.configMu must be held.
 func (s *Scraper) effectiveJobs() jobConfigs {
 	v, jobs, running := s.agreement.Binding(), maps.Clone(s.loaded), s.effective.Load()
+	_, manyMachines := s.cluster.Machines()
 	for name, job := range *running {
 		next, loaded := s.loaded[name]
-		if v.Agreed[agreed.Jobs][name] == job.hash && dropsAgreed(v, job, next) && !s.inventory.Load().onlyPinned(name) {
+		if v.Agreed[agreed.Jobs][name] == job.hash && dropsAgreed(v, job, next, manyMachines) && !s.inventory.Load().onlyPinned(name) {
 			job.kept, job.loaded = true, loaded
 			jobs[name] = job
 		}
@@ -88,10 +92,11 @@ func (s *Scraper) effectiveJobs() jobConfigs {
 }
 
 // dropsAgreed reports whether next changes or lacks the agreed settings or an agreed static target of
-// job.
-func dropsAgreed(v *agreed.View, job, next jobConfig) bool {
+// job. Machine-local targets do not count, because they follow their own node.
+func dropsAgreed(v *agreed.View, job, next jobConfig, manyMachines bool) bool {
 	for id, hash := range job.statics {
-		if next.statics[id] != hash && v.Agreed[agreed.StaticTargets][id] == hash {
+		dropped := next.statics[id] != hash && v.Agreed[agreed.StaticTargets][id] == hash
+		if dropped && !(manyMachines && job.isLocalStatic(id)) {
 			return true
 		}
 	}

@@ -33,6 +33,8 @@ type scrapeState struct {
 	CannotCommit bool `json:"cannot_commit,omitempty"`
 	// JobsHash is the hash of the list at jobsPath. It is empty before the first configuration.
 	JobsHash string `json:"jobs_hash,omitempty"`
+	// SourcesHash is the hash of the list at sourcesPath.
+	SourcesHash string `json:"sources_hash,omitempty"`
 }
 
 const (
@@ -59,6 +61,7 @@ type declinedTargets struct {
 func (s *Scraper) state() scrapeState {
 	return scrapeState{
 		DeclinedHash: s.declined.Load().hash, CannotCommit: s.cannotCommit(), JobsHash: s.jobs.Load().hash,
+		SourcesHash: s.withheld.Load().sources.hash,
 	}
 }
 
@@ -74,8 +77,6 @@ type decliner struct {
 	keys         map[*scrape.Target]uint64 // Caches the keys of the failing targets.
 	peerDeclined keySets                   // The targets that each peer declined at the last update.
 	failingPeers map[string]bool           // The peers whose last request failed.
-
-	endpointsFailing bool // Whether the last call of updatePeerEndpoints failed.
 }
 
 // runDecliner keeps s.declined up to date until s.ctx is done.
@@ -101,18 +102,7 @@ func (s *Scraper) runDecliner() {
 			next.cause = describeFailure(failedPools[0], missingPools[failedPools[0]].err)
 		}
 		d.publish(inv, next)
-		d.fetchEndpoints(s.ctx)
 	}
-}
-
-func (d *decliner) fetchEndpoints(ctx context.Context) {
-	err := d.scraper.updatePeerEndpoints(ctx)
-	if err != nil && ctx.Err() == nil {
-		if d.scraper.comparer.failures.Inc(); !d.endpointsFailing {
-			d.scraper.logger.Warn("Cannot fetch the targets of the jobs that this node lacks, will retry", "err", err)
-		}
-	}
-	d.endpointsFailing = err != nil
 }
 
 // peers returns the nodes that can probe a target and could take it over.

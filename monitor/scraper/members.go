@@ -57,7 +57,7 @@ func (v *memberView) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "no recent report of the node", http.StatusNotFound)
 	case path == "": // Only older releases request reports here.
 		_ = json.NewEncoder(w).Encode(members[i].Told) // The peer retries on failure.
-	case path == targetsPath, path == declinedPath, path == jobsPath, path == seriesPath, path == endpointsPath:
+	case path == targetsPath, path == declinedPath, path == jobsPath, path == seriesPath, path == sourcesPath:
 		b, err := askPeer(r.Context(), v.cluster, id, path, nil)
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusBadGateway)

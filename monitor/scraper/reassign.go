@@ -46,7 +46,7 @@ func (s *Scraper) runAssignment() {
 			pending, due, outdated = false, time.After(s.discoveryInterval), true
 		}
 		changed, now := s.cluster.MembersChanged(), s.currentAssignment()
-		s.withheld.Store(withholding.update(s.agreement.Binding(), &c, outdated, now, s.peerEndpoints.Load()))
+		s.withheld.Store(withholding.update(s.agreement.Binding(), &c, outdated, now, s.comparer))
 		now.superseded = s.withheld.Load().targets
 		if !reflect.DeepEqual(now, current) {
 			s.reassign(&c, current, now, handingOver)

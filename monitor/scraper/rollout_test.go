@@ -145,3 +145,31 @@ func TestJobWithoutAMajorityDoesNotMove(t *testing.T) {
 		}
 	})
 }
+
+func TestLocalTargetOfSharedJobFollowsItsNode(t *testing.T) {
+	job := func(local string) string {
+		return "{job_name: j, static_configs: [{targets: [TARGETS]}, " + local + "]}"
+	}
+	for changed, instance := range map[string]string{
+		"{targets: ['localhost:81']}":                          "n1:81",
+		"{targets: ['localhost:80'], labels: {instance: own}}": "own",
+	} {
+		runFakeNodes(t, ShardSpread, -1, func(c *fakeNodes) {
+			for _, n := range c.nodes {
+				n.ownMachine.Store(true)
+				n.load(job("{targets: ['localhost:80']}"))
+			}
+			c.agree()
+			time.Sleep(fakeInterval)
+			c.nodes[0].load(job(changed))
+			c.agree()
+			time.Sleep(2 * fakeInterval)
+			active := c.activePorts()
+			require.Len(c.t, active, 9+3)
+			require.Contains(c.t, active, instance)
+			require.NotContains(c.t, active, "n1:80")
+			require.Empty(c.t, c.nodes[0].declined.Load().set)
+			require.Empty(c.t, c.nodes[0].configHealth().Detail)
+		})
+	}
+}

@@ -122,14 +122,13 @@ type Scraper struct {
 	memory     *scrapeMemory
 	active     atomic.Pointer[activeJobs] // Set before the first scrape.
 
-	agreement     *agreed.Registry
-	configMu      sync.Mutex // Held while jobs are applied. Protects removed, file and loaded.
-	removed       removedJobs
-	file          *config.Config
-	loaded        jobConfigs                 // The jobs of file.
-	effective     atomic.Pointer[jobConfigs] // The jobs that run. Never nil.
-	withheld      atomic.Pointer[withheld]   // Never nil.
-	peerEndpoints atomic.Pointer[peerEndpoints]
+	agreement *agreed.Registry
+	configMu  sync.Mutex // Held while jobs are applied. Protects removed, file and loaded.
+	removed   removedJobs
+	file      *config.Config
+	loaded    jobConfigs                 // The jobs of file.
+	effective atomic.Pointer[jobConfigs] // The jobs that run. Never nil.
+	withheld  atomic.Pointer[withheld]   // Never nil.
 
 	view      memberView
 	comparer  *discoveryComparer
@@ -242,20 +241,20 @@ func (s *Scraper) connectPeers(metrics promauto.Factory) {
 	s.view.cluster = s.cluster
 	s.participation.Store(&participation{})
 	s.members.Store(&memberSet{})
-	s.comparer = &discoveryComparer{view: &s.view, logger: s.logger, peers: map[string]*peerTargets{}}
+	s.comparer = &discoveryComparer{view: &s.view, logger: s.logger, withheld: &s.withheld, peers: map[string]*peerTargets{}}
 	s.inventory.Store(newInventory(&catalog{}, &assignment{}))
 	s.declined.Store(&declinedTargets{})
 	s.jobs.Store(&jobList{})
 	s.agreement = agreed.Of(s.cluster)
 	s.effective.Store(&jobConfigs{})
-	s.withheld.Store(&withheld{})
+	s.withheld.Store(&withheld{sources: newSourceList(nil)})
 	s.prober = &prober{scraper: s, results: map[uint64]probeResult{}}
 	s.registerHealth(metrics)
 	s.cluster.HandlePeers(targetsPath, s.comparer)
 	s.cluster.HandlePeers(declinedPath, http.HandlerFunc(s.serveDeclined))
 	s.cluster.HandlePeers(jobsPath, http.HandlerFunc(s.serveJobs))
 	s.cluster.HandlePeers(seriesPath, http.HandlerFunc(s.serveSeries))
-	s.cluster.HandlePeers(endpointsPath, http.HandlerFunc(s.serveEndpoints))
+	s.cluster.HandlePeers(sourcesPath, http.HandlerFunc(s.serveSources))
 	s.cluster.HandlePeers(probePath, s.prober)
 	s.cluster.HandlePeers(relayPath, &s.view)
 	publisher := attribute.PublisherFunc(s.cluster.Tell)

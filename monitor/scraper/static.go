@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/discovery"
 	"github.com/prometheus/prometheus/discovery/targetgroup"
+	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/internal/agreed"
 )
@@ -34,21 +35,36 @@ func staticGroups(job *config.ScrapeConfig) (groups []*targetgroup.Group) {
 // staticID returns the ID of a static target in agreed.StaticTargets.
 func staticID(job string, own, group model.LabelSet) string { return job + " " + addressOf(own, group) }
 
-// jobOfStatic returns the job in a staticID. A job's name may contain spaces, but an address does not.
-func jobOfStatic(id string) string { return id[:max(0, strings.LastIndexByte(id, ' '))] }
+// splitStaticID reverses staticID. A job's name may contain spaces, but an address does not.
+func splitStaticID(id string) (job, address string) {
+	i := strings.LastIndexByte(id, ' ')
+	return id[:max(0, i)], id[i+1:]
+}
 
-// hashStaticTargets returns a hash of the labels of each static target, by staticID. The encoding must
-// not change.
-func hashStaticTargets(job *config.ScrapeConfig) agreed.Hashes {
+// isLocalStatic reports whether a static target is machine-local. If the job lacks the target, its
+// address alone decides.
+func (job jobConfig) isLocalStatic(id string) bool {
+	_, address := splitStaticID(id)
+	own := model.LabelSet{model.AddressLabel: model.LabelValue(address)}
+	target, _ := identifyOne(labels.NewBuilder(labels.EmptyLabels()), job.ScrapeConfig, own, job.staticLabels[id])
+	return target.local
+}
+
+// hashStaticTargets returns a hash of the labels of each static target, and the labels of its group,
+// by staticID. The encoding must not change.
+func hashStaticTargets(job *config.ScrapeConfig) (agreed.Hashes, map[string]model.LabelSet) {
+	groupLabels := map[string]model.LabelSet{}
 	sums := map[string]model.Fingerprint{}
 	for _, g := range staticGroups(job) {
 		for _, own := range g.Targets {
-			sums[staticID(job.JobName, own, g.Labels)] += g.Labels.Merge(own).Fingerprint() // An address may be listed twice.
+			id := staticID(job.JobName, own, g.Labels)
+			groupLabels[id] = g.Labels
+			sums[id] += g.Labels.Merge(own).Fingerprint() // An address may be listed twice.
 		}
 	}
 	hashes := make(agreed.Hashes, len(sums))
 	for id, sum := range sums {
 		hashes[id] = fmt.Sprint(sum)
 	}
-	return hashes
+	return hashes, groupLabels
 }

@@ -4,10 +4,7 @@
 package scraper
 
 import (
-	"context"
-	"encoding/binary"
 	"maps"
-	"net/http"
 	"reflect"
 	"slices"
 	"time"
@@ -20,14 +17,11 @@ import (
 //
 //   - those of a job, or a static target, with other settings than the agreed ones;
 //   - those of a job, or a static target, that the majority has removed;
-//   - those of a minority's job that duplicate a target of an agreed job, as after a rename.
+//   - those of a minority's job that duplicate a target of an agreed job, as after a rename;
+//   - those whose series other nodes scrape at another address (sources.go).
 //
 // Machine-local targets are exempt, because no other node can scrape them. Each node decides only
 // for itself, and its peers take over when it declines.
-
-// endpointsPath is the peer endpoint that serves pairs of jobKey and identity.endpoint for the targets
-// that a node offers to scrape.
-const endpointsPath = "/scrape/endpoints"
 
 // withheld is an immutable result of withholder.update.
 type withheld struct {
@@ -35,10 +29,9 @@ type withheld struct {
 	// jobs holds the agreed jobs that this node does not run with the agreed settings and static targets.
 	// It declines them, so that its peers need not wait until they notice that it lacks their targets.
 	jobs       []string
-	duplicates []string // The minority's jobs that have targets in targets.
-	statics    []string // The staticID of each static target in targets.
-	// needsEndpoints is whether the result depends on Scraper.peerEndpoints.
-	needsEndpoints bool
+	duplicates []string    // The minority's jobs that have targets in targets.
+	statics    []string    // The staticID of each static target in targets.
+	sources    *sourceList // Of the targets that the agreed configuration allows.
 }
 
 // disagreement lists how the jobs of this node differ from the agreed configuration.
@@ -50,7 +43,7 @@ type disagreement struct {
 	partial  map[string]bool // Agreed jobs of which it lacks an agreed static target.
 }
 
-func findDisagreement(v *agreed.View, jobs jobConfigs) disagreement {
+func findDisagreement(v *agreed.View, jobs jobConfigs, manyMachines bool) disagreement {
 	d := disagreement{map[string]bool{}, map[string]bool{}, map[string]bool{}, map[string]bool{}, map[string]bool{}}
 	for name, hash := range v.Agreed[agreed.Jobs] {
 		if _, ok := jobs[name]; !ok && hash != agreed.Removed {
@@ -58,7 +51,10 @@ func findDisagreement(v *agreed.View, jobs jobConfigs) disagreement {
 		}
 	}
 	for id, hash := range v.Agreed[agreed.StaticTargets] {
-		if name := jobOfStatic(id); hash != agreed.Removed && jobs[name].statics[id] == "" && jobs[name].hash == v.Agreed[agreed.Jobs][name] {
+		name, _ := splitStaticID(id)
+		job, has := jobs[name]
+		lacksTarget := has && job.hash == v.Agreed[agreed.Jobs][name] && job.statics[id] == ""
+		if lacksTarget && hash != agreed.Removed && !(manyMachines && job.isLocalStatic(id)) {
 			d.partial[name] = true
 		}
 	}
@@ -70,7 +66,7 @@ func findDisagreement(v *agreed.View, jobs jobConfigs) disagreement {
 			d.outvoted[name] = true
 		case ok:
 			for id, hash := range job.statics {
-				if !v.Allows(agreed.StaticTargets, id, hash) {
+				if !v.Allows(agreed.StaticTargets, id, hash) && !(manyMachines && job.isLocalStatic(id)) {
 					d.statics[id] = true
 				}
 			}
@@ -93,8 +89,6 @@ type withholder struct {
 
 	// unserved holds since when no participating node has the agreed settings of an item.
 	unserved map[item]time.Time
-	// askedAt is since when this node waits for the endpoints of its peers, or zero.
-	askedAt time.Time
 
 	inputs withholdInputs
 	result *withheld
@@ -104,28 +98,34 @@ type withholder struct {
 type withholdInputs struct {
 	disagreement
 	manyMachines bool
-	endpoints    *peerEndpoints
-	waiting      bool // Whether the endpoints are needed but not known yet.
+	voters       int
+	scraping     bool          // Whether this node is a member of the assignment.
+	peers        []nodeSources // By member. Empty for this node.
+	compared     bool          // See comparison.
 }
 
 // update returns the withheld targets. catalogChanged says whether c has changed since the last call.
-func (w *withholder) update(v *agreed.View, c *catalog, catalogChanged bool, a *assignment, endpoints *peerEndpoints) *withheld {
-	if v != w.view || c.jobs != w.jobs {
-		w.view, w.jobs, w.disagreement = v, c.jobs, findDisagreement(v, *c.jobs)
+func (w *withholder) update(v *agreed.View, c *catalog, catalogChanged bool, a *assignment, comparer *discoveryComparer) *withheld {
+	peers, manyMachines := comparer.latest(), len(a.machines) > 0
+	if v != w.view || c.jobs != w.jobs || manyMachines != w.inputs.manyMachines {
+		w.view, w.jobs, w.disagreement = v, c.jobs, findDisagreement(v, *c.jobs, manyMachines)
 	}
-	in := withholdInputs{disagreement: w.disagreement, manyMachines: len(a.machines) > 0, endpoints: endpoints}
+	in := withholdInputs{
+		disagreement: w.disagreement, manyMachines: manyMachines, voters: len(v.Voters),
+		scraping: slices.Contains(a.members, a.self), compared: peers.compared,
+	}
+	for _, id := range a.members {
+		in.peers = append(in.peers, peers.sources[id])
+	}
 	before, now := w.unserved, time.Now()
 	w.unserved = map[item]time.Time{}
 	in.outvoted = w.served(agreed.Jobs, in.outvoted, a, before, now)
 	in.statics = w.served(agreed.StaticTargets, in.statics, a, before, now)
-	in.waiting = endpoints == nil && len(in.minority) > 0 && len(in.lacking) > 0
-	if !in.waiting || w.askedAt.IsZero() || !slices.Contains(a.members, a.self) {
-		w.askedAt = now
-	}
-	in.waiting = in.waiting && now.Sub(w.askedAt) < discoveryGrace
 	if w.result == nil || catalogChanged || !reflect.DeepEqual(in, w.inputs) {
-		w.inputs, w.result = in, in.withhold(c)
+		w.result = in.withhold(c)
+		in.withholdMoved(c, w.result, comparer.ownTargets().keys)
 	}
+	w.inputs = in
 	return w.result
 }
 
@@ -152,15 +152,15 @@ func (w *withholder) served(section agreed.Section, ids map[string]bool, a *assi
 
 func (in withholdInputs) withhold(c *catalog) *withheld {
 	out := &withheld{
-		jobs:           slices.Concat(slices.Sorted(maps.Keys(in.outvoted)), slices.Sorted(maps.Keys(in.lacking)), slices.Sorted(maps.Keys(in.partial))),
-		statics:        slices.Collect(maps.Keys(in.statics)),
-		needsEndpoints: len(in.minority) > 0 && len(in.lacking) > 0,
+		jobs:    slices.Concat(slices.Sorted(maps.Keys(in.outvoted)), slices.Sorted(maps.Keys(in.lacking)), slices.Sorted(maps.Keys(in.partial))),
+		statics: slices.Collect(maps.Keys(in.statics)),
+		targets: map[uint64]bool{},
 	}
 	if len(in.outvoted)+len(in.statics)+len(in.minority) == 0 {
 		return out
 	}
 	taken, duplicates := in.agreedTargets(c), map[string]bool{}
-	out.targets = map[uint64]bool{}
+	mayBeRenamed := len(in.lacking) > 0 && !in.compared
 	for at, ids := range c.identities {
 		for i, id := range ids {
 			if id.hash == 0 || id.local && in.manyMachines {
@@ -170,7 +170,7 @@ func (in withholdInputs) withhold(c *catalog) *withheld {
 			if duplicate {
 				duplicates[at.job] = true
 			}
-			if duplicate || in.minority[at.job] && in.waiting || in.outvoted[at.job] ||
+			if duplicate || in.minority[at.job] && mayBeRenamed || in.outvoted[at.job] ||
 				len(in.statics) > 0 && in.statics[staticID(at.job, at.group.Targets[i], at.group.Labels)] {
 				out.targets[id.key] = true
 			}
@@ -199,9 +199,9 @@ func (in withholdInputs) agreedTargets(c *catalog) map[uint64]bool {
 			}
 		}
 	}
-	if in.endpoints != nil {
+	for _, peer := range in.peers {
 		for job := range in.lacking {
-			for _, endpoint := range in.endpoints.byJob[jobKey(job)] {
+			for _, endpoint := range peer.byID[jobKey(job)] {
 				taken[endpoint] = true
 			}
 		}
@@ -209,51 +209,31 @@ func (in withholdInputs) agreedTargets(c *catalog) map[uint64]bool {
 	return taken
 }
 
-// peerEndpoints holds the endpoints of the participating peers' targets. It is immutable.
-type peerEndpoints struct {
-	version string              // The hashes of the peers' targets.
-	byJob   map[uint64][]uint64 // By jobKey.
-}
-
-// serveEndpoints serves endpointsPath.
-func (s *Scraper) serveEndpoints(w http.ResponseWriter, _ *http.Request) {
-	var pairs []uint64
-	for t := range s.inventory.Load().all {
-		pairs = append(pairs, jobKey(t.job.JobName), t.endpoint)
-	}
-	_ = binary.Write(w, binary.LittleEndian, pairs) // The peer retries on failure.
-}
-
-// updatePeerEndpoints keeps s.peerEndpoints up to date while they are needed, and nil otherwise.
-func (s *Scraper) updatePeerEndpoints(ctx context.Context) error {
-	if !s.withheld.Load().needsEndpoints {
-		s.peerEndpoints.Store(nil)
-		return nil
-	}
-	var peers []string
-	next := &peerEndpoints{byJob: map[uint64][]uint64{}}
-	for _, m := range s.view.members() {
-		if hash, ok := targetsAttribute.Get(m).LastKnown(); ok && m.ID != s.cluster.ID() {
-			peers, next.version = append(peers, m.ID), next.version+"/"+hash
+// withholdMoved sets out.sources, and adds the targets that other nodes scrape at another address.
+// offered holds the keys that this node has offered so far.
+func (in withholdInputs) withholdMoved(c *catalog, out *withheld, offered []uint64) {
+	var pairs, sources []uint64
+	for at, ids := range c.identities {
+		// Different settings are left to the agreed configuration.
+		settings := jobKey(at.job + (*c.jobs)[at.job].hash)
+		for _, id := range ids {
+			if id.hash == 0 || id.local && in.manyMachines || out.targets[id.key] {
+				continue
+			}
+			source := settings ^ id.series
+			sources = append(sources, source)
+			pairs = append(pairs, source, id.key, jobKey(at.job), id.endpoint)
 		}
 	}
-	if len(peers) == 0 {
-		s.peerEndpoints.Store(nil)
-		return nil
+	out.sources = newSourceList(pairs)
+	nodes := in.peers
+	if in.scraping {
+		nodes = append(slices.Clip(nodes), nodeSources{out.sources.byID, offered})
 	}
-	if known := s.peerEndpoints.Load(); known != nil && known.version == next.version {
-		return nil
-	}
-	for _, id := range peers {
-		pairs, err := s.comparer.fetch(ctx, id, endpointsPath)
-		if err != nil {
-			return err
-		}
-		for i := 0; i+1 < len(pairs); i += 2 {
-			next.byJob[pairs[i]] = append(next.byJob[pairs[i]], pairs[i+1])
+	slices.Sort(sources)
+	for _, source := range slices.Compact(sources) {
+		for _, key := range yieldedKeys(source, out.sources.byID[source], nodes, in.voters) {
+			out.targets[key] = true
 		}
 	}
-	s.peerEndpoints.Store(next)
-	s.wakeUp()
-	return nil
 }

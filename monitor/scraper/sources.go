@@ -1,0 +1,105 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"encoding/binary"
+	"maps"
+	"net/http"
+	"slices"
+)
+
+// A target that changes its address and keeps its labels has two keys while the nodes disagree, and
+// two owners would write into the same series. The address in use therefore stays until a majority
+// has another one, which starts only after the old one has stopped.
+
+// sourcesPath is the peer endpoint that serves sourceList.pairs. Version 0.4.0 serves and reads only
+// the pairs that start with a jobKey.
+const sourcesPath = "/scrape/endpoints"
+
+// sourceList says where a node would get its series from. It is immutable.
+type sourceList struct {
+	// byID maps each source to the sorted keys of its targets, and each jobKey to their endpoints. A
+	// source is a job's targets with equal labels. Like Prometheus, a node scrapes all that it has.
+	byID map[uint64][]uint64
+	hash string
+}
+
+func newSourceList(pairs []uint64) *sourceList {
+	l := &sourceList{byID: map[uint64][]uint64{}}
+	for i := 0; i+1 < len(pairs); i += 2 {
+		l.byID[pairs[i]] = append(l.byID[pairs[i]], pairs[i+1])
+	}
+	for id, values := range l.byID {
+		slices.Sort(values)
+		l.byID[id] = slices.Compact(values)
+	}
+	l.hash = newTargetList(l.pairs()).hash
+	return l
+}
+
+func (l *sourceList) pairs() (out []uint64) {
+	for _, id := range slices.Sorted(maps.Keys(l.byID)) {
+		for _, value := range l.byID[id] {
+			out = append(out, id, value)
+		}
+	}
+	return out
+}
+
+// serveSources serves sourcesPath.
+func (s *Scraper) serveSources(w http.ResponseWriter, _ *http.Request) {
+	_ = binary.Write(w, binary.LittleEndian, s.withheld.Load().sources.pairs()) // The peer retries on failure.
+}
+
+// nodeSources describes the targets of one scraping node.
+type nodeSources struct {
+	byID    map[uint64][]uint64 // See sourceList.
+	offered []uint64            // The sorted keys of the targets that it does not withhold.
+}
+
+// sourceVersion is a set of addresses that some nodes have for a source.
+type sourceVersion struct {
+	keys  []uint64
+	nodes int
+	inUse bool
+}
+
+// outranks reports whether v takes precedence over o in a cluster with the given number of voters.
+func (v sourceVersion) outranks(o sourceVersion, voters int) bool {
+	hasMajority := 2*max(v.nodes, o.nodes) > voters
+	switch {
+	case !hasMajority && v.inUse != o.inUse:
+		return v.inUse
+	case v.nodes != o.nodes:
+		return v.nodes > o.nodes
+	}
+	return slices.Compare(v.keys, o.keys) < 0
+}
+
+// yieldedKeys returns nil if a node may scrape own, its keys for a source. Otherwise, it returns
+// them along with the keys that replace them, so that the peers take those over at once.
+func yieldedKeys(source uint64, own []uint64, nodes []nodeSources, voters int) (yielded []uint64) {
+	versions := []sourceVersion{{keys: own}}
+	for _, n := range nodes {
+		keys := n.byID[source]
+		if len(keys) == 0 {
+			continue
+		}
+		i := slices.IndexFunc(versions, func(v sourceVersion) bool { return slices.Equal(v.keys, keys) })
+		if i < 0 {
+			i, versions = len(versions), append(versions, sourceVersion{keys: keys})
+		}
+		withholds := slices.ContainsFunc(keys, func(key uint64) bool { return !hasKey(n.offered, key) })
+		versions[i].nodes++
+		versions[i].inUse = versions[i].inUse || !withholds
+	}
+	for _, other := range versions[1:] {
+		mustStopFirst := other.inUse && !versions[0].inUse
+		if mustStopFirst || other.outranks(versions[0], voters) {
+			yielded = slices.Concat(yielded, own, other.keys)
+		}
+	}
+	return yielded
+}
