@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -73,6 +74,13 @@ func disagreement(status *rollout.Status) error {
 	return errors.New(strings.Join(problems, "; "))
 }
 
+// noNodeHasAll reports whether every reachable node differs from the configuration in effect.
+func noNodeHasAll(nodes []rollout.Node) bool {
+	return !slices.ContainsFunc(nodes, func(n rollout.Node) bool {
+		return n.State != rollout.Unreachable && len(n.Differences) == 0
+	})
+}
+
 // printConfiguration prints which configuration is in effect, and how each node deviates from it.
 func printConfiguration(w io.Writer, status *rollout.Status) {
 	if status == nil {
@@ -88,6 +96,10 @@ func printConfiguration(w io.Writer, status *rollout.Status) {
 		if len(n.Own) > 0 {
 			details = append(details, fmt.Sprintf("  node %s has its own %s\n", n.ID, rollout.Format(n.Own)))
 		}
+	}
+	if status.InEffect != "" && noNodeHasAll(status.Nodes) {
+		details = append(details, "  no reachable node has all of it: the rules and each job follow their own majority, "+
+			"so it may mix versions; give all nodes the same files\n")
 	}
 	summary := "all nodes agree"
 	if !status.Agreed {

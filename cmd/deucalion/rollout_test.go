@@ -65,6 +65,18 @@ func TestAwaitAgreement(t *testing.T) {
 	}
 }
 
+func TestPeersReportsMixedVersions(t *testing.T) {
+	differs := func(section string) rollout.Node {
+		return rollout.Node{State: rollout.Differs, Differences: []rollout.Section{{Name: section}}}
+	}
+	for third, mixed := range map[rollout.State]bool{rollout.Unreachable: true, rollout.Agrees: false, rollout.Pending: false} {
+		var out strings.Builder
+		nodes := []rollout.Node{differs("rule_files"), differs("scrape_configs"), {State: third}}
+		printConfiguration(&out, &rollout.Status{InEffect: "abc", Nodes: nodes})
+		require.Equal(t, mixed, strings.Contains(out.String(), "may mix versions"), out.String())
+	}
+}
+
 // The nodes differ on purpose in an external label, credentials, discovery and a job for their own
 // machine. The command must ignore that, and must notice a reload as soon as it has returned.
 func TestPeersWaitsForAgreement(t *testing.T) {
