@@ -6,10 +6,13 @@ package sidebyside_test
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -86,6 +89,7 @@ func TestRollout(t *testing.T) {
 		return r.same(ctx, seriesOf(fmt.Sprintf(`present_over_time(http_requests_total[%dms] @ %s)`,
 			finished.Sub(switched).Milliseconds(), client.Seconds(finished.UnixMilli()))))
 	})
+	requireOneSwitch(t, harness.ReadAll(t, leader))
 }
 
 // rollout holds the services and clients of TestRollout.
@@ -161,6 +165,22 @@ func endedSeries(ctx context.Context, c *client.Client) (map[string]bool, error)
 		}
 	}
 	return out, err
+}
+
+// requireOneSwitch checks that no target was stored with the old settings after the new ones.
+func requireOneSwitch(t *testing.T, data client.Data) {
+	newLabel := regexp.MustCompile(`,(team|tier)="."`)
+	switched := 0
+	for _, key := range slices.Sorted(maps.Keys(data)) {
+		if !newLabel.MatchString(key) {
+			continue
+		}
+		switched++
+		for _, s := range data[newLabel.ReplaceAllString(key, "")] {
+			require.True(t, s.T <= data[key][0].T || s.Bits == value.StaleNaN, "%s starts at %d, but the old series has %s", key, data[key][0].T, s)
+		}
+	}
+	require.GreaterOrEqual(t, switched, 12)
 }
 
 func (r *rollout) requireAgreement(n *local.Server) {

@@ -79,6 +79,9 @@ var regressions = map[string][]uint64{
 		3, // An optional reservation left no memory for the series that info selects.
 		6, // The test expected a fixed order from a single step that precedes the end.
 	},
+	"TestRollout": {
+		56, // After restarts, the stale markers of a removed target waited for a voter that was down.
+	},
 	"TestTwinMarkers": {
 		// The model ended a series whose marker had the time of its last sample.
 		667977446, 667977451, 667977475,

@@ -28,7 +28,7 @@ const (
 	// switchTime is how long one reload takes. Prometheus applies rules at once, and targets with the
 	// next update from service discovery, up to 5 seconds later.
 	switchTime = 5 * time.Second
-	// agreementTime bounds the time from the reload of the second node to the end of the switch.
+	// agreementTime bounds the time from the reload of the decider to the end of the switch.
 	agreementTime = switchTime + 5*time.Second
 	// markerDelay is how long after the last scrape of a target its stale markers must be visible.
 	// Prometheus writes them after 2.1 intervals.
@@ -175,10 +175,10 @@ func (r *rollout) checkSwitch() {
 	}
 }
 
-// checkStatus checks that every node reports all nodes as agreeing, except the straggler, if any.
-func (r *rollout) checkStatus(straggler *machine) {
+// checkStatus checks that every node reports all nodes as agreeing, except the stragglers.
+func (r *rollout) checkStatus(stragglers []*machine) {
 	if r.from.config("") == r.to.config("") && r.from.rules == r.to.rules {
-		straggler = nil // One edit has undone another.
+		stragglers = nil // One edit has undone another.
 	}
 	for _, m := range r.machines {
 		status, err := apiclient.Get[api.ClusterStatus](m.running.Load().apiContext(), apiURL, "api/v1/cluster", nil)
@@ -186,7 +186,7 @@ func (r *rollout) checkStatus(straggler *machine) {
 		require.Len(r, status.Configuration.Nodes, len(r.machines))
 		for _, n := range status.Configuration.Nodes {
 			want := progress.Agrees
-			if straggler != nil && n.ID == straggler.id {
+			if slices.ContainsFunc(stragglers, func(m *machine) bool { return m.id == n.ID }) {
 				want = progress.Differs
 			}
 			if n.State != want {

@@ -43,6 +43,7 @@ type jobSpec struct {
 	targets  []string
 	dropped  []string // targets that relabeling drops
 	interval time.Duration
+	moved    bool // whether the targets are scraped at other ports than those in "instance"
 	path     int
 	env      int // a static label
 	team     int // a label from target relabeling
@@ -81,6 +82,19 @@ var edits = []edit{
 	{"rules", func(r *revision, _ *jobSpec, n int) { r.rules = n }},
 	{"alert relabeling", func(r *revision, _ *jobSpec, n int) { r.route = n }},
 }
+
+// movedTargets changes the addresses of the first revision's jobs, and keeps their labels.
+// It spares a renamed job, whose targets would then be new ones.
+var movedTargets = edit{"addresses", func(r *revision, _ *jobSpec, _ int) {
+	for i, j := range r.jobs {
+		r.jobs[i].moved = firstRevision().hasJob(j.name)
+	}
+}}
+
+// movedPorts is the prefix of the ports of moved targets.
+const movedPorts = ":18"
+
+func moveAddresses(text string) string { return strings.ReplaceAll(text, ":8", movedPorts) }
 
 func firstRevision() *revision {
 	r := &revision{}
@@ -142,6 +156,10 @@ alerting:
   alert_relabel_configs: [{target_label: route, replacement: '%d'}]
 scrape_configs:`, rolloutEvaluations, ruleFile, alertmanagerIP, r.route)
 	for _, j := range r.jobs {
+		targets := strings.Join(j.targets, "', '")
+		if j.moved {
+			targets = moveAddresses(targets)
+		}
 		text += fmt.Sprintf(`
 - job_name: %s
   scrape_interval: %s
@@ -150,10 +168,11 @@ scrape_configs:`, rolloutEvaluations, ruleFile, alertmanagerIP, r.route)
   static_configs: [{targets: ['%s'], labels: {env: '%d'}}]
   relabel_configs:
   - {target_label: team, replacement: '%d'}
-  - {action: drop, source_labels: [__address__], regex: '%s'}
+  - {target_label: instance, source_labels: [__address__], regex: '(.*):1?(8...)', replacement: '$1:$2'}
+  - {action: drop, source_labels: [instance], regex: '%s'}
   metric_relabel_configs:
   - {target_label: tier, replacement: '%d'}`,
-			j.name, j.interval, j.path, j.honorLabels, strings.Join(j.targets, "', '"), j.env, j.team, strings.Join(j.dropped, "|"), j.tier)
+			j.name, j.interval, j.path, j.honorLabels, targets, j.env, j.team, strings.Join(j.dropped, "|"), j.tier)
 		if j.dropExtra {
 			text += "\n  - {action: drop, source_labels: [__name__], regex: extra}"
 		}
@@ -176,26 +195,30 @@ groups:
 `, r.rules, keepFiring)
 }
 
-// exposition returns the response of an exporter. The values identify the path. The label of "pod"
-// changes every few scrapes, so that series also disappear while their target moves.
-func exposition(path string) string {
-	return fmt.Sprintf("queue{team=\"own\"} %[1]s\nextra %[1]s\npod{name=\"%[2]d\"} %[1]s\n", path, time.Now().Unix()/40)
+// exposition returns the response of an exporter. The value identifies the path and the address.
+// The label of "pod" changes every few scrapes, so that series disappear while their target moves.
+func exposition(value string) string {
+	return fmt.Sprintf("queue{team=\"own\"} %[1]s\nextra %[1]s\npod{name=\"%[2]d\"} %[1]s\n", value, time.Now().Unix()/40)
 }
 
 // scrapeOf returns the samples that one scrape of target stores, in the format of formatScrape.
 func (j *jobSpec) scrapeOf(target string) string {
 	b := labels.NewBuilder(labels.FromStrings("job", j.name, "instance", target, "env", fmt.Sprint(j.env), "team", fmt.Sprint(j.team)))
 	samples := map[string]float64{b.Set("__name__", "up").Labels().String(): 1}
+	value := float64(j.path)
+	if j.moved {
+		value += 0.5
+	}
 	b.Set("tier", fmt.Sprint(j.tier))
-	samples[b.Set("__name__", "pod").Labels().String()] = float64(j.path)
+	samples[b.Set("__name__", "pod").Labels().String()] = value
 	if !j.dropExtra {
-		samples[b.Set("__name__", "extra").Labels().String()] = float64(j.path)
+		samples[b.Set("__name__", "extra").Labels().String()] = value
 	}
 	if j.honorLabels {
 		b.Set("team", "own")
 	} else {
 		b.Set("exported_team", "own")
 	}
-	samples[b.Set("__name__", "queue").Labels().String()] = float64(j.path)
+	samples[b.Set("__name__", "queue").Labels().String()] = value
 	return formatScrape(samples)
 }

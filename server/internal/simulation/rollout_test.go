@@ -15,6 +15,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -39,7 +40,26 @@ const (
 func TestRollout(t *testing.T) {
 	for seed := range seeds(t) {
 		t.Logf("to repeat: make simulation %s=%d SIMULATION_TEST=TestRollout", envSeed, seed)
-		inWorld(t, seed, rolloutsPerRun, (*world).runRollouts)
+		inWorld(t, seed, rolloutsPerRun, func(w *world) { w.runRollouts(3, (*rolloutRun).playAll) })
+	}
+}
+
+// TestFiveNodeRollout is a single rollout with two canaries and two stragglers. Besides random edits,
+// it moves the targets to other addresses.
+func TestFiveNodeRollout(t *testing.T) {
+	for seed := range seeds(t) {
+		inWorld(t, seed, 1, func(w *world) {
+			w.runRollouts(5, func(run *rolloutRun) {
+				rng := w.rng(15, 0)
+				hand := append(shuffled(rng, edits)[:2], movedTargets)
+				run.rollOut(firstRevision(), hand, rolloutKind{"restarts of two canaries", func(r *rollout) {
+					r.update(r.restart, r.canaries()...)
+					time.Sleep(2 * longInterval)
+					r.update(r.reloadOrRestart, r.decider())
+					r.straggle()
+				}})
+			})
+		})
 	}
 }
 
@@ -69,13 +89,19 @@ type rollout struct {
 	history  []string   // the change and the steps, for failure messages
 
 	start, end time.Time
-	// firstMajority is when the second node had loaded the new files, or zero if it never did.
-	// majority is the same, unless one of the two halted so soon that the leader may have missed it.
+	// firstMajority is when a majority had loaded the new files, or zero if it never did.
+	// majority is the same, unless one of its nodes halted so soon that the leader may have missed it.
 	firstMajority, majority time.Time
 
 	lastOld, firstNew evidence
 	failed            map[string]bool // the invariants whose violation has been reported
 }
+
+// The canaries get the new files first. With the decider they form the early majority.
+func (r *rollout) canaries() []*machine   { return r.nodes[:len(r.nodes)/2] }
+func (r *rollout) decider() *machine      { return r.nodes[len(r.nodes)/2] }
+func (r *rollout) early() []*machine      { return r.nodes[:len(r.nodes)/2+1] }
+func (r *rollout) stragglers() []*machine { return r.nodes[len(r.nodes)/2+1:] }
 
 // rolloutKind is one way in which a rollout proceeds.
 type rolloutKind struct {
@@ -87,35 +113,34 @@ var rolloutKinds = []rolloutKind{
 	{"reloads", func(r *rollout) { r.update(r.reload, r.nodes...) }},
 	{"reloads and restarts", func(r *rollout) { r.update(r.reloadOrRestart, r.nodes...) }},
 	{"a straggler", func(r *rollout) {
-		r.update(r.reloadOrRestart, r.nodes[:2]...)
+		r.update(r.reloadOrRestart, r.early()...)
 		r.straggle()
 	}},
 	{"a canary and a straggler, with further restarts", func(r *rollout) {
-		r.update(r.reloadOrRestart, r.nodes[0])
-		r.restart(r.nodes[r.rng.IntN(3)])
+		r.update(r.reloadOrRestart, r.canaries()...)
+		r.restart(r.nodes[r.rng.IntN(len(r.nodes))])
 		time.Sleep(straggleTime)
-		r.update(r.reloadOrRestart, r.nodes[1])
-		r.restart(r.nodes[r.rng.IntN(3)])
+		r.update(r.reloadOrRestart, r.decider())
+		r.restart(r.nodes[r.rng.IntN(len(r.nodes))])
 		r.straggle()
 	}},
 	{"a straggler that is down", func(r *rollout) {
-		r.halt(r.nodes[2])
-		r.update(r.reload, r.nodes[:2]...)
-		r.resume(r.nodes[2])
+		r.halt(r.stragglers()...)
+		r.update(r.reload, r.early()...)
+		r.resume(r.stragglers()...)
 		r.straggle()
 	}},
 	{"a straggler that returns while another voter is down", func(r *rollout) {
-		r.halt(r.nodes[2])
-		r.update(r.reload, r.nodes[:2]...)
+		r.halt(r.stragglers()...)
+		r.update(r.reload, r.early()...)
 		sleepUpTo(r.rng, longInterval)
 		time.Sleep(commitTime) // Without a quorum, the cluster could not agree on the change.
-		other := r.nodes[r.rng.IntN(2)]
+		other := r.nodes[r.rng.IntN(len(r.early()))]
 		r.halt(other)
-		r.step("start", r.nodes[2])
-		r.nodes[2].start()
+		r.launch(r.stragglers()...)
 		time.Sleep(straggleTime)
 		r.resume(other)
-		r.update(r.reloadOrRestart, r.nodes[2])
+		r.update(r.reloadOrRestart, r.stragglers()...)
 	}},
 }
 
@@ -127,16 +152,21 @@ var revertedCanary = rolloutKind{"a canary that is reverted", func(r *rollout) {
 	r.reloadOrRestart(r.nodes[0])
 }}
 
-func (w *world) runRollouts() {
+func (w *world) runRollouts(nodes int, play func(*rolloutRun)) {
 	run := &rolloutRun{world: w, files: map[*machine]*revision{}}
 	defer run.serve()()
 	w.config, w.editConfig = "{}", run.readFiles
-	w.startCluster()
+	w.startNodes(nodes)
 	defer w.stopAll()
 	w.awaitHealthy()
 	time.Sleep(settleTime)
+	play(run)
+	run.check(w.compareNodes())
+}
 
-	rng := w.rng(15, 0)
+// playAll plays every kind of edit and every kind of rollout.
+func (run *rolloutRun) playAll() {
+	rng := run.rng(15, 0)
 	deck, kinds := shuffled(rng, edits), shuffled(rng, rolloutKinds)
 	current := firstRevision()
 	for i := range rolloutsPerRun - 1 {
@@ -145,7 +175,6 @@ func (w *world) runRollouts() {
 		current = run.rollOut(current, hand, kinds[i%len(kinds)])
 	}
 	run.rollOut(current, shuffled(rng, edits)[:4], revertedCanary)
-	run.check(w.compareNodes())
 }
 
 func shuffled[T any](rng *rand.Rand, list []T) []T {
@@ -176,18 +205,18 @@ func (r *rollout) update(load func(*machine), machines ...*machine) {
 	for _, m := range machines {
 		r.files[m] = r.to
 		load(m)
-		if m == r.nodes[1] {
+		if m == r.decider() {
 			r.firstMajority, r.majority = time.Now(), time.Now()
 		}
 		sleepUpTo(r.rng, []time.Duration{time.Second, 40 * time.Second}[r.rng.IntN(2)])
 	}
 }
 
-// straggle updates the last node after a long delay.
+// straggle updates the last nodes after a long delay.
 func (r *rollout) straggle() {
 	time.Sleep(straggleTime)
-	r.checkStatus(r.nodes[2])
-	r.update(r.reloadOrRestart, r.nodes[2])
+	r.checkStatus(r.stragglers())
+	r.update(r.reloadOrRestart, r.stragglers()...)
 }
 
 func (r *rollout) reloadOrRestart(m *machine) {
@@ -204,7 +233,7 @@ func (r *rollout) reload(m *machine) {
 }
 
 func (r *rollout) restart(m *machine) {
-	interrupts := r.files[m] == r.to && r.files[r.nodes[2]] != r.to && time.Since(r.majority) < commitTime
+	interrupts := r.files[m] == r.to && r.files[r.stragglers()[0]] != r.to && time.Since(r.majority) < commitTime
 	r.halt(m)
 	sleepUpTo(r.rng, 20*time.Second)
 	if r.resume(m); interrupts {
@@ -212,20 +241,28 @@ func (r *rollout) restart(m *machine) {
 	}
 }
 
-// halt stops or kills the node of m.
-func (r *rollout) halt(m *machine) {
-	if r.rng.IntN(3) == 0 {
-		r.step("kill", m)
-		m.kill(false)
-	} else {
-		r.step("stop", m)
-		m.stop()
+// halt stops or kills nodes.
+func (r *rollout) halt(machines ...*machine) {
+	for _, m := range machines {
+		if r.rng.IntN(3) == 0 {
+			r.step("kill", m)
+			m.kill(false)
+		} else {
+			r.step("stop", m)
+			m.stop()
+		}
 	}
 }
 
-func (r *rollout) resume(m *machine) {
-	r.step("start", m)
-	m.start()
+func (r *rollout) launch(machines ...*machine) {
+	for _, m := range machines {
+		r.step("start", m)
+		m.start()
+	}
+}
+
+func (r *rollout) resume(machines ...*machine) {
+	r.launch(machines...)
 	r.awaitHealthy()
 }
 
@@ -264,12 +301,16 @@ func (run *rolloutRun) readFiles(m *machine, c *config.Config) {
 func (run *rolloutRun) serve() (stop func()) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{path}/metrics", func(w http.ResponseWriter, req *http.Request) {
-		fmt.Fprint(w, exposition(req.PathValue("path")))
+		value := req.PathValue("path")
+		if strings.HasPrefix(req.Host, targetIP+movedPorts) {
+			value += ".5"
+		}
+		fmt.Fprint(w, exposition(value))
 	})
 	mux.HandleFunc("POST /api/v2/alerts", run.receiveAlerts)
 	addresses := []string{alertmanagerIP + ":9093"}
 	for i := range rolloutTargets {
-		addresses = append(addresses, exporterAddress(i))
+		addresses = append(addresses, exporterAddress(i), moveAddresses(exporterAddress(i)))
 	}
 	server := &http.Server{Handler: mux}
 	var wait sync.WaitGroup
