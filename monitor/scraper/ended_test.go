@@ -7,6 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/model/value"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -58,4 +61,34 @@ func TestWhenTheLeaderEndsATarget(t *testing.T) {
 			require.Equal(t, len(c.reports) == 3, p.isRemoved(last, time.Hour), "%s: a silent node may have queued scrapes", name)
 		}
 	}
+}
+
+func TestNodeHasItsLocalTargetsBeforeItScrapes(t *testing.T) {
+	job := config.DefaultScrapeConfig
+	job.JobName, job.ScrapeInterval, job.ScrapeTimeout = "app", model.Duration(time.Minute), model.Duration(time.Second)
+	c, p := &catalog{configs: map[string]*config.ScrapeConfig{"app": &job}}, &presence{}
+	c.update(targetSets{"app": discoverAfter(0, "localhost:9100").StaticConfig})
+	p.update(c, &assignment{self: "n1", machines: machinesOf(map[string]string{"n1": "a", "n2": "b"})}, nil)
+	require.Len(t, p.jobs["app"].has, 1)
+}
+
+// An island ends its removed targets, but not those whose loops have stopped for another reason.
+func TestFinalMarkersOnAnIsland(t *testing.T) {
+	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
+		for _, n := range c.nodes {
+			n.agreement.SetSuspended(true)
+		}
+		time.Sleep(30 * time.Second)
+		c.respond(unauthorized, c.nodes[0])
+		time.Sleep(30 * time.Second)
+		c.requireScraped(4, 1)
+		for _, n := range c.nodes {
+			n.discover(0)
+		}
+		up, _ := c.observe(3 * fakeInterval)
+		require.Len(c.t, up, c.targets)
+		for instance, samples := range up {
+			require.True(c.t, value.IsStaleNaN(samples[len(samples)-1].value), instance)
+		}
+	})
 }

@@ -52,9 +52,12 @@ type jobTargets struct {
 
 // update records the targets of c under a. outvoted lists the jobs without the agreed settings.
 func (p *presence) update(c *catalog, a *assignment, outvoted []string) {
+	// The targets on this machine exist even while this node does not scrape, as after its start.
+	scraping := *a
+	scraping.localOnly = append(slices.Clone(a.localOnly), a.self)
 	has := keySets{}
 	for at := range c.identities {
-		c.assign(a, at, func(w assignedTarget) {
+		c.assign(&scraping, at, func(w assignedTarget) {
 			if w.hash != 0 && (w.owned || w.reachable) {
 				has.add(at.job, w.hash)
 			}
