@@ -40,6 +40,7 @@ func (b *suite) add(name string, other, ours float64) {
 // make no difference.
 func RunSuite(ctx context.Context, o Options) error {
 	b := &suite{Options: o, pairs: map[string][][2]float64{}}
+	defer b.print() // A failure must not lose the earlier measurements.
 	writes := b.writes
 	if o.Baseline != "" {
 		writes = b.writesAgainstBaseline
@@ -48,7 +49,10 @@ func RunSuite(ctx context.Context, o Options) error {
 		if err := writes(ctx, round); err != nil {
 			return err
 		}
-		// Repeated in every round, because peak memory depends on GC timing.
+	}
+	fmt.Fprintln(o.Out, "the writes are measured; an interrupt prints the results so far")
+	for range o.Rounds {
+		// Repeated, because peak memory depends on GC timing.
 		if err := b.manySeries(ctx); err != nil {
 			return err
 		}
@@ -58,7 +62,6 @@ func RunSuite(ctx context.Context, o Options) error {
 			return err
 		}
 	}
-	b.print()
 	return nil
 }
 
