@@ -23,6 +23,8 @@ const (
 	// electionTimeouts is the shortest wait while a majority responds, in election timeouts. It
 	// leaves time to replace a leader that cannot commit, and for one failed election.
 	electionTimeouts = 3
+	// warmUp is how long a new island takes to try all targets, at the default scrape interval.
+	warmUp = time.Minute
 )
 
 // view is the state of the cluster that decides whether a node is in island mode.
@@ -103,13 +105,15 @@ func (t *trigger) survey(self nodeStatus) (covered bool, turn int) {
 		if id == leader || m.ID != leader && m.ID < id {
 			turn++
 		}
-		// Of two islands, the older one continues, because it has more data.
+		// Of two islands, the older one continues, because it has more data, unless only the
+		// other one scrapes all targets.
 		competing := self.isIsland() && self.Covers
 		older := cmp.Or(other.Since.Compare(self.Since), cmp.Compare(m.ID, id)) < 0
+		better := self.FailedTargets > 0 && other.FailedTargets == 0 && other.Newest.Sub(other.Since) > warmUp
 		// Dead targets and overload fail the scrapes of every node, so a node that has done no better
 		// stays idle.
 		scrapesAsWell := other.FailedTargets <= t.failed
-		covered = covered || other.Covers && scrapesAsWell && (!competing || older)
+		covered = covered || other.Covers && scrapesAsWell && (!competing || older || better)
 	}
 	return covered, turn
 }

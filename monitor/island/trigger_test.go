@@ -81,7 +81,7 @@ func (c *fakeCluster) run(d time.Duration) (islands []string) {
 				n.contact = c.now
 			}
 			if n.trigger.check(func() nodeStatus { return n.status }) {
-				next[i], islands = nodeStatus{Since: c.now, Covers: !n.barred}, append(islands, n.id)
+				next[i], islands = nodeStatus{Since: c.now, Newest: c.now, Covers: !n.barred}, append(islands, n.id)
 				if n.status.isIsland() {
 					next[i].Since, next[i].FailedTargets = n.status.Since, n.failing
 				}
@@ -167,9 +167,11 @@ func TestIslandWithFailedScrapesDoesNotCover(t *testing.T) {
 	c := newFakeCluster(testAfter)
 	c.nodes[0].failing = 1
 	require.Equal(t, []string{"n1", "n2"}, c.run(testAfter+c.timeout))
-	require.Equal(t, []string{"n1", "n2"}, c.run(time.Minute))
+	require.Equal(t, []string{"n1", "n2"}, c.run(warmUp/2))
 	c.nodes[0].failing = 0
-	require.Equal(t, []string{"n1"}, c.run(2*checkInterval))
+	require.Equal(t, []string{"n1"}, c.run(2*checkInterval), "brief failures must not replace an island")
+	c.nodes[0].failing = 1
+	require.Equal(t, []string{"n2"}, c.run(warmUp+c.timeout))
 }
 
 func TestDeadTargetsLeaveOneIsland(t *testing.T) {
