@@ -155,7 +155,7 @@ func (e *targetEnder) ask(ctx context.Context, targets []entry.ScrapeSlot) (pres
 			continue
 		}
 		requests.Go(func() {
-			b, err := askPeer(ctx, e.node, m.ID, presencePath, body)
+			b, err := e.scraper.view.ask(ctx, m.ID, presencePath, body)
 			if err == nil {
 				err = json.Unmarshal(b, &reports[i])
 			}

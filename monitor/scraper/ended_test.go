@@ -63,6 +63,18 @@ func TestWhenTheLeaderEndsATarget(t *testing.T) {
 	}
 }
 
+func TestPartialDiscoveryAfterAReloadEndsNoTarget(t *testing.T) {
+	now := time.Now()
+	last := entry.ScrapeSlot{Target: 1, Job: "app", At: now.Add(-time.Minute).UnixMilli(), Every: 1000}
+	isRemoved := func(completeAt time.Time) bool {
+		p := presence{started: now.Add(-time.Hour), jobs: map[string]jobTargets{"app": {completeAt: []time.Time{completeAt}}}}
+		all := []presenceReport{p.report(presenceQuery{"app": {1}})}
+		return presencePoll{now, 1, all, tally.Tally[presenceReport]{Voters: 1, Votes: all}}.isRemoved(last, defaultMaxStall)
+	}
+	require.False(t, isRemoved(now.Add(discoveryGrace-time.Second)))
+	require.True(t, isRemoved(now))
+}
+
 func TestNodeHasItsLocalTargetsBeforeItScrapes(t *testing.T) {
 	job := config.DefaultScrapeConfig
 	job.JobName, job.ScrapeInterval, job.ScrapeTimeout = "app", model.Duration(time.Minute), model.Duration(time.Second)

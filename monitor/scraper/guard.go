@@ -44,12 +44,12 @@ func (s *Scraper) observe(ctx context.Context, t *scrape.Target) *meteredLoop {
 
 // attempt is a single scrape of a target. It implements prompatch.ScrapeObserver.
 type attempt struct {
-	scraper    *Scraper
-	target     *scrape.Target
-	loop       *meteredLoop // May be nil.
-	lastErr    error        // Error of the previous scrape.
-	start      time.Time
-	limitErr   error // Set if the job exceeds its target_limit.
+	scraper  *Scraper
+	target   *scrape.Target
+	loop     *meteredLoop // May be nil.
+	lastErr  error        // Error of the previous scrape.
+	start    time.Time
+	limitErr error // Set if the job exceeds its target_limit.
 
 	done func() // Ends the tracking for crash-loop protection. May be nil.
 }

@@ -35,15 +35,19 @@ func (v *memberView) members() []cluster.Member {
 	return slices.DeleteFunc(v.cluster.Members(), func(m cluster.Member) bool { return m.Unreachable })
 }
 
-// get returns the target list that node id serves at path, through the node that relays its reports
-// if there is one.
+// get returns the target list that node id serves at path.
 func (v *memberView) get(ctx context.Context, id, path string) ([]byte, error) {
+	return v.ask(ctx, id, path, nil)
+}
+
+// ask is like askPeer, but goes through the node that relays the reports of node id, if there is one.
+func (v *memberView) ask(ctx context.Context, id, path string, body []byte) ([]byte, error) {
 	for _, m := range v.cluster.Members() {
 		if m.ID == id && m.Relay != "" {
-			return askPeer(ctx, v.cluster, m.Relay, relayPath+"?"+url.Values{"node": {id}, "path": {path}}.Encode(), nil)
+			return askPeer(ctx, v.cluster, m.Relay, relayPath+"?"+url.Values{"node": {id}, "path": {path}}.Encode(), body)
 		}
 	}
-	return askPeer(ctx, v.cluster, id, path, nil)
+	return askPeer(ctx, v.cluster, id, path, body)
 }
 
 // ServeHTTP serves relayPath. It relays only firsthand reports, so that two nodes cannot keep the
@@ -57,8 +61,11 @@ func (v *memberView) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "no recent report of the node", http.StatusNotFound)
 	case path == "": // Only older releases request reports here.
 		_ = json.NewEncoder(w).Encode(members[i].Told) // The peer retries on failure.
-	case path == targetsPath, path == declinedPath, path == jobsPath, path == seriesPath, path == sourcesPath:
-		b, err := askPeer(r.Context(), v.cluster, id, path, nil)
+	case path == targetsPath, path == declinedPath, path == jobsPath, path == seriesPath, path == sourcesPath, path == presencePath:
+		b, err := io.ReadAll(io.LimitReader(r.Body, maxResponseBytes))
+		if err == nil {
+			b, err = askPeer(r.Context(), v.cluster, id, path, b)
+		}
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusBadGateway)
 			return
@@ -75,7 +82,7 @@ func askPeer(ctx context.Context, c Cluster, id, uri string, body []byte) ([]byt
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	method, reader := http.MethodGet, io.Reader(nil)
-	if body != nil {
+	if len(body) > 0 {
 		method, reader = http.MethodPost, bytes.NewReader(body)
 	}
 	resp, err := c.AskPeer(ctx, id, method, uri, nil, reader)

@@ -28,7 +28,7 @@ type jobPresence struct {
 	// Discovered is whether every discovery mechanism of the job has delivered a complete result.
 	Discovered bool            `json:"discovered,omitempty"`
 	Has        map[uint64]bool `json:"has,omitempty"`
-	// Uptime is how long the node has been discovering targets. Version 0.4.0 omits it.
+	// Uptime is how long the node has been discovering the job's targets. Version 0.4.0 omits it.
 	Uptime time.Duration `json:"uptime,omitempty"`
 	// SinceRemoval is how long ago any target of the job last disappeared, or 0 if none has.
 	SinceRemoval time.Duration `json:"since_removal,omitempty"`
@@ -50,8 +50,8 @@ type jobTargets struct {
 	lastRemoval time.Time
 }
 
-// update records the targets of c under a. outvoted lists the jobs without the agreed settings.
-func (p *presence) update(c *catalog, a *assignment, outvoted []string) {
+// update records the targets of c under a. outvoted holds the jobs without the agreed settings.
+func (p *presence) update(c *catalog, a *assignment, outvoted map[string]bool) {
 	// The targets on this machine exist even while this node does not scrape, as after its start.
 	scraping := *a
 	scraping.localOnly = append(slices.Clone(a.localOnly), a.self)
@@ -73,7 +73,7 @@ func (p *presence) update(c *catalog, a *assignment, outvoted []string) {
 				lastRemoval = time.Now()
 			}
 		}
-		jobs[name] = jobTargets{slices.Contains(outvoted, name), c.completeAt[name], has[name], lastRemoval}
+		jobs[name] = jobTargets{outvoted[name], c.completeAt[name], has[name], lastRemoval}
 	}
 	p.jobs = jobs
 }
@@ -99,6 +99,11 @@ func (p *presence) report(q presenceQuery) presenceReport {
 		}
 		incomplete := slices.ContainsFunc(job.completeAt, func(at time.Time) bool { return at.IsZero() || at.After(now) })
 		r := jobPresence{Outvoted: job.outvoted, Discovered: !incomplete, Has: map[uint64]bool{}, Uptime: now.Sub(p.started)}
+		for _, at := range job.completeAt {
+			if at.After(now) { // After a reload, a new mechanism may not have delivered all targets yet.
+				r.Uptime = min(r.Uptime, discoveryGrace-at.Sub(now))
+			}
+		}
 		if !job.lastRemoval.IsZero() {
 			r.SinceRemoval = now.Sub(job.lastRemoval)
 		}

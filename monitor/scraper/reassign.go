@@ -174,7 +174,7 @@ func (s *Scraper) updateTargets(c *catalog, current *assignment, handingOver *ha
 	sets, targets := c.ownTargets(current, handingOver.targets)
 	s.retainLostTargets(c, sets, targets)
 	s.inventory.Store(newInventory(c, current))
-	s.presence.update(c, current, s.withheld.Load().jobs)
+	s.presence.update(c, current, s.withheld.Load().outvoted)
 	s.targets.Set(float64(targets.count()))
 	s.active.Store(&activeJobs{c.configs, targets})
 	s.targetLimit.update(c, targets)

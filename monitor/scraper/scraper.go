@@ -4,15 +4,24 @@
 // Package scraper distributes the scraping of targets across the nodes of a cluster, using
 // Prometheus's discovery and scrape packages.
 //
-// Every node runs service discovery for all targets, and scrapes only those that it owns. Targets
-// are assigned to the live nodes by rendezvous hashing of their URLs. Each node computes the
-// assignment on its own from the list of live members, without consensus. Two nodes may therefore
-// scrape a target for a short time. The state machine then keeps only the first scrape in each
-// scrape slot, which is one interval of one target.
+// Every node discovers all targets, and scrapes only those that it owns. A target gets its owner in
+// three steps:
 //
-// A node does not own the targets that it has not discovered (compare.go) or that it declines
-// because only other nodes can scrape them (decline.go) or because its settings for them are not
-// the agreed ones (withhold.go).
+//  1. The leader commits the set of scraping nodes to the Raft log (member_set.go). It removes a
+//     node that is down, that it cannot reach, or that reports itself unfit (member_policy.go). A
+//     stalled cluster commits nothing, so it moves no targets.
+//  2. Every node ranks that set by rendezvous hashing of the target's job and URL (shard.go). For a
+//     localhost target, it ranks the nodes of each machine separately.
+//  3. The owner is the first node that has discovered the target (compare.go) and has not declined
+//     it. A node declines a target that only other nodes can reach (reachability.go), for which it
+//     lacks the agreed settings (withhold.go), or that more nodes know at another address
+//     (sources.go).
+//
+// While a target moves, both nodes scrape it, and the state machine keeps the first scrape of each
+// interval. The leader writes the final stale markers of a target that no live node has (ended.go).
+//
+// A node in island mode owns all targets. While the cluster includes an older release, no set is
+// committed, and each node applies the leader's policy by itself.
 package scraper
 
 import (
@@ -175,8 +184,8 @@ func New(o Options) (*Scraper, error) {
 		cluster: o.Cluster, suspects: o.Suspects, logger: o.Logger, mode: o.Mode,
 		discoveryInterval: time.Duration(o.Scrape.DiscoveryReloadInterval),
 		source:            o.Source, memory: newScrapeMemory(o), maxStall: cmp.Or(o.MaxStall, defaultMaxStall),
-		feed: targetFeed{updates: make(chan map[string][]*targetgroup.Group, 1)},
-		wake: make(chan struct{}, 1),
+		feed:    targetFeed{updates: make(chan map[string][]*targetgroup.Group, 1)},
+		wake:    make(chan struct{}, 1),
 		removed: removedJobs{registerer: o.Registerer, stoppedAt: map[string]time.Time{}},
 	}
 	if s.discoveryInterval <= 0 {

@@ -29,9 +29,10 @@ type withheld struct {
 	// jobs holds the agreed jobs that this node does not run with the agreed settings and static targets.
 	// It declines them, so that its peers need not wait until they notice that it lacks their targets.
 	jobs       []string
-	duplicates []string    // The minority's jobs that have targets in targets.
-	statics    []string    // The staticID of each static target in targets.
-	sources    *sourceList // Of the targets that the agreed configuration allows.
+	outvoted   map[string]bool // Those of jobs that have other settings.
+	duplicates []string        // The minority's jobs that have targets in targets.
+	statics    []string        // The staticID of each static target in targets.
+	sources    *sourceList     // Of the targets that the agreed configuration allows.
 }
 
 // disagreement lists how the jobs of this node differ from the agreed configuration.
@@ -152,9 +153,10 @@ func (w *withholder) served(section agreed.Section, ids map[string]bool, a *assi
 
 func (in withholdInputs) withhold(c *catalog) *withheld {
 	out := &withheld{
-		jobs:    slices.Concat(slices.Sorted(maps.Keys(in.outvoted)), slices.Sorted(maps.Keys(in.lacking)), slices.Sorted(maps.Keys(in.partial))),
-		statics: slices.Collect(maps.Keys(in.statics)),
-		targets: map[uint64]bool{},
+		jobs:     slices.Concat(slices.Sorted(maps.Keys(in.outvoted)), slices.Sorted(maps.Keys(in.lacking)), slices.Sorted(maps.Keys(in.partial))),
+		statics:  slices.Collect(maps.Keys(in.statics)),
+		targets:  map[uint64]bool{},
+		outvoted: in.outvoted,
 	}
 	if len(in.outvoted)+len(in.statics)+len(in.minority) == 0 {
 		return out
