@@ -13,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/internal/util/urgent"
 )
 
 // memberSet is the committed set of the nodes that share the targets.
@@ -51,18 +52,28 @@ func (s *Scraper) maintainMembers(term context.Context, node *cluster.Node, stat
 		}
 		next := policy.next(current.Nodes, o)
 		if !slices.Equal(next, current.Nodes) && state.Settings().MinVersion >= kv.LevelScrapeMembers {
-			var changes kv.Changes
-			membersKey.Set(&changes, memberSet{current.Version + 1, next})
-			if err := node.PutAsLeader(term, changes); err != nil && term.Err() == nil {
-				s.memberFailures.Inc()
-				s.logger.Warn("Cannot commit the set of scraping nodes, will retry", "members", next, "err", err)
-			}
+			s.commitMembers(term, node, memberSet{current.Version + 1, next})
 		}
 		select {
 		case <-term.Done():
 		case <-changed:
 		case <-tick.Next(memberPollInterval):
 		}
+	}
+}
+
+// commitMembers commits set ahead of any backlog of samples.
+func (s *Scraper) commitMembers(term context.Context, node *cluster.Node, set memberSet) {
+	var changes kv.Changes
+	membersKey.Set(&changes, set)
+	err := node.PutAsLeader(urgent.WithContext(term), changes)
+	if err == nil {
+		return
+	}
+	cluster.Sleep(term, memberPollInterval)
+	if term.Err() == nil { // Otherwise a change of the leader was the cause.
+		s.memberFailures.Inc()
+		s.logger.Warn("Cannot commit the set of scraping nodes, will retry", "members", set.Nodes, "err", err)
 	}
 }
 
