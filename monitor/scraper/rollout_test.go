@@ -64,6 +64,24 @@ func TestJobFollowsTheMajority(t *testing.T) {
 	}
 }
 
+// An island applies a reload at once, and leaves the job to the majority afterwards.
+func TestReloadInIslandMode(t *testing.T) {
+	runFakeNodes(t, ShardSpread, 9, func(c *fakeNodes) {
+		c.agree()
+		n := c.nodes[0]
+		n.agreement.SetSuspended(true)
+		n.load(jobChanges["limit"])
+		time.Sleep(20 * time.Second)
+		require.EqualValues(t, 9, (*n.effective.Load())["j"].SampleLimit)
+		require.Empty(t, n.withheld.Load().targets)
+
+		n.agreement.SetSuspended(false)
+		c.agree()
+		time.Sleep(20 * time.Second)
+		c.requireSteady("n2", "n3")
+	})
+}
+
 // A node that starts with another file has no agreed settings to keep.
 func TestNodeThatStartsWithAnotherFile(t *testing.T) {
 	for name, changed := range jobChanges {

@@ -129,6 +129,27 @@ func TestStallWithIsland(t *testing.T) {
 	}
 }
 
+// The survivor of a quorum loss misses no scrape of its own targets.
+func TestStallKeepsQueuedScrapes(t *testing.T) {
+	var own int
+	final, begin := runStall(t, func(s *injection) {
+		own = int(s.followers[1].running.Load().metric("deucalion_scrape_targets"))
+		s.leader.kill(false)
+		s.followers[0].kill(false)
+		time.Sleep(40 * time.Second)
+		require.Zero(s.w, s.w.sum("deucalion_scrape_queue_dropped_total"))
+		require.Zero(s.w, s.w.sum("deucalion_scrape_queue_bytes"))
+	})
+	gaps, complete := longestGaps(final, "up", begin), 0
+	for _, gap := range gaps {
+		if gap <= stallInterval+maxScrapeDelay {
+			complete++
+		}
+	}
+	require.Positive(t, own)
+	require.GreaterOrEqual(t, complete, own, gaps)
+}
+
 // In a failover, the other nodes lose no scrape, no evaluation is lost, and rules do not wait for
 // the old leader.
 func TestStallInFailover(t *testing.T) {
