@@ -161,12 +161,18 @@ func (d *decliner) dueTargets(failed map[uint64]error, now time.Time) map[uint64
 
 // probeLocally starts the probes for which it is this node's turn, and records their results.
 func (d *decliner) probeLocally(targets map[uint64]*failingTarget) {
+	declined := d.scraper.declined.Load()
+	faulty := declined.unable >= massFailure && len(declined.failedPools) == 0
 	for key, t := range targets {
 		age := time.Since(t.due)
 		if !t.ownTurn || age < 0 {
 			continue
 		}
-		status := d.scraper.prober.check(probeRequest{key, age}, !t.declined)
+		if faulty && !t.declined && !t.flapping() {
+			t.decline(time.Now())
+			continue
+		}
+		status := d.scraper.prober.check(probeRequest{key, age})
 		if status != probePending {
 			t.recordOwnProbe(status == probeFailed, time.Now())
 		}

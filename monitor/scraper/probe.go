@@ -33,12 +33,10 @@ const (
 	// maxProbeBatch limits the targets in one request to probePath.
 	maxProbeBatch = 4096
 
-	// A probe starts only while fewer than a limit are running. The limit is lowest for a retry, so
-	// that targets that stay down cannot delay a new failure. It is highest for an owner whose peer
-	// has reached the target, so that a faulty node can shed thousands of targets in seconds.
+	// A probe starts only while fewer than a limit are running. The limit is lower for a retry, so
+	// that targets that stay down cannot delay a new failure.
 	maxRetryProbes = 64
 	maxFirstProbes = 512
-	maxOwnerProbes = 4096
 	// failedProbeCost is how long a failed probe counts as running, at least. It bounds the rate of
 	// requests to targets that are down.
 	failedProbeCost = 5 * time.Second
@@ -87,8 +85,8 @@ type prober struct {
 }
 
 // check returns the result of a sufficiently recent probe. If there is none, it starts a probe if
-// the limit allows, which is maxOwnerProbes if urgent is true. It does not block.
-func (p *prober) check(r probeRequest, urgent bool) probeStatus {
+// the limit allows. It does not block.
+func (p *prober) check(r probeRequest) probeStatus {
 	t, known := p.scraper.inventory.Load().movable()[r.Key]
 	if !known {
 		return probeUndiscovered
@@ -100,9 +98,7 @@ func (p *prober) check(r probeRequest, urgent bool) probeStatus {
 		return last.status
 	}
 	limit := int64(maxFirstProbes)
-	if urgent {
-		limit = maxOwnerProbes
-	} else if last.status == probeFailed {
+	if last.status == probeFailed {
 		limit = maxRetryProbes
 	}
 	if !last.running && p.running.Load() < limit {
@@ -133,7 +129,7 @@ func (p *prober) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	statuses := make([]probeStatus, len(requests))
 	for i, request := range requests {
-		statuses[i] = p.check(request, false)
+		statuses[i] = p.check(request)
 	}
 	_ = json.NewEncoder(w).Encode(statuses) // The peer retries on failure.
 }

@@ -27,6 +27,9 @@ const (
 	// A target that has recovered flappingRecoveries times needs flappingProbeFailures instead.
 	flappingRecoveries    = 3
 	flappingProbeFailures = 8
+	// massFailure is the number of declined targets from which the owner skips its own probes. It is
+	// then known to be faulty, and cannot confirm thousands of failures quickly.
+	massFailure = 16
 
 	minProbeBackoff = 10 * time.Second
 	maxProbeBackoff = 2 * time.Minute
