@@ -47,7 +47,7 @@ func TestRollout(t *testing.T) {
 // TestFiveNodeRollout is a single rollout with two canaries and two stragglers. Besides random edits,
 // it moves the targets to other addresses.
 func TestFiveNodeRollout(t *testing.T) {
-	for seed := range seeds(t) {
+	for seed := range seedsForLongRuns(t, 4) {
 		inWorld(t, seed, 1, func(w *world) {
 			w.runRollouts(5, func(run *rolloutRun) {
 				rng := w.rng(15, 0)
