@@ -62,27 +62,29 @@ type nodeSources struct {
 // sourceVersion is a set of addresses that some nodes have for a source.
 type sourceVersion struct {
 	keys  []uint64
-	nodes int
+	nodes []int // Their positions among the scraping nodes.
 	inUse bool
 }
 
 // outranks reports whether v takes precedence over o in a cluster with the given number of voters.
 func (v sourceVersion) outranks(o sourceVersion, voters int) bool {
-	hasMajority := 2*max(v.nodes, o.nodes) > voters
+	hasMajority := 2*max(len(v.nodes), len(o.nodes)) > voters
 	switch {
 	case !hasMajority && v.inUse != o.inUse:
 		return v.inUse
-	case v.nodes != o.nodes:
-		return v.nodes > o.nodes
+	case len(v.nodes) != len(o.nodes):
+		return len(v.nodes) > len(o.nodes)
 	}
-	return slices.Compare(v.keys, o.keys) < 0
+	// One node must win all ties, or two nodes with swapped addresses would each yield both.
+	return slices.Compare(v.nodes, o.nodes) < 0
 }
 
 // yieldedKeys returns nil if a node may scrape own, its keys for a source. Otherwise, it returns
-// them along with the keys that replace them, so that the peers take those over at once.
+// them along with the keys that replace them, so that the peers take those over at once. nodes is
+// sorted by ID.
 func yieldedKeys(source uint64, own []uint64, nodes []nodeSources, voters int) (yielded []uint64) {
 	versions := []sourceVersion{{keys: own}}
-	for _, n := range nodes {
+	for position, n := range nodes {
 		keys := n.byID[source]
 		if len(keys) == 0 {
 			continue
@@ -92,7 +94,7 @@ func yieldedKeys(source uint64, own []uint64, nodes []nodeSources, voters int) (
 			i, versions = len(versions), append(versions, sourceVersion{keys: keys})
 		}
 		withholds := slices.ContainsFunc(keys, func(key uint64) bool { return !hasKey(n.offered, key) })
-		versions[i].nodes++
+		versions[i].nodes = append(versions[i].nodes, position)
 		versions[i].inUse = versions[i].inUse || !withholds
 	}
 	for _, other := range versions[1:] {

@@ -84,6 +84,8 @@ func TestChoiceOfAddress(t *testing.T) {
 		"aBc":   "aBc",
 		"ABB":   "aBB",
 		"AB":    "Ab",
+		"BA":    "Ba",
+		"ba":    "Ba",
 		"ab":    "Ab",
 		"b":     "B",
 	} {

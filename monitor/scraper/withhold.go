@@ -100,7 +100,7 @@ type withholdInputs struct {
 	disagreement
 	manyMachines bool
 	voters       int
-	scraping     bool          // Whether this node is a member of the assignment.
+	position     int           // Of this node in peers, or -1.
 	peers        []nodeSources // By member. Empty for this node.
 	compared     bool          // See comparison.
 }
@@ -113,7 +113,7 @@ func (w *withholder) update(v *agreed.View, c *catalog, catalogChanged bool, a *
 	}
 	in := withholdInputs{
 		disagreement: w.disagreement, manyMachines: manyMachines, voters: len(v.Voters),
-		scraping: slices.Contains(a.members, a.self), compared: peers.compared,
+		position: slices.Index(a.members, a.self), compared: peers.compared,
 	}
 	for _, id := range a.members {
 		in.peers = append(in.peers, peers.sources[id])
@@ -228,9 +228,9 @@ func (in withholdInputs) withholdMoved(c *catalog, out *withheld, offered []uint
 		}
 	}
 	out.sources = newSourceList(pairs)
-	nodes := in.peers
-	if in.scraping {
-		nodes = append(slices.Clip(nodes), nodeSources{out.sources.byID, offered})
+	nodes := slices.Clone(in.peers)
+	if in.position >= 0 {
+		nodes[in.position] = nodeSources{out.sources.byID, offered}
 	}
 	slices.Sort(sources)
 	for _, source := range slices.Compact(sources) {
