@@ -5,6 +5,8 @@ package island
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/prometheus/common/model"
@@ -52,11 +54,19 @@ func (i *Island) inheritRuleState(s *store) {
 
 // countFailedTargets updates i.failedTargets for the outage that began at since.
 func (i *Island) countFailedTargets(ctx context.Context, since time.Time) error {
-	upBefore, downBefore, err := countTargets(ctx, i.opts.FSM, since)
+	// Every island reports the localhost targets of the other machines as down.
+	var others []string
+	machines, _ := i.opts.Cluster.Machines()
+	for node, machine := range machines {
+		if machine != machines[i.opts.Cluster.ID()] {
+			others = append(others, node) // In labels, a machine is named after one of its nodes.
+		}
+	}
+	upBefore, downBefore, err := countTargets(ctx, i.opts.FSM, since, others)
 	if err != nil {
 		return err
 	}
-	up, down, err := countTargets(ctx, i.Source(), time.Now())
+	up, down, err := countTargets(ctx, i.Source(), time.Now(), others)
 	if err != nil {
 		return err
 	}
@@ -65,8 +75,9 @@ func (i *Island) countFailedTargets(ctx context.Context, since time.Time) error 
 	return nil
 }
 
-// countTargets returns the numbers of targets that were up and down at the given time.
-func countTargets(ctx context.Context, source storage.Queryable, at time.Time) (up, down int64, _ error) {
+// countTargets returns the numbers of targets that were up and down at the given time, except
+// those on the ignored machines.
+func countTargets(ctx context.Context, source storage.Queryable, at time.Time, ignored []string) (up, down int64, _ error) {
 	q, err := source.Querier(at.Add(-upLookback).UnixMilli(), at.UnixMilli())
 	if err != nil {
 		return 0, 0, err
@@ -75,6 +86,9 @@ func countTargets(ctx context.Context, source storage.Queryable, at time.Time) (
 	set := q.Select(ctx, false, nil, labels.MustNewMatcher(labels.MatchEqual, model.MetricNameLabel, "up"))
 	var it chunkenc.Iterator
 	for set.Next() {
+		if slices.ContainsFunc(ignored, func(machine string) bool { return isOnMachine(set.At().Labels(), machine) }) {
+			continue
+		}
 		last := -1.0
 		for it = set.At().Iterator(it); it.Next() == chunkenc.ValFloat; {
 			_, last = it.At()
@@ -87,4 +101,9 @@ func countTargets(ctx context.Context, source storage.Queryable, at time.Time) (
 		}
 	}
 	return up, down, set.Err()
+}
+
+// isOnMachine reports whether a target's labels name the machine, as those of a localhost target do.
+func isOnMachine(ls labels.Labels, machine string) bool {
+	return ls.Get("deucalion_node") == machine || strings.HasPrefix(ls.Get(model.InstanceLabel)+":", machine+":")
 }
