@@ -178,6 +178,7 @@ type pendingSample struct {
 // would otherwise be applied first.
 func (a *appendOp) applySamples(e *entry.Append) error {
 	t := a.f.table.Load()
+	a.fresh = make([]freshSeries, 0, len(e.Series))
 	for _, s := range e.Series {
 		hash := t.Hash(s.Labels)
 		a.fresh = append(a.fresh, freshSeries{

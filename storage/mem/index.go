@@ -172,6 +172,8 @@ func (t *Table) Ordered() []labels.Labels {
 // ranks returns the position of each series in label order, indexed by ref-1. The result is cached.
 // Series added since the last call are sorted and merged into the cached order.
 func (t *Table) ranks() []uint32 {
+	t.ranking.Lock()
+	defer t.ranking.Unlock()
 	var old []uint32
 	if o := t.order.Load(); o != nil {
 		old = *o
@@ -180,8 +182,7 @@ func (t *Table) ranks() []uint32 {
 	if sets.n == len(old) {
 		return old
 	}
-	compare := func(a, b uint32) int { return labels.Compare(sets.at(int(a)), sets.at(int(b))) }
-	ranks := invert(extendOrder(invert(old), sets.n, compare))
+	ranks := invert(extendOrder(invert(old), sets.n, func(fresh []uint32) { sets.sort(fresh, 0) }, sets.compare))
 	t.order.Store(&ranks)
 	return ranks
 }

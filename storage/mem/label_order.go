@@ -16,12 +16,12 @@ import (
 )
 
 // extendOrder returns the numbers below n, sorted. order holds those below len(order), sorted.
-func extendOrder(order []uint32, n int, compare func(a, b uint32) int) []uint32 {
+func extendOrder(order []uint32, n int, sort func([]uint32), compare func(a, b uint32) int) []uint32 {
 	fresh := make([]uint32, n-len(order))
 	for i := range fresh {
 		fresh[i] = uint32(len(order) + i)
 	}
-	slices.SortFunc(fresh, compare)
+	sort(fresh)
 	if len(order) == 0 {
 		return fresh
 	}
@@ -50,7 +50,8 @@ func (t *Table) valueOrder(name string) (texts []string, order []uint32) {
 	if len(order) == len(texts) {
 		return texts, order
 	}
-	order = extendOrder(order, len(texts), func(a, b uint32) int { return strings.Compare(texts[a], texts[b]) })
+	compare := func(a, b uint32) int { return strings.Compare(texts[a], texts[b]) }
+	order = extendOrder(order, len(texts), func(fresh []uint32) { slices.SortFunc(fresh, compare) }, compare)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(order) > len(v.order) {

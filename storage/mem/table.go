@@ -36,6 +36,7 @@ type Table struct {
 	postings postings
 	byLabels labelIndex
 	order    atomic.Pointer[[]uint32] // Cached result of ranks.
+	ranking  sync.Mutex               // Keeps concurrent queries from each sorting the same new series.
 	byRank   atomic.Pointer[[]uint32] // Inverse of order. Only limited series calls build it.
 	unranked atomic.Int64             // Number of series that sortFew has sorted without ranks.
 	size     indexSize

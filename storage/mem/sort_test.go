@@ -1,0 +1,54 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package mem
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/stretchr/testify/require"
+)
+
+// Names and values that are prefixes of each other, missing labels and long values sort as in TSDB.
+func TestOrderedMatchesLabelOrder(t *testing.T) {
+	random, table := rand.New(rand.NewPCG(1, 2)), New()
+	values := []string{"", "1", "10", "2", strings.Repeat("1", 300)}
+	seen := map[string]bool{}
+	var want []labels.Labels
+	for _, n := range []int{10, 20_000, 5000} {
+		for range n {
+			b := labels.NewBuilder(labels.FromStrings("__name__", "m"))
+			for _, name := range []string{"A", "a", "aa", "b"} {
+				b.Set(name, values[random.IntN(len(values))])
+			}
+			if random.IntN(2) == 0 {
+				b.Set("ab", fmt.Sprint(random.IntN(1000)))
+			}
+			ls := b.Labels()
+			if key := string(ls.Bytes(nil)); !seen[key] {
+				seen[key] = true
+				table.Add(ls)
+				want = append(want, ls)
+			}
+		}
+		slices.SortFunc(want, labels.Compare)
+		require.True(t, slices.EqualFunc(want, table.Ordered(), labels.Equal))
+	}
+}
+
+func BenchmarkRankNewSeries(b *testing.B) {
+	table := New()
+	for i := range 150_000 {
+		table.Add(labels.FromStrings("__name__", "requests_total", "code", fmt.Sprint(200+i%10),
+			"instance", fmt.Sprint("pod-", i/1000), "job", "app", "path", fmt.Sprint("/", i%1000/10)))
+	}
+	for b.Loop() {
+		table.order.Store(nil)
+		table.ranks()
+	}
+}
