@@ -23,6 +23,8 @@ type proposal struct {
 	entry    []byte
 	deadline time.Time // The time by which Raft must have accepted the entry.
 	ticket   *flow.Ticket
+	// releaseWindow is nil for an urgent entry, which overtakes those that wait for the window.
+	releaseWindow func()
 
 	// The following fields are valid once the proposal's group is done.
 	future raft.ApplyFuture // Nil if the deadline had already passed.
@@ -36,13 +38,22 @@ func (p *proposer) commit(ctx context.Context, data []byte, t *flow.Ticket) (fsm
 	if !ok {
 		deadline = time.Now().Add(defaultTimeout)
 	}
-	t.Hold()
 	prop := &proposal{entry: data, deadline: deadline, ticket: t}
+	isUrgent := entry.KindOf(data) != entry.KindAppend || urgent.FromContext(ctx)
+	if !isUrgent {
+		wait, cancel := context.WithDeadline(ctx, deadline)
+		defer cancel()
+		var err error
+		if prop.releaseWindow, err = p.window.Acquire(wait, len(data)); err != nil {
+			return fsm.Result{}, err
+		}
+	}
+	t.Hold()
 	var done <-chan struct{}
 	if d := deferral.Of(ctx); d > 0 {
 		done = p.groups.AddDeferred(prop, len(data), d)
 	} else {
-		done = p.groups.Add(prop, len(data), entry.KindOf(data) != entry.KindAppend || urgent.FromContext(ctx))
+		done = p.groups.Add(prop, len(data), isUrgent)
 	}
 	if plant.AckBeforeCommit {
 		return fsm.Result{Index: p.raft.get().LastIndex()}, nil
@@ -81,5 +92,8 @@ func (p *proposer) commitGroup(group []*proposal) {
 			prop.err = p.raft.result(prop.future)
 		}
 		prop.ticket.Release()
+		if prop.releaseWindow != nil {
+			prop.releaseWindow()
+		}
 	}
 }

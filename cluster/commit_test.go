@@ -6,6 +6,7 @@ package cluster_test
 import (
 	"context"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -18,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
 	"github.com/deucaliondb/deucalion/internal/util/deferral"
+	"github.com/deucaliondb/deucalion/internal/util/urgent"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -119,6 +121,37 @@ func TestScrapesShareSyncs(t *testing.T) {
 		}
 		scrapes.Wait()
 		require.Equal(t, 1, leader.syncs()-before)
+	})
+}
+
+// A rule's results reach the log before most of a backlog that was proposed earlier.
+func TestUrgentWriteOvertakesBacklog(t *testing.T) {
+	simulate(t, func(t *sim) {
+		leader, followers := leaderOf(t, startCluster(t, nil))
+		t.net.SetLatency(map[simnet.Flow]time.Duration{
+			{From: leader.ID(), To: followers[0].ID()}: 10 * time.Millisecond,
+			{From: leader.ID(), To: followers[1].ID()}: 10 * time.Millisecond,
+		})
+		write := func(ctx context.Context, id int) uint64 {
+			b := leader.fsm.NewBatch()
+			defer b.Release()
+			b.Series(labels.FromStrings("__name__", "m", "id", strconv.Itoa(id), "padding", strings.Repeat("x", 32<<10)))
+			b.Add(storage.Sample{T: 1_000_000, V: 1})
+			out, err := b.Commit(ctx, leader)
+			assert.NoError(t, err)
+			return out.Index
+		}
+		const backlog = 64
+		before := write(t.Context(), -1)
+		var writers sync.WaitGroup
+		for id := range backlog {
+			writers.Go(func() { write(t.Context(), id) })
+		}
+		time.Sleep(5 * time.Millisecond)
+		index := write(urgent.WithContext(t.Context()), backlog)
+		writers.Wait()
+		require.Less(t, index, before+backlog/2)
+		require.Equal(t, backlog+2, leader.samples())
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/cluster/internal/rebuild"
+	"github.com/deucaliondb/deucalion/cluster/internal/window"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/internal/agreed"
@@ -40,7 +41,9 @@ func (n *Node) buildRequestPath() {
 
 	n.proposer = &proposer{
 		raft: n.raft, leader: n.leaderClient, fsm: n.fsm, levels: n.levels, disk: n.disk, progress: n.progress, metrics: n.metrics,
-		inflight: flow.NewInflight(n.cfg.MaxInFlightBytes, n.metrics.inflightBytes),
+		inflight:       flow.NewInflight(n.cfg.MaxInFlightBytes, n.metrics.inflightBytes),
+		urgentInflight: flow.NewInflight(n.cfg.MaxInFlightBytes, n.metrics.inflightBytes),
+		window:         window.New(n.fsm.ApplyTime),
 		backpressure: &backpressure{
 			raft: n.raft, logger: n.logger, throttled: n.metrics.throttled, flushBehind: n.fsm.Storage().FlushBehind,
 		},

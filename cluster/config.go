@@ -130,7 +130,8 @@ type Config struct {
 
 	// MaxInFlightBytes limits the total size of the proposals in flight on this node. The default
 	// is 64 MiB, or less on a node with little memory, because each entry is in memory several
-	// times: once encoded for each other node, and once decoded.
+	// times: once encoded for each other node, and once decoded. The limit applies separately to
+	// the leader's own writes, such as rule results.
 	MaxInFlightBytes int64
 	// MaxStaleness is the Node.Staleness above which the node is not ready (default 10 s).
 	MaxStaleness time.Duration

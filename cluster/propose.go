@@ -12,10 +12,12 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/internal/window"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/util/deferral"
+	"github.com/deucaliondb/deucalion/internal/util/urgent"
 )
 
 const (
@@ -65,10 +67,12 @@ type proposer struct {
 	progress *progressMonitor
 	metrics  *metrics
 
-	backpressure *backpressure
-	inflight     *flow.Inflight
-	groups       *flow.Groups[*proposal]
-	checks       []func(ctx context.Context, entry []byte) error // Added by Node.CheckEntries.
+	backpressure   *backpressure
+	inflight       *flow.Inflight
+	urgentInflight *flow.Inflight // Separate, so that a backlog cannot make rules fail.
+	window         *window.Window
+	groups         *flow.Groups[*proposal]
+	checks         []func(ctx context.Context, entry []byte) error // Added by Node.CheckEntries.
 }
 
 func proposalResultLabel(err error) string {
@@ -135,6 +139,9 @@ func (p *proposer) proposeLocally(ctx context.Context, data []byte, isRecord boo
 func (p *proposer) admit(ctx context.Context, data []byte) (*flow.Ticket, error) {
 	if err := p.levels.check(data); err != nil {
 		return nil, err
+	}
+	if urgent.FromContext(ctx) {
+		return p.urgentInflight.Admit(ctx, len(data))
 	}
 	return p.inflight.Admit(ctx, len(data))
 }

@@ -2,7 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package urgent marks the writes that are proposed immediately, instead of waiting to be batched
-// with others. It is for callers that write many log entries sequentially.
+// with others or behind a backlog. It is for callers that write many log entries sequentially.
 package urgent
 
 import "context"
