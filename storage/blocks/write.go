@@ -116,9 +116,9 @@ func (w chunkWriter) WriteChunks(cs ...chunks.Meta) (err error) {
 }
 
 // Write creates a block in the new directory dir and returns m with its statistics filled in. open
-// is called twice and must return the same series each time, sorted by labels. The output depends
-// only on the samples. If there are none, no directory is left behind. The files are synced, but
-// not the directories. Safe for concurrent use.
+// is called twice and must return the same series, sorted by labels the second time. The output
+// depends only on the samples. If there are none, no directory is left behind. The files are
+// synced, but not the directories. Safe for concurrent use.
 func Write(ctx context.Context, dir string, m tsdb.BlockMeta, open func() storage.SeriesSet) (tsdb.BlockMeta, error) {
 	return create(ctx, dir, m, defaultSegment, func(m *tsdb.BlockMeta, cw tsdb.ChunkWriter, iw tsdb.IndexWriter) error {
 		if err := writeSymbols(ctx, iw, open()); err != nil {
