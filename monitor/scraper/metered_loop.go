@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/prometheus/scrape"
 
 	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
@@ -29,6 +30,7 @@ type scrapeMemory struct {
 	budget  *scrapeBudget
 	buffers bufferPool
 	caches  cacheTotals
+	cpus    *scheduler.Scheduler // See meteredScrape.yield.
 
 	finder prompatch.LoopFinder
 	// Maps a weak.Pointer[scrape.Target] to the loopHandle of the target's latest loop. The scrape
@@ -51,6 +53,7 @@ func newScrapeMemory(o Options) *scrapeMemory {
 		budget:  newScrapeBudget(o.Memory),
 		buffers: bufferPool{policy: o.Memory, idle: map[int64][]weak.Pointer[buffer]{}},
 		caches:  cacheTotals{policy: o.Memory, stored: o.StoredLabels},
+		cpus:    scheduler.New(scheduler.CPUs),
 		logger:  o.Logger,
 		failures: promauto.With(o.Registerer).NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_scrape_given_up_total",
@@ -168,6 +171,7 @@ func (l *meteredLoop) Buffer() []byte {
 // Relabeled implements prompatch.ScrapeInterceptor.
 func (l *meteredLoop) Relabeled(exposed, result labels.Labels) {
 	if l.running != nil {
+		l.running.yield()
 		l.cache.add(exposed, result)
 		l.running.nextCheck -= int64(exposed.ByteSize()) // The cache key can be much larger than the result.
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 )
 
 const (
@@ -45,6 +46,19 @@ type meteredScrape struct {
 	parseBytes int64 // The memory in addition to the body.
 	nextCheck  int64 // The value of parseBytes at which it is reserved next.
 	rejected   bool  // Whether the samples were discarded because of a limit.
+
+	uncached int             // The series that were not in the scrape cache.
+	task     *scheduler.Task // Nil while there are few of them.
+}
+
+// yield is called for each uncached series. Scrapes with many take turns on the CPUs, because Raft
+// and the rules would otherwise get no more time than each one of a hundred new targets.
+func (m *meteredScrape) yield() {
+	const fewSeries = 64
+	if m.uncached++; m.uncached == fewSeries {
+		_, m.task = m.loop.memory.cpus.Begin(context.Background(), scheduler.Options{})
+	}
+	m.task.Yield(context.Background()) // The leases of the other tasks limit the wait.
 }
 
 func (m *meteredScrape) setBody(body *buffer) {
@@ -72,6 +86,7 @@ func (m *meteredScrape) recordFailure(err error) {
 }
 
 func (m *meteredScrape) release() {
+	m.task.End()
 	if m.body != nil {
 		m.loop.memory.buffers.put(m.body)
 		m.body = nil
@@ -107,6 +122,7 @@ func (m *meteredScrape) reserve() error {
 }
 
 func (m *meteredScrape) finishParsing() {
+	m.task.End()
 	if m.parsing {
 		m.parsing, m.loop.lastParseBytes = false, m.parseBytes+meterStepBytes
 	}
