@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/internal/window"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
@@ -44,7 +45,7 @@ func (p *proposer) commit(ctx context.Context, data []byte, t *flow.Ticket) (fsm
 		wait, cancel := context.WithDeadline(ctx, deadline)
 		defer cancel()
 		var err error
-		if prop.releaseWindow, err = p.window.Acquire(wait, len(data)); err != nil {
+		if prop.releaseWindow, err = p.windowFor(data).Acquire(wait, len(data)); err != nil {
 			return fsm.Result{}, err
 		}
 	}
@@ -74,6 +75,16 @@ func (p *proposer) commit(ctx context.Context, data []byte, t *flow.Ticket) (fsm
 	default:
 		return fsm.Result{}, fmt.Errorf("unexpected response %T", r)
 	}
+}
+
+// windowFor returns the window for an entry. Small entries have their own, so that the regular
+// scrapes on which alerts depend do not wait behind a backlog of new series.
+func (p *proposer) windowFor(data []byte) *window.Window {
+	const smallBytes = 16 << 10
+	if len(data) <= smallBytes {
+		return p.smallWindow
+	}
+	return p.largeWindow
 }
 
 // commitGroup submits all proposals before it waits for any of them, so that Raft writes them as

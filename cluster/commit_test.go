@@ -124,7 +124,7 @@ func TestScrapesShareSyncs(t *testing.T) {
 	})
 }
 
-// A rule's results reach the log before most of a backlog that was proposed earlier.
+// A rule's results and a small scrape reach the log before most of an earlier backlog.
 func TestUrgentWriteOvertakesBacklog(t *testing.T) {
 	simulate(t, func(t *sim) {
 		leader, followers := leaderOf(t, startCluster(t, nil))
@@ -132,26 +132,27 @@ func TestUrgentWriteOvertakesBacklog(t *testing.T) {
 			{From: leader.ID(), To: followers[0].ID()}: 10 * time.Millisecond,
 			{From: leader.ID(), To: followers[1].ID()}: 10 * time.Millisecond,
 		})
-		write := func(ctx context.Context, id int) uint64 {
+		write := func(ctx context.Context, id, size int) uint64 {
 			b := leader.fsm.NewBatch()
 			defer b.Release()
-			b.Series(labels.FromStrings("__name__", "m", "id", strconv.Itoa(id), "padding", strings.Repeat("x", 32<<10)))
+			b.Series(labels.FromStrings("__name__", "m", "id", strconv.Itoa(id), "padding", strings.Repeat("x", size)))
 			b.Add(storage.Sample{T: 1_000_000, V: 1})
 			out, err := b.Commit(ctx, leader)
 			assert.NoError(t, err)
 			return out.Index
 		}
-		const backlog = 64
-		before := write(t.Context(), -1)
+		const backlog, large = 64, 32 << 10
+		before := write(t.Context(), -1, 1)
 		var writers sync.WaitGroup
 		for id := range backlog {
-			writers.Go(func() { write(t.Context(), id) })
+			writers.Go(func() { write(t.Context(), id, large) })
 		}
 		time.Sleep(5 * time.Millisecond)
-		index := write(urgent.WithContext(t.Context()), backlog)
+		writers.Go(func() { assert.Less(t, write(t.Context(), -2, 1), before+backlog/2) })
+		index := write(urgent.WithContext(t.Context()), backlog, large)
 		writers.Wait()
 		require.Less(t, index, before+backlog/2)
-		require.Equal(t, backlog+2, leader.samples())
+		require.Equal(t, backlog+3, leader.samples())
 	})
 }
 

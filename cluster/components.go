@@ -43,7 +43,8 @@ func (n *Node) buildRequestPath() {
 		raft: n.raft, leader: n.leaderClient, fsm: n.fsm, levels: n.levels, disk: n.disk, progress: n.progress, metrics: n.metrics,
 		inflight:       flow.NewInflight(n.cfg.MaxInFlightBytes, n.metrics.inflightBytes),
 		urgentInflight: flow.NewInflight(n.cfg.MaxInFlightBytes, n.metrics.inflightBytes),
-		window:         window.New(n.fsm.ApplyTime),
+		smallWindow:    window.New(n.fsm.ApplyTime),
+		largeWindow:    window.New(n.fsm.ApplyTime),
 		backpressure: &backpressure{
 			raft: n.raft, logger: n.logger, throttled: n.metrics.throttled, flushBehind: n.fsm.Storage().FlushBehind,
 		},

@@ -70,7 +70,8 @@ type proposer struct {
 	backpressure   *backpressure
 	inflight       *flow.Inflight
 	urgentInflight *flow.Inflight // Separate, so that a backlog cannot make rules fail.
-	window         *window.Window
+	smallWindow    *window.Window // See windowFor.
+	largeWindow    *window.Window
 	groups         *flow.Groups[*proposal]
 	checks         []func(ctx context.Context, entry []byte) error // Added by Node.CheckEntries.
 }
