@@ -43,15 +43,16 @@ func (a scrapeAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 			a.ctx = appender.WithPartialScrape(a.ctx, func() bool { return cache.LengthMetadata() > 0 })
 		}
 		if loop := a.observe(ctx, t); loop != nil {
-			return meteredAppender{a.forTarget(t), loop}
+			return meteredAppender{a.forTarget(t, loop.scrapeLoop.Finished()), loop}
 		}
-		return a.forTarget(t)
+		return a.forTarget(t, false)
 	}
 	return a.AppendableV2.AppenderV2(a.ctx)
 }
 
-// forTarget returns the appender for one scrape of t.
-func (a scrapeAppendable) forTarget(t *scrape.Target) storage.AppenderV2 {
+// forTarget returns the appender for one scrape of t. stopped is whether its loop is known to have
+// stopped, which saves looking up the series of markers that will be discarded.
+func (a scrapeAppendable) forTarget(t *scrape.Target, stopped bool) storage.AppenderV2 {
 	every, err := model.ParseDuration(t.GetValue(model.ScrapeIntervalLabel))
 	if err != nil { // Prometheus does not scrape such a target anyway.
 		return a.AppendableV2.AppenderV2(a.ctx)
@@ -69,7 +70,7 @@ func (a scrapeAppendable) forTarget(t *scrape.Target) storage.AppenderV2 {
 			return app
 		}
 	}
-	return &finalMarkerFilter{AppenderV2: app}
+	return &finalMarkerFilter{AppenderV2: app, final: stopped}
 }
 
 // finalMarkerFilter discards the stale markers that a scrape loop writes after it has stopped. Only
@@ -85,6 +86,9 @@ func (a *finalMarkerFilter) Append(ref storage.SeriesRef, ls labels.Labels, st, 
 ) (storage.SeriesRef, error) {
 	if value.IsStaleNaN(v) && appender.IsReportMetric(o.MetricFamilyName) {
 		a.final = true
+	}
+	if a.final {
+		return appender.RefOf(ref, ls), nil
 	}
 	return a.AppenderV2.Append(ref, ls, st, t, v, h, fh, o)
 }

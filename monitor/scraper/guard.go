@@ -33,7 +33,7 @@ func (s *Scraper) observe(ctx context.Context, t *scrape.Target) *meteredLoop {
 	}
 	loop := s.memory.loopOf(ctx, t)
 	if loop != nil && loop.scrapeLoop.Finished() {
-		return nil // The appender is for the final stale markers.
+		return loop // The appender is for the final stale markers.
 	}
 	prompatch.ObserveScrape(t, &attempt{
 		scraper: s, target: t, loop: loop, lastErr: t.LastError(), start: time.Now(),

@@ -54,11 +54,13 @@ type meteredScrape struct {
 // yield is called for each uncached series. Scrapes with many take turns on the CPUs, because Raft
 // and the rules would otherwise get no more time than each one of a hundred new targets.
 func (m *meteredScrape) yield() {
-	const fewSeries = 64
+	const fewSeries, seriesPerTurn = 64, 4096 // Most scrapes finish in one turn.
 	if m.uncached++; m.uncached == fewSeries {
 		_, m.task = m.loop.memory.cpus.Begin(context.Background(), scheduler.Options{})
 	}
-	m.task.Yield(context.Background()) // The leases of the other tasks limit the wait.
+	if m.uncached%seriesPerTurn == fewSeries {
+		m.task.Yield(context.Background()) // The leases of the other tasks limit the wait.
+	}
 }
 
 func (m *meteredScrape) setBody(body *buffer) {
