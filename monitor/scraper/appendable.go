@@ -28,9 +28,10 @@ type scrapeAppendable struct {
 	observe  func(context.Context, *scrape.Target) *meteredLoop // Called at the start of each scrape.
 	queue    *commitQueue
 	presence *presence
-	isIsland func() bool
-	ctx      context.Context
-	runID    uint64 // A random ID that differs between nodes and between restarts.
+	// leaderEnds reports whether a leader writes the final stale markers.
+	leaderEnds func() bool
+	ctx        context.Context
+	runID      uint64 // A random ID that differs between nodes and between restarts.
 	// synthesizesST is whether scrape loops synthesize start timestamps.
 	synthesizesST bool
 }
@@ -62,8 +63,8 @@ func (a scrapeAppendable) forTarget(t *scrape.Target, stopped bool) storage.Appe
 		slot.Job, slot.TrackTimestamps = job.JobName, job.TrackTimestampsStaleness
 	}
 	app := a.queue.appender(appender.WithClaim(a.ctx, entry.WriteOptions{Slot: slot}), a.AppendableV2, slot.Target, time.Duration(every))
-	if a.isIsland() {
-		// An island has no leader, so a loop ends its series if its target is gone, or if a reload has
+	if !a.leaderEnds() {
+		// Without that leader, a loop ends its series if its target is gone, or if a reload has
 		// passed t to a new loop, whose samples protect the series that continue.
 		continued := time.Since(t.LastScrape()) < 2*time.Duration(every)
 		if continued || !a.presence.has(slot.Job, slot.Target) {

@@ -51,7 +51,7 @@ type targetEnder struct {
 }
 
 // EndRemovedTargets makes this node, whenever it is the leader, write the stale markers of removed
-// targets, which otherwise get none. All nodes of a cluster must call it.
+// targets, instead of their scrape loops. All nodes of a cluster must call it, or none.
 func (s *Scraper) EndRemovedTargets(node *cluster.Node, state *fsm.FSM, r prometheus.Registerer) {
 	e := &targetEnder{
 		scraper: s, node: node, state: state,
@@ -66,6 +66,13 @@ func (s *Scraper) EndRemovedTargets(node *cluster.Node, state *fsm.FSM, r promet
 	}
 	node.HandlePeers(presencePath, &s.presence)
 	node.WhileLeading(e.run)
+	s.endedIn.Store(state)
+}
+
+// leaderEndsTargets is false on an island, and while the log does not record the series of targets.
+func (s *Scraper) leaderEndsTargets() bool {
+	state := s.endedIn.Load()
+	return state != nil && state.Settings().MinVersion >= entry.LevelScrapedSeries && !s.agreement.Suspended()
 }
 
 func (e *targetEnder) run(ctx context.Context) {

@@ -104,6 +104,7 @@ func runFakeNodes(t *testing.T, mode ShardMode, targets int, test func(*fakeNode
 				Scrape: scrape.Options{HTTPClientOptions: []common.HTTPClientOption{common.WithDialContextFunc(n.dial)}},
 			})
 			require.NoError(t, err)
+			n.appendable.leaderEnds = func() bool { return !n.agreement.Suspended() }
 			c.nodes = append(c.nodes, n)
 		}
 		defer func() {

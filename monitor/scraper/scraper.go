@@ -51,6 +51,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/suspects"
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/agreed"
 	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
@@ -155,6 +156,7 @@ type Scraper struct {
 	localPolicy memberPolicy // See currentMembers.
 
 	targetLimit *targetLimiter
+	endedIn     atomic.Pointer[fsm.FSM] // Set by EndRemovedTargets.
 
 	targets prometheus.Gauge
 	moves   *prometheus.CounterVec
@@ -213,7 +215,7 @@ func New(o Options) (*Scraper, error) {
 	s.appendable.observe, s.appendable.synthesizesST = s.observe, options.SynthesizeST
 	s.appendable.AppendableV2, s.appendable.queue = o.Appendable, newCommitQueue(o, s.maxStall, s.memory, &s.commits)
 	s.presence.started = time.Now()
-	s.appendable.presence, s.appendable.isIsland = &s.presence, s.agreement.Suspended
+	s.appendable.presence, s.appendable.leaderEnds = &s.presence, s.leaderEndsTargets
 	s.appendable.runID = rand.Uint64()
 	s.appendable.ctx, s.abort = context.WithCancel(context.Background())
 	s.manager, err = scrape.NewManager(&options, o.Logger.With("component", "scrape manager"),
