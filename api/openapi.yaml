@@ -365,6 +365,7 @@
                                           scrape_members:
                                             type: object
                                             description: The committed set of the nodes that share the scrape targets, as far as the node has applied it.
+                                            required: [version]
                                             properties:
                                               version: {type: integer, description: Number of changes of the set.}
                                               nodes: {type: array, items: {type: string}, description: IDs of the nodes.}
