@@ -42,7 +42,7 @@ type fiveNodes struct {
 	owners    map[string]string // IP address of each target's scraper before the faults
 	// downtime is how long each target may go unscraped, in addition to its interval.
 	downtime map[string]time.Duration
-	fired    time.Time // when all alerts had been delivered
+	fired    time.Time // from when no alert may be pending
 }
 
 // playFiveNodes runs each scenario on a healthy cluster. The faults that a scenario leaves behind
@@ -201,6 +201,12 @@ func TestFiveNodeOutages(t *testing.T) {
 			f.services.confineToZones(f.splitIntoZones()...)
 			f.awaitIslands(5)
 			f.raiseAlerts()
+			// Until an island rejoins, the other zones' alerts are new to it, and therefore pending.
+			f.repair()
+			for f.sum("deucalion_island") > 0 && time.Since(f.repairedAt) < progressTimeout {
+				time.Sleep(250 * time.Millisecond)
+			}
+			f.fired = time.Now()
 		},
 	})
 }
