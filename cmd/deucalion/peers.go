@@ -114,7 +114,7 @@ func linkWarning(n peers.Status, leader string) string {
 	switch {
 	case n.Role == peers.RoleUnreachable && n.Alive:
 		return fmt.Sprintf("node %s seems to be running, but does not respond to this node; %s", n.ID, remedy)
-	case n.Role != peers.RoleUnreachable && leader != "" && n.ID != leader && n.Hears == "" && n.Err == "":
+	case n.Role != peers.RoleUnreachable && leader != "" && n.ID != leader && n.Hears == "" && n.CanVote():
 		return fmt.Sprintf("node %s is running, but does not follow the leader %s, so it can neither store samples nor help to commit them; %s", n.ID, leader, remedy)
 	}
 	return ""
