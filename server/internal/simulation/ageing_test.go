@@ -170,7 +170,7 @@ func (a *ageing) restartNodes(day int) {
 
 // takeNodeDown stops a node for so long that it needs a snapshot, and that it misses an import and
 // a delete. It is the node that serves the query for all samples at the end of the month.
-// Its disk cannot hold both its expired blocks and the new ones, so it exits once for a rebuild.
+// To make space for the new blocks, it must clear its cache, or else exit once for a rebuild.
 func (a *ageing) takeNodeDown(day int) {
 	m := a.machines[daysPerMonth%len(a.machines)]
 	switch day {
@@ -178,9 +178,12 @@ func (a *ageing) takeNodeDown(day int) {
 		m.stop()
 	case 28:
 		m.start()
-		require.Eventually(a, func() bool { return m.fatalError() != nil }, recoveryTimeout, time.Second)
-		require.ErrorContains(a, m.fatalError(), "outdated data")
-		m.stop()
+		node := m.running.Load().cluster
+		require.Eventually(a, func() bool { return m.fatalError() != nil || node.Ready() == nil }, recoveryTimeout, time.Second)
+		if err := m.fatalError(); err != nil {
+			require.ErrorContains(a, err, "outdated data")
+			m.stop()
+		}
 		a.awaitHealthy()
 		require.Positive(a, m.running.Load().metric("deucalion_raft_snapshot_installs_total"), "catch-ups from a snapshot")
 	}
