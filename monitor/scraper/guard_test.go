@@ -101,6 +101,9 @@ func TestScrapePanicIsRecovered(t *testing.T) {
 	n.awaitHealth(t, len(pages)+2, func(job string) bool { return job == "good" })
 	reasons := map[string]string{"injected": "the scrape panicked: injected", "found": `label team of service discovery is too large \(17000000 bytes`}
 	for job := range pages {
+		if job == "protobuf" { // Only the text formats yield the name.
+			reasons[job] = `labels are too large \(limit: 1048576`
+		}
 		reasons[job] = cmp.Or(reasons[job], `labels are too large \(metric: job_info.*limit: 1048576`)
 	}
 	require.Eventually(t, func() bool { // On a slow machine, some scrapes time out before they panic.

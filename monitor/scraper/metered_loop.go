@@ -146,12 +146,12 @@ func (l *meteredLoop) finishScrape() {
 	}
 }
 
-// response returns the body and the content type of the running scrape, if it has been read.
-func (l *meteredLoop) response() (body []byte, contentType string) {
+// response returns the body of the running scrape, if it has been read.
+func (l *meteredLoop) response() []byte {
 	if l == nil || l.running == nil || l.running.body == nil {
-		return nil, ""
+		return nil
 	}
-	return l.running.body.bytes, l.running.contentType
+	return l.running.body.bytes
 }
 
 // RoundTrip implements prompatch.ScrapeInterceptor.
@@ -163,10 +163,7 @@ func (l *meteredLoop) RoundTrip(next http.RoundTripper, req *http.Request) (*htt
 }
 
 // Buffer implements prompatch.ScrapeInterceptor.
-func (l *meteredLoop) Buffer() []byte {
-	body, _ := l.response()
-	return body[:0]
-}
+func (l *meteredLoop) Buffer() []byte { return l.response()[:0] }
 
 // Relabeled implements prompatch.ScrapeInterceptor.
 func (l *meteredLoop) Relabeled(exposed, result labels.Labels) {

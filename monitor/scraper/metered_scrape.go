@@ -39,8 +39,7 @@ type meteredScrape struct {
 	cancelRequest []context.CancelFunc // One for each redirect.
 
 	body           *buffer // Nil unless the response has been read.
-	contentType    string
-	discardedBytes int64 // The size of a response that only fits if its size is known in advance.
+	discardedBytes int64   // The size of a response that only fits if its size is known in advance.
 
 	parsing    bool  // Whether the samples that are appended come from the body.
 	parseBytes int64 // The memory in addition to the body.

@@ -4,21 +4,48 @@
 package scraper
 
 import (
+	"bytes"
 	"errors"
+	"fmt"
+	"regexp"
 	"sync"
 	"time"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
+
+	own "github.com/deucaliondb/deucalion/storage"
 )
+
+// labelTooLongPanic is the value with which Prometheus panics on a label larger than 16 MiB.
+const labelTooLongPanic = "String too long to encode as label."
+
+// metricNamePattern matches the plain or quoted name at the start of a line in the text formats.
+var metricNamePattern = regexp.MustCompile(`^(?:\{")?([\pL\w:.-]+)[{" ]`)
+
+// explainPanic returns the error for a scrape of body that panicked.
+func explainPanic(reason any, body []byte) error {
+	if reason != labelTooLongPanic {
+		return fmt.Errorf("the scrape panicked: %v", reason)
+	}
+	for line := range bytes.Lines(body) {
+		if len(line) <= own.MaxLabelBytes {
+			continue
+		}
+		if match := metricNamePattern.FindSubmatch(line); match != nil {
+			return fmt.Errorf("labels are too large (metric: %.50s, limit: %d)", match[1], own.MaxLabelBytes)
+		}
+	}
+	return fmt.Errorf("labels are too large (limit: %d)", own.MaxLabelBytes)
+}
 
 // handlePanic turns a scrape that panicked into a failed scrape. At this point Prometheus has
 // already reported the target as healthy, and the appender has discarded the samples. See
 // appender.Panicking.
 func (s *Scraper) handlePanic(a *attempt, reason any, stack []byte) {
 	s.panics.Inc()
-	err := s.explainPanic(a, reason)
+	err := explainPanic(reason, a.loop.response())
 	at, took := a.target.LastScrape(), time.Since(a.start)
 	a.target.Report(at, took, err)
 	if a.lastErr == nil || a.lastErr.Error() != err.Error() { // Do not log the same error repeatedly.

@@ -57,7 +57,6 @@ func (m *meteredScrape) roundTrip(next http.RoundTripper, req *http.Request) (*h
 		// As a timeout, this would move the target to another node.
 		err = lowMemoryError("it timed out after waiting for other scrapes to free memory")
 	}
-	m.contentType = resp.Header.Get("Content-Type")
 	if err == nil {
 		m.reservation.deadline = time.Now().Add(parseTimeouts * m.reservation.deadline.Sub(start))
 		err = m.chargeMetadata()

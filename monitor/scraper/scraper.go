@@ -125,7 +125,6 @@ type Scraper struct {
 	managerBusy sync.Mutex
 	feed        targetFeed
 
-	options    scrape.Options
 	appendable scrapeAppendable
 	source     storage.Queryable
 	guarded    atomic.Bool
@@ -210,7 +209,6 @@ func New(o Options) (*Scraper, error) {
 	if err := prompatch.SetScrapeHostname(&options, "deucalion"); err != nil {
 		return nil, err
 	}
-	s.options = options
 	var err error
 	s.appendable.observe, s.appendable.synthesizesST = s.observe, options.SynthesizeST
 	s.appendable.AppendableV2, s.appendable.queue = o.Appendable, newCommitQueue(o, s.maxStall, s.memory, &s.commits)
