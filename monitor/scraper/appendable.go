@@ -5,6 +5,7 @@ package scraper
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -25,9 +26,9 @@ import (
 // only after all appends have finished.
 type scrapeAppendable struct {
 	storage.AppendableV2
-	observe  func(context.Context, *scrape.Target) *meteredLoop // Called at the start of each scrape.
-	queue    *commitQueue
-	presence *presence
+	observe   func(context.Context, *scrape.Target) *meteredLoop // Called at the start of each scrape.
+	queue     *commitQueue
+	inventory *atomic.Pointer[inventory]
 	// leaderEnds reports whether a leader writes the final stale markers.
 	leaderEnds func() bool
 	ctx        context.Context
@@ -67,7 +68,7 @@ func (a scrapeAppendable) forTarget(t *scrape.Target, stopped bool) storage.Appe
 		// Without that leader, a loop ends its series if its target is gone, or if a reload has
 		// passed t to a new loop, whose samples protect the series that continue.
 		continued := time.Since(t.LastScrape()) < 2*time.Duration(every)
-		if continued || !a.presence.has(slot.Job, slot.Target) {
+		if continued || !a.inventory.Load().targets[targetID{slot.Job, slot.Target}].present() {
 			return app
 		}
 	}

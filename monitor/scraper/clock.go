@@ -39,9 +39,8 @@ func (w *wallClock) jump() time.Duration {
 // Prometheus aligns timestamps to a schedule that starts with a loop's first scrape
 // and only moves forward. After the clock has been set back, all scrapes would get the same
 // timestamp until the clock has caught up.
-func (s *Scraper) stopAllScrapes(c *catalog) {
-	s.lost = lostTargets{}
-	s.updateTargets(c, &assignment{}, &handover{})
+func (s *Scraper) stopAllScrapes(c catalog) {
+	s.feed.send(c.jobs, new(inventory).next(c, &assignment{}).own)
 	cluster.Sleep(s.ctx, 3*time.Duration(managerReloadInterval)) // Let the manager apply the empty update.
 }
 

@@ -8,16 +8,13 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"log/slog"
 	"maps"
-	"net/http"
 	"reflect"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/attribute"
@@ -47,9 +44,7 @@ const (
 // nodes have the same targets, which equal hashes confirm. If they differ, as with files that an
 // agent writes on each machine, a target must be assigned to a node that has discovered it.
 type discoveryComparer struct {
-	view     *memberView
-	logger   *slog.Logger
-	failures prometheus.Counter // Failed requests to peers.
+	client   *peerClient
 	withheld *atomic.Pointer[withheld]
 
 	own    atomic.Pointer[targetList] // This node's targets. Nil until they are known.
@@ -57,19 +52,18 @@ type discoveryComparer struct {
 
 	// Only used by the goroutine of run.
 	peers   map[string]*peerTargets
-	lacking map[uint64]time.Time // Since when this node lacks each target that the majority has.
+	lacking absences // The targets of the majority that this node lacks.
 }
 
 // comparison is an immutable result of comparing this node's targets with those of its peers.
 type comparison struct {
 	missing  keySets    // By peer, the targets of this node that the peer has not discovered.
 	declined keySets    // By peer, the targets that it cannot scrape.
-	unknown  []string   // The peers whose target lists cannot be fetched.
 	lists    [][]uint64 // The discovered targets of each participating peer.
 	lacking  int        // The number of targets that this node has lacked for lackingGrace.
 
 	sources  map[string]nodeSources // By live peer.
-	compared bool                   // False from the start until any peer's targets are known, or given up on.
+	compared bool                   // False from the start until any peer's targets are known.
 }
 
 // peersWith returns the number of participating peers that have discovered a target.
@@ -111,18 +105,17 @@ func hasKey(sorted []uint64, key uint64) bool {
 
 // peerTargets is the last known state of another node's targets.
 type peerTargets struct {
-	targetList
-	missing      map[uint64]absence // The targets of this node that the peer lacks.
-	declined     map[uint64]bool    // Immutable.
-	declinedHash string
-	sources      sourceList
-	failingSince time.Time // Since when requests to the peer fail, or zero.
+	discovered, declined targetList
+	sources              sourceList
+	missing              absences // The targets of this node that the peer lacks.
 }
 
-// absence describes a target that a peer lacks.
+// absences holds the targets that a node lacks, by key.
+type absences map[uint64]absence
+
 type absence struct {
 	since time.Time
-	lost  bool // Whether the peer used to have the target.
+	lost  bool // Whether the node used to have the target.
 }
 
 // setOwn sets the sorted keys of the targets that this node has discovered.
@@ -138,20 +131,9 @@ func (c *discoveryComparer) ownHash() (string, bool) {
 }
 
 // latest returns the result of the latest comparison.
-func (c *discoveryComparer) latest() *comparison {
-	if result := c.result.Load(); result != nil {
-		return result
-	}
-	return &comparison{}
-}
+func (c *discoveryComparer) latest() *comparison { return cmp.Or(c.result.Load(), &comparison{}) }
 
-// ServeHTTP serves the keys of this node's targets to a peer.
-func (c *discoveryComparer) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
-	_ = binary.Write(w, binary.LittleEndian, c.ownTargets().keys) // The peer retries on failure.
-}
-
-// run keeps the comparison up to date until ctx is done, and calls changed after each change that
-// affects the assignment.
+// run keeps the comparison up to date until ctx is done, and calls changed after each change.
 func (c *discoveryComparer) run(ctx context.Context, changed func()) {
 	for cluster.Sleep(ctx, compareInterval); ctx.Err() == nil; cluster.Sleep(ctx, tick.Until(compareInterval)) {
 		if c.compare(ctx, time.Now()) {
@@ -160,36 +142,39 @@ func (c *discoveryComparer) run(ctx context.Context, changed func()) {
 	}
 }
 
-// compare fetches the lists whose hashes have changed, and reports whether the result affects the
-// assignment. It remembers the targets of nodes that are down, because their machines still have
+// compare fetches the lists whose hashes have changed, and reports whether the result has changed.
+// It remembers the targets of nodes that are down, because their machines still have
 // the same machine-local targets. See assignment.localOwner.
 func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
-	own, differ := c.ownTargets(), false
+	own, before := c.ownTargets(), c.latest()
 	next := &comparison{missing: keySets{}, declined: keySets{}, sources: map[string]nodeSources{}}
-	for _, m := range c.view.members() {
-		if hash, _ := targetsAttribute.Get(m).LastKnown(); m.ID == c.view.cluster.ID() || hash == "" {
+	var others []uint64 // The targets of the participating peers that differ from this node.
+	for _, m := range c.client.Members() {
+		if hash, _ := targetsAttribute.Get(m).LastKnown(); m.ID == c.client.ID() || hash == "" {
 			continue
 		}
-		o := c.updatePeer(ctx, m, own, now)
-		if !o.failingSince.IsZero() && now.Sub(o.failingSince) >= discoveryGrace {
-			next.unknown = append(next.unknown, m.ID)
-			continue
-		}
+		o := cmp.Or(c.peers[m.ID], &peerTargets{})
+		c.peers[m.ID] = o
+		had := o.discovered.keys
+		// After a failure the last known lists stay in effect, so a slow peer keeps its targets.
+		c.client.reportFailure(ctx, "Cannot fetch the discovered targets of another node, will retry", m, c.updatePeer(ctx, m, o, own))
+		o.missing = o.missing.update(own.keys, had, o.discovered.keys, now)
+		next.declined[m.ID] = o.declined.keys
 		if o.sources.hash != "" {
-			next.sources[m.ID] = nodeSources{o.sources.byID, o.keys}
-		}
-		if len(o.declined) > 0 {
-			next.declined[m.ID] = o.declined
+			next.sources[m.ID] = nodeSources{o.sources.byID, o.discovered.keys}
 		}
 		if scrapingAttribute.Get(m).Reported() {
-			next.lists, differ = append(next.lists, o.keys), differ || o.hash != own.hash
+			next.lists = append(next.lists, o.discovered.keys)
+			if o.discovered.hash != own.hash {
+				others = append(others, o.discovered.keys...)
+			}
 		}
 	}
 	if len(c.peers) > len(next.lists) {
 		c.forgetRemovedNodes()
 	}
-	before, counts := c.latest(), map[string]int{}
-	next.compared = before.compared || len(next.sources)+len(next.unknown) > 0
+	next.compared = before.compared || len(next.sources) > 0
+	counts := map[string]int{}
 	for id, o := range c.peers {
 		for key, a := range o.missing {
 			grace := discoveryGrace
@@ -197,108 +182,69 @@ func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
 				grace = removalGrace
 			}
 			// A target must not move back to a peer that still lacks it.
-			if before.missing[id][key] || now.Sub(a.since) >= grace {
-				next.missing.add(id, key)
+			if hasKey(before.missing[id], key) || now.Sub(a.since) >= grace {
+				next.missing[id] = append(next.missing[id], key)
 				counts[id]++
 			}
 		}
+		slices.Sort(next.missing[id])
 	}
-	if differ {
-		next.lacking = c.countLacking(own, next, now)
-	} else {
-		c.lacking = nil
+	ofMajority := slices.DeleteFunc(others, func(key uint64) bool { return 2*next.peersWith(key) <= len(next.lists)+1 })
+	c.lacking = c.lacking.update(ofMajority, nil, own.keys, now)
+	for _, a := range c.lacking {
+		if now.Sub(a.since) >= lackingGrace {
+			next.lacking++
+		}
 	}
 	c.result.Store(next)
-	if !maps.EqualFunc(next.missing, before.missing, maps.Equal) {
-		c.logger.Info("Nodes have discovered different targets; each target is assigned to a node that has discovered it",
+	if !maps.EqualFunc(next.missing, before.missing, slices.Equal) {
+		c.client.logger.Info("Nodes have discovered different targets; each target is assigned to a node that has discovered it",
 			"missing", counts)
-		return true
 	}
-	return !reflect.DeepEqual(next.declined, before.declined) || !slices.Equal(next.unknown, before.unknown) ||
-		!reflect.DeepEqual(next.sources, before.sources)
+	return !reflect.DeepEqual(next, before)
 }
 
 // forgetRemovedNodes drops the targets of the nodes that are no longer members of the cluster.
 func (c *discoveryComparer) forgetRemovedNodes() {
-	members, _ := c.view.cluster.Machines()
+	members, _ := c.client.Machines()
 	maps.DeleteFunc(c.peers, func(id string, _ *peerTargets) bool {
 		_, isMember := members[id]
 		return len(members) > 0 && !isMember
 	})
 }
 
-// updatePeer brings the lists of a peer up to date and returns them.
-func (c *discoveryComparer) updatePeer(ctx context.Context, m cluster.Member, own *targetList, now time.Time) *peerTargets {
-	o := c.peers[m.ID]
-	if o == nil {
-		o = &peerTargets{}
-		c.peers[m.ID] = o
-	}
-	err := c.updateDiscovered(ctx, m, o, own, now)
-	if err == nil {
-		err = c.updateDeclined(ctx, m, o)
-	}
-	if err == nil {
-		err = c.updateSources(ctx, m, o)
-	}
-	if err == nil {
-		o.failingSince = time.Time{}
-		return o
-	}
-	c.failures.Inc()
-	if o.failingSince.IsZero() {
-		o.failingSince = now
-		c.logger.Warn("Cannot fetch the discovered targets of another node, will retry", "other_node", m.ID, "err", err)
-	}
-	return o
-}
-
-func (c *discoveryComparer) updateDiscovered(ctx context.Context, m cluster.Member, o *peerTargets, own *targetList, now time.Time) (err error) {
-	hash, _ := targetsAttribute.Get(m).LastKnown()
-	if hash == own.hash {
-		o.targetList, o.missing = *own, nil
-		return nil
-	}
-	keys := o.keys
-	if hash != o.hash {
-		if keys, err = c.fetch(ctx, m.ID, targetsPath); err != nil {
+// updatePeer fetches those lists of a peer that differ both from the known ones and from this node's.
+func (c *discoveryComparer) updatePeer(ctx context.Context, m cluster.Member, o *peerTargets, own *targetList) error {
+	switch hash, _ := targetsAttribute.Get(m).LastKnown(); hash {
+	case own.hash:
+		o.discovered = *own
+	case o.discovered.hash:
+	default:
+		keys, err := c.client.fetchKeys(ctx, m, targetsPath)
+		if err != nil {
 			return err
 		}
+		o.discovered = *newTargetList(keys) // The list may be newer than the attribute.
 	}
-	o.missing = o.findMissing(own.keys, keys, now)
-	o.targetList = targetList{keys, hash}
-	return nil
-}
-
-func (c *discoveryComparer) updateDeclined(ctx context.Context, m cluster.Member, o *peerTargets) (err error) {
 	state, _ := stateAttribute.Get(m).LastKnown()
-	if state.DeclinedHash == o.declinedHash {
-		return nil
-	}
-	var keys []uint64
-	if state.DeclinedHash != "" {
-		if keys, err = c.fetch(ctx, m.ID, declinedPath); err != nil {
+	switch state.DeclinedHash {
+	case "":
+		o.declined = targetList{}
+	case o.declined.hash:
+	default:
+		keys, err := c.client.fetchKeys(ctx, m, declinedPath)
+		if err != nil {
 			return err
 		}
+		o.declined = *newTargetList(keys)
 	}
-	o.declined, o.declinedHash = make(map[uint64]bool, len(keys)), ""
-	for _, key := range keys {
-		o.declined[key] = true
-	}
-	if len(keys) > 0 {
-		o.declinedHash = newTargetList(keys).hash // The list may be newer than the attribute.
-	}
-	return nil
-}
-
-func (c *discoveryComparer) updateSources(ctx context.Context, m cluster.Member, o *peerTargets) error {
-	state, _ := stateAttribute.Get(m).LastKnown()
-	hash := cmp.Or(state.SourcesHash, o.hash) // Version 0.4.0 reports no hash of its sources.
-	switch own := c.withheld.Load().sources; {
-	case hash == own.hash:
+	hash := cmp.Or(state.SourcesHash, o.discovered.hash) // Version 0.4.0 reports no hash of its sources.
+	switch own := c.withheld.Load().sources; hash {
+	case own.hash:
 		o.sources = *own
-	case hash != o.sources.hash:
-		pairs, err := c.fetch(ctx, m.ID, sourcesPath)
+	case o.sources.hash:
+	default:
+		pairs, err := c.client.fetchKeys(ctx, m, sourcesPath)
 		if err != nil && state.SourcesHash != "" { // Versions before 0.4.0 lack the endpoint.
 			return err
 		}
@@ -307,54 +253,16 @@ func (c *discoveryComparer) updateSources(ctx context.Context, m cluster.Member,
 	return nil
 }
 
-// findMissing returns the keys that are not in next, the peer's current targets.
-func (o *peerTargets) findMissing(keys, next []uint64, now time.Time) map[uint64]absence {
-	out := map[uint64]absence{}
-	for _, key := range keys {
-		if hasKey(next, key) {
-			continue
+// update returns the absences of a node whose targets have changed from had to has.
+func (known absences) update(wanted, had, has []uint64, now time.Time) absences {
+	if slices.Equal(wanted, has) { // The usual case needs no searches.
+		return nil
+	}
+	out := absences{}
+	for _, key := range wanted {
+		if !hasKey(has, key) {
+			out[key] = cmp.Or(known[key], absence{since: now, lost: hasKey(had, key)})
 		}
-		a, known := o.missing[key]
-		if !known {
-			a = absence{since: now, lost: hasKey(o.keys, key)}
-		}
-		out[key] = a
 	}
 	return out
-}
-
-// countLacking returns the number of targets that a majority of the nodes has discovered, and that
-// this node has lacked for lackingGrace.
-func (c *discoveryComparer) countLacking(own *targetList, result *comparison, now time.Time) (n int) {
-	lacking := map[uint64]time.Time{}
-	for _, keys := range result.lists {
-		for _, key := range keys {
-			if _, counted := lacking[key]; counted || hasKey(own.keys, key) || 2*result.peersWith(key) <= len(result.lists)+1 {
-				continue
-			}
-			since, known := c.lacking[key]
-			if !known {
-				since = now
-			}
-			if lacking[key] = since; now.Sub(since) >= lackingGrace {
-				n++
-			}
-		}
-	}
-	c.lacking = lacking
-	return n
-}
-
-// fetch returns the keys that node id serves at path.
-func (c *discoveryComparer) fetch(ctx context.Context, id, path string) ([]uint64, error) {
-	b, err := c.view.get(ctx, id, path)
-	if err != nil {
-		return nil, err
-	}
-	if len(b)%8 != 0 {
-		return nil, fmt.Errorf("truncated target list of %d bytes", len(b))
-	}
-	out := make([]uint64, len(b)/8)
-	_, err = binary.Decode(b, binary.LittleEndian, out)
-	return out, err
 }

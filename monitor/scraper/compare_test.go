@@ -18,8 +18,8 @@ func (twoMachines) Machines() (map[string]string, bool) {
 
 func TestTargetsOfRemovedNodesAreForgotten(t *testing.T) {
 	c := discoveryComparer{
-		view:  &memberView{twoMachines{&fakeCluster{}}},
-		peers: map[string]*peerTargets{"down": {}, "removed": {}},
+		client: &peerClient{Cluster: twoMachines{&fakeCluster{}}},
+		peers:  map[string]*peerTargets{"down": {}, "removed": {}},
 	}
 	c.setOwn([]uint64{1})
 	c.compare(t.Context(), time.Now())

@@ -33,14 +33,6 @@ type jobConfig struct {
 // jobConfigs holds jobs by name. It is immutable.
 type jobConfigs map[string]jobConfig
 
-func (jobs jobConfigs) scrapeConfigs() map[string]*config.ScrapeConfig {
-	out := make(map[string]*config.ScrapeConfig, len(jobs))
-	for name, job := range jobs {
-		out[name] = job.ScrapeConfig
-	}
-	return out
-}
-
 // register passes the hashes of the jobs that match to set, which is a method of agreed.Registry.
 func (jobs jobConfigs) register(set func(agreed.Section, agreed.Hashes), match func(jobConfig) bool) {
 	hashes, statics := agreed.Hashes{}, agreed.Hashes{}
@@ -71,7 +63,7 @@ func (s *Scraper) ApplyConfig(cfg *config.Config) error {
 	defer s.configMu.Unlock()
 	defer s.agreement.Hold()()
 	s.file, s.loaded = cfg, loaded
-	s.jobs.Store(newJobList(loaded.scrapeConfigs()))
+	s.jobsHash.Store(loaded.hash())
 	loaded.register(s.agreement.Set, func(jobConfig) bool { return true })
 	return s.activate(s.effectiveJobs())
 }
@@ -83,7 +75,7 @@ func (s *Scraper) effectiveJobs() jobConfigs {
 	_, manyMachines := s.cluster.Machines()
 	for name, job := range *running {
 		next, loaded := s.loaded[name]
-		if v.Agreed[agreed.Jobs][name] == job.hash && dropsAgreed(v, job, next, manyMachines) && !s.inventory.Load().onlyPinned(name) {
+		if v.Agreed[agreed.Jobs][name] == job.hash && dropsAgreed(v, job, next, manyMachines) && !s.inventory.Load().onlyPinned[name] {
 			job.kept, job.loaded = true, loaded
 			jobs[name] = job
 		}
@@ -127,7 +119,7 @@ func (s *Scraper) activate(jobs jobConfigs) error {
 	before := s.effective.Swap(&jobs)
 	s.removed.update(*before, jobs)
 	jobs.register(s.agreement.Keep, func(job jobConfig) bool { return job.kept })
-	s.clients.reset()
+	s.clients.byJob.Clear() // They have no idle connections.
 	s.wakeUp()
 	return errors.Join(err, discoveryErr)
 }

@@ -4,6 +4,7 @@
 package scraper
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -58,22 +59,11 @@ func (s *Scraper) runCoverage() {
 // instance on this node's machine.
 func (c *coverage) count(ctx context.Context, inv *inventory, now time.Time) (int, error) {
 	covered, maxAges := map[uint64]time.Time{}, map[uint64]time.Duration{}
-	b := labels.NewBuilder(labels.EmptyLabels())
-	for t := range inv.all {
-		series := t.series
-		if inv.pinned(t) {
-			t.own = nameMachine(b, t.job, t.own, t.group, inv.machine)
-			named, err := t.relabel()
-			if err != nil {
-				continue
-			}
-			series = named.Labels(b).Hash()
+	for _, t := range inv.targets {
+		if t.reachable || !t.pinned {
+			covered[t.series] = cmp.Or(c.covered[t.series], now)
+			maxAges[t.series] = max(maxAges[t.series], 2*t.interval+coverageSlack)
 		}
-		last, known := c.covered[series]
-		if !known {
-			last = now
-		}
-		covered[series], maxAges[series] = last, max(maxAges[series], 2*t.interval+coverageSlack)
 	}
 	c.covered = covered
 	overdue := func() (n int, window time.Duration) {

@@ -6,11 +6,8 @@ package scraper
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
-	"encoding/json"
-	"fmt"
 	"maps"
-	"net/http"
+	"reflect"
 	"slices"
 	"time"
 
@@ -31,7 +28,7 @@ type scrapeState struct {
 	DeclinedHash string `json:"declined_hash,omitempty"`
 	// CannotCommit is true while the node is cut off from the leader, or its commits fail or stall.
 	CannotCommit bool `json:"cannot_commit,omitempty"`
-	// JobsHash is the hash of the list at jobsPath. It is empty before the first configuration.
+	// JobsHash is a hash of the loaded jobs, for the status of the cluster. It is empty before the first configuration.
 	JobsHash string `json:"jobs_hash,omitempty"`
 	// SourcesHash is the hash of the list at sourcesPath.
 	SourcesHash string `json:"sources_hash,omitempty"`
@@ -49,25 +46,20 @@ const (
 
 // declinedTargets is the immutable set of targets that this node leaves to other nodes.
 type declinedTargets struct {
-	targetList
-	set         map[uint64]bool // Also holds the jobKey of each of withheld.jobs.
-	failedPools []string        // The jobs whose scrape pools failed to start, sorted.
-	cause       string          // The job and the error of one failed pool, or else of one unreachable target.
+	targetList           // Also holds the jobKey of each of withheld.jobs.
+	failedPools []string // The jobs whose scrape pools failed to start, sorted.
+	cause       string   // The job and the error of one failed pool, or else of one unreachable target.
 
-	unable int // The number of targets in set that this node fails to scrape.
+	unable int // The number of targets in the list that this node fails to scrape.
 }
 
 // state returns the value of stateAttribute.
 func (s *Scraper) state() scrapeState {
+	jobsHash, _ := s.jobsHash.Load().(string)
 	return scrapeState{
-		DeclinedHash: s.declined.Load().hash, CannotCommit: s.cannotCommit(), JobsHash: s.jobs.Load().hash,
+		DeclinedHash: s.declined.Load().hash, CannotCommit: s.cannotCommit(), JobsHash: jobsHash,
 		SourcesHash: s.withheld.Load().sources.hash,
 	}
-}
-
-// serveDeclined serves declinedPath.
-func (s *Scraper) serveDeclined(w http.ResponseWriter, _ *http.Request) {
-	_ = binary.Write(w, binary.LittleEndian, s.declined.Load().keys) // The peer retries on failure.
 }
 
 // decliner finds the targets that this node cannot scrape. Not safe for concurrent use.
@@ -76,13 +68,11 @@ type decliner struct {
 	failing      map[uint64]*failingTarget
 	keys         map[*scrape.Target]uint64 // Caches the keys of the failing targets.
 	peerDeclined keySets                   // The targets that each peer declined at the last update.
-	failingPeers map[string]bool           // The peers whose last request failed.
 }
 
 // runDecliner keeps s.declined up to date until s.ctx is done.
 func (s *Scraper) runDecliner() {
-	d := decliner{scraper: s, failing: map[uint64]*failingTarget{}, failingPeers: map[string]bool{}}
-	missingPools := map[string]*missingPool{}
+	d := decliner{scraper: s, failing: map[uint64]*failingTarget{}}
 	for cluster.Sleep(s.ctx, declineInterval); s.ctx.Err() == nil; cluster.Sleep(s.ctx, tick.Until(declineInterval)) {
 		if !s.managerBusy.TryLock() {
 			continue // The targets are about to change.
@@ -90,31 +80,36 @@ func (s *Scraper) runDecliner() {
 		active := s.manager.TargetsActive()
 		s.managerBusy.Unlock()
 		inv := s.inventory.Load()
-		failedPools := s.checkPools(missingPools, inv, active, time.Now())
 		due := d.dueTargets(d.failedScrapes(inv, active), time.Now())
 		d.probeLocally(due)
 		d.probeFromPeers(s.ctx, due)
 		d.probeLocally(due) // Starts this node's turn without waiting for the next tick.
 		s.prober.prune()
 		d.followPeers(time.Now())
-		next := &declinedTargets{failedPools: failedPools}
-		if len(failedPools) > 0 {
-			next.cause = describeFailure(failedPools[0], missingPools[failedPools[0]].err)
-		}
-		d.publish(inv, next)
+		d.publish(inv, s.failedPools(inv, active))
 	}
 }
 
-// peers returns the nodes that can probe a target and could take it over.
-func (d *decliner) peers() (ids []string) {
-	for _, m := range d.scraper.cluster.Members() {
-		state := stateAttribute.Get(m)
-		if m.ID != d.scraper.cluster.ID() && scrapingAttribute.Get(m).Reported() &&
-			state.State == attribute.Present && !state.Value.CannotCommit {
-			ids = append(ids, m.ID)
+// failedPools returns the errors of the jobs whose scrape pools cannot start, because their HTTP
+// clients cannot be created. The scrape manager only logs such a failure and tries again with its
+// next update, so failedPools causes an update once the error is gone.
+func (s *Scraper) failedPools(inv *inventory, active map[string][]*scrape.Target) map[string]error {
+	failed := map[string]error{}
+	for job, groups := range inv.sets {
+		if _, running := active[job]; running || len(groups) == 0 {
+			continue
+		}
+		_, err := s.clients.create((*inv.jobs)[job].ScrapeConfig)
+		if err == nil {
+			s.retryPools.Store(true)
+			continue
+		}
+		failed[job] = err
+		if !slices.Contains(s.declined.Load().failedPools, job) {
+			s.logger.Warn("Scrape pool failed to start, leaving its targets to other nodes until it does", "job", job, "err", err)
 		}
 	}
-	return ids
+	return failed
 }
 
 // failedScrapes returns the movable targets whose latest scrape failed in a way that may depend on
@@ -132,7 +127,7 @@ func (d *decliner) failedScrapes(inv *inventory, active map[string][]*scrape.Tar
 				key = targetKey(job, t.URL().String())
 			}
 			keys[t] = key
-			if _, ok := inv.movable()[key]; ok {
+			if _, ok := inv.movable[key]; ok {
 				out[key] = err
 			}
 		}
@@ -193,17 +188,17 @@ func (d *decliner) probeFromPeers(ctx context.Context, targets map[uint64]*faili
 		return
 	}
 	results := make([][]probeStatus, len(requests))
-	for _, peer := range d.peers() {
-		statuses, err := requestProbes(ctx, d.scraper.cluster, peer, requests)
-		if err != nil && ctx.Err() == nil {
-			d.scraper.comparer.failures.Inc()
-			if !d.failingPeers[peer] {
-				d.scraper.logger.Warn("Cannot ask another node to probe failing targets, will retry", "other_node", peer, "err", err)
-			}
+	peers := d.scraper.peers
+	for _, m := range peers.Members() {
+		state := stateAttribute.Get(m)
+		canTakeOver := scrapingAttribute.Get(m).Reported() && state.State == attribute.Present && !state.Value.CannotCommit
+		if m.ID == peers.ID() || !canTakeOver {
+			continue
 		}
-		d.failingPeers[peer] = err != nil
-		for i, status := range statuses {
-			results[i] = append(results[i], status)
+		var statuses []probeStatus
+		peers.reportFailure(ctx, "Cannot ask another node to probe failing targets, will retry", m, peers.call(ctx, m, probePath, requests, &statuses))
+		for i := range min(len(statuses), len(requests)) {
+			results[i] = append(results[i], statuses[i])
 		}
 	}
 	for i, r := range requests {
@@ -214,32 +209,14 @@ func (d *decliner) probeFromPeers(ctx context.Context, targets map[uint64]*faili
 	}
 }
 
-func requestProbes(ctx context.Context, c Cluster, peer string, requests []probeRequest) ([]probeStatus, error) {
-	body, err := json.Marshal(requests)
-	if err != nil {
-		return nil, err
-	}
-	if body, err = askPeer(ctx, c, peer, probePath, body); err != nil {
-		return nil, err
-	}
-	var statuses []probeStatus
-	if err := json.Unmarshal(body, &statuses); err != nil {
-		return nil, err
-	}
-	if len(statuses) != len(requests) {
-		return nil, fmt.Errorf("got %d statuses for %d targets", len(statuses), len(requests))
-	}
-	return statuses, nil
-}
-
 // followPeers declines the targets that a peer has just declined and that this node has just failed
 // to probe. The peer's decision shows that a third node reaches them, so they should go there
 // directly.
 func (d *decliner) followPeers(now time.Time) {
 	declined := d.scraper.comparer.latest().declined
 	for peer, keys := range declined {
-		for key := range keys {
-			if d.peerDeclined[peer][key] {
+		for _, key := range keys {
+			if hasKey(d.peerDeclined[peer], key) {
 				continue
 			}
 			if err := d.scraper.prober.errorSince(key, now.Add(-sharedFaultWindow)); err != nil {
@@ -251,40 +228,36 @@ func (d *decliner) followPeers(now time.Time) {
 	d.peerDeclined = declined
 }
 
-// publish adds the keys to next, and updates s.declined if it has changed.
-func (d *decliner) publish(inv *inventory, next *declinedTargets) {
-	next.set = map[uint64]bool{}
+// publish updates s.declined if it has changed.
+func (d *decliner) publish(inv *inventory, failedPools map[string]error) {
+	next, set := &declinedTargets{failedPools: slices.Sorted(maps.Keys(failedPools))}, map[uint64]bool{}
 	var example uint64 // The largest key, so that the cause is stable.
 	for key, t := range d.failing {
-		if t.declined && inv.movable()[key].job != nil {
-			next.set[key] = true
-			example = max(example, key)
+		if t.declined && inv.movable[key] != nil {
+			set[key], example = true, max(example, key)
 		}
 	}
-	if next.cause == "" && len(next.set) > 0 {
-		next.cause = describeFailure(inv.movable()[example].job.JobName, d.failing[example].err)
-	}
-	if len(next.failedPools) > 0 {
+	if len(failedPools) > 0 {
+		next.cause = describeFailure(next.failedPools[0], failedPools[next.failedPools[0]])
 		for t := range inv.all {
-			if slices.Contains(next.failedPools, t.job.JobName) {
-				next.set[t.key] = true
+			if failedPools[t.job.JobName] != nil {
+				set[t.key] = true
 			}
 		}
+	} else if len(set) > 0 {
+		next.cause = describeFailure(inv.movable[example].job.JobName, d.failing[example].err)
 	}
-	next.unable = len(next.set)
+	next.unable = len(set)
 	withheld := d.scraper.withheld.Load()
 	for _, job := range withheld.jobs {
-		next.set[jobKey(job)] = true
+		set[jobKey(job)] = true
 	}
-	maps.Copy(next.set, withheld.targets)
-	before := d.scraper.declined.Load()
-	if maps.Equal(next.set, before.set) && slices.Equal(next.failedPools, before.failedPools) &&
-		next.cause == before.cause && next.unable == before.unable {
-		return
+	maps.Copy(set, withheld.targets)
+	if len(set) > 0 {
+		next.targetList = *newTargetList(slices.Sorted(maps.Keys(set)))
 	}
-	if len(next.set) > 0 {
-		next.targetList = *newTargetList(slices.Sorted(maps.Keys(next.set)))
+	if !reflect.DeepEqual(next, d.scraper.declined.Load()) {
+		d.scraper.declined.Store(next)
+		d.scraper.wakeUp()
 	}
-	d.scraper.declined.Store(next)
-	d.scraper.wakeUp()
 }

@@ -57,7 +57,7 @@ func TestDiscoveryCompletesWithItsLastMechanism(t *testing.T) {
 		n := c.nodes[0]
 		completeAfter := func(d time.Duration) bool {
 			time.Sleep(d)
-			return n.presence.report(presenceQuery{"j": nil})["j"].Discovered
+			return n.presence(presenceQuery{"j": nil})["j"].Discovered
 		}
 		fast, slow := discoverAfter(0, "a:80", "b:80"), discoverAfter(time.Minute)
 		n.configureDiscovery("", fast, slow)

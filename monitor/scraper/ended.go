@@ -5,7 +5,6 @@ package scraper
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -64,7 +63,7 @@ func (s *Scraper) EndRemovedTargets(node *cluster.Node, state *fsm.FSM, r promet
 			Help: "Total number of the leader's checks for removed targets in which a request to a node or a commit failed.",
 		}),
 	}
-	node.HandlePeers(presencePath, &s.presence)
+	node.HandlePeers(presencePath, serveJSON(s.presence))
 	node.WhileLeading(e.run)
 	s.endedIn.Store(state)
 }
@@ -152,21 +151,16 @@ func (e *targetEnder) ask(ctx context.Context, targets []entry.ScrapeSlot) (pres
 	for _, t := range targets {
 		q[t.Job] = append(q[t.Job], t.Target)
 	}
-	body, _ := json.Marshal(q) // Cannot fail.
 	members := e.node.Members()
 	reports, errs := make([]presenceReport, len(members)), make([]error, len(members))
 	var requests sync.WaitGroup
 	for i, m := range members {
 		if m.ID == e.node.ID() {
-			reports[i] = e.scraper.presence.report(q)
+			reports[i] = e.scraper.presence(q)
 			continue
 		}
 		requests.Go(func() {
-			b, err := e.scraper.view.ask(ctx, m.ID, presencePath, body)
-			if err == nil {
-				err = json.Unmarshal(b, &reports[i])
-			}
-			if err != nil {
+			if err := e.scraper.peers.call(ctx, m, presencePath, q, &reports[i]); err != nil {
 				reports[i], errs[i] = nil, fmt.Errorf("ask node %s for its targets: %w", m.ID, err)
 			}
 		})

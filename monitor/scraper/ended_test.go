@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/common/model"
-	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/stretchr/testify/require"
 
@@ -67,8 +65,8 @@ func TestPartialDiscoveryAfterAReloadEndsNoTarget(t *testing.T) {
 	now := time.Now()
 	last := entry.ScrapeSlot{Target: 1, Job: "app", At: now.Add(-time.Minute).UnixMilli(), Every: 1000}
 	isRemoved := func(completeAt time.Time) bool {
-		p := presence{started: now.Add(-time.Hour), jobs: map[string]jobTargets{"app": {completeAt: []time.Time{completeAt}}}}
-		all := []presenceReport{p.report(presenceQuery{"app": {1}})}
+		inv := inventory{catalog: catalog{completeAt: map[string][]time.Time{"app": {completeAt}}}}
+		all := []presenceReport{{"app": inv.presence("app", []uint64{1}, time.Hour)}}
 		return presencePoll{now, 1, all, tally.Tally[presenceReport]{Voters: 1, Votes: all}}.isRemoved(last, defaultMaxStall)
 	}
 	require.False(t, isRemoved(now.Add(discoveryGrace-time.Second)))
@@ -76,12 +74,30 @@ func TestPartialDiscoveryAfterAReloadEndsNoTarget(t *testing.T) {
 }
 
 func TestNodeHasItsLocalTargetsBeforeItScrapes(t *testing.T) {
-	job := config.DefaultScrapeConfig
-	job.JobName, job.ScrapeInterval, job.ScrapeTimeout = "app", model.Duration(time.Minute), model.Duration(time.Second)
-	c, p := &catalog{configs: map[string]*config.ScrapeConfig{"app": &job}}, &presence{}
-	c.update(targetSets{"app": discoverAfter(0, "localhost:9100").StaticConfig})
-	p.update(c, &assignment{self: "n1", machines: machinesOf(map[string]string{"n1": "a", "n2": "b"})}, nil)
-	require.Len(t, p.jobs["app"].has, 1)
+	c := catalogOf(t, "", addresses("localhost:9100"))
+	inv := new(inventory).next(*c, &assignment{self: "n1", machines: machinesOf(map[string]string{"n1": "a", "n2": "b"})})
+	require.Len(t, inv.presence("j", inv.hashes(), time.Hour).Has, 1)
+}
+
+func (inv *inventory) hashes() (hashes []uint64) {
+	for id := range inv.targets {
+		hashes = append(hashes, id.hash)
+	}
+	return hashes
+}
+
+// The leader must not end the targets of a node that it reaches only through a third one.
+func TestPresenceIsRelayed(t *testing.T) {
+	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
+		leader, far := c.nodes[0], c.nodes[2]
+		far.HandlePeers(presencePath, serveJSON(far.presence))
+		c.network.Cut(leader.ID(), far.ID())
+		time.Sleep(fakeInterval)
+		var report presenceReport
+		query := presenceQuery{"j": far.inventory.Load().hashes()}
+		require.NoError(c.t, leader.peers.call(c.t.Context(), leader.Members()[2], presencePath, query, &report))
+		require.Len(c.t, report["j"].Has, c.targets)
+	})
 }
 
 // An island ends its removed targets, but not those whose loops have stopped for another reason.

@@ -208,10 +208,7 @@ func (c *fakeNodes) requireLeftToLeader() {
 	up, _ := c.observe(3 * fakeInterval)
 	require.Empty(c.t, up)
 	for _, n := range c.nodes {
-		n.presence.mu.Lock()
-		has := n.presence.jobs["j"].has
-		n.presence.mu.Unlock()
-		require.Empty(c.t, has)
+		require.Empty(c.t, n.inventory.Load().targets)
 	}
 }
 

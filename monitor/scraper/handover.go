@@ -3,32 +3,64 @@
 
 package scraper
 
-import "time"
+import (
+	"maps"
+	"time"
+)
 
-// handoverOverlap is how long a node keeps scraping a target that has moved to another node. The
-// new owner needs a few hundred milliseconds to learn of the change, and would miss a scrape that
-// is due in that time. If both nodes scrape, the state machine keeps the first scrape. See
-// entry.ScrapeSlot.
-const handoverOverlap = time.Second
+const (
+	// handoverOverlap is how long a node keeps scraping a target that has moved to another node. The
+	// new owner needs a few hundred milliseconds to learn of the change, and would miss a scrape that
+	// is due in that time. If both nodes scrape, the state machine keeps the first scrape. See
+	// entry.ScrapeSlot.
+	handoverOverlap = time.Second
+	// takeoverTime replaces handoverOverlap for a target that this node's discovery has dropped. One
+	// node cannot tell a removed target from a faulty discovery, so it keeps scraping until most nodes
+	// have dropped the target too, or a peer has taken over.
+	takeoverTime = discoveryGrace + 5*time.Second
+)
 
-// handover holds the targets that have moved to other nodes but that this node still scrapes.
-type handover struct {
-	targets keySets          // By job, as results of targetHash.
-	expired <-chan time.Time // Fires when the overlap ends. Nil if there are no targets.
+// handover holds the targets that this node no longer owns but still scrapes.
+type handover map[targetID]formerTarget
+
+type formerTarget struct {
+	*target
+	settings string // The hash of its job.
+	since    time.Time
 }
 
-// add adds targets that have just moved away, and restarts the overlap for all targets.
-func (h *handover) add(movedOut keySets) {
-	if len(movedOut) == 0 {
-		return
-	}
-	if h.expired == nil {
-		h.targets = keySets{}
-	}
-	for job, targets := range movedOut {
-		for hash := range targets {
-			h.targets.add(job, hash)
+// start adds the targets that this node owned before but not after. It returns the numbers of
+// targets that have changed their owner.
+func (h handover) start(before, after *inventory) (movedIn, movedOut int) {
+	for id, was := range before.targets {
+		is, discovered := after.targets[id]
+		switch {
+		case is.owned && !was.owned:
+			movedIn++
+		case was.owned && !is.owned:
+			h[id] = formerTarget{was.target, (*before.jobs)[id.job].hash, time.Now()}
+			if discovered {
+				movedOut++
+			}
 		}
 	}
-	h.expired = time.After(handoverOverlap)
+	return movedIn, movedOut
+}
+
+// finish removes the targets whose handover is over, and reports whether there were any.
+func (h handover) finish(inv *inventory, a *assignment, peers *comparison) bool {
+	before := len(h)
+	maps.DeleteFunc(h, func(id targetID, t formerTarget) bool {
+		if (*inv.jobs)[id.job].hash != t.settings {
+			return true // The new settings would turn the discovered labels into another target.
+		}
+		if is, discovered := inv.targets[id]; discovered {
+			return is.owned || !is.reachable || time.Since(t.since) >= handoverOverlap
+		}
+		pinned, relabeled := t.local && len(a.machines) > 0, hasKey(inv.keys, t.key)
+		// The peers take over a declined job at once, and this node may be using the wrong URL.
+		declined := hasKey(a.declined[a.self], jobKey(id.job))
+		return pinned || relabeled || declined || !peers.stillExists(t.key, false) || time.Since(t.since) >= takeoverTime
+	})
+	return len(h) < before
 }

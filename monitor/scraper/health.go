@@ -46,7 +46,7 @@ func (s *Scraper) registerHealth(metrics promauto.Factory) {
 		Name: "deucalion_scrape_config_apply_failures_total",
 		Help: "Total number of times that a reloaded scrape configuration failed to apply when a majority of the voters had loaded it.",
 	})
-	s.comparer.failures = metrics.NewCounter(prometheus.CounterOpts{
+	s.peers.failures = metrics.NewCounter(prometheus.CounterOpts{
 		Name: "deucalion_scrape_peer_request_failures_total",
 		Help: "Total number of failed requests to other nodes for their target lists or for probes.",
 	})
@@ -90,7 +90,7 @@ func (s *Scraper) configHealth() health.Result {
 		switch {
 		case job.kept:
 			kept = append(kept, name)
-		case v.Inherits(v.Self, string(agreed.Jobs), name) && s.inventory.Load().onlyPinned(name):
+		case v.Inherits(v.Self, string(agreed.Jobs), name) && s.inventory.Load().onlyPinned[name]:
 			// The first node's settings of a machine-local job are agreed, but bind no other machine.
 		case !v.Allows(agreed.Jobs, name, job.hash):
 			outvoted = append(outvoted, name)

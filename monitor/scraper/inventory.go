@@ -4,80 +4,87 @@
 package scraper
 
 import (
-	"sync"
-
-	"github.com/prometheus/common/model"
-	"github.com/prometheus/prometheus/config"
-	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/scrape"
+	"slices"
+	"time"
 )
 
-// inventory is an immutable snapshot of the catalog, for use by other goroutines.
+// inventory is a catalog under an assignment. It is immutable once it has been published.
 type inventory struct {
-	configs    map[string]*config.ScrapeConfig
-	identities map[jobGroup][]identity
-	machine    string // The name of this node's machine. Empty if the cluster has only one.
+	catalog
+	// targets has a machine-local target once for each machine.
+	targets map[targetID]assignedTarget
+	// own holds the input of the scrape manager. It includes the jobs in which this node owns nothing,
+	// so that the manager stops their targets but keeps listing the pool.
+	own        targetSets
+	scraped    int                // The number of distinct, valid targets in own.
+	keys       []uint64           // The sorted keys of the targets that are not withheld.
+	movable    map[uint64]*target // The targets that any node may scrape, by key.
+	onlyPinned map[string]bool    // The jobs that have targets, all of which are pinned.
 
-	// movable returns the targets that any node may scrape, by key. The index is built on first
-	// use, because it is only needed when scrapes fail.
-	movable func() map[uint64]discoveredTarget
+	outvoted    map[string]bool      // See withheld.
+	lastRemoval map[string]time.Time // By job, when a target last disappeared from this node.
 }
 
-// discoveredTarget is a target that relabeling does not drop.
-type discoveredTarget struct {
-	*identity
-	job        *config.ScrapeConfig
-	own, group model.LabelSet
+// targetID identifies a target in the replicated state. See targetHash.
+type targetID struct {
+	job  string
+	hash uint64
 }
 
-// newInventory returns a snapshot of c. It shares the maps of c, which the catalog replaces instead
-// of modifying them.
-func newInventory(c *catalog, a *assignment) *inventory {
-	inv := &inventory{configs: c.configs, identities: c.identities, machine: a.ownMachine()}
-	inv.movable = sync.OnceValue(func() map[uint64]discoveredTarget {
-		out := map[uint64]discoveredTarget{}
-		for t := range inv.all {
-			if !inv.pinned(t) && !t.socket {
-				out[t.key] = t
+// assignedTarget is a target together with its relation to this node.
+type assignedTarget struct {
+	*target
+	pinned    bool // Whether it is a different target on each machine of the cluster.
+	owned     bool
+	reachable bool // Whether this node could scrape it.
+}
+
+// present reports whether the target exists on this node. See presenceReport.
+func (t assignedTarget) present() bool { return t.owned || t.reachable }
+
+// next returns the inventory of c under a.
+func (inv *inventory) next(c catalog, a *assignment) *inventory {
+	next := &inventory{
+		catalog: c, targets: map[targetID]assignedTarget{}, own: targetSets{}, movable: map[uint64]*target{},
+		onlyPinned: map[string]bool{}, lastRemoval: map[string]time.Time{},
+	}
+	for job, groups := range c.sets {
+		next.own[job], next.lastRemoval[job] = nil, inv.lastRemoval[job]
+		for _, g := range groups {
+			targets := c.relabeled[jobGroup{job, g}]
+			for i := range targets {
+				a.assign(&targets[i], next.add)
 			}
 		}
-		return out
-	})
-	return inv
-}
-
-// all yields every target.
-func (inv *inventory) all(yield func(discoveredTarget) bool) {
-	for at, ids := range inv.identities {
-		for i := range ids {
-			if ids[i].hash != 0 && !yield(discoveredTarget{&ids[i], inv.configs[at.job], at.group.Targets[i], at.group.Labels}) {
-				return
-			}
+	}
+	slices.Sort(next.keys)
+	next.keys = slices.Compact(next.keys)
+	for id, t := range inv.targets {
+		if t.present() && !next.targets[id].present() {
+			next.lastRemoval[id.job] = time.Now()
 		}
 	}
+	return next
 }
 
-// pinned reports whether t is a different target on each machine of the cluster.
-func (inv *inventory) pinned(t discoveredTarget) bool { return t.local && inv.machine != "" }
-
-// onlyPinned reports whether a job has targets, and all of them are pinned.
-func (inv *inventory) onlyPinned(job string) (pinned bool) {
-	for t := range inv.all {
-		if t.job.JobName != job {
-			continue
-		}
-		if pinned = inv.pinned(t); !pinned {
-			break
-		}
+func (inv *inventory) add(t assignedTarget) {
+	if t.owned {
+		inv.own.add(t.target) // The manager also lists dropped targets, and logs invalid ones.
 	}
-	return pinned
-}
-
-// relabel returns t as the scrape manager would create it.
-func (t discoveredTarget) relabel() (*scrape.Target, error) {
-	ls, err := scrape.PopulateLabels(labels.NewBuilder(labels.EmptyLabels()), t.job, t.own, t.group)
-	if err != nil {
-		return nil, err
+	id := targetID{t.job.JobName, t.hash}
+	if _, duplicate := inv.targets[id]; duplicate || t.hash == 0 {
+		return
 	}
-	return scrape.NewTarget(ls, t.job, t.own, t.group), nil
+	inv.targets[id] = t
+	if t.owned {
+		inv.scraped++
+	}
+	if t.reachable || t.pinned {
+		inv.keys = append(inv.keys, t.key)
+	}
+	if !t.pinned && !t.socket {
+		inv.movable[t.key] = t.target
+	}
+	othersPinned, hasOthers := inv.onlyPinned[id.job]
+	inv.onlyPinned[id.job] = t.pinned && (othersPinned || !hasOthers)
 }

@@ -4,10 +4,8 @@
 package scraper
 
 import (
-	"encoding/binary"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strconv"
 
@@ -16,14 +14,6 @@ import (
 	"github.com/prometheus/prometheus/config"
 
 	"github.com/deucaliondb/deucalion/internal/drift"
-)
-
-// Nodes of version 0.3.0 compare their jobs through these peer endpoints.
-const (
-	// jobsPath serves pairs of jobKey and hashJob for a node's jobs.
-	jobsPath = "/scrape/jobs"
-	// seriesPath serves the label hashes of the movable targets that a node does not decline.
-	seriesPath = "/scrape/series"
 )
 
 // jobKey identifies a job. In a set of declined keys, it stands for all targets of the job.
@@ -54,35 +44,11 @@ func agreedHash(c *config.ScrapeConfig) string {
 	)), 16)
 }
 
-// jobList is the immutable list of this node's jobs.
-type jobList struct {
-	pairs []uint64 // The jobKey and the hashJob of each job, sorted by name.
-	hash  string   // The hash of pairs. Empty before the first configuration.
-}
-
-func newJobList(configs map[string]*config.ScrapeConfig) *jobList {
-	l := &jobList{}
-	for _, name := range slices.Sorted(maps.Keys(configs)) {
-		l.pairs = append(l.pairs, jobKey(name), hashJob(configs[name]))
+// hash returns the value of scrapeState.JobsHash.
+func (jobs jobConfigs) hash() string {
+	var pairs []uint64
+	for _, name := range slices.Sorted(maps.Keys(jobs)) {
+		pairs = append(pairs, jobKey(name), hashJob(jobs[name].ScrapeConfig))
 	}
-	l.hash = newTargetList(l.pairs).hash
-	return l
-}
-
-// serveJobs serves jobsPath.
-func (s *Scraper) serveJobs(w http.ResponseWriter, _ *http.Request) {
-	_ = binary.Write(w, binary.LittleEndian, s.jobs.Load().pairs) // The peer retries on failure.
-}
-
-// serveSeries serves seriesPath.
-func (s *Scraper) serveSeries(w http.ResponseWriter, _ *http.Request) {
-	inv, declined := s.inventory.Load(), s.declined.Load().set
-	var series []uint64
-	for t := range inv.all {
-		if !inv.pinned(t) && !declined[t.key] && !declined[jobKey(t.job.JobName)] {
-			series = append(series, t.series)
-		}
-	}
-	slices.Sort(series)
-	_ = binary.Write(w, binary.LittleEndian, series) // The peer retries on failure.
+	return newTargetList(pairs).hash
 }

@@ -120,7 +120,7 @@ func dropLargeLabels(g *targetgroup.Group) *targetgroup.Group {
 			}
 			size := len(all[largest])
 			delete(all, largest)
-			// Makes the scrape fail with this message. See markUnreachable.
+			// Makes the scrape fail with this message. See assignment.assign.
 			all[scrape.UnixSocketLabel] = model.LabelValue(fmt.Sprintf("label %.30s of service discovery is too large (%d bytes)", largest, size))
 		}
 		out.Targets = append(out.Targets, all)

@@ -18,19 +18,15 @@ var machineLocalField = attribute.NewField[map[agreed.Section][]string]("machine
 // machineLocalItems returns the jobs that have only pinned targets, and the pinned static targets.
 func (s *Scraper) machineLocalItems() map[agreed.Section][]string {
 	inv, jobs := s.inventory.Load(), *s.effective.Load()
-	local, movable, statics := map[string]bool{}, map[string]bool{}, map[string]bool{}
-	for t := range inv.all {
-		job := t.job.JobName
-		if !inv.pinned(t) {
-			movable[job] = true
-			continue
+	local, statics := map[string]bool{}, map[string]bool{}
+	for at, t := range inv.targets {
+		if inv.onlyPinned[at.job] {
+			local[at.job] = true
 		}
-		local[job] = true
-		if id := staticID(job, t.own, t.group); jobs[job].statics[id] != "" {
+		if id := staticID(at.job, t.own, t.group); t.pinned && jobs[at.job].statics[id] != "" {
 			statics[id] = true
 		}
 	}
-	maps.DeleteFunc(local, func(job string, _ bool) bool { return movable[job] })
 	if len(local)+len(statics) == 0 {
 		return nil
 	}

@@ -23,14 +23,14 @@ func publicLabels(t *testing.T, c *catalog, self string, members ...string) []st
 	t.Helper()
 	s := spread(self, members...)
 	s.machines = machinesOf(map[string]string{"n1": "a", "n2": "b"})
-	sets, _ := c.ownTargets(s, nil)
+	sets, _ := c.ownTargets(s)
 	b := labels.NewBuilder(labels.EmptyLabels())
 	out := []string{}
 	for _, g := range sets["j"] {
 		for _, target := range g.Targets {
-			ls, err := scrape.PopulateLabels(b, c.configs["j"], target, g.Labels)
+			ls, err := scrape.PopulateLabels(b, (*c.jobs)["j"].ScrapeConfig, target, g.Labels)
 			require.NoError(t, err)
-			public := scrape.NewTarget(ls, c.configs["j"], target, g.Labels).Labels(b)
+			public := scrape.NewTarget(ls, (*c.jobs)["j"].ScrapeConfig, target, g.Labels).Labels(b)
 			out = append(out, strings.Trim(labels.NewBuilder(public).Del("job").Labels().String(), "{}"))
 		}
 	}
@@ -129,13 +129,13 @@ func TestLocalTargetsOfDownMachine(t *testing.T) {
 	both.machines = alone.machines
 	movedIn, movedOut := c.moves(alone, both)
 	require.Zero(t, movedIn)
-	require.Len(t, movedOut["j"], 1)
+	require.Equal(t, 1, movedOut)
 	movedIn, movedOut = c.moves(both, alone)
 	require.Equal(t, 1, movedIn)
 	require.Empty(t, movedOut)
-	sets, _ := c.ownTargets(alone, nil)
+	sets, _ := c.ownTargets(alone)
 	require.NotContains(t, sets["j"][0].Targets[0], model.LabelName(scrape.UnixSocketLabel))
-	require.NotEmpty(t, sets["j"][0].Targets[1][scrape.UnixSocketLabel], "the scrape would reach the wrong machine")
+	require.NotEmpty(t, sets["j"][1].Targets[0][scrape.UnixSocketLabel], "the scrape would reach the wrong machine")
 }
 
 // A cluster on a single machine has the same series as Prometheus. When a second machine joins,
@@ -143,14 +143,17 @@ func TestLocalTargetsOfDownMachine(t *testing.T) {
 func TestLocalTargetsOfOneMachine(t *testing.T) {
 	c := catalogOf(t, "", addresses("localhost:9100"))
 	one := spread("n1", "n1")
-	sets, n := c.ownTargets(one, nil)
-	require.Equal(t, 1, n.count())
+	sets, n := c.ownTargets(one)
+	require.Equal(t, 1, n)
 	require.Equal(t, addresses("localhost:9100").Targets, sets["j"][0].Targets)
 	two := spread("n1", "n1", "n2")
 	two.machines = machinesOf(map[string]string{"n1": "a", "n2": "b"})
-	movedIn, movedOut := c.moves(one, two)
-	require.Equal(t, 1, movedIn)
-	require.Empty(t, movedOut, "the old series must not be handed over, because it needs a stale marker")
+	before, h := new(inventory).next(*c, one), handover{}
+	after := before.next(*c, two)
+	require.Equal(t, 1, after.scraped)
+	h.start(before, after)
+	h.finish(after, two, &comparison{lists: [][]uint64{after.keys}})
+	require.Empty(t, h, "the old series must not be handed over, because it needs a stale marker")
 }
 
 func TestMachines(t *testing.T) {

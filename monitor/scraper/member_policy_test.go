@@ -91,7 +91,7 @@ func TestNodeFollowsTheNewestCommittedSet(t *testing.T) {
 	c.members[1].Told[membersAttribute.Name()] = json.RawMessage(`{"version":2,"nodes":["n1","n2"]}`)
 	a := s.currentAssignment()
 	require.Equal(t, []string{"n1", "n2"}, a.members, "a follower that lags takes over")
-	owner, down := a.localOwner([]string{"n3"}, 1)
+	owner, down := a.localOwner([]string{"n3"}, &target{key: 1})
 	require.Equal(t, "n3", owner)
 	require.False(t, down, "the machine of a running node is not down")
 }

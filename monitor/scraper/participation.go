@@ -4,7 +4,6 @@
 package scraper
 
 import (
-	"context"
 	"errors"
 	"time"
 
@@ -51,8 +50,7 @@ func (s *Scraper) updateParticipation(isMember bool) participation {
 	p := s.participation.Load().next(err, isMember)
 	s.participation.Store(&p)
 	// Failures during an outage say nothing about this node, and an idle node cannot disprove them.
-	active := s.active.Load()
-	if p.cutOff || !p.offers || active == nil || active.targets.count() == 0 {
+	if p.cutOff || !p.offers || s.inventory.Load().scraped == 0 {
 		s.commits.forgetFailures()
 	}
 	return p
@@ -70,20 +68,4 @@ func (s *Scraper) cannotCommit() bool {
 func MustStopScraping(err error) bool {
 	return errors.Is(err, cluster.ErrStopped) || errors.Is(err, cluster.ErrDiskFull) ||
 		errors.Is(err, cluster.ErrClockOff) || errors.Is(err, cluster.ErrFSMFailed)
-}
-
-// lead makes this node scrape all targets for the duration of a leadership term. It is used in
-// ShardLeader mode.
-func (s *Scraper) lead(term context.Context) {
-	if s.stopping.Load() {
-		return
-	}
-	s.leading.Store(true)
-	s.wakeUp()
-	select {
-	case <-term.Done():
-	case <-s.ctx.Done():
-	}
-	s.leading.Store(false)
-	s.wakeUp()
 }

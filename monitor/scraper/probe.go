@@ -5,7 +5,6 @@ package scraper
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
@@ -87,7 +86,7 @@ type prober struct {
 // check returns the result of a sufficiently recent probe. If there is none, it starts a probe if
 // the limit allows. It does not block.
 func (p *prober) check(r probeRequest) probeStatus {
-	t, known := p.scraper.inventory.Load().movable()[r.Key]
+	t, known := p.scraper.inventory.Load().movable[r.Key]
 	if !known {
 		return probeUndiscovered
 	}
@@ -120,18 +119,13 @@ func (p *prober) errorSince(key uint64, since time.Time) error {
 	return p.results[key].err
 }
 
-// ServeHTTP serves probePath.
-func (p *prober) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	var requests []probeRequest
-	if err := json.NewDecoder(io.LimitReader(r.Body, maxProbeBatch*128)).Decode(&requests); err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
+// checkAll serves probePath.
+func (p *prober) checkAll(requests []probeRequest) []probeStatus {
 	statuses := make([]probeStatus, len(requests))
 	for i, request := range requests {
 		statuses[i] = p.check(request)
 	}
-	_ = json.NewEncoder(w).Encode(statuses) // The peer retries on failure.
+	return statuses
 }
 
 // prune drops the results that are older than probeMemory.
@@ -141,7 +135,7 @@ func (p *prober) prune() {
 	maps.DeleteFunc(p.results, func(_ uint64, r probeResult) bool { return !r.running && time.Since(r.start) > probeMemory })
 }
 
-func (p *prober) probe(ctx context.Context, t discoveredTarget) {
+func (p *prober) probe(ctx context.Context, t *target) {
 	defer p.running.Add(-1)
 	result, label := probeResult{start: time.Now(), status: probeSucceeded}, "success"
 	result.err = p.scraper.clients.request(ctx, t)
@@ -161,16 +155,7 @@ func (p *prober) probe(ctx context.Context, t discoveredTarget) {
 // an OAuth 2.0 token. Safe for concurrent use.
 type probeClients struct {
 	options scrape.Options
-
-	mu    sync.Mutex // Protects byJob.
-	byJob map[*config.ScrapeConfig]*http.Client
-}
-
-// reset drops the clients of a replaced configuration. They have no idle connections.
-func (c *probeClients) reset() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.byJob = nil
+	byJob   sync.Map // From *config.ScrapeConfig to *http.Client.
 }
 
 // create returns a new client for a job. It fails if the job's scrape pool would fail to start.
@@ -181,29 +166,25 @@ func (c *probeClients) create(job *config.ScrapeConfig) (*http.Client, error) {
 
 // get returns the shared client for a job.
 func (c *probeClients) get(job *config.ScrapeConfig) (*http.Client, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if client := c.byJob[job]; client != nil {
-		return client, nil
+	client, ok := c.byJob.Load(job)
+	if !ok {
+		created, err := c.create(job)
+		if err != nil {
+			return nil, err
+		}
+		client, _ = c.byJob.LoadOrStore(job, created)
 	}
-	client, err := c.create(job)
-	if err != nil {
-		return nil, err
-	}
-	if c.byJob == nil {
-		c.byJob = map[*config.ScrapeConfig]*http.Client{}
-	}
-	c.byJob[job] = client
-	return client, nil
+	return client.(*http.Client), nil
 }
 
 // request returns nil if a target sends a complete response in a supported format within its scrape
 // timeout. It neither decompresses nor parses the response, which therefore cannot harm this node.
-func (c *probeClients) request(ctx context.Context, d discoveredTarget) error {
-	t, err := d.relabel()
+func (c *probeClients) request(ctx context.Context, d *target) error {
+	ls, err := scrape.PopulateLabels(labels.NewBuilder(labels.EmptyLabels()), d.job, d.own, d.group)
 	if err != nil {
 		return err
 	}
+	t := scrape.NewTarget(ls, d.job, d.own, d.group)
 	timeout, err := model.ParseDuration(t.GetValue(model.ScrapeTimeoutLabel))
 	if err != nil {
 		return err

@@ -25,21 +25,23 @@ const firstDiscoveryTimeout = 10 * time.Second
 // updates take effect at most once per s.discoveryInterval.
 func (s *Scraper) runAssignment() {
 	c := catalog{logger: s.logger, jobs: &jobConfigs{}}
-	current, handingOver, withholding := &assignment{}, &handover{}, &withholder{}
+	current, handingOver, withholding := &assignment{}, handover{}, &withholder{}
 	var pending bool         // Whether discovery has results that are not applied yet.
 	var due <-chan time.Time // Fires when the next update is allowed. Nil if it is allowed now.
 	clock := newWallClock()
 	firstDiscovery := time.After(firstDiscoveryTimeout)
 	for {
-		outdated := s.retryPools.Swap(false) || s.lost.due(s.comparer.latest(), time.Now())
+		outdated := s.retryPools.Swap(false)
 		if by := clock.jump(); by != 0 && c.sets != nil {
 			s.logger.Info("System clock jumped, restarting scrapes", "by", by)
-			s.stopAllScrapes(&c)
+			s.stopAllScrapes(c)
 			outdated = true
 		}
 		if jobs := s.effective.Load(); jobs != c.jobs {
-			s.switchJobs(&c, jobs)
-			outdated = true
+			c.jobs, c.relabeled, outdated = jobs, nil, true
+			if c.sets != nil {
+				c.readDiscovery() // New settings apply only to their own discovery results.
+			}
 		}
 		if due == nil && pending {
 			c.readDiscovery()
@@ -48,12 +50,11 @@ func (s *Scraper) runAssignment() {
 		changed, now := s.cluster.MembersChanged(), s.currentAssignment()
 		s.withheld.Store(withholding.update(s.agreement.Binding(), &c, outdated, now, s.comparer))
 		now.superseded = s.withheld.Load().targets
-		if !reflect.DeepEqual(now, current) {
-			s.reassign(&c, current, now, handingOver)
-			current = now
-		} else if outdated && c.sets != nil {
-			s.updateTargets(&c, current, handingOver)
+		handedOver := handingOver.finish(s.inventory.Load(), current, s.comparer.latest())
+		if c.sets != nil && (outdated || handedOver || !reflect.DeepEqual(now, current)) {
+			s.updateTargets(c, current, now, handingOver)
 		}
+		current = now
 		select {
 		case <-s.ctx.Done():
 			return
@@ -63,26 +64,10 @@ func (s *Scraper) runAssignment() {
 		case <-s.discovery.SyncCh():
 			pending = true
 		case <-firstDiscovery:
-			s.comparer.setOwn(c.keys(current.superseded))
+			s.comparer.setOwn(s.inventory.Load().keys)
 		case <-due:
 			due = nil
-		case <-handingOver.expired:
-			*handingOver = handover{}
-			s.updateTargets(&c, current, handingOver)
 		}
-	}
-}
-
-// switchJobs applies new jobs to c, together with their own discovery results.
-func (s *Scraper) switchJobs(c *catalog, jobs *jobConfigs) {
-	for name, job := range *c.jobs {
-		if (*jobs)[name].hash != job.hash {
-			s.lost.forget(name) // Its targets change because of the settings, not because of discovery.
-		}
-	}
-	c.jobs, c.configs, c.identities = jobs, jobs.scrapeConfigs(), nil
-	if c.sets != nil {
-		c.readDiscovery()
 	}
 }
 
@@ -95,7 +80,7 @@ func (s *Scraper) currentAssignment() *assignment {
 	peers := s.comparer.latest()
 	now := &assignment{self: s.cluster.ID(), missing: peers.missing, declined: keySets{}}
 	maps.Copy(now.declined, peers.declined)
-	now.declined[now.self] = s.declined.Load().set
+	now.declined[now.self] = s.declined.Load().keys
 	if machines, many := s.cluster.Machines(); many {
 		now.machines = machinesOf(machines)
 	}
@@ -110,8 +95,7 @@ func (s *Scraper) currentAssignment() *assignment {
 	leader, known := s.cluster.Leader()
 	awaitsRemoval := isMember && own.wasReady && known
 	takesShare := !covered && (own.offers || awaitsRemoval)
-	// No target can be left to a peer whose targets are unknown.
-	now.members = without(without(members, peers.unknown...), now.self)
+	now.members = without(members, now.self)
 	var outdated []string // Releases that do not take over declined targets.
 	for _, m := range live {
 		if m.ID == now.self && takesShare && (isMember || !m.Unreachable) {
@@ -127,13 +111,10 @@ func (s *Scraper) currentAssignment() *assignment {
 	}
 	slices.Sort(now.members)
 	now.successors = without(now.members, outdated...)
-	switch {
-	case s.mode != ShardLeader:
+	if s.mode != ShardLeader {
 		now.candidates = now.members
-	case s.leading.Load():
-		now.candidates = []string{now.self}
-	case known && leader != now.self:
-		now.candidates = []string{leader} // This node may have to scrape what the leader cannot.
+	} else if known {
+		now.candidates = []string{leader} // The other members scrape what the leader cannot.
 	}
 	return now
 }
@@ -151,32 +132,26 @@ func without(nodes []string, excluded ...string) []string {
 	return slices.DeleteFunc(slices.Clone(nodes), func(id string) bool { return slices.Contains(excluded, id) })
 }
 
-// reassign switches from one assignment to another.
-func (s *Scraper) reassign(c *catalog, from, to *assignment, handingOver *handover) {
-	movedIn, movedOut := c.moves(from, to)
+// updateTargets sends the scrape manager the targets that this node owns under the assignment to,
+// plus those that it is still handing over.
+func (s *Scraper) updateTargets(c catalog, from, to *assignment, handingOver handover) {
+	before := s.inventory.Load()
+	inv := before.next(c, to)
+	inv.outvoted = s.withheld.Load().outvoted
+	movedIn, movedOut := handingOver.start(before, inv)
 	s.moves.WithLabelValues("in").Add(float64(movedIn))
-	s.moves.WithLabelValues("out").Add(float64(movedOut.count()))
-	handingOver.add(movedOut)
-	if c.sets == nil {
-		return
+	s.moves.WithLabelValues("out").Add(float64(movedOut))
+	if movedIn+movedOut > 0 || !slices.Equal(from.members, to.members) {
+		s.logger.Info("Scrape target assignment changed", "members", to.members, "targets_in", movedIn, "targets_out", movedOut)
 	}
-	if movedIn > 0 || len(movedOut) > 0 || !slices.Equal(from.members, to.members) {
-		s.logger.Info("Scrape target assignment changed",
-			"members", to.members, "targets_in", movedIn, "targets_out", movedOut.count())
+	handingOver.finish(inv, to, s.comparer.latest())
+	for _, t := range handingOver {
+		inv.own.add(t.target)
+		inv.scraped++
 	}
-	s.updateTargets(c, to, handingOver)
-}
-
-// updateTargets sends the scrape manager the targets that this node owns, plus those that it is
-// still handing over.
-func (s *Scraper) updateTargets(c *catalog, current *assignment, handingOver *handover) {
-	s.comparer.setOwn(c.keys(current.superseded))
-	sets, targets := c.ownTargets(current, handingOver.targets)
-	s.retainLostTargets(c, sets, targets)
-	s.inventory.Store(newInventory(c, current))
-	s.presence.update(c, current, s.withheld.Load().outvoted)
-	s.targets.Set(float64(targets.count()))
-	s.active.Store(&activeJobs{c.configs, targets})
-	s.targetLimit.update(c, targets)
-	s.feed.send(c.jobs, sets)
+	s.inventory.Store(inv)
+	s.comparer.setOwn(inv.keys)
+	s.targets.Set(float64(inv.scraped))
+	s.targetLimit.update(&c)
+	s.feed.send(c.jobs, inv.own)
 }

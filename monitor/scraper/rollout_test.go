@@ -186,7 +186,7 @@ func TestLocalTargetOfSharedJobFollowsItsNode(t *testing.T) {
 			require.Len(c.t, active, 9+3)
 			require.Contains(c.t, active, instance)
 			require.NotContains(c.t, active, "n1:80")
-			require.Empty(c.t, c.nodes[0].declined.Load().set)
+			require.Empty(c.t, c.nodes[0].declined.Load().keys)
 			require.Empty(c.t, c.nodes[0].configHealth().Detail)
 		})
 	}

@@ -129,7 +129,6 @@ type Scraper struct {
 	source     storage.Queryable
 	guarded    atomic.Bool
 	memory     *scrapeMemory
-	active     atomic.Pointer[activeJobs] // Set before the first scrape.
 
 	agreement *agreed.Registry
 	configMu  sync.Mutex // Held while jobs are applied. Protects removed, file and loaded.
@@ -139,19 +138,18 @@ type Scraper struct {
 	effective atomic.Pointer[jobConfigs] // The jobs that run. Never nil.
 	withheld  atomic.Pointer[withheld]   // Never nil.
 
-	view      memberView
+	peers     *peerClient
 	comparer  *discoveryComparer
 	inventory atomic.Pointer[inventory]       // Never nil.
 	declined  atomic.Pointer[declinedTargets] // Never nil.
-	jobs      atomic.Pointer[jobList]         // Never nil.
+	jobsHash  atomic.Value                    // See scrapeState.JobsHash.
 	prober    *prober
 	clients   probeClients
-	presence  presence
+	started   time.Time
 	commits   commitTracker
 	maxStall  time.Duration
 
 	// Only used by the goroutine of runAssignment.
-	lost        lostTargets
 	localPolicy memberPolicy // See currentMembers.
 
 	targetLimit *targetLimiter
@@ -170,7 +168,6 @@ type Scraper struct {
 	cancel        context.CancelFunc
 	abort         context.CancelFunc // Aborts pending commits.
 	running       sync.WaitGroup
-	leading       atomic.Bool
 	participation atomic.Pointer[participation] // Never nil.
 	members       atomic.Pointer[memberSet]     // The set in use. Never nil.
 	wake          chan struct{}                 // Signals a change of leadership, configuration or peers' targets.
@@ -212,8 +209,8 @@ func New(o Options) (*Scraper, error) {
 	var err error
 	s.appendable.observe, s.appendable.synthesizesST = s.observe, options.SynthesizeST
 	s.appendable.AppendableV2, s.appendable.queue = o.Appendable, newCommitQueue(o, s.maxStall, s.memory, &s.commits)
-	s.presence.started = time.Now()
-	s.appendable.presence, s.appendable.leaderEnds = &s.presence, s.leaderEndsTargets
+	s.started = time.Now()
+	s.appendable.inventory, s.appendable.leaderEnds = &s.inventory, s.leaderEndsTargets
 	s.appendable.runID = rand.Uint64()
 	s.appendable.ctx, s.abort = context.WithCancel(context.Background())
 	s.manager, err = scrape.NewManager(&options, o.Logger.With("component", "scrape manager"),
@@ -247,25 +244,22 @@ func New(o Options) (*Scraper, error) {
 // connectPeers creates the components that work with other nodes, and publishes their endpoints and
 // attributes.
 func (s *Scraper) connectPeers(metrics promauto.Factory) {
-	s.view.cluster = s.cluster
+	s.peers = &peerClient{Cluster: s.cluster, logger: s.logger}
 	s.participation.Store(&participation{})
 	s.members.Store(&memberSet{})
-	s.comparer = &discoveryComparer{view: &s.view, logger: s.logger, withheld: &s.withheld, peers: map[string]*peerTargets{}}
-	s.inventory.Store(newInventory(&catalog{}, &assignment{}))
+	s.comparer = &discoveryComparer{client: s.peers, withheld: &s.withheld, peers: map[string]*peerTargets{}}
+	s.inventory.Store(&inventory{})
 	s.declined.Store(&declinedTargets{})
-	s.jobs.Store(&jobList{})
 	s.agreement = agreed.Of(s.cluster)
 	s.effective.Store(&jobConfigs{})
 	s.withheld.Store(&withheld{sources: newSourceList(nil)})
 	s.prober = &prober{scraper: s, results: map[uint64]probeResult{}}
 	s.registerHealth(metrics)
-	s.cluster.HandlePeers(targetsPath, s.comparer)
-	s.cluster.HandlePeers(declinedPath, http.HandlerFunc(s.serveDeclined))
-	s.cluster.HandlePeers(jobsPath, http.HandlerFunc(s.serveJobs))
-	s.cluster.HandlePeers(seriesPath, http.HandlerFunc(s.serveSeries))
-	s.cluster.HandlePeers(sourcesPath, http.HandlerFunc(s.serveSources))
-	s.cluster.HandlePeers(probePath, s.prober)
-	s.cluster.HandlePeers(relayPath, &s.view)
+	s.cluster.HandlePeers(targetsPath, serveKeys(func() []uint64 { return s.comparer.ownTargets().keys }))
+	s.cluster.HandlePeers(declinedPath, serveKeys(func() []uint64 { return s.declined.Load().keys }))
+	s.cluster.HandlePeers(sourcesPath, serveKeys(func() []uint64 { return s.withheld.Load().sources.pairs() }))
+	s.cluster.HandlePeers(probePath, serveJSON(s.prober.checkAll))
+	s.cluster.HandlePeers(relayPath, s.peers)
 	publisher := attribute.PublisherFunc(s.cluster.Tell)
 	scrapingAttribute.PublishOptional(publisher, func() (value, ok bool) { return true, s.participation.Load().offers && !s.stopping.Load() })
 	localScrapingAttribute.PublishOptional(publisher, func() (value, ok bool) { return true, s.participation.Load().clockOff })
@@ -292,7 +286,7 @@ func (s *Scraper) Start() {
 		s.running.Go(s.runCoverage)
 	}
 	if s.mode == ShardLeader {
-		s.cluster.WhileLeading(s.lead)
+		s.cluster.WhileLeading(func(context.Context) { s.wakeUp() })
 	}
 }
 

@@ -10,6 +10,9 @@ import (
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/scrape"
 )
 
 // ShardMode selects how targets are assigned to nodes. It does not apply to machine-local targets,
@@ -32,11 +35,10 @@ type assignment struct {
 	localOnly  []string  // The other nodes that scrape the local targets of their machines.
 	machines   []machine // Sorted by name. Empty if the cluster has only ever had one machine.
 	missing    keySets   // By node, the targets that it has not discovered.
-	declined   keySets   // By node, the targets that it cannot scrape.
+	declined   keySets   // By node, the targets and the jobs that it cannot scrape.
 	successors []string  // The members that take over the targets that other nodes decline.
 	// superseded holds the targets that this node never owns. See withheld.
 	superseded map[uint64]bool
-	job        uint64 // The jobKey of the targets that are being assigned. See forJob.
 }
 
 // machine is a host that runs one or more nodes.
@@ -45,23 +47,8 @@ type machine struct {
 	nodes []string
 }
 
-// keySets holds sets of target hashes, by job or by node.
-type keySets map[string]map[uint64]bool
-
-func (s keySets) add(name string, key uint64) {
-	if s[name] == nil {
-		s[name] = map[uint64]bool{}
-	}
-	s[name][key] = true
-}
-
-// count returns the total number of targets in all sets.
-func (s keySets) count() (n int) {
-	for _, keys := range s {
-		n += len(keys)
-	}
-	return n
-}
+// keySets holds sorted results of targetKey, by node.
+type keySets map[string][]uint64
 
 // machinesOf groups nodes by machine. byNode maps each node to its machine.
 func machinesOf(byNode map[string]string) []machine {
@@ -79,58 +66,70 @@ func machinesOf(byNode map[string]string) []machine {
 	return out
 }
 
-// forJob returns the assignment for the targets of one job, which a node may decline as a whole.
-func (s *assignment) forJob(job string) *assignment {
-	out := *s
-	out.job = jobKey(job)
-	return &out
+// assign passes t to yield, or each machine's instance of t if it is machine-local.
+func (s *assignment) assign(t *target, yield func(assignedTarget)) {
+	if !t.local || len(s.machines) == 0 {
+		allowed := !s.superseded[t.key]
+		yield(assignedTarget{target: t, owned: allowed && s.self != "" && s.owner(t) == s.self, reachable: allowed})
+		return
+	}
+	b := labels.NewBuilder(labels.EmptyLabels())
+	for _, m := range s.machines {
+		nodes := s.discoverers(m.nodes, t.key)
+		if len(nodes) == 0 {
+			continue
+		}
+		instance, panicked := newTarget(b, t.job, nameMachine(b, t.job, t.own, t.group, m.name), t.group)
+		if panicked != nil {
+			continue
+		}
+		instance.key = t.key // Relabeling may have put the machine's name into the URL.
+		owner, down := s.localOwner(nodes, t)
+		if down {
+			// A nonexistent socket fails the scrape without a request, and its name appears in the error.
+			instance.own = instance.own.Merge(model.LabelSet{scrape.UnixSocketLabel: model.LabelValue("no node on machine " + m.name)})
+		}
+		unknownContainer := down && t.own[containerLabel] != ""
+		yield(assignedTarget{target: &instance, pinned: true, owned: owner == s.self && !unknownContainer, reachable: slices.Contains(m.nodes, s.self)})
+	}
 }
 
 // owner returns the node that scrapes a non-local target, or "" if there is none.
-func (s *assignment) owner(key uint64) string {
+func (s *assignment) owner(t *target) string {
 	if len(s.candidates) == 0 {
 		return ""
 	}
-	return s.ableOwner(rendezvousOwner(s.discoverers(s.candidates, key), key), s.members, key)
+	return s.ableOwner(rendezvousOwner(s.discoverers(s.candidates, t.key), t.key), s.members, t)
 }
 
 // ableOwner returns first, unless that is empty or has declined the target or its job. In that case
 // it returns one of nodes that can scrape the target, preferably one that has not declined the job.
 // If there is none, first keeps the target and reports it as down.
-func (s *assignment) ableOwner(first string, nodes []string, key uint64) string {
-	if first != "" && !s.declined[first][key] && !s.declined[first][s.job] {
+func (s *assignment) ableOwner(first string, nodes []string, t *target) string {
+	key, job := t.key, jobKey(t.job.JobName)
+	if first != "" && !hasKey(s.declined[first], key) && !hasKey(s.declined[first], job) {
 		return first
 	}
 	able := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool {
-		return s.missing[node][key] || s.declined[node][key] || !slices.Contains(s.successors, node)
+		return hasKey(s.missing[node], key) || hasKey(s.declined[node], key) || !slices.Contains(s.successors, node)
 	})
-	willing := slices.DeleteFunc(slices.Clone(able), func(node string) bool { return s.declined[node][s.job] })
+	willing := slices.DeleteFunc(slices.Clone(able), func(node string) bool { return hasKey(s.declined[node], job) })
 	return cmp.Or(rendezvousOwner(willing, key), rendezvousOwner(able, key), first)
-}
-
-// ownMachine returns the name of this node's machine, or "" if the cluster has only one machine.
-func (s *assignment) ownMachine() string {
-	for _, m := range s.machines {
-		if slices.Contains(m.nodes, s.self) {
-			return m.name
-		}
-	}
-	return ""
 }
 
 // localOwner returns the node that scrapes a local target, given the nodes on its machine. If none
 // of them scrapes, it returns a node on another machine and down is true. That node can only report
 // the target as down.
-func (s *assignment) localOwner(nodes []string, key uint64) (node string, down bool) {
+func (s *assignment) localOwner(nodes []string, t *target) (node string, down bool) {
 	participating := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return !slices.Contains(s.members, node) })
 	if len(participating) > 0 {
-		return s.ableOwner(rendezvousOwner(participating, key), participating, key), false
+		return s.ableOwner(rendezvousOwner(participating, t.key), participating, t), false
 	}
 	localOnly := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return !slices.Contains(s.localOnly, node) })
 	if len(localOnly) > 0 {
-		return rendezvousOwner(localOnly, key), false
+		return rendezvousOwner(localOnly, t.key), false
 	}
-	return s.owner(key), true
+	return s.owner(t), true
 }
 
 // discoverers returns those of nodes that are not known to lack the target.
@@ -138,7 +137,7 @@ func (s *assignment) discoverers(nodes []string, key uint64) []string {
 	if len(s.missing) == 0 {
 		return nodes
 	}
-	return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return s.missing[node][key] })
+	return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return hasKey(s.missing[node], key) })
 }
 
 // rendezvousOwner returns the member whose ID has the highest hash together with key, or "" if

@@ -72,10 +72,19 @@ func catalogOf(t *testing.T, yaml string, groups ...*targetgroup.Group) *catalog
 	t.Helper()
 	cfg, err := config.Load("scrape_configs:\n- job_name: j\n"+yaml, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
-	c := &catalog{}
-	c.configs = map[string]*config.ScrapeConfig{"j": cfg.ScrapeConfigs[0]}
+	c := &catalog{jobs: &jobConfigs{"j": {ScrapeConfig: cfg.ScrapeConfigs[0]}}}
 	c.update(targetSets{"j": groups})
 	return c
+}
+
+func (c *catalog) ownTargets(a *assignment) (sets targetSets, distinct int) {
+	inv := new(inventory).next(*c, a)
+	return inv.own, inv.scraped
+}
+
+func (c *catalog) moves(from, to *assignment) (movedIn, movedOut int) {
+	before := new(inventory).next(*c, from)
+	return handover{}.start(before, before.next(*c, to))
 }
 
 func addresses(list ...string) *targetgroup.Group {
@@ -94,22 +103,22 @@ func TestDuplicateTargetsShareOwner(t *testing.T) {
 	members := []string{"n1", "n2", "n3"}
 	total := 0
 	for _, m := range members {
-		_, n := c.ownTargets(spread(m, members...), nil)
-		total += n.count()
+		_, n := c.ownTargets(spread(m, members...))
+		total += n
 	}
 	require.Equal(t, 3, total)
 }
 
 // Exactly one node passes each discovered target to its scrape manager, including dropped and
-// invalid targets. Groups and jobs in which a node owns nothing are passed on too.
+// invalid targets. Jobs in which a node owns nothing are passed on too.
 func TestAssignmentIsComplete(t *testing.T) {
 	c := catalogOf(t, `  relabel_configs: [{source_labels: [__address__], regex: 'drop.*', action: drop}]`,
 		addresses("a:1", "b:1", "drop-1:1", "drop-2:1", "bad/address"), addresses())
 	members := []string{"n1", "n2", "n3"}
 	seen := map[model.LabelValue]int{}
 	for _, m := range members {
-		sets, _ := c.ownTargets(spread(m, members...), nil)
-		require.Len(t, sets["j"], 2)
+		sets, _ := c.ownTargets(spread(m, members...))
+		require.Contains(t, sets, "j")
 		for _, g := range sets["j"] {
 			for _, target := range g.Targets {
 				seen[target[model.AddressLabel]]++
@@ -117,11 +126,11 @@ func TestAssignmentIsComplete(t *testing.T) {
 		}
 	}
 	require.Equal(t, map[model.LabelValue]int{"a:1": 1, "b:1": 1, "drop-1:1": 1, "drop-2:1": 1, "bad/address": 1}, seen)
-	sets, n := c.ownTargets(&assignment{}, nil)
-	require.Zero(t, n.count())
-	require.Len(t, sets["j"], 2)
-	_, n = c.ownTargets(&assignment{self: "n1", members: members, candidates: []string{"n1"}}, nil)
-	require.Equal(t, 2, n.count())
+	sets, n := c.ownTargets(&assignment{})
+	require.Zero(t, n)
+	require.Contains(t, sets, "j")
+	_, n = c.ownTargets(&assignment{self: "n1", members: members, candidates: []string{"n1"}})
+	require.Equal(t, 2, n)
 }
 
 func TestMoves(t *testing.T) {
@@ -131,14 +140,13 @@ func TestMoves(t *testing.T) {
 	}
 	c := catalogOf(t, "", addresses(list...))
 	both, alone := spread("n1", "n1", "n2"), spread("n1", "n1")
-	_, own := c.ownTargets(both, nil)
-	mine := own.count()
+	_, mine := c.ownTargets(both)
 	movedIn, movedOut := c.moves(both, alone)
 	require.Equal(t, 100-mine, movedIn)
 	require.Empty(t, movedOut)
 	movedIn, movedOut = c.moves(alone, both)
 	require.Zero(t, movedIn)
-	require.Len(t, movedOut["j"], 100-mine)
+	require.Equal(t, 100-mine, movedOut)
 }
 
 func TestParticipation(t *testing.T) {

@@ -4,9 +4,7 @@
 package scraper
 
 import (
-	"encoding/binary"
 	"maps"
-	"net/http"
 	"slices"
 )
 
@@ -46,11 +44,6 @@ func (l *sourceList) pairs() (out []uint64) {
 		}
 	}
 	return out
-}
-
-// serveSources serves sourcesPath.
-func (s *Scraper) serveSources(w http.ResponseWriter, _ *http.Request) {
-	_ = binary.Write(w, binary.LittleEndian, s.withheld.Load().sources.pairs()) // The peer retries on failure.
 }
 
 // nodeSources describes the targets of one scraping node.

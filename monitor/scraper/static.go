@@ -46,7 +46,7 @@ func splitStaticID(id string) (job, address string) {
 func (job jobConfig) isLocalStatic(id string) bool {
 	_, address := splitStaticID(id)
 	own := model.LabelSet{model.AddressLabel: model.LabelValue(address)}
-	target, _ := identifyOne(labels.NewBuilder(labels.EmptyLabels()), job.ScrapeConfig, own, job.staticLabels[id])
+	target, _ := newTarget(labels.NewBuilder(labels.EmptyLabels()), job.ScrapeConfig, own, job.staticLabels[id])
 	return target.local
 }
 

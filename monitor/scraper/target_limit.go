@@ -11,6 +11,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/scrape"
+
+	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
 // errTargetLimit is wrapped by the error of every target whose job exceeds its target_limit.
@@ -20,8 +22,7 @@ var errTargetLimit = errors.New("target_limit exceeded")
 // node's share of a job. Every node counts all the targets that it has discovered, so the result
 // does not depend on which nodes are alive. The error and the metrics are those of Prometheus.
 type targetLimiter struct {
-	errs     atomic.Pointer[map[uint64]error] // By targetHash, for the targets that must fail.
-	jobs     map[string]*config.ScrapeConfig  // The configurations at the last update.
+	errs     atomic.Pointer[map[string]error] // By job, for those that exceed their limit.
 	limits   *prometheus.GaugeVec
 	exceeded prometheus.Counter
 }
@@ -39,7 +40,7 @@ func newTargetLimiter(r prometheus.Registerer) (*targetLimiter, error) {
 			Help: "Total number of times scrape pools hit the target limit, during sync or config reload.",
 		}),
 	}
-	l.errs.Store(new(map[uint64]error))
+	l.errs.Store(new(map[string]error))
 	for _, metric := range []prometheus.Collector{l.limits, l.exceeded} {
 		r.Unregister(metric) // Removes the collector that has the same name.
 		if err := r.Register(metric); err != nil {
@@ -63,27 +64,22 @@ func withoutTargetLimits(cfg *config.Config) (_ *config.Config, limited bool) {
 	return &out, limited
 }
 
-// update applies the limits to own, the targets that this node is about to scrape. It must not be
-// called concurrently.
-func (l *targetLimiter) update(c *catalog, own keySets) {
-	for job := range l.jobs {
-		if c.configs[job] == nil {
-			l.limits.DeleteLabelValues(job)
+// update counts the targets that one Prometheus would scrape, after relabeling and deduplication. A
+// machine-local target counts once, not once per machine. It must not be called concurrently.
+func (l *targetLimiter) update(c *catalog) {
+	seen, counts := map[targetID]bool{}, map[string]uint{}
+	for t := range c.all {
+		if id := (targetID{t.job.JobName, t.labelsHash}); t.job.TargetLimit > 0 && !seen[id] {
+			seen[id] = true
+			counts[id.job]++
 		}
 	}
-	l.jobs = c.configs
-	errs := map[uint64]error{}
-	for job, cfg := range c.configs {
-		l.limits.WithLabelValues(job).Set(float64(cfg.TargetLimit))
-		if cfg.TargetLimit == 0 {
-			continue
-		}
-		if n := c.countTargets(job); uint(n) > cfg.TargetLimit {
+	errs := map[string]error{}
+	for job, cfg := range *c.jobs {
+		l.limits.WithLabelValues(job).Set(float64(cfg.TargetLimit)) // removedJobs deletes it.
+		if counts[job] > cfg.TargetLimit {
 			l.exceeded.Inc()
-			err := fmt.Errorf("%w (number of targets: %d, limit: %d)", errTargetLimit, n, cfg.TargetLimit)
-			for hash := range own[job] {
-				errs[hash] = err
-			}
+			errs[job] = fmt.Errorf("%w (number of targets: %d, limit: %d)", errTargetLimit, counts[job], cfg.TargetLimit)
 		}
 	}
 	l.errs.Store(&errs)
@@ -91,23 +87,9 @@ func (l *targetLimiter) update(c *catalog, own keySets) {
 
 // check returns the error with which a scrape of t must fail, or nil.
 func (l *targetLimiter) check(t *scrape.Target) error {
-	errs := *l.errs.Load()
-	if len(errs) == 0 {
-		return nil
+	job, err := prompatch.ScrapeConfigOf(t)
+	if err != nil {
+		return err
 	}
-	return errs[targetHash(t)]
-}
-
-// countTargets returns the number of targets that one Prometheus would scrape for a job, after
-// relabeling and deduplication. A machine-local target counts once, not once per machine.
-func (c *catalog) countTargets(job string) int {
-	distinct := map[uint64]bool{}
-	for _, g := range c.sets[job] {
-		for _, id := range c.identities[jobGroup{job, g}] {
-			if id.hash != 0 {
-				distinct[id.labelsHash] = true
-			}
-		}
-	}
-	return len(distinct)
+	return (*l.errs.Load())[job.JobName]
 }

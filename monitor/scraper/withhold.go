@@ -163,26 +163,25 @@ func (in withholdInputs) withhold(c *catalog) *withheld {
 	}
 	taken, duplicates := in.agreedTargets(c), map[string]bool{}
 	mayBeRenamed := len(in.lacking) > 0 && !in.compared
-	for at, ids := range c.identities {
-		for i, id := range ids {
-			if id.hash == 0 || id.local && in.manyMachines {
-				continue
-			}
-			duplicate := in.minority[at.job] && (taken[id.url] || taken[id.endpoint])
-			if duplicate {
-				duplicates[at.job] = true
-			}
-			if duplicate || in.minority[at.job] && mayBeRenamed || in.outvoted[at.job] ||
-				len(in.statics) > 0 && in.statics[staticID(at.job, at.group.Targets[i], at.group.Labels)] {
-				out.targets[id.key] = true
-			}
+	for t := range c.all {
+		if t.local && in.manyMachines {
+			continue
+		}
+		job := t.job.JobName
+		duplicate := in.minority[job] && (taken[t.url] || taken[t.endpoint])
+		if duplicate {
+			duplicates[job] = true
+		}
+		otherSettings := in.outvoted[job] || in.statics[staticID(job, t.own, t.group)]
+		if duplicate || otherSettings || in.minority[job] && mayBeRenamed {
+			out.targets[t.key] = true
 		}
 	}
 	out.duplicates = slices.Sorted(maps.Keys(duplicates))
 	return out
 }
 
-// agreedTargets returns the identity.url or the identity.endpoint of the agreed jobs' targets. A job
+// agreedTargets returns the target.url or the target.endpoint of the agreed jobs' targets. A job
 // that this node's files lack has probably been renamed, perhaps with another path, so the endpoint
 // counts. Otherwise, another path is another target.
 func (in withholdInputs) agreedTargets(c *catalog) map[uint64]bool {
@@ -190,15 +189,13 @@ func (in withholdInputs) agreedTargets(c *catalog) map[uint64]bool {
 	if len(in.minority) == 0 {
 		return taken
 	}
-	for at, ids := range c.identities {
-		if in.minority[at.job] {
+	for t := range c.all {
+		if in.minority[t.job.JobName] {
 			continue
 		}
-		loaded := (*c.jobs)[at.job].loaded
-		for _, id := range ids {
-			if taken[id.url] = true; !loaded {
-				taken[id.endpoint] = true
-			}
+		taken[t.url] = true
+		if !(*c.jobs)[t.job.JobName].loaded {
+			taken[t.endpoint] = true
 		}
 	}
 	for _, peer := range in.peers {
@@ -215,17 +212,15 @@ func (in withholdInputs) agreedTargets(c *catalog) map[uint64]bool {
 // offered holds the keys that this node has offered so far.
 func (in withholdInputs) withholdMoved(c *catalog, out *withheld, offered []uint64) {
 	var pairs, sources []uint64
-	for at, ids := range c.identities {
-		// Different settings are left to the agreed configuration.
-		settings := jobKey(at.job + (*c.jobs)[at.job].hash)
-		for _, id := range ids {
-			if id.hash == 0 || id.local && in.manyMachines || out.targets[id.key] {
-				continue
-			}
-			source := settings ^ id.series
-			sources = append(sources, source)
-			pairs = append(pairs, source, id.key, jobKey(at.job), id.endpoint)
+	for t := range c.all {
+		if t.local && in.manyMachines || out.targets[t.key] {
+			continue
 		}
+		job := t.job.JobName
+		// Different settings are left to the agreed configuration.
+		source := jobKey(job+(*c.jobs)[job].hash) ^ t.series
+		sources = append(sources, source)
+		pairs = append(pairs, source, t.key, jobKey(job), t.endpoint)
 	}
 	out.sources = newSourceList(pairs)
 	nodes := slices.Clone(in.peers)

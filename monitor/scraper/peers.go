@@ -1,0 +1,141 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/util/liblog"
+)
+
+const (
+	// relayPath is the peer endpoint that serves the report or a target list of a third node.
+	relayPath = "/scrape/relay"
+	// peerTimeout limits one request to a peer.
+	peerTimeout = 2 * time.Second
+	// maxResponseBytes limits the size of a peer's response.
+	maxResponseBytes = 64 << 20
+)
+
+// peerClient calls the scrapers of other nodes. Safe for concurrent use.
+type peerClient struct {
+	Cluster
+	logger     *slog.Logger
+	logLimiter liblog.Limiter
+	failures   prometheus.Counter
+}
+
+// serveKeys returns the handler for fetchKeys.
+func serveKeys(keys func() []uint64) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		_ = binary.Write(w, binary.LittleEndian, keys()) // The peer retries on failure.
+	}
+}
+
+// fetchKeys returns the list that m serves at path.
+func (c *peerClient) fetchKeys(ctx context.Context, m cluster.Member, path string) ([]uint64, error) {
+	b, err := c.ask(ctx, m, path, nil)
+	if err != nil {
+		return nil, err
+	}
+	keys := make([]uint64, (len(b)+7)/8) // Rounded up, so that a truncated list is an error.
+	_, err = binary.Decode(b, binary.LittleEndian, keys)
+	return keys, err
+}
+
+// serveJSON returns the handler for call.
+func serveJSON[Request, Response any](respond func(Request) Response) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		var request Request
+		if err := json.NewDecoder(io.LimitReader(r.Body, maxResponseBytes)).Decode(&request); err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
+		_ = json.NewEncoder(w).Encode(respond(request)) // The peer retries on failure.
+	}
+}
+
+// call posts request to m as JSON, and decodes the result into response.
+func (c *peerClient) call(ctx context.Context, m cluster.Member, path string, request, response any) error {
+	body, _ := json.Marshal(request) // Cannot fail.
+	body, err := c.ask(ctx, m, path, body)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(body, response)
+}
+
+// reportFailure counts and logs the error of a request to m, if any.
+func (c *peerClient) reportFailure(ctx context.Context, msg string, m cluster.Member, err error) {
+	if err == nil || ctx.Err() != nil {
+		return
+	}
+	c.failures.Inc()
+	if c.logLimiter.Allow(msg) {
+		c.logger.Warn(msg, "other_node", m.ID, "err", err)
+	}
+}
+
+// ServeHTTP serves relayPath. It relays only firsthand reports, so that two nodes cannot keep the
+// report of a dead node alive between them.
+func (c *peerClient) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	id, path := r.FormValue("node"), r.FormValue("path")
+	members := c.Members()
+	i := slices.IndexFunc(members, func(m cluster.Member) bool { return m.ID == id && !m.Stale })
+	switch {
+	case i < 0:
+		http.Error(w, "no recent report of the node", http.StatusNotFound)
+	case path == "": // Only older releases request reports here.
+		_ = json.NewEncoder(w).Encode(members[i].Told) // The peer retries on failure.
+	case path == targetsPath, path == declinedPath, path == sourcesPath, path == presencePath:
+		b, err := io.ReadAll(io.LimitReader(r.Body, maxResponseBytes))
+		if err == nil {
+			b, err = c.ask(r.Context(), members[i], path, b)
+		}
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusBadGateway)
+			return
+		}
+		_, _ = w.Write(b) // The peer retries on failure.
+	default:
+		http.Error(w, "the path cannot be relayed", http.StatusBadRequest)
+	}
+}
+
+// ask sends a request to m, through the node that relays its reports if there is one, and returns the
+// response body. It uses POST if there is a request body, and GET otherwise.
+func (c *peerClient) ask(ctx context.Context, m cluster.Member, uri string, body []byte) ([]byte, error) {
+	if m.Relay != "" {
+		uri = relayPath + "?" + url.Values{"node": {m.ID}, "path": {uri}}.Encode()
+	}
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	method, reader := http.MethodGet, io.Reader(nil)
+	if len(body) > 0 {
+		method, reader = http.MethodPost, bytes.NewReader(body)
+	}
+	resp, err := c.AskPeer(ctx, cmp.Or(m.Relay, m.ID), method, uri, nil, reader)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return nil, errors.New(resp.Status)
+	}
+	return io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
+}
