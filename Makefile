@@ -51,7 +51,7 @@ RACE_CORE := ./api/remotewrite ./api/federate ./monitor/island ./history/cold ./
              $(addprefix ./cluster/,gossip machine raftlog wire)
 # Simulated time accesses a variable of the Go runtime; see server/internal/simulation/clock_test.go.
 SIMULATION := $(TAGS),simulation,remove_all_sd -ldflags=-checklinkname=0
-SIMULATION_TESTS := ^(TestLives|TestOutages|TestStall.*|TestGrayFailures|TestFiveNode.*|TestStoredRules|TestDisksGoBack|TestHistory|TestOwnership|TestRetention.*|TestRollingUpgrade|TestRollout|TestGrowth.*|TestRemoteWrite.*|TestBucket.*|TestPatience.*)$$
+SIMULATION_TESTS := ^(TestLives|TestOutages|TestStall.*|TestAlertPassesBetweenIslands|TestGrayFailures|TestFiveNode.*|TestStoredRules|TestDisksGoBack|TestHistory|TestOwnership|TestRetention.*|TestRollingUpgrade|TestRollout|TestGrowth.*|TestRemoteWrite.*|TestBucket.*|TestPatience.*)$$
 # The property tests create thousands of small files that need no durability, so use tmpfs.
 UNITTMP := $(shell [ -w /dev/shm ] && echo /dev/shm || echo /tmp)
 

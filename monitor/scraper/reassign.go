@@ -111,9 +111,13 @@ func (s *Scraper) currentAssignment() *assignment {
 	}
 	slices.Sort(now.members)
 	now.successors = without(now.members, outdated...)
-	if s.mode != ShardLeader {
+	switch majorityGone := 2*len(live) <= len(s.agreement.View().Voters); {
+	case majorityGone && takesShare:
+		// No set can be committed. The scrapes wait in the queue, and go into the coming island.
+		now.candidates = []string{now.self}
+	case s.mode != ShardLeader:
 		now.candidates = now.members
-	} else if known {
+	case known:
 		now.candidates = []string{leader} // The other members scrape what the leader cannot.
 	}
 	return now

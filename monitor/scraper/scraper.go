@@ -17,11 +17,12 @@
 //     lacks the agreed settings (withhold.go), or that more nodes know at another address
 //     (sources.go).
 //
-// While a target moves, both nodes scrape it, and the state machine keeps the first scrape of each
-// interval. The leader writes the final stale markers of a target that no live node has (ended.go).
+// While a target moves, both nodes scrape it (handover.go), and the state machine keeps the first
+// scrape of each interval. The leader writes the final stale markers of a target that no live node
+// has (ended.go).
 //
-// A node in island mode owns all targets. While the cluster includes an older release, no set is
-// committed, and each node applies the leader's policy by itself.
+// A node owns all targets in island mode, or if a majority is down. While the cluster includes an
+// older release, no set is committed, and each node applies the leader's policy by itself.
 package scraper
 
 import (

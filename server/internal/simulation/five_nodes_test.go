@@ -94,7 +94,7 @@ func (f *fiveNodes) allowDowntime(d time.Duration, machines ...*machine) {
 
 // loseQuorum kills all nodes but the first two, and waits until both evaluate rules as islands.
 func (f *fiveNodes) loseQuorum() {
-	f.allowDowntime(islandTime, f.machines[2:]...)
+	f.allowDowntime(takeoverTime, f.machines[2:]...)
 	for _, m := range f.machines[2:] {
 		m.kill(false)
 	}

@@ -129,7 +129,7 @@ func TestStallWithIsland(t *testing.T) {
 	}
 }
 
-// The survivor of a quorum loss misses no scrape of its own targets.
+// The survivor of a quorum loss misses no scrape of its own targets, and at most one of the others.
 func TestStallKeepsQueuedScrapes(t *testing.T) {
 	var own int
 	final, begin := runStall(t, func(s *injection) {
@@ -142,6 +142,7 @@ func TestStallKeepsQueuedScrapes(t *testing.T) {
 	})
 	gaps, complete := longestGaps(final, "up", begin), 0
 	for _, gap := range gaps {
+		require.LessOrEqual(t, gap, 2*stallInterval+maxScrapeDelay)
 		if gap <= stallInterval+maxScrapeDelay {
 			complete++
 		}
