@@ -9,11 +9,43 @@ import (
 	"sync"
 	"weak"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 )
 
-// This file lets scrape caches share memory. CacheSize ignores the savings, because they depend on
-// the other targets.
+// CacheSize estimates the heap bytes of a scrape cache. It ignores what the cache shares with other
+// caches, because that depends on the other targets.
+type CacheSize struct {
+	Series   int64 // Includes Labels.
+	Labels   int64 // The label sets that only the cache holds.
+	Dropped  int64
+	Metadata int64 // Without CacheLen.MetadataText.
+}
+
+// Share replaces the keys of the cache with those of other caches, and its label sets with the copies
+// that stored returns, as with Prometheus's own storage. It visits every entry, and returns their size.
+func (s *ScrapeCache) Share(stored func(labels.Labels) (labels.Labels, bool)) (size CacheSize) {
+	shareKeys(s.c.series)
+	shareKeys(s.c.droppedSeries)
+	for _, e := range s.c.series {
+		if ls, ok := stored(e.lset); ok {
+			e.lset = ls
+		} else {
+			size.Labels += int64(e.lset.ByteSize())
+		}
+	}
+	size.Series = mapBytes(s.c.series, CachedSeriesBytes) + size.Labels
+	size.Dropped = mapBytes(s.c.droppedSeries, CachedDroppedBytes)
+	size.Metadata = mapBytes(s.c.metadata, CachedMetadataBytes)
+	return size
+}
+
+func mapBytes[V any](m map[string]V, entryBytes int) (bytes int64) {
+	for key := range m {
+		bytes += int64(entryBytes + len(key))
+	}
+	return bytes
+}
 
 // maxSharedSeries is the size of the largest cache that takes part. Few targets are larger.
 const maxSharedSeries = 1<<sharedBits - 1
@@ -55,13 +87,14 @@ func shareKeys[V any](m map[string]V) {
 }
 
 // scratchMaps holds empty maps for cacheFields.seriesCur, by the logarithm of their capacity.
-var scratchMaps [sharedBits + 3]sync.Pool
+var scratchMaps [sharedBits + 2]sync.Pool
 
 func (s *ScrapeCache) scratchPool() *sync.Pool {
-	if s.peakSeries == 0 || s.peakSeries > maxSharedSeries || len(s.c.seriesCur) > 0 {
+	n := len(s.c.seriesPrev)
+	if n == 0 || n > maxSharedSeries || len(s.c.seriesCur) > 0 {
 		return nil
 	}
-	return &scratchMaps[bits.Len64(uint64(mapSlots(s.peakSeries)))]
+	return &scratchMaps[bits.Len(uint(n*8/7))] // A map doubles when it is 7/8 full.
 }
 
 // ReleaseScratch passes the map of the current scrape's series on to other caches, because it is

@@ -44,17 +44,13 @@ func (a scrapeAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 		if cache, ok := scrape.MetricMetadataStoreFromContext(ctx); ok && a.synthesizesST && cache.LengthMetadata() == 0 {
 			a.ctx = appender.WithPartialScrape(a.ctx, func() bool { return cache.LengthMetadata() > 0 })
 		}
-		if loop := a.observe(ctx, t); loop != nil {
-			return meteredAppender{a.forTarget(t, loop.scrapeLoop.Finished()), loop}
-		}
-		return a.forTarget(t, false)
+		return a.forTarget(t, a.observe(ctx, t))
 	}
 	return a.AppendableV2.AppenderV2(a.ctx)
 }
 
-// forTarget returns the appender for one scrape of t. stopped is whether its loop is known to have
-// stopped, which saves looking up the series of markers that will be discarded.
-func (a scrapeAppendable) forTarget(t *scrape.Target, stopped bool) storage.AppenderV2 {
+// forTarget returns the appender for one scrape of t. loop is nil if the scrape is not metered.
+func (a scrapeAppendable) forTarget(t *scrape.Target, loop *meteredLoop) storage.AppenderV2 {
 	every, err := model.ParseDuration(t.GetValue(model.ScrapeIntervalLabel))
 	if err != nil { // Prometheus does not scrape such a target anyway.
 		return a.AppendableV2.AppenderV2(a.ctx)
@@ -63,7 +59,7 @@ func (a scrapeAppendable) forTarget(t *scrape.Target, stopped bool) storage.Appe
 	if job, err := prompatch.ScrapeConfigOf(t); err == nil {
 		slot.Job, slot.TrackTimestamps = job.JobName, job.TrackTimestampsStaleness
 	}
-	app := a.queue.appender(appender.WithClaim(a.ctx, entry.WriteOptions{Slot: slot}), a.AppendableV2, slot.Target, time.Duration(every))
+	app := a.queue.appender(appender.WithClaim(a.ctx, entry.WriteOptions{Slot: slot}), a.AppendableV2, slot.Target, time.Duration(every), loop)
 	if !a.leaderEnds() {
 		// Without that leader, a loop ends its series if its target is gone, or if a reload has
 		// passed t to a new loop, whose samples protect the series that continue.
@@ -72,7 +68,8 @@ func (a scrapeAppendable) forTarget(t *scrape.Target, stopped bool) storage.Appe
 			return app
 		}
 	}
-	return &finalMarkerFilter{AppenderV2: app, final: stopped}
+	// Knowing that the loop has stopped saves looking up the series of markers that will be discarded.
+	return &finalMarkerFilter{AppenderV2: app, final: loop != nil && loop.scrapeLoop.Finished()}
 }
 
 // finalMarkerFilter discards the stale markers that a scrape loop writes after it has stopped. Only

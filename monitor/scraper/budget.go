@@ -49,15 +49,13 @@ type scrapeBudget struct {
 	policy *memory.Policy
 	// The atomics are changed only while mu is held.
 	used   atomic.Int64
-	demand atomic.Int64 // The largest value in starved.
+	demand atomic.Int64 // The largest allowance that a waiting scrape needs other consumers to free.
 
 	mu       sync.Mutex // Protects the fields below, and those of all reservations.
 	holders  map[*reservation]struct{}
-	starved  map[*reservation]int64 // The allowance that each waiter needs other consumers to free.
-	growing  int                    // The number of holders that wait for more.
-	aborting int                    // The number of holders that have been aborted.
-	released chan struct{}          // Closed when memory is released. Nil if no scrape has waited since.
-	critical uint64                 // The garbage collection after which a scrape was last aborted.
+	growing  int           // The number of holders that wait for more.
+	released chan struct{} // Closed when memory is released. Nil if no scrape has waited since.
+	critical uint64        // The garbage collection after which a scrape was last aborted.
 	// borrower is the scrape that exceeds the allowance, or nil. There is only one, so that it can
 	// finish. The bytes that it has borrowed do not count against other scrapes.
 	borrower *reservation
@@ -65,7 +63,7 @@ type scrapeBudget struct {
 }
 
 func newScrapeBudget(policy *memory.Policy) *scrapeBudget {
-	b := &scrapeBudget{policy: policy, holders: map[*reservation]struct{}{}, starved: map[*reservation]int64{}}
+	b := &scrapeBudget{policy: policy, holders: map[*reservation]struct{}{}}
 	policy.Track(memory.Scrapes, func() int64 { return max(b.used.Load(), b.demand.Load()) })
 	return b
 }
@@ -191,10 +189,11 @@ func (b *scrapeBudget) wait(r *reservation, size, allowance int64) {
 		// Samples may use all free memory. Reporting the demand makes the storage flush them. It leaves
 		// out the memory of running queries, because claiming that too would hold up rules.
 		most := b.policy.MaxAllowance(memory.Scrapes)
-		b.starved[r] = min(size+headroom(size, most), most-b.policy.Used(memory.Queries))
-		b.updateDemand()
-		defer b.updateDemand()
-		defer delete(b.starved, r)
+		demand := min(size+headroom(size, most), most-b.policy.Used(memory.Queries))
+		if demand > b.demand.Load() {
+			b.demand.Store(demand)
+			defer b.demand.CompareAndSwap(demand, 0) // Other waiters renew theirs when they poll.
+		}
 	}
 	if b.released == nil {
 		b.released = make(chan struct{})
@@ -214,21 +213,13 @@ func (b *scrapeBudget) wait(r *reservation, size, allowance int64) {
 	r.waited += time.Since(start)
 }
 
-func (b *scrapeBudget) updateDemand() {
-	var demand int64
-	for _, bytes := range b.starved {
-		demand = max(demand, bytes)
-	}
-	b.demand.Store(demand)
-}
-
 // largest returns the largest scrape that is reading or waiting, or nil. The others are about to
 // release their memory anyway. While an aborted scrape still holds memory, it returns nil.
 func (b *scrapeBudget) largest(except *reservation) (largest *reservation) {
-	if b.aborting > 0 {
-		return nil
-	}
 	for r := range b.holders {
+		if r.err != nil {
+			return nil
+		}
 		if r != except && (r.cancel != nil || r.wanted > 0) && (largest == nil || r.size() > largest.size()) {
 			largest = r
 		}
@@ -266,7 +257,6 @@ func (b *scrapeBudget) checkCritical() {
 
 func (b *scrapeBudget) abort(r *reservation) {
 	r.err = lowMemoryError("it was aborted at %s as the largest scrape on a node that is low on memory", formatBytes(r.size()))
-	b.aborting++
 	if r.cancel != nil {
 		r.cancel()
 	}
@@ -286,9 +276,6 @@ func (b *scrapeBudget) resize(r *reservation, size int64) {
 		b.holders[r] = struct{}{}
 	case size == 0:
 		delete(b.holders, r)
-		if r.err != nil {
-			b.aborting--
-		}
 	}
 	if size < r.held {
 		b.notify()

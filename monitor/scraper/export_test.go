@@ -7,16 +7,21 @@ import (
 	"context"
 
 	"github.com/prometheus/prometheus/scrape"
+
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 )
 
 // MayDependOnNode exports mayDependOnNode.
 var MayDependOnNode = mayDependOnNode
 
+// CPUs returns the scheduler on which scrapes take turns.
+func (s *Scraper) CPUs() *scheduler.Scheduler { return s.memory.cpus }
+
 // BeforeScrape makes each scrape loop call fn before it does anything else for a scrape. It must be
 // called before any target is configured.
 func (s *Scraper) BeforeScrape(fn func(job string)) {
 	s.appendable.observe = func(ctx context.Context, t *scrape.Target) *meteredLoop {
-		if l := s.memory.latestLoop(t); l == nil || l.running == nil { // A failed scrape gets a second appender.
+		if l := s.memory.handleOf(t).loop.Value(); l == nil || !l.running { // A failed scrape gets a second appender.
 			fn(t.GetValue("job"))
 		}
 		return s.observe(ctx, t)

@@ -79,8 +79,8 @@ func canceledContext(ctx context.Context, cause error) context.Context {
 
 // AfterParse exempts the report metrics from the memory limits, so that up is always stored.
 func (a *attempt) AfterParse() {
-	if a.loop != nil && a.loop.running != nil {
-		a.loop.running.finishParsing()
+	if a.loop != nil {
+		a.loop.finishParsing()
 	}
 }
 

@@ -28,6 +28,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 	"github.com/deucaliondb/deucalion/monitor/scraper"
@@ -339,6 +340,29 @@ func TestScrapeSize(t *testing.T) {
 		atCommit = func() { grown, reserved = testnode.LiveHeap()-before, n.policy.Used(memory.Scrapes) }
 		require.NoError(t, n.scrape("a", body))
 		require.InEpsilon(t, grown, reserved, 0.25)
+	})
+}
+
+// A scrape with many new series waits for a free CPU. One with few new series does not.
+func TestNewSeriesAreParsedInTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := startMeteredNode(t, 1<<30, map[string]string{"a": ""})
+		waits := func(series int) bool {
+			waiting := make(chan int, 1)
+			require.NoError(t, n.scrapeWith("a", func(w http.ResponseWriter, _ *http.Request) {
+				_, other := n.CPUs().Begin(t.Context(), scheduler.Options{})
+				other.Widen(n.CPUs().Slots())
+				other.Yield(t.Context())
+				time.AfterFunc(time.Millisecond, func() {
+					waiting <- n.CPUs().Waiting()
+					other.End()
+				})
+				_, _ = w.Write(exposition(requestSeries, series))
+			}))
+			return <-waiting > 0
+		}
+		require.True(t, waits(1000))
+		require.False(t, waits(1010))
 	})
 }
 

@@ -4,172 +4,210 @@
 package scraper
 
 import (
+	"bytes"
 	"context"
 	"errors"
-	"log/slog"
-	"net/http"
-	"runtime"
-	"sync"
-	"weak"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
+	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/scrape"
+	"github.com/prometheus/prometheus/storage"
 
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
-	"github.com/deucaliondb/deucalion/internal/util/liblog"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
-// scrapeMemory applies the node's memory policy to Prometheus's scrape loops. It meters each loop
-// from its first scrape on: the running scrape counts as memory.Scrapes (metered_scrape.go,
-// budget.go), and the scrape cache as memory.ScrapeCache (metered_cache.go). Safe for concurrent use.
-type scrapeMemory struct {
-	budget  *scrapeBudget
-	buffers bufferPool
-	caches  cacheTotals
-	cpus    *scheduler.Scheduler // See meteredScrape.yield.
+const (
+	// sampleBytes is the memory of a sample until it is committed: in the batch, whose slices
+	// double as they grow, and in the encoded log entry.
+	sampleBytes = 72
+	// newSeriesBytes is the additional memory of a series that storage may not have yet, without its
+	// labels.
+	newSeriesBytes = 100
+	// exemplarBytes is the memory of an exemplar with a trace ID.
+	exemplarBytes = 160
+	// meterStepBytes is how much a scrape may allocate before it reports that.
+	meterStepBytes = 32 << 10
+	// maxBodyBytes keeps the arithmetic on a Content-Length from overflowing.
+	maxBodyBytes = 1 << 46
+)
 
-	finder prompatch.LoopFinder
-	// Maps a weak.Pointer[scrape.Target] to the loopHandle of the target's latest loop. The scrape
-	// manager does not report when it is finished with a loop, so the garbage collector has to.
-	loops sync.Map
-
-	logger     *slog.Logger
-	logLimiter liblog.Limiter
-	failures   prometheus.Counter
-}
-
-// loopHandle refers to a loop without keeping it alive.
-type loopHandle struct {
-	loop    weak.Pointer[meteredLoop]
-	account *cacheAccount
-}
-
-func newScrapeMemory(o Options) *scrapeMemory {
-	m := &scrapeMemory{
-		budget:  newScrapeBudget(o.Memory),
-		buffers: bufferPool{policy: o.Memory, idle: map[int64][]weak.Pointer[buffer]{}},
-		caches:  cacheTotals{policy: o.Memory, stored: o.StoredLabels},
-		cpus:    scheduler.New(scheduler.CPUs),
-		logger:  o.Logger,
-		failures: promauto.With(o.Registerer).NewCounter(prometheus.CounterOpts{
-			Name: "deucalion_scrape_given_up_total",
-			Help: "Total number of scrapes that failed because this node did not have enough memory for them.",
-		}),
-	}
-	if o.StoredLabels == nil {
-		m.caches.stored = func(ls labels.Labels) (labels.Labels, bool) { return ls, false }
-	}
-	o.Memory.Track(memory.ScrapeCache, m.caches.bytes.Load)
-	return m
-}
-
-func (m *scrapeMemory) reportFailure(t *scrape.Target, err error) {
-	m.failures.Inc()
-	if m.logLimiter.Allow("failure") {
-		m.logger.Warn("Scrape failed for lack of memory", "target", t.URL().Redacted(), "err", err)
-	}
-}
-
-// loopOf returns the loop that has requested an appender for t with ctx. It returns nil if the loop
-// has been replaced or removed before its first scrape, or cannot be metered.
-func (m *scrapeMemory) loopOf(ctx context.Context, t *scrape.Target) *meteredLoop {
-	if loop := m.latestLoop(t); loop != nil && loop.scrapeLoop.Owns(ctx) {
-		return loop
-	}
-	found, err := m.finder.Find(t)
-	if err != nil || !found.Owns(ctx) {
-		m.reportUnmetered(t, err)
-		return nil
-	}
-	return m.meter(found)
-}
-
-func (m *scrapeMemory) latestLoop(t *scrape.Target) *meteredLoop {
-	if h, ok := m.loops.Load(weak.Make(t)); ok {
-		return h.(loopHandle).loop.Value()
-	}
-	return nil
-}
-
-// meter starts to meter a loop that has not scraped yet. It returns nil if that fails.
-func (m *scrapeMemory) meter(l prompatch.ScrapeLoop) *meteredLoop {
-	loop := &meteredLoop{memory: m, scrapeLoop: l}
-	var err error
-	if loop.cache.cache, loop.bodySizeLimit, err = l.Intercept(loop); err != nil {
-		m.reportUnmetered(l.Target, err)
-		return nil
-	}
-	loop.cache.account = m.caches.open()
-	runtime.AddCleanup(loop, (*cacheAccount).close, loop.cache.account)
-	key := weak.Make(l.Target)
-	if previous, ok := m.loops.Swap(key, loopHandle{weak.Make(loop), loop.cache.account}); ok {
-		previous.(loopHandle).account.close() // A reload may have passed its cache on to this loop.
-	} else {
-		runtime.AddCleanup(l.Target, m.loops.Delete, any(key))
-	}
-	loop.cache.measure()
-	loop.cache.updateAccount()
-	return loop
-}
-
-func (m *scrapeMemory) reportUnmetered(t *scrape.Target, err error) {
-	if err != nil && !errors.Is(err, prompatch.ErrLoopStopped) && m.logLimiter.Allow("unmetered") {
-		m.logger.Warn("Cannot limit the memory of a scrape", "target", t.URL().Redacted(), "err", err)
-	}
-}
-
-// meteredLoop implements prompatch.ScrapeInterceptor. Only the loop's scrapes use it, one at a time.
+// meteredLoop accounts for the memory of the scrapes of one loop, which use it one at a time. It
+// implements prompatch.ScrapeInterceptor.
 type meteredLoop struct {
 	memory        *scrapeMemory
 	scrapeLoop    prompatch.ScrapeLoop
 	bodySizeLimit int64
-	cache         meteredCache
-
-	running *meteredScrape // Nil between scrapes.
+	cache         *meteredCache
 	// The sizes of the last scrape, which predict those of the next.
 	lastBodyBytes, lastParseBytes int64
+
+	currentScrape
+}
+
+// currentScrape is the state of the running scrape. It is zero between scrapes.
+type currentScrape struct {
+	running       bool
+	reservation   reservation
+	cancelRequest context.CancelFunc
+
+	body           *buffer // Nil unless the response has been read.
+	discardedBytes int64   // The size of a response that only fits if its size is known in advance.
+
+	parsing    bool  // Whether the samples that are appended come from the body.
+	parseBytes int64 // The memory in addition to the body.
+	nextCheck  int64 // The value of parseBytes at which it is reserved next.
+	cacheGrown bool  // Whether a stored series has been added to the cache since the last check.
+	rejected   bool  // Whether the samples were discarded because of a limit.
+
+	uncached int             // The series that were not in the scrape cache.
+	task     *scheduler.Task // Nil while there are few of them.
 }
 
 func (l *meteredLoop) startScrape() {
-	l.running = &meteredScrape{loop: l, reservation: reservation{budget: l.memory.budget}}
+	l.running, l.reservation.budget = true, l.memory.budget
 	l.cache.startScrape()
-}
-
-func (l *meteredLoop) finishScrape() {
-	if l.running != nil {
-		l.running.finish()
-		l.running = nil
-	}
-}
-
-// response returns the body of the running scrape, if it has been read.
-func (l *meteredLoop) response() []byte {
-	if l == nil || l.running == nil || l.running.body == nil {
-		return nil
-	}
-	return l.running.body.bytes
-}
-
-// RoundTrip implements prompatch.ScrapeInterceptor.
-func (l *meteredLoop) RoundTrip(next http.RoundTripper, req *http.Request) (*http.Response, error) {
-	if l.running == nil { // The scrape hook is being reinstalled.
-		return next.RoundTrip(req)
-	}
-	return l.running.roundTrip(next, req)
 }
 
 // Buffer implements prompatch.ScrapeInterceptor.
 func (l *meteredLoop) Buffer() []byte { return l.response()[:0] }
 
-// Relabeled implements prompatch.ScrapeInterceptor.
-func (l *meteredLoop) Relabeled(exposed, result labels.Labels) {
-	if l.running != nil {
-		l.running.yield()
-		l.cache.add(exposed, result)
-		l.running.nextCheck -= int64(exposed.ByteSize()) // The cache key can be much larger than the result.
+// response returns the body of the running scrape, if it has been read.
+func (l *meteredLoop) response() []byte {
+	if l == nil || l.body == nil {
+		return nil
 	}
+	return l.body.bytes
+}
+
+// Relabeled implements prompatch.ScrapeInterceptor. Scrapes with many uncached series take turns on
+// the CPUs, because Raft and the rules would otherwise get no more time than each one of a hundred
+// new targets.
+func (l *meteredLoop) Relabeled(exposed, result labels.Labels) {
+	if !l.running {
+		return
+	}
+	const fewSeries, seriesPerTurn = 64, 4096 // Most scrapes finish in one turn.
+	if l.uncached++; l.uncached == fewSeries {
+		_, l.task = l.memory.cpus.Begin(context.Background(), scheduler.Options{})
+	}
+	if l.uncached%seriesPerTurn == fewSeries {
+		l.task.Yield(context.Background()) // The leases of the other tasks limit the wait.
+	}
+	l.cache.add(exposed, result)
+	l.cacheGrown = l.cacheGrown || !result.IsEmpty()
+	l.nextCheck -= int64(exposed.ByteSize()) // The cache key can be much larger than the result.
+}
+
+// recordFailure takes an error that fails the scrape.
+func (l *meteredLoop) recordFailure(err error) {
+	if !errors.Is(err, errLowMemory) {
+		return
+	}
+	// The target may have shrunk by the next scrape, which must not wait for an outdated size.
+	l.lastBodyBytes, l.lastParseBytes = l.discardedBytes, 0
+	l.memory.failures.Inc()
+	if l.memory.logLimiter.Allow("failure") {
+		l.memory.logger.Warn("Scrape failed for lack of memory", "target", l.scrapeLoop.Target.URL().Redacted(), "err", err)
+	}
+}
+
+func (l *meteredLoop) release() {
+	l.task.End()
+	if l.body != nil {
+		l.memory.buffers.put(l.body)
+		l.body = nil
+	}
+	l.reservation.shrinkTo(0)
+}
+
+// chargeMetadata reserves memory for the metadata that the body will add to the scrape cache. That
+// must happen in advance, because the loop does not report metadata that has no samples.
+func (l *meteredLoop) chargeMetadata() error {
+	body, cached := l.body.bytes, l.cache.Len().Metadata
+	// A family has up to three comments. Counting single bytes is much faster than the search below.
+	if bytes.Count(body, []byte("#")) < 3*cached+meterStepBytes/prompatch.CachedMetadataBytes {
+		return nil
+	}
+	families := 0
+	for _, comment := range []string{"# TYPE ", "# HELP ", "# UNIT "} {
+		families = max(families, bytes.Count(body, []byte(comment)))
+	}
+	const typicalTextBytes = 100
+	added := int64(max(0, families-cached))
+	l.parseBytes += added*prompatch.CachedMetadataBytes + min(added*typicalTextBytes, int64(len(body)))
+	return l.reserve()
+}
+
+// reserve reserves the memory that the scrape has allocated, and the next step.
+func (l *meteredLoop) reserve() error {
+	l.nextCheck = l.parseBytes + meterStepBytes
+	if l.cacheGrown {
+		l.cacheGrown = false
+		l.cache.report()
+		if l.cache.exceedsShare() {
+			return lowMemoryError("the scrape caches of this node are full, and this target's is among the largest (%s)", formatBytes(l.cache.size.Series))
+		}
+	}
+	return l.reservation.growTo(int64(cap(l.body.bytes)) + l.nextCheck)
+}
+
+func (l *meteredLoop) finishParsing() {
+	l.task.End()
+	if l.parsing {
+		l.parsing, l.lastParseBytes = false, l.parseBytes+meterStepBytes
+	}
+}
+
+func (l *meteredLoop) finishScrape() {
+	if l.running {
+		l.release()
+		l.cache.finishScrape(l.rejected)
+		l.currentScrape = currentScrape{}
+	}
+}
+
+// isParsing reports whether appended samples are charged. The stale markers of a failed scrape and
+// the report metrics are not, because they must not fail.
+func (l *meteredLoop) isParsing() bool { return l != nil && l.parsing }
+
+// charge accounts for an appended sample.
+func (l *meteredLoop) charge(bytes int64) error {
+	l.parseBytes += bytes
+	if l.parseBytes <= l.nextCheck {
+		return nil
+	}
+	return l.reserve()
+}
+
+// rollBack is called when the parsed samples are discarded. err is the result of the last append.
+func (l *meteredLoop) rollBack(err error) {
+	l.parsing = false
+	l.rejected = errors.Is(err, errLowMemory) || errors.Is(err, fsm.ErrTooManySeries)
+	if l.rejected {
+		l.recordFailure(err)
+		l.cache.ForgetCurrentScrape()
+		l.release()
+	}
+}
+
+// appendBytes returns the memory that a call of Append holds until the commit.
+func appendBytes(ref storage.SeriesRef, ls labels.Labels, h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options) int64 {
+	bytes := sampleBytes + int64(len(o.Exemplars))*exemplarBytes
+	if ref == 0 {
+		bytes += newSeriesBytes + int64(ls.ByteSize())
+	}
+	// A histogram is in memory twice: decoded, and in the log entry, where it is smaller.
+	if fh != nil {
+		bytes += int64(fh.Size()) * 2
+	} else if h != nil {
+		bytes += histogramBytes(h)
+	}
+	return bytes
+}
+
+func histogramBytes(h *histogram.Histogram) int64 {
+	const structBytes, bucketBytes, spanBytes = 200, 10, 12
+	return int64(structBytes + bucketBytes*(len(h.PositiveBuckets)+len(h.NegativeBuckets)+2*len(h.CustomValues)) +
+		spanBytes*(len(h.PositiveSpans)+len(h.NegativeSpans)))
 }

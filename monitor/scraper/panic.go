@@ -67,7 +67,7 @@ func (s *Scraper) writeFailedScrape(a *attempt, at time.Time, took time.Duration
 		"up": 0, "scrape_duration_seconds": took.Seconds(), "scrape_samples_scraped": 0,
 		"scrape_samples_post_metric_relabeling": 0, "scrape_series_added": 0,
 	}
-	app := s.appendable.forTarget(a.target, false)
+	app := s.appendable.forTarget(a.target, nil)
 	b := labels.NewBuilder(labels.EmptyLabels())
 	for name, v := range report {
 		b.Reset(labels.EmptyLabels())

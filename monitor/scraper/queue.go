@@ -33,7 +33,7 @@ const (
 	maxCommitWait = time.Second
 	// maxQueueBytes limits the queue on a node with plenty of memory.
 	maxQueueBytes = 512 << 20
-	// queuedScrapeBytes is the memory of a queued scrape without samples, mostly a goroutine stack.
+	// queuedScrapeBytes is the memory of a queued scrape without samples, mostly goroutine stacks.
 	queuedScrapeBytes = 16 << 10
 )
 
@@ -51,9 +51,10 @@ type commitQueue struct {
 	logLimiter    liblog.Limiter
 	dropped, full prometheus.Counter
 
-	mu    sync.Mutex               // Protects the fields below.
-	bytes int64                    // The memory of the scrapes that no loop waits for.
-	last  map[uint64]chan struct{} // By target: closed when its latest commit has finished.
+	bytes atomic.Int64 // The memory of the scrapes that no loop waits for.
+
+	mu   sync.Mutex               // Protects last.
+	last map[uint64]chan struct{} // By target: closed when its latest commit has finished.
 }
 
 func newCommitQueue(o Options, maxStall time.Duration, m *scrapeMemory, tracker *commitTracker) *commitQueue {
@@ -72,19 +73,15 @@ func newCommitQueue(o Options, maxStall time.Duration, m *scrapeMemory, tracker 
 	metrics.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "deucalion_scrape_queue_bytes",
 		Help: "Memory of the scrapes that wait in the commit queue, for example during an election.",
-	}, func() float64 {
-		q.mu.Lock()
-		defer q.mu.Unlock()
-		return float64(q.bytes)
-	})
+	}, func() float64 { return float64(q.bytes.Load()) })
 	return q
 }
 
 // appender returns the appender for one scrape of a target, which is scraped at the given interval.
-func (q *commitQueue) appender(ctx context.Context, to storage.AppendableV2, target uint64, interval time.Duration) storage.AppenderV2 {
+func (q *commitQueue) appender(ctx context.Context, to storage.AppendableV2, target uint64, interval time.Duration, loop *meteredLoop) storage.AppenderV2 {
 	ctx, cancel := context.WithCancelCause(ctx)
 	return &queuedAppender{
-		AppenderV2: to.AppenderV2(ctx), queue: q, ctx: ctx, cancel: cancel, target: target,
+		AppenderV2: to.AppenderV2(ctx), queue: q, loop: loop, ctx: ctx, cancel: cancel, target: target,
 		wait: min(interval/5, maxCommitWait), bytes: queuedScrapeBytes,
 	}
 }
@@ -115,39 +112,31 @@ func (q *commitQueue) commit(a *queuedAppender) <-chan error {
 		if q.last[a.target] == done {
 			delete(q.last, a.target)
 		}
-		a.finished = true
-		if a.release != nil {
-			a.release(err)
-		}
 		result <- err
 		close(done)
 	}()
 	return result
 }
 
-// detach takes over a scrape from its loop, and reports whether it did.
-func (q *commitQueue) detach(a *queuedAppender) bool {
+// detach takes over the wait for a commit's result from the loop, unless the queue is full.
+func (q *commitQueue) detach(a *queuedAppender, result <-chan error) bool {
 	budget := q.memory.budget
 	limit := min(budget.policy.Allowance(memory.Scrapes)/2, maxQueueBytes)
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if a.finished {
-		return false
-	}
-	if q.bytes+a.bytes > limit {
+	if q.bytes.Add(a.bytes) > limit {
+		q.bytes.Add(-a.bytes)
 		q.full.Inc()
 		if q.logLimiter.Allow("full") {
 			q.logger.Warn("Scrape commit queue is full; targets are not scraped until their commits finish", "limit", formatBytes(limit))
 		}
 		return false
 	}
-	q.bytes += a.bytes
 	reserved := budget.takeOver(a.bytes)
 	deadline := time.AfterFunc(q.maxStall-a.wait, func() { q.expire(a) })
-	a.release = func(err error) {
+	go func() {
+		err := <-result
 		deadline.Stop()
 		reserved.shrinkTo(0)
-		q.bytes -= a.bytes
+		q.bytes.Add(-a.bytes)
 		if err == nil {
 			return
 		}
@@ -155,7 +144,7 @@ func (q *commitQueue) detach(a *queuedAppender) bool {
 		if q.logLimiter.Allow("dropped") {
 			q.logger.Warn("Dropped a scrape that could not be committed; check that the cluster has a leader", "err", err)
 		}
-	}
+	}()
 	return true
 }
 
@@ -177,10 +166,12 @@ func (q *commitQueue) drain() {
 	}
 }
 
-// queuedAppender is the appender of one scrape. It commits through a commitQueue.
+// queuedAppender is the appender of one scrape. It charges the samples to the scrape, and commits
+// through a commitQueue.
 type queuedAppender struct {
 	storage.AppenderV2
 	queue  *commitQueue
+	loop   *meteredLoop    // May be nil.
 	ctx    context.Context // The context of the embedded appender.
 	cancel context.CancelCauseFunc
 	target uint64
@@ -189,10 +180,7 @@ type queuedAppender struct {
 	bytes              int64
 	samples, newSeries int
 	started            atomic.Bool // Whether the commit has started.
-
-	// Protected by queue.mu.
-	finished bool
-	release  func(error) // Set by detach. Takes the result of the commit.
+	lastErr            error       // The result of the last Append.
 }
 
 // Append implements storage.AppenderV2.
@@ -200,13 +188,21 @@ func (a *queuedAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t i
 	h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options,
 ) (storage.SeriesRef, error) {
 	a.samples++
-	a.bytes += appendBytes(ref, ls, h, fh, o)
+	bytes := appendBytes(ref, ls, h, fh, o)
+	a.bytes += bytes
+	if a.loop.isParsing() {
+		if err := a.loop.charge(bytes); err != nil {
+			a.lastErr = err
+			return ref, err
+		}
+	}
 	if ref == 0 {
 		if _, stored := a.queue.memory.caches.stored(ls); !stored {
 			a.newSeries++
 		}
 	}
-	return a.AppenderV2.Append(ref, ls, st, t, v, h, fh, o)
+	ref, a.lastErr = a.AppenderV2.Append(ref, ls, st, t, v, h, fh, o)
+	return ref, a.lastErr
 }
 
 // Commit returns the result of the commit, or nil if the scrape has been queued.
@@ -225,7 +221,7 @@ func (a *queuedAppender) Commit() error {
 		return err
 	case <-time.After(a.wait):
 	}
-	if a.queue.detach(a) {
+	if a.queue.detach(a, result) {
 		return nil
 	}
 	return <-result
@@ -234,5 +230,8 @@ func (a *queuedAppender) Commit() error {
 // Rollback implements storage.AppenderV2.
 func (a *queuedAppender) Rollback() error {
 	defer a.cancel(nil)
+	if a.loop.isParsing() {
+		a.loop.rollBack(a.lastErr)
+	}
 	return a.AppenderV2.Rollback()
 }

@@ -54,7 +54,7 @@ func newTestQueue(usable int64) *commitQueue {
 // scrapeInto commits a scrape of 5,000 samples with the reference ref, and returns how long that
 // blocked the loop.
 func scrapeInto(t *testing.T, q *commitQueue, log *slowLog, target uint64, ref storage.SeriesRef) time.Duration {
-	start, app := time.Now(), q.appender(t.Context(), log, target, 5*time.Second)
+	start, app := time.Now(), q.appender(t.Context(), log, target, 5*time.Second, nil)
 	ls := labels.FromStrings("__name__", "x")
 	for range 5000 {
 		_, err := app.Append(ref, ls, 0, 0, 0, nil, nil, storage.AOptions{})
@@ -98,6 +98,7 @@ func TestQueueUnderSustainedLatency(t *testing.T) {
 			require.Equal(t, time.Second, scrapeInto(t, q, log, i%targets, 1))
 		}
 		q.drain()
+		synctest.Wait()
 		require.GreaterOrEqual(t, log.committed.Load(), int64(targets*intervals*5/8))
 		require.EqualValues(t, targets*intervals-log.committed.Load(), testutil.ToFloat64(q.dropped))
 	})

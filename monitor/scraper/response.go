@@ -5,6 +5,7 @@ package scraper
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,11 +32,14 @@ const (
 
 var gzipReaders, zstdReaders sync.Pool
 
-// roundTrip sends a request, and replaces the body of a successful response with its decompressed
-// content. Errors appear in the body, where the loop would have met them.
-func (m *meteredScrape) roundTrip(next http.RoundTripper, req *http.Request) (*http.Response, error) {
-	ctx, cancel := context.WithCancel(req.Context())
-	m.cancelRequest = append(m.cancelRequest, cancel)
+// RoundTrip implements prompatch.ScrapeInterceptor. It replaces the body of a successful response with
+// its decompressed content. Errors appear in the body, where the loop would have met them.
+func (l *meteredLoop) RoundTrip(next http.RoundTripper, req *http.Request) (*http.Response, error) {
+	if !l.running { // The scrape hook is being reinstalled.
+		return next.RoundTrip(req)
+	}
+	ctx := req.Context() // The loop cancels it after the read.
+	ctx, l.cancelRequest = context.WithCancel(ctx)
 	start := time.Now()
 	resp, err := next.RoundTrip(req.WithContext(ctx))
 	if err != nil || resp.StatusCode != http.StatusOK {
@@ -46,29 +50,33 @@ func (m *meteredScrape) roundTrip(next http.RoundTripper, req *http.Request) (*h
 		return resp, nil // The loop rejects it.
 	}
 	defer resp.Body.Close()
-	m.reservation.deadline, _ = ctx.Deadline()
-	timeLeft := time.Until(m.reservation.deadline)
+	l.reservation.deadline, _ = ctx.Deadline()
+	timeLeft := time.Until(l.reservation.deadline)
 
-	_ = m.reservation.setReading(cancel) // A scrape that holds nothing cannot have been aborted.
-	err = m.decompress(resp, encoding)
-	if aborted := m.reservation.setReading(nil); aborted != nil {
+	_ = l.reservation.setReading(l.cancelRequest) // A scrape that holds nothing cannot have been aborted.
+	err = l.decompress(resp, encoding)
+	if aborted := l.reservation.setReading(nil); aborted != nil {
 		err = aborted
-	} else if errors.Is(err, context.DeadlineExceeded) && m.reservation.waited > timeLeft/10 {
+	} else if errors.Is(err, context.DeadlineExceeded) && l.reservation.waited > timeLeft/10 {
 		// As a timeout, this would move the target to another node.
 		err = lowMemoryError("it timed out after waiting for other scrapes to free memory")
 	}
 	if err == nil {
-		m.reservation.deadline = time.Now().Add(parseTimeouts * m.reservation.deadline.Sub(start))
-		err = m.chargeMetadata()
+		l.lastBodyBytes = cmp.Or(int64(len(l.body.bytes)), l.lastBodyBytes)
+		l.reservation.shrinkTo(int64(cap(l.body.bytes)) + l.lastParseBytes)
+		l.reservation.deadline = time.Now().Add(parseTimeouts * l.reservation.deadline.Sub(start))
+		err = l.chargeMetadata()
 	}
 
 	read := *resp
 	read.Header.Del("Content-Encoding")
 	if err != nil {
-		m.failRead(err)
+		l.release() // Other scrapes may be waiting, and the commit of the failure can be slow.
+		l.recordFailure(err)
 		read.Body = io.NopCloser(failingReader{err})
 	} else {
-		read.Body = io.NopCloser(bytes.NewReader(m.body.bytes))
+		l.parsing = true
+		read.Body = io.NopCloser(bytes.NewReader(l.body.bytes))
 	}
 	return &read, nil
 }
@@ -77,8 +85,8 @@ type failingReader struct{ err error }
 
 func (r failingReader) Read([]byte) (int, error) { return 0, r.err }
 
-// decompress reads the content of resp into m.body.
-func (m *meteredScrape) decompress(resp *http.Response, encoding string) (err error) {
+// decompress reads the content of resp into l.body.
+func (l *meteredLoop) decompress(resp *http.Response, encoding string) (err error) {
 	switch encoding {
 	case "gzip":
 		r, ok := gzipReaders.Get().(*gzip.Reader)
@@ -90,7 +98,7 @@ func (m *meteredScrape) decompress(resp *http.Response, encoding string) (err er
 			// An empty body yields io.EOF. Unwrapped, the loop would take that for a complete response.
 			return fmt.Errorf("%w", err)
 		}
-		return m.read(r, -1)
+		return l.read(r, -1)
 	case "zstd":
 		r, ok := zstdReaders.Get().(*zstd.Decoder)
 		if !ok {
@@ -103,16 +111,15 @@ func (m *meteredScrape) decompress(resp *http.Response, encoding string) (err er
 		if err := r.Reset(resp.Body); err != nil {
 			return err
 		}
-		return m.read(r, -1)
+		return l.read(r, -1)
 	default:
-		return m.read(resp.Body, resp.ContentLength)
+		return l.read(resp.Body, resp.ContentLength)
 	}
 }
 
-// read reads r into m.body. size is the length of r, or -1 if that is unknown. It stops at
+// read reads r into l.body. size is the length of r, or -1 if that is unknown. It stops at
 // body_size_limit, and leaves it to the loop to report that.
-func (m *meteredScrape) read(r io.Reader, size int64) error {
-	l := m.loop
+func (l *meteredLoop) read(r io.Reader, size int64) error {
 	r = io.LimitReader(r, l.bodySizeLimit)
 	most := l.memory.budget.maxScrapeBytes()
 	if size < 0 {
@@ -120,7 +127,7 @@ func (m *meteredScrape) read(r io.Reader, size int64) error {
 	}
 	capacity := bufferCapacity(min(size, l.bodySizeLimit, maxBodyBytes) + bytes.MinRead)
 	// Scrapes that reserve everything at once can queue up without blocking each other.
-	if err := m.reservation.growToward(capacity, capacity+l.lastParseBytes); err != nil {
+	if err := l.reservation.growToward(capacity, capacity+l.lastParseBytes); err != nil {
 		return err
 	}
 
@@ -140,20 +147,16 @@ func (m *meteredScrape) read(r io.Reader, size int64) error {
 		case err != io.EOF:
 			return err
 		case len(parts) == 1 && total+bytes.MinRead <= capacity:
-			m.setBody(part)
-			parts = nil
+			l.body, parts = part, nil
 			return nil
 		default:
-			if err = m.join(parts, total, allocated); err != nil {
-				m.discardedBytes = total
-			}
-			return err
+			return l.join(parts, total, allocated)
 		}
 		capacity = bufferCapacity(min(max(total/2, minPartBytes), maxPartBytes))
 		// The parts will have to be joined. Reserving for that too stops an endless response early.
-		if err := m.reservation.growTo(allocated + capacity + total); err != nil {
+		if err := l.reservation.growTo(allocated + capacity + total); err != nil {
 			if allocated+capacity+total > most {
-				m.measureRest(r, total, most)
+				l.measureRest(r, total, most)
 			}
 			return err
 		}
@@ -162,9 +165,9 @@ func (m *meteredScrape) read(r io.Reader, size int64) error {
 
 // measureRest discards the rest of a response that is too large to be joined. If the response has at
 // most the given size, the next scrape can read it in one piece, which needs half the memory.
-func (m *meteredScrape) measureRest(r io.Reader, total, most int64) {
+func (l *meteredLoop) measureRest(r io.Reader, total, most int64) {
 	if n, err := io.CopyN(io.Discard, r, most-total); err == io.EOF {
-		m.discardedBytes = total + n
+		l.discardedBytes = total + n
 	}
 }
 
@@ -179,16 +182,16 @@ func (b *buffer) fill(r io.Reader) (err error) {
 	return err
 }
 
-// join sets m.body to the concatenation of parts, which hold total bytes and occupy allocated bytes.
-func (m *meteredScrape) join(parts []*buffer, total, allocated int64) error {
+// join sets l.body to the concatenation of parts, which hold total bytes and occupy allocated bytes.
+func (l *meteredLoop) join(parts []*buffer, total, allocated int64) error {
 	capacity := bufferCapacity(total + bytes.MinRead)
-	if err := m.reservation.growTo(allocated + capacity); err != nil {
+	if err := l.reservation.growTo(allocated + capacity); err != nil {
+		l.discardedBytes = total
 		return err
 	}
-	body := m.loop.memory.buffers.get(capacity)
+	l.body = l.memory.buffers.get(capacity)
 	for _, part := range parts {
-		body.bytes = append(body.bytes, part.bytes...)
+		l.body.bytes = append(l.body.bytes, part.bytes...)
 	}
-	m.setBody(body)
 	return nil
 }
