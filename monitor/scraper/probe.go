@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -223,4 +224,19 @@ func (c *probeClients) request(ctx context.Context, d *target) error {
 	}
 	_, err = io.Copy(io.Discard, io.LimitReader(resp.Body, int64(d.job.BodySizeLimit)))
 	return err
+}
+
+// acceptHeader returns the Accept header that Prometheus sends for a job.
+func acceptHeader(job *config.ScrapeConfig) string {
+	// Validated when the configuration was loaded.
+	escaping, _ := config.ToEscapingScheme(job.MetricNameEscapingScheme, job.MetricNameValidationScheme)
+	var formats []string
+	for i, p := range job.ScrapeProtocols {
+		format := config.ScrapeProtocolsHeaders[p]
+		if p == config.PrometheusText1_0_0 || p == config.OpenMetricsText1_0_0 || p == config.OpenMetricsText2_0_0 {
+			format += ";" + model.EscapingKey + "=" + escaping.String()
+		}
+		formats = append(formats, fmt.Sprintf("%s;q=0.%d", format, len(job.ScrapeProtocols)+1-i))
+	}
+	return strings.Join(append(formats, "*/*;q=0.1"), ",")
 }

@@ -35,6 +35,8 @@ const (
 	maxQueueBytes = 512 << 20
 	// queuedScrapeBytes is the memory of a queued scrape without samples, mostly goroutine stacks.
 	queuedScrapeBytes = 16 << 10
+	// A large scrape estimates its new series from every lookupStride-th sample, to save CPU time.
+	lookupStride = 11
 )
 
 // commitQueue lets scrape loops continue while their commits wait, as during an election. It
@@ -196,9 +198,13 @@ func (a *queuedAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t i
 			return ref, err
 		}
 	}
-	if ref == 0 {
+	weight := 1
+	if a.samples > lookupStride*lookupStride {
+		weight = lookupStride
+	}
+	if ref == 0 && a.samples%weight == 0 {
 		if _, stored := a.queue.memory.caches.stored(ls); !stored {
-			a.newSeries++
+			a.newSeries += weight
 		}
 	}
 	ref, a.lastErr = a.AppenderV2.Append(ref, ls, st, t, v, h, fh, o)
