@@ -6,9 +6,11 @@ package ruler
 import (
 	"context"
 	"errors"
+	"math"
 
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/storage"
@@ -62,6 +64,11 @@ func (e *evaluation) lockResults() {
 func (t *term) fencedAppender(ctx context.Context, c entry.WriteOptions) storage.AppenderV2 {
 	c.Term = cluster.TermOf(t.ctx)
 	return t.ruler.opts.Appendable.AppenderV2(appender.WithClaim(ctx, c))
+}
+
+// markStale appends a stale marker. It is rejected if the series has another writer by now.
+func markStale(app storage.AppenderV2, ls labels.Labels, at int64) {
+	_, _ = app.Append(0, ls, 0, at, math.Float64frombits(value.StaleNaN), nil, nil, storage.AppendV2Options{})
 }
 
 // discardingAppender rolls back instead of committing.

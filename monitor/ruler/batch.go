@@ -83,7 +83,7 @@ func (c *committer) batchLocked() *resultBatch {
 	if c.batch == nil {
 		b := &resultBatch{series: seriesIndex{}}
 		b.appender, b.values = c.newAppender()
-		b.timer = time.AfterFunc(maxCommitDelay, func() { c.commitIf(func(current *resultBatch) bool { return current == b }) })
+		b.timer = time.AfterFunc(maxCommitDelay, func() { c.commitOverdue(b) })
 		c.batch = b
 	}
 	return c.batch
@@ -110,11 +110,11 @@ func (c *committer) storeAlertsLocked(rule alertingRule) {
 	b.stateBytes += len(value)
 }
 
-// commitIf commits the current batch if there is one and needed returns true for it.
-func (c *committer) commitIf(needed func(*resultBatch) bool) {
+// commitOverdue commits b, unless it has been committed already.
+func (c *committer) commitOverdue(b *resultBatch) {
 	c.lock()
 	defer c.unlock()
-	if c.batch != nil && needed(c.batch) {
+	if c.batch == b {
 		c.commitLocked()
 	}
 }

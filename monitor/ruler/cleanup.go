@@ -10,9 +10,7 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/model/timestamp"
-	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/rules"
-	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -93,8 +91,6 @@ func (t *term) cleanUp(ctx context.Context, removedAt map[string]removal, now ti
 
 // stateIDs returns the keys of the term's groups and the alertsIDs of their rules.
 func (t *term) stateIDs() (groups, alerts map[string]bool) {
-	t.updating <- struct{}{}
-	defer func() { <-t.updating }()
 	groups, alerts = map[string]bool{}, map[string]bool{}
 	for _, g := range t.rules.RuleGroups() {
 		groups[groupKey(g)] = true
@@ -109,8 +105,7 @@ func (t *term) stateIDs() (groups, alerts map[string]bool) {
 func (t *term) markGroupStale(ctx context.Context, name string, at time.Time) error {
 	app := t.fencedAppender(ctx, entry.WriteOptions{Owner: name})
 	for _, ls := range t.ruler.opts.State.Owned(name, math.MaxInt64) {
-		// Rejected if the series has another writer by now.
-		_, _ = app.Append(0, ls, 0, timestamp.FromTime(at), math.Float64frombits(value.StaleNaN), nil, nil, storage.AppendV2Options{})
+		markStale(app, ls, timestamp.FromTime(at))
 	}
 	return app.Commit()
 }

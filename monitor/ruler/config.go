@@ -24,9 +24,10 @@ type loadedConfig struct {
 	externalURL    *url.URL
 	relabelingHash string // See hashAlertRelabeling.
 	ruleSet
+	loaded *loadedConfig // In a result of effectiveConfig, the contents of the files.
 }
 
-// loadConfig reads and validates the rule files of c.
+// loadConfig reads the rule files of c, and validates them and the alerting section.
 func loadConfig(c *config.Config, external *url.URL, p parser.Parser, logger *slog.Logger) (*loadedConfig, error) {
 	out := &loadedConfig{conf: c, externalURL: external, relabelingHash: hashAlertRelabeling(c.AlertingConfig), ruleSet: ruleSet{
 		groups:   map[string]*rulefmt.RuleGroups{},
@@ -55,6 +56,11 @@ func loadConfig(c *config.Config, external *url.URL, p parser.Parser, logger *sl
 	var err error
 	if out.hash, err = out.computeHash(p); err != nil {
 		return nil, err
+	}
+	// A running notifier loses its queues if it cannot create a client, for example because a
+	// certificate file is missing.
+	if _, err := newEndpoints(c.AlertingConfig, nil); err != nil {
+		return nil, fmt.Errorf("notifier: %w", err)
 	}
 	return out, nil
 }

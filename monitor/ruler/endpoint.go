@@ -112,13 +112,13 @@ func (e *endpoint) send(ctx context.Context, target string, body []byte, needsRe
 			return http.StatusOK, nil
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(e.config.Timeout))
-	defer cancel()
-	return postAlerts(ctx, e.client, target, body)
+	return postAlerts(ctx, e.client, time.Duration(e.config.Timeout), target, body)
 }
 
 // postAlerts sends the same request as Prometheus's notifier and returns the status code.
-func postAlerts(ctx context.Context, client *http.Client, target string, body []byte) (status int, err error) {
+func postAlerts(ctx context.Context, client *http.Client, timeout time.Duration, target string, body []byte) (status int, err error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, target, bytes.NewReader(body))
 	if err != nil {
 		return 0, err

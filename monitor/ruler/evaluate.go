@@ -6,7 +6,6 @@ package ruler
 import (
 	"context"
 	"errors"
-	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,7 +13,6 @@ import (
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/storage"
@@ -118,9 +116,7 @@ func (t *term) evaluate(ctx context.Context, g *rules.Group, ts time.Time) {
 	// A partitioned leader believes for a short time that it is still the leader, so ask a quorum.
 	s.stalled.Store(false)
 	start := time.Now()
-	bounded, cancel := context.WithTimeout(ctx, max(g.Interval(), confirmTimeout))
-	err := t.ruler.confirmLeaderRetrying(bounded, g.Interval())
-	cancel()
+	err := t.ruler.confirmLeader(ctx, g.Interval())
 	s.recordWait(g, start)
 	if err != nil {
 		s.behind = !s.last.IsZero()
@@ -251,8 +247,7 @@ func (t *term) finish(e *evaluation, unknown map[string]bool) error {
 	for _, ls := range owned {
 		if !unknown[ruleOf(ls)] {
 			e.state.inherited.remove(ls)
-			// Rejected if the series has another writer by now.
-			_, _ = app.Append(0, ls, 0, at, math.Float64frombits(value.StaleNaN), nil, nil, storage.AppendV2Options{})
+			markStale(app, ls, at)
 		}
 	}
 	return e.results.commitAppender(app)

@@ -4,15 +4,12 @@
 package ruler
 
 import (
-	"math"
 	"strings"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/timestamp"
-	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/rules"
-	"github.com/prometheus/prometheus/storage"
 )
 
 // Prometheus writes stale markers with a rule's results, but not for the series that the group has
@@ -49,8 +46,7 @@ func (c *committer) markInheritedLocked(selector labels.Selector) {
 			b := c.batchLocked()
 			b.series.add(ls)
 			b.samples++
-			// Rejected if the series has another writer by now.
-			_, _ = b.appender.Append(0, ls, 0, c.sampleTime(), math.Float64frombits(value.StaleNaN), nil, nil, storage.AppendV2Options{})
+			markStale(b.appender, ls, c.sampleTime())
 		}
 	}
 }

@@ -40,6 +40,7 @@ func effectiveConfig(v *agreed.View, loaded, running *loadedConfig) *loadedConfi
 		return running != nil && !v.Allows(s, agreed.Whole, loaded.hashOf(s)) && running.hashOf(s) == v.Agreed[s][agreed.Whole]
 	}
 	out := *loaded
+	out.loaded = loaded
 	if keeps(agreed.Rules) {
 		out.ruleSet = running.ruleSet
 	}
@@ -53,11 +54,11 @@ func effectiveConfig(v *agreed.View, loaded, running *loadedConfig) *loadedConfi
 
 // activate puts the effective configuration for loaded into effect. r.applyMu must be held.
 func (r *Ruler) activate(loaded *loadedConfig) error {
-	cfg := effectiveConfig(r.agreement.Binding(), loaded, r.config)
+	cfg := effectiveConfig(r.agreement.Binding(), loaded, r.config.Load())
 	if t := r.current.Load(); t != nil {
 		if err := r.applyToTerm(t, cfg); err != nil {
 			// Make discovery resend the Alertmanagers to the notifier.
-			return errors.Join(err, r.discovery.applyConfig(r.config.conf))
+			return errors.Join(err, r.discovery.applyConfig(r.config.Load().conf))
 		}
 	}
 	// Reload discovery after the notifier. Otherwise the old configuration of the notifier could
@@ -65,8 +66,8 @@ func (r *Ruler) activate(loaded *loadedConfig) error {
 	if err := r.discovery.applyConfig(cfg.conf); err != nil {
 		return fmt.Errorf("alertmanager discovery: %w", err)
 	}
-	r.loaded, r.config = loaded, cfg
-	r.stored.setConfig(cfg)
+	r.config.Store(cfg)
+	r.stored.report(cfg)
 	defer r.agreement.Hold()()
 	for _, section := range agreedSections {
 		var kept agreed.Hashes
@@ -95,46 +96,27 @@ func (r *Ruler) applyToTerm(t *term, cfg *loadedConfig) error {
 	return t.apply(&deferred)
 }
 
-// followAgreement applies the node's own settings in place of kept ones once the cluster has moved
-// on, until the ruler stops.
-func (r *Ruler) followAgreement() {
-	for {
-		changed, retry := r.agreement.Changed(), (<-chan time.Time)(nil)
-		if err := r.releaseKept(); err != nil {
-			r.metrics.failures.Inc()
-			r.logger.Error("Cannot apply the agreed rules, will retry", "err", err)
-			retry = time.After(startRetryDelay)
-		}
-		select {
-		case <-r.stopping.Done():
-			return
-		case <-changed:
-		case <-retry:
-		}
-	}
-}
-
+// releaseKept applies the node's own settings in place of kept ones once the cluster has moved on.
 func (r *Ruler) releaseKept() error {
 	r.applyMu.Lock()
 	defer r.applyMu.Unlock()
-	if r.config == nil {
+	running := r.config.Load()
+	if running == nil {
 		return nil
 	}
-	next := effectiveConfig(r.agreement.Binding(), r.loaded, r.config)
-	if next.hash == r.config.hash && next.relabelingHash == r.config.relabelingHash {
+	next := effectiveConfig(r.agreement.Binding(), running.loaded, running)
+	if next.hash == running.hash && next.relabelingHash == running.relabelingHash {
 		return nil
 	}
-	r.logger.Info("Applying the reloaded rules and alert relabeling", "previous", r.config.hash, "new", next.hash)
-	return r.activate(r.loaded)
+	r.logger.Info("Applying the reloaded rules and alert relabeling", "previous", running.hash, "new", next.hash)
+	return r.activate(running.loaded)
 }
 
 // lackedSection returns a section whose agreed settings this node lacks and another live node may
 // have, or "" if there is none.
 func (r *Ruler) lackedSection() agreed.Section {
-	r.applyMu.Lock()
-	defer r.applyMu.Unlock()
-	v := r.agreement.View()
-	cfg := effectiveConfig(v, r.loaded, r.config)
+	v, running := r.agreement.View(), r.config.Load()
+	cfg := effectiveConfig(v, running.loaded, running)
 	for _, section := range agreedSections {
 		if !v.Allows(section, agreed.Whole, cfg.hashOf(section)) && len(v.Holders(section, agreed.Whole)) > 0 {
 			return section

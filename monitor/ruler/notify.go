@@ -7,7 +7,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"log/slog"
 	"math"
 	"net/http"
 	"slices"
@@ -39,16 +38,15 @@ const maxNotifyResponseBytes = 64 << 10
 // because an alert that stayed queued while another node was the leader could contradict that
 // leader's alerts.
 type termNotifier struct {
-	manager       *notifier.Manager
-	metrics       *prometheus.Registry
-	discovery     *alertmanagerDiscovery
-	relay         *alertRelay // Nil without Options.Peers.
-	confirmLeader func(context.Context) error
-	transport     http.RoundTripper // If nil, the client from the configuration is used.
-	ctx           context.Context   // Canceling it aborts requests to Alertmanagers.
-	cancel        context.CancelFunc
-	wg            sync.WaitGroup
-	feed          chan map[string][]*targetgroup.Group // Passes Alertmanagers to the manager.
+	manager   *notifier.Manager
+	metrics   *prometheus.Registry
+	discovery *alertmanagerDiscovery
+	relay     *alertRelay
+	transport http.RoundTripper // If nil, the client from the configuration is used.
+	ctx       context.Context   // Canceling it aborts requests to Alertmanagers.
+	cancel    context.CancelFunc
+	wg        sync.WaitGroup
+	feed      chan map[string][]*targetgroup.Group // Passes Alertmanagers to the manager.
 
 	// mu protects the fields below. It is also held while the manager's Alertmanagers are updated,
 	// because an alert would be lost or duplicated while one of them moves between queues.
@@ -63,17 +61,15 @@ type termNotifier struct {
 func (r *Ruler) startNotifier(ctx context.Context, cfg *loadedConfig, reg *prometheus.Registry) (*termNotifier, error) {
 	logger := r.logger.With("component", "notifier")
 	n := &termNotifier{
-		discovery: r.discovery, confirmLeader: r.confirmLeader, transport: r.opts.Transport, metrics: reg,
+		discovery: r.discovery, transport: r.opts.Transport, metrics: reg,
 		feed: make(chan map[string][]*targetgroup.Group), mu: make(chan struct{}, 1),
-	}
-	if r.opts.Peers != nil {
-		n.relay = &alertRelay{
+		relay: &alertRelay{
 			peers: r.opts.Peers, term: cluster.TermOf(ctx), confirmLeader: r.confirmLeader,
 			requests: r.metrics.relayed, logger: logger, routes: map[string]route{},
-		}
-		if withoutQuorum(ctx) {
-			n.relay.term = math.MaxUint64 // No election deposes an island.
-		}
+		},
+	}
+	if withoutQuorum(ctx) {
+		n.relay.term = math.MaxUint64 // No election deposes an island.
 	}
 	// Detach from ctx, because a graceful shutdown drains the queue after the rules have stopped.
 	n.ctx, n.cancel = context.WithCancel(context.WithoutCancel(ctx))
@@ -98,9 +94,7 @@ func (n *termNotifier) lock()   { n.mu <- struct{}{} }
 func (n *termNotifier) unlock() { <-n.mu }
 
 func (n *termNotifier) applyConfig(c *config.Config) error {
-	if n.relay != nil {
-		c = withRelayEntry(c)
-	}
+	c = withRelayEntry(c)
 	n.lock()
 	defer n.unlock()
 	if err := n.manager.ApplyConfig(c); err != nil {
@@ -115,11 +109,11 @@ func (n *termNotifier) applyConfig(c *config.Config) error {
 func (n *termNotifier) watch(discovered <-chan struct{}) {
 	for ownChanged := false; n.ctx.Err() == nil; {
 		var membersChanged <-chan struct{}
-		if n.relay != nil {
+		if n.relay.peers != nil {
 			membersChanged = n.relay.peers.MembersChanged()
 		}
 		n.lock()
-		if ownChanged || n.relay != nil && !slices.Equal(n.remote, peerAlertmanagers(n.relay.peers)) {
+		if ownChanged || !slices.Equal(n.remote, peerAlertmanagers(n.relay.peers)) {
 			n.updateLocked()
 		}
 		n.unlock()
@@ -136,13 +130,11 @@ func (n *termNotifier) watch(discovered <-chan struct{}) {
 // updateLocked gives the manager a queue for each Alertmanager that any node has discovered.
 func (n *termNotifier) updateLocked() {
 	n.setTargets(n.discovery.groupsFor(n.entries))
-	if n.relay != nil {
-		n.remote = peerAlertmanagers(n.relay.peers)
-		n.setTargets(map[string][]*targetgroup.Group{discoveryKey(0): relayTargets(n.remote, n.manager.Alertmanagers())})
-		n.relay.setQueues(n.queues())
-	}
-	// The manager deletes the metrics of a removed queue, but a request in flight creates them again.
+	n.remote = peerAlertmanagers(n.relay.peers)
+	n.setTargets(map[string][]*targetgroup.Group{discoveryKey(0): relayTargets(n.remote, n.manager.Alertmanagers())})
 	queues := n.queues()
+	n.relay.setQueues(queues)
+	// The manager deletes the metrics of a removed queue, but a request in flight creates them again.
 	libmetrics.Delete(n.metrics, "prometheus_notifications_", func(ls prometheus.Labels) bool {
 		return !slices.Contains(queues, ls["alertmanager"])
 	})
@@ -174,21 +166,13 @@ func (n *termNotifier) Send(alerts ...*notifier.Alert) {
 	n.manager.Send(alerts...)
 }
 
-// checkNotifier returns an error if a notifier would reject c, for example because a certificate
-// file is missing. It uses a temporary notifier, because followers have none, and because a running
-// notifier loses its Alertmanager queues when it rejects a configuration.
-func checkNotifier(c *config.Config) error {
-	m := notifier.NewManager(&notifier.Options{}, c.GlobalConfig.MetricNameValidationScheme, slog.New(slog.DiscardHandler))
-	return m.ApplyConfig(c)
-}
-
 // do sends a request to an Alertmanager after a quorum has confirmed that this node is still the
 // leader. The check is needed because alerts may have been queued for a while, and a deposed leader
 // may not have noticed yet. If leadership is lost while the request is in flight, the next leader
 // sends the same alert with the same start time.
 //
-// With a relay, the result is that of the delivery through any node, so the manager's metrics count
-// an alert as dropped only if every node has failed.
+// The result is that of the delivery through any node, so the manager's metrics count an alert as
+// dropped only if every node has failed.
 func (n *termNotifier) do(ctx context.Context, client *http.Client, req *http.Request) (*http.Response, error) {
 	body, err := io.ReadAll(req.Body)
 	if err != nil {
@@ -201,48 +185,22 @@ func (n *termNotifier) do(ctx context.Context, client *http.Client, req *http.Re
 	deadline, _ := ctx.Deadline()
 	timeout := time.Until(deadline)
 	b := batch{queue: req.URL.String(), body: body}
-	if n.relay == nil || b.target() == b.queue {
-		b.sendDirect = func(ctx context.Context) (int, error) {
-			ctx, cancel := context.WithTimeout(ctx, timeout)
-			defer cancel()
-			return postAlerts(ctx, client, b.queue, body)
-		}
+	ctx = n.ctx
+	switch own := len(n.discovery.endpointsOf(b.target())); {
+	case b.target() == b.queue:
+		b.sendDirect = func(ctx context.Context) (int, error) { return postAlerts(ctx, client, timeout, b.queue, body) }
+		b.directOnly = own > 1
+	case own > 0:
+		// This node has discovered the Alertmanager by now, so the manager is draining the old queue.
+		// That blocks all other queues, so it must not wait long for an Alertmanager that is down.
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, minHedgeDelay)
+		defer cancel()
 	}
-	if err := n.deliver(b); err != nil {
+	if err := n.relay.deliver(ctx, b); err != nil {
 		return nil, err
 	}
 	return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}, nil
-}
-
-// deliver sends b through the relay. It sends b only from this node if there is no relay, or if
-// several entries have the Alertmanager's URL, because a peer could not tell which one b is for.
-func (n *termNotifier) deliver(b batch) error {
-	switch own := len(n.discovery.endpointsOf(b.target())); {
-	case n.relay == nil:
-	case b.sendDirect == nil && own > 0:
-		// This node has discovered the Alertmanager by now, so the manager is draining the old queue.
-		// That blocks all other queues, so it must not wait long for an Alertmanager that is down.
-		ctx, cancel := context.WithTimeout(n.ctx, minHedgeDelay)
-		defer cancel()
-		return n.relay.deliver(ctx, b)
-	case own <= 1:
-		return n.relay.deliver(n.ctx, b)
-	}
-	if err := confirmBeforeSend(n.ctx, n.confirmLeader); err != nil {
-		return err
-	}
-	var a attempt
-	if a.status, a.err = b.sendDirect(n.ctx); !a.delivered() {
-		return a.failure()
-	}
-	return nil
-}
-
-// confirmBeforeSend calls confirmLeader with a deadline.
-func confirmBeforeSend(ctx context.Context, confirmLeader func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
-	defer cancel()
-	return confirmLeader(ctx)
 }
 
 // stop stops the notifier. If Options.Drain is set, it first sends the queued alerts, for as long

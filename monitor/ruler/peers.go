@@ -7,6 +7,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"slices"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/agreed"
@@ -38,6 +39,14 @@ type Peers interface {
 	AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
 }
 
+// otherMembers returns the live members except for this node. p may be nil.
+func otherMembers(p Peers) []cluster.Member {
+	if p == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(p.Members()), func(m cluster.Member) bool { return m.ID == p.ID() })
+}
+
 // joinPeers publishes this node's rules, Alertmanagers and health, and serves relay requests.
 func (r *Ruler) joinPeers(p Peers) {
 	for attr, section := range map[attribute.Key[string]]agreed.Section{rulesAttr: agreed.Rules, alertRelabelingAttr: agreed.AlertRelabeling} {
@@ -55,7 +64,7 @@ func (r *Ruler) joinPeers(p Peers) {
 	p.AddHealthCheck(health.RulesDiffer, r.checkRules)
 	p.AddHealthCheck(health.StoredRules, r.stored.check)
 	p.AddHealthCheck(health.CannotNotify, func() health.Result {
-		if t := r.current.Load(); t != nil && t.notifier.relay != nil {
+		if t := r.current.Load(); t != nil {
 			return t.notifier.relay.health()
 		}
 		return health.Result{}

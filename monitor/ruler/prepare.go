@@ -4,7 +4,6 @@
 package ruler
 
 import (
-	"fmt"
 	"net/url"
 
 	"github.com/prometheus/prometheus/config"
@@ -17,7 +16,7 @@ import (
 // apply is the second half. It takes c, or a copy with other external labels. It may be called
 // repeatedly, and always uses the rule files as PrepareConfig has read them.
 func (r *Ruler) PrepareConfig(c *config.Config, externalURL *url.URL) (apply func(*config.Config) error, _ error) {
-	loaded, err := r.readConfig(c, externalURL)
+	loaded, err := loadConfig(c, externalURL, r.opts.Parser, r.logger)
 	if err != nil {
 		return nil, err
 	}
@@ -25,17 +24,5 @@ func (r *Ruler) PrepareConfig(c *config.Config, externalURL *url.URL) (apply fun
 		relabeled := *loaded
 		relabeled.conf = c
 		return r.applyLoaded(&relabeled)
-	}, r.stored.checkReload(loaded)
-}
-
-// readConfig reads the rule files of c, and validates them and the alerting section.
-func (r *Ruler) readConfig(c *config.Config, externalURL *url.URL) (*loadedConfig, error) {
-	loaded, err := loadConfig(c, externalURL, r.opts.Parser, r.logger)
-	if err != nil {
-		return nil, err
-	}
-	if err := checkNotifier(c); err != nil {
-		return nil, fmt.Errorf("notifier: %w", err)
-	}
-	return loaded, nil
+	}, r.stored.checkReload(r.config.Load(), loaded)
 }

@@ -46,11 +46,9 @@ func withRelayEntry(c *config.Config) *config.Config {
 // peerAlertmanagers returns the sorted URLs of the Alertmanagers that live peers have discovered. A
 // stale report counts, because removing a queue would drop its alerts.
 func peerAlertmanagers(p Peers) (urls []string) {
-	for _, m := range p.Members() {
-		if m.ID != p.ID() {
-			found, _ := alertmanagersAttr.Get(m).LastKnown()
-			urls = append(urls, found...)
-		}
+	for _, m := range otherMembers(p) {
+		found, _ := alertmanagersAttr.Get(m).LastKnown()
+		urls = append(urls, found...)
 	}
 	slices.Sort(urls)
 	return slices.Compact(urls)

@@ -49,9 +49,9 @@ const (
 // notifier sends one batch at a time per Alertmanager, so alerts stay in order, and an Alertmanager
 // that is down does not delay the others. Safe for concurrent use.
 type alertRelay struct {
-	peers         Peers
+	peers         Peers // May be nil.
 	term          uint64
-	confirmLeader func(context.Context) error
+	confirmLeader func(ctx context.Context, retryFor time.Duration) error
 	requests      *prometheus.CounterVec
 	logger        *slog.Logger
 	limiter       liblog.Limiter
@@ -76,6 +76,8 @@ type batch struct {
 	// sendDirect is nil if only peers have discovered the Alertmanager. The alerts have then not
 	// been relabeled.
 	sendDirect func(context.Context) (status int, err error)
+	// directOnly is set if a peer could not tell which entry the batch is for. See errAmbiguous.
+	directOnly bool
 }
 
 // target returns the URL of the Alertmanager.
@@ -127,7 +129,7 @@ func (r *alertRelay) deliver(ctx context.Context, b batch) error {
 	for total := len(pending); len(errs) < total; {
 		var hedge <-chan time.Time
 		if len(pending) > 0 && len(results) == 0 {
-			if err := confirmBeforeSend(ctx, r.confirmLeader); err != nil {
+			if err := r.confirmLeader(ctx, confirmTimeout); err != nil {
 				return errors.Join(append(errs, err)...)
 			}
 		}
@@ -159,10 +161,10 @@ func (r *alertRelay) deliver(ctx context.Context, b batch) error {
 // try them.
 func (r *alertRelay) candidates(b batch, last route) []string {
 	var fresh, stale []string
-	for _, m := range r.peers.Members() {
+	for _, m := range otherMembers(r.peers) {
 		// A stale report counts, because a slow peer may be the only one that can deliver.
 		switch urls, _ := alertmanagersAttr.Get(m).LastKnown(); {
-		case m.ID == r.peers.ID() || !slices.Contains(urls, b.target()):
+		case b.directOnly || !slices.Contains(urls, b.target()):
 		case m.Stale:
 			stale = append(stale, m.ID)
 		case m.ID == last.via:

@@ -98,7 +98,7 @@ func startRelay(ctx context.Context, t *testing.T, configs ...string) *relayHarn
 	}
 	h.wait(10 * time.Second) // For discovery.
 	var err error
-	h.notifier, err = h.rulers[0].startNotifier(cluster.WithTerm(ctx, 1), h.rulers[0].config, h.metrics)
+	h.notifier, err = h.rulers[0].startNotifier(cluster.WithTerm(ctx, 1), h.rulers[0].config.Load(), h.metrics)
 	require.NoError(t, err)
 	t.Cleanup(func() { h.notifier.stop(ctx) })
 	return h

@@ -19,7 +19,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"net/http"
 	"net/url"
 	"sync"
@@ -107,12 +106,11 @@ type Ruler struct {
 	discovery *alertmanagerDiscovery
 	agreement *agreed.Registry
 	stored    *storedLoader
-	watching  sync.WaitGroup // Tracks watchStored and followAgreement.
+	watching  sync.WaitGroup // Tracks watch.
 	queries   sync.WaitGroup // Tracks the queries of rules, which can outlast their term.
 
-	applyMu sync.Mutex    // Held while a configuration is applied. Protects the two below.
-	loaded  *loadedConfig // The files. Nil before the first ApplyConfig.
-	config  *loadedConfig // The settings in effect. See effectiveConfig.
+	applyMu sync.Mutex                   // Held while a configuration or the stored groups are applied.
+	config  atomic.Pointer[loadedConfig] // The result of effectiveConfig. Nil before the first ApplyConfig.
 
 	configured chan struct{}   // Closed by the first ApplyConfig.
 	stopping   context.Context // Canceled by Stop.
@@ -141,8 +139,8 @@ func New(o Options) (*Ruler, error) {
 	if o.Peers != nil {
 		r.joinPeers(o.Peers)
 	}
-	r.watching.Go(r.watchStored)
-	r.watching.Go(r.followAgreement)
+	storedChanged := r.storedChanged() // Before anything reads the groups.
+	r.watching.Go(func() { r.watch(storedChanged) })
 	o.Cluster.WhileLeading(r.lead)
 	return r, nil
 }
@@ -153,7 +151,7 @@ func New(o Options) (*Ruler, error) {
 //
 // The previous rules and alert relabeling stay in effect until a majority of the voters has the new ones.
 func (r *Ruler) ApplyConfig(c *config.Config, externalURL *url.URL) error {
-	loaded, err := r.readConfig(c, externalURL)
+	loaded, err := loadConfig(c, externalURL, r.opts.Parser, r.logger)
 	if err != nil {
 		return err
 	}
@@ -163,7 +161,7 @@ func (r *Ruler) ApplyConfig(c *config.Config, externalURL *url.URL) error {
 func (r *Ruler) applyLoaded(loaded *loadedConfig) error {
 	r.applyMu.Lock()
 	defer r.applyMu.Unlock()
-	first := r.config == nil
+	first := r.config.Load() == nil
 	if err := r.activate(loaded); err != nil {
 		return err
 	}
@@ -171,6 +169,30 @@ func (r *Ruler) applyLoaded(loaded *loadedConfig) error {
 		close(r.configured)
 	}
 	return nil
+}
+
+// watch applies changes of the agreed configuration and of the stored groups, until Stop.
+func (r *Ruler) watch(storedChanged <-chan struct{}) {
+	for {
+		agreementChanged, retry := r.agreement.Changed(), (<-chan time.Time)(nil)
+		if err := r.releaseKept(); err != nil {
+			r.metrics.failures.Inc()
+			r.logger.Error("Cannot apply the agreed rules, will retry", "err", err)
+			retry = time.After(startRetryDelay)
+		}
+		select {
+		case <-r.stopping.Done():
+			return
+		case <-agreementChanged:
+		case <-retry:
+		case <-storedChanged:
+			storedChanged = r.storedChanged()
+			start := time.Now()
+			r.applyStored()
+			// An update parses all rules, so a series of changes could otherwise occupy a CPU.
+			cluster.Sleep(r.stopping, min(time.Since(start), maxUpdatePause))
+		}
+	}
 }
 
 // lead evaluates rules for one term.
@@ -192,22 +214,20 @@ func (r *Ruler) lead(ctx context.Context) {
 		if evaluating.Err() != nil {
 			return
 		}
-		storedChanged := r.storedChanged() // Before the term reads the groups.
 		t := r.startTerm(ctx)
 		if t == nil {
 			cluster.Sleep(evaluating, startRetryDelay)
 			continue
 		}
-		r.followChanges(evaluating, t, storedChanged, timedOut)
+		r.awaitRestart(evaluating, t, timedOut)
 		r.current.Store(nil)
 		t.stop()
 	}
 }
 
-// followChanges applies changes of the stored groups to t. It returns when ctx is done, or when the
-// term must be restarted. That includes losing the agreed settings, unless outvoted says that the term
-// has started without them.
-func (r *Ruler) followChanges(ctx context.Context, t *term, storedChanged <-chan struct{}, outvoted bool) {
+// awaitRestart returns when ctx is done, or when t must be restarted. That includes losing the agreed
+// settings, unless outvoted says that the term has started without them.
+func (r *Ruler) awaitRestart(ctx context.Context, t *term, outvoted bool) {
 	for {
 		agreementChanged := r.agreement.Changed()
 		if r.lackedSection() == "" {
@@ -221,14 +241,6 @@ func (r *Ruler) followChanges(ctx context.Context, t *term, storedChanged <-chan
 		case <-t.restart:
 			return
 		case <-agreementChanged:
-		case <-storedChanged:
-			storedChanged = r.storedChanged()
-			start := time.Now()
-			if restart := r.applyStored(t); restart {
-				return
-			}
-			// An update parses all rules, so a series of changes could otherwise occupy a CPU.
-			cluster.Sleep(ctx, min(time.Since(start), maxUpdatePause))
 		}
 	}
 }
@@ -237,7 +249,7 @@ func (r *Ruler) followChanges(ctx context.Context, t *term, storedChanged <-chan
 func (r *Ruler) startTerm(ctx context.Context) *term {
 	r.applyMu.Lock()
 	defer r.applyMu.Unlock()
-	t, err := r.newTerm(ctx, r.config)
+	t, err := r.newTerm(ctx, r.config.Load())
 	if err != nil {
 		r.metrics.failures.Inc()
 		r.logger.Error("Cannot start rule evaluation, will retry", "err", err)
@@ -248,14 +260,10 @@ func (r *Ruler) startTerm(ctx context.Context) *term {
 }
 
 // confirmLeader returns nil once a quorum has confirmed that this node is the leader. It retries
-// until ctx is done.
-func (r *Ruler) confirmLeader(ctx context.Context) error {
-	return r.confirmLeaderRetrying(ctx, math.MaxInt64)
-}
-
-// confirmLeaderRetrying is like confirmLeader, but retries only for the given time. An attempt that
-// is merely slow may take longer.
-func (r *Ruler) confirmLeaderRetrying(ctx context.Context, retryFor time.Duration) error {
+// for the given time. An attempt that is merely slow gets confirmTimeout, if that is longer.
+func (r *Ruler) confirmLeader(ctx context.Context, retryFor time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, max(retryFor, confirmTimeout))
+	defer cancel()
 	for start := time.Now(); ; {
 		err := r.opts.Cluster.ConfirmLeader(ctx)
 		if err == nil || time.Since(start) >= retryFor {

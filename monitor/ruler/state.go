@@ -12,7 +12,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/rules"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/kv"
 )
@@ -73,10 +72,6 @@ func ruleIDs(g *rules.Group) []string {
 
 // put commits changes to the key-value store, unless this term is over.
 func (t *term) put(ctx context.Context, changes kv.Changes) error {
-	if w, ok := t.ruler.opts.Appendable.(kv.Writer); ok {
-		return w.Put(ctx, cluster.TermOf(t.ctx), changes)
-	}
-	// The type of Options.Appendable does not require Put, so a caller's own wrapper may lack it.
 	values, err := changes.Encoded()
 	if err != nil {
 		return err

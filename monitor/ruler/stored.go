@@ -19,7 +19,6 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/rules"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/health"
 	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/internal/rulegroups"
@@ -33,7 +32,7 @@ const maxUpdatePause = time.Second
 
 // ValidateStored returns an error unless this node could evaluate g as a stored group.
 func (r *Ruler) ValidateStored(g rulegroups.Group) error {
-	cfg := r.stored.currentConfig()
+	cfg := r.config.Load()
 	if cfg == nil {
 		return errors.New("this node has not loaded its configuration yet")
 	}
@@ -59,7 +58,7 @@ func (r *Ruler) StoredGroups() []rulegroups.Status {
 // FileGroups returns the groups of this node's rule files that id selects, whether or not this node
 // evaluates them. The path of a file is its namespace.
 func (r *Ruler) FileGroups(id rulegroups.ID) (groups []rulegroups.Group) {
-	cfg := r.stored.currentConfig()
+	cfg := r.config.Load()
 	if cfg == nil {
 		return nil
 	}
@@ -81,32 +80,21 @@ func (r *Ruler) storedChanged() <-chan struct{} {
 	return r.opts.Watcher.Changed(rulegroups.Stored.Prefix())
 }
 
-// watchStored loads the stored groups after each change, until Stop. Followers do this too, so that
-// they report a group that they cannot load before they become the leader.
-func (r *Ruler) watchStored() {
-	for {
-		changed := r.storedChanged()
-		r.stored.report()
-		select {
-		case <-r.stopping.Done():
-			return
-		case <-changed:
-		}
-		cluster.Sleep(r.stopping, maxUpdatePause) // A client often changes many groups in a row.
-	}
-}
-
-// applyStored makes t evaluate the current stored groups. It reports whether the term must be
-// restarted.
-func (r *Ruler) applyStored(t *term) (restart bool) {
+// applyStored loads the stored groups, and makes the current term evaluate them. Followers load them
+// too, so that they report a group that they cannot load before they become the leader.
+func (r *Ruler) applyStored() {
 	r.applyMu.Lock()
 	defer r.applyMu.Unlock()
-	if err := t.update(); err != nil {
-		r.metrics.failures.Inc()
-		r.logger.Error("Cannot apply the stored rule groups, restarting rule evaluation", "err", err)
-		return true
+	if cfg := r.config.Load(); cfg != nil {
+		r.stored.report(cfg)
 	}
-	return false
+	if t := r.current.Load(); t != nil {
+		if err := t.update(); err != nil {
+			r.metrics.failures.Inc()
+			r.logger.Error("Cannot apply the stored rule groups, restarting rule evaluation", "err", err)
+			t.requestRestart()
+		}
+	}
 }
 
 // sources holds the groups of the rule files together with the stored groups. The namespace of a
@@ -126,8 +114,7 @@ type storedLoader struct {
 	metrics *rulerMetrics
 	failed  atomic.Int64 // The number of groups that cannot be loaded.
 
-	mu       sync.Mutex    // Protects the fields below.
-	config   *loadedConfig // Nil before the first ApplyConfig.
+	mu       sync.Mutex // Protects the fields below.
 	cache    map[string]loadResult
 	reported map[rulegroups.Status]bool // The failures that have been logged.
 }
@@ -140,27 +127,11 @@ type loadResult struct {
 	err    error
 }
 
-func (l *storedLoader) currentConfig() *loadedConfig {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.config
-}
-
-func (l *storedLoader) setConfig(cfg *loadedConfig) {
-	l.mu.Lock()
-	l.config = cfg
-	l.mu.Unlock()
-	l.report()
-}
-
 // report updates the metrics, and logs each new failure to load a group.
-func (l *storedLoader) report() {
+func (l *storedLoader) report(cfg *loadedConfig) {
+	all, failed := l.load(cfg).stored, map[rulegroups.Status]bool{}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.config == nil {
-		return
-	}
-	all, failed := l.loadLocked(l.config).stored, map[rulegroups.Status]bool{}
 	for _, s := range all {
 		if s.Error == "" {
 			continue
@@ -187,18 +158,16 @@ func (l *storedLoader) check() health.Result {
 // checkReload returns an error for each stored group that can be loaded now, but not with cfg. A
 // group that fails already blocks neither a reload nor a start, because it can only be corrected
 // through a running node.
-func (l *storedLoader) checkReload(cfg *loadedConfig) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.config == nil {
+func (l *storedLoader) checkReload(running, cfg *loadedConfig) error {
+	if running == nil {
 		return nil
 	}
 	failing := map[rulegroups.ID]bool{}
-	for _, s := range l.loadLocked(l.config).stored {
+	for _, s := range l.load(running).stored {
 		failing[s.ID] = s.Error != ""
 	}
 	var errs []error
-	for _, s := range l.loadLocked(cfg).stored {
+	for _, s := range l.load(cfg).stored {
 		if s.Error != "" && !failing[s.ID] {
 			errs = append(errs, fmt.Errorf("stored rule group %q in namespace %q would stop; change or delete it first: %s", s.Name, s.Namespace, s.Error))
 		}
@@ -210,10 +179,6 @@ func (l *storedLoader) checkReload(cfg *loadedConfig) error {
 func (l *storedLoader) load(cfg *loadedConfig) *sources {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.loadLocked(cfg)
-}
-
-func (l *storedLoader) loadLocked(cfg *loadedConfig) *sources {
 	out := &sources{interval: cfg.interval, groups: map[string]*rulefmt.RuleGroups{}, isStored: map[string]bool{}}
 	for file, content := range cfg.groups {
 		out.groups[file] = &rulefmt.RuleGroups{Groups: slices.Clip(content.Groups)}

@@ -28,7 +28,7 @@ func (s *failoverHarness) store(namespace, name, rules string) {
 		rulegroups.Stored.Delete(&changes, g.Key())
 	}
 	require.NoError(s.t, s.leader.put(s.t.Context(), changes))
-	require.False(s.t, s.ruler.applyStored(s.leader))
+	require.NoError(s.t, s.leader.update())
 }
 
 func TestEditingAStoredRuleKeepsTheOthers(t *testing.T) {
@@ -71,7 +71,8 @@ func TestStoredGroupThatCannotBeLoaded(t *testing.T) {
 	}
 	require.Contains(t, errs["experimental"], "experimental")
 	require.Contains(t, errs["g"], "same file name and group name")
-	s.ruler.stored.setConfig(s.config)
+	s.ruler.config.Store(s.config)
+	s.ruler.applyStored()
 	require.Equal(t, 3.0, testutil.ToFloat64(s.ruler.metrics.stored))
 	require.Equal(t, 2.0, testutil.ToFloat64(s.ruler.metrics.storedFailed))
 	require.ErrorContains(t, s.ruler.ValidateStored(rulegroups.Group{ID: rulegroups.ID{Namespace: s.file}}), "path of a rule file")

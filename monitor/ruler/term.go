@@ -35,10 +35,7 @@ type term struct {
 	catchUps     sync.WaitGroup // Tracks catch-up evaluations, which run outside the groups' own loops.
 	config       atomic.Pointer[loadedConfig]
 	sources      atomic.Pointer[sources] // The groups of the latest update.
-	// updating has an element during an update. It is a channel for the same reason as
-	// termNotifier.mu: an update waits for the evaluations of the groups that it replaces.
-	updating chan struct{}
-	restart  chan struct{} // See requestRestart.
+	restart      chan struct{}           // See requestRestart.
 
 	mu     sync.Mutex             // Protects groups.
 	groups map[string]*groupState // By group key.
@@ -66,8 +63,7 @@ func (r *Ruler) newTerm(ctx context.Context, cfg *loadedConfig) (*term, error) {
 	t := &term{
 		ruler: r, ctx: ctx, islandMode: withoutQuorum(ctx), logger: r.logger,
 		groups: map[string]*groupState{}, metrics: prometheus.NewRegistry(), began: time.Now(),
-		engine: r.interruptible(rules.EngineQueryFunc(r.opts.Engine, r.opts.Source)), updating: make(chan struct{}, 1),
-		restart: make(chan struct{}, 1),
+		engine: r.interruptible(rules.EngineQueryFunc(r.opts.Engine, r.opts.Source)), restart: make(chan struct{}, 1),
 	}
 	t.config.Store(cfg)
 	var err error
@@ -147,10 +143,8 @@ func (t *term) apply(cfg *loadedConfig) error {
 }
 
 // update makes the rule manager run the groups of the term's configuration and the current stored
-// groups. Groups that have not changed keep running.
+// groups. Groups that have not changed keep running. Ruler.applyMu must be held.
 func (t *term) update() error {
-	t.updating <- struct{}{}
-	defer func() { <-t.updating }()
 	next := t.ruler.stored.load(t.config.Load())
 	for key, stored := range next.isStored {
 		t.stateOfKey(key).stored.Store(stored)
