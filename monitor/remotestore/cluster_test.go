@@ -165,18 +165,12 @@ func committed(t *testing.T, nodes []*shipNode) (index uint64) {
 
 // awaitTermEnd waits until the past terms of n have stopped sending.
 func (n *shipNode) awaitTermEnd() {
-	n.shipper.mu.Lock()
-	term := n.shipper.term
-	n.shipper.mu.Unlock()
-	if term == nil {
-		return
-	}
-	select {
-	case <-term.done:
-		n.shipper.stoppingFeeds.Wait()
-	case <-time.After(testnode.Timeout):
-		n.t.Error("the term did not end")
-	}
+	m := n.shipper.metrics
+	require.Eventually(n.t, func() bool {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		return len(m.running) == 0
+	}, testnode.Timeout, 5*time.Millisecond, "the term did not end")
 }
 
 // Under write load, leaders are replaced and restarted without recording their final positions. All

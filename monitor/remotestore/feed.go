@@ -68,9 +68,9 @@ func (f *feed) start(ctx context.Context, index uint64, prev *feed) {
 	ctx, f.cancel = context.WithCancel(ctx)
 	f.done = make(chan struct{})
 	f.delivered.Store(&logPosition{index: index})
-	f.shipper.metrics.feedStarted(f.endpoint.name)
+	f.shipper.metrics.feedStarted(f)
 	f.sender = &sender{shipper: f.shipper, endpoint: f.endpoint}
-	go func() {
+	f.shipper.sending.Go(func() {
 		defer close(f.done)
 		if prev != nil {
 			<-prev.done
@@ -79,8 +79,8 @@ func (f *feed) start(ctx context.Context, index uint64, prev *feed) {
 		for ctx.Err() == nil {
 			f.run(ctx)
 		}
-		f.shipper.metrics.feedStopped(f.endpoint.name)
-	}()
+		f.shipper.metrics.feedStopped(f)
+	})
 }
 
 // stop stops the feed without waiting. The queue keeps sending its contents until flush is done.
@@ -226,13 +226,12 @@ func (f *feed) feedNext(ctx context.Context, reader *fsm.LogReader) bool {
 
 // skipCompacted advances the feed to the first entry that this node's log still contains.
 func (f *feed) skipCompacted(next uint64) {
-	first, applied := f.shipper.opts.Log.FirstLogIndex(), uint64(0)
-	if first <= next { // The log is empty, or it has changed since the read.
-		if applied, _ = f.shipper.opts.FSM.Applied(); first == 0 {
-			first = applied + 1
-		}
+	first := f.shipper.opts.Log.FirstLogIndex()
+	if first == 0 { // The log is empty.
+		applied, _ := f.shipper.opts.FSM.Applied()
+		first = applied + 1
 	}
-	if first <= next {
+	if first <= next { // The log has changed since the read.
 		return
 	}
 	f.shipper.metrics.skipped.WithLabelValues(f.endpoint.name).Add(float64(first - next))

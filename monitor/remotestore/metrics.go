@@ -32,8 +32,8 @@ type shipMetrics struct {
 	// is no WAL, and the highest timestamp, which is the same for all queues.
 	queues *libmetrics.Collector
 
-	mu         sync.Mutex     // Protects the fields below.
-	feeds      map[string]int // The number of running feeds of each endpoint that has counters, by name.
+	mu         sync.Mutex // Protects the fields below.
+	running    []*feed
 	configured []*endpoint
 }
 
@@ -48,7 +48,6 @@ func newShipMetrics(reg prometheus.Registerer, f *fsm.FSM) *shipMetrics {
 		return p.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, []string{label})
 	}
 	m := &shipMetrics{
-		feeds: map[string]int{},
 		position: gauge("deucalion_remote_storage_position",
 			"Raft log index up to which all samples have been delivered to the remote-write endpoint. Exported by the leader only."),
 		behind: gauge("deucalion_remote_storage_behind_entries",
@@ -95,40 +94,41 @@ func (m *shipMetrics) endpointCounters() []*prometheus.CounterVec {
 
 // feedStarted exports the counters of an endpoint with the value zero, so that rate() sees their
 // first increase.
-func (m *shipMetrics) feedStarted(name string) {
+func (m *shipMetrics) feedStarted(f *feed) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.feeds[name]++
+	m.running = append(m.running, f)
 	for _, v := range m.endpointCounters() {
-		v.WithLabelValues(name)
+		v.WithLabelValues(f.endpoint.name)
 	}
 }
 
-func (m *shipMetrics) feedStopped(name string) {
+func (m *shipMetrics) feedStopped(f *feed) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.feeds[name]--
-	m.deleteUnusedLocked()
+	m.running = slices.DeleteFunc(m.running, func(other *feed) bool { return other == f })
+	m.deleteUnusedLocked(f.endpoint)
 }
 
 func (m *shipMetrics) setConfigured(endpoints []*endpoint) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	previous := m.configured
 	m.configured = endpoints
-	m.deleteUnusedLocked()
+	m.deleteUnusedLocked(previous...)
 }
 
 // deleteUnusedLocked deletes the counters of removed endpoints whose feeds have stopped. A former
 // leader keeps those of the other endpoints, because their last increase may not be scraped yet.
-func (m *shipMetrics) deleteUnusedLocked() {
-	for name, running := range m.feeds {
-		configured := slices.ContainsFunc(m.configured, func(e *endpoint) bool { return e.name == name })
-		if configured || running > 0 {
+func (m *shipMetrics) deleteUnusedLocked(candidates ...*endpoint) {
+	for _, c := range candidates {
+		configured := slices.ContainsFunc(m.configured, func(e *endpoint) bool { return e.name == c.name })
+		running := slices.ContainsFunc(m.running, func(f *feed) bool { return f.endpoint.name == c.name })
+		if configured || running {
 			continue
 		}
-		delete(m.feeds, name)
 		for _, v := range m.endpointCounters() {
-			v.DeleteLabelValues(name)
+			v.DeleteLabelValues(c.name)
 		}
 	}
 }

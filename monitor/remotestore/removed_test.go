@@ -29,7 +29,7 @@ func TestRemovedWriteEndpointLeavesNoMetrics(t *testing.T) {
 	require.Eventually(t, func() bool { return testnode.Labeled(t, s.registry, "first") == nil }, testnode.Timeout, 10*time.Millisecond)
 
 	s.resign()
-	s.stoppingFeeds.Wait()
+	s.sending.Wait()
 	require.Contains(t, testnode.Labeled(t, s.registry, "second"), "deucalion_remote_storage_dropped_samples_total")
 	require.NoError(t, s.ApplyConfig(loadConfig(t, "")))
 	require.Empty(t, testnode.Labeled(t, s.registry, "second"))
@@ -39,7 +39,7 @@ func TestFormerLeaderFreesItsFeeds(t *testing.T) {
 	s := newSolo(t, newSink(t).conf(t))
 	s.awaitPositions(1)
 	var running weak.Pointer[feed]
-	for _, f := range s.term.feeds {
+	for _, f := range s.metrics.running {
 		running = weak.Make(f)
 	}
 	require.NotNil(t, running.Value())

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/prometheus/storage/remote"
@@ -39,9 +40,9 @@ type sender struct {
 	endpoint *endpoint
 	limiter  liblog.Limiter
 	accepted acceptedConns
+	failing  atomic.Bool // Whether the latest request has failed.
 
 	mu        sync.Mutex // Protects the fields below.
-	failing   bool       // Whether the latest request has failed.
 	waitUntil time.Time  // The end of dropGrace, or zero if it has not begun.
 	// contentGraceStart is when dropGrace last began for a request that may just be invalid.
 	contentGraceStart time.Time
@@ -132,22 +133,15 @@ func (c *sender) send(ctx context.Context, req []byte, attempt int) (remote.Writ
 
 func (c *sender) failed() {
 	c.shipper.access.requestFailed(c.endpoint.id)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.failing = true
+	c.failing.Store(true)
 }
 
 func (c *sender) succeeded() {
 	c.shipper.access.requestSucceeded(c.endpoint.id)
+	c.failing.Store(false)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.failing, c.waitUntil = false, time.Time{}
-}
-
-func (c *sender) isFailing() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.failing
+	c.waitUntil = time.Time{}
 }
 
 // othersMayDeliver reports whether another voter may be able to deliver a request that was rejected

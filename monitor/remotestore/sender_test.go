@@ -81,7 +81,7 @@ func TestRequestsAfterRejection(t *testing.T) {
 					s.access = accessState{}
 					c := &sender{shipper: s, endpoint: s.endpoints[0]}
 					require.Equal(t, tc.status, statusOf(playExchanges(t.Context(), t, c, tc.script)))
-					require.False(t, c.isFailing())
+					require.False(t, c.failing.Load())
 					require.Equal(t, tc.inDoubt, s.report()[0].InDoubt)
 				})
 			})

@@ -69,17 +69,17 @@ type Shipper struct {
 
 	agreement *agreed.Registry
 	access    accessState
-	leave     context.CancelFunc // Ends the goroutines of joinCluster.
+	stopping  context.Context // Canceled by Stop.
+	leave     context.CancelFunc
 
 	mu        sync.Mutex      // Protects the fields below.
 	endpoints []*endpoint     // Those of the configuration file. Nil before the first ApplyConfig.
 	previous  []*endpoint     // Those of earlier files that may still be agreed. See activeEndpoints.
 	changed   chan struct{}   // Closed and replaced when endpoints changes.
 	stopped   context.Context // The context passed to Stop. Nil before that.
-	term      *shipTerm       // The latest term, or nil.
 
-	stoppingFeeds sync.WaitGroup // Tracks feeds that are stopping.
-	background    sync.WaitGroup // Tracks the goroutines of joinCluster.
+	sending    sync.WaitGroup // Tracks the terms and their feeds, which can outlast them.
+	background sync.WaitGroup // Tracks the goroutines of joinCluster.
 }
 
 // NewShipper returns a Shipper that sends whenever this node is the leader, and registers its
@@ -101,7 +101,7 @@ func NewShipper(o ShipperOptions) (*Shipper, error) {
 	ctx, leave := context.WithCancel(context.Background())
 	s := &Shipper{
 		opts: o, metrics: newShipMetrics(o.Registerer, o.FSM), dir: dir,
-		agreement: agreed.Of(o.Cluster), leave: leave, changed: make(chan struct{}),
+		agreement: agreed.Of(o.Cluster), stopping: ctx, leave: leave, changed: make(chan struct{}),
 	}
 	if o.Cluster != nil {
 		s.joinCluster(ctx, o.Cluster)
@@ -157,17 +157,12 @@ func (s *Shipper) currentEndpoints() []*endpoint {
 func (s *Shipper) Stop(ctx context.Context) error {
 	s.mu.Lock()
 	s.stopped = ctx
-	t := s.term
 	s.mu.Unlock()
 	s.leave()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		if t != nil {
-			t.cancel()
-			<-t.done
-		}
-		s.stoppingFeeds.Wait()
+		s.sending.Wait()
 		s.background.Wait()
 	}()
 	select {

@@ -138,13 +138,12 @@ func TestDroppedDataIsResent(t *testing.T) {
 // loseData makes the running queue look as if its shards had been stopped without flushing.
 func loseData(s *solo) {
 	require.Positive(s.t, s.metric("prometheus_remote_storage_samples_pending"), "no queue is running")
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, f := range s.term.feeds {
-		c := f.queue.client // Read it only once, because the feed is about to replace the queue.
-		c.mu.Lock()
-		c.lost = true
-		c.mu.Unlock()
+	canceled, cancel := context.WithCancel(s.t.Context())
+	cancel()
+	s.metrics.mu.Lock()
+	defer s.metrics.mu.Unlock()
+	for _, f := range s.metrics.running {
+		f.queue.client.observeShards(canceled)
 	}
 }
 

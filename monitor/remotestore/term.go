@@ -34,35 +34,25 @@ const (
 // shipTerm is the state of a Shipper during one leadership term.
 type shipTerm struct {
 	*Shipper
-	cancel  context.CancelFunc
-	done    chan struct{}
 	feeds   map[string]*feed     // By endpoint key.
 	waiting map[string]time.Time // Since when each endpoint has waited for a successor, by key.
 	orphans map[string]time.Time // When each position without an endpoint was first noticed.
 }
 
-// startTerm returns a new term and its context, or nil after Stop.
-func (s *Shipper) startTerm(ctx context.Context) (*shipTerm, context.Context) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.stopped != nil {
-		return nil, nil
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	s.term = &shipTerm{
-		Shipper: s, cancel: cancel, done: make(chan struct{}),
-		feeds: map[string]*feed{}, waiting: map[string]time.Time{}, orphans: map[string]time.Time{},
-	}
-	return s.term, ctx
-}
-
-// lead runs the feeds and records their positions until ctx is done.
+// lead runs the feeds and records their positions until ctx is done or Stop is called.
 func (s *Shipper) lead(ctx context.Context) {
-	t, ctx := s.startTerm(ctx)
-	if t == nil {
+	s.mu.Lock()
+	if s.stopped != nil {
+		s.mu.Unlock()
 		return
 	}
-	defer close(t.done)
+	s.sending.Add(1)
+	s.mu.Unlock()
+	defer s.sending.Done()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(s.stopping, cancel)()
+	t := &shipTerm{Shipper: s, feeds: map[string]*feed{}, waiting: map[string]time.Time{}, orphans: map[string]time.Time{}}
 	defer t.stop()
 	tick := time.Tick(recordInterval)
 	for {
@@ -136,15 +126,12 @@ func (t *shipTerm) drained(f *feed) bool {
 
 // retire stops a feed and lets it flush in the background.
 func (t *shipTerm) retire(f *feed) {
-	flush, cancel := context.WithTimeout(context.Background(), replaceGrace)
+	flush, cancel := context.WithCancel(context.Background())
+	time.AfterFunc(replaceGrace, cancel)
 	f.stop(flush)
 	t.metrics.position.DeleteLabelValues(f.endpoint.name)
 	t.metrics.behind.DeleteLabelValues(f.endpoint.name)
 	t.metrics.failing.DeleteLabelValues(f.endpoint.name)
-	t.stoppingFeeds.Go(func() {
-		<-f.done
-		cancel()
-	})
 }
 
 // stop stops all feeds. If leadership was lost, it does not flush them, because the next leader
@@ -165,7 +152,6 @@ func (t *shipTerm) stop() {
 	defer cancel()
 	for _, f := range t.feeds {
 		f.stop(flush)
-		t.stoppingFeeds.Go(func() { <-f.done })
 	}
 	for _, f := range t.feeds {
 		select {
@@ -179,7 +165,6 @@ func (t *shipTerm) stop() {
 	t.metrics.position.Reset()
 	t.metrics.behind.Reset()
 	t.metrics.failing.Reset()
-	clear(t.feeds) // The Shipper keeps its last term, and each queue holds the labels of all series.
 }
 
 // expiredPositions returns the keys of the positions that have been unused for orphanRetention.
@@ -223,7 +208,7 @@ func (t *shipTerm) recordPositions(ctx context.Context) {
 		t.metrics.position.WithLabelValues(f.endpoint.name).Set(float64(at.index))
 		t.metrics.behind.WithLabelValues(f.endpoint.name).Set(float64(applied - min(applied, at.index)))
 		failing := 0.0
-		if f.sender.isFailing() {
+		if f.sender.failing.Load() {
 			failing = 1
 		}
 		t.metrics.failing.WithLabelValues(f.endpoint.name).Set(failing)

@@ -8,7 +8,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"strings"
+	"net/http"
 	"sync"
 	"sync/atomic"
 
@@ -29,7 +29,7 @@ type metadataKey struct{}
 // flush deadline when it reshards or stops. It then cancels the context that all requests of those
 // shards share.
 type queueClient struct {
-	inner     remote.WriteClient
+	remote.WriteClient
 	abandoned context.Context
 	abandon   context.CancelFunc
 	mayRepeat atomic.Bool        // Whether Remote-Write 1.0 requests may repeat samples. See resend.
@@ -37,20 +37,15 @@ type queueClient struct {
 	// samplesRejected is set when a request fails because of its samples. The feed resets it.
 	samplesRejected atomic.Bool
 
-	mu     sync.Mutex      // Protects the fields below.
-	shards context.Context // Context of the latest set of shards that sent a request.
-	lost   bool
+	mu     sync.Mutex      // Protects shards.
+	shards context.Context // See observeShards.
 }
 
 func newQueueClient(inner remote.WriteClient, rejected prometheus.Counter) *queueClient {
-	c := &queueClient{inner: inner, rejected: rejected}
+	c := &queueClient{WriteClient: inner, rejected: rejected, shards: context.Background()}
 	c.abandoned, c.abandon = context.WithCancel(context.Background())
 	return c
 }
-
-func (c *queueClient) Name() string { return c.inner.Name() }
-
-func (c *queueClient) Endpoint() string { return c.inner.Endpoint() }
 
 // Store implements remote.WriteClient.
 func (c *queueClient) Store(ctx context.Context, req []byte, attempt int) (remote.WriteResponseStats, error) {
@@ -64,8 +59,8 @@ func (c *queueClient) Store(ctx context.Context, req []byte, attempt int) (remot
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(c.abandoned, cancel)()
-	stats, err := c.inner.Store(ctx, req, attempt)
-	if fromShard && c.mayRepeat.Load() && isPermanentRejection(err) {
+	stats, err := c.WriteClient.Store(ctx, req, attempt)
+	if fromShard && c.mayRepeat.Load() && statusOf(err) == http.StatusBadRequest {
 		stats, err = remote.WriteResponseStats{}, c.resend(ctx, req, attempt)
 	}
 	if fromShard && rejectsSamples(statusOf(err)) {
@@ -78,26 +73,21 @@ func (c *queueClient) Store(ctx context.Context, req []byte, attempt int) (remot
 }
 
 // observeShards records the context of the shards that are sending. A new set of shards starts only
-// after the old set has stopped, so data was lost if the old context has been canceled.
+// after the old set has stopped, so a canceled context is kept as the evidence of lost data.
 func (c *queueClient) observeShards(ctx context.Context) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.shards != nil && c.shards.Done() != ctx.Done() && c.shards.Err() != nil {
-		c.lost = true
+	if c.shards.Err() == nil {
+		c.shards = ctx
 	}
-	c.shards = ctx
 }
 
 // mayHaveDropped reports whether the queue has dropped data or may have done so.
 func (c *queueClient) mayHaveDropped() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.lost || c.abandoned.Err() != nil || c.shards != nil && c.shards.Err() != nil
+	return c.abandoned.Err() != nil || c.shards.Err() != nil
 }
-
-// badRequest is the prefix of the error that Prometheus's client returns for HTTP status 400, which
-// is a permanent rejection.
-const badRequest = "server returned HTTP status 400"
 
 // resend bisects a request that the endpoint has rejected, to deliver its acceptable samples.
 //
@@ -126,8 +116,8 @@ func (c *queueClient) sendHalves(ctx context.Context, series []prompb.TimeSeries
 		if err != nil {
 			return err
 		}
-		_, err = c.inner.Store(ctx, snappy.Encode(nil, b), attempt)
-		if isPermanentRejection(err) {
+		_, err = c.WriteClient.Store(ctx, snappy.Encode(nil, b), attempt)
+		if statusOf(err) == http.StatusBadRequest {
 			err = c.sendHalves(ctx, batch, attempt)
 		}
 		if err != nil {
@@ -135,10 +125,6 @@ func (c *queueClient) sendHalves(ctx context.Context, series []prompb.TimeSeries
 		}
 	}
 	return nil
-}
-
-func isPermanentRejection(err error) bool {
-	return err != nil && !isRecoverable(err) && strings.HasPrefix(err.Error(), badRequest)
 }
 
 // mutingHandler is a log handler that discards all records once its queue has been abandoned,

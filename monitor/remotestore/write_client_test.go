@@ -39,7 +39,7 @@ func TestClientDetectsCanceledShards(t *testing.T) {
 
 // A rejected metadata request is not bisected, because it has no series.
 func TestRejectedMetadataIsNotBisected(t *testing.T) {
-	inner := &fakeClient{err: errors.New(badRequest + " Bad Request: no metadata here")}
+	inner := &fakeClient{err: errors.New("server returned HTTP status 400 Bad Request: no metadata here")}
 	c := newQueueClient(inner, prometheus.NewCounter(prometheus.CounterOpts{}))
 	c.mayRepeat.Store(true)
 	req, err := (&prompb.WriteRequest{Metadata: []prompb.MetricMetadata{{MetricFamilyName: "m", Help: "help text"}}}).Marshal()
