@@ -17,6 +17,8 @@
 // data directory together with its bucket. TestMakeMarks, TestMakeCatalog and TestMakeLineage
 // recorded them, with DEUCALION_FIXTURE set.
 //
+// testdata/v0.4-level15/members holds the set of scraping nodes. TestMakeScrapeMembers recorded it.
+//
 // TestSurface compares this version with testdata/*/surface.json, which lists the flags, commands,
 // routes, metrics, alerts and JSON fields of each release.
 //
