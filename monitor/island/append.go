@@ -17,6 +17,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	own "github.com/deucaliondb/deucalion/storage"
@@ -34,8 +35,8 @@ type ruleAppendable struct{ *Island }
 
 func (r ruleAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 	// The store stays open until rules have stopped. See leave.
-	if s, ok := ctx.Value(storeKey{}).(*store); ok {
-		return &ruleAppender{AppenderV2: s.db.AppenderV2(ctx), island: r.Island, store: s, values: appender.ClaimOf(ctx).Values}
+	if s, ok := ctx.Value(storeKey{}).(*store); ok && s.acquire() {
+		return &localAppender{AppenderV2: s.db.AppenderV2(ctx), island: r.Island, store: s, fromRule: true, claim: appender.ClaimOf(ctx)}
 	}
 	return r.opts.Appendable.AppenderV2(ctx)
 }
@@ -57,16 +58,16 @@ func (r ruleAppendable) Put(ctx context.Context, term uint64, changes kv.Changes
 // mode, and to the Raft log otherwise.
 func (i *Island) AppenderV2(ctx context.Context) storage.AppenderV2 {
 	untilIsland := i.untilIsland.Load() // Before i.active, so that enter cannot miss this scrape.
-	if app := i.localAppender(ctx); app != nil {
+	if app := i.localScrape(ctx); app != nil {
 		return app
 	}
 	return i.opts.Appendable.AppenderWithFallback(ctx, untilIsland.ctx, i.storeUncommitted)
 }
 
-// localAppender returns an appender for a scrape, or nil if the node is not in island mode.
-func (i *Island) localAppender(ctx context.Context) storage.AppenderV2 {
+// localScrape returns an appender for a scrape, or nil if the node is not in island mode.
+func (i *Island) localScrape(ctx context.Context) storage.AppenderV2 {
 	if e := i.active.Load(); e != nil && e.acquire() {
-		return &scrapeAppender{AppenderV2: e.db.AppenderV2(ctx), island: i, store: e.store}
+		return &localAppender{AppenderV2: e.db.AppenderV2(ctx), island: i, store: e.store}
 	}
 	return nil
 }
@@ -78,7 +79,7 @@ func (i *Island) storeUncommitted(samples iter.Seq2[labels.Labels, own.Sample]) 
 	for i.active.Load() == nil && i.ctx.Err() == nil && i.expectsIsland() {
 		cluster.Sleep(i.ctx, checkInterval)
 	}
-	app := i.localAppender(i.ctx)
+	app := i.localScrape(i.ctx)
 	if app == nil {
 		return false
 	}
@@ -98,55 +99,6 @@ func (i *Island) expectsIsland() bool {
 	stall, timeout := time.Since(i.opts.Cluster.LastLeaderContact()), i.opts.Cluster.ElectionTimeout()
 	overdue := min(i.opts.After, time.Minute) + electionTimeouts*timeout + MinAfter
 	return i.opts.After > 0 && stall >= timeout && stall < overdue
-}
-
-// ruleAppender writes a rule's samples and state to the local store.
-type ruleAppender struct {
-	storage.AppenderV2
-	island        *Island
-	store         *store
-	values        map[string][]byte
-	limitReported bool // Whether Append has returned errStoreFull.
-}
-
-// Append implements storage.AppenderV2. It enforces the same label size limit as the replicated
-// state. Like appender.Appendable, it reports only the first series that does not fit.
-func (a *ruleAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int64, v float64,
-	h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options,
-) (storage.SeriesRef, error) {
-	if err := appender.CheckSize(ls); err != nil {
-		return 0, err
-	}
-	if headRef(a.AppenderV2, ls) != 0 || a.island.admits(a.store, ls, essentialSeries) {
-		return a.AppenderV2.Append(ref, ls, st, t, v, h, fh, o)
-	}
-	a.island.countRejected()
-	if a.limitReported {
-		return 0, nil
-	}
-	a.limitReported = true
-	return 0, errStoreFull
-}
-
-func (a *ruleAppender) Commit() error {
-	err := a.AppenderV2.Commit()
-	if err == nil {
-		a.store.put(a.values)
-	}
-	return err
-}
-
-// headRef returns the reference of ls in the tsdb.DB of app, or 0 if the series is new.
-func headRef(app storage.AppenderV2, ls labels.Labels) storage.SeriesRef {
-	ref, _ := app.(storage.GetRef).GetRef(ls, ls.Hash())
-	return ref
-}
-
-func (i *Island) countRejected() {
-	i.opts.Appendable.CountRejected(fsm.TooManySeries, 1)
-	if i.logLimiter.Allow("full") {
-		i.logger.Warn("Series limit reached in island mode, rejected new series", "err", errStoreFull)
-	}
 }
 
 // refSpace marks the series references of one local store. The scrape loop caches references beyond
@@ -172,62 +124,74 @@ func (s refSpace) unwrap(ref storage.SeriesRef) storage.SeriesRef {
 	return 0
 }
 
-// scrapeAppender writes a scrape to the local store.
-type scrapeAppender struct {
+// localAppender writes a scrape, or the samples and state of rules, to the local store.
+type localAppender struct {
 	storage.AppenderV2
 	island  *Island
 	store   *store
 	samples int
+
+	fromRule      bool
+	claim         entry.WriteOptions // Of the rules.
+	limitReported bool               // Whether Append has returned errStoreFull to a rule.
+
 	// The samples of new series wait for Commit, because a tsdb.DB keeps the series of an appender
 	// that is rolled back.
-	pending []pendingSample
+	pending []labeledSample
 }
 
-type pendingSample struct {
+type labeledSample struct {
 	labels labels.Labels
 	own.Sample
 }
 
-// Append implements storage.AppenderV2. Like appender.Appendable, it fails the scrape at the first
-// series that does not fit.
-func (a *scrapeAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int64, v float64,
+// Append implements storage.AppenderV2. Like appender.Appendable, it fails a scrape at the first
+// series that does not fit, and reports only the first such series to rules.
+func (a *localAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int64, v float64,
 	h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options,
 ) (storage.SeriesRef, error) {
 	if err := appender.CheckSize(ls); err != nil {
 		return 0, err
 	}
 	a.samples++
+	x := labeledSample{ls, own.Sample{ST: st, T: t, V: v, H: h, FH: fh}}
 	local := a.store.refs.unwrap(ref)
 	if local == 0 {
-		local = headRef(a.AppenderV2, ls)
+		local, _ = a.AppenderV2.(storage.GetRef).GetRef(ls, ls.Hash())
 	}
 	if local != 0 {
 		local, err := a.AppenderV2.Append(local, ls, st, t, v, h, fh, o)
 		if err != nil {
 			return 0, err
 		}
+		a.trackOwner(x)
 		return a.store.refs.wrap(local), nil
 	}
 	class := largeTargetSeries
-	if appender.IsReportMetric(o.MetricFamilyName) {
+	if a.fromRule || appender.IsReportMetric(o.MetricFamilyName) {
 		class = essentialSeries
 	} else if a.samples <= smallTargetSamples && !value.IsStaleNaN(v) {
 		class = smallTargetSeries
 	}
 	if !a.island.admits(a.store, ls, class) {
-		a.island.countRejected()
-		if class == essentialSeries || value.IsStaleNaN(v) {
-			return 0, nil // An error would also discard the other report metrics.
+		a.island.opts.Appendable.CountRejected(fsm.TooManySeries, 1)
+		if a.island.logLimiter.Allow("full") {
+			a.island.logger.Warn("Series limit reached in island mode, rejected new series", "err", errStoreFull)
 		}
+		if a.limitReported || appender.IsReportMetric(o.MetricFamilyName) || value.IsStaleNaN(v) {
+			return 0, nil // In a scrape, an error would also discard the other report metrics.
+		}
+		a.limitReported = a.fromRule
 		return 0, errStoreFull
 	}
-	a.pending = append(a.pending, pendingSample{ls, own.Sample{ST: st, T: t, V: v, H: h, FH: fh}})
+	a.pending = append(a.pending, x)
+	a.trackOwner(x)
 	a.island.pendingSeries.Add(1)
 	a.island.pendingBytes.Add(seriesBytes(ls))
 	return appender.RefOf(ref, ls), nil
 }
 
-func (a *scrapeAppender) Commit() error {
+func (a *localAppender) Commit() error {
 	if appender.Panicking() {
 		return a.Rollback()
 	}
@@ -239,10 +203,14 @@ func (a *scrapeAppender) Commit() error {
 			a.island.logger.Warn("Dropped the first sample of a series in island mode", "series", x.labels, "err", err)
 		}
 	}
-	return a.AppenderV2.Commit()
+	err := a.AppenderV2.Commit()
+	if err == nil {
+		a.store.put(a.claim.Values)
+	}
+	return err
 }
 
-func (a *scrapeAppender) Rollback() error {
+func (a *localAppender) Rollback() error {
 	defer a.store.release()
 	for _, x := range a.pending {
 		a.releasePending(x)
@@ -250,7 +218,7 @@ func (a *scrapeAppender) Rollback() error {
 	return a.AppenderV2.Rollback()
 }
 
-func (a *scrapeAppender) releasePending(x pendingSample) {
+func (a *localAppender) releasePending(x labeledSample) {
 	a.island.pendingSeries.Add(-1)
 	a.island.pendingBytes.Add(-seriesBytes(x.labels))
 }

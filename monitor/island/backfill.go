@@ -55,6 +55,8 @@ func (i *Island) backfill(ctx context.Context, pacer *digest.Pacer, skipFailed b
 	if err != nil {
 		return err
 	}
+	err = i.handOverRuleSeries(ctx, s, r.latestOutages())
+	i.reportFailure(ctx, "Cannot pass the rule series of island mode to the leader; some may get no stale markers", err)
 	dir := filepath.Join(i.dir(), "fill")
 	if err := os.RemoveAll(dir); err != nil {
 		return err
@@ -66,13 +68,10 @@ func (i *Island) backfill(ctx context.Context, pacer *digest.Pacer, skipFailed b
 	}
 	var blocks []string
 	for _, o := range r.Outages {
-		if o.To.Add(outageMargin).UnixMilli() < oldest {
-			continue
-		}
-		for from, end := o.From.Add(-outageMargin), o.To.Add(outageMargin); from.Before(end); from = from.Add(backfillBlockDuration) {
-			to := min(from.Add(backfillBlockDuration).UnixMilli(), end.UnixMilli()) - 1
-			block := filepath.Join(dir, strconv.FormatInt(from.UnixMilli(), 10))
-			wrote, err := s.writeMissing(ctx, i.opts.FSM, block, from.UnixMilli(), to, pacer, skipFailed)
+		for from := max(o.mint(), oldest); from < o.maxt(); from += backfillBlockDuration.Milliseconds() {
+			to := min(from+backfillBlockDuration.Milliseconds(), o.maxt()) - 1
+			block := filepath.Join(dir, strconv.Itoa(len(blocks)))
+			wrote, err := s.writeMissing(ctx, i.opts.FSM, block, from, to, pacer, skipFailed)
 			if err != nil {
 				return err
 			}

@@ -26,12 +26,9 @@ type gap struct {
 
 // findGap returns the gap of the latest outage, or nil if no reachable node has its samples.
 func (i *Island) findGap(r outageRecord) *gap {
-	if len(r.Outages) == 0 {
-		return nil
-	}
 	o := r.latestOutages()
 	islands := peersWhere(i.opts.Cluster.Members(), func(s nodeStatus) bool { return s.Newest.After(o.From) })
-	if len(islands) == 0 {
+	if len(r.Outages) == 0 || len(islands) == 0 {
 		return nil
 	}
 	return &gap{o, islands, i.opts.Cluster.ID()}
@@ -61,21 +58,19 @@ type gapQuerier struct {
 }
 
 func (q *gapQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, matchers ...*labels.Matcher) storage.SeriesSet {
-	var fills [][]storage.Series
+	var local []storage.Series
 	for _, p := range q.gap.islands {
 		series, err := q.readGap(ctx, p, hints, matchers)
 		if err != nil {
 			return storage.ErrSeriesSet(err)
 		}
-		if len(series) > 0 {
-			fills = append(fills, series)
-		}
+		local = append(local, series...)
 	}
 	set := q.Querier.Select(ctx, sorted, hints, matchers...) // After readGap, which may reopen it.
-	for _, series := range fills {
-		set = fillGap(set, series, sorted)
+	if len(local) == 0 {
+		return set
 	}
-	return set
+	return fillGap(set, local, sorted)
 }
 
 // readGap returns the matching series of a former island. Shortly after the outage, a failure
@@ -87,8 +82,8 @@ func (q *gapQuerier) readGap(ctx context.Context, p peer, hints *storage.SelectH
 	if hints != nil {
 		mint, maxt = hints.Start, hints.End
 	}
-	mint = max(mint, g.From.Add(-outageMargin).UnixMilli())
-	maxt = min(maxt, g.To.Add(outageMargin).UnixMilli(), p.Newest.Add(time.Second).UnixMilli()) // The report may lag.
+	mint = max(mint, g.mint())
+	maxt = min(maxt, g.maxt(), p.Newest.Add(time.Second).UnixMilli()) // The report may lag.
 	if mint > maxt {
 		return nil, nil
 	}
@@ -97,13 +92,10 @@ func (q *gapQuerier) readGap(ctx context.Context, p peer, hints *storage.SelectH
 		return series, err
 	}
 	if !errors.Is(err, errNoStore) {
-		i.failures.Inc()
-		if i.logLimiter.Allow("read") {
-			i.logger.Warn("Cannot read the samples of the quorum loss from a former island; rules may lack them until the backfill",
-				"node", p.id, "err", err)
-		}
+		err = fmt.Errorf("read the samples of the quorum loss from node %s: %w", p.id, err)
+		i.reportFailure(ctx, "Cannot read the samples of the quorum loss from a former island; rules may lack them until the backfill", err)
 		if g.recent() {
-			return nil, fmt.Errorf("read the samples of the quorum loss from node %s: %w", p.id, err)
+			return nil, err
 		}
 	}
 	others := slices.DeleteFunc(slices.Clone(g.islands), func(other peer) bool { return other.id == p.id })

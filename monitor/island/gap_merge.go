@@ -4,35 +4,36 @@
 package island
 
 import (
-	"errors"
-	"math"
+	"cmp"
 	"slices"
 
-	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/util/annotations"
+
+	"github.com/deucaliondb/deucalion/internal/util/ordered"
+	own "github.com/deucaliondb/deucalion/storage"
 )
 
-// scrapeJitterMillis is how far apart two nodes may run the same scheduled scrape.
-const scrapeJitterMillis = 1000
-
-// fillGap adds the series of a former island to replicated. It matches them by a map, because a
-// sorted Select would cost a leader that is recovering more than the rule itself.
+// fillGap adds the series of the former islands to replicated. It matches them by their hashes, as
+// PromQL does, because a sorted Select would cost a recovering leader more than the rule itself.
 func fillGap(replicated storage.SeriesSet, local []storage.Series, sorted bool) storage.SeriesSet {
-	var key []byte
-	positions := make(map[string]int, len(local))
-	for i, s := range local {
-		key = s.Labels().Bytes(key)
-		positions[string(key)] = i
+	all := make([]storage.Series, 0, len(local))
+	byHash := make(map[uint64]*filledSeries, len(local))
+	for n, s := range local {
+		if filled := byHash[s.Labels().Hash()]; filled != nil {
+			filled.islands = append(filled.islands, s)
+		} else {
+			filled = &filledSeries{islands: slices.Clip(local[n : n+1])}
+			byHash[s.Labels().Hash()] = filled
+			all = append(all, filled)
+		}
 	}
-	all := local
 	for replicated.Next() {
 		s := replicated.At()
-		key = s.Labels().Bytes(key)
-		if i, both := positions[string(key)]; both {
-			all[i] = filledSeries{s, all[i]}
+		if filled := byHash[s.Labels().Hash()]; filled != nil {
+			filled.replicated = s
 		} else {
 			all = append(all, s)
 		}
@@ -65,110 +66,39 @@ func (l *seriesList) At() storage.Series                { return l.at }
 func (*seriesList) Err() error                          { return nil }
 func (l *seriesList) Warnings() annotations.Annotations { return l.warnings }
 
-// filledSeries is a replicated series, plus the samples of a former island that it lacks.
+// filledSeries is a series as it will be after the backfill.
 type filledSeries struct {
-	storage.Series
-	local storage.Series
+	replicated storage.Series // May be nil.
+	islands    []storage.Series
 }
 
-func (s filledSeries) Iterator(reuse chunkenc.Iterator) chunkenc.Iterator {
+// filledIterator keeps the buffers of a filledSeries for the next one.
+type filledIterator struct {
+	sampleBuffer
+	islands []*sampleBuffer
+	missing []own.Sample
+}
+
+func (s *filledSeries) Labels() labels.Labels { return s.islands[0].Labels() }
+
+// Iterator merges decoded samples, because decoding them again for the merge would make rules 40%
+// more expensive.
+func (s *filledSeries) Iterator(reuse chunkenc.Iterator) chunkenc.Iterator {
 	it, ok := reuse.(*filledIterator)
 	if !ok {
 		it = &filledIterator{}
 	}
-	*it = filledIterator{
-		replicated: cursor{Iterator: s.Series.Iterator(it.replicated.Iterator)},
-		local:      cursor{Iterator: s.local.Iterator(it.local.Iterator)},
-		labels:     s.Labels(),
-		previous:   math.MinInt64,
+	it.load(s.replicated)
+	for n, local := range s.islands {
+		if n == len(it.islands) {
+			it.islands = append(it.islands, &sampleBuffer{})
+		}
+		it.islands[n].load(local)
+		it.err = cmp.Or(it.err, it.islands[n].err)
 	}
-	it.replicated.next()
-	it.local.next()
+	inBackfillOrder(it.islands[:len(s.islands)], func(local *sampleBuffer, skipFailed bool) {
+		it.missing = appendMissing(it.missing[:0], s.Labels(), local.samples, it.samples, skipFailed)
+		it.samples = ordered.Insert(it.samples, it.missing, func(a, b own.Sample) int { return cmp.Compare(a.T, b.T) })
+	})
 	return it
 }
-
-// cursor is an iterator with the type and the time of its sample. At the end, the time is MaxInt64.
-type cursor struct {
-	chunkenc.Iterator
-	kind chunkenc.ValueType
-	t    int64
-}
-
-func (c *cursor) next() {
-	if c.kind, c.t = c.Next(), math.MaxInt64; c.kind != chunkenc.ValNone {
-		c.t = c.AtT()
-	}
-}
-
-// filledIterator is the iterator of a filledSeries.
-type filledIterator struct {
-	*cursor           // The source of the current sample. Nil before the first one.
-	replicated, local cursor
-	labels            labels.Labels
-	previous          int64 // The time of the replicated sample before replicated.t.
-	switched          bool  // Whether the previous sample came from the other source.
-}
-
-func (it *filledIterator) Next() chunkenc.ValueType {
-	last := it.cursor
-	if last != nil && last.kind != chunkenc.ValNone {
-		if last == &it.replicated {
-			it.previous = last.t
-		}
-		last.next()
-	}
-	for it.local.t < math.MaxInt64 && it.isDuplicate(it.local.t) {
-		if it.localWins() {
-			it.replicated.next()
-		} else {
-			it.local.next()
-		}
-		last = nil
-	}
-	if it.cursor = &it.replicated; it.local.t < it.replicated.t {
-		it.cursor = &it.local
-	}
-	it.switched = it.cursor != last
-	return it.kind
-}
-
-// isDuplicate reports whether a replicated sample next to the iterator's position is close to t.
-func (it *filledIterator) isDuplicate(t int64) bool {
-	const d = scrapeJitterMillis
-	return t-d < it.previous || t-d < it.replicated.t && it.replicated.t < t+d
-}
-
-// localWins reports whether both sources are at the same scrape, and only the local one succeeded.
-func (it *filledIterator) localWins() bool {
-	r, l := &it.replicated, &it.local
-	sameScrape := max(r.t-l.t, l.t-r.t) < scrapeJitterMillis && l.t-scrapeJitterMillis >= it.previous
-	return sameScrape && isFailure(it.labels, r, r.kind) && !isFailure(it.labels, l, l.kind)
-}
-
-func (it *filledIterator) Seek(t int64) chunkenc.ValueType {
-	for it.cursor == nil || it.t < t {
-		it.Next()
-	}
-	return it.kind
-}
-
-// AtHistogram implements chunkenc.Iterator. A counter reset hint refers to the previous sample of
-// the same source, so it does not hold after a switch.
-func (it *filledIterator) AtHistogram(h *histogram.Histogram) (int64, *histogram.Histogram) {
-	t, h := it.cursor.AtHistogram(h)
-	if it.switched && h.CounterResetHint != histogram.GaugeType {
-		h.CounterResetHint = histogram.UnknownCounterReset
-	}
-	return t, h
-}
-
-// AtFloatHistogram implements chunkenc.Iterator. See AtHistogram.
-func (it *filledIterator) AtFloatHistogram(h *histogram.FloatHistogram) (int64, *histogram.FloatHistogram) {
-	t, h := it.cursor.AtFloatHistogram(h)
-	if it.switched && h.CounterResetHint != histogram.GaugeType {
-		h.CounterResetHint = histogram.UnknownCounterReset
-	}
-	return t, h
-}
-
-func (it *filledIterator) Err() error { return errors.Join(it.replicated.Err(), it.local.Err()) }

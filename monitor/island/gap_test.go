@@ -86,6 +86,16 @@ func TestRulesSeeTheOutage(t *testing.T) {
 	require.Equal(t, want, got, "the former island is the leader")
 }
 
+// Like the backfill, rules take a scrape that is less than half an interval late as a duplicate.
+func TestRulesSkipLateDuplicates(t *testing.T) {
+	former, state := &Island{}, storeWithScrapes(t, 43_000, 1)
+	former.store.Store(storeWithScrapes(t, 10_000, 1, 1, 1, 1))
+	leader := leaderWithGap(former, outage{time.UnixMilli(0), time.UnixMilli(50_000)})
+	got, err := selectAll(t, ruleQuerier(t, leader, state.db), 0)
+	require.NoError(t, err)
+	require.Equal(t, []int64{10_000, 20_000, 30_000, 43_000}, got["x"])
+}
+
 // The backfill completes between the opening of a querier and its Select.
 func TestRulesSeeTheBackfill(t *testing.T) {
 	now := time.Now()

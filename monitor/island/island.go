@@ -252,12 +252,7 @@ func (i *Island) leave() {
 func (i *Island) saveLoop(ctx context.Context, s *store) {
 	for ctx.Err() == nil {
 		cluster.Sleep(ctx, saveInterval)
-		if err := s.save(); err != nil {
-			i.failures.Inc()
-			if i.logLimiter.Allow("save") {
-				i.logger.Warn("Cannot persist the samples or the rule state in island mode, will retry", "err", err)
-			}
-		}
+		i.reportFailure(context.WithoutCancel(ctx), "Cannot persist the samples or the rule state in island mode, will retry", s.save())
 	}
 }
 

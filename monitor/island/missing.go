@@ -6,8 +6,6 @@ package island
 import (
 	"context"
 	"errors"
-	"math"
-	"slices"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -26,9 +24,7 @@ import (
 const neighborRange = 15 * time.Minute
 
 // writeMissing writes a block to dir with the samples between mint and maxt that are in the local
-// store but not in state, and reports whether there are any. A sample counts as present if state
-// has a sample of the same series within half a scrape interval, because several islands scrape a
-// target at slightly different times. skipFailed omits the samples of failed scrapes.
+// store but not in state, and reports whether there are any. See appendMissing.
 func (s *store) writeMissing(
 	ctx context.Context, state storage.Queryable, dir string, mint, maxt int64, pacer *digest.Pacer, skipFailed bool,
 ) (wrote bool, err error) {
@@ -66,8 +62,9 @@ type missingSeriesSet struct {
 	step           func() // Called for each series of either set.
 	skipFailed     bool
 
-	replicated storage.SeriesSet // Nil until it is needed.
-	more       bool              // Whether replicated has a current series.
+	replicated   storage.SeriesSet // Nil until it is needed.
+	more         bool              // Whether replicated has a current series.
+	local, known sampleBuffer
 }
 
 func (s *missingSeriesSet) Next() bool {
@@ -79,14 +76,12 @@ func (s *missingSeriesSet) Next() bool {
 func (s *missingSeriesSet) At() storage.Series {
 	local := s.SeriesSet.At()
 	return &storage.SeriesEntry{Lset: local.Labels(), SampleIteratorFn: func(chunkenc.Iterator) chunkenc.Iterator {
-		missing := local
-		if replicated := s.find(local.Labels()); replicated != nil {
-			missing = missingSeries{local, replicated}
-		}
-		if s.skipFailed {
-			return successIterator{missing.Iterator(nil), local.Labels()}
-		}
-		return missing.Iterator(nil)
+		b := &s.local
+		b.load(local)
+		s.known.load(s.find(local.Labels()))
+		b.samples = appendMissing(b.samples[:0], local.Labels(), b.samples, s.known.samples, s.skipFailed)
+		b.err = errors.Join(b.err, s.known.err)
+		return b
 	}}
 }
 
@@ -114,72 +109,3 @@ func (s *missingSeriesSet) Err() error {
 	}
 	return errors.Join(s.SeriesSet.Err(), s.replicated.Err())
 }
-
-// missingSeries is a local series without the samples that are close to a replicated sample.
-type missingSeries struct {
-	storage.Series
-	replicated storage.Series
-}
-
-func (l missingSeries) Iterator(chunkenc.Iterator) chunkenc.Iterator {
-	return &missingIterator{
-		Iterator: l.Series.Iterator(nil), replicated: l.replicated.Iterator(nil), tolerance: l.interval() / 2,
-		neighbor: math.MinInt64,
-	}
-}
-
-// interval estimates the scrape interval in milliseconds as the median distance between two
-// samples. The smallest distance would be too short after a make-up scrape, and the largest may
-// span an outage. It assumes two seconds if there are too few samples.
-func (l missingSeries) interval() int64 {
-	const enough = 3
-	gaps := gapsOf(l.Series)
-	if len(gaps) < enough {
-		if replicated := gapsOf(l.replicated); len(replicated) >= enough {
-			gaps = replicated
-		}
-	}
-	if len(gaps) == 0 {
-		return 2000
-	}
-	slices.Sort(gaps)
-	return gaps[(len(gaps)-1)/2]
-}
-
-// gapsOf returns the distances between the samples of s.
-func gapsOf(s storage.Series) (gaps []int64) {
-	last := int64(math.MinInt64)
-	for it := s.Iterator(nil); it.Next() != chunkenc.ValNone; last = it.AtT() {
-		if last != math.MinInt64 {
-			gaps = append(gaps, it.AtT()-last)
-		}
-	}
-	return gaps
-}
-
-type missingIterator struct {
-	chunkenc.Iterator
-	replicated chunkenc.Iterator
-	tolerance  int64
-	// The first replicated timestamp that is at most tolerance before the current sample, or MaxInt64.
-	neighbor int64
-}
-
-func (l *missingIterator) Next() chunkenc.ValueType {
-	v := l.Iterator.Next()
-	for ; v != chunkenc.ValNone; v = l.Iterator.Next() {
-		t := l.AtT()
-		if from := t - l.tolerance; l.neighbor < from {
-			l.neighbor = math.MaxInt64
-			if l.replicated.Seek(from) != chunkenc.ValNone {
-				l.neighbor = l.replicated.AtT()
-			}
-		}
-		if l.neighbor > t+l.tolerance {
-			break
-		}
-	}
-	return v
-}
-
-func (l *missingIterator) Err() error { return errors.Join(l.Iterator.Err(), l.replicated.Err()) }

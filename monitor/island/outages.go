@@ -55,6 +55,10 @@ type outage struct {
 	To   time.Time `json:"to"`
 }
 
+// mint and maxt return the range of the samples that belong to the outage, in milliseconds.
+func (o outage) mint() int64 { return o.From.Add(-outageMargin).UnixMilli() }
+func (o outage) maxt() int64 { return o.To.Add(outageMargin).UnixMilli() }
+
 // recent reports whether the outage ended less than recoveryTimeout ago.
 func (o outage) recent() bool {
 	return time.Since(o.To).Abs() < recoveryTimeout // The end is in the future if the clock was ahead.

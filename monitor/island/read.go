@@ -7,7 +7,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"sync"
@@ -78,23 +77,13 @@ func (i *Island) readPeer(ctx context.Context, node string, mint, maxt int64, ma
 	}
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	resp, err := i.askPeer(ctx, node, http.MethodPost, readPath, nil, bytes.NewReader(body))
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	switch resp.StatusCode {
-	case http.StatusOK:
-	case http.StatusGone:
-		return nil, errNoStore
-	default:
-		return nil, fmt.Errorf("status %s", resp.Status)
-	}
-	limited := http.MaxBytesReader(nil, resp.Body, maxResponseBytes)
-	set := remote.NewChunkedSeriesSet(remote.NewChunkedReader(limited, maxResponseBytes, nil), limited, mint, maxt, func(error) {})
 	var series []storage.Series
-	for set.Next() {
-		series = append(series, &storage.SeriesEntry{Lset: set.At().Labels(), SampleIteratorFn: set.At().Iterator})
-	}
-	return series, set.Err()
+	err = i.request(ctx, node, http.MethodPost, readPath, bytes.NewReader(body), func(r io.Reader) error {
+		set := remote.NewChunkedSeriesSet(remote.NewChunkedReader(r, maxResponseBytes, nil), http.NoBody, mint, maxt, func(error) {})
+		for set.Next() {
+			series = append(series, &storage.SeriesEntry{Lset: set.At().Labels(), SampleIteratorFn: set.At().Iterator})
+		}
+		return set.Err()
+	})
+	return series, err
 }

@@ -197,11 +197,8 @@ func (i *Island) fetchRuleState(ctx context.Context, base kv.Snapshot, islands [
 	var requests sync.WaitGroup
 	for n, p := range islands {
 		requests.Go(func() {
-			b, err := i.request(ctx, p.id, http.MethodGet, "")
-			if err == nil {
-				err = json.Unmarshal(b, &states[n])
-			}
-			if err != nil {
+			decode := func(r io.Reader) error { return json.NewDecoder(r).Decode(&states[n]) }
+			if err := i.request(ctx, p.id, http.MethodGet, peerPath, nil, decode); err != nil {
 				errs[n] = fmt.Errorf("fetch rule state from node %s: %w", p.id, err)
 			}
 		})
@@ -238,37 +235,47 @@ func (i *Island) requestBackfills(term context.Context, r outageRecord, members 
 		return errNotYet
 	}
 	var errs []error
-	backfill := func(p peer, samples string) {
-		query := fmt.Sprintf("?paced=1&term=%d&samples=%s", cluster.TermOf(term), samples)
-		if _, err := i.request(term, p.id, http.MethodPost, query); err != nil {
+	inBackfillOrder(islands, func(p peer, skipFailed bool) {
+		uri := fmt.Sprintf("%s?paced=1&term=%d", peerPath, cluster.TermOf(term))
+		if skipFailed {
+			uri += "&samples=" + successfulSamples
+		} else if len(errs) > 0 && r.latest().recent() {
+			return // The retry may still import successful scrapes.
+		}
+		if err := i.request(term, p.id, http.MethodPost, uri, nil, func(io.Reader) error { return nil }); err != nil {
 			errs = append(errs, fmt.Errorf("node %s: %w", p.id, err))
 		}
-	}
-	// The first write wins, so the successful scrapes of all islands go before any failed scrape.
-	// The last island can do both at once.
-	for n := range len(islands) - 1 {
-		backfill(islands[n], successfulSamples)
-	}
-	for _, p := range slices.Backward(islands) {
-		if len(errs) == 0 || !r.latest().recent() {
-			backfill(p, "all")
-		}
-	}
+	})
 	return errors.Join(errs...)
 }
 
-// request sends a request to the Island of node id and returns the response body.
-func (i *Island) request(ctx context.Context, id, method, query string) ([]byte, error) {
-	resp, err := i.askPeer(ctx, id, method, peerPath+query, nil, nil)
+// inBackfillOrder calls add for each step of a backfill. The first write wins, so the successful
+// scrapes of all islands go before any failed scrape. The last island can add both at once.
+func inBackfillOrder[T any](islands []T, add func(island T, skipFailed bool)) {
+	for n := range len(islands) - 1 {
+		add(islands[n], true)
+	}
+	for _, island := range slices.Backward(islands) {
+		add(island, false)
+	}
+}
+
+// request sends a request to the Island of node id, and passes the response body to read.
+func (i *Island) request(ctx context.Context, id, method, uri string, body io.Reader, read func(io.Reader) error) error {
+	resp, err := i.askPeer(ctx, id, method, uri, nil, body)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer resp.Body.Close()
-	b, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
-	if err == nil && resp.StatusCode != http.StatusOK {
-		err = errors.New(string(b))
+	limited := http.MaxBytesReader(nil, resp.Body, maxResponseBytes)
+	switch resp.StatusCode {
+	case http.StatusOK:
+		return read(limited)
+	case http.StatusGone:
+		return errNoStore
 	}
-	return b, err
+	reason, _ := io.ReadAll(limited)
+	return fmt.Errorf("status %s: %s", resp.Status, reason)
 }
 
 // ServeHTTP serves peerPath. GET returns this node's rule state, and POST backfills

@@ -63,11 +63,18 @@ func (r RulerView) Values(prefix string) map[string][]byte {
 }
 
 // Owned returns the series of owner whose newest sample is older than before. In island mode it
-// returns them only once per owner, which lets the ruler mark series from before the outage as
-// stale. Prometheus itself handles staleness for the series written in island mode.
-func (r RulerView) Owned(owner string, before int64) []labels.Labels {
-	if e := r.island.active.Load(); e != nil && !e.firstUse(owner) {
-		return nil
+// includes local changes.
+func (r RulerView) Owned(owner string, before int64) (series []labels.Labels) {
+	e := r.island.active.Load()
+	if e == nil {
+		return r.island.opts.FSM.Owned(owner, before)
 	}
-	return r.island.opts.FSM.Owned(owner, before)
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, x := range e.ownedLocked(r.island.opts.FSM, owner) {
+		if x.T < before {
+			series = append(series, x.labels)
+		}
+	}
+	return series
 }

@@ -4,6 +4,7 @@
 package island
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -36,17 +37,18 @@ type store struct {
 	refs  refSpace
 	users sync.WaitGroup // Tracks open appenders and queriers.
 
-	syncedSegment int // The last WAL segment at the previous save. Used only by save.
+	syncedSegment int               // The last WAL segment at the previous save. Used only by save.
+	savedValues   map[string][]byte // The content of the values file. Used only by save.
 
-	mu         sync.Mutex // Protects the fields below.
-	closed     bool
-	values     map[string][]byte // Changes to the rule state. A nil value is a deletion.
-	dirty      bool              // Whether values has changed since the last save.
-	seenOwners map[string]bool   // The owners that firstUse has seen.
+	mu     sync.Mutex // Protects the fields below.
+	closed bool
+	values map[string][]byte // Changes to the rule state. A nil value is a deletion.
+	// owned has the newest sample of each live rule series, by owner and label hash.
+	owned map[string]map[uint64]labeledSample
 }
 
 func openStore(dir string, startTimestamps bool, logger *slog.Logger) (*store, error) {
-	s := &store{dir: dir, syncedSegment: -1, refs: newRefSpace(), values: map[string][]byte{}, seenOwners: map[string]bool{}}
+	s := &store{dir: dir, syncedSegment: -1, refs: newRefSpace(), values: map[string][]byte{}, owned: map[string]map[uint64]labeledSample{}}
 	b, err := os.ReadFile(s.valuesFile())
 	if err == nil {
 		err = json.Unmarshal(b, &s.values)
@@ -54,6 +56,7 @@ func openStore(dir string, startTimestamps bool, logger *slog.Logger) (*store, e
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("%s: %w", s.valuesFile(), err)
 	}
+	s.savedValues = maps.Clone(s.values)
 	o := tsdb.DefaultOptions()
 	o.RetentionDuration = retention.Milliseconds()
 	o.SeriesLifecycleCallback = &s.meter
@@ -79,7 +82,6 @@ func (s *store) valuesFile() string { return filepath.Join(s.dir, "values.json")
 func (s *store) clearValues() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.dirty = s.dirty || len(s.values) > 0
 	clear(s.values)
 }
 
@@ -110,16 +112,6 @@ func (s *store) put(values map[string][]byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.Copy(s.values, values)
-	s.dirty = s.dirty || len(values) > 0
-}
-
-// firstUse reports whether this is the first call for the given owner of series.
-func (s *store) firstUse(owner string) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	seen := s.seenOwners[owner]
-	s.seenOwners[owner] = true
-	return !seen
 }
 
 // value returns the local value of key, and whether the key has been changed locally.
@@ -179,20 +171,17 @@ func (s *store) syncWAL() error {
 // saveValues writes the values if they have changed. It does not hold s.mu while it writes.
 func (s *store) saveValues() error {
 	s.mu.Lock()
-	dirty, values := s.dirty, maps.Clone(s.values)
-	s.dirty = false
+	values := maps.Clone(s.values)
 	s.mu.Unlock()
-	if !dirty {
+	if maps.EqualFunc(values, s.savedValues, bytes.Equal) {
 		return nil
 	}
 	b, err := json.Marshal(values)
 	if err == nil {
 		err = durable.ReplaceFile(s.valuesFile(), b)
 	}
-	if err != nil {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.dirty = true
+	if err == nil {
+		s.savedValues = values
 	}
 	return err
 }

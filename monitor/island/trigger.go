@@ -134,11 +134,9 @@ func majorityAlive(members []cluster.Member, voters []string) bool {
 func (i *Island) watch() {
 	defer i.leave()
 	t := trigger{cluster: i.opts.Cluster, after: i.opts.After, wait: i.opts.After, contact: time.Now()}
-	if err := os.RemoveAll(i.dir() + durable.TmpSuffix); err != nil {
-		i.failures.Inc()
-		i.logger.Warn("Cannot remove a partly deleted local store of island mode", "err", err)
-	}
-	_, err := os.Stat(i.dir())
+	err := os.RemoveAll(i.dir() + durable.TmpSuffix)
+	i.reportFailure(i.ctx, "Cannot remove a partly deleted local store of island mode", err)
+	_, err = os.Stat(i.dir())
 	leftoverStore := err == nil // The node was stopped before it could backfill.
 	if leftoverStore {
 		t.wait = min(t.wait, restartGracePeriod)

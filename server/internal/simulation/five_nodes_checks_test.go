@@ -109,6 +109,11 @@ func (f *fiveNodes) checkAlertsKeptFiring(stored map[string][]sample, end time.T
 			}
 			return time.UnixMilli(row[len(row)-1].t)
 		}
+		pending := stored[labels.FromStrings("__name__", "ALERTS", "job", "gray", "instance", target,
+			"alertname", "Trouble", "alertstate", "pending").String()]
+		if n := len(pending); n > 0 && !value.IsStaleNaN(pending[n-1].v) {
+			f.Errorf("the pending alert of target %s has no stale marker", target)
+		}
 		if t := lastIn("pending"); t.After(f.fired) {
 			f.Errorf("the alert of target %s fired by %s, but is pending at %s", target, f.offset(f.fired), f.offset(t))
 		} else if t := lastIn("firing"); end.Sub(t) > fiveInterval {
