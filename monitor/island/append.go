@@ -18,7 +18,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	own "github.com/deucaliondb/deucalion/storage"
 )
@@ -39,19 +38,6 @@ func (r ruleAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 		return &localAppender{AppenderV2: s.db.AppenderV2(ctx), island: r.Island, store: s, fromRule: true, claim: appender.ClaimOf(ctx)}
 	}
 	return r.opts.Appendable.AppenderV2(ctx)
-}
-
-// Put implements kv.Writer. In island mode there is no term to check.
-func (r ruleAppendable) Put(ctx context.Context, term uint64, changes kv.Changes) error {
-	s, ok := ctx.Value(storeKey{}).(*store)
-	if !ok {
-		return r.opts.Appendable.Put(ctx, term, changes)
-	}
-	values, err := changes.Encoded()
-	if err == nil {
-		s.put(values)
-	}
-	return err
 }
 
 // AppenderV2 implements storage.AppendableV2 for scrapes. It writes to the local store in island

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
@@ -24,7 +25,9 @@ func TestRulePutFollowsIslandMode(t *testing.T) {
 	put := func(ctx context.Context, id string) {
 		var changes kv.Changes
 		kv.RuleAlerts.Set(&changes, id, []byte{1})
-		require.NoError(t, i.ForRules().(kv.Writer).Put(ctx, kv.Unfenced, changes))
+		values, err := changes.Encoded()
+		require.NoError(t, err)
+		require.NoError(t, i.ForRules().AppenderV2(appender.WithClaim(ctx, entry.WriteOptions{Values: values})).Commit())
 	}
 	put(t.Context(), "replicated")
 	put(context.WithValue(t.Context(), storeKey{}, local), "local")
