@@ -15,7 +15,9 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
+	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
 	"github.com/deucaliondb/deucalion/internal/util/deferral"
@@ -153,6 +155,40 @@ func TestUrgentWriteOvertakesBacklog(t *testing.T) {
 		writers.Wait()
 		require.Less(t, index, before+backlog/2)
 		require.Equal(t, backlog+3, leader.samples())
+	})
+}
+
+// A backlog that exhausts the limit on in-flight bytes does not hold up a rule's results. They have
+// a limit of their own.
+func TestUrgentWritesHaveSeparateInflightLimit(t *testing.T) {
+	simulate(t, func(t *sim) {
+		// This limit admits one entry at a time.
+		leader, followers := leaderOf(t, startCluster(t, func(c *cluster.Config) { c.MaxInFlightBytes = 1 }))
+		t.net.SetLatency(map[simnet.Flow]time.Duration{
+			{From: leader.ID(), To: followers[0].ID()}: 20 * time.Millisecond,
+			{From: leader.ID(), To: followers[1].ID()}: 20 * time.Millisecond,
+		})
+		const backlog = 100
+		flood := func(ctx context.Context, first int) error {
+			var writers errgroup.Group
+			for i := range backlog {
+				writers.Go(func() error {
+					_, err := leader.write(ctx, first+i)
+					return err
+				})
+			}
+			return writers.Wait()
+		}
+		before := leader.mustWrite(0)
+		flooded := make(chan error)
+		go func() { flooded <- flood(t.Context(), backlog) }()
+		time.Sleep(5 * time.Millisecond)
+		index, err := leader.write(urgent.WithContext(t.Context()), 1)
+		require.ErrorIs(t, <-flooded, cluster.ErrOverloaded)
+		require.NoError(t, err)
+		require.Less(t, index, before+backlog/10)
+
+		require.ErrorIs(t, flood(urgent.WithContext(t.Context()), 2*backlog), cluster.ErrOverloaded)
 	})
 }
 
