@@ -8,13 +8,16 @@ import (
 	"slices"
 )
 
-// hashIndex is a hash table from key hashes to series. It needs one pointer per series, a quarter
+// hashIndex is a hash table from key hashes to series. It needs nine bytes per series, a quarter
 // of the memory of a Go map, because buckets are chained through Series.next. It grows by one
 // bucket at a time, so there are no rehashing pauses (Litwin, "Linear Hashing", 1980).
 type hashIndex struct {
 	// If not 0, hashes are reduced modulo classes. Tests use this to force collisions.
 	classes uint64
 	buckets []*Series // At least one, and at least as many as there are series.
+	// filters holds a Bloom filter of the hashes in each bucket. A new series is looked up several
+	// times before it is added, and each step along a chain is a CPU cache miss.
+	filters []uint8
 	series  int
 }
 
@@ -25,14 +28,26 @@ func (x *hashIndex) class(hash uint64) uint64 {
 	return hash
 }
 
-func (x *hashIndex) bucket(hash uint64) **Series {
+func (x *hashIndex) bucket(hash uint64) uint64 {
 	n := uint64(len(x.buckets))
 	mask := uint64(1)<<bits.Len64(n) - 1
 	i := x.class(hash) & mask
 	if i >= n { // Bucket i has not been split off yet.
 		i &= mask >> 1
 	}
-	return &x.buckets[i]
+	return i
+}
+
+// filterBit uses the highest bits of hash, because the lowest ones select the bucket.
+func (x *hashIndex) filterBit(hash uint64) uint8 { return 1 << (x.class(hash) >> 61) }
+
+// chain returns the start of a chain that includes all series with the given hash, or nil.
+func (x *hashIndex) chain(hash uint64) *Series {
+	i := x.bucket(hash)
+	if x.filters[i]&x.filterBit(hash) == 0 {
+		return nil
+	}
+	return x.buckets[i]
 }
 
 func (x *hashIndex) add(s *Series) {
@@ -41,8 +56,14 @@ func (x *hashIndex) add(s *Series) {
 		return
 	}
 	split := x.bucketToSplit()
-	s, *split = *split, nil
-	x.buckets = append(x.buckets, nil)
+	x.buckets, x.filters = append(x.buckets, nil), append(x.filters, 0)
+	x.relink(split)
+}
+
+// relink moves the series of bucket i to the buckets where they belong, and rebuilds its filter.
+func (x *hashIndex) relink(i uint64) {
+	s := x.buckets[i]
+	x.buckets[i], x.filters[i] = nil, 0
 	x.linkChain(s)
 }
 
@@ -62,24 +83,28 @@ func (x *hashIndex) shrink() {
 		x.linkChain(s)
 	}
 	x.buckets = slices.Clone(x.buckets)
+	x.filters = slices.Clone(x.filters[:len(x.buckets)])
 }
 
 // bucketToSplit returns the bucket that is split when the next bucket is added.
-func (x *hashIndex) bucketToSplit() **Series {
-	n := uint(len(x.buckets))
-	return &x.buckets[n-1<<(bits.Len(n)-1)]
+func (x *hashIndex) bucketToSplit() uint64 {
+	n := uint64(len(x.buckets))
+	return n - 1<<(bits.Len64(n)-1)
 }
 
 func (x *hashIndex) link(s *Series) {
-	b := x.bucket(s.keySum)
-	s.next, *b = *b, s
+	i := x.bucket(s.keySum)
+	s.next, x.buckets[i] = x.buckets[i], s
+	x.filters[i] |= x.filterBit(s.keySum)
 }
 
 func (x *hashIndex) remove(s *Series) {
-	at := x.bucket(s.keySum)
+	i := x.bucket(s.keySum)
+	at := &x.buckets[i]
 	for *at != s {
 		at = &(*at).next
 	}
 	*at, s.next = s.next, nil
 	x.series--
+	x.relink(i)
 }

@@ -63,6 +63,27 @@ func TestCompactionKeepsSeries(t *testing.T) {
 	}
 }
 
+// Most lookups of a new series read no other series, even after all series have been replaced.
+func TestIndexFiltersAbsentSeries(t *testing.T) {
+	const live = 4000
+	rng, index := rand.New(rand.NewPCG(1, 2)), &New(NewSums(), 0).byHash
+	all := make([]Series, 10*live)
+	for i := range all {
+		all[i].keySum = rng.Uint64()
+		index.add(&all[i])
+		if i >= live {
+			index.remove(&all[i-live])
+		}
+	}
+	searched := 0
+	for range live {
+		if index.chain(rng.Uint64()) != nil {
+			searched++
+		}
+	}
+	require.Less(t, searched, live/6)
+}
+
 func sameRow(a, b snapshot.Series) bool {
 	return a.ID == b.ID && a.LastT == b.LastT && a.Kind == b.Kind && labels.Equal(a.Labels, b.Labels)
 }

@@ -83,7 +83,7 @@ func New(sums *Sums, classes uint64) *Table {
 	t := &Table{
 		sums:    sums,
 		NextID:  1,
-		byHash:  hashIndex{classes: classes, buckets: []*Series{nil}},
+		byHash:  hashIndex{classes: classes, buckets: []*Series{nil}, filters: []uint8{0}},
 		owners:  map[string]*Owner{},
 		tenants: map[TenantID]tenant{},
 	}
@@ -146,7 +146,7 @@ func (t *Table) ByHash(hash uint64, ls labels.Labels) *Series {
 func (t *Table) find(hash uint64, same func(labels.Labels) bool) *Series {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	for s := *t.byHash.bucket(hash); s != nil; s = s.next {
+	for s := t.byHash.chain(hash); s != nil; s = s.next {
 		if t.byHash.class(s.keySum) == hash && same(s.Labels) {
 			return s
 		}
