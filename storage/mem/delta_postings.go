@@ -18,7 +18,7 @@ const segmentSize = 64
 // marks padding up to the end of the segment.
 func appendRef(list []byte, last, ref uint32) []byte {
 	if at := len(list) % segmentSize; at > 0 {
-		var b [segmentSize]byte
+		var b [binary.MaxVarintLen32]byte
 		if n := binary.PutUvarint(b[:], uint64(ref-last)); at+n <= segmentSize {
 			return append(list, b[:n]...)
 		}

@@ -34,6 +34,9 @@ type valueIndex struct {
 	// order holds the first len(order) numbers of Dict, sorted by their values. It is built on
 	// demand and never modified in place.
 	order []uint32
+	// recent is the number of the most recently indexed value. It saves a lookup, because consecutive
+	// series share most of their labels.
+	recent int
 }
 
 // valuePostings locates the series that have one label value. It avoids allocating a list for a
@@ -59,12 +62,15 @@ func (p *postings) add(name, value string, ref uint32) (grown int64) {
 
 // add adds a series to the postings of value, and returns the growth of the list's capacity.
 func (v *valueIndex) add(value string, ref uint32) int {
-	number, added := v.Add(value)
-	if added {
-		v.postings = append(v.postings, valuePostings{last: ref})
-		return 0
+	if len(v.postings) == 0 || v.Strings()[v.recent] != value {
+		var added bool
+		v.recent, added = v.Add(value)
+		if added {
+			v.postings = append(v.postings, valuePostings{last: ref})
+			return 0
+		}
 	}
-	s, before := &v.postings[number], 0
+	s, before := &v.postings[v.recent], 0
 	if s.list == 0 {
 		v.lists = append(v.lists, appendRef(nil, 0, s.last))
 		s.list = uint32(len(v.lists))
