@@ -69,6 +69,7 @@ func (f *FSM) applyAppend(term uint64, e *entry.Append, r *Result) error {
 		return nil
 	}
 	a := &appendOp{f: f, result: r, owner: f.table.Load().Owner(e.Claim.Owner)}
+	defer func() { clear(a.fresh) }() // The buffer must not keep labels alive.
 	plain, known := e.OnlyKnownFloats(), false
 	if plain {
 		known = hasAllSeries(f.table.Load(), e.Known.Floats)
@@ -178,7 +179,8 @@ type pendingSample struct {
 // would otherwise be applied first.
 func (a *appendOp) applySamples(e *entry.Append) error {
 	t := a.f.table.Load()
-	a.fresh = make([]freshSeries, 0, len(e.Series))
+	a.f.freshBuf = slices.Grow(a.f.freshBuf, len(e.Series))
+	a.fresh = a.f.freshBuf
 	for _, s := range e.Series {
 		hash := t.Hash(s.Labels)
 		a.fresh = append(a.fresh, freshSeries{

@@ -39,7 +39,7 @@ type Batch struct {
 
 	known   []*table.Series  // Series that the entry refers to by ID.
 	symbols []uint64         // Hashes of the strings added by Symbol.
-	fresh   map[uint64][]int // Indexes in entry.Series by label hash.
+	fresh   map[freshKey]int // Indexes in entry.Series.
 
 	gap storage.Gap // For precheckOld. A sample that it misses is found when the entry is applied.
 

@@ -204,11 +204,9 @@ func (b *Batch) mayAliasSeries() bool {
 		return false
 	}
 	t := b.f.table.Load()
-	for hash, places := range b.fresh {
-		for _, i := range places {
-			if t.ByHash(hash, b.entry.Series[i].Labels) != nil {
-				return true
-			}
+	for key, i := range b.fresh {
+		if t.ByHash(key.hash, b.entry.Series[i].Labels) != nil {
+			return true
 		}
 	}
 	return slices.ContainsFunc(b.known, func(s *table.Series) bool { return s.Dropped.Load() })

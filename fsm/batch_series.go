@@ -89,28 +89,42 @@ func (b *Batch) Labels() labels.Labels {
 	return b.curLabels
 }
 
+// freshKey identifies a new series by its label hash, and the number of earlier series in the batch
+// that have the same hash.
+type freshKey struct{ hash, collisions uint64 }
+
 // findFresh returns the index of ls in entry.Series, or -1.
 func (b *Batch) findFresh(hash uint64, ls labels.Labels) int {
-	for _, i := range b.fresh[hash] {
+	i, _ := b.probeFresh(hash, ls)
+	return i
+}
+
+// probeFresh is like findFresh, and also returns the key that ls has or would get in Batch.fresh.
+func (b *Batch) probeFresh(hash uint64, ls labels.Labels) (int, freshKey) {
+	for key := (freshKey{hash: hash}); ; key.collisions++ {
+		i, ok := b.fresh[key]
+		if !ok {
+			return -1, key
+		}
 		if labels.Equal(b.entry.Series[i].Labels, ls) {
-			return i
+			return i, key
 		}
 	}
-	return -1
 }
 
 // addFresh adds a series that is not in the local table to the entry, unless it is already there,
 // and returns its index in entry.Series.
 func (b *Batch) addFresh(hash uint64, ls labels.Labels) int {
-	if i := b.findFresh(hash, ls); i >= 0 {
+	i, key := b.probeFresh(hash, ls)
+	if i >= 0 {
 		return i
 	}
-	i := len(b.entry.Series)
+	i = len(b.entry.Series)
 	b.entry.Series = append(b.entry.Series, record.RefSeries{Ref: chunks.HeadSeriesRef(i), Labels: ls})
 	if b.fresh == nil {
-		b.fresh = map[uint64][]int{}
+		b.fresh = map[freshKey]int{}
 	}
-	b.fresh[hash] = append(b.fresh[hash], i)
+	b.fresh[key] = i
 	b.f.limiter.pending.add(b.reserve(), sizeOf(ls))
 	return i
 }

@@ -31,10 +31,13 @@ func (d decoder) check(b []byte) error {
 	if err != nil {
 		return err
 	}
-	buf := checkBuffers.Get().(*entry.Append)
-	defer checkBuffers.Put(buf)
-	defer buf.Reset()
-	x, err := d.decode(k, p, buf)
+	if k == entry.KindAppend { // Every level supports it.
+		buf := checkBuffers.Get().(*entry.Append)
+		defer checkBuffers.Put(buf)
+		defer buf.Reset()
+		return buf.Check(p)
+	}
+	x, err := d.decode(k, p, nil)
 	if s, ok := x.(entry.Settings); ok && err == nil && d.checkLevel(s) != nil {
 		err = fmt.Errorf("%w: %w", entry.ErrFormat, d.checkLevel(s))
 	}

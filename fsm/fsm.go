@@ -107,6 +107,7 @@ type FSM struct {
 	droppedSinceFreeze int64           // Series deleted or forgotten since that last froze the memtable.
 	decodeBuf          entry.Append    // Reused by Apply.
 	resolveBuf         []*table.Series // Reused by resolve.
+	freshBuf           []freshSeries   // Reused for appendOp.fresh.
 	positionBuf        []uint32        // Backs dedupResult.deduplicated until the next entry.
 }
 

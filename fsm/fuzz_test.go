@@ -37,7 +37,9 @@ func FuzzAppend(f *testing.F) {
 	}
 	var e, again entry.Append
 	f.Fuzz(func(t *testing.T, p []byte) {
-		if err := e.Decode(p); err != nil {
+		err := e.Decode(p)
+		require.Equal(t, err, again.Check(p), "Check must agree with Decode")
+		if err != nil {
 			require.ErrorIs(t, err, entry.ErrFormat)
 			return
 		}

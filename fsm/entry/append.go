@@ -9,6 +9,7 @@ import (
 	"iter"
 	"log/slog"
 	"slices"
+	"sync"
 
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/record"
@@ -149,8 +150,6 @@ type Append struct {
 	Claim        WriteOptions
 	// Replica is the name of the HA replica that sent the samples, or empty. See package pairs.
 	Replica string
-
-	buf []byte // Scratch buffer for Encode.
 }
 
 // Reset empties e, keeping its allocated memory.
@@ -180,6 +179,10 @@ func (e *Append) Mixed() bool {
 	return n != floats && n != ints && floats+ints > 0
 }
 
+// encodeBuffers holds the scratch buffers of Encode. They are shared, because many entries wait for
+// their commit while few are being encoded.
+var encodeBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
 // Encode returns e as a log entry.
 func (e *Append) Encode() []byte {
 	size := 0
@@ -187,7 +190,9 @@ func (e *Append) Encode() []byte {
 	for _, s := range e.Series {
 		size += int(s.Labels.ByteSize()) + 16
 	}
-	b := append(slices.Grow(e.buf[:0], size), newEntry(KindAppend)...)
+	buf := encodeBuffers.Get().(*[]byte)
+	defer encodeBuffers.Put(buf)
+	b := append(slices.Grow((*buf)[:0], size), newEntry(KindAppend)...)
 	var enc record.Encoder
 	b = e.Known.encode(b, knownSections, &enc)
 	b = putSection(b, seriesSection, len(e.Series), func(b []byte) []byte { return enc.Series(e.Series, b) })
@@ -200,9 +205,9 @@ func (e *Append) Encode() []byte {
 		b = putSection(b, slotSection, 1, e.Claim.Slot.encode)
 	}
 	b = putSection(b, replicaSection, len(e.Replica), func(b []byte) []byte { return append(b, e.Replica...) })
-	e.buf = seal(b)
+	*buf = seal(b)
 	// The proposer retains the result, so return a copy without spare capacity.
-	return slices.Clone(e.buf)
+	return slices.Clone(*buf)
 }
 
 func (s *Samples) encode(b []byte, base section, enc *record.Encoder) []byte {
@@ -241,10 +246,17 @@ func putSection(b []byte, tag section, n int, f func([]byte) []byte) []byte {
 }
 
 // Decode decodes the payload of an append entry into e, reusing its memory.
-func (e *Append) Decode(p []byte) error {
+func (e *Append) Decode(p []byte) error { return e.decode(p, true) }
+
+// Check returns the same error as Decode, but does not allocate the labels of new series. It uses e
+// as a scratch buffer.
+func (e *Append) Check(p []byte) error { return e.decode(p, false) }
+
+func (e *Append) decode(p []byte, withSeries bool) error {
 	e.Reset()
 	dec := record.NewDecoder(nil, slog.New(slog.DiscardHandler))
 	var last section
+	var numSeries int
 	for len(p) > 0 {
 		if len(p) < 5 {
 			return fmt.Errorf("%w: append has a truncated section header", ErrFormat)
@@ -266,7 +278,8 @@ func (e *Append) Decode(p []byte) error {
 		case tag == metaSection:
 			e.Metadata, err = DecodeMetadata(rec, e.Metadata)
 		case tag == seriesSection:
-			if err = checkRecord(rec, record.Series); err == nil {
+			numSeries, err = checkRecord(rec, record.Series)
+			if err == nil && withSeries {
 				e.Series, err = dec.Series(rec, e.Series)
 			}
 		case tag > freshSections:
@@ -280,7 +293,7 @@ func (e *Append) Decode(p []byte) error {
 			return fmt.Errorf("%w: append section %#x: %w", ErrFormat, tag, err)
 		}
 	}
-	return e.Fresh.checkRefs(len(e.Series))
+	return e.Fresh.checkRefs(numSeries)
 }
 
 // checkRefs returns an error if a ref is not a valid index into a list of n series.
@@ -321,7 +334,7 @@ func (s *Samples) decode(sec section, rec []byte, dec *record.Decoder) (err erro
 	if int(sec) >= len(recordTypes) {
 		return ErrSection
 	}
-	if err := checkRecord(rec, recordTypes[sec]); err != nil {
+	if _, err := checkRecord(rec, recordTypes[sec]); err != nil {
 		return err
 	}
 	switch sec {

@@ -18,19 +18,19 @@ var errSchema = errors.New("invalid histogram schema for this section")
 
 // checkRecord validates a WAL record before TSDB's decoder sees it. That decoder trusts the counts
 // in a record for its allocations and loops. It also silently skips histograms with an unknown
-// schema, which would shift the positions of all later samples.
-func checkRecord(rec []byte, want record.Type) error {
+// schema, which would shift the positions of all later samples. It returns the number of items.
+func checkRecord(rec []byte, want record.Type) (items int, err error) {
 	w := scanner{encoding.Decbuf{B: rec}}
 	if record.Type(w.Byte()) != want {
-		return ErrSection
+		return 0, ErrSection
 	}
 	if w.Len() == 0 {
-		return nil
+		return 0, nil
 	}
 	if want != record.Series {
 		w.Skip(16) // The base ref and timestamp.
 	}
-	for w.Len() > 0 && w.Err() == nil {
+	for ; w.Len() > 0 && w.Err() == nil; items++ {
 		switch want {
 		case record.Series:
 			w.Skip(8)
@@ -49,11 +49,16 @@ func checkRecord(rec []byte, want record.Type) error {
 			)
 		}
 	}
-	return w.Err()
+	return items, w.Err()
 }
 
 func (w *scanner) labels() {
 	for range 2 * w.count(2) {
+		// Nearly all lengths take one byte.
+		if b := w.B; len(b) > 0 && b[0] < 0x80 && int(b[0]) < len(b) {
+			w.B = b[1+b[0]:]
+			continue
+		}
 		n := w.count(1)
 		if n > maxLabel {
 			w.E = encoding.ErrInvalidSize
