@@ -4,6 +4,7 @@
 package raftnet
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
@@ -36,7 +37,17 @@ type batchLimits struct {
 func (b *batchLimits) get(id raft.ServerID) int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return max(b.bytes[id], minBatchBytes)
+	return cmp.Or(b.bytes[id], minBatchBytes)
+}
+
+// rejected limits the requests to one entry each until the follower accepts one, like the probe state
+// of etcd's Raft. Raft steps back over the uncommitted entries of a former leader one request at a
+// time, and a full batch in each would keep both nodes busy. Larger steps are unsafe, because a
+// follower commits up to its own last entry after any request that matches its log.
+func (b *batchLimits) rejected(id raft.ServerID) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.bytes[id] = 1
 }
 
 // observe adjusts the limit after a request with size bytes of entries. A request that was neither
@@ -48,7 +59,8 @@ func (b *batchLimits) observe(id raft.ServerID, size int, full bool, took time.D
 	case err != nil:
 		delete(b.bytes, id)
 	case full || took > b.target:
-		b.bytes[id] = int(min(float64(size)*b.target.Seconds()/max(took, time.Millisecond).Seconds(), maxBatchBytes))
+		bytesPerSecond := float64(size) / max(took, time.Millisecond).Seconds()
+		b.bytes[id] = int(min(max(bytesPerSecond*b.target.Seconds(), minBatchBytes), maxBatchBytes))
 	}
 }
 

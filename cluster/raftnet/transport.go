@@ -107,7 +107,9 @@ func (t Transport) AppendEntries(
 		t.limits.observe(id, size, full, time.Since(start), err)
 	}
 	switch {
-	case err != nil || !resp.Success:
+	case err != nil:
+	case !resp.Success:
+		t.limits.rejected(id)
 	case len(req.Entries) > 0:
 		t.afterAppend(id, &req, size)
 	default:
