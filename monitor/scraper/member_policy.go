@@ -85,15 +85,15 @@ func (p *memberPolicy) next(current []string, o observation) []string {
 			p.removed[m.ID] = removal{o.now, r.backoff}
 		}
 	}
-	p.recordRemovals(current, next, o.now)
+	p.recordRemovals(current, next, o)
 	return next
 }
 
-func (p *memberPolicy) recordRemovals(current, next []string, now time.Time) {
+func (p *memberPolicy) recordRemovals(current, next []string, o observation) {
 	if p.removed == nil {
 		p.removed = map[string]removal{}
 	}
-	maps.DeleteFunc(p.removed, func(_ string, r removal) bool { return now.Sub(r.lastUnfit) >= removalMemory })
+	maps.DeleteFunc(p.removed, func(_ string, r removal) bool { return o.now.Sub(r.lastUnfit) >= removalMemory })
 	for _, id := range current {
 		if slices.Contains(next, id) {
 			continue
@@ -101,7 +101,9 @@ func (p *memberPolicy) recordRemovals(current, next []string, now time.Time) {
 		r, again := p.removed[id]
 		if again {
 			r.backoff = rejoinBackoff
+		} else if slices.ContainsFunc(o.live, func(m cluster.Member) bool { return m.ID == id && !hasWithdrawn(m) }) {
+			r.backoff = recoveryTime // A node that struggles to catch up is fit for moments at a time.
 		}
-		p.removed[id] = removal{now, r.backoff}
+		p.removed[id] = removal{o.now, r.backoff}
 	}
 }

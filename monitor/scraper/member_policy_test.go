@@ -48,7 +48,8 @@ func TestMemberPolicy(t *testing.T) {
 	for name, steps := range map[string][]step{
 		"a new leader acts on proof":  {{1, true, "ok down stopping", "a"}},
 		"a new leader is patient":     {{5, true, "ok stuck island", "abc"}, {1, true, "ok ok island", "ab"}},
-		"broken link":                 {calm, {60, true, "ok relayed ok", "ac"}, calm},
+		"broken link":                 {calm, {60, true, "ok relayed ok", "ac"}, {4, true, "ok ok ok", "ac"}, calm},
+		"fit for a moment":            {calm, {1, true, "ok ok stuck", "ab"}, {1, true, "ok ok ok", "ab"}, {1, true, "ok ok stuck", "ab"}, {4, true, "ok ok ok", "ab"}, calm},
 		"no node would do better":     {calm, {60, true, "stuck stuck stuck", "abc"}},
 		"partition":                   {calm, stall, {60, false, "ok down down", "abc"}, calm},
 		"patience after a long stall": {calm, stall, {60, false, "ok stuck stuck", "abc"}, {5, true, "ok stuck down", "ab"}, {1, true, "ok stuck down", "a"}},
