@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -96,6 +97,19 @@ func (f *fiveNodes) checkScrapes(stored map[string][]sample, end time.Time) {
 	}
 }
 
+// checkStaleAlerts checks that each series of an alert is either current or marked stale.
+func (f *fiveNodes) checkStaleAlerts(stored map[string][]sample, end time.Time) {
+	for series, samples := range stored {
+		if !strings.Contains(series, "ALERTS") || len(samples) == 0 {
+			continue
+		}
+		last := samples[len(samples)-1]
+		if t := time.UnixMilli(last.t); end.Sub(t) > fiveInterval && !value.IsStaleNaN(last.v) {
+			f.Errorf("%s stops at %s without a stale marker", series, f.offset(t))
+		}
+	}
+}
+
 // checkAlertsKeptFiring checks that no alert was resolved, forgotten or made pending again.
 func (f *fiveNodes) checkAlertsKeptFiring(stored map[string][]sample, end time.Time) {
 	for target, t := range f.services.notified("Trouble", true) {
@@ -108,11 +122,6 @@ func (f *fiveNodes) checkAlertsKeptFiring(stored map[string][]sample, end time.T
 				return f.start
 			}
 			return time.UnixMilli(row[len(row)-1].t)
-		}
-		pending := stored[labels.FromStrings("__name__", "ALERTS", "job", "gray", "instance", target,
-			"alertname", "Trouble", "alertstate", "pending").String()]
-		if n := len(pending); n > 0 && !value.IsStaleNaN(pending[n-1].v) {
-			f.Errorf("the pending alert of target %s has no stale marker", target)
 		}
 		if t := lastIn("pending"); t.After(f.fired) {
 			f.Errorf("the alert of target %s fired by %s, but is pending at %s", target, f.offset(f.fired), f.offset(t))

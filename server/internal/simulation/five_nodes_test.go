@@ -80,6 +80,7 @@ func (g *grayRun) runScenario(play func(*fiveNodes)) {
 	stored := f.compareNodes()
 	f.checkScrapes(stored, end)
 	f.checkAlertsKeptFiring(stored, end)
+	f.checkStaleAlerts(stored, end)
 }
 
 // allowDowntime lets the targets of the machines go unscraped for d.
