@@ -122,7 +122,7 @@ type (
 		Store         bool      `json:"store,omitempty"`
 		Newest        time.Time `json:"newest,omitzero"`
 		Covers        bool      `json:"covers,omitempty"`
-		FailedTargets int64     `json:"failed_targets,omitempty"`
+		FailedScrapes int64     `json:"failed_scrapes,omitempty"`
 	}
 
 	// purgeState describes a node's blocks after it has removed expired samples.

@@ -293,7 +293,7 @@
                                               store: {type: boolean, description: Whether the node still has samples from island mode.}
                                               newest: {type: string, format: date-time, description: Time of the newest of those samples.}
                                               covers: {type: boolean, description: 'Whether the node scrapes and alerts, in island mode or as part of a cluster that commits.'}
-                                              failed_targets: {type: integer, description: How many more targets fail in island mode than before the outage.}
+                                              failed_scrapes: {type: integer, description: How many scrapes have failed in island mode since the node opened its local store.}
                                           last_end:
                                             type: object
                                             description: Set if the previous process of this node crashed.

@@ -140,6 +140,9 @@ func (a *localAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t in
 		return 0, err
 	}
 	a.samples++
+	if v == 0 && o.MetricFamilyName == "up\xff" { // See appender.IsReportMetric.
+		a.store.failedScrapes.Add(1)
+	}
 	x := labeledSample{ls, own.Sample{ST: st, T: t, V: v, H: h, FH: fh}}
 	local := a.store.refs.unwrap(ref)
 	if local == 0 {
@@ -178,9 +181,6 @@ func (a *localAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t in
 }
 
 func (a *localAppender) Commit() error {
-	if appender.Panicking() {
-		return a.Rollback()
-	}
 	defer a.store.release()
 	for _, x := range a.pending {
 		_, err := a.AppenderV2.Append(0, x.labels, x.ST, x.T, x.V, x.H, x.FH, storage.AOptions{})

@@ -59,18 +59,3 @@ func TestBackfillCanSkipFailedScrapes(t *testing.T) {
 		require.Equal(t, map[string][]int64{"up": want, "x": want}, timestampsByMetric(t, dir))
 	}
 }
-
-func TestCountTargets(t *testing.T) {
-	s := storeWithScrapes(t, 10_000, 1, 0)
-	app := s.db.Appender(t.Context())
-	for name, machine := range map[string]string{"instance": "b:9100", "deucalion_node": "b"} {
-		_, err := app.Append(0, labels.FromStrings("__name__", "up", name, machine), 20_000, 0)
-		require.NoError(t, err)
-	}
-	require.NoError(t, app.Commit())
-	for at, want := range map[int64][2]int64{15_000: {1, 0}, 25_000: {0, 1}, 600_000: {0, 0}} {
-		up, down, err := countTargets(t.Context(), s.db, time.UnixMilli(at), []string{"b"})
-		require.NoError(t, err)
-		require.Equal(t, want, [2]int64{up, down}, at)
-	}
-}

@@ -89,8 +89,8 @@ type Island struct {
 	progress atomic.Pointer[progress] // Never nil.
 	gap      atomic.Pointer[gap]      // Nil unless this node is the leader and a backfill is pending.
 
-	failedTargets atomic.Int64                // See nodeStatus.FailedTargets.
-	peerState     atomic.Pointer[kv.Snapshot] // The rule state of other islands. May be nil.
+	lacksTargets atomic.Bool                 // See ScraperView.SetLacksTargets.
+	peerState    atomic.Pointer[kv.Snapshot] // The rule state of other islands. May be nil.
 
 	// untilIsland is canceled and replaced by enter, which redirects the scrapes that wait for the log.
 	untilIsland atomic.Pointer[progress]
@@ -211,7 +211,6 @@ func (i *Island) enter(since time.Time) {
 		e.clearValues()
 	}
 	i.inheritRuleState(e.store)
-	i.failedTargets.Store(0)
 	ctx, cancel := context.WithCancel(context.WithValue(ruler.WithoutQuorum(i.ctx), storeKey{}, e.store))
 	e.cancel = cancel
 	i.opts.Cluster.Agreement().SetSuspended(true)

@@ -230,7 +230,7 @@ func (i *Island) requestBackfills(term context.Context, r outageRecord, members 
 	islands := peersWhere(members, func(s nodeStatus) bool { return s.Store && s.hasRejoined() })
 	leaving := len(peersWhere(members, nodeStatus.isIsland)) > 0
 	missing := len(peersWhere(members, nodeStatus.hasRejoined)) < len(i.opts.Cluster.Servers())
-	failedScrapes := slices.ContainsFunc(islands, func(p peer) bool { return p.FailedTargets > 0 })
+	failedScrapes := slices.ContainsFunc(islands, func(p peer) bool { return p.FailedScrapes > 0 })
 	if r.latest().recent() && (leaving || missing && failedScrapes) {
 		return errNotYet
 	}

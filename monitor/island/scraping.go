@@ -6,7 +6,6 @@ package island
 import (
 	"context"
 	"encoding/json"
-	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/monitor/scraper"
@@ -44,20 +43,19 @@ func (s *ScraperView) IslandRole() (isIsland, covered bool) {
 	return false, stalled && len(peersWhere(s.Node.Members(), nodeStatus.isIsland)) > 0
 }
 
+// SetLacksTargets records whether other nodes have discovered or reached targets that this node has
+// not. Such an island covers for no other node.
+func (s *ScraperView) SetLacksTargets(lacks bool) { s.island.lacksTargets.Store(lacks) }
+
+// Unwrap returns the real cluster, whose nodes probe targets even for an island.
+func (s *ScraperView) Unwrap() *cluster.Node { return s.Node }
+
 // Leader returns the ID of the leader, which is this node in island mode.
 func (s *ScraperView) Leader() (string, bool) {
 	if s.island.active.Load() != nil {
 		return s.ID(), true
 	}
 	return s.Node.Leader()
-}
-
-// LastLeaderContact returns when the cluster last made progress, which is now in island mode.
-func (s ScraperView) LastLeaderContact() time.Time {
-	if s.island.active.Load() != nil {
-		return time.Now()
-	}
-	return s.Node.LastLeaderContact()
 }
 
 // Members returns the members of the cluster, or only this node in island mode.

@@ -21,8 +21,8 @@ type nodeStatus struct {
 	// Covers is set if the node scrapes and alerts, in island mode or as part of a cluster that
 	// commits. See trigger.survey for the effect on its peers.
 	Covers bool `json:"covers,omitempty"`
-	// FailedTargets is how many more targets fail in island mode than before the outage.
-	FailedTargets int64 `json:"failed_targets,omitempty"`
+	// FailedScrapes counts the failed scrapes since the local store was opened.
+	FailedScrapes int64 `json:"failed_scrapes,omitempty"`
 }
 
 func (s nodeStatus) isIsland() bool    { return !s.Since.IsZero() }
@@ -34,7 +34,7 @@ var statusAttribute = attribute.NewKey[nodeStatus]("island")
 func (i *Island) status() nodeStatus {
 	var status nodeStatus
 	if e, err := i.active.Load(), i.opts.Cluster.Ready(); e != nil {
-		status.Since, status.Covers = e.entered, !scraper.MustStopScraping(err)
+		status.Since, status.Covers = e.entered, !scraper.MustStopScraping(err) && !i.lacksTargets.Load()
 	} else {
 		// Readiness alone is not enough, because it may tolerate any staleness.
 		_, outage := i.opts.heartbeatTiming()
@@ -42,7 +42,7 @@ func (i *Island) status() nodeStatus {
 	}
 	if s := i.store.Load(); s != nil {
 		status.Store, status.Newest = true, s.newest()
-		status.FailedTargets = i.failedTargets.Load()
+		status.FailedScrapes = s.failedScrapes.Load()
 	}
 	return status
 }
@@ -53,7 +53,7 @@ type peer struct {
 	nodeStatus
 }
 
-// peersWhere returns the members whose status matches, starting with the fewest failed targets.
+// peersWhere returns the members whose status matches, starting with the fewest failed scrapes.
 // Where the samples of several islands are equally good, the first island wins.
 func peersWhere(members []cluster.Member, matches func(nodeStatus) bool) (peers []peer) {
 	for _, m := range members {
@@ -62,7 +62,7 @@ func peersWhere(members []cluster.Member, matches func(nodeStatus) bool) (peers 
 			peers = append(peers, peer{m.ID, status})
 		}
 	}
-	slices.SortStableFunc(peers, func(a, b peer) int { return cmp.Compare(a.FailedTargets, b.FailedTargets) })
+	slices.SortStableFunc(peers, func(a, b peer) int { return cmp.Compare(a.FailedScrapes, b.FailedScrapes) })
 	return peers
 }
 

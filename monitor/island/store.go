@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/prometheus/tsdb"
@@ -37,6 +38,7 @@ type store struct {
 	refs  refSpace
 	users sync.WaitGroup // Tracks open appenders and queriers.
 
+	failedScrapes atomic.Int64
 	syncedSegment int               // The last WAL segment at the previous save. Used only by save.
 	savedValues   map[string][]byte // The content of the values file. Used only by save.
 

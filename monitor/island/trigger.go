@@ -23,8 +23,6 @@ const (
 	// electionTimeouts is the shortest wait while a majority responds, in election timeouts. It
 	// leaves time to replace a leader that cannot commit, and for one failed election.
 	electionTimeouts = 3
-	// warmUp is how long a new island takes to try all targets, at the default scrape interval.
-	warmUp = time.Minute
 )
 
 // view is the state of the cluster that decides whether a node is in island mode.
@@ -49,7 +47,6 @@ type trigger struct {
 	waited    time.Duration // Time without progress.
 	stalled   bool          // Whether the wait has expired since the last progress.
 	uncovered time.Duration // Time for which no peer has covered for this stalled node.
-	failed    int64         // The highest FailedTargets of this node since the last progress.
 }
 
 // check must be called once per checkInterval. It reports whether the node, whose status is self,
@@ -63,9 +60,6 @@ func (t *trigger) check(self func() nodeStatus) bool {
 		return false
 	}
 	status := self()
-	if status.isIsland() {
-		t.failed = max(t.failed, status.FailedTargets)
-	}
 	covered, turn := t.survey(status)
 	if covered {
 		t.uncovered = 0
@@ -105,15 +99,10 @@ func (t *trigger) survey(self nodeStatus) (covered bool, turn int) {
 		if id == leader || m.ID != leader && m.ID < id {
 			turn++
 		}
-		// Of two islands, the older one continues, because it has more data, unless only the
-		// other one scrapes all targets.
+		// Of two islands, the older one continues, because it has more data.
 		competing := self.isIsland() && self.Covers
 		older := cmp.Or(other.Since.Compare(self.Since), cmp.Compare(m.ID, id)) < 0
-		better := self.FailedTargets > 0 && other.FailedTargets == 0 && other.Newest.Sub(other.Since) > warmUp
-		// Dead targets and overload fail the scrapes of every node, so a node that has done no better
-		// stays idle.
-		scrapesAsWell := other.FailedTargets <= t.failed
-		covered = covered || other.Covers && scrapesAsWell && (!competing || older || better)
+		covered = covered || other.Covers && (!competing || older)
 	}
 	return covered, turn
 }

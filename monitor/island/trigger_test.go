@@ -32,9 +32,8 @@ type fakeNode struct {
 	contact  time.Time
 	commits  bool // Whether the node sees progress.
 	isolated bool
-	barred   bool  // Whether the node must not scrape.
-	failing  int64 // The targets that fail from the second check in island mode on.
-	relayed  bool  // Whether its peers hear of it only indirectly.
+	barred   bool // Whether the node must not scrape.
+	relayed  bool // Whether its peers hear of it only indirectly.
 }
 
 func newFakeCluster(after time.Duration) *fakeCluster {
@@ -83,7 +82,7 @@ func (c *fakeCluster) run(d time.Duration) (islands []string) {
 			if n.trigger.check(func() nodeStatus { return n.status }) {
 				next[i], islands = nodeStatus{Since: c.now, Newest: c.now, Covers: !n.barred}, append(islands, n.id)
 				if n.status.isIsland() {
-					next[i].Since, next[i].FailedTargets = n.status.Since, n.failing
+					next[i].Since = n.status.Since
 				}
 			}
 		}
@@ -161,26 +160,4 @@ func TestStarvedMajorityHasOneIsland(t *testing.T) {
 	require.Len(t, c.run(time.Minute), 3)
 	c.nodes[2].isolated, c.nodes[2].relayed = false, true
 	require.Equal(t, []string{"n1"}, c.run(checkInterval))
-}
-
-func TestIslandWithFailedScrapesDoesNotCover(t *testing.T) {
-	c := newFakeCluster(testAfter)
-	c.nodes[0].failing = 1
-	require.Equal(t, []string{"n1", "n2"}, c.run(testAfter+c.timeout))
-	require.Equal(t, []string{"n1", "n2"}, c.run(warmUp/2))
-	c.nodes[0].failing = 0
-	require.Equal(t, []string{"n1"}, c.run(2*checkInterval), "brief failures must not replace an island")
-	c.nodes[0].failing = 1
-	require.Equal(t, []string{"n2"}, c.run(warmUp+c.timeout))
-}
-
-func TestDeadTargetsLeaveOneIsland(t *testing.T) {
-	c := newFakeCluster(testAfter)
-	for _, n := range c.nodes {
-		n.failing = 3
-	}
-	c.run(testAfter + 3*c.timeout)
-	for range 200 {
-		require.Equal(t, []string{"n1"}, c.run(checkInterval))
-	}
 }

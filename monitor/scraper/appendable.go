@@ -28,6 +28,7 @@ type scrapeAppendable struct {
 	storage.AppendableV2
 	observe   func(context.Context, *scrape.Target) *meteredLoop // Called at the start of each scrape.
 	queue     *commitQueue
+	clock     trustedClock
 	inventory *atomic.Pointer[inventory]
 	// leaderEnds reports whether a leader writes the final stale markers.
 	leaderEnds func() bool
@@ -44,7 +45,7 @@ func (a scrapeAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 		if cache, ok := scrape.MetricMetadataStoreFromContext(ctx); ok && a.synthesizesST && cache.LengthMetadata() == 0 {
 			a.ctx = appender.WithPartialScrape(a.ctx, func() bool { return cache.LengthMetadata() > 0 })
 		}
-		return a.forTarget(t, a.observe(ctx, t))
+		return withTrustedTime(a.forTarget(t, a.observe(ctx, t)), a.clock)
 	}
 	return a.AppendableV2.AppenderV2(a.ctx)
 }

@@ -33,8 +33,9 @@ type target struct {
 	socket     bool          // Whether the target is scraped through a Unix socket.
 	series     uint64        // The hash of the labels that the target's series get.
 	interval   time.Duration // The scrape interval.
-	url        uint64        // The hash of the URL.
-	endpoint   uint64        // The hash of the URL without its scheme and path.
+	timeout    time.Duration
+	url        uint64 // The hash of the URL.
+	endpoint   uint64 // The hash of the URL without its scheme and path.
 }
 
 type jobGroup struct {
@@ -47,7 +48,7 @@ type jobGroup struct {
 // modifying it. The catalog likewise replaces its maps, so a copy of it is a snapshot.
 type catalog struct {
 	jobs       *jobConfigs
-	sets       targetSets             // Nil before the first discovery update.
+	sets       targetSets             // Nil before the first configuration.
 	completeAt map[string][]time.Time // By job, mechanism.completeAt when sets was read.
 	relabeled  map[jobGroup][]target
 	logger     *slog.Logger
@@ -99,7 +100,8 @@ func newTarget(b *labels.Builder, cfg *config.ScrapeConfig, own, group model.Lab
 		return target{job: cfg, own: own, group: group, key: targetKey(cfg.JobName, addressOf(own, group))}, nil
 	}
 	t := scrape.NewTarget(ls, cfg, own, group)
-	interval, _ := model.ParseDuration(ls.Get(model.ScrapeIntervalLabel)) // PopulateLabels has validated it.
+	interval, _ := model.ParseDuration(ls.Get(model.ScrapeIntervalLabel)) // PopulateLabels has validated both.
+	timeout, _ := model.ParseDuration(ls.Get(model.ScrapeTimeoutLabel))
 	u := t.URL()
 	return target{
 		job: cfg, own: own, group: group,
@@ -111,6 +113,7 @@ func newTarget(b *labels.Builder, cfg *config.ScrapeConfig, own, group model.Lab
 		socket:     ls.Get(scrape.UnixSocketLabel) != "",
 		series:     t.Labels(b).Hash(),
 		interval:   time.Duration(interval),
+		timeout:    time.Duration(timeout),
 		url:        xxhash.Sum64String(u.String()),
 		endpoint:   xxhash.Sum64String(u.Host + "?" + u.RawQuery),
 	}, nil

@@ -4,7 +4,6 @@
 package scraper
 
 import (
-	"context"
 	"time"
 
 	"github.com/prometheus/prometheus/model/exemplar"
@@ -21,8 +20,6 @@ const minClockJump = time.Second
 // wallClock detects jumps of the wall clock by comparing it with the monotonic clock. It compares
 // only the time between two checks, because a slewed clock accumulates drift without limit.
 type wallClock struct{ last time.Time }
-
-func newWallClock() *wallClock { return &wallClock{time.Now()} }
 
 // jump returns how far the clock has jumped since the last call, or 0 if it has not.
 func (w *wallClock) jump() time.Duration {
@@ -53,28 +50,17 @@ type trustedClock interface {
 	TrustedTime() (now time.Time, clockOff bool)
 }
 
-// withTrustedTime returns an appendable that corrects the timestamps of scrapes while this node's
-// clock is wrong.
-func withTrustedTime(to storage.AppendableV2, c Cluster) storage.AppendableV2 {
-	if clock, ok := c.(trustedClock); ok {
-		return trustedTimeAppendable{to, clock}
+// withTrustedTime corrects the timestamps of a scrape while this node's clock is wrong. It must be
+// called right after Prometheus has chosen the scrape's timestamp. clock may be nil.
+func withTrustedTime(app storage.AppenderV2, clock trustedClock) storage.AppenderV2 {
+	if clock == nil {
+		return app
 	}
-	return to
-}
-
-type trustedTimeAppendable struct {
-	storage.AppendableV2
-	clock trustedClock
-}
-
-// AppenderV2 is called at the start of a scrape, right after Prometheus has chosen its timestamp.
-func (a trustedTimeAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
-	trusted, off := a.clock.TrustedTime()
-	wall := time.Now().UnixMilli()
-	app := a.AppendableV2.AppenderV2(ctx)
+	trusted, off := clock.TrustedTime()
 	if !off {
 		return app
 	}
+	wall := time.Now().UnixMilli()
 	return shiftingAppender{app, wall, trusted.UnixMilli() - wall}
 }
 

@@ -18,7 +18,6 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/attribute"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // targetsAttribute is a hash of the keys of the targets that a node has discovered.
@@ -44,13 +43,11 @@ const (
 // nodes have the same targets, which equal hashes confirm. If they differ, as with files that an
 // agent writes on each machine, a target must be assigned to a node that has discovered it.
 type discoveryComparer struct {
-	client   *peerClient
-	withheld *atomic.Pointer[withheld]
-
-	own    atomic.Pointer[targetList] // This node's targets. Nil until they are known.
+	client *peerClient
+	own    *atomic.Pointer[inventory]
 	result atomic.Pointer[comparison] // Nil before the first comparison.
 
-	// Only used by the goroutine of run.
+	// Only used by compare.
 	peers   map[string]*peerTargets
 	lacking absences // The targets of the majority that this node lacks.
 }
@@ -92,10 +89,10 @@ type targetList struct {
 	hash string
 }
 
-func newTargetList(keys []uint64) *targetList {
+func newTargetList(keys []uint64) targetList {
 	hash := xxhash.New()
 	_ = binary.Write(hash, binary.LittleEndian, keys) // Writing to a hash cannot fail.
-	return &targetList{keys, fmt.Sprintf("%x", hash.Sum64())}
+	return targetList{keys, fmt.Sprintf("%x", hash.Sum64())}
 }
 
 func hasKey(sorted []uint64, key uint64) bool {
@@ -118,35 +115,14 @@ type absence struct {
 	lost  bool // Whether the node used to have the target.
 }
 
-// setOwn sets the sorted keys of the targets that this node has discovered.
-func (c *discoveryComparer) setOwn(keys []uint64) { c.own.Store(newTargetList(keys)) }
-
-// ownTargets returns this node's targets. The list is zero until they are known.
-func (c *discoveryComparer) ownTargets() *targetList { return cmp.Or(c.own.Load(), &targetList{}) }
-
-// ownHash returns the hash of this node's targets, or false if they are not known yet.
-func (c *discoveryComparer) ownHash() (string, bool) {
-	hash := c.ownTargets().hash
-	return hash, hash != ""
-}
-
 // latest returns the result of the latest comparison.
 func (c *discoveryComparer) latest() *comparison { return cmp.Or(c.result.Load(), &comparison{}) }
-
-// run keeps the comparison up to date until ctx is done, and calls changed after each change.
-func (c *discoveryComparer) run(ctx context.Context, changed func()) {
-	for cluster.Sleep(ctx, compareInterval); ctx.Err() == nil; cluster.Sleep(ctx, tick.Until(compareInterval)) {
-		if c.compare(ctx, time.Now()) {
-			changed()
-		}
-	}
-}
 
 // compare fetches the lists whose hashes have changed, and reports whether the result has changed.
 // It remembers the targets of nodes that are down, because their machines still have
 // the same machine-local targets. See assignment.localOwner.
 func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
-	own, before := c.ownTargets(), c.latest()
+	own, before := c.own.Load(), c.latest()
 	next := &comparison{missing: keySets{}, declined: keySets{}, sources: map[string]nodeSources{}}
 	var others []uint64 // The targets of the participating peers that differ from this node.
 	for _, m := range c.client.Members() {
@@ -214,41 +190,36 @@ func (c *discoveryComparer) forgetRemovedNodes() {
 }
 
 // updatePeer fetches those lists of a peer that differ both from the known ones and from this node's.
-func (c *discoveryComparer) updatePeer(ctx context.Context, m cluster.Member, o *peerTargets, own *targetList) error {
-	switch hash, _ := targetsAttribute.Get(m).LastKnown(); hash {
-	case own.hash:
-		o.discovered = *own
-	case o.discovered.hash:
-	default:
-		keys, err := c.client.fetchKeys(ctx, m, targetsPath)
-		if err != nil {
-			return err
+func (c *discoveryComparer) updatePeer(ctx context.Context, m cluster.Member, o *peerTargets, own *inventory) error {
+	update := func(list *targetList, path, hash string, own targetList) error {
+		if hash == own.hash {
+			*list = own
+		} else if hash != list.hash {
+			keys, err := c.client.fetchKeys(ctx, m, path)
+			if err != nil {
+				return err
+			}
+			*list = newTargetList(keys) // The list may be newer than the attribute.
 		}
-		o.discovered = *newTargetList(keys) // The list may be newer than the attribute.
+		return nil
 	}
+	hash, _ := targetsAttribute.Get(m).LastKnown()
 	state, _ := stateAttribute.Get(m).LastKnown()
-	switch state.DeclinedHash {
-	case "":
-		o.declined = targetList{}
-	case o.declined.hash:
-	default:
-		keys, err := c.client.fetchKeys(ctx, m, declinedPath)
-		if err != nil {
-			return err
-		}
-		o.declined = *newTargetList(keys)
+	if err := update(&o.discovered, targetsPath, hash, own.targetList); err != nil {
+		return err
 	}
-	hash := cmp.Or(state.SourcesHash, o.discovered.hash) // Version 0.4.0 reports no hash of its sources.
-	switch own := c.withheld.Load().sources; hash {
-	case own.hash:
-		o.sources = *own
-	case o.sources.hash:
-	default:
+	if err := update(&o.declined, declinedPath, state.DeclinedHash, targetList{}); err != nil {
+		return err
+	}
+	hash = cmp.Or(state.SourcesHash, hash) // Version 0.4.0 reports no hash of its sources.
+	if hash == own.withheld.sources.hash {
+		o.sources = own.withheld.sources
+	} else if hash != o.sources.hash {
 		pairs, err := c.client.fetchKeys(ctx, m, sourcesPath)
 		if err != nil && state.SourcesHash != "" { // Versions before 0.4.0 lack the endpoint.
 			return err
 		}
-		o.sources = sourceList{newSourceList(pairs).byID, hash}
+		o.sources = sourceList{newSourceList(pairs).byID, targetList{hash: hash}}
 	}
 	return nil
 }

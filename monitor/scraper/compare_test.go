@@ -4,6 +4,7 @@
 package scraper
 
 import (
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -21,7 +22,8 @@ func TestTargetsOfRemovedNodesAreForgotten(t *testing.T) {
 		client: &peerClient{Cluster: twoMachines{&fakeCluster{}}},
 		peers:  map[string]*peerTargets{"down": {}, "removed": {}},
 	}
-	c.setOwn([]uint64{1})
+	c.own = &atomic.Pointer[inventory]{}
+	c.own.Store(&inventory{})
 	c.compare(t.Context(), time.Now())
 	require.Equal(t, map[string]*peerTargets{"down": {}}, c.peers)
 }

@@ -50,12 +50,13 @@ func (jobs jobConfigs) register(set func(agreed.Section, agreed.Hashes), match f
 // may take up to its scrape timeout. In a cluster, a changed or removed job keeps its settings until a
 // majority of the voters has the change.
 func (s *Scraper) ApplyConfig(cfg *config.Config) error {
-	cfg, err := withBodySizeLimits(cfg)
+	jobs, err := cfg.GetScrapeConfigs()
 	if err != nil {
 		return err
 	}
 	loaded := jobConfigs{}
-	for _, job := range cfg.ScrapeConfigs {
+	for _, job := range jobs {
+		job = withBodySizeLimit(*job) // The API shows the original.
 		statics, staticLabels := hashStaticTargets(job)
 		loaded[job.JobName] = jobConfig{ScrapeConfig: job, hash: agreedHash(job), statics: statics, staticLabels: staticLabels, loaded: true}
 	}
@@ -101,19 +102,20 @@ func (s *Scraper) activate(jobs jobConfigs) error {
 	discoveryErr := s.startDiscovery(jobs)
 	s.feed.switchTo(&jobs)
 	cfg := *s.file
-	cfg.ScrapeConfigs = nil
+	cfg.ScrapeConfigs, cfg.ScrapeConfigFiles = nil, nil
 	for _, name := range slices.Sorted(maps.Keys(jobs)) {
-		cfg.ScrapeConfigs = append(cfg.ScrapeConfigs, jobs[name].ScrapeConfig)
-	}
-	unlimited, limited := withoutTargetLimits(&cfg)
-	if limited {
-		s.Guard() // The scrape hook enforces the limits.
+		job := *jobs[name].ScrapeConfig
+		if job.TargetLimit > 0 {
+			job.TargetLimit = 0
+			s.Guard() // The scrape hook enforces the limit. See targetLimiter.
+		}
+		cfg.ScrapeConfigs = append(cfg.ScrapeConfigs, &job)
 	}
 	// Update the scrape manager first, because it must know a job before it receives its targets.
 	s.managerBusy.Lock()
 	err := s.ctx.Err() // A stopped manager must not be configured.
 	if err == nil {
-		err = errors.Join(s.memory.finder.Refresh(), s.manager.ApplyConfig(unlimited))
+		err = errors.Join(s.memory.finder.Refresh(), s.manager.ApplyConfig(&cfg))
 	}
 	s.managerBusy.Unlock()
 	before := s.effective.Swap(&jobs)

@@ -4,7 +4,6 @@
 package scraper
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"reflect"
@@ -13,9 +12,7 @@ import (
 
 	"github.com/prometheus/prometheus/scrape"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/attribute"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // stateAttribute describes the scrapes that a node cannot do. Older versions do not report it. They
@@ -39,9 +36,6 @@ const (
 	declinedPath = "/scrape/declined"
 	// declineInterval is how often a node looks for failed scrapes and collects probe results.
 	declineInterval = 500 * time.Millisecond
-	// sharedFaultWindow is how recently a probe must have failed for this node to decline the
-	// target together with its owner.
-	sharedFaultWindow = time.Minute
 )
 
 // declinedTargets is the immutable set of targets that this node leaves to other nodes.
@@ -58,36 +52,32 @@ func (s *Scraper) state() scrapeState {
 	jobsHash, _ := s.jobsHash.Load().(string)
 	return scrapeState{
 		DeclinedHash: s.declined.Load().hash, CannotCommit: s.cannotCommit(), JobsHash: jobsHash,
-		SourcesHash: s.withheld.Load().sources.hash,
+		SourcesHash: s.inventory.Load().withheld.sources.hash,
 	}
 }
 
 // decliner finds the targets that this node cannot scrape. Not safe for concurrent use.
 type decliner struct {
-	scraper      *Scraper
-	failing      map[uint64]*failingTarget
-	keys         map[*scrape.Target]uint64 // Caches the keys of the failing targets.
-	peerDeclined keySets                   // The targets that each peer declined at the last update.
+	scraper *Scraper
+	failing map[uint64]*failingTarget
+	keys    map[*scrape.Target]uint64 // Caches the keys of the failing targets.
 }
 
-// runDecliner keeps s.declined up to date until s.ctx is done.
-func (s *Scraper) runDecliner() {
-	d := decliner{scraper: s, failing: map[uint64]*failingTarget{}}
-	for cluster.Sleep(s.ctx, declineInterval); s.ctx.Err() == nil; cluster.Sleep(s.ctx, tick.Until(declineInterval)) {
-		if !s.managerBusy.TryLock() {
-			continue // The targets are about to change.
-		}
-		active := s.manager.TargetsActive()
-		s.managerBusy.Unlock()
-		inv := s.inventory.Load()
-		due := d.dueTargets(d.failedScrapes(inv, active), time.Now())
-		d.probeLocally(due)
-		d.probeFromPeers(s.ctx, due)
-		d.probeLocally(due) // Starts this node's turn without waiting for the next tick.
-		s.prober.prune()
-		d.followPeers(time.Now())
-		d.publish(inv, s.failedPools(inv, active))
+// update advances the probes, and publishes the declined targets.
+func (d *decliner) update() {
+	s := d.scraper
+	if !s.managerBusy.TryLock() {
+		return // The targets are about to change.
 	}
+	active := s.manager.TargetsActive()
+	s.managerBusy.Unlock()
+	inv := s.inventory.Load()
+	due := d.dueTargets(d.failedScrapes(inv, active), time.Now())
+	d.probeLocally(due)
+	d.probeFromPeers(s.ctx, due)
+	d.probeLocally(due) // Starts this node's turn without waiting for the next tick.
+	s.prober.prune()
+	d.publish(inv, s.failedPools(inv, active))
 }
 
 // failedPools returns the errors of the jobs whose scrape pools cannot start, because their HTTP
@@ -168,7 +158,9 @@ func (d *decliner) probeLocally(targets map[uint64]*failingTarget) {
 			continue
 		}
 		status := d.scraper.prober.check(probeRequest{key, age})
-		if status != probePending {
+		if status == probeUnknown {
+			t.backOff(time.Now())
+		} else if status != probePending {
 			t.recordOwnProbe(status == probeFailed, time.Now())
 		}
 	}
@@ -190,9 +182,12 @@ func (d *decliner) probeFromPeers(ctx context.Context, targets map[uint64]*faili
 	results := make([][]probeStatus, len(requests))
 	peers := d.scraper.peers
 	for _, m := range peers.Members() {
+		// A peer that is an island reports no state, and one in a stalled cluster cannot commit. Either
+		// could still replace this node if it is an island.
 		state := stateAttribute.Get(m)
 		canTakeOver := scrapingAttribute.Get(m).Reported() && state.State == attribute.Present && !state.Value.CannotCommit
-		if m.ID == peers.ID() || !canTakeOver {
+		canReplace := d.scraper.agreement.Suspended() && !m.Stale
+		if m.ID == peers.ID() || !canTakeOver && !canReplace {
 			continue
 		}
 		var statuses []probeStatus
@@ -207,25 +202,6 @@ func (d *decliner) probeFromPeers(ctx context.Context, targets map[uint64]*faili
 			targets[r.Key].recordPeerProbes(reached, time.Now())
 		}
 	}
-}
-
-// followPeers declines the targets that a peer has just declined and that this node has just failed
-// to probe. The peer's decision shows that a third node reaches them, so they should go there
-// directly.
-func (d *decliner) followPeers(now time.Time) {
-	declined := d.scraper.comparer.latest().declined
-	for peer, keys := range declined {
-		for _, key := range keys {
-			if hasKey(d.peerDeclined[peer], key) {
-				continue
-			}
-			if err := d.scraper.prober.errorSince(key, now.Add(-sharedFaultWindow)); err != nil {
-				d.failing[key] = cmp.Or(d.failing[key], &failingTarget{err: err})
-				d.failing[key].decline(now)
-			}
-		}
-	}
-	d.peerDeclined = declined
 }
 
 // publish updates s.declined if it has changed.
@@ -248,13 +224,13 @@ func (d *decliner) publish(inv *inventory, failedPools map[string]error) {
 		next.cause = describeFailure(inv.movable[example].job.JobName, d.failing[example].err)
 	}
 	next.unable = len(set)
-	withheld := d.scraper.withheld.Load()
+	withheld := inv.withheld
 	for _, job := range withheld.jobs {
 		set[jobKey(job)] = true
 	}
 	maps.Copy(set, withheld.targets)
 	if len(set) > 0 {
-		next.targetList = *newTargetList(slices.Sorted(maps.Keys(set)))
+		next.targetList = newTargetList(slices.Sorted(maps.Keys(set)))
 	}
 	if !reflect.DeepEqual(next, d.scraper.declined.Load()) {
 		d.scraper.declined.Store(next)

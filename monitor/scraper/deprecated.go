@@ -34,4 +34,8 @@ func registerDeprecatedMetrics(metrics promauto.Factory) {
 	for _, name := range []string{"deucalion_scrape_make_ups_total", "deucalion_scrape_make_up_failures_total"} {
 		metrics.NewCounter(prometheus.CounterOpts{Name: name, Help: "Deprecated: always 0, because missed scrapes are not made up."})
 	}
+	metrics.NewCounter(prometheus.CounterOpts{
+		Name: "deucalion_scrape_coverage_check_failures_total",
+		Help: "Deprecated: always 0, because counting the unscraped targets cannot fail.",
+	})
 }

@@ -29,12 +29,11 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/scrape"
 	"github.com/prometheus/prometheus/storage"
-	"github.com/prometheus/prometheus/tsdb/chunkenc"
-	"github.com/prometheus/prometheus/tsdb/chunks"
-	"github.com/prometheus/prometheus/util/annotations"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
 
@@ -72,6 +71,7 @@ type upSample struct {
 	labels labels.Labels
 	at     time.Time
 	value  float64
+	slot   entry.ScrapeSlot
 }
 
 // fakeNode implements Cluster and the storage interfaces for one node.
@@ -100,10 +100,11 @@ func runFakeNodes(t *testing.T, mode ShardMode, targets int, test func(*fakeNode
 			sd, err := discovery.CreateAndRegisterSDMetrics(registry)
 			require.NoError(t, err)
 			n.Scraper, err = New(Options{
-				Cluster: n, Appendable: n, Source: n, Mode: mode, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: registry,
+				Cluster: n, Appendable: n, Mode: mode, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: registry,
 				Scrape: scrape.Options{HTTPClientOptions: []common.HTTPClientOption{common.WithDialContextFunc(n.dial)}},
 			})
 			require.NoError(t, err)
+			n.records = n
 			n.appendable.leaderEnds = func() bool { return !n.agreement.Suspended() }
 			c.nodes = append(c.nodes, n)
 		}
@@ -252,19 +253,22 @@ func (n *fakeNode) WhileLeading(fn func(context.Context)) {
 	}
 }
 
-func (n *fakeNode) AppenderV2(context.Context) storage.AppenderV2 { return &upAppender{node: n} }
+func (n *fakeNode) AppenderV2(ctx context.Context) storage.AppenderV2 {
+	return &upAppender{node: n, slot: appender.ClaimOf(ctx).Slot}
+}
 
 // upAppender stores only the up samples.
 type upAppender struct {
 	node    *fakeNode
 	samples []upSample
+	slot    entry.ScrapeSlot
 }
 
 func (a *upAppender) Append(_ storage.SeriesRef, ls labels.Labels, _, t int64, v float64,
 	_ *histogram.Histogram, _ *histogram.FloatHistogram, _ storage.AppendV2Options,
 ) (storage.SeriesRef, error) {
 	if ls.Get(model.MetricNameLabel) == "up" {
-		a.samples = append(a.samples, upSample{a.node.ID(), ls, time.UnixMilli(t), v})
+		a.samples = append(a.samples, upSample{a.node.ID(), ls, time.UnixMilli(t), v, a.slot})
 	}
 	return storage.SeriesRef(ls.Hash()), nil
 }
@@ -287,46 +291,17 @@ func (a *upAppender) Commit() (err error) {
 	return err
 }
 
-// Querier serves the latest up samples.
-func (n *fakeNode) Querier(_, _ int64) (storage.Querier, error) {
-	return &storage.MockQuerier{SelectMockFunction: func(_ bool, _ *storage.SelectHints, matchers ...*labels.Matcher) storage.SeriesSet {
-		set := &listSet{}
-		if !matchers[0].Matches("up") {
-			return set
+func (*fakeNode) Settings() entry.Settings {
+	return entry.Settings{MinVersion: entry.LevelScrapedSeries}
+}
+
+func (n *fakeNode) ScrapedTargets() (slots []entry.ScrapeSlot) {
+	n.c.locked(func() {
+		for _, samples := range n.c.up {
+			last := samples[len(samples)-1]
+			last.slot.At = last.at.UnixMilli()
+			slots = append(slots, last.slot)
 		}
-		n.c.locked(func() {
-			for _, samples := range n.c.up {
-				s := samples[len(samples)-1]
-				set.rest = append(set.rest, storage.NewListSeries(s.labels, []chunks.Sample{floatSample{t: s.at.UnixMilli(), f: s.value}}))
-			}
-		})
-		return set
-	}}, nil
-}
-
-type floatSample struct {
-	chunks.Sample
-	t int64
-	f float64
-}
-
-func (s floatSample) T() int64                 { return s.t }
-func (s floatSample) F() float64               { return s.f }
-func (s floatSample) Type() chunkenc.ValueType { return chunkenc.ValFloat }
-
-type listSet struct {
-	at   storage.Series
-	rest []storage.Series
-}
-
-func (s *listSet) At() storage.Series                { return s.at }
-func (s *listSet) Err() error                        { return nil }
-func (s *listSet) Warnings() annotations.Annotations { return nil }
-
-func (s *listSet) Next() bool {
-	if len(s.rest) == 0 {
-		return false
-	}
-	s.at, s.rest = s.rest[0], s.rest[1:]
-	return true
+	})
+	return slots
 }

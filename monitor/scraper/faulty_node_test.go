@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/pem"
 	"fmt"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -42,7 +43,7 @@ func TestTargetsLeaveFaultyNodes(t *testing.T) {
 				time.Sleep(30 * time.Second)
 				c.requireSteady(owners...)
 				c.respond(test.response, c.nodes[:test.faulty]...)
-				time.Sleep(50 * time.Second)
+				time.Sleep(time.Duration(test.faulty) * 50 * time.Second) // A target may visit each faulty node.
 				nodes, load := c.requireScraped(12, 1)
 				require.Equal(c.t, all[test.faulty:], nodes)
 				require.Less(c.t, load, 1.5)
@@ -86,7 +87,7 @@ func TestSharedFailureMovesNothing(t *testing.T) {
 				c.requireScraped(2, 1)
 				for _, n := range c.nodes {
 					require.Zero(c.t, testutil.ToFloat64(n.moves.WithLabelValues("out")))
-					require.Zero(c.t, testutil.ToFloat64(n.unscraped))
+					require.Zero(c.t, n.countUnscraped())
 				}
 			})
 		})
@@ -108,6 +109,30 @@ func TestSlowScrapesMoveNothing(t *testing.T) {
 		time.Sleep(fakeInterval)
 		c.requireScraped(2, 1)
 	})
+}
+
+// A node that is so starved that even its probes time out keeps its targets.
+func TestLateTimeoutIsNoFailedProbe(t *testing.T) {
+	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
+		time.Sleep(30 * time.Second)
+		slow := c.nodes[0]
+		slow.moves.Reset()
+		slow.clients.byJob.Store((*slow.effective.Load())["j"].ScrapeConfig, &http.Client{Transport: lateTimeout{}})
+		c.respond(blackhole, slow)
+		time.Sleep(3 * time.Minute)
+		require.Positive(c.t, testutil.ToFloat64(slow.prober.probes.WithLabelValues("failure")))
+		require.Zero(c.t, testutil.ToFloat64(slow.moves.WithLabelValues("out")))
+		c.respond(metricsPage, slow)
+		time.Sleep(fakeInterval)
+	})
+}
+
+type lateTimeout struct{}
+
+func (lateTimeout) RoundTrip(r *http.Request) (*http.Response, error) {
+	<-r.Context().Done()
+	time.Sleep(time.Second)
+	return nil, r.Context().Err()
 }
 
 // Targets move within 5 seconds of their first failed scrape.
@@ -164,7 +189,7 @@ func TestFailedScrapePool(t *testing.T) {
 		}
 		up, _ := c.observe(2 * time.Minute)
 		require.Empty(c.t, up, "Prometheus scrapes nothing either")
-		require.EqualValues(c.t, c.targets, testutil.ToFloat64(c.nodes[0].unscraped))
+		require.EqualValues(c.t, c.targets, c.nodes[0].countUnscraped())
 		require.Contains(c.t, c.nodes[0].scrapeHealth().Detail, "failed to start (j)")
 		require.Contains(c.t, c.nodes[0].scrapeHealth().Detail, "no such file")
 
@@ -175,7 +200,7 @@ func TestFailedScrapePool(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			c.requireSteady(repaired...)
 		}
-		require.Zero(c.t, testutil.ToFloat64(c.nodes[0].unscraped))
+		require.Zero(c.t, c.nodes[0].countUnscraped())
 	})
 }
 

@@ -48,7 +48,7 @@ func (h handover) start(before, after *inventory) (movedIn, movedOut int) {
 }
 
 // finish removes the targets whose handover is over, and reports whether there were any.
-func (h handover) finish(inv *inventory, a *assignment, peers *comparison) bool {
+func (h handover) finish(inv *inventory, peers *comparison) bool {
 	before := len(h)
 	maps.DeleteFunc(h, func(id targetID, t formerTarget) bool {
 		if (*inv.jobs)[id.job].hash != t.settings {
@@ -57,9 +57,9 @@ func (h handover) finish(inv *inventory, a *assignment, peers *comparison) bool 
 		if is, discovered := inv.targets[id]; discovered {
 			return is.owned || !is.reachable || time.Since(t.since) >= handoverOverlap
 		}
-		pinned, relabeled := t.local && len(a.machines) > 0, hasKey(inv.keys, t.key)
+		pinned, relabeled := t.local && len(inv.machines) > 0, hasKey(inv.keys, t.key)
 		// The peers take over a declined job at once, and this node may be using the wrong URL.
-		declined := hasKey(a.declined[a.self], jobKey(id.job))
+		declined := hasKey(inv.declined[inv.self], jobKey(id.job))
 		return pinned || relabeled || declined || !peers.stillExists(t.key, false) || time.Since(t.since) >= takeoverTime
 	})
 	return len(h) < before

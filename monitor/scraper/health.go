@@ -26,17 +26,13 @@ func (s *Scraper) registerHealth(metrics promauto.Factory) {
 		registry.AddHealthCheck(health.ScrapeConfigDiffers, s.configHealth)
 		registry.AddHealthCheck(health.DiscoveryDiffers, s.discoveryHealth)
 	}
-	s.unscraped = metrics.NewGauge(prometheus.GaugeOpts{
+	metrics.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "deucalion_scrape_unscraped_targets",
 		Help: "Number of targets that this node has discovered and that have no recent up sample from any node.",
-	})
+	}, s.countUnscraped)
 	s.memberFailures = metrics.NewCounter(prometheus.CounterOpts{
 		Name: "deucalion_scrape_member_commit_failures_total",
 		Help: "Total number of the leader's failed attempts to commit the set of scraping nodes.",
-	})
-	s.coverageFailures = metrics.NewCounter(prometheus.CounterOpts{
-		Name: "deucalion_scrape_coverage_check_failures_total",
-		Help: "Total number of failed attempts to update deucalion_scrape_unscraped_targets.",
 	})
 	metrics.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "deucalion_scrape_declined_targets",
@@ -97,7 +93,7 @@ func (s *Scraper) configHealth() health.Result {
 		}
 	}
 	list := func(names []string) string { return strings.Join(slices.Sorted(slices.Values(names)), ", ") }
-	switch withheld := s.withheld.Load(); {
+	switch withheld := s.inventory.Load().withheld; {
 	case len(outvoted) > 0:
 		return health.Degradedf("the configuration in effect lacks its scrape jobs (%.200s) or has other settings for them, so it leaves their targets to other nodes"+advice, list(outvoted))
 	case len(kept) > 0:

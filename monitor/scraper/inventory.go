@@ -4,6 +4,7 @@
 package scraper
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -11,17 +12,18 @@ import (
 // inventory is a catalog under an assignment. It is immutable once it has been published.
 type inventory struct {
 	catalog
+	assignment
+	targetList // The targets that are not withheld.
+
 	// targets has a machine-local target once for each machine.
 	targets map[targetID]assignedTarget
 	// own holds the input of the scrape manager. It includes the jobs in which this node owns nothing,
 	// so that the manager stops their targets but keeps listing the pool.
 	own        targetSets
 	scraped    int                // The number of distinct, valid targets in own.
-	keys       []uint64           // The sorted keys of the targets that are not withheld.
 	movable    map[uint64]*target // The targets that any node may scrape, by key.
 	onlyPinned map[string]bool    // The jobs that have targets, all of which are pinned.
 
-	outvoted    map[string]bool      // See withheld.
 	lastRemoval map[string]time.Time // By job, when a target last disappeared from this node.
 }
 
@@ -34,9 +36,10 @@ type targetID struct {
 // assignedTarget is a target together with its relation to this node.
 type assignedTarget struct {
 	*target
-	pinned    bool // Whether it is a different target on each machine of the cluster.
-	owned     bool
-	reachable bool // Whether this node could scrape it.
+	pinned     bool // Whether it is a different target on each machine of the cluster.
+	owned      bool
+	reachable  bool // Whether this node could scrape it.
+	discovered time.Time
 }
 
 // present reports whether the target exists on this node. See presenceReport.
@@ -45,7 +48,7 @@ func (t assignedTarget) present() bool { return t.owned || t.reachable }
 // next returns the inventory of c under a.
 func (inv *inventory) next(c catalog, a *assignment) *inventory {
 	next := &inventory{
-		catalog: c, targets: map[targetID]assignedTarget{}, own: targetSets{}, movable: map[uint64]*target{},
+		catalog: c, assignment: *a, targets: map[targetID]assignedTarget{}, own: targetSets{}, movable: map[uint64]*target{},
 		onlyPinned: map[string]bool{}, lastRemoval: map[string]time.Time{},
 	}
 	for job, groups := range c.sets {
@@ -53,12 +56,12 @@ func (inv *inventory) next(c catalog, a *assignment) *inventory {
 		for _, g := range groups {
 			targets := c.relabeled[jobGroup{job, g}]
 			for i := range targets {
-				a.assign(&targets[i], next.add)
+				a.assign(&targets[i], func(t assignedTarget) { next.add(t, inv) })
 			}
 		}
 	}
 	slices.Sort(next.keys)
-	next.keys = slices.Compact(next.keys)
+	next.targetList = newTargetList(slices.Compact(next.keys))
 	for id, t := range inv.targets {
 		if t.present() && !next.targets[id].present() {
 			next.lastRemoval[id.job] = time.Now()
@@ -67,7 +70,7 @@ func (inv *inventory) next(c catalog, a *assignment) *inventory {
 	return next
 }
 
-func (inv *inventory) add(t assignedTarget) {
+func (inv *inventory) add(t assignedTarget, previous *inventory) {
 	if t.owned {
 		inv.own.add(t.target) // The manager also lists dropped targets, and logs invalid ones.
 	}
@@ -75,6 +78,7 @@ func (inv *inventory) add(t assignedTarget) {
 	if _, duplicate := inv.targets[id]; duplicate || t.hash == 0 {
 		return
 	}
+	t.discovered = cmp.Or(previous.targets[id].discovered, time.Now())
 	inv.targets[id] = t
 	if t.owned {
 		inv.scraped++

@@ -23,24 +23,13 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// withBodySizeLimits returns a copy of cfg in which all jobs are inlined and have a body_size_limit.
-// The memory policy normally stops a response much earlier, but it does not apply to probes or to a
-// node without a memory limit.
-func withBodySizeLimits(cfg *config.Config) (*config.Config, error) {
-	jobs, err := cfg.GetScrapeConfigs()
-	if err != nil {
-		return nil, err
+// withBodySizeLimit returns a copy of job that has a body_size_limit. The memory policy normally stops
+// a response much earlier, but it does not apply to probes or to a node without a memory limit.
+func withBodySizeLimit(job config.ScrapeConfig) *config.ScrapeConfig {
+	if job.BodySizeLimit <= 0 {
+		job.BodySizeLimit = units.Base2Bytes(memory.DefaultScrapeBodyBytes())
 	}
-	out := *cfg // Copy it, because the API shows the user's original.
-	out.ScrapeConfigs, out.ScrapeConfigFiles = make([]*config.ScrapeConfig, len(jobs)), nil
-	for i, job := range jobs {
-		own := *job
-		if own.BodySizeLimit <= 0 {
-			own.BodySizeLimit = units.Base2Bytes(memory.DefaultScrapeBodyBytes())
-		}
-		out.ScrapeConfigs[i] = &own
-	}
-	return &out, nil
+	return &job
 }
 
 // LimitDiscoveryResponses returns a discovery manager option that limits the size of HTTP

@@ -152,7 +152,7 @@ func TestLocalTargetsOfOneMachine(t *testing.T) {
 	after := before.next(*c, two)
 	require.Equal(t, 1, after.scraped)
 	h.start(before, after)
-	h.finish(after, two, &comparison{lists: [][]uint64{after.keys}})
+	h.finish(after, &comparison{lists: [][]uint64{after.keys}})
 	require.Empty(t, h, "the old series must not be handed over, because it needs a stale marker")
 }
 

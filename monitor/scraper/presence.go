@@ -43,7 +43,7 @@ func (s *Scraper) presence(q presenceQuery) presenceReport {
 }
 
 func (inv *inventory) presence(job string, hashes []uint64, uptime time.Duration) jobPresence {
-	r := jobPresence{Outvoted: inv.outvoted[job], Discovered: true, Has: map[uint64]bool{}, Uptime: uptime}
+	r := jobPresence{Outvoted: inv.withheld.outvoted[job], Discovered: true, Has: map[uint64]bool{}, Uptime: uptime}
 	for _, at := range inv.completeAt[job] {
 		left := time.Until(at)
 		r.Discovered = r.Discovered && !at.IsZero() && left <= 0

@@ -18,7 +18,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	common "github.com/prometheus/common/config"
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/textparse"
@@ -44,6 +43,8 @@ const (
 	// probeAgeSlack allows for the varying latency of the requests that poll for one result. It is
 	// less than declineInterval, so that one probe never answers two turns.
 	probeAgeSlack = declineInterval / 2
+	// maxTimerLag is how late a node may notice a timeout, if it is not itself the cause.
+	maxTimerLag = 250 * time.Millisecond
 	// probeMemory is how long the result of a probe is kept.
 	probeMemory = 10 * time.Minute
 )
@@ -52,10 +53,10 @@ const (
 type probeStatus int
 
 const (
-	probePending      probeStatus = iota // There is no result yet. The caller should ask again.
-	probeSucceeded                       // The target responded with metrics.
-	probeFailed                          // The request failed.
-	probeUndiscovered                    // The node does not have the target, or it is machine-local.
+	probePending   probeStatus = iota // There is no result yet. The caller should ask again.
+	probeSucceeded                    // The target responded with metrics.
+	probeFailed                       // The request failed.
+	probeUnknown                      // The node lacks the target or is too slow to tell, or the target is machine-local.
 )
 
 // probeRequest asks a node whether it can scrape a target. It names the target only by key, so the
@@ -70,7 +71,6 @@ type probeRequest struct {
 type probeResult struct {
 	start   time.Time
 	status  probeStatus
-	err     error
 	running bool // Whether another probe is running.
 }
 
@@ -89,7 +89,7 @@ type prober struct {
 func (p *prober) check(r probeRequest) probeStatus {
 	t, known := p.scraper.inventory.Load().movable[r.Key]
 	if !known {
-		return probeUndiscovered
+		return probeUnknown
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -108,16 +108,6 @@ func (p *prober) check(r probeRequest) probeStatus {
 		go p.probe(p.scraper.ctx, t)
 	}
 	return probePending
-}
-
-// errorSince returns the error of the latest probe of a target, if that started after since.
-func (p *prober) errorSince(key uint64, since time.Time) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.results[key].start.Before(since) {
-		return nil
-	}
-	return p.results[key].err
 }
 
 // checkAll serves probePath.
@@ -139,9 +129,11 @@ func (p *prober) prune() {
 func (p *prober) probe(ctx context.Context, t *target) {
 	defer p.running.Add(-1)
 	result, label := probeResult{start: time.Now(), status: probeSucceeded}, "success"
-	result.err = p.scraper.clients.request(ctx, t)
-	if result.err != nil {
+	if p.scraper.clients.request(ctx, t) != nil {
 		result.status, label = probeFailed, "failure"
+		if time.Since(result.start) > t.timeout+maxTimerLag {
+			result.status = probeUnknown
+		}
 	}
 	p.probes.WithLabelValues(label).Inc()
 	p.mu.Lock()
@@ -186,27 +178,27 @@ func (c *probeClients) request(ctx context.Context, d *target) error {
 		return err
 	}
 	t := scrape.NewTarget(ls, d.job, d.own, d.group)
-	timeout, err := model.ParseDuration(t.GetValue(model.ScrapeTimeoutLabel))
-	if err != nil {
-		return err
-	}
 	client, err := c.get(d.job)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(timeout))
+	ctx, cancel := context.WithTimeout(ctx, d.timeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, t.URL().String(), http.NoBody)
 	if err != nil {
 		return err
 	}
-	req.Header.Set("Accept", acceptHeader(d.job))
+	var formats []string
+	for _, protocol := range d.job.ScrapeProtocols {
+		formats = append(formats, config.ScrapeProtocolsHeaders[protocol])
+	}
+	req.Header.Set("Accept", strings.Join(append(formats, "*/*;q=0.1"), ","))
 	req.Header.Set("Accept-Encoding", "identity")
 	if d.job.EnableCompression {
 		req.Header.Set("Accept-Encoding", "gzip")
 	}
 	req.Header.Set("User-Agent", scrape.UserAgent)
-	req.Header.Set("X-Prometheus-Scrape-Timeout-Seconds", strconv.FormatFloat(time.Duration(timeout).Seconds(), 'f', -1, 64))
+	req.Header.Set("X-Prometheus-Scrape-Timeout-Seconds", strconv.FormatFloat(d.timeout.Seconds(), 'f', -1, 64))
 	resp, err := client.Do(req)
 	if err != nil {
 		return err
@@ -224,19 +216,4 @@ func (c *probeClients) request(ctx context.Context, d *target) error {
 	}
 	_, err = io.Copy(io.Discard, io.LimitReader(resp.Body, int64(d.job.BodySizeLimit)))
 	return err
-}
-
-// acceptHeader returns the Accept header that Prometheus sends for a job.
-func acceptHeader(job *config.ScrapeConfig) string {
-	// Validated when the configuration was loaded.
-	escaping, _ := config.ToEscapingScheme(job.MetricNameEscapingScheme, job.MetricNameValidationScheme)
-	var formats []string
-	for i, p := range job.ScrapeProtocols {
-		format := config.ScrapeProtocolsHeaders[p]
-		if p == config.PrometheusText1_0_0 || p == config.OpenMetricsText1_0_0 || p == config.OpenMetricsText2_0_0 {
-			format += ";" + model.EscapingKey + "=" + escaping.String()
-		}
-		formats = append(formats, fmt.Sprintf("%s;q=0.%d", format, len(job.ScrapeProtocols)+1-i))
-	}
-	return strings.Join(append(formats, "*/*;q=0.1"), ",")
 }

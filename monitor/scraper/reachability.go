@@ -55,7 +55,7 @@ func mayDependOnNode(err error) bool {
 
 // failingTarget is a target that this node has recently failed to reach. Its methods do no I/O.
 type failingTarget struct {
-	err         error     // Of the latest failed scrape, or else of a probe.
+	err         error     // Of the latest failed scrape.
 	lastFailing time.Time // When the target was last failing or declined.
 	peerReached time.Time // When a peer last reached the target.
 	declined    bool

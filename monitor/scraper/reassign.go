@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
@@ -16,20 +17,15 @@ import (
 // list also depends on the Raft configuration, whose changes cause no notification.
 const memberPollInterval = 500 * time.Millisecond
 
-// firstDiscoveryTimeout is how long a node waits for its first discovery update before it reports
-// that it has no targets. Without any jobs, that update never comes.
-const firstDiscoveryTimeout = 10 * time.Second
-
 // runAssignment sends this node's targets to the scrape manager whenever the discovered targets or
 // the assignment change, until s.ctx is done. A new assignment takes effect immediately. Discovery
 // updates take effect at most once per s.discoveryInterval.
 func (s *Scraper) runAssignment() {
 	c := catalog{logger: s.logger, jobs: &jobConfigs{}}
-	current, handingOver, withholding := &assignment{}, handover{}, &withholder{}
-	var pending bool         // Whether discovery has results that are not applied yet.
-	var due <-chan time.Time // Fires when the next update is allowed. Nil if it is allowed now.
-	clock := newWallClock()
-	firstDiscovery := time.After(firstDiscoveryTimeout)
+	handingOver, withholding := handover{}, &withholder{}
+	var pending bool // Whether discovery has results that are not applied yet.
+	var lastRead time.Time
+	clock := wallClock{time.Now()}
 	for {
 		outdated := s.retryPools.Swap(false)
 		if by := clock.jump(); by != 0 && c.sets != nil {
@@ -37,24 +33,21 @@ func (s *Scraper) runAssignment() {
 			s.stopAllScrapes(c)
 			outdated = true
 		}
-		if jobs := s.effective.Load(); jobs != c.jobs {
+		if jobs := s.effective.Load(); jobs != c.jobs && *jobs != nil {
 			c.jobs, c.relabeled, outdated = jobs, nil, true
-			if c.sets != nil {
-				c.readDiscovery() // New settings apply only to their own discovery results.
-			}
+			c.readDiscovery() // New settings apply only to their own discovery results.
 		}
-		if due == nil && pending {
+		if pending && c.sets != nil && time.Since(lastRead) >= s.discoveryInterval {
 			c.readDiscovery()
-			pending, due, outdated = false, time.After(s.discoveryInterval), true
+			pending, lastRead, outdated = false, time.Now(), true
 		}
 		changed, now := s.cluster.MembersChanged(), s.currentAssignment()
-		s.withheld.Store(withholding.update(s.agreement.Binding(), &c, outdated, now, s.comparer))
-		now.superseded = s.withheld.Load().targets
-		handedOver := handingOver.finish(s.inventory.Load(), current, s.comparer.latest())
-		if c.sets != nil && (outdated || handedOver || !reflect.DeepEqual(now, current)) {
-			s.updateTargets(c, current, now, handingOver)
+		now.withheld = withholding.update(s.agreement.Binding(), &c, outdated, now, s.comparer)
+		inv := s.inventory.Load()
+		handedOver := handingOver.finish(inv, s.comparer.latest())
+		if c.sets != nil && (outdated || handedOver || !reflect.DeepEqual(now, &inv.assignment)) {
+			s.updateTargets(c, now, handingOver)
 		}
-		current = now
 		select {
 		case <-s.ctx.Done():
 			return
@@ -63,10 +56,6 @@ func (s *Scraper) runAssignment() {
 		case <-s.wake:
 		case <-s.discovery.SyncCh():
 			pending = true
-		case <-firstDiscovery:
-			s.comparer.setOwn(s.inventory.Load().keys)
-		case <-due:
-			due = nil
 		}
 	}
 }
@@ -85,7 +74,11 @@ func (s *Scraper) currentAssignment() *assignment {
 		now.machines = machinesOf(machines)
 	}
 	live := s.cluster.Members()
-	isIsland, covered := s.islandRole()
+	var isIsland, covered bool
+	if island, ok := s.cluster.(islandView); ok {
+		island.SetLacksTargets(s.declined.Load().unable+peers.lacking > 0)
+		isIsland, covered = island.IslandRole()
+	}
 	var members []string
 	if !isIsland {
 		members = s.currentMembers(live)
@@ -123,12 +116,11 @@ func (s *Scraper) currentAssignment() *assignment {
 	return now
 }
 
-// islandRole is island.ScraperView.IslandRole for any Cluster.
-func (s *Scraper) islandRole() (isIsland, covered bool) {
-	if c, ok := s.cluster.(interface{ IslandRole() (bool, bool) }); ok {
-		return c.IslandRole()
-	}
-	return false, false
+// islandView is the optional part of Cluster that island.ScraperView adds.
+type islandView interface {
+	IslandRole() (isIsland, covered bool)
+	SetLacksTargets(bool)
+	Unwrap() *cluster.Node
 }
 
 // without returns a copy of nodes that lacks the excluded ones.
@@ -138,23 +130,21 @@ func without(nodes []string, excluded ...string) []string {
 
 // updateTargets sends the scrape manager the targets that this node owns under the assignment to,
 // plus those that it is still handing over.
-func (s *Scraper) updateTargets(c catalog, from, to *assignment, handingOver handover) {
+func (s *Scraper) updateTargets(c catalog, to *assignment, handingOver handover) {
 	before := s.inventory.Load()
 	inv := before.next(c, to)
-	inv.outvoted = s.withheld.Load().outvoted
 	movedIn, movedOut := handingOver.start(before, inv)
 	s.moves.WithLabelValues("in").Add(float64(movedIn))
 	s.moves.WithLabelValues("out").Add(float64(movedOut))
-	if movedIn+movedOut > 0 || !slices.Equal(from.members, to.members) {
+	if movedIn+movedOut > 0 || !slices.Equal(before.members, to.members) {
 		s.logger.Info("Scrape target assignment changed", "members", to.members, "targets_in", movedIn, "targets_out", movedOut)
 	}
-	handingOver.finish(inv, to, s.comparer.latest())
+	handingOver.finish(inv, s.comparer.latest())
 	for _, t := range handingOver {
 		inv.own.add(t.target)
 		inv.scraped++
 	}
 	s.inventory.Store(inv)
-	s.comparer.setOwn(inv.keys)
 	s.targets.Set(float64(inv.scraped))
 	s.targetLimit.update(&c)
 	s.feed.send(c.jobs, inv.own)

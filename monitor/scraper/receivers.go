@@ -6,7 +6,6 @@ package scraper
 import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
-	"github.com/prometheus/prometheus/discovery"
 )
 
 // LocalReceivers returns the Alertmanagers and the remote-write and remote-read endpoints of c that
@@ -20,12 +19,9 @@ func LocalReceivers(c *config.Config) [][2]string {
 		}
 	}
 	for _, am := range c.AlertingConfig.AlertmanagerConfigs {
-		for _, sd := range am.ServiceDiscoveryConfigs {
-			static, _ := sd.(discovery.StaticConfig)
-			for _, g := range static {
-				for _, target := range g.Targets {
-					add("alertmanagers", string(target[model.AddressLabel]))
-				}
+		for _, g := range staticGroups(am.ServiceDiscoveryConfigs) {
+			for _, target := range g.Targets {
+				add("alertmanagers", string(target[model.AddressLabel]))
 			}
 		}
 	}

@@ -9,9 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/util/libmetrics"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // Prometheus never deletes the net_conntrack_dialer_* series of a job. Deleting them once is not
@@ -53,12 +51,9 @@ func (r *removedJobs) deleteMetrics() {
 	maps.DeleteFunc(r.stoppedAt, func(_ string, at time.Time) bool { return time.Since(at) > jobCleanupPeriod })
 }
 
-// runJobCleanup deletes the metrics of removed jobs until s.ctx is done.
-func (s *Scraper) runJobCleanup() {
-	for ; s.ctx.Err() == nil; cluster.Sleep(s.ctx, tick.Until(jobCleanupInterval)) {
-		if s.configMu.TryLock() { // A reload can hold the lock for a whole scrape timeout.
-			s.removed.deleteMetrics()
-			s.configMu.Unlock()
-		}
+func (s *Scraper) cleanUpJobs() {
+	if s.configMu.TryLock() { // A reload can hold the lock for a whole scrape timeout.
+		s.removed.deleteMetrics()
+		s.configMu.Unlock()
 	}
 }

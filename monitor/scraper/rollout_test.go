@@ -73,7 +73,7 @@ func TestReloadInIslandMode(t *testing.T) {
 		n.load(jobChanges["limit"])
 		time.Sleep(20 * time.Second)
 		require.EqualValues(t, 9, (*n.effective.Load())["j"].SampleLimit)
-		require.Empty(t, n.withheld.Load().targets)
+		require.Empty(t, n.inventory.Load().withheld.targets)
 
 		n.agreement.SetSuspended(false)
 		c.agree()

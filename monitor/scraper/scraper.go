@@ -57,6 +57,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // managerReloadInterval is how long the scrape manager may delay a new assignment of targets. The
@@ -81,7 +82,7 @@ type Cluster interface {
 type Options struct {
 	Cluster    Cluster
 	Appendable storage.AppendableV2
-	// Source queries the samples that were written to Appendable.
+	// Source is the *fsm.FSM that Appendable writes to. Otherwise unscraped targets are not counted.
 	Source storage.Queryable
 	// StoredLabels returns the storage's copy of a label set, if it has the series. The scrape caches
 	// then share that copy. Optional.
@@ -127,7 +128,7 @@ type Scraper struct {
 	feed        targetFeed
 
 	appendable scrapeAppendable
-	source     storage.Queryable
+	records    scrapeRecords // May be nil.
 	guarded    atomic.Bool
 	memory     *scrapeMemory
 
@@ -136,8 +137,7 @@ type Scraper struct {
 	removed   removedJobs
 	file      *config.Config
 	loaded    jobConfigs                 // The jobs of file.
-	effective atomic.Pointer[jobConfigs] // The jobs that run. Never nil.
-	withheld  atomic.Pointer[withheld]   // Never nil.
+	effective atomic.Pointer[jobConfigs] // The jobs that run. The map is nil before the first configuration.
 
 	peers     *peerClient
 	comparer  *discoveryComparer
@@ -160,10 +160,8 @@ type Scraper struct {
 	moves   *prometheus.CounterVec
 	panics  prometheus.Counter
 
-	unscraped        prometheus.Gauge
-	memberFailures   prometheus.Counter
-	coverageFailures prometheus.Counter
-	applyFailures    prometheus.Counter
+	memberFailures prometheus.Counter
+	applyFailures  prometheus.Counter
 
 	ctx           context.Context
 	cancel        context.CancelFunc
@@ -182,7 +180,7 @@ func New(o Options) (*Scraper, error) {
 	s := &Scraper{
 		cluster: o.Cluster, suspects: o.Suspects, logger: o.Logger, mode: o.Mode,
 		discoveryInterval: time.Duration(o.Scrape.DiscoveryReloadInterval),
-		source:            o.Source, memory: newScrapeMemory(o), maxStall: cmp.Or(o.MaxStall, defaultMaxStall),
+		memory:            newScrapeMemory(o), maxStall: cmp.Or(o.MaxStall, defaultMaxStall),
 		feed:    targetFeed{updates: make(chan map[string][]*targetgroup.Group, 1)},
 		wake:    make(chan struct{}, 1),
 		removed: removedJobs{registerer: o.Registerer, stoppedAt: map[string]time.Time{}},
@@ -190,6 +188,7 @@ func New(o Options) (*Scraper, error) {
 	if s.discoveryInterval <= 0 {
 		s.discoveryInterval = 5 * time.Second
 	}
+	s.records, _ = o.Source.(scrapeRecords)
 	s.clients.options = o.Scrape
 	s.connectPeers(promauto.With(o.Registerer))
 	s.ctx, s.cancel = context.WithCancel(context.Background())
@@ -212,10 +211,11 @@ func New(o Options) (*Scraper, error) {
 	s.appendable.AppendableV2, s.appendable.queue = o.Appendable, newCommitQueue(o, s.maxStall, s.memory, &s.commits)
 	s.started = time.Now()
 	s.appendable.inventory, s.appendable.leaderEnds = &s.inventory, s.leaderEndsTargets
+	s.appendable.clock, _ = o.Cluster.(trustedClock)
 	s.appendable.runID = rand.Uint64()
 	s.appendable.ctx, s.abort = context.WithCancel(context.Background())
 	s.manager, err = scrape.NewManager(&options, o.Logger.With("component", "scrape manager"),
-		logging.NewJSONFileLogger, nil, withTrustedTime(&s.appendable, o.Cluster), o.Registerer)
+		logging.NewJSONFileLogger, nil, &s.appendable, o.Registerer)
 	if err != nil {
 		return nil, fmt.Errorf("scrape manager: %w", err)
 	}
@@ -246,25 +246,30 @@ func New(o Options) (*Scraper, error) {
 // attributes.
 func (s *Scraper) connectPeers(metrics promauto.Factory) {
 	s.peers = &peerClient{Cluster: s.cluster, logger: s.logger}
+	if island, ok := s.cluster.(islandView); ok {
+		s.peers.Cluster = island.Unwrap()
+	}
 	s.participation.Store(&participation{})
 	s.members.Store(&memberSet{})
-	s.comparer = &discoveryComparer{client: s.peers, withheld: &s.withheld, peers: map[string]*peerTargets{}}
-	s.inventory.Store(&inventory{})
+	s.comparer = &discoveryComparer{client: s.peers, own: &s.inventory, peers: map[string]*peerTargets{}}
+	s.inventory.Store(&inventory{targetList: newTargetList(nil)})
 	s.declined.Store(&declinedTargets{})
 	s.agreement = agreed.Of(s.cluster)
-	s.effective.Store(&jobConfigs{})
-	s.withheld.Store(&withheld{sources: newSourceList(nil)})
+	s.effective.Store(new(jobConfigs))
 	s.prober = &prober{scraper: s, results: map[uint64]probeResult{}}
 	s.registerHealth(metrics)
-	s.cluster.HandlePeers(targetsPath, serveKeys(func() []uint64 { return s.comparer.ownTargets().keys }))
+	s.cluster.HandlePeers(targetsPath, serveKeys(func() []uint64 { return s.inventory.Load().keys }))
 	s.cluster.HandlePeers(declinedPath, serveKeys(func() []uint64 { return s.declined.Load().keys }))
-	s.cluster.HandlePeers(sourcesPath, serveKeys(func() []uint64 { return s.withheld.Load().sources.pairs() }))
+	s.cluster.HandlePeers(sourcesPath, serveKeys(func() []uint64 { return s.inventory.Load().withheld.sources.keys }))
 	s.cluster.HandlePeers(probePath, serveJSON(s.prober.checkAll))
 	s.cluster.HandlePeers(relayPath, s.peers)
 	publisher := attribute.PublisherFunc(s.cluster.Tell)
 	scrapingAttribute.PublishOptional(publisher, func() (value, ok bool) { return true, s.participation.Load().offers && !s.stopping.Load() })
 	localScrapingAttribute.PublishOptional(publisher, func() (value, ok bool) { return true, s.participation.Load().clockOff })
-	targetsAttribute.PublishOptional(publisher, s.comparer.ownHash)
+	targetsAttribute.PublishOptional(publisher, func() (string, bool) {
+		inv := s.inventory.Load()
+		return inv.hash, inv.sets != nil || s.participation.Load().offers
+	})
 	stateAttribute.Publish(publisher, s.state)
 	if fields, ok := s.cluster.(attribute.FieldPublisher); ok {
 		machineLocalField.Publish(fields, s.machineLocalItems)
@@ -280,15 +285,25 @@ func (s *Scraper) Start() {
 	s.running.Go(func() { _ = s.manager.Run(s.feed.updates) })
 	s.running.Go(s.runAssignment)
 	s.running.Go(s.followAgreement)
-	s.running.Go(func() { s.comparer.run(s.ctx, s.wakeUp) })
-	s.running.Go(s.runDecliner)
-	s.running.Go(s.runJobCleanup)
-	if s.source != nil {
-		s.running.Go(s.runCoverage)
-	}
+	s.every(compareInterval, func() {
+		if s.comparer.compare(s.ctx, time.Now()) {
+			s.wakeUp()
+		}
+	})
+	s.every(declineInterval, (&decliner{scraper: s, failing: map[uint64]*failingTarget{}}).update)
+	s.every(jobCleanupInterval, s.cleanUpJobs)
 	if s.mode == ShardLeader {
 		s.cluster.WhileLeading(func(context.Context) { s.wakeUp() })
 	}
+}
+
+// every calls fn periodically in the background, until the scraper stops.
+func (s *Scraper) every(interval time.Duration, fn func()) {
+	s.running.Go(func() {
+		for cluster.Sleep(s.ctx, interval); s.ctx.Err() == nil; cluster.Sleep(s.ctx, tick.Until(interval)) {
+			fn()
+		}
+	})
 }
 
 // wakeUp makes runAssignment check for changes.

@@ -37,8 +37,7 @@ type assignment struct {
 	missing    keySets   // By node, the targets that it has not discovered.
 	declined   keySets   // By node, the targets and the jobs that it cannot scrape.
 	successors []string  // The members that take over the targets that other nodes decline.
-	// superseded holds the targets that this node never owns. See withheld.
-	superseded map[uint64]bool
+	withheld   withheld
 }
 
 // machine is a host that runs one or more nodes.
@@ -69,7 +68,7 @@ func machinesOf(byNode map[string]string) []machine {
 // assign passes t to yield, or each machine's instance of t if it is machine-local.
 func (s *assignment) assign(t *target, yield func(assignedTarget)) {
 	if !t.local || len(s.machines) == 0 {
-		allowed := !s.superseded[t.key]
+		allowed := !s.withheld.targets[t.key]
 		yield(assignedTarget{target: t, owned: allowed && s.self != "" && s.owner(t) == s.self, reachable: allowed})
 		return
 	}

@@ -12,7 +12,7 @@ import (
 // two owners would write into the same series. The address in use therefore stays until a majority
 // has another one, which starts only after the old one has stopped.
 
-// sourcesPath is the peer endpoint that serves sourceList.pairs. Version 0.4.0 serves and reads only
+// sourcesPath is the peer endpoint that serves a sourceList. Version 0.4.0 serves and reads only
 // the pairs that start with a jobKey.
 const sourcesPath = "/scrape/endpoints"
 
@@ -20,30 +20,24 @@ const sourcesPath = "/scrape/endpoints"
 type sourceList struct {
 	// byID maps each source to the sorted keys of its targets, and each jobKey to their endpoints. A
 	// source is a job's targets with equal labels. Like Prometheus, a node scrapes all that it has.
-	byID map[uint64][]uint64
-	hash string
+	byID       map[uint64][]uint64
+	targetList // The same, as pairs of ID and value.
 }
 
-func newSourceList(pairs []uint64) *sourceList {
-	l := &sourceList{byID: map[uint64][]uint64{}}
+func newSourceList(pairs []uint64) sourceList {
+	l := sourceList{byID: map[uint64][]uint64{}}
 	for i := 0; i+1 < len(pairs); i += 2 {
 		l.byID[pairs[i]] = append(l.byID[pairs[i]], pairs[i+1])
 	}
-	for id, values := range l.byID {
-		slices.Sort(values)
-		l.byID[id] = slices.Compact(values)
-	}
-	l.hash = newTargetList(l.pairs()).hash
-	return l
-}
-
-func (l *sourceList) pairs() (out []uint64) {
 	for _, id := range slices.Sorted(maps.Keys(l.byID)) {
+		slices.Sort(l.byID[id])
+		l.byID[id] = slices.Compact(l.byID[id])
 		for _, value := range l.byID[id] {
-			out = append(out, id, value)
+			l.keys = append(l.keys, id, value)
 		}
 	}
-	return out
+	l.targetList = newTargetList(l.keys)
+	return l
 }
 
 // nodeSources describes the targets of one scraping node.

@@ -19,12 +19,9 @@ import (
 // Static targets are written in the configuration file, so they change with a rollout like the other
 // settings of their job. Other discovery results stay local.
 
-// staticGroups returns the groups of the static_configs of job, which may be nil.
-func staticGroups(job *config.ScrapeConfig) (groups []*targetgroup.Group) {
-	if job == nil {
-		return nil
-	}
-	for _, c := range job.ServiceDiscoveryConfigs {
+// staticGroups returns the groups of the static_configs among configs.
+func staticGroups(configs discovery.Configs) (groups []*targetgroup.Group) {
+	for _, c := range configs {
 		if static, ok := c.(discovery.StaticConfig); ok {
 			groups = append(groups, static...)
 		}
@@ -55,7 +52,7 @@ func (job jobConfig) isLocalStatic(id string) bool {
 func hashStaticTargets(job *config.ScrapeConfig) (agreed.Hashes, map[string]model.LabelSet) {
 	groupLabels := map[string]model.LabelSet{}
 	sums := map[string]model.Fingerprint{}
-	for _, g := range staticGroups(job) {
+	for _, g := range staticGroups(job.ServiceDiscoveryConfigs) {
 		for _, own := range g.Targets {
 			id := staticID(job.JobName, own, g.Labels)
 			groupLabels[id] = g.Labels

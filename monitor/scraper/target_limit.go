@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/scrape"
 
 	"github.com/deucaliondb/deucalion/internal/prompatch"
@@ -48,20 +47,6 @@ func newTargetLimiter(r prometheus.Registerer) (*targetLimiter, error) {
 		}
 	}
 	return l, nil
-}
-
-// withoutTargetLimits returns a copy of cfg for the scrape manager, and reports whether any job had
-// a target_limit. The jobs of cfg must be inlined.
-func withoutTargetLimits(cfg *config.Config) (_ *config.Config, limited bool) {
-	out := *cfg
-	out.ScrapeConfigs = make([]*config.ScrapeConfig, len(cfg.ScrapeConfigs))
-	for i, job := range cfg.ScrapeConfigs {
-		unlimited := *job
-		unlimited.TargetLimit = 0
-		out.ScrapeConfigs[i] = &unlimited
-		limited = limited || job.TargetLimit > 0
-	}
-	return &out, limited
 }
 
 // update counts the targets that one Prometheus would scrape, after relabeling and deduplication. A

@@ -32,7 +32,7 @@ type withheld struct {
 	outvoted   map[string]bool // Those of jobs that have other settings.
 	duplicates []string        // The minority's jobs that have targets in targets.
 	statics    []string        // The staticID of each static target in targets.
-	sources    *sourceList     // Of the targets that the agreed configuration allows.
+	sources    sourceList      // Of the targets that the agreed configuration allows.
 }
 
 // disagreement lists how the jobs of this node differ from the agreed configuration.
@@ -106,7 +106,7 @@ type withholdInputs struct {
 }
 
 // update returns the withheld targets. catalogChanged says whether c has changed since the last call.
-func (w *withholder) update(v *agreed.View, c *catalog, catalogChanged bool, a *assignment, comparer *discoveryComparer) *withheld {
+func (w *withholder) update(v *agreed.View, c *catalog, catalogChanged bool, a *assignment, comparer *discoveryComparer) withheld {
 	peers, manyMachines := comparer.latest(), len(a.machines) > 0
 	if v != w.view || c.jobs != w.jobs || manyMachines != w.inputs.manyMachines {
 		w.view, w.jobs, w.disagreement = v, c.jobs, findDisagreement(v, *c.jobs, manyMachines)
@@ -124,10 +124,10 @@ func (w *withholder) update(v *agreed.View, c *catalog, catalogChanged bool, a *
 	in.statics = w.served(agreed.StaticTargets, in.statics, a, before, now)
 	if w.result == nil || catalogChanged || !reflect.DeepEqual(in, w.inputs) {
 		w.result = in.withhold(c)
-		in.withholdMoved(c, w.result, comparer.ownTargets().keys)
+		in.withholdMoved(c, w.result, comparer.own.Load().keys)
 	}
 	w.inputs = in
-	return w.result
+	return *w.result
 }
 
 // served returns ids without the items whose agreed settings no participating node has had for

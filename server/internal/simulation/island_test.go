@@ -43,7 +43,20 @@ func TestAlertPassesBetweenIslands(t *testing.T) {
 			island := stall(s)
 			s.w.net.Cut(true, outside(island))
 			time.Sleep(20 * time.Second)
-			require.EqualValues(s.w, 2, s.w.sum("deucalion_island"))
+			require.EqualValues(s.w, 1, s.w.sum("deucalion_island"))
+			require.Zero(s.w, island.running.Load().metric("deucalion_island"))
+			time.Sleep(15 * time.Second)
+			raise()
+		},
+		"the targets are down for all nodes": func(s *injection, raise func()) {
+			island := stall(s)
+			s.w.net.Cut(true, outside(s.w.machines[0]), outside(s.w.machines[1]), outside(s.w.machines[2]))
+			for range 20 {
+				time.Sleep(time.Second)
+				require.EqualValues(s.w, 1, s.w.sum("deucalion_island"))
+				require.EqualValues(s.w, 1, island.running.Load().metric("deucalion_island"))
+			}
+			s.w.net.Cut(true)
 			time.Sleep(15 * time.Second)
 			raise()
 		},
