@@ -23,8 +23,9 @@ func MemoryPolicy(usable int64) *memory.Policy {
 
 // LiveHeap returns the live heap of the process, without the contents of any sync.Pool.
 func LiveHeap() int64 {
-	runtime.GC()
-	runtime.GC()
+	for range 4 { // Two empty the pools. Only then can cleanups release the caches of earlier tests.
+		runtime.GC()
+	}
 	bytes, _ := memory.Live()
 	return bytes
 }
