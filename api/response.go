@@ -117,7 +117,7 @@ func (c preallocatingCodec) Encode(resp *v1.Response) ([]byte, error) {
 	size := planner.JSONBytes(resp.Data)
 	if data, ok := resp.Data.(*v1.QueryData); ok {
 		size = planner.JSONBytes(data.Result)
-		if m, ok := data.Result.(promql.Matrix); ok && size >= minPreallocatedBytes {
+		if m, ok := data.Result.(promql.Matrix); ok && len(m) > 0 {
 			return encodeMatrixResponse(*resp, *data, m, size)
 		}
 	}

@@ -5,8 +5,6 @@ package api
 
 import (
 	"bytes"
-	"net/http"
-	"strconv"
 	"strings"
 
 	jsoniter "github.com/json-iterator/go"
@@ -65,15 +63,20 @@ func encodeLabelSets(resp v1.Response, all []labels.Labels) ([]byte, error) {
 	return encodeList(resp, size, func(s *jsoniter.Stream) {
 		b := s.Buffer()
 		for _, ls := range all {
-			b = append(b, '{')
-			ls.Range(func(l labels.Label) {
-				b = append(appendString(b, l.Name, s, (*jsoniter.Stream).WriteString), ':')
-				b = append(appendString(b, l.Value, s, (*jsoniter.Stream).WriteString), ',')
-			})
-			b = append(bytes.TrimSuffix(b, []byte(",")), "},"...)
+			b = append(appendLabels(b, ls, s), ',')
 		}
 		s.SetBuffer(b)
 	})
+}
+
+// appendLabels appends ls as a JSON object. It may replace the buffer of s.
+func appendLabels(b []byte, ls labels.Labels, s *jsoniter.Stream) []byte {
+	b = append(b, '{')
+	ls.Range(func(l labels.Label) {
+		b = append(appendString(b, l.Name, s, (*jsoniter.Stream).WriteString), ':')
+		b = append(appendString(b, l.Value, s, (*jsoniter.Stream).WriteString), ',')
+	})
+	return append(bytes.TrimSuffix(b, []byte(",")), '}')
 }
 
 // isPlainJSON holds the bytes that are never escaped.
@@ -95,36 +98,4 @@ func appendString(b []byte, text string, s *jsoniter.Stream, escape func(*jsonit
 		}
 	}
 	return append(append(append(b, '"'), text...), '"')
-}
-
-// withContentLength sets the length of an uncompressed response, because chunked encoding takes up
-// to twice as many system calls. next must write its body in one call, as Prometheus's API does.
-func withContentLength(next http.HandlerFunc) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		sized := &sizedResponse{ResponseWriter: w}
-		next(sized, r)
-		sized.sendHeader()
-	}
-}
-
-type sizedResponse struct {
-	http.ResponseWriter
-	code int // The status that has not been sent yet, or 0.
-}
-
-func (w *sizedResponse) WriteHeader(code int) { w.code = code }
-
-func (w *sizedResponse) Write(p []byte) (int, error) {
-	if w.code == http.StatusOK && len(p) > bufferedBytes && w.Header().Get("Content-Encoding") == "" {
-		w.Header().Set("Content-Length", strconv.Itoa(len(p)))
-	}
-	w.sendHeader()
-	return w.ResponseWriter.Write(p)
-}
-
-func (w *sizedResponse) sendHeader() {
-	if w.code != 0 {
-		w.ResponseWriter.WriteHeader(w.code)
-		w.code = 0
-	}
 }

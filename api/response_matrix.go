@@ -10,7 +10,6 @@ import (
 	"math"
 	"runtime"
 	"slices"
-	"strconv"
 	"sync"
 
 	jsoniter "github.com/json-iterator/go"
@@ -40,16 +39,24 @@ func encodeMatrixResponse(resp v1.Response, data v1.QueryData, m promql.Matrix, 
 	parts := slices.Collect(slices.Chunk(m, (len(m)+n-1)/n))
 
 	// Each part is encoded into its own region of the response, and then moved down.
-	out := make([]byte, 0, int64(len(envelope))+size)
+	out := newResponseBuffer(len(envelope) + int(size))
 	out = append(append(out, before...), marker...)
 	streams, sizes, from := make([]*jsoniter.Stream, len(parts)), make([]int, len(parts)), len(out)
 	var encoders sync.WaitGroup
 	for i, part := range parts {
-		sizes[i] = int(planner.JSONBytes(part))
+		isLast := i == len(parts)-1
+		sizes[i] = cap(out) - from
+		if !isLast {
+			sizes[i] = int(planner.JSONBytes(part))
+		}
 		streams[i] = jsoniter.NewStream(jsoniter.ConfigCompatibleWithStandardLibrary, nil, 0)
 		streams[i].SetBuffer(out[from : from : from+sizes[i]])
 		from += sizes[i]
-		encoders.Go(func() { writeSeries(streams[i], part) })
+		if isLast {
+			writeSeries(streams[i], part)
+		} else {
+			encoders.Go(func() { writeSeries(streams[i], part) })
+		}
 	}
 	encoders.Wait()
 	// Escaped labels can exceed the estimate. Such a part would overwrite the next one.
@@ -74,46 +81,60 @@ type stepText struct {
 	size uint8
 }
 
+// seriesWriter remembers text that repeats between series, and between the graphs of a dashboard.
+type seriesWriter struct {
+	steps      [2048]stepText // By position in the series, which is the step if it has no gaps.
+	histograms histogramWriter
+}
+
+var seriesWriters = sync.Pool{New: func() any { return new(seriesWriter) }}
+
 // writeSeries writes each series, followed by a comma.
 func writeSeries(s *jsoniter.Stream, m promql.Matrix) {
-	defer func() { // The handler's recovery does not cover this goroutine.
+	defer func() { // The handler's recovery does not cover other goroutines.
 		if cause := recover(); cause != nil {
 			s.Error = fmt.Errorf("panic while encoding a result: %v", cause)
 		}
 	}()
-	var steps [1024]stepText // By position in the series, which is the step if it has no gaps.
-	var histograms histogramWriter
+	w := seriesWriters.Get().(*seriesWriter)
 	for _, series := range m {
-		if len(series.Histograms) > 0 && len(series.Floats) == 0 {
-			histograms.writeSeries(s, series)
-			s.WriteMore()
-			continue
-		}
-		if len(series.Histograms) > 0 || len(series.Floats) == 0 {
+		hasFloats, hasHistograms := len(series.Floats) > 0, len(series.Histograms) > 0
+		switch {
+		case hasFloats == hasHistograms:
 			s.WriteVal(series)
+		case hasFloats:
+			w.writeFloats(s, series)
+		default:
+			w.histograms.writeSeries(s, series)
+		}
+		s.WriteMore()
+	}
+	seriesWriters.Put(w)
+}
+
+// writeFloats writes a series that has only floats.
+func (w *seriesWriter) writeFloats(s *jsoniter.Stream, series promql.Series) {
+	b := appendLabels(append(s.Buffer(), `{"metric":`...), series.Metric, s)
+	b = append(b, `,"values":[`...)
+	var valueStart, valueEnd int // Where b has the text of the previous value.
+	for i, p := range series.Floats {
+		step := &w.steps[i%len(w.steps)]
+		if step.t == p.T && step.size > 0 {
+			b = append(b, step.text[:step.size]...)
+		} else {
+			s.SetBuffer(append(b, '['))
+			jsonutil.MarshalTimestamp(p.T, s)
 			s.WriteMore()
+			step.t, step.size = p.T, uint8(copy(step.text[:], s.Buffer()[len(b):]))
+			b = s.Buffer()
+		}
+		if i > 0 && math.Float64bits(p.F) == math.Float64bits(series.Floats[i-1].F) {
+			b = append(b, b[valueStart:valueEnd]...)
 			continue
 		}
-		s.WriteVal(promql.Series{Metric: series.Metric})
-		b := append(s.Buffer()[:len(s.Buffer())-1], `,"values":[`...)
-		for i, p := range series.Floats {
-			if step := &steps[i%len(steps)]; step.t == p.T && step.size > 0 {
-				b = append(b, step.text[:step.size]...)
-			} else {
-				s.SetBuffer(append(b, '['))
-				jsonutil.MarshalTimestamp(p.T, s)
-				s.WriteMore()
-				step.t, step.size = p.T, uint8(copy(step.text[:], s.Buffer()[len(b):]))
-				b = s.Buffer()
-			}
-			if whole := int64(p.F); math.Abs(p.F) < 1e15 && float64(whole) == p.F && (whole != 0 || !math.Signbit(p.F)) {
-				b = append(strconv.AppendInt(append(b, '"'), whole, 10), `"],`...)
-			} else {
-				s.SetBuffer(b)
-				jsonutil.MarshalFloat(p.F, s)
-				b = append(s.Buffer(), `],`...)
-			}
-		}
-		s.SetBuffer(append(b[:len(b)-1], `]},`...))
+		valueStart = len(b)
+		b = append(appendValue(append(b, '"'), p.F), `"],`...)
+		valueEnd = len(b)
 	}
+	s.SetBuffer(append(b[:len(b)-1], `]}`...))
 }

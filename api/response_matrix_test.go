@@ -23,13 +23,13 @@ import (
 func TestMatrixEncoding(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 0))
 	special := []float64{0, math.Copysign(0, -1), math.NaN(), math.Inf(1), math.Inf(-1), 1e15, 1e15 - 1, -1e21, 1e-7, 1 << 62, math.MaxFloat64}
-	for round := range 24 {
+	for round := range 48 {
 		var m promql.Matrix
 		for range 1 + r.IntN(40) {
 			// In every second round, escaping makes the labels far larger than estimated.
 			s := promql.Series{Metric: labels.FromStrings("a", strings.Repeat("\x01\"<é", round%2*r.IntN(20_000)), "result", `"result":[`)}
 			at := []int64{1_700_000_000_000, 1_700_000_000_050, -5000, math.MinInt64 + 1}[r.IntN(4)]
-			for range r.IntN(2500) {
+			for range r.IntN([]int{2500, 20}[round/24]) {
 				at += 1000 * (1 + r.Int64N(500)/499)
 				v := []float64{r.NormFloat64(), float64(r.IntN(1e9) - 1e6), special[r.IntN(len(special))]}[r.IntN(3)]
 				s.Floats = append(s.Floats, promql.FPoint{T: at, F: v})
@@ -54,5 +54,6 @@ func TestMatrixEncoding(t *testing.T) {
 		got, err := preallocatingCodec{}.Encode(resp)
 		require.NoError(t, err)
 		require.Equal(t, sha256.Sum256(want), sha256.Sum256(got), "round %d", round)
+		recycleResponseBuffer(got)
 	}
 }

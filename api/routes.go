@@ -60,7 +60,7 @@ func (a *API) routes() (http.Handler, error) {
 
 	stock := route.New().WithInstrumentation(func(name string, h http.HandlerFunc) http.HandlerFunc {
 		a.paths = append(a.paths, prefix+"/api/v1"+name)
-		if slices.Contains(labelRoutes, name) && !strings.HasPrefix(name, "/search/") { // A search is streamed.
+		if slices.Contains(readRoutes, name) && !strings.HasPrefix(name, "/search/") { // A search is streamed.
 			h = withPooledGzip(withContentLength(h))
 		}
 		if slices.Contains(readRoutes, name) {

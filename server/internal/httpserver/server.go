@@ -47,7 +47,7 @@ func Listen(addresses []string, maxConnections int, webConfig string, logger *sl
 		s.tls, s.http2 = c.TLSConfig.IsEnabled(), c.HTTPConfig.HTTP2
 	}
 	for _, address := range addresses {
-		l, err := net.Listen("tcp", address)
+		l, err := listenConfig().Listen(context.Background(), "tcp", address)
 		if err != nil {
 			return nil, err // The caller exits, which closes the other listeners.
 		}
@@ -70,6 +70,7 @@ func (s *Server) Serve(h http.Handler, readTimeout time.Duration, failed chan<- 
 	if s.webConfig != nil {
 		h = newAuthenticator(s.webConfig, s.logger, h)
 	}
+	h = withGrownStack(h)
 	for _, l := range s.listeners {
 		srv := &http.Server{
 			Protocols:         new(http.Protocols),

@@ -1,0 +1,144 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"bufio"
+	"cmp"
+	"math/bits"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/klauspost/compress/gzip"
+)
+
+// withPooledGzip takes over gzip compression from one of Prometheus's handlers. Those allocate a
+// compressor for each response, which costs more than a whole small query.
+func withPooledGzip(next http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		preferred, _, _ := strings.Cut(r.Header.Get("Accept-Encoding"), ",")
+		if preferred != "gzip" {
+			next(w, r)
+			return
+		}
+		r.Header.Del("Accept-Encoding")
+		w.Header().Set("Content-Encoding", "gzip")
+		response := &gzipResponse{ResponseWriter: w}
+		next(response, r)
+		response.close()
+	}
+}
+
+// minCompressedBytes is the size from which compression can save a network packet.
+const minCompressedBytes = 1024
+
+var storingCompressors, fastCompressors = newCompressorPool(gzip.NoCompression), newCompressorPool(2)
+
+// compressor buffers its output, because gzip writes only about 240 bytes at a time.
+type compressor struct {
+	*gzip.Writer
+	out  *bufio.Writer
+	pool *sync.Pool
+}
+
+func newCompressorPool(level int) *sync.Pool {
+	pool := &sync.Pool{}
+	pool.New = func() any {
+		w, _ := gzip.NewWriterLevel(nil, level) // Fails only for an invalid level.
+		return &compressor{w, bufio.NewWriterSize(nil, stallBytes), pool}
+	}
+	return pool
+}
+
+// gzipResponse takes a compressor only at the first write, so that waiting queries hold none.
+type gzipResponse struct {
+	http.ResponseWriter
+	compressor *compressor
+}
+
+func (w *gzipResponse) Write(p []byte) (int, error) {
+	if w.compressor == nil {
+		pool := fastCompressors
+		if len(p) < minCompressedBytes {
+			pool = storingCompressors
+		}
+		w.compressor = pool.Get().(*compressor)
+		w.compressor.out.Reset(w.ResponseWriter)
+		w.compressor.Reset(w.compressor.out)
+	}
+	return w.compressor.Write(p)
+}
+
+// close ends the gzip stream. It ignores errors, which mean that the client has gone away.
+func (w *gzipResponse) close() {
+	if w.compressor == nil {
+		_, _ = w.Write(nil)
+	}
+	c := w.compressor
+	_ = cmp.Or(c.Close(), c.out.Flush())
+	c.out.Reset(nil)
+	c.pool.Put(c)
+}
+
+// withContentLength sets the length of an uncompressed response, because chunked encoding takes up
+// to twice as many system calls. next must write its body in one call, as Prometheus's API does.
+// A body from newResponseBuffer is recycled afterwards.
+func withContentLength(next http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		sized := &sizedResponse{ResponseWriter: w}
+		next(sized, r)
+		sized.sendHeader()
+	}
+}
+
+type sizedResponse struct {
+	http.ResponseWriter
+	code int // The status that has not been sent yet, or 0.
+}
+
+func (w *sizedResponse) WriteHeader(code int) { w.code = code }
+
+func (w *sizedResponse) Write(p []byte) (int, error) {
+	if w.code == http.StatusOK && len(p) > bufferedBytes && w.Header().Get("Content-Encoding") == "" {
+		w.Header().Set("Content-Length", strconv.Itoa(len(p)))
+	}
+	if w.code == http.StatusOK {
+		defer recycleResponseBuffer(p)
+	}
+	w.sendHeader()
+	return w.ResponseWriter.Write(p)
+}
+
+func (w *sizedResponse) sendHeader() {
+	if w.code != 0 {
+		w.ResponseWriter.WriteHeader(w.code)
+		w.code = 0
+	}
+}
+
+// responseBuffers holds buffers of up to 1 MiB, by the bit length of their capacity. Prometheus's
+// codec interface passes on only the slice, so the capacity identifies a pooled buffer: it is one
+// less than a power of two, which append never chooses.
+var responseBuffers [21]sync.Pool
+
+// newResponseBuffer returns an empty buffer with a capacity of at least size bytes.
+func newResponseBuffer(size int) []byte {
+	class := bits.Len(uint(size))
+	if size <= bufferedBytes || class >= len(responseBuffers) {
+		return make([]byte, 0, size)
+	}
+	if b, ok := responseBuffers[class].Get().(*[]byte); ok {
+		return (*b)[:0]
+	}
+	return make([]byte, 0, 1<<class-1)
+}
+
+func recycleResponseBuffer(b []byte) {
+	class := bits.Len(uint(cap(b)))
+	if cap(b) == 1<<class-1 && cap(b) > bufferedBytes && class < len(responseBuffers) {
+		responseBuffers[class].Put(new(b))
+	}
+}
