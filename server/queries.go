@@ -70,7 +70,7 @@ func newQueryPath(env node.Env, sh shared, cfg QueryConfig, budget *admission.Bu
 	o.FeatureRegistry = sh.featureRegistry
 	o.Parser = sh.parser
 	options := planner.Options{Budget: budget, NoFastPaths: cfg.NoFastPaths}
-	if cfg.ResultCacheBytes > 0 {
+	if cfg.ResultCacheBytes > 0 && !cfg.NoFastPaths {
 		options.Cache = resultcache.New(resultcache.Options{
 			Source: stored.Changes(reader.HasEndpoints), MaxBytes: cfg.ResultCacheBytes, Memory: env.Memory, Registerer: env.Registerer,
 		})

@@ -185,7 +185,7 @@ func (o *options) queryFlags(app *kingpin.Application) {
 		Default("50000000").IntVar(&o.server.Query.Engine.MaxSamples)
 	app.Flag("query.result-cache-size", "Maximum memory for cached results of range queries. The cache never changes a result, and shrinks when the node needs the memory. 0 disables it. Units Supported: B, KB, MB, GB, TB, PB, EB.").
 		Default("256MiB").BytesVar((*units.Base2Bytes)(&o.server.Query.ResultCacheBytes))
-	app.Flag("query.disable-fast-paths", "Evaluate all PromQL with Prometheus's engine and functions, on one CPU per query. Results are the same, but queries are slower. Use it to rule out a bug in the faster evaluation.").
+	app.Flag("query.disable-fast-paths", "Evaluate all PromQL with Prometheus's engine and functions, on one CPU per query and without the result cache. Results are the same, but queries are slower. Use it to rule out a bug in the faster evaluation.").
 		BoolVar(&o.server.Query.NoFastPaths)
 	app.Flag("query.consistency", "Default consistency level of reads: local, bounded or linearizable. A request can override it. Unless this flag is set, a node with --cluster.kubernetes answers queries from its local state, with a warning, while no pod has a quorum.").
 		Default(string(api.Bounded)).IsSetByUser(&o.consistencySet).EnumVar((*string)(&o.server.Web.API.Reads.Level), string(api.Local), string(api.Bounded), string(api.Linearizable))

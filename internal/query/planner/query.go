@@ -55,10 +55,7 @@ func (q *query) Exec(ctx context.Context) *promql.Result {
 func (q *query) run(ctx context.Context, read *admission.Read) *promql.Result {
 	var cached *cachedPlan
 	if r, ok := q.cacheRequest(ctx); ok {
-		var cancel context.CancelFunc // The wait for an identical request counts toward the timeout.
-		ctx, cancel = context.WithTimeout(ctx, q.engine.engineOpts.Timeout)
-		defer cancel()
-		cached = &cachedPlan{Lookup: q.engine.opts.Cache.Begin(ctx, r)}
+		cached = &cachedPlan{Lookup: q.engine.opts.Cache.Begin(r)}
 		defer cached.Close()
 		if cached.HasEntry() { // Like a rule, a refresh mostly selects series.
 			var release func()
@@ -66,7 +63,6 @@ func (q *query) run(ctx context.Context, read *admission.Read) *promql.Result {
 			defer release()
 		}
 	}
-	waitErr := stream.ContextError(ctx)
 	held := &permit{}
 	o := scheduler.Options{Rule: read.IsRule(), Stalled: func() {
 		held.release()
@@ -94,8 +90,6 @@ func (q *query) run(ctx context.Context, read *admission.Read) *promql.Result {
 	case result.Err == nil:
 	case cause != nil: // The engine knows only that the query was canceled.
 		result.Err = cause
-	case cached != nil && waitErr != nil: // Without the cache, it would have been evaluating.
-		result.Err = waitErr
 	case errors.As(p.err, new(*admission.Error)): // Or that it has timed out, but not on what.
 		result.Err = p.err
 	case p.storage != nil && errors.Is(result.Err, context.DeadlineExceeded) && errors.Is(p.ctx.Err(), context.DeadlineExceeded):

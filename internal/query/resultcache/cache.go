@@ -62,21 +62,11 @@ type Cache struct {
 	mu      sync.Mutex
 	entries map[Key][]*entry
 	recent  list.List // Of *entry, the most recently used first.
-	flights map[Request]*flight
-}
-
-// flight is a running request for which identical ones wait.
-type flight struct {
-	ctx  context.Context
-	done chan struct{}
-	// abandoned reports that its client has given up, so that a waiting request must take over.
-	abandoned bool
-	entry     *entry // Its result, if any, even if that is too large to be cached.
 }
 
 // New returns an empty cache. The caller must also call Run.
 func New(o Options) *Cache {
-	c := &Cache{Options: o, entries: map[Key][]*entry{}, flights: map[Request]*flight{}}
+	c := &Cache{Options: o, entries: map[Key][]*entry{}}
 	counter := func(name, help string) prometheus.Counter {
 		return promauto.With(o.Registerer).NewCounter(prometheus.CounterOpts{Name: "deucalion_result_cache_" + name, Help: help})
 	}
@@ -119,51 +109,17 @@ func (c *Cache) Shrink() {
 	}
 }
 
-// Begin starts a request, and must precede the opening of its querier. It first waits for an
-// identical request that is running, unless ctx is done. The caller must call Close on the result.
-func (c *Cache) Begin(ctx context.Context, r Request) *Lookup {
-	l := &Lookup{cache: c, Request: r}
-	// Waiting for only one result keeps requests that cannot be cached from running in sequence.
-	for again := true; again && ctx.Err() == nil; {
-		running, started := c.join(ctx, r)
-		if started {
-			l.flight = running
-			break
-		}
-		select {
-		case <-running.done:
-			l.base, again = running.entry, running.abandoned
-		case <-ctx.Done():
-		}
-	}
-	if l.base == nil {
-		l.base = c.find(r)
-	}
-	l.version = c.Source.Version()
-	return l
+// Begin starts a request, and must precede the opening of its querier. The caller must call Close on
+// the result. Identical requests do not wait for each other, because the wait could use up the
+// timeout of a request that would succeed by itself.
+func (c *Cache) Begin(r Request) *Lookup {
+	return &Lookup{Request: r, cache: c, base: c.find(r), version: c.Source.Version()}
 }
 
-// join returns the flight of r, and whether it had to start one.
-func (c *Cache) join(ctx context.Context, r Request) (_ *flight, started bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if started = c.flights[r] == nil; started {
-		c.flights[r] = &flight{ctx: ctx, done: make(chan struct{})}
-	}
-	return c.flights[r], started
-}
-
-// Close lets identical requests continue.
+// Close counts the request as a miss, unless it has reused a result.
 func (l *Lookup) Close() {
 	if !l.hit {
 		l.cache.misses.Inc()
-	}
-	if l.flight != nil {
-		l.cache.mu.Lock()
-		defer l.cache.mu.Unlock()
-		delete(l.cache.flights, l.Request)
-		l.flight.abandoned = l.flight.entry == nil && l.flight.ctx.Err() != nil
-		close(l.flight.done)
 	}
 }
 

@@ -6,8 +6,6 @@ package resultcache
 import (
 	"context"
 	"fmt"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -31,18 +29,17 @@ func (*source) Untracked(context.Context, *promstorage.SelectHints, []*labels.Ma
 const step = 60_000
 
 // ask requests 1,000 steps from the given one on, and returns how many it had to evaluate.
-func ask(ctx context.Context, c *Cache, query string, first int64) (evaluated int) {
+func ask(c *Cache, query string, first int64) (evaluated int) {
 	whole := journal.Range{From: first * step, To: (first + 999) * step}
 	q := Query{Reads: []journal.Range{whole}, MaxSamples: 1e6, Reserve: func(int64) bool { return true }}
 	q.Evaluate = func(r journal.Range) (Part, bool) {
-		time.Sleep(time.Second)
 		var s promql.Series
 		for t := r.From; t <= r.To; t += step {
 			s.Floats, evaluated = append(s.Floats, promql.FPoint{T: t}), evaluated+1
 		}
 		return Part{Matrix: promql.Matrix{s}, Combinable: true}, true
 	}
-	l := c.Begin(ctx, Request{Key{Query: query, Step: step}, whole.From, whole.To})
+	l := c.Begin(Request{Key{Query: query, Step: step}, whole.From, whole.To})
 	defer l.Close()
 	if !l.Plan(q) || l.Reuse(q) == nil {
 		p, _ := q.Evaluate(whole)
@@ -55,32 +52,22 @@ func TestRefreshEvaluatesOnlyNewAndChangedSteps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &source{}
 		c := New(Options{Source: s, MaxBytes: 1 << 20})
-		require.Equal(t, 1000, ask(t.Context(), c, "a", 0))
-		require.Zero(t, ask(t.Context(), c, "a", 0))
+		require.Equal(t, 1000, ask(c, "a", 0))
+		require.Zero(t, ask(c, "a", 0))
 		s.Record(journal.Range{From: 500 * step, To: 502 * step})
-		require.Equal(t, 3+5, ask(t.Context(), c, "a", 5))
+		require.Equal(t, 3+5, ask(c, "a", 5))
 		require.Equal(t, 1, c.recent.Len(), "the new entry replaces the old one")
 		require.Equal(t, []float64{2, 1, 1992}, []float64{testutil.ToFloat64(c.hits), testutil.ToFloat64(c.misses), testutil.ToFloat64(c.reusedSteps)})
 	})
 }
 
-func TestIdenticalRequestsAreEvaluatedOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := New(Options{Source: &source{}, MaxBytes: 1}) // Even if the result is not kept.
-		var evaluated atomic.Int64
-		var clients sync.WaitGroup
-		ctx, cancel := context.WithCancel(t.Context())
-		abandoned := c.Begin(ctx, Request{Key{Query: "a", Step: step}, 0, 999 * step})
-		for range 20 {
-			clients.Go(func() { evaluated.Add(int64(ask(t.Context(), c, "a", 0))) })
-		}
-		synctest.Wait()
-		cancel()
-		abandoned.Close()
-		clients.Wait()
-		require.EqualValues(t, 1000, evaluated.Load())
-		require.Zero(t, c.bytes.Load())
-		require.Empty(t, c.flights)
+func TestIdenticalRequestsDoNotWaitForEachOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // A wait would be reported as a deadlock.
+		c := New(Options{Source: &source{}, MaxBytes: 1 << 20})
+		stalled := c.Begin(Request{Key{Query: "a", Step: step}, 0, 999 * step})
+		defer stalled.Close()
+		require.Equal(t, 1000, ask(c, "a", 0))
+		require.Zero(t, ask(c, "a", 0))
 	})
 }
 
@@ -96,10 +83,10 @@ func TestCacheYieldsItsMemory(t *testing.T) {
 		policy := memory.NewWithHeap(emptyHeap(memory.LimitFor(usable)))
 		c, before := New(Options{Source: &source{}, MaxBytes: 100_000, Memory: policy}), policy.BurstAllowance(memory.Queries)
 		go c.Run(t.Context())
-		ask(t.Context(), c, "often", 0)
+		ask(c, "often", 0)
 		for i := range 10 {
-			ask(t.Context(), c, fmt.Sprint(i), 0)
-			require.Zero(t, ask(t.Context(), c, "often", 0))
+			ask(c, fmt.Sprint(i), 0)
+			require.Zero(t, ask(c, "often", 0))
 		}
 		require.Positive(t, testutil.ToFloat64(c.evictions))
 		require.InDelta(t, 85_000, policy.Used(memory.ResultCache), 15_000)

@@ -39,8 +39,7 @@ type Query struct {
 type Lookup struct {
 	Request
 	cache   *Cache
-	flight  *flight // Nil if another request had it first.
-	base    *entry  // May be nil.
+	base    *entry // May be nil.
 	version uint64
 	runs    []journal.Range // The steps to evaluate.
 	hit     bool
@@ -185,8 +184,5 @@ func (l *Lookup) Store(p Part) {
 }
 
 func (l *Lookup) keep(p Part) {
-	e := &entry{Request: l.Request, Part: p, version: l.version, bytes: entryBytes + int64(len(l.Query)) + p.Bytes()}
-	if l.cache.add(e); l.flight != nil {
-		l.flight.entry = e
-	}
+	l.cache.add(&entry{Request: l.Request, Part: p, version: l.version, bytes: entryBytes + int64(len(l.Query)) + p.Bytes()})
 }
