@@ -13,6 +13,9 @@ import (
 // independently, which allows binary search.
 const segmentSize = 64
 
+// nearSegments is the number of segments that Seek searches first, because most seeks are short.
+const nearSegments = 2
+
 // appendRef appends ref to a delta-encoded postings list whose last element is last. Each segment
 // starts with an absolute ref (4 bytes, little endian), followed by uvarint deltas. A zero delta
 // marks padding up to the end of the segment.
@@ -71,6 +74,9 @@ func (r *deltaPostings) Seek(to storage.SeriesRef) bool {
 	}
 	if end := (len(r.list) + segmentSize - 1) / segmentSize; next < end && first(next) <= to {
 		low, high := next, end // Invariant: first(low) <= to, and first(i) > to for all i >= high.
+		if near := low + nearSegments; near < high && first(near) > to {
+			high = near
+		}
 		for high-low > 1 {
 			if middle := (low + high) / 2; first(middle) <= to {
 				low = middle
@@ -84,6 +90,28 @@ func (r *deltaPostings) Seek(to storage.SeriesRef) bool {
 		if r.At() >= to {
 			return true
 		}
+		r.skipBelow(to)
 	}
 	return false
+}
+
+// skipBelow skips one-byte deltas of the current segment for as long as the refs stay below to. It
+// adds eight at a time, because selectors seek through the dense lists of labels such as job.
+func (r *deltaPostings) skipBelow(to storage.SeriesRef) {
+	const continuationBits, evenBytes, lanes = 0x8080808080808080, 0x00ff00ff00ff00ff, 0x0001000100010001
+	at, ref := r.at, r.At()
+	end := min(len(r.list), (at+segmentSize-1)&^(segmentSize-1))
+	for ; at+8 <= end; at += 8 {
+		deltas := binary.LittleEndian.Uint64(r.list[at:])
+		pairs := deltas&evenBytes + deltas>>8&evenBytes
+		sum := storage.SeriesRef(pairs * lanes >> 48)
+		if deltas&continuationBits != 0 || ref+sum >= to {
+			break
+		}
+		ref += sum
+	}
+	for ; at < end && r.list[at] < 0x80 && ref+storage.SeriesRef(r.list[at]) < to; at++ {
+		ref += storage.SeriesRef(r.list[at])
+	}
+	r.at, r.ref = at, uint32(ref)
 }

@@ -31,6 +31,9 @@ func TestPostings(t *testing.T) {
 		if rng.IntN(300) == 0 {
 			own["rare"] = fmt.Sprint(rng.IntN(40))
 		}
+		if i%1000 < 100 { // Deltas of one and of two bytes share a segment.
+			own["rare"] = "7"
+		}
 		if i > 30_000 {
 			own["late"] = fmt.Sprint(rng.IntN(2000))
 		}

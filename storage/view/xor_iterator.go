@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"io"
 	"math"
+	mathbits "math/bits"
 
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
@@ -76,7 +77,8 @@ func (f *xorIterator) nextBatch() chunkenc.ValueType {
 		f.err = io.EOF
 	}
 	for f.err == nil && f.n < decodeBatch && f.read < f.total {
-		if f.read > 1 && f.decodeRegular() {
+		mayRepeat := f.bits>>56 == 0
+		if f.read > 1 && (mayRepeat && f.decodeRepeats() || f.decodeRegular()) {
 			break
 		}
 		f.decodeOne()
@@ -85,6 +87,26 @@ func (f *xorIterator) nextBatch() chunkenc.ValueType {
 		return chunkenc.ValNone
 	}
 	return chunkenc.ValFloat
+}
+
+// decodeRepeats continues the batch for as long as neither the interval nor the value changes, as in
+// most series. Each such sample is two zero bits. It reports whether the batch is complete.
+func (f *xorIterator) decodeRepeats() bool {
+	for {
+		f.bits, f.have, f.in = fill(f.bits, f.have, f.in)
+		missing := min(decodeBatch-f.n, f.total-f.read)
+		n := min(mathbits.LeadingZeros64(f.bits)/2, f.have/2, missing)
+		if n == 0 {
+			return missing == 0
+		}
+		t, step, value := f.t, f.step, math.Float64frombits(f.value)
+		for i, end := f.n, f.n+n; i < end; i++ {
+			t += step
+			f.times[i], f.values[i] = t, value
+		}
+		f.t, f.n, f.read = t, f.n+n, f.read+n
+		f.bits, f.have = f.bits<<(2*n), f.have-2*n
+	}
 }
 
 // decodeRegular continues the batch for as long as each sample fits into the bit buffer, which is

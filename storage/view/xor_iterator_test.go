@@ -18,8 +18,13 @@ func randomChunk(t testing.TB, r *rand.Rand, n int) *chunkenc.XORChunk {
 	a, err := c.Appender()
 	require.NoError(t, err)
 	at, v, regular, same := r.Int64N(1<<42)-1<<41, r.Float64(), r.IntN(3) > 0, r.IntN(4)
+	changeEvery := []int{1, 1, 10, 200}[r.IntN(4)]
 	for range n {
 		a.Append(0, at, v)
+		if r.IntN(changeEvery) > 0 {
+			at += 15_000
+			continue
+		}
 		if at += 15_000; !regular && r.IntN(3) == 0 {
 			at += r.Int64N(1 << r.IntN(45))
 		}
