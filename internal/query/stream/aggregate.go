@@ -5,6 +5,7 @@ package stream
 
 import (
 	"math"
+	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
@@ -41,23 +42,28 @@ func (e *evaluator) aggregate(slot *parser.Expr, n *parser.AggregateExpr, g *gri
 // group is the state of one output series of an aggregation.
 type group struct {
 	labels     labels.Labels
+	sole       *column // takes the place of floats while the group has one series, if that is its result
 	floats     cells[accumulator]
 	histograms cells[*histogramAccumulator]
 }
 
 func (e *evaluator) reduce(n *parser.AggregateExpr, v *vector, warnings *annotations.Annotations) *table {
 	var groups []group
-	by, b := newGrouping(n.Grouping, !n.Without), labels.NewBuilder(labels.EmptyLabels())
+	by := e.newGrouping(n.Grouping, !n.Without)
 	histograms := &histogramAggregation{evaluator: e, grid: v.grid, op: n.Op, position: n.Expr.PositionRange(), warnings: warnings}
 	e.run(v, func(i int, c *column) {
 		g, isNew := groupOf(by, &groups, v.labels[i])
 		if isNew {
 			e.startGroup(v.grid, v.labels[i], c)
-			if b.Reset(v.labels[i]); n.Without {
-				g.labels = b.Del(by.names...).Labels()
-			} else {
-				g.labels = b.Keep(by.names...).Labels()
+			g.labels = by.labelsOf(v.labels[i])
+			if aggregatesToItself(n.Op, c) {
+				g.sole = e.clone(c)
+				return
 			}
+		} else if g.sole != nil {
+			accumulate(n.Op, g.floats.cover(e, v.grid, g.sole), g.sole.values)
+			e.allocate(-g.sole.bytes())
+			g.sole = nil
 		}
 		floats := g.floats.cover(e, v.grid, c)
 		accumulate(n.Op, floats, c.values)
@@ -65,11 +71,15 @@ func (e *evaluator) reduce(n *parser.AggregateExpr, v *vector, warnings *annotat
 			histograms.add(g, floats, v.labels[i], c)
 		}
 	})
-	t := &table{grid: v.grid}
+	t := e.newTable(v.grid, len(groups))
 	for i := range groups {
 		e.interrupt()
 		g := &groups[i]
-		c := &column{first: g.floats.first, values: make([]float64, len(g.floats.values))}
+		if g.sole != nil {
+			t.add(g.labels, g.sole)
+			continue
+		}
+		c := e.newColumn(g.floats.first, len(g.floats.values))
 		for k := range c.values {
 			c.values[k] = g.floats.values[k].result(n.Op)
 		}
@@ -78,6 +88,18 @@ func (e *evaluator) reduce(n *parser.AggregateExpr, v *vector, warnings *annotat
 		*g = group{}
 	}
 	return t
+}
+
+// aggregatesToItself reports whether c is the result for a group without other series. Such groups
+// are common, because dashboards aggregate to drop labels and to guard joins against duplicates.
+func aggregatesToItself(op parser.ItemType, c *column) bool {
+	if len(c.histograms) > 0 {
+		return false
+	}
+	if op == parser.SUM { // A sum starts at 0, and 0 + -0 is 0.
+		return !slices.ContainsFunc(c.values, func(v float64) bool { return math.Float64bits(v) == 1<<63 })
+	}
+	return op == parser.MIN || op == parser.MAX || op == parser.TOPK || op == parser.BOTTOMK
 }
 
 // accumulator aggregates the floats of one group at one step.

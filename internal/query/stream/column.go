@@ -11,6 +11,8 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/util/stats"
+
+	"github.com/deucaliondb/deucalion/internal/util/arena"
 )
 
 // grid holds the steps of a query or subquery. Times are in milliseconds.
@@ -137,6 +139,23 @@ func (c *column) copyFrom(other *column) {
 	}
 }
 
+// newColumn returns a column of n zeros from the step first on.
+func (e *evaluator) newColumn(first, n int) *column {
+	c := &arena.Make[column](e.scratch, 1)[0]
+	c.first, c.values = first, arena.Make[float64](e.scratch, n)
+	return c
+}
+
+// clone returns a copy of the points of c. It is safe for concurrent use.
+func (e *evaluator) clone(c *column) *column {
+	from, to := c.bounds()
+	out := e.newColumn(0, to-from)
+	out.reset()
+	out.copyFrom(c)
+	e.allocate(out.bytes())
+	return out
+}
+
 func (c *column) countFloats() (n int) {
 	for _, v := range c.values {
 		if !isAbsent(v) {
@@ -196,7 +215,7 @@ func (s *cells[T]) cover(e *evaluator, g *grid, c *column) []T {
 	}
 	if more := end - first - len(s.values); more > 0 {
 		e.allocate(more * int(reflect.TypeFor[T]().Size()))
-		values := make([]T, end-first)
+		values := arena.Make[T](e.scratch, end-first)
 		copy(values[s.first-first:], s.values)
 		s.first, s.values = first, values
 	}

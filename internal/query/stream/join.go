@@ -9,6 +9,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/schema"
+
+	"github.com/deucaliondb/deucalion/internal/util/arena"
 )
 
 func (e *evaluator) binary(slot *parser.Expr, n *parser.BinaryExpr, g *grid) *vector {
@@ -90,7 +92,7 @@ func (e *evaluator) join(n *parser.BinaryExpr, many, one *table, before int, inp
 func (e *evaluator) match(m *parser.VectorMatching, keepsName bool, many, one *table) (all []labels.Labels, pairs [][]pair, ok bool) {
 	type group struct{ many, one []int }
 	var groups []group
-	by := newGrouping(m.MatchingLabels, m.On)
+	by := e.newGrouping(m.MatchingLabels, m.On)
 	for i, ls := range one.labels {
 		e.interrupt()
 		g, _ := groupOf(by, &groups, ls)
@@ -98,7 +100,7 @@ func (e *evaluator) match(m *parser.VectorMatching, keepsName bool, many, one *t
 			return nil, nil, false
 		}
 	}
-	b, results := labels.NewBuilder(labels.EmptyLabels()), &grouping{indexes: make(map[string]int, len(many.labels))}
+	b, results := labels.NewBuilder(labels.EmptyLabels()), &grouping{arena: e.scratch}
 	for i, c := range many.columns {
 		e.interrupt()
 		index, found := by.find(many.labels[i])
@@ -116,7 +118,7 @@ func (e *evaluator) match(m *parser.VectorMatching, keepsName bool, many, one *t
 			result, isNew := groupOf(results, &pairs, ls)
 			if isNew {
 				e.startGroup(many.grid, many.labels[i], c, one.columns[k])
-				all = append(all, ls)
+				all = arena.Append(e.scratch, all, ls)
 				e.allocate(2 * int(ls.ByteSize()))
 			} else if slices.ContainsFunc(*result, func(p pair) bool { return p.many != c && overlap(p.many, c) }) {
 				return nil, nil, false

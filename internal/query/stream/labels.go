@@ -15,46 +15,6 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/arena"
 )
 
-// metadataLabels are ignored when series are grouped or matched by all other labels.
-var metadataLabels = []string{model.MetricNameLabel, model.MetricTypeLabel, model.MetricUnitLabel}
-
-// grouping numbers label sets by some of their labels, in the order of first appearance.
-type grouping struct {
-	names   []string // sorted
-	only    bool     // whether names lists the labels to compare, or those to ignore
-	indexes map[string]int
-	key     []byte
-}
-
-func newGrouping(names []string, only bool) *grouping {
-	if names = slices.Clone(names); !only {
-		names = append(names, metadataLabels...)
-	}
-	slices.Sort(names)
-	return &grouping{names: names, only: only, indexes: map[string]int{}}
-}
-
-// find returns the group of ls, if it has been added.
-func (g *grouping) find(ls labels.Labels) (index int, found bool) {
-	if g.only {
-		g.key = ls.BytesWithLabels(g.key, g.names...)
-	} else {
-		g.key = ls.BytesWithoutLabels(g.key, g.names...)
-	}
-	index, found = g.indexes[string(g.key)]
-	return index, found
-}
-
-// groupOf returns the element of groups for ls. It appends a zero element for a new group.
-func groupOf[T any](g *grouping, groups *[]T, ls labels.Labels) (group *T, isNew bool) {
-	index, found := g.find(ls)
-	if !found {
-		index = len(*groups)
-		g.indexes[string(g.key)], *groups = index, append(*groups, *new(T))
-	}
-	return &(*groups)[index], !found
-}
-
 // dropNames removes the metric names of v. It returns nil if that makes two series equal, which is
 // an error if both have a point at the same step.
 func (e *evaluator) dropNames(v *vector) *vector {
@@ -63,7 +23,8 @@ func (e *evaluator) dropNames(v *vector) *vector {
 	}
 	// Distinct series stay distinct if they lose the same name and nothing else.
 	name := v.labels[0].Get(model.MetricNameLabel)
-	nameBytes := v.labels[0].MatchLabels(true, model.MetricNameLabel).ByteSize()
+	isName := func(label string) bool { return label == model.MetricNameLabel }
+	nameBytes := v.labels[0].ByteSize() - v.labels[0].DropReserved(isName).ByteSize()
 	alike, out := true, arena.Make[labels.Labels](e.arena, len(v.labels))
 	for i, ls := range v.labels {
 		out[i] = ls.DropReserved(schema.IsMetadataLabel)

@@ -67,7 +67,7 @@ type classicHistogram struct {
 // an annotation or may be an error.
 func (e *evaluator) classicQuantiles(q float64, buckets *table) *table {
 	var all []classicHistogram
-	by := &grouping{names: []string{labels.BucketLabel}, indexes: map[string]int{}}
+	by := &grouping{names: []string{labels.BucketLabel}, arena: e.scratch}
 	for i, ls := range buckets.labels {
 		bound, err := strconv.ParseFloat(ls.Get(labels.BucketLabel), 64)
 		if err != nil || math.IsNaN(bound) {

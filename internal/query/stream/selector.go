@@ -20,9 +20,16 @@ const usualInterval = 30 * time.Second
 // seekCost is the number of samples in a chunk that precede the first step, on average.
 const seekCost = 60
 
+// maxScratchSeries limits the queries that keep groups and columns in the arena. Larger ones would
+// gain little, and the arena would keep their memory while it is idle.
+const maxScratchSeries = 2048
+
 // selector returns the vector for the series of n, without a stage that reads them.
 func (e *evaluator) selector(n *parser.VectorSelector, g *grid, width time.Duration) (*vector, []storage.Series) {
 	series, warnings := e.Selected(n)
+	if e.series+int64(len(series)) > maxScratchSeries {
+		e.scratch = nil
+	}
 	read := width.Milliseconds() + int64(g.steps-1)*min(width.Milliseconds(), g.interval)
 	v := &vector{grid: g, labels: arena.Make[labels.Labels](e.arena, len(series)), cost: int(read / usualInterval.Milliseconds())}
 	if g.steps > 1 { // Rules stay on one CPU, which costs less in total.

@@ -29,7 +29,7 @@ func (e *evaluator) setOperation(n *parser.BinaryExpr, left, right *table) *tabl
 // filter returns the points of t that have a match in other, or those that have none.
 func (e *evaluator) filter(m *parser.VectorMatching, t, other *table, keepMatched bool) *table {
 	var groups []cells[bool]
-	by := newGrouping(m.MatchingLabels, m.On)
+	by := e.newGrouping(m.MatchingLabels, m.On)
 	for i, c := range other.columns {
 		e.interrupt()
 		g, _ := groupOf(by, &groups, other.labels[i])
@@ -38,7 +38,7 @@ func (e *evaluator) filter(m *parser.VectorMatching, t, other *table, keepMatche
 			present[k] = present[k] || c.hasPoint(k)
 		}
 	}
-	out := &table{grid: t.grid}
+	out := e.newTable(t.grid, len(t.columns))
 	for i, c := range t.columns {
 		e.interrupt()
 		var matched cells[bool]

@@ -52,7 +52,8 @@ type Options struct {
 type Result struct {
 	// Value is nil if the engine must evaluate the rest of the statement.
 	Value parser.Value
-	// Operands has the values of the selectors that have replaced parts of the statement.
+	// Operands has the values of the selectors that have replaced parts of the statement. They are
+	// valid until the arena of the context is reset.
 	Operands map[*parser.VectorSelector]Operand
 	Warnings annotations.Annotations
 	// Samples must be added to the engine's statistics, except for the peak, of which the higher
@@ -77,6 +78,7 @@ type evaluator struct {
 	ctx      context.Context
 	task     *scheduler.Task
 	arena    *arena.Arena // may be nil
+	scratch  *arena.Arena // for groups and columns: arena, or nil beyond maxScratchSeries
 	lookback time.Duration
 
 	warnings   annotations.Annotations
@@ -105,6 +107,7 @@ func Evaluate(ctx context.Context, s *parser.EvalStmt, o Options) (r Result, err
 		Options: o, ctx: ctx, task: scheduler.FromContext(ctx), arena: arena.FromContext(ctx), lookback: s.LookbackDelta,
 		operands: map[*parser.VectorSelector]*table{},
 	}
+	e.scratch = e.arena
 	g := newGrid(s.Start.UnixMilli(), s.End.UnixMilli(), max(s.Interval.Milliseconds(), 1), o.Engine.EnablePerStepStats)
 	defer func() {
 		switch cause := recover().(type) {

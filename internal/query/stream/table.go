@@ -11,6 +11,8 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/storage"
+
+	"github.com/deucaliondb/deucalion/internal/util/arena"
 )
 
 // table is an instant vector expression whose columns are in memory. Each has at least one point.
@@ -18,6 +20,11 @@ type table struct {
 	grid    *grid
 	labels  []labels.Labels
 	columns []*column
+}
+
+// newTable returns an empty table with a capacity of n series.
+func (e *evaluator) newTable(g *grid, n int) *table {
+	return &table{g, arena.Make[labels.Labels](e.scratch, n)[:0], arena.Make[*column](e.scratch, n)[:0]}
 }
 
 // add appends c, unless it has no points.
@@ -39,13 +46,9 @@ func (e *evaluator) operand(slot *parser.Expr, v *vector) *table {
 	}
 	t := v.table
 	if t == nil {
-		columns := make([]*column, len(v.labels))
-		e.collect(v, func(i int, c *column) {
-			columns[i] = &column{}
-			columns[i].copyFrom(c)
-			e.allocate(columns[i].bytes())
-		})
-		t = &table{grid: v.grid}
+		columns := arena.Make[*column](e.scratch, len(v.labels))
+		e.collect(v, func(i int, c *column) { columns[i] = e.clone(c) })
+		t = e.newTable(v.grid, len(columns))
 		for i, c := range columns {
 			t.add(v.labels[i], c)
 		}
@@ -67,7 +70,7 @@ func (e *evaluator) replace(slot *parser.Expr, t *table) *vector {
 	selector := &parser.VectorSelector{PosRange: (*slot).PositionRange()}
 	*slot, e.operands[selector] = &parser.ParenExpr{Expr: selector, PosRange: selector.PosRange}, t
 	read := func(*worker) func(int, *column) { return func(i int, c *column) { c.copyFrom(t.columns[i]) } }
-	return &vector{grid: t.grid, labels: slices.Clone(t.labels), stages: []stage{{start: read}}, table: t}
+	return &vector{grid: t.grid, labels: t.labels, stages: []stage{{start: read}}, table: t}
 }
 
 // handOver returns the series of the tables that the engine needs.

@@ -10,6 +10,8 @@ import (
 
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/util/annotations"
+
+	"github.com/deucaliondb/deucalion/internal/util/arena"
 )
 
 // candidate is a point that is among the highest of its group so far.
@@ -38,16 +40,17 @@ func (h *candidates) Less(i, j int) bool {
 
 // topK evaluates topk and bottomk.
 func (e *evaluator) topK(n *parser.AggregateExpr, v *vector, warnings *annotations.Annotations) *table {
-	var groups []cells[candidates]
-	by, k, sign := newGrouping(n.Grouping, !n.Without), int(scalarAt(n.Param, 0)), 1.0
+	type group struct {
+		cells[candidates]
+		sole       *column // takes the place of the cells while the group has one series
+		soleSeries int
+	}
+	var groups []group
+	by, k, sign := e.newGrouping(n.Grouping, !n.Without), int(scalarAt(n.Param, 0)), 1.0
 	if n.Op == parser.BOTTOMK {
 		sign = -1
 	}
-	e.run(v, func(series int, c *column) {
-		if histogramSamples(c.histograms...) > 0 {
-			warnings.Add(annotations.NewHistogramIgnoredInAggregationInfo(n.Op.String(), n.PosRange))
-		}
-		g, _ := groupOf(by, &groups, v.labels[series])
+	offer := func(g *group, series int, c *column) {
 		heaps, added := g.cover(e, v.grid, c), 0
 		for i, f := range c.values {
 			switch h, x := &heaps[i], (candidate{sign * f, series}); {
@@ -61,10 +64,27 @@ func (e *evaluator) topK(n *parser.AggregateExpr, v *vector, warnings *annotatio
 			}
 		}
 		e.allocate(added * sampleBytes)
+	}
+	e.run(v, func(series int, c *column) {
+		if histogramSamples(c.histograms...) > 0 {
+			warnings.Add(annotations.NewHistogramIgnoredInAggregationInfo(n.Op.String(), n.PosRange))
+		}
+		g, isNew := groupOf(by, &groups, v.labels[series])
+		if isNew && aggregatesToItself(n.Op, c) {
+			g.sole, g.soleSeries = e.clone(c), series
+			return
+		}
+		if g.sole != nil {
+			offer(g, g.soleSeries, g.sole)
+			e.allocate(-g.sole.bytes())
+			g.sole = nil
+		}
+		offer(g, series, c)
 	})
 
-	t, columns := &table{grid: v.grid}, make([]*column, len(v.labels))
+	t, columns := e.newTable(v.grid, len(groups)), arena.Make[*column](e.scratch, len(v.labels))
 	for _, g := range groups {
+		t.add(v.labels[g.soleSeries], g.sole)
 		for i := range g.values {
 			if e.interrupt(); v.grid.steps == 1 {
 				sort.Sort(sort.Reverse(&g.values[i]))

@@ -17,7 +17,7 @@ import (
 // once. Discarding it instead leaves its expression to the engine.
 type vector struct {
 	grid   *grid
-	labels []labels.Labels // distinct; some of the series may turn out to have no points
+	labels []labels.Labels // distinct and read-only; some series may turn out to have no points
 	stages []stage         // the first one fills a column, and the others modify it
 	cost   int             // rough number of samples and points to process per series
 	// table is the result if there is only the stage that reads it.
@@ -61,8 +61,11 @@ const (
 // run computes the columns of v, on all idle CPUs if that is worthwhile. If consume is not nil, it
 // is called for each column with points, in order and not concurrently. It must not keep the column.
 func (e *evaluator) run(v *vector, consume func(i int, c *column)) {
-	n := e.task.Widen(min(e.MaxWorkers, len(v.labels), len(v.labels)*v.cost/runCost))
-	defer e.task.Widen(1)
+	n := max(1, min(e.MaxWorkers, len(v.labels), len(v.labels)*v.cost/runCost))
+	if n > 1 {
+		n = e.task.Widen(n)
+		defer e.task.Widen(1)
+	}
 	p := &pass{evaluator: e, series: len(v.labels), consume: consume, parallel: n > 1}
 	p.turn.L = &p.mu
 	workers, pipelines := make([]worker, len(v.stages)*n), make([]*pipeline, n)

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/util/stats"
 
 	"github.com/deucaliondb/deucalion/internal/query/fastpath"
+	"github.com/deucaliondb/deucalion/internal/util/arena"
 )
 
 // segmentSamples is the number of samples that a window reads at a time, if its width allows.
@@ -153,6 +154,10 @@ func (w *window) advance() chunkenc.ValueType {
 func (w *window) readFloats(lastEnd int64) int {
 	times, values := w.single.Batch(w.raw, lastEnd)
 	w.readTo = times[len(times)-1]
+	if n := len(w.times) + len(times); n > cap(w.times) && n < segmentSamples {
+		a := w.evaluator.scratch
+		w.times, w.values = arena.Grow(a, w.times, len(times)), arena.Grow(a, w.values, len(times))
+	}
 	previous := math.Inf(-1)
 	if n := len(w.values); n > 0 {
 		previous = w.values[n-1]

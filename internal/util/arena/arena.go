@@ -8,6 +8,7 @@ package arena
 import (
 	"context"
 	"reflect"
+	"slices"
 	"sync"
 )
 
@@ -48,6 +49,14 @@ func Append[T any](a *Arena, s []T, x T) []T {
 		s = append(Make[T](a, max(2*len(s), 8))[:0], s...)
 	}
 	return append(s, x)
+}
+
+// Grow is like slices.Grow(s, n).
+func Grow[T any](a *Arena, s []T, n int) []T {
+	if a == nil || len(s)+n <= cap(s) {
+		return slices.Grow(s, n)
+	}
+	return append(Make[T](a, max(2*len(s), len(s)+n))[:0], s...)
 }
 
 // Take removes n elements from the front of batch, which it refills from a in steps of size. That
