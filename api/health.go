@@ -26,6 +26,12 @@ func (a *API) healthy(w http.ResponseWriter, r *http.Request) {
 // ready, for example without a leader. Local reads are still useful then, and other reads and
 // writes fail with their own, more specific 503 error.
 func (a *API) checkServing() error {
+	// Ready takes several locks, and its other conditions no longer matter after the catch-up.
+	// Stopping is optional because Cluster is a released interface.
+	c, ok := a.cfg.Cluster.(interface{ Stopping() bool })
+	if ok && a.caughtUp.Load() && !c.Stopping() {
+		return nil
+	}
 	err := a.cfg.Cluster.Ready()
 	switch {
 	// With these errors the node has still caught up, and it accepts deletes.

@@ -5,11 +5,12 @@ package api
 
 import (
 	"net/http"
+	"strconv"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
 // metrics holds the HTTP metrics. They have the same names as in Prometheus, so that existing
@@ -60,10 +61,45 @@ func newMetrics(reg prometheus.Registerer, c Cluster) *metrics {
 	return m
 }
 
+// instrument records the requests to h. Unlike promhttp's wrappers, it looks up its series only once.
 func (m *metrics) instrument(name string, h http.HandlerFunc) http.HandlerFunc {
-	m.requests.WithLabelValues(name, "200")
-	handler := prometheus.Labels{"handler": name}
-	return promhttp.InstrumentHandlerCounter(m.requests.MustCurryWith(handler),
-		promhttp.InstrumentHandlerDuration(m.duration.MustCurryWith(handler),
-			promhttp.InstrumentHandlerResponseSize(m.size.MustCurryWith(handler), h)))
+	succeeded := m.requests.WithLabelValues(name, "200")
+	histograms := sync.OnceValues(func() (duration, size prometheus.Observer) { // Unused routes export none.
+		return m.duration.WithLabelValues(name), m.size.WithLabelValues(name)
+	})
+	return func(w http.ResponseWriter, r *http.Request) {
+		began, response := time.Now(), &measuredResponse{ResponseWriter: w}
+		h(response, r)
+		duration, size := histograms()
+		duration.Observe(time.Since(began).Seconds())
+		size.Observe(float64(response.bytes))
+		if response.code == 0 || response.code == http.StatusOK {
+			succeeded.Inc()
+		} else {
+			m.requests.WithLabelValues(name, strconv.Itoa(response.code)).Inc()
+		}
+	}
 }
+
+type measuredResponse struct {
+	http.ResponseWriter
+	code  int // 0 if the handler has not set a status.
+	bytes int64
+}
+
+func (w *measuredResponse) WriteHeader(code int) {
+	w.code = code
+	w.ResponseWriter.WriteHeader(code)
+}
+
+func (w *measuredResponse) Write(p []byte) (int, error) {
+	n, err := w.ResponseWriter.Write(p)
+	w.bytes += int64(n)
+	return n, err
+}
+
+// Flush implements http.Flusher, which streamed responses require.
+func (w *measuredResponse) Flush() { _ = http.NewResponseController(w.ResponseWriter).Flush() }
+
+// Unwrap returns the underlying writer for http.ResponseController.
+func (w *measuredResponse) Unwrap() http.ResponseWriter { return w.ResponseWriter }

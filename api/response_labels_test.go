@@ -41,8 +41,8 @@ func TestListEncoding(t *testing.T) {
 func TestPooledGzip(t *testing.T) {
 	echo := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.URL.Path) })
 	handler := withPooledGzip(httputil.CompressionHandler{Handler: echo}.ServeHTTP)
-	for i, accepted := range []string{"gzip", "gzip, deflate", "br, gzip"} {
-		path := fmt.Sprint("/", i)
+	for i, accepted := range []string{"gzip", "gzip, deflate", "gzip", "gzip", "br, gzip"} {
+		path := fmt.Sprint("/", i, strings.Repeat("x", i%2*100_000))
 		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, path, nil)
 		r.Header.Set("Accept-Encoding", accepted)
 		handler(w, r)

@@ -39,6 +39,9 @@ func (n *Node) HasCaughtUp() bool {
 	return caughtUp && n.clock.Ready()
 }
 
+// Stopping reports whether this node is shutting down or was removed from the cluster.
+func (n *Node) Stopping() bool { return n.draining.Load() || n.life.removed.Load() != nil }
+
 // Recovering returns an error that wraps ErrNotReady while this node cannot vote because it has lost
 // its Raft state. It may serve requests by then, but stopping another voter could cost the quorum.
 func (n *Node) Recovering() error {

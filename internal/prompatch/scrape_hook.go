@@ -105,8 +105,14 @@ type hookProvider struct {
 
 // Tracer implements trace.TracerProvider.
 func (p *hookProvider) Tracer(name string, options ...trace.TracerOption) trace.Tracer {
+	if p == &scrapeHook && name == "" && len(options) == 0 {
+		return unnamedTracer
+	}
 	return &hookTracer{provider: p, name: name, options: options}
 }
+
+// unnamedTracer is the tracer that Prometheus requests for each of its spans.
+var unnamedTracer = &hookTracer{provider: &scrapeHook}
 
 type hookTracer struct {
 	embedded.Tracer
@@ -118,7 +124,12 @@ type hookTracer struct {
 // Start implements trace.Tracer.
 func (t *hookTracer) Start(ctx context.Context, name string, options ...trace.SpanStartOption) (context.Context, trace.Span) {
 	parent, _ := trace.SpanFromContext(ctx).(*scrapeSpan)
-	ctx, span := (*t.provider.next.Load()).Tracer(t.name, t.options...).Start(ctx, name, options...)
+	next := *t.provider.next.Load()
+	_, tracingIsOff := next.(noop.TracerProvider)
+	if tracingIsOff && parent == nil && name != scrapeSpanName {
+		return ctx, disabledSpan // A query has a dozen spans, and each would derive a context.
+	}
+	ctx, span := next.Tracer(t.name, t.options...).Start(ctx, name, options...)
 	if parent != nil {
 		ctx = parent.beforeStep(ctx, name)
 	}
@@ -133,6 +144,8 @@ func (t *hookTracer) Start(ctx context.Context, name string, options ...trace.Sp
 	runningScrapes.Store(target, s)
 	return trace.ContextWithSpan(ctx, s), s
 }
+
+var disabledSpan trace.Span = noop.Span{}
 
 // scrapeSpan wraps the span of a whole scrape.
 type scrapeSpan struct {
