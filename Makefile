@@ -218,6 +218,8 @@ bench: build bench-ageing ## compare scraping, ingestion, queries, memory and re
 	$(STOCK)
 	cd test/victoria && $(GO) build -o ../../bin/victoria-metrics github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
 	bin/deucalion-bench dashboards --stock=bin/prometheus --victoria=bin/victoria-metrics
+	bin/deucalion-bench refresh --stock=bin/prometheus --victoria=bin/victoria-metrics
+	bin/deucalion-bench refresh --stock=bin/prometheus --victoria=bin/victoria-metrics --keep-alive --gzip
 	bin/deucalion-bench histograms --stock=bin/prometheus
 	$(GO) test -tags $(TAGS),remove_all_sd -timeout 0 -run '^$$' -bench WorstQuery -benchtime 1x ./test/differential
 	bin/deucalion-bench beside --stock=bin/prometheus --victoria=bin/victoria-metrics --duration=20s $(BENCH_FLAGS)

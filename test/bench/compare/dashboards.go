@@ -50,28 +50,12 @@ func Dashboards(ctx context.Context, o DashboardOptions) error {
 	}
 	dir := filepath.Join(o.Dir, "dashboards")
 	defer os.RemoveAll(dir)
-	var servers []*local.Server
-	for i, bin := range []string{o.Bin, ""} {
-		s, stop, err := o.newSingle(bin, filepath.Join(dir, fmt.Sprint(i)))
-		if err != nil {
-			return err
-		}
-		defer stop()
-		servers = append(servers, s)
-	}
-	if o.Victoria != "" {
-		s, stop, err := newVictoria(o.Victoria, filepath.Join(dir, "victoria"), "-search.disableAutoCacheReset")
-		if err != nil {
-			return err
-		}
-		defer stop()
-		servers = append(servers, s)
-	}
+	return o.withProducts(ctx, dir, func(servers []*local.Server) error { return runDashboards(ctx, o, servers) })
+}
+
+func runDashboards(ctx context.Context, o DashboardOptions, servers []*local.Server) error {
 	end := time.Now().Truncate(time.Minute).Add(-time.Minute)
 	for _, s := range servers {
-		if _, err := startAndWait(ctx, s); err != nil {
-			return err
-		}
 		if err := writeDashboardData(ctx, s, o, end); err != nil {
 			return fmt.Errorf("write to %s: %w", s.Name, err)
 		}
@@ -147,7 +131,7 @@ func timeDashboards(ctx context.Context, o DashboardOptions, servers []*local.Se
 	if refresh { // Compression would take longer than most of these queries.
 		title, send = "refresh", func(ctx context.Context, url string) error { return fetch(ctx, url, "identity") }
 	}
-	names := []string{"Deucalion", "Prometheus", "VictoriaMetrics"}[:len(servers)]
+	names := productNames[:len(servers)]
 	fmt.Fprintf(o.Out, "\n%-36s", fmt.Sprintf("%s (ms), median of %d", title, o.Rounds))
 	for _, name := range names {
 		fmt.Fprintf(o.Out, "%16s", name)

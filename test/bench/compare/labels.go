@@ -161,17 +161,23 @@ func (b labelBench) measure(ctx context.Context, path string) (theirs, ours floa
 	var ms [len(b.servers)][]float64
 	for start := time.Now(); len(ms[0]) < minLabelRounds || time.Since(start) < minLabelTime; {
 		for i, s := range b.servers {
-			before, errBefore := exactCPU(s.PID())
-			err := fetch(ctx, "http://"+s.Addr+path, b.encoding)
-			time.Sleep(time.Millisecond) // The clock lags while a thread of the server is still running.
-			after, errAfter := exactCPU(s.PID())
-			if err := errors.Join(errBefore, err, errAfter); err != nil {
+			used, err := cpuDuring(s, func() error { return fetch(ctx, "http://"+s.Addr+path, b.encoding) })
+			if err != nil {
 				return 0, 0, fmt.Errorf("%s on %s: %w", path, s.Name, err)
 			}
-			ms[i] = append(ms[i], (after-before).Seconds()*1000)
+			ms[i] = append(ms[i], used.Seconds()*1000)
 		}
 	}
 	return median(ms[0]), median(ms[1]), nil
+}
+
+// cpuDuring returns the CPU time that a server uses while f runs.
+func cpuDuring(s *local.Server, f func() error) (time.Duration, error) {
+	before, errBefore := exactCPU(s.PID())
+	err := f()
+	time.Sleep(time.Millisecond) // The clock lags while a thread of the server is still running.
+	after, errAfter := exactCPU(s.PID())
+	return after - before, errors.Join(errBefore, err, errAfter)
 }
 
 // exactCPU returns the CPU time of a process, which bench.ReadUsage has only in steps of 10 ms.
