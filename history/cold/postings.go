@@ -11,8 +11,6 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/index"
-
-	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 )
 
 // endRef is greater than the reference of any series.
@@ -122,7 +120,6 @@ func (p *prefetchingPostings) refill(ref storage.SeriesRef) bool {
 		p.next = min(p.next, p.samples.batchEnd(ref))
 	default:
 		p.deferred = true
-		selectopts.ReportDeferredFetch(p.r.ctx)
 	}
 	p.ready, p.err = p.list.between(ref, p.next), context.Cause(p.r.ctx)
 	return p.err == nil

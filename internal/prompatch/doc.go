@@ -10,7 +10,10 @@
 //	active_alerts.go    ActiveAlerts       restore alerts after a failover  TestActiveAlerts
 //	block_files.go      MappedFiles        release pages after a scan       TestMappedFiles
 //	config_defaults.go  ConfigDefaults     let flags set config defaults    TestConfigDefaults
-//	expression.go       ReplaceExpression  stream or batch a query          TestReplaceExpression
+//	evaluation.go       InstallPointPools  memory follows the sample count  TestPointPools
+//	evaluation.go       WithCheckpoint     let the PromQL engine yield      TestWithCheckpoint
+//	evaluation.go       WithSampleLimit    a sample limit for each query    TestWithSampleLimit
+//	expression.go       ReplaceExpression  stream a query                   TestReplaceExpression
 //	queue_manager.go    QueueManager       remote write without a WAL       TestQueueManager
 //	scrape_config.go    ScrapeConfigOf     the job of a scraped target      TestScrapeConfigOf
 //	scrape_hook.go      InstallScrapeHook  observe scrapes, recover panics  TestScrapeHook

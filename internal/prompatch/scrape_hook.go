@@ -97,7 +97,7 @@ func ObserveScrape(target *scrape.Target, observer ScrapeObserver) {
 	}
 }
 
-// hookProvider is a tracer provider that intercepts the spans of scrapes.
+// hookProvider is a tracer provider that intercepts the spans of scrapes and of PromQL evaluations.
 type hookProvider struct {
 	embedded.TracerProvider
 	next atomic.Pointer[trace.TracerProvider] // The wrapped provider.
@@ -123,6 +123,9 @@ type hookTracer struct {
 
 // Start implements trace.Tracer.
 func (t *hookTracer) Start(ctx context.Context, name string, options ...trace.SpanStartOption) (context.Context, trace.Span) {
+	if name == evaluationSpanName {
+		ctx = evaluationContext(ctx)
+	}
 	parent, _ := trace.SpanFromContext(ctx).(*scrapeSpan)
 	next := *t.provider.next.Load()
 	_, tracingIsOff := next.(noop.TracerProvider)

@@ -67,7 +67,7 @@ func compareCached(q request, want, got outcome) error {
 	if want.err != nil || got.err != nil {
 		return compareErrors(q, want, got)
 	}
-	p := precisionFor(q, got)
+	p := precisionFor(q)
 	p.anyLayout = true // Responses omit empty buckets.
 	return errors.Join(p.compareValues(want, got), compareAnnotations(q, want, got))
 }

@@ -7,19 +7,16 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"runtime"
 	"slices"
-
-	"github.com/deucaliondb/deucalion/internal/query/planner"
 )
 
 // compare returns the differences between the outcomes of Prometheus's engine and ours over the same
-// store. Each exception is due to Prometheus's map order, or is documented for batched queries.
+// store. Each exception is due to Prometheus's map order.
 func compare(q request, want, got outcome) error {
 	if want.err != nil || got.err != nil {
 		return compareErrors(q, want, got)
 	}
-	return errors.Join(precisionFor(q, got).compareValues(want, got), compareAnnotations(q, want, got), compareStats(q, want, got))
+	return errors.Join(precisionFor(q).compareValues(want, got), compareAnnotations(q, want, got), compareStats(q, want, got))
 }
 
 // compareWithTSDB is like compare if Prometheus's engine has read a stock TSDB. It skips annotations
@@ -28,15 +25,15 @@ func compareWithTSDB(q request, want, got outcome) error {
 	if want.err != nil || got.err != nil {
 		return compareErrors(q, want, got)
 	}
-	p := precisionFor(q, got)
+	p := precisionFor(q)
 	p.anyLayout = true
 	return p.compareValues(want, got)
 }
 
-func precisionFor(q request, got outcome) precision {
+func precisionFor(q request) precision {
 	return precision{
 		anyOrder: q.step == 0 && q.expr.has(shuffled),
-		rounded:  q.expr.has(roundingVaries) || got.method == planner.Batched && q.expr.has(nestedAggregation),
+		rounded:  q.expr.has(roundingVaries),
 	}
 }
 
@@ -44,9 +41,6 @@ func precisionFor(q request, got outcome) precision {
 var quotedSeries = regexp.MustCompile(`\{.*?\}( @ -?\d+)?`)
 
 func compareErrors(q request, want, got outcome) error {
-	if got.method == planner.Batched && want.err != nil && got.errorType() == "execution" && !is[runtime.Error](got.err) {
-		return nil // Batches may reach another of several errors first.
-	}
 	wantText, gotText := fmt.Sprint(want.err), fmt.Sprint(got.err)
 	if q.expr.has(shuffled) {
 		wantText, gotText = quotedSeries.ReplaceAllString(wantText, "{}"), quotedSeries.ReplaceAllString(gotText, "{}")
@@ -54,19 +48,13 @@ func compareErrors(q request, want, got outcome) error {
 	return errors.Join(differ("error", wantText, gotText), differ("error type", want.errorType(), got.errorType()))
 }
 
-var (
-	quotedCount        = regexp.MustCompile(`over -?\d+ samples from \S+ to \S+| \(\d+ occurrences\)`)
-	operatorAnnotation = regexp.MustCompile(`for binary operator|during (histogram )?(addition|subtraction)`)
-)
+var operatorAnnotation = regexp.MustCompile(`for binary operator|during (histogram )?(addition|subtraction)`)
 
 func compareAnnotations(q request, want, got outcome) error {
 	normalize := func(all []string) (kept []string) {
 		for _, text := range all {
 			if q.expr.has(operatorAnnotationsVary) && operatorAnnotation.MatchString(text) {
 				continue
-			}
-			if got.method == planner.Batched {
-				text = quotedCount.ReplaceAllString(text, "")
 			}
 			kept = append(kept, text)
 		}
@@ -77,18 +65,14 @@ func compareAnnotations(q request, want, got outcome) error {
 }
 
 func compareStats(q request, want, got outcome) error {
-	w, g, batched := want.stats, got.stats, got.method == planner.Batched
+	w, g := want.stats, got.stats
 	errs := []error{differ("TotalSeries", w.TotalSeries, g.TotalSeries)}
 	if q.perStepStats {
 		errs = append(errs, differ("first step", w.StartTimestamp, g.StartTimestamp), differ("interval", w.Interval, g.Interval))
 	}
-	if !batched || !q.expr.has(hasSubquery) {
-		errs = append(errs, differ("TotalSamples", w.TotalSamples, g.TotalSamples), differ("TotalSamplesPerStep", w.TotalSamplesPerStep, g.TotalSamplesPerStep))
-	}
-	if !batched {
-		errs = append(errs, differ("SamplesRead", w.SamplesRead, g.SamplesRead), differ("SamplesReadPerStep", w.SamplesReadPerStep, g.SamplesReadPerStep))
-	}
-	if !batched && !q.expr.has(peakVaries) {
+	errs = append(errs, differ("TotalSamples", w.TotalSamples, g.TotalSamples), differ("TotalSamplesPerStep", w.TotalSamplesPerStep, g.TotalSamplesPerStep))
+	errs = append(errs, differ("SamplesRead", w.SamplesRead, g.SamplesRead), differ("SamplesReadPerStep", w.SamplesReadPerStep, g.SamplesReadPerStep))
+	if !q.expr.has(peakVaries) {
 		errs = append(errs, differ("PeakSamples", w.PeakSamples, g.PeakSamples))
 	}
 	return errors.Join(errs...)

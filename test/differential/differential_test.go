@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/prometheus/prometheus/promql"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/internal/query/planner"
@@ -41,7 +40,7 @@ func TestRandomQueries(t *testing.T) {
 				}
 				for _, q.limits = range chooseLimits(r, q, want.stats) {
 					q.cpus = oneOf(r, cpuCounts...)
-					checkLimits(t, store, q, want)
+					checkLimits(t, store, q)
 				}
 			})
 		}
@@ -51,15 +50,11 @@ func TestRandomQueries(t *testing.T) {
 	})
 }
 
-// checkLimits compares a query with limits. unlimited is Prometheus's outcome without them.
-func checkLimits(t *testing.T, store *storage.Store, q request, unlimited outcome) {
+// checkLimits compares a query with limits.
+func checkLimits(t *testing.T, store *storage.Store, q request) {
 	want, got := askStock(t, store, q), askOurs(t, store, q)
 	if refused(q, got.err) {
 		return
-	}
-	if got.method == planner.Batched && got.err == nil && is[promql.ErrTooManySamples](want.err) {
-		require.LessOrEqual(t, int64(got.series.TotalSamples()), q.limits.samples, "the result exceeds the limit: %s", q)
-		want = unlimited // The limit applies to each batch and to the result.
 	}
 	failIf(t, compare(q, want, got), q, got, "our store")
 }
@@ -109,5 +104,4 @@ func (c *coverage) check(t *testing.T) {
 	require.Greater(t, c.methods[planner.Streamed], c.queries/5, "streamed queries")
 	require.Greater(t, c.methods[planner.PartlyStreamed], c.queries/100, "partly streamed queries")
 	require.Greater(t, c.methods[planner.ByEngine], c.queries/100, "queries left to Prometheus's engine")
-	require.Greater(t, c.methods[planner.Batched], c.queries/500, "batched queries")
 }

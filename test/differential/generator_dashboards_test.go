@@ -20,7 +20,7 @@ func (g generator) dashboard() expr {
 	reordered := func(e expr) expr { return e.withIf(g.span > 0, roundingVaries) }
 	return g.stepwise(oneOf(g.random,
 		compose("sum by (%s) (%s) / sum by (%s) (%s)", by, rate("errors_total"), by, counter),
-		compose("topk(3, sum by (%s) (%s))", by, counter).with(nestedAggregation),
+		compose("topk(3, sum by (%s) (%s))", by, counter),
 		compose("histogram_quantile(0.9, sum by (le, %s) (%s))", by, rate("classic_bucket")).with(shuffled),
 		compose("histogram_quantile(0.99, sum by (%s) (%s))", by, native),
 		compose("histogram_sum(%s) / histogram_count(%s)", native, native),

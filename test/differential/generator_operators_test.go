@@ -14,7 +14,6 @@ var (
 
 func (g generator) aggregation(depth int) expr {
 	in := g.operand(depth)
-	in = in.withIf(in.has(hasAggregation), nestedAggregation).with(hasAggregation)
 	grouping := oneOf(g.random, "", " by "+g.labelList(), " by "+g.labelList(), " without "+g.labelList())
 	switch op := oneOf(g.random, "sum", "sum", "sum", "sum", "avg", "avg", "min", "max", "count", "group", "stddev", "stdvar",
 		"quantile", "topk", "topk", "bottomk", "limitk", "limit_ratio", "count_values"); op {
@@ -38,7 +37,7 @@ func (g generator) aggregation(depth int) expr {
 		return compose("sum%s (%s)", grouping, e) // Any series may win a tie, but its value is fixed.
 	case "stddev", "stdvar":
 		if in.has(shuffled) { // A running mean rounds even integers. See dashboards instead.
-			in = g.instantSelector().with(hasAggregation)
+			in = g.instantSelector()
 		}
 		return compose("%s%s (%s)", op, grouping, in)
 	default:
@@ -106,7 +105,6 @@ func (g generator) join(depth int) expr {
 		matching, grouped = " on (job, instance)", true
 	case 1: // Random operands rarely have one series per match group.
 		list := g.labelList()
-		one = one.withIf(one.has(hasAggregation), nestedAggregation).with(hasAggregation)
 		one, matching, grouped = compose("sum by %s (%s)", list, orderIndependent(one)), " on "+list, true
 	case 2, 3:
 		matching, grouped = "", false

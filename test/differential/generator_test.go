@@ -143,7 +143,7 @@ func (g generator) subquery(depth int) expr {
 		step = oneOf(g.random, "15s", "30s", "20s1ms")
 	}
 	e := compose("(%s)[%ds:%s]%s", inner.operand(depth), window/second, step, g.timeModifiers())
-	return e.with(hasSubquery).withIf(e.has(shuffled), peakVaries)
+	return e.withIf(e.has(shuffled), peakVaries)
 }
 
 func (g generator) scalar(depth int) expr {

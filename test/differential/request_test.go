@@ -74,8 +74,8 @@ func generateRequest(r random, scale int) request {
 	depth := oneOf(r, 0, 1, 1, 1, 2, 2, 3)
 	switch {
 	case q.memory > 0 && r.oneIn(3):
-		// This empty operand is large and is not streamed, so it forces most queries into batches.
-		g.metrics, q.memory, q.perStepStats = nil, 3*int64(scale)<<20, false
+		// This empty operand is large and is not streamed, so it outgrows the first sample limit.
+		g.metrics, q.memory = nil, 16*int64(scale)<<20
 		q.expr = compose(`(%s) or count(wide_ties + fill (0) wide_ties) < 0`, g.vector(depth)).with(shuffled)
 	case r.oneIn(10):
 		q.expr = g.dashboard()
@@ -124,10 +124,7 @@ func chooseLimits(r random, q request, used stats.QuerySamples) (all []limits) {
 		all = append(all, limits{samples: around(int64(used.PeakSamples))})
 	}
 	if q.features.queryCost {
-		all = append(all, limits{series: around(used.TotalSeries)})
-		if q.memory == 0 { // Batches read some samples twice.
-			all = append(all, limits{samplesRead: around(used.SamplesRead)})
-		}
+		all = append(all, limits{series: around(used.TotalSeries)}, limits{samplesRead: around(used.SamplesRead)})
 	}
 	return all
 }

@@ -18,9 +18,6 @@ const (
 	classicBuckets
 	// manyNames: two series may differ only in their name, so dropping the name merges them.
 	manyNames
-	hasSubquery
-	hasAggregation
-	nestedAggregation
 	// seesEmptyBuckets: the values depend on empty buckets, which only a stock TSDB returns.
 	seesEmptyBuckets
 

@@ -8,7 +8,7 @@
 // Without this, a load balancer would retry an oversized query on each node in turn and run them
 // all out of memory.
 //
-// The size of the budget is the burst allowance of memory.Queries. Package planner estimates the
+// The size of the budget is the burst allowance of memory.Queries. Package planner reserves the
 // memory of PromQL queries; other reads are charged for the series that they select.
 package admission
 
@@ -73,7 +73,6 @@ type Read struct {
 
 	done     func() // returned by Options.Track; may be nil
 	reserved int64
-	spare    int64 // the part of reserved that was optional, and that later claims take first
 	waiting  bool  // blocked on memory or on the turn
 	err      error // the *Error that aborted the read, or nil
 }
@@ -176,11 +175,11 @@ func (b *Budget) maxCapacity() int64 { return b.opts.Memory.MaxBurstAllowance(me
 func (r *Read) Available() int64 {
 	r.budget.mu.Lock()
 	defer r.budget.mu.Unlock()
-	return r.limit(r.budget.capacity()) - r.reserved + r.spare
+	return r.limit(r.budget.capacity()) - r.reserved
 }
 
-// LargeBytes returns the size from which a reservation takes a notable part of the budget.
-func (r *Read) LargeBytes() int64 { return r.budget.capacity() / largeDivisor }
+// MaxAvailable is like Available once the node has finished its other work. Asking for more aborts r.
+func (r *Read) MaxAvailable() int64 { return r.limit(r.budget.maxCapacity()) - r.Reserved() }
 
 // limit returns the part of capacity that r may use, unless it is small.
 func (r *Read) limit(capacity int64) int64 {

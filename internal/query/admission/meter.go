@@ -51,13 +51,11 @@ const (
 // NewMeter returns a Meter for r. The caller must call r.ReleaseTurn when it is done.
 func (r *Read) NewMeter(ctx context.Context) *Meter { return &Meter{ctx: ctx, read: r} }
 
-// Pending returns the bytes that have been charged but not reserved.
-func (m *Meter) Pending() int64 { return m.pending }
-
-// Finish reserves the pending estimate, the needed bytes, and as much of optional as would fit if
-// there were no other reads. Later reservations take the optional bytes first.
-func (m *Meter) Finish(needed, optional int64) error {
-	return m.read.reserveIncrement(m.ctx, claim{m.pending + needed, optional})
+// Finish reserves the pending estimate and x.
+func (m *Meter) Finish(x *Claim) error {
+	x.Bytes += m.pending
+	defer func() { x.Bytes -= m.pending }()
+	return m.read.reserveIncrement(m.ctx, x)
 }
 
 // add accounts for one series. If the caller retains samples, add counts them, which is cheap
@@ -97,7 +95,7 @@ func SampleBytes(it chunkenc.Iterator, t chunkenc.ValueType) int64 {
 
 // flush reserves the pending bytes.
 func (m *Meter) flush() error {
-	if err := m.read.reserveIncrement(m.ctx, claim{bytes: m.pending}); err != nil {
+	if err := m.read.reserveIncrement(m.ctx, &Claim{Bytes: m.pending}); err != nil {
 		return err
 	}
 	m.reserved += m.pending

@@ -15,27 +15,29 @@ import (
 // waiter is a read that is queued for memory or for the turn (see acquireTurn).
 type waiter struct {
 	*Read
-	claim
+	*Claim
 	// starvedSince is when the waiter was found not to fit even without other reads, or zero.
 	starvedSince time.Time
 	done         chan struct{} // closed when the waiter leaves the queue
 }
 
-// claim is an amount of memory that a read asks for.
-type claim struct {
-	bytes int64
-	// optional is reserved in addition, as far as it would fit if there were no other reads. The
-	// capacity changes all the time, so that is decided only when the claim is granted.
-	optional int64
+// Claim is an amount of memory that a read asks for.
+type Claim struct {
+	Bytes int64
+	// Optional is reserved in addition, as far as it fits once the running reads have finished. A
+	// rule query does not wait for them. The capacity changes all the time, so the amount is decided
+	// only when the claim is granted, and is then added to Bytes.
+	Optional int64
 }
 
 // reserve adds bytes to the read's reservation, and blocks until the budget has that much
 // available. Call it before allocating the memory.
 func (r *Read) reserve(ctx context.Context, bytes int64) error {
-	return r.reserveClaim(ctx, claim{bytes: bytes})
+	return r.Acquire(ctx, &Claim{Bytes: bytes})
 }
 
-func (r *Read) reserveClaim(ctx context.Context, x claim) error {
+// Acquire blocks until it can add x to the read's reservation.
+func (r *Read) Acquire(ctx context.Context, x *Claim) error {
 	if err := r.acquire(ctx, x); err != nil {
 		return err
 	}
@@ -43,24 +45,34 @@ func (r *Read) reserveClaim(ctx context.Context, x claim) error {
 	return nil
 }
 
-// acquire implements reserveClaim.
-func (r *Read) acquire(ctx context.Context, x claim) error {
+// TryAcquire is like Acquire, but returns false instead of waiting. It is for a read that holds much
+// memory, because several of those would deadlock.
+func (r *Read) TryAcquire(x *Claim) bool {
 	b := r.budget
 	b.mu.Lock()
-	fromSpare := min(x.bytes, r.spare)
-	x.bytes, r.spare = x.bytes-fromSpare, r.spare-fromSpare
-	if r.err != nil || x == (claim{}) || b.tryReserve(r, x, len(b.queue) > 0) || r.abortIfTooLarge(x.bytes) {
+	behind := len(b.queue) > 0 && compareWaiters(b.queue[0], &waiter{Read: r}) < 0
+	ok := b.tryReserve(r, x, behind)
+	b.mu.Unlock()
+	if ok {
+		r.freeGarbage()
+	}
+	return ok
+}
+
+// acquire implements Acquire.
+func (r *Read) acquire(ctx context.Context, x *Claim) error {
+	b := r.budget
+	b.mu.Lock()
+	if r.err != nil || *x == (Claim{}) || b.tryReserve(r, x, len(b.queue) > 0) || r.abortIfTooLarge(x.Bytes) {
 		defer b.mu.Unlock()
 		return r.err
 	}
-	c := &waiter{Read: r, claim: x, done: make(chan struct{})}
+	c := &waiter{Read: r, Claim: x, done: make(chan struct{})}
 	i, _ := slices.BinarySearchFunc(b.queue, c, compareWaiters)
 	b.queue = slices.Insert(b.queue, i, c)
 	r.waiting = true
 	b.metrics.waited.Inc()
-	if i == 0 {
-		b.grant()
-	}
+	b.grant() // An optional claim no longer waits for this read.
 	b.mu.Unlock()
 	err := r.wait(ctx, c.done)
 	b.mu.Lock()
@@ -101,17 +113,17 @@ func (r *Read) wait(ctx context.Context, done <-chan struct{}) error {
 
 // reserveIncrement is like reserve, for a read that will reserve more later. Unless the read is
 // small, it first acquires the turn.
-func (r *Read) reserveIncrement(ctx context.Context, x claim) error {
+func (r *Read) reserveIncrement(ctx context.Context, x *Claim) error {
 	b := r.budget
 	b.mu.Lock()
-	small := x.bytes+x.optional <= r.spare || r.isSmall(x.bytes+x.optional, b.capacity())
+	small := r.isSmall(x.Bytes+x.Optional, b.capacity())
 	b.mu.Unlock()
 	if !small {
 		if err := r.acquireTurn(ctx); err != nil {
 			return err
 		}
 	}
-	return r.reserveClaim(ctx, x)
+	return r.Acquire(ctx, x)
 }
 
 // Resize grows or shrinks the read's reservation to bytes.
@@ -119,7 +131,6 @@ func (r *Read) Resize(ctx context.Context, bytes int64) error {
 	b := r.budget
 	b.mu.Lock()
 	more := bytes - r.reserved
-	r.spare = 0
 	if more <= 0 {
 		b.release(r, -more)
 	}
@@ -166,9 +177,12 @@ func (r *Read) isSmall(bytes, capacity int64) bool {
 // tryReserve reserves x for r if that much is available, and reports whether it did. behind
 // indicates that another read is ahead of r in the queue. In that case only a small read succeeds,
 // because otherwise a large read at the head of the queue could starve. b.mu must be held.
-func (b *Budget) tryReserve(r *Read, x claim, behind bool) bool {
+func (b *Budget) tryReserve(r *Read, x *Claim, behind bool) bool {
 	limit := b.capacity()
-	bytes := max(x.bytes, min(x.bytes+x.optional, r.limit(limit)-r.reserved))
+	bytes := x.Bytes + x.Optional
+	if most := r.limit(limit); x.Optional > 0 && bytes > most-b.reserved.Load() {
+		bytes = max(x.Bytes, min(bytes, most-b.unavailableTo(r)))
+	}
 	if !r.isSmall(bytes, limit) {
 		if behind {
 			return false
@@ -179,15 +193,27 @@ func (b *Budget) tryReserve(r *Read, x claim, behind bool) bool {
 		return false
 	}
 	b.reserved.Add(bytes)
-	r.reserved, r.spare = r.reserved+bytes, r.spare+bytes-x.bytes
+	r.reserved += bytes
+	*x = Claim{Bytes: bytes}
 	return true
+}
+
+// unavailableTo returns the reserved bytes that r does not wait for if its claim is optional. b.mu
+// must be held.
+func (b *Budget) unavailableTo(r *Read) (bytes int64) {
+	for other := range b.reads {
+		if r.rule || other == r || other.waiting {
+			bytes += other.reserved
+		}
+	}
+	return bytes
 }
 
 // grant wakes the waiters whose requests now fit into the budget. b.mu must be held.
 func (b *Budget) grant() {
 	behind := false
 	for _, c := range slices.Clone(b.queue) {
-		if b.tryReserve(c.Read, c.claim, behind) {
+		if b.tryReserve(c.Read, c.Claim, behind) {
 			b.dequeue(c)
 		} else {
 			behind = true

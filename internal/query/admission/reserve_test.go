@@ -238,7 +238,7 @@ func manyReads(t *testing.T, random *rand.Rand) {
 			ctx, r := b.Begin(ctx, kind, "")
 			defer r.End()
 			for range parts {
-				if r.reserveIncrement(ctx, claim{bytes: part}) != nil {
+				if r.reserveIncrement(ctx, &Claim{Bytes: part}) != nil {
 					return
 				}
 			}

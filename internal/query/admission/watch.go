@@ -60,8 +60,8 @@ func (b *Budget) check() {
 		return
 	}
 	switch first := b.queue[0]; {
-	case first.err != nil, first.abortIfTooLarge(first.bytes):
-	case first.reserved+first.bytes > first.limit(b.capacity()):
+	case first.err != nil, first.abortIfTooLarge(first.Bytes):
+	case first.reserved+first.Bytes > first.limit(b.capacity()):
 		b.awaitOtherConsumers(first)
 	case first.rule && time.Since(first.began) >= maxRuleWait && b.preempt():
 	case !b.canProgress():
@@ -80,7 +80,7 @@ func (b *Budget) awaitOtherConsumers(c *waiter) {
 		c.abort(b.busyError(time.Since(c.began)))
 		return
 	}
-	b.wanted.Store(c.bytes)
+	b.wanted.Store(c.Bytes)
 }
 
 // preempt aborts the largest user query for the sake of a rule, and reports whether there is one
@@ -126,6 +126,16 @@ func (b *Budget) breakDeadlock(first *Read) {
 	}
 	if newest != nil && newest.err == nil {
 		newest.abort(b.busyError(time.Since(newest.began)))
+	}
+}
+
+// CheckHeap is for a read that may allocate more than it has reserved. If the heap is nearly full,
+// it blocks for a garbage collection, and aborts the largest read unless that has helped. watch alone
+// could be too late, because the read keeps allocating during a collection.
+func (b *Budget) CheckHeap() {
+	if b.opts.Memory.Overfull() {
+		b.opts.Memory.Collect()
+		b.check()
 	}
 }
 

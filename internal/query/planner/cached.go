@@ -150,7 +150,7 @@ func (p *plan) store(result *promql.Result) {
 
 // keyIsCurrent reports whether no reload has changed the default step of subqueries meanwhile.
 func (p *plan) keyIsCurrent() bool {
-	return p.cached.SubqueryStep == 0 || p.cached.SubqueryStep == p.defaultStep(0)
+	return p.cached.SubqueryStep == 0 || p.cached.SubqueryStep == p.engine.engineOpts.NoStepSubqueryIntervalFn(0)
 }
 
 // partOf describes the result of the latest evaluation.
@@ -158,7 +158,7 @@ func (p *plan) partOf(result *promql.Result) resultcache.Part {
 	part := resultcache.Part{Matrix: result.Value.(promql.Matrix), Annotations: result.Warnings, PeakSamples: p.Stats().Samples.PeakSamples}
 	switch p.cached.ordering {
 	case orderIsFixed:
-		part.Combinable = p.method != Batched // The peak of batches says nothing about the whole.
+		part.Combinable = true
 	case orderIsFixedIfStreamed:
 		part.Combinable = p.method == Streamed
 	case orderDependsOnGroups:

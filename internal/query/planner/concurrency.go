@@ -46,25 +46,29 @@ func NewTracker(dir string, maxConcurrent int, logger *slog.Logger) (promql.Quer
 // GetMaxConcurrent implements promql.QueryTracker.
 func (t *tracker) GetMaxConcurrent() int { return cap(t.users) }
 
+// The engine also takes a slot to parse a query. Listing that in the file would cost more than the
+// parsing, so those slots have no permit, and share these IDs.
+const unlistedUser, unlistedRule = -1, -2
+
 // Insert implements promql.QueryTracker. It fills in the permit in ctx, if there is one.
 func (t *tracker) Insert(ctx context.Context, query string) (int, error) {
-	slots := t.users
+	slots, unlisted := t.users, unlistedUser
 	if read := admission.FromContext(ctx); read == nil || read.IsRule() {
-		slots = t.rules
+		slots, unlisted = t.rules, unlistedRule
 	}
 	select {
 	case slots <- struct{}{}:
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	}
+	p, ok := ctx.Value(permitKey{}).(*permit)
+	if !ok {
+		return unlisted, nil
+	}
 	index, err := t.QueryTracker.Insert(ctx, query)
 	if err != nil {
 		<-slots
 		return 0, err
-	}
-	p, ok := ctx.Value(permitKey{}).(*permit)
-	if !ok {
-		p = &permit{}
 	}
 	p.free = sync.OnceFunc(func() {
 		t.QueryTracker.Delete(index)
@@ -79,10 +83,17 @@ func (t *tracker) Insert(ctx context.Context, query string) (int, error) {
 
 // Delete implements promql.QueryTracker.
 func (t *tracker) Delete(id int) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.permits[id].release()
-	delete(t.permits, id)
+	switch id {
+	case unlistedUser:
+		<-t.users
+	case unlistedRule:
+		<-t.rules
+	default:
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.permits[id].release()
+		delete(t.permits, id)
+	}
 }
 
 // permit is the slot of one query in the tracker.

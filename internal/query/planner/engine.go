@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/storage"
 
+	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/resultcache"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
@@ -39,7 +40,7 @@ type Options struct {
 // query.
 type Engine struct {
 	*promql.Engine
-	worker     *promql.Engine // has no queue, metrics or query log
+	worker     *promql.Engine // the template for runWorker; has no queue, metrics or query log
 	opts       Options
 	engineOpts promql.EngineOpts
 	scheduler  *scheduler.Scheduler
@@ -51,6 +52,8 @@ const idleArenas = 2
 
 // New returns an engine. The tracker in engineOpts, if any, should be from NewTracker.
 func New(engineOpts promql.EngineOpts, o Options) *Engine {
+	prompatch.InstallPointPools()
+	prompatch.InstallScrapeHook()
 	if o.CPUs == nil {
 		o.CPUs = scheduler.CPUs
 	}
@@ -120,7 +123,6 @@ const (
 	ByEngine       Method = "engine"
 	Streamed       Method = "streamed"
 	PartlyStreamed Method = "partly streamed"
-	Batched        Method = "batched"
 	Cached         Method = "cached" // wholly or partly
 )
 

@@ -114,7 +114,6 @@ func engineOptions() promql.EngineOpts {
 }
 
 // runQuery evaluates a query over the whole day, or at its end if the query ends with a subquery.
-// Per-step statistics keep it from being batched.
 func runQuery(ctx context.Context, t *testing.T, e promql.QueryEngine, data storage.Queryable, text string, perStepStats bool) *promql.Result {
 	opts := promql.NewPrometheusQueryOpts(perStepStats, 0, nil)
 	q, err := e.NewRangeQuery(ctx, data, opts, text, time.Unix(0, 0), endOfDay, time.Minute)
@@ -146,7 +145,11 @@ type testBudget struct {
 }
 
 func newBudget(t *testing.T, capacity int64) testBudget {
-	b := testBudget{policy: memory.NewWithHeap(emptyHeap(memory.LimitFor(capacity))), registry: prometheus.NewRegistry()}
+	return newBudgetOn(t, emptyHeap(memory.LimitFor(capacity)))
+}
+
+func newBudgetOn(t *testing.T, heap memory.Heap) testBudget {
+	b := testBudget{policy: memory.NewWithHeap(heap), registry: prometheus.NewRegistry()}
 	b.Budget = admission.New(admission.Options{MaxWait: time.Minute, Logger: slog.New(slog.DiscardHandler), Registerer: b.registry, Memory: b.policy})
 	t.Cleanup(func() { require.NoError(t, b.Close()) })
 	return b

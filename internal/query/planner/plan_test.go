@@ -23,7 +23,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
 // test/differential compares the results with Prometheus's. The tests here check how they are
@@ -88,13 +87,12 @@ func TestFailingQueryReadsEachSeriesOnce(t *testing.T) {
 // The type of the error decides the HTTP status, and so whether a client retries.
 func TestTimeoutAndCancellationWithEachMethod(t *testing.T) {
 	for text, want := range map[string]Method{
-		`sum(rate(dense_total[5m]))`: Streamed, `quantile(0.5, dense_total)`: Batched, `sum(dense_total @ 100)`: ByEngine,
+		`sum(rate(dense_total[5m]))`: Streamed, `quantile(0.5, dense_total)`: ByEngine, `sum(dense_total @ 100)`: ByEngine,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			data, o := newTestData(t).onRead(func() { time.Sleep(time.Second) }), engineOptions()
 			o.Timeout = 90 * time.Second
-			b := newBudget(t, 4*mib)
-			b.policy.Track(memory.Series, func() int64 { return 2 * mib })
+			b := newBudget(t, 64*mib)
 			engine := New(o, Options{Budget: b.Budget, CPUs: func() int { return 1 }})
 			result, method := graph(t.Context(), t, engine, data, text)
 			require.Equal(t, promql.ErrQueryTimeout("expression evaluation"), result.Err, text)
@@ -115,7 +113,6 @@ func TestPanicOnAnyCPUFailsOnlyTheQuery(t *testing.T) {
 	require.ErrorContains(t, result.Err, "unexpected error")
 }
 
-// Streaming needs no batches for these, so the sample limit and the cost are those of the whole query.
 func TestLargeQueriesAreStreamedInLittleMemory(t *testing.T) {
 	data, engine := newTestData(t), newBudget(t, 8*mib).newEngine(engineOptions(), true)
 	for _, text := range []string{
@@ -132,14 +129,13 @@ func TestLargeQueriesAreStreamedInLittleMemory(t *testing.T) {
 }
 
 func TestQueryIsLoggedOnce(t *testing.T) {
-	b := newBudget(t, 4*mib)
-	b.policy.Track(memory.Series, func() int64 { return 2 * mib })
+	b := newBudget(t, 64*mib)
 	data, engine, file := newTestData(t), b.newEngine(engineOptions(), true), filepath.Join(t.TempDir(), "log")
 	logger, err := logging.NewJSONFileLogger(file)
 	require.NoError(t, err)
 	engine.SetQueryLogger(logger)
 	defer engine.SetQueryLogger(nil)
-	for text, want := range map[string]Method{`sum(dense_total)`: Streamed, `quantile(0.5, dense_total)`: Batched} {
+	for text, want := range map[string]Method{`sum(dense_total)`: Streamed, `quantile(0.5, dense_total)`: ByEngine} {
 		_, method := graph(t.Context(), t, engine, data, text)
 		require.Equal(t, want, method)
 	}
@@ -163,7 +159,7 @@ func TestSeriesLimitCountsOnlySeriesWithSamples(t *testing.T) {
 
 // The streamed operand has more points than it has read samples, and the rest does not fit.
 func TestRejectionAfterStreaming(t *testing.T) {
-	engine := newBudget(t, 16*mib).newEngine(engineOptions(), true)
+	engine := newBudget(t, 8*mib).newEngine(engineOptions(), true)
 	result := runQuery(t.Context(), t, engine, newTestData(t), `count_values("v", last_over_time(sparse[1h]))`, true)
 	require.ErrorContains(t, result.Err, "needs at least")
 }

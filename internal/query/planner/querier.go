@@ -5,7 +5,6 @@ package planner
 
 import (
 	"context"
-	"math"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -42,7 +41,7 @@ type selectingQuerier struct {
 func (q *selectingQuerier) Select(ctx context.Context, sorted bool, h *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
 	p := q.plan
 	if q.calls++; q.calls > len(p.ordered) {
-		return p.selectForInfo(ctx, sorted, h, ms)
+		return p.selectForInfo(sorted, h, ms)
 	}
 	p.ctx = ctx // It has the query's deadline.
 	s := p.ordered[q.calls-1]
@@ -56,7 +55,7 @@ func (q *selectingQuerier) Select(ctx context.Context, sorted bool, h *storage.S
 	default:
 		p.startCached()
 	}
-	return p.engineSet(s, math.MinInt64)
+	return s.replay()
 }
 
 // selectFor asks the storage for the series of s.
@@ -72,13 +71,14 @@ func (p *plan) selectFor(s *selection) {
 	if p.cached != nil && !p.cached.untracked { // A part of the range must not show any either.
 		ctx = selectopts.WithoutHeldSamples(ctx)
 	}
-	s.set = p.selectSeries(selectopts.WatchDeferredFetch(ctx, &s.fetchDeferred), false, &h, s.selector.LabelMatchers)
+	s.set = p.selectSeries(ctx, false, &h, s.selector.LabelMatchers)
 }
 
-// selectForInfo serves the function info, which selects further series during the evaluation.
-func (p *plan) selectForInfo(ctx context.Context, sorted bool, h *storage.SelectHints, ms []*labels.Matcher) storage.SeriesSet {
-	perSeries := selectedSeriesBytes + operandSeriesBytes + int64(min(p.grid.steps, maxPreallocated))*floatBytes
-	return p.selectSeries(admission.WithFootprint(ctx, admission.Footprint{Series: perSeries, Label: 2}), sorted, h, ms)
+// selectForInfo serves the function info, which selects further series during the evaluation. The
+// storage must not get the engine's context, whose method Err can block.
+func (p *plan) selectForInfo(sorted bool, h *storage.SelectHints, ms []*labels.Matcher) storage.SeriesSet {
+	perSeries := admission.Footprint{Series: selectedSeriesBytes + engineSeriesBytes, Label: 2}
+	return p.selectSeries(admission.WithFootprint(p.ctx, perSeries), sorted, h, ms)
 }
 
 func (p *plan) selectSeries(ctx context.Context, sorted bool, h *storage.SelectHints, ms []*labels.Matcher) storage.SeriesSet {

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/storage"
 
+	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/query/stream"
@@ -25,6 +26,7 @@ type query struct {
 
 	plan      *plan // set during Exec
 	method    Method
+	err       error        // from a wait for memory
 	remainder promql.Query // the worker's query that holds the result, or nil
 }
 
@@ -34,8 +36,6 @@ func (q *query) Exec(ctx context.Context) *promql.Result {
 	if read == nil {
 		ctx, read = q.engine.opts.Budget.Begin(ctx, admission.KindRule, q.String())
 		defer read.End()
-		ctx, release := q.engine.withArena(ctx)
-		defer release()
 		return q.run(ctx, read)
 	}
 	// From here on, the read needs memory only for the result and its encoding.
@@ -57,12 +57,9 @@ func (q *query) run(ctx context.Context, read *admission.Read) *promql.Result {
 	if r, ok := q.cacheRequest(ctx); ok {
 		cached = &cachedPlan{Lookup: q.engine.opts.Cache.Begin(r)}
 		defer cached.Close()
-		if cached.HasEntry() { // Like a rule, a refresh mostly selects series.
-			var release func()
-			ctx, release = q.engine.withArena(ctx)
-			defer release()
-		}
 	}
+	ctx, release := q.engine.withArena(ctx)
+	defer release()
 	held := &permit{}
 	o := scheduler.Options{Rule: read.IsRule(), Stalled: func() {
 		held.release()
@@ -80,7 +77,7 @@ func (q *query) run(ctx context.Context, read *admission.Read) *promql.Result {
 		q.plan = nil
 		p.release()
 	}()
-	result := q.Query.Exec(ctx)
+	result := q.Query.Exec(prompatch.WithCheckpoint(ctx, p.checkpoint))
 	if p.replaced != nil {
 		result = p.replaced.Finish(result)
 	}

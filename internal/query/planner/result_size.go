@@ -10,6 +10,11 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 )
 
+const (
+	floatBytes  = 16 // a promql.FPoint
+	seriesBytes = 72 // a promql.Series
+)
+
 // Estimates of the size of a JSON response, in bytes.
 const (
 	jsonSeriesBytes = 64 // per series, including the quotes of a few labels
@@ -54,13 +59,6 @@ func valueBytes(v parser.Value) (n int64) {
 		n += 2*seriesBytes + int64(ls.ByteSize()) + floatBytes*int64(min(cap(floats), 2*len(floats)))
 	}, func(h *histogram.FloatHistogram) { n += floatBytes + int64(h.Size()) })
 	return n
-}
-
-// responseBytes predicts the sum of valueBytes and JSONBytes.
-func responseBytes(x matrix) float64 {
-	const bucketBytes = 8
-	return x.bytes + x.series*(seriesBytes+jsonSeriesBytes+(1+jsonLabelBytes)*x.labelBytes+jsonPointBytes) +
-		x.points*(jsonPointBytes+x.histogramBytes/bucketBytes*jsonBucketBytes)
 }
 
 // visitResult calls series for each series in v, with its float points if v is a matrix, and calls

@@ -45,9 +45,6 @@ type Lookup struct {
 	hit     bool
 }
 
-// HasEntry reports whether the cache has a result that may be of use.
-func (l *Lookup) HasEntry() bool { return l.base != nil }
-
 // Plan reports whether Reuse is worth calling. The request's querier must be open, so that every
 // change that it sees is known.
 func (l *Lookup) Plan(q Query) bool {

@@ -28,7 +28,7 @@ import (
 const (
 	// timeSlice is how long a task computes before it lets others run.
 	timeSlice = 2 * time.Millisecond
-	// lease is how long a task that does not yield keeps its slots.
+	// lease is how long a task that does not yield keeps its slots while others wait.
 	lease = 50 * time.Millisecond
 )
 
@@ -51,6 +51,9 @@ type Scheduler struct {
 	counted     time.Time // when slots was set
 	grants      uint64    // number of time slices so far, which is the clock of the queue
 	queue       []*Task   // sorted by due
+	// unleased has the running tasks for which no other has waited yet. They have no timer, because
+	// setting one can wake a thread, which is a notable part of the cost of a small query.
+	unleased []*Task
 }
 
 // New returns a scheduler with as many slots as the function returns, which must be at least 1.
@@ -107,7 +110,9 @@ func (t *Task) Yield(ctx context.Context) {
 	}
 	// The goroutines that are not tasks run first. The task keeps its slot meanwhile, because
 	// another task would take the CPU from them.
-	runtime.Gosched()
+	if t.scheduler.Waiting() > 0 {
+		runtime.Gosched()
+	}
 	if granted := t.enqueue(); granted != nil {
 		select {
 		case <-granted:
@@ -234,12 +239,14 @@ func (s *Scheduler) dispatch() {
 		s.used += t.width
 		s.grants++
 		t.sliceEnd.Store(s.now() + int64(timeSlice))
-		if t.expiry == nil {
-			t.expiry = time.AfterFunc(lease, t.Release)
-		} else {
-			t.expiry.Reset(lease)
-		}
+		s.unleased = append(s.unleased, t)
 		t.wake()
+	}
+	if len(s.queue) > 0 {
+		for _, t := range s.unleased {
+			t.expiry = time.AfterFunc(lease, t.Release)
+		}
+		s.unleased = nil
 	}
 	s.waiting.Store(int64(len(s.queue)))
 }
@@ -256,7 +263,11 @@ func (t *Task) vacate() {
 	if end == 0 {
 		return
 	}
-	t.expiry.Stop()
+	if i := slices.Index(t.scheduler.unleased, t); i >= 0 {
+		t.scheduler.unleased = slices.Delete(t.scheduler.unleased, i, i+1)
+	} else {
+		t.expiry.Stop()
+	}
 	t.ran += time.Duration(t.scheduler.now()-end) + timeSlice
 	t.scheduler.used -= t.width
 }

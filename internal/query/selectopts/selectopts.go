@@ -7,7 +7,6 @@ package selectopts
 
 import (
 	"context"
-	"sync/atomic"
 )
 
 type latestOnlyKey struct{}
@@ -70,18 +69,3 @@ func WithSinglePass(ctx context.Context) context.Context {
 
 // SinglePass reports whether ctx is derived from WithSinglePass.
 func SinglePass(ctx context.Context) bool { return ctx.Value(singlePassKey{}) != nil }
-
-type deferredFetchKey struct{}
-
-// WatchDeferredFetch returns a context for a Select call that sets deferred once its series no longer
-// fit into the cache for object storage. Reading the later series out of order downloads them twice.
-func WatchDeferredFetch(ctx context.Context, deferred *atomic.Bool) context.Context {
-	return context.WithValue(ctx, deferredFetchKey{}, deferred)
-}
-
-// ReportDeferredFetch sets the flag of WatchDeferredFetch, if ctx has one.
-func ReportDeferredFetch(ctx context.Context) {
-	if deferred, ok := ctx.Value(deferredFetchKey{}).(*atomic.Bool); ok {
-		deferred.Store(true)
-	}
-}

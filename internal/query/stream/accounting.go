@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/prometheus/prometheus/model/histogram"
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/util/stats"
@@ -176,7 +177,11 @@ func (e *evaluator) statistics(g *grid) *stats.QuerySamples {
 	return g.samples
 }
 
-// allocate accounts for real memory, because an estimate from a sample of the series can be low.
+// groupBytes returns the memory of a group or of a series in a table, without its points.
+func groupBytes(ls labels.Labels) int { return 250 + int(ls.ByteSize()) }
+
+// allocate accounts for real memory. The caller of Evaluate reserves only a few words for each step
+// and each series of a node.
 func (e *evaluator) allocate(bytes int) {
 	const granularity = 256 << 10
 	if e.allocated.Add(int64(bytes)) < e.reserved.Load()+granularity {

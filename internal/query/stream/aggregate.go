@@ -56,6 +56,7 @@ func (e *evaluator) reduce(n *parser.AggregateExpr, v *vector, warnings *annotat
 		if isNew {
 			e.startGroup(v.grid, v.labels[i], c)
 			g.labels = by.labelsOf(v.labels[i])
+			e.allocate(groupBytes(g.labels))
 			if aggregatesToItself(n.Op, c) {
 				g.sole = e.clone(c)
 				return

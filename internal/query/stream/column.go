@@ -55,6 +55,8 @@ type column struct {
 	// histograms has the same indexes as values, but may end earlier. The column owns them.
 	histograms []*histogram.FloatHistogram
 	spare      histogramPool
+	// evaluator is set for the buffers of a pipeline, which account for their histograms as they grow.
+	evaluator *evaluator
 }
 
 // end returns the step after the column's last one.
@@ -107,8 +109,11 @@ func (c *column) setHistogram(i int, h *histogram.FloatHistogram) {
 
 // newHistogram returns the histogram at index i for the caller to overwrite.
 func (c *column) newHistogram(i int) *histogram.FloatHistogram {
-	h := c.spare.get()
+	h, earlier := c.spare.get(), c.histograms
 	c.setHistogram(i, h)
+	if added := cap(c.histograms) - cap(earlier); added > 0 && len(earlier) > 0 && c.evaluator != nil {
+		c.evaluator.allocate(added * sampleBytes * histogramSamples(earlier[len(earlier)-1]))
+	}
 	return h
 }
 

@@ -13,41 +13,8 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 )
 
-// StopsAt reports whether the engine takes over at the node n whatever the data, and whether it does
-// so before the operands of n or after them.
-func StopsAt(n parser.Expr, o promql.EngineOpts) (before, after bool) {
-	call, isCall := n.(*parser.Call)
-	switch {
-	case isCall && needsStartTimestamps(call, o):
-		return true, true
-	case n.Type() == parser.ValueTypeString, isRange(n), isSimpleScalar(n), implements(n):
-		return false, false
-	case isCall && call.Func.Name == "vector" && isConstant(call.Args[0]):
-		return false, false // Its parent decides; see vectorArgument.
-	}
-	return !hasOperator(n), true
-}
-
 func needsStartTimestamps(n *parser.Call, o promql.EngineOpts) bool {
 	return o.UseStartTimestamps && rangeFunctions[n.Func.Name].detectsResets
-}
-
-// KeepsOperands reports whether the whole operands of n may be in memory, rather than a few series
-// at a time.
-func KeepsOperands(n parser.Expr) bool {
-	switch n := n.(type) {
-	case *parser.SubqueryExpr:
-		return false
-	case *parser.BinaryExpr:
-		if n.VectorMatching != nil {
-			return true
-		}
-	case *parser.Call:
-		if n.Func.Name == "histogram_quantile" {
-			return true
-		}
-	}
-	return !implements(n)
 }
 
 // implements reports whether n is an instant vector that this package computes from its operands.

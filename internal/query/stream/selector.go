@@ -24,10 +24,13 @@ const seekCost = 60
 // gain little, and the arena would keep their memory while it is idle.
 const maxScratchSeries = 2048
 
+// maxScratchPoints limits the columns that the arena keeps alive while a query waits to start again.
+const maxScratchPoints = 1 << 19
+
 // selector returns the vector for the series of n, without a stage that reads them.
 func (e *evaluator) selector(n *parser.VectorSelector, g *grid, width time.Duration) (*vector, []storage.Series) {
 	series, warnings := e.Selected(n)
-	if e.series+int64(len(series)) > maxScratchSeries {
+	if total := e.series + int64(len(series)); total > maxScratchSeries || total*int64(g.steps) > maxScratchPoints {
 		e.scratch = nil
 	}
 	read := width.Milliseconds() + int64(g.steps-1)*min(width.Milliseconds(), g.interval)

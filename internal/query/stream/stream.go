@@ -67,9 +67,7 @@ type Result struct {
 // Operand is the value of a subexpression.
 type Operand struct {
 	Series []storage.Series
-	Points int64
-	// Bytes is the memory of all points, and HistogramBytes that of the histograms among them.
-	Bytes, HistogramBytes int64
+	Bytes  int64 // the memory of all points
 }
 
 // evaluator is the state of one evaluation. Only interrupt and allocate are safe for concurrent use.

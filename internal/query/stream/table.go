@@ -47,7 +47,10 @@ func (e *evaluator) operand(slot *parser.Expr, v *vector) *table {
 	t := v.table
 	if t == nil {
 		columns := arena.Make[*column](e.scratch, len(v.labels))
-		e.collect(v, func(i int, c *column) { columns[i] = e.clone(c) })
+		e.collect(v, func(i int, c *column) {
+			e.allocate(groupBytes(v.labels[i]))
+			columns[i] = e.clone(c)
+		})
 		t = e.newTable(v.grid, len(columns))
 		for i, c := range columns {
 			t.add(v.labels[i], c)
@@ -80,9 +83,8 @@ func (e *evaluator) handOver() map[*parser.VectorSelector]Operand {
 		o := Operand{Series: make([]storage.Series, len(t.columns))}
 		for i, c := range t.columns {
 			o.Series[i] = &columnSeries{t.labels[i], t.grid, c}
-			o.Points += countSelected(t.grid.samples, c, -1)
+			countSelected(t.grid.samples, c, -1)
 			o.Bytes += int64(c.bytes())
-			o.HistogramBytes += int64(sampleBytes * histogramSamples(c.histograms...))
 		}
 		out[selector], e.series = o, e.series-int64(len(o.Series))
 	}

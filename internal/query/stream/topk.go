@@ -70,6 +70,9 @@ func (e *evaluator) topK(n *parser.AggregateExpr, v *vector, warnings *annotatio
 			warnings.Add(annotations.NewHistogramIgnoredInAggregationInfo(n.Op.String(), n.PosRange))
 		}
 		g, isNew := groupOf(by, &groups, v.labels[series])
+		if isNew {
+			e.allocate(groupBytes(v.labels[series]))
+		}
 		if isNew && aggregatesToItself(n.Op, c) {
 			g.sole, g.soleSeries = e.clone(c), series
 			return

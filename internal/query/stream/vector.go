@@ -148,7 +148,7 @@ func (p *pass) compute(l *pipeline, from, to int) (cost int) {
 			p.interrupt()
 		}
 		if buffered == len(l.columns) {
-			l.columns = append(l.columns, column{})
+			l.columns = append(l.columns, column{evaluator: p.evaluator})
 		}
 		c := &l.columns[buffered]
 		c.reset()

@@ -5,6 +5,7 @@ package memory
 
 import (
 	"runtime"
+	"runtime/metrics"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -120,6 +121,19 @@ func (p *Policy) Collect() { p.runtime().Collect() }
 func (p *Policy) Critical() (critical bool, collections uint64) {
 	live, collections := p.runtime().Live()
 	return live > fraction(p.Limit(), criticalShare), collections
+}
+
+// Overfull reports whether the heap, including its garbage, has nearly reached the memory limit.
+// Unlike Critical, it does not lag behind by a collection. A simulated heap is overfull if it is
+// critical.
+func (p *Policy) Overfull() bool {
+	if p.runtime() != (processHeap{}) {
+		critical, _ := p.Critical()
+		return critical
+	}
+	s := [...]metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
+	metrics.Read(s[:])
+	return int64(s[0].Value.Uint64()) > fraction(p.Limit(), overfullShare)
 }
 
 func (p *Policy) runtime() Heap {

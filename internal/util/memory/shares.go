@@ -10,6 +10,8 @@ const (
 	heapShare = 0.83
 	// criticalShare is the live heap at which work is aborted regardless of its allowance.
 	criticalShare = 0.9
+	// overfullShare is more than the runtime lets the heap grow to while the collector keeps up.
+	overfullShare = 0.95
 )
 
 // baseBytes is the live heap of an idle node.

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/prometheus/prometheus/promql"
 	"github.com/stretchr/testify/require"
@@ -49,7 +51,7 @@ func TestChargeFollowsHeap(t *testing.T) {
 		require.NoError(t, runQuery(t.Context(), t, engine, data, text, true).Err, text)
 		t.Logf("held %5d KiB, charged %5d KiB: %s", held>>10, charged>>10, text)
 		require.Greater(t, charged, held*3/4, text)
-		require.Less(t, charged, 2*held+4*mib, text)
+		require.Less(t, charged, max(growth*held, 16*mib)+4*mib, text) // The first attempt may take a quarter.
 	}
 }
 
@@ -82,27 +84,32 @@ func TestStreamingChargeFollowsAllocations(t *testing.T) {
 	}
 }
 
-// Queries that do not fit when all steps are evaluated at once still return Prometheus's result.
-func TestLargeQueriesRunInBatches(t *testing.T) {
-	data := newTestData(t)
-	b := newBudget(t, 4*mib)
-	b.policy.Track(memory.Series, func() int64 { return 2 * mib })
-	engine := b.newEngine(engineOptions(), false)
+// These would not fit if every series had room for all steps, or every value became a series. Most
+// outgrow their first sample limit.
+func TestEngineQueriesThatFitAreAnswered(t *testing.T) {
+	data, b := newTestData(t), newBudget(t, 10*mib)
 	for _, text := range []string{
-		`sum by (ns) (rate(dense_total[5m]))`,
-		`dense_total > 1430`,
-		`histogram_quantile(0.9, sum(rate(native[5m])))`,
-		`max(max_over_time(dense_total[10m:1m]) and dense_total)`,
+		`count_values("v", sgn(dense_total))`,
+		`count(count_over_time(count_values("v", sgn(dense_total))[1d:1m]))`,
+		`quantile(0.5, churn_total > 10)`,
+		`histogram_stddev(native)`,
 	} {
-		want := runQuery(t.Context(), t, promql.NewEngine(engineOptions()), data, text, false)
-		ctx, r := b.Begin(t.Context(), "query", text)
-		got := runQuery(ctx, t, engine, data, text, false)
-		r.End()
-		require.NoError(t, got.Err, text)
-		require.Equal(t, want.Value.String(), got.Value.String(), text)
-		require.ErrorContains(t, runQuery(t.Context(), t, engine, data, text, true).Err, "needs at least", text)
+		run := func(e promql.QueryEngine) []string {
+			q, err := e.NewRangeQuery(t.Context(), data, promql.NewPrometheusQueryOpts(true, 0, nil), text, time.Unix(0, 0), endOfDay, time.Minute)
+			require.NoError(t, err)
+			return outcome(t.Context(), q)
+		}
+		o := engineOptions()
+		for _, o.MaxSamples = range []int{50e6, 130e3} {
+			require.Equal(t, run(promql.NewEngine(o)), run(b.newEngine(o, true)), "%s with limit %d", text, o.MaxSamples)
+		}
 	}
-	require.ErrorContains(t, runQuery(t.Context(), t, engine, data, `dense_total`, false).Err, "needs at least")
+}
+
+// The lookback repeats one histogram at each step of one series.
+func TestRepeatedHistogramsAreCharged(t *testing.T) {
+	data, engine := newTestData(t), newBudget(t, 32*mib).newEngine(engineOptions(), true)
+	require.ErrorContains(t, runQuery(t.Context(), t, engine, data, `count_over_time(native[100s:1ms])`, false).Err, "needs at least")
 }
 
 // The steps of a subquery take memory even if it selects little or nothing.
@@ -125,16 +132,16 @@ func TestLongSubqueriesAreRejectedBeforeTheyAllocate(t *testing.T) {
 	}
 }
 
-// The prediction cannot be canceled, so its time must not double with each level of nesting.
+// Planning cannot be canceled, so its time must not double with each level of nesting.
 func TestDeeplyNestedRangeFunctions(t *testing.T) {
 	b := newBudget(t, 800*mib)
 	text := strings.Repeat("quantile_over_time(scalar(", 64) + "missing" + strings.Repeat("), missing[1m])", 64)
 	require.NoError(t, runQuery(t.Context(), t, b.newEngine(engineOptions(), true), &testData{onClose: func() {}}, text, false).Err)
 }
 
-// The response of a filter is usually far smaller than predicted, so the query must not insist on
+// The response of a filter is usually far smaller than its input, so the query must not insist on
 // memory for it that ingestion has taken since.
-func TestPredictedResponseIsOptional(t *testing.T) {
+func TestFilterNeedsLittleMemory(t *testing.T) {
 	data := newTestData(t)
 	b := newBudget(t, 8*mib)
 	var series atomic.Int64
@@ -142,4 +149,20 @@ func TestPredictedResponseIsOptional(t *testing.T) {
 	ctx, r := b.Begin(t.Context(), "query", "")
 	defer r.End()
 	require.NoError(t, runQuery(ctx, t, b.newEngine(engineOptions(), true), data, `dense_total > 1439`, false).Err)
+}
+
+// fullHeap has reached its limit.
+type fullHeap struct{ emptyHeap }
+
+func (h fullHeap) Live() (int64, uint64) { return h.Limit(), 1 }
+
+// The budget's own periodic check would come only after 50 series.
+func TestEngineStopsWhenTheHeapIsFull(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		reads := 0
+		data := newTestData(t).onRead(func() { reads++; time.Sleep(time.Millisecond) })
+		engine := newBudgetOn(t, fullHeap{100 * mib}).newEngine(engineOptions(), false)
+		require.ErrorContains(t, runQuery(t.Context(), t, engine, data, "dense_total", false).Err, "about to run out of memory")
+		require.Less(t, reads, 5)
+	})
 }

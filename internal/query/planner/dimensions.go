@@ -1,0 +1,156 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package planner
+
+import (
+	"math"
+	"strings"
+
+	"github.com/prometheus/prometheus/promql/parser"
+
+	"github.com/deucaliondb/deucalion/internal/query/stream"
+)
+
+// dimensions counts the steps, series and labels of a statement. They give a coarse size for the
+// memory that is allocated before streaming reports it or the engine counts samples. The counts are
+// floats, because their products can overflow.
+type dimensions struct {
+	plan *plan
+
+	series, points        float64 // selected, if no series has gaps
+	nodeSteps, nodeSeries float64 // summed over all nodes
+	subquerySteps         float64
+	labelBytes            float64 // mean of the selector with the largest labels
+	scratchBytes          float64 // the most that one operator of the engine allocates up front
+
+	// A short query can create huge labels in one uninterruptible loop.
+	newValueBytes map[string]float64 // per series, by label name
+	newLabelBytes float64            // in total
+	countsValues  bool
+
+	// fixesTime is set if the engine copies series to all steps, which is uninterruptible too.
+	fixesTime bool
+}
+
+// Rough sizes in bytes.
+const (
+	streamedStepBytes   = 48 // per node and goroutine
+	streamedSeriesBytes = 32 // per node
+	engineSeriesBytes   = 200
+	engineSampleBytes   = 24 // includes the spare capacity of slices
+	subqueryStepBytes   = 96
+	iteratorBytes       = 3 << 10
+)
+
+func (p *plan) dimensions() *dimensions {
+	d, s := &dimensions{plan: p}, &p.statement
+	span := max(0, float64(s.End.Sub(s.Start).Milliseconds()))
+	d.add(s.Expr, span, math.Floor(span/float64(max(s.Interval.Milliseconds(), 1)))+1)
+	return d
+}
+
+// streamingBytes returns the memory that streaming does not report.
+func (d *dimensions) streamingBytes(workers int) int64 {
+	n := max(1, min(float64(workers), d.series))
+	buffers := min(d.points*floatBytes, (n-1)*stream.WorkerBytes)
+	return toBytes(n*d.nodeSteps*streamedStepBytes + d.nodeSeries*streamedSeriesBytes + d.newLabelBytes + buffers)
+}
+
+// engineBytes returns the memory that the engine needs apart from samples.
+func (d *dimensions) engineBytes() int64 {
+	return toBytes(d.series*engineSeriesBytes + d.subquerySteps*subqueryStepBytes + d.scratchBytes + d.newLabelBytes)
+}
+
+// sampleBytes returns the memory for each sample that the engine counts.
+func (d *dimensions) sampleBytes() float64 {
+	if d.countsValues { // Each sample may become a series.
+		return engineSampleBytes + math.Floor(d.newLabelBytes/max(d.series, 1))
+	}
+	return engineSampleBytes
+}
+
+// add counts n, whose steps span the given milliseconds. It returns the series selected below n.
+func (d *dimensions) add(n parser.Node, span, steps float64) (series float64) {
+	switch n := n.(type) {
+	case *parser.StepInvariantExpr:
+		span = 0
+	case *parser.SubqueryExpr:
+		step := n.Step.Milliseconds()
+		if n.Step == 0 {
+			step = d.plan.engine.engineOpts.NoStepSubqueryIntervalFn(n.Range.Milliseconds())
+		}
+		span += float64(n.Range.Milliseconds())
+		steps = span/float64(max(step, 1)) + 1
+		d.subquerySteps += steps
+	}
+	for child := range parser.ChildrenIter(n) {
+		series += d.add(child, span, steps)
+	}
+	switch n := n.(type) {
+	case *parser.ParenExpr, *parser.MatrixSelector, *parser.SubqueryExpr, *parser.StringLiteral:
+		return series
+	case *parser.StepInvariantExpr:
+		d.fixesTime = d.fixesTime || series > 1
+	case *parser.VectorSelector:
+		s := d.plan.selections[n]
+		series = float64(len(s.series))
+		d.series, d.points = d.series+series, d.points+series*steps
+		d.labelBytes = max(d.labelBytes, float64(s.labelBytes)/max(series, 1))
+	case *parser.AggregateExpr:
+		d.countsValues = d.countsValues || n.Op == parser.COUNT_VALUES
+		if n.Param == nil && !n.Without && len(n.Grouping) == 0 {
+			series = min(series, 1)
+		}
+	case *parser.BinaryExpr:
+		if n.VectorMatching != nil { // A join copies the labels of both sides for each match.
+			d.scratchBytes = max(d.scratchBytes, 2*series*d.labelBytes)
+		}
+	case *parser.Call:
+		d.addCall(n, max(series, 1))
+	}
+	d.nodeSteps, d.nodeSeries = d.nodeSteps+steps, d.nodeSeries+series
+	return series
+}
+
+func (d *dimensions) addCall(n *parser.Call, series float64) {
+	switch n.Func.Name {
+	case "timestamp", "start_timestamp": // These read all series of a selector at once.
+		if _, ok := n.Args[0].(*parser.VectorSelector); ok {
+			d.scratchBytes = max(d.scratchBytes, series*iteratorBytes)
+		}
+	case "label_replace", "label_join":
+		target, text, sources, copies := stringOf(n.Args[1]), stringOf(n.Args[2]), n.Args[3:], 1
+		if n.Func.Name == "label_replace" {
+			sources, copies = sources[:1], strings.Count(text, "$")
+		}
+		var bytes float64
+		for _, source := range sources {
+			bytes += float64(len(text)) + float64(copies)*d.valueBytes(stringOf(source))
+		}
+		if d.newValueBytes == nil {
+			d.newValueBytes = map[string]float64{}
+		}
+		bytes = min(bytes+float64(len(target)), math.MaxUint32)
+		d.newValueBytes[target] = max(d.newValueBytes[target], bytes)
+		d.newLabelBytes, d.labelBytes = d.newLabelBytes+series*bytes, max(d.labelBytes, bytes)
+	}
+}
+
+// valueBytes returns the usual size of the values of a label.
+func (d *dimensions) valueBytes(name string) float64 {
+	bytes := max(1, d.newValueBytes[name])
+	for _, s := range d.plan.ordered {
+		if len(s.series) > 0 {
+			bytes = max(bytes, float64(len(s.series[len(s.series)/2].Labels().Get(name))))
+		}
+	}
+	return bytes
+}
+
+func stringOf(e parser.Expr) string {
+	if s, ok := e.(*parser.StringLiteral); ok {
+		return s.Val
+	}
+	return ""
+}

@@ -1,0 +1,84 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package planner
+
+import (
+	"github.com/deucaliondb/deucalion/internal/query/admission"
+)
+
+// An evaluation that starts again asks for growth times the memory that was too little, which bounds
+// the repeated work. The engine accepts as little as minGrowth times.
+const growth, minGrowth = 4, 1.125
+
+// shortageError ends an evaluation whose reservation cannot grow at once. Evaluations that waited for
+// each other's memory would deadlock.
+type shortageError struct{ needed, wanted int64 }
+
+func (*shortageError) Error() string { return "query has outgrown its memory reservation" }
+
+// grow extends the reservation to wanted bytes, or to at least needed bytes if the node is too small
+// for that. It returns a *shortageError instead of waiting.
+func (p *plan) grow(needed, wanted int64) error {
+	if wanted = max(needed, wanted); wanted <= p.reserved {
+		return nil
+	}
+	claim := admission.Claim{Bytes: max(0, needed-p.reserved), Optional: wanted - max(needed, p.reserved)}
+	if !p.read.TryAcquire(&claim) {
+		return &shortageError{needed, wanted}
+	}
+	p.reserved += claim.Bytes
+	p.engine.opts.Cache.Shrink()
+	return nil
+}
+
+// growStreaming implements stream.Options.Reserve.
+func (p *plan) growStreaming(bytes int64) error {
+	needed := p.streamingBytes + bytes
+	if p.grow(needed, needed) != nil {
+		return &shortageError{needed, growth * needed}
+	}
+	return nil
+}
+
+// awaitMemory releases the reservation of an abandoned evaluation, and waits for a larger one.
+func (p *plan) awaitMemory(s *shortageError) error {
+	defer p.engine.opts.Cache.Shrink()
+	if err := p.read.Resize(p.ctx, p.read.Reserved()-p.reserved); err != nil {
+		return err
+	}
+	claim := admission.Claim{Bytes: s.needed, Optional: s.wanted - s.needed}
+	err := p.read.Acquire(p.ctx, &claim)
+	p.reserved, p.hasWaited = claim.Bytes, true
+	return err
+}
+
+// initialSampleBytes returns the memory for the samples of the engine's first attempt. That is
+// enough for an operand and a result without gaps. A wrong guess costs only time.
+func (p *plan) initialSampleBytes(d *dimensions) float64 {
+	available := float64(p.read.Available())
+	least, most := available/1024, available/4
+	largest := int64(floatBytes)
+	for _, s := range p.ordered {
+		if len(s.series) > 0 {
+			it := s.series[0].Iterator(nil)
+			largest = max(largest, admission.SampleBytes(it, it.Next()))
+		}
+	}
+	samples := 2*d.points*float64(largest/floatBytes) + d.nodeSteps + d.nodeSeries
+	return min(max(samples*d.sampleBytes(), least), most)
+}
+
+// sampleLimit returns the number of samples that the engine may hold in the given bytes. The last
+// attempt before a rejection has no margin, and relies on checkpoint instead.
+func (p *plan) sampleLimit(d *dimensions, bytes int64) int {
+	perSample := toBytes(d.sampleBytes())
+	isLast := float64(p.read.MaxAvailable()) < float64(p.reserved)*(minGrowth-1)
+	if isLast && !d.fixesTime {
+		perSample -= engineSampleBytes - floatBytes
+	}
+	return int(bytes / perSample)
+}
+
+// toBytes converts x to a number that can be added to a reservation without overflow.
+func toBytes(x float64) int64 { return int64(min(x, 1<<56)) }
