@@ -5,7 +5,6 @@ package storage
 
 import (
 	"cmp"
-	"math"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -34,18 +33,13 @@ type Appender struct {
 	// sample and all later ones. This is necessary because a sample written after a delete must be
 	// visible, even inside the deleted range. Commit makes next the active memtable.
 	next *memtable
-	// times covers the appended samples.
-	times journal.Range
+	times journal.Times // Of the appended samples.
 }
 
 // Appender returns a new Appender. Only one may be in use at a time. Must be called from the apply
 // goroutine.
 func (s *Store) Appender() Appender {
-	return Appender{s: s, m: s.active, times: journal.Range{From: math.MaxInt64, To: math.MinInt64}}
-}
-
-func (a *Appender) cover(t int64) {
-	a.times = journal.Range{From: min(a.times.From, t), To: max(a.times.To, t)}
+	return Appender{s: s, m: s.active}
 }
 
 // Append adds a sample. The caller must have checked that the series has no sample at that
@@ -58,7 +52,7 @@ func (a *Appender) Append(r *Ref, ls labels.Labels, x Sample) {
 	if r.gen != m.gen && !(plant.StaleSeriesRef && m.Has(storage.SeriesRef(r.ref))) {
 		r.gen, r.ref = m.gen, uint32(m.getOrAddSeries(ls))
 	}
-	a.cover(x.T)
+	a.times.Add(x.T)
 	m.Append(storage.SeriesRef(r.ref), mem.Sample(x))
 }
 
@@ -68,14 +62,14 @@ func (a *Appender) Float(r Ref, t int64, v float64) bool {
 	if r.gen != a.m.gen || a.next != nil || t <= a.m.maxDeletedTime {
 		return false
 	}
-	a.cover(t)
+	a.times.Add(t)
 	a.m.AppendFloat(storage.SeriesRef(r.ref), t, v)
 	return true
 }
 
 // Commit makes the samples visible to queries. An error indicates a broken invariant.
 func (a *Appender) Commit() error {
-	defer a.s.changing("appends", a.times).End()
+	defer a.s.changing("appends", a.times.Ranges()...).End()
 	if err := a.m.Commit(); err != nil || a.next == nil {
 		return err
 	}
