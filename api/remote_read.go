@@ -4,6 +4,7 @@
 package api
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"context"
@@ -20,6 +21,7 @@ import (
 	"github.com/prometheus/prometheus/storage/remote"
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 	"github.com/deucaliondb/deucalion/internal/query/syntax"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
@@ -58,10 +60,36 @@ func (a *API) newRemoteRead() http.HandlerFunc {
 			return
 		}
 		r.Body = io.NopCloser(bytes.NewReader(body))
-		r = r.WithContext(context.WithValue(r.Context(), xorOnlyKey{}, !supportsStartTimestamps(r.UserAgent())))
-		a.withAdmission("/api/v1/read", func(*http.Request) string { return selectors }, handler.ServeHTTP)(w, r)
+		ctx := selectopts.WithStoredChunks(r.Context())
+		r = r.WithContext(context.WithValue(ctx, xorOnlyKey{}, !supportsStartTimestamps(r.UserAgent())))
+		a.withAdmission("/api/v1/read", func(*http.Request) string { return selectors }, batchFrames(handler))(w, r)
 	}
 }
+
+// batchFrames buffers the response of next. Prometheus's handler flushes after each series, and those
+// system calls cost more than reading the chunks.
+func batchFrames(next http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		buffer := bufio.NewWriterSize(w, 32<<10)
+		next.ServeHTTP(frameWriter{w, buffer}, r)
+		_ = buffer.Flush() // It fails only if the client is gone.
+	}
+}
+
+type frameWriter struct {
+	http.ResponseWriter
+	buffer *bufio.Writer
+}
+
+func (w frameWriter) Write(b []byte) (int, error) { return w.buffer.Write(b) }
+
+// WriteHeader first sends the buffered frames, so that they do not become part of an error message.
+func (w frameWriter) WriteHeader(code int) {
+	_ = w.buffer.Flush()
+	w.ResponseWriter.WriteHeader(code)
+}
+
+func (frameWriter) Flush() {}
 
 // compatibleChunks returns XOR-compatible chunks to clients that cannot decode newer encodings.
 type compatibleChunks struct{ externalLabelsQueryable }

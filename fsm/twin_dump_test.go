@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -31,7 +32,10 @@ var dumps = []struct {
 	{"exact", func(w *twin, f *FSM, mint, maxt int64) string {
 		return dumpQueryable(w, f.ExactQueryable(), mint, maxt, false)
 	}},
-	{"by chunks", dumpChunks},
+	{"by chunks", func(w *twin, f *FSM, mint, maxt int64) string { return dumpChunks(w, w.Context(), f, mint, maxt) }},
+	{"by stored chunks", func(w *twin, f *FSM, mint, maxt int64) string {
+		return dumpChunks(w, selectopts.WithStoredChunks(w.Context()), f, mint, maxt)
+	}},
 }
 
 var everything = labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".+")
@@ -96,11 +100,11 @@ func sampleText(it chunkenc.Iterator, vt chunkenc.ValueType) string {
 	return fmt.Sprintf(" %d=%s", x.T, valueAndStartText(x))
 }
 
-func dumpChunks(w *twin, f *FSM, mint, maxt int64) string {
+func dumpChunks(w *twin, ctx context.Context, f *FSM, mint, maxt int64) string {
 	q, err := f.ChunkQuerier(mint, maxt)
 	require.NoError(w, err)
 	defer q.Close()
-	ss := q.Select(w.Context(), true, nil, everything)
+	ss := q.Select(ctx, true, nil, everything)
 	var sb strings.Builder
 	var it chunks.Iterator
 	for ss.Next() {

@@ -53,9 +53,7 @@ func (q *querier) add(t tier, r tierReader) {
 	q.tiers, q.readers, q.Sources = append(q.tiers, t), append(q.readers, r), append(q.Sources, t.source(r, q.MinTime, q.MaxTime))
 }
 
-// ChunkQuerier returns a chunk querier that re-encodes the samples of an ExactQuerier. The chunks
-// on disk cannot be returned directly, because they differ between nodes and may straddle the query
-// range, the cutoff or a delete.
+// ChunkQuerier returns the samples of an ExactQuerier as chunks. See view.ToChunks.
 func (s *storeState) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
 	q, err := s.querier(visible, mint, maxt, true)
 	if err != nil {
@@ -102,7 +100,7 @@ func (q *querier) Close() error {
 type chunkQuerier struct{ *querier }
 
 func (q chunkQuerier) Select(ctx context.Context, _ bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.ChunkSeriesSet {
-	return storage.NewSeriesSetToChunkSet(q.querier.Select(ctx, true, hints, ms...))
+	return view.ToChunks(ctx, q.querier.Select(ctx, true, hints, ms...))
 }
 
 // addBlock adds a block to q. The block does not have to be installed.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/storage/view"
 )
 
 const (
@@ -108,9 +109,9 @@ func (s *Samples) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
 	return chunkQuerier{q}, nil
 }
 
-// chunkQuerier re-encodes the merged samples as chunks.
+// chunkQuerier returns the merged samples as chunks.
 type chunkQuerier struct{ storage.Querier }
 
 func (q chunkQuerier) Select(ctx context.Context, _ bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.ChunkSeriesSet {
-	return storage.NewSeriesSetToChunkSet(q.Querier.Select(ctx, true, hints, ms...))
+	return view.ToChunks(ctx, q.Querier.Select(ctx, true, hints, ms...))
 }

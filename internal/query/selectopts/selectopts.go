@@ -58,6 +58,17 @@ func WithoutHeldSamples(ctx context.Context) context.Context {
 // NoHeldSamples reports whether ctx is derived from WithoutHeldSamples.
 func NoHeldSamples(ctx context.Context) bool { return ctx.Value(noHeldSamplesKey{}) != nil }
 
+type storedChunksKey struct{}
+
+// WithStoredChunks returns a context for a Select call of a chunk querier whose caller accepts chunks
+// that differ between nodes, and is done with them before it closes the querier.
+func WithStoredChunks(ctx context.Context) context.Context {
+	return context.WithValue(ctx, storedChunksKey{}, true)
+}
+
+// StoredChunks reports whether ctx is derived from WithStoredChunks.
+func StoredChunks(ctx context.Context) bool { return ctx.Value(storedChunksKey{}) != nil }
+
 type singlePassKey struct{}
 
 // WithSinglePass returns a context for a Select call whose caller is done with each series and its
