@@ -32,7 +32,7 @@ type Appender struct {
 	// next is created for the first sample that falls under one of m's deletes, and receives that
 	// sample and all later ones. This is necessary because a sample written after a delete must be
 	// visible, even inside the deleted range. Commit makes next the active memtable.
-	next *memtable
+	next  *memtable
 	times journal.Times // Of the appended samples.
 }
 

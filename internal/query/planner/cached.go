@@ -5,7 +5,6 @@ package planner
 
 import (
 	"context"
-	"regexp"
 	"slices"
 	"time"
 
@@ -29,13 +28,10 @@ type cachedPlan struct {
 	*resultcache.Lookup
 	// independent is set if the value at a step depends on the range only through the order of series.
 	independent bool
-	ordering    ordering
+	reordered   bool // see aggregatesReordered
 	// untracked is set if the query reads samples whose changes the cache would not notice.
 	untracked bool
 }
-
-// rangeFunction finds start(), end() and range(), which the engine has replaced with their values.
-var rangeFunction = regexp.MustCompile(`(?i)\b(start|end|range)\s*[(#]`)
 
 // maxCachedTime keeps the arithmetic on times and steps from overflowing. It is in the year 2109.
 const maxCachedTime = 1 << 42
@@ -73,10 +69,10 @@ func (p *plan) startCached() {
 		q.Reads = append(q.Reads, journal.Range{From: s.hints.Start, To: s.hints.End})
 		c.untracked = c.untracked || p.engine.opts.Cache.Source.Untracked(p.ctx, &s.hints, s.selector.LabelMatchers)
 	}
-	c.ordering = orderingOf(p.statement.Expr)
-	c.independent = p.hasIndependentSteps() && !p.engine.engineOpts.EnableDelayedNameRemoval &&
-		!rangeFunction.MatchString(p.String()) && !readsBeyondItsStep(p.statement.Expr)
-	if c.untracked || !c.Plan(q) {
+	c.reordered = aggregatesReordered(p.statement.Expr)
+	reuses := !c.untracked && c.Plan(q)
+	c.independent = reuses || p.hasIndependentSteps() // Reuse evaluates steps only if they are independent.
+	if !reuses {
 		for _, s := range p.ordered {
 			p.selectFor(s)
 		}
@@ -94,16 +90,6 @@ func (p *plan) startCached() {
 		}
 		return p.evaluateRange(journal.Range{From: c.Start, To: c.End})
 	})
-}
-
-// readsBeyondItsStep reports whether a selector has a fixed time, or derives the reset hints of
-// histograms from the samples of earlier steps.
-func readsBeyondItsStep(e parser.Expr) (found bool) {
-	inspectSelectors(e, func(v *parser.VectorSelector, parent parser.Node) {
-		_, isRange := parent.(*parser.MatrixSelector)
-		found = found || v.Timestamp != nil || v.SkipHistogramBuckets && !isRange
-	})
-	return found
 }
 
 // evaluateRange evaluates the steps in r with a plan of their own.
@@ -156,15 +142,11 @@ func (p *plan) keyIsCurrent() bool {
 // partOf describes the result of the latest evaluation.
 func (p *plan) partOf(result *promql.Result) resultcache.Part {
 	part := resultcache.Part{Matrix: result.Value.(promql.Matrix), Annotations: result.Warnings, PeakSamples: p.Stats().Samples.PeakSamples}
-	switch p.cached.ordering {
-	case orderIsFixed:
-		part.Combinable = true
-	case orderIsFixedIfStreamed:
-		part.Combinable = p.method == Streamed
-	case orderDependsOnGroups:
-		part.Combinable, part.Order = p.method == Streamed && p.order != stream.UnstableOrder, p.order
+	part.Combinable, part.Order = p.cached.independent, p.order
+	if p.cached.reordered && p.method == ByEngine {
+		part.Order = stream.UnknownOrder
 	}
-	if part.Combinable = part.Combinable && p.cached.independent; p.method != Streamed {
+	if p.method != Streamed {
 		part.Matrix = slices.Clone(part.Matrix) // The engine recycles its points.
 		for i := range part.Matrix {
 			s := &part.Matrix[i]

@@ -52,7 +52,7 @@ type plan struct {
 	heapChecked    time.Time
 
 	cached *cachedPlan // nil if the query bypasses the result cache
-	order  uint64      // see stream.Result.Order
+	order  stream.Order
 }
 
 func newPlan(ctx context.Context, q *query, read *admission.Read, s parser.EvalStmt) *plan {
@@ -207,7 +207,7 @@ func (p *plan) addSamples(streamed *stats.QuerySamples) {
 func (p *plan) stream() (stream.Result, error) {
 	o := stream.Options{
 		Engine: p.engineOptions(), MaxWorkers: p.maxWorkers, Reserve: p.growStreaming,
-		TrackOrder: p.cached != nil && p.cached.ordering == orderDependsOnGroups,
+		TrackOrder: p.cached != nil && p.cached.reordered,
 		Selected: func(v *parser.VectorSelector) ([]storage.Series, annotations.Annotations) {
 			return p.selections[v].series, p.selections[v].set.Warnings()
 		},
@@ -215,5 +215,8 @@ func (p *plan) stream() (stream.Result, error) {
 	p.cloneStatement()
 	result, err := stream.Evaluate(p.ctx, &p.statement, o)
 	p.order = result.Order
+	if o.TrackOrder && result.Value == nil && aggregatesReordered(p.statement.Expr) { // The engine aggregates.
+		p.order = stream.UnknownOrder
+	}
 	return result, err
 }

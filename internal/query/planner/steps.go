@@ -4,56 +4,75 @@
 package planner
 
 import (
+	"regexp"
+	"slices"
 	"time"
 
 	"github.com/prometheus/prometheus/promql/parser"
 )
 
-// hasIndependentSteps reports whether the result at each step is independent of the other steps,
-// except through the order of the series.
+// rangeFunction finds start(), end() and range(), which the engine has replaced with their values.
+var rangeFunction = regexp.MustCompile(`(?i)\b(start|end|range)\s*[(#]`)
+
+// hasIndependentSteps reports whether the value and the annotations at each step are independent of
+// the other steps, except through the order of the series.
 func (p *plan) hasIndependentSteps() bool {
-	if p.Stats().Samples.EnablePerStepStats || p.statement.LookbackDelta < time.Millisecond {
+	s := &p.statement
+	if s.LookbackDelta < time.Millisecond || p.engine.engineOpts.EnableDelayedNameRemoval || rangeFunction.MatchString(p.String()) {
 		return false
 	}
-	return !fixesTimeInSubquery(p.statement.Expr, false) && !contains(p.statement.Expr, func(n parser.Node) bool {
-		switch n := n.(type) {
-		case *parser.Call:
-			return n.Func.Name == "info"
-		case *parser.BinaryExpr: // The first step of a series decides whether it loses its name.
-			return n.Op == parser.LOR && p.engine.engineOpts.EnableDelayedNameRemoval
-		case *parser.AggregateExpr: // Warnings quote the extreme parameter.
-			return !isLiteral(n.Param)
-		}
-		return false
+	return !dependsOnOtherSteps(s.Expr, "")
+}
+
+// ignoreFirstResetHint lists the functions that neither use nor pass on the counter reset hint of the
+// first histogram that they read at a step. If the engine skips buckets, it derives that hint from
+// the samples of earlier steps.
+var ignoreFirstResetHint = []string{
+	"rate", "increase", "irate", "delta", "count_over_time", "present_over_time",
+	"histogram_count", "histogram_sum", "histogram_avg", "timestamp", "absent",
+}
+
+// dependsOnOtherSteps inspects n, which is an argument of the named function, or of none.
+func dependsOnOtherSteps(n parser.Node, function string) bool {
+	depends, caller := false, ""
+	switch n := n.(type) {
+	case *parser.VectorSelector:
+		usesHint := n.Anchored || n.Smoothed || !slices.Contains(ignoreFirstResetHint, function)
+		depends = n.Timestamp != nil || n.SkipHistogramBuckets && usesHint
+	case *parser.MatrixSelector:
+		caller = function
+	case *parser.Call:
+		caller = n.Func.Name
+	case *parser.SubqueryExpr:
+		depends = n.Timestamp != nil
+	case *parser.AggregateExpr: // Warnings quote the extreme parameter.
+		_, isNumber := n.Param.(*parser.NumberLiteral)
+		depends = n.Param != nil && !isNumber && n.Op != parser.COUNT_VALUES
+	}
+	for child := range parser.ChildrenIter(n) {
+		depends = depends || dependsOnOtherSteps(child, caller)
+	}
+	return depends
+}
+
+// aggregatesReordered reports whether an aggregation in e depends on the order of its series, and may
+// receive them in another order than that of the storage.
+func aggregatesReordered(e parser.Expr) bool {
+	return contains(e, func(n parser.Node) bool {
+		a, ok := n.(*parser.AggregateExpr)
+		return ok && a.Op != parser.COUNT && a.Op != parser.GROUP && contains(a.Expr, reorders)
 	})
 }
 
-// fixesTimeInSubquery reports whether n has the @ modifier on or in a subquery, where the engine
-// derives its offset from the first step. inside says whether there is a subquery above n.
-func fixesTimeInSubquery(n parser.Node, inside bool) bool {
+// reorders reports whether the engine may change the order of the series at n.
+func reorders(n parser.Node) bool {
 	switch n := n.(type) {
-	case *parser.VectorSelector:
-		return inside && n.Timestamp != nil
-	case *parser.SubqueryExpr:
-		return n.Timestamp != nil || fixesTimeInSubquery(n.Expr, true)
-	}
-	for child := range parser.ChildrenIter(n) {
-		if fixesTimeInSubquery(child, inside) {
-			return true
-		}
-	}
-	return false
-}
-
-func isLiteral(e parser.Expr) bool {
-	switch e.(type) {
-	case nil, *parser.NumberLiteral, *parser.StringLiteral:
+	case *parser.VectorSelector: // A streamed operand, or series that may be equal without their names.
+		return n.Name == ""
+	case *parser.Call:
+		return !slices.Contains(n.Func.ArgTypes, parser.ValueTypeMatrix)
+	case *parser.AggregateExpr, *parser.BinaryExpr:
 		return true
 	}
 	return false
-}
-
-// selectsSeries reports whether e returns some of its input series rather than one per group.
-func selectsSeries(e *parser.AggregateExpr) bool {
-	return e.Op == parser.TOPK || e.Op == parser.BOTTOMK || e.Op == parser.LIMITK || e.Op == parser.LIMIT_RATIO
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"github.com/deucaliondb/deucalion/internal/query/stream"
 	"github.com/deucaliondb/deucalion/internal/util/journal"
 )
 
@@ -45,10 +46,9 @@ type Part struct {
 	Matrix      promql.Matrix
 	Annotations annotations.Annotations
 	PeakSamples int
-	// Combinable reports that each step has the value that it has in any range whose parts are all
-	// combinable, and have the same Order. See stream.Result.Order.
+	// Combinable reports that the steps depend on their range only through Order.
 	Combinable bool
-	Order      uint64
+	Order      stream.Order
 }
 
 // entry is the immutable result of a request.

@@ -57,7 +57,7 @@ func (l *Lookup) Plan(q Query) bool {
 	if len(changed) == 0 && l.base.Request == l.Request {
 		return true
 	}
-	if !l.base.Combinable || l.steps() < 2 || peakMargin*l.base.PeakSamples > q.MaxSamples {
+	if !l.base.Combinable || l.base.Order.DependsOnRange() || l.steps() < 2 || peakMargin*l.base.PeakSamples > q.MaxSamples {
 		return false
 	}
 	l.runs = l.runsFor(q, changed)
@@ -145,7 +145,8 @@ func (l *Lookup) combine(q Query) (whole Part, ok bool) {
 	next, bytes := l.Start, l.base.bytes
 	for _, r := range l.runs {
 		p, ok := q.Evaluate(r)
-		if !ok || !p.freeze(l.Query) || !p.Combinable || p.Order != whole.Order {
+		whole.Order = whole.Order.Union(p.Order)
+		if !ok || !p.freeze(l.Query) || !p.Combinable || whole.Order.DependsOnRange() {
 			return whole, false
 		}
 		for key, a := range p.Annotations {

@@ -24,13 +24,13 @@ func (e *evaluator) aggregate(slot *parser.Expr, n *parser.AggregateExpr, g *gri
 		e.holdScalar(n.Param, g)
 		compute = e.topK
 	}
-	v := e.eval(&n.Expr, g)
+	v, reordered := e.evalAggregated(n, g)
 	if v == nil {
 		return nil
 	}
 	// Of equal annotations, the engine keeps the last, so those of the operand are merged first.
 	var warnings annotations.Annotations
-	t, samples := compute(n, v, &warnings), 0
+	t, samples := compute(n, v, reordered, &warnings), 0
 	e.warnings.Merge(warnings)
 	for _, c := range t.columns {
 		samples += c.samples()
@@ -45,14 +45,19 @@ type group struct {
 	sole       *column // takes the place of floats while the group has one series, if that is its result
 	floats     cells[accumulator]
 	histograms cells[*histogramAccumulator]
+	magnitudes magnitudes
 }
 
-func (e *evaluator) reduce(n *parser.AggregateExpr, v *vector, warnings *annotations.Annotations) *table {
+func (e *evaluator) reduce(n *parser.AggregateExpr, v *vector, reordered bool, warnings *annotations.Annotations) *table {
 	var groups []group
 	by := e.newGrouping(n.Grouping, !n.Without)
 	histograms := &histogramAggregation{evaluator: e, grid: v.grid, op: n.Op, position: n.Expr.PositionRange(), warnings: warnings}
 	e.run(v, func(i int, c *column) {
 		g, isNew := groupOf(by, &groups, v.labels[i])
+		if reordered && !e.order.matters {
+			g.magnitudes.add(c)
+			e.order.matters = g.magnitudes.orderMatters(n.Op)
+		}
 		if isNew {
 			e.startGroup(v.grid, v.labels[i], c)
 			g.labels = by.labelsOf(v.labels[i])

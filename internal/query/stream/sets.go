@@ -10,6 +10,7 @@ func (e *evaluator) setOperation(n *parser.BinaryExpr, left, right *table) *tabl
 	if n.Op != parser.LOR {
 		return e.filter(n.VectorMatching, left, right, n.Op == parser.LAND)
 	}
+	e.order.operand = unstable // A series may be on the left in one range, and on the right in another.
 	right = e.filter(n.VectorMatching, right, left, false)
 	indexes := make(map[uint64]int, len(left.labels))
 	for i, ls := range left.labels {

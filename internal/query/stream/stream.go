@@ -59,9 +59,7 @@ type Result struct {
 	// Samples must be added to the engine's statistics, except for the peak, of which the higher
 	// one counts. It makes up for the samples of Operands, which the engine will count.
 	Samples *stats.QuerySamples
-	// Order identifies the order of the groups of aggregations, joins and classic histograms. If two
-	// ranges have the same one, and it is not UnstableOrder, so has any range of their steps.
-	Order uint64
+	Order   Order
 }
 
 // Operand is the value of a subexpression.
@@ -83,7 +81,7 @@ type evaluator struct {
 	operands   map[*parser.VectorSelector]*table
 	subqueries []subquery
 	series     int64
-	order      uint64
+	order      orderTracker
 	held, peak int // samples that the engine would hold now, and has held at most
 
 	allocated, reserved atomic.Int64
@@ -110,7 +108,7 @@ func Evaluate(ctx context.Context, s *parser.EvalStmt, o Options) (r Result, err
 	defer func() {
 		switch cause := recover().(type) {
 		case nil:
-			r.Warnings, r.Order = e.warnings, e.order
+			r.Warnings, r.Order = e.warnings, e.order.Order
 		case failure:
 			err = cause.err
 		default:

@@ -4,6 +4,7 @@
 package stream
 
 import (
+	"cmp"
 	"container/heap"
 	"math"
 	"sort"
@@ -17,7 +18,8 @@ import (
 // candidate is a point that is among the highest of its group so far.
 type candidate struct {
 	value  float64 // negated for bottomk
-	series int
+	series int32
+	tied   bool // whether a point with the same value has been left out
 }
 
 // candidates is a heap with the lowest value first. Its operations decide ties, so they are those
@@ -39,7 +41,8 @@ func (h *candidates) Less(i, j int) bool {
 }
 
 // topK evaluates topk and bottomk.
-func (e *evaluator) topK(n *parser.AggregateExpr, v *vector, warnings *annotations.Annotations) *table {
+func (e *evaluator) topK(n *parser.AggregateExpr, v *vector, reordered bool, warnings *annotations.Annotations) *table {
+	e.order.operand = unstable // A series takes its place at the first step that selects it.
 	type group struct {
 		cells[candidates]
 		sole       *column // takes the place of the cells while the group has one series
@@ -53,14 +56,17 @@ func (e *evaluator) topK(n *parser.AggregateExpr, v *vector, warnings *annotatio
 	offer := func(g *group, series int, c *column) {
 		heaps, added := g.cover(e, v.grid, c), 0
 		for i, f := range c.values {
-			switch h, x := &heaps[i], (candidate{sign * f, series}); {
+			switch h, x := &heaps[i], (candidate{sign * f, int32(series), false}); {
 			case isAbsent(f):
 			case len(*h) < k:
 				*h, added = append(*h, x), added+1
 				heap.Fix(h, len(*h)-1) // This is Push without its allocation.
 			case (*h)[0].value < x.value || math.IsNaN((*h)[0].value) && !math.IsNaN(f):
-				(*h)[0] = x
+				x, (*h)[0] = (*h)[0], x
 				heap.Fix(h, 0)
+				fallthrough
+			case reordered: // x has been left out.
+				(*h)[0].tied = (*h)[0].tied || cmp.Compare((*h)[0].value, x.value) == 0
 			}
 		}
 		e.allocate(added * sampleBytes)
@@ -94,6 +100,7 @@ func (e *evaluator) topK(n *parser.AggregateExpr, v *vector, warnings *annotatio
 			}
 			added := 0
 			for _, x := range g.values[i] {
+				e.order.matters = e.order.matters || reordered && x.tied
 				c := columns[x.series]
 				if c == nil {
 					c = &column{first: g.first + i}

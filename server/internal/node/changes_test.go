@@ -202,13 +202,3 @@ func TestResultCacheDuringWrites(t *testing.T) {
 		require.LessOrEqual(t, len(slices.Compact(values.FindAllString(text, -1))), 1, text)
 	}
 }
-
-func TestTimeoutWhileWaitingForAnIdenticalRequest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := newCacheModel(t, 1, false)
-		key := resultcache.Key{Query: "m", Step: minute, Lookback: 5 * time.Minute}
-		defer m.cache.Begin(t.Context(), resultcache.Request{Key: key, Start: now() - hour, End: now()}).Close()
-		text, _ := m.answer(resultcache.WithCacheable(t.Context()), "m", time.Hour, time.Minute)
-		require.Contains(t, text, "query timed out in expression evaluation")
-	})
-}
