@@ -6,6 +6,7 @@ package mem
 import (
 	"context"
 	"errors"
+	"math/bits"
 	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -116,7 +117,7 @@ func (x indexReader) SortedPostings(p index.Postings) index.Postings {
 
 // sortFew sorts refs by labels. It uses the cached ranks if they include all refs, and otherwise
 // compares labels. Updating the ranks takes time proportional to the number of all series, so it
-// waits until that number of refs has been sorted by comparing labels.
+// waits until that number of comparisons has been made.
 func (t *Table) sortFew(refs []storage.SeriesRef, all int) {
 	if len(refs) < 2 {
 		return
@@ -126,7 +127,8 @@ func (t *Table) sortFew(refs []storage.SeriesRef, all int) {
 		ranks = *o
 	}
 	if int(slices.Max(refs)) > len(ranks) {
-		if t.unranked.Add(int64(len(refs))) < int64(all) {
+		comparisons := len(refs) * bits.Len(uint(len(refs)))
+		if t.unranked.Add(int64(comparisons)) < int64(all) {
 			sets := t.labelSets()
 			slices.SortFunc(refs, func(a, b storage.SeriesRef) int { return labels.Compare(sets.at(int(a-1)), sets.at(int(b-1))) })
 			return

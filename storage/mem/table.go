@@ -38,7 +38,7 @@ type Table struct {
 	order    atomic.Pointer[[]uint32] // Cached result of ranks.
 	ranking  sync.Mutex               // Keeps concurrent queries from each sorting the same new series.
 	byRank   atomic.Pointer[[]uint32] // Inverse of order. Only limited series calls build it.
-	unranked atomic.Int64             // Number of series that sortFew has sorted without ranks.
+	unranked atomic.Int64             // Number of comparisons that sortFew has made without ranks.
 	size     indexSize
 
 	// These fields are only used by the writer.

@@ -109,7 +109,7 @@ func TestOverlapsKeepTheFastPath(t *testing.T) {
 	set := querierFrom(0, sources...).Select(t.Context(), true, nil, anySeries)
 	require.True(t, set.Next())
 	require.Len(t, set.At().(*overlappingSeries).runs, 2)
-	samples, batches := readBatches(t, set.At().(fastpath.SharedSeries).From(0))
+	samples, batches := readBatches(t, set.At().(fastpath.SharedSeries))
 	require.Len(t, samples, 49*500+700)
 	require.Less(t, batches, len(samples)/20)
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/internal/query/fastpath"
@@ -21,7 +20,6 @@ import (
 // on the length of the range.
 type overlappingSeries struct {
 	runs []*series
-	from int64
 }
 
 // newOverlappingSeries returns the series of the given parts, which must be sorted by mint.
@@ -34,7 +32,7 @@ func newOverlappingSeries(ls labels.Labels, parts []part) *overlappingSeries {
 		}
 		runs[i].parts = append(runs[i].parts, p)
 	}
-	return &overlappingSeries{runs, math.MinInt64}
+	return &overlappingSeries{runs}
 }
 
 // Labels implements storage.Series.
@@ -60,8 +58,8 @@ func (s *overlappingSeries) surelyHasSample() bool {
 	return slices.ContainsFunc(s.runs, (*series).surelyHasSample)
 }
 
-// From implements fastpath.SharedSeries.
-func (s *overlappingSeries) From(t int64) storage.Series { return &overlappingSeries{s.runs, t} }
+// Shared implements fastpath.SharedSeries.
+func (*overlappingSeries) Shared() {}
 
 // Iterator implements storage.Series.
 func (s *overlappingSeries) Iterator(it chunkenc.Iterator) chunkenc.Iterator {
@@ -71,7 +69,7 @@ func (s *overlappingSeries) Iterator(it chunkenc.Iterator) chunkenc.Iterator {
 	}
 	*o = overlapIterator{runs: slices.Grow(o.runs[:0], len(s.runs))[:len(s.runs)]}
 	for i, r := range s.runs {
-		r.iterator(&o.runs[i], max(s.from, r.trim.mint))
+		r.iterator(&o.runs[i], r.trim.mint)
 	}
 	return o
 }

@@ -20,7 +20,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/arena"
 )
 
-// Chunk metas and series are allocated in batches of these sizes.
+// Chunk metas and series are allocated in batches. The batches grow up to these sizes, because most
+// selectors match only a few series.
 const (
 	metaBatchSize   = 512
 	seriesBatchSize = 64
@@ -133,6 +134,7 @@ type sourceSet struct {
 	metas        []chunks.Meta
 
 	arena      *arena.Arena  // May be nil.
+	loaded     int           // Number of series so far.
 	freeMetas  []chunks.Meta // Unused remainder of the current batch of chunk metas.
 	freeSeries []series      // Unused remainder of the current batch of series.
 	reused     *series       // Takes the place of the batches under selectopts.SinglePass.
@@ -230,13 +232,14 @@ func (s *sourceSet) load() *series {
 		p.chunks = found
 		return s.reused.setPart(p)
 	}
+	s.loaded++
 	if len(found) <= s.source.Held {
-		p.chunks = arena.Take(s.arena, &s.freeMetas, len(found), metaBatchSize)
+		p.chunks = arena.Take(s.arena, &s.freeMetas, len(found), min(2*s.loaded*len(found), metaBatchSize))
 		copy(p.chunks, found)
 	} else if len(found) == 1 && found[0].Chunk == nil {
 		p.onlyChunk = found[0].Ref
 	}
-	return arena.Take(s.arena, &s.freeSeries, 1, seriesBatchSize)[0].setPart(p)
+	return arena.Take(s.arena, &s.freeSeries, 1, min(2*s.loaded, seriesBatchSize))[0].setPart(p)
 }
 
 // setPart makes p the only part of s, and returns s.

@@ -62,16 +62,8 @@ func (s *series) Iterator(it chunkenc.Iterator) chunkenc.Iterator {
 	return i
 }
 
-// From returns the series without its samples before t. Several goroutines may iterate the series
-// concurrently, because memtables and blocks allow concurrent reads.
-func (s *series) From(t int64) storage.Series { return seriesFrom{s, max(t, s.trim.mint)} }
-
-type seriesFrom struct {
-	*series
-	from int64
-}
-
-func (s seriesFrom) Iterator(it chunkenc.Iterator) chunkenc.Iterator { return s.iterator(it, s.from) }
+// Shared implements fastpath.SharedSeries. Memtables and blocks allow concurrent reads.
+func (*series) Shared() {}
 
 // noTrim is the trimSet that leaves samples unchanged.
 var noTrim = &trimSet{mint: math.MinInt64, maxt: math.MaxInt64, keepsHints: true, onError: func(err error) error { return err }}

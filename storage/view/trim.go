@@ -43,7 +43,7 @@ func (s *trimSet) At() storage.Series {
 		}
 		return x
 	default:
-		return &trimSeries{x, s, s.mint}
+		return &trimSeries{x, s}
 	}
 }
 
@@ -51,21 +51,18 @@ func (s *trimSet) Err() error { return s.onError(s.SeriesSet.Err()) }
 
 type trimSeries struct {
 	storage.Series
-	set  *trimSet
-	from int64 // At least set.mint.
+	set *trimSet
 }
 
-// From is like series.From.
-func (s *trimSeries) From(t int64) storage.Series {
-	return &trimSeries{s.Series, s.set, max(t, s.from)}
-}
+// Shared implements fastpath.SharedSeries.
+func (*trimSeries) Shared() {}
 
 func (s *trimSeries) Iterator(it chunkenc.Iterator) chunkenc.Iterator {
 	t, ok := it.(*trimIterator)
 	if !ok {
 		t = &trimIterator{}
 	}
-	*t = trimIterator{Iterator: s.Series.Iterator(t.Iterator), set: s.set, from: s.from}
+	*t = trimIterator{Iterator: s.Series.Iterator(t.Iterator), set: s.set, from: s.set.mint}
 	return t
 }
 

@@ -15,8 +15,8 @@ import (
 // SharedSeries is a series that several goroutines can read concurrently, and more than once.
 type SharedSeries interface {
 	storage.Series
-	// From returns a view of the series that may omit the samples before t.
-	From(t int64) storage.Series
+	// Shared only marks the type.
+	Shared()
 }
 
 // Combine returns build(a, b). The result is a SharedSeries if both a and b are.
@@ -24,19 +24,18 @@ func Combine(a, b storage.Series, build func(a, b storage.Series) storage.Series
 	x, okA := a.(SharedSeries)
 	y, okB := b.(SharedSeries)
 	if okA && okB {
-		return &combined{build(a, b), x, y, build}
+		return &combined{build(a, b), x, y}
 	}
 	return build(a, b)
 }
 
 type combined struct {
 	storage.Series
-	a, b  SharedSeries
-	build func(a, b storage.Series) storage.Series
+	a, b SharedSeries
 }
 
-// From implements SharedSeries.
-func (c *combined) From(t int64) storage.Series { return c.build(c.a.From(t), c.b.From(t)) }
+// Shared implements SharedSeries.
+func (*combined) Shared() {}
 
 // ExtraBytes returns the memory that both series report to query admission.
 func (c *combined) ExtraBytes() (n int) {

@@ -127,7 +127,7 @@ func runQuery(ctx context.Context, t *testing.T, e promql.QueryEngine, data stor
 // sharedSeries implements fastpath.SharedSeries, so it can be streamed.
 type sharedSeries struct{ storage.Series }
 
-func (s sharedSeries) From(int64) storage.Series { return s.Series }
+func (sharedSeries) Shared() {}
 
 const mib = 1 << 20
 
