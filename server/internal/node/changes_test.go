@@ -65,7 +65,6 @@ type cacheModel struct {
 	data   promstorage.Queryable
 	budget *admission.Budget
 	engine *planner.Engine
-	cache  *resultcache.Cache
 
 	imports      string
 	subqueryStep int64
@@ -101,11 +100,11 @@ func newCacheModel(t *testing.T, seed uint64, withBucket bool) *cacheModel {
 	})
 	m.budget = admission.New(admission.Options{MaxWait: time.Minute, Logger: logger, Registerer: registry})
 	t.Cleanup(func() { require.NoError(t, errors.Join(m.budget.Close(), f.Close())) })
-	m.cache = resultcache.New(resultcache.Options{Source: newSampleChanges(f, withBucket, func() bool { return m.island }), MaxBytes: 1 << 24})
+	cache := resultcache.New(resultcache.Options{Source: newSampleChanges(f, withBucket, func() bool { return m.island }), MaxBytes: 1 << 24})
 	m.engine = planner.New(promql.EngineOpts{
 		MaxSamples: 1e6, Timeout: time.Minute, EnableAtModifier: true, EnableNegativeOffset: true, Parser: parser.NewParser(parser.Options{}),
 		NoStepSubqueryIntervalFn: func(int64) int64 { return m.subqueryStep },
-	}, planner.Options{Budget: m.budget, Cache: m.cache})
+	}, planner.Options{Budget: m.budget, Cache: cache})
 	return m
 }
 
