@@ -45,4 +45,13 @@ func TestStoredChunksPassThrough(t *testing.T) {
 		delete(stored, address)
 	}
 	require.Len(t, stored, 3)
+
+	const later = base + 2000*minute
+	x.fill("a", later, 1000)
+	stored = read(later, 1000)
+	x.add("a", later+300*minute+1, 7)
+	for address := range read(later, 1001) {
+		delete(stored, address)
+	}
+	require.Len(t, stored, 2, "the memtable's open chunk is always copied")
 }

@@ -121,11 +121,10 @@ func (x indexReader) mergeOOO(l *outOfOrder, metas *[]chunks.Meta) error {
 	if len(all) == 0 {
 		return nil
 	}
-	m := &mergedChunk{}
+	m := &mergedChunk{parts: append(all, *metas...)}
 	out := chunks.Meta{Chunk: m, MinTime: math.MaxInt64, MaxTime: math.MinInt64}
-	for _, c := range append(all, *metas...) {
+	for _, c := range m.parts {
 		out.MinTime, out.MaxTime = min(out.MinTime, c.MinTime), max(out.MaxTime, c.MaxTime)
-		m.parts = append(m.parts, c.Chunk)
 	}
 	*metas = append((*metas)[:0], out)
 	return nil
@@ -164,16 +163,16 @@ func (e *truncatedIterator) at(v chunkenc.ValueType) chunkenc.ValueType {
 // mergedChunk is a chunkenc.Iterable over parts of a series that may overlap.
 type mergedChunk struct {
 	chunkenc.Chunk // Always nil. Embedded so that a mergedChunk fits into chunks.Meta.
-	parts          []chunkenc.Iterable
+	parts          []chunks.Meta
 }
 
-// Parts lets queries use their own decoders.
-func (m *mergedChunk) Parts() []chunkenc.Iterable { return m.parts }
+// Parts lets queries use their own decoders, and remote read pass chunks through.
+func (m *mergedChunk) Parts() []chunks.Meta { return m.parts }
 
 func (m *mergedChunk) Iterator(it chunkenc.Iterator) chunkenc.Iterator {
 	all := make([]chunkenc.Iterator, len(m.parts))
 	for i, p := range m.parts {
-		all[i] = p.Iterator(nil)
+		all[i] = p.Chunk.Iterator(nil)
 	}
 	return storage.ChainSampleIteratorFromIterators(it, all)
 }

@@ -55,11 +55,12 @@ func (s storedChunkSeries) Iterator(it chunks.Iterator) chunks.Iterator {
 	for _, run := range s.runs {
 		c.list(run)
 	}
-	if len(s.runs) > 1 {
-		slices.SortFunc(c.stored, func(a, b storedChunk) int { return cmp.Compare(a.MinTime, b.MinTime) })
-	}
+	slices.SortFunc(c.stored, func(a, b storedChunk) int { return cmp.Compare(a.MinTime, b.MinTime) })
 	return c
 }
+
+// mergedChunk is a memtable's series with out-of-order samples.
+type mergedChunk interface{ Parts() []chunks.Meta }
 
 type storedChunk struct {
 	chunks.Meta
@@ -86,7 +87,13 @@ func (c *storedChunkIterator) list(run *series) {
 	for len(i.parts) > 0 && c.err == nil {
 		i.openPart()
 		c.err = i.Err()
-		for _, m := range i.chunks {
+		metas := i.chunks
+		if len(metas) == 1 {
+			if merged, ok := metas[0].Chunk.(mergedChunk); ok {
+				metas = merged.Parts()
+			}
+		}
+		for _, m := range metas {
 			inRange := c.trim.mint <= m.MinTime && m.MaxTime <= c.trim.maxt
 			deleted := slices.ContainsFunc(i.deletedIntervals, func(d tombstones.Interval) bool {
 				return m.OverlapsClosedInterval(d.Mint, d.Maxt)
@@ -119,15 +126,15 @@ func (c *storedChunkIterator) Next() bool {
 			return true
 		}
 		samples := func(chunkenc.Iterator) chunkenc.Iterator {
-			return &trimIterator{Iterator: c.samples, from: first.MinTime, set: &trimSet{maxt: end, onError: noTrim.onError}}
+			return &boundedIterator{Iterator: c.samples, from: first.MinTime, to: end}
 		}
 		c.encoded = storage.NewSeriesToChunkEncoder(&storage.SeriesEntry{SampleIteratorFn: samples}).Iterator(nil)
 	}
 	return false
 }
 
-// read makes s the current chunk. It returns false on error, or if s is only a view of other chunks,
-// such as a memtable's merge with out-of-order samples.
+// read makes s the current chunk. It returns false on error, or if s hides some of its samples,
+// as a memtable does with those of later commits.
 func (c *storedChunkIterator) read(s storedChunk) bool {
 	chunk, _, err := s.source.Chunks.ChunkOrIterable(s.Meta)
 	switch chunk.(type) {
@@ -159,3 +166,23 @@ func (c *storedChunkIterator) At() chunks.Meta { return c.cur }
 
 // Err implements chunks.Iterator.
 func (c *storedChunkIterator) Err() error { return c.err }
+
+// boundedIterator limits Next to a closed range. The underlying iterator can then seek to a later one.
+type boundedIterator struct {
+	chunkenc.Iterator
+	from, to int64
+	started  bool
+}
+
+// Next implements chunkenc.Iterator.
+func (b *boundedIterator) Next() (vt chunkenc.ValueType) {
+	if b.started {
+		vt = b.Iterator.Next()
+	} else {
+		b.started, vt = true, b.Seek(b.from)
+	}
+	if vt != chunkenc.ValNone && b.AtT() > b.to {
+		return chunkenc.ValNone
+	}
+	return vt
+}

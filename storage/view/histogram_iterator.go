@@ -43,10 +43,10 @@ func chunkIterator(c chunkenc.Iterable, it chunkenc.Iterator) chunkenc.Iterator 
 		if h.reset(c.Bytes()) {
 			return h
 		}
-	case interface{ Parts() []chunkenc.Iterable }: // A memtable's series with out-of-order samples.
+	case mergedChunk:
 		var all []chunkenc.Iterator
 		for _, part := range c.Parts() {
-			all = append(all, chunkIterator(part, nil))
+			all = append(all, chunkIterator(part.Chunk, nil))
 		}
 		return storage.ChainSampleIteratorFromIterators(nil, all)
 	}
