@@ -39,6 +39,7 @@ const (
 	streamedSeriesBytes = 32 // per node
 	engineSeriesBytes   = 200
 	engineSampleBytes   = 24 // includes the spare capacity of slices
+	sampleMarginBytes   = 6  // the part of engineSampleBytes that long slices do not need
 	subqueryStepBytes   = 96
 	iteratorBytes       = 3 << 10
 )

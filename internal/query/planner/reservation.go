@@ -8,7 +8,7 @@ import (
 )
 
 // An evaluation that starts again asks for growth times the memory that was too little, which bounds
-// the repeated work. The engine accepts as little as minGrowth times.
+// the repeated work. It accepts as little as minGrowth times.
 const growth, minGrowth = 4, 1.125
 
 // shortageError ends an evaluation whose reservation cannot grow at once. Evaluations that waited for
@@ -35,10 +35,14 @@ func (p *plan) grow(needed, wanted int64) error {
 // growStreaming implements stream.Options.Reserve.
 func (p *plan) growStreaming(bytes int64) error {
 	needed := p.streamingBytes + bytes
-	if p.grow(needed, needed) != nil {
-		return &shortageError{needed, growth * needed}
+	if p.grow(needed, needed) == nil {
+		return nil
 	}
-	return nil
+	if needed-p.reserved > p.read.Available() {
+		// A query that is far too large must not wait for ingestion to free a few bytes.
+		needed = toBytes(float64(needed) * minGrowth)
+	}
+	return &shortageError{needed, growth * needed}
 }
 
 // awaitMemory releases the reservation of an abandoned evaluation, and waits for a larger one.
@@ -75,7 +79,7 @@ func (p *plan) sampleLimit(d *dimensions, bytes int64) int {
 	perSample := toBytes(d.sampleBytes())
 	isLast := float64(p.read.MaxAvailable()) < float64(p.reserved)*(minGrowth-1)
 	if isLast && !d.fixesTime {
-		perSample -= engineSampleBytes - floatBytes
+		perSample -= sampleMarginBytes
 	}
 	return int(bytes / perSample)
 }
