@@ -4,8 +4,11 @@
 package island
 
 import (
+	"context"
 	"errors"
+	"io"
 	"math"
+	"net/http"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -40,7 +43,11 @@ func TestRulesPreferSuccessfulScrapes(t *testing.T) {
 	leader := leaderWithGap(former, outage{time.UnixMilli(0), time.UnixMilli(50_000)})
 	leader.store.Store(storeWithScrapes(t, 10_003, 0, 1, 0))
 	g := leader.gap.Load()
-	g.self, g.islands = "leader", append(g.islands, peer{"leader", nodeStatus{Newest: g.To}})
+	routes := map[string]*Island{"former": leaderWithGap(former, outage{}), "leader": leaderWithGap(leader, outage{})}
+	leader.askPeer = func(ctx context.Context, id, method, uri string, h http.Header, body io.Reader) (*http.Response, error) {
+		return routes[id].askPeer(ctx, id, method, uri, h, body)
+	}
+	g.islands = append(g.islands, peer{"leader", nodeStatus{Newest: g.To}})
 	want := []int64{10_000, 20_003, 30_000, 40_000}
 	for range 2 {
 		got, err := selectAll(t, ruleQuerier(t, leader, state.db), 0)

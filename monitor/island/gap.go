@@ -9,10 +9,14 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
+
+	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
 // gap is an outage whose samples are still in the local stores of former islands. Rules resume
@@ -21,7 +25,19 @@ import (
 type gap struct {
 	outage
 	islands []peer
-	self    string // The ID of this node.
+	cache   *gapCache
+}
+
+// gapCache keeps the series that rules have read, because fetching them for every evaluation would
+// triple the cost of a rule. A former island's samples do not change.
+type gapCache struct {
+	reads sync.Map // Holds a cachedRead for each node, selector and end time.
+	bytes atomic.Int64
+}
+
+type cachedRead struct {
+	mint   int64
+	series []storage.Series
 }
 
 // findGap returns the gap of the latest outage, or nil if no reachable node has its samples.
@@ -31,7 +47,10 @@ func (i *Island) findGap(r outageRecord) *gap {
 	if len(r.Outages) == 0 || len(islands) == 0 {
 		return nil
 	}
-	return &gap{o, islands, i.opts.Cluster.ID()}
+	if g := i.gap.Load(); g != nil {
+		return &gap{o, islands, g.cache}
+	}
+	return &gap{o, islands, &gapCache{}}
 }
 
 // RuleSource returns the storage for the ruler. It adds to source the samples of the latest outage
@@ -82,12 +101,20 @@ func (q *gapQuerier) readGap(ctx context.Context, p peer, hints *storage.SelectH
 	if hints != nil {
 		mint, maxt = hints.Start, hints.End
 	}
-	mint = max(mint, g.mint())
-	maxt = min(maxt, g.maxt(), p.Newest.Add(time.Second).UnixMilli()) // The report may lag.
+	end := min(g.maxt(), p.Newest.Add(time.Second).UnixMilli()) // The report may lag.
+	key := fmt.Sprint(p.id, matchers, maxt-mint, end)
+	mint, maxt = max(mint, g.mint()), min(maxt, end)
 	if mint > maxt {
 		return nil, nil
 	}
-	series, err := q.read(ctx, p.id, mint, maxt, matchers)
+	if cached, ok := g.cache.reads.Load(key); ok && cached.(cachedRead).mint <= mint {
+		return cached.(cachedRead).series, nil
+	}
+	series, bytes, err := i.readPeer(ctx, p.id, mint, maxt, matchers)
+	reusable := err == nil && maxt == end && p.hasRejoined()
+	if reusable && g.cache.bytes.Add(bytes+int64(len(key))) <= memory.Limit()/gapMemoryDivisor {
+		g.cache.reads.Store(key, cachedRead{mint, series})
+	}
 	if err == nil || ctx.Err() != nil {
 		return series, err
 	}
@@ -99,7 +126,7 @@ func (q *gapQuerier) readGap(ctx context.Context, p peer, hints *storage.SelectH
 		}
 	}
 	others := slices.DeleteFunc(slices.Clone(g.islands), func(other peer) bool { return other.id == p.id })
-	rest := &gap{g.outage, others, g.self}
+	rest := &gap{g.outage, others, g.cache}
 	i.gap.CompareAndSwap(g, rest)
 	// The samples may have been imported since the querier was opened.
 	reopened, err := q.source.Querier(q.mint, q.maxt)
@@ -107,30 +134,6 @@ func (q *gapQuerier) readGap(ctx context.Context, p peer, hints *storage.SelectH
 		q.gap, q.opened, q.Querier = rest, append(q.opened, q.Querier), reopened
 	}
 	return nil, err
-}
-
-// read returns the matching series in the local store of a node.
-func (q *gapQuerier) read(
-	ctx context.Context, node string, mint, maxt int64, matchers []*labels.Matcher,
-) (series []storage.Series, _ error) {
-	if node != q.gap.self {
-		return q.island.readPeer(ctx, node, mint, maxt, matchers)
-	}
-	s := q.island.store.Load()
-	if s == nil || !s.acquire() {
-		return nil, errNoStore
-	}
-	local, err := s.db.Querier(mint, maxt)
-	if err != nil {
-		s.release()
-		return nil, err
-	}
-	q.opened = append(q.opened, &querier{Querier: local, store: s})
-	set := local.Select(ctx, false, nil, matchers...)
-	for set.Next() {
-		series = append(series, set.At())
-	}
-	return series, set.Err()
 }
 
 func (q *gapQuerier) Close() error {

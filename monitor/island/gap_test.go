@@ -35,7 +35,7 @@ func leaderWithGap(former *Island, o outage) *Island {
 		former.serveRead(w, httptest.NewRequestWithContext(ctx, method, uri, body))
 		return w.Result(), nil
 	}
-	i.gap.Store(&gap{outage: o, islands: []peer{{"former", nodeStatus{Newest: o.To}}}})
+	i.gap.Store(&gap{outage: o, cache: &gapCache{}, islands: []peer{{"former", nodeStatus{Newest: o.To}}}})
 	return i
 }
 
@@ -79,11 +79,10 @@ func TestRulesSeeTheOutage(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, both[1:], got["both"], "Seek must skip a duplicate too")
 
-	former.gap.Store(leader.gap.Load())
-	former.gap.Load().self = "former"
-	got, err = selectAll(t, ruleQuerier(t, former, state.db), begin-60_000)
+	leader.askPeer = leaderWithGap(nil, outage{}).askPeer
+	got, err = selectAll(t, ruleQuerier(t, leader, state.db), begin-60_000)
 	require.NoError(t, err)
-	require.Equal(t, want, got, "the former island is the leader")
+	require.Equal(t, want, got, "a rule fetches its series only once")
 }
 
 // Like the backfill, rules take a scrape that is less than half an interval late as a duplicate.

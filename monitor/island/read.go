@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"net/http"
 	"sync"
 	"time"
@@ -22,6 +23,8 @@ const (
 	// readPath is the peer endpoint that serves a prompb.Query from the local store, as a streamed
 	// remote read response.
 	readPath = "/island/read"
+	// gapMemoryDivisor limits a gapCache, and one response, to a part of the memory limit.
+	gapMemoryDivisor = 32
 	// readTimeout limits one request to readPath.
 	readTimeout = 10 * time.Second
 )
@@ -65,25 +68,26 @@ type noFlush struct{}
 
 func (noFlush) Flush() {}
 
-// readPeer returns the matching series in the local store of a node.
-func (i *Island) readPeer(ctx context.Context, node string, mint, maxt int64, matchers []*labels.Matcher) ([]storage.Series, error) {
+// readPeer returns the matching series in the local store of a node, and their memory.
+func (i *Island) readPeer(ctx context.Context, node string, mint, maxt int64, matchers []*labels.Matcher) (series []storage.Series, size int64, _ error) {
 	query, err := remote.ToQuery(mint, maxt, matchers, nil)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	body, err := query.Marshal()
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	var series []storage.Series
 	err = i.request(ctx, node, http.MethodPost, readPath, bytes.NewReader(body), func(r io.Reader) error {
-		set := remote.NewChunkedSeriesSet(remote.NewChunkedReader(r, maxResponseBytes, nil), http.NoBody, mint, maxt, func(error) {})
+		counted := &io.LimitedReader{R: r, N: math.MaxInt64}
+		set := remote.NewChunkedSeriesSet(remote.NewChunkedReader(counted, maxResponseBytes, nil), http.NoBody, mint, maxt, func(error) {})
 		for set.Next() {
 			series = append(series, &storage.SeriesEntry{Lset: set.At().Labels(), SampleIteratorFn: set.At().Iterator})
 		}
+		size = 2*(math.MaxInt64-counted.N) + int64(len(series))*headSeriesBytes // Labels are held twice.
 		return set.Err()
 	})
-	return series, err
+	return series, size, err
 }

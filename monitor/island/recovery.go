@@ -18,6 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 	"github.com/deucaliondb/deucalion/monitor/ruler"
 )
@@ -29,7 +30,7 @@ const (
 	// successfulSamples requests a backfill without the failed scrapes. Older versions ignore it.
 	successfulSamples = "successful"
 	// maxResponseBytes limits the size of the rule state and of the samples that the leader reads
-	// from a node.
+	// from a node, unless gapMemoryDivisor allows more.
 	maxResponseBytes = 64 << 20
 	// maxStateAge is how old the rule state may be at the end of an outage, for the leader to use it
 	// without waiting for unreachable nodes. The ruler treats such a pause as a failover.
@@ -267,7 +268,7 @@ func (i *Island) request(ctx context.Context, id, method, uri string, body io.Re
 		return err
 	}
 	defer resp.Body.Close()
-	limited := http.MaxBytesReader(nil, resp.Body, maxResponseBytes)
+	limited := http.MaxBytesReader(nil, resp.Body, max(maxResponseBytes, memory.Limit()/gapMemoryDivisor))
 	switch resp.StatusCode {
 	case http.StatusOK:
 		return read(limited)

@@ -51,7 +51,7 @@ func (l *meteredLoop) RoundTrip(next http.RoundTripper, req *http.Request) (*htt
 	}
 	defer resp.Body.Close()
 	l.reservation.deadline, _ = ctx.Deadline()
-	timeLeft := time.Until(l.reservation.deadline)
+	timeLeft := max(0, time.Until(l.reservation.deadline))
 
 	_ = l.reservation.setReading(l.cancelRequest) // A scrape that holds nothing cannot have been aborted.
 	err = l.decompress(resp, encoding)
