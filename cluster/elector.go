@@ -117,8 +117,10 @@ func (e *elector) proofAgainst(leader string, term uint64) string {
 	if e.peers.Liveness(leader) == peers.Exited {
 		return leaderExited
 	}
-	// A node that has lost its Raft state does not know the term that it used to lead.
-	if r, fresh := e.peers.Get(leader); fresh && (r.Term == term && r.Candidacy.Resigned || r.Recovering != "") {
+	// In a later term, it has merely stepped down for a candidate. A node that has lost its Raft state
+	// does not know the term that it used to lead.
+	r, fresh := e.peers.Get(leader)
+	if fresh && (r.Term == term && term == e.leaderTerm && r.Candidacy.Resigned || r.Recovering != "") {
 		return leaderResigned
 	}
 	return ""
@@ -196,12 +198,15 @@ func (e *elector) act(ctx context.Context) {
 		return
 	}
 	e.chosenSince = cmp.Or(e.chosenSince, time.Now())
+	// Before Raft's own timer can expire, only a leadership transfer makes a candidate.
+	transferred := isCandidate && e.awake.Now().Sub(e.contactSeen) < e.timeouts.election()
 	switch {
 	case reason == "" || !e.mayCampaign(reason, term, voters, reports):
 	// A voter that has not given up yet is probably about to, and may be the better successor.
 	case !unanimous && time.Since(e.chosenSince) < e.timeouts.settle():
 	// Do not interrupt an election that is only slow. Raft repeats it after the backoff.
 	case e.campaigning && (term == e.campaignTerm || !succession.SplitVote(e.id, term, reports)):
+	case transferred && !succession.SplitVote(e.id, term, reports):
 	case isCandidate:
 		e.raft.transport.AbandonCampaign(ctx, term)
 	default:

@@ -187,6 +187,23 @@ func TestGracefulStopIsNoCrash(t *testing.T) {
 	})
 }
 
+// While the votes are being written, no node has a leader, and the previous one no longer leads.
+func TestSlowTransferTakesOneTerm(t *testing.T) {
+	for _, delay := range []time.Duration{50 * time.Millisecond, 300 * time.Millisecond} {
+		t.Run(delay.String(), func(t *testing.T) {
+			simulate(t, func(t *sim) {
+				c := startSlowCluster(t, 3)
+				c.slowDisks(func() time.Duration { return delay }, c.nodes...)
+				for i, to := range []*testNode{c.rest[0], c.rest[1], c.leader} {
+					require.NoError(t, to.TransferLeadership(t.Context(), to.ID()))
+					time.Sleep(electionTimeout)
+					require.Equal(t, c.term+uint64(i)+1, to.CurrentTerm())
+				}
+			})
+		})
+	}
+}
+
 func TestSilentLeaderIsReplacedPatiently(t *testing.T) {
 	simulate(t, func(t *sim) {
 		c := startSlowCluster(t, 3)

@@ -58,7 +58,7 @@ func (b *batchLimits) observe(id raft.ServerID, size int, full bool, took time.D
 	switch {
 	case err != nil:
 		delete(b.bytes, id)
-	case full || took > b.target:
+	case full || took > b.target || b.bytes[id] == 1:
 		bytesPerSecond := float64(size) / max(took, time.Millisecond).Seconds()
 		b.bytes[id] = int(min(max(bytesPerSecond*b.target.Seconds(), minBatchBytes), maxBatchBytes))
 	}
