@@ -315,7 +315,7 @@ func (o *options) check() error {
 // names and defaults. Two of them write to global variables, because package scrape has no options
 // for them.
 func (o *options) monitoringFlags(app *kingpin.Application) {
-	app.Flag("scrape.shard", "How targets are assigned to nodes: spread (each target is scraped by one of the live nodes) or leader (the leader scrapes all targets).").
+	app.Flag("scrape.shard", "How targets are assigned to nodes: spread (each target is scraped by one of the live nodes) or leader (the leader scrapes all targets; takes effect once all live nodes have it).").
 		Default("spread").EnumVar((*string)(&o.server.Scrape.Mode), "spread", "leader")
 	app.Flag("scrape.adjust-timestamps", "Adjust scrape timestamps by up to `scrape.timestamp-tolerance` to align them to the intended schedule.").
 		Hidden().Default("true").BoolVar(&scrape.AlignScrapeTimestamps)

@@ -18,6 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	own "github.com/deucaliondb/deucalion/storage"
 )
@@ -51,9 +52,10 @@ func (i *Island) AppenderV2(ctx context.Context) storage.AppenderV2 {
 }
 
 // localScrape returns an appender for a scrape, or nil if the node is not in island mode.
-func (i *Island) localScrape(ctx context.Context) storage.AppenderV2 {
+func (i *Island) localScrape(ctx context.Context) *localAppender {
 	if e := i.active.Load(); e != nil && e.acquire() {
-		return &localAppender{AppenderV2: e.db.AppenderV2(ctx), island: i, store: e.store}
+		_, task := e.cpus.Begin(ctx, scheduler.Options{})
+		return &localAppender{AppenderV2: e.db.AppenderV2(ctx), island: i, store: e.store, task: task}
 	}
 	return nil
 }
@@ -69,6 +71,7 @@ func (i *Island) storeUncommitted(samples iter.Seq2[labels.Labels, own.Sample]) 
 	if app == nil {
 		return false
 	}
+	app.task.Yield(i.ctx)
 	for ls, x := range samples {
 		// Other errors concern one sample, such as one whose exposed timestamp is out of order.
 		if _, err := app.Append(0, ls, x.ST, x.T, x.V, x.H, x.FH, storage.AOptions{}); errors.Is(err, errStoreFull) {
@@ -116,6 +119,7 @@ type localAppender struct {
 	island  *Island
 	store   *store
 	samples int
+	task    *scheduler.Task // Nil for rules.
 
 	fromRule      bool
 	claim         entry.WriteOptions // Of the rules.
@@ -181,6 +185,8 @@ func (a *localAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t in
 }
 
 func (a *localAppender) Commit() error {
+	a.task.Yield(context.Background())
+	defer a.task.End()
 	defer a.store.release()
 	for _, x := range a.pending {
 		_, err := a.AppenderV2.Append(0, x.labels, x.ST, x.T, x.V, x.H, x.FH, storage.AOptions{})
@@ -197,6 +203,7 @@ func (a *localAppender) Commit() error {
 }
 
 func (a *localAppender) Rollback() error {
+	a.task.End()
 	defer a.store.release()
 	for _, x := range a.pending {
 		a.releasePending(x)

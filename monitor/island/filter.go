@@ -17,7 +17,7 @@ import (
 // scrape interval, because nodes scrape a target at slightly different times. skipFailed omits the
 // samples of failed scrapes. dst may be local[:0].
 func appendMissing(dst []own.Sample, ls labels.Labels, local, known []own.Sample, skipFailed bool) []own.Sample {
-	tolerance := scrapeInterval(local, known) / 2
+	tolerance := scrapeInterval(local, known) * 11 / 20 // With a margin for jitter.
 	for _, x := range local {
 		for len(known) > 0 && known[0].T < x.T-tolerance {
 			known = known[1:]

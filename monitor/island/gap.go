@@ -110,6 +110,7 @@ func (q *gapQuerier) readGap(ctx context.Context, p peer, hints *storage.SelectH
 	if cached, ok := g.cache.reads.Load(key); ok && cached.(cachedRead).mint <= mint {
 		return cached.(cachedRead).series, nil
 	}
+	maxt = min(maxt+maxStateAge.Milliseconds(), end) // Also for the next missed evaluations.
 	series, bytes, err := i.readPeer(ctx, p.id, mint, maxt, matchers)
 	reusable := err == nil && maxt == end && p.hasRejoined()
 	if reusable && g.cache.bytes.Add(bytes+int64(len(key))) <= memory.Limit()/gapMemoryDivisor {

@@ -10,7 +10,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
-	"github.com/prometheus/prometheus/util/annotations"
 
 	"github.com/deucaliondb/deucalion/internal/util/ordered"
 	own "github.com/deucaliondb/deucalion/storage"
@@ -38,20 +37,17 @@ func fillGap(replicated storage.SeriesSet, local []storage.Series, sorted bool) 
 			all = append(all, s)
 		}
 	}
-	if err := replicated.Err(); err != nil {
-		return storage.ErrSeriesSet(err)
-	}
 	if sorted {
 		slices.SortFunc(all, func(a, b storage.Series) int { return labels.Compare(a.Labels(), b.Labels()) })
 	}
-	return &seriesList{rest: all, warnings: replicated.Warnings()}
+	return &seriesList{SeriesSet: replicated, rest: all}
 }
 
 // seriesList implements storage.SeriesSet.
 type seriesList struct {
-	at       storage.Series
-	rest     []storage.Series
-	warnings annotations.Annotations
+	storage.SeriesSet // Has the error and the warnings.
+	at                storage.Series
+	rest              []storage.Series
 }
 
 func (l *seriesList) Next() bool {
@@ -62,9 +58,7 @@ func (l *seriesList) Next() bool {
 	return true
 }
 
-func (l *seriesList) At() storage.Series                { return l.at }
-func (*seriesList) Err() error                          { return nil }
-func (l *seriesList) Warnings() annotations.Annotations { return l.warnings }
+func (l *seriesList) At() storage.Series { return l.at }
 
 // filledSeries is a series as it will be after the backfill.
 type filledSeries struct {

@@ -44,8 +44,12 @@ func (s *ScraperView) IslandRole() (isIsland, covered bool) {
 }
 
 // SetLacksTargets records whether other nodes have discovered or reached targets that this node has
-// not. Such an island covers for no other node.
-func (s *ScraperView) SetLacksTargets(lacks bool) { s.island.lacksTargets.Store(lacks) }
+// not. Such an island covers for no other node again, because it cannot compare itself with islands.
+func (s *ScraperView) SetLacksTargets(lacks bool) {
+	if lacks || s.island.active.Load() == nil {
+		s.island.lacksTargets.Store(lacks)
+	}
+}
 
 // Unwrap returns the real cluster, whose nodes probe targets even for an island.
 func (s *ScraperView) Unwrap() *cluster.Node { return s.Node }

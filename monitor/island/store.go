@@ -21,6 +21,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/wlog"
 
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
@@ -36,7 +37,8 @@ type store struct {
 	db    *tsdb.DB
 	meter headMeter
 	refs  refSpace
-	users sync.WaitGroup // Tracks open appenders and queriers.
+	cpus  *scheduler.Scheduler // Scrapes take turns to commit, so that their backlog delays no rule.
+	users sync.WaitGroup       // Tracks open appenders and queriers.
 
 	failedScrapes atomic.Int64
 	syncedSegment int               // The last WAL segment at the previous save. Used only by save.
@@ -51,6 +53,7 @@ type store struct {
 
 func openStore(dir string, startTimestamps bool, logger *slog.Logger) (*store, error) {
 	s := &store{dir: dir, syncedSegment: -1, refs: newRefSpace(), values: map[string][]byte{}, owned: map[string]map[uint64]labeledSample{}}
+	s.cpus = scheduler.New(scheduler.CPUs)
 	b, err := os.ReadFile(s.valuesFile())
 	if err == nil {
 		err = json.Unmarshal(b, &s.values)

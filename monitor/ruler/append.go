@@ -45,7 +45,7 @@ func (t *term) AppenderV2(ctx context.Context) storage.AppenderV2 {
 // makeRoom commits the current batch if a result with that many samples would not fit into it.
 func (e *evaluation) makeRoom(samples int) {
 	e.lockResults()
-	defer e.results.unlock()
+	defer e.results.mu.Unlock()
 	if b := e.results.batch; b != nil && b.samples+samples > maxSharedSamples {
 		e.endRuleBeforeCommit()
 		e.results.commitLocked()
@@ -57,7 +57,7 @@ func (e *evaluation) lockResults() {
 	if committing := len(e.results.mu) > 0; committing {
 		e.endRuleBeforeCommit()
 	}
-	e.results.lock()
+	e.results.mu.Lock()
 }
 
 // fencedAppender returns an appender whose commit is rejected once this term is over.
@@ -106,7 +106,7 @@ func (a *ruleAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int
 // Commit implements storage.AppenderTransaction. Errors are reported by committer.close.
 func (a *ruleAppender) Commit() error {
 	c := a.evaluation.results
-	defer c.unlock()
+	defer c.mu.Unlock()
 	a.evaluation.endRuleBeforeCommit()
 	if a.send != nil {
 		b := c.batchLocked()
@@ -121,6 +121,6 @@ func (a *ruleAppender) Commit() error {
 
 // Rollback implements storage.AppenderTransaction. The rule manager never calls it.
 func (a *ruleAppender) Rollback() error {
-	a.evaluation.results.unlock()
+	a.evaluation.results.mu.Unlock()
 	return errors.ErrUnsupported
 }

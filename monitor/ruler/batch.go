@@ -50,20 +50,16 @@ type committer struct {
 	// previous has the timestamp of each rule before this evaluation, if there are inherited series.
 	previous []time.Time
 
-	// mu protects the fields below. It is held during a commit, and while a rule appends. It is a
-	// channel for the same reason as termNotifier.mu.
-	mu       chan struct{}
+	// mu protects the fields below. It is held during a commit, and while a rule appends.
+	mu       channelMutex
 	batch    *resultBatch     // Nil if there is nothing to commit.
 	appended int              // The number of rules that have appended their results.
 	failed   map[string]error // The errors of commits, by the names of the rules that lost samples.
 }
 
 func (t *term) newCommitter(s *groupState, slot time.Time) *committer {
-	return &committer{term: t, state: s, slot: slot, mu: make(chan struct{}, 1), failed: map[string]error{}}
+	return &committer{term: t, state: s, slot: slot, mu: make(channelMutex, 1), failed: map[string]error{}}
 }
-
-func (c *committer) lock()   { c.mu <- struct{}{} }
-func (c *committer) unlock() { <-c.mu }
 
 // newAppender returns an appender that records the group as the owner of its series. Its commit
 // also writes the returned values, which include the group's position if that has changed.
@@ -112,8 +108,8 @@ func (c *committer) storeAlertsLocked(rule alertingRule) {
 
 // commitOverdue commits b, unless it has been committed already.
 func (c *committer) commitOverdue(b *resultBatch) {
-	c.lock()
-	defer c.unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if c.batch == b {
 		c.commitLocked()
 	}
@@ -121,8 +117,8 @@ func (c *committer) commitOverdue(b *resultBatch) {
 
 // commitInputsOf commits the results and stale markers of earlier rules if the query may read them.
 func (c *committer) commitInputsOf(query string) {
-	c.lock()
-	defer c.unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if c.batch == nil && len(c.state.inherited) == 0 {
 		return
 	}
@@ -173,8 +169,8 @@ func (c *committer) commitAppender(app storage.AppenderV2) error {
 // close commits the remaining results, and reports each failed commit on its rules as Prometheus
 // would have. Prometheus does not repeat the stale markers of such a commit, but term.finish does.
 func (c *committer) close() {
-	c.lock()
-	defer c.unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.commitLocked()
 	for _, rule := range c.state.group.Rules() {
 		if err := c.failed[rule.Name()]; err != nil {

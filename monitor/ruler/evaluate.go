@@ -32,11 +32,9 @@ type groupState struct {
 	retired   atomic.Pointer[rules.Group]
 	interrupt atomic.Pointer[context.CancelFunc]
 
-	// evaluating has an element during an evaluation, and protects the fields below. It is a channel
-	// for the same reason as termNotifier.mu.
-	evaluating chan struct{}
-	last       time.Time // Slot of the latest evaluation, by this or an earlier leader.
-	behind     bool      // Whether slots after last were missed and need to be evaluated.
+	evaluating channelMutex // Held during an evaluation. Protects the fields below.
+	last       time.Time    // Slot of the latest evaluation, by this or an earlier leader.
+	behind     bool         // Whether slots after last were missed and need to be evaluated.
 	// migrated is set until the group's alerts have been restored from the data of a migrated
 	// Prometheus server. See hasMigratedAlerts.
 	migrated bool
@@ -67,7 +65,7 @@ func (t *term) stateOfKey(key string) *groupState {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.groups[key] == nil {
-		t.groups[key] = &groupState{evaluating: make(chan struct{}, 1)}
+		t.groups[key] = &groupState{evaluating: make(channelMutex, 1)}
 	}
 	return t.groups[key]
 }
@@ -95,8 +93,8 @@ func (s *groupState) indexRules(g *rules.Group) {
 // samples would be out of order, so the rest of them is skipped if they delay ts by half an interval.
 func (t *term) evaluate(ctx context.Context, g *rules.Group, ts time.Time) {
 	s := t.stateOf(g)
-	s.evaluating <- struct{}{}
-	defer func() { <-s.evaluating }()
+	s.evaluating.Lock()
+	defer s.evaluating.Unlock()
 	ctx, interrupt := context.WithCancel(ctx)
 	defer interrupt()
 	s.interrupt.Store(&interrupt)

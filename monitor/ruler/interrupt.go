@@ -60,7 +60,7 @@ func (t *term) retire(groups []*rules.Group) {
 	for timeout := time.After(interruptAfter); len(states) > 0; {
 		select {
 		case states[0].evaluating <- struct{}{}:
-			<-states[0].evaluating
+			states[0].evaluating.Unlock()
 			states = states[1:]
 		case <-timeout:
 			for _, s := range states {

@@ -115,6 +115,8 @@ func (r *Ruler) releaseKept() error {
 // lackedSection returns a section whose agreed settings this node lacks and another live node may
 // have, or "" if there is none.
 func (r *Ruler) lackedSection() agreed.Section {
+	r.applyMu.Lock()
+	defer r.applyMu.Unlock()
 	v, running := r.agreement.View(), r.config.Load()
 	cfg := effectiveConfig(v, running.loaded, running)
 	for _, section := range agreedSections {

@@ -52,7 +52,7 @@ func TestRulesHashCoversOnlyContent(t *testing.T) {
 func rulersOf(configs ...*loadedConfig) (rulers []*Ruler, c *fakeCluster) {
 	c = newFakeCluster(strings.Split("12345"[:len(configs)], "")...)
 	for i, cfg := range configs {
-		r := &Ruler{logger: slog.New(slog.DiscardHandler), agreement: c.nodes[i].Agreement()}
+		r := &Ruler{applyMu: make(channelMutex, 1), logger: slog.New(slog.DiscardHandler), agreement: c.nodes[i].Agreement()}
 		r.config.Store(effectiveConfig(r.agreement.View(), cfg, nil))
 		for _, section := range agreedSections {
 			r.agreement.Set(section, agreed.Hashes{agreed.Whole: cfg.hashOf(section)})

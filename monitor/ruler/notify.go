@@ -50,9 +50,7 @@ type termNotifier struct {
 
 	// mu protects the fields below. It is also held while the manager's Alertmanagers are updated,
 	// because an alert would be lost or duplicated while one of them moves between queues.
-	// It is a channel because an update can wait for the network, and simulated time does not
-	// advance while a goroutine waits for a sync.Mutex.
-	mu      chan struct{}
+	mu      channelMutex
 	entries config.AlertmanagerConfigs // As given to the manager.
 	remote  []string                   // The result of peerAlertmanagers at the last update.
 }
@@ -62,7 +60,7 @@ func (r *Ruler) startNotifier(ctx context.Context, cfg *loadedConfig, reg *prome
 	logger := r.logger.With("component", "notifier")
 	n := &termNotifier{
 		discovery: r.discovery, transport: r.opts.Transport, metrics: reg,
-		feed: make(chan map[string][]*targetgroup.Group), mu: make(chan struct{}, 1),
+		feed: make(chan map[string][]*targetgroup.Group), mu: make(channelMutex, 1),
 		relay: &alertRelay{
 			peers: r.opts.Peers, term: cluster.TermOf(ctx), confirmLeader: r.confirmLeader,
 			requests: r.metrics.relayed, logger: logger, routes: map[string]route{},
@@ -90,13 +88,10 @@ func (r *Ruler) startNotifier(ctx context.Context, cfg *loadedConfig, reg *prome
 	return n, nil
 }
 
-func (n *termNotifier) lock()   { n.mu <- struct{}{} }
-func (n *termNotifier) unlock() { <-n.mu }
-
 func (n *termNotifier) applyConfig(c *config.Config) error {
 	c = withRelayEntry(c)
-	n.lock()
-	defer n.unlock()
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	if err := n.manager.ApplyConfig(c); err != nil {
 		return err
 	}
@@ -112,11 +107,11 @@ func (n *termNotifier) watch(discovered <-chan struct{}) {
 		if n.relay.peers != nil {
 			membersChanged = n.relay.peers.MembersChanged()
 		}
-		n.lock()
+		n.mu.Lock()
 		if ownChanged || !slices.Equal(n.remote, peerAlertmanagers(n.relay.peers)) {
 			n.updateLocked()
 		}
-		n.unlock()
+		n.mu.Unlock()
 		select {
 		case <-n.ctx.Done():
 		case <-membersChanged:
@@ -161,8 +156,8 @@ func (n *termNotifier) setTargets(groups map[string][]*targetgroup.Group) {
 
 // Send implements rules.Sender.
 func (n *termNotifier) Send(alerts ...*notifier.Alert) {
-	n.lock()
-	defer n.unlock()
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	n.manager.Send(alerts...)
 }
 

@@ -109,7 +109,7 @@ type Ruler struct {
 	watching  sync.WaitGroup // Tracks watch.
 	queries   sync.WaitGroup // Tracks the queries of rules, which can outlast their term.
 
-	applyMu sync.Mutex                   // Held while a configuration or the stored groups are applied.
+	applyMu channelMutex                 // Held while a configuration or the stored groups are applied.
 	config  atomic.Pointer[loadedConfig] // The result of effectiveConfig. Nil before the first ApplyConfig.
 
 	configured chan struct{}   // Closed by the first ApplyConfig.
@@ -121,6 +121,13 @@ type Ruler struct {
 	current    atomic.Pointer[term] // Nil while this node is not evaluating rules.
 }
 
+// channelMutex has a capacity of 1. Its holder may wait for the network, whereas simulated time does
+// not advance while a goroutine waits for a sync.Mutex.
+type channelMutex chan struct{}
+
+func (m channelMutex) Lock()   { m <- struct{}{} }
+func (m channelMutex) Unlock() { <-m }
+
 // New returns a Ruler, registers its metrics and starts Alertmanager discovery. No rules are
 // evaluated before the first ApplyConfig. The caller must call Stop.
 func New(o Options) (*Ruler, error) {
@@ -128,6 +135,7 @@ func New(o Options) (*Ruler, error) {
 		o.LocalSource = o.Source
 	}
 	r := &Ruler{opts: o, agreement: agreed.Of(o.Peers), logger: o.Logger.With("component", "rules"), configured: make(chan struct{})}
+	r.applyMu = make(channelMutex, 1)
 	r.stopping, r.stop = context.WithCancel(context.Background())
 	r.aborted, r.abort = context.WithCancel(context.Background())
 	r.metrics = newRulerMetrics(o.Registerer, func() bool { return r.current.Load() != nil })
@@ -220,7 +228,9 @@ func (r *Ruler) lead(ctx context.Context) {
 			continue
 		}
 		r.awaitRestart(evaluating, t, timedOut)
+		r.applyMu.Lock() // An update must not start groups in a term that has stopped.
 		r.current.Store(nil)
+		r.applyMu.Unlock()
 		t.stop()
 	}
 }

@@ -83,6 +83,12 @@ func (c *comparison) stillExists(key uint64, here bool) bool {
 	return 2*n >= len(c.lists)+1
 }
 
+// allDecline reports whether there are peers, all of which decline the same targets as this node.
+func (c *comparison) allDecline(keys []uint64) bool {
+	differs := func(declined []uint64) bool { return !slices.Equal(declined, keys) }
+	return len(c.declined) > 0 && !slices.ContainsFunc(slices.Collect(maps.Values(c.declined)), differs)
+}
+
 // targetList is an immutable list of targets.
 type targetList struct {
 	keys []uint64 // Sorted results of targetKey.
@@ -139,7 +145,7 @@ func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
 		if o.sources.hash != "" {
 			next.sources[m.ID] = nodeSources{o.sources.byID, o.discovered.keys}
 		}
-		if scrapingAttribute.Get(m).Reported() {
+		if scrapingAttribute.Get(m).Reported() && o.discovered.hash != "" {
 			next.lists = append(next.lists, o.discovered.keys)
 			if o.discovered.hash != own.hash {
 				others = append(others, o.discovered.keys...)
@@ -150,7 +156,6 @@ func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
 		c.forgetRemovedNodes()
 	}
 	next.compared = before.compared || len(next.sources) > 0
-	counts := map[string]int{}
 	for id, o := range c.peers {
 		for key, a := range o.missing {
 			grace := discoveryGrace
@@ -160,7 +165,6 @@ func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
 			// A target must not move back to a peer that still lacks it.
 			if hasKey(before.missing[id], key) || now.Sub(a.since) >= grace {
 				next.missing[id] = append(next.missing[id], key)
-				counts[id]++
 			}
 		}
 		slices.Sort(next.missing[id])
@@ -175,7 +179,7 @@ func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
 	c.result.Store(next)
 	if !maps.EqualFunc(next.missing, before.missing, slices.Equal) {
 		c.client.logger.Info("Nodes have discovered different targets; each target is assigned to a node that has discovered it",
-			"missing", counts)
+			"lacking_nodes", slices.Sorted(maps.Keys(next.missing)))
 	}
 	return !reflect.DeepEqual(next, before)
 }

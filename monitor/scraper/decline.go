@@ -29,6 +29,7 @@ type scrapeState struct {
 	JobsHash string `json:"jobs_hash,omitempty"`
 	// SourcesHash is the hash of the list at sourcesPath.
 	SourcesHash string `json:"sources_hash,omitempty"`
+	Spreads     bool   `json:"spreads,omitempty"` // See Options.Mode.
 }
 
 const (
@@ -52,7 +53,7 @@ func (s *Scraper) state() scrapeState {
 	jobsHash, _ := s.jobsHash.Load().(string)
 	return scrapeState{
 		DeclinedHash: s.declined.Load().hash, CannotCommit: s.cannotCommit(), JobsHash: jobsHash,
-		SourcesHash: s.inventory.Load().withheld.sources.hash,
+		SourcesHash: s.inventory.Load().withheld.sources.hash, Spreads: s.mode != ShardLeader,
 	}
 }
 

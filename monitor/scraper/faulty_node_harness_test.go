@@ -91,16 +91,20 @@ type fakeNode struct {
 // runFakeNodes runs test on a cluster whose nodes have each discovered the given number of targets.
 // If that is negative, they have no jobs.
 func runFakeNodes(t *testing.T, mode ShardMode, targets int, test func(*fakeNodes)) {
+	runFakeNodesInModes(t, [3]ShardMode{mode, mode, mode}, targets, test)
+}
+
+func runFakeNodesInModes(t *testing.T, modes [3]ShardMode, targets int, test func(*fakeNodes)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &fakeNodes{t: t, targets: targets, network: testnode.NewNetwork("n1", "n2", "n3"), up: map[string][]upSample{}}
 		c.agreement = testnode.NewAgreement("n1", "n2", "n3")
-		for _, peer := range c.network.Peers {
+		for i, peer := range c.network.Peers {
 			n := &fakeNode{Peer: peer, c: c}
 			registry := prometheus.NewRegistry()
 			sd, err := discovery.CreateAndRegisterSDMetrics(registry)
 			require.NoError(t, err)
 			n.Scraper, err = New(Options{
-				Cluster: n, Appendable: n, Mode: mode, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: registry,
+				Cluster: n, Appendable: n, Mode: modes[i], SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: registry,
 				Scrape: scrape.Options{HTTPClientOptions: []common.HTTPClientOption{common.WithDialContextFunc(n.dial)}},
 			})
 			require.NoError(t, err)

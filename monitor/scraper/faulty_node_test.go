@@ -60,6 +60,13 @@ func TestTargetsLeaveFaultyNodes(t *testing.T) {
 	}
 }
 
+func TestOneNodeInLeaderModeScrapesItsShare(t *testing.T) {
+	runFakeNodesInModes(t, [3]ShardMode{ShardSpread, ShardLeader, ShardSpread}, 12, func(c *fakeNodes) {
+		time.Sleep(30 * time.Second)
+		c.requireSteady("n1", "n2", "n3")
+	})
+}
+
 // The probe budget does not keep a node behind a firewall from shedding many targets.
 func TestManyTargetsLeaveQuickly(t *testing.T) {
 	runFakeNodes(t, ShardSpread, 1200, func(c *fakeNodes) {

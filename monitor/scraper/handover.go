@@ -5,6 +5,7 @@ package scraper
 
 import (
 	"maps"
+	"slices"
 	"time"
 )
 
@@ -60,7 +61,8 @@ func (h handover) finish(inv *inventory, peers *comparison) bool {
 		pinned, relabeled := t.local && len(inv.machines) > 0, hasKey(inv.keys, t.key)
 		// The peers take over a declined job at once, and this node may be using the wrong URL.
 		declined := hasKey(inv.declined[inv.self], jobKey(id.job))
-		return pinned || relabeled || declined || !peers.stillExists(t.key, false) || time.Since(t.since) >= takeoverTime
+		alone := slices.Equal(inv.members, []string{inv.self}) // As on an island.
+		return alone || pinned || relabeled || declined || !peers.stillExists(t.key, false) || time.Since(t.since) >= takeoverTime
 	})
 	return len(h) < before
 }

@@ -23,8 +23,8 @@ func (s *Scraper) machineLocalItems() map[agreed.Section][]string {
 		if inv.onlyPinned[at.job] {
 			local[at.job] = true
 		}
-		if id := staticID(at.job, t.own, t.group); t.pinned && jobs[at.job].statics[id] != "" {
-			statics[id] = true
+		if t.pinned && jobs[at.job].statics[staticID(at.job, t.own, t.group)] != "" {
+			statics[staticID(at.job, t.own, t.group)] = true
 		}
 	}
 	if len(local)+len(statics) == 0 {

@@ -30,7 +30,7 @@ type scrapeMemory struct {
 	budget  *scrapeBudget
 	buffers bufferPool
 	caches  cacheTotals
-	cpus    *scheduler.Scheduler // See meteredLoop.Relabeled.
+	cpus    *scheduler.Scheduler // Scrapes take turns to parse.
 
 	finder prompatch.LoopFinder
 	// Maps a weak.Pointer[scrape.Target] to the loopHandle of the target's latest loop. The scrape

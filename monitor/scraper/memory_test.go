@@ -343,8 +343,8 @@ func TestScrapeSize(t *testing.T) {
 	})
 }
 
-// A scrape with many new series waits for a free CPU. One with few new series does not.
-func TestNewSeriesAreParsedInTurns(t *testing.T) {
+// A scrape waits for a free CPU, whether its series are new or not.
+func TestScrapesAreParsedInTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := startMeteredNode(t, 1<<30, map[string]string{"a": ""})
 		waits := func(series int) bool {
@@ -362,7 +362,7 @@ func TestNewSeriesAreParsedInTurns(t *testing.T) {
 			return <-waiting > 0
 		}
 		require.True(t, waits(1000))
-		require.False(t, waits(1010))
+		require.True(t, waits(1010))
 	})
 }
 

@@ -61,7 +61,7 @@ type currentScrape struct {
 	rejected   bool  // Whether the samples were discarded because of a limit.
 
 	uncached int             // The series that were not in the scrape cache.
-	task     *scheduler.Task // Nil while there are few of them.
+	task     *scheduler.Task // Nil until the response has been read.
 }
 
 func (l *meteredLoop) startScrape() {
@@ -80,18 +80,13 @@ func (l *meteredLoop) response() []byte {
 	return l.body.bytes
 }
 
-// Relabeled implements prompatch.ScrapeInterceptor. Scrapes with many uncached series take turns on
-// the CPUs, because Raft and the rules would otherwise get no more time than each one of a hundred
-// new targets.
+// Relabeled implements prompatch.ScrapeInterceptor.
 func (l *meteredLoop) Relabeled(exposed, result labels.Labels) {
 	if !l.running {
 		return
 	}
-	const fewSeries, seriesPerTurn = 64, 4096 // Most scrapes finish in one turn.
-	if l.uncached++; l.uncached == fewSeries {
-		_, l.task = l.memory.cpus.Begin(context.Background(), scheduler.Options{})
-	}
-	if l.uncached%seriesPerTurn == fewSeries {
+	const seriesPerTurn = 4096 // Most scrapes finish in one turn.
+	if l.uncached++; l.uncached%seriesPerTurn == 0 {
 		l.task.Yield(context.Background()) // The leases of the other tasks limit the wait.
 	}
 	l.cache.add(exposed, result)

@@ -76,11 +76,16 @@ func (s *Scraper) currentAssignment() *assignment {
 	live := s.cluster.Members()
 	var isIsland, covered bool
 	if island, ok := s.cluster.(islandView); ok {
-		island.SetLacksTargets(s.declined.Load().unable+peers.lacking > 0)
+		island.SetLacksTargets(peers.lacking > 0 || s.declined.Load().unable > 0 && !peers.allDecline(now.declined[now.self]))
 		isIsland, covered = island.IslandRole()
 	}
 	var members []string
-	if !isIsland {
+	if isIsland { // The local targets of the other survivors are not down.
+		for _, m := range s.peers.Members() {
+			now.localOnly = append(now.localOnly, m.ID)
+		}
+		now.localOnly = without(now.localOnly, now.self)
+	} else {
 		members = s.currentMembers(live)
 	}
 	isMember := slices.Contains(members, now.self)
@@ -108,7 +113,7 @@ func (s *Scraper) currentAssignment() *assignment {
 	case majorityGone && takesShare:
 		// No set can be committed. The scrapes wait in the queue, and go into the coming island.
 		now.candidates = []string{now.self}
-	case s.mode != ShardLeader:
+	case s.mode != ShardLeader || slices.ContainsFunc(live, func(m cluster.Member) bool { return stateAttribute.Get(m).Value.Spreads }):
 		now.candidates = now.members
 	case known:
 		now.candidates = []string{leader} // The other members scrape what the leader cannot.

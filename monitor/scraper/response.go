@@ -17,6 +17,8 @@ import (
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
+
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 )
 
 // This file reads responses on behalf of Prometheus's scrape loop, so that their memory is reserved
@@ -64,6 +66,9 @@ func (l *meteredLoop) RoundTrip(next http.RoundTripper, req *http.Request) (*htt
 	if err == nil {
 		l.lastBodyBytes = cmp.Or(int64(len(l.body.bytes)), l.lastBodyBytes)
 		l.reservation.shrinkTo(int64(cap(l.body.bytes)) + l.lastParseBytes)
+		// Raft and the rules would otherwise get no more CPU time than each one of a hundred scrapes.
+		_, l.task = l.memory.cpus.Begin(ctx, scheduler.Options{})
+		l.task.Yield(context.Background())
 		l.reservation.deadline = time.Now().Add(parseTimeouts * l.reservation.deadline.Sub(start))
 		err = l.chargeMetadata()
 	}

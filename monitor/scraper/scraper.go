@@ -98,8 +98,8 @@ type Options struct {
 	BackfillPending func() bool
 	// Suspects quarantines targets that may have crashed other nodes. Optional.
 	Suspects *suspects.Quarantine
-	// Mode selects how targets are assigned. Any value other than ShardLeader means ShardSpread. It
-	// must be the same on all nodes.
+	// Mode selects how targets are assigned. Any value other than ShardLeader means ShardSpread,
+	// which all nodes use if any live node has it.
 	Mode ShardMode
 	// Scrape holds the options that Prometheus derives from flags and features. Its
 	// DiscoveryReloadInterval is the minimum time between two discovery updates, 5 seconds by
@@ -171,7 +171,6 @@ type Scraper struct {
 	members       atomic.Pointer[memberSet]     // The set in use. Never nil.
 	wake          chan struct{}                 // Signals a change of leadership, configuration or peers' targets.
 	stopping      atomic.Bool
-	stopOnce      sync.Once
 	retryPools    atomic.Bool // Asks runAssignment for an update, which starts the missing pools.
 }
 

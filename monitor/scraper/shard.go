@@ -82,7 +82,7 @@ func (s *assignment) assign(t *target, yield func(assignedTarget)) {
 		if panicked != nil {
 			continue
 		}
-		instance.key = t.key // Relabeling may have put the machine's name into the URL.
+		instance.key, instance.source = t.key, t.source // Relabeling may have put the machine's name into the URL.
 		owner, down := s.localOwner(nodes, t)
 		if down {
 			// A nonexistent socket fails the scrape without a request, and its name appears in the error.

@@ -25,13 +25,9 @@ const (
 // until they have had time to take over, and writes no stale markers. It waits for scrapes in
 // flight until ctx is done. Later calls do nothing.
 func (s *Scraper) Stop(ctx context.Context) error {
-	var err error
-	s.stopOnce.Do(func() { err = s.stop(ctx) })
-	return err
-}
-
-func (s *Scraper) stop(ctx context.Context) error {
-	s.stopping.Store(true)
+	if s.stopping.Swap(true) {
+		return nil
+	}
 	s.wakeUp()
 	s.awaitTakeover(ctx)
 	s.cancel()
