@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
@@ -100,6 +101,11 @@ func (c *compatibleChunks) Err() error { return errors.Join(c.err, c.Iterator.Er
 func recode(from chunkenc.Chunk) (to chunkenc.Chunk, err error) {
 	it := from.Iterator(nil)
 	var app chunkenc.Appender
+	// A stale marker is decoded without its hint, but a chunk of gauge histograms accepts only gauges.
+	header, ok := from.(interface {
+		GetCounterResetHeader() chunkenc.CounterResetHeader
+	})
+	isGauge := ok && header.GetCounterResetHeader() == chunkenc.GaugeType
 	for vt := it.Next(); vt != chunkenc.ValNone; vt = it.Next() {
 		if app == nil {
 			if to, err = vt.NewChunk(false, false); err == nil {
@@ -114,9 +120,15 @@ func recode(from chunkenc.Chunk) (to chunkenc.Chunk, err error) {
 		switch vt {
 		case chunkenc.ValHistogram:
 			t, h := it.AtHistogram(nil)
+			if isGauge {
+				h.CounterResetHint = histogram.GaugeType
+			}
 			next, recoded, app, err = app.AppendHistogram(nil, 0, t, h, false)
 		case chunkenc.ValFloatHistogram:
 			t, h := it.AtFloatHistogram(nil)
+			if isGauge {
+				h.CounterResetHint = histogram.GaugeType
+			}
 			next, recoded, app, err = app.AppendFloatHistogram(nil, 0, t, h, false)
 		default:
 			t, v := it.At()
