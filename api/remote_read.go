@@ -83,12 +83,6 @@ type frameWriter struct {
 
 func (w frameWriter) Write(b []byte) (int, error) { return w.buffer.Write(b) }
 
-// WriteHeader first sends the buffered frames, so that they do not become part of an error message.
-func (w frameWriter) WriteHeader(code int) {
-	_ = w.buffer.Flush()
-	w.ResponseWriter.WriteHeader(code)
-}
-
 func (frameWriter) Flush() {}
 
 // compatibleChunks returns XOR-compatible chunks to clients that cannot decode newer encodings.

@@ -83,7 +83,7 @@ type storedChunkIterator struct {
 
 // list appends the chunks of run to c.stored, without reading them.
 func (c *storedChunkIterator) list(run *series) {
-	i := run.iterator(&c.scratch, c.trim.mint)
+	i := run.iterator(&c.scratch)
 	for len(i.parts) > 0 && c.err == nil {
 		i.openPart()
 		c.err = i.Err()

@@ -69,7 +69,7 @@ func (s *overlappingSeries) Iterator(it chunkenc.Iterator) chunkenc.Iterator {
 	}
 	*o = overlapIterator{runs: slices.Grow(o.runs[:0], len(s.runs))[:len(s.runs)]}
 	for i, r := range s.runs {
-		r.iterator(&o.runs[i], r.trim.mint)
+		r.iterator(&o.runs[i])
 	}
 	return o
 }

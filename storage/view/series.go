@@ -55,7 +55,7 @@ func (s *series) ExtraBytes() int {
 
 // Iterator implements storage.Series.
 func (s *series) Iterator(it chunkenc.Iterator) chunkenc.Iterator {
-	i := s.iterator(it, s.trim.mint)
+	i := s.iterator(it)
 	if s.trim.newest {
 		i.seekNewest()
 	}
@@ -68,12 +68,12 @@ func (*series) Shared() {}
 // noTrim is the trimSet that leaves samples unchanged.
 var noTrim = &trimSet{mint: math.MinInt64, maxt: math.MaxInt64, keepsHints: true, onError: func(err error) error { return err }}
 
-func (s *series) iterator(it chunkenc.Iterator, from int64) *iterator {
+func (s *series) iterator(it chunkenc.Iterator) *iterator {
 	i, ok := it.(*iterator)
 	if !ok {
 		i = &iterator{}
 	}
-	*i = iterator{labels: s.labels, parts: s.parts, trim: s.trim, from: from, raw: i.raw, xor: i.xor, metaBuf: i.metaBuf[:0], b: i.b}
+	*i = iterator{labels: s.labels, parts: s.parts, trim: s.trim, from: s.trim.mint, raw: i.raw, xor: i.xor, metaBuf: i.metaBuf[:0], b: i.b}
 	return i
 }
 
