@@ -23,9 +23,9 @@ import (
 )
 
 // uploadSeries uploads a block with one series at the start of 1970, and returns its catalog.
-func uploadSeries(t *testing.T, b objstore.Bucket, ls labels.Labels) catalog.Catalog {
+func uploadSeries(t *testing.T, b objstore.Bucket, ls labels.Labels, samples int) catalog.Catalog {
 	logger := slog.New(slog.DiscardHandler)
-	dir, err := tsdb.CreateBlock([]storage.Series{storage.NewListSeries(ls, chunks.GenerateSamples(1, 3))}, t.TempDir(), 0, logger)
+	dir, err := tsdb.CreateBlock([]storage.Series{storage.NewListSeries(ls, chunks.GenerateSamples(1, samples))}, t.TempDir(), 0, logger)
 	require.NoError(t, err)
 	block, err := tsdb.OpenBlock(logger, dir, nil, nil)
 	require.NoError(t, err)
@@ -40,19 +40,23 @@ func uploadSeries(t *testing.T, b objstore.Bucket, ls labels.Labels) catalog.Cat
 	return catalog.Catalog{Kept: m.MaxTime, Cutoff: m.MaxTime, Blocks: []catalog.Block{entry}}
 }
 
+func newInstanceWithBucket(t *testing.T, b objstore.Bucket, uploaded catalog.Catalog) *instance {
+	store, err := cold.Open(cold.Options{Bucket: b, Dir: t.TempDir(), Bytes: 16 << 20, Logger: slog.New(slog.DiscardHandler)})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, store.Close()) })
+	return newInstance(t, func(c *api.Config) {
+		c.Exact = &cold.Samples{
+			SampleAndChunkQueryable: c.Exact, Store: store, Exact: true,
+			Catalog: func() (catalog.Catalog, error) { return uploaded, nil },
+		}
+	})
+}
+
 func TestStoreAPILabelsIncludeBucket(t *testing.T) {
 	b := objstore.NewInMemBucket()
-	uploaded := uploadSeries(t, b, labels.FromStrings("__name__", "archived", "rack", "1"))
+	uploaded := uploadSeries(t, b, labels.FromStrings("__name__", "archived", "rack", "1"), 3)
 	connect := func(b objstore.Bucket) storepb.StoreClient {
-		store, err := cold.Open(cold.Options{Bucket: b, Dir: t.TempDir(), Bytes: 16 << 20, Logger: slog.New(slog.DiscardHandler)})
-		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, store.Close()) })
-		i := newInstance(t, func(c *api.Config) {
-			c.Exact = &cold.Samples{
-				SampleAndChunkQueryable: c.Exact, Store: store, Exact: true,
-				Catalog: func() (catalog.Catalog, error) { return uploaded, nil },
-			}
-		})
+		i := newInstanceWithBucket(t, b, uploaded)
 		i.write(t, "recent", 1)
 		conn, _ := i.dial(t, false)
 		return storepb.NewStoreClient(conn)

@@ -6,6 +6,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -24,4 +25,17 @@ func TestQueryCostLimits(t *testing.T) {
 	require.NoError(t, err)
 	require.NotEqual(t, 200, code, text)
 	require.Contains(t, text, "series")
+}
+
+func TestDisableFastPathsTurnsOffTheResultCache(t *testing.T) {
+	for flag, cached := range map[string]bool{"--no-query.disable-fast-paths": true, "--query.disable-fast-paths": false} {
+		base := launch(t, t.TempDir(), flag).ready(t)
+		code, text, err := get(base + "/api/v1/query_range?query=a&start=600&end=1200&step=60")
+		require.NoError(t, err)
+		require.Equal(t, 200, code, text)
+		code, text, err = get(base + "/metrics")
+		require.NoError(t, err)
+		require.Equal(t, 200, code, text)
+		require.Equal(t, cached, strings.Contains(text, "deucalion_result_cache_misses_total 1\n"), flag)
+	}
 }
