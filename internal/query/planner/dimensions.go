@@ -5,8 +5,10 @@ package planner
 
 import (
 	"math"
+	"slices"
 	"strings"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 
 	"github.com/deucaliondb/deucalion/internal/query/stream"
@@ -31,6 +33,7 @@ type dimensions struct {
 
 	// fixesTime is set if the engine copies series to all steps, which is uninterruptible too.
 	fixesTime bool
+	smoothed  map[parser.Expr]smoothedSelector
 }
 
 // Rough sizes in bytes.
@@ -46,6 +49,7 @@ const (
 
 func (p *plan) dimensions() *dimensions {
 	d, s := &dimensions{plan: p}, &p.statement
+	d.newValueBytes, d.smoothed = map[string]float64{}, map[parser.Expr]smoothedSelector{}
 	span := max(0, float64(s.End.Sub(s.Start).Milliseconds()))
 	d.add(s.Expr, span, math.Floor(span/float64(max(s.Interval.Milliseconds(), 1)))+1)
 	return d
@@ -58,9 +62,13 @@ func (d *dimensions) streamingBytes(workers int) int64 {
 	return toBytes(n*d.nodeSteps*streamedStepBytes + d.nodeSeries*streamedSeriesBytes + d.newLabelBytes + buffers)
 }
 
-// engineBytes returns the memory that the engine needs apart from samples.
+// engineBytes returns the memory that the engine needs apart from the samples that it counts.
 func (d *dimensions) engineBytes() int64 {
-	return toBytes(d.series*engineSeriesBytes + d.subquerySteps*subqueryStepBytes + d.scratchBytes + d.newLabelBytes)
+	bytes := d.series*engineSeriesBytes + d.subquerySteps*subqueryStepBytes + d.scratchBytes + d.newLabelBytes
+	for _, s := range d.smoothed {
+		bytes += d.plan.smoothedBytes(s)
+	}
+	return toBytes(bytes)
 }
 
 // sampleBytes returns the memory for each sample that the engine counts.
@@ -89,7 +97,10 @@ func (d *dimensions) add(n parser.Node, span, steps float64) (series float64) {
 		series += d.add(child, span, steps)
 	}
 	switch n := n.(type) {
-	case *parser.ParenExpr, *parser.MatrixSelector, *parser.SubqueryExpr, *parser.StringLiteral:
+	case *parser.MatrixSelector:
+		delete(d.smoothed, n.VectorSelector)
+		return series
+	case *parser.ParenExpr, *parser.SubqueryExpr, *parser.StringLiteral:
 		return series
 	case *parser.StepInvariantExpr:
 		d.fixesTime = d.fixesTime || series > 1
@@ -98,13 +109,19 @@ func (d *dimensions) add(n parser.Node, span, steps float64) (series float64) {
 		series = float64(len(s.series))
 		d.series, d.points = d.series+series, d.points+series*steps
 		d.labelBytes = max(d.labelBytes, float64(s.labelBytes)/max(series, 1))
+		if n.Smoothed && span > 0 {
+			d.smoothed[n] = smoothedSelector{s.series, steps, span / max(steps-1, 1)}
+		}
 	case *parser.AggregateExpr:
-		d.countsValues = d.countsValues || n.Op == parser.COUNT_VALUES
+		if n.Op == parser.COUNT_VALUES { // One step may copy the label name for each series.
+			nameBytes := float64(len(stringOf(n.Param)))
+			d.countsValues, d.scratchBytes = true, max(d.scratchBytes, series*nameBytes)
+		}
 		if n.Param == nil && !n.Without && len(n.Grouping) == 0 {
 			series = min(series, 1)
 		}
 	case *parser.BinaryExpr:
-		if n.VectorMatching != nil { // A join copies the labels of both sides for each match.
+		if n.VectorMatching != nil && !n.Op.IsSetOperator() { // Each match copies both label sets.
 			d.scratchBytes = max(d.scratchBytes, 2*series*d.labelBytes)
 		}
 	case *parser.Call:
@@ -120,6 +137,12 @@ func (d *dimensions) addCall(n *parser.Call, series float64) {
 		if _, ok := n.Args[0].(*parser.VectorSelector); ok {
 			d.scratchBytes = max(d.scratchBytes, series*iteratorBytes)
 		}
+	case "absent", "absent_over_time": // These turn matchers into labels.
+		for _, m := range slices.Concat(parser.ExtractSelectors(n)...) {
+			if m.Type == labels.MatchEqual {
+				d.addLabel(m.Name, float64(len(m.Value)), 1)
+			}
+		}
 	case "label_replace", "label_join":
 		target, text, sources, copies := stringOf(n.Args[1]), stringOf(n.Args[2]), n.Args[3:], 1
 		if n.Func.Name == "label_replace" {
@@ -129,13 +152,15 @@ func (d *dimensions) addCall(n *parser.Call, series float64) {
 		for _, source := range sources {
 			bytes += float64(len(text)) + float64(copies)*d.valueBytes(stringOf(source))
 		}
-		if d.newValueBytes == nil {
-			d.newValueBytes = map[string]float64{}
-		}
-		bytes = min(bytes+float64(len(target)), math.MaxUint32)
-		d.newValueBytes[target] = max(d.newValueBytes[target], bytes)
-		d.newLabelBytes, d.labelBytes = d.newLabelBytes+series*bytes, max(d.labelBytes, bytes)
+		d.addLabel(target, bytes, series)
 	}
+}
+
+// addLabel counts a label that the query adds to the given number of series.
+func (d *dimensions) addLabel(name string, valueBytes, series float64) {
+	bytes := min(valueBytes+float64(len(name)), math.MaxUint32)
+	d.newValueBytes[name] = max(d.newValueBytes[name], bytes)
+	d.newLabelBytes, d.labelBytes = d.newLabelBytes+series*bytes, max(d.labelBytes, bytes)
 }
 
 // valueBytes returns the usual size of the values of a label.

@@ -44,8 +44,11 @@ type Engine struct {
 	opts       Options
 	engineOpts promql.EngineOpts
 	scheduler  *scheduler.Scheduler
-	arenas     chan *arena.Arena // those that no query is using
+	arenas     chan *arenas // those that no query is using
 }
+
+// arenas holds the reusable memory of one query. scratch is reset after each attempt to evaluate it.
+type arenas struct{ series, scratch arena.Arena }
 
 // idleArenas is small, because no budget covers the memory that idle arenas keep.
 const idleArenas = 2
@@ -61,9 +64,9 @@ func New(engineOpts promql.EngineOpts, o Options) *Engine {
 		engineOpts.Logger = slog.New(slog.DiscardHandler)
 	}
 	e := &Engine{Engine: promql.NewEngine(engineOpts), opts: o, engineOpts: engineOpts, scheduler: scheduler.New(o.CPUs)}
-	e.arenas = make(chan *arena.Arena, idleArenas)
+	e.arenas = make(chan *arenas, idleArenas)
 	for range idleArenas {
-		e.arenas <- &arena.Arena{}
+		e.arenas <- &arenas{}
 	}
 	if engineOpts.Reg != nil {
 		engineOpts.Reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
@@ -82,16 +85,16 @@ func (e *Engine) Schedule(ctx context.Context, read *admission.Read) (context.Co
 	return e.scheduler.Begin(ctx, scheduler.Options{Stalled: read.ReleaseTurn, StallTime: stallTime})
 }
 
-// withArena returns a context with an arena, if one is idle.
-func (e *Engine) withArena(ctx context.Context) (_ context.Context, release func()) {
+// withArena returns a context with an arena, and an arena for streaming, if any are idle.
+func (e *Engine) withArena(ctx context.Context) (_ context.Context, scratch *arena.Arena, release func()) {
 	select {
 	case a := <-e.arenas:
-		return arena.NewContext(ctx, a), func() {
-			a.Reset()
+		return arena.NewContext(ctx, &a.series), &a.scratch, func() {
+			a.series.Reset()
 			e.arenas <- a
 		}
 	default:
-		return ctx, func() {}
+		return ctx, nil, func() {}
 	}
 }
 

@@ -167,6 +167,9 @@ func (p *plan) attempt() (*promql.Result, *stats.QuerySamples) {
 	if p.method, p.remainder = ByEngine, nil; p.maxWorkers == 0 {
 		return p.evaluateRemainder(0), nil
 	}
+	if p.scratch != nil { // It refers to all columns, which must not outlive their reservation.
+		defer p.scratch.Reset()
+	}
 	expr, ordered := p.statement.Expr, p.ordered
 	defer func() { p.statement.Expr, p.ordered = expr, ordered }()
 	streamed, err := p.stream()
@@ -206,7 +209,7 @@ func (p *plan) addSamples(streamed *stats.QuerySamples) {
 
 func (p *plan) stream() (stream.Result, error) {
 	o := stream.Options{
-		Engine: p.engineOptions(), MaxWorkers: p.maxWorkers, Reserve: p.growStreaming,
+		Engine: p.engineOptions(), MaxWorkers: p.maxWorkers, Reserve: p.growStreaming, Scratch: p.scratch,
 		TrackOrder: p.cached != nil && p.cached.reordered,
 		Selected: func(v *parser.VectorSelector) ([]storage.Series, annotations.Annotations) {
 			return p.selections[v].series, p.selections[v].set.Warnings()

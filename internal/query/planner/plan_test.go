@@ -228,6 +228,8 @@ func TestGeneratedLabelsAreCharged(t *testing.T) {
 	for _, text := range []string{
 		`count(label_join(pod_info, "x", "` + strings.Repeat("y", 1000) + `"` + strings.Repeat(`, "pod"`, 100) + `))`,
 		`count(label_replace(label_replace(pod_info, "x", "` + strings.Repeat("$0", 100) + `", "pod", ".*"), "x", "` + strings.Repeat("$0", 100) + `", "x", ".*"))`,
+		`count(count_values by (pod) ("` + strings.Repeat("y", 200_000) + `", sgn(dense_total @ 0)))`,
+		`count(dense_total @ 0 * on () group_left (x) absent(missing{x="` + strings.Repeat("y", 200_000) + `"} @ 0))`,
 	} {
 		require.ErrorContains(t, runQuery(t.Context(), t, engine, data, text, false).Err, "needs at least")
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/query/stream"
+	"github.com/deucaliondb/deucalion/internal/util/arena"
 )
 
 // query connects a plan to a query of Prometheus's engine, for which it is the storage.Queryable.
@@ -24,7 +25,8 @@ type query struct {
 	data   storage.Queryable
 	opts   promql.QueryOpts
 
-	plan      *plan // set during Exec
+	plan      *plan        // set during Exec
+	scratch   *arena.Arena // valid during Exec; may be nil
 	method    Method
 	err       error        // from a wait for memory
 	remainder promql.Query // the worker's query that holds the result, or nil
@@ -58,7 +60,7 @@ func (q *query) run(ctx context.Context, read *admission.Read) *promql.Result {
 		cached = &cachedPlan{Lookup: q.engine.opts.Cache.Begin(r)}
 		defer cached.Close()
 	}
-	ctx, release := q.engine.withArena(ctx)
+	ctx, scratch, release := q.engine.withArena(ctx)
 	defer release()
 	held := &permit{}
 	o := scheduler.Options{Rule: read.IsRule(), Stalled: func() {
@@ -72,7 +74,7 @@ func (q *query) run(ctx context.Context, read *admission.Read) *promql.Result {
 	defer task.End()
 
 	p := newPlan(ctx, q, read, *q.Statement().(*parser.EvalStmt))
-	q.plan, q.method, p.cached = p, ByEngine, cached
+	q.plan, q.scratch, q.method, p.cached = p, scratch, ByEngine, cached
 	defer func() {
 		q.plan = nil
 		p.release()

@@ -60,7 +60,7 @@ func (p *plan) awaitMemory(s *shortageError) error {
 // initialSampleBytes returns the memory for the samples of the engine's first attempt. That is
 // enough for an operand and a result without gaps. A wrong guess costs only time.
 func (p *plan) initialSampleBytes(d *dimensions) float64 {
-	available := float64(p.read.Available())
+	available := float64(max(0, p.read.Available()))
 	least, most := available/1024, available/4
 	largest := int64(floatBytes)
 	for _, s := range p.ordered {

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
@@ -93,6 +94,8 @@ func TestEngineQueriesThatFitAreAnswered(t *testing.T) {
 		`count(count_over_time(count_values("v", sgn(dense_total))[1d:1m]))`,
 		`quantile(0.5, churn_total > 10)`,
 		`histogram_stddev(native)`,
+		`count(churn_total smoothed)`,
+		`count(pod_info @ 0 and on () label_replace(vector(1), "x", "` + strings.Repeat("y", 10_000) + `", "", ""))`,
 	} {
 		run := func(e promql.QueryEngine) []string {
 			q, err := e.NewRangeQuery(t.Context(), data, promql.NewPrometheusQueryOpts(true, 0, nil), text, time.Unix(0, 0), endOfDay, time.Minute)
@@ -110,6 +113,41 @@ func TestEngineQueriesThatFitAreAnswered(t *testing.T) {
 func TestRepeatedHistogramsAreCharged(t *testing.T) {
 	data, engine := newTestData(t), newBudget(t, 32*mib).newEngine(engineOptions(), true)
 	require.ErrorContains(t, runQuery(t.Context(), t, engine, data, `count_over_time(native[100s:1ms])`, false).Err, "needs at least")
+}
+
+// The engine does not count the points of a smoothed selector.
+func TestSmoothedSelectorsAreCharged(t *testing.T) {
+	data, engine := newTestData(t), newBudget(t, 16*mib).newEngine(engineOptions(), true)
+	for _, text := range []string{
+		`count_over_time(count(dense_total smoothed)[1d:4s])`,
+		`count_over_time(count(native smoothed)[1d:6s])`,
+	} {
+		require.ErrorContains(t, runQuery(t.Context(), t, engine, data, text, false).Err, "needs at least", text)
+	}
+}
+
+// A query that waits for memory has released its reservation, so other reads count on that memory.
+func TestWaitingQueryDropsItsColumns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		data, b := newTestData(t), newBudget(t, 256*mib)
+		engine := b.newEngine(engineOptions(), true)
+		for range idleArenas { // Arenas grow to the size of earlier queries.
+			graph(t.Context(), t, engine, data, `native and native`)
+		}
+		ctx, other := b.Begin(t.Context(), "query", "")
+		defer other.End()
+		require.NoError(t, admission.Reserve(ctx, other.Available()-32*mib))
+		runtime.GC() // With the next collection, this empties the pools of earlier tests.
+		before := liveHeap()
+		go func() {
+			ctx, r := b.Begin(t.Context(), "query", "")
+			defer r.End()
+			runQuery(ctx, t, engine, data, `count_over_time((native and native)[1d:10s])`, false)
+		}()
+		synctest.Wait()
+		require.EqualValues(t, 1, b.metric(t, "deucalion_reads_waited_total"))
+		require.Less(t, liveHeap()-before, int64(4*mib))
+	})
 }
 
 // The steps of a subquery take memory even if it selects little or nothing.

@@ -24,7 +24,7 @@ const seekCost = 60
 // gain little, and the arena would keep their memory while it is idle.
 const maxScratchSeries = 2048
 
-// maxScratchPoints limits the columns that the arena keeps alive while a query waits to start again.
+// maxScratchPoints limits the discarded columns that the arena keeps alive during an evaluation.
 const maxScratchPoints = 1 << 19
 
 // selector returns the vector for the series of n, without a stage that reads them.

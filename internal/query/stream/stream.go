@@ -46,6 +46,8 @@ type Options struct {
 	Reserve func(bytes int64) error
 	// TrackOrder enables Result.Order.
 	TrackOrder bool
+	// Scratch holds the groups and columns of small queries. Optional.
+	Scratch *arena.Arena
 }
 
 // Result is the outcome of an evaluation.
@@ -53,7 +55,7 @@ type Result struct {
 	// Value is nil if the engine must evaluate the rest of the statement.
 	Value parser.Value
 	// Operands has the values of the selectors that have replaced parts of the statement. They are
-	// valid until the arena of the context is reset.
+	// valid until Options.Scratch is reset.
 	Operands map[*parser.VectorSelector]Operand
 	Warnings annotations.Annotations
 	// Samples must be added to the engine's statistics, except for the peak, of which the higher
@@ -74,7 +76,7 @@ type evaluator struct {
 	ctx      context.Context
 	task     *scheduler.Task
 	arena    *arena.Arena // may be nil
-	scratch  *arena.Arena // for groups and columns: arena, or nil beyond maxScratchSeries
+	scratch  *arena.Arena // Scratch, or nil beyond maxScratchSeries or maxScratchPoints
 	lookback time.Duration
 
 	warnings   annotations.Annotations
@@ -101,9 +103,8 @@ func check(err error) {
 func Evaluate(ctx context.Context, s *parser.EvalStmt, o Options) (r Result, err error) {
 	e := &evaluator{
 		Options: o, ctx: ctx, task: scheduler.FromContext(ctx), arena: arena.FromContext(ctx), lookback: s.LookbackDelta,
-		operands: map[*parser.VectorSelector]*table{},
+		operands: map[*parser.VectorSelector]*table{}, scratch: o.Scratch,
 	}
-	e.scratch = e.arena
 	g := newGrid(s.Start.UnixMilli(), s.End.UnixMilli(), max(s.Interval.Milliseconds(), 1), o.Engine.EnablePerStepStats)
 	defer func() {
 		switch cause := recover().(type) {
