@@ -9,7 +9,7 @@
 // remotewrite), admin endpoints that act on all nodes, consistency levels for reads, and
 // /api/v1/cluster. It also reimplements the endpoints that cannot be imported without Prometheus's
 // whole web server (federation, consoles, lifecycle), and serves the gRPC admin API and the Thanos
-// Store API on the same port.
+// Store and Query APIs on the same port.
 //
 // A request passes through these layers, from the outside in:
 //

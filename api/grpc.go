@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/deucaliondb/deucalion/api/adminpb"
+	"github.com/deucaliondb/deucalion/api/internal/querypb"
 	"github.com/deucaliondb/deucalion/api/storepb"
 )
 
@@ -42,6 +43,7 @@ func (a *API) newGRPC() *grpc.Server {
 	store := &storeServer{API: a, gate: promgate.New(cmp.Or(a.cfg.RemoteRead.Concurrency, math.MaxInt32))}
 	storepb.RegisterStoreServer(s, store)
 	storepb.RegisterInfoServer(s, store)
+	querypb.RegisterQueryServer(s, queryServer{API: a})
 	reflection.Register(s)
 	return s
 }
@@ -58,18 +60,35 @@ func (a *API) recoverCall(method string, err *error) {
 // withGRPC routes gRPC calls to s and all other requests to next, so that both share one port, with
 // or without TLS.
 func (a *API) withGRPC(s *grpc.Server, next http.Handler) http.Handler {
-	calls := a.metrics.instrument("/prometheus.Admin", func(w http.ResponseWriter, r *http.Request) {
+	serve := func(w http.ResponseWriter, r *http.Request) {
 		// Clear the read deadline, which would cancel a long-running call.
 		_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
 		s.ServeHTTP(w, r)
-	})
+	}
+	calls := a.metrics.instrument("/prometheus.Admin", serve)
+	queries := a.metrics.instrument("/thanos.Query", withQueryCall(serve))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if isGRPC(r) {
+		switch {
+		case !isGRPC(r):
+			next.ServeHTTP(w, r)
+		case strings.HasPrefix(r.URL.Path, "/thanos.Query/"):
+			queries(w, r)
+		default:
 			calls(w, r)
-			return
 		}
-		next.ServeHTTP(w, r)
 	})
+}
+
+// awaitReadable applies the readiness check of /api/v1 and a consistency level to a gRPC call.
+func (a *API) awaitReadable(ctx context.Context, level ConsistencyLevel, minIndex uint64) error {
+	err := a.checkServing()
+	if err == nil {
+		err = a.awaitConsistency(ctx, level, minIndex)
+	}
+	if err != nil {
+		return status.Error(codes.Unavailable, err.Error())
+	}
+	return nil
 }
 
 func isGRPC(r *http.Request) bool {

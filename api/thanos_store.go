@@ -22,6 +22,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/storepb"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/extlabels"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 	"github.com/deucaliondb/deucalion/internal/query/syntax"
@@ -38,22 +39,10 @@ type storeServer struct {
 	gate *promgate.Gate // limits concurrent reads
 }
 
-// awaitReadable applies the same readiness check and default consistency level as /api/v1.
-func (s *storeServer) awaitReadable(ctx context.Context) error {
-	err := s.checkServing()
-	if err == nil {
-		err = s.awaitConsistency(ctx, s.cfg.Reads.Level, 0)
-	}
-	if err != nil {
-		return status.Error(codes.Unavailable, err.Error())
-	}
-	return nil
-}
-
 // beginRead admits a read. It returns the read's context and a function to call when the read has
 // finished.
 func (s *storeServer) beginRead(ctx context.Context, method string, ms []*labels.Matcher) (_ context.Context, done func(), err error) {
-	if err := s.awaitReadable(ctx); err != nil {
+	if err := s.awaitReadable(ctx, s.cfg.Reads.Level, 0); err != nil {
 		return nil, nil, err
 	}
 	if err := s.gate.Start(ctx); err != nil {
@@ -82,25 +71,10 @@ func admissionStatus(err error) error {
 	return status.Error(codes.ResourceExhausted, rejection.Error())
 }
 
-// storeMatchers evaluates the matchers on external labels and returns the rest, for the storage. In
-// Thanos, external labels override a series' own labels, both here and in object storage. canMatch
-// is false if no series can match.
-func storeMatchers(ms []*labels.Matcher, external labels.Labels) (stored []*labels.Matcher, canMatch bool) {
-	for _, m := range ms {
-		switch v := external.Get(m.Name); {
-		case v == "":
-			stored = append(stored, m)
-		case !m.Matches(v):
-			return nil, false
-		}
-	}
-	return stored, true
-}
-
 // Info returns the external labels and the time range of this store. Thanos Query excludes a store
 // for which Info fails.
 func (s *storeServer) Info(ctx context.Context, _ *storepb.InfoRequest) (*storepb.InfoResponse, error) {
-	if err := s.awaitReadable(ctx); err != nil {
+	if err := s.awaitReadable(ctx, s.cfg.Reads.Level, 0); err != nil {
 		return nil, err
 	}
 	oldest := s.cfg.Oldest()
@@ -109,8 +83,11 @@ func (s *storeServer) Info(ctx context.Context, _ *storepb.InfoRequest) (*storep
 		ComponentType: "sidecar", LabelSets: []*storepb.LabelSet{set},
 		Store: &storepb.StoreInfo{
 			MinTime: oldest, MaxTime: math.MaxInt64, SupportsWithoutReplicaLabels: true,
-			TsdbInfos: []*storepb.TSDBInfo{{Labels: set, MinTime: oldest, MaxTime: math.MaxInt64}},
+			// Only distributed mode reads this range. It omits a cluster that begins later than another
+			// one from the first steps of a query, so all clusters claim the lowest time.
+			TsdbInfos: []*storepb.TSDBInfo{{Labels: set, MinTime: math.MinInt64, MaxTime: math.MaxInt64}},
 		},
+		Query: &storepb.QueryInfo{},
 	}, nil
 }
 
@@ -153,7 +130,7 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 	}
 	defer done()
 	external := s.externalLabels()
-	stored, canMatch := storeMatchers(ms, external)
+	stored, canMatch := extlabels.Matchers(ms, external)
 	if !canMatch {
 		return nil
 	}
@@ -277,7 +254,7 @@ func (s *storeServer) labels(
 		return nil, err
 	}
 	var out []string
-	if stored, canMatch := storeMatchers(ms, s.externalLabels()); canMatch {
+	if stored, canMatch := extlabels.Matchers(ms, s.externalLabels()); canMatch {
 		out, err = get(ctx, q, stored)
 	}
 	slices.Sort(out)

@@ -67,6 +67,7 @@ type InfoResponse struct {
 	LabelSets     []*LabelSet            `protobuf:"bytes,1,rep,name=label_sets,json=labelSets,proto3" json:"label_sets,omitempty"`
 	ComponentType string                 `protobuf:"bytes,2,opt,name=component_type,json=componentType,proto3" json:"component_type,omitempty"`
 	Store         *StoreInfo             `protobuf:"bytes,3,opt,name=store,proto3" json:"store,omitempty"`
+	Query         *QueryInfo             `protobuf:"bytes,8,opt,name=query,proto3" json:"query,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -122,6 +123,50 @@ func (x *InfoResponse) GetStore() *StoreInfo {
 	return nil
 }
 
+func (x *InfoResponse) GetQuery() *QueryInfo {
+	if x != nil {
+		return x.Query
+	}
+	return nil
+}
+
+// QueryInfo is present if the endpoint serves the Query API.
+type QueryInfo struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueryInfo) Reset() {
+	*x = QueryInfo{}
+	mi := &file_api_storepb_info_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueryInfo) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueryInfo) ProtoMessage() {}
+
+func (x *QueryInfo) ProtoReflect() protoreflect.Message {
+	mi := &file_api_storepb_info_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueryInfo.ProtoReflect.Descriptor instead.
+func (*QueryInfo) Descriptor() ([]byte, []int) {
+	return file_api_storepb_info_proto_rawDescGZIP(), []int{2}
+}
+
 type StoreInfo struct {
 	state                        protoimpl.MessageState `protogen:"open.v1"`
 	MinTime                      int64                  `protobuf:"varint,1,opt,name=min_time,json=minTime,proto3" json:"min_time,omitempty"`
@@ -134,7 +179,7 @@ type StoreInfo struct {
 
 func (x *StoreInfo) Reset() {
 	*x = StoreInfo{}
-	mi := &file_api_storepb_info_proto_msgTypes[2]
+	mi := &file_api_storepb_info_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -146,7 +191,7 @@ func (x *StoreInfo) String() string {
 func (*StoreInfo) ProtoMessage() {}
 
 func (x *StoreInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_api_storepb_info_proto_msgTypes[2]
+	mi := &file_api_storepb_info_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -159,7 +204,7 @@ func (x *StoreInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreInfo.ProtoReflect.Descriptor instead.
 func (*StoreInfo) Descriptor() ([]byte, []int) {
-	return file_api_storepb_info_proto_rawDescGZIP(), []int{2}
+	return file_api_storepb_info_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *StoreInfo) GetMinTime() int64 {
@@ -201,7 +246,7 @@ type TSDBInfo struct {
 
 func (x *TSDBInfo) Reset() {
 	*x = TSDBInfo{}
-	mi := &file_api_storepb_info_proto_msgTypes[3]
+	mi := &file_api_storepb_info_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -213,7 +258,7 @@ func (x *TSDBInfo) String() string {
 func (*TSDBInfo) ProtoMessage() {}
 
 func (x *TSDBInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_api_storepb_info_proto_msgTypes[3]
+	mi := &file_api_storepb_info_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -226,7 +271,7 @@ func (x *TSDBInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TSDBInfo.ProtoReflect.Descriptor instead.
 func (*TSDBInfo) Descriptor() ([]byte, []int) {
-	return file_api_storepb_info_proto_rawDescGZIP(), []int{3}
+	return file_api_storepb_info_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *TSDBInfo) GetLabels() *LabelSet {
@@ -255,12 +300,14 @@ var File_api_storepb_info_proto protoreflect.FileDescriptor
 const file_api_storepb_info_proto_rawDesc = "" +
 	"\n" +
 	"\x16api/storepb/info.proto\x12\vthanos.info\x1a\x17api/storepb/store.proto\"\r\n" +
-	"\vInfoRequest\"\x94\x01\n" +
+	"\vInfoRequest\"\xc2\x01\n" +
 	"\fInfoResponse\x12/\n" +
 	"\n" +
 	"label_sets\x18\x01 \x03(\v2\x10.thanos.LabelSetR\tlabelSets\x12%\n" +
 	"\x0ecomponent_type\x18\x02 \x01(\tR\rcomponentType\x12,\n" +
-	"\x05store\x18\x03 \x01(\v2\x16.thanos.info.StoreInfoR\x05store\"\xbe\x01\n" +
+	"\x05store\x18\x03 \x01(\v2\x16.thanos.info.StoreInfoR\x05store\x12,\n" +
+	"\x05query\x18\b \x01(\v2\x16.thanos.info.QueryInfoR\x05query\"\v\n" +
+	"\tQueryInfo\"\xbe\x01\n" +
 	"\tStoreInfo\x12\x19\n" +
 	"\bmin_time\x18\x01 \x01(\x03R\aminTime\x12\x19\n" +
 	"\bmax_time\x18\x02 \x01(\x03R\amaxTime\x12E\n" +
@@ -286,26 +333,28 @@ func file_api_storepb_info_proto_rawDescGZIP() []byte {
 	return file_api_storepb_info_proto_rawDescData
 }
 
-var file_api_storepb_info_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_api_storepb_info_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_api_storepb_info_proto_goTypes = []any{
 	(*InfoRequest)(nil),  // 0: thanos.info.InfoRequest
 	(*InfoResponse)(nil), // 1: thanos.info.InfoResponse
-	(*StoreInfo)(nil),    // 2: thanos.info.StoreInfo
-	(*TSDBInfo)(nil),     // 3: thanos.info.TSDBInfo
-	(*LabelSet)(nil),     // 4: thanos.LabelSet
+	(*QueryInfo)(nil),    // 2: thanos.info.QueryInfo
+	(*StoreInfo)(nil),    // 3: thanos.info.StoreInfo
+	(*TSDBInfo)(nil),     // 4: thanos.info.TSDBInfo
+	(*LabelSet)(nil),     // 5: thanos.LabelSet
 }
 var file_api_storepb_info_proto_depIdxs = []int32{
-	4, // 0: thanos.info.InfoResponse.label_sets:type_name -> thanos.LabelSet
-	2, // 1: thanos.info.InfoResponse.store:type_name -> thanos.info.StoreInfo
-	3, // 2: thanos.info.StoreInfo.tsdb_infos:type_name -> thanos.info.TSDBInfo
-	4, // 3: thanos.info.TSDBInfo.labels:type_name -> thanos.LabelSet
-	0, // 4: thanos.info.Info.Info:input_type -> thanos.info.InfoRequest
-	1, // 5: thanos.info.Info.Info:output_type -> thanos.info.InfoResponse
-	5, // [5:6] is the sub-list for method output_type
-	4, // [4:5] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	5, // 0: thanos.info.InfoResponse.label_sets:type_name -> thanos.LabelSet
+	3, // 1: thanos.info.InfoResponse.store:type_name -> thanos.info.StoreInfo
+	2, // 2: thanos.info.InfoResponse.query:type_name -> thanos.info.QueryInfo
+	4, // 3: thanos.info.StoreInfo.tsdb_infos:type_name -> thanos.info.TSDBInfo
+	5, // 4: thanos.info.TSDBInfo.labels:type_name -> thanos.LabelSet
+	0, // 5: thanos.info.Info.Info:input_type -> thanos.info.InfoRequest
+	1, // 6: thanos.info.Info.Info:output_type -> thanos.info.InfoResponse
+	6, // [6:7] is the sub-list for method output_type
+	5, // [5:6] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_api_storepb_info_proto_init() }
@@ -320,7 +369,7 @@ func file_api_storepb_info_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_api_storepb_info_proto_rawDesc), len(file_api_storepb_info_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

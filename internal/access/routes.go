@@ -151,6 +151,8 @@ var methods = map[string]Rule{
 	"/grpc.reflection.v1.ServerReflection/ServerReflectionInfo":      read,
 	"/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": read,
 
+	"/thanos.Query/Query":       read,
+	"/thanos.Query/QueryRange":  read,
 	"/thanos.Store/LabelNames":  read,
 	"/thanos.Store/LabelValues": read,
 	"/thanos.Store/Series":      read,

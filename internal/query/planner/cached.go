@@ -13,6 +13,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/extlabels"
 	"github.com/deucaliondb/deucalion/internal/query/resultcache"
 	"github.com/deucaliondb/deucalion/internal/query/stream"
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
@@ -47,6 +48,9 @@ func (q *query) cacheRequest(ctx context.Context) (r resultcache.Request, ok boo
 	if r.Phase = r.Start % r.Step; hasSubquery(s.Expr) && !plant.CacheIgnores("reloads") {
 		r.SubqueryStep = e.engineOpts.NoStepSubqueryIntervalFn(0)
 	}
+	if view, ok := q.data.(*extlabels.View); ok {
+		r.View = view.Key()
+	}
 	selectsLater := contains(s.Expr, func(n parser.Node) bool {
 		call, ok := n.(*parser.Call)
 		return ok && call.Func.Name == "info"
@@ -67,7 +71,7 @@ func (p *plan) startCached() {
 	}
 	for _, s := range p.ordered {
 		q.Reads = append(q.Reads, journal.Range{From: s.hints.Start, To: s.hints.End})
-		c.untracked = c.untracked || p.engine.opts.Cache.Source.Untracked(p.ctx, &s.hints, s.selector.LabelMatchers)
+		c.untracked = c.untracked || p.isUntracked(s)
 	}
 	c.reordered = aggregatesReordered(p.statement.Expr)
 	reuses := !c.untracked && c.Plan(q)
@@ -90,6 +94,15 @@ func (p *plan) startCached() {
 		}
 		return p.evaluateRange(journal.Range{From: c.Start, To: c.End})
 	})
+}
+
+// isUntracked reports whether s may read samples whose changes the cache would not notice.
+func (p *plan) isUntracked(s *selection) bool {
+	matchers, canMatch := s.selector.LabelMatchers, true
+	if view, ok := p.data.(*extlabels.View); ok {
+		matchers, canMatch = view.Selector(matchers)
+	}
+	return canMatch && p.engine.opts.Cache.Source.Untracked(p.ctx, &s.hints, matchers)
 }
 
 // evaluateRange evaluates the steps in r with a plan of their own.
@@ -117,7 +130,7 @@ func (p *plan) evaluateRange(r journal.Range) *promql.Result {
 func (p *plan) evaluateRun(r journal.Range) (resultcache.Part, bool) {
 	reserved := p.read.Reserved()
 	result := p.evaluateRange(r)
-	if result.Err != nil || !p.keyIsCurrent() {
+	if result.Err != nil || !p.isReusable() {
 		return resultcache.Part{}, false
 	}
 	part := p.partOf(result)
@@ -126,7 +139,7 @@ func (p *plan) evaluateRun(r journal.Range) (resultcache.Part, bool) {
 
 // store offers the result of the whole query to the cache.
 func (p *plan) store(result *promql.Result) {
-	if !p.keyIsCurrent() {
+	if !p.isReusable() {
 		return
 	}
 	if p.method != Cached && len(p.ordered) > 0 && !p.cached.untracked && (p.method == Streamed || p.cached.Fits(valueBytes(result.Value))) {
@@ -134,8 +147,12 @@ func (p *plan) store(result *promql.Result) {
 	}
 }
 
-// keyIsCurrent reports whether no reload has changed the default step of subqueries meanwhile.
-func (p *plan) keyIsCurrent() bool {
+// isReusable reports whether the key and the samples determine the steps that were evaluated. They
+// do not if series were merged, or if a reload has changed the default step of subqueries meanwhile.
+func (p *plan) isReusable() bool {
+	if view, ok := p.data.(*extlabels.View); ok && view.HasMerged() {
+		return false
+	}
 	return p.cached.SubqueryStep == 0 || p.cached.SubqueryStep == p.engine.engineOpts.NoStepSubqueryIntervalFn(0)
 }
 

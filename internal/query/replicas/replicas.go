@@ -85,6 +85,15 @@ func (m *Merge) Select(ctx context.Context, ms ...*labels.Matcher) storage.Serie
 	return &seriesSet{merge: m, ctx: ctx, matchers: ms, join: m.join(ctx, ms)}
 }
 
+// Elect deduplicates the copies of one series, given in order of precedence, in the closed range
+// [mint, maxt]. Unlike Merge.Select, it sees neither the series' family nor the margins, so its
+// choice of a replica may depend on the range.
+func Elect(ctx context.Context, copies []storage.Series, mint, maxt int64) storage.Series {
+	m := &member{labels: copies[0].Labels(), copies: append([]storage.Series{stored: nil}, copies...)}
+	m.family = &family{merge: &Merge{MinTime: mint, MaxTime: maxt}, ctx: ctx, members: []*member{m}}
+	return m
+}
+
 func (m *Merge) join(ctx context.Context, ms []*labels.Matcher) *join {
 	sets := []storage.SeriesSet{stored: storage.EmptySeriesSet()}
 	if m.Stored != nil {

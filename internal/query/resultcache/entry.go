@@ -21,6 +21,8 @@ import (
 // Key holds everything apart from the samples that determines the value of a step.
 type Key struct {
 	Query string
+	// View identifies the labels that are added to or removed from the stored series, if any.
+	View string
 	// Step, Phase and SubqueryStep are in milliseconds. Phase is the start modulo Step.
 	Step, Phase, SubqueryStep int64
 	Lookback                  time.Duration

@@ -182,5 +182,5 @@ func (l *Lookup) Store(p Part) {
 }
 
 func (l *Lookup) keep(p Part) {
-	l.cache.add(&entry{Request: l.Request, Part: p, version: l.version, bytes: entryBytes + int64(len(l.Query)) + p.Bytes()})
+	l.cache.add(&entry{Request: l.Request, Part: p, version: l.version, bytes: entryBytes + int64(len(l.Query)+len(l.View)) + p.Bytes()})
 }

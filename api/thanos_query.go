@@ -1,0 +1,186 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"context"
+	"errors"
+	"math"
+	"net/http"
+	"time"
+
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/util/httputil"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/deucaliondb/deucalion/api/internal/querypb"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/extlabels"
+	"github.com/deucaliondb/deucalion/internal/query/resultcache"
+)
+
+const (
+	// maxQuerySteps allows a year at one step per minute. The 11,000 of /api/v1 would be too few,
+	// because Thanos sends the inner expression of a subquery as a range query.
+	maxQuerySteps = 600_000
+	// maxReplicaLabels bounds the work for each selected series.
+	maxReplicaLabels = 64
+)
+
+// queryServer implements the Thanos Query API, through which Thanos Query in distributed mode lets
+// each cluster evaluate its part of a query.
+type queryServer struct {
+	querypb.UnimplementedQueryServer
+	*API
+}
+
+type queryStream = grpc.ServerStreamingServer[querypb.QueryResponse]
+
+// queryRequest has the fields that instant and range queries share.
+type queryRequest interface {
+	GetQuery() string
+	GetTimeoutSeconds() int64
+	GetLookbackDeltaSeconds() int64
+	GetEnableDedup() bool
+	GetReplicaLabels() []string
+	GetStoreMatchers() [][]byte
+	GetShardInfo() []byte
+	GetResponseBatchSize() int64
+}
+
+// queryCall is the HTTP side of a call, which gRPC hides from its handlers.
+type queryCall struct {
+	request    *http.Request
+	disconnect func()
+}
+
+type queryCallKey struct{}
+
+// withQueryCall adds a queryCall to the context, and the client's address for the query log.
+func withQueryCall(next http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		ctx := httputil.ContextFromRequest(httputil.ContextWithPath(r.Context(), r.URL.Path), r)
+		guard := newStallGuard(ctx, w)
+		defer guard.close()
+		next(w, r.WithContext(context.WithValue(ctx, queryCallKey{}, queryCall{r.Clone(ctx), guard.disconnect})))
+	}
+}
+
+// Query evaluates an instant query.
+func (s queryServer) Query(r *querypb.QueryRequest, out queryStream) error {
+	if !fitsDuration(r.GetTimeSeconds()) {
+		return status.Error(codes.InvalidArgument, "time is out of range")
+	}
+	return s.serve(r, out, func(ctx context.Context, v *extlabels.View, o promql.QueryOpts) (promql.Query, error) {
+		return s.cfg.Engine.NewInstantQuery(ctx, v, o, r.GetQuery(), time.Unix(r.GetTimeSeconds(), 0))
+	})
+}
+
+// QueryRange evaluates a range query.
+func (s queryServer) QueryRange(r *querypb.QueryRangeRequest, out queryStream) error {
+	start, end, step := r.GetStartTimeSeconds(), r.GetEndTimeSeconds(), r.GetIntervalSeconds()
+	switch {
+	case !fitsDuration(start), !fitsDuration(end), !fitsDuration(end - start), !fitsDuration(step):
+		return status.Error(codes.InvalidArgument, "start, end or step is out of range")
+	case end < start:
+		return status.Error(codes.InvalidArgument, "end must not be before start")
+	case step <= 0:
+		return status.Error(codes.InvalidArgument, "step must be at least one second")
+	case (end-start)/step >= maxQuerySteps:
+		return status.Errorf(codes.InvalidArgument, "query has more than %d steps: use a larger step", maxQuerySteps)
+	}
+	return s.serve(r, out, func(ctx context.Context, v *extlabels.View, o promql.QueryOpts) (promql.Query, error) {
+		return s.cfg.Engine.NewRangeQuery(ctx, v, o, r.GetQuery(), time.Unix(start, 0), time.Unix(end, 0), time.Duration(step)*time.Second)
+	})
+}
+
+// fitsDuration reports whether seconds can be converted to nanoseconds, as the engine does.
+func fitsDuration(seconds int64) bool {
+	const limit = math.MaxInt64 / int64(time.Second)
+	return -limit <= seconds && seconds <= limit
+}
+
+// viewFor validates r and returns the series that it queries.
+func (s queryServer) viewFor(r queryRequest) (*extlabels.View, error) {
+	var replicaLabels []string
+	if r.GetEnableDedup() {
+		replicaLabels = r.GetReplicaLabels()
+	}
+	view := extlabels.NewView(s.cfg.Source, s.externalLabels(), replicaLabels)
+	timeout, lookback := r.GetTimeoutSeconds(), r.GetLookbackDeltaSeconds()
+	switch {
+	case len(r.GetStoreMatchers()) > 0, len(r.GetShardInfo()) > 0:
+		return nil, status.Error(codes.Unimplemented, "store matchers and vertical query sharding are not supported")
+	case min(timeout, lookback) < 0, !fitsDuration(max(timeout, lookback)):
+		return nil, status.Error(codes.InvalidArgument, "timeout or lookback delta is out of range")
+	case len(replicaLabels) > maxReplicaLabels:
+		return nil, status.Errorf(codes.InvalidArgument, "query has more than %d replica labels", maxReplicaLabels)
+	case !view.AddsLabels():
+		return nil, status.Error(codes.FailedPrecondition, "this cluster has no external label that is not a replica label, "+
+			"so Thanos would keep the result of only one shard: set a unique label in global.external_labels, and omit it from --query.replica-label")
+	}
+	return view, nil
+}
+
+// serve admits, evaluates and responds to the query that newQuery creates.
+func (s queryServer) serve(
+	r queryRequest, out queryStream, newQuery func(context.Context, *extlabels.View, promql.QueryOpts) (promql.Query, error),
+) error {
+	ctx := out.Context()
+	call := ctx.Value(queryCallKey{}).(queryCall)
+	level, minIndex, err := s.parseConsistency(call.request)
+	if err != nil {
+		return status.Error(codes.InvalidArgument, err.Error())
+	}
+	if timeout := r.GetTimeoutSeconds(); timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Duration(timeout)*time.Second)
+		defer cancel()
+	}
+	if err := s.awaitReadable(ctx, level, minIndex); err != nil {
+		return err
+	}
+	view, err := s.viewFor(r)
+	if err != nil {
+		return err
+	}
+	ctx, read := s.cfg.Budget.Begin(ctx, call.request.URL.Path, r.GetQuery())
+	defer read.End()
+	if rejection := read.Refusal(); rejection != nil {
+		return admissionStatus(rejection)
+	}
+	lookback := time.Duration(r.GetLookbackDeltaSeconds()) * time.Second
+	query, err := newQuery(ctx, view, promql.NewPrometheusQueryOpts(false, lookback, nil))
+	if err != nil {
+		return queryStatus(err, codes.InvalidArgument)
+	}
+	defer query.Close()
+	if t := query.Statement().(*parser.EvalStmt).Expr.Type(); t != parser.ValueTypeVector && t != parser.ValueTypeScalar {
+		return status.Errorf(codes.InvalidArgument, "the Thanos Query API cannot return a %s: use --query.mode=local", parser.DocumentedType(t))
+	}
+	result := query.Exec(resultcache.WithCacheable(ctx))
+	if result.Err != nil {
+		return queryStatus(result.Err, codes.Aborted)
+	}
+	// The result's memory stays reserved while it is sent, so a slow client must not delay an abort.
+	stop := context.AfterFunc(ctx, call.disconnect)
+	defer stop()
+	return queryResponse{out, call.disconnect, r.GetResponseBatchSize()}.sendResult(query, result)
+}
+
+// queryStatus converts an error of the engine to a gRPC status, by default with the given code.
+func queryStatus(err error, code codes.Code) error {
+	switch {
+	case errors.As(err, new(*admission.Error)):
+		return admissionStatus(err)
+	case errors.As(err, new(promql.ErrQueryTimeout)), errors.Is(err, context.DeadlineExceeded):
+		code = codes.DeadlineExceeded
+	case errors.As(err, new(promql.ErrTooManySamples)):
+		code = codes.ResourceExhausted
+	}
+	return status.Error(code, err.Error())
+}
