@@ -159,9 +159,12 @@ func (s queryServer) serve(
 		return queryStatus(err, codes.InvalidArgument)
 	}
 	defer query.Close()
-	if t := query.Statement().(*parser.EvalStmt).Expr.Type(); t != parser.ValueTypeVector && t != parser.ValueTypeScalar {
+	expr := query.Statement().(*parser.EvalStmt).Expr
+	if t := expr.Type(); t != parser.ValueTypeVector && t != parser.ValueTypeScalar {
 		return status.Errorf(codes.InvalidArgument, "the Thanos Query API cannot return a %s: use --query.mode=local", parser.DocumentedType(t))
 	}
+	response := queryResponse{out: out, disconnect: call.disconnect, batchSize: r.GetResponseBatchSize()}
+	response.postponed = view.Postpone(expr)
 	result := query.Exec(resultcache.WithCacheable(ctx))
 	if result.Err != nil {
 		return queryStatus(result.Err, codes.Aborted)
@@ -169,7 +172,7 @@ func (s queryServer) serve(
 	// The result's memory stays reserved while it is sent, so a slow client must not delay an abort.
 	stop := context.AfterFunc(ctx, call.disconnect)
 	defer stop()
-	return queryResponse{out, call.disconnect, r.GetResponseBatchSize()}.sendResult(query, result)
+	return response.sendResult(query, result)
 }
 
 // queryStatus converts an error of the engine to a gRPC status, by default with the given code.

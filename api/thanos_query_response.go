@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
@@ -23,7 +24,8 @@ const maxQueryWarnings = 10
 type queryResponse struct {
 	out        queryStream
 	disconnect func()
-	batchSize  int64 // A client that asks for less than 2 may not know batches, and would skip them.
+	batchSize  int64          // A client that asks for less than 2 may not know batches, and would skip them.
+	postponed  []labels.Label // Added to each series.
 }
 
 func (r queryResponse) sendResult(query promql.Query, result *promql.Result) error {
@@ -39,7 +41,13 @@ func (r queryResponse) sendResult(query promql.Query, result *promql.Result) err
 		batch  [][]byte
 		bytes  int
 	)
+	builder := labels.NewBuilder(labels.EmptyLabels())
 	for series := range seriesOf(result.Value) {
+		builder.Reset(series.Metric)
+		for _, l := range r.postponed {
+			builder.Set(l.Name, l.Value)
+		}
+		series.Metric = builder.Labels()
 		encoded, err := marshalSeries(series, &buffer)
 		if err != nil {
 			return err

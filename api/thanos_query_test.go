@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"math"
 	"slices"
 	"strings"
@@ -23,6 +24,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/util/annotations"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -34,9 +36,12 @@ import (
 	"github.com/deucaliondb/deucalion/api/internal/querypb"
 	"github.com/deucaliondb/deucalion/api/storepb"
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/planner"
 	"github.com/deucaliondb/deucalion/internal/query/resultcache"
+	"github.com/deucaliondb/deucalion/internal/testkit/fakeheap"
 	"github.com/deucaliondb/deucalion/internal/util/journal"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
 // queryInstance is an instance with the planner, a result cache and a client of the Query API.
@@ -184,6 +189,25 @@ func TestQueryAPIShowsExternalLabelsToTheEngine(t *testing.T) {
 	require.Empty(t, r.warnings, "an info must not become a warning")
 }
 
+// A plain aggregation gets the external labels only in its result. A unary plus prevents that.
+func TestQueryAPIPostponesLabelsWithoutChangingResults(t *testing.T) {
+	i := newQueryInstance(t)
+	i.external.Store(labels.FromStrings("dc", "x", "le", "+Inf", "replica", "a"))
+	for n, own := range [][]string{nil, {"a", "1"}, {"a", "1", "dc", "own"}, {"z", "1", "replica", "a"}, {"z", "1", "replica", "b"}, {"a", "2", "le", "1"}} {
+		i.store(t, floats(i.now, float64(n), append(own, "__name__", "m")...))
+	}
+	for _, operand := range []string{"m", "max_over_time(m[1m])", "absent_over_time(none[1m])", "vector(1)", "histogram_quantile(1, m)"} {
+		for _, grouping := range []string{"", "by (dc)", "by (a, le, replica)", "without (a)", "without (dc, z)"} {
+			for _, format := range []string{"sum %s (%s)", "count %s (%s)", "quantile %s (1, %s)", `count_values %s ("dc", %s)`} {
+				query := fmt.Sprintf(format, grouping, operand)
+				want, got := i.instant(t.Context(), "+"+query, "replica"), i.instant(t.Context(), query, "replica")
+				require.ElementsMatch(t, want.rows(t), got.rows(t), query)
+				require.Len(t, got.warnings, len(want.warnings), query)
+			}
+		}
+	}
+}
+
 func TestQueryAPIMergesEqualSeries(t *testing.T) {
 	i, ctx := newQueryInstance(t), t.Context()
 	// The replicas scrape at different moments and have their own counts. Replica a ends halfway.
@@ -311,9 +335,57 @@ func TestQueryAPIChargesExternalLabels(t *testing.T) {
 	for n := range 20 {
 		i.store(t, floats(i.now, 1, "__name__", "m", "n", fmt.Sprint(n)))
 	}
-	require.Equal(t, []string{"{} 20"}, i.instant(t.Context(), "sum(m)").rows(t))
+	require.Equal(t, []string{"{} 20"}, i.instant(t.Context(), "sum(m * 1)").rows(t))
 	i.external.Store(labels.FromStrings("dc", fmt.Sprintf("%400000d", 1)))
-	require.Equal(t, codes.ResourceExhausted, status.Code(i.instant(t.Context(), "sum(m)").err))
+	require.Equal(t, codes.ResourceExhausted, status.Code(i.instant(t.Context(), "sum(m * 1)").err))
+	require.Equal(t, []string{"{} 20"}, i.instant(t.Context(), "sum(m)").rows(t), "a plain aggregation must not copy labels")
+}
+
+// faultySource warns, fails or panics, depending on the selected metric name.
+type faultySource struct {
+	storage.SampleAndChunkQueryable
+}
+
+type warningSet struct{ storage.SeriesSet }
+
+func (warningSet) Warnings() annotations.Annotations {
+	return annotations.New().Add(errors.New("island mode"))
+}
+
+func (faultySource) Querier(_, _ int64) (storage.Querier, error) {
+	return &storage.MockQuerier{SelectMockFunction: func(_ bool, _ *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
+		switch ms[0].Value {
+		case "warns":
+			return warningSet{storage.EmptySeriesSet()}
+		case "fails":
+			return storage.ErrSeriesSet(admission.AbortIncomplete(context.Background(), errors.New("bucket is down"), true))
+		}
+		panic("storage")
+	}}, nil
+}
+
+func TestQueryAPIReportsFaults(t *testing.T) {
+	var running atomic.Int64
+	budget := admission.New(admission.Options{
+		MaxWait: time.Minute, Logger: slog.New(slog.DiscardHandler), Memory: memory.NewWithHeap(fakeheap.Empty(math.MaxInt64)),
+		Track: func(_ context.Context, text string) (func(), error) {
+			if text == "quarantined" {
+				return nil, errors.New(text)
+			}
+			running.Add(1)
+			return func() { running.Add(-1) }, nil
+		},
+	})
+	defer budget.Close()
+	i := newQueryInstance(t, func(c *api.Config) { c.Source, c.Budget = faultySource{}, budget })
+	for query, want := range map[string]codes.Code{"sum(fails)": codes.Unavailable, "panics": codes.Internal, "quarantined": codes.ResourceExhausted} {
+		require.Equal(t, want, status.Code(i.instant(t.Context(), query).err), query)
+		require.Equal(t, want, status.Code(i.lastMinute(t.Context(), query).err), query)
+	}
+	for range 2 {
+		require.Equal(t, []string{"island mode"}, i.lastMinute(t.Context(), "sum(warns)").warnings)
+	}
+	require.Zero(t, running.Load())
 }
 
 // A client that stops reading must not keep its query's memory beyond the timeout.

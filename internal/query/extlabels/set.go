@@ -64,11 +64,7 @@ func (s *seriesSet) load() (all []series, _ error) {
 	memory, b := arena.FromContext(s.ctx), labels.NewBuilder(labels.EmptyLabels())
 	for s.stored.Next() {
 		stored := s.stored.At()
-		b.Reset(stored.Labels())
-		for _, l := range s.view.added {
-			b.Set(l.Name, l.Value)
-		}
-		ls := b.Del(s.view.replica...).Labels()
+		ls := s.view.relabel(stored.Labels(), b)
 		all = arena.Append(memory, all, series{stored, ls})
 
 		bytes := seriesBytes + int64(ls.ByteSize())

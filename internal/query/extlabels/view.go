@@ -4,8 +4,8 @@
 // Package extlabels shows PromQL the series as Thanos sees them: with the cluster's external labels,
 // which override a series' own labels, and without replica labels.
 //
-// Adding the labels to the result of a query instead would be wrong, because the expression may
-// group, match or rewrite them.
+// Adding the labels to the result of a query instead would be wrong in general, because the
+// expression may group, match or rewrite them. View.Postpone has the exception.
 package extlabels
 
 import (
@@ -29,6 +29,10 @@ type View struct {
 	replica  []string
 	added    []labels.Label // The external labels that are not replica labels.
 	merged   atomic.Bool
+
+	// The changes to each series. They equal added and replica, except after Postpone.
+	set     []labels.Label
+	removed []string
 }
 
 // NewView returns a view of source with the external labels and without the replica labels.
@@ -39,13 +43,26 @@ func NewView(source storage.Queryable, external labels.Labels, replica []string)
 			v.added = append(v.added, l)
 		}
 	})
+	v.set, v.removed = v.added, slices.Clone(replica)
 	return v
+}
+
+// relabel returns the labels that the view shows for a stored series.
+func (v *View) relabel(stored labels.Labels, b *labels.Builder) labels.Labels {
+	if len(v.set) == 0 && !slices.ContainsFunc(v.removed, stored.Has) {
+		return stored
+	}
+	b.Reset(stored)
+	for _, l := range v.set {
+		b.Set(l.Name, l.Value)
+	}
+	return b.Del(v.removed...).Labels()
 }
 
 // AddsLabels reports whether any external label is not a replica label.
 func (v *View) AddsLabels() bool { return len(v.added) > 0 }
 
-// Key is equal for two views of one source only if they show the same series.
+// Key is equal for two views of one source only if they show the same series to the same query.
 func (v *View) Key() string { return fmt.Sprintf("%s%q", v.external, v.replica) }
 
 // HasMerged reports whether the view has merged any series. Their samples depend on the time range
