@@ -143,6 +143,7 @@ type (
 		CannotCommit bool   `json:"cannot_commit,omitempty"`
 		JobsHash     string `json:"jobs_hash,omitempty"`
 		SourcesHash  string `json:"sources_hash,omitempty"`
+		Spreads      bool   `json:"spreads,omitempty"`
 	}
 
 	// nodeSettings holds a node's configured values for the cluster-wide settings.
