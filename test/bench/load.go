@@ -54,6 +54,9 @@ type load struct {
 
 func (l *load) build() {
 	for from := 0; from < l.Series; from += l.Batch {
+		if l.Shards > 0 && from/l.Batch%l.Shards != l.Shard {
+			continue
+		}
 		var ss []*series
 		for i := from; i < min(from+l.Batch, l.Series); i++ {
 			s := newSeries(i, l.Labels, i%2 == 0)

@@ -5,6 +5,7 @@ package bench_test
 
 import (
 	"context"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -41,6 +42,27 @@ func TestRounds(t *testing.T) {
 		require.Equal(t, 20, r.Requests)
 		require.Empty(t, r.Errors)
 	}
+}
+
+func TestShardsDivideTheSameLoad(t *testing.T) {
+	bodies := make(chan []byte, 100)
+	o := options(target(t, func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		bodies <- body
+	}))
+	o.Start = time.Now().Add(-time.Hour)
+	send := func(shard, shards int) (sent [][]byte) {
+		o.Shard, o.Shards = shard, shards
+		r, err := bench.Run(t.Context(), o)
+		require.NoError(t, err)
+		for range r.Requests {
+			sent = append(sent, <-bodies)
+		}
+		return sent
+	}
+	first := send(0, 2)
+	require.Len(t, first, 10)
+	require.ElementsMatch(t, send(0, 0), append(first, send(1, 2)...))
 }
 
 func TestRetriesUntilAcknowledged(t *testing.T) {

@@ -34,6 +34,10 @@ type Options struct {
 	Start    time.Time     // First timestamp. Defaults to a week ago.
 	Seed     uint64        // Random seed for the values.
 	Random   bool          // Send incompressible values, which take eight bytes on disk.
+
+	// If Shards is positive, the requests of a round are divided among that many shards, and only
+	// those of Shard are sent. All shards together receive the samples of the undivided load.
+	Shard, Shards int
 }
 
 // Defaults returns the load that is used for the project's published figures.

@@ -149,9 +149,9 @@ func histogramsCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 	}
 }
 
-// shardsCommand registers the "shards" command, which compares one cluster with two.
+// shardsCommand registers the "shards" command, which compares one cluster with two and four.
 func shardsCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
-	cmd := app.Command("shards", "Write the same load to one cluster and to two, and compare the cost per node and the latency through Thanos Query.")
+	cmd := app.Command("shards", "Write the same load to one, two and four clusters, and compare the cost per node and of queries through Thanos Query.")
 	var o compare.ShardOptions
 	cmd.Flag("series", "Total number of series, a multiple of 20000.").Default("200000").IntVar(&o.Series)
 	cmd.Flag("thanos", "Path of the thanos binary.").Default("bin/thanos").ExistingFileVar(&o.Thanos)

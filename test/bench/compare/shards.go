@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"os"
 	"path/filepath"
 	"time"
@@ -34,76 +33,91 @@ type ShardOptions struct {
 	Series int    // In all shards together.
 }
 
-// shardRun is the result for one number of shards.
-type shardRun struct {
-	cpu, memory    float64   // The maximum of any node, in seconds and MiB.
-	direct, thanos []float64 // Milliseconds for each of shardQueries. Only one shard has direct.
+// shardCounts are the sizes of the compared installations. The first is the baseline.
+var shardCounts = []int{1, 2, 4}
+
+// installation is a number of clusters that together hold the load.
+type installation struct {
+	clusters           []*local.Cluster
+	nodes, leaders     []*local.Server
+	distributed, local *local.Server // Thanos Query in each mode. local may be nil.
+	ports              freeport.Ports
+	cpu, memory        float64 // The maximum of any node for ingestion, in seconds and MiB.
 }
 
-// Shards writes the same total load to one cluster and to two. All nodes share the machine's CPUs,
-// so throughput cannot show the capacity that a shard adds. It reports the cost per node instead.
+// Shards writes the same samples to one, two and four clusters, and queries them through Thanos. All
+// nodes share the machine's CPUs, so throughput cannot show the capacity that a shard adds. It
+// reports the cost per node instead.
 func Shards(ctx context.Context, o ShardOptions) error {
 	if unit := 2 * shardQueries[0].every; o.Series <= 0 || o.Series%unit != 0 {
 		return fmt.Errorf("%w: series must be a positive multiple of %d", bench.ErrOptions, unit)
 	}
 	o.Load = bench.Defaults()
-	o.Load.Rounds, o.Load.Interval = 60, time.Minute
+	o.Load.Series, o.Load.Rounds, o.Load.Interval = o.Series, 60, time.Minute
 	// The hour lies within one block range, so that no flush depends on the time of day.
 	o.Load.Start = time.Now().Add(-time.Hour).Truncate(2 * time.Hour)
-	one, err := runShards(ctx, o, 1)
-	if err != nil {
-		return fmt.Errorf("one shard: %w", err)
+	dir := filepath.Join(o.Dir, "shards")
+	defer os.RemoveAll(dir)
+	var all []*installation
+	for _, shards := range shardCounts {
+		in := &installation{}
+		defer in.close()
+		if err := in.start(ctx, o, filepath.Join(dir, fmt.Sprint(shards)), shards); err != nil {
+			return fmt.Errorf("%d shards: %w", shards, err)
+		}
+		all = append(all, in)
 	}
-	two, err := runShards(ctx, o, 2)
-	if err != nil {
-		return fmt.Errorf("two shards: %w", err)
+	fmt.Fprintf(o.Out, "\n%d series with %d samples each\n%6s %38s %38s %16s\n", o.Series, o.Load.Rounds,
+		"shards", "ingestion CPU of the busiest node (s)", "peak memory of the largest node (MiB)", "series per MiB")
+	for _, in := range all {
+		fmt.Fprintf(o.Out, "%6d %38.1f %38.0f %16.0f\n", len(in.clusters), in.cpu, in.memory, float64(o.Series)/in.memory)
 	}
-	fmt.Fprintf(o.Out, "\n%d series with %d samples each\n%-44s %10s %10s %10s\n",
-		o.Series, o.Load.Rounds, "", "1 shard", "2 shards", "ratio")
-	row := func(name string, a, b float64) { fmt.Fprintf(o.Out, "%-44s %10.1f %10.1f %10.2f\n", name, a, b, b/a) }
-	row("ingestion CPU of the busiest node (s)", one.cpu, two.cpu)
-	row("peak memory of the largest node (MiB)", one.memory, two.memory)
-	row("capacity: series per MiB of that node", float64(o.Series)/one.memory, float64(o.Series)/two.memory)
-	for i, q := range shardQueries {
-		row(fmt.Sprintf("rates of %d series through Thanos (ms)", o.Series/q.every), one.thanos[i], two.thanos[i])
-		fmt.Fprintf(o.Out, "%-44s %10.1f\n", "  without Thanos", one.direct[i])
+	for _, q := range shardQueries {
+		if err := compareRoutes(ctx, o, queryRoutes(all), q.selector, o.Series/q.every); err != nil {
+			return fmt.Errorf("%s: %w", q.selector, err)
+		}
 	}
 	return nil
 }
 
-func runShards(ctx context.Context, o ShardOptions, shards int) (*shardRun, error) {
-	dir := filepath.Join(o.Dir, "shards")
-	defer os.RemoveAll(dir)
-	r := &shardRun{}
-	args := []string{"query", "--no-query.partial-response", "--grpc-address=127.0.0.1:0"}
-	load := o.Load
-	load.Series = o.Series / shards
-	// The shards are filled in turn, so that a node competes with equally many others in both runs.
-	for i := range shards {
-		c, err := newShard(o.Options, dir, i)
+func (in *installation) start(ctx context.Context, o ShardOptions, dir string, shards int) (err error) {
+	load, samples := o.Load, 0
+	load.Shards, load.Duration = shards, 10*time.Minute
+	// The shards are filled in turn, so that a node always competes with equally many busy ones.
+	for load.Shard = range shards {
+		c, err := newShard(o.Options, dir, load.Shard)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		defer c.Close()
-		leader, err := r.fill(ctx, c, load)
-		if err == nil && shards == 1 {
-			r.direct, err = timeShardQueries(ctx, o, leader)
-		}
+		in.clusters, in.nodes = append(in.clusters, c), append(in.nodes, c.Nodes...)
+		acknowledged, err := in.fill(ctx, c, load)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		args = append(args, "--endpoint-strict="+leader.Addr)
+		samples += acknowledged
 	}
-	var ports freeport.Ports
-	defer ports.Release()
-	thanos, err := local.NewProgram(o.Thanos, dir, &ports, func(addr string) []string { return append(args, "--http-address="+addr) })
-	if err != nil {
-		return nil, err
+	if want := load.Series * load.Rounds; samples != want {
+		return fmt.Errorf("only %d of %d samples were acknowledged", samples, want)
 	}
-	if _, err = startAndWait(ctx, thanos); err == nil {
-		r.thanos, err = timeShardQueries(ctx, o, thanos)
+	if in.distributed, err = in.startThanos(ctx, o.Thanos, dir, "distributed"); err != nil {
+		return err
 	}
-	return r, errors.Join(err, thanos.Kill())
+	if shards == 2 { // Local mode is slow, and depends little on the number of shards.
+		in.local, err = in.startThanos(ctx, o.Thanos, dir, "local")
+	}
+	return err
+}
+
+func (in *installation) close() {
+	for _, thanos := range []*local.Server{in.distributed, in.local} {
+		if thanos != nil {
+			_ = thanos.Kill()
+		}
+	}
+	for _, c := range in.clusters {
+		_ = c.Close()
+	}
+	in.ports.Release()
 }
 
 func newShard(o Options, parent string, number int) (*local.Cluster, error) {
@@ -112,61 +126,44 @@ func newShard(o Options, parent string, number int) (*local.Cluster, error) {
 	if err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(file, config, 0o644)); err != nil {
 		return nil, err
 	}
-	return local.NewCluster(local.ClusterOptions{Bin: o.Bin, Dir: dir, Flags: append([]string{"--config.file=" + file}, o.Flags...)})
+	// Thanos removes comments from a query, so bench.Uncached would not bypass the result cache.
+	flags := append([]string{"--config.file=" + file, "--query.result-cache-size=0"}, o.Flags...)
+	return local.NewCluster(local.ClusterOptions{Bin: o.Bin, Dir: dir, Flags: flags})
 }
 
-// fill starts a cluster, sends the load to its leader, records the cost, and returns the leader.
-func (r *shardRun) fill(ctx context.Context, c *local.Cluster, load bench.Options) (*local.Server, error) {
+// fill starts a cluster, sends the load to its leader, and records the cost. It returns the number
+// of acknowledged samples.
+func (in *installation) fill(ctx context.Context, c *local.Cluster, load bench.Options) (int, error) {
 	leader, err := startCluster(ctx, c)
 	if err != nil {
-		return nil, err
+		return 0, err
 	}
-	load.URLs, load.Duration = []string{"http://" + leader.Addr + "/api/v1/write"}, 10*time.Minute
+	in.leaders = append(in.leaders, leader)
+	load.URLs = []string{"http://" + leader.Addr + "/api/v1/write"}
 	report, err := bench.Run(ctx, load)
 	if err != nil {
-		return nil, err
-	}
-	if report.Samples != load.Series*load.Rounds {
-		return nil, fmt.Errorf("not all samples were acknowledged:\n%s", report)
+		return 0, err
 	}
 	if err := sleep(ctx, idlePeriod); err != nil { // The followers apply the last entries.
-		return nil, err
+		return 0, err
 	}
 	usages, err := readUsages(c.Nodes)
 	for _, u := range usages {
-		r.cpu, r.memory = max(r.cpu, u.CPU.Seconds()), max(r.memory, float64(u.Peak)/(1<<20))
+		in.cpu, in.memory = max(in.cpu, u.CPU.Seconds()), max(in.memory, bench.MiB(u.Peak))
 	}
-	return leader, err
+	return report.Samples, err
 }
 
-// timeShardQueries returns the median latency of each query, after checking that s returns all of
-// its series.
-func timeShardQueries(ctx context.Context, o ShardOptions, s *local.Server) (medians []float64, err error) {
-	c := s.Client()
-	defer c.Close()
-	start, end := o.Load.Start.Unix(), o.Load.Start.Add(time.Hour).Unix()
-	for _, q := range shardQueries {
-		wait, cancel := context.WithTimeout(ctx, readyTimeout)
-		err := local.Poll(wait, func(ctx context.Context) error {
-			return c.Expect(ctx, fmt.Sprintf("count(%s @ %d)", q.selector, end), float64(o.Series/q.every))
-		})
-		cancel()
-		if err != nil {
-			return nil, err
-		}
-		params := url.Values{
-			"query": {"sum by (label_02) (rate(" + q.selector + "[5m]))"},
-			"start": {fmt.Sprint(start)}, "end": {fmt.Sprint(end)}, "step": {"60"},
-		}
-		var took []float64
-		for first := time.Now(); len(took) < minRequests || time.Since(first) < minRequestTime; {
-			began := time.Now()
-			if err := get(ctx, "http://"+s.Addr+"/api/v1/query_range?"+params.Encode()); err != nil {
-				return nil, fmt.Errorf("%s: %s: %w", s.Name, q.selector, err)
-			}
-			took = append(took, time.Since(began).Seconds()*1000)
-		}
-		medians = append(medians, median(took))
+// startThanos also returns a server that has not become ready, so that the caller can kill it.
+func (in *installation) startThanos(ctx context.Context, bin, dir, mode string) (*local.Server, error) {
+	var endpoints []string
+	for _, leader := range in.leaders {
+		endpoints = append(endpoints, leader.Addr)
 	}
-	return medians, nil
+	s, err := local.NewProgram(bin, dir, &in.ports, func(addr string) []string { return local.ThanosQueryArgs(addr, mode, endpoints) })
+	if err != nil {
+		return nil, err
+	}
+	_, err = startAndWait(ctx, s)
+	return s, err
 }
