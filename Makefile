@@ -134,7 +134,7 @@ cluster: server ## run three nodes on loopback ports 9090, 9092 and 9094 with da
 # Builds Thanos into the given file.
 THANOS = $(GO) build -C test/thanos -tags slicelabels -ldflags=-w -o $(1) github.com/thanos-io/thanos/cmd/thanos
 
-sharding: server ## run two clusters under Thanos Query on port 10902; needs HAProxy and curl
+sharding: server ## run two clusters, a sender and Thanos Ruler under Thanos Query on port 10902; needs HAProxy with Lua, and curl
 	$(call THANOS,../../bin/thanos)
 	deploy/sharding/run.sh
 

@@ -1,14 +1,15 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
-# The configuration of one of two shards. run.sh fills in the shard's number, 0 or 1.
+# The configuration of one shard. run.sh fills in the shard's number, which starts at 0, and sets the
+# modulus to the number of shards.
 global:
   scrape_interval: 5s
   external_labels: {shard: "@SHARD@"}
 scrape_configs:
 - job_name: example
   file_sd_configs: [{files: [../targets.yml]}]
-  # Every job needs these rules, or else both shards scrape its targets and sums count them twice.
+  # Every job needs these rules, or else all shards scrape its targets and sums are too high.
   relabel_configs:
   - {action: hashmod, source_labels: [__address__], modulus: 2, target_label: __tmp_hash}
   - {action: keep, source_labels: [__tmp_hash], regex: "@SHARD@"}

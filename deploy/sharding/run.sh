@@ -4,11 +4,14 @@
 #
 # Usage: run.sh [DEUCALION [THANOS [DIR]]]
 #
-# Runs two three-node clusters, an HAProxy for each, and Thanos Query on the loopback interface until
-# Ctrl-C. The clusters divide the targets in DIR/targets.yml, which initially lists the six nodes.
+# Runs the installation of docs/how-to/sharding.md on the loopback interface until Ctrl-C: two
+# three-node clusters, a sender, Thanos Query in distributed and in local mode, and Thanos Ruler.
+# The clusters divide the targets in DIR/targets.yml, and the sender scrapes those in DIR/pushed.yml.
+# Both files initially list the six nodes. "mkdir DIR/shard2" adds a third cluster, and so on.
 #
-# QUERY_PORT sets the HTTP port of Thanos Query. SHARD0_PORTS and SHARD1_PORTS each list the port of
-# HAProxy, three HTTP ports and three cluster ports.
+# QUERY_PORT sets the HTTP port of Thanos Query. SHARD0_PORTS, SHARD1_PORTS and so on each list the
+# port of HAProxy, three HTTP ports and three cluster ports. The other servers take the first free
+# ports in EXTRA_PORTS, by default from 10920: six, and one for each shard.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
@@ -16,11 +19,10 @@ deucalion=${1:-bin/deucalion}
 thanos=${2:-bin/thanos}
 dir=${3:-.cluster/sharding}
 query_port=${QUERY_PORT:-10902}
-shards=(
-  "${SHARD0_PORTS:-10910 9090 9092 9094 9190 9192 9194}"
-  "${SHARD1_PORTS:-10911 9290 9292 9294 9390 9392 9394}"
-)
+read -r -a extra_ports <<<"${EXTRA_PORTS:-$(echo {10920..10999})}"
 PATH=$PATH:/usr/sbin # Debian installs haproxy there.
+shards=()            # The seven ports of each shard.
+write_ports=()
 pids=()
 names=()
 
@@ -29,15 +31,34 @@ fail() {
   exit 1
 }
 
-start() { # NAME COMMAND...
-  "${@:2}" >"$dir/$1.log" 2>&1 &
-  pids+=($!)
-  names+=("$1")
+start() { # NAME COMMAND...; replaces the process of that name
+  local i=0
+  while [ "${names[i]:-$1}" != "$1" ]; do i=$((i + 1)); done
+  if [ -n "${pids[i]:-}" ]; then
+    kill -TERM "${pids[i]}" 2>/dev/null || true
+    wait "${pids[i]}" || true
+  else
+    : >"$dir/$1.log"
+  fi
+  "${@:2}" >>"$dir/$1.log" 2>&1 &
+  pids[i]=$!
+  names[i]=$1
 }
 
 # shellcheck disable=SC2317 # called by the trap
 stop() {
   trap '' INT TERM
+  # The writers stop first, because they flush their samples to the shards.
+  local writers=() i
+  for i in "${!pids[@]}"; do
+    case ${names[i]} in sender | ruler) writers+=("${pids[i]}") ;; esac
+  done
+  kill -TERM ${writers[@]+"${writers[@]}"} 2>/dev/null || true
+  for i in {1..25}; do
+    kill -0 ${writers[@]+"${writers[@]}"} 2>/dev/null || break
+    sleep 0.2
+  done
+  kill -KILL ${writers[@]+"${writers[@]}"} 2>/dev/null || true
   kill -TERM ${pids[@]+"${pids[@]}"} 2>/dev/null || true
   wait
   echo "all stopped; the data is kept in $dir"
@@ -51,56 +72,168 @@ check_running() {
 }
 
 await() { # DESCRIPTION COMMAND...
-  until "${@:2}" 2>/dev/null; do
+  local deadline=$((SECONDS + 120)) output
+  until output=$("${@:2}" 2>&1); do
     check_running
-    [ "$SECONDS" -lt 120 ] || fail "$1 is not ready after 2 minutes; see the logs in $dir"
+    [ "$SECONDS" -lt "$deadline" ] || fail "$1 is not ready after 2 minutes; see the logs in $dir"$'\n'"$output"
     sleep 0.5
+  done
+}
+
+request() { # PORT/PATH CURL_FLAGS...
+  local response
+  response=$(curl -sS --noproxy '*' -m 30 -w ' %{http_code}' "${@:2}" "http://127.0.0.1:$1")
+  echo "$response"
+  [[ $response == *" 200" ]]
+}
+
+in_use() { # PORT
+  (: <"/dev/tcp/127.0.0.1/$1") 2>/dev/null
+}
+
+# A second copy would overwrite the logs of the first, and take its servers for its own.
+require_free() { # PORT...
+  for port; do
+    if in_use "$port"; then fail "port $port is in use; is the example already running?"; fi
+  done
+}
+
+take_port() { # VARIABLE
+  while [ ${#extra_ports[@]} -gt 0 ]; do
+    printf -v "$1" %s "${extra_ports[0]}"
+    extra_ports=("${extra_ports[@]:1}")
+    in_use "${!1}" || [[ " $query_port ${shards[*]} " == *" ${!1} "* ]] || return 0
+  done
+  fail "EXTRA_PORTS has too few free ports"
+}
+
+assign_shard_ports() { # SHARD
+  local variable=SHARD$1_PORTS http=$((9090 + 200 * $1)) cluster=$((9190 + 200 * $1))
+  shards[$1]=${!variable:-$((10910 + $1)) $http $((http + 2)) $((http + 4)) $cluster $((cluster + 2)) $((cluster + 4))}
+  [[ "${shards[$1]} " =~ ^([0-9]+ ){7}$ ]] || fail "$variable must be seven ports, separated by spaces"
+  read -r -a ports <<<"${shards[$1]}"
+  require_free "${ports[@]}"
+}
+
+render() { # SHARD; fills in the template on standard input
+  sed "s/@SHARD@/$1/; s/@ADDRESS@/127.0.0.1:${write_ports[$1]}/; s/modulus: 2/modulus: $modulus/"
+}
+
+configure_sender() {
+  sed '/^remote_write:/q' "$here/sender.yml"
+  for shard in "${!shards[@]}"; do
+    sed '1,/^remote_write:/d' "$here/sender.yml" | render "$shard"
+  done
+} >"$dir/sender.yml"
+
+start_shard() { # SHARD
+  read -r -a ports <<<"${shards[$1]}"
+  take_port port
+  write_ports[$1]=$port
+  render "$1" <"$here/prometheus.yml" >"$dir/shard$1/prometheus.yml"
+  start "shard$1" env DEUCALION_PORTS="${ports[*]:1}" "$here/../cluster.sh" "$deucalion" "$dir/shard$1"
+  # With -dR, HAProxy fails if its port is in use, instead of sharing it with another HAProxy.
+  start "haproxy$1" env DEUCALION_LISTEN="127.0.0.1:${ports[0]}" DEUCALION_WRITE_LISTEN="127.0.0.1:$port" \
+    DEUCALION_NODE1="127.0.0.1:${ports[1]}" DEUCALION_NODE2="127.0.0.1:${ports[2]}" \
+    DEUCALION_NODE3="127.0.0.1:${ports[3]}" haproxy -dR -f "$here/haproxy.cfg"
+}
+
+await_shard() { # SHARD
+  await "shard $1" grep -q '^n3 is ready' "$dir/shard$1.log"
+  sed -n "/ is ready/s/^/shard $1: /p" "$dir/shard$1.log"
+}
+
+start_query() { # NAME MODE PORT UNGUARDED_PORT
+  local endpoints=()
+  for shard in "${!shards[@]}"; do
+    # Thanos Query silently omits an unavailable endpoint unless it is strict.
+    endpoints+=(--endpoint-strict="127.0.0.1:${shards[shard]%% *}")
+  done
+  start "$1-guard" env GUARD_LISTEN="127.0.0.1:$3" GUARD_THANOS="127.0.0.1:$4" GUARD_SHARDS=${#shards[@]} \
+    GUARD_SCRIPT="$here/guard.lua" haproxy -dR -f "$here/guard.cfg"
+  start "$1" "$thanos" query --query.mode="$2" "${endpoints[@]}" --no-query.partial-response \
+    --http-address="127.0.0.1:$4" --grpc-address=127.0.0.1:0
+}
+
+start_queries() {
+  start_query thanos distributed "$query_port" "$unguarded_port"
+  start_query thanos-local local "$local_port" "$unguarded_local_port"
+  await "Thanos Query" request "$query_port/api/v1/query?query=count(up)"
+  await "Thanos Query in local mode" request "$local_port/api/v1/query?query=count(up)"
+}
+
+# The new shard starts with the old modulus, so that it gets no targets before queries include it.
+add_shard() {
+  local new=${#shards[@]}
+  assign_shard_ports "$new"
+  start_shard "$new"
+  await_shard "$new"
+  start_queries
+  modulus=${#shards[@]}
+  for ((shard = new; shard >= 0; shard--)); do
+    render "$shard" <"$here/prometheus.yml" >"$dir/shard$shard/prometheus.yml"
+    read -r -a ports <<<"${shards[shard]}"
+    for port in "${ports[@]:1:3}"; do
+      await "the node on port $port" request "$port/-/reload" -X POST
+    done
+  done
+  configure_sender
+  await "the sender" request "$sender_port/-/reload" -X POST
+  echo "Shard $new was added."
+}
+
+list_nodes() {
+  for shard in 0 1; do
+    read -r -a ports <<<"${shards[shard]}"
+    printf -- '- targets: ["127.0.0.1:%s"]\n' "${ports[@]:1:3}"
   done
 }
 
 for program in "$deucalion" "$thanos" haproxy curl; do
   command -v "$program" >/dev/null || fail "$program was not found; see docs/how-to/sharding.md"
 done
-for shard in 0 1; do
-  [[ "${shards[shard]} " =~ ^([0-9]+ ){7}$ ]] || fail "SHARD${shard}_PORTS must be seven ports, separated by spaces"
-done
-# A second copy would overwrite the logs of the first, and take its servers for its own.
-for port in $query_port ${shards[*]}; do
-  if (: <"/dev/tcp/127.0.0.1/$port") 2>/dev/null; then
-    fail "port $port is in use; is the example already running?"
-  fi
-done
+[[ $(haproxy -vv) == *+LUA* ]] || fail "haproxy was built without Lua; see docs/how-to/sharding.md"
+require_free "$query_port"
 mkdir -p "$dir/shard0" "$dir/shard1"
-[ -e "$dir/targets.yml" ] || for shard in 0 1; do
-  read -r -a ports <<<"${shards[shard]}"
-  printf -- '- targets: ["127.0.0.1:%s"]\n' "${ports[@]:1:3}"
-done >"$dir/targets.yml"
+while [ -d "$dir/shard${#shards[@]}" ]; do
+  assign_shard_ports ${#shards[@]}
+done
+modulus=${#shards[@]}
+for variable in local_port ruler_port sender_port sender_cluster_port unguarded_port unguarded_local_port; do
+  take_port "$variable"
+done
+[ -e "$dir/rules.yml" ] || cp "$here/rules.yml" "$dir"
+[ -e "$dir/targets.yml" ] || list_nodes >"$dir/targets.yml"
+# The nodes are not mixed into a user's own targets.
+[ -e "$dir/pushed.yml" ] || if [ "$(list_nodes)" = "$(<"$dir/targets.yml")" ]; then
+  list_nodes
+else
+  echo '[]'
+fi >"$dir/pushed.yml"
 
 trap 'exit 130' INT
 trap 'exit 143' TERM
 trap stop EXIT
-endpoints=()
-for shard in 0 1; do
-  read -r -a ports <<<"${shards[shard]}"
-  sed "s/@SHARD@/$shard/" "$here/prometheus.yml" >"$dir/shard$shard/prometheus.yml"
-  start "shard$shard" env DEUCALION_PORTS="${ports[*]:1}" "$here/../cluster.sh" "$deucalion" "$dir/shard$shard"
-  # With -dR, HAProxy fails if its port is in use, instead of sharing it with another HAProxy.
-  start "haproxy$shard" env DEUCALION_LISTEN="127.0.0.1:${ports[0]}" DEUCALION_NODE1="127.0.0.1:${ports[1]}" \
-    DEUCALION_NODE2="127.0.0.1:${ports[2]}" DEUCALION_NODE3="127.0.0.1:${ports[3]}" haproxy -dR -f "$here/haproxy.cfg"
-  # Thanos Query silently omits an unavailable endpoint unless it is strict.
-  endpoints+=(--endpoint-strict="127.0.0.1:${ports[0]}")
-done
-for shard in 0 1; do
-  await "shard $shard" grep -q '^n3 is ready' "$dir/shard$shard.log"
-  sed -n "/ is ready/s/^/shard $shard: /p" "$dir/shard$shard.log"
-done
-
-start thanos "$thanos" query "${endpoints[@]}" --no-query.partial-response \
-  --http-address="127.0.0.1:$query_port" --grpc-address=127.0.0.1:0
-await "Thanos Query" curl -fs --noproxy '*' -m 5 -o /dev/null "http://127.0.0.1:$query_port/api/v1/query?query=up"
+for shard in "${!shards[@]}"; do start_shard "$shard"; done
+for shard in "${!shards[@]}"; do await_shard "$shard"; done
+configure_sender
+start sender "$deucalion" --config.file="$dir/sender.yml" --storage.tsdb.path="$dir/sender" \
+  --storage.tsdb.retention.time=1d --web.enable-lifecycle \
+  --web.listen-address="127.0.0.1:$sender_port" --cluster.listen-address="127.0.0.1:$sender_cluster_port"
+start_queries
+render 0 <"$here/ruler.yml" >"$dir/ruler.yml"
+start ruler "$thanos" rule --query="127.0.0.1:$local_port" --rule-file="$dir/rules.yml" \
+  --remote-write.config-file="$dir/ruler.yml" --restore-ignored-label=shard --data-dir="$dir/ruler" \
+  --http-address="127.0.0.1:$ruler_port" --grpc-address=127.0.0.1:0
+await "the sender" request "$sender_port/-/ready"
+await "Thanos Ruler" request "$ruler_port/-/ready"
+echo "The sender is ready: http://127.0.0.1:$sender_port"
+echo "Thanos Ruler is ready: http://127.0.0.1:$ruler_port"
+echo "Thanos Query in local mode is ready: http://127.0.0.1:$local_port"
 echo "Thanos Query is ready: http://127.0.0.1:$query_port"
 echo "The first samples arrive within one scrape interval."
 echo "Ctrl-C stops everything. A node that exits is restarted after 5 s."
 while sleep 1; do
   check_running
+  if [ -d "$dir/shard${#shards[@]}" ]; then add_shard; fi
 done

@@ -36,23 +36,43 @@ type node struct {
 	pid       int
 }
 
+// example is a running deploy/sharding/run.sh.
+type example struct {
+	script *local.Process
+	log    string
+}
+
 // startExample runs the example's script until the test ends. It returns a client for Thanos Query,
 // and the shards as the script has printed them.
 func startExample(t *testing.T, thanos, dir string) (*client.Client, [2]shard) {
 	t.Helper()
+	e := runExample(t, thanos, dir)
+	out := readFile(t, e.log)
+	return e.client(t, "Thanos Query"), [2]shard{parseShard(t, out, 0), parseShard(t, out, 1)}
+}
+
+// takePorts reserves n ports until the test ends, and returns them separated by spaces.
+func takePorts(t *testing.T, n int) string {
+	t.Helper()
 	var reserved freeport.Ports
 	t.Cleanup(reserved.Release)
 	var ports []string
-	for range 15 {
+	for range n {
 		port, err := reserved.Take()
 		require.NoError(t, err)
 		ports = append(ports, strconv.Itoa(port))
 	}
+	return strings.Join(ports, " ")
+}
+
+func runExample(t *testing.T, thanos, dir string) example {
+	t.Helper()
 	log := filepath.Join(dir, "run.log")
 	// If the test crashes, SIGTERM lets the script stop its children.
 	script, err := local.StartProcess("setpriv",
 		[]string{"--pdeathsig=TERM", "../../deploy/sharding/run.sh", os.Getenv("DEUCALION_BIN"), thanos, dir}, log,
-		"QUERY_PORT="+ports[0], "SHARD0_PORTS="+strings.Join(ports[1:8], " "), "SHARD1_PORTS="+strings.Join(ports[8:], " "))
+		"QUERY_PORT="+takePorts(t, 1), "EXTRA_PORTS="+takePorts(t, 9),
+		"SHARD0_PORTS="+takePorts(t, 7), "SHARD1_PORTS="+takePorts(t, 7), "SHARD2_PORTS="+takePorts(t, 7))
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		_ = syscall.Kill(-script.PID(), syscall.SIGCONT) // Resumes the supervisors.
@@ -64,19 +84,32 @@ func startExample(t *testing.T, thanos, dir string) (*client.Client, [2]shard) {
 			}
 		}
 	})
-	var out string
-	harness.Await(t, 3*time.Minute, "the example to start", func(context.Context) error {
-		if exited, _ := script.Exited(); exited {
+	e := example{script: script, log: log}
+	e.awaitOutput(t, "Ctrl-C stops everything")
+	return e
+}
+
+func (e example) awaitOutput(t *testing.T, text string) {
+	t.Helper()
+	harness.Await(t, 3*time.Minute, "the example to print "+text, func(context.Context) error {
+		if exited, _ := e.script.Exited(); exited {
 			return local.ErrExited
 		}
-		if out = readFile(t, log); !strings.Contains(out, "Thanos Query is ready") {
+		if out := readFile(t, e.log); !strings.Contains(out, text) {
 			return fmt.Errorf("output so far: %s", out)
 		}
 		return nil
 	})
-	query := client.New("http://127.0.0.1:" + ports[0])
-	t.Cleanup(query.Close)
-	return query, [2]shard{parseShard(t, out, 0), parseShard(t, out, 1)}
+}
+
+// client returns a client for the server that the script has announced under the given name.
+func (e example) client(t *testing.T, name string) *client.Client {
+	t.Helper()
+	m := regexp.MustCompile(name + ` is ready: (\S+)`).FindStringSubmatch(readFile(t, e.log))
+	require.NotNil(t, m, name)
+	c := client.New(m[1])
+	t.Cleanup(c.Close)
+	return c
 }
 
 func parseShard(t *testing.T, out string, number int) (s shard) {

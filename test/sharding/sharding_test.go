@@ -33,6 +33,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 // Thanos Query must return the results of one Prometheus that scrapes all targets, or an error. It
 // must never omit a shard silently.
 func TestExample(t *testing.T) {
+	t.Parallel()
 	if _, err := exec.LookPath("haproxy"); err != nil {
 		require.FileExists(t, "/usr/sbin/haproxy", "test/scripts/debian-haproxy.sh installs it")
 	}
@@ -75,7 +76,7 @@ type comparison struct {
 
 func (c *comparison) startTargets(t *testing.T, file string) {
 	t.Helper()
-	c.start = time.Now().UnixMilli()
+	c.start = time.Now().Unix() * 1000 // With a fraction, the guard would select local mode.
 	var list []byte
 	for i := range int64(targets) {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -171,7 +172,7 @@ func (c *comparison) awaitFailedEndpoint(t *testing.T) {
 // requireOnlyFirstShard checks the three kinds of queries while shard 1 has no quorum.
 func (c *comparison) requireOnlyFirstShard(t *testing.T) {
 	t.Helper()
-	ctx, now := t.Context(), c.now.Load()
+	ctx, now := t.Context(), c.now.Load()/1000*1000 // Distributed mode rounds down to seconds.
 	_, err := c.thanos.Query(ctx, `sum(requests_total)`, now)
 	require.ErrorContains(t, err, "Unavailable")
 
