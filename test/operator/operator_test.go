@@ -14,6 +14,7 @@ import (
 
 	v1 "github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring/v1"
 	"github.com/stretchr/testify/require"
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"sigs.k8s.io/yaml"
@@ -90,4 +91,10 @@ func TestShards(t *testing.T) {
 		require.Equal(t, "config-reloader", reloader.Name)
 		require.Contains(t, reloader.Env, corev1.EnvVar{Name: "SHARD", Value: strconv.Itoa(i)})
 	}
+
+	var query appsv1.Deployment
+	require.NoError(t, yaml.UnmarshalStrict([]byte(all[2]), &query))
+	thanos, guard := query.Spec.Template.Spec.Containers[0], query.Spec.Template.Spec.Containers[1]
+	require.Contains(t, thanos.Args, "--endpoint-strict="+service.Name+"."+service.Namespace+".svc:9090")
+	require.Contains(t, guard.Env, corev1.EnvVar{Name: "GUARD_SHARDS", Value: strconv.Itoa(len(got.Sets))})
 }
