@@ -17,9 +17,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/deucaliondb/deucalion/api/internal/extlabels"
 	"github.com/deucaliondb/deucalion/api/internal/querypb"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/query/extlabels"
 	"github.com/deucaliondb/deucalion/internal/query/resultcache"
 )
 

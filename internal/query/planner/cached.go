@@ -13,7 +13,6 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/query/extlabels"
 	"github.com/deucaliondb/deucalion/internal/query/resultcache"
 	"github.com/deucaliondb/deucalion/internal/query/stream"
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
@@ -48,7 +47,7 @@ func (q *query) cacheRequest(ctx context.Context) (r resultcache.Request, ok boo
 	if r.Phase = r.Start % r.Step; hasSubquery(s.Expr) && !plant.CacheIgnores("reloads") {
 		r.SubqueryStep = e.engineOpts.NoStepSubqueryIntervalFn(0)
 	}
-	if view, ok := q.data.(*extlabels.View); ok {
+	if view, ok := q.data.(resultcache.View); ok {
 		r.View = view.Key()
 	}
 	selectsLater := contains(s.Expr, func(n parser.Node) bool {
@@ -99,7 +98,7 @@ func (p *plan) startCached() {
 // isUntracked reports whether s may read samples whose changes the cache would not notice.
 func (p *plan) isUntracked(s *selection) bool {
 	matchers, canMatch := s.selector.LabelMatchers, true
-	if view, ok := p.data.(*extlabels.View); ok {
+	if view, ok := p.data.(resultcache.View); ok {
 		matchers, canMatch = view.Selector(matchers)
 	}
 	return canMatch && p.engine.opts.Cache.Source.Untracked(p.ctx, &s.hints, matchers)
@@ -150,7 +149,7 @@ func (p *plan) store(result *promql.Result) {
 // isReusable reports whether the key and the samples determine the steps that were evaluated. They
 // do not if series were merged, or if a reload has changed the default step of subqueries meanwhile.
 func (p *plan) isReusable() bool {
-	if view, ok := p.data.(*extlabels.View); ok && view.HasMerged() {
+	if view, ok := p.data.(resultcache.View); ok && view.HasMerged() {
 		return false
 	}
 	return p.cached.SubqueryStep == 0 || p.cached.SubqueryStep == p.engine.engineOpts.NoStepSubqueryIntervalFn(0)

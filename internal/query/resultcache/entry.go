@@ -18,6 +18,16 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/journal"
 )
 
+// View is implemented by a storage.Queryable that changes the labels of the stored series.
+type View interface {
+	// Key returns the value of Key.View.
+	Key() string
+	// Selector returns the matchers that the storage gets for ms.
+	Selector(ms []*labels.Matcher) (stored []*labels.Matcher, canMatch bool)
+	// HasMerged reports whether any series became equal, which rules out caching.
+	HasMerged() bool
+}
+
 // Key holds everything apart from the samples that determines the value of a step.
 type Key struct {
 	Query string

@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
+	"github.com/deucaliondb/deucalion/internal/query/resultcache"
 	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 )
 
@@ -34,6 +35,8 @@ type View struct {
 	set     []labels.Label
 	removed []string
 }
+
+var _ resultcache.View = (*View)(nil)
 
 // NewView returns a view of source with the external labels and without the replica labels.
 func NewView(source storage.Queryable, external labels.Labels, replica []string) *View {
