@@ -10,7 +10,9 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
+	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/stream"
 )
 
@@ -18,11 +20,13 @@ import (
 // memory that is allocated before streaming reports it or the engine counts samples. The counts are
 // floats, because their products can overflow.
 type dimensions struct {
-	plan *plan
+	plan      *plan
+	forEngine bool // Only then are samples read.
 
 	series, points        float64 // selected, if no series has gaps
 	nodeSteps, nodeSeries float64 // summed over all nodes
-	subquerySteps         float64
+	subquerySteps         float64 // that may have no sample
+	subqueryBytes         float64 // independent of the samples
 	labelBytes            float64 // mean of the selector with the largest labels
 	scratchBytes          float64 // the most that one operator of the engine allocates up front
 
@@ -30,6 +34,7 @@ type dimensions struct {
 	newValueBytes map[string]float64 // per series, by label name
 	newLabelBytes float64            // in total
 	countsValues  bool
+	textBytes     float64 // per sample, if count_values prints histograms
 
 	// fixesTime is set if the engine copies series to all steps, which is uninterruptible too.
 	fixesTime bool
@@ -41,14 +46,16 @@ const (
 	streamedStepBytes   = 48 // per node and goroutine
 	streamedSeriesBytes = 32 // per node
 	engineSeriesBytes   = 200
-	engineSampleBytes   = 24 // includes the spare capacity of slices
-	sampleMarginBytes   = 6  // the part of engineSampleBytes that long slices do not need
-	subqueryStepBytes   = 96
+	engineSampleBytes   = 24  // includes the spare capacity of slices
+	sampleMarginBytes   = 6   // the part of engineSampleBytes that long slices do not need
+	subqueryStepBytes   = 80  // the buffers for one series, per step that has a sample
+	subqueryStatsBytes  = 16  // per step
+	histogramTextBytes  = 200 // of the two buckets that count as one sample
 	iteratorBytes       = 3 << 10
 )
 
-func (p *plan) dimensions() *dimensions {
-	d, s := &dimensions{plan: p}, &p.statement
+func (p *plan) dimensions(forEngine bool) *dimensions {
+	d, s := &dimensions{plan: p, forEngine: forEngine}, &p.statement
 	d.newValueBytes, d.smoothed = map[string]float64{}, map[parser.Expr]smoothedSelector{}
 	span := max(0, float64(s.End.Sub(s.Start).Milliseconds()))
 	d.add(s.Expr, span, math.Floor(span/float64(max(s.Interval.Milliseconds(), 1)))+1)
@@ -64,7 +71,7 @@ func (d *dimensions) streamingBytes(workers int) int64 {
 
 // engineBytes returns the memory that the engine needs apart from the samples that it counts.
 func (d *dimensions) engineBytes() int64 {
-	bytes := d.series*engineSeriesBytes + d.subquerySteps*subqueryStepBytes + d.scratchBytes + d.newLabelBytes
+	bytes := d.series*engineSeriesBytes + d.subqueryBytes + d.scratchBytes + d.newLabelBytes
 	for _, s := range d.smoothed {
 		bytes += d.plan.smoothedBytes(s)
 	}
@@ -74,7 +81,7 @@ func (d *dimensions) engineBytes() int64 {
 // sampleBytes returns the memory for each sample that the engine counts.
 func (d *dimensions) sampleBytes() float64 {
 	if d.countsValues { // Each sample may become a series.
-		return engineSampleBytes + math.Floor(d.newLabelBytes/max(d.series, 1))
+		return engineSampleBytes + d.textBytes + math.Floor(d.newLabelBytes/max(d.series, 1))
 	}
 	return engineSampleBytes
 }
@@ -91,10 +98,17 @@ func (d *dimensions) add(n parser.Node, span, steps float64) (series float64) {
 		}
 		span += float64(n.Range.Milliseconds())
 		steps = span/float64(max(step, 1)) + 1
-		d.subquerySteps += steps
+		d.subqueryBytes += steps * subqueryStatsBytes
+		if contains(n.Expr, func(n parser.Node) bool { call, ok := n.(*parser.Call); return ok && call.Func.Name == "vector" }) {
+			d.subqueryBytes += steps * subqueryStepBytes
+		} else {
+			d.subquerySteps += steps
+		}
 	}
+	var last float64 // The series of the last child.
 	for child := range parser.ChildrenIter(n) {
-		series += d.add(child, span, steps)
+		last = d.add(child, span, steps)
+		series += last
 	}
 	switch n := n.(type) {
 	case *parser.MatrixSelector:
@@ -116,19 +130,56 @@ func (d *dimensions) add(n parser.Node, span, steps float64) (series float64) {
 		if n.Op == parser.COUNT_VALUES { // One step may copy the label name for each series.
 			nameBytes := float64(len(stringOf(n.Param)))
 			d.countsValues, d.scratchBytes = true, max(d.scratchBytes, series*nameBytes)
+			if d.histogramBytes(n.Expr) > 0 {
+				d.textBytes = histogramTextBytes
+			}
 		}
 		if n.Param == nil && !n.Without && len(n.Grouping) == 0 {
 			series = min(series, 1)
 		}
 	case *parser.BinaryExpr:
-		if n.VectorMatching != nil && !n.Op.IsSetOperator() { // Each match copies both label sets.
-			d.scratchBytes = max(d.scratchBytes, 2*series*d.labelBytes)
+		if n.VectorMatching != nil && !n.Op.IsSetOperator() {
+			d.addJoin(n, series-last, last)
 		}
 	case *parser.Call:
 		d.addCall(n, max(series, 1))
 	}
 	d.nodeSteps, d.nodeSeries = d.nodeSteps+steps, d.nodeSeries+series
 	return series
+}
+
+// addJoin counts one step, in which each match copies both label sets and the sample of the "one" side.
+func (d *dimensions) addJoin(n *parser.BinaryExpr, left, right float64) {
+	bytes := 2 * (left + right) * d.labelBytes
+	switch n.VectorMatching.Card {
+	case parser.CardManyToOne:
+		bytes += left * d.histogramBytes(n.RHS)
+	case parser.CardOneToMany:
+		bytes += right * d.histogramBytes(n.LHS)
+	}
+	d.scratchBytes = max(d.scratchBytes, bytes)
+}
+
+// histogramBytes returns the size of the largest histogram with which a series below n starts, or 0.
+func (d *dimensions) histogramBytes(n parser.Node) (bytes float64) {
+	call, isCall := n.(*parser.Call)
+	if !d.forEngine || isCall && strings.HasPrefix(call.Func.Name, "histogram_") { // These return floats.
+		return 0
+	}
+	if v, ok := n.(*parser.VectorSelector); ok {
+		var it chunkenc.Iterator
+		for _, s := range d.plan.selections[v].series {
+			d.plan.task.Yield(d.plan.ctx)
+			it = s.Iterator(it)
+			if size := admission.SampleBytes(it, it.Next()); size > floatBytes {
+				bytes = max(bytes, float64(size))
+			}
+		}
+	}
+	for child := range parser.ChildrenIter(n) {
+		bytes = max(bytes, d.histogramBytes(child))
+	}
+	return bytes
 }
 
 func (d *dimensions) addCall(n *parser.Call, series float64) {

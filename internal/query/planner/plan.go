@@ -88,9 +88,10 @@ func (p *plan) prepare() error {
 		}
 	}
 	var claim admission.Claim
-	switch d := p.dimensions(); {
+	switch d := p.dimensions(!p.mayTakeOver()); {
 	case !p.mayTakeOver(): // No sample limit applies, so only checkpoint can stop the engine.
 		claim = admission.Claim{Bytes: d.engineBytes(), Optional: toBytes(p.initialSampleBytes(d))}
+		claim.Bytes += toBytes(d.subquerySteps * subqueryStepBytes)
 		if d.fixesTime {
 			claim.Bytes += toBytes(d.points * engineSampleBytes)
 		}

@@ -81,7 +81,8 @@ func (p *plan) sampleLimit(d *dimensions, bytes int64) int {
 	if isLast && !d.fixesTime {
 		perSample -= sampleMarginBytes
 	}
-	return int(bytes / perSample)
+	buffers := toBytes(d.subquerySteps * subqueryStepBytes)
+	return int(max((bytes-buffers)/perSample, bytes/(perSample+subqueryStepBytes)))
 }
 
 // toBytes converts x to a number that can be added to a reservation without overflow.

@@ -4,15 +4,20 @@
 package planner
 
 import (
+	"fmt"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/prometheus/model/histogram"
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/util/teststorage"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
@@ -95,6 +100,7 @@ func TestEngineQueriesThatFitAreAnswered(t *testing.T) {
 		`quantile(0.5, churn_total > 10)`,
 		`histogram_stddev(native)`,
 		`count(churn_total smoothed)`,
+		`max_over_time(missing[3d:1s])`,
 		`count(pod_info @ 0 and on () label_replace(vector(1), "x", "` + strings.Repeat("y", 10_000) + `", "", ""))`,
 	} {
 		run := func(e promql.QueryEngine) []string {
@@ -113,6 +119,35 @@ func TestEngineQueriesThatFitAreAnswered(t *testing.T) {
 func TestRepeatedHistogramsAreCharged(t *testing.T) {
 	data, engine := newTestData(t), newBudget(t, 32*mib).newEngine(engineOptions(), true)
 	require.ErrorContains(t, runQuery(t.Context(), t, engine, data, `count_over_time(native[100s:1ms])`, false).Err, "needs at least")
+}
+
+// One step of the engine copies or prints a histogram for each series, and cannot be interrupted.
+func TestCopiesOfHistogramsAreCharged(t *testing.T) {
+	db := teststorage.New(t)
+	app, at := db.Appender(t.Context()), endOfDay.UnixMilli()
+	wide := &histogram.FloatHistogram{
+		Schema: 8, Count: 2000, PositiveSpans: []histogram.Span{{Length: 2000}}, PositiveBuckets: slices.Repeat([]float64{1}, 2000),
+	}
+	_, err := app.AppendHistogram(0, labels.FromStrings("__name__", "wide"), at, nil, wide)
+	require.NoError(t, err)
+	for i := range 5000 {
+		_, err = app.Append(0, labels.FromStrings("__name__", "g", "i", fmt.Sprint(i)), at, float64(i))
+		require.NoError(t, err)
+	}
+	require.NoError(t, app.Commit())
+	engine := newBudget(t, 16*mib).newEngine(engineOptions(), false)
+	for _, text := range []string{
+		`g * on () group_left wide`,
+		`wide * on () group_right g`,
+		`count(count_values("v", g{i=~"[12].."} * on () group_left wide))`,
+	} {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		require.ErrorContains(t, runQuery(t.Context(), t, engine, db, text, false).Err, "needs at least", text)
+		runtime.ReadMemStats(&after)
+		require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(32*mib), text)
+	}
+	require.NoError(t, runQuery(t.Context(), t, engine, db, `g * on () group_left histogram_count(wide)`, false).Err)
 }
 
 // The engine does not count the points of a smoothed selector.

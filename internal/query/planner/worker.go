@@ -22,14 +22,18 @@ import (
 // size. The engine cannot report its memory, so it gets the sample limit that fits into the
 // reservation, and starts again with a larger one if it reaches that limit.
 func (p *plan) evaluateRemainder(operandBytes int64) *promql.Result {
-	d, maxSamples := p.dimensions(), p.engine.engineOpts.MaxSamples
+	d, maxSamples := p.dimensions(true), p.engine.engineOpts.MaxSamples
 	fixed, perSample := operandBytes+d.engineBytes(), d.sampleBytes()
-	bytesFor := func(samples float64) int64 { return fixed + toBytes(min(samples, float64(maxSamples))*perSample) }
+	bytesFor := func(samples float64) int64 {
+		samples = min(samples, float64(maxSamples))
+		return fixed + toBytes(samples*perSample+min(samples, d.subquerySteps)*subqueryStepBytes)
+	}
 	for {
 		exceeded := float64(p.exceededLimit)
 		needed, wanted := bytesFor(exceeded*minGrowth+1), bytesFor(exceeded*growth)
 		if p.exceededLimit == 0 && !p.hasWaited {
-			wanted = bytesFor(p.initialSampleBytes(d) / perSample)
+			initial := p.initialSampleBytes(d)
+			wanted = min(bytesFor(initial/perSample), fixed+toBytes(2*initial))
 		} else if needed <= p.reserved {
 			wanted = needed
 		}
