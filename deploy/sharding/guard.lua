@@ -32,10 +32,10 @@ local function unescape(text)
   return (text:gsub("+", " "):gsub("%%(%x%x)", function(hex) return string.char(tonumber(hex, 16)) end))
 end
 
--- parameters returns the parameters of the URL and the body. Commas separate repeated values.
-local function parameters(txn)
+-- parse returns the parameters of a form. Commas separate repeated values.
+local function parse(form)
   local all = {}
-  for pair in (txn.sf:query() .. "&" .. txn.sf:req_body()):gmatch("[^&]+") do
+  for pair in form:gmatch("[^&]+") do
     local name, value = unescape(pair):match("^([^=]*)=(.+)$")
     if name then
       all[name] = all[name] and all[name] .. "," .. value or value
@@ -44,16 +44,26 @@ local function parameters(txn)
   return all
 end
 
+local function flag(flags, name)
+  return flags:match('"' .. name:gsub("%p", "%%%0") .. '":"(.-)"') or ""
+end
+
 -- The next three functions return the reason to reject a query, or nil.
 
-local function check_replica_labels(flags, params)
-  if names_shard(params["replicaLabels[]"] or flags:match('"query%.replica%-label":"(.-)"')) then
+local function check_flags(flags, params)
+  local strict = count(flag(flags, "endpoint-strict"), "[^,]+")
+  local partition = flag(flags, "query.partition-label")
+  if names_shard(params["replicaLabels[]"] or flag(flags, "query.replica-label")) then
     return "shard must not be a replica label"
+  elseif strict ~= shards then
+    return ("Thanos Query has %d --endpoint-strict flags, expected %d"):format(strict, shards)
+  elseif partition ~= "" and not names_shard(partition) then
+    return "--query.partition-label must include shard"
   end
 end
 
-local function check_endpoints()
-  local stores = get("stores") -- Lists only the endpoints that have ever responded.
+-- stores lists only the endpoints that have ever responded.
+local function check_endpoints(stores)
   local reached = count(stores, '"lastCheck":')
   if reached ~= shards then
     return ("Thanos Query has reached %d shards since it started, expected %d"):format(reached, shards)
@@ -78,13 +88,23 @@ local function check_plan()
 end
 
 local function has_fraction(time)
-  return time and (time:find("%.%d*[1-9]") or time:find("ms"))
+  return time and (time:find("%.%d*[1-9]") or time:find("ms") or time:find("[eE]%-"))
+end
+
+local function selects_external_label(query, stores)
+  for labels in stores:gmatch('"labelSets":(.-)"minTime":') do
+    for name in labels:lower():gmatch('"([^"]+)":') do
+      if query:find(name:gsub("%p", "%%%0") .. "[\"'`]?%s*[=!]") then
+        return true
+      end
+    end
+  end
 end
 
 -- needs_local_mode reports whether distributed mode is known to get the expression wrong. The
 -- patterns may match too much, which only makes a query slower.
-local function needs_local_mode(query)
-  for step in query:gmatch(":([%w%s.]*)%]") do
+local function needs_local_mode(query, stores)
+  for step in query:gmatch(":([%w%s.-]*)%]") do
     if has_fraction(step) then
       return true
     end
@@ -97,20 +117,24 @@ local function needs_local_mode(query)
     end
   end
   local set_operation = has_keyword("or unless", "%s+on%s*%(") or has_keyword("or unless", "%s+ignoring%s*%(")
-  local selects_shard = query:find("shard[\"'`]?%s*[=!]")
-  local quoted_name = has_keyword("by without on ignoring", "%s*%([%w%s_,]*[\"'`]")
+  local quoted_name = has_keyword("by without on ignoring group_left group_right", "%s*%([%w%s_,]*[\"'`]")
   local range_vector = query:find("%]%s*$")
-  return (set_operation and selects_shard) or quoted_name or range_vector
+  local comment = query:find("#") -- It could hide any of the patterns.
+  return (set_operation and selects_external_label(query, stores)) or quoted_name or range_vector or comment
 end
 
 -- choose_mode switches a request to local mode if necessary. It returns the reason to reject the
 -- request, or nil.
-local function choose_mode(txn, params)
+local function choose_mode(txn, params, flags, stores)
   local query = (params.query or ""):lower()
   local unread = txn.f:req_body_len() < txn.f:req_body_size()
-  local required = unread or params.lookback_delta or needs_local_mode(query)
+  local lookback = params.lookback_delta or flag(flags, "query.lookback-delta") ~= "0s"
+  local required = unread or lookback or needs_local_mode(query, stores)
   if query:find("%f[%w_]resets%s*%(") then
     return required and "this query needs local mode, in which resets() is always 0"
+  end
+  if required and parse(txn.sf:req_body()).engine == "thanos" then -- The body overrides the URL.
+    return "this query needs local mode; remove engine=thanos"
   end
   if required or has_fraction(params.start) or has_fraction(params.step) then
     txn.http:req_set_query("engine=prometheus&" .. txn.sf:query())
@@ -118,10 +142,11 @@ local function choose_mode(txn, params)
 end
 
 core.register_action("guard", { "http-req" }, function(txn)
-  local params, flags = parameters(txn), get("status/flags")
-  local problem = check_replica_labels(flags, params) or check_endpoints()
-  if not flags:find('"query.mode":"local"', 1, true) then
-    problem = problem or check_plan() or choose_mode(txn, params)
+  local params = parse(txn.sf:query() .. "&" .. txn.sf:req_body())
+  local flags, stores = get("status/flags"), get("stores")
+  local problem = check_flags(flags, params) or check_endpoints(stores)
+  if flag(flags, "query.mode") ~= "local" then
+    problem = problem or check_plan() or choose_mode(txn, params, flags, stores)
   end
   if problem then
     txn:set_var("txn.problem", problem)

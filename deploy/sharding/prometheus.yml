@@ -13,3 +13,7 @@ scrape_configs:
   relabel_configs:
   - {action: hashmod, source_labels: [__address__], modulus: 2, target_label: __tmp_hash}
   - {action: keep, source_labels: [__tmp_hash], regex: "@SHARD@"}
+  # The external label would replace a metric's own shard label, and so merge its series.
+  metric_relabel_configs:
+  - {action: labelmap, regex: shard, replacement: exported_shard}
+  - {action: labeldrop, regex: shard}

@@ -18,3 +18,6 @@ remote_write:
   - {action: hashmod, source_labels: [job, instance], modulus: 2, target_label: __tmp_hash}
   - {action: keep, source_labels: [__tmp_hash], regex: "@SHARD@"}
   - {action: labeldrop, regex: __tmp_hash}
+  # The external label would replace a metric's own shard label, and so merge its series.
+  - {action: labelmap, regex: shard, replacement: exported_shard}
+  - {action: labeldrop, regex: shard}

@@ -39,6 +39,7 @@ func TestAddShard(t *testing.T) {
 		`count(up)`:                               2 * farmSize,
 		`count(free / total)`:                     2 * farmUp, // A target's series stay together.
 		`sum(forwarded_total)`:                    110 * farmSize,
+		`sum(docs)`:                               2 * 2 * farmUp, // It has its own shard label.
 		`sum(job:up:sum)`:                         2 * farmUp,
 		`sum(source_shard:up:count)`:              2 * farmSize,
 		`count(ALERTS{alertstate="firing"})`:      2,
@@ -83,7 +84,7 @@ func startFarm(t *testing.T, dir string) {
 			if i >= farmUp {
 				w.WriteHeader(http.StatusInternalServerError)
 			}
-			fmt.Fprint(w, "free 25\ntotal 100\n")
+			fmt.Fprint(w, "free 25\ntotal 100\ndocs{shard=\"a\"} 1\ndocs{shard=\"b\"} 1\n")
 		}))
 		t.Cleanup(s.Close)
 		list = fmt.Appendf(list, "- targets: [%q]\n", s.Listener.Addr())

@@ -33,7 +33,7 @@ const guardedSum = `sum(last_over_time(x[1d]))`
 // TestGuard puts the shipped guard in front of each setup in which Thanos Query omits a shard.
 func TestGuard(t *testing.T) {
 	t.Parallel()
-	first, second, unlabeled := guardedShard(t, `shard: "0"`), guardedShard(t, `shard: "1"`), guardedShard(t, "")
+	first, second, unlabeled := guardedShard(t, `shard: "0", region: eu`), guardedShard(t, `shard: "1", region: us`), guardedShard(t, "")
 	for _, c := range []struct{ name, mode, endpoint, replicaLabel, want string }{
 		{"no Query API", "distributed", serveInfo(t, infoOnly{shard: "1"}), "replica", "would query 1 of 2 shards"},
 		{"later minimum time", "distributed", serveInfo(t, infoOnly{shard: "1", query: true}), "replica", "would query 1 of 2 shards"},
@@ -47,6 +47,15 @@ func TestGuard(t *testing.T) {
 			awaitRejection(t, guard, c.want)
 		})
 	}
+
+	t.Run("flags", func(t *testing.T) {
+		guard, _ := guardedQuery(t, first.Addr, "", "--endpoint="+second.Addr)
+		awaitRejection(t, guard, "has 1 --endpoint-strict flags")
+		guard, _ = guardedQuery(t, first.Addr, second.Addr, "--query.mode=distributed", "--query.partition-label=job")
+		awaitRejection(t, guard, "must include shard")
+		guard, _ = guardedQuery(t, first.Addr, second.Addr, "--query.mode=distributed", "--query.lookback-delta=24h")
+		awaitValues(t, guard, map[string]float64{`sum(x)`: 2})
+	})
 
 	guard, thanos := guardedQuery(t, first.Addr, second.Addr, "--query.mode=distributed")
 	awaitValues(t, guard, map[string]float64{guardedSum: 2})
@@ -69,6 +78,11 @@ func TestGuard(t *testing.T) {
 // checkGuardedRequests checks which requests are pushed down, evaluated in local mode or rejected.
 func checkGuardedRequests(t *testing.T, guard *client.Client) {
 	t.Helper()
+	resp, err := guard.Post(t.Context(), "/api/v1/query", url.Values{"query": {"x"}, "lookback_delta": {"1d"}, "engine": {"thanos"}})
+	if err == nil {
+		err = resp.Err()
+	}
+	require.ErrorContains(t, err, "remove engine=thanos")
 	now := fmt.Sprint(time.Now().Unix())
 	for _, c := range []struct {
 		path   string
@@ -80,6 +94,9 @@ func checkGuardedRequests(t *testing.T, guard *client.Client) {
 		{"query", url.Values{"query": {`sum(last_over_time(x[1d]) or ignoring (job) y{shard="1"})`}}, `,"2"]`},
 		{"query", url.Values{"query": {`count_over_time(` + guardedSum + `[3s:1500ms])`}}, `,"2"]`},
 		{"query", url.Values{"query": {`sum by ("a.b") (last_over_time(x[1d]))`}}, `,"2"]`},
+		{"query", url.Values{"query": {`sum(last_over_time(x[1d]) or ignoring (job) y{region="us"})`}}, `,"2"]`},
+		{"query", url.Values{"query": {"sum(last_over_time(x[1d]) or # note\n ignoring (job) y{shard='1'})"}}, `,"2"]`},
+		{"query", url.Values{"query": {`count_over_time(` + guardedSum + `[3s:15e-1])`}}, `,"2"]`},
 		{"query", url.Values{"query": {`x[1d]`}}, `,"1"]]`},
 		{"query", url.Values{"query": {`resets(x[1d])`}, "lookback_delta": {"1d"}}, `is always 0`},
 		{"query", url.Values{"query": {`sum(x)`}, "lookback_delta": {"1d"}}, `,"2"]`},
@@ -124,7 +141,7 @@ func guardedShard(t *testing.T, externalLabels string) *local.Server {
 	return c.Nodes[0]
 }
 
-// guardedQuery starts Thanos Query with two endpoints, and returns a client for its guard.
+// guardedQuery starts Thanos Query with one or two strict endpoints, and returns a client for its guard.
 func guardedQuery(t *testing.T, first, second string, flags ...string) (*client.Client, *local.Server) {
 	t.Helper()
 	var ports freeport.Ports
@@ -138,10 +155,13 @@ func guardedQuery(t *testing.T, first, second string, flags ...string) (*client.
 		})
 		return s
 	}
+	if second != "" {
+		flags = append(flags, "--endpoint-strict="+second)
+	}
 	thanos := program(harness.BuildThanos(t), func(addr string) []string {
 		return append([]string{
 			"query", "--http-address=" + addr, "--grpc-address=127.0.0.1:0", "--no-query.partial-response",
-			"--endpoint-strict=" + first, "--endpoint-strict=" + second,
+			"--endpoint-strict=" + first,
 		}, flags...)
 	})
 	haproxy, err := exec.LookPath("haproxy")
