@@ -131,7 +131,7 @@ func (p *prober) probe(ctx context.Context, t *target) {
 	result, label := probeResult{start: time.Now(), status: probeSucceeded}, "success"
 	if p.scraper.clients.request(ctx, t) != nil {
 		result.status, label = probeFailed, "failure"
-		if time.Since(result.start) > t.timeout+maxTimerLag {
+		if time.Since(result.start) > t.timeout+maxTimerLag && t.job.HTTPClientConfig.OAuth2 == nil { // Token requests ignore the timeout.
 			result.status = probeUnknown
 		}
 	}
