@@ -84,7 +84,8 @@ func (s *injection) dropLargePackets(flows []simnet.Flow) {
 	s.all(func(m *machine) { s.w.background.Go(func() { _ = m.appendLarge(clientTimeout) }) })
 }
 
-// appendLarge writes a sample whose log entry exceeds packetLimit.
+// appendLarge writes a sample whose log entry exceeds packetLimit. A new TLS connection starts with
+// small records, which would carry an entry of almost five times that size.
 func (m *machine) appendLarge(timeout time.Duration) error {
 	return m.use(func(p *process) error {
 		ctx, cancel := context.WithTimeout(context.Background(), timeout)
@@ -92,7 +93,7 @@ func (m *machine) appendLarge(timeout time.Duration) error {
 		b, now := p.fsm.NewBatch(), time.Now()
 		defer b.Release()
 		// The series is new, because the entry would omit the labels of a known one.
-		b.Series(labels.FromStrings("__name__", "large", "padding", fmt.Sprint(m.ip, now.UnixNano(), strings.Repeat("x", 4*packetLimit))))
+		b.Series(labels.FromStrings("__name__", "large", "padding", fmt.Sprint(m.ip, now.UnixNano(), strings.Repeat("x", 8*packetLimit))))
 		b.Add(storage.Sample{T: now.UnixMilli(), V: 1})
 		_, err := b.Commit(ctx, p.cluster)
 		return err
