@@ -198,7 +198,7 @@ func (e *elector) act(ctx context.Context) {
 		return
 	}
 	e.chosenSince = cmp.Or(e.chosenSince, time.Now())
-	// Before Raft's own timer can expire, only a leadership transfer makes a candidate.
+	// Before Raft's own timer can expire, a candidacy that act did not start is a leadership transfer.
 	transferred := isCandidate && e.awake.Now().Sub(e.contactSeen) < e.timeouts.election()
 	switch {
 	case reason == "" || !e.mayCampaign(reason, term, voters, reports):

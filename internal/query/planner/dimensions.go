@@ -99,6 +99,7 @@ func (d *dimensions) add(n parser.Node, span, steps float64) (series float64) {
 		span += float64(n.Range.Milliseconds())
 		steps = span/float64(max(step, 1)) + 1
 		d.subqueryBytes += steps * subqueryStatsBytes
+		// The function vector has a sample at every step.
 		if contains(n.Expr, func(n parser.Node) bool { call, ok := n.(*parser.Call); return ok && call.Func.Name == "vector" }) {
 			d.subqueryBytes += steps * subqueryStepBytes
 		} else {
@@ -169,6 +170,9 @@ func (d *dimensions) histogramBytes(n parser.Node) (bytes float64) {
 	if v, ok := n.(*parser.VectorSelector); ok {
 		var it chunkenc.Iterator
 		for _, s := range d.plan.selections[v].series {
+			if d.plan.ctx.Err() != nil { // The engine reports the error.
+				break
+			}
 			d.plan.task.Yield(d.plan.ctx)
 			it = s.Iterator(it)
 			if size := admission.SampleBytes(it, it.Next()); size > floatBytes {
