@@ -102,6 +102,9 @@ func (w *world) runGray(plan []plannedPhase) {
 		time.Sleep(2 * time.Minute) // Wait until the alerts fire.
 		for _, planned := range plan {
 			g.runPhase(planned)
+			if g.Failed() {
+				return // Keep the failure at the end of the log.
+			}
 		}
 	})
 }

@@ -1,0 +1,35 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package cputime measures the CPU time of a goroutine. Unlike elapsed time, that does not grow
+// when other work or a CPU limit makes the goroutine wait.
+package cputime
+
+import (
+	"runtime"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// Stopwatch is a running measurement.
+type Stopwatch struct{ start time.Duration }
+
+// Start begins to measure the calling goroutine, which must call Stop exactly once. Go has no clock
+// per goroutine, so it occupies a thread until then, which makes every wait more expensive.
+func Start() Stopwatch {
+	runtime.LockOSThread()
+	return Stopwatch{threadTime()}
+}
+
+// Stop returns the CPU time since Start, without that of other goroutines.
+func (s Stopwatch) Stop() time.Duration {
+	defer runtime.UnlockOSThread()
+	return threadTime() - s.start
+}
+
+func threadTime() time.Duration {
+	var t unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &t) // Linux and macOS both have this clock.
+	return time.Duration(t.Nano())
+}
