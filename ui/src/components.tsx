@@ -7,6 +7,7 @@ import { useEffect, useId, useMemo, useRef, useState } from 'preact/hooks';
 import { APIError, message } from './api';
 import * as f from './format';
 import { useShortcut, useNow, type Loaded } from './hooks';
+import { csvTable, download } from './query/csv';
 import { setQuery, useRoute } from './router';
 import { localTime } from './settings';
 import type { Labels } from './types';
@@ -319,6 +320,15 @@ export function Table<T>(p: { columns: Column<T>[]; rows: T[]; id: (row: T, i: n
         </tbody>
       </table>
     </div>
+  );
+}
+
+/** A button that saves a table as a CSV file. rows returns the header, followed by the data. */
+export function ExportCSV({ file, rows }: { file: string; rows: () => (string | number)[][] }) {
+  return (
+    <button type="button" class="small" onClick={() => download(file, csvTable(rows()))}>
+      Export CSV
+    </button>
   );
 }
 

@@ -15,7 +15,12 @@ const cell = (v: string) => (/[",\r\n]/.test(v) ? `"${escapeFormula(v).replaceAl
 export function csv(rows: { metric: Labels; time: number; value: string }[]): string {
   const names = [...new Set(rows.flatMap((r) => Object.keys(r.metric)))].sort();
   const lines = rows.map((r) => [...names.map((n) => r.metric[n] ?? ''), new Date(r.time * 1000).toISOString(), r.value]);
-  return [[...names, 'timestamp', 'value'], ...lines].map((l) => l.map(cell).join(',')).join('\r\n') + '\r\n';
+  return csvTable([[...names, 'timestamp', 'value'], ...lines]);
+}
+
+/** Formats rows as CSV (RFC 4180). */
+export function csvTable(rows: (string | number)[][]): string {
+  return rows.map((row) => row.map((v) => cell(String(v))).join(',')).join('\r\n') + '\r\n';
 }
 
 /** Saves text as a CSV file. It adds a byte order mark so that Excel reads the file as UTF-8. */
