@@ -66,6 +66,7 @@ type elector struct {
 	lost      string     // Why this node has given up on the leader, or "".
 	lostTerm  uint64
 	deposedAt time.Time
+	ledTerm   uint64 // The latest term that this node has led.
 }
 
 // judge updates this node's opinion of the leader. If it has postponed giving up on the leader, it
@@ -103,6 +104,9 @@ func (e *elector) judge() (retry time.Duration) {
 		lost, retry = "", min(max(write/4, minBackoff), checkInterval)
 	}
 	e.lost, e.lostTerm = lost, term
+	if e.leading {
+		e.ledTerm = term
+	}
 	if deposed {
 		e.deposedAt = time.Now()
 	}
@@ -148,8 +152,8 @@ func (e *elector) reasonToGiveUp(leader string, now time.Time) string {
 // report returns the values of Report.Hears and Report.Candidacy for a report with the given term.
 func (e *elector) report(term uint64) (hears string, c peers.Candidacy) {
 	hears, _ = e.raft.leader()
-	state := e.raft.get().State()
 	e.mu.Lock()
+	state, led := e.raft.get().State(), e.ledTerm == term
 	lost := e.lost
 	if e.lostTerm != term {
 		lost = ""
@@ -158,7 +162,8 @@ func (e *elector) report(term uint64) (hears string, c peers.Candidacy) {
 	e.mu.Unlock()
 
 	c.Campaigning = state == raft.Candidate
-	c.Resigned = (state == raft.Follower || state == raft.Shutdown) && e.raft.transferTerm.Load() != term
+	// A candidate may still win its term, unless it has led that term and now asks for pre-votes.
+	c.Resigned = state != raft.Leader && (!c.Campaigning || led) && e.raft.transferTerm.Load() != term
 	// If every node has failed as the leader, the last one stays. Otherwise a cluster that is merely
 	// slow would hold one election after the other.
 	c.Abstains = !e.recovery.MayCampaign() || c.Deposed && lost == leaderStalled || !slices.Contains(e.raft.voters(), e.id)

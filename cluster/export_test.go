@@ -7,6 +7,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -43,6 +44,12 @@ func (n *Node) ProposeUnchecked(ctx context.Context, data []byte) (fsm.Result, e
 	}
 	defer t.Release()
 	return n.proposer.commit(ctx, data, t)
+}
+
+// Candidacy returns what the node tells its peers about its part in elections.
+func (n *Node) Candidacy() peers.Candidacy {
+	_, c := n.elector.report(n.raft.term())
+	return c
 }
 
 // ClusterID returns the ID of the node's cluster.

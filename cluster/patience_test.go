@@ -228,6 +228,22 @@ func TestSilentLeaderIsReplacedPatiently(t *testing.T) {
 	})
 }
 
+// Followers that were paused find old heartbeats in their sockets. Only this report tells them to
+// elect one of themselves, and not to wait for a node that has the backlog of an island.
+func TestDeposedLeaderStaysResignedWhileItCampaigns(t *testing.T) {
+	simulate(t, func(t *sim) {
+		c := startSlowCluster(t, 3)
+		require.False(t, c.leader.Candidacy().Resigned)
+		t.net.Cut(false, flowsBetween(c.leader, c.rest)...)
+		time.Sleep(6 * electionTimeout)
+		report := c.leader.Candidacy()
+		require.Equal(t, c.term, c.leader.CurrentTerm())
+		require.True(t, report.Campaigning)
+		require.True(t, report.Resigned)
+		t.net.Cut(false)
+	})
+}
+
 // A firewall that refuses the connections of one follower looks like a crash to that follower.
 func TestOneRefusedFollowerDeposesNoLeader(t *testing.T) {
 	simulate(t, func(t *sim) {
