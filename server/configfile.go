@@ -66,6 +66,19 @@ type configLoader struct {
 	logger   *slog.Logger
 }
 
+func newConfigLoader(cfg *Config) configLoader {
+	return configLoader{
+		file: cfg.File, defaults: configDefaults(cfg), features: cfg.Features, parser: cfg.Features.parser(), logger: cfg.Logger,
+		policy: policyLoader{path: cfg.Storage.RetentionPolicyFile, longTerm: cfg.LongTerm},
+	}
+}
+
+// usesDefaults reports whether the file is optional and does not exist.
+func (l configLoader) usesDefaults() bool {
+	_, err := os.Stat(l.file.Path)
+	return errors.Is(err, os.ErrNotExist) && l.file.Optional
+}
+
 // load reads and validates the configuration file and all files that it refers to. Passwords are
 // redacted from the returned error.
 func (l configLoader) load() (_ *configuration, err error) {
@@ -78,7 +91,7 @@ func (l configLoader) load() (_ *configuration, err error) {
 		err = redact.Error(err)
 	}()
 	path := l.file.Path
-	if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) && l.file.Optional {
+	if l.usesDefaults() {
 		path = "" // Use the built-in defaults.
 	}
 	c := &configuration{}
@@ -103,11 +116,8 @@ func (l configLoader) load() (_ *configuration, err error) {
 	if l.features.has("st-storage") && c.file.StorageConfig.TSDBConfig.ChunkEncoding.Floats == config.FloatChunkEncodingXOR {
 		return nil, errors.New(`storage.tsdb.chunk_encoding.floats: "xor" chunks do not store start timestamps, which --enable-feature=st-storage asks for; use "xor2", or leave the setting out`)
 	}
-	if c.policy, err = l.policy.load(c.retentionTime()); err != nil {
+	if c.policy, err = l.loadPolicy(c.retentionTime()); err != nil {
 		return nil, err
-	}
-	for _, warning := range c.policy.warnings {
-		l.logger.Warn("The retention may be shorter than intended", "file", l.policy.path, "reason", warning)
 	}
 	warnIgnored(c.file, l.logger)
 	if c.file.Runtime.LogLevel == noLevel {
@@ -121,6 +131,15 @@ func (l configLoader) load() (_ *configuration, err error) {
 	}
 	c.hash, err = hashFiles(path, slices.Concat(c.file.RuleFiles, c.file.ScrapeConfigFiles), c.labels)
 	return c, err
+}
+
+// loadPolicy loads the retention policy file and logs its warnings.
+func (l configLoader) loadPolicy(local time.Duration) (policyFile, error) {
+	policy, err := l.policy.load(local)
+	for _, warning := range policy.warnings {
+		l.logger.Warn("The retention may be shorter than intended", "file", l.policy.path, "reason", warning)
+	}
+	return policy, err
 }
 
 // loadFile parses the configuration file itself.

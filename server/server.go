@@ -81,8 +81,7 @@ func New(cfg Config) (*Server, error) {
 		serveErr:       make(chan error, 1),
 		fatal:          make(chan error, 1),
 	}
-	loader := configLoader{file: cfg.File, defaults: configDefaults(&cfg), features: cfg.Features, parser: s.parser, logger: s.logger}
-	loader.policy = policyLoader{path: cfg.Storage.RetentionPolicyFile, longTerm: cfg.LongTerm}
+	loader := newConfigLoader(&cfg)
 	initial, err := loader.load()
 	if err != nil {
 		return nil, err

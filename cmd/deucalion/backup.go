@@ -10,7 +10,6 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"text/tabwriter"
 
 	"github.com/alecthomas/kingpin/v2"
 	"github.com/prometheus/prometheus/model/labels"
@@ -119,8 +118,7 @@ func backupListCommand(stdout, stderr io.Writer) job {
 		if asJSON() {
 			return printJSON(stdout, backupsJSON(matching, l.Unreadable))
 		}
-		w := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
-		fmt.Fprintln(w, "NAME\tCLUSTER\tLABELS\tFROM\tTO\tBLOCKS\tSIZE")
+		w := newTable(stdout, "NAME", "CLUSTER", "LABELS", "FROM", "TO", "BLOCKS", "SIZE")
 		for _, b := range matching {
 			start, end, ok := backupRange(b)
 			if !ok {
@@ -130,12 +128,12 @@ func backupListCommand(stdout, stderr io.Writer) job {
 			if b.SelfContained {
 				size += " (self-contained)"
 			}
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\n", b.Name(), b.ClusterID, labels.FromMap(b.Labels), start, end, len(b.Blocks), size)
+			w.row(b.Name(), b.ClusterID, labels.FromMap(b.Labels), start, end, len(b.Blocks), size)
 		}
 		for _, name := range unreadable {
-			fmt.Fprintf(w, "%s\tunreadable\t-\t-\t-\t-\t-\n", name)
+			w.row(name, "unreadable", "-", "-", "-", "-", "-")
 		}
-		return w.Flush()
+		return w.flush()
 	}}
 }
 

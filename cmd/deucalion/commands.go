@@ -49,6 +49,9 @@ func commands() command {
 			{"adopt", "let the cluster rewrite and delete blocks that it did not write", bucketAdoptCommand, nil},
 			{"forget", "drop a lost block from the catalog, so that queries succeed without it", bucketForgetCommand, nil},
 		}},
+		{"check", "check the files of a node before it loads them", nil, []command{
+			{"config", "check prometheus.yml and all other files that a node reads", checkConfigCommand, nil},
+		}},
 		{"completion", "print a completion script for bash, zsh or fish", completionCommand, nil},
 		{"delete-series", "delete series, after showing the samples that match", deleteSeriesCommand, nil},
 		{"digest", "compare the data of all nodes", digestCommand, nil},
@@ -70,6 +73,7 @@ func commands() command {
 		}},
 		{"rules", "list the stored rule groups, or sync them with a directory of rule files", nil, []command{
 			{"list", "list the stored rule groups", rulesListCommand, nil},
+			{"get", "print stored rule groups, or save them as rule files", rulesGetCommand, nil},
 			{"diff", "show how the stored rule groups differ from a directory", rulesDiffCommand, nil},
 			{"sync", "make the stored rule groups equal to a directory", rulesSyncCommand, nil},
 		}},
@@ -117,7 +121,7 @@ func (c command) run(ctx context.Context, args []string, stdout, stderr io.Write
 	if err != nil {
 		err = c.usageError(err, args)
 	} else if j.node != nil {
-		err = j.node.parse()
+		err = j.node.parse(stderr)
 	}
 	code := exitOK
 	if err != nil {

@@ -22,7 +22,7 @@ const readyPath = "/-/ready"
 func healthcheckCommand(_, _ io.Writer) job {
 	app := kingpin.New("deucalion healthcheck", "Check whether a server is ready. Exits with 0 if it responds with status 200, and with 1 otherwise.")
 	// Proxy environment variables are ignored, because the server runs in the same container.
-	node := &nodeFlags{allowQuery: true}
+	node := &nodeFlags{oneNode: true}
 	node.options.Direct = true
 	node.add(app, "URL to request. Use the path /-/ready for readiness, which is the default, or /-/healthy for liveness.", "localhost:9090"+readyPath)
 	timeout := app.Flag("timeout", "Timeout for the request.").Default("2s").Duration()

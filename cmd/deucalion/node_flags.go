@@ -5,54 +5,94 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"io"
+	"os"
 
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/connect"
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
 
 const schemeHelp = "The default scheme is http, or https if --http.config.file has a tls_config."
+
+// The variables have CLI in their names because the Compose files use DEUCALION_URL, and because
+// Kubernetes sets DEUCALION_PORT and others for a Service named deucalion.
+const (
+	urlVariable        = "DEUCALION_CLI_URL"
+	configFileVariable = "DEUCALION_CLI_HTTP_CONFIG_FILE"
+)
 
 // nodeFlags holds the flags of a command that calls a server.
 type nodeFlags struct {
 	// Server is set while the command's work runs.
 	*connect.Server
 
-	address    string
-	allowQuery bool
-	options    connect.Options
+	address string
+	// oneNode marks a command that is about one particular node. It ignores the environment, and
+	// takes a single URL, which may have a query string.
+	oneNode bool
+	options connect.Options
+	// These record whether a flag was given on the command line.
+	addressSet, configFileSet bool
 }
 
 // addNodeFlags adds --url and --http.config.file to a command that calls the API of a node.
 func addNodeFlags(app *kingpin.Application) *nodeFlags {
 	n := &nodeFlags{}
-	n.add(app, "Address of any node of the cluster, as [http[s]://]HOST:PORT[/PREFIX].", "localhost:9090")
+	n.add(app, "Address of any node of the cluster, as [http[s]://]HOST:PORT[/PREFIX]. Separate several with commas to fail over between them.", "localhost:9090")
 	return n
 }
 
 func (n *nodeFlags) add(app *kingpin.Application, urlHelp, defaultURL string) {
+	flag := func(name, help, variable string) *kingpin.FlagClause {
+		if !n.oneNode {
+			help += " Environment variable: " + variable + "."
+		}
+		return app.Flag(name, help)
+	}
 	// The URL is a string for kingpin, whose errors would quote the password.
-	app.Flag("url", urlHelp+" "+schemeHelp).Default(defaultURL).StringVar(&n.address)
-	app.Flag("http.config.file", "HTTP client configuration file in promtool's format, for credentials, TLS and proxies.").
-		PlaceHolder("<file>").StringVar(&n.options.ConfigFile)
+	flag("url", urlHelp+" "+schemeHelp, urlVariable).Default(defaultURL).IsSetByUser(&n.addressSet).StringVar(&n.address)
+	flag("http.config.file", "HTTP client configuration file in promtool's format, for credentials, TLS and proxies.", configFileVariable).
+		PlaceHolder("<file>").IsSetByUser(&n.configFileSet).StringVar(&n.options.ConfigFile)
 }
 
-func (n *nodeFlags) parse() (err error) {
-	if n.options.URL, err = connect.ParseURL(n.address); err != nil {
-		return fmt.Errorf("--url: %w", err)
+func (n *nodeFlags) parse(stderr io.Writer) (err error) {
+	if n.oneNode {
+		if n.options.URL, err = connect.ParseURL(n.address); err != nil {
+			return fmt.Errorf("--url: %w", err)
+		}
+		return nil
 	}
-	if n.options.URL.RawQuery != "" && !n.allowQuery {
-		return errors.New("--url must not have a query string")
+	source := "--url"
+	if value := os.Getenv(urlVariable); value != "" && !n.addressSet {
+		source, n.address = urlVariable, value
 	}
+	if !n.configFileSet {
+		n.options.ConfigFile, n.options.PreferURLLogin = os.Getenv(configFileVariable), n.addressSet
+	}
+	urls, err := connect.ParseURLs(n.address)
+	if err != nil {
+		return fmt.Errorf("%s: %w", source, err)
+	}
+	for _, u := range urls {
+		if u.RawQuery != "" {
+			return fmt.Errorf("%s must not have a query string", source)
+		}
+	}
+	n.options.URL, n.options.Fallbacks = urls[0], urls[1:]
+	n.options.Warn = func(err error) { fmt.Fprintln(stderr, "warning:", printable(redact.Error(err).Error())) }
 	return nil
 }
 
 // call runs work with a context in which package client uses the configured HTTP client.
 func (n *nodeFlags) call(ctx context.Context, work func(context.Context) error) (err error) {
 	if n.Server, err = connect.New(n.options); err != nil {
+		if n.options.ConfigFile != "" && !n.configFileSet {
+			err = fmt.Errorf("%w (%s names the file)", err, configFileVariable)
+		}
 		return err
 	}
 	defer n.Client.CloseIdleConnections()

@@ -189,3 +189,39 @@ func TestHealthcheckFindsReadinessEndpoint(t *testing.T) {
 		require.Equal(t, !ready, strings.Contains(stderr, "no leader"), "%s: %s", path, stderr)
 	}
 }
+
+func TestEnvironmentVariables(t *testing.T) {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		user, _, _ := r.BasicAuth()
+		http.Error(w, "<"+user+" at "+strings.Split(r.URL.Path, "/")[1]+">", http.StatusTeapot)
+	}))
+	defer s.Close()
+	host := s.Listener.Addr().String()
+	_, file, _ := strings.Cut(httpConfigFlag(t, t.TempDir(), "basic_auth: {username: env}"), "=")
+	t.Setenv(urlVariable, host+"/env")
+	t.Setenv(configFileVariable, file)
+	for want, args := range map[string][]string{
+		"<env at env>":  {"peers"},
+		"<env at flag>": {"peers", "--url=" + host + "/flag"},
+		"<me at flag>":  {"peers", "--url=me:x@" + host + "/flag"},
+		"<flag at env>": {"peers", httpConfigFlag(t, t.TempDir(), "basic_auth: {username: flag}")},
+		"< at env>":     {"peers", "--http.config.file="},
+		"< at flag>":    {"healthcheck", "--timeout=1m", "--url=" + host + "/flag"},
+	} {
+		_, stderr, _ := runCLI(t, args...)
+		require.Contains(t, stderr, want)
+	}
+
+	health := healthcheckCommand(nil, nil)
+	require.NoError(t, parseArgs(health.app, nil))
+	require.NoError(t, health.node.parse(io.Discard))
+	require.Equal(t, "localhost:9090", health.node.options.URL.Host)
+
+	for _, name := range []string{configFileVariable, urlVariable} {
+		t.Setenv(name, "me:hunter#2@"+host)
+		_, stderr, code := runCLI(t, "peers")
+		require.NotZero(t, code)
+		require.Contains(t, stderr, name)
+		require.NotContains(t, stderr, "hunter")
+	}
+}

@@ -11,7 +11,6 @@ import (
 	"io"
 	"net/url"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/alecthomas/kingpin/v2"
 
@@ -64,8 +63,7 @@ func peersCommand(stdout, stderr io.Writer) job {
 }
 
 func printPeers(w io.Writer, a *api.ClusterStatus) {
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, "NODE\tROLE\tVOTER\tALIVE\tADDRESS\tHTTP\tAPPLIED\tLAG\tNOTES")
+	t := newTable(w, "NODE", "ROLE", "VOTER", "ALIVE", "ADDRESS", "HTTP", "APPLIED", "LAG", "NOTES")
 	for _, n := range a.Nodes {
 		applied, lag := fmt.Sprint(n.AppliedIndex), fmt.Sprint(n.Lag)
 		alive := fmt.Sprint(n.Alive)
@@ -75,9 +73,9 @@ func printPeers(w io.Writer, a *api.ClusterStatus) {
 				alive = "suspect"
 			}
 		}
-		fmt.Fprintf(t, "%s\t%s\t%t\t%s\t%s\t%s\t%s\t%s\t%s\n", n.ID, n.Role, n.Voter, alive, cmp.Or(n.Address, "-"), cmp.Or(n.HTTPAddress, "-"), applied, lag, cmp.Or(peerNotes(n), "-"))
+		t.row(n.ID, n.Role, n.Voter, alive, cmp.Or(n.Address, "-"), cmp.Or(n.HTTPAddress, "-"), applied, lag, cmp.Or(peerNotes(n), "-"))
 	}
-	_ = t.Flush() // A failed write to stdout cannot be reported.
+	_ = t.flush() // A failed write to stdout cannot be reported.
 	fmt.Fprintf(w, "leader %s, cluster %s\n", cmp.Or(a.Leader, "unknown"), cmp.Or(a.ClusterID, "unknown"))
 }
 

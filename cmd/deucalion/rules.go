@@ -8,10 +8,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/alecthomas/kingpin/v2"
@@ -65,16 +65,15 @@ func rulesListCommand(stdout, _ io.Writer) job {
 			fmt.Fprintln(stdout, "no stored rule groups")
 			return nil
 		}
-		t := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
-		fmt.Fprintln(t, "NAMESPACE\tGROUP\tINTERVAL\tRULES")
+		t := newTable(stdout, "NAMESPACE", "GROUP", "INTERVAL", "RULES")
 		for _, g := range groups {
 			interval := "default"
 			if g.Interval != 0 {
 				interval = g.Interval.String()
 			}
-			fmt.Fprintf(t, "%s\t%s\t%s\t%d\n", g.Namespace, g.Name, interval, len(g.Rules))
+			t.row(g.Namespace, g.Name, interval, len(g.Rules))
 		}
-		return t.Flush()
+		return t.flush()
 	}}
 }
 
@@ -102,6 +101,9 @@ func (c *ruleComparison) load(ctx context.Context, stderr io.Writer) error {
 	}
 	for _, file := range contents.Ignored {
 		fmt.Fprintf(stderr, "warning: ignoring %s, whose extension is none of %s\n", file, strings.Join(ruledir.Extensions, ", "))
+	}
+	for _, file := range slices.Sorted(maps.Keys(contents.Tests)) {
+		fmt.Fprintf(stderr, "skipping %s, which is a promtool test file\n", printable(file))
 	}
 	if c.have, err = c.scope.fetch(ctx, c.node); err != nil {
 		return err

@@ -66,6 +66,8 @@ func (c command) usageError(err error, args []string) error {
 		return err
 	}
 	switch {
+	case message == "flag 'url' cannot be repeated" && c.name != "healthcheck":
+		return fmt.Errorf("%w; separate several addresses with commas", err)
 	case strings.Contains(message, "arguments file"):
 		return errors.New("an argument that starts with @ must name a readable file of arguments")
 	case !urlOrLogin.MatchString(message):

@@ -60,6 +60,27 @@ func openConfig(text []byte, logger *slog.Logger) (objstore.Bucket, error) {
 	return objstore.NewPrefixedBucket(provider.Uniform(b), c.Prefix), nil
 }
 
+// CheckConfig validates a configuration for Open without using the network.
+func CheckConfig(text []byte, logger *slog.Logger) error {
+	c, err := parseConfig(text)
+	if err != nil {
+		return err
+	}
+	// Only the GCS client looks for credentials before its first request.
+	if c.Type == string(objstore.GCS) {
+		config, err := yaml.Marshal(c.Config)
+		if err == nil {
+			_, err = provider.ParseGCS(config)
+		}
+		return err
+	}
+	b, err := openConfig(text, logger)
+	if err != nil {
+		return err
+	}
+	return b.Close()
+}
+
 // OpenPath opens the bucket that the file at path describes, or else the directory at path, which
 // need not exist.
 func OpenPath(path string) (objstore.Bucket, error) {

@@ -42,6 +42,19 @@ func WriteYAML(w io.Writer, groups []Group) error {
 	return nil
 }
 
+// FormatFile returns a rule file with the groups of one namespace. If named is set, the file has the
+// field "namespace", which ParseFile accepts and Prometheus does not.
+func FormatFile(groups []Group, named bool) (text []byte) {
+	if named {
+		text = fmt.Appendf(text, "namespace: %q\n", groups[0].Namespace)
+	}
+	text = append(text, "groups:\n"...)
+	for _, g := range groups {
+		text = append(text, marshal(&yaml.Node{Kind: yaml.SequenceNode, Content: []*yaml.Node{g.node()}})...)
+	}
+	return text
+}
+
 func marshal(n *yaml.Node) []byte {
 	var b bytes.Buffer
 	e := yaml.NewEncoder(&b)

@@ -58,6 +58,25 @@ func (g Group) Validate(scheme model.ValidationScheme, p parser.Parser) error {
 	return errors.Join(problems...)
 }
 
+// CheckTemplateSizes fails if a rule's labels and annotations are too long even before expansion.
+func CheckTemplateSizes(groups *rulefmt.RuleGroups, maxBytes int) error {
+	for _, g := range groups.Groups {
+		for _, rule := range g.Rules {
+			size := 0
+			for _, texts := range []map[string]string{g.Labels, rule.Labels, rule.Annotations} {
+				for name, text := range texts {
+					size += len(name) + len(text)
+				}
+			}
+			if size > maxBytes {
+				return fmt.Errorf("labels and annotations of rule %q in group %q are too long: more than %d bytes",
+					rule.Record+rule.Alert, g.Name, maxBytes)
+			}
+		}
+	}
+	return nil
+}
+
 func checkName(name string) error {
 	switch {
 	case name == "":

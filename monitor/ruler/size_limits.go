@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/rules"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/rulegroups"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -63,21 +64,7 @@ func (t *term) checkAlertSizes(ctx context.Context, rule alertingRule, result pr
 
 // checkTemplateSizes fails if a rule's labels and annotations are too long even before expansion.
 func checkTemplateSizes(groups *rulefmt.RuleGroups) error {
-	for _, g := range groups.Groups {
-		for _, rule := range g.Rules {
-			size := 0
-			for _, texts := range []map[string]string{g.Labels, rule.Labels, rule.Annotations} {
-				for name, text := range texts {
-					size += len(name) + len(text)
-				}
-			}
-			if size > storage.MaxLabelBytes {
-				return fmt.Errorf("labels and annotations of rule %q in group %q are too long: more than %d bytes",
-					rule.Record+rule.Alert, g.Name, storage.MaxLabelBytes)
-			}
-		}
-	}
-	return nil
+	return rulegroups.CheckTemplateSizes(groups, storage.MaxLabelBytes)
 }
 
 // templateSize gives an upper bound on the size of a rule's labels and annotations without

@@ -72,7 +72,7 @@ var tiers = []tier{
 	}},
 	{5, []string{"api/adminpb api/federate api/internal/* api/remotewrite api/storepb", "api"}},
 	{6, []string{
-		"server/internal/httpserver server/internal/policyeffect",
+		"server/internal/configcheck server/internal/httpserver server/internal/policyeffect",
 		"server/internal/node",
 		"server server/internal/simulation",
 	}},

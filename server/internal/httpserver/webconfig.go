@@ -53,6 +53,12 @@ func openWebConfig(path string) (*webConfigFile, error) {
 	return f, nil
 }
 
+// CheckWebConfig returns the error that Listen would return for the file at path.
+func CheckWebConfig(path string) error {
+	_, err := openWebConfig(path)
+	return err
+}
+
 // quotedValue matches the value that the YAML library quotes in a type error.
 var quotedValue = regexp.MustCompile("(?s) `.*?` into ")
 

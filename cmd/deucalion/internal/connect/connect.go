@@ -1,8 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package connect builds the HTTP client of the commands from --url and --http.config.file, and
-// explains failures to connect. Its errors never contain a password.
+// Package connect builds the HTTP client of the commands from --url and --http.config.file, fails
+// over between nodes, and explains failures to connect. Its errors never contain a password.
 package connect
 
 import (
@@ -30,8 +30,14 @@ const (
 type Options struct {
 	// URL comes from ParseURL. Without a scheme, it uses https if ConfigFile has a tls_config.
 	URL *url.URL
+	// Fallbacks are other nodes of the same cluster, for the requests that URL cannot serve.
+	Fallbacks []*url.URL
+	// Warn, if not nil, is called for each node that a failover skips.
+	Warn func(error)
 	// ConfigFile is the optional path of an HTTP client configuration in promtool's format.
 	ConfigFile string
+	// PreferURLLogin lets credentials in a URL replace those in ConfigFile, instead of conflicting.
+	PreferURLLogin bool
 	// Insecure skips verification of the server's certificate.
 	Insecure bool
 	// Direct ignores the proxy environment variables and does not follow redirects.
@@ -52,13 +58,28 @@ type Server struct {
 
 // New reads the configuration and returns the server. It does not use the network.
 func New(o Options) (*Server, error) {
-	u := *o.URL
-	s := &Server{URL: &u, cfg: config.DefaultHTTPClientConfig}
+	cfg := config.DefaultHTTPClientConfig
 	if o.ConfigFile == "" {
-		s.cfg.ProxyFromEnvironment = !o.Direct
-	} else if err := loadConfig(o.ConfigFile, &s.cfg); err != nil {
+		cfg.ProxyFromEnvironment = !o.Direct
+	} else if err := loadConfig(o.ConfigFile, &cfg); err != nil {
 		return nil, err
 	}
+	var nodes []*Server
+	for _, u := range append([]*url.URL{o.URL}, o.Fallbacks...) {
+		node, err := newServer(*u, cfg, o)
+		if err != nil {
+			return nil, err
+		}
+		nodes = append(nodes, node)
+	}
+	if len(nodes) == 1 {
+		return nodes[0], nil
+	}
+	return newFailover(nodes, o.Warn), nil
+}
+
+func newServer(u url.URL, cfg config.HTTPClientConfig, o Options) (*Server, error) {
+	s := &Server{URL: &u, cfg: cfg}
 	if u.Scheme == "" {
 		u.Scheme = "http"
 		if s.cfg.TLSConfig != (config.TLSConfig{}) {
@@ -66,7 +87,9 @@ func New(o Options) (*Server, error) {
 		}
 	}
 	if u.User != nil {
-		if s.hasLogin() {
+		if o.PreferURLLogin {
+			s.cfg.Authorization, s.cfg.OAuth2 = nil, nil
+		} else if s.hasLogin() {
 			return nil, fmt.Errorf("both --url and %s contain credentials; remove them from --url", o.ConfigFile)
 		}
 		password, _ := u.User.Password()

@@ -27,6 +27,8 @@ func (s *Server) Explain(err error) error {
 		remedy  string
 	)
 	switch {
+	case errors.As(err, new(*failoverError)): // It has a remedy for each node.
+		return errors.New(withoutRequest(err))
 	case errors.As(err, &status):
 		remedy = s.statusRemedy(status)
 	// A command may also call object storage, to which these remedies do not apply.

@@ -5,6 +5,7 @@ package connect
 
 import (
 	"errors"
+	"fmt"
 	"net"
 	"net/url"
 	"regexp"
@@ -16,12 +17,51 @@ var (
 	schemePrefix = regexp.MustCompile(`^[a-zA-Z][a-zA-Z0-9+.-]*://`)
 	brokenScheme = regexp.MustCompile(`(?i)^https?(:|//|;)`)
 	hostName     = regexp.MustCompile(`^[\pL\pN_][\pL\pN_.-]*$`)
+	// joinedLogin matches an address with credentials that is followed by another address.
+	joinedLogin = regexp.MustCompile(`@[^@/]*,[^@]*(:.*@|$)`)
 
 	errSyntax = errors.New("expected [http[s]://]HOST[:PORT][/PREFIX], such as localhost:9090 or https://[::1]:9090; " +
 		"the value is not shown because it may contain a password")
 	errUserInfo = errors.New("the URL is malformed, probably because of a special character in the password; " +
 		"put the password in --http.config.file, or percent-encode it (@ is %40, / is %2F, # is %23, ? is %3F, % is %25)")
 )
+
+// ParseURLs parses a list of addresses that are separated by commas.
+func ParseURLs(text string) (urls []*url.URL, _ error) {
+	addresses := splitAddresses(text)
+	for i, address := range addresses {
+		u, err := ParseURL(address)
+		if joinedLogin.MatchString(address) {
+			return nil, errors.New("in a list with credentials, start each address with http:// or https://; in a password, write a comma as %2C")
+		}
+		if err != nil && len(addresses) > 1 {
+			err = fmt.Errorf("address %d: %w", i+1, err)
+		}
+		if err != nil {
+			return nil, err
+		}
+		urls = append(urls, u)
+	}
+	return urls, nil
+}
+
+// splitAddresses splits text at the commas that cannot be part of a password or a route prefix.
+func splitAddresses(text string) []string {
+	parts := strings.Split(text, ",")
+	addresses := []string{parts[0]}
+	for _, part := range parts[1:] {
+		last := &addresses[len(addresses)-1]
+		_, prefix, _ := strings.Cut(strings.Replace(*last, "://", "", 1), "/")
+		inPrefix := prefix != "" && !strings.ContainsAny(part, ":/")
+		inPassword := strings.Contains(text, "@") && !schemePrefix.MatchString(strings.TrimSpace(part))
+		if inPrefix || inPassword {
+			*last += "," + part
+		} else {
+			addresses = append(addresses, part)
+		}
+	}
+	return addresses
+}
 
 // ParseURL parses the address of a server. The scheme is optional, and stays empty if it is
 // omitted. The errors contain no part of text, unlike those of url.Parse.

@@ -34,6 +34,8 @@ type Contents struct {
 	Files map[string]string
 	// Ignored lists the files that have none of the Extensions.
 	Ignored []string
+	// Tests maps the path of each promtool test file to the namespace of a rule file at that path.
+	Tests map[string]string
 
 	ruleless     []subdirectory
 	ignoredNames []string // The paths of Ignored within the top directory.
@@ -64,8 +66,14 @@ func (c *Contents) Emptied(namespace string) (dir string) {
 }
 
 // Misnamed returns the ignored file that would hold a namespace if it had another extension, such as
-// "team.yml.txt", or "" if there is none or the namespace has a file.
+// "team.yml.txt", or the test file that has taken the place of its rule file. It returns "" if there
+// is none or the namespace has a file.
 func (c *Contents) Misnamed(namespace string) string {
+	for file, name := range c.Tests {
+		if c.Files[namespace] == "" && name == namespace {
+			return file
+		}
+	}
 	for i, name := range c.ignoredNames {
 		if c.Files[namespace] == "" && strings.HasPrefix(name+".", namespace+".") {
 			return c.Ignored[i]
@@ -86,7 +94,7 @@ func Read(dir string) (*Contents, error) {
 		return nil, fmt.Errorf("%s is not a directory", dir)
 	}
 	// The server decides which experimental syntax is allowed.
-	r := reader{Contents{Files: map[string]string{}}, syntax.NewParser(parser.Options{
+	r := reader{Contents{Files: map[string]string{}, Tests: map[string]string{}}, syntax.NewParser(parser.Options{
 		EnableExperimentalFunctions: true,
 		EnableBinopFillModifiers:    true,
 		EnableUnquotedUTF8Names:     true,
@@ -181,12 +189,16 @@ func listVersion(link string) (map[string]string, error) {
 	return paths, nil
 }
 
-func (r *reader) readFile(file, namespace string) error {
+func (r *reader) readFile(file, name string) error {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return err
 	}
-	namespace, groups, err := rulegroups.ParseFile(namespace, text)
+	namespace, groups, err := rulegroups.ParseFile(name, text)
+	if err != nil && isTestFile(text) {
+		r.Tests[file] = name
+		return nil
+	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", file, err)
 	}

@@ -152,3 +152,42 @@ func TestMisnamedFile(t *testing.T) {
 	require.Equal(t, filepath.Join(dir, "team.yml.txt"), c.Misnamed("team"))
 	require.Empty(t, c.Misnamed("kept")+c.Misnamed("tea"))
 }
+
+func TestOnlyTestFilesAreSkipped(t *testing.T) {
+	const test = "rule_files: [a.yml]\ntests:\n- alert_rule_test: [{alertname: A}]\n"
+	dir := directory(t, map[string]string{"a_test.yml": valid, "b.yml": test, "c.test.yml": utf16Text(binary.LittleEndian, test)})
+	got, err := ruledir.Read(dir)
+	require.NoError(t, err)
+	require.Len(t, got.Groups, 1)
+	require.Len(t, got.Tests, 2)
+	require.Equal(t, filepath.Join(dir, "b.yml"), got.Misnamed("b"))
+	require.Empty(t, got.Misnamed("c"))
+
+	list := strings.TrimPrefix(valid, "groups")
+	for _, text := range []string{
+		"", "tests: []", "rule_files: [a.yml]", "group" + list, "tests" + list, "rule_files: [a.yml]\ntests" + list,
+		test + valid, test + "group" + list, test + "---\n" + valid,
+	} {
+		_, err := ruledir.Read(directory(t, map[string]string{"a_test.yml": text}))
+		require.Error(t, err, text)
+	}
+}
+
+func TestWriteRoundTrips(t *testing.T) {
+	var groups []rulegroups.Group
+	for _, namespace := range []string{"a", "a.yml/b", "team/db", "../up", "/up", ".hidden", "a//b", `="<b>: ü`, strings.Repeat("n", 255)} {
+		for _, text := range []string{"yes", " a\n---\n\x1b", "a\nb\n"} {
+			groups = append(groups, rulegroups.Group{
+				ID:    rulegroups.ID{Namespace: namespace, Name: strings.Repeat("#", len(text))},
+				Rules: []rulegroups.Rule{{Alert: "A", Expr: "up", Annotations: map[string]string{"text": text}}},
+			})
+		}
+	}
+	dir := filepath.Join(t.TempDir(), "new")
+	require.NoError(t, ruledir.Write(dir, groups))
+	got, err := ruledir.Read(dir)
+	require.NoError(t, err)
+	require.Zero(t, rulegroups.Diff(got.Groups, groups))
+	require.FileExists(t, filepath.Join(dir, "team/db.yml"))
+	require.ErrorContains(t, ruledir.Write(dir, groups), "not empty")
+}

@@ -36,16 +36,9 @@ const (
 // configuration describes. With service_account, the SDK contacts only the token_uri of that key
 // and the storage endpoint, which STORAGE_EMULATOR_HOST overrides.
 func NewGCS(config []byte, component string, logger *slog.Logger) (objstore.Bucket, error) {
-	c := gcs.DefaultConfig
-	if err := yaml.UnmarshalStrict(config, &c); err != nil {
+	c, err := ParseGCS(config)
+	if err != nil {
 		return nil, err
-	}
-	switch {
-	case c.ServiceAccount != "" && !json.Valid([]byte(c.ServiceAccount)):
-		return nil, errors.New("config.service_account must be the JSON content of a key file; to use a path, set GOOGLE_APPLICATION_CREDENTIALS instead")
-	case c.ServiceAccount == "" && os.Getenv("STORAGE_EMULATOR_HOST") != "" && os.Getenv("GOOGLE_APPLICATION_CREDENTIALS") == "":
-		// objstore would look for real credentials on the metadata server and send them to the emulator.
-		return nil, errors.New("STORAGE_EMULATOR_HOST needs explicit credentials; set config.service_account")
 	}
 	if c.UseGRPC {
 		// The gRPC client ignores http_config and STORAGE_EMULATOR_HOST, and exports its own metrics.
@@ -61,6 +54,24 @@ func NewGCS(config []byte, component string, logger *slog.Logger) (objstore.Buck
 		return nil, err
 	}
 	return gcsBucket{Bucket: b, chunkSize: cmp.Or(max(c.ChunkSizeBytes, 0), googleapi.DefaultUploadChunkSize)}, nil
+}
+
+// ParseGCS parses and validates the "config" section for NewGCS.
+func ParseGCS(config []byte) (gcs.Config, error) {
+	c := gcs.DefaultConfig
+	if err := yaml.UnmarshalStrict(config, &c); err != nil {
+		return c, err
+	}
+	switch {
+	case c.ServiceAccount != "" && !json.Valid([]byte(c.ServiceAccount)):
+		return c, errors.New("config.service_account must be the JSON content of a key file; to use a path, set GOOGLE_APPLICATION_CREDENTIALS instead")
+	case c.ServiceAccount == "" && os.Getenv("STORAGE_EMULATOR_HOST") != "" && os.Getenv("GOOGLE_APPLICATION_CREDENTIALS") == "":
+		// objstore would look for real credentials on the metadata server and send them to the emulator.
+		return c, errors.New("STORAGE_EMULATOR_HOST needs explicit credentials; set config.service_account")
+	case c.Bucket == "":
+		return c, errors.New("missing Google Cloud Storage bucket name; set config.bucket")
+	}
+	return c, nil
 }
 
 // gcsBucket makes objstore's GCS client behave like its S3 client.

@@ -1,0 +1,169 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package connect
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/iotest"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/history/client"
+)
+
+// fakeNode replaces the network, so that the tests run in simulated time.
+type fakeNode struct {
+	fault    string
+	requests atomic.Int32 // Without probes.
+}
+
+func (n *fakeNode) RoundTrip(r *http.Request) (*http.Response, error) {
+	probe := strings.HasSuffix(r.URL.Path, "/-/ready")
+	var body []byte
+	if !probe {
+		n.requests.Add(1)
+	}
+	if r.Body != nil {
+		body, _ = io.ReadAll(r.Body)
+	}
+	resp := &http.Response{
+		Request: r, StatusCode: http.StatusOK, Header: http.Header{"Content-Type": {"application/json"}},
+		Body: io.NopCloser(strings.NewReader(fmt.Sprintf(`{"data":"%s %s"}`, r.URL, body))),
+	}
+	switch {
+	case n.fault == "down":
+		return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
+	case n.fault == "frozen", n.fault == "freezes" && n.requests.Load() > 0:
+		<-r.Context().Done()
+		return nil, r.Context().Err()
+	case n.fault == "unready" && probe, n.fault == "unavailable" && !probe:
+		resp.StatusCode = http.StatusServiceUnavailable
+	case probe:
+	case n.fault == "stops":
+		resp.StatusCode = http.StatusServiceUnavailable
+		resp.Header.Set("X-Prometheus-Stopping", "true")
+	case n.fault == "forbidden":
+		resp.StatusCode = http.StatusForbidden
+	case n.fault == "crashes":
+		return nil, io.EOF
+	case n.fault == "truncates":
+		resp.Body = io.NopCloser(iotest.ErrReader(io.ErrUnexpectedEOF))
+	case n.fault == "stalls":
+		out, in := io.Pipe()
+		context.AfterFunc(r.Context(), func() { in.CloseWithError(context.Canceled) })
+		resp.Body, resp.Header = out, nil
+	case n.fault == "slow":
+		time.Sleep(5 * hangTimeout)
+	}
+	if n.fault == "stalls" && probe && n.requests.Load() > 0 {
+		<-r.Context().Done()
+	}
+	return resp, r.Context().Err()
+}
+
+func fakeCluster(t *testing.T, faults string) (context.Context, *Server, []*fakeNode) {
+	urls, err := ParseURLs("http://me:hunter2@a/p/,http://me:hunter2@b")
+	require.NoError(t, err)
+	s, err := New(Options{URL: urls[0], Fallbacks: urls[1:]})
+	require.NoError(t, err)
+	var nodes []*fakeNode
+	for i, fault := range strings.Fields(faults) {
+		nodes = append(nodes, &fakeNode{fault: fault})
+		s.Client.Transport.(*failover).nodes[i].Client.Transport = nodes[i]
+	}
+	return client.WithHTTPClient(t.Context(), s.Client), s, nodes
+}
+
+func TestFailover(t *testing.T) {
+	const a, b, unknown = "http://a/p/", "http://b/", "may have taken effect"
+	const neither = "http://a/p/: no response to the readiness check\n  http://b: dial: connection refused; check that"
+	for faults, want := range map[string]struct{ read, change string }{
+		"ok ok":          {a, a},
+		"slow ok":        {a, a},
+		"down ok":        {b, b},
+		"frozen ok":      {b, b},
+		"unready ok":     {b, b},
+		"stops ok":       {b, b},
+		"frozen unready": {b, b},
+		"freezes ok":     {b, unknown},
+		"crashes ok":     {b, unknown},
+		"truncates ok":   {b, unknown},
+		"unavailable ok": {b, "remove_peer returned"},
+		"forbidden ok":   {"required role", "required role"},
+		"frozen down":    {neither, neither},
+	} {
+		for path, want := range map[string]string{"api/query": want.read, "api/remove_peer": want.change} {
+			synctest.Test(t, func(t *testing.T) {
+				ctx, s, nodes := fakeCluster(t, faults)
+				got, err := client.PostForm[string](ctx, s.URL, path, url.Values{"k": {"v"}})
+				if want != a && want != b {
+					require.ErrorContains(t, s.Explain(err), want, faults)
+					require.NotContains(t, err.Error(), "hunter2")
+					require.Zero(t, nodes[1].requests.Load(), faults)
+					return
+				}
+				require.NoError(t, err, faults)
+				require.Equal(t, want+path+" k=v", *got, faults)
+
+				got, err = client.Get[string](ctx, s.URL, "next", url.Values{"k": {"v"}})
+				require.NoError(t, err, faults)
+				require.Equal(t, want+"next?k=v ", *got, faults)
+				require.True(t, want == a || nodes[0].requests.Load() <= 1, "%s: returned to the failed node", faults)
+			})
+		}
+	}
+}
+
+func TestRetriedTransferMovesToNextNode(t *testing.T) {
+	for _, fault := range []string{"freezes", "crashes", "stalls", "stops", "unavailable"} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, s, _ := fakeCluster(t, fault+" ok")
+			var got []byte
+			retrier := client.Retrier{Logger: slog.New(slog.DiscardHandler)}
+			require.NoError(t, retrier.Do(ctx, func() error {
+				stream := io.MultiReader(strings.NewReader("block"))
+				resp, err := client.Do(ctx, s.URL, http.MethodPost, "import", nil, stream)
+				if err != nil {
+					return err
+				}
+				defer resp.Body.Close()
+				if resp.StatusCode != http.StatusOK {
+					return client.ResponseError(resp)
+				}
+				got, err = io.ReadAll(resp.Body)
+				return err
+			}), fault)
+			require.Contains(t, string(got), "http://b/import block", fault)
+		})
+	}
+}
+
+func TestParseURLs(t *testing.T) {
+	for text, want := range map[string]string{
+		"a:1, b,https://[::1]:2":         "[//a:1 //b https://[::1]:2]",
+		"a/p,b/p":                        "[//a/p //b/p]",
+		"http://a/p,q":                   "[http://a/p,q]",
+		"me:1,hunter@a":                  "[//me:1,hunter@a]",
+		"http://me:x,y@a, http://me:z@b": "[http://me:x,y@a http://me:z@b]",
+		"a,,b":                           "address 2: the URL is empty",
+		"me:hunter@a,b":                  "start each address with",
+		"me:hunter@a,me:hunter@b":        "start each address with",
+	} {
+		urls, err := ParseURLs(text)
+		require.Contains(t, fmt.Sprint(urls, err), want)
+		require.NotContains(t, fmt.Sprint(err), "hunter")
+	}
+}

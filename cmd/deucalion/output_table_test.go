@@ -1,0 +1,19 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestTableEscapesControlCharacters(t *testing.T) {
+	var out strings.Builder
+	table := newTable(&out, "N", "NAME")
+	table.row(12, "'ü\"\t\n\x1b[2J\u202e")
+	require.NoError(t, table.flush())
+	require.Equal(t, "N   NAME\n"+`12  'ü"\t\n\x1b[2J\u202e`+"\n", out.String())
+}
