@@ -225,6 +225,7 @@ bench: build bench-ageing ## compare scraping, ingestion, queries, memory and re
 	bin/deucalion-bench beside --stock=bin/prometheus --victoria=bin/victoria-metrics --duration=20s $(BENCH_FLAGS)
 	bin/deucalion-bench scrape --stock=bin/prometheus
 	bin/deucalion-bench scrape --stock=bin/prometheus --targets=200 --churn=0.5 --duration=$(SCRAPE_TIME)
+	bin/deucalion-bench cardinality
 	bin/deucalion-bench failover
 	$(call THANOS,../../bin/thanos)
 	bin/deucalion-bench shards

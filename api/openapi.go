@@ -7,6 +7,8 @@ import (
 	"bytes"
 	_ "embed"
 	"net/http"
+
+	"github.com/grafana/regexp"
 )
 
 // ownPaths holds the OpenAPI descriptions of the endpoints that Prometheus lacks, formatted as
@@ -14,6 +16,9 @@ import (
 //
 //go:embed openapi.yaml
 var ownPaths []byte
+
+// stockTSDBStatus matches Prometheus's description of a path that ownPaths extends.
+var stockTSDBStatus = regexp.MustCompile(`\n {4}/status/tsdb:(\n {5}.*)+`)
 
 // withOwnPaths inserts ownPaths into the OpenAPI document that next serves.
 func withOwnPaths(next http.HandlerFunc) http.HandlerFunc {
@@ -25,6 +30,6 @@ type openAPIWriter struct{ http.ResponseWriter }
 // Write implements io.Writer. It relies on the document being written in a single call.
 func (d openAPIWriter) Write(b []byte) (int, error) {
 	paths := []byte("\npaths:\n")
-	_, err := d.ResponseWriter.Write(bytes.Replace(b, paths, append(paths, ownPaths...), 1))
+	_, err := d.ResponseWriter.Write(bytes.Replace(stockTSDBStatus.ReplaceAll(b, nil), paths, append(paths, ownPaths...), 1))
 	return len(b), err
 }

@@ -608,6 +608,29 @@
                 "403": {description: Roles are configured and the caller lacks the role admin.}
                 "200": {description: 'data.fault describes the corruption, and is absent for an intact block.'}
                 "503": {description: The block could not be read. Retry later.}
+    /status/tsdb:
+        get:
+            tags: [status]
+            summary: Get cardinality statistics
+            description: With any parameter other than limit, it counts the series on the node that have a sample in the time range.
+            operationId: status-tsdb
+            parameters:
+                - {name: limit, in: query, required: false, schema: {type: integer, minimum: 1, maximum: 10000, default: 10}, description: Maximum length of each list.}
+                - {name: topN, in: query, required: false, schema: {type: integer, minimum: 1, maximum: 10000}, description: VictoriaMetrics's name for limit.}
+                - {name: 'match[]', in: query, required: false, schema: {type: array, items: {type: string}}, description: Series selectors. The default is all series.}
+                - {name: start, in: query, required: false, schema: {type: string}, description: 'RFC 3339 or Unix seconds, inclusive. The default is an hour before end.'}
+                - {name: end, in: query, required: false, schema: {type: string}, description: 'RFC 3339 or Unix seconds, inclusive. The default is the newest sample.'}
+                - {name: date, in: query, required: false, schema: {type: string, format: date}, description: 'A day in UTC, instead of start and end.'}
+                - {name: focusLabel, in: query, required: false, schema: {type: string}, description: The label of seriesCountByFocusLabelValue.}
+                - {name: sortBy, in: query, required: false, schema: {type: string, enum: [series, churn, bytes]}, description: The order of seriesCountByMetricName and seriesCountByFocusLabelValue.}
+            responses:
+                "200":
+                    description: 'The parameters other than limit add totalSeries, totalLabelValuePairs, seriesCountByLabelName, seriesCountByFocusLabelValue and warnings to data. They add newSeriesPerHour and estimatedBytes to data, to each metric and to each value of the focus label. headStats then describes the selected series and the counted range.'
+                    content: {application/json: {schema: {anyOf: [{$ref: '#/components/schemas/StatusTSDBOutputBody'}, {type: object}]}}}
+                "400": {description: A parameter is invalid.}
+                "403": {description: Roles are configured and the caller lacks the role read.}
+                "422": {description: The count needs more memory than the node has for queries.}
+                "504": {description: The count took longer than --query.timeout.}
     /status/retention:
         get:
             tags: [status]

@@ -34,7 +34,7 @@ type PageOptions struct {
 var pagePaths = [...]string{
 	"/query", "/alerts", "/rules", "/tsdb-status", "/config", "/flags",
 	"/service-discovery", "/alertmanager-discovery", "/status", "/targets",
-	"/cluster", "/explore",
+	"/cardinality", "/cluster", "/explore",
 }
 
 // pages serves the web UI and the console templates.

@@ -73,6 +73,8 @@ func (a *API) routes() (http.Handler, error) {
 			h = markSearch(h)
 		case "/openapi.yaml":
 			h = withOwnPaths(h)
+		case "/status/tsdb":
+			h = a.withCardinality(h)
 		case "/status/buildinfo":
 			if a.cfg.RuleGroups.Enable {
 				h = a.withCORSAndCompression(a.whenReady(a.buildInfoWithFeatures))

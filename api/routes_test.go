@@ -76,6 +76,7 @@ var routeMap = map[string]struct{ statuses, shape string }{
 	"/api/v1/nothing":                                      {"GET 404 * 404", anything},
 
 	"/":                       {"GET 302", "/query"},
+	"/cardinality":            {"GET 200", html},
 	"/cluster":                {"GET 200", html},
 	"/explore":                {"GET 200", html},
 	"/assets/none.js":         {"GET 404", anything},

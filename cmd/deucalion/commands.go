@@ -49,6 +49,7 @@ func commands() command {
 			{"adopt", "let the cluster rewrite and delete blocks that it did not write", bucketAdoptCommand, nil},
 			{"forget", "drop a lost block from the catalog, so that queries succeed without it", bucketForgetCommand, nil},
 		}},
+		{"cardinality", "show the jobs, metrics and labels that fill the database", cardinalityCommand, nil},
 		{"check", "check the files of a node before it loads them", nil, []command{
 			{"config", "check prometheus.yml and all other files that a node reads", checkConfigCommand, nil},
 		}},

@@ -60,6 +60,7 @@ var routes = map[string]Rule{
 	"/alertmanager-discovery": read,
 	"/alerts":                 read,
 	"/assets/*":               read,
+	"/cardinality":            read,
 	"/cluster":                read,
 	"/config":                 read,
 	"/consoles/*":             read,

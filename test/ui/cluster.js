@@ -84,6 +84,7 @@ export class Cluster {
     const ports = await freePorts(9);
     const [app, alertmanager, broken] = ports.splice(6);
     c.notified = [];
+    c.moreMetrics = ''; // Lines that a test adds to the app's metrics.
     c.servers = [
       await serve(app, (_, res) => {
         res.setHeader('Content-Type', 'application/openmetrics-text; version=1.0.0; charset=utf-8');
@@ -91,7 +92,7 @@ export class Cluster {
         const n = Math.floor(now) % 100_000;
         res.end(
           `# TYPE app_requests counter\n# HELP app_requests Total number of requests served.\napp_requests_total{code="200",path="/a"} ${n} # {trace_id="4bf92f3577b34da6"} 1 ${now}\n` +
-            `app_requests_total{code="500",path="/a"} ${Math.floor(n / 9)}\n# TYPE app_build info\n# HELP app_build The version.\napp_build_info{version="1"} 1\n# EOF\n`,
+            `app_requests_total{code="500",path="/a"} ${Math.floor(n / 9)}\n# TYPE app_build info\n# HELP app_build The version.\napp_build_info{version="1"} 1\n${c.moreMetrics}# EOF\n`,
         );
       }),
       await serve(broken, (_, res) => res.writeHead(500).end()),

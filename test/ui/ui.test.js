@@ -18,6 +18,7 @@ const prefix = '/metrics-db';
 const pages = {
   query: 'Query',
   explore: 'Metrics',
+  cardinality: 'Cardinality',
   alerts: 'Alerts',
   rules: 'Rule health',
   targets: 'Target health',
@@ -403,6 +404,46 @@ test('the clean form warns before it ends the undo window', async () => {
   await dialog.getByRole('button', { name: 'Clean' }).click();
   await form.getByText('The tombstones were cleaned').waitFor();
   assert.deepEqual(calls, ['clean_tombstones']);
+  await page.context().close();
+});
+
+test('the cardinality page drills down from job to metric to label', async () => {
+  const [metric, label, value] = ['<b>größe</b>."x"', 'http.<i>', '=1+1,"a"\n<img src=x>\\'];
+  const q = JSON.stringify;
+  cluster.moreMetrics = [value, 'b', 'c'].map((v) => `{${q(metric)},${q(label)}=${q(v)}} 1\n`).join('');
+  const count = async (match) => (await cluster.api(follower, `/status/tsdb?match[]=${encodeURIComponent(match)}`)).totalSeries;
+  await until('the series are stored', async () => (await count(`{${q(metric)}}`)) === 3 && (await count('code:app_requests:rate1m')) === 2);
+  cluster.moreMetrics = '';
+
+  const page = await open('cardinality');
+  const click = (table, name) => page.getByRole('region', { name: table }).getByRole('link', { name, exact: true }).click();
+  const active = (n) => page.locator('.figures div', { hasText: new RegExp(`^Active series${n}$`) }).waitFor();
+  await page.getByText('Bytes are estimates').waitFor();
+  await click('Jobs', 'app');
+  await click('Metrics', metric);
+  await active(3);
+  await click('Labels', label);
+  const values = page.locator('section', { hasText: `Values of ${label}` });
+  assert.equal(await values.locator('td').first().textContent(), value);
+  assert.equal(await page.locator('main b, main img').count(), 0);
+  const saved = page.waitForEvent('download');
+  await values.getByRole('button', { name: 'Export CSV' }).click();
+  assert.ok(readFileSync(await (await saved).path(), 'utf8').includes(`\r\n"'${value.replaceAll('"', '""')}",1,`));
+
+  await page.getByRole('link', { name: 'All series' }).click();
+  await click('Jobs', '(none)');
+  await click('Metrics', 'code:app_requests:rate1m');
+  await active(2);
+  const select = async (text) => (await page.getByLabel('Series selector').fill(text), page.keyboard.press('Enter'));
+  await select('code:app_requests:rate1m{code="500"}');
+  await active(1);
+  await select('sum(');
+  await page.getByRole('alert').getByText('parse error').waitFor();
+
+  // Version 0.4.0 ignores the parameters.
+  await page.route('**/status/tsdb?*', (route) => route.continue({ url: `${follower.url}/api/v1/status/tsdb` }));
+  await select('up');
+  await page.getByText('Open this page on an upgraded node').waitFor();
   await page.context().close();
 });
 

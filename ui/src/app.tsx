@@ -25,7 +25,13 @@ interface Page {
 // Each group is one entry in the navigation bar. Its pages are shown as tabs.
 const groups: { name: string; pages: Page[] }[] = [
   { name: 'Query', pages: [{ path: 'query', title: 'Query', load: () => import('./query/page'), key: 'q' }] },
-  { name: 'Metrics', pages: [{ path: 'explore', title: 'Metrics', load: () => import('./pages/explore'), key: 'm' }] },
+  {
+    name: 'Metrics',
+    pages: [
+      { path: 'explore', title: 'Metrics', load: () => import('./pages/explore'), key: 'm' },
+      { path: 'cardinality', title: 'Cardinality', load: () => import('./pages/cardinality') },
+    ],
+  },
   { name: 'Alerts', pages: [{ path: 'alerts', title: 'Alerts', load: () => import('./pages/alerts'), key: 'a' }] },
   { name: 'Rules', pages: [{ path: 'rules', title: 'Rule health', load: () => import('./pages/rules'), key: 'r' }] },
   {

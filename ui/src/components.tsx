@@ -421,6 +421,16 @@ function copyWithExecCommand(text: string) {
   area.remove();
 }
 
+/** A labelled number in a list of the class "figures". */
+export function Figure({ name, value }: { name: string; value: ComponentChildren }) {
+  return (
+    <div>
+      <dt>{name}</dt>
+      <dd>{value}</dd>
+    </div>
+  );
+}
+
 /** Shows name and value pairs, one per line. */
 export function DescriptionList({ of }: { of: [name: string, value: ComponentChildren][] }) {
   return (

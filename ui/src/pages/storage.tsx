@@ -6,7 +6,7 @@ import { AdminForms } from '../admin/forms';
 import { clusterStatus } from '../cluster/status';
 import * as f from '../format';
 import { useData } from '../hooks';
-import { Empty, RequestStatus, Table, Time } from '../components';
+import { Empty, Figure, RequestStatus, Table, Time } from '../components';
 import { queryFor } from '../query/panels';
 import { href } from '../router';
 import type { Block, Cluster, Count, TSDBStatus } from '../types';
@@ -38,6 +38,9 @@ export default function StoragePage() {
             ))}
           </select>
         </label>
+        <a class="end" href={href('cardinality')}>
+          Cardinality by job, metric and label
+        </a>
       </div>
       <RequestStatus of={status} subject="TSDB status" />
       {s && (
@@ -113,15 +116,6 @@ function Limit({ of }: { of: NonNullable<Cluster['series']> }) {
     >
       {f.count(of.limit!)} <small>({(part * 100).toFixed(0)}% used)</small>
     </span>
-  );
-}
-
-function Figure({ name, value }: { name: string; value: preact.ComponentChildren }) {
-  return (
-    <div>
-      <dt>{name}</dt>
-      <dd>{value}</dd>
-    </div>
   );
 }
 

@@ -1,0 +1,83 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/alecthomas/kingpin/v2"
+	"github.com/prometheus/common/model"
+
+	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/cardinality"
+)
+
+// cardinalityTimeout exceeds the server's default query timeout, whose error is more specific.
+const cardinalityTimeout = 5 * time.Minute
+
+func cardinalityCommand(stdout, stderr io.Writer) job {
+	app := kingpin.New("deucalion cardinality", "Show the jobs, metrics and labels that fill the database, with active series, new series per hour and estimated bytes.")
+	match := app.Flag("match", `Series selector, for example {job="node"}. Repeatable. Default: all series.`).Strings()
+	start := app.Flag("start", "Start of the time range (RFC 3339 or Unix seconds). Default: an hour before the end.").String()
+	end := app.Flag("end", "End of the time range (RFC 3339 or Unix seconds). Default: the newest sample.").String()
+	by := app.Flag("by", "Label by whose values the first table groups the series.").Default(model.JobLabel).String()
+	order := app.Flag("sort", "Figure to rank by: series, churn or bytes.").Default("series").Enum("series", "churn", "bytes")
+	limit := app.Flag("limit", "Maximum number of rows in each table.").Default("10").Int()
+	node := addNodeFlags(app)
+	asJSON := outputFlag(app)
+	return job{app: app, node: node, action: "counting series", work: func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, cardinalityTimeout)
+		defer cancel()
+		status, err := client.Get[cardinality.Status](ctx, node.URL, "api/v1/status/tsdb", url.Values{
+			"match[]": *match, "start": {*start}, "end": {*end}, "focusLabel": {*by}, "sortBy": {*order}, "limit": {strconv.Itoa(*limit)},
+		})
+		if err != nil {
+			return err
+		}
+		if status.SeriesCountByFocusLabelValue == nil {
+			return errors.New("the node ignores selectors and time ranges, as version 0.4.0 and older do; use --url to ask an upgraded node")
+		}
+		printWarnings(stderr, status.Warnings)
+		if asJSON() {
+			return printJSON(stdout, status)
+		}
+		return printCardinality(stdout, status, *by)
+	}}
+}
+
+func printCardinality(w io.Writer, s *cardinality.Status, by string) error {
+	span := fmt.Sprintf("from %s to %s", formatTime(s.HeadStats.MinTime), formatTime(s.HeadStats.MaxTime))
+	if s.TotalSeries == 0 {
+		_, err := fmt.Fprintf(w, "No matching series has a sample %s.\n", span)
+		return err
+	}
+	fmt.Fprintf(w, "%d active series %s, %.1f new per hour, an estimated %s on each node.\n\n",
+		s.TotalSeries, span, s.NewSeriesPerHour, formatBytes(s.EstimatedBytes))
+	err := errors.Join(printSeriesGroups(w, strings.ToUpper(by), s.SeriesCountByFocusLabelValue), printSeriesGroups(w, "METRIC", s.SeriesCountByMetricName))
+	t := newTable(w, "LABEL", "VALUES")
+	for _, label := range s.LabelValueCountByLabelName {
+		t.row(label.Name, label.Value)
+	}
+	return errors.Join(err, t.flush())
+}
+
+func printSeriesGroups(w io.Writer, title string, groups []cardinality.Group) error {
+	if len(groups) == 0 {
+		return nil
+	}
+	t := newTable(w, title, "ACTIVE SERIES", "NEW PER HOUR", "ESTIMATED BYTES")
+	for _, g := range groups {
+		t.row(cmp.Or(g.Name, "(none)"), g.Value, fmt.Sprintf("%.1f", g.NewSeriesPerHour), formatBytes(g.EstimatedBytes))
+	}
+	t.row()
+	return t.flush()
+}

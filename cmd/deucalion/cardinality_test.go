@@ -1,0 +1,35 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestCardinalityCommand(t *testing.T) {
+	base := launch(t, t.TempDir()).ready(t)
+	cli := func(want int, args ...string) string {
+		t.Helper()
+		stdout, stderr, code := runCLI(t, append([]string{"cardinality", "--url=" + base}, args...)...)
+		require.Equal(t, want, code, stderr)
+		return stdout + stderr
+	}
+	require.Contains(t, cli(exitOK), "No matching series")
+	for _, name := range []string{"a", "b\n\x1b[2J"} {
+		require.Equal(t, http.StatusNoContent, writeAt(t, base, name, time.Now(), 1))
+	}
+	require.Regexp(t, `(?s)^2 active series.*\nTEAM .*\n\(none\) +2 +2.0 .*\nb\\n\\x1b\[2J +1 .*\n__name__ +2\n`, cli(exitOK, "--by=team"))
+	require.Contains(t, cli(exitOK, "--match=a", "-o", "json"), `"totalSeries": 1,`)
+	require.Contains(t, cli(exitFailed, "--start=yesterday"), `cannot parse "yesterday"`)
+}
+
+func TestCardinalityCommandDetectsOlderNode(t *testing.T) {
+	_, out, code := runWithResponse(t, http.StatusOK, `{"status": "success", "data": {"headStats": {"numSeries": 7}}}`, "cardinality")
+	require.Equal(t, exitFailed, code)
+	require.Contains(t, out, "ask an upgraded node")
+}
