@@ -77,6 +77,7 @@ scrape_configs: [{job_name: a, bearer_token_file: token, file_sd_configs: [{file
 	require.NoError(t, os.Remove("token"))
 	_, failed = checkConfig(t, flags)
 	require.ElementsMatch(t, names, slices.Collect(maps.Keys(failed)))
+	require.Contains(t, failed["targets.json"], "line 1: ")
 	_, failed = checkConfig(t, "one.yml two.yml --config.file=three.yml --cluster.tls-config=web.yml")
 	require.Len(t, failed, 4)
 }

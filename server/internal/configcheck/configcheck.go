@@ -91,6 +91,9 @@ func checkTargets(path string, text []byte) error {
 	}
 	var groups []*targetgroup.Group
 	if err := unmarshal(text, &groups); err != nil {
+		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
+			return fmt.Errorf("line %d: %w", 1+strings.Count(string(text[:syntax.Offset]), "\n"), err)
+		}
 		return err
 	}
 	if i := slices.Index(groups, nil); i >= 0 {

@@ -24,7 +24,7 @@ import (
 const maxJSONBytes = 256 << 20
 
 // readOnlyPosts are the last path elements of the POST endpoints that change nothing.
-var readOnlyPosts = []string{"query", "query_range", "series", "labels", "read", "preview", "digest", "verify"}
+var readOnlyPosts = []string{"query", "query_range", "series", "labels", "read", "preview", "digest", "verify", "drop_rules"}
 
 // failover sends the requests for its first node to any node that works. It stays with a node until
 // that node fails, so that a command reads its own writes. Safe for concurrent use.
