@@ -221,6 +221,7 @@ bench: build bench-ageing ## compare scraping, ingestion, queries, memory and re
 	bin/deucalion-bench refresh --stock=bin/prometheus --victoria=bin/victoria-metrics
 	bin/deucalion-bench refresh --stock=bin/prometheus --victoria=bin/victoria-metrics --keep-alive --gzip
 	bin/deucalion-bench histograms --stock=bin/prometheus
+	bin/deucalion-bench backfill
 	$(GO) test -tags $(TAGS),remove_all_sd -timeout 0 -run '^$$' -bench WorstQuery -benchtime 1x ./test/differential
 	bin/deucalion-bench beside --stock=bin/prometheus --victoria=bin/victoria-metrics --duration=20s $(BENCH_FLAGS)
 	bin/deucalion-bench scrape --stock=bin/prometheus

@@ -60,6 +60,7 @@ func (a admin) routes(handle func(methods, path string, h http.HandlerFunc)) {
 	handle("GET", "/admin/tsdb/export", a.guard(a.export))
 	handle("POST", "/admin/retention/preview", a.serve(a.previewRetention))
 	handle("POST PUT", "/admin/rule_groups/restore", a.serve(ruleGroups(a).restore))
+	handle("POST", "/admin/rules/backfill", a.serve(a.backfillRules))
 	handle("GET", "/admin/bucket/blocks", a.serve(a.withBucket(a.bucketBlocks)))
 	handle("POST PUT", "/admin/bucket/adopt", a.serve(a.withBucket(a.bucketAdopt)))
 	handle("POST PUT", "/admin/bucket/forget", a.serve(a.withBucket(a.bucketForget)))

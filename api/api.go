@@ -131,6 +131,7 @@ type API struct {
 	exports     *promgate.Gate // limits concurrent block exports, which use disk space
 	ruleParsers *promgate.Gate // limits concurrent parsing of rule groups, which uses memory
 	dryRuns     *promgate.Gate // limits concurrent dry runs of deletes, which use CPU
+	backfills   *promgate.Gate // admits one slice of a rule backfill, whose results use memory
 	previewing  atomic.Bool    // whether a preview of a retention policy is running
 	metrics     *metrics
 	prometheus  *v1.API
@@ -150,6 +151,7 @@ func newAPI(cfg Config) *API {
 		exports:     promgate.New(maxConcurrentExports),
 		ruleParsers: promgate.New(maxRuleParsers),
 		dryRuns:     promgate.New(maxConcurrentDryRuns),
+		backfills:   promgate.New(1),
 		metrics:     newMetrics(cfg.Registerer, cfg.Cluster),
 	}
 	a.registerFeatures()

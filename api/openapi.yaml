@@ -656,6 +656,25 @@
                 "422": {description: 'The count needs more memory than the node has for queries, or a block is corrupt.'}
                 "503": {description: 'There is no quorum, or object storage cannot be read.'}
                 "504": {description: The count took more than 5 minutes.}
+    /admin/rules/backfill:
+        post:
+            tags: [admin]
+            summary: Backfill recording rules over the first slice of a time range
+            description: Evaluates up to two days and imports the missing samples. Repeat the call with data.next as start and data.end as end, both converted to seconds, until next is after end. A call can be repeated on any node.
+            operationId: backfillRules
+            parameters:
+                - {name: start, in: query, required: true, schema: {type: string}, description: 'An age such as 30d, a UTC date, RFC 3339 or Unix seconds.'}
+                - {name: end, in: query, required: false, schema: {type: string}, description: 'Like start, and inclusive. The default is now.'}
+                - {name: rules, in: query, required: false, schema: {type: array, items: {type: string}}, description: 'The text of each rule file, usually sent in a form. Without any, namespace or group selects from the stored groups and rule_files.'}
+                - {name: filename, in: query, required: false, schema: {type: array, items: {type: string}}, description: The name of each file in rules.}
+                - {name: namespace, in: query, required: false, schema: {type: string}, description: Selects the groups of a namespace or rule file.}
+                - {name: group, in: query, required: false, schema: {type: string}, description: Selects the groups with this name.}
+            responses:
+                "200": {description: 'data has start, end and next in Unix milliseconds, a fingerprint of the cluster and the rules, and warnings. data.rules has the namespace, group and record of each rule, its written, existing and expired samples, its failed evaluations, and the first error.'}
+                "400": {description: 'The rules or times are invalid, or the range is older than the retention.'}
+                "403": {description: Roles are configured and the caller lacks the role admin.}
+                "422": {description: 'A single evaluation needs too much memory, a query was canceled, or a block is corrupt.'}
+                "503": {description: 'There is no quorum, another import is running, or the input may be incomplete.'}
     /admin/retention/preview:
         post:
             tags: [admin]

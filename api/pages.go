@@ -32,7 +32,7 @@ type PageOptions struct {
 // pagePaths are the paths of the web UI. They include all paths of Prometheus's UI, because alerts
 // and dashboards link to them.
 var pagePaths = [...]string{
-	"/query", "/alerts", "/rules", "/tsdb-status", "/config", "/flags",
+	"/query", "/alerts", "/rules", "/backfill", "/tsdb-status", "/config", "/flags",
 	"/service-discovery", "/alertmanager-discovery", "/status", "/targets",
 	"/cardinality", "/cluster", "/explore",
 }

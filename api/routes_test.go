@@ -82,6 +82,7 @@ var routeMap = map[string]struct{ statuses, shape string }{
 	"/assets/none.js":         {"GET 404", anything},
 	"/graph?g0.expr=up":       {"GET 302", "/query?g0.expr=up"},
 	"/query":                  {"GET 200", html},
+	"/backfill":               {"GET 200", html},
 	"/alerts":                 {"GET 200", html},
 	"/rules":                  {"GET 200", html},
 	"/tsdb-status":            {"GET 200", html},

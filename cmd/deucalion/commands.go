@@ -77,6 +77,7 @@ func commands() command {
 			{"get", "print stored rule groups, or save them as rule files", rulesGetCommand, nil},
 			{"diff", "show how the stored rule groups differ from a directory", rulesDiffCommand, nil},
 			{"sync", "make the stored rule groups equal to a directory", rulesSyncCommand, nil},
+			{"backfill", "compute and import the history of recording rules", rulesBackfillCommand, nil},
 		}},
 		{"transfer-leader", "transfer leadership to another node", transferLeaderCommand, nil},
 		{"version", "show the version", versionCommand, nil},

@@ -58,6 +58,7 @@ var routes = map[string]Rule{
 
 	"/":                       read,
 	"/alertmanager-discovery": read,
+	"/backfill":               read,
 	"/alerts":                 read,
 	"/assets/*":               read,
 	"/cardinality":            read,
@@ -137,6 +138,7 @@ var routes = map[string]Rule{
 	"/api/v1/admin/cluster/transfer_leader":    admin,
 	"/api/v1/admin/retention/preview":          admin,
 	"/api/v1/admin/rule_groups/restore":        admin,
+	"/api/v1/admin/rules/backfill":             admin,
 	"/api/v1/admin/tsdb/clean_tombstones":      admin,
 	"/api/v1/admin/tsdb/delete_series":         admin,
 	"/api/v1/admin/tsdb/delete_series/preview": admin,

@@ -30,6 +30,7 @@ var disposableWriters = map[string]string{
 	"cluster/raftlog.openEndMarker":    "an old or missing marker is valid; lowering it syncs",
 	"cluster/survivor.openWithNewMeta": "temporary view of a block",
 	"cluster/survivor.restoreParts":    "temporary view of a snapshot",
+	"cmd/deucalion.save":               "a backfill without its checkpoint only repeats work",
 	"history/adopt.mirror":             "temporary view of Prometheus's files",
 	"history/client.unpack":            "temporary copy of a block",
 	"history/cold.writeHeader":         "cache with checksums",

@@ -32,7 +32,7 @@ var tiers = []tier{
 		"internal/agreed internal/compaction internal/dryrun internal/health internal/preview internal/rulegroups",
 		"internal/query/replicas internal/query/samplecount internal/query/scheduler internal/query/syntax",
 		"internal/query/admission internal/query/stream",
-		"internal/cardinality internal/query/resultcache",
+		"internal/backfill internal/cardinality internal/query/resultcache",
 		"internal/fitness internal/query/planner internal/rulestore",
 	}},
 	{0, []string{"ui"}},

@@ -21,6 +21,7 @@ const pages = {
   cardinality: 'Cardinality',
   alerts: 'Alerts',
   rules: 'Rule health',
+  backfill: 'Backfill',
   targets: 'Target health',
   'service-discovery': 'Service discovery',
   cluster: 'Cluster',
@@ -637,6 +638,36 @@ test('the initial download is small, and 100 series of 1,000 points render quick
   }
   console.log(`first page ${first} bytes, graph in ${times} ms`);
   assert.ok(Math.min(...times) < 100, `drawn in ${times} ms`);
+  await page.context().close();
+});
+
+test('the backfill page explains bad input, resumes after a failure, and shows names as text', async () => {
+  const page = await open('backfill');
+  const name = '=<img src=x> "a"';
+  const start = async (expr) => {
+    await page.locator('textarea').fill(JSON.stringify({ groups: [{ name, interval: '1h', rules: [{ record: name, expr }] }] }));
+    await page.getByRole('button', { name: 'Start backfill' }).click();
+  };
+  const end = Math.floor(Date.now() / 3_600_000 - 2) * 3600;
+  await page.getByLabel('Start (').fill(String(end - 72 * 3600));
+  await page.getByLabel('End (').fill(String(end - 1));
+  await start('sum(');
+  await page.getByText('could not parse expression').waitFor();
+
+  let requests = 0;
+  await page.route('**/admin/rules/backfill', (route) => (++requests === 2 ? route.abort() : route.continue()));
+  await start('vector(1)');
+  await page.getByRole('heading', { name: 'Stopped' }).waitFor();
+  await page.getByRole('button', { name: 'Resume' }).click();
+  await page.getByRole('heading', { name: 'Finished' }).waitFor();
+  const [group, record, written, existing] = await page.getByRole('cell').allTextContents();
+  assert.deepEqual([group, record, Number(written) + Number(existing)], [name, name, 72]);
+
+  await page.getByLabel('Rule group').selectOption({ label: `app (${path.join(dir, 'rules.yml')})` });
+  await page.getByLabel('Start (').fill(String(end - 60));
+  await page.getByRole('button', { name: 'Start backfill' }).click();
+  await page.getByText('skipped 2 alerting rules').waitFor();
+  await page.getByText('Some rules returned no samples').waitFor();
   await page.context().close();
 });
 

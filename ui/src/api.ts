@@ -29,6 +29,7 @@ export interface CallOptions {
   signal?: AbortSignal;
   timeout?: number; // Timeout of each attempt, in milliseconds.
   retryFor?: number; // How long to retry while the node is not ready, in milliseconds.
+  idempotent?: boolean; // Allows retries of an admin request.
 }
 
 const sleep = (ms: number, signal?: AbortSignal) =>
@@ -58,8 +59,8 @@ export async function call<T>(path: string, params: Params = {}, o: CallOptions 
     try {
       return await attempt<T>(path, params, o);
     } catch (e) {
-      const isAdmin = path.startsWith('/admin/');
-      if (!(e instanceof APIError) || e.status !== 503 || isAdmin || Date.now() > deadline) throw e;
+      const unsafe = path.startsWith('/admin/') && !o.idempotent;
+      if (!(e instanceof APIError) || e.status !== 503 || unsafe || Date.now() > deadline) throw e;
     }
     await sleep(700, o.signal);
   }

@@ -33,7 +33,13 @@ const groups: { name: string; pages: Page[] }[] = [
     ],
   },
   { name: 'Alerts', pages: [{ path: 'alerts', title: 'Alerts', load: () => import('./pages/alerts'), key: 'a' }] },
-  { name: 'Rules', pages: [{ path: 'rules', title: 'Rule health', load: () => import('./pages/rules'), key: 'r' }] },
+  {
+    name: 'Rules',
+    pages: [
+      { path: 'rules', title: 'Rule health', load: () => import('./pages/rules'), key: 'r' },
+      { path: 'backfill', title: 'Backfill', load: () => import('./pages/backfill') },
+    ],
+  },
   {
     name: 'Targets',
     pages: [

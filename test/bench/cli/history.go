@@ -35,3 +35,21 @@ func historyCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 		return history.Run(ctx, o)
 	}
 }
+
+// backfillCommand registers the "backfill" command, which measures graphs of backfilled rules.
+func backfillCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
+	cmd := app.Command("backfill", "Backfill a year of recording rules in object storage, and compare their graphs with the raw queries.")
+	var o history.Options
+	cmd.Flag("series", "Number of series in the sum.").Default("200").IntVar(&o.Series)
+	cmd.Flag("interval", "Time between the samples of a series.").Default("1m").DurationVar(&o.Interval)
+	w := addServerFlags(cmd)
+	return cmd, func(ctx context.Context, out io.Writer) error {
+		remove, err := w.prepare()
+		if err != nil {
+			return err
+		}
+		defer remove()
+		o.Bin, o.Dir, o.Flags, o.Out = w.bin, w.dir, w.flags, out
+		return history.RunBackfill(ctx, o)
+	}
+}

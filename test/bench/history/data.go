@@ -67,11 +67,15 @@ func fill(ctx context.Context, dir string, o Options, end time.Time) error {
 // allSeries returns the generated series for the time range [mint, maxt).
 func allSeries(o Options, mint, maxt int64) storage.SeriesSet {
 	s := &set{at: -1}
+	names := metrics
+	if o.oneMetric {
+		names = 1
+	}
 	for n := range o.Series {
 		s.list = append(s.list, &counter{
 			labels: labels.FromStrings(
-				"__name__", fmt.Sprintf("requests_%d_total", n/modes%metrics),
-				"instance", fmt.Sprintf("10.0.0.%d:9100", n/modes/metrics),
+				"__name__", fmt.Sprintf("requests_%d_total", n/modes%names),
+				"instance", fmt.Sprintf("10.0.0.%d:9100", n/modes/names),
 				"job", "node",
 				"mode", fmt.Sprint(n%modes),
 			),

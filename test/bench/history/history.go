@@ -29,6 +29,8 @@ type Options struct {
 	Rounds     int           // Number of cold starts per query.
 	Only       *regexp.Regexp
 	Out        io.Writer
+
+	oneMetric bool // All series have the same name.
 }
 
 const (

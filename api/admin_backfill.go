@@ -1,0 +1,208 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/tsdb"
+
+	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/internal/backfill"
+	"github.com/deucaliondb/deucalion/internal/diskbudget"
+	"github.com/deucaliondb/deucalion/internal/rulegroups"
+)
+
+// backfillTimeout limits one slice of a backfill, which usually takes seconds.
+const backfillTimeout = 10 * time.Minute
+
+// blockImporter is the part of *imports.Importer that a backfill needs.
+type blockImporter interface {
+	exporter
+	ImportBlocks(ctx context.Context, dirs ...string) (*imports.Report, error)
+	Retention() imports.Retention
+}
+
+// backfillRules evaluates recording rules over the first slice of a time range, and imports the
+// results.
+func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminResult, err error) {
+	now, report := time.Now(), backfill.Report{}
+	if report.Start, report.End, err = backfillRange(r, now); err != nil {
+		return res, badData(err)
+	}
+	importer, ok := a.cfg.Admin.Imports.(blockImporter)
+	if !ok {
+		return res, badData(errors.New("this node cannot backfill rules"))
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), backfillTimeout)
+	defer cancel()
+	if err := a.backfills.Start(ctx); err != nil {
+		return res, fmt.Errorf("wait for other backfills on this node: %w", err)
+	}
+	defer a.backfills.Done()
+	// Another node may have imported the previous slice.
+	if err := a.awaitConsistency(ctx, Linearizable, 0); err != nil {
+		return res, err
+	}
+	groups, err := a.backfillGroups(r)
+	if err != nil {
+		return res, err
+	}
+	plan, err := backfill.NewPlan(groups, a.cfg.PrometheusConfig().GlobalConfig, a.cfg.Parser)
+	if err != nil {
+		return res, badData(err)
+	}
+	report.Fingerprint, report.Warnings = plan.Fingerprint(a.cfg.FSM.Settings().ClusterID), append([]string{}, plan.Warnings...)
+	if err := a.limitToRetention(&report, importer.Retention(), now); err != nil {
+		return res, badData(err)
+	}
+	slice, err := plan.Evaluate(ctx, backfill.Options{
+		Engine: a.cfg.Engine, Budget: a.cfg.Budget, LookbackDelta: a.cfg.LookbackDelta, Now: now,
+		Source: a.cfg.Source, Stored: a.cfg.Exact, Cutoff: a.cfg.FSM.RetentionState().Hiding().At(now.UnixMilli()).Cutoff,
+	}, report.Start, report.End)
+	if errors.Is(err, backfill.ErrTooLarge) || errors.Is(err, context.Canceled) || errors.As(err, new(promql.ErrTooManySamples)) {
+		return res, apiError{error: err, code: http.StatusUnprocessableEntity}
+	}
+	if err != nil {
+		return res, err
+	}
+	report.Next, report.Rules = slice.Next, slice.Rules
+	if slices.ContainsFunc(report.Rules, func(r backfill.RuleReport) bool { return r.Expired > 0 }) {
+		report.Warnings = append(report.Warnings, "left out samples that the retention policy expires; to keep them, change the policy and backfill again")
+	}
+	return adminResult{data: report}, a.importSlice(ctx, importer, slice)
+}
+
+// backfillRange returns the requested time range, without its part in the future.
+func backfillRange(r *http.Request, now time.Time) (mint, maxt int64, _ error) {
+	start, startErr := parsePastTime("start", r.FormValue("start"), now)
+	end, endErr := parsePastTime("end", cmp.Or(r.FormValue("end"), "now"), now)
+	switch {
+	case startErr != nil || endErr != nil:
+		return 0, 0, cmp.Or(startErr, endErr)
+	case start.After(now):
+		return 0, 0, errors.New("the start is in the future")
+	case start.After(end):
+		return 0, 0, errors.New("the start is after the end")
+	}
+	return max(start.UnixMilli(), 0), min(end.UnixMilli(), now.UnixMilli()), nil
+}
+
+// parsePastTime is like parseTime, but also accepts an age, and a UTC date with an optional time.
+func parsePastTime(name, s string, now time.Time) (time.Time, error) {
+	if s == "now" {
+		return now, nil
+	}
+	if t, err := parseTime(s); err == nil {
+		return t, nil
+	}
+	if age, err := model.ParseDuration(strings.TrimPrefix(strings.TrimPrefix(s, "now-"), "-")); err == nil {
+		return now.Add(-time.Duration(age)), nil
+	}
+	for _, layout := range []string{time.DateOnly, time.DateTime} {
+		if t, err := time.Parse(layout, s); err == nil {
+			return t, nil
+		}
+	}
+	return now, fmt.Errorf("invalid %s %.100q: use an age such as 30d, a date such as 2026-01-31, RFC 3339 or Unix seconds", name, s)
+}
+
+// backfillGroups returns the selected groups of the request's rule files, or else of the cluster.
+func (a admin) backfillGroups(r *http.Request) (groups []rulegroups.Group, err error) {
+	id := rulegroups.ID{Namespace: r.FormValue("namespace"), Name: r.FormValue("group")}
+	files, names, where := r.Form["rules"], r.Form["filename"], "the rule files have"
+	for i, text := range files {
+		name := fmt.Sprintf("file %d", i+1)
+		if i < len(names) {
+			name = names[i]
+		}
+		_, parsed, err := rulegroups.ParseFile(name, []byte(text))
+		if err != nil {
+			problem, _, _ := strings.Cut(err.Error(), "; complete the file") // That remedy is for a sync.
+			return nil, badData(fmt.Errorf("%s: %s", name, problem))
+		}
+		groups = append(groups, parsed...)
+	}
+	if len(files) == 0 {
+		if id == (rulegroups.ID{}) {
+			return nil, badData(errors.New(`pass the text of a rule file in "rules", or select groups with "namespace" or "group"`))
+		}
+		if groups, err = rulegroups.List(a.cfg.FSM, id.Namespace); err != nil {
+			return nil, err
+		}
+		loaded, err := ruleGroups(a).fileGroups(r.Context(), id)
+		if err != nil {
+			return nil, err
+		}
+		groups, where = append(groups, loaded...), "the cluster has"
+	}
+	groups = slices.DeleteFunc(groups, func(g rulegroups.Group) bool { return !id.Selects(g.ID) })
+	if len(groups) > 0 {
+		return groups, nil
+	}
+	problem := where + " no rule group"
+	if id.Name != "" {
+		problem += fmt.Sprintf(" %q", id.Name)
+	}
+	if id.Namespace != "" {
+		problem += fmt.Sprintf(" in namespace %q", id.Namespace)
+	}
+	return nil, badData(errors.New(problem))
+}
+
+// limitToRetention moves the start of a backfill to the oldest time that the cluster keeps.
+func (a admin) limitToRetention(report *backfill.Report, local imports.Retention, now time.Time) error {
+	oldest, settings := local.Cutoff, a.cfg.FSM.Settings()
+	if settings.Bucket {
+		kept := a.cfg.FSM.RetentionState().Hiding().Extend(settings.BucketRetention)
+		if kept == 0 {
+			return nil
+		}
+		oldest = min(local.Agreed, now.Add(-kept).UnixMilli())
+	}
+	const remedy = "to keep older samples, raise the retention or set a retention policy"
+	limit := time.UnixMilli(oldest).UTC().Format(time.RFC3339)
+	switch {
+	case report.End < oldest:
+		return fmt.Errorf("the time range is older than the retention, which reaches back to %s; %s", limit, remedy)
+	case report.Start < oldest:
+		report.Start = oldest
+		report.Warnings = append(report.Warnings, fmt.Sprintf("skipped the time before %s, which is older than the retention; %s", limit, remedy))
+	case report.Start < local.Expected && !settings.Bucket:
+		report.Warnings = append(report.Warnings, "the retention is about to drop the start of the time range; "+remedy)
+	}
+	return nil
+}
+
+// importSlice writes the samples to a block and imports it.
+func (a admin) importSlice(ctx context.Context, importer blockImporter, slice *backfill.Slice) error {
+	m := tsdb.BlockMeta{ULID: ulid.Make()}
+	if m.MinTime, m.MaxTime = slice.Bounds(); m.MinTime >= m.MaxTime {
+		return nil
+	}
+	var dir string
+	err := a.cfg.FSM.Storage().DiskBudget().ReserveWhile(ctx, diskbudget.Import, func(ctx context.Context) (err error) {
+		dir, _, err = importer.Export(ctx, slice, m)
+		return err
+	})
+	defer os.RemoveAll(dir) // If this fails, the next restart removes the directory.
+	if err == nil {
+		_, err = importer.ImportBlocks(ctx, dir)
+	}
+	if errors.Is(err, imports.ErrRejected) {
+		return badData(err)
+	}
+	return err
+}

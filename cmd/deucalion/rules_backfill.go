@@ -1,0 +1,209 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/alecthomas/kingpin/v2"
+
+	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/backfill"
+	"github.com/deucaliondb/deucalion/internal/util/plural"
+)
+
+// backfillRequestTimeout exceeds the server's own timeout, whose error is more specific.
+const backfillRequestTimeout = 11 * time.Minute
+
+// ruleBackfill is a run of "deucalion rules backfill".
+type ruleBackfill struct {
+	node    *url.URL
+	form    url.Values
+	retrier client.Retrier
+	stderr  io.Writer
+	total   backfill.Report
+
+	shownAt      time.Time
+	shownPercent int64
+}
+
+func rulesBackfillCommand(stdout, stderr io.Writer) job {
+	app := kingpin.New("deucalion rules backfill", "Compute the history of recording rules and import it. Existing samples are not overwritten. "+
+		"After an interruption, repeat the command to resume. The server must run with --web.enable-admin-api.")
+	files := app.Arg("file", "Rule files. Without any, --namespace and --group select from the stored groups and the cluster's rule_files.").ExistingFiles()
+	start := app.Flag("start", "Start of the time range: an age such as 1y or 30d, a UTC date, RFC 3339 or Unix seconds.").Required().String()
+	end := app.Flag("end", "End of the time range, inclusive, in the same formats.").Default("now").String()
+	namespace := app.Flag("namespace", "Only backfill the groups of this namespace.").String()
+	group := app.Flag("group", "Only backfill the groups with this name.").String()
+	node, asJSON := addNodeFlags(app), outputFlag(app)
+	app.Action(func(*kingpin.ParseContext) error {
+		if len(*files) == 0 && *namespace == "" && *group == "" {
+			return errors.New("name a rule file, or select groups of the cluster with --namespace or --group")
+		}
+		return nil
+	})
+	return job{app: app, node: node, action: "backfilling rules", work: func(ctx context.Context) error {
+		b := &ruleBackfill{node: node.URL, retrier: client.Retrier{Logger: commandLogger(stderr)}, stderr: stderr}
+		b.form = url.Values{"start": {*start}, "end": {*end}, "namespace": {*namespace}, "group": {*group}, "filename": *files}
+		for _, file := range *files {
+			text, err := os.ReadFile(file)
+			if err != nil {
+				return err
+			}
+			b.form.Add("rules", string(text))
+		}
+		if err := b.run(ctx); err != nil {
+			return err
+		}
+		return b.print(stdout, asJSON())
+	}}
+}
+
+func (b *ruleBackfill) run(ctx context.Context) error {
+	if err := b.requestSlice(ctx); err != nil {
+		return err
+	}
+	checkpoint := newBackfillCheckpoint(b.total.Fingerprint, b.form.Get("start"), b.form.Get("end"))
+	resumeAt := checkpoint.load()
+	for b.total.Next <= b.total.End {
+		// The checkpoint counts only once the earlier run's first samples are found, because they may
+		// have been deleted since.
+		written, existing := b.samples()
+		switch {
+		case written > 0 || resumeAt <= b.total.Next:
+			checkpoint.save(b.total.Next)
+		case existing > 0:
+			b.total.Next = min(resumeAt, b.total.End)
+			fmt.Fprintf(b.stderr, "resuming an interrupted backfill at %s\n", formatTime(b.total.Next))
+		}
+		b.form.Set("start", client.Seconds(b.total.Next))
+		b.form.Set("end", client.Seconds(b.total.End))
+		if err := b.requestSlice(ctx); err != nil {
+			if ctx.Err() != nil {
+				err = errors.New("interrupted")
+			}
+			return fmt.Errorf("%w; to resume, repeat the command or use --start=%s", err, formatTime(b.total.Next))
+		}
+	}
+	checkpoint.remove()
+	return nil
+}
+
+// requestSlice backfills one slice, and adds it to the total.
+func (b *ruleBackfill) requestSlice(ctx context.Context) error {
+	var slice *backfill.Report
+	err := b.retrier.Do(ctx, func() (err error) {
+		ctx, cancel := context.WithTimeout(ctx, backfillRequestTimeout)
+		defer cancel()
+		slice, err = client.PostForm[backfill.Report](ctx, b.node, backfill.Path, b.form)
+		return err
+	})
+	switch {
+	case err != nil:
+		return err
+	case b.total.Rules == nil:
+		b.total = *slice
+		b.total.Warnings = []string{}
+	case slice.Fingerprint != b.total.Fingerprint:
+		return errors.New("the rules have changed during the backfill, or differ between the nodes")
+	default:
+		b.total.Next, b.total.End = slice.Next, slice.End
+		for i, r := range slice.Rules {
+			sum := &b.total.Rules[i]
+			sum.Written += r.Written
+			sum.Existing += r.Existing
+			sum.Expired += r.Expired
+			sum.Failed += r.Failed
+			sum.Error = cmp.Or(sum.Error, r.Error)
+		}
+	}
+	for _, w := range slice.Warnings {
+		b.warn(w)
+	}
+	b.showProgress()
+	return nil
+}
+
+func (b *ruleBackfill) samples() (written, existing int64) {
+	for _, r := range b.total.Rules {
+		written, existing = written+r.Written, existing+r.Existing
+	}
+	return written, existing
+}
+
+func (b *ruleBackfill) warn(text string) {
+	if !slices.Contains(b.total.Warnings, text) {
+		b.total.Warnings = append(b.total.Warnings, text)
+		fmt.Fprintf(b.stderr, "warning: %s\n", printable(text))
+	}
+}
+
+// showProgress prints a line every 10 percent or 10 seconds.
+func (b *ruleBackfill) showProgress() {
+	percent := 100 * (b.total.Next - b.total.Start) / (b.total.End + 1 - b.total.Start)
+	if percent/10 == b.shownPercent/10 && time.Since(b.shownAt) < 10*time.Second {
+		return
+	}
+	b.shownPercent, b.shownAt = percent, time.Now()
+	written, _ := b.samples()
+	fmt.Fprintf(b.stderr, "%3d%%  up to %s  %s written\n", percent, formatTime(b.total.Next), plural.Count(written, "sample"))
+}
+
+// print shows the totals. It returns an error if an evaluation has failed.
+func (b *ruleBackfill) print(w io.Writer, asJSON bool) (failure error) {
+	for _, r := range b.total.Rules {
+		if r.Failed > 0 {
+			b.warn(fmt.Sprintf("rule %q first failed at %s", r.Record, r.Error))
+			failure = errors.New("some evaluations failed and left gaps; all other results were imported")
+		} else if r.Written+r.Existing+r.Expired == 0 {
+			b.warn(fmt.Sprintf("rule %q returned no samples; check that its input exists in the time range, and include the rules that it reads", r.Record))
+		}
+	}
+	if asJSON {
+		return errors.Join(printJSON(w, b.total), failure)
+	}
+	t := newTable(w, "GROUP", "RULE", "WRITTEN", "EXISTING", "EXPIRED", "FAILED")
+	for _, r := range b.total.Rules {
+		t.row(r.Group, r.Record, r.Written, r.Existing, r.Expired, r.Failed)
+	}
+	return errors.Join(t.flush(), failure)
+}
+
+// backfillCheckpoint is the path of a file with the time that an unfinished backfill has reached, or
+// "" if the user has no cache directory. Errors are ignored, because the file only saves work.
+type backfillCheckpoint string
+
+// newBackfillCheckpoint takes the times as they were typed, so that an age matches on a later day.
+func newBackfillCheckpoint(fingerprint, start, end string) backfillCheckpoint {
+	dir, err := os.UserCacheDir()
+	if err != nil {
+		return ""
+	}
+	id := sha256.Sum256(fmt.Appendln(nil, fingerprint, start, end))
+	return backfillCheckpoint(filepath.Join(dir, "deucalion", fmt.Sprintf("backfill-%x", id[:16])))
+}
+
+func (c backfillCheckpoint) load() int64 {
+	text, _ := os.ReadFile(string(c))
+	next, _ := strconv.ParseInt(string(text), 10, 64)
+	return next
+}
+
+func (c backfillCheckpoint) save(next int64) {
+	_ = os.MkdirAll(filepath.Dir(string(c)), 0o700)
+	_ = os.WriteFile(string(c), strconv.AppendInt(nil, next, 10), 0o600)
+}
+
+func (c backfillCheckpoint) remove() { _ = os.Remove(string(c)) }

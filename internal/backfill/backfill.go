@@ -1,0 +1,167 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package backfill computes the samples that recording rules would have recorded in the past.
+//
+// The server keeps no state. Each request evaluates one slice of the time range, imports it, and
+// returns the start of the next slice. Samples are at multiples of their group's interval and only
+// fill gaps, so a slice can be repeated on any node, and the result does not depend on where the
+// slices end.
+package backfill
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/storage"
+
+	"github.com/deucaliondb/deucalion/internal/query/admission"
+)
+
+// Path is the route of the API.
+const Path = "/api/v1/admin/rules/backfill"
+
+const (
+	// window is the longest slice, in milliseconds. It matches the blocks in object storage.
+	window = int64(48 * time.Hour / time.Millisecond)
+	// A slice aims for at most targetTime, which is below the usual timeouts of proxies, and for
+	// targetBytes of memory. A batch that exceeds maxTime or maxBytes is left to the next slice.
+	targetTime  = 20 * time.Second
+	maxTime     = 2 * targetTime
+	targetBytes = 32 << 20
+	maxBytes    = 3 * targetBytes
+	// batchGrowth limits the length of a batch relative to the part of the slice before it.
+	batchGrowth = 16
+)
+
+// ErrTooLarge means that the results of a single evaluation exceed the memory of a slice.
+var ErrTooLarge = errors.New("the rules have too many series for one backfill; backfill fewer rules at a time")
+
+// Report is the response of the API. Times are in Unix milliseconds.
+type Report struct {
+	// Fingerprint identifies the cluster and the definitions of the rules.
+	Fingerprint string `json:"fingerprint"`
+	Start       int64  `json:"start"`
+	End         int64  `json:"end"` // Inclusive.
+	// Next is the start of the next slice. It is after End if the backfill is complete.
+	Next     int64        `json:"next"`
+	Rules    []RuleReport `json:"rules"`
+	Warnings []string     `json:"warnings"`
+}
+
+// RuleReport counts the results of one rule. Stale markers are not counted.
+type RuleReport struct {
+	Namespace string `json:"namespace"`
+	Group     string `json:"group"`
+	Record    string `json:"record"`
+	Written   int64  `json:"written"`
+	Existing  int64  `json:"existing"`        // Samples that were already recorded.
+	Expired   int64  `json:"expired"`         // Samples that the retention policy would remove.
+	Failed    int64  `json:"failed"`          // Evaluations that would also have failed live.
+	Error     string `json:"error,omitempty"` // The first failure.
+}
+
+// Options holds the dependencies of Evaluate.
+type Options struct {
+	Engine        promql.QueryEngine
+	Budget        *admission.Budget
+	LookbackDelta time.Duration
+	// Source is the storage that rules query, and Stored has the samples that must be preserved.
+	Source, Stored storage.Queryable
+	// Cutoff returns the time before which the samples of a series expire.
+	Cutoff func(labels.Labels) int64
+	Now    time.Time
+}
+
+// Slice holds the new samples in [Start, Next). It implements storage.Queryable.
+type Slice struct {
+	Start, Next int64
+	Rules       []RuleReport
+
+	opts   Options
+	states map[*rule]*ruleState
+	series map[string]map[string]*series // By metric name and labels.
+	// bytes is the memory of series, and storedBytes that of ruleState.stored.
+	bytes, storedBytes int64
+	// delay excludes the present, whose scrapes and live evaluations may still be in flight.
+	delay int64
+}
+
+// Evaluate evaluates the first slice of [start, end].
+//
+// The cost of the rules is unknown, so it begins with a batch of one interval, and sizes each
+// further batch by the time and memory used so far.
+func (p *Plan) Evaluate(ctx context.Context, o Options, start, end int64) (*Slice, error) {
+	s := &Slice{Start: start, Next: start, opts: o, states: map[*rule]*ruleState{}, series: map[string]map[string]*series{}}
+	length := window
+	for _, r := range p.rules {
+		s.states[r] = &ruleState{rule: r, report: RuleReport{Namespace: r.group.Namespace, Group: r.group.Name, Record: r.name}}
+		length = min(length, r.interval)
+		s.delay = max(s.delay, min(r.interval, time.Minute.Milliseconds()))
+	}
+	began, limit := time.Now(), min(end+1, roundUp(start+1, window))
+	bounded, cancel := context.WithTimeout(ctx, maxTime)
+	defer cancel()
+	// The first batch has no deadline, so that every slice makes progress.
+	for batchCtx := ctx; s.Next < limit; batchCtx = bounded {
+		to := min(s.Next+length, limit)
+		if err := s.evaluateBatch(batchCtx, p, to); err != nil {
+			overran := errors.Is(err, ErrTooLarge) || bounded.Err() != nil
+			if overran && s.Next > start && ctx.Err() == nil {
+				break
+			}
+			return nil, err
+		}
+		s.Next, s.Rules = to, nil
+		for _, r := range p.rules {
+			s.Rules = append(s.Rules, s.states[r].report)
+		}
+		used := max(float64(s.bytes+s.storedBytes)/targetBytes, float64(time.Since(began))/float64(targetTime))
+		if used > 0.9 {
+			break
+		}
+		length = 1 + int64(float64(to-start)*min(batchGrowth, (1-used)/used))
+	}
+	return s, nil
+}
+
+// evaluateBatch evaluates all rules in [s.Next, to).
+func (s *Slice) evaluateBatch(ctx context.Context, p *Plan, to int64) error {
+	s.storedBytes = 0
+	for _, stage := range p.stages {
+		for _, r := range stage {
+			if err := s.beginBatch(ctx, s.states[r], to); err != nil {
+				return r.explain(s.Next, err)
+			}
+		}
+		for r := s.earliest(stage); r != nil; r = s.earliest(stage) {
+			if err := s.advance(ctx, r); err != nil {
+				return r.explain(r.next, err)
+			}
+		}
+	}
+	return nil
+}
+
+// earliest returns the rule of a stage whose turn it is, or nil at the end of the batch.
+func (s *Slice) earliest(stage []*rule) (first *ruleState) {
+	for _, member := range stage {
+		r := s.states[member]
+		if r.next < r.end && (first == nil || r.next < first.next) {
+			first = r
+		}
+	}
+	return first
+}
+
+func (r *rule) explain(t int64, err error) error {
+	return fmt.Errorf("rule %q of group %q at %s: %w", r.name, r.group.Name, formatTime(t), err)
+}
+
+func roundUp(t, interval int64) int64 { return (t + interval - 1) / interval * interval }
+
+func formatTime(t int64) string { return time.UnixMilli(t).UTC().Format(time.RFC3339) }

@@ -1,0 +1,207 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package backfill
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/prometheus/prometheus/model/value"
+	"github.com/prometheus/prometheus/rules"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+)
+
+// ruleState is the progress of a rule within a slice.
+type ruleState struct {
+	*rule
+	report    RuleReport
+	next, end int64 // The rest of the batch is [next, end).
+	steps     int64 // The number of evaluations to attempt in the next query.
+	// stored has the stored samples in and shortly before the batch, by labels. Only their times
+	// and staleness are valid.
+	stored map[string]points
+	// previous has the series of the last successful evaluation. It is nil before the first batch.
+	previous map[*series]bool
+}
+
+// beginBatch prepares r for the evaluations in [s.Next, to).
+func (s *Slice) beginBatch(ctx context.Context, r *ruleState, to int64) error {
+	settled := s.opts.Now.UnixMilli() - r.offset - s.delay
+	r.next, r.end, r.steps, r.stored = roundUp(s.Next, r.interval), min(to, settled), math.MaxInt64, map[string]points{}
+	if r.next >= r.end {
+		return nil
+	}
+	// A stale marker has no effect on older samples.
+	oldest := r.next - max(r.interval, s.opts.LookbackDelta.Milliseconds())
+	if err := s.loadStored(ctx, r, oldest); err != nil || r.previous != nil {
+		return err
+	}
+	// Repeat the last evaluation of the previous slice. The stored samples cannot replace it, because
+	// another rule may record the same metric.
+	r.previous = map[*series]bool{}
+	for t := r.next - r.interval; t >= oldest && len(r.stored) > 0; t -= r.interval {
+		results, err := s.query(ctx, r.rule, t, 1)
+		if errors.As(err, new(evaluationError)) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		if returned, err := r.check(results[0]); err == nil {
+			r.previous = returned
+			break
+		}
+	}
+	return nil
+}
+
+func (s *Slice) loadStored(ctx context.Context, r *ruleState, from int64) error {
+	ctx, read := s.opts.Budget.Begin(ctx, Path, r.name)
+	defer read.End()
+	q, err := s.opts.Stored.Querier(from, r.end-1)
+	if err != nil {
+		return err
+	}
+	defer q.Close()
+	var it chunkenc.Iterator
+	set := q.Select(ctx, false, &storage.SelectHints{Start: from, End: r.end - 1}, r.selector()...)
+	for set.Next() {
+		var stored points
+		it = set.At().Iterator(it)
+		for typ := it.Seek(from); typ != chunkenc.ValNone && it.AtT() < r.end; typ = it.Next() {
+			p := point{t: it.AtT()}
+			if typ == chunkenc.ValFloat {
+				_, p.f = it.At()
+			} else {
+				_, h := it.AtFloatHistogram(nil)
+				p.f = h.Sum
+			}
+			stored = append(stored, p)
+		}
+		key := string(set.At().Labels().Bytes(nil))
+		r.stored[key] = stored
+		s.storedBytes += int64(len(key) + pointBytes*(2+cap(stored)))
+		if err := errors.Join(it.Err(), s.checkMemory(0)); err != nil {
+			return err
+		}
+	}
+	return set.Err()
+}
+
+// advance runs the next query of r. It halves a range that fails, until the range fits in memory or
+// is the single evaluation that fails.
+func (s *Slice) advance(ctx context.Context, r *ruleState) error {
+	steps := min(r.steps, (r.end-1-r.next)/r.interval+1)
+	if r.stepwise {
+		steps = 1
+	}
+	results, err := s.query(ctx, r.rule, r.next, steps)
+	failed := errors.As(err, new(evaluationError))
+	switch {
+	case err == nil:
+		for _, result := range results {
+			s.record(r, result)
+			r.next += r.interval
+		}
+		r.steps = steps + 1 + steps/4
+	case steps > 1 && (failed || exceedsQueryLimit(err)):
+		r.steps = steps / 2
+	case failed:
+		r.fail(err)
+		r.next += r.interval
+	default:
+		return err
+	}
+	return nil
+}
+
+func (r *ruleState) fail(err error) {
+	r.report.Failed++
+	if r.report.Error == "" {
+		r.report.Error = fmt.Sprintf("%s: %.1000s", formatTime(r.next), err)
+	}
+}
+
+// check returns the series of a result, or the error with which Prometheus would discard it.
+func (r *rule) check(result []sample) (map[*series]bool, error) {
+	returned := make(map[*series]bool, len(result))
+	for _, x := range result {
+		returned[x.series] = true
+	}
+	if len(returned) < len(result) {
+		return nil, rules.ErrDuplicateRecordingLabelSet
+	}
+	if r.limit > 0 && len(result) > r.limit {
+		return nil, fmt.Errorf("exceeded limit of %d with %d series", r.limit, len(result))
+	}
+	return returned, nil
+}
+
+// record adds the result of the evaluation at r.next, like rules.Group.Eval.
+func (s *Slice) record(r *ruleState, result []sample) {
+	returned, err := r.check(result)
+	if err != nil {
+		r.fail(err)
+		return
+	}
+	t := r.next
+	var invalid error
+	for _, x := range result {
+		switch {
+		case x.h != nil && x.h.Validate() != nil:
+			invalid = x.h.Validate()
+			delete(returned, x.series)
+		case r.latest(x.series).t > t-r.interval: // Live evaluation has other timestamps.
+			r.report.Existing++
+		case t < x.series.cutoff:
+			r.report.Expired++
+		default:
+			r.report.Written++
+			s.add(x.series, x.point)
+		}
+	}
+	if invalid != nil {
+		r.fail(invalid)
+	}
+	for ended := range r.previous {
+		if returned[ended] {
+			continue
+		}
+		last := r.latest(ended)
+		backfilled := last.t != noTime && last.t%r.interval == 0 // Live evaluation ends its own series.
+		if backfilled && last.t < t && !value.IsStaleNaN(last.f) {
+			s.add(ended, point{t: t, f: math.Float64frombits(value.StaleNaN)})
+		}
+	}
+	r.previous = returned
+}
+
+// latest returns the newest stored or new sample of a series up to r.next.
+func (r *ruleState) latest(of *series) point {
+	stored, added := r.stored[of.key].until(r.next).last(), of.points.until(r.next).last()
+	if added.t > stored.t {
+		return added
+	}
+	return stored
+}
+
+// add inserts a sample. It is out of order only if several rules record the series.
+func (s *Slice) add(to *series, p point) {
+	to.points = slices.Insert(to.points, len(to.points.until(p.t)), p)
+	s.bytes += pointBytes
+	if p.h != nil {
+		s.bytes += int64(p.h.Size())
+	}
+}
+
+func (s *Slice) checkMemory(additional int64) error {
+	if s.bytes+s.storedBytes+additional > maxBytes {
+		return ErrTooLarge
+	}
+	return nil
+}

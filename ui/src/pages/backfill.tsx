@@ -1,0 +1,185 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+import { useEffect, useRef, useState } from 'preact/hooks';
+import { Failure, useRequest } from '../admin/request';
+import { call, isAbort, type Params } from '../api';
+import { type Column, Notice, RequestStatus, Table, Time } from '../components';
+import * as f from '../format';
+import { useData } from '../hooks';
+import type { RuleGroup } from '../types';
+
+interface RuleReport {
+  group: string;
+  record: string;
+  written: number;
+  existing: number;
+  expired: number;
+  failed: number;
+  error?: string;
+}
+
+/** The response for one slice of the time range, or the sum of several. */
+interface Report {
+  fingerprint: string;
+  start: number;
+  end: number;
+  next: number;
+  rules: RuleReport[];
+  warnings: string[];
+}
+
+const isDone = (r: Report) => r.next > r.end;
+
+function add(total: Report, slice: Report): Report {
+  if (slice.fingerprint !== total.fingerprint) throw new Error('The rules have changed during the backfill, or differ between the nodes.');
+  const rules = total.rules.map((r, i) => {
+    const sum = { ...r, error: r.error ?? slice.rules[i].error };
+    for (const count of ['written', 'existing', 'expired', 'failed'] as const) sum[count] += slice.rules[i][count];
+    return sum;
+  });
+  return { ...slice, start: total.start, rules, warnings: [...new Set([...total.warnings, ...slice.warnings])] };
+}
+
+/** Requests one slice after the other, until the range is complete or the user stops or leaves. */
+function useBackfill() {
+  const [job, setJob] = useState<{ params: Params; total?: Report }>();
+  const request = useRequest();
+  const running = useRef<AbortController>(undefined);
+  const stop = () => running.current?.abort();
+  useEffect(() => stop, []);
+  const run = (params: Params, total?: Report) =>
+    request.run(async () => {
+      running.current = new AbortController();
+      const options = { method: 'POST', timeout: 11 * 60_000, retryFor: 60_000, idempotent: true, signal: running.current.signal } as const;
+      setJob({ params, total });
+      while (!total || !isDone(total)) {
+        const rest: Params = total ? { start: total.next / 1000, end: total.end / 1000 } : {};
+        const { data } = await call<Report>('/admin/rules/backfill', { ...params, ...rest }, options);
+        total = total ? add(total, data) : data;
+        setJob({ params, total });
+      }
+    });
+  const resume = job?.total && !isDone(job.total) && !request.busy ? () => run(job.params, job.total) : undefined;
+  return { total: job?.total, busy: request.busy, error: isAbort(request.error) ? undefined : request.error, run, stop, resume };
+}
+
+const example = `groups:
+- name: history
+  rules:
+  - record: job:http_requests:rate5m
+    expr: sum by (job) (rate(http_requests_total[5m]))`;
+
+export default function BackfillPage() {
+  const features = useData<Record<string, Record<string, boolean>>>('/features');
+  const loaded = useData<{ groups: RuleGroup[] }>('/rules', { type: 'record' });
+  const groups = loaded.data?.groups ?? [];
+  const [source, setSource] = useState('');
+  const backfill = useBackfill();
+  const enabled = features.data?.api?.admin;
+  const submit = (e: Event) => {
+    e.preventDefault();
+    const form = new FormData(e.currentTarget as HTMLFormElement);
+    const rules: Params = source ? JSON.parse(source) : { rules: String(form.get('rules')), filename: 'Rule file' };
+    void backfill.run({ ...rules, start: String(form.get('start')).trim(), end: String(form.get('end')).trim() });
+  };
+  return (
+    <>
+      <div class="head">
+        <h1>Backfill</h1>
+      </div>
+      <RequestStatus of={features.data ? loaded : features} subject={features.data ? 'rules' : 'the enabled features'} />
+      <form class="card" onSubmit={submit}>
+        <header>
+          <h2>Compute the history of recording rules</h2>
+          {features.data && !enabled && <span class="dim">Requires --web.enable-admin-api.</span>}
+        </header>
+        <fieldset class="body column" disabled={!enabled}>
+          <label class="labelled">
+            Rule group
+            <select value={source} onChange={(e) => setSource(e.currentTarget.value)}>
+              <option value="">Paste a rule file</option>
+              {groups.map((g, i) => (
+                <option key={i} value={JSON.stringify({ namespace: g.file, group: g.name })}>
+                  {g.name} ({g.file})
+                </option>
+              ))}
+            </select>
+          </label>
+          {!source && (
+            <label class="labelled">
+              Rule file
+              <textarea name="rules" class="mono" rows={7} required spellcheck={false} placeholder={example} />
+            </label>
+          )}
+          <div class="row">
+            <label class="labelled">
+              Start (age or UTC time)
+              <input name="start" required placeholder="30d or 2026-01-31" />
+            </label>
+            <label class="labelled">
+              End (age or UTC time)
+              <input name="end" placeholder="now" />
+            </label>
+          </div>
+          <div class="row">
+            <button type="submit" class="btn" disabled={backfill.busy}>
+              Start backfill
+            </button>
+            {(backfill.busy || backfill.resume) && (
+              <button type="button" class="btn" onClick={backfill.resume ?? backfill.stop}>
+                {backfill.resume ? 'Resume' : 'Stop'}
+              </button>
+            )}
+            <span class="dim">Existing samples are never overwritten. Leaving this page stops the backfill.</span>
+          </div>
+        </fieldset>
+      </form>
+      <Failure title="The backfill failed" error={backfill.error} />
+      {backfill.total && <Progress of={backfill.total} busy={backfill.busy} />}
+    </>
+  );
+}
+
+const columns: Column<RuleReport>[] = [
+  { name: 'Group', cell: (r) => r.group },
+  {
+    name: 'Rule',
+    wide: true,
+    cell: (r) => (
+      <>
+        <code>{r.record}</code>
+        {r.error && <div class="bad-text">{r.error}</div>}
+      </>
+    ),
+  },
+  { name: 'Samples written', right: true, cell: (r) => f.count(r.written) },
+  { name: 'Existing', right: true, cell: (r) => f.count(r.existing) },
+  { name: 'Expired', right: true, cell: (r) => f.count(r.expired) },
+  { name: 'Failed evaluations', right: true, cell: (r) => f.count(r.failed) },
+];
+
+function Progress({ of, busy }: { of: Report; busy?: boolean }) {
+  const outcome = of.rules.some((r) => r.failed) ? 'Finished with gaps' : 'Finished';
+  const empty = isDone(of) && of.rules.some((r) => r.written + r.existing + r.expired + r.failed === 0);
+  return (
+    <section class="card" aria-label="Progress">
+      <header>
+        <h2 aria-live="polite">{isDone(of) ? outcome : busy ? 'Running' : 'Stopped'}</h2>
+        <span class="dim">
+          Evaluated from <Time at={of.start} /> to <Time at={of.next} />
+        </span>
+      </header>
+      <div class="body column">
+        <progress aria-label="Evaluated part of the time range" value={(of.next - of.start) / (of.end + 1 - of.start)} />
+        {of.warnings.map((text) => (
+          <Notice key={text} tone="warn">
+            {text}
+          </Notice>
+        ))}
+        {empty && <Notice tone="warn">Some rules returned no samples. Check that their input exists in the time range, and first backfill the rules that they read.</Notice>}
+      </div>
+      <Table label="Results by rule" columns={columns} rows={of.rules} id={(_, i) => i} />
+    </section>
+  );
+}
