@@ -83,7 +83,7 @@ NODE := $(shell node -e 'const [a, b] = process.versions.node.split(".").map(Num
 BUILT_PAGE := $(if $(NODE),$(PAGE))
 
 .DEFAULT_GOAL := help
-.PHONY: help server build run cluster sharding check format test test-all explore tidy compatibility long processes precompile race race-core race-nodes overload fuzz lint bench bench-ageing bench-failover bench-catchup bench-history e2e faults kill crash power alerts simulation ageing plants sidebyside pairs dedup-model differential memory recovery twin image image-root release release-test upgrade chart operator root-test page-test clean
+.PHONY: help server build run cluster sharding check format test test-all explore tidy compatibility long processes precompile race race-core race-nodes overload fuzz lint bench bench-ageing bench-recording bench-failover bench-catchup bench-history e2e faults kill crash power alerts simulation ageing plants sidebyside pairs dedup-model differential memory recovery twin image image-root release release-test upgrade chart operator root-test page-test clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z][a-z0-9-]*:.*## /{printf "%-14s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
@@ -214,7 +214,7 @@ format:
 STOCK := cd test/stock && $(GO) build -ldflags "-X $(INFO).Version=3.16.0" -o ../../bin/prometheus github.com/prometheus/prometheus/cmd/prometheus
 
 SCRAPE_TIME ?= 150m
-bench: build bench-ageing ## compare scraping, ingestion, queries, memory and restart with Prometheus and VictoriaMetrics, and measure failovers and sharding; an hour plus SCRAPE_TIME (150m); BENCH_FLAGS adds flags to "beside"
+bench: build bench-ageing bench-recording ## compare scraping, ingestion, queries, memory and restart with Prometheus and VictoriaMetrics, and measure failovers and sharding; an hour plus SCRAPE_TIME (150m); BENCH_FLAGS adds flags to "beside"
 	$(STOCK)
 	cd test/victoria && $(GO) build -o ../../bin/victoria-metrics github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
 	bin/deucalion-bench dashboards --stock=bin/prometheus --victoria=bin/victoria-metrics
@@ -235,6 +235,10 @@ bench-ageing: build ## only the part of "bench" that measures churn, long histor
 	$(STOCK)
 	$(GO) test -tags $(TAGS),remove_all_sd -timeout 0 -p 1 -run '^$$' -bench Ageing -benchtime 1x ./fsm ./history/cold ./history/ship
 	bin/deucalion-bench labels --stock=bin/prometheus
+
+bench-recording: build ## only the part of "bench" that measures the overhead of recording query costs and metric usage
+	$(GO) build -ldflags '$(LDFLAGS) -X github.com/deucaliondb/deucalion/server.unrecorded=true' -o bin/deucalion-unrecorded ./cmd/deucalion
+	bin/deucalion-bench refresh --baseline=bin/deucalion-unrecorded --repeat=40
 
 bench-failover: build ## only the failovers and the idle CPU usage of "bench"; 7 minutes; BENCH_FLAGS adds flags to "failover"
 	$(STOCK)

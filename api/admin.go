@@ -61,6 +61,7 @@ func (a admin) routes(handle func(methods, path string, h http.HandlerFunc)) {
 	handle("POST", "/admin/retention/preview", a.serve(a.previewRetention))
 	handle("POST PUT", "/admin/rule_groups/restore", a.serve(ruleGroups(a).restore))
 	handle("POST", "/admin/rules/backfill", a.serve(a.backfillRules))
+	handle("POST PUT", "/admin/queries/cancel", a.whenEnabled(queryLists(a).cancel))
 	handle("GET", "/admin/bucket/blocks", a.serve(a.withBucket(a.bucketBlocks)))
 	handle("POST PUT", "/admin/bucket/adopt", a.serve(a.withBucket(a.bucketAdopt)))
 	handle("POST PUT", "/admin/bucket/forget", a.serve(a.withBucket(a.bucketForget)))
@@ -75,7 +76,12 @@ func (a admin) routes(handle func(methods, path string, h http.HandlerFunc)) {
 // guard rejects requests unless the admin API is enabled and the node is ready. It also parses the
 // form.
 func (a admin) guard(next http.HandlerFunc) http.HandlerFunc {
-	return a.whenReady(func(w http.ResponseWriter, r *http.Request) {
+	return a.whenReady(a.whenEnabled(next))
+}
+
+// whenEnabled is like guard, for a call that also works on a node that is not ready.
+func (a admin) whenEnabled(next http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
 		httputil.SetCORS(w, a.cfg.Site.CORSOrigin, r)
 		w.Header().Set(headerNode, a.id)
 		if !a.cfg.Admin.Enable {
@@ -95,7 +101,7 @@ func (a admin) guard(next http.HandlerFunc) http.HandlerFunc {
 		// call.
 		_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
 		next(w, r)
-	})
+	}
 }
 
 // serve returns a handler that runs call and writes its result as the response.

@@ -23,23 +23,34 @@ import (
 // the response has been sent. text returns the query or selectors of the request.
 func (a *API) withAdmission(kind string, text func(*http.Request) string, next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		ctx, read := a.cfg.Budget.Begin(r.Context(), kind, text(r))
+		query := text(r)
+		ctx, read := a.cfg.Budget.Begin(r.Context(), kind, query)
 		defer read.End()
 		if rejection := read.Refusal(); rejection != nil {
 			respondError(w, rejection)
 			return
 		}
-		if kind != "/api/v1/read" { // Its clients may pause a stream, which holds little memory.
-			guard := newStallGuard(ctx, w)
-			defer guard.close()
-			w = guard
+		ctx, recorded := a.recordRequest(ctx, r, kind, query, read)
+		defer recorded.End()
+		guard := newStallGuard(ctx, w)
+		defer guard.close()
+		response := newCancelWriter(guard, recorded)
+		defer response.finish()
+		if kind == "/api/v1/read" { // Its clients may pause a stream, which holds little memory.
+			response.ResponseWriter = w
+			stop := context.AfterFunc(ctx, func() {
+				if recorded.Canceled() && response.started.Load() {
+					guard.disconnect()
+				}
+			})
+			defer stop()
 		}
 		var task *scheduler.Task
 		if slices.Contains(labelRoutes, strings.TrimPrefix(kind, "/api/v1")) {
 			ctx, task = a.schedule(ctx, read)
 			defer task.End()
 		}
-		next(&admissionStatusWriter{w, read, task}, r.WithContext(ctx))
+		next(&admissionStatusWriter{response, read, task}, r.WithContext(ctx))
 	}
 }
 

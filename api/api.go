@@ -30,6 +30,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/querystats"
 )
 
 // Cluster is the part of *cluster.Node that this package uses; see that type for details. Methods
@@ -84,6 +85,8 @@ type Config struct {
 	Oldest func() int64
 	// Budget limits the memory of all reads. Source and Engine must reserve their memory from it.
 	Budget *admission.Budget
+	// Queries records the active and the finished queries. Optional.
+	Queries *querystats.Recorder
 	// Engine evaluates queries. Parser must be the parser that Engine was created with.
 	Engine promql.QueryEngine
 	Parser parser.Parser

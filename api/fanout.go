@@ -39,6 +39,7 @@ const (
 func (a fanout) peerHandler(local http.Handler) http.Handler {
 	local = http.StripPrefix("/api/v1", limitConcurrency(maxConcurrentPeerRequests, local))
 	mux := http.NewServeMux()
+	queryLists(a).peerRoutes(mux)
 	for path := range targetRoutes {
 		mux.Handle("GET /api/v1"+path, local)
 	}
@@ -75,9 +76,13 @@ type nodeResponse struct {
 // response comes first. gather returns a warning for each node that failed, and an error if all of
 // them failed.
 func (a fanout) gather(r *http.Request, path string) (responses []nodeResponse, warnings []string, err error) {
+	return a.gatherFrom(r, path, a.members())
+}
+
+// gatherFrom is like gather, for the given nodes.
+func (a fanout) gatherFrom(r *http.Request, path string, ids []string) (responses []nodeResponse, warnings []string, err error) {
 	ctx, cancel := context.WithTimeout(r.Context(), peerTimeout)
 	defer cancel()
-	ids := a.members()
 	data, errs := make([]json.RawMessage, len(ids)), make([]error, len(ids))
 	var all sync.WaitGroup
 	for i, id := range ids {

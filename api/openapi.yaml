@@ -527,6 +527,84 @@
                 "404": {description: No member has this ID.}
                 "409": {description: The request is unsafe in the current state of the cluster. Nothing was changed.}
                 "503": {description: There is no leader.}
+    /status/active_queries:
+        get:
+            tags: [status]
+            summary: List the running and waiting queries of all nodes
+            description: Needs no quorum and no query slot. Lists up to 1,000 queries per node, running and older ones first.
+            operationId: activeQueries
+            responses:
+                "403": {description: Roles are configured and the caller lacks the role admin.}
+                "200":
+                    description: warnings names each node whose queries are missing.
+                    content:
+                        application/json:
+                            schema:
+                                type: object
+                                properties:
+                                    data:
+                                        type: array
+                                        items:
+                                            type: object
+                                            properties:
+                                                id: {type: string, description: Unique across nodes and restarts.}
+                                                node: {type: string}
+                                                kind: {type: string, description: 'The HTTP path, the gRPC method or "rule".'}
+                                                query: {type: string, description: 'The expression or selectors, truncated after 4 KiB.'}
+                                                rule: {type: string, description: Only for rules.}
+                                                rule_group: {type: string, description: Only for rules.}
+                                                start: {type: integer, description: 'Unix milliseconds, or 0 if unknown.'}
+                                                end: {type: integer, description: 'Unix milliseconds, or 0 if unknown.'}
+                                                step: {type: integer, description: 'Milliseconds, or 0.'}
+                                                state: {type: string, enum: [running, waiting, canceling]}
+                                                waiting_for: {type: string, enum: [slot, memory]}
+                                                age_seconds: {type: number}
+                                                duration: {type: string, description: 'The age as text, such as 1.250s.'}
+                                                memory_bytes: {type: integer, description: Reserved memory.}
+                                                remote_addr: {type: string, description: The same as in caller.}
+                                                caller:
+                                                    type: object
+                                                    description: Unknown fields are omitted. Values are truncated after 128 bytes.
+                                                    properties:
+                                                        user: {type: string, description: The authenticated user or certificate name.}
+                                                        remote_addr: {type: string}
+                                                        forwarded_for: {type: string, description: The last X-Forwarded-For header.}
+                                                        user_agent: {type: string}
+                                                        grafana_user: {type: string, description: The X-Grafana-User header.}
+                                                        dashboard: {type: string, description: The X-Dashboard-Uid header.}
+                                                        panel: {type: string, description: The X-Panel-Id header.}
+    /status/top_queries:
+        get:
+            tags: [status]
+            summary: Rank the recently finished queries and rules of all nodes
+            description: Needs no quorum and no query slot.
+            operationId: topQueries
+            parameters:
+                - {name: topN, in: query, required: false, schema: {type: integer, default: 20}, description: Length of each ranking. Higher values than 100 count as 100.}
+                - {name: maxLifetime, in: query, required: false, schema: {type: string, default: 10m}, description: 'Period to cover, as a duration or in seconds. Higher values than 1h count as 1h.'}
+            responses:
+                "403": {description: Roles are configured and the caller lacks the role admin.}
+                "400": {description: A parameter is invalid.}
+                "200":
+                    description: >-
+                        data has the topN and maxLifetime in effect, and the rankings topBySumCpu, topByPeakMemory and topByCount.
+                        Each element has timeRangeSeconds, count, sumCpuSeconds, sumDurationSeconds, peakMemoryBytes and lastSeen (RFC 3339),
+                        and the kind, query, rule, rule_group and caller of the last execution, as in /status/active_queries.
+                        warnings names each node whose queries are missing.
+    /admin/queries/cancel:
+        post:
+            tags: [admin]
+            summary: Cancel an active query on any node
+            description: Needs no quorum. The query's client gets status 422 with the errorType canceled.
+            operationId: cancelQuery
+            parameters:
+                - {name: id, in: query, required: true, schema: {type: string}, description: An ID from /status/active_queries.}
+            responses:
+                "403": {description: Roles are configured and the caller lacks the role admin.}
+                "200": {description: data describes the query as in /status/active_queries. It may not have stopped yet.}
+                "400": {description: The ID is missing or malformed.}
+                "404": {description: No active query has this ID.}
+                "503": {description: The node that runs the query has not responded.}
     /admin/cluster/quarantine:
         get:
             tags: [cluster]

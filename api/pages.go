@@ -34,7 +34,7 @@ type PageOptions struct {
 var pagePaths = [...]string{
 	"/query", "/alerts", "/rules", "/backfill", "/tsdb-status", "/config", "/flags",
 	"/service-discovery", "/alertmanager-discovery", "/status", "/targets",
-	"/cardinality", "/cluster", "/explore",
+	"/cardinality", "/cluster", "/explore", "/queries",
 }
 
 // pages serves the web UI and the console templates.

@@ -23,6 +23,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 	"github.com/deucaliondb/deucalion/internal/query/syntax"
+	"github.com/deucaliondb/deucalion/internal/querystats"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
@@ -62,8 +63,29 @@ func (a *API) newRemoteRead() http.HandlerFunc {
 		r.Body = io.NopCloser(bytes.NewReader(body))
 		ctx := selectopts.WithStoredChunks(r.Context())
 		r = r.WithContext(context.WithValue(ctx, xorOnlyKey{}, !supportsStartTimestamps(r.UserAgent())))
-		a.withAdmission("/api/v1/read", func(*http.Request) string { return selectors }, batchFrames(handler))(w, r)
+		a.withAdmission("/api/v1/read", func(*http.Request) string { return selectors }, batchFrames(showQueued(handler)))(w, r)
 	}
+}
+
+// showQueued lists a read as waiting until Prometheus's handler reads the body, which it does as
+// soon as it has a slot.
+func showQueued(next http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		query := querystats.FromContext(r.Context())
+		query.SetQueued(true)
+		r.Body = queuedBody{r.Body, query}
+		next.ServeHTTP(w, r)
+	}
+}
+
+type queuedBody struct {
+	io.ReadCloser
+	query *querystats.Query
+}
+
+func (b queuedBody) Read(p []byte) (int, error) {
+	b.query.SetQueued(false)
+	return b.ReadCloser.Read(p)
 }
 
 // batchFrames buffers the response of next. Prometheus's handler flushes after each series, and those

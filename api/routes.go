@@ -115,6 +115,8 @@ func (a *API) ownRoutes(mux router) error {
 	handle("GET", "/rule_sources", a.serveOrForwardRules(a.withCORSAndCompression(ruleGroups{a}.sources)))
 	handle("GET", "/rule_groups", ruleGroups{a}.serveJSON(ruleGroups{a}.list))
 	handle("POST", "/rule_groups", ruleGroups{a}.serveJSON(ruleGroups{a}.change))
+	handle("GET", "/status/active_queries", a.withCORSAndCompression(queryLists{a}.active))
+	handle("GET", "/status/top_queries", a.withCORSAndCompression(limitConcurrency(maxConcurrentRankings, http.HandlerFunc(queryLists{a}.top)).ServeHTTP))
 	admin{a}.routes(handle)
 	return a.writeRoutes(handle)
 }

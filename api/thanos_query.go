@@ -4,6 +4,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -21,6 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/internal/querypb"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/resultcache"
+	"github.com/deucaliondb/deucalion/internal/querystats"
 )
 
 const (
@@ -75,7 +77,8 @@ func (s queryServer) Query(r *querypb.QueryRequest, out queryStream) error {
 	if !fitsDuration(r.GetTimeSeconds()) {
 		return status.Error(codes.InvalidArgument, "time is out of range")
 	}
-	return s.serve(r, out, func(ctx context.Context, v *extlabels.View, o promql.QueryOpts) (promql.Query, error) {
+	at := r.GetTimeSeconds() * 1000
+	return s.serve(r, querystats.Range{Start: at, End: at}, out, func(ctx context.Context, v *extlabels.View, o promql.QueryOpts) (promql.Query, error) {
 		return s.cfg.Engine.NewInstantQuery(ctx, v, o, r.GetQuery(), time.Unix(r.GetTimeSeconds(), 0))
 	})
 }
@@ -93,7 +96,8 @@ func (s queryServer) QueryRange(r *querypb.QueryRangeRequest, out queryStream) e
 	case (end-start)/step >= maxQuerySteps:
 		return status.Errorf(codes.InvalidArgument, "query has more than %d steps: use a larger step", maxQuerySteps)
 	}
-	return s.serve(r, out, func(ctx context.Context, v *extlabels.View, o promql.QueryOpts) (promql.Query, error) {
+	span := querystats.Range{Start: start * 1000, End: end * 1000, Step: step * 1000}
+	return s.serve(r, span, out, func(ctx context.Context, v *extlabels.View, o promql.QueryOpts) (promql.Query, error) {
 		return s.cfg.Engine.NewRangeQuery(ctx, v, o, r.GetQuery(), time.Unix(start, 0), time.Unix(end, 0), time.Duration(step)*time.Second)
 	})
 }
@@ -128,7 +132,8 @@ func (s queryServer) viewFor(r queryRequest) (*extlabels.View, error) {
 
 // serve admits, evaluates and responds to the query that newQuery creates.
 func (s queryServer) serve(
-	r queryRequest, out queryStream, newQuery func(context.Context, *extlabels.View, promql.QueryOpts) (promql.Query, error),
+	r queryRequest, span querystats.Range, out queryStream,
+	newQuery func(context.Context, *extlabels.View, promql.QueryOpts) (promql.Query, error),
 ) error {
 	ctx := out.Context()
 	call := ctx.Value(queryCallKey{}).(queryCall)
@@ -153,10 +158,12 @@ func (s queryServer) serve(
 	if rejection := read.Refusal(); rejection != nil {
 		return admissionStatus(rejection)
 	}
+	ctx, recorded := s.recordCall(ctx, call.request.URL.Path, r.GetQuery(), span, read)
+	defer recorded.End()
 	lookback := time.Duration(r.GetLookbackDeltaSeconds()) * time.Second
 	query, err := newQuery(ctx, view, promql.NewPrometheusQueryOpts(false, lookback, nil))
 	if err != nil {
-		return queryStatus(err, codes.InvalidArgument)
+		return queryStatus(cmp.Or(read.Err(), err), codes.InvalidArgument)
 	}
 	defer query.Close()
 	expr := query.Statement().(*parser.EvalStmt).Expr

@@ -4,6 +4,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -26,6 +27,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 	"github.com/deucaliondb/deucalion/internal/query/syntax"
+	"github.com/deucaliondb/deucalion/internal/querystats"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
@@ -40,22 +42,36 @@ type storeServer struct {
 }
 
 // beginRead admits a read. It returns the read's context and a function to call when the read has
-// finished.
-func (s *storeServer) beginRead(ctx context.Context, method string, ms []*labels.Matcher) (_ context.Context, done func(), err error) {
+// finished, which replaces the error of a canceled read.
+func (s *storeServer) beginRead(
+	ctx context.Context, method string, mint, maxt int64, ms []*labels.Matcher,
+) (_ context.Context, done func(*error), err error) {
 	if err := s.awaitReadable(ctx, s.cfg.Reads.Level, 0); err != nil {
 		return nil, nil, err
 	}
-	if err := s.gate.Start(ctx); err != nil {
-		return nil, nil, status.FromContextError(err).Err()
-	}
-	ctx, read := s.cfg.Budget.Begin(ctx, "/thanos.Store/"+method, (&parser.VectorSelector{LabelMatchers: ms}).String())
-	ctx, task := s.schedule(ctx, read)
-	done = func() { task.End(); read.End(); s.gate.Done() }
+	kind, text := "/thanos.Store/"+method, (&parser.VectorSelector{LabelMatchers: ms}).String()
+	ctx, read := s.cfg.Budget.Begin(ctx, kind, text)
 	if rejection := read.Refusal(); rejection != nil {
-		done()
+		read.End()
 		return nil, nil, admissionStatus(rejection)
 	}
-	return ctx, done, nil
+	ctx, recorded := s.recordCall(ctx, kind, text, querystats.Range{Start: mint, End: maxt}, read)
+	end := func(err *error) {
+		recorded.End()
+		read.End()
+		if recorded.Canceled() {
+			*err = admissionStatus(admission.ErrCanceled)
+		}
+	}
+	recorded.SetQueued(true)
+	if err := s.gate.Start(ctx); err != nil {
+		err = cmp.Or(admissionStatus(read.Err()), status.FromContextError(err).Err())
+		end(&err)
+		return nil, nil, err
+	}
+	recorded.SetQueued(false)
+	ctx, task := s.schedule(ctx, read)
+	return ctx, func(err *error) { task.End(); end(err); s.gate.Done() }, nil
 }
 
 // admissionStatus converts an admission error to a gRPC status whose code indicates whether a retry
@@ -65,6 +81,8 @@ func admissionStatus(err error) error {
 	switch {
 	case !errors.As(err, &rejection):
 		return err
+	case rejection == admission.ErrCanceled:
+		return status.Error(codes.Canceled, rejection.Error())
 	case rejection.Status() == http.StatusServiceUnavailable:
 		return status.Error(codes.Unavailable, rejection.Error())
 	}
@@ -124,11 +142,11 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 	if err != nil {
 		return err
 	}
-	ctx, done, err := s.beginRead(out.Context(), "Series", ms)
+	ctx, done, err := s.beginRead(out.Context(), "Series", r.GetMinTime(), r.GetMaxTime(), ms)
 	if err != nil {
 		return err
 	}
-	defer done()
+	defer done(&err)
 	external := s.externalLabels()
 	stored, canMatch := extlabels.Matchers(ms, external)
 	if !canMatch {
@@ -161,6 +179,9 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 	slices.SortStableFunc(all, func(a, b relabeledSeries) int { return labels.Compare(a.labels, b.labels) })
 	scheduler.FromContext(ctx).Release() // The client may be slow.
 	for _, x := range all {
+		if ctx.Err() != nil {
+			return admissionStatus(context.Cause(ctx))
+		}
 		series := &storepb.Series{Labels: pbLabels(x.labels)}
 		if !r.GetSkipChunks() {
 			if series.Chunks, err = chunksOf(x); err != nil {
@@ -239,16 +260,16 @@ func (s *storeServer) LabelValues(ctx context.Context, r *storepb.LabelValuesReq
 func (s *storeServer) labels(
 	ctx context.Context, method string, mint, maxt int64, matchers []*storepb.LabelMatcher,
 	get func(context.Context, storage.ChunkQuerier, []*labels.Matcher) ([]string, error),
-) ([]string, error) {
+) (_ []string, err error) {
 	ms, err := parseStoreMatchers(matchers)
 	if err != nil {
 		return nil, err
 	}
-	ctx, done, err := s.beginRead(ctx, method, ms)
+	ctx, done, err := s.beginRead(ctx, method, mint, maxt, ms)
 	if err != nil {
 		return nil, err
 	}
-	defer done()
+	defer done(&err)
 	q, err := s.cfg.Budget.Charge(s.cfg.Exact, admission.StoreAPIFootprint).ChunkQuerier(mint, maxt)
 	if err != nil {
 		return nil, err

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/rules"
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/logging"
 
@@ -16,6 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/planner"
 	"github.com/deucaliondb/deucalion/internal/query/resultcache"
+	"github.com/deucaliondb/deucalion/internal/querystats"
 	"github.com/deucaliondb/deucalion/monitor/remotestore"
 	"github.com/deucaliondb/deucalion/server/internal/node"
 )
@@ -26,7 +29,12 @@ type queryPath struct {
 	// source merges the local samples, long-term storage and the remote_read endpoints.
 	source promstorage.SampleAndChunkQueryable
 	engine *planner.Engine
+	stats  *querystats.Recorder
 }
+
+// unrecorded is set by the linker for the baseline of "make bench-recording", which records neither
+// the costs of queries nor the usage of metrics.
+var unrecorded string
 
 // newReadBudget returns the memory budget that all reads share.
 func newReadBudget(env node.Env, cfg QueryConfig, quarantine *suspects.Quarantine) *admission.Budget {
@@ -43,7 +51,7 @@ func newReadBudget(env node.Env, cfg QueryConfig, quarantine *suspects.Quarantin
 
 // newQueryPath adds the remote_read endpoints of the configuration file to stored, and creates the
 // PromQL engine with the same settings as Prometheus.
-func newQueryPath(env node.Env, sh shared, cfg QueryConfig, budget *admission.Budget, f *fsm.FSM, stored *node.LongTerm) (*queryPath, error) {
+func newQueryPath(env node.Env, sh shared, cfg QueryConfig, id string, budget *admission.Budget, f *fsm.FSM, stored *node.LongTerm) (*queryPath, error) {
 	reader := remotestore.NewReader(f, stored.Queryable, env.ComponentLogger("remote"))
 	sh.reloader.add(subscriber{name: "remote_read", prepare: checked(remotestore.CheckReadConfig, reader.ApplyConfig)})
 	q := &queryPath{budget: budget, source: budget.Charge(reader, admission.SeriesAPIFootprint)}
@@ -70,6 +78,9 @@ func newQueryPath(env node.Env, sh shared, cfg QueryConfig, budget *admission.Bu
 	o.FeatureRegistry = sh.featureRegistry
 	o.Parser = sh.parser
 	options := planner.Options{Budget: budget, NoFastPaths: cfg.NoFastPaths}
+	if unrecorded == "" {
+		q.stats, options.RecordRule = querystats.New(id), q.recordRule
+	}
 	if cfg.ResultCacheBytes > 0 && !cfg.NoFastPaths {
 		options.Cache = resultcache.New(resultcache.Options{
 			Source: stored.Changes(reader.HasEndpoints), MaxBytes: cfg.ResultCacheBytes, Memory: env.Memory, Registerer: env.Registerer,
@@ -90,6 +101,14 @@ func newQueryPath(env node.Env, sh shared, cfg QueryConfig, budget *admission.Bu
 		return nil
 	})})
 	return q, nil
+}
+
+// recordRule lists a query under the names of its rule and group, which Prometheus puts into ctx.
+func (q *queryPath) recordRule(ctx context.Context, text string, read querystats.Read) (context.Context, *querystats.Query) {
+	origin, _ := ctx.Value(promql.QueryOrigin{}).(map[string]any)
+	group, _ := origin["ruleGroup"].(map[string]string)
+	subject := querystats.Subject{Kind: admission.KindRule, Query: text, Rule: rules.FromOriginContext(ctx).Name, RuleGroup: group["name"]}
+	return q.stats.Begin(ctx, querystats.Request{Subject: subject}, read)
 }
 
 // setQueryLog makes engine log its queries to file. An empty name disables the query log.

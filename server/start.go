@@ -58,7 +58,7 @@ func (s *Server) start() (err error) {
 	if s.longTerm, err = openLongTerm(env, cfg.LongTerm, s.replication, s.reloader); err != nil {
 		return err
 	}
-	if s.queries, err = newQueryPath(env, s.shared(), cfg.Query, budget, state.FSM, s.longTerm); err != nil {
+	if s.queries, err = newQueryPath(env, s.shared(), cfg.Query, s.replication.Cluster.ID(), budget, state.FSM, s.longTerm); err != nil {
 		return err
 	}
 	// In-flight requests are drained while the node is still a member of the cluster.

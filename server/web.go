@@ -65,6 +65,7 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 	c.Exact, c.Oldest = s.longTerm.Exact, s.longTerm.MinTime
 	c.LookbackDelta = cfg.Query.Engine.LookbackDelta
 	c.Reads.Timeout = cfg.Query.Engine.Timeout
+	c.Queries = s.queries.stats
 	c.Search.Enable = cfg.Features.has("search-api")
 	c.QueryCost = cfg.Features.has("query-cost")
 

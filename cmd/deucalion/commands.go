@@ -65,6 +65,11 @@ func commands() command {
 			{"ls", "list the quarantined scrapes, rules, queries and writes", quarantineListCommand, nil},
 			{"lift", "let quarantined work run again on all nodes", quarantineLiftCommand, nil},
 		}},
+		{"queries", "list or cancel active queries, or rank recent ones by their cost", nil, []command{
+			{"list", "list the running and waiting queries of all nodes", queriesListCommand, nil},
+			{"top", "rank recent queries and rules by CPU time, memory or count", queriesTopCommand, nil},
+			{"cancel", "cancel a query on any node", queriesCancelCommand, nil},
+		}},
 		{"recover", "force a new single-node cluster after a permanent loss of quorum", recoverCommand, nil},
 		{"remove-peer", "remove a node", removePeerCommand, nil},
 		{"restore", "fill a new cluster from a backup or from object storage", restoreCommand, nil},

@@ -60,6 +60,16 @@ func (c Caller) certificateNames() []string {
 	return names
 }
 
+// Name returns the verified user name or the first name of the caller's own certificate. It is empty
+// for an anonymous caller.
+func (c Caller) Name() string {
+	names := c.certificateNames()
+	if len(names) == 0 || c.Forwarded {
+		return c.User
+	}
+	return names[0]
+}
+
 // String names the caller for errors and logs. It never includes an unverified user name, which
 // might be a mistyped password.
 func (c Caller) String() string {

@@ -41,6 +41,8 @@ var (
 	admin        = Rule{Roles: Admin, Audit: true}
 	// Profiles can expose the command line. They are not logged, because profilers poll them.
 	profiling = Rule{Roles: Admin}
+	// The lists of queries expose other users' names, addresses and query texts. The web UI polls them.
+	queryLists = Rule{Roles: Admin}
 )
 
 // routes has the rule of every HTTP path, without the route prefix. A * stands for any text.
@@ -68,6 +70,7 @@ var routes = map[string]Rule{
 	"/explore":                read,
 	"/flags":                  read,
 	"/graph":                  read,
+	"/queries":                read,
 	"/query":                  read,
 	"/rules":                  read,
 	"/service-discovery":      read,
@@ -115,6 +118,9 @@ var routes = map[string]Rule{
 	"/api/v1/targets/metadata":      read,
 	"/api/v1/targets/relabel_steps": read,
 
+	"/api/v1/status/active_queries": queryLists,
+	"/api/v1/status/top_queries":    queryLists,
+
 	"/api/v1/otlp/v1/metrics": write,
 	"/api/v1/write":           write,
 
@@ -136,6 +142,7 @@ var routes = map[string]Rule{
 	"/api/v1/admin/cluster/quarantine/lift":    admin,
 	"/api/v1/admin/cluster/remove_peer":        admin,
 	"/api/v1/admin/cluster/transfer_leader":    admin,
+	"/api/v1/admin/queries/cancel":             admin,
 	"/api/v1/admin/retention/preview":          admin,
 	"/api/v1/admin/rule_groups/restore":        admin,
 	"/api/v1/admin/rules/backfill":             admin,

@@ -27,6 +27,7 @@ const pages = {
   cluster: 'Cluster',
   status: 'Runtime & build information',
   'tsdb-status': 'TSDB status',
+  queries: 'Active & top queries',
   flags: 'Command-line flags',
   config: 'Configuration',
   'alertmanager-discovery': 'Alertmanager discovery',
@@ -107,6 +108,39 @@ async function accessible(page, name, rules = ['wcag2a', 'wcag2aa', 'wcag21a', '
   const bad = violations.filter((v) => v.impact === 'serious' || v.impact === 'critical');
   assert.deepEqual(bad.map((v) => `${v.id}: ${v.nodes.slice(0, 3).map((n) => `${n.html} ${n.failureSummary}`).join(' | ')}`), [], name);
 }
+
+test('a query on another node can be found, canceled and ranked', async () => {
+  const markup = '<img src=x onerror=alert(1)>';
+  const text = `sum(\n  slow{source="hanging", note="${markup}"}\n)`;
+  const other = cluster.nodes.find((n) => n !== follower);
+  const headers = { 'X-Grafana-User': markup, 'X-Dashboard-Uid': '=1+1', 'X-Deucalion-Consistency': 'local' };
+  const send = (query) => fetch(`${other.url}/api/v1/query`, { method: 'POST', headers, body: new URLSearchParams({ query }) });
+  await send('=SUM("A1")');
+  const page = await open('queries');
+  const pending = send(text);
+  const active = page.getByRole('region', { name: 'Active queries' }).getByRole('row').filter({ hasText: 'hanging' });
+  assert.equal(await active.locator('code').textContent(), text);
+  await active.getByText(`Grafana user ${markup}`).waitFor();
+  await active.getByRole('button', { name: 'Cancel' }).click();
+  await page.getByRole('button', { name: 'Cancel query' }).click();
+  await page.getByText('The query was canceled.').waitFor();
+  assert.equal(await page.locator('main img').count(), 0);
+  assert.match((await (await pending).json()).error, /canceled by an administrator/);
+
+  await page.reload();
+  await page.getByRole('button', { name: 'Count', exact: true }).click();
+  const top = page.getByRole('region', { name: 'Top queries' });
+  await top.getByText('Rule code:app_requests:rate1m').waitFor();
+  await top.getByText('hanging').waitFor();
+  const [download] = await Promise.all([page.waitForEvent('download'), page.getByRole('button', { name: 'Export CSV' }).last().click()]);
+  const csv = readFileSync(await download.path(), 'utf8');
+  assert.ok(csv.includes(`"'=SUM(""A1"")"`) && csv.includes(`"${text.replaceAll('"', '""')}"`), csv);
+
+  await page.route('**/active_queries', (route) => route.fulfill({ status: 403, json: { status: 'error', error: 'permission denied' } }));
+  await page.reload();
+  await page.getByText('This page needs the role admin').waitFor();
+  await page.context().close();
+});
 
 test('a query can be autocompleted, executed, graphed, zoomed and explained', async () => {
   const page = await open('query');

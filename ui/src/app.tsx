@@ -53,6 +53,7 @@ const groups: { name: string; pages: Page[] }[] = [
     pages: [
       { path: 'status', title: 'Runtime & build information', load: () => import('./pages/status'), key: 's' },
       { path: 'tsdb-status', title: 'TSDB status', load: () => import('./pages/storage') },
+      { path: 'queries', title: 'Active & top queries', load: () => import('./pages/queries') },
       { path: 'flags', title: 'Command-line flags', load: () => import('./pages/flags') },
       { path: 'config', title: 'Configuration', load: () => import('./pages/config') },
       { path: 'alertmanager-discovery', title: 'Alertmanager discovery', load: () => import('./pages/alertmanagers') },

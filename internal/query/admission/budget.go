@@ -73,6 +73,7 @@ type Read struct {
 
 	done     func() // returned by Options.Track; may be nil
 	reserved int64
+	peak     int64 // highest value of reserved
 	waiting  bool  // blocked on memory or on the turn
 	err      error // the *Error that aborted the read, or nil
 }

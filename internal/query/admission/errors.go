@@ -28,7 +28,18 @@ const (
 	reasonQuarantined = "suspect"   // The same read may have crashed other nodes.
 	reasonUnavailable = "away"      // Data that the read needs is temporarily unavailable.
 	reasonLost        = "lost"      // Data that the read needs is corrupt or missing.
+	reasonCanceled    = "canceled"  // An administrator has canceled the read.
 )
+
+// ErrCanceled is the error of a read after Cancel.
+var ErrCanceled = &Error{reasonCanceled, "query was canceled by an administrator"}
+
+// Cancel aborts the read with ErrCanceled. Any goroutine may call it.
+func (r *Read) Cancel() {
+	r.budget.mu.Lock()
+	defer r.budget.mu.Unlock()
+	r.abort(ErrCanceled)
+}
 
 // Error implements the error interface.
 func (e *Error) Error() string { return e.text }

@@ -48,10 +48,10 @@ func newMetrics(b *Budget, reg prometheus.Registerer) *budgetMetrics {
 			Help: "Total number of reads that were rejected or aborted, by reason: too_large (does not fit on this node), " +
 				"busy (timed out waiting for memory), memory (the node was about to run out of memory), " +
 				"suspect (quarantined after two nodes crashed while running it), away (object storage is unreachable), " +
-				"lost (an object in object storage is corrupt or missing).",
+				"lost (an object in object storage is corrupt or missing), canceled (by an administrator).",
 		}, []string{"reason"}),
 	}
-	for _, reason := range []string{reasonTooLarge, reasonBusy, reasonMemory, reasonQuarantined, reasonUnavailable, reasonLost} {
+	for _, reason := range []string{reasonTooLarge, reasonBusy, reasonMemory, reasonQuarantined, reasonUnavailable, reasonLost, reasonCanceled} {
 		m.aborted.WithLabelValues(reason)
 	}
 	return m

@@ -156,6 +156,13 @@ func (r *Read) Reserved() int64 {
 	return r.reserved
 }
 
+// Memory returns the current and the largest size of the reservation, and whether r waits for more.
+func (r *Read) Memory() (reserved, peak int64, waiting bool) {
+	r.budget.mu.Lock()
+	defer r.budget.mu.Unlock()
+	return r.reserved, r.peak, r.waiting
+}
+
 // compareWaiters defines the order in which waiters are served: rule queries first, then the reads
 // that began earliest.
 func compareWaiters(x, y *waiter) int {
@@ -194,6 +201,7 @@ func (b *Budget) tryReserve(r *Read, x *Claim, behind bool) bool {
 	}
 	b.reserved.Add(bytes)
 	r.reserved += bytes
+	r.peak = max(r.peak, r.reserved)
 	*x = Claim{Bytes: bytes}
 	return true
 }

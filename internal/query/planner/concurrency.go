@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/promql"
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/querystats"
 )
 
 // stallTime is how long a user query waits for one response of object storage or of a remote-read
@@ -47,23 +48,25 @@ func NewTracker(dir string, maxConcurrent int, logger *slog.Logger) (promql.Quer
 func (t *tracker) GetMaxConcurrent() int { return cap(t.users) }
 
 // The engine also takes a slot to parse a query. Listing that in the file would cost more than the
-// parsing, so those slots have no permit, and share these IDs.
-const unlistedUser, unlistedRule = -1, -2
+// parsing, so those slots have no permit, and share one ID. Rules are parsed without a slot, so that
+// they wait only once they are listed as active.
+const parsingUser, parsingRule = -1, -2
 
 // Insert implements promql.QueryTracker. It fills in the permit in ctx, if there is one.
 func (t *tracker) Insert(ctx context.Context, query string) (int, error) {
-	slots, unlisted := t.users, unlistedUser
+	p, executing := ctx.Value(permitKey{}).(*permit)
+	slots := t.users
 	if read := admission.FromContext(ctx); read == nil || read.IsRule() {
-		slots, unlisted = t.rules, unlistedRule
+		if !executing {
+			return parsingRule, nil
+		}
+		slots = t.rules
 	}
-	select {
-	case slots <- struct{}{}:
-	case <-ctx.Done():
-		return 0, ctx.Err()
+	if err := takeSlot(ctx, slots); err != nil {
+		return 0, err
 	}
-	p, ok := ctx.Value(permitKey{}).(*permit)
-	if !ok {
-		return unlisted, nil
+	if !executing {
+		return parsingUser, nil
 	}
 	index, err := t.QueryTracker.Insert(ctx, query)
 	if err != nil {
@@ -81,13 +84,30 @@ func (t *tracker) Insert(ctx context.Context, query string) (int, error) {
 	return t.lastID, nil
 }
 
+// takeSlot blocks until a slot is free, and shows the query as waiting meanwhile.
+func takeSlot(ctx context.Context, slots chan<- struct{}) error {
+	select {
+	case slots <- struct{}{}:
+		return nil
+	default:
+	}
+	recorded := querystats.FromContext(ctx)
+	recorded.SetQueued(true)
+	defer recorded.SetQueued(false)
+	select {
+	case slots <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
 // Delete implements promql.QueryTracker.
 func (t *tracker) Delete(id int) {
 	switch id {
-	case unlistedUser:
+	case parsingUser:
 		<-t.users
-	case unlistedRule:
-		<-t.rules
+	case parsingRule:
 	default:
 		t.mu.Lock()
 		defer t.mu.Unlock()

@@ -22,6 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/resultcache"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
+	"github.com/deucaliondb/deucalion/internal/querystats"
 	"github.com/deucaliondb/deucalion/internal/util/arena"
 )
 
@@ -34,6 +35,8 @@ type Options struct {
 	NoFastPaths bool
 	// Cache serves the range queries whose context is resultcache.Cacheable. Optional.
 	Cache *resultcache.Cache
+	// RecordRule lists a rule query as active. Optional.
+	RecordRule func(ctx context.Context, text string, read querystats.Read) (context.Context, *querystats.Query)
 }
 
 // Engine implements promql.QueryEngine. A query whose context carries no admission.Read is a rule
@@ -52,6 +55,8 @@ type arenas struct{ series, scratch arena.Arena }
 
 // idleArenas is small, because no budget covers the memory that idle arenas keep.
 const idleArenas = 2
+
+func init() { prompatch.InstallInterrupts() } // In New, another engine could be running.
 
 // New returns an engine. The tracker in engineOpts, if any, should be from NewTracker.
 func New(engineOpts promql.EngineOpts, o Options) *Engine {

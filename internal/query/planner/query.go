@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/query/stream"
+	"github.com/deucaliondb/deucalion/internal/querystats"
 	"github.com/deucaliondb/deucalion/internal/util/arena"
 )
 
@@ -38,6 +39,11 @@ func (q *query) Exec(ctx context.Context) *promql.Result {
 	if read == nil {
 		ctx, read = q.engine.opts.Budget.Begin(ctx, admission.KindRule, q.String())
 		defer read.End()
+		if q.engine.opts.RecordRule != nil {
+			var recorded *querystats.Query
+			ctx, recorded = q.engine.opts.RecordRule(ctx, q.String(), read)
+			defer recorded.End()
+		}
 		return q.run(ctx, read)
 	}
 	// From here on, the read needs memory only for the result and its encoding.
@@ -79,11 +85,16 @@ func (q *query) run(ctx context.Context, read *admission.Read) *promql.Result {
 		q.plan = nil
 		p.release()
 	}()
+	if !p.mayTakeOver() {
+		defer prompatch.Interruptible(ctx, q.Query)()
+	}
 	result := q.Query.Exec(prompatch.WithCheckpoint(ctx, p.checkpoint))
 	if p.replaced != nil {
 		result = p.replaced.Finish(result)
 	}
 	switch cause := read.Err(); {
+	case errors.Is(cause, admission.ErrCanceled): // An interrupted remote read is only a warning.
+		result.Value, result.Err = nil, cause
 	case result.Err == nil && cached != nil:
 		p.store(result)
 	case result.Err == nil:

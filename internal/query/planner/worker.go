@@ -63,6 +63,7 @@ func (p *plan) runWorker(maxSamples int) *promql.Result {
 	if p.remainder, err = prompatch.NewStatementQuery(p.ctx, worker, data, p.opts, s); err != nil {
 		return &promql.Result{Err: err}
 	}
+	defer prompatch.Interruptible(p.ctx, p.remainder)()
 	result := p.remainder.Exec(p.ctx)
 	p.remainder.Statement().(*parser.EvalStmt).Expr = nil // It refers to the series.
 	// The worker may name an earlier phase than the query has reached.

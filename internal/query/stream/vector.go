@@ -11,6 +11,8 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/util/annotations"
+
+	"github.com/deucaliondb/deucalion/internal/querystats"
 )
 
 // vector is an instant vector expression whose columns have not been computed yet. It can be run
@@ -82,7 +84,7 @@ func (e *evaluator) run(v *vector, consume func(i int, c *column)) {
 	}
 	var others sync.WaitGroup
 	for _, l := range pipelines[1:] {
-		others.Go(func() { p.work(l) })
+		others.Go(querystats.Worker(e.ctx, func() { p.work(l) }))
 	}
 	p.work(pipelines[0])
 	others.Wait()

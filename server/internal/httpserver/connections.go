@@ -101,7 +101,7 @@ func (c *connLimiter) handler(next http.Handler) http.Handler {
 		x := r.Context().Value(connectionKey{}).(*trackedConn)
 		served := x.addActive(1)
 		defer x.addActive(-1)
-		if served > c.maxServed && !isHealthCheck(r) {
+		if served > c.maxServed && !isHealthCheck(r) && !controlsQueries(r) {
 			c.rejected.Inc()
 			w.Header().Set("Retry-After", "1")
 			http.Error(w, "Too many connections are being served (--web.max-connections). Try again.", http.StatusServiceUnavailable)
@@ -134,6 +134,13 @@ func (x *trackedConn) addActive(delta int) int {
 func isHealthCheck(r *http.Request) bool {
 	return (r.Method == http.MethodGet || r.Method == http.MethodHead) &&
 		(strings.HasSuffix(r.URL.Path, "/-/healthy") || strings.HasSuffix(r.URL.Path, "/-/ready"))
+}
+
+// controlsQueries reports whether r lists or cancels queries, which must work while waiting queries
+// hold all connections.
+func controlsQueries(r *http.Request) bool {
+	_, path, _ := strings.Cut(r.URL.Path, "/api/v1/")
+	return path == "status/active_queries" || path == "status/top_queries" || path == "admin/queries/cancel"
 }
 
 // trackedBody wraps a request body. During Read, the request counts as waiting for the client.

@@ -71,6 +71,10 @@ func TestConnectionsBeyondTheLimit(t *testing.T) {
 	require.Equal(t, http.StatusOK, res.StatusCode)
 	_, err = first.Read(make([]byte, 1))
 	require.ErrorIs(t, err, io.EOF, "the connection that has waited longest for its client is closed")
+	for _, path := range []string{"/api/v1/status/active_queries", "/api/v1/status/top_queries", "/prefix/api/v1/admin/queries/cancel"} {
+		_, res := get(path)
+		require.Equal(t, http.StatusOK, res.StatusCode, path)
+	}
 	close(end)
 	require.Equal(t, http.StatusOK, readResponse(slow).StatusCode, "a connection that is being served stays open")
 	_, res = get("/")

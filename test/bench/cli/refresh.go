@@ -21,8 +21,12 @@ func refreshCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 	cmd.Flag("gzip", "Request compressed responses, as Grafana does.").BoolVar(&o.Gzip)
 	cmd.Flag("stock", "Path of the stock prometheus binary.").Default("prometheus").StringVar(&o.Stock)
 	cmd.Flag("victoria", "Path of a victoria-metrics binary to include in the comparison.").StringVar(&o.Victoria)
+	cmd.Flag("baseline", "Path of another deucalion binary to compare with, in place of Prometheus and VictoriaMetrics.").ExistingFileVar(&o.Baseline)
 	w := addServerFlags(cmd)
 	return cmd, func(ctx context.Context, out io.Writer) error {
+		if o.Baseline != "" {
+			return w.run(&o.Options, out, func() error { return compare.RefreshAgainstBaseline(ctx, o) })
+		}
 		return w.run(&o.Options, out, func() error { return compare.Refresh(ctx, o) })
 	}
 }

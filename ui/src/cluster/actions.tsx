@@ -13,6 +13,7 @@ export interface Action {
   title: string;
   description: string;
   button: string;
+  dismiss?: string; // The text of the other button, if "Cancel" would be ambiguous.
   danger?: boolean;
   run: () => Promise<string>; // Resolves to the success message.
 }
@@ -94,7 +95,7 @@ export function ConfirmDialog({ action, onClose }: { action: Action; onClose: ()
       )}
       <div class="row end">
         <button type="button" class="btn" onClick={onClose}>
-          {state.done || state.since ? 'Close' : 'Cancel'}
+          {state.done || state.since ? 'Close' : (action.dismiss ?? 'Cancel')}
         </button>
         {!state.done && (
           <button type="button" class={`btn ${action.danger ? 'danger' : 'main'}`} disabled={!!state.since} onClick={act}>

@@ -1,0 +1,174 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/deucaliondb/deucalion/internal/querystats"
+)
+
+const (
+	defaultTopQueries = 20
+	// maxConcurrentRankings bounds the memory of top_queries.
+	maxConcurrentRankings = 4
+)
+
+// queryLists lists and cancels the queries of all nodes. Operators need it during an overload, so it
+// waits for no query slot, memory reservation or quorum.
+type queryLists struct{ *API }
+
+// peerRoutes registers the handlers for the queries of this node.
+func (a queryLists) peerRoutes(mux *http.ServeMux) {
+	recorder := a.cfg.Queries
+	if recorder == nil {
+		recorder = querystats.New(a.id)
+	}
+	mux.HandleFunc("GET /api/v1/status/active_queries", func(w http.ResponseWriter, _ *http.Request) {
+		respond(w, recorder.Active())
+	})
+	mux.HandleFunc("GET /api/v1/status/top_queries", func(w http.ResponseWriter, r *http.Request) {
+		period, _, _ := rankingParams(r) // The sender has validated them.
+		respond(w, recorder.Totals(period))
+	})
+	mux.HandleFunc("POST /api/v1/admin/queries/cancel", func(w http.ResponseWriter, r *http.Request) {
+		query, found := recorder.Cancel(r.FormValue("id"))
+		if !found {
+			w.WriteHeader(http.StatusNotFound)
+			return
+		}
+		writeJSON(w, http.StatusOK, query)
+	})
+}
+
+// active serves /status/active_queries.
+func (a queryLists) active(w http.ResponseWriter, r *http.Request) {
+	lists, warnings, err := gatherQueries[querystats.ActiveList](a, r, "/status/active_queries")
+	if err != nil {
+		respondError(w, err)
+		return
+	}
+	all, omitted := []querystats.Active{}, 0
+	for _, list := range lists {
+		all = append(all, list.Queries...)
+		omitted += list.Omitted
+	}
+	if omitted > 0 {
+		warnings = append(warnings, fmt.Sprintf("too many active queries: %d are not listed", omitted))
+	}
+	querystats.SortActive(all)
+	respond(w, all, warnings...)
+}
+
+// top serves /status/top_queries.
+func (a queryLists) top(w http.ResponseWriter, r *http.Request) {
+	period, n, err := rankingParams(r)
+	if err != nil {
+		respondError(w, badData(err))
+		return
+	}
+	totals, warnings, err := gatherQueries[querystats.Totals](a, r, "/status/top_queries")
+	if err != nil {
+		respondError(w, err)
+		return
+	}
+	if durationOrZero(r.FormValue("maxLifetime")) > period {
+		warnings = append(warnings, "the rankings cover only the last hour")
+	}
+	respond(w, querystats.Rank(totals, period, n), warnings...)
+}
+
+// rankingParams parses the parameters of top_queries, and lowers them to their limits.
+func rankingParams(r *http.Request) (period time.Duration, n int, err error) {
+	period, n = querystats.DefaultLifetime, defaultTopQueries
+	lifetime, topN := r.FormValue("maxLifetime"), r.FormValue("topN")
+	if lifetime != "" {
+		period = durationOrZero(lifetime)
+	}
+	if topN != "" {
+		n, err = strconv.Atoi(topN)
+	}
+	switch {
+	case period == 0:
+		return 0, 0, fmt.Errorf(`invalid parameter "maxLifetime": %q is not a positive duration such as 10m`, lifetime)
+	case err != nil, n < 1:
+		return 0, 0, fmt.Errorf(`invalid parameter "topN": %q is not a positive integer`, topN)
+	}
+	return min(period, querystats.MaxLifetime), min(n, querystats.MaxTopN), nil
+}
+
+// gatherQueries returns the response of each node, and a warning for each member that sent none.
+func gatherQueries[T any](a queryLists, r *http.Request, path string) (lists []T, warnings []string, _ error) {
+	responses, failures, err := fanout(a).gatherFrom(r, path, a.nodes())
+	for _, failure := range failures {
+		failure = strings.Replace(failure, "404 Not Found", "its version does not record queries", 1)
+		warnings = append(warnings, "missing the queries of "+failure)
+	}
+	lists = make([]T, len(responses))
+	for i, response := range responses {
+		err = errors.Join(err, json.Unmarshal(response.data, &lists[i]))
+	}
+	return lists, warnings, err
+}
+
+// nodes returns the IDs of all members. It includes those that seem to be down, because a node that
+// a query overloads can look like that. Servers is optional because Cluster is a released interface.
+func (a queryLists) nodes() []string {
+	ids := fanout(a).members()
+	if c, ok := a.cfg.Cluster.(interface{ Servers() []string }); ok {
+		ids = append(ids, c.Servers()...)
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
+}
+
+// cancel serves /admin/queries/cancel.
+func (a queryLists) cancel(w http.ResponseWriter, r *http.Request) {
+	id := strings.TrimSpace(r.FormValue("id"))
+	node, _, ok := querystats.ParseID(id)
+	if !ok || len(r.Form["id"]) != 1 {
+		respondError(w, badData(errors.New(`invalid parameter "id": provide the ID of one active query, such as n1-5f0c2a9be3d14c07`)))
+		return
+	}
+	query, err := a.cancelOn(r.Context(), node, id)
+	switch {
+	case err != nil:
+		respondError(w, fmt.Errorf("node %s has not confirmed that query %s is canceled: %w", node, id, err))
+	case query == nil:
+		respondError(w, apiError{error: fmt.Errorf("no active query has the ID %q; it may have finished", id), code: http.StatusNotFound})
+	default:
+		respond(w, query)
+	}
+}
+
+// cancelOn asks a node to cancel a query. It returns nil if the node or the query does not exist.
+func (a queryLists) cancelOn(ctx context.Context, node, id string) (query *querystats.Active, _ error) {
+	if !slices.Contains(a.nodes(), node) {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	resp, err := a.cfg.Cluster.AskPeer(ctx, node, http.MethodPost, "/api/v1/admin/queries/cancel?id="+url.QueryEscape(id), nil, http.NoBody)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	switch resp.StatusCode {
+	case http.StatusOK:
+		err = json.NewDecoder(resp.Body).Decode(&query)
+		return query, err
+	case http.StatusNotFound:
+		return nil, nil
+	}
+	return nil, errors.New(resp.Status)
+}

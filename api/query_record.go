@@ -1,0 +1,77 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/prometheus/common/model"
+
+	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/querystats"
+)
+
+// recordRequest lists an HTTP request as an active query. The caller must end the query.
+func (a *API) recordRequest(ctx context.Context, r *http.Request, kind, text string, read *admission.Read) (context.Context, *querystats.Query) {
+	_, listsTargets := targetRoutes[strings.TrimPrefix(kind, "/api/v1")]
+	if a.cfg.Queries == nil || listsTargets {
+		return ctx, nil
+	}
+	if kind == "/api/v1/label/:name/values" {
+		kind = "/api/v1" + r.URL.Path
+	}
+	subject := querystats.Subject{Kind: kind, Query: text}
+	return a.cfg.Queries.Begin(ctx, querystats.Request{Subject: subject, Range: requestedRange(r.Form), Caller: querystats.CallerOf(r)}, read)
+}
+
+// grpcCallerKey is the context key for the querystats.Caller of a gRPC call.
+type grpcCallerKey struct{}
+
+// recordCall is like recordRequest, for a gRPC call.
+func (a *API) recordCall(ctx context.Context, method, text string, span querystats.Range, read *admission.Read) (context.Context, *querystats.Query) {
+	caller, _ := ctx.Value(grpcCallerKey{}).(querystats.Caller)
+	subject := querystats.Subject{Kind: method, Query: text}
+	return a.cfg.Queries.Begin(ctx, querystats.Request{Subject: subject, Range: span, Caller: caller}, read)
+}
+
+// requestedRange returns the time range of a request. It ignores invalid values, which the handler
+// reports.
+func requestedRange(params url.Values) querystats.Range {
+	millis := func(text string) int64 {
+		if text == "" {
+			return 0
+		}
+		t, err := parseTime(text)
+		if err != nil {
+			return 0
+		}
+		return t.UnixMilli()
+	}
+	at := millis(params.Get("time"))
+	if at != 0 {
+		return querystats.Range{Start: at, End: at}
+	}
+	span := querystats.Range{Start: millis(params.Get("start")), End: millis(params.Get("end"))}
+	if params.Has("step") {
+		span.Step = durationOrZero(params.Get("step")).Milliseconds()
+	}
+	return span
+}
+
+// durationOrZero parses a number of seconds or a duration such as 5m. It returns 0 unless the value
+// is valid and positive.
+func durationOrZero(text string) time.Duration {
+	const maxSeconds = 1 << 33 // A Duration overflows soon after.
+	seconds, err := strconv.ParseFloat(text, 64)
+	if err == nil && seconds > 0 && seconds < maxSeconds {
+		return time.Duration(seconds * float64(time.Second))
+	}
+	d, _ := model.ParseDuration(text)
+	return time.Duration(d)
+}

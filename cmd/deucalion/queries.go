@@ -1,0 +1,134 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/alecthomas/kingpin/v2"
+	"github.com/prometheus/common/model"
+
+	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/querystats"
+)
+
+func queriesListCommand(stdout, stderr io.Writer) job {
+	app := kingpin.New("deucalion queries list", "List the running and waiting queries of all nodes.")
+	node := addNodeFlags(app)
+	asJSON := outputFlag(app)
+	return job{app: app, node: node, action: "listing the active queries", work: func(ctx context.Context) error {
+		active, err := getAndWarn[[]querystats.Active](ctx, node.URL, "api/v1/status/active_queries", nil, stderr)
+		if err != nil {
+			return err
+		}
+		if asJSON() {
+			return printJSON(stdout, orEmpty(*active))
+		}
+		if len(*active) == 0 {
+			fmt.Fprintln(stdout, "no active queries")
+			return nil
+		}
+		t := newTable(stdout, "ID", "STATE", "AGE", "MEMORY", "KIND", "CALLER", "QUERY")
+		for _, q := range *active {
+			if q.WaitingFor != "" {
+				q.State += " for " + q.WaitingFor
+			}
+			t.row(q.ID, q.State, q.Duration, formatBytes(q.MemoryBytes), queryKind(q.Subject), queryCaller(q.Subject, q.Caller), q.Query)
+		}
+		return t.flush()
+	}}
+}
+
+func queriesTopCommand(stdout, stderr io.Writer) job {
+	app := kingpin.New("deucalion queries top", "Rank the queries and rules that have recently finished on any node.")
+	by := app.Flag("by", "Ranking: cpu (total CPU time), memory (peak) or count.").Default("cpu").Enum("cpu", "memory", "count")
+	since := app.Flag("since", "Period to cover, at most 1h.").Default("10m").Duration()
+	limit := app.Flag("limit", "Number of queries, at most 100.").Default("20").Int()
+	node := addNodeFlags(app)
+	asJSON := outputFlag(app)
+	app.Action(func(*kingpin.ParseContext) error {
+		if *since < time.Second || *since > querystats.MaxLifetime {
+			return fmt.Errorf("--since must be between 1s and %s", model.Duration(querystats.MaxLifetime))
+		}
+		if *limit < 1 || *limit > querystats.MaxTopN {
+			return fmt.Errorf("--limit must be between 1 and %d", querystats.MaxTopN)
+		}
+		return nil
+	})
+	return job{app: app, node: node, action: "ranking the queries", work: func(ctx context.Context) error {
+		params := url.Values{"topN": {strconv.Itoa(*limit)}, "maxLifetime": {model.Duration(*since).String()}}
+		top, err := getAndWarn[querystats.Rankings](ctx, node.URL, "api/v1/status/top_queries", params, stderr)
+		if err != nil {
+			return err
+		}
+		ranking := map[string][]querystats.Total{"cpu": top.ByCPU, "memory": top.ByMemory, "count": top.ByCount}[*by]
+		if asJSON() {
+			return printJSON(stdout, orEmpty(ranking))
+		}
+		if len(ranking) == 0 {
+			fmt.Fprintln(stdout, "no queries have finished in the last", model.Duration(*since))
+			return nil
+		}
+		t := newTable(stdout, "TOTAL CPU", "PEAK MEMORY", "COUNT", "RANGE", "KIND", "LAST CALLER", "QUERY")
+		for _, q := range ranking {
+			span := "-"
+			if q.TimeRangeSeconds > 0 {
+				span = model.Duration(time.Duration(q.TimeRangeSeconds) * time.Second).String()
+			}
+			t.row(fmt.Sprintf("%.3fs", q.CPUSeconds), formatBytes(q.PeakMemoryBytes), q.Count, span,
+				queryKind(q.Subject), queryCaller(q.Subject, q.Caller), q.Query)
+		}
+		return t.flush()
+	}}
+}
+
+func queriesCancelCommand(stdout, _ io.Writer) job {
+	app := kingpin.New("deucalion queries cancel", "Cancel a query on any node. The server must run with --web.enable-admin-api.")
+	id := app.Flag("id", `ID of the query, as shown by "deucalion queries list".`).Required().String()
+	node := addNodeFlags(app)
+	asJSON := outputFlag(app)
+	return job{app: app, node: node, action: "canceling the query", work: func(ctx context.Context) error {
+		q, err := client.PostForm[querystats.Active](ctx, node.URL, "api/v1/admin/queries/cancel", url.Values{"id": {*id}})
+		if err != nil {
+			return err
+		}
+		if asJSON() {
+			return printJSON(stdout, q)
+		}
+		fmt.Fprintf(stdout, "canceled %s: %s\n", printable(q.ID), printable(cmp.Or(q.Query, q.Kind)))
+		return nil
+	}}
+}
+
+func queryKind(s querystats.Subject) string {
+	return strings.TrimPrefix(strings.TrimPrefix(s.Kind, "/api/v1"), "/")
+}
+
+// queryCaller summarizes the origin of a query for a table.
+func queryCaller(s querystats.Subject, c querystats.Caller) string {
+	agent, _, _ := strings.Cut(c.UserAgent, " ")
+	var parts []string
+	for _, field := range []struct{ label, value string }{
+		{"group=", s.RuleGroup},
+		{"rule=", s.Rule},
+		{"user=", c.User},
+		{"", cmp.Or(c.ForwardedFor, c.RemoteAddr)},
+		{"", agent},
+		{"grafana_user=", c.GrafanaUser},
+		{"dashboard=", c.Dashboard},
+		{"panel=", c.Panel},
+	} {
+		if field.value != "" {
+			parts = append(parts, field.label+field.value)
+		}
+	}
+	return strings.Join(parts, " ")
+}

@@ -1,0 +1,208 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+import { useState } from 'preact/hooks';
+import { call, isDenied, message } from '../api';
+import { ConfirmDialog, type Action } from '../cluster/actions';
+import { Badge, Empty, ExportCSV, Notice, RequestStatus, SegmentedControl, Table } from '../components';
+import * as f from '../format';
+import { useData, type Loaded } from '../hooks';
+import { setQuery, useRoute } from '../router';
+
+interface Query {
+  kind: string;
+  query: string;
+  rule?: string;
+  rule_group?: string;
+  caller: Partial<Record<'user' | 'remote_addr' | 'forwarded_for' | 'user_agent' | 'grafana_user' | 'dashboard' | 'panel', string>>;
+}
+
+interface Active extends Query {
+  id: string;
+  node: string;
+  state: keyof typeof tones;
+  waiting_for?: string;
+  age_seconds: number;
+  memory_bytes: number;
+}
+
+interface Total extends Query {
+  timeRangeSeconds: number;
+  count: number;
+  sumCpuSeconds: number;
+  sumDurationSeconds: number;
+  peakMemoryBytes: number;
+}
+
+const tones = { running: 'ok', waiting: 'warn', canceling: 'dim' } as const;
+const rankings = [
+  { value: 'cpu', text: 'CPU time', field: 'topBySumCpu' },
+  { value: 'memory', text: 'Memory', field: 'topByPeakMemory' },
+  { value: 'count', text: 'Count', field: 'topByCount' },
+];
+const periods = ['1m', '10m', '1h'].map((value) => ({ value, text: `Last ${value}` }));
+
+export default function QueriesPage() {
+  const active = useData<Active[]>('/status/active_queries', {}, 2000);
+  return (
+    <>
+      <div class="head">
+        <h1>Active & top queries</h1>
+      </div>
+      {isDenied(active.error) ? (
+        <Notice tone="warn" title="This page needs the role admin, because it shows other users' queries.">
+          {message(active.error)}
+        </Notice>
+      ) : (
+        <>
+          <ActiveQueries response={active} />
+          <TopQueries />
+        </>
+      )}
+    </>
+  );
+}
+
+const cancel = (q: Active): Action => ({
+  title: `Cancel this query on ${q.node}?`,
+  description: `${q.kind === 'rule' ? 'This evaluation of the rule fails' : 'Its client gets an error'}: ${shorten(q.query || q.kind)}`,
+  button: 'Cancel query',
+  dismiss: 'Keep running',
+  danger: true,
+  run: async () => {
+    await call('/admin/queries/cancel', { id: q.id }, { method: 'POST' });
+    return 'The query was canceled.';
+  },
+});
+
+function ActiveQueries({ response }: { response: Loaded<Active[]> }) {
+  const [action, setAction] = useState<Action>();
+  const disabled = useData<{ api?: { admin?: boolean } }>('/features').data?.api?.admin === false;
+  const rows = response.data ?? [];
+  const csv = () => [
+    ['id', 'state', 'age_seconds', 'memory_bytes', 'kind', 'caller', 'query'],
+    ...rows.map((q) => [q.id, q.state, q.age_seconds, q.memory_bytes, q.kind, callerText(q), q.query]),
+  ];
+  const cancelButton = (q: Active) => (
+    <button type="button" class="small" disabled={disabled || q.state === 'canceling'} onClick={() => setAction(cancel(q))}>
+      Cancel
+    </button>
+  );
+  return (
+    <>
+      <RequestStatus of={response} subject="active queries" />
+      <section class="card">
+        <header>
+          <h2>Active queries</h2>
+          <span class="dim">Running or waiting on any node.{disabled && ' Canceling requires --web.enable-admin-api.'}</span>
+          <span class="end">{rows.length > 0 && <ExportCSV file="active-queries.csv" rows={csv} />}</span>
+        </header>
+        {response.data && !rows.length && <Empty title="No active queries" />}
+        {rows.length > 0 && (
+          <Table<Active>
+            label="Active queries"
+            rows={rows}
+            id={(q) => q.id}
+            columns={[
+              { name: 'Query', wide: true, cell: (q) => <QueryText of={q} detail={q.id} /> },
+              { name: 'Caller', cell: (q) => <Caller of={q} />, sort: callerText },
+              { name: 'Node', class: 'nowrap', cell: (q) => q.node, sort: (q) => q.node },
+              { name: 'State', cell: (q) => <Badge tone={tones[q.state]}>{q.waiting_for ? `waiting for ${q.waiting_for}` : q.state}</Badge> },
+              { name: 'Age', right: true, cell: (q) => f.took(q.age_seconds), sort: (q) => q.age_seconds },
+              { name: 'Memory', right: true, cell: (q) => f.bytes(q.memory_bytes), sort: (q) => q.memory_bytes },
+              { name: 'Action', class: 'nowrap', cell: cancelButton },
+            ]}
+          />
+        )}
+      </section>
+      {action && <ConfirmDialog action={action} onClose={() => setAction(undefined)} />}
+    </>
+  );
+}
+
+function TopQueries() {
+  const { query } = useRoute();
+  const ranking = rankings.find((r) => r.value === query.get('by')) ?? rankings[0];
+  const since = query.get('since') ?? '10m';
+  const response = useData<Record<string, Total[]>>('/status/top_queries', { topN: 100, maxLifetime: since }, 10_000);
+  const rows = response.data?.[ranking.field] ?? [];
+  const csv = () => [
+    ['total_cpu_seconds', 'peak_memory_bytes', 'count', 'total_duration_seconds', 'range_seconds', 'kind', 'last_caller', 'query'],
+    ...rows.map((q) => [q.sumCpuSeconds, q.peakMemoryBytes, q.count, q.sumDurationSeconds, q.timeRangeSeconds, q.kind, callerText(q), q.query]),
+  ];
+  const range = (q: Total) => (q.timeRangeSeconds ? `range ${f.duration(q.timeRangeSeconds * 1000)}` : '');
+  return (
+    <>
+      <RequestStatus of={response} subject="top queries" />
+      <section class="card">
+        <header>
+          <h2>Top queries and rules</h2>
+          <SegmentedControl label="Rank by" options={rankings} value={ranking.value} onChange={(by) => setQuery({ by })} />
+          <SegmentedControl label="Period" options={periods} value={since} onChange={(since) => setQuery({ since })} />
+          <span class="end">{rows.length > 0 && <ExportCSV file="top-queries.csv" rows={csv} />}</span>
+        </header>
+        {response.data && !rows.length && <Empty title="No queries have finished in this period" />}
+        {rows.length > 0 && (
+          <Table<Total>
+            label="Top queries"
+            rows={rows}
+            id={(_, i) => i}
+            columns={[
+              { name: 'Query', wide: true, cell: (q) => <QueryText of={q} detail={range(q)} /> },
+              { name: 'Last caller', cell: (q) => <Caller of={q} /> },
+              { name: 'Total CPU time', right: true, cell: (q) => f.took(q.sumCpuSeconds) },
+              { name: 'Peak memory', right: true, cell: (q) => f.bytes(q.peakMemoryBytes) },
+              { name: 'Count', right: true, cell: (q) => f.count(q.count) },
+              { name: 'Mean duration', right: true, cell: (q) => f.took(q.sumDurationSeconds / q.count) },
+            ]}
+          />
+        )}
+      </section>
+    </>
+  );
+}
+
+const shorten = (text: string) => (text.length > 300 ? `${text.slice(0, 300)}…` : text);
+
+/** The text is no link, because the Query page would run the expensive query again. */
+function QueryText({ of: q, detail }: { of: Query; detail: string }) {
+  const [expanded, setExpanded] = useState(false);
+  const text = expanded ? q.query : shorten(q.query);
+  return (
+    <>
+      <code class="query-text">{text}</code>
+      <span class="dim">{detail ? `${q.kind} · ${detail}` : q.kind}</span>{' '}
+      {text !== q.query && (
+        <button type="button" class="link" onClick={() => setExpanded(true)}>
+          Show all
+        </button>
+      )}
+    </>
+  );
+}
+
+const callerFields = ({ rule, rule_group, caller: c }: Query) =>
+  [
+    ['Rule', rule],
+    ['Group', rule_group],
+    ['User', c.user],
+    ['Grafana user', c.grafana_user],
+    ['Dashboard', c.dashboard],
+    ['Panel', c.panel],
+    ['Address', c.forwarded_for ? `${c.forwarded_for} via ${c.remote_addr}` : c.remote_addr],
+    ['Agent', c.user_agent],
+  ].filter(([, value]) => value);
+
+const callerText = (q: Query) => callerFields(q).map((field) => field.join(' ')).join(', ');
+
+function Caller({ of }: { of: Query }) {
+  return (
+    <div class="query-caller">
+      {callerFields(of).map(([name, value]) => (
+        <div key={name} title={value}>
+          <span class="dim">{name}</span> {value}
+        </div>
+      ))}
+    </div>
+  );
+}
