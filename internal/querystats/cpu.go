@@ -54,6 +54,24 @@ func Worker(ctx context.Context, work func()) func() {
 	}
 }
 
+// TakeSlot blocks until it can send to slots, and sets the query in ctx as queued meanwhile.
+func TakeSlot(ctx context.Context, slots chan<- struct{}) error {
+	select {
+	case slots <- struct{}{}:
+		return nil
+	default:
+	}
+	q := FromContext(ctx)
+	q.SetQueued(true)
+	defer q.SetQueued(false)
+	select {
+	case slots <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
 // SetQueued sets whether the query waits for a slot. A queued query occupies no thread. Only the
 // goroutine that called Begin may call it.
 func (q *Query) SetQueued(queued bool) {

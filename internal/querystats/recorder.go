@@ -55,6 +55,7 @@ type Query struct {
 	own      stopwatch // measures the goroutine that called Begin
 
 	cpu              atomic.Int64 // nanoseconds
+	neededBytes      atomic.Int64 // see ReportMemory; 0 if unknown
 	queued, canceled atomic.Bool
 }
 
@@ -89,6 +90,7 @@ func (q *Query) End() {
 	}
 	q.own.stop(q)
 	_, peak, _ := q.read.Memory()
+	peak = min(peak, cmp.Or(q.neededBytes.Load(), peak))
 	r, elapsed := q.recorder, time.Since(q.began)
 	r.history.add(&q.request, q.began.Add(elapsed), Cost{
 		Count: 1, CPUSeconds: time.Duration(q.cpu.Load()).Seconds(), DurationSeconds: elapsed.Seconds(), PeakMemoryBytes: peak,
@@ -96,6 +98,15 @@ func (q *Query) End() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.active, q.serial)
+}
+
+// ReportMemory records how much memory the query needs. The highest report replaces the reservation
+// in the rankings, because even a trivial query may reserve megabytes as a margin. Calls must not be
+// concurrent.
+func (q *Query) ReportMemory(bytes int64) {
+	if q != nil {
+		q.neededBytes.Store(max(1, bytes, q.neededBytes.Load()))
+	}
 }
 
 // Canceled reports whether Recorder.Cancel has canceled the query.

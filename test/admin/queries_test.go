@@ -98,9 +98,16 @@ func TestFindAndCancelQueries(t *testing.T) {
 		require.NoError(t, err)
 	}
 	var top []querystats.Total
-	require.NoError(t, json.Unmarshal([]byte(awaitQueries(t, n3, `"count": 3`, "top --by=memory --limit=1 -o json")), &top))
+	harness.Await(t, time.Minute, "the sum of three nodes", func(context.Context) error {
+		out := awaitQueries(t, n3, expensive, "top --by=memory --limit=2 -o json")
+		if err := json.Unmarshal([]byte(out), &top); err != nil || top[0].Count != 3 {
+			return fmt.Errorf("unexpected ranking: %s", out)
+		}
+		return nil
+	})
 	require.Equal(t, expensive, top[0].Query)
 	require.Greater(t, top[0].PeakMemoryBytes, int64(86400*16))
+	require.Less(t, top[1].PeakMemoryBytes, int64(64<<10), "the margin of a reservation must not count")
 	require.Positive(t, top[0].CPUSeconds)
 
 	// One node hangs and one is down, so there is no quorum.

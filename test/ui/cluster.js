@@ -95,8 +95,7 @@ export class Cluster {
             `app_requests_total{code="500",path="/a"} ${Math.floor(n / 9)}\n# TYPE app_build info\n# HELP app_build The version.\napp_build_info{version="1"} 1\n${c.moreMetrics}# EOF\n`,
         );
       }),
-      // Remote reads get no response, so a query for {source="hanging"} stays active.
-      await serve(broken, (req, res) => req.url === '/read' || res.writeHead(500).end()),
+      await serve(broken, (_, res) => res.writeHead(500).end()),
       await serve(alertmanager, (req, res) => {
         let body = '';
         req.on('data', (part) => (body += part));
@@ -183,7 +182,6 @@ const rules = `groups:
 
 const config = (web, app, broken, alertmanager, prefix) => `global: {scrape_interval: 1s, evaluation_interval: 1s, external_labels: {cluster: test}}
 rule_files: [rules.yml]
-remote_read: [{url: 'http://127.0.0.1:${broken}/read', read_recent: true, remote_timeout: 5m, required_matchers: {source: hanging}}]
 alerting:
   alertmanagers: [{static_configs: [{targets: ['127.0.0.1:${alertmanager}']}]}]
 scrape_configs:

@@ -111,14 +111,15 @@ async function accessible(page, name, rules = ['wcag2a', 'wcag2aa', 'wcag21a', '
 
 test('a query on another node can be found, canceled and ranked', async () => {
   const markup = '<img src=x onerror=alert(1)>';
-  const text = `sum(\n  slow{source="hanging", note="${markup}"}\n)`;
+  const text = `endless{note="${markup}"}\n  or max_over_time(quantile_over_time(0.5, vector(time())[1d:1s])[2d:1s])`;
   const other = cluster.nodes.find((n) => n !== follower);
   const headers = { 'X-Grafana-User': markup, 'X-Dashboard-Uid': '=1+1', 'X-Deucalion-Consistency': 'local' };
   const send = (query) => fetch(`${other.url}/api/v1/query`, { method: 'POST', headers, body: new URLSearchParams({ query }) });
   await send('=SUM("A1")');
   const page = await open('queries');
+  await page.getByRole('region', { name: 'Top queries' }).waitFor();
   const pending = send(text);
-  const active = page.getByRole('region', { name: 'Active queries' }).getByRole('row').filter({ hasText: 'hanging' });
+  const active = page.getByRole('region', { name: 'Active queries' }).getByRole('row').filter({ hasText: 'endless' });
   assert.equal(await active.locator('code').textContent(), text);
   await active.getByText(`Grafana user ${markup}`).waitFor();
   await active.getByRole('button', { name: 'Cancel' }).click();
@@ -131,7 +132,7 @@ test('a query on another node can be found, canceled and ranked', async () => {
   await page.getByRole('button', { name: 'Count', exact: true }).click();
   const top = page.getByRole('region', { name: 'Top queries' });
   await top.getByText('Rule code:app_requests:rate1m').waitFor();
-  await top.getByText('hanging').waitFor();
+  await top.getByText('endless').waitFor();
   const [download] = await Promise.all([page.waitForEvent('download'), page.getByRole('button', { name: 'Export CSV' }).last().click()]);
   const csv = readFileSync(await download.path(), 'utf8');
   assert.ok(csv.includes(`"'=SUM(""A1"")"`) && csv.includes(`"${text.replaceAll('"', '""')}"`), csv);

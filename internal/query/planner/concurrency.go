@@ -62,7 +62,7 @@ func (t *tracker) Insert(ctx context.Context, query string) (int, error) {
 		}
 		slots = t.rules
 	}
-	if err := takeSlot(ctx, slots); err != nil {
+	if err := querystats.TakeSlot(ctx, slots); err != nil {
 		return 0, err
 	}
 	if !executing {
@@ -82,24 +82,6 @@ func (t *tracker) Insert(ctx context.Context, query string) (int, error) {
 	t.lastID++
 	t.permits[t.lastID] = p
 	return t.lastID, nil
-}
-
-// takeSlot blocks until a slot is free, and shows the query as waiting meanwhile.
-func takeSlot(ctx context.Context, slots chan<- struct{}) error {
-	select {
-	case slots <- struct{}{}:
-		return nil
-	default:
-	}
-	recorded := querystats.FromContext(ctx)
-	recorded.SetQueued(true)
-	defer recorded.SetQueued(false)
-	select {
-	case slots <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 // Delete implements promql.QueryTracker.

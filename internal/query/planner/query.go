@@ -92,6 +92,7 @@ func (q *query) run(ctx context.Context, read *admission.Read) *promql.Result {
 	if p.replaced != nil {
 		result = p.replaced.Finish(result)
 	}
+	p.reportMemory()
 	switch cause := read.Err(); {
 	case errors.Is(cause, admission.ErrCanceled): // An interrupted remote read is only a warning.
 		result.Value, result.Err = nil, cause

@@ -5,6 +5,7 @@ package planner
 
 import (
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/querystats"
 )
 
 // An evaluation that starts again asks for growth times the memory that was too little, which bounds
@@ -20,6 +21,7 @@ func (*shortageError) Error() string { return "query has outgrown its memory res
 // grow extends the reservation to wanted bytes, or to at least needed bytes if the node is too small
 // for that. It returns a *shortageError instead of waiting.
 func (p *plan) grow(needed, wanted int64) error {
+	querystats.FromContext(p.ctx).ReportMemory(p.selectedBytes + needed)
 	if wanted = max(needed, wanted); wanted <= p.reserved {
 		return nil
 	}
@@ -30,6 +32,15 @@ func (p *plan) grow(needed, wanted int64) error {
 	p.reserved += claim.Bytes
 	p.engine.opts.Cache.Shrink()
 	return nil
+}
+
+// reportMemory records the memory of a finished query that grow has not seen.
+func (p *plan) reportMemory() {
+	bytes := p.selectedBytes + p.streamingBytes
+	if p.method == ByEngine || p.remainder != nil {
+		bytes += int64(p.Stats().Samples.PeakSamples) * engineSampleBytes
+	}
+	querystats.FromContext(p.ctx).ReportMemory(bytes)
 }
 
 // growStreaming implements stream.Options.Reserve.
