@@ -238,7 +238,7 @@ bench-ageing: build ## only the part of "bench" that measures churn, long histor
 
 bench-recording: build ## only the part of "bench" that measures the overhead of recording query costs and metric usage
 	$(GO) build -ldflags '$(LDFLAGS) -X github.com/deucaliondb/deucalion/server.unrecorded=true' -o bin/deucalion-unrecorded ./cmd/deucalion
-	bin/deucalion-bench refresh --baseline=bin/deucalion-unrecorded --repeat=40
+	bin/deucalion-bench refresh --baseline=bin/deucalion-unrecorded --repeat=16
 
 bench-failover: build ## only the failovers and the idle CPU usage of "bench"; 7 minutes; BENCH_FLAGS adds flags to "failover"
 	$(STOCK)
