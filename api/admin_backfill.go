@@ -22,6 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/internal/backfill"
 	"github.com/deucaliondb/deucalion/internal/diskbudget"
+	"github.com/deucaliondb/deucalion/internal/querystats"
 	"github.com/deucaliondb/deucalion/internal/rulegroups"
 )
 
@@ -70,6 +71,7 @@ func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminR
 	}
 	slice, err := plan.Evaluate(ctx, backfill.Options{
 		Engine: a.cfg.Engine, Budget: a.cfg.Budget, LookbackDelta: a.cfg.LookbackDelta, Now: now,
+		Queries: a.cfg.Queries, Caller: querystats.CallerOf(r),
 		Source: a.cfg.Source, Stored: a.cfg.Exact, Cutoff: a.cfg.FSM.RetentionState().Hiding().At(now.UnixMilli()).Cutoff,
 	}, report.Start, report.End)
 	if errors.Is(err, backfill.ErrTooLarge) || errors.Is(err, context.Canceled) || errors.As(err, new(promql.ErrTooManySamples)) {

@@ -549,7 +549,7 @@
                                             properties:
                                                 id: {type: string, description: Unique across nodes and restarts.}
                                                 node: {type: string}
-                                                kind: {type: string, description: 'The HTTP path, the gRPC method or "rule".'}
+                                                kind: {type: string, description: 'The HTTP path, the gRPC method, "rule" or "backfill".'}
                                                 query: {type: string, description: 'The expression or selectors, truncated after 4 KiB.'}
                                                 rule: {type: string, description: Only for rules.}
                                                 rule_group: {type: string, description: Only for rules.}

@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/querystats"
 )
 
 // Path is the route of the API.
@@ -75,6 +76,9 @@ type Options struct {
 	// Cutoff returns the time before which the samples of a series expire.
 	Cutoff func(labels.Labels) int64
 	Now    time.Time
+	// Queries, if not nil, lists the queries as those of Caller.
+	Queries *querystats.Recorder
+	Caller  querystats.Caller
 }
 
 // Slice holds the new samples in [Start, Next). It implements storage.Queryable.

@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/querystats"
 )
 
 // evaluationError is a failure that the data causes, such as a many-to-many match. Live evaluation
@@ -36,6 +37,9 @@ func (s *Slice) query(ctx context.Context, r *rule, from, steps int64) (_ [][]sa
 	// Without a read of its own, the query would have the priority of live rules.
 	ctx, read := s.opts.Budget.Begin(ctx, Path, text)
 	defer read.End()
+	subject := querystats.Subject{Kind: "backfill", Query: text, Rule: r.name}
+	ctx, recorded := s.opts.Queries.Begin(ctx, querystats.Request{Subject: subject, Caller: s.opts.Caller}, read)
+	defer recorded.End()
 	var q promql.Query
 	if steps == 1 {
 		q, err = s.opts.Engine.NewInstantQuery(ctx, data, nil, text, time.UnixMilli(from))

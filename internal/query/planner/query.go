@@ -92,7 +92,7 @@ func (q *query) run(ctx context.Context, read *admission.Read) *promql.Result {
 	if p.replaced != nil {
 		result = p.replaced.Finish(result)
 	}
-	p.reportMemory()
+	p.reportMemory(result.Err)
 	switch cause := read.Err(); {
 	case errors.Is(cause, admission.ErrCanceled): // An interrupted remote read is only a warning.
 		result.Value, result.Err = nil, cause

@@ -35,10 +35,13 @@ func (p *plan) grow(needed, wanted int64) error {
 }
 
 // reportMemory records the memory of a finished query that grow has not seen.
-func (p *plan) reportMemory() {
+func (p *plan) reportMemory(err error) {
 	bytes := p.selectedBytes + p.streamingBytes
 	if p.method == ByEngine || p.remainder != nil {
 		bytes += int64(p.Stats().Samples.PeakSamples) * engineSampleBytes
+		if err != nil { // The engine has not counted the samples of unfinished subqueries.
+			bytes = p.selectedBytes + p.reserved
+		}
 	}
 	querystats.FromContext(p.ctx).ReportMemory(bytes)
 }
