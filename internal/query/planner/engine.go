@@ -56,10 +56,9 @@ type arenas struct{ series, scratch arena.Arena }
 // idleArenas is small, because no budget covers the memory that idle arenas keep.
 const idleArenas = 2
 
-func init() { prompatch.InstallInterrupts() } // In New, another engine could be running.
-
 // New returns an engine. The tracker in engineOpts, if any, should be from NewTracker.
 func New(engineOpts promql.EngineOpts, o Options) *Engine {
+	prompatch.InstallInterrupts()
 	prompatch.InstallPointPools()
 	prompatch.InstallScrapeHook()
 	if o.CPUs == nil {
