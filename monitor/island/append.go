@@ -54,6 +54,7 @@ func (i *Island) AppenderV2(ctx context.Context) storage.AppenderV2 {
 // localScrape returns an appender for a scrape, or nil if the node is not in island mode.
 func (i *Island) localScrape(ctx context.Context) *localAppender {
 	if e := i.active.Load(); e != nil && e.acquire() {
+		e.openScrapes.Add(1)
 		_, task := e.cpus.Begin(ctx, scheduler.Options{})
 		return &localAppender{AppenderV2: e.db.AppenderV2(ctx), island: i, store: e.store, task: task}
 	}
@@ -186,8 +187,7 @@ func (a *localAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t in
 
 func (a *localAppender) Commit() error {
 	a.task.Yield(context.Background())
-	defer a.task.End()
-	defer a.store.release()
+	defer a.release()
 	for _, x := range a.pending {
 		_, err := a.AppenderV2.Append(0, x.labels, x.ST, x.T, x.V, x.H, x.FH, storage.AOptions{})
 		a.releasePending(x)
@@ -203,12 +203,19 @@ func (a *localAppender) Commit() error {
 }
 
 func (a *localAppender) Rollback() error {
-	a.task.End()
-	defer a.store.release()
+	defer a.release()
 	for _, x := range a.pending {
 		a.releasePending(x)
 	}
 	return a.AppenderV2.Rollback()
+}
+
+func (a *localAppender) release() {
+	if !a.fromRule {
+		a.task.End()
+		a.store.openScrapes.Add(-1)
+	}
+	a.store.release()
 }
 
 func (a *localAppender) releasePending(x labeledSample) {

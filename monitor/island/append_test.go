@@ -7,6 +7,8 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -59,4 +61,23 @@ func TestScrapeReferences(t *testing.T) {
 	scrape(second, 0, "b", 1)
 	scrape(second, ref, "a", 4)
 	require.Equal(t, map[string][]int64{"a": {4}, "b": {1}}, stored(second))
+}
+
+func TestBackfillWaitsForOpenScrapes(t *testing.T) {
+	i := activeIsland(t, 1<<30)
+	committed, failed := i.AppenderV2(t.Context()), i.AppenderV2(t.Context())
+	i.active.Store(nil)
+	waits := func() (waited bool) {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			i.store.Load().awaitScrapes(ctx)
+			waited = ctx.Err() != nil
+		})
+		return waited
+	}
+	require.NoError(t, failed.Rollback())
+	require.True(t, waits())
+	require.NoError(t, appendSeries(committed, "late", 1, 1))
+	require.False(t, waits())
 }

@@ -57,6 +57,7 @@ func (i *Island) backfill(ctx context.Context, pacer *digest.Pacer, skipFailed b
 	}
 	err = i.handOverRuleSeries(ctx, s, r.latestOutages())
 	i.reportFailure(ctx, "Cannot pass the rule series of island mode to the leader; some may get no stale markers", err)
+	s.awaitScrapes(ctx) // Their samples would otherwise be deleted with the store.
 	dir := filepath.Join(i.dir(), "fill")
 	if err := os.RemoveAll(dir); err != nil {
 		return err

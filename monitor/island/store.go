@@ -5,6 +5,7 @@ package island
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -21,6 +22,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/wlog"
 
+	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
@@ -40,6 +42,7 @@ type store struct {
 	cpus  *scheduler.Scheduler // Scrapes take turns to commit, so that their backlog delays no rule.
 	users sync.WaitGroup       // Tracks open appenders and queriers.
 
+	openScrapes   atomic.Int64 // On a slow node, they can outlast island mode by many seconds.
 	failedScrapes atomic.Int64
 	syncedSegment int               // The last WAL segment at the previous save. Used only by save.
 	savedValues   map[string][]byte // The content of the values file. Used only by save.
@@ -101,6 +104,13 @@ func (s *store) acquire() bool {
 }
 
 func (s *store) release() { s.users.Done() }
+
+// awaitScrapes waits until no scrape is being written, or ctx is done.
+func (s *store) awaitScrapes(ctx context.Context) {
+	for s.openScrapes.Load() > 0 && ctx.Err() == nil {
+		cluster.Sleep(ctx, checkInterval)
+	}
+}
 
 // close saves the values, waits for all appenders and queriers, and closes the store.
 func (s *store) close() error {
