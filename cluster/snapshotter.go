@@ -51,7 +51,6 @@ const (
 
 	// applyTimePerSnapshot bounds the time to replay the log after a crash. The size of the log
 	// does not, because an out-of-order sample can take ten times as long to apply as any other.
-	// It is CPU time, because elapsed time would make a snapshot due whenever the node is overloaded.
 	applyTimePerSnapshot = 15 * time.Second
 
 	// Bounds for the number of entries that Raft keeps before a snapshot.
@@ -116,7 +115,7 @@ func (s *snapshotter) run(ctx context.Context) {
 		if applied <= index || time.Now().Before(retryAt) || s.fsm.Err() != nil || s.life.isStopped() {
 			continue
 		}
-		now := progress{s.log.Written(), s.fsm.Erasures(), s.machine.CPUTime()}
+		now := progress{s.log.Written(), s.fsm.Erasures(), s.fsm.ApplyTime()}
 		if !s.isDue(last, now, applied-index, time.Since(lastTime), jitter) {
 			continue
 		}

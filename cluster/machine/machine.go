@@ -11,8 +11,6 @@ import (
 	"io"
 	"slices"
 	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
@@ -23,7 +21,6 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/internal/testkit/fault"
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
-	"github.com/deucaliondb/deucalion/internal/util/cputime"
 )
 
 // ErrFailed is returned after an invariant violation has stopped the local FSM. The node no longer
@@ -58,15 +55,10 @@ type Machine struct {
 	Named   func(id string) error
 	Cluster string
 
-	cpuTime atomic.Int64
-
 	mu        sync.Mutex // Held while applying entries. Protects the fields below.
 	replayed  uint64     // Last index applied by Replay.
 	delivered uint64     // Last index delivered by Raft.
 }
-
-// CPUTime returns the total CPU time that applying entries has taken.
-func (m *Machine) CPUTime() time.Duration { return time.Duration(m.cpuTime.Load()) }
 
 // Replay applies entries from log up to index to, which must be known to be committed. It lets a
 // node restore its state without a quorum, when Raft cannot learn the commit index. Raft delivers
@@ -141,8 +133,6 @@ func (m *Machine) ApplyBatch(ls []*raft.Log) []any {
 }
 
 func (m *Machine) apply(ls []*raft.Log) []any {
-	watch := cputime.Start()
-	defer func() { m.cpuTime.Add(int64(watch.Stop())) }()
 	fault.Point(fault.ApplyBefore)
 	if plant.PublishEarly {
 		m.FSM.Publish(ls[len(ls)-1].Index, ls[len(ls)-1].Term)
