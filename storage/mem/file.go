@@ -203,7 +203,7 @@ func (t *Table) readChunks(d *encoding.Decbuf, data *[]byte) (out []chunk) {
 // Table and the caller share one copy in memory. It must be called before any other goroutine uses
 // the Table.
 func (t *Table) Share(own func(storage.SeriesRef, labels.Labels) labels.Labels) {
-	for i := range t.series {
+	for i := range t.numSeries() {
 		ref := storage.SeriesRef(i + 1)
 		s := t.at(ref)
 		s.labels = own(ref, s.labels)

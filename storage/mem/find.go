@@ -26,12 +26,13 @@ func (x indexReader) Find(ls labels.Labels) (storage.SeriesRef, error) {
 	defer h.mu.Unlock()
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	if len(h.slots) <= 2*t.series {
-		size := 1 << bits.Len(uint(2*t.series))
+	n := t.numSeries()
+	if len(h.slots) <= 2*n {
+		size := 1 << bits.Len(uint(2*n))
 		t.size.index.Add(4 * int64(size-len(h.slots)))
 		h.slots, h.added = make([]uint32, size), 0
 	}
-	for h.added < t.series {
+	for h.added < n {
 		h.added++
 		*h.slot(t, t.at(storage.SeriesRef(h.added)).labels) = uint32(h.added)
 	}

@@ -155,7 +155,7 @@ type labelSets struct {
 func (t *Table) labelSets() labelSets {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return labelSets{t.pages, t.series}
+	return labelSets{t.pages, t.numSeries()}
 }
 
 // at returns the labels of the series with the ref i+1.

@@ -27,7 +27,7 @@ func (t *Table) Mark() *Mark {
 	}
 	t.marked, t.mark = make([]*[pageSize]markedState, len(t.pages)), t.commits
 	t.markedOOO = map[*outOfOrder][]chunkPrefix{}
-	return &Mark{t, t.commits, t.series}
+	return &Mark{t, t.commits, t.numSeries()}
 }
 
 // saveForMark saves the state of a series for the current Mark, if there is one. t.mu must be held.

@@ -188,11 +188,9 @@ func (t *Table) index() *postings {
 	p := &t.postings
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for n, _ := t.Counts(); p.added < n; {
+	for sets := t.labelSets(); p.added < sets.n; {
+		ls := sets.at(p.added)
 		p.added++
-		t.mu.RLock()
-		ls := t.at(storage.SeriesRef(p.added)).labels
-		t.mu.RUnlock()
 		grown, numLabels := p.add(everySeries, everySeries, uint32(p.added)), 0
 		ls.Range(func(l labels.Label) {
 			grown += p.add(l.Name, l.Value, uint32(p.added))

@@ -56,7 +56,7 @@ func (chunkReader) ChunkOrIterable(m chunks.Meta) (chunkenc.Chunk, chunkenc.Iter
 func (x indexReader) Series(ref storage.SeriesRef, b *labels.ScratchBuilder, metas *[]chunks.Meta) error {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	if ref == 0 || int(ref) > x.series {
+	if ref == 0 || int(ref) > x.numSeries() {
 		return storage.ErrNotFound
 	}
 	s := x.at(ref)

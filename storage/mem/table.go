@@ -40,6 +40,7 @@ type Table struct {
 	byRank   atomic.Pointer[[]uint32] // Inverse of order. Only limited series calls build it.
 	unranked atomic.Int64             // Number of comparisons that sortFew has made without ranks.
 	size     indexSize
+	series   atomic.Int64 // The number of series. It only counts those that are initialized.
 
 	// These fields are only used by the writer.
 	pending      []pending
@@ -54,7 +55,6 @@ type Table struct {
 	// lock.
 	mu         sync.RWMutex
 	pages      []*[pageSize]series // Pages never move, so pointers to series stay valid.
-	series     int
 	chunks     int
 	mint, maxt int64  // Inclusive bounds of all samples.
 	commits    uint32 // Number of non-empty commits.
@@ -80,24 +80,29 @@ func New() *Table {
 }
 
 // Add creates a series and returns its ref. The caller must not add the same series twice.
+//
+// It locks the Table only once per page. Readers lock it for each series, and a writer that did the
+// same would form a lock convoy with them after every flush, when all series are new.
 func (t *Table) Add(ls labels.Labels) storage.SeriesRef {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.series&(pageSize-1) == 0 {
-		t.pages = append(t.pages, new([pageSize]series))
+	n := t.numSeries()
+	if n&(pageSize-1) == 0 {
+		page := new([pageSize]series)
+		t.mu.Lock()
+		t.pages = append(t.pages, page)
+		t.mu.Unlock()
 	}
-	t.series++
 	t.size.addSeries(ls)
-	ref := storage.SeriesRef(t.series)
+	ref := storage.SeriesRef(n + 1)
 	*t.at(ref) = series{labels: ls, run: run{maxt: math.MinInt64}}
+	t.series.Add(1)
 	return ref
 }
 
+func (t *Table) numSeries() int { return int(t.series.Load()) }
+
 // Has reports whether ref is a series of the Table.
 func (t *Table) Has(ref storage.SeriesRef) bool {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	return ref > 0 && int(ref) <= t.series
+	return ref > 0 && int(ref) <= t.numSeries()
 }
 
 // at returns the series for a valid ref. Callers other than the writer must hold t.mu for reading.
@@ -258,7 +263,7 @@ func (t *Table) Partitions() []int64 {
 			record(r.maxt)
 		}
 	}
-	for i := range t.series {
+	for i := range t.numSeries() {
 		s := t.at(storage.SeriesRef(i + 1))
 		chunks(&s.run)
 		if s.ooo != nil {
@@ -272,5 +277,5 @@ func (t *Table) Partitions() []int64 {
 func (t *Table) Counts() (series, chunks int) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return t.series, t.chunks
+	return t.numSeries(), t.chunks
 }

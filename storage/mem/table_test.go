@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
@@ -294,4 +295,19 @@ func TestSortedPostings(t *testing.T) {
 		require.Equal(t, refs, got)
 	}
 	require.NotNil(t, m.order.Load(), "the ranks were never used")
+}
+
+func TestAddDoesNotWaitForReaders(t *testing.T) {
+	table := New()
+	table.Add(labels.FromStrings("i", "first"))
+	table.mu.RLock()
+	defer table.mu.RUnlock()
+	added := make(chan storage.SeriesRef, 1)
+	go func() { added <- table.Add(labels.FromStrings("i", "second")) }()
+	select {
+	case ref := <-added:
+		require.True(t, table.Has(ref))
+	case <-time.After(time.Minute):
+		t.Fatal("Add waits for a reader")
+	}
 }

@@ -39,7 +39,7 @@ const (
 // Commit.
 func (t *Table) Usage() Usage {
 	u := t.usage
-	u.Fixed = t.IndexBytes() + int64(t.series)*initialChunkBytes +
+	u.Fixed = t.IndexBytes() + int64(t.numSeries())*initialChunkBytes +
 		int64(cap(t.pending))*int64(unsafe.Sizeof(pending{})) + int64(cap(t.others))*int64(unsafe.Sizeof(Sample{}))
 	u.Labels = t.LabelBytes()
 	return u
