@@ -84,7 +84,11 @@ func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminR
 	if slices.ContainsFunc(report.Rules, func(r backfill.RuleReport) bool { return r.Expired > 0 }) {
 		report.Warnings = append(report.Warnings, "left out samples that the retention policy expires; to keep them, change the policy and backfill again")
 	}
-	return adminResult{data: report}, a.importSlice(ctx, importer, slice)
+	down, err := a.importSlice(ctx, importer, slice)
+	for _, id := range down {
+		report.Warnings = append(report.Warnings, fmt.Sprintf("node %s is down, and receives the samples when it returns", id))
+	}
+	return adminResult{data: report}, err
 }
 
 // backfillRange returns the requested time range, without its part in the future.
@@ -188,11 +192,11 @@ func (a admin) limitToRetention(report *backfill.Report, local imports.Retention
 	return nil
 }
 
-// importSlice writes the samples to a block and imports it.
-func (a admin) importSlice(ctx context.Context, importer blockImporter, slice *backfill.Slice) error {
+// importSlice writes the samples to a block and imports it. It returns the nodes that are down.
+func (a admin) importSlice(ctx context.Context, importer blockImporter, slice *backfill.Slice) (down []string, _ error) {
 	m := tsdb.BlockMeta{ULID: ulid.Make()}
 	if m.MinTime, m.MaxTime = slice.Bounds(); m.MinTime >= m.MaxTime {
-		return nil
+		return nil, nil
 	}
 	var dir string
 	err := a.cfg.FSM.Storage().DiskBudget().ReserveWhile(ctx, diskbudget.Import, func(ctx context.Context) (err error) {
@@ -200,11 +204,15 @@ func (a admin) importSlice(ctx context.Context, importer blockImporter, slice *b
 		return err
 	})
 	defer os.RemoveAll(dir) // If this fails, the next restart removes the directory.
-	if err == nil {
-		_, err = importer.ImportBlocks(ctx, dir)
+	if err != nil {
+		return nil, err
 	}
-	if errors.Is(err, imports.ErrRejected) {
-		return badData(err)
+	imported, err := importer.ImportBlocks(ctx, dir)
+	switch {
+	case errors.Is(err, imports.ErrRejected):
+		return nil, badData(err)
+	case err != nil:
+		return nil, err
 	}
-	return err
+	return a.cfg.Cluster.AwaitAll(ctx, imported.Index, "")
 }

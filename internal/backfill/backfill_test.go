@@ -263,8 +263,8 @@ func TestSliceEndsAtMemoryLimit(t *testing.T) {
 	s, err := oneRule(t, expr).Evaluate(t.Context(), newOptions(t, newStorage(t), 1e6), 0, window)
 	require.NoError(t, err)
 	require.Positive(t, s.Next)
-	require.Less(t, s.Next, 20*minute)
-	require.Empty(t, dump(t, s))
+	require.Less(t, s.Rules[0].Written, int64(maxBytes/(512<<10)))
+	require.Equal(t, max(0, roundUp(s.Next, minute)/minute-20), s.Rules[0].Written)
 }
 
 // fakeSource returns no series, with a warning or an error.

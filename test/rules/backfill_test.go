@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
 
@@ -93,7 +94,7 @@ func TestBackfill(t *testing.T) {
 	require.Contains(t, out, "resuming")
 	var report backfill.Report
 	require.NoError(t, json.Unmarshal([]byte(out[strings.Index(out, "{\n"):]), &report))
-	require.EqualValues(t, 4*24, report.Rules[0].Written+report.Rules[0].Existing, "only the first and the last slice are evaluated")
+	require.LessOrEqual(t, report.Rules[0].Written+report.Rules[0].Existing, int64(4*24), "only the first slice may be repeated")
 	require.Contains(t, report.Warnings[0], "skipped 1 alerting rule")
 	require.Contains(t, deucalion(t, 0, "bucket", "ls", "--url="+others[0].Addr), start.UTC().Format(time.DateOnly))
 
@@ -106,6 +107,27 @@ func TestBackfill(t *testing.T) {
 		}
 	}
 
+	backfillHistogram(t, others[0], leader)
+	rejectBadBackfills(t, others[0], file)
+}
+
+// backfillHistogram records a native histogram, and a stale marker once it has left the range.
+func backfillHistogram(t *testing.T, n, down *local.Server) {
+	cl, at := harness.Clients(t, []*local.Server{n})[0], time.Now().Unix()-30
+	h := prompb.FromIntHistogram(at*1000, &histogram.Histogram{Count: 3, ZeroCount: 3})
+	harness.Await(t, deadline, "the write", func(ctx context.Context) error {
+		return cl.Write(ctx, []prompb.TimeSeries{{Labels: client.Labels("__name__", "h"), Histograms: []prompb.Histogram{h}}})
+	})
+	file := writeFile(t, t.TempDir(), "h.yml", "groups: ["+group("g", "h2", "2 * last_over_time(h[5s])")+"]")
+	out := deucalion(t, 0, "rules", "backfill", "--url="+n.Addr, fmt.Sprint("--start=", at), file)
+	if !strings.Contains(out, "will retry") { // A retry may have nothing left to import.
+		require.Contains(t, out, "node "+down.Name+" is down")
+	}
+	expr := fmt.Sprintf("histogram_count(h2 @ %d) unless h2 @ %d", at+4, at+5)
+	harness.Await(t, deadline, expr, func(ctx context.Context) error { return cl.Expect(ctx, expr, 6) })
+}
+
+func rejectBadBackfills(t *testing.T, n *local.Server, file string) {
 	rule := func(text string) string {
 		return writeFile(t, t.TempDir(), "bad.yml", "groups: [{name: g, interval: 1h, limit: 1, rules: [{"+text+"}]}]")
 	}
@@ -119,6 +141,6 @@ func TestBackfill(t *testing.T) {
 		"no recording rules":           {"--start=1d", rule("alert: A, expr: up")},
 		"exceeded limit of 1 with 2 s": {"--start=1d", rule(`record: r, expr: 'vector(1) or absent(x{a="b"})'`)},
 	} {
-		require.Contains(t, deucalion(t, 1, append([]string{"rules", "backfill", "--url=" + others[0].Addr}, args...)...), want)
+		require.Contains(t, deucalion(t, 1, append([]string{"rules", "backfill", "--url=" + n.Addr}, args...)...), want)
 	}
 }

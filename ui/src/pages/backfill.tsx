@@ -145,7 +145,6 @@ const columns: Column<RuleReport>[] = [
   { name: 'Group', cell: (r) => r.group },
   {
     name: 'Rule',
-    wide: true,
     cell: (r) => (
       <>
         <code>{r.record}</code>
