@@ -43,7 +43,7 @@ func TestHelpNamesRequiredServerFlag(t *testing.T) {
 		if c.define(io.Discard, io.Discard).node != nil {
 			args := append(slices.Clone(path), "--url="+base)
 			if arg, ok := required[strings.Join(path, " ")]; ok {
-				args = append(args, arg)
+				args = append(args, strings.Split(arg, "\n")...)
 			}
 			_, stderr, code := runCLI(t, args...)
 			needed = serverFlag.FindAllString(stderr, 1)

@@ -58,7 +58,7 @@ func mutualTLSServer(t *testing.T, dir string, h http.HandlerFunc) (address stri
 
 const clientTLS = "tls_config: {ca_file: cert.pem, cert_file: cert.pem, key_file: key.pem}\n"
 
-// requiredArgs returns, for each command that calls a node, the argument that it cannot run without.
+// requiredArgs returns, for each command that calls a node, its required arguments, one per line.
 func requiredArgs(t *testing.T) map[string]string {
 	t.Helper()
 	dir, block := t.TempDir(), t.TempDir()
@@ -72,6 +72,7 @@ func requiredArgs(t *testing.T) map[string]string {
 		"backup": "--to=" + t.TempDir(), "restore": "--from=" + t.TempDir(), "import": block,
 		"remove-peer": "--id=n1", "quarantine lift": "--all", "bucket forget": "--block=x", "queries cancel": "--id=n1-1",
 		"rules diff": t.TempDir(), "rules sync": t.TempDir(), "retention preview": policy, "delete-series": "--match=up",
+		"rules backfill": "--start=1d\n--group=g",
 	}
 }
 
@@ -93,7 +94,7 @@ func TestEveryCommandUsesHTTPConfig(t *testing.T) {
 		tested++
 		args := append(slices.Clone(path), "--url="+address+"/p/", config)
 		if arg, ok := required[strings.Join(path, " ")]; ok {
-			args = append(args, arg)
+			args = append(args, strings.Split(arg, "\n")...)
 		}
 		_, stderr, code := runCLI(t, args...)
 		require.NotZero(t, code)
