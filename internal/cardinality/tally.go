@@ -120,8 +120,12 @@ func (t *tally) labelAt(position int, name string) *label {
 }
 
 func (t *tally) countValue(l *label, value string) {
-	known := len(l.series) > 0 && l.values.Strings()[l.last] == value
-	if !known {
+	values, known := l.values.Strings(), true
+	switch {
+	case l.last < len(values) && values[l.last] == value:
+	case l.last+1 < len(values) && values[l.last+1] == value: // Metrics list their targets in the same order.
+		l.last++
+	default:
 		l.last, known = l.values.Find(value)
 	}
 	if !known {

@@ -53,26 +53,31 @@ func (e *seriesTable) decodeSeries(entry []byte, b *labels.ScratchBuilder, metas
 		b.Add(e.symbol(int(name)), e.symbol(int(value)))
 	}
 	if metas != nil {
-		// The fields are deltas: each time from the previous one, and each ref from the previous ref.
-		out, m := (*metas)[:0], chunks.Meta{}
-		for n := r.uvarint(); n > 0 && !r.failed(); n-- {
-			if len(out) == 0 {
-				m.MinTime = r.varint()
-				m.MaxTime = m.MinTime + int64(r.uvarint())
-				m.Ref = chunks.ChunkRef(r.uvarint())
-			} else {
-				m.MinTime = m.MaxTime + int64(r.uvarint())
-				m.MaxTime = m.MinTime + int64(r.uvarint())
-				m.Ref += chunks.ChunkRef(r.varint())
-			}
-			out = append(out, m)
-		}
-		*metas = out
+		*metas = r.appendMetas((*metas)[:0])
 	}
 	if r.failed() {
 		return encoding.ErrInvalidSize
 	}
 	return nil
+}
+
+// appendMetas decodes the chunk metas of a series entry into out, which must be empty.
+func (r *varints) appendMetas(out []chunks.Meta) []chunks.Meta {
+	// The fields are deltas: each time from the previous one, and each ref from the previous ref.
+	var m chunks.Meta
+	for n := r.uvarint(); n > 0 && !r.failed(); n-- {
+		if len(out) == 0 {
+			m.MinTime = r.varint()
+			m.MaxTime = m.MinTime + int64(r.uvarint())
+			m.Ref = chunks.ChunkRef(r.uvarint())
+		} else {
+			m.MinTime = m.MaxTime + int64(r.uvarint())
+			m.MaxTime = m.MinTime + int64(r.uvarint())
+			m.Ref += chunks.ChunkRef(r.varint())
+		}
+		out = append(out, m)
+	}
+	return out
 }
 
 // symbol returns a symbol of the index. It needs no error checks, because load has read all symbols.

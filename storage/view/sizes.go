@@ -7,13 +7,15 @@ import (
 	"context"
 	"hash/crc32"
 	"math"
+	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/deucaliondb/deucalion/internal/cardinality"
+	"github.com/deucaliondb/deucalion/internal/util/arena"
 )
 
 // ScanSizes implements cardinality.Scanner. It holds one series per source in memory, and decodes a
@@ -24,15 +26,21 @@ func (q *Querier) ScanSizes(ctx context.Context, mint int64, ms []*labels.Matche
 		return nil
 	}
 	var merge mergeSet
-	scans := make([]indexScan, len(q.Sources))
-	for i, source := range q.Sources {
-		scans[i] = newIndexScan(ctx, source, mint, q.MaxTime, nil)
-		if err := scans[i].step(yieldInterval); err != nil {
+	var scans []*sizeScan
+	for _, source := range slices.Backward(q.Sources) {
+		s := &sizeScan{indexScan: newIndexScan(ctx, source, mint, q.MaxTime, nil)}
+		if err := s.step(yieldInterval); err != nil {
 			return err
 		}
-		set := source.find(ctx, q.MinTime, q.MaxTime, false, ms...)
-		set.position = i
-		merge.current = append(merge.current, set)
+		s.set = source.find(ctx, q.MinTime, q.MaxTime, false, ms...)
+		s.set.loadOrder, s.set.cache = len(scans), nil
+		if block, ok := source.Index.(blockSizer); ok {
+			s.chunkLength = block.ChunkLengths()
+			if len(scans) > 0 {
+				s.set.cache = &labelBorrower{block, s.set, scans[len(scans)-1].set}
+			}
+		}
+		scans, merge.current = append(scans, s), append(merge.current, s.set)
 	}
 	var series cardinality.Series
 	for {
@@ -43,7 +51,7 @@ func (q *Querier) ScanSizes(ctx context.Context, mint int64, ms []*labels.Matche
 		}
 		series = cardinality.Series{Labels: merge.current[0].key, First: math.MaxInt64}
 		for _, set := range merge.current {
-			if err := scans[set.position].addSize(set, &series); err != nil {
+			if err := scans[set.loadOrder].addSize(&series); err != nil {
 				return q.Note(err)
 			}
 		}
@@ -56,11 +64,39 @@ func (q *Querier) ScanSizes(ctx context.Context, mint int64, ms []*labels.Matche
 	}
 }
 
-// addSize adds the current series of set, which reads the same source as s, to sum.
-func (s *indexScan) addSize(set *sourceSet, sum *cardinality.Series) (err error) {
-	if !set.decoded && !set.decode() {
-		return set.err
-	}
+// blockSizer is the index reader of a block, with shortcuts for ScanSizes.
+type blockSizer interface {
+	SeriesIfEqual(storage.SeriesRef, labels.Labels, *[]chunks.Meta) bool
+	ChunkLengths() func(chunks.ChunkRef) int
+}
+
+// labelBorrower lets a set use the labels of the next newer source, which is usually at the same
+// series. Comparing labels is cheaper than decoding them. They stay valid, because sets at the same
+// series advance together.
+type labelBorrower struct {
+	block      blockSizer
+	set, newer *sourceSet
+}
+
+// Known implements labelCacher.
+func (b *labelBorrower) Known(ref storage.SeriesRef, _ int) (labels.Labels, int, bool) {
+	// An exhausted set may still refer to borrowed memory that has been overwritten.
+	b.set.decoded = b.newer.decoded && b.block.SeriesIfEqual(ref, b.newer.key, &b.set.metas)
+	return b.newer.key, 0, b.set.decoded
+}
+
+// sizeScan is the part of ScanSizes that reads one source.
+type sizeScan struct {
+	indexScan
+	set         *sourceSet
+	chunkLength func(chunks.ChunkRef) int // Nil for a memtable.
+	arena       arena.Arena               // Holds the copies of a memtable's chunks.
+}
+
+// addSize adds the current series to sum, and marks it as consumed.
+func (s *sizeScan) addSize(sum *cardinality.Series) (err error) {
+	set := s.set
+	set.decoded = false
 	var deleted tombstones.Intervals
 	if s.Gone != nil {
 		if deleted, err = s.Gone(set.ref, set.key); err != nil {
@@ -90,12 +126,19 @@ func (s *indexScan) addSize(set *sourceSet, sum *cardinality.Series) (err error)
 		sum.ChunkBytes += share * float64(size)
 		sum.IndexEntries += share / float64(len(set.metas))
 	}
+	if x, ok := set.index.(arenaUser); ok && s.steps == 0 {
+		s.arena.Reset()
+		set.index = x.WithArena(&s.arena)
+	}
 	return s.step(1)
 }
 
 // visibleShare returns the fraction of a chunk's time span that is in [mint, maxt] and not deleted.
 func visibleShare(m chunks.Meta, mint, maxt int64, deleted tombstones.Intervals) float64 {
 	mint, maxt = max(mint, m.MinTime), min(maxt, m.MaxTime)
+	if len(deleted) == 0 && mint == m.MinTime && maxt == m.MaxTime {
+		return 1
+	}
 	visible := span(mint, maxt)
 	for _, d := range deleted {
 		visible -= span(max(mint, d.Mint), min(maxt, d.Maxt))
@@ -123,7 +166,7 @@ func firstUndeleted(t int64, deleted tombstones.Intervals) int64 {
 
 // firstChunkBytes returns the size in a block of the first of some consecutive chunks. It does not
 // read a chunk that another follows in the same segment.
-func (s *indexScan) firstChunkBytes(metas []chunks.Meta) (int, error) {
+func (s *sizeScan) firstChunkBytes(metas []chunks.Meta) (int, error) {
 	if s.Mapped && len(metas) > 1 {
 		segment, start := chunks.BlockChunkRef(metas[0].Ref).Unpack()
 		nextSegment, end := chunks.BlockChunkRef(metas[1].Ref).Unpack()
@@ -132,6 +175,12 @@ func (s *indexScan) firstChunkBytes(metas []chunks.Meta) (int, error) {
 		}
 	}
 	const framing = 1 + chunks.ChunkEncodingSize + crc32.Size // The length takes at least a byte.
+	if s.chunkLength != nil {
+		length := s.chunkLength(metas[0].Ref)
+		if length > 0 {
+			return framing + length, nil
+		}
+	}
 	c, iterable, err := s.Chunks.ChunkOrIterable(metas[0])
 	if err != nil {
 		return 0, err
@@ -143,10 +192,5 @@ func (s *indexScan) firstChunkBytes(metas []chunks.Meta) (int, error) {
 		}
 		return size, nil
 	}
-	size += len(c.Bytes())
-	xor, isXOR := c.(*chunkenc.XORChunk)
-	if r, ok := s.Chunks.(chunkRecycler); ok && isXOR {
-		r.Recycle(xor)
-	}
-	return size, nil
+	return size + len(c.Bytes()), nil
 }

@@ -51,6 +51,9 @@ func Cardinality(ctx context.Context, o Options) error {
 		if err := writeMillionSeries(ctx, c, start.Add(time.Duration(i)*15*time.Minute)); err != nil {
 			return err
 		}
+		if i > 0 && i < cardinalityFlushes {
+			continue
+		}
 		if err := measureCardinality(ctx, o.Out, node, c); err != nil {
 			return err
 		}
@@ -83,6 +86,9 @@ func writeMillionSeries(ctx context.Context, c *client.Client, at time.Time) err
 }
 
 func measureCardinality(ctx context.Context, out io.Writer, node *local.Server, c *client.Client) error {
+	if err := (pair{node, node}).waitIdle(ctx); err != nil {
+		return err
+	}
 	var stored struct{ Blocks []struct{} }
 	if err := c.Data(ctx, "/api/v1/status/tsdb/blocks", nil, &stored); err != nil {
 		return err
