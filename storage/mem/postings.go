@@ -178,8 +178,23 @@ func (v *valueIndex) union(ctx context.Context, numbers []uint32) index.Postings
 	return index.Merge(ctx, lists...)
 }
 
-// Prepare indexes all new series, so that the next reader does not have to.
-func (t *Table) Prepare() { t.index() }
+// slowSortSeries is the number of series from which sorting delays a reader noticeably.
+const slowSortSeries = 250_000
+
+// Prepare indexes all new series, so that the next reader does not have to. If there are very many,
+// it also sorts them, which the flush would have to do anyway. It waits with that until few more
+// have arrived since the previous call, because one sort is cheaper than several merges.
+func (t *Table) Prepare() {
+	t.index()
+	all, _ := t.Counts()
+	arrived, unsorted := all-int(t.prepared.Swap(int64(all))), all
+	if o := t.order.Load(); o != nil {
+		unsorted -= len(*o)
+	}
+	if unsorted >= slowSortSeries && arrived < unsorted/100 {
+		t.ranks()
+	}
+}
 
 // index brings the postings up to date and returns them. New series are indexed lazily, by the next
 // reader or by Prepare. This keeps the work off the writer, which matters after a start or a

@@ -41,6 +41,17 @@ func TestOrderedMatchesLabelOrder(t *testing.T) {
 	}
 }
 
+func TestPrepareSortsManySeriesOnceTheyHaveArrived(t *testing.T) {
+	table := New()
+	for i := range slowSortSeries {
+		table.Add(labels.FromStrings("n", fmt.Sprint(1_000_000+i)))
+	}
+	table.Prepare()
+	require.Nil(t, table.order.Load())
+	table.Prepare()
+	require.NotNil(t, table.order.Load())
+}
+
 func BenchmarkRankNewSeries(b *testing.B) {
 	table := New()
 	for i := range 150_000 {

@@ -39,6 +39,7 @@ type Table struct {
 	ranking  sync.Mutex               // Keeps concurrent queries from each sorting the same new series.
 	byRank   atomic.Pointer[[]uint32] // Inverse of order. Only limited series calls build it.
 	unranked atomic.Int64             // Number of comparisons that sortFew has made without ranks.
+	prepared atomic.Int64             // Number of series at the last call of Prepare.
 	size     indexSize
 	series   atomic.Int64 // The number of series. It only counts those that are initialized.
 

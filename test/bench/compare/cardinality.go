@@ -86,7 +86,8 @@ func writeMillionSeries(ctx context.Context, c *client.Client, at time.Time) err
 }
 
 func measureCardinality(ctx context.Context, out io.Writer, node *local.Server, c *client.Client) error {
-	if err := (pair{node, node}).waitIdle(ctx); err != nil {
+	time.Sleep(3 * time.Second) // The node indexes and sorts new series on a timer.
+	if err := waitIdle(ctx, []*local.Server{node}); err != nil {
 		return err
 	}
 	var stored struct{ Blocks []struct{} }
