@@ -70,7 +70,7 @@ func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminR
 		return res, badData(err)
 	}
 	slice, err := plan.Evaluate(ctx, backfill.Options{
-		Engine: a.cfg.Engine, Budget: a.cfg.Budget, LookbackDelta: a.cfg.LookbackDelta, Now: now,
+		Engine: a.cfg.Usage.Engine(a.cfg.Engine), Budget: a.cfg.Budget, LookbackDelta: a.cfg.LookbackDelta, Now: now,
 		Queries: a.cfg.Queries, Caller: querystats.CallerOf(r),
 		Source: a.cfg.Source, Stored: a.cfg.Exact, Cutoff: a.cfg.FSM.RetentionState().Hiding().At(now.UnixMilli()).Cutoff,
 	}, report.Start, report.End)

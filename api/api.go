@@ -31,6 +31,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/querystats"
+	"github.com/deucaliondb/deucalion/internal/usage"
 )
 
 // Cluster is the part of *cluster.Node that this package uses; see that type for details. Methods
@@ -100,6 +101,8 @@ type Config struct {
 	PrometheusConfig func() config.Config
 	// Features is served by /api/v1/features. New adds the features of the API to it.
 	Features features.Collector
+	// Usage records the metrics that reads select. Optional.
+	Usage *usage.Tracker
 
 	Site       SiteOptions
 	Pages      PageOptions
@@ -171,6 +174,7 @@ func (a *API) handler() (http.Handler, error) {
 	}
 	local := route.New()
 	a.prometheus.Register(local)
+	local.Get(metricUsagePath, metricUsage{a}.serveLocal)
 	local.Get("/rule_sources", a.withCORSAndCompression(ruleGroups{a}.sources))
 	local.Get(fileGroupsPath, ruleGroups{a}.serveFileGroups)
 	a.cfg.Cluster.HandlePeers("/api/v1/", a.recoverPanics(fanout{a}.peerHandler(local)))

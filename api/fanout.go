@@ -40,6 +40,7 @@ func (a fanout) peerHandler(local http.Handler) http.Handler {
 	local = http.StripPrefix("/api/v1", limitConcurrency(maxConcurrentPeerRequests, local))
 	mux := http.NewServeMux()
 	queryLists(a).peerRoutes(mux)
+	mux.Handle("GET /api/v1"+metricUsagePath, local)
 	for path := range targetRoutes {
 		mux.Handle("GET /api/v1"+path, local)
 	}

@@ -753,6 +753,32 @@
                 "403": {description: Roles are configured and the caller lacks the role admin.}
                 "422": {description: 'A single evaluation needs too much memory, a query was canceled, or a block is corrupt.'}
                 "503": {description: 'There is no quorum, another import is running, or the input may be incomplete.'}
+    /status/metric_names_stats:
+        get:
+            tags: [status]
+            summary: List the metrics with their last use on any node
+            operationId: metricUsage
+            parameters:
+                - {name: match_pattern, in: query, required: false, schema: {type: string}, description: A regular expression that must match a part of the name.}
+                - {name: le, in: query, required: false, schema: {type: integer}, description: 0 lists only the metrics without a recorded use. Uses are not counted.}
+                - {name: unused_for, in: query, required: false, schema: {type: string}, description: 'Lists only the metrics without a use in this time, such as 30d, and in the hour before.'}
+                - {name: limit, in: query, required: false, schema: {type: integer, default: 1000}, description: The maximum number of records. 0 means no limit.}
+            responses:
+                "200": {description: 'data.records lists metricName, seriesCount and lastQueryRequestTimestamp (Unix seconds, 0 if unused, null if unknown), unused metrics first and then by series. data.statsCollectedSince is in Unix seconds, or null until all nodes record. data.statsCollectedRecordsTotal counts all metrics, and data.matchedRecordsTotal those that pass the filters. data.remoteWrite is true if remote_write is configured. If data.complete is false, data.warnings has the reasons, and le and unused_for match nothing.'}
+                "400": {description: A parameter is invalid.}
+                "403": {description: Roles are configured and the caller lacks the role read.}
+    /status/metric_names_stats/drop_rules:
+        get:
+            tags: [status]
+            summary: Get the metric_relabel_configs that drop metrics
+            description: It changes nothing. A long list can be sent as a form with POST.
+            operationId: metricDropRules
+            parameters:
+                - {name: 'metric[]', in: query, required: true, schema: {type: array, items: {type: string}}, description: Exact metric names.}
+            responses:
+                "200": {description: 'data.yaml is a part of a scrape job. data.warnings names the metrics that are used, do not exist or cannot be dropped this way.'}
+                "400": {description: 'There is no name, or a name is empty or not UTF-8.'}
+                "403": {description: Roles are configured and the caller lacks the role read.}
     /admin/retention/preview:
         post:
             tags: [admin]

@@ -34,7 +34,7 @@ type PageOptions struct {
 var pagePaths = [...]string{
 	"/query", "/alerts", "/rules", "/backfill", "/tsdb-status", "/config", "/flags",
 	"/service-discovery", "/alertmanager-discovery", "/status", "/targets",
-	"/cardinality", "/cluster", "/explore", "/queries",
+	"/cardinality", "/cluster", "/explore", "/metric-usage", "/queries",
 }
 
 // pages serves the web UI and the console templates.
@@ -112,7 +112,7 @@ func (a pages) console(w http.ResponseWriter, r *http.Request) {
 	}
 	page := template.NewTemplateExpander(
 		httputil.ContextFromRequest(r.Context(), r), consolePreamble+string(text), "__console_/"+name, data, model.Now(),
-		template.QueryFunc(rules.EngineQueryFunc(a.cfg.Engine, a.cfg.Source)), a.cfg.Site.ExternalURL, nil,
+		template.QueryFunc(rules.EngineQueryFunc(a.cfg.Usage.Engine(a.cfg.Engine), a.cfg.Source)), a.cfg.Site.ExternalURL, nil,
 	)
 	result, err := page.ExpandHTML(libraries)
 	if err != nil {

@@ -17,7 +17,7 @@ const appName = "Deucalion Server"
 func (a *API) newPrometheusAPI() *v1.API {
 	cfg := a.cfg
 	return v1.NewAPI(
-		cfg.Engine, searchable{cfg.Source},
+		cfg.Usage.Engine(cfg.Engine), searchable{cfg.Source},
 		nil, // appendable: Prometheus's receivers are disabled
 		meteredExemplars{cfg.FSM},
 		func(context.Context) v1.ScrapePoolsRetriever { return cfg.Scraping },

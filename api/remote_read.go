@@ -38,7 +38,7 @@ type RemoteReadLimits struct {
 // newRemoteRead returns the handler for /api/v1/read.
 func (a *API) newRemoteRead() http.HandlerFunc {
 	limits := a.cfg.RemoteRead
-	exact := a.cfg.Exact
+	exact := a.cfg.Usage.Queryable(a.cfg.Exact)
 	source := compatibleChunks{externalLabelsQueryable{struct {
 		storage.Queryable
 		storage.ChunkQueryable // not metered, because chunks are streamed

@@ -64,7 +64,7 @@ func (a *API) routes() (http.Handler, error) {
 			h = withPooledGzip(withContentLength(h))
 		}
 		if slices.Contains(readRoutes, name) {
-			h = a.read("/api/v1"+name, h)
+			h = a.read("/api/v1"+name, metricUsage{a}.recordLookups(name, h))
 		}
 		switch name {
 		case "/query_range":
@@ -118,6 +118,7 @@ func (a *API) ownRoutes(mux router) error {
 	handle("GET", "/status/active_queries", a.withCORSAndCompression(queryLists{a}.active))
 	handle("GET", "/status/top_queries", a.withCORSAndCompression(limitConcurrency(maxConcurrentRankings, http.HandlerFunc(queryLists{a}.top)).ServeHTTP))
 	admin{a}.routes(handle)
+	metricUsage{a}.routes(handle)
 	return a.writeRoutes(handle)
 }
 
@@ -140,7 +141,7 @@ func (a *API) dataRoutes(mux router, prefix string) {
 		mux.Handle("GET "+prefix+path, a.metrics.instrument(name, a.read(name, h.ServeHTTP)))
 	}
 	handle("/federate", "/federate", httputil.CompressionHandler{Handler: federate.New(federate.Config{
-		Queryable:      externalLabelsQueryable{a.cfg.Budget.Charge(a.cfg.FSM, admission.FederationFootprint), a.externalLabels, false},
+		Queryable:      externalLabelsQueryable{a.cfg.Budget.Charge(a.cfg.Usage.Queryable(a.cfg.FSM), admission.FederationFootprint), a.externalLabels, false},
 		Parser:         a.cfg.Parser,
 		Lookback:       a.cfg.LookbackDelta,
 		ExternalLabels: a.externalLabels,

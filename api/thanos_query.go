@@ -79,7 +79,7 @@ func (s queryServer) Query(r *querypb.QueryRequest, out queryStream) error {
 	}
 	at := r.GetTimeSeconds() * 1000
 	return s.serve(r, querystats.Range{Start: at, End: at}, out, func(ctx context.Context, v *extlabels.View, o promql.QueryOpts) (promql.Query, error) {
-		return s.cfg.Engine.NewInstantQuery(ctx, v, o, r.GetQuery(), time.Unix(r.GetTimeSeconds(), 0))
+		return s.cfg.Usage.Engine(s.cfg.Engine).NewInstantQuery(ctx, v, o, r.GetQuery(), time.Unix(r.GetTimeSeconds(), 0))
 	})
 }
 
@@ -98,7 +98,7 @@ func (s queryServer) QueryRange(r *querypb.QueryRangeRequest, out queryStream) e
 	}
 	span := querystats.Range{Start: start * 1000, End: end * 1000, Step: step * 1000}
 	return s.serve(r, span, out, func(ctx context.Context, v *extlabels.View, o promql.QueryOpts) (promql.Query, error) {
-		return s.cfg.Engine.NewRangeQuery(ctx, v, o, r.GetQuery(), time.Unix(start, 0), time.Unix(end, 0), time.Duration(step)*time.Second)
+		return s.cfg.Usage.Engine(s.cfg.Engine).NewRangeQuery(ctx, v, o, r.GetQuery(), time.Unix(start, 0), time.Unix(end, 0), time.Duration(step)*time.Second)
 	})
 }
 

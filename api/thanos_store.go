@@ -166,6 +166,7 @@ func (s *storeServer) Series(r *storepb.SeriesRequest, out grpc.ServerStreamingS
 	q = view.CompatibleChunks(q, func(context.Context) bool { return true })
 	defer func() { err = errors.Join(err, q.Close()) }()
 	var all []relabeledSeries
+	s.cfg.Usage.RecordSelect(hints.Start, hints, stored)
 	set := q.Select(ctx, true, hints, stored...)
 	for set.Next() {
 		b := labels.NewBuilder(set.At().Labels())
@@ -220,6 +221,7 @@ func chunksOf(s storage.ChunkSeries) (out []*storepb.AggrChunk, err error) {
 func (s *storeServer) LabelNames(ctx context.Context, r *storepb.LabelNamesRequest) (*storepb.LabelNamesResponse, error) {
 	names, err := s.labels(ctx, "LabelNames", r.GetStart(), r.GetEnd(), r.GetMatchers(),
 		func(ctx context.Context, q storage.ChunkQuerier, ms []*labels.Matcher) ([]string, error) {
+			s.cfg.Usage.RecordLookup(ms)
 			hints := &storage.LabelHints{}
 			if r.GetLimit() > 0 { // The replica labels are removed afterwards.
 				hints.Limit = int(r.GetLimit()) + len(r.GetWithoutReplicaLabels())
@@ -241,6 +243,9 @@ func (s *storeServer) LabelValues(ctx context.Context, r *storepb.LabelValuesReq
 	}
 	values, err := s.labels(ctx, "LabelValues", r.GetStart(), r.GetEnd(), r.GetMatchers(),
 		func(ctx context.Context, q storage.ChunkQuerier, ms []*labels.Matcher) ([]string, error) {
+			if r.GetLabel() != model.MetricNameLabel {
+				s.cfg.Usage.RecordLookup(ms)
+			}
 			v := s.externalLabels().Get(r.GetLabel())
 			if v == "" {
 				values, _, err := q.LabelValues(ctx, r.GetLabel(), &storage.LabelHints{Limit: int(r.GetLimit())}, ms...)

@@ -62,7 +62,7 @@ func (m *monitoring) startScraper(o scraper.Options) (err error) {
 }
 
 func (m *monitoring) startRuler(o ruler.Options, q *queryPath, migration *adopt.Migrator, externalURL *url.URL) (err error) {
-	o.Source, o.Engine, o.Parser = q.source, q.engine, m.parser
+	o.Source, o.Engine, o.Parser = q.source, q.usage.Engine(q.engine), m.parser
 	o.ConcurrentEvals = m.features.has("concurrent-rule-eval")
 	o.SDMetrics, o.Features = m.sdMetrics, m.featureRegistry
 	if m.ruler, err = node.StartRuler(m.env, m.repl, m.quarantine, migration, o); err != nil {

@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/planner"
 	"github.com/deucaliondb/deucalion/internal/query/resultcache"
 	"github.com/deucaliondb/deucalion/internal/querystats"
+	"github.com/deucaliondb/deucalion/internal/usage"
 	"github.com/deucaliondb/deucalion/monitor/remotestore"
 	"github.com/deucaliondb/deucalion/server/internal/node"
 )
@@ -30,6 +31,7 @@ type queryPath struct {
 	source promstorage.SampleAndChunkQueryable
 	engine *planner.Engine
 	stats  *querystats.Recorder
+	usage  *usage.Tracker
 }
 
 // unrecorded is set by the linker for the baseline of "make bench-recording", which records neither

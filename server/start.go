@@ -61,6 +61,7 @@ func (s *Server) start() (err error) {
 	if s.queries, err = newQueryPath(env, s.shared(), cfg.Query, s.replication.Cluster.ID(), budget, state.FSM, s.longTerm); err != nil {
 		return err
 	}
+	s.queries.usage = startUsage(env, s.replication)
 	// In-flight requests are drained while the node is still a member of the cluster.
 	env.Shutdown.DeferBestEffort(node.DrainTimeout, s.web.Stop, s.logger, "Aborted in-flight HTTP requests during shutdown")
 

@@ -68,6 +68,7 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 	c.Queries = s.queries.stats
 	c.Search.Enable = cfg.Features.has("search-api")
 	c.QueryCost = cfg.Features.has("query-cost")
+	c.Usage = s.queries.usage
 
 	c.Write.TypeAndUnitLabels = cfg.Features.has("type-and-unit-labels")
 	c.Write.ZeroSamples = cfg.Features.has("created-timestamp-zero-ingestion")

@@ -60,6 +60,9 @@ func commands() command {
 		{"help", "show the help of a command", helpCommand, nil},
 		{"import", "import Prometheus or Thanos blocks", importCommand, nil},
 		{"keygen", "generate a cluster key", keygenCommand, nil},
+		{"metric-usage", "list when each metric was last used, or print the rules that drop metrics", metricUsageCommand, []command{
+			{"drop-rules", "print the metric_relabel_configs that drop metrics", dropRulesCommand, nil},
+		}},
 		{"peers", "list the nodes", peersCommand, nil},
 		{"quarantine", "list or lift the quarantine of work that may have crashed nodes", nil, []command{
 			{"ls", "list the quarantined scrapes, rules, queries and writes", quarantineListCommand, nil},

@@ -71,6 +71,7 @@ var routes = map[string]Rule{
 	"/flags":                  read,
 	"/graph":                  read,
 	"/queries":                read,
+	"/metric-usage":           read,
 	"/query":                  read,
 	"/rules":                  read,
 	"/service-discovery":      read,
@@ -123,6 +124,9 @@ var routes = map[string]Rule{
 
 	"/api/v1/otlp/v1/metrics": write,
 	"/api/v1/write":           write,
+
+	"/api/v1/status/metric_names_stats":            read,
+	"/api/v1/status/metric_names_stats/drop_rules": read,
 
 	"/api/v1/rule_groups":           ruleGroups,
 	"/config/v1/rules":              ruleGroups,

@@ -105,6 +105,19 @@ var (
 	IslandRecord = newJSONKey("island/record")
 )
 
+// Keys owned by internal/usage. Older releases store them without reading them.
+var (
+	// UsageSince is the time from which every node has recorded the usage of metrics.
+	UsageSince = newKey("usage/since", decimal)
+
+	// MetricUses holds the last use of each metric. The ID is the start of the metric's name. The empty
+	// ID holds the latest use that was discarded because of a size limit.
+	MetricUses = newMap("usage/metric/", decimal)
+)
+
+// LevelUsage is the first log format level at which every node records the usage of metrics.
+const LevelUsage = 15
+
 // MachineTags distinguishes the machines that share an advertised host. It is owned by cluster.
 var MachineTags = newJSONKey("machines/tags")
 

@@ -43,6 +43,8 @@ func TestRegistryIsPinned(t *testing.T) {
 	HistoryKept.Set(&c, 1000)
 	UploadPosition.Set(&c, 2000)
 	UploadBarrier.Delete(&c)
+	UsageSince.Set(&c, 3000)
+	MetricUses.Set(&c, "up", 4000)
 
 	got, err := c.Encoded()
 	require.NoError(t, err)
@@ -84,6 +86,8 @@ func TestRegistryIsPinned(t *testing.T) {
 		"series/forgotten":                []byte("1700000000000"),
 		"ship/barrier":                    nil,
 		"ship/until":                      []byte("2000"),
+		"usage/metric/up":                 []byte("4000"),
+		"usage/since":                     []byte("3000"),
 		"agreed/00000000000000ff":         raw,
 		"inherit/flags":                   asJSON,
 		"inherit/group/id":                asJSON,

@@ -33,7 +33,7 @@ var tiers = []tier{
 		"internal/query/replicas internal/query/samplecount internal/query/scheduler internal/query/syntax",
 		"internal/query/admission internal/query/stream",
 		"internal/backfill internal/cardinality internal/query/resultcache",
-		"internal/fitness internal/query/planner internal/rulestore",
+		"internal/fitness internal/query/planner internal/rulestore internal/usage",
 	}},
 	{0, []string{"ui"}},
 	{1, []string{"storage/plan storage/view", "storage/mem", "storage/blocks", "storage"}},

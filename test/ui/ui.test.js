@@ -20,6 +20,7 @@ const pages = {
   explore: 'Metrics',
   cardinality: 'Cardinality',
   alerts: 'Alerts',
+  'metric-usage': 'Metric usage',
   rules: 'Rule health',
   backfill: 'Backfill',
   targets: 'Target health',
@@ -318,6 +319,33 @@ test('the TSDB status page shows the retention policy as text', async () => {
   assert.match(await rows.last().innerText(), /^All other series\s+30d/);
   const hiddenRows = page.getByRole('region', { name: 'Hidden samples by rule' }).locator('tbody tr');
   assert.match(await hiddenRows.innerText(), /^\{job="<b>debug<\/b>"\}\s+480\s+2\s.*2030-06-15/s);
+  await page.context().close();
+});
+
+test('the metric usage page finds an unused metric and offers its drop rule as text', async () => {
+  const name = '=nobody."reads"\n<img src=x>';
+  const group = `${follower.url}/config/v1/rules/usage`;
+  const body = JSON.stringify({ name: 'usage', rules: [{ record: name, expr: 'vector(1)' }] });
+  await until('the rule is stored', async () => (await fetch(group, { method: 'POST', body, headers: { 'Content-Type': 'application/yaml' } })).ok);
+  await until('the metric exists', async () => (await cluster.api(follower, '/status/metric_names_stats?le=0&match_pattern=nobody')).records.length);
+  await until('the rule is deleted', async () => (await fetch(group, { method: 'DELETE' })).status < 500);
+
+  const page = await open('metric-usage?search=app_build_info');
+  const table = page.getByRole('region', { name: 'Metrics' });
+  await table.locator('time').waitFor(); // An alert uses it.
+  await page.getByText(/recorded since .* remote_write forwards no samples/).waitFor();
+  await page.getByRole('button', { name: 'Unused', exact: true }).click();
+  await page.getByText('No matching metrics').waitFor();
+  await page.getByRole('searchbox').fill('nobody');
+  await table.getByRole('checkbox').check();
+  assert.equal(await table.locator('.mono').textContent(), name);
+
+  const [download] = await Promise.all([page.waitForEvent('download'), page.getByRole('button', { name: 'Export CSV' }).click()]);
+  assert.match(readFileSync(await download.path(), 'utf8'), /"'=nobody\.""reads""\n<img src=x>",1,unused/);
+  await page.getByRole('button', { name: 'Show drop rules (1 selected)' }).click();
+  const yaml = await page.getByRole('dialog').locator('pre').textContent();
+  assert.ok(yaml.includes(String.raw`regex: "=nobody\\.\"reads\"\n<img src=x>"`), yaml);
+  assert.equal(await page.locator('main img').count(), 0);
   await page.context().close();
 });
 

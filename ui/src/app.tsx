@@ -30,6 +30,7 @@ const groups: { name: string; pages: Page[] }[] = [
     pages: [
       { path: 'explore', title: 'Metrics', load: () => import('./pages/explore'), key: 'm' },
       { path: 'cardinality', title: 'Cardinality', load: () => import('./pages/cardinality') },
+      { path: 'metric-usage', title: 'Metric usage', load: () => import('./pages/metric-usage') },
     ],
   },
   { name: 'Alerts', pages: [{ path: 'alerts', title: 'Alerts', load: () => import('./pages/alerts'), key: 'a' }] },

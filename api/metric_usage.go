@@ -1,0 +1,153 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/grafana/regexp"
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/common/route"
+	"github.com/prometheus/prometheus/promql/parser"
+
+	"github.com/deucaliondb/deucalion/internal/query/syntax"
+	"github.com/deucaliondb/deucalion/internal/usage"
+)
+
+const (
+	metricUsagePath   = "/status/metric_names_stats"
+	dropRulesPath     = metricUsagePath + "/drop_rules"
+	defaultUsageLimit = "1000"
+)
+
+var errNoUsage = apiError{error: errors.New("this server does not record the usage of metrics"), code: http.StatusNotImplemented}
+
+// metricUsage serves the reports of package usage.
+type metricUsage struct{ *API }
+
+func (a metricUsage) routes(handle func(methods, path string, h http.HandlerFunc)) {
+	handle("GET", metricUsagePath, a.withCORSAndCompression(a.read("/api/v1"+metricUsagePath, a.report)))
+	handle("GET POST", dropRulesPath, a.withCORSAndCompression(a.read("/api/v1"+dropRulesPath, a.dropRules)))
+}
+
+func (a metricUsage) report(w http.ResponseWriter, r *http.Request) {
+	filter, err := parseUsageFilter(r)
+	if err != nil {
+		respondError(w, badData(err))
+		return
+	}
+	snapshot, err := a.gather(r.Context())
+	if err != nil {
+		respondError(w, err)
+		return
+	}
+	report := snapshot.Report(filter)
+	respond(w, report, report.Warnings...)
+}
+
+func parseUsageFilter(r *http.Request) (f usage.Filter, err error) {
+	f.Limit, err = strconv.Atoi(cmp.Or(r.FormValue("limit"), defaultUsageLimit))
+	if err != nil || f.Limit < 0 {
+		return f, errors.New(`invalid parameter "limit": must be a positive integer, or 0 for no limit`)
+	}
+	switch r.FormValue("le") {
+	case "", "-1":
+	case "0":
+		f.NeverUsed = true
+	default:
+		return f, errors.New(`invalid parameter "le": only 0 is supported, because uses are not counted; see also unused_for`)
+	}
+	if text := r.FormValue("unused_for"); text != "" {
+		d, err := model.ParseDuration(text)
+		if err != nil || d <= 0 {
+			return f, fmt.Errorf(`invalid parameter "unused_for": %q is not a positive duration such as 30d`, text)
+		}
+		f.UnusedFor = time.Duration(d)
+	}
+	pattern := r.FormValue("match_pattern")
+	if err = syntax.CheckRegexp(pattern); err == nil {
+		f.Name, err = regexp.Compile(pattern)
+	}
+	if err != nil {
+		return f, fmt.Errorf(`invalid parameter "match_pattern": %w`, err)
+	}
+	return f, nil
+}
+
+func (a metricUsage) dropRules(w http.ResponseWriter, r *http.Request) {
+	names := form(r)["metric[]"]
+	rules, err := usage.NewDropRules(names)
+	if err != nil {
+		respondError(w, badData(fmt.Errorf(`invalid parameter "metric[]": %w`, err)))
+		return
+	}
+	snapshot, err := a.gather(r.Context())
+	if err != nil {
+		respondError(w, err)
+		return
+	}
+	rules.Warnings = snapshot.DropWarnings(names)
+	respond(w, rules, rules.Warnings...)
+}
+
+func (a metricUsage) gather(ctx context.Context) (*usage.Snapshot, error) {
+	if a.cfg.Usage == nil {
+		return nil, errNoUsage
+	}
+	return a.cfg.Usage.Gather(ctx, func(ctx context.Context, id string) (node usage.NodeUsage, err error) {
+		data, err := fanout(a).fetch(ctx, id, metricUsagePath, "")
+		if err == nil {
+			err = json.Unmarshal(data, &node)
+		}
+		return node, err
+	})
+}
+
+// serveLocal serves this node's part of a report to another node.
+func (a metricUsage) serveLocal(w http.ResponseWriter, r *http.Request) {
+	if a.cfg.Usage == nil {
+		respondError(w, errNoUsage)
+		return
+	}
+	uses, err := a.cfg.Usage.Recent(r.Context(), a.cfg.Ruler.AlertingRules())
+	if err != nil {
+		respondError(w, err)
+		return
+	}
+	respond(w, usage.NodeUsage{LastUses: uses, RemoteWrite: len(a.cfg.PrometheusConfig().RemoteWriteConfigs) > 0})
+}
+
+// recordLookups records the selectors of the routes that return labels or exemplars. Listing the
+// names of metrics does not use them. next reports invalid selectors.
+func (a metricUsage) recordLookups(path string, next http.HandlerFunc) http.HandlerFunc {
+	isLookup := path == "/query_exemplars" || slices.Contains(labelRoutes, path) && path != "/search/metric_names"
+	if !isLookup {
+		return next
+	}
+	return func(w http.ResponseWriter, r *http.Request) {
+		texts := form(r)["match[]"]
+		switch {
+		case path == "/query_exemplars":
+			texts = r.Form["query"]
+		case cmp.Or(route.Param(r.Context(), "name"), r.Form.Get("label")) == model.MetricNameLabel:
+			texts = nil
+		}
+		for _, text := range texts {
+			if expr, err := a.cfg.Parser.ParseExpr(text); err == nil {
+				for _, selector := range parser.ExtractSelectors(expr) {
+					a.cfg.Usage.RecordLookup(selector)
+				}
+			}
+		}
+		next(w, r)
+	}
+}
