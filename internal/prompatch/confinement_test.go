@@ -37,6 +37,8 @@ var exceptions = map[exception]string{
 	{"cluster/raftnet", fieldAccess}:     "a workaround for hashicorp/raft that sets an exported field of a future",
 	{"history/bucket", fieldAccess}:      "reads the YAML tags of the providers' configuration types, and no values",
 	{"internal/testkit/plant", initFunc}: "validates an environment variable, and is compiled only with a build tag for tests",
+
+	{"server/internal/configcheck", fieldAccess}: "reads the exported fields of the configuration, to find the files that it names",
 }
 
 // Product code outside this package does not patch libraries or run at import time. Tests, the
