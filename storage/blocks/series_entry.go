@@ -27,6 +27,19 @@ func (r *varints) uvarint() uint64 {
 		r.at++
 		return uint64(r.b[r.at-1])
 	}
+	// Symbol references and time differences mostly take two or three bytes.
+	if r.at+2 < len(r.b) {
+		b := r.b[r.at : r.at+3]
+		low := uint64(b[0]&0x7f) | uint64(b[1]&0x7f)<<7
+		if b[1] < 0x80 {
+			r.at += 2
+			return low
+		}
+		if b[2] < 0x80 {
+			r.at += 3
+			return low | uint64(b[2])<<14
+		}
+	}
 	v, n := binary.Uvarint(r.b[min(r.at, len(r.b)):])
 	if r.at += n; n <= 0 {
 		r.at = len(r.b) + 1

@@ -18,22 +18,72 @@ import (
 // This file has the shortcuts of view.Querier.ScanSizes. They return no errors, because the caller
 // falls back to the regular readers, which do.
 
-// SeriesIfEqual reports whether a series has the labels ls, and decodes its chunk metas if so.
-func (x *indexReader) SeriesIfEqual(ref storage.SeriesRef, ls labels.Labels, metas *[]chunks.Meta) bool {
-	d := encoding.NewDecbufUvarintAt(&x.data, int(ref)*entrySize, durable.Castagnoli)
+// SeriesMatcher returns a function that decodes the chunk metas of a series if it has the labels ls.
+// That function then returns the symbol references of the labels, and otherwise nil. other is nil, or
+// the result for ls in one other block. The function is valid until x is closed, and its result until
+// the next call.
+func (x *indexReader) SeriesMatcher() func(_ storage.SeriesRef, ls labels.Labels, other []uint32, _ *[]chunks.Meta) []uint32 {
+	return (&seriesMatcher{indexReader: x}).match
+}
+
+// seriesMatcher learns which symbols of another block equal its own, because comparing references is
+// much cheaper than comparing text.
+type seriesMatcher struct {
+	*indexReader
+	symbols []uint32
+	// equal is a direct-mapped cache. It stores the references plus 1, so that 0 is an empty slot.
+	equal [8192]struct{ other, own uint32 }
+}
+
+func (m *seriesMatcher) match(ref storage.SeriesRef, ls labels.Labels, other []uint32, metas *[]chunks.Meta) []uint32 {
+	d := encoding.NewDecbufUvarintAt(&m.data, int(ref)*entrySize, durable.Castagnoli)
 	r := varints{b: d.Get()}
-	remaining, equal := r.uvarint(), d.Err() == nil
-	ls.Range(func(l labels.Label) {
-		name, value := r.uvarint(), r.uvarint()
-		equal = equal && max(name, value) < uint64(x.numSymbols) && x.symbol(int(name)) == l.Name && x.symbol(int(value)) == l.Value
-		remaining--
-	})
-	if !equal || remaining != 0 {
-		return false
+	m.symbols = m.symbols[:0]
+	for range 2 * r.uvarint() {
+		symbol := r.uvarint()
+		if symbol >= uint64(m.numSymbols) || r.failed() {
+			return nil
+		}
+		m.symbols = append(m.symbols, uint32(symbol))
+	}
+	if !m.knownToEqual(other) {
+		if !m.equalsText(ls) {
+			return nil
+		}
+		for i, symbol := range other {
+			slot := &m.equal[symbol%uint32(len(m.equal))]
+			slot.other, slot.own = symbol+1, m.symbols[i]+1
+		}
 	}
 	*metas = r.appendMetas((*metas)[:0])
-	x.countRead(len(*metas))
-	return !r.failed()
+	m.countRead(len(*metas))
+	if d.Err() != nil || r.failed() {
+		return nil
+	}
+	return m.symbols
+}
+
+func (m *seriesMatcher) knownToEqual(other []uint32) bool {
+	if other == nil || len(other) != len(m.symbols) {
+		return false
+	}
+	for i, symbol := range other {
+		if slot := m.equal[symbol%uint32(len(m.equal))]; slot.other != symbol+1 || slot.own != m.symbols[i]+1 {
+			return false
+		}
+	}
+	return true
+}
+
+func (m *seriesMatcher) equalsText(ls labels.Labels) bool {
+	rest, equal := m.symbols, true
+	ls.Range(func(l labels.Label) {
+		equal = equal && len(rest) > 0 && m.symbol(int(rest[0])) == l.Name && m.symbol(int(rest[1])) == l.Value
+		if equal {
+			rest = rest[2:]
+		}
+	})
+	return equal && len(rest) == 0
 }
 
 // ChunkLengths returns a function that reads only the length of a chunk's data, or returns 0. It is

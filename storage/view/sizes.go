@@ -37,7 +37,7 @@ func (q *Querier) ScanSizes(ctx context.Context, mint int64, ms []*labels.Matche
 		if block, ok := source.Index.(blockSizer); ok {
 			s.chunkLength = block.ChunkLengths()
 			if len(scans) > 0 {
-				s.set.cache = &labelBorrower{block, s.set, scans[len(scans)-1].set}
+				s.set.cache = &labelBorrower{match: block.SeriesMatcher(), set: s.set, newer: scans[len(scans)-1].set}
 			}
 		}
 		scans, merge.current = append(scans, s), append(merge.current, s.set)
@@ -64,9 +64,11 @@ func (q *Querier) ScanSizes(ctx context.Context, mint int64, ms []*labels.Matche
 	}
 }
 
+type matchSeries = func(storage.SeriesRef, labels.Labels, []uint32, *[]chunks.Meta) []uint32
+
 // blockSizer is the index reader of a block, with shortcuts for ScanSizes.
 type blockSizer interface {
-	SeriesIfEqual(storage.SeriesRef, labels.Labels, *[]chunks.Meta) bool
+	SeriesMatcher() matchSeries
 	ChunkLengths() func(chunks.ChunkRef) int
 }
 
@@ -74,14 +76,23 @@ type blockSizer interface {
 // series. Comparing labels is cheaper than decoding them. They stay valid, because sets at the same
 // series advance together.
 type labelBorrower struct {
-	block      blockSizer
+	match      matchSeries
+	symbols    []uint32 // The result of match for the current series.
 	set, newer *sourceSet
 }
 
 // Known implements labelCacher.
 func (b *labelBorrower) Known(ref storage.SeriesRef, _ int) (labels.Labels, int, bool) {
+	var other []uint32
+	if newer, ok := b.newer.cache.(*labelBorrower); ok {
+		other = newer.symbols
+	}
+	b.symbols = nil
 	// An exhausted set may still refer to borrowed memory that has been overwritten.
-	b.set.decoded = b.newer.decoded && b.block.SeriesIfEqual(ref, b.newer.key, &b.set.metas)
+	if b.newer.decoded {
+		b.symbols = b.match(ref, b.newer.key, other, &b.set.metas)
+	}
+	b.set.decoded = b.symbols != nil
 	return b.newer.key, 0, b.set.decoded
 }
 
