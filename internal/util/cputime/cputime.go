@@ -13,18 +13,27 @@ import (
 )
 
 // Stopwatch is a running measurement.
-type Stopwatch struct{ start time.Duration }
+type Stopwatch struct {
+	start time.Duration
+	began time.Time
+}
+
+// precision is the time below which Stop returns the elapsed time, to save a system call.
+const precision = time.Millisecond
 
 // Start begins to measure the calling goroutine, which must call Stop exactly once. Go has no clock
 // per goroutine, so it occupies a thread until then, which makes every wait more expensive.
 func Start() Stopwatch {
 	runtime.LockOSThread()
-	return Stopwatch{threadTime()}
+	return Stopwatch{threadTime(), time.Now()}
 }
 
 // Stop returns the CPU time since Start, without that of other goroutines.
 func (s Stopwatch) Stop() time.Duration {
 	defer runtime.UnlockOSThread()
+	if elapsed := time.Since(s.began); elapsed > 0 && elapsed < precision {
+		return elapsed
+	}
 	return threadTime() - s.start
 }
 
