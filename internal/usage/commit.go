@@ -9,6 +9,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/deucaliondb/deucalion/internal/kv"
@@ -19,18 +20,27 @@ const (
 	minPause, maxPause = 50 * time.Millisecond, 8 * time.Second
 	startPollInterval  = 250 * time.Millisecond
 	sweepInterval      = 5 * time.Minute
-	stepTimeout        = time.Minute
+	replicateTimeout   = time.Minute
 	keysPerEntry       = 2000
 )
 
-// Run commits uses until ctx is canceled. It retries after a failure, so the uses during a loss of
-// quorum are committed afterwards.
+// Run looks up patterns and commits uses until ctx is canceled. It retries after a failure, so the
+// uses during a loss of quorum are committed afterwards. The two loops are separate, so that slow
+// lookups cannot delay commits.
 func (t *Tracker) Run(ctx context.Context) {
+	var lookups sync.WaitGroup
+	lookups.Go(func() { t.repeat(ctx, t.lookupDue, t.lookUp) })
+	t.repeat(ctx, t.commitDue, t.replicate)
+	lookups.Wait()
+}
+
+// repeat calls step after each signal and each failure, and with sweepDue once per sweepInterval.
+func (t *Tracker) repeat(ctx context.Context, due signal, step func(ctx context.Context, sweepDue bool) error) {
 	sweeps := time.NewTicker(sweepInterval)
 	defer sweeps.Stop()
 	pause, sweepDue := minPause, false
 	for {
-		err := t.step(ctx, sweepDue)
+		err := step(ctx, sweepDue)
 		switch {
 		case ctx.Err() != nil:
 			return
@@ -42,7 +52,7 @@ func (t *Tracker) Run(ctx context.Context) {
 			}
 			t.failures.Inc()
 			pause = min(2*pause, maxPause)
-			t.signal()
+			due.send()
 		}
 		var poll <-chan time.Time
 		if !kv.UsageSince.Exists(t.opts.State) {
@@ -54,7 +64,7 @@ func (t *Tracker) Run(ctx context.Context) {
 			return
 		}
 		select {
-		case <-t.wake:
+		case <-due:
 		case <-poll:
 		case <-sweeps.C:
 			sweepDue = true
@@ -64,19 +74,34 @@ func (t *Tracker) Run(ctx context.Context) {
 	}
 }
 
-func (t *Tracker) step(ctx context.Context, sweepDue bool) error {
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+func (t *Tracker) lookUp(ctx context.Context, sweepDue bool) error {
+	err := t.resolve(ctx, sweepDue)
+	if sweepDue {
+		t.mu.Lock()
+		t.dropResolvedLocked()
+		t.mu.Unlock()
+	}
+	return err
+}
+
+func (t *Tracker) replicate(ctx context.Context, sweepDue bool) error {
+	ctx, cancel := context.WithTimeout(ctx, replicateTimeout)
 	defer cancel()
-	err := errors.Join(t.commitStart(ctx), t.resolve(ctx, sweepDue), t.commit(ctx, (*use).isDue))
+	err := errors.Join(t.commitStart(ctx), t.commit(ctx, (*use).isDue))
 	if sweepDue {
 		err = errors.Join(err, t.sweep(ctx), t.evict(ctx))
 	}
 	return err
 }
 
-// Flush commits the exact time of all recent uses, for a shutdown.
+// Flush commits the exact time of all recent uses, for a shutdown. It starts with the known names,
+// because the lookups may not finish in time.
 func (t *Tracker) Flush(ctx context.Context) error {
-	return errors.Join(t.resolve(ctx, true), t.commit(ctx, func(u *use) bool { return u.last > u.committed }))
+	isNewer := func(u *use) bool { return u.last > u.committed }
+	if err := t.commit(ctx, isNewer); err != nil {
+		return err
+	}
+	return errors.Join(t.resolve(ctx, true), t.commit(ctx, isNewer))
 }
 
 // catchUp waits until the local state has all committed entries.
@@ -169,9 +194,6 @@ func (t *Tracker) sweep(ctx context.Context) error {
 		}
 		t.mu.Unlock()
 	}
-	t.mu.Lock()
-	t.dropResolvedLocked()
-	t.mu.Unlock()
 	return t.commit(ctx, func(u *use) bool { return isIdle(u) && u.last > u.committed })
 }
 

@@ -108,7 +108,7 @@ func (t *Tracker) recordPattern(selector []*labels.Matcher, mint, now int64) {
 		}
 		t.patterns[string(key)] = p
 		t.patternBytes += p.bytes
-		t.signal()
+		t.lookupDue.send()
 	}
 	p.mint, p.last = min(p.mint, mint), max(p.last, now)
 	p.uses++

@@ -71,10 +71,11 @@ type Options struct {
 // Tracker records the uses of metrics on one node. A nil Tracker records nothing. Safe for
 // concurrent use.
 type Tracker struct {
-	opts     Options
-	maxBytes int
-	wake     chan struct{} // signals a use that should be committed promptly
-	failures prometheus.Counter
+	opts      Options
+	maxBytes  int
+	commitDue signal // A use should be committed promptly.
+	lookupDue signal // There is a new pattern.
+	failures  prometheus.Counter
 
 	mu           sync.Mutex
 	recent       map[string]*use
@@ -94,7 +95,7 @@ func New(o Options) *Tracker {
 		o.Now = time.Now
 	}
 	return &Tracker{
-		opts: o, maxBytes: maxNameBytes, wake: make(chan struct{}, 1),
+		opts: o, maxBytes: maxNameBytes, commitDue: make(signal, 1), lookupDue: make(signal, 1),
 		recent: map[string]*use{}, patterns: map[string]*pattern{},
 		failures: promauto.With(o.Registerer).NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_metric_usage_commit_failures_total",
@@ -135,13 +136,16 @@ func (t *Tracker) recordLocked(key string, at int64) {
 	}
 	u.last = max(u.last, at)
 	if u.isDue() {
-		t.signal()
+		t.commitDue.send()
 	}
 }
 
-func (t *Tracker) signal() {
+// signal wakes one of the loops of Run.
+type signal chan struct{}
+
+func (s signal) send() {
 	select {
-	case t.wake <- struct{}{}:
+	case s <- struct{}{}:
 	default:
 	}
 }

@@ -34,8 +34,8 @@ var errFake = errors.New("injected failure")
 
 // fake is a cluster and its state, with the metrics a and b.
 type fake struct {
-	noQuorum, mixed atomic.Bool
-	writes, lookups atomic.Int64
+	noQuorum, mixed, slow atomic.Bool
+	writes, lookups       atomic.Int64
 
 	mu     sync.Mutex
 	values kv.Snapshot
@@ -54,11 +54,14 @@ func (f *fake) ReadIndex(context.Context) (uint64, error) { return 0, failIf(&f.
 func (f *fake) RequireFormatLevel(uint32) error           { return failIf(&f.mixed) }
 func (*fake) IsLeader() bool                              { return true }
 func (*fake) Servers() []string                           { return []string{"n1"} }
-func (*fake) Wait(context.Context, uint64) error          { return nil }
+func (*fake) Wait(ctx context.Context, _ uint64) error    { return ctx.Err() }
 func (*fake) SeriesByMetric() map[string]int              { return map[string]int{"a": 2, "b": 1} }
 
 func (f *fake) Querier(int64, int64) (storage.Querier, error) {
 	f.lookups.Add(1)
+	if f.slow.Load() {
+		time.Sleep(2 * replicateTimeout)
+	}
 	return findsA{storage.NoopQuerier()}, nil
 }
 
@@ -162,6 +165,27 @@ func TestCoarseTimeNeverHidesUse(t *testing.T) {
 		require.Empty(t, r.Warnings)
 		r, _ = f.report(t, Filter{UnusedFor: 30 * day})
 		require.Contains(t, r.Warnings[0], "recorded only since")
+	})
+}
+
+func TestSlowLookupsDoNotDelayCommits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake()
+		f.slow.Store(true)
+		node := f.start(t)
+		read(node, "job", "j")
+		time.Sleep(time.Second)
+		read(node, "__name__", "b")
+		time.Sleep(time.Second)
+		require.NotZero(t, node.committed("b"))
+
+		last := time.Now().UnixMilli()
+		read(node, "__name__", "b")
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		require.ErrorIs(t, node.Flush(ctx), context.DeadlineExceeded)
+		require.Equal(t, last, node.committed("b"))
+		require.NotZero(t, node.committed("a"), "the background lookup has finished")
 	})
 }
 
