@@ -106,6 +106,18 @@ func TestTimeoutAndCancellationWithEachMethod(t *testing.T) {
 	}
 }
 
+// Each query would compute for many minutes within a single series.
+func TestTimeoutInterruptsNestedSubqueries(t *testing.T) {
+	const endless = `max_over_time(stddev_over_time(vector(time())[12h:1s])[1h:1ms])`
+	data, o := newTestData(t), engineOptions()
+	o.Timeout, o.MaxSamples = 300*time.Millisecond, 1e7
+	engine := newBudget(t, 1024*mib).newEngine(o, true)
+	for _, text := range []string{endless, "dense_total or " + endless} {
+		result := runQuery(t.Context(), t, engine, data, text, false)
+		require.ErrorAs(t, result.Err, new(promql.ErrQueryTimeout), text)
+	}
+}
+
 func TestPanicOnAnyCPUFailsOnlyTheQuery(t *testing.T) {
 	var reads atomic.Int64
 	data := newTestData(t).onRead(func() { _ = make([]byte, 50-reads.Add(1)) })

@@ -86,7 +86,9 @@ func (q *query) run(ctx context.Context, read *admission.Read) *promql.Result {
 		p.release()
 	}()
 	if !p.mayTakeOver() {
-		defer prompatch.Interruptible(ctx, q.Query)()
+		timed, cancel := context.WithTimeout(ctx, q.engine.engineOpts.Timeout) // Exec hides its deadline.
+		defer cancel()
+		defer prompatch.Interruptible(timed, q.Query)()
 	}
 	result := q.Query.Exec(prompatch.WithCheckpoint(ctx, p.checkpoint))
 	if p.replaced != nil {
