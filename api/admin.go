@@ -38,6 +38,14 @@ type AdminOptions struct {
 // 2.0 offered over gRPC.
 type admin struct{ *API }
 
+// stored returns all stored samples; see AdminOptions.Stored.
+func (a admin) stored() storage.Queryable {
+	if a.cfg.Admin.Stored != nil {
+		return a.cfg.Admin.Stored
+	}
+	return a.cfg.Exact
+}
+
 // adminResult is the result of an admin call.
 type adminResult struct {
 	index    uint64 // Raft index of the committed entry, even on error; 0 if there is none

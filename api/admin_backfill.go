@@ -53,6 +53,7 @@ func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminR
 		return res, fmt.Errorf("wait for other backfills on this node: %w", err)
 	}
 	defer a.backfills.Done()
+	defer a.backfilled.Release()
 	// Another node may have imported the previous slice.
 	if err := a.awaitConsistency(ctx, Linearizable, 0); err != nil {
 		return res, err
@@ -66,13 +67,14 @@ func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminR
 		return res, badData(err)
 	}
 	report.Fingerprint, report.Warnings = plan.Fingerprint(a.cfg.FSM.Settings().ClusterID), append([]string{}, plan.Warnings...)
+	report.Revision = fmt.Sprintf("%d-%.16s", a.cfg.FSM.LastDelete(), a.cfg.FSM.RetentionPolicy().Hash())
 	if err := a.limitToRetention(&report, importer.Retention(), now); err != nil {
 		return res, badData(err)
 	}
 	slice, err := plan.Evaluate(ctx, backfill.Options{
 		Engine: a.cfg.Usage.Engine(a.cfg.Engine), Budget: a.cfg.Budget, LookbackDelta: a.cfg.LookbackDelta, Now: now,
-		Queries: a.cfg.Queries, Caller: querystats.CallerOf(r),
-		Source: a.cfg.Source, Stored: a.cfg.Exact, Cutoff: a.cfg.FSM.RetentionState().Hiding().At(now.UnixMilli()).Cutoff,
+		Queries: a.cfg.Queries, Caller: querystats.CallerOf(r), Memory: a.backfilled,
+		Source: a.cfg.Source, Stored: a.stored(), Cutoff: a.cfg.FSM.RetentionState().Hiding().At(now.UnixMilli()).Cutoff,
 	}, report.Start, report.End)
 	if errors.Is(err, backfill.ErrTooLarge) || errors.Is(err, context.Canceled) || errors.As(err, new(promql.ErrTooManySamples)) {
 		return res, apiError{error: err, code: http.StatusUnprocessableEntity}

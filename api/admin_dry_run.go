@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/internal/dryrun"
 )
@@ -65,10 +64,7 @@ func (a admin) countDelete(ctx context.Context, d dryrun.Delete, text string) (*
 	if err := read.Err(); err != nil {
 		return nil, err
 	}
-	var stored storage.Queryable = a.cfg.Exact
-	if a.cfg.Admin.Stored != nil {
-		stored = a.cfg.Admin.Stored
-	}
+	stored := a.stored()
 	result, err := d.Count(ctx, stored)
 	if err == nil && result.Series > 0 {
 		var spares bool

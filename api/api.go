@@ -29,6 +29,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/backfill"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/querystats"
 	"github.com/deucaliondb/deucalion/internal/usage"
@@ -133,12 +134,13 @@ type API struct {
 	id          string // ID of this node
 	logger      *slog.Logger
 	startTime   time.Time
-	caughtUp    atomic.Bool    // whether the node has caught up at least once
-	exports     *promgate.Gate // limits concurrent block exports, which use disk space
-	ruleParsers *promgate.Gate // limits concurrent parsing of rule groups, which uses memory
-	dryRuns     *promgate.Gate // limits concurrent dry runs of deletes, which use CPU
-	backfills   *promgate.Gate // admits one slice of a rule backfill, whose results use memory
-	previewing  atomic.Bool    // whether a preview of a retention policy is running
+	caughtUp    atomic.Bool      // whether the node has caught up at least once
+	exports     *promgate.Gate   // limits concurrent block exports, which use disk space
+	ruleParsers *promgate.Gate   // limits concurrent parsing of rule groups, which uses memory
+	dryRuns     *promgate.Gate   // limits concurrent dry runs of deletes, which use CPU
+	backfills   *promgate.Gate   // admits one slice of a rule backfill, whose results use memory
+	backfilled  *backfill.Memory // accounts for those results
+	previewing  atomic.Bool      // whether a preview of a retention policy is running
 	metrics     *metrics
 	prometheus  *v1.API
 	paths       []string // the patterns of all routes, which tests compare with the table of roles
@@ -158,6 +160,7 @@ func newAPI(cfg Config) *API {
 		ruleParsers: promgate.New(maxRuleParsers),
 		dryRuns:     promgate.New(maxConcurrentDryRuns),
 		backfills:   promgate.New(1),
+		backfilled:  backfill.NewMemory(cfg.FSM.Memory()),
 		metrics:     newMetrics(cfg.Registerer, cfg.Cluster),
 	}
 	a.registerFeatures()

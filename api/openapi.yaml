@@ -748,7 +748,7 @@
                 - {name: namespace, in: query, required: false, schema: {type: string}, description: Selects the groups of a namespace or rule file.}
                 - {name: group, in: query, required: false, schema: {type: string}, description: Selects the groups with this name.}
             responses:
-                "200": {description: 'data has start, end and next in Unix milliseconds, a fingerprint of the cluster and the rules, and warnings. data.rules has the namespace, group and record of each rule, its written, existing and expired samples, its failed evaluations, and the first error.'}
+                "200": {description: 'data has start, end and next in Unix milliseconds, a fingerprint of the cluster and the rules, a revision that changes with every delete and retention policy, and warnings. data.rules has the namespace, group and record of each rule, its written, existing and expired samples, its failed evaluations, and the first error.'}
                 "400": {description: 'The rules or times are invalid, or the range is older than the retention.'}
                 "403": {description: Roles are configured and the caller lacks the role admin.}
                 "422": {description: 'A single evaluation needs too much memory, a query was canceled, or a block is corrupt.'}

@@ -28,6 +28,9 @@ type deleteLog struct {
 	newest atomic.Uint64
 }
 
+// LastDelete returns an upper bound for the log index of the latest delete.
+func (f *FSM) LastDelete() uint64 { return f.deletes.newest.Load() }
+
 func (l *deleteLog) add(index uint64, payload []byte) {
 	l.list = append(l.list, snapshot.Delete{Index: index, Payload: slices.Clone(payload)})
 	l.bytes += len(payload)

@@ -75,11 +75,11 @@ func (b *ruleBackfill) run(ctx context.Context) error {
 	if err := b.requestSlice(ctx); err != nil {
 		return err
 	}
-	checkpoint := newBackfillCheckpoint(b.total.Fingerprint, b.form.Get("start"), b.form.Get("end"))
+	checkpoint := newBackfillCheckpoint(b.total, b.form.Get("start"), b.form.Get("end"))
 	resumeAt := checkpoint.load()
 	for b.total.Next <= b.total.End {
-		// The checkpoint counts only once the earlier run's first samples are found, because they may
-		// have been deleted since.
+		// The checkpoint counts only once the earlier run's first samples are found, because older input
+		// may have been imported since.
 		written, existing := b.samples()
 		switch {
 		case written > 0 || resumeAt <= b.total.Next:
@@ -186,12 +186,12 @@ func (b *ruleBackfill) print(w io.Writer, asJSON bool) (failure error) {
 type backfillCheckpoint string
 
 // newBackfillCheckpoint takes the times as they were typed, so that an age matches on a later day.
-func newBackfillCheckpoint(fingerprint, start, end string) backfillCheckpoint {
+func newBackfillCheckpoint(first backfill.Report, start, end string) backfillCheckpoint {
 	dir, err := os.UserCacheDir()
 	if err != nil {
 		return ""
 	}
-	id := sha256.Sum256(fmt.Appendln(nil, fingerprint, start, end))
+	id := sha256.Sum256(fmt.Appendln(nil, first.Fingerprint, first.Revision, start, end))
 	return backfillCheckpoint(filepath.Join(dir, "deucalion", fmt.Sprintf("backfill-%x", id[:16])))
 }
 

@@ -30,24 +30,23 @@ const (
 	// window is the longest slice, in milliseconds. It matches the blocks in object storage.
 	window = int64(48 * time.Hour / time.Millisecond)
 	// A slice aims for at most targetTime, which is below the usual timeouts of proxies, and for
-	// targetBytes of memory. A batch that exceeds maxTime or maxBytes is left to the next slice.
+	// targetShare of its memory limit. A batch that exceeds maxTime or that limit is left to the next
+	// slice.
 	targetTime  = 20 * time.Second
 	maxTime     = 2 * targetTime
-	targetBytes = 32 << 20
-	maxBytes    = 3 * targetBytes
+	targetShare = 1.0 / 3
 	// batchGrowth limits the length of a batch relative to the part of the slice before it.
 	batchGrowth = 16
 )
-
-// ErrTooLarge means that the results of a single evaluation exceed the memory of a slice.
-var ErrTooLarge = errors.New("the rules have too many series for one backfill; backfill fewer rules at a time")
 
 // Report is the response of the API. Times are in Unix milliseconds.
 type Report struct {
 	// Fingerprint identifies the cluster and the definitions of the rules.
 	Fingerprint string `json:"fingerprint"`
-	Start       int64  `json:"start"`
-	End         int64  `json:"end"` // Inclusive.
+	// Revision changes with every delete and retention policy, after which finished slices may have gaps.
+	Revision string `json:"revision"`
+	Start    int64  `json:"start"`
+	End      int64  `json:"end"` // Inclusive.
 	// Next is the start of the next slice. It is after End if the backfill is complete.
 	Next     int64        `json:"next"`
 	Rules    []RuleReport `json:"rules"`
@@ -70,6 +69,7 @@ type RuleReport struct {
 type Options struct {
 	Engine        promql.QueryEngine
 	Budget        *admission.Budget
+	Memory        *Memory
 	LookbackDelta time.Duration
 	// Source is the storage that rules query, and Stored has the samples that must be preserved.
 	Source, Stored storage.Queryable
@@ -91,16 +91,18 @@ type Slice struct {
 	series map[string]map[string]*series // By metric name and labels.
 	// bytes is the memory of series, and storedBytes that of ruleState.stored.
 	bytes, storedBytes int64
+	maxBytes           int64
 	// delay excludes the present, whose scrapes and live evaluations may still be in flight.
 	delay int64
 }
 
-// Evaluate evaluates the first slice of [start, end].
+// Evaluate evaluates the first slice of [start, end]. The caller must release o.Memory afterward.
 //
 // The cost of the rules is unknown, so it begins with a batch of one interval, and sizes each
 // further batch by the time and memory used so far.
 func (p *Plan) Evaluate(ctx context.Context, o Options, start, end int64) (*Slice, error) {
 	s := &Slice{Start: start, Next: start, opts: o, states: map[*rule]*ruleState{}, series: map[string]map[string]*series{}}
+	s.maxBytes = o.Memory.limit()
 	length := window
 	for _, r := range p.rules {
 		s.states[r] = &ruleState{rule: r, report: RuleReport{Namespace: r.group.Namespace, Group: r.group.Name, Record: r.name}}
@@ -124,6 +126,7 @@ func (p *Plan) Evaluate(ctx context.Context, o Options, start, end int64) (*Slic
 		for _, r := range p.rules {
 			s.Rules = append(s.Rules, s.states[r].report)
 		}
+		targetBytes := targetShare * float64(s.maxBytes)
 		used := max(float64(s.bytes+s.storedBytes)/targetBytes, float64(time.Since(began))/float64(targetTime))
 		if used > 0.9 {
 			break

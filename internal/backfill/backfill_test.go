@@ -32,6 +32,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/planner"
 	"github.com/deucaliondb/deucalion/internal/rulegroups"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
 const minute = int64(60_000)
@@ -51,7 +52,7 @@ func newOptions(t *testing.T, db storage.Queryable, maxSamples int) Options {
 	t.Cleanup(func() { _ = budget.Close() })
 	return Options{
 		Engine: planner.New(engineOptions(maxSamples), planner.Options{Budget: budget}), Budget: budget, LookbackDelta: 5 * time.Minute,
-		Source: db, Stored: db, Cutoff: func(labels.Labels) int64 { return noTime }, Now: time.UnixMilli(10 * window),
+		Memory: NewMemory(nil), Source: db, Stored: db, Cutoff: func(labels.Labels) int64 { return noTime }, Now: time.UnixMilli(10 * window),
 	}
 }
 
@@ -234,6 +235,20 @@ func TestFillsOnlyGaps(t *testing.T) {
 	}, dump(t, s))
 }
 
+func TestFlappingLiveSeriesHasNoGaps(t *testing.T) {
+	db := promqltest.LoadedStorage(t, `load 30s
+		x{i="flaps"}   _ 1 1 stale _ _ 1 stale _ _ 1 1
+		r{i="flaps"}   _ 1 _ stale _ _ _ _     _ _ _ 1
+		x{i="removed"} _ 1x10
+		r{i="removed"} _ 1 _ stale _ _ _ _     _ _ _ 1
+	`)
+	for _, start := range []int64{0, 3 * minute} {
+		s, err := oneRule(t, "x").Evaluate(t.Context(), newOptions(t, db, 1e6), start, 6*minute)
+		require.NoError(t, err)
+		require.Equal(t, map[string]string{`{__name__="r", i="removed"}`: "3=1 4=1 5=1"}, dump(t, s))
+	}
+}
+
 func TestOmitsExpiredAndRecentTimes(t *testing.T) {
 	o := newOptions(t, newStorage(t), 1e6)
 	o.Now, o.Cutoff = time.UnixMilli(5*minute+1), func(labels.Labels) int64 { return 3 * minute }
@@ -258,14 +273,29 @@ func TestSplitsLargeQueries(t *testing.T) {
 }
 
 func TestSliceEndsAtMemoryLimit(t *testing.T) {
-	// From the 20th minute on, each evaluation returns a new series with 256 KiB of labels.
-	expr := fmt.Sprintf(`label_replace(count_values("t", vector(time()) >= 1200), "a", %q, "", "")`, strings.Repeat("a", 256<<10))
-	s, err := oneRule(t, expr).Evaluate(t.Context(), newOptions(t, newStorage(t), 1e6), 0, window)
+	// From the 20th minute on, each evaluation returns a new series with 32 KiB of labels.
+	expr := fmt.Sprintf(`label_replace(count_values("t", vector(time()) >= 1200), "a", %q, "", "")`, strings.Repeat("a", 32<<10))
+	const usable = 16 << 20
+	o, policy := newOptions(t, newStorage(t), 1e6), memory.NewWithHeap(emptyHeap(memory.LimitFor(usable)))
+	o.Memory = NewMemory(policy)
+	s, err := oneRule(t, expr).Evaluate(t.Context(), o, 0, window)
 	require.NoError(t, err)
 	require.Positive(t, s.Next)
-	require.Less(t, s.Rules[0].Written, int64(maxBytes/(512<<10)))
+	require.Less(t, s.Rules[0].Written, int64(usable/memoryDivisor/(64<<10)))
 	require.Equal(t, max(0, roundUp(s.Next, minute)/minute-20), s.Rules[0].Written)
+
+	require.Less(t, policy.BurstAllowance(memory.Queries), usable-s.bytes/2)
+	require.GreaterOrEqual(t, policy.BurstAllowance(memory.Queries), int64(usable-usable/memoryDivisor))
+	o.Memory.Release()
+	require.EqualValues(t, usable, policy.BurstAllowance(memory.Queries))
 }
+
+// emptyHeap is a heap with the given limit.
+type emptyHeap int64
+
+func (h emptyHeap) Limit() int64        { return int64(h) }
+func (emptyHeap) Live() (int64, uint64) { return 0, 0 }
+func (emptyHeap) Collect()              {}
 
 // fakeSource returns no series, with a warning or an error.
 type fakeSource struct {

@@ -79,7 +79,7 @@ func exceedsQueryLimit(err error) bool {
 		// Only the remedy tells a lack of memory from a cancellation or a corrupt block.
 		return strings.Contains(rejection.Error(), "shorter time range")
 	}
-	return errors.As(err, new(promql.ErrTooManySamples)) || errors.As(err, new(promql.ErrQueryTimeout))
+	return errors.Is(err, ErrTooLarge) || errors.As(err, new(promql.ErrTooManySamples)) || errors.As(err, new(promql.ErrQueryTimeout))
 }
 
 func asMatrix(v parser.Value) (m promql.Matrix) {
@@ -102,9 +102,13 @@ func asMatrix(v parser.Value) (m promql.Matrix) {
 
 // splitSteps copies m into one result for each step, with the labels of r.
 func (s *Slice) splitSteps(r *rule, m promql.Matrix, from, steps int64) ([][]sample, error) {
-	results, bytes := make([][]sample, steps), pointBytes*int64(m.TotalSamples())
+	bytes := stepBytes*steps + (sampleBytes+pointBytes)*int64(m.TotalSamples())
+	if err := s.reserve(bytes); err != nil {
+		return nil, err
+	}
+	results := make([][]sample, steps)
 	for _, in := range m {
-		if err := s.checkMemory(bytes); err != nil {
+		if err := s.reserve(bytes); err != nil { // The labels of new series add up.
 			return nil, err
 		}
 		out := s.seriesFor(r, in.Metric)

@@ -16,6 +16,10 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
+// maxPause is the number of intervals for which a live stale marker is considered by pausedSeries. It
+// limits the stored samples that a batch loads.
+const maxPause = 10
+
 // ruleState is the progress of a rule within a slice.
 type ruleState struct {
 	*rule
@@ -38,7 +42,7 @@ func (s *Slice) beginBatch(ctx context.Context, r *ruleState, to int64) error {
 	}
 	// A stale marker has no effect on older samples.
 	oldest := r.next - max(r.interval, s.opts.LookbackDelta.Milliseconds())
-	if err := s.loadStored(ctx, r, oldest); err != nil || r.previous != nil {
+	if err := s.loadStored(ctx, r, min(oldest, r.next-maxPause*r.interval)); err != nil || r.previous != nil {
 		return err
 	}
 	// Repeat the last evaluation of the previous slice. The stored samples cannot replace it, because
@@ -86,7 +90,7 @@ func (s *Slice) loadStored(ctx context.Context, r *ruleState, from int64) error 
 		key := string(set.At().Labels().Bytes(nil))
 		r.stored[key] = stored
 		s.storedBytes += int64(len(key) + pointBytes*(2+cap(stored)))
-		if err := errors.Join(it.Err(), s.checkMemory(0)); err != nil {
+		if err := errors.Join(it.Err(), s.reserve(0)); err != nil {
 			return err
 		}
 	}
@@ -105,7 +109,11 @@ func (s *Slice) advance(ctx context.Context, r *ruleState) error {
 	switch {
 	case err == nil:
 		for _, result := range results {
-			s.record(r, result)
+			paused, err := s.pausedSeries(ctx, r, result)
+			if err != nil {
+				return err
+			}
+			s.record(r, result, paused)
 			r.next += r.interval
 		}
 		r.steps = steps + 1 + steps/4
@@ -142,8 +150,42 @@ func (r *rule) check(result []sample) (map[*series]bool, error) {
 	return returned, nil
 }
 
+// pausedSeries returns the series of a result that live evaluation has marked stale, and that were
+// still absent at its last timestamp before r.next. They flap, and lack no sample. Only a query can
+// tell that from the gap after the removal of a rule, which also begins with a stale marker.
+func (s *Slice) pausedSeries(ctx context.Context, r *ruleState, result []sample) (map[*series]bool, error) {
+	var paused map[*series]bool
+	var liveAt int64
+	for _, x := range result {
+		last := r.latest(x.series)
+		liveMarker := value.IsStaleNaN(last.f) && last.t%r.interval != 0
+		age := r.next - last.t
+		if !liveMarker || age < r.interval || age > maxPause*r.interval {
+			continue
+		}
+		if paused == nil {
+			paused = map[*series]bool{}
+		}
+		paused[x.series], liveAt = true, max(liveAt, r.next-age%r.interval)
+	}
+	if paused == nil {
+		return nil, nil
+	}
+	live, err := s.query(ctx, r.rule, liveAt, 1)
+	if errors.As(err, new(evaluationError)) {
+		return paused, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, x := range live[0] {
+		delete(paused, x.series)
+	}
+	return paused, nil
+}
+
 // record adds the result of the evaluation at r.next, like rules.Group.Eval.
-func (s *Slice) record(r *ruleState, result []sample) {
+func (s *Slice) record(r *ruleState, result []sample, paused map[*series]bool) {
 	returned, err := r.check(result)
 	if err != nil {
 		r.fail(err)
@@ -156,7 +198,7 @@ func (s *Slice) record(r *ruleState, result []sample) {
 		case x.h != nil && x.h.Validate() != nil:
 			invalid = x.h.Validate()
 			delete(returned, x.series)
-		case r.latest(x.series).t > t-r.interval: // Live evaluation has other timestamps.
+		case r.latest(x.series).t > t-r.interval, paused[x.series]: // Live evaluation has other timestamps.
 			r.report.Existing++
 		case t < x.series.cutoff:
 			r.report.Expired++
@@ -197,11 +239,4 @@ func (s *Slice) add(to *series, p point) {
 	if p.h != nil {
 		s.bytes += int64(p.h.Size())
 	}
-}
-
-func (s *Slice) checkMemory(additional int64) error {
-	if s.bytes+s.storedBytes+additional > maxBytes {
-		return ErrTooLarge
-	}
-	return nil
 }

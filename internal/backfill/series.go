@@ -20,6 +20,8 @@ import (
 const (
 	seriesBytes = 160 // Excluding labels and points.
 	pointBytes  = 24
+	sampleBytes = 32
+	stepBytes   = 24 // The header of a []sample.
 	noTime      = math.MinInt64
 )
 

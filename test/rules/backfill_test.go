@@ -98,6 +98,14 @@ func TestBackfill(t *testing.T) {
 	require.Contains(t, report.Warnings[0], "skipped 1 alerting rule")
 	require.Contains(t, deucalion(t, 0, "bucket", "ls", "--url="+others[0].Addr), start.UTC().Format(time.DateOnly))
 
+	// A delete in the finished part of an interrupted backfill invalidates its position.
+	run(1, failFrom(t, others[0], start.Add(6*day)), file)
+	deleted := fmt.Sprint(start.Add(5 * day).Unix())
+	deucalion(t, 0, "delete-series", "--url="+others[0].Addr, "--yes", "--allow-all", "--start="+deleted, "--end="+deleted, "--match=hours:one")
+	require.NotContains(t, run(0, others[1].Addr, file), "resuming")
+
+	t.Setenv("XDG_CACHE_HOME", "")
+	t.Setenv("HOME", "")
 	mustCall(t, 202, others[0], "POST", "{name: g, interval: 1h, rules: [{record: 'hours:one', expr: vector(2)}]}", "stored")
 	require.Regexp(t, `hours:one +0 +192 +0 +0\n`, run(0, others[1].Addr, "--group=g"))
 	for _, cl := range clients {

@@ -25,7 +25,7 @@ const (
 
 // Work in progress.
 const (
-	Requests Consumer = iota + Histograms + 1 // Remote write and OTLP requests.
+	Requests Consumer = iota + Histograms + 1 // Remote write and OTLP requests, and the results of rule backfills.
 	Scrapes                                   // Scrape responses that are being read, parsed or committed.
 	Queries                                   // Queries and other reads.
 
