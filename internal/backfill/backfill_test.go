@@ -332,6 +332,7 @@ func TestSliceTakesFewOrdinaryQueries(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, window, s.Next)
 	require.Less(t, len(source.reads), 30)
+	require.Greater(t, len(source.reads), int(window/minute/maxSteps))
 	for _, read := range source.reads {
 		require.False(t, read.IsRule(), "a backfill must not compete with alerts")
 	}

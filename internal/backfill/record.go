@@ -16,6 +16,10 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
+// maxSteps limits the evaluations in one query. After a time without input, a batch is long, and a
+// single query for it could take all of the node's memory for queries.
+const maxSteps = 256
+
 // maxPause is the number of intervals for which a live stale marker is considered by pausedSeries. It
 // limits the stored samples that a batch loads.
 const maxPause = 10
@@ -36,7 +40,7 @@ type ruleState struct {
 // beginBatch prepares r for the evaluations in [s.Next, to).
 func (s *Slice) beginBatch(ctx context.Context, r *ruleState, to int64) error {
 	settled := s.opts.Now.UnixMilli() - r.offset - s.delay
-	r.next, r.end, r.steps, r.stored = roundUp(s.Next, r.interval), min(to, settled), math.MaxInt64, map[string]points{}
+	r.next, r.end, r.steps, r.stored = roundUp(s.Next, r.interval), min(to, settled), maxSteps, map[string]points{}
 	if r.next >= r.end {
 		return nil
 	}
@@ -100,7 +104,7 @@ func (s *Slice) loadStored(ctx context.Context, r *ruleState, from int64) error 
 // advance runs the next query of r. It halves a range that fails, until the range fits in memory or
 // is the single evaluation that fails.
 func (s *Slice) advance(ctx context.Context, r *ruleState) error {
-	steps := min(r.steps, (r.end-1-r.next)/r.interval+1)
+	steps := min(r.steps, maxSteps, (r.end-1-r.next)/r.interval+1)
 	if r.stepwise {
 		steps = 1
 	}
