@@ -15,6 +15,8 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
+
+	"github.com/deucaliondb/deucalion/internal/util/serieslist"
 )
 
 const (
@@ -106,12 +108,13 @@ type sliceQuerier struct {
 }
 
 func (q sliceQuerier) Select(_ context.Context, _ bool, _ *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
-	return q.slice.selectNew(ms, func(x *series) points { return q.slice.toImport(x).since(q.mint).until(q.maxt) })
+	list := q.slice.selectNew(ms, func(x *series) points { return q.slice.toImport(x).since(q.mint).until(q.maxt) })
+	return serieslist.New(list, storage.EmptySeriesSet())
 }
 
 // selectNew returns the chosen points of the matching series, sorted by labels.
-func (s *Slice) selectNew(ms []*labels.Matcher, choose func(*series) points) *listSet {
-	set := &listSet{SeriesSet: storage.EmptySeriesSet()}
+func (s *Slice) selectNew(ms []*labels.Matcher, choose func(*series) points) []storage.Series {
+	var list []storage.Series
 	for name, metric := range s.series {
 		if slices.ContainsFunc(ms, func(m *labels.Matcher) bool { return m.Name == model.MetricNameLabel && !m.Matches(name) }) {
 			continue
@@ -119,19 +122,10 @@ func (s *Slice) selectNew(ms []*labels.Matcher, choose func(*series) points) *li
 		for _, x := range metric {
 			if ps := choose(x); len(ps) > 0 && labels.Selector(ms).Matches(x.labels) {
 				iterator := func(chunkenc.Iterator) chunkenc.Iterator { return storage.NewListSeriesIteratorWithCopy(ps) }
-				set.list = append(set.list, &storage.SeriesEntry{Lset: x.labels, SampleIteratorFn: iterator})
+				list = append(list, &storage.SeriesEntry{Lset: x.labels, SampleIteratorFn: iterator})
 			}
 		}
 	}
-	slices.SortFunc(set.list, func(a, b storage.Series) int { return labels.Compare(a.Labels(), b.Labels()) })
-	return set
+	slices.SortFunc(list, func(a, b storage.Series) int { return labels.Compare(a.Labels(), b.Labels()) })
+	return list
 }
-
-type listSet struct {
-	storage.SeriesSet
-	list []storage.Series
-	read int
-}
-
-func (s *listSet) Next() bool         { s.read++; return s.read <= len(s.list) }
-func (s *listSet) At() storage.Series { return s.list[s.read-1] }

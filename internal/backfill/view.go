@@ -13,6 +13,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/internal/query/selectopts"
+
+	"github.com/deucaliondb/deucalion/internal/util/serieslist"
 )
 
 // ruleView is the storage that a rule queries: the stored samples and the new ones. For a stepwise
@@ -54,8 +56,8 @@ type viewQuerier struct {
 func (q viewQuerier) Select(ctx context.Context, _ bool, h *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
 	set := q.Querier.Select(selectopts.WithoutLatestOnly(ctx), true, h, ms...) // The latest may be hidden.
 	added := q.view.slice.selectNew(ms, func(x *series) points { return x.points.since(h.Start).until(h.End) })
-	if len(added.list) > 0 {
-		set = storage.NewMergeSeriesSet([]storage.SeriesSet{set, added}, 0, storage.ChainedSeriesMerge)
+	if len(added) > 0 {
+		set = storage.NewMergeSeriesSet([]storage.SeriesSet{set, serieslist.New(added, storage.EmptySeriesSet())}, 0, storage.ChainedSeriesMerge)
 	}
 	return viewSet{set, q.view}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/internal/util/ordered"
+	"github.com/deucaliondb/deucalion/internal/util/serieslist"
 	own "github.com/deucaliondb/deucalion/storage"
 )
 
@@ -40,25 +41,8 @@ func fillGap(replicated storage.SeriesSet, local []storage.Series, sorted bool) 
 	if sorted {
 		slices.SortFunc(all, func(a, b storage.Series) int { return labels.Compare(a.Labels(), b.Labels()) })
 	}
-	return &seriesList{SeriesSet: replicated, rest: all}
+	return serieslist.New(all, replicated)
 }
-
-// seriesList implements storage.SeriesSet.
-type seriesList struct {
-	storage.SeriesSet // Has the error and the warnings.
-	at                storage.Series
-	rest              []storage.Series
-}
-
-func (l *seriesList) Next() bool {
-	if len(l.rest) == 0 {
-		return false
-	}
-	l.at, l.rest = l.rest[0], l.rest[1:]
-	return true
-}
-
-func (l *seriesList) At() storage.Series { return l.at }
 
 // filledSeries is a series as it will be after the backfill.
 type filledSeries struct {
