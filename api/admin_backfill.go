@@ -71,10 +71,14 @@ func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminR
 	if err := a.limitToRetention(&report, importer.Retention(), now); err != nil {
 		return res, badData(err)
 	}
+	policy := a.cfg.FSM.RetentionState().Hiding().At(now.UnixMilli())
+	if err := plan.LimitToInput(&report, policy, a.cfg.LookbackDelta); err != nil {
+		return res, badData(err)
+	}
 	slice, err := plan.Evaluate(ctx, backfill.Options{
 		Engine: a.cfg.Usage.Engine(a.cfg.Engine), Budget: a.cfg.Budget, LookbackDelta: a.cfg.LookbackDelta, Now: now,
 		Queries: a.cfg.Queries, Caller: querystats.CallerOf(r), Memory: a.backfilled,
-		Source: a.cfg.Source, Stored: a.stored(), Cutoff: a.cfg.FSM.RetentionState().Hiding().At(now.UnixMilli()).Cutoff,
+		Source: a.cfg.Source, Stored: a.stored(), Cutoff: policy.Cutoff,
 	}, report.Start, report.End)
 	if errors.Is(err, backfill.ErrTooLarge) || errors.Is(err, context.Canceled) || errors.As(err, new(promql.ErrTooManySamples)) {
 		return res, apiError{error: err, code: http.StatusUnprocessableEntity}
