@@ -19,6 +19,10 @@ const (
 	unreachableGrace = 15 * time.Second
 )
 
+// deadNodeTimeout limits a poll of a node that is not alive. It may have just returned, but a hung
+// node must not delay each of many imports by a full poll.
+const deadNodeTimeout = time.Second
+
 // ErrDead is returned when a node does not respond and is no longer considered alive.
 var ErrDead = errors.New("node is unreachable")
 
@@ -35,7 +39,11 @@ type Pending[A any] struct {
 func LongPoll[A any](ctx context.Context, c *RPC, alive func(id string) bool, id, name string, request any) (result A, err error) {
 	var unreachableSince time.Time // When the node became unreachable.
 	for ctx.Err() == nil {
-		pctx, cancel := context.WithTimeout(ctx, LongPollTimeout+c.transport.MaxDialTime())
+		timeout := LongPollTimeout + c.transport.MaxDialTime()
+		if !alive(id) {
+			timeout = deadNodeTimeout
+		}
+		pctx, cancel := context.WithTimeout(ctx, timeout)
 		pending, err := CallJSON[Pending[A]](pctx, c, id, name, request)
 		cancel()
 		switch {
