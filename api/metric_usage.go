@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/common/route"
 	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/rules"
 
 	"github.com/deucaliondb/deucalion/internal/query/syntax"
 	"github.com/deucaliondb/deucalion/internal/usage"
@@ -118,7 +119,11 @@ func (a metricUsage) serveLocal(w http.ResponseWriter, r *http.Request) {
 		respondError(w, errNoUsage)
 		return
 	}
-	uses, err := a.cfg.Usage.Recent(r.Context(), a.cfg.Ruler.AlertingRules())
+	var loaded []rules.Rule
+	for _, g := range a.cfg.Ruler.RuleGroups() {
+		loaded = append(loaded, g.Rules()...)
+	}
+	uses, err := a.cfg.Usage.Recent(r.Context(), loaded)
 	if err != nil {
 		respondError(w, err)
 		return

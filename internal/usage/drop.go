@@ -53,6 +53,8 @@ func (s *Snapshot) DropWarnings(names []string) []string {
 		if last := s.lastUses[keyOf(name)]; last != 0 {
 			warnings = append(warnings, fmt.Sprintf("%q was last used at %s", name, formatTime(last)))
 		}
+	}
+	for _, name := range sortedSet(names) {
 		_, exists := s.series[name]
 		switch {
 		case slices.Contains(generated, name):

@@ -14,6 +14,7 @@ import (
 
 	"github.com/grafana/regexp"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/rules"
 
 	"github.com/deucaliondb/deucalion/internal/kv"
@@ -36,8 +37,19 @@ type NodeUsage struct {
 var templateWord = regexp.MustCompile(`[\pL_:][\pL\d_:.]*`)
 
 // Recent returns the recent uses on this node. It adds the words in those templates of alerts that
-// call query, because such a query runs only while its alert is active.
-func (t *Tracker) Recent(ctx context.Context, alerts []*rules.AlertingRule) (map[string]int64, error) {
+// call query, because such a query runs only while its alert is active. Rules that await their first
+// evaluation count as uses too.
+func (t *Tracker) Recent(ctx context.Context, loaded []rules.Rule) (map[string]int64, error) {
+	var alerts []*rules.AlertingRule
+	for _, rule := range loaded {
+		if rule.GetEvaluationTimestamp().IsZero() {
+			at := t.opts.Now()
+			t.recordQuery(&parser.EvalStmt{Expr: rule.Query(), Start: at, End: at, LookbackDelta: time.Hour}, nil)
+		}
+		if alert, ok := rule.(*rules.AlertingRule); ok {
+			alerts = append(alerts, alert)
+		}
+	}
 	if err := t.resolve(ctx, true); err != nil {
 		return nil, err
 	}

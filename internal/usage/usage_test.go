@@ -21,6 +21,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/relabel"
 	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
 	"github.com/stretchr/testify/require"
@@ -299,4 +300,14 @@ func BenchmarkRecordQuery(b *testing.B) {
 			}
 		})
 	}
+}
+
+func TestRuleCountsBeforeItsFirstEvaluation(t *testing.T) {
+	f := newFake()
+	expr, err := parser.NewParser(parser.Options{}).ParseExpr(`sum(b) + count({job="j"})`)
+	require.NoError(t, err)
+	uses, err := New(Options{Cluster: f, State: f}).Recent(t.Context(), []rules.Rule{rules.NewRecordingRule("r", expr, labels.EmptyLabels())})
+	require.NoError(t, err)
+	require.Contains(t, uses, "a")
+	require.Contains(t, uses, "b")
 }
