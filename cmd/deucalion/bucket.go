@@ -58,7 +58,7 @@ func countBlocks(n int) string { return plural.Count(n, "block") }
 
 func printWarnings(w io.Writer, warnings []string) {
 	for _, text := range warnings {
-		fmt.Fprintln(w, "Warning:", printable(text))
+		fmt.Fprintln(w, "warning:", printable(text))
 	}
 }
 

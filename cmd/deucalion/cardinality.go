@@ -27,18 +27,25 @@ const cardinalityTimeout = 5 * time.Minute
 func cardinalityCommand(stdout, stderr io.Writer) job {
 	app := kingpin.New("deucalion cardinality", "Show the jobs, metrics and labels that fill the database, with active series, new series per hour and estimated bytes.")
 	match := app.Flag("match", `Series selector, for example {job="node"}. Repeatable. Default: all series.`).Strings()
-	start := app.Flag("start", "Start of the time range (RFC 3339 or Unix seconds). Default: an hour before the end.").String()
-	end := app.Flag("end", "End of the time range (RFC 3339 or Unix seconds). Default: the newest sample.").String()
+	var start, end pastTime
+	app.Flag("start", "Start of the time range: "+pastTimeFormats+". Default: an hour before the end.").SetValue(&start)
+	app.Flag("end", "End of the time range, in the same formats. Default: the newest sample.").SetValue(&end)
 	by := app.Flag("by", "Label by whose values the first table groups the series.").Default(model.JobLabel).String()
 	order := app.Flag("sort", "Figure to rank by: series, churn or bytes.").Default("series").Enum("series", "churn", "bytes")
 	limit := app.Flag("limit", "Maximum number of rows in each table.").Default("10").Int()
 	node := addNodeFlags(app)
 	asJSON := outputFlag(app)
+	app.Action(func(*kingpin.ParseContext) error {
+		if *limit < 1 {
+			return errors.New("--limit must be at least 1")
+		}
+		return nil
+	})
 	return job{app: app, node: node, action: "counting series", work: func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, cardinalityTimeout)
 		defer cancel()
 		status, err := client.Get[cardinality.Status](ctx, node.URL, "api/v1/status/tsdb", url.Values{
-			"match[]": *match, "start": {*start}, "end": {*end}, "focusLabel": {*by}, "sortBy": {*order}, "limit": {strconv.Itoa(*limit)},
+			"match[]": *match, "start": {start.String()}, "end": {end.String()}, "focusLabel": {*by}, "sortBy": {*order}, "limit": {strconv.Itoa(*limit)},
 		})
 		if err != nil {
 			return err

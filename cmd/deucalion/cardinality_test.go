@@ -25,7 +25,10 @@ func TestCardinalityCommand(t *testing.T) {
 	}
 	require.Regexp(t, `(?s)^2 active series.*\nTEAM .*\n\(none\) +2 +2.0 .*\nb\\n\\x1b\[2J +1 .*\n__name__ +2\n`, cli(exitOK, "--by=team"))
 	require.Contains(t, cli(exitOK, "--match=a", "-o", "json"), `"totalSeries": 1,`)
-	require.Contains(t, cli(exitFailed, "--start=yesterday"), `cannot parse "yesterday"`)
+	require.Contains(t, cli(exitOK, "--start=1d"), "2 active series")
+	require.Contains(t, cli(exitOK, "--start=2020-01-01", "--end=1577923200"), "from 2020-01-01T00:00:00Z to 2020-01-02T00:00:00Z")
+	require.Contains(t, cli(exitUsage, "--start=yesterday"), `--start: invalid time "yesterday"; use an age`)
+	require.Contains(t, cli(exitUsage, "--limit=0"), "at least 1")
 }
 
 func TestCardinalityCommandDetectsOlderNode(t *testing.T) {

@@ -73,6 +73,10 @@ func (files *checkedFiles) add(kind, path string, err error) {
 		return
 	}
 	f, message := &(*files)[i], redact.Error(err).Error()
+	if kind == "configuration" && strings.Contains(message, "field groups not found") {
+		message += "\nthis looks like a rule file; check the configuration file that lists it in rule_files, " +
+			`or run "deucalion rules diff" on its directory`
+	}
 	if !strings.Contains(f.Error, message) {
 		f.Result, f.Error = "failed", strings.TrimSpace(f.Error+"\n"+message)
 	}

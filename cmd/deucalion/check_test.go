@@ -91,6 +91,7 @@ func TestCheckConfigFindsMistakes(t *testing.T) {
 	for config, want := range map[string]string{
 		"global:\n\tscrape_interval: 1m":                                    "indented with a tab",
 		"global: {query_log_file: missing/log}":                             "cannot write to",
+		"groups: []":                                                        "looks like a rule file",
 		"rule_files: [typo.yml]":                                            "no such file",
 		"rule_files: [new.rules]":                                           "not enabled",
 		"scrape_config_files: ['*.jobs']":                                   "multiple scrape configs",

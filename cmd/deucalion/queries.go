@@ -41,7 +41,7 @@ func queriesListCommand(stdout, stderr io.Writer) job {
 			if q.WaitingFor != "" {
 				q.State += " for " + q.WaitingFor
 			}
-			t.row(q.ID, q.State, q.Duration, formatBytes(q.MemoryBytes), queryKind(q.Subject), queryCaller(q.Subject, q.Caller), q.Query)
+			t.row(q.ID, q.State, q.Duration, formatBytes(q.MemoryBytes), q.Kind, queryCaller(q.Subject, q.Caller), q.Query)
 		}
 		return t.flush()
 	}}
@@ -84,7 +84,7 @@ func queriesTopCommand(stdout, stderr io.Writer) job {
 				span = model.Duration(time.Duration(q.TimeRangeSeconds) * time.Second).String()
 			}
 			t.row(fmt.Sprintf("%.3fs", q.CPUSeconds), formatBytes(q.PeakMemoryBytes), q.Count, span,
-				queryKind(q.Subject), queryCaller(q.Subject, q.Caller), q.Query)
+				q.Kind, queryCaller(q.Subject, q.Caller), q.Query)
 		}
 		return t.flush()
 	}}
@@ -106,10 +106,6 @@ func queriesCancelCommand(stdout, _ io.Writer) job {
 		fmt.Fprintf(stdout, "canceled %s: %s\n", printable(q.ID), printable(cmp.Or(q.Query, q.Kind)))
 		return nil
 	}}
-}
-
-func queryKind(s querystats.Subject) string {
-	return strings.TrimPrefix(strings.TrimPrefix(s.Kind, "/api/v1"), "/")
 }
 
 // queryCaller summarizes the origin of a query for a table.

@@ -39,3 +39,9 @@ func TestDisableFastPathsTurnsOffTheResultCache(t *testing.T) {
 		require.Equal(t, cached, strings.Contains(text, "deucalion_result_cache_misses_total 1\n"), flag)
 	}
 }
+
+func TestQueriesCancelNamesIDFlag(t *testing.T) {
+	_, stderr, code := runCLI(t, "queries", "cancel", "abc")
+	require.Equal(t, exitUsage, code)
+	require.Contains(t, stderr, "--id=ID")
+}

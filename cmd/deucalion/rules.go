@@ -94,17 +94,23 @@ func newRuleComparison(app *kingpin.Application) *ruleComparison {
 	return &ruleComparison{dir: dir, scope: ruleScopeFlag(app), node: addNodeFlags(app)}
 }
 
+const skippedTestFormat = "skipping %s, which is a promtool test file\n"
+
+func printSkippedFiles(stderr io.Writer, contents *ruledir.Contents) {
+	for _, file := range contents.Ignored {
+		fmt.Fprintf(stderr, "warning: ignoring %s, whose extension is none of %s\n", file, strings.Join(ruledir.Extensions, ", "))
+	}
+	for _, file := range slices.Sorted(maps.Keys(contents.Tests)) {
+		fmt.Fprintf(stderr, skippedTestFormat, printable(file))
+	}
+}
+
 func (c *ruleComparison) load(ctx context.Context, stderr io.Writer) error {
 	contents, err := ruledir.Read(*c.dir)
 	if err != nil {
 		return err
 	}
-	for _, file := range contents.Ignored {
-		fmt.Fprintf(stderr, "warning: ignoring %s, whose extension is none of %s\n", file, strings.Join(ruledir.Extensions, ", "))
-	}
-	for _, file := range slices.Sorted(maps.Keys(contents.Tests)) {
-		fmt.Fprintf(stderr, "skipping %s, which is a promtool test file\n", printable(file))
-	}
+	printSkippedFiles(stderr, contents)
 	if c.have, err = c.scope.fetch(ctx, c.node); err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/ruledir"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/backfill"
 	"github.com/deucaliondb/deucalion/internal/util/plural"
@@ -42,7 +44,7 @@ type ruleBackfill struct {
 func rulesBackfillCommand(stdout, stderr io.Writer) job {
 	app := kingpin.New("deucalion rules backfill", "Compute the history of recording rules and import it. Existing samples are not overwritten. "+
 		"After an interruption, repeat the command to resume. The server must run with --web.enable-admin-api.")
-	files := app.Arg("file", "Rule files. Without any, --namespace and --group select from the stored groups and the cluster's rule_files.").ExistingFiles()
+	files := app.Arg("file", "Rule files or directories. Without any, --namespace and --group select from the stored groups and the cluster's rule_files.").ExistingFilesOrDirs()
 	start := app.Flag("start", "Start of the time range: an age such as 1y or 30d, a UTC date, RFC 3339 or Unix seconds.").Required().String()
 	end := app.Flag("end", "End of the time range, inclusive, in the same formats.").Default("now").String()
 	namespace := app.Flag("namespace", "Only backfill the groups of this namespace.").String()
@@ -56,19 +58,51 @@ func rulesBackfillCommand(stdout, stderr io.Writer) job {
 	})
 	return job{app: app, node: node, action: "backfilling rules", work: func(ctx context.Context) error {
 		b := &ruleBackfill{node: node.URL, retrier: client.Retrier{Logger: commandLogger(stderr)}, stderr: stderr}
-		b.form = url.Values{"start": {*start}, "end": {*end}, "namespace": {*namespace}, "group": {*group}, "filename": *files}
+		b.form = url.Values{"start": {*start}, "end": {*end}, "namespace": {*namespace}, "group": {*group}}
 		for _, file := range *files {
-			text, err := os.ReadFile(file)
-			if err != nil {
+			if err := b.addPath(file); err != nil {
 				return err
 			}
-			b.form.Add("rules", string(text))
+		}
+		// A request without files would select the groups of the cluster.
+		if len(*files) > 0 && !b.form.Has("rules") {
+			return errors.New("found no rule files in the given paths")
 		}
 		if err := b.run(ctx); err != nil {
 			return err
 		}
 		return b.print(stdout, asJSON())
 	}}
+}
+
+// addPath adds a rule file to the request, or the files that a sync would read from a directory.
+func (b *ruleBackfill) addPath(path string) error {
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
+	}
+	files := map[string]string{path: path}
+	if info.IsDir() {
+		contents, err := ruledir.Read(path)
+		if err != nil {
+			return err
+		}
+		printSkippedFiles(b.stderr, contents)
+		files = contents.Files
+	}
+	for _, namespace := range slices.Sorted(maps.Keys(files)) {
+		text, err := os.ReadFile(files[namespace])
+		if err != nil {
+			return err
+		}
+		if ruledir.IsTestFile(text) {
+			fmt.Fprintf(b.stderr, skippedTestFormat, printable(files[namespace]))
+			continue
+		}
+		b.form.Add("filename", namespace)
+		b.form.Add("rules", string(text))
+	}
+	return nil
 }
 
 func (b *ruleBackfill) run(ctx context.Context) error {

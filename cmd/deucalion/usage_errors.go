@@ -98,6 +98,8 @@ func (c command) strayArgument(stray string, args []string) error {
 			return c.unknownCommand(arg)
 		case arg == stray && slices.ContainsFunc(c.subcommands, func(sub command) bool { return sub.name == arg }):
 			return fmt.Errorf("the command %q must come before all flags", arg)
+		case arg == stray && c.name == "cancel":
+			return fmt.Errorf("unexpected argument at position %d (%s); name the query with --id=ID", i+1, notShown)
 		case arg == stray:
 			return fmt.Errorf("unexpected argument at position %d (%s); write flags as --name=value, and quote values with spaces", i+1, notShown)
 		case hasValue && value == stray && flagName.MatchString(name):

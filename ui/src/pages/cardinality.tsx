@@ -79,7 +79,7 @@ export default function CardinalityPage() {
           {!label && metric === null && (
             <Groups title="Metrics" column="Metric" rows={s.seriesCountByMetricName} total={s.headStats.numSeries} to={(metric) => link(query, { metric })} />
           )}
-          <LabelNames rows={s.labelValueCountByLabelName} to={(label) => link(query, { label })} />
+          <LabelNames rows={s.labelValueCountByLabelName} limit={limit} to={(label) => link(query, { label })} />
         </>
       )}
     </>
@@ -181,11 +181,12 @@ function Groups({ title, column, rows, total, to }: { title: string; column: str
   );
 }
 
-function LabelNames({ rows, to }: { rows: Count[]; to: (name: string) => string }) {
+function LabelNames({ rows, limit, to }: { rows: Count[]; limit: number; to: (name: string) => string }) {
   return (
     <section class="card ranking">
       <header>
         <h2>Labels</h2>
+        {rows.length >= limit && <span class="dim">Top {f.count(rows.length)} by distinct values.</span>}
         <ExportCSV file="labels.csv" rows={() => [['label', 'values'], ...rows.map((r) => [r.name, r.value])]} />
       </header>
       <Table

@@ -65,7 +65,7 @@ export default function QueriesPage() {
 
 const cancel = (q: Active): Action => ({
   title: `Cancel this query on ${q.node}?`,
-  description: `${q.kind === 'rule' ? 'This evaluation of the rule fails' : 'Its client gets an error'}: ${shorten(q.query || q.kind)}`,
+  description: `${q.kind === 'rule' ? 'This evaluation of the rule will fail.' : 'The client will get an error.'} Query: ${shorten(q.query || q.kind)}`,
   button: 'Cancel query',
   dismiss: 'Keep running',
   danger: true,

@@ -23,8 +23,11 @@ import (
 // maxJSONBytes limits a buffered response, as package client does.
 const maxJSONBytes = 256 << 20
 
-// readOnlyPosts are the last path elements of the POST endpoints that change nothing.
-var readOnlyPosts = []string{"query", "query_range", "series", "labels", "read", "preview", "digest", "verify", "drop_rules"}
+// repeatablePosts are the last path elements of the POST endpoints that change nothing, or
+// that are idempotent like backfill.
+var repeatablePosts = []string{"query", "query_range", "series", "labels", "read", "preview", "digest", "verify", "drop_rules", "backfill"}
+
+var errUnknownRoute = errors.New("endpoint not found; the node may be older than this command")
 
 // failover sends the requests for its first node to any node that works. It stays with a node until
 // that node fails, so that a command reads its own writes. Safe for concurrent use.
@@ -46,32 +49,42 @@ func newFailover(nodes []*Server, warn func(error)) *Server {
 
 // RoundTrip sends req to each node at most once.
 func (f *failover) RoundTrip(req *http.Request) (*http.Response, error) {
-	readOnly := req.Method == http.MethodGet || req.Method == http.MethodPost && slices.Contains(readOnlyPosts, path.Base(req.URL.Path))
+	repeatable := req.Method == http.MethodGet || req.Method == http.MethodPost && slices.Contains(repeatablePosts, path.Base(req.URL.Path))
 	failure := &failoverError{summary: "no node could serve the request", nodes: f.nodes, errs: map[*Server]error{}}
 	untried, body := slices.Clone(f.nodes), req.Body
+	var notFound *http.Response
 	for {
 		node := f.current.Load()
 		// A change has only one attempt, so the node is probed first.
-		if !readOnly || f.failed.Load() || !slices.Contains(untried, node) {
+		if !repeatable || f.failed.Load() || !slices.Contains(untried, node) {
 			node = f.choose(req.Context(), untried, failure.errs)
 		}
 		if node == nil {
 			if body != nil {
 				_ = body.Close() // A RoundTripper must close the body.
 			}
+			if notFound != nil && failure.cause == nil {
+				return notFound, nil // The caller may be able to do without the endpoint.
+			}
 			return nil, failure
 		}
-		resp, rejected, err := f.attempt(node, f.retarget(req, node, body), readOnly)
-		if err == nil {
+		resp, rejected, err := f.attempt(node, f.retarget(req, node, body), repeatable)
+		canResend := body == nil || req.GetBody != nil
+		switch {
+		case err != nil:
+			f.failed.Store(true)
+			failure.errs[node], failure.cause = err, err
+		case canResend && isUnknownRoute(resp):
+			notFound, rejected = resp, true
+			failure.errs[node] = errUnknownRoute
+		default:
 			return resp, nil
 		}
-		f.failed.Store(true)
-		failure.errs[node], failure.cause = err, err
-		if !readOnly && !rejected {
+		if !repeatable && !rejected {
 			failure.summary = "the request may have taken effect, so it was not sent to another node"
 			return nil, failure
 		}
-		if req.Context().Err() != nil || body != nil && req.GetBody == nil {
+		if req.Context().Err() != nil || !canResend {
 			return nil, failure
 		}
 		if body != nil {
@@ -81,6 +94,18 @@ func (f *failover) RoundTrip(req *http.Request) (*http.Response, error) {
 		}
 		untried = slices.DeleteFunc(untried, func(s *Server) bool { return s == node })
 	}
+}
+
+// isUnknownRoute reports whether resp is the 404 of a node's router, which has not run a handler.
+// It buffers the body of every 404, so that the caller can read the response or drop it.
+func isUnknownRoute(resp *http.Response) bool {
+	if resp.StatusCode != http.StatusNotFound {
+		return false
+	}
+	defer resp.Body.Close()
+	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxJSONBytes)) // The status matters more than a read error.
+	resp.Body = io.NopCloser(bytes.NewReader(text))
+	return string(text) == "404 page not found\n"
 }
 
 // retarget returns a copy of req for node, which may have another route prefix.
@@ -95,7 +120,7 @@ func (f *failover) retarget(req *http.Request, node *Server, body io.ReadCloser)
 
 // attempt sends req to one node. With an error, rejected reports that the node has certainly not
 // acted on the request.
-func (f *failover) attempt(node *Server, req *http.Request, readOnly bool) (_ *http.Response, rejected bool, _ error) {
+func (f *failover) attempt(node *Server, req *http.Request, repeatable bool) (_ *http.Response, rejected bool, _ error) {
 	resp, err := node.doWatched(req, func() { f.failed.Store(true) })
 	if err != nil {
 		network, ok := errors.AsType[*net.OpError](err)
@@ -106,7 +131,7 @@ func (f *failover) attempt(node *Server, req *http.Request, readOnly bool) (_ *h
 		f.failed.Store(true)
 		// Only the readiness check in front of the handlers sets this header.
 		rejected = resp.Header.Get("X-Prometheus-Stopping") != ""
-		if readOnly || rejected {
+		if repeatable || rejected {
 			defer resp.Body.Close()
 			return nil, rejected, client.ResponseError(resp)
 		}

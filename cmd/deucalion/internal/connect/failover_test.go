@@ -57,6 +57,12 @@ func (n *fakeNode) RoundTrip(r *http.Request) (*http.Response, error) {
 		resp.Header.Set("X-Prometheus-Stopping", "true")
 	case n.fault == "forbidden":
 		resp.StatusCode = http.StatusForbidden
+	case n.fault == "old":
+		resp.StatusCode, resp.Header = http.StatusNotFound, nil
+		resp.Body = io.NopCloser(strings.NewReader("404 page not found\n"))
+	case n.fault == "missing":
+		resp.StatusCode = http.StatusNotFound
+		resp.Body = io.NopCloser(strings.NewReader(`{"error":"no such ID"}`))
 	case n.fault == "crashes":
 		return nil, io.EOF
 	case n.fault == "truncates":
@@ -96,6 +102,8 @@ func TestFailover(t *testing.T) {
 		"down ok":        {b, b},
 		"frozen ok":      {b, b},
 		"unready ok":     {b, b},
+		"old ok":         {b, b},
+		"missing ok":     {"no such ID", "no such ID"},
 		"stops ok":       {b, b},
 		"frozen unready": {b, b},
 		"freezes ok":     {b, unknown},
@@ -105,7 +113,7 @@ func TestFailover(t *testing.T) {
 		"forbidden ok":   {"required role", "required role"},
 		"frozen down":    {neither, neither},
 	} {
-		for path, want := range map[string]string{"api/query": want.read, "api/remove_peer": want.change} {
+		for path, want := range map[string]string{"api/query": want.read, "api/backfill": want.read, "api/remove_peer": want.change} {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, s, nodes := fakeCluster(t, faults)
 				got, err := client.PostForm[string](ctx, s.URL, path, url.Values{"k": {"v"}})
@@ -124,6 +132,17 @@ func TestFailover(t *testing.T) {
 				require.True(t, want == a || nodes[0].requests.Load() <= 1, "%s: returned to the failed node", faults)
 			})
 		}
+	}
+}
+
+// A backup relies on the 404 to skip the data that an older cluster cannot export.
+func TestUnknownRouteReachesCaller(t *testing.T) {
+	for _, faults := range []string{"old old", "old down"} {
+		ctx, s, _ := fakeCluster(t, faults)
+		resp, err := client.Do(ctx, s.URL, http.MethodGet, "new", nil, nil)
+		require.NoError(t, err, faults)
+		require.ErrorContains(t, s.Explain(client.ResponseError(resp)), "older than this command", faults)
+		require.NoError(t, resp.Body.Close())
 	}
 }
 

@@ -195,7 +195,7 @@ func (r *reader) readFile(file, name string) error {
 		return err
 	}
 	namespace, groups, err := rulegroups.ParseFile(name, text)
-	if err != nil && isTestFile(text) {
+	if err != nil && IsTestFile(text) {
 		r.Tests[file] = name
 		return nil
 	}

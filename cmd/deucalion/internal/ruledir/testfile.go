@@ -18,9 +18,9 @@ type testFile struct {
 	Tests              []map[string]any `yaml:"tests"`
 }
 
-// isTestFile reports whether text is certainly a unit test. Neither the name of a file nor the lack
+// IsTestFile reports whether text is certainly a unit test. Neither the name of a file nor the lack
 // of "groups" is enough, because a sync would then delete the groups of a mistyped rule file.
-func isTestFile(text []byte) bool {
+func IsTestFile(text []byte) bool {
 	f, err := yamlfile.Parse(text, yamlfile.Decode[testFile])
 	if err != nil || f == nil || f.Tests == nil {
 		return false
