@@ -38,7 +38,9 @@ func TestCPUTimeIncludesWorkersButNotWaiting(t *testing.T) {
 		data := make([]byte, 1<<16)
 		for used := time.Duration(0); used < work; {
 			watch := cputime.Start()
-			sha256.Sum256(data)
+			for began := time.Now(); time.Since(began) < 2*time.Millisecond; { // Shorter times are not exact.
+				sha256.Sum256(data)
+			}
 			used += watch.Stop()
 		}
 	}
