@@ -22,7 +22,6 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
-	"github.com/deucaliondb/deucalion/internal/querystats"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
@@ -111,9 +110,7 @@ func (q *querier) each(ctx context.Context, mint, maxt int64, partial bool, f fu
 				if !partial && failed.Err() != nil {
 					return nil // Wait returns the first error.
 				}
-				querystats.Worker(ctx, func() {
-					errs[i] = q.visit(ctx, opening, b, mint, maxt, func(r *reader) error { return f(i, r, r.source(b, deletes)) })
-				})()
+				errs[i] = q.visit(ctx, opening, b, mint, maxt, func(r *reader) error { return f(i, r, r.source(b, deletes)) })
 				return errs[i]
 			})
 		}

@@ -11,7 +11,6 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
-	"github.com/deucaliondb/deucalion/internal/querystats"
 )
 
 // maxWindows limits the windows of one reader that pin pages, because callers abandon postings
@@ -122,14 +121,14 @@ func (a *readahead) startBatch() {
 	r := a.r
 	refs, maxPages := a.list.from(a.to, min(a.nextSeries, maxBatchSeries)), min(a.nextPages, r.budget.batchPages())
 	a.loading = make(chan struct{})
-	r.prefetches.Go(querystats.Worker(r.ctx, func() {
+	r.prefetches.Go(func() {
 		b, _ := r.fetchBatch(refs, maxPages, a.withChunks)
 		r.aheadMu.Lock()
 		defer r.aheadMu.Unlock()
 		a.add(b)
 		close(a.loading)
 		a.loading = nil
-	}))
+	})
 }
 
 func (a *readahead) add(b batch) {

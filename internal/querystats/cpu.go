@@ -40,7 +40,8 @@ func (s *stopwatch) stop(q *Query) {
 }
 
 // Worker returns a function that runs work and charges its CPU time to the query in ctx, if any. The
-// function must run on a goroutine of its own.
+// function must run on a goroutine of its own. Many short or waiting workers should not use it,
+// because each costs a switch of threads.
 func Worker(ctx context.Context, work func()) func() {
 	q := FromContext(ctx)
 	if q == nil {

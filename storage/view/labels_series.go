@@ -12,8 +12,6 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/prometheus/prometheus/util/annotations"
-
-	"github.com/deucaliondb/deucalion/internal/querystats"
 )
 
 // selectLabels returns the series that have a sample in the closed range [mint, maxt], without
@@ -29,7 +27,7 @@ func (q *Querier) selectLabels(ctx context.Context, mint, maxt int64, limit int,
 		set := &sourceLabelSet{indexScan: newIndexScan(ctx, s, mint, maxt, ms), err: &out.err}
 		sets = append(sets, set)
 		if s.Ahead != nil { // The source does remote I/O, so select from it concurrently.
-			remote.Go(querystats.Worker(ctx, func() { set.open(limit > 0) }))
+			remote.Go(func() { set.open(limit > 0) })
 		} else {
 			set.open(limit > 0)
 		}

@@ -16,7 +16,6 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/internal/query/selectopts"
-	"github.com/deucaliondb/deucalion/internal/querystats"
 )
 
 // Querier merges several sources for the closed range [MinTime, MaxTime]. It implements all methods
@@ -55,7 +54,7 @@ func (q *Querier) Select(ctx context.Context, _ bool, h *storage.SelectHints, ms
 	for i, s := range q.Sources {
 		find := func() { sets[i] = s.find(ctx, mint, maxt, newest, ms...) }
 		if s.Ahead != nil { // The source does remote I/O, so select from it concurrently.
-			remote.Go(querystats.Worker(ctx, find))
+			remote.Go(find)
 		} else {
 			find()
 		}
