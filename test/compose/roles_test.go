@@ -38,6 +38,8 @@ func mayCall(role, method, path string) bool {
 		return role == "backup"
 	case hasPrefix("/api/v1/admin/", "/api/v2/", "/-/", "/debug/", "/prometheus.Admin/"):
 		return false
+	case hasPrefix("/api/v1/status/active_queries", "/api/v1/status/top_queries"):
+		return false
 	case hasPrefix("/config/v1/rules", "/prometheus/config/v1/rules", "/api/v1/rule_groups"):
 		return role == "rules" || role == "read" && method == http.MethodGet
 	case hasPrefix("/api/v1/write", "/api/v1/otlp/"):
