@@ -22,7 +22,7 @@ type scrapeRecords interface {
 // countUnscraped returns the number of this node's targets that no node has scraped recently. It reads
 // the replicated state, so that it also finds the gaps that the assignment does not know of.
 func (s *Scraper) countUnscraped() (n float64) {
-	if s.records == nil || s.peers.Ready() != nil || s.records.Settings().MinVersion < entry.LevelScrapedSeries {
+	if s.records == nil || s.cluster.Ready() != nil || s.records.Settings().MinVersion < entry.LevelScrapedSeries {
 		return 0 // The records are missing or out of date.
 	}
 	scraped := map[targetID]time.Time{}

@@ -18,10 +18,9 @@ type fakeIsland struct {
 	lacksTargets bool
 }
 
-func (i *fakeIsland) Members() []cluster.Member          { return []cluster.Member{{ID: i.ID()}} }
+func (*fakeIsland) Ready() error                         { return cluster.ErrNoLeader }
 func (*fakeIsland) IslandRole() (isIsland, covered bool) { return true, false }
 func (i *fakeIsland) SetLacksTargets(lacks bool)         { i.lacksTargets = lacks }
-func (*fakeIsland) Unwrap() *cluster.Node                { return nil }
 
 // asIsland returns the assignment that n would have as an island whose peers decline the given targets.
 func (n *fakeNode) asIsland(declined keySets) (_ *assignment, lacksTargets bool) {
@@ -46,6 +45,7 @@ func TestIslandAssignment(t *testing.T) {
 
 		inv := n.inventory.Load()
 		for target := range inv.all {
+			require.Equal(c.t, "n1", a.owner(target))
 			_, down := a.localOwner([]string{"n2"}, target)
 			require.False(c.t, down, "a survivor scrapes its own local targets")
 			_, down = a.localOwner([]string{"crashed"}, target)

@@ -41,9 +41,8 @@ func (p participation) next(err error, isMember bool) participation {
 	return participation{offers: offers, cutOff: p.wasReady && !onlyLags, wasReady: p.wasReady}
 }
 
-// updateParticipation updates and returns s.participation.
-func (s *Scraper) updateParticipation(isMember bool) participation {
-	err := s.cluster.Ready()
+// updateParticipation updates and returns s.participation. err is why the node is not ready, or nil.
+func (s *Scraper) updateParticipation(err error, isMember bool) participation {
 	if s.stopping.Load() {
 		err = cluster.ErrStopped
 	}

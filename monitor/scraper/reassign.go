@@ -79,17 +79,12 @@ func (s *Scraper) currentAssignment() *assignment {
 		island.SetLacksTargets(peers.lacking > 0 || s.declined.Load().unable > 0 && !peers.allDecline(now.declined[now.self]))
 		isIsland, covered = island.IslandRole()
 	}
-	var members []string
-	if isIsland { // The local targets of the other survivors are not down.
-		for _, m := range s.peers.Members() {
-			now.localOnly = append(now.localOnly, m.ID)
-		}
-		now.localOnly = without(now.localOnly, now.self)
-	} else {
-		members = s.currentMembers(live)
+	if isIsland {
+		return s.assignAll(now, live)
 	}
+	members := s.currentMembers(live)
 	isMember := slices.Contains(members, now.self)
-	own := s.updateParticipation(isMember)
+	own := s.updateParticipation(s.cluster.Ready(), isMember)
 	leader, known := s.cluster.Leader()
 	awaitsRemoval := isMember && own.wasReady && known
 	takesShare := !covered && (own.offers || awaitsRemoval)
@@ -121,11 +116,29 @@ func (s *Scraper) currentAssignment() *assignment {
 	return now
 }
 
+// assignAll completes the assignment of an island, which needs no quorum to own all targets.
+func (s *Scraper) assignAll(a *assignment, live []cluster.Member) *assignment {
+	for _, m := range live { // The local targets of the survivors are not down.
+		a.localOnly = append(a.localOnly, m.ID)
+	}
+	err := s.cluster.Ready()
+	if !MustStopScraping(err) {
+		err = nil
+	}
+	own := s.updateParticipation(err, false)
+	if own.offers {
+		a.members, a.candidates = []string{a.self}, []string{a.self}
+	}
+	if !own.clockOff {
+		a.localOnly = without(a.localOnly, a.self)
+	}
+	return a
+}
+
 // islandView is the optional part of Cluster that island.ScraperView adds.
 type islandView interface {
 	IslandRole() (isIsland, covered bool)
 	SetLacksTargets(bool)
-	Unwrap() *cluster.Node
 }
 
 // without returns a copy of nodes that lacks the excluded ones.

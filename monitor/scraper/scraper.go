@@ -245,9 +245,6 @@ func New(o Options) (*Scraper, error) {
 // attributes.
 func (s *Scraper) connectPeers(metrics promauto.Factory) {
 	s.peers = &peerClient{Cluster: s.cluster, logger: s.logger}
-	if island, ok := s.cluster.(islandView); ok {
-		s.peers.Cluster = island.Unwrap()
-	}
 	s.participation.Store(&participation{})
 	s.members.Store(&memberSet{})
 	s.comparer = &discoveryComparer{client: s.peers, own: &s.inventory, peers: map[string]*peerTargets{}}
