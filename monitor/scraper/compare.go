@@ -121,6 +121,16 @@ type absence struct {
 	lost  bool // Whether the node used to have the target.
 }
 
+// absencesOfNewPeer returns the absences of a peer that has just appeared, until its targets are
+// known. They date from this node's discovery, so that no target moves to a peer that lacks it.
+func (inv *inventory) absencesOfNewPeer() absences {
+	all := absences{}
+	for _, t := range inv.targets {
+		all[t.key] = absence{since: t.discovered}
+	}
+	return all
+}
+
 // latest returns the result of the latest comparison.
 func (c *discoveryComparer) latest() *comparison { return cmp.Or(c.result.Load(), &comparison{}) }
 
@@ -140,6 +150,9 @@ func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
 		had := o.discovered.keys
 		// After a failure the last known lists stay in effect, so a slow peer keeps its targets.
 		c.client.reportFailure(ctx, "Cannot fetch the discovered targets of another node, will retry", m, c.updatePeer(ctx, m, o, own))
+		if _, wasLive := before.declined[m.ID]; !wasLive {
+			o.missing = own.absencesOfNewPeer()
+		}
 		o.missing = o.missing.update(own.keys, had, o.discovered.keys, now)
 		next.declined[m.ID] = o.declined.keys
 		if o.sources.hash != "" {

@@ -235,6 +235,21 @@ func TestLostDiscovery(t *testing.T) {
 	})
 }
 
+// A node that returns without its targets, as after a restart with a slow or broken discovery, leaves
+// them with its peers from the first moment.
+func TestReturningNodeTakesOnlyDiscoveredTargets(t *testing.T) {
+	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
+		time.Sleep(30 * time.Second)
+		c.network.Cut("n1", "n3")
+		c.network.Cut("n2", "n3")
+		c.nodes[2].discover(0)
+		time.Sleep(30 * time.Second)
+		c.network.Repair()
+		c.requireScraped(8, 1)
+		c.requireSteady("n1", "n2")
+	})
+}
+
 // requireLeftToLeader checks that no node has a target or writes a sample for one.
 func (c *fakeNodes) requireLeftToLeader() {
 	up, _ := c.observe(3 * fakeInterval)

@@ -51,6 +51,13 @@ func (n *Network) Cut(from, to string) {
 	n.cut[link{from, to}] = true
 }
 
+// Repair undoes all calls of Cut.
+func (n *Network) Repair() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	clear(n.cut)
+}
+
 func (n *Network) reaches(from, to string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
