@@ -4,7 +4,9 @@
 package ruler
 
 import (
+	"fmt"
 	"math"
+	"path/filepath"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -232,6 +234,28 @@ func TestFailoverWithRenamedGroup(t *testing.T) {
 	require.Equal(t, 3, owned(groupKey(h)))
 	s.failOver()
 	require.Len(t, s.alerts(), len(before))
+}
+
+// A node that leads again continues from the node that led in between, even if their rule files have
+// different paths.
+func TestFailoverWithOtherPaths(t *testing.T) {
+	now := time.Now()
+	rule := fmt.Sprintf("  - {alert: High, expr: vector(time()) >= %d / 1000}\n", now.UnixMilli())
+	s := newFailoverHarness(t, rule)
+	s.evaluate("g", 0)
+	first := s.file
+
+	s.file = filepath.Join(t.TempDir(), "rules.yml")
+	s.configure(rule)
+	s.failOver()
+	s.leader.evaluate(t.Context(), s.group("g"), time.Now().UTC())
+	before := describe(s.alerts())
+	require.Len(t, before, 1)
+
+	s.file = first
+	s.configure(rule)
+	s.failOver()
+	require.Equal(t, before, describe(s.alerts()))
 }
 
 // An alert that was resolved in a leader's last evaluation is restored, so that the next leader can

@@ -4,6 +4,7 @@
 package ruler
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -42,10 +43,17 @@ func (t *term) resume(now time.Time) {
 	}
 	migrated := len(positions) == 0 && t.hasMigratedAlerts(now)
 	groups := t.rules.RuleGroups()
-	orphaned := orphanedAlerts(stored, groups)
+	former := formerGroups(stored, positions, groups)
 	for _, g := range groups {
 		key := groupKey(g)
 		p, known := positions[key]
+		// Another node may have evaluated the rules more recently, under another name or file path.
+		sources, own := map[string]string{}, p.Slot
+		for _, id := range ruleIDs(g) {
+			if other, ok := former[id]; ok && !own.After(positions[other].Slot) {
+				sources[id], p = other, positions[other]
+			}
+		}
 		s := t.stateOf(g)
 		// In island mode, do not catch up on slots before the first scrapes. Old data could fire
 		// alerts that have been resolved elsewhere.
@@ -61,10 +69,7 @@ func (t *term) resume(now time.Time) {
 			if ok && migrated {
 				rule.SetRestored(false) // Keeps the first evaluation from overwriting ALERTS_FOR_STATE.
 			}
-			value := stored[alertsID(key, id)]
-			if !known {
-				value = orphaned[id]
-			}
+			value := stored[alertsID(cmp.Or(sources[id], key), id)]
 			if !ok || value == nil {
 				continue
 			}
@@ -127,17 +132,18 @@ func outageSince(positions map[string]position, now time.Time) time.Time {
 	return newest
 }
 
-// orphanedAlerts returns the stored alerts of groups that no longer exist, by rule ID. They are
-// needed because a group may only have been renamed.
-func orphanedAlerts(stored map[string][]byte, groups []*rules.Group) map[string][]byte {
+// formerGroups returns, by rule ID, the key of the group that has last stored alerts of the rule,
+// among the groups that this node does not have.
+func formerGroups(stored map[string][]byte, positions map[string]position, groups []*rules.Group) map[string]string {
 	exists := map[string]bool{}
 	for _, g := range groups {
 		exists[groupKey(g)] = true
 	}
-	out := map[string][]byte{}
-	for key, value := range stored {
-		if group, rule := splitAlertsID(key); !exists[group] {
-			out[rule] = value
+	out := map[string]string{}
+	for key := range stored {
+		group, rule := splitAlertsID(key)
+		if !exists[group] && !positions[out[rule]].Slot.After(positions[group].Slot) {
+			out[rule] = group
 		}
 	}
 	return out
