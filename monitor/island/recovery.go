@@ -155,9 +155,13 @@ func formerIslands(r outageRecord, members []cluster.Member) []peer {
 }
 
 // hasLatestState reports whether no other node can have much newer rule state than the members: no
-// member is still an island, and either the state is recent or all of the nodes have reported.
+// member may still be an island, and either the state is recent or all of the nodes have reported.
 func hasLatestState(r outageRecord, members []cluster.Member, nodes int) bool {
-	if slices.ContainsFunc(members, func(m cluster.Member) bool { return statusAttribute.Get(m).Value.isIsland() }) {
+	mayBeIsland := func(m cluster.Member) bool {
+		awaitsReport := m.Stale && m.Relay == "" // As after a pause of this process.
+		return awaitsReport || statusAttribute.Get(m).Value.isIsland()
+	}
+	if slices.ContainsFunc(members, mayBeIsland) {
 		return false
 	}
 	isRecent := func(at time.Time) bool { return r.latest().To.Sub(at) < maxStateAge }

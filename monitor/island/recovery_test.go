@@ -17,6 +17,8 @@ func TestFormerIslands(t *testing.T) {
 	idle, former := member("n1", nodeStatus{}), member("n2", nodeStatus{Store: true, Newest: end})
 	early := member("n3", nodeStatus{Store: true, Newest: end.Add(-5 * time.Minute)})
 	active := member("n3", nodeStatus{Store: true, Newest: end, Since: end.Add(-time.Hour)})
+	outdated := member("n2", nodeStatus{})
+	outdated.Stale = true
 	for name, tc := range map[string]struct {
 		outage  time.Duration
 		members []cluster.Member
@@ -28,6 +30,7 @@ func TestFormerIslands(t *testing.T) {
 		"an island until the end is good enough":            {time.Hour, []cluster.Member{idle, former}, "n2", true},
 		"all islands count":                                 {time.Hour, []cluster.Member{idle, former, early}, "n2n3", true},
 		"an island is about to leave":                       {30 * time.Second, []cluster.Member{idle, active}, "", false},
+		"a report from before a pause":                      {30 * time.Second, []cluster.Member{idle, outdated}, "", false},
 		"a store from before the outage":                    {time.Minute, []cluster.Member{idle, idle, early}, "", true},
 	} {
 		r := outageRecord{Alive: end.Add(-tc.outage)}

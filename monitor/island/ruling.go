@@ -5,6 +5,8 @@ package island
 
 import (
 	"context"
+	"errors"
+	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 )
@@ -33,12 +35,16 @@ func (r RulerView) WhileLeading(fn func(context.Context)) {
 }
 
 // ConfirmLeader returns nil if this node is in island mode, or if a quorum confirms after the start
-// of the call that it is the leader.
+// of the call that it is the leader. A leader that was paused must first merge the islands' state.
 func (r RulerView) ConfirmLeader(ctx context.Context) error {
 	if r.island.active.Load() != nil {
 		return nil
 	}
-	return r.island.opts.Cluster.ConfirmLeader(ctx)
+	err := r.island.opts.Cluster.ConfirmLeader(ctx)
+	if err == nil && r.island.mayHaveIslands(time.Now()) {
+		return errors.New("the cluster has not recovered from a quorum loss yet")
+	}
+	return err
 }
 
 // Value returns the value of key, or nil if it does not exist. In island mode it includes local

@@ -142,7 +142,7 @@ func (i *Island) watch() {
 			i.mu.Unlock()
 		}
 		wanted := t.check(i.status) && i.isMember()
-		i.setStalled(t.stalled) // Before enter, because the ruler runs one term at a time.
+		i.updateProgress(t.stalled, t.contact) // Before enter, because the ruler runs one term at a time.
 		switch active := i.active.Load() != nil; {
 		case wanted && !active:
 			i.enter(t.contact)
@@ -158,23 +158,34 @@ func (i *Island) isMember() bool {
 	return len(i.opts.Cluster.Voters()) > 0 && !errors.Is(err, cluster.ErrStopped) && !errors.Is(err, cluster.ErrFSMFailed)
 }
 
-// progress is a period in which the cluster commits. Its context is canceled when the wait for
-// island mode expires.
+// progress is a period in which the cluster commits. Its context is canceled when any node may have
+// become an island.
 type progress struct {
-	ctx    context.Context
-	cancel context.CancelFunc
+	ctx     context.Context
+	cancel  context.CancelFunc
+	contact time.Time // The last progress of the cluster within the period.
 }
 
 func newProgress() *progress {
 	ctx, cancel := context.WithCancel(context.Background())
-	return &progress{ctx, cancel}
+	return &progress{ctx, cancel, time.Now()}
 }
 
-// setStalled ends the current period of progress, or starts the next one.
-func (i *Island) setStalled(stalled bool) {
-	if p := i.progress.Load(); stalled {
+// updateProgress extends or ends the current period of progress, or starts the next one.
+func (i *Island) updateProgress(stalled bool, contact time.Time) {
+	p := *i.progress.Load()
+	switch {
+	case p.ctx.Err() != nil && !stalled:
+		p = *newProgress()
+	case stalled || i.mayHaveIslands(contact): // The trigger does not count a pause of this process.
 		p.cancel()
-	} else if p.ctx.Err() != nil {
-		i.progress.Store(newProgress())
+		return
 	}
+	p.contact = contact
+	i.progress.Store(&p)
+}
+
+// mayHaveIslands reports whether other nodes may be islands if the cluster makes no progress until t.
+func (i *Island) mayHaveIslands(t time.Time) bool {
+	return i.opts.After > 0 && t.Sub(i.progress.Load().contact) >= i.opts.After
 }

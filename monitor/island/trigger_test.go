@@ -140,6 +140,26 @@ func TestPauseDoesNotStartIslandMode(t *testing.T) {
 	require.NotEmpty(t, c.run(checkInterval))
 }
 
+// The leader's rules stop after a pause in which its peers may have become islands.
+func TestPauseEndsProgress(t *testing.T) {
+	i := &Island{opts: Options{After: 15 * time.Second}}
+	i.progress.Store(newProgress())
+	before := i.progress.Load()
+	contact := before.contact.Add(14 * time.Second)
+	i.updateProgress(false, contact)
+	require.NoError(t, before.ctx.Err())
+
+	contact = contact.Add(15 * time.Second)
+	require.True(t, i.mayHaveIslands(contact), "before the trigger notices the pause")
+	i.updateProgress(false, contact)
+	require.Error(t, before.ctx.Err())
+	require.True(t, i.mayHaveIslands(contact), "while the rules stop")
+
+	i.updateProgress(false, contact)
+	require.NoError(t, i.progress.Load().ctx.Err())
+	require.False(t, i.mayHaveIslands(contact))
+}
+
 func TestIslandModeCanBeDisabled(t *testing.T) {
 	require.Empty(t, newFakeCluster(0).run(time.Minute))
 }
