@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/internal/cardinality"
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 )
 
 // cardinality counts the series between two times, in minutes since base.
@@ -127,4 +128,28 @@ func TestCardinalityEstimatesBlockSizes(t *testing.T) {
 		all.freezeFlush()
 		require.InEpsilon(t, all.blocks[0].Size(), s.EstimatedBytes, 0.25)
 	}
+}
+
+func TestCardinalityIsTheSameOnTwoCPUs(t *testing.T) {
+	x, random := openManual(t), rand.New(rand.NewPCG(1, 2))
+	for source := range int64(4) {
+		x.freezeFlush()
+		for _, n := range random.Perm(8000)[:4000] {
+			x.add(fmt.Sprint("m", n), base+source*20*60_000, 1)
+		}
+	}
+	ctx, task := scheduler.New(func() int { return 2 }).Begin(t.Context(), scheduler.Options{})
+	defer task.End()
+	request := cardinality.Request{Start: base + 10*60_000, End: x.maxT, Limit: 8000}
+	want, err := cardinality.Count(t.Context(), x, request)
+	require.NoError(t, err)
+	got, err := cardinality.Count(ctx, x, request)
+	require.NoError(t, err)
+	require.Equal(t, want, got)
+
+	q, err := x.Querier(base, x.maxT)
+	require.NoError(t, err)
+	defer q.Close()
+	stop := func(*cardinality.Series) error { return context.DeadlineExceeded }
+	require.ErrorIs(t, q.(cardinality.Scanner).ScanSizes(ctx, base, named(".+"), stop), context.DeadlineExceeded)
 }

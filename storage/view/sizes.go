@@ -18,16 +18,31 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/arena"
 )
 
-// ScanSizes implements cardinality.Scanner. It holds one series per source in memory, and decodes a
-// chunk only if the index cannot tell whether the series has a sample in the range.
+// ScanSizes implements cardinality.Scanner. It holds few series in memory, and decodes a chunk only
+// if the index cannot tell whether the series has a sample in the range.
 func (q *Querier) ScanSizes(ctx context.Context, mint int64, ms []*labels.Matcher, visit func(*cardinality.Series) error) error {
 	mint = max(mint, q.MinTime)
 	if mint > q.MaxTime {
 		return nil
 	}
+	scan := func(ctx context.Context, sources []*Source, visit visitSize) error {
+		return q.scanSources(ctx, sources, mint, ms, visit)
+	}
+	return scanInParallel(ctx, q.Sources, scan, func(s *cardinality.Series) error {
+		if s.Chunks == 0 {
+			return nil
+		}
+		return visit(s)
+	})
+}
+
+type visitSize = func(*cardinality.Series) error
+
+// scanSources is ScanSizes for some sources. It also visits the series without samples from mint on.
+func (q *Querier) scanSources(ctx context.Context, sources []*Source, mint int64, ms []*labels.Matcher, visit visitSize) error {
 	var merge mergeSet
 	var scans []*sizeScan
-	for _, source := range slices.Backward(q.Sources) {
+	for _, source := range slices.Backward(sources) {
 		s := &sizeScan{indexScan: newIndexScan(ctx, source, mint, q.MaxTime, nil)}
 		if err := s.step(yieldInterval); err != nil {
 			return err
@@ -54,9 +69,6 @@ func (q *Querier) ScanSizes(ctx context.Context, mint int64, ms []*labels.Matche
 			if err := scans[set.loadOrder].addSize(&series); err != nil {
 				return q.Note(err)
 			}
-		}
-		if series.Chunks == 0 {
-			continue
 		}
 		if err := visit(&series); err != nil {
 			return err
