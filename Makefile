@@ -83,10 +83,10 @@ NODE := $(shell node -e 'const [a, b] = process.versions.node.split(".").map(Num
 BUILT_PAGE := $(if $(NODE),$(PAGE))
 
 .DEFAULT_GOAL := help
-.PHONY: help server build run cluster sharding check format test test-all explore tidy compatibility long processes precompile race race-core race-nodes overload fuzz lint bench bench-ageing bench-recording bench-failover bench-catchup bench-history e2e faults kill crash power alerts simulation ageing plants sidebyside pairs dedup-model differential memory recovery twin image image-root release release-test upgrade chart operator root-test page-test clean
+.PHONY: help server build run cluster sharding check format test test-all explore tidy compatibility long processes precompile race race-core race-nodes overload fuzz lint bench bench-ageing bench-recording bench-failover bench-catchup bench-history e2e faults kill crash power alerts simulation ageing plants sidebyside pairs dedup-model differential memory recovery twin upgrade chart operator root-test page-test clean
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z][a-z0-9-]*:.*## /{printf "%-14s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
+	@awk -F ':.*## ' '/^[a-z][a-z0-9-]*:.*## /{printf "%-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 server: $(BUILT_PAGE) ## build the static binary bin/deucalion
 	$(if $(NODE),,@echo "Node.js 20.19 or newer was not found; building without the web UI.")
@@ -99,31 +99,7 @@ $(PAGE): $(shell find ui -path ui/node_modules -prune -o -path ui/embedded -prun
 	cd ui && npm ci --no-audit --no-fund && npm run build
 	touch $@
 
-# In the image, bin/image/root is owned by root and bin/image/owned by the server's user.
-image-root: $(BUILT_PAGE) ## assemble the files of the container image in bin/image
-	rm -rf bin/image
-	mkdir -p bin/image/owned/data bin/image/root/bin bin/image/root/etc/prometheus bin/image/root/etc/ssl/certs
-	$(GO) build -ldflags '$(LDFLAGS)' -o bin/image/root/bin/ ./cmd/deucalion
-	ln -s deucalion bin/image/root/bin/prometheus
-	cp deploy/docker/prometheus.yml bin/image/root/etc/prometheus/
-	cp /etc/ssl/certs/ca-certificates.crt bin/image/root/etc/ssl/certs/
-
-image: $(if $(filter prebuilt,$(TARGET)),image-root) ## build the container image deucalion:VERSION; TARGET=prebuilt compiles on the host and needs no registry
-	docker build --file deploy/docker/Dockerfile --target $(or $(TARGET),release) --tag deucalion:$(BUILD_VERSION) \
-	  --build-arg VERSION='$(BUILD_VERSION)' --build-arg REVISION='$(REVISION)' --build-arg BRANCH='$(BRANCH)' \
-	  --build-arg CREATED="$$(date -u +%Y-%m-%dT%H:%M:%SZ)" .
-
-# Releases are reproducible: they carry the date of the commit, and no user or host name.
-RELEASE = cd deploy/release && $(GO) run . --version="$(BUILD_VERSION)" --revision="$(REVISION)" \
-  --epoch=$(shell $(OWN_GIT) log -1 --format=%ct 2>/dev/null || echo 0)
-PLATFORMS ?= linux/amd64,linux/arm64,darwin/amd64,darwin/arm64
-
-release: $(PAGE) ## build the release artifacts of VERSION for PLATFORMS in dist/: archives, deb, rpm, image context, Helm chart
-	$(RELEASE) --platforms='$(PLATFORMS)'
-
-release-test: $(BUILT_PAGE) ## build the Debian package twice, follow the installation guide with it, and check its defaults; Debian only
-	cd deploy/release && $(GO) test -count 1 .
-	test/scripts/release.sh '$(RELEASE)' '$(BUILD_VERSION)'
+include deploy/release/release.mk
 
 run: server ## run one node on :9090 with its data in data/
 	bin/deucalion --storage.tsdb.path=data

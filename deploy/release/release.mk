@@ -1,0 +1,32 @@
+# Copyright The Deucalion Authors
+# SPDX-License-Identifier: Apache-2.0
+
+# The targets that build artifacts. The Makefile in the root directory includes this file.
+
+.PHONY: image-root image release release-test
+
+# In the image, bin/image/root is owned by root and bin/image/owned by the server's user.
+image-root: $(BUILT_PAGE) ## assemble the files of the container image in bin/image
+	rm -rf bin/image
+	mkdir -p bin/image/owned/data bin/image/root/bin bin/image/root/etc/prometheus bin/image/root/etc/ssl/certs
+	$(GO) build -ldflags '$(LDFLAGS)' -o bin/image/root/bin/ ./cmd/deucalion
+	ln -s deucalion bin/image/root/bin/prometheus
+	cp deploy/docker/prometheus.yml bin/image/root/etc/prometheus/
+	cp /etc/ssl/certs/ca-certificates.crt bin/image/root/etc/ssl/certs/
+
+image: $(if $(filter prebuilt,$(TARGET)),image-root) ## build the container image deucalion:VERSION; TARGET=prebuilt compiles on the host and needs no registry
+	docker build --file deploy/docker/Dockerfile --target $(or $(TARGET),release) --tag deucalion:$(BUILD_VERSION) \
+	  --build-arg VERSION='$(BUILD_VERSION)' --build-arg REVISION='$(REVISION)' --build-arg BRANCH='$(BRANCH)' \
+	  --build-arg CREATED="$$(date -u +%Y-%m-%dT%H:%M:%SZ)" .
+
+# Releases are reproducible: they carry the date of the commit, and no user or host name.
+RELEASE = cd deploy/release && $(GO) run . --version="$(BUILD_VERSION)" --revision="$(REVISION)" \
+  --epoch=$(shell $(OWN_GIT) log -1 --format=%ct 2>/dev/null || echo 0)
+PLATFORMS ?= linux/amd64,linux/arm64,darwin/amd64,darwin/arm64
+
+release: $(PAGE) ## build the release artifacts of VERSION for PLATFORMS in dist/: archives, deb, rpm, image context, Helm chart
+	$(RELEASE) --platforms='$(PLATFORMS)'
+
+release-test: $(BUILT_PAGE) ## build the Debian package twice, follow the installation guide with it, and check its defaults; Debian only
+	cd deploy/release && $(GO) test -count 1 .
+	test/scripts/release.sh '$(RELEASE)' '$(BUILD_VERSION)'
