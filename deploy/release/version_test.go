@@ -50,9 +50,12 @@ func mustRun(t *testing.T, dir string, command ...string) string {
 func sourceTree(t *testing.T, version string) string {
 	t.Helper()
 	dir := t.TempDir()
-	makefile, err := os.ReadFile("../../Makefile")
-	check(t, err)
-	check(t, os.WriteFile(filepath.Join(dir, "Makefile"), makefile, 0o644))
+	check(t, os.MkdirAll(filepath.Join(dir, "deploy/release"), 0o755))
+	for _, name := range []string{"Makefile", "deploy/release/release.mk"} {
+		makefile, err := os.ReadFile("../../" + name)
+		check(t, err)
+		check(t, os.WriteFile(filepath.Join(dir, name), makefile, 0o644))
+	}
 	check(t, os.WriteFile(filepath.Join(dir, "VERSION"), []byte(version), 0o644))
 	return dir
 }
