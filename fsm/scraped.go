@@ -25,6 +25,7 @@ import (
 // finds them like any other sample, and Apply skips those that are not due.
 
 // scrapedTarget is the record of a target. It exists while the target has series.
+// Its encoding takes about 150 bytes.
 type scrapedTarget struct {
 	slot entry.ScrapeSlot // Target, At, Every and Job of the latest scrape.
 	// newest is the newest timestamp that the target has written. previous is its value before the

@@ -38,6 +38,8 @@ func (x span) size() (total compaction.Size) {
 	return total
 }
 
+// sizeOf returns the size of a block. The catalog does not know the size of its index tables, so
+// the whole index counts toward compaction.MaxTableBytes.
 func sizeOf(b catalog.Block) compaction.Size {
 	if len(b.Sizes) == 0 {
 		return compaction.Size{}

@@ -6,6 +6,17 @@
 //
 // Flushes, memtable files and the Raft log cannot wait, and reserve nothing. Instead, reservations
 // leave space for them above --storage.min-free, so that maintenance does not stop writes.
+//
+// Each operation must leave this much free:
+//
+//   - A compaction, an import or a rewrite for a user snapshot leaves --storage.min-free, the size
+//     of the memtables, and one segment of the Raft log.
+//   - A requested tombstone cleanup, an export or the migration of a write-ahead log need not leave
+//     the segment. On a disk that is already low, half of --storage.min-free is enough. The
+//     automatic removal of deleted or expired samples follows this rule only on a low disk.
+//   - A catch-up need not leave space for the memtables either.
+//   - The object storage cache leaves as much as a compaction, and its pages also leave space for
+//     the largest block. When the cache is cleared, the index headers in use stay.
 package diskbudget
 
 import (

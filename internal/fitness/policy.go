@@ -39,6 +39,7 @@ var configReasons = []health.Reason{health.RulesDiffer, health.RemoteWriteDiffer
 
 // Policy holds a node's conditions and the history of its transfers. The zero value is ready to
 // use. Safe for concurrent use.
+// The history is kept only in memory, so a restart ends a hold.
 type Policy struct {
 	mu      sync.Mutex // Protects the fields below.
 	current map[health.Reason]health.Observation

@@ -39,6 +39,8 @@ func (q *Querier) lookUp(l *LabelLookup) ([]string, annotations.Annotations, err
 // the physical layout. A string that was found in one source is not looked up in the others.
 //
 // The lookup reserves its memory for the read in its context, and yields to other queries.
+// It reads the index, and decodes a chunk only if its first and last sample are both deleted or
+// outside the time range.
 type LabelLookup struct {
 	ctx      context.Context
 	matchers []*labels.Matcher // Without those that search applies itself.

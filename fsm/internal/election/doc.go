@@ -14,6 +14,8 @@
 // docs/how-to/ha-deduplication.md, and not fixed. TestHARulesAreFrozen in package hamodel pins the
 // behavior, and TestHAKnownDeviations ties the deviations to their limits.
 //
+// Level 12 has the rules of level 11, with stricter handling of restarts and short intervals.
+//
 // # Terms
 //
 //   - A family is a set of series that must come from the same replica, such as those of a

@@ -89,6 +89,7 @@ func (p *plan) initialSampleBytes(d *dimensions) float64 {
 
 // sampleLimit returns the number of samples that the engine may hold in the given bytes. The last
 // attempt before a rejection has no margin, and relies on checkpoint instead.
+// The limit is not applied with the feature query-cost.
 func (p *plan) sampleLimit(d *dimensions, bytes int64) int {
 	perSample := toBytes(d.sampleBytes())
 	isLast := float64(p.read.MaxAvailable()) < float64(p.reserved)*(minGrowth-1)

@@ -8,6 +8,29 @@
 // samples (Source), package planner decides whether the steps of a query are independent (Query),
 // and reuse.go decides whether values, annotations and the sample limit can be derived from parts.
 // In any doubt, the whole query is evaluated.
+//
+// # Limits of reuse
+//
+// Nothing is reused for instant queries, stats, info(), remote_read, the feature query-cost, island
+// mode, queries of an HA standby's samples, and results with a storage warning or above a quarter
+// of the cache. A query is also evaluated in full if at most a quarter of its steps can be reused.
+//
+// These are reused only for the same range:
+//
+//   - @, start(), end(), range(), start_timestamp and delayed name removal;
+//   - queries above half of --query.max-samples;
+//   - annotations that count occurrences or do not recur in the new steps;
+//   - histogram_count, histogram_sum, histogram_avg, timestamp and absent, unless each selector in
+//     them is their direct argument or that of rate, increase, irate, delta, count_over_time or
+//     present_over_time;
+//   - an aggregation with a computed parameter;
+//   - an aggregation that is not streamed, such as quantile, of more than a selector or its range
+//     function.
+//
+// An aggregation of aggregations or joins can depend on the order of its series. That is true of
+// avg, stddev, stdvar, native histograms, a tie for the last place of topk, and a sum of n series
+// whose values differ by a factor above 2^52/n^2. It is reused only while no series starts, ends or
+// has a gap, and only for the same range if it aggregates the result of "or" or topk.
 package resultcache
 
 import (
