@@ -49,14 +49,34 @@ func serve(ctx context.Context, srv *server.Server, logger *slog.Logger) error {
 		case stopErr := <-stopped:
 			return errors.Join(err, stopErr)
 		case sig := <-signals:
+			if signaled && mayBeRepeated(sig) {
+				logger.Info("Ignoring a repeated signal from Kubernetes; the shutdown continues", "signal", sig.String())
+				continue
+			}
 			if signaled {
 				return errors.Join(err, fmt.Errorf("shutdown aborted by a second signal (%s)", sig))
 			}
 			// The sender does not know that a shutdown is in progress, so this counts as the first.
 			signaled = true
-			logger.Info("Received a signal while stopping; send a second one to exit immediately", "signal", sig.String())
+			logger.Info("Received a signal while stopping; "+abortHint(sig), "signal", sig.String())
 		}
 	}
+}
+
+// mayBeRepeated reports whether sig can arrive again although nobody wants to abort the shutdown.
+// Kubernetes starts a pod's termination over when the kubelet or the container runtime restarts,
+// and forces a stop with SIGKILL. An early exit would cost the quorum that a deleted pod maintains.
+func mayBeRepeated(sig os.Signal) bool {
+	inPod := os.Getenv("KUBERNETES_SERVICE_HOST") != ""
+	return inPod && sig == syscall.SIGTERM
+}
+
+// abortHint returns how to abort the shutdown after the first signal, sig.
+func abortHint(sig os.Signal) string {
+	if mayBeRepeated(sig) {
+		return "send SIGINT to exit immediately"
+	}
+	return "send a second one to exit immediately"
 }
 
 // waitForStop blocks until the server should be stopped. It reports whether a signal was the
@@ -67,7 +87,7 @@ func waitForStop(ctx context.Context, srv *server.Server, signals <-chan os.Sign
 	done := async(func() error { return srv.Wait(ctx) })
 	select {
 	case sig := <-signals:
-		logger.Info("Received a signal, stopping gracefully; send a second one to exit immediately", "signal", sig.String())
+		logger.Info("Received a signal, stopping gracefully; "+abortHint(sig), "signal", sig.String())
 		cancel()
 		return true, <-done
 	case err := <-done:
