@@ -15,12 +15,16 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
+	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
 const (
 	terminationInterval = time.Second
 	// shutdownReserve is the part of the grace period that is left for the shutdown itself.
-	shutdownReserve = 90 * time.Second
+	shutdownReserve = node.ShutdownTimeout + shutdownMargin
+	// shutdownMargin covers the last terminationInterval of the wait, and the shutdown steps that
+	// have no timeout.
+	shutdownMargin = 5 * time.Second
 	// terminationPatience is how long the wait outlasts a lost quorum, which may only be a slow
 	// response, and how long the first list of pods may take.
 	terminationPatience = 10 * time.Second
@@ -49,10 +53,13 @@ type termination struct {
 // wait returns when the node should shut down. It does not delay a container that is stopped
 // without a deletion of its pod, because the grace period is unknown then.
 func (t *termination) wait() {
-	ctx := context.Background() // Each call has its own timeout.
+	// Each call has its own timeout, but must not run into the reserve once the deadline is known.
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
 	var (
 		pods    []corev1.Pod
 		limiter liblog.Limiter
+		armed   time.Time // The deadline that cancels ctx. A second deletion can only advance it.
 	)
 	for lastNeeded := time.Now(); ; time.Sleep(terminationInterval) {
 		// The pods are listed last. A higher pod that is deleted after that finds this node stopping.
@@ -100,6 +107,10 @@ func (t *termination) wait() {
 		if !time.Now().Before(deadline) {
 			t.logger.Error("Shutting down although the quorum needs this node, because the pod's grace period is ending", "unavailable", votes.unavailable)
 			return
+		}
+		if !deadline.Equal(armed) {
+			armed = deadline
+			defer time.AfterFunc(time.Until(deadline)+terminationInterval, cancel).Stop()
 		}
 		if limiter.Allow("wait") {
 			t.logger.Warn("Delaying shutdown until the unavailable voters are back or removed, because the quorum needs this node",

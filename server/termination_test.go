@@ -7,6 +7,8 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"os"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -20,6 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
 // describePods turns one word per pod into the responses of Kubernetes and of the nodes.
@@ -118,5 +121,64 @@ func TestTermination(t *testing.T) {
 				require.Equal(t, c.leaves, left)
 			})
 		})
+	}
+}
+
+// A call that hangs at the end of the wait does not take the time that the shutdown needs.
+func TestTerminationLeavesTimeForShutdown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		killed := time.Now().Add(10 * time.Minute)
+		pods, members := describePods("down up deleted", killed)
+		term := termination{pod: "2", id: "2", logger: slog.New(slog.DiscardHandler)}
+		term.members = func(context.Context) []peers.Status { return members }
+		term.pods = func(ctx context.Context) ([]corev1.Pod, error) {
+			if time.Until(killed) > shutdownReserve+terminationInterval {
+				return pods, nil
+			}
+			ctx, cancel := context.WithTimeout(ctx, time.Minute)
+			defer cancel()
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		term.wait()
+		require.Greater(t, time.Until(killed), node.ShutdownTimeout)
+	})
+}
+
+// Every supervisor in deploy/ waits for the slowest shutdown before it kills the node.
+func TestGracePeriodsCoverShutdown(t *testing.T) {
+	const (
+		podGrace = `terminationGracePeriodSeconds: (\d+)`
+		preStop  = `sleep: *\{?\s*seconds: (\d+)`
+	)
+	durations := func(file, pattern string) (found []time.Duration) {
+		text, err := os.ReadFile("../deploy/" + file)
+		require.NoError(t, err)
+		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(string(text), -1) {
+			value := strings.TrimSuffix(m[1], "in") // systemd writes "2min".
+			if _, err := strconv.Atoi(value); err == nil {
+				value += "s"
+			}
+			d, err := time.ParseDuration(value)
+			require.NoError(t, err, file)
+			found = append(found, d)
+		}
+		require.NotEmpty(t, found, "%s has no match for %s", file, pattern)
+		return found
+	}
+	hook := durations("kubernetes/statefulset.yaml", preStop)[0]
+	for _, c := range []struct {
+		file, pattern string
+		beforeSignal  time.Duration
+	}{
+		{"systemd/deucalion.service", `TimeoutStopSec=(\w+)`, 0},
+		{"compose/compose.yaml", `stop_grace_period: (\w+)`, 0},
+		{"kubernetes/statefulset.yaml", podGrace, hook},
+		{"helm/templates/statefulset.yaml", podGrace, hook},
+		{"helm/values.yaml", podGrace, hook},
+	} {
+		for _, grace := range durations(c.file, c.pattern) {
+			require.GreaterOrEqual(t, grace, c.beforeSignal+shutdownReserve, c.file)
+		}
 	}
 }

@@ -12,8 +12,12 @@ import (
 	"time"
 )
 
-// Timeouts of the shutdown steps. Together they fit into the grace period of 90 seconds that the
-// files in deploy/ configure.
+// ShutdownTimeout bounds the steps that have a timeout, taken together. The grace periods in
+// deploy/ and the delay of a deleted pod rely on it.
+const ShutdownTimeout = 85 * time.Second
+
+// Timeouts of the shutdown steps. Their sum may exceed ShutdownTimeout, which then shortens the
+// last steps.
 const (
 	// remoteWriteTimeout bounds the flush to remote-write endpoints. The next leader sends the
 	// rest.
@@ -36,6 +40,9 @@ const (
 // their registration. The zero value is ready to use. Not safe for concurrent use.
 type Shutdown struct {
 	steps []func(context.Context) error
+	// deadline is ShutdownTimeout after the start of the first step that has a timeout. Earlier
+	// steps do not count, because a deleted pod waits in one of them.
+	deadline time.Time
 }
 
 // Defer registers a step without a timeout.
@@ -52,10 +59,13 @@ func (s *Shutdown) DeferFunc(stop func()) {
 }
 
 // DeferTimeout registers a step with a timeout. The timeout starts when the step does, so that a
-// step that hangs does not use up the time of the others.
+// step that hangs does not use up the time of the others. It ends early at ShutdownTimeout.
 func (s *Shutdown) DeferTimeout(timeout time.Duration, stop func(context.Context) error) {
 	s.steps = append(s.steps, func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, timeout)
+		if s.deadline.IsZero() {
+			s.deadline = time.Now().Add(ShutdownTimeout)
+		}
+		ctx, cancel := context.WithTimeout(ctx, min(timeout, time.Until(s.deadline)))
 		defer cancel()
 		return stop(ctx)
 	})

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -27,4 +28,26 @@ func TestShutdownStepsHaveSeparateTimeouts(t *testing.T) {
 	})
 	require.EqualError(t, s.Run(t.Context()), "hung")
 	require.Equal(t, []string{"second", "first"}, order)
+}
+
+// However many steps hang, they take ShutdownTimeout together, and none is skipped. The wait of a
+// deleted pod before them does not count.
+func TestShutdownTimeoutBoundsAllSteps(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const steps, podWait = 3, time.Hour
+		var s Shutdown
+		ran := 0
+		for range steps {
+			s.DeferTimeout(clusterTimeout, func(ctx context.Context) error {
+				ran++
+				<-ctx.Done()
+				return nil
+			})
+		}
+		s.DeferFunc(func() { time.Sleep(podWait) })
+		start := time.Now()
+		require.NoError(t, s.Run(t.Context()))
+		require.Equal(t, podWait+ShutdownTimeout, time.Since(start))
+		require.Equal(t, steps, ran)
+	})
 }
