@@ -50,7 +50,12 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 			args = []string{"completion", strings.TrimPrefix(args[0], "--completion-script-")}
 		}
 	}
-	if c, rest := findCommand(args); c.name != "" {
+	c, rest := findCommand(args)
+	if len(rest) == 1 && rest[0] == manualFlag {
+		printManual(stdout)
+		return exitOK
+	}
+	if c.name != "" {
 		return c.run(ctx, rest, stdout, stderr)
 	}
 	return runServer(ctx, args, stdout, stderr)

@@ -1,0 +1,40 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestManualCoversServerAndCommands(t *testing.T) {
+	page, _, code := runCLI(t, "--help-man")
+	require.Zero(t, code)
+	require.Regexp(t, `^\.TH DEUCALION 1 "" "Deucalion \S+" "User Commands"\n`, page)
+	serverPart, _, _ := strings.Cut(page, ".SH COMMANDS")
+	require.Contains(t, serverPart, `\fB\-\-storage.tsdb.path=`)
+	eachCommand(commands(), nil, func(path []string, c command) {
+		same, _, code := runCLI(t, append(path[:len(path):len(path)], "--help-man")...)
+		require.Zero(t, code)
+		require.Equal(t, page, same)
+		if c.define == nil {
+			return
+		}
+		_, section, found := strings.Cut(page, ".SS deucalion "+roff(strings.Join(path, " "))+"\n")
+		require.True(t, found, path)
+		section, _, _ = strings.Cut(section, "\n.S")
+		for _, f := range c.define(io.Discard, io.Discard).app.Model().Flags {
+			if !f.Hidden && f.Name != "help" {
+				require.Contains(t, section, roff(f.Name), path)
+			}
+		}
+	})
+}
+
+func TestManualEscapesRequests(t *testing.T) {
+	require.Equal(t, `\&.yml \-\-a=\(aq\en\(aq`+"\n"+`\&.b`, roff(`.yml --a='\n'`+"\n.b"))
+}
