@@ -14,6 +14,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+
+	"github.com/deucaliondb/deucalion/deploy/release/internal/licenses"
 )
 
 // entry is a file, directory or symbolic link in an archive. The name of a directory ends with a
@@ -26,18 +28,31 @@ type entry struct {
 	link string // Target of a symbolic link.
 }
 
+// licenseEntries returns the license files for inventory, with folder before their names.
+func (r *release) licenseEntries(folder string, inventory licenses.Inventory) ([]entry, error) {
+	documents, err := inventory.Documents(r.root)
+	var entries []entry
+	for _, document := range documents {
+		entries = append(entries, entry{name: folder + document.Name, mode: 0o644, data: []byte(document.Text)})
+	}
+	return entries, err
+}
+
 // archive writes the release tarball for t. It has the same kinds of files as a Prometheus tarball,
 // plus a script that starts three nodes on one machine.
 func (r *release) archive(t target) error {
 	name := fmt.Sprintf("deucalion-%s.%s-%s", r.version, t.os, t.arch)
-	return r.tarball(name+".tar.gz", []entry{
+	legal, err := r.licenseEntries(name+"/", t.inventory)
+	if err != nil {
+		return err
+	}
+	return r.tarball(name+".tar.gz", append([]entry{
 		{name: name + "/deucalion", mode: 0o755, from: t.path},
-		{name: name + "/LICENSE", mode: 0o644, from: "LICENSE"},
 		{name: name + "/cluster.sh", mode: 0o755, from: "deploy/cluster.sh"},
 		{name: name + "/prometheus/alerts.yml", mode: 0o644, from: "deploy/prometheus/alerts.yml"},
 		{name: name + "/prometheus/dead-mans-switch.yml", mode: 0o644, from: "deploy/prometheus/dead-mans-switch.yml"},
 		{name: name + "/prometheus.yml", mode: 0o644, from: "deploy/release/prometheus.yml"},
-	})
+	}, legal...))
 }
 
 // image writes a build context for "docker build". It holds the files that "make image-root"
@@ -53,17 +68,22 @@ func (r *release) image(t target) error {
 	}
 	stages = strings.NewReplacer("VERSION=unknown", "VERSION="+r.version, "REVISION=unknown", "REVISION="+r.revision,
 		"CREATED=1970-01-01T00:00:00Z", "CREATED="+r.date.Format("2006-01-02T15:04:05Z")).Replace(stages)
-	return r.tarball(fmt.Sprintf("deucalion-%s.image-context-%s.tar.gz", r.version, t.arch), []entry{
+	legal, err := r.licenseEntries("bin/image/root/licenses/", t.inventory.WithCABundle())
+	if err != nil {
+		return err
+	}
+	return r.tarball(fmt.Sprintf("deucalion-%s.image-context-%s.tar.gz", r.version, t.arch), append([]entry{
 		{name: "Dockerfile", mode: 0o644, data: []byte("# docker build --tag deucalion:" + r.version + " - <this archive\n" + stages)},
 		{name: "bin/image/owned/data/", mode: 0o755},
 		{name: "bin/image/root/bin/deucalion", mode: 0o755, from: t.path},
 		{name: "bin/image/root/bin/prometheus", mode: 0o777, link: "deucalion"},
 		{name: "bin/image/root/etc/prometheus/prometheus.yml", mode: 0o644, from: "deploy/docker/prometheus.yml"},
 		{name: "bin/image/root/etc/ssl/certs/ca-certificates.crt", mode: 0o644, from: "/etc/ssl/certs/ca-certificates.crt"},
-	})
+	}, legal...))
 }
 
-// chart writes the same archive as "helm package --version --app-version".
+// chart writes the same archive as "helm package --version --app-version", plus LICENSE and NOTICE.
+// The chart contains no third-party code.
 func (r *release) chart() error {
 	version := regexp.MustCompile(`(?m)^(version|appVersion): .*$`)
 	var entries []entry
@@ -81,6 +101,9 @@ func (r *release) chart() error {
 	})
 	if err != nil {
 		return err
+	}
+	for _, name := range []string{"LICENSE", "NOTICE"} {
+		entries = append(entries, entry{name: "deucalion/" + name, mode: 0o644, from: name})
 	}
 	return r.tarball("deucalion-"+r.version+".tgz", entries)
 }

@@ -18,12 +18,15 @@ import (
 	"time"
 
 	"golang.org/x/mod/semver"
+
+	"github.com/deucaliondb/deucalion/deploy/release/internal/licenses"
 )
 
 type release struct {
 	version, revision string
 	date              time.Time // Commit time, used as the timestamp of all files.
 	root, out, work   string
+	compiled          map[string]target // By platform.
 }
 
 // path resolves name against the root of the source tree, unless name is absolute.
@@ -35,10 +38,13 @@ func (r *release) path(name string) string {
 }
 
 // target is a compiled binary and its platform.
-type target struct{ os, arch, path string }
+type target struct {
+	os, arch, path string
+	inventory      licenses.Inventory
+}
 
 func main() {
-	r := release{}
+	r := release{compiled: map[string]target{}}
 	version := flag.String("version", "", "version to release, such as 1.2.3")
 	flag.StringVar(&r.revision, "revision", "unknown", "commit that is released")
 	epoch := flag.Int64("epoch", 0, "commit time, in seconds since the Unix epoch")
@@ -106,18 +112,28 @@ func (r *release) make(kind string, t target) error {
 	return fmt.Errorf("unknown kind %q", kind)
 }
 
+// compile builds the binary for a platform, unless it has already done so.
 func (r *release) compile(platform string) (target, error) {
+	if t, ok := r.compiled[platform]; ok {
+		return t, nil
+	}
 	goos, arch, _ := strings.Cut(platform, "/")
 	t := target{os: goos, arch: arch, path: filepath.Join(r.work, goos+"-"+arch, "deucalion")}
 	const info = " -X github.com/prometheus/common/version."
 	ldflags := "-s -w" + info + "Version=" + r.version + info + "Revision=" + r.revision + info + "Branch=HEAD" +
 		info + "BuildUser=release" + info + "BuildDate=" + r.date.Format("20060102-15:04:05")
-	cmd := exec.Command("go", "build", "-buildvcs=false", "-trimpath", "-tags", "disable_grpc_modules", "-ldflags", ldflags, "-o", t.path, "./cmd/deucalion")
+	cmd := exec.Command("go", "build", "-buildvcs=false", "-trimpath", "-tags", licenses.BuildTags, "-ldflags", ldflags, "-o", t.path, "./cmd/deucalion")
 	cmd.Dir, cmd.Stdout, cmd.Stderr = r.root, os.Stdout, os.Stderr
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+goos, "GOARCH="+arch)
 	if err := cmd.Run(); err != nil {
 		return t, fmt.Errorf("go build: %w", err)
 	}
+	inventory, err := licenses.Collect(r.root, goos, arch)
+	if err != nil {
+		return t, fmt.Errorf("collect licenses: %w", err)
+	}
+	t.inventory = inventory
+	r.compiled[platform] = t
 	return t, nil
 }
 

@@ -7,8 +7,10 @@ import (
 	"bytes"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/goreleaser/nfpm/v2"
 	_ "github.com/goreleaser/nfpm/v2/deb" // Registers the deb format.
@@ -47,7 +49,6 @@ func (r *release) pack(format string, t target) error {
 				file("deploy/release/prometheus.yml", "/etc/deucalion/prometheus.yml", files.TypeConfigNoReplace, 0o644),
 				file("deploy/prometheus/alerts.yml", "/usr/share/deucalion/alerts.yml", files.TypeFile, 0o644),
 				file("deploy/prometheus/dead-mans-switch.yml", "/usr/share/deucalion/dead-mans-switch.yml", files.TypeFile, 0o644),
-				file("LICENSE", "/usr/share/doc/deucalion/copyright", files.TypeFile, 0o644),
 			},
 			Scripts: nfpm.Scripts{
 				PostInstall: r.path("deploy/release/postinstall.sh"),
@@ -58,6 +59,11 @@ func (r *release) pack(format string, t target) error {
 			RPM:     nfpm.RPM{BuildHost: "release", Summary: "One logical Prometheus server made of three nodes"},
 		},
 	})
+	generated, err := r.generatedContents(format, t)
+	if err != nil {
+		return err
+	}
+	info.Contents = append(info.Contents, generated...)
 	packager, err := nfpm.Get(format)
 	if err != nil {
 		return err
@@ -68,4 +74,41 @@ func (r *release) pack(format string, t target) error {
 		return fmt.Errorf("write %s: %w", name, err)
 	}
 	return os.WriteFile(filepath.Join(r.out, name), out.Bytes(), 0o644)
+}
+
+// generatedContents returns the license files, manual page and shell completions of a package.
+func (r *release) generatedContents(format string, t target) (files.Contents, error) {
+	texts, err := r.helpFiles(format)
+	if err != nil {
+		return nil, err
+	}
+	documents, err := t.inventory.Documents(r.root)
+	if err != nil {
+		return nil, err
+	}
+	folder := map[string]string{"deb": "/usr/share/doc/deucalion", "rpm": "/usr/share/licenses/deucalion"}[format]
+	var all []byte
+	for _, document := range documents {
+		texts[folder+"/"+document.Name] = []byte(document.Text)
+		all = append(all, document.Text+"\n"...)
+	}
+	if format == "deb" {
+		// Minimal Debian systems install no other file from /usr/share/doc, so this one has all texts.
+		texts[folder+"/copyright"] = all
+	}
+	// Without this entry, rpm would leave the directory behind when it removes the package.
+	contents := files.Contents{{
+		Destination: folder, Type: files.TypeDir, FileInfo: &files.ContentFileInfo{Mode: 0o755, MTime: r.date},
+	}}
+	for _, destination := range slices.Sorted(maps.Keys(texts)) {
+		source := filepath.Join(r.work, filepath.Base(destination)+".packaged")
+		if err := os.WriteFile(source, texts[destination], 0o644); err != nil {
+			return nil, err
+		}
+		contents = append(contents, &files.Content{
+			Source: source, Destination: destination, Type: files.TypeFile,
+			FileInfo: &files.ContentFileInfo{Mode: 0o644, MTime: r.date},
+		})
+	}
+	return contents, nil
 }

@@ -3,7 +3,13 @@
 
 # The targets that build artifacts. The Makefile in the root directory includes this file.
 
-.PHONY: image-root image release release-test
+.PHONY: image-root image licenses release release-test
+
+# The tool runs on this machine, even if GOOS and GOARCH select another platform for the image.
+LICENSES = GOOS= GOARCH= $(GO) run -C deploy/release ./licenses
+
+licenses: ## check the licenses of the dependencies of every Go module and npm project
+	$(LICENSES)
 
 # In the image, bin/image/root is owned by root and bin/image/owned by the server's user.
 image-root: $(BUILT_PAGE) ## assemble the files of the container image in bin/image
@@ -13,6 +19,7 @@ image-root: $(BUILT_PAGE) ## assemble the files of the container image in bin/im
 	ln -s deucalion bin/image/root/bin/prometheus
 	cp deploy/docker/prometheus.yml bin/image/root/etc/prometheus/
 	cp /etc/ssl/certs/ca-certificates.crt bin/image/root/etc/ssl/certs/
+	$(LICENSES) --arch="$$($(GO) env GOARCH)" --image=../../bin/image/root/licenses
 
 image: $(if $(filter prebuilt,$(TARGET)),image-root) ## build the container image deucalion:VERSION; TARGET=prebuilt compiles on the host and needs no registry
 	docker build --file deploy/docker/Dockerfile --target $(or $(TARGET),release) --tag deucalion:$(BUILD_VERSION) \
@@ -28,5 +35,5 @@ release: $(PAGE) ## build the release artifacts of VERSION for PLATFORMS in dist
 	$(RELEASE) --platforms='$(PLATFORMS)'
 
 release-test: $(BUILT_PAGE) ## build the Debian package twice, follow the installation guide with it, and check its defaults; Debian only
-	cd deploy/release && $(GO) test -count 1 .
+	cd deploy/release && $(GO) test -count 1 ./...
 	test/scripts/release.sh '$(RELEASE)' '$(BUILD_VERSION)'

@@ -125,8 +125,11 @@ func TestMakeSetsRevision(t *testing.T) {
 func build(t *testing.T, version string, kinds ...string) string {
 	t.Helper()
 	r := release{version: version, date: time.Unix(0, 0).UTC(), root: "../..", out: t.TempDir(), work: t.TempDir()}
-	binary := target{os: "linux", arch: "amd64", path: filepath.Join(r.work, "deucalion")}
+	binary := target{os: "linux", arch: "amd64", inventory: exampleInventory, path: filepath.Join(r.work, "deucalion")}
 	check(t, os.WriteFile(binary.path, nil, 0o755))
+	host := target{path: filepath.Join(r.work, "host")}
+	check(t, os.WriteFile(host.path, []byte("#!/bin/sh\necho \"output of $*\"\n"), 0o755))
+	r.compiled = map[string]target{hostPlatform: host}
 	for _, kind := range kinds {
 		check(t, r.make(kind, binary))
 	}
