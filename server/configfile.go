@@ -28,6 +28,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
 	"github.com/deucaliondb/deucalion/internal/util/yamlfile"
+	"github.com/deucaliondb/deucalion/server/internal/configcheck"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -108,7 +109,7 @@ func (l configLoader) load() (_ *configuration, err error) {
 		return nil, err
 	}
 	if c.jobs, err = c.file.GetScrapeConfigs(); err != nil {
-		return nil, fmt.Errorf("scrape config files: %w", err)
+		return nil, fmt.Errorf("scrape config files: %w", configcheck.ExplainDiscovery(err))
 	}
 	if err := rules.ParseFiles(c.file.RuleFiles, c.file.GlobalConfig.MetricNameValidationScheme, l.parser, l.logger); err != nil {
 		return nil, fmt.Errorf("rule files: %w", err)
@@ -147,7 +148,7 @@ func (l configLoader) loadFile(path string) (*config.Config, error) {
 	file, err := l.defaults.LoadFile(path, l.logger)
 	text, _ := os.ReadFile(path) // The text is only used for hints.
 	if err != nil {
-		return nil, yamlfile.Explain(text, err)
+		return nil, yamlfile.Explain(text, configcheck.ExplainDiscovery(err))
 	}
 	var written struct {
 		Storage struct {

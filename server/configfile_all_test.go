@@ -73,3 +73,9 @@ func TestConfigWithEverything(t *testing.T) {
 	require.Equal(t, 24*time.Hour, c.retention(dir).time)
 	require.NotEqual(t, "none", c.hash)
 }
+
+func TestMisspelledDiscoveryDoesNotBlameTheBuild(t *testing.T) {
+	_, err := load(t, "scrape_configs: [{job_name: a, kubernets_sd_configs: []}]", Config{})
+	require.ErrorContains(t, err, "kubernets_sd_configs")
+	require.NotContains(t, err.Error(), "make server")
+}

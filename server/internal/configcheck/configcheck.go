@@ -52,7 +52,7 @@ func (c Checker) Check(cfg *config.Config) error {
 		one.ScrapeConfigFiles = []string{escapeGlob.Replace(path)}
 		jobs, err := one.GetScrapeConfigs()
 		if err != nil {
-			return err
+			return ExplainDiscovery(err)
 		}
 		return c.walk(reflect.ValueOf(jobs[len(cfg.ScrapeConfigs):]), "scrape_configs")
 	})
