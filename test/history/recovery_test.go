@@ -75,21 +75,10 @@ func (p bucketFixture) cluster(t *testing.T, nodes int, flags ...string) *local.
 	return c
 }
 
-// lastHalfHour returns the most recent time at half past the hour. Writing samples up to that time
-// completes the same number of two-hour ranges, regardless of the minute at which the test runs.
-func lastHalfHour() time.Time {
-	return time.Now().Add(-30 * time.Minute).Truncate(time.Hour).Add(30 * time.Minute)
-}
-
-// uncompactedEnd returns the most recent time at half past the hour such that no two-day compaction
-// window ends within span before it. The blocks of that span are therefore not compacted.
-func uncompactedEnd(span time.Duration) time.Time {
-	end := lastHalfHour()
-	if window := end.Truncate(48 * time.Hour); end.Sub(window) < span {
-		return window.Add(-30 * time.Minute)
-	}
-	return end
-}
+// present is the time of the newest samples. The layout of the blocks depends on it, so it is fixed.
+// It is just before the end of a two-day compaction window, so that the blocks of the preceding 47
+// hours are not compacted.
+var present = time.Date(2025, 12, 31, 23, 30, 0, 0, time.UTC)
 
 // writeSamples writes five series with one sample per minute in [from, to), and returns the
 // samples. It retries each request on the next server until one accepts it.
@@ -134,7 +123,7 @@ func writeSamples(t *testing.T, servers []*local.Server, from, to time.Time) cli
 func TestDisasterRecovery(t *testing.T) {
 	p := newBucketFixture(t)
 	c := p.cluster(t, 3)
-	end := uncompactedEnd(20 * time.Hour)
+	end := present
 	start := end.Add(-20 * time.Hour)
 	for i := range 5 {
 		writeSamples(t, c.Nodes, start.Add(time.Duration(i)*4*time.Hour), start.Add(time.Duration(i+1)*4*time.Hour))

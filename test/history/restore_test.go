@@ -24,14 +24,14 @@ import (
 // TestRestoreIntoBucket restores samples that are older than the local retention: into a new bucket,
 // a second time, and after a delete whose mask covers them.
 func TestRestoreIntoBucket(t *testing.T) {
-	old, end, backups := newBucketFixture(t).cluster(t, 1), lastHalfHour().Add(-72*time.Hour), t.TempDir()
+	old, end, backups := newBucketFixture(t).cluster(t, 1), present.Add(-72*time.Hour), t.TempDir()
 	want := writeSamples(t, old.Nodes, end.Add(-3*time.Hour), end)
 	runCommand(t, "backup", "--to="+backups, "--url=http://"+old.Nodes[0].Addr)
 
 	fresh := newBucketFixture(t).cluster(t, 1, "--storage.tsdb.retention.time=1d", "--web.enable-lifecycle")
 	n := fresh.Nodes[0]
 	post := func(path string) { postTo(t, n.Addr, path) }
-	writeSamples(t, fresh.Nodes, lastHalfHour().Add(-4*time.Hour), lastHalfHour())
+	writeSamples(t, fresh.Nodes, present.Add(-4*time.Hour), present)
 	awaitUploaded(t, fresh, end)
 	post("/-/reload") // Moves the retention cutoff without the usual delay.
 	restore := func() string {
@@ -59,10 +59,10 @@ func postTo(t *testing.T, addr, path string) {
 // a new cluster that inherits the delete, and after the loss of the bucket.
 func TestRestoreBeyondTheNodes(t *testing.T) {
 	p, flags := newBucketFixture(t), []string{"--storage.tsdb.retention.time=1d", "--web.enable-lifecycle"}
-	c, end := p.cluster(t, 1, flags...), lastHalfHour().Add(-96*time.Hour)
+	c, end := p.cluster(t, 1, flags...), present.Add(-96*time.Hour)
 	n := c.Nodes[0]
 	writeSamples(t, c.Nodes, end.Add(-3*time.Hour), end)
-	writeSamples(t, c.Nodes, lastHalfHour().Add(-4*time.Hour), lastHalfHour())
+	writeSamples(t, c.Nodes, present.Add(-4*time.Hour), present)
 	harness.Await(t, 2*time.Minute, "the old samples to leave the node", func(context.Context) error {
 		postTo(t, n.Addr, "/-/reload") // Moves the retention cutoff without the usual delay.
 		if harness.Metrics(t, n).Sum("deucalion_ship_local_timestamp_seconds") < float64(end.Unix()) {

@@ -35,7 +35,7 @@ func TestHistoryBeyondRetention(t *testing.T) {
 		serve()
 	}
 	c := p.cluster(t, 3, "--storage.tsdb.retention.time=1d")
-	end := lastHalfHour()
+	end := present
 	start := end.Add(-7 * 24 * time.Hour)
 	want := writeSamples(t, c.Nodes, start, end)
 	last := end.Add(-time.Hour).Truncate(2 * time.Hour)

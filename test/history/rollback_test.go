@@ -23,7 +23,7 @@ func TestUploadAfterRollback(t *testing.T) {
 	p := newBucketFixture(t)
 	c := p.cluster(t, 1)
 	n := c.Nodes[0]
-	end := lastHalfHour()
+	end := present
 	night, last := end.Add(-14*time.Hour), end.Add(-time.Hour).Truncate(2*time.Hour)
 	writeSamples(t, c.Nodes, end.Add(-20*time.Hour), night)
 	require.NoError(t, n.Stop())

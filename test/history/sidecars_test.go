@@ -37,7 +37,7 @@ func scraped(name string, value float64, from, to time.Time) prompb.TimeSeries {
 // bucket adopt`.
 func TestBucketOfSidecars(t *testing.T) {
 	p, eu1 := newBucketFixture(t), map[string]string{"cluster": "eu1"}
-	now := lastHalfHour()
+	now := present
 	begin := now.Add(-8 * 24 * time.Hour).Truncate(48 * time.Hour)
 	crash, end := begin.Add(12*time.Hour), begin.Add(24*time.Hour)
 	upload := func(external map[string]string, series ...prompb.TimeSeries) string {
@@ -139,7 +139,7 @@ func (p bucketFixture) replicas(t *testing.T) (all map[string][]prompb.TimeSerie
 // TestBucketVerify flips one byte in each data file of blocks with and without checksums.
 func TestBucketVerify(t *testing.T) {
 	p := newBucketFixture(t)
-	begin := lastHalfHour().Add(-8 * 24 * time.Hour).Truncate(2 * time.Hour)
+	begin := present.Add(-8 * 24 * time.Hour).Truncate(2 * time.Hour)
 	var blocks []string
 	listed := map[string]string{}
 	for _, checksums := range []bool{true, false} {

@@ -90,7 +90,7 @@ func TestThanos(t *testing.T) {
 	}
 	c := p.cluster(t, 3)
 	// Thanos Compact has work only if the cluster leaves it more than 8 hours of two-hour blocks.
-	end := uncompactedEnd(16 * time.Hour)
+	end := present
 	start := end.Add(-5 * 24 * time.Hour)
 	want := client.Data{}
 	for i := range 6 {
@@ -152,7 +152,7 @@ func TestThanosWithStartTimestamps(t *testing.T) {
 	thanos, p := harness.BuildThanos(t), newBucketFixture(t)
 	c := p.cluster(t, 1, "--enable-feature=st-storage")
 	n := c.Nodes[0]
-	end := uncompactedEnd(8 * time.Hour) // Compaction would convert the chunks too.
+	end := present // Compaction would convert the chunks too.
 	start, last := end.Add(-8*time.Hour), end.Add(-time.Hour).Truncate(2*time.Hour)
 	cl := harness.Clients(t, c.Nodes)[0]
 	for at, i := start, int64(0); at.Before(end); at, i = at.Add(4*time.Minute), i+1 {

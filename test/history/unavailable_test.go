@@ -34,7 +34,7 @@ func TestBucketUnavailable(t *testing.T) {
 	server := serve()
 	c := p.cluster(t, 1, "--storage.tsdb.retention.time=1d")
 	n := c.Nodes[0]
-	end := lastHalfHour()
+	end := present
 	start := end.Add(-6 * 24 * time.Hour)
 	want := writeSamples(t, c.Nodes, start, end)
 	last := end.Add(-time.Hour).Truncate(2 * time.Hour)

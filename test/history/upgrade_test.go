@@ -36,7 +36,7 @@ func TestHistoryOfEarlierVersion(t *testing.T) {
 	}
 	c := harness.Prepare(t, o)
 	harness.Start(t, c)
-	end := lastHalfHour()
+	end := present
 	last := end.Add(-time.Hour).Truncate(2 * time.Hour)
 	want := writeSamples(t, c.Nodes, end.Add(-5*24*time.Hour), end)
 	awaitUploaded(t, c, last)
