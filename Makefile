@@ -37,12 +37,14 @@ SHORTENED := awk 'FNR == 1 {all = 0} /^.*go:build !remove_all_sd/ {all = 1} /^fu
   /testing.Short/ || /^func Test/ && all {print name}' cluster/*_test.go cluster/raftlog/*_test.go cmd/deucalion/*_test.go server/*_test.go
 # Most cluster tests wait for timers, so run more of them in parallel than there are cores.
 PARALLEL := -parallel 8
-# The process-level tests that are part of "make test", and those that have their own target.
-ESSENTIAL := ./test/kill ./test/admin
+# The process-level tests that are part of "make test", besides FAILOVER, and those that have their
+# own target.
+ESSENTIAL := ./test/admin
+FAILOVER  := -run '^TestFailover$$' ./test/fault
 APART     := ./test/crash ./test/differential ./test/memory ./test/overload ./test/power ./test/race
 # These count scrapes at intervals of a few seconds or less, so they must not run beside a suite that
 # compiles or generates load. They need little CPU time themselves.
-SENSITIVE := ./test/sidebyside ./test/scrape ./test/pairs ./test/starts
+SENSITIVE := ./test/sidebyside ./test/scrape ./test/pairs
 # The packages of "make race-core". It omits cluster, fsm and storage, whose tests are the slowest,
 # because "make crash" and "make kill" run their code with the race detector in real nodes.
 # It also omits the packages whose tests use testing/synctest, in which the race detector of Go 1.26
@@ -83,10 +85,15 @@ NODE := $(shell node -e 'const [a, b] = process.versions.node.split(".").map(Num
 BUILT_PAGE := $(if $(NODE),$(PAGE))
 
 .DEFAULT_GOAL := help
-.PHONY: help server build run cluster sharding check format test test-all explore tidy compatibility long processes precompile race race-core race-nodes overload fuzz lint bench bench-ageing bench-recording bench-failover bench-catchup bench-history e2e faults kill crash power alerts simulation ageing plants sidebyside pairs dedup-model differential memory recovery twin upgrade chart operator root-test page-test clean
+.PHONY: help server minimal build run cluster sharding check format test test-all explore tidy compatibility long processes precompile race race-core race-nodes overload fuzz lint bench bench-ageing bench-recording bench-failover bench-catchup bench-history e2e faults kill crash power alerts simulation ageing plants sidebyside pairs dedup-model differential memory recovery twin upgrade chart operator root-test page-test clean
 
-help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z][a-z0-9-]*:.*## /{printf "%-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+# The targets that a contributor needs. The others run single suites, or serve as steps of these.
+MAIN := cluster server check test test-all lint simulation explore bench image release clean
+
+help: ## list the main targets; ALL=1 lists all
+	@awk -F ':.*## ' -v main=' $(MAIN) ' -v all='$(ALL)' \
+	  '/^[a-z][a-z0-9-]*:.*## / && (all || index(main, " " $$1 " ")) {printf "%-$(if $(ALL),16,11)s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@$(if $(ALL),,printf '\n"make help ALL=1" also lists the targets of single suites.\n')
 
 server: $(BUILT_PAGE) ## build the static binary bin/deucalion
 	$(if $(NODE),,@echo "Node.js 20.19 or newer was not found; building without the web UI.")
@@ -104,8 +111,14 @@ include deploy/release/release.mk
 run: server ## run one node on :9090 with its data in data/
 	bin/deucalion --storage.tsdb.path=data
 
-cluster: server ## run three nodes on loopback ports 9090, 9092 and 9094 with data and logs in .cluster/; Ctrl-C stops them
-	deploy/cluster.sh bin/deucalion .cluster
+# Service discovery is 60% of the source to compile. This build keeps only that by files and HTTP,
+# and shares its packages with "make test".
+minimal: $(BUILT_PAGE) ## build bin/minimal/deucalion, whose only service discoveries are static, file and HTTP
+	$(if $(NODE),,@echo "Node.js 20.19 or newer was not found; building without the web UI.")
+	$(GO) build -tags $(TAGS),remove_all_sd -ldflags '$(LDFLAGS)' -o bin/minimal/ ./cmd/deucalion
+
+cluster: $(if $(ALL_SD),server,minimal) ## run three nodes on ports 9090, 9092 and 9094, with their data in .cluster/; ALL_SD=1 adds all service discoveries
+	deploy/cluster.sh bin/$(if $(ALL_SD),,minimal/)deucalion .cluster
 
 # Builds Thanos into the given file.
 THANOS = $(GO) build -C test/thanos -tags slicelabels -ldflags=-w -o $(1) github.com/thanos-io/thanos/cmd/thanos
@@ -118,9 +131,10 @@ check: format ## check formatting and run the unit tests; 3 minutes on two cores
 	TMPDIR=$(UNITTMP) $(GO) test -short -tags $(TAGS),remove_all_sd -timeout 10m $(PARALLEL) $$($(UNIT)) ./test/layout ./test/docs
 
 test: check ## run "check" and the essential process-level tests; under 10 minutes on two cores
-	$(GO) test -short -timeout 10m -p 1 -count 1 $(ESSENTIAL) # The test cache cannot see changes to the binary.
+	$(GO) test -short -timeout 10m -count 1 $(FAILOVER) # The test cache cannot see changes to the binary.
+	$(GO) test -short -timeout 10m -count 1 $(ESSENTIAL)
 
-test-all: ## install dependencies and run the checks for every change; about 45 minutes on two cores; FULL=1 adds the most expensive checks
+test-all: ## run the checks for every change, as CI does; FULL=1 adds the most expensive ones
 	test/scripts/test-all.sh
 
 # Each suite runs in its own make process, so that the others still run after one has failed.
@@ -141,10 +155,10 @@ compatibility: ## check that the released Go API, flags, routes, metrics, alerts
 long: ## run the full versions of the tests that "make test" shortens, except those of "make twin"
 	TMPDIR=$(UNITTMP) $(GO) test -timeout 25m $(PARALLEL) -run "^($$($(SHORTENED) | paste -sd '|'))$$" ./cluster ./cluster/raftlog ./cmd/deucalion ./server
 
-processes: ## run the process-level tests that "make test" omits; SHORT=-short shortens them; ALSO adds packages
-	$(GO) test $(SHORT) -tags $(TAGS),$(if $(filter %/e2e,$(ALSO)),e2e) -timeout 25m -p 2 -count 1 $(ALSO) \
+processes: ## run the process-level tests that "make test" omits; SHORT=-short shortens them; ALSO adds packages, E2E=1 the tests of "make e2e"
+	$(GO) test $(SHORT) -timeout 25m -p 2 -count 1 -skip '^TestFailover$$' $(ALSO) \
 	  $$($(GO) list ./test/... | grep -v -e /test/layout -e /test/docs $(patsubst ./%,-e /%$$,$(ESSENTIAL) $(APART) $(SENSITIVE)))
-	$(GO) test $(SHORT) -timeout 25m -p 2 -count 1 $(SENSITIVE)
+	$(GO) test $(SHORT) -tags $(TAGS),$(if $(E2E),e2e) -timeout 25m -p 2 -count 1 $(SENSITIVE)
 
 root-test: ## run the tests that need root
 	GO=$(GO) test/scripts/root.sh
@@ -190,7 +204,7 @@ format:
 STOCK := cd test/stock && $(GO) build -ldflags "-X $(INFO).Version=3.16.0" -o ../../bin/prometheus github.com/prometheus/prometheus/cmd/prometheus
 
 SCRAPE_TIME ?= 150m
-bench: build bench-ageing bench-recording ## compare scraping, ingestion, queries, memory and restart with Prometheus and VictoriaMetrics, and measure failovers and sharding; an hour plus SCRAPE_TIME (150m); BENCH_FLAGS adds flags to "beside"
+bench: build bench-ageing bench-recording ## compare with Prometheus and VictoriaMetrics; an hour plus SCRAPE_TIME (150m); BENCH_FLAGS adds flags to "beside"
 	$(STOCK)
 	cd test/victoria && $(GO) build -o ../../bin/victoria-metrics github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
 	bin/deucalion-bench dashboards --stock=bin/prometheus --victoria=bin/victoria-metrics
@@ -230,7 +244,7 @@ bench-history: build ## compare one-year queries on object storage with Promethe
 
 e2e: ## run the end-to-end test against Debian's Prometheus; installs it if necessary
 	test/scripts/debian-prometheus.sh
-	$(GO) test -tags $(TAGS),e2e -timeout 20m -count 1 -v ./test/e2e
+	$(GO) test -tags $(TAGS),e2e -timeout 20m -count 1 -v -run '^TestRemoteWrite(From|To)Prometheus$$' ./test/sidebyside
 
 faults: ## inject faults into nodes in network namespaces for DEUCALION_FAULT_SECONDS (1800); needs root; see test/fault for options
 	test/scripts/debian-haproxy.sh
@@ -238,7 +252,7 @@ faults: ## inject faults into nodes in network namespaces for DEUCALION_FAULT_SE
 	DEUCALION_FAULT_REQUIRED=1 DEUCALION_FAULT_SECONDS=$(DEUCALION_FAULT_SECONDS) $(GO) test -timeout 0 -count 1 -v -run '^TestNamespaces$$' ./test/fault
 
 kill: ## kill -9 the leader DEUCALION_FAILOVERS (20) times; DEUCALION_RACE=1 builds the nodes with the race detector
-	DEUCALION_FAILOVERS=$(DEUCALION_FAILOVERS) $(GO) test -timeout 120m -count 1 -v ./test/kill
+	DEUCALION_FAILOVERS=$(DEUCALION_FAILOVERS) $(GO) test -timeout 120m -count 1 -v $(FAILOVER)
 
 crash: ## crash nodes at each failpoint in turn, DEUCALION_CRASH_ROUNDS (100) times; DEUCALION_RACE=1 as for "kill"
 	DEUCALION_CRASH_ROUNDS=$(DEUCALION_CRASH_ROUNDS) $(GO) test -timeout 120m -count 1 -v ./test/crash
@@ -262,7 +276,7 @@ alerts: ## kill the leader every 20 s and count notifications in a real Alertman
 	test/scripts/debian-prometheus.sh
 	DEUCALION_ALERTS_SECONDS=$(DEUCALION_ALERTS_SECONDS) $(GO) test -timeout 60m -count 1 -v ./test/alerts
 
-simulation: ## simulate a cluster for LIVES (4) runs of one hour with 250 faults each; DEUCALION_SIMULATION_SEED repeats a run, SIMULATION_TEST selects a test
+simulation: ## simulate a cluster under faults; SIMULATION_TEST selects a test, LIVES (4) the number of random runs
 	DEUCALION_SIMULATION_LIVES=$(LIVES) $(GO) test -tags $(SIMULATION) -timeout 0 -count 1 -v ./server/internal/simulation \
 	  -run '$(if $(SIMULATION_TEST),^$(SIMULATION_TEST)$$,$(if $(DEUCALION_SIMULATION_GRAY),^TestGrayFailures$$,$(if $(DEUCALION_SIMULATION_SEED),^TestLife$$,$(SIMULATION_TESTS))))'
 

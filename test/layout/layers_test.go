@@ -165,7 +165,7 @@ func TestCheckImport(t *testing.T) {
 		{from: "internal/rulestore", to: "fsm", inTest: true},
 		{from: "cmd/deucalion-bench", to: "test/bench/cli", allowed: true},
 		{from: "cmd/deucalion", to: "test/harness"},
-		{from: "test/kill", to: "storage", allowed: true},
+		{from: "test/fault", to: "storage", allowed: true},
 		{from: "cluster/unlisted", to: "storage"},
 	} {
 		err := checkImport(c.from, c.to, c.inTest)

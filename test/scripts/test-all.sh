@@ -121,8 +121,8 @@ suite "upgrade" upgrade
 suite "debian package" release-test
 suite "test" test
 suite "web UI" page-test
-# The memory suite comes first, so that it runs beside test/e2e and test/alerts, which mostly wait.
-suite "processes" processes SHORT=-short ALSO="./test/memory ./test/e2e"
+# The memory suite comes first, so that it runs beside test/alerts, which mostly waits.
+suite "processes" processes SHORT=-short ALSO=./test/memory E2E=1
 suite "long tests" long
 suite "twin" twin DEUCALION_TWIN_RUNS=5 DEUCALION_TWIN_ENTRIES=120
 # Network namespaces, mounts and cgroups need root. For any other user, the suites above skipped

@@ -5,4 +5,9 @@
 // on, with the same configuration, targets and rules. It compares their series, rules, alerts and
 // the shapes of all API responses. DEUCALION_SIDEBYSIDE_TIME sets how long both run (default 40s;
 // "make sidebyside" uses 10m).
+//
+// The starts_*.go files ingest start timestamps by every protocol, and compare every read path.
+//
+// The debian_*.go files exchange samples with Debian's older Prometheus by remote write, in both
+// directions. They need the build tag e2e and Debian's packages; "make e2e" provides both.
 package sidebyside

@@ -1,11 +1,10 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package starts_test
+package sidebyside_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"strings"
@@ -22,8 +21,6 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-func TestMain(m *testing.M) { harness.Main(m) }
-
 const (
 	features    = "--enable-feature=st-storage,use-start-timestamps,promql-experimental-functions"
 	waitTimeout = time.Minute
@@ -34,8 +31,6 @@ const (
 
 // legacyEncodings are the chunk encodings that all versions of Prometheus and Thanos support.
 var legacyEncodings = []chunkenc.Encoding{chunkenc.EncXOR, chunkenc.EncHistogram, chunkenc.EncFloatHistogram}
-
-var errDiffers = errors.New("results differ")
 
 // read returns all data of a server, and its chunk encodings, by remote read with reader as the
 // user agent.

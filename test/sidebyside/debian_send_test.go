@@ -3,7 +3,7 @@
 
 //go:build e2e
 
-package e2e_test
+package sidebyside_test
 
 import (
 	"context"

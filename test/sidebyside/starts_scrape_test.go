@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package starts_test
+package sidebyside_test
 
 import (
 	"context"
@@ -52,9 +52,9 @@ func scraped(t *testing.T, s *local.Server) map[string]string {
 	return out
 }
 
-// TestScrape scrapes a target in all formats. The cluster then loses quorum, and the samples that
+// The test scrapes a target in all formats. The cluster then loses quorum, and the samples that
 // the last node scrapes in island mode must fill the gap, with their start timestamps.
-func TestScrape(t *testing.T) {
+func TestStartTimestampsOfScrapes(t *testing.T) {
 	config := fmt.Sprintf(`
 global: {scrape_interval: 1s, scrape_native_histograms: true}
 scrape_configs:

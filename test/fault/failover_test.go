@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package kill_test
+package fault_test
 
 import (
 	"context"
@@ -15,6 +15,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/test/harness"
 	"github.com/deucaliondb/deucalion/test/ledger"
+	"github.com/deucaliondb/deucalion/test/local"
 )
 
 // failoverLimit returns the limit for the median time that a write waits for a new leader. A single
@@ -28,9 +29,13 @@ func failoverLimit() time.Duration {
 }
 
 // TestFailover kills the leader several times under load. The next write must be acknowledged
-// promptly, and writers may only see retryable errors.
+// promptly, and writers may only see retryable errors. It needs no namespaces, so any user can run
+// it. DEUCALION_FAILOVERS sets the number of kills.
 func TestFailover(t *testing.T) {
-	c := harness.New(t)
+	bin, err := local.Build(t.Context(), t.TempDir(), "")
+	require.NoError(t, err)
+	c := harness.Prepare(t, local.ClusterOptions{Bin: bin})
+	harness.Start(t, c)
 	l := ledger.New("failover")
 	w := l.StartWriters(ledger.Load{
 		Targets: harness.Clients(t, c.Nodes), Writers: 6, Series: 20, Samples: 1, Interval: 5 * time.Millisecond, Seed: 1, Extras: true,

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package starts_test
+package sidebyside_test
 
 import (
 	"context"
@@ -27,9 +27,9 @@ import (
 	"github.com/deucaliondb/deucalion/test/local"
 )
 
-// TestReadPaths writes five hours of samples to a follower and to a stock Prometheus, and compares
+// The test writes five hours of samples to a follower and to a stock Prometheus, and compares
 // the results on every read path.
-func TestReadPaths(t *testing.T) {
+func TestStartTimestampsOnReadPaths(t *testing.T) {
 	bin := harness.BuildStock(t)
 	receives := []string{features, "--web.enable-remote-write-receiver", "--web.enable-otlp-receiver", "--web.enable-admin-api"}
 	stock := harness.Stock(t, local.StockOptions{Bin: bin, Flags: receives})
