@@ -33,6 +33,8 @@ func cardinalityCommand(stdout, stderr io.Writer) job {
 	by := app.Flag("by", "Label by whose values the first table groups the series.").Default(model.JobLabel).String()
 	order := app.Flag("sort", "Figure to rank by: series, churn or bytes.").Default("series").Enum("series", "churn", "bytes")
 	limit := app.Flag("limit", "Maximum number of rows in each table.").Default("10").Int()
+	consistency := app.Flag("consistency", "Read consistency: local, which needs no quorum, bounded or linearizable. Default: that of the node.").
+		Enum("local", "bounded", "linearizable")
 	node := addNodeFlags(app)
 	asJSON := outputFlag(app)
 	app.Action(func(*kingpin.ParseContext) error {
@@ -44,14 +46,22 @@ func cardinalityCommand(stdout, stderr io.Writer) job {
 	return job{app: app, node: node, action: "counting series", work: func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, cardinalityTimeout)
 		defer cancel()
-		status, err := client.Get[cardinality.Status](ctx, node.URL, "api/v1/status/tsdb", url.Values{
+		params := url.Values{
 			"match[]": *match, "start": {start.String()}, "end": {end.String()}, "focusLabel": {*by}, "sortBy": {*order}, "limit": {strconv.Itoa(*limit)},
-		})
+		}
+		if *consistency != "" {
+			params.Set("consistency", *consistency)
+		}
+		status, err := getCardinality(ctx, node, params)
+		// An older node has the endpoint, so the client does not fail over by itself.
+		if errors.Is(err, errNoCardinality) && len(node.options.Fallbacks) > 0 {
+			err = node.callEach(ctx, func(ctx context.Context, one *nodeFlags) (err error) {
+				status, err = getCardinality(ctx, one, params)
+				return err
+			})
+		}
 		if err != nil {
 			return err
-		}
-		if status.SeriesCountByFocusLabelValue == nil {
-			return errors.New("the node ignores selectors and time ranges, as version 0.4.0 and older do; use --url to ask an upgraded node")
 		}
 		printWarnings(stderr, status.Warnings)
 		if asJSON() {
@@ -59,6 +69,16 @@ func cardinalityCommand(stdout, stderr io.Writer) job {
 		}
 		return printCardinality(stdout, status, *by)
 	}}
+}
+
+var errNoCardinality = errors.New("the node ignores selectors and time ranges, as version 0.4.0 and older do; use --url to ask an upgraded node")
+
+func getCardinality(ctx context.Context, node *nodeFlags, params url.Values) (*cardinality.Status, error) {
+	status, err := client.Get[cardinality.Status](ctx, node.URL, "api/v1/status/tsdb", params)
+	if err == nil && status.SeriesCountByFocusLabelValue == nil {
+		return nil, errNoCardinality
+	}
+	return status, err
 }
 
 func printCardinality(w io.Writer, s *cardinality.Status, by string) error {

@@ -4,7 +4,9 @@
 package main
 
 import (
+	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"testing"
 	"time"
 
@@ -28,6 +30,8 @@ func TestCardinalityCommand(t *testing.T) {
 	require.Contains(t, cli(exitOK, "--start=1d"), "2 active series")
 	require.Contains(t, cli(exitOK, "--start=2020-01-01", "--end=1577923200"), "from 2020-01-01T00:00:00Z to 2020-01-02T00:00:00Z")
 	require.Contains(t, cli(exitUsage, "--start=yesterday"), `--start: invalid time "yesterday"; use an age`)
+	require.Contains(t, cli(exitUsage, "--start=30"), "lacks a unit")
+	require.Contains(t, cli(exitOK, "--consistency=local"), "2 active series")
 	require.Contains(t, cli(exitUsage, "--limit=0"), "at least 1")
 }
 
@@ -35,4 +39,21 @@ func TestCardinalityCommandDetectsOlderNode(t *testing.T) {
 	_, out, code := runWithResponse(t, http.StatusOK, `{"status": "success", "data": {"headStats": {"numSeries": 7}}}`, "cardinality")
 	require.Equal(t, exitFailed, code)
 	require.Contains(t, out, "ask an upgraded node")
+}
+
+func TestCardinalityCommandFailsOverPastOlderNode(t *testing.T) {
+	node := func(data string) string {
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/api/v1/status/tsdb" && r.FormValue("consistency") != "local" {
+				w.WriteHeader(http.StatusServiceUnavailable)
+			}
+			fmt.Fprintf(w, `{"status": "success", "data": %s}`, data)
+		}))
+		t.Cleanup(s.Close)
+		return s.URL
+	}
+	older, upgraded := node(`{}`), node(`{"totalSeries": 7, "seriesCountByFocusLabelValue": []}`)
+	stdout, stderr, code := runCLI(t, "cardinality", "--consistency=local", "--url="+older+","+upgraded)
+	require.Equal(t, exitOK, code, stderr)
+	require.Contains(t, stdout, "7 active series")
 }

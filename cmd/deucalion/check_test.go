@@ -89,10 +89,11 @@ func TestCheckConfigFindsMistakes(t *testing.T) {
 		"new.rules": `groups: [{name: a, rules: [{record: a, expr: 'sort_by_label(up, "a")'}]}]`,
 	})
 	for config, want := range map[string]string{
-		"global:\n\tscrape_interval: 1m":                                    "indented with a tab",
-		"global: {query_log_file: missing/log}":                             "cannot write to",
-		"groups: []":                                                        "looks like a rule file",
-		"rule_files: [typo.yml]":                                            "no such file",
+		"global:\n\tscrape_interval: 1m":        "indented with a tab",
+		"global: {query_log_file: missing/log}": "cannot write to",
+		"groups: []":                            "looks like a rule file",
+		"rule_files: [typo.yml]":                "no such file",
+		"scrape_configs: [{job_name: a, file_sd_configs: [{files: [bom.json]}]}]": "byte order mark",
 		"rule_files: [new.rules]":                                           "not enabled",
 		"scrape_config_files: ['*.jobs']":                                   "multiple scrape configs",
 		"scrape_configs: [{job_name: a, tls_config: {ca_file: text}}]":      `job "a": tls_config`,
@@ -101,7 +102,7 @@ func TestCheckConfigFindsMistakes(t *testing.T) {
 		"remote_write: [{url: 'http://a'}, {url: 'http://a'}]":              "duplicate",
 		"remote_read: [{url: 'http://me:hunter2%@a'}]":                      "percent-encoded",
 	} {
-		writeNodeFiles(t, map[string]string{"c.yml": config})
+		writeNodeFiles(t, map[string]string{"c.yml": config, "bom.json": "\ufeff[]"})
 		stdout, _, code := runCLI(t, "check", "config", "c.yml")
 		require.Equal(t, exitFailed, code, config)
 		require.Contains(t, stdout, want)

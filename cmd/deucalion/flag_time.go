@@ -17,6 +17,9 @@ import (
 
 const pastTimeFormats = "an age such as 1d, a UTC date such as 2026-01-31, RFC 3339 or Unix seconds"
 
+// minUnixSeconds is the smallest number that is more likely a time than an age without its unit.
+const minUnixSeconds = 1_000_000
+
 // pastTime is a flag that accepts the times of a rule backfill. It holds Unix seconds, which every
 // endpoint accepts, or "" for the endpoint's default.
 type pastTime string
@@ -26,6 +29,9 @@ func (p *pastTime) String() string { return string(*p) }
 func (p *pastTime) Set(text string) error {
 	seconds, err := strconv.ParseFloat(text, 64)
 	isUnix := err == nil && math.Abs(seconds) < math.MaxInt64/1000
+	if isUnix && seconds != 0 && math.Abs(seconds) < minUnixSeconds {
+		return fmt.Errorf("time %q lacks a unit; use %s", text, pastTimeFormats)
+	}
 	if isUnix || text == "" {
 		*p = pastTime(text)
 		return nil

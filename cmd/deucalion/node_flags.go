@@ -5,8 +5,10 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"net/url"
 	"os"
 
 	"github.com/alecthomas/kingpin/v2"
@@ -97,4 +99,19 @@ func (n *nodeFlags) call(ctx context.Context, work func(context.Context) error) 
 	}
 	defer n.Client.CloseIdleConnections()
 	return n.Explain(work(client.WithHTTPClient(ctx, n.Client)))
+}
+
+// callEach runs work with one address at a time, until it succeeds.
+func (n *nodeFlags) callEach(ctx context.Context, work func(context.Context, *nodeFlags) error) error {
+	var errs []error
+	for _, address := range append([]*url.URL{n.options.URL}, n.options.Fallbacks...) {
+		one := *n
+		one.options.URL, one.options.Fallbacks = address, nil
+		err := one.call(ctx, func(ctx context.Context) error { return work(ctx, &one) })
+		if err == nil {
+			return nil
+		}
+		errs = append(errs, fmt.Errorf("%s: %w", address.Host, err))
+	}
+	return errors.Join(errs...)
 }

@@ -54,7 +54,8 @@ func rulesBackfillCommand(stdout, stderr io.Writer) job {
 		if len(*files) == 0 && *namespace == "" && *group == "" {
 			return errors.New("name a rule file, or select groups of the cluster with --namespace or --group")
 		}
-		return nil
+		// The request keeps the text, because a repeated command must find its checkpoint.
+		return cmp.Or(new(pastTime).Set(*start), new(pastTime).Set(*end))
 	})
 	return job{app: app, node: node, action: "backfilling rules", work: func(ctx context.Context) error {
 		b := &ruleBackfill{node: node.URL, retrier: client.Retrier{Logger: commandLogger(stderr)}, stderr: stderr}

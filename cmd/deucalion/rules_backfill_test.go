@@ -29,3 +29,9 @@ func TestBackfillReadsDirectoriesAndSkipsTestFiles(t *testing.T) {
 	require.Contains(t, cli(exitOK, rules, test), "job:one")
 	require.Contains(t, cli(exitFailed, test, "--group=g"), "found no rule files")
 }
+
+func TestRulesBackfillRejectsAgeWithoutUnit(t *testing.T) {
+	_, stderr, code := runCLI(t, "rules", "backfill", "--group=g", "--start=30")
+	require.Equal(t, exitUsage, code)
+	require.Contains(t, stderr, "lacks a unit")
+}

@@ -139,8 +139,8 @@ func rejectBadBackfills(t *testing.T, n *local.Server, file string) {
 	rule := func(text string) string {
 		return writeFile(t, t.TempDir(), "bad.yml", "groups: [{name: g, interval: 1h, limit: 1, rules: [{"+text+"}]}]")
 	}
+	require.Contains(t, deucalion(t, 2, "rules", "backfill", "--url="+n.Addr, "--start=last year", file), `invalid time "last year"`)
 	for want, args := range map[string][]string{
-		`invalid start "last year"`:    {"--start=last year", file},
 		"the start is after the end":   {"--start=1d", "--end=2d", file},
 		"older than the retention":     {"--start=2y", "--end=1y", file},
 		`has no rule group "typo"`:     {"--start=1d", "--group=typo"},

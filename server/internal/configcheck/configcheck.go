@@ -92,6 +92,9 @@ func checkTargets(path string, text []byte) error {
 	var groups []*targetgroup.Group
 	if err := unmarshal(text, &groups); err != nil {
 		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
+			if strings.HasPrefix(string(text), "\ufeff") {
+				return errors.New("JSON must not start with a byte order mark; save the file as UTF-8 without BOM")
+			}
 			return fmt.Errorf("line %d: %w", 1+strings.Count(string(text[:syntax.Offset]), "\n"), err)
 		}
 		return err
