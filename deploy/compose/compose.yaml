@@ -25,14 +25,11 @@
 # Everything runs on one machine, so this setup demonstrates the cluster but is not highly
 # available. compose.secure.yaml adds TLS, passwords and roles.
 
+name: deucalion
+
 x-node: &node
   image: deucalion:${DEUCALION_VERSION:-latest}
-  build:
-    context: ../..
-    dockerfile: deploy/docker/Dockerfile
-    target: ${DEUCALION_TARGET:-release} # for "prebuilt", see "make image"
-    args:
-      VERSION: ${DEUCALION_VERSION:-} # empty selects the file VERSION
+  pull_policy: never # the "key" service builds the image
   restart: unless-stopped
   depends_on: {key: {condition: service_completed_successfully}}
   stop_grace_period: 2m # leadership transfer, drain and final snapshot take up to 90 s
@@ -49,6 +46,14 @@ x-node: &node
 services:
   key:
     <<: *node
+    # Only one service builds the image, because parallel builds of one tag can fail with "already
+    # exists" (docker/buildx#3576).
+    build:
+      context: ../..
+      dockerfile: deploy/docker/Dockerfile
+      target: ${DEUCALION_TARGET:-release} # for "prebuilt", see "make image"
+      args:
+        VERSION: ${DEUCALION_VERSION:-} # empty selects the file VERSION
     command: [keygen, /data/cluster.key] # /data is writable by the image's user
     restart: "no"
     depends_on: {}
@@ -142,7 +147,7 @@ services:
     image: prom/node-exporter:v1.8.2
     command: [--path.rootfs=/host]
     restart: unless-stopped
-    volumes: ["/:/host:ro,rslave"]
+    volumes: ["/:/host:ro"] # Docker Desktop and WSL reject the option rslave
     networks: [client]
 
   alertmanager:
@@ -175,10 +180,12 @@ networks:
   client:
     ipam: {config: [{subnet: "${DEUCALION_CLIENT_NET:-172.30.91}.0/24"}]}
 
+# Up to 0.4.0 the project was named after this directory, so the volumes keep the prefix "compose".
+# A project with another name (--project-name) needs its own DEUCALION_VOLUME_PREFIX.
 volumes:
-  key:
-  node1:
-  node2:
-  node3:
-  alertmanager:
-  grafana:
+  key: {name: "${DEUCALION_VOLUME_PREFIX:-compose}_key"}
+  node1: {name: "${DEUCALION_VOLUME_PREFIX:-compose}_node1"}
+  node2: {name: "${DEUCALION_VOLUME_PREFIX:-compose}_node2"}
+  node3: {name: "${DEUCALION_VOLUME_PREFIX:-compose}_node3"}
+  alertmanager: {name: "${DEUCALION_VOLUME_PREFIX:-compose}_alertmanager"}
+  grafana: {name: "${DEUCALION_VOLUME_PREFIX:-compose}_grafana"}
