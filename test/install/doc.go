@@ -2,6 +2,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package install runs the commands of the installation guide, and of the guides that build on it,
-// on simulated machines. It needs root, and the path of the Debian package in DEUCALION_PACKAGE.
-// "make release-test" provides both.
+// on Debian machines with systemd, ssh, sudo and apt. The machines are Docker containers.
+//
+// "make release-test" provides a Docker engine and these variables:
+//
+//   - DEUCALION_PACKAGE: the path of the Debian package.
+//   - DEUCALION_PACKAGE_VERSION: the version that its binary must report.
+//   - DEUCALION_DEBIAN_TREE: the path of a tar file with the root file system of the machines.
 package install

@@ -7,20 +7,36 @@ package install_test
 
 import (
 	"os"
+	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 )
 
-const balancerURL = "https://metrics:9090"
+const (
+	balancerURL = "https://metrics:9090"
+	// otherDataDir is the guide's example of another data directory. The last node uses it.
+	otherDataDir = "/srv/metrics"
+)
 
-// TestGuides installs and operates a cluster. Each step builds on the previous ones.
-func TestGuides(t *testing.T) {
+func TestPackage(t *testing.T) {
 	if os.Getenv("DEUCALION_PACKAGE") == "" {
 		t.Skip(`DEUCALION_PACKAGE is not set; run "make release-test"`)
 	}
-	s := newSite(t)
+	image := importImage(t, os.Getenv("DEUCALION_DEBIAN_TREE"))
+	t.Run("defaults", func(t *testing.T) {
+		t.Parallel()
+		testDefaults(t, image)
+	})
+	t.Run("guides", func(t *testing.T) {
+		t.Parallel()
+		testGuides(t, image)
+	})
+}
+
+// testGuides installs and operates a cluster. Each step builds on the previous ones.
+func testGuides(t *testing.T, image string) {
+	s := newSite(t, image)
 	for _, step := range []struct {
 		name string
 		run  func(*testing.T)
@@ -30,6 +46,8 @@ func TestGuides(t *testing.T) {
 		{"admin API", s.adminAPI},
 		{"change configuration", s.changeConfiguration},
 		{"renew certificates", s.renewCertificates},
+		{"crash during writes", s.crash},
+		{"reboot during writes", s.reboot},
 		{"upgrade during writes", s.upgrade},
 		{"scrapes and rules", s.scrapesAndRules},
 		{"unsafe restarts", s.unsafeRestarts},
@@ -41,28 +59,48 @@ func TestGuides(t *testing.T) {
 }
 
 func (s *site) install(t *testing.T) {
-	s.workstation.Must(t, blocks(t, installGuide, "Build the package")[0])
-	for _, heading := range []string{"Create keys and certificates", "Write the configuration", "Start the nodes"} {
-		s.run(t, blocks(t, installGuide, heading)...)
-	}
+	// The workstation has no compiler, so its clone holds the package that make would build.
+	s.workstation.upload(t, os.Getenv("DEUCALION_PACKAGE"), "clone/dist/deucalion.deb")
+	s.workstation.upload(t, "../../deploy/compose/haproxy.cfg", "clone/deploy/compose/haproxy.cfg")
+	s.workstation.must(t, "cd clone\nmake() { [ $1 = release ]; }\n"+blocks(t, installGuide, "Build the package")[0])
+	s.run(t, blocks(t, installGuide, "Create keys and certificates")...)
+	s.run(t, blocks(t, installGuide, "Write the configuration")...)
+
+	start := blocks(t, installGuide, "Start the nodes")
+	installPackage, dropIn, startNodes := start[0], start[1], start[2:]
+	s.run(t, installPackage)
+	useOtherDataDir(t, s.nodes[2], dropIn)
+	s.run(t, startNodes...)
+
 	peers := s.run(t, blocks(t, installGuide, "Load balancer")...)
 	for _, n := range s.nodes {
-		require.Contains(t, peers, n.Addr+":9190")
-		require.Equal(t, n.Name+"\n", n.Must(t, "hostname"))
-		require.Equal(t, "deucalion\n", n.Must(t, `stat -c %U "/proc/$(cat /run/deucalion.unit)"`))
-		require.Empty(t, n.Must(t, "find /etc/deucalion -type f -perm /o=r"), "files that every user can read")
+		require.Contains(t, peers, n.addr(t)+":9190")
+		process := "/proc/" + n.service(t, "MainPID")
+		require.Equal(t, "deucalion\n", n.must(t, "stat -c %U "+process))
+		require.Regexp(t, `(?m)^\S+ \S+ \S+ \S+ / ro,`, n.must(t, "cat "+process+"/mountinfo"), "the sandbox must be in effect")
+		require.Empty(t, n.must(t, "find /etc/deucalion -type f -perm /o=r"), "files that every user can read")
 	}
-	roundTrip, err := time.ParseDuration(s.nodes[0].Must(t,
-		"curl -fsS --cacert /etc/deucalion/ca.pem -o /dev/null -w '%{time_connect}s' https://node2:9090/-/healthy"))
-	require.NoError(t, err)
-	require.GreaterOrEqual(t, roundTrip, 2*delay)
+}
+
+// useOtherDataDir gives node a separate mount at otherDataDir, and installs the guide's drop-in.
+// Because of noauto, a boot mounts it only if the unit asks for it, which stands for a slow disk.
+func useOtherDataDir(t *testing.T, node *machine, dropIn string) {
+	t.Helper()
+	node.must(t, `sudo mkdir /mnt/disk `+otherDataDir+`
+		echo '/mnt/disk `+otherDataDir+` none bind,noauto' | sudo tee -a /etc/fstab
+		sudo mount `+otherDataDir+`
+		sudo chown deucalion: `+otherDataDir+`
+		sudo mkdir /etc/systemd/system/deucalion.service.d
+		sudo tee /etc/systemd/system/deucalion.service.d/override.conf <<'END'`+"\n"+dropIn+`END
+		sudo systemctl daemon-reload`)
 }
 
 // startMonitoring runs the separate Prometheus on the machine of the load balancer.
 func (s *site) startMonitoring(t *testing.T) {
 	s.run(t, "tar -c ca.pem monitor.password -C /usr/share/deucalion alerts.yml | ssh metrics tar -x")
-	s.balancer.Must(t, "cd\ncat >prometheus.yml <<'END'\n"+blocks(t, "monitoring.md", "Scrape the nodes")[0]+"END\n"+
-		"setsid prometheus --config.file=prometheus.yml --storage.tsdb.path=data --web.listen-address=:9091 </dev/null >/var/lib/prometheus.log 2>&1 &")
+	s.balancer.must(t, "cat >prometheus.yml <<'END'\n"+blocks(t, "monitoring.md", "Scrape the nodes")[0]+"END\n"+
+		"sudo systemd-run --unit=monitor --uid=reader --same-dir "+
+		"prometheus --config.file=prometheus.yml --storage.tsdb.path=data --web.listen-address=:9091")
 }
 
 func (s *site) adminAPI(t *testing.T) {
@@ -82,8 +120,8 @@ func (s *site) changeConfiguration(t *testing.T) {
 		"echo 'certificates: {monitor.example.com: [read]}' >>roles.yml")
 	s.run(t, blocks(t, "change-configuration.md", "With a shell")...)
 	for _, n := range s.nodes {
-		s.run(t, "curl -fsS --cacert ca.pem -u added:secret https://"+n.Name+":9090/api/v1/labels")
-		n.Must(t, "test -s /etc/deucalion/retention.yml")
+		s.run(t, "curl -fsS --cacert ca.pem -u added:secret https://"+n.name+":9090/api/v1/labels")
+		n.must(t, "sudo test -s /etc/deucalion/retention.yml")
 	}
 	s.run(t, blocks(t, "security.md", "Certificates")...)
 	s.run(t, blocks(t, "security.md", "Credentials for commands")...)
@@ -98,16 +136,58 @@ func (s *site) renewCertificates(t *testing.T) {
 	done`)
 }
 
-// upgrade installs the same package again, which runs the package's upgrade scripts. test/upgrade
-// covers different versions.
+// crash kills the leader, which systemd must restart. Writes in flight may fail.
+func (s *site) crash(t *testing.T) {
+	s.awaitHealthy(t)
+	s.writeDuring(t, "crash", func() {
+		leader := s.leader(t)
+		leader.must(t, "sudo bash -c 'kill -9 "+leader.service(t, "MainPID")+"'")
+		leader.await(t, "systemctl show --property=NRestarts deucalion", "NRestarts=1")
+		s.awaitHealthy(t)
+	})
+}
+
+// reboot reboots the node with the other data directory, which must return by itself.
+func (s *site) reboot(t *testing.T) {
+	node := s.nodes[2]
+	s.writeDuring(t, "reboot", func() {
+		node.reboot(t)
+		require.Equal(t, "/mnt/disk", strings.TrimSpace(node.must(t, "findmnt -no FSROOT "+otherDataDir)), "the unit must wait for the mount")
+		s.awaitHealthy(t)
+	})
+	require.Equal(t, "0", node.service(t, "NRestarts"))
+	node.must(t, "sudo test -d /mnt/disk/raft")
+	require.Empty(t, node.must(t, "sudo ls -A /var/lib/deucalion"))
+}
+
+// nextPackage replaces deucalion.deb with a later version whose configuration files differ, so that
+// they conflict with the reader's. The binary stays the same: test/upgrade covers different ones.
+const nextPackage = `
+dpkg-deb --raw-extract deucalion.deb next
+sed -i 's/^Version: .*/&+next/' next/DEBIAN/control
+rm -f next/DEBIAN/md5sums
+for file in $(cat next/DEBIAN/conffiles); do echo '# A new default.' >>"next$file"; done
+dpkg-deb --root-owner-group -Znone --build next deucalion.deb`
+
+// upgrade installs a later package, which must keep the configuration and fail no write.
 func (s *site) upgrade(t *testing.T) {
-	s.run(t, blocks(t, installGuide, "Rolling restart")[0])
-	count := s.writeDuring(t, func() {
+	const checksums = "sudo sha256sum /etc/default/deucalion /etc/deucalion/prometheus.yml"
+	s.run(t, nextPackage, blocks(t, installGuide, "Rolling restart")[0])
+	starts := func(n *machine) int { return n.logged(t, "--unit=deucalion", "msg=\"Starting Deucalion\"") }
+	configured, started := map[*machine]string{}, map[*machine]int{}
+	for _, n := range s.nodes {
+		configured[n], started[n] = n.must(t, checksums), starts(n)
+	}
+	failed := s.writeDuring(t, "upgrade", func() {
 		require.Len(t, s.restartedBy(t, func() { s.run(t, blocks(t, "upgrade.md", "Rolling upgrade")...) }), 3)
 	})
-	t.Logf("%d writes were acknowledged", count)
+	require.Empty(t, failed, "clients must see no interruption")
 	for _, n := range s.nodes {
-		s.awaitValue(t, "https://"+n.Name+":9090", "count_over_time(written[1h])", count)
+		require.Contains(t, n.must(t, "dpkg-query --show deucalion"), "+next")
+		require.Equal(t, configured[n], n.must(t, checksums))
+		require.Equal(t, "enabled", n.service(t, "UnitFileState"))
+		require.Equal(t, started[n]+1, starts(n), "the package itself must not restart %s", n.name)
+		require.Zero(t, n.logged(t, "--unit=deucalion", "/FAILURE"), "every graceful stop must succeed")
 	}
 }
 
@@ -123,7 +203,7 @@ func (s *site) scrapesAndRules(t *testing.T) {
 // unsafeRestarts checks that the rolling restart never takes a second node down.
 func (s *site) unsafeRestarts(t *testing.T) {
 	restart := blocks(t, installGuide, "Rolling restart")[1]
-	s.nodes[2].Must(t, "echo DEUCALION_FLAGS=--misspelled >/etc/default/deucalion")
+	s.nodes[2].must(t, "echo DEUCALION_FLAGS=--misspelled | sudo tee /etc/default/deucalion")
 	for _, c := range []struct {
 		name, variables string
 		restarted       []string

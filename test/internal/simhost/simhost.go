@@ -1,15 +1,13 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package simhost runs the shell commands of the guides on simulated machines. The scripts in
-// testdata/bin stand in for make, ssh, sudo and systemctl. Callers must be packages directly below
-// test/.
+// Package simhost runs the shell commands of the guides on simulated machines. A script in
+// testdata/bin stands in for make. Callers must be packages directly below test/.
 package simhost
 
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -33,8 +31,6 @@ const testdata = "test/internal/simhost/testdata"
 // directory, /etc, /usr and /var, and a writable copy of the repository.
 type Machine struct {
 	*netns.Host
-	// Name is the host name.
-	Name string
 
 	root string // repository root
 	init string // host PID of the machine's init process
@@ -43,37 +39,15 @@ type Machine struct {
 // Start starts a machine whose processes are killed when the test ends.
 func Start(t *testing.T, host *netns.Host, name string) *Machine {
 	t.Helper()
-	return start(t, host, name, "--pid", "--mount-proc")
-}
-
-// StartWorkstation starts a machine that reaches servers with ssh, and lets all of them resolve
-// each other's names. It must run no daemons: it has no PID namespace of its own, because a process
-// cannot enter a sibling of its PID namespace.
-func StartWorkstation(t *testing.T, host *netns.Host, servers []*Machine) *Machine {
-	t.Helper()
-	w := start(t, host, "workstation")
-	for _, s := range servers {
-		w.Must(t, fmt.Sprintf("echo %s >/run/%s.init", s.init, s.Name))
-		for _, m := range append([]*Machine{w}, servers...) {
-			if m != s {
-				m.Must(t, fmt.Sprintf("echo %s %s >>/etc/hosts", s.Addr, s.Name))
-			}
-		}
-	}
-	return w
-}
-
-func start(t *testing.T, host *netns.Host, name string, unshareFlags ...string) *Machine {
-	t.Helper()
 	root, err := filepath.Abs("../..")
 	require.NoError(t, err)
 	script := filepath.Join(root, testdata, "machine.sh")
 	dir := t.TempDir()
 	log := filepath.Join(dir, "log")
-	args := slices.Concat(host.Command(), []string{"unshare", "--mount", "--uts", "--fork", "--kill-child"}, unshareFlags, []string{script, dir, root, name})
+	args := slices.Concat(host.Command(), []string{"unshare", "--mount", "--uts", "--fork", "--kill-child", "--pid", "--mount-proc", script, dir, root, name})
 	p, err := local.StartProcess(args[0], args[1:], log)
 	require.NoError(t, err)
-	m := &Machine{Host: host, Name: name, root: root}
+	m := &Machine{Host: host, root: root}
 	t.Cleanup(func() {
 		if init, err := strconv.Atoi(m.init); err == nil { // Killing init kills all other processes.
 			require.NoError(t, syscall.Kill(init, syscall.SIGKILL))
@@ -100,8 +74,8 @@ func start(t *testing.T, host *netns.Host, name string, unshareFlags ...string) 
 	return m
 }
 
-// Run executes shell commands as root in the machine's copy of the repository. The fakes in
-// testdata/bin come first in PATH.
+// Run executes shell commands as root in the machine's copy of the repository. The fake in
+// testdata/bin comes first in PATH.
 func (m *Machine) Run(ctx context.Context, commands string) (string, error) {
 	cmd := exec.CommandContext(ctx, "nsenter", "--target="+m.init, "--mount", "--net", "--pid", "--uts", "bash", "-euo", "pipefail", "-c", "cd '"+m.root+"'\n"+commands)
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(s string) bool { return !strings.HasPrefix(s, "DEUCALION_") })
