@@ -139,22 +139,27 @@ func fromSeconds(sec float64) (time.Time, error) {
 	return time.Unix(int64(whole), int64(math.Round(frac*1000))*int64(time.Millisecond)).UTC(), nil
 }
 
-// parseTime parses fractional Unix seconds or RFC 3339. It also accepts Prometheus's minimum and
-// maximum times, whose years have more digits than package time can parse.
-func parseTime(s string) (time.Time, error) {
-	if sec, err := strconv.ParseFloat(s, 64); err == nil || errors.Is(err, strconv.ErrRange) {
-		return fromSeconds(sec)
+// extremeTimes holds Prometheus's minimum and maximum times by their RFC 3339 text. Clients send
+// them for an open range, but their years have more digits than package time can parse.
+var extremeTimes = map[string]time.Time{
+	v1.MinTime.Format(time.RFC3339Nano): v1.MinTime,
+	v1.MaxTime.Format(time.RFC3339Nano): v1.MaxTime,
+}
+
+// parseTime parses fractional Unix seconds or RFC 3339.
+func parseTime(text string) (time.Time, error) {
+	extreme, isExtreme := extremeTimes[text]
+	sec, numberErr := strconv.ParseFloat(text, 64)
+	date, dateErr := time.Parse(time.RFC3339Nano, text)
+	switch {
+	case isExtreme:
+		return extreme, nil
+	case dateErr == nil:
+		return date, nil
+	case errors.Is(numberErr, strconv.ErrSyntax):
+		return time.Time{}, fmt.Errorf("cannot parse %q to a valid timestamp", text)
 	}
-	if t, err := time.Parse(time.RFC3339Nano, s); err == nil {
-		return t, nil
-	}
-	switch s {
-	case v1.MinTime.Format(time.RFC3339Nano):
-		return v1.MinTime, nil
-	case v1.MaxTime.Format(time.RFC3339Nano):
-		return v1.MaxTime, nil
-	}
-	return time.Time{}, fmt.Errorf("cannot parse %q to a valid timestamp", s)
+	return fromSeconds(sec) // It rejects the infinity that results from an overflow.
 }
 
 // optionalInt returns the named parameter as an integer, or -1 if it is absent.

@@ -115,32 +115,34 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 	return api.New(c)
 }
 
-// computeExternalURL parses the external URL s as Prometheus does. If s is empty, the URL is
-// derived from the host name and the port of addr.
-func computeExternalURL(s string, addr net.Addr, tls bool) (*url.URL, error) {
-	if s == "" {
-		host, err := os.Hostname()
-		if err != nil {
-			return nil, err
-		}
-		_, port, err := net.SplitHostPort(addr.String())
-		if err != nil {
-			return nil, err
-		}
-		s = "http://" + net.JoinHostPort(host, port) + "/"
-		if tls {
-			s = strings.Replace(s, "http", "https", 1)
-		}
+// computeExternalURL returns the URL under which clients reach the node. Its path is empty or
+// absolute, and has no trailing slash, so that routes can be appended to it.
+func computeExternalURL(configured string, addr net.Addr, tls bool) (*url.URL, error) {
+	if configured == "" {
+		return listenerURL(addr, tls)
 	}
-	if strings.Trim(s, `"'`) != s {
+	// Quotes that no shell has removed would silently become part of the path.
+	if strings.Trim(configured, `"'`) != configured {
 		return nil, errors.New("URL must not begin or end with quotes")
 	}
-	u, err := url.Parse(s)
+	u, err := url.Parse(configured)
 	if err != nil {
 		return nil, err
 	}
-	if u.Path = strings.TrimRight(u.Path, "/"); u.Path != "" && !strings.HasPrefix(u.Path, "/") {
-		u.Path = "/" + u.Path
+	u.Path = strings.TrimRight("/"+strings.TrimPrefix(u.Path, "/"), "/")
+	return u, nil
+}
+
+// listenerURL returns the URL of the port of addr under this machine's host name.
+func listenerURL(addr net.Addr, tls bool) (*url.URL, error) {
+	host, hostErr := os.Hostname()
+	_, port, portErr := net.SplitHostPort(addr.String())
+	if err := errors.Join(hostErr, portErr); err != nil {
+		return nil, err
+	}
+	u := &url.URL{Scheme: "http", Host: net.JoinHostPort(host, port)}
+	if tls {
+		u.Scheme = "https"
 	}
 	return u, nil
 }

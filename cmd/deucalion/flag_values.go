@@ -30,16 +30,16 @@ func (*messageTypes) IsCumulative() bool { return true }
 
 func (m *messageTypes) String() string { return strings.Join(m.to.Strings(), ",") }
 
-func (m *messageTypes) Set(s string) error {
-	t := remoteapi.WriteMessageType(s)
-	if err := t.Validate(); err != nil {
-		return err
+func (m *messageTypes) Set(name string) error {
+	if slices.Contains(m.to.Strings(), name) {
+		return fmt.Errorf("duplicated message type %q: list each type once", name)
 	}
-	if slices.Contains(*m.to, t) {
-		return fmt.Errorf("duplicated %v flag value, got %v already", t, *m.to)
+	message := remoteapi.WriteMessageType(name)
+	err := message.Validate()
+	if err == nil {
+		*m.to = append(*m.to, message)
 	}
-	*m.to = append(*m.to, t)
-	return nil
+	return err
 }
 
 // labelNames is a repeatable flag that collects label names.
