@@ -85,7 +85,7 @@ NODE := $(shell node -e 'const [a, b] = process.versions.node.split(".").map(Num
 BUILT_PAGE := $(if $(NODE),$(PAGE))
 
 .DEFAULT_GOAL := help
-.PHONY: help server minimal build run cluster sharding check format test test-all explore tidy compatibility long processes precompile race race-core race-nodes overload fuzz lint bench bench-ageing bench-recording bench-failover bench-catchup bench-history e2e faults kill crash power alerts simulation ageing plants sidebyside pairs dedup-model differential memory recovery twin upgrade chart operator root-test page-test clean
+.PHONY: help server minimal build run cluster sharding check format test test-all explore tidy compatibility long processes precompile race race-core race-nodes overload fuzz lint bench bench-ageing bench-recording bench-failover bench-catchup bench-history e2e faults kill crash power alerts simulation ageing plants sidebyside pairs dedup-model differential memory recovery twin upgrade containers chart operator root-test page-test recording clean
 
 # The targets that a contributor needs. The others run single suites, or serve as steps of these.
 MAIN := cluster server check test test-all lint simulation explore bench image release clean
@@ -166,6 +166,10 @@ root-test: ## run the tests that need root
 page-test: build ## test the web UI in a browser against a test cluster; installs Chromium if necessary
 	test/scripts/debian-install.sh chromium
 	cd test/ui && npm ci --no-audit --no-fund && npm test
+
+recording: minimal ## record docs/images/failover.gif from a real cluster; installs Chromium if necessary
+	test/scripts/debian-install.sh chromium
+	cd test/ui && npm ci --no-audit --no-fund && DEUCALION_BIN=$(CURDIR)/bin/minimal/deucalion node record.js
 
 # The flags match those of test/harness, so that the tests find the packages in the build cache.
 precompile: ## compile stock Prometheus, Thanos, vmagent, and the server for the race detector, ahead of the tests that need them
@@ -288,6 +292,9 @@ upgrade: ## do a rolling upgrade under load from the commit PREVIOUS (the latest
 	test/scripts/debian-haproxy.sh
 	test/scripts/debian-prometheus.sh
 	test/scripts/upgrade.sh $(PREVIOUS) $(OLDER_FORMAT)
+
+containers: ## run the Compose files on Docker Engine under faults, and upgrade from PREVIOUS; without an engine, it starts a private one, which needs root
+	GO=$(GO) test/scripts/containers.sh $(PREVIOUS)
 
 chart: ## check the Helm chart against deploy/kubernetes, and the Compose file
 	cd test/manifests && $(GO) vet ./... && $(GO) test -vet=off -timeout 0 -count 1 ./...

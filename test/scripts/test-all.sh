@@ -111,7 +111,7 @@ suite "build" build
 # The CPU-bound checks that do not depend on timing run at low priority, on the CPU time that the
 # other suites leave while they wait. The first job begins with the packages that later steps need.
 # The tests in these jobs must have no deadlines in real time.
-start "precompile, lint, chart" precompile lint chart operator
+start "precompile, lint, licenses" precompile lint chart operator licenses
 start "simulation, ageing" simulation ageing LIVES="$lives" DEUCALION_SIMULATION_TIMEOUT=0
 start "differential queries" differential
 start "injected bugs, simulated time" plants CLOCK=simulated
@@ -132,6 +132,7 @@ if [ "$(id -u)" -ne 0 ]; then
   root=(sudo -E env --unset=DEUCALION_BUILD_DIR "PATH=$PATH")
   step "root-only tests" "${root[@]}" "${make[@]}" root-test
 fi
+step "containers" "${root[@]}" "${make[@]}" containers
 step "faults" "${root[@]}" "${make[@]}" faults DEUCALION_FAULT_SECONDS=120
 step "debian's file system tools" "${root[@]}" test/scripts/debian-install.sh mkfs.ext4=e2fsprogs mkfs.xfs=xfsprogs
 step "power cuts" "${root[@]}" "${make[@]}" power SHORT=-short DEUCALION_POWER_RUNS=1
@@ -141,7 +142,7 @@ suite "all features with race detector" race-nodes
 DEUCALION_RACE=1 suite "failovers with race detector" kill DEUCALION_FAILOVERS="$failovers"
 DEUCALION_RACE=1 suite "crash points with race detector" crash DEUCALION_CRASH_ROUNDS=18
 suite "unit tests with race detector" "$race"
-collect "precompile, lint, chart"
+collect "precompile, lint, licenses"
 collect "simulation, ageing"
 collect "differential queries"
 collect "injected bugs, simulated time"
