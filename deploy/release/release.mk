@@ -34,6 +34,6 @@ PLATFORMS ?= linux/amd64,linux/arm64,darwin/amd64,darwin/arm64
 release: $(PAGE) ## build the release artifacts of VERSION for PLATFORMS in dist/: archives, deb, rpm, image context, Helm chart
 	$(RELEASE) --platforms='$(PLATFORMS)'
 
-release-test: $(BUILT_PAGE) ## build the Debian package twice, follow the installation guide with it, and check its defaults; Debian only
+release-test: $(BUILT_PAGE) ## build the Debian package twice, and follow the installation guide with it in containers; Debian only
 	cd deploy/release && $(GO) test -count 1 ./...
 	test/scripts/release.sh '$(RELEASE)' '$(BUILD_VERSION)'
