@@ -26,7 +26,7 @@ func TestPausedMajority(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "rules.yml"), []byte(`groups:
 - name: pause
   rules:
-  - {alert: Scraped, expr: 'count_over_time(always[15s]) > 0'}
+  - {alert: Scraped, expr: 'count_over_time(always[20s]) >= 3'}
   - {alert: Trouble, expr: trouble == 1, for: 6s}
   - {alert: Over, expr: trouble == 2}
 `), 0o644))
