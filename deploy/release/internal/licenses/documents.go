@@ -34,7 +34,7 @@ func (inventory Inventory) Documents(root string) ([]File, error) {
 	}, nil
 }
 
-// mplSources tells recipients where to get the source code, as section 3.2 of the MPL requires.
+// mplSources states where recipients get the source code, as section 3.2 of the MPL requires.
 func mplSources(components []Component) string {
 	var list strings.Builder
 	for _, c := range components {
