@@ -107,6 +107,12 @@ func (f *fiveNodes) awaitIslands(want int) {
 	require.EqualValues(f, want, f.sum("deucalion_island"), "islands")
 }
 
+func (f *fiveNodes) awaitNoIslands() {
+	for f.sum("deucalion_island") > 0 && time.Since(f.repairedAt) < progressTimeout {
+		time.Sleep(250 * time.Millisecond)
+	}
+}
+
 // splitIntoZones makes a 2+2+1 partition.
 func (f *fiveNodes) splitIntoZones() [][]*machine {
 	zones := slices.Collect(slices.Chunk(f.machines, 2))
@@ -168,6 +174,10 @@ func TestFiveNodeOutages(t *testing.T) {
 			time.Sleep(takeoverTime + 3*fiveInterval)
 			f.loseQuorum()
 			f.raiseAlerts()
+			// The quorum returns before the firewall opens. An island that saw the trouble only now
+			// would start its alerts as pending, like a Prometheus server.
+			f.world.repair()
+			f.awaitNoIslands()
 		},
 		"a survivor cannot notify": func(f *fiveNodes) {
 			f.net.SetFirewall(towards(alertmanager, f.machines[0]))
@@ -204,9 +214,7 @@ func TestFiveNodeOutages(t *testing.T) {
 			f.raiseAlerts()
 			// Until an island rejoins, the other zones' alerts are new to it, and therefore pending.
 			f.repair()
-			for f.sum("deucalion_island") > 0 && time.Since(f.repairedAt) < progressTimeout {
-				time.Sleep(250 * time.Millisecond)
-			}
+			f.awaitNoIslands()
 			f.fired = time.Now()
 		},
 	})

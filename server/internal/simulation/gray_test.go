@@ -136,8 +136,6 @@ func (w *world) withGrayCluster(c grayCluster, play func(*grayRun)) {
 	w.compareNodes()
 }
 
-func (g *grayRun) rulePath() string { return filepath.Join(g.dir, "rules.yml") }
-
 // applySetup adapts the configuration c to the node of m. All nodes use the same path for their
 // rules, which works because they read the file only while they apply a configuration.
 func (g *grayRun) applySetup(m *machine, c *config.Config) {

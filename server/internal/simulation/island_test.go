@@ -7,7 +7,6 @@ package simulation_test
 
 import (
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -80,7 +79,7 @@ func runIslandAlert(w *world, fault func(s *injection, raise func())) {
 	const hold, pending = 45 * time.Second, 15 * time.Second
 	x := &weather{w: w}
 	defer x.serve()()
-	rules := filepath.Join(w.dir, "rules.yml")
+	rules := w.rulePath()
 	require.NoError(w, os.WriteFile(rules, []byte("groups: [{name: g, rules: [{alert: Storm, expr: max(storm) == 1, for: 45s}]}]"), 0o644))
 	w.config = strings.ReplaceAll(configuration(rules), "15s", stallInterval.String())
 	w.startCluster()

@@ -13,7 +13,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -283,7 +282,7 @@ func (r *rollout) offset(t time.Time) string { return fmt.Sprintf("%+.3fs", t.Su
 // readFiles replaces c by the configuration on m. All nodes use the same path for their rules,
 // which works because they read the file only while they apply a configuration.
 func (run *rolloutRun) readFiles(m *machine, c *config.Config) {
-	files, path := run.files[m], filepath.Join(run.dir, "rules.yml")
+	files, path := run.files[m], run.rulePath()
 	if files == nil {
 		files = firstRevision()
 	}

@@ -7,7 +7,6 @@ package simulation_test
 
 import (
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -38,7 +37,7 @@ func runStall(t *testing.T, fault func(*injection)) (final map[string][]sample, 
 	inWorld(t, 1, 1, func(w *world) {
 		x := &weather{w: w}
 		defer x.serve()()
-		rules := filepath.Join(w.dir, "rules.yml")
+		rules := w.rulePath()
 		require.NoError(w, os.WriteFile(rules, []byte(stallRules), 0o644))
 		w.config = strings.ReplaceAll(configuration(rules), "15s", stallInterval.String())
 		w.startCluster()

@@ -87,6 +87,7 @@ func inWorld(t *testing.T, seed uint64, faults int, play func(w *world)) {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
+	t.Chdir(dir) // For rulePath.
 	real := time.Now()
 	var simulated time.Duration
 	defer func() {
@@ -213,8 +214,12 @@ func (w *world) startNodes(nodes int) {
 	}
 }
 
+// rulePath returns the path of the rule file. A hash of the path decides when in its interval a
+// group is evaluated, so it must depend on the seed and not on the temporary directory.
+func (w *world) rulePath() string { return fmt.Sprintf("rules-%d.yml", w.seed) }
+
 func (w *world) writeConfig() {
-	rules := filepath.Join(w.dir, "rules.yml")
+	rules := w.rulePath()
 	if err := os.WriteFile(rules, []byte(ruleFile), 0o644); err != nil {
 		w.Fatal(err)
 	}
