@@ -11,6 +11,9 @@ package testseed
 var regressions = map[string][]uint64{
 	// A merge with a later part of a block overtook an earlier part.
 	"TestFirstWriteWins": {18, 21, 28},
+	"TestFiveNodeOutages": {
+		5, // The test did not expect a deposed leader's log to commit a failed scrape before the backfill.
+	},
 	"TestLives": {
 		// A node made up for a scrape of its own that it had not applied yet. The seed also restarts
 		// an HA replica within 100 ms, which the test took for a duplicate.

@@ -81,7 +81,11 @@ func (f *fiveNodes) checkScrapes(stored map[string][]sample, end time.Time) {
 				break
 			}
 		}
-		if i := slices.IndexFunc(scraped, func(s sample) bool { return !slices.Contains(up, sample{t: s.t, v: 1}) }); i >= 0 {
+		unreported := func(s sample) bool {
+			failureCommitted := s.t < f.failuresInLog[target].UnixMilli() && slices.Contains(up, sample{t: s.t, v: 0})
+			return !failureCommitted && !slices.Contains(up, sample{t: s.t, v: 1})
+		}
+		if i := slices.IndexFunc(scraped, unreported); i >= 0 {
 			f.Errorf("target %s has a sample without up == 1 at %s", target, f.offset(time.UnixMilli(scraped[i].t)))
 		}
 		limit := f.downtime[target] + fiveInterval*3/2 + maxScrapeDelay

@@ -43,6 +43,9 @@ type fiveNodes struct {
 	// downtime is how long each target may go unscraped, in addition to its interval.
 	downtime map[string]time.Duration
 	fired    time.Time // from when no alert may be pending
+	// failuresInLog is until when a target's failed scrapes can have entered the log of a leader that
+	// had lost its quorum. If they commit later, their up == 0 precedes the backfill of other islands.
+	failuresInLog map[string]time.Time
 }
 
 // playFiveNodes runs each scenario on a healthy cluster. The faults that a scenario leaves behind
@@ -65,7 +68,7 @@ func (g *grayRun) runScenario(play func(*fiveNodes)) {
 	s.findLeader()
 	f := &fiveNodes{
 		grayRun: g, leader: s.leader, followers: s.followers, start: time.Now(),
-		owners: g.services.scrapers(), downtime: map[string]time.Duration{},
+		owners: g.services.scrapers(), downtime: map[string]time.Duration{}, failuresInLog: map[string]time.Time{},
 	}
 	require.Len(f, f.owners, grayTargets)
 	f.Logf("%s: leader %s", f.start.Format(time.TimeOnly), f.leader.id)
@@ -209,7 +212,15 @@ func TestFiveNodeOutages(t *testing.T) {
 		},
 		"2+2+1 partition with zonal targets": func(f *fiveNodes) {
 			f.allowDowntime(islandTime, f.machines...)
-			f.services.confineToZones(f.splitIntoZones()...)
+			zones := f.splitIntoZones()
+			f.services.confineToZones(zones...)
+			for _, m := range zones[slices.Index(f.machines, f.leader)/2] {
+				for target, owner := range f.owners {
+					if owner == m.ip {
+						f.failuresInLog[target] = time.Now().Add(takeoverTime)
+					}
+				}
+			}
 			f.awaitIslands(5)
 			f.raiseAlerts()
 			// Until an island rejoins, the other zones' alerts are new to it, and therefore pending.
