@@ -15,6 +15,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/deucaliondb/deucalion/history/cold"
 )
 
 // Options configures Run.
@@ -113,7 +115,7 @@ func prepare(ctx context.Context, o Options, buckets string) (end time.Time, nam
 		end, err = time.Parse(time.DateOnly, strings.TrimPrefix(name, form))
 		return end, name, err
 	}
-	end = time.Now().UTC().Truncate(window)
+	end = time.Now().UTC().Add(-cold.MinBlockAge).Truncate(window) // A node reads no later samples there.
 	name = form + end.Format(time.DateOnly)
 	start := time.Now()
 	err = fill(ctx, filepath.Join(buckets, name), o, end)

@@ -54,7 +54,8 @@ func (t *table) measure(ctx context.Context, rounds int, q query, all []*contend
 					want = got
 				}
 				if got != want {
-					return fmt.Errorf("%w: %s returned %.500s, want %.500s", errDiffers, c.name, got, want)
+					at := max(0, commonPrefix(got, want)-50)
+					return fmt.Errorf("%w from byte %d: %s returned %.200s, want %.200s", errDiffers, at, c.name, got[at:], want[at:])
 				}
 				if n == 0 {
 					cold[i] = append(cold[i], took)
@@ -78,6 +79,14 @@ func (t *table) measure(ctx context.Context, rounds int, q query, all []*contend
 	}
 	fmt.Fprintln(t.out, strings.Join(cells, " | "))
 	return nil
+}
+
+// commonPrefix returns the number of bytes in which a and b agree at their start.
+func commonPrefix(a, b string) (n int) {
+	for n < min(len(a), len(b)) && a[n] == b[n] {
+		n++
+	}
+	return n
 }
 
 func median(of []time.Duration) time.Duration {
