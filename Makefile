@@ -46,7 +46,7 @@ APART     := ./test/crash ./test/differential ./test/memory ./test/overload ./te
 # compiles or generates load. They need little CPU time themselves.
 SENSITIVE := ./test/sidebyside ./test/scrape ./test/pairs
 # The packages of "make race-core". It omits cluster, fsm and storage, whose tests are the slowest,
-# because "make crash" and "make kill" run their code with the race detector in real nodes.
+# because "make race-nodes" and "make kill" run their code with the race detector in real nodes.
 # It also omits the packages whose tests use testing/synctest, in which the race detector of Go 1.26
 # sometimes crashes with SIGSEGV.
 RACE_CORE := ./api/remotewrite ./api/federate ./monitor/island ./history/cold ./history/pages ./storage/mem ./storage/blocks \
@@ -85,7 +85,7 @@ NODE := $(shell node -e 'const [a, b] = process.versions.node.split(".").map(Num
 BUILT_PAGE := $(if $(NODE),$(PAGE))
 
 .DEFAULT_GOAL := help
-.PHONY: help server minimal build run cluster sharding check format test test-all explore tidy compatibility long processes precompile race race-core race-nodes overload fuzz lint bench bench-ageing bench-recording bench-failover bench-catchup bench-history e2e faults kill crash power alerts simulation ageing plants sidebyside pairs dedup-model differential memory recovery twin upgrade containers chart operator root-test page-test recording clean
+.PHONY: help server minimal build run cluster sharding check format test test-all explore tidy compatibility apidiff long processes precompile race race-core race-nodes overload fuzz lint bench bench-ageing bench-recording bench-failover bench-catchup bench-history e2e faults kill crash power alerts simulation ageing plants sidebyside pairs dedup-model differential memory recovery twin upgrade containers chart operator root-test page-test recording clean
 
 # The targets that a contributor needs. The others run single suites, or serve as steps of these.
 MAIN := cluster server check test test-all lint simulation explore bench image release clean
@@ -148,9 +148,11 @@ explore: ## run the randomized suites with new seeds, and the fuzzers; needs roo
 tidy: ## check that go.mod and go.sum of every module are tidy
 	test/scripts/tidy.sh
 
-compatibility: ## check that the released Go API, flags, routes, metrics, alerts and JSON fields are still there
-	test/scripts/apidiff.sh $(RELEASES)
+compatibility: apidiff ## check that the released Go API, flags, routes, metrics, alerts and JSON fields are still there
 	$(GO) test -tags $(TAGS),remove_all_sd -timeout 10m -count 1 -run '^TestSurface$$' ./test/upgrade
+
+apidiff:
+	test/scripts/apidiff.sh $(RELEASES)
 
 long: ## run the full versions of the tests that "make test" shortens, except those of "make twin"
 	TMPDIR=$(UNITTMP) $(GO) test -timeout 25m $(PARALLEL) -run "^($$($(SHORTENED) | paste -sd '|'))$$" ./cluster ./cluster/raftlog ./cmd/deucalion ./server
@@ -208,7 +210,7 @@ format:
 STOCK := cd test/stock && $(GO) build -ldflags "-X $(INFO).Version=3.16.0" -o ../../bin/prometheus github.com/prometheus/prometheus/cmd/prometheus
 
 SCRAPE_TIME ?= 150m
-bench: build bench-ageing bench-recording ## compare with Prometheus and VictoriaMetrics; an hour plus SCRAPE_TIME (150m); BENCH_FLAGS adds flags to "beside"
+bench: build bench-ageing bench-recording ## compare with Prometheus and VictoriaMetrics; 90 minutes plus SCRAPE_TIME (150m); BENCH_FLAGS adds flags to "beside"
 	$(STOCK)
 	cd test/victoria && $(GO) build -o ../../bin/victoria-metrics github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
 	bin/deucalion-bench dashboards --stock=bin/prometheus --victoria=bin/victoria-metrics

@@ -16,10 +16,12 @@ if [ "${FULL:-}" = 1 ]; then
   lives=4
   failovers=10
   race=race
+  crash_race=1
 else
   lives=1
   failovers=5
   race=race-core
+  crash_race=
 fi
 
 work=$(mktemp -d)
@@ -111,12 +113,11 @@ suite "build" build
 # The CPU-bound checks that do not depend on timing run at low priority, on the CPU time that the
 # other suites leave while they wait. The first job begins with the packages that later steps need.
 # The tests in these jobs must have no deadlines in real time.
-start "precompile, lint, licenses" precompile lint chart operator licenses
+start "precompile, lint, Go API" precompile lint apidiff chart operator licenses
 start "simulation, ageing" simulation ageing LIVES="$lives" DEUCALION_SIMULATION_TIMEOUT=0
 start "differential queries" differential
 start "injected bugs, simulated time" plants CLOCK=simulated
 
-suite "compatibility" compatibility
 suite "upgrade" upgrade
 suite "debian package" release-test
 suite "test" test
@@ -140,9 +141,9 @@ step "overload" "${root[@]}" "${make[@]}" overload
 step "injected bugs, real time" "${root[@]}" "${make[@]}" plants CLOCK=real
 suite "all features with race detector" race-nodes
 DEUCALION_RACE=1 suite "failovers with race detector" kill DEUCALION_FAILOVERS="$failovers"
-DEUCALION_RACE=1 suite "crash points with race detector" crash DEUCALION_CRASH_ROUNDS=18
+DEUCALION_RACE=$crash_race suite "crash points" crash DEUCALION_CRASH_ROUNDS=18
 suite "unit tests with race detector" "$race"
-collect "precompile, lint, licenses"
+collect "precompile, lint, Go API"
 collect "simulation, ageing"
 collect "differential queries"
 collect "injected bugs, simulated time"
