@@ -46,7 +46,7 @@ func newMetrics(reg prometheus.Registerer, c Cluster) *metrics {
 	}
 	denied := f.NewCounterVec(prometheus.CounterOpts{
 		Name: "deucalion_web_requests_denied_total",
-		Help: "Total number of HTTP and gRPC requests denied because of a missing or wrong password (reason unauthenticated) or a missing role (reason forbidden).",
+		Help: "HTTP and gRPC requests denied because of a missing or wrong password (reason unauthenticated) or a missing role (reason forbidden).",
 	}, []string{"reason"})
 	m.unauthenticated, m.forbidden = denied.WithLabelValues("unauthenticated"), denied.WithLabelValues("forbidden")
 	f.NewGaugeFunc(prometheus.GaugeOpts{

@@ -699,7 +699,7 @@
                 - {name: start, in: query, required: false, schema: {type: string}, description: 'RFC 3339 or Unix seconds, inclusive. The default is an hour before end.'}
                 - {name: end, in: query, required: false, schema: {type: string}, description: 'RFC 3339 or Unix seconds, inclusive. The default is the newest sample.'}
                 - {name: date, in: query, required: false, schema: {type: string, format: date}, description: 'A day in UTC, instead of start and end.'}
-                - {name: focusLabel, in: query, required: false, schema: {type: string}, description: The label of seriesCountByFocusLabelValue.}
+                - {name: focusLabel, in: query, required: false, schema: {type: string}, description: The label of seriesCountByFocusLabelValue. Series without it have an empty name.}
                 - {name: sortBy, in: query, required: false, schema: {type: string, enum: [series, churn, bytes]}, description: The order of seriesCountByMetricName and seriesCountByFocusLabelValue.}
             responses:
                 "200":

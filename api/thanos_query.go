@@ -35,6 +35,10 @@ const (
 
 // queryServer implements the Thanos Query API, through which Thanos Query in distributed mode lets
 // each cluster evaluate its part of a query.
+//
+// Info annotations are not sent, because Thanos would show them as warnings. Statistics omit the
+// steps that came from the result cache. The calls appear in prometheus_http_* under
+// handler="/thanos.Query", with code 200 even after an error, as all gRPC calls do.
 type queryServer struct {
 	querypb.UnimplementedQueryServer
 	*API

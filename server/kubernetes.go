@@ -39,7 +39,7 @@ const (
 func setUpKubernetes(env node.Env, cfg *ClusterConfig) (pods *statefulset.Set, err error) {
 	failures := promauto.With(env.Registerer).NewCounter(prometheus.CounterOpts{
 		Name: "deucalion_cluster_key_secret_failures_total",
-		Help: "Total number of failed attempts to refresh the cluster key from the Secret of --cluster.key-secret.",
+		Help: "Failed attempts to refresh the cluster key from the Secret of --cluster.key-secret.",
 	})
 	if !cfg.Kubernetes && cfg.KeySecret == "" {
 		return nil, nil

@@ -29,21 +29,21 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	m := &metrics{
 		accepted: f.NewCounterVec(prometheus.CounterOpts{
 			Name: "deucalion_remote_write_samples_total",
-			Help: "Total number of samples and exemplars received by this node through remote write or OTLP and committed, " +
+			Help: "Samples and exemplars received by this node through remote write or OTLP and committed, " +
 				"including exact retries.",
 		}, []string{"type"}),
 		rejected: f.NewCounterVec(prometheus.CounterOpts{
 			Name: "deucalion_remote_write_refused_samples_total",
-			Help: "Total number of samples and exemplars received by this node through remote write or OTLP and rejected, by reason.",
+			Help: "Samples and exemplars received by this node through remote write or OTLP and rejected, by reason.",
 		}, []string{"reason"}),
 		invalidLabels: counter(reg, "prometheus_api_remote_write_invalid_labels_samples_total",
 			"The total number of received remote write samples and histogram samples which were rejected due to invalid labels."),
 		withoutMetadata: counter(reg, "prometheus_api_remote_write_without_metadata_appended_samples_total",
 			"The total number of received remote write samples (and histogram samples) which were ingested without corresponding metadata."),
 		malformed: counter(reg, "deucalion_remote_write_malformed_requests_total",
-			"Total number of remote write and OTLP requests that were rejected entirely because they were too large or malformed."),
+			"Remote write and OTLP requests that were rejected entirely because they were too large or malformed."),
 		unavailable: counter(reg, "deucalion_remote_write_unavailable_requests_total",
-			"Total number of remote write and OTLP requests that failed with 503 because they are not known to be committed."),
+			"Remote write and OTLP requests that failed with 503 because they are not known to be committed."),
 	}
 	for _, t := range []string{"float", "histogram", "exemplar"} {
 		m.accepted.WithLabelValues(t)

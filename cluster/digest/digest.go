@@ -106,7 +106,7 @@ func New(o Options) *Comparer {
 	f := promauto.With(o.Registerer)
 	c.count = f.NewCounterVec(prometheus.CounterOpts{
 		Name: "deucalion_cluster_digests_total",
-		Help: "Total number of consistency checks started by this node, by result: equal, mismatch, error (a member cannot read its data), or incomplete.",
+		Help: "Consistency checks started by this node, by result: equal, mismatch, error (a member cannot read its data), or incomplete.",
 	}, []string{"result"})
 	for _, result := range []string{Equal, Mismatch, Failed, Incomplete} {
 		c.count.WithLabelValues(result)

@@ -214,9 +214,9 @@ func newMetrics(reg prometheus.Registerer, g *Gossip) *metrics {
 		func() float64 { return float64(len(g.Members())) })
 	return &metrics{
 		foreign: counter("deucalion_gossip_foreign_members_refused_total",
-			"Total number of rejected gossip messages about members of another cluster."),
+			"Rejected gossip messages about members of another cluster."),
 		idConflicts: counter("deucalion_gossip_node_id_conflicts_total",
 			"Total number of times that two live nodes were found to have the same ID."),
-		joinFailures: counter("deucalion_gossip_join_failures_total", "Total number of failed attempts to reach a gossip peer."),
+		joinFailures: counter("deucalion_gossip_join_failures_total", "Failed attempts to reach a gossip peer."),
 	}
 }

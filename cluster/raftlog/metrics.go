@@ -29,9 +29,9 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 			Buckets: prometheus.ExponentialBuckets(0.0001, 2.5, 14),
 		}),
 		errors: counter("deucalion_raft_log_errors_total",
-			"Total number of failed or timed-out operations on the Raft log and stable store. Each one is fatal."),
+			"Failed or timed-out operations on the Raft log and stable store. Each one is fatal."),
 		bytes: counter("deucalion_raft_log_written_bytes_total", "Total payload bytes written to the Raft log."),
 		repairs: counter("deucalion_raft_log_heals_total",
-			"Total number of Raft log repairs, either of a sealed last segment or of corrupt entries that a snapshot covers."),
+			"Raft log repairs, either of a sealed last segment or of corrupt entries that a snapshot covers."),
 	}
 }

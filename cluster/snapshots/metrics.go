@@ -24,10 +24,10 @@ func newMetrics(reg prometheus.Registerer, c *Fetcher) *metrics {
 	m := &metrics{
 		completed: f.NewCounterVec(prometheus.CounterOpts{
 			Name: "deucalion_raft_catchup_completed_total",
-			Help: "Total number of finished snapshot catch-ups by result: ok, dropped (abandoned), or disk_full (not enough disk space for the missing data).",
+			Help: "Finished snapshot catch-ups by result: ok, dropped (abandoned), or disk_full (not enough disk space for the missing data).",
 		}, []string{"result"}),
 		failures: counter("deucalion_raft_catchup_failures_total",
-			"Total number of failed attempts to download a snapshot from another node."),
+			"Failed attempts to download a snapshot from another node."),
 		fetched: counter("deucalion_raft_catchup_fetched_bytes_total", "Total bytes downloaded from other nodes' snapshots."),
 		kept: counter("deucalion_raft_catchup_kept_bytes_total",
 			"Total bytes of local blocks that snapshot catch-ups reused instead of downloading."),

@@ -181,7 +181,7 @@ func memoryUsage(p *memory.Policy) (bytes, limit int64) {
 func newMetric(reg prometheus.Registerer) *prometheus.CounterVec {
 	v := promauto.With(reg).NewCounterVec(prometheus.CounterOpts{
 		Name: "deucalion_work_held_back_total",
-		Help: "Total number of scrapes, rules, reads and writes that were not started because they are quarantined: nodes crashed repeatedly while running the same work.",
+		Help: "Scrapes, rules, reads and writes that were not started because they are quarantined: nodes crashed repeatedly while running the same work.",
 	}, []string{"kind"})
 	for _, k := range kinds {
 		v.WithLabelValues(string(k))

@@ -165,7 +165,7 @@ func New(o Options) *Quarantine {
 	}
 	s.saveFailures = promauto.With(o.Registerer).NewCounter(prometheus.CounterOpts{
 		Name: "deucalion_crash_history_write_failures_total",
-		Help: "Total number of failures to write the crash history, on which quarantines and their lifts are based.",
+		Help: "Failures to write the crash history, on which quarantines and their lifts are based.",
 	})
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.announcer = flow.NewBatcher(s.ctx, func(ctx context.Context) (uint64, error) { s.announce(ctx); return 0, nil })

@@ -38,6 +38,11 @@ func checkReference(t *testing.T, page, text string) {
 	require.Equal(t, string(want), text, "go test ./cmd/deucalion -run Reference -update")
 }
 
+// sameAsPrometheus matches the flags that Prometheus's documentation describes completely.
+var sameAsPrometheus = regexp.MustCompile(`^(alertmanager\.|auto-go|config\.auto-reload|log\.|rules\.|storage\.remote\.|` +
+	`query\.(lookback-delta|max-samples|timeout)|web\.(config|console|cors|enable-(admin|lifecycle|otlp)|external-url|` +
+	`listen-address|max-notifications|page-title|read-timeout|remote-write-receiver\.accepted|route-prefix|search|user-assets))`)
+
 // docs/reference/flags.md matches the flag definitions.
 func TestFlagsReference(t *testing.T) {
 	app := kingpin.New("deucalion", "")
@@ -45,15 +50,22 @@ func TestFlagsReference(t *testing.T) {
 	flags := slices.DeleteFunc(app.Model().Flags, func(f *kingpin.FlagModel) bool { return f.Hidden || strings.HasPrefix(f.Name, "help") })
 	slices.SortFunc(flags, func(a, b *kingpin.FlagModel) int { return cmp.Compare(a.Name, b.Name) })
 	var b strings.Builder
-	b.WriteString("# Flags\n\nThis page lists the server flags, as shown by `deucalion --help`. Each command has its own `--help`.\n" +
-		"Flags that also exist in Prometheus behave the same, except as listed in [Differences](differences.md).\n\n| Flag | Default | Description |\n|---|---|---|\n")
+	b.WriteString("# Flags\n\n`deucalion --help` describes all server flags.\n\n| Flag | Default | Description |\n|---|---|---|\n")
+	var inherited []string
 	for _, f := range flags {
-		value := ""
-		if d := strings.Join(f.Default, ", "); d != "" {
-			value = "`" + d + "`"
+		value := strings.Join(f.Default, ",")
+		if sameAsPrometheus.MatchString(f.Name) {
+			inherited = append(inherited, "`--"+strings.TrimSuffix(f.Name+"="+value, "=")+"`")
+			continue
+		}
+		if value != "" {
+			value = "`" + value + "`"
 		}
 		fmt.Fprintf(&b, "| `--%s` | %s | %s |\n", f.Name, value, strings.ReplaceAll(strings.ReplaceAll(f.Help, "|", `\|`), "\n", " "))
 	}
+	fmt.Fprintf(&b, "\n## As in Prometheus\n\nThese flags, shown with their defaults, work [as in Prometheus]"+
+		"(https://prometheus.io/docs/prometheus/latest/command-line/prometheus/), apart from a few [differences](differences.md):\n\n%s\n",
+		strings.Join(inherited, ",\n"))
 	checkReference(t, "flags.md", b.String())
 }
 
@@ -85,10 +97,11 @@ func TestMetricsReference(t *testing.T) {
 		if m := descPattern.FindStringSubmatch(d.String()); m != nil {
 			help, err := strconv.Unquote(m[2])
 			require.NoError(t, err)
-			rows = append(rows, fmt.Sprintf("| `%s` | %s | %s |\n", m[1], strings.ReplaceAll(m[3], ",", ", "), strings.ReplaceAll(help, "|", `\|`)))
+			name := strings.TrimSuffix(m[1]+"{"+m[3]+"}", "{}")
+			rows = append(rows, fmt.Sprintf("| `%s` | %s |\n", name, strings.ReplaceAll(help, "|", `\|`)))
 		}
 	}
 	slices.Sort(rows)
-	checkReference(t, "metrics.md", "# Metrics\n\nEach node exports these metrics at `/metrics`, in addition to Prometheus's own. "+
-		"[Monitoring](../how-to/monitoring.md) explains the most important ones.\n\n| Metric | Labels | Description |\n|---|---|---|\n"+strings.Join(slices.Compact(rows), ""))
+	checkReference(t, "metrics.md", "# Metrics\n\nEach node exports these metrics at `/metrics`, in addition to Prometheus's own."+
+		"\n\n| Metric | Description |\n|---|---|\n"+strings.Join(slices.Compact(rows), ""))
 }

@@ -32,7 +32,45 @@
 // tests can share a process. The other patches affect only the object or the call that they are
 // applied to.
 //
-// TestPatchesAreConfined fails if other product code starts to use the same techniques. Other
-// packages do copy Prometheus's behavior and formats, and match its error texts;
-// docs/how-to/upgrade-prometheus-dependency.md lists them.
+// TestPatchesAreConfined fails if other product code starts to use the same techniques.
+//
+// # Other code that depends on internals
+//
+// This code relies on the behavior or the formats of Prometheus, so it can still compile after an
+// upgrade that breaks it. The guarding tests are in parentheses.
+//
+//   - internal/query/stream: the engine's arithmetic, series order, sample counts and annotations
+//     (make differential, test/promql).
+//   - internal/query/planner: the engine's rough memory per sample, and the order of its Select
+//     calls (TestChargeFollowsHeap, TestQueriesOfPrometheusTests).
+//   - internal/query/resultcache: which expressions and annotations depend on other steps (make
+//     differential).
+//   - internal/query/fastpath: FloatHistogram.Compact (TestCompactMatchesPrometheus).
+//   - storage/blocks: index and chunk formats; a panic in tombstone intervals
+//     (TestWritersMatchTSDB, TestDecodeSeries, TestWithin).
+//   - storage/mem, storage/view: XOR and histogram chunk encodings; series selection
+//     (TestFloatsAreXORChunks, TestXORIterator, TestHistogramIterator, TestSelectMatchesTSDB).
+//   - history/cold: the layout of index and chunk files (TestResultsMatchTSDB).
+//   - api/remotewrite: the wire formats; OTLP translator settings (FuzzDecodeV1, FuzzDecodeV2,
+//     TestOTLPSideBySide).
+//   - api, api/federate: federation, console and lifecycle handlers (TestFederationSideBySide,
+//     TestRoutesSideBySide).
+//   - monitor/scraper, monitor/ruler: requests to targets and Alertmanagers
+//     (TestTargetsLeaveFaultyNodes, TestNotificationsSideBySide).
+//   - monitor/scraper/job_hash.go: the scrape settings that affect samples (no test detects a new
+//     setting).
+//   - monitor/island/limit.go: the memory of a TSDB series (TestLocalStoreStaysWithinMemory).
+//   - server/internal/httpserver: the exporter toolkit's web configuration
+//     (TestAllWebConfigKeysAreApplied).
+//
+// This code matches error texts or metric names:
+//
+//   - monitor/scraper/reachability.go: "server returned HTTP status", "Content-Type"
+//     (TestTargetsLeaveFaultyNodes).
+//   - monitor/remotestore: the HTTP status in errors; queue metrics (TestRejectedRequestIsBisected,
+//     TestDroppedDataIsResent).
+//   - storage/errors.go, internal/util/durable: "checksum" (TestScrubOnDemand).
+//   - history/adopt/wal.go: WAL replay metrics and warnings (TestReplayHeadReportsCorruption).
+//   - internal/rulegroups: rule validation errors (TestInvalidGroups).
+//   - internal/util/libmetrics: globally registered metrics (TestSideBySide).
 package prompatch

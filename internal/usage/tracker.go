@@ -99,7 +99,7 @@ func New(o Options) *Tracker {
 		recent: map[string]*use{}, patterns: map[string]*pattern{},
 		failures: promauto.With(o.Registerer).NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_metric_usage_commit_failures_total",
-			Help: "Total number of failed attempts to replicate when metrics were last used. They are retried.",
+			Help: "Failed attempts to replicate when metrics were last used. They are retried.",
 		}),
 	}
 }

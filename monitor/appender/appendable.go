@@ -68,7 +68,7 @@ func New(o Options) *Appendable {
 	}
 	a := &Appendable{opts: o, logLimiter: &liblog.Limiter{}, rejected: promauto.With(o.Registerer).NewCounterVec(prometheus.CounterOpts{
 		Name: "deucalion_appender_refused_samples_total",
-		Help: "Total number of samples from scrapes and rules that were rejected, by reason.",
+		Help: "Samples from scrapes and rules that were rejected, by reason.",
 	}, []string{"reason"})}
 	// Export every series from the start, so that increase() sees the first rejection.
 	for _, r := range fsm.RejectionReasons {

@@ -122,11 +122,11 @@ func New(o Options) *Island {
 		updating: make(chan struct{}, 1), backfilling: make(chan struct{}, 1),
 		backfilled: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_island_filled_samples_total",
-			Help: "Total number of samples that this node collected in island mode (without a quorum) and backfilled afterwards.",
+			Help: "Samples that this node collected in island mode (without a quorum) and backfilled afterwards.",
 		}),
 		failures: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_island_failures_total",
-			Help: "Total number of failures to enter island mode, to persist its state, or to read or backfill its samples afterwards.",
+			Help: "Failures to enter island mode, to persist its state, or to read or backfill its samples afterwards.",
 		}),
 	}
 	metrics.NewGaugeFunc(prometheus.GaugeOpts{

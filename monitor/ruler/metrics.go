@@ -42,7 +42,7 @@ func newRulerMetrics(reg prometheus.Registerer, evaluates func() bool) *rulerMet
 	}
 	relayed := f.NewCounterVec(prometheus.CounterOpts{
 		Name: "deucalion_notifications_relay_requests_total",
-		Help: "Total number of batches of alerts that this node asked another node to send to an Alertmanager, by result.",
+		Help: "Batches of alerts that this node asked another node to send to an Alertmanager, by result.",
 	}, []string{"result"})
 	relayed.WithLabelValues("success")
 	relayed.WithLabelValues("failure")
@@ -57,14 +57,14 @@ func newRulerMetrics(reg prometheus.Registerer, evaluates func() bool) *rulerMet
 			Help: "Number of stored rule groups that this node cannot load, and does not evaluate while it is the leader.",
 		}),
 		unconfirmed: counter("deucalion_rules_unconfirmed_evaluations_total",
-			"Total number of rule group evaluations that were skipped because no quorum confirmed this node's leadership."),
+			"Rule group evaluations that were skipped because no quorum confirmed this node's leadership."),
 		late: counter("deucalion_rules_late_evaluations_total",
-			"Total number of rule group evaluations that were missed during a leader change and run late by this node."),
+			"Rule group evaluations that were missed during a leader change and run late by this node."),
 		abandoned: counter("deucalion_rules_abandoned_evaluations_total",
-			"Total number of missed rule group evaluations that were not run late, because they would have delayed the current one."),
+			"Missed rule group evaluations that were not run late, because they would have delayed the current one."),
 		restored: counter("deucalion_rules_restored_alerts_total",
-			"Total number of alerts that this node restored from the previous leader."),
+			"Alerts that this node restored from the previous leader."),
 		failures: counter("deucalion_rules_takeover_failures_total",
-			"Total number of failures to restore rule state from the previous leader or to start rule evaluation."),
+			"Failures to restore rule state from the previous leader or to start rule evaluation."),
 	}
 }

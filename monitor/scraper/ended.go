@@ -56,11 +56,11 @@ func (s *Scraper) EndRemovedTargets(node *cluster.Node, state *fsm.FSM, r promet
 		scraper: s, node: node, state: state,
 		ended: promauto.With(r).NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_scrape_ended_targets_total",
-			Help: "Total number of removed targets whose stale markers this node wrote as the leader.",
+			Help: "Removed targets whose stale markers this node wrote as the leader.",
 		}),
 		failures: promauto.With(r).NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_scrape_end_failures_total",
-			Help: "Total number of the leader's checks for removed targets in which a request to a node or a commit failed.",
+			Help: "The leader's checks for removed targets in which a request to a node or a commit failed.",
 		}),
 	}
 	node.HandlePeers(presencePath, serveJSON(s.presence))

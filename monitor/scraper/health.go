@@ -32,7 +32,7 @@ func (s *Scraper) registerHealth(metrics promauto.Factory) {
 	}, s.countUnscraped)
 	s.memberFailures = metrics.NewCounter(prometheus.CounterOpts{
 		Name: "deucalion_scrape_member_commit_failures_total",
-		Help: "Total number of the leader's failed attempts to commit the set of scraping nodes.",
+		Help: "The leader's failed attempts to commit the set of scraping nodes.",
 	})
 	metrics.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "deucalion_scrape_declined_targets",
@@ -44,11 +44,11 @@ func (s *Scraper) registerHealth(metrics promauto.Factory) {
 	})
 	s.peers.failures = metrics.NewCounter(prometheus.CounterOpts{
 		Name: "deucalion_scrape_peer_request_failures_total",
-		Help: "Total number of failed requests to other nodes for their target lists or for probes.",
+		Help: "Failed requests to other nodes for their target lists or for probes.",
 	})
 	s.prober.probes = metrics.NewCounterVec(prometheus.CounterOpts{
 		Name: "deucalion_scrape_probes_total",
-		Help: "Total number of requests that this node sent to check whether it can scrape a target, without storing samples.",
+		Help: "Requests that this node sent to check whether it can scrape a target, without storing samples.",
 	}, []string{"result"})
 	s.prober.probes.WithLabelValues("success")
 	s.prober.probes.WithLabelValues("failure")

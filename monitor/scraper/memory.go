@@ -57,7 +57,7 @@ func newScrapeMemory(o Options) *scrapeMemory {
 		logger:  o.Logger,
 		failures: promauto.With(o.Registerer).NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_scrape_given_up_total",
-			Help: "Total number of scrapes that failed because this node did not have enough memory for them.",
+			Help: "Scrapes that failed because this node did not have enough memory for them.",
 		}),
 	}
 	if o.StoredLabels == nil {

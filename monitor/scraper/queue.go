@@ -65,11 +65,11 @@ func newCommitQueue(o Options, maxStall time.Duration, m *scrapeMemory, tracker 
 		maxStall: maxStall, memory: m, tracker: tracker, logger: o.Logger, last: map[uint64]chan struct{}{},
 		dropped: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_scrape_queue_dropped_total",
-			Help: "Total number of scrapes that waited in the commit queue and could not be committed.",
+			Help: "Scrapes that waited in the commit queue and could not be committed.",
 		}),
 		full: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_scrape_queue_full_total",
-			Help: "Total number of scrapes that delayed the next scrape of their target because the commit queue was full.",
+			Help: "Scrapes that delayed the next scrape of their target because the commit queue was full.",
 		}),
 	}
 	metrics.NewGaugeFunc(prometheus.GaugeOpts{

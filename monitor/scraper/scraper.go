@@ -229,11 +229,11 @@ func New(o Options) (*Scraper, error) {
 	})
 	s.moves = metrics.NewCounterVec(prometheus.CounterOpts{
 		Name: "deucalion_scrape_shard_moves_total",
-		Help: "Total number of targets that moved to (in) or from (out) this node because the set of scraping nodes changed or a node could not scrape them.",
+		Help: "Targets that moved to (in) or from (out) this node because the set of scraping nodes changed or a node could not scrape them.",
 	}, []string{"direction"})
 	s.panics = metrics.NewCounter(prometheus.CounterOpts{
 		Name: "deucalion_scrape_panics_total",
-		Help: "Total number of scrapes that failed with a panic, for example because a label was larger than 16 MiB.",
+		Help: "Scrapes that failed with a panic, for example because a label was larger than 16 MiB.",
 	})
 	registerDeprecatedMetrics(metrics)
 	s.moves.WithLabelValues("in")

@@ -73,28 +73,31 @@ func TestValues(t *testing.T) {
 
 // TestShards checks the example in the sharding guide. Each shard is a separate StatefulSet and
 // therefore a separate cluster (see package cluster/statefulset). The config reloader fills in the
-// label that distinguishes the shards. The Service selects the pods of one shard.
+// label that distinguishes the shards. Each Service selects the pods of one shard.
 func TestShards(t *testing.T) {
-	all := yamlBlocks(t, "sharding.md")
-	text, err := operator.Generate([]byte(all[0]))
+	text, err := operator.Generate([]byte(yamlBlocks(t, "sharding.md")[0]))
 	require.NoError(t, err)
 	var got operator.Generated
 	require.NoError(t, json.Unmarshal(text, &got))
 	require.Len(t, got.Sets, 2)
 	require.Contains(t, got.Config, "shard: $(SHARD)")
-	var service corev1.Service
-	require.NoError(t, yaml.UnmarshalStrict([]byte(all[1]), &service))
+	file, err := os.ReadFile("../../deploy/sharding/kubernetes.yaml")
+	require.NoError(t, err)
+	manifests := strings.Split(string(file), "\n---\n")
+	require.Len(t, manifests, len(got.Sets)+1)
+	var query appsv1.Deployment
+	require.NoError(t, yaml.UnmarshalStrict([]byte(manifests[len(got.Sets)]), &query))
+	thanos, guard := query.Spec.Template.Spec.Containers[0], query.Spec.Template.Spec.Containers[1]
 	for i, set := range got.Sets {
-		pod := set.Spec.Template
-		require.Equal(t, i == 0, labels.SelectorFromSet(service.Spec.Selector).Matches(labels.Set(pod.Labels)))
-		reloader := pod.Spec.Containers[1]
+		reloader := set.Spec.Template.Spec.Containers[1]
 		require.Equal(t, "config-reloader", reloader.Name)
 		require.Contains(t, reloader.Env, corev1.EnvVar{Name: "SHARD", Value: strconv.Itoa(i)})
+		var service corev1.Service
+		require.NoError(t, yaml.UnmarshalStrict([]byte(manifests[i]), &service))
+		for j, other := range got.Sets {
+			require.Equal(t, i == j, labels.SelectorFromSet(service.Spec.Selector).Matches(labels.Set(other.Spec.Template.Labels)))
+		}
+		require.Contains(t, thanos.Args, "--endpoint-strict="+service.Name+"."+service.Namespace+".svc:9090")
 	}
-
-	var query appsv1.Deployment
-	require.NoError(t, yaml.UnmarshalStrict([]byte(all[2]), &query))
-	thanos, guard := query.Spec.Template.Spec.Containers[0], query.Spec.Template.Spec.Containers[1]
-	require.Contains(t, thanos.Args, "--endpoint-strict="+service.Name+"."+service.Namespace+".svc:9090")
 	require.Contains(t, guard.Env, corev1.EnvVar{Name: "GUARD_SHARDS", Value: strconv.Itoa(len(got.Sets))})
 }

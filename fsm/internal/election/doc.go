@@ -3,7 +3,7 @@
 
 // Package election implements HA deduplication from log format level 11 on. It builds one copy of
 // each series from the samples of several replicas that observe the same targets. Package pairs has
-// the rules of the levels 8 to 10, and docs/background/ha-election.md has a state diagram.
+// the rules of the levels 8 to 10, and docs/background/ha-election.md has the promises.
 //
 // # The rules are frozen
 //
@@ -34,6 +34,23 @@
 //     queues with independent lag.
 //   - The quality of a scrape is down, degraded or healthy. A scrape is outranked if another
 //     replica has a better one for the same time.
+//
+// # States of a family
+//
+// The first sender is elected, and the family starts in Storing. A scrape is down if it has only
+// stale markers or up == 0. It is degraded if it suggests a restart: a pending alert, or a recorded
+// value that has fallen by half, or by 1% if it had only risen.
+//
+//	Storing  -> Holding   a scrape is incomplete, down, degraded or follows a gap
+//	Storing  -> Overdue   the failover timeout passes
+//	Holding  -> Storing   the scrape is completed or confirmed, or the wait times out
+//	Holding  -> Takeover  a standby has a better scrape
+//	Holding  -> Down      the stale markers or up == 0 are confirmed
+//	Overdue  -> Storing   the elected replica resumes
+//	Overdue  -> Takeover  a standby has a whole scrape
+//	Down     -> Storing   the elected replica resumes
+//	Down     -> Takeover  a standby resumes first
+//	Takeover -> Storing   the standby's held scrapes are stored, unless a counter goes back in them
 //
 // # The path of a sample
 //

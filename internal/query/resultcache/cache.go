@@ -93,10 +93,10 @@ func New(o Options) *Cache {
 	counter := func(name, help string) prometheus.Counter {
 		return promauto.With(o.Registerer).NewCounter(prometheus.CounterOpts{Name: "deucalion_result_cache_" + name, Help: help})
 	}
-	c.hits = counter("hits_total", "Total number of range queries that reused some or all steps of a cached result.")
-	c.misses = counter("misses_total", "Total number of range queries that consulted the result cache, but were evaluated in full.")
-	c.evictions = counter("evictions_total", "Total number of results that were dropped from the cache to free memory.")
-	c.reusedSteps = counter("reused_steps_total", "Total number of steps of range queries that came from the result cache.")
+	c.hits = counter("hits_total", "Range queries that reused some or all steps of a cached result.")
+	c.misses = counter("misses_total", "Range queries that consulted the result cache, but were evaluated in full.")
+	c.evictions = counter("evictions_total", "Results that were dropped from the cache to free memory.")
+	c.reusedSteps = counter("reused_steps_total", "Steps of range queries that came from the result cache.")
 	promauto.With(o.Registerer).NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "deucalion_result_cache_bytes", Help: "Memory of the cached results of range queries, in bytes.",
 	}, func() float64 { return float64(c.bytes.Load()) })

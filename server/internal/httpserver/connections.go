@@ -49,8 +49,8 @@ func newConnLimiter(maxServed, maxOpen int, reg prometheus.Registerer) *connLimi
 	}
 	return &connLimiter{
 		maxServed: maxServed, maxOpen: maxOpen, open: map[net.Conn]*trackedConn{},
-		rejected: counter("deucalion_http_requests_refused_total", "Total number of requests rejected with status 503 because --web.max-connections was reached."),
-		closed:   counter("deucalion_http_connections_closed_total", "Total number of connections that were closed while waiting for the client, because too many were open."),
+		rejected: counter("deucalion_http_requests_refused_total", "Requests rejected with status 503 because --web.max-connections was reached."),
+		closed:   counter("deucalion_http_connections_closed_total", "Connections that were closed while waiting for the client, because too many were open."),
 	}
 }
 

@@ -135,7 +135,7 @@ func (l *LongTerm) registerHiddenMetrics(reg prometheus.Registerer) (failures pr
 	})
 	return promauto.With(reg).NewCounter(prometheus.CounterOpts{
 		Name: "deucalion_retention_hidden_count_failures_total",
-		Help: "Total number of failed attempts to count the hidden samples.",
+		Help: "Failed attempts to count the hidden samples.",
 	})
 }
 

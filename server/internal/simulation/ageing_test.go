@@ -43,6 +43,15 @@ const (
 
 // TestAgeing gives a cluster the same load every month for over two years, and requires that the
 // last month costs no more than the second. It measures the whole process, so it must run alone.
+//
+// It compares resources, such as the heap, descriptors, disk and bucket, and the work per day. The
+// disks are sized by docs/how-to/size.md, with its fixed part scaled down, and must never reject a
+// write. No node restarts between the two months, because that would hide a leak. The leader
+// changes regularly in the first year, and stays in the second.
+//
+// The method has limits. Periodic work runs once after each skip of the clock, so a small leak per
+// heartbeat would go unnoticed. The load has no scrapes or rules. The lists of the last 1,024 deletes
+// and admin request IDs are still filling up after two years, and are subtracted.
 func TestAgeing(t *testing.T) {
 	months, err := strconv.Atoi(cmp.Or(os.Getenv(envMonths), "25"))
 	require.NoError(t, err, envMonths)
