@@ -32,8 +32,8 @@ const DefaultElectionTimeout = 5 * time.Second
 
 // The range of Config.ElectionTimeout.
 const (
-	minElectionTimeout = time.Second
-	maxElectionTimeout = time.Minute
+	MinElectionTimeout = time.Second
+	MaxElectionTimeout = time.Minute
 )
 
 // Config configures a Node. A zero value selects the default that the field's comment gives.
@@ -181,8 +181,8 @@ func (c Config) withDefaults() (Config, error) {
 	c.BootstrapExpect = cmp.Or(c.BootstrapExpect, 1)
 	c.LogSegmentBytes = cmp.Or(c.LogSegmentBytes, 64<<20)
 	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, DefaultElectionTimeout)
-	if c.ElectionTimeout < minElectionTimeout || c.ElectionTimeout > maxElectionTimeout {
-		return c, fmt.Errorf("--cluster.election-timeout must be between %s and %s, got %s", minElectionTimeout, maxElectionTimeout, c.ElectionTimeout)
+	if c.ElectionTimeout < MinElectionTimeout || c.ElectionTimeout > MaxElectionTimeout {
+		return c, fmt.Errorf("--cluster.election-timeout must be between %s and %s, got %s", MinElectionTimeout, MaxElectionTimeout, c.ElectionTimeout)
 	}
 	c.RecoveryWait = cmp.Or(c.RecoveryWait, 10*time.Second)
 	c.SnapshotLogBytes = cmp.Or(c.SnapshotLogBytes, 16<<20)

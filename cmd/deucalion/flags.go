@@ -22,6 +22,8 @@ import (
 	"github.com/prometheus/prometheus/scrape"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/monitor/island"
 	"github.com/deucaliondb/deucalion/server"
@@ -273,9 +275,10 @@ func (o *options) check() error {
 			o.server.Cluster.Node.BootstrapExpect = kubernetesBootstrapExpect
 		}
 	}
-	if err := errors.Join(o.ignored.check(), o.checkAccess()); err != nil {
+	if err := errors.Join(o.ignored.check(), o.checkAccess(), gossip.CheckPeers(o.server.Cluster.Node.Peers)); err != nil {
 		return err
 	}
+	election := o.server.Cluster.Node.ElectionTimeout
 	switch after := o.server.Cluster.IslandAfter; {
 	case after != 0 && after < island.MinAfter:
 		return fmt.Errorf("--cluster.island-after must be 0 or at least %s, to leave time for a leader election", island.MinAfter)
@@ -297,8 +300,9 @@ func (o *options) check() error {
 		return fmt.Errorf("--storage.min-free must not be negative, got %s", units.Base2Bytes(o.server.Cluster.Node.MinFree))
 	case o.server.Web.API.Reads.MaxStaleness <= 0:
 		return fmt.Errorf("--query.max-staleness must be positive, got %s", model.Duration(o.server.Web.API.Reads.MaxStaleness))
-	case o.server.Cluster.Node.ElectionTimeout <= 0:
-		return fmt.Errorf("--cluster.election-timeout must be positive, got %s", model.Duration(o.server.Cluster.Node.ElectionTimeout))
+	case election < cluster.MinElectionTimeout || election > cluster.MaxElectionTimeout:
+		return fmt.Errorf("--cluster.election-timeout must be between %s and %s, got %s",
+			model.Duration(cluster.MinElectionTimeout), model.Duration(cluster.MaxElectionTimeout), model.Duration(election))
 	case o.server.Cluster.Node.UnshippedLogBytes <= 0:
 		return fmt.Errorf("--raft.unshipped-log-size must be positive, got %s", units.Base2Bytes(o.server.Cluster.Node.UnshippedLogBytes))
 	case o.server.Cluster.Node.SnapshotMaxRate < 0:
