@@ -163,6 +163,8 @@ func (c comparison) compareItems(m peers.Status) (differences, own []rollout.Sec
 	}
 	if applied, ok := inEffectField.Get(m).LastKnown(); !ok {
 		pending = "has no quorum or has not caught up with the leader"
+	} else if applied != c.inEffect && c.viewLags() {
+		pending = "cannot be compared until node " + c.view.Self + " has caught up; ask another node"
 	} else if applied != c.inEffect {
 		pending = "is switching to another configuration"
 	}
@@ -171,6 +173,15 @@ func (c comparison) compareItems(m peers.Status) (differences, own []rollout.Sec
 		differences[i].InheritedFrom = c.view.Inheritance[s.Name].Holders(m.ID, differing[agreed.Section(s.Name)]...)
 	}
 	return differences, sections(minority), pending
+}
+
+// viewLags reports whether the node that answers does not know the configuration in effect, as just
+// after a restart.
+func (c comparison) viewLags() bool {
+	return slices.ContainsFunc(c.members, func(m peers.Status) bool {
+		_, known := inEffectField.Get(m).LastKnown()
+		return m.ID == c.view.Self && !known
+	})
 }
 
 // isMachineLocal reports whether an item has only machine-local targets on some member, and other

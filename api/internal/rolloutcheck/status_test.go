@@ -67,6 +67,7 @@ func (c *cluster) commit(config agreed.Config) {
 func TestStatus(t *testing.T) {
 	exemplars := []map[string]string{{"setting": "max_exemplars", "value": "9"}}
 	apiIsLocal := map[agreed.Section][]string{agreed.Jobs: {"api"}, agreed.StaticTargets: {"api host:80"}}
+	const askAnother = "pending: cannot be compared until node n1 has caught up; ask another node"
 	const uncommitted = "pending: has a configuration that the leader has not committed yet"
 	for name, tc := range map[string]struct {
 		change func(c *cluster)
@@ -117,6 +118,10 @@ func TestStatus(t *testing.T) {
 			func(c *cluster) { delete(c.members[2].Told, "configuration_in_effect") },
 			[3]string{2: "pending: has no quorum or has not caught up with the leader"},
 		},
+		"the answering node has restarted": {func(c *cluster) {
+			c.view.Agreed = nil
+			delete(c.members[0].Told, "configuration_in_effect")
+		}, [3]string{"pending: has no quorum or has not caught up with the leader", askAnother, askAnother}},
 		"node down": {
 			func(c *cluster) { c.members[1] = peers.Status{ID: "n2", Role: peers.RoleUnreachable} },
 			[3]string{1: "unreachable: is unreachable"},
