@@ -82,7 +82,8 @@ for i in 1 2 3; do
   echo "n$i is ready: http://127.0.0.1:$port (pid ${pids[i]}, log $dir/n$i.log)"
 done
 echo "Ctrl-C stops all three. A node that exits, for example after kill -9, is restarted after 5 s."
-while sleep 1; do
+# The redirection hides the command line that the shell prints when a node is killed.
+while { sleep 1; } 2>/dev/null; do
   for i in 1 2 3; do
     if ! kill -0 "${pids[i]}" 2>/dev/null; then
       echo "n$i exited; see $dir/n$i.log"
