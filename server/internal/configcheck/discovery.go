@@ -23,7 +23,7 @@ func ExplainDiscovery(err error) error {
 	if field == nil || !omitsDiscoveries() {
 		return err
 	}
-	return fmt.Errorf(`%w; this binary was built without most service discoveries (tag remove_all_sd), so unless %s is misspelled, use "make server" or "make cluster ALL_SD=1"`,
+	return fmt.Errorf(`%w; this binary was built without most service discoveries (tag remove_all_sd), so for %s, use "make server" or "make cluster ALL_SD=1", unless the name is misspelled`,
 		err, field[1])
 }
 
