@@ -175,20 +175,26 @@ func TestLeaderScrapes(t *testing.T) {
 	sd := filepath.Join(t.TempDir(), "sd.json")
 	writeTargets(t, sd, 10)
 	nodes := startScrapers(t, scraper.ShardLeader, entry.Settings{}, farmConfig(f, sd))
+	// A busy machine causes spurious elections, so each check looks for the current leader.
 	var leader *scrapeNode
+	ownedByLeader := func(owners map[string]string) bool {
+		i := slices.IndexFunc(nodes, func(n *scrapeNode) bool { return n.IsLeader() && ownedBy(n.ID())(owners) })
+		if i >= 0 {
+			leader = nodes[i]
+		}
+		return i >= 0
+	}
 	for end := time.Now().Add(2 * testnode.Timeout); ; {
-		leader = testnode.Leader(t, nodes)
-		awaitOwners(t, f, 10, ownedBy(leader.ID()))
-		err := leader.TransferLeadership(t.Context(), "")
-		if err == nil {
+		awaitOwners(t, f, 10, ownedByLeader)
+		first := leader
+		err := first.TransferLeadership(t.Context(), "")
+		awaitOwners(t, f, 10, ownedByLeader)
+		if leader != first {
 			break
 		}
-		// Retry, because a busy machine causes spurious elections.
-		require.True(t, time.Now().Before(end), err)
+		require.True(t, time.Now().Before(end), "the leader did not change: %v", err)
 	}
-	next := testnode.Leader(t, slices.DeleteFunc(slices.Clone(nodes), func(n *scrapeNode) bool { return n == leader }))
-	awaitOwners(t, f, 10, ownedBy(next.ID()))
-	requireNoStaleMarkers(t, next)
+	requireNoStaleMarkers(t, leader)
 }
 
 // requireNoStaleMarkers checks that no series was marked stale, except for targets with a failed
