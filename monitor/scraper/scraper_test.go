@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -50,13 +51,11 @@ func writeTargets(t *testing.T, path string, n int) {
 func awaitOwners(t *testing.T, f *targetFarm, n int, ok func(owners map[string]string) bool) map[string]string {
 	t.Helper()
 	var found map[string]string
-	require.Eventually(t, func() bool {
+	require.EventuallyWithT(t, func(t *assert.CollectT) {
 		owners, err := f.owners(time.Now().Add(-f.window), n)
-		if err != nil || !ok(owners) {
-			return false
-		}
+		require.NoError(t, err)
+		require.True(t, ok(owners), "unexpected owners: %v", owners)
 		found = owners
-		return true
 	}, testnode.Timeout, 100*time.Millisecond)
 	return found
 }
