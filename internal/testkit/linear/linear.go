@@ -11,6 +11,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"reflect"
@@ -26,14 +27,20 @@ type Operation struct {
 	Call, Return int64
 }
 
+// startDir is the initial working directory, which a test may leave. On an error it is empty, which
+// selects the current one.
+var startDir, _ = os.Getwd()
+
 // Check checks each history and returns a description of its problem, or "" if it is linearizable.
-// It requires the go command, and a working directory within the main module.
+// It requires the go command, and that the process started within the main module.
 func Check(ctx context.Context, histories [][]Operation) ([]string, error) {
 	in, err := json.Marshal(histories)
 	if err != nil {
 		return nil, err
 	}
-	dir, err := exec.CommandContext(ctx, "go", "list", "-f", "{{.Dir}}", reflect.TypeFor[Operation]().PkgPath()).Output()
+	list := exec.CommandContext(ctx, "go", "list", "-f", "{{.Dir}}", reflect.TypeFor[Operation]().PkgPath())
+	list.Dir = startDir
+	dir, err := list.Output()
 	if err != nil {
 		return nil, fmt.Errorf("find the checker's source: %w", err)
 	}
