@@ -12,6 +12,7 @@ var regressions = map[string][]uint64{
 	// A merge with a later part of a block overtook an earlier part.
 	"TestFirstWriteWins": {18, 21, 28},
 	"TestFiveNodeOutages": {
+		1, // The test let an island see an alert's cause only just before it rejoined.
 		5, // The test did not expect a deposed leader's log to commit a failed scrape before the backfill.
 	},
 	"TestLives": {

@@ -114,6 +114,7 @@ func (f *fiveNodes) awaitNoIslands() {
 	for f.sum("deucalion_island") > 0 && time.Since(f.repairedAt) < progressTimeout {
 		time.Sleep(250 * time.Millisecond)
 	}
+	require.Zero(f, f.sum("deucalion_island"), "islands %s after the repair", progressTimeout)
 }
 
 // splitIntoZones makes a 2+2+1 partition.
