@@ -29,7 +29,7 @@ INFO     := github.com/prometheus/common/version
 LDFLAGS   = -s -w -X $(INFO).Version=$(BUILD_VERSION) -X $(INFO).Revision=$(REVISION) -X $(INFO).Branch=$(BRANCH) \
             -X $(INFO).BuildUser=$(shell id -un)@$(shell uname -n) -X $(INFO).BuildDate=$(DATE)
 
-# The unit test packages. The packages below test/ start real processes, and at most two of them
+# The unit test packages. The packages below test/ start real processes, and only a few of them
 # run at a time because they are sensitive to timing.
 UNIT := $(GO) list ./... | grep -v /deucalion/test/
 # Prints the tests that "make test" shortens, or omits because they need all service discoveries.
@@ -160,7 +160,7 @@ long: ## run the full versions of the tests that "make test" shortens, except th
 processes: ## run the process-level tests that "make test" omits; SHORT=-short shortens them; ALSO adds packages, E2E=1 the tests of "make e2e"
 	$(GO) test $(SHORT) -timeout 25m -p 2 -count 1 -skip '^TestFailover$$' $(ALSO) \
 	  $$($(GO) list ./test/... | grep -v -e /test/layout -e /test/docs $(patsubst ./%,-e /%$$,$(ESSENTIAL) $(APART) $(SENSITIVE)))
-	$(GO) test $(SHORT) -tags $(TAGS),$(if $(E2E),e2e) -timeout 25m -p 2 -count 1 $(SENSITIVE)
+	$(GO) test $(SHORT) -tags $(TAGS),$(if $(E2E),e2e) -timeout 25m -p 3 -count 1 $(SENSITIVE)
 
 root-test: ## run the tests that need root
 	GO=$(GO) test/scripts/root.sh

@@ -12,6 +12,11 @@ for want in "$@"; do
 done
 [ ${#missing[@]} -gt 0 ] || exit 0
 
+# Suites run concurrently, and apt-get fails instead of waiting for another one. Any user can lock
+# this directory.
+exec 9</etc/apt
+flock 9
+
 echo "installing ${missing[*]}"
 sudo=()
 [ "$(id -u)" -eq 0 ] || sudo=(sudo)

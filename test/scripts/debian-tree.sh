@@ -25,7 +25,7 @@ build() {
   sudo=()
   [ "$(id -u)" -eq 0 ] || sudo=(sudo)
   PATH=$PATH:/usr/sbin
-  flock "$cache/deucalion-install.lock" "$(dirname "$0")/debian-install.sh" debootstrap
+  "$(dirname "$0")/debian-install.sh" debootstrap
   [ -n "$(mirror)" ] || "${sudo[@]}" apt-get update -qq </dev/null
   url=$(mirror)
   if [ -z "$url" ]; then

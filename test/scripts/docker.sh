@@ -72,12 +72,9 @@ start_engine() {
     echo "no Docker engine responds, and a private one needs root" >&2
     exit 1
   fi
-  (
-    flock 9
-    "$scripts/debian-install.sh" dockerd=docker.io iptables ip=iproute2
-    # Since Debian 13, the client is a separate package.
-    "$scripts/debian-install.sh" docker=docker-cli
-  ) >&2 9>"$cache/deucalion-install.lock"
+  "$scripts/debian-install.sh" dockerd=docker.io iptables ip=iproute2 >&2
+  # Since Debian 13, the client is a separate package.
+  "$scripts/debian-install.sh" docker=docker-cli >&2
   unset DOCKER_CONTEXT DOCKER_TLS DOCKER_TLS_VERIFY DOCKER_CERT_PATH
   export DOCKER_HOST=unix://$dir/docker.sock
   # With its own session and a parent-death signal, the engine cleans up even after a SIGKILL of

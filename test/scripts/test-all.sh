@@ -16,12 +16,10 @@ if [ "${FULL:-}" = 1 ]; then
   lives=4
   failovers=10
   race=race
-  crash_race=1
 else
   lives=1
   failovers=5
   race=race-core
-  crash_race=
 fi
 
 work=$(mktemp -d)
@@ -82,13 +80,16 @@ step() {
 # suite NAME TARGET [VARIABLE=VALUE...]
 suite() { step "$1" "${make[@]}" "${@:2}"; }
 
-# start NAME TARGET...: runs make in the background at the lowest priority. The job has no deadline
-# until collect waits for it, because it may get no CPU time before that. Here timeout only passes
-# signals on to all processes of the job.
+# start NAME COMMAND...: runs a command in the background. The job has no deadline until collect
+# waits for it, because at a low priority it may get no CPU time before that. Here timeout only
+# passes signals on to all processes of the job.
 start() {
-  nice -n 19 timeout --kill-after=30 0 "${timed[@]}" "$work/$1.time" "${make[@]}" --keep-going "${@:2}" >"$work/$1.log" 2>&1 &
+  timeout --kill-after=30 0 "${timed[@]}" "$work/$1.time" "${@:2}" >"$work/$1.log" 2>&1 &
   pids[$1]=$!
 }
+
+# start_low NAME TARGET...: starts make at the lowest priority.
+start_low() { start "$1" nice -n 19 "${make[@]}" --keep-going "${@:2}"; }
 
 # collect NAME: waits for a background job, prints its output and records its result.
 collect() {
@@ -113,15 +114,12 @@ suite "build" build
 # The CPU-bound checks that do not depend on timing run at low priority, on the CPU time that the
 # other suites leave while they wait. The first job begins with the packages that later steps need.
 # The tests in these jobs must have no deadlines in real time.
-start "precompile, lint, Go API" precompile lint apidiff chart operator licenses
-start "simulation, ageing" simulation ageing LIVES="$lives" DEUCALION_SIMULATION_TIMEOUT=0
-start "differential queries" differential
-start "injected bugs, simulated time" plants CLOCK=simulated
+start_low "precompile, lint, Go API" precompile lint apidiff chart operator licenses
+start_low "simulation, ageing" simulation ageing LIVES="$lives" DEUCALION_SIMULATION_TIMEOUT=0
+start_low "differential queries" differential
+start_low "injected bugs, simulated time" plants CLOCK=simulated
 
-suite "upgrade" upgrade
-suite "debian package" release-test
 suite "test" test
-suite "web UI" page-test
 # The memory suite comes first, so that it runs beside test/alerts, which mostly waits.
 suite "processes" processes SHORT=-short ALSO=./test/memory E2E=1
 suite "long tests" long
@@ -133,15 +131,26 @@ if [ "$(id -u)" -ne 0 ]; then
   root=(sudo -E env --unset=DEUCALION_BUILD_DIR "PATH=$PATH")
   step "root-only tests" "${root[@]}" "${make[@]}" root-test
 fi
-step "containers" "${root[@]}" "${make[@]}" containers
-step "faults" "${root[@]}" "${make[@]}" faults DEUCALION_FAULT_SECONDS=120
 step "debian's file system tools" "${root[@]}" test/scripts/debian-install.sh mkfs.ext4=e2fsprogs mkfs.xfs=xfsprogs
 step "power cuts" "${root[@]}" "${make[@]}" power SHORT=-short DEUCALION_POWER_RUNS=1
 step "overload" "${root[@]}" "${make[@]}" overload
-step "injected bugs, real time" "${root[@]}" "${make[@]}" plants CLOCK=real
+
+# These suites mostly wait and need less than a core each, so two run at a time.
+start "upgrade" "${make[@]}" upgrade
+suite "web UI" page-test
+step "containers" "${root[@]}" "${make[@]}" containers
+collect "upgrade"
+
+start "debian package" "${make[@]}" release-test
+step "faults" "${root[@]}" "${make[@]}" faults DEUCALION_FAULT_SECONDS=120
+collect "debian package"
+
+start "injected bugs, real time" "${root[@]}" "${make[@]}" plants CLOCK=real
 suite "all features with race detector" race-nodes
 DEUCALION_RACE=1 suite "failovers with race detector" kill DEUCALION_FAILOVERS="$failovers"
-DEUCALION_RACE=$crash_race suite "crash points" crash DEUCALION_CRASH_ROUNDS=18
+collect "injected bugs, real time"
+
+DEUCALION_RACE=1 suite "crash points with race detector" crash DEUCALION_CRASH_ROUNDS=18
 suite "unit tests with race detector" "$race"
 collect "precompile, lint, Go API"
 collect "simulation, ageing"
