@@ -23,6 +23,7 @@ var regressions = map[string][]uint64{
 	"TestOutages": {
 		4, // A restarted node with an empty state committed a scrape without its slot.
 		1, // A backfill added a scrape to a slot that a make-up scrape had filled.
+		2, // The test allowed an HA pair two gaps, but each outage in which a replica crashes can leave one.
 	},
 	"TestHALoneSender": {
 		27,  // A firing alert in a hanging shard was ended by a later pending one.

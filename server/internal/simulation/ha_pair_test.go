@@ -24,9 +24,9 @@ const (
 	pairInterval = int64(2000) // scrape interval of a replica, in milliseconds
 	pairBatch    = 50
 	pairRestart  = time.Minute // longest downtime of a replica
-	// maxPairGaps is the number of gaps that a run may leave. Without an out-of-order window, a
-	// replica that lags during the other one's restart can deliver too late to fill one.
-	maxPairGaps = 2
+	// pairBacklog is the delay from which a sample is part of a backlog. Without an out-of-order
+	// window, a backlog can arrive too late to fill the gap that the other replica's restart left.
+	pairBacklog = 4 * pairInterval
 )
 
 // haPair simulates an HA pair of Prometheus servers that write the same series. Each replica
@@ -36,6 +36,7 @@ type haPair struct {
 	settling atomic.Bool // whether the replicas have stopped crashing
 	mu       sync.Mutex  // protects the following fields
 	accepted []int64     // timestamps of the samples that were acknowledged and not rejected
+	timely   []int64     // those of accepted that were not part of a backlog
 	sent     map[pairSample]bool
 }
 
@@ -106,6 +107,9 @@ func (p *haPair) send(name string, times []int64, rng *rand.Rand) bool {
 		for _, t := range times {
 			if !slices.ContainsFunc(out.RefusedSamples, func(r fsm.RejectedSample) bool { return r.T == t }) {
 				p.accepted = append(p.accepted, t)
+				if time.Now().UnixMilli()-t < pairBacklog {
+					p.timely = append(p.timely, t)
+				}
 			}
 		}
 		return nil
@@ -114,9 +118,8 @@ func (p *haPair) send(name string, times []int64, rng *rand.Rand) bool {
 }
 
 // check verifies that the samples of the replicas were deduplicated, and that no gap is left where
-// an acknowledged sample could have filled it.
+// a timely sample could have filled it.
 func (p *haPair) check(row []sample) {
-	gaps := 0
 	for i := 1; i < len(row); i++ {
 		a, b := row[i-1].t, row[i].t
 		// A replica that restarts quickly can scrape twice in a row, and its samples are not thinned.
@@ -124,11 +127,11 @@ func (p *haPair) check(row []sample) {
 		if 2*(b-a) < pairInterval && !slices.ContainsFunc(pairReplicas, sentBoth) {
 			p.w.Errorf("duplicate samples of the HA pair at %d and %d", a, b)
 		}
-		if 2*(b-a) > 3*pairInterval+10 && slices.ContainsFunc(p.accepted, func(t int64) bool { return 2*(t-a) >= pairInterval && 2*(b-t) >= pairInterval }) {
-			gaps++
+		if 2*(b-a) > 3*pairInterval+10 && slices.ContainsFunc(p.timely, func(t int64) bool { return 2*(t-a) >= pairInterval && 2*(b-t) >= pairInterval }) {
+			p.w.Errorf("gap in the samples of the HA pair from %d to %d", a, b)
 		}
 	}
-	if gaps > maxPairGaps || len(row) == 0 || row[len(row)-1].t < slices.Max(p.accepted)-3*pairInterval/2 {
-		p.w.Errorf("%d gaps in the %d stored samples of the HA pair, which sent %d", gaps, len(row), len(p.accepted))
+	if len(row) == 0 || row[len(row)-1].t < slices.Max(p.accepted)-3*pairInterval/2 {
+		p.w.Errorf("the %d stored samples of the HA pair lack the last of the %d that it sent", len(row), len(p.accepted))
 	}
 }
