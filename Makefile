@@ -121,7 +121,7 @@ cluster: $(if $(ALL_SD),server,minimal) ## run three nodes on ports 9090, 9092 a
 	deploy/cluster.sh bin/$(if $(ALL_SD),,minimal/)deucalion .cluster
 
 # Builds Thanos into the given file.
-THANOS = $(GO) build -C test/thanos -tags slicelabels -ldflags=-w -o $(1) github.com/thanos-io/thanos/cmd/thanos
+THANOS = $(GO) build -C test/thanos -tags $(TAGS),slicelabels -ldflags=-w -o $(1) github.com/thanos-io/thanos/cmd/thanos
 
 sharding: server ## run two clusters, a sender and Thanos Ruler under Thanos Query on port 10902; needs HAProxy with Lua, and curl
 	$(call THANOS,../../bin/thanos)

@@ -73,7 +73,7 @@ func BuildThanos(t *testing.T) string {
 	if bin := os.Getenv("DEUCALION_THANOS"); bin != "" {
 		return bin
 	}
-	return buildModule(t, "thanos", "github.com/thanos-io/thanos/cmd/thanos", "-tags=slicelabels", "-ldflags=-w")
+	return buildModule(t, "thanos", "github.com/thanos-io/thanos/cmd/thanos", "-tags=disable_grpc_modules,slicelabels", "-ldflags=-w")
 }
 
 // BuildVMAgent is like BuildStock for the vmagent of test/victoria.

@@ -114,7 +114,8 @@ suite "build" build
 # The CPU-bound checks that do not depend on timing run at low priority, on the CPU time that the
 # other suites leave while they wait. The first job begins with the packages that later steps need.
 # The tests in these jobs must have no deadlines in real time.
-start_low "precompile, lint, Go API" precompile lint apidiff chart operator licenses
+# The compiler and the linters need less CPU time with a larger heap.
+GOGC=400 GOMEMLIMIT=3GiB start_low "precompile, lint, Go API" precompile lint apidiff chart operator licenses
 start_low "simulation, ageing" simulation ageing LIVES="$lives" DEUCALION_SIMULATION_TIMEOUT=0
 start_low "differential queries" differential
 start_low "injected bugs, simulated time" plants CLOCK=simulated
