@@ -124,6 +124,9 @@ type fault struct {
 	inject, undo func(*local.Server) error
 	// notice is how long the node takes to find out that it is not ready, if it keeps responding.
 	notice time.Duration
+	// refuses is set if the node refuses connections before it is marked as down. HAProxy then keeps
+	// trying it, and aborts the requests that are connecting to it at the moment of the marking.
+	refuses bool
 }
 
 // ejectLimit is how long the load balancer may take to mark a failed node as down. An overloaded
@@ -159,16 +162,23 @@ func (b *balancer) injectOnce(t *testing.T, c *local.Cluster, f fault, written *
 	var failing sync.WaitGroup
 	defer failing.Wait()
 	var err error
+	var injected time.Time
 	begin := time.Now()
 	// Run concurrently, because a shutdown may be slow and the node must be marked as down when it
 	// starts.
-	failing.Go(func() { err = f.inject(victim) })
+	failing.Go(func() {
+		err = f.inject(victim)
+		injected = time.Now()
+	})
 	b.await(t, i, "DOWN")
 	out = time.Since(begin)
 	failing.Wait()
 	require.NoError(t, err)
 	t.Logf("marked as down after %s", out.Round(time.Millisecond))
 	w.await(t, 20)
+	if f.refuses {
+		w.allowDisconnect(injected, begin.Add(out))
+	}
 	require.NoError(t, f.undo(victim))
 	b.await(t, i, "UP")
 	w.await(t, 20)
@@ -188,8 +198,8 @@ func TestBalancer(t *testing.T) {
 	}
 	start := func(n *local.Server) error { return n.Start() }
 	for _, f := range []fault{
-		{name: "follower killed", inject: (*local.Server).Kill, undo: start},
-		{name: "leader killed", leader: true, inject: (*local.Server).Kill, undo: start},
+		{name: "follower killed", refuses: true, inject: (*local.Server).Kill, undo: start},
+		{name: "leader killed", leader: true, refuses: true, inject: (*local.Server).Kill, undo: start},
 		{name: "follower paused", inject: (*local.Server).Pause, undo: (*local.Server).Resume},
 		{name: "leader paused", leader: true, inject: (*local.Server).Pause, undo: (*local.Server).Resume},
 		{name: "leader stopped", leader: true, inject: (*local.Server).Stop, undo: start},

@@ -7,8 +7,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -36,7 +38,14 @@ type workload struct {
 	wg      sync.WaitGroup
 
 	mu   sync.Mutex // Protects errs.
-	errs []error
+	errs []requestError
+}
+
+// requestError is the failure of one request of a workload.
+type requestError struct {
+	error
+	client int
+	begin  time.Time
 }
 
 // startWorkload sends requests to s until stop is called, with one client per writer and reader. It
@@ -62,7 +71,7 @@ func startWorkload(t *testing.T, s *local.Server, written *atomic.Int64) *worklo
 				}
 				if err != nil && ctx.Err() == nil {
 					w.mu.Lock()
-					w.errs = append(w.errs, fmt.Errorf("client %d, request %d: %w", i, n, err))
+					w.errs = append(w.errs, requestError{fmt.Errorf("client %d, request %d: %w", i, n, err), i, begin})
 					w.mu.Unlock()
 				}
 				w.counts[i].Add(1)
@@ -140,12 +149,30 @@ func (w *workload) await(t *testing.T, n int64) {
 	})
 }
 
+// allowDisconnect excuses each client's first request that began between from and to and was
+// disconnected without a response.
+func (w *workload) allowDisconnect(from, to time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for client := range w.counts {
+		if i := slices.IndexFunc(w.errs, func(e requestError) bool {
+			return e.client == client && errors.Is(e.error, io.EOF) && e.begin.After(from) && e.begin.Before(to)
+		}); i >= 0 {
+			w.errs = slices.Delete(w.errs, i, i+1)
+		}
+	}
+}
+
 // stop stops the workload and fails the test if any request failed.
 func (w *workload) stop(t *testing.T) {
 	t.Helper()
 	w.cancel()
 	w.wg.Wait()
-	require.NoError(t, errors.Join(w.errs...))
+	var errs []error
+	for _, e := range w.errs {
+		errs = append(errs, e)
+	}
+	require.NoError(t, errors.Join(errs...))
 }
 
 // requireWritten checks that every node has at least the acknowledged number of samples.
