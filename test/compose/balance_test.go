@@ -136,8 +136,9 @@ const (
 	ejectTries = 3
 )
 
-// testFault injects f and recovers from it. Clients of the load balancer must see no errors. The
-// load balancer must mark the node as down in time, and as up once it is ready again.
+// testFault injects f and recovers from it. Clients of the load balancer must see no errors,
+// except as described at fault.refuses. The load balancer must mark the node as down in time, and as
+// up once it is ready again.
 func (b *balancer) testFault(t *testing.T, c *local.Cluster, f fault, written *atomic.Int64) {
 	t.Helper()
 	out, limit := b.injectOnce(t, c, f, written), f.notice+ejectLimit

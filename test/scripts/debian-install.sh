@@ -15,7 +15,10 @@ done
 # Suites run concurrently, and apt-get fails instead of waiting for another one. Any user can lock
 # this directory.
 exec 9</etc/apt
-flock 9
+if ! flock --timeout 1800 9; then
+  echo "another installation has held the lock on /etc/apt for 30 minutes" >&2
+  exit 1
+fi
 
 echo "installing ${missing[*]}"
 sudo=()
