@@ -1,0 +1,139 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package leftover keeps the live blocks and temporary snapshots of an earlier process until the node
+// knows that it can replace them.
+//
+// After a crash, the newest snapshot and the log replace them. But a file copy of a running node can
+// miss all snapshots and a part of the log, and the leftovers are then the last copy of the samples.
+// Package survivor reads them.
+package leftover
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/deucaliondb/deucalion/internal/util/blockpos"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
+)
+
+const (
+	// Name is the directory of the leftovers, within the data directory.
+	Name = "leftover"
+	// DivergedSuffix marks a snapshot that must never be restored, because it is from another log.
+	DivergedSuffix = ".diverged" + durable.TmpSuffix
+	// RecoveryScratch is the working directory of a forced recovery, which holds only derived files.
+	RecoveryScratch = "recover" + durable.TmpSuffix
+
+	// minFreeToLoad is the disk space for the directories that loading a snapshot creates.
+	minFreeToLoad = 4 << 20
+)
+
+// SetAside moves the leftovers in the data directory dir out of the way of a start. It copies no
+// data. verified reports whether the newest snapshot exists and has passed its checks.
+func SetAside(dir string, verified bool) error {
+	free, _, err := durable.DiskSpace(dir)
+	isFull := err == nil && free < minFreeToLoad
+	linked := linkedFiles(dir)
+	var keep []string
+	for _, path := range slices.Concat(glob(dir, "live/[0-7]*"), glob(dir, "snapshots-raft/*"+durable.TmpSuffix)) {
+		unique, err := uniqueFiles(path, linked)
+		if err != nil {
+			return err
+		}
+		isRedundant := len(unique) == 0 || filepath.Base(path) == RecoveryScratch
+		// A node must start on a full disk too, so it cannot wait for the check of the log there.
+		mustYield := isFull && (verified || !slices.Contains(unique, "index"))
+		if !isRedundant && !mustYield {
+			keep = append(keep, path)
+		} else if err := os.RemoveAll(path); err != nil {
+			return err
+		}
+	}
+	for _, path := range keep {
+		if err := move(path, filepath.Join(dir, Name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func move(path, parent string) error {
+	if err := errors.Join(durable.MkdirAll(parent, 0o755), durable.SyncTree(path)); err != nil {
+		return err
+	}
+	for to := filepath.Join(parent, filepath.Base(path)); ; to += "_" {
+		if _, err := os.Lstat(to); err != nil {
+			return durable.Rename(path, to)
+		}
+	}
+}
+
+// linkedFiles returns the inodes of the block files that a start leaves in place.
+func linkedFiles(dir string) map[uint64]bool {
+	linked := map[uint64]bool{}
+	for _, root := range slices.Concat(glob(dir, "snapshots-raft/[0-9]*"), glob(dir, "imports/*")) {
+		if !strings.HasSuffix(root, durable.TmpSuffix) {
+			_ = eachFile(root, func(_ string, inode uint64) { linked[inode] = true }) // An error only keeps more.
+		}
+	}
+	return linked
+}
+
+// uniqueFiles returns the base names of the files below root that are not among linked.
+func uniqueFiles(root string, linked map[uint64]bool) (names []string, err error) {
+	err = eachFile(root, func(name string, inode uint64) {
+		if !linked[inode] {
+			names = append(names, name)
+		}
+	})
+	return names, err
+}
+
+// eachFile visits the files below root that are not empty.
+func eachFile(root string, visit func(name string, inode uint64)) error {
+	return filepath.WalkDir(root, func(_ string, e fs.DirEntry, err error) error {
+		if err != nil || e.IsDir() {
+			return err
+		}
+		info, err := e.Info()
+		if err == nil && info.Size() > 0 {
+			visit(e.Name(), info.Sys().(*syscall.Stat_t).Ino)
+		}
+		return err
+	})
+}
+
+// Position returns the index that the log must reach to replace the live blocks that were set aside,
+// or 0 if there are none.
+func Position(dir string) (index uint64) {
+	for _, file := range glob(dir, Name+"/*/index") {
+		index = max(index, blockpos.Read(filepath.Dir(file)), 1)
+	}
+	return index
+}
+
+// Discard deletes the leftovers, including the log segments that package raftlog has kept.
+func Discard(dir string) (err error) {
+	if len(glob(dir, Name+"*")) > 0 {
+		err = durable.RemoveAll(filepath.Join(dir, Name))
+	}
+	for _, segment := range glob(dir, "raft/wal/*.unlisted") {
+		err = errors.Join(err, durable.Remove(segment))
+	}
+	return err
+}
+
+// glob is like filepath.Glob, but dir may contain special characters.
+func glob(dir, pattern string) []string {
+	names, _ := fs.Glob(os.DirFS(dir), pattern) // Only fails for a malformed pattern.
+	for i, name := range names {
+		names[i] = filepath.Join(dir, name)
+	}
+	return names
+}
