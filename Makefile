@@ -73,11 +73,11 @@ FUZZTIME                 ?= 10s
 BENCH_FLAGS              ?=
 # The commits of the releases in CONTRIBUTING.md, oldest first. "make compatibility" compares this
 # tree with each of them.
-RELEASES                 := febe96c 4d36677 f953d4e4 4f8a2e55
+RELEASES                 := febe96c 4d36677 f953d4e4 4f8a2e55 92089f36
 # "make upgrade" starts from PREVIOUS. It also starts from OLDER_FORMAT, the latest release with a
 # lower log format level than PREVIOUS, so that it always tests a change of the level.
 PREVIOUS                 ?= $(lastword $(RELEASES))
-OLDER_FORMAT             ?= f953d4e4
+OLDER_FORMAT             ?= 4f8a2e55
 
 # The web UI needs Node.js 20.19 or newer. Without it, the binary serves a placeholder page.
 PAGE := ui/embedded/dist/index.html

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/prometheus/prometheus/prompb"
@@ -19,19 +20,23 @@ import (
 	"github.com/deucaliondb/deucalion/test/upgrade"
 )
 
-// bucketRelease is a bucket that the first release wrote.
-const bucketRelease = "testdata/v0.1/bucket"
-
-// TestBucket restores from a bucket that the first release wrote: first from its backup, and then
-// from only the blocks that it had uploaded before the backup.
+// TestBucket restores from the buckets that releases wrote: first from the backup, and then from
+// only the blocks that were uploaded before the backup.
 func TestBucket(t *testing.T) {
-	if os.Getenv(fixtureEnv) != "" {
-		makeBucket(t)
-		return
+	archives, err := filepath.Glob("testdata/*/bucket.tar.gz")
+	require.NoError(t, err)
+	require.NotEmpty(t, archives)
+	for _, archive := range archives {
+		t.Run(filepath.Base(filepath.Dir(archive)), func(t *testing.T) {
+			testBucket(t, strings.TrimSuffix(archive, ".tar.gz"))
+		})
 	}
-	want := recorded(t, bucketRelease).Data
+}
+
+func testBucket(t *testing.T, release string) {
+	want := recorded(t, release).Data
 	dir := t.TempDir()
-	unpack(t, bucketRelease, dir)
+	unpack(t, release, dir)
 	s := startWithLongRetention(t)
 	runCommand(t, "restore", "--from="+dir, "--url=http://"+s.Addr)
 	require.Empty(t, client.Diff(want, readAll(t, s), 10))
@@ -67,7 +72,12 @@ func externalLabelsConfig(t *testing.T) string {
 	return file
 }
 
-func makeBucket(t *testing.T) {
+// TestMakeBucket records a bucket with uploaded blocks and a backup.
+func TestMakeBucket(t *testing.T) {
+	out := os.Getenv(fixtureEnv)
+	if out == "" {
+		t.Skip("only for test/scripts/fixture.sh")
+	}
 	bucket := t.TempDir()
 	config := filepath.Join(t.TempDir(), "bucket.yml")
 	require.NoError(t, os.WriteFile(config, fmt.Appendf(nil, "type: FILESYSTEM\nconfig: {directory: %q}\n", bucket), 0o600))
@@ -75,6 +85,7 @@ func makeBucket(t *testing.T) {
 		"--config.file=" + externalLabelsConfig(t), "--objstore.config-file=" + config,
 	}}).Nodes[0]
 	start(t, s)
+	awaitLevel(t, s)
 	for from := int64(0); from < 600; from += 60 {
 		send(t, s, &prompb.WriteRequest{Timeseries: testSeries(from, from+60)})
 	}
@@ -88,5 +99,5 @@ func makeBucket(t *testing.T) {
 		return err
 	})
 	runCommand(t, "backup", "--to="+bucket, "--url=http://"+s.Addr)
-	pack(t, bucketRelease, bucket, upgrade.Results{Data: readAll(t, s)})
+	pack(t, filepath.Join(out, "bucket"), bucket, upgrade.Results{Data: readAll(t, s)})
 }

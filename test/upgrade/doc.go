@@ -13,6 +13,8 @@
 // testdata/*/elections holds HA elections that begin in the snapshot and end in the log, for the
 // rules of log format level 12.
 //
+// testdata/*/bucket holds uploaded blocks and a backup, both of which this version must restore.
+//
 // testdata/4d36677/marks, testdata/v0.1-level9/catalog and testdata/v0.4-level15/lineage each hold a
 // data directory together with its bucket. TestMakeMarks, TestMakeCatalog and TestMakeLineage
 // recorded them, with DEUCALION_FIXTURE set.
