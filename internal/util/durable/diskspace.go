@@ -14,5 +14,6 @@ func DiskSpace(dir string) (free, total int64, err error) {
 	if err := syscall.Statfs(dir, &s); err != nil {
 		return 0, 0, err
 	}
-	return int64(s.Bavail) * int64(s.Bsize), int64(s.Blocks) * int64(s.Bsize), nil
+	unit := blockUnit(&s)
+	return int64(s.Bavail) * unit, int64(s.Blocks) * unit, nil
 }

@@ -25,6 +25,11 @@ var ErrDiskFull = errors.New("disk is full")
 // unknown afterward, so the operation must not be retried.
 var ErrWrite = errors.New("disk write failed")
 
+// IsNoSpace reports whether a system call failed because the disk or the user's quota is full.
+func IsNoSpace(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}
+
 // IsSystemError reports whether err is a failure of the operating system or a timeout, such as
 // missing permissions, too many open files, lack of memory or an I/O error. Such an error says
 // nothing about the contents of a file, so it must not be treated as corruption.
