@@ -140,8 +140,7 @@ func (w *testCluster) start(id string) *testNode {
 		// Stop writing files, but only once the shutdown notice can no longer be delivered.
 		time.AfterFunc(time.Millisecond, n.cancel)
 	}
-	file, last, err := inflight.Open(filepath.Join(n.dir, "work.active"))
-	require.NoError(w.t, err)
+	file, last := inflight.Open(filepath.Join(n.dir, "work.active"), func(err error) { require.NoError(w.t, err) })
 	n.file = file
 	n.Quarantine = New(Options{
 		Cluster: n, Liveness: w, Dir: n.dir, File: file, Last: last, Logger: slog.New(slog.DiscardHandler),

@@ -35,7 +35,7 @@ var disposableWriters = map[string]string{
 	"history/client.unpack":            "temporary copy of a block",
 	"history/cold.writeHeader":         "cache with checksums",
 	"history/pages.Open":               "cache with checksums",
-	"internal/util/inflight.Open":      "describes a crash of the process, not of the machine",
+	"internal/util/inflight.create":    "describes a crash of the process, not of the machine",
 	"monitor/remotestore.makeEmptyWAL": "recreated at every start",
 	"server/internal/node.LockDataDir": "the process ID only feeds a metric",
 }

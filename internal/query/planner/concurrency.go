@@ -24,8 +24,8 @@ const stallTime = time.Second
 // tracker is the engine's queue. Users and rules each have maxConcurrent slots, so a rule never
 // waits for a dashboard.
 type tracker struct {
-	promql.QueryTracker // lists the running queries in a file, which is logged after a crash
-	users, rules        chan struct{}
+	file         *activeFile
+	users, rules chan struct{}
 
 	mu      sync.Mutex
 	lastID  int
@@ -34,15 +34,18 @@ type tracker struct {
 
 // NewTracker returns the promql.EngineOpts.ActiveQueryTracker for an Engine. Its file is in dir.
 func NewTracker(dir string, maxConcurrent int, logger *slog.Logger) (promql.QueryTracker, error) {
-	file, err := promql.NewActiveQueryTracker(dir, 2*maxConcurrent, logger)
+	file, err := openActiveFile(dir, 2*maxConcurrent, logger)
 	if err != nil {
 		return nil, err
 	}
 	return &tracker{
-		QueryTracker: file, permits: map[int]*permit{},
+		file: file, permits: map[int]*permit{},
 		users: make(chan struct{}, maxConcurrent), rules: make(chan struct{}, maxConcurrent),
 	}, nil
 }
+
+// Close implements promql.QueryTracker.
+func (t *tracker) Close() error { return t.file.list.Close() }
 
 // GetMaxConcurrent implements promql.QueryTracker.
 func (t *tracker) GetMaxConcurrent() int { return cap(t.users) }
@@ -68,13 +71,13 @@ func (t *tracker) Insert(ctx context.Context, query string) (int, error) {
 	if !executing {
 		return parsingUser, nil
 	}
-	index, err := t.QueryTracker.Insert(ctx, query)
+	index, err := t.file.insert(ctx, query)
 	if err != nil {
 		<-slots
 		return 0, err
 	}
 	p.free = sync.OnceFunc(func() {
-		t.QueryTracker.Delete(index)
+		t.file.delete(index)
 		<-slots
 	})
 	t.mu.Lock()

@@ -13,7 +13,6 @@ import (
 	"fmt"
 	"os"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -41,52 +40,118 @@ const (
 	slotFirst = 2
 )
 
+// retryInterval is the time between attempts to create the file after a failure.
+const retryInterval = time.Minute
+
 // File records the in-flight operations of this process. Safe for concurrent use. A nil *File is
 // valid and records nothing.
 type File struct {
-	m    mmap.MMap
-	f    *os.File
-	run  string
-	free chan int
+	name    string
+	run     string
+	began   time.Time
+	free    chan int
+	onError func(error)
 
-	mu     sync.RWMutex // read-locked while the mapping is in use
-	closed atomic.Bool
+	mu sync.RWMutex // read-locked while the mapping is in use
+	m  mmap.MMap    // nil after a failure and after Close
+
+	// fileMu serializes the creation and removal of the file. Operations do not wait for that I/O.
+	fileMu  sync.Mutex
+	retryAt time.Time // zero unless the file has to be created again
 }
 
 // Open replaces the named file with an empty one. If the previous process crashed, Open also
 // returns a description of the crash; otherwise that result is nil.
-func Open(name string) (*File, *Crash, error) {
+//
+// A node must run on a full disk, so failures are only passed to onError. Nothing is recorded after
+// a failed write, until Beat succeeds in creating the file again.
+func Open(name string, onError func(error)) (*File, *Crash) {
 	last, err := read(name)
 	if err != nil {
-		return nil, nil, err
+		onError(err)
 	}
-	// Remove the file instead of truncating it, which would crash any process that still has it
-	// mapped.
-	if err := os.Remove(name); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, last, err
-	}
-	f, err := os.OpenFile(name, os.O_CREATE|os.O_RDWR|os.O_EXCL, 0o666)
-	if err != nil {
-		return nil, last, err
-	}
-	// Write zeros instead of creating a sparse file, because touching an unallocated page on a full
-	// disk would crash the process.
-	if _, err := f.Write(make([]byte, headerSize+slots*slotSize)); err != nil {
-		return nil, last, errors.Join(err, f.Close())
-	}
-	m, err := mmap.Map(f, mmap.RDWR, 0)
-	if err != nil {
-		return nil, last, errors.Join(fmt.Errorf("map %s: %w", name, err), f.Close())
-	}
-	out := &File{m: m, f: f, run: rand.Text()[:atBegan-atRun], free: make(chan int, slots)}
+	f := &File{name: name, run: rand.Text()[:atBegan-atRun], began: time.Now(), free: make(chan int, slots), onError: onError}
 	for i := range slots {
-		out.free <- headerSize + i*slotSize
+		f.free <- headerSize + i*slotSize
 	}
-	copy(m[atRun:], out.run)
-	put(m, atBegan, time.Now().UnixMilli())
-	out.Beat(0, 0)
-	copy(m, magic)
-	return out, last, nil
+	if err := f.create(); err != nil {
+		f.discard(err)
+	}
+	return f, last
+}
+
+// create replaces the file with an empty one, and maps it.
+func (f *File) create() error {
+	// Remove the file instead of truncating it, because another process may still have it mapped.
+	if err := os.RemoveAll(f.name); err != nil {
+		return err
+	}
+	file, err := os.OpenFile(f.name, os.O_CREATE|os.O_RDWR|os.O_EXCL, 0o666)
+	if err != nil {
+		return err
+	}
+	defer file.Close() // The mapping outlives the descriptor.
+	// The file is not sparse, so that most file systems can update it when they are full.
+	content := make([]byte, headerSize+slots*slotSize)
+	copy(content, magic)
+	copy(content[atRun:], f.run)
+	put(content, atBegan, f.began.UnixMilli())
+	put(content, atBeat, time.Now().UnixMilli())
+	if _, err := file.Write(content); err != nil {
+		return err
+	}
+	m, err := mmap.Map(file, mmap.RDWR, 0)
+	if err != nil {
+		return fmt.Errorf("map %s: %w", f.name, err)
+	}
+	f.swapMapping(m)
+	f.retryAt = time.Time{}
+	return nil
+}
+
+// discard removes the file after a failure. Outdated contents would make the next process report a
+// crash after a clean exit, and blame operations that had finished.
+func (f *File) discard(cause error) {
+	f.retryAt = time.Now().Add(retryInterval)
+	f.onError(errors.Join(cause, os.RemoveAll(f.name)))
+}
+
+func (f *File) retryIfDue() {
+	f.fileMu.Lock()
+	defer f.fileMu.Unlock()
+	if f.retryAt.IsZero() || time.Now().Before(f.retryAt) {
+		return
+	}
+	if err := f.create(); err != nil {
+		f.discard(err)
+	}
+}
+
+func (f *File) swapMapping(m mmap.MMap) (old mmap.MMap) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	old, f.m = f.m, m
+	return old
+}
+
+// update calls write with the contents of the file, if it is mapped.
+func (f *File) update(write func(m []byte)) {
+	err := CatchFault(func() {
+		f.mu.RLock()
+		defer f.mu.RUnlock()
+		if f.m != nil {
+			write(f.m)
+		}
+	})
+	if err == nil {
+		return
+	}
+	f.fileMu.Lock()
+	defer f.fileMu.Unlock()
+	m := f.swapMapping(nil)
+	if m != nil {
+		f.discard(errors.Join(err, m.Unmap()))
+	}
 }
 
 func put(b []byte, at int, n int64) { binary.LittleEndian.PutUint64(b[at:], uint64(n)) }
@@ -122,23 +187,20 @@ func (f *File) Begin(id uint64, kind, name string, isFirst bool) (slot int) {
 	default:
 		return 0
 	}
-	f.mu.RLock()
-	defer f.mu.RUnlock()
-	if f.closed.Load() {
-		return 0
-	}
-	b := f.m[slot : slot+slotSize]
-	put(b, atSince, time.Now().UnixMilli())
-	put(b, atID, int64(id))
-	n := copy(b[atText:], kind)
-	b[atText+n] = 0
-	n++
-	n += copy(b[atText+n:], Truncate(name, maxText-n))
-	binary.LittleEndian.PutUint16(b[atLength:], uint16(n))
-	b[0] = slotKnown
-	if isFirst {
-		b[0] = slotFirst
-	}
+	f.update(func(m []byte) {
+		b := m[slot : slot+slotSize]
+		put(b, atSince, time.Now().UnixMilli())
+		put(b, atID, int64(id))
+		n := copy(b[atText:], kind)
+		b[atText+n] = 0
+		n++
+		n += copy(b[atText+n:], Truncate(name, maxText-n))
+		binary.LittleEndian.PutUint16(b[atLength:], uint16(n))
+		b[0] = slotKnown
+		if isFirst {
+			b[0] = slotFirst
+		}
+	})
 	return slot
 }
 
@@ -147,12 +209,8 @@ func (f *File) End(slot int) {
 	if f == nil || slot == 0 {
 		return
 	}
-	f.mu.RLock()
-	defer f.mu.RUnlock()
-	if !f.closed.Load() {
-		f.m[slot] = slotFree
-		f.free <- slot
-	}
+	f.update(func(m []byte) { m[slot] = slotFree })
+	f.free <- slot
 }
 
 // Beat records a heartbeat with the current memory use and limit. The next process uses it to
@@ -161,24 +219,30 @@ func (f *File) Beat(used, limit int64) {
 	if f == nil {
 		return
 	}
-	f.mu.RLock()
-	defer f.mu.RUnlock()
-	if !f.closed.Load() {
-		put(f.m, atBeat, time.Now().UnixMilli())
-		put(f.m, atUsed, used)
-		put(f.m, atLimit, limit)
-	}
+	f.retryIfDue()
+	f.update(func(m []byte) {
+		put(m, atBeat, time.Now().UnixMilli())
+		put(m, atUsed, used)
+		put(m, atLimit, limit)
+	})
 }
 
 // Close records a clean exit and closes the file.
 func (f *File) Close() error {
-	if f == nil || f.closed.Swap(true) {
+	if f == nil {
 		return nil
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.m[atClosed] = 1
-	return errors.Join(f.m.Unmap(), f.f.Close())
+	f.fileMu.Lock()
+	defer f.fileMu.Unlock()
+	f.retryAt = time.Time{}
+	m := f.swapMapping(nil)
+	if m == nil {
+		return nil
+	}
+	if err := CatchFault(func() { m[atClosed] = 1 }); err != nil {
+		f.onError(errors.Join(err, os.RemoveAll(f.name))) // A missing file also means a clean exit.
+	}
+	return m.Unmap()
 }
 
 // Truncate truncates s to at most n bytes without splitting a UTF-8 sequence.

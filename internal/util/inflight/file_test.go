@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -16,8 +18,7 @@ import (
 // sees a crash.
 func open(t *testing.T, name string) (*File, *Crash) {
 	t.Helper()
-	f, last, err := Open(name)
-	require.NoError(t, err)
+	f, last := Open(name, func(err error) { t.Error(err) })
 	t.Cleanup(func() { _ = f.Close() })
 	return f, last
 }
@@ -70,4 +71,33 @@ func TestMoreWorkThanSlots(t *testing.T) {
 	f.End(0)
 	f.End(headerSize)
 	require.NotZero(t, f.Begin(1, "query", "up", false))
+}
+
+// A write beyond the end of a mapped file raises SIGBUS, as on a full copy-on-write file system.
+func TestRecordingResumesAfterFault(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		name := filepath.Join(t.TempDir(), "work.active")
+		var failure error
+		f, _ := Open(name, func(err error) { failure = err })
+		for _, write := range []func(){
+			func() { f.Beat(1, 2) },
+			func() { f.End(f.Begin(1, "query", "up", true)) },
+			func() { require.NoError(t, f.Close()) },
+		} {
+			time.Sleep(retryInterval)
+			f.Beat(1, 2)
+			slot := f.Begin(2, "query", "running", true)
+			recorded, err := read(name)
+			require.NoError(t, err)
+			require.Equal(t, f.Run(), recorded.Run)
+			require.Len(t, recorded.Doing, 1)
+
+			failure = nil
+			require.NoError(t, os.Truncate(name, 0))
+			write()
+			f.End(slot)
+			require.ErrorIs(t, failure, ErrFault)
+			require.NoFileExists(t, name, "outdated contents would look like a crash")
+		}
+	})
 }

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/prometheus/prometheus/util/runutil"
 
 	"github.com/deucaliondb/deucalion/cluster"
@@ -25,12 +27,16 @@ type Activity struct {
 }
 
 // OpenActivity opens the activity file and records that the node is starting. If the file cannot
-// be opened, for example because the disk is full, the node runs without it.
+// be written, for example because the disk is full, the node runs without it.
 func OpenActivity(env Env) *Activity {
-	file, lastCrash, err := inflight.Open(filepath.Join(env.Dir, "work.active"))
-	if err != nil {
-		env.Logger.Warn("Failed to open the activity file; the next start cannot report which work was running during a crash", "err", err)
-	}
+	failures := promauto.With(env.Registerer).NewCounter(prometheus.CounterOpts{
+		Name: "deucalion_activity_file_failures_total",
+		Help: "Failed attempts to access work.active, the file from which the next start learns which work was running during a crash.",
+	})
+	file, lastCrash := inflight.Open(filepath.Join(env.Dir, "work.active"), func(err error) {
+		failures.Inc()
+		env.Logger.Warn("Failed to access the activity file; the next start may not report which work was running during a crash", "err", err)
+	})
 	env.Shutdown.Defer(file.Close)
 	const kind = "start"
 	slot := file.Begin(inflight.ID(kind, ""), kind, "loading the newest snapshot and replaying the log", false)
