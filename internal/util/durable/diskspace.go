@@ -8,12 +8,25 @@ package durable
 import "syscall"
 
 // DiskSpace returns the bytes available to this process on the file system that contains dir, and
-// the total size of that file system.
+// the total size of that file system. No space is available if it has run out of inodes.
 func DiskSpace(dir string) (free, total int64, err error) {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(dir, &s); err != nil {
 		return 0, 0, err
 	}
-	unit := blockUnit(&s)
-	return int64(s.Bavail) * unit, int64(s.Blocks) * unit, nil
+	free, total = spaceOf(&s)
+	return free, total, nil
+}
+
+// minFreeInodes leaves a node that stops writing enough inodes for a flush and a log segment.
+const minFreeInodes = 64
+
+func spaceOf(s *syscall.Statfs_t) (free, total int64) {
+	unit := blockUnit(s)
+	total = int64(s.Blocks) * unit
+	// A file system without a limit reports 0 inodes.
+	if uint64(s.Ffree) < min(minFreeInodes, s.Files/10) {
+		return 0, total
+	}
+	return int64(s.Bavail) * unit, total
 }
