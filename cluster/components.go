@@ -10,6 +10,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/cluster/internal/rebuild"
+	"github.com/deucaliondb/deucalion/cluster/internal/reclaim"
 	"github.com/deucaliondb/deucalion/cluster/internal/window"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
@@ -162,9 +163,14 @@ func (n *Node) buildMaintenance() {
 
 // buildReclaimer creates the reclaimer and configures the disk budget.
 func (n *Node) buildReclaimer() {
+	usage := &usageMonitor{
+		dir: n.cfg.Dir, fsm: n.fsm, disk: n.disk, diskSpace: n.cfg.Hooks.Room, logger: n.logger,
+		failures: n.metrics.usageFailures, levelChanged: make(chan struct{}, 1),
+	}
 	n.reclaimer = &reclaimer{
 		raft: n.raft, fsm: n.fsm, life: n.life, log: n.log.Log, peers: n.peers, disk: n.disk, store: n.snapshots,
 		snapshotter: n.snapshotter, logger: n.logger, failures: n.metrics.reclaimFailures, requests: make(chan chan struct{}),
+		usage: usage, quarantine: reclaim.Quarantine{Dir: n.cfg.Dir, Logger: n.logger}, repair: n.repairProgress, clock: n.clock,
 	}
 	n.DiskBudget().Configure(diskbudget.Config{
 		MinFree: n.cfg.MinFree, DiskSpace: n.cfg.Hooks.Room, Low: n.reclaimer.isLow, ReleasePinned: n.reclaimer.releaseIfUrgent,

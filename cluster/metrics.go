@@ -23,6 +23,7 @@ const partSnapshot = "snapshot"
 type metrics struct {
 	proposals        *prometheus.CounterVec
 	reclaimFailures  prometheus.Counter
+	usageFailures    prometheus.Counter
 	proposalRetries  prometheus.Counter
 	proposalDuration prometheus.Histogram
 	throttled        *prometheus.CounterVec
@@ -83,7 +84,8 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		proposals: counterVec("deucalion_cluster_proposals_total",
 			"Proposals completed on this node, by result.", "result", "ok", "overloaded", "disk_full", "no_leader", "error"),
 		reclaimFailures: counter("deucalion_disk_reclaim_failures_total",
-			"Failed attempts to free the blocks that only Raft snapshots and imports keep on disk."),
+			"Failed attempts to free quarantined files, or the blocks that only Raft snapshots and imports keep on disk."),
+		usageFailures: counter("deucalion_disk_usage_failures_total", "Measurements of deucalion_disk_usage_bytes that could not examine every file."),
 		proposalRetries: counter("deucalion_cluster_proposal_retries_total",
 			"Proposal attempts that were retried, for example after an election or a lost connection."),
 		proposalDuration: histogram("deucalion_cluster_proposal_duration_seconds",
@@ -131,6 +133,9 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 
 // registerGauges registers the gauges that read the node's state when they are collected.
 func (n *Node) registerGauges(reg prometheus.Registerer) {
+	if reg != nil {
+		reg.MustRegister(n.reclaimer.usage)
+	}
 	f := promauto.With(reg)
 	gauge := func(name, help string, fn func() float64) {
 		f.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, fn)

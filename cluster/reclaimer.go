@@ -7,7 +7,9 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -42,8 +44,8 @@ const (
 // imports calls it before Start.
 func (n *Node) SetImports(imports reclaim.Imports) { n.reclaimer.imports = imports }
 
-// reclaimer frees pinned blocks; see package reclaim. It needs no new log entry and no quorum,
-// because full disks may prevent both.
+// reclaimer frees pinned blocks and quarantined files; see package reclaim. It needs no new log
+// entry and no quorum, because full disks may prevent both.
 type reclaimer struct {
 	raft        *raftHandle
 	fsm         *fsm.FSM
@@ -53,6 +55,10 @@ type reclaimer struct {
 	disk        *diskspace.Disk
 	store       *snapshots.Store
 	snapshotter *snapshotter
+	usage       *usageMonitor
+	quarantine  reclaim.Quarantine
+	repair      func() reclaim.Repair
+	clock       *peers.Clock
 	imports     reclaim.Imports // May be nil.
 	logger      *slog.Logger
 	failures    prometheus.Counter
@@ -62,10 +68,13 @@ type reclaimer struct {
 	lowSince atomic.Pointer[time.Time] // Nil while there is enough free space.
 
 	// Used only by run.
-	pausedUntil, retryAt time.Time
+	pausedUntil, retryAt, quarantineRetryAt time.Time
 }
 
 func (r *reclaimer) run(ctx context.Context) {
+	var monitor sync.WaitGroup
+	defer monitor.Wait()
+	monitor.Go(func() { r.usage.run(ctx) })
 	r.pausedUntil = time.Now().Add(reclaimPause)
 	for {
 		select {
@@ -107,6 +116,7 @@ func (r *reclaimer) step(ctx context.Context) {
 	if r.fsm.Err() != nil || r.fsm.Corruption() != nil || r.life.isStopped() || time.Now().Before(r.retryAt) {
 		return
 	}
+	r.expireQuarantined()
 	var err error
 	start, urgency := time.Now(), r.urgency()
 	if urgency == reclaim.Now || urgency == reclaim.Soon && start.After(r.pausedUntil) {
@@ -121,7 +131,33 @@ func (r *reclaimer) step(ctx context.Context) {
 	}
 }
 
-func (r *reclaimer) pins() reclaim.Pins {
+// expireQuarantined deletes corrupt Raft state one undo window after its repair.
+func (r *reclaimer) expireQuarantined() {
+	paths := r.usage.list().Quarantined
+	if len(paths) == 0 || time.Now().Before(r.quarantineRetryAt) {
+		return
+	}
+	_, now, clockOff := r.clock.Now()
+	if clockOff || !r.repair().Complete() {
+		return
+	}
+	if err := r.quarantine.Expire(paths, now, r.fsm.RetentionState().LongestUndoWindow()); err != nil {
+		r.quarantineRetryAt = time.Now().Add(usageInterval)
+		r.failures.Inc()
+		r.logger.Warn("Failed to expire quarantined Raft state; will retry", "err", err)
+	}
+}
+
+func (n *Node) repairProgress() reclaim.Repair {
+	intact, _ := n.snapshots.Newest()
+	return reclaim.Repair{
+		CaughtUp: n.HasCaughtUp(), Recovering: n.recovery.Active(), IntactSnapshot: intact, CorruptSnapshot: n.snapshots.CorruptIndex(),
+	}
+}
+
+func (r *reclaimer) pins() reclaim.Pins { return r.pinsExcept(nil) }
+
+func (r *reclaimer) pinsExcept(ignored map[ulid.ULID]bool) reclaim.Pins {
 	var imports []reclaim.Import
 	if r.imports != nil {
 		applied, _ := r.fsm.Applied()
@@ -130,6 +166,7 @@ func (r *reclaimer) pins() reclaim.Pins {
 	}
 	inSnapshots, _ := r.store.Contents()
 	live := map[ulid.ULID]bool{}
+	maps.Copy(live, ignored)
 	for _, m := range r.fsm.Storage().BlockMetas() {
 		live[m.ULID] = true
 	}
@@ -232,6 +269,7 @@ func (r *reclaimer) neededByPeer(index uint64) bool {
 
 // diskChanged must be called when the disk level has changed.
 func (r *reclaimer) diskChanged() {
+	r.usage.diskChanged()
 	if r.isLow() {
 		r.lowSince.CompareAndSwap(nil, new(time.Now()))
 	} else {
@@ -249,5 +287,6 @@ func (r *reclaimer) reclaiming() bool {
 	if !r.isLow() || since != nil && time.Since(*since) > maxReclaimWait {
 		return false
 	}
-	return r.disk.RecoversWith(r.pins().Bytes + r.fsm.Storage().DiskBudget().Reserved())
+	freeable := r.pinsExcept(r.usage.list().Held).Bytes
+	return r.disk.RecoversWith(freeable + r.fsm.Storage().DiskBudget().Reserved())
 }

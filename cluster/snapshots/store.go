@@ -35,17 +35,14 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-const (
-	retainSnapshots   = 2
-	retainQuarantined = 2
-)
+const retainSnapshots = 2
 
 // Store is a raft.SnapshotStore that keeps each snapshot in a directory:
 //
 //	<term>-<index>-<msec>/meta.json   Raft's metadata and a checksum
 //	<term>-<index>-<msec>/data/       output of fsm.Snapshot.Persist, mostly hard links
 //	<...>.tmp                         incomplete or partly deleted; removed by Open
-//	<...>.damaged                     corrupt; quarantined at startup
+//	<...>.damaged                     corrupt; quarantined at startup, and deleted by package reclaim
 //	incoming/                         downloads from other nodes; see Fetcher
 //
 // It retains two snapshots. An open snapshot is not deleted until its last reader is closed. Safe
@@ -153,12 +150,6 @@ func open(dir string, logger *slog.Logger, verify func(dir string) error) (*Stor
 			s.corruptIndex = max(s.corruptIndex, index)
 		}
 	}
-	if s.corruptIndex > newest {
-		quarantined = nil // Any of them may hold the last copy of a block or of the state.
-	}
-	if err := s.pruneQuarantined(quarantined); err != nil {
-		return nil, err
-	}
 	return s, durable.SyncDir(s.dir)
 }
 
@@ -217,21 +208,6 @@ func (s *Store) Restore(f *fsm.FSM) error {
 		if err := s.quarantine(id, err); err != nil {
 			return err
 		}
-	}
-	return nil
-}
-
-// pruneQuarantined deletes all but the newest quarantined snapshots. Their hard links keep deleted
-// blocks on disk.
-func (s *Store) pruneQuarantined(names []string) error {
-	// Sort numerically, so that 9 precedes 10.
-	slices.SortFunc(names, func(a, b string) int { return cmp.Compare(indexOf(a), indexOf(b)) })
-	for len(names) > retainQuarantined {
-		s.logger.Warn("Removing old quarantined Raft snapshot", "snapshot", names[0])
-		if err := os.RemoveAll(filepath.Join(s.dir, names[0])); err != nil {
-			return err
-		}
-		names = names[1:]
 	}
 	return nil
 }

@@ -2,7 +2,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package reclaim decides when a node frees its pinned blocks: those that were compacted, cleaned or
-// expired, but stay on disk because a Raft snapshot or an import has hard links to them.
+// expired, but stay on disk because a Raft snapshot or an import has hard links to them. It also
+// deletes quarantined Raft state after a repair.
 package reclaim
 
 import (

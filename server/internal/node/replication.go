@@ -98,6 +98,7 @@ func StartReplication(env Env, state *State, o ReplicationOptions) (*Replication
 		return own.Time, own.Size
 	}
 	notUploaded := ship.OldestNotUploadedFunc(f, o.HasBucket)
+	c.SetOldestNotUploaded(notUploaded)
 	retention.RegisterWithPolicy(c, f, limits, o.RetentionPolicy, notUploaded, env.ComponentLogger("retention"), reg)
 	memoryField.Publish(c, env.Memory.Report)
 	startCapacity := capacity.Register(c, f, o.MaxSeries, reg)

@@ -1,0 +1,100 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package diskusage lists what occupies the disk of a data directory.
+package diskusage
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/oklog/ulid/v2"
+)
+
+// Kind is a use of disk space. Its value is a metric label.
+type Kind string
+
+// The kinds of disk usage.
+const (
+	Blocks         Kind = "blocks"
+	Hidden         Kind = "hidden_samples"
+	AwaitingUpload Kind = "awaiting_upload"
+	Prometheus     Kind = "prometheus"
+	UserSnapshots  Kind = "user_snapshots"
+	BeforeRecovery Kind = "before_recovery"
+	Quarantined    Kind = "quarantined"
+	RaftSnapshots  Kind = "raft_snapshots"
+	Imports        Kind = "imports"
+	Log            Kind = "raft_log"
+	Island         Kind = "island"
+	Cache          Kind = "cache"
+	Other          Kind = "other"
+)
+
+// Kinds lists all kinds. A file with several hard links counts toward the first kind that has one,
+// so a snapshot counts only the blocks that are no longer live.
+var Kinds = []Kind{
+	Blocks, Hidden, AwaitingUpload, Prometheus, UserSnapshots, BeforeRecovery, Quarantined,
+	RaftSnapshots, Imports, Log, Island, Cache, Other,
+}
+
+var descriptions = map[Kind]string{
+	Blocks:         "blocks",
+	Hidden:         "hidden samples",
+	AwaitingUpload: "blocks that await upload",
+	Prometheus:     "old Prometheus files",
+	UserSnapshots:  "user snapshots",
+	BeforeRecovery: "before-recovery-* directories",
+	Quarantined:    "quarantined *.damaged files",
+	RaftSnapshots:  "Raft snapshots",
+	Imports:        "imports",
+	Log:            "Raft log",
+	Island:         "island mode samples",
+	Cache:          "object storage cache",
+	Other:          "other programs",
+}
+
+// leftovers are the kinds that the node does not need, and that no retention frees.
+var leftovers = []Kind{Prometheus, UserSnapshots, BeforeRecovery, Quarantined}
+
+// List is the result of a Scan.
+type List struct {
+	Bytes map[Kind]int64
+	// Quarantined holds the paths of the corrupt Raft state, relative to the data directory.
+	Quarantined []string
+	// Held has the replaced blocks in Raft snapshots and imports that leftovers link too, so that
+	// releasing them frees nothing.
+	Held map[ulid.ULID]bool
+}
+
+// LeftoverBytes returns the size of the files that the node does not need, and that no retention
+// frees.
+func (l List) LeftoverBytes() (bytes int64) {
+	for _, kind := range leftovers {
+		bytes += l.Bytes[kind]
+	}
+	return bytes
+}
+
+// String names the kinds that occupy any space, largest first.
+func (l List) String() string {
+	kinds := slices.Clone(Kinds)
+	slices.SortStableFunc(kinds, func(a, b Kind) int { return cmp.Compare(l.Bytes[b], l.Bytes[a]) })
+	var parts []string
+	for _, kind := range kinds {
+		if l.Bytes[kind] > 0 {
+			parts = append(parts, descriptions[kind]+" "+formatBytes(l.Bytes[kind]))
+		}
+	}
+	return strings.Join(parts, ", ")
+}
+
+func formatBytes(n int64) string {
+	size, units := float64(n)/1024, []string{"KiB", "MiB", "GiB", "TiB"}
+	for size >= 1024 && len(units) > 1 {
+		size, units = size/1024, units[1:]
+	}
+	return fmt.Sprintf("%.1f %s", size, units[0])
+}
