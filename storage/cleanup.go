@@ -81,7 +81,11 @@ func (s *Store) cleanBlock(ctx context.Context, b *block) (done bool, err error)
 	if err != nil {
 		return false, err
 	}
-	r := s.reserveCleanup(b, s.disk.ReserveToFree)
+	reserve := s.disk.ReserveToFree
+	if s.findOriginals().link(b) { // The rewrite frees nothing, so it must not make the disk low.
+		reserve = s.disk.Reserve
+	}
+	r := s.reserveCleanup(b, reserve)
 	if r == nil {
 		return false, nil
 	}

@@ -57,13 +57,18 @@ func (s *Store) nextRewrite() (*rewrite, error) {
 		}
 		ready = append(ready, b)
 	}
-	if r := s.nextCompaction(ready); r != nil {
+	migrated := s.findOriginals()
+	freeable := slices.DeleteFunc(slices.Clone(ready), migrated.link)
+	if len(freeable) < len(ready) {
+		s.retryLater()
+	}
+	if r := s.nextCompaction(freeable); r != nil {
 		return r, nil
 	}
-	if r := s.nextCleanup(ready); r != nil {
+	if r := s.nextCleanup(ready, migrated); r != nil {
 		return r, nil
 	}
-	return s.nextPurge(ready)
+	return s.nextPurge(freeable)
 }
 
 // nextCompaction returns the compaction that package plan selects or, if that does not fit on the
@@ -104,10 +109,13 @@ func (s *Store) planCompaction(from []*block, maxBytes int64) (sources []*block,
 
 // nextCleanup returns the rewrite of a block whose tombstones waste too much disk space or memory.
 // Samples that the undo window protects have no tombstones, so they neither count nor are removed.
-func (s *Store) nextCleanup(from []*block) *rewrite {
+func (s *Store) nextCleanup(from []*block, migrated originals) *rewrite {
 	described := make([]compaction.Tombstoned, len(from))
 	for i, b := range from {
 		described[i] = compaction.Tombstoned{Size: b.size.Size, Series: b.Meta().Stats.NumSeries, Tombstones: b.size.tombs.N}
+		if b.size.DeadBytes > 0 && migrated.link(b) {
+			described[i].DeadBytes = 0 // A rewrite would free only memory.
+		}
 	}
 	for _, i := range compaction.Cleanups(described) {
 		reserve := s.disk.ReserveToCleanUp

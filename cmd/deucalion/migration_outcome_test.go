@@ -18,7 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/adopt"
 )
 
-const migrationDoneMessage = "delete them when you like"
+const migrationDoneMessage = "Migration from Prometheus is complete"
 
 func awaitLogLine(t *testing.T, p *process, text string) {
 	t.Helper()

@@ -75,6 +75,7 @@ func (mg *Migrator) reportOutcome(d Directory) {
 		return
 	}
 	mg.reported = &o
+	mg.warnAboutSpace(d)
 	if o.failed > 0 {
 		mg.logger.Error("The migration from Prometheus is incomplete; keep the old files and see the errors above",
 			"dir", mg.opts.Dir, "failed", o.failed)
@@ -99,7 +100,8 @@ func (mg *Migrator) reportOutcome(d Directory) {
 			"dir", mg.opts.Dir, "left_out", n, "remedy", "if the servers were not replicas, run deucalion import --dedup=never on the directory")
 	}
 	if o.failed == 0 && o.expired == 0 && o.byPolicy == 0 {
-		mg.logger.Info("Migration from Prometheus is complete. The old files are only needed to roll back to Prometheus; delete them when you like",
+		mg.logger.Info("Migration from Prometheus is complete. The old files are only needed to roll back to Prometheus; "+
+			"delete them soon, because retention cannot free their disk space",
 			"dir", mg.opts.Dir, "files", append([]string{"01*"}, headParts...))
 	}
 }

@@ -54,9 +54,11 @@ func (mg *Migrator) migrate(ctx context.Context, name, head string) (imported ui
 				return err
 			})
 		})
-		if err != nil {
-			return 0, err
-		}
+	} else if mg.state.Sources[name] == nil {
+		err = mg.retry(ctx, name, func() error { return mg.checkSpaceToCopy(name) })
+	}
+	if err != nil {
+		return 0, err
 	}
 	r := record{From: math.MaxInt64}
 	known := mg.state.Sources[name]
