@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
+	promruntime "github.com/prometheus/prometheus/util/runtime"
 
 	"github.com/deucaliondb/deucalion/internal/util/dirlock"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
@@ -19,6 +20,7 @@ import (
 
 // LockDataDir locks the data directory until shutdown. It writes the process ID to the lock file,
 // and a graceful shutdown truncates the file, so the next start can detect an unclean shutdown.
+// It also checks that the file system is supported.
 func LockDataDir(env Env) error {
 	if err := durable.MkdirAll(env.Dir, 0o755); err != nil {
 		return fmt.Errorf("create the data directory: %w", err)
@@ -28,6 +30,9 @@ func LockDataDir(env Env) error {
 		return err
 	}
 	env.Shutdown.Defer(lock.Release)
+	if err := checkFileSystem(env, promruntime.FsType(env.Dir), probeHardLink(env.Dir)); err != nil {
+		return err
+	}
 	file := filepath.Join(env.Dir, dirlock.File)
 	previousPID, err := os.ReadFile(file)
 	clean := promauto.With(env.Registerer).NewGauge(prometheus.GaugeOpts{
