@@ -84,7 +84,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} is running but not ready.'
-      description: 'The node does not serve queries. /-/ready and the log give the reason, such as no contact with a leader, a catch-up in progress or a stopped state machine.'
+      description: 'The node does not serve queries. /-/ready and the log give the reason, such as no contact with a leader, a catch-up in progress, a low disk or a stopped state machine.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodenotready
   # DeucalionDiskLow and DeucalionClockOff cover the two excluded reasons.
   - alert: DeucalionNodeDegraded
@@ -245,7 +245,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Node {{ $labels.instance }} found corrupt Raft state ({{ $labels.what }}) at its last start.'
-      description: 'The node moved the corrupt files aside. It restores them from its peers or, for a snapshot, from the previous snapshot and the log. /-/ready and deucalion_cluster_recovering show when it is done. No data is lost, but check the disk, because it has altered or lost data. The log of the node gives the file and its new location.'
+      description: 'The node moved the corrupt files aside. It restores them from its peers or, for a snapshot, from the previous snapshot and the log. /-/ready and deucalion_cluster_recovering show when it is done. No data is lost, but check the disk, because it has altered or lost data. The log of the node gives the file and its new location. The corrupt files are deleted one undo window after the repair.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionstatehealed
 
 - name: deucalion-writes
@@ -370,7 +370,7 @@ groups:
       severity: critical
     annotations:
       summary: 'The disk of {{ $labels.instance }} is nearly full.'
-      description: 'At value 1 the node is not ready and transfers leadership; at value 2 it accepts no more log entries. It resumes automatically. Enlarge the disk, shorten the retention, or delete user snapshots from snapshots/ in the data directory. Never delete files from raft/, snapshots-raft/ or live/.'
+      description: 'If a quorum of the other nodes has space, this node is not ready and leaves the work to them. Otherwise new samples are rejected, while queries keep working and alerting continues in island mode. Writes resume automatically. deucalion_disk_usage_bytes shows what occupies the disk, and the runbook says how to free each kind. Enlarge the disk, delete unneeded user snapshots and old Prometheus files, or shorten the retention and call clean_tombstones. Never delete files from raft/, snapshots-raft/ or live/ unless the runbook names them.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondisklow
   - alert: DeucalionDiskFullSoon
     expr: predict_linear(deucalion_storage_free_bytes[6h], 24 * 3600) < 0 and deucalion_storage_free_bytes < 50 * 2 ^ 30
@@ -379,7 +379,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The disk of {{ $labels.instance }} will be full within a day.'
-      description: 'Enlarge the disk, shorten the retention, or set a size-based retention. Also check for user snapshots that are no longer needed.'
+      description: 'All nodes store the same samples, so the other disks may follow. deucalion_disk_usage_bytes shows what is growing. Enlarge the disk, set a size-based retention, or shorten the retention, which frees space after the undo window or a call of clean_tombstones. No retention frees user snapshots, old Prometheus files or before-recovery-* directories; delete those that you no longer need.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondiskfullsoon
   - alert: DeucalionRetentionSizeExceeded
     expr: deucalion_storage_blocks_bytes / (deucalion_cluster_retention_limit_bytes > 0) > 1.2
@@ -388,7 +388,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The blocks of {{ $labels.instance }} take up {{ $value | humanizePercentage }} of its retention size.'
-      description: 'Old samples are dropped only when a majority of the nodes exceeds the limit. This node either has a lower limit than the others, or needs more space for the same samples, usually because compaction is failing (deucalion_storage_merge_failures_total, deucalion_storage_disk_low). If all nodes exceed the limit, the oldest samples are waiting to be uploaded; see DeucalionHistoryDropPending.'
+      description: 'Old samples are dropped only when a majority of the nodes exceeds the limit. This node either has a lower limit than the others, or needs more space for the same samples, usually because the old files of a migrated Prometheus prevent compaction, or because compaction is failing (deucalion_storage_merge_failures_total, deucalion_storage_disk_low). If all nodes exceed the limit, the oldest samples are waiting to be uploaded; see DeucalionHistoryDropPending.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionretentionsizeexceeded
   - alert: DeucalionRetentionHidesSamples
     # The count is NaN while it is unknown, which must alert too.
@@ -433,7 +433,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Raft snapshots are failing on {{ $labels.instance }}.'
-      description: 'The Raft log cannot be truncated, and grows until the disk is full. The log of the node has the error. The usual causes are a full disk, and snapshots-raft/ being on a different file system than live/.'
+      description: 'The Raft log cannot be truncated, and grows until the disk is full. The log of the node has the error. The usual causes are a full disk, a file system without hard links, and snapshots-raft/ being on a different file system than live/.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsnapshotfailing
   - alert: DeucalionSnapshotTooOld
     expr: deucalion_raft_snapshot_age_seconds > 4 * 3600 and deucalion_raft_last_log_index - deucalion_raft_snapshot_index > 10000
