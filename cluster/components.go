@@ -165,7 +165,7 @@ func (n *Node) buildMaintenance() {
 func (n *Node) buildReclaimer() {
 	usage := &usageMonitor{
 		dir: n.cfg.Dir, fsm: n.fsm, disk: n.disk, diskSpace: n.cfg.Hooks.Room, logger: n.logger,
-		failures: n.metrics.usageFailures, levelChanged: make(chan struct{}, 1),
+		failures: n.metrics.usageFailures, levelChanged: make(chan struct{}, 1), warnedAt: n.started,
 	}
 	n.reclaimer = &reclaimer{
 		raft: n.raft, fsm: n.fsm, life: n.life, log: n.log.Log, peers: n.peers, disk: n.disk, store: n.snapshots,

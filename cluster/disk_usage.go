@@ -26,7 +26,8 @@ const (
 	// A scan is reused for usagePauseFactor times its duration, and at least for usagePause.
 	usagePause       = 2 * time.Second
 	usagePauseFactor = 200
-	// usageLogInterval is the time between repeated warnings.
+	// usageLogInterval is the time between warnings. The first one waits too, because the files of
+	// Prometheus look unneeded until the migration has linked them.
 	usageLogInterval = time.Hour
 )
 
@@ -112,14 +113,14 @@ func (m *usageMonitor) refresh() {
 	m.freshUntil = time.Now().Add(min(pause, usageInterval))
 	m.reportFailure(errors.Join(spaceErr, err))
 
-	largeLeftovers := spaceErr == nil && list.LeftoverBytes() > free/2
+	muchUnneeded := spaceErr == nil && list.UnneededBytes() > free/2
 	switch {
 	case level > m.level:
 		m.logger.Warn("Disk space is low", "usage", list.String())
-	case largeLeftovers && time.Since(m.warnedAt) >= usageLogInterval:
+	case muchUnneeded && time.Since(m.warnedAt) >= usageLogInterval:
 		m.warnedAt = time.Now()
 		m.logger.Warn("Files that retention cannot free are filling the disk", "usage", list.String(), "free", free,
-			"remedy", "delete the old Prometheus files, user snapshots and before-recovery-* directories that you no longer need")
+			"remedy", "delete unneeded user snapshots, the old Prometheus files after a complete migration, and before-recovery-* after a verified recovery")
 	}
 	m.level = level
 }

@@ -27,6 +27,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/deucaliondb/deucalion/cluster/internal/leftover"
 	"github.com/deucaliondb/deucalion/cluster/internal/rebuild"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -41,7 +42,7 @@ const retainSnapshots = 2
 //
 //	<term>-<index>-<msec>/meta.json   Raft's metadata and a checksum
 //	<term>-<index>-<msec>/data/       output of fsm.Snapshot.Persist, mostly hard links
-//	<...>.tmp                         incomplete or partly deleted; removed by Open
+//	<...>.tmp                         incomplete or partly deleted; see package leftover
 //	<...>.damaged                     corrupt; quarantined at startup, and deleted by package reclaim
 //	incoming/                         downloads from other nodes; see Fetcher
 //
@@ -129,11 +130,10 @@ func open(dir string, logger *slog.Logger, verify func(dir string) error) (*Stor
 		switch {
 		case name == incomingName: // Downloads survive restarts and are managed by the Fetcher.
 			err = s.ensureSpaceToOpen()
-		case strings.HasSuffix(name, durable.TmpSuffix):
-			err = os.RemoveAll(filepath.Join(s.dir, name))
+		case strings.HasSuffix(name, durable.TmpSuffix): // See leftover.SetAside.
 		case indexOf(name) > s.dropAfter:
 			logger.Warn("Removing Raft snapshot that has diverged from the cluster's log", "snapshot", name)
-			err = os.RemoveAll(filepath.Join(s.dir, name))
+			err = durable.Rename(filepath.Join(s.dir, name), filepath.Join(s.dir, name+leftover.DivergedSuffix))
 		case strings.HasSuffix(name, durable.CorruptSuffix):
 			quarantined = append(quarantined, name)
 		case e.IsDir():
@@ -149,6 +149,9 @@ func open(dir string, logger *slog.Logger, verify func(dir string) error) (*Stor
 		if index := indexOf(name); index > newest {
 			s.corruptIndex = max(s.corruptIndex, index)
 		}
+	}
+	if err := leftover.SetAside(dir, newest > s.corruptIndex); err != nil {
+		return nil, err
 	}
 	return s, durable.SyncDir(s.dir)
 }

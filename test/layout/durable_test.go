@@ -35,6 +35,7 @@ var disposableWriters = map[string]string{
 	"history/client.unpack":            "temporary copy of a block",
 	"history/cold.writeHeader":         "cache with checksums",
 	"history/pages.Open":               "cache with checksums",
+	"internal/util/blockpos.Write":     "a hint in the directory of a live block",
 	"internal/util/inflight.create":    "describes a crash of the process, not of the machine",
 	"monitor/remotestore.makeEmptyWAL": "recreated at every start",
 	"server/internal/node.LockDataDir": "the process ID only feeds a metric",

@@ -47,7 +47,7 @@ var descriptions = map[Kind]string{
 	Prometheus:     "old Prometheus files",
 	UserSnapshots:  "user snapshots",
 	BeforeRecovery: "before-recovery-* directories",
-	Quarantined:    "quarantined *.damaged files",
+	Quarantined:    "quarantined files",
 	RaftSnapshots:  "Raft snapshots",
 	Imports:        "imports",
 	Log:            "Raft log",
@@ -56,23 +56,23 @@ var descriptions = map[Kind]string{
 	Other:          "other programs",
 }
 
-// leftovers are the kinds that the node does not need, and that no retention frees.
-var leftovers = []Kind{Prometheus, UserSnapshots, BeforeRecovery, Quarantined}
+// unneeded are the kinds that the node does not need, and that no retention frees.
+var unneeded = []Kind{Prometheus, UserSnapshots, BeforeRecovery, Quarantined}
 
 // List is the result of a Scan.
 type List struct {
 	Bytes map[Kind]int64
 	// Quarantined holds the paths of the corrupt Raft state, relative to the data directory.
 	Quarantined []string
-	// Held has the replaced blocks in Raft snapshots and imports that leftovers link too, so that
+	// Held has the replaced blocks in Raft snapshots and imports that unneeded files link too, so
 	// releasing them frees nothing.
 	Held map[ulid.ULID]bool
 }
 
-// LeftoverBytes returns the size of the files that the node does not need, and that no retention
+// UnneededBytes returns the size of the files that the node does not need, and that no retention
 // frees.
-func (l List) LeftoverBytes() (bytes int64) {
-	for _, kind := range leftovers {
+func (l List) UnneededBytes() (bytes int64) {
+	for _, kind := range unneeded {
 		bytes += l.Bytes[kind]
 	}
 	return bytes

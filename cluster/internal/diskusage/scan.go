@@ -29,6 +29,7 @@ var directories = map[string]Kind{
 	"snapshots":      UserSnapshots,
 	"imports":        Imports,
 	"adopting":       Imports,
+	"leftover":       Quarantined,
 	"island":         Island,
 	"objstore-cache": Cache,
 	"wal":            Prometheus,
@@ -147,7 +148,7 @@ func (s *scanner) count(file *syscall.Stat_t, kind Kind, block ulid.ULID) {
 	owner, counted := s.owners[file.Ino]
 	if counted {
 		reclaimable := kind == RaftSnapshots || kind == Imports
-		if reclaimable && slices.Contains(leftovers, owner) {
+		if reclaimable && slices.Contains(unneeded, owner) {
 			s.list.Held[block] = true
 		}
 		return
