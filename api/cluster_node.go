@@ -91,6 +91,7 @@ type nodeStatus struct {
 	SettingsDifferences *reported[[]settingDifference]        `json:"settings_differences,omitempty"`
 	SizeCutoff          *reported[int64]                      `json:"size_cutoff,omitempty"`
 	Purged              *reported[purgeState]                 `json:"purged,omitempty"`
+	SpaceRequest        *reported[spaceRequest]               `json:"space_request,omitempty"`
 	SnapshotTime        *reported[time.Time]                  `json:"snapshot_time,omitempty"`
 	TargetsHash         *reported[string]                     `json:"targets,omitempty"`
 
@@ -129,6 +130,13 @@ type (
 	purgeState struct {
 		Index      uint64 `json:"index"`
 		SizeCutoff int64  `json:"size_cutoff"`
+	}
+
+	// spaceRequest describes the space that a node with a nearly full disk needs.
+	spaceRequest struct {
+		MaxBytes int64  `json:"max_bytes"`
+		Cutoff   int64  `json:"cutoff"`
+		Purged   uint64 `json:"purged"`
 	}
 
 	// scrapeMembers is the committed set of scraping nodes that a node has applied.
@@ -233,6 +241,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	decodeAttribute(d, "settings_differences", &node.SettingsDifferences)
 	decodeAttribute(d, "size_cutoff", &node.SizeCutoff)
 	decodeAttribute(d, "purged", &node.Purged)
+	decodeAttribute(d, "space_request", &node.SpaceRequest)
 	decodeAttribute(d, "snapshot_time", &node.SnapshotTime)
 	decodeAttribute(d, "targets", &node.TargetsHash)
 	node.unknown = d.remaining

@@ -67,7 +67,7 @@ func (n *Node) buildLeaderRoles() {
 	n.settingsPoller = &settingsPoller{
 		id: n.id, raft: n.raft, fsm: n.fsm, peers: n.peers, freshness: n.freshness,
 		configured: n.cfg.Settings, retention: n.cfg.Retention,
-		dir: n.cfg.Dir, directoryID: n.directoryID, inheritance: inheritance,
+		volume: n.Volume, directoryID: n.directoryID, inheritance: inheritance,
 	}
 	n.settings = &settingsReplicator{
 		identity: n.identity, raft: n.raft, fsm: n.fsm, network: n.network, peers: n.peers,
@@ -176,6 +176,7 @@ func (n *Node) buildReclaimer() {
 		MinFree: n.cfg.MinFree, DiskSpace: n.cfg.Hooks.Room, Low: n.reclaimer.isLow, ReleasePinned: n.reclaimer.releaseIfUrgent,
 		LogBytes: int64(n.cfg.LogSegmentBytes), // The next segment is allocated at once.
 	})
+	n.publishSpaceRequests()
 }
 
 // hasPeers reports whether the node is configured to look for other nodes.

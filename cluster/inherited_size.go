@@ -7,8 +7,6 @@ import (
 	"encoding/json"
 	"maps"
 
-	promruntime "github.com/prometheus/prometheus/util/runtime"
-
 	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/internal/attribute"
@@ -52,16 +50,13 @@ func (s *settingsPoller) measureInheritedSize() (_ inheritedSize, inherits bool)
 		size.Purged = index
 	}
 	if size.Bytes > 0 {
-		if cutoff, exceeded := s.fsm.Storage().CutoffForSize(size.Bytes); exceeded {
+		limit, _ := s.volume().Fit(size.Bytes)
+		cutoff, exceeded := s.fsm.Storage().CutoffForSize(limit)
+		if exceeded {
 			size.Cutoff = cutoff
 		}
 	}
 	return size, true
-}
-
-// shareOfDisk converts a percentage of this node's disk to bytes.
-func (s *settingsPoller) shareOfDisk(percentage float64) int64 {
-	return int64(float64(promruntime.FsSize(s.dir)) * percentage / 100)
 }
 
 // measurementFor returns the measurement in r, if it was made for the size limit of vote.

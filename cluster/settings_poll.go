@@ -12,6 +12,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
+	"github.com/deucaliondb/deucalion/cluster/internal/blockspace"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -43,8 +44,9 @@ type settingsPoller struct {
 	peers     *peers.Table
 	freshness *flow.Freshness
 
-	dir, directoryID string // The path and the ID of the data directory.
-	inheritance      *inheritanceCache
+	volume      func() blockspace.Volume
+	directoryID string
+	inheritance *inheritanceCache
 
 	configured      func() entry.Settings // Config.Settings. May be nil.
 	retention       func() Retention      // Config.Retention, or the default set before Start. May be nil.
@@ -104,7 +106,7 @@ func (s *settingsPoller) poll(fresh map[string]peers.Report) agreement.Poll {
 // pollUnder is like poll, under an inheritance that need not be committed.
 func (s *settingsPoller) pollUnder(in agreement.Inheritance, fresh map[string]peers.Report) agreement.Poll {
 	voters := s.raft.voters()
-	p := agreement.Poll{Voters: len(voters), RetentionPolicy: s.fsm.RetentionPolicy().Hash(), Times: s.fsm.RetentionState().Times}
+	p := agreement.Poll{Voters: len(voters), RetentionPolicy: s.fsm.RetentionPolicy().Hash(), Times: s.fsm.RetentionState().Times, Flags: in.Flags}
 	addLabels := func(voter inherit.Voter, own labels.Labels) {
 		p.Labels = append(p.Labels, own)
 		p.LabelVotes = append(p.LabelVotes, in.LabelVote(voter, own, s.fsm.Settings().ExternalLabels))
@@ -142,7 +144,7 @@ func (s *settingsPoller) self() inherit.Voter {
 func (s *settingsPoller) ownVote(in agreement.Inheritance, own agreement.Values) agreement.Values {
 	vote := in.Vote(s.self(), own)
 	if vote.RetentionPercentage > 0 && !sameSizeLimit(own, vote) {
-		vote.RetentionSize = s.shareOfDisk(vote.RetentionPercentage)
+		vote.RetentionSize = s.volume().Share(vote.RetentionPercentage)
 	}
 	return vote
 }
@@ -153,7 +155,7 @@ func (s *settingsPoller) voteOf(in agreement.Inheritance, id string, r peers.Rep
 	if vote.RetentionPercentage > 0 && !sameSizeLimit(own, vote) {
 		size, measured := measurementFor(vote, r)
 		if !measured { // The sender is still catching up. This node's disk stands in for its own.
-			size.Bytes = s.shareOfDisk(vote.RetentionPercentage)
+			size.Bytes = s.volume().Share(vote.RetentionPercentage)
 		}
 		vote.RetentionSize = size.Bytes
 	}

@@ -75,15 +75,12 @@ func (s *Server) retentionLimits(c *configuration) retentionLimits {
 }
 
 // retentionInEffect returns the cluster's retention times and size limit. This node's own values
-// stand in for those that are unknown without a quorum.
+// stand in until the leader has replicated any.
 func (s *Server) retentionInEffect(repl *node.Replication) (expiry.Times, int64) {
-	times, size, ok := retention.InEffect(repl.FSM.RetentionState(), repl.Cluster.CachedRetentionVotes())
-	own := s.localRetention()
-	if !ok {
-		size = own.Size
-	}
+	times := repl.FSM.RetentionState().Times
+	age, size := repl.Cluster.RetentionLimits()
 	if !times.Known() {
-		times.Local = cmp.Or(own.Time, expiry.Forever)
+		times.Local = cmp.Or(age, expiry.Forever)
 		if settings := s.localSettings(); settings.Bucket {
 			times.Bucket = cmp.Or(settings.BucketRetention, expiry.Forever)
 		}
@@ -93,11 +90,8 @@ func (s *Server) retentionInEffect(repl *node.Replication) (expiry.Times, int64)
 
 // localLimits returns the limits that are in effect for local storage.
 func (s *Server) localLimits(repl *node.Replication) retentionLimits {
-	times, size := s.retentionInEffect(repl)
-	if times.Local == expiry.Forever {
-		return retentionLimits{size: size}
-	}
-	return retentionLimits{time: times.Local, size: size}
+	age, size := repl.Cluster.RetentionLimits()
+	return retentionLimits{time: age, size: size}
 }
 
 // defaultRetention returns how long the cluster keeps the series that match no rule, on the nodes or

@@ -3,14 +3,7 @@
 
 package imports
 
-import (
-	"cmp"
-	"math"
-	"slices"
-	"time"
-
-	"github.com/deucaliondb/deucalion/internal/util/tally"
-)
+import "time"
 
 // Retention describes how far back the nodes keep imported samples. The replicated cutoff alone
 // does not show that, because it lags behind the configuration, especially in a new cluster.
@@ -20,12 +13,12 @@ import (
 type Retention struct {
 	// Cutoff is the replicated cutoff. The nodes drop older samples immediately.
 	Cutoff int64
-	// Agreed is the cutoff once the retention time of a majority of all voters has taken effect.
+	// Agreed is the cutoff once the replicated retention time has taken effect.
 	Agreed int64
-	// Expected is a cautious estimate of the next cutoff. It also considers size limits, and
-	// ignores voters whose configuration is unknown.
+	// Expected is a cautious estimate of the next cutoff. It also considers the size limit and, unless
+	// Known is set, this node's own retention time.
 	Expected int64
-	// Known reports whether the configuration of a majority of the voters is known.
+	// Known reports whether the leader has replicated the retention time.
 	Known bool
 	// Uploads reports whether this node uploads samples older than Cutoff to object storage.
 	Uploads bool
@@ -35,33 +28,16 @@ type Retention struct {
 func (m *Importer) Retention() Retention {
 	cutoff := m.fsm.Cutoff()
 	r := Retention{Cutoff: cutoff, Agreed: cutoff, Expected: cutoff, Uploads: m.uploadOld != nil}
-	votes := m.cluster.CachedRetentionVotes()
-	var byAge, sizes []int64
-	for _, v := range votes {
-		if !v.Known {
-			continue
-		}
-		t := int64(math.MinInt64)
-		age := v.Retention.Time
-		if !m.fsm.Settings().Bucket {
-			age = m.fsm.RetentionPolicy().Extend(age)
-		}
-		if age > 0 {
-			t = time.Now().Add(-age).UnixMilli()
-		}
-		byAge, sizes = append(byAge, t), append(sizes, cmp.Or(v.Retention.Size, math.MaxInt64))
+	r.Known = m.fsm.RetentionState().Times.Known()
+	age, size := m.cluster.RetentionLimits()
+	if age > 0 {
+		r.Expected = max(cutoff, time.Now().Add(-age).UnixMilli())
 	}
-	if len(byAge) == 0 {
-		return r
+	if r.Known {
+		r.Agreed = r.Expected
 	}
-	slices.Sort(byAge)
-	slices.Sort(sizes)
-	newestFirst := func(a, b int64) int { return cmp.Compare(b, a) }
-	if agreed, ok := (tally.Tally[int64]{Voters: len(votes), Votes: byAge}).Quantile(newestFirst); ok {
-		r.Known, r.Agreed = true, max(cutoff, agreed)
-	}
-	r.Expected = max(cutoff, byAge[len(byAge)/2])
-	if bySize, exceeded := m.fsm.Storage().CutoffForSize(sizes[(len(sizes)-1)/2]); exceeded {
+	bySize, exceeded := m.fsm.Storage().CutoffForSize(size)
+	if size > 0 && exceeded {
 		r.Expected = max(r.Expected, bySize)
 	}
 	return r

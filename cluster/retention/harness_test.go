@@ -53,7 +53,7 @@ func simulateAt(t *testing.T, level uint32, test func(*fakeCluster)) {
 		require.NoError(t, err)
 		defer f.Close()
 		c := &fakeCluster{T: t, f: f, entries: map[entry.Kind]int{}, start: time.Now(), registry: prometheus.NewRegistry()}
-		c.lost = registerMetrics(c.registry, f, func() (time.Duration, int64) { return 0, 0 })
+		c.lost = registerMetrics(c.registry, f, func() int64 { return 0 })
 		c.uploadedTo(math.MaxInt64)
 		c.policies = map[string]expiry.Policy{}
 		_, err = c.Propose(c.Context(), entry.EncodeSettings(entry.Settings{MinVersion: level}))

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -29,8 +30,8 @@ func (s sizeLimit) binds(cutoff, bytes int64) bool {
 // recordSizeLimit keeps the sizeLimit record current. It runs before the cutoff is raised, so that
 // a leader change between the two entries does not lose the record.
 func (rc *controller) recordSizeLimit(ctx context.Context, v votes, bySize int64) error {
-	bytes := v.supportedLimit(retentionSize)
-	if rc.fsm.Settings().MinVersion < entry.LevelOwnership || bytes <= 0 || bytes == unlimited {
+	bytes := v.settings().Size.AtLeast
+	if rc.fsm.Settings().MinVersion < entry.LevelOwnership || bytes <= 0 || bytes == agreement.Unlimited {
 		return nil
 	}
 	record := sizeLimit{Cutoff: bySize, Bytes: bytes}
@@ -49,7 +50,7 @@ func (rc *controller) recordSizeLimit(ctx context.Context, v votes, bySize int64
 // logSizeDrop logs that the size limit has dropped the samples in [from, to). That is routine, unless
 // it is the first drop or the limit was lowered since the last one.
 func (rc *controller) logSizeDrop(ctx context.Context, v votes, last sizeLimit, from, to int64) {
-	level, bytes := slog.LevelInfo, v.supportedLimit(retentionSize)
+	level, bytes := slog.LevelInfo, v.settings().Size.AtLeast
 	if last.Bytes == 0 || last.Cutoff == storage.NoTime || bytes < last.Bytes-last.Bytes/100 {
 		level = slog.LevelWarn
 	}
@@ -59,13 +60,13 @@ func (rc *controller) logSizeDrop(ctx context.Context, v votes, last sizeLimit, 
 
 // lower lowers the cutoff if a majority has reported a retention that reaches further back.
 func (rc *controller) lower(ctx context.Context, v votes) error {
-	have, age := rc.fsm.Cutoff(), v.supportedLimit(retentionTime)
+	have, age := rc.fsm.Cutoff(), v.settings().Time.AtLeast
 	if have == storage.NoTime || age <= 0 || v.sizeCutoff() != storage.NoTime ||
 		rc.fsm.Settings().MinVersion < entry.KindLowerCutoff.Level() {
 		return nil
 	}
 	want := storage.NoTime
-	if age != unlimited {
+	if age != agreement.Unlimited {
 		// timeCutoff uses the earlier of this node's and the cluster's clock. Using the later one
 		// here keeps a wrong clock from moving the cutoff back and forth.
 		_, never := rc.cluster.Newest()
@@ -75,7 +76,7 @@ func (rc *controller) lower(ctx context.Context, v votes) error {
 		return nil
 	}
 	size, recorded := load(rc.fsm, sizeLimitKey)
-	if recorded && size.binds(have, v.supportedLimit(retentionSize)) {
+	if recorded && size.binds(have, v.settings().Size.AtLeast) {
 		return nil
 	}
 	if _, err := rc.cluster.ProposeAsLeader(ctx, entry.EncodeLowerCutoff(want)); err != nil {

@@ -14,7 +14,7 @@ import (
 
 // registerMetrics registers the gauges and returns the loss counter. The stall gauges read the
 // replicated record, so they are the same on all nodes and do not reset when the leader changes.
-func registerMetrics(reg prometheus.Registerer, f *fsm.FSM, limits Limits) (lost prometheus.Counter) {
+func registerMetrics(reg prometheus.Registerer, f *fsm.FSM, sizeLimit func() int64) (lost prometheus.Counter) {
 	gauge := func(name, help string, value func() float64) {
 		promauto.With(reg).NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, value)
 	}
@@ -23,8 +23,8 @@ func registerMetrics(reg prometheus.Registerer, f *fsm.FSM, limits Limits) (lost
 		return s
 	}
 	gauge("deucalion_cluster_retention_limit_bytes",
-		"Size-based retention limit for the blocks of this node, in bytes, or 0 if there is none. Old samples are dropped once a majority of the nodes exceeds its limit.",
-		func() float64 { _, bytes := limits(); return float64(bytes) })
+		"Size-based retention limit for the blocks of this node, in bytes, or 0 if there is none. It is below the configured limit if that leaves too little of the volume free. Old samples are dropped once a majority of the nodes exceeds its limit.",
+		func() float64 { return float64(sizeLimit()) })
 	gauge("deucalion_retention_upload_stall_seconds",
 		"Time for which an upload to object storage has been due without progress. Time without a leader does not count.",
 		func() float64 { return recorded().Duration.Seconds() })

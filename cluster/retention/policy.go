@@ -12,7 +12,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/internal/expiry"
-	"github.com/deucaliondb/deucalion/internal/util/tally"
 )
 
 const (
@@ -46,22 +45,11 @@ func sharePolicy(n *cluster.Node, own func() expiry.Policy) policyFetcher {
 	}
 }
 
-// policy returns the cluster.Retention.Policy of a majority of the voters, if there is one.
-func (v votes) policy() (_ string, agreed bool) {
-	hashes := tally.Tally[string]{Voters: len(v)}
-	for _, vote := range v {
-		if vote.Known {
-			hashes.Votes = append(hashes.Votes, vote.Retention.Policy)
-		}
-	}
-	return tally.Majority(hashes)
-}
-
 // IsPaused reports whether the policy in effect lacks a majority among the votes, so that no more
 // samples expire under it.
 func IsPaused(inEffect expiry.Policy, all []cluster.RetentionVote) bool {
-	hash, agreed := votes(all).policy()
-	return len(inEffect) > 0 && (!agreed || hash != inEffect.Hash())
+	agreed := votes(all).settings()
+	return len(inEffect) > 0 && (!agreed.PolicyAgreed || agreed.Policy != inEffect.Hash())
 }
 
 // HasQuorum reports whether a majority of the voters has responded. Otherwise the policy is paused
@@ -85,11 +73,12 @@ func (rc *controller) logPause(v votes, have expiry.Policy, active bool) {
 
 // agreedPolicy returns the policy that should be in effect, and whether a majority supports it.
 func (rc *controller) agreedPolicy(ctx context.Context, v votes, have expiry.Policy) (_ expiry.Policy, active bool, _ error) {
-	hash, agreed := v.policy()
+	agreed := v.settings()
+	hash := agreed.Policy
 	switch {
 	// A policy has a default rule if it extends the retention time of the nodes or of the bucket. A
 	// forgotten flag must not drop the series that it keeps.
-	case !agreed, hash == "" && have.HasDefault():
+	case !agreed.PolicyAgreed, hash == "" && have.HasDefault():
 		return have, false, nil
 	case hash == "", hash == expiry.NoRules:
 		return nil, true, nil

@@ -13,22 +13,6 @@ import (
 	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/plan"
-)
-
-const (
-	// purgeSteps is the number of steps in which a shortage of space removes hidden samples, oldest
-	// first. A node at its size limit exceeds it at every flush, and that must not cost all of them.
-	// Low disks reject writes, so they take fewer steps.
-	purgeSteps        = 32
-	lowDiskPurgeSteps = 4
-	// purgeWait is how long the size limit waits for the nodes to rewrite their blocks, and
-	// lowDiskPurgeWait is the same while the cluster rejects writes.
-	purgeWait        = time.Hour
-	lowDiskPurgeWait = time.Minute
-	// purgeSlack is the time span of expired samples, in milliseconds, that is not worth another
-	// purge. It exceeds purgeWait, or samples would expire faster than slow nodes purge them.
-	purgeSlack = plan.Partition
 )
 
 // purgedAttr is published by a node that has rewritten its blocks for the latest purge.
@@ -43,27 +27,11 @@ type purged struct {
 // purgeFirst removes expired samples while the nodes are short of space. It returns the cutoff that
 // the size limit may apply, which is storage.NoTime as long as expired samples are left.
 func (rc *controller) purgeFirst(ctx context.Context, v votes, u uploads) (int64, error) {
-	bySize, low := v.sizeCutoff(), v.disksLow()
-	if rc.fsm.Settings().MinVersion < entry.KindPurge.Level() || bySize == storage.NoTime && !low {
-		return bySize, nil
+	if rc.fsm.Settings().MinVersion < entry.KindPurge.Level() {
+		return v.sizeCutoff(), nil
 	}
-	last, _, _ := kv.LastPurge.Get(rc.fsm)
-	remaining, finished := v.afterPurge(last)
-	waited := time.Since(rc.lastPurge)
-	// A deferred cutoff drops whole blocks, so it need not wait for a rewrite that may never fit.
-	_, deferred := rc.fsm.RetentionState().Deferred()
-	switch {
-	case finished:
-		bySize = remaining
-	case bySize == storage.NoTime && !deferred, waited < lowDiskPurgeWait, !low && waited < purgeWait:
-		return storage.NoTime, nil
-	}
-	// A low disk shows the effect of a purge only after the next Raft snapshots.
-	if bySize == storage.NoTime && (!low || waited < taskInterval) {
-		return storage.NoTime, nil
-	}
-	before, ok := rc.nextPurge(last, bySize, low, u)
-	if !ok {
+	before, bySize := rc.shortage(v, u).decide()
+	if before == storage.NoTime {
 		return bySize, nil
 	}
 	if _, err := rc.cluster.ProposeAsLeader(ctx, entry.EncodePurge(before)); err != nil {
@@ -77,34 +45,41 @@ func (rc *controller) purgeFirst(ctx context.Context, v votes, u uploads) (int64
 	return storage.NoTime, nil
 }
 
-// nextPurge returns the time before which to purge, if there are expired samples that the purge at
-// the log index last has left.
-func (rc *controller) nextPurge(last uint64, bySize int64, low bool, u uploads) (before int64, ok bool) {
-	s := rc.fsm.RetentionState()
-	oldest, _ := rc.fsm.StartTime() // Never fails.
-	from, end := oldest, s.Hiding().HighestCutoff()
-	if s.Grace != nil && !low && rc.stall.SizeDuration < sizeStall {
-		end = min(end, u.hold) // Hidden samples wait for their upload as long as live ones do.
+// shortage gathers the inputs of the decision to purge.
+func (rc *controller) shortage(v votes, u uploads) shortage {
+	state := rc.fsm.RetentionState()
+	s := shortage{
+		undoable: state.Grace != nil, expiredBefore: state.Hiding().HighestCutoff(), purgedBefore: storage.NoTime,
+		uploadedBefore: u.hold, uploadsStalled: rc.stall.SizeDuration >= sizeStall,
+		sizeCutoff: v.sizeCutoff(), majorityLow: v.disksLow(), sincePurge: time.Since(rc.lastPurge),
+		requested: storage.NoTime,
 	}
+	s.oldest, _ = rc.fsm.StartTime() // Never fails.
+	_, s.dropsBlocks = state.Deferred()
+	times, confirmed := v.settings().Times(state.Times, state.Policy)
+	s.confirmed = confirmed && times == state.Times && !rc.paused
+
+	last, _, _ := kv.LastPurge.Get(rc.fsm)
 	imported, _, _ := kv.LastImport.Get(rc.fsm)
-	if done, found, _ := kv.PurgedBefore.Get(rc.fsm); found && imported < last {
-		if from = max(from, done); end < done+purgeSlack {
-			return 0, false
+	before, found, _ := kv.PurgedBefore.Get(rc.fsm)
+	if found && imported < last {
+		s.purgedBefore = before
+	}
+	s.sizeCutoffAfterPurge, s.majorityPurged = v.afterPurge(last)
+
+	_, leaderPurged := rc.fsm.FinishedPurge()
+	for _, r := range v.requesters() {
+		s.requested = max(s.requested, r.Cutoff)
+		// A low follower is behind, and also needs space for the blocks that it has missed.
+		leaderCutoff, leaderExceeds := rc.fsm.Storage().CutoffForSize(r.MaxBytes)
+		if leaderExceeds {
+			s.requested = max(s.requested, leaderCutoff)
 		}
+		stillShort := r.Purged == last || leaderPurged && leaderExceeds
+		s.purgeFellShort = s.purgeFellShort || stillShort
+		s.requesterLow = s.requesterLow || r.low
 	}
-	if from >= end {
-		return 0, false
-	}
-	steps := int64(purgeSteps)
-	if low {
-		steps = lowDiskPurgeSteps
-	}
-	step := max(from+max((end-oldest)/steps, purgeSlack), bySize)
-	urgent := low && bySize != storage.NoTime
-	if s.Grace == nil || urgent || step+purgeSlack > end {
-		return end, true
-	}
-	return step, true
+	return s
 }
 
 // afterPurge is like sizeCutoff, but only counts the voters that have finished the purge at a log

@@ -7,9 +7,9 @@
 // The leader raises the cutoff as far as a majority of the voters agrees (votes.go), but not past
 // samples that still have to be uploaded, unless uploads have stalled for too long (stall.go,
 // force.go). It lowers the cutoff when a majority has raised its retention (lower.go). It also
-// replicates the retention policy and times of a majority (policy.go, times.go), keeps the samples of
+// replicates the retention policy and times of a majority (policy.go), keeps the samples of
 // replaced settings during the undo window (undo.go), and removes expired samples before a size limit
-// drops live ones (purge.go).
+// drops live ones or a disk fills up (purge.go).
 package retention
 
 import (
@@ -96,19 +96,17 @@ func RegisterWithPolicy(
 	if needed == nil {
 		needed = func() int64 { return math.MaxInt64 }
 	}
-	rc := &controller{cluster: n, fsm: f, needed: needed, logger: logger, lost: registerMetrics(reg, f, limits), lastEntry: time.Now()}
+	size := &fittedSize{limits: limits, volume: n.Volume, logger: logger}
+	rc := &controller{cluster: n, fsm: f, needed: needed, logger: logger, lost: registerMetrics(reg, f, size.bytes), lastEntry: time.Now()}
 	rc.fetchPolicy = sharePolicy(n, policy)
 	n.SetDefaultRetention(func() cluster.Retention {
-		age, size := limits()
-		return cluster.Retention{Time: age, Size: size}
+		age, bytes := limits()
+		return cluster.Retention{Time: age, Size: bytes}
 	})
-	f.Storage().SetRetentionSize(func() int64 {
-		_, size := limits()
-		return size
-	})
+	f.Storage().SetRetentionSize(size.bytes)
 	sizeCutoff := func() (cutoff int64, exceeded bool) {
-		if _, size := limits(); size > 0 {
-			if cutoff, exceeded = f.Storage().CutoffForSize(size); exceeded {
+		if limit := size.bytes(); limit > 0 {
+			if cutoff, exceeded = f.Storage().CutoffForSize(limit); exceeded {
 				return cutoff, true
 			}
 		}

@@ -29,7 +29,7 @@ func (rc *controller) updateState(ctx context.Context, v votes) error {
 	have := rc.fsm.RetentionState()
 	p, active, fetchErr := rc.agreedPolicy(ctx, v, have.Policy)
 	rc.logPause(v, have.Policy, active)
-	times, confirmed := v.times(have.Times, p)
+	times, confirmed := v.settings().Times(have.Times, p)
 	if !times.Known() {
 		return fetchErr
 	}
@@ -134,7 +134,7 @@ func (rc *controller) replicate(ctx context.Context, v votes, have, next expiry.
 // removalAges returns the ages at which the nodes may drop samples that are uploaded or need no
 // upload, and samples whose upload has stalled. Both are expiry.Forever without a majority.
 func (rc *controller) removalAges(v votes) (uploaded, stalled time.Duration) {
-	agreed, s := v.age(), rc.fsm.RetentionState()
+	agreed, s := v.settings().Time.Age(), rc.fsm.RetentionState()
 	if !rc.fsm.Settings().Bucket {
 		agreed = s.Policy.Extend(agreed)
 	}
@@ -143,7 +143,7 @@ func (rc *controller) removalAges(v votes) (uploaded, stalled time.Duration) {
 	}
 	if !s.Times.Known() {
 		// The voters stop delaying a shorter time as soon as the log format level rises.
-		s.Times, _ = v.times(s.Times, s.Policy)
+		s.Times, _ = v.settings().Times(s.Times, s.Policy)
 		if earlier := rc.unrecordedTimes(s.Times).Local; s.Times.UndoWindow > 0 && awaitsUndoWindow(rc.fsm, earlier) {
 			s.Times.Local = earlier
 		}
@@ -152,10 +152,15 @@ func (rc *controller) removalAges(v votes) (uploaded, stalled time.Duration) {
 	deferred, _ := s.Deferred()
 	oldest, _ := rc.fsm.StartTime() // Never fails.
 	hiddenArePurged := deferred.Cutoff < min(oldest, rc.fsm.MaxTime())+purgeSlack
-	if s.Times.Bucket != 0 && v.disksLow() && hiddenArePurged {
+	uploaded, stalled = max(agreed, s.KeptLocally(true)), max(agreed, s.KeptLocally(false))
+	switch {
+	case s.Times.Bucket == 0, !hiddenArePurged:
+	case v.disksLow():
 		return agreed, agreed
+	case len(v.requesters()) > 0:
+		return agreed, stalled
 	}
-	return max(agreed, s.KeptLocally(true)), max(agreed, s.KeptLocally(false))
+	return uploaded, stalled
 }
 
 // logChange logs new settings, with a warning if they can expire samples earlier.

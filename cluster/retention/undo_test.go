@@ -144,7 +144,7 @@ func TestLowDiskRemovesHiddenSamples(t *testing.T) {
 		c.load("rules: []")
 		c.votes[0].Report.Disk = "low"
 		c.run(time.Minute)
-		require.Zero(t, c.entries[entry.KindPurge], "one node is not a majority")
+		require.Zero(t, c.entries[entry.KindPurge], "the node does not ask for space, because a purge would not help it")
 		for range purgeSteps {
 			time.Sleep(taskInterval)
 			c.finishPurge(storage.NoTime)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
+	"github.com/deucaliondb/deucalion/cluster/internal/blockspace"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/util/tally"
@@ -23,24 +24,25 @@ import (
 // its size limit. A node that is within its limit does not publish it.
 var sizeCutoffAttr = attribute.NewKey[int64]("size_cutoff")
 
-const (
-	watchInterval = 500 * time.Millisecond
-	// unlimited stands for a limit of 0, so that limits can be compared.
-	unlimited = math.MaxInt64
-)
+const watchInterval = 500 * time.Millisecond
 
 // votes has one element per voter. An absent voter supports no change in either direction.
 type votes []cluster.RetentionVote
 
-// age returns the shortest age at which a majority would drop local samples, or 0 if there is none.
-func (v votes) age() time.Duration {
-	p := agreement.Poll{Voters: len(v)}
+// settings returns the tally of the voters' settings. The other methods count their measurements.
+func (v votes) settings() agreement.Retention {
+	var values []agreement.Values
 	for _, vote := range v {
-		if vote.Known {
-			p.Values = append(p.Values, agreement.Values{RetentionTime: vote.Retention.Time})
+		if !vote.Known {
+			continue
 		}
+		r := vote.Retention
+		values = append(values, agreement.Values{
+			RetentionTime: r.Time, RetentionSize: r.Size, RetentionPolicy: r.Policy, UndoWindow: r.UndoWindow,
+			Bucket: vote.Bucket, BucketRetention: vote.BucketRetention,
+		})
 	}
-	return p.Retention()
+	return agreement.TallyRetention(len(v), values)
 }
 
 func (v votes) tally() tally.Tally[cluster.RetentionVote] {
@@ -48,7 +50,8 @@ func (v votes) tally() tally.Tally[cluster.RetentionVote] {
 }
 
 // watchVotes runs the retention task as soon as the votes change, so that the cutoff does not wait
-// for the next interval after startup, a restart with different flags, an upgrade or an import.
+// for the next interval after startup, a restart with different flags, an upgrade or an import, or
+// while the disks fill up.
 func watchVotes(term context.Context, n *cluster.Node, f *fsm.FSM) {
 	last := ""
 	for term.Err() == nil {
@@ -57,7 +60,12 @@ func watchVotes(term context.Context, n *cluster.Node, f *fsm.FSM) {
 		if len(f.RetentionState().Hiding()) > 0 { // The cutoffs follow the newest sample, which an import can move.
 			now += fmt.Sprint(" ", f.MaxTime()/time.Hour.Milliseconds())
 		}
-		for _, v := range n.CachedRetentionVotes() {
+		cached := votes(n.CachedRetentionVotes())
+		now += fmt.Sprintln("", cached.sizeCutoff())
+		for _, r := range cached.requesters() {
+			now += fmt.Sprintln(r.Cutoff, r.Purged)
+		}
+		for _, v := range cached {
 			now += fmt.Sprintln(v.Known, v.Retention.Time, v.Retention.Size > 0, v.Retention.Policy, v.Retention.UndoWindow,
 				v.Bucket, v.BucketRetention, v.Report.Disk, v.Report.Reclaiming, purgedAttr.Get(v.Report).Or(purged{}).Index)
 		}
@@ -87,19 +95,21 @@ func (v votes) sizeCutoff() int64 {
 	})
 }
 
-// supportedLimit returns the highest limit that a majority is known to have: unlimited for no
-// limit, and at most 0 if too few have reported theirs.
-func (v votes) supportedLimit(limit func(cluster.Retention) int64) int64 {
-	return v.atLeast(func(vote cluster.RetentionVote) int64 {
-		if !vote.Known {
-			return 0
-		}
-		return cmp.Or(limit(vote.Retention), unlimited)
-	})
+// requester is a voter that asks for space.
+type requester struct {
+	blockspace.Request
+	low bool // The voter already rejects samples.
 }
 
-func retentionTime(r cluster.Retention) int64 { return int64(r.Time) }
-func retentionSize(r cluster.Retention) int64 { return r.Size }
+func (v votes) requesters() (all []requester) {
+	for _, vote := range v {
+		request := blockspace.RequestAttr.Get(vote.Report)
+		if request.State == attribute.Present {
+			all = append(all, requester{request.Value, vote.Report.Disk != ""})
+		}
+	}
+	return all
+}
 
 // disksLow reports whether a majority has less free space than --storage.min-free. The cluster
 // then rejects writes. Nodes that are about to free enough space by themselves do not count.

@@ -63,17 +63,11 @@ func (p Poll) Differences(node Values, nodeLabels labels.Labels, current entry.S
 	// A policy can extend the retention times, so they say nothing about the flags of a node that has
 	// another policy.
 	samePolicy := expiry.Name(node.RetentionPolicy) == expiry.Name(p.RetentionPolicy)
-	// Restarting voters count, so that a restart does not make another node look misconfigured.
-	if known := p.tally(p.Values, p.Restarting); len(known.Votes) >= known.Quorum() {
-		byTime := lowestLimit(known, Values.retentionTime)
-		bySize := lowestLimit(known, func(v Values) int64 { return v.RetentionSize })
-		if p.Times.Known() { // Unlike the lowest limit, the recorded time stays as it is in a tie.
-			byTime.RetentionTime = p.Times.Local
-		}
-		if samePolicy {
-			compare(nameRetentionTime, formatAge(node.RetentionTime), formatAge(byTime.RetentionTime))
-		}
-		compare(nameRetentionSize, node.formatSize(), bySize.formatSize())
+	if p.Times.Known() && samePolicy {
+		compare(nameRetentionTime, formatAge(node.RetentionTime), formatAge(p.Times.Local))
+	}
+	if len(p.Flags) > 0 {
+		compare(nameRetentionSize, node.formatSize(), decode(p.Flags[nameRetentionSize]).formatSize())
 	}
 	if own := expiry.Name(node.RetentionPolicy); current.MinVersion >= entry.LevelRetentionRules {
 		compare(nameRetentionPolicy, own, expiry.Name(p.RetentionPolicy))

@@ -24,6 +24,8 @@ func TestDifferences(t *testing.T) {
 	}
 	p := Poll{Voters: 3, Values: []Values{good, good}, Labels: []labels.Labels{labelsOf("eu", "0"), labelsOf("eu", "1")}}
 	current := running(p.Decide(entry.Settings{}, entry.Level))
+	p.Flags = p.FlagsInEffect(nil, current)
+	p.Times, _ = TallyRetention(p.Voters, p.Values).Times(p.Times, nil)
 
 	for name, test := range map[string]struct {
 		change func(*Values)

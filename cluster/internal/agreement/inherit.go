@@ -23,7 +23,7 @@ type flag struct {
 	// fields returns the same fields for all Values that have the same effect.
 	fields func(Values) object
 	// limit is set if the lowest limit of a majority takes effect, even if no majority has it exactly.
-	limit func(Values) int64
+	limit ballot
 }
 
 type object = map[string]any
@@ -33,7 +33,7 @@ var flags = map[string]flag{
 		func(v Values) object {
 			return object{"retention_time_ns": v.RetentionTime, "default_rule_ns": v.DefaultRule}
 		},
-		func(v Values) int64 { return int64(v.RetentionTime) },
+		timeBallot,
 	},
 	nameRetentionSize: {
 		func(v Values) object {
@@ -42,11 +42,11 @@ var flags = map[string]flag{
 			}
 			return object{"retention_size_bytes": v.RetentionSize, "retention_percentage": v.RetentionPercentage}
 		},
-		func(v Values) int64 { return v.RetentionSize },
+		sizeBallot,
 	},
 	nameUndoWindow: {
 		func(v Values) object { return object{"undo_window_ns": v.undoWindow()} },
-		func(v Values) int64 { return int64(v.undoWindow()) },
+		undoWindowBallot,
 	},
 	nameBucketRetention: {
 		func(v Values) object {
@@ -55,7 +55,7 @@ var flags = map[string]flag{
 			}
 			return object{"bucket_retention_ns": v.BucketRetention, "bucket_default_rule_ns": v.BucketDefaultRule}
 		},
-		func(v Values) int64 { return int64(v.bucketRetention()) },
+		bucketTimeBallot,
 	},
 	nameRetentionPolicy: {fields: func(v Values) object { return object{"retention_policy": v.RetentionPolicy} }},
 	nameBucket:          {fields: func(v Values) object { return object{"bucket": v.Bucket} }},
@@ -94,34 +94,57 @@ func (p Poll) FlagsInEffect(last inherit.Values, current entry.Settings) inherit
 	maps.Copy(next, last)
 	for name, f := range flags {
 		if f.limit != nil {
-			next[name] = p.followLimit(f, last[name])
+			next[name] = p.limitInEffect(f, last[name])
 		}
 		next[name] = elect(p, next[name], false, f.encode)
 	}
 	return next
 }
 
-// followLimit moves a limit from last as far as a majority supports, as package retention does. A tie
-// or an absent voter changes nothing.
-func (p Poll) followLimit(f flag, last string) string {
-	votes := p.tally(p.Values)
-	atMost := lowestLimit(votes, f.limit)
-	atLeast, known := votes.Quantile(func(a, b Values) int { return compareLimits(f.limit(b), f.limit(a)) })
-	have := Values{Bucket: true}
-	if err := json.Unmarshal([]byte(last), &have); err != nil { // Nothing is recorded yet.
-		return f.encode(atMost)
+// limitInEffect returns the value of the voter whose limit the tally selects in place of last.
+func (p Poll) limitInEffect(f flag, last string) string {
+	counted := f.limit.count(p.Voters, p.Values)
+	have := int64(Unlimited)
+	if last != "" {
+		have, _ = f.limit(decode(last))
 	}
-	if i := slices.IndexFunc(p.Values, func(v Values) bool { return f.encode(v) == last }); i >= 0 {
-		have = p.Values[i] // It has the size in bytes of a percentage.
+	// A percentage has a size in bytes only on the voters that have it, and another one on each.
+	for _, v := range p.Values {
+		if f.encode(v) != last {
+			continue
+		}
+		have, _ = f.limit(v)
+		if counted.Follow(have) == have {
+			return last
+		}
 	}
-	switch {
-	case !known, last == f.encode(atMost), last == f.encode(atLeast):
-	case compareLimits(f.limit(have), f.limit(atMost)) > 0:
-		return f.encode(atMost)
-	case compareLimits(f.limit(have), f.limit(atLeast)) < 0:
-		return f.encode(atLeast)
+	next := counted.Follow(have)
+	if last != "" && next == have {
+		return last
 	}
-	return last
+	for _, v := range p.Values {
+		limit, votes := f.limit(v)
+		if counted.HasQuorum && votes && limit == next {
+			return f.encode(v)
+		}
+	}
+	return f.encode(Values{})
+}
+
+// decode returns the Values that have only the setting of a result of flag.encode.
+func decode(value string) (v Values) {
+	_ = json.Unmarshal([]byte(value), &v) // A missing value sets nothing.
+	return v
+}
+
+// WithFlags returns v with the values of the group inherit.Flags in place of its own. A
+// RetentionPercentage comes with a RetentionSize of 0.
+func WithFlags(v Values, values inherit.Values) Values {
+	v.ReplicaLabels = slices.Clone(v.ReplicaLabels) // Decoding would overwrite the caller's array.
+	for _, value := range values {
+		_ = json.Unmarshal([]byte(value), &v) // The value is a result of flag.encode.
+	}
+	return v
 }
 
 // Inheritance is the replicated state that turns a voter's configuration into its vote.

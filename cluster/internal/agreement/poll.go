@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/internal/inherit"
 	"github.com/deucaliondb/deucalion/internal/util/tally"
 )
 
@@ -61,6 +62,8 @@ type Poll struct {
 	RetentionPolicy string
 	// Times are the retention times in effect.
 	Times expiry.Times
+	// Flags are the recorded results of FlagsInEffect, if there are any.
+	Flags inherit.Values
 }
 
 // tally returns the given values as the votes of the poll's voters.
@@ -74,10 +77,8 @@ func (p Poll) HasQuorum() bool { return len(p.Labels) >= p.tally().Quorum() }
 // Retention returns the shortest age at which a majority would drop local samples, or 0 if there
 // is no such age.
 func (p Poll) Retention() time.Duration {
-	return lowestLimit(p.tally(p.Values), Values.retentionTime).RetentionTime
+	return TallyRetention(p.Voters, p.Values).Time.Age()
 }
-
-func (v Values) retentionTime() time.Duration { return v.RetentionTime }
 
 // Decide returns current updated with the settings that the voters agree on, at the given log
 // format level. A setting without a majority keeps its value. A new cluster has no value to keep,
@@ -165,25 +166,15 @@ func (p Poll) MajorityHasBucket() bool {
 // bucketRetention shortens the retention on fresh reports only. A restarting voter still supports
 // the current value, so that a restart does not revoke and repeat deletion marks.
 func (p Poll) bucketRetention(current time.Duration) time.Duration {
-	age := func(values ...[]Values) time.Duration {
-		return lowestLimit(p.tally(values...), Values.bucketRetention).bucketRetention()
+	fresh := TallyRetention(p.Voters, p.Values).BucketTime
+	recent := TallyRetention(p.Voters, slices.Concat(p.Values, p.Restarting)).BucketTime
+	switch {
+	case fresh.Confirms(orUnlimited(current)):
+		return fresh.Age()
+	case recent.Confirms(orUnlimited(current)):
+		return current
 	}
-	fresh := age(p.Values)
-	if compareLimits(fresh, current) <= 0 {
-		return fresh
-	}
-	if recent := age(p.Values, p.Restarting); compareLimits(recent, current) > 0 {
-		return recent
-	}
-	return current
-}
-
-// bucketRetention is 0 for a node without a bucket, which would expire nothing.
-func (v Values) bucketRetention() time.Duration {
-	if !v.Bucket {
-		return 0
-	}
-	return v.BucketRetention
+	return recent.Age()
 }
 
 // elect returns the value of a majority. Without one it returns current, or the first voter's
@@ -200,16 +191,4 @@ func elect[T comparable](p Poll, current T, isNew bool, field func(Values) T) T 
 		return votes[0]
 	}
 	return current
-}
-
-// lowestLimit returns the values of the voter whose limit is the lowest one that a majority of the
-// voters does not exceed. It returns zero Values if too few voters have reported.
-func lowestLimit[T ~int64](votes tally.Tally[Values], limit func(Values) T) Values {
-	v, _ := votes.Quantile(func(a, b Values) int { return compareLimits(limit(a), limit(b)) })
-	return v
-}
-
-// compareLimits orders 0, which means no limit, after all other limits.
-func compareLimits[T ~int64](a, b T) int {
-	return cmp.Compare(cmp.Or(a, math.MaxInt64), cmp.Or(b, math.MaxInt64))
 }

@@ -1,0 +1,138 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package retention
+
+import (
+	"time"
+
+	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/storage/plan"
+)
+
+const (
+	// purgeSteps is the number of steps in which a shortage of space removes hidden samples, oldest
+	// first. A node at its size limit exceeds it at every flush, and that must not cost all of them.
+	// Low disks reject writes, so they take fewer steps.
+	purgeSteps        = 32
+	lowDiskPurgeSteps = 4
+	// purgeWait is how long the size limit waits for the nodes to rewrite their blocks, and
+	// lowDiskPurgeWait is the same while the cluster rejects writes.
+	purgeWait        = time.Hour
+	lowDiskPurgeWait = time.Minute
+	// purgeSlack is the time span of expired samples, in milliseconds, that is not worth another
+	// purge. It exceeds purgeWait, or samples would expire faster than slow nodes purge them.
+	purgeSlack = plan.Partition
+)
+
+// shortage holds the inputs of the decision to purge. Times are Unix milliseconds, and
+// storage.NoTime stands for none.
+type shortage struct {
+	// The expired samples.
+	oldest         int64 // The oldest local sample.
+	expiredBefore  int64 // No later sample has expired.
+	purgedBefore   int64 // No earlier expired sample is left.
+	uploadedBefore int64
+	uploadsStalled bool // The size limit no longer waits for uploads.
+	undoable       bool // An undo window is open, so a purge should remove as little as possible.
+	dropsBlocks    bool // A purge drops whole blocks, which needs no space for a rewrite.
+	confirmed      bool // A majority still has the settings in effect.
+	sincePurge     time.Duration
+
+	// The needs of a majority.
+	sizeCutoff           int64
+	sizeCutoffAfterPurge int64 // Only valid with majorityPurged.
+	majorityPurged       bool  // A majority has finished the latest purge.
+	majorityLow          bool
+
+	// The needs of single voters.
+	requested      int64 // The cutoff that would satisfy all their requests.
+	requesterLow   bool  // One of them already rejects samples.
+	purgeFellShort bool  // The latest purge is known to have freed too little for one of them.
+}
+
+// decide returns either the time before which to purge, or the cutoff that the size limit may apply,
+// or neither.
+func (s shortage) decide() (purgeBefore, bySize int64) {
+	purgeBefore, bySize = s.forMajority()
+	requested := s.forRequests()
+	if requested == storage.NoTime {
+		return purgeBefore, bySize
+	}
+	if s.sizeCutoff == storage.NoTime { // A measured request is better than a blind step.
+		return requested, storage.NoTime
+	}
+	return max(requested, purgeBefore), storage.NoTime
+}
+
+// forRequests returns the purge that single voters need. One voter is enough, because a majority has
+// expired the samples, and because the cluster tolerates no failure while that voter is out.
+func (s shortage) forRequests() int64 {
+	from, end, left := s.expired(s.requesterLow)
+	switch {
+	case s.requested == storage.NoTime, !s.confirmed, !left:
+		return storage.NoTime
+	case s.requested > from:
+		return s.limit(s.requested, end)
+	case s.purgeFellShort: // A policy frees only a part of each block.
+		return s.limit(s.step(from, end, s.requesterLow), end)
+	}
+	return storage.NoTime
+}
+
+// forMajority is like decide, for a majority that exceeds its size limit or has low disks.
+func (s shortage) forMajority() (purgeBefore, bySize int64) {
+	bySize = s.sizeCutoff
+	if s.majorityPurged && (bySize != storage.NoTime || s.majorityLow) {
+		bySize = s.sizeCutoffAfterPurge
+	}
+	exceeded := bySize != storage.NoTime
+	// A low disk shows the effect of a purge only after the next Raft snapshots.
+	staysLow := s.majorityLow && s.sincePurge >= taskInterval
+	needsSpace := exceeded || staysLow
+
+	patience := purgeWait
+	if s.majorityLow {
+		patience = lowDiskPurgeWait
+	}
+	// The rewrites may never fit on the disks, whereas dropping whole blocks always works.
+	givesUpWaiting := (exceeded || s.dropsBlocks) && s.sincePurge >= patience
+	awaitsRewrites := !s.majorityPurged && !givesUpWaiting
+
+	from, end, left := s.expired(s.majorityLow)
+	switch {
+	case !needsSpace, awaitsRewrites:
+		return storage.NoTime, storage.NoTime
+	case !left:
+		return storage.NoTime, bySize
+	case exceeded && s.majorityLow:
+		return end, storage.NoTime
+	}
+	return s.limit(max(s.step(from, end, s.majorityLow), bySize), end), storage.NoTime
+}
+
+// expired returns the time range of the samples that may be purged, and whether it is worth a purge.
+func (s shortage) expired(low bool) (from, end int64, left bool) {
+	from, end = max(s.oldest, s.purgedBefore), s.expiredBefore
+	if s.undoable && !low && !s.uploadsStalled {
+		end = min(end, s.uploadedBefore) // Hidden samples wait for their upload as long as live ones do.
+	}
+	return from, end, from < end && s.purgedBefore+purgeSlack <= end
+}
+
+// step returns the end of a purge whose effect cannot be predicted.
+func (s shortage) step(from, end int64, low bool) int64 {
+	steps := int64(purgeSteps)
+	if low {
+		steps = lowDiskPurgeSteps
+	}
+	return from + max((end-s.oldest)/steps, purgeSlack)
+}
+
+// limit returns before, or end if the expired samples in between are not worth keeping.
+func (s shortage) limit(before, end int64) int64 {
+	if !s.undoable || before+purgeSlack > end {
+		return end
+	}
+	return before
+}

@@ -1,0 +1,77 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"sync"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/cluster/internal/blockspace"
+	"github.com/deucaliondb/deucalion/fsm"
+)
+
+const spaceRequestInterval = 2 * time.Second
+
+// spaceRequester computes blockspace.RequestAttr. Safe for concurrent use.
+type spaceRequester struct {
+	fsm              *fsm.FSM
+	disk             *diskspace.Disk
+	reclaimer        *reclaimer
+	minFree, segment int64
+
+	mu               sync.Mutex // Protects the fields below.
+	measured         time.Time
+	previous, latest *blockspace.Request // Nil if there was enough space.
+}
+
+func (n *Node) publishSpaceRequests() {
+	r := &spaceRequester{fsm: n.fsm, disk: n.disk, reclaimer: n.reclaimer, minFree: n.cfg.MinFree, segment: int64(n.cfg.LogSegmentBytes)}
+	blockspace.RequestAttr.PublishOptional(n, r.request)
+}
+
+// request returns the more modest of the last two measurements, because files that are being deleted
+// count as neither blocks nor free space.
+func (r *spaceRequester) request() (blockspace.Request, bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if time.Since(r.measured) >= spaceRequestInterval {
+		r.previous, r.latest, r.measured = r.latest, r.measure(), time.Now()
+	}
+	switch {
+	case r.previous == nil, r.latest == nil:
+		return blockspace.Request{}, false
+	case r.previous.MaxBytes > r.latest.MaxBytes:
+		return *r.previous, true
+	}
+	return *r.latest, true
+}
+
+func (r *spaceRequester) measure() *blockspace.Request {
+	if r.minFree <= 0 || r.disk.Free() >= blockspace.WantedFree(r.minFree, r.segment) {
+		return nil
+	}
+	store, low := r.fsm.Storage(), r.disk.Level() != diskspace.OK
+	budget := store.DiskBudget()
+	if !low && budget.Available() > 0 { // The next flush fits, if necessary in place of the cache.
+		return nil
+	}
+	// In this order, a block that is dropped meanwhile counts twice rather than not at all.
+	var request blockspace.Request
+	index, finished := r.fsm.FinishedPurge()
+	if finished {
+		request.Purged = index
+	}
+	disk := blockspace.Disk{Blocks: store.BlocksSize(), MinFree: r.minFree, Segment: r.segment, Low: low}
+	soonFree := r.reclaimer.pins().Bytes + budget.Reserved()
+	disk.Free = r.minFree + budget.Spare() + soonFree
+
+	var asks, exceeded bool
+	request.MaxBytes, asks = disk.MaxBytes()
+	request.Cutoff, exceeded = store.CutoffForSize(request.MaxBytes)
+	if !asks || !exceeded {
+		return nil
+	}
+	return &request
+}
