@@ -96,12 +96,15 @@ func readiness(c Cluster) error {
 // ready serves /-/ready. Unlike checkServing, it reflects every change in readiness, so that load
 // balancers can choose between nodes.
 func (a *API) ready(w http.ResponseWriter, r *http.Request) {
-	if err := readiness(a.cfg.Cluster); err != nil {
-		text := fmt.Sprintf("%s is %v.\n", appName, err)
-		notice := a.islandNotice()
-		if notice != "" {
-			text += notice + "\n"
+	notice := a.islandNotice()
+	var details string
+	for _, line := range []string{notice, a.diskWarning()} {
+		if line != "" {
+			details += line + "\n"
 		}
+	}
+	if err := readiness(a.cfg.Cluster); err != nil {
+		text := fmt.Sprintf("%s is %v.\n%s", appName, err, details)
 		if a.passesProbe(r, err, notice != "") {
 			fmt.Fprint(w, text)
 			return
@@ -111,6 +114,13 @@ func (a *API) ready(w http.ResponseWriter, r *http.Request) {
 	}
 	w.WriteHeader(http.StatusOK)
 	if r.Method != http.MethodHead {
-		fmt.Fprintf(w, "%s is Ready.\n", appName)
+		fmt.Fprintf(w, "%s is Ready.\n%s", appName, details)
 	}
+}
+
+func (a *API) diskWarning() string {
+	if a.cfg.Status.Disk == nil {
+		return ""
+	}
+	return a.cfg.Status.Disk()
 }

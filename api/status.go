@@ -57,6 +57,8 @@ type StatusOptions struct {
 	// Island returns a notice for users while this node is in island mode (degraded mode without
 	// quorum), and "" otherwise. Optional.
 	Island func() string
+	// Disk returns a warning for /-/ready while the disk is low, and otherwise "". It may be nil.
+	Disk func() string
 	// PassProbe reports whether a Kubernetes probe should succeed even though the node is not
 	// ready. island is true if the node is in island mode. Optional.
 	PassProbe func(ctx context.Context, island bool) bool

@@ -29,9 +29,10 @@ type awaitRequest struct {
 // AwaitAll waits until every live member has applied index and has finished the local work for
 // task. task is the ID of a tombstone cleanup or user snapshot entry, or "" for none.
 //
-// Members that are down are not waited for and are listed in away. Such a member does the work when
-// it comes back and replays the entry. If it catches up from a snapshot instead, it cleans up the
-// blocks that it kept, but never creates the user snapshot.
+// Members that are down, or have stopped replicating because of a full disk, are not waited for and
+// are listed in away. Such a member does the work when it comes back and replays the entry. If it
+// catches up from a snapshot instead, it cleans up the blocks that it kept, but never creates the
+// user snapshot.
 //
 // The error names the members that failed or had not finished when ctx was done. The default
 // timeout is 5 minutes.
@@ -42,12 +43,18 @@ func (n *Node) AwaitAll(ctx context.Context, index uint64, task string) (away []
 	if err := n.AwaitLocal(ctx, index, ""); err != nil {
 		return nil, fmt.Errorf("node %s: %w", n.id, err)
 	}
+	start := time.Now()
+	expected := func(id string) bool {
+		r, _ := n.peers.Get(id)
+		rejectsEntry := r.Disk != "" && r.LastIndex < index && time.Since(start) > n.cfg.ElectionTimeout
+		return n.Alive(id) && (id == n.id || !rejectsEntry)
+	}
 	ids := n.raft.memberIDs()
 	errs := make([]error, len(ids))
 	var wg sync.WaitGroup
 	for i, id := range ids {
 		wg.Go(func() {
-			_, errs[i] = wire.LongPoll[struct{}](ctx, n.network.calls, n.Alive, id, callAwait, awaitRequest{index, task})
+			_, errs[i] = wire.LongPoll[struct{}](ctx, n.network.calls, expected, id, callAwait, awaitRequest{index, task})
 		})
 	}
 	wg.Wait()

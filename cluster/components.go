@@ -41,7 +41,7 @@ func (n *Node) buildRequestPath() {
 	n.levels = &formatLevels{raft: n.raft, peers: n.peers, fsm: n.fsm}
 
 	n.proposer = &proposer{
-		raft: n.raft, leader: n.leaderClient, fsm: n.fsm, levels: n.levels, disk: n.disk, progress: n.progress, metrics: n.metrics,
+		raft: n.raft, leader: n.leaderClient, fsm: n.fsm, levels: n.levels, space: n.space, progress: n.progress, metrics: n.metrics,
 		inflight:       flow.NewInflight(n.cfg.MaxInFlightBytes, n.metrics.inflightBytes),
 		urgentInflight: flow.NewInflight(n.cfg.MaxInFlightBytes, n.metrics.inflightBytes),
 		smallWindow:    window.New(n.fsm.ApplyTime),

@@ -91,13 +91,12 @@ type Config struct {
 	LogWriteTimeout time.Duration
 
 	// MinFree is the disk space in bytes that this node keeps free. 0 disables the check. Below
-	// MinFree, the node is not ready, transfers the leadership and rejects sample appends. Below
-	// half of it, the node accepts no entries at all. It resumes when the free space is 10% above
-	// the threshold.
+	// MinFree, the node transfers the leadership, and is not ready while a quorum has space. Without
+	// such a quorum, the cluster rejects samples. Below half of MinFree, the node stops replicating
+	// them. It resumes when the free space is 10% above the threshold.
 	//
-	// If the value is too low, a flush that is already running can fill the disk.
-	// With the WAL, it is raised to at least two segments, because the next segment is preallocated
-	// and must fit for as long as the node writes to its log.
+	// If the value is too low, a flush that is already running can fill the disk. With the WAL, it is
+	// raised to at least two segments, because a new segment is preallocated at once.
 	MinFree int64
 	// RecoveryWait is the minimum time for which a voter that has lost its log or its recorded vote
 	// does not vote (default 10 s). It must be longer than an earlier vote can be in flight.

@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
@@ -65,20 +64,27 @@ func TestDiskOneNodeLow(t *testing.T) {
 		require.ErrorIs(t, leader.Ready(), cluster.ErrDiskFull)
 		require.Equal(t, 1.0, leader.metric("deucalion_storage_disk_low"))
 
-		// The node still forwards writes, but appends nothing to its own log.
+		// The node still forwards writes, and replicates them until its disk is critical.
 		second, _ := leaderOf(t, nodes)
 		require.NotEqual(t, leader.ID(), second.ID())
 		require.Eventually(t, leader.DiskSpare, 60*time.Second, 20*time.Millisecond, "the node did not learn that the others have free space")
+		leader.writeMany(20, 40)
+		leader.waitCount(40)
+		free[leader.ID()].Store(minFree/2 - 1)
+		leader.waitDisk("critical")
 		before := leader.count()
-		leader.writeMany(20, 60)
+		leader.writeMany(40, 60)
 		for _, n := range nodes {
 			if n != leader {
 				n.waitCount(60)
 			}
 		}
 		require.Equal(t, before, leader.count())
-		_, err := leader.ReadIndex(t.Context())
+		index, err := leader.ReadIndex(t.Context())
 		require.NoError(t, err)
+		away, err := second.AwaitAll(t.Context(), index, "")
+		require.NoError(t, err)
+		require.Equal(t, []string{leader.ID()}, away, "an admin call must not wait for the node")
 
 		free[leader.ID()].Store(2 * minFree)
 		leader.waitReady()
@@ -110,23 +116,53 @@ func TestMemberWithFullDiskIsNotPromoted(t *testing.T) {
 	})
 }
 
-// A node does not start to replay its log without enough free disk space.
-func TestDiskTooFullToStart(t *testing.T) {
-	free := int64(minFree/8 - 1)
-	cfg := cluster.Config{Dir: t.TempDir(), MinFree: minFree, OnFatal: func(error) {}}
-	cfg.Hooks.Room = fakeDiskSpace(func() int64 { return free })
-	s, err := snapshots.Open(cfg.Dir, testLogger(t, "n"))
-	require.NoError(t, err)
-	f, err := fsm.Open(fsm.Options{Dir: cfg.Dir}, "")
-	require.NoError(t, err)
-	defer f.Close()
-	_, err = cluster.Open(cfg, f, s)
-	require.ErrorIs(t, err, cluster.ErrDiskFull)
-	require.ErrorContains(t, err, "--storage.min-free")
+// On full disks, the nodes restart, elect a leader and serve current reads.
+func TestRestartOnFullDisks(t *testing.T) {
+	simulate(t, func(t *sim) {
+		nodes, free := startWithDisks(t)
+		leader, _ := leaderOf(t, nodes)
+		leader.writeMany(0, 20)
+		for _, n := range nodes {
+			n.waitCount(20)
+		}
+		for _, n := range nodes {
+			free[n.ID()].Store(1 << 20)
+			n.cfg.ListenAddress = n.ListenAddress()
+			n.crash()
+		}
+		for _, n := range nodes {
+			n.start()
+		}
+		for _, n := range nodes {
+			n.waitReady()
+			n.waitCount(20)
+			n.eventually("the node knows of the shortage", n.DiskShortage)
+		}
+	})
+}
+
+// A low node stands in for a failed one until its disk is critical. The cluster then rejects samples
+// instead of stalling, so that it can still free space.
+func TestOneDiskLowAndOneNodeDown(t *testing.T) {
+	simulate(t, func(t *sim) {
+		nodes, free := startWithDisks(t)
+		leader, rest := leaderOf(t, nodes)
+		free[rest[0].ID()].Store(minFree - 1)
+		rest[0].waitDisk("low")
+		rest[1].crash()
+		leader.writeMany(0, 20)
+
+		free[rest[0].ID()].Store(minFree / 3)
+		leader.eventually("the leader knows of the shortage", leader.DiskShortage)
+		_, err := leader.write(t.Context(), 20)
+		require.ErrorIs(t, err, cluster.ErrDiskFull)
+		_, err = leader.Propose(t.Context(), entry.EncodeClean("c"))
+		require.NoError(t, err)
+	})
 }
 
 // When all nodes are low on disk space, appends are rejected at once, but entries that free space
-// are accepted. Below half of MinFree, all entries are rejected.
+// are accepted, even below half of MinFree. The nodes stay ready.
 func TestDiskAllLow(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes, free := startWithDisks(t)
@@ -166,7 +202,10 @@ func TestDiskAllLow(t *testing.T) {
 			n.waitDisk("critical")
 		}
 		_, err := rest[0].Propose(t.Context(), entry.EncodeClean("d"))
-		require.ErrorIs(t, err, cluster.ErrDiskFull)
+		require.NoError(t, err)
+		for _, n := range nodes {
+			require.NoError(t, n.Ready())
+		}
 		for _, f := range free {
 			f.Store(2 * minFree)
 		}

@@ -23,12 +23,12 @@ func (n *Node) Put(ctx context.Context, term uint64, changes kv.Changes) error {
 }
 
 // PutAsLeader is like Put, but fails unless this node is the leader. As with ProposeAsLeader, the entry
-// is never forwarded or retried, and needs no fencing term. Low disks do not reject it.
+// is never forwarded or retried, and needs no fencing term.
 func (n *Node) PutAsLeader(ctx context.Context, changes kv.Changes) error {
 	data, err := fsm.EncodePut(kv.Unfenced, changes)
 	if data == nil {
 		return err
 	}
-	_, err = n.proposer.proposeLocally(ctx, data, true)
+	_, err = n.proposer.proposeAsLeader(ctx, data)
 	return err
 }

@@ -61,9 +61,7 @@ func Open(cfg Config, f *fsm.FSM, s *snapshots.Store) (_ *Node, err error) {
 			_ = n.abort()
 		}
 	}()
-	if err := n.checkDiskSpace(); err != nil {
-		return nil, err
-	}
+	n.disk.Measure()
 	if n.directoryID, err = loadDirectoryID(dir, n.logger); err != nil {
 		return nil, err
 	}

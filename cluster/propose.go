@@ -10,12 +10,11 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/internal/reserve"
 	"github.com/deucaliondb/deucalion/cluster/internal/window"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/util/deferral"
 	"github.com/deucaliondb/deucalion/internal/util/urgent"
 )
@@ -63,7 +62,7 @@ type proposer struct {
 	leader   *leaderClient
 	fsm      *fsm.FSM
 	levels   *formatLevels
-	disk     *diskspace.Disk
+	space    func() reserve.Space
 	progress *progressMonitor
 	metrics  *metrics
 
@@ -103,7 +102,7 @@ func (p *proposer) propose(ctx context.Context, data []byte) (fsm.Result, error)
 	defer ticket.Release()
 	res, attempts, err := retry(ctx, p.leader, func(ctx, leaderCtx context.Context) (fsm.Result, error) {
 		if p.raft.isLeader() {
-			return p.checkAndCommit(ctx, data, ticket, false)
+			return p.checkAndCommit(ctx, data, ticket)
 		}
 		return p.forward(ctx, leaderCtx, data)
 	})
@@ -113,11 +112,6 @@ func (p *proposer) propose(ctx context.Context, data []byte) (fsm.Result, error)
 
 // proposeAsLeader implements Node.ProposeAsLeader.
 func (p *proposer) proposeAsLeader(ctx context.Context, data []byte) (fsm.Result, error) {
-	return p.proposeLocally(ctx, data, false)
-}
-
-// proposeLocally is proposeAsLeader. isRecord marks an append that only holds a leader task's records.
-func (p *proposer) proposeLocally(ctx context.Context, data []byte, isRecord bool) (fsm.Result, error) {
 	if !p.raft.isLeader() {
 		return fsm.Result{}, errNotLeader
 	}
@@ -128,7 +122,7 @@ func (p *proposer) proposeLocally(ctx context.Context, data []byte, isRecord boo
 	defer ticket.Release()
 	ctx, cancel := context.WithTimeout(ctx, p.leader.timeouts.request())
 	defer cancel()
-	res, err := p.checkAndCommit(ctx, data, ticket, isRecord)
+	res, err := p.checkAndCommit(ctx, data, ticket)
 	if err == nil && res.Err != "" {
 		err = errors.New(res.Err)
 	}
@@ -193,7 +187,7 @@ func (p *proposer) handlePropose(ctx context.Context, data []byte) ([]byte, erro
 		return nil, err
 	}
 	defer ticket.Release()
-	res, err := p.checkAndCommit(ctx, data, ticket, false)
+	res, err := p.checkAndCommit(ctx, data, ticket)
 	if err != nil {
 		return nil, err
 	}
@@ -203,8 +197,8 @@ func (p *proposer) handlePropose(ctx context.Context, data []byte) ([]byte, erro
 // checkAndCommit validates an entry on the leader and commits it. An entry that would make the FSM
 // fail is rejected regardless of its origin: once in the log, it would stop every node, and do so
 // again after every restart.
-func (p *proposer) checkAndCommit(ctx context.Context, data []byte, t *flow.Ticket, isRecord bool) (fsm.Result, error) {
-	if err := p.checkDiskSpace(data, isRecord); err != nil {
+func (p *proposer) checkAndCommit(ctx context.Context, data []byte, t *flow.Ticket) (fsm.Result, error) {
+	if err := p.checkDiskSpace(data); err != nil {
 		return fsm.Result{}, err
 	}
 	if err := p.backpressure.admit(ctx, data); err != nil {
@@ -222,21 +216,11 @@ func (p *proposer) checkAndCommit(ctx context.Context, data []byte, t *flow.Tick
 }
 
 // checkDiskSpace returns an error if the leader or a majority of the nodes lacks the disk space for
-// the entry. Sample appends are rejected first, because other kinds of entries may free space, and
-// a shorter retention may need a record to take effect.
-func (p *proposer) checkDiskSpace(data []byte, isRecord bool) error {
-	switch level := p.disk.Level(); {
-	case level == diskspace.Critical:
-		return p.disk.Err()
-	case isRecord, entry.KindOf(data) != entry.KindAppend:
-		return nil
-	case level == diskspace.Low && p.disk.QuorumHasSpace():
-		// The caller retries on the next leader.
-		return fmt.Errorf("%w: transferring leadership because the disk is nearly full", errNotLeader)
-	case level == diskspace.Low:
-		return p.disk.Err()
-	case p.disk.MajorityLow():
-		return fmt.Errorf("%w: on a majority of the nodes", ErrDiskFull)
+// the entry.
+func (p *proposer) checkDiskSpace(data []byte) error {
+	err := p.space().CheckProposal(data)
+	if errors.Is(err, reserve.ErrHandingOver) {
+		return fmt.Errorf("%w: %w", errNotLeader, err)
 	}
-	return nil
+	return err
 }

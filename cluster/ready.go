@@ -20,7 +20,8 @@ var ErrLagging = errors.New("catching up")
 //   - It has caught up at least once with a commit index that the leader had after this node
 //     started.
 //   - A quorum of the voters responds, and its Staleness is at most Config.MaxStaleness.
-//   - Its FSM is running, it has enough free disk space, and its clock is correct.
+//   - Its FSM is running, and its clock is correct.
+//   - It has enough free disk space, or no quorum of the other voters has.
 //   - It is not shutting down and has not been removed from the cluster.
 //
 // Otherwise the error wraps ErrNotReady and names the unmet condition. If that condition is disk
@@ -70,7 +71,8 @@ func (n *Node) checkReady() error {
 		return errors.New("the cluster is still being formed")
 	}
 	// Check the disk before the staleness, because a full disk also makes the node fall behind.
-	if err := n.disk.Err(); err != nil {
+	// If no quorum has space, no other node is better, and clients must still query and delete.
+	if err := n.disk.Err(); err != nil && n.disk.QuorumHasSpace() {
 		return err
 	}
 	if err := n.clock.Err(); err != nil {

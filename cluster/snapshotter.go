@@ -291,7 +291,10 @@ func (t *catchUpTarget) Snapshot(ctx context.Context) error {
 
 // Reserve takes precedence over compactions, because the node cannot apply the retention cutoff, or
 // do anything else, until it has caught up.
-func (t *catchUpTarget) Reserve(bytes int64) (*diskbudget.Reservation, error) {
+func (t *catchUpTarget) Reserve(bytes int64, shrinks bool) (*diskbudget.Reservation, error) {
+	if shrinks {
+		return t.fsm.Storage().DiskBudget().ReserveToShrink(diskbudget.CatchUp, bytes)
+	}
 	return t.fsm.Storage().DiskBudget().ReserveToCatchUp(diskbudget.CatchUp, bytes)
 }
 
@@ -303,7 +306,7 @@ func (t *catchUpTarget) ReportShortage(s rebuild.Shortage) {
 }
 
 func (t *catchUpTarget) Fits(_ string, bytes int64) error {
-	r, err := t.Reserve(bytes)
+	r, err := t.Reserve(bytes, false)
 	r.Release()
 	return err
 }

@@ -37,9 +37,6 @@ func (n *Node) Start() (err error) {
 			err = errors.Join(durable.WithAdvice(err, n.cfg.Dir), n.stopErr)
 		}
 	}()
-	if err := n.reclaimToStart(); err != nil {
-		return err
-	}
 	n.reclaimer.diskChanged()
 	hadState, err := raft.HasExistingState(n.log.Log, n.log.Stable, n.snapshots)
 	if err != nil {
@@ -71,7 +68,7 @@ func (n *Node) startRaft() error {
 		Advertise:   n.Address(),
 		Address:     n.network.address,
 		Recovery:    n.recovery,
-		Disk:        n.disk,
+		Space:       n.space,
 		Committed:   n.raft.commitIndex,
 		CommitLimit: n.raft.commitLimit,
 		Backlogged:  func(id string) bool { return mayLimitCommit(n.peers.Get(id)) },
@@ -219,6 +216,7 @@ func (n *Node) startGoroutines() {
 	n.Go(func(ctx context.Context) { n.progress.run(ctx, n.readIndexer) })
 	n.Go(n.snapshotter.run)
 	n.Go(n.reclaimer.run)
+	n.Go(n.trimLog)
 	n.Go(n.fileServer.Expire)
 	n.Go(n.fetcher.Run)
 	n.Go(n.watchFSM)

@@ -87,7 +87,7 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 	c.Retention = s.retentionOptions(repl)
 	c.Status.LastReload = s.reloader.lastReload
 	c.Status.Notifications = s.notifications
-	c.Status.Island = repl.Island.Notice
+	c.Status.Island, c.Status.Disk = repl.Island.Notice, repl.Cluster.DiskWarning
 	readyPath := path.Join("/", cmp.Or(c.Site.RoutePrefix, c.Site.ExternalURL.Path), "-/ready")
 	c.Status.LastPod = watchLastPod(env, pods, repl,
 		askQuorum(repl.Cluster.Calls(), s.web.Addr().String(), cfg.Cluster.Node.ListenAddress, readyPath, s.web.TLS()))

@@ -41,3 +41,21 @@ func (d *Disk) Fits(dir string, bytes int64) error {
 	return fmt.Errorf("%w: %d bytes free, but %d are needed: %d for the new data and %d for --storage.min-free",
 		durable.ErrDiskFull, free, bytes+d.minFree, bytes, d.minFree)
 }
+
+// CheckStart returns an error if less than an eighth of --storage.min-free is free.
+//
+// Deprecated: A node starts with any amount of free space.
+func (d *Disk) CheckStart() error {
+	d.Measure()
+	if needed := d.minFree / 8; !d.measureFailed && d.Free() < needed {
+		return fmt.Errorf("%w: %d bytes free, want %d (an eighth of --storage.min-free)", durable.ErrDiskFull, d.Free(), needed)
+	}
+	return nil
+}
+
+// RejectsEntries reports whether the level is Critical, or is Low while a quorum has space.
+//
+// Deprecated: Whether a follower accepts entries also depends on their kind.
+func (d *Disk) RejectsEntries() bool {
+	return d.Level() == Critical || d.Level() == Low && d.QuorumHasSpace()
+}

@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"math"
 	"path/filepath"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -39,16 +38,14 @@ type Level int32
 const (
 	OK       Level = iota
 	Low            // Below --storage.min-free. The node sheds work that other nodes can do.
-	Critical       // Below half of --storage.min-free. The node stops writing to its log.
+	Critical       // Below half of --storage.min-free. The node stops replicating samples.
 )
 
 // String returns the level as shown in the node's status. It is empty for OK.
 func (l Level) String() string { return [...]string{"", "low", "critical"}[l] }
 
 // Disk monitors the file systems of the data directory. A node must act before the disk is
-// completely full, because the log store then needs a restart and the memtables' TSDB panics when
-// it cannot write a chunk. The node first defers to peers that have free space, and then stops
-// writing altogether. It resumes automatically when space is freed.
+// completely full, because freeing space takes some. See package reserve for what it still writes.
 type Disk struct {
 	minFree int64 // Bytes to keep free. 0 disables monitoring.
 	dirs    []string
@@ -63,6 +60,7 @@ type Disk struct {
 	current        atomic.Int32 // Holds a Level.
 	quorumHasSpace atomic.Bool  // This node is low on space and a quorum of the others is not.
 	majorityLow    atomic.Bool
+	shortage       atomic.Bool
 }
 
 // New returns a Disk for the data directory dir. minFree is the number of bytes to keep free, and 0
@@ -96,22 +94,6 @@ func (d *Disk) Measure() (changed bool) {
 	return was != now
 }
 
-// startupDivisor sets the fraction of minFree that must be free at startup, because replaying the
-// log fills memtables, which write chunks. A running node keeps four times that much free, so only
-// another user of the disk can cause a shortfall.
-const startupDivisor = 8
-
-// CheckStart returns an error if the disk is so full that TSDB would panic during startup.
-func (d *Disk) CheckStart() error {
-	d.free.Store(math.MaxInt64) // Allow startup if the measurement fails.
-	d.Measure()
-	if free := d.free.Load(); free < d.minFree/startupDivisor {
-		return fmt.Errorf("%w: %d bytes free, but startup needs %d (an eighth of --storage.min-free); free up disk space or lower the flag",
-			durable.ErrDiskFull, free, d.minFree/startupDivisor)
-	}
-	return nil
-}
-
 // nextLevel returns the level for the given free space. For hysteresis, leaving a level requires
 // 10% more free space than its threshold.
 func (d *Disk) nextLevel(was Level, free int64) Level {
@@ -130,14 +112,6 @@ func (d *Disk) nextLevel(was Level, free int64) Level {
 		return Low
 	}
 	return OK
-}
-
-// RejectsEntries reports whether a follower should reject log entries: at level Critical, or at
-// level Low if the other voters can form a quorum without it. It still accepts heartbeats and
-// votes.
-func (d *Disk) RejectsEntries() bool {
-	l := d.Level()
-	return l == Critical || l == Low && d.quorumHasSpace.Load()
 }
 
 // Err returns an error that wraps durable.ErrDiskFull unless the level is OK.
@@ -172,33 +146,66 @@ func (d *Disk) QuorumHasSpace() bool { return d.quorumHasSpace.Load() }
 // MajorityLow reports whether a majority of the voters is low on disk space.
 func (d *Disk) MajorityLow() bool { return d.majorityLow.Load() }
 
+// Shortage reports whether the cluster rejects new samples for lack of disk space.
+func (d *Disk) Shortage() bool { return d.shortage.Load() }
+
 // Watch runs one monitoring step and must be called frequently. It measures free space at most once
-// per second and calls changed when the level changes. It also updates QuorumHasSpace and
-// MajorityLow from the reports of the other voters.
+// per second and calls changed when the level changes. It also updates QuorumHasSpace, MajorityLow
+// and Shortage from the reports of the other voters.
 func (d *Disk) Watch(self string, voters []string, others *peers.Table, changed func(Level)) {
-	if d.minFree == 0 {
-		return
-	}
-	if time.Since(d.measured) >= measureInterval {
+	if d.minFree > 0 && time.Since(d.measured) >= measureInterval {
+		startsLow := d.measured.IsZero() && d.Level() != OK
 		d.measured = time.Now()
-		if d.Measure() {
+		if d.Measure() || startsLow {
 			changed(d.Level())
 			d.logLevel()
 		}
 	}
-	withSpace, low := 0, 0
-	if d.Level() != OK && slices.Contains(voters, self) {
-		low++
-	}
-	for _, r := range others.Fresh(voters) {
-		switch {
-		case r.Disk != "":
-			low++
-		case r.CanVote():
-			withSpace++
+	var c census
+	for _, id := range voters {
+		if id == self {
+			c.add(d.Level().String(), true)
+			continue
 		}
+		r, fresh := others.Get(id)
+		c.add(r.Disk, fresh && r.CanVote())
 	}
-	d.UpdateQuorum(len(voters), withSpace, low)
+	d.UpdateQuorum(c.voters, c.withSpace, c.low)
+	d.shortage.Store(c.shortage())
+}
+
+// census counts the voters by their disk level.
+type census struct {
+	voters int
+	// low includes the voters that are down, so that restarting one does not interrupt a shortage.
+	low int
+	// working counts the voters that respond, of which some are at level OK and some at Critical.
+	working, withSpace, critical int
+}
+
+func (c *census) add(level string, working bool) {
+	c.voters++
+	if level != OK.String() {
+		c.low++
+	}
+	if !working {
+		return
+	}
+	c.working++
+	switch level {
+	case OK.String():
+		c.withSpace++
+	case Critical.String():
+		c.critical++
+	}
+}
+
+// shortage lets one low node stand in for a failed one, until the low node reaches Critical.
+func (c *census) shortage() bool {
+	quorum := peers.Majority(c.voters)
+	tooManyLow := c.low > 0 && c.voters-c.low < quorum
+	needsCritical := c.working >= quorum && c.working-c.critical < quorum
+	return tooManyLow || needsCritical
 }
 
 func (d *Disk) logLevel() {
@@ -207,9 +214,9 @@ func (d *Disk) logLevel() {
 	case OK:
 		l.Info("Free disk space has recovered; resuming normal operation")
 	case Low:
-		l.Warn("Disk is nearly full: this node is not ready, avoids leadership, and has paused compaction")
+		l.Warn("Disk is nearly full: this node avoids leadership and has paused compaction; writes stop if a majority is affected")
 	case Critical:
-		l.Error("Disk is full: this node rejects log entries until disk space is freed")
+		l.Error("Disk is full: this node stops replicating samples until disk space is freed")
 	}
 }
 

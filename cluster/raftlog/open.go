@@ -81,7 +81,8 @@ type Stores struct {
 	stable  raft.StableStore // Like Stable, but returns all write errors.
 	base    *checksumLog     // The layer below the guard.
 	guard   *guard           // Guards both Log and Stable.
-	closers []io.Closer      // Closed in reverse order.
+	tail    allocation
+	closers []io.Closer // Closed in reverse order.
 }
 
 // Options configures Open. All fields except WriteTimeout, Files and BeforeWrite are required.
@@ -152,9 +153,9 @@ func Open(o Options) (_ *Stores, err error) {
 }
 
 // walFiles returns the file system that raft-wal should use.
-func walFiles(files types.VFS) types.VFS {
+func walFiles(files types.VFS, tail *allocation) types.VFS {
 	if files == nil {
-		files = segmentFiles{fs.New()}
+		files = segmentFiles{fs.New(), tail}
 	}
 	if plant.SkipLogFsync {
 		files = plant.Unsynced{VFS: files}
@@ -207,9 +208,11 @@ func (s *Stores) openLog(stable raft.StableStore) (log LogStore, err error) {
 	if err := checkBolt(meta); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, boltError(meta, PartLog, err)
 	}
+	files := &keepUnlisted{VFS: walFiles(o.Files, &s.tail)}
+	defer files.opened.Store(true)
 	err = catchPanic(func() error {
 		w, err := wal.Open(path, wal.WithSegmentSize(o.SegmentBytes), wal.WithLogger(liblog.New(o.Logger, "raft-wal")),
-			wal.WithSegmentFiler(segment.NewFiler(path, walFiles(o.Files))))
+			wal.WithSegmentFiler(segment.NewFiler(path, files)))
 		if err != nil {
 			return err
 		}
@@ -269,6 +272,7 @@ func (s *Stores) MeanBytes() (bytes int64, ok bool) { return s.guard.sizes.get()
 
 // Close stops the guard and then closes the files.
 func (s *Stores) Close() error {
+	s.tail.closing.Store(true)
 	var errs []error
 	for _, c := range slices.Backward(s.closers) {
 		errs = append(errs, c.Close())

@@ -5,6 +5,7 @@ package raftlog
 
 import (
 	"errors"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -31,33 +32,45 @@ var zeros [256 << 10]byte
 //
 // Only a busy log gets zeros, because they double the bytes written. Linux also caches them in
 // large folios, each of which counts as written in full whenever an entry changes a part of it.
-type segmentFiles struct{ *fs.FS }
+type segmentFiles struct {
+	*fs.FS
+	tail *allocation
+}
 
 func (s segmentFiles) Create(dir, name string, size uint64) (types.WritableFile, error) {
-	f, err := s.FS.Create(dir, name, size)
+	f, err := s.FS.Create(dir, name, 0) // raft-wal's own preallocation would fail on a low disk.
 	if err != nil {
 		return nil, err
 	}
-	return &segmentFile{File: f.(*fs.File), size: int64(size)}, nil
+	file := f.(*fs.File)
+	if err := file.Truncate(int64(size)); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	s.tail.reset(&file.File, 0)
+	return &segmentFile{WritableFile: f, file: &file.File, tail: s.tail, size: int64(size)}, nil
 }
 
 // OpenWriter opens the last segment at startup. Only that one can have a failed or torn write.
 func (s segmentFiles) OpenWriter(dir, name string) (types.WritableFile, error) {
 	durable.Evict(filepath.Join(dir, name))
-	f, err := s.FS.OpenWriter(dir, name)
+	f, err := os.OpenFile(filepath.Join(dir, name), os.O_RDWR, 0)
 	if err != nil {
 		return nil, err
 	}
-	if err := eraseTornSeal(f); err != nil {
+	end, err := eraseTornSeal(f)
+	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	return f, nil
+	s.tail.reset(f, end)
+	return &segmentFile{WritableFile: f, file: f, tail: s.tail}, nil
 }
 
 // segmentFile is a WAL segment. It supports only a single writer.
 type segmentFile struct {
-	*fs.File
-	size    int64 // Preallocated size.
+	types.WritableFile
+	file    *os.File
+	tail    *allocation
+	size    int64 // Zeros are written up to this offset.
 	written int64 // Offset of the first byte that has never been written.
 	synced  bool  // Whether the file and its directory have had a full fsync.
 
@@ -66,7 +79,8 @@ type segmentFile struct {
 }
 
 func (f *segmentFile) WriteAt(b []byte, at int64) (int, error) {
-	n, err := f.File.WriteAt(b, at)
+	f.tail.advance(f.file, at+int64(len(b)))
+	n, err := f.writeWhenItFits(b, at)
 	now := time.Now()
 	if f.streak++; now.Sub(f.lastWrite) > busyGap {
 		f.streak = 0
@@ -80,17 +94,34 @@ func (f *segmentFile) WriteAt(b []byte, at int64) (int, error) {
 	// Skip this for large writes, which would use up the zeros at once.
 	if err == nil && f.streak >= busyWrites && end < f.size && n < len(zeros)/2 {
 		var more int
-		more, err = f.File.WriteAt(zeros[:min(int64(len(zeros)), f.size-end)], end)
+		more, err = f.file.WriteAt(zeros[:min(int64(len(zeros)), f.size-end)], end)
 		f.written += int64(more)
+		if durable.IsNoSpace(err) {
+			err = nil // The zeros only save time.
+		}
 	}
 	return n, err
 }
 
+// writeWhenItFits retries on a full disk until the log is closed. That is safe, unlike the retry of a
+// sync. The cluster treats the node like one whose disk hangs, and island mode keeps alerting, whereas
+// an error would stop the process. Options.WriteTimeout limits the wait.
+func (f *segmentFile) writeWhenItFits(b []byte, at int64) (int, error) {
+	const retryDelay = 500 * time.Millisecond
+	for {
+		n, err := f.file.WriteAt(b, at)
+		if !durable.IsNoSpace(err) || f.tail.closing.Load() {
+			return n, err
+		}
+		time.Sleep(retryDelay)
+	}
+}
+
 func (f *segmentFile) Sync() error {
 	if f.synced {
-		return durable.SyncData(&f.File.File)
+		return durable.SyncData(f.file)
 	}
-	err := f.File.Sync()
+	err := f.WritableFile.Sync()
 	f.synced = err == nil
 	return err
 }

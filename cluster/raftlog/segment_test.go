@@ -26,7 +26,7 @@ func TestZeroFillPreservesContents(t *testing.T) {
 func testZeroFillPreservesContents(t *testing.T) {
 	const size = 2 << 20
 	dir := t.TempDir()
-	ours, err := walFiles(nil).Create(dir, "ours", size)
+	ours, err := walFiles(nil, &allocation{}).Create(dir, "ours", size)
 	require.NoError(t, err)
 	theirs, err := fs.New().Create(dir, "theirs", size)
 	require.NoError(t, err)
@@ -56,7 +56,7 @@ func testZeroFillPreservesContents(t *testing.T) {
 
 func TestZeroFillOnlyWhileBusy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		file, err := walFiles(nil).Create(t.TempDir(), "segment", 2<<20)
+		file, err := walFiles(nil, &allocation{}).Create(t.TempDir(), "segment", 2<<20)
 		require.NoError(t, err)
 		defer file.Close()
 		var end int64

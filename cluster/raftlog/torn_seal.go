@@ -21,20 +21,21 @@ const (
 	frameHeaderSize   = 8 // Also the alignment of frames.
 )
 
-// eraseTornSeal erases the index frame of a segment if its batch is incomplete.
+// eraseTornSeal erases the index frame of a segment if its batch is incomplete. It returns the
+// offset of the last frame header that it has read, after which there is no data.
 //
 // Workaround: raft-wal discards the entries of a torn batch, but keeps its index. It would then use
 // the torn index to read the earlier entries of the segment, which are acknowledged.
 //
 // Cost: one read per frame at startup. Test: TestTornSeal. The erasure needs no sync, because the
 // next append syncs it, and the next start would repeat it.
-func eraseTornSeal(f types.WritableFile) error {
+func eraseTornSeal(f types.WritableFile) (end int64, _ error) {
 	var header [frameHeaderSize]byte
 	var batch, index int64 // The offsets of the current batch and its index frame, if any.
 	for at := int64(segmentHeaderSize); ; at += frameHeaderSize {
 		if n, err := f.ReadAt(header[:], at); n < len(header) {
 			if !errors.Is(err, io.EOF) {
-				return err
+				return at, err
 			}
 			clear(header[:])
 		}
@@ -42,13 +43,13 @@ func eraseTornSeal(f types.WritableFile) error {
 		if index > 0 {
 			sum := crc32.New(durable.Castagnoli)
 			if _, err := io.Copy(sum, io.NewSectionReader(f, batch, at-batch)); err != nil {
-				return err
+				return at, err
 			}
 			if kind == segment.FrameCommit && value == sum.Sum32() {
-				return nil
+				return at, nil
 			}
 			_, err := f.WriteAt(zeros[:frameHeaderSize], index)
-			return err
+			return at, err
 		}
 		paddedLength := (int64(value) + frameHeaderSize - 1) / frameHeaderSize * frameHeaderSize
 		switch kind {
@@ -60,7 +61,7 @@ func eraseTornSeal(f types.WritableFile) error {
 			index = at
 			at += paddedLength
 		default:
-			return nil
+			return at, nil
 		}
 	}
 }

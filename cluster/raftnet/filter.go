@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/cluster/internal/reserve"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 )
 
@@ -28,7 +28,7 @@ var (
 // View), and RPCs that a recovering node or a node with a full disk must not act on.
 type filter struct {
 	recovery    *recovery.State
-	disk        *diskspace.Disk
+	space       func() reserve.Space
 	view        View
 	commitLimit func() uint64 // See Config.CommitLimit.
 	in          <-chan raft.RPC
@@ -38,8 +38,8 @@ type filter struct {
 	wg          sync.WaitGroup
 }
 
-func newFilter(in <-chan raft.RPC, r *recovery.State, d *diskspace.Disk, v View) *filter {
-	return &filter{recovery: r, disk: d, view: v, in: in, out: make(chan raft.RPC), stop: make(chan struct{})}
+func newFilter(in <-chan raft.RPC, r *recovery.State, space func() reserve.Space, v View) *filter {
+	return &filter{recovery: r, space: space, view: v, in: in, out: make(chan raft.RPC), stop: make(chan struct{})}
 }
 
 func (f *filter) run() {
@@ -131,7 +131,7 @@ func (f *filter) decide(rpc raft.RPC) (resp any, err error, hold bool) {
 			return nil, nil, true
 		case !ok:
 			return &raft.AppendEntriesResponse{RPCHeader: header(), Term: stale}, nil, false
-		case len(c.Entries) > 0 && f.disk.RejectsEntries():
+		case !f.space().Follows(c):
 			return nil, errDiskFull, false
 		}
 	case *raft.InstallSnapshotRequest:
@@ -143,7 +143,7 @@ func (f *filter) decide(rpc raft.RPC) (resp any, err error, hold bool) {
 			return &raft.InstallSnapshotResponse{RPCHeader: header(), Term: stale}, nil, false
 		// Unless the disk is full, the snapshot fetcher decides whether the snapshot fits, because
 		// files that are already on this node need no space.
-		case f.disk.Full() != nil:
+		case f.space().Exhausted():
 			return nil, errDiskFull, false
 		}
 	}

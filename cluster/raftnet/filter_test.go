@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/cluster/internal/reserve"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 )
@@ -47,7 +48,7 @@ func testView(cluster *string) View {
 
 func testFilter(t *testing.T, a *recovery.State, d *diskspace.Disk) (*filter, chan raft.RPC) {
 	in := make(chan raft.RPC)
-	f := newFilter(in, a, d, testView(new(string)))
+	f := newFilter(in, a, func() reserve.Space { return reserve.Of(d) }, testView(new(string)))
 	f.wg.Go(f.run)
 	t.Cleanup(f.close)
 	return f, in
@@ -156,7 +157,7 @@ func TestDiskFilter(t *testing.T) {
 	setFree(900, 1)
 	require.Nil(t, send(t, f, in, entries), "entries must be accepted when no quorum has free space")
 	setFree(900, 2)
-	require.ErrorIs(t, send(t, f, in, entries).Error, errDiskFull)
+	require.Nil(t, send(t, f, in, entries), "a low follower must get the entries that free its disk")
 	install := &raft.InstallSnapshotRequest{
 		RPCHeader: from("a"), Term: 5,
 		Configuration: raft.EncodeConfiguration(raft.Configuration{}),

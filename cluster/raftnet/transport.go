@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/cluster/internal/reserve"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/internal/testkit/plant"
@@ -125,6 +126,8 @@ type Config struct {
 	Address   func(id string) string // Returns a node's address, or "" if unknown.
 	Recovery  *recovery.State
 	Disk      *diskspace.Disk
+	// Space returns what decides whether entries are accepted. The default knows only Disk.
+	Space     func() reserve.Space
 	View      View
 	Committed func() uint64 // Returns Raft's commit index.
 	// CommitLimit returns the highest commit index to pass on to Raft from the leader. Optional.
@@ -161,7 +164,10 @@ func New(c Config) Transport {
 		MaxRPCsInFlight: 1,
 		Timeout:         timeout,
 	})}
-	t.filter = newFilter(t.NetworkTransport.Consumer(), c.Recovery, c.Disk, c.View)
+	if c.Space == nil {
+		c.Space = func() reserve.Space { return reserve.Of(c.Disk) }
+	}
+	t.filter = newFilter(t.NetworkTransport.Consumer(), c.Recovery, c.Space, c.View)
 	t.filter.commitLimit, t.log = c.CommitLimit, c.Log
 	t.pacer, t.idler = newPacer(c.Committed), &idler{backlogged: c.Backlogged, pause: c.IdlePause}
 	t.limits = &batchLimits{target: timeout / 5, bytes: map[raft.ServerID]int{}}

@@ -12,15 +12,15 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// A fetch can need more disk space than is available. It does not start if it would eat into the
-// --storage.min-free reserve. If the disk fills up anyway, downloaded data is deleted first,
+// A fetch can need more disk space than is available. It starts only if the disk budget
+// grants that space. If the disk fills up anyway, downloaded data is deleted first,
 // because otherwise a partial download could keep the disk full and prevent the node from ever
 // catching up. The next offer that fits starts from scratch. If the node's own outdated data is in
 // the way, package rebuild removes it.
 
 // reserver is a Node that has a disk budget.
 type reserver interface {
-	Reserve(bytes int64) (*diskbudget.Reservation, error)
+	Reserve(bytes int64, shrinks bool) (*diskbudget.Reservation, error)
 	// ReportShortage is called for each offer that does not fit. It must not block.
 	ReportShortage(rebuild.Shortage)
 }
@@ -28,25 +28,41 @@ type reserver interface {
 // reserve replaces the reservation of the fetch with one for size bytes in dir. Bytes already in dir
 // count as downloaded.
 func (f *fetch) reserve(size int64, dir string) (err error) {
-	missing := max(0, size-durable.Size(dir))
-	budget, ok := f.node.(reserver)
-	if !ok {
-		return f.node.Fits(f.store.dir, missing)
-	}
 	f.space.Release()
-	f.space, err = budget.Reserve(missing)
+	f.space, err = f.reserveFor(f.offer, max(0, size-durable.Size(dir)))
 	f.space.Track(dir)
 	return err
 }
 
-// checkStillTooLarge returns an error if o did not fit before and still does not. It avoids
-// verifying the base snapshot again.
+func (c *Fetcher) reserveFor(o *offer, bytes int64) (*diskbudget.Reservation, error) {
+	budget, ok := c.node.(reserver)
+	if !ok {
+		return nil, c.node.Fits(c.store.dir, bytes)
+	}
+	return budget.Reserve(bytes, c.store.exceeds(o))
+}
+
+// exceeds reports whether the newest local snapshot is larger than the offered one, as after a
+// shorter retention or a cleanup that this node has missed.
+func (s *Store) exceeds(o *offer) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.retained) > 0 && s.retained[0].manifest.Bytes() > o.manifest.Bytes()
+}
+
+// checkStillTooLarge returns an error if the disk is full and o would free nothing, or if o did not
+// fit before and still does not. It avoids verifying the base snapshot again.
 func (c *Fetcher) checkStillTooLarge(o *offer) error {
+	if err := c.node.Full(); err != nil && !c.store.exceeds(o) {
+		return err
+	}
 	p := c.Progress()
 	if p == nil || !o.same(c.tooLarge) {
 		return nil
 	}
-	return c.node.Fits(c.store.dir, max(p.FetchBytes, o.manifest.State.Size))
+	space, err := c.reserveFor(o, max(p.FetchBytes, o.manifest.State.Size))
+	space.Release()
+	return err
 }
 
 // rejectTooLarge gives up on o for lack of disk space.
@@ -76,21 +92,30 @@ func (c *Fetcher) discardDownloads(why error) {
 	}
 }
 
+// fullLocked is like Node.Full, but returns nil while the newest offer would free space.
+func (c *Fetcher) fullLocked() error {
+	if c.newest != nil && c.store.exceeds(c.newest) {
+		return nil
+	}
+	return c.node.Full()
+}
+
 // DiskChanged notifies the Fetcher of a change in the disk level. It cancels the running fetch if
 // the disk is full.
 func (c *Fetcher) DiskChanged() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.node.Full(); err != nil && c.cancel != nil {
+	if err := c.fullLocked(); err != nil && c.cancel != nil {
 		c.cancel(err)
 	}
 	c.Wake()
 }
 
-// discardIfDiskFull deletes staged snapshots if the disk is full, because the node rejects
-// InstallSnapshot in that state.
+// discardIfDiskFull deletes staged snapshots if the disk is full.
 func (c *Fetcher) discardIfDiskFull() {
-	full := c.node.Full()
+	c.mu.Lock()
+	full := c.fullLocked()
+	c.mu.Unlock()
 	if full == nil {
 		return
 	}

@@ -21,3 +21,12 @@ func IsExternalAppend(b []byte) bool {
 	}
 	return true
 }
+
+// AddsData reports whether b is an import, or an append of more than replicated values. It does not
+// validate the entry.
+func AddsData(b []byte) bool {
+	if KindOf(b) != KindAppend || len(b) <= headerSize+SumBytes {
+		return KindOf(b) == KindImport
+	}
+	return section(b[headerSize]) != optionsSection // Samples, series and metadata precede the options.
+}

@@ -15,6 +15,8 @@
 //     the segment. On a disk that is already low, half of --storage.min-free is enough. The
 //     automatic removal of deleted or expired samples follows this rule only on a low disk.
 //   - A catch-up need not leave space for the memtables either.
+//   - On a low disk, a cleanup, an upload or a catch-up that frees space leaves only a quarter of the
+//     free space, so that no shortage is too deep to end.
 //   - The object storage cache leaves as much as a compaction, and its pages also leave space for
 //     the largest block. When the cache is cleared, the index headers in use stay.
 package diskbudget
@@ -130,6 +132,12 @@ func (b *Budget) Available() int64 {
 	return max(0, b.measure().available()+b.cacheBytes())
 }
 
+// Free returns the free disk space, and reports whether the disk is low.
+func (b *Budget) Free() (bytes int64, low bool) {
+	s := b.measure()
+	return s.free, s.isLow()
+}
+
 // Spare returns the unreserved space above --storage.min-free. It is negative below that.
 func (b *Budget) Spare() int64 { return b.measure().spare() }
 
@@ -180,9 +188,16 @@ func (b *Budget) ReserveToCleanUp(kind Kind, bytes int64) (*Reservation, error) 
 	})
 }
 
-// ReserveToCatchUp is like ReserveToFree, but leaves no space for flushes. It is for data without
-// which the node applies no further entry, so that its memtable is not flushed before either.
+// ReserveToCatchUp leaves no space for flushes, and on a low disk only half of --storage.min-free.
+// It is for data without which the node applies no further entry, so that its memtable is not flushed
+// before either.
 func (b *Budget) ReserveToCatchUp(kind Kind, bytes int64) (*Reservation, error) {
+	return b.reserve(kind, bytes, func(s space) int64 { return s.availableInReserve() + s.flush })
+}
+
+// ReserveToShrink is like ReserveToCatchUp, for a snapshot that is smaller than the state that it
+// replaces. It may use as much of --storage.min-free as ReserveToFree.
+func (b *Budget) ReserveToShrink(kind Kind, bytes int64) (*Reservation, error) {
 	return b.reserve(kind, bytes, func(s space) int64 { return s.availableToFree() + s.flush })
 }
 
@@ -270,11 +285,16 @@ func (s space) spare() int64 { return s.free - s.unwritten - s.minFree }
 
 func (s space) available() int64 { return s.spare() - s.flush - s.log }
 
-func (s space) availableToFree() int64 {
+// availableInReserve includes the upper half of minFree if the disk is already low.
+func (s space) availableInReserve() int64 { return s.availableAbove(s.minFree / 2) }
+
+// availableToFree never reaches zero because of minFree, however little of it is left.
+func (s space) availableToFree() int64 { return s.availableAbove(min(s.minFree/2, s.free/4)) }
+
+func (s space) availableAbove(floorIfLow int64) int64 {
 	floor := s.minFree
 	if s.isLow() {
-		// The node already rejects samples. It accepts other log entries down to half of minFree.
-		floor /= 2
+		floor = floorIfLow
 	}
 	return s.free - s.unwritten - floor - s.flush
 }

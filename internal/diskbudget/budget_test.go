@@ -60,7 +60,9 @@ func TestWritesComeFirstWithoutMinFree(t *testing.T) {
 
 func TestReserveToFree(t *testing.T) {
 	b, fill, _ := newBudget(t, 500)
-	for used, limit := range map[int]int64{1000: 50, 1200: 100} { // Above and below MinFree.
+	// Above MinFree, below it, and below half of it.
+	for used, limits := range map[int]struct{ toFree, toCatchUp int64 }{1000: {50, 100}, 1200: {250, 150}, 1400: {100, 0}} {
+		limit := limits.toFree
 		fill(used)
 		require.Zero(t, b.Available())
 		_, err := b.ReserveToFree(Cleanup, limit+1)
@@ -69,9 +71,14 @@ func TestReserveToFree(t *testing.T) {
 		require.NoError(t, err)
 		r.Release()
 
-		_, err = b.ReserveToCatchUp(CatchUp, limit+51)
+		_, err = b.ReserveToCatchUp(CatchUp, limits.toCatchUp+1)
 		require.ErrorIs(t, err, durable.ErrDiskFull)
-		r, err = b.ReserveToCatchUp(CatchUp, limit+50)
+		if limits.toCatchUp > 0 {
+			r, err = b.ReserveToCatchUp(CatchUp, limits.toCatchUp)
+			require.NoError(t, err)
+			r.Release()
+		}
+		r, err = b.ReserveToShrink(CatchUp, limit+50)
 		require.NoError(t, err, "a catch-up may use the space for flushes")
 		r.Release()
 	}

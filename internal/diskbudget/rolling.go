@@ -17,11 +17,11 @@ const (
 
 // ReserveWhile runs write, whose output is temporary and of unknown size. It keeps a small
 // reservation ahead of the output. If that no longer fits, it cancels the context of write and returns
-// the error of the reservation. The limit is that of ReserveToFree, so that a node with a low disk can
+// the error of the reservation. A low disk may use half of --storage.min-free, so that the node can
 // still be backed up.
 func (b *Budget) ReserveWhile(ctx context.Context, kind Kind, write func(context.Context) error) error {
 	bytes := min(rollingBytes, b.MaxBlockBytes())
-	r, full := b.ReserveToFree(kind, bytes)
+	r, full := b.reserve(kind, bytes, space.availableInReserve)
 	if full != nil {
 		return full
 	}
@@ -37,7 +37,7 @@ func (b *Budget) ReserveWhile(ctx context.Context, kind Kind, write func(context
 				return
 			case <-time.After(rollingInterval):
 				r.Release()
-				r, full = b.ReserveToFree(kind, bytes)
+				r, full = b.reserve(kind, bytes, space.availableInReserve)
 			}
 		}
 	})

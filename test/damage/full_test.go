@@ -147,7 +147,7 @@ func TestAllDisksFull(t *testing.T) {
 		requireWriteRejected(t, n)
 		query(t, n)
 	}
-	require.ErrorContains(t, cl.Delete(ctx, url.Values{"match[]": {`{run="full"}`}}), "disk is full")
+	require.NoError(t, cl.Delete(ctx, url.Values{"match[]": {"doomed"}}))
 	require.True(t, running(c))
 	for _, n := range c.Nodes {
 		removeFiller(t, n)

@@ -1,0 +1,107 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package reserve decides which log entries may use the disk space below --storage.min-free. That
+// reserve exists to end a shortage, so it admits everything except new samples and imports: the
+// bucket catalog, deletes, cleanups, retention and membership.
+package reserve
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
+)
+
+// Margin is the space that every admitted entry leaves for those that start a term. Raft writes them
+// without asking, and no read is confirmed until they are committed.
+const Margin = 256 << 10
+
+// backlogDivisor sets the part of --storage.min-free that a lagging follower keeps, so that it can
+// still fetch a snapshot after a cleanup.
+const backlogDivisor = 4
+
+var (
+	// ErrShortage is the error for samples and imports while no quorum has space.
+	ErrShortage = fmt.Errorf("%w: no majority of the nodes has more free space than --storage.min-free", durable.ErrDiskFull)
+	// ErrHandingOver means that the entry should be proposed again on the next leader.
+	ErrHandingOver = errors.New("transferring leadership because the disk is nearly full")
+)
+
+// Space holds the inputs of the decisions. Sizes are in bytes.
+type Space struct {
+	Level         diskspace.Level
+	Free, MinFree int64
+	// Preallocated is what the log can still write without taking anything from Free.
+	Preallocated int64
+	// Shortage and QuorumHasSpace are the results of the methods of diskspace.Disk.
+	Shortage, QuorumHasSpace bool
+}
+
+// Of returns the fields that d reports.
+func Of(d *diskspace.Disk) Space {
+	return Space{Level: d.Level(), Free: d.Free(), Shortage: d.Shortage(), QuorumHasSpace: d.QuorumHasSpace()}
+}
+
+// Exhausted reports whether nothing but the preallocated log can be written.
+func (s Space) Exhausted() bool { return s.Level == diskspace.Critical && s.Free < Margin }
+
+// NeedsLogSpace reports whether the node should free all that its log can spare. Only another program
+// takes a disk that far.
+func (s Space) NeedsLogSpace() bool {
+	return s.Level == diskspace.Critical && s.Free < s.MinFree/backlogDivisor/2
+}
+
+func (s Space) fits(bytes int) bool {
+	return s.Level != diskspace.Critical || int64(bytes)+Margin <= s.Free+s.Preallocated
+}
+
+// CheckProposal returns an error if the leader must not add an entry to the log.
+func (s Space) CheckProposal(data []byte) error {
+	grows, fits := entry.AddsData(data), s.fits(len(data))
+	switch {
+	case grows && s.Shortage:
+		return ErrShortage
+	case s.Level == diskspace.Critical && !s.Shortage && (grows || !fits):
+		return ErrHandingOver
+	case !fits:
+		return fmt.Errorf("%w: the leader has only %d bytes free", durable.ErrDiskFull, s.Free)
+	}
+	return nil
+}
+
+// Follows reports whether a follower accepts the entries of a request.
+//
+// A low follower accepts samples too, because the entries that free its disk come after them. At the
+// critical level, it does so only if the quorum may need it.
+func (s Space) Follows(r *raft.AppendEntriesRequest) bool {
+	if s.Level == diskspace.OK || len(r.Entries) == 0 {
+		return true
+	}
+	var bytes int
+	var grows, imports bool
+	for _, e := range r.Entries {
+		bytes += len(e.Data)
+		if e.Type == raft.LogCommand {
+			grows = grows || entry.AddsData(e.Data)
+			imports = imports || entry.KindOf(e.Data) == entry.KindImport
+		}
+	}
+	switch {
+	case !s.fits(bytes):
+		return false
+	case imports && s.QuorumHasSpace:
+		return false // The state machine would wait for space, and apply nothing that frees any.
+	case !grows, s.Level == diskspace.Low:
+		return true
+	case s.QuorumHasSpace:
+		return false
+	}
+	// Samples that were in flight when the disks filled up must not block the log for good.
+	makesCurrent := r.Entries[len(r.Entries)-1].Index >= r.LeaderCommitIndex
+	return makesCurrent || s.Free >= s.MinFree/backlogDivisor
+}
