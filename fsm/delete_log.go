@@ -26,10 +26,21 @@ type deleteLog struct {
 	bytes int
 	// newest is an upper bound for the index of the latest delete. Any goroutine may read it.
 	newest atomic.Uint64
+	// shared is list, for any goroutine. Its elements are never modified.
+	shared atomic.Pointer[[]snapshot.Delete]
 }
 
 // LastDelete returns an upper bound for the log index of the latest delete.
 func (f *FSM) LastDelete() uint64 { return f.deletes.newest.Load() }
+
+// RecentDeletes returns up to 1024 of the latest deletes in log order. The caller must not modify
+// them.
+func (f *FSM) RecentDeletes() []snapshot.Delete {
+	if list := f.deletes.shared.Load(); list != nil {
+		return *list
+	}
+	return nil
+}
 
 func (l *deleteLog) add(index uint64, payload []byte) {
 	l.list = append(l.list, snapshot.Delete{Index: index, Payload: slices.Clone(payload)})
@@ -40,6 +51,7 @@ func (l *deleteLog) add(index uint64, payload []byte) {
 		l.bytes -= len(l.list[0].Payload)
 		l.list = l.list[1:]
 	}
+	l.shared.Store(new(l.list))
 }
 
 // reset loads the deletes of a snapshot taken at index. since is nil for snapshot format version 1,

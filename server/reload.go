@@ -40,7 +40,8 @@ type reloader struct {
 	clusterLabels func(own labels.Labels) labels.Labels
 	// applySettings submits this node's values for the cluster-wide settings to the leader.
 	applySettings func(context.Context) error
-	// isIsland reports whether this node is in island mode, and hasQuorum whether it hears a majority.
+	// isIsland reports whether this node is in island mode without a working leader, and hasQuorum
+	// whether it hears a majority.
 	isIsland, hasQuorum func() bool
 	// holdHashes keeps the hashes that subscribers register from being published until release.
 	holdHashes func() (release func())
@@ -99,7 +100,9 @@ func newReloader(loader configLoader, initial *configuration, n *notifications.N
 // setCluster connects the reloader to the cluster. It must be called before applyInitial.
 func (r *reloader) setCluster(c *cluster.Node) {
 	r.clusterLabels, r.applySettings = c.ExternalLabels, c.ApplySettings
-	r.isIsland, r.hasQuorum = c.Agreement().Suspended, c.HasQuorum
+	// Islands of a disk shortage are ready, and a shorter retention must reach their leader.
+	r.isIsland = func() bool { return c.Agreement().Suspended() && c.Ready() != nil }
+	r.hasQuorum = c.HasQuorum
 	r.holdHashes = c.Agreement().Hold
 }
 

@@ -7,6 +7,7 @@ package appender
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"log/slog"
 	"math"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 	own "github.com/deucaliondb/deucalion/storage"
 )
@@ -109,6 +111,8 @@ func (a *Appendable) CountRejected(r fsm.Reason, n int) {
 	a.rejected.WithLabelValues(r.String()).Add(float64(n))
 }
 
+const diskFullRetryDelay = time.Second
+
 // timeoutProposer applies the timeout to each call. A scrape of many new series needs hundreds of
 // entries in sequence, and must not fail while it is making progress.
 type timeoutProposer struct{ *Appendable }
@@ -116,7 +120,18 @@ type timeoutProposer struct{ *Appendable }
 func (p timeoutProposer) Propose(ctx context.Context, entry []byte) (fsm.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.opts.Timeout)
 	defer cancel()
-	return p.opts.Proposer.Propose(ctx, entry)
+	for {
+		result, err := p.opts.Proposer.Propose(ctx, entry)
+		if !errors.Is(err, durable.ErrDiskFull) {
+			return result, err
+		}
+		// As without a leader, the samples wait until the cluster recovers or island mode takes them.
+		select {
+		case <-ctx.Done():
+			return result, err
+		case <-time.After(diskFullRetryDelay):
+		}
+	}
 }
 
 func (p timeoutProposer) ReadIndex(ctx context.Context) (uint64, error) {

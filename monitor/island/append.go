@@ -36,7 +36,9 @@ type ruleAppendable struct{ *Island }
 func (r ruleAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 	// The store stays open until rules have stopped. See leave.
 	if s, ok := ctx.Value(storeKey{}).(*store); ok && s.acquire() {
-		return &localAppender{AppenderV2: s.db.AppenderV2(ctx), island: r.Island, store: s, fromRule: true, claim: appender.ClaimOf(ctx)}
+		app := r.newLocalAppender(ctx, s)
+		app.fromRule, app.claim = true, appender.ClaimOf(ctx)
+		return app
 	}
 	return r.opts.Appendable.AppenderV2(ctx)
 }
@@ -55,8 +57,9 @@ func (i *Island) AppenderV2(ctx context.Context) storage.AppenderV2 {
 func (i *Island) localScrape(ctx context.Context) *localAppender {
 	if e := i.active.Load(); e != nil && e.acquire() {
 		e.openScrapes.Add(1)
-		_, task := e.cpus.Begin(ctx, scheduler.Options{})
-		return &localAppender{AppenderV2: e.db.AppenderV2(ctx), island: i, store: e.store, task: task}
+		app := i.newLocalAppender(ctx, e.store)
+		_, app.task = e.cpus.Begin(ctx, scheduler.Options{})
+		return app
 	}
 	return nil
 }
@@ -91,8 +94,8 @@ func (i *Island) expectsIsland() bool {
 	return i.opts.After > 0 && stall >= timeout && stall < overdue
 }
 
-// refSpace marks the series references of one local store. The scrape loop caches references beyond
-// the end of island mode, and in the next local store they would identify other series.
+// refSpace marks the series references of one tier. The scrape loop caches references beyond
+// the end of island mode, and in the next tier they would identify other series.
 type refSpace storage.SeriesRef
 
 // headRefBits is the number of bits that a reference keeps for the tsdb.DB. The highest bit is set
@@ -119,6 +122,7 @@ type localAppender struct {
 	storage.AppenderV2
 	island  *Island
 	store   *store
+	refs    refSpace
 	samples int
 	task    *scheduler.Task // Nil for rules.
 
@@ -129,6 +133,11 @@ type localAppender struct {
 	// The samples of new series wait for Commit, because a tsdb.DB keeps the series of an appender
 	// that is rolled back.
 	pending []labeledSample
+}
+
+func (i *Island) newLocalAppender(ctx context.Context, s *store) *localAppender {
+	t := s.db.writable()
+	return &localAppender{AppenderV2: t.AppenderV2(ctx), island: i, store: s, refs: t.state().refs}
 }
 
 type labeledSample struct {
@@ -149,7 +158,7 @@ func (a *localAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t in
 		a.store.failedScrapes.Add(1)
 	}
 	x := labeledSample{ls, own.Sample{ST: st, T: t, V: v, H: h, FH: fh}}
-	local := a.store.refs.unwrap(ref)
+	local := a.refs.unwrap(ref)
 	if local == 0 {
 		local, _ = a.AppenderV2.(storage.GetRef).GetRef(ls, ls.Hash())
 	}
@@ -159,7 +168,7 @@ func (a *localAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t in
 			return 0, err
 		}
 		a.trackOwner(x)
-		return a.store.refs.wrap(local), nil
+		return a.refs.wrap(local), nil
 	}
 	class := largeTargetSeries
 	if a.fromRule || appender.IsReportMetric(o.MetricFamilyName) {
@@ -168,6 +177,7 @@ func (a *localAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t in
 		class = smallTargetSeries
 	}
 	if !a.island.admits(a.store, ls, class) {
+		a.store.refused.Store(true)
 		a.island.opts.Appendable.CountRejected(fsm.TooManySeries, 1)
 		if a.island.logLimiter.Allow("full") {
 			a.island.logger.Warn("Series limit reached in island mode, rejected new series", "err", errStoreFull)
@@ -198,6 +208,8 @@ func (a *localAppender) Commit() error {
 	err := a.AppenderV2.Commit()
 	if err == nil {
 		a.store.put(a.claim.Values)
+	} else {
+		a.store.writeFailed.Store(true)
 	}
 	return err
 }

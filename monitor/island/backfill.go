@@ -6,12 +6,14 @@ package island
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
 	"time"
 
 	"github.com/deucaliondb/deucalion/fsm/digest"
+	"github.com/deucaliondb/deucalion/internal/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
@@ -44,11 +46,7 @@ func (i *Island) backfill(ctx context.Context, pacer *digest.Pacer, skipFailed b
 	if s == nil {
 		return nil
 	}
-	index, err := i.opts.Cluster.ReadIndex(ctx)
-	if err == nil {
-		err = i.opts.FSM.Wait(ctx, index)
-	}
-	if err != nil {
+	if err := i.catchUp(ctx); err != nil {
 		return err
 	}
 	r, err := i.readRecord()
@@ -63,21 +61,25 @@ func (i *Island) backfill(ctx context.Context, pacer *digest.Pacer, skipFailed b
 		return err
 	}
 	defer os.RemoveAll(dir)
-	oldest, err := s.db.StartTime()
-	if err != nil {
+	if err := i.complete(s); err != nil {
 		return err
 	}
+	oldest, newest := s.db.bounds()
 	var blocks []string
 	for _, o := range r.Outages {
-		for from := max(o.mint(), oldest); from < o.maxt(); from += backfillBlockDuration.Milliseconds() {
+		for from := max(o.mint(), oldest); from < o.maxt() && from <= newest; from += backfillBlockDuration.Milliseconds() {
 			to := min(from+backfillBlockDuration.Milliseconds(), o.maxt()) - 1
 			block := filepath.Join(dir, strconv.Itoa(len(blocks)))
-			wrote, err := s.writeMissing(ctx, i.opts.FSM, block, from, to, pacer, skipFailed)
+			// Without the budget, a backfill that does not fit would stop the writes at every attempt.
+			err := i.diskBudget().ReserveWhile(ctx, diskbudget.Import, func(ctx context.Context) error {
+				wrote, err := s.writeMissing(ctx, i.opts.FSM, block, from, to, pacer, skipFailed)
+				if wrote {
+					blocks = append(blocks, block)
+				}
+				return err
+			})
 			if err != nil {
 				return err
-			}
-			if wrote {
-				blocks = append(blocks, block)
 			}
 		}
 	}
@@ -94,6 +96,21 @@ func (i *Island) backfill(ctx context.Context, pacer *digest.Pacer, skipFailed b
 		return nil
 	}
 	return i.deleteStore(s)
+}
+
+// catchUp waits until this node has all committed samples. It gives up soon, because a node with a
+// full disk may never get there, and the other islands wait for their turn.
+func (i *Island) catchUp(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
+	defer cancel()
+	index, err := i.opts.Cluster.ReadIndex(ctx)
+	if err == nil {
+		err = i.opts.FSM.Wait(ctx, index)
+	}
+	if err != nil {
+		return fmt.Errorf("catch up with the leader: %w", err)
+	}
+	return nil
 }
 
 // deleteStore closes and deletes the local store, unless the node is in island mode again.

@@ -15,7 +15,7 @@ import (
 func (i *Island) watchCover() {
 	every, _ := i.opts.heartbeatTiming()
 	for ctx := i.ctx; ctx.Err() == nil; cluster.Sleep(ctx, tick.Until(every)) {
-		if time.Since(i.opts.Cluster.LastLeaderContact()) < every {
+		if time.Since(i.opts.Cluster.LastLeaderContact()) < every && !i.shortage() {
 			i.peerState.Store(nil)
 		} else if i.active.Load() == nil {
 			state, err := i.fetchRuleState(ctx, nil, peersWhere(i.opts.Cluster.Members(), nodeStatus.isIsland))

@@ -26,7 +26,7 @@ import (
 func storeWithScrapes(t *testing.T, first int64, up ...float64) *store {
 	s := openTestStore(t)
 	for n, v := range up {
-		app, at, x := s.db.Appender(t.Context()), first+int64(n)*10_000, 0.0
+		app, at, x := s.db.disk.Load().Appender(t.Context()), first+int64(n)*10_000, 0.0
 		if v == 0 {
 			x = math.Float64frombits(value.StaleNaN)
 		}

@@ -134,7 +134,7 @@ func TestHistogramResetInGap(t *testing.T) {
 		to    *store
 		count uint64
 	}{{state, 1}, {local, 9}, {state, 2}} {
-		app := x.to.db.Appender(t.Context())
+		app := x.to.db.disk.Load().Appender(t.Context())
 		h := &histogram.Histogram{Count: x.count, ZeroCount: x.count}
 		_, err := app.AppendHistogram(0, labels.FromStrings("__name__", "h"), begin+int64(n)*15_000, h, nil)
 		require.NoError(t, errors.Join(err, app.Commit()))

@@ -12,7 +12,11 @@
 // one island covers for the others, so that they have the CPU time to form a quorum (trigger.go,
 // cover.go).
 //
-// Once there is a leader again, the nodes leave island mode, and the cluster's data has a gap. The
+// Low disks on a majority stop the commits too. Nodes report that themselves, so there is nothing to
+// wait for: every node that is up to date becomes an island at once, and its store uses memory if the
+// disk is low (upkeep.go). These nodes stay ready, so each needs all samples for its queries.
+//
+// Once the cluster commits again, the nodes leave island mode, and its data has a gap. The
 // leader merges their rule states and resumes the rules, which read the gap from the former islands
 // (recovery.go, gap.go). It then has each former island backfill the samples that are still missing
 // (backfill.go). If the rest of the cluster kept its quorum while the node was cut off, there is no
@@ -22,6 +26,7 @@ package island
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -76,6 +81,8 @@ type Island struct {
 	logger     *slog.Logger
 	backfilled prometheus.Counter
 	failures   prometheus.Counter
+	dropped    prometheus.Counter
+	shortage   func() bool // See cluster.Node.DiskShortage.
 	logLimiter liblog.Limiter
 	running    sync.WaitGroup
 	ctx        context.Context // Canceled by Stop.
@@ -89,6 +96,7 @@ type Island struct {
 	progress atomic.Pointer[progress] // Never nil.
 	gap      atomic.Pointer[gap]      // Nil unless this node is the leader and a backfill is pending.
 
+	lastShortage atomic.Int64                // When this node last knew of a disk shortage, in Unix milliseconds.
 	lacksTargets atomic.Bool                 // See ScraperView.SetLacksTargets.
 	peerState    atomic.Pointer[kv.Snapshot] // The rule state of other islands. May be nil.
 
@@ -108,21 +116,26 @@ type Island struct {
 // episode is one continuous period of island mode.
 type episode struct {
 	*store
-	since   time.Time // Time of the last contact with a quorum.
-	entered time.Time
-	cancel  context.CancelFunc
-	running sync.WaitGroup // Tracks the goroutines that run Island.tasks.
+	since    time.Time // Time of the last contact with a quorum.
+	entered  time.Time
+	lowDisks atomic.Bool // The latest result of onlyLacksSpace.
+	cancel   context.CancelFunc
+	running  sync.WaitGroup // Tracks the goroutines that run Island.tasks.
 }
 
 // New returns an Island, which does nothing until Start is called.
 func New(o Options) *Island {
 	metrics := promauto.With(o.Registerer)
 	i := &Island{
-		opts: o, logger: o.Logger, askPeer: o.Cluster.AskPeer,
+		opts: o, logger: o.Logger, askPeer: o.Cluster.AskPeer, shortage: o.Cluster.DiskShortage,
 		updating: make(chan struct{}, 1), backfilling: make(chan struct{}, 1),
 		backfilled: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_island_filled_samples_total",
 			Help: "Samples that this node collected in island mode (without a quorum) and backfilled afterwards.",
+		}),
+		dropped: metrics.NewCounter(prometheus.CounterOpts{
+			Name: "deucalion_island_dropped_samples_total",
+			Help: "Samples of island mode that were dropped before their backfill, because they fit neither on the disk nor in memory.",
 		}),
 		failures: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_island_failures_total",
@@ -131,7 +144,7 @@ func New(o Options) *Island {
 	}
 	metrics.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "deucalion_island",
-		Help: "Whether this node is in island mode, in which it scrapes, evaluates rules and sends alerts without a quorum.",
+		Help: "Whether this node is in island mode, in which it scrapes, evaluates rules and sends alerts on its own, for lack of a quorum or of disk space.",
 	}, func() float64 {
 		if i.active.Load() != nil {
 			return 1
@@ -139,6 +152,7 @@ func New(o Options) *Island {
 		return 0
 	})
 	o.FSM.Memory().Track(memory.Series, i.memoryBytes)
+	o.FSM.Memory().Track(memory.Samples, i.chunkBytes)
 	i.ctx, i.stop = context.WithCancel(context.Background())
 	i.progress.Store(newProgress())
 	i.untilIsland.Store(newProgress())
@@ -155,6 +169,7 @@ func (i *Island) Start() {
 	i.opts.Cluster.WhileLeading(i.lead)
 	i.running.Go(i.watch)
 	i.running.Go(i.watchCover)
+	i.running.Go(i.runUpkeep)
 }
 
 // Stop leaves island mode and stops all background work. The local store stays on disk for the next
@@ -164,10 +179,14 @@ func (i *Island) Stop() error {
 	i.running.Wait()
 	i.backfilling <- struct{}{}
 	defer func() { <-i.backfilling }()
-	if s := i.store.Swap(nil); s != nil {
-		return s.close()
+	s := i.store.Swap(nil)
+	if s == nil {
+		return nil
 	}
-	return nil
+	if err := errors.Join(s.save(), i.spill(s)); err != nil {
+		i.logger.Error("Cannot persist the local store of island mode; the samples and the rule state in memory are lost", "err", err)
+	}
+	return s.close()
 }
 
 // ensureStore opens or creates the local store, unless it is already open. i.mu must be held.
@@ -178,7 +197,7 @@ func (i *Island) ensureStore() error {
 	if time.Since(i.openFailedAt) < openRetryDelay {
 		return errNotYet
 	}
-	s, err := openStore(i.dir(), i.opts.StartTimestamps, i.logger)
+	s, err := i.openStore()
 	if err != nil {
 		i.openFailedAt = time.Now()
 		i.failures.Inc()
@@ -190,8 +209,8 @@ func (i *Island) ensureStore() error {
 }
 
 // enter enters island mode, unless the local store cannot be opened. since is the time of the last
-// contact with a quorum.
-func (i *Island) enter(since time.Time) {
+// contact with a quorum, and current is set if scrapes were committed until just now.
+func (i *Island) enter(since time.Time, current bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.ensureStore() != nil {
@@ -213,6 +232,10 @@ func (i *Island) enter(since time.Time) {
 	i.inheritRuleState(e.store)
 	ctx, cancel := context.WithCancel(context.WithValue(ruler.WithoutQuorum(i.ctx), storeKey{}, e.store))
 	e.cancel = cancel
+	if current {
+		ctx = ruler.WithCurrentSamples(ctx)
+	}
+	e.lowDisks.Store(i.onlyLacksSpace())
 	i.opts.Cluster.Agreement().SetSuspended(true)
 	i.active.Store(e)
 	i.untilIsland.Swap(newProgress()).cancel()
@@ -220,8 +243,11 @@ func (i *Island) enter(since time.Time) {
 		e.running.Go(func() { task(ctx) })
 	}
 	e.running.Go(func() { i.saveLoop(ctx, e.store) })
-	i.logger.Warn("Quorum lost, entering island mode: this node scrapes, evaluates rules and serves queries on its own",
-		"since", since.UTC())
+	cause := "Quorum lost"
+	if e.lowDisks.Load() {
+		cause = "No majority has enough disk space"
+	}
+	i.logger.Warn(cause+", entering island mode: this node scrapes, evaluates rules and serves queries on its own", "since", since.UTC())
 	i.opts.Changed(e.notice())
 }
 
@@ -241,6 +267,8 @@ func (i *Island) leave() {
 		msg := "Quorum restored, leaving island mode"
 		if i.progress.Load().ctx.Err() != nil {
 			msg = "Another node scrapes and alerts, leaving island mode"
+		} else if e.lowDisks.Load() {
+			msg = "A majority has enough disk space again, leaving island mode"
 		}
 		i.logger.Info(msg, "since", e.since.UTC())
 	}
@@ -265,6 +293,11 @@ func (i *Island) Notice() string {
 }
 
 func (e *episode) notice() string {
+	if e.lowDisks.Load() {
+		return fmt.Sprintf("The cluster has stored no samples since %s, because no majority of the nodes has enough free disk space. "+
+			"This node scrapes and alerts on its own (island mode) and rejects writes from clients. "+
+			"Free disk space; see the runbook for DeucalionDiskLow.", e.since.UTC().Format(time.RFC3339))
+	}
 	// Load balancer health checks match "reached no majority since" (see
 	// deploy/compose/haproxy.cfg).
 	return fmt.Sprintf("This node has reached no majority since %s (quorum lost). "+

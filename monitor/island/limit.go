@@ -57,7 +57,7 @@ const (
 	reserveDivisor = 32
 )
 
-var errStoreFull = fmt.Errorf("%w: the local store of island mode is full; restore the quorum, drop series, or give this node more memory",
+var errStoreFull = fmt.Errorf("%w: the local store of island mode is full; restore the quorum or free disk space, drop series, or give this node more memory",
 	fsm.ErrTooManySeries)
 
 // memoryBytes returns the memory of the local store, including the series of open appenders.
@@ -69,9 +69,17 @@ func (i *Island) memoryBytes() int64 {
 	return bytes
 }
 
+// chunkBytes returns the memory of the full chunks that the local store cannot write to the disk.
+func (i *Island) chunkBytes() int64 {
+	if s := i.store.Load(); s != nil && s.db.memory.Load() != nil {
+		return s.db.memory.Load().bytes.Load()
+	}
+	return 0
+}
+
 // admits reports whether the series ls may be added to s.
 func (i *Island) admits(s *store, ls labels.Labels, class seriesClass) bool {
-	n := int64(s.db.Head().NumSeries()) + i.pendingSeries.Load()
+	n := int64(s.db.writable().Head().NumSeries()) + i.pendingSeries.Load()
 	if i.opts.FSM.ExceedsSeriesLimit(n-n/reserveDivisor*int64(class), ls) {
 		return false
 	}

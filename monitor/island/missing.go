@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/oklog/ulid/v2"
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
@@ -38,14 +37,13 @@ func (s *store) writeMissing(
 		return false, err
 	}
 	defer func() { err = errors.Join(err, replicated.Close()) }()
-	all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
 	pass := 0
 	m, err := blocks.Write(ctx, dir, tsdb.BlockMeta{ULID: ulid.Make(), MinTime: mint, MaxTime: maxt + 1}, func() storage.SeriesSet {
 		pass++
 		sorted := pass > 1 // A sort cannot be paced, and the first pass only collects symbols.
 		return &missingSeriesSet{
-			SeriesSet:      local.Select(ctx, sorted, nil, all),
-			openReplicated: func() storage.SeriesSet { return replicated.Select(ctx, true, nil, all) },
+			SeriesSet:      local.Select(ctx, sorted, nil, allSeries),
+			openReplicated: func() storage.SeriesSet { return replicated.Select(ctx, true, nil, allSeries) },
 			step:           func() { _ = pacer.Step(ctx) }, // Write checks ctx itself.
 			skipFailed:     skipFailed,
 		}

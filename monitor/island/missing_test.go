@@ -21,15 +21,17 @@ import (
 
 func openTestStore(t *testing.T) *store {
 	t.Helper()
-	s, err := openStore(filepath.Join(t.TempDir(), "island"), true, slog.New(slog.DiscardHandler))
+	s := newStore(filepath.Join(t.TempDir(), "island"), 0)
+	d, err := openDiskTier(s.samplesDir(), &s.meter, true, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
+	s.db.disk.Store(d)
 	t.Cleanup(func() { _ = s.close() })
 	return s
 }
 
 func write(t *testing.T, s *store, name string, times ...int64) {
 	t.Helper()
-	app := s.db.Appender(t.Context())
+	app := s.db.disk.Load().Appender(t.Context())
 	for _, at := range times {
 		_, err := app.Append(0, labels.FromStrings("__name__", name), at, float64(at))
 		require.NoError(t, err)

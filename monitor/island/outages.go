@@ -118,10 +118,18 @@ func (i *Island) readRecord() (outageRecord, error) {
 	return r, err
 }
 
-// heartbeat records that the cluster commits.
+// heartbeat records that the cluster commits samples.
 func (i *Island) heartbeat(term context.Context) (outageRecord, error) {
+	if i.observeShortage() {
+		return outageRecord{}, errNotYet
+	}
 	_, minOutage := i.opts.heartbeatTiming()
-	return i.updateRecord(term, kv.Changes{}, func(r *outageRecord) { r.beat(time.Now(), minOutage) })
+	return i.updateRecord(term, kv.Changes{}, func(r *outageRecord) {
+		if i.lastShortage.Load() > r.Alive.UnixMilli() {
+			minOutage = 0 // Even the shortest disk shortage has islands.
+		}
+		r.beat(time.Now(), minOutage)
+	})
 }
 
 // runHeartbeats writes heartbeats until the term is over.

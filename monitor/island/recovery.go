@@ -110,9 +110,10 @@ func (i *Island) reportFailure(ctx context.Context, msg string, err error) {
 }
 
 // Recovered reports whether the leader has finished recovering from earlier outages, as far as it
-// knows, in the term to which the context belongs.
+// knows, in the term to which the context belongs. It is also true during a disk shortage, because
+// the backfill then waits for the uploads that free space, and not the other way around.
 func (i *Island) Recovered(term context.Context) bool {
-	return i.settled.Load() == cluster.TermOf(term)
+	return i.shortage() || i.settled.Load() == cluster.TermOf(term)
 }
 
 // awaitRuleState returns when the replicated rule state is the latest one, or when it is no longer

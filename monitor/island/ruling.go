@@ -40,6 +40,10 @@ func (r RulerView) ConfirmLeader(ctx context.Context) error {
 	if r.island.active.Load() != nil {
 		return nil
 	}
+	if r.island.shortage() {
+		// Old samples would resolve real alerts, and keep a dead man's switch firing.
+		return errors.New("the cluster stores no samples because its disks are low")
+	}
 	err := r.island.opts.Cluster.ConfirmLeader(ctx)
 	if err == nil && r.island.mayHaveIslands(time.Now()) {
 		return errors.New("the cluster has not recovered from a quorum loss yet")

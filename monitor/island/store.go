@@ -9,7 +9,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"os"
 	"path/filepath"
@@ -18,17 +17,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/prometheus/tsdb"
-	"github.com/prometheus/prometheus/tsdb/chunkenc"
-	"github.com/prometheus/prometheus/tsdb/wlog"
-
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
-
-// retention is the retention time of the local store. A longer outage loses its oldest samples.
-const retention = 60 * 24 * time.Hour
 
 // store is the local storage of island mode. Safe for concurrent use. Its files are:
 //
@@ -36,16 +28,21 @@ const retention = 60 * 24 * time.Hour
 //	<dir>/values.json  the rule state that would have gone to the replicated key-value store
 type store struct {
 	dir   string
-	db    *tsdb.DB
+	db    *tiers
 	meter headMeter
-	refs  refSpace
 	cpus  *scheduler.Scheduler // Scrapes take turns to commit, so that their backlog delays no rule.
 	users sync.WaitGroup       // Tracks open appenders and queriers.
 
 	openScrapes   atomic.Int64 // On a slow node, they can outlast island mode by many seconds.
 	failedScrapes atomic.Int64
-	syncedSegment int               // The last WAL segment at the previous save. Used only by save.
+	writeFailed   atomic.Bool       // Whether a commit has failed.
+	refused       atomic.Bool       // Whether a series has not fit since the last trim.
 	savedValues   map[string][]byte // The content of the values file. Used only by save.
+
+	upkeep       sync.Mutex // Serializes the changes of the tiers, and protects the next three fields.
+	lastDelete   uint64     // Deletes up to this log index precede the samples.
+	trimmedAt    time.Time
+	diskFailedAt time.Time // When opening the disk tier last failed.
 
 	mu     sync.Mutex // Protects the fields below.
 	closed bool
@@ -54,36 +51,28 @@ type store struct {
 	owned map[string]map[uint64]labeledSample
 }
 
-func openStore(dir string, startTimestamps bool, logger *slog.Logger) (*store, error) {
-	s := &store{dir: dir, syncedSegment: -1, refs: newRefSpace(), values: map[string][]byte{}, owned: map[string]map[uint64]labeledSample{}}
-	s.cpus = scheduler.New(scheduler.CPUs)
+// newStore returns a store without a tier. It ignores the deletes up to the log index lastDelete.
+func newStore(dir string, lastDelete uint64) *store {
+	return &store{
+		dir: dir, db: &tiers{}, cpus: scheduler.New(scheduler.CPUs), lastDelete: lastDelete, trimmedAt: time.Now(),
+		values: map[string][]byte{}, owned: map[string]map[uint64]labeledSample{},
+	}
+}
+
+// loadValues reads the values of an earlier process. It must be called before the store is shared.
+func (s *store) loadValues() error {
 	b, err := os.ReadFile(s.valuesFile())
 	if err == nil {
-		err = json.Unmarshal(b, &s.values)
+		err = json.Unmarshal(b, &s.savedValues)
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, fmt.Errorf("%s: %w", s.valuesFile(), err)
+		return fmt.Errorf("%s: %w", s.valuesFile(), err)
 	}
-	s.savedValues = maps.Clone(s.values)
-	o := tsdb.DefaultOptions()
-	o.RetentionDuration = retention.Milliseconds()
-	o.SeriesLifecycleCallback = &s.meter
-	// The defaults take 7 MB, which a small node cannot spare.
-	o.StripeSize, o.HeadChunksWriteBufferSize = 1024, 256<<10
-	o.NoLockfile = true // The data directory is already locked.
-	if startTimestamps {
-		o.EnableSTStorage, o.FloatChunkEncoding, o.EnableHistogramSTEncoding = true, chunkenc.EncXOR2, true
-	}
-	// TSDB does not sync its head chunks, so a power failure can tear them. The WAL has their samples.
-	if err := os.RemoveAll(filepath.Join(s.samplesDir(), "chunks_head")); err != nil {
-		return nil, err
-	}
-	s.db, err = tsdb.Open(s.samplesDir(), logger, nil, o, nil)
-	return s, err
+	maps.Copy(s.values, s.savedValues)
+	return nil
 }
 
 func (s *store) samplesDir() string { return filepath.Join(s.dir, "samples") }
-func (s *store) walDir() string     { return filepath.Join(s.samplesDir(), "wal") }
 func (s *store) valuesFile() string { return filepath.Join(s.dir, "values.json") }
 
 // clearValues discards the local rule state. It is called when the replicated state is newer.
@@ -112,14 +101,13 @@ func (s *store) awaitScrapes(ctx context.Context) {
 	}
 }
 
-// close saves the values, waits for all appenders and queriers, and closes the store.
+// close waits for all appenders and queriers, and closes the store.
 func (s *store) close() error {
-	err := s.save()
 	s.mu.Lock()
 	s.closed = true
 	s.mu.Unlock()
 	s.users.Wait()
-	return errors.Join(err, s.db.Close())
+	return closeEach(s.db.all())
 }
 
 // put records changes that would have gone to the replicated key-value store.
@@ -155,32 +143,11 @@ func (s *store) overlay(replicated map[string][]byte, prefix string) {
 // save makes the samples and the values durable. Scrapes and rules do not wait for it, because a
 // slow disk must not delay alerts, so a power failure loses up to saveInterval of both. Calls must
 // not overlap.
-func (s *store) save() error { return errors.Join(s.syncWAL(), s.saveValues()) }
-
-// syncWAL syncs the segments that were written since its last call. TSDB itself syncs a segment only
-// when it is complete, and never their directory.
-func (s *store) syncWAL() error {
-	first, last, err := wlog.Segments(s.walDir())
-	if err != nil {
-		return err
+func (s *store) save() (err error) {
+	if d := s.db.disk.Load(); d != nil {
+		err = d.syncWAL()
 	}
-	for n := max(first, s.syncedSegment); n <= last; n++ {
-		// A checkpoint may have replaced the segment in the meantime.
-		if err := durable.SyncFile(wlog.SegmentName(s.walDir(), n)); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return err
-		}
-	}
-	if last == s.syncedSegment {
-		return nil
-	}
-	// The parents are synced here and not in openStore, where a slow disk would delay the first alert.
-	for _, dir := range []string{s.walDir(), s.samplesDir(), s.dir, filepath.Dir(s.dir)} {
-		if err := durable.SyncDir(dir); err != nil {
-			return err
-		}
-	}
-	s.syncedSegment = last
-	return nil
+	return errors.Join(err, s.saveValues())
 }
 
 // saveValues writes the values if they have changed. It does not hold s.mu while it writes.
@@ -193,6 +160,9 @@ func (s *store) saveValues() error {
 	}
 	b, err := json.Marshal(values)
 	if err == nil {
+		err = durable.MkdirAll(s.dir, 0o777)
+	}
+	if err == nil {
 		err = durable.ReplaceFile(s.valuesFile(), b)
 	}
 	if err == nil {
@@ -203,10 +173,7 @@ func (s *store) saveValues() error {
 
 // newest returns the time of the newest sample, or the zero time if the store is empty.
 func (s *store) newest() time.Time {
-	t := s.db.Head().MaxTime()
-	for _, b := range s.db.Blocks() {
-		t = max(t, b.MaxTime()-1)
-	}
+	_, t := s.db.bounds()
 	if t < 0 {
 		return time.Time{}
 	}

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -31,6 +32,8 @@ type view interface {
 	Leader() (id string, ok bool)
 	LastLeaderContact() time.Time
 	HasQuorum() bool
+	DiskShortage() bool
+	Ready() error
 	Voters() []string
 	ElectionTimeout() time.Duration
 	Members() []cluster.Member
@@ -47,14 +50,29 @@ type trigger struct {
 	waited    time.Duration // Time without progress.
 	stalled   bool          // Whether the wait has expired since the last progress.
 	uncovered time.Duration // Time for which no peer has covered for this stalled node.
+	committed bool          // Whether there has been progress since the start of this node.
+	lowDisks  bool          // Whether a disk shortage has started island mode.
 }
+
+// hasCurrentSamples reports whether the cluster has committed scrapes until a moment ago.
+func (t *trigger) hasCurrentSamples() bool { return t.committed && t.waited < MinAfter }
 
 // check must be called once per checkInterval. It reports whether the node, whose status is self,
 // should be in island mode.
 func (t *trigger) check(self func() nodeStatus) bool {
 	t.waited += checkInterval
-	if c := t.cluster.LastLeaderContact(); c.After(t.contact) {
-		*t = trigger{cluster: t.cluster, after: t.after, wait: t.after, contact: c}
+	contact, shortage := t.cluster.LastLeaderContact(), t.cluster.DiskShortage()
+	switch {
+	case !contact.After(t.contact):
+	case shortage:
+		t.contact = contact // A leader that rejects samples makes no progress.
+	default:
+		*t = trigger{cluster: t.cluster, after: t.after, wait: t.after, contact: contact, committed: true}
+	}
+	// A node that is not ready may have outdated samples, so it alerts only if no other node does.
+	if shortage && t.after > 0 && (t.cluster.Ready() == nil || t.lowDisks) {
+		t.stalled, t.lowDisks = true, true
+		return true
 	}
 	if t.stalled = t.stalled || t.expired(); !t.stalled {
 		return false
@@ -125,6 +143,9 @@ func (i *Island) watch() {
 	t := trigger{cluster: i.opts.Cluster, after: i.opts.After, wait: i.opts.After, contact: time.Now()}
 	err := os.RemoveAll(i.dir() + durable.TmpSuffix)
 	i.reportFailure(i.ctx, "Cannot remove a partly deleted local store of island mode", err)
+	if i.opts.After > 0 {
+		_ = os.MkdirAll(filepath.Join(i.memoryDir(), "chunks_head"), 0o777) // See openMemoryTier for a failure.
+	}
 	_, err = os.Stat(i.dir())
 	leftoverStore := err == nil // The node was stopped before it could backfill.
 	if leftoverStore {
@@ -141,14 +162,40 @@ func (i *Island) watch() {
 			leftoverStore = i.ensureStore() != nil
 			i.mu.Unlock()
 		}
+		i.observeShortage()
 		wanted := t.check(i.status) && i.isMember()
 		i.updateProgress(t.stalled, t.contact) // Before enter, because the ruler runs one term at a time.
-		switch active := i.active.Load() != nil; {
-		case wanted && !active:
-			i.enter(t.contact)
-		case !wanted && active:
+		switch e := i.active.Load(); {
+		case wanted && e == nil:
+			i.enter(t.contact, t.hasCurrentSamples())
+		case wanted:
+			i.updateNotice(e)
+		case e != nil:
 			i.leave()
 		}
+	}
+}
+
+// observeShortage reports whether there is a disk shortage, and notes that for the outage record.
+func (i *Island) observeShortage() bool {
+	shortage := i.shortage()
+	if shortage {
+		i.lastShortage.Store(time.Now().UnixMilli())
+	}
+	return shortage
+}
+
+// onlyLacksSpace reports whether the cluster works, except that it rejects samples.
+func (i *Island) onlyLacksSpace() bool { return i.shortage() && i.opts.Cluster.Ready() == nil }
+
+// updateNotice follows a change between a disk shortage and a loss of quorum.
+func (i *Island) updateNotice(e *episode) {
+	ready := i.opts.Cluster.Ready() == nil
+	if ready && !i.shortage() {
+		return // Island mode is about to end.
+	}
+	if e.lowDisks.Swap(ready) != ready {
+		i.opts.Changed(e.notice())
 	}
 }
 

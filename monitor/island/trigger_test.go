@@ -17,11 +17,12 @@ const testAfter = 15 * time.Second
 
 // fakeCluster runs the triggers of three nodes. Nothing commits unless a test says so.
 type fakeCluster struct {
-	nodes   []*fakeNode
-	voters  []string
-	leader  string
-	timeout time.Duration
-	now     time.Time
+	nodes    []*fakeNode
+	voters   []string
+	leader   string
+	timeout  time.Duration
+	now      time.Time
+	shortage bool
 }
 
 type fakeNode struct {
@@ -32,6 +33,7 @@ type fakeNode struct {
 	contact  time.Time
 	commits  bool // Whether the node sees progress.
 	isolated bool
+	notReady error
 	barred   bool // Whether the node must not scrape.
 	relayed  bool // Whether its peers hear of it only indirectly.
 }
@@ -51,6 +53,8 @@ func (n *fakeNode) ID() string                     { return n.id }
 func (n *fakeNode) Leader() (string, bool)         { return n.leader, n.leader != "" }
 func (n *fakeNode) LastLeaderContact() time.Time   { return n.contact }
 func (n *fakeNode) HasQuorum() bool                { return len(n.Members()) > len(n.voters)/2 }
+func (n *fakeNode) DiskShortage() bool             { return n.shortage }
+func (n *fakeNode) Ready() error                   { return n.notReady }
 func (n *fakeNode) Voters() []string               { return n.voters }
 func (n *fakeNode) ElectionTimeout() time.Duration { return n.timeout }
 
@@ -76,7 +80,7 @@ func (c *fakeCluster) run(d time.Duration) (islands []string) {
 		c.now, islands = c.now.Add(checkInterval), nil
 		next := make([]nodeStatus, len(c.nodes))
 		for i, n := range c.nodes {
-			if next[i].Covers = n.commits; n.commits {
+			if next[i].Covers = n.commits && !c.shortage; n.commits {
 				n.contact = c.now
 			}
 			if n.trigger.check(func() nodeStatus { return n.status }) {
@@ -180,4 +184,22 @@ func TestStarvedMajorityHasOneIsland(t *testing.T) {
 	require.Len(t, c.run(time.Minute), 3)
 	c.nodes[2].isolated, c.nodes[2].relayed = false, true
 	require.Equal(t, []string{"n1"}, c.run(checkInterval))
+}
+
+func TestDiskShortageStartsIslandsAtOnce(t *testing.T) {
+	c := newFakeCluster(testAfter)
+	for _, n := range c.nodes {
+		n.commits = true
+	}
+	require.Empty(t, c.run(time.Minute))
+	c.shortage, c.nodes[0].notReady = true, cluster.ErrNotReady
+	require.Equal(t, []string{"n2", "n3"}, c.run(checkInterval))
+	require.True(t, c.nodes[1].trigger.hasCurrentSamples())
+	require.Equal(t, []string{"n2", "n3"}, c.run(time.Minute), "a lagging node leaves the alerts to the others")
+
+	c.nodes[0].isolated = true
+	require.Len(t, c.run(time.Second), 3)
+	require.False(t, c.nodes[0].trigger.hasCurrentSamples())
+	c.shortage = false
+	require.Empty(t, c.run(checkInterval))
 }

@@ -34,7 +34,8 @@ func (t *term) resume(now time.Time) {
 	}
 	positions := t.positions()
 	outageStart := outageSince(positions, now)
-	if t.islandMode || !outageStart.IsZero() {
+	lacksSamples := !outageStart.IsZero() || t.islandMode && t.ctx.Value(scrapedKey{}) == nil
+	if lacksSamples {
 		t.notBefore = now.Add(t.firstScrapeDelay())
 	}
 	if !outageStart.IsZero() {
@@ -55,9 +56,9 @@ func (t *term) resume(now time.Time) {
 			}
 		}
 		s := t.stateOf(g)
-		// In island mode, do not catch up on slots before the first scrapes. Old data could fire
+		// Do not catch up on slots before the first scrapes. Old data could fire
 		// alerts that have been resolved elsewhere.
-		s.last, s.behind = p.Slot, known && outageStart.IsZero() && !t.islandMode
+		s.last, s.behind = p.Slot, known && !lacksSamples
 		s.migrated = migrated
 		ahead := time.Duration(0)
 		if s.last.After(now.Add(g.Interval() + clockSkew)) {

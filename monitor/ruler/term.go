@@ -51,6 +51,14 @@ func WithoutQuorum(ctx context.Context) context.Context {
 	return context.WithValue(ctx, aloneKey{}, true)
 }
 
+type scrapedKey struct{}
+
+// WithCurrentSamples marks a context of WithoutQuorum whose island mode began without a pause in
+// scraping. The rules then continue as after a failover, instead of waiting for the first scrapes.
+func WithCurrentSamples(ctx context.Context) context.Context {
+	return context.WithValue(ctx, scrapedKey{}, true)
+}
+
 func withoutQuorum(ctx context.Context) bool { return ctx.Value(aloneKey{}) != nil }
 
 // newTerm starts a rule manager and a notifier with the configuration cfg.

@@ -14,17 +14,17 @@ import (
 // scrapingAttribute is reported by the nodes that offer to scrape. Only its presence matters.
 var scrapingAttribute = attribute.NewKey[bool]("scrape")
 
-// localScrapingAttribute is reported by a node that does not participate because its clock is wrong,
-// but still scrapes the local targets of its machine, which no other machine can reach. Only its
-// presence matters.
+// localScrapingAttribute is reported by a node that does not participate because its clock is wrong
+// or its disk is low, but still scrapes the local targets of its machine, which no other machine can
+// reach. Only its presence matters.
 var localScrapingAttribute = attribute.NewKey[bool]("scrape_local")
 
 // participation is a node's report on its own ability to scrape. It is immutable.
 type participation struct {
-	offers   bool // See scrapingAttribute.
-	clockOff bool // See localScrapingAttribute.
-	cutOff   bool // Whether the node has stopped following a working leader.
-	wasReady bool // Whether the node has been ready since it started.
+	offers    bool // See scrapingAttribute.
+	localOnly bool // See localScrapingAttribute.
+	cutOff    bool // Whether the node has stopped following a working leader.
+	wasReady  bool // Whether the node has been ready since it started.
 }
 
 // next returns the participation after Cluster.Ready has returned err. A node must be ready to become
@@ -34,7 +34,8 @@ func (p participation) next(err error, isMember bool) participation {
 	case err == nil:
 		return participation{offers: true, wasReady: true}
 	case MustStopScraping(err):
-		return participation{clockOff: errors.Is(err, cluster.ErrClockOff), wasReady: p.wasReady}
+		localOnly := errors.Is(err, cluster.ErrClockOff) || errors.Is(err, cluster.ErrDiskFull)
+		return participation{localOnly: localOnly, wasReady: p.wasReady}
 	}
 	offers := p.offers && isMember
 	onlyLags := offers && errors.Is(err, cluster.ErrLagging)
@@ -63,7 +64,7 @@ func (s *Scraper) cannotCommit() bool {
 }
 
 // MustStopScraping reports whether a node that is not ready because of err must give up its
-// targets. A node with a wrong clock keeps its local targets.
+// targets. A node with a wrong clock or a low disk keeps its local targets.
 func MustStopScraping(err error) bool {
 	return errors.Is(err, cluster.ErrStopped) || errors.Is(err, cluster.ErrDiskFull) ||
 		errors.Is(err, cluster.ErrClockOff) || errors.Is(err, cluster.ErrFSMFailed)

@@ -4,6 +4,7 @@
 package scraper
 
 import (
+	"errors"
 	"maps"
 	"reflect"
 	"slices"
@@ -122,14 +123,14 @@ func (s *Scraper) assignAll(a *assignment, live []cluster.Member) *assignment {
 		a.localOnly = append(a.localOnly, m.ID)
 	}
 	err := s.cluster.Ready()
-	if !MustStopScraping(err) {
+	if !MustStopScraping(err) || errors.Is(err, cluster.ErrDiskFull) { // An island needs no disk.
 		err = nil
 	}
 	own := s.updateParticipation(err, false)
 	if own.offers {
 		a.members, a.candidates = []string{a.self}, []string{a.self}
 	}
-	if !own.clockOff {
+	if !own.localOnly {
 		a.localOnly = without(a.localOnly, a.self)
 	}
 	return a

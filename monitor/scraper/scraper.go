@@ -261,7 +261,7 @@ func (s *Scraper) connectPeers(metrics promauto.Factory) {
 	s.cluster.HandlePeers(relayPath, s.peers)
 	publisher := attribute.PublisherFunc(s.cluster.Tell)
 	scrapingAttribute.PublishOptional(publisher, func() (value, ok bool) { return true, s.participation.Load().offers && !s.stopping.Load() })
-	localScrapingAttribute.PublishOptional(publisher, func() (value, ok bool) { return true, s.participation.Load().clockOff })
+	localScrapingAttribute.PublishOptional(publisher, func() (value, ok bool) { return true, s.participation.Load().localOnly })
 	targetsAttribute.PublishOptional(publisher, func() (string, bool) {
 		inv := s.inventory.Load()
 		return inv.hash, inv.sets != nil || s.participation.Load().offers

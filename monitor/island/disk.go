@@ -1,0 +1,96 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package island
+
+import (
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/tsdb/wlog"
+
+	"github.com/deucaliondb/deucalion/internal/util/durable"
+)
+
+// retention is the retention time of a diskTier. A longer outage loses its oldest samples.
+const retention = 60 * 24 * time.Hour
+
+// TSDB's defaults take 7 MB, which a small node cannot spare.
+const (
+	headStripes          = 1024
+	headWriteBufferBytes = 256 << 10
+)
+
+// diskTier holds the samples of the local store that survive a crash.
+type diskTier struct {
+	*tsdb.DB
+	tierState
+	syncedSegment int // The last WAL segment at the previous syncWAL.
+}
+
+func openDiskTier(dir string, meter *headMeter, startTimestamps bool, logger *slog.Logger) (*diskTier, error) {
+	o := tsdb.DefaultOptions()
+	o.RetentionDuration = retention.Milliseconds()
+	o.SeriesLifecycleCallback = meter
+	o.StripeSize, o.HeadChunksWriteBufferSize = headStripes, headWriteBufferBytes
+	o.NoLockfile = true // The data directory is already locked.
+	if startTimestamps {
+		o.EnableSTStorage, o.FloatChunkEncoding, o.EnableHistogramSTEncoding = true, chunkenc.EncXOR2, true
+	}
+	// TSDB does not sync its head chunks, so a power failure can tear them. The WAL has their samples.
+	if err := os.RemoveAll(filepath.Join(dir, "chunks_head")); err != nil {
+		return nil, err
+	}
+	db, err := tsdb.Open(dir, logger, nil, o, nil)
+	if err != nil {
+		return nil, err
+	}
+	return &diskTier{DB: db, tierState: tierState{refs: newRefSpace()}, syncedSegment: -1}, nil
+}
+
+// spaceToOpen returns the free space that openDiskTier needs. TSDB writes chunks while it replays its
+// WAL, and panics if they do not fit.
+func spaceToOpen(dir string) int64 {
+	const emptyFiles = 1 << 20
+	return emptyFiles + 2*durable.Size(filepath.Join(dir, "wal"))
+}
+
+func (d *diskTier) bounds() (mint, maxt int64) {
+	mint, maxt = d.Head().MinTime(), d.Head().MaxTime()
+	for _, b := range d.Blocks() {
+		mint, maxt = min(mint, b.MinTime()), max(maxt, b.MaxTime()-1)
+	}
+	return mint, maxt
+}
+
+// syncWAL syncs the segments that were written since its last call. TSDB itself syncs a segment only
+// when it is complete, and never their directory.
+func (d *diskTier) syncWAL() error {
+	wal, store := filepath.Join(d.Dir(), "wal"), filepath.Dir(d.Dir())
+	first, last, err := wlog.Segments(wal)
+	if err != nil {
+		return err
+	}
+	for n := max(first, d.syncedSegment); n <= last; n++ {
+		// A checkpoint may have replaced the segment in the meantime.
+		if err := durable.SyncFile(wlog.SegmentName(wal, n)); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+	}
+	if last == d.syncedSegment {
+		return nil
+	}
+	// The parents are synced here and not on opening, where a slow disk would delay the first alert.
+	for _, dir := range []string{wal, d.Dir(), store, filepath.Dir(store)} {
+		if err := durable.SyncDir(dir); err != nil {
+			return err
+		}
+	}
+	d.syncedSegment = last
+	return nil
+}

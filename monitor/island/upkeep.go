@@ -1,0 +1,231 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package island
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/diskbudget"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/storage/blocks"
+)
+
+const (
+	// trimInterval is how often the memory tier is measured, which reads all of its chunks.
+	trimInterval = time.Minute
+	// maxMemoryTierBytes applies to a process without a memory limit.
+	maxMemoryTierBytes = 1 << 30
+	// churnSpan is what the memory tier keeps if new series do not fit, so that ended ones make space.
+	churnSpan = 2 * time.Hour
+	// spillTimeout limits how long spill delays a shutdown.
+	spillTimeout = 10 * time.Second
+)
+
+// memoryDir is created at startup, because a full disk may have no space even for a directory.
+func (i *Island) memoryDir() string { return filepath.Join(i.opts.Dir, "island-memory") }
+
+func (i *Island) diskBudget() *diskbudget.Budget { return i.opts.FSM.Storage().DiskBudget() }
+
+// openStore opens or creates the local store. Files that it cannot read do not stop it, because
+// alerting comes first.
+func (i *Island) openStore() (*store, error) {
+	s := newStore(i.dir(), i.opts.FSM.LastDelete())
+	i.reportFailure(i.ctx, "Cannot read the rule state of island mode; pending alerts may start over", s.loadValues())
+	if i.mayUseDisk(s) || s.hasUnopenedSamples() {
+		i.reportFailure(i.ctx, "Cannot open the local store of island mode on the disk", i.openDisk(s))
+	}
+	if err := i.chooseTier(s); err != nil {
+		return nil, errors.Join(err, s.close())
+	}
+	return s, nil
+}
+
+func (s *store) hasUnopenedSamples() bool {
+	_, err := os.Stat(s.samplesDir())
+	return s.db.disk.Load() == nil && !errors.Is(err, os.ErrNotExist)
+}
+
+func (i *Island) openDisk(s *store) error {
+	if time.Since(s.diskFailedAt) < openRetryDelay {
+		return errNotYet
+	}
+	free, _ := i.diskBudget().Free()
+	if needed := spaceToOpen(s.samplesDir()); free < needed {
+		return fmt.Errorf("%w: %d bytes free, but %s needs %d", durable.ErrDiskFull, free, s.samplesDir(), needed)
+	}
+	d, err := openDiskTier(s.samplesDir(), &s.meter, i.opts.StartTimestamps, i.logger)
+	if err != nil {
+		s.diskFailedAt = time.Now()
+		return err
+	}
+	s.db.disk.Store(d)
+	return nil
+}
+
+// mayUseDisk reports whether new samples may go to the disk. The space below --storage.min-free is
+// for ending a shortage. During one, the store also leaves space for its own backfill.
+func (i *Island) mayUseDisk(s *store) bool {
+	const backfillCopies = 2 // The blocks, and the working copies of their import.
+	if _, low := i.diskBudget().Free(); low || s.writeFailed.Load() {
+		return false
+	}
+	return !i.shortage() || i.diskBudget().Available() > backfillCopies*durable.Size(s.dir)
+}
+
+// chooseTier directs new samples to memory if the disk cannot take them.
+func (i *Island) chooseTier(s *store) error {
+	d := s.db.disk.Load()
+	if s.db.memory.Load() != nil || d != nil && i.mayUseDisk(s) {
+		return nil
+	}
+	m, err := openMemoryTier(i.memoryDir(), &s.meter, i.opts.StartTimestamps, i.logger)
+	if err != nil {
+		return err
+	}
+	if d != nil {
+		d.DisableCompactions()
+	}
+	m.lastDelete = i.opts.FSM.LastDelete()
+	s.db.memory.Store(m)
+	i.logger.Warn("The disk is low or failing, so island mode keeps new samples in memory; a crash loses them")
+	return nil
+}
+
+// runUpkeep maintains the local store, if there is one, until Stop.
+func (i *Island) runUpkeep() {
+	for ; i.ctx.Err() == nil; cluster.Sleep(i.ctx, tick.Until(saveInterval)) {
+		s := i.store.Load()
+		if s == nil || !s.acquire() {
+			continue
+		}
+		s.upkeep.Lock()
+		if !i.opts.Cluster.HasCaughtUp() {
+			s.lastDelete = i.opts.FSM.LastDelete() // Replayed deletes may be older than the samples.
+		}
+		err := errors.Join(i.chooseTier(s), i.applyDeletes(s), i.trim(s))
+		s.upkeep.Unlock()
+		s.release()
+		i.reportFailure(i.ctx, "Cannot maintain the local store of island mode, will retry", err)
+	}
+}
+
+// complete makes s return all of its samples, except for the deleted ones.
+func (i *Island) complete(s *store) error {
+	s.upkeep.Lock()
+	defer s.upkeep.Unlock()
+	if s.hasUnopenedSamples() {
+		if err := i.openDisk(s); err != nil {
+			return err
+		}
+	}
+	return i.applyDeletes(s)
+}
+
+// applyDeletes applies the cluster's new deletes to s, so that the backfill does not undo them.
+// s.upkeep must be held.
+func (i *Island) applyDeletes(s *store) (err error) {
+	for _, t := range s.db.all() {
+		err = errors.Join(err, i.applyDeletesTo(t, max(s.lastDelete, t.state().lastDelete)))
+	}
+	return err
+}
+
+func (i *Island) applyDeletesTo(t tier, after uint64) error {
+	for _, logged := range i.opts.FSM.RecentDeletes() {
+		if logged.Index <= after {
+			continue
+		}
+		decoded, err := entry.Decode(entry.KindDelete, logged.Payload, nil)
+		if err != nil {
+			return err
+		}
+		// Only a retention policy has exceptions, and it applies to the backfill anyway.
+		if d := decoded.(entry.Delete); len(d.Except) == 0 {
+			for _, matchers := range d.Selectors {
+				if err := t.Delete(context.Background(), d.Mint, d.Maxt, matchers...); err != nil {
+					return err
+				}
+			}
+		}
+		t.state().lastDelete = logged.Index
+	}
+	return nil
+}
+
+// trim keeps the memory tier within half of the memory for samples. s.upkeep must be held.
+func (i *Island) trim(s *store) error {
+	m := s.db.memory.Load()
+	if m == nil || i.active.Load() == nil || time.Since(s.trimmedAt) < trimInterval {
+		return nil
+	}
+	s.trimmedAt = time.Now()
+	maxBytes, maxSpan := int64(maxMemoryTierBytes), retention
+	if allowance := i.opts.FSM.Memory().MaxAllowance(memory.Samples); allowance != memory.Unlimited {
+		maxBytes = allowance / 2
+	}
+	if s.refused.Swap(false) {
+		maxSpan = churnSpan
+	}
+	dropped, err := m.trim(i.ctx, maxBytes, maxSpan)
+	if dropped > 0 {
+		i.dropped.Add(float64(dropped))
+		i.logger.Warn("Dropped the oldest samples of island mode because they do not fit in memory; free disk space", "samples", dropped)
+	}
+	return err
+}
+
+// spill writes the memory tier as a block of the disk tier, if it fits, because a restart with other
+// flags is one way to end a shortage.
+func (i *Island) spill(s *store) error {
+	m := s.db.memory.Load()
+	if m == nil || m.head.NumSeries() == 0 {
+		return nil
+	}
+	if err := i.complete(s); err != nil {
+		return err
+	}
+	// The block includes the head of the disk tier, because TSDB ignores WAL samples that are older
+	// than its newest block.
+	meta := tsdb.BlockMeta{ULID: ulid.Make(), MinTime: math.MaxInt64}
+	for _, t := range s.db.all() {
+		meta.MinTime, meta.MaxTime = min(meta.MinTime, t.Head().MinTime()), max(meta.MaxTime, t.Head().MaxTime()+1)
+	}
+	q, err := s.db.Querier(meta.MinTime, meta.MaxTime-1)
+	if err != nil {
+		return err
+	}
+	defer q.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), spillTimeout)
+	defer cancel()
+	dir := filepath.Join(s.samplesDir(), meta.ULID.String())
+	tmp := dir + ".tmp-for-creation" // TSDB deletes such a directory after a crash.
+	err = i.diskBudget().ReserveWhile(ctx, diskbudget.Import, func(ctx context.Context) error {
+		err := durable.MkdirAll(s.samplesDir(), 0o777)
+		if err == nil {
+			meta, err = blocks.Write(ctx, tmp, meta, func() storage.SeriesSet { return q.Select(ctx, true, nil, allSeries) })
+		}
+		return err
+	})
+	if err != nil || meta.Stats.NumSamples == 0 {
+		return err
+	}
+	if err := durable.SyncTree(tmp); err != nil {
+		return err
+	}
+	return durable.Rename(tmp, dir)
+}
