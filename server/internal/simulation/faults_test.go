@@ -48,10 +48,10 @@ var faults = []fault{
 	{"power loss", 6, func(s *injection) { s.randomMachine().kill(true) }},
 	{"power loss on all machines", 3, func(s *injection) { s.all(func(m *machine) { m.kill(true) }) }},
 	{"slow disk", 5, func(s *injection) { s.randomMachine().writeLatency.Store(int64(upTo(s.rng, 400*time.Millisecond))) }},
-	{"full disk", 3, func(s *injection) { s.randomMachine().diskFull.Store(true) }},
+	{"full disk", 3, func(s *injection) { s.randomMachine().fillDisk() }},
 	{"all disks full", 1, func(s *injection) {
 		s.w.allDisksFull = append(s.w.allDisksFull, time.Now())
-		s.all(func(m *machine) { m.diskFull.Store(true) })
+		s.all(func(m *machine) { m.fillDisk() })
 	}},
 	{"clock jump", 4, func(s *injection) {
 		s.randomMachine().clockSkew.Store(int64(upTo(s.rng, 4*time.Minute) - 2*time.Minute))
@@ -155,7 +155,7 @@ func (w *world) repair() {
 	w.repairedAt = time.Now()
 	for _, m := range w.machines {
 		m.writeLatency.Store(0)
-		m.diskFull.Store(false)
+		m.freeBytes.Store(nil)
 		m.clockSkew.Store(0)
 	}
 	w.restartStopped()

@@ -41,7 +41,8 @@ type machine struct {
 	clockSkew    atomic.Int64 // clock skew, in nanoseconds
 	writeLatency atomic.Int64 // extra latency of a write to the Raft log, in nanoseconds
 	diskResumes  atomic.Int64 // until when writes to the Raft log hang, in Unix nanoseconds
-	diskFull     atomic.Bool  // whether the disk is full
+
+	freeBytes atomic.Pointer[int64] // free disk space; nil if there is plenty
 
 	policy atomic.Pointer[expiry.Policy] // retention policy file; nil if the node has none
 
@@ -49,6 +50,8 @@ type machine struct {
 }
 
 func (m *machine) address() string { return m.ip + ":9190" }
+
+func (m *machine) fillDisk() { m.freeBytes.Store(new(int64(1000))) }
 
 // use calls f with the running process, whose state stays open until f returns. It returns errDown
 // if the node is down.

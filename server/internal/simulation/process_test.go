@@ -168,7 +168,7 @@ func (p *process) clusterConfig() cluster.Config {
 	m := p.m
 	return cluster.Config{
 		NodeID: m.id, ListenAddress: m.address(), Peers: m.w.peers(), BootstrapExpect: m.bootstrapExpect,
-		LogSegmentBytes: 64 << 10, SnapshotEntries: 400, TrailingLogBytes: 1, MinFree: 1 << 20,
+		LogSegmentBytes: 64 << 10, SnapshotEntries: 400, TrailingLogBytes: 1, MinFree: minFree,
 		Now:     func() time.Time { return time.Now().Add(time.Duration(m.clockSkew.Load())) },
 		OnFatal: func(err error) { p.fatal.CompareAndSwap(nil, &err) },
 		Settings: func() entry.Settings {
@@ -183,8 +183,9 @@ func (p *process) clusterConfig() cluster.Config {
 			Network: p.host, LogFiles: m.disk, CommitTimeout: 100 * time.Millisecond,
 			BeforeWrite: m.awaitDisk,
 			Room: func(string) (free, total int64, err error) {
-				if m.diskFull.Load() {
-					return 1000, 1 << 30, nil
+				short := m.freeBytes.Load()
+				if short != nil {
+					return *short, 1 << 30, nil
 				}
 				return 1 << 29, 1 << 30, nil
 			},
