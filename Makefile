@@ -41,7 +41,7 @@ PARALLEL := -parallel 8
 # own target.
 ESSENTIAL := ./test/admin
 FAILOVER  := -run '^TestFailover$$' ./test/fault
-APART     := ./test/crash ./test/differential ./test/memory ./test/overload ./test/power ./test/race
+APART     := ./test/crash ./test/differential ./test/disks ./test/memory ./test/overload ./test/power ./test/race
 # These count scrapes at intervals of a few seconds or less, so they must not run beside a suite that
 # compiles or generates load. They need little CPU time themselves.
 SENSITIVE := ./test/sidebyside ./test/scrape ./test/pairs
@@ -53,7 +53,7 @@ RACE_CORE := ./api/remotewrite ./api/federate ./monitor/island ./history/cold ./
              $(addprefix ./cluster/,gossip machine raftlog wire)
 # Simulated time accesses a variable of the Go runtime; see server/internal/simulation/clock_test.go.
 SIMULATION := $(TAGS),simulation,remove_all_sd -ldflags=-checklinkname=0
-SIMULATION_TESTS := ^(TestLives|TestOutages|TestStall.*|TestAlertPassesBetweenIslands|TestGrayFailures|TestFiveNode.*|TestStoredRules|TestDisksGoBack|TestHistory|TestOwnership|TestRetention.*|TestRollingUpgrade|TestRollout|TestGrowth.*|TestRemoteWrite.*|TestBucket.*|TestPatience.*)$$
+SIMULATION_TESTS := ^(TestLives|TestOutages|TestLowDisks|TestStall.*|TestAlertPassesBetweenIslands|TestGrayFailures|TestFiveNode.*|TestStoredRules|TestDisksGoBack|TestHistory|TestOwnership|TestRetention.*|TestRollingUpgrade|TestRollout|TestGrowth.*|TestRemoteWrite.*|TestBucket.*|TestPatience.*)$$
 # The property tests create thousands of small files that need no durability, so use tmpfs.
 UNITTMP := $(shell [ -w /dev/shm ] && echo /dev/shm || echo /tmp)
 
@@ -85,7 +85,7 @@ NODE := $(shell node -e 'const [a, b] = process.versions.node.split(".").map(Num
 BUILT_PAGE := $(if $(NODE),$(PAGE))
 
 .DEFAULT_GOAL := help
-.PHONY: help server minimal build run cluster sharding check format test test-all explore tidy compatibility apidiff long processes precompile race race-core race-nodes overload fuzz lint bench bench-ageing bench-recording bench-failover bench-catchup bench-history e2e faults kill crash power alerts simulation ageing plants sidebyside pairs dedup-model differential memory recovery twin upgrade containers chart operator root-test page-test recording clean
+.PHONY: help server minimal build run cluster sharding check format test test-all explore tidy compatibility apidiff long processes precompile race race-core race-nodes overload fuzz lint bench bench-ageing bench-recording bench-failover bench-catchup bench-history e2e faults kill crash power disks alerts simulation ageing plants sidebyside pairs dedup-model differential memory recovery twin upgrade containers chart operator root-test page-test recording clean
 
 # The targets that a contributor needs. The others run single suites, or serve as steps of these.
 MAIN := cluster server check test test-all lint simulation explore bench image release clean
@@ -265,6 +265,12 @@ crash: ## crash nodes at each failpoint in turn, DEUCALION_CRASH_ROUNDS (100) ti
 
 power: ## cut the power of nodes, and fail or fill their disks, with DEUCALION_POWER_RUNS (4) seeds; needs root; SHORT=-short omits the slower setups; see test/power for options
 	PATH="$$PATH:/usr/sbin:/sbin" DEUCALION_POWER_RUNS=$(DEUCALION_POWER_RUNS) $(GO) test $(SHORT) -tags $(TAGS),remove_all_sd -timeout 0 -parallel 5 -count 1 -v ./test/power
+
+disks: ## fill the disks of nodes behind HAProxy, and check alerts and each way out; needs root; SHORT=-short or RUN selects cases
+	@[ "$$(id -u)" -eq 0 ] || { echo "make disks needs root to mount file systems" >&2; exit 1; }
+	test/scripts/debian-haproxy.sh
+	test/scripts/debian-prometheus.sh
+	$(GO) test $(SHORT) -timeout 45m -parallel 6 -count 1 -v -run '$(RUN)' ./test/disks
 
 sidebyside: ## compare a cluster with stock Prometheus on the same configuration for DEUCALION_SIDEBYSIDE_TIME (10m)
 	DEUCALION_SIDEBYSIDE_TIME=$(DEUCALION_SIDEBYSIDE_TIME) $(GO) test -timeout 60m -count 1 -v ./test/sidebyside

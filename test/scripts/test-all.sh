@@ -16,10 +16,12 @@ if [ "${FULL:-}" = 1 ]; then
   lives=4
   failovers=10
   race=race
+  disks=
 else
   lives=1
   failovers=5
   race=race-core
+  disks=-short
 fi
 
 work=$(mktemp -d)
@@ -134,6 +136,7 @@ if [ "$(id -u)" -ne 0 ]; then
 fi
 step "debian's file system tools" "${root[@]}" test/scripts/debian-install.sh mkfs.ext4=e2fsprogs mkfs.xfs=xfsprogs
 step "power cuts" "${root[@]}" "${make[@]}" power SHORT=-short DEUCALION_POWER_RUNS=1
+step "low disks" "${root[@]}" "${make[@]}" disks SHORT="$disks"
 step "overload" "${root[@]}" "${make[@]}" overload
 
 # These suites mostly wait and need less than a core each, so two run at a time.

@@ -1,0 +1,16 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package disks tests that alerts, queries and every way to free space keep working on low or full
+// disks, and that writes then resume without a restart.
+//
+// Each case runs real nodes with default flags, each on its own tmpfs, behind the HAProxy
+// configuration of deploy/compose and with a real Alertmanager. A node that exits is started again,
+// as under systemd. To save time, a case first writes twelve days of history, and then shrinks the
+// disks to little more than the nodes need. Further writes use up the rest.
+//
+// The tests need root. "make disks" runs all cases, and SHORT=-short those of CI. RUN selects cases,
+// and DEUCALION_DISKS_LOGS names a directory that keeps the logs of those that fail:
+//
+//	make disks RUN=TestWaysOut/size_limit/two DEUCALION_DISKS_LOGS=/tmp/disks
+package disks
