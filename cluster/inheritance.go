@@ -136,7 +136,11 @@ func (r *inheritanceRecorder) nextRecords(have agreement.Inheritance, reports ma
 				voters[i].Values = values
 			}
 		}
-		next[group] = have.Records[group].Next(voters, inEffect)
+		if group == inherit.Flags {
+			next[group] = have.Records[group].NextGuarded(voters, inEffect, agreement.KeepsAll)
+		} else {
+			next[group] = have.Records[group].Next(voters, inEffect)
+		}
 	}
 	decide(inherit.Flags, have.Flags, func(id string) (inherit.Values, bool) {
 		own := attribute.Lookup(settingsAttr, reports, id)

@@ -162,3 +162,29 @@ func TestUpgradedVotersKeepTheirVotes(t *testing.T) {
 		require.Equal(t, next, nodes[0].voted())
 	})
 }
+
+func TestTypoOnTheOnlyHolderDropsNothing(t *testing.T) {
+	simulate(t, func(t *sim) {
+		var first atomic.Int64
+		first.Store(100 << 30)
+		t.retention = func(node string) (time.Duration, int64) {
+			if node == "n0" {
+				return 0, first.Load()
+			}
+			return 0, 500 << 30
+		}
+		nodes, _ := startGrown(t, entry.Settings{}, entry.Settings{}, entry.Settings{})
+		nodes[0].writeMany(0, 50)
+		for _, n := range nodes {
+			n.waitCount(50)
+			n.snapshotOfBlocks()
+		}
+		for _, step := range []struct{ configured, want int64 }{{1, 100 << 30}, {500 << 30, 500 << 30}} {
+			first.Store(step.configured)
+			time.Sleep(time.Minute)
+			require.Equal(t, 50, nodes[1].count())
+			_, size := nodes[0].RetentionLimits()
+			require.Equal(t, step.want, size)
+		}
+	})
+}

@@ -7,7 +7,7 @@
 // vote is replaced with that value. All tallies count the replaced votes, so a majority still means
 // a majority of all voters. An heir gains its own vote, permanently, when it has the value itself or
 // when the last voter that had the value leaves. If the established voters all change the value
-// instead, the heirs follow their majority.
+// instead, the heirs follow their majority, unless that would let a minority destroy data.
 //
 // The leader replicates one [Record] for each group of settings, and updates it with [Record.Next].
 package inherit
@@ -88,6 +88,16 @@ func (r Record) Holders(node string, names ...string) (holders []string) {
 // Next returns the record that should replace r, given all voters and the values in effect. The
 // voters of the first record all have their own votes, which covers both a bootstrap and an upgrade.
 func (r Record) Next(voters []Voter, inEffect Values) Record {
+	return r.NextGuarded(voters, inEffect, func(_, _, _ string) bool { return true })
+}
+
+// KeepsAll reports whether a value of a setting keeps all the data that another value keeps.
+type KeepsAll func(name, value, other string) bool
+
+// NextGuarded is like Next for settings that can destroy data. The established voters may be a single
+// node with a typo, so the heirs follow them to a value that keeps less only if a majority of all
+// voters is configured to drop that data too.
+func (r Record) NextGuarded(voters []Voter, inEffect Values, keepsAll KeepsAll) Record {
 	known := slices.DeleteFunc(slices.Clone(voters), r.isNew)
 	// New voters wait for the report of a known one, whose values may not be in effect yet.
 	canCompare := len(known) == 0 || slices.ContainsFunc(known, Voter.reported)
@@ -109,7 +119,12 @@ func (r Record) Next(voters []Voter, inEffect Values) Record {
 	}
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		s := r.nextSetting(name, inEffect[name], known, joined)
+		mayFollow := func(value string) bool {
+			consents := func(v Voter) bool { return v.reported() && keepsAll(name, value, v.Values[name]) }
+			majorityConsents := tally.Tally[Voter]{Voters: len(voters), Votes: voters}.Holds(consents)
+			return majorityConsents || keepsAll(name, value, inEffect[name])
+		}
+		s := r.nextSetting(name, inEffect[name], known, joined, mayFollow)
 		if len(s.Heirs) == 0 {
 			continue
 		}
@@ -122,7 +137,7 @@ func (r Record) Next(voters []Voter, inEffect Values) Record {
 }
 
 // nextSetting decides one setting. known are the voters in r that remain, and joined are the new ones.
-func (r Record) nextSetting(name, inEffect string, known, joined []Voter) Setting {
+func (r Record) nextSetting(name, inEffect string, known, joined []Voter, mayFollow func(value string) bool) Setting {
 	last, hadHeirs := r.Settings[name]
 	var established []Voter
 	heirs := slices.Clone(joined)
@@ -152,7 +167,9 @@ func (r Record) nextSetting(name, inEffect string, known, joined []Voter) Settin
 	switch {
 	case holderRemains:
 	case hasSuccessor && !holderLeft: // The established voters have changed the value.
-		next.Value = successor
+		if mayFollow(successor) {
+			next.Value = successor
+		}
 	case heirHasValue:
 	case holderLeft, !hadHeirs: // There is nobody to inherit from.
 		return Setting{}

@@ -131,6 +131,36 @@ func (p Poll) limitInEffect(f flag, last string) string {
 	return f.encode(Values{})
 }
 
+// KeepsAll implements inherit.KeepsAll. Only the retention settings can destroy data. Values that
+// cannot be compared, such as two policies or a percentage and a size, count as keeping less.
+func KeepsAll(name, value, other string) bool {
+	a, b := decode(value), decode(other)
+	switch name {
+	case nameRetentionTime:
+		return keepsAsLong(a.RetentionTime, a.DefaultRule, b.RetentionTime, b.DefaultRule)
+	case nameBucketRetention:
+		return keepsAsLong(a.BucketRetention, a.BucketDefaultRule, b.BucketRetention, b.BucketDefaultRule)
+	case nameRetentionSize:
+		noLimit := a.RetentionSize == 0 && a.RetentionPercentage == 0
+		moreBytes := b.RetentionSize > 0 && a.RetentionSize >= b.RetentionSize
+		largerShare := b.RetentionPercentage > 0 && a.RetentionPercentage >= b.RetentionPercentage
+		return noLimit || moreBytes || largerShare
+	case nameUndoWindow:
+		return a.undoWindow() >= b.undoWindow()
+	case nameRetentionPolicy:
+		return a.RetentionPolicy == b.RetentionPolicy
+	case nameBucket:
+		return a.Bucket || !b.Bucket
+	}
+	return true
+}
+
+// keepsAsLong compares two retention times, each with its default rule or 0.
+func keepsAsLong(age, rule, otherAge, otherRule time.Duration) bool {
+	usual, otherUsual := cmp.Or(rule, age), cmp.Or(otherRule, otherAge)
+	return orUnlimited(age) >= orUnlimited(otherAge) && orUnlimited(usual) >= orUnlimited(otherUsual)
+}
+
 // decode returns the Values that have only the setting of a result of flag.encode.
 func decode(value string) (v Values) {
 	_ = json.Unmarshal([]byte(value), &v) // A missing value sets nothing.

@@ -68,3 +68,43 @@ func TestLimitInEffect(t *testing.T) {
 		require.Equal(t, Values{RetentionTime: tc.want}.Flags(), p.FlagsInEffect(Values{RetentionTime: 5}.Flags(), entry.Settings{}), name)
 	}
 }
+
+func TestHeirsFollowOnlyAHarmlessChange(t *testing.T) {
+	size := func(bytes int64) Values { return Values{RetentionSize: bytes} }
+	age := func(d time.Duration) Values { return Values{RetentionTime: d} }
+	bucket := func(d time.Duration) Values { return Values{Bucket: true, BucketRetention: d} }
+	for name, x := range map[string]struct {
+		before, heirs, after Values
+		follows              bool
+	}{
+		"size":                 {size(100), size(500), size(1), false},
+		"first size limit":     {size(0), size(500), size(1), false},
+		"percentage":           {size(100), size(0), Values{RetentionPercentage: 1}, false},
+		"time":                 {age(365), age(15), age(1), false},
+		"default rule":         {age(365), age(15), Values{RetentionTime: 365, DefaultRule: 1}, false},
+		"bucket":               {bucket(365), bucket(0), bucket(1), false},
+		"undo window":          {Values{UndoWindow: time.Hour}, Values{}, Values{UndoWindow: -1}, false},
+		"policy":               {Values{RetentionPolicy: "a"}, Values{}, Values{RetentionPolicy: "b"}, false},
+		"raised":               {size(100), size(500), size(200), true},
+		"removed":              {size(100), size(500), size(0), true},
+		"the heirs' own value": {size(100), size(50), size(50), true},
+		"all would drop it":    {age(365), age(15), age(30), true},
+		"no retention setting": {Values{MaxExemplars: 9}, Values{}, Values{MaxExemplars: 1}, true},
+	} {
+		inEffect := x.before.Flags()
+		voters := []inherit.Voter{
+			{ID: "a", Directory: "1", Values: inEffect},
+			{ID: "b", Directory: "2", Values: x.heirs.Flags()},
+			{ID: "c", Directory: "3", Values: x.heirs.Flags()},
+		}
+		record := inherit.Record{}.Next(voters[:1], inEffect).Next(voters, inEffect)
+		voters[0].Values = x.after.Flags()
+		record = record.NextGuarded(voters, inEffect, KeepsAll).NextGuarded(voters, inEffect, KeepsAll)
+		want := x.before
+		if x.follows {
+			want = x.after
+		}
+		in := Inheritance{Records: inherit.Records{inherit.Flags: record}, Flags: inEffect}
+		require.Equal(t, want.Flags(), in.Vote(voters[1], x.heirs).Flags(), name)
+	}
+}
