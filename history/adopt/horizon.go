@@ -10,14 +10,15 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/internal/expiry"
 )
 
 const (
 	// replayPoll is how often the cutoff is read while the node replays its log.
 	replayPoll = 5 * time.Millisecond
-	// votesWait limits the wait for the other voters' retention settings, because earlier releases
-	// do not publish them.
-	votesWait = 3 * time.Second
+	// timesWait limits the wait for the replicated retention times, because a cluster has none while
+	// it includes earlier releases.
+	timesWait = 3 * time.Second
 )
 
 // hasBucket reports whether samples older than the cutoff belong in object storage.
@@ -25,17 +26,38 @@ func (mg *Migrator) hasBucket(r imports.Retention) bool {
 	return r.Uploads || mg.opts.FSM.Settings().Bucket
 }
 
-// horizon returns the time before which the cluster keeps no samples, neither on the nodes nor in
-// object storage. It ignores a pending size limit, because that estimate moves in both directions.
-func (mg *Migrator) horizon() int64 {
-	r := mg.opts.Imports.Retention()
-	if mg.hasBucket(r) {
-		return min(r.Agreed, mg.bucketHorizon())
+// horizon returns the time before which the cluster may have dropped samples, both on the nodes and
+// in object storage. Samples that an undo window only hides are after the horizon, because importing
+// them again after a revert would bring back deleted series.
+func (mg *Migrator) horizon() int64 { return mg.horizonAt(mg.opts.FSM.Cutoff()) }
+
+func (mg *Migrator) horizonAt(cutoff int64) int64 {
+	hasBucket := mg.hasBucket(mg.opts.Imports.Retention())
+	kept, recorded := keptInBucket(mg.opts.FSM.RetentionState(), time.Now())
+	switch {
+	case recorded && hasBucket:
+		return min(cutoff, kept)
+	case hasBucket:
+		return min(cutoff, mg.bucketHorizon())
+	case recorded && !mg.state.hasGap(kept):
+		// A removed bucket keeps its samples during the undo window, but cannot receive any.
+		return min(cutoff, kept)
 	}
-	return r.Agreed
+	return cutoff
 }
 
-// bucketHorizon returns the time before which object storage keeps no samples.
+// keptInBucket returns the time from which object storage keeps all samples, or false if s records no
+// bucket.
+func keptInBucket(s expiry.State, now time.Time) (from int64, recorded bool) {
+	recorded = s.Times.Bucket != 0 || s.BucketRemoved()
+	age := s.KeptInBucket()
+	if age == expiry.Forever {
+		return math.MinInt64, recorded
+	}
+	return now.Add(-age).UnixMilli(), recorded
+}
+
+// bucketHorizon returns the time before which object storage serves no samples.
 func (mg *Migrator) bucketHorizon() int64 {
 	if age := mg.opts.FSM.RetentionPolicy().Extend(mg.opts.FSM.Settings().BucketRetention); age > 0 {
 		return time.Now().Add(-age).UnixMilli()
@@ -45,6 +67,11 @@ func (mg *Migrator) bucketHorizon() int64 {
 
 // observeHorizon saves the state if the horizon has changed significantly.
 func (mg *Migrator) observeHorizon(ctx context.Context) {
+	// The cutoff may have risen and fallen again during a long import.
+	peak, index := mg.opts.FSM.CutoffBeforeLowering()
+	if index > mg.state.loweredAt {
+		mg.state.Horizon, mg.state.loweredAt = max(mg.state.Horizon, mg.horizonAt(peak)), index
+	}
 	if mg.state.observe(mg.horizon(), time.Now().UnixMilli(), mg.savedHorizon) {
 		mg.save(ctx)
 	}
@@ -68,7 +95,7 @@ func (mg *Migrator) awaitReady(ctx context.Context) (peaks []cutoffObservation) 
 		if mg.opts.Cluster.Ready() != nil {
 			notReadyAt = time.Now()
 		} else {
-			done = mg.opts.Imports.Retention().Known || time.Since(notReadyAt) > votesWait
+			done = mg.opts.Imports.Retention().Known || time.Since(notReadyAt) > timesWait
 		}
 		index, _ := mg.opts.FSM.Applied()
 		cutoff := mg.opts.FSM.Cutoff()
@@ -85,8 +112,22 @@ func (mg *Migrator) awaitReady(ctx context.Context) (peaks []cutoffObservation) 
 // resume loads the state, and accounts for the samples that expired after it was saved.
 func (mg *Migrator) resume(peaks []cutoffObservation) {
 	mg.load()
-	if mg.hasBucket(mg.opts.Imports.Retention()) {
+	_, mg.state.loweredAt = mg.opts.FSM.CutoffBeforeLowering()
+	r := mg.opts.Imports.Retention()
+	served := r.Agreed
+	if mg.hasBucket(r) {
+		served = min(served, mg.bucketHorizon())
+	}
+	// Releases up to 0.5.0 saved the start of the served samples, which is later than the horizon. That
+	// difference must not look like a raised retention.
+	if mg.state.Horizon <= served {
+		mg.state.Horizon = min(mg.state.Horizon, mg.horizon())
+	}
+	if mg.hasBucket(r) || mg.opts.FSM.RetentionState().BucketRemoved() {
 		return
+	}
+	if mg.state.loweredAt > mg.state.Index { // The peaks are exact, so the downtime needs no estimate.
+		mg.state.ObservedAt = time.Now().UnixMilli()
 	}
 	for _, p := range peaks {
 		if p.index > mg.state.Index {

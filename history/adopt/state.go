@@ -32,6 +32,8 @@ type state struct {
 	ObservedAt int64 `json:"observed_at,omitempty"`
 	// Index is the log index that this node had applied when it saved the state.
 	Index uint64 `json:"index,omitempty"`
+
+	loweredAt uint64 // The log index of the latest lowering of the cutoff that is accounted for.
 }
 
 // record describes one source: a block or the write-ahead log.
@@ -54,6 +56,16 @@ type record struct {
 // hasGap reports whether the source has samples since horizon that have not been imported.
 func (r *record) hasGap(horizon int64) bool {
 	return max(horizon, r.MinTime) < r.From && horizon <= r.MaxTime
+}
+
+// hasGap reports whether any source has samples since horizon that have not been imported.
+func (s *state) hasGap(horizon int64) bool {
+	for _, r := range s.Sources {
+		if r.hasGap(horizon) {
+			return true
+		}
+	}
+	return false
 }
 
 // expire records that the retention may have dropped all samples before t.
