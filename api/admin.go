@@ -73,6 +73,7 @@ func (a admin) routes(handle func(methods, path string, h http.HandlerFunc)) {
 	handle("GET", "/admin/bucket/blocks", a.serve(a.withBucket(a.bucketBlocks)))
 	handle("POST PUT", "/admin/bucket/adopt", a.serve(a.withBucket(a.bucketAdopt)))
 	handle("POST PUT", "/admin/bucket/forget", a.serve(a.withBucket(a.bucketForget)))
+	handle("POST PUT", "/admin/bucket/inherit", a.serve(a.withBucket(a.bucketInherit)))
 	handle("POST PUT", "/admin/bucket/verify", a.serve(a.withBucket(a.bucketVerify)))
 	handle("POST PUT", "/admin/cluster/digest", a.serve(a.digest))
 	handle("POST PUT", "/admin/cluster/transfer_leader", a.serve(a.transferLeader))

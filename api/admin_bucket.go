@@ -5,6 +5,7 @@ package api
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/ship"
 )
 
@@ -23,6 +25,13 @@ type BucketAdmin interface {
 	Forget(ctx context.Context, id ulid.ULID) (*ship.BlockInfo, error)
 	Verify(ctx context.Context, id ulid.ULID) (*ship.VerifyResult, error)
 }
+
+// deleteInheritor extends BucketAdmin, which is released and cannot grow.
+type deleteInheritor interface {
+	InheritDeletes(ctx context.Context, source string, deletes []catalog.Mask) (int, error)
+}
+
+var _ deleteInheritor = (*ship.Admin)(nil)
 
 // withBucket adapts a call that needs object storage.
 func (a admin) withBucket(call func(*http.Request) (any, error)) adminCall {
@@ -57,6 +66,23 @@ func (a admin) bucketForget(r *http.Request) (any, error) {
 	}
 	a.logger.Info("Received request to forget a lost block", "block", id, "client", r.RemoteAddr)
 	return a.cfg.Admin.Bucket.Forget(r.Context(), id)
+}
+
+func (a admin) bucketInherit(r *http.Request) (any, error) {
+	inheritor, ok := a.cfg.Admin.Bucket.(deleteInheritor)
+	if !ok {
+		return nil, badData(errors.New("this server cannot inherit deletes"))
+	}
+	source := r.FormValue("source")
+	if source == "" {
+		return nil, badData(errors.New(`missing parameter "source"`))
+	}
+	var deletes []catalog.Mask
+	if err := json.Unmarshal([]byte(r.FormValue("deletes")), &deletes); err != nil {
+		return nil, badData(fmt.Errorf(`invalid parameter "deletes": %w`, err))
+	}
+	added, err := inheritor.InheritDeletes(r.Context(), source, deletes)
+	return map[string]int{"inherited": added}, err
 }
 
 func (a admin) bucketAdopt(r *http.Request) (_ any, err error) {

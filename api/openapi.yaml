@@ -683,6 +683,18 @@
                 "403": {description: Roles are configured and the caller lacks the role admin.}
                 "200": {description: data describes the block. Queries for its time range now succeed without it.}
                 "400": {description: The block is unknown or still exists.}
+    /admin/bucket/inherit:
+        post:
+            tags: [admin]
+            summary: Inherit the deletes in a backup of an earlier cluster
+            operationId: bucketInherit
+            parameters:
+                - {name: source, in: query, required: true, schema: {type: string}, description: ID of the cluster that made the backup.}
+                - {name: deletes, in: query, required: true, schema: {type: string}, description: JSON array of the deletes in the manifest of the backup.}
+            responses:
+                "403": {description: Roles are configured and the caller lacks the role admin.}
+                "200": {description: data.inherited is the number of deletes that the cluster lacked. They now hide samples in the blocks of earlier clusters.}
+                "400": {description: A parameter is missing or invalid.}
     /admin/bucket/verify:
         post:
             tags: [admin]
@@ -736,7 +748,7 @@
                 - {name: start, in: query, required: false, schema: {type: string}, description: 'RFC 3339 or Unix seconds, inclusive.'}
                 - {name: end, in: query, required: false, schema: {type: string}, description: 'RFC 3339 or Unix seconds, inclusive.'}
             responses:
-                "200": {description: 'data has the numbers of series and samples, their min_time and max_time (Unix milliseconds, or 0 without samples), the labels of up to 20 series as examples, and warnings. matches_everything is true if no sample would be left in the time range.'}
+                "200": {description: 'data has the numbers of series and samples, their min_time and max_time (Unix milliseconds, or 0 without samples), the labels of up to 20 series as examples, and warnings. matches_everything is true if no sample would be left in the time range. hidden_max_time is set if a change of the retention may hide uncounted samples in the range, up to that time.'}
                 "400": {description: delete_series would reject these parameters.}
                 "403": {description: Roles are configured and the caller lacks the role admin.}
                 "422": {description: 'The count needs more memory than the node has for queries, or a block is corrupt.'}

@@ -237,6 +237,7 @@ func (r *restorer) restoreSamples(ctx context.Context, longTerm []blockRange) er
 	if r.Planned != nil {
 		r.Planned(r.plan)
 	}
+	r.passOnDeletes(ctx)
 	r.recordDeleted(ctx)
 	r.countAfterUntil(ctx, all)
 	progress := r.Progress(bytesOf(parts))

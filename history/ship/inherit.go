@@ -10,14 +10,29 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/thanos-io/objstore"
+
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/kv"
 )
 
 // loadInherited returns the deletes of the clusters that this one replaces.
 func (l *leader) loadInherited(ctx context.Context, c catalog.Catalog) ([]catalog.Mask, error) {
+	records, err := readEarlierRecords(ctx, l.store, c, l.scope, func(err error) {
+		l.metrics.failures.Inc()
+		l.opts.Logger.Error("Ignoring the owner record of an earlier cluster; samples that it deleted may be visible again", "err", err)
+	})
+	return inheritedMasks(records, c.Created), err
+}
+
+// readEarlierRecords returns the owner records of other clusters with the same labels, by name. It
+// calls invalid for each record that it cannot decode.
+func readEarlierRecords(
+	ctx context.Context, store objstore.BucketReader, c catalog.Catalog, scope catalog.Scope, invalid func(error),
+) (map[string]ownerRecord, error) {
 	var names []string
-	err := l.store.Iter(ctx, recordDir, func(name string) error {
-		if strings.HasPrefix(name, recordPrefix(l.scope)) && strings.HasSuffix(name, ".json") && name != recordName(c, l.scope) {
+	err := store.Iter(ctx, recordDir, func(name string) error {
+		if strings.HasPrefix(name, recordPrefix(scope)) && strings.HasSuffix(name, ".json") && name != recordName(c, scope) {
 			names = append(names, name)
 		}
 		return nil
@@ -27,17 +42,16 @@ func (l *leader) loadInherited(ctx context.Context, c catalog.Catalog) ([]catalo
 	}
 	records := map[string]ownerRecord{}
 	for _, name := range names {
-		switch record, err := readRecord(ctx, l.store, name); {
+		switch record, err := readRecord(ctx, store, name); {
 		case errors.Is(err, errBadRecord):
-			l.metrics.failures.Inc()
-			l.opts.Logger.Error("Ignoring the owner record of an earlier cluster; samples that it deleted may be visible again", "err", err)
+			invalid(err)
 		case err != nil:
 			return nil, err
 		default:
 			records[name] = record
 		}
 	}
-	return inheritedMasks(records, c.Created), nil
+	return records, nil
 }
 
 // inheritedMasks returns the deletes in the records that were made before the time created. It
@@ -57,4 +71,60 @@ func inheritedMasks(records map[string]ownerRecord, created int64) (masks []cata
 		}
 	}
 	return masks
+}
+
+// InheritDeletes makes the cluster inherit the deletes in a backup of the cluster source, as if the
+// owner records had them. A record is written after the delete, so it lacks those made just before the
+// source was lost, or during an outage of the bucket. It returns the number of new deletes.
+func (a *Admin) InheritDeletes(ctx context.Context, source string, deletes []catalog.Mask) (int, error) {
+	// The first listing replaces the inherited deletes.
+	scope := catalog.ScopeOf(a.opts.Labels())
+	err := a.await(ctx, "the leader has not listed the bucket yet; a majority of the nodes needs access to it",
+		func(c catalog.Catalog) bool { return c.Listed && c.InheritedFor == scope })
+	if err != nil {
+		return 0, err
+	}
+	c, store, err := a.open(ctx)
+	if err != nil {
+		return 0, err
+	}
+	records, err := readEarlierRecords(ctx, store, c, scope, func(error) {}) // The leader has reported them.
+	if err != nil {
+		return 0, err
+	}
+	missing := missingMasks(c, records, source, deletes)
+	if len(missing) == 0 {
+		return 0, nil
+	}
+	var changes kv.Changes
+	catalog.SetInheritedMasks(&changes, slices.Concat(c.InheritedMasks, missing))
+	if err := put(ctx, a.opts.writer(), changes); err != nil {
+		return 0, err
+	}
+	a.opts.Logger.Info("Inherited deletes from a backup, because the owner record of its cluster lacks them",
+		"source_cluster", source, "deletes", len(missing))
+	return len(missing), nil
+}
+
+// missingMasks returns those deletes of a backup that c should inherit but lacks. It modifies records.
+func missingMasks(c catalog.Catalog, records map[string]ownerRecord, source string, deletes []catalog.Mask) []catalog.Mask {
+	for name, record := range records {
+		record.Deletes = nil
+		for _, m := range deletes {
+			ofSource := m.Record == "" && sameCluster(record.Origin.Cluster, source)
+			// A delete has no scope until the leader has processed it.
+			sameLabels := m.Scope == 0 || m.Scope == c.InheritedFor
+			if sameLabels && (ofSource || m.Record == name) {
+				m.Scope = c.InheritedFor
+				record.Deletes = append(record.Deletes, m)
+			}
+		}
+		records[name] = record
+	}
+	return slices.DeleteFunc(inheritedMasks(records, c.Created), func(m catalog.Mask) bool {
+		known := slices.ContainsFunc(c.InheritedMasks, func(x catalog.Mask) bool {
+			return x.Record == m.Record && (x.Index == m.Index || x.Covers(m))
+		})
+		return known || slices.Contains(c.Review.Discarded, m.Record)
+	})
 }

@@ -35,3 +35,28 @@ func TestInheritedMasks(t *testing.T) {
 		require.Equal(t, x.want, have, name)
 	}
 }
+
+func TestMissingMasks(t *testing.T) {
+	mask := func(index uint64, record string) catalog.Mask {
+		m := catalog.Mask{Time: 5, Record: record}
+		m.Index = index
+		return m
+	}
+	for name, x := range map[string]struct {
+		source    string
+		backup    catalog.Mask
+		discarded []string
+		want      []catalog.Mask
+	}{
+		"the record lags":         {"old", mask(2, ""), nil, []catalog.Mask{mask(2, "a")}},
+		"the source inherited it": {"successor", mask(2, "a"), nil, []catalog.Mask{mask(2, "a")}},
+		"already inherited":       {"old", mask(1, ""), nil, nil},
+		"another bucket":          {"elsewhere", mask(2, ""), nil, nil},
+		"discarded":               {"old", mask(2, ""), []string{"a"}, nil},
+	} {
+		c := catalog.Catalog{InheritedMasks: []catalog.Mask{mask(1, "a")}}
+		c.Created, c.Review.Discarded = 10, x.discarded
+		records := map[string]ownerRecord{"a": {Origin: bucket.Origin{Cluster: "old"}}}
+		require.ElementsMatch(t, x.want, missingMasks(c, records, x.source, []catalog.Mask{x.backup}), name)
+	}
+}

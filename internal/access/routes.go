@@ -140,6 +140,7 @@ var routes = map[string]Rule{
 	"/api/v1/admin/bucket/adopt":               admin,
 	"/api/v1/admin/bucket/blocks":              admin,
 	"/api/v1/admin/bucket/forget":              admin,
+	"/api/v1/admin/bucket/inherit":             admin,
 	"/api/v1/admin/bucket/verify":              admin,
 	"/api/v1/admin/cluster/digest":             admin,
 	"/api/v1/admin/cluster/quarantine":         admin,
