@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net/http"
 	"net/url"
 	"slices"
@@ -66,12 +67,40 @@ func (a admin) countDelete(ctx context.Context, d dryrun.Delete, text string) (*
 	}
 	stored := a.stored()
 	result, err := d.Count(ctx, stored)
-	if err == nil && result.Series > 0 {
-		var spares bool
-		spares, err = d.SparesSeries(ctx, a.cfg.FSM.ExactQueryable(), stored)
-		result.MatchesEverything = !spares
+	if err != nil {
+		return nil, cmp.Or(read.Err(), err)
 	}
+	result.HiddenMaxTime = a.hiddenMaxTime(d)
+	spares := true
+	switch {
+	case result.Series > 0:
+		spares, err = d.SparesSeries(ctx, a.cfg.FSM.ExactQueryable(), stored)
+	case result.HiddenMaxTime != nil: // Hidden series cannot be read, so the later ones stand in.
+		d.Maxt = math.MaxInt64
+		spares, err = d.SparesSeries(ctx, a.cfg.FSM.ExactQueryable(), stored)
+	}
+	result.MatchesEverything = !spares
 	return result, cmp.Or(read.Err(), err)
+}
+
+// hiddenMaxTime returns dryrun.Result.HiddenMaxTime.
+func (a admin) hiddenMaxTime(d dryrun.Delete) *int64 {
+	if !a.hidesSamples() {
+		return nil
+	}
+	state := a.cfg.FSM.RetentionState()
+	before := state.Hiding().HighestCutoff()
+	bucketShortened := state.KeptInBucket() > state.Times.Bucket
+	switch {
+	case state.BucketRemoved():
+		before = max(before, a.cfg.FSM.Cutoff())
+	case bucketShortened && state.Times.Bucket != 0:
+		before = max(before, time.Now().Add(-state.Times.Bucket).UnixMilli())
+	}
+	if before <= d.Mint {
+		return nil
+	}
+	return new(min(before-1, d.Maxt))
 }
 
 // deleteWarnings returns the reasons why a delete may remove other samples than the user expects.

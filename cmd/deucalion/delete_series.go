@@ -74,12 +74,13 @@ func (d *seriesDeletion) run(ctx context.Context) error {
 	if err := d.print(plan); err != nil {
 		return err
 	}
-	if d.dryRun || plan.Samples == 0 {
+	end, found := plan.End()
+	if d.dryRun || !found {
 		d.printOutcome("Nothing was deleted.")
 		return nil
 	}
 	// Samples that are newer than the preview must survive.
-	d.form.Set("end", client.Seconds(plan.MaxTime))
+	d.form.Set("end", client.Seconds(end))
 	if !d.yes {
 		plan, err = d.confirm(ctx, plan)
 	} else if plan.MatchesEverything && !d.allowAll {
@@ -92,6 +93,9 @@ func (d *seriesDeletion) run(ctx context.Context) error {
 		return fmt.Errorf("%w; --dry-run shows whether the delete has taken effect", err)
 	}
 	d.printOutcome(fmt.Sprintf("Deleted %d samples of %d series.", plan.Samples, plan.Series))
+	if plan.HiddenMaxTime != nil {
+		d.printOutcome("Also deleted any matching samples that the change of the retention hides.")
+	}
 	return nil
 }
 

@@ -33,6 +33,9 @@ type Result struct {
 	// They are 0 if there are no samples.
 	MinTime int64 `json:"min_time"`
 	MaxTime int64 `json:"max_time"`
+	// HiddenMaxTime is set if a change of the retention may hide samples in the time range. They are
+	// not counted, and none is newer than this.
+	HiddenMaxTime *int64 `json:"hidden_max_time,omitempty"`
 	// MatchesEverything reports that the time range has samples, and that none would be left.
 	MatchesEverything bool `json:"matches_everything"`
 	// Examples are the first few series.
@@ -40,7 +43,20 @@ type Result struct {
 	Warnings []string        `json:"warnings"`
 }
 
-// Exceeds reports whether r, a recount up to confirmed.MaxTime, has more data than the user has
+// End returns the time at which the delete should end, so that it covers the counted and the hidden
+// samples but spares newer ones. It returns false if there is nothing to delete. The web UI applies
+// the same rule.
+func (r *Result) End() (int64, bool) {
+	if r.HiddenMaxTime == nil {
+		return r.MaxTime, r.Samples > 0
+	}
+	if r.Samples == 0 {
+		return *r.HiddenMaxTime, true
+	}
+	return max(r.MaxTime, *r.HiddenMaxTime), true
+}
+
+// Exceeds reports whether r, a recount up to confirmed.End, has more data than the user has
 // confirmed. It tolerates one more sample per series, because a busy cluster always has scrapes in
 // flight. The web UI applies the same rule.
 func (r *Result) Exceeds(confirmed *Result) bool {

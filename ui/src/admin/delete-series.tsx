@@ -15,6 +15,7 @@ interface Preview {
   samples: number;
   min_time: number;
   max_time: number;
+  hidden_max_time?: number;
   matches_everything: boolean;
   examples: Labels[];
   warnings: string[];
@@ -41,6 +42,11 @@ const exceeds = (recount: Preview, confirmed: Preview) =>
   recount.series > confirmed.series ||
   recount.samples > confirmed.samples + confirmed.series ||
   (recount.samples > 0 && recount.min_time < confirmed.min_time);
+
+const mayMatchHidden = (p: Preview) => p.hidden_max_time !== undefined;
+
+/** The rule of dryrun.Result.End: the delete covers the counted and the hidden samples. */
+const endOf = (p: Preview) => Math.max(p.max_time, p.hidden_max_time ?? -Infinity);
 
 function parseForm(form: FormData, local: boolean): Params {
   const text = (name: string) => String(form.get(name)).trim();
@@ -70,7 +76,7 @@ export function DeleteSeries({ onChange }: { onChange: () => void }) {
     const params = parseForm(form, local);
     const preview = await dryRun(params, mounted.signal);
     // Samples that are newer than the preview must survive.
-    setPlan({ params: { ...params, end: preview.max_time / 1000 }, preview });
+    setPlan({ params: { ...params, end: endOf(preview) / 1000 }, preview });
   };
   const commit = async ({ params, preview }: Plan) => {
     setPlan(undefined);
@@ -116,6 +122,7 @@ export function DeleteSeries({ onChange }: { onChange: () => void }) {
       {deleted && (
         <Notice tone="ok">
           Deleted {f.plural(deleted.samples, 'sample')} of {f.count(deleted.series)} series.
+          {mayMatchHidden(deleted) && ' Any matching hidden samples were deleted too.'}
         </Notice>
       )}
       <Failure title={deleting ? 'The delete failed. A preview shows whether it has taken effect.' : 'The preview failed'} error={request.error} />
@@ -129,8 +136,9 @@ const phrase = 'delete everything';
 function Confirmation({ plan, onConfirm, onClose }: { plan: Plan; onConfirm: () => void; onClose: () => void }) {
   const [typed, setTyped] = useState('');
   const p = plan.preview;
+  const empty = !p.samples && !mayMatchHidden(p);
   return (
-    <Dialog title={p.samples ? `Delete ${f.count(p.series)} series?` : 'No samples match'} onClose={onClose}>
+    <Dialog title={p.samples ? `Delete ${f.count(p.series)} series?` : mayMatchHidden(p) ? 'Delete hidden samples?' : 'No samples match'} onClose={onClose}>
       {plan.grown && <Notice tone="warn">More samples match than before, so nothing was deleted yet.</Notice>}
       {p.matches_everything && (
         <Notice tone="bad" title="This matches everything">
@@ -153,7 +161,7 @@ function Confirmation({ plan, onConfirm, onClose }: { plan: Plan; onConfirm: () 
         <button type="button" class="btn" onClick={onClose}>
           Cancel
         </button>
-        <button type="button" class="btn danger" disabled={!p.samples || (p.matches_everything && typed.trim() !== phrase)} onClick={onConfirm}>
+        <button type="button" class="btn danger" disabled={empty || (p.matches_everything && typed.trim() !== phrase)} onClick={onConfirm}>
           Delete
         </button>
       </div>
