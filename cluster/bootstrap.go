@@ -58,7 +58,7 @@ type bootstrapper struct {
 	started   time.Time                  // When the node was opened.
 	meta      func() gossip.Meta         // Returns this node's gossip metadata.
 	catchUp   func() *snapshots.Progress // See snapshots.Fetcher.Progress.
-	lost      func() error               // See Node.lostSnapshot.
+	lost      func() error               // See Node.lostData.
 
 	joinErrors  gossip.JoinProblems
 	aloneReason atomic.Pointer[string] // Why mayBootstrapAlone last returned false, or empty.

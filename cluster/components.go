@@ -122,7 +122,7 @@ func (n *Node) buildMaintenance() {
 		id: n.id, identity: n.identity, raft: n.raft, fsm: n.fsm, network: n.network, peers: n.peers,
 		recovery: n.recovery, freshness: n.freshness, logger: n.logger,
 		expect: n.cfg.BootstrapExpect, expectSet: n.cfg.bootstrapExpectSet, hasPeers: n.hasPeers(), started: n.started, meta: n.gossipMeta,
-		catchUp: func() *snapshots.Progress { return n.fetcher.Progress() }, lost: n.lostSnapshot,
+		catchUp: func() *snapshots.Progress { return n.fetcher.Progress() }, lost: n.lostData,
 	}
 	n.snapshotter = &snapshotter{
 		raft: n.raft, fsm: n.fsm, life: n.life, log: n.log, store: n.snapshots, freshness: n.freshness,

@@ -52,6 +52,7 @@ type Node struct {
 	snapshots     *snapshots.Store
 	disk          *diskspace.Disk
 	recovery      *recovery.State
+	leftoverIndex uint64 // See leftover.Position. 0 unless the start has kept leftovers.
 	freshness     *flow.Freshness
 	conditions    *health.Tracker
 	cancelPersist context.CancelFunc // Aborts the snapshot that is being written, if any.
@@ -81,6 +82,7 @@ type Node struct {
 	leadership     *leadership
 	transferrer    *transferrer
 	membership     *membership
+	clones         *cloneGuard
 	bootstrapper   *bootstrapper
 	snapshotter    *snapshotter
 	reclaimer      *reclaimer

@@ -68,6 +68,12 @@ func Open(cfg Config, f *fsm.FSM, s *snapshots.Store) (_ *Node, err error) {
 	if err := n.openLog(isNew); err != nil {
 		return nil, err
 	}
+	if err := n.settleLeftovers(); err != nil {
+		return nil, err
+	}
+	if err := n.checkClone(); err != nil {
+		return nil, err
+	}
 	if err := n.listen(); err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/internal/rebuild"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
@@ -46,6 +47,18 @@ func TestCatchUpBesideOutdatedData(t *testing.T) {
 		size.Store(l.leader.offered()*21/20 + 10<<10)
 		n.eventually("the node exits for a rebuild", exits.Load)
 		n.crash()
+
+		l.leader.cfg.ListenAddress = l.leader.ListenAddress()
+		l.leader.crash()
+		exits.Store(false)
+		require.NoError(t, cluster.CheckRebuild(n.cfg))
+		n.start()
+		require.NoError(t, n.Recovering(), "a voter has died since the exit, so the data must stay")
+		l.leader.start()
+		time.Sleep(time.Minute)
+		n.eventually("the node exits again", exits.Load)
+		n.crash()
+		require.NoError(t, cluster.CheckRebuild(n.cfg))
 		n.start()
 		require.ErrorContains(t, n.Recovering(), "outdated data")
 		l.requireCaughtUp(t)

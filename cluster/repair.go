@@ -105,12 +105,20 @@ func (r *repairer) needsRebuild(s rebuild.Shortage) bool {
 // tryRebuild makes the node exit for a rebuild if that is safe now, and reports whether it did.
 func (r *repairer) tryRebuild(ctx context.Context, s rebuild.Shortage) bool {
 	// The membership that this node knows is as outdated as its data.
-	poll := func(ctx context.Context) []peers.Status { return r.status.pollVotersOf(ctx, s.Leader) }
+	var voters []peers.Status
+	poll := func(ctx context.Context) []peers.Status {
+		voters = r.status.pollVotersOf(ctx, s.Leader)
+		return voters
+	}
 	if !r.takeTurn(ctx, poll, s.Safe) {
 		r.logger.Warn("Outdated data leaves no disk space for a catch-up; this node will restart to delete it once all other nodes are healthy")
 		return false
 	}
-	if err := rebuild.Request(r.dir); err != nil {
+	grounds := rebuild.Grounds{Self: r.id, Index: s.Index, Voters: map[string]string{}}
+	for _, v := range voters {
+		grounds.Voters[v.ID] = v.Address
+	}
+	if err := rebuild.Request(r.dir, grounds); err != nil {
 		r.announced.Store(false)
 		r.logger.Error("Cannot write the marker that requests a rebuild at the next start", "err", err)
 		return false

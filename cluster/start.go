@@ -16,7 +16,6 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/files"
 	"github.com/deucaliondb/deucalion/cluster/gossip"
-	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
@@ -56,7 +55,7 @@ func (n *Node) Start() (err error) {
 	n.registerGauges(n.cfg.Registerer)
 	n.startGoroutines()
 	n.logger.Info("Cluster node started", "address", n.Address(), "has_state", hadState, "recovering", n.recovery.Reason())
-	if err := n.lostSnapshot(); err != nil {
+	if err := n.lostData(); err != nil {
 		n.logger.Error("This node cannot start from its own data and waits for the other nodes", "err", err)
 	}
 	return nil
@@ -165,10 +164,7 @@ func (n *Node) publishAttributes() {
 // registered theirs.
 func (n *Node) registerHandlers() {
 	calls := n.network.calls
-	instance := identity.Random(8)
-	wire.HandleJSON(calls, gossip.CallIdentity, func(context.Context, struct{}) (gossip.IdentityResponse, error) {
-		return gossip.IdentityResponse{ID: n.id, Instance: instance}, nil
-	})
+	wire.HandleJSON(calls, gossip.CallIdentity, n.clones.handleIdentity)
 	n.peers.Serve(n.life.ctx)
 	wire.HandleJSON(calls, callConfig, func(context.Context, struct{}) (agreed.Report, error) {
 		report, _ := n.Agreement().Own()
@@ -208,6 +204,7 @@ func (n *Node) startGoroutines() {
 	n.Go(n.leadership.run)
 	n.Go(n.bootstrapper.run)
 	n.Go(n.rejoin)
+	n.Go(n.clones.run)
 	n.Go(n.health.run)
 	n.Go(n.fitness.run)
 	n.Go(n.paths.run)

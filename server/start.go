@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/util/features"
 
+	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/server/internal/node"
 )
@@ -27,6 +28,13 @@ func (s *Server) start() (err error) {
 		return err
 	}
 	s.activity = node.OpenActivity(env)
+	pods, err := setUpKubernetes(env, &cfg.Cluster)
+	if err != nil {
+		return err
+	}
+	if err := s.checkRebuild(env); err != nil {
+		return err
+	}
 	state, err := openState(env, cfg, s.reloader)
 	if err != nil {
 		return err
@@ -42,10 +50,6 @@ func (s *Server) start() (err error) {
 	}
 
 	// Replication.
-	pods, err := setUpKubernetes(env, &cfg.Cluster)
-	if err != nil {
-		return err
-	}
 	if s.replication, err = node.StartReplication(env, state, s.replicationOptions(s.web.Addr())); err != nil {
 		return err
 	}
@@ -114,6 +118,13 @@ func (s *Server) start() (err error) {
 		env.Shutdown.DeferFunc(t.wait)
 	}
 	return nil
+}
+
+// checkRebuild needs the cluster key, and must precede openState. See cluster.CheckRebuild.
+func (s *Server) checkRebuild(env node.Env) error {
+	c := s.cfg.Cluster.Node
+	c.Dir, c.Logger, c.OnFatal = env.Dir, env.ComponentLogger("cluster"), s.reportFatal
+	return cluster.CheckRebuild(c)
 }
 
 // shared holds the dependencies that the query path and monitoring have in common.

@@ -124,6 +124,7 @@ func (b *builder) finish(kind string, first uint64) map[point]float64 {
 
 // damage changes the files of a snapshot that match pattern. A nil result removes the file.
 func (b *builder) damage(snapshot int, pattern string, change func([]byte) []byte) {
+	require.NoError(b.t, os.RemoveAll(filepath.Join(b.dir, "live"))) // It would keep an intact copy.
 	names, err := filepath.Glob(filepath.Join(b.taken[snapshot], pattern))
 	require.NoError(b.t, err)
 	require.NotEmpty(b.t, names, pattern)

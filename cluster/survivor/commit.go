@@ -15,6 +15,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/deucaliondb/deucalion/cluster/identity"
+	"github.com/deucaliondb/deucalion/cluster/internal/clone"
+	"github.com/deucaliondb/deucalion/cluster/internal/leftover"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -27,7 +29,10 @@ const backupPrefix = "before-recovery-"
 // Recover turns the node into a single-node cluster and returns the directory that holds the old
 // Raft state. Replay must be called first. An interrupted recovery can be repeated.
 func (d *DataDir) Recover(ctx context.Context) (backupDir string, err error) {
-	index, term := d.end+1, max(d.Term, d.currentTerm)
+	index, term := d.end+1, max(d.Term, d.currentTerm, 1)
+	for _, c := range d.inventory {
+		index = max(index, c.listed.Pos+1) // The blocks of a file copy can be newer than its log.
+	}
 	predecessor := d.ClusterID
 	if d.isStateLost() {
 		// A successor would own the blocks in the bucket without knowing their deletes and retention
@@ -52,7 +57,7 @@ func (d *DataDir) Recover(ctx context.Context) (backupDir string, err error) {
 func (d *DataDir) writeSnapshot(ctx context.Context, index, term uint64) (dir string, _ error) {
 	// The address is a placeholder, because a node never dials itself.
 	self := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(d.NodeID), Address: raft.ServerAddress(d.NodeID)}}}
-	store, err := snapshots.Open(d.scratch, d.logger)
+	store, err := snapshots.Open(filepath.Join(d.scratch, "result"), d.logger) // Apart from the live blocks.
 	if err != nil {
 		return "", err
 	}
@@ -100,16 +105,23 @@ func (d *DataDir) commit(written string, term uint64) (backupDir string, _ error
 			return "", err
 		}
 	}
-	stores, err := d.openStores(d.raftDir())
+	stores, err := d.openStores(d.raftDir(), d.kind)
 	if err != nil {
 		return "", err
 	}
-	return backupDir, errors.Join(stores.SetTerm(term), stores.Close())
+	return backupDir, errors.Join(stores.SetTerm(term), stores.Close(), clone.Forget(d.dir))
 }
 
-// oldState returns the paths of all logs and snapshots, and of the stable store if it is corrupt.
+// oldState returns the paths of all live blocks, logs and snapshots, and of the stable store if it is
+// corrupt. The blocks come first, so that a repeated recovery never finds them without their deletes.
 func (d *DataDir) oldState() ([]string, error) {
-	paths := raftlog.Files(d.raftDir(), d.kind, d.currentTerm == 0)
+	var paths []string
+	for _, path := range []string{filepath.Join(d.dir, "live"), filepath.Join(d.dir, leftover.Name)} {
+		if _, err := os.Stat(path); err == nil {
+			paths = append(paths, path)
+		}
+	}
+	paths = append(paths, raftlog.Files(d.raftDir(), d.kind, d.currentTerm == 0)...)
 	for _, dir := range []string{d.raftDir(), d.snapshotsDir()} {
 		es, err := os.ReadDir(dir)
 		if err != nil {

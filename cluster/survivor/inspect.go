@@ -38,6 +38,7 @@ type source struct {
 	hasManifest bool
 	hasState    bool            // Whether the state file is complete.
 	state       *snapshot.State // See readState.
+	reassembled bool            // Whether an intact block has files from outside the snapshot.
 	intact      []block
 	suspect     []blocks.Files // Corrupt, or without Files if the manifest is lost.
 }
@@ -48,7 +49,9 @@ type block struct {
 	dir string
 }
 
-func (s *source) isIntact() bool { return s.hasManifest && s.hasState && len(s.suspect) == 0 }
+func (s *source) isIntact() bool {
+	return s.hasManifest && s.hasState && !s.reassembled && len(s.suspect) == 0
+}
 
 func (s *source) blocksDir() string { return filepath.Join(s.Dir, snapshot.BlocksName) }
 
@@ -66,11 +69,11 @@ func (d *DataDir) inspect(ctx context.Context, found snapshots.Found, sums block
 	s = &source{Found: found, manifest: m, hasManifest: passed(err)}
 	if !s.hasManifest {
 		es, err := os.ReadDir(s.blocksDir())
-		if !passed(err) {
-			s.suspect = []blocks.Files{{}} // Stands for any number of blocks.
-		}
+		passed(err)
 		for _, e := range es {
-			if id, err := ulid.ParseStrict(e.Name()); err == nil {
+			id, err := ulid.ParseStrict(e.Name())
+			// Other blocks may lack their tombstones, so they are left to addUnlisted.
+			if err == nil && d.copiesOf(id).longestFiles()["index"] == "" {
 				s.suspect = append(s.suspect, blocks.Files{ULID: id, Pos: s.Index})
 			}
 		}
@@ -83,8 +86,16 @@ func (d *DataDir) inspect(ctx context.Context, found snapshots.Found, sums block
 		}
 		if passed(f.Check(s.blocksDir(), true, sums)) {
 			s.intact = append(s.intact, block{f, f.Dir(s.blocksDir())})
-		} else {
+			continue
+		}
+		b, err := d.reassemble(f)
+		switch {
+		case isLoss(err):
 			s.suspect = append(s.suspect, f)
+		case err != nil:
+			return nil, err
+		default:
+			s.intact, s.reassembled = append(s.intact, b), true
 		}
 	}
 	return s, failed
@@ -157,33 +168,52 @@ func writtenPrefix(name string, want int64) (size int64, whole bool, _ error) {
 }
 
 // readableBlocks returns the readable samples of s, and the time ranges of the others.
-func (d *DataDir) readableBlocks(ctx context.Context, s *source) (all []block, lost tombstones.Intervals, _ error) {
+func (r *replay) readableBlocks(ctx context.Context, s *source) (all []block, lost tombstones.Intervals, _ error) {
 	all = slices.Clone(s.intact)
+	for _, b := range all {
+		r.used[b.ULID] = true
+	}
+	if !s.hasManifest {
+		lost = lost.Add(allTime) // Any number of blocks may be missing.
+	}
+	var isolated tombstones.Intervals
+	r.lostChunks, r.mostlyKept = 0, nil
 	for _, f := range s.suspect {
 		b := block{f, f.Dir(s.blocksDir())}
-		var missing tombstones.Intervals
+		var loss chunkLoss
 		_, err := os.Stat(filepath.Join(b.dir, blocks.MemtableName))
-		if err == nil || f.IsMemtable() {
-			b, missing, err = salvageMemtable(b)
-		} else {
-			b, missing, err = d.salvageBlock(ctx, b)
+		switch {
+		case err == nil || f.IsMemtable():
+			b, loss.span, err = salvageMemtable(b)
+		case s.hasManifest:
+			b, loss, err = r.salvageBlock(ctx, b)
+		default:
+			continue
 		}
 		switch {
 		case isLoss(err):
 			if !f.IsMemtable() {
-				d.corrupt("no part of block %s is usable: %v", f.Dir(s.blocksDir()), err)
+				r.corrupt("no part of block %s is usable: %v", f.Dir(s.blocksDir()), err)
 			}
-			missing = tombstones.Intervals{timeRange(f)}
+			loss = chunkLoss{span: tombstones.Intervals{timeRange(f)}}
 		case err != nil:
 			return nil, nil, err
 		default:
-			all = append(all, b)
+			all, r.used[f.ULID] = append(all, b), true
 		}
-		for _, r := range missing {
-			lost = lost.Add(r)
+		r.lostChunks += loss.chunks
+		if loss.isIsolated() {
+			isolated = union(isolated, loss.span)
+		} else {
+			lost = union(lost, loss.span)
 		}
 	}
-	return all, lost, nil
+	for _, span := range isolated {
+		if len(intersect(lost, span)) == 0 {
+			r.mostlyKept = r.mostlyKept.Add(span)
+		}
+	}
+	return all, union(lost, isolated), nil
 }
 
 var errNoSamples = errors.New("no readable samples")

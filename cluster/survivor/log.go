@@ -5,6 +5,7 @@ package survivor
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -23,21 +24,36 @@ import (
 // logCopy is a copy of a Raft log. The original is never opened, because a log store deletes and
 // truncates the files that it takes for incomplete.
 type logCopy struct {
-	stores      *raftlog.Stores // Nil if there is no readable log.
+	dir         string
+	stores      *raftlog.Stores // Nil if the log cannot be opened.
+	segments    *raftlog.Stores // May be nil; see addSegments.
 	first, last uint64
 }
 
-func (l logCopy) close() error {
-	if l.stores == nil {
-		return nil
+func (l logCopy) close() (err error) {
+	for _, s := range []*raftlog.Stores{l.stores, l.segments} {
+		if s != nil {
+			err = errors.Join(err, s.Close())
+		}
 	}
-	return l.stores.Close()
+	return err
+}
+
+func (l logCopy) read(index uint64, e *raft.Log) error {
+	err := raft.ErrLogNotFound
+	for _, s := range []*raftlog.Stores{l.stores, l.segments} {
+		if s != nil && isLoss(err) {
+			*e = raft.Log{}
+			err = s.Read(index, e)
+		}
+	}
+	return err
 }
 
 // term returns the term of an entry, or 0 if it is unreadable.
 func (l logCopy) term(index uint64) uint64 {
 	var e raft.Log
-	if l.stores == nil || l.stores.Read(index, &e) != nil {
+	if l.read(index, &e) != nil {
 		return 0
 	}
 	return e.Term
@@ -48,7 +64,7 @@ func (l logCopy) each(from, to uint64, visit func(*raft.Log) error, gap func(fir
 	next := from
 	for i := max(from, l.first); i <= min(to, l.last); i++ {
 		var e raft.Log
-		err := l.stores.Read(i, &e)
+		err := l.read(i, &e)
 		if isLoss(err) {
 			continue
 		}
@@ -126,7 +142,32 @@ func (d *DataDir) openLog() error {
 
 // copyLog opens a copy of the log whose files have the given suffix. The copy is empty if the log
 // is unusable.
-func (d *DataDir) copyLog(suffix string, withStable bool) (l logCopy, _ error) {
+func (d *DataDir) copyLog(suffix string, withStable bool) (logCopy, error) {
+	l, err := d.copyStores(suffix, withStable)
+	var corrupt *raftlog.CorruptionError
+	if err != nil && !errors.As(err, &corrupt) {
+		return l, err
+	}
+	if err := d.addSegments(&l, suffix); err != nil {
+		return logCopy{}, errors.Join(err, l.close())
+	}
+	if corrupt != nil {
+		after := "the newest snapshot"
+		if l.last > d.Snapshot {
+			after = fmt.Sprint("log entry ", l.last)
+		}
+		d.problem("the writes after %s, because the log %s cannot be opened: %v",
+			after, raftlog.Files(d.raftDir(), d.kind, false)[0]+suffix, corrupt.Err)
+	}
+	newest := d.newestSnapshot()
+	if term := l.term(newest.Index); term != 0 && term != newest.Term {
+		return logCopy{}, l.close() // The snapshot came from a leader that overruled these entries.
+	}
+	return l, nil
+}
+
+// copyStores copies the files of a log, and opens them as a node would.
+func (d *DataDir) copyStores(suffix string, withStable bool) (l logCopy, _ error) {
 	dir, err := os.MkdirTemp(d.scratch, "log")
 	if err != nil {
 		return l, err
@@ -136,7 +177,8 @@ func (d *DataDir) copyLog(suffix string, withStable bool) (l logCopy, _ error) {
 			return l, err
 		}
 	}
-	if l.stores, err = d.openStores(dir); err == nil {
+	l.dir = dir
+	if l.stores, err = d.openStores(dir, d.kind); err == nil {
 		l.first, l.last, err = raftlog.Bounds(l.stores.Log)
 	}
 	if err == nil {
@@ -147,28 +189,19 @@ func (d *DataDir) copyLog(suffix string, withStable bool) (l logCopy, _ error) {
 	if err != nil {
 		err = errors.Join(err, l.close())
 		corrupt := (*raftlog.CorruptionError)(nil)
-		if !errors.As(err, &corrupt) {
-			return logCopy{}, err
-		}
-		if withStable && corrupt.Part == raftlog.PartStable {
+		if withStable && errors.As(err, &corrupt) && corrupt.Part == raftlog.PartStable {
 			d.corrupt("the term and vote: %v", corrupt.Err)
-			return d.copyLog(suffix, false)
+			return d.copyStores(suffix, false)
 		}
-		d.problem("the writes after the newest snapshot, because the log %s cannot be opened: %v",
-			raftlog.Files(d.raftDir(), d.kind, false)[0]+suffix, corrupt.Err)
-		return logCopy{}, nil
-	}
-	newest := d.newestSnapshot()
-	if term := l.term(newest.Index); term != 0 && term != newest.Term {
-		return logCopy{}, l.close() // The snapshot came from a leader that overruled these entries.
+		return logCopy{}, err
 	}
 	return l, nil
 }
 
-func (d *DataDir) openStores(dir string) (*raftlog.Stores, error) {
+func (d *DataDir) openStores(dir, kind string) (*raftlog.Stores, error) {
 	zero := func() uint64 { return 0 } // Never truncate the log.
 	return raftlog.Open(raftlog.Options{
-		Dir: dir, Kind: d.kind, SegmentBytes: 64 << 20, WriteTimeout: time.Minute,
+		Dir: dir, Kind: kind, SegmentBytes: 64 << 20, WriteTimeout: time.Minute,
 		KeepFrom: zero, Snapshot: zero, Applied: zero, Logger: d.logger, Metrics: raftlog.NewMetrics(nil), OnFatal: func(error) {},
 	})
 }

@@ -36,6 +36,14 @@ func intersect(a tombstones.Intervals, b ...tombstones.Interval) (both tombstone
 	return both
 }
 
+// union adds b to a, which it may modify.
+func union(a, b tombstones.Intervals) tombstones.Intervals {
+	for _, r := range b {
+		a = a.Add(r)
+	}
+	return a
+}
+
 // deletesOutside returns the deletes that leave only the samples in keep.
 func deletesOutside(keep tombstones.Intervals) (deletes []storage.Deletion) {
 	all := [][]*labels.Matcher{{labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")}}

@@ -11,9 +11,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/deucaliondb/deucalion/cluster/identity"
@@ -31,13 +33,14 @@ import (
 // It starts from the newest intact snapshot, or from an empty state, and applies the log. Whenever
 // the result is incomplete at the index of a corrupt snapshot, it is merged with the readable parts
 // of that snapshot. Both describe the same index, so neither has samples that the other has
-// deleted.
+// deleted. Last, the remaining gaps are filled from blocks that no snapshot lists.
 func (d *DataDir) Replay(ctx context.Context) (err error) {
 	if d.fsm, err = fsm.Open(fsm.Options{Dir: d.scratch, Logger: d.logger}, ""); err != nil {
 		return err
 	}
 	d.fsm.SkipDigests(d.end)
-	r := &replay{DataDir: d}
+	r := &replay{DataDir: d, used: map[ulid.ULID]bool{}}
+	r.deletes = sync.OnceValues(r.readDeletes)
 	d.fsm.SetImportFiles(r)
 	corrupt, err := r.restoreIntact(ctx)
 	if err != nil {
@@ -60,6 +63,15 @@ func (d *DataDir) Replay(ctx context.Context) (err error) {
 	if err := r.applyLog(ctx, d.Index, nil); err != nil {
 		return err
 	}
+	if d.Index == 0 {
+		r.salvager.Lost, r.stateLostFrom = tombstones.Intervals{allTime}, 1
+	}
+	if err := r.addUnlisted(ctx); err != nil {
+		return err
+	}
+	if d.Index == 0 && d.fsm.MaxTime() == storage.NoTime {
+		return fmt.Errorf("node %s has no readable snapshot, log or block", d.NodeID)
+	}
 	r.salvager.Finish(time.Now())
 	r.report()
 	return nil
@@ -72,6 +84,13 @@ type replay struct {
 	series   []snapshot.Series // From the state files of all corrupt snapshots.
 	// unknownDeletes reports that the replayed samples may include deleted ones.
 	unknownDeletes bool
+
+	inspected []*source          // Newest first.
+	base      *source            // The intact snapshot from which the replay started, or nil.
+	used      map[ulid.ULID]bool // The blocks that a snapshot or an import has supplied.
+	deletes   func() (*knownDeletes, error)
+	// mayUndelete reports that an unlisted block may have samples whose delete is unknown.
+	mayUndelete bool
 }
 
 // restoreIntact restores the newest intact snapshot, if any. It returns the later ones, oldest
@@ -83,16 +102,46 @@ func (r *replay) restoreIntact(ctx context.Context) (corrupt []*source, _ error)
 		if err != nil {
 			return nil, err
 		}
+		r.inspected = append(r.inspected, s)
 		if s.isIntact() {
 			if err = r.fsm.Restore(s.Dir); !isLoss(err) {
+				r.base = s
+				r.markUsed(s.manifest.Blocks)
 				return corrupt, err
 			}
 			r.corrupt("%s cannot be restored: %v", s.Dir, err)
-			continue
+			if err := r.suspectUnloadable(s); err != nil {
+				return nil, err
+			}
 		}
 		corrupt = slices.Insert(corrupt, 0, s)
 	}
 	return corrupt, nil
+}
+
+func (r *replay) markUsed(all []blocks.Files) {
+	for _, f := range all {
+		r.used[f.ULID] = true
+	}
+}
+
+// suspectUnloadable finds the blocks of s that cannot be loaded although their checksums match.
+func (r *replay) suspectUnloadable(s *source) error {
+	var loadable []block
+	for _, b := range s.intact {
+		content, err := r.fsm.Storage().Load(filepath.Dir(b.dir), []blocks.Files{b.Files})
+		switch {
+		case isLoss(err):
+			s.suspect = append(s.suspect, b.Files)
+		case err != nil:
+			return err
+		default:
+			content.Close()
+			loadable = append(loadable, b)
+		}
+	}
+	s.intact = loadable
+	return nil
 }
 
 // applyLog applies the readable entries up to the index to. next is the state at that index, or
@@ -120,7 +169,7 @@ func (r *replay) applyLog(ctx context.Context, to uint64, next *snapshot.State) 
 
 // Ensure implements fsm.ImportFiles.
 func (r *replay) Ensure(ctx context.Context, index uint64, x entry.Import) (string, error) {
-	return imports.OpenOffline(r.dir, r.logger, func(uint64) {
+	dir, err := imports.OpenOffline(r.dir, r.logger, func(uint64) {
 		for _, f := range x.Blocks {
 			r.salvager.Lost = r.salvager.Lost.Add(timeRange(f))
 		}
@@ -128,6 +177,10 @@ func (r *replay) Ensure(ctx context.Context, index uint64, x entry.Import) (stri
 			r.problem("the blocks of the import at index %d are missing or corrupt, so the import is skipped; import them again", index)
 		}
 	}).Ensure(ctx, index, x)
+	if err == nil {
+		r.markUsed(x.Blocks)
+	}
+	return dir, err
 }
 
 // advanceTo applies the log up to the corrupt snapshot s, and merges the two if necessary.
@@ -155,11 +208,17 @@ func (r *replay) merge(ctx context.Context, s *source) error {
 	if err != nil {
 		return err
 	}
-	lost, stateDir := intersect(r.salvager.Lost, missing...), replayed
+	lost := intersect(r.salvager.Lost, missing...)
 	if s.hasState {
-		stateDir, r.stateLostFrom, r.salvager = s.Dir, 0, fsm.NewSalvager(r.fsm, r.series)
+		err = r.restoreParts(s, s.Dir, readable)
+		s.hasState = !isLoss(err) // A state file can be invalid although it is complete.
 	}
-	if err := r.restoreParts(s, stateDir, readable); err != nil {
+	if s.hasState {
+		r.stateLostFrom, r.salvager = 0, fsm.NewSalvager(r.fsm, r.series)
+	} else {
+		err = r.restoreParts(s, replayed, readable)
+	}
+	if err != nil {
 		return err
 	}
 	r.salvager.Lost = lost
@@ -230,7 +289,7 @@ func (r *replay) fill(ctx context.Context, replayed string, restored []block, mi
 		if isRestored || len(intersect(missing, timeRange(f))) == 0 {
 			continue
 		}
-		f, err := storage.LinkBlock(ctx, filepath.Join(replayed, snapshot.BlocksName), dir, f, deletesOutside(missing))
+		f, err := r.linkReplayed(ctx, filepath.Join(replayed, snapshot.BlocksName), dir, f, deletesOutside(missing))
 		if err != nil {
 			return err
 		}
@@ -243,12 +302,39 @@ func (r *replay) fill(ctx context.Context, replayed string, restored []block, mi
 	return r.fsm.Storage().Import(dir, needed, func(storage.ImportStats) {})
 }
 
+// linkReplayed is like storage.LinkBlock, but adds the tombstones of the block's other copies, which
+// may be the only record of a delete.
+func (r *replay) linkReplayed(ctx context.Context, src, dst string, f blocks.Files, deletes []storage.Deletion) (blocks.Files, error) {
+	all := copies{dirs: append([]string{f.Dir(src)}, r.copiesOf(f.ULID).dirs...)}
+	dead, err := all.tombstones()
+	if err != nil {
+		return f, err
+	}
+	merged, err := os.MkdirTemp(r.scratch, "tombstones")
+	if err != nil {
+		return f, err
+	}
+	if f, err = f.Link(f.Dir(src), merged, dead); err != nil {
+		return f, err
+	}
+	return storage.LinkBlock(ctx, merged, dst, f, deletes)
+}
+
 // report fills in the results of the replay.
 func (r *replay) report() {
 	r.ClusterID, r.Newest = cmp.Or(r.fsm.Settings().ClusterID, identity.Cluster(r.raftDir())), r.fsm.MaxTime()
 	r.lost = intersect(r.salvager.Lost, tombstones.Interval{Mint: r.fsm.Cutoff(), Maxt: allTime.Maxt})
 	for _, lost := range r.lost {
 		r.problem("samples from %s to %s; this is an upper bound, and all readable ones are kept", formatTime(lost.Mint), formatTime(lost.Maxt))
+	}
+	if len(r.lost) == 0 {
+		r.lostChunks = 0 // The log or an older snapshot has replaced them.
+	}
+	if r.lostChunks > 0 {
+		r.problem("corrupt chunks: %d; a chunk holds about 120 samples of one series", r.lostChunks)
+	}
+	if r.mayUndelete {
+		r.problem("the record of some deletes, so recovered blocks may hold deleted samples; if you have deleted series, repeat those deletes")
 	}
 	const state = "stored rule groups, alert state, metadata, exemplars, remote-write positions, the retention policy and the bucket catalog"
 	switch {

@@ -96,11 +96,11 @@ func TestSalvage(t *testing.T) {
 		{name: "old memtable and new state", files: [2][]string{{memtable}, {state}}, changes: missing},
 		{name: "old state and new memtable", files: [2][]string{{state}, {memtable}}, changes: missing},
 		{name: "only the new state left", files: [2][]string{{memtable, state}, {memtable}}, changes: missing, missing: series, lost: span(3, 4)},
-		{name: "manifests", files: both("manifest.json", "../meta.json"), changes: missing},
+		{name: "manifests", files: both("manifest.json", "../meta.json"), changes: missing, lost: span(allTime.Mint, allTime.Maxt)},
 		{name: "block meta", files: both("blocks/*/meta.json"), changes: missing},
 		{name: "chunk", files: both("blocks/*/chunks/*"), changes: changes{"flipped": flip}, missing: 2, lost: span(1, 2)},
 		{name: "index", files: both("blocks/*/index"), changes: changes{"truncated": truncate}, missing: 2 * (series - 3), lost: span(1, 2)},
-		{name: "tombstones", files: both("blocks/*/tombstones"), changes: missing, missing: 2 * (series - 3), lost: span(1, 2)},
+		{name: "tombstones", files: both("blocks/*/tombstones"), changes: missing, lost: span(1, 2)},
 		{name: "old memtable and new tombstones", files: [2][]string{{memtable}, {"blocks/*/tombstones"}}, changes: missing},
 	} {
 		for how, change := range c.changes {
@@ -145,6 +145,10 @@ func requireState(t *testing.T, d *DataDir, f *fsm.FSM, lost bool) {
 	for _, r := range d.lost {
 		kept = r.Maxt + 1
 	}
+	if kept > allTime.Maxt {
+		require.NotEqual(t, "0", string(f.Value(fsm.HistoryKept)), "the bucket must serve everything up to now")
+		return
+	}
 	require.Equal(t, fmt.Sprint(kept), string(f.Value(fsm.HistoryKept)), "the bucket must serve the lost range")
 }
 
@@ -153,7 +157,7 @@ func TestOlderSamplesWithoutLog(t *testing.T) {
 	for _, stateLost := range []bool{false, true} {
 		b, _ := history(t)
 		want := b.finish(raftlog.WAL, b.next()-2)
-		b.damage(1, "blocks/*/index", remove)
+		b.damage(1, "blocks/*/tombstones", remove)
 		if stateLost {
 			b.damage(1, state, remove)
 			want[point{"1", 1}], want[point{"1", 2}] = 1001, 2001

@@ -12,14 +12,13 @@
 //  3. A snapshot is published whose configuration contains only this node. Its index is past the
 //     end of the log, so it supersedes the log. The snapshot's rename is the atomic commit point of
 //     the recovery.
-//  4. The old log and snapshots are moved to <Dir>/before-recovery-<time>.
+//  4. The old log, snapshots and live blocks are moved to <Dir>/before-recovery-<time>.
 //
 // hashicorp/raft's RecoverCluster is similar, but it would keep the cluster ID and give the
 // snapshot an index that the FSM has not applied.
 package survivor
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -29,9 +28,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/deucaliondb/deucalion/cluster/identity"
+	"github.com/deucaliondb/deucalion/cluster/internal/leftover"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -66,12 +67,16 @@ type DataDir struct {
 	kind        string // Kind of log store.
 	logger      *slog.Logger
 	snapshots   []snapshots.Found
+	inventory   map[ulid.ULID]*copies
 	log         logCopy
 	end         uint64 // Highest index that was ever written.
 	currentTerm uint64 // From the stable store.
 
 	fsm  *fsm.FSM
 	lost tombstones.Intervals // Time ranges in which samples may be missing.
+	// mostlyKept holds the time ranges of blocks that were recovered whole or nearly so.
+	mostlyKept tombstones.Intervals
+	lostChunks int
 	// stateLostFrom is the first entry that the replicated state does not reflect, or 0.
 	stateLostFrom uint64
 }
@@ -86,7 +91,7 @@ func Open(dir string, logger *slog.Logger) (_ *DataDir, err error) {
 	if d.dir, err = filepath.Abs(dir); err != nil { // The scratch directory has symbolic links.
 		return nil, err
 	}
-	d.scratch = filepath.Join(d.snapshotsDir(), "recover"+durable.TmpSuffix)
+	d.scratch = filepath.Join(d.snapshotsDir(), leftover.RecoveryScratch)
 	if err := d.open(); err != nil {
 		return nil, errors.Join(durable.WithAdvice(err, dir), d.Close())
 	}
@@ -98,6 +103,9 @@ func (d *DataDir) open() (err error) {
 		return err
 	}
 	if d.snapshots, err = snapshots.Find(d.dir); err != nil {
+		return err
+	}
+	if err := d.takeInventory(); err != nil {
 		return err
 	}
 	for _, s := range d.snapshots {
@@ -114,8 +122,8 @@ func (d *DataDir) open() (err error) {
 	if err := d.scanLog(); err != nil {
 		return err
 	}
-	if d.Index == 0 {
-		return fmt.Errorf("%s holds no data: node %s has no readable snapshot or log", d.dir, d.NodeID)
+	if d.Index == 0 && len(d.inventory) == 0 {
+		return fmt.Errorf("%s holds no data: node %s has no readable snapshot, log or block", d.dir, d.NodeID)
 	}
 	return nil
 }
@@ -141,30 +149,8 @@ func (d *DataDir) corrupt(format string, args ...any) {
 // isStateLost reports whether no copy of the replicated state is left, not even an outdated one.
 func (d *DataDir) isStateLost() bool { return d.stateLostFrom == 1 }
 
-// Newer reports whether d is a better choice for a recovery than o. If Replay has found a loss in
-// either, that is the one that lacks the shorter time span, and then the one that still has the
-// replicated state. Otherwise it is the more up-to-date one, by the rule of Raft's elections.
-func (d *DataDir) Newer(o *DataDir) bool {
-	lostLess := 0
-	if len(d.lost)+len(o.lost) > 0 {
-		newest := max(d.Newest, o.Newest)
-		lostLess = cmp.Compare(o.missingMillis(newest), d.missingMillis(newest))
-	}
-	if lostLess == 0 && d.isStateLost() != o.isStateLost() {
-		return o.isStateLost()
-	}
-	return cmp.Or(lostLess, cmp.Compare(d.Term, o.Term), cmp.Compare(d.Index, o.Index)) > 0
-}
-
-// missingMillis returns the time span up to newest that d has lost or has never received.
-func (d *DataDir) missingMillis(newest int64) int64 {
-	own := max(d.Newest, allTime.Mint)
-	missing := max(newest, own) - own
-	for _, r := range intersect(d.lost, tombstones.Interval{Mint: allTime.Mint, Maxt: own}) {
-		missing += r.Maxt - r.Mint + 1
-	}
-	return missing
-}
+// isTailLost reports whether entries after the last readable one are known or likely to be missing.
+func (d *DataDir) isTailLost() bool { return d.Index < d.end || d.Index == 0 || d.log.stores == nil }
 
 // Close releases the data directory. Unless Recover was called, the node's state is unchanged.
 func (d *DataDir) Close() (err error) {

@@ -68,14 +68,12 @@ func (r *recoverOptions) run(ctx context.Context, in io.Reader, stdout, stderr i
 	switch {
 	case r.force:
 	case best != nil && best.Newer(remains):
-		advantage := "a newer log"
-		if best.Term < remains.Term || best.Term == remains.Term && best.Index <= remains.Index {
-			advantage = "a smaller possible loss"
-		}
-		return fmt.Errorf("node %s (index %d, term %d) has %s than node %s (index %d, term %d); recover that one: deucalion recover %s",
-			best.NodeID, best.Index, best.Term, advantage, remains.NodeID, remains.Index, remains.Term, bestDir)
+		return preferOther(remains, best, bestDir)
 	case remains.Index < r.expectIndex:
 		return fmt.Errorf("node %s has only index %d, but %d is expected; recover the node that has that index", remains.NodeID, remains.Index, r.expectIndex)
+	}
+	if best != nil && compareLogs(best, remains) > 0 {
+		fmt.Fprintf(stdout, "Node %s has a newer log. Its writes and deletes after index %d are not recovered.\n", best.NodeID, remains.Index)
 	}
 	if err := r.confirm(remains, in, stdout); err != nil {
 		return err
@@ -87,6 +85,30 @@ func (r *recoverOptions) run(ctx context.Context, in io.Reader, stdout, stderr i
 	fmt.Fprintf(stdout, "Node %s is now a single-node cluster with the new ID %s. Start it as usual. Move the data directories of the other nodes aside, and start them so that they join it.\n"+
 		"The old Raft state is in %s. Keep it and those directories until you have verified the data and taken a backup.\n", remains.NodeID, remains.ClusterID, oldStateDir)
 	return nil
+}
+
+func compareLogs(a, b *survivor.DataDir) int {
+	return cmp.Or(cmp.Compare(a.Term, b.Term), cmp.Compare(a.Index, b.Index))
+}
+
+// preferOther returns the error for a chosen node that ranks below another. If each has data that
+// the other lacks, it leaves the choice to the operator.
+func preferOther(chosen, other *survivor.DataDir, otherDir string) error {
+	order := compareLogs(other, chosen)
+	advantage := "a smaller possible loss"
+	if order > 0 {
+		advantage = "a newer log"
+	}
+	const choose = "compare the summaries above, and either add --force or recover the other node"
+	advice := "recover that one"
+	switch {
+	case order < 0:
+		advice = "but it lacks the latest writes and deletes, so " + choose
+	case order > 0 && len(other.Problems) > 0:
+		advice = "but it has lost data, so " + choose
+	}
+	return fmt.Errorf("node %s (index %d, term %d) has %s than node %s (index %d, term %d); %s: deucalion recover %s",
+		other.NodeID, other.Index, other.Term, advantage, chosen.NodeID, chosen.Index, chosen.Term, advice, otherDir)
 }
 
 // inspectDir replays the Raft log in dir and prints a summary of the node. The caller must call
@@ -155,7 +177,7 @@ func printNodeSummary(w io.Writer, dir string, remains *survivor.DataDir) {
 	fmt.Fprintf(w, "\nNode %s of cluster %s, in %s\n", remains.NodeID, remains.ClusterID, dir)
 	fmt.Fprintf(w, "  last index     %d of term %d, written %s\n", remains.Index, remains.Term, remains.Written.UTC().Format(time.RFC3339))
 	fmt.Fprintf(w, "  newest sample  %s\n", newest)
-	fmt.Fprintf(w, "  voters         %s\n", strings.Join(remains.Voters, ", "))
+	fmt.Fprintf(w, "  voters         %s\n", cmp.Or(strings.Join(remains.Voters, ", "), "unknown"))
 	for _, c := range remains.Corrupt {
 		fmt.Fprintf(w, "  corrupt        %s\n", c)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
+	"github.com/deucaliondb/deucalion/internal/util/blockpos"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
@@ -164,6 +165,7 @@ func (f *Folder) open(dir string, x Files) (*Block, error) {
 		return nil, errors.Join(fmt.Errorf("open block %s: %w", dir, err), os.RemoveAll(dir))
 	}
 	x.MinTime, x.MaxTime = b.MinTime(), b.MaxTime() // Version 1 manifests do not record the time range.
+	blockpos.Write(dir, x.Pos)
 	out := &Block{Block: b, Files: x, folder: f, series: seriesTable{dir: dir, maxBytes: memory.MaxSymbolOffsetsBytes()}}
 	out.Pin()
 	return out, nil

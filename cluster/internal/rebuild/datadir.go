@@ -4,6 +4,8 @@
 package rebuild
 
 import (
+	"bytes"
+	"encoding/json"
 	"errors"
 	"io/fs"
 	"log/slog"
@@ -20,7 +22,7 @@ import (
 
 // Marker files in the data directory. The first is renamed to the second before anything is deleted.
 const (
-	requestedName = "rebuild-requested" // Holds the time of the request.
+	requestedName = "rebuild-requested" // Holds the time of the request, and a line with its Grounds.
 	startedName   = "rebuild-started"
 )
 
@@ -30,12 +32,12 @@ const requestTTL = 10 * time.Minute
 
 // blockDirs returns the directories that link to the blocks of the state.
 func blockDirs(dir string) []string {
-	return []string{filepath.Join(dir, "snapshots-raft"), filepath.Join(dir, "imports"), filepath.Join(dir, "live")}
+	return []string{filepath.Join(dir, "snapshots-raft"), filepath.Join(dir, "imports"), filepath.Join(dir, "live"), filepath.Join(dir, "leftover")}
 }
 
 // FreeableBytes returns the space that a rebuild would free in the data directory dir. It omits files
 // that have other links, such as those in a user snapshot, and files that it cannot examine.
-func FreeableBytes(dir string) (bytes int64) {
+func FreeableBytes(dir string) (total int64) {
 	links := map[uint64]int{} // By inode.
 	for _, root := range blockDirs(dir) {
 		_ = filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
@@ -45,17 +47,40 @@ func FreeableBytes(dir string) (bytes int64) {
 			}
 			links[stat.Ino]++
 			if links[stat.Ino] == int(stat.Nlink) {
-				bytes += stat.Size
+				total += stat.Size
 			}
 			return nil
 		})
 	}
-	return bytes
+	return total
+}
+
+// Grounds lets the next start check again that a rebuild is safe. See Shortage.Safe.
+type Grounds struct {
+	Self   string            `json:"self"`
+	Index  uint64            `json:"index"`
+	Voters map[string]string `json:"voters"` // Addresses by ID.
 }
 
 // Request makes the next Run delete the state in the data directory dir.
-func Request(dir string) error {
-	return durable.ReplaceFile(filepath.Join(dir, requestedName), []byte(time.Now().Format(time.RFC3339)))
+func Request(dir string, g Grounds) error {
+	line, err := json.Marshal(g)
+	if err != nil {
+		return err
+	}
+	return durable.ReplaceFile(filepath.Join(dir, requestedName), append([]byte(time.Now().Format(time.RFC3339)+"\n"), line...))
+}
+
+// Requested reports whether a request is pending. Its grounds are empty if they are unreadable, or
+// if 0.5.0 has made it.
+func Requested(dir string) (g Grounds, pending bool, _ error) {
+	text, err := os.ReadFile(filepath.Join(dir, requestedName))
+	if errors.Is(err, fs.ErrNotExist) {
+		return g, false, nil
+	}
+	_, line, _ := bytes.Cut(text, []byte("\n"))
+	_ = json.Unmarshal(line, &g)
+	return g, true, err
 }
 
 // Cancel withdraws a request, and abandons an interrupted Run.
@@ -108,6 +133,7 @@ func acceptRequest(dir string, logger *slog.Logger) error {
 	if err != nil {
 		return err
 	}
+	text, _, _ = bytes.Cut(text, []byte("\n"))
 	at, err := time.Parse(time.RFC3339, string(text))
 	if err != nil || time.Since(at).Abs() > requestTTL {
 		logger.Warn("Keeping this node's outdated data, because the request to delete it has expired", "requested", string(text))

@@ -82,7 +82,7 @@ func TestRun(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			dir := t.TempDir()
 			writeFiles(t, dir, all...)
-			require.NoError(t, Request(dir))
+			require.NoError(t, Request(dir, Grounds{}))
 			require.NoError(t, c.afterRequest(dir))
 			time.Sleep(c.downtime)
 			require.NoError(t, Run(dir, logger))

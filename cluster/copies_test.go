@@ -1,0 +1,182 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/fsm"
+)
+
+// fileCopy returns a stopped node with a copy of the data directory of n, and another address.
+func (n *testNode) fileCopy() *testNode {
+	time.Sleep(3 * time.Second) // Until the node has recorded all addresses.
+	c := &testNode{t: n.t, cfg: n.cfg, down: true}
+	c.cfg.Dir, c.cfg.ListenAddress = n.t.TempDir(), "127.0.0.1:0"
+	require.NoError(n.t, os.CopyFS(c.cfg.Dir, os.DirFS(n.cfg.Dir)))
+	n.t.Cleanup(c.stop)
+	return c
+}
+
+func (n *testNode) requireRefusal(text string) {
+	n.t.Helper()
+	s, err := snapshots.Open(n.cfg.Dir, n.cfg.Logger)
+	require.NoError(n.t, err)
+	f, err := fsm.Open(fsm.Options{Dir: n.cfg.Dir}, "")
+	require.NoError(n.t, err)
+	defer f.Close()
+	require.NoError(n.t, s.Restore(f))
+	n.cfg.Registerer = prometheus.NewRegistry()
+	_, err = cluster.Open(n.cfg, f, s)
+	require.ErrorContains(n.t, err, text)
+}
+
+func TestClonesStayOut(t *testing.T) {
+	simulate(t, func(t *sim) {
+		nodes := startCluster(t, nil)
+		nodes[0].writeMany(0, 10)
+		clones := []*testNode{nodes[0].fileCopy(), nodes[1].fileCopy(), nodes[2].fileCopy()}
+		nodes[2].stop()
+		nodes[2].restart(nodes) // Only its peers know the new address.
+		nodes[2].waitReady()
+		for range 2 {
+			for _, c := range clones {
+				c.requireRefusal("the original node " + c.cfg.NodeID)
+			}
+			for _, n := range nodes {
+				n.stop()
+			}
+		}
+		for _, n := range nodes { // All move at once.
+			n.restart(nodes)
+		}
+		recoverNode(t, clones[0])
+		clones[0].restart(nil)
+		for _, n := range append(nodes, clones[0]) {
+			n.waitReady()
+			n.waitCount(10)
+		}
+	})
+}
+
+func TestCloneWithOtherPeersWaitsForTheOperator(t *testing.T) {
+	simulate(t, func(t *sim) {
+		nodes := startCluster(t, nil)
+		c := nodes[2].fileCopy()
+		nodes[2].crash()
+		c.cfg.Peers = []string{"127.0.0.1:1"}
+		c.requireRefusal("new address and new peers")
+		c.requireRefusal("new address and new peers")
+		require.NoError(t, os.Remove(filepath.Join(c.cfg.Dir, "cloned")))
+		c.start()
+		c.waitReady()
+	})
+}
+
+func TestCloneYieldsToReturningOriginal(t *testing.T) {
+	for _, sameAddress := range []bool{true, false} {
+		t.Run(fmt.Sprint("same address: ", sameAddress), func(t *testing.T) {
+			simulate(t, func(t *sim) {
+				nodes := startCluster(t, nil)
+				original := nodes[2]
+				c := original.fileCopy()
+				if sameAddress {
+					original.cfg.ListenAddress = original.ListenAddress()
+				}
+				original.crash()
+				var exits atomic.Bool
+				c.cfg.OnFatal = func(error) { exits.Store(true) }
+				c.start()
+				c.waitReady()
+				c.writeMany(0, 10)
+				time.Sleep(time.Minute)
+
+				original.start()
+				c.eventually("the clone exits", exits.Load)
+				c.crash()
+				original.waitReady()
+				original.waitCount(10)
+				original.stop()
+				c.requireRefusal("is a clone")
+			})
+		})
+	}
+}
+
+func TestMovedClusterIgnoresRetiredMachines(t *testing.T) {
+	simulate(t, func(t *sim) {
+		retired := startCluster(t, nil)
+		var moved []*testNode
+		for _, n := range retired {
+			n.cfg.ListenAddress = n.ListenAddress()
+			time.Sleep(time.Second)
+			n.crash()
+			moved = append(moved, n.fileCopy())
+		}
+		for _, n := range moved {
+			n.restart(moved)
+		}
+		time.Sleep(time.Minute)
+		retired[0].restart(moved)
+		time.Sleep(time.Minute)
+		for i, n := range moved {
+			n.mustWrite(i)
+		}
+		retired[0].crash()
+	})
+}
+
+func (n *testNode) crashWithUnlistedBlock() {
+	n.down = true
+	n.Crash()
+	n.fsm.Storage().Freeze()
+	n.eventually("a block is flushed", func() bool { return len(n.glob("live/*/position-*")) > 0 })
+	require.NoError(n.t, n.fsm.Close())
+}
+
+func TestStartKeepsBlocksWithoutReplacement(t *testing.T) {
+	simulate(t, func(t *sim) {
+		n := startNode(t, cluster.Config{NodeID: "a"})
+		n.waitReady()
+		n.writeMany(0, 10)
+		n.crashWithUnlistedBlock()
+		c := n.fileCopy()
+		require.NoError(t, os.RemoveAll(filepath.Join(c.cfg.Dir, "raft")))
+		c.requireRefusal("deucalion recover")
+		c.requireRefusal("deucalion recover")
+		recoverNode(t, c)
+		c.start()
+		c.waitReady()
+		require.Equal(t, 10, c.count())
+		c.mustWrite(11)
+
+		n.start()
+		require.Empty(t, n.glob("leftover"), "the log replaces the block")
+	})
+}
+
+func TestPeersReplaceLeftovers(t *testing.T) {
+	simulate(t, func(t *sim) {
+		nodes := startCluster(t, shortRecovery)
+		n := nodes[2]
+		n.writeMany(0, 10)
+		n.waitCount(10)
+		n.crashWithUnlistedBlock()
+		require.NoError(t, os.RemoveAll(filepath.Join(n.cfg.Dir, "raft")))
+		n.restart(nodes)
+		require.NotEmpty(t, n.glob("leftover/*"))
+		n.eventually("the leftovers are deleted", func() bool { return len(n.glob("leftover*")) == 0 })
+		require.Equal(t, 10, n.count())
+	})
+}

@@ -1,0 +1,41 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"net"
+
+	"github.com/deucaliondb/deucalion/cluster/wire"
+)
+
+// openDialer returns an RPC client for the questions that a node asks before it starts. It opens no
+// port, so that nodes which start together never wait for each other's answers.
+func openDialer(cfg Config, self wire.Identity) (_ *wire.RPC, release func(), _ error) {
+	credentials, err := cfg.Credentials(self.Node)
+	if err != nil {
+		return nil, nil, err
+	}
+	transport, err := wire.Open(wire.Config{
+		ID: self.Node, Network: dialOnly{cfg.Hooks.Network}, Credentials: credentials,
+		Refused: func(net.Addr, error) {}, ElectionTimeout: cfg.ElectionTimeout,
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	calls := wire.NewRPC(transport, self, wireErrors())
+	return calls, func() {
+		calls.Close()
+		_ = transport.Close() // Only returns the error of the listener.
+	}, nil
+}
+
+type dialOnly struct{ wire.Network }
+
+func (dialOnly) Listen(string) (net.Listener, error) { return closedListener{}, nil }
+
+type closedListener struct{}
+
+func (closedListener) Accept() (net.Conn, error) { return nil, net.ErrClosed }
+func (closedListener) Close() error              { return nil }
+func (closedListener) Addr() net.Addr            { return &net.TCPAddr{} }

@@ -1,0 +1,79 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package clone
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"github.com/deucaliondb/deucalion/internal/util/durable"
+)
+
+// Files in the data directory.
+const (
+	recordName = "raft/place"
+	markerName = "cloned" // Holds the evidence.
+)
+
+// Inode returns Place.Inode for the data directory dir, or 0 if it is unknown.
+func Inode(dir string) uint64 {
+	var stat syscall.Stat_t
+	_ = syscall.Stat(filepath.Join(dir, "raft", "node-id"), &stat)
+	return stat.Ino
+}
+
+// Load returns the record in the data directory dir, and whether there is a readable one.
+func Load(dir string) (r Record, ok bool) {
+	line, err := durable.ReadLine(filepath.Join(dir, recordName))
+	ok = err == nil && json.Unmarshal(line, &r) == nil
+	return r, ok
+}
+
+// Save writes r to the data directory dir.
+func (r Record) Save(dir string) error {
+	line, err := json.Marshal(r)
+	if err != nil {
+		return err
+	}
+	return durable.ReplaceLine(filepath.Join(dir, recordName), line)
+}
+
+// Mark makes Check fail from now on, and returns the same error.
+func Mark(dir, evidence string) error {
+	// Not written through a temporary file, because the empty file that a full disk leaves counts too.
+	f, err := durable.Create(filepath.Join(dir, markerName))
+	if err == nil {
+		_, err = f.Write([]byte(evidence + "\n"))
+		err = errors.Join(err, f.Close(), durable.SyncDir(dir))
+	}
+	return errors.Join(refusal(dir, evidence), err)
+}
+
+// Check returns an error if the data directory dir is marked as a clone.
+func Check(dir string) error {
+	evidence, err := os.ReadFile(filepath.Join(dir, markerName))
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return err
+	}
+	return refusal(dir, strings.TrimSpace(string(evidence)))
+}
+
+func refusal(dir, evidence string) error {
+	return fmt.Errorf("this data directory is a clone: %s; to make it a separate cluster, give it a new cluster key and run: deucalion recover %s; "+
+		"to let it replace the original node, stop that node permanently and delete the file %s", evidence, dir, filepath.Join(dir, markerName))
+}
+
+// Forget removes the marker and the record from a data directory that has a new cluster ID.
+func Forget(dir string) error {
+	return errors.Join(durable.Remove(filepath.Join(dir, recordName)), durable.Remove(filepath.Join(dir, markerName)))
+}
