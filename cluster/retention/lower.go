@@ -55,7 +55,7 @@ func (rc *controller) logSizeDrop(ctx context.Context, v votes, last sizeLimit, 
 		level = slog.LevelWarn
 	}
 	rc.logger.Log(ctx, level, "Dropped the oldest local samples because the retention size is exceeded; only a bucket or a backup can return them",
-		"from", formatCutoff(from), "to", formatCutoff(to), "limit_bytes", bytes)
+		"from", formatCutoff(from), "to", formatCutoff(to), "configured_bytes", bytes)
 }
 
 // lower lowers the cutoff if a majority has reported a retention that reaches further back.

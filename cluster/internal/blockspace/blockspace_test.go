@@ -23,9 +23,11 @@ func TestFit(t *testing.T) {
 		"typo in min-free":       {2048, 2040, 1000, 1000, MinFreeTooHigh},
 		"the log takes the rest": {400, 128, 300, 50, Lowered},
 	} {
-		got, verdict := Volume{Size: x.size << 20, MinFree: x.minFree << 20, Log: 208 << 20}.Fit(x.limit << 20)
+		volume := Volume{Size: x.size << 20, MinFree: x.minFree << 20, Log: 208 << 20}
+		got, verdict := volume.Fit(x.limit << 20)
 		require.Equal(t, x.want, got>>20, name)
 		require.Equal(t, x.verdict, verdict, name)
+		require.Equal(t, verdict == Lowered, volume.Caps(got), name)
 	}
 }
 

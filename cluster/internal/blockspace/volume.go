@@ -59,6 +59,12 @@ func (v Volume) Fit(limit int64) (int64, Verdict) {
 	return usable, Lowered
 }
 
+// Caps reports whether the volume keeps a result of Fit from being any higher.
+func (v Volume) Caps(limit int64) bool {
+	_, verdict := v.Fit(limit + 1)
+	return limit > 0 && verdict == Lowered
+}
+
 // Share converts a percentage of the volume to bytes.
 func (v Volume) Share(percentage float64) int64 { return int64(float64(v.Size) * percentage / 100) }
 
