@@ -148,7 +148,7 @@ func (o *options) storageFlags(app *kingpin.Application) {
 		Default("data/").StringVar(&o.server.DataDir)
 	app.Flag("storage.tsdb.retention.time", "How long to retain samples in storage. If neither this flag nor \"storage.tsdb.retention.size\" is set, the retention time defaults to 15d. Units Supported: y, w, d, h, m, s, ms. Cluster-wide: samples are dropped once a majority of the voters would drop them.").
 		SetValue(&retentionTime{Duration: (*model.Duration)(&o.server.Storage.RetentionTime)})
-	app.Flag("storage.tsdb.retention.size", "Maximum number of bytes that can be stored for blocks. A unit is required, supported units: B, KB, MB, GB, TB, PB, EB. Ex: \"512MB\". Based on powers-of-2, so 1KB is 1024B. The oldest samples are dropped once a majority of the nodes exceeds the limit. Must be the same on all nodes.").
+	app.Flag("storage.tsdb.retention.size", "Maximum number of bytes that can be stored for blocks. A unit is required, supported units: B, KB, MB, GB, TB, PB, EB. Ex: \"512MB\". Based on powers-of-2, so 1KB is 1024B. The oldest samples are dropped once a majority of the nodes exceeds the limit. It is lowered if it leaves too little of the volume for the Raft log, snapshots and --storage.min-free. Must be the same on all nodes.").
 		BytesVar((*units.Base2Bytes)(&o.server.Storage.RetentionSize))
 	app.Flag(maxBlockDurationFlag, "Maximum time span of a compacted block on this node. Values below 2h count as 2h. If the flag is 0 or not set, the span is also limited to a tenth of the retention.").
 		Default(defaultMaxBlockDuration).IsSetByUser(&o.maxBlockDurationSet).SetValue((*model.Duration)(&o.server.Storage.Options.MaxBlockSpan))
@@ -158,7 +158,7 @@ func (o *options) storageFlags(app *kingpin.Application) {
 		PlaceHolder("<path>").StringVar(&o.server.Storage.RetentionPolicyFile)
 	app.Flag("storage.retention.undo-window", "How long samples are only hidden after the retention time, the retention of object storage or the retention policy was shortened, so that reverting the change loses nothing. 0 removes them at once. Replaced blocks stay in object storage for the same time, and at least 48h. Cluster-wide.").
 		Default("72h").SetValue((*undoWindow)(&o.server.Storage.UndoWindow))
-	app.Flag("storage.min-free", "Minimum free disk space. Below it, the node reports not ready, transfers leadership and rejects samples until space is available. Below half of it, the node also stops accepting Raft log entries. The default is capped at a tenth of the file system, and any value is raised to two segments of the Raft log (128MiB). 0 disables the check. Units as for \"storage.tsdb.retention.size\".").
+	app.Flag("storage.min-free", "Minimum free disk space. Below it, the node transfers leadership, and is not ready while a majority has space. Without such a majority, the cluster rejects samples and alerts in island mode. Below half of it, the node stops replicating samples. The default is capped at a tenth of the file system, and any value is raised to two segments of the Raft log (128MiB). 0 disables the check. Units as for \"storage.tsdb.retention.size\".").
 		Default("1GiB").IsSetByUser(&o.minFreeSet).BytesVar((*units.Base2Bytes)(&o.server.Cluster.Node.MinFree))
 	app.Flag("storage.max-series", "Maximum number of series that this node can hold. The lowest limit of all running nodes applies: once it is reached, jobs above their fair share lose new series, and other jobs and rules use a reserve of up to 25% above it. The memory limit (GOMEMLIMIT) also limits the series, and is the only limit with \"auto\". 0 disables both limits.").
 		Default("auto").SetValue((*maxSeries)(&o.server.Storage.MaxSeries))
@@ -208,7 +208,7 @@ func (o *options) clusterFlags(app *kingpin.Application) {
 		Default("1").IsSetByUser(&o.bootstrapExpectSet).IntVar(&o.server.Cluster.Node.BootstrapExpect)
 	app.Flag("cluster.election-timeout", "How long the leader may be silent before it is replaced, from 1s to 1m. Use the same value on all nodes. The other timeouts between nodes scale with it. Raise it for distant zones or slow disks, and raise --query.max-staleness to twice its value. A leader whose process has exited is replaced at once.").
 		Default("5s").SetValue((*model.Duration)(&o.server.Cluster.Node.ElectionTimeout))
-	app.Flag("cluster.island-after", "How long a node without quorum waits before it enters island mode, in which it scrapes and alerts on its own. 0 disables island mode.").
+	app.Flag("cluster.island-after", "How long a node without quorum waits before it enters island mode, in which it scrapes and alerts on its own. Low disks on a majority start island mode at once. 0 disables island mode.").
 		Default("15s").SetValue((*model.Duration)(&o.server.Cluster.IslandAfter))
 	app.Flag("cluster.digest-interval", "Interval of the consistency check, in which all nodes compare hashes of their data. 0 disables the check.").
 		Default("1h").SetValue((*model.Duration)(&o.server.Cluster.DigestInterval))
