@@ -27,6 +27,7 @@ func (s *Server) start() (err error) {
 	if err := node.LockDataDir(env); err != nil {
 		return err
 	}
+	node.ReleaseBallast(env)
 	s.activity = node.OpenActivity(env)
 	pods, err := setUpKubernetes(env, &cfg.Cluster)
 	if err != nil {
@@ -107,6 +108,7 @@ func (s *Server) start() (err error) {
 	if err := s.reloader.applyInitial(); err != nil {
 		return err
 	}
+	node.KeepBallast(env)
 	s.activity.WatchStartup(env, s.replication.Cluster, func() { s.notifications.DeleteNotification(startingNotification) })
 	env.Shutdown.DeferFunc(s.reloader.startWatching(s.reloadRequests))
 	s.web.Serve(handler, cfg.Web.ReadTimeout, s.serveErr)
