@@ -93,6 +93,26 @@ func TestDiskOneNodeLow(t *testing.T) {
 	})
 }
 
+// A follower that has stopped replicating gets a snapshot after a cutoff, although the leader's log is
+// short enough to be kept in full.
+func TestFullFollowerIsFreedByACutoff(t *testing.T) {
+	simulate(t, func(t *sim) {
+		l := newInSync(t, func(c *cluster.Config) { c.TrailingLogBytes = 64 << 20 })
+		n := l.behind
+		require.NoError(t, l.leader.Snapshot(t.Context()))
+		n.stop()
+		n.cfg.MinFree, n.cfg.Hooks.Room = minFree, fakeDiskSpace(func() int64 { return minFree / 3 })
+		n.start()
+		n.eventually("the node leaves the samples to the others", n.DiskSpare)
+		l.leader.fill(l.total, l.total+1)
+		require.Positive(t, n.fsm.Storage().BlocksSize())
+		_, err := l.leader.Propose(t.Context(), entry.EncodeCutoff(int64(l.total)*partitionMillis))
+		require.NoError(t, err)
+		n.eventually("the node has only the retained samples", func() bool { return n.content() == l.leader.content() })
+		require.Positive(t, n.metric("deucalion_raft_snapshot_installs_total"))
+	})
+}
+
 // A node that accepts no entries must not be promoted, because it would block every commit as soon
 // as another voter fails.
 func TestMemberWithFullDiskIsNotPromoted(t *testing.T) {

@@ -186,7 +186,7 @@ func (n *Node) registerGauges(reg prometheus.Registerer) {
 		func() float64 { return float64(n.disk.Free()) })
 	gauge("deucalion_disk_pinned_bytes", "Size of the replaced and expired blocks that Raft snapshots and imports still keep on disk.",
 		func() float64 { return float64(n.reclaimer.pins().Bytes) })
-	gauge("deucalion_storage_disk_low", "1 if the disk is nearly full, 2 if it is so full that this node accepts no log entries.",
+	gauge("deucalion_storage_disk_low", "1 if the disk is nearly full, 2 if it is so full that this node has stopped replicating samples.",
 		func() float64 { return float64(n.disk.Level()) })
 	gauge("deucalion_cluster_clock_offset_seconds",
 		"How far this node's clock is ahead of the time that the nodes agree on. Beyond 10 s in either direction, the node is not ready.",

@@ -35,6 +35,9 @@ func (n *Node) ApplySettings(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if n.disk.Full() != nil {
+		return nil // This node may not get the entries until the new settings have freed its disk.
+	}
 	if err := n.fsm.Wait(ctx, index); err != nil {
 		return fmt.Errorf("wait for index %d: %w", index, err)
 	}

@@ -298,6 +298,8 @@ func (t *catchUpTarget) Reserve(bytes int64, shrinks bool) (*diskbudget.Reservat
 	return t.fsm.Storage().DiskBudget().ReserveToCatchUp(diskbudget.CatchUp, bytes)
 }
 
+func (t *catchUpTarget) BlockBytes() int64 { return t.fsm.Storage().BlocksSize() }
+
 func (t *catchUpTarget) ReportShortage(s rebuild.Shortage) {
 	select {
 	case t.shortages <- s:

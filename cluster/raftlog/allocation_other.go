@@ -11,6 +11,6 @@ import (
 )
 
 func inspectAllocation(*os.File) (size, allocated int64, inPlace bool) { return 0, 0, false }
-func allocate(*os.File, int64, int64) error { return errors.ErrUnsupported }
+func allocate(*os.File, int64, int64) error                            { return errors.ErrUnsupported }
 
 func deallocate(*os.File, int64, int64) error { return errors.ErrUnsupported }

@@ -53,7 +53,7 @@ func (s segmentFiles) Create(dir, name string, size uint64) (types.WritableFile,
 // OpenWriter opens the last segment at startup. Only that one can have a failed or torn write.
 func (s segmentFiles) OpenWriter(dir, name string) (types.WritableFile, error) {
 	durable.Evict(filepath.Join(dir, name))
-	f, err := os.OpenFile(filepath.Join(dir, name), os.O_RDWR, 0)
+	f, err := s.FS.OpenWriter(dir, name)
 	if err != nil {
 		return nil, err
 	}
@@ -61,8 +61,9 @@ func (s segmentFiles) OpenWriter(dir, name string) (types.WritableFile, error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	s.tail.reset(f, end)
-	return &segmentFile{WritableFile: f, file: f, tail: s.tail}, nil
+	file := f.(*os.File)
+	s.tail.reset(file, end)
+	return &segmentFile{WritableFile: f, file: file, tail: s.tail}, nil
 }
 
 // segmentFile is a WAL segment. It supports only a single writer.

@@ -21,6 +21,8 @@ import (
 // reserver is a Node that has a disk budget.
 type reserver interface {
 	Reserve(bytes int64, shrinks bool) (*diskbudget.Reservation, error)
+	// BlockBytes returns the size of the live blocks.
+	BlockBytes() int64
 	// ReportShortage is called for each offer that does not fit. It must not block.
 	ReportShortage(rebuild.Shortage)
 }
@@ -39,21 +41,26 @@ func (c *Fetcher) reserveFor(o *offer, bytes int64) (*diskbudget.Reservation, er
 	if !ok {
 		return nil, c.node.Fits(c.store.dir, bytes)
 	}
-	return budget.Reserve(bytes, c.store.exceeds(o))
+	return budget.Reserve(bytes, c.shrinks(o))
 }
 
-// exceeds reports whether the newest local snapshot is larger than the offered one, as after a
-// shorter retention or a cleanup that this node has missed.
-func (s *Store) exceeds(o *offer) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.retained) > 0 && s.retained[0].manifest.Bytes() > o.manifest.Bytes()
+// shrinks reports whether the offered blocks are smaller than this node's, as after a shorter
+// retention or a cleanup that it has missed.
+func (c *Fetcher) shrinks(o *offer) bool {
+	var offered int64
+	for _, b := range o.manifest.Blocks {
+		if !b.IsMemtable() {
+			offered += b.Bytes()
+		}
+	}
+	budget, ok := c.node.(reserver)
+	return ok && offered < budget.BlockBytes()
 }
 
 // checkStillTooLarge returns an error if the disk is full and o would free nothing, or if o did not
 // fit before and still does not. It avoids verifying the base snapshot again.
 func (c *Fetcher) checkStillTooLarge(o *offer) error {
-	if err := c.node.Full(); err != nil && !c.store.exceeds(o) {
+	if err := c.node.Full(); err != nil && !c.shrinks(o) {
 		return err
 	}
 	p := c.Progress()
@@ -94,7 +101,7 @@ func (c *Fetcher) discardDownloads(why error) {
 
 // fullLocked is like Node.Full, but returns nil while the newest offer would free space.
 func (c *Fetcher) fullLocked() error {
-	if c.newest != nil && c.store.exceeds(c.newest) {
+	if c.newest != nil && c.shrinks(c.newest) {
 		return nil
 	}
 	return c.node.Full()
