@@ -54,7 +54,7 @@ func watchLastPod(env node.Env, pods *statefulset.Set, repl *node.Replication, a
 			cluster.Sleep(ctx, firstReadyInterval)
 		}
 		for logged := ""; ctx.Err() == nil; cluster.Sleep(ctx, lastPodInterval) {
-			if repl.Island.Notice() == "" {
+			if repl.Island.Notice() == "" || repl.Cluster.Ready() == nil { // Islands on low disks are ready.
 				last.Reset()
 				gauge.Set(0)
 				logged = ""

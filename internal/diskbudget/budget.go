@@ -10,7 +10,8 @@
 // Each operation must leave this much free:
 //
 //   - A compaction, an import or a rewrite for a user snapshot leaves --storage.min-free, the size
-//     of the memtables, and one segment of the Raft log.
+//     of the memtables, and one segment of the Raft log. A smaller import leaves only its own size
+//     instead of the segment.
 //   - A requested tombstone cleanup, an export or the migration of a write-ahead log need not leave
 //     the segment. On a disk that is already low, half of --storage.min-free is enough. The
 //     automatic removal of deleted or expired samples follows this rule only on a low disk.
@@ -167,7 +168,13 @@ func (b *Budget) Reserved() int64 {
 // Reserve reserves space for the output of an operation. If the output does not fit, Reserve
 // records that in a metric and the log, and returns an error that wraps durable.ErrDiskFull.
 func (b *Budget) Reserve(kind Kind, bytes int64) (*Reservation, error) {
-	return b.reserve(kind, bytes, space.available)
+	return b.reserve(kind, bytes, func(s space) int64 {
+		if kind == Import {
+			// The backfill after a shortage must fit although the disk has only just recovered.
+			s.log = min(s.log, max(0, bytes))
+		}
+		return s.available()
+	})
 }
 
 // ReserveToFree is like Reserve, for an operation that can end a shortage, such as the removal of

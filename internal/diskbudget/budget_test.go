@@ -58,6 +58,15 @@ func TestWritesComeFirstWithoutMinFree(t *testing.T) {
 	require.ErrorIs(t, err, durable.ErrDiskFull)
 }
 
+func TestSmallImportFitsBesideTheLog(t *testing.T) {
+	b, fill, _ := newBudget(t, 500)
+	fill(1010)
+	_, err := b.Reserve(Import, 21)
+	require.ErrorIs(t, err, durable.ErrDiskFull)
+	_, err = b.Reserve(Import, 20)
+	require.NoError(t, err)
+}
+
 func TestReserveToFree(t *testing.T) {
 	b, fill, _ := newBudget(t, 500)
 	// Above MinFree, below it, and below half of it.

@@ -69,7 +69,10 @@ func growBallast(dir string) error {
 	if err != nil {
 		return err
 	}
+	piece := make([]byte, 64<<10) // Small, so that the file keeps as much as fits.
 	missing := min(maxBallastBytes, total/ballastDivisor) - durable.Size(f.Name())
-	_, err = f.Write(make([]byte, max(0, missing)))
+	for ; missing > 0 && err == nil; missing -= int64(len(piece)) {
+		_, err = f.Write(piece)
+	}
 	return errors.Join(err, f.Close())
 }
