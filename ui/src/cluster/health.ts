@@ -104,7 +104,7 @@ export function checkHealth(c: Cluster): Finding[] {
       add(
         'bad',
         `${n.id} is in island mode: it scrapes and alerts on its own.`,
-        'It rejoins the cluster automatically when it reaches a quorum.',
+        'It rejoins the cluster automatically when it reaches a quorum that has enough disk space.',
       );
     }
     // Disk space and the clock have their own findings above.

@@ -221,7 +221,8 @@ function replicationState(n: ClusterNode, cluster: Cluster, progress?: number): 
   if (n.role === 'unreachable') return 'unknown';
   if (n.catch_up) return `catching up${progress !== undefined ? `: ${(progress * 100).toFixed(0)}%` : ''}`;
   // Without a leader, the lag says nothing about entries that unreachable nodes have committed.
-  if (n.island?.since || !hasQuorum(cluster)) return 'no quorum';
+  const cutOff = n.island?.since && !cluster.nodes.some((other) => other.disk);
+  if (cutOff || !hasQuorum(cluster)) return 'no quorum';
   if (!cluster.leader) return 'no leader';
   return n.lag > 0 ? `${f.plural(n.lag, 'entry', 'entries')} behind` : 'up to date';
 }
