@@ -80,7 +80,13 @@ func (mg *Migrator) reportOutcome(d Directory) {
 		mg.logger.Error("The migration from Prometheus is incomplete; keep the old files and see the errors above",
 			"dir", mg.opts.Dir, "failed", o.failed)
 	}
-	if o.expired > 0 {
+	onlyExpired := o.expired > 0 && o.failed == 0 && o.byPolicy == 0
+	if onlyExpired && !o.bucket && mg.limitedByVolume(oldest) {
+		// Keeping the old files in place would fill the disk, and a higher limit alone changes nothing.
+		mg.logger.Warn("Migration from Prometheus is complete, except that the oldest samples do not fit on the volume and are left out",
+			"dir", mg.opts.Dir, "from", time.UnixMilli(oldest).UTC(), "to", time.UnixMilli(max(limit, oldest)).UTC(),
+			"remedy", "to keep these samples, enlarge the volume and raise --storage.tsdb.retention.size; otherwise delete the old files")
+	} else if o.expired > 0 {
 		flag := "--storage.tsdb.retention.time (or .size)"
 		if o.bucket {
 			flag = "--objstore.retention"
@@ -104,4 +110,12 @@ func (mg *Migrator) reportOutcome(d Directory) {
 			"delete them soon, because retention cannot free their disk space",
 			"dir", mg.opts.Dir, "files", append([]string{"01*"}, headParts...))
 	}
+}
+
+// limitedByVolume reports whether the retention time keeps the samples since oldest, and the size
+// limit is as high as the volume allows.
+func (mg *Migrator) limitedByVolume(oldest int64) bool {
+	age, size := mg.opts.Cluster.RetentionLimits()
+	withinTime := age == 0 || oldest >= time.Now().Add(-age).UnixMilli()
+	return withinTime && mg.opts.Cluster.Volume().Caps(size)
 }
