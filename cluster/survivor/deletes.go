@@ -87,6 +87,9 @@ func (r *replay) hideDeleted(ctx context.Context, b block, c *copies, dst string
 			extra = append(extra, d)
 		}
 	}
+	if c.listed.Pos == 0 && len(deletes.byIndex) > 0 {
+		r.problem("the order of some blocks and deletes, so samples that were written into a deleted range afterward are deleted too")
+	}
 	r.mayUndelete = r.mayUndelete || c.listed.Pos < deletes.since || r.isTailLost()
 	f, err := storage.LinkBlock(ctx, filepath.Dir(b.dir), dst, b.Files, extra)
 	return block{f, f.Dir(dst)}, err

@@ -139,7 +139,10 @@ func (d *DataDir) newestSnapshot() (s snapshots.Found) {
 }
 
 func (d *DataDir) problem(format string, args ...any) {
-	d.Problems = append(d.Problems, fmt.Sprintf(format, args...))
+	text := fmt.Sprintf(format, args...)
+	if !slices.Contains(d.Problems, text) {
+		d.Problems = append(d.Problems, text)
+	}
 }
 
 func (d *DataDir) corrupt(format string, args ...any) {

@@ -41,7 +41,7 @@ func (r *replay) addUnlisted(ctx context.Context) error {
 		ranges = ranges.Add(timeRange(f))
 		r.mostlyKept = r.mostlyKept.Add(timeRange(f))
 	}
-	r.corrupt("no intact snapshot lists %d blocks with samples from %s to %s; they are recovered",
+	r.corrupt("blocks that no intact snapshot lists: %d; their samples from %s to %s are recovered",
 		len(found), formatTime(ranges[0].Mint), formatTime(ranges[len(ranges)-1].Maxt))
 	slices.SortStableFunc(found, func(a, b blocks.Files) int { return cmp.Compare(a.Pos, b.Pos) }) // The first write wins.
 	r.fsm.Storage().SetPosition(r.Index)

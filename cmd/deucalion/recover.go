@@ -174,8 +174,12 @@ func printNodeSummary(w io.Writer, dir string, remains *survivor.DataDir) {
 	if remains.Newest != storage.NoTime {
 		newest = formatTime(remains.Newest)
 	}
+	written := "at an unknown time"
+	if !remains.Written.IsZero() {
+		written = remains.Written.UTC().Format(time.RFC3339)
+	}
 	fmt.Fprintf(w, "\nNode %s of cluster %s, in %s\n", remains.NodeID, remains.ClusterID, dir)
-	fmt.Fprintf(w, "  last index     %d of term %d, written %s\n", remains.Index, remains.Term, remains.Written.UTC().Format(time.RFC3339))
+	fmt.Fprintf(w, "  last index     %d of term %d, written %s\n", remains.Index, remains.Term, written)
 	fmt.Fprintf(w, "  newest sample  %s\n", newest)
 	fmt.Fprintf(w, "  voters         %s\n", cmp.Or(strings.Join(remains.Voters, ", "), "unknown"))
 	for _, c := range remains.Corrupt {
