@@ -31,14 +31,21 @@ func (s *site) operate(low int) {
 	s.low = append([]*local.Server{leader}, s.cluster.Followers(leader)...)[:low]
 }
 
-// fillByIngestion shrinks the disks of s.low, and writes until they are low.
+// fillByIngestion shrinks the disks of s.low, and writes until they are low. Where writes cannot
+// take the last kilobytes, it shrinks the disks by those too.
 func (s *site) fillByIngestion(headroom int64) {
 	const (
 		slack          = 64 << 10
 		batchesPerPoll = 10
+		// maxBatches causes at least one Raft snapshot, and still fits into the first log segment.
+		maxBatches = 90
 	)
 	free := minFree + headroom + slack
 	s.await("low disks", func(ctx context.Context) error {
+		if headroom == 0 && s.batches >= maxBatches {
+			s.shrinkDisks(minFree - slack)
+			return s.checkDiskLow(ctx, true)
+		}
 		// Repeated, because a new Raft snapshot can be smaller than the one that it replaces.
 		s.shrinkDisks(free)
 		for range batchesPerPoll {
@@ -55,13 +62,15 @@ func (s *site) fillByIngestion(headroom int64) {
 	})
 }
 
-// shrinkDisks leaves at most that many bytes free on the disks of s.low.
+// shrinkDisks leaves at most that many bytes free on the disks of s.low. If flushes have lagged,
+// Raft snapshots hold copies of the history. Those count as free, because the shortage would
+// otherwise end with the next snapshots.
 func (s *site) shrinkDisks(limit int64) {
 	for _, n := range s.low {
-		used, free := volume(n.Dir).space(s.t)
-		if free > limit {
-			volume(n.Dir).resize(s.t, used+limit)
-		}
+		v := volume(n.Dir)
+		used, free := v.space(s.t)
+		lasting := min(used, v.logBytes(s.t)+maxDataBytes)
+		v.resize(s.t, min(used+free, lasting+limit))
 	}
 }
 

@@ -53,6 +53,21 @@ func (v volume) space(t *testing.T) (used, free int64) {
 	return int64(stat.Blocks-stat.Bfree) * stat.Bsize, int64(stat.Bavail) * stat.Bsize
 }
 
+// logBytes returns the size of the Raft log's files.
+func (v volume) logBytes(t *testing.T) (bytes int64) {
+	t.Helper()
+	require.NoError(t, filepath.Walk(filepath.Join(string(v), "raft"), func(_ string, info os.FileInfo, err error) error {
+		if os.IsNotExist(err) {
+			return nil
+		}
+		if err == nil {
+			bytes += info.Size()
+		}
+		return err
+	}))
+	return bytes
+}
+
 func (v volume) filler() string { return filepath.Join(string(v), "other-program.log") }
 
 // exhaust appends to the filler file until no byte is free.
