@@ -136,7 +136,8 @@ func (x *weather) receiveAlerts(_ http.ResponseWriter, req *http.Request) {
 		// An alert that started before the current storm belongs to the previous one, unless the
 		// Alertmanager has already timed that one out and treats it as new. After minutes without
 		// quorum, the nodes may not know that the alert was resolved in between.
-		if n := len(x.storms) - 2; n >= 0 && a.StartsAt.Before(s.from) && (over || !now.After(x.storms[n].until)) {
+		previous := a.StartsAt.Before(s.from) && !s.alerts[a.StartsAt]
+		if n := len(x.storms) - 2; n >= 0 && previous && (over || !now.After(x.storms[n].until)) {
 			s = &x.storms[n]
 		}
 		switch {

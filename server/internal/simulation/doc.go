@@ -23,7 +23,7 @@
 //   - TestOutages repeatedly loses quorum for minutes. Set DEUCALION_SIMULATION_OUTAGES=yes to
 //     reproduce one of its runs.
 //   - TestLowDisks keeps one, two or all disks low or critical for minutes, also on a single node,
-//     and restarts a node meanwhile. Alerts must keep firing, resolve and page before space returns.
+//     and restarts a node meanwhile. Alerts must keep firing, end and page before space returns.
 //   - TestGrayFailures half breaks one node at a time; see below.
 //   - TestFiveNodeGrayFailures and TestFiveNodeOutages are fixed scenarios that three nodes cannot
 //     have, such as two faults with a quorum, or two survivors without one. TestOutages and

@@ -88,7 +88,7 @@ func runLowDisks(w *world, nodes int) {
 }
 
 // play begins during a storm, whose alert must keep firing. Before the disks have space again, that
-// storm must be resolved, and the next one must page.
+// alert must end, and the next storm must page.
 func (s shortage) play(x *weather, l *load, phase int) {
 	w, rng := x.w, x.w.rng(13, phase)
 	sleepUpTo(rng, scrapeInterval)
@@ -111,7 +111,13 @@ func (s shortage) play(x *weather, l *load, phase int) {
 
 	x.toggle()
 	time.Sleep(lowDiskStep)
-	require.True(w, x.lastStorm().resolved, "the alert was not resolved during the shortage")
+	ended := x.lastStorm()
+	if !ended.resolved {
+		// An island leaves the resolution of an older alert to the Alertmanager's timeout.
+		require.False(w, quorumHasSpace, "the alert was not resolved")
+		time.Sleep(time.Until(ended.until))
+		require.Equal(w, ended.until, x.lastStorm().until, "the alert keeps firing after its storm")
+	}
 	event.do(victim)
 	if victim.running.Load() == nil && !quorumHasSpace {
 		w.allDisksFull = append(w.allDisksFull, time.Now()) // The samples in memory are lost.
