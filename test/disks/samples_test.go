@@ -32,8 +32,8 @@ const (
 	batchesPerDay  = 12
 	samplesPerDay  = batchesPerDay * batchSamples
 	historySamples = historyDays * samplesPerDay
-	// maxDataBytes covers the history and the recent samples.
-	maxDataBytes = 34 * mib
+	// maxDataBytes covers the history, the recent samples and the ballast file.
+	maxDataBytes = 38 * mib
 
 	// shortRetention keeps only the last day of the history.
 	shortRetention = "time: 36h"
