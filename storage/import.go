@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/deucaliondb/deucalion/internal/util/blockpos"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/journal"
 	"github.com/deucaliondb/deucalion/storage/blocks"
@@ -44,7 +43,6 @@ func (s *Store) Import(dir string, from []blocks.Files, done func(ImportStats)) 
 			}
 		}
 		b.Files.Pos = s.pos
-		blockpos.Write(b.Dir(), s.pos)
 		fresh = append(fresh, b)
 	}
 	s.freezeIfOverlapping(fresh)

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/deucaliondb/deucalion/internal/testkit/fault"
+	"github.com/deucaliondb/deucalion/internal/util/blockpos"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
@@ -70,6 +71,7 @@ func (s *storeState) deduplicate(b *block) error {
 		return nil
 	}
 	s.opts.onDisk()
+	blockpos.Write(b.Dir(), b.Files.Pos) // Import has set the position, but must not wait for the disk.
 	found, err := d.find(s.ctx, b.Block.Block)
 	if err != nil {
 		return s.reportCorruption(durable.MarkCorruption(s.reportReadError(err)))
