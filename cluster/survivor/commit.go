@@ -101,7 +101,11 @@ func (d *DataDir) commit(written string, term uint64) (backupDir string, _ error
 		if err := durable.MkdirAll(filepath.Dir(to), 0o755); err != nil {
 			return "", err
 		}
-		if err := durable.Rename(from, to); err != nil && !errors.Is(err, os.ErrNotExist) {
+		err := durable.SyncTree(from) // A node does not sync live/.
+		if err == nil {
+			err = durable.Rename(from, to)
+		}
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return "", err
 		}
 	}
