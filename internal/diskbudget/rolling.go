@@ -20,7 +20,13 @@ const (
 // the error of the reservation. A low disk may use half of --storage.min-free, so that the node can
 // still be backed up.
 func (b *Budget) ReserveWhile(ctx context.Context, kind Kind, write func(context.Context) error) error {
-	bytes := min(rollingBytes, b.MaxBlockBytes())
+	return b.ReserveWhileAtMost(ctx, kind, Unlimited, write)
+}
+
+// ReserveWhileAtMost is like ReserveWhile for an output of at most maxBytes, so that a small one fits
+// into little space.
+func (b *Budget) ReserveWhileAtMost(ctx context.Context, kind Kind, maxBytes int64, write func(context.Context) error) error {
+	bytes := min(rollingBytes, b.MaxBlockBytes(), maxBytes)
 	r, full := b.reserve(kind, bytes, space.availableInReserve)
 	if full != nil {
 		return full

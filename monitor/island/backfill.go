@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/fsm/digest"
-	"github.com/deucaliondb/deucalion/internal/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
@@ -71,7 +70,7 @@ func (i *Island) backfill(ctx context.Context, pacer *digest.Pacer, skipFailed b
 			to := min(from+backfillBlockDuration.Milliseconds(), o.maxt()) - 1
 			block := filepath.Join(dir, strconv.Itoa(len(blocks)))
 			// Without the budget, a backfill that does not fit would stop the writes at every attempt.
-			err := i.diskBudget().ReserveWhile(ctx, diskbudget.Import, func(ctx context.Context) error {
+			err := i.withSpace(ctx, s, func(ctx context.Context) error {
 				wrote, err := s.writeMissing(ctx, i.opts.FSM, block, from, to, pacer, skipFailed)
 				if wrote {
 					blocks = append(blocks, block)

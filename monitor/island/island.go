@@ -152,7 +152,7 @@ func New(o Options) *Island {
 		return 0
 	})
 	o.FSM.Memory().Track(memory.Series, i.memoryBytes)
-	o.FSM.Memory().Track(memory.Samples, i.chunkBytes)
+	o.FSM.Memory().Track(memory.Samples, func() int64 { return i.store.Load().chunkBytes() })
 	i.ctx, i.stop = context.WithCancel(context.Background())
 	i.progress.Store(newProgress())
 	i.untilIsland.Store(newProgress())

@@ -69,12 +69,12 @@ func (i *Island) memoryBytes() int64 {
 	return bytes
 }
 
-// chunkBytes returns the memory of the full chunks that the local store cannot write to the disk.
-func (i *Island) chunkBytes() int64 {
-	if s := i.store.Load(); s != nil && s.db.memory.Load() != nil {
-		return s.db.memory.Load().bytes.Load()
+// chunkBytes returns the memory of the full chunks that s cannot write to the disk. s may be nil.
+func (s *store) chunkBytes() int64 {
+	if s == nil || s.db.memory.Load() == nil {
+		return 0
 	}
-	return 0
+	return s.db.memory.Load().bytes.Load()
 }
 
 // admits reports whether the series ls may be added to s.

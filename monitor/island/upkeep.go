@@ -41,6 +41,12 @@ func (i *Island) memoryDir() string { return filepath.Join(i.opts.Dir, "island-m
 
 func (i *Island) diskBudget() *diskbudget.Budget { return i.opts.FSM.Storage().DiskBudget() }
 
+// withSpace runs write, which copies samples of s into a block, within the disk budget.
+func (i *Island) withSpace(ctx context.Context, s *store, write func(context.Context) error) error {
+	maxBytes := s.meter.bytes.Load() + s.chunkBytes() + durable.Size(s.samplesDir())
+	return i.diskBudget().ReserveWhileAtMost(ctx, diskbudget.Import, maxBytes, write)
+}
+
 // openStore opens or creates the local store. Files that it cannot read do not stop it, because
 // alerting comes first.
 func (i *Island) openStore() (*store, error) {
@@ -214,7 +220,7 @@ func (i *Island) spill(s *store) error {
 	defer cancel()
 	dir := filepath.Join(s.samplesDir(), meta.ULID.String())
 	tmp := dir + ".tmp-for-creation" // TSDB deletes such a directory after a crash.
-	err = i.diskBudget().ReserveWhile(ctx, diskbudget.Import, func(ctx context.Context) error {
+	err = i.withSpace(ctx, s, func(ctx context.Context) error {
 		err := durable.MkdirAll(s.samplesDir(), 0o777)
 		if err == nil {
 			meta, err = blocks.Write(ctx, tmp, meta, func() storage.SeriesSet { return q.Select(ctx, true, nil, allSeries) })

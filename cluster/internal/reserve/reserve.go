@@ -83,19 +83,14 @@ func (s Space) Follows(r *raft.AppendEntriesRequest) bool {
 		return true
 	}
 	var bytes int
-	var grows, imports bool
+	var grows bool
 	for _, e := range r.Entries {
 		bytes += len(e.Data)
-		if e.Type == raft.LogCommand {
-			grows = grows || entry.AddsData(e.Data)
-			imports = imports || entry.KindOf(e.Data) == entry.KindImport
-		}
+		grows = grows || e.Type == raft.LogCommand && entry.AddsData(e.Data)
 	}
 	switch {
 	case !s.fits(bytes):
 		return false
-	case imports && s.QuorumHasSpace:
-		return false // The state machine would wait for space, and apply nothing that frees any.
 	case !grows, s.Level == diskspace.Low:
 		return true
 	case s.QuorumHasSpace:

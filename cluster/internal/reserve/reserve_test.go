@@ -31,7 +31,7 @@ func TestAdmission(t *testing.T) {
 		follows            bool
 	}{
 		{name: "one low, samples", free: minFree - 1, entry: samples, follows: true},
-		{name: "one low, import", free: minFree - 1, entry: imported},
+		{name: "one low, import", free: minFree - 1, entry: imported, follows: true},
 		{name: "one critical, samples", free: minFree / 3, entry: samples, leader: ErrHandingOver},
 		{name: "one critical, cleanup", free: minFree / 3, entry: cleanup, follows: true},
 		{name: "others low, samples", free: 2 * minFree, shortage: true, entry: samples, leader: ErrShortage, follows: true},
