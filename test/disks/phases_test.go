@@ -70,6 +70,9 @@ func (s *site) shrinkDisks(limit int64) {
 		v := volume(n.Dir)
 		used, free := v.space(s.t)
 		lasting := min(used, v.logBytes(s.t)+maxDataBytes)
+		if limit > minFree && lasting+limit-used < minFree {
+			continue // The disk would be low without any write.
+		}
 		v.resize(s.t, min(used+free, lasting+limit))
 	}
 }
