@@ -190,7 +190,7 @@ func hungDuring(t *testing.T, work func(x *tester) error, skipSnapshot bool) {
 	const m = int64(60_000)
 	var disk hungDisk
 	x := openStore(t, Options{Manual: true, onDisk: disk.use})
-	dir := filepath.Dir(x.opts.Dir)
+	dir := filepath.Join(filepath.Dir(x.opts.Dir), "imports") // Blocks beside live/ would count as migrated.
 	for b := range int64(4) {
 		for i := range 10 {
 			x.fill(fmt.Sprint("m", i), base+b*partition, 3)
