@@ -239,7 +239,7 @@ func TestImportThatDoesNotFitLeavesNoFiles(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes, free := startWithDisks(t)
 		waitLevel(t, nodes)
-		free[nodes[2].ID()].Store(minFree + 1<<20)
+		free[nodes[2].ID()].Store(minFree + 1<<10)
 		_, err := nodes[0].Import(t.Context(), blockOf(t, 0, 30))
 		require.ErrorContains(t, err, "node n2: disk is full")
 		time.Sleep(time.Second)

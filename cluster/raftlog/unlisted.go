@@ -4,13 +4,18 @@
 package raftlog
 
 import (
+	"fmt"
+	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft-wal/types"
 
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
+
+const unlistedSuffix = ".unlisted"
 
 // keepUnlisted renames the segments that raft-wal would delete while it opens a log, because its
 // metadata does not list them. In a file copy, the metadata may be missing or from another time, and
@@ -25,5 +30,26 @@ func (k *keepUnlisted) Delete(dir, name string) error {
 		return k.VFS.Delete(dir, name)
 	}
 	path := filepath.Join(dir, name)
-	return durable.Rename(path, path+".unlisted")
+	return durable.Rename(path, path+unlistedSuffix)
+}
+
+// verifyUnlisted checks that the newest segment in dir is listed. raft-wal lists a segment before it
+// creates the file, so a crash leaves only older ones unlisted.
+func verifyUnlisted(dir string) error {
+	files, err := os.ReadDir(dir)
+	if err != nil {
+		return err
+	}
+	var newest string // The rest of a name after the first index: a sequence number of fixed width.
+	for _, f := range files {
+		_, rest, _ := strings.Cut(f.Name(), "-")
+		if strings.Contains(rest, ".wal") {
+			newest = max(newest, rest)
+		}
+	}
+	if !strings.HasSuffix(newest, unlistedSuffix) {
+		return nil
+	}
+	err = fmt.Errorf("segment %s is newer than the metadata of the log, as in a file copy of a running node", newest)
+	return &CorruptionError{PartLog, dir, err}
 }

@@ -31,6 +31,11 @@ type NodeState struct {
 
 // verify checks that the log, end marker, snapshots and stable store are consistent.
 func (s *Stores) verify(k NodeState) error {
+	if s.options.Kind == WAL {
+		if err := verifyUnlisted(s.base.dir); err != nil {
+			return err
+		}
+	}
 	if err := s.undoPartialBootstrap(k); err != nil {
 		return err
 	}

@@ -150,7 +150,7 @@ func open(dir string, logger *slog.Logger, verify func(dir string) error) (*Stor
 			s.corruptIndex = max(s.corruptIndex, index)
 		}
 	}
-	if err := leftover.SetAside(dir, newest > s.corruptIndex); err != nil {
+	if err := leftover.SetAside(dir); err != nil {
 		return nil, err
 	}
 	return s, durable.SyncDir(s.dir)

@@ -29,16 +29,11 @@ const (
 	DivergedSuffix = ".diverged" + durable.TmpSuffix
 	// RecoveryScratch is the working directory of a forced recovery, which holds only derived files.
 	RecoveryScratch = "recover" + durable.TmpSuffix
-
-	// minFreeToLoad is the disk space for the directories that loading a snapshot creates.
-	minFreeToLoad = 4 << 20
 )
 
 // SetAside moves the leftovers in the data directory dir out of the way of a start. It copies no
-// data. verified reports whether the newest snapshot exists and has passed its checks.
-func SetAside(dir string, verified bool) error {
-	free, _, err := durable.DiskSpace(dir)
-	isFull := err == nil && free < minFreeToLoad
+// data.
+func SetAside(dir string) error {
 	linked := linkedFiles(dir)
 	var keep []string
 	for _, path := range slices.Concat(glob(dir, "live/[0-7]*"), glob(dir, "snapshots-raft/*"+durable.TmpSuffix)) {
@@ -47,9 +42,7 @@ func SetAside(dir string, verified bool) error {
 			return err
 		}
 		isRedundant := len(unique) == 0 || filepath.Base(path) == RecoveryScratch
-		// A node must start on a full disk too, so it cannot wait for the check of the log there.
-		mustYield := isFull && (verified || !slices.Contains(unique, "index"))
-		if !isRedundant && !mustYield {
+		if !isRedundant {
 			keep = append(keep, path)
 		} else if err := os.RemoveAll(path); err != nil {
 			return err
