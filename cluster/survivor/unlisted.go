@@ -44,6 +44,9 @@ func (r *replay) addUnlisted(ctx context.Context) error {
 	r.corrupt("blocks that no intact snapshot lists: %d; their samples from %s to %s are recovered",
 		len(found), formatTime(ranges[0].Mint), formatTime(ranges[len(ranges)-1].Maxt))
 	slices.SortStableFunc(found, func(a, b blocks.Files) int { return cmp.Compare(a.Pos, b.Pos) }) // The first write wins.
+	if found[len(found)-1].Pos > r.Index && !r.isTailLost() {
+		r.problem("the log after index %d, except for the samples that were already in blocks", r.Index)
+	}
 	r.fsm.Storage().SetPosition(r.Index)
 	return r.fsm.Storage().Import(dir, found, func(storage.ImportStats) {})
 }
