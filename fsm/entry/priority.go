@@ -9,17 +9,23 @@ import "encoding/binary"
 // produce such entries, whereas scrapes have a slot and rules a term. It reads only the section
 // headers, and does not validate the entry.
 func IsExternalAppend(b []byte) bool {
-	if KindOf(b) != KindAppend || len(b) < headerSize+SumBytes {
-		return false
-	}
+	return isAppend(b) && !hasSection(b, optionsSection) && !hasSection(b, slotSection)
+}
+
+// IsScrape reports whether b is an append entry with a ScrapeSlot. It does not validate the entry.
+func IsScrape(b []byte) bool { return isAppend(b) && hasSection(b, slotSection) }
+
+func isAppend(b []byte) bool { return KindOf(b) == KindAppend && len(b) >= headerSize+SumBytes }
+
+func hasSection(b []byte, tag section) bool {
 	const sectionHeaderSize = 5
 	for p := b[headerSize : len(b)-SumBytes]; len(p) >= sectionHeaderSize; {
-		if tag := section(p[0]); tag == optionsSection || tag == slotSection {
-			return false
+		if section(p[0]) == tag {
+			return true
 		}
 		p = p[min(sectionHeaderSize+int(binary.LittleEndian.Uint32(p[1:])), len(p)):]
 	}
-	return true
+	return false
 }
 
 // AddsData reports whether b is an import, or an append of more than replicated values. It does not

@@ -47,8 +47,10 @@ func (r ruleAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 // mode, and to the Raft log otherwise.
 func (i *Island) AppenderV2(ctx context.Context) storage.AppenderV2 {
 	untilIsland := i.untilIsland.Load() // Before i.active, so that enter cannot miss this scrape.
-	if app := i.localScrape(ctx); app != nil {
-		return app
+	if e := i.active.Load(); e != nil && !e.draining.Load() {
+		if app := i.localScrape(ctx); app != nil {
+			return app
+		}
 	}
 	return i.opts.Appendable.AppenderWithFallback(ctx, untilIsland.ctx, i.storeUncommitted)
 }

@@ -100,7 +100,7 @@ type Island struct {
 	lacksTargets atomic.Bool                 // See ScraperView.SetLacksTargets.
 	peerState    atomic.Pointer[kv.Snapshot] // The rule state of other islands. May be nil.
 
-	// untilIsland is canceled and replaced by enter, which redirects the scrapes that wait for the log.
+	// untilIsland is canceled and replaced by redirectScrapes, for the scrapes that wait for the log.
 	untilIsland atomic.Pointer[progress]
 	// The new series of the scrapes in progress.
 	pendingSeries, pendingBytes atomic.Int64
@@ -118,7 +118,9 @@ type episode struct {
 	*store
 	since    time.Time // Time of the last contact with a quorum.
 	entered  time.Time
+	current  bool        // Whether scrapes were committed until then.
 	lowDisks atomic.Bool // The latest result of onlyLacksSpace.
+	draining atomic.Bool // Whether scrapes still go to the Raft log. See redirectScrapes.
 	cancel   context.CancelFunc
 	running  sync.WaitGroup // Tracks the goroutines that run Island.tasks.
 }
@@ -221,7 +223,7 @@ func (i *Island) enter(since time.Time, current bool) {
 		i.logger.Error("Cannot replay the Raft log for island mode; some data from before the restart is unavailable until quorum is restored",
 			"err", err)
 	}
-	e := &episode{store: i.store.Load(), since: since, entered: time.Now()}
+	e := &episode{store: i.store.Load(), since: since, entered: time.Now(), current: current}
 	r, err := i.readRecord()
 	if err != nil {
 		i.logger.Error("Cannot decode the outage record", "err", err)
@@ -237,8 +239,9 @@ func (i *Island) enter(since time.Time, current bool) {
 	}
 	e.lowDisks.Store(i.onlyLacksSpace())
 	i.opts.Cluster.Agreement().SetSuspended(true)
+	e.draining.Store(true)
 	i.active.Store(e)
-	i.untilIsland.Swap(newProgress()).cancel()
+	i.redirectScrapes(e)
 	for _, task := range i.tasks {
 		e.running.Go(func() { task(ctx) })
 	}
@@ -249,6 +252,14 @@ func (i *Island) enter(since time.Time, current bool) {
 	}
 	i.logger.Warn(cause+", entering island mode: this node scrapes, evaluates rules and serves queries on its own", "since", since.UTC())
 	i.opts.Changed(e.notice())
+}
+
+// redirectScrapes sends scrapes to the local store as soon as the log no longer takes them.
+func (i *Island) redirectScrapes(e *episode) {
+	logTakesScrapes := e.current && e.lowDisks.Load() && i.opts.Cluster.DrainsScrapes()
+	if !logTakesScrapes && e.draining.Swap(false) {
+		i.untilIsland.Swap(newProgress()).cancel()
+	}
 }
 
 // leave leaves island mode and waits for its tasks, including rule evaluation, to stop. It holds
@@ -294,7 +305,7 @@ func (i *Island) Notice() string {
 
 func (e *episode) notice() string {
 	if e.lowDisks.Load() {
-		return fmt.Sprintf("The cluster has stored no samples since %s, because no majority of the nodes has enough free disk space. "+
+		return fmt.Sprintf("The cluster has rejected samples since %s, because no majority of the nodes has enough free disk space. "+
 			"This node scrapes and alerts on its own (island mode) and rejects writes from clients. "+
 			"Free disk space; see the runbook for DeucalionDiskLow.", e.since.UTC().Format(time.RFC3339))
 	}

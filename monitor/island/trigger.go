@@ -170,6 +170,7 @@ func (i *Island) watch() {
 			i.enter(t.contact, t.hasCurrentSamples())
 		case wanted:
 			i.updateNotice(e)
+			i.redirectScrapes(e)
 		case e != nil:
 			i.leave()
 		}

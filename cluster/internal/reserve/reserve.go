@@ -38,13 +38,13 @@ type Space struct {
 	Free, MinFree int64
 	// Preallocated is what the log can still write without taking anything from Free.
 	Preallocated int64
-	// Shortage and QuorumHasSpace are the results of the methods of diskspace.Disk.
-	Shortage, QuorumHasSpace bool
+	// These are the results of the methods of diskspace.Disk.
+	Shortage, DrainsScrapes, QuorumHasSpace bool
 }
 
 // Of returns the fields that d reports.
 func Of(d *diskspace.Disk) Space {
-	return Space{Level: d.Level(), Free: d.Free(), Shortage: d.Shortage(), QuorumHasSpace: d.QuorumHasSpace()}
+	return Space{Level: d.Level(), Free: d.Free(), Shortage: d.Shortage(), DrainsScrapes: d.DrainsScrapes(), QuorumHasSpace: d.QuorumHasSpace()}
 }
 
 // Exhausted reports whether nothing but the preallocated log can be written.
@@ -64,6 +64,8 @@ func (s Space) fits(bytes int) bool {
 func (s Space) CheckProposal(data []byte) error {
 	grows, fits := entry.AddsData(data), s.fits(len(data))
 	switch {
+	case s.DrainsScrapes && entry.IsScrape(data):
+		return nil
 	case grows && s.Shortage:
 		return ErrShortage
 	case s.Level == diskspace.Critical && !s.Shortage && (grows || !fits):
