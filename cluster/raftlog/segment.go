@@ -43,7 +43,7 @@ func (s segmentFiles) Create(dir, name string, size uint64) (types.WritableFile,
 		return nil, err
 	}
 	file := f.(*fs.File)
-	if err := errors.Join(file.Truncate(int64(size)), file.File.Sync()); err != nil {
+	if err := errors.Join(file.Truncate(int64(size)), file.Sync()); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
 	s.tail.reset(&file.File, 0)
