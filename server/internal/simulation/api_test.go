@@ -61,6 +61,9 @@ func (p *process) newAPI() http.Handler {
 		Logger: logger, Registerer: registry, Gatherer: registry,
 	}
 	c.RuleGroups.Enable, c.RuleGroups.Store = true, rulestore.New(p.cluster, p.fsm, p.rules.ValidateStored)
+	if p.longTerm.Admin != nil { // A nil pointer would make the interface non-nil.
+		c.Admin.Bucket = p.longTerm.Admin
+	}
 	h, err := api.New(c)
 	require.NoError(p.m.w, err)
 	return h
