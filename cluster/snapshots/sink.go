@@ -51,6 +51,10 @@ func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, conf ra
 			continue
 		}
 		if err != nil {
+			// A node that waits for a snapshot writes nothing else that would reveal a failed disk.
+			if s.onError != nil {
+				s.onError(err)
+			}
 			return nil, err
 		}
 		return k, os.Mkdir(k.dataDir(), 0o755)

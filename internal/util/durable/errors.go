@@ -109,7 +109,7 @@ func MarkWriteFailure(err error) error {
 func failedWrite(err error) bool {
 	switch e := err.(type) {
 	case *fs.PathError:
-		return errors.Is(e.Err, syscall.EIO) && slices.Contains([]string{"write", "sync", "close"}, e.Op)
+		return errors.Is(e.Err, syscall.EIO) && slices.Contains([]string{"write", "sync", "close", "mkdir"}, e.Op)
 	case *os.LinkError, *os.SyscallError:
 		return false
 	case syscall.Errno: // fdatasync and fallocate return a bare errno.
