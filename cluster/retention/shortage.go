@@ -47,7 +47,7 @@ type shortage struct {
 
 	// The needs of single voters.
 	requested      int64 // The cutoff that would satisfy all their requests.
-	requesterLow   bool  // One of them already rejects samples.
+	requesterLow   bool  // One of them is below --storage.min-free.
 	purgeFellShort bool  // The latest purge is known to have freed too little for one of them.
 }
 

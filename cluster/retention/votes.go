@@ -98,7 +98,7 @@ func (v votes) sizeCutoff() int64 {
 // requester is a voter that asks for space.
 type requester struct {
 	blockspace.Request
-	low bool // The voter already rejects samples.
+	low bool // The voter is below --storage.min-free.
 }
 
 func (v votes) requesters() (all []requester) {

@@ -70,7 +70,7 @@ type Config struct {
 	LogBytes int64
 	// DiskSpace replaces durable.DiskSpace if it is not nil.
 	DiskSpace func(dir string) (free, total int64, err error)
-	// Low reports whether the node rejects samples for lack of space, which it keeps doing until it
+	// Low reports whether the disk of the node counts as low, which it keeps doing until it
 	// has somewhat more than MinFree. It may be nil.
 	Low func() bool
 	// ReleasePinned implements Budget.ReleasePinned. It may be nil.

@@ -98,7 +98,7 @@ func (s Space) Follows(r *raft.AppendEntriesRequest) bool {
 	case s.QuorumHasSpace:
 		return false
 	}
-	// Samples that were in flight when the disks filled up must not block the log for good.
+	// Samples that were in flight when the disks filled up must not block the log permanently.
 	makesCurrent := r.Entries[len(r.Entries)-1].Index >= r.LeaderCommitIndex
 	return makesCurrent || s.Free >= s.MinFree/backlogDivisor
 }
