@@ -39,12 +39,12 @@ SHORTENED := awk 'FNR == 1 {all = 0} /^.*go:build !remove_all_sd/ {all = 1} /^fu
 PARALLEL := -parallel 8
 # The process-level tests that are part of "make test", besides FAILOVER, and those that have their
 # own target.
-ESSENTIAL := ./test/admin
-FAILOVER  := -run '^TestFailover$$' ./test/fault
-APART     := ./test/crash ./test/differential ./test/disks ./test/memory ./test/overload ./test/power ./test/race
+ESSENTIAL := ./test/e2e/admin
+FAILOVER  := -run '^TestFailover$$' ./test/robustness/fault
+APART     := ./test/robustness/crash ./test/conformance/differential ./test/robustness/disks ./test/robustness/memory ./test/robustness/overload ./test/robustness/power ./test/e2e/race
 # These count scrapes at intervals of a few seconds or less, so they must not run beside a suite that
 # compiles or generates load. They need little CPU time themselves.
-SENSITIVE := ./test/sidebyside ./test/scrape ./test/pairs
+SENSITIVE := ./test/conformance/sidebyside ./test/e2e/scrape ./test/e2e/pairs
 # The packages of "make race-core". It omits cluster, fsm and storage, whose tests are the slowest,
 # because "make race-nodes" and "make kill" run their code with the race detector in real nodes.
 # It also omits the packages whose tests use testing/synctest, in which the race detector of Go 1.26
@@ -121,21 +121,21 @@ cluster: $(if $(ALL_SD),server,minimal) ## run three nodes on ports 9090, 9092 a
 	deploy/cluster.sh bin/$(if $(ALL_SD),,minimal/)deucalion .cluster
 
 # Builds Thanos into the given file.
-THANOS = $(GO) build -C test/thanos -tags $(TAGS),slicelabels -ldflags=-w -o $(1) github.com/thanos-io/thanos/cmd/thanos
+THANOS = $(GO) build -C test/tools/thanos -tags $(TAGS),slicelabels -ldflags=-w -o $(1) github.com/thanos-io/thanos/cmd/thanos
 
 sharding: server ## run two clusters, a sender and Thanos Ruler under Thanos Query on port 10902; needs HAProxy with Lua, and curl
 	$(call THANOS,../../bin/thanos)
 	deploy/sharding/run.sh
 
 check: format ## check formatting and run the unit tests; 3 minutes on two cores
-	TMPDIR=$(UNITTMP) $(GO) test -short -tags $(TAGS),remove_all_sd -timeout 10m $(PARALLEL) $$($(UNIT)) ./test/layout ./test/docs
+	TMPDIR=$(UNITTMP) $(GO) test -short -tags $(TAGS),remove_all_sd -timeout 10m $(PARALLEL) $$($(UNIT)) ./test/repo/layout ./test/repo/docs
 
 test: check ## run "check" and the essential process-level tests; under 10 minutes on two cores
 	$(GO) test -short -timeout 10m -count 1 $(FAILOVER) # The test cache cannot see changes to the binary.
 	$(GO) test -short -timeout 10m -count 1 $(ESSENTIAL)
 
 test-all: ## run the checks for every change, as CI does; FULL=1 adds the most expensive ones
-	test/scripts/test-all.sh
+	test/tools/scripts/test-all.sh
 
 # Each suite runs in its own make process, so that the others still run after one has failed.
 EXPLORED := twin differential simulation ageing recovery crash power pairs faults fuzz
@@ -146,38 +146,38 @@ explore: ## run the randomized suites with new seeds, and the fuzzers; needs roo
 	[ -z "$$failed" ] || { echo "FAILED:$$failed. Add the seeds to internal/testkit/testseed/fixed.go, see CONTRIBUTING.md."; exit 1; }
 
 tidy: ## check that go.mod and go.sum of every module are tidy
-	test/scripts/tidy.sh
+	test/tools/scripts/tidy.sh
 
 compatibility: apidiff ## check that the released Go API, flags, routes, metrics, alerts and JSON fields are still there
 	$(GO) test -tags $(TAGS),remove_all_sd -timeout 10m -count 1 -run '^TestSurface$$' ./test/upgrade
 
 apidiff:
-	test/scripts/apidiff.sh $(RELEASES)
+	test/tools/scripts/apidiff.sh $(RELEASES)
 
 long: ## run the full versions of the tests that "make test" shortens, except those of "make twin"
 	TMPDIR=$(UNITTMP) $(GO) test -timeout 25m $(PARALLEL) -run "^($$($(SHORTENED) | paste -sd '|'))$$" ./cluster ./cluster/raftlog ./cmd/deucalion ./server
 
 processes: ## run the process-level tests that "make test" omits; SHORT=-short shortens them; ALSO adds packages, E2E=1 the tests of "make e2e"
 	$(GO) test $(SHORT) -timeout 25m -p 2 -count 1 -skip '^TestFailover$$' $(ALSO) \
-	  $$($(GO) list ./test/... | grep -v -e /test/layout -e /test/docs $(patsubst ./%,-e /%$$,$(ESSENTIAL) $(APART) $(SENSITIVE)))
+	  $$($(GO) list ./test/... | grep -v -e /test/repo/layout -e /test/repo/docs $(patsubst ./%,-e /%$$,$(ESSENTIAL) $(APART) $(SENSITIVE)))
 	$(GO) test $(SHORT) -tags $(TAGS),$(if $(E2E),e2e) -timeout 25m -p 3 -count 1 $(SENSITIVE)
 
 root-test: ## run the tests that need root
-	GO=$(GO) test/scripts/root.sh
+	GO=$(GO) test/tools/scripts/root.sh
 
 page-test: build ## test the web UI in a browser against a test cluster; installs Chromium if necessary
-	test/scripts/debian-install.sh chromium
+	test/tools/scripts/debian-install.sh chromium
 	cd test/ui && npm ci --no-audit --no-fund && npm test
 
 recording: minimal ## record docs/images/failover.gif from a real cluster; installs Chromium if necessary
-	test/scripts/debian-install.sh chromium
+	test/tools/scripts/debian-install.sh chromium
 	cd test/ui && npm ci --no-audit --no-fund && DEUCALION_BIN=$(CURDIR)/bin/minimal/deucalion node record.js
 
-# The flags match those of test/harness, so that the tests find the packages in the build cache.
+# The flags match those of test/framework/harness, so that the tests find the packages in the build cache.
 precompile: ## compile stock Prometheus, Thanos, vmagent, and the server for the race detector, ahead of the tests that need them
-	cd test/stock && $(GO) build -tags $(TAGS),remove_all_sd -o /dev/null github.com/prometheus/prometheus/cmd/prometheus
+	cd test/tools/stock && $(GO) build -tags $(TAGS),remove_all_sd -o /dev/null github.com/prometheus/prometheus/cmd/prometheus
 	$(call THANOS,/dev/null)
-	$(GO) build -C test/victoria -ldflags=-w -o /dev/null github.com/VictoriaMetrics/VictoriaMetrics/app/vmagent
+	$(GO) build -C test/tools/victoria -ldflags=-w -o /dev/null github.com/VictoriaMetrics/VictoriaMetrics/app/vmagent
 	CGO_ENABLED=1 $(GO) build -race -tags $(TAGS),remove_all_sd -o /dev/null ./cmd/deucalion
 
 # Most snapshot catch-up tests are skipped, because they are slow under the race detector and cover
@@ -190,10 +190,10 @@ race-core: ## run "race" on a selection of concurrent packages
 	$(MAKE) --no-print-directory race PACKAGES='$(RACE_CORE)'
 
 race-nodes: ## run real nodes with the race detector while they scrape, alert, send, upload and deduplicate
-	DEUCALION_RACE=1 $(GO) test -timeout 20m -count 1 -v ./test/race
+	DEUCALION_RACE=1 $(GO) test -timeout 20m -count 1 -v ./test/e2e/race
 
 fuzz: ## run every fuzz test for FUZZTIME (10s); "make check" only runs their corpus
-	TMPDIR=$(UNITTMP) test/scripts/fuzz.sh $(FUZZTIME)
+	TMPDIR=$(UNITTMP) test/tools/scripts/fuzz.sh $(FUZZTIME)
 
 # stdmethods is off because it requires every Seek method to match io.Seeker, which Prometheus's
 # chunkenc.Iterator does not.
@@ -207,18 +207,18 @@ format:
 	@out=$$($(GO) tool -modfile=test/tools/go.mod gofumpt -l -d .); if [ -n "$$out" ]; then printf '%s\n' "$$out"; exit 1; fi
 
 # Builds bin/prometheus, the stock Prometheus of the release that we depend on.
-STOCK := cd test/stock && $(GO) build -ldflags "-X $(INFO).Version=3.16.0" -o ../../bin/prometheus github.com/prometheus/prometheus/cmd/prometheus
+STOCK := cd test/tools/stock && $(GO) build -ldflags "-X $(INFO).Version=3.16.0" -o ../../bin/prometheus github.com/prometheus/prometheus/cmd/prometheus
 
 SCRAPE_TIME ?= 150m
 bench: build bench-ageing bench-recording ## compare with Prometheus and VictoriaMetrics; 90 minutes plus SCRAPE_TIME (150m); BENCH_FLAGS adds flags to "beside"
 	$(STOCK)
-	cd test/victoria && $(GO) build -o ../../bin/victoria-metrics github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
+	cd test/tools/victoria && $(GO) build -o ../../bin/victoria-metrics github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
 	bin/deucalion-bench dashboards --stock=bin/prometheus --victoria=bin/victoria-metrics
 	bin/deucalion-bench refresh --stock=bin/prometheus --victoria=bin/victoria-metrics
 	bin/deucalion-bench refresh --stock=bin/prometheus --victoria=bin/victoria-metrics --keep-alive --gzip
 	bin/deucalion-bench histograms --stock=bin/prometheus
 	bin/deucalion-bench backfill
-	$(GO) test -tags $(TAGS),remove_all_sd -timeout 0 -run '^$$' -bench WorstQuery -benchtime 1x ./test/differential
+	$(GO) test -tags $(TAGS),remove_all_sd -timeout 0 -run '^$$' -bench WorstQuery -benchtime 1x ./test/conformance/differential
 	bin/deucalion-bench beside --stock=bin/prometheus --victoria=bin/victoria-metrics --duration=20s $(BENCH_FLAGS)
 	bin/deucalion-bench scrape --stock=bin/prometheus
 	bin/deucalion-bench scrape --stock=bin/prometheus --targets=200 --churn=0.5 --duration=$(SCRAPE_TIME)
@@ -249,44 +249,44 @@ bench-history: build ## compare one-year queries on object storage with Promethe
 	bin/deucalion-bench history --stock=bin/prometheus $(BENCH_FLAGS)
 
 e2e: ## run the end-to-end test against Debian's Prometheus; installs it if necessary
-	test/scripts/debian-prometheus.sh
-	$(GO) test -tags $(TAGS),e2e -timeout 20m -count 1 -v -run '^TestRemoteWrite(From|To)Prometheus$$' ./test/sidebyside
+	test/tools/scripts/debian-prometheus.sh
+	$(GO) test -tags $(TAGS),e2e -timeout 20m -count 1 -v -run '^TestRemoteWrite(From|To)Prometheus$$' ./test/conformance/sidebyside
 
-faults: ## inject faults into nodes in network namespaces for DEUCALION_FAULT_SECONDS (1800); needs root; see test/fault for options
-	test/scripts/debian-haproxy.sh
-	test/scripts/debian-netns.sh
-	DEUCALION_FAULT_REQUIRED=1 DEUCALION_FAULT_SECONDS=$(DEUCALION_FAULT_SECONDS) $(GO) test -timeout 0 -count 1 -v -run '^TestNamespaces$$' ./test/fault
+faults: ## inject faults into nodes in network namespaces for DEUCALION_FAULT_SECONDS (1800); needs root; see test/robustness/fault for options
+	test/tools/scripts/debian-haproxy.sh
+	test/tools/scripts/debian-netns.sh
+	DEUCALION_FAULT_REQUIRED=1 DEUCALION_FAULT_SECONDS=$(DEUCALION_FAULT_SECONDS) $(GO) test -timeout 0 -count 1 -v -run '^TestNamespaces$$' ./test/robustness/fault
 
 kill: ## kill -9 the leader DEUCALION_FAILOVERS (20) times; DEUCALION_RACE=1 builds the nodes with the race detector
 	DEUCALION_FAILOVERS=$(DEUCALION_FAILOVERS) $(GO) test -timeout 120m -count 1 -v $(FAILOVER)
 
 crash: ## crash nodes at each failpoint in turn, DEUCALION_CRASH_ROUNDS (100) times; DEUCALION_RACE=1 as for "kill"
-	DEUCALION_CRASH_ROUNDS=$(DEUCALION_CRASH_ROUNDS) $(GO) test -timeout 120m -count 1 -v ./test/crash
+	DEUCALION_CRASH_ROUNDS=$(DEUCALION_CRASH_ROUNDS) $(GO) test -timeout 120m -count 1 -v ./test/robustness/crash
 
-power: ## cut the power of nodes, and fail or fill their disks, with DEUCALION_POWER_RUNS (4) seeds; needs root; SHORT=-short omits the slower setups; see test/power for options
-	PATH="$$PATH:/usr/sbin:/sbin" DEUCALION_POWER_RUNS=$(DEUCALION_POWER_RUNS) $(GO) test $(SHORT) -tags $(TAGS),remove_all_sd -timeout 0 -parallel 5 -count 1 -v ./test/power
+power: ## cut the power of nodes, and fail or fill their disks, with DEUCALION_POWER_RUNS (4) seeds; needs root; SHORT=-short omits the slower setups; see test/robustness/power for options
+	PATH="$$PATH:/usr/sbin:/sbin" DEUCALION_POWER_RUNS=$(DEUCALION_POWER_RUNS) $(GO) test $(SHORT) -tags $(TAGS),remove_all_sd -timeout 0 -parallel 5 -count 1 -v ./test/robustness/power
 
 disks: ## fill the disks of nodes behind HAProxy, and check alerts and each way out; needs root; SHORT=-short or RUN selects cases
 	@[ "$$(id -u)" -eq 0 ] || { echo "make disks needs root to mount file systems" >&2; exit 1; }
-	test/scripts/debian-haproxy.sh
-	test/scripts/debian-prometheus.sh
-	$(GO) test $(SHORT) -timeout 45m -parallel 6 -count 1 -v -run '$(RUN)' ./test/disks
+	test/tools/scripts/debian-haproxy.sh
+	test/tools/scripts/debian-prometheus.sh
+	$(GO) test $(SHORT) -timeout 45m -parallel 6 -count 1 -v -run '$(RUN)' ./test/robustness/disks
 
 sidebyside: ## compare a cluster with stock Prometheus on the same configuration for DEUCALION_SIDEBYSIDE_TIME (10m)
-	DEUCALION_SIDEBYSIDE_TIME=$(DEUCALION_SIDEBYSIDE_TIME) $(GO) test -timeout 60m -count 1 -v ./test/sidebyside
+	DEUCALION_SIDEBYSIDE_TIME=$(DEUCALION_SIDEBYSIDE_TIME) $(GO) test -timeout 60m -count 1 -v ./test/conformance/sidebyside
 
 pairs: ## test HA deduplication with two Prometheus servers under faults for DEUCALION_PAIRS_TIME (5m); DEUCALION_PAIRS_SEED repeats a run, DEUCALION_PAIRS_SERIES measures the cost
-	DEUCALION_PAIRS_TIME=$(DEUCALION_PAIRS_TIME) DEUCALION_PAIRS_INTERVAL=$(DEUCALION_PAIRS_INTERVAL) $(GO) test -timeout 0 -count 1 -v ./test/pairs
+	DEUCALION_PAIRS_TIME=$(DEUCALION_PAIRS_TIME) DEUCALION_PAIRS_INTERVAL=$(DEUCALION_PAIRS_INTERVAL) $(GO) test -timeout 0 -count 1 -v ./test/e2e/pairs
 
-memory: ## compare one node with stock Prometheus under memory caps of DEUCALION_MEMORY_CAPS (200,600,2048) MiB; SHORT=-short shortens it; see test/memory for options
-	$(GO) test $(SHORT) -timeout 0 -count 1 -v ./test/memory
+memory: ## compare one node with stock Prometheus under memory caps of DEUCALION_MEMORY_CAPS (200,600,2048) MiB; SHORT=-short shortens it; see test/robustness/memory for options
+	$(GO) test $(SHORT) -timeout 0 -count 1 -v ./test/robustness/memory
 
 overload: ## disturb a cluster and stock Prometheus under CPU quotas; needs root for cgroups
-	$(GO) test -timeout 20m -count 1 -v ./test/overload
+	$(GO) test -timeout 20m -count 1 -v ./test/robustness/overload
 
 alerts: ## kill the leader every 20 s and count notifications in a real Alertmanager, for DEUCALION_ALERTS_SECONDS (300)
-	test/scripts/debian-prometheus.sh
-	DEUCALION_ALERTS_SECONDS=$(DEUCALION_ALERTS_SECONDS) $(GO) test -timeout 60m -count 1 -v ./test/alerts
+	test/tools/scripts/debian-prometheus.sh
+	DEUCALION_ALERTS_SECONDS=$(DEUCALION_ALERTS_SECONDS) $(GO) test -timeout 60m -count 1 -v ./test/e2e/alerts
 
 simulation: ## simulate a cluster under faults; SIMULATION_TEST selects a test, LIVES (4) the number of random runs
 	DEUCALION_SIMULATION_LIVES=$(LIVES) $(GO) test -tags $(SIMULATION) -timeout 0 -count 1 -v ./server/internal/simulation \
@@ -297,21 +297,21 @@ ageing: ## simulate DEUCALION_AGEING_MONTHS (25) months on small disks, and chec
 	GOGC=400 $(GO) test -tags $(SIMULATION) -timeout 0 -count 1 -cpu 1 -v -run '^TestAgeing' ./server/internal/simulation
 
 upgrade: ## do a rolling upgrade under load from the commit PREVIOUS (the latest release) to this tree
-	test/scripts/debian-haproxy.sh
-	test/scripts/debian-prometheus.sh
-	test/scripts/upgrade.sh $(PREVIOUS) $(OLDER_FORMAT)
+	test/tools/scripts/debian-haproxy.sh
+	test/tools/scripts/debian-prometheus.sh
+	test/tools/scripts/upgrade.sh $(PREVIOUS) $(OLDER_FORMAT)
 
 containers: ## run the Compose files on Docker Engine under faults, and upgrade from PREVIOUS; without an engine, it starts a private one, which needs root
-	GO=$(GO) test/scripts/containers.sh $(PREVIOUS)
+	GO=$(GO) test/tools/scripts/containers.sh $(PREVIOUS)
 
 chart: ## check the Helm chart against deploy/kubernetes, and the Compose file
-	cd test/manifests && $(GO) vet ./... && $(GO) test -vet=off -timeout 0 -count 1 ./...
+	cd test/deploy/manifests && $(GO) vet ./... && $(GO) test -vet=off -timeout 0 -count 1 ./...
 
 operator: ## check the Prometheus Operator guide against the Operator's own code
-	cd test/operator && $(GO) vet ./... && $(GO) test -vet=off -timeout 0 -count 1 ./...
+	cd test/deploy/operator && $(GO) vet ./... && $(GO) test -vet=off -timeout 0 -count 1 ./...
 
 plants: ## enable each injected bug and check that a test detects it; CLOCK=real or CLOCK=simulated selects tests
-	CLOCK=$(CLOCK) test/scripts/plants.sh
+	CLOCK=$(CLOCK) test/tools/scripts/plants.sh
 
 recovery: ## kill nodes at random moments while they bootstrap a cluster
 	TMPDIR=$(UNITTMP) $(GO) test -tags $(TAGS),remove_all_sd -timeout 25m -count 1 -v -run '^TestRecoveryFormingUnderKills$$' ./cluster
@@ -320,7 +320,7 @@ dedup-model: ## run the model test of HA deduplication with DEUCALION_HA_RUNS (4
 	TMPDIR=$(UNITTMP) DEUCALION_HA_RUNS=$(DEUCALION_HA_RUNS) $(GO) test -tags $(TAGS),remove_all_sd -timeout 60m -count 1 ./fsm/internal/hamodel
 
 differential: ## compare random queries with Prometheus's engine; DEUCALION_QUERY_SEED repeats a run
-	TMPDIR=$(UNITTMP) $(GO) test -tags $(TAGS),remove_all_sd -timeout 0 -count 1 ./test/differential
+	TMPDIR=$(UNITTMP) $(GO) test -tags $(TAGS),remove_all_sd -timeout 0 -count 1 ./test/conformance/differential
 
 twin: ## run the full state machine tests, with DEUCALION_TWIN_RUNS (100) random logs for the model-based test
 	TMPDIR=$(UNITTMP) DEUCALION_TWIN_RUNS=$(DEUCALION_TWIN_RUNS) DEUCALION_TWIN_ENTRIES=$(DEUCALION_TWIN_ENTRIES) $(GO) test -timeout 120m -count 1 -v ./fsm

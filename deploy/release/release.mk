@@ -36,4 +36,4 @@ release: $(PAGE) ## build the release artifacts of VERSION for PLATFORMS in dist
 
 release-test: $(BUILT_PAGE) ## build the Debian package twice, and follow the installation guide with it in containers; Debian only
 	cd deploy/release && $(GO) test -count 1 ./...
-	test/scripts/release.sh '$(RELEASE)' '$(BUILD_VERSION)'
+	test/tools/scripts/release.sh '$(RELEASE)' '$(BUILD_VERSION)'

@@ -33,7 +33,7 @@ type ReplacedExpression struct {
 // If that changes: the engine would evaluate the original expression without a memory reservation,
 // or queries would fail. Only the tests detect this.
 //
-// Tests: TestReplaceExpression and TestNewStatementQuery, and test/differential.
+// Tests: TestReplaceExpression and TestNewStatementQuery, and test/conformance/differential.
 //
 // Upstream fix: an option of promql.Engine that delegates the evaluation of a statement.
 func ReplaceExpression(q promql.Query, evaluate func() *promql.Result) *ReplacedExpression {

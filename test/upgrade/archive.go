@@ -16,7 +16,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/deucaliondb/deucalion/test/client"
+	"github.com/deucaliondb/deucalion/test/framework/client"
 )
 
 // Results holds a node's responses to queries about its data. Each fixture stores them as the

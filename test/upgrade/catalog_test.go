@@ -1,6 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
+//go:build e2e
+
 package upgrade_test
 
 import (
@@ -11,9 +13,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/test/client"
-	"github.com/deucaliondb/deucalion/test/harness"
-	"github.com/deucaliondb/deucalion/test/internal/buckettest"
+	"github.com/deucaliondb/deucalion/test/framework/buckettest"
+	"github.com/deucaliondb/deucalion/test/framework/client"
+	"github.com/deucaliondb/deucalion/test/framework/harness"
 )
 
 // catalogRelease is a site recorded at log format level 9, the first level whose catalog records

@@ -7,7 +7,7 @@
 //
 // testdata holds one archive per release. Each is the data directory of a node that was killed, so
 // it contains both a snapshot and a log to replay. A JSON file of the same name holds the node's
-// query results from before the kill. test/scripts/fixture.sh creates these fixtures, and they must
+// query results from before the kill. test/tools/scripts/fixture.sh creates these fixtures, and they must
 // never be regenerated.
 //
 // testdata/*/elections holds HA elections that begin in the snapshot and end in the log, for the

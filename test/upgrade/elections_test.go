@@ -1,6 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
+//go:build e2e
+
 package upgrade_test
 
 import (
@@ -19,8 +21,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/test/client"
-	"github.com/deucaliondb/deucalion/test/local"
+	"github.com/deucaliondb/deucalion/test/framework/client"
+	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
 // electionScript is a sequence of writes by HA replicas. The step "a30:low,inf=5" is a scrape of the
@@ -201,11 +203,11 @@ func checkScripts(t *testing.T, data client.Data) {
 }
 
 // TestMakeElections records a data directory with the runs of all election scripts. Only
-// test/scripts/fixture.sh runs it.
+// test/tools/scripts/fixture.sh runs it.
 func TestMakeElections(t *testing.T) {
 	out := os.Getenv(fixtureEnv)
 	if out == "" {
-		t.Skip("only for test/scripts/fixture.sh")
+		t.Skip("only for test/tools/scripts/fixture.sh")
 	}
 	s := prepareNodeWithFlags(t, []string{replicaLabelFlag})
 	start(t, s)

@@ -1,6 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
+//go:build e2e
+
 package upgrade_test
 
 import (
@@ -18,9 +20,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/test/client"
-	"github.com/deucaliondb/deucalion/test/harness"
-	"github.com/deucaliondb/deucalion/test/local"
+	"github.com/deucaliondb/deucalion/test/framework/client"
+	"github.com/deucaliondb/deucalion/test/framework/harness"
+	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
 const (
@@ -35,11 +37,11 @@ const fixtureEnv = "DEUCALION_FIXTURE"
 
 const replicaLabelFlag = "--web.remote-write-receiver.replica-label=prometheus_replica"
 
-// TestMakeFixture records the data directory of a release. Only test/scripts/fixture.sh runs it.
+// TestMakeFixture records the data directory of a release. Only test/tools/scripts/fixture.sh runs it.
 func TestMakeFixture(t *testing.T) {
 	out := os.Getenv(fixtureEnv)
 	if out == "" {
-		t.Skip("only for test/scripts/fixture.sh")
+		t.Skip("only for test/tools/scripts/fixture.sh")
 	}
 	most, early, config := newEndpoints(t)
 	s := prepareNodeWithFlags(t, []string{"--enable-feature=st-storage", replicaLabelFlag}, config)

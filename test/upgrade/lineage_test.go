@@ -1,6 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
+//go:build e2e
+
 package upgrade_test
 
 import (
@@ -16,9 +18,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/test/client"
-	"github.com/deucaliondb/deucalion/test/harness"
-	"github.com/deucaliondb/deucalion/test/internal/buckettest"
+	"github.com/deucaliondb/deucalion/test/framework/buckettest"
+	"github.com/deucaliondb/deucalion/test/framework/client"
+	"github.com/deucaliondb/deucalion/test/framework/harness"
 )
 
 // lineageRelease is a site recorded at log format level 15. After a backup, an adopted block was

@@ -1,6 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
+//go:build e2e
+
 package upgrade_test
 
 import (
@@ -14,8 +16,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/test/client"
-	"github.com/deucaliondb/deucalion/test/internal/buckettest"
+	"github.com/deucaliondb/deucalion/test/framework/buckettest"
+	"github.com/deucaliondb/deucalion/test/framework/client"
 )
 
 // marksRelease is a site in which commit 4d36677 wrote both correct and incorrect deletion marks.

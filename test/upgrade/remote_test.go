@@ -1,6 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
+//go:build e2e
+
 package upgrade_test
 
 import (
@@ -16,9 +18,9 @@ import (
 	"github.com/golang/snappy"
 	"github.com/prometheus/prometheus/prompb"
 
-	"github.com/deucaliondb/deucalion/test/client"
-	"github.com/deucaliondb/deucalion/test/harness"
-	"github.com/deucaliondb/deucalion/test/local"
+	"github.com/deucaliondb/deucalion/test/framework/client"
+	"github.com/deucaliondb/deucalion/test/framework/harness"
+	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
 // endpoint is a fake remote-write endpoint that counts the samples that it receives.

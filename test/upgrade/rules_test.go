@@ -1,6 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
+//go:build e2e
+
 package upgrade_test
 
 import (
@@ -15,8 +17,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/test/harness"
-	"github.com/deucaliondb/deucalion/test/local"
+	"github.com/deucaliondb/deucalion/test/framework/harness"
+	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
 // An earlier release would stop evaluating stored groups whenever it leads, so a cluster accepts

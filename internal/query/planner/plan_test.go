@@ -25,7 +25,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 )
 
-// test/differential compares the results with Prometheus's. The tests here check how they are
+// test/conformance/differential compares the results with Prometheus's. The tests here check how they are
 // computed.
 
 // graph evaluates a query over the whole day.

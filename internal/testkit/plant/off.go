@@ -5,7 +5,7 @@
 
 // Package plant defines injected bugs for mutation testing. Each one switches to a deliberately
 // wrong code path, modeled on a bug that has occurred in a real database. "make plants" enables one
-// bug at a time and requires the suite listed for it in test/scripts/plants.sh to fail. A bug that
+// bug at a time and requires the suite listed for it in test/tools/scripts/plants.sh to fail. A bug that
 // no suite detects means that a test is missing.
 //
 // In a normal build all bugs are the constant false, so the compiler removes the wrong code. With

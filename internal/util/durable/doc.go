@@ -8,6 +8,6 @@
 // ReplaceFile, Rename, MkdirAll, Remove and their variants sync all that they change.
 //
 // Create, WriteFile and Link build a tree of files, so they leave the directories to one final call
-// of SyncDirs. The caller then publishes the tree with Rename. Package test/syncorder checks this
+// of SyncDirs. The caller then publishes the tree with Rename. Package test/robustness/syncorder checks this
 // order.
 package durable

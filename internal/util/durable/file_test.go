@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Package test/syncorder tests the syncs themselves.
+// Package test/robustness/syncorder tests the syncs themselves.
 
 func TestFailedSyncRemovesFile(t *testing.T) {
 	dir := t.TempDir()

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/test/bench"
-	"github.com/deucaliondb/deucalion/test/local"
+	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
 // Node metrics that the catch-up benchmark reads.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/prometheus/prometheus/prompb"
 
-	"github.com/deucaliondb/deucalion/test/client"
+	"github.com/deucaliondb/deucalion/test/framework/client"
 )
 
 // awaitStableOwners waits until all nodes have scraped their own targets for a whole interval, and

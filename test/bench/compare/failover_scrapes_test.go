@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/test/client"
+	"github.com/deucaliondb/deucalion/test/framework/client"
 )
 
 func TestLostScrapes(t *testing.T) {

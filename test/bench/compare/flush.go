@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/test/bench"
-	"github.com/deucaliondb/deucalion/test/local"
+	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
 // afterFlush compares an instant query over all series on two single nodes with the same samples.

@@ -17,8 +17,8 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	"golang.org/x/sys/unix"
 
-	"github.com/deucaliondb/deucalion/test/client"
-	"github.com/deucaliondb/deucalion/test/local"
+	"github.com/deucaliondb/deucalion/test/framework/client"
+	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
 const (

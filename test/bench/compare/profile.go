@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/deucaliondb/deucalion/test/local"
+	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
 // profiles starts a CPU profile of duration d on each server, and saves the profiles in dir under

@@ -16,8 +16,8 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 
 	"github.com/deucaliondb/deucalion/test/bench"
-	"github.com/deucaliondb/deucalion/test/client"
-	"github.com/deucaliondb/deucalion/test/local"
+	"github.com/deucaliondb/deucalion/test/framework/client"
+	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
 // RefreshOptions configures Refresh.

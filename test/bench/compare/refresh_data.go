@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/prompb"
 
-	"github.com/deucaliondb/deucalion/test/client"
+	"github.com/deucaliondb/deucalion/test/framework/client"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/deucaliondb/deucalion/test/client"
+	"github.com/deucaliondb/deucalion/test/framework/client"
 )
 
 // panelShape describes count similar requests. In expr, $n and $m are the numbers of two metrics,

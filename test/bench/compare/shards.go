@@ -13,7 +13,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
 	"github.com/deucaliondb/deucalion/test/bench"
-	"github.com/deucaliondb/deucalion/test/local"
+	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
 // shardQueries each select one in every so many series, evenly from all shards.

@@ -9,7 +9,7 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/deucaliondb/deucalion/test/local"
+	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
 // routeTurn is how long a route is queried before the next one. The routes take turns, so that a

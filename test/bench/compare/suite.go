@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/test/bench"
-	"github.com/deucaliondb/deucalion/test/local"
+	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
 // suite collects paired measurements of a baseline and of Deucalion, taken alternately. The

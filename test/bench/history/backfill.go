@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/test/bench"
-	"github.com/deucaliondb/deucalion/test/local"
+	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
 // backfillRules follows the downsampling guide.

@@ -18,8 +18,8 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
 	"github.com/deucaliondb/deucalion/test/bench"
-	"github.com/deucaliondb/deucalion/test/client"
-	"github.com/deucaliondb/deucalion/test/local"
+	"github.com/deucaliondb/deucalion/test/framework/client"
+	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
 // contender is one of the systems under test.

@@ -1,6 +1,0 @@
-// Copyright The Deucalion Authors
-// SPDX-License-Identifier: Apache-2.0
-
-// Package compose tests the load balancer of deploy/compose in front of three real nodes, which are
-// killed, paused, partitioned and upgraded under load.
-package compose

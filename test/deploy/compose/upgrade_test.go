@@ -1,0 +1,78 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build e2e
+
+package compose_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// TestContainerUpgrade follows docs/how-to/docker-compose.md from the previous release: it moves
+// the volumes to a project with the current files and another name, and then replaces the image
+// of one node at a time.
+func TestContainerUpgrade(t *testing.T) {
+	c := plainCluster(t, newProject(t, previous))
+	c.compose(t, "up", "--detach")
+	w := startWorkload(t, c)
+	w.requireVersion(t, previous)
+
+	w.writers.Pause()
+	c.compose(t, "down")
+	// The volume prefix remains the old project's name, as its default does.
+	c.name += "-renamed"
+	c.copyFiles(t, current)
+	c.compose(t, "up", "--detach")
+	c.awaitLeader(t)
+	w.writers.Resume()
+	w.requireSamples(t)
+	// Alertmanager forgets its alerts when it restarts.
+	clear(w.firing)
+	w.requireService(t, "renamed")
+
+	c.image = imageOf(current)
+	for _, node := range nodes {
+		c.compose(t, "up", "--detach", "--no-deps", "--wait", node)
+		w.requireService(t, node+" upgraded")
+	}
+	w.requireVersion(t, current)
+	w.finish(t)
+
+	c.compose(t, "down", "--volumes", "--timeout=0")
+	require.Empty(t, docker(t, "volume", "ls", "--quiet", "--filter", "name="+c.volumes))
+}
+
+// requireVersion checks that all nodes run the version of a tree.
+func (c *cluster) requireVersion(t *testing.T, tree string) {
+	t.Helper()
+	version, err := os.ReadFile(filepath.Join(trees, tree, "VERSION"))
+	require.NoError(t, err)
+	var status struct {
+		Nodes []struct {
+			Version string `json:"version"`
+		} `json:"nodes"`
+	}
+	want := strings.TrimSpace(string(version))
+	await(t, "version "+want+" on all nodes", func(ctx context.Context) error {
+		if err := c.reader.Data(ctx, "/api/v1/cluster", nil, &status); err != nil {
+			return err
+		}
+		require.Len(t, status.Nodes, len(nodes))
+		for _, node := range status.Nodes {
+			// A build from a git clone appends its revision.
+			got, _, _ := strings.Cut(node.Version, "+")
+			if got != want {
+				return fmt.Errorf("versions: %v", status.Nodes)
+			}
+		}
+		return nil
+	})
+}

@@ -1,0 +1,44 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build e2e
+
+package haproxy_test
+
+import (
+	"context"
+	"errors"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/test/framework/harness"
+)
+
+// TestBalancerWithoutMajority checks that, when no node is ready, the load balancer falls back to a
+// node in island mode (degraded mode without quorum). Queries then succeed with a warning.
+func TestBalancerWithoutMajority(t *testing.T) {
+	c := harness.New(t, "--cluster.island-after=5s")
+	b := startBalancer(t, c.Nodes)
+	cl := b.Client()
+	defer cl.Close()
+	query := func(warned bool) func(context.Context) error {
+		return func(ctx context.Context) error {
+			resp, err := cl.Get(ctx, "/api/v1/query", url.Values{"query": {"up or vector(1)"}})
+			if err == nil && strings.Contains(string(resp.Body), "reached no majority since") != warned {
+				err = errors.New(string(resp.Body))
+			}
+			return err
+		}
+	}
+	harness.Await(t, time.Minute, "a response", query(false))
+	for _, n := range c.Nodes[:2] {
+		require.NoError(t, n.Kill())
+	}
+	harness.Await(t, time.Minute, "a response from the remaining node", query(true))
+	harness.Start(t, c)
+	harness.Await(t, time.Minute, "a response from the recovered cluster", query(false))
+}

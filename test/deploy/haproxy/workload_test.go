@@ -1,0 +1,187 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build e2e
+
+package haproxy_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/prompb"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/test/framework/client"
+	"github.com/deucaliondb/deucalion/test/framework/harness"
+	"github.com/deucaliondb/deucalion/test/framework/local"
+)
+
+const (
+	writers = 2
+	readers = 4
+)
+
+// workload is a set of writers and readers, each of which sends one request after another.
+type workload struct {
+	written *atomic.Int64 // Acknowledged samples. Shared by all workloads of a test.
+	counts  [writers + readers]atomic.Int64
+	slowest atomic.Int64 // Duration of the slowest request, in nanoseconds.
+	cancel  context.CancelFunc
+	wg      sync.WaitGroup
+
+	mu   sync.Mutex // Protects errs.
+	errs []requestError
+}
+
+// requestError is the failure of one request of a workload.
+type requestError struct {
+	error
+	client int
+	begin  time.Time
+}
+
+// startWorkload sends requests to s until stop is called, with one client per writer and reader. It
+// adds acknowledged samples to written.
+func startWorkload(t *testing.T, s *local.Server, written *atomic.Int64) *workload {
+	ctx, cancel := context.WithCancel(t.Context())
+	w := &workload{written: written, cancel: cancel}
+	t.Cleanup(func() { // In case the test fails before it calls stop.
+		cancel()
+		w.wg.Wait()
+	})
+	for i := range w.counts {
+		cl := s.Client()
+		w.wg.Go(func() {
+			defer cl.Close()
+			for n := 0; ctx.Err() == nil; n++ {
+				var err error
+				begin := time.Now()
+				if i < writers {
+					err = w.write(ctx, cl, fmt.Sprintf("%s-%d-%d", t.Name(), i, n))
+				} else {
+					err = runQuery(ctx, cl, n)
+				}
+				if err != nil && ctx.Err() == nil {
+					w.mu.Lock()
+					w.errs = append(w.errs, requestError{fmt.Errorf("client %d, request %d: %w", i, n, err), i, begin})
+					w.mu.Unlock()
+				}
+				w.counts[i].Add(1)
+				w.took(time.Since(begin))
+				select {
+				case <-ctx.Done():
+				case <-time.After(10 * time.Millisecond):
+				}
+			}
+		})
+	}
+	return w
+}
+
+func (w *workload) took(d time.Duration) {
+	for old := w.slowest.Load(); int64(d) > old && !w.slowest.CompareAndSwap(old, int64(d)); old = w.slowest.Load() {
+	}
+}
+
+// write sends one sample in a new series. It retries a retryable failure once after 30 ms, as
+// Prometheus's remote write queue does.
+func (w *workload) write(ctx context.Context, cl *client.Client, name string) error {
+	body, err := client.Encode([]prompb.TimeSeries{{
+		Labels:  client.Labels("__name__", "balanced", "name", name),
+		Samples: []prompb.Sample{{Timestamp: time.Now().UnixMilli(), Value: 1}},
+	}})
+	if err != nil {
+		return err
+	}
+	resp, err := cl.WriteBody(ctx, body)
+	if err != nil || resp.Status/100 == 5 {
+		time.Sleep(30 * time.Millisecond)
+		if resp, err = cl.WriteBody(ctx, body); err != nil {
+			return err
+		}
+	}
+	if err := resp.Err(); err != nil {
+		return err
+	}
+	w.written.Add(1)
+	return nil
+}
+
+// runQuery sends a query, alternating between GET and POST as Grafana does. It does not retry.
+func runQuery(ctx context.Context, cl *client.Client, n int) error {
+	form := url.Values{"query": {"count(balanced) or vector(0)"}}
+	var resp *client.Response
+	var err error
+	if n%2 == 0 {
+		resp, err = cl.Do(ctx, http.MethodGet, "/api/v1/query?"+form.Encode(), nil, nil)
+	} else {
+		header := http.Header{"Content-Type": {"application/x-www-form-urlencoded"}}
+		resp, err = cl.Do(ctx, http.MethodPost, "/api/v1/query", header, []byte(form.Encode()))
+	}
+	if err != nil {
+		return err
+	}
+	return resp.Err()
+}
+
+// await waits until every client has completed n more requests.
+func (w *workload) await(t *testing.T, n int64) {
+	t.Helper()
+	var goals [writers + readers]int64
+	for i := range w.counts {
+		goals[i] = w.counts[i].Load() + n
+	}
+	harness.Await(t, time.Minute, "clients to be served", func(context.Context) error {
+		for i := range w.counts {
+			if got := w.counts[i].Load(); got < goals[i] {
+				return fmt.Errorf("client %d has completed %d of %d requests", i, got, goals[i])
+			}
+		}
+		return nil
+	})
+}
+
+// allowDisconnect excuses each client's first request that began between from and to and was
+// disconnected without a response.
+func (w *workload) allowDisconnect(from, to time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for client := range w.counts {
+		if i := slices.IndexFunc(w.errs, func(e requestError) bool {
+			return e.client == client && errors.Is(e.error, io.EOF) && e.begin.After(from) && e.begin.Before(to)
+		}); i >= 0 {
+			w.errs = slices.Delete(w.errs, i, i+1)
+		}
+	}
+}
+
+// stop stops the workload and fails the test if any request failed.
+func (w *workload) stop(t *testing.T) {
+	t.Helper()
+	w.cancel()
+	w.wg.Wait()
+	var errs []error
+	for _, e := range w.errs {
+		errs = append(errs, e)
+	}
+	require.NoError(t, errors.Join(errs...))
+}
+
+// requireWritten checks that every node has at least the acknowledged number of samples.
+func requireWritten(t *testing.T, c *local.Cluster, acknowledged int64) {
+	t.Helper()
+	require.Positive(t, acknowledged)
+	for _, n := range c.Nodes {
+		require.GreaterOrEqual(t, int64(harness.ReadAll(t, n).Len()), acknowledged, n.Name)
+	}
+}

@@ -1,0 +1,198 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build e2e
+
+package pairs_test
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/value"
+	"github.com/prometheus/prometheus/prompb"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/test/framework/client"
+	"github.com/deucaliondb/deucalion/test/framework/harness"
+	"github.com/deucaliondb/deucalion/test/framework/local"
+)
+
+// The replicas scrape in rounds. The log format level changes in the middle of round 0.
+const (
+	firstRound, lastRound = -12, 12
+	roundLength, offsetB  = 15_000, 6_000 // in milliseconds
+)
+
+// upgradeJob is a target with a counter and a classic histogram.
+type upgradeJob struct {
+	name string
+	a, b span // the rounds in which each replica sends
+	ends bool // the last round of each replica consists of stale markers
+}
+
+var (
+	allRounds, noRounds = span{firstRound, lastRound}, span{1, 0}
+
+	upgradeJobs = []upgradeJob{
+		{name: "both", a: allRounds, b: allRounds},
+		{name: "only_b", a: noRounds, b: allRounds},
+		{name: "a_died_long_before", a: span{firstRound, -6}, b: allRounds},
+		{name: "a_died_two_rounds_before", a: span{firstRound, -2}, b: allRounds},
+		{name: "a_died_just_before", a: span{firstRound, -1}, b: allRounds},
+		{name: "a_dies_just_after", a: span{firstRound, 0}, b: allRounds},
+		{name: "b_died_just_before", a: allRounds, b: span{firstRound, -1}},
+		{name: "a_joined_just_before", a: span{-1, lastRound}, b: allRounds},
+		{name: "a_replaces_b", a: span{0, lastRound}, b: span{firstRound, 0}},
+		{name: "begins", a: span{0, lastRound}, b: span{0, lastRound}},
+		{name: "ends", a: span{firstRound, 0}, b: span{firstRound, 0}, ends: true},
+	}
+
+	// upgradeSeries lists the series of a job. Each has the value factor times its age.
+	// Consecutive series belong to different shards.
+	upgradeSeries = []struct {
+		name, le string
+		factor   float64
+	}{
+		{"d_bucket", "0.1", 1}, {"d_bucket", "1.0", 2}, {"d_bucket", "+Inf", 2}, {"d_sum", "", 3}, {"d_count", "", 2}, {"requests_total", "", 1},
+	}
+)
+
+// upgradeAge returns the milliseconds from shortly before the first round until at.
+func upgradeAge(at, origin int64) float64 { return float64(at - origin - (firstRound-1)*roundLength) }
+
+// upgradeLabels returns the labels of series i of a job, followed by more.
+func upgradeLabels(job string, i int, more ...string) []prompb.Label {
+	ls := []string{"__name__", upgradeSeries[i].name, "job", job}
+	if le := upgradeSeries[i].le; le != "" {
+		ls = append(ls, "le", le)
+	}
+	return client.Labels(append(ls, more...)...)
+}
+
+// upgradeRequest returns the samples that one of the two shards of a replica sends in a round.
+func upgradeRequest(by string, shard int, round, origin int64) (request []prompb.TimeSeries) {
+	for _, job := range upgradeJobs {
+		rounds, at := job.a, origin+round*roundLength
+		if by == "b" {
+			rounds, at = job.b, at+offsetB
+		}
+		for i := shard; i < len(upgradeSeries) && rounds.from <= round && round <= rounds.to; i += 2 {
+			s := prompb.Sample{Timestamp: at, Value: upgradeSeries[i].factor * upgradeAge(at, origin)}
+			if job.ends && round == rounds.to {
+				s.Value = math.Float64frombits(value.StaleNaN)
+			}
+			request = append(request, prompb.TimeSeries{Labels: upgradeLabels(job.name, i, "replica", by), Samples: []prompb.Sample{s}})
+		}
+	}
+	return request
+}
+
+// awaitLevel waits until the cluster's log format level is at least level, and returns it.
+func awaitLevel(t *testing.T, node *client.Client, level uint32) uint32 {
+	t.Helper()
+	var status struct{ Level uint32 }
+	harness.Await(t, time.Minute, fmt.Sprint("log format level ", level), func(ctx context.Context) error {
+		err := node.Data(ctx, "/api/v1/cluster", nil, &status)
+		if err == nil && status.Level < level {
+			err = fmt.Errorf("%w: %d", errNotYet, status.Level)
+		}
+		return err
+	})
+	return status.Level
+}
+
+// TestUpgradeWithHistograms replaces the nodes of the binary DEUCALION_PREVIOUS_BIN one by one while
+// an HA pair writes histograms. Each restart, and so the change of the log format level, happens
+// while both replicas have sent half of a scrape, and some failovers are in progress.
+func TestUpgradeWithHistograms(t *testing.T) {
+	previous := os.Getenv("DEUCALION_PREVIOUS_BIN")
+	if previous == "" || !harness.HasFlag(t, previous, replicaLabelFlag) {
+		t.Skip("DEUCALION_PREVIOUS_BIN is not set to a version that deduplicates")
+	}
+	bin := filepath.Join(t.TempDir(), "deucalion")
+	require.NoError(t, os.Symlink(previous, bin))
+	c := harness.Prepare(t, local.ClusterOptions{Bin: bin, Flags: []string{replicaLabelFlag + "=replica"}})
+	harness.Start(t, c)
+	nodes := harness.Clients(t, c.Nodes)
+	for _, node := range nodes {
+		t.Log("log format level before the upgrade:", awaitLevel(t, node, entry.LevelHADedup))
+	}
+	require.NoError(t, os.Remove(bin))
+	require.NoError(t, os.Symlink(os.Getenv("DEUCALION_BIN"), bin))
+
+	origin := time.Now().Add(-10 * time.Minute).Truncate(time.Second).UnixMilli()
+	write := func(shard int, round int64) {
+		for i, by := range []string{"a", "b"} {
+			// Like a sender, retry while there is no leader.
+			harness.Await(t, time.Minute, "a write", func(ctx context.Context) error {
+				return nodes[i].Write(ctx, upgradeRequest(by, shard, round, origin))
+			})
+		}
+	}
+	restarts := map[int64]*local.Server{-8: c.Nodes[0], -4: c.Nodes[1], 0: c.Nodes[2]}
+	for round := int64(firstRound); round <= lastRound; round++ {
+		write(0, round)
+		if n := restarts[round]; n != nil {
+			require.NoError(t, n.Stop())
+			require.NoError(t, n.Start())
+			harness.WaitReady(t, n)
+		}
+		if round == 0 {
+			awaitLevel(t, nodes[0], entry.Level)
+		}
+		write(1, round)
+		checkUpgradeQuantiles(t, nodes[2], round, origin)
+	}
+	harness.Same(t, c)
+	checkUpgradeSamples(t, decode(harness.ReadAll(t, c.Nodes[0])), origin)
+}
+
+// checkUpgradeQuantiles checks that every live job has the right quantile at the end of a round.
+func checkUpgradeQuantiles(t *testing.T, node *client.Client, round, origin int64) {
+	t.Helper()
+	want := vector{}
+	for _, job := range upgradeJobs {
+		if begun := min(job.a.from, job.b.from) <= round; begun && (!job.ends || round < job.a.to) {
+			want[fmt.Sprintf(`{"job":%q}`, job.name)] = 0.982
+		}
+	}
+	at, got := origin+(round+1)*roundLength-1000, matrix{}
+	res, err := node.At(client.Linearizable).Query(t.Context(), "histogram_quantile(0.99, d_bucket)", at)
+	require.NoError(t, err)
+	require.NoError(t, got.add(res))
+	assert.InDeltaMapValues(t, want, got[at], 1e-9, "round %d: %v", round, got[at])
+}
+
+// checkUpgradeSamples checks that each series is complete from its first round to its last.
+func checkUpgradeSamples(t *testing.T, stored map[string][]sent, origin int64) {
+	t.Helper()
+	require.Len(t, stored, len(upgradeJobs)*len(upgradeSeries))
+	assert.Empty(t, partialScrapes(stored, func(string, int64) bool { return false }, span{0, origin + (lastRound+1)*roundLength}, origin))
+	for _, job := range upgradeJobs {
+		for i, series := range upgradeSeries {
+			key := client.Key(upgradeLabels(job.name, i))
+			all := stored[key]
+			require.NotEmpty(t, all, key)
+			var times []int64
+			for _, s := range all {
+				times = append(times, s.t-origin)
+				assert.True(t, s.stale || s.v == series.factor*upgradeAge(s.t, origin), "%s has %v at %d", key, s.v, s.t)
+			}
+			assert.LessOrEqual(t, times[0], min(job.a.from, job.b.from)*roundLength+offsetB, "start of %s", key)
+			assert.GreaterOrEqual(t, slices.Max(times), max(job.a.to, job.b.to)*roundLength, "end of %s", key)
+			assert.Equal(t, job.ends, all[len(all)-1].stale, "stale marker of %s", key)
+			for k := 1; k < len(times); k++ {
+				assert.InDelta(t, roundLength, times[k]-times[k-1], roundLength/2, "gap or duplicate in %s: %v", key, times)
+			}
+		}
+	}
+}

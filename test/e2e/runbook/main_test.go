@@ -1,0 +1,28 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build e2e
+
+// Package runbook_test follows docs/how-to/disaster-recovery.md and docs/how-to/membership.md with
+// real processes. Each test takes its commands from the page, and compares every sample afterward.
+// The history is older than the default retention, and new or wiped nodes get no settings, so a
+// default that takes effect costs samples.
+//
+// TestEveryProcedureHasTest in test/repo/docs fails if a row or section has no test here.
+package runbook_test
+
+import (
+	"flag"
+	"log"
+	"testing"
+
+	"github.com/deucaliondb/deucalion/test/framework/harness"
+)
+
+func TestMain(m *testing.M) {
+	// The tests mostly wait for timers, so the default does not depend on the number of cores.
+	if err := flag.Set("test.parallel", "5"); err != nil {
+		log.Fatal(err)
+	}
+	harness.Main(m)
+}

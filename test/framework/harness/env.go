@@ -1,0 +1,69 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package harness
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/test/framework/client"
+	"github.com/deucaliondb/deucalion/test/framework/local"
+)
+
+// Number returns the unsigned integer in the named environment variable, or fallback if it is
+// unset.
+func Number(t *testing.T, name string, fallback uint64) uint64 {
+	t.Helper()
+	s := os.Getenv(name)
+	if s == "" {
+		return fallback
+	}
+	n, err := strconv.ParseUint(s, 10, 64)
+	require.NoError(t, err, name)
+	return n
+}
+
+// Clients returns one client per node. The clients are closed when the test finishes.
+func Clients(t *testing.T, nodes []*local.Server) []*client.Client {
+	out := make([]*client.Client, 0, len(nodes))
+	for _, n := range nodes {
+		c := n.Client()
+		t.Cleanup(c.Close)
+		out = append(out, c)
+	}
+	return out
+}
+
+// ReadAll returns all samples of a node, using a linearizable read.
+func ReadAll(t *testing.T, n *local.Server) client.Data {
+	t.Helper()
+	cl := n.Client().At(client.Linearizable)
+	defer cl.Close()
+	var data client.Data
+	var err error
+	// A new cluster is ready before it has listed its bucket, and rejects remote reads until then.
+	Await(t, readyTimeout, "the first listing of the bucket", func(context.Context) error {
+		if data, err = cl.ReadAll(t.Context()); err != nil && strings.Contains(err.Error(), "has not been listed yet") {
+			return err
+		}
+		return nil
+	})
+	require.NoError(t, err, "data of %s", n.Name)
+	return data
+}
+
+// HasFlag reports whether a server binary, usually that of an earlier release, lists flag in its
+// help.
+func HasFlag(t *testing.T, bin, flag string) bool {
+	t.Helper()
+	help, err := exec.CommandContext(t.Context(), bin, "--help").CombinedOutput()
+	require.NoError(t, err, "%s", help)
+	return strings.Contains(string(help), flag)
+}

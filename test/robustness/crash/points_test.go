@@ -1,0 +1,97 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build e2e
+
+package crash_test
+
+import (
+	"bytes"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/internal/testkit/fault"
+)
+
+// points returns the failpoints listed in DEUCALION_CRASH_POINTS, or all of them if it is unset.
+func points(t *testing.T) []fault.Name {
+	t.Helper()
+	if given := os.Getenv("DEUCALION_CRASH_POINTS"); given != "" {
+		var out []fault.Name
+		for name := range strings.SplitSeq(given, ",") {
+			require.Contains(t, fault.All(), fault.Name(name), "DEUCALION_CRASH_POINTS")
+			out = append(out, fault.Name(name))
+		}
+		return out
+	}
+	return fault.All()
+}
+
+// TestPoints checks that every failpoint is used in the code, because a node could never crash at
+// an unused one.
+func TestPoints(t *testing.T) {
+	code := source(t)
+	for _, n := range fault.All() {
+		require.True(t, bytes.Contains(code, []byte("fault.Point(fault."+constant(t, n)+")")), "failpoint %s is not used", n)
+	}
+}
+
+// constant returns the name of the Go constant that package fault declares for failpoint n.
+func constant(t *testing.T, n fault.Name) string {
+	t.Helper()
+	names, err := os.ReadFile("../../../internal/testkit/fault/names.go")
+	require.NoError(t, err)
+	match := regexp.MustCompile(`(\w+) +Name = "` + regexp.QuoteMeta(string(n)) + `"`).FindSubmatch(names)
+	require.NotNil(t, match, "no constant for failpoint %s", n)
+	return string(match[1])
+}
+
+// source returns the concatenated source code of all packages that may contain failpoints.
+func source(t *testing.T) []byte {
+	t.Helper()
+	var all []byte
+	for _, dir := range []string{"storage", "fsm", "cluster"} {
+		err := filepath.WalkDir(filepath.Join("../../..", dir), func(p string, _ fs.DirEntry, err error) error {
+			if err != nil || !strings.HasSuffix(p, ".go") || strings.HasSuffix(p, "_test.go") {
+				return err
+			}
+			text, err := os.ReadFile(p)
+			all = append(all, text...)
+			return err
+		})
+		require.NoError(t, err)
+	}
+	return all
+}
+
+// crashOnHit chooses how many times the failpoint must be hit before the node crashes. The number
+// is lower for failpoints that are rarely reached.
+func crashOnHit(rng *rand.Rand, n fault.Name) int {
+	switch n {
+	case fault.RestoreHalf, fault.CatchUpFetched, fault.CatchUpBeforeCommit:
+		return 1 // Reached only once per start.
+	case fault.LogAfterTruncate, fault.CompactionBeforeInstall:
+		return 1 + rng.IntN(2)
+	default:
+		return 1 + rng.IntN(5)
+	}
+}
+
+// needsWipe reports whether the node should reach the failpoint with an empty data directory, which
+// makes it catch up from the leader's snapshot.
+func needsWipe(n fault.Name, rng *rand.Rand) bool {
+	switch n {
+	case fault.CatchUpFetching, fault.CatchUpFetched, fault.CatchUpBeforeCommit:
+		return true
+	case fault.RestoreHalf:
+		return rng.IntN(2) == 0
+	}
+	return false
+}

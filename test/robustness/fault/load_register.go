@@ -1,0 +1,344 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package fault
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"net/url"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/prometheus/prometheus/prompb"
+
+	"github.com/deucaliondb/deucalion/test/framework/client"
+)
+
+const (
+	// Writes per register; limits the cost of the linearizability check.
+	registerWrites   = 300
+	registerAttempts = 20              // attempts per write
+	registerTimeout  = 2 * time.Second // timeout of one write attempt or one read
+	// Timeout of a read through the load balancer, which may first have to eject a node.
+	balancedTimeout = 5 * time.Second
+	registerAhead   = 60 * time.Second // a register is read at its base time plus this offset
+	// maxStaleness must match StalenessFlag.
+	maxStaleness = 2 * time.Second
+)
+
+// StalenessFlag must be passed to the nodes. Most faults last longer than this limit, so a node
+// that serves stale reads is detected. Few faults last as long as the default of 10 s.
+const StalenessFlag = "--query.max-staleness=2s"
+
+// Registers is a workload that writes and reads series and records the history of these operations.
+// Each series is a monotonic register: the k-th write stores the value k at k milliseconds after a
+// base time, and a read returns the last sample. A read therefore reflects all earlier writes,
+// regardless of the order in which they arrived.
+type Registers struct {
+	targets  []*client.Client // the nodes, plus one entry for the load balancer per node
+	balanced *client.Client   // the load balancer, which Grafana would query
+	begin    time.Time
+	runLabel string // value of the "run" label
+
+	gaps *Gaps
+
+	stop context.CancelFunc
+	wg   sync.WaitGroup
+
+	mu       sync.Mutex // protects the fields below
+	current  *register
+	old      []*register // earlier registers, whose histories have not been checked yet
+	count    int
+	counts   RegisterCounts
+	failed   string // error of the last failed read through the load balancer
+	findings []string
+}
+
+// RegisterCounts counts the operations of a Registers workload.
+type RegisterCounts struct {
+	Writes       int `json:"writes"`        // acknowledged writes
+	Unknown      int `json:"unknown"`       // abandoned writes, whose outcome is unknown
+	Linearizable int `json:"linearizable"`  // successful linearizable reads
+	Bounded      int `json:"bounded"`       // successful reads with bounded staleness (the default)
+	Local        int `json:"local"`         // successful reads of a node's local state
+	MinIndex     int `json:"min_index"`     // successful read-your-writes reads
+	Unanswered   int `json:"unanswered"`    // failed reads, which are allowed
+	Judged       int `json:"judged"`        // operations in linearizable histories
+	BalancerErrs int `json:"balancer_errs"` // failed bounded reads through the load balancer
+}
+
+// StartRegisters starts three writers and six readers, which run until Stop. run is a label value
+// that distinguishes their series from those of other workloads.
+func StartRegisters(s *System, run string, seed uint64, gaps *Gaps) *Registers {
+	ctx, cancel := context.WithCancel(context.Background())
+	r := &Registers{begin: time.Now(), runLabel: run, gaps: gaps, stop: cancel}
+	for _, n := range s.Nodes {
+		r.targets = append(r.targets, n.Client())
+	}
+	r.balanced = client.New(s.Balancer)
+	for range s.Nodes {
+		r.targets = append(r.targets, r.balanced)
+	}
+	r.rotateLocked()
+	for i := range 3 {
+		r.start(ctx, seed, 3*i, r.writer)
+		r.start(ctx, seed, 3*i+1, r.linearizable)
+		r.start(ctx, seed, 3*i+2, r.bounded)
+	}
+	return r
+}
+
+func (r *Registers) start(ctx context.Context, seed uint64, client int, loop func(context.Context, int, *rand.Rand)) {
+	rng := rand.New(rand.NewPCG(seed, uint64(1000+client)))
+	r.wg.Go(func() {
+		for ctx.Err() == nil {
+			loop(ctx, client, rng)
+			pause(ctx, time.Duration(rng.IntN(120))*time.Millisecond)
+		}
+	})
+}
+
+// Stop stops the writers and readers and waits for them to return.
+func (r *Registers) Stop() {
+	r.stop()
+	r.wg.Wait()
+	for _, c := range r.targets {
+		c.Close()
+	}
+}
+
+func (r *Registers) now() int64 { return time.Since(r.begin).Nanoseconds() }
+
+func (r *Registers) rotateLocked() {
+	if r.current != nil {
+		r.old = append(r.old, r.current)
+	}
+	r.count++
+	r.current = &register{number: r.count, base: time.Now().UnixMilli()}
+}
+
+// nextWrite returns the current register and the next value to write to it.
+func (r *Registers) nextWrite() (*register, int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.current.sent == registerWrites {
+		r.rotateLocked()
+	}
+	r.current.sent++
+	return r.current, r.current.sent
+}
+
+func (r *Registers) inUse() *register {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.current
+}
+
+// stalenessProbe returns the newest register in which a stale read is detectable, and the value
+// that was acknowledged for it at time t. A register that was started after t is unsuitable,
+// because any result would be valid.
+func (r *Registers) stalenessProbe(t int64) (*register, int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if acked := r.current.ackedAt(t); acked > 0 || len(r.old) == 0 {
+		return r.current, acked
+	}
+	last := r.old[len(r.old)-1]
+	return last, last.ackedAt(t)
+}
+
+// updateCounts calls f with the lock held.
+func (r *Registers) updateCounts(f func(*RegisterCounts)) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	f(&r.counts)
+}
+
+func (r *Registers) findf(format string, args ...any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.findings) < 20 {
+		r.findings = append(r.findings, fmt.Sprintf(format, args...))
+	}
+}
+
+func (r *Registers) any(rng *rand.Rand) *client.Client { return r.targets[rng.IntN(len(r.targets))] }
+
+// writer writes one value. It retries on random targets until the write is acknowledged or the
+// attempts are used up.
+func (r *Registers) writer(ctx context.Context, id int, rng *rand.Rand) {
+	reg, v := r.nextWrite()
+	body, err := client.Encode([]prompb.TimeSeries{{
+		Labels:  client.Labels("__name__", "fault_register", "n", fmt.Sprint(reg.number), "run", r.runLabel),
+		Samples: []prompb.Sample{{Timestamp: reg.base + v, Value: float64(v)}},
+	}})
+	if err != nil {
+		r.findf("encode: %v", err)
+		return
+	}
+	call := r.now()
+	for try := 0; try < registerAttempts && ctx.Err() == nil; try++ {
+		index, err := r.write(ctx, r.any(rng), body)
+		if err == nil {
+			reg.recordWrite(id, v, call, r.now())
+			r.gaps.Writes.Mark()
+			r.updateCounts(func(c *RegisterCounts) { c.Writes++ })
+			if index != "" && rng.IntN(3) == 0 {
+				r.readOwnWrite(ctx, reg, v, index, r.any(rng))
+			}
+			return
+		}
+		pause(ctx, time.Duration(rng.IntN(50))*time.Millisecond)
+	}
+	reg.recordUnknownWrite(id, v, call)
+	r.updateCounts(func(c *RegisterCounts) { c.Unknown++ })
+}
+
+func (r *Registers) write(ctx context.Context, c *client.Client, body []byte) (index string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, registerTimeout)
+	defer cancel()
+	resp, err := c.WriteBody(ctx, body)
+	if err != nil {
+		return "", err
+	}
+	if resp.Status/100 == 4 {
+		r.findf("write rejected: %v", resp.Err())
+	}
+	return resp.Header.Get("X-Deucalion-Index"), resp.Err()
+}
+
+// readOwnWrite reads a value back, passing the log index of its write as the minimum index.
+func (r *Registers) readOwnWrite(ctx context.Context, reg *register, v int64, index string, c *client.Client) {
+	got, err := r.read(ctx, reg, c, http.Header{"X-Deucalion-Min-Index": {index}})
+	if err != nil {
+		r.updateCounts(func(c *RegisterCounts) { c.Unanswered++ })
+		return
+	}
+	r.updateCounts(func(c *RegisterCounts) { c.MinIndex++ })
+	if got < v {
+		r.findf("register %d: read at the index of write %d returned %d", reg.number, v, got)
+	}
+}
+
+func (r *Registers) linearizable(ctx context.Context, id int, rng *rand.Rand) {
+	reg := r.inUse()
+	acked := reg.ackedAt(r.now())
+	call := r.now()
+	got, err := r.read(ctx, reg, r.any(rng).At(client.Linearizable), nil)
+	if err != nil {
+		r.updateCounts(func(c *RegisterCounts) { c.Unanswered++ })
+		return
+	}
+	r.gaps.Linear.Mark()
+	reg.recordRead(id, got, call, r.now())
+	r.updateCounts(func(c *RegisterCounts) { c.Linearizable++ })
+	if got < acked {
+		r.findf("register %d: linearizable read returned %d after %d was acknowledged", reg.number, got, acked)
+	}
+}
+
+// local reads a node's local state. The value may be arbitrarily stale, but it must have been sent.
+func (r *Registers) local(ctx context.Context, rng *rand.Rand) {
+	reg := r.inUse()
+	got, err := r.read(ctx, reg, r.any(rng).At(client.Local), nil)
+	if err != nil {
+		r.updateCounts(func(c *RegisterCounts) { c.Unanswered++ })
+		return
+	}
+	r.updateCounts(func(c *RegisterCounts) { c.Local++ })
+	if sent := reg.attempted(r); got > sent {
+		r.findf("register %d: local read returned %d, but the largest value sent is %d", reg.number, got, sent)
+	}
+}
+
+// bounded reads at the default consistency level. Most reads go through the load balancer, which
+// ejects a lagging node. The others go directly to a node, which must itself reject the read if it
+// is too stale.
+func (r *Registers) bounded(ctx context.Context, _ int, rng *rand.Rand) {
+	if rng.IntN(8) == 0 {
+		r.local(ctx, rng)
+		return
+	}
+	reg, acked := r.stalenessProbe(r.now() - maxStaleness.Nanoseconds())
+	c := r.balanced
+	if rng.IntN(2) == 0 {
+		c = r.any(rng)
+	}
+	timeout := registerTimeout
+	if c == r.balanced {
+		timeout = balancedTimeout
+	}
+	got, err := r.readWithin(ctx, timeout, reg, c, nil)
+	if err != nil {
+		r.updateCounts(func(n *RegisterCounts) {
+			n.Unanswered++
+			if c == r.balanced && ctx.Err() == nil {
+				n.BalancerErrs++
+				r.failed = err.Error()
+			}
+		})
+		return
+	}
+	if c == r.balanced {
+		r.gaps.Reads.Mark()
+	}
+	r.updateCounts(func(c *RegisterCounts) { c.Bounded++ })
+	if sent := reg.attempted(r); got < acked || got > sent {
+		r.findf("register %d: bounded read returned %d; %d was acknowledged %s earlier, and the largest value sent is %d",
+			reg.number, got, acked, maxStaleness, sent)
+	}
+}
+
+var errUnexpectedResult = errors.New("unexpected query result")
+
+func (r *Registers) read(ctx context.Context, reg *register, c *client.Client, header http.Header) (int64, error) {
+	return r.readWithin(ctx, registerTimeout, reg, c, header)
+}
+
+// readWithin returns the value of a register, or 0 if it has not been written yet.
+func (r *Registers) readWithin(ctx context.Context, timeout time.Duration, reg *register, c *client.Client, header http.Header) (int64, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	params := url.Values{
+		"query": {fmt.Sprintf(`fault_register{n="%d",run="%s"}`, reg.number, r.runLabel)},
+		"time":  {client.Seconds(reg.base + registerAhead.Milliseconds())},
+	}
+	if header != nil {
+		d := *c
+		d.Header = header
+		c = &d
+	}
+	var data struct {
+		Result []struct {
+			Value client.Point `json:"value"`
+		} `json:"result"`
+	}
+	if err := c.Data(ctx, "/api/v1/query", params, &data); err != nil {
+		return 0, err
+	}
+	switch len(data.Result) {
+	case 0:
+		return 0, nil
+	case 1:
+		return strconv.ParseInt(data.Result[0].Value.Value, 10, 64)
+	}
+	r.findf("register %d: query returned %d series", reg.number, len(data.Result))
+	return 0, errUnexpectedResult
+}
+
+func (c *RegisterCounts) add(d RegisterCounts) {
+	c.Writes += d.Writes
+	c.Unknown += d.Unknown
+	c.Linearizable += d.Linearizable
+	c.Bounded += d.Bounded
+	c.Local += d.Local
+	c.MinIndex += d.MinIndex
+	c.Unanswered += d.Unanswered
+	c.Judged += d.Judged
+	c.BalancerErrs += d.BalancerErrs
+}

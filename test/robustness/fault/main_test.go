@@ -1,0 +1,85 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build e2e
+
+package fault_test
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/test/framework/netns"
+	"github.com/deucaliondb/deucalion/test/robustness/fault"
+)
+
+// program is the binary under test. The first test that needs it builds it.
+type program struct {
+	once  sync.Once
+	dir   string
+	bin   string
+	clock bool
+	err   error
+}
+
+var built program
+
+func (p *program) get(t *testing.T) (bin string, clock bool) {
+	t.Helper()
+	p.once.Do(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Minute)
+		defer cancel()
+		if p.dir, p.err = os.MkdirTemp("", "deucalion-fault-"); p.err == nil {
+			p.bin, p.clock, p.err = fault.BuildSkewed(ctx, p.dir)
+		}
+	})
+	require.NoError(t, p.err)
+	return p.bin, p.clock
+}
+
+func TestMain(m *testing.M) {
+	code := m.Run()
+	_ = os.RemoveAll(built.dir)
+	os.Exit(code)
+}
+
+// config is the configuration of the nodes.
+const config = `
+global: {scrape_interval: 1s, evaluation_interval: 1s}
+storage: {tsdb: {out_of_order_time_window: 30m}}
+`
+
+// newSystem creates a system that is closed when the test finishes.
+func newSystem(t *testing.T, number int) *fault.System {
+	t.Helper()
+	if err := netns.Check(); err != nil && os.Getenv("DEUCALION_FAULT_REQUIRED") != "1" {
+		t.Skip(err)
+	}
+	bin, clock := built.get(t)
+	dir := t.TempDir()
+	file := filepath.Join(dir, "prometheus.yml")
+	require.NoError(t, os.WriteFile(file, []byte(config), 0o644))
+	s, err := fault.NewSystem(fault.SystemOptions{
+		Bin: bin, Dir: dir, Number: number, Clock: clock, Flags: []string{"--config.file=" + file, fault.StalenessFlag},
+	})
+	require.NoError(t, err)
+	t.Cleanup(func() {
+		if t.Failed() {
+			for _, n := range append(s.Nodes, s.Spare) {
+				if log, err := os.ReadFile(n.Log); err == nil {
+					t.Logf("end of the log of %s:\n%s", n.Name, log[max(0, len(log)-5000):])
+				}
+			}
+		}
+		if err := s.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return s
+}

@@ -1,0 +1,36 @@
+#!/usr/bin/env bash
+# Copyright The Deucalion Authors
+# SPDX-License-Identifier: Apache-2.0
+#
+# fixture.sh VERSION: records the on-disk state of this tree for the upgrade tests.
+#
+# test/upgrade/testdata/VERSION.tar.gz is the data directory of one node after a kill -9, with a
+# snapshot and a log tail. VERSION.json holds the query results from before the kill. The data covers
+# writes, deletes, imports, remote-write positions and held samples of HA replicas.
+# VERSION/elections.tar.gz and VERSION/elections.json are the same for a node that was stopped at
+# every step of several HA elections. VERSION/bucket.tar.gz and VERSION/bucket.json hold a bucket
+# with uploaded blocks and a backup.
+#
+# Run it once on the commit of each release, and for each new log format level. It never overwrites
+# an existing recording.
+set -euo pipefail
+
+version=$1
+cd "$(dirname "$0")/../../.."
+target=test/upgrade/testdata/$version
+for archive in "$target.tar.gz" "$target"/{elections,bucket}.tar.gz; do
+  if [ -e "$archive" ]; then
+    echo "$archive already exists" >&2
+    exit 1
+  fi
+done
+out=$(mktemp -d)
+trap 'rm -rf "$out"' EXIT
+DEUCALION_FIXTURE=$out go test -tags disable_grpc_modules,remove_all_sd -timeout 10m -count 1 -run '^TestMake(Fixture|Elections|Bucket)$' ./test/upgrade
+mkdir -p "$target"
+cp "$out"/{elections,bucket}.* "$target"
+# Log segments are preallocated and nearly empty, so store them as sparse files.
+tar --create --sparse --hole-detection=raw --sort=name --owner=0 --group=0 --numeric-owner -C "$out/data" . |
+  gzip -9 -n >"$target.tar.gz"
+cp "$out/answers.json" "$target.json"
+ls -l "$target".* "$target"/{elections,bucket}.*
