@@ -229,7 +229,7 @@ func TestRecoveryFormingUnderKills(t *testing.T) {
 		if testing.Short() {
 			rounds = 2
 		}
-		for round, seed := range testseed.List(t, "DEUCALION_RECOVERY_SEED", rounds) {
+		for round, seed := range testseed.List(t, rounds) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			var nodes []*testNode
 			for i := range 3 {

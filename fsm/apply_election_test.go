@@ -406,7 +406,7 @@ func TestLogReaderFindsHeldSamples(t *testing.T) {
 // TestElectionIsDeterministic applies disorderly logs, which no real sender would produce, to a
 // state machine and to one that keeps being restored from its own snapshots.
 func TestElectionIsDeterministic(t *testing.T) {
-	for _, seed := range testseed.List(t, "DEUCALION_ELECTION_SEED", envInt("DEUCALION_ELECTION_RUNS", 3)) {
+	for _, seed := range testseed.List(t, envInt("DEUCALION_RUNS", 3)) {
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		f, l := newSingleNode(t)
 		g := newFSM(t, "")

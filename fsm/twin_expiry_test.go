@@ -75,7 +75,7 @@ func (w *twin) drawPolicy() (p expiry.Policy) {
 // runs with the entries of entry.LevelGracePeriod, and with those that record the retention times.
 func TestTwinGracePeriods(t *testing.T) {
 	for _, recordsTimes := range []bool{false, true} {
-		w := newTwin(t, testseed.List(t, "DEUCALION_TWIN_SEED", 1)[0])
+		w := newTwin(t, testseed.List(t, 1)[0])
 		w.gracePeriods, w.recordsTimes = true, recordsTimes
 		w.run(120)
 		require.Positive(t, w.events["hidden sample shown again"])

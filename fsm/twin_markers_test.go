@@ -24,11 +24,11 @@ const minMarkerEntries = 160
 // TestTwinMarkers is TestTwin at the level that records scraped series and stores lone markers. It
 // has more stale markers, and no HA replicas.
 func TestTwinMarkers(t *testing.T) {
-	runs := envInt("DEUCALION_TWIN_RUNS", 3)
+	runs := envInt("DEUCALION_RUNS", 3)
 	if testing.Short() {
 		runs = 1
 	}
-	for _, seed := range testseed.List(t, "DEUCALION_TWIN_SEED", runs) {
+	for _, seed := range testseed.List(t, runs) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := newTwin(t, seed)
 			w.level = entry.LevelScrapedSeries

@@ -44,14 +44,14 @@ const twinLevel = entry.LevelFamilies - 1
 //
 // To run it for longer, or to reproduce a failure:
 //
-//	DEUCALION_TWIN_RUNS=100 DEUCALION_TWIN_ENTRIES=200 go test -timeout 2h ./fsm -run TestTwin
-//	DEUCALION_TWIN_SEED=1 DEUCALION_TWIN_ENTRIES=200 go test ./fsm -run TestTwin
+//	DEUCALION_RUNS=100 DEUCALION_TWIN_ENTRIES=200 go test -timeout 2h ./fsm -run TestTwin
+//	DEUCALION_SEED=1 DEUCALION_TWIN_ENTRIES=200 go test ./fsm -run TestTwin
 func TestTwin(t *testing.T) {
-	runs, entries := envInt("DEUCALION_TWIN_RUNS", 5), envInt("DEUCALION_TWIN_ENTRIES", 120)
+	runs, entries := envInt("DEUCALION_RUNS", 5), envInt("DEUCALION_TWIN_ENTRIES", 120)
 	if testing.Short() {
-		runs, entries = envInt("DEUCALION_TWIN_RUNS", 1), envInt("DEUCALION_TWIN_ENTRIES", 60)
+		runs, entries = envInt("DEUCALION_RUNS", 1), envInt("DEUCALION_TWIN_ENTRIES", 60)
 	}
-	seeds := testseed.List(t, "DEUCALION_TWIN_SEED", runs)
+	seeds := testseed.List(t, runs)
 	// Each flush and compaction allocates megabytes of buffers for only a few hundred samples.
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	eventCounts := map[string]int{}
@@ -60,7 +60,7 @@ func TestTwin(t *testing.T) {
 			w := newTwin(t, seed)
 			t.Cleanup(func() {
 				if t.Failed() { // The generated entries do not depend on the length of the run.
-					t.Logf("To reproduce: DEUCALION_TWIN_SEED=%d DEUCALION_TWIN_ENTRIES=%d go test ./fsm -run '^TestTwin$'", seed,
+					t.Logf("To reproduce: DEUCALION_SEED=%d DEUCALION_TWIN_ENTRIES=%d go test ./fsm -run '^TestTwin$'", seed,
 						min(entries, len(w.log)))
 				}
 			})

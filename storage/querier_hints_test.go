@@ -30,7 +30,7 @@ func oneOf[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choi
 // A rate trusts the hint that a histogram has no reset, so the hint must agree with the values,
 // whatever lies between the samples of a chunk or has been deleted from it.
 func TestResetHintsForRates(t *testing.T) {
-	testseed.Run(t, "DEUCALION_STREAM_SEED", func(t *testing.T, seed uint64) {
+	testseed.Run(t, func(t *testing.T, seed uint64) {
 		x, r := openManual(t), rand.New(rand.NewPCG(seed, 0))
 		var refs [3]Ref
 		var counts [3]int64

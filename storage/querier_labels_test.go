@@ -151,7 +151,7 @@ func (m *labelModel) checkRandomCalls(cutoff int64) {
 }
 
 func TestLabelCallsMatchModel(t *testing.T) {
-	testseed.Run(t, "DEUCALION_LABELS_SEED", func(t *testing.T, seed uint64) {
+	testseed.Run(t, func(t *testing.T, seed uint64) {
 		m, cutoff := newLabelModel(t, seed, 1200), int64(math.MinInt64)
 		for round := range 16 {
 			m.write(1 + m.rnd.IntN(len(m.series)))

@@ -104,7 +104,7 @@ func (m *precedenceModel) run() {
 }
 
 func TestFirstWriteWins(t *testing.T) {
-	for _, seed := range testseed.List(t, "DEUCALION_PRECEDENCE_SEED", 4) {
+	for _, seed := range testseed.List(t, 4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			(&precedenceModel{newHarness(t), rand.New(rand.NewPCG(seed, 0)), samples{}, samples{}}).run()
 		})

@@ -36,7 +36,7 @@ const rejection = "rejection"
 
 // knownDeviations lists the seeds for which TestHAQueries fails, with the name of each failure and
 // the limit that explains it. The seeds 6001 to 6500 have no others. To see the samples behind a
-// failure, run TestHAQueries with DEUCALION_HA_SEED.
+// failure, run TestHAQueries with DEUCALION_SEED.
 var knownDeviations = map[uint64]map[string]limit{
 	// A replica restarts while the healthy one lags, and takes over. The late results of the healthy
 	// one are rejected, because there is no out-of-order window.

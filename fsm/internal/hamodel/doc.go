@@ -8,8 +8,8 @@
 // machine through sharded queues, in simulated time. PromQL results, both during the run and
 // afterwards, must match those of a reference replica that never fails.
 //
-//	DEUCALION_HA_SEED=7 go test -v ./fsm/internal/hamodel    # repeat one seed
-//	DEUCALION_HA_RUNS=500 go test ./fsm/internal/hamodel     # run more seeds
+//	DEUCALION_SEED=7 go test -v ./fsm/internal/hamodel    # repeat one seed
+//	DEUCALION_RUNS=500 go test ./fsm/internal/hamodel     # run more seeds
 //
 // About 3% of all seeds deviate from the reference. Because the rules of the election are frozen
 // (frozen_test.go), such a seed is pinned with the limit that explains it (deviations_test.go).

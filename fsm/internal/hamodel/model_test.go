@@ -18,12 +18,12 @@ import (
 
 // forSeeds runs f for n seeds, unless the environment asks for others.
 func forSeeds(t *testing.T, n int, f func(t *testing.T, seed uint64)) {
-	if text := os.Getenv("DEUCALION_HA_RUNS"); text != "" {
+	if text := os.Getenv("DEUCALION_RUNS"); text != "" {
 		var err error
 		n, err = strconv.Atoi(text)
-		require.NoError(t, err, "DEUCALION_HA_RUNS")
+		require.NoError(t, err, "DEUCALION_RUNS")
 	}
-	for _, seed := range testseed.List(t, "DEUCALION_HA_SEED", n) {
+	for _, seed := range testseed.List(t, n) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
 			f(t, seed)

@@ -10,21 +10,20 @@ import (
 )
 
 func TestList(t *testing.T) {
-	const env = "DEUCALION_TESTSEED_SEED"
 	t.Setenv(ExploreEnv, "")
-	require.Equal(t, []uint64{1, 2, 3}, List(t, env, 3))
+	require.Equal(t, []uint64{1, 2, 3}, List(t, 3))
 
 	regressions["TestList"] = []uint64{77, 2}
 	t.Cleanup(func() { delete(regressions, "TestList") })
-	require.Equal(t, []uint64{77, 2, 1, 3}, List(t, env, 4))
+	require.Equal(t, []uint64{77, 2, 1, 3}, List(t, 4))
 	t.Run("a short run of a subtest has all regressions", func(t *testing.T) {
-		require.Equal(t, []uint64{77, 2}, List(t, env, 1))
+		require.Equal(t, []uint64{77, 2}, List(t, 1))
 	})
 
 	t.Setenv(ExploreEnv, "1")
-	require.Len(t, List(t, env, 3), 3)
-	require.NotEqual(t, List(t, env, 3), List(t, env, 3))
+	require.Len(t, List(t, 3), 3)
+	require.NotEqual(t, List(t, 3), List(t, 3))
 
-	t.Setenv(env, "9")
-	require.Equal(t, []uint64{9}, List(t, env, 3))
+	t.Setenv(Env, "9")
+	require.Equal(t, []uint64{9}, List(t, 3))
 }

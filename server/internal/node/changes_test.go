@@ -123,7 +123,7 @@ func (m *cacheModel) answer(ctx context.Context, query string, span, step time.D
 
 // TestResultCacheIsExact refreshes panels after every kind of change, with and without the cache.
 func TestResultCacheIsExact(t *testing.T) {
-	testseed.Run(t, "DEUCALION_CACHE_SEED", func(t *testing.T, seed uint64) {
+	testseed.Run(t, func(t *testing.T, seed uint64) {
 		for _, withBucket := range []bool{false, true} {
 			synctest.Test(t, func(t *testing.T) { newCacheModel(t, seed, withBucket).run() })
 		}

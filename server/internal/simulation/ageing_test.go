@@ -56,7 +56,7 @@ func TestAgeing(t *testing.T) {
 	months, err := strconv.Atoi(cmp.Or(os.Getenv(envMonths), "25"))
 	require.NoError(t, err, envMonths)
 	require.GreaterOrEqual(t, months, 3, envMonths)
-	testseed.Run(t, envSeed, func(t *testing.T, seed uint64) {
+	testseed.Run(t, func(t *testing.T, seed uint64) {
 		inWorld(t, seed, 0, func(w *world) { newAgeing(w).run(months) })
 	})
 }

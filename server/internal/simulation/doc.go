@@ -10,7 +10,7 @@
 // or map iteration order. Test names and variables call a run a "life":
 //
 //	make simulation LIVES=200
-//	make simulation DEUCALION_SIMULATION_SEED=7 DEUCALION_SIMULATION_FAULTS=3,17
+//	make simulation DEUCALION_SEED=7 DEUCALION_SIMULATION_FAULTS=3,17
 //
 // # Tests
 //

@@ -28,11 +28,11 @@ import (
 )
 
 const (
-	envSeed    = "DEUCALION_SIMULATION_SEED"
+	envSeed    = "DEUCALION_SEED"
 	envFaults  = "DEUCALION_SIMULATION_FAULTS"  // a number of faults, or a list of fault indexes
 	envOutages = "DEUCALION_SIMULATION_OUTAGES" // if not empty, the faults are quorum losses
 	envNodes   = "DEUCALION_SIMULATION_NODES"   // the cluster size in TestOutages and TestGrayFailures
-	envRuns    = "DEUCALION_SIMULATION_LIVES"   // the number of runs
+	envRuns    = "DEUCALION_RUNS"   // the number of runs
 	envTimeout = "DEUCALION_SIMULATION_TIMEOUT" // the limit on the real time of a run; 0 disables it
 
 	faultsPerRun = 215 // with the slow faults in between, 250 in about an hour of simulated time
@@ -45,7 +45,7 @@ const (
 
 // TestLife executes a single run. TestLives and TestOutages call it in subprocesses.
 func TestLife(t *testing.T) {
-	seed, faults := testseed.List(t, envSeed, 1)[0], indexes(20)
+	seed, faults := testseed.List(t, 1)[0], indexes(20)
 	if s := os.Getenv(envFaults); s != "" {
 		faults = nil
 		for _, f := range strings.Split(s, ",") {
@@ -90,7 +90,7 @@ func seeds(t *testing.T) iter.Seq[uint64] { return seedsForLongRuns(t, 1) }
 // seedsForLongRuns is like seeds for a test in which one run takes as long as cost ordinary runs.
 func seedsForLongRuns(t *testing.T, cost int) iter.Seq[uint64] {
 	t.Helper()
-	all := testseed.List(t, envSeed, (runCount(t)+cost-1)/cost)
+	all := testseed.List(t, (runCount(t)+cost-1)/cost)
 	return func(yield func(uint64) bool) {
 		for _, seed := range all {
 			t.Logf("seed %d", seed)
@@ -120,7 +120,7 @@ func TestOutages(t *testing.T) {
 
 func runMany(t *testing.T, faults int) {
 	t.Helper()
-	all := testseed.List(t, envSeed, runCount(t))
+	all := testseed.List(t, runCount(t))
 	var wait sync.WaitGroup
 	work := make(chan uint64)
 	for range runtime.NumCPU() {

@@ -9,30 +9,17 @@ import (
 	"context"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
-
-// buildOldClient compiles oldclient, which is a separate module, and returns the binary's path.
-func buildOldClient(t *testing.T) string {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
-	defer cancel()
-	bin := filepath.Join(t.TempDir(), "oldclient")
-	cmd := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-o", bin, ".")
-	cmd.Dir = "oldclient"
-	out, err := cmd.CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	return bin
-}
 
 func callOldClient(t *testing.T, bin string, args ...string) string {
 	t.Helper()
@@ -46,7 +33,7 @@ func callOldClient(t *testing.T, bin string, args ...string) string {
 // TestOldStubs calls the gRPC admin API through the stubs that were released with Prometheus 2.5. A
 // successful call must have taken effect on all nodes by the time it returns.
 func TestOldStubs(t *testing.T) {
-	bin := buildOldClient(t)
+	bin := harness.Build(t, framework.OldClient)
 	onSoloAndFollower(t, func(t *testing.T, n *local.Server, others []*local.Server) {
 		at := write(t, n, "m", 3)
 		out := callOldClient(t, bin, n.Addr, "m", "1|2")

@@ -36,7 +36,7 @@ const (
 // BenchmarkWorstQuery reports the CPU time of our engine on our store, relative to Prometheus's
 // engine on a stock TSDB. Queries refused for lack of memory would flatter us, so they do not count.
 func BenchmarkWorstQuery(b *testing.B) {
-	seed := testseed.List(b, seedEnv, 1)[0]
+	seed := testseed.List(b, 1)[0]
 	r := newRandom(seed, 0)
 	all := generateSeries(r, benchmarkScale)
 	store := loadStore(b, r, all)

@@ -34,7 +34,7 @@ func (storeChanges) Untracked(context.Context, *promstorage.SelectHints, []*labe
 // A random query whose range moves has the same values, annotations and errors with the result cache
 // as without it.
 func TestRandomRefreshes(t *testing.T) {
-	testseed.Run(t, seedEnv, func(t *testing.T, seed uint64) {
+	testseed.Run(t, func(t *testing.T, seed uint64) {
 		r := newRandom(seed, 0)
 		store := loadStore(t, r, generateSeries(r, 1))
 		var requests, hits int

@@ -20,7 +20,7 @@ const queriesPerSeed = 1300
 
 // Our engine has the values, errors, annotations and statistics of Prometheus's.
 func TestRandomQueries(t *testing.T) {
-	testseed.Run(t, seedEnv, func(t *testing.T, seed uint64) {
+	testseed.Run(t, func(t *testing.T, seed uint64) {
 		r := newRandom(seed, 0)
 		all := generateSeries(r, 1)
 		store := loadStore(t, r, all)

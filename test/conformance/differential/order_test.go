@@ -59,7 +59,7 @@ func TestOrderOfGroups(t *testing.T) {
 
 // With churn, each part of the range has other series. That must not change the order of groups.
 func TestOrderOfGroupsWithChurn(t *testing.T) {
-	testseed.Run(t, seedEnv, func(t *testing.T, seed uint64) {
+	testseed.Run(t, func(t *testing.T, seed uint64) {
 		// The first series has no rate, and only the last steps show which group comes first.
 		all := []series{line(0, 0, 0, 5, 5, 1), line(1, 0, 1, 280, 300, 1), line(2, 0, 0, 0, 50, 1), line(3, 0, 1, 0, 50, 1)}
 		r := newRandom(seed, 0)

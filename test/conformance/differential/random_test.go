@@ -9,8 +9,6 @@ import (
 	"math/rand/v2"
 )
 
-const seedEnv = "DEUCALION_QUERY_SEED"
-
 // random is a seeded source of choices.
 type random struct{ *rand.Rand }
 

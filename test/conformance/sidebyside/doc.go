@@ -3,7 +3,7 @@
 
 // Package sidebyside runs a cluster and a stock Prometheus, of the release that Deucalion is built
 // on, with the same configuration, targets and rules. It compares their series, rules, alerts and
-// the shapes of all API responses. DEUCALION_SIDEBYSIDE_TIME sets how long both run (default 40s;
+// the shapes of all API responses. DEUCALION_DURATION sets how long both run (default 40s;
 // "make sidebyside" uses 10m).
 //
 // The starts_*.go files ingest start timestamps by every protocol, and compare every read path.

@@ -34,10 +34,10 @@ var errDiffers = errors.New("responses differ")
 
 func TestSideBySide(t *testing.T) {
 	length := 40 * time.Second
-	if s := os.Getenv("DEUCALION_SIDEBYSIDE_TIME"); s != "" {
+	if s := os.Getenv("DEUCALION_DURATION"); s != "" {
 		var err error
 		length, err = time.ParseDuration(s)
-		require.NoError(t, err, "DEUCALION_SIDEBYSIDE_TIME")
+		require.NoError(t, err, "DEUCALION_DURATION")
 	}
 	bin := harness.BuildStock(t) // This may take minutes.
 	targets := startExporters(t)

@@ -104,12 +104,12 @@ func startAlertmanager(t *testing.T) (*local.Server, *inbox) {
 
 // TestEachAlertOnce kills the leader every 20 s while alerts fire and resolve. Each of two
 // independent Alertmanagers must send exactly one firing notification per alert, and one resolved
-// notification if the alert resolves. DEUCALION_ALERTS_SECONDS sets the duration (60 by default).
+// notification if the alert resolves. DEUCALION_DURATION sets the duration (60s by default).
 func TestEachAlertOnce(t *testing.T) {
 	t.Parallel()
 	am1, in1 := startAlertmanager(t)
 	am2, in2 := startAlertmanager(t)
-	length := time.Duration(harness.Number(t, "DEUCALION_ALERTS_SECONDS", 60)) * time.Second
+	length := harness.Duration(t, 60*time.Second)
 	flag := configure(t, "groups: []", am1.Addr, am2.Addr)
 	c := harness.New(t, flag, "--rules.alert.resend-delay="+resend)
 	start := time.Now().Add(5 * time.Second) // Leave time for the nodes to reload.

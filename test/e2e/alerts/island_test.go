@@ -80,10 +80,10 @@ scrape_configs:
 // TestLostMajority tests island mode, the degraded mode without quorum. It kills two of three
 // nodes, and restarts the third during the outage. Alertmanager must send one notification per
 // alert, and afterwards every node must have the samples scraped during the outage.
-// DEUCALION_ISLAND_SECONDS sets the length of the outage (70 by default).
+// DEUCALION_DURATION sets the length of the outage (70s by default).
 func TestLostMajority(t *testing.T) {
 	t.Parallel()
-	outage := time.Duration(harness.Number(t, "DEUCALION_ISLAND_SECONDS", 70)) * time.Second
+	outage := harness.Duration(t, 70*time.Second)
 	am, in := startAlertmanager(t)
 	x := startExporter(t)
 	c := harness.New(t, configureIsland(t, x, am.Addr))

@@ -8,7 +8,8 @@ package crashloop_test
 import (
 	"testing"
 
+	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 )
 
-func TestMain(m *testing.M) { harness.Main(m, "plants") }
+func TestMain(m *testing.M) { harness.MainWith(m, framework.FaultServer) }

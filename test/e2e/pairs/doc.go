@@ -6,7 +6,7 @@
 // in turn. Queries must return the same results as on a third Prometheus that never fails, both
 // during the faults and afterwards. queries_test.go lists the queries and derives their tolerances.
 //
-// DEUCALION_PAIRS_TIME sets how long each run injects faults (default 25s),
-// DEUCALION_PAIRS_INTERVAL sets the scrape interval (default 1s), and DEUCALION_PAIRS_SEED
+// DEUCALION_DURATION sets how long each run injects faults (default 25s),
+// DEUCALION_PAIRS_INTERVAL sets the scrape interval (default 1s), and DEUCALION_SEED
 // determines the faults.
 package pairs

@@ -16,7 +16,7 @@ import (
 
 var (
 	// length is how long a run injects faults.
-	length = duration("DEUCALION_PAIRS_TIME", 25*time.Second)
+	length = duration("DEUCALION_DURATION", 25*time.Second)
 	// interval is the scrape and evaluation interval. All other durations are scaled to it.
 	interval = duration("DEUCALION_PAIRS_INTERVAL", time.Second)
 	// every is interval in milliseconds.

@@ -34,7 +34,7 @@ func start(t *testing.T, config string) *local.Cluster {
 	return c
 }
 
-func TestPair(t *testing.T) { testseed.Run(t, "DEUCALION_PAIRS_SEED", pairUnderFaults) }
+func TestPair(t *testing.T) { testseed.Run(t, pairUnderFaults) }
 
 func pairUnderFaults(t *testing.T, seed uint64) {
 	bin := harness.BuildStock(t)

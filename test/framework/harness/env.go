@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -28,6 +29,19 @@ func Number(t *testing.T, name string, fallback uint64) uint64 {
 	n, err := strconv.ParseUint(s, 10, 64)
 	require.NoError(t, err, name)
 	return n
+}
+
+// Duration returns how long a test keeps up its load or faults: DEUCALION_DURATION, or fallback if
+// that is unset.
+func Duration(t *testing.T, fallback time.Duration) time.Duration {
+	t.Helper()
+	s := os.Getenv("DEUCALION_DURATION")
+	if s == "" {
+		return fallback
+	}
+	d, err := time.ParseDuration(s)
+	require.NoError(t, err, "DEUCALION_DURATION")
+	return d
 }
 
 // Clients returns one client per node. The clients are closed when the test finishes.

@@ -47,11 +47,11 @@ var (
 
 // TestCrashPoints crashes a node at one failpoint per round and checks that no data is lost. See
 // the package comment for details.
-func TestCrashPoints(t *testing.T) { testseed.Run(t, "DEUCALION_CRASH_SEED", crashAtPoints) }
+func TestCrashPoints(t *testing.T) { testseed.Run(t, crashAtPoints) }
 
 func crashAtPoints(t *testing.T, seed uint64) {
-	rounds := int(harness.Number(t, "DEUCALION_CRASH_ROUNDS", 4))
-	t.Logf("DEUCALION_CRASH_ROUNDS=%d DEUCALION_CRASH_SEED=%d", rounds, seed)
+	rounds := int(harness.Number(t, "DEUCALION_RUNS", 4))
+	t.Logf("DEUCALION_RUNS=%d DEUCALION_SEED=%d", rounds, seed)
 	conf := filepath.Join(t.TempDir(), "deucalion.yml")
 	require.NoError(t, os.WriteFile(conf, []byte("storage:\n  tsdb: {out_of_order_time_window: 1h}\n"+
 		"  exemplars: {max_exemplars: 1000}\n"), 0o644))

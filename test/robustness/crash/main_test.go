@@ -8,7 +8,8 @@ package crash_test
 import (
 	"testing"
 
+	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 )
 
-func TestMain(m *testing.M) { harness.Main(m, "faults") }
+func TestMain(m *testing.M) { harness.MainWith(m, framework.FaultServer) }

@@ -24,6 +24,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
@@ -84,8 +85,8 @@ func newClockSuite(t *testing.T) *clockSuite {
 	for _, n := range s.cluster.Nodes {
 		file := filepath.Join(dir, n.Name+".clock")
 		s.clocks[n.Name] = file
-		require.NoError(t, fault.SetClock(file, 0))
-		require.NoError(t, n.Start(fault.ClockVariable+"="+file))
+		require.NoError(t, framework.SetClock(file, 0))
+		require.NoError(t, n.Start(framework.ClockEnv+"="+file))
 	}
 	s.awaitSteadyState(time.Now())
 	return s
@@ -221,7 +222,7 @@ func TestClocksTogether(t *testing.T) {
 	for _, ahead := range []time.Duration{2 * time.Hour, 0, -5 * time.Minute, 0} {
 		set := time.Now()
 		for _, file := range s.clocks {
-			require.NoError(t, fault.SetClock(file, ahead))
+			require.NoError(t, framework.SetClock(file, ahead))
 		}
 		for _, n := range s.cluster.Nodes {
 			harness.Await(t, clockTimeout, fmt.Sprintf("new scrapes and rule results, clocks ahead by %s", ahead), func(ctx context.Context) error {
@@ -263,7 +264,7 @@ func (s *clockSuite) skewAndRestore(victim *local.Server, by time.Duration, seri
 	awaitAccepted(time.Now(), nil)
 
 	jumped := time.Now()
-	require.NoError(s, fault.SetClock(s.clocks[victim.Name], by))
+	require.NoError(s, framework.SetClock(s.clocks[victim.Name], by))
 	time.Sleep(time.Until(jumped.Add(clockHold)))
 	requireNoRejections := func() {
 		s.Helper()
@@ -282,7 +283,7 @@ func (s *clockSuite) skewAndRestore(victim *local.Server, by time.Duration, seri
 	}
 
 	since = time.Now()
-	require.NoError(s, fault.SetClock(s.clocks[victim.Name], 0))
+	require.NoError(s, framework.SetClock(s.clocks[victim.Name], 0))
 	awaitAccepted(since, nil)
 	s.awaitSteadyState(since)
 	cancel()

@@ -32,7 +32,7 @@ func failoverLimit() time.Duration {
 
 // TestFailover kills the leader several times under load. The next write must be acknowledged
 // promptly, and writers may only see retryable errors. It needs no namespaces, so any user can run
-// it. DEUCALION_FAILOVERS sets the number of kills.
+// it. DEUCALION_RUNS sets the number of kills.
 func TestFailover(t *testing.T) {
 	bin, err := local.Build(t.Context(), t.TempDir(), "")
 	require.NoError(t, err)
@@ -44,7 +44,7 @@ func TestFailover(t *testing.T) {
 	})
 	defer w.Stop()
 	var gaps []time.Duration
-	for range harness.Number(t, "DEUCALION_FAILOVERS", 3) {
+	for range harness.Number(t, "DEUCALION_RUNS", 3) {
 		harness.Progress(t, l, 200)
 		leader := harness.Leader(t, c)
 		require.NoError(t, leader.Kill())

@@ -6,6 +6,8 @@ package fault
 import (
 	"context"
 	"time"
+
+	"github.com/deucaliondb/deucalion/test/framework"
 )
 
 // jumps returns the offsets by which a node's clock may jump.
@@ -26,9 +28,9 @@ func clockFaults() []Fault {
 func jump(ctx context.Context, n *Nemesis, node *Node) error {
 	all := jumps()
 	by := all[n.rng.IntN(len(all))]
-	if err := SetClock(node.clock, by); err != nil {
+	if err := framework.SetClock(node.clock, by); err != nil {
 		return err
 	}
 	n.hold(ctx, time.Second, 5*time.Second)
-	return SetClock(node.clock, 0)
+	return framework.SetClock(node.clock, 0)
 }

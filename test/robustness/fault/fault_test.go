@@ -25,12 +25,12 @@ import (
 // seconds is the default duration of a run.
 const seconds = 30
 
-// options reads DEUCALION_FAULT_SECONDS, DEUCALION_FAULT_FAULTS (the maximum number of faults) and
+// options reads DEUCALION_DURATION, DEUCALION_FAULT_FAULTS (the maximum number of faults) and
 // DEUCALION_FAULT_ONLY (a regular expression that selects faults by name).
 func options(t *testing.T, seed uint64) fault.Options {
 	o := fault.Options{
 		Seed:   seed,
-		Time:   time.Duration(harness.Number(t, "DEUCALION_FAULT_SECONDS", seconds)) * time.Second,
+		Time:   harness.Duration(t, seconds*time.Second),
 		Faults: int(harness.Number(t, "DEUCALION_FAULT_FAULTS", 0)),
 		Logf:   t.Logf,
 	}
@@ -57,10 +57,10 @@ func publish(t *testing.T, r *fault.Report, name string) {
 // TestNamespaces injects faults into three nodes in network namespaces behind a real load balancer.
 // DEUCALION_FAULT_CLUSTERS (default 1) such systems run in parallel, with consecutive seeds.
 func TestNamespaces(t *testing.T) {
-	if testing.Short() && os.Getenv("DEUCALION_FAULT_SECONDS") == "" {
+	if testing.Short() && os.Getenv("DEUCALION_DURATION") == "" {
 		t.Skip("skipped in short mode; run make faults")
 	}
-	testseed.Run(t, "DEUCALION_FAULT_SEED", faultsInNamespaces)
+	testseed.Run(t, faultsInNamespaces)
 }
 
 func faultsInNamespaces(t *testing.T, seed uint64) {

@@ -6,48 +6,19 @@
 package fault_test
 
 import (
-	"context"
 	"os"
 	"path/filepath"
-	"sync"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/test/framework"
+	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/netns"
 	"github.com/deucaliondb/deucalion/test/robustness/fault"
 )
 
-// program is the binary under test. The first test that needs it builds it.
-type program struct {
-	once  sync.Once
-	dir   string
-	bin   string
-	clock bool
-	err   error
-}
-
-var built program
-
-func (p *program) get(t *testing.T) (bin string, clock bool) {
-	t.Helper()
-	p.once.Do(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Minute)
-		defer cancel()
-		if p.dir, p.err = os.MkdirTemp("", "deucalion-fault-"); p.err == nil {
-			p.bin, p.clock, p.err = fault.BuildSkewed(ctx, p.dir)
-		}
-	})
-	require.NoError(t, p.err)
-	return p.bin, p.clock
-}
-
-func TestMain(m *testing.M) {
-	code := m.Run()
-	_ = os.RemoveAll(built.dir)
-	os.Exit(code)
-}
+func TestMain(m *testing.M) { harness.Main(m) }
 
 // config is the configuration of the nodes.
 const config = `
@@ -61,7 +32,7 @@ func newSystem(t *testing.T, number int) *fault.System {
 	if err := netns.Check(); err != nil && os.Getenv("DEUCALION_FAULT_REQUIRED") != "1" {
 		t.Skip(err)
 	}
-	bin, clock := built.get(t)
+	bin, clock := harness.Build(t, framework.FaultServer), true
 	dir := t.TempDir()
 	file := filepath.Join(dir, "prometheus.yml")
 	require.NoError(t, os.WriteFile(file, []byte(config), 0o644))

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
@@ -105,7 +106,7 @@ func (n *Node) start() error {
 	if n.Running() {
 		return nil
 	}
-	return n.Start(ClockVariable + "=" + n.clock)
+	return n.Start(framework.ClockEnv + "=" + n.clock)
 }
 
 // await waits until a node is ready. It restarts the node if it exits, because a disk fault may

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 	"github.com/deucaliondb/deucalion/test/framework/netns"
@@ -92,7 +93,7 @@ func (s *System) open(o SystemOptions) (err error) {
 		n := &Node{Server: server, host: s.net.Hosts[i]}
 		if o.Clock {
 			n.clock = filepath.Join(o.Dir, server.Name+".clock")
-			if err := SetClock(n.clock, 0); err != nil {
+			if err := framework.SetClock(n.clock, 0); err != nil {
 				return err
 			}
 		}

@@ -16,8 +16,8 @@
 //
 // The tests need root, loop devices, fanotify permission events, mkfs.ext4 and mkfs.xfs, and skip
 // without them. These environment variables control them:
-//   - DEUCALION_POWER_RUNS is the number of seeds (1 by default, 4 in "make power"). Four
+//   - DEUCALION_RUNS is the number of seeds (1 by default, 4 in "make power"). Four
 //     consecutive seeds give each cluster every combination of its operations and faults.
-//   - DEUCALION_POWER_SEED replaces the fixed seeds of internal/testkit/testseed.
+//   - DEUCALION_SEED replaces the fixed seeds of internal/testkit/testseed.
 //   - DEUCALION_POWER_ONLY is a regular expression that selects rounds, such as "full.*flush".
 package power

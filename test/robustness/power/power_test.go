@@ -57,12 +57,12 @@ var (
 
 // TestPower interrupts every operation in every setup. See the package comment.
 func TestPower(t *testing.T) {
-	runs := int(harness.Number(t, "DEUCALION_POWER_RUNS", 1))
+	runs := int(harness.Number(t, "DEUCALION_RUNS", 1))
 	all := setups
 	if !testing.Short() {
 		all = slices.Concat(setups, longSetups)
 	}
-	for _, seed := range testseed.List(t, "DEUCALION_POWER_SEED", runs) {
+	for _, seed := range testseed.List(t, runs) {
 		for i, s := range all {
 			t.Run(fmt.Sprintf("%s,seed=%d", s.name, seed), func(t *testing.T) {
 				t.Parallel()

@@ -15,10 +15,10 @@ set -uo pipefail
 cd "$(dirname "$0")/../../.."
 
 # With this seed, the fault suite partitions the leader and followers for almost 5 s each.
-faults='DEUCALION_FAULT_ONLY=^node.cut.off,DEUCALION_FAULT_SEED=3111,DEUCALION_FAULT_FAULTS=4,DEUCALION_FAULT_SECONDS=100,DEUCALION_FAULT_NET=99'
+faults='DEUCALION_FAULT_ONLY=^node.cut.off,DEUCALION_SEED=3111,DEUCALION_FAULT_FAULTS=4,DEUCALION_FAULT_SECONDS=100,DEUCALION_FAULT_NET=99'
 
 # One simulation run of a whole cluster.
-life='DEUCALION_SIMULATION_SEED=5,DEUCALION_SIMULATION_FAULTS=60'
+life='DEUCALION_SEED=5,DEUCALION_SIMULATION_FAULTS=60'
 
 node=server/internal/node
 simulation=server/internal/simulation
@@ -34,8 +34,8 @@ skip-log-fsync        cluster     TestPowerLoss                   -
 apply-twice           cluster     TestReplayBeginsAtTheSnapshot   -
 lose-delete-at-flush  storage     TestDeleteRacesFlush            -
 lose-delete-at-merge  storage     TestDeleteRacesMerge            -
-forget-out-of-order   fsm         TestTwin                        DEUCALION_TWIN_RUNS=3
-restore-keeps-tables  fsm         TestTwin                        DEUCALION_TWIN_RUNS=3
+forget-out-of-order   fsm         TestTwin                        DEUCALION_RUNS=3
+restore-keeps-tables  fsm         TestTwin                        DEUCALION_RUNS=3
 stale-series-ref      storage     TestStaleRef                    -
 ignore-checksum       fsm         TestSnapshotDamage              -
 ignore-log-checksum   cluster/raftlog TestEveryFlippedBitIsFound  -
@@ -58,7 +58,7 @@ stale-linearizable    $simulation TestLife                    $life
 skip-log-fsync        $simulation TestLife                    $life
 apply-twice           $simulation TestLife                    $life
 stale-series-ref      $simulation TestLife                    $life
-hide-foreign-blocks   $simulation TestOwnership               DEUCALION_SIMULATION_SEED=1
+hide-foreign-blocks   $simulation TestOwnership               DEUCALION_SEED=1
 ignore-staleness      test/robustness/fault  TestNamespaces                  $faults
 "
 

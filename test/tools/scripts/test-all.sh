@@ -126,7 +126,7 @@ suite "test" test
 # The memory suite comes first, so that it runs beside test/e2e/alerts, which mostly waits.
 suite "processes" processes SHORT=-short ALSO=./test/robustness/memory E2E=1
 suite "long tests" long
-suite "twin" twin DEUCALION_TWIN_RUNS=5 DEUCALION_TWIN_ENTRIES=120
+suite "twin" twin DEUCALION_RUNS=5 DEUCALION_TWIN_ENTRIES=120
 # Network namespaces, mounts and cgroups need root. For any other user, the suites above skipped
 # those tests.
 root=()
@@ -135,7 +135,7 @@ if [ "$(id -u)" -ne 0 ]; then
   step "root-only tests" "${root[@]}" "${make[@]}" root-test
 fi
 step "debian's file system tools" "${root[@]}" test/tools/scripts/debian-install.sh mkfs.ext4=e2fsprogs mkfs.xfs=xfsprogs
-step "power cuts" "${root[@]}" "${make[@]}" power SHORT=-short DEUCALION_POWER_RUNS=1
+step "power cuts" "${root[@]}" "${make[@]}" power SHORT=-short DEUCALION_RUNS=1
 step "low disks" "${root[@]}" "${make[@]}" disks SHORT="$disks"
 step "overload" "${root[@]}" "${make[@]}" overload
 
@@ -151,10 +151,10 @@ collect "debian package"
 
 start "injected bugs, real time" "${root[@]}" "${make[@]}" plants CLOCK=real
 suite "all features with race detector" race-nodes
-DEUCALION_RACE=1 suite "failovers with race detector" kill DEUCALION_FAILOVERS="$failovers"
+DEUCALION_RACE=1 suite "failovers with race detector" kill DEUCALION_RUNS="$failovers"
 collect "injected bugs, real time"
 
-DEUCALION_RACE=1 suite "crash points with race detector" crash DEUCALION_CRASH_ROUNDS=18
+DEUCALION_RACE=1 suite "crash points with race detector" crash DEUCALION_RUNS=18
 suite "unit tests with race detector" "$race"
 collect "precompile, lint, Go API"
 collect "simulation, ageing"

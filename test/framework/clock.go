@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package fault
+package framework
 
 import (
 	"context"
@@ -14,15 +14,13 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
-
-	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
-// ClockVariable is the environment variable that holds the path of a node's clock file. The file
+// ClockEnv is the environment variable that holds the path of a node's clock file. The file
 // contains the wall clock offset in nanoseconds, as eight bytes in native byte order. The process
 // maps the file into memory, so a write to it makes the clock jump. The monotonic clock is
 // unaffected, as when an operator sets the system time.
-const ClockVariable = "DEUCALION_TEST_CLOCK"
+const ClockEnv = "DEUCALION_TEST_CLOCK"
 
 // skewed is a source file that is added to package time in the binary under test, along with one
 // line in time.Now. A statically linked binary reads the time from the vDSO, which neither a
@@ -38,17 +36,17 @@ import (
 var testClock = openTestClock()
 
 func openTestClock() *int64 {
-	path, ok := syscall.Getenv("` + ClockVariable + `")
+	path, ok := syscall.Getenv("` + ClockEnv + `")
 	if !ok {
 		return nil
 	}
 	fd, err := syscall.Open(path, syscall.O_RDONLY|syscall.O_CLOEXEC, 0)
 	if err != nil {
-		panic("` + ClockVariable + `: " + err.Error())
+		panic("` + ClockEnv + `: " + err.Error())
 	}
 	page, err := syscall.Mmap(fd, 0, 8, syscall.PROT_READ, syscall.MAP_SHARED)
 	if err != nil {
-		panic("` + ClockVariable + `: " + err.Error())
+		panic("` + ClockEnv + `: " + err.Error())
 	}
 	return (*int64)(unsafe.Pointer(&page[0]))
 }
@@ -64,36 +62,30 @@ func testSkew(sec int64, nsec int32) (int64, int32) {
 
 var errNow = errors.New("cannot patch time.Now: unexpected source in this Go version")
 
-// BuildSkewed builds the binary under test into dir, with an adjustable clock. If DEUCALION_BIN is
-// set, it uses that binary instead, and clock is false because its clock cannot be adjusted.
-func BuildSkewed(ctx context.Context, dir string) (bin string, clock bool, err error) {
-	if os.Getenv("DEUCALION_BIN") != "" {
-		bin, err = local.Build(ctx, dir, "")
-		return bin, false, err
-	}
-	overlay, err := overlayTime(ctx, dir)
+// overlayClock makes a "go build" command compile the adjustable clock. It puts its files in dir.
+func overlayClock(ctx context.Context, build *exec.Cmd, dir string) error {
+	out, err := exec.CommandContext(ctx, "go", "env", "GOROOT").Output()
 	if err != nil {
-		return "", false, err
+		return fmt.Errorf("go env GOROOT: %w", err)
 	}
-	bin, err = local.Build(ctx, dir, overlay)
-	return bin, true, err
-}
+	// Go refuses overlays in the module cache, where it keeps a downloaded toolchain. So the build
+	// reaches the toolchain through a link.
+	root := filepath.Join(dir, "goroot")
+	if err := os.Symlink(strings.TrimSpace(string(out)), root); err != nil {
+		return err
+	}
+	build.Path = filepath.Join(root, "bin", "go")
+	build.Env = append(build.Env, "GOROOT="+root, "GOTOOLCHAIN=local")
 
-// overlayTime writes the file for go build -overlay.
-func overlayTime(ctx context.Context, dir string) (string, error) {
-	root, err := exec.CommandContext(ctx, "go", "env", "GOROOT").Output()
-	if err != nil {
-		return "", fmt.Errorf("go env GOROOT: %w", err)
-	}
-	source := filepath.Join(strings.TrimSpace(string(root)), "src", "time")
+	source := filepath.Join(root, "src", "time")
 	text, err := os.ReadFile(filepath.Join(source, "time.go"))
 	if err != nil {
-		return "", err
+		return err
 	}
 	const head, now = "func Now() Time {\n", "\tsec, nsec, mono := runtimeNow()\n"
 	changed := strings.Replace(string(text), head+now, head+now+"\tsec, nsec = testSkew(sec, nsec)\n", 1)
 	if changed == string(text) {
-		return "", errNow
+		return errNow
 	}
 	replace := map[string]string{
 		filepath.Join(source, "time.go"):      filepath.Join(dir, "time.go"),
@@ -101,10 +93,11 @@ func overlayTime(ctx context.Context, dir string) (string, error) {
 	}
 	b, err := json.Marshal(map[string]any{"Replace": replace})
 	if err != nil {
-		return "", err
+		return err
 	}
 	overlay := filepath.Join(dir, "overlay.json")
-	return overlay, errors.Join(
+	build.Args = append(build.Args, "-overlay="+overlay)
+	return errors.Join(
 		os.WriteFile(filepath.Join(dir, "time.go"), []byte(changed), 0o644),
 		os.WriteFile(filepath.Join(dir, "test_skew.go"), []byte(skewed), 0o644),
 		os.WriteFile(overlay, b, 0o644),
