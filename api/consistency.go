@@ -13,8 +13,6 @@ import (
 	"net/url"
 	"strconv"
 	"time"
-
-	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 )
 
 // ConsistencyLevel is the consistency level of a read: how up to date the node's state must be to
@@ -136,7 +134,7 @@ func (a *API) awaitConsistency(ctx context.Context, level ConsistencyLevel, minI
 	}
 	switch level {
 	case Bounded:
-		if s := a.cfg.Cluster.Staleness(); s > opts.MaxStaleness && !plant.IgnoreStaleness {
+		if s := a.cfg.Cluster.Staleness(); s > opts.MaxStaleness {
 			return fmt.Errorf("state of this node is %s behind the leader, more than %s; use consistency=local to read stale data",
 				formatStaleness(s), opts.MaxStaleness)
 		}

@@ -14,7 +14,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/internal/window"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 	"github.com/deucaliondb/deucalion/internal/util/deferral"
 	"github.com/deucaliondb/deucalion/internal/util/urgent"
 )
@@ -55,9 +54,6 @@ func (p *proposer) commit(ctx context.Context, data []byte, t *flow.Ticket) (fsm
 		done = p.groups.AddDeferred(prop, len(data), d)
 	} else {
 		done = p.groups.Add(prop, len(data), isUrgent)
-	}
-	if plant.AckBeforeCommit {
-		return fsm.Result{Index: p.raft.get().LastIndex()}, nil
 	}
 	select {
 	case <-done:

@@ -16,7 +16,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 )
 
 const (
@@ -78,12 +77,8 @@ type readIndexer struct {
 
 // readIndexOnce joins the next round and returns its read index. It does not retry.
 func (r *readIndexer) readIndexOnce(ctx context.Context) (uint64, error) {
-	switch {
-	case r.raft.isLeader():
+	if r.raft.isLeader() {
 		return r.leaderRounds.Do(ctx)
-	case plant.StaleLinearizable:
-		index, _ := r.fsm.Applied()
-		return index, nil
 	}
 	return r.followerRounds.Do(ctx)
 }
@@ -166,9 +161,6 @@ func (r *readIndexer) confirmedIndex(ctx context.Context) (uint64, error) {
 		return 0, fmt.Errorf("%w: no entry of term %d has been applied yet", errNotLeader, term)
 	}
 	index := r.raft.commitIndex()
-	if plant.UnconfirmedLeader {
-		return index, nil
-	}
 	if err := r.confirmTerm(ctx, term); err != nil {
 		return 0, fmt.Errorf("leadership not confirmed: %w", err)
 	}

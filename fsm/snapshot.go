@@ -17,7 +17,6 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/table"
 	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/internal/testkit/fault"
-	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -161,9 +160,7 @@ func (f *FSM) Restore(dir string) error {
 	})
 	fault.Point(fault.RestoreHalf)
 	f.erasures.Add(1)
-	if !plant.RestoreKeepsTables || f.table.Load().N.Load() == 0 {
-		f.table.Store(t)
-	}
+	f.table.Store(t)
 	f.restoreTables(st, streamed)
 	f.refusals.Skip(h.Index)
 	f.releases.Skip(h.Index)

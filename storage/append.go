@@ -9,7 +9,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 	"github.com/deucaliondb/deucalion/internal/util/journal"
 	"github.com/deucaliondb/deucalion/storage/mem"
 )
@@ -49,7 +48,7 @@ func (a *Appender) Append(r *Ref, ls labels.Labels, x Sample) {
 		a.next = a.s.newMemtable()
 	}
 	m := cmp.Or(a.next, a.m)
-	if r.gen != m.gen && !(plant.StaleSeriesRef && m.Has(storage.SeriesRef(r.ref))) {
+	if r.gen != m.gen {
 		r.gen, r.ref = m.gen, uint32(m.getOrAddSeries(ls))
 	}
 	a.times.Add(x.T)
@@ -69,7 +68,8 @@ func (a *Appender) Float(r Ref, t int64, v float64) bool {
 
 // Commit makes the samples visible to queries. An error indicates a broken invariant.
 func (a *Appender) Commit() error {
-	defer a.s.changing("appends", a.times.Ranges()...).End()
+	a.s.changes.Begin(a.times.Ranges()...)
+	defer a.s.changes.End()
 	if err := a.m.Commit(); err != nil || a.next == nil {
 		return err
 	}

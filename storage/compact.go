@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/deucaliondb/deucalion/internal/testkit/fault"
-	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -88,11 +87,7 @@ func (s *Store) installCompacted(sources []blockView, output []*blocks.Block, re
 	}
 	var fresh []*block
 	for _, b := range output {
-		dels := *s.compactionDeletes
-		if plant.LoseDeleteAtCompaction {
-			dels = nil
-		}
-		fresh = append(fresh, newBlock(b, dels))
+		fresh = append(fresh, newBlock(b, *s.compactionDeletes))
 	}
 	if s.closed || s.resets != resets || !expired { // The store was closed or reset.
 		unpin(fresh...)

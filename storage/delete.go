@@ -121,7 +121,8 @@ func (s *Store) Delete(mint, maxt int64, selectors ...[]*labels.Matcher) error {
 
 // DeleteMatching is like Delete, for a deletion that may have exceptions.
 func (s *Store) DeleteMatching(d Deletion) error {
-	defer s.changing("deletes", journal.Range{From: d.Mint, To: d.Maxt}).End()
+	s.changes.Begin(journal.Range{From: d.Mint, To: d.Maxt})
+	defer s.changes.End()
 	hit, err := s.active.affectedBy(d)
 	if err != nil {
 		return err

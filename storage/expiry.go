@@ -152,7 +152,8 @@ func (s *storeState) Expiry() *Expiry { return s.expiry.Load() }
 // caller must first delete the latter, or leftovers would become visible again. Must be called from
 // the apply goroutine.
 func (s *Store) SetExpiry(e *Expiry) {
-	defer s.changing("policies", differences(s.Expiry().Policy(), e.Policy())...).End()
+	s.changes.Begin(differences(s.Expiry().Policy(), e.Policy())...)
+	defer s.changes.End()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.expiry.Store(e)

@@ -11,7 +11,6 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/internal/testkit/fault"
-	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/plan"
@@ -57,14 +56,10 @@ func (s *storeState) installFlushed(m *memtable, flushed []*blocks.Block) {
 		s.mu.Unlock()
 		return
 	}
-	dels := m.deletes
-	if plant.LoseDeleteAtFlush {
-		dels = nil
-	}
 	var fresh []*block
 	for _, b := range flushed {
 		b.Pin()
-		fresh = append(fresh, newBlock(b, dels))
+		fresh = append(fresh, newBlock(b, m.deletes))
 	}
 	s.frozen = slices.Delete(slices.Clone(s.frozen), i, i+1)
 	s.replaceLocked(nil, fresh)

@@ -55,7 +55,7 @@ func (s *Store) Import(dir string, from []blocks.Files, done func(ImportStats)) 
 	for i, b := range fresh {
 		b.dedup = &importDedup{rank: s.gen.Add(1), report: all.add, existing: existing[i]}
 		b.Ended = b.dedup.close
-		s.changing("imports", journal.Range{From: b.MinTime(), To: b.MaxTime() - 1})
+		s.changes.Begin(journal.Range{From: b.MinTime(), To: b.MaxTime() - 1})
 	}
 	defer s.changes.End()
 	s.mu.Lock()

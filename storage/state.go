@@ -14,7 +14,6 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/internal/diskbudget"
-	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 	"github.com/deucaliondb/deucalion/internal/util/journal"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/mem"
@@ -113,15 +112,6 @@ func (s *storeState) dropExpiredLocked() {
 
 // Changes returns the journal of the time ranges whose query results have changed.
 func (s *storeState) Changes() *journal.Journal { return &s.changes }
-
-// changing announces a change of the samples in some ranges. The caller must call End on the result
-// once queries see it. cause selects an injected bug.
-func (s *storeState) changing(cause string, ranges ...journal.Range) *journal.Journal {
-	if !plant.CacheIgnores(cause) {
-		s.changes.Begin(ranges...)
-	}
-	return &s.changes
-}
 
 func (s *storeState) resetCount() int {
 	s.mu.RLock()

@@ -142,7 +142,8 @@ func (s *Store) Reset(c *Content, cutoff int64, known SeriesResolver) {
 		known = func(labels.Labels) (labels.Labels, *Ref) { return labels.EmptyLabels(), nil }
 	}
 	active.restoreRefs(known)
-	defer s.changing("snapshots", journal.All).End()
+	s.changes.Begin(journal.All)
+	defer s.changes.End()
 	s.mu.Lock()
 	mems := append(s.frozen, s.active)
 	s.frozen, s.active = c.mems[:len(c.mems)-1], active
@@ -225,7 +226,8 @@ func (s *Store) SetCutoff(t int64) {
 	if t <= s.cutoff.Load() {
 		return
 	}
-	defer s.changing("cutoffs", journal.Range{From: s.cutoff.Load(), To: t - 1}).End()
+	s.changes.Begin(journal.Range{From: s.cutoff.Load(), To: t - 1})
+	defer s.changes.End()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.cutoff.Store(t)

@@ -20,7 +20,6 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/internal/testkit/fault"
-	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 )
 
 // ErrFailed is returned after an invariant violation has stopped the local FSM. The node no longer
@@ -134,9 +133,6 @@ func (m *Machine) ApplyBatch(ls []*raft.Log) []any {
 
 func (m *Machine) apply(ls []*raft.Log) []any {
 	fault.Point(fault.ApplyBefore)
-	if plant.PublishEarly {
-		m.FSM.Publish(ls[len(ls)-1].Index, ls[len(ls)-1].Term)
-	}
 	out := make([]any, len(ls))
 	for i, l := range ls {
 		if m.FSM.Err() != nil {

@@ -13,7 +13,6 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
@@ -125,9 +124,6 @@ func verifyEntry(i uint64, l *raft.Log) error {
 		return fmt.Errorf("found entry %d instead", l.Index)
 	}
 	ext, err := verifyChecksum(l.Extensions, func(ext []byte) uint32 { return entryChecksum(l, ext) })
-	if plant.IgnoreLogChecksum && errors.Is(err, durable.ErrChecksum) {
-		ext, err = l.Extensions[checksumHeaderSize:], nil
-	}
 	if err != nil {
 		return err
 	}

@@ -36,7 +36,6 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 )
@@ -156,9 +155,6 @@ func Open(o Options) (_ *Stores, err error) {
 func walFiles(files types.VFS, tail *allocation) types.VFS {
 	if files == nil {
 		files = segmentFiles{fs.New(), tail}
-	}
-	if plant.SkipLogFsync {
-		files = plant.Unsynced{VFS: files}
 	}
 	return files
 }

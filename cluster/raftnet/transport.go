@@ -18,7 +18,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/internal/reserve"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/cluster/wire"
-	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 )
 
 // Timeout is the shortest I/O deadline of a Raft RPC. See RPCTimeout.
@@ -60,11 +59,7 @@ func (t Transport) Close() error {
 }
 
 // SetHeartbeatHandler implements raft.Transport. It deliberately does nothing; see Transport.
-func (t Transport) SetHeartbeatHandler(f func(raft.RPC)) {
-	if plant.HeartbeatFastPath {
-		t.NetworkTransport.SetHeartbeatHandler(f)
-	}
-}
+func (Transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
 // clusterIDSeparator precedes the cluster ID in the result of EncodePeer. It cannot occur in an
 // address.

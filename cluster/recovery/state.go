@@ -18,7 +18,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
@@ -195,7 +194,7 @@ func (s *State) MayVote(candidate string, term uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case s.record == nil || plant.VoteAfterStateLoss:
+	case s.record == nil:
 		return true
 	case s.record.Forming != nil:
 		return slices.Contains(s.record.Forming, candidate)
@@ -215,7 +214,7 @@ func (s *State) MayCampaign() bool {
 	s.mu.Lock()
 	yielding := time.Now().Before(s.yieldUntil)
 	s.mu.Unlock()
-	return !yielding && (!s.Active() || plant.VoteAfterStateLoss)
+	return !yielding && !s.Active()
 }
 
 // MayFollow reports whether a leader's entries or snapshot should be passed to Raft. If not, either
@@ -224,7 +223,7 @@ func (s *State) MayCampaign() bool {
 func (s *State) MayFollow(leader string, term uint64) (ok, wait bool, stale uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.record == nil || plant.VoteAfterStateLoss {
+	if s.record == nil {
 		return true, false, 0
 	}
 	if s.record.Forming != nil {

@@ -17,7 +17,6 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
-	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
@@ -27,9 +26,6 @@ func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, conf ra
 ) (raft.SnapshotSink, error) {
 	if version != 1 {
 		return nil, fmt.Errorf("unsupported snapshot version %d", version)
-	}
-	if plant.ApplyTwice && index > 3 {
-		index -= 3
 	}
 	k := &sink{store: s}
 	k.meta.Raft = raft.SnapshotMeta{

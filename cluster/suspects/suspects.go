@@ -34,7 +34,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/internal/attribute"
-	"github.com/deucaliondb/deucalion/internal/testkit/plant"
+	"github.com/deucaliondb/deucalion/internal/testkit/fault"
 	"github.com/deucaliondb/deucalion/internal/util/inflight"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
@@ -205,7 +205,7 @@ func (q *Quarantine) Begin(ctx context.Context, kind Kind, name string) (end fun
 	}
 	run := success{began: time.Since(q.started), epoch: epoch}
 	slot := q.opts.File.Begin(id, string(kind), name, !known)
-	plant.CrashOn(string(kind), name)
+	fault.CrashOn(string(kind), name)
 	return func() {
 		q.opts.File.End(slot)
 		if !skipAnnounce {

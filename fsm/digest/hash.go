@@ -17,7 +17,6 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/internal/query/fastpath"
-	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -130,9 +129,7 @@ func (h *hasher) floatBatch(times []int64, values []float64) (n uint64) {
 			continue
 		}
 		buf = binary.LittleEndian.AppendUint64(buf, hashFloat)
-		if !plant.BlindDigest {
-			buf = binary.LittleEndian.AppendUint64(buf, math.Float64bits(values[i]))
-		}
+		buf = binary.LittleEndian.AppendUint64(buf, math.Float64bits(values[i]))
 	}
 	h.buf = buf
 	return n
@@ -169,9 +166,7 @@ func (h *hasher) value(x storage.Sample) {
 		h.floatHistogram(x.FH)
 	default:
 		h.u64(hashFloat)
-		if !plant.BlindDigest {
-			h.f64(x.V)
-		}
+		h.f64(x.V)
 	}
 }
 

@@ -11,7 +11,6 @@ import (
 	"slices"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blocks"
@@ -114,9 +113,6 @@ func PlanCatchUp(offer Manifest, statePath string, base *Base) (*CatchUp, error)
 	}
 	if c.Deletes, err = deletesAfter(h.Deletes, base.Index()); err != nil {
 		return nil, err
-	}
-	if plant.ForgetMissedDeletes {
-		c.Deletes = nil
 	}
 	for _, o := range offer.Blocks {
 		if !base.covers(o) {

@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
@@ -34,7 +33,7 @@ func (m Manifest) Bytes() int64 { return m.State.Size + blocks.TotalBytes(m.Bloc
 // ParseManifest verifies and decodes the content of a manifest file.
 func ParseManifest(b []byte) (Manifest, error) {
 	body, sum, ok := bytes.Cut(b, []byte("\n"))
-	if !ok || !bytes.Equal(sum, durable.AppendChecksum(nil, body)) && !plant.IgnoreChecksum {
+	if !ok || !bytes.Equal(sum, durable.AppendChecksum(nil, body)) {
 		return Manifest{}, fmt.Errorf("%w: %s does not match its checksum", ErrUnusable, ManifestName)
 	}
 	var m Manifest

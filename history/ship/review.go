@@ -15,7 +15,6 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/kv"
-	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 )
 
 // review derives the next catalog from observations of the bucket. It makes no requests.
@@ -371,9 +370,6 @@ func (r *review) expire(b *catalog.Block) {
 		b.Proof = catalog.Expired
 	case !expired && b.Proof == catalog.Expired:
 		r.revive(b, "the retention was raised")
-	}
-	if plant.HideForeignBlocks && b.Owner == catalog.Foreign && b.MinTime >= r.base.Kept {
-		b.Mirror = true
 	}
 }
 

@@ -33,10 +33,9 @@ type exception struct{ dir, technique string }
 
 // exceptions lists the uses that are not patches of Prometheus, each with its reason.
 var exceptions = map[exception]string{
-	{"api", initFunc}:                    "gRPC requires compressors to be registered during initialization",
-	{"cluster/raftnet", fieldAccess}:     "a workaround for hashicorp/raft that sets an exported field of a future",
-	{"history/bucket", fieldAccess}:      "reads the YAML tags of the providers' configuration types, and no values",
-	{"internal/testkit/plant", initFunc}: "validates an environment variable, and is compiled only with a build tag for tests",
+	{"api", initFunc}:                "gRPC requires compressors to be registered during initialization",
+	{"cluster/raftnet", fieldAccess}: "a workaround for hashicorp/raft that sets an exported field of a future",
+	{"history/bucket", fieldAccess}:  "reads the YAML tags of the providers' configuration types, and no values",
 
 	{"server/internal/configcheck", fieldAccess}: "reads the exported fields of the configuration, to find the files that it names",
 }

@@ -16,7 +16,6 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
@@ -114,7 +113,7 @@ func (x File) check(dir string, summed bool, sum func(string, os.FileInfo) (uint
 	}
 	if crc, err := sum(name, fi); err != nil {
 		return durable.MarkMissing(err)
-	} else if crc != x.CRC32C && !plant.IgnoreChecksum {
+	} else if crc != x.CRC32C {
 		return fmt.Errorf("%w: %s has CRC-32C %08x, expected %08x", durable.ErrCorrupt, name, crc, x.CRC32C)
 	}
 	return nil

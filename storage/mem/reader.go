@@ -12,8 +12,6 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
-
-	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 )
 
 // Reader returns a tsdb.BlockReader over the samples in the closed range [mint, maxt], for use by
@@ -84,7 +82,7 @@ func (x indexReader) Series(ref storage.SeriesRef, b *labels.ScratchBuilder, met
 			return err
 		}
 	}
-	if s.ooo != nil && !plant.ForgetOutOfOrder {
+	if s.ooo != nil {
 		return x.mergeOOO(s.ooo, metas)
 	}
 	return nil

@@ -15,7 +15,6 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/resultcache"
 	"github.com/deucaliondb/deucalion/internal/query/stream"
-	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 	"github.com/deucaliondb/deucalion/internal/util/journal"
 )
 
@@ -44,7 +43,7 @@ func (q *query) cacheRequest(ctx context.Context) (r resultcache.Request, ok boo
 	}
 	r.Query, r.Lookback, r.StartTimestamps = q.String(), s.LookbackDelta, q.engineOptions().UseStartTimestamps
 	r.Start, r.End, r.Step = s.Start.UnixMilli(), s.End.UnixMilli(), s.Interval.Milliseconds()
-	if r.Phase = r.Start % r.Step; hasSubquery(s.Expr) && !plant.CacheIgnores("reloads") {
+	if r.Phase = r.Start % r.Step; hasSubquery(s.Expr) {
 		r.SubqueryStep = e.engineOpts.NoStepSubqueryIntervalFn(0)
 	}
 	if view, ok := q.data.(resultcache.View); ok {

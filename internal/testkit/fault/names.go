@@ -12,6 +12,8 @@
 //   - "log-after-sync=sleep:30s@2" sleeps when it is reached for the second time.
 //
 // The names are constants so that tests can enumerate them and typos fail to compile.
+//
+// CrashOn is a failpoint for one scrape, rule, query or write, which DEUCALION_DEADLY selects.
 package fault
 
 // Name identifies a failpoint.

@@ -7,3 +7,6 @@ package fault
 
 // Point does nothing without the build tag "faults".
 func Point(Name) {}
+
+// CrashOn does nothing without the build tag "faults".
+func CrashOn(_, _ string) {}

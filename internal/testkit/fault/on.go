@@ -79,3 +79,19 @@ func Point(n Name) {
 	}
 	time.Sleep(a.sleep)
 }
+
+// CrashOn crashes the process if the operation matches DEUCALION_DEADLY. That variable has three
+// space-separated fields: "panic" or "kill", the kind of the operation, and a substring of its
+// name. The panic is raised in a new goroutine so that it cannot be recovered.
+func CrashOn(kind, name string) {
+	how, work, _ := strings.Cut(os.Getenv("DEUCALION_DEADLY"), " ")
+	of, part, ok := strings.Cut(work, " ")
+	if !ok || of != kind || !strings.Contains(name, part) {
+		return
+	}
+	if how == "kill" {
+		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL) // never fails
+	}
+	go panic("injected crash: " + kind + " " + name)
+	select {}
+}

@@ -20,7 +20,6 @@ import (
 	"github.com/deucaliondb/deucalion/history/cold"
 	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/internal/query/replicas"
-	"github.com/deucaliondb/deucalion/internal/testkit/plant"
 	"github.com/deucaliondb/deucalion/internal/util/journal"
 )
 
@@ -84,7 +83,7 @@ func electionsAround(r journal.Range) journal.Range {
 
 // Untracked implements resultcache.Source.
 func (s *SampleChanges) Untracked(ctx context.Context, h *promstorage.SelectHints, ms []*labels.Matcher) bool {
-	return s.otherSources() && !plant.CacheIgnores("other-sources") || s.fsm.ShowsHeldSamples(ctx, h, ms) && !plant.CacheIgnores("held-samples")
+	return s.otherSources() || s.fsm.ShowsHeldSamples(ctx, h, ms)
 }
 
 // followCatalog records the changes of the bucket since the last call. It returns s.replicas.
@@ -101,7 +100,7 @@ func (s *SampleChanges) followCatalog() *journal.Range {
 	}
 	// A block with recent samples comes into view as time passes.
 	visibleTo := time.Now().Add(-cold.MinBlockAge).UnixMilli()
-	if from := min(s.visibleTo, visibleTo); s.newest >= from && !plant.CacheIgnores("clock") {
+	if from := min(s.visibleTo, visibleTo); s.newest >= from {
 		s.record(journal.Range{From: from, To: max(s.visibleTo, visibleTo)})
 	}
 	if s.visibleTo = visibleTo; s.unknown {
@@ -125,7 +124,7 @@ func (s *SampleChanges) compareCatalog() {
 	facts[fmt.Sprint("settings", s.bucket, s.unknown)] = journal.All
 	for _, pair := range [][2]map[string]journal.Range{{facts, s.facts}, {s.facts, facts}} {
 		for fact, r := range pair[0] {
-			if _, unchanged := pair[1][fact]; !unchanged && !plant.CacheIgnores("catalog") {
+			if _, unchanged := pair[1][fact]; !unchanged {
 				s.record(r)
 			}
 		}
