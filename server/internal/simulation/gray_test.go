@@ -39,8 +39,6 @@ const (
 func TestGrayFailures(t *testing.T) {
 	selection := os.Getenv(envGray)
 	for seed := range seedsForLongRuns(t, grayRunCost) {
-		t.Logf("to repeat: make simulation SIMULATION_TEST=TestGrayFailures %s=%d %s=%d %s='%s'",
-			envNodes, clusterSize(t), envSeed, seed, envGray, selection)
 		plan := planPhases(t, seed, selection)
 		inWorld(t, seed, len(plan), func(w *world) { w.runGray(plan) })
 	}

@@ -38,7 +38,6 @@ const (
 // Prometheus that was reloaded once. Each run contains every kind of edit and every kind of rollout.
 func TestRollout(t *testing.T) {
 	for seed := range seeds(t) {
-		t.Logf("to repeat: make simulation %s=%d SIMULATION_TEST=TestRollout", envSeed, seed)
 		inWorld(t, seed, rolloutsPerRun, func(w *world) { w.runRollouts(3, (*rolloutRun).playAll) })
 	}
 }

@@ -28,12 +28,10 @@ import (
 )
 
 const (
-	envSeed    = "DEUCALION_SEED"
 	envFaults  = "DEUCALION_SIMULATION_FAULTS"  // a number of faults, or a list of fault indexes
 	envOutages = "DEUCALION_SIMULATION_OUTAGES" // if not empty, the faults are quorum losses
 	envNodes   = "DEUCALION_SIMULATION_NODES"   // the cluster size in TestOutages and TestGrayFailures
-	envRuns    = "DEUCALION_RUNS"   // the number of runs
-	envTimeout = "DEUCALION_SIMULATION_TIMEOUT" // the limit on the real time of a run; 0 disables it
+	envRuns    = "DEUCALION_RUNS"               // the number of runs
 
 	faultsPerRun = 215 // with the slow faults in between, 250 in about an hour of simulated time
 	outageFaults = 10  // about half an hour of simulated time
@@ -41,6 +39,8 @@ const (
 	faultMark = " fault: "
 	// shrinkTime bounds the search for a smaller set of faults that still fails.
 	shrinkTime = 5 * time.Minute
+	// runTimeout ends a subprocess that hangs. A run takes about a minute of real time.
+	runTimeout = 15 * time.Minute
 )
 
 // TestLife executes a single run. TestLives and TestOutages call it in subprocesses.
@@ -48,7 +48,7 @@ func TestLife(t *testing.T) {
 	seed, faults := testseed.List(t, 1)[0], indexes(20)
 	if s := os.Getenv(envFaults); s != "" {
 		faults = nil
-		for _, f := range strings.Split(s, ",") {
+		for _, f := range strings.Split(strings.TrimSuffix(s, ","), ",") {
 			i, err := strconv.Atoi(f)
 			require.NoError(t, err, envFaults)
 			faults = append(faults, i)
@@ -109,7 +109,7 @@ func indexes(n int) (out []int) {
 	return out
 }
 
-// TestLives executes many runs in parallel, one per CPU.
+// TestLives executes many runs in parallel, as many at a time as GOMAXPROCS.
 func TestLives(t *testing.T) { runMany(t, faultsPerRun) }
 
 // TestOutages is like TestLives, but each fault is a long partition or a loss of quorum.
@@ -123,13 +123,14 @@ func runMany(t *testing.T, faults int) {
 	all := testseed.List(t, runCount(t))
 	var wait sync.WaitGroup
 	work := make(chan uint64)
-	for range runtime.NumCPU() {
+	for range runtime.GOMAXPROCS(0) {
 		wait.Go(func() {
 			for seed := range work {
 				if ok, out := runSubprocess(t.Context(), seed, indexes(faults)); ok {
 					t.Logf("seed %d: %s", seed, strings.Join(logLines(out), "; "))
 				} else {
-					t.Errorf("seed %d fails:\n%s\n%s", seed, strings.Join(logLines(out), "\n"), shrink(t, seed, out))
+					t.Errorf("seed %d fails:\n%s", seed, strings.Join(logLines(out), "\n"))
+					t.Log(advice("TestLife", seed, formatFaults(shrink(t, seed, out))))
 				}
 			}
 		})
@@ -147,25 +148,29 @@ func runMany(t *testing.T, faults int) {
 // runSubprocess executes one run with the given faults in a subprocess, and reports whether it
 // passed.
 func runSubprocess(ctx context.Context, seed uint64, faults []int) (ok bool, out string) {
-	text := strings.Trim(strings.ReplaceAll(fmt.Sprint(faults), " ", ","), "[]")
-	if len(faults) == 1 {
-		text += "," + text // A single number would be read as a count.
-	}
-	timeout := cmp.Or(os.Getenv(envTimeout), "15m")
-	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run", "^TestLife$", "-test.v", "-test.timeout", timeout)
-	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "GOGC=400", fmt.Sprintf("%s=%d", envSeed, seed), envFaults+"="+text)
+	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run", "^TestLife$", "-test.v", "-test.timeout", runTimeout.String())
+	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d", testseed.Env, seed), envFaults+"="+formatFaults(faults))
 	var b bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &b, &b
 	return cmd.Run() == nil, b.String()
 }
 
+// formatFaults returns the value of envFaults that selects the faults with the given indexes.
+func formatFaults(faults []int) string {
+	text := strings.Trim(strings.ReplaceAll(fmt.Sprint(faults), " ", ","), "[]")
+	if len(faults) == 1 {
+		text += "," // A single number would be read as a count.
+	}
+	return text
+}
+
 var logLinePattern = regexp.MustCompile(`(?m)^ +\w+_test\.go:\d+: (.*)$|^(panic: .*)$`)
 
 // logLines returns the first 20 log lines in the output of a run, without those that announce
-// faults.
+// faults or give advice.
 func logLines(out string) (lines []string) {
 	for _, m := range logLinePattern.FindAllStringSubmatch(out, -1) {
-		if line := m[1] + m[2]; !strings.Contains(line, faultMark) {
+		if line := m[1] + m[2]; !strings.Contains(line, faultMark) && line != adviceHeading {
 			lines = append(lines, line)
 		}
 	}
@@ -173,8 +178,8 @@ func logLines(out string) (lines []string) {
 }
 
 // shrink searches for a smaller set of faults that still fails, by dropping ever smaller ranges of
-// faults. It returns the command that reproduces the failure.
-func shrink(t *testing.T, seed uint64, out string) string {
+// faults. The result need not be minimal, because a run can pass by chance.
+func shrink(t *testing.T, seed uint64, out string) []int {
 	faults := indexes(min(faultsPerRun, strings.Count(out, faultMark)))
 	ctx, cancel := context.WithTimeout(t.Context(), shrinkTime)
 	defer cancel()
@@ -188,7 +193,31 @@ func shrink(t *testing.T, seed uint64, out string) string {
 			}
 		}
 	}
-	return fmt.Sprintf("make simulation %s=%s %s=%d %s=%d %s=%s",
-		envOutages, os.Getenv(envOutages), envNodes, clusterSize(t), envSeed, seed, envFaults,
-		strings.Trim(strings.ReplaceAll(fmt.Sprint(faults), " ", ","), "[]"))
+	return faults
+}
+
+const adviceHeading = "This command repeats the faults, but not the order of goroutines, so it may pass:"
+
+// advice returns the command that repeats a run, and what to do with its finding.
+func advice(test string, seed uint64, faults string) string {
+	command := fmt.Sprintf("make test-simulation RUN='^%s$' SEED=%d", test, seed)
+	if faults != "" {
+		command += " " + envFaults + "=" + faults
+	}
+	for _, name := range []string{envOutages, envNodes, envGray, envMonths} {
+		value := os.Getenv(name)
+		if value != "" {
+			command += fmt.Sprintf(" %s='%s'", name, value)
+		}
+	}
+	return adviceHeading + "\n\t" + command + "\n" +
+		`Do not pin the seed. Write a fixed scenario; see "Findings" in server/internal/simulation/doc.go.`
+}
+
+// explainFailure logs the advice for a run, if it has failed.
+func explainFailure(t *testing.T, seed uint64) {
+	if t.Failed() {
+		test, _, _ := strings.Cut(t.Name(), "/")
+		t.Log(advice(test, seed, os.Getenv(envFaults)))
+	}
 }

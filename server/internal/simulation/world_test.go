@@ -16,6 +16,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -39,6 +40,7 @@ var simulationStart = time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
 // channel inside the first synctest bubble that does a lookup.
 func TestMain(m *testing.M) {
 	_, _ = net.LookupHost("localhost")
+	debug.SetGCPercent(400) // Runs are limited by CPU time, not by memory.
 	os.Exit(m.Run())
 }
 
@@ -88,6 +90,10 @@ func inWorld(t *testing.T, seed uint64, faults int, play func(w *world)) {
 	}
 	defer os.RemoveAll(dir)
 	t.Chdir(dir) // For rulePath.
+	// On one thread, the order of goroutines depends less on the machine and its load.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	seedJitter(seed)
+	defer explainFailure(t, seed)
 	real := time.Now()
 	var simulated time.Duration
 	defer func() {
