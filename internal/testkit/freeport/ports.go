@@ -20,6 +20,10 @@ type Ports struct {
 	locks []fileutil.Releaser
 }
 
+// lockDir ignores TMPDIR, which differs between tests that run at the same time. Each user has one,
+// because nobody else could write to a directory that root has created.
+var lockDir = fmt.Sprint("/tmp/deucalion-ports-", os.Getuid())
+
 // Take reserves a port that is free for both TCP and UDP. The port must stay free while its server
 // is down between a kill and a restart. It is therefore below the kernel's ephemeral port range,
 // and a lock file keeps other test processes from taking it.
@@ -28,7 +32,7 @@ func (p *Ports) Take() (int, error) {
 	for range 1000 {
 		port := 12000 + rand.IntN(20000)
 		var lock fileutil.Releaser
-		if lock, _, err = fileutil.Flock(filepath.Join(os.TempDir(), "deucalion-ports", fmt.Sprint(port))); err != nil {
+		if lock, _, err = fileutil.Flock(filepath.Join(lockDir, fmt.Sprint(port))); err != nil {
 			continue
 		}
 		p.locks = append(p.locks, lock)
