@@ -28,7 +28,6 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
-	"github.com/deucaliondb/deucalion/test/robustness/fault"
 )
 
 const (
@@ -51,10 +50,7 @@ type clockSuite struct {
 }
 
 func newClockSuite(t *testing.T) *clockSuite {
-	bin, clock := built.get(t)
-	if !clock {
-		t.Skip("the clock of DEUCALION_BIN cannot be skewed")
-	}
+	bin := harness.Build(t, framework.FaultServer)
 	target := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; version=0.0.4")
 		fmt.Fprintln(w, "answer 42")

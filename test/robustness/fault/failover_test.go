@@ -17,7 +17,6 @@ import (
 
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/ledger"
-	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
 // failoverLimit returns the limit for the median time that a write waits for a new leader. A single
@@ -34,10 +33,7 @@ func failoverLimit() time.Duration {
 // promptly, and writers may only see retryable errors. It needs no namespaces, so any user can run
 // it. DEUCALION_RUNS sets the number of kills.
 func TestFailover(t *testing.T) {
-	bin, err := local.Build(t.Context(), t.TempDir(), "")
-	require.NoError(t, err)
-	c := harness.Prepare(t, local.ClusterOptions{Bin: bin})
-	harness.Start(t, c)
+	c := harness.New(t)
 	l := ledger.New("failover")
 	w := l.StartWriters(ledger.Load{
 		Targets: harness.Clients(t, c.Nodes), Writers: 6, Series: 20, Samples: 1, Interval: 5 * time.Millisecond, Seed: 1, Extras: true,
