@@ -8,23 +8,12 @@ package testseed
 //
 // A seed that ever failed is added here, in the commit that fixes the bug, and is never removed.
 // It stays even if the bug was in the test.
+//
+// Seeds of the simulation do not belong here, because they do not repeat a run. Its findings become
+// fixed scenarios; see server/internal/simulation/doc.go.
 var regressions = map[string][]uint64{
 	// A merge with a later part of a block overtook an earlier part.
 	"TestFirstWriteWins": {18, 21, 28},
-	"TestFiveNodeOutages": {
-		1, // The test let an island see an alert's cause only just before it rejoined.
-		5, // The test did not expect a deposed leader's log to commit a failed scrape before the backfill.
-	},
-	"TestLives": {
-		// A node made up for a scrape of its own that it had not applied yet. The seed also restarts
-		// an HA replica within 100 ms, which the test took for a duplicate.
-		1,
-	},
-	"TestOutages": {
-		4, // A restarted node with an empty state committed a scrape without its slot.
-		1, // A backfill added a scrape to a slot that a make-up scrape had filled.
-		2, // The test allowed an HA pair two gaps, but each outage in which a replica crashes can leave one.
-	},
 	"TestHALoneSender": {
 		27,  // A firing alert in a hanging shard was ended by a later pending one.
 		164, // A gauge was taken for a counter when a sender that once had a partner changed its name.
@@ -83,9 +72,6 @@ var regressions = map[string][]uint64{
 		2, // The series limit counted info series without samples.
 		3, // An optional reservation left no memory for the series that info selects.
 		6, // The test expected a fixed order from a single step that precedes the end.
-	},
-	"TestRollout": {
-		56, // After restarts, the stale markers of a removed target waited for a voter that was down.
 	},
 	"TestTwinMarkers": {
 		// The model ended a series whose marker had the time of its last sample.

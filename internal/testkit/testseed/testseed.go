@@ -48,7 +48,7 @@ func List(t testing.TB, n int) []uint64 {
 			seeds = append(seeds, next)
 		}
 	}
-	t.Logf("seeds %v; %s=SEED repeats one, and a seed that fails belongs in internal/testkit/testseed/fixed.go", seeds, Env)
+	t.Logf("seeds %v; %s=SEED selects one; if one fails, see internal/testkit/testseed/fixed.go", seeds, Env)
 	return seeds
 }
 

@@ -5,12 +5,33 @@
 // clients, scrape targets, an Alertmanager, and a network and disks that fail. It uses simulated
 // time (testing/synctest), which advances whenever all goroutines are blocked.
 //
-// A run is a sequence of faults, chosen by a seed. The same seed gives the same faults and usually
-// the same outcome. It is not fully deterministic, because the seed does not control Go's scheduler
-// or map iteration order. Test names and variables call a run a "life":
+// A run is a sequence of faults, chosen by a seed. Test names call a run a "life". RUN selects any
+// test, and TestLife is a single run of TestLives:
 //
-//	make simulation LIVES=200
-//	make simulation DEUCALION_SEED=7 DEUCALION_SIMULATION_FAULTS=3,17
+//	make test-simulation RUN='^TestLives$' RUNS=10
+//	make test-simulation RUN='^TestLife$' SEED=7 DEUCALION_SIMULATION_FAULTS=3,17
+//
+// # What a seed controls
+//
+// The seed chooses the faults, the workload and the network latencies. It also seeds the generators
+// from which the nodes, Raft and memberlist draw their jitter. Every run uses one thread.
+//
+// The seed does not control the order of goroutines, the choice among the ready cases of a select,
+// map iteration order, hash seeds, or the IDs that come from crypto/rand. These decide which node
+// draws which random number, so two runs of one seed can differ even in their first leader.
+//
+// # Findings
+//
+// A failure is a bug in the product or in the test, even if the next run passes. Do not pin its
+// seed, which would be no regression test. Turn the finding into a fixed scenario:
+//
+//  1. Keep the output, and repeat the command that it prints until you know the cause.
+//     DEUCALION_SIMULATION_LOG=yes adds the logs of the nodes.
+//  2. Write a test that forces the situation, asserts that it has arisen, and checks the outcome.
+//     Choose nodes by role, not by name. Copy TestRolloutEndsTargetsWhileVoterIsDown, or
+//     TestStallKeepsQueuedScrapes for crashes and partitions. If the bug needs a certain order of
+//     goroutines, write a unit test instead, like TestNoScrapeFromEmptyState in package fsm.
+//  3. Check that the test fails every time without the fix, and passes "make stress" with it.
 //
 // # Tests
 //
@@ -44,10 +65,10 @@
 //     already have a retention policy and get changes of rule groups.
 //   - TestRollout changes the configuration node by node, with reloads, restarts, crashes and a
 //     straggler. It compares the series, stale markers and notifications with a model of one
-//     Prometheus that is reloaded once. "make simulation SIMULATION_TEST=TestRollout" runs it alone.
+//     Prometheus that is reloaded once.
 //   - The TestBucket tests are fixed scenarios for lost objects, expiry and the grace period.
 //   - TestAgeing runs a steady load for two years on small disks, skipping the idle time, and compares
-//     the costs of the second month and the last. It has its own target, "make ageing".
+//     the costs of the second month and the last. It measures its process, so it must run alone.
 //
 // # Invariants
 //
@@ -66,7 +87,7 @@
 // fsync, no access to the bucket, or a broken link. Every run has all phases, in the order of its
 // seed. A regular expression selects phases by name:
 //
-//	make simulation DEUCALION_SIMULATION_GRAY='fsync on the leader|cut link'
+//	make test-simulation RUN=TestGrayFailures DEUCALION_SIMULATION_GRAY='fsync on the leader|cut link'
 //
 // The cluster has 30 seconds to work around a fault. These invariants hold in each phase:
 //

@@ -75,13 +75,15 @@ var edits = []edit{
 	{"honor_labels", func(_ *revision, j *jobSpec, _ int) { j.honorLabels = !j.honorLabels }},
 	{"metric drop rule", func(_ *revision, j *jobSpec, _ int) { j.dropExtra = !j.dropExtra }},
 	{"target drop rule", func(_ *revision, j *jobSpec, _ int) { j.dropped = slices.Concat(j.dropped, j.targets[:2]) }},
-	{"removed targets", func(_ *revision, j *jobSpec, _ int) { j.targets = j.targets[:len(j.targets)-2] }},
+	removedTargets,
 	{"added targets", func(r *revision, j *jobSpec, _ int) { j.targets = slices.Concat(j.targets, r.newTargets(2)) }},
 	{"removed job", func(_ *revision, j *jobSpec, _ int) { j.targets = nil }},
 	{"added job", func(r *revision, _ *jobSpec, n int) { r.addJob(n) }},
 	{"rules", func(r *revision, _ *jobSpec, n int) { r.rules = n }},
 	{"alert relabeling", func(r *revision, _ *jobSpec, n int) { r.route = n }},
 }
+
+var removedTargets = edit{"removed targets", func(_ *revision, j *jobSpec, _ int) { j.targets = j.targets[:len(j.targets)-2] }}
 
 // movedTargets changes the addresses of the first revision's jobs, and keeps their labels.
 // It spares a renamed job, whose targets would then be new ones.

@@ -61,6 +61,32 @@ func TestFiveNodeRollout(t *testing.T) {
 	}
 }
 
+// TestRolloutEndsTargetsWhileVoterIsDown removes targets by restarts, so that no running node
+// remembers them. Their stale markers must not wait for the voter that is down.
+func TestRolloutEndsTargetsWhileVoterIsDown(t *testing.T) {
+	const ended = "deucalion_scrape_ended_targets_total"
+	scenario := rolloutKind{"restarts, and then a straggler that is down", func(r *rollout) {
+		for _, m := range r.early() {
+			r.files[m] = r.to
+			r.halt(m)
+			r.resume(m)
+		}
+		r.firstMajority, r.majority = time.Now(), time.Now()
+		time.Sleep(commitTime)
+		require.Zero(r, r.sum(ended), "the targets ended before the voter went down")
+
+		r.halt(r.stragglers()...)
+		time.Sleep(straggleTime)
+		require.EqualValues(r, 2, r.sum(ended), "targets that ended while the voter was down")
+
+		r.resume(r.stragglers()...)
+		r.update(r.reload, r.stragglers()...)
+	}}
+	inWorld(t, 1, 1, func(w *world) {
+		w.runRollouts(3, func(run *rolloutRun) { run.rollOut(firstRevision(), []edit{removedTargets}, scenario) })
+	})
+}
+
 // rolloutRun is the state of one run of TestRollout.
 type rolloutRun struct {
 	*world

@@ -211,7 +211,7 @@ func advice(test string, seed uint64, faults string) string {
 		}
 	}
 	return adviceHeading + "\n\t" + command + "\n" +
-		`Do not pin the seed. Write a fixed scenario; see "Findings" in server/internal/simulation/doc.go.`
+		`A finding needs a fixed scenario, not a pinned seed; see "Findings" in server/internal/simulation/doc.go.`
 }
 
 // explainFailure logs the advice for a run, if it has failed.
