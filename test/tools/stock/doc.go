@@ -6,6 +6,9 @@
 // Package stock builds an unmodified Prometheus server for comparison tests, from the release that
 // Deucalion depends on. It is a separate module to keep that server's dependencies out of the main
 // module.
+//
+// Its libraries have the versions of the main module, so that both share the build cache.
+// Benchmarks use "go install" with a version instead, which selects Prometheus's own versions.
 package stock
 
 import _ "github.com/prometheus/prometheus/cmd/prometheus"
