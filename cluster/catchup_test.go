@@ -402,10 +402,10 @@ func TestCatchUpOnADiskThatIsFull(t *testing.T) {
 		n.wipe()
 		small := filepath.Join(n.stagingDir(), "blocks")
 		require.NoError(t, os.MkdirAll(small, 0o755))
-		if err := syscall.Mount("tmpfs", small, "tmpfs", 0, "size=100k"); err != nil {
+		if err := filetest.MountTmpfs(small, "size=100k"); err != nil {
 			t.Skipf("cannot mount a tmpfs: %v", err)
 		}
-		unmount := func() error { return syscall.Unmount(small, syscall.MNT_DETACH) }
+		unmount := func() error { return filetest.Unmount(small) }
 		t.Cleanup(func() { _ = unmount() })
 		n.start()
 		n.eventually("the catch-up reports ENOSPC and deletes the partial download", func() bool {

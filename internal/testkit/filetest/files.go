@@ -23,13 +23,13 @@ import (
 
 // Mount mounts a tmpfs on the existing directory dir until the test ends. options are tmpfs mount
 // options, such as "size=16m,nr_inodes=300". It skips the test if mounting fails, because only root
-// may mount.
+// may mount, and only Linux has tmpfs.
 func Mount(t testing.TB, dir, options string) {
 	t.Helper()
-	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, options); err != nil {
+	if err := MountTmpfs(dir, options); err != nil {
 		t.Skipf("cannot mount a tmpfs: %v", err)
 	}
-	t.Cleanup(func() { require.NoError(t, syscall.Unmount(dir, syscall.MNT_DETACH)) })
+	t.Cleanup(func() { require.NoError(t, Unmount(dir)) })
 }
 
 // Fill writes to the file at path until its file system is completely full.
@@ -69,11 +69,11 @@ const nobody = 65534
 
 // AsUnprivilegedUser runs f as an unprivileged user who has full access to everything below dir
 // except the file secret. This simulates a data directory that was once used by a process running
-// as root. The user applies only to f's goroutine. It skips the test unless run as root.
+// as root. The user applies only to f's goroutine. It skips the test unless run as root on Linux.
 func AsUnprivilegedUser(t testing.TB, dir, secret string, f func()) {
 	t.Helper()
-	if os.Getuid() != 0 {
-		t.Skip("only root can switch to another user")
+	if os.Getuid() != 0 || runtime.GOOS != "linux" {
+		t.Skip("only root can switch to another user, and only on Linux")
 	}
 	for p := filepath.Dir(dir); p != os.TempDir() && p != "/"; p = filepath.Dir(p) {
 		require.NoError(t, os.Chmod(p, 0o755))
@@ -89,7 +89,7 @@ func AsUnprivilegedUser(t testing.TB, dir, secret string, f func()) {
 	go func() {
 		defer close(done)
 		runtime.LockOSThread() // Never unlocked, so that the thread exits with the goroutine.
-		if _, _, errno := syscall.RawSyscall(syscall.SYS_SETFSUID, nobody, 0, 0); errno == 0 {
+		if setThreadUser(nobody) == nil {
 			f()
 		}
 	}()

@@ -2,9 +2,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package local runs Deucalion nodes, and stock Prometheus servers to compare them with, as local
-// processes. A process can be killed, paused, and restarted with the same data and ports. No
-// process outlives the program that started it. The package does not depend on package testing, so
-// that benchmarks can use it too.
+// processes. A process can be killed, paused, and restarted with the same data and ports. On
+// Linux, no process outlives the program that started it. The package does not depend on package
+// testing, so that benchmarks can use it too.
 package local
 
 import (
@@ -39,9 +39,7 @@ func StartProcess(bin string, args []string, logPath string, env ...string) (*Pr
 	cmd.Stdout, cmd.Stderr = log, log
 	// Exit on the first data race, so that no test can miss it.
 	cmd.Env = append(append(os.Environ(), "GORACE=halt_on_error=1"), env...)
-	// Use a separate process group, so that Ctrl-C reaches only the test, which then shuts the
-	// child down.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = ChildAttributes()
 	p := &Process{cmd: cmd, done: make(chan struct{})}
 	started := make(chan error, 1)
 	go p.run(log, started)
