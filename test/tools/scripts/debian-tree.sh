@@ -11,7 +11,7 @@ cache=${XDG_CACHE_HOME:-$HOME/.cache}
 # shellcheck disable=SC1091
 suite=$(. /etc/os-release && echo "$VERSION_CODENAME")
 packages=$(printf '%s\n' "$@" | LC_ALL=C sort -u | paste -sd,)
-tar=$cache/deucalion-debian/$suite-$(sha256sum <<<"$packages" | cut -c1-12).tar
+tar=$cache/deucalion/debian/$suite-$(sha256sum <<<"$packages" | cut -c1-12).tar
 mkdir -p "$(dirname "$tar")"
 
 # mirror prints the URL from which apt gets the release itself, as opposed to its updates.
@@ -25,7 +25,10 @@ build() {
   sudo=()
   [ "$(id -u)" -eq 0 ] || sudo=(sudo)
   PATH=$PATH:/usr/sbin
-  "$(dirname "$0")/debian-install.sh" debootstrap
+  if ! command -v debootstrap >/dev/null; then
+    echo 'debootstrap is not installed; run "make deps"' >&2
+    exit 1
+  fi
   [ -n "$(mirror)" ] || "${sudo[@]}" apt-get update -qq </dev/null
   url=$(mirror)
   if [ -z "$url" ]; then

@@ -12,8 +12,16 @@
 # The command sees DEUCALION_DOCKER=private or DEUCALION_DOCKER=existing.
 set -euo pipefail
 
-scripts=$(cd "$(dirname "$0")" && pwd)
-cache=${XDG_CACHE_HOME:-$HOME/.cache}
+cache=${XDG_CACHE_HOME:-$HOME/.cache}/deucalion
+PATH=$PATH:/usr/sbin
+
+require() {
+  for program in "$@"; do
+    command -v "$program" >/dev/null && continue
+    echo "$program is not installed; run \"make deps\"" >&2
+    exit 1
+  done
+}
 
 # serve DIR: runs the private engine until SIGTERM, then deletes its containers, cgroups and files.
 serve() {
@@ -50,20 +58,14 @@ stop_engine() {
 
 # add_compose makes Compose from conda-forge a plugin of the client, in a copy of its configuration.
 add_compose() {
-  local prefix=$cache/deucalion-compose config=${DOCKER_CONFIG:-$HOME/.docker}
-  if [ ! -x "$prefix/bin/docker-compose" ] && ! command -v micromamba >/dev/null; then
-    echo 'neither "docker compose" nor micromamba is installed' >&2
-    exit 1
-  fi
-  (
-    flock 9
-    [ -x "$prefix/bin/docker-compose" ] ||
-      micromamba create -y -p "$prefix" --override-channels -c conda-forge docker-compose >&2
-  ) 9>"$prefix.lock"
+  local config=${DOCKER_CONFIG:-$HOME/.docker}
+  # With sudo, the cache directory is another one, but PATH may still include the user's.
+  local PATH=$cache/bin:$PATH
+  require docker-compose
   mkdir -p "$dir/client/cli-plugins"
   [ ! -d "$config" ] ||
     find "$config/" -mindepth 1 -maxdepth 1 ! -name cli-plugins -exec ln -s {} "$dir/client" \;
-  ln -s "$prefix/bin/docker-compose" "$dir/client/cli-plugins"
+  ln -s "$(command -v docker-compose)" "$dir/client/cli-plugins"
   export DOCKER_CONFIG=$dir/client
 }
 
@@ -72,9 +74,7 @@ start_engine() {
     echo "no Docker engine responds, and a private one needs root" >&2
     exit 1
   fi
-  "$scripts/debian-install.sh" dockerd=docker.io iptables ip=iproute2 >&2
-  # Since Debian 13, the client is a separate package.
-  "$scripts/debian-install.sh" docker=docker-cli >&2
+  require docker dockerd ip iptables
   unset DOCKER_CONTEXT DOCKER_TLS DOCKER_TLS_VERIFY DOCKER_CERT_PATH
   export DOCKER_HOST=unix://$dir/docker.sock
   # With its own session and a parent-death signal, the engine cleans up even after a SIGKILL of
@@ -107,7 +107,6 @@ case ${1:-} in
 --serve) serve "$2" && exit ;;
 esac
 
-mkdir -p "$cache"
 # /tmp may be a tmpfs, which is too small for images.
 dir=$(mktemp -d /var/tmp/deucalion-docker.XXXXXX)
 unset command engine
