@@ -1,10 +1,11 @@
-// Tools for "make lint", "make check" and "make compatibility". They are in a separate module so
-// that the main go.mod lists only the dependencies of the product.
+// Tools for "make lint". They are in a separate module so that the main go.mod lists only the
+// dependencies of the product.
 module github.com/deucaliondb/deucalion/test/tools
 
 go 1.26.0
 
 tool (
+	github.com/deucaliondb/deucalion/test/tools/typecheck
 	golang.org/x/exp/cmd/apidiff
 	honnef.co/go/tools/cmd/staticcheck
 	mvdan.cc/gofumpt
@@ -20,3 +21,6 @@ require (
 	honnef.co/go/tools v0.8.2 // indirect
 	mvdan.cc/gofumpt v0.12.0 // indirect
 )
+
+// Some npm packages contain Go files.
+ignore ./eslint

@@ -7,6 +7,10 @@
 # api-additions.txt. It covers all importable packages outside test/.
 set -euo pipefail
 
+if [ $# -eq 0 ]; then
+  echo "usage: $0 REF..." >&2
+  exit 2
+fi
 cd "$(dirname "$0")/../../.."
 exceptions=test/upgrade/testdata/api-exceptions.txt
 additions=test/upgrade/testdata/api-additions.txt
@@ -18,18 +22,33 @@ ignored+='|, method set of (Node|FSM): removed$'
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 
-apidiff=$(go tool -modfile=test/tools/go.mod -n apidiff)
+# The tests are built with these flags too, so the compiled packages are shared with them.
+export CGO_ENABLED=0 GOFLAGS='-buildvcs=false -trimpath -tags=disable_grpc_modules,remove_all_sd'
+export GOGC=${GOGC:-400}
+apidiff=$(go -C test/tools tool -n apidiff)
 module=$(go list -m)
-# The tests are built with this tag too, so the compiled packages are shared with them.
-export GOFLAGS="${GOFLAGS:-} -tags=disable_grpc_modules,remove_all_sd"
 "$apidiff" -m -w "$dir/current" "$module"
+
+# The API of a commit depends only on the tools and their settings.
+tools=$({ go env GOVERSION GOOS GOARCH GOFLAGS && cat test/tools/go.sum; } | git hash-object --stdin)
+cache=${XDG_CACHE_HOME:-$HOME/.cache}/deucalion/apidiff/$tools
+mkdir -p "$cache"
+
+# record REF FILE: writes the API of a commit to a file, atomically because clones share the cache.
+record() {
+  test/tools/scripts/checkout.sh "$1" "$dir/source"
+  rm -r "$dir/source/test" "$dir/source/cmd"
+  (cd "$dir/source" && "$apidiff" -m -w "$2.$$" "$module")
+  mv "$2.$$" "$2"
+  rm -r "$dir/source"
+}
 
 result=0
 for ref in "$@"; do
-  test/tools/scripts/checkout.sh "$ref" "$dir/$ref"
-  rm -r "$dir/$ref/test" "$dir/$ref/cmd"
-  (cd "$dir/$ref" && "$apidiff" -m -w "$dir/released" "$module")
-  if ! "$apidiff" -m -incompatible "$dir/released" "$dir/current" >"$dir/changes" 2>"$dir/log"; then
+  # If the commit is unknown, checkout.sh reports it.
+  released=$cache/$(git rev-parse --quiet --verify "$ref^{commit}" || echo unknown)
+  [ -s "$released" ] || record "$ref" "$released"
+  if ! "$apidiff" -m -incompatible "$released" "$dir/current" >"$dir/changes" 2>"$dir/log"; then
     cat "$dir/log" >&2
     exit 1
   fi
@@ -44,7 +63,7 @@ done
 
 # Every released name must be kept, so a new one needs a reason. The list must match exactly, so that
 # a release empties it.
-if ! "$apidiff" -m "$dir/released" "$dir/current" >"$dir/changes" 2>"$dir/log"; then
+if ! "$apidiff" -m "$released" "$dir/current" >"$dir/changes" 2>"$dir/log"; then
   cat "$dir/log" >&2
   exit 1
 fi
