@@ -11,14 +11,15 @@ jobs:
     container:
       image: golang:trixie
       options: --privileged # The fault injection suites create network namespaces and mounts.
-    timeout-minutes: 180
+    timeout-minutes: 360
     steps:
       - uses: actions/checkout@v4
         with: {fetch-depth: 0} # The upgrade and compatibility checks build the previous release.
       - uses: actions/setup-node@v4
         with: {node-version: 22}
+      - uses: mamba-org/setup-micromamba@v2 # "make deps" takes MinIO from conda-forge.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: FULL=1 DEUCALION_KEEP_GOING=1 bash .ci/run
+      - run: make deps test-all
   explore:
     runs-on: ubuntu-latest
     container:
@@ -27,7 +28,7 @@ jobs:
     timeout-minutes: 300
     steps:
       - uses: actions/checkout@v4
-      - run: make explore LIVES=40 FUZZTIME=2m
+      - run: make deps explore
       - if: failure()
         uses: actions/upload-artifact@v4
         with: {name: fuzz-corpus, path: "**/testdata/fuzz/"}

@@ -3,18 +3,18 @@
 
 # The targets that build artifacts. The Makefile in the root directory includes this file.
 
-.PHONY: image-root image licenses release release-test
+.PHONY: image-root image release
 
 # The tool runs on this machine, even if GOOS and GOARCH select another platform for the image.
 LICENSES = GOOS= GOARCH= $(GO) run -C deploy/release ./licenses
 
-licenses: ## check the licenses of the dependencies of every Go module and npm project
-	$(LICENSES)
-
+# Assembles the files of the container image. It starts from a copy of bin/deucalion, which saves the
+# link if that is up to date.
 # In the image, bin/image/root is owned by root and bin/image/owned by the server's user.
-image-root: $(BUILT_PAGE) ## assemble the files of the container image in bin/image
+image-root: $(BUILT_PAGE)
 	rm -rf bin/image
 	mkdir -p bin/image/owned/data bin/image/root/bin bin/image/root/etc/prometheus bin/image/root/etc/ssl/certs
+	[ ! -f bin/deucalion ] || cp bin/deucalion bin/image/root/bin/
 	$(GO) build -ldflags '$(LDFLAGS)' -o bin/image/root/bin/ ./cmd/deucalion
 	ln -s deucalion bin/image/root/bin/prometheus
 	cp deploy/docker/prometheus.yml bin/image/root/etc/prometheus/
@@ -32,8 +32,4 @@ RELEASE = cd deploy/release && $(GO) run . --version="$(BUILD_VERSION)" --revisi
 PLATFORMS ?= linux/amd64,linux/arm64,darwin/amd64,darwin/arm64
 
 release: $(PAGE) ## build the release artifacts of VERSION for PLATFORMS in dist/: archives, deb, rpm, image context, Helm chart
-	$(RELEASE) --platforms='$(PLATFORMS)'
-
-release-test: $(BUILT_PAGE) ## build the Debian package twice, and follow the installation guide with it in containers; Debian only
-	cd deploy/release && $(GO) test -count 1 ./...
-	test/tools/scripts/release.sh '$(RELEASE)' '$(BUILD_VERSION)'
+	$(RELEASE) --platforms='$(PLATFORMS)' $(RELEASE_FLAGS)

@@ -21,6 +21,9 @@ import (
 // for a test. If it is set, nothing is compiled, because a compiler would disturb timed tests.
 const PrebuiltEnv = "DEUCALION_PREBUILT"
 
+// CompilerEnv lets the compiler and the linker use more memory, which saves CPU time.
+const CompilerEnv = "GOGC=400"
+
 // buildTimeout limits a build, including the wait for another process that builds the same binary.
 const buildTimeout = 30 * time.Minute
 
@@ -78,7 +81,7 @@ func (p Program) compile(ctx context.Context, root, bin string) error {
 	cmd := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-trimpath",
 		"-tags="+p.tags, "-ldflags=-w "+p.ldflags, "-o", bin)
 	cmd.Dir = filepath.Join(root, p.module)
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", CompilerEnv)
 	if p.commit != "" {
 		cmd.Dir = filepath.Join(scratch, "source")
 		checkout := exec.CommandContext(ctx, filepath.Join(root, "test/tools/scripts/checkout.sh"), p.commit, cmd.Dir)

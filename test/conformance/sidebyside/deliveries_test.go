@@ -35,6 +35,7 @@ var comparedHeaders = []string{
 // TestDeliveriesSideBySide compares the status, headers and response shape of successful write,
 // read and admin requests.
 func TestDeliveriesSideBySide(t *testing.T) {
+	t.Parallel()
 	stock, node := startSurface(t, "")
 	for _, d := range deliveries(t, time.Now().Add(-time.Second)) {
 		header := http.Header{}

@@ -22,6 +22,7 @@ import (
 // TestFederationSideBySide checks that both servers return the same federation response in each
 // format.
 func TestFederationSideBySide(t *testing.T) {
+	t.Parallel()
 	stock, node := startSurface(t, "global: {external_labels: {dc: x, zone: z}}")
 	at := time.Now().Add(-time.Second).UnixMilli()
 	floats := func(v float64, pairs ...string) prompb.TimeSeries {

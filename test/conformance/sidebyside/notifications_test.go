@@ -24,6 +24,7 @@ import (
 // TestNotificationsSideBySide checks that both servers report a failed reload and the following
 // successful one identically, in the notification list and in the live stream.
 func TestNotificationsSideBySide(t *testing.T) {
+	t.Parallel()
 	rules := t.TempDir()
 	bad := filepath.Join(rules, "bad.yml")
 	stock, node := startSurface(t, fmt.Sprintf("rule_files: [%q]", filepath.Join(rules, "*.yml")))

@@ -21,6 +21,7 @@ import (
 
 // TestOTLPSideBySide checks that an OTLP request creates the same series on both servers.
 func TestOTLPSideBySide(t *testing.T) {
+	t.Parallel()
 	stock, node := startSurface(t, "otlp: {promote_resource_attributes: [k8s.pod.name], translation_strategy: NoUTF8EscapingWithSuffixes}")
 	at := time.Now().Add(-time.Second)
 	body, err := otlpRequest(at).MarshalProto()

@@ -27,6 +27,7 @@ import (
 // interval and counters do not reset. The counters count milliseconds, so that two scrapes in the
 // same slot are detectable.
 func TestRestartsSideBySide(t *testing.T) {
+	t.Parallel()
 	const targets = 60
 	began := time.Now()
 	counter := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

@@ -32,6 +32,7 @@ import (
 // with the second node. Both must have the same series and alerts after every step, and the same
 // series must have ended. The simulation's TestRollout checks the timing and many more orders.
 func TestRollout(t *testing.T) {
+	t.Parallel()
 	bin := harness.BuildStock(t)
 	r := &rollout{t: t, targets: fake.NewTargets(1), alertmanager: fake.NewAlertmanager()}
 	t.Cleanup(r.targets.Close)

@@ -38,6 +38,7 @@ var differentMethods = map[string]bool{"DELETE /api/v1/admin/tsdb/delete_series?
 
 // TestRoutesSideBySide checks that both servers return the same status for each path and method.
 func TestRoutesSideBySide(t *testing.T) {
+	t.Parallel()
 	stock, node := startSurface(t, "")
 	for _, c := range []*client.Client{stock, node} { // The search API of an empty Prometheus panics.
 		require.NoError(t, c.Write(t.Context(), []prompb.TimeSeries{{

@@ -33,12 +33,8 @@ const compareTimeout = 20 * time.Second
 var errDiffers = errors.New("responses differ")
 
 func TestSideBySide(t *testing.T) {
-	length := 40 * time.Second
-	if s := os.Getenv("DEUCALION_DURATION"); s != "" {
-		var err error
-		length, err = time.ParseDuration(s)
-		require.NoError(t, err, "DEUCALION_DURATION")
-	}
+	t.Parallel()
+	length := harness.Duration(t, 40*time.Second)
 	bin := harness.BuildStock(t) // This may take minutes.
 	targets := startExporters(t)
 	file := writeConfig(t, targets)

@@ -32,6 +32,7 @@ import (
 // The test writes five hours of samples to a follower and to a stock Prometheus, and compares
 // the results on every read path.
 func TestStartTimestampsOnReadPaths(t *testing.T) {
+	t.Parallel()
 	bin := harness.BuildStock(t)
 	receives := []string{features, "--web.enable-remote-write-receiver", "--web.enable-otlp-receiver", "--web.enable-admin-api"}
 	stock := harness.Stock(t, local.StockOptions{Bin: bin, Flags: receives})

@@ -57,6 +57,7 @@ func scraped(t *testing.T, s *local.Server) map[string]string {
 // The test scrapes a target in all formats. The cluster then loses quorum, and the samples that
 // the last node scrapes in island mode must fill the gap, with their start timestamps.
 func TestStartTimestampsOfScrapes(t *testing.T) {
+	t.Parallel()
 	config := fmt.Sprintf(`
 global: {scrape_interval: 1s, scrape_native_histograms: true}
 scrape_configs:

@@ -23,6 +23,7 @@ import (
 // Each node must count all series of the cluster once, whether they are in a block, in memory or in
 // both.
 func TestCardinality(t *testing.T) {
+	t.Parallel()
 	c := harness.New(t)
 	_, cl := follower(t, c)
 	start := time.Now().Add(-10 * time.Minute).UnixMilli()

@@ -28,6 +28,7 @@ const minBlock = 1 << 20
 // TestCleanTombstones deletes too little for an automatic rewrite, and requests a tombstone cleanup
 // on a follower. Every node must reclaim the disk space.
 func TestCleanTombstones(t *testing.T) {
+	t.Parallel()
 	c := harness.New(t)
 	_, cl := follower(t, c)
 	start := time.Now().Add(-50 * time.Minute).UnixMilli()

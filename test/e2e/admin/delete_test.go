@@ -22,6 +22,7 @@ import (
 // stay deleted across restarts and tombstone cleanup. Samples that are later written into the
 // deleted range must be kept.
 func TestDelete(t *testing.T) {
+	t.Parallel()
 	c := harness.New(t, withOutOfOrderWindow(t))
 	_, cl := follower(t, c)
 	start := time.Now().Add(-30 * time.Minute).UnixMilli()

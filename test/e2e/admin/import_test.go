@@ -31,9 +31,10 @@ import (
 // follower after its restart, and the importing follower after it has lost its disk. Existing
 // samples take precedence over imported ones.
 func TestImport(t *testing.T) {
+	t.Parallel()
 	promtool, err := exec.LookPath("promtool")
 	if err != nil {
-		t.Skip("promtool is not installed: test/tools/scripts/debian-prometheus.sh")
+		t.Skip(`promtool is not installed; run "make deps"`)
 	}
 	c := harness.New(t)
 	leader := harness.Leader(t, c)

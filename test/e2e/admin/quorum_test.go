@@ -25,6 +25,7 @@ import (
 // with status 503, so that clients and load balancers retry or fail over. It must keep serving
 // local reads, and the cluster must recover when the other nodes return.
 func TestNoQuorum(t *testing.T) {
+	t.Parallel()
 	const staleness = 2 * time.Second
 	c := harness.New(t, "--query.max-staleness="+staleness.String())
 	n, cl := follower(t, c)
@@ -107,6 +108,7 @@ func requireUnready(t *testing.T, n *local.Server) {
 
 // A standby node behind a load balancer may get its first request only after the others have failed.
 func TestFirstRequestAfterQuorumLoss(t *testing.T) {
+	t.Parallel()
 	c := harness.New(t)
 	idle := c.Nodes[0]
 	require.NoError(t, idle.Kill())

@@ -16,6 +16,7 @@ import (
 // TestFailedReloadChangesNothing breaks one section at a time, in a reload that also brings a new
 // job and a shorter retention policy.
 func TestFailedReloadChangesNothing(t *testing.T) {
+	t.Parallel()
 	c := newPolicyCluster(t, 1, noRules)
 	n := c.Nodes[0]
 	cl := n.Client()

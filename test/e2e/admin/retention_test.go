@@ -90,6 +90,7 @@ func (c policyCluster) awaitData(want client.Data, what string) {
 
 // TestRetentionPolicy follows the guide, with one node that is down and one that is misconfigured.
 func TestRetentionPolicy(t *testing.T) {
+	t.Parallel()
 	c := newPolicyCluster(t, 3, "rules:\n"+recordedFor9)
 	leader := harness.Leader(t, c.Cluster)
 	a, b := c.Followers(leader)[0], c.Followers(leader)[1]
@@ -187,6 +188,7 @@ func TestRetentionPolicy(t *testing.T) {
 }
 
 func TestRetentionShowWithoutQuorum(t *testing.T) {
+	t.Parallel()
 	c := newPolicyCluster(t, 3, debugFor2d)
 	awaitShow := func(what string, ok func(out string) bool) {
 		harness.Await(t, time.Minute, what, func(context.Context) error {

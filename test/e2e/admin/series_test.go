@@ -47,6 +47,7 @@ func seriesOf(t *testing.T, n *local.Server) seriesUse {
 // reject new series but keep accepting samples for existing ones, and every node must report the
 // label. A delete must free capacity immediately.
 func TestSeriesLimit(t *testing.T) {
+	t.Parallel()
 	const limit = 100
 	c := harness.New(t, "--storage.max-series="+fmt.Sprint(limit))
 	_, cl := follower(t, c)

@@ -28,6 +28,7 @@ import (
 // TestSnapshot takes TSDB snapshots through a follower. Each snapshot must be the same on every
 // node, and contain all earlier writes and no later ones.
 func TestSnapshot(t *testing.T) {
+	t.Parallel()
 	c := harness.New(t)
 	_, cl := follower(t, c)
 	start := time.Now().Add(-20 * time.Minute).UnixMilli()

@@ -10,6 +10,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/test/framework"
 )
 
 // releasedCommits returns the commits in the version table of CONTRIBUTING.md, oldest first.
@@ -20,8 +22,8 @@ func releasedCommits(t *testing.T) []string {
 	return commits
 }
 
-func TestVersionTableMatchesMakefile(t *testing.T) {
-	assert.Equal(t, []string{strings.Join(releasedCommits(t), " ")}, captures(`(?m)^RELEASES +:= (.*)$`, read(t, "Makefile")))
+func TestVersionTableMatchesReleases(t *testing.T) {
+	assert.Equal(t, releasedCommits(t), framework.Releases)
 }
 
 // TestUserDocsNameNoCommit rejects the released commits everywhere, and any other word that looks

@@ -39,7 +39,7 @@ func (p pkg) files() []string {
 
 func packages(t *testing.T) []pkg {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "go", "list", "-e", "-json", module+"/...")
+	cmd := exec.CommandContext(t.Context(), "go", "list", "-e", "-json", "-tags=e2e", module+"/...")
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()

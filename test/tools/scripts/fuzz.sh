@@ -2,10 +2,10 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 #
-# fuzz.sh TIME: runs every fuzz test of the module for TIME, one after the other.
+# Runs every fuzz test of the module for DEUCALION_DURATION (10s), one after the other.
 set -euo pipefail
 
-time=${1:-10s}
+time=${DEUCALION_DURATION:-10s}
 count=0
 out=$(mktemp)
 trap 'rm -f "$out"' EXIT
@@ -13,7 +13,7 @@ trap 'rm -f "$out"' EXIT
 # A clean run sometimes fails with "context deadline exceeded" if a worker is busy when the time is
 # up (golang/go#75804). A real failure always writes its input to a file, which distinguishes the two.
 fuzz() { # PACKAGE NAME
-  if go test -timeout 30m -run '^$' -fuzz "^$2\$" -fuzztime "$time" "$1" 2>&1 | tee "$out"; then
+  if go test -tags disable_grpc_modules,remove_all_sd -timeout 30m -run '^$' -fuzz "^$2\$" -fuzztime "$time" "$1" 2>&1 | tee "$out"; then
     return 0
   fi
   if grep -q 'Failing input written to' "$out" || ! grep -q '^ *context deadline exceeded$' "$out"; then

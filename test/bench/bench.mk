@@ -1,0 +1,53 @@
+# Copyright The Deucalion Authors
+# SPDX-License-Identifier: Apache-2.0
+
+# The benchmarks of docs/background/performance.md. The Makefile includes this file.
+
+.PHONY: bench bench-ageing bench-recording bench-failover bench-catchup bench-history
+
+# Builds bin/prometheus, the stock Prometheus of the release that we depend on.
+STOCK := cd test/tools/stock && $(GO) build -ldflags "-X $(INFO).Version=3.16.0" -o $(CURDIR)/bin/prometheus github.com/prometheus/prometheus/cmd/prometheus
+
+SCRAPE_TIME ?= 150m
+bench: build bench-ageing bench-recording ## compare with Prometheus and VictoriaMetrics; 90 minutes plus SCRAPE_TIME (150m); BENCH_FLAGS adds flags to "beside"
+	$(STOCK)
+	cd test/tools/victoria && $(GO) build -o $(CURDIR)/bin/victoria-metrics github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
+	bin/deucalion-bench dashboards --stock=bin/prometheus --victoria=bin/victoria-metrics
+	bin/deucalion-bench refresh --stock=bin/prometheus --victoria=bin/victoria-metrics
+	bin/deucalion-bench refresh --stock=bin/prometheus --victoria=bin/victoria-metrics --keep-alive --gzip
+	bin/deucalion-bench histograms --stock=bin/prometheus
+	bin/deucalion-bench backfill
+	$(GO) test -tags $(TAGS),remove_all_sd,e2e -timeout 0 -run '^$$' -bench WorstQuery -benchtime 1x ./test/conformance/differential
+	bin/deucalion-bench beside --stock=bin/prometheus --victoria=bin/victoria-metrics --duration=20s $(BENCH_FLAGS)
+	bin/deucalion-bench scrape --stock=bin/prometheus
+	bin/deucalion-bench scrape --stock=bin/prometheus --targets=200 --churn=0.5 --duration=$(SCRAPE_TIME)
+	bin/deucalion-bench cardinality
+	bin/deucalion-bench failover
+	$(call THANOS,$(CURDIR)/bin/thanos)
+	bin/deucalion-bench shards
+
+# Only the part of "bench" that measures churn, long histories and label calls.
+bench-ageing: build
+	$(STOCK)
+	$(GO) test -tags $(TAGS),remove_all_sd -timeout 0 -p 1 -run '^$$' -bench Ageing -benchtime 1x ./fsm ./history/cold ./history/ship
+	bin/deucalion-bench labels --stock=bin/prometheus
+
+# Only the part of "bench" that measures the overhead of recording query costs and metric usage.
+bench-recording: build
+	$(GO) build -ldflags '$(LDFLAGS) -X github.com/deucaliondb/deucalion/server.unrecorded=true' -o bin/deucalion-unrecorded ./cmd/deucalion
+	bin/deucalion-bench refresh --baseline=bin/deucalion-unrecorded --repeat=16
+
+# Only the failovers and the idle CPU usage of "bench"; 7 minutes; BENCH_FLAGS adds flags to "failover".
+bench-failover: build
+	$(STOCK)
+	bin/deucalion-bench scrape --stock=bin/prometheus --targets=0 --duration=1m
+	bin/deucalion-bench failover $(BENCH_FLAGS)
+
+# Measure the catch-up of a node that missed an hour and of a wiped node, with 2 GiB each; BENCH_FLAGS adds flags.
+bench-catchup: build
+	bin/deucalion-bench catchup $(BENCH_FLAGS)
+
+# Compare one-year queries on object storage with Prometheus, and with Thanos if DEUCALION_THANOS names its binary; BENCH_FLAGS adds flags.
+bench-history: build
+	$(STOCK)
+	bin/deucalion-bench history --stock=bin/prometheus $(BENCH_FLAGS)

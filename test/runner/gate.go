@@ -1,0 +1,67 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"slices"
+
+	"github.com/deucaliondb/deucalion/test/framework"
+)
+
+// gate is what .ci/run runs for every commit. Its budget is 25 minutes on two cores.
+var gate = slices.Concat(lint, []group{quick, smoke})
+
+// The cheapest checks come first, and the first failure ends the run.
+var lint = []group{
+	{"lint", "formatting, docs, linters, the Go API and licenses", []job{
+		linter("format", core),
+		linter("shell", core),
+		{name: "docs", packages: "test/repo/... test/runner", build: unitBuild, load: core},
+		linter("web", core),
+		linter("go", alone),
+		{name: "api", command: append([]string{scripts + "apidiff.sh"}, framework.Releases...), load: core},
+		linter("modules", core),
+		linter("macos", core),
+		{name: "licenses", command: []string{"go", "run", "-C", "deploy/release", "./licenses"}, load: core},
+	}},
+	{"lint", "released flags, routes, metrics, alerts and JSON fields", []job{
+		{name: "surface", packages: "test/upgrade", only: "TestSurface", programs: serverWith(), load: core},
+	}},
+}
+
+func linter(name string, load int) job {
+	return job{name: name, command: []string{scripts + "lint.sh", name}, load: load}
+}
+
+// quick must pass without root, and with nothing installed but Go.
+var quick = group{"test", "short unit tests, a failover and the admin calls", []job{
+	{name: "admin", packages: "test/e2e/admin", programs: serverWith(), load: core},
+	{name: "failover", packages: "test/robustness/fault", only: "TestFailover", programs: serverWith(), load: core},
+	{name: "unit", packages: "...", short: true, build: unitBuild, inMemory: true, parallel: 8, load: alone},
+}}
+
+var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
+	{
+		name: "compose", packages: "test/deploy/compose", only: "TestContainerFaults", short: true,
+		setup: imageRoot, wrapper: scripts + "containers.sh", load: 40,
+	},
+	{name: "partitions", packages: "test/robustness/fault", only: "TestPartitions", programs: serverWith(), load: 40},
+	{
+		name: "upgrade", packages: "test/upgrade", only: "TestRollingUpgrade|TestUpgrade", short: true,
+		programs: serverWith(framework.Release(framework.LastRelease)), load: 60,
+	},
+	{
+		name: "sidebyside", packages: "test/conformance/sidebyside", only: ".*SideBySide", except: "TestRestartsSideBySide",
+		programs: serverWith(framework.Stock), load: 20,
+	},
+	{name: "power", packages: "test/robustness/power", only: "TestPower", short: true, programs: serverWith(), load: 60},
+	{name: "syncorder", packages: "test/robustness/syncorder", programs: serverWith(), load: 60},
+	ui,
+	raceFeatures,
+	{
+		name: "simulation", packages: simulation, only: "TestLife", short: true,
+		build: simulationBuild, load: core,
+	},
+	chart,
+}}

@@ -1,0 +1,162 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"github.com/deucaliondb/deucalion/test/framework"
+)
+
+const (
+	scripts    = "test/tools/scripts/"
+	simulation = "server/internal/simulation"
+	// models matches the model-based tests of package fsm, which take the most time with many seeds.
+	models = "TestTwin|TestTwinMarkers"
+)
+
+var (
+	imageRoot   = []string{"make server", "make image-root"}
+	faultServer = []framework.Program{framework.FaultServer}
+)
+
+// The gate runs these jobs too.
+var (
+	ui = job{
+		name: "ui", command: []string{"npm", "--prefix=test/ui", "test"}, load: core,
+		setup:     []string{"make server", "npm --prefix=test/ui ci --no-audit --no-fund"},
+		mustPrint: []string{"# skipped 0", "# todo 0"},
+	}
+	raceFeatures = raceNodes(job{name: "race-features", packages: "test/e2e/race"})
+	chart        = job{name: "chart", packages: "test/deploy/manifests", load: core}
+)
+
+// groups is what "make test-all" runs after "make lint". Each test needs a job here that is not
+// short. Split a group that takes more than 20 minutes on two cores.
+var groups = []group{
+	{"test-unit", "unit tests and models", []job{
+		{name: "unit", packages: "... -fsm/internal/hamodel", except: models, build: unitBuild, inMemory: true, parallel: 8, load: alone},
+		{name: "twin", packages: "fsm", only: models, build: unitBuild, inMemory: true, seeded: true, runs: "10", load: core},
+		{name: "dedup-model", packages: "fsm/internal/hamodel", build: unitBuild, inMemory: true, runs: "40", load: core},
+		{
+			name: "discovery", packages: "cmd/deucalion server", build: completeBuild, load: core,
+			only: "TestKubernetesClientLogs|TestConfigWithEverything|TestMisspelledDiscoveryDoesNotBlameTheBuild",
+		},
+	}},
+	{"test-simulation", "scenarios of a whole cluster in simulated time", []job{
+		simulated("scenarios", "", "TestLives|TestOutages|TestAgeing.*"),
+		simulated("lives", "TestLives|TestOutages", ""),
+		simulated("ageing", "TestAgeing.*", ""),
+	}},
+	{"test-e2e", "features on real nodes", []job{
+		{name: "alerts", packages: "test/e2e/alerts", programs: serverWith(), duration: "5m", parallel: 4, load: 30},
+		{name: "pairs", packages: "test/e2e/pairs", programs: serverWith(framework.Stock), seeded: true, duration: "5m", env: []string{"DEUCALION_PAIRS_INTERVAL=2s"}, load: 60},
+		{name: "history", packages: "test/e2e/history", programs: serverWith(framework.Stock, framework.Thanos), load: 50},
+		{name: "rules", packages: "test/e2e/rules", programs: serverWith(), load: 40},
+		{name: "crashloop", packages: "test/e2e/crashloop", programs: faultServer, load: 40},
+		{name: "admin", packages: "test/e2e/admin", programs: serverWith(), load: 50},
+		{name: "runbook", packages: "test/e2e/runbook", programs: serverWith(), parallel: 5, load: core},
+		{name: "scrape", packages: "test/e2e/scrape", programs: serverWith(), load: core},
+	}},
+	{"test-conformance", "comparisons with Prometheus, and its clients", []job{
+		{name: "sidebyside", packages: "test/conformance/sidebyside", programs: serverWith(framework.Stock), duration: "10m", parallel: 4, load: 60},
+		{name: "clients", packages: "test/conformance/clients", programs: serverWith(framework.OldClient), load: core},
+		{name: "promql", packages: "test/conformance/promql", programs: serverWith(), load: core},
+		{name: "differential", packages: "test/conformance/differential", inMemory: true, seeded: true, load: core},
+	}},
+	{"test-faults", "network, clock and process faults", []job{
+		{name: "faults", packages: "test/robustness/fault", only: "TestNamespaces", programs: serverWith(framework.FaultServer), seeded: true, duration: "10m", load: core},
+		{name: "fault-scenarios", packages: "test/robustness/fault", except: "TestNamespaces", programs: serverWith(framework.FaultServer), runs: "20", load: core},
+	}},
+	{"test-robustness", "crashes, corruption, the order of syncs, and CPU quotas", []job{
+		{name: "crash", packages: "test/robustness/crash", programs: faultServer, seeded: true, runs: "36", load: core},
+		{name: "damage", packages: "test/robustness/damage", programs: serverWith(), load: core},
+		{name: "syncorder", packages: "test/robustness/syncorder", programs: serverWith(), load: core},
+		{name: "overload", packages: "test/robustness/overload", programs: serverWith(framework.Stock), load: alone},
+	}},
+	{"test-power", "power cuts and failing disks", []job{
+		{name: "power", packages: "test/robustness/power", programs: serverWith(), seeded: true, runs: "4", parallel: 5, load: alone},
+	}},
+	{"test-disks", "low disks, and each way to free them", []job{
+		{name: "disks", packages: "test/robustness/disks", programs: serverWith(), parallel: 6, load: alone},
+	}},
+	{"test-upgrade", "recorded data of all releases, and rolling upgrades", []job{
+		{name: "upgrade", packages: "test/upgrade", programs: serverWith(), parallel: 4, load: alone},
+	}},
+	{"test-deploy", "HAProxy, Compose, Helm, the Operator, shards and the Debian package", []job{
+		{name: "haproxy", packages: "test/deploy/haproxy", programs: serverWith(framework.VMAgent), load: 70},
+		{name: "guides", packages: "test/deploy/guides", programs: serverWith(), setup: imageRoot, load: 50},
+		{
+			name: "compose", packages: "test/deploy/compose", parallel: 3, load: 70,
+			programs: []framework.Program{framework.Release(framework.LastRelease)},
+			setup:    imageRoot, wrapper: scripts + "containers.sh",
+		},
+		{
+			name: "install", packages: "test/deploy/install", load: 70,
+			setup: []string{scripts + "package.sh --build"}, wrapper: scripts + "package.sh",
+		},
+		{name: "sharding", packages: "test/deploy/sharding", programs: serverWith(framework.Stock, framework.Thanos), load: core},
+		chart,
+		{name: "operator", packages: "test/deploy/operator", load: core},
+		{name: "release", packages: "deploy/release/...", load: alone},
+	}},
+	{"test-ui", "the web UI in Chromium", []job{ui}},
+	{"test-mutation", "each injected bug is detected by its assertion", []job{
+		{name: "mutation", packages: "test/robustness/mutation", only: "TestInjectedBugs", load: alone},
+	}},
+	{"test-race", "real nodes with the race detector", []job{
+		raceFeatures,
+		raceNodes(job{name: "race-failover", packages: "test/robustness/fault", only: "TestFailover", runs: "10"}),
+		raceNodes(job{name: "race-crash", packages: "test/robustness/crash", only: "TestCrashPoints", runs: "18"}),
+	}},
+	{"test-race-cluster", "unit tests of package cluster with the race detector", []job{
+		raceUnit("race-cluster", "cluster"),
+	}},
+	{"test-race-storage", "unit tests of fsm and storage with the race detector", []job{
+		raceUnit("race-storage", "fsm/... storage/... -fsm/internal/hamodel"),
+	}},
+	{"test-race-unit", "the other unit tests with the race detector", []job{
+		raceUnit("race-unit", "... -cluster -fsm/... -storage/... -test/..."),
+	}},
+	{"test-memory", "loads under 200 and 600 MiB, beside Prometheus", []job{memory("200,600", "85,200")}},
+	{"test-memory-large", "loads that fit into 2 GiB", []job{memory("2048", "85")}},
+	{"test-memory-overload", "loads that exceed 2 GiB", []job{memory("2048", "200")}},
+}
+
+// exploration returns the groups of "make explore".
+func exploration() []group {
+	plan := mapJobs(groups, func(j job) (job, bool) { return j, j.seeded })
+	plan = append(plan, group{"explore", "bootstrap under kills, and the fuzzers", []job{
+		{name: "recovery", packages: "cluster", only: "TestRecoveryFormingUnderKills", build: unitBuild, load: alone},
+		{name: "fuzz", command: []string{scripts + "fuzz.sh"}, load: alone},
+	}})
+	return mapJobs(plan, func(j job) (job, bool) {
+		j.env = append([]string{"DEUCALION_EXPLORE=1"}, j.env...)
+		return j, true
+	})
+}
+
+func serverWith(others ...framework.Program) []framework.Program {
+	return append([]framework.Program{framework.Server}, others...)
+}
+
+func simulated(name, only, except string) job {
+	return job{name: name, packages: simulation, only: only, except: except, build: simulationBuild, seeded: true, load: core}
+}
+
+func raceNodes(j job) job {
+	j.programs, j.env, j.load = []framework.Program{framework.RaceServer}, []string{"DEUCALION_RACE=1"}, core
+	return j
+}
+
+// raceUnit repeats unit tests with the race detector. Their long forms only add rounds, and run in
+// test-unit.
+func raceUnit(name, packages string) job {
+	return job{name: name, packages: packages, short: true, build: raceBuild, inMemory: true, parallel: 3, load: alone}
+}
+
+func memory(caps, levels string) job {
+	return job{
+		name: "memory", packages: "test/robustness/memory", programs: serverWith(framework.Stock), load: alone,
+		env: []string{"DEUCALION_MEMORY_CAPS=" + caps, "DEUCALION_MEMORY_LEVELS=" + levels},
+	}
+}

@@ -1,0 +1,55 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+)
+
+const progressDir = "bin/test/passed"
+
+// progress records which jobs have passed, so that "make test-all" can resume. A result holds only
+// for the same files, Go version and options.
+type progress struct{ inputs []byte }
+
+func loadProgress(ctx context.Context) (*progress, error) {
+	files, err := gitFiles(ctx, "ls-files", "--cached", "--others", "--exclude-standard")
+	if err != nil {
+		return nil, fmt.Errorf("this target needs a git clone: %w", err)
+	}
+	slices.Sort(files)
+	h := sha256.New()
+	for _, file := range files {
+		content, err := os.ReadFile(file)
+		fmt.Fprintln(h, file, sha256.Sum256(content), err) // A deleted file counts as a change.
+	}
+	for _, v := range slices.Sorted(slices.Values(os.Environ())) {
+		if strings.HasPrefix(v, "DEUCALION_") {
+			fmt.Fprintln(h, v)
+		}
+	}
+	fmt.Fprintln(h, runtime.Version())
+	return &progress{inputs: h.Sum(nil)}, os.MkdirAll(progressDir, 0o755)
+}
+
+func (p *progress) marker(j job) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%x %#v", p.inputs, j))
+	return filepath.Join(progressDir, fmt.Sprintf("%s-%x", j.name, sum[:8]))
+}
+
+func (p *progress) passed(j job) bool { return exists(p.marker(j)) }
+
+func (p *progress) record(j job, passed bool) error {
+	if passed {
+		return os.WriteFile(p.marker(j), nil, 0o644)
+	}
+	return os.RemoveAll(p.marker(j))
+}

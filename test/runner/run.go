@@ -1,0 +1,224 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/deucaliondb/deucalion/test/framework"
+)
+
+const logDir = "bin/test/logs"
+
+// A runner builds and runs groups, and reports their results.
+type runner struct {
+	capacity   int  // The total load of the jobs that may run at once.
+	keepGoing  bool // Whether jobs still start after one has failed.
+	allowSkips bool // Whether a skip that skips.go does not list is only reported.
+	useCache   bool // Whether unit tests may use the results that "go test" has cached.
+	resume     bool // Whether jobs that have passed with the same files are omitted.
+	progress   *progress
+
+	root  string
+	built []string // The build steps that are done.
+
+	mu       sync.Mutex // Protects the fields below.
+	out      io.Writer
+	failures []string // The commands that repeat the failed jobs.
+}
+
+func (r *runner) run(ctx context.Context, plan []group) (err error) {
+	if r.root, err = os.Getwd(); err != nil {
+		return err
+	}
+	for _, g := range plan {
+		if r.stopped(ctx) {
+			break
+		}
+		start := time.Now()
+		r.printf("== make %s: %s\n", g.target, g.about)
+		if err := r.runGroup(ctx, g); err != nil {
+			r.printf("%v\n", err)
+			r.fail("make " + g.target)
+		}
+		r.printf("== %s in all\n\n", time.Since(start).Round(time.Second))
+	}
+	switch {
+	case ctx.Err() != nil:
+		return errors.New("interrupted")
+	case len(r.failures) > 0:
+		return fmt.Errorf("repeat with\n  %s", strings.Join(r.failures, "\n  "))
+	case r.resume:
+		// Nothing is left to resume, so the next run starts over.
+		for _, j := range jobsOf(plan) {
+			err = errors.Join(err, r.progress.record(j, false))
+		}
+	}
+	return err
+}
+
+func (r *runner) runGroup(ctx context.Context, g group) error {
+	var jobs []job
+	for _, j := range g.jobs {
+		if r.resume && r.progress.passed(j) {
+			r.printf("ok    %-22s passed earlier with the same files\n", j.name)
+		} else {
+			jobs = append(jobs, j)
+		}
+	}
+	if err := r.prepare(ctx, jobs); err != nil {
+		return err
+	}
+
+	finished := make(chan int) // Receives the load of each job that ends.
+	used := 0
+	for _, j := range jobs {
+		load := min(max(j.load, 1), r.capacity)
+		for used+load > r.capacity {
+			used -= <-finished
+		}
+		if r.stopped(ctx) {
+			r.printf("      %-22s not started\n", j.name)
+			continue
+		}
+		used += load
+		go func() {
+			r.runAndReport(ctx, g, j)
+			finished <- load
+		}()
+	}
+	// After a failure, the running jobs may finish, so that they remove their mounts and containers.
+	for used > 0 {
+		used -= <-finished
+	}
+	return nil
+}
+
+// prepare builds everything that the jobs need, so that no compiler runs beside them.
+func (r *runner) prepare(ctx context.Context, jobs []job) error {
+	type step struct {
+		key, name string
+		run       func() error
+	}
+	var steps []step
+	command := func(name string, args ...string) step {
+		return step{strings.Join(args, " "), name, func() error {
+			var out strings.Builder
+			if _, err := execute(ctx, args, ".", append(os.Environ(), framework.CompilerEnv), jobTimeout, &out); err != nil {
+				return fmt.Errorf("%s%s: %w", &out, name, err)
+			}
+			return nil
+		}}
+	}
+	for _, j := range jobs {
+		for _, p := range j.programs {
+			steps = append(steps, step{p.Name, "program " + p.Name, func() error {
+				_, err := p.Build(ctx)
+				return err
+			}})
+		}
+		for _, script := range j.setup {
+			steps = append(steps, command(script, "sh", "-c", script))
+		}
+		if j.command == nil {
+			steps = append(steps, command("tests of "+j.name, j.compileCommand(r.root)...))
+		}
+	}
+	for _, s := range steps {
+		if slices.Contains(r.built, s.key) {
+			continue
+		}
+		start := time.Now()
+		if err := s.run(); err != nil {
+			return err
+		}
+		r.built = append(r.built, s.key)
+		r.printf("built %-22s %4.0f s\n", s.name, time.Since(start).Seconds())
+	}
+	return nil
+}
+
+func (r *runner) runAndReport(ctx context.Context, g group, j job) {
+	start := time.Now()
+	log := filepath.Join(logDir, g.target+"."+j.name+".log")
+	o := newOutcome(func(text string) { r.printf("%s", text) })
+	cpu, err := r.runJob(ctx, j, o, log)
+	skips, verdict := o.verdict(j, err, r.allowSkips)
+	if r.progress != nil {
+		verdict = errors.Join(verdict, r.progress.record(j, verdict == nil))
+	}
+
+	line := fmt.Sprintf("%-22s %4.0f s, %4.0f s of CPU", j.name, time.Since(start).Seconds(), cpu.Seconds())
+	if j.command == nil {
+		line += fmt.Sprintf(", tests: %d", len(j.tests))
+	}
+	switch {
+	case verdict == nil:
+		r.printf("ok    %s\n%s", line, skips)
+	case ctx.Err() != nil:
+		r.printf("      %-22s interrupted\n", j.name)
+	default:
+		r.printf("%v\nFAIL  %s; see %s\n", verdict, line, log)
+		r.fail(repeatCommand(g, j, o.failedTests()))
+	}
+}
+
+func (r *runner) runJob(ctx context.Context, j job, o *outcome, log string) (cpu time.Duration, err error) {
+	f, err := os.Create(log)
+	if err != nil {
+		return 0, err
+	}
+	command, dir := j.command, "."
+	if command == nil {
+		command, dir = j.testCommand(r.root, r.useCache)
+	}
+	reader, writer := io.Pipe()
+	read := make(chan error)
+	go func() { read <- o.read(reader, f) }()
+	// A test binary gets a minute to print its goroutines after its own timeout.
+	cpu, err = execute(ctx, command, dir, j.environment(), j.timeout+time.Minute, writer)
+	return cpu, errors.Join(err, writer.Close(), <-read, f.Close())
+}
+
+// repeatCommand returns the command that repeats the failed tests of a job, or else the whole job.
+func repeatCommand(g group, j job, failed []string) string {
+	run := j.name
+	if len(failed) > 0 {
+		run = "'^(" + strings.Join(failed, "|") + ")$'"
+	}
+	command := fmt.Sprintf("make %s RUN=%s", g.target, run)
+	for _, v := range [][2]string{{"SEED", j.seed}, {"RUNS", j.runs}, {"DURATION", j.duration}} {
+		if v[1] != "" {
+			command += " " + v[0] + "=" + v[1]
+		}
+	}
+	return command
+}
+
+func (r *runner) printf(format string, args ...any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	fmt.Fprintf(r.out, format, args...)
+}
+
+func (r *runner) fail(repeat string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.failures = append(r.failures, repeat)
+}
+
+func (r *runner) stopped(ctx context.Context) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return ctx.Err() != nil || len(r.failures) > 0 && !r.keepGoing
+}

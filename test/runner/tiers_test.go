@@ -1,0 +1,90 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"io/fs"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+func repositoryTests(t *testing.T) []test {
+	t.Chdir("../..")
+	tests, err := findTests(".")
+	require.NoError(t, err)
+	require.NotEmpty(t, tests)
+	return tests
+}
+
+// orphans returns the tests that no job of the plan runs in full.
+func orphans(plan []group, tests []test) []test {
+	covered := map[test]bool{}
+	for _, j := range jobsOf(plan) {
+		for _, t := range j.selects(tests, "linux") {
+			covered[t] = covered[t] || !j.short && j.subtests == ""
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(tests), func(t test) bool { return covered[t] })
+}
+
+func TestEveryTestHasATier(t *testing.T) {
+	for _, o := range orphans(slices.Concat(lint, groups), repositoryTests(t)) {
+		// These record the data of a release when test/tools/scripts/fixture.sh calls them.
+		if o.dir == "test/upgrade" && strings.HasPrefix(o.name, "TestMake") {
+			continue
+		}
+		t.Errorf("%s: no job runs %s unshortened; add it to test/runner/groups.go", o.file, o.name)
+	}
+
+	scriptTest := regexp.MustCompile(`\.(test|spec)\.[cm]?[jt]sx?$`)
+	require.NoError(t, filepath.WalkDir(".", func(file string, d fs.DirEntry, err error) error {
+		if err == nil && d.IsDir() && file != "." && ignored(file) {
+			return filepath.SkipDir
+		}
+		if scriptTest.MatchString(file) {
+			assert.Regexp(t, `^test/ui/.*\.test\.js$`, file, "no job runs this file")
+		}
+		return err
+	}))
+}
+
+// A renamed test or package must not silently leave its job.
+func TestEveryPatternMatches(t *testing.T) {
+	tests := repositoryTests(t)
+	for _, j := range jobsOf(slices.Concat(gate, groups, exploration())) {
+		assert.Positive(t, j.load, j.name)
+		if j.command != nil {
+			continue
+		}
+		assert.NotEmpty(t, j.selects(tests, "linux"), j.name)
+		for name := range strings.SplitSeq(j.only+"|"+j.except, "|") {
+			probe := job{packages: j.packages, build: j.build, only: name}
+			assert.NotEmpty(t, probe.selects(tests, "linux"), "job %s names the test %s", j.name, name)
+		}
+		for pkg := range strings.FieldsSeq(j.packages) {
+			probe := job{packages: strings.TrimPrefix(pkg, "-"), build: j.build}
+			assert.NotEmpty(t, probe.selects(tests, "linux"), "job %s names the package %s", j.name, pkg)
+		}
+	}
+	for _, s := range listedSkips {
+		assert.True(t, slices.ContainsFunc(tests, func(t test) bool { return t.name == s.test }), "skips.go names %s", s.test)
+	}
+}
+
+func TestOrphansAreFound(t *testing.T) {
+	tests := newRepository(t, map[string]string{
+		"a/a_test.go":      source("func TestCovered(*testing.T) {}\nfunc TestOnlyShort(*testing.T) {}"),
+		"a/tagged_test.go": "//go:build unknown\n\n" + source("func TestTagged(*testing.T) {}"),
+		"side/go.mod":      "module side\n",
+		"side/a_test.go":   source("func FuzzSide(*testing.F) {}"),
+	})
+	plan := []group{{jobs: []job{{packages: "...", except: "TestOnlyShort"}, {packages: "a", short: true}}}}
+	assert.Equal(t, []string{"TestOnlyShort", "TestTagged", "FuzzSide"}, namesOf(orphans(plan, tests)))
+}
