@@ -194,12 +194,16 @@ func TestDiskAllLow(t *testing.T) {
 		for _, n := range nodes {
 			n.waitDisk("low")
 		}
+		// The leader accepts writes until it has the others' reports. Each attempt needs a new sample,
+		// because one that is already stored is acknowledged without a proposal.
+		sample := 100
 		for _, n := range []*testNode{leader, rest[0]} {
 			require.Eventually(t, func() bool {
+				sample++
 				start := time.Now()
 				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 				defer cancel()
-				_, err := n.write(ctx, 20)
+				_, err := n.write(ctx, sample)
 				if err == nil {
 					return false
 				}
