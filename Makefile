@@ -82,7 +82,7 @@ cluster: $(if $(ALL_SD),server,minimal) ## run three nodes on ports 9090, 9092 a
 THANOS = $(GO) build -C test/tools/thanos -tags $(TAGS),slicelabels -ldflags=-w -o $(1) github.com/thanos-io/thanos/cmd/thanos
 
 sharding: server ## run two clusters, a sender and Thanos Ruler under Thanos Query on port 10902; needs HAProxy with Lua, and curl
-	$(call THANOS,$(CURDIR)/bin/thanos)
+	$(call THANOS,../../../bin/thanos)
 	deploy/sharding/run.sh
 
 deps: ## install the system packages that "lint" and "test-GROUP" need; Debian, with root or sudo
@@ -121,4 +121,4 @@ recording: minimal
 -include test/bench/bench.mk
 
 clean: ## remove build output and the data of "make cluster"
-	rm -rf bin dist .cluster ui/embedded/dist ui/node_modules test/ui/node_modules
+	rm -rf bin dist .cluster ui/embedded/dist ui/node_modules test/ui/node_modules test/tools/eslint/node_modules

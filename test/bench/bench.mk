@@ -6,12 +6,15 @@
 .PHONY: bench bench-ageing bench-recording bench-failover bench-catchup bench-history
 
 # Builds bin/prometheus, the stock Prometheus of the release that we depend on.
-STOCK := cd test/tools/stock && $(GO) build -ldflags "-X $(INFO).Version=3.16.0" -o $(CURDIR)/bin/prometheus github.com/prometheus/prometheus/cmd/prometheus
+# Unlike the one in test/tools/stock, it has Prometheus's own versions of its dependencies.
+PROMETHEUS := github.com/prometheus/prometheus
+STOCK      := GOBIN='$(CURDIR)/bin' $(GO) install -ldflags '-X $(INFO).Version=3.16.0' \
+              $(PROMETHEUS)/cmd/prometheus@$$($(GO) list -m -f '{{.Version}}' $(PROMETHEUS))
 
 SCRAPE_TIME ?= 150m
 bench: build bench-ageing bench-recording ## compare with Prometheus and VictoriaMetrics; 90 minutes plus SCRAPE_TIME (150m); BENCH_FLAGS adds flags to "beside"
 	$(STOCK)
-	cd test/tools/victoria && $(GO) build -o $(CURDIR)/bin/victoria-metrics github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
+	cd test/tools/victoria && $(GO) build -o ../../../bin/victoria-metrics github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
 	bin/deucalion-bench dashboards --stock=bin/prometheus --victoria=bin/victoria-metrics
 	bin/deucalion-bench refresh --stock=bin/prometheus --victoria=bin/victoria-metrics
 	bin/deucalion-bench refresh --stock=bin/prometheus --victoria=bin/victoria-metrics --keep-alive --gzip
@@ -23,7 +26,7 @@ bench: build bench-ageing bench-recording ## compare with Prometheus and Victori
 	bin/deucalion-bench scrape --stock=bin/prometheus --targets=200 --churn=0.5 --duration=$(SCRAPE_TIME)
 	bin/deucalion-bench cardinality
 	bin/deucalion-bench failover
-	$(call THANOS,$(CURDIR)/bin/thanos)
+	$(call THANOS,../../../bin/thanos)
 	bin/deucalion-bench shards
 
 # Only the part of "bench" that measures churn, long histories and label calls.

@@ -17,6 +17,7 @@ var lint = []group{
 	{"lint", "formatting, docs, linters, the Go API and licenses", []job{
 		linter("format", core),
 		linter("shell", core),
+		linter("lua", core),
 		{name: "docs", packages: "test/repo/... test/runner", build: unitBuild, load: core},
 		linter("web", core),
 		linter("go", alone),

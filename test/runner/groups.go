@@ -54,7 +54,7 @@ var groups = []group{
 		{name: "rules", packages: "test/e2e/rules", programs: serverWith(), load: 40},
 		{name: "crashloop", packages: "test/e2e/crashloop", programs: faultServer, load: 40},
 		{name: "admin", packages: "test/e2e/admin", programs: serverWith(), load: 50},
-		{name: "runbook", packages: "test/e2e/runbook", programs: serverWith(), parallel: 5, load: core},
+		{name: "runbook", packages: "test/e2e/runbook", programs: serverWith(framework.Release(framework.OlderFormat)), parallel: 5, load: core},
 		{name: "scrape", packages: "test/e2e/scrape", programs: serverWith(), load: core},
 	}},
 	{"test-conformance", "comparisons with Prometheus, and its clients", []job{
@@ -80,7 +80,10 @@ var groups = []group{
 		{name: "disks", packages: "test/robustness/disks", programs: serverWith(), parallel: 6, load: alone},
 	}},
 	{"test-upgrade", "recorded data of all releases, and rolling upgrades", []job{
-		{name: "upgrade", packages: "test/upgrade", programs: serverWith(), parallel: 4, load: alone},
+		{
+			name: "upgrade", packages: "test/upgrade", parallel: 4, load: alone,
+			programs: serverWith(framework.Release(framework.LastRelease), framework.Release(framework.OlderFormat), framework.Release("4d36677")),
+		},
 	}},
 	{"test-deploy", "HAProxy, Compose, Helm, the Operator, shards and the Debian package", []job{
 		{name: "haproxy", packages: "test/deploy/haproxy", programs: serverWith(framework.VMAgent), load: 70},

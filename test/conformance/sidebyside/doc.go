@@ -9,5 +9,5 @@
 // The starts_*.go files ingest start timestamps by every protocol, and compare every read path.
 //
 // The debian_*.go files exchange samples with Debian's older Prometheus by remote write, in both
-// directions. They need the build tag e2e and Debian's packages; "make e2e" provides both.
+// directions. "make deps" installs it.
 package sidebyside
