@@ -48,11 +48,28 @@ func Check() error {
 	}
 	for _, program := range []string{"ip", "iptables", "nsenter"} {
 		if _, err := exec.LookPath(program); err != nil {
-			return fmt.Errorf("%w: %w", ErrUnavailable, err)
+			return fmt.Errorf(`%w: %w; run "make deps"`, ErrUnavailable, err)
 		}
 	}
 	return nil
 }
+
+// lockDir holds one lock file per network. It does not depend on TMPDIR, because networks are shared
+// by the whole machine.
+const lockDir = "/run/deucalion-netns"
+
+// Create creates a bridge with n hosts, in the first subnet that no other test on the machine uses.
+func Create(n int) (*Net, error) {
+	for number := range 256 {
+		w, err := New(number, n)
+		if !errors.Is(err, errInUse) {
+			return w, err
+		}
+	}
+	return nil, errors.New("all test networks are in use")
+}
+
+var errInUse = errors.New("the network is in use")
 
 // New creates a bridge with n hosts. number (0 to 255) distinguishes the network from others on the
 // machine. New removes any leftovers of an earlier process that used the same number, but fails if
@@ -108,12 +125,19 @@ func (w *Net) up() error {
 
 // acquire takes a file lock that stops other processes from using the network number.
 func (w *Net) acquire(number int) (err error) {
-	path := filepath.Join(os.TempDir(), fmt.Sprintf("deucalion-net-%d", number))
-	if w.lock, err = os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o666); err != nil {
+	if err := os.MkdirAll(lockDir, 0o755); err != nil {
 		return err
 	}
-	if err := syscall.Flock(int(w.lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		return errors.Join(fmt.Errorf("net %d is in use: %w", number, err), w.lock.Close())
+	path := filepath.Join(lockDir, fmt.Sprint(number))
+	if w.lock, err = os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600); err != nil {
+		return err
+	}
+	err = syscall.Flock(int(w.lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+	if errors.Is(err, syscall.EWOULDBLOCK) {
+		err = errInUse
+	}
+	if err != nil {
+		return errors.Join(fmt.Errorf("lock %s: %w", path, err), w.lock.Close())
 	}
 	return nil
 }
