@@ -10,6 +10,10 @@
 // (load_register.go). Run (run.go) combines them in epochs that each end with an audit, and returns
 // a Report.
 //
+// Every run begins with two partitions that depose the leader (fault_depose.go), and fails unless
+// its report shows their Effects. The lengths of later outages follow from the nodes' own timeouts
+// (timeouts.go).
+//
 // A run is defined by its seed and its duration. The seed determines the faults and their order,
 // but their timing relative to the workload depends on the machine.
 package fault

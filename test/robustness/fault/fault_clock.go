@@ -31,6 +31,6 @@ func jump(ctx context.Context, n *Nemesis, node *Node) error {
 	if err := framework.SetClock(node.clock, by); err != nil {
 		return err
 	}
-	n.hold(ctx, time.Second, 5*time.Second)
+	n.holdOutage(ctx)
 	return framework.SetClock(node.clock, 0)
 }

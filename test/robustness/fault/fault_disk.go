@@ -13,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
 // filler is the name of the file that fills a node's disk.
@@ -20,15 +22,11 @@ const filler = "filler"
 
 // diskFaults returns the faults that make a disk full, slow, broken or lost.
 func diskFaults() []Fault {
-	traced := func(*System) bool {
-		_, err := exec.LookPath("strace")
-		return err == nil
-	}
 	return []Fault{
 		{Name: "disk full", Weight: 2, Do: onOneNode(fill)},
-		{Name: "slow fsync (50 to 500 ms)", Weight: 2, Possible: traced, Do: onOneNode(slowSync)},
-		{Name: "hanging fsync", Weight: 1, Possible: traced, Do: onOneNode(hangSync)},
-		{Name: "failing fsync (EIO)", Weight: 2, Possible: traced, Do: onOneNode(failSync)},
+		{Name: "slow fsync (50 to 500 ms)", Weight: 2, Do: onOneNode(slowSync)},
+		{Name: "hanging fsync", Weight: 1, Do: onOneNode(hangSync)},
+		{Name: "failing fsync (EIO)", Weight: 2, Do: onOneNode(failSync)},
 		{Name: "disk lost (kill -9, empty directory)", Weight: 2, Do: onOneNode(wipe)},
 	}
 }
@@ -58,11 +56,11 @@ func allocateFreeSpace(path string, leave int64) error {
 		if err := syscall.Statfs(path, &s); err != nil {
 			return err
 		}
-		free := int64(s.Bavail)*s.Bsize - leave
+		free := int64(s.Bavail*uint64(s.Bsize)) - leave
 		if free <= 0 {
 			return nil
 		}
-		err := syscall.Fallocate(int(f.Fd()), 0, size, free)
+		err := fallocate(f, size, free)
 		// The node writes concurrently.
 		if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EINTR) {
 			continue
@@ -92,7 +90,7 @@ const (
 // hangSync blocks every fsync of a node for long enough that a leader is replaced. The node must not
 // exit.
 func hangSync(ctx context.Context, n *Nemesis, node *Node) error {
-	const hang = 10 * time.Second
+	hang := 2 * n.System.timeouts.election
 	pid := node.PID()
 	err := node.inject(ctx, fmt.Sprintf("delay_enter=%d", hang.Microseconds()), func() { n.hold(ctx, hang, hang+time.Second) })
 	if err == nil && ctx.Err() == nil && node.PID() != pid {
@@ -181,7 +179,7 @@ func (n *Node) inject(ctx context.Context, injection string, during func()) erro
 		"-e", "trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:"+injection)
 	var message strings.Builder
 	cmd.Stderr = &message
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = local.ChildAttributes()
 	// SIGTERM makes strace detach unless it is delaying a call. The SIGKILL after WaitDelay always
 	// does.
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }

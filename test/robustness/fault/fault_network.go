@@ -7,7 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
+	"strings"
 )
 
 // chain is an iptables chain of a node.
@@ -36,20 +36,13 @@ func unplug(ctx context.Context, n *Nemesis, node *Node) error {
 	if err := node.host.Unplug(); err != nil {
 		return err
 	}
-	n.hold(ctx, 500*time.Millisecond, 5*time.Second)
-	return node.host.Plug()
+	err := n.holdPartition(ctx, n.System.others(node))
+	return errors.Join(err, node.host.Plug())
 }
 
 func isolate(chains ...chain) func(context.Context, *Nemesis, *Node) error {
 	return func(ctx context.Context, n *Nemesis, node *Node) error {
-		var errs []error
-		for _, peer := range n.System.others(node) {
-			errs = append(errs, node.drop(peer, 1, chains...))
-		}
-		if err := errors.Join(errs...); err == nil {
-			n.hold(ctx, 500*time.Millisecond, 5*time.Second)
-		}
-		return errors.Join(append(errs, node.flush())...)
+		return n.partition(ctx, func() error { return node.drop(n.System.others(node), 1, chains...) })
 	}
 }
 
@@ -58,34 +51,34 @@ func cutFromOne(ctx context.Context, n *Nemesis) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if err = leader.drop(followers[0], 1, in, out); err == nil {
-		n.hold(ctx, 500*time.Millisecond, 5*time.Second)
-	}
-	return leader.Name + " from " + followers[0].Name, errors.Join(err, leader.flush())
+	err = n.partition(ctx, func() error { return leader.drop(followers[:1], 1, in, out) })
+	return leader.Name + " from " + followers[0].Name, err
 }
 
 func cutAll(ctx context.Context, n *Nemesis) (string, error) {
-	var errs []error
-	for _, node := range n.System.Nodes {
-		for _, peer := range n.System.others(node) {
-			errs = append(errs, node.drop(peer, 1, in))
+	return names(n.System.Nodes...), n.partition(ctx, func() (err error) {
+		for _, node := range n.System.Nodes {
+			err = errors.Join(err, node.drop(n.System.others(node), 1, in))
 		}
-	}
-	n.hold(ctx, 500*time.Millisecond, 3*time.Second)
-	for _, node := range n.System.Nodes {
-		errs = append(errs, node.flush())
-	}
-	return names(n.System.Nodes...), errors.Join(errs...)
+		return err
+	})
 }
 
 func losePackets(ctx context.Context, n *Nemesis, node *Node) error {
 	share := 0.2 + 0.4*n.rng.Float64()
-	var errs []error
-	for _, peer := range n.System.others(node) {
-		errs = append(errs, node.drop(peer, share, in, out))
+	return n.partition(ctx, func() error { return node.drop(n.System.others(node), share, in, out) })
+}
+
+// partition adds iptables rules with cut, and removes them after a random time.
+func (n *Nemesis) partition(ctx context.Context, cut func() error) error {
+	err := cut()
+	if err == nil {
+		err = n.holdPartition(ctx, n.System.Nodes)
 	}
-	n.hold(ctx, time.Second, 5*time.Second)
-	return errors.Join(append(errs, node.flush())...)
+	for _, node := range n.System.Nodes {
+		err = errors.Join(err, node.flush())
+	}
+	return err
 }
 
 // others returns all members except node.
@@ -98,14 +91,14 @@ func (s *System) others(node *Node) (out []*Node) {
 	return out
 }
 
-// drop makes a node drop the given fraction of the packets from (in) or to (out) a peer.
-func (n *Node) drop(peer *Node, share float64, chains ...chain) error {
+// drop makes a node drop the given fraction of the packets from (in) or to (out) the peers.
+func (n *Node) drop(peers []*Node, share float64, chains ...chain) error {
 	for _, c := range chains {
 		direction := "-s"
 		if c == out {
 			direction = "-d"
 		}
-		rule := []string{"-A", string(c), direction, peer.host.Addr, "-j", "DROP"}
+		rule := []string{"-A", string(c), direction, addresses(peers), "-j", "DROP"}
 		if share < 1 {
 			rule = append(rule, "-m", "statistic", "--mode", "random", "--probability", fmt.Sprint(share))
 		}
@@ -114,6 +107,24 @@ func (n *Node) drop(peer *Node, share float64, chains ...chain) error {
 		}
 	}
 	return nil
+}
+
+// refuse makes a node reset the TCP connections of the peers, and drop their other packets.
+func (n *Node) refuse(peers []*Node) error {
+	err := n.host.Filter("-A", string(in), "-s", addresses(peers), "-p", "tcp", "-j", "REJECT", "--reject-with", "tcp-reset")
+	if err != nil {
+		return err
+	}
+	return n.drop(peers, 1, in)
+}
+
+// addresses returns the addresses of the nodes as a list for iptables.
+func addresses(nodes []*Node) string {
+	list := make([]string, len(nodes))
+	for i, n := range nodes {
+		list[i] = n.host.Addr
+	}
+	return strings.Join(list, ",")
 }
 
 // flush removes a node's iptables rules. It also works while the node is down, because the network

@@ -40,7 +40,7 @@ func kill(ctx context.Context, n *Nemesis, node *Node) error {
 	if err := node.Kill(); err != nil {
 		return err
 	}
-	n.hold(ctx, 100*time.Millisecond, 4*time.Second)
+	n.hold(ctx, 100*time.Millisecond, n.System.timeouts.election)
 	return nil
 }
 
@@ -52,14 +52,18 @@ func killTwo(ctx context.Context, n *Nemesis) (string, error) {
 			dead = append(dead, node)
 		}
 	}
-	return names(dead...), n.killAtOnce(ctx, dead)
+	err := killAtOnce(dead)
+	n.holdOutage(ctx)
+	return names(dead...), err
 }
 
 func killAll(ctx context.Context, n *Nemesis) (string, error) {
-	return names(n.System.Nodes...), n.killAtOnce(ctx, n.System.Nodes)
+	err := killAtOnce(n.System.Nodes)
+	n.hold(ctx, 100*time.Millisecond, time.Second)
+	return names(n.System.Nodes...), err
 }
 
-func (n *Nemesis) killAtOnce(ctx context.Context, nodes []*Node) error {
+func killAtOnce(nodes []*Node) error {
 	errs := make(chan error, len(nodes))
 	for _, node := range nodes {
 		go func() { errs <- node.Kill() }()
@@ -68,7 +72,6 @@ func (n *Nemesis) killAtOnce(ctx context.Context, nodes []*Node) error {
 	for range nodes {
 		all = append(all, <-errs)
 	}
-	n.hold(ctx, 100*time.Millisecond, time.Second)
 	return errors.Join(all...)
 }
 
@@ -77,7 +80,7 @@ func freeze(ctx context.Context, n *Nemesis, node *Node) error {
 	if err := node.Pause(); err != nil {
 		return err
 	}
-	n.hold(ctx, 500*time.Millisecond, 6*time.Second)
+	n.holdOutage(ctx)
 	return node.Resume()
 }
 

@@ -6,79 +6,64 @@
 package fault_test
 
 import (
-	"errors"
-	"fmt"
 	"os"
 	"regexp"
 	"slices"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
+	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/robustness/fault"
 )
 
-// seconds is the default duration of a run.
-const seconds = 30
-
-// options reads DEUCALION_DURATION, DEUCALION_FAULT_FAULTS (the maximum number of faults) and
-// DEUCALION_FAULT_ONLY (a regular expression that selects faults by name).
-func options(t *testing.T, seed uint64) fault.Options {
-	o := fault.Options{
-		Seed:   seed,
-		Time:   harness.Duration(t, seconds*time.Second),
-		Faults: int(harness.Number(t, "DEUCALION_FAULT_FAULTS", 0)),
-		Logf:   t.Logf,
-	}
-	if o.Time >= 2*time.Minute { // A shorter run may consist of only a few long faults.
-		o.Floor = 0.15
-	}
-	only, err := regexp.Compile(os.Getenv("DEUCALION_FAULT_ONLY"))
-	require.NoError(t, err)
-	o.Kinds = slices.DeleteFunc(fault.Faults(), func(f fault.Fault) bool { return !only.MatchString(f.Name) })
-	return o
+// TestPartitions runs only the partitions with which every run begins, under a light load and with
+// default timeouts. It waits for events and sets no limit on throughput, so it suits a busy machine.
+func TestPartitions(t *testing.T) {
+	skipWithoutNamespaces(t)
+	system := newSystem(t, fault.SystemOptions{Bin: os.Getenv("DEUCALION_BIN")})
+	run(t, "partitions", fault.Options{System: system, Seed: 1, Pace: 250 * time.Millisecond})
 }
 
-// publish logs a report and writes it to the directory DEUCALION_FAULT_REPORT, if set. It fails the
-// test if the report has findings.
-func publish(t *testing.T, r *fault.Report, name string) {
+// TestNamespaces continues after those partitions with random faults for DEUCALION_DURATION.
+// DEUCALION_FAULT_ONLY is a regular expression that selects the random faults by name.
+func TestNamespaces(t *testing.T) {
+	skipWithoutNamespaces(t)
+	skipWithout(t, "strace")
+	only, err := regexp.Compile(os.Getenv("DEUCALION_FAULT_ONLY"))
+	require.NoError(t, err)
+	kinds := slices.DeleteFunc(fault.Faults(), func(f fault.Fault) bool { return !only.MatchString(f.Name) })
+	require.NotEmpty(t, kinds, "DEUCALION_FAULT_ONLY matches no fault")
+
+	testseed.Run(t, func(t *testing.T, seed uint64) {
+		o := fault.Options{Seed: seed, Kinds: kinds, Time: harness.Duration(t, 30*time.Second), Pace: 50 * time.Millisecond}
+		if o.Time >= 2*time.Minute { // A shorter run may consist of only a few long faults.
+			o.Floor = 0.15
+		}
+		o.System = newSystem(t, fault.SystemOptions{
+			Bin: harness.Build(t, framework.FaultServer), Clock: true,
+			Flags: []string{"--query.max-staleness=2s"}, // So that short faults expose stale reads too.
+		})
+		run(t, "namespaces", o)
+	})
+}
+
+// run injects faults and fails the test for each finding. It logs the report, and writes it to the
+// directory DEUCALION_FAULT_REPORT, if set.
+func run(t *testing.T, name string, o fault.Options) {
 	t.Helper()
+	o.Logf = t.Logf
+	r, err := fault.Run(t.Context(), o)
+	require.NoError(t, err)
 	t.Log("\n" + r.Markdown())
 	if dir := os.Getenv("DEUCALION_FAULT_REPORT"); dir != "" {
 		require.NoError(t, r.Write(dir, name))
 	}
-	require.True(t, r.Passed(), "%q", r.Findings)
-}
-
-// TestNamespaces injects faults into three nodes in network namespaces behind a real load balancer.
-// DEUCALION_FAULT_CLUSTERS (default 1) such systems run in parallel, with consecutive seeds.
-func TestNamespaces(t *testing.T) {
-	if testing.Short() && os.Getenv("DEUCALION_DURATION") == "" {
-		t.Skip("skipped in short mode; run make faults")
+	for _, finding := range r.Findings {
+		t.Error(finding)
 	}
-	testseed.Run(t, faultsInNamespaces)
-}
-
-func faultsInNamespaces(t *testing.T, seed uint64) {
-	clusters := int(harness.Number(t, "DEUCALION_FAULT_CLUSTERS", 1))
-	net := int(harness.Number(t, "DEUCALION_FAULT_NET", 1))
-	first := options(t, seed)
-	reports, errs := make([]*fault.Report, clusters), make([]error, clusters)
-	var wg sync.WaitGroup
-	for i := range clusters {
-		o := first
-		o.Seed += uint64(i)
-		o.System = newSystem(t, net+i)
-		if clusters > 1 {
-			o.Logf = func(format string, args ...any) { t.Logf(fmt.Sprintf("cluster %d: ", i+1)+format, args...) }
-		}
-		wg.Go(func() { reports[i], errs[i] = fault.Run(t.Context(), o) })
-	}
-	wg.Wait()
-	require.NoError(t, errors.Join(errs...))
-	publish(t, fault.Merge(reports), "namespaces")
+	require.True(t, r.Passed(), "the run has findings")
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 
 	"github.com/deucaliondb/deucalion/test/framework/client"
+	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
 const (
@@ -27,13 +28,9 @@ const (
 	// Timeout of a read through the load balancer, which may first have to eject a node.
 	balancedTimeout = 5 * time.Second
 	registerAhead   = 60 * time.Second // a register is read at its base time plus this offset
-	// maxStaleness must match StalenessFlag.
-	maxStaleness = 2 * time.Second
+	// probeClient identifies the nemesis in a history. The workload's clients have lower numbers.
+	probeClient = 9
 )
-
-// StalenessFlag must be passed to the nodes. Most faults last longer than this limit, so a node
-// that serves stale reads is detected. Few faults last as long as the default of 10 s.
-const StalenessFlag = "--query.max-staleness=2s"
 
 // Registers is a workload that writes and reads series and records the history of these operations.
 // Each series is a monotonic register: the k-th write stores the value k at k milliseconds after a
@@ -45,7 +42,9 @@ type Registers struct {
 	begin    time.Time
 	runLabel string // value of the "run" label
 
-	gaps *Gaps
+	gaps         *Gaps
+	pace         time.Duration // mean pause between two operations of a client
+	maxStaleness time.Duration
 
 	stop context.CancelFunc
 	wg   sync.WaitGroup
@@ -74,9 +73,9 @@ type RegisterCounts struct {
 
 // StartRegisters starts three writers and six readers, which run until Stop. run is a label value
 // that distinguishes their series from those of other workloads.
-func StartRegisters(s *System, run string, seed uint64, gaps *Gaps) *Registers {
+func StartRegisters(s *System, run string, seed uint64, pace time.Duration, gaps *Gaps) *Registers {
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &Registers{begin: time.Now(), runLabel: run, gaps: gaps, stop: cancel}
+	r := &Registers{begin: time.Now(), runLabel: run, gaps: gaps, pace: pace, maxStaleness: s.timeouts.staleness, stop: cancel}
 	for _, n := range s.Nodes {
 		r.targets = append(r.targets, n.Client())
 	}
@@ -98,7 +97,7 @@ func (r *Registers) start(ctx context.Context, seed uint64, client int, loop fun
 	r.wg.Go(func() {
 		for ctx.Err() == nil {
 			loop(ctx, client, rng)
-			pause(ctx, time.Duration(rng.IntN(120))*time.Millisecond)
+			pause(ctx, between(rng, 0, 2*r.pace))
 		}
 	})
 }
@@ -139,17 +138,20 @@ func (r *Registers) inUse() *register {
 	return r.current
 }
 
-// stalenessProbe returns the newest register in which a stale read is detectable, and the value
-// that was acknowledged for it at time t. A register that was started after t is unsuitable,
-// because any result would be valid.
-func (r *Registers) stalenessProbe(t int64) (*register, int64) {
+// stalenessProbe returns the newest register in which a stale read is detectable. A register that is
+// younger than the staleness limit is unsuitable, because any result would be valid.
+func (r *Registers) stalenessProbe() *register {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if acked := r.current.ackedAt(t); acked > 0 || len(r.old) == 0 {
-		return r.current, acked
+	if r.oldestAllowed(r.current) > 0 || len(r.old) == 0 {
+		return r.current
 	}
-	last := r.old[len(r.old)-1]
-	return last, last.ackedAt(t)
+	return r.old[len(r.old)-1]
+}
+
+// oldestAllowed returns the lowest value that a bounded read may return if it starts now.
+func (r *Registers) oldestAllowed(reg *register) int64 {
+	return reg.ackedAt(r.now() - r.maxStaleness.Nanoseconds())
 }
 
 // updateCounts calls f with the lock held.
@@ -173,10 +175,7 @@ func (r *Registers) any(rng *rand.Rand) *client.Client { return r.targets[rng.In
 // attempts are used up.
 func (r *Registers) writer(ctx context.Context, id int, rng *rand.Rand) {
 	reg, v := r.nextWrite()
-	body, err := client.Encode([]prompb.TimeSeries{{
-		Labels:  client.Labels("__name__", "fault_register", "n", fmt.Sprint(reg.number), "run", r.runLabel),
-		Samples: []prompb.Sample{{Timestamp: reg.base + v, Value: float64(v)}},
-	}})
+	body, err := r.encode(reg, v)
 	if err != nil {
 		r.findf("encode: %v", err)
 		return
@@ -185,9 +184,7 @@ func (r *Registers) writer(ctx context.Context, id int, rng *rand.Rand) {
 	for try := 0; try < registerAttempts && ctx.Err() == nil; try++ {
 		index, err := r.write(ctx, r.any(rng), body)
 		if err == nil {
-			reg.recordWrite(id, v, call, r.now())
-			r.gaps.Writes.Mark()
-			r.updateCounts(func(c *RegisterCounts) { c.Writes++ })
+			r.acknowledge(id, reg, v, call)
 			if index != "" && rng.IntN(3) == 0 {
 				r.readOwnWrite(ctx, reg, v, index, r.any(rng))
 			}
@@ -197,6 +194,42 @@ func (r *Registers) writer(ctx context.Context, id int, rng *rand.Rand) {
 	}
 	reg.recordUnknownWrite(id, v, call)
 	r.updateCounts(func(c *RegisterCounts) { c.Unknown++ })
+}
+
+// writeThrough writes one value through a node, retrying until ctx is done. It returns the register
+// that holds the value.
+func (r *Registers) writeThrough(ctx context.Context, n *Node) (*register, error) {
+	reg, v := r.nextWrite()
+	body, err := r.encode(reg, v)
+	if err != nil {
+		return nil, err
+	}
+	c := n.Client()
+	defer c.Close()
+	call := r.now()
+	err = local.Poll(ctx, func(ctx context.Context) error {
+		_, err := r.write(ctx, c, body)
+		return err
+	})
+	if err != nil {
+		reg.recordUnknownWrite(probeClient, v, call)
+		return nil, err
+	}
+	r.acknowledge(probeClient, reg, v, call)
+	return reg, nil
+}
+
+func (r *Registers) encode(reg *register, v int64) ([]byte, error) {
+	return client.Encode([]prompb.TimeSeries{{
+		Labels:  client.Labels("__name__", "fault_register", "n", fmt.Sprint(reg.number), "run", r.runLabel),
+		Samples: []prompb.Sample{{Timestamp: reg.base + v, Value: float64(v)}},
+	}})
+}
+
+func (r *Registers) acknowledge(id int, reg *register, v, call int64) {
+	reg.recordWrite(id, v, call, r.now())
+	r.gaps.Writes.Mark()
+	r.updateCounts(func(c *RegisterCounts) { c.Writes++ })
 }
 
 func (r *Registers) write(ctx context.Context, c *client.Client, body []byte) (index string, err error) {
@@ -226,13 +259,17 @@ func (r *Registers) readOwnWrite(ctx context.Context, reg *register, v int64, in
 }
 
 func (r *Registers) linearizable(ctx context.Context, id int, rng *rand.Rand) {
-	reg := r.inUse()
+	_ = r.readLinearizable(ctx, registerTimeout, id, r.inUse(), r.any(rng)) // Reads may fail.
+}
+
+// readLinearizable adds a read to the history, or returns why it failed. A stale value is a finding.
+func (r *Registers) readLinearizable(ctx context.Context, timeout time.Duration, id int, reg *register, c *client.Client) error {
 	acked := reg.ackedAt(r.now())
 	call := r.now()
-	got, err := r.read(ctx, reg, r.any(rng).At(client.Linearizable), nil)
+	got, err := r.readWithin(ctx, timeout, reg, c.At(client.Linearizable), nil)
 	if err != nil {
 		r.updateCounts(func(c *RegisterCounts) { c.Unanswered++ })
-		return
+		return err
 	}
 	r.gaps.Linear.Mark()
 	reg.recordRead(id, got, call, r.now())
@@ -240,6 +277,7 @@ func (r *Registers) linearizable(ctx context.Context, id int, rng *rand.Rand) {
 	if got < acked {
 		r.findf("register %d: linearizable read returned %d after %d was acknowledged", reg.number, got, acked)
 	}
+	return nil
 }
 
 // local reads a node's local state. The value may be arbitrarily stale, but it must have been sent.
@@ -264,7 +302,6 @@ func (r *Registers) bounded(ctx context.Context, _ int, rng *rand.Rand) {
 		r.local(ctx, rng)
 		return
 	}
-	reg, acked := r.stalenessProbe(r.now() - maxStaleness.Nanoseconds())
 	c := r.balanced
 	if rng.IntN(2) == 0 {
 		c = r.any(rng)
@@ -273,6 +310,12 @@ func (r *Registers) bounded(ctx context.Context, _ int, rng *rand.Rand) {
 	if c == r.balanced {
 		timeout = balancedTimeout
 	}
+	r.readBounded(ctx, timeout, r.stalenessProbe(), c)
+}
+
+// readBounded reads at the default consistency level. A value that is too stale is a finding.
+func (r *Registers) readBounded(ctx context.Context, timeout time.Duration, reg *register, c *client.Client) {
+	acked := r.oldestAllowed(reg)
 	got, err := r.readWithin(ctx, timeout, reg, c, nil)
 	if err != nil {
 		r.updateCounts(func(n *RegisterCounts) {
@@ -290,7 +333,7 @@ func (r *Registers) bounded(ctx context.Context, _ int, rng *rand.Rand) {
 	r.updateCounts(func(c *RegisterCounts) { c.Bounded++ })
 	if sent := reg.attempted(r); got < acked || got > sent {
 		r.findf("register %d: bounded read returned %d; %d was acknowledged %s earlier, and the largest value sent is %d",
-			reg.number, got, acked, maxStaleness, sent)
+			reg.number, got, acked, r.maxStaleness, sent)
 	}
 }
 

@@ -7,12 +7,12 @@ package fault_test
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/netns"
 	"github.com/deucaliondb/deucalion/test/robustness/fault"
@@ -26,30 +26,37 @@ global: {scrape_interval: 1s, evaluation_interval: 1s}
 storage: {tsdb: {out_of_order_time_window: 30m}}
 `
 
-// newSystem creates a system that is closed when the test finishes.
-func newSystem(t *testing.T, number int) *fault.System {
+// skipWithoutNamespaces skips the test unless this machine can run a fault.System.
+func skipWithoutNamespaces(t *testing.T) {
 	t.Helper()
 	if err := netns.Check(); err != nil {
 		t.Skip(err)
 	}
-	bin, clock := harness.Build(t, framework.FaultServer), true
-	dir := t.TempDir()
-	file := filepath.Join(dir, "prometheus.yml")
+	skipWithout(t, "haproxy")
+}
+
+func skipWithout(t *testing.T, program string) {
+	t.Helper()
+	if _, err := exec.LookPath(program); err != nil {
+		t.Skipf(`%v; run "make deps"`, err)
+	}
+}
+
+// newSystem creates a system that is closed when the test finishes.
+func newSystem(t *testing.T, o fault.SystemOptions) *fault.System {
+	t.Helper()
+	o.Dir = t.TempDir()
+	file := filepath.Join(o.Dir, "prometheus.yml")
 	require.NoError(t, os.WriteFile(file, []byte(config), 0o644))
-	s, err := fault.NewSystem(fault.SystemOptions{
-		Bin: bin, Dir: dir, Number: number, Clock: clock, Flags: []string{"--config.file=" + file, fault.StalenessFlag},
-	})
+	o.Flags = append(o.Flags, "--config.file="+file)
+	s, err := fault.NewSystem(o)
 	require.NoError(t, err)
 	t.Cleanup(func() {
-		if t.Failed() {
-			for _, n := range append(s.Nodes, s.Spare) {
-				if log, err := os.ReadFile(n.Log); err == nil {
-					t.Logf("end of the log of %s:\n%s", n.Name, log[max(0, len(log)-5000):])
-				}
-			}
-		}
 		if err := s.Close(); err != nil {
 			t.Error(err)
+		}
+		for _, n := range append(s.Nodes, s.Spare) {
+			harness.InspectLog(t, n.Name, n.Log)
 		}
 	})
 	return s

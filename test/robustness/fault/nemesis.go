@@ -36,37 +36,47 @@ type Fault struct {
 
 // Faults returns all kinds of fault.
 func Faults() []Fault {
-	return slices.Concat(processFaults(), networkFaults(), diskFaults(), clockFaults(), memberFaults())
+	return slices.Concat(deposingFaults(), processFaults(), networkFaults(), diskFaults(), clockFaults(), memberFaults())
 }
 
 // Nemesis injects faults into a system, one at a time.
 type Nemesis struct {
 	System *System
 
-	rng   *rand.Rand
-	kinds []Fault
-	deck  []Fault
-	dealt bool // whether the first deck has been dealt
+	rng     *rand.Rand
+	kinds   []Fault
+	opening []Fault // the faults that remain to be injected before the random ones
+	deck    []Fault
+	dealt   bool // whether the first deck has been dealt
+
+	registers *Registers // the workload of the current epoch
+	effects   Effects    // of the current fault
 }
 
-// NewNemesis returns a nemesis that injects those of the given faults that the system supports.
+// NewNemesis returns a nemesis that deposes the leader, and then injects those of the given faults
+// that the system supports.
 func NewNemesis(s *System, faults []Fault, seed uint64) (*Nemesis, error) {
-	n := &Nemesis{System: s, rng: rand.New(rand.NewPCG(seed, 0))}
+	n := &Nemesis{System: s, opening: deposingFaults(), rng: rand.New(rand.NewPCG(seed, 0))}
 	for _, f := range faults {
 		if f.Possible == nil || f.Possible(s) {
 			n.kinds = append(n.kinds, f)
 		}
 	}
-	if len(n.kinds) == 0 {
+	if len(n.kinds) == 0 && len(faults) > 0 {
 		return nil, errors.New("the system supports none of the selected faults")
 	}
 	return n, nil
 }
 
-// Next returns the next fault. Faults are drawn from a shuffled deck that is refilled when it is
-// empty. The first deck has one card of each kind, so that a short run covers all kinds. Later
-// decks have Weight cards of each kind.
+// Next returns the next fault. After the opening, faults are drawn from a shuffled deck that is
+// refilled when it is empty. The first deck has one card of each kind, so that a short run covers
+// all kinds. Later decks have Weight cards of each kind.
 func (n *Nemesis) Next() Fault {
+	if len(n.opening) > 0 {
+		f := n.opening[0]
+		n.opening = n.opening[1:]
+		return f
+	}
 	if len(n.deck) == 0 {
 		for _, f := range n.kinds {
 			cards := 1
@@ -106,6 +116,9 @@ func (n *Node) start() error {
 	if n.Running() {
 		return nil
 	}
+	if n.clock == "" {
+		return n.Start()
+	}
 	return n.Start(framework.ClockEnv + "=" + n.clock)
 }
 
@@ -134,8 +147,11 @@ func (n *Nemesis) await(ctx context.Context, node *Node) error {
 
 // hold keeps a fault in effect by sleeping for a random duration between from and to.
 func (n *Nemesis) hold(ctx context.Context, from, to time.Duration) {
-	pause(ctx, from+time.Duration(n.rng.Int64N(int64(to-from))))
+	pause(ctx, between(n.rng, from, to))
 }
+
+// holdOutage keeps a fault in effect for a random time that may outlast the nodes' timeouts.
+func (n *Nemesis) holdOutage(ctx context.Context) { pause(ctx, n.System.timeouts.outage(n.rng)) }
 
 func pause(ctx context.Context, d time.Duration) {
 	select {

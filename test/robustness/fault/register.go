@@ -112,6 +112,13 @@ func (r *Registers) Check(ctx context.Context) ([]string, error) {
 	return r.findings, err
 }
 
+// violated reports whether the workload already has a finding.
+func (r *Registers) violated() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.findings) > 0
+}
+
 // Failed returns the number of failed reads through the load balancer, and the last error.
 func (r *Registers) Failed() (n int, why string) {
 	r.mu.Lock()

@@ -28,6 +28,7 @@ type Report struct {
 	Ghosts    int            `json:"ghosts"` // stored samples that were never sent or were altered
 	Digests   int            `json:"digests_equal"`
 	Registers RegisterCounts `json:"registers"`
+	Effects   Effects        `json:"partition_effects"`
 	Findings  []string       `json:"findings"`
 	Kinds     []Row          `json:"faults"`
 	Rounds    []Round        `json:"rounds"`
@@ -37,10 +38,11 @@ type Report struct {
 
 // Round describes one injected fault and its effect on clients.
 type Round struct {
-	Fault  string    `json:"fault"`
-	Detail string    `json:"detail"`
-	Begin  time.Time `json:"begin"`
-	End    time.Time `json:"end"`
+	Fault   string    `json:"fault"`
+	Detail  string    `json:"detail"`
+	Begin   time.Time `json:"begin"`
+	End     time.Time `json:"end"`
+	Effects Effects   `json:"partition_effects"`
 	// time from the end of the fault until all nodes were ready and writes had resumed.
 	Recovery time.Duration `json:"recovery_ns"`
 	Sent     int           `json:"sent"`
@@ -59,6 +61,9 @@ type Round struct {
 func (r Round) String() string {
 	text := fmt.Sprintf("%d of %d samples acknowledged, no write for %s, no read for %s, no linearizable read for %s, recovered %s after the fault",
 		r.Acked, r.Sent, short(r.Writes), short(r.Reads), short(r.Linear), short(r.Recovery))
+	if r.Effects != (Effects{}) {
+		text += ", " + r.Effects.String()
+	}
 	if r.Failed > 0 {
 		text += fmt.Sprintf(", %d reads through the balancer failed, the last with %s", r.Failed, r.Why)
 	}
@@ -130,12 +135,15 @@ func (r *Report) roundAt(t int64) *Round {
 	return &r.Rounds[i-1]
 }
 
-// summarize fills in Kinds, and records a finding if the acknowledged share is below floor.
+// summarize fills in Kinds and Effects. It records a finding if an effect is missing, or if the
+// acknowledged share is below floor.
 func (r *Report) summarize(floor float64) {
 	byName := map[string][]Round{}
 	for _, one := range r.Rounds {
 		byName[one.Fault] = append(byName[one.Fault], one)
+		r.Effects.add(one.Effects)
 	}
+	r.addFindings(r.Effects.missing()...)
 	for _, f := range Faults() { // Keep the order of Faults.
 		if rounds := byName[f.Name]; rounds != nil {
 			r.Kinds = append(r.Kinds, sum(f.Name, rounds))
@@ -144,26 +152,6 @@ func (r *Report) summarize(floor float64) {
 	if share := r.Share(); share < floor {
 		r.addFindings(fmt.Sprintf("throughput: %.0f %% of the offered samples were acknowledged, less than %.0f %%", 100*share, 100*floor))
 	}
-}
-
-// Merge combines the reports of parallel runs with consecutive seeds. Seconds is the maximum, not
-// the sum.
-func Merge(reports []*Report) *Report {
-	all := &Report{Seed: reports[0].Seed, Date: reports[0].Date}
-	for _, r := range reports {
-		all.Seconds = max(all.Seconds, r.Seconds)
-		all.Offered += r.Offered
-		all.Sent += r.Sent
-		all.Acked += r.Acked
-		all.Lost += r.Lost
-		all.Ghosts += r.Ghosts
-		all.Digests += r.Digests
-		all.Registers.add(r.Registers)
-		all.Findings = append(all.Findings, r.Findings...)
-		all.Rounds = append(all.Rounds, r.Rounds...)
-	}
-	all.summarize(0) // Each report has already been checked against its floor.
-	return all
 }
 
 // Share returns the fraction of the offered samples that was acknowledged.
@@ -199,6 +187,7 @@ func (r *Report) Markdown() string {
 		"%d operations checked as linearizable. Consistency checks passed: %d.\n",
 		r.Registers.Writes, r.Registers.Linearizable, r.Registers.Bounded, r.Registers.Local,
 		r.Registers.MinIndex, r.Registers.BalancerErrs, r.Registers.Judged, r.Digests)
+	fmt.Fprintf(&b, "\nPartitions: %s.\n", r.Effects)
 	b.WriteString("\n| fault | rounds | samples sent | acknowledged | lost | ghosts | " +
 		"median write gap | longest write gap | longest read gap | longest linearizable read gap | " +
 		"failed reads through the balancer | longest recovery |\n" +

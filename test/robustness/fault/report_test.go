@@ -26,6 +26,7 @@ func sampleReport() *Report {
 		{Fault: "disk full", Begin: at(6), End: at(9), Sent: 20, Acked: 19, Writes: 2 * time.Second},
 		{Fault: "kill -9", Begin: at(10), End: at(15), Sent: 30, Acked: 30, Writes: 3 * time.Second, Failed: 4, Why: "503"},
 	}
+	r.Rounds[0].Effects = Effects{Elections: 1, Islands: 2, DeposedReads: 3}
 	r.Offered, r.Sent, r.Acked = 100, 60, 59
 	return r
 }
@@ -71,11 +72,23 @@ func TestReportBlamesTheFault(t *testing.T) {
 	require.Equal(t, 1, r.Rounds[2].Ghosts)
 }
 
-func TestReportsMerge(t *testing.T) {
-	a, b := sampleReport(), sampleReport()
-	b.addFindings("something")
-	all := Merge([]*Report{a, b})
-	require.False(t, all.Passed())
-	require.Equal(t, []int{6, 200, 118}, []int{len(all.Rounds), all.Offered, all.Acked})
-	require.Equal(t, 4, all.Kinds[0].Rounds)
+func TestReportRequiresPartitionEffects(t *testing.T) {
+	for finding, effects := range map[string]Effects{
+		"an election":                   {Islands: 1, DeposedReads: 1},
+		"island mode":                   {Elections: 1, DeposedReads: 1},
+		"a deposed, partitioned leader": {Elections: 1, Islands: 1},
+	} {
+		r := sampleReport()
+		r.Rounds[0].Effects = effects
+		r.summarize(0)
+		require.False(t, r.Passed(), finding)
+		require.Len(t, r.Findings, 1)
+		require.Contains(t, r.Findings[0], finding)
+	}
+
+	r := sampleReport()
+	r.Rounds[2].Effects = Effects{Elections: 3, Islands: 3, DeposedReads: 3}
+	r.summarize(0)
+	require.True(t, r.Passed())
+	require.Contains(t, r.Markdown(), "Partitions: 4 elections, 5 islands, 6 linearizable reads from a deposed leader.")
 }

@@ -20,25 +20,26 @@ import (
 type Options struct {
 	System *System
 	Seed   uint64
-	Time   time.Duration // no new fault starts after this duration
-	Faults int           // maximum number of faults; 0 means no limit
-	Epoch  int           // number of faults between two audits; 0 means 20
+	Time   time.Duration // how long new random faults start, after the opening partitions
+	Pace   time.Duration // time between two requests of a client
 	Floor  float64       // fraction of the offered samples that must be acknowledged over the whole run
 	// Logf logs the progress of the run.
 	Logf func(format string, args ...any)
-	// Kinds are the faults to choose from.
+	// Kinds are the random faults to choose from. Without any, the run ends after the opening.
 	Kinds []Fault
 }
 
 // The ledger's load. Its rate is fixed, so that the minimum throughput can be given as a fraction
 // of it.
 const (
-	ledgerWriters  = 4
-	ledgerSeries   = 10
-	ledgerSamples  = 2
-	ledgerInterval = 50 * time.Millisecond
-	ledgerLate     = 2 * time.Minute // maximum age of the samples of the out-of-order writer
+	ledgerWriters = 4
+	ledgerSeries  = 10
+	ledgerSamples = 2
+	ledgerLate    = 2 * time.Minute // maximum age of the samples of the out-of-order writer
 )
+
+// epochFaults is the number of faults between two audits.
+const epochFaults = 20
 
 // auditTimeout bounds the audit at the end of an epoch.
 const auditTimeout = 5 * time.Minute
@@ -48,6 +49,7 @@ type run struct {
 	Options
 
 	nemesis *Nemesis
+	opened  time.Time // when the opening partitions ended
 	gaps    Gaps
 	report  *Report
 	ledgers []*ledger.Ledger
@@ -57,9 +59,6 @@ type run struct {
 // up or a check fails. An error means that the run itself failed. Problems with the system under
 // test are in the report.
 func Run(ctx context.Context, o Options) (*Report, error) {
-	if o.Epoch == 0 {
-		o.Epoch = 20
-	}
 	r := &run{Options: o, report: newReport(o)}
 	starter := Nemesis{System: o.System}
 	err := starter.Heal(ctx)
@@ -69,39 +68,48 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
+	if o.System.timeouts, err = readTimeouts(ctx, o.System.Nodes[0]); err != nil {
+		return nil, err
+	}
 	if r.nemesis, err = NewNemesis(o.System, o.Kinds, o.Seed); err != nil {
 		return nil, err
 	}
-	end := time.Now().Add(o.Time)
-	for !r.done(end) {
-		if err := r.epoch(ctx, end); err != nil {
+	for !r.done() {
+		if err := r.epoch(ctx); err != nil {
 			return nil, err
 		}
 	}
 	return r.finish(ctx)
 }
 
-func (r *run) done(end time.Time) bool {
-	return !r.report.Passed() || time.Now().After(end) || r.Faults > 0 && len(r.report.Rounds) >= r.Faults
+func (r *run) done() bool {
+	opening := len(r.nemesis.opening) > 0
+	random := len(r.Kinds) > 0 && time.Since(r.opened) < r.Time
+	return !r.report.Passed() || !opening && !random
 }
 
 // epoch injects a series of faults under load, then stops the load and checks the stored data.
-func (r *run) epoch(ctx context.Context, end time.Time) error {
+func (r *run) epoch(ctx context.Context) error {
 	name := fmt.Sprintf("%d-%d", r.Seed, len(r.ledgers)+1)
 	epochLedger := ledger.New(name)
 	r.ledgers = append(r.ledgers, epochLedger)
 	begin := time.Now()
 	writers, release := r.write(epochLedger)
 	defer release()
-	registers := StartRegisters(r.System, name, r.Seed+uint64(len(r.ledgers)), &r.gaps)
+	registers := StartRegisters(r.System, name, r.Seed+uint64(len(r.ledgers)), r.Pace, &r.gaps)
+	r.nemesis.registers = registers
 	for _, g := range r.gaps.all() {
 		g.Resume()
 	}
-	for range r.Epoch {
-		if r.done(end) || ctx.Err() != nil {
+	for range epochFaults {
+		if r.done() || registers.violated() || ctx.Err() != nil {
 			break
 		}
+		opening := len(r.nemesis.opening) > 0
 		r.round(ctx, epochLedger, registers)
+		if opening {
+			r.opened = time.Now()
+		}
 	}
 	for _, w := range writers {
 		w.Finish()
@@ -114,7 +122,7 @@ func (r *run) epoch(ctx context.Context, end time.Time) error {
 	r.report.Sent += sent
 	r.report.Acked += acked
 	r.report.Seconds += time.Since(begin).Seconds()
-	r.report.Offered += int(time.Since(begin)/ledgerInterval) * ledgerWriters * ledgerSeries * ledgerSamples
+	r.report.Offered += int(time.Since(begin)/r.Pace) * ledgerWriters * ledgerSeries * ledgerSamples
 	findings, err := registers.Check(context.WithoutCancel(ctx))
 	if err != nil {
 		findings = append(findings, err.Error())
@@ -136,7 +144,7 @@ func (r *run) write(epochLedger *ledger.Ledger) (writers []*ledger.Writers, rele
 	}
 	load := ledger.Load{
 		Targets: targets, Balancer: r.System.Balancer, Writers: ledgerWriters - 1, Series: ledgerSeries, Samples: ledgerSamples,
-		Interval: ledgerInterval, Acked: r.gaps.Writes.Mark, Seed: r.Seed,
+		Interval: r.Pace, Acked: r.gaps.Writes.Mark, Seed: r.Seed,
 	}
 	late := load
 	late.Writers, late.Late = 1, ledgerLate
@@ -160,8 +168,9 @@ func (r *run) round(ctx context.Context, epochLedger *ledger.Ledger, registers *
 	sent, acked := epochLedger.Samples()
 	failed, _ := registers.Failed()
 	round := Round{Fault: f.Name, Begin: time.Now()}
+	r.nemesis.effects = Effects{}
 	detail, err := f.Do(ctx, r.nemesis)
-	round.Detail = detail
+	round.Detail, round.Effects = detail, r.nemesis.effects
 	healed := time.Now()
 	if err != nil {
 		r.report.addFindings(fmt.Sprintf("%s (%s): %v", f.Name, detail, err))

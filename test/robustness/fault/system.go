@@ -11,7 +11,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"syscall"
 
 	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/client"
@@ -27,11 +26,10 @@ const (
 
 // SystemOptions configures NewSystem.
 type SystemOptions struct {
-	Bin    string // binary under test
-	Dir    string // directory for data and logs
-	Number int    // network number; see netns.New
-	Clock  bool   // whether Bin was built with an adjustable clock; see BuildSkewed
-	Flags  []string
+	Bin   string // binary under test
+	Dir   string // directory for data and logs
+	Clock bool   // whether Bin was built with an adjustable clock; see framework.FaultServer
+	Flags []string
 }
 
 // System consists of four nodes, three of which form a cluster. Each node is a process in its own
@@ -49,6 +47,7 @@ type System struct {
 	net      *netns.Net
 	balancer *local.Process
 	mounted  []string
+	timeouts timeouts // set by Run, once the nodes are up
 }
 
 // Node is one server of a System.
@@ -56,7 +55,7 @@ type Node struct {
 	*local.Server
 
 	host *netns.Host
-	// File with the node's clock offset (see skew.go), or "" if the clock is not adjustable.
+	// File with the node's clock offset (see framework.ClockEnv), or "" if the clock is not adjustable.
 	clock string
 }
 
@@ -71,7 +70,7 @@ func NewSystem(o SystemOptions) (*System, error) {
 }
 
 func (s *System) open(o SystemOptions) (err error) {
-	if s.net, err = netns.New(o.Number, 4); err != nil {
+	if s.net, err = netns.Create(4); err != nil {
 		return err
 	}
 	var hosts []local.Host
@@ -86,7 +85,7 @@ func (s *System) open(o SystemOptions) (err error) {
 		return err
 	}
 	for i, server := range s.cluster.Nodes {
-		if err := syscall.Mount("tmpfs", server.Dir, "tmpfs", 0, "size="+diskSize); err != nil {
+		if err := mountTmpfs(server.Dir, diskSize); err != nil {
 			return fmt.Errorf("mount %s: %w", server.Dir, err)
 		}
 		s.mounted = append(s.mounted, server.Dir)
@@ -154,7 +153,7 @@ func (s *System) Close() error {
 		errs = append(errs, s.balancer.Kill())
 	}
 	for _, dir := range s.mounted {
-		errs = append(errs, syscall.Unmount(dir, syscall.MNT_DETACH))
+		errs = append(errs, unmount(dir))
 	}
 	if s.net != nil {
 		errs = append(errs, s.net.Close())

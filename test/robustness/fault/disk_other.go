@@ -1,0 +1,17 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build !linux
+
+package fault
+
+import (
+	"errors"
+	"os"
+)
+
+func mountTmpfs(string, string) error { return errors.ErrUnsupported }
+
+func unmount(string) error { return errors.ErrUnsupported }
+
+func fallocate(*os.File, int64, int64) error { return errors.ErrUnsupported }
