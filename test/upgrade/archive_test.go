@@ -6,30 +6,12 @@
 package upgrade_test
 
 import (
-	"encoding/json"
-	"os"
-	"os/exec"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/test/upgrade"
 )
-
-// pack writes a fixture: an archive of dir, and the expected results as JSON.
-func pack(t *testing.T, release, dir string, results any) {
-	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "bash", "-c",
-		`tar --create --sparse --hole-detection=raw --sort=name --owner=0 --group=0 --numeric-owner -C "$0" . | gzip -9 -n`, dir)
-	out, err := os.Create(release + ".tar.gz")
-	require.NoError(t, err)
-	defer out.Close()
-	cmd.Stdout = out
-	require.NoError(t, cmd.Run())
-	b, err := json.Marshal(results)
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(release+".json", b, 0o666))
-}
 
 func unpack(t *testing.T, release, dir string) {
 	t.Helper()

@@ -6,25 +6,22 @@
 package upgrade_test
 
 import (
-	"context"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
-	"github.com/deucaliondb/deucalion/test/upgrade"
 )
 
 // TestBucket restores from the buckets that releases wrote: first from the backup, and then from
 // only the blocks that were uploaded before the backup.
 func TestBucket(t *testing.T) {
+	t.Parallel()
 	archives, err := filepath.Glob("testdata/*/bucket.tar.gz")
 	require.NoError(t, err)
 	require.NotEmpty(t, archives)
@@ -72,34 +69,4 @@ func externalLabelsConfig(t *testing.T) string {
 	file := filepath.Join(t.TempDir(), "c.yml")
 	require.NoError(t, os.WriteFile(file, []byte("global: {external_labels: {cluster: eu1}}\n"), 0o600))
 	return file
-}
-
-// TestMakeBucket records a bucket with uploaded blocks and a backup.
-func TestMakeBucket(t *testing.T) {
-	out := os.Getenv(fixtureEnv)
-	if out == "" {
-		t.Skip("only for test/tools/scripts/fixture.sh")
-	}
-	bucket := t.TempDir()
-	config := filepath.Join(t.TempDir(), "bucket.yml")
-	require.NoError(t, os.WriteFile(config, fmt.Appendf(nil, "type: FILESYSTEM\nconfig: {directory: %q}\n", bucket), 0o600))
-	s := harness.Prepare(t, local.ClusterOptions{Nodes: 1, Flags: []string{
-		"--config.file=" + externalLabelsConfig(t), "--objstore.config-file=" + config,
-	}}).Nodes[0]
-	start(t, s)
-	awaitLevel(t, s)
-	for from := int64(0); from < 600; from += 60 {
-		send(t, s, &prompb.WriteRequest{Timeseries: testSeries(from, from+60)})
-	}
-	c := s.Client()
-	defer c.Close()
-	harness.Await(t, deadline, "the block uploads", func(ctx context.Context) error {
-		m, err := c.Metrics(ctx)
-		if err == nil && m.Sum("deucalion_ship_until_timestamp_seconds") < float64(base/1000+8*3600) {
-			err = errNotYet
-		}
-		return err
-	})
-	runCommand(t, "backup", "--to="+bucket, "--url=http://"+s.Addr)
-	pack(t, filepath.Join(out, "bucket"), bucket, upgrade.Results{Data: readAll(t, s)})
 }

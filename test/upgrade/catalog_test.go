@@ -34,50 +34,10 @@ var catalogStates = map[string]string{
 	"foreign, masked":  "foreign +ok, deletes await adoption",
 }
 
-// TestMakeCatalog records catalogRelease with this tree's binary.
-func TestMakeCatalog(t *testing.T) {
-	if os.Getenv(fixtureEnv) == "" {
-		t.Skip("needs DEUCALION_FIXTURE")
-	}
-	s := newSite(t)
-	s.sidecar("foreign", -8*day, "orders")
-	s.sidecar("foreign, masked", -6*day, "orders", "secret")
-	kept := s.sidecar("adopted", -4*day, "orders")
-	rewritten := s.sidecar("adopted, retired", -2*day, "orders", "secret")
-	s.restart("", s.bucketFlag())
-	s.write(0, 2*day+13*hour, "orders", "secret")
-	s.awaitCompacted(2 * day)
-	runCommand(t, "bucket", "adopt", "--yes", "--block="+kept, "--block="+rewritten, "--url=http://"+s.node.Addr)
-	s.delete("secret")
-	buckettest.AwaitListed(t, s.node, map[string]string{rewritten: catalogStates["adopted, retired"]})
-	s.awaitCompacted(2 * day)
-	s.restart("", s.bucketFlag())
-	s.write(3*day, 5*day, "orders")
-	s.awaitCompacted(4*day + 2*hour)
-
-	blocks, err := buckettest.Blocks(s.bucket)
-	require.NoError(t, err)
-	for id, b := range blocks {
-		if b.Origin() == nil {
-			continue
-		}
-		role := "own"
-		if b.Origin().Adopted {
-			role = "adopted"
-		}
-		if b.Mark != nil {
-			role += ", retired"
-		}
-		s.Blocks[role] = append(s.Blocks[role], id)
-	}
-	buckettest.AwaitListed(t, s.node, s.listing(catalogStates))
-	require.Empty(t, client.Diff(s.Data, readAll(t, s.node), 10))
-	s.save(catalogRelease)
-}
-
 // TestCatalog starts this version on a catalog, deletion marks and an owner record that were
 // written at log format level 9.
 func TestCatalog(t *testing.T) {
+	t.Parallel()
 	s := openSite(t, catalogRelease)
 	buckettest.DateMarks(t, s.bucket, time.Now()) // The grace period must not be over yet.
 	s.restart("", s.bucketFlag())
@@ -105,6 +65,7 @@ func TestCatalog(t *testing.T) {
 // TestCatalogOfAnotherCluster starts a new cluster with only the recorded bucket. The old cluster's
 // owner record keeps the deleted series hidden in the block that was never adopted.
 func TestCatalogOfAnotherCluster(t *testing.T) {
+	t.Parallel()
 	s := openSite(t, catalogRelease)
 	s.dir = t.TempDir()
 	s.restart("", s.bucketFlag())

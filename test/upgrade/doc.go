@@ -5,6 +5,12 @@
 // every sample from the data directory of a released version. It must reject a data directory in a
 // newer format and leave it unchanged.
 //
+// Tests that call fromReleases build the binaries of releases, and upgrade running clusters. Two
+// such tests are elsewhere, because they depend on the fixtures of their suites:
+// TestContainerUpgrade in test/deploy/compose, and TestRevertUpgrade in test/e2e/runbook.
+//
+// The TestMake functions record fixtures, and need the build tag "record".
+//
 // testdata holds one archive per release. Each is the data directory of a node that was killed, so
 // it contains both a snapshot and a log to replay. A JSON file of the same name holds the node's
 // query results from before the kill. test/tools/scripts/fixture.sh creates these fixtures, and they must
@@ -17,7 +23,7 @@
 //
 // testdata/4d36677/marks, testdata/v0.1-level9/catalog and testdata/v0.4-level15/lineage each hold a
 // data directory together with its bucket. TestMakeMarks, TestMakeCatalog and TestMakeLineage
-// recorded them, with DEUCALION_FIXTURE set.
+// recorded them.
 //
 // testdata/v0.4-level15/members holds the set of scraping nodes. TestMakeScrapeMembers recorded it.
 //

@@ -9,7 +9,6 @@ import (
 	"cmp"
 	"fmt"
 	"math"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -22,7 +21,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/test/framework/client"
-	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
 // electionScript is a sequence of writes by HA replicas. The step "a30:low,inf=5" is a scrape of the
@@ -155,36 +153,6 @@ func (r scriptRun) labels(series string, more ...string) []prompb.Label {
 	return ls
 }
 
-// playScripts sends the steps that belong to the snapshot, or else those that belong to the log. It
-// interleaves the runs so that none finds the clock ahead of its own samples.
-func playScripts(t *testing.T, s *local.Server, snapshot bool) {
-	t.Helper()
-	type write struct {
-		clock  int64
-		series []prompb.TimeSeries
-	}
-	var writes []write
-	for _, r := range scriptRuns(t) {
-		for i, step := range r.all {
-			if i < r.inSnapshot != snapshot {
-				continue
-			}
-			w := write{clock: r.timestamp(step.newest)}
-			for _, name := range step.series {
-				w.series = append(w.series, prompb.TimeSeries{
-					Labels:  r.labels(name, "prometheus_replica", step.replica),
-					Samples: []prompb.Sample{{Timestamp: r.timestamp(step.second), Value: step.value}},
-				})
-			}
-			writes = append(writes, w)
-		}
-	}
-	slices.SortStableFunc(writes, func(a, b write) int { return cmp.Compare(a.clock, b.clock) })
-	for _, w := range writes {
-		send(t, s, &prompb.WriteRequest{Timeseries: w.series})
-	}
-}
-
 // checkScripts checks that each run has the result of the strict election rules.
 func checkScripts(t *testing.T, data client.Data) {
 	t.Helper()
@@ -202,33 +170,11 @@ func checkScripts(t *testing.T, data client.Data) {
 	}
 }
 
-// TestMakeElections records a data directory with the runs of all election scripts. Only
-// test/tools/scripts/fixture.sh runs it.
-func TestMakeElections(t *testing.T) {
-	out := os.Getenv(fixtureEnv)
-	if out == "" {
-		t.Skip("only for test/tools/scripts/fixture.sh")
-	}
-	s := prepareNodeWithFlags(t, []string{replicaLabelFlag})
-	start(t, s)
-	awaitLevel(t, s)
-	playScripts(t, s, true)
-	require.NoError(t, s.Stop()) // A clean shutdown takes a snapshot.
-	start(t, s)
-	snapshots := snapshotDirs(t, s.Dir)
-	playScripts(t, s, false)
-	results := queryResults(t, s)
-	require.NoError(t, s.Kill())
-	require.Equal(t, snapshots, snapshotDirs(t, s.Dir), "the later steps must be only in the log")
-	checkScripts(t, results.Data)
-	require.NoError(t, os.RemoveAll(filepath.Join(s.Dir, "live")))
-	pack(t, filepath.Join(out, "elections"), s.Dir, results)
-}
-
 // TestElections restores HA elections from the snapshot of each release, and replays the rest of
 // them from its log. Nodes of both versions apply the same log during an upgrade, so every decision
 // must be the same.
 func TestElections(t *testing.T) {
+	t.Parallel()
 	archives, err := filepath.Glob("testdata/*/elections.tar.gz")
 	require.NoError(t, err)
 	require.NotEmpty(t, archives)

@@ -24,12 +24,8 @@ type heldHistogram struct {
 	from int64 // Minute of the first scrape, after base.
 }
 
-var (
-	// heldInSnapshot is held in the fixture's snapshot, and stored while the log is replayed.
-	heldInSnapshot = heldHistogram{"held_in_snapshot", 175}
-	// heldInLog is still held at the end of the fixture's log.
-	heldInLog = heldHistogram{"held_in_log", 236}
-)
+// heldInLog is still held at the end of the fixture's log.
+var heldInLog = heldHistogram{"held_in_log", 236}
 
 func (h heldHistogram) timestamp(replica string, scrape int64) int64 {
 	return base + (h.from+scrape)*60_000 + int64(replica[0]-'a')*35_000
@@ -44,20 +40,6 @@ func (h heldHistogram) scrape(replica string, scrape int64) (all []prompb.TimeSe
 		})
 	}
 	return all
-}
-
-// write sends the four scrapes.
-func (h heldHistogram) write(t *testing.T, s *local.Server) {
-	t.Helper()
-	for i := range int64(4) {
-		a := h.scrape("a", i)
-		if i == 3 {
-			a = a[:2]
-		}
-		send(t, s, &prompb.WriteRequest{Timeseries: a})
-		send(t, s, &prompb.WriteRequest{Timeseries: h.scrape("b", i)})
-	}
-	h.requireStored(t, s)
 }
 
 // requireStored checks that each series has a's three complete scrapes, followed by the given

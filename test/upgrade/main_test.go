@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/golang/snappy"
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
 
@@ -130,3 +131,22 @@ func start(t *testing.T, s *local.Server) {
 }
 
 var errNotYet = errors.New("not yet")
+
+const (
+	hour = int64(3_600_000)
+	// base is the timestamp of the first sample, 2026-01-01, in milliseconds.
+	base = int64(1_767_225_600_000)
+)
+
+const replicaLabelFlag = "--web.remote-write-receiver.replica-label=prometheus_replica"
+
+func send(t *testing.T, s *local.Server, r *prompb.WriteRequest) {
+	t.Helper()
+	raw, err := r.Marshal()
+	require.NoError(t, err)
+	c := s.Client()
+	defer c.Close()
+	resp, err := c.WriteBody(t.Context(), snappy.Encode(nil, raw))
+	require.NoError(t, err)
+	require.NoError(t, resp.Err())
+}

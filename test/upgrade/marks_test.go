@@ -7,7 +7,6 @@ package upgrade_test
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -44,65 +43,6 @@ const (
 	compactedOwn    = "own, compacted"
 )
 
-// TestMakeMarks records marksRelease with the binary of 4d36677 in DEUCALION_PREVIOUS_BIN.
-func TestMakeMarks(t *testing.T) {
-	old := os.Getenv("DEUCALION_PREVIOUS_BIN")
-	if os.Getenv(fixtureEnv) == "" || old == "" {
-		t.Skip("needs DEUCALION_FIXTURE and DEUCALION_PREVIOUS_BIN")
-	}
-	s := newSite(t)
-	s.restart(old)
-	s.write(0, 8*day, "orders", "secret")
-	s.write(8*day, 11*day, "orders")
-	s.sidecar(replacedWrongly, 4*day, "orders", "payments")
-	s.sidecar(replacedWrongly, 6*day, "orders", "payments", "secret")
-	s.restart(old, s.bucketFlag())
-	s.awaitCompacted(10 * day)
-
-	// These blocks are added later because they would have made the node upload the first four
-	// days.
-	s.sidecar(deletedSidecar, -6*day, "orders", "secret")
-	s.sidecar(expiredSidecar, -4*day, "orders")
-	s.sidecar(deletedSidecar, -2*day, "orders", "secret")
-	s.restart(old, s.bucketFlag())
-	buckettest.AwaitSamples(t, "the older blocks", between(s.Data, -6*day, 0), func(ctx context.Context) (client.Data, error) {
-		all, err := s.node.Client().ReadAll(ctx)
-		return between(all, -6*day, 0), err
-	})
-	before, err := buckettest.Blocks(s.bucket)
-	require.NoError(t, err)
-	s.delete("secret")
-	s.awaitCompacted(10 * day)
-
-	s.restart(old, s.bucketFlag(), fmt.Sprintf("--objstore.retention=%.0fh", time.Since(time.UnixMilli(base-day)).Hours()))
-	s.awaitBlocks("the expiry", func(_ string, b buckettest.Block) bool { return b.Mark != nil || b.MaxTime > base-day })
-	s.restart(old, s.bucketFlag())
-	s.write(11*day, 11*day+1, "orders") // This sample is only in the Raft log.
-	s.awaitCompacted(10*day + 14*hour)
-
-	blocks, err := buckettest.Blocks(s.bucket)
-	require.NoError(t, err)
-	for id, b := range blocks {
-		require.False(t, b.MinTime >= base && b.MinTime < base+4*day, "the first days must not be uploaded")
-		role := deletedOwn
-		switch {
-		case b.Origin() == nil:
-			require.NotNil(t, b.Mark)
-			continue
-		case b.Mark == nil:
-			continue
-		case b.Mark.UnprovenExpiry():
-			role = expiredOwn
-		case before[id].Mark != nil:
-			role = compactedOwn
-		}
-		s.Blocks[role] = append(s.Blocks[role], id)
-	}
-	require.Len(t, s.Blocks, 6)
-	require.NotContains(t, readAll(t, s.node), keyOf("payments"), "the old binary must have the bug that loses samples")
-	s.save(marksRelease)
-}
-
 // openMarks unpacks marksRelease and backdates its deletion marks, so that their grace period has
 // long expired.
 func openMarks(t *testing.T) *site {
@@ -114,6 +54,7 @@ func openMarks(t *testing.T) *site {
 // TestWrongMarks upgrades the cluster that wrote the deletion marks. It must recover without
 // operator action.
 func TestWrongMarks(t *testing.T) {
+	t.Parallel()
 	s := openMarks(t)
 	s.restart("", s.bucketFlag())
 	check := func() {
@@ -153,6 +94,7 @@ func TestWrongMarks(t *testing.T) {
 // cluster has no record of the delete, so it cannot distinguish lost samples from deleted ones and
 // leaves the decision to the operator.
 func TestWrongMarksOfAnotherCluster(t *testing.T) {
+	t.Parallel()
 	s := openMarks(t)
 	before, err := buckettest.Blocks(s.bucket)
 	require.NoError(t, err)

@@ -8,7 +8,6 @@ package upgrade_test
 import (
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"testing"
 
@@ -24,22 +23,10 @@ const (
 	membersVersion = 3
 )
 
-// TestMakeScrapeMembers records membersRelease with this tree's binary.
-func TestMakeScrapeMembers(t *testing.T) {
-	if os.Getenv(fixtureEnv) == "" {
-		t.Skip("needs DEUCALION_FIXTURE")
-	}
-	s := newSite(t)
-	s.restart("")
-	s.awaitScrapeMember(1)
-	s.restart("")
-	s.awaitScrapeMember(membersVersion)
-	s.save(membersRelease)
-}
-
 // TestScrapeMembers continues from a set that was stored at log format level 15. A leader that could
 // not find or decode the set would replace it with version 1.
 func TestScrapeMembers(t *testing.T) {
+	t.Parallel()
 	s := openSite(t, membersRelease)
 	s.restart("")
 	s.awaitScrapeMember(membersVersion)

@@ -9,12 +9,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -36,51 +33,8 @@ type outage struct {
 // Two nodes were killed, and the third kept scraping in island mode (degraded mode without quorum)
 // until it was killed too. Every node must return the scrapes from before and during the outage.
 func TestOutage(t *testing.T) {
-	target := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "answer 42") }))
-	t.Cleanup(target.Close)
-	dir := t.TempDir()
-	file := filepath.Join(dir, "c.yml")
-	recording := os.Getenv(fixtureEnv) != ""
-	scrapes := "[]" // New scrapes would only interfere with the comparison.
-	if recording {
-		scrapes = fmt.Sprintf("[{job_name: j, static_configs: [{targets: ['a:1']}], proxy_url: 'http://%s'}]", target.Listener.Addr())
-	}
-	require.NoError(t, os.WriteFile(file, fmt.Appendf(nil, "global: {scrape_interval: 1s, scrape_timeout: 1s}\nscrape_configs: %s\n", scrapes), 0o600))
-	c := harness.Prepare(t, local.ClusterOptions{Dir: dir, Flags: []string{"--config.file=" + file, "--cluster.island-after=5s"}})
-	// scraped returns values by timestamp. It uses PromQL because samples that were scraped in
-	// island mode are visible only to queries.
-	scraped := func(s *local.Server, at int64) map[string]string {
-		cl := s.Client()
-		defer cl.Close()
-		r, err := cl.At(client.Local).Query(t.Context(), "answer[5m]", at)
-		require.NoError(t, err)
-		out := map[string]string{}
-		for _, x := range r.Series {
-			for _, p := range x.Points {
-				out[p.T.String()] = p.Value
-			}
-		}
-		return out
-	}
-	if recording {
-		harness.Start(t, c)
-		time.Sleep(5 * time.Second)
-		for _, n := range c.Nodes[:2] {
-			require.NoError(t, n.Kill())
-		}
-		time.Sleep(15 * time.Second)
-		now := time.Now().UnixMilli()
-		data := outage{now, scraped(c.Nodes[2], now)}
-		require.Greater(t, len(data.Scraped), 10)
-		require.NoError(t, c.Nodes[2].Kill())
-		all := t.TempDir()
-		for _, n := range c.Nodes {
-			require.NoError(t, os.RemoveAll(filepath.Join(n.Dir, "live")))
-			require.NoError(t, os.CopyFS(filepath.Join(all, n.Name), os.DirFS(n.Dir)))
-		}
-		pack(t, outageRelease, all, data)
-		return
-	}
+	t.Parallel()
+	c := prepareOutage(t, "") // New scrapes would only interfere with the comparison.
 	var want outage
 	b, err := os.ReadFile(outageRelease + ".json")
 	require.NoError(t, err)
@@ -94,7 +48,7 @@ func TestOutage(t *testing.T) {
 	harness.Start(t, c)
 	for _, n := range c.Nodes {
 		harness.Await(t, deadline, n.Name+" to have the scrapes of the outage", func(context.Context) error {
-			got := scraped(n, want.At)
+			got := scraped(t, n, want.At)
 			for at, value := range want.Scraped {
 				if got[at] != value {
 					return fmt.Errorf("%w: %d of %d scrapes", errNotYet, len(got), len(want.Scraped))
@@ -103,4 +57,26 @@ func TestOutage(t *testing.T) {
 			return nil
 		})
 	}
+}
+
+func prepareOutage(t *testing.T, job string) *local.Cluster {
+	file := filepath.Join(t.TempDir(), "c.yml")
+	require.NoError(t, os.WriteFile(file, fmt.Appendf(nil, "global: {scrape_interval: 1s, scrape_timeout: 1s}\nscrape_configs: [%s]\n", job), 0o600))
+	return harness.Prepare(t, local.ClusterOptions{Flags: []string{"--config.file=" + file, "--cluster.island-after=5s"}})
+}
+
+// scraped returns values by timestamp. It uses PromQL because samples that were scraped in
+// island mode are visible only to queries.
+func scraped(t *testing.T, s *local.Server, at int64) map[string]string {
+	cl := s.Client()
+	defer cl.Close()
+	r, err := cl.At(client.Local).Query(t.Context(), "answer[5m]", at)
+	require.NoError(t, err)
+	out := map[string]string{}
+	for _, x := range r.Series {
+		for _, p := range x.Points {
+			out[p.T.String()] = p.Value
+		}
+	}
+	return out
 }

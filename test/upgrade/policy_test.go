@@ -20,7 +20,6 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/buckettest"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
-	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
 // policyRelease is a site recorded at log format level 12. Its snapshot has a retention policy, the
@@ -36,43 +35,13 @@ func policyFlag(t *testing.T, text string) string {
 	return "--storage.retention.policy-file=" + file
 }
 
-// expire removes the samples of a metric before a time from the expected data, and waits for the node
-// to do the same.
-func (s *site) expire(name string, before int64) {
-	s.Data[keyOf(name)] = between(s.Data, before, 100*day)[keyOf(name)]
-	buckettest.AwaitSamples(s.t, "the samples to expire", s.Data, s.node.Client().ReadAll)
-}
-
-func (s *site) endGracePeriod() {
-	resp, err := s.node.Client().Post(s.t.Context(), "/api/v1/admin/tsdb/clean_tombstones", nil)
-	require.NoError(s.t, err)
-	require.NoError(s.t, resp.Err())
-}
-
 // graceRelease is a site recorded at log format level 14, with one mistaken policy in its snapshot
 // and another in its Raft log. Its data includes the samples that they hide.
 const graceRelease = "testdata/v0.1-level14/grace"
 
-// TestMakeGracePeriod records graceRelease with this tree's binary.
-func TestMakeGracePeriod(t *testing.T) {
-	if os.Getenv(fixtureEnv) == "" {
-		t.Skip("needs DEUCALION_FIXTURE")
-	}
-	s := newSite(t)
-	s.restart("", s.bucketFlag())
-	s.write(0, 3*day+1, "orders", "debug")
-	s.awaitCompacted(2 * day)
-	all := maps.Clone(s.Data)
-	for _, name := range []string{"orders", "debug"} {
-		s.restart("", s.bucketFlag(), policyFlag(t, "rules: [{match: "+name+", retention: 1d}]"))
-		s.expire(name, 2*day)
-		s.Data = maps.Clone(all)
-	}
-	s.save(graceRelease)
-}
-
 // TestGracePeriod reverts a policy that was stored at log format level 14.
 func TestGracePeriod(t *testing.T) {
+	t.Parallel()
 	s := openSite(t, graceRelease)
 	s.restart("", s.bucketFlag(), policyFlag(t, "rules: []"))
 	buckettest.AwaitSamples(t, "the hidden samples", s.Data, s.node.Client().ReadAll)
@@ -82,61 +51,18 @@ func TestGracePeriod(t *testing.T) {
 // snapshot and another in its Raft log. Its data includes the samples that they hide.
 const undoRelease = "testdata/v0.4-level15/undo"
 
-// TestMakeUndoWindow records undoRelease with this tree's binary.
-func TestMakeUndoWindow(t *testing.T) {
-	if os.Getenv(fixtureEnv) == "" {
-		t.Skip("needs DEUCALION_FIXTURE")
-	}
-	s := newSite(t)
-	s.restart("")
-	s.write(0, 3*day+1, "orders")
-	all := maps.Clone(s.Data)
-	s.retention = "2d"
-	s.restart("")
-	s.expire("orders", day)
-	s.retention = "1d"
-	s.restart("")
-	s.expire("orders", 2*day)
-	s.Data = all
-	s.save(undoRelease)
-}
-
 // TestUndoWindow reverts a retention time that was stored at log format level 15.
 func TestUndoWindow(t *testing.T) {
+	t.Parallel()
 	s := openSite(t, undoRelease)
 	s.restart("")
 	buckettest.AwaitSamples(t, "the hidden samples", s.Data, s.node.Client().ReadAll)
 }
 
-// TestMakePolicy records policyRelease with this tree's binary.
-func TestMakePolicy(t *testing.T) {
-	if os.Getenv(fixtureEnv) == "" {
-		t.Skip("needs DEUCALION_FIXTURE")
-	}
-	s := newSite(t)
-	s.restart("", s.bucketFlag())
-	s.write(0, 5*day+1, "orders", "debug", "trace")
-	s.awaitCompacted(4 * day)
-	s.restart("", s.bucketFlag(), policyFlag(t, `rules: [{match: orders, retention: forever}, {match: '{__name__=~"orders|trace"}', retention: 1d}]`))
-	s.expire("trace", 4*day)
-	s.endGracePeriod()
-	time.Sleep(5 * time.Second) // For the rewrites in the bucket.
-	s.restart("", s.bucketFlag(), policyFlag(t, recordedPolicy), "--web.enable-rules-api")
-	s.expire("debug", 3*day)
-	s.endGracePeriod()
-	resp, err := s.node.Client().Do(t.Context(), "POST", "/config/v1/rules/team%2Fa", nil, []byte("{name: größe, rules: [{alert: Never, expr: absent_metric > 0}]}"))
-	require.NoError(t, err)
-	require.NoError(t, resp.Err())
-	time.Sleep(5 * time.Second)
-	s.restart("", s.bucketFlag(), policyFlag(t, recordedPolicy))
-	s.write(5*day+12*hour, 5*day+13*hour, "orders", "debug")
-	s.expire("debug", 3*day+12*hour)
-	s.save(policyRelease)
-}
-
 // TestPolicy starts this version on a retention policy and a rule group that were stored at log
 // format level 12.
 func TestPolicy(t *testing.T) {
+	t.Parallel()
 	s := openSite(t, policyRelease)
 	s.restart("", s.bucketFlag(), policyFlag(t, recordedPolicy), "--web.enable-rules-api")
 	require.Empty(t, client.Diff(s.Data, harness.ReadAll(t, s.node), 10))
@@ -159,14 +85,11 @@ func TestPolicy(t *testing.T) {
 
 // An earlier release cannot apply a policy, so a majority of upgraded nodes is not enough.
 func TestRetentionPolicyInRollingUpgrade(t *testing.T) {
-	previous := os.Getenv("DEUCALION_PREVIOUS_BIN")
-	if previous == "" {
-		t.Skip(`needs the binary of an earlier release; run "make upgrade"`)
-	}
-	link := filepath.Join(t.TempDir(), "deucalion")
-	require.NoError(t, os.Symlink(previous, link))
-	c := harness.Prepare(t, local.ClusterOptions{Bin: link})
-	harness.Start(t, c)
+	fromReleases(t, testRetentionPolicyInRollingUpgrade, release02)
+}
+
+func testRetentionPolicyInRollingUpgrade(t *testing.T, previous string) {
+	c := startRelease(t, previous)
 	newest := time.Now().Add(-time.Minute).UnixMilli()
 	cl := harness.Clients(t, c.Nodes)[0]
 	require.NoError(t, cl.Write(t.Context(), []prompb.TimeSeries{
@@ -177,12 +100,10 @@ func TestRetentionPolicyInRollingUpgrade(t *testing.T) {
 	}))
 	all := harness.ReadAll(t, c.Nodes[0])
 	require.Len(t, all, 2)
-	require.NoError(t, os.Remove(link))
-	require.NoError(t, os.Symlink(os.Getenv("DEUCALION_BIN"), link))
 
 	flag := policyFlag(t, "rules: [{match: debug, retention: 1h}]")
 	for i, n := range c.Nodes {
-		if i == 2 && !harness.HasFlag(t, previous, "--storage.retention.policy-file") {
+		if i == 2 {
 			// Only an upgraded leader could propose the policy.
 			runCommand(t, "transfer-leader", "--url=http://"+c.Nodes[0].Addr, "--id="+c.Nodes[0].Name)
 			harness.Await(t, deadline, "the warning", func(context.Context) error {
@@ -195,9 +116,7 @@ func TestRetentionPolicyInRollingUpgrade(t *testing.T) {
 				require.Empty(t, client.Diff(all, harness.ReadAll(t, n), 10), n.Name)
 			}
 		}
-		require.NoError(t, n.Stop())
-		n.AddFlags(flag)
-		start(t, n)
+		harness.Upgrade(t, n, flag)
 	}
 	maps.DeleteFunc(all, func(key string, _ []client.Sample) bool { return strings.Contains(key, "debug") })
 	for _, cl := range harness.Clients(t, c.Nodes) {

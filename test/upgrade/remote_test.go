@@ -13,14 +13,11 @@ import (
 	"net/http/httptest"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/golang/snappy"
 	"github.com/prometheus/prometheus/prompb"
 
-	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
-	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
 // endpoint is a fake remote-write endpoint that counts the samples that it receives.
@@ -79,12 +76,6 @@ func (r *endpoint) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	}
 }
 
-func (r *endpoint) startRejecting() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.rejecting = true
-}
-
 func (r *endpoint) samples(name string) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -101,55 +92,3 @@ func (r *endpoint) await(t *testing.T, name string, want int) {
 		return nil
 	})
 }
-
-// awaitPositionsPersisted waits until the endpoints have received the whole current log and s has
-// recorded their send positions in its Raft log.
-func awaitPositionsPersisted(t *testing.T, s *local.Server, endpoints ...*endpoint) {
-	t.Helper()
-	const quiet = 5 * time.Second // Twice the delay before positions are persisted.
-	c := s.Client()
-	defer c.Close()
-	var end float64 // Last log index at the first poll.
-	arrived := time.Now()
-	harness.Await(t, deadline, "the send positions to be persisted", func(ctx context.Context) error {
-		m, err := c.Metrics(ctx)
-		if err != nil {
-			return err
-		}
-		if end == 0 {
-			end = m.Sum("deucalion_raft_last_log_index")
-		}
-		for _, r := range endpoints {
-			if at := r.position(m); at < end {
-				arrived = time.Now()
-				return fmt.Errorf("%w: endpoint %s is at log index %v, want %v", errNotYet, r.name, at, end)
-			}
-		}
-		if time.Since(arrived) < quiet {
-			return fmt.Errorf("%w: the send positions may not be persisted yet", errNotYet)
-		}
-		return nil
-	})
-}
-
-func (r *endpoint) position(m client.Metrics) float64 {
-	for _, x := range m["deucalion_remote_storage_position"].GetMetric() {
-		for _, l := range x.GetLabel() {
-			if l.GetValue() == r.name {
-				return x.GetGauge().GetValue()
-			}
-		}
-	}
-	return 0
-}
-
-// writeUnsent writes one sample. It is called once both endpoints reject requests, so that the
-// sample is still unsent in the fixture.
-func writeUnsent(t *testing.T, s *local.Server) {
-	t.Helper()
-	send(t, s, &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
-		Labels: client.Labels("__name__", unsentMetric), Samples: []prompb.Sample{{Timestamp: base + 240*60_000, Value: 1}},
-	}}})
-}
-
-const unsentMetric = "tail"

@@ -8,9 +8,7 @@ package upgrade_test
 import (
 	"context"
 	"fmt"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -18,23 +16,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/test/framework/harness"
-	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
 // An earlier release would stop evaluating stored groups whenever it leads, so a cluster accepts
 // none until all of its nodes are upgraded.
 func TestRulesAPIInRollingUpgrade(t *testing.T) {
-	previous := os.Getenv("DEUCALION_PREVIOUS_BIN")
-	if previous == "" {
-		t.Skip(`needs the binary of an earlier release; run "make upgrade"`)
-	}
-	const flag = "--web.enable-rules-api"
-	link := filepath.Join(t.TempDir(), "deucalion")
-	require.NoError(t, os.Symlink(previous, link))
-	c := harness.Prepare(t, local.ClusterOptions{Bin: link})
-	harness.Start(t, c)
-	require.NoError(t, os.Remove(link))
-	require.NoError(t, os.WriteFile(link, []byte("#!/bin/sh\nexec \"$DEUCALION_BIN\" \"$@\" "+flag+"\n"), 0o700))
+	fromReleases(t, testRulesAPIInRollingUpgrade, release02)
+}
+
+func testRulesAPIInRollingUpgrade(t *testing.T, previous string) {
+	c := startRelease(t, previous)
 
 	// awaitPost waits for a response with the given status that matches all texts.
 	cl := harness.Clients(t, c.Nodes)[0]
@@ -54,9 +45,8 @@ func TestRulesAPIInRollingUpgrade(t *testing.T) {
 		})
 	}
 	for i, n := range c.Nodes {
-		require.NoError(t, n.Stop())
-		start(t, n)
-		if old := c.Nodes[i+1:]; len(old) > 0 && !harness.HasFlag(t, previous, flag) {
+		harness.Upgrade(t, n, "--web.enable-rules-api")
+		if old := c.Nodes[i+1:]; len(old) > 0 {
 			texts := []string{"cannot store rule groups until all nodes are upgraded", "must be upgraded"}
 			for _, o := range old {
 				texts = append(texts, "node "+o.Name+" (version")

@@ -9,19 +9,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"net/http"
-	"net/http/httptest"
 	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/fake"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
@@ -36,32 +33,22 @@ const (
 // TestScrapesInRollingUpgrade checks that every target is scraped and stored once per interval while
 // a cluster has nodes of both versions, whichever version leads, and after a rollout in that state.
 func TestScrapesInRollingUpgrade(t *testing.T) {
-	previous := os.Getenv("DEUCALION_PREVIOUS_BIN")
-	if previous == "" {
-		t.Skip(`needs the binary of an earlier release; run "make upgrade"`)
-	}
-	m := &mixedCluster{t: t, config: filepath.Join(t.TempDir(), "prometheus.yml"), requests: map[string]int{}}
-	m.targets = &fake.Targets{Server: httptest.NewServer(http.HandlerFunc(m.serveTarget))}
+	fromReleases(t, testScrapesInRollingUpgrade, framework.LastRelease)
+}
+
+func testScrapesInRollingUpgrade(t *testing.T, previous string) {
+	m := &mixedCluster{t: t, config: filepath.Join(t.TempDir(), "prometheus.yml")}
+	m.targets = fake.StaticTargets("queue 1\n")
 	t.Cleanup(m.targets.Close)
 	m.configure("a")
-	link := filepath.Join(t.TempDir(), "deucalion")
-	require.NoError(t, os.Symlink(previous, link))
-	c := harness.Prepare(t, local.ClusterOptions{Bin: link, Flags: []string{"--config.file=" + m.config}})
-	harness.Start(t, c)
+	c := startRelease(t, previous, "--config.file="+m.config)
 	m.client = harness.Clients(t, c.Nodes)[0]
 	m.awaitScrapedOnce("before the upgrade")
-	require.NoError(t, os.Remove(link))
-	require.NoError(t, os.Symlink(os.Getenv("DEUCALION_BIN"), link))
-	upgradeNode := func(i int) {
-		require.NoError(t, c.Nodes[i].Stop())
-		start(t, c.Nodes[i])
-	}
-
-	upgradeNode(0)
+	harness.Upgrade(t, c.Nodes[0])
 	makeLeader(t, c, c.Nodes[0])
 	m.awaitScrapedOnce("with one upgraded node, which leads")
 
-	upgradeNode(1)
+	harness.Upgrade(t, c.Nodes[1])
 	makeLeader(t, c, c.Nodes[2])
 	m.awaitScrapedOnce("with one old node, which leads")
 
@@ -72,7 +59,7 @@ func TestScrapesInRollingUpgrade(t *testing.T) {
 	m.awaitScrapedOnce("after a rollout to both versions")
 	runCommand(t, "peers", "--url="+c.Nodes[0].Addr, "--wait-for-agreement")
 
-	upgradeNode(2)
+	harness.Upgrade(t, c.Nodes[2])
 	runCommand(t, "peers", "--url="+c.Nodes[0].Addr, "--wait-for-agreement")
 	m.awaitScrapedOnce("after the upgrade")
 
@@ -109,22 +96,6 @@ type mixedCluster struct {
 	client  *client.Client
 	config  string // The path of the file that all nodes load.
 	team    string // The label that relabeling adds.
-
-	mu       sync.Mutex     // Protects requests.
-	requests map[string]int // By target.
-}
-
-func (m *mixedCluster) serveTarget(w http.ResponseWriter, r *http.Request) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.requests[r.Host]++
-	fmt.Fprintln(w, "queue 1")
-}
-
-func (m *mixedCluster) requestCounts() map[string]int {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return maps.Clone(m.requests)
 }
 
 func (m *mixedCluster) configure(team string) {
@@ -139,12 +110,12 @@ func (m *mixedCluster) configure(team string) {
 func (m *mixedCluster) awaitScrapedOnce(when string) {
 	m.t.Helper()
 	harness.Await(m.t, deadline, "every target to be scraped once "+when, func(ctx context.Context) error {
-		begin, before := time.Now(), m.requestCounts()
+		begin := time.Now()
 		time.Sleep(4 * mixedInterval)
-		after, period := m.requestCounts(), time.Since(begin)
-		for target, n := range after {
-			if n -= before[target]; n > int(period/mixedInterval)+1 {
-				return fmt.Errorf("%s got %d requests in %s", target, n, period)
+		recorded, period := m.targets.Since(begin), time.Since(begin)
+		for target, scrapes := range recorded {
+			if len(scrapes) > int(period/mixedInterval)+1 {
+				return fmt.Errorf("%s got %d requests in %s", target, len(scrapes), period)
 			}
 		}
 		recent := fmt.Sprintf("[%dms]", period.Milliseconds())

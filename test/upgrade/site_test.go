@@ -67,17 +67,6 @@ func openSite(t *testing.T, release string) *site {
 	return s
 }
 
-// save kills the node and records the site as a fixture.
-func (s *site) save(release string) {
-	require.NoError(s.t, s.node.Kill())
-	require.NoError(s.t, os.RemoveAll(filepath.Join(s.node.Dir, "live")))
-	all := s.t.TempDir()
-	require.NoError(s.t, os.CopyFS(filepath.Join(all, filepath.Base(s.node.Dir)), os.DirFS(s.node.Dir)))
-	require.NoError(s.t, os.CopyFS(filepath.Join(all, "bucket"), os.DirFS(s.bucket)))
-	require.NoError(s.t, os.MkdirAll(filepath.Dir(release), 0o777))
-	pack(s.t, release, all, s.siteRecord)
-}
-
 // restart stops the node if it is running, and starts bin. An empty bin means this tree's binary.
 func (s *site) restart(bin string, flags ...string) {
 	s.t.Helper()
@@ -117,18 +106,6 @@ func (s *site) write(from, to int64, names ...string) {
 		send(s.t, s.node, &prompb.WriteRequest{Timeseries: sparse(at, at+1, names...)})
 	}
 	buckettest.Add(s.Data, eu1, sparse(from, to, names...)...)
-}
-
-// sidecar uploads a two-day block as a Thanos sidecar would, records it under role and returns its
-// ULID.
-func (s *site) sidecar(role string, from int64, names ...string) string {
-	series := sparse(from, from+2*day, names...)
-	id := buckettest.Sidecar{
-		Labels: map[string]string{"cluster": "eu1", "replica": "a"}, From: base + from, To: base + from + 2*day, Series: series,
-	}.Upload(s.t, s.bucket)
-	buckettest.Add(s.Data, eu1, series...)
-	s.Blocks[role] = append(s.Blocks[role], id)
-	return id
 }
 
 func keyOf(name string) string { return fmt.Sprintf(`{__name__=%q,cluster="eu1"}`, name) }

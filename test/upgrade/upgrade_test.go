@@ -18,6 +18,7 @@ import (
 
 // TestUpgrade starts this version on the data directory that each release left after a kill -9.
 func TestUpgrade(t *testing.T) {
+	t.Parallel()
 	for _, release := range releases(t) {
 		t.Run(filepath.Base(release), func(t *testing.T) {
 			want := recorded(t, release)

@@ -75,13 +75,16 @@ func (w *workload) survive(t *testing.T, faults ...fault) {
 
 // TestContainerFaults runs compose.yaml through faults of single nodes, and then kills all nodes.
 func TestContainerFaults(t *testing.T) {
+	requireEngine(t)
 	c := plainCluster(t, newProject(t, current))
-	// As for a new user, the image does not exist before the first command of the guide.
-	c.image += "-new"
 	c.compose(t, "up", "--build", "--detach")
 	w := startWorkload(t, c)
-	followerKilled := fault{name: "follower killed", follower: true, inject: killed.inject, undo: killed.undo}
-	w.survive(t, killed, stopped, paused, disconnected, disconnectedFrom("client"), followerKilled)
+	faults := []fault{killed, disconnected}
+	if !testing.Short() {
+		followerKilled := fault{name: "follower killed", follower: true, inject: killed.inject, undo: killed.undo}
+		faults = append(faults, stopped, paused, disconnectedFrom("client"), followerKilled)
+	}
+	w.survive(t, faults...)
 
 	c.compose(t, append([]string{"kill"}, nodes...)...)
 	c.compose(t, "up", "--detach")
@@ -90,8 +93,9 @@ func TestContainerFaults(t *testing.T) {
 
 // TestSecureContainerFaults runs compose.secure.yaml through faults of the leader.
 func TestSecureContainerFaults(t *testing.T) {
+	requireEngine(t)
 	c := secureCluster(t, newProject(t, current))
-	c.compose(t, "up", "--detach")
+	c.compose(t, "up", "--build", "--detach")
 	w := startWorkload(t, c)
 
 	anonymous := c.client(t, "haproxy", c.tlsConfig(t))

@@ -27,14 +27,8 @@ import (
 
 // containers.sh sets these variables.
 var (
-	runID = os.Getenv("DEUCALION_CONTAINERS_ID")  // Part of the name of every Docker object.
-	trees = os.Getenv("DEUCALION_CONTAINERS_DIR") // Holds the directories current and previous.
-)
-
-// The two source trees, for each of which containers.sh has built an image.
-const (
-	current  = "current"
-	previous = "previous"
+	runID   = os.Getenv("DEUCALION_CONTAINERS_ID")  // Part of the name of every Docker object.
+	current = os.Getenv("DEUCALION_CONTAINERS_DIR") // This tree's deployment files and image root.
 )
 
 // timeout limits every wait. It is far above the usual times, because the machine may be busy.
@@ -53,18 +47,24 @@ type project struct {
 	ports   map[string]int    // Published port, by service.
 }
 
-// newProject prepares a project from the files and the image of a tree, and does not start it.
-func newProject(t *testing.T, tree string) *project {
+// requireEngine skips the test outside containers.sh, and otherwise lets it run in parallel.
+func requireEngine(t *testing.T) {
 	t.Helper()
 	if runID == "" {
 		t.Skip("needs Docker Engine; run test/tools/scripts/containers.sh")
 	}
 	t.Parallel()
+}
+
+// newProject prepares a project from the files in the directory tree. As for a new user, its image
+// does not exist yet.
+func newProject(t *testing.T, tree string) *project {
+	t.Helper()
 	name := runID + "-" + strings.ToLower(t.Name())
 	p := &project{
 		name:    name,
 		files:   []string{"compose.yaml"},
-		image:   imageOf(tree),
+		image:   name,
 		volumes: name,
 		subnets: map[string]string{"cluster": freeSubnet(t), "client": freeSubnet(t)},
 		ports:   map[string]int{},
@@ -79,8 +79,6 @@ func newProject(t *testing.T, tree string) *project {
 	p.copyFiles(t, tree)
 	return p
 }
-
-func imageOf(tree string) string { return runID + "-" + tree }
 
 var lastSubnet atomic.Int32
 
@@ -128,12 +126,12 @@ func (p *project) copyFiles(t *testing.T, tree string) {
 	t.Helper()
 	root := t.TempDir()
 	for _, dir := range []string{"deploy/compose", "deploy/prometheus"} {
-		require.NoError(t, os.CopyFS(filepath.Join(root, dir), os.DirFS(filepath.Join(trees, tree, dir))))
+		require.NoError(t, os.CopyFS(filepath.Join(root, dir), os.DirFS(filepath.Join(tree, dir))))
 	}
 	p.dir = filepath.Join(root, "deploy/compose")
 	p.write(t, "overrides.yaml", fmt.Sprintf(overrides, runID,
 		p.ports["node1"], p.ports["node2"], p.ports["node3"], p.ports["haproxy"], p.ports["alertmanager"],
-		filepath.Join(trees, tree)))
+		tree))
 	addWorkloadConfig(t, p, "prometheus")
 	addWorkloadConfig(t, p, "secure/config")
 	// Registered after TempDir, so that it runs while the files still exist.

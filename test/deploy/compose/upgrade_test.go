@@ -14,14 +14,19 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/test/framework"
+	"github.com/deucaliondb/deucalion/test/framework/harness"
 )
 
 // TestContainerUpgrade follows docs/how-to/docker-compose.md from the previous release: it moves
 // the volumes to a project with the current files and another name, and then replaces the image
 // of one node at a time.
 func TestContainerUpgrade(t *testing.T) {
+	requireEngine(t)
+	previous := previousTree(t)
 	c := plainCluster(t, newProject(t, previous))
-	c.compose(t, "up", "--detach")
+	c.compose(t, "up", "--build", "--detach")
 	w := startWorkload(t, c)
 	w.requireVersion(t, previous)
 
@@ -38,7 +43,8 @@ func TestContainerUpgrade(t *testing.T) {
 	clear(w.firing)
 	w.requireService(t, "renamed")
 
-	c.image = imageOf(current)
+	c.image += "-upgraded"
+	c.compose(t, "build")
 	for _, node := range nodes {
 		c.compose(t, "up", "--detach", "--no-deps", "--wait", node)
 		w.requireService(t, node+" upgraded")
@@ -50,10 +56,31 @@ func TestContainerUpgrade(t *testing.T) {
 	require.Empty(t, docker(t, "volume", "ls", "--quiet", "--filter", "name="+c.volumes))
 }
 
+// imageBinary is the path of the server in a tree.
+const imageBinary = "bin/image/root/bin/deucalion"
+
+// previousTree returns a directory with the files of the last release. Its image root is this
+// tree's with the release's binary, which saves another build of the server.
+func previousTree(t *testing.T) string {
+	t.Helper()
+	root, err := framework.Root()
+	require.NoError(t, err)
+	tree := filepath.Join(t.TempDir(), "previous")
+	for _, command := range [][]string{
+		{"test/tools/scripts/checkout.sh", framework.LastRelease, tree},
+		{"cp", "-a", filepath.Join(current, "bin"), tree},
+		{"cp", harness.Build(t, framework.Release(framework.LastRelease)), filepath.Join(tree, imageBinary)},
+	} {
+		_, err := output(t.Context(), root, nil, command[0], command[1:]...)
+		require.NoError(t, err)
+	}
+	return tree
+}
+
 // requireVersion checks that all nodes run the version of a tree.
 func (c *cluster) requireVersion(t *testing.T, tree string) {
 	t.Helper()
-	version, err := os.ReadFile(filepath.Join(trees, tree, "VERSION"))
+	version, err := os.ReadFile(filepath.Join(tree, "VERSION"))
 	require.NoError(t, err)
 	var status struct {
 		Nodes []struct {

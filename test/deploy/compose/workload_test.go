@@ -9,7 +9,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -18,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/test/framework/client"
+	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/ledger"
 )
 
@@ -158,11 +161,7 @@ func (w *workload) requireSamples(t *testing.T) {
 	w.writers.Pause()
 	defer w.writers.Resume()
 	t.Log(w.ledger.Summary())
-	require.Empty(t, w.ledger.Faults(), "writes failed with a status that senders do not retry")
-	for _, node := range nodes {
-		data := read(t, w.nodes[node].At(client.Linearizable), 0, &prompb.LabelMatcher{Name: "run", Value: "containers"})
-		require.Empty(t, w.ledger.Check(data, 10), node)
-	}
+	harness.CheckSamples(t, w.ledger, slices.Collect(maps.Values(w.nodes)))
 }
 
 // read returns the samples since a time in milliseconds. It retries errors, but not wrong data.

@@ -203,10 +203,7 @@ func evaluator(t *testing.T, db *teststorage.TestStorage, at time.Time) func(str
 
 // TestAlertsFire runs the unit tests of the alerting rules with the installed promtool.
 func TestAlertsFire(t *testing.T) {
-	tool, err := exec.LookPath("promtool")
-	if err != nil {
-		t.Skip("promtool is not installed; test/tools/scripts/debian-prometheus.sh installs it")
-	}
+	tool := harness.Installed(t, "promtool")
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, tool, "test", "rules", "alerts_test.yml")

@@ -8,12 +8,12 @@ package guides_test
 import (
 	"encoding/json"
 	"fmt"
-	"os/exec"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/netns"
 )
 
@@ -30,9 +30,7 @@ func TestImportGuide(t *testing.T) {
 	if err := netns.Check(); err != nil {
 		t.Skip(err)
 	}
-	if _, err := exec.LookPath("prometheus"); err != nil {
-		t.Skip("prometheus is not installed; test/tools/scripts/debian-prometheus.sh installs it")
-	}
+	harness.Installed(t, "prometheus")
 	net, err := netns.New(92, 2)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, net.Close()) })

@@ -285,9 +285,7 @@ func TestPrometheusOperator(t *testing.T) {
 	k.files["etc/prometheus/config_out/prometheus.env.yaml"] = generated.Config
 	k.files["etc/prometheus/web_config/web-config.yaml"] = ""
 	k.files["etc/prometheus/secrets/deucalion/cluster.key"] = wire.NewKey()
-	if _, err := exec.LookPath("prometheus"); err != nil {
-		t.Skip("prometheus is not installed; test/tools/scripts/debian-prometheus.sh installs it")
-	}
+	harness.Installed(t, "prometheus")
 	volumes := []string{t.TempDir(), t.TempDir(), t.TempDir()}
 	first, old0 := k.startPrometheus(0, volumes[0])
 	second, old1 := k.startPrometheus(1, volumes[1])

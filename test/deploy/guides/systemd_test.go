@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/test/framework/harness"
 )
 
 const (
@@ -23,10 +25,7 @@ const (
 
 // TestUnit validates the unit with systemd-analyze, after pointing it at the test binary.
 func TestUnit(t *testing.T) {
-	tool, err := exec.LookPath("systemd-analyze")
-	if err != nil {
-		t.Skip("systemd-analyze is not installed")
-	}
+	tool := harness.Installed(t, "systemd-analyze")
 	text, err := os.ReadFile(unitFile)
 	require.NoError(t, err)
 	const program = "/usr/local/bin/deucalion"

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/test/framework/client"
+	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
@@ -47,7 +48,8 @@ func TestAdminCalls(t *testing.T) {
 		t.Cleanup(s.Close)
 		nodes = append(nodes, &local.Server{Addr: s.Listener.Addr().String()})
 	}
-	b := startBalancerWith(t, file, nodes)
+	b := harness.LaunchBalancer(t, file, nodes)
+	harness.WaitReady(t, b.Server)
 	do := func(method, path string) (status int, sent int64) {
 		cl := client.New("http://" + b.Addr)
 		defer cl.Close()

@@ -28,8 +28,9 @@ const oneEvent = `{"resourceMetrics": [{"scopeMetrics": [{"metrics": [
 
 // Each delta must be counted exactly once, and the sums must never reset.
 func TestOTLPDeltasThroughFailovers(t *testing.T) {
+	t.Parallel()
 	c := harness.New(t, "--web.enable-otlp-receiver", "--enable-feature=otlp-deltatocumulative")
-	cl := startBalancer(t, c.Nodes).Client()
+	cl := harness.StartBalancer(t, c.Nodes).Client()
 	defer cl.Close()
 	var retries atomic.Int64
 	export := func(ctx context.Context, body []byte) error {

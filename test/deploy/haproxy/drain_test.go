@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
@@ -40,7 +41,7 @@ func TestBalancerDrainsStoppingNode(t *testing.T) {
 	}))
 	t.Cleanup(node.Close)
 	n := &local.Server{Addr: node.Listener.Addr().String()}
-	c := startBalancer(t, []*local.Server{n, n, n}).Client()
+	c := harness.StartBalancer(t, []*local.Server{n, n, n}).Client()
 	defer c.Close()
 	resp, err := c.Post(t.Context(), "/api/v1/write", nil)
 	require.NoError(t, err)

@@ -21,8 +21,9 @@ import (
 // TestBalancerWithoutMajority checks that, when no node is ready, the load balancer falls back to a
 // node in island mode (degraded mode without quorum). Queries then succeed with a warning.
 func TestBalancerWithoutMajority(t *testing.T) {
+	t.Parallel()
 	c := harness.New(t, "--cluster.island-after=5s")
-	b := startBalancer(t, c.Nodes)
+	b := harness.StartBalancer(t, c.Nodes)
 	cl := b.Client()
 	defer cl.Close()
 	query := func(warned bool) func(context.Context) error {

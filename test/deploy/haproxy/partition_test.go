@@ -9,13 +9,13 @@ import (
 	"context"
 	"os"
 	"slices"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/test/framework/harness"
+	"github.com/deucaliondb/deucalion/test/framework/ledger"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 	"github.com/deucaliondb/deucalion/test/framework/netns"
 )
@@ -82,13 +82,10 @@ func (h *hosts) heal(n *local.Server) error { return h.of(n).Filter("-F", "INPUT
 // nodes, or from the leader only.
 func TestBalancerCut(t *testing.T) {
 	h := startHosts(t, 90, local.ClusterOptions{Bin: os.Getenv("DEUCALION_BIN")})
-	b := startBalancer(t, h.cluster.Nodes)
-	s := startSender(t, b)
-	for i := range h.cluster.Nodes {
-		b.await(t, i, "UP")
-	}
+	b := harness.StartBalancer(t, h.cluster.Nodes)
+	s := harness.StartSender(t, b)
 	const electionTimeout, maxStaleness = 5 * time.Second, 10 * time.Second // The defaults of the flags.
-	var written atomic.Int64
+	written := ledger.New("balanced")
 	for _, f := range []fault{
 		{name: "follower unplugged", inject: h.unplug, undo: h.plug},
 		{name: "leader unplugged", leader: true, inject: h.unplug, undo: h.plug},
@@ -96,8 +93,8 @@ func TestBalancerCut(t *testing.T) {
 		{name: "follower cut off from the leader", inject: h.isolateFromLeader, undo: h.heal, notice: maxStaleness},
 		{name: "leader cut off from the nodes", leader: true, inject: h.isolate, undo: h.heal, notice: electionTimeout},
 	} {
-		t.Run(f.name, func(t *testing.T) { b.testFault(t, h.cluster, f, &written) })
+		t.Run(f.name, func(t *testing.T) { testFault(t, b, h.cluster, f, written) })
 	}
-	s.finish(t, h.cluster)
-	requireWritten(t, h.cluster, written.Load())
+	s.Finish(t, h.cluster)
+	harness.CheckSamples(t, written, harness.Clients(t, h.cluster.Nodes))
 }

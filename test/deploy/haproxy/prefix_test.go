@@ -22,16 +22,17 @@ import (
 
 // TestBalancerRoutePrefix checks that HAProxy finds both ready nodes and islands under a path.
 func TestBalancerRoutePrefix(t *testing.T) {
+	t.Parallel()
 	c := harness.Prepare(t, local.ClusterOptions{Flags: []string{"--web.external-url=https://example.com/prom", "--cluster.island-after=5s"}})
 	// HAProxy starts first, so that it has marked the nodes as down. It assumes at first that they
 	// are up.
-	b := launchBalancer(t, filepath.Join(dir, "haproxy.cfg"), c.Nodes, "DEUCALION_PREFIX=/prom")
+	b := harness.LaunchBalancer(t, filepath.Join(dir, "haproxy.cfg"), c.Nodes, "DEUCALION_PREFIX=/prom")
 	for i, n := range c.Nodes {
-		b.await(t, i, "DOWN")
+		b.Await(t, i, "DOWN")
 		require.NoError(t, n.Start())
 	}
 	for i := range c.Nodes {
-		b.await(t, i, "UP")
+		b.Await(t, i, "UP")
 	}
 	cl := b.Client()
 	defer cl.Close()

@@ -38,11 +38,8 @@ type secureCluster struct {
 
 func startSecureCluster(t *testing.T, flags ...string) *secureCluster {
 	t.Helper()
-	for _, tool := range []string{"openssl", "htpasswd"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Skipf("%s is not installed; run test/tools/scripts/debian-haproxy.sh", tool)
-		}
-	}
+	harness.Installed(t, "openssl")
+	harness.Installed(t, "htpasswd")
 	work := t.TempDir()
 	c := &secureCluster{t: t, secrets: filepath.Join(work, "secrets"), roles: filepath.Join(work, "roles.yml")}
 	out, err := exec.CommandContext(t.Context(), dir+"/secure/setup.sh", c.secrets).CombinedOutput()
@@ -186,7 +183,7 @@ func awaitValue(t *testing.T, cl *client.Client, expr, want string) {
 // balancer, through a failover and the loss of all data.
 func TestLockedDown(t *testing.T) {
 	c := startSecureCluster(t)
-	b := launchBalancer(t, dir+"/haproxy.cfg", c.Nodes,
+	b := harness.LaunchBalancer(t, dir+"/haproxy.cfg", c.Nodes,
 		"DEUCALION_LISTEN_CERT="+c.secret("haproxy/haproxy.pem"), "DEUCALION_NODE_CA="+c.secret("haproxy/ca.crt"),
 		"DEUCALION_NODE_NAME=deucalion", "DEUCALION_NODE_CLIENT_CERT="+c.secret("haproxy/haproxy.pem"))
 	anonymous, grafana, sender := c.client(b.Addr, "", ""), c.client(b.Addr, "", "grafana"), c.client(b.Addr, "", "sender")

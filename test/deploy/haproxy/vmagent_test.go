@@ -23,9 +23,10 @@ import (
 // With the documented flags, vmagent must lose nothing even without an out-of-order window. The
 // samples are pushed to vmagent, because a scrape can time out on a busy machine.
 func TestVMAgentThroughFailovers(t *testing.T) {
+	t.Parallel()
 	bin := harness.BuildVMAgent(t)
 	c := harness.New(t)
-	agent := startVMAgent(t, bin, startBalancer(t, c.Nodes))
+	agent := startVMAgent(t, bin, harness.StartBalancer(t, c.Nodes))
 	cl := agent.Client()
 	defer cl.Close()
 	source{
@@ -44,7 +45,7 @@ func TestVMAgentThroughFailovers(t *testing.T) {
 }
 
 // startVMAgent starts vmagent with the flags of the manual.
-func startVMAgent(t *testing.T, bin string, b *balancer) *local.Server {
+func startVMAgent(t *testing.T, bin string, b *harness.Balancer) *local.Server {
 	t.Helper()
 	page, err := os.ReadFile("../../../docs/how-to/senders.md")
 	require.NoError(t, err)

@@ -9,7 +9,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"testing"
@@ -19,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/test/framework/client"
+	"github.com/deucaliondb/deucalion/test/framework/fake"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 )
 
@@ -81,13 +81,12 @@ func startFarm(t *testing.T, dir string) {
 	t.Helper()
 	var list []byte
 	for i := range farmSize {
-		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			w.Header().Set("Content-Type", "text/plain; version=0.0.4")
+		s := fake.ServeTargets(func(w http.ResponseWriter, _ *http.Request) {
 			if i >= farmUp {
 				w.WriteHeader(http.StatusInternalServerError)
 			}
 			fmt.Fprint(w, "free 25\ntotal 100\ndocs{shard=\"a\"} 1\ndocs{shard=\"b\"} 1\n")
-		}))
+		})
 		t.Cleanup(s.Close)
 		list = fmt.Appendf(list, "- targets: [%q]\n", s.Listener.Addr())
 	}

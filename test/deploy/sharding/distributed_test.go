@@ -110,7 +110,7 @@ func (f *fleet) testGuardedQueries(t *testing.T) {
 
 func (f *fleet) testLateWrites(t *testing.T) {
 	node := f.shards[bucketShard].Nodes[0]
-	hits := func() float64 { return fleetMetrics(t, node).Sum("deucalion_result_cache_hits_total") }
+	hits := func() float64 { return harness.Metrics(t, node).Sum("deucalion_result_cache_hits_total") }
 	q := fleetQuery{expr: `sum(count_over_time(up[5m]))`, end: f.recent, span: time.Hour}
 	// An upload or the retention may invalidate the result between two queries.
 	before := hits()
@@ -188,13 +188,13 @@ func (f *fleet) testDownAtStart(t *testing.T) {
 func (f *fleet) testBucket(t *testing.T) {
 	node := f.shards[bucketShard].Nodes[0]
 	await(t, "the retention to drop the uploaded samples", func(context.Context) error {
-		if fleetMetrics(t, node).Sum("deucalion_ship_local_timestamp_seconds") < float64(f.old.Unix()) {
+		if harness.Metrics(t, node).Sum("deucalion_ship_local_timestamp_seconds") < float64(f.old.Unix()) {
 			return errors.New("the node still has them")
 		}
 		return nil
 	})
 	f.compare(t, f.old, repeatedQueries()...)
-	require.Positive(t, fleetMetrics(t, node).Sum("deucalion_history_fetched_bytes_total"))
+	require.Positive(t, harness.Metrics(t, node).Sum("deucalion_history_fetched_bytes_total"))
 
 	// These queries read both the bucket and the local storage.
 	f.compare(t, f.recent, `sum(count_over_time(up[4d]))`, `sum(free_bytes) / sum(free_bytes offset 3d)`)

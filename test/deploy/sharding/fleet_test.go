@@ -8,16 +8,12 @@ package sharding_test
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
-	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
@@ -59,7 +55,7 @@ func startFleet(t *testing.T) *fleet {
 	f.writeOnTime(t)
 	f.distributed = f.startThanos(t, thanos, "distributed", endpoints)
 	f.local = f.startThanos(t, thanos, "local", endpoints)
-	f.startGuard(t)
+	f.guard = startGuard(t, f.distributed, fleetShards)
 	harness.WaitReady(t, f.local)
 	// Distributed mode is complete only from the first query that the guard admits.
 	f.compareOn(t, fleetQuery{expr: `count(up)`, end: f.recent}, f.guard)
@@ -93,70 +89,31 @@ func (f *fleet) startShard(t *testing.T, number int, config string) {
 // startBalancer returns the address of the replicated shard.
 func (f *fleet) startBalancer(t *testing.T) string {
 	t.Helper()
-	s := fleetHAProxy(t, "haproxy.cfg")
-	env := []string{"DEUCALION_LISTEN=" + s.Addr}
-	for i, n := range f.shards[replicatedShard].Nodes {
-		env = append(env, fmt.Sprintf("DEUCALION_NODE%d=%s", i+1, n.Addr))
-	}
-	require.NoError(t, s.Start(env...))
-	return s.Addr
+	return harness.LaunchBalancer(t, "../../../deploy/sharding/haproxy.cfg", f.shards[replicatedShard].Nodes).Addr
 }
 
-// startGuard puts the example's guard in front of distributed mode.
-func (f *fleet) startGuard(t *testing.T) {
+// startGuard puts the example's guard in front of Thanos Query.
+func startGuard(t *testing.T, thanos *local.Server, shards int) *local.Server {
 	t.Helper()
-	f.guard = fleetHAProxy(t, "guard.cfg")
-	f.guard.Name = "the guard"
-	require.NoError(t, f.guard.Start("GUARD_LISTEN="+f.guard.Addr, "GUARD_THANOS="+f.distributed.Addr,
-		fmt.Sprint("GUARD_SHARDS=", fleetShards), "GUARD_SCRIPT=../../deploy/sharding/guard.lua"))
-}
-
-// fleetHAProxy returns an unstarted HAProxy with a configuration file of the example.
-func fleetHAProxy(t *testing.T, config string) *local.Server {
-	t.Helper()
-	bin, err := exec.LookPath("haproxy")
-	if err != nil {
-		bin = "/usr/sbin/haproxy"
-		require.FileExists(t, bin, "test/tools/scripts/debian-haproxy.sh installs it")
-	}
-	return fleetProgram(t, bin, func(string) []string { return []string{"-dR", "-f", "../../../deploy/sharding/" + config} })
+	guard := harness.PrepareHAProxy(t, "../../../deploy/sharding/guard.cfg")
+	guard.Name = "the guard"
+	require.NoError(t, guard.Start("GUARD_LISTEN="+guard.Addr, "GUARD_THANOS="+thanos.Addr,
+		fmt.Sprint("GUARD_SHARDS=", shards), "GUARD_SCRIPT=../../../deploy/sharding/guard.lua"))
+	return guard
 }
 
 func (*fleet) startThanos(t *testing.T, bin, mode string, endpoints []string) *local.Server {
 	t.Helper()
-	s := fleetProgram(t, bin, func(addr string) []string { return local.ThanosQueryArgs(addr, mode, endpoints) })
+	s := harness.PrepareProgram(t, bin, func(addr string) []string { return local.ThanosQueryArgs(addr, mode, endpoints) })
 	s.Name = "Thanos Query in " + mode + " mode"
 	require.NoError(t, s.Start())
 	return s
 }
 
-// fleetProgram returns an unstarted program that is killed when the test ends.
-func fleetProgram(t *testing.T, bin string, args func(addr string) []string) *local.Server {
-	t.Helper()
-	var ports freeport.Ports
-	t.Cleanup(ports.Release)
-	s, err := local.NewProgram(bin, t.TempDir(), &ports, args)
-	require.NoError(t, err)
-	t.Cleanup(func() {
-		assert.NoError(t, s.Kill())
-		harness.InspectLog(t, s.Name, s.Log)
-	})
-	return s
-}
-
-func fleetMetrics(t *testing.T, s *local.Server) client.Metrics {
-	t.Helper()
-	c := s.Client()
-	defer c.Close()
-	m, err := c.Metrics(t.Context())
-	require.NoError(t, err)
-	return m
-}
-
 // fleetCalls returns how often a Thanos Query has called a gRPC method of the shards.
 func fleetCalls(t *testing.T, thanos *local.Server, method string) (calls float64) {
 	t.Helper()
-	for _, m := range fleetMetrics(t, thanos)["grpc_client_started_total"].GetMetric() {
+	for _, m := range harness.Metrics(t, thanos)["grpc_client_started_total"].GetMetric() {
 		for _, l := range m.GetLabel() {
 			if l.GetName() == "grpc_method" && l.GetValue() == method {
 				calls += m.GetCounter().GetValue()

@@ -12,7 +12,6 @@ import (
 	"net"
 	"net/url"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -23,7 +22,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/deucaliondb/deucalion/api/storepb"
-	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
@@ -146,33 +144,16 @@ func guardedShard(t *testing.T, externalLabels string) *local.Server {
 // guardedQuery starts Thanos Query with one or two strict endpoints, and returns a client for its guard.
 func guardedQuery(t *testing.T, first, second string, flags ...string) (*client.Client, *local.Server) {
 	t.Helper()
-	var ports freeport.Ports
-	t.Cleanup(ports.Release)
-	program := func(bin string, args func(addr string) []string) *local.Server {
-		s, err := local.NewProgram(bin, t.TempDir(), &ports, args)
-		require.NoError(t, err)
-		t.Cleanup(func() {
-			_ = s.Kill()
-			harness.InspectLog(t, s.Name, s.Log)
-		})
-		return s
-	}
 	if second != "" {
 		flags = append(flags, "--endpoint-strict="+second)
 	}
-	thanos := program(harness.BuildThanos(t), func(addr string) []string {
+	thanos := harness.PrepareProgram(t, harness.BuildThanos(t), func(addr string) []string {
 		return append([]string{
 			"query", "--http-address=" + addr, "--grpc-address=127.0.0.1:0", "--no-query.partial-response",
 			"--endpoint-strict=" + first,
 		}, flags...)
 	})
-	haproxy, err := exec.LookPath("haproxy")
-	if err != nil {
-		haproxy = "/usr/sbin/haproxy"
-	}
-	guard := program(haproxy, func(string) []string { return []string{"-f", "../../../deploy/sharding/guard.cfg"} })
-	require.NoError(t, guard.Start("GUARD_LISTEN="+guard.Addr, "GUARD_THANOS="+thanos.Addr, "GUARD_SHARDS=2",
-		"GUARD_SCRIPT=../../deploy/sharding/guard.lua"))
+	guard := startGuard(t, thanos, 2)
 	require.NoError(t, thanos.Start())
 	return harness.Clients(t, []*local.Server{guard})[0], thanos
 }

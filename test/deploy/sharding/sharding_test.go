@@ -10,10 +10,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"net/url"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -23,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/test/framework/client"
+	"github.com/deucaliondb/deucalion/test/framework/fake"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
@@ -36,9 +35,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 // must never omit a shard silently.
 func TestExample(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("haproxy"); err != nil {
-		require.FileExists(t, "/usr/sbin/haproxy", "test/tools/scripts/debian-haproxy.sh installs it")
-	}
+	harness.Installed(t, "haproxy")
 	thanos, stock, dir := harness.BuildThanos(t), harness.BuildStock(t), t.TempDir()
 	var c comparison
 	file := filepath.Join(dir, "targets.yml")
@@ -81,8 +78,7 @@ func (c *comparison) startTargets(t *testing.T, file string) {
 	c.start = time.Now().Unix() * 1000 // With a fraction, the guard would select local mode.
 	var list []byte
 	for i := range int64(targets) {
-		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			w.Header().Set("Content-Type", "text/plain; version=0.0.4")
+		s := fake.ServeTargets(func(w http.ResponseWriter, _ *http.Request) {
 			now := c.now.Load()
 			if now == 0 {
 				return
@@ -93,7 +89,7 @@ func (c *comparison) startTargets(t *testing.T, file string) {
 			for k, le := range []string{"0.5", "1.5", "+Inf"} {
 				fmt.Fprintf(w, "latency_bucket{le=%q} %d %d\n", le, n*int64(k)+i, now)
 			}
-		}))
+		})
 		t.Cleanup(s.Close)
 		list = fmt.Appendf(list, "- targets: [%q]\n", s.Listener.Addr())
 	}

@@ -10,16 +10,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
@@ -72,10 +68,6 @@ func ruleFile(alerts []alert) string {
 // inbox.
 func startAlertmanager(t *testing.T) (*local.Server, *inbox) {
 	t.Helper()
-	bin, err := exec.LookPath("prometheus-alertmanager")
-	if err != nil {
-		t.Skip("Alertmanager is not installed; run test/tools/scripts/debian-prometheus.sh")
-	}
 	in := newInbox(t, func(d *json.Decoder) ([]notification, error) {
 		var hook struct {
 			Alerts []notification `json:"alerts"`
@@ -83,23 +75,7 @@ func startAlertmanager(t *testing.T) (*local.Server, *inbox) {
 		err := d.Decode(&hook)
 		return hook.Alerts, err
 	})
-	dir := t.TempDir()
-	conf := filepath.Join(dir, "alertmanager.yml")
-	require.NoError(t, os.WriteFile(conf, []byte("route: {receiver: hook, group_by: ['...'], group_wait: 0s, group_interval: 1s, repeat_interval: 24h}\n"+
-		"receivers: [{name: hook, webhook_configs: [{url: 'http://"+in.address+"/', send_resolved: true}]}]\n"), 0o644))
-	var ports freeport.Ports
-	t.Cleanup(ports.Release)
-	s, err := local.NewProgram(bin, dir, &ports, func(addr string) []string {
-		return []string{
-			"--config.file=" + conf, "--storage.path=" + filepath.Join(dir, "data"),
-			"--web.listen-address=" + addr, "--cluster.listen-address=",
-		}
-	})
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = s.Kill() })
-	require.NoError(t, s.Start())
-	harness.WaitReady(t, s)
-	return s, in
+	return harness.Alertmanager(t, "http://"+in.address), in
 }
 
 // TestEachAlertOnce kills the leader every 20 s while alerts fire and resolve. Each of two

@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -24,6 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/test/framework/client"
+	"github.com/deucaliondb/deucalion/test/framework/fake"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
@@ -37,15 +37,15 @@ const (
 // exporter serves the same metrics on every path, so that it can act as many targets. The test
 // controls the value of the "trouble" metric.
 type exporter struct {
-	*httptest.Server
+	*fake.Targets
 	trouble atomic.Int64
 }
 
 func startExporter(t *testing.T) *exporter {
 	x := &exporter{}
-	x.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	x.Targets = fake.ServeTargets(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintf(w, "always 1\ntrouble %d\n", x.trouble.Load())
-	}))
+	})
 	t.Cleanup(x.Close)
 	return x
 }

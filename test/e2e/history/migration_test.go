@@ -9,58 +9,26 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"log/slog"
-	"math"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/prompb"
-	"github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/test/framework/buckettest"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
-// writePrometheusDir makes dir the data directory of a Prometheus that has scraped the metrics
-// "both" and own for six hours, at the given second of each minute. It adds the samples to all.
-func writePrometheusDir(t *testing.T, dir string, second int64, own string, all client.Data) {
-	t.Helper()
-	o := tsdb.DefaultOptions()
-	o.NoLockfile = true
-	db, err := tsdb.Open(dir, slog.New(slog.DiscardHandler), nil, o, nil)
-	require.NoError(t, err)
-	db.DisableCompactions()
-	now := time.Now().Truncate(time.Minute)
-	for at := now.Add(-6 * time.Hour); at.Before(now); at = at.Add(time.Minute) {
-		a := db.Appender(t.Context())
-		ms := at.UnixMilli() + second*1000
-		for _, name := range []string{"both", own} {
-			_, err := a.Append(0, labels.FromStrings("__name__", name), ms, float64(ms))
-			require.NoError(t, err)
-			key := fmt.Sprintf("{__name__=%q}", name)
-			all[key] = append(all[key], client.Sample{T: ms, Bits: math.Float64bits(float64(ms))})
-		}
-		require.NoError(t, a.Commit())
-	}
-	require.NoError(t, db.Compact(t.Context()))
-	require.NoError(t, db.Close())
-}
-
 // Prometheus is killed during writes, and Deucalion is started on its data directory. Every sample
 // that Prometheus acknowledged must be migrated.
 func TestMigrationAfterPrometheusCrash(t *testing.T) {
-	debian, err := exec.LookPath("prometheus")
-	if err != nil {
-		t.Skip("prometheus is not installed; run test/tools/scripts/debian-prometheus.sh")
-	}
+	debian := harness.Installed(t, "prometheus")
 	for name, bin := range map[string]string{"Debian's": debian, "the same release": harness.BuildStock(t)} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -106,8 +74,8 @@ func TestMigrationOfHAPair(t *testing.T) {
 		t.Run(fmt.Sprint("kill=", kill), func(t *testing.T) {
 			c := harness.Prepare(t, local.ClusterOptions{})
 			first, second := client.Data{}, client.Data{}
-			writePrometheusDir(t, c.Nodes[0].Dir, 3, "first", first)
-			writePrometheusDir(t, c.Nodes[1].Dir, 23, "second", second)
+			buckettest.WritePrometheusDir(t, c.Nodes[0].Dir, 3, "first", first)
+			buckettest.WritePrometheusDir(t, c.Nodes[1].Dir, 23, "second", second)
 			harness.Start(t, c)
 			if kill {
 				harness.Await(t, time.Minute, "the migration to start", func(ctx context.Context) error {

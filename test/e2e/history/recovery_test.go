@@ -123,6 +123,7 @@ func writeSamples(t *testing.T, servers []*local.Server, from, to time.Time) cli
 // all nodes. A restored cluster must have all samples up to the backup or, without a backup, up to
 // the last uploaded range.
 func TestDisasterRecovery(t *testing.T) {
+	t.Parallel()
 	p := newBucketFixture(t)
 	c := p.cluster(t, 3)
 	end := present

@@ -26,6 +26,7 @@ import (
 // TestRestoreIntoBucket restores samples that are older than the local retention: into a new bucket,
 // a second time, and after a delete whose mask covers them.
 func TestRestoreIntoBucket(t *testing.T) {
+	t.Parallel()
 	old, end, backups := newBucketFixture(t).cluster(t, 1), present.Add(-72*time.Hour), t.TempDir()
 	want := writeSamples(t, old.Nodes, end.Add(-3*time.Hour), end)
 	runCommand(t, "backup", "--to="+backups, "--url=http://"+old.Nodes[0].Addr)
@@ -60,6 +61,7 @@ func postTo(t *testing.T, addr, path string) {
 // TestRestoreBeyondTheNodes recovers samples that were only in the bucket: after a wrong delete, in
 // a new cluster that inherits the delete, and after the loss of the bucket.
 func TestRestoreBeyondTheNodes(t *testing.T) {
+	t.Parallel()
 	p, flags := newBucketFixture(t), []string{"--storage.tsdb.retention.time=1d", "--web.enable-lifecycle"}
 	c, end := p.cluster(t, 1, flags...), present.Add(-96*time.Hour)
 	n := c.Nodes[0]

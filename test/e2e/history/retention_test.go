@@ -32,10 +32,9 @@ import (
 // With a local retention of one day, every node must return a week of samples, also after deletes,
 // imports and restarts. The bucket must hold the same samples.
 func TestHistoryBeyondRetention(t *testing.T) {
+	t.Parallel()
 	p, serve := newS3(t)
-	if serve != nil {
-		serve()
-	}
+	serve()
 	c := p.cluster(t, 3, "--storage.tsdb.retention.time=1d")
 	end := present
 	start := end.Add(-7 * 24 * time.Hour)

@@ -22,6 +22,7 @@ import (
 // ranges again with different samples. The bucket must keep both the old and the new samples, and
 // queries must return both.
 func TestUploadAfterRollback(t *testing.T) {
+	t.Parallel()
 	p := newBucketFixture(t)
 	c := p.cluster(t, 1)
 	n := c.Nodes[0]

@@ -38,6 +38,7 @@ func scraped(name string, value float64, from, to time.Time) prompb.TimeSeries {
 // filled. The cluster queries their blocks immediately, but changes them only after `deucalion
 // bucket adopt`.
 func TestBucketOfSidecars(t *testing.T) {
+	t.Parallel()
 	p, eu1 := newBucketFixture(t), map[string]string{"cluster": "eu1"}
 	now := present
 	begin := now.Add(-8 * 24 * time.Hour).Truncate(48 * time.Hour)
@@ -140,6 +141,7 @@ func (p bucketFixture) replicas(t *testing.T) (all map[string][]prompb.TimeSerie
 
 // TestBucketVerify flips one byte in each data file of blocks with and without checksums.
 func TestBucketVerify(t *testing.T) {
+	t.Parallel()
 	p := newBucketFixture(t)
 	begin := present.Add(-8 * 24 * time.Hour).Truncate(2 * time.Hour)
 	var blocks []string

@@ -21,7 +21,6 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
@@ -51,25 +50,13 @@ func startProgram(t *testing.T, listens string, env []string, bin string, args .
 	return p
 }
 
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	var ports freeport.Ports
-	t.Cleanup(ports.Release)
-	port, err := ports.Take()
-	require.NoError(t, err)
-	return fmt.Sprint("127.0.0.1:", port)
-}
-
-// newS3 is like newBucketFixture, but uses an S3 bucket if DEUCALION_MINIO names a MinIO binary.
-// The returned function starts or restarts the server. It is nil without MinIO.
+// newS3 is like newBucketFixture, but uses an S3 bucket in MinIO. The returned function starts or
+// restarts the server.
 func newS3(t *testing.T) (p bucketFixture, start func() *local.Process) {
 	t.Helper()
 	p = newBucketFixture(t)
-	minio := os.Getenv("DEUCALION_MINIO")
-	if minio == "" {
-		return p, nil
-	}
-	addr := freeAddress(t)
+	minio := harness.Installed(t, "minio")
+	addr := harness.FreeAddress(t)
 	require.NoError(t, os.MkdirAll(p.dir, 0o755))
 	start = func() *local.Process {
 		env := []string{"MINIO_ROOT_USER=test", "MINIO_ROOT_PASSWORD=testtest", "MINIO_UPDATE=off", "MINIO_BROWSER=off"}
@@ -87,9 +74,7 @@ func newS3(t *testing.T) (p bucketFixture, start func() *local.Process) {
 func TestThanos(t *testing.T) {
 	thanos := harness.BuildThanos(t)
 	p, serve := newS3(t)
-	if serve != nil {
-		serve()
-	}
+	serve()
 	c := p.cluster(t, 3)
 	// Thanos Compact has work only if the cluster leaves it more than 8 hours of two-hour blocks.
 	end := present
@@ -126,7 +111,7 @@ func TestThanos(t *testing.T) {
 	compare("after an import")
 
 	out, err := exec.CommandContext(t.Context(), thanos, "compact", "--data-dir="+t.TempDir(), "--compact.enable-vertical-compaction",
-		"--objstore.config-file="+p.config, "--consistency-delay=0s", "--http-address="+freeAddress(t)).CombinedOutput()
+		"--objstore.config-file="+p.config, "--consistency-delay=0s", "--http-address="+harness.FreeAddress(t)).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	require.NoError(t, harness.Leader(t, c).Kill()) // A new leader lists the bucket immediately.
 	harness.Start(t, c)
@@ -173,11 +158,11 @@ func TestThanosWithStartTimestamps(t *testing.T) {
 // reads first from a Thanos Store on the bucket, and then from the Store API of source.
 func (p bucketFixture) requireThanosMatches(t *testing.T, thanos string, want, source *local.Server, start, end time.Time, exprs ...string) {
 	t.Helper()
-	store := freeAddress(t)
+	store := harness.FreeAddress(t)
 	gateway := startProgram(t, store, nil, thanos, "store", "--data-dir="+t.TempDir(), "--objstore.config-file="+p.config,
 		"--grpc-address="+store, "--http-address=127.0.0.1:0")
 	for _, endpoint := range []string{store, source.Addr} {
-		addr := freeAddress(t)
+		addr := harness.FreeAddress(t)
 		query := startProgram(t, addr, nil, thanos, "query", "--endpoint-strict="+endpoint, "--no-query.partial-response",
 			"--http-address="+addr, "--grpc-address=127.0.0.1:0")
 		requireSameResults(t, want.Client(), client.New("http://"+addr), start, end, exprs)

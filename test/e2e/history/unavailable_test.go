@@ -29,10 +29,8 @@ import (
 // samples fail with an explanation. The same holds when a block is lost, until its time range is
 // deleted.
 func TestBucketUnavailable(t *testing.T) {
+	t.Parallel()
 	p, serve := newS3(t)
-	if serve == nil {
-		t.Skip("DEUCALION_MINIO is not set")
-	}
 	server := serve()
 	c := p.cluster(t, 1, "--storage.tsdb.retention.time=1d")
 	n := c.Nodes[0]

@@ -64,7 +64,7 @@ func newLoad(to *client.Client, by string, n int, v2 bool, shards int, rng *rand
 		}
 		for _, own := range series {
 			ls := client.Labels(slices.Concat(own, common)...)
-			slices.SortFunc(ls, func(a, b prompb.Label) int { return strings.Compare(a.Name, b.Name) })
+			slices.SortFunc(ls, func(x, y prompb.Label) int { return strings.Compare(x.Name, y.Name) })
 			q := &queues[rng.IntN(shards)]
 			if *q = append(*q, prompb.TimeSeries{Labels: ls, Samples: make([]prompb.Sample, 1)}); len(*q) == samplesPerRequest {
 				l.requests, *q = append(l.requests, *q), nil
@@ -75,59 +75,56 @@ func newLoad(to *client.Client, by string, n int, v2 bool, shards int, rng *rand
 	return l
 }
 
-func (l *load) round(t *testing.T, at time.Time) {
-	t.Helper()
+func (l *load) round(b *testing.B, at time.Time) {
+	b.Helper()
 	for _, part := range l.requests {
 		for i := range part {
 			part[i].Samples[0] = prompb.Sample{Timestamp: at.UnixMilli(), Value: float64(at.Unix() * int64(i%100))}
 		}
 		if l.v2 {
-			require.NoError(t, l.to.WriteStarts(t.Context(), part, func(string, int64) int64 { return 0 }))
+			require.NoError(b, l.to.WriteStarts(b.Context(), part, func(string, int64) int64 { return 0 }))
 		} else {
-			require.NoError(t, l.to.Write(t.Context(), part))
+			require.NoError(b, l.to.Write(b.Context(), part))
 		}
 	}
 }
 
 // cpuTime returns the total CPU time that the nodes have used.
-func cpuTime(t *testing.T, c *local.Cluster) (sum time.Duration) {
-	t.Helper()
+func cpuTime(b *testing.B, c *local.Cluster) (sum time.Duration) {
+	b.Helper()
 	for _, n := range c.Nodes {
 		u, err := bench.ReadUsage(n.PID())
-		require.NoError(t, err)
+		require.NoError(b, err)
 		sum += u.CPU
 	}
 	return sum
 }
 
 // heap returns the average live heap size of the nodes in bytes.
-func heap(t *testing.T, c *local.Cluster) float64 {
-	t.Helper()
+func heap(b *testing.B, c *local.Cluster) float64 {
+	b.Helper()
 	sum := 0.0
 	for _, n := range c.Nodes {
 		cl := n.Client()
-		resp, err := cl.Get(t.Context(), "/debug/pprof/heap?gc=1&debug=1", nil)
+		resp, err := cl.Get(b.Context(), "/debug/pprof/heap?gc=1&debug=1", nil)
 		cl.Close()
-		require.NoError(t, err)
+		require.NoError(b, err)
 		found := regexp.MustCompile(`# HeapAlloc = (\d+)`).FindSubmatch(resp.Body)
-		require.NotNil(t, found)
+		require.NotNil(b, found)
 		bytes, err := strconv.ParseFloat(string(found[1]), 64)
-		require.NoError(t, err)
+		require.NoError(b, err)
 		sum += bytes
 	}
 	return sum / float64(len(c.Nodes))
 }
 
-// TestCost compares the CPU and memory cost of an HA pair with that of a single sender.
-// DEUCALION_PAIRS_SERIES sets the number of series.
-func TestCost(t *testing.T) {
-	n := int(harness.Number(t, "DEUCALION_PAIRS_SERIES", 0))
-	if n == 0 {
-		t.Skip("DEUCALION_PAIRS_SERIES is not set")
-	}
+// BenchmarkCost compares the CPU and memory cost of an HA pair with that of a single sender.
+// Run it with -benchtime=1x.
+func BenchmarkCost(b *testing.B) {
+	const n = 20_000 // The number of series.
 	for _, v2 := range []bool{false, true} {
 		for _, shards := range []int{1, 8} {
-			t.Run(fmt.Sprintf("remote write 2.0 %v, shards %v", v2, shards), func(t *testing.T) { cost(t, n, v2, shards) })
+			b.Run(fmt.Sprintf("remote write 2.0 %v, shards %v", v2, shards), func(b *testing.B) { cost(b, n, v2, shards) })
 		}
 	}
 }
@@ -139,31 +136,31 @@ type meter struct {
 	empty   float64 // heap size before the first write
 }
 
-func newMeter(t *testing.T, firstRound time.Time, n int, v2 bool, shards int, replicas ...string) *meter {
-	m := &meter{Cluster: start(t, "")}
+func newMeter(b *testing.B, firstRound time.Time, n int, v2 bool, shards int, replicas ...string) *meter {
+	m := &meter{Cluster: start(b, "")}
 	// Both clusters receive the writes on the leader, because forwarding has its own cost.
-	leader := harness.Clients(t, []*local.Server{harness.Leader(t, m.Cluster)})[0]
+	leader := harness.Clients(b, []*local.Server{harness.Leader(b, m.Cluster)})[0]
 	for i, by := range replicas {
 		m.senders = append(m.senders, newLoad(leader, by, n, v2, shards, rand.New(rand.NewPCG(1, uint64(i)))))
 	}
-	m.empty = heap(t, m.Cluster)
+	m.empty = heap(b, m.Cluster)
 	// Prometheus starts with one shard. Otherwise the series would be created in the order of the
 	// first sender's shards, which gives that sender a locality that ends with its first resharding.
-	newLoad(leader, replicas[0], n, v2, 1, rand.New(rand.NewPCG(1, 0))).round(t, firstRound.Add(-15*time.Second))
+	newLoad(leader, replicas[0], n, v2, 1, rand.New(rand.NewPCG(1, 0))).round(b, firstRound.Add(-15*time.Second))
 	return m
 }
 
 // round writes one scrape of each sender, 6 seconds apart.
-func (m *meter) round(t *testing.T, at time.Time) {
+func (m *meter) round(b *testing.B, at time.Time) {
 	for i, l := range m.senders {
-		l.round(t, at.Add(time.Duration(i)*6*time.Second))
+		l.round(b, at.Add(time.Duration(i)*6*time.Second))
 	}
 }
 
 // settle waits until all nodes have applied the log.
-func (m *meter) settle(t *testing.T) {
-	harness.Await(t, time.Minute, "all nodes to apply the log", func(ctx context.Context) error {
-		for _, n := range harness.Clients(t, m.Nodes) {
+func (m *meter) settle(b *testing.B) {
+	harness.Await(b, time.Minute, "all nodes to apply the log", func(ctx context.Context) error {
+		for _, n := range harness.Clients(b, m.Nodes) {
 			if _, err := n.At(client.Linearizable).Query(ctx, "nothing", 0); err != nil {
 				return err
 			}
@@ -173,52 +170,54 @@ func (m *meter) settle(t *testing.T) {
 }
 
 // cpuDuring returns the CPU time that each cluster uses while f runs.
-func cpuDuring(t *testing.T, f func(), clusters ...*local.Cluster) (used []time.Duration) {
+func cpuDuring(b *testing.B, f func(), clusters ...*local.Cluster) (used []time.Duration) {
 	for _, c := range clusters {
-		used = append(used, -cpuTime(t, c))
+		used = append(used, -cpuTime(b, c))
 	}
 	f()
 	for i, c := range clusters {
-		used[i] += cpuTime(t, c)
+		used[i] += cpuTime(b, c)
 	}
 	return used
 }
 
-func cost(t *testing.T, n int, v2 bool, shards int) {
+func cost(b *testing.B, n int, v2 bool, shards int) {
 	// The warm-up establishes the elections. The rounds cover two hours, so that the cost includes
 	// the snapshots and the flush that the samples cause.
 	const warmUp, rounds = 4, 475
 	base := time.Now().Truncate(2 * time.Hour).Add(-2*time.Hour + 15*time.Second)
-	meters := [2]*meter{newMeter(t, base, n, v2, shards, ""), newMeter(t, base, n, v2, shards, "a", "b")}
+	meters := [2]*meter{newMeter(b, base, n, v2, shards, ""), newMeter(b, base, n, v2, shards, "a", "b")}
 	// The CPU time of an idle cluster is subtracted, because it would favor the pair. It must be
 	// measured at the same time: the same wakeups take about 30 % more on an otherwise idle machine.
-	idle := start(t, "")
+	idle := start(b, "")
 	run := func(from, to int) {
 		for i := from; i < to; i++ { // Alternate, so that both see the same machine load.
 			for _, m := range meters {
-				m.round(t, base.Add(time.Duration(i)*15*time.Second))
+				m.round(b, base.Add(time.Duration(i)*15*time.Second))
 			}
 		}
 		for _, m := range meters {
-			m.settle(t)
+			m.settle(b)
 		}
 	}
 	run(0, warmUp)
 	// The heap is measured while few samples are in memory, because they are the same for both.
-	memory := func(m *meter) float64 { return (heap(t, m.Cluster) - m.empty) / float64(n) }
+	memory := func(m *meter) float64 { return (heap(b, m.Cluster) - m.empty) / float64(n) }
 	oneBytes, pairBytes := memory(meters[0]), memory(meters[1])
-	used := cpuDuring(t, func() {
+	used := cpuDuring(b, func() {
 		run(warmUp, warmUp+rounds)
 		for _, m := range meters {
-			_, err := m.senders[0].to.Snapshot(t.Context()) // This flushes the memtables.
-			require.NoError(t, err)
+			_, err := m.senders[0].to.Snapshot(b.Context()) // This flushes the memtables.
+			require.NoError(b, err)
 		}
 	}, meters[0].Cluster, meters[1].Cluster, idle)
 
 	cpu := func(i int) float64 { return float64(used[i]-used[2]) / float64(n*rounds) }
-	t.Logf("total CPU time: single sender %s, HA pair %s (%.2fx), idle cluster %s", used[0], used[1], float64(used[1])/float64(used[0]), used[2])
-	t.Logf("CPU time of all nodes per series and round: single sender %.0f ns, HA pair %.0f ns (%.2fx)", cpu(0), cpu(1), cpu(1)/cpu(0))
-	t.Logf("heap per series and node: single sender %.0f bytes, HA pair %.0f bytes (%.2fx)", oneBytes, pairBytes, pairBytes/oneBytes)
-	assert.Less(t, cpu(1), 2*cpu(0), "CPU")
-	assert.Less(t, pairBytes, 2*oneBytes, "memory")
+	b.Logf("total CPU time: single sender %s, HA pair %s (%.2fx), idle cluster %s", used[0], used[1], float64(used[1])/float64(used[0]), used[2])
+	b.ReportMetric(cpu(0), "single-ns/sample")
+	b.ReportMetric(cpu(1), "pair-ns/sample")
+	b.ReportMetric(oneBytes, "single-B/series")
+	b.ReportMetric(pairBytes, "pair-B/series")
+	assert.Less(b, cpu(1), 2*cpu(0), "CPU")
+	assert.Less(b, pairBytes, 2*oneBytes, "memory")
 }

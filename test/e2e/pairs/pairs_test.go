@@ -23,14 +23,12 @@ import (
 )
 
 // start starts three nodes that deduplicate by the label "replica".
-func start(t *testing.T, config string) *local.Cluster {
+func start(t testing.TB, config string) *local.Cluster {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "deucalion.yml")
 	require.NoError(t, os.WriteFile(file, []byte("storage: {tsdb: {out_of_order_time_window: 10m}}\n"+config), 0o644))
-	c := harness.New(t, "--config.file="+file, replicaLabelFlag+"=replica")
-	for _, node := range harness.Clients(t, c.Nodes) {
-		awaitLevel(t, node, entry.LevelHADedup)
-	}
+	c := harness.New(t, "--config.file="+file, "--web.remote-write-receiver.replica-label=replica")
+	harness.AwaitLevel(t, entry.LevelHADedup, c.Nodes...)
 	return c
 }
 

@@ -9,7 +9,6 @@ import (
 	"math"
 	"math/rand/v2"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,6 +18,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/deucaliondb/deucalion/test/framework/fake"
 )
 
 const (
@@ -38,7 +39,7 @@ const (
 // farm serves all scrape targets. The path /a/7 is target 7 as seen by sender a. The metric values
 // are functions of time, so they do not depend on which sender scrapes them.
 type farm struct {
-	*httptest.Server
+	*fake.Targets
 	began time.Time
 
 	mu      sync.Mutex // protects the fields below
@@ -60,7 +61,7 @@ func startFarm(t *testing.T, rng *rand.Rand) *farm {
 		reg.MustRegister(target{n, f.began})
 		pages = append(pages, promhttp.HandlerFor(reg, promhttp.HandlerOpts{DisableCompression: true}))
 	}
-	f.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	f.Targets = fake.ServeTargets(func(w http.ResponseWriter, r *http.Request) {
 		by, number, _ := strings.Cut(strings.Trim(r.URL.Path, "/"), "/")
 		n, _ := strconv.Atoi(number)
 		now := time.Now().UnixMilli()
@@ -76,7 +77,7 @@ func startFarm(t *testing.T, rng *rand.Rand) *farm {
 			time.Sleep(interval * 7 / 10)
 		}
 		pages[n].ServeHTTP(w, r)
-	}))
+	})
 	t.Cleanup(f.Close)
 	return f
 }

@@ -25,6 +25,7 @@ import (
 // A group that is posted to a follower survives the loss of each node, of the quorum, and a forced
 // recovery. TestStoredRules checks the time until the first evaluation, in simulated time.
 func TestGroupSurvivesNodeLoss(t *testing.T) {
+	t.Parallel()
 	c := harness.New(t, enableAPI)
 	const namespace, name = "team/größe 100%", "a+b/.."
 	follower := c.Followers(harness.Leader(t, c))[0]
@@ -69,6 +70,7 @@ func TestGroupSurvivesNodeLoss(t *testing.T) {
 }
 
 func TestConcurrentChanges(t *testing.T) {
+	t.Parallel()
 	c := harness.New(t, enableAPI)
 	const writers, each = 9, 10
 	var wait sync.WaitGroup
@@ -104,6 +106,7 @@ func TestConcurrentChanges(t *testing.T) {
 // Stored groups do not depend on the flag, the rule files or the feature flags that another group
 // needs.
 func TestMisconfiguredNode(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	rules := writeFile(t, dir, "rules.yml", "groups: ["+group("file", "from_file", "vector(1)")+"]")
 	flags := writeFile(t, dir, "flags", enableAPI+"\n--enable-feature=promql-experimental-functions\n")
@@ -152,6 +155,7 @@ func TestMisconfiguredNode(t *testing.T) {
 
 // The other server of a Prometheus HA pair would evaluate a rule that one server cannot load.
 func TestLeaderThatCannotLoadAGroupHandsOver(t *testing.T) {
+	t.Parallel()
 	c := harness.Prepare(t, local.ClusterOptions{Flags: []string{enableAPI}})
 	odd, others := c.Nodes[0], c.Nodes[1:]
 	for _, n := range others {

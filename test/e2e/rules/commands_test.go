@@ -14,6 +14,7 @@ import (
 )
 
 func TestSync(t *testing.T) {
+	t.Parallel()
 	n, dir := startNode(t, enableAPI), t.TempDir()
 	rules := func(code int, args ...string) string {
 		t.Helper()
@@ -63,6 +64,7 @@ func TestSync(t *testing.T) {
 }
 
 func TestBackupAndRestore(t *testing.T) {
+	t.Parallel()
 	source, backups := startNode(t, enableAPI), t.TempDir()
 	mustCall(t, 202, source, "POST", group("lost", "lost", "vector(1)"), "a/b")
 	mustCall(t, 202, source, "POST", group("edited", "edited", "vector(1)"), "a/b")

@@ -45,6 +45,7 @@ func withRuleFile(t *testing.T) (flag, file string) {
 // public/app/features/alerting/unified, api/buildInfo.ts at 00adab36, api/ruler.ts at 08013e02 and
 // rule-list/ruleMatching.ts at 22976f6b.
 func TestGrafanaRequests(t *testing.T) {
+	t.Parallel()
 	config, file := withRuleFile(t)
 	c := harness.Prepare(t, local.ClusterOptions{Flags: []string{enableAPI, config, "--cluster.island-after=5s"}})
 	harness.Start(t, c)
@@ -88,6 +89,7 @@ func TestGrafanaRequests(t *testing.T) {
 // rules/compare.go at 0a9ad8fa. A sync lists all groups, posts those that differ from its files, and
 // deletes those that its files lack.
 func TestMimirtoolRequests(t *testing.T) {
+	t.Parallel()
 	config, _ := withRuleFile(t)
 	n := startNode(t, enableAPI, config)
 	header := http.Header{"User-Agent": {"mimirtool/3.0.0"}, "X-Scope-Orgid": {"anonymous"}}
@@ -152,6 +154,7 @@ rules:
 }
 
 func TestOtherClientRequests(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, enableAPI)
 	const base = "/prometheus/config/v1/rules"
 

@@ -7,26 +7,24 @@ package runbook_test
 
 import (
 	"context"
-	"fmt"
-	"os"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/test/framework"
+	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
-// TestRevertUpgrade needs a release with a lower log format level, so "make upgrade" runs it.
+// TestRevertUpgrade reverts an upgrade before and after the log format level rises.
 func TestRevertUpgrade(t *testing.T) {
 	s := newSite(t)
 	recoveryRow(t, "An upgrade must be reverted").says("node by node until the last node is upgraded", "backup from before the upgrade")
-	current, previous := s.bin, os.Getenv("DEUCALION_PREVIOUS_BIN")
-	require.NotEmpty(t, previous, `DEUCALION_PREVIOUS_BIN is not set; run "make upgrade"`)
+	current, previous := s.bin, harness.Build(t, framework.Release(framework.OlderFormat))
 	install := func(bin string, n *node) {
 		s.stop(n)
-		require.NoError(t, os.Remove(n.link))
-		require.NoError(t, os.Symlink(bin, n.link))
+		n.SetBinary(bin)
 	}
 	rollOut := func(bin string, nodes ...*node) {
 		for _, n := range nodes {
@@ -47,16 +45,7 @@ func TestRevertUpgrade(t *testing.T) {
 	s.requireSamples(nodes...)
 
 	rollOut(current, nodes...)
-	cl := nodes[0].Client()
-	defer cl.Close()
-	s.await("the log format level to be raised", func(ctx context.Context) error {
-		var status struct{ Level uint32 }
-		err := cl.Data(ctx, "/api/v1/cluster", nil, &status)
-		if err == nil && status.Level != entry.Level {
-			err = fmt.Errorf("the level is %d", status.Level)
-		}
-		return err
-	})
+	harness.AwaitLevel(t, entry.Level, nodes[0].Server)
 	s.requireSamples(nodes...)
 	install(previous, nodes[0])
 	require.NoError(t, nodes[0].Start())

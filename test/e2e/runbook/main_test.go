@@ -12,17 +12,9 @@
 package runbook_test
 
 import (
-	"flag"
-	"log"
 	"testing"
 
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 )
 
-func TestMain(m *testing.M) {
-	// The tests mostly wait for timers, so the default does not depend on the number of cores.
-	if err := flag.Set("test.parallel", "5"); err != nil {
-		log.Fatal(err)
-	}
-	harness.Main(m)
-}
+func TestMain(m *testing.M) { harness.Main(m) }

@@ -52,7 +52,6 @@ type site struct {
 type node struct {
 	*local.Server
 	clusterAddr string
-	link        string // The symbolic link through which the binary is started.
 }
 
 func (n *node) url() string  { return "--url=http://" + n.Addr }
@@ -105,12 +104,12 @@ func (s *site) freeAddress() string {
 // newMachine returns a node with a new ID that has never run.
 func (s *site) newMachine() *node {
 	id := fmt.Sprint("n", len(s.nodes)+1)
-	link := filepath.Join(s.dir, id)
+	link := filepath.Join(s.dir, id) // The server and its log are named after the binary.
 	require.NoError(s, os.Symlink(s.bin, link))
 	server, err := local.NewProgram(link, s.dir, &s.ports, func(string) []string { return nil })
 	require.NoError(s, err)
 	server.Dir = filepath.Join(s.dir, id+"-data")
-	n := &node{Server: server, clusterAddr: s.freeAddress(), link: link}
+	n := &node{Server: server, clusterAddr: s.freeAddress()}
 	s.nodes = append(s.nodes, n)
 	s.Cleanup(func() {
 		s.kill(n)

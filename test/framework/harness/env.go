@@ -6,7 +6,6 @@ package harness
 import (
 	"context"
 	"os"
-	"os/exec"
 	"strconv"
 	"strings"
 	"testing"
@@ -20,7 +19,7 @@ import (
 
 // Number returns the unsigned integer in the named environment variable, or fallback if it is
 // unset.
-func Number(t *testing.T, name string, fallback uint64) uint64 {
+func Number(t testing.TB, name string, fallback uint64) uint64 {
 	t.Helper()
 	s := os.Getenv(name)
 	if s == "" {
@@ -33,7 +32,7 @@ func Number(t *testing.T, name string, fallback uint64) uint64 {
 
 // Duration returns how long a test keeps up its load or faults: DEUCALION_DURATION, or fallback if
 // that is unset.
-func Duration(t *testing.T, fallback time.Duration) time.Duration {
+func Duration(t testing.TB, fallback time.Duration) time.Duration {
 	t.Helper()
 	s := os.Getenv("DEUCALION_DURATION")
 	if s == "" {
@@ -45,7 +44,7 @@ func Duration(t *testing.T, fallback time.Duration) time.Duration {
 }
 
 // Clients returns one client per node. The clients are closed when the test finishes.
-func Clients(t *testing.T, nodes []*local.Server) []*client.Client {
+func Clients(t testing.TB, nodes []*local.Server) []*client.Client {
 	out := make([]*client.Client, 0, len(nodes))
 	for _, n := range nodes {
 		c := n.Client()
@@ -56,7 +55,7 @@ func Clients(t *testing.T, nodes []*local.Server) []*client.Client {
 }
 
 // ReadAll returns all samples of a node, using a linearizable read.
-func ReadAll(t *testing.T, n *local.Server) client.Data {
+func ReadAll(t testing.TB, n *local.Server) client.Data {
 	t.Helper()
 	cl := n.Client().At(client.Linearizable)
 	defer cl.Close()
@@ -71,13 +70,4 @@ func ReadAll(t *testing.T, n *local.Server) client.Data {
 	})
 	require.NoError(t, err, "data of %s", n.Name)
 	return data
-}
-
-// HasFlag reports whether a server binary, usually that of an earlier release, lists flag in its
-// help.
-func HasFlag(t *testing.T, bin, flag string) bool {
-	t.Helper()
-	help, err := exec.CommandContext(t.Context(), bin, "--help").CombinedOutput()
-	require.NoError(t, err, "%s", help)
-	return strings.Contains(string(help), flag)
 }

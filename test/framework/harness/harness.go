@@ -24,7 +24,7 @@ const readyTimeout = 60 * time.Second
 
 // New starts a three-node cluster with the given flags and waits until all nodes are ready. The
 // cluster is shut down when the test finishes.
-func New(t *testing.T, flags ...string) *local.Cluster {
+func New(t testing.TB, flags ...string) *local.Cluster {
 	t.Helper()
 	c := Prepare(t, local.ClusterOptions{Flags: flags})
 	Start(t, c)
@@ -33,7 +33,7 @@ func New(t *testing.T, flags ...string) *local.Cluster {
 
 // Prepare creates a cluster without starting it. The cluster is shut down when the test finishes.
 // o.Bin defaults to the binary built by Main, and o.Dir to a temporary directory.
-func Prepare(t *testing.T, o local.ClusterOptions) *local.Cluster {
+func Prepare(t testing.TB, o local.ClusterOptions) *local.Cluster {
 	t.Helper()
 	if o.Bin == "" {
 		o.Bin = os.Getenv("DEUCALION_BIN")
@@ -56,15 +56,26 @@ func Prepare(t *testing.T, o local.ClusterOptions) *local.Cluster {
 }
 
 // Start starts the nodes of c that are not running and waits until all nodes are ready.
-func Start(t *testing.T, c *local.Cluster) {
+func Start(t testing.TB, c *local.Cluster) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), readyTimeout)
 	defer cancel()
 	require.NoError(t, c.Start(ctx))
 }
 
+// Upgrade stops n if it is running, starts it with this tree's binary and additional flags, and
+// waits until it is ready.
+func Upgrade(t testing.TB, n *local.Server, flags ...string) {
+	t.Helper()
+	require.NoError(t, n.Stop())
+	n.SetBinary(os.Getenv("DEUCALION_BIN"))
+	n.AddFlags(flags...)
+	require.NoError(t, n.Start())
+	WaitReady(t, n)
+}
+
 // Leader waits until all running nodes agree on a leader, and returns it.
-func Leader(t *testing.T, c *local.Cluster) *local.Server {
+func Leader(t testing.TB, c *local.Cluster) *local.Server {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), readyTimeout)
 	defer cancel()
@@ -75,7 +86,7 @@ func Leader(t *testing.T, c *local.Cluster) *local.Server {
 
 // Stock starts a stock Prometheus and waits until it is ready. It is shut down when the test
 // finishes.
-func Stock(t *testing.T, o local.StockOptions) *local.Stock {
+func Stock(t testing.TB, o local.StockOptions) *local.Stock {
 	t.Helper()
 	s := PrepareStock(t, o)
 	require.NoError(t, s.Start())
@@ -84,7 +95,7 @@ func Stock(t *testing.T, o local.StockOptions) *local.Stock {
 }
 
 // PrepareStock is like Stock, but does not start the server.
-func PrepareStock(t *testing.T, o local.StockOptions) *local.Stock {
+func PrepareStock(t testing.TB, o local.StockOptions) *local.Stock {
 	t.Helper()
 	if o.Dir == "" {
 		o.Dir = filepath.Join(t.TempDir(), "stock")
@@ -101,7 +112,7 @@ func PrepareStock(t *testing.T, o local.StockOptions) *local.Stock {
 }
 
 // WaitReady waits until s is ready.
-func WaitReady(t *testing.T, s *local.Server) {
+func WaitReady(t testing.TB, s *local.Server) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), readyTimeout)
 	defer cancel()
@@ -109,7 +120,7 @@ func WaitReady(t *testing.T, s *local.Server) {
 }
 
 // Await polls f until it returns nil. After the timeout, it fails the test with f's last error.
-func Await(t *testing.T, timeout time.Duration, what string, f func(context.Context) error) {
+func Await(t testing.TB, timeout time.Duration, what string, f func(context.Context) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()

@@ -44,3 +44,19 @@ func Check(t *testing.T, c *local.Cluster, l *ledger.Ledger) {
 	}
 	require.Empty(t, l.CheckExtras(Same(t, c)))
 }
+
+// CheckSamples is like Check for nodes that also have other writers. It compares only the samples
+// of the ledger's series. It retries a failed read, but not one that returns wrong data.
+func CheckSamples(t *testing.T, l *ledger.Ledger, nodes []*client.Client) {
+	t.Helper()
+	require.Positive(t, l.Acks())
+	require.Empty(t, l.Faults(), "writes failed with a status that senders do not retry")
+	for _, n := range nodes {
+		var data client.Data
+		Await(t, readyTimeout, "a remote read from "+n.URL, func(ctx context.Context) (err error) {
+			data, err = n.At(client.Linearizable).Read(ctx, 0, time.Now().Add(time.Minute).UnixMilli(), l.Matcher())
+			return err
+		})
+		require.Empty(t, l.Check(data, 10), "data of %s", n.URL)
+	}
+}

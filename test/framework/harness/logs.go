@@ -16,7 +16,7 @@ const logTail = 6000
 
 // InspectLog fails t if a log file contains a panic, a fatal error or a data race. If t has
 // failed, it prints the end of the log.
-func InspectLog(t *testing.T, name, file string) {
+func InspectLog(t testing.TB, name, file string) {
 	t.Helper()
 	log, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -5,8 +5,10 @@ package harness
 
 import (
 	"context"
+	"fmt"
 	"net/url"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -47,4 +49,19 @@ func TransferLeader(t *testing.T, c *local.Cluster, to *local.Server) {
 	require.NoError(t, err)
 	require.NoError(t, resp.Err())
 	require.Equal(t, to.Name, Leader(t, c).Name, "leader after the transfer")
+}
+
+// AwaitLevel waits until each node reports at least the given log format level.
+func AwaitLevel(t testing.TB, level uint32, nodes ...*local.Server) {
+	t.Helper()
+	for _, cl := range Clients(t, nodes) {
+		Await(t, 2*time.Minute, fmt.Sprint("log format level ", level), func(ctx context.Context) error {
+			var status struct{ Level uint32 }
+			err := cl.Data(ctx, "/api/v1/cluster", nil, &status)
+			if err == nil && status.Level < level {
+				err = fmt.Errorf("%s reports level %d", cl.URL, status.Level)
+			}
+			return err
+		})
+	}
 }

@@ -49,6 +49,11 @@ type ack struct{ start, end time.Time }
 // New returns an empty ledger; run must differ between ledgers that write to the same cluster.
 func New(run string) *Ledger { return &Ledger{run: run, tries: map[string]int{}} }
 
+// Matcher returns a matcher that selects the ledger's series.
+func (l *Ledger) Matcher() *prompb.LabelMatcher {
+	return &prompb.LabelMatcher{Name: "run", Value: l.run}
+}
+
 // add creates a series.
 func (l *Ledger) add(hist bool) *series {
 	l.mu.Lock()

@@ -217,3 +217,18 @@ func (w *Writers) retryable(target *client.Client, status int) bool {
 	}
 	return false
 }
+
+// WriteOne passes a request with one sample in a new series to send, for callers with their own
+// retry policy. The sample counts as acknowledged if send returns nil.
+func (l *Ledger) WriteOne(send func(body []byte) error) error {
+	start := time.Now()
+	b, err := l.next([]*series{l.add(false)}, []int64{start.UnixMilli()}, false)
+	if err != nil {
+		return err
+	}
+	if err := send(b.body); err != nil {
+		return err
+	}
+	l.acknowledge(b, start)
+	return nil
+}

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
@@ -100,8 +99,7 @@ func (c *Cluster) node(o ClusterOptions, i int, all []addresses) (*Server, error
 		bin:  o.Bin,
 	}
 	if o.Hosts != nil {
-		command := o.Hosts[i].Command
-		s.bin, s.args = command[0], append(slices.Clone(command[1:]), o.Bin)
+		s.Wrap(o.Hosts[i].Command...)
 	}
 	s.args = append(s.args,
 		"--node.id="+name,

@@ -33,8 +33,9 @@ type Server struct {
 	// Log is the path of the file that receives the output of every run.
 	Log string
 
-	bin  string
-	args []string
+	wrapper []string // The command that runs bin, if any.
+	bin     string
+	args    []string
 
 	mu   sync.Mutex // Protects proc.
 	proc *Process   // The most recent process. Nil before the first start.
@@ -46,14 +47,15 @@ func (s *Server) Client() *client.Client { return client.New("http://" + s.Addr)
 // AddFlags appends flags to the server's command line, from its next start on.
 func (s *Server) AddFlags(flags ...string) { s.args = slices.Concat(s.args, flags) }
 
-// SetFlags replaces the server's command line, from its next start on. Do not combine it with Wrap.
+// SetFlags replaces the server's command line, from its next start on.
 func (s *Server) SetFlags(flags ...string) { s.args = slices.Clone(flags) }
+
+// SetBinary replaces the server's binary, from its next start on.
+func (s *Server) SetBinary(bin string) { s.bin = bin }
 
 // Wrap prepends command to the server's command line. The command must replace itself with the
 // server by exec. Call Wrap before the first start.
-func (s *Server) Wrap(command ...string) {
-	s.bin, s.args = command[0], slices.Concat(command[1:], []string{s.bin}, s.args)
-}
+func (s *Server) Wrap(command ...string) { s.wrapper = slices.Concat(command, s.wrapper) }
 
 // Start starts the server without waiting for it to become ready. The NAME=value pairs in env apply
 // to this run only. It fails if the server is already running.
@@ -65,7 +67,8 @@ func (s *Server) Start(env ...string) error {
 			return fmt.Errorf("%s: already running", s.Name)
 		}
 	}
-	proc, err := StartProcess(s.bin, s.args, s.Log, env...)
+	command := slices.Concat(s.wrapper, []string{s.bin}, s.args)
+	proc, err := StartProcess(command[0], command[1:], s.Log, env...)
 	if err != nil {
 		return fmt.Errorf("%s: %w", s.Name, err)
 	}

@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"sync"
 	"time"
 
@@ -60,26 +59,12 @@ func (s *site) startAlertmanager() {
 	s.alerting = &alerting{causes: map[string]*cause{}}
 	webhook := httptest.NewServer(http.HandlerFunc(s.alerting.receive))
 	s.t.Cleanup(webhook.Close)
-	config := s.writeFile("alertmanager.yml", fmt.Sprintf(`
-route: {receiver: hook, group_by: ['...'], group_wait: 0s, group_interval: 1s, repeat_interval: 24h}
-receivers: [{name: hook, webhook_configs: [{url: %q, send_resolved: true}]}]
-`, webhook.URL))
-	server := s.program("prometheus-alertmanager", func(addr string) []string {
-		return []string{
-			"--config.file=" + config, "--storage.path=" + filepath.Join(s.dir, "alertmanager"),
-			"--web.listen-address=" + addr, "--cluster.listen-address=",
-		}
-	})
-	if err := server.Start(); err != nil {
-		s.t.Fatal(err)
-	}
-	harness.WaitReady(s.t, server)
-	s.alerting.address = server.Addr
+	s.alerting.address = harness.Alertmanager(s.t, webhook.URL).Addr
 }
 
 // startMonitoring adds the exporter, the rules and Alertmanager to the configuration.
 func (s *site) startMonitoring() {
-	exporter := &fake.Targets{Server: httptest.NewServer(http.HandlerFunc(s.alerting.export))}
+	exporter := fake.ServeTargets(s.alerting.export)
 	s.t.Cleanup(exporter.Close)
 	s.monitoring = fmt.Sprintf(`
 rule_files: [%q]
@@ -109,7 +94,6 @@ func (s *site) requireNewAlert(name string) {
 func (a *alerting) export(w http.ResponseWriter, _ *http.Request) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	w.Header().Set("Content-Type", "text/plain; version=0.0.4")
 	for name := range a.causes {
 		fmt.Fprintf(w, "broken{cause=%q} 1\n", name)
 	}

@@ -44,12 +44,10 @@ var shortCases = []string{
 func inEachLayout(t *testing.T, test func(s *site, low int)) {
 	t.Parallel()
 	for _, l := range layouts {
-		t.Run(l.name, func(t *testing.T) {
-			if testing.Short() && !slices.Contains(shortCases, t.Name()) {
-				t.Skip(`run "make disks"`)
-			}
-			test(newSite(t, l.nodes), l.low)
-		})
+		if testing.Short() && !slices.Contains(shortCases, t.Name()+"/"+l.name) {
+			continue
+		}
+		t.Run(l.name, func(t *testing.T) { test(newSite(t, l.nodes), l.low) })
 	}
 }
 

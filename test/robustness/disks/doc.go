@@ -9,8 +9,6 @@
 // as under systemd. To save time, a case first writes twelve days of history, and then shrinks the
 // disks to little more than the nodes need. Further writes use up the rest.
 //
-// The tests need root. "make disks" runs all cases, and SHORT=-short those of CI. RUN selects cases,
-// and DEUCALION_DISKS_LOGS names a directory that keeps the logs of those that fail:
-//
-//	make disks RUN=TestWaysOut/size_limit/two DEUCALION_DISKS_LOGS=/tmp/disks
+// The tests need root. With -short, only one case runs for each layout. With -artifacts, "go test"
+// keeps the nodes' logs of the cases that fail.
 package disks

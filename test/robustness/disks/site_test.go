@@ -15,10 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
@@ -39,7 +37,6 @@ type site struct {
 	t     *testing.T
 	began time.Time
 	dir   string
-	ports freeport.Ports
 
 	cluster  *local.Cluster
 	low      []*local.Server // The nodes whose disks fill up.
@@ -63,7 +60,6 @@ func newSite(t *testing.T, nodes int) *site {
 	}
 	t.Parallel()
 	s := &site{t: t, began: time.Now(), dir: t.TempDir(), bucket: mount(t, t.TempDir())}
-	t.Cleanup(s.ports.Release)
 	// Mounted before the cluster is prepared, so that the nodes stop before their disks vanish.
 	for i := range nodes {
 		dir := filepath.Join(s.dir, fmt.Sprint("n", i+1))
@@ -72,7 +68,8 @@ func newSite(t *testing.T, nodes int) *site {
 	}
 	s.cluster = harness.Prepare(t, local.ClusterOptions{Dir: s.dir, Nodes: nodes, Flags: []string{"--config.file=" + s.writeConfig()}})
 	t.Cleanup(s.reportFailure)
-	s.startBalancer()
+	s.balancer = harness.LaunchBalancer(t, "../../../deploy/compose/haproxy.cfg", s.cluster.Nodes).Client()
+	t.Cleanup(s.balancer.Close)
 	s.startAlertmanager()
 	return s
 }
@@ -105,33 +102,6 @@ func (s *site) configureBucket() {
 	for _, n := range s.cluster.Nodes {
 		n.AddFlags("--objstore.config-file=" + file)
 	}
-}
-
-// program prepares an installed program, which is killed when the test ends.
-func (s *site) program(name string, args func(addr string) []string) *local.Server {
-	bin, err := exec.LookPath(name)
-	if err != nil {
-		s.t.Skipf(`%s is not installed; run "make disks"`, name)
-	}
-	server, err := local.NewProgram(bin, s.dir, &s.ports, args)
-	require.NoError(s.t, err)
-	s.t.Cleanup(func() { assert.NoError(s.t, server.Kill()) })
-	return server
-}
-
-// startBalancer starts HAProxy. A single node takes all three of its places.
-func (s *site) startBalancer() {
-	haproxy := s.program("haproxy", func(string) []string { return []string{"-db", "-f", "../../../deploy/compose/haproxy.cfg"} })
-	port, err := s.ports.Take()
-	require.NoError(s.t, err)
-	env := []string{"DEUCALION_LISTEN=" + haproxy.Addr, fmt.Sprint("DEUCALION_MONITORING=127.0.0.1:", port)}
-	for i := range 3 {
-		n := s.cluster.Nodes[i%len(s.cluster.Nodes)]
-		env = append(env, fmt.Sprintf("DEUCALION_NODE%d=%s", i+1, n.Addr))
-	}
-	require.NoError(s.t, haproxy.Start(env...))
-	s.balancer = haproxy.Client()
-	s.t.Cleanup(s.balancer.Close)
 }
 
 // await is like retry, and logs when the wait has ended.
@@ -211,7 +181,7 @@ func (s *site) checkDiskLow(ctx context.Context, want bool) error {
 
 func (s *site) quorumHasSpace() bool { return 2*len(s.low) < len(s.cluster.Nodes) }
 
-// reportFailure prints the disk usage of a failed test, and keeps its logs if that was requested.
+// reportFailure prints the disk usage of a failed test, and keeps the nodes' logs as artifacts.
 func (s *site) reportFailure() {
 	if !s.t.Failed() {
 		return
@@ -222,13 +192,7 @@ func (s *site) reportFailure() {
 		usage, _ := exec.Command("du", "-m", "--max-depth=1", n.Dir).Output()
 		s.t.Logf("%s has %d MiB free, and uses:\n%s", n.Name, free/mib, usage)
 	}
-	parent := os.Getenv("DEUCALION_DISKS_LOGS")
-	if parent == "" {
-		return
-	}
-	dir := filepath.Join(parent, s.t.Name())
-	require.NoError(s.t, os.MkdirAll(dir, 0o755))
 	logs, err := filepath.Glob(filepath.Join(s.dir, "*.log"))
 	require.NoError(s.t, err)
-	require.NoError(s.t, exec.Command("cp", append(logs, dir)...).Run())
+	require.NoError(s.t, exec.Command("cp", append(logs, s.t.ArtifactDir())...).Run())
 }

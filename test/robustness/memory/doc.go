@@ -9,8 +9,7 @@
 // samples, and must serve another job within a minute after the load. A load counts as served only
 // if its data can be queried back.
 //
-// The cap is a cgroup limit. Without permission to create a cgroup, the suite sets GOMEMLIMIT and
-// kills a server whose anonymous memory exceeds the cap.
+// The cap is a cgroup limit. Without permission to create a cgroup, the suite is skipped.
 //
 // With -short, the suite omits the slowest loads and does not restart the node.
 //
@@ -20,6 +19,4 @@
 //	DEUCALION_MEMORY_LEVELS     load sizes in percent of what Prometheus can just serve; default
 //	                            "85,200", or "50,200" with -short
 //	DEUCALION_MEMORY_PROFILES   directory for heap profiles of the node near its peak
-//	DEUCALION_MEMORY_NO_CGROUP  1 uses GOMEMLIMIT even where a cgroup is available
-//	DEUCALION_MEMORY_CALIBRATE  1 enables TestCalibrate
 package memory

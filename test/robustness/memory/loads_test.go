@@ -17,7 +17,7 @@ const idleMiB = 40
 type kind struct {
 	name string
 	unit string // What the size counts.
-	// perMiB is the size that Prometheus can just serve for each MiB above idleMiB. TestCalibrate
+	// perMiB is the size that Prometheus can just serve for each MiB above idleMiB. BenchmarkCalibrate
 	// measures it.
 	perMiB int
 	// new returns a load of the given size, whose newest samples have the timestamp now.

@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 )
 
@@ -32,6 +33,7 @@ func TestMain(m *testing.M) {
 
 // TestLoads compares a node with Prometheus for every cap, kind of load and level.
 func TestLoads(t *testing.T) {
+	requireCgroups(t)
 	stockBin := harness.BuildStock(t)
 	levels := numbers(t, "DEUCALION_MEMORY_LEVELS", "85,200", "50,200")
 	var rows []*row
@@ -87,41 +89,42 @@ func restart(ctx context.Context, s *server, verify func(context.Context) error)
 	return verify(ctx)
 }
 
-// TestCalibrate finds the largest load of each kind that Prometheus serves, to within 10%. Run it
-// after a change to a load or to the version of Prometheus, and update perMiB in kinds.
-func TestCalibrate(t *testing.T) {
-	if os.Getenv("DEUCALION_MEMORY_CALIBRATE") != "1" {
-		t.Skip("DEUCALION_MEMORY_CALIBRATE is not 1")
-	}
-	stockBin := harness.BuildStock(t)
-	for _, capMiB := range caps(t) {
+// BenchmarkCalibrate finds the largest load of each kind that Prometheus serves, to within 10%. Run
+// it with -benchtime=1x after a change to a load or to Prometheus, and update perMiB in kinds.
+func BenchmarkCalibrate(b *testing.B) {
+	requireCgroups(b)
+	stockBin, err := framework.Stock.Build(b.Context())
+	require.NoError(b, err)
+	for _, capMiB := range caps(b) {
 		for _, k := range kinds {
-			t.Run(fmt.Sprintf("%dMiB/%s", capMiB, k.name), func(t *testing.T) {
+			b.Run(fmt.Sprintf("%dMiB/%s", capMiB, k.name), func(b *testing.B) {
 				low, high := 50, 200
 				for range 4 {
 					percent := int(math.Sqrt(float64(low * high)))
-					t.Run(strconv.Itoa(percent), func(t *testing.T) {
-						l := k.new(k.size(capMiB, percent), time.Now().Truncate(time.Second))
-						o, _ := apply(t.Context(), l, startStock(t, stockBin, capMiB))
-						if t.Log(o.details()); o.served() {
-							low = percent
-						} else {
-							high = percent
-						}
-					})
+					l := k.new(k.size(capMiB, percent), time.Now().Truncate(time.Second))
+					stock := startStock(b, stockBin, capMiB)
+					o, _ := apply(b.Context(), l, stock)
+					require.NoError(b, stock.Kill())
+					b.Logf("%d%%: %s", percent, o.details())
+					if o.served() {
+						low = percent
+					} else {
+						high = percent
+					}
 				}
-				t.Logf("perMiB is between %d and %d", k.perMiB*low/100, k.perMiB*high/100)
-				require.True(t, low > 50 && high < 200, "perMiB is outside the searched range; adjust it and run again")
+				require.True(b, low > 50 && high < 200, "perMiB is outside the searched range; adjust it and run again")
+				b.ReportMetric(float64(k.perMiB*low/100), "served/MiB")
+				b.ReportMetric(float64(k.perMiB*high/100), "failed/MiB")
 			})
 		}
 	}
 }
 
-func caps(t *testing.T) []int { return numbers(t, "DEUCALION_MEMORY_CAPS", "200,600,2048", "200") }
+func caps(t testing.TB) []int { return numbers(t, "DEUCALION_MEMORY_CAPS", "200,600,2048", "200") }
 
 // numbers returns the comma-separated integers in the named environment variable. If it is unset,
 // the list is full, or short with -short.
-func numbers(t *testing.T, name, full, short string) (out []int) {
+func numbers(t testing.TB, name, full, short string) (out []int) {
 	if testing.Short() {
 		full = short
 	}

@@ -9,14 +9,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/deucaliondb/deucalion/test/framework/client"
+	"github.com/deucaliondb/deucalion/test/framework/fake"
 )
 
 // scrapesPerTarget is the length of a scrape load. The first scrape creates the series, and the
@@ -60,12 +58,7 @@ func (l *scrapes) config(addr string) string {
 }
 
 func (l *scrapes) run(ctx context.Context, s *server, o *outcome) func(context.Context) error {
-	page := l.page()
-	exporter := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "text/plain; version=0.0.4")
-		w.Header().Set("Content-Length", strconv.Itoa(len(page)))
-		_, _ = w.Write(page) // The server may reject the page without reading it.
-	}))
+	exporter := fake.StaticTargets(string(l.page()))
 	defer exporter.Close()
 	defer exporter.CloseClientConnections()
 

@@ -33,14 +33,14 @@ const baseConfig = "storage: {tsdb: {out_of_order_time_window: 1d}}\n"
 // Scraping starts only after the first discovery interval, which defaults to 5 s.
 const fastDiscovery = "--scrape.discovery-reload-interval=200ms"
 
-// hasCgroups reports whether servers run in cgroups.
-var hasCgroups = sync.OnceValue(func() bool {
-	if os.Getenv("DEUCALION_MEMORY_NO_CGROUP") == "1" {
-		return false
-	}
+// requireCgroups skips the test unless it can limit the memory of a server.
+func requireCgroups(t testing.TB) {
 	g, err := cgroup.WithMemory(100)
-	return err == nil && g.Remove() == nil
-})
+	if err != nil {
+		t.Skipf("cannot create a cgroup with a memory limit, which needs root or a delegated controller: %v", err)
+	}
+	require.NoError(t, g.Remove())
+}
 
 // server is stock Prometheus or a Deucalion node under a memory cap.
 type server struct {
@@ -52,7 +52,7 @@ type server struct {
 	watchers   sync.WaitGroup
 }
 
-func startStock(t *testing.T, bin string, capMiB int) *server {
+func startStock(t testing.TB, bin string, capMiB int) *server {
 	dir := diskDir(t)
 	stock := harness.PrepareStock(t, local.StockOptions{
 		Bin: bin, Dir: dir, Flags: []string{"--web.enable-remote-write-receiver", fastDiscovery},
@@ -60,7 +60,7 @@ func startStock(t *testing.T, bin string, capMiB int) *server {
 	return startCapped(t, stock.Server, bin, filepath.Join(dir, "prometheus.yml"), capMiB)
 }
 
-func startNode(t *testing.T, capMiB int) *server {
+func startNode(t testing.TB, capMiB int) *server {
 	dir := diskDir(t)
 	configFile := filepath.Join(dir, "prometheus.yml")
 	c := harness.Prepare(t, local.ClusterOptions{
@@ -73,20 +73,15 @@ func startNode(t *testing.T, capMiB int) *server {
 	return s
 }
 
-func startCapped(t *testing.T, process *local.Server, bin, configFile string, capMiB int) *server {
+func startCapped(t testing.TB, process *local.Server, bin, configFile string, capMiB int) *server {
 	s := &server{Server: process, api: process.Client(), configFile: configFile, capMiB: capMiB}
 	s.api.HTTP.Timeout += patience // The server's own query timeout, which gives a reason, comes first.
 	require.NoError(t, os.WriteFile(configFile, []byte(baseConfig), 0o644))
-	if hasCgroups() {
-		g, err := cgroup.WithMemory(capMiB)
-		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, g.Remove()) })
-		s.Wrap(g.Command()...)
-		preload(t, bin)
-	} else {
-		// 90% is the default of --auto-gomemlimit.ratio.
-		s.Wrap("env", fmt.Sprintf("GOMEMLIMIT=%dMiB", capMiB*9/10))
-	}
+	g, err := cgroup.WithMemory(capMiB)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, g.Remove()) })
+	s.Wrap(g.Command()...)
+	preload(t, bin)
 	t.Cleanup(func() {
 		require.NoError(t, s.Kill())
 		s.watchers.Wait()
@@ -99,7 +94,7 @@ func startCapped(t *testing.T, process *local.Server, bin, configFile string, ca
 
 // preload reads bin into the page cache. A page is charged to the cgroup that reads it first, so the
 // memory left to a server would otherwise depend on which tests ran before.
-func preload(t *testing.T, bin string) {
+func preload(t testing.TB, bin string) {
 	f, err := os.Open(bin)
 	require.NoError(t, err)
 	defer f.Close()
@@ -108,7 +103,7 @@ func preload(t *testing.T, bin string) {
 }
 
 // diskDir returns a temporary directory that is not on tmpfs, whose files count as memory.
-func diskDir(t *testing.T) string {
+func diskDir(t testing.TB) string {
 	const tmpfsMagic = 0x01021994
 	for _, parent := range []string{os.TempDir(), "/var/tmp"} {
 		var fs syscall.Statfs_t
@@ -133,7 +128,7 @@ func (s *server) start() error {
 	return nil
 }
 
-// watch records the peak memory of p until it exits, and enforces the cap if no cgroup does.
+// watch records the peak memory of p until it exits.
 func (s *server) watch(p *local.Process) {
 	ticker := time.NewTicker(20 * time.Millisecond)
 	defer ticker.Stop()
@@ -145,9 +140,6 @@ func (s *server) watch(p *local.Process) {
 		}
 		used := anonymousMiB(p.PID())
 		s.peakMiB.Store(max(s.peakMiB.Load(), used))
-		if used > int64(s.capMiB) && !hasCgroups() {
-			_ = p.Kill() // It fails only if p has exited.
-		}
 	}
 }
 
@@ -161,7 +153,7 @@ func anonymousMiB(pid int) int64 {
 }
 
 // profilePeak keeps a heap profile from the time of the highest memory usage in dir.
-func (s *server) profilePeak(t *testing.T, dir string) {
+func (s *server) profilePeak(t testing.TB, dir string) {
 	file := filepath.Join(dir, strings.ReplaceAll(t.Name(), "/", "-")+".pprof")
 	for next := int64(s.capMiB / 2); sleep(t.Context(), 50*time.Millisecond); {
 		if peak := s.peakMiB.Load(); peak >= next {

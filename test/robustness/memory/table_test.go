@@ -23,11 +23,7 @@ type row struct {
 // table formats the rows that have run as Markdown.
 func table(rows []*row) string {
 	var b strings.Builder
-	method := "GOMEMLIMIT and a watcher"
-	if hasCgroups() {
-		method = "a cgroup"
-	}
-	fmt.Fprintf(&b, "\nThe cap was enforced by %s.\n\n", method)
+	b.WriteString("\n")
 	b.WriteString("| Cap | Load | Size | Prometheus | Peak | Deucalion | Peak |\n|---|---|---|---|--:|---|--:|\n")
 	for _, r := range rows {
 		if r.node == nil {

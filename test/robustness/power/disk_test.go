@@ -47,9 +47,7 @@ func newDisk(t *testing.T, fs, dir string) *disk {
 	if errNamespace != nil {
 		t.Skipf("cannot create a mount namespace, which needs root: %v", errNamespace)
 	}
-	if _, err := exec.LookPath("mkfs." + fs); err != nil {
-		t.Skipf("install e2fsprogs and xfsprogs: %v", err)
-	}
+	harness.Installed(t, "mkfs."+fs)
 	memory, err := filepath.EvalSymlinks(t.TempDir())
 	require.NoError(t, err)
 	require.NoError(t, unix.Mount("tmpfs", memory, "tmpfs", 0, ""))

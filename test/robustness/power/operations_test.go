@@ -32,6 +32,7 @@ type operation struct {
 	firstStart bool // The nodes must never have run.
 	needsPeers bool
 	needsWAL   bool
+	short      bool // Whether it also runs with -short.
 }
 
 // moment is a point within an operation.
@@ -45,13 +46,13 @@ type moment struct {
 var (
 	operations = []operation{
 		{name: "during the bootstrap", reach: step{path: `/raft\b`, last: `/cluster-id`, opens: 20}.reach, firstStart: true},
-		{name: "during writes", reach: func(r *rack) moment { return r.afterAcks(r.load.written, 60) }},
-		{name: "during a log rotation", reach: step{path: `/raft/wal`, opens: 3}.reach, needsWAL: true},
-		{name: "during a flush", reach: step{path: `/live/`, function: "flushMemtable", opens: 16}.reach},
-		{name: "during a Raft snapshot", reach: step{path: `/snapshots-raft($|/\d)`, opens: 60}.reach},
+		{name: "during writes", reach: func(r *rack) moment { return r.afterAcks(r.load.written, 60) }, short: true},
+		{name: "during a log rotation", reach: step{path: `/raft/wal`, opens: 3}.reach, needsWAL: true, short: true},
+		{name: "during a flush", reach: step{path: `/live/`, function: "flushMemtable", opens: 16}.reach, short: true},
+		{name: "during a Raft snapshot", reach: step{path: `/snapshots-raft($|/\d)`, opens: 60}.reach, short: true},
 		{name: "during an import", reach: step{path: `/imports/`, opens: 70}.reach},
-		{name: "during an upload", reach: step{path: `/bucket/`, function: "bucket.Put", opens: 11}.reach},
-		{name: "during deletes", reach: func(r *rack) moment { return r.afterAcks(r.load.deleted, 4) }},
+		{name: "during an upload", reach: step{path: `/bucket/`, function: "bucket.Put", opens: 11}.reach, short: true},
+		{name: "during deletes", reach: func(r *rack) moment { return r.afterAcks(r.load.deleted, 4) }, short: true},
 		{name: "during a compaction", reach: step{path: `/live/`, function: "CompactOne", opens: 16}.reach},
 		{name: "during a cleanup", reach: (*rack).reachCleanup},
 		{name: "during a catch-up", reach: (*rack).reachCatchUp, needsPeers: true},

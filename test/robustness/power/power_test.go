@@ -12,7 +12,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"testing"
 	"time"
 
@@ -47,20 +46,19 @@ var (
 		{"xfs-boltdb", "xfs", "boltdb", 3, rackFaults},
 		{"xfs-wal", "xfs", "wal", 3, rackFaults},
 		{"single-node", "xfs", "wal", 1, rackFaults},
-	}
-	// longSetups are omitted with -short.
-	longSetups = []setup{
 		{"thin-volumes", "xfs", "wal", 3, []fault{syncsFail}},
 		{"one-disk", "ext4", "wal", 3, []fault{oneDiskFails, oneDiskFull}},
 	}
+	// shortSetup is the only setup with -short.
+	shortSetup = setup{"power-cuts", "ext4", "wal", 3, []fault{powerCut}}
 )
 
 // TestPower interrupts every operation in every setup. See the package comment.
 func TestPower(t *testing.T) {
 	runs := int(harness.Number(t, "DEUCALION_RUNS", 1))
 	all := setups
-	if !testing.Short() {
-		all = slices.Concat(setups, longSetups)
+	if testing.Short() {
+		all = []setup{shortSetup}
 	}
 	for _, seed := range testseed.List(t, runs) {
 		for i, s := range all {
@@ -69,6 +67,9 @@ func TestPower(t *testing.T) {
 				r := newRack(t, s, rand.New(rand.NewPCG(seed, uint64(i))))
 				for k, op := range operations {
 					if op.needsPeers && s.nodes == 1 || op.needsWAL && s.store != "wal" {
+						continue
+					}
+					if testing.Short() && !op.short {
 						continue
 					}
 					turn := (seed + uint64(i+k)) % uint64(len(s.faults))

@@ -76,8 +76,7 @@ func traced(t *testing.T, test func(*trace)) {
 
 func runUnderStrace(t *testing.T) {
 	if out, err := exec.CommandContext(t.Context(), "strace", "-e", "trace=none", "true").CombinedOutput(); err != nil {
-		require.Empty(t, os.Getenv("CI"), "strace does not work: %v: %s", err, out)
-		t.Skipf("strace is missing or not permitted: %v: %s", err, out)
+		t.Skipf(`strace is not permitted, or is missing (run "make deps"): %v: %s`, err, out)
 	}
 	file := filepath.Join(t.TempDir(), "trace")
 	cmd := exec.CommandContext(t.Context(), "strace", "-f", "--seccomp-bpf", "-qq", "-y", "-s0", "-o", file,

@@ -2,39 +2,30 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 #
-# containers.sh PREVIOUS [TEST_FLAG...]: builds the images of this tree and of the commit PREVIOUS,
-# and runs test/deploy/compose with them on the Docker engine that docker.sh provides. The flags are
-# those of a test binary, such as -test.run=TestContainerUpgrade.
+# containers.sh COMMAND...: runs a command, usually the test binary of test/deploy/compose, in the
+# current directory with the Docker engine of docker.sh and the images that the tests need. It
+# compiles and installs nothing, so run "make deps" and "make image-root" first.
 set -euo pipefail
-cd "$(dirname "$0")/../../.."
+scripts=$(cd "$(dirname "$0")" && pwd)
 # The containers run as other users and read files that are created here.
 umask 022
 
-# prepare PREVIOUS: does everything that may need the network, which a private engine lacks.
-prepare() {
-  test/tools/scripts/debian-install.sh haproxy prometheus-alertmanager prometheus-node-exporter \
-    openssl htpasswd=apache2-utils
-
-  make --no-print-directory --silent image-root
+# copy_tree copies the files from which the tests build and deploy the server's image.
+copy_tree() (
+  cd "$scripts/../../.."
+  [ -d bin/image ] || { echo 'bin/image is missing; run "make image-root"' >&2 && exit 1; }
   mkdir "$work/current"
   cp -a --parents bin/image "$work/current"
   # Only tracked files are copied, because a developer may have secrets or a .env file there.
   git ls-files -z .dockerignore VERSION deploy/{compose,docker,prometheus} |
     xargs -0 cp --parents -t "$work/current"
-
-  # Without the web UI and most service discoveries, this shares its compilation with upgrade.sh.
-  test/tools/scripts/checkout.sh "$1" "$work/previous"
-  MAKEFLAGS='' make --no-print-directory --silent -C "$work/previous" image-root BUILT_PAGE= \
-    TAGS=disable_grpc_modules,remove_all_sd
-
-  "${GO:-go}" test -c -o "$work/containers.test" ./test/deploy/compose
-}
+)
 
 # stand_in NAME PROGRAM ENTRYPOINT [PATH...]: makes an image from a program of this machine, its
 # libraries and further files, so that the tests need no registry.
 stand_in() {
   local root=$work/$1 program files
-  program=$(command -v "$2")
+  program=$(command -v "$2") || { echo "$2 is not installed; run \"make deps\"" >&2 && exit 1; }
   mapfile -t files < <(ldd "$program" | grep -o '/[^ ]*')
   # The directory for the volume, if any, must belong to the image's user.
   mkdir -p "$root/bin" "$root/$1"
@@ -62,14 +53,7 @@ run_tests() {
   stand_in haproxy haproxy '["/bin/haproxy", "-W", "-db", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]'
   stand_in alertmanager prometheus-alertmanager '["/bin/alertmanager"]' /usr/share/prometheus/alertmanager
   stand_in node-exporter prometheus-node-exporter '["/bin/node-exporter"]'
-  for tree in previous current; do
-    # Only one service is named, because 0.4.0 would build the same tag four times.
-    DEUCALION_TARGET=prebuilt DEUCALION_VERSION=$id-$tree docker compose --project-name "$id" \
-      --file "$work/$tree/deploy/compose/compose.yaml" build key >"$work/build.log" 2>&1 ||
-      { cat "$work/build.log" >&2 && exit 1; }
-  done
-  DEUCALION_CONTAINERS_ID=$id DEUCALION_CONTAINERS_DIR=$work \
-    "$work/containers.test" -test.v -test.timeout=15m -test.parallel=3 "$@" &
+  DEUCALION_CONTAINERS_ID=$id DEUCALION_CONTAINERS_DIR=$work/current "$@" &
   wait_for_child
 }
 
@@ -82,7 +66,7 @@ wait_for_child() {
 
 PATH=$PATH:/usr/sbin
 case ${1:-} in
-"") echo "usage: $0 PREVIOUS [TEST_FLAG...]" >&2 && exit 2 ;;
+"") echo "usage: $0 COMMAND..." >&2 && exit 2 ;;
 --with-engine)
   work=$2
   run_tests "${@:3}"
@@ -90,8 +74,8 @@ case ${1:-} in
 *)
   work=$(mktemp -d)
   trap 'rm -rf "$work"' EXIT
-  prepare "$1"
-  test/tools/scripts/docker.sh test/tools/scripts/containers.sh --with-engine "$work" "${@:2}" &
+  copy_tree
+  "$scripts/docker.sh" "$scripts/containers.sh" --with-engine "$work" "$@" &
   wait_for_child
   ;;
 esac

@@ -26,7 +26,7 @@ for archive in "$target.tar.gz" "$target"/{elections,bucket}.tar.gz; do
 done
 out=$(mktemp -d)
 trap 'rm -rf "$out"' EXIT
-DEUCALION_FIXTURE=$out go test -tags disable_grpc_modules,remove_all_sd,e2e -timeout 10m -count 1 -run '^TestMake(Fixture|Elections|Bucket)$' ./test/upgrade
+DEUCALION_FIXTURE=$out go test -tags disable_grpc_modules,remove_all_sd,e2e,record -timeout 10m -count 1 -run '^TestMake(Fixture|Elections|Bucket)$' ./test/upgrade
 mkdir -p "$target"
 cp "$out"/{elections,bucket}.* "$target"
 # Log segments are preallocated and nearly empty, so store them as sparse files.

@@ -3,18 +3,18 @@
 
 //go:build e2e
 
-package pairs_test
+package upgrade_test
 
 import (
 	"context"
-	"fmt"
 	"math"
-	"os"
-	"path/filepath"
+	"net/url"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/assert"
@@ -31,6 +31,9 @@ const (
 	firstRound, lastRound = -12, 12
 	roundLength, offsetB  = 15_000, 6_000 // in milliseconds
 )
+
+// span is a closed range of rounds.
+type span struct{ from, to int64 }
 
 // upgradeJob is a target with a counter and a classic histogram.
 type upgradeJob struct {
@@ -90,44 +93,23 @@ func upgradeRequest(by string, shard int, round, origin int64) (request []prompb
 			if job.ends && round == rounds.to {
 				s.Value = math.Float64frombits(value.StaleNaN)
 			}
-			request = append(request, prompb.TimeSeries{Labels: upgradeLabels(job.name, i, "replica", by), Samples: []prompb.Sample{s}})
+			request = append(request, prompb.TimeSeries{Labels: upgradeLabels(job.name, i, "prometheus_replica", by), Samples: []prompb.Sample{s}})
 		}
 	}
 	return request
 }
 
-// awaitLevel waits until the cluster's log format level is at least level, and returns it.
-func awaitLevel(t *testing.T, node *client.Client, level uint32) uint32 {
-	t.Helper()
-	var status struct{ Level uint32 }
-	harness.Await(t, time.Minute, fmt.Sprint("log format level ", level), func(ctx context.Context) error {
-		err := node.Data(ctx, "/api/v1/cluster", nil, &status)
-		if err == nil && status.Level < level {
-			err = fmt.Errorf("%w: %d", errNotYet, status.Level)
-		}
-		return err
-	})
-	return status.Level
+// TestUpgradeWithHistograms replaces the nodes one by one while an HA pair writes histograms. Each
+// restart, and so the change of the log format level, happens while both replicas have sent half of
+// a scrape, and some failovers are in progress.
+func TestUpgradeWithHistograms(t *testing.T) {
+	fromReleases(t, testUpgradeWithHistograms, release02)
 }
 
-// TestUpgradeWithHistograms replaces the nodes of the binary DEUCALION_PREVIOUS_BIN one by one while
-// an HA pair writes histograms. Each restart, and so the change of the log format level, happens
-// while both replicas have sent half of a scrape, and some failovers are in progress.
-func TestUpgradeWithHistograms(t *testing.T) {
-	previous := os.Getenv("DEUCALION_PREVIOUS_BIN")
-	if previous == "" || !harness.HasFlag(t, previous, replicaLabelFlag) {
-		t.Skip("DEUCALION_PREVIOUS_BIN is not set to a version that deduplicates")
-	}
-	bin := filepath.Join(t.TempDir(), "deucalion")
-	require.NoError(t, os.Symlink(previous, bin))
-	c := harness.Prepare(t, local.ClusterOptions{Bin: bin, Flags: []string{replicaLabelFlag + "=replica"}})
-	harness.Start(t, c)
+func testUpgradeWithHistograms(t *testing.T, previous string) {
+	c := startRelease(t, previous, replicaLabelFlag)
 	nodes := harness.Clients(t, c.Nodes)
-	for _, node := range nodes {
-		t.Log("log format level before the upgrade:", awaitLevel(t, node, entry.LevelHADedup))
-	}
-	require.NoError(t, os.Remove(bin))
-	require.NoError(t, os.Symlink(os.Getenv("DEUCALION_BIN"), bin))
+	harness.AwaitLevel(t, entry.LevelHADedup, c.Nodes...)
 
 	origin := time.Now().Add(-10 * time.Minute).Truncate(time.Second).UnixMilli()
 	write := func(shard int, round int64) {
@@ -142,54 +124,64 @@ func TestUpgradeWithHistograms(t *testing.T) {
 	for round := int64(firstRound); round <= lastRound; round++ {
 		write(0, round)
 		if n := restarts[round]; n != nil {
-			require.NoError(t, n.Stop())
-			require.NoError(t, n.Start())
-			harness.WaitReady(t, n)
+			harness.Upgrade(t, n)
 		}
 		if round == 0 {
-			awaitLevel(t, nodes[0], entry.Level)
+			harness.AwaitLevel(t, entry.Level, c.Nodes[0])
 		}
 		write(1, round)
 		checkUpgradeQuantiles(t, nodes[2], round, origin)
 	}
 	harness.Same(t, c)
-	checkUpgradeSamples(t, decode(harness.ReadAll(t, c.Nodes[0])), origin)
+	checkUpgradeSamples(t, harness.ReadAll(t, c.Nodes[0]), origin)
 }
 
 // checkUpgradeQuantiles checks that every live job has the right quantile at the end of a round.
 func checkUpgradeQuantiles(t *testing.T, node *client.Client, round, origin int64) {
 	t.Helper()
-	want := vector{}
+	want, got := map[string]float64{}, map[string]float64{}
 	for _, job := range upgradeJobs {
 		if begun := min(job.a.from, job.b.from) <= round; begun && (!job.ends || round < job.a.to) {
-			want[fmt.Sprintf(`{"job":%q}`, job.name)] = 0.982
+			want[job.name] = 0.982
 		}
 	}
-	at, got := origin+(round+1)*roundLength-1000, matrix{}
-	res, err := node.At(client.Linearizable).Query(t.Context(), "histogram_quantile(0.99, d_bucket)", at)
-	require.NoError(t, err)
-	require.NoError(t, got.add(res))
-	assert.InDeltaMapValues(t, want, got[at], 1e-9, "round %d: %v", round, got[at])
+	at := origin + (round+1)*roundLength - 1000
+	query := url.Values{"query": {"histogram_quantile(0.99, d_bucket)"}, "time": {client.Seconds(at)}}
+	var data struct{ Result model.Vector }
+	require.NoError(t, node.At(client.Linearizable).Data(t.Context(), "/api/v1/query", query, &data))
+	for _, s := range data.Result {
+		require.Len(t, s.Metric, 1)
+		got[string(s.Metric["job"])] = float64(s.Value)
+	}
+	assert.InDeltaMapValues(t, want, got, 1e-9, "round %d: %v", round, got)
 }
 
 // checkUpgradeSamples checks that each series is complete from its first round to its last.
-func checkUpgradeSamples(t *testing.T, stored map[string][]sent, origin int64) {
+func checkUpgradeSamples(t *testing.T, stored client.Data, origin int64) {
 	t.Helper()
 	require.Len(t, stored, len(upgradeJobs)*len(upgradeSeries))
-	assert.Empty(t, partialScrapes(stored, func(string, int64) bool { return false }, span{0, origin + (lastRound+1)*roundLength}, origin))
 	for _, job := range upgradeJobs {
+		var firstBucket []int64
 		for i, series := range upgradeSeries {
 			key := client.Key(upgradeLabels(job.name, i))
 			all := stored[key]
 			require.NotEmpty(t, all, key)
-			var times []int64
+			var times, live []int64
 			for _, s := range all {
-				times = append(times, s.t-origin)
-				assert.True(t, s.stale || s.v == series.factor*upgradeAge(s.t, origin), "%s has %v at %d", key, s.v, s.t)
+				times = append(times, s.T-origin)
+				if s.Bits != value.StaleNaN {
+					live = append(live, s.T-origin)
+					assert.Equal(t, series.factor*upgradeAge(s.T, origin), math.Float64frombits(s.Bits), "%s at %d", key, s.T)
+				}
+			}
+			if i == 0 {
+				firstBucket = live
+			} else if strings.HasPrefix(series.name, "d_") {
+				assert.Equal(t, firstBucket, live, "partial scrape of the histogram in %s", key)
 			}
 			assert.LessOrEqual(t, times[0], min(job.a.from, job.b.from)*roundLength+offsetB, "start of %s", key)
 			assert.GreaterOrEqual(t, slices.Max(times), max(job.a.to, job.b.to)*roundLength, "end of %s", key)
-			assert.Equal(t, job.ends, all[len(all)-1].stale, "stale marker of %s", key)
+			assert.Equal(t, job.ends, all[len(all)-1].Bits == value.StaleNaN, "stale marker of %s", key)
 			for k := 1; k < len(times); k++ {
 				assert.InDelta(t, roundLength, times[k]-times[k-1], roundLength/2, "gap or duplicate in %s: %v", key, times)
 			}

@@ -1,9 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-//go:build e2e
-
-package haproxy_test
+package harness
 
 import (
 	"context"
@@ -18,11 +16,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/test/framework/client"
-	"github.com/deucaliondb/deucalion/test/framework/harness"
+	"github.com/deucaliondb/deucalion/test/framework/ledger"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
@@ -31,9 +28,9 @@ const (
 	readers = 4
 )
 
-// workload is a set of writers and readers, each of which sends one request after another.
-type workload struct {
-	written *atomic.Int64 // Acknowledged samples. Shared by all workloads of a test.
+// Workload is a set of writers and readers that must see no errors, unlike ledger.Writers, which
+// retry through an outage. Each sends one request after another.
+type Workload struct {
 	counts  [writers + readers]atomic.Int64
 	slowest atomic.Int64 // Duration of the slowest request, in nanoseconds.
 	cancel  context.CancelFunc
@@ -50,12 +47,12 @@ type requestError struct {
 	begin  time.Time
 }
 
-// startWorkload sends requests to s until stop is called, with one client per writer and reader. It
-// adds acknowledged samples to written.
-func startWorkload(t *testing.T, s *local.Server, written *atomic.Int64) *workload {
+// StartWorkload sends requests to s until Stop is called, with one client per writer and reader. It
+// records the writes in l.
+func StartWorkload(t *testing.T, s *local.Server, l *ledger.Ledger) *Workload {
 	ctx, cancel := context.WithCancel(t.Context())
-	w := &workload{written: written, cancel: cancel}
-	t.Cleanup(func() { // In case the test fails before it calls stop.
+	w := &Workload{cancel: cancel}
+	t.Cleanup(func() { // In case the test fails before it calls Stop.
 		cancel()
 		w.wg.Wait()
 	})
@@ -67,7 +64,7 @@ func startWorkload(t *testing.T, s *local.Server, written *atomic.Int64) *worklo
 				var err error
 				begin := time.Now()
 				if i < writers {
-					err = w.write(ctx, cl, fmt.Sprintf("%s-%d-%d", t.Name(), i, n))
+					err = l.WriteOne(func(body []byte) error { return write(ctx, cl, body) })
 				} else {
 					err = runQuery(ctx, cl, n)
 				}
@@ -88,38 +85,28 @@ func startWorkload(t *testing.T, s *local.Server, written *atomic.Int64) *worklo
 	return w
 }
 
-func (w *workload) took(d time.Duration) {
+func (w *Workload) took(d time.Duration) {
 	for old := w.slowest.Load(); int64(d) > old && !w.slowest.CompareAndSwap(old, int64(d)); old = w.slowest.Load() {
 	}
 }
 
-// write sends one sample in a new series. It retries a retryable failure once after 30 ms, as
-// Prometheus's remote write queue does.
-func (w *workload) write(ctx context.Context, cl *client.Client, name string) error {
-	body, err := client.Encode([]prompb.TimeSeries{{
-		Labels:  client.Labels("__name__", "balanced", "name", name),
-		Samples: []prompb.Sample{{Timestamp: time.Now().UnixMilli(), Value: 1}},
-	}})
-	if err != nil {
-		return err
-	}
+// write sends a request. It retries a retryable failure once after 30 ms, as Prometheus's remote
+// write queue does.
+func write(ctx context.Context, cl *client.Client, body []byte) error {
 	resp, err := cl.WriteBody(ctx, body)
 	if err != nil || resp.Status/100 == 5 {
 		time.Sleep(30 * time.Millisecond)
-		if resp, err = cl.WriteBody(ctx, body); err != nil {
-			return err
-		}
+		resp, err = cl.WriteBody(ctx, body)
 	}
-	if err := resp.Err(); err != nil {
+	if err != nil {
 		return err
 	}
-	w.written.Add(1)
-	return nil
+	return resp.Err()
 }
 
 // runQuery sends a query, alternating between GET and POST as Grafana does. It does not retry.
 func runQuery(ctx context.Context, cl *client.Client, n int) error {
-	form := url.Values{"query": {"count(balanced) or vector(0)"}}
+	form := url.Values{"query": {`count(ledger_float{n="0"}) or vector(0)`}}
 	var resp *client.Response
 	var err error
 	if n%2 == 0 {
@@ -134,14 +121,14 @@ func runQuery(ctx context.Context, cl *client.Client, n int) error {
 	return resp.Err()
 }
 
-// await waits until every client has completed n more requests.
-func (w *workload) await(t *testing.T, n int64) {
+// Await waits until every client has completed n more requests.
+func (w *Workload) Await(t *testing.T, n int64) {
 	t.Helper()
 	var goals [writers + readers]int64
 	for i := range w.counts {
 		goals[i] = w.counts[i].Load() + n
 	}
-	harness.Await(t, time.Minute, "clients to be served", func(context.Context) error {
+	Await(t, time.Minute, "clients to be served", func(context.Context) error {
 		for i := range w.counts {
 			if got := w.counts[i].Load(); got < goals[i] {
 				return fmt.Errorf("client %d has completed %d of %d requests", i, got, goals[i])
@@ -151,9 +138,9 @@ func (w *workload) await(t *testing.T, n int64) {
 	})
 }
 
-// allowDisconnect excuses each client's first request that began between from and to and was
+// AllowDisconnect excuses each client's first request that began between from and to and was
 // disconnected without a response.
-func (w *workload) allowDisconnect(from, to time.Time) {
+func (w *Workload) AllowDisconnect(from, to time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for client := range w.counts {
@@ -165,23 +152,15 @@ func (w *workload) allowDisconnect(from, to time.Time) {
 	}
 }
 
-// stop stops the workload and fails the test if any request failed.
-func (w *workload) stop(t *testing.T) {
+// Stop stops the workload and fails the test if any request failed.
+func (w *Workload) Stop(t *testing.T) {
 	t.Helper()
 	w.cancel()
 	w.wg.Wait()
+	t.Logf("slowest client request: %s", time.Duration(w.slowest.Load()).Round(time.Millisecond))
 	var errs []error
 	for _, e := range w.errs {
 		errs = append(errs, e)
 	}
 	require.NoError(t, errors.Join(errs...))
-}
-
-// requireWritten checks that every node has at least the acknowledged number of samples.
-func requireWritten(t *testing.T, c *local.Cluster, acknowledged int64) {
-	t.Helper()
-	require.Positive(t, acknowledged)
-	for _, n := range c.Nodes {
-		require.GreaterOrEqual(t, int64(harness.ReadAll(t, n).Len()), acknowledged, n.Name)
-	}
 }

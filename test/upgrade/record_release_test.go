@@ -1,18 +1,21 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-//go:build e2e
+//go:build e2e && record
 
 package upgrade_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"math"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/prometheus/prometheus/model/value"
@@ -23,30 +26,116 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
+	"github.com/deucaliondb/deucalion/test/upgrade"
 )
 
-const (
-	hour = int64(3_600_000)
-	// base is the timestamp of the first sample, 2026-01-01, in milliseconds.
-	base = int64(1_767_225_600_000)
-)
+// pack writes a fixture: an archive of dir, and the expected results as JSON.
+func pack(t *testing.T, release, dir string, results any) {
+	t.Helper()
+	require.NoFileExists(t, release+".tar.gz", "a fixture must never be regenerated")
+	cmd := exec.CommandContext(t.Context(), "bash", "-c",
+		`tar --create --sparse --hole-detection=raw --sort=name --owner=0 --group=0 --numeric-owner -C "$0" . | gzip -9 -n`, dir)
+	out, err := os.Create(release + ".tar.gz")
+	require.NoError(t, err)
+	defer out.Close()
+	cmd.Stdout = out
+	require.NoError(t, cmd.Run())
+	b, err := json.Marshal(results)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(release+".json", b, 0o666))
+}
 
-// fixtureEnv is the environment variable that enables the recording of fixtures. TestMakeFixture
-// writes the data directory and the expected results to the directory that it names.
-const fixtureEnv = "DEUCALION_FIXTURE"
+// TestMakeBucket records a bucket with uploaded blocks and a backup.
+func TestMakeBucket(t *testing.T) {
+	out := outputDir(t)
+	bucket := t.TempDir()
+	config := filepath.Join(t.TempDir(), "bucket.yml")
+	require.NoError(t, os.WriteFile(config, fmt.Appendf(nil, "type: FILESYSTEM\nconfig: {directory: %q}\n", bucket), 0o600))
+	s := harness.Prepare(t, local.ClusterOptions{Nodes: 1, Flags: []string{
+		"--config.file=" + externalLabelsConfig(t), "--objstore.config-file=" + config,
+	}}).Nodes[0]
+	start(t, s)
+	harness.AwaitLevel(t, entry.Level, s)
+	for from := int64(0); from < 600; from += 60 {
+		send(t, s, &prompb.WriteRequest{Timeseries: testSeries(from, from+60)})
+	}
+	c := s.Client()
+	defer c.Close()
+	harness.Await(t, deadline, "the block uploads", func(ctx context.Context) error {
+		m, err := c.Metrics(ctx)
+		if err == nil && m.Sum("deucalion_ship_until_timestamp_seconds") < float64(base/1000+8*3600) {
+			err = errNotYet
+		}
+		return err
+	})
+	runCommand(t, "backup", "--to="+bucket, "--url=http://"+s.Addr)
+	pack(t, filepath.Join(out, "bucket"), bucket, upgrade.Results{Data: readAll(t, s)})
+}
 
-const replicaLabelFlag = "--web.remote-write-receiver.replica-label=prometheus_replica"
+// playScripts sends the steps that belong to the snapshot, or else those that belong to the log. It
+// interleaves the runs so that none finds the clock ahead of its own samples.
+func playScripts(t *testing.T, s *local.Server, snapshot bool) {
+	t.Helper()
+	type write struct {
+		clock  int64
+		series []prompb.TimeSeries
+	}
+	var writes []write
+	for _, r := range scriptRuns(t) {
+		for i, step := range r.all {
+			if i < r.inSnapshot != snapshot {
+				continue
+			}
+			w := write{clock: r.timestamp(step.newest)}
+			for _, name := range step.series {
+				w.series = append(w.series, prompb.TimeSeries{
+					Labels:  r.labels(name, "prometheus_replica", step.replica),
+					Samples: []prompb.Sample{{Timestamp: r.timestamp(step.second), Value: step.value}},
+				})
+			}
+			writes = append(writes, w)
+		}
+	}
+	slices.SortStableFunc(writes, func(a, b write) int { return cmp.Compare(a.clock, b.clock) })
+	for _, w := range writes {
+		send(t, s, &prompb.WriteRequest{Timeseries: w.series})
+	}
+}
+
+// TestMakeElections records a data directory with the runs of all election scripts. Only
+// test/tools/scripts/fixture.sh runs it.
+func TestMakeElections(t *testing.T) {
+	out := outputDir(t)
+	s := prepareNodeWithFlags(t, []string{replicaLabelFlag})
+	start(t, s)
+	harness.AwaitLevel(t, entry.Level, s)
+	playScripts(t, s, true)
+	require.NoError(t, s.Stop()) // A clean shutdown takes a snapshot.
+	start(t, s)
+	snapshots := snapshotDirs(t, s.Dir)
+	playScripts(t, s, false)
+	results := queryResults(t, s)
+	require.NoError(t, s.Kill())
+	require.Equal(t, snapshots, snapshotDirs(t, s.Dir), "the later steps must be only in the log")
+	checkScripts(t, results.Data)
+	require.NoError(t, os.RemoveAll(filepath.Join(s.Dir, "live")))
+	pack(t, filepath.Join(out, "elections"), s.Dir, results)
+}
+
+// outputDir returns the directory from which fixture.sh collects the recordings of a release.
+func outputDir(t *testing.T) string {
+	dir := os.Getenv("DEUCALION_FIXTURE")
+	require.NotEmpty(t, dir, "run test/tools/scripts/fixture.sh")
+	return dir
+}
 
 // TestMakeFixture records the data directory of a release. Only test/tools/scripts/fixture.sh runs it.
 func TestMakeFixture(t *testing.T) {
-	out := os.Getenv(fixtureEnv)
-	if out == "" {
-		t.Skip("only for test/tools/scripts/fixture.sh")
-	}
+	out := outputDir(t)
 	most, early, config := newEndpoints(t)
 	s := prepareNodeWithFlags(t, []string{"--enable-feature=st-storage", replicaLabelFlag}, config)
 	start(t, s)
-	awaitLevel(t, s)
+	harness.AwaitLevel(t, entry.Level, s)
 	importBlock(t, s, "old", -30*60)
 	writeSamples(t, s, 0, 100)
 	// Idle for an hour by the end of these writes, but too new for a retention cutoff to drop it first.
@@ -130,23 +219,6 @@ func awaitForgotten(t *testing.T, s *local.Server) {
 		resp, err := c.Get(ctx, "/metrics", nil)
 		if err == nil && !bytes.Contains(resp.Body, []byte(`deucalion_fsm_entries_applied_total{kind="forget"}`)) {
 			err = errNotYet
-		}
-		return err
-	})
-}
-
-// awaitLevel waits until s has reached the highest log format level that this version supports.
-func awaitLevel(t *testing.T, s *local.Server) {
-	t.Helper()
-	c := s.Client()
-	defer c.Close()
-	harness.Await(t, deadline, "the highest log format level", func(ctx context.Context) error {
-		var status struct {
-			Level uint32 `json:"level"`
-		}
-		err := c.Data(ctx, "/api/v1/cluster", nil, &status)
-		if err == nil && status.Level != entry.Level {
-			err = fmt.Errorf("%w: %d", errNotYet, status.Level)
 		}
 		return err
 	})

@@ -3,16 +3,15 @@
 
 //go:build e2e
 
-package haproxy_test
+package upgrade_test
 
 import (
-	"os"
-	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
@@ -58,25 +57,20 @@ func (x *termCounter) check(when string) {
 // heartbeats keep the followers from starting an election and the leader from stepping down, so the
 // timeouts of the two versions must fit together.
 func TestIdleRollingUpgrade(t *testing.T) {
+	fromReleases(t, testIdleRollingUpgrade, framework.LastRelease)
+}
+
+func testIdleRollingUpgrade(t *testing.T, previous string) {
 	// idleTime is several election timeouts of an earlier release, and spans the interval at which a
 	// leader commits a heartbeat entry.
 	const idleTime = 6 * time.Second
-	previous := os.Getenv(previousEnv)
-	if previous == "" {
-		t.Skip(`needs the binary of an earlier release; run "make upgrade"`)
-	}
-	link := filepath.Join(t.TempDir(), "deucalion")
-	require.NoError(t, os.Symlink(previous, link))
-	c := harness.Prepare(t, local.ClusterOptions{Bin: link})
-	harness.Start(t, c)
-	awaitMembers(t, c)
+	c := startRelease(t, previous)
 	terms := countTerms(t, c)
-	require.NoError(t, os.Remove(link))
-	require.NoError(t, os.Symlink(os.Getenv("DEUCALION_BIN"), link))
 	last := c.Nodes[len(c.Nodes)-1]
 	for _, n := range c.Nodes {
 		terms.stop(n)
-		harness.Start(t, c)
+		harness.Upgrade(t, n)
+		harness.Start(t, c) // Waits for the other nodes too.
 		terms.check("after the upgrade of " + n.Name)
 		if n == last {
 			break

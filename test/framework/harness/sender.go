@@ -1,14 +1,11 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-//go:build e2e
-
-package haproxy_test
+package harness
 
 import (
 	"context"
 	"errors"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -16,39 +13,35 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/test/framework/client"
-	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
-// sender is a Prometheus that scrapes itself and remote-writes to the load balancer.
-type sender struct {
+// Sender is a Prometheus that scrapes itself and remote-writes to the load balancer.
+type Sender struct {
 	*local.Stock
 	send string // The configuration without the scrape job.
 }
 
-// startSender starts Debian's Prometheus.
-func startSender(t *testing.T, b *balancer) *sender {
+// StartSender starts Debian's Prometheus.
+func StartSender(t *testing.T, b *Balancer) *Sender {
 	t.Helper()
-	if _, err := exec.LookPath("prometheus"); err != nil {
-		t.Skip("prometheus is not installed; run test/tools/scripts/debian-prometheus.sh")
-	}
-	s := &sender{send: "global: {external_labels: {sender: stock}}\nremote_write: [{url: 'http://" + b.Addr + "/api/v1/write'}]\n"}
-	s.Stock = harness.Stock(t, local.StockOptions{Config: s.send})
+	s := &Sender{send: "global: {external_labels: {sender: stock}}\nremote_write: [{url: 'http://" + b.Addr + "/api/v1/write'}]\n"}
+	s.Stock = Stock(t, local.StockOptions{Bin: Installed(t, "prometheus"), Config: s.send})
 	require.NoError(t, s.Configure(s.send+
 		"scrape_configs: [{job_name: self, scrape_interval: 1s, static_configs: [{targets: ['"+s.Addr+"']}]}]\n"))
 	require.NoError(t, s.Reload())
 	return s
 }
 
-// finish stops scraping, and checks that no sample failed to send and that every node has all
+// Finish stops scraping, and checks that no sample failed to send and that every node has all
 // samples.
-func (s *sender) finish(t *testing.T, c *local.Cluster) {
+func (s *Sender) Finish(t *testing.T, c *local.Cluster) {
 	t.Helper()
 	require.NoError(t, s.Configure(s.send))
 	require.NoError(t, s.Reload())
 	cl := s.Client()
 	defer cl.Close()
-	harness.Await(t, time.Minute, "the last scrape", func(ctx context.Context) error {
+	Await(t, time.Minute, "the last scrape", func(ctx context.Context) error {
 		var targets struct{ ActiveTargets []any }
 		err := cl.Data(ctx, "/api/v1/targets", nil, &targets)
 		if err == nil && len(targets.ActiveTargets) > 0 {
@@ -62,7 +55,7 @@ func (s *sender) finish(t *testing.T, c *local.Cluster) {
 	for _, n := range c.Nodes {
 		reader := n.Client().At(client.Linearizable)
 		defer reader.Close()
-		harness.Await(t, time.Minute, "samples of the sender on "+n.Name, func(ctx context.Context) error {
+		Await(t, time.Minute, "samples of the sender on "+n.Name, func(ctx context.Context) error {
 			got, err := reader.ReadAll(ctx)
 			if err != nil {
 				return err

@@ -3,7 +3,7 @@
 
 //go:build e2e
 
-package history_test
+package upgrade_test
 
 import (
 	"context"
@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/test/framework/buckettest"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
@@ -23,14 +24,14 @@ import (
 // The previous release finished a migration, and its retention dropped half of the samples. After
 // an upgrade with a longer retention, they are imported again.
 func TestMigrationOfEarlierVersion(t *testing.T) {
-	old := os.Getenv("DEUCALION_PREVIOUS_BIN")
-	if old == "" {
-		t.Skip("DEUCALION_PREVIOUS_BIN is not set")
-	}
-	o := local.ClusterOptions{Nodes: 1, Dir: t.TempDir(), Bin: old, Flags: []string{"--storage.tsdb.retention.time=3h"}}
+	fromReleases(t, testMigrationOfEarlierVersion, release02)
+}
+
+func testMigrationOfEarlierVersion(t *testing.T, previous string) {
+	o := local.ClusterOptions{Nodes: 1, Dir: t.TempDir(), Bin: previous, Flags: []string{"--storage.tsdb.retention.time=3h"}}
 	c := harness.Prepare(t, o)
 	want := client.Data{}
-	writePrometheusDir(t, c.Nodes[0].Dir, 0, "own", want)
+	buckettest.WritePrometheusDir(t, c.Nodes[0].Dir, 0, "own", want)
 	harness.Start(t, c)
 	harness.Await(t, time.Minute, "the migration to finish", func(context.Context) error {
 		log, err := os.ReadFile(c.Nodes[0].Log)
@@ -52,11 +53,5 @@ func TestMigrationOfEarlierVersion(t *testing.T) {
 	o.Bin, o.Flags = "", []string{"--storage.tsdb.retention.time=1d"}
 	c = harness.Prepare(t, o)
 	harness.Start(t, c)
-	harness.Await(t, time.Minute, "all samples to be imported again", func(ctx context.Context) error {
-		have, err := c.Nodes[0].Client().ReadAll(ctx)
-		if diff := client.Diff(want, have, 5); err == nil && len(diff) > 0 {
-			err = errors.New(strings.Join(diff, "\n"))
-		}
-		return err
-	})
+	buckettest.AwaitSamples(t, "all samples to be imported again", want, c.Nodes[0].Client().ReadAll)
 }

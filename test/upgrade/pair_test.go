@@ -3,43 +3,30 @@
 
 //go:build e2e
 
-package pairs_test
+package upgrade_test
 
 import (
 	"context"
 	"fmt"
-	"os"
-	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
-	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
-const replicaLabelFlag = "--web.remote-write-receiver.replica-label"
-
-// TestUpgradeWithHAPair replaces the nodes of the binary DEUCALION_PREVIOUS_BIN one by one while an
-// HA pair writes. If that version deduplicates, deduplication never pauses. If it does not, the
-// replica label is stored until its last node is gone, regardless of the flags of the upgraded nodes.
+// TestUpgradeWithHAPair replaces the nodes one by one while an HA pair writes. Deduplication must
+// never pause.
 func TestUpgradeWithHAPair(t *testing.T) {
-	previous := os.Getenv("DEUCALION_PREVIOUS_BIN")
-	if previous == "" {
-		t.Skip("DEUCALION_PREVIOUS_BIN is not set")
-	}
-	start := filepath.Join(t.TempDir(), "deucalion")
-	require.NoError(t, os.Symlink(previous, start))
-	const flag = replicaLabelFlag + "=replica"
-	options, newFlag, series := local.ClusterOptions{Bin: start}, flag, 2
-	if harness.HasFlag(t, previous, replicaLabelFlag) {
-		options.Flags, newFlag, series = []string{flag}, "", 1
-	}
-	c := harness.Prepare(t, options)
-	harness.Start(t, c)
+	fromReleases(t, testUpgradeWithHAPair, framework.LastRelease, framework.OlderFormat)
+}
+
+func testUpgradeWithHAPair(t *testing.T, previous string) {
+	c := startRelease(t, previous, replicaLabelFlag)
 	nodes := harness.Clients(t, c.Nodes)
 
 	// write writes a series from both replicas, each to a different node, and returns the stored
@@ -47,7 +34,7 @@ func TestUpgradeWithHAPair(t *testing.T) {
 	write := func(ctx context.Context, name string) (client.Data, error) {
 		for i, by := range []string{"a", "b"} {
 			row := prompb.TimeSeries{
-				Labels:  client.Labels("__name__", name, "replica", by),
+				Labels:  client.Labels("__name__", name, "prometheus_replica", by),
 				Samples: []prompb.Sample{{Timestamp: time.Now().UnixMilli(), Value: 1}},
 			}
 			if err := nodes[i].Write(ctx, []prompb.TimeSeries{row}); err != nil {
@@ -62,7 +49,7 @@ func TestUpgradeWithHAPair(t *testing.T) {
 		harness.Await(t, time.Minute, "a write", func(ctx context.Context) error {
 			data, err := write(ctx, name)
 			if err == nil {
-				require.Len(t, data, series, name)
+				require.Len(t, data, 1, name)
 			}
 			return err
 		})
@@ -82,30 +69,20 @@ func TestUpgradeWithHAPair(t *testing.T) {
 		})
 		return name
 	}
-	early := client.Labels("__name__", "before", "replica", "a")
-	if series == 1 {
-		deduplicated() // The leader must have replicated the setting.
-		early = client.Labels("__name__", "before")
-	}
+	deduplicated() // The leader must have replicated the setting.
 	both("before")
-	require.NoError(t, os.Remove(start))
-	require.NoError(t, os.WriteFile(start, []byte("#!/bin/sh\nexec \"$DEUCALION_BIN\" \"$@\" "+newFlag+"\n"), 0o700))
 	for i, n := range c.Nodes {
 		if i > 0 {
 			both("with_" + c.Nodes[i-1].Name)
 		}
-		require.NoError(t, n.Stop())
-		require.NoError(t, n.Start())
-		harness.WaitReady(t, n)
+		harness.Upgrade(t, n)
 	}
-	if series == 1 {
-		both("with_all")
-	}
+	both("with_all")
 	name := deduplicated()
 	for _, n := range c.Nodes {
 		data := harness.ReadAll(t, n)
 		require.Len(t, data[client.Key(client.Labels("__name__", name))], 1)
-		require.Len(t, data[client.Key(early)], 1, "earlier samples must be kept")
+		require.Len(t, data[client.Key(client.Labels("__name__", "before"))], 1, "earlier samples must be kept")
 	}
 	harness.Same(t, c)
 }

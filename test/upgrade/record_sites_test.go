@@ -1,0 +1,292 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build e2e && record
+
+package upgrade_test
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/test/framework"
+	"github.com/deucaliondb/deucalion/test/framework/buckettest"
+	"github.com/deucaliondb/deucalion/test/framework/client"
+	"github.com/deucaliondb/deucalion/test/framework/fake"
+	"github.com/deucaliondb/deucalion/test/framework/harness"
+)
+
+// TestMakeCatalog records catalogRelease with this tree's binary.
+func TestMakeCatalog(t *testing.T) {
+	s := newSite(t)
+	s.sidecar("foreign", -8*day, "orders")
+	s.sidecar("foreign, masked", -6*day, "orders", "secret")
+	kept := s.sidecar("adopted", -4*day, "orders")
+	rewritten := s.sidecar("adopted, retired", -2*day, "orders", "secret")
+	s.restart("", s.bucketFlag())
+	s.write(0, 2*day+13*hour, "orders", "secret")
+	s.awaitCompacted(2 * day)
+	runCommand(t, "bucket", "adopt", "--yes", "--block="+kept, "--block="+rewritten, "--url=http://"+s.node.Addr)
+	s.delete("secret")
+	buckettest.AwaitListed(t, s.node, map[string]string{rewritten: catalogStates["adopted, retired"]})
+	s.awaitCompacted(2 * day)
+	s.restart("", s.bucketFlag())
+	s.write(3*day, 5*day, "orders")
+	s.awaitCompacted(4*day + 2*hour)
+
+	blocks, err := buckettest.Blocks(s.bucket)
+	require.NoError(t, err)
+	for id, b := range blocks {
+		if b.Origin() == nil {
+			continue
+		}
+		role := "own"
+		if b.Origin().Adopted {
+			role = "adopted"
+		}
+		if b.Mark != nil {
+			role += ", retired"
+		}
+		s.Blocks[role] = append(s.Blocks[role], id)
+	}
+	buckettest.AwaitListed(t, s.node, s.listing(catalogStates))
+	require.Empty(t, client.Diff(s.Data, readAll(t, s.node), 10))
+	s.save(catalogRelease)
+}
+
+// TestMakeLineage records lineageRelease with this tree's binary. TMPDIR must be on a file system
+// that nothing else writes to.
+func TestMakeLineage(t *testing.T) {
+	const (
+		labelBytes = 8 << 20
+		indexBytes = 2 * labelBytes
+		// The next log segment, the cached index, and space for a part but not for the whole block.
+		headroom = 64<<20 + indexBytes + indexBytes/2
+	)
+	s := newSite(t)
+	orders, bulk := sparse(0, day, "orders"), sparse(0, 1, "bulk")
+	bulk[0].Labels = client.Labels("__name__", "bulk", "padding", strings.Repeat("x", labelBytes))
+	buckettest.Add(s.Data, eu1, orders...)
+	block := buckettest.Sidecar{Labels: eu1, From: base, To: base + 2*day, Series: slices.Concat(orders, bulk, sparse(day, day+1, "secret"))}
+	original := block.Upload(t, s.bucket)
+	block.Series = sparse(0, day, "orders")
+	for i := range block.Series[0].Samples {
+		block.Series[0].Samples[i].Value = -1
+	}
+	s.Blocks["original"], s.Blocks["rival"] = []string{original}, []string{block.Upload(t, s.bucket)}
+	s.restart("", s.bucketFlag())
+	buckettest.AwaitListed(t, s.node, map[string]string{original: "foreign +ok"})
+	runCommand(t, "bucket", "adopt", "--yes", "--block="+original, "--url=http://"+s.node.Addr)
+	s.write(3*day, 3*day+1, "orders")
+	runCommand(t, "backup", "--to="+s.bucket, "--url=http://"+s.node.Addr)
+
+	free, _, err := durable.DiskSpace(s.dir)
+	require.NoError(t, err)
+	s.restart("", s.bucketFlag(), fmt.Sprintf("--storage.min-free=%dB", free-headroom))
+	s.delete("bulk")
+	buckettest.AwaitListed(t, s.node, map[string]string{original: "adopted +superseded, removal after .*"})
+	s.restart("", s.bucketFlag())
+	s.delete("secret")
+	s.awaitBlocks("the mark of the last part", func(_ string, b buckettest.Block) bool { return b.MinTime != base+day || b.Mark != nil })
+
+	blocks, err := buckettest.Blocks(s.bucket)
+	require.NoError(t, err)
+	for _, id := range slices.Sorted(maps.Keys(blocks)) {
+		b := blocks[id]
+		if o := b.Origin(); o != nil && o.Lineage.PartOf.String() == original {
+			s.Blocks["parts"] = append(s.Blocks["parts"], id)
+		}
+	}
+	require.Len(t, s.Blocks["parts"], 3)
+	require.Empty(t, client.Diff(s.Data, readAll(t, s.node), 10))
+	s.save(lineageRelease)
+}
+
+// TestMakeMarks records marksRelease with the binary of 0.2.0.
+func TestMakeMarks(t *testing.T) {
+	old := harness.Build(t, framework.Release(release02))
+	s := newSite(t)
+	s.restart(old)
+	s.write(0, 8*day, "orders", "secret")
+	s.write(8*day, 11*day, "orders")
+	s.sidecar(replacedWrongly, 4*day, "orders", "payments")
+	s.sidecar(replacedWrongly, 6*day, "orders", "payments", "secret")
+	s.restart(old, s.bucketFlag())
+	s.awaitCompacted(10 * day)
+
+	// These blocks are added later because they would have made the node upload the first four
+	// days.
+	s.sidecar(deletedSidecar, -6*day, "orders", "secret")
+	s.sidecar(expiredSidecar, -4*day, "orders")
+	s.sidecar(deletedSidecar, -2*day, "orders", "secret")
+	s.restart(old, s.bucketFlag())
+	buckettest.AwaitSamples(t, "the older blocks", between(s.Data, -6*day, 0), func(ctx context.Context) (client.Data, error) {
+		all, err := s.node.Client().ReadAll(ctx)
+		return between(all, -6*day, 0), err
+	})
+	before, err := buckettest.Blocks(s.bucket)
+	require.NoError(t, err)
+	s.delete("secret")
+	s.awaitCompacted(10 * day)
+
+	s.restart(old, s.bucketFlag(), fmt.Sprintf("--objstore.retention=%.0fh", time.Since(time.UnixMilli(base-day)).Hours()))
+	s.awaitBlocks("the expiry", func(_ string, b buckettest.Block) bool { return b.Mark != nil || b.MaxTime > base-day })
+	s.restart(old, s.bucketFlag())
+	s.write(11*day, 11*day+1, "orders") // This sample is only in the Raft log.
+	s.awaitCompacted(10*day + 14*hour)
+
+	blocks, err := buckettest.Blocks(s.bucket)
+	require.NoError(t, err)
+	for id, b := range blocks {
+		require.False(t, b.MinTime >= base && b.MinTime < base+4*day, "the first days must not be uploaded")
+		role := deletedOwn
+		switch {
+		case b.Origin() == nil:
+			require.NotNil(t, b.Mark)
+			continue
+		case b.Mark == nil:
+			continue
+		case b.Mark.UnprovenExpiry():
+			role = expiredOwn
+		case before[id].Mark != nil:
+			role = compactedOwn
+		}
+		s.Blocks[role] = append(s.Blocks[role], id)
+	}
+	require.Len(t, s.Blocks, 6)
+	require.NotContains(t, readAll(t, s.node), keyOf("payments"), "the old binary must have the bug that loses samples")
+	s.save(marksRelease)
+}
+
+// TestMakeScrapeMembers records membersRelease with this tree's binary.
+func TestMakeScrapeMembers(t *testing.T) {
+	s := newSite(t)
+	s.restart("")
+	s.awaitScrapeMember(1)
+	s.restart("")
+	s.awaitScrapeMember(membersVersion)
+	s.save(membersRelease)
+}
+
+// TestMakeOutage records outageRelease with the binary in DEUCALION_BIN.
+func TestMakeOutage(t *testing.T) {
+	targets := fake.StaticTargets("answer 42\n")
+	t.Cleanup(targets.Close)
+	c := prepareOutage(t, targets.ScrapeConfig("j", 1))
+	harness.Start(t, c)
+	time.Sleep(5 * time.Second)
+	for _, n := range c.Nodes[:2] {
+		require.NoError(t, n.Kill())
+	}
+	time.Sleep(15 * time.Second)
+	now := time.Now().UnixMilli()
+	data := outage{now, scraped(t, c.Nodes[2], now)}
+	require.Greater(t, len(data.Scraped), 10)
+	require.NoError(t, c.Nodes[2].Kill())
+	all := t.TempDir()
+	for _, n := range c.Nodes {
+		require.NoError(t, os.RemoveAll(filepath.Join(n.Dir, "live")))
+		require.NoError(t, os.CopyFS(filepath.Join(all, n.Name), os.DirFS(n.Dir)))
+	}
+	pack(t, outageRelease, all, data)
+}
+
+// expire removes the samples of a metric before a time from the expected data, and waits for the node
+// to do the same.
+func (s *site) expire(name string, before int64) {
+	s.Data[keyOf(name)] = between(s.Data, before, 100*day)[keyOf(name)]
+	buckettest.AwaitSamples(s.t, "the samples to expire", s.Data, s.node.Client().ReadAll)
+}
+
+func (s *site) endGracePeriod() {
+	resp, err := s.node.Client().Post(s.t.Context(), "/api/v1/admin/tsdb/clean_tombstones", nil)
+	require.NoError(s.t, err)
+	require.NoError(s.t, resp.Err())
+}
+
+// TestMakeGracePeriod records graceRelease with this tree's binary.
+func TestMakeGracePeriod(t *testing.T) {
+	s := newSite(t)
+	s.restart("", s.bucketFlag())
+	s.write(0, 3*day+1, "orders", "debug")
+	s.awaitCompacted(2 * day)
+	all := maps.Clone(s.Data)
+	for _, name := range []string{"orders", "debug"} {
+		s.restart("", s.bucketFlag(), policyFlag(t, "rules: [{match: "+name+", retention: 1d}]"))
+		s.expire(name, 2*day)
+		s.Data = maps.Clone(all)
+	}
+	s.save(graceRelease)
+}
+
+// TestMakeUndoWindow records undoRelease with this tree's binary.
+func TestMakeUndoWindow(t *testing.T) {
+	s := newSite(t)
+	s.restart("")
+	s.write(0, 3*day+1, "orders")
+	all := maps.Clone(s.Data)
+	s.retention = "2d"
+	s.restart("")
+	s.expire("orders", day)
+	s.retention = "1d"
+	s.restart("")
+	s.expire("orders", 2*day)
+	s.Data = all
+	s.save(undoRelease)
+}
+
+// TestMakePolicy records policyRelease with this tree's binary.
+func TestMakePolicy(t *testing.T) {
+	s := newSite(t)
+	s.restart("", s.bucketFlag())
+	s.write(0, 5*day+1, "orders", "debug", "trace")
+	s.awaitCompacted(4 * day)
+	s.restart("", s.bucketFlag(), policyFlag(t, `rules: [{match: orders, retention: forever}, {match: '{__name__=~"orders|trace"}', retention: 1d}]`))
+	s.expire("trace", 4*day)
+	s.endGracePeriod()
+	time.Sleep(5 * time.Second) // For the rewrites in the bucket.
+	s.restart("", s.bucketFlag(), policyFlag(t, recordedPolicy), "--web.enable-rules-api")
+	s.expire("debug", 3*day)
+	s.endGracePeriod()
+	resp, err := s.node.Client().Do(t.Context(), "POST", "/config/v1/rules/team%2Fa", nil, []byte("{name: größe, rules: [{alert: Never, expr: absent_metric > 0}]}"))
+	require.NoError(t, err)
+	require.NoError(t, resp.Err())
+	time.Sleep(5 * time.Second)
+	s.restart("", s.bucketFlag(), policyFlag(t, recordedPolicy))
+	s.write(5*day+12*hour, 5*day+13*hour, "orders", "debug")
+	s.expire("debug", 3*day+12*hour)
+	s.save(policyRelease)
+}
+
+// save kills the node and records the site as a fixture.
+func (s *site) save(release string) {
+	require.NoError(s.t, s.node.Kill())
+	require.NoError(s.t, os.RemoveAll(filepath.Join(s.node.Dir, "live")))
+	all := s.t.TempDir()
+	require.NoError(s.t, os.CopyFS(filepath.Join(all, filepath.Base(s.node.Dir)), os.DirFS(s.node.Dir)))
+	require.NoError(s.t, os.CopyFS(filepath.Join(all, "bucket"), os.DirFS(s.bucket)))
+	require.NoError(s.t, os.MkdirAll(filepath.Dir(release), 0o777))
+	pack(s.t, release, all, s.siteRecord)
+}
+
+// sidecar uploads a two-day block as a Thanos sidecar would, records it under role and returns its
+// ULID.
+func (s *site) sidecar(role string, from int64, names ...string) string {
+	series := sparse(from, from+2*day, names...)
+	id := buckettest.Sidecar{
+		Labels: map[string]string{"cluster": "eu1", "replica": "a"}, From: base + from, To: base + from + 2*day, Series: series,
+	}.Upload(s.t, s.bucket)
+	buckettest.Add(s.Data, eu1, series...)
+	s.Blocks[role] = append(s.Blocks[role], id)
+	return id
+}
