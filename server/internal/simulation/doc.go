@@ -38,6 +38,8 @@
 //   - TestLives injects partitions, crashes, power loss, and disk and clock faults. In between come
 //     slow faults: slow or paused disks and starved CPUs on one node or all, large packets that
 //     vanish while heartbeats pass, and connections that a firewall has forgotten.
+//   - TestMixedFaults is a fixed scenario with the load and the checks of TestLives. Its partitions
+//     last until the leader is replaced.
 //   - The TestPatience tests are fixed scenarios for the slow faults, a silent leader, and a follower
 //     that accepts no connections. They bound the elections, and require that a cluster which cannot
 //     commit replaces its leader or is not ready.

@@ -40,7 +40,8 @@ var lowDiskEvents = []struct {
 }
 
 // TestLowDisks makes every number of disks low, and critical, in the order of a seed. It has its own
-// runs, so that it does not change the faults of the seeds of TestLives.
+// runs, so that it does not change the faults of the seeds of TestLives. The short form has only
+// the phases that affect all disks.
 func TestLowDisks(t *testing.T) {
 	for seed := range seeds(t) {
 		for _, nodes := range []int{1, 3} {
@@ -67,7 +68,11 @@ func runLowDisks(w *world, nodes int) {
 
 	var phases []shortage
 	rng := w.rng(12, 0)
-	for disks := 1; disks <= nodes; disks++ {
+	fewest := 1
+	if testing.Short() {
+		fewest = nodes
+	}
+	for disks := fewest; disks <= nodes; disks++ {
 		critical := []int64{0, minFree / 4}[rng.IntN(2)]
 		phases = append(phases, shortage{disks, minFree * 7 / 8}, shortage{disks, critical})
 	}

@@ -75,7 +75,7 @@ type world struct {
 
 // simulate runs a cluster through the faults of seed that have the given indexes.
 func simulate(t *testing.T, seed uint64, faults []int) {
-	inWorld(t, seed, len(faults), func(w *world) { w.runFaults(faults) })
+	inWorld(t, seed, len(faults), func(w *world) { w.runFaults(faults, w.injectFault) })
 }
 
 // inWorld calls play with a new world, in simulated time. faults is only used for logging.
@@ -153,7 +153,9 @@ func (w *world) peers() []string {
 	return w.addresses()
 }
 
-func (w *world) runFaults(faults []int) {
+// runFaults calls inject for each of the faults while a cluster is under load, and checks all
+// invariants.
+func (w *world) runFaults(faults []int, inject func(i int)) {
 	w.slowFaults = true
 	x := &weather{w: w}
 	defer x.serve()()
@@ -177,7 +179,7 @@ func (w *world) runFaults(faults []int) {
 	l := startLoad(w, 6, 3)
 	defer l.finish()
 	for _, i := range faults {
-		w.injectFault(i)
+		inject(i)
 		if w.Failed() {
 			return
 		}
