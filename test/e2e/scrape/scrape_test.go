@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/test/framework/fake"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
@@ -29,19 +30,17 @@ const (
 	interval = 4 * time.Second
 	// waitTimeout limits each wait for an expected event.
 	waitTimeout = 2 * time.Minute
-	// detection is an upper bound on the time that the other nodes need to detect a dead node.
-	detection = 20 * time.Second
-	// takeoverDelay is an upper bound on the time that a node needs to start scraping the targets
-	// that it took over, including the latency of the request.
-	takeoverDelay = interval / 2
+	// lateness is how long after its slot a scrape may reach the target. It is less than an interval,
+	// so that a missed scrape cannot pass for a late one.
+	lateness = interval / 2
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
-// suite is a cluster that scrapes a farm.
+// suite is a cluster that scrapes a farm of targets.
 type suite struct {
 	*testing.T
-	farm    *farm
+	farm    *fake.Targets
 	cluster *local.Cluster
 }
 
@@ -62,7 +61,9 @@ func start(t *testing.T) *suite {
 		"scrape_configs:\n- job_name: farm\n  proxy_from_environment: true\n"+
 		"  static_configs: [{targets: [%s]}]\n", interval, names())
 	require.NoError(t, os.WriteFile(path, []byte(yaml), 0o644))
-	s := &suite{t, newFarm(t), harness.Prepare(t, local.ClusterOptions{Flags: []string{"--config.file=" + path}})}
+	farm := fake.StaticTargets("answer 42\n")
+	t.Cleanup(farm.Close)
+	s := &suite{t, farm, harness.Prepare(t, local.ClusterOptions{Flags: []string{"--config.file=" + path}})}
 	for _, n := range s.cluster.Nodes {
 		s.startNode(n)
 	}
@@ -74,7 +75,7 @@ func start(t *testing.T) *suite {
 
 func (s *suite) startNode(n *local.Server) {
 	s.Helper()
-	require.NoError(s, n.Start(s.farm.proxy(n.Name)))
+	require.NoError(s, n.Start(s.farm.ProxyEnv(n.Name)))
 }
 
 // awaitOwners waits until each target is scraped by exactly one of the given nodes and each of
@@ -83,7 +84,7 @@ func (s *suite) awaitOwners(desc string, nodes ...string) map[string]string {
 	s.Helper()
 	var owners map[string]string
 	harness.Await(s.T, waitTimeout, desc, func(context.Context) (err error) {
-		if owners, err = s.farm.owners(); err != nil {
+		if owners, err = s.owners(); err != nil {
 			return err
 		}
 		if have := slices.Sorted(maps.Keys(count(owners))); !slices.Equal(have, nodes) {
@@ -92,6 +93,27 @@ func (s *suite) awaitOwners(desc string, nodes ...string) map[string]string {
 		return nil
 	})
 	return owners
+}
+
+// owners returns the node that scraped each target in the last 2.5 intervals. It returns an error
+// unless each target was scraped by exactly one node, at least twice. One scrape is not enough,
+// because a node that has just started may scrape a target once before leaving it to another node.
+func (s *suite) owners() (map[string]string, error) {
+	out := map[string]string{}
+	for target, scrapes := range s.farm.Since(time.Now().Add(-interval * 5 / 2)) {
+		for _, v := range scrapes {
+			if v.Node != scrapes[0].Node {
+				return nil, fmt.Errorf("%s was scraped by %s and %s", target, scrapes[0].Node, v.Node)
+			}
+		}
+		if len(scrapes) > 1 {
+			out[target] = scrapes[0].Node
+		}
+	}
+	if len(out) != targets {
+		return nil, fmt.Errorf("%d of %d targets were scraped twice", len(out), targets)
+	}
+	return out, nil
 }
 
 func count(owners map[string]string) map[string]int {
@@ -116,12 +138,10 @@ func TestFiveHundredTargets(t *testing.T) {
 	victim := s.cluster.Nodes[0]
 	require.NoError(t, victim.Kill())
 	died := time.Now()
-	s.awaitOwned(s.cluster.Nodes[1:])
-	known := time.Since(died)
-	require.Less(t, known, detection)
 	without := s.awaitOwners("two nodes to take over", "n2", "n3")
+	s.awaitOwned(s.cluster.Nodes[1:])
 	s.requireMoved(all, without, victim.Name)
-	s.requireTakenOver(victim.Name, died, known)
+	s.requireTakenOver(victim.Name, died)
 	s.requireOneAtATime(steady, all, without)
 	s.requireShown(without, s.cluster.Nodes[1:])
 
@@ -140,7 +160,7 @@ func TestFiveHundredTargets(t *testing.T) {
 	rest := s.awaitOwners("the two remaining nodes to take over", "n1", "n3")
 	s.requireMoved(all, rest, stopped.Name)
 	s.requireOneAtATime(steady, all, rest)
-	s.requireTakenOver(stopped.Name, left, 0)
+	s.requireTakenOver(stopped.Name, left)
 	// Stale markers are written 2.1 intervals after the last scrape.
 	time.Sleep(time.Until(left.Add(3 * interval)))
 	s.requireNeverStale(began)
@@ -201,22 +221,21 @@ func (s *suite) awaitOwned(nodes []*local.Server) {
 	})
 }
 
-// requireTakenOver checks that each target of the node gone was scraped again in its first scrape
-// slot after the other nodes detected the failure, which took the duration known. Only scrapes that
-// were due before then may be missed. On a busy machine, 10% of the targets may be later.
-func (s *suite) requireTakenOver(gone string, at time.Time, known time.Duration) {
+// requireTakenOver checks that no target of the node gone, which exited at the given time, missed
+// more than one scrape. docs/background/guarantees.md promises that such targets move at once, so
+// only a scrape that is due during the move may be lost.
+func (s *suite) requireTakenOver(gone string, at time.Time) {
 	s.Helper()
-	missed := (known + takeoverDelay + interval - 1) / interval
 	var gaps []time.Duration
 	var longest time.Duration
-	for target, visits := range s.farm.since(at.Add(-3 * interval)) {
+	for target, scrapes := range s.farm.Since(at.Add(-3 * interval)) {
 		var last, next time.Time
-		for _, v := range visits {
+		for _, v := range scrapes {
 			switch {
-			case v.node == gone:
-				last = v.at
+			case v.Node == gone:
+				last = v.At
 			case next.IsZero():
-				next = v.at
+				next = v.At
 			}
 		}
 		if last.IsZero() {
@@ -225,35 +244,32 @@ func (s *suite) requireTakenOver(gone string, at time.Time, known time.Duration)
 		require.False(s, next.IsZero(), "%s was never scraped again", target)
 		gaps, longest = append(gaps, next.Sub(last)), max(longest, next.Sub(at))
 	}
-	s.requireShort(gaps, (missed+1)*interval, fmt.Sprintf("scrape gaps (failure detected after %s)", known))
-	s.Logf("after %s, the loss of %s was detected; after %s, all targets had been scraped again; longest gap %s", known.Round(time.Millisecond), gone,
+	s.requireShort(gaps, 2*interval, "scrape gaps")
+	s.Logf("all targets of %s had been scraped again after %s; longest gap %s", gone,
 		longest.Round(time.Millisecond), slices.Max(gaps).Round(time.Millisecond))
 }
 
-// requireShort checks that the 90th percentile of times is at most bound plus takeoverDelay, and
-// that the maximum is at most bound plus waitTimeout.
+// requireShort checks that none of the times between two scrapes exceeds bound plus lateness.
 func (s *suite) requireShort(times []time.Duration, bound time.Duration, desc string) {
 	s.Helper()
 	slices.Sort(times)
 	require.NotEmpty(s, times, desc)
-	require.LessOrEqual(s, times[(len(times)-1)*9/10], bound+takeoverDelay, "%s: %v", desc, times)
-	require.LessOrEqual(s, times[len(times)-1], bound+waitTimeout, "%s: %v", desc, times)
+	require.LessOrEqual(s, times[len(times)-1], bound+lateness, "%s: %v", desc, times)
 }
 
 // requireOneAtATime checks that a target's old and new owner overlapped for at most one interval,
-// and that no other node scraped it. Both owners scrape in the same slots or slightly later. On a
-// busy machine, 10% of the scrapes may be much later.
+// and that no other node scraped it. Both owners scrape in the same slots or slightly later.
 func (s *suite) requireOneAtATime(since time.Time, before, after map[string]string) {
 	s.Helper()
 	var both []time.Duration
-	for target, visits := range s.farm.since(since) {
+	for target, scrapes := range s.farm.Since(since) {
 		var first, last time.Time
-		for _, v := range visits {
-			require.Contains(s, []string{before[target], after[target]}, v.node, target)
-			if v.node == before[target] {
-				last = v.at
+		for _, v := range scrapes {
+			require.Contains(s, []string{before[target], after[target]}, v.Node, target)
+			if v.Node == before[target] {
+				last = v.At
 			} else if first.IsZero() {
-				first = v.at
+				first = v.At
 			}
 		}
 		if !first.IsZero() {
