@@ -22,7 +22,7 @@ import (
 
 // TestRollingUpgrade upgrades one node at a time under load, and then enables a feature in a second
 // rolling restart. Clients of the load balancer must see no errors, and the only elections are
-// those in which a leader hands over before it stops.
+// those in which a leader hands over before it stops. With -short, the second restart is omitted.
 func TestRollingUpgrade(t *testing.T) {
 	const retention = "--storage.tsdb.retention.time=10y"
 	fromReleases(t, func(t *testing.T, previous string) {
@@ -67,7 +67,11 @@ func upgradeUnderLoad(t *testing.T, c *local.Cluster) {
 	harness.AwaitLevel(t, entry.Level, c.Nodes...)
 
 	// Enable a feature of the new version, again one node at a time.
-	for i := range c.Nodes {
+	var withFeature []*local.Server
+	if !testing.Short() {
+		withFeature = c.Nodes
+	}
+	for i := range withFeature {
 		restart(i, "--enable-feature=st-storage")
 		writeStart(t, c.Nodes[i])
 	}
@@ -77,8 +81,8 @@ func upgradeUnderLoad(t *testing.T, c *local.Cluster) {
 	s.Finish(t, c)
 	harness.CheckSamples(t, written, harness.Clients(t, c.Nodes))
 	harness.Same(t, c)
-	for _, n := range c.Nodes {
-		requireStarts(t, n, c.Nodes)
+	for _, n := range withFeature {
+		requireStarts(t, n, withFeature)
 	}
 }
 

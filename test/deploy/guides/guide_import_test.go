@@ -31,7 +31,7 @@ func TestImportGuide(t *testing.T) {
 		t.Skip(err)
 	}
 	harness.Installed(t, "prometheus")
-	net, err := netns.New(92, 2)
+	net, err := netns.Create(2)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, net.Close()) })
 	node, old := startMachine(t, net.Hosts[0]), startMachine(t, net.Hosts[1])

@@ -32,6 +32,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
@@ -64,10 +65,12 @@ func startKubernetes(t *testing.T, set *appsv1.StatefulSet) *kubernetes {
 
 	root, err := filepath.Abs("../../..")
 	require.NoError(t, err)
-	out, err := exec.CommandContext(t.Context(), "make", "--no-print-directory", "-C", root, "image-root").CombinedOutput()
-	require.NoError(t, err, "%s", out)
+	if _, prebuilt := os.LookupEnv(framework.PrebuiltEnv); !prebuilt {
+		out, err := exec.CommandContext(t.Context(), "make", "--no-print-directory", "-C", root, "image-root").CombinedOutput()
+		require.NoError(t, err, "%s", out)
+	}
 	k.image = filepath.Join(root, "bin/image/root")
-	k.net, err = netns.New(93, int(*k.set.Spec.Replicas))
+	k.net, err = netns.Create(int(*k.set.Spec.Replicas))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, k.net.Close()) })
 	k.api = httptest.NewUnstartedServer(http.HandlerFunc(k.serveAPI))

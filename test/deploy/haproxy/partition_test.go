@@ -7,7 +7,6 @@ package haproxy_test
 
 import (
 	"context"
-	"os"
 	"slices"
 	"testing"
 	"time"
@@ -27,14 +26,15 @@ type hosts struct {
 	cluster *local.Cluster
 }
 
-func startHosts(t *testing.T, number int, o local.ClusterOptions) *hosts {
+func startHosts(t *testing.T) *hosts {
 	t.Helper()
 	if err := netns.Check(); err != nil {
 		t.Skip(err)
 	}
-	net, err := netns.New(number, 3)
+	net, err := netns.Create(3)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, net.Close()) })
+	var o local.ClusterOptions
 	for _, h := range net.Hosts {
 		o.Hosts = append(o.Hosts, local.Host{Addr: h.Addr, Command: h.Command()})
 	}
@@ -81,7 +81,7 @@ func (h *hosts) heal(n *local.Server) error { return h.of(n).Filter("-F", "INPUT
 // TestBalancerCut partitions one node at a time under load: from the whole network, from the other
 // nodes, or from the leader only.
 func TestBalancerCut(t *testing.T) {
-	h := startHosts(t, 90, local.ClusterOptions{Bin: os.Getenv("DEUCALION_BIN")})
+	h := startHosts(t)
 	b := harness.StartBalancer(t, h.cluster.Nodes)
 	s := harness.StartSender(t, b)
 	const electionTimeout, maxStaleness = 5 * time.Second, 10 * time.Second // The defaults of the flags.

@@ -15,7 +15,6 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
@@ -54,16 +53,7 @@ func startVMAgent(t *testing.T, bin string, b *harness.Balancer) *local.Server {
 	flags := regexp.MustCompile(`(?m)^-remoteWrite\..*$`).FindAllString(text, -1)
 	require.Subset(t, flags, []string{"-remoteWrite.url=http://" + b.Addr + "/api/v1/write", "-remoteWrite.tmpDataPath=" + work})
 
-	var ports freeport.Ports
-	agent, err := local.NewProgram(bin, work, &ports, func(addr string) []string { return append(flags, "-httpListenAddr="+addr) })
-	require.NoError(t, err)
-	t.Cleanup(func() {
-		if err := agent.Kill(); err != nil {
-			t.Error(err)
-		}
-		ports.Release()
-		harness.InspectLog(t, agent.Name, agent.Log)
-	})
+	agent := harness.PrepareProgram(t, bin, func(addr string) []string { return append(flags, "-httpListenAddr="+addr) })
 	require.NoError(t, agent.Start())
 	harness.WaitReady(t, agent)
 	return agent

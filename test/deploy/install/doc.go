@@ -4,7 +4,7 @@
 // Package install runs the commands of the installation guide, and of the guides that build on it,
 // on Debian machines with systemd, ssh, sudo and apt. The machines are Docker containers.
 //
-// "make release-test" provides a Docker engine and these variables:
+// "make test-deploy RUN=install" provides a Docker engine and these variables:
 //
 //   - DEUCALION_PACKAGE: the path of the Debian package.
 //   - DEUCALION_PACKAGE_VERSION: the version that its binary must report.

@@ -21,7 +21,7 @@ const (
 
 func TestPackage(t *testing.T) {
 	if os.Getenv("DEUCALION_PACKAGE") == "" {
-		t.Skip(`DEUCALION_PACKAGE is not set; run "make release-test"`)
+		t.Skip(`DEUCALION_PACKAGE is not set; run "make test-deploy RUN=install"`)
 	}
 	image := importImage(t, os.Getenv("DEUCALION_DEBIAN_TREE"))
 	t.Run("defaults", func(t *testing.T) {

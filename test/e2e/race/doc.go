@@ -5,6 +5,6 @@
 // sees them: scraping, rules, notifications, remote_write, uploads to a bucket, HA deduplication,
 // island mode and the API. They must keep working through a reload and through changes of leader.
 //
-// "make race-nodes" sets DEUCALION_RACE=1, which builds the nodes with the race detector. A node
+// "make test-race" sets DEUCALION_RACE=1, which builds the nodes with the race detector. A node
 // exits on its first data race, and the test then fails with the report.
 package race
