@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package crashloop tests crash-loop protection. It injects a bug that crashes any node that runs a
+// Package crashloop tests crash-loop protection. A failpoint crashes any node that runs a
 // certain scrape, rule or query. At most two nodes may crash before the cluster quarantines that
 // work and continues without it.
 package crashloop

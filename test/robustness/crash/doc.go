@@ -10,8 +10,8 @@
 // check must pass.
 //
 // These environment variables control the test:
-//   - DEUCALION_RUNS is the number of crashes (4 by default, 100 in "make crash"). The
-//     failpoints take turns in random order.
+//   - DEUCALION_RUNS is the number of crashes (4 by default). The failpoints take turns in
+//     random order.
 //   - DEUCALION_SEED replaces the fixed seeds of internal/testkit/testseed.
 //   - DEUCALION_CRASH_POINTS lists the failpoints to choose from (all by default).
 //   - DEUCALION_RACE=1 runs the nodes with the race detector.
