@@ -65,7 +65,8 @@ func awaitLeader(ctx context.Context, nodes []*Node, term float64) (observation,
 }
 
 // probeDeposed writes through the successor of a partitioned leader. It then reads from the former
-// leader, until that node is an island and too stale for bounded reads.
+// leader, until that node is an island and too stale for bounded reads. It gives up at the first
+// wrong result, because a node that believes itself current may never become an island.
 func (n *Nemesis) probeDeposed(ctx context.Context, before observation, reads *sync.WaitGroup) error {
 	after, err := awaitLeader(ctx, n.System.others(before.leader), before.term)
 	if err != nil {
@@ -81,7 +82,7 @@ func (n *Nemesis) probeDeposed(ctx context.Context, before observation, reads *s
 	deposed := before.leader.Client()
 	defer deposed.Close()
 	var responses atomic.Int64
-	for {
+	for !n.registers.violated() {
 		// The reads overlap, because a correct node waits for a leader before it rejects one.
 		reads.Go(func() {
 			err := n.registers.readLinearizable(ctx, readyTimeout, probeClient, reg, deposed)
@@ -98,7 +99,8 @@ func (n *Nemesis) probeDeposed(ctx context.Context, before observation, reads *s
 		if o.islands > 0 && responses.Load() > 0 && tooStale {
 			n.registers.readBounded(ctx, readyTimeout, reg, deposed)
 			n.effects.add(Effects{Islands: o.islands, DeposedReads: int(responses.Load())})
-			return nil
+			break
 		}
 	}
+	return nil
 }

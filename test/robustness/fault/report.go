@@ -143,7 +143,9 @@ func (r *Report) summarize(floor float64) {
 		byName[one.Fault] = append(byName[one.Fault], one)
 		r.Effects.add(one.Effects)
 	}
-	r.addFindings(r.Effects.missing()...)
+	if r.Passed() { // A finding ends a run early.
+		r.addFindings(r.Effects.missing()...)
+	}
 	for _, f := range Faults() { // Keep the order of Faults.
 		if rounds := byName[f.Name]; rounds != nil {
 			r.Kinds = append(r.Kinds, sum(f.Name, rounds))

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/deucaliondb/deucalion/internal/testkit/filetest"
 	"github.com/deucaliondb/deucalion/test/framework"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/local"
@@ -85,7 +86,7 @@ func (s *System) open(o SystemOptions) (err error) {
 		return err
 	}
 	for i, server := range s.cluster.Nodes {
-		if err := mountTmpfs(server.Dir, diskSize); err != nil {
+		if err := filetest.MountTmpfs(server.Dir, "size="+diskSize); err != nil {
 			return fmt.Errorf("mount %s: %w", server.Dir, err)
 		}
 		s.mounted = append(s.mounted, server.Dir)
@@ -153,7 +154,7 @@ func (s *System) Close() error {
 		errs = append(errs, s.balancer.Kill())
 	}
 	for _, dir := range s.mounted {
-		errs = append(errs, unmount(dir))
+		errs = append(errs, filetest.Unmount(dir))
 	}
 	if s.net != nil {
 		errs = append(errs, s.net.Close())

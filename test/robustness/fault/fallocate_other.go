@@ -10,8 +10,4 @@ import (
 	"os"
 )
 
-func mountTmpfs(string, string) error { return errors.ErrUnsupported }
-
-func unmount(string) error { return errors.ErrUnsupported }
-
 func fallocate(*os.File, int64, int64) error { return errors.ErrUnsupported }
