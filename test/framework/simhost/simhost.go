@@ -2,7 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package simhost runs the shell commands of the guides on simulated machines. A script in
-// testdata/bin stands in for make. Callers must be packages directly below test/.
+// testdata/bin stands in for make. Callers must be packages two levels below test/.
 package simhost
 
 import (
