@@ -125,7 +125,7 @@ have minio || echo 'Warning: the S3 tests of "make test-all" need MinIO.' \
   'Install it, or install micromamba and run "make deps" again.' >&2
 absent=$(missing)
 if [ -n "$absent" ]; then
-  echo 'Install these programs with your package manager. "make test" works without them.' >&2
+  echo 'Install these programs with your package manager:' >&2
   awk -F= '{printf "  %-26s Debian 13 package: %s\n", $1, $NF}' <<<"$absent" >&2
   exit 1
 fi
