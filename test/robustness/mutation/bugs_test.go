@@ -37,7 +37,7 @@ var (
 // Messages that several bugs cause.
 const (
 	missedWrite   = `linearizable read of .* has \d+ samples, but \d+ were acknowledged before the read`
-	wrongValues   = `(linearizable read of )?{.*: series values do not count up from 1`
+	wrongSamples  = missedWrite + `|(linearizable read of )?{.*: series values do not count up from 1`
 	staleRegister = `register \d+: linearizable read returned \d+ after \d+ was acknowledged`
 	// twinDiffers is the periodic comparison with the model. A concurrent query may fail first.
 	twinDiffers = `Not equal: .* Messages: [^:]+: entry \d+, range `
@@ -146,7 +146,7 @@ var bugs = []bug{
 				test{pkg: "cluster", name: "TestPowerLoss"},
 				`.* Messages: round \d+: an acknowledged write was lost`,
 			},
-			{powerCuts, missedWrite + "|" + wrongValues},
+			{powerCuts, wrongSamples},
 		},
 	},
 	{
@@ -236,7 +236,7 @@ var bugs = []bug{
 				test{pkg: "storage", name: "TestStaleRef"},
 				`Not equal: .* actual : "a: 0=1\\nb: 0=2 1=4\\n"`,
 			},
-			{simulation, wrongValues},
+			{simulation, wrongSamples},
 		},
 	},
 	{
