@@ -33,7 +33,7 @@ type fault struct {
 	refuses bool
 }
 
-// ejectLimit is how long the load balancer may take to mark a failed node as down.
+// ejectLimit is how long the load balancer may take to stop sending requests to a failed node.
 const ejectLimit = 2 * time.Second
 
 // testFault injects f and recovers from it. Clients of the load balancer must see no errors,
@@ -54,17 +54,18 @@ func testFault(t *testing.T, b *harness.Balancer, c *local.Cluster, f fault, wri
 	var err error
 	var injected time.Time
 	begin := time.Now()
-	// Run concurrently, because a shutdown may be slow and the node must be marked as down when it
-	// starts.
+	// Run concurrently, because a shutdown may be slow and the node must get no new requests once
+	// it starts.
 	failing.Go(func() {
 		err = f.inject(victim)
 		injected = time.Now()
 	})
-	b.Await(t, i, "DOWN")
+	b.Await(t, i, "DOWN", "NOLB")
 	out := time.Since(begin)
+	b.Await(t, i, "DOWN")
 	failing.Wait()
 	require.NoError(t, err)
-	t.Logf("marked as down after %s", out.Round(time.Millisecond))
+	t.Logf("ejected after %s", out.Round(time.Millisecond))
 	w.Await(t, 20)
 	if f.refuses {
 		w.AllowDisconnect(injected, begin.Add(out))
@@ -73,7 +74,7 @@ func testFault(t *testing.T, b *harness.Balancer, c *local.Cluster, f fault, wri
 	b.Await(t, i, "UP")
 	w.Await(t, 20)
 	w.Stop(t)
-	require.LessOrEqual(t, out, f.notice+ejectLimit, "time until the node was marked as down")
+	require.LessOrEqual(t, out, f.notice+ejectLimit, "time until the node got no new requests")
 }
 
 // TestBalancer kills, pauses and stops one node at a time under load. It does not run in parallel,

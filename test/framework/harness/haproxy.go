@@ -86,12 +86,13 @@ func (b *Balancer) status(ctx context.Context, node int) (string, error) {
 	return "", fmt.Errorf("no node%d in %s", node+1, resp.Body)
 }
 
-// Await waits until the node with the given index has the status UP or DOWN.
-func (b *Balancer) Await(t *testing.T, node int, want string) {
+// Await waits until the node with the given index has one of the wanted statuses: UP, DOWN, or NOLB,
+// in which it finishes its requests but gets no new ones.
+func (b *Balancer) Await(t *testing.T, node int, want ...string) {
 	t.Helper()
 	Await(t, time.Minute, fmt.Sprintf("node%d to be %s", node+1, want), func(ctx context.Context) error {
 		got, err := b.status(ctx, node)
-		if err == nil && got != want {
+		if err == nil && !slices.Contains(want, got) {
 			err = fmt.Errorf("status is %s", got)
 		}
 		return err
