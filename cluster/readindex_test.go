@@ -42,7 +42,7 @@ func TestLeaderWithoutMajority(t *testing.T) {
 			t.net.Cut(true, flowsBetween(leader, rest)...)
 			term, leads := leader.LeadingTerm()
 			ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-			wrote := make(chan error)
+			wrote := make(chan error, 1)
 			go func() {
 				_, err := leader.write(ctx, round)
 				wrote <- err
