@@ -60,8 +60,14 @@ const lockDir = "/run/deucalion-netns"
 
 // Create creates a bridge with n hosts, in the first subnet that no other test on the machine uses.
 func Create(n int) (*Net, error) {
+	if err := Check(); err != nil {
+		return nil, err
+	}
+	if n < 1 || n > 200 {
+		return nil, fmt.Errorf("a network must have 1 to 200 hosts, got %d", n)
+	}
 	for number := range 256 {
-		w, err := New(number, n)
+		w, err := create(number, n)
 		if !errors.Is(err, errInUse) {
 			return w, err
 		}
@@ -71,16 +77,9 @@ func Create(n int) (*Net, error) {
 
 var errInUse = errors.New("the network is in use")
 
-// New creates a bridge with n hosts. number (0 to 255) distinguishes the network from others on the
-// machine. New removes any leftovers of an earlier process that used the same number, but fails if
-// that network is still in use.
-func New(number, n int) (*Net, error) {
-	if err := Check(); err != nil {
-		return nil, err
-	}
-	if number < 0 || number > 255 || n < 1 || n > 200 {
-		return nil, fmt.Errorf("net %d of %d hosts: out of range", number, n)
-	}
+// create creates the network with the given number, unless it is in use. It removes any leftovers
+// of an earlier process that used the number.
+func create(number, n int) (*Net, error) {
 	w := &Net{Addr: fmt.Sprintf("10.213.%d.1", number), bridge: fmt.Sprintf("deucalion%d", number)}
 	for i := range n {
 		w.Hosts = append(w.Hosts, &Host{
