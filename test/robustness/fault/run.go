@@ -137,18 +137,29 @@ func (r *run) epoch(ctx context.Context) error {
 }
 
 // write starts the writers of a ledger. One of them writes out of order.
+//
+// Two writers also send directly to the nodes, so they spend most of a partition waiting for the
+// node that is cut off. The others use only the load balancer, as real senders do, so that the
+// throughput reflects the availability of the cluster.
 func (r *run) write(epochLedger *ledger.Ledger) (writers []*ledger.Writers, release func()) {
 	var targets []*client.Client
 	for _, n := range r.System.Nodes {
 		targets = append(targets, n.Client(), client.New(r.System.Balancer))
 	}
 	load := ledger.Load{
-		Targets: targets, Balancer: r.System.Balancer, Writers: ledgerWriters - 1, Series: ledgerSeries, Samples: ledgerSamples,
+		Targets: targets, Balancer: r.System.Balancer, Writers: 1, Series: ledgerSeries, Samples: ledgerSamples,
 		Interval: r.Pace, Acked: r.gaps.Writes.Mark, Seed: r.Seed,
 	}
 	late := load
-	late.Writers, late.Late = 1, ledgerLate
-	return []*ledger.Writers{epochLedger.StartWriters(load), epochLedger.StartWriters(late)}, func() {
+	late.Late, late.Seed = ledgerLate, r.Seed+1
+	balancer := client.New(r.System.Balancer)
+	balanced := load
+	balanced.Writers, balanced.Targets = ledgerWriters-2, []*client.Client{balancer}
+	for _, l := range []ledger.Load{load, late, balanced} {
+		writers = append(writers, epochLedger.StartWriters(l))
+	}
+	return writers, func() {
+		balancer.Close()
 		for _, c := range targets {
 			c.Close()
 		}
