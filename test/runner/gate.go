@@ -47,7 +47,7 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 		name: "compose", packages: "test/deploy/compose", only: "TestContainerFaults", short: true,
 		setup: imageRoot, wrapper: scripts + "containers.sh", load: 40,
 	},
-	{name: "partitions", packages: "test/robustness/fault", only: "TestPartitions", programs: serverWith(), load: 40},
+	{name: "partitions", packages: "test/robustness/fault", only: "TestPartitions", programs: serverWith(), setup: judge, load: 40},
 	{
 		name: "upgrade", packages: "test/upgrade", only: "TestRollingUpgrade|TestUpgrade", short: true,
 		programs: serverWith(framework.Release(framework.LastRelease)), load: 60,
@@ -61,8 +61,9 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 	ui,
 	raceFeatures,
 	{
-		name: "simulation", packages: simulation, only: "TestLife", short: true,
-		build: simulationBuild, load: core,
+		name: "simulation", packages: simulation, short: true, build: simulationBuild, setup: judge, load: core,
+		only: "TestJitterFollowsSeed|TestMixedFaults|TestLowDisks|TestStall.*|TestPatienceWithSilentLeader|TestBucket.*|" +
+			"TestRolloutEndsTargetsWhileVoterIsDown|TestGrowthWithoutFilesKeepsAlerting|TestRemoteWriteFindsTheNodeThatIsAccepted",
 	},
 	chart,
 }}

@@ -10,6 +10,8 @@ import (
 const (
 	scripts    = "test/tools/scripts/"
 	simulation = "server/internal/simulation"
+	// storageScenarios divides the simulation between two cores.
+	storageScenarios = "TestHistory|TestOwnership|TestRetention.*|TestBucket.*"
 	// models matches the model-based tests of package fsm, which take the most time with many seeds.
 	models = "TestTwin|TestTwinMarkers"
 )
@@ -17,6 +19,8 @@ const (
 var (
 	imageRoot   = []string{"make server", "make image-root"}
 	faultServer = []framework.Program{framework.FaultServer}
+	// This puts the linearizability checker into the build cache, from which the tests run it.
+	judge = []string{"echo [] | go run -C internal/testkit/linear/judge ."}
 )
 
 // The gate runs these jobs too.
@@ -43,7 +47,8 @@ var groups = []group{
 		},
 	}},
 	{"test-simulation", "scenarios of a whole cluster in simulated time", []job{
-		simulated("scenarios", "", "TestLives|TestOutages|TestAgeing.*"),
+		simulated("scenarios", "", "TestLives|TestOutages|TestAgeing.*|"+storageScenarios),
+		simulated("storage-scenarios", storageScenarios, ""),
 		simulated("lives", "TestLives|TestOutages", ""),
 		simulated("ageing", "TestAgeing.*", ""),
 	}},
@@ -64,8 +69,8 @@ var groups = []group{
 		{name: "differential", packages: "test/conformance/differential", inMemory: true, seeded: true, load: core},
 	}},
 	{"test-faults", "network, clock and process faults", []job{
-		{name: "faults", packages: "test/robustness/fault", only: "TestNamespaces", programs: serverWith(framework.FaultServer), seeded: true, duration: "10m", load: core},
-		{name: "fault-scenarios", packages: "test/robustness/fault", except: "TestNamespaces", programs: serverWith(framework.FaultServer), runs: "20", load: core},
+		{name: "faults", packages: "test/robustness/fault", only: "TestNamespaces", programs: serverWith(framework.FaultServer), setup: judge, seeded: true, duration: "10m", load: core},
+		{name: "fault-scenarios", packages: "test/robustness/fault", except: "TestNamespaces", programs: serverWith(framework.FaultServer), setup: judge, runs: "20", load: core},
 	}},
 	{"test-robustness", "crashes, corruption, the order of syncs, and CPU quotas", []job{
 		{name: "crash", packages: "test/robustness/crash", programs: faultServer, seeded: true, runs: "36", load: core},
@@ -143,7 +148,10 @@ func serverWith(others ...framework.Program) []framework.Program {
 }
 
 func simulated(name, only, except string) job {
-	return job{name: name, packages: simulation, only: only, except: except, build: simulationBuild, seeded: true, load: core}
+	return job{
+		name: name, packages: simulation, only: only, except: except, build: simulationBuild,
+		setup: judge, seeded: true, env: []string{"GOMAXPROCS=1"}, load: core,
+	}
 }
 
 func raceNodes(j job) job {

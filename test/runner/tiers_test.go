@@ -36,8 +36,8 @@ func orphans(plan []group, tests []test) []test {
 
 func TestEveryTestHasATier(t *testing.T) {
 	for _, o := range orphans(slices.Concat(lint, groups), repositoryTests(t)) {
-		// These record the data of a release when test/tools/scripts/fixture.sh calls them.
-		if o.dir == "test/upgrade" && strings.HasPrefix(o.name, "TestMake") {
+		// The tag record marks the generators of fixtures, for test/tools/scripts/fixture.sh.
+		if !e2eBuild.includes(o.file, "linux") && o.dir == "test/upgrade" && strings.HasPrefix(o.name, "TestMake") {
 			continue
 		}
 		t.Errorf("%s: no job runs %s unshortened; add it to test/runner/groups.go", o.file, o.name)
