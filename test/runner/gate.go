@@ -49,7 +49,7 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 	},
 	{name: "partitions", packages: "test/robustness/fault", only: "TestPartitions", programs: serverWith(), setup: judge, load: 40},
 	{
-		name: "upgrade", packages: "test/upgrade", only: "TestRollingUpgrade|TestUpgrade", short: true,
+		name: "upgrade", packages: "test/upgrade", only: "TestRollingUpgrade", short: true,
 		programs: serverWith(framework.Release(framework.LastRelease)), load: 60,
 	},
 	{
@@ -57,6 +57,11 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 		programs: serverWith(framework.Stock), load: 20,
 	},
 	{name: "power", packages: "test/robustness/power", only: "TestPower", short: true, programs: serverWith(), load: 60},
+	{name: "disks", packages: "test/robustness/disks", short: true, programs: serverWith(), parallel: 4, load: 60},
+	{
+		name: "recorded-data", packages: "test/upgrade", programs: serverWith(), load: 60,
+		except: ".*RollingUpgrade|TestUpgradeWith.*|.*OfEarlierVersion|TestSurface",
+	},
 	{name: "syncorder", packages: "test/robustness/syncorder", programs: serverWith(), load: 60},
 	ui,
 	raceFeatures,
@@ -66,4 +71,8 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 			"TestRolloutEndsTargetsWhileVoterIsDown|TestGrowthWithoutFilesKeepsAlerting|TestRemoteWriteFindsTheNodeThatIsAccepted",
 	},
 	chart,
+	{
+		name: "race-unit", packages: "fsm storage storage/mem", only: ".*Races.*|.*Concurrent.*",
+		build: raceBuild, inMemory: true, load: alone,
+	},
 }}

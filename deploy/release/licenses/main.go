@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Command licenses checks the licenses of all dependencies in the repository, for "make licenses".
+// Command licenses checks the licenses of all dependencies in the repository, for "make lint".
 // With --image, it writes the license files of the container image instead. It is separate from the
 // release command so that an image build does not compile the packaging libraries.
 package main

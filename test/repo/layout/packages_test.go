@@ -39,7 +39,9 @@ func (p pkg) files() []string {
 
 func packages(t *testing.T) []pkg {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "go", "list", "-e", "-json", "-tags=e2e", module+"/...")
+	// Without a list of fields, "go list" hashes all dependencies to see whether they are stale.
+	const fields = "ImportPath,Dir,GoFiles,CgoFiles,IgnoredGoFiles,TestGoFiles,XTestGoFiles,Imports,TestImports,XTestImports"
+	cmd := exec.CommandContext(t.Context(), "go", "list", "-e", "-json="+fields, "-tags=e2e", module+"/...")
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
