@@ -55,6 +55,12 @@ async function open(where, options = {}) {
   return page;
 }
 
+/** Closes a page. Pages poll, so a route handler may be running, and would throw without its context. */
+async function close(page) {
+  await page.unrouteAll({ behavior: 'ignoreErrors' });
+  await page.context().close();
+}
+
 const query = (params) => `query?${new URLSearchParams(Object.entries(params).map(([k, v]) => [`g0.${k}`, v]))}`;
 const param = (page, name) => new URL(page.url()).searchParams.get(`g0.${name}`);
 
@@ -98,7 +104,7 @@ test('every page loads, fits the viewport and is accessible', async () => {
       // The second pass only checks the contrast of the dark theme.
       await accessible(page, where, options === narrow ? ['color-contrast'] : undefined);
     }
-    await page.context().close();
+    await close(page);
   }
 });
 
@@ -141,7 +147,7 @@ test('a query on another node can be found, canceled and ranked', async () => {
   await page.route('**/active_queries', (route) => route.fulfill({ status: 403, json: { status: 'error', error: 'permission denied' } }));
   await page.reload();
   await page.getByText('This page needs the role admin').waitFor();
-  await page.context().close();
+  await close(page);
 });
 
 test('a query can be autocompleted, executed, graphed, zoomed and explained', async () => {
@@ -204,7 +210,7 @@ test('a query can be autocompleted, executed, graphed, zoomed and explained', as
   await tree.getByRole('button', { name: /rate\(\).*2 series/ }).click();
   await page.getByText('Calculate per-second increase').waitFor();
   await accessible(page, 'explain');
-  await page.context().close();
+  await close(page);
 });
 
 test('an invalid expression shows the parse error, and Format reformats a valid one', async () => {
@@ -214,7 +220,7 @@ test('an invalid expression shows the parse error, and Format reformats a valid 
   await page.locator('.cm-content').waitFor();
   await page.getByRole('button', { name: 'Format' }).click();
   await until('the expression is formatted', async () => (await page.locator('.cm-content').innerText()) === 'sum by (job) (up)');
-  await page.context().close();
+  await close(page);
 });
 
 test('native histograms render as bars and as a heatmap, and exemplars can be opened', async () => {
@@ -235,7 +241,7 @@ test('native histograms render as bars and as a heatmap, and exemplars can be op
     }
     return false;
   });
-  await page.context().close();
+  await close(page);
 });
 
 test('the generator URL of an alert opens its expression', async () => {
@@ -258,7 +264,7 @@ test('the generator URL of an alert opens its expression', async () => {
   await page.getByRole('link', { name: 'runbook' }).waitFor();
   await page.getByRole('searchbox').fill('severity=none');
   await page.getByText('No matching alerts').waitFor();
-  await page.context().close();
+  await close(page);
 });
 
 test('the target, service discovery, rule and metric pages show details', async () => {
@@ -275,7 +281,7 @@ test('the target, service discovery, rule and metric pages show details', async 
   await page.getByText('code', { exact: true }).click();
   await page.getByRole('link', { name: '500' }).waitFor();
   await accessible(page, 'metric');
-  await page.context().close();
+  await close(page);
 });
 
 test('the rule page shows the source of each group', async () => {
@@ -288,7 +294,7 @@ test('the rule page shows the source of each group', async () => {
   await page.locator('.rules header', { hasText: 'rules.yml' }).first().getByText('rule file').waitFor();
   await accessible(page, 'rule sources');
   assert.equal((await fetch(namespace, { method: 'DELETE' })).status, 202);
-  await page.context().close();
+  await close(page);
 });
 
 test('the TSDB status page shows the memory of each consumer on every node', async () => {
@@ -299,7 +305,7 @@ test('the TSDB status page shows the memory of each consumer on every node', asy
   assert.equal(name, 'Series');
   assert.equal(nodes.length, 3);
   for (const text of nodes) assert.match(text, /^[1-9][\d.,]*\s\w*B \(\d+%\)$/);
-  await page.context().close();
+  await close(page);
 });
 
 test('the TSDB status page shows the retention policy as text', async () => {
@@ -319,7 +325,7 @@ test('the TSDB status page shows the retention policy as text', async () => {
   assert.match(await rows.last().innerText(), /^All other series\s+30d/);
   const hiddenRows = page.getByRole('region', { name: 'Hidden samples by rule' }).locator('tbody tr');
   assert.match(await hiddenRows.innerText(), /^\{job="<b>debug<\/b>"\}\s+480\s+2\s.*2030-06-15/s);
-  await page.context().close();
+  await close(page);
 });
 
 test('the metric usage page finds an unused metric and offers its drop rule as text', async () => {
@@ -346,7 +352,7 @@ test('the metric usage page finds an unused metric and offers its drop rule as t
   const yaml = await page.getByRole('dialog').locator('pre').textContent();
   assert.ok(yaml.includes(String.raw`regex: "=nobody\\.\"reads\"\n<img src=x>"`), yaml);
   assert.equal(await page.locator('main img').count(), 0);
-  await page.context().close();
+  await close(page);
 });
 
 test('the TSDB status page works before the first sample', async () => {
@@ -359,7 +365,7 @@ test('the TSDB status page works before the first sample', async () => {
   });
   await page.reload();
   assert.equal(await page.locator('.figures div', { hasText: 'Oldest sample' }).locator('dd').innerText(), '–');
-  await page.context().close();
+  await close(page);
 });
 
 /** Opens the TSDB status page, and records the names of the admin calls that it makes. */
@@ -389,7 +395,7 @@ test('the delete form warns of a selector that matches everything', async () => 
   await dialog.getByText('No samples match').waitFor();
   assert.ok(await dialog.getByRole('button', { name: 'Delete' }).isDisabled());
   assert.deepEqual(calls, ['delete_series/preview', 'delete_series/preview']);
-  await page.context().close();
+  await close(page);
 });
 
 test('the delete form deletes only the samples that were confirmed', async () => {
@@ -421,7 +427,7 @@ test('the delete form deletes only the samples that were confirmed', async () =>
   assert.equal(outcome.replaceAll('\u202f', ''), `Deleted ${doomed} samples of 2 series.`);
   const left = await times();
   assert.ok(left.includes(later) && left.every((t) => t > end), `${left} are left after ${end}`);
-  await page.context().close();
+  await close(page);
 });
 
 test('the admin forms explain bad input, an old node, a missing role and a disabled API', async () => {
@@ -442,7 +448,7 @@ test('the admin forms explain bad input, an old node, a missing role and a disab
   await page.reload();
   await form.getByText('Requires --web.enable-admin-api').waitFor();
   for (const name of ['Preview', 'Clean tombstones']) assert.ok(await page.getByRole('button', { name }).isDisabled());
-  await page.context().close();
+  await close(page);
 });
 
 test('the clean form warns before it ends the undo window', async () => {
@@ -468,7 +474,7 @@ test('the clean form warns before it ends the undo window', async () => {
   await dialog.getByRole('button', { name: 'Clean' }).click();
   await form.getByText('The tombstones were cleaned').waitFor();
   assert.deepEqual(calls, ['clean_tombstones']);
-  await page.context().close();
+  await close(page);
 });
 
 test('the cardinality page drills down from job to metric to label', async () => {
@@ -508,7 +514,7 @@ test('the cardinality page drills down from job to metric to label', async () =>
   await page.route('**/status/tsdb?*', (route) => route.continue({ url: `${follower.url}/api/v1/status/tsdb` }));
   await select('up');
   await page.getByText('Open this page on an upgraded node').waitFor();
-  await page.context().close();
+  await close(page);
 });
 
 test('the long-term storage timeline shows local and uploaded ranges', async () => {
@@ -556,7 +562,7 @@ test('the long-term storage timeline shows local and uploaded ranges', async () 
   assert.deepEqual([await at('Local storage', 'local'), await at('Object storage', 'unuploaded')], [[0, 100], [50, 100]]);
   await page.getByRole('link', { name: 'Cluster' }).first().click();
   await page.getByText('Blocks are missing from object storage').waitFor();
-  await page.context().close();
+  await close(page);
 });
 
 test('HA replicas are listed, and marked as silent unless all are silent', async () => {
@@ -581,7 +587,7 @@ test('HA replicas are listed, and marked as silent unless all are silent', async
   await accessible(page, 'senders');
   senders = senders.map((s) => ({ ...s, newest: now - 36e5 })); // Now all replicas are silent.
   await until('no replica is marked', async () => (await table.getByText('silent').count()) === 0);
-  await page.context().close();
+  await close(page);
 });
 
 test('a settings mismatch is reported for the affected node', async () => {
@@ -597,7 +603,7 @@ test('a settings mismatch is reported for the affected node', async () => {
   await page.getByRole('article', { name: 'Node n2' }).getByText('not set on this node, replica in effect').waitFor();
   assert.ok((await page.evaluate(() => document.documentElement.scrollWidth - innerWidth)) <= 0);
   await accessible(page, 'settings');
-  await page.context().close();
+  await close(page);
 });
 
 test('a rollout shows the configuration in effect and the sections that differ', async () => {
@@ -621,7 +627,7 @@ test('a rollout shows the configuration in effect and the sections that differ',
   await page.getByRole('article', { name: 'Node n1' }).getByText('ipmi').waitFor();
   assert.ok((await page.evaluate(() => document.documentElement.scrollWidth - innerWidth)) <= 0);
   await accessible(page, 'rollout');
-  await page.context().close();
+  await close(page);
 });
 
 test('a degraded node is shown with the reason, detail and duration', async () => {
@@ -648,7 +654,7 @@ test('a degraded node is shown with the reason, detail and duration', async () =
   assert.equal(await page.getByRole('heading', { name: 'Degraded' }).count(), 1);
   assert.ok((await page.evaluate(() => document.documentElement.scrollWidth - innerWidth)) <= 0);
   await accessible(page, 'degraded');
-  await page.context().close();
+  await close(page);
 });
 
 test('a node without a quorum is not called up to date, and island mode is shown', async () => {
@@ -670,7 +676,7 @@ test('a node without a quorum is not called up to date, and island mode is shown
   await page.getByText('n2 is in island mode').waitFor();
   await card.getByText('for 2h').waitFor();
   await accessible(page, 'island');
-  await page.context().close();
+  await close(page);
 });
 
 test('the initial download is small, and 100 series of 1,000 points render quickly', async () => {
@@ -701,7 +707,7 @@ test('the initial download is small, and 100 series of 1,000 points render quick
   }
   console.log(`first page ${first} bytes, graph in ${times} ms`);
   assert.ok(Math.min(...times) < 100, `drawn in ${times} ms`);
-  await page.context().close();
+  await close(page);
 });
 
 test('the backfill page explains bad input, resumes after a failure, and shows names as text', async () => {
@@ -731,7 +737,7 @@ test('the backfill page explains bad input, resumes after a failure, and shows n
   await page.getByRole('button', { name: 'Start backfill' }).click();
   await page.getByText('skipped 2 alerting rules').waitFor();
   await page.getByText('Some rules returned no samples').waitFor();
-  await page.context().close();
+  await close(page);
 });
 
 test('the UI keeps working when the leader is killed, and admin actions ask for confirmation', async () => {
@@ -761,7 +767,7 @@ test('the UI keeps working when the leader is killed, and admin actions ask for 
   await page.getByRole('dialog').getByRole('button', { name: 'Transfer' }).click();
   await page.getByText(/Leadership transferred to/).waitFor();
   await page.getByRole('button', { name: 'Close' }).click();
-  await page.context().close();
+  await close(page);
 });
 
 test('the UI links to the other nodes when its own node is killed', async () => {
@@ -773,7 +779,7 @@ test('the UI links to the other nodes when its own node is killed', async () => 
   await page.getByRole('link', { name: other.name, exact: true }).click();
   await page.getByText('AppRunning').waitFor();
   assert.ok(page.url().startsWith(other.url));
-  await page.context().close();
+  await close(page);
 });
 
 test('the UI works with TLS and basic authentication', async () => {
@@ -797,7 +803,7 @@ basic_auth_users: {admin: $2b$12$hNf2lSsxfm0.i4a.1kVpSOVyBCfIB51VRjgBUyv6kdnyTlg
     const page = await until('the node serves the UI', () => open(`https://127.0.0.1:${web}/`, options));
     await page.goto(`https://127.0.0.1:${web}/cluster`);
     await page.getByText('This node is healthy.').first().waitFor();
-    await page.context().close();
+    await close(page);
   } finally {
     await node.kill();
   }
