@@ -4,6 +4,7 @@
 package raftlog
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -138,8 +139,9 @@ type boltPages struct {
 }
 
 // checkBolt verifies the structure of a bbolt file, but not the stored values. It returns an error
-// if a page has the wrong type, is referenced twice or is unreachable. It also reports a corrupt
-// meta page, for which bbolt would silently roll back to the previous transaction.
+// if a page has the wrong type, is referenced twice or is unreachable, or if keys are out of order.
+// It also reports a corrupt meta page, for which bbolt would silently roll back to the previous
+// transaction.
 func checkBolt(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
@@ -149,7 +151,7 @@ func checkBolt(path string) error {
 	return catchPanic(func() error {
 		p := &boltPages{file: f, seen: map[uint64]bool{0: true, 1: true}}
 		root, freelist := p.meta()
-		p.walk(p.page(root))
+		p.walk(p.page(root), &keyOrder{})
 		if freelist != boltNoFreelist {
 			p.checkFreelist(p.page(freelist))
 		}
@@ -205,28 +207,46 @@ func (p *boltPages) page(id uint64) []byte {
 	return p.read(id*p.pageSize, (1+overflow)*p.pageSize)
 }
 
+// keyOrder checks that the keys of one bucket ascend. If bbolt finds a key out of order, it closes
+// the transaction that its own walk is still using, which can crash the process.
+//
+// Test: TestBoltKeysOutOfOrder.
+type keyOrder struct {
+	last      []byte
+	mayRepeat bool // The first key of a page may equal the key that points to the page.
+}
+
+func (o *keyOrder) next(key []byte) {
+	order := bytes.Compare(o.last, key)
+	must(order < 0 || order == 0 && o.mayRepeat, "keys are out of order")
+	o.last, o.mayRepeat = key, false
+}
+
 // walk visits the B+tree rooted at page, including nested buckets.
-func (p *boltPages) walk(page []byte) {
+func (p *boltPages) walk(page []byte, keys *keyOrder) {
 	flags, count := le.Uint16(page[8:]), int(le.Uint16(page[10:]))
 	must(flags == boltBranch || flags == boltLeaf, "page is neither a branch nor a leaf")
 	for i := range count {
 		e := page[(1+i)*boltHeaderSize:]
 		field := func(at int) uint64 { return uint64(le.Uint32(e[at:])) }
 		if flags == boltBranch {
-			_ = e[:field(0)+field(4)] // Bounds check up to the end of the key.
-			p.walk(p.page(le.Uint64(e[8:])))
+			keys.next(e[field(0) : field(0)+field(4)])
+			keys.mayRepeat = true
+			p.walk(p.page(le.Uint64(e[8:])), keys)
+			keys.mayRepeat = false
 			continue
 		}
 		start := field(4) + field(8) // The value follows the key.
+		keys.next(e[field(4):start])
 		end := start + field(12)
 		value := e[start:end:end]
 		switch kind := field(0); kind {
 		case 0:
 		case 1: // A bucket: root page ID and sequence, followed by the page if it is inline.
 			if root := le.Uint64(value); root != 0 {
-				p.walk(p.page(root))
+				p.walk(p.page(root), &keyOrder{})
 			} else {
-				p.walk(value[boltHeaderSize:])
+				p.walk(value[boltHeaderSize:], &keyOrder{})
 			}
 		default:
 			must(false, "leaf element has unknown flags %d", kind)

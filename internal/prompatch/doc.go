@@ -40,7 +40,7 @@
 // upgrade that breaks it. The guarding tests are in parentheses.
 //
 //   - internal/query/stream: the engine's arithmetic, series order, sample counts and annotations
-//     (make differential, test/conformance/promql).
+//     (make test-conformance).
 //   - internal/query/planner: the engine's rough memory per sample, and the order of its Select
 //     calls (TestChargeFollowsHeap, TestQueriesOfPrometheusTests).
 //   - internal/query/resultcache: which expressions and annotations depend on other steps (make
