@@ -11,6 +11,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -74,9 +75,6 @@ func TestFlippedBit(t *testing.T) {
 	l := ledger.New("flip")
 	w := load(t, c, l)
 	for i, k := range corruptions {
-		if testing.Short() && i%4 != 1 {
-			continue
-		}
 		ok := t.Run(k.name, func(t *testing.T) {
 			n := c.Nodes[i%3]
 			harness.Progress(t, l, 20)
@@ -97,6 +95,9 @@ func TestFlippedBit(t *testing.T) {
 			checkDuringRecovery(t, n, l)
 			supervise(t, n)
 			awaitMetric(t, n, "deucalion_cluster_recovering", 0)
+			if k.message == msgLogTruncated {
+				replicateWholeLog(t, c, n)
+			}
 			if k.message != "" {
 				awaitLine(t, n, mark, k.message, file)
 			}
@@ -168,6 +169,20 @@ func wipeOnFailure(t *testing.T, c *local.Cluster, n *local.Server) {
 	if !t.Failed() {
 		return
 	}
+	wipe(t, c, n)
+}
+
+// replicateWholeLog makes n send its log to an empty follower. Only then does n read, and verify,
+// the entries that its snapshot covers.
+func replicateWholeLog(t *testing.T, c *local.Cluster, n *local.Server) {
+	if leader := harness.Leader(t, c); leader != n {
+		out, err := exec.CommandContext(t.Context(), os.Getenv("DEUCALION_BIN"), "transfer-leader", "--url="+leader.Addr, "--id="+n.Name).CombinedOutput()
+		require.NoError(t, err, "%s", out)
+	}
+	wipe(t, c, c.Followers(n)[0])
+}
+
+func wipe(t *testing.T, c *local.Cluster, n *local.Server) {
 	require.NoError(t, n.Kill())
 	require.NoError(t, os.RemoveAll(n.Dir))
 	require.NoError(t, os.Mkdir(n.Dir, 0o755))
