@@ -115,7 +115,7 @@ memory: test-memory
 
 # Records docs/images/failover.gif from a real cluster. Needs Chromium.
 recording: minimal
-	cd test/ui && npm ci --no-audit --no-fund && DEUCALION_BIN=$(CURDIR)/bin/minimal/deucalion node record.js
+	cd test/ui && npm ci --no-audit --no-fund && DEUCALION_BIN='$(CURDIR)/bin/minimal/deucalion' node record.js
 
 # The build context of the image has no test directory.
 -include test/bench/bench.mk

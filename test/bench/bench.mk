@@ -12,7 +12,7 @@ STOCK      := GOBIN='$(CURDIR)/bin' $(GO) install -ldflags '-X $(INFO).Version=3
               $(PROMETHEUS)/cmd/prometheus@$$($(GO) list -m -f '{{.Version}}' $(PROMETHEUS))
 
 SCRAPE_TIME ?= 150m
-bench: build bench-ageing bench-recording ## compare with Prometheus and VictoriaMetrics; 90 minutes plus SCRAPE_TIME (150m); BENCH_FLAGS adds flags to "beside"
+bench: build bench-ageing bench-recording ## compare with Prometheus and VictoriaMetrics; 90 minutes plus SCRAPE_TIME (150m)
 	$(STOCK)
 	cd test/tools/victoria && $(GO) build -o ../../../bin/victoria-metrics github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
 	bin/deucalion-bench dashboards --stock=bin/prometheus --victoria=bin/victoria-metrics

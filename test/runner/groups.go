@@ -130,6 +130,8 @@ var groups = []group{
 	{"test-memory-overload", "loads that exceed 2 GiB", []job{memory("2048", "200")}},
 }
 
+const exploreEnv = "DEUCALION_EXPLORE=1"
+
 // exploration returns the groups of "make explore".
 func exploration() []group {
 	plan := mapJobs(groups, func(j job) (job, bool) { return j, j.seeded })
@@ -138,7 +140,7 @@ func exploration() []group {
 		{name: "fuzz", command: []string{scripts + "fuzz.sh"}, load: alone},
 	}})
 	return mapJobs(plan, func(j job) (job, bool) {
-		j.env = append([]string{"DEUCALION_EXPLORE=1"}, j.env...)
+		j.env = append([]string{exploreEnv}, j.env...)
 		return j, true
 	})
 }

@@ -124,6 +124,7 @@ func (j job) compileCommand(root string) []string {
 func (j job) testCommand(root string, useCache bool) (command []string, dir string) {
 	flags := []string{
 		"-test.run=" + j.pattern(),
+		"-test.skip=", // Overrides GOFLAGS.
 		fmt.Sprint("-test.short=", j.short),
 		fmt.Sprint("-test.parallel=", cmp.Or(j.parallel, 2)),
 		fmt.Sprint("-test.timeout=", j.timeout),
@@ -131,19 +132,15 @@ func (j job) testCommand(root string, useCache bool) (command []string, dir stri
 	if !useCache {
 		flags = append(flags, fmt.Sprint("-test.count=", max(j.count, 1)))
 	}
-	prefix := []string{"env"}
-	if j.inMemory && hasTmpfs() {
-		prefix = append(prefix, "TMPDIR="+tmpfs)
-	}
 	if !j.onePackage() {
 		// Many unit tests wait, so more packages run at once than a small machine has cores.
-		return j.goCommand("test", append(flags, "-json", "-p=4", "-exec="+strings.Join(prefix, " "))...), root
+		return j.goCommand("test", append(flags, "-json", "-p=4")...), root
 	}
+	command = []string{"go", "tool", "test2json", "-t", "-p", j.tests[0].pkg}
 	if j.wrapper != "" {
-		prefix = append(prefix, filepath.Join(root, j.wrapper))
+		command = append(command, filepath.Join(root, j.wrapper))
 	}
-	convert := []string{"go", "tool", "test2json", "-t", "-p", j.tests[0].pkg}
-	return slices.Concat(convert, prefix, []string{j.binary(root), "-test.v=test2json"}, flags), j.packages
+	return slices.Concat(command, []string{j.binary(root), "-test.v=test2json"}, flags), j.packages
 }
 
 // pattern returns the flag -run.
@@ -169,6 +166,9 @@ func (j job) environment() []string {
 		built = append(built, p.Name)
 	}
 	env := slices.Concat(j.env, os.Environ(), []string{framework.PrebuiltEnv + "=" + strings.Join(built, " ")})
+	if j.inMemory && hasTmpfs() {
+		env = append(env, "TMPDIR="+tmpfs)
+	}
 	for name, value := range map[string]string{"SEED": j.seed, "RUNS": j.runs, "DURATION": j.duration} {
 		if value != "" {
 			env = append(env, "DEUCALION_"+name+"="+value)
@@ -179,8 +179,10 @@ func (j job) environment() []string {
 
 const tmpfs = "/dev/shm"
 
-// hasTmpfs reports whether tmpfs is large enough. In a container, it has only 64 MiB by default.
+// hasTmpfs reports whether tmpfs is large enough and can run the test binaries. In a container,
+// neither is the default.
 func hasTmpfs() bool {
+	const noExec = 8 // ST_NOEXEC
 	var fs syscall.Statfs_t
-	return syscall.Statfs(tmpfs, &fs) == nil && uint64(fs.Bavail)*uint64(fs.Bsize) >= 4<<30
+	return syscall.Statfs(tmpfs, &fs) == nil && fs.Flags&noExec == 0 && uint64(fs.Bavail)*uint64(fs.Bsize) >= 4<<30
 }

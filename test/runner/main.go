@@ -81,7 +81,7 @@ func runTarget(ctx context.Context, target string, o options) error {
 	}
 	defer lock.Close()
 
-	inCI := os.Getenv("CI") != ""
+	inCI := !slices.Contains([]string{"", "0", "false"}, os.Getenv("CI"))
 	r := &runner{
 		out:       os.Stdout,
 		capacity:  runtime.GOMAXPROCS(0) * core,
@@ -119,6 +119,12 @@ func planOf(ctx context.Context, target string, o options, tests []test) ([]grou
 }
 
 func (o options) validate() error {
+	if os.Getenv("FULL") == "1" {
+		return errors.New(`FULL=1 has been replaced by "make test-all"`)
+	}
+	if os.Getenv("DEUCALION_BIN") != "" {
+		return errors.New(`DEUCALION_BIN would replace the servers of this tree; unset it, or use "go test -tags e2e"`)
+	}
 	if _, err := strconv.ParseUint(o.seed, 10, 64); o.seed != "" && err != nil {
 		return fmt.Errorf("SEED=%s is not a non-negative integer", o.seed)
 	}

@@ -117,15 +117,21 @@ func (o *outcome) verdict(j job, exit error, allowSkips bool) (skips string, err
 		err = errors.Join(err, fmt.Errorf("no subtest matches %q", j.subtests))
 	}
 	if skips != "" && !allowSkips {
-		err = errors.Join(err, fmt.Errorf(`%sunlisted skips; run as root after "make deps", or see test/runner/skips.go`, skips))
+		err = errors.Join(err, fmt.Errorf("%sunlisted skips; provide what these tests need, or see test/runner/skips.go", skips))
 	}
 	return skips, err
 }
 
-// failedTests returns the names of the top-level tests that have failed.
-func (o *outcome) failedTests() []string {
+// failedTests returns the names of the top-level tests that made the job fail.
+func (o *outcome) failedTests(j job, allowSkips bool) []string {
+	failed := maps.Clone(o.failed)
+	for id, reason := range o.skipped {
+		if !allowSkips && !maySkip(j, id.Test, reason) {
+			failed[id] = true
+		}
+	}
 	var names []string
-	for _, id := range sortedIDs(o.failed) {
+	for _, id := range sortedIDs(failed) {
 		name, _, _ := strings.Cut(id.Test, "/")
 		names = append(names, name)
 	}

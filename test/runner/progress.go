@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
-	"strings"
 )
 
 const progressDir = "bin/test/passed"
@@ -31,12 +30,7 @@ func loadProgress(ctx context.Context) (*progress, error) {
 		content, err := os.ReadFile(file)
 		fmt.Fprintln(h, file, sha256.Sum256(content), err) // A deleted file counts as a change.
 	}
-	for _, v := range slices.Sorted(slices.Values(os.Environ())) {
-		if strings.HasPrefix(v, "DEUCALION_") {
-			fmt.Fprintln(h, v)
-		}
-	}
-	fmt.Fprintln(h, runtime.Version())
+	fmt.Fprintln(h, suiteVariables(), os.Getenv("GOFLAGS"), runtime.Version())
 	return &progress{inputs: h.Sum(nil)}, os.MkdirAll(progressDir, 0o755)
 }
 

@@ -41,6 +41,9 @@ func (r *runner) run(ctx context.Context, plan []group) (err error) {
 	if r.root, err = os.Getwd(); err != nil {
 		return err
 	}
+	if set := suiteVariables(); len(set) > 0 {
+		r.printf("The environment changes the tests: %s\n", strings.Join(set, " "))
+	}
 	for _, g := range plan {
 		if r.stopped(ctx) {
 			break
@@ -169,7 +172,7 @@ func (r *runner) runAndReport(ctx context.Context, g group, j job) {
 		r.printf("      %-22s interrupted\n", j.name)
 	default:
 		r.printf("%v\nFAIL  %s; see %s\n", verdict, line, log)
-		r.fail(repeatCommand(g, j, o.failedTests()))
+		r.fail(repeatCommand(g, j, o.failedTests(j, r.allowSkips)))
 	}
 }
 
@@ -190,19 +193,37 @@ func (r *runner) runJob(ctx context.Context, j job, o *outcome, log string) (cpu
 	return cpu, errors.Join(err, writer.Close(), <-read, f.Close())
 }
 
-// repeatCommand returns the command that repeats the failed tests of a job, or else the whole job.
-func repeatCommand(g group, j job, failed []string) string {
+// repeatCommand returns the command that repeats some tests of a job, or else the whole job.
+func repeatCommand(g group, j job, tests []string) string {
 	run := j.name
-	if len(failed) > 0 {
-		run = "'^(" + strings.Join(failed, "|") + ")$'"
+	if len(tests) > 0 {
+		run = "'^(" + strings.Join(tests, "|") + ")$'"
 	}
-	command := fmt.Sprintf("make %s RUN=%s", g.target, run)
-	for _, v := range [][2]string{{"SEED", j.seed}, {"RUNS", j.runs}, {"DURATION", j.duration}} {
-		if v[1] != "" {
-			command += " " + v[0] + "=" + v[1]
+	words := []string{"make", g.target, "RUN=" + run}
+	for _, v := range []string{"SEED=" + j.seed, "RUNS=" + j.runs, "DURATION=" + j.duration, "CI=" + os.Getenv("CI")} {
+		if !strings.HasSuffix(v, "=") {
+			words = append(words, v)
 		}
 	}
-	return command
+	if j.count > 0 {
+		words = append(words, fmt.Sprint("COUNT=", j.count))
+	}
+	words = append(words, suiteVariables()...)
+	if slices.Contains(j.env, exploreEnv) && j.command == nil {
+		words = append(words, "SEED=<the seed in the log>")
+	}
+	return strings.Join(words, " ")
+}
+
+// suiteVariables returns the caller's variables that change what tests do, quoted for a shell.
+func suiteVariables() []string {
+	var out []string
+	for _, v := range slices.Sorted(slices.Values(os.Environ())) {
+		if name, value, _ := strings.Cut(v, "="); strings.HasPrefix(name, "DEUCALION_") {
+			out = append(out, name+"='"+strings.ReplaceAll(value, "'", `'\''`)+"'")
+		}
+	}
+	return out
 }
 
 func (r *runner) printf(format string, args ...any) {

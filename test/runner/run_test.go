@@ -94,6 +94,7 @@ func TestSkip(t *testing.T)  { t.Run("sub", func(t *testing.T) { t.Skip("needs r
 		{packages: "a", run: "TestSkip", want: "needs root", allowSkips: true, passes: true},
 		{packages: "a", run: "TestTypo", want: "matches no test"},
 		{packages: "a", run: "TestPass/typo", want: "no subtest matches"},
+		{packages: "a", run: "TestPass/sub|TestFail", want: "parentheses"},
 		{packages: "idle", want: "TestIdle did not run"},
 		{packages: "...", run: "TestBroken", want: "undefined: missing"},
 	} {

@@ -5,6 +5,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"regexp"
 	"runtime"
@@ -20,9 +21,14 @@ const (
 	longTimeout = 48 * time.Hour
 )
 
+var parenthesized = regexp.MustCompile(`\([^/]*\)`)
+
 // selectTests applies the options to the jobs, and drops the jobs that have nothing to run.
 func selectTests(plan []group, o options, tests []test) ([]group, error) {
 	top, subtests, _ := strings.Cut(o.run, "/")
+	if subtests != "" && strings.Contains(parenthesized.ReplaceAllString(o.run, ""), "|") {
+		return nil, errors.New("RUN: with subtests, put alternatives in parentheses, as in (A|B)/(x|y)")
+	}
 	wanted, err := regexp.Compile(top)
 	if err != nil {
 		return nil, fmt.Errorf("RUN: %w", err)
@@ -51,18 +57,40 @@ func selectTests(plan []group, o options, tests []test) ([]group, error) {
 
 // noMatch explains why run selects nothing in plan. It matches the given tests elsewhere.
 func noMatch(plan []group, run string, elsewhere []test) error {
-	for _, g := range groups {
+	for _, g := range slices.Concat(groups, gate) {
 		for _, j := range g.jobs {
 			if j.name == run || len(j.selects(elsewhere, runtime.GOOS)) > 0 {
 				return fmt.Errorf(`RUN=%s matches nothing in this target, but it does in "make %s"`, run, g.target)
 			}
 		}
 	}
+	if len(elsewhere) > 0 {
+		return errNoJob(elsewhere[0])
+	}
 	var names []string
 	for _, j := range jobsOf(plan) {
 		names = append(names, j.name)
 	}
 	return fmt.Errorf("RUN=%s matches no test, and none of the jobs %s", run, strings.Join(names, ", "))
+}
+
+func errNoJob(t test) error {
+	return fmt.Errorf("%s: no job runs %s; add it to test/runner/groups.go", t.file, t.name)
+}
+
+// orphans returns the tests that "make test-all" does not run in full with the given groups.
+func orphans(plan []group, tests []test) []test {
+	covered := map[test]bool{}
+	for _, j := range jobsOf(plan) {
+		for _, t := range j.selects(tests, "linux") {
+			covered[t] = covered[t] || !j.short && j.subtests == ""
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(tests), func(t test) bool {
+		// These are no tests. They record the data of a release, with the build tag record.
+		records := t.dir == "test/upgrade" && strings.HasPrefix(t.name, "TestMake") && !e2eBuild.includes(t.file, "linux")
+		return covered[t] || records
+	})
 }
 
 // selects returns those of the tests that the job runs on an operating system.

@@ -21,6 +21,9 @@ import (
 // stress returns jobs that repeat the changed tests, or those that o.run names. Each test runs as in
 // its first job of "make test-all", but for its own default length.
 func stress(ctx context.Context, o options, tests []test) ([]group, error) {
+	if lost := orphans(slices.Concat(lint, groups), tests); len(lost) > 0 {
+		return nil, errNoJob(lost[0])
+	}
 	if o.run == "" {
 		var err error
 		if tests, err = changedTests(ctx, o.base, tests); err != nil {
@@ -43,7 +46,7 @@ func stress(ctx context.Context, o options, tests []test) ([]group, error) {
 		return j, len(j.tests) > 0
 	})
 	if len(plan) == 0 {
-		return nil, errors.New("no job runs these tests; see test/runner/groups.go")
+		return nil, errors.New("there is no Go test to repeat on this system")
 	}
 	for _, t := range taken {
 		fmt.Println(t.file, t.name)

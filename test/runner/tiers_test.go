@@ -23,23 +23,8 @@ func repositoryTests(t *testing.T) []test {
 	return tests
 }
 
-// orphans returns the tests that no job of the plan runs in full.
-func orphans(plan []group, tests []test) []test {
-	covered := map[test]bool{}
-	for _, j := range jobsOf(plan) {
-		for _, t := range j.selects(tests, "linux") {
-			covered[t] = covered[t] || !j.short && j.subtests == ""
-		}
-	}
-	return slices.DeleteFunc(slices.Clone(tests), func(t test) bool { return covered[t] })
-}
-
 func TestEveryTestHasATier(t *testing.T) {
 	for _, o := range orphans(slices.Concat(lint, groups), repositoryTests(t)) {
-		// The tag record marks the generators of fixtures, for test/tools/scripts/fixture.sh.
-		if !e2eBuild.includes(o.file, "linux") && o.dir == "test/upgrade" && strings.HasPrefix(o.name, "TestMake") {
-			continue
-		}
 		t.Errorf("%s: no job runs %s unshortened; add it to test/runner/groups.go", o.file, o.name)
 	}
 

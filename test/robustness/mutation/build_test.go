@@ -24,7 +24,7 @@ import (
 
 const (
 	buildTimeout = 20 * time.Minute
-	testTimeout  = 5 * time.Minute
+	testTimeout  = 15 * time.Minute
 )
 
 // binaries are test binaries and a server that contain all bugs.

@@ -127,5 +127,10 @@ absent=$(missing)
 if [ -n "$absent" ]; then
   echo 'Install these programs with your package manager:' >&2
   awk -F= '{printf "  %-26s Debian 13 package: %s\n", $1, $NF}' <<<"$absent" >&2
+  have_compose || echo 'Compose must be version 2 or newer. On Debian 12, install micromamba to get it.' >&2
+  exit 1
+fi
+if ! printf 'v20.19\n%s\n' "$(node --version)" | sort --check=quiet --version-sort; then
+  echo "The web UI and ESLint need Node.js 20.19 or newer, but $(node --version) is installed." >&2
   exit 1
 fi

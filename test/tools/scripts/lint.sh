@@ -145,7 +145,7 @@ check_shell() {
   require shellcheck
   {
     files '*.sh' '*.bash'
-    search -n '^#!.*[/ ](ba|da)?sh( |$)' | sed -n 's/:1:#!.*//p'
+    search -n '^#!.*[/ ](ba|da)?sh([[:space:]]|$)' | sed -n 's/:1:#!.*//p'
   } | on_files shellcheck --external-sources --format=gcc || result=1
 }
 
