@@ -63,6 +63,10 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 		except: ".*RollingUpgrade|TestUpgradeWith.*|.*OfEarlierVersion|TestSurface",
 	},
 	{name: "syncorder", packages: "test/robustness/syncorder", programs: serverWith(), load: 60},
+	{
+		name: "guides", packages: "test/deploy/guides", programs: serverWith(), load: 30,
+		except: "TestAlertsFire|TestImportGuide|TestKubernetesPods|TestPrometheusOperator",
+	},
 	ui,
 	raceFeatures,
 	{
