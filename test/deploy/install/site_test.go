@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-//go:build linux
+//go:build e2e && linux
 
 package install_test
 
