@@ -117,13 +117,14 @@ var groups = []group{
 		raceNodes(job{name: "race-crash", packages: "test/robustness/crash", only: "TestCrashPoints", runs: "18"}),
 	}},
 	{"test-race-cluster", "unit tests of package cluster with the race detector", []job{
-		raceUnit("race-cluster", "cluster"),
+		// These tests are very slow with the race detector, and others cover the same code.
+		raceUnit("race-cluster", "cluster", "TestCatchUp[FNRSW].*|TestImportTidied"),
 	}},
 	{"test-race-storage", "unit tests of fsm and storage with the race detector", []job{
-		raceUnit("race-storage", "fsm/... storage/... -fsm/internal/hamodel"),
+		raceUnit("race-storage", "fsm/... storage/... -fsm/internal/hamodel", ""),
 	}},
 	{"test-race-unit", "the other unit tests with the race detector", []job{
-		raceUnit("race-unit", "... -cluster -fsm/... -storage/... -test/..."),
+		raceUnit("race-unit", "... -cluster -fsm/... -storage/... -test/...", ""),
 	}},
 	{"test-memory", "loads under 200 and 600 MiB, beside Prometheus", []job{memory("200,600", "85,200")}},
 	{"test-memory-large", "loads that fit into 2 GiB", []job{memory("2048", "85")}},
@@ -163,8 +164,8 @@ func raceNodes(j job) job {
 
 // raceUnit repeats unit tests with the race detector. Their long forms only add rounds, and run in
 // test-unit.
-func raceUnit(name, packages string) job {
-	return job{name: name, packages: packages, short: true, build: raceBuild, inMemory: true, parallel: 3, load: alone}
+func raceUnit(name, packages, except string) job {
+	return job{name: name, packages: packages, except: except, short: true, build: raceBuild, inMemory: true, parallel: 3, load: alone}
 }
 
 func memory(caps, levels string) job {
