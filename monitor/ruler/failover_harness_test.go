@@ -79,7 +79,7 @@ func (a failingAppender) Commit() error {
 // newFailoverHarness starts the term of the first leader. content is either the rules of a single
 // group named g, or a complete rule file.
 func newFailoverHarness(t *testing.T, content string) *failoverHarness {
-	s := &failoverHarness{t: t, file: filepath.Join(t.TempDir(), "rules.yml")}
+	s := &failoverHarness{t: t, file: ruleFileName(t)}
 	log := testnode.NewSolo(t)
 	s.fsm = log.FSM
 	reg := prometheus.NewRegistry()
@@ -99,6 +99,25 @@ func newFailoverHarness(t *testing.T, content string) *failoverHarness {
 	t.Cleanup(func() { s.leader.stop() })
 	s.startLeader()
 	return s
+}
+
+// ruleFileName returns a name that gives the groups known slots, which Prometheus derives from a
+// hash of the name. No slot comes due during a test, and the group "other" follows g so closely
+// that, with a query offset of two minutes, it sees the same samples.
+func ruleFileName(t *testing.T) string {
+	dir, now := t.TempDir(), time.Now()
+	opts := &rules.ManagerOptions{Metrics: rules.NewGroupMetrics(nil)}
+	for i := 0; ; i++ {
+		file := filepath.Join(dir, fmt.Sprintf("rules%d.yml", i))
+		slot := func(name string) time.Time {
+			g := rules.NewGroup(rules.GroupOptions{Name: name, File: file, Interval: time.Hour, Opts: opts})
+			return g.EvalTimestamp(now.UnixNano())
+		}
+		age, distance := now.Sub(slot("g")), slot("other").Sub(slot("g"))
+		if age < 45*time.Minute && distance > 2*time.Minute && distance < 5*time.Minute {
+			return file
+		}
+	}
 }
 
 // configure loads a new rule file, which takes effect with the next leader.

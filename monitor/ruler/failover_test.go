@@ -66,7 +66,7 @@ groups:
 	require.NotZero(t, states[rules.StateInactive], "the test needs resolved alerts")
 	require.NotZero(t, states[rules.StatePending])
 	require.Greater(t, states[rules.StateFiring], 20)
-	require.GreaterOrEqual(t, kept, 8, "the test needs alerts whose templates now expand differently; their number depends on the groups' slots")
+	require.GreaterOrEqual(t, kept, 8, "the test needs alerts whose templates now expand differently")
 	s.failOver()
 	require.Equal(t, describe(want), describe(s.alerts()))
 
