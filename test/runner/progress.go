@@ -4,6 +4,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -34,16 +35,20 @@ func loadProgress(ctx context.Context) (*progress, error) {
 	return &progress{inputs: h.Sum(nil)}, os.MkdirAll(progressDir, 0o755)
 }
 
+// marker returns the file that holds the inputs with which j last passed.
 func (p *progress) marker(j job) string {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%x %#v", p.inputs, j))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%#v", j))
 	return filepath.Join(progressDir, fmt.Sprintf("%s-%x", j.name, sum[:8]))
 }
 
-func (p *progress) passed(j job) bool { return exists(p.marker(j)) }
+func (p *progress) passed(j job) bool {
+	inputs, err := os.ReadFile(p.marker(j))
+	return err == nil && bytes.Equal(inputs, p.inputs)
+}
 
 func (p *progress) record(j job, passed bool) error {
 	if passed {
-		return os.WriteFile(p.marker(j), nil, 0o644)
+		return os.WriteFile(p.marker(j), p.inputs, 0o644)
 	}
 	return os.RemoveAll(p.marker(j))
 }

@@ -51,7 +51,7 @@ type project struct {
 func requireEngine(t *testing.T) {
 	t.Helper()
 	if runID == "" {
-		t.Skip("needs Docker Engine; run test/tools/scripts/containers.sh")
+		t.Skip("needs Docker Engine; run make test-deploy RUN=compose")
 	}
 	t.Parallel()
 }
