@@ -343,6 +343,14 @@ func TestQueriesSeeHeldSamples(t *testing.T) {
 	require.Equal(t, chunkenc.ValFloat, set.At().Iterator(nil).Next())
 }
 
+func TestQueriesSeeHeldScrapesWithEqualTimestamps(t *testing.T) {
+	for name, want := range map[string]string{"total": "0 15 30 45", "x": "0 15 30 45", "rule": "0 15 30", "firing": "0 15 30"} {
+		f, l := newDedupFSM(t, 0)
+		play(t, f, l, strings.ReplaceAll("a0:? b0:? a15:? b15:? a30:? b30:? b45:?", "?", name))
+		assert.Equal(t, want, seen(t, f, name, 55), "%s: only the results of rules wait for the elected replica", name)
+	}
+}
+
 func TestQueriesSeeUpOfStandbyAtLongInterval(t *testing.T) {
 	f, l := newDedupFSM(t, 0)
 	play(t, f, l, "a0:up=1 b20:up=1 a240:up=1 b260:up=1 a480:up=1 b500:up=1 b740:up=0")

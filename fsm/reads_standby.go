@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/internal/election"
 	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 	"github.com/deucaliondb/deucalion/storage"
@@ -59,7 +60,10 @@ func (f *FSM) heldSamples(ctx context.Context, start, end, window int64, ms []*l
 	if selectopts.NoHeldSamples(ctx) || t.Elections.IsEmpty() {
 		return nil, nil
 	}
-	return t.Elections.Preview(ctx, election.Selector{SentTo: t.Senders.Newest(), Matchers: ms, Start: start, End: end, Range: window})
+	return t.Elections.Preview(ctx, election.Selector{
+		SentTo: t.Senders.Newest(), Matchers: ms, Start: start, End: end, Range: window,
+		RulesByName: f.Settings().MinVersion >= entry.LevelRulesByName,
+	})
 }
 
 // ShowsHeldSamples reports whether a PromQL selector may now see samples that HA deduplication has

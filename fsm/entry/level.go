@@ -9,7 +9,11 @@ import "github.com/deucaliondb/deucalion/internal/kv"
 // contain something that older binaries cannot apply: a new kind of entry, or new semantics for an
 // existing one. A cluster uses the level in Settings.MinVersion, which the leader raises once every
 // member supports the new level.
-const Level = 15
+const Level = 16
+
+// LevelRulesByName is the first level at which queries recognize the rule results of HA replicas by
+// their names, and not only by their equal timestamps.
+const LevelRulesByName = 16
 
 // LevelUndoWindow is the first level at which the state records the retention times in effect, so
 // that shortening them can be undone.

@@ -7,6 +7,7 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"strings"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
@@ -25,6 +26,8 @@ type Selector struct {
 	Start, End int64 // The closed range that the query reads.
 	Range      int64 // The duration of a range selector, or 0 for an instant selector.
 	SentTo     int64 // The newest timestamp that any replica has sent for any series.
+	// RulesByName is whether the log has reached entry.LevelRulesByName.
+	RulesByName bool
 }
 
 // Tail is the continuation of a stored series.
@@ -40,13 +43,23 @@ func (s *Selector) due(f *family) int64 {
 	due := every * 3 / 2
 	// A standby's rules may have incomplete data, so the usual lag of the elected replica is no
 	// reason to show their results.
-	if f.aligned {
+	if f.hasRuleResults(s.RulesByName) {
 		due = f.takeoverAge()
 	}
 	if s.Range > 0 {
 		return min(due, max(s.Range-every, every))
 	}
 	return min(due, lookback-1, max(s.End-s.Start, every))
+}
+
+// hasRuleResults reports whether the family comes from a rule. Equal timestamps alone do not show
+// that, because two replicas can also scrape a target at the same offset.
+func (f *family) hasRuleResults(byName bool) bool {
+	if !f.aligned || !byName || len(f.members) == 0 {
+		return f.aligned
+	}
+	name := f.members[0].Labels.Get(model.MetricNameLabel)
+	return strings.Contains(name, ":") || name == "ALERTS" || name == "ALERTS_FOR_STATE"
 }
 
 func (s *Selector) matches(m *Member) bool {
@@ -78,6 +91,7 @@ func (t *Tracker) Preview(ctx context.Context, s Selector) ([]Tail, error) {
 		e.released = e.released[:0]
 		now := max(s.End, f.newest())
 		c := ruleContext{now: now, takeoverAge: s.due(f), capacity: f.capacity(&e), preview: true, sentTo: s.SentTo}
+		c.ruleResults = f.hasRuleResults(s.RulesByName)
 		f.advance(&c, &e)
 		slices.SortStableFunc(e.released, func(a, b Release) int { return labels.Compare(a.Member.Labels, b.Member.Labels) })
 		var last *Member

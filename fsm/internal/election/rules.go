@@ -19,6 +19,8 @@ type ruleContext struct {
 
 	preview bool  // The result is only shown to a query, which cannot wait.
 	sentTo  int64 // See Selector.SentTo. Only set for a preview.
+	// ruleResults is the result of family.hasRuleResults. Only set for a preview.
+	ruleResults bool
 
 	// member has just received a sample from sender. It is nil for a sweep or a preview.
 	member *Member
@@ -172,7 +174,7 @@ func (f *family) mayTakeOver(r *replica, s, own scrape, c *ruleContext) bool {
 // a gap. The standby has just returned, and its downtime has hidden the lag of the others.
 func (f *family) isTakeoverPremature(s scrape, c *ruleContext) bool {
 	// A query cannot wait, except that old results of rules are better than those after a restart.
-	mayWait := !c.preview || f.aligned && f.isInLookback(c.now)
+	mayWait := !c.preview || c.ruleResults && f.isInLookback(c.now)
 	return mayWait && f.knowsInterval() && f.leavesGap(s) && c.now < s.t+f.timeout()
 }
 
