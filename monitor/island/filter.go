@@ -4,50 +4,45 @@
 package island
 
 import (
-	"slices"
-
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
 	own "github.com/deucaliondb/deucalion/storage"
 )
 
-// appendMissing appends to dst the local samples of the series ls that known lacks. The backfill
-// stores them, and rules read them until then. A sample counts as known if another is within half a
-// scrape interval, because nodes scrape a target at slightly different times. skipFailed omits the
-// samples of failed scrapes. dst may be local[:0].
-func appendMissing(dst []own.Sample, ls labels.Labels, local, known []own.Sample, skipFailed bool) []own.Sample {
-	tolerance := scrapeInterval(local, known) * 11 / 20 // With a margin for jitter.
-	for _, x := range local {
-		for len(known) > 0 && known[0].T < x.T-tolerance {
-			known = known[1:]
-		}
-		isKnown := len(known) > 0 && known[0].T <= x.T+tolerance
-		if isKnown || skipFailed && isFailure(ls, x) {
-			continue
-		}
-		dst = append(dst, x)
-	}
-	return dst
+// filter selects the local samples of a series that the cluster lacks. The backfill stores them, and
+// rules read them until then.
+type filter struct {
+	skipFailed bool // Omits the samples of failed scrapes.
+	// targets holds the decisions about whole scrapes. Rules do without, because they read only some
+	// series, and store none of the samples.
+	targets targetIndex
 }
 
-// scrapeInterval estimates the interval in milliseconds as the median distance between two samples.
-// The smallest distance would be too short after a late scrape, and the largest may span an outage.
-// It assumes two seconds if there are too few samples.
-func scrapeInterval(samples, fallback []own.Sample) int64 {
-	const enough = 4
-	if len(samples) < enough && len(fallback) >= enough {
-		samples = fallback
+// appendMissing appends to dst the local samples of the series ls that known lacks. A sample follows
+// the decision about its scrape. Without one, it is missing if known has no sample in its interval.
+// dst may be local[:0].
+func (f filter) appendMissing(dst []own.Sample, ls labels.Labels, local, known []own.Sample) []own.Sample {
+	times, target := estimateSchedule(local, known), f.targets.find(ls)
+	for n, x := range local {
+		start := times.advance(local, n)
+		scrape, found := target.scrapeAt(x.T)
+		var missing bool
+		switch {
+		case found && scrape.missing && ls.Get(model.MetricNameLabel) == upMetric:
+			missing = !hasSample(known, x.T, 1) // The interval may have a placeholder.
+		case found && scrape.missing:
+			// A large scrape may have been committed in part, without its report.
+			missing = !hasSample(known, x.T-int64(scrape.delay), target.interval)
+		case !found, x.IsStale(): // The other scrape does not end a series that only this node has seen.
+			skipped := f.skipFailed && isFailure(ls, x)
+			missing = !skipped && !hasSample(known, start, times.interval)
+		}
+		if missing {
+			dst = append(dst, x)
+		}
 	}
-	if len(samples) < 2 {
-		return 2000
-	}
-	gaps := make([]int64, 0, 32) // A constant capacity needs no allocation.
-	for n, x := range samples[1:] {
-		gaps = append(gaps, x.T-samples[n].T)
-	}
-	slices.Sort(gaps)
-	return gaps[(len(gaps)-1)/2]
+	return dst
 }
 
 // isFailure reports whether a failed scrape writes the sample x to the series ls: a stale marker, or
@@ -57,5 +52,5 @@ func isFailure(ls labels.Labels, x own.Sample) bool {
 		return x.IsStale()
 	}
 	name := ls.Get(model.MetricNameLabel)
-	return name == "up" || name == "scrape_samples_scraped" || name == "scrape_samples_post_metric_relabeling"
+	return name == upMetric || name == "scrape_samples_scraped" || name == "scrape_samples_post_metric_relabeling"
 }

@@ -75,7 +75,7 @@ func (s *filledSeries) Iterator(reuse chunkenc.Iterator) chunkenc.Iterator {
 		it.err = cmp.Or(it.err, it.islands[n].err)
 	}
 	inBackfillOrder(it.islands[:len(s.islands)], func(local *sampleBuffer, skipFailed bool) {
-		it.missing = appendMissing(it.missing[:0], s.Labels(), local.samples, it.samples, skipFailed)
+		it.missing = filter{skipFailed: skipFailed}.appendMissing(it.missing[:0], s.Labels(), local.samples, it.samples)
 		it.samples = ordered.Insert(it.samples, it.missing, func(a, b own.Sample) int { return cmp.Compare(a.T, b.T) })
 	})
 	return it

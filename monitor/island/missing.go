@@ -22,8 +22,11 @@ import (
 // of a series that has few samples in the local store.
 const neighborRange = 15 * time.Minute
 
+// reportRange replaces neighborRange for the series up. It shows the schedule of an hourly target.
+const reportRange = 5 * time.Hour
+
 // writeMissing writes a block to dir with the samples between mint and maxt that are in the local
-// store but not in state, and reports whether there are any. See appendMissing.
+// store but not in state, and reports whether there are any. See filter.
 func (s *store) writeMissing(
 	ctx context.Context, state storage.Queryable, dir string, mint, maxt int64, pacer *digest.Pacer, skipFailed bool,
 ) (wrote bool, err error) {
@@ -37,15 +40,24 @@ func (s *store) writeMissing(
 		return false, err
 	}
 	defer func() { err = errors.Join(err, replicated.Close()) }()
+	reports, err := state.Querier(mint-reportRange.Milliseconds(), maxt+reportRange.Milliseconds())
+	if err != nil {
+		return false, err
+	}
+	step := func() { _ = pacer.Step(ctx) } // Its callers check ctx themselves.
+	targets, err := decideScrapes(ctx, local, reports, step, skipFailed)
+	if err = errors.Join(err, reports.Close()); err != nil {
+		return false, err
+	}
 	pass := 0
 	m, err := blocks.Write(ctx, dir, tsdb.BlockMeta{ULID: ulid.Make(), MinTime: mint, MaxTime: maxt + 1}, func() storage.SeriesSet {
 		pass++
 		sorted := pass > 1 // A sort cannot be paced, and the first pass only collects symbols.
 		return &missingSeriesSet{
-			SeriesSet:      local.Select(ctx, sorted, nil, allSeries),
-			openReplicated: func() storage.SeriesSet { return replicated.Select(ctx, true, nil, allSeries) },
-			step:           func() { _ = pacer.Step(ctx) }, // Write checks ctx itself.
-			skipFailed:     skipFailed,
+			SeriesSet:  local.Select(ctx, sorted, nil, allSeries),
+			replicated: seriesCursor{open: func() storage.SeriesSet { return replicated.Select(ctx, true, nil, allSeries) }, step: step},
+			step:       step,
+			filter:     filter{skipFailed, targets},
 		}
 	})
 	return m.Stats.NumSamples > 0, err
@@ -56,12 +68,10 @@ func (s *store) writeMissing(
 // requested, so a pass over the labels costs nothing there.
 type missingSeriesSet struct {
 	storage.SeriesSet
-	openReplicated func() storage.SeriesSet
-	step           func() // Called for each series of either set.
-	skipFailed     bool
+	replicated seriesCursor
+	step       func() // Called for each series.
+	filter     filter
 
-	replicated   storage.SeriesSet // Nil until it is needed.
-	more         bool              // Whether replicated has a current series.
 	local, known sampleBuffer
 }
 
@@ -76,34 +86,45 @@ func (s *missingSeriesSet) At() storage.Series {
 	return &storage.SeriesEntry{Lset: local.Labels(), SampleIteratorFn: func(chunkenc.Iterator) chunkenc.Iterator {
 		b := &s.local
 		b.load(local)
-		s.known.load(s.find(local.Labels()))
-		b.samples = appendMissing(b.samples[:0], local.Labels(), b.samples, s.known.samples, s.skipFailed)
+		s.known.load(s.replicated.find(local.Labels()))
+		b.samples = s.filter.appendMissing(b.samples[:0], local.Labels(), b.samples, s.known.samples)
 		b.err = errors.Join(b.err, s.known.err)
 		return b
 	}}
 }
 
-// find advances the replicated set to the series ls. It returns nil if there is none.
-func (s *missingSeriesSet) find(ls labels.Labels) storage.Series {
-	if s.replicated == nil {
-		s.replicated = s.openReplicated()
-		s.more = s.replicated.Next()
+func (s *missingSeriesSet) Err() error { return errors.Join(s.SeriesSet.Err(), s.replicated.err()) }
+
+// seriesCursor looks up series in a sorted set, in ascending order.
+type seriesCursor struct {
+	open func() storage.SeriesSet
+	step func() // Called for each series that is passed.
+
+	set  storage.SeriesSet // Nil until it is needed.
+	more bool              // Whether set has a current series.
+}
+
+// find advances to the series ls. It returns nil if there is none.
+func (c *seriesCursor) find(ls labels.Labels) storage.Series {
+	if c.set == nil {
+		c.set = c.open()
+		c.more = c.set.Next()
 	}
-	for ; s.more; s.more = s.replicated.Next() {
-		series := s.replicated.At()
+	for ; c.more; c.more = c.set.Next() {
+		series := c.set.At()
 		if order := labels.Compare(series.Labels(), ls); order == 0 {
 			return series
 		} else if order > 0 {
 			break
 		}
-		s.step()
+		c.step()
 	}
 	return nil
 }
 
-func (s *missingSeriesSet) Err() error {
-	if s.replicated == nil {
-		return s.SeriesSet.Err()
+func (c *seriesCursor) err() error {
+	if c.set == nil {
+		return nil
 	}
-	return errors.Join(s.SeriesSet.Err(), s.replicated.Err())
+	return c.set.Err()
 }

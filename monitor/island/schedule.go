@@ -1,0 +1,86 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package island
+
+import (
+	"slices"
+	"sort"
+
+	own "github.com/deucaliondb/deucalion/storage"
+)
+
+// maxJitter limits how far from its schedule a sample counts as punctual, in milliseconds.
+const maxJitter = 250
+
+// schedule divides the time into the scrape intervals of one series. It is estimated from the
+// samples, because the target may be gone by the time of the backfill. The distance between two
+// samples does not show whether they share an interval, because a scrape can be late by most of one.
+type schedule struct {
+	interval int64
+	anchor   int64 // The time of a punctual sample, or own.NoTime.
+}
+
+// estimateSchedule returns the schedule at the first local sample.
+func estimateSchedule(local, known []own.Sample) schedule {
+	s := schedule{scrapeInterval(local, known), own.NoTime}
+	for n := 1; n < len(local) && s.anchor == own.NoTime; n++ {
+		s.observe(local[n-1].T, local[n].T)
+	}
+	for n := len(known) - 1; n > 0 && s.anchor == own.NoTime; n-- {
+		s.observe(known[n-1].T, known[n].T)
+	}
+	return s
+}
+
+func (s *schedule) jitter() int64 { return min(s.interval/20, maxJitter) }
+
+// observe takes two consecutive samples as punctual if they are one interval apart.
+func (s *schedule) observe(previous, t int64) {
+	deviation := t - previous - s.interval
+	if max(deviation, -deviation) <= s.jitter() {
+		s.anchor = t
+	}
+}
+
+// advance returns the start of the interval of local[n]. It follows the samples, because an error
+// in the estimate would add up. Without a punctual sample, the interval is centered on local[n].
+func (s *schedule) advance(local []own.Sample, n int) (start int64) {
+	t := local[n].T
+	if n+1 < len(local) {
+		s.observe(t, local[n+1].T)
+	}
+	if s.anchor == own.NoTime {
+		return t - s.interval/2
+	}
+	delay := (t - s.anchor + s.jitter()) % s.interval
+	if delay < 0 {
+		delay += s.interval
+	}
+	return t - delay
+}
+
+// hasSample reports whether one of the sorted samples is in the given milliseconds from start.
+func hasSample(samples []own.Sample, start, length int64) bool {
+	n := sort.Search(len(samples), func(n int) bool { return samples[n].T >= start })
+	return n < len(samples) && samples[n].T < start+length
+}
+
+// scrapeInterval estimates the interval in milliseconds as the median distance between two samples.
+// The smallest distance would be too short after a late scrape, and the largest may span an outage.
+// It assumes two seconds if there are too few samples.
+func scrapeInterval(samples, fallback []own.Sample) int64 {
+	const enough = 4
+	if len(samples) < enough && len(fallback) >= enough {
+		samples = fallback
+	}
+	if len(samples) < 2 {
+		return 2000
+	}
+	gaps := make([]int64, 0, 32) // A constant capacity needs no allocation.
+	for n, x := range samples[1:] {
+		gaps = append(gaps, x.T-samples[n].T)
+	}
+	slices.Sort(gaps)
+	return max(gaps[(len(gaps)-1)/2], 1)
+}
