@@ -27,11 +27,14 @@ func (i *Island) watchCover() {
 	}
 }
 
-// inheritRuleState adds the alerts of earlier islands to s, so that they do not start over.
-func (i *Island) inheritRuleState(s *store) {
-	if inherited := i.peerState.Swap(nil); inherited != nil {
+// inheritRuleState adds the alerts of earlier islands to s, so that they do not start over. It
+// reports whether there was such an island.
+func (i *Island) inheritRuleState(s *store) bool {
+	inherited := i.peerState.Swap(nil)
+	if inherited != nil {
 		merged, err := ruler.MergeStates(i.ruleState(), *inherited)
 		i.reportFailure(i.ctx, "Cannot merge the rule state of an island; some alerts may start over", err)
 		s.put(merged)
 	}
+	return inherited != nil
 }

@@ -210,9 +210,8 @@ func (i *Island) ensureStore() error {
 	return nil
 }
 
-// enter enters island mode, unless the local store cannot be opened. since is the time of the last
-// contact with a quorum, and current is set if scrapes were committed until just now.
-func (i *Island) enter(since time.Time, current bool) {
+// enter enters island mode, unless the local store cannot be opened.
+func (i *Island) enter(t *trigger) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.ensureStore() != nil {
@@ -223,7 +222,7 @@ func (i *Island) enter(since time.Time, current bool) {
 		i.logger.Error("Cannot replay the Raft log for island mode; some data from before the restart is unavailable until quorum is restored",
 			"err", err)
 	}
-	e := &episode{store: i.store.Load(), since: since, entered: time.Now(), current: current}
+	e := &episode{store: i.store.Load(), since: t.contact, entered: time.Now(), current: t.hasCurrentSamples()}
 	r, err := i.readRecord()
 	if err != nil {
 		i.logger.Error("Cannot decode the outage record", "err", err)
@@ -231,11 +230,11 @@ func (i *Island) enter(since time.Time, current bool) {
 	if !r.olderThan(e.newest()) {
 		e.clearValues()
 	}
-	i.inheritRuleState(e.store)
+	inherited := i.inheritRuleState(e.store)
 	ctx, cancel := context.WithCancel(context.WithValue(ruler.WithoutQuorum(i.ctx), storeKey{}, e.store))
 	e.cancel = cancel
-	if current {
-		ctx = ruler.WithCurrentSamples(ctx)
+	if rulesCanContinue(t, inherited, min(time.Since(r.Alive), time.Since(e.newest()))) {
+		ctx = ruler.WithCurrentSamples(ctx, e.since)
 	}
 	e.lowDisks.Store(i.onlyLacksSpace())
 	i.opts.Cluster.Agreement().SetSuspended(true)
@@ -243,14 +242,17 @@ func (i *Island) enter(since time.Time, current bool) {
 	i.active.Store(e)
 	i.redirectScrapes(e)
 	for _, task := range i.tasks {
-		e.running.Go(func() { task(ctx) })
+		e.running.Go(func() {
+			e.awaitQueuedScrapes(ctx)
+			task(ctx)
+		})
 	}
 	e.running.Go(func() { i.saveLoop(ctx, e.store) })
 	cause := "Quorum lost"
 	if e.lowDisks.Load() {
 		cause = "No majority has enough disk space"
 	}
-	i.logger.Warn(cause+", entering island mode: this node scrapes, evaluates rules and serves queries on its own", "since", since.UTC())
+	i.logger.Warn(cause+", entering island mode: this node scrapes, evaluates rules and serves queries on its own", "since", e.since.UTC())
 	i.opts.Changed(e.notice())
 }
 
@@ -267,12 +269,13 @@ func (i *Island) redirectScrapes(e *episode) {
 func (i *Island) leave() {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	e := i.active.Swap(nil)
+	e := i.active.Load()
 	if e == nil {
 		return
 	}
+	e.cancel() // First, so that no rule completes a query without the local store.
+	i.active.Store(nil)
 	i.opts.Cluster.Agreement().SetSuspended(false)
-	e.cancel()
 	e.running.Wait()
 	if i.ctx.Err() == nil { // Otherwise the node is shutting down.
 		msg := "Quorum restored, leaving island mode"

@@ -9,7 +9,36 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/deucaliondb/deucalion/cluster"
 )
+
+const (
+	// maxSampleAge is how old the stored samples of a new island may be for its rules to continue at
+	// once. Scrapes wait for island mode for a minute, and heartbeats record their time only roughly.
+	maxSampleAge = time.Minute + outageMargin
+	// maxQueueWait limits how long the rules of a new island wait for its queued scrapes.
+	maxQueueWait = 5 * time.Second
+)
+
+// rulesCanContinue reports whether a new island has the samples to continue the rules at once.
+// inherited is set if it has copied the alerts of another island. Samples that are older than those
+// alerts would resolve them.
+func rulesCanContinue(t *trigger, inherited bool, sampleAge time.Duration) bool {
+	othersScraped := t.covered || inherited && !t.committed
+	return t.hasCurrentSamples() || !othersScraped && sampleAge < maxSampleAge
+}
+
+// awaitQueuedScrapes returns when the scrapes that have waited for a quorum are in the local store.
+func (e *episode) awaitQueuedScrapes(ctx context.Context) {
+	if e.current {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, maxQueueWait)
+	defer cancel()
+	cluster.Sleep(ctx, 2*checkInterval) // storeUncommitted notices island mode within one interval.
+	e.awaitScrapes(ctx)
+}
 
 // RulerView is the ruler's view of the cluster and of the replicated state. In island mode, the
 // node appears to be the leader, and its changes to the state stay local.

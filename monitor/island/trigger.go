@@ -50,6 +50,7 @@ type trigger struct {
 	waited    time.Duration // Time without progress.
 	stalled   bool          // Whether the wait has expired since the last progress.
 	uncovered time.Duration // Time for which no peer has covered for this stalled node.
+	covered   bool          // Whether a peer has covered for this node since the last progress.
 	committed bool          // Whether there has been progress since the start of this node.
 	lowDisks  bool          // Whether a disk shortage has started island mode.
 }
@@ -80,7 +81,7 @@ func (t *trigger) check(self func() nodeStatus) bool {
 	status := self()
 	covered, turn := t.survey(status)
 	if covered {
-		t.uncovered = 0
+		t.uncovered, t.covered = 0, true
 		return false
 	}
 	t.uncovered += checkInterval
@@ -167,7 +168,7 @@ func (i *Island) watch() {
 		i.updateProgress(t.stalled, t.contact) // Before enter, because the ruler runs one term at a time.
 		switch e := i.active.Load(); {
 		case wanted && e == nil:
-			i.enter(t.contact, t.hasCurrentSamples())
+			i.enter(&t)
 		case wanted:
 			i.updateNotice(e)
 			i.redirectScrapes(e)

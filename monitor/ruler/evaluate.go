@@ -35,6 +35,7 @@ type groupState struct {
 	evaluating channelMutex // Held during an evaluation. Protects the fields below.
 	last       time.Time    // Slot of the latest evaluation, by this or an earlier leader.
 	behind     bool         // Whether slots after last were missed and need to be evaluated.
+	resends    bool         // Whether the firing alerts are resent until term.notBefore.
 	// migrated is set until the group's alerts have been restored from the data of a migrated
 	// Prometheus server. See hasMigratedAlerts.
 	migrated bool
@@ -106,9 +107,14 @@ func (t *term) evaluate(ctx context.Context, g *rules.Group, ts time.Time) {
 		t.rewind(g, s, ahead+g.Interval())
 	}
 	// Skip slots before notBefore, unless the wait is so long that the clock must have moved back.
-	// Also skip slots that have been evaluated: s.last can be after ts if the previous leader's
-	// clock was ahead.
-	if wait := t.notBefore.Sub(ts); wait > 0 && wait <= t.firstScrapeDelay()+g.Interval()+clockSkew || !s.last.Before(ts) {
+	if wait := t.notBefore.Sub(ts); wait > 0 && wait <= t.firstScrapeDelay()+g.Interval()+clockSkew {
+		if s.resends {
+			t.resendFiring(ctx, g)
+		}
+		return
+	}
+	// Skip slots that have been evaluated. s.last is after ts if the previous leader's clock was ahead.
+	if !s.last.Before(ts) {
 		return
 	}
 	// A partitioned leader believes for a short time that it is still the leader, so ask a quorum.
@@ -187,6 +193,9 @@ func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, 
 	rules.DefaultEvalIterationFunc(ctx, g, slot)
 	e.endRules()
 	e.results.close()
+	if t.precedesIsland(slot) {
+		markUnsent(g) // See islandWithholds.
+	}
 	done := 0
 	// Rules without a known result. Rules with the same name share their series.
 	unknown := map[string]bool{}

@@ -17,7 +17,6 @@ import (
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/discovery/targetgroup"
 	"github.com/prometheus/prometheus/notifier"
-	"github.com/prometheus/prometheus/rules"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/util/libmetrics"
@@ -47,6 +46,7 @@ type termNotifier struct {
 	cancel    context.CancelFunc
 	wg        sync.WaitGroup
 	feed      chan map[string][]*targetgroup.Group // Passes Alertmanagers to the manager.
+	connected chan struct{}                        // Alerts are held until it is closed. Nil unless the node may be isolated.
 
 	// mu protects the fields below. It is also held while the manager's Alertmanagers are updated,
 	// because an alert would be lost or duplicated while one of them moves between queues.
@@ -68,6 +68,9 @@ func (r *Ruler) startNotifier(ctx context.Context, cfg *loadedConfig, reg *prome
 	}
 	if withoutQuorum(ctx) {
 		n.relay.term = math.MaxUint64 // No election deposes an island.
+		if hasLostAllPeers(r.opts.Peers) {
+			n.connected = make(chan struct{})
+		}
 	}
 	// Detach from ctx, because a graceful shutdown drains the queue after the rules have stopped.
 	n.ctx, n.cancel = context.WithCancel(context.WithoutCancel(ctx))
@@ -85,6 +88,9 @@ func (r *Ruler) startNotifier(ctx context.Context, cfg *loadedConfig, reg *prome
 		return nil, fmt.Errorf("notifier: %w", err)
 	}
 	n.wg.Go(func() { n.watch(discovered) })
+	if n.connected != nil {
+		n.wg.Go(n.watchIsolation)
+	}
 	return n, nil
 }
 
@@ -179,6 +185,9 @@ func (n *termNotifier) do(ctx context.Context, client *http.Client, req *http.Re
 	// The configured timeout applies to this node's attempt alone, to leave time for the peers.
 	deadline, _ := ctx.Deadline()
 	timeout := time.Until(deadline)
+	if err := n.awaitConnected(); err != nil {
+		return nil, err
+	}
 	b := batch{queue: req.URL.String(), body: body}
 	ctx = n.ctx
 	switch own := len(n.discovery.endpointsOf(b.target())); {
@@ -208,36 +217,4 @@ func (n *termNotifier) stop(term context.Context) {
 	defer time.AfterFunc(drainTimeout, n.cancel).Stop()
 	n.manager.Stop()
 	n.wg.Wait()
-}
-
-// notification holds the alerts that an alerting rule is about to send to Alertmanagers.
-type notification struct {
-	rules []alertingRule // The rule, and any others in its group with the same expression.
-	send  func()
-}
-
-// send implements rules.NotifyFunc. Prometheus calls it, then opens an appender with the same
-// context. The alerts are held until the rule's batch is committed, so that the next leader knows
-// every alert that Alertmanagers have received. They are sent even if the commit fails, because
-// they may be about the cause of the failure, such as full disks.
-func (t *term) send(ctx context.Context, expr string, alerts ...*rules.Alert) {
-	if t.islandMode { // See WithoutQuorum.
-		alerts = slices.DeleteFunc(alerts, func(a *rules.Alert) bool { return !a.ResolvedAt.IsZero() && a.FiredAt.Before(t.began) })
-	}
-	for _, a := range alerts {
-		// ValidUntil is relative to the evaluation timestamp, so Alertmanager would treat the
-		// alerts of a late evaluation as resolved. Make it relative to now. The alerts are copies,
-		// so they can be modified.
-		a.ValidUntil = a.ValidUntil.Add(time.Since(a.LastSentAt))
-	}
-	e := ctx.Value(evaluationKey{}).(*evaluation)
-	n := notification{rules: e.state.alerts[expr]}
-	if len(alerts) > 0 {
-		n.send = func() {
-			if t.ctx.Err() == nil {
-				rules.SendAlerts(t.notifier, t.config.Load().externalURL.String())(ctx, expr, alerts...)
-			}
-		}
-	}
-	e.notifications.Store(ctx, n)
 }

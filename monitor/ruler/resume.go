@@ -21,6 +21,8 @@ const (
 	failoverTime = time.Minute
 	// clockSkew is how far the previous leader's clock may have been ahead of this node's.
 	clockSkew = 20 * time.Second
+	// discoveryDelay is how long service discovery takes to report its first targets.
+	discoveryDelay = 5 * time.Second
 )
 
 // resume restores the state that the previous leader left into the groups, which must not be
@@ -33,8 +35,9 @@ func (t *term) resume(now time.Time) {
 		stored[item.ID] = item.Value
 	}
 	positions := t.positions()
-	outageStart := outageSince(positions, now)
-	lacksSamples := !outageStart.IsZero() || t.islandMode && t.ctx.Value(scrapedKey{}) == nil
+	stalledAt, hasCurrentSamples := t.ctx.Value(scrapedKey{}).(time.Time)
+	outageStart := outageSince(positions, cmp.Or(stalledAt, now))
+	lacksSamples := !outageStart.IsZero() || t.islandMode && !hasCurrentSamples
 	if lacksSamples {
 		t.notBefore = now.Add(t.firstScrapeDelay())
 	}
@@ -45,6 +48,7 @@ func (t *term) resume(now time.Time) {
 	migrated := len(positions) == 0 && t.hasMigratedAlerts(now)
 	groups := t.rules.RuleGroups()
 	former := formerGroups(stored, positions, groups)
+	newest := newestSlot(positions)
 	for _, g := range groups {
 		key := groupKey(g)
 		p, known := positions[key]
@@ -59,6 +63,12 @@ func (t *term) resume(now time.Time) {
 		// Do not catch up on slots before the first scrapes. Old data could fire
 		// alerts that have been resolved elsewhere.
 		s.last, s.behind = p.Slot, known && !lacksSamples
+		if latest := g.EvalTimestamp(now.UnixNano()); p.Slot.IsZero() && !lacksSamples && missedInFailover(latest, newest, now) {
+			s.last, s.behind = latest.Add(-g.Interval()), true // The group's very first slot.
+		}
+		// An island with an old state may have been cut off from a cluster that has resolved the alerts.
+		outdated := t.islandMode && !outageStart.IsZero() || now.Sub(p.Slot) > t.alertLifetime(g)
+		s.resends = lacksSamples && !outdated
 		s.migrated = migrated
 		ahead := time.Duration(0)
 		if s.last.After(now.Add(g.Interval() + clockSkew)) {
@@ -86,7 +96,28 @@ func (t *term) resume(now time.Time) {
 
 // firstScrapeDelay returns how long it may take until all targets have been scraped once.
 func (t *term) firstScrapeDelay() time.Duration {
-	return time.Duration(t.config.Load().conf.GlobalConfig.ScrapeInterval)
+	global := t.config.Load().conf.GlobalConfig
+	interval := time.Duration(global.ScrapeInterval)
+	if t.islandMode { // A new island makes up the missed scrapes at once.
+		return min(interval, discoveryDelay+time.Duration(global.ScrapeTimeout))
+	}
+	return interval
+}
+
+// missedInFailover reports whether a slot lies in the failover that followed the newest evaluation of
+// any group.
+func missedInFailover(slot, newest, now time.Time) bool {
+	return !newest.IsZero() && slot.After(newest) && now.Sub(slot) < failoverTime
+}
+
+// newestSlot returns the time of the latest evaluation of any group, or the zero time.
+func newestSlot(positions map[string]position) (newest time.Time) {
+	for _, p := range positions {
+		if p.Slot.After(newest) {
+			newest = p.Slot
+		}
+	}
+	return newest
 }
 
 // hasMigratedAlerts reports whether the storage has recent ALERTS_FOR_STATE series. If the cluster
@@ -117,14 +148,11 @@ func (t *term) positions() map[string]position {
 // leader failover, and the zero time otherwise. The threshold depends on the shortest interval,
 // because a group with a long interval may miss nothing even in a long outage.
 func outageSince(positions map[string]position, now time.Time) time.Time {
-	var newest time.Time
+	newest := newestSlot(positions)
 	shortest := time.Duration(0)
 	for _, p := range positions {
 		if shortest == 0 || p.Interval < shortest {
 			shortest = p.Interval
-		}
-		if p.Slot.After(newest) {
-			newest = p.Slot
 		}
 	}
 	if newest.IsZero() || now.Sub(newest) <= shortest+failoverTime {

@@ -53,10 +53,11 @@ func WithoutQuorum(ctx context.Context) context.Context {
 
 type scrapedKey struct{}
 
-// WithCurrentSamples marks a context of WithoutQuorum whose island mode began without a pause in
-// scraping. The rules then continue as after a failover, instead of waiting for the first scrapes.
-func WithCurrentSamples(ctx context.Context) context.Context {
-	return context.WithValue(ctx, scrapedKey{}, true)
+// WithCurrentSamples marks a context of WithoutQuorum whose node has recent samples. The rules then
+// continue as after a failover, instead of waiting for the first scrapes. The time after stalledAt,
+// for which the node has waited for a quorum, does not count as an outage.
+func WithCurrentSamples(ctx context.Context, stalledAt time.Time) context.Context {
+	return context.WithValue(ctx, scrapedKey{}, stalledAt)
 }
 
 func withoutQuorum(ctx context.Context) bool { return ctx.Value(aloneKey{}) != nil }
@@ -129,7 +130,7 @@ func (t *term) start() error {
 	}
 	t.resume(t.began)
 	for _, g := range t.rules.RuleGroups() {
-		if t.stateOf(g).behind {
+		if s := t.stateOf(g); s.behind || s.resends {
 			t.catchUps.Go(func() { t.catchUp(g) })
 		}
 	}

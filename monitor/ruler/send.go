@@ -1,0 +1,84 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ruler
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/prometheus/prometheus/rules"
+)
+
+// notification holds the alerts that an alerting rule is about to send to Alertmanagers.
+type notification struct {
+	rules []alertingRule // The rule, and any others in its group with the same expression.
+	send  func()
+}
+
+// send implements rules.NotifyFunc. Prometheus calls it, then opens an appender with the same
+// context. The alerts are held until the rule's batch is committed, so that the next leader knows
+// every alert that Alertmanagers have received. They are sent even if the commit fails, because
+// they may be about the cause of the failure, such as full disks.
+func (t *term) send(ctx context.Context, expr string, alerts ...*rules.Alert) {
+	if t.islandMode {
+		alerts = slices.DeleteFunc(alerts, t.islandWithholds)
+	}
+	for _, a := range alerts {
+		// ValidUntil is relative to the evaluation timestamp, so Alertmanager would treat the
+		// alerts of a late evaluation as resolved. Make it relative to now. The alerts are copies,
+		// so they can be modified.
+		a.ValidUntil = a.ValidUntil.Add(time.Since(a.LastSentAt))
+	}
+	e := ctx.Value(evaluationKey{}).(*evaluation)
+	n := notification{rules: e.state.alerts[expr]}
+	if len(alerts) > 0 {
+		n.send = func() {
+			if t.ctx.Err() == nil {
+				rules.SendAlerts(t.notifier, t.config.Load().externalURL.String())(ctx, expr, alerts...)
+			}
+		}
+	}
+	e.notifications.Store(ctx, n)
+}
+
+// islandWithholds reports whether an island must not send an alert, because other nodes may know
+// better. It does not resolve an alert from before its term (see WithoutQuorum). Nor does it repeat
+// one in a missed slot, for which it may lack the scrape that has resolved the alert elsewhere.
+func (t *term) islandWithholds(a *rules.Alert) bool {
+	if !a.ResolvedAt.IsZero() {
+		return a.FiredAt.Before(t.began)
+	}
+	slot := a.LastSentAt
+	return t.precedesIsland(slot) && a.FiredAt.Before(slot)
+}
+
+// precedesIsland reports whether a slot was missed while this node waited for island mode.
+func (t *term) precedesIsland(slot time.Time) bool { return t.islandMode && slot.Before(t.began) }
+
+// markUnsent makes the next evaluation of g send all of its alerts.
+func markUnsent(g *rules.Group) {
+	for _, rule := range g.AlertingRules() {
+		rule.ForEachActiveAlert(func(a *rules.Alert) { a.LastSentAt = time.Time{} })
+	}
+}
+
+// alertLifetime returns the time after which Alertmanager resolves an alert of g that has not been
+// resent. It is the same as in Prometheus.
+func (t *term) alertLifetime(g *rules.Group) time.Duration {
+	return 4 * max(g.Interval(), t.ruler.opts.ResendDelay)
+}
+
+// resendFiring sends the firing alerts of g without an evaluation, so that they do not expire while
+// the rules wait for the first scrapes.
+func (t *term) resendFiring(ctx context.Context, g *rules.Group) {
+	send := rules.SendAlerts(t.notifier, t.config.Load().externalURL.String())
+	for _, rule := range g.AlertingRules() {
+		firing := slices.DeleteFunc(rule.ActiveAlerts(), func(a *rules.Alert) bool { return a.State != rules.StateFiring })
+		for _, a := range firing {
+			a.ValidUntil = time.Now().Add(t.alertLifetime(g))
+		}
+		send(ctx, rule.Query().String(), firing...)
+	}
+}
