@@ -83,6 +83,11 @@ func (m *monitoring) warnLocalAddresses(context.Context) {
 		return
 	}
 	for _, r := range scraper.LocalReceivers(m.reloader.config().file) {
+		if r[0] == "alertmanagers" {
+			m.env.Logger.Info("Sending alerts to the Alertmanager on each node's machine; "+
+				"these Alertmanagers must form a cluster to deduplicate their notifications", "address", r[1])
+			continue
+		}
 		m.env.Logger.Warn("Address refers to a different machine on each node; use an address that is the same from all nodes",
 			"setting", r[0], "address", r[1])
 	}

@@ -32,10 +32,11 @@ type groupState struct {
 	retired   atomic.Pointer[rules.Group]
 	interrupt atomic.Pointer[context.CancelFunc]
 
-	evaluating channelMutex // Held during an evaluation. Protects the fields below.
-	last       time.Time    // Slot of the latest evaluation, by this or an earlier leader.
-	behind     bool         // Whether slots after last were missed and need to be evaluated.
-	resends    bool         // Whether the firing alerts are resent until term.notBefore.
+	evaluating  channelMutex // Held during an evaluation. Protects the fields below.
+	last        time.Time    // Slot of the latest evaluation, by this or an earlier leader.
+	behind      bool         // Whether slots after last were missed and need to be evaluated.
+	resends     bool         // Whether the firing alerts are resent until term.notBefore.
+	addedQueues uint64       // The value of alertRelay.addedQueues at the latest evaluation.
 	// migrated is set until the group's alerts have been restored from the data of a migrated
 	// Prometheus server. See hasMigratedAlerts.
 	migrated bool
@@ -189,6 +190,13 @@ func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, 
 	start := time.Now()
 	e := &evaluation{state: s, slot: slot, results: t.newCommitter(s, slot)}
 	e.results.loadInherited()
+	// An Alertmanager misses the alerts while its node restarts. With the default intervals, they would
+	// expire just before the next regular resend.
+	added := t.notifier.relay.addedQueues.Load()
+	if added != s.addedQueues {
+		s.addedQueues = added
+		markUnsent(g)
+	}
 	ctx = context.WithValue(ctx, evaluationKey{}, e)
 	rules.DefaultEvalIterationFunc(ctx, g, slot)
 	e.endRules()

@@ -71,6 +71,11 @@ func (p *fakePeer) MembersChanged() <-chan struct{} {
 	return p.cluster.changed
 }
 
+// Machines puts n1 on one machine, and its peers on another.
+func (*fakePeer) Machines() (map[string]string, bool) {
+	return map[string]string{"n1": "a", "n2": "b", "n3": "b"}, true
+}
+
 func (p *fakePeer) Voters() (ids []string) {
 	for _, n := range p.cluster.nodes {
 		ids = append(ids, n.ID())

@@ -12,6 +12,9 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/discovery/targetgroup"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/monitor/internal/localhost"
 )
 
 // Prometheus's notifier keeps one queue per Alertmanager that it knows. This file gives it queues
@@ -43,12 +46,61 @@ func withRelayEntry(c *config.Config) *config.Config {
 	return &out
 }
 
-// peerAlertmanagers returns the sorted URLs of the Alertmanagers that live peers have discovered. A
-// stale report counts, because removing a queue would drop its alerts.
+// machineSuffix follows the URL of an Alertmanager at localhost on another machine, and precedes
+// the ID of a node there. Each machine has its own queue, like each server of an HA pair.
+const machineSuffix = "@node="
+
+// alertmanagersOf returns the URLs of the Alertmanagers that a peer has discovered, with a
+// machineSuffix where the URL means another Alertmanager to this node. A stale report counts,
+// because removing a queue would drop its alerts, and a slow peer may be the only one that can deliver.
+func alertmanagersOf(p Peers, m cluster.Member) (urls []string) {
+	found, _ := alertmanagersAttr.Get(m).LastKnown()
+	for _, raw := range found {
+		u, err := url.Parse(raw)
+		if err != nil {
+			continue
+		}
+		if local, _ := localhost.Classify(u.Hostname()); local {
+			u.Path += suffixFor(p, m.ID)
+		}
+		urls = append(urls, u.String())
+	}
+	return urls
+}
+
+// machineLister is an optional method of Peers. Without it, all nodes share one machine.
+type machineLister interface {
+	Machines() (byNode map[string]string, many bool)
+}
+
+var _ machineLister = (*cluster.Node)(nil)
+
+// suffixFor returns the same suffix for all nodes on the machine of a peer, or "" on this machine.
+func suffixFor(p Peers, peer string) string {
+	lister, ok := p.(machineLister)
+	if !ok {
+		return ""
+	}
+	machines, _ := lister.Machines()
+	if machines[peer] == machines[p.ID()] {
+		return ""
+	}
+	first := peer
+	for id, machine := range machines {
+		if machine == machines[peer] {
+			first = min(first, id)
+		}
+	}
+	return machineSuffix + first
+}
+
+// isOnOtherMachine reports whether a queue is for an Alertmanager that only its own machine reaches.
+func isOnOtherMachine(queue string) bool { return strings.Contains(queue, machineSuffix) }
+
+// peerAlertmanagers returns the sorted results of alertmanagersOf for all live peers.
 func peerAlertmanagers(p Peers) (urls []string) {
 	for _, m := range otherMembers(p) {
-		found, _ := alertmanagersAttr.Get(m).LastKnown()
-		urls = append(urls, found...)
+		urls = append(urls, alertmanagersOf(p, m)...)
 	}
 	slices.Sort(urls)
 	return slices.Compact(urls)
@@ -76,6 +128,7 @@ func relayTargets(remote []string, own []*url.URL) (groups []*targetgroup.Group)
 func withoutRelayScheme(queues []*url.URL) []*url.URL {
 	for _, u := range queues {
 		u.Scheme = strings.TrimPrefix(u.Scheme, relayScheme)
+		u.Path, _, _ = strings.Cut(u.Path, machineSuffix)
 	}
 	return queues
 }

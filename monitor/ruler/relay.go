@@ -18,6 +18,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -55,6 +56,7 @@ type alertRelay struct {
 	requests      *prometheus.CounterVec
 	logger        *slog.Logger
 	limiter       liblog.Limiter
+	addedQueues   atomic.Uint64 // Counts the Alertmanagers that have appeared or returned.
 
 	mu     sync.Mutex       // Protects routes.
 	routes map[string]route // By the URL of the notifier's queue.
@@ -80,7 +82,7 @@ type batch struct {
 	directOnly bool
 }
 
-// target returns the URL of the Alertmanager.
+// target returns the URL of the Alertmanager, which may have a machineSuffix.
 func (b batch) target() string { return strings.TrimPrefix(b.queue, relayScheme) }
 
 // attempt is the result of sending a batch through one node.
@@ -162,9 +164,8 @@ func (r *alertRelay) deliver(ctx context.Context, b batch) error {
 func (r *alertRelay) candidates(b batch, last route) []string {
 	var fresh, stale []string
 	for _, m := range otherMembers(r.peers) {
-		// A stale report counts, because a slow peer may be the only one that can deliver.
-		switch urls, _ := alertmanagersAttr.Get(m).LastKnown(); {
-		case b.directOnly || !slices.Contains(urls, b.target()):
+		switch {
+		case b.directOnly || !slices.Contains(alertmanagersOf(r.peers, m), b.target()):
 		case m.Stale:
 			stale = append(stale, m.ID)
 		case m.ID == last.via:
@@ -203,9 +204,10 @@ func (r *alertRelay) try(ctx context.Context, b batch, via string) attempt {
 func (r *alertRelay) askPeer(ctx context.Context, b batch, id string) (status int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, relayTimeout)
 	defer cancel()
+	target, _, _ := strings.Cut(b.target(), machineSuffix)
 	q := url.Values{
 		relayParamTerm:    {strconv.FormatUint(r.term, 10)},
-		relayParamURL:     {b.target()},
+		relayParamURL:     {target},
 		relayParamRelabel: {strconv.FormatBool(b.sendDirect == nil)},
 	}
 	resp, err := r.peers.AskPeer(ctx, id, http.MethodPost, relayPath+"?"+q.Encode(), nil, bytes.NewReader(b.body))
@@ -230,7 +232,7 @@ func (r *alertRelay) record(b batch, last route, a attempt, triedDirect bool, er
 		next.relayedSince = now
 	}
 	r.setRoute(b.queue, next)
-	if a.via != direct && (a.via != last.via || triedDirect) && r.limiter.Allow(b.queue) {
+	if isDetour(b.queue, a.via) && (a.via != last.via || triedDirect) && r.limiter.Allow(b.queue) {
 		reason := cmp.Or(errors.Join(errs...), errors.New("no response"))
 		if b.sendDirect == nil {
 			reason = errors.New("this node has not discovered the Alertmanager")
@@ -240,13 +242,20 @@ func (r *alertRelay) record(b batch, last route, a attempt, triedDirect bool, er
 	}
 }
 
+// isDetour reports whether a peer has delivered alerts that a healthy node would send itself.
+func isDetour(queue, via string) bool { return via != direct && !isOnOtherMachine(queue) }
+
 // setQueues sets the queues whose routes are recorded.
 func (r *alertRelay) setQueues(queues []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	routes := map[string]route{}
 	for _, queue := range queues {
-		routes[queue] = r.routes[queue]
+		last, known := r.routes[queue]
+		if !known {
+			r.addedQueues.Add(1)
+		}
+		routes[queue] = last
 	}
 	r.routes = routes
 }
@@ -267,7 +276,7 @@ func (r *alertRelay) health() health.Result {
 	defer r.mu.Unlock()
 	for _, queue := range slices.Sorted(maps.Keys(r.routes)) {
 		route := r.routes[queue]
-		if route.via != direct && time.Since(route.relayedSince) >= degradedAfter && time.Since(route.at) < degradedFor {
+		if isDetour(queue, route.via) && time.Since(route.relayedSince) >= degradedAfter && time.Since(route.at) < degradedFor {
 			return health.Degradedf("it sends alerts to %s through node %s; check its credentials, network and discovery",
 				strings.TrimPrefix(queue, relayScheme), route.via)
 		}

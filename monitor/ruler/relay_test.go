@@ -330,3 +330,20 @@ func TestIslandRelays(t *testing.T) {
 		h.requireCounts(1, 0)
 	})
 }
+
+func TestEachMachineGetsAlertsAtLocalhost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		conf := alerting("localhost", "a")
+		h := startRelay(t.Context(), t, conf, conf, conf)
+		h.send("A", "Dropped")
+		h.wait(time.Minute)
+		require.ElementsMatch(t, []string{"n1>a", "n1>localhost", "n2>localhost"}, h.takeRequests())
+		require.Equal(t, relabeled("A", "A"), h.alertsAt("localhost"))
+		require.Equal(t, health.Healthy, h.notifier.relay.health().State)
+
+		h.respond(http.StatusServiceUnavailable, "n1>localhost", "n2>localhost")
+		h.send("B")
+		require.ElementsMatch(t, []string{"n1>a", "n1>localhost", "n2>localhost", "n3>localhost"}, h.takeRequests(),
+			"only a node on the same machine can stand in")
+	})
+}
