@@ -25,6 +25,7 @@ import (
 func (t *term) AppenderV2(ctx context.Context) storage.AppenderV2 {
 	e, ok := ctx.Value(evaluationKey{}).(*evaluation)
 	if !ok { // A group that was removed by a reload is writing its stale markers.
+		// They are rejected if it had another state key, and cleanUp writes them instead.
 		origin, _ := ctx.Value(promql.QueryOrigin{}).(map[string]any)
 		group, _ := origin["ruleGroup"].(map[string]string)
 		app := t.fencedAppender(ctx, entry.WriteOptions{Owner: ownerName(rules.GroupKey(group["file"], group["name"]))})

@@ -64,7 +64,7 @@ func (t *term) newCommitter(s *groupState, slot time.Time) *committer {
 // newAppender returns an appender that records the group as the owner of its series. Its commit
 // also writes the returned values, which include the group's position if that has changed.
 func (c *committer) newAppender() (storage.AppenderV2, map[string][]byte) {
-	key := groupKey(c.state.group)
+	key := c.state.key
 	var changes kv.Changes
 	groupPositions.Set(&changes, key, position{Slot: c.slot, Interval: c.state.group.Interval(), Stored: c.state.stored.Load()})
 	changes.DropUnchanged(c.term.ruler.opts.State)

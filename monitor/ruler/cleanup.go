@@ -89,13 +89,14 @@ func (t *term) cleanUp(ctx context.Context, removedAt map[string]removal, now ti
 	return nil
 }
 
-// stateIDs returns the keys of the term's groups and the alertsIDs of their rules.
+// stateIDs returns the state keys of the term's groups and the alertsIDs of their rules.
 func (t *term) stateIDs() (groups, alerts map[string]bool) {
 	groups, alerts = map[string]bool{}, map[string]bool{}
 	for _, g := range t.rules.RuleGroups() {
-		groups[groupKey(g)] = true
+		key := t.stateKey(groupKey(g))
+		groups[key] = true
 		for _, id := range ruleIDs(g) {
-			alerts[alertsID(groupKey(g), id)] = true
+			alerts[alertsID(key, id)] = true
 		}
 	}
 	return groups, alerts

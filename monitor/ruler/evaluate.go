@@ -24,6 +24,7 @@ import (
 // groupState is the state of a rule group within a term. It survives reloads, which replace the
 // rules.Group.
 type groupState struct {
+	key string // The state key. See identity.go.
 	// stored is set for a group from the replicated state. All nodes agree on such a group, so
 	// deleting its series and alerts needs no majority for the rule files.
 	stored atomic.Bool
@@ -67,7 +68,7 @@ func (t *term) stateOfKey(key string) *groupState {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.groups[key] == nil {
-		t.groups[key] = &groupState{evaluating: make(channelMutex, 1)}
+		t.groups[key] = &groupState{key: t.stateKey(key), evaluating: make(channelMutex, 1)}
 	}
 	return t.groups[key]
 }
@@ -84,7 +85,7 @@ func (s *groupState) indexRules(g *rules.Group) {
 		expr := query.String()
 		s.selectors[expr] = selectorsOf(query)
 		if rule, ok := g.Rules()[i].(*rules.AlertingRule); ok {
-			s.alerts[expr] = append(s.alerts[expr], alertingRule{rule, alertsID(groupKey(g), id), templateSizeOf(rule)})
+			s.alerts[expr] = append(s.alerts[expr], alertingRule{rule, alertsID(s.key, id), templateSizeOf(rule)})
 		}
 	}
 }
@@ -246,7 +247,7 @@ func committed(err error) bool {
 func (t *term) finish(e *evaluation, unknown map[string]bool) error {
 	g := e.state.group
 	at := e.results.sampleTime()
-	owned := t.ruler.opts.State.Owned(ownerName(groupKey(g)), at)
+	owned := t.ruler.opts.State.Owned(ownerName(e.state.key), at)
 	if len(owned) > 0 && !t.stateOf(g).stored.Load() && !t.hasMajorityRules() {
 		// The other series may belong to rules that only this node lacks.
 		evaluated := map[string]bool{}
@@ -300,7 +301,7 @@ type evaluation struct {
 
 // beginRule registers a rule with crash-loop protection, and fails if the rule is quarantined.
 func (e *evaluation) beginRule(ctx context.Context, o Options, rule string) error {
-	done, err := o.Suspects.Begin(ctx, suspects.Rule, groupKey(e.state.group)+";"+rule)
+	done, err := o.Suspects.Begin(ctx, suspects.Rule, e.state.key+";"+rule)
 	if err != nil {
 		return err
 	}

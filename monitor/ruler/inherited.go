@@ -21,7 +21,7 @@ func (c *committer) loadInherited() {
 	s := c.state
 	if !s.inheritedLoaded {
 		s.inherited, s.inheritedLoaded = seriesIndex{}, true
-		for _, ls := range c.term.ruler.opts.State.Owned(ownerName(groupKey(s.group)), c.sampleTime()) {
+		for _, ls := range c.term.ruler.opts.State.Owned(ownerName(s.key), c.sampleTime()) {
 			s.inherited.add(ls)
 		}
 	}

@@ -85,11 +85,12 @@ func (r *Ruler) activate(loaded *loadedConfig) error {
 // applyToTerm applies cfg to the running term, or asks for a new term. r.applyMu must be held.
 func (r *Ruler) applyToTerm(t *term, cfg *loadedConfig) error {
 	running := t.config.Load().ruleSet
-	if running.hash == cfg.hash || r.opts.Peers == nil || t.islandMode || !t.hasForeignAlerts() {
+	mayInherit := running.hash != cfg.hash && r.opts.Peers != nil && !t.islandMode && t.hasForeignAlerts()
+	if !mayInherit && !movesGroup(running, cfg.ruleSet) {
 		return t.apply(cfg)
 	}
-	// The new rules may include rules that another leader has evaluated. Only the start of a term
-	// restores their alerts.
+	// The new rules may include rules that another leader has evaluated, or that had another path.
+	// Only the start of a term restores their alerts.
 	deferred := *cfg
 	deferred.ruleSet = running
 	defer t.requestRestart()

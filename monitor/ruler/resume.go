@@ -46,13 +46,13 @@ func (t *term) resume(now time.Time) {
 			"since", outageStart, "until", t.notBefore)
 	}
 	migrated := len(positions) == 0 && t.hasMigratedAlerts(now)
-	groups := t.rules.RuleGroups()
-	former := formerGroups(stored, positions, groups)
+	exists, _ := t.stateIDs()
+	former := formerGroups(stored, positions, exists)
 	newest := newestSlot(positions)
-	for _, g := range groups {
-		key := groupKey(g)
+	for _, g := range t.rules.RuleGroups() {
+		key := t.stateKey(groupKey(g))
 		p, known := positions[key]
-		// Another node may have evaluated the rules more recently, under another name or file path.
+		// Another node may have evaluated the rules more recently, under another name or key.
 		sources, own := map[string]string{}, p.Slot
 		for _, id := range ruleIDs(g) {
 			if other, ok := former[id]; ok && !own.After(positions[other].Slot) {
@@ -163,11 +163,7 @@ func outageSince(positions map[string]position, now time.Time) time.Time {
 
 // formerGroups returns, by rule ID, the key of the group that has last stored alerts of the rule,
 // among the groups that this node does not have.
-func formerGroups(stored map[string][]byte, positions map[string]position, groups []*rules.Group) map[string]string {
-	exists := map[string]bool{}
-	for _, g := range groups {
-		exists[groupKey(g)] = true
-	}
+func formerGroups(stored map[string][]byte, positions map[string]position, exists map[string]bool) map[string]string {
 	out := map[string]string{}
 	for key := range stored {
 		group, rule := splitAlertsID(key)

@@ -18,13 +18,13 @@ import (
 
 // The ruler's keys in the replicated key-value store.
 var (
-	// groupPositions holds the position of each group, by groupKey.
+	// groupPositions holds the position of each group, by its state key. See identity.go.
 	groupPositions = kv.BindJSONMap[position](kv.RuleGroups)
 	// storedAlerts holds the result of encodeAlerts for each rule that has alerts, by alertsID.
 	storedAlerts = kv.RuleAlerts
 )
 
-// ownerName returns the name under which the group with the given key owns the series that its
+// ownerName returns the name under which the group with the given state key owns the series that its
 // rules have recorded. See entry.WriteOptions.
 func ownerName(key string) string { return groupPositions.Key(key).Name() }
 
@@ -38,7 +38,7 @@ type State interface {
 	Owned(owner string, before int64) []labels.Labels
 }
 
-// groupKey identifies a group across reloads and nodes.
+// groupKey identifies a group in the rule manager of this node.
 func groupKey(g *rules.Group) string { return rules.GroupKey(g.File(), g.Name()) }
 
 // position records how far the evaluation of a group has progressed.

@@ -100,10 +100,11 @@ func (r *Ruler) applyStored() {
 // sources holds the groups of the rule files together with the stored groups. The namespace of a
 // stored group serves as its file name, because Grafana matches the two.
 type sources struct {
-	interval time.Duration                  // The default for the groups.
-	groups   map[string]*rulefmt.RuleGroups // By file name.
-	isStored map[string]bool                // Has the key of every group in groups.
-	stored   []rulegroups.Status            // Includes the groups that could not be loaded.
+	interval  time.Duration                  // The default for the groups.
+	groups    map[string]*rulefmt.RuleGroups // By file name.
+	isStored  map[string]bool                // Has the key of every group in groups.
+	stateKeys map[string]string              // By the same keys. See identity.go.
+	stored    []rulegroups.Status            // Includes the groups that could not be loaded.
 }
 
 // storedLoader decodes and validates the stored groups. Safe for concurrent use.

@@ -155,10 +155,11 @@ func (t *term) apply(cfg *loadedConfig) error {
 // groups. Groups that have not changed keep running. Ruler.applyMu must be held.
 func (t *term) update() error {
 	next := t.ruler.stored.load(t.config.Load())
+	t.assignStateKeys(t.sources.Load(), next)
+	old := t.sources.Swap(next)
 	for key, stored := range next.isStored {
 		t.stateOfKey(key).stored.Store(stored)
 	}
-	old := t.sources.Swap(next)
 	outdated, err := t.outdatedGroups(old)
 	if err == nil {
 		t.retire(outdated)
