@@ -52,7 +52,7 @@ func (i *Island) backfill(ctx context.Context, pacer *digest.Pacer, skipFailed b
 	if err != nil {
 		return err
 	}
-	err = i.handOverRuleSeries(ctx, s, r.latestOutages())
+	err = i.handOverRuleSeries(ctx, s, r.latestOutages(), skipFailed)
 	i.reportFailure(ctx, "Cannot pass the rule series of island mode to the leader; some may get no stale markers", err)
 	s.awaitScrapes(ctx) // Their samples would otherwise be deleted with the store.
 	dir := filepath.Join(i.dir(), "fill")

@@ -13,7 +13,7 @@ import (
 // filter selects the local samples of a series that the cluster lacks. The backfill stores them, and
 // rules read them until then.
 type filter struct {
-	skipFailed bool // Omits the samples of failed scrapes.
+	skipFailed bool // Omits the samples of failed scrapes, and of pending alerts (see alert_series.go).
 	// targets holds the decisions about whole scrapes. Rules do without, because they read only some
 	// series, and store none of the samples.
 	targets targetIndex
@@ -35,7 +35,7 @@ func (f filter) appendMissing(dst []own.Sample, ls labels.Labels, local, known [
 			// A large scrape may have been committed in part, without its report.
 			missing = !hasSample(known, x.T-int64(scrape.delay), target.interval)
 		case !found, x.IsStale(): // The other scrape does not end a series that only this node has seen.
-			skipped := f.skipFailed && isFailure(ls, x)
+			skipped := f.skipFailed && (isFailure(ls, x) || isPendingAlert(ls))
 			missing = !skipped && !hasSample(known, start, times.interval)
 		}
 		if missing {

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/fsm/digest"
+	own "github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -58,6 +59,9 @@ func (s *store) writeMissing(
 			replicated: seriesCursor{open: func() storage.SeriesSet { return replicated.Select(ctx, true, nil, allSeries) }, step: step},
 			step:       step,
 			filter:     filter{skipFailed, targets},
+			reconcile: func(ls labels.Labels, samples []own.Sample) ([]own.Sample, error) {
+				return s.reconcileAlert(ctx, state, ls, samples, maxt)
+			},
 		}
 	})
 	return m.Stats.NumSamples > 0, err
@@ -71,6 +75,7 @@ type missingSeriesSet struct {
 	replicated seriesCursor
 	step       func() // Called for each series.
 	filter     filter
+	reconcile  func(labels.Labels, []own.Sample) ([]own.Sample, error)
 
 	local, known sampleBuffer
 }
@@ -87,8 +92,9 @@ func (s *missingSeriesSet) At() storage.Series {
 		b := &s.local
 		b.load(local)
 		s.known.load(s.replicated.find(local.Labels()))
-		b.samples = s.filter.appendMissing(b.samples[:0], local.Labels(), b.samples, s.known.samples)
-		b.err = errors.Join(b.err, s.known.err)
+		samples, err := s.reconcile(local.Labels(), b.samples)
+		b.samples = s.filter.appendMissing(b.samples[:0], local.Labels(), samples, s.known.samples)
+		b.err = errors.Join(b.err, err, s.known.err)
 		return b
 	}}
 }

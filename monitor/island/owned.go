@@ -6,11 +6,14 @@ package island
 import (
 	"cmp"
 	"context"
+	"maps"
 	"math"
+	"slices"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	own "github.com/deucaliondb/deucalion/storage"
 )
 
 // ownedLocked returns the live series of a rule group, which starts with those that it has in state.
@@ -42,27 +45,39 @@ func (a *localAppender) trackOwner(x labeledSample) {
 // handOverRuleSeries commits the newest sample of each live rule series of the outage, unless the
 // leader has continued the series. Unlike an import, that makes the rule group own the series, so the
 // group's next evaluation either continues it or marks it stale.
-func (i *Island) handOverRuleSeries(term context.Context, s *store, o outage) (err error) {
-	var batches []*fsm.Batch
-	s.mu.Lock()
-	for owner, series := range s.owned {
+// With skipPending, it leaves the pending alerts for another call.
+func (i *Island) handOverRuleSeries(term context.Context, s *store, o outage, skipPending bool) (err error) {
+	ctx, cancel := context.WithTimeout(term, recoveryTimeout)
+	defer cancel()
+	for owner, series := range s.newestOwned() {
 		b := i.opts.FSM.NewBatch()
 		b.SetWriteOptions(entry.WriteOptions{Term: cluster.TermOf(term), Owner: owner})
 		for _, x := range series {
 			b.Series(x.labels)
-			if x.T > max(b.NewestTime(), o.mint()) && x.T < o.maxt() {
-				b.Add(x.Sample)
+			isNewest := x.T > max(b.NewestTime(), o.mint()) && x.T < o.maxt()
+			if !isNewest || skipPending && isPendingAlert(x.labels) {
+				continue
+			}
+			samples, readErr := s.reconcileAlert(ctx, i.opts.FSM, x.labels, []own.Sample{x.Sample}, x.T+lookback.Milliseconds())
+			err = cmp.Or(err, readErr)
+			for _, sample := range samples {
+				b.Add(sample)
 			}
 		}
-		batches = append(batches, b)
-	}
-	s.mu.Unlock()
-	ctx, cancel := context.WithTimeout(term, recoveryTimeout)
-	defer cancel()
-	for _, b := range batches {
 		_, commitErr := b.Commit(ctx, i.opts.Cluster)
 		err = cmp.Or(err, commitErr)
 		b.Release()
 	}
 	return err
+}
+
+// newestOwned returns the newest sample of each live rule series, by owner.
+func (s *store) newestOwned() map[string][]labeledSample {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	out := map[string][]labeledSample{}
+	for owner, series := range s.owned {
+		out[owner] = slices.Collect(maps.Values(series))
+	}
+	return out
 }

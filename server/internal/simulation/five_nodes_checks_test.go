@@ -81,10 +81,7 @@ func (f *fiveNodes) checkScrapes(stored map[string][]sample, end time.Time) {
 				break
 			}
 		}
-		unreported := func(s sample) bool {
-			failureCommitted := s.t < f.failuresInLog[target].UnixMilli() && slices.Contains(up, sample{t: s.t, v: 0})
-			return !failureCommitted && !slices.Contains(up, sample{t: s.t, v: 1})
-		}
+		unreported := func(s sample) bool { return !slices.Contains(up, sample{t: s.t, v: 1}) }
 		if i := slices.IndexFunc(scraped, unreported); i >= 0 {
 			f.Errorf("target %s has a sample without up == 1 at %s", target, f.offset(time.UnixMilli(scraped[i].t)))
 		}
@@ -131,6 +128,30 @@ func (f *fiveNodes) checkAlertsKeptFiring(stored map[string][]sample, end time.T
 			f.Errorf("the alert of target %s fired by %s, but is pending at %s", target, f.offset(f.fired), f.offset(t))
 		} else if t := lastIn("firing"); end.Sub(t) > fiveInterval {
 			f.Errorf("the alert of target %s has not fired since %s", target, f.offset(t))
+		}
+	}
+}
+
+// checkOneAlertState checks that no query finds an alert both firing and pending.
+func (f *fiveNodes) checkOneAlertState(stored map[string][]sample) {
+	isVisible := func(row []sample, t int64) (visible bool) {
+		for _, s := range row {
+			if s.t <= t {
+				visible = !value.IsStaleNaN(s.v)
+			}
+		}
+		return visible
+	}
+	for series, pending := range stored {
+		if !strings.Contains(series, `alertstate="pending"`) {
+			continue
+		}
+		firing := stored[strings.Replace(series, `"pending"`, `"firing"`, 1)]
+		for _, s := range slices.Concat(pending, firing) {
+			if isVisible(pending, s.t) && isVisible(firing, s.t) {
+				f.Errorf("%s is also firing at %s", series, f.offset(time.UnixMilli(s.t)))
+				break
+			}
 		}
 	}
 }

@@ -42,10 +42,7 @@ type fiveNodes struct {
 	owners    map[string]string // IP address of each target's scraper before the faults
 	// downtime is how long each target may go unscraped, in addition to its interval.
 	downtime map[string]time.Duration
-	fired    time.Time // from when no alert may be pending
-	// failuresInLog is until when a target's failed scrapes can have entered the log of a leader that
-	// had lost its quorum. If they commit later, their up == 0 precedes the backfill of other islands.
-	failuresInLog map[string]time.Time
+	fired    time.Time // when all alerts had been delivered
 }
 
 // playFiveNodes runs each scenario on a healthy cluster. The faults that a scenario leaves behind
@@ -68,7 +65,7 @@ func (g *grayRun) runScenario(play func(*fiveNodes)) {
 	s.findLeader()
 	f := &fiveNodes{
 		grayRun: g, leader: s.leader, followers: s.followers, start: time.Now(),
-		owners: g.services.scrapers(), downtime: map[string]time.Duration{}, failuresInLog: map[string]time.Time{},
+		owners: g.services.scrapers(), downtime: map[string]time.Duration{},
 	}
 	require.Len(f, f.owners, grayTargets)
 	f.Logf("%s: leader %s", f.start.Format(time.TimeOnly), f.leader.id)
@@ -83,6 +80,7 @@ func (g *grayRun) runScenario(play func(*fiveNodes)) {
 	stored := f.compareNodes()
 	f.checkScrapes(stored, end)
 	f.checkAlertsKeptFiring(stored, end)
+	f.checkOneAlertState(stored)
 	f.checkStaleAlerts(stored, end)
 }
 
@@ -108,13 +106,6 @@ func (f *fiveNodes) loseQuorum() {
 func (f *fiveNodes) awaitIslands(want int) {
 	time.Sleep(islandTime + fiveInterval)
 	require.EqualValues(f, want, f.sum("deucalion_island"), "islands")
-}
-
-func (f *fiveNodes) awaitNoIslands() {
-	for f.sum("deucalion_island") > 0 && time.Since(f.repairedAt) < progressTimeout {
-		time.Sleep(250 * time.Millisecond)
-	}
-	require.Zero(f, f.sum("deucalion_island"), "islands %s after the repair", progressTimeout)
 }
 
 // splitIntoZones makes a 2+2+1 partition.
@@ -178,10 +169,15 @@ func TestFiveNodeOutages(t *testing.T) {
 			time.Sleep(takeoverTime + 3*fiveInterval)
 			f.loseQuorum()
 			f.raiseAlerts()
-			// The quorum returns before the firewall opens. An island that saw the trouble only now
-			// would start its alerts as pending, like a Prometheus server.
-			f.world.repair()
-			f.awaitNoIslands()
+		},
+		"a survivor reaches the targets late": func(f *fiveNodes) {
+			f.allowDowntime(islandTime, f.machines[0])
+			f.services.revokeCredentials(scrapeTargets, f.machines[0])
+			time.Sleep(takeoverTime + 3*fiveInterval)
+			f.loseQuorum()
+			f.raiseAlerts()
+			f.services.restoreCredentials()
+			time.Sleep(2 * fiveInterval)
 		},
 		"a survivor cannot notify": func(f *fiveNodes) {
 			f.net.SetFirewall(towards(alertmanager, f.machines[0]))
@@ -213,21 +209,9 @@ func TestFiveNodeOutages(t *testing.T) {
 		},
 		"2+2+1 partition with zonal targets": func(f *fiveNodes) {
 			f.allowDowntime(islandTime, f.machines...)
-			zones := f.splitIntoZones()
-			f.services.confineToZones(zones...)
-			for _, m := range zones[slices.Index(f.machines, f.leader)/2] {
-				for target, owner := range f.owners {
-					if owner == m.ip {
-						f.failuresInLog[target] = time.Now().Add(takeoverTime)
-					}
-				}
-			}
+			f.services.confineToZones(f.splitIntoZones()...)
 			f.awaitIslands(5)
 			f.raiseAlerts()
-			// Until an island rejoins, the other zones' alerts are new to it, and therefore pending.
-			f.repair()
-			f.awaitNoIslands()
-			f.fired = time.Now()
 		},
 	})
 }
