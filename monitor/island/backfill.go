@@ -88,6 +88,11 @@ func (i *Island) backfill(ctx context.Context, pacer *digest.Pacer, skipFailed b
 			return err
 		}
 		i.backfilled.Add(float64(report.Samples))
+		// Endpoints already have newer samples of these series, and most would reject older ones.
+		if _, hasEndpoints := i.opts.FSM.MinSendPosition(); hasEndpoints {
+			i.unsent.Add(float64(report.Samples))
+			i.logger.Warn("Backfilled samples are not sent to remote_write endpoints, which have a gap", "samples", report.Samples)
+		}
 		i.logger.Info("Backfilled the samples that this node collected during quorum loss",
 			"samples", report.Samples, "blocks", len(report.Blocks))
 	}

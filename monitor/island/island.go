@@ -80,6 +80,7 @@ type Island struct {
 	opts       Options
 	logger     *slog.Logger
 	backfilled prometheus.Counter
+	unsent     prometheus.Counter
 	failures   prometheus.Counter
 	dropped    prometheus.Counter
 	shortage   func() bool // See cluster.Node.DiskShortage.
@@ -97,6 +98,7 @@ type Island struct {
 	gap      atomic.Pointer[gap]      // Nil unless this node is the leader and a backfill is pending.
 
 	lastShortage atomic.Int64                // When this node last knew of a disk shortage, in Unix milliseconds.
+	lastStall    atomic.Int64                // When this node last started, stalled or lacked a quorum, likewise.
 	lacksTargets atomic.Bool                 // See ScraperView.SetLacksTargets.
 	peerState    atomic.Pointer[kv.Snapshot] // The rule state of other islands. May be nil.
 
@@ -135,6 +137,10 @@ func New(o Options) *Island {
 			Name: "deucalion_island_filled_samples_total",
 			Help: "Samples that this node collected in island mode (without a quorum) and backfilled afterwards.",
 		}),
+		unsent: metrics.NewCounter(prometheus.CounterOpts{
+			Name: "deucalion_island_unsent_samples_total",
+			Help: "Samples that this node backfilled after island mode while remote_write was configured. They are stored, but sent to no endpoint.",
+		}),
 		dropped: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_island_dropped_samples_total",
 			Help: "Samples of island mode that were dropped before their backfill, because they fit neither on the disk nor in memory.",
@@ -158,6 +164,7 @@ func New(o Options) *Island {
 	i.ctx, i.stop = context.WithCancel(context.Background())
 	i.progress.Store(newProgress())
 	i.untilIsland.Store(newProgress())
+	i.lastStall.Store(time.Now().UnixMilli())
 	o.Cluster.HandlePeers(peerPath, i)
 	o.Cluster.HandlePeers(readPath, http.HandlerFunc(i.serveRead))
 	statusAttribute.Publish(o.Cluster, i.status)

@@ -21,6 +21,9 @@ const (
 	// recoveryTimeout is how long after an outage the leader waits for a former island that does not
 	// respond.
 	recoveryTimeout = 20 * time.Second
+	// maxFailover is the gap between heartbeats that is an outage in any case, because other nodes may
+	// have a shorter Options.After than the leader.
+	maxFailover = 30 * time.Second
 )
 
 // recordKey holds the outage record in the replicated key-value store.
@@ -28,8 +31,7 @@ var recordKey = kv.BindJSON[outageRecord](kv.IslandRecord)
 
 // heartbeatTiming returns the interval between the leader's heartbeats, and the shortest gap
 // between heartbeats that counts as an outage. That gap must not exceed Options.After, or samples
-// collected in island mode would be discarded. A slow failover may count as an outage, which is
-// harmless.
+// collected in island mode would be discarded. See wasFailover for the exception.
 func (o *Options) heartbeatTiming() (every, outage time.Duration) {
 	every, outage = 5*time.Second, 10*time.Second
 	if o.After > 0 {
@@ -127,9 +129,21 @@ func (i *Island) heartbeat(term context.Context) (outageRecord, error) {
 	return i.updateRecord(term, kv.Changes{}, func(r *outageRecord) {
 		if i.lastShortage.Load() > r.Alive.UnixMilli() {
 			minOutage = 0 // Even the shortest disk shortage has islands.
+		} else if i.wasFailover(r.Alive) {
+			minOutage = maxFailover
 		}
 		r.beat(time.Now(), minOutage)
 	})
+}
+
+// wasFailover reports whether the cluster has at most replaced its leader since the given heartbeat:
+// this node always had a quorum, and nobody in that quorum became an island. The quorum has then
+// kept scraping. A former leader that is cut off must discard its samples like any isolated node,
+// because a backfill would store them without sending them to remote_write endpoints.
+func (i *Island) wasFailover(alive time.Time) bool {
+	stalled := i.mayHaveIslands(time.Now()) || i.lastStall.Load() > alive.UnixMilli()
+	wasIsland := func(s nodeStatus) bool { return s.isIsland() || s.Newest.After(alive) }
+	return !stalled && len(peersWhere(i.opts.Cluster.Members(), wasIsland)) == 0
 }
 
 // runHeartbeats writes heartbeats until the term is over.

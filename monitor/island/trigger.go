@@ -166,6 +166,9 @@ func (i *Island) watch() {
 		i.observeShortage()
 		wanted := t.check(i.status) && i.isMember()
 		i.updateProgress(t.stalled, t.contact) // Before enter, because the ruler runs one term at a time.
+		if i.progress.Load().ctx.Err() != nil || !i.opts.Cluster.HasQuorum() {
+			i.lastStall.Store(time.Now().UnixMilli())
+		}
 		switch e := i.active.Load(); {
 		case wanted && e == nil:
 			i.enter(&t)

@@ -14,7 +14,6 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
-	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/internal/health"
 )
@@ -150,39 +149,32 @@ func (p *phase) checkElections() {
 	}
 }
 
-// storedSeries holds the samples of a phase by their labels.
-type storedSeries map[string][]sample
-
-// times returns the timestamps of a series, without its stale markers.
-func (s storedSeries) times(ls ...string) (out []time.Time) {
-	for _, x := range s[labels.FromStrings(ls...).String()] {
-		if !value.IsStaleNaN(x.v) {
-			out = append(out, time.UnixMilli(x.t))
-		}
-	}
-	return out
-}
-
-// readSamples returns the scraped and recorded series of the phase, up to the given time.
-func (p *phase) readSamples(m *machine, until time.Time) (stored storedSeries) {
-	err := m.use(func(node *process) (err error) {
+// checkStoredSamples checks the scraped and recorded series, and their copies at the remote_write
+// endpoint.
+func (p *phase) checkStoredSamples() {
+	var stored map[string][]sample
+	err := p.machines[0].use(func(node *process) (err error) {
 		ctx, cancel := context.WithTimeout(p.Context(), clientTimeout)
 		defer cancel()
 		if err := node.catchUp(ctx); err != nil {
 			return err
 		}
-		stored, err = samplesOf(ctx, node.fsm, p.start.Add(-maxScrapeGap).UnixMilli(), until.UnixMilli(),
+		stored, err = samplesOf(ctx, node.fsm, p.start.Add(-maxScrapeGap).UnixMilli(), p.end.UnixMilli(),
 			labels.MustNewMatcher(labels.MatchRegexp, "__name__", "incident|up|tick"))
 		return err
 	})
-	require.NoError(p, err, "%s: read the samples on %s", p.plannedPhase, m.id)
-	return stored
-}
-
-// checkStoredSamples checks the scraped and recorded series, and their copies at the remote_write
-// endpoint.
-func (p *phase) checkStoredSamples() {
-	times := p.readSamples(p.machines[0], p.end).times
+	if err != nil {
+		p.failf("read the samples: %v", err)
+		return
+	}
+	times := func(ls ...string) (out []time.Time) {
+		for _, s := range stored[labels.FromStrings(ls...).String()] {
+			if !value.IsStaleNaN(s.v) {
+				out = append(out, time.UnixMilli(s.t))
+			}
+		}
+		return out
+	}
 	p.checkGaps("the recording rule", times("__name__", "tick"))
 	p.services.mu.Lock()
 	defer p.services.mu.Unlock()
@@ -239,12 +231,7 @@ func (p *phase) checkScrapeCount(target string, stored []time.Time) {
 
 // checkRemoteWrite checks that the remote_write endpoint has received the samples of a target.
 func (p *phase) checkRemoteWrite(target string, stored []time.Time) {
-	committed := p.beforeRepair.times("__name__", "incident", "job", "gray", "instance", target)
 	for _, t := range stored {
-		// A node that was cut off may backfill the scrapes of the failover, and imports are not sent.
-		if p.beforeRepair != nil && t.Before(p.recovered()) && !slices.ContainsFunc(committed, t.Equal) {
-			continue
-		}
 		due := latest(t, p.recovered()).Add(deliveryTime)
 		if p.unreachable(remoteStore) || t.Before(p.start) || due.After(p.end) {
 			continue

@@ -190,7 +190,6 @@ type phase struct {
 	nodes           string // the affected nodes, for failure messages
 	firewall        []simnet.Flow
 	maxTransfers    int
-	beforeRepair    storedSeries // what a healthy node had stored during a network fault
 
 	start, repaired, end time.Time
 }
@@ -213,9 +212,6 @@ func (g *grayRun) runPhase(planned plannedPhase) {
 	p.checkHandover()
 	p.checkAvailability(p.start.Add(grayFaultTime))
 	p.checkDegraded()
-	if p.network {
-		p.beforeRepair = p.readSamples(p.healthy[0], p.recovered())
-	}
 	p.repaired = time.Now()
 	p.repair()
 	p.awaitProgress()
