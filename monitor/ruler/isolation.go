@@ -6,6 +6,7 @@ package ruler
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -39,14 +40,15 @@ func hasLostAllPeers(p Peers) bool {
 // watchIsolation closes n.connected once this node has a network, and has had the time to rejoin.
 func (n *termNotifier) watchIsolation() {
 	isAlone := func() bool { return n.ctx.Err() == nil && hasLostAllPeers(n.relay.peers) }
-	for isAlone() && len(n.discovery.relayURLs()) == 0 { // As just after a start.
+	for isAlone() && len(n.remoteAlertmanagers()) == 0 { // As just after a start.
 		cluster.Sleep(n.ctx, pingInterval)
 	}
 	start := time.Now()
 	for isAlone() && !n.pingAlertmanagers() {
 		cluster.Sleep(n.ctx, pingInterval)
 	}
-	if time.Since(start) >= pingInterval {
+	hadNetwork := isAlone() && time.Since(start) < pingInterval
+	if !hadNetwork {
 		cluster.Sleep(n.ctx, rejoinTime)
 	}
 	if n.ctx.Err() == nil {
@@ -54,13 +56,18 @@ func (n *termNotifier) watchIsolation() {
 	}
 }
 
-// pingAlertmanagers reports whether any Alertmanager responds to an empty batch, with any status.
+// remoteAlertmanagers returns the URLs of the discovered Alertmanagers that need a network.
+func (n *termNotifier) remoteAlertmanagers() []string {
+	return slices.DeleteFunc(n.discovery.relayURLs(), isOnThisMachine)
+}
+
+// pingAlertmanagers reports whether a remote Alertmanager responds to an empty batch, with any status.
 func (n *termNotifier) pingAlertmanagers() bool {
 	ctx, cancel := context.WithCancel(n.ctx)
 	defer cancel()
 	var requests sync.WaitGroup
 	var responded atomic.Bool
-	for _, url := range n.discovery.relayURLs() {
+	for _, url := range n.remoteAlertmanagers() {
 		for _, e := range n.discovery.endpointsOf(url) {
 			requests.Go(func() {
 				if _, err := e.send(ctx, url, []byte("[]"), false); err == nil {
@@ -74,9 +81,10 @@ func (n *termNotifier) pingAlertmanagers() bool {
 	return responded.Load()
 }
 
-// awaitConnected returns nil as soon as alerts may be sent.
-func (n *termNotifier) awaitConnected() error {
-	if n.connected == nil {
+// awaitConnected returns nil as soon as alerts may be sent to a queue. An Alertmanager on this machine
+// gets them at once, because it may be the only one left.
+func (n *termNotifier) awaitConnected(queue string) error {
+	if n.connected == nil || isOnThisMachine(queue) {
 		return nil
 	}
 	select {

@@ -185,7 +185,7 @@ func (n *termNotifier) do(ctx context.Context, client *http.Client, req *http.Re
 	// The configured timeout applies to this node's attempt alone, to leave time for the peers.
 	deadline, _ := ctx.Deadline()
 	timeout := time.Until(deadline)
-	if err := n.awaitConnected(); err != nil {
+	if err := n.awaitConnected(req.URL.String()); err != nil {
 		return nil, err
 	}
 	b := batch{queue: req.URL.String(), body: body}

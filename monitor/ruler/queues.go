@@ -97,6 +97,16 @@ func suffixFor(p Peers, peer string) string {
 // isOnOtherMachine reports whether a queue is for an Alertmanager that only its own machine reaches.
 func isOnOtherMachine(queue string) bool { return strings.Contains(queue, machineSuffix) }
 
+// isOnThisMachine reports whether a queue is for an Alertmanager at this node's localhost.
+func isOnThisMachine(queue string) bool {
+	u, err := url.Parse(queue)
+	if err != nil || isOnOtherMachine(queue) {
+		return false
+	}
+	local, _ := localhost.Classify(u.Hostname())
+	return local
+}
+
 // peerAlertmanagers returns the sorted results of alertmanagersOf for all live peers.
 func peerAlertmanagers(p Peers) (urls []string) {
 	for _, m := range otherMembers(p) {
