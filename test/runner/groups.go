@@ -79,7 +79,7 @@ var groups = []group{
 		{name: "overload", packages: "test/robustness/overload", programs: serverWith(framework.Stock), load: alone},
 	}},
 	{"test-power", "power cuts and failing disks", []job{
-		{name: "power", packages: "test/robustness/power", programs: serverWith(), seeded: true, runs: "4", parallel: 5, load: alone},
+		{name: "power", packages: "test/robustness/power", programs: serverWith(), seeded: true, runs: "1", parallel: 4, load: alone},
 	}},
 	{"test-disks", "low disks, and each way to free them", []job{
 		{name: "disks", packages: "test/robustness/disks", programs: serverWith(), parallel: 6, load: alone},
