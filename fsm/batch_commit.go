@@ -67,6 +67,9 @@ func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
 		*slot = entry.ScrapeSlot{}
 	case level < entry.LevelScrapedSeries:
 		slot.Job, slot.TrackTimestamps = "", false
+		fallthrough
+	case level < entry.LevelLateScrapes:
+		slot.Late, slot.Untracked = 0, ""
 	}
 	if err := b.confirmVerdicts(ctx, p); err != nil {
 		return Outcome{}, err

@@ -6,8 +6,10 @@ package fsm
 import (
 	"encoding/binary"
 	"math"
+	"slices"
 
 	"github.com/cespare/xxhash/v2"
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/encoding"
@@ -78,6 +80,24 @@ func (f *FSM) ScrapedTargets() []entry.ScrapeSlot {
 		}
 	}
 	return out
+}
+
+// ScrapedSince reports whether the target of s has a stored scrape in the interval that starts at
+// s.At, or a later one. s.By is ignored.
+func (f *FSM) ScrapedSince(s entry.ScrapeSlot) bool {
+	s.By = 0
+	target, found, _ := scrapedTargetKey(s).Get(f)
+	return found && target.slot.At >= s.At || isSlotTaken(&f.values, s)
+}
+
+// Untrack declares that these series of a scrape have their own timestamps, so that they get no stale
+// markers. That is only needed for a timestamp that equals the time of the scrape.
+func (b *Batch) Untrack(series []labels.Labels) {
+	var hashes []byte
+	for _, ls := range series {
+		hashes = binary.BigEndian.AppendUint64(hashes, labels.StableHash(ls))
+	}
+	b.entry.Claim.Slot.Untracked = string(hashes)
 }
 
 // ForgetTarget adds a change that removes a target from ScrapedTargets without stale markers.
@@ -177,10 +197,16 @@ func (a *appendOp) isMarkerDue(u pendingSample, s *table.Series) (bool, error) {
 func (a *appendOp) recordScrape(e *entry.Append) {
 	op, t := a.scrape, a.f.table.Load()
 	var tracked, untracked idset.Builder
+	listed := map[uint64]bool{}
+	for hash := range slices.Chunk([]byte(op.slot.Untracked), 8) {
+		listed[binary.BigEndian.Uint64(hash)] = true
+	}
 	add := func(id uint64, at int64, stale bool) {
 		switch {
 		case op.late && t.ByID(id).LastT().Load() != at: // The later scrape has decided.
 		case stale, at != op.slot.At && !op.slot.TrackTimestamps:
+			untracked.Add(id)
+		case len(listed) > 0 && listed[labels.StableHash(t.ByID(id).Labels)]:
 			untracked.Add(id)
 		default:
 			tracked.Add(id)
@@ -189,7 +215,7 @@ func (a *appendOp) recordScrape(e *entry.Append) {
 	}
 	for i := range e.Known.Floats {
 		x := &e.Known.Floats[i]
-		if stale := value.IsStaleNaN(x.V); x.T == op.slot.At && !stale && !op.late {
+		if stale := value.IsStaleNaN(x.V); x.T == op.slot.At && !stale && !op.late && len(listed) == 0 {
 			tracked.Add(uint64(x.Ref)) // Nearly all samples take this shortcut.
 		} else {
 			add(uint64(x.Ref), x.T, stale)

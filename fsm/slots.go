@@ -27,7 +27,7 @@ const (
 // stored in this order, so the layout must not change.
 type scrapeSpan struct {
 	By       uint64 // See entry.ScrapeSlot.By.
-	From, To int64  // Times of the first and last scrape, in milliseconds.
+	From, To int64  // When the first and the last scrape were due, in milliseconds.
 }
 
 // scrapeSpans holds the spans of each target, least recently extended first.
@@ -45,9 +45,10 @@ func isSlotTaken(r kv.Reader, s entry.ScrapeSlot) bool {
 	if s.Target == 0 {
 		return false
 	}
+	due := s.At - s.Late
 	spans, _, _ := scrapeSpans.Get(r, kv.HexID(s.Target))
 	return slices.ContainsFunc(spans, func(x scrapeSpan) bool {
-		return x.By != s.By && s.At-x.From > -s.Every/2 && s.At-x.To < s.Every/2
+		return x.By != s.By && due-x.From > -s.Every/2 && due-x.To < s.Every/2
 	})
 }
 
@@ -56,14 +57,15 @@ func takeSlot(t *kvTable, s entry.ScrapeSlot) {
 	if s.Target == 0 {
 		return
 	}
+	due := s.At - s.Late
 	key := scrapeSpans.Key(kv.HexID(s.Target))
 	spans, _, _ := key.Get(t)
 	adjacent := slices.IndexFunc(spans, func(x scrapeSpan) bool {
-		return x.By == s.By && s.At >= x.From-s.Every*3/2 && s.At <= x.To+s.Every*3/2
+		return x.By == s.By && due >= x.From-s.Every*3/2 && due <= x.To+s.Every*3/2
 	})
-	span := scrapeSpan{By: s.By, From: s.At, To: s.At}
+	span := scrapeSpan{By: s.By, From: due, To: due}
 	if adjacent >= 0 {
-		span.From, span.To = min(spans[adjacent].From, s.At), max(spans[adjacent].To, s.At)
+		span.From, span.To = min(spans[adjacent].From, due), max(spans[adjacent].To, due)
 		span.From = max(span.From, span.To-maxSpanMillis)
 		spans = slices.Delete(spans, adjacent, adjacent+1)
 	}

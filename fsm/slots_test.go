@@ -64,6 +64,23 @@ func TestOneScrapePerInterval(t *testing.T) {
 	require.Empty(t, f.Values(kv.ScrapeSlots.Prefix()), "targets that are no longer scraped must expire")
 }
 
+func TestLateScrapeTakesItsOwnInterval(t *testing.T) {
+	for _, level := range []uint32{entry.LevelLateScrapes - 1, entry.LevelLateScrapes} {
+		f, l := newSingleNode(t)
+		l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: level}))
+		slot := func(at int64) entry.ScrapeSlot {
+			return entry.ScrapeSlot{Target: 7, Job: "j", By: 1, At: base + at, Late: at % 10_000, Every: 10_000}
+		}
+		commit(t, f, l, func(b *Batch) {
+			b.SetWriteOptions(entry.WriteOptions{Slot: slot(8000)})
+			b.Series(name("up"))
+			b.Add(storage.Sample{T: base + 8000, V: 1})
+		})
+		require.True(t, f.ScrapedSince(slot(0)))
+		require.Equal(t, level < entry.LevelLateScrapes, f.ScrapedSince(slot(10_000)), "level %d", level)
+	}
+}
+
 // Two nodes scrape a target in the same interval before either learns of the other. A LogReader
 // returns only the scrape that was stored.
 func TestLogReaderOmitsDuplicateScrape(t *testing.T) {

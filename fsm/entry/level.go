@@ -11,6 +11,9 @@ import "github.com/deucaliondb/deucalion/internal/kv"
 // member supports the new level.
 const Level = 16
 
+// LevelLateScrapes is the first level at which a ScrapeSlot may have the fields Late and Untracked.
+const LevelLateScrapes = 16
+
 // LevelRulesByName is the first level at which queries recognize the rule results of HA replicas by
 // their names, and not only by their equal timestamps.
 const LevelRulesByName = 16

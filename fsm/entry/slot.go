@@ -26,7 +26,20 @@ type ScrapeSlot struct {
 	// TrackTimestamps also records the series whose samples have their own timestamps, like
 	// track_timestamps_staleness. It needs a Job.
 	TrackTimestamps bool
+
+	// Late is the time in milliseconds from the start of the interval to At. Without it, a scrape
+	// near the end of its interval would take the next one. It needs a Job and LevelLateScrapes.
+	Late int64
+	// Untracked lists the series whose own timestamp happens to equal At, as the big-endian results
+	// of labels.StableHash. It needs a Job and LevelLateScrapes.
+	Untracked string
 }
+
+// Flags of an encoded ScrapeSlot.
+const (
+	slotTracksTimestamps = 1 << iota
+	slotExtended         // Late and Untracked follow.
+)
 
 func (s ScrapeSlot) encode(b []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(b, s.Target)
@@ -35,10 +48,16 @@ func (s ScrapeSlot) encode(b []byte) []byte {
 	if s.Job == "" {
 		return b
 	}
-	if b = AppendString(b, s.Job); s.TrackTimestamps {
-		return append(b, 1)
+	b = AppendString(b, s.Job)
+	var flags byte
+	if s.TrackTimestamps {
+		flags = slotTracksTimestamps
 	}
-	return append(b, 0)
+	if s.Late == 0 && s.Untracked == "" {
+		return append(b, flags)
+	}
+	b = binary.AppendVarint(append(b, flags|slotExtended), s.Late)
+	return AppendString(b, s.Untracked)
 }
 
 func decodeSlot(p []byte) (ScrapeSlot, error) {
@@ -50,7 +69,12 @@ func decodeSlot(p []byte) (ScrapeSlot, error) {
 	if d.Len() > 0 {
 		s.Job = ReadString(&d)
 		flags := d.Byte()
-		if s.TrackTimestamps = flags == 1; s.Job == "" || s.Target == 0 || flags > 1 {
+		s.TrackTimestamps = flags&slotTracksTimestamps != 0
+		if flags&slotExtended != 0 {
+			s.Late, s.Untracked = d.Varint64(), ReadString(&d)
+		}
+		unknownFlags := flags > slotTracksTimestamps|slotExtended
+		if s.Job == "" || s.Target == 0 || unknownFlags || len(s.Untracked)%8 != 0 {
 			return ScrapeSlot{}, ErrFormat
 		}
 	}

@@ -213,6 +213,9 @@ func (b *appender) Commit() error {
 	if Panicking() {
 		return nil
 	}
+	if series, ok := b.ctx.Value(untrackedKey{}).(*[]labels.Labels); ok {
+		b.batch.Untrack(*series)
+	}
 	out, err := b.commitToLog()
 	if errors.Is(err, fsm.ErrBehind) {
 		b.appendable.opts.Logger.Warn("Skipped new series because this node is lagging; they will be added by the next scrape or evaluation",

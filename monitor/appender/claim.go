@@ -6,6 +6,8 @@ package appender
 import (
 	"context"
 
+	"github.com/prometheus/prometheus/model/labels"
+
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
@@ -30,6 +32,13 @@ func WithPartialScrape(ctx context.Context, partial func() bool) context.Context
 func isPartialScrape(ctx context.Context) bool {
 	partial, ok := ctx.Value(partialKey{}).(func() bool)
 	return ok && partial()
+}
+
+type untrackedKey struct{}
+
+// WithUntracked returns a context for a scrape whose Commit passes *series to fsm.Batch.Untrack.
+func WithUntracked(ctx context.Context, series *[]labels.Labels) context.Context {
+	return context.WithValue(ctx, untrackedKey{}, series)
 }
 
 // ClaimOf returns the claim that WithClaim attached to ctx, or the zero value if there is none.
