@@ -151,6 +151,7 @@ type (
 		CannotCommit bool   `json:"cannot_commit,omitempty"`
 		JobsHash     string `json:"jobs_hash,omitempty"`
 		SourcesHash  string `json:"sources_hash,omitempty"`
+		MakesUp      bool   `json:"makes_up,omitempty"`
 		Spreads      bool   `json:"spreads,omitempty"`
 	}
 

@@ -377,6 +377,7 @@
                                               cannot_commit: {type: boolean, description: Set while the scrapes of the node fail to commit.}
                                               jobs_hash: {type: string, description: Hash of the settings that determine which samples the scrape jobs of the node store.}
                                               sources_hash: {type: string, description: Hash of the labels and URLs of the targets of the node.}
+                                              makes_up: {type: boolean, description: Whether the node makes up missed scrapes.}
                                               spreads: {type: boolean, description: Set if the node is configured to divide the targets among all nodes.}
                                           settings:
                                             type: object

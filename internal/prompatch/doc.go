@@ -19,7 +19,7 @@
 //	scrape_config.go    ScrapeConfigOf     the job of a scraped target      TestScrapeConfigOf
 //	scrape_hook.go      InstallScrapeHook  observe scrapes, recover panics  TestScrapeHook
 //	scrape_intercept.go Intercept          bound responses and caches       TestScrapeCacheSize
-//	scrape_loop.go      ScrapeLoops        find the loops to patch          TestScrapeLoops
+//	scrape_loop.go      SyncScrapeLoops    decide when a target is scraped  TestScrapeLoops
 //	scrape_share.go     ReleaseScratch     smaller scrape caches            TestScrapeCachesShareMemory
 //	scrape_offset.go    SetScrapeHostname  same scrape times on all nodes   TestSetScrapeHostname
 //

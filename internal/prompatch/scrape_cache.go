@@ -96,6 +96,18 @@ func (s *ScrapeCache) Len() CacheLen {
 // Entries returns the number of entries of all kinds.
 func (l CacheLen) Entries() int { return l.Series + l.Dropped + l.Metadata }
 
+// Tracked returns the number of series that the running scrape has marked for a stale marker so far.
+func (s *ScrapeCache) Tracked() int { return len(s.c.seriesCur) }
+
+// Tracks reports whether the running scrape has marked the series for a stale marker. The loop does
+// that right after it has appended a sample. parsed says whether it has reached the report metrics.
+func (s *ScrapeCache) Tracks(ref storage.SeriesRef, parsed bool) bool {
+	if parsed {
+		return s.c.seriesPrev[ref] != nil
+	}
+	return s.c.seriesCur[ref] != nil
+}
+
 // Shrink frees the capacity of deleted entries, which Go maps keep.
 func (s *ScrapeCache) Shrink() {
 	c := s.c

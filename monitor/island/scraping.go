@@ -25,12 +25,8 @@ func (s *ScraperView) IslandRole() (isIsland, covered bool) {
 }
 
 // SetLacksTargets records whether other nodes have discovered or reached targets that this node has
-// not. Such an island covers for no other node again, because it cannot compare itself with islands.
-func (s *ScraperView) SetLacksTargets(lacks bool) {
-	if lacks || s.island.active.Load() == nil {
-		s.island.lacksTargets.Store(lacks)
-	}
-}
+// not. Such an island covers for no other node.
+func (s *ScraperView) SetLacksTargets(lacks bool) { s.island.lacksTargets.Store(lacks) }
 
 // Tell implements scraper.Cluster by calling PublishAttribute.
 func (s *ScraperView) Tell(name string, value func() any) { s.PublishAttribute(name, value) }

@@ -5,14 +5,11 @@ package scraper
 
 import (
 	"context"
-	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/scrape"
 	"github.com/prometheus/prometheus/storage"
 
@@ -26,80 +23,63 @@ import (
 // only after all appends have finished.
 type scrapeAppendable struct {
 	storage.AppendableV2
-	observe   func(context.Context, *scrape.Target) *meteredLoop // Called at the start of each scrape.
-	queue     *commitQueue
-	clock     trustedClock
-	inventory *atomic.Pointer[inventory]
-	// leaderEnds reports whether a leader writes the final stale markers.
-	leaderEnds func() bool
-	ctx        context.Context
-	runID      uint64 // A random ID that differs between nodes and between restarts.
+	observe func(*attempt) // Called for each appender of a scrape.
+	queue   *commitQueue
+	clock   trustedClock
+	// keepsMarkers reports whether to store the final stale markers of a loop.
+	keepsMarkers func(*loop) bool
+	ctx          context.Context
+	runID        uint64 // A random ID that differs between nodes and between restarts.
 	// synthesizesST is whether scrape loops synthesize start timestamps.
 	synthesizesST bool
 }
 
-func (a scrapeAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
-	if t, ok := scrape.TargetFromContext(ctx); ok {
-		// To synthesize start timestamps, a loop withholds the first sample of each counter. Its cache
-		// has no metadata before that scrape, and without metadata it recognizes no counters.
-		if cache, ok := scrape.MetricMetadataStoreFromContext(ctx); ok && a.synthesizesST && cache.LengthMetadata() == 0 {
-			a.ctx = appender.WithPartialScrape(a.ctx, func() bool { return cache.LengthMetadata() > 0 })
+func (a *scrapeAppendable) AppenderV2(loopCtx context.Context) storage.AppenderV2 {
+	l := loopCtx.Value(loopKey{}).(*loop)
+	if l.running == nil {
+		if !a.keepsMarkers(l) {
+			return discardingAppender{}
 		}
-		return withTrustedTime(a.forTarget(t, a.observe(ctx, t)), a.clock)
+		return withTrustedTime(a.queued(a.ctx, l, 0), a.clock)
 	}
-	return a.AppendableV2.AppenderV2(a.ctx)
+	a.observe(l.running)
+	finder := &untrackedFinder{cache: l.Cache, at: l.running.at.UnixMilli()}
+	ctx := appender.WithUntracked(a.ctx, &finder.untracked)
+	// To synthesize start timestamps, a loop withholds the first sample of each counter. Its cache
+	// has no metadata before that scrape, and without metadata it recognizes no counters.
+	if a.synthesizesST && l.Cache.Len().Metadata == 0 {
+		ctx = appender.WithPartialScrape(ctx, func() bool { return l.Cache.Len().Metadata > 0 })
+	}
+	finder.AppenderV2 = a.forAttempt(ctx, l.running, l.metered)
+	return finder
 }
 
-// forTarget returns the appender for one scrape of t. loop is nil if the scrape is not metered.
-func (a scrapeAppendable) forTarget(t *scrape.Target, loop *meteredLoop) storage.AppenderV2 {
-	every, err := model.ParseDuration(t.GetValue(model.ScrapeIntervalLabel))
-	if err != nil { // Prometheus does not scrape such a target anyway.
-		return a.AppendableV2.AppenderV2(a.ctx)
-	}
-	slot := entry.ScrapeSlot{Target: targetHash(t), By: a.runID, Every: time.Duration(every).Milliseconds()}
-	if job, err := prompatch.ScrapeConfigOf(t); err == nil {
-		slot.Job, slot.TrackTimestamps = job.JobName, job.TrackTimestampsStaleness
-	}
-	app := a.queue.appender(appender.WithClaim(a.ctx, entry.WriteOptions{Slot: slot}), a.AppendableV2, slot.Target, time.Duration(every), loop)
-	if !a.leaderEnds() {
-		// Without that leader, a loop ends its series if its target is gone, or if a reload has
-		// passed t to a new loop, whose samples protect the series that continue.
-		continued := time.Since(t.LastScrape()) < 2*time.Duration(every)
-		if continued || !a.inventory.Load().targets[targetID{slot.Job, slot.Target}].present() {
-			return app
-		}
-	}
-	// Knowing that the loop has stopped saves looking up the series of markers that will be discarded.
-	return &finalMarkerFilter{AppenderV2: app, final: loop != nil && loop.scrapeLoop.Finished()}
+// forAttempt returns an appender for a scrape. metered may be nil.
+func (a *scrapeAppendable) forAttempt(ctx context.Context, scrape *attempt, metered *meteredLoop) storage.AppenderV2 {
+	app := a.queued(ctx, scrape.loop, scrape.at.UnixMilli()-scrape.due.UnixMilli())
+	app.attempt, app.loop = scrape, metered
+	return withTrustedTime(app, a.clock)
 }
 
-// finalMarkerFilter discards the stale markers that a scrape loop writes after it has stopped. Only
-// that commit marks the report metrics as stale. See ended.go.
-type finalMarkerFilter struct {
-	storage.AppenderV2
-	final bool
+func (a *scrapeAppendable) queued(ctx context.Context, l *loop, lateMillis int64) *queuedAppender {
+	slot := l.slot(time.Now()) // The report metrics determine the time.
+	slot.By, slot.Late = a.runID, lateMillis
+	if job, err := prompatch.ScrapeConfigOf(l.Target); err == nil {
+		slot.TrackTimestamps = job.TrackTimestampsStaleness
+	}
+	return a.queue.appender(appender.WithClaim(ctx, entry.WriteOptions{Slot: slot}), a.AppendableV2, slot.Target, l.Interval)
 }
 
-// Append implements storage.AppenderV2.
-func (a *finalMarkerFilter) Append(ref storage.SeriesRef, ls labels.Labels, st, t int64, v float64,
-	h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options,
+type discardingAppender struct{}
+
+func (discardingAppender) Append(ref storage.SeriesRef, ls labels.Labels, _, _ int64, _ float64,
+	_ *histogram.Histogram, _ *histogram.FloatHistogram, _ storage.AppendV2Options,
 ) (storage.SeriesRef, error) {
-	if value.IsStaleNaN(v) && appender.IsReportMetric(o.MetricFamilyName) {
-		a.final = true
-	}
-	if a.final {
-		return appender.RefOf(ref, ls), nil
-	}
-	return a.AppenderV2.Append(ref, ls, st, t, v, h, fh, o)
+	return appender.RefOf(ref, ls), nil
 }
 
-// Commit implements storage.AppenderV2.
-func (a *finalMarkerFilter) Commit() error {
-	if a.final {
-		return a.Rollback()
-	}
-	return a.AppenderV2.Commit()
-}
+func (discardingAppender) Commit() error   { return nil }
+func (discardingAppender) Rollback() error { return nil }
 
 // targetHash returns the nonzero ID of a target in scrape slots. Targets that are scraped
 // separately have different IDs. The ID must be the same on nodes of all versions.

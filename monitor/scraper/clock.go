@@ -10,36 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
-
-	"github.com/deucaliondb/deucalion/cluster"
 )
-
-// minClockJump is the smallest change of the wall clock that counts as a jump.
-const minClockJump = time.Second
-
-// wallClock detects jumps of the wall clock by comparing it with the monotonic clock. It compares
-// only the time between two checks, because a slewed clock accumulates drift without limit.
-type wallClock struct{ last time.Time }
-
-// jump returns how far the clock has jumped since the last call, or 0 if it has not.
-func (w *wallClock) jump() time.Duration {
-	now := time.Now()
-	by := now.Round(0).Sub(w.last.Round(0)) - now.Sub(w.last) // Round(0) strips the monotonic reading.
-	w.last = now
-	if by.Abs() < minClockJump {
-		return 0
-	}
-	return by
-}
-
-// stopAllScrapes stops all scrape loops, so that they can be restarted after a clock jump.
-// Prometheus aligns timestamps to a schedule that starts with a loop's first scrape
-// and only moves forward. After the clock has been set back, all scrapes would get the same
-// timestamp until the clock has caught up.
-func (s *Scraper) stopAllScrapes(c catalog) {
-	s.feed.send(c.jobs, new(inventory).next(c, &assignment{}).own)
-	cluster.Sleep(s.ctx, 3*time.Duration(managerReloadInterval)) // Let the manager apply the empty update.
-}
 
 // maxStampAge is how far a timestamp may be from the start of its scrape to count as a reading of
 // this machine's clock. It is less than the offset of any clock that is considered wrong.

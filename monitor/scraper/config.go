@@ -46,9 +46,9 @@ func (jobs jobConfigs) register(set func(agreed.Section, agreed.Hashes), match f
 	set(agreed.StaticTargets, statics)
 }
 
-// ApplyConfig applies a new configuration. It waits for the scrapes that it stops, each of which
-// may take up to its scrape timeout. In a cluster, a changed or removed job keeps its settings until a
-// majority of the voters has the change.
+// ApplyConfig applies a new configuration. Scrapes in flight continue, unless their job is removed.
+// In a cluster, a changed or removed job keeps its settings until a majority of the voters has the
+// change.
 func (s *Scraper) ApplyConfig(cfg *config.Config) error {
 	jobs, err := cfg.GetScrapeConfigs()
 	if err != nil {
@@ -100,7 +100,6 @@ func dropsAgreed(v *agreed.View, job, next jobConfig, manyMachines bool) bool {
 // held.
 func (s *Scraper) activate(jobs jobConfigs) error {
 	discoveryErr := s.startDiscovery(jobs)
-	s.feed.switchTo(&jobs)
 	cfg := *s.file
 	cfg.ScrapeConfigs, cfg.ScrapeConfigFiles = nil, nil
 	for _, name := range slices.Sorted(maps.Keys(jobs)) {
@@ -112,16 +111,15 @@ func (s *Scraper) activate(jobs jobConfigs) error {
 		cfg.ScrapeConfigs = append(cfg.ScrapeConfigs, &job)
 	}
 	// Update the scrape manager first, because it must know a job before it receives its targets.
-	s.managerBusy.Lock()
+	s.managerMu.Lock()
 	err := s.ctx.Err() // A stopped manager must not be configured.
 	if err == nil {
-		err = errors.Join(s.memory.finder.Refresh(), s.manager.ApplyConfig(&cfg))
+		err = errors.Join(s.manager.ApplyConfig(&cfg), s.schedule.update(nil))
 	}
-	s.managerBusy.Unlock()
 	before := s.effective.Swap(&jobs)
+	s.managerMu.Unlock()
 	s.removed.update(*before, jobs)
 	jobs.register(s.agreement.Keep, func(job jobConfig) bool { return job.kept })
-	s.clients.byJob.Clear() // They have no idle connections.
 	s.wakeUp()
 	return errors.Join(err, discoveryErr)
 }

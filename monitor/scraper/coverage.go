@@ -5,24 +5,16 @@ package scraper
 
 import (
 	"time"
-
-	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
 // coverageSlack is added to two scrape intervals to give the maximum age of a target's latest scrape.
 // It covers a failover.
 const coverageSlack = 30 * time.Second
 
-// scrapeRecords is the part of *fsm.FSM that knows when each target was last scraped.
-type scrapeRecords interface {
-	Settings() entry.Settings
-	ScrapedTargets() []entry.ScrapeSlot
-}
-
 // countUnscraped returns the number of this node's targets that no node has scraped recently. It reads
 // the replicated state, so that it also finds the gaps that the assignment does not know of.
 func (s *Scraper) countUnscraped() (n float64) {
-	if s.records == nil || s.cluster.Ready() != nil || s.records.Settings().MinVersion < entry.LevelScrapedSeries {
+	if !s.hasRecords() || s.cluster.Ready() != nil {
 		return 0 // The records are missing or out of date.
 	}
 	scraped := map[targetID]time.Time{}

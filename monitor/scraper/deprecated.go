@@ -31,11 +31,20 @@ func Barred(err error) bool { return MustStopScraping(err) }
 
 // registerDeprecatedMetrics registers the metrics of removed mechanisms.
 func registerDeprecatedMetrics(metrics promauto.Factory) {
-	for _, name := range []string{"deucalion_scrape_make_ups_total", "deucalion_scrape_make_up_failures_total"} {
-		metrics.NewCounter(prometheus.CounterOpts{Name: name, Help: "Deprecated: always 0, because missed scrapes are not made up."})
-	}
+	probes := metrics.NewCounterVec(prometheus.CounterOpts{
+		Name: "deucalion_scrape_probes_total",
+		Help: "Deprecated: always 0, because targets are not probed.",
+	}, []string{"result"})
+	probes.WithLabelValues("success")
+	probes.WithLabelValues("failure")
 	metrics.NewCounter(prometheus.CounterOpts{
 		Name: "deucalion_scrape_coverage_check_failures_total",
 		Help: "Deprecated: always 0, because counting the unscraped targets cannot fail.",
 	})
 }
+
+// probePath is the peer endpoint at which version 0.5.0 and older ask for probes.
+const probePath = "/scrape/probe"
+
+// refuseProbes returns no results, so the older node keeps its targets and logs no error.
+func refuseProbes([]struct{}) []int { return nil }

@@ -131,7 +131,7 @@ func (s *Scraper) startDiscovery(jobs jobConfigs) error {
 		return completeAt.IsZero()
 	}
 	for ctx.Err() == nil && slices.ContainsFunc(awaited, pending) {
-		cluster.Sleep(ctx, time.Duration(managerReloadInterval))
+		cluster.Sleep(ctx, maxDiscoveryWait/30)
 	}
 	return err
 }
@@ -149,34 +149,4 @@ func (c *catalog) readDiscovery() {
 		}
 	}
 	c.update(DropOversizedLabels(sets, c.logger))
-}
-
-// targetFeed passes targets to the scrape manager, which relabels them with whichever settings it
-// has by then. The feed therefore drops the targets of other settings. Safe for concurrent use.
-type targetFeed struct {
-	mu      sync.Mutex
-	jobs    *jobConfigs
-	updates chan map[string][]*targetgroup.Group // Holds only the latest update.
-}
-
-// switchTo withdraws the latest update, and accepts only the targets of jobs from now on.
-func (f *targetFeed) switchTo(jobs *jobConfigs) {
-	f.mu.Lock()
-	f.jobs = jobs
-	f.mu.Unlock()
-	f.send(jobs, nil) // A pool keeps its targets if an update omits its job.
-}
-
-// send does not block: it replaces an update that the manager has not received yet.
-func (f *targetFeed) send(jobs *jobConfigs, sets targetSets) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if jobs != f.jobs {
-		return
-	}
-	select {
-	case <-f.updates:
-	default:
-	}
-	f.updates <- sets
 }

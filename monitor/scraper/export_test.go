@@ -4,10 +4,6 @@
 package scraper
 
 import (
-	"context"
-
-	"github.com/prometheus/prometheus/scrape"
-
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 )
 
@@ -20,10 +16,10 @@ func (s *Scraper) CPUs() *scheduler.Scheduler { return s.memory.cpus }
 // BeforeScrape makes each scrape loop call fn before it does anything else for a scrape. It must be
 // called before any target is configured.
 func (s *Scraper) BeforeScrape(fn func(job string)) {
-	s.appendable.observe = func(ctx context.Context, t *scrape.Target) *meteredLoop {
-		if l := s.memory.handleOf(t).loop.Value(); l == nil || !l.running { // A failed scrape gets a second appender.
-			fn(t.GetValue("job"))
+	s.appendable.observe = func(a *attempt) {
+		if l := a.loop.metered; l == nil || !l.running { // A failed scrape gets a second appender.
+			fn(a.loop.id.job)
 		}
-		return s.observe(ctx, t)
+		s.observe(a)
 	}
 }

@@ -27,6 +27,7 @@ import (
 	"github.com/prometheus/prometheus/discovery"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/scrape"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
@@ -50,7 +51,7 @@ const (
 	garbage      response = "garbage"
 	refused      response = "refused"
 	blackhole    response = "blackhole"
-	onlyProbes   response = "only probes" // Scrapes time out.
+	unavailable  response = "unavailable"
 )
 
 // fakeNodes runs three Scrapers in simulated time, with fakes for Raft, storage and the targets.
@@ -72,6 +73,7 @@ type upSample struct {
 	at     time.Time
 	value  float64
 	slot   entry.ScrapeSlot
+	alone  bool // Whether its scrape has no other sample.
 }
 
 // fakeNode implements Cluster and the storage interfaces for one node.
@@ -109,7 +111,7 @@ func runFakeNodesInModes(t *testing.T, modes [3]ShardMode, targets int, test fun
 			})
 			require.NoError(t, err)
 			n.records = n
-			n.appendable.leaderEnds = func() bool { return !n.agreement.Suspended() }
+			n.appendable.keepsMarkers = func(l *loop) bool { return n.agreement.Suspended() && n.endsOwnSeries(l) }
 			c.nodes = append(c.nodes, n)
 		}
 		defer func() {
@@ -225,12 +227,9 @@ func (n *fakeNode) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	client, server := net.Pipe()
 	go func() {
 		defer server.Close()
-		req, err := http.ReadRequest(bufio.NewReader(server))
+		_, err := http.ReadRequest(bufio.NewReader(server))
 		if err != nil {
 			return
-		}
-		if r == onlyProbes && !req.Close { // Only probes disable keep-alive.
-			r = blackhole
 		}
 		status, format, body := "200 OK", "text/plain; version=0.0.4", "answer 42\n"
 		switch r {
@@ -239,6 +238,8 @@ func (n *fakeNode) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 			return
 		case unauthorized:
 			status = "401 Unauthorized"
+		case unavailable:
+			status = "503 Service Unavailable"
 		case loginPage:
 			format = "text/html"
 		case garbage:
@@ -263,17 +264,19 @@ func (n *fakeNode) AppenderV2(ctx context.Context) storage.AppenderV2 {
 
 // upAppender stores only the up samples.
 type upAppender struct {
-	node    *fakeNode
-	samples []upSample
-	slot    entry.ScrapeSlot
+	node     *fakeNode
+	samples  []upSample
+	appended int
+	slot     entry.ScrapeSlot
 }
 
 func (a *upAppender) Append(_ storage.SeriesRef, ls labels.Labels, _, t int64, v float64,
 	_ *histogram.Histogram, _ *histogram.FloatHistogram, _ storage.AppendV2Options,
 ) (storage.SeriesRef, error) {
 	if ls.Get(model.MetricNameLabel) == "up" {
-		a.samples = append(a.samples, upSample{a.node.ID(), ls, time.UnixMilli(t), v, a.slot})
+		a.samples = append(a.samples, upSample{a.node.ID(), ls, time.UnixMilli(t), v, a.slot, false})
 	}
+	a.appended++
 	return storage.SeriesRef(ls.Hash()), nil
 }
 
@@ -287,6 +290,7 @@ func (a *upAppender) Commit() (err error) {
 	c.locked(func() {
 		if err = a.node.commitErr; err == nil {
 			for _, s := range a.samples {
+				s.alone = a.appended == 1
 				stored := c.up[s.labels.Get("instance")]
 				c.up[s.labels.Get("instance")] = append(stored, s)
 			}
@@ -308,4 +312,35 @@ func (n *fakeNode) ScrapedTargets() (slots []entry.ScrapeSlot) {
 		}
 	})
 	return slots
+}
+
+func (n *fakeNode) ScrapedSince(slot entry.ScrapeSlot) bool {
+	return slices.ContainsFunc(n.ScrapedTargets(), func(s entry.ScrapeSlot) bool { return s.Target == slot.Target && s.At >= slot.At })
+}
+
+func (*fakeNode) Wait(context.Context, uint64) error { return nil }
+
+// Querier returns the newest sample of up for the selected instance.
+func (n *fakeNode) Querier(int64, int64) (storage.Querier, error) {
+	return &storage.MockQuerier{SelectMockFunction: func(_ bool, _ *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
+		var samples []upSample
+		i := slices.IndexFunc(ms, func(m *labels.Matcher) bool { return m.Name == "instance" })
+		n.c.locked(func() { samples = n.c.up[ms[i].Value] })
+		if len(samples) == 0 {
+			return storage.EmptySeriesSet()
+		}
+		last := samples[len(samples)-1]
+		series := promql.Series{Metric: last.labels, Floats: []promql.FPoint{{T: last.at.UnixMilli(), F: last.value}}}
+		return &oneSeries{SeriesSet: storage.TestSeriesSet(promql.NewStorageSeries(series))}
+	}}, nil
+}
+
+type oneSeries struct {
+	storage.SeriesSet
+	calls int
+}
+
+func (s *oneSeries) Next() bool {
+	s.calls++
+	return s.calls == 1
 }

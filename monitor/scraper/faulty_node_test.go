@@ -7,7 +7,6 @@ import (
 	"context"
 	"encoding/pem"
 	"fmt"
-	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -46,7 +45,7 @@ func TestTargetsLeaveFaultyNodes(t *testing.T) {
 				time.Sleep(time.Duration(test.faulty) * 50 * time.Second) // A target may visit each faulty node.
 				nodes, load := c.requireScraped(12, 1)
 				require.Equal(c.t, all[test.faulty:], nodes)
-				require.Less(c.t, load, 1.5)
+				require.Less(c.t, load, 1.03, "only a failed trial is repeated")
 				require.Contains(c.t, c.nodes[0].scrapeHealth().Detail, `job "j": `)
 				require.NotContains(c.t, c.nodes[0].scrapeHealth().Detail, "http://")
 				require.Empty(c.t, c.nodes[2].scrapeHealth().Detail)
@@ -67,7 +66,6 @@ func TestOneNodeInLeaderModeScrapesItsShare(t *testing.T) {
 	})
 }
 
-// The probe budget does not keep a node behind a firewall from shedding many targets.
 func TestManyTargetsLeaveQuickly(t *testing.T) {
 	runFakeNodes(t, ShardSpread, 1200, func(c *fakeNodes) {
 		c.respond(blackhole, c.nodes[0])
@@ -77,69 +75,120 @@ func TestManyTargetsLeaveQuickly(t *testing.T) {
 	})
 }
 
-// A failure that all nodes have moves nothing, and causes few probes or none.
-func TestSharedFailureMovesNothing(t *testing.T) {
-	for r, maxLoad := range map[response]float64{refused: 1.3, garbage: 1} {
+// A target that is down gets one request per interval, and shows its error on whichever node has it.
+func TestSharedFailure(t *testing.T) {
+	for _, r := range []response{refused, blackhole, unavailable, garbage} {
 		t.Run(string(r), func(t *testing.T) {
 			runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
 				time.Sleep(30 * time.Second)
-				for _, n := range c.nodes {
-					n.moves.Reset()
-				}
+				share := testutil.ToFloat64(c.nodes[0].targets)
 				c.respond(r, c.nodes...)
-				c.requireScraped(10, 0)
-				_, load := c.requireScraped(16, 0)
-				require.LessOrEqual(c.t, load, maxLoad)
+				const intervals = 40
+				var requests, samples int
+				for i := range intervals {
+					up, n := c.observe(fakeInterval)
+					requests += n
+					for _, s := range up {
+						samples += len(s)
+					}
+					for _, target := range c.nodes[0].manager.TargetsActive()["j"] {
+						require.True(c.t, i < 2 || target.LastError() != nil || time.Now().Unix()%120 == 0)
+					}
+				}
+				require.Equal(c.t, intervals*c.targets, requests)
+				require.GreaterOrEqual(c.t, samples, requests-c.targets, "only the last ones are in flight")
+
 				c.respond(metricsPage, c.nodes...)
-				c.requireScraped(2, 1)
+				time.Sleep(fakeInterval)
+				c.requireSteady("n1", "n2", "n3")
+				require.Equal(c.t, share, testutil.ToFloat64(c.nodes[0].targets))
 				for _, n := range c.nodes {
-					require.Zero(c.t, testutil.ToFloat64(n.moves.WithLabelValues("out")))
-					require.Zero(c.t, n.countUnscraped())
+					require.Empty(c.t, n.declined.Load().keys)
 				}
 			})
 		})
 	}
 }
 
-// A node whose scrapes time out keeps its targets as long as it reaches them.
-func TestSlowScrapesMoveNothing(t *testing.T) {
+// One failed scrape of all targets causes no further request, and no node looks faulty.
+func TestBriefFailure(t *testing.T) {
+	for _, r := range []response{refused, blackhole, unavailable} {
+		runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
+			time.Sleep(30 * time.Second)
+			c.respond(r, c.nodes...)
+			time.Sleep(fakeInterval)
+			c.respond(metricsPage, c.nodes...)
+			for range 20 {
+				_, requests := c.observe(fakeInterval)
+				require.Equal(c.t, c.targets, requests, r)
+				require.Empty(c.t, c.nodes[0].scrapeHealth().Detail, r)
+			}
+			c.requireSteady("n1", "n2", "n3")
+		})
+	}
+}
+
+func TestTargetsReturnOnlyForOneNode(t *testing.T) {
+	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
+		c.respond(refused, c.nodes...)
+		time.Sleep(10 * time.Minute)
+		c.respond(metricsPage, c.nodes[1])
+		time.Sleep(3 * turnPeriod)
+		nodes, _ := c.requireScraped(20, 1)
+		require.Equal(c.t, []string{"n2"}, nodes)
+	})
+}
+
+func TestFaultyNodeCostsOneFailedScrape(t *testing.T) {
+	for _, r := range []response{unauthorized, blackhole} {
+		runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
+			for _, n := range c.nodes {
+				n.configure(c.targets, "scrape_timeout: 15s,")
+			}
+			time.Sleep(30 * time.Second)
+			c.respond(r, c.nodes[0])
+			up, _ := c.observe(40 * fakeInterval)
+			for instance, samples := range up {
+				require.Len(c.t, samples, 40, "%s: %s", r, instance)
+				for _, s := range samples[1:] {
+					require.EqualValues(c.t, 1, s.value, "%s: %s", r, instance)
+				}
+			}
+		})
+	}
+}
+
+func TestTimeoutsOfOverloadedNodeMoveNothing(t *testing.T) {
 	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
 		time.Sleep(30 * time.Second)
 		slow := c.nodes[0]
 		slow.moves.Reset()
-		c.respond(onlyProbes, slow)
-		time.Sleep(5 * time.Minute)
-		require.Positive(c.t, testutil.ToFloat64(slow.prober.probes.WithLabelValues("success")))
+		c.respond(blackhole, slow)
+		pulse := slow.standing.watch()
+		for range 180 {
+			time.Sleep(2 * pulseInterval) // As if its timers fired late.
+			pulse()
+		}
 		require.Zero(c.t, testutil.ToFloat64(slow.moves.WithLabelValues("out")))
 		require.Empty(c.t, slow.scrapeHealth().Detail)
-		c.respond(metricsPage, slow)
-		time.Sleep(fakeInterval)
-		c.requireScraped(2, 1)
 	})
 }
 
-// A node that is so starved that even its probes time out keeps its targets.
-func TestLateTimeoutIsNoFailedProbe(t *testing.T) {
-	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
+// A deleted pod is not reported as down by a node that knows it is gone, while the peers do not yet.
+func TestDroppedTargetIsNotReportedDown(t *testing.T) {
+	runFakeNodes(t, ShardSpread, 60, func(c *fakeNodes) {
 		time.Sleep(30 * time.Second)
-		slow := c.nodes[0]
-		slow.moves.Reset()
-		slow.clients.byJob.Store((*slow.effective.Load())["j"].ScrapeConfig, &http.Client{Transport: lateTimeout{}})
-		c.respond(blackhole, slow)
-		time.Sleep(3 * time.Minute)
-		require.Positive(c.t, testutil.ToFloat64(slow.prober.probes.WithLabelValues("failure")))
-		require.Zero(c.t, testutil.ToFloat64(slow.moves.WithLabelValues("out")))
-		c.respond(metricsPage, slow)
-		time.Sleep(fakeInterval)
+		c.nodes[0].discover(0)
+		for len(c.nodes[0].inventory.Load().targets) > 0 {
+			time.Sleep(100 * time.Millisecond)
+		}
+		c.respond(refused, c.nodes...)
+		up, requests := c.observe(5 * time.Second)
+		require.Greater(c.t, requests, len(up))
+		for _, samples := range up {
+			require.NotEqual(c.t, "n1", samples[0].node)
+		}
 	})
-}
-
-type lateTimeout struct{}
-
-func (lateTimeout) RoundTrip(r *http.Request) (*http.Response, error) {
-	<-r.Context().Done()
-	time.Sleep(time.Second)
-	return nil, r.Context().Err()
 }
 
 // Targets move within 5 seconds of their first failed scrape.
@@ -151,25 +200,6 @@ func TestFaultyNodeLosesOneScrape(t *testing.T) {
 		require.EqualValues(c.t, c.targets, testutil.ToFloat64(c.nodes[1].targets)+testutil.ToFloat64(c.nodes[2].targets))
 		c.requireScraped(2, 1)
 	})
-}
-
-// A target stops moving if two of three probes time out, but still leaves when all do.
-func TestIntermittentTimeoutsStopMovingTarget(t *testing.T) {
-	var target failingTarget
-	probe := func(failed bool) (declined bool) {
-		target.recordPeerProbes(true, target.due)
-		target.recordOwnProbe(failed, target.due.Add(10*time.Second))
-		return target.declined
-	}
-	for i := range 100 {
-		probe(true)
-		require.Equal(t, i < 3, probe(true), "cycle %d", i)
-		require.False(t, probe(false))
-	}
-	for range flappingProbeFailures - 1 {
-		require.False(t, probe(true))
-	}
-	require.True(t, probe(true))
 }
 
 // An older version does not take over declined targets, so none may be left to it.
@@ -326,10 +356,10 @@ func TestNodeWithoutJobs(t *testing.T) {
 func TestDeclineExpiresWhenTargetIsDown(t *testing.T) {
 	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
 		c.respond(refused, c.nodes[0])
-		time.Sleep(time.Minute)
+		time.Sleep(90 * time.Second)
 		require.NotEmpty(c.t, c.nodes[0].scrapeHealth().Detail)
 		c.respond(refused, c.nodes...)
-		time.Sleep(2 * probeMemory)
+		time.Sleep(time.Minute)
 		for _, n := range c.nodes {
 			require.Empty(c.t, n.scrapeHealth().Detail)
 		}
@@ -344,11 +374,6 @@ func TestNodeWithStalledCommits(t *testing.T) {
 		c.locked(func() { c.nodes[2].commitErr, c.nodes[2].commitDelay = context.DeadlineExceeded, 10*time.Second })
 		time.Sleep(9 * time.Second)
 		require.EqualValues(c.t, c.targets, testutil.ToFloat64(c.nodes[0].targets)+testutil.ToFloat64(c.nodes[1].targets))
-
-		// The scrape manager waits for commits under a mutex when it stops, and simulated time stands
-		// still while a goroutine waits for a mutex.
-		c.locked(func() { c.nodes[2].commitDelay = 0 })
-		time.Sleep(10 * time.Second)
 	})
 }
 

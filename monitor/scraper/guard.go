@@ -5,7 +5,6 @@ package scraper
 
 import (
 	"context"
-	"time"
 
 	"github.com/prometheus/prometheus/scrape"
 
@@ -25,31 +24,23 @@ func (s *Scraper) Guard() {
 	prompatch.InstallScrapeHook()
 }
 
-// observe attaches an attempt to the running scrape of t, if Guard has been called. ctx is the
-// context of the scrape's appender. It returns the scrape's loop, or nil if that is not metered.
-func (s *Scraper) observe(ctx context.Context, t *scrape.Target) *meteredLoop {
-	if !s.guarded.Load() {
-		return nil
+// observe attaches a scrapeGuard to a running scrape, if Guard has been called.
+func (s *Scraper) observe(a *attempt) {
+	if t := a.loop.Target; s.guarded.Load() {
+		prompatch.ObserveScrape(t, &scrapeGuard{
+			attempt: a, scraper: s, target: t, loop: a.loop.metered, lastErr: t.LastError(), limitErr: s.targetLimit.check(t),
+		})
 	}
-	loop := s.memory.loopOf(ctx, t)
-	if loop != nil && loop.scrapeLoop.Finished() {
-		return loop // The appender is for the final stale markers.
-	}
-	prompatch.ObserveScrape(t, &attempt{
-		scraper: s, target: t, loop: loop, lastErr: t.LastError(), start: time.Now(),
-		limitErr: s.targetLimit.check(t),
-	})
-	return loop
 }
 
-// attempt is a single scrape of a target. It implements prompatch.ScrapeObserver.
-type attempt struct {
+// scrapeGuard protects the node from one scrape. It implements prompatch.ScrapeObserver.
+type scrapeGuard struct {
+	attempt  *attempt
 	scraper  *Scraper
 	target   *scrape.Target
 	loop     *meteredLoop // May be nil.
 	lastErr  error        // Error of the previous scrape.
-	start    time.Time
-	limitErr error // Set if the job exceeds its target_limit.
+	limitErr error        // Set if the job exceeds its target_limit.
 
 	done func() // Ends the tracking for crash-loop protection. May be nil.
 }
@@ -57,7 +48,7 @@ type attempt struct {
 // BeforeRequest starts to meter the scrape, and registers it with crash-loop protection. If the
 // target is quarantined or its job exceeds target_limit, it returns a canceled context, so that the
 // request fails with the reason.
-func (a *attempt) BeforeRequest(ctx context.Context) context.Context {
+func (a *scrapeGuard) BeforeRequest(ctx context.Context) context.Context {
 	if a.limitErr != nil {
 		return canceledContext(ctx, a.limitErr)
 	}
@@ -78,7 +69,7 @@ func canceledContext(ctx context.Context, cause error) context.Context {
 }
 
 // AfterParse exempts the report metrics from the memory limits, so that up is always stored.
-func (a *attempt) AfterParse() {
+func (a *scrapeGuard) AfterParse() {
 	if a.loop != nil {
 		a.loop.finishParsing()
 	}
@@ -87,23 +78,23 @@ func (a *attempt) AfterParse() {
 // BeforeCommit ends the tracking for crash-loop protection, because the response can no longer
 // crash this node. Commits are slow while nodes are crashing, so a scrape that is only waiting for
 // the Raft log would be blamed wrongly.
-func (a *attempt) BeforeCommit() {
+func (a *scrapeGuard) BeforeCommit() {
 	a.stopTracking()
 	if a.limitErr != nil { // Remove the prefix that the HTTP client has added to the error.
 		a.target.Report(a.target.LastScrape(), a.target.LastScrapeDuration(), a.limitErr)
 	}
 }
 
-func (a *attempt) Panicked(reason any, stack []byte) { a.scraper.handlePanic(a, reason, stack) }
+func (a *scrapeGuard) Panicked(reason any, stack []byte) { a.scraper.handlePanic(a, reason, stack) }
 
-func (a *attempt) Done() {
+func (a *scrapeGuard) Done() {
 	if a.loop != nil {
 		a.loop.finishScrape()
 	}
 	a.stopTracking()
 }
 
-func (a *attempt) stopTracking() {
+func (a *scrapeGuard) stopTracking() {
 	if a.done != nil {
 		a.done()
 		a.done = nil

@@ -11,10 +11,12 @@ import (
 
 const (
 	// handoverOverlap is how long a node keeps scraping a target that has moved to another node. The
-	// new owner needs a few hundred milliseconds to learn of the change, and would miss a scrape that
-	// is due in that time. If both nodes scrape, the state machine keeps the first scrape. See
-	// entry.ScrapeSlot.
+	// new owner needs a few hundred milliseconds to learn of the change, so a scrape that is due in
+	// that time would be late. Version 0.5.0 would miss it.
 	handoverOverlap = time.Second
+	// minMoveInterval is the shortest interval within which a target can move after a failed scrape.
+	// It then has no overlap, in which the next scrape would fail too.
+	minMoveInterval = 5 * time.Second
 	// takeoverTime replaces handoverOverlap for a target that this node's discovery has dropped. One
 	// node cannot tell a removed target from a faulty discovery, so it keeps scraping until most nodes
 	// have dropped the target too, or a peer has taken over.
@@ -56,7 +58,8 @@ func (h handover) finish(inv *inventory, peers *comparison) bool {
 			return true // The new settings would turn the discovered labels into another target.
 		}
 		if is, discovered := inv.targets[id]; discovered {
-			return is.owned || !is.reachable || time.Since(t.since) >= handoverOverlap
+			failed := hasKey(inv.declined[inv.self], t.key) && t.interval >= minMoveInterval
+			return is.owned || !is.reachable || failed || time.Since(t.since) >= handoverOverlap
 		}
 		pinned, relabeled := t.local && len(inv.machines) > 0, hasKey(inv.keys, t.key)
 		// The peers take over a declined job at once, and this node may be using the wrong URL.

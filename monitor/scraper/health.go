@@ -44,14 +44,8 @@ func (s *Scraper) registerHealth(metrics promauto.Factory) {
 	})
 	s.peers.failures = metrics.NewCounter(prometheus.CounterOpts{
 		Name: "deucalion_scrape_peer_request_failures_total",
-		Help: "Failed requests to other nodes for their target lists or for probes.",
+		Help: "Failed requests to other nodes for their target lists or their last scrapes.",
 	})
-	s.prober.probes = metrics.NewCounterVec(prometheus.CounterOpts{
-		Name: "deucalion_scrape_probes_total",
-		Help: "Requests that this node sent to check whether it can scrape a target, without storing samples.",
-	}, []string{"result"})
-	s.prober.probes.WithLabelValues("success")
-	s.prober.probes.WithLabelValues("failure")
 }
 
 func (s *Scraper) scrapeHealth() health.Result {

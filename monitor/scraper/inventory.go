@@ -40,7 +40,12 @@ type assignedTarget struct {
 	owned      bool
 	reachable  bool // Whether this node could scrape it.
 	discovered time.Time
+
+	machine        string // Only set if it is pinned.
+	reachableSince time.Time
 }
+
+func (t assignedTarget) isOnOtherMachine() bool { return t.pinned && !t.reachable }
 
 // present reports whether the target exists on this node. See presenceReport.
 func (t assignedTarget) present() bool { return t.owned || t.reachable }
@@ -79,6 +84,9 @@ func (inv *inventory) add(t assignedTarget, previous *inventory) {
 		return
 	}
 	t.discovered = cmp.Or(previous.targets[id].discovered, time.Now())
+	if t.reachable {
+		t.reachableSince = cmp.Or(previous.targets[id].reachableSince, time.Now())
+	}
 	inv.targets[id] = t
 	if t.owned {
 		inv.scraped++

@@ -25,9 +25,9 @@ func (i *fakeIsland) SetLacksTargets(lacks bool)         { i.lacksTargets = lack
 // asIsland returns the assignment that n would have as an island whose peers decline the given targets.
 func (n *fakeNode) asIsland(declined keySets) (_ *assignment, lacksTargets bool) {
 	view := &fakeIsland{Cluster: n}
-	s := &Scraper{cluster: view, peers: n.peers, comparer: &discoveryComparer{}, agreement: n.agreement}
+	s := &Scraper{cluster: view, manager: n.manager, peers: n.peers, comparer: &discoveryComparer{}, agreement: n.agreement}
 	s.comparer.result.Store(&comparison{declined: declined})
-	s.declined.Store(&declinedTargets{targetList: newTargetList([]uint64{1}), unable: 1})
+	s.declined.Store(&declinedTargets{targetList: newTargetList([]uint64{1}), suspected: 1})
 	s.participation.Store(n.participation.Load())
 	s.inventory.Store(n.inventory.Load())
 	a := s.currentAssignment()

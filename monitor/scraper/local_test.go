@@ -133,9 +133,9 @@ func TestLocalTargetsOfDownMachine(t *testing.T) {
 	movedIn, movedOut = c.moves(both, alone)
 	require.Equal(t, 1, movedIn)
 	require.Empty(t, movedOut)
-	sets, _ := c.ownTargets(alone)
-	require.NotContains(t, sets["j"][0].Targets[0], model.LabelName(scrape.UnixSocketLabel))
-	require.NotEmpty(t, sets["j"][1].Targets[0][scrape.UnixSocketLabel], "the scrape would reach the wrong machine")
+	for _, target := range new(inventory).next(*c, alone).targets {
+		require.Equal(t, target.machine == "n2", target.isOnOtherMachine(), "the scrape would reach the wrong machine")
+	}
 }
 
 // A cluster on a single machine has the same series as Prometheus. When a second machine joins,

@@ -4,18 +4,12 @@
 package scraper
 
 import (
-	"cmp"
-	"context"
-	"errors"
 	"log/slog"
-	"runtime"
-	"sync"
 	"weak"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/scrape"
 
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
@@ -32,20 +26,9 @@ type scrapeMemory struct {
 	caches  cacheTotals
 	cpus    *scheduler.Scheduler // Scrapes take turns to parse.
 
-	finder prompatch.LoopFinder
-	// Maps a weak.Pointer[scrape.Target] to the loopHandle of the target's latest loop. The scrape
-	// manager does not report when it is finished with a target, so the garbage collector has to.
-	loops sync.Map
-
 	logger     *slog.Logger
 	logLimiter liblog.Limiter
 	failures   prometheus.Counter
-}
-
-// loopHandle refers to a loop without keeping it alive.
-type loopHandle struct {
-	loop  weak.Pointer[meteredLoop]
-	cache *meteredCache // Belongs to the target, because a reload may pass it on to the next loop.
 }
 
 func newScrapeMemory(o Options) *scrapeMemory {
@@ -68,51 +51,26 @@ func newScrapeMemory(o Options) *scrapeMemory {
 	return m
 }
 
-// loopOf returns the loop that has requested an appender for t with ctx. It returns nil if the loop
-// has been replaced or removed before its first scrape, or cannot be metered.
-func (m *scrapeMemory) loopOf(ctx context.Context, t *scrape.Target) *meteredLoop {
-	if loop := m.handleOf(t).loop.Value(); loop != nil && loop.scrapeLoop.Owns(ctx) {
-		return loop
+// meter starts to meter a loop. It returns nil if that is not possible.
+func (m *scrapeMemory) meter(l *prompatch.ScrapeLoop) *meteredLoop {
+	loop := &meteredLoop{memory: m, scrapeLoop: l, cache: &meteredCache{ScrapeCache: l.Cache, totals: &m.caches}}
+	var err error
+	if loop.bodySizeLimit, err = l.Intercept(loop); err != nil {
+		if m.logLimiter.Allow("unmetered") {
+			m.logger.Warn("Cannot limit the memory of a scrape", "target", l.Target.URL().Redacted(), "err", err)
+		}
+		return nil
 	}
-	loop, err := m.meter(ctx, t)
-	if err != nil && !errors.Is(err, prompatch.ErrLoopStopped) && m.logLimiter.Allow("unmetered") {
-		m.logger.Warn("Cannot limit the memory of a scrape", "target", t.URL().Redacted(), "err", err)
-	}
+	m.caches.caches.Add(1)
+	loop.cache.share()
+	loop.cache.report() // A reload may have passed on the cache of another loop.
 	return loop
 }
 
-// handleOf returns the zero value if no loop of t has been metered.
-func (m *scrapeMemory) handleOf(t *scrape.Target) loopHandle {
-	value, _ := m.loops.Load(weak.Make(t))
-	handle, _ := value.(loopHandle)
-	return handle
-}
-
-// meter starts to meter a loop that has not scraped yet.
-func (m *scrapeMemory) meter(ctx context.Context, t *scrape.Target) (*meteredLoop, error) {
-	found, err := m.finder.Find(t)
-	if err != nil || !found.Owns(ctx) {
-		return nil, cmp.Or(err, prompatch.ErrLoopStopped)
+// forget stops metering a loop, which may be nil.
+func (m *scrapeMemory) forget(l *meteredLoop) {
+	if l != nil {
+		l.cache.setTotals(0, 0)
+		m.caches.caches.Add(-1)
 	}
-	loop := &meteredLoop{memory: m, scrapeLoop: found, cache: m.handleOf(t).cache}
-	cache, bodySizeLimit, err := found.Intercept(loop)
-	if err != nil {
-		return nil, err
-	}
-	if loop.cache == nil {
-		loop.cache = &meteredCache{totals: &m.caches}
-		m.caches.caches.Add(1)
-		runtime.AddCleanup(t, m.forget, weak.Make(t))
-	}
-	loop.cache.ScrapeCache, loop.bodySizeLimit = cache, bodySizeLimit
-	loop.cache.share()
-	m.loops.Store(weak.Make(t), loopHandle{weak.Make(loop), loop.cache})
-	return loop, nil
-}
-
-// forget removes a target that has been garbage collected.
-func (m *scrapeMemory) forget(target weak.Pointer[scrape.Target]) {
-	handle, _ := m.loops.LoadAndDelete(target)
-	handle.(loopHandle).cache.setTotals(0, 0)
-	m.caches.caches.Add(-1)
 }

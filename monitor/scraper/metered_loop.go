@@ -36,7 +36,7 @@ const (
 // implements prompatch.ScrapeInterceptor.
 type meteredLoop struct {
 	memory        *scrapeMemory
-	scrapeLoop    prompatch.ScrapeLoop
+	scrapeLoop    *prompatch.ScrapeLoop
 	bodySizeLimit int64
 	cache         *meteredCache
 	// The sizes of the last scrape, which predict those of the next.

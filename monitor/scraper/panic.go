@@ -5,15 +5,10 @@ package scraper
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"regexp"
 	"sync"
 	"time"
-
-	"github.com/prometheus/common/model"
-	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/storage"
 
 	own "github.com/deucaliondb/deucalion/storage"
 )
@@ -43,17 +38,17 @@ func explainPanic(reason any, body []byte) error {
 // handlePanic turns a scrape that panicked into a failed scrape. At this point Prometheus has
 // already reported the target as healthy, and the appender has discarded the samples. See
 // appender.Panicking.
-func (s *Scraper) handlePanic(a *attempt, reason any, stack []byte) {
+func (s *Scraper) handlePanic(a *scrapeGuard, reason any, stack []byte) {
 	s.panics.Inc()
 	err := explainPanic(reason, a.loop.response())
-	at, took := a.target.LastScrape(), time.Since(a.start)
+	at, took := a.target.LastScrape(), time.Since(a.attempt.start)
 	a.target.Report(at, took, err)
 	if a.lastErr == nil || a.lastErr.Error() != err.Error() { // Do not log the same error repeatedly.
 		s.logger.Error("Scrape panicked", "target", a.target, "err", err, "stack", string(stack))
 	}
 	var written sync.WaitGroup
 	written.Go(func() { // Use a new goroutine, because appender.Panicking is still true on this one.
-		if err := s.writeFailedScrape(a, at, took); err != nil {
+		if err := s.writeFailedScrape(a.attempt, took); err != nil {
 			s.logger.Error("Scrape commit failed", "target", a.target, "err", err)
 		}
 	})
@@ -62,22 +57,10 @@ func (s *Scraper) handlePanic(a *attempt, reason any, stack []byte) {
 
 // writeFailedScrape writes the report metrics of a failed scrape, such as up. The appender adds the
 // stale markers for the series of the previous scrape.
-func (s *Scraper) writeFailedScrape(a *attempt, at time.Time, took time.Duration) error {
+func (s *Scraper) writeFailedScrape(a *attempt, took time.Duration) error {
 	report := map[string]float64{
 		"up": 0, "scrape_duration_seconds": took.Seconds(), "scrape_samples_scraped": 0,
 		"scrape_samples_post_metric_relabeling": 0, "scrape_series_added": 0,
 	}
-	app := s.appendable.forTarget(a.target, nil)
-	b := labels.NewBuilder(labels.EmptyLabels())
-	for name, v := range report {
-		b.Reset(labels.EmptyLabels())
-		b.Set(model.MetricNameLabel, name)
-		a.target.LabelsRange(func(l labels.Label) { b.Set(l.Name, l.Value) })
-		// The suffix identifies a report metric. See appender.IsReportMetric.
-		options := storage.AOptions{RejectOutOfOrder: true, MetricFamilyName: name + "\xff"}
-		if _, err := app.Append(0, b.Labels(), 0, at.UnixMilli(), v, nil, nil, options); err != nil {
-			return errors.Join(err, app.Rollback())
-		}
-	}
-	return app.Commit()
+	return a.writeReport(s.appendable.ctx, report)
 }

@@ -102,7 +102,7 @@ func (c *peerClient) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "no recent report of the node", http.StatusNotFound)
 	case path == "": // Only older releases request reports here.
 		_ = json.NewEncoder(w).Encode(members[i].Told) // The peer retries on failure.
-	case path == targetsPath, path == declinedPath, path == sourcesPath, path == presencePath:
+	case path == targetsPath, path == declinedPath, path == sourcesPath, path == presencePath, path == takeoverPath:
 		b, err := io.ReadAll(io.LimitReader(r.Body, maxResponseBytes))
 		if err == nil {
 			b, err = c.ask(r.Context(), members[i], path, b)

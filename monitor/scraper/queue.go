@@ -80,10 +80,10 @@ func newCommitQueue(o Options, maxStall time.Duration, m *scrapeMemory, tracker 
 }
 
 // appender returns the appender for one scrape of a target, which is scraped at the given interval.
-func (q *commitQueue) appender(ctx context.Context, to storage.AppendableV2, target uint64, interval time.Duration, loop *meteredLoop) storage.AppenderV2 {
+func (q *commitQueue) appender(ctx context.Context, to storage.AppendableV2, target uint64, interval time.Duration) *queuedAppender {
 	ctx, cancel := context.WithCancelCause(ctx)
 	return &queuedAppender{
-		AppenderV2: to.AppenderV2(ctx), queue: q, loop: loop, ctx: ctx, cancel: cancel, target: target,
+		AppenderV2: to.AppenderV2(ctx), queue: q, ctx: ctx, cancel: cancel, target: target,
 		wait: min(interval/5, maxCommitWait), bytes: queuedScrapeBytes,
 	}
 }
@@ -99,15 +99,7 @@ func (q *commitQueue) commit(a *queuedAppender) <-chan error {
 		if previous != nil {
 			<-previous // The timeout of the appendable limits this wait.
 		}
-		var err error
-		if a.ctx.Err() != nil {
-			err = a.AppenderV2.Commit() // This skips the Raft log, but island mode may store the scrape.
-		} else {
-			a.started.Store(true)
-			q.tracker.begin(time.Now())
-			err = a.AppenderV2.Commit()
-			q.tracker.record(err, time.Now())
-		}
+		err := q.settle(a)
 		a.cancel(nil)
 		q.mu.Lock()
 		defer q.mu.Unlock()
@@ -118,6 +110,30 @@ func (q *commitQueue) commit(a *queuedAppender) <-chan error {
 		close(done)
 	}()
 	return result
+}
+
+// settle commits or discards a, and reports the outcome to the schedule.
+func (q *commitQueue) settle(a *queuedAppender) (err error) {
+	result := scrapeStored
+	if a.attempt != nil {
+		result = a.attempt.verdict(a.ctx)
+		defer func() { a.attempt.scraper.schedule.finish(a.attempt, result) }()
+	}
+	switch {
+	case result != scrapeStored:
+		return a.AppenderV2.Rollback()
+	case a.ctx.Err() != nil:
+		err = a.AppenderV2.Commit() // This skips the Raft log, but island mode may store the scrape.
+	default:
+		a.started.Store(true)
+		q.tracker.begin(time.Now())
+		err = a.AppenderV2.Commit()
+		q.tracker.record(err, time.Now())
+	}
+	if err != nil {
+		result = scrapeDropped
+	}
+	return err
 }
 
 // detach takes over the wait for a commit's result from the loop, unless the queue is full.
@@ -172,12 +188,13 @@ func (q *commitQueue) drain() {
 // through a commitQueue.
 type queuedAppender struct {
 	storage.AppenderV2
-	queue  *commitQueue
-	loop   *meteredLoop    // May be nil.
-	ctx    context.Context // The context of the embedded appender.
-	cancel context.CancelCauseFunc
-	target uint64
-	wait   time.Duration // See maxCommitWait.
+	queue   *commitQueue
+	attempt *attempt        // Nil for the final stale markers.
+	loop    *meteredLoop    // May be nil.
+	ctx     context.Context // The context of the embedded appender.
+	cancel  context.CancelCauseFunc
+	target  uint64
+	wait    time.Duration // See maxCommitWait.
 
 	bytes              int64
 	samples, newSeries int
@@ -215,6 +232,9 @@ func (a *queuedAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t i
 func (a *queuedAppender) Commit() error {
 	if appender.Panicking() {
 		return a.Rollback()
+	}
+	if a.attempt != nil {
+		a.attempt.conclude()
 	}
 	result := a.queue.commit(a)
 	// The loop of a new target waits. Its next scrape would send the same labels again, and they would

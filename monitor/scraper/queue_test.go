@@ -54,7 +54,7 @@ func newTestQueue(usable int64) *commitQueue {
 // scrapeInto commits a scrape of 5,000 samples with the reference ref, and returns how long that
 // blocked the loop.
 func scrapeInto(t *testing.T, q *commitQueue, log *slowLog, target uint64, ref storage.SeriesRef) time.Duration {
-	start, app := time.Now(), q.appender(t.Context(), log, target, 5*time.Second, nil)
+	start, app := time.Now(), q.appender(t.Context(), log, target, 5*time.Second)
 	ls := labels.FromStrings("__name__", "x")
 	for range 5000 {
 		_, err := app.Append(ref, ls, 0, 0, 0, nil, nil, storage.AOptions{})

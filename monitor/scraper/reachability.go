@@ -8,31 +8,32 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"net"
+	"net/url"
+	"regexp"
 	"strings"
+	"sync"
+	"syscall"
 	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/cluster/suspects"
 )
 
-// After a failed scrape, the peers and the owner take turns to probe the target. The owner declines
-// the target if its own probes fail while a peer's succeed, and takes it back when its own succeed.
-// Failed scrapes alone move nothing, because the target may be down or the owner overloaded.
+// A node declines a target after a failed scrape, so the next node in the ranking makes the next one,
+// and keeps the target if it succeeds. Once all nodes have declined it, they take turns (shard.go).
+//
+// A node that may be the cause, as with a stale token, has to learn whether it still is. It takes one
+// target of the job back on trial. If that scheduled scrape fails too, the failure is not stored, and
+// the other node makes up the scrape. If it succeeds, the job's other targets return on trial.
 
 const (
-	// minProbeFailures is the number of consecutive failed probes that move a target. One suffices
-	// if it took longer than slowProbe, because repeating a timeout prolongs the gap.
-	minProbeFailures = 3
-	slowProbe        = 3 * time.Second
-	// A target that has recovered flappingRecoveries times needs flappingProbeFailures instead.
-	flappingRecoveries    = 3
-	flappingProbeFailures = 8
-	// massFailure is the number of declined targets from which the owner skips its own probes. It is
-	// then known to be faulty, and cannot confirm thousands of failures quickly.
-	massFailure = 16
-
-	minProbeBackoff = 10 * time.Second
-	maxProbeBackoff = 2 * time.Minute
+	// trialBackoff is the time between the failed trials of a job, in addition to its interval.
+	trialBackoff = 2 * time.Minute
+	// faultMemory is how long a failed trial counts, in addition to three intervals.
+	faultMemory = 10 * time.Minute
 )
 
 // mayDependOnNode reports whether another node might not get the same scrape error. That is true of
@@ -53,87 +54,193 @@ func mayDependOnNode(err error) bool {
 		strings.HasPrefix(text, "stream error") || strings.HasPrefix(text, "http2:")
 }
 
-// failingTarget is a target that this node has recently failed to reach. Its methods do no I/O.
-type failingTarget struct {
-	err         error     // Of the latest failed scrape.
-	lastFailing time.Time // When the target was last failing or declined.
-	peerReached time.Time // When a peer last reached the target.
-	declined    bool
+var accessDenied = regexp.MustCompile(`^server returned HTTP status 40[137]`)
 
-	due     time.Time // When the next probe starts. Earlier probes do not count.
-	ownTurn bool      // Whether this node sends that probe, or its peers.
-	backoff time.Duration
-
-	failures   int // The consecutive failed probes of this node.
-	recoveries int // The successful probes of this node, each of which followed a failure.
+// wasTurnedAway reports whether a request failed before it could cost the target any work, as it does
+// with wrong credentials, certificates or DNS.
+func wasTurnedAway(err error) bool {
+	var request *url.Error
+	if errors.As(err, &request) {
+		return !request.Timeout() && !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET)
+	}
+	return accessDenied.MatchString(err.Error())
 }
 
-func (t *failingTarget) flapping() bool { return t.recoveries >= flappingRecoveries }
+// trialTimeout returns a timeout that leaves another node the time to make up the scrape. usual is
+// the duration of that node's scrapes.
+func trialTimeout(l *loop, usual time.Duration) time.Duration {
+	return min(l.Timeout, max(time.Second, l.Interval/5, min(2*usual, l.Interval*3/4)))
+}
 
-// recordScrape takes the error of the latest scrape, which is nil if the target has recovered or
-// left this node. It reports whether a probe is due.
-func (t *failingTarget) recordScrape(err error, now time.Time) bool {
-	if err == nil && !t.declined {
-		t.ownTurn, t.failures = false, 0
-		if !t.flapping() || now.After(t.due) {
-			t.due, t.backoff = now, 0 // The next failure is a new outage.
-		}
+// failure describes a target whose last scrape by this node has failed.
+type failure struct {
+	id       targetID
+	up       labels.Labels
+	interval time.Duration
+	err      error
+	at       time.Time // The timestamp of the scrape.
+	epoch    uint64
+	wasTrial bool // Whether it was a trial, and the result of the make-up is not known yet.
+
+	nextCheck time.Time // When to look for the results of other nodes.
+	served    bool      // Whether another node has succeeded since.
+	wasDown   bool      // Whether all nodes have failed since.
+	suspect   bool      // Whether this node may be the cause.
+	onTrial   bool
+}
+
+// failingJob describes a job that has a failure.
+type failingJob struct {
+	lastReached time.Time // The start of the last scrape that reached one of its targets.
+	nextTrial   time.Time
+	repaired    bool      // Whether a trial has just succeeded.
+	faultyUntil time.Time // Set if a trial has failed in an interval in which another node succeeded.
+}
+
+func (j *failingJob) isFaulty() bool { return time.Now().Before(j.faultyUntil) }
+
+// reachability holds the failed scrapes of this node. Safe for concurrent use.
+type reachability struct {
+	mu       sync.Mutex
+	failures map[uint64]*failure // By target.key.
+	jobs     map[string]*failingJob
+}
+
+func (r *reachability) isOnTrial(key uint64) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	f := r.failures[key]
+	// At a short interval, this node scrapes again before the target has moved.
+	return f != nil && (f.onTrial || f.wasTrial && time.Since(f.at) < minMoveInterval/2)
+}
+
+func (r *reachability) recordReached(t *target, start time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	job, f := r.jobs[t.job.JobName], r.failures[t.key]
+	if job == nil {
+		return
+	}
+	job.lastReached = start
+	if f != nil && f.onTrial {
+		job.repaired, job.faultyUntil, job.nextTrial = true, time.Time{}, time.Time{}
+	}
+	delete(r.failures, t.key)
+}
+
+// recordFailure reports whether this node has not declined the target before.
+func (r *reachability) recordFailure(a *attempt) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	l, before := a.loop, r.failures[a.assigned.key]
+	if before != nil && !before.onTrial {
+		before.err, before.served = a.err, false
 		return false
 	}
-	t.err, t.lastFailing = cmp.Or(err, t.err), now
-	return !now.Before(t.due)
+	r.failures[a.assigned.key] = &failure{
+		id: l.id, up: reportLabels(l.Target, "up"), interval: l.Interval,
+		err: a.err, at: a.at, epoch: a.epoch, wasTrial: a.isTrial, suspect: a.isTrial,
+	}
+	job := cmp.Or(r.jobs[l.id.job], &failingJob{})
+	r.jobs[l.id.job] = job
+	if a.isTrial {
+		job.repaired, job.nextTrial = false, time.Now().Add(trialBackoff)
+	}
+	return true
 }
 
-// recordPeerProbes takes the result of the peers' turn.
-func (t *failingTarget) recordPeerProbes(reached bool, now time.Time) {
-	if reached {
-		t.peerReached = now
-	}
-	// A target that has since gone down must not make this node look degraded permanently.
-	if now.Sub(t.peerReached) > probeMemory {
-		t.declined = false
-	}
-	if reached || t.declined {
-		t.ownTurn, t.due = true, now
-	} else {
-		t.backOff(now)
-	}
+// evidence is what the other nodes contribute to the review of the failures.
+type evidence struct {
+	*inventory
+	standing
+	lastValue func(series labels.Labels, after time.Time) (float64, bool)
+	// allowTrials is false if no peer would make up a failed trial.
+	allowTrials bool
 }
 
-// recordOwnProbe takes the result of this node's turn.
-func (t *failingTarget) recordOwnProbe(failed bool, now time.Time) {
-	switch {
-	case !failed:
-		t.recoveries++
-		if t.declined {
-			t.declined, t.backoff = false, 0
-		}
-		t.backOff(now)
-	case t.declined:
-		t.backOff(now)
-	default:
-		t.failures++
-		confirmed := t.failures >= minProbeFailures || now.Sub(t.due) > slowProbe
-		if t.flapping() {
-			confirmed = t.failures >= flappingProbeFailures
-		}
-		if confirmed {
-			t.decline(now)
+// review drops the failures that no longer matter, and starts trials. r.mu must be held.
+func (r *reachability) review(e evidence) {
+	byJob := map[string][]*failure{}
+	for key, f := range r.failures {
+		if f.review(key, r.jobs[f.id.job], e) {
+			byJob[f.id.job] = append(byJob[f.id.job], f)
 		} else {
-			t.ownTurn, t.due = false, now
+			delete(r.failures, key)
+		}
+	}
+	maps.DeleteFunc(r.jobs, func(name string, _ *failingJob) bool { return byJob[name] == nil })
+	for name, job := range r.jobs {
+		job.findSuspects(byJob[name])
+		if e.allowTrials {
+			job.startTrials(byJob[name])
 		}
 	}
 }
 
-func (t *failingTarget) decline(now time.Time) {
-	t.declined, t.peerReached, t.backoff = true, now, 0
-	t.backOff(now)
+// review updates f, and reports whether to keep it.
+func (f *failure) review(key uint64, job *failingJob, e evidence) bool {
+	switch {
+	case e.movable[key] == nil || e.targets[f.id].target == nil:
+		return false
+	case f.epoch != e.epoch && !f.suspect: // The node may have been cut off.
+		return false
+	case e.independent:
+		f.onTrial = false
+		return true
+	case f.onTrial:
+		return e.targets[f.id].owned // Otherwise a node that ranks higher has recovered.
+	case len(e.able(e.members, key)) == 0:
+		outdated := f.served && !job.isFaulty()
+		f.served, f.wasTrial, f.wasDown, f.at = false, false, true, time.Now().Add(-f.interval)
+		return !outdated
+	case f.served || time.Now().Before(f.nextCheck):
+		return true
+	}
+	if !f.wasTrial {
+		f.nextCheck = time.Now().Add(f.interval / 4)
+	}
+	up, found := e.lastValue(f.up, f.at)
+	if !found {
+		return true
+	}
+	f.served = up == 1
+	if f.served && f.wasTrial {
+		job.faultyUntil = time.Now().Add(faultMemory + 3*f.interval)
+	}
+	f.wasTrial = false
+	recovered := f.served && f.wasDown && !job.isFaulty()
+	return !recovered
 }
 
-// backOff schedules the next probe. For a declined target, the peers skip their turn while their
-// last success is recent.
-func (t *failingTarget) backOff(now time.Time) {
-	t.backoff = min(max(2*t.backoff, minProbeBackoff), maxProbeBackoff)
-	t.due, t.failures = now.Add(t.backoff), 0
-	t.ownTurn = t.declined && now.Sub(t.peerReached) < probeMemory/2
+// findSuspects marks the failures that are worth a trial. A timeout or a server error is usually the
+// target's own, and a failed trial would then cost a struggling exporter a second request. Those count
+// only if they have hit several targets, and this node has reached none since.
+func (j *failingJob) findSuspects(failures []*failure) {
+	var recent int
+	for _, f := range failures {
+		if f.served && f.at.After(j.lastReached) {
+			recent++
+		}
+	}
+	for _, f := range failures {
+		lostJob := recent > 1 && f.at.After(j.lastReached)
+		f.suspect = f.suspect || f.served && (lostJob || wasTurnedAway(f.err))
+	}
+}
+
+func (j *failingJob) startTrials(failures []*failure) {
+	var oldest *failure
+	var running bool
+	for _, f := range failures {
+		if f.suspect && f.served && j.repaired {
+			f.onTrial = true
+		} else if f.suspect && f.served && (oldest == nil || f.at.Before(oldest.at)) {
+			oldest = f
+		}
+		running = running || f.onTrial
+	}
+	j.repaired = false
+	if oldest != nil && !running && time.Now().After(j.nextTrial) {
+		oldest.onTrial = true
+	}
 }

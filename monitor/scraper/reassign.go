@@ -10,6 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/prometheus/prometheus/discovery/targetgroup"
+
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
@@ -26,14 +28,8 @@ func (s *Scraper) runAssignment() {
 	handingOver, withholding := handover{}, &withholder{}
 	var pending bool // Whether discovery has results that are not applied yet.
 	var lastRead time.Time
-	clock := wallClock{time.Now()}
 	for {
 		outdated := s.retryPools.Swap(false)
-		if by := clock.jump(); by != 0 && c.sets != nil {
-			s.logger.Info("System clock jumped, restarting scrapes", "by", by)
-			s.stopAllScrapes(c)
-			outdated = true
-		}
 		if jobs := s.effective.Load(); jobs != c.jobs && *jobs != nil {
 			c.jobs, c.relabeled, outdated = jobs, nil, true
 			c.readDiscovery() // New settings apply only to their own discovery results.
@@ -42,12 +38,13 @@ func (s *Scraper) runAssignment() {
 			c.readDiscovery()
 			pending, lastRead, outdated = false, time.Now(), true
 		}
+		s.updateDeclined()
 		changed, now := s.cluster.MembersChanged(), s.currentAssignment()
 		now.withheld = withholding.update(s.agreement.Binding(), &c, outdated, now, s.comparer)
 		inv := s.inventory.Load()
 		handedOver := handingOver.finish(inv, s.comparer.latest())
 		if c.sets != nil && (outdated || handedOver || !reflect.DeepEqual(now, &inv.assignment)) {
-			s.updateTargets(c, now, handingOver)
+			s.updateTargets(c, now, handingOver, outdated)
 		}
 		select {
 		case <-s.ctx.Done():
@@ -71,16 +68,17 @@ func (s *Scraper) currentAssignment() *assignment {
 	now := &assignment{self: s.cluster.ID(), missing: peers.missing, declined: keySets{}}
 	maps.Copy(now.declined, peers.declined)
 	now.declined[now.self] = s.declined.Load().keys
+	if len(now.declined[now.self]) > 0 {
+		now.turn = time.Duration(time.Now().UnixNano()).Truncate(turnPeriod)
+	}
 	if machines, many := s.cluster.Machines(); many {
 		now.machines = machinesOf(machines)
 	}
 	live := s.cluster.Members()
-	var isIsland, covered bool
-	if island, ok := s.cluster.(islandView); ok {
-		island.SetLacksTargets(peers.lacking > 0 || s.declined.Load().unable > 0 && !peers.allDecline(now.declined[now.self]))
-		isIsland, covered = island.IslandRole()
-	}
+	s.machines.update(now.machines, live)
+	isIsland, covered := s.islandRole(peers)
 	if isIsland {
+		s.standing.setRole(role{isIsland: true, independent: true, contested: true}, false)
 		return s.assignAll(now, live)
 	}
 	members := s.currentMembers(live)
@@ -105,7 +103,14 @@ func (s *Scraper) currentAssignment() *assignment {
 	}
 	slices.Sort(now.members)
 	now.successors = without(now.members, outdated...)
-	switch majorityGone := 2*len(live) <= len(s.agreement.View().Voters); {
+	voters := len(s.agreement.View().Voters)
+	majorityGone := 2*len(live) <= voters
+	mustProveCommits := !isMember && s.commits.failing(time.Now())
+	s.standing.setRole(role{
+		isMember: isMember, independent: majorityGone || mustProveCommits,
+		contested: voters > 1 && min(len(live), len(members)) < voters,
+	}, s.stopping.Load())
+	switch {
 	case majorityGone && takesShare:
 		// No set can be committed. The scrapes wait in the queue, and go into the coming island.
 		now.candidates = []string{now.self}
@@ -136,26 +141,20 @@ func (s *Scraper) assignAll(a *assignment, live []cluster.Member) *assignment {
 	return a
 }
 
-// islandView is the optional part of Cluster that island.ScraperView adds.
-type islandView interface {
-	IslandRole() (isIsland, covered bool)
-	SetLacksTargets(bool)
-}
-
 // without returns a copy of nodes that lacks the excluded ones.
 func without(nodes []string, excluded ...string) []string {
 	return slices.DeleteFunc(slices.Clone(nodes), func(id string) bool { return slices.Contains(excluded, id) })
 }
 
 // updateTargets sends the scrape manager the targets that this node owns under the assignment to,
-// plus those that it is still handing over.
-func (s *Scraper) updateTargets(c catalog, to *assignment, handingOver handover) {
+// plus those that it is still handing over. Without allJobs, it omits the jobs that are unchanged.
+func (s *Scraper) updateTargets(c catalog, to *assignment, handingOver handover, allJobs bool) {
 	before := s.inventory.Load()
 	inv := before.next(c, to)
 	movedIn, movedOut := handingOver.start(before, inv)
 	s.moves.WithLabelValues("in").Add(float64(movedIn))
 	s.moves.WithLabelValues("out").Add(float64(movedOut))
-	if movedIn+movedOut > 0 || !slices.Equal(before.members, to.members) {
+	if !slices.Equal(before.members, to.members) {
 		s.logger.Info("Scrape target assignment changed", "members", to.members, "targets_in", movedIn, "targets_out", movedOut)
 	}
 	handingOver.finish(inv, s.comparer.latest())
@@ -166,5 +165,19 @@ func (s *Scraper) updateTargets(c catalog, to *assignment, handingOver handover)
 	s.inventory.Store(inv)
 	s.targets.Set(float64(inv.scraped))
 	s.targetLimit.update(&c)
-	s.feed.send(c.jobs, inv.own)
+
+	changed := maps.Clone(inv.own)
+	if !allJobs { // The manager relabels all targets of a job again.
+		maps.DeleteFunc(changed, func(job string, own []*targetgroup.Group) bool { return reflect.DeepEqual(own, before.own[job]) })
+	}
+	s.managerMu.Lock()
+	defer s.managerMu.Unlock()
+	// The manager would relabel the targets with whichever settings it has by now.
+	if c.jobs != s.effective.Load() || s.ctx.Err() != nil {
+		return
+	}
+	if err := s.schedule.update(changed); err != nil {
+		s.applyFailures.Inc()
+		s.logger.Error("Cannot start to scrape the targets of this node", "err", err)
+	}
 }

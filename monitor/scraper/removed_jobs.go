@@ -52,7 +52,7 @@ func (r *removedJobs) deleteMetrics() {
 }
 
 func (s *Scraper) cleanUpJobs() {
-	if s.configMu.TryLock() { // A reload can hold the lock for a whole scrape timeout.
+	if s.configMu.TryLock() { // A reload can hold the lock while it waits for discovery.
 		s.removed.deleteMetrics()
 		s.configMu.Unlock()
 	}

@@ -13,13 +13,14 @@
 //  2. Every node ranks that set by rendezvous hashing of the target's job and URL (shard.go). For a
 //     localhost target, it ranks the nodes of each machine separately.
 //  3. The owner is the first node that has discovered the target (compare.go) and has not declined
-//     it. A node declines a target that only other nodes can reach (reachability.go), for which it
+//     it. A node declines a target that it has failed to scrape (reachability.go), for which it
 //     lacks the agreed settings (withhold.go), or that more nodes know at another address
 //     (sources.go).
 //
-// While a target moves, both nodes scrape it (handover.go), and the state machine keeps the first
-// scrape of each interval. The leader writes the final stale markers of a target that no live node
-// has (ended.go).
+// The owner decides when to scrape (schedule.go). A new owner first asks its peers, so that the target
+// gets one request per interval (takeover.go), and makes up a scrape that was missed (make_up.go). If
+// two nodes scrape anyway, the state machine keeps the first scrape of each interval. The leader
+// writes the final stale markers of a target that no live node has (ended.go).
 //
 // A node owns all targets in island mode, or if a majority is down. While the cluster includes an
 // older release, no set is committed, and each node applies the leader's policy by itself.
@@ -40,10 +41,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
-	"github.com/prometheus/common/model"
+	common "github.com/prometheus/common/config"
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/discovery"
-	"github.com/prometheus/prometheus/discovery/targetgroup"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/scrape"
 	"github.com/prometheus/prometheus/storage"
@@ -59,10 +59,6 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
-
-// managerReloadInterval is how long the scrape manager may delay a new assignment of targets. The
-// user's reload interval applies only to discovery updates. See runAssignment.
-const managerReloadInterval = model.Duration(100 * time.Millisecond)
 
 // Cluster is the part of *cluster.Node that a Scraper uses. The methods are documented there.
 type Cluster interface {
@@ -82,7 +78,8 @@ type Cluster interface {
 type Options struct {
 	Cluster    Cluster
 	Appendable storage.AppendableV2
-	// Source is the *fsm.FSM that Appendable writes to. Otherwise unscraped targets are not counted.
+	// Source is the *fsm.FSM that Appendable writes to. Otherwise missed scrapes are neither made up
+	// nor counted.
 	Source storage.Queryable
 	// StoredLabels returns the storage's copy of a label set, if it has the series. The scrape caches
 	// then share that copy. Optional.
@@ -94,7 +91,7 @@ type Options struct {
 	Memory *memory.Policy
 	// BackfillPending is ignored.
 	//
-	// Deprecated: It served make-up scrapes, which no longer exist.
+	// Deprecated: The nodes report their last scrapes to each other instead.
 	BackfillPending func() bool
 	// Suspects quarantines targets that may have crashed other nodes. Optional.
 	Suspects *suspects.Quarantine
@@ -123,9 +120,13 @@ type Scraper struct {
 	discoveryInterval time.Duration // Minimum time between discovery updates.
 	discovery         *discovery.Manager
 	manager           *scrape.Manager
-	// Held during the calls that block the manager until scrapes in flight have finished.
-	managerBusy sync.Mutex
-	feed        targetFeed
+	managerMu         sync.Mutex // Held while the jobs or the targets of manager change.
+	clientOptions     []common.HTTPClientOption
+
+	schedule     schedule
+	standing     standingTracker
+	reachability reachability
+	machines     machineWatch
 
 	appendable scrapeAppendable
 	records    scrapeRecords // May be nil.
@@ -144,8 +145,6 @@ type Scraper struct {
 	inventory atomic.Pointer[inventory]       // Never nil.
 	declined  atomic.Pointer[declinedTargets] // Never nil.
 	jobsHash  atomic.Value                    // See scrapeState.JobsHash.
-	prober    *prober
-	clients   probeClients
 	started   time.Time
 	commits   commitTracker
 	maxStall  time.Duration
@@ -153,8 +152,9 @@ type Scraper struct {
 	// Only used by the goroutine of runAssignment.
 	localPolicy memberPolicy // See currentMembers.
 
-	targetLimit *targetLimiter
-	endedIn     atomic.Pointer[fsm.FSM] // Set by EndRemovedTargets.
+	targetLimit   *targetLimiter
+	islandFitness islandFitness
+	endedIn       atomic.Pointer[fsm.FSM] // Set by EndRemovedTargets.
 
 	targets prometheus.Gauge
 	moves   *prometheus.CounterVec
@@ -180,7 +180,6 @@ func New(o Options) (*Scraper, error) {
 		cluster: o.Cluster, suspects: o.Suspects, logger: o.Logger, mode: o.Mode,
 		discoveryInterval: time.Duration(o.Scrape.DiscoveryReloadInterval),
 		memory:            newScrapeMemory(o), maxStall: cmp.Or(o.MaxStall, defaultMaxStall),
-		feed:    targetFeed{updates: make(chan map[string][]*targetgroup.Group, 1)},
 		wake:    make(chan struct{}, 1),
 		removed: removedJobs{registerer: o.Registerer, stoppedAt: map[string]time.Time{}},
 	}
@@ -188,17 +187,17 @@ func New(o Options) (*Scraper, error) {
 		s.discoveryInterval = 5 * time.Second
 	}
 	s.records, _ = o.Source.(scrapeRecords)
-	s.clients.options = o.Scrape
-	s.connectPeers(promauto.With(o.Registerer))
+	s.clientOptions = o.Scrape.HTTPClientOptions
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.connectPeers(promauto.With(o.Registerer))
 	s.discovery = discovery.NewManager(s.ctx, o.Logger.With("component", "discovery manager scrape"), o.Registerer, o.SDMetrics,
 		discovery.Name("scrape"), discovery.FeatureRegistry(o.Features), LimitDiscoveryResponses())
 	if s.discovery == nil {
 		return nil, errors.New("cannot create the scrape discovery manager; see the log for details")
 	}
 	options := o.Scrape
-	options.PassMetadataInContext = true // The scrape hook and the appendable need the target.
-	options.DiscoveryReloadInterval = managerReloadInterval
+	options.PassMetadataInContext = true // The scrape hook needs the target.
+	options.InitialScrapeOffset, options.ScrapeOnShutdown = prompatch.NeverScrape, false
 	options.AppendMetadata = true // /api/v1/metadata is served from the replicated state.
 	options.FeatureRegistry = o.Features
 	// With the same hostname on all nodes, a target that moves keeps its scrape slots.
@@ -209,7 +208,7 @@ func New(o Options) (*Scraper, error) {
 	s.appendable.observe, s.appendable.synthesizesST = s.observe, options.SynthesizeST
 	s.appendable.AppendableV2, s.appendable.queue = o.Appendable, newCommitQueue(o, s.maxStall, s.memory, &s.commits)
 	s.started = time.Now()
-	s.appendable.inventory, s.appendable.leaderEnds = &s.inventory, s.leaderEndsTargets
+	s.appendable.keepsMarkers = s.endsOwnSeries
 	s.appendable.clock, _ = o.Cluster.(trustedClock)
 	s.appendable.runID = rand.Uint64()
 	s.appendable.ctx, s.abort = context.WithCancel(context.Background())
@@ -218,7 +217,6 @@ func New(o Options) (*Scraper, error) {
 	if err != nil {
 		return nil, fmt.Errorf("scrape manager: %w", err)
 	}
-	s.memory.finder.Manager = s.manager
 	if s.targetLimit, err = newTargetLimiter(o.Registerer); err != nil {
 		return nil, err
 	}
@@ -252,12 +250,18 @@ func (s *Scraper) connectPeers(metrics promauto.Factory) {
 	s.declined.Store(&declinedTargets{})
 	s.agreement = agreed.Of(s.cluster)
 	s.effective.Store(new(jobConfigs))
-	s.prober = &prober{scraper: s, results: map[uint64]probeResult{}}
+	s.standing.startEpoch()
+	s.reachability = reachability{failures: map[uint64]*failure{}, jobs: map[string]*failingJob{}}
+	s.schedule = schedule{
+		Scraper: s, ask: make(chan struct{}, 1), makeUps: newMakeUps(metrics),
+		byKey: map[uint64]*scheduledTarget{}, asking: map[*scheduledTarget]bool{},
+	}
 	s.registerHealth(metrics)
 	s.cluster.HandlePeers(targetsPath, serveKeys(func() []uint64 { return s.inventory.Load().keys }))
 	s.cluster.HandlePeers(declinedPath, serveKeys(func() []uint64 { return s.declined.Load().keys }))
 	s.cluster.HandlePeers(sourcesPath, serveKeys(func() []uint64 { return s.inventory.Load().withheld.sources.keys }))
-	s.cluster.HandlePeers(probePath, serveJSON(s.prober.checkAll))
+	s.cluster.HandlePeers(probePath, serveJSON(refuseProbes))
+	s.cluster.HandlePeers(takeoverPath, serveJSON(s.schedule.answer))
 	s.cluster.HandlePeers(relayPath, s.peers)
 	publisher := attribute.PublisherFunc(s.cluster.Tell)
 	scrapingAttribute.PublishOptional(publisher, func() (value, ok bool) { return true, s.participation.Load().offers && !s.stopping.Load() })
@@ -278,7 +282,7 @@ func (s *Scraper) Manager() *scrape.Manager { return s.manager }
 // Start starts service discovery and scraping.
 func (s *Scraper) Start() {
 	s.running.Go(func() { _ = s.discovery.Run() }) // Run only returns the context's error.
-	s.running.Go(func() { _ = s.manager.Run(s.feed.updates) })
+	s.running.Go(s.schedule.runTakeovers)
 	s.running.Go(s.runAssignment)
 	s.running.Go(s.followAgreement)
 	s.every(compareInterval, func() {
@@ -286,7 +290,7 @@ func (s *Scraper) Start() {
 			s.wakeUp()
 		}
 	})
-	s.every(declineInterval, (&decliner{scraper: s, failing: map[uint64]*failingTarget{}}).update)
+	s.every(pulseInterval, s.standing.watch())
 	s.every(jobCleanupInterval, s.cleanUpJobs)
 	if s.mode == ShardLeader {
 		s.cluster.WhileLeading(func(context.Context) { s.wakeUp() })
@@ -303,9 +307,4 @@ func (s *Scraper) every(interval time.Duration, fn func()) {
 }
 
 // wakeUp makes runAssignment check for changes.
-func (s *Scraper) wakeUp() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
-}
+func (s *Scraper) wakeUp() { signal(s.wake) }

@@ -213,8 +213,8 @@ func requireNoStaleMarkers(t *testing.T, n *scrapeNode) {
 }
 
 // Three machines share a configuration, and each runs an exporter on localhost. All three exporters
-// are scraped, no series mixes samples from two of them, and the exporter of a stopped node is
-// reported as down.
+// are scraped, no series mixes samples from two of them, and the exporter of a node that has just
+// stopped is neither down nor stale.
 func TestLocalhostOnThreeMachines(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []scraper.ShardMode{scraper.ShardSpread, scraper.ShardLeader} {
@@ -247,7 +247,11 @@ scrape_configs:
 				return last("machine", 1) == "1" && last("machine", 2) == "2" && last("machine", 3) == "3" && last("up", 3) == "1"
 			}, testnode.Timeout, 100*time.Millisecond)
 			require.NoError(t, nodes[2].scraper.Stop(t.Context()))
-			require.Eventually(t, func() bool { return last("up", 3) == "0" && last("up", 1) == "1" }, testnode.Timeout, 100*time.Millisecond)
+			scrapes := func() int { return len(reader.samples("up")[series("up", 1)]) }
+			before := scrapes()
+			require.Eventually(t, func() bool { return scrapes() > before+4 }, testnode.Timeout, 100*time.Millisecond)
+			require.Equal(t, "1", last("up", 3))
+			require.Equal(t, "3", last("machine", 3))
 
 			all := reader.samples("machine")
 			require.Len(t, all, 3)

@@ -8,11 +8,10 @@ import (
 	"encoding/binary"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/scrape"
 )
 
 // ShardMode selects how targets are assigned to nodes. It does not apply to machine-local targets,
@@ -38,7 +37,13 @@ type assignment struct {
 	declined   keySets   // By node, the targets and the jobs that it cannot scrape.
 	successors []string  // The members that take over the targets that other nodes decline.
 	withheld   withheld
+	// turn is the Unix time, rounded down to turnPeriod. It is 0 while this node declines nothing.
+	turn time.Duration
 }
+
+// turnPeriod is how long a node keeps a target that all nodes have declined, if its interval is no
+// longer. When the target returns, one of the nodes may be unable to reach it.
+const turnPeriod = 2 * time.Minute
 
 // machine is a host that runs one or more nodes.
 type machine struct {
@@ -84,12 +89,11 @@ func (s *assignment) assign(t *target, yield func(assignedTarget)) {
 		}
 		instance.key, instance.source = t.key, t.source // Relabeling may have put the machine's name into the URL.
 		owner, down := s.localOwner(nodes, t)
-		if down {
-			// A nonexistent socket fails the scrape without a request, and its name appears in the error.
-			instance.own = instance.own.Merge(model.LabelSet{scrape.UnixSocketLabel: model.LabelValue("no node on machine " + m.name)})
-		}
 		unknownContainer := down && t.own[containerLabel] != ""
-		yield(assignedTarget{target: &instance, pinned: true, owned: owner == s.self && !unknownContainer, reachable: slices.Contains(m.nodes, s.self)})
+		yield(assignedTarget{
+			target: &instance, pinned: true, machine: m.name,
+			owned: owner == s.self && !unknownContainer, reachable: slices.Contains(m.nodes, s.self),
+		})
 	}
 }
 
@@ -103,17 +107,30 @@ func (s *assignment) owner(t *target) string {
 
 // ableOwner returns first, unless that is empty or has declined the target or its job. In that case
 // it returns one of nodes that can scrape the target, preferably one that has not declined the job.
-// If there is none, first keeps the target and reports it as down.
+// If there is none, the nodes take turns to report it as down, or else first keeps it.
 func (s *assignment) ableOwner(first string, nodes []string, t *target) string {
 	key, job := t.key, jobKey(t.job.JobName)
 	if first != "" && !hasKey(s.declined[first], key) && !hasKey(s.declined[first], job) {
 		return first
 	}
-	able := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool {
+	declinesJob := func(node string) bool { return hasKey(s.declined[node], job) }
+	if able := s.able(nodes, key); len(able) > 0 {
+		willing := slices.DeleteFunc(slices.Clone(able), declinesJob)
+		return cmp.Or(rendezvousOwner(willing, key), rendezvousOwner(able, key))
+	}
+	turns := slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return !hasKey(s.declined[node], turnKey(key)) })
+	if len(turns) == 0 {
+		return first
+	}
+	turn := key + uint64(s.turn/max(turnPeriod, t.interval))
+	return turns[turn%uint64(len(turns))]
+}
+
+// able returns those of nodes that would take over a declined target.
+func (s *assignment) able(nodes []string, key uint64) []string {
+	return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool {
 		return hasKey(s.missing[node], key) || hasKey(s.declined[node], key) || !slices.Contains(s.successors, node)
 	})
-	willing := slices.DeleteFunc(slices.Clone(able), func(node string) bool { return hasKey(s.declined[node], job) })
-	return cmp.Or(rendezvousOwner(willing, key), rendezvousOwner(able, key), first)
 }
 
 // localOwner returns the node that scrapes a local target, given the nodes on its machine. If none

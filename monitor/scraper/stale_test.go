@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -62,14 +63,40 @@ func TestNoStaleMarkerForWithheldCounter(t *testing.T) {
 	})
 }
 
+// A series with its own timestamp gets no marker, even if that equals the time of the scrape.
+func TestOwnTimestampOfTheScrapeTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var scrapes atomic.Int64
+		n := startSingleNode(t, "{}", func(o *scraper.Options) {
+			o.Scrape.HTTPClientOptions = serveFunc(func() string {
+				if scrapes.Add(1) > 2 {
+					return "other 1\n"
+				}
+				return fmt.Sprintf("first 1 %d\nplain 1\nplain 1\nlast 1 %[1]d\n", time.Now().UnixMilli())
+			})
+		})
+		_, err := n.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.Level}))
+		require.NoError(t, err)
+		n.configure(t, appConfig(1, ""))
+		time.Sleep(2 * time.Minute)
+		require.Equal(t, "1 1 ", n.values(t, "first", "app"))
+		require.Equal(t, "1 1 ", n.values(t, "last", "app"))
+		require.Equal(t, "1 1 stale ", n.values(t, "plain", "app"))
+	})
+}
+
 // serveText returns options with which every target responds with body.
 func serveText(body string) []common.HTTPClientOption {
+	return serveFunc(func() string { return body })
+}
+
+func serveFunc(body func() string) []common.HTTPClientOption {
 	return []common.HTTPClientOption{common.WithDialContextFunc(func(context.Context, string, string) (net.Conn, error) {
 		client, server := net.Pipe()
 		go func() {
 			defer server.Close()
 			if _, err := http.ReadRequest(bufio.NewReader(server)); err == nil {
-				fmt.Fprint(server, "HTTP/1.0 200 OK\r\nContent-Type: text/plain; version=0.0.4\r\n\r\n", body)
+				fmt.Fprint(server, "HTTP/1.0 200 OK\r\nContent-Type: text/plain; version=0.0.4\r\n\r\n", body())
 			}
 		}()
 		return client, nil

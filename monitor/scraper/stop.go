@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
@@ -16,38 +17,55 @@ const (
 	// leaveTimeout limits how long a stopping node keeps scraping while it waits for its removal
 	// from the set of scraping nodes.
 	leaveTimeout = 3 * time.Second
-	// commitGrace is how long commits may continue after that. Without a quorum, as when all nodes
-	// stop together, they would otherwise delay shutdown for their full timeout.
+	// commitGrace is how long the commits of a stopping node may make no progress. Without a quorum,
+	// as when all nodes stop together, they would otherwise delay shutdown for their full timeout.
 	commitGrace = 2 * time.Second
+	// finalCommitTime is how long before the deadline of Stop the remaining requests are aborted.
+	finalCommitTime = 500 * time.Millisecond
 )
 
 // Stop hands this node's targets over to the other nodes and stops scraping. It keeps scraping
-// until they have had time to take over, and writes no stale markers. It waits for scrapes in
-// flight until ctx is done. Later calls do nothing.
+// until they have had time to take over, and writes no stale markers. It commits the scrapes that
+// finish before the deadline of ctx, and the new owners make up the others. Later calls do nothing.
 func (s *Scraper) Stop(ctx context.Context) error {
 	if s.stopping.Swap(true) {
 		return nil
 	}
 	s.wakeUp()
 	s.awaitTakeover(ctx)
+	s.managerMu.Lock() // No update may add a target from now on.
 	s.cancel()
-	defer time.AfterFunc(commitGrace, s.abort).Stop()
+	s.managerMu.Unlock()
+	abortRequests := sync.OnceFunc(s.manager.Stop)
+	defer abortRequests()
 	defer s.abort()
+
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
-		s.managerBusy.Lock()
-		s.manager.Stop()
-		s.managerBusy.Unlock()
+		s.schedule.workers.Wait()
+		abortRequests()
 		s.running.Wait()
 		s.appendable.queue.drain()
 	}()
-	select {
-	case <-stopped:
-		s.targets.Set(0)
-		return nil
-	case <-ctx.Done():
-		return errors.New("timed out waiting for scrapes in flight")
+	deadline, hasDeadline := ctx.Deadline()
+	for start := time.Now(); ; {
+		select {
+		case <-stopped:
+			s.targets.Set(0)
+			return nil
+		case <-ctx.Done():
+			return errors.New("timed out waiting for scrapes in flight")
+		case <-time.After(finalCommitTime / 5):
+		}
+		s.standing.get() // The wait is not a pause.
+		stalled := time.Since(start) >= commitGrace && s.commits.stalled(time.Now(), commitGrace)
+		if stalled {
+			s.abort()
+		}
+		if stalled || hasDeadline && time.Until(deadline) <= finalCommitTime {
+			abortRequests()
+		}
 	}
 }
 

@@ -1,0 +1,182 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/prometheus/prometheus/scrape"
+	"github.com/prometheus/prometheus/storage"
+
+	"github.com/deucaliondb/deucalion/cluster"
+)
+
+const (
+	// timerPrecision is how late Go's timers fire on an idle machine.
+	timerPrecision = time.Millisecond
+	// maxContactAge is how long a node may have heard from no leader before it may be cut off.
+	maxContactAge = 2 * time.Second
+)
+
+// attempt is a single scrape of a target. It decides whether a failure is stored.
+type attempt struct {
+	scraper   *Scraper
+	scheduled *scheduledTarget
+	assigned  assignedTarget
+	loop      *loop
+	due       time.Time // The start of its interval.
+	start     time.Time
+	epoch     uint64 // See standing.
+	isMakeUp  bool
+
+	// These fields are set before the request.
+	at      time.Time // The timestamp of its samples.
+	timeout time.Duration
+	isTrial bool // See reachability.go.
+
+	// These fields are set by conclude.
+	concluded bool
+	err       error
+	report    scrapeReport
+	declined  bool // Whether the failure moves the target.
+}
+
+// run returns once the scrape is committed or waits in the commit queue.
+func (a *attempt) run() {
+	s, l := a.scraper, a.loop
+	a.at, a.timeout = a.start.Round(0), l.Timeout
+	// As in Prometheus, because regular timestamps compress much better.
+	tolerance := min(l.Interval/100, scrape.ScrapeTimestampTolerance) + timerPrecision
+	if scrape.AlignScrapeTimestamps && a.at.Sub(a.due) <= tolerance {
+		a.at = a.due
+	}
+	if a.assigned.isOnOtherMachine() {
+		a.isMakeUp = false
+		s.reportMachine(a)
+		return
+	}
+	if a.isMakeUp {
+		s.schedule.makeUps.started.Inc()
+	}
+	if a.assigned.target != nil && s.reachability.isOnTrial(a.assigned.key) {
+		a.isTrial, a.timeout = true, trialTimeout(l, s.lastDuration(l.Target, l.Interval))
+	} else if a.isMakeUp || time.Since(s.standing.get().lastContested) < 2*l.Timeout {
+		a.timeout += s.queueingTime(l)
+	}
+	if l.metered == nil && s.guarded.Load() {
+		l.metered = s.memory.meter(l.ScrapeLoop)
+	}
+	l.running = a
+	l.Scrape(a.at, a.timeout)
+	l.running = nil
+	if !a.concluded {
+		s.schedule.finish(a, scrapeDropped)
+	}
+	if a.declined && l.Interval >= minMoveInterval {
+		// After a timeout, the next scrape may be due already. It belongs to the next owner.
+		s.wakeUp()
+		cluster.Sleep(s.ctx, memberPollInterval)
+	}
+}
+
+// queueingTime returns the extra time for a scrape while an island or a failed node may have sent a
+// request too. A slow target that serves one request at a time would otherwise look down. A target
+// that is down already gets none, because that could resolve its alert.
+func (s *Scraper) queueingTime(l *loop) time.Duration {
+	took, health := l.Target.LastScrapeDuration(), l.Target.Health()
+	if health == scrape.HealthUnknown {
+		took = s.lastDuration(l.Target, l.Interval)
+	}
+	if took < l.Timeout/3 || health == scrape.HealthBad {
+		return 0
+	}
+	if health == scrape.HealthUnknown {
+		if up, _ := s.lastValue(reportLabels(l.Target, "up"), time.Now().Add(-3*l.Interval)); up != 1 {
+			return 0
+		}
+	}
+	return l.Timeout
+}
+
+// conclude takes the result of the request, just before the commit.
+func (a *attempt) conclude() {
+	s, t := a.scraper, a.loop.Target
+	a.concluded, a.err = true, t.LastError()
+	a.report = scrapeReport{At: a.at, Duration: t.LastScrapeDuration()}
+	if a.err != nil {
+		a.report.Error = fmt.Sprintf("%.1000s", a.err)
+	}
+	if a.assigned.target == nil {
+		return
+	}
+	if !mayDependOnNode(a.err) {
+		s.reachability.recordReached(a.assigned.target, a.start)
+		return
+	}
+	own, inv := s.standing.get(), s.inventory.Load()
+	// Requests for an OAuth 2.0 token ignore the timeout.
+	noticedLate := a.report.Duration > a.timeout+maxTimerLag && a.assigned.job.HTTPClientConfig.OAuth2 == nil
+	overloaded := errors.Is(a.err, context.DeadlineExceeded) && (noticedLate || own.lastLag.After(a.start))
+	canMove := inv.movable[a.assigned.key] != nil && len(inv.members) > 1 && !own.independent
+	if a.isTrial || canMove && !overloaded && own.epoch == a.epoch {
+		a.declined = s.reachability.recordFailure(a)
+	}
+}
+
+// verdict returns scrapeStored if the scrape is to be committed. A failure is not if it says nothing
+// about the target, because it would fire and resolve alerts.
+func (a *attempt) verdict(ctx context.Context) outcome {
+	s := a.scraper
+	switch {
+	case a.err == nil:
+		return scrapeStored
+	case errors.Is(a.err, context.Canceled) && a.loop.Pool.Err() != nil:
+		return scrapeInterrupted
+	case a.isMakeUp && errors.Is(a.err, errLowMemory):
+		return scrapeDropped
+	case !mayDependOnNode(a.err):
+		return scrapeStored
+	case a.isTrial:
+		return scrapeDropped
+	case s.inventory.Load().targets[a.loop.id].target == nil:
+		// Prometheus would no longer have scraped a target that its discovery has dropped.
+		return scrapeDropped
+	}
+	s.awaitContact(ctx)
+	if s.standing.get().epoch != a.epoch {
+		return scrapeInterrupted
+	}
+	return scrapeStored
+}
+
+// awaitContact waits until a node that has lost its leader knows whether it was cut off, or is an
+// island. A commit could not succeed any sooner.
+func (s *Scraper) awaitContact(ctx context.Context) {
+	c, ok := s.cluster.(interface{ LastLeaderContact() time.Time })
+	var settled time.Time
+	for start := time.Now(); ok && time.Since(start) < s.maxStall; cluster.Sleep(ctx, settleTime/10) {
+		if time.Since(c.LastLeaderContact()) > maxContactAge {
+			settled = time.Now().Add(settleTime)
+		}
+		if time.Now().After(settled) || s.standing.get().isIsland || ctx.Err() != nil || s.ctx.Err() != nil {
+			return
+		}
+	}
+}
+
+// writeReport commits report metrics in place of the scrape loop.
+func (a *attempt) writeReport(ctx context.Context, values map[string]float64) error {
+	app := a.scraper.appendable.forAttempt(ctx, a, nil)
+	for name, v := range values {
+		// The suffix identifies a report metric. See appender.IsReportMetric.
+		options := storage.AOptions{RejectOutOfOrder: true, MetricFamilyName: name + "\xff"}
+		if _, err := app.Append(0, reportLabels(a.loop.Target, name), 0, a.at.UnixMilli(), v, nil, nil, options); err != nil {
+			return errors.Join(err, app.Rollback())
+		}
+	}
+	return app.Commit()
+}

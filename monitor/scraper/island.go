@@ -1,0 +1,66 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"slices"
+	"time"
+
+	"github.com/prometheus/prometheus/scrape"
+)
+
+// islandView is the optional part of Cluster that island.ScraperView adds.
+type islandView interface {
+	IslandRole() (isIsland, covered bool)
+	SetLacksTargets(bool)
+}
+
+// islandFitness decides whether this node, as an island, may scrape on behalf of its peers. Only
+// runAssignment uses it.
+type islandFitness struct {
+	// lacked is the last result from before island mode, because islands do not compare their targets.
+	lacked bool
+	// lostJob outlasts island mode while the cluster stalls, or the nodes would keep replacing each other.
+	lostJob bool
+}
+
+// islandRole returns the role of this node, and tells island mode whether it lacks targets.
+func (s *Scraper) islandRole(peers *comparison) (isIsland, covered bool) {
+	island, ok := s.cluster.(islandView)
+	if !ok {
+		return false, false
+	}
+	f, declined := &s.islandFitness, s.declined.Load()
+	isIsland, covered = island.IslandRole()
+	f.lacked = f.lacked && isIsland || peers.lacking > 0 || declined.suspected > 0 && !peers.allDecline(declined.keys)
+	if isIsland {
+		f.lostJob = s.hasLostJob(f.lostJob)
+	} else if !covered && s.cluster.Ready() == nil {
+		f.lostJob = false
+	}
+	island.SetLacksTargets(f.lacked || f.lostJob)
+	return isIsland, covered
+}
+
+// hasLostJob reports whether an island reaches no target of a job that was up before. Another node
+// may still reach them. before is the result for targets that have not been scraped yet.
+func (s *Scraper) hasLostJob(before bool) bool {
+	lastLag := s.standing.get().lastLag
+	mayBeUp := func(t *scrape.Target) bool {
+		if t.Health() == scrape.HealthUnknown || lastLag.After(t.LastScrape()) {
+			return !before
+		}
+		return !mayDependOnNode(t.LastError())
+	}
+	jobs := s.manager.TargetsActive()
+	for _, targets := range jobs {
+		if len(targets) < 2 || slices.ContainsFunc(targets, mayBeUp) {
+			continue
+		}
+		if up, _ := s.lastValue(reportLabels(targets[0], "up"), time.Now().Add(-time.Hour)); up == 1 || before {
+			return true
+		}
+	}
+	return before && s.inventory.Load().scraped == 0
+}

@@ -1,0 +1,132 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
+)
+
+// A make-up is an ordinary scrape that starts late, with its real time and its whole timeout. If it
+// runs into the next interval, the next scrape waits for it.
+
+const (
+	// makeUpSpacing is the least time between the starts of two make-ups.
+	makeUpSpacing = 2 * time.Millisecond
+	// catchUpTimeout limits the wait for the last scrapes that the former owner has committed.
+	catchUpTimeout = 500 * time.Millisecond
+	lookback       = 5 * time.Minute // The default of PromQL.
+)
+
+// missedScrape is an interval in which no live node has scraped a target.
+type missedScrape struct {
+	due          time.Time
+	knownWhenDue bool // Whether this node had discovered the target by then.
+	mayBeRunning bool // Whether the target may have a request from a node that has failed.
+	hasTurn      bool // Protected by schedule.mu.
+}
+
+// makeUps holds what the make-ups of a node share.
+type makeUps struct {
+	turn            chan struct{} // Full while a make-up is about to start.
+	started, failed prometheus.Counter
+}
+
+func newMakeUps(metrics promauto.Factory) makeUps {
+	return makeUps{
+		turn: make(chan struct{}, 1),
+		started: metrics.NewCounter(prometheus.CounterOpts{
+			Name: "deucalion_scrape_make_ups_total",
+			Help: "Scrapes that this node started late because no node had scraped the target in that interval.",
+		}),
+		failed: metrics.NewCounter(prometheus.CounterOpts{
+			Name: "deucalion_scrape_make_up_failures_total",
+			Help: "Missed scrapes that this node could not start within their interval, or could not commit.",
+		}),
+	}
+}
+
+func (s *schedule) makeUpFailed(l *loop, reason string) {
+	if s.ctx.Err() != nil {
+		return // The next owner takes over.
+	}
+	s.makeUps.failed.Inc()
+	if s.peers.logLimiter.Allow("make-up") {
+		s.logger.Info("Could not make up a missed scrape", "job", l.id.job, "reason", reason)
+	}
+}
+
+// awaitMakeUp returns when the make-up may start, is not needed, or has missed its interval.
+func (s *schedule) awaitMakeUp(t *scheduledTarget, l *loop, m *missedScrape) {
+	ctx, cancel := context.WithDeadline(s.ctx, m.due.Add(l.Interval))
+	defer cancel()
+	needed := s.needsMakeUp(l, m)
+	if needed {
+		s.awaitFormerOwner(ctx, l, m)
+		s.awaitTurn(ctx)
+		needed = s.needsMakeUp(l, m)
+	}
+	if needed && ctx.Err() != nil {
+		s.makeUpFailed(l, "the next scrape was due first")
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	m.hasTurn = true
+	if !needed && t.missed == m {
+		t.done = m.due
+	}
+}
+
+// needsMakeUp is false for a new target and after a long downtime, where Prometheus also waits for the
+// next interval.
+func (s *schedule) needsMakeUp(l *loop, m *missedScrape) bool {
+	if !s.hasRecords() || s.records.ScrapedSince(l.slot(m.due)) {
+		return false
+	}
+	// The rules of an island need current samples at once, even if it has just started.
+	forRules := s.standing.get().isIsland && l.Interval <= lookback
+	return forRules || m.knownWhenDue || s.records.ScrapedSince(l.slot(m.due.Add(-l.Interval)))
+}
+
+// awaitFormerOwner waits until this node has applied the scrapes of a node that is gone. As far as
+// the interval allows, it also waits until the target has probably finished that node's request,
+// because some exporters reject a second one.
+func (s *schedule) awaitFormerOwner(ctx context.Context, l *loop, m *missedScrape) {
+	if !m.mayBeRunning {
+		return
+	}
+	latest := m.due.Add(l.Interval * 9 / 10)
+	log, ok := s.cluster.(interface {
+		ReadIndex(context.Context) (uint64, error)
+	})
+	if ok && !s.standing.get().independent {
+		ctx, cancel := context.WithTimeout(ctx, min(catchUpTimeout, time.Until(latest)))
+		if index, err := log.ReadIndex(ctx); err == nil {
+			_ = s.records.Wait(ctx, index) // The state machine discards a second scrape.
+		}
+		cancel()
+	}
+	took := s.lastDuration(l.Target, l.Interval) * 21 / 20
+	cluster.Sleep(ctx, time.Until(m.due.Add(min(took, l.Interval-took))))
+}
+
+// awaitTurn starts make-ups one by one, and only when the running scrapes leave a CPU free. Those of
+// a failed node would otherwise all compete for memory and CPU time at once.
+func (s *schedule) awaitTurn(ctx context.Context) {
+	select {
+	case <-ctx.Done():
+		return
+	case s.makeUps.turn <- struct{}{}:
+	}
+	_, task := s.memory.cpus.Begin(ctx, scheduler.Options{})
+	task.Yield(ctx)
+	task.End()
+	time.AfterFunc(makeUpSpacing, func() { <-s.makeUps.turn })
+}

@@ -1,0 +1,76 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"context"
+	"math"
+	"time"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/scrape"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"github.com/deucaliondb/deucalion/fsm/entry"
+)
+
+// scrapeRecords is the part of *fsm.FSM that knows the scrapes of all nodes.
+type scrapeRecords interface {
+	storage.Queryable
+	Settings() entry.Settings
+	ScrapedTargets() []entry.ScrapeSlot
+	ScrapedSince(entry.ScrapeSlot) bool
+	Wait(ctx context.Context, index uint64) error
+}
+
+func (s *Scraper) hasRecords() bool {
+	return s.records != nil && s.records.Settings().MinVersion >= entry.LevelScrapedSeries
+}
+
+// reportLabels returns the series of a report metric, such as up.
+func reportLabels(t *scrape.Target, name string) labels.Labels {
+	b := labels.NewBuilder(labels.EmptyLabels())
+	t.LabelsRange(func(l labels.Label) { b.Set(l.Name, l.Value) })
+	return b.Set(model.MetricNameLabel, name).Labels()
+}
+
+// lastValue returns the newest stored value of a series after the given time. Its callers can do
+// without the value, so an error only means that none is found.
+func (s *Scraper) lastValue(series labels.Labels, after time.Time) (v float64, found bool) {
+	if s.records == nil {
+		return 0, false
+	}
+	from := after.UnixMilli() + 1
+	q, err := s.records.Querier(from, math.MaxInt64)
+	if err != nil {
+		return 0, false
+	}
+	defer q.Close()
+	var matchers []*labels.Matcher
+	series.Range(func(l labels.Label) {
+		matchers = append(matchers, labels.MustNewMatcher(labels.MatchEqual, l.Name, l.Value))
+	})
+	for set := q.Select(s.ctx, false, nil, matchers...); set.Next(); {
+		if !labels.Equal(set.At().Labels(), series) {
+			continue
+		}
+		it := set.At().Iterator(nil)
+		for kind := it.Seek(from); kind == chunkenc.ValFloat; kind = it.Next() {
+			_, v = it.At()
+			found = !math.IsNaN(v)
+		}
+	}
+	return v, found
+}
+
+// lastDuration returns how long the last stored scrape of t took, or 0 if there is no recent one.
+func (s *Scraper) lastDuration(t *scrape.Target, interval time.Duration) time.Duration {
+	seconds, found := s.lastValue(reportLabels(t, "scrape_duration_seconds"), time.Now().Add(-3*interval))
+	if !found {
+		return 0
+	}
+	return time.Duration(seconds * float64(time.Second))
+}

@@ -1,0 +1,208 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
+)
+
+// schedule decides when this node scrapes its targets. Each target has a goroutine, which starts at
+// most one scrape per interval, and only once it has acquired the target (takeover.go). The intervals
+// follow the wall clock, so they are the same on all nodes. Safe for concurrent use.
+type schedule struct {
+	*Scraper
+	workers sync.WaitGroup
+	ask     chan struct{} // Signals that asking is not empty.
+	makeUps makeUps
+	loops   map[prompatch.IdleLoop]*loop // Only used by update.
+
+	mu     sync.Mutex // Protects the fields below, and those of the targets.
+	byKey  map[uint64]*scheduledTarget
+	asking map[*scheduledTarget]bool // The targets for the next request to the peers.
+}
+
+// scheduledTarget is a target that this node scrapes, or did within the last two intervals.
+type scheduledTarget struct {
+	key  uint64 // The same on all nodes.
+	wake chan struct{}
+
+	loop     *loop          // Nil if the target has left this node.
+	assigned assignedTarget // As of the last inventory that had the target.
+	since    time.Time      // When the target came to this node.
+	forgetAt time.Time      // Only set if loop is nil.
+
+	epoch   uint64    // The epoch in which this node acquired the target, or 0.
+	nextAsk time.Time // When to ask the peers again.
+	done    time.Time // The start of the latest interval that needs no further request.
+	missed  *missedScrape
+	last    scrapeStatus // Of this node's latest scrape.
+}
+
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// update passes the targets of some jobs to the scrape manager, and schedules all of its loops.
+// s.managerMu must be held.
+func (s *schedule) update(sets targetSets) error {
+	idle, err := prompatch.SyncScrapeLoops(s.manager, sets)
+	slices.SortFunc(idle, func(a, b prompatch.IdleLoop) int { return cmp.Compare(a.Hash, b.Hash) })
+	known, byKey := s.loops, map[uint64]*loop{}
+	s.loops = map[prompatch.IdleLoop]*loop{}
+	for _, i := range idle {
+		l := known[i]
+		if l == nil {
+			var loopErr error
+			if l, loopErr = newLoop(i); loopErr != nil {
+				return errors.Join(err, loopErr)
+			}
+		}
+		key := l.id.hash ^ jobKey(l.id.job)
+		for byKey[key] != nil { // Targets can differ in nothing but their interval or timeout.
+			key++
+		}
+		s.loops[i], byKey[key] = l, l
+	}
+
+	inv := s.inventory.Load()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for key := range byKey {
+		if s.byKey[key] == nil {
+			t := &scheduledTarget{key: key, wake: make(chan struct{}, 1)}
+			s.byKey[key] = t
+			s.workers.Go(func() { s.run(t) })
+		}
+	}
+	for key, t := range s.byKey {
+		t.setLoop(byKey[key], inv)
+	}
+	return err
+}
+
+func (t *scheduledTarget) setLoop(l *loop, inv *inventory) {
+	if l != nil && inv.targets[l.id].target != nil {
+		t.assigned = inv.targets[l.id]
+	}
+	switch now := time.Now(); {
+	case l == t.loop:
+		return
+	case l == nil:
+		t.epoch, t.missed, t.forgetAt = 0, nil, now.Add(2*t.loop.Interval)
+	case t.loop == nil:
+		t.since, t.nextAsk = now, now
+	case l.Interval != t.loop.Interval || l.Offset != t.loop.Offset:
+		t.done = l.due(now) // As in Prometheus, a new schedule begins with its next interval.
+	}
+	t.loop = l
+	signal(t.wake)
+}
+
+// run scrapes t until it is forgotten or the scraper stops.
+func (s *schedule) run(t *scheduledTarget) {
+	var current *loop
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for s.ctx.Err() == nil {
+		next := s.next(t)
+		if current != nil && current != next.loop {
+			s.retire(current, next.loop)
+		}
+		current = next.loop
+		switch {
+		case next.scrape != nil:
+			next.scrape.run()
+		case next.missed != nil:
+			s.awaitMakeUp(t, current, next.missed)
+		case next.forget:
+			return
+		default:
+			timer.Reset(next.wait)
+			select {
+			case <-s.ctx.Done():
+			case <-t.wake:
+			case <-timer.C:
+			}
+		}
+	}
+}
+
+// step is what the goroutine of a target does next. Apart from loop, one field is set.
+type step struct {
+	loop   *loop
+	scrape *attempt
+	missed *missedScrape
+	forget bool
+	wait   time.Duration
+}
+
+// next returns the next step for t. A scrape counts as running from then on, so that no peer can
+// find the interval free between the decision and the request.
+func (s *schedule) next(t *scheduledTarget) step {
+	epoch := s.standing.get().epoch
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l, now := t.loop, time.Now()
+	if l == nil {
+		if now.Before(t.forgetAt) {
+			return step{wait: t.forgetAt.Sub(now)}
+		}
+		delete(s.byKey, t.key)
+		return step{forget: true}
+	}
+
+	due := l.due(now)
+	untilNext := due.Add(l.Interval).Sub(now)
+	isMakeUp := t.missed != nil && t.missed.due.Equal(due)
+	switch {
+	case s.ctx.Err() != nil:
+		return step{loop: l}
+	case t.epoch != epoch:
+		if !now.Before(t.nextAsk) {
+			t.nextAsk = now.Add(min(tick.Until(takeoverPollInterval), untilNext))
+			s.asking[t] = true
+			signal(s.ask)
+		}
+		return step{loop: l, wait: t.nextAsk.Sub(now)}
+	case l.isSameInterval(t.done, due): // Any other interval is due, even if the clock was set back.
+		return step{loop: l, wait: untilNext}
+	case isMakeUp && !t.missed.hasTurn:
+		return step{loop: l, missed: t.missed}
+	}
+	t.done, t.missed = due, nil
+	t.last = scrapeStatus{Due: due, State: scrapeRunning}
+	return step{loop: l, scrape: &attempt{
+		scraper: s.Scraper, scheduled: t, assigned: t.assigned, loop: l,
+		due: due, start: now, epoch: epoch, isMakeUp: isMakeUp,
+	}}
+}
+
+// finish records the outcome of a scrape, for the next owner of its target.
+func (s *schedule) finish(a *attempt, state outcome) {
+	if a.isMakeUp && state != scrapeStored {
+		s.makeUpFailed(a.loop, "its samples were not committed")
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t := a.scheduled
+	if !t.last.Due.Equal(a.due) {
+		return
+	}
+	t.last.State, t.last.Report = state, a.report
+	// A make-up is not repeated, so that it cannot feed an overload.
+	if state == scrapeInterrupted && !a.isMakeUp && t.done.Equal(a.due) {
+		t.epoch, t.done = 0, time.Time{}
+		signal(t.wake)
+	}
+}

@@ -1,0 +1,217 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster"
+)
+
+// The nodes learn of a new assignment at different times, and a scrape can be in flight for most of
+// its interval. A new owner therefore asks its peers before it acquires a target. It waits while one
+// of them still scrapes the target, and makes up the current interval if none has.
+
+const (
+	// takeoverPath is the peer endpoint that takes a takeoverQuery and returns a takeoverReport.
+	takeoverPath = "/scrape/takeover"
+
+	takeoverPollInterval = 250 * time.Millisecond
+	// takeoverTimeout is the most that a silent peer can delay a scrape.
+	takeoverTimeout = time.Second
+)
+
+type takeoverQuery struct {
+	Node string   `json:"node"` // The node that asks.
+	Keys []uint64 `json:"keys"` // See scheduledTarget.key.
+}
+
+// takeoverReport omits the targets that the node has not had recently.
+type takeoverReport map[uint64]scrapeStatus
+
+// outcome is the state of a scrape. Its values are sent between nodes.
+type outcome string
+
+const (
+	scrapeRunning outcome = "running" // The request or the commit is in flight.
+	scrapeStored  outcome = "stored"
+	scrapeDropped outcome = "dropped" // The request is over, but nothing was stored.
+	// scrapeInterrupted means that the node stopped, or was paused or cut off. The target may still
+	// be working on the request.
+	scrapeInterrupted outcome = "interrupted"
+)
+
+// scrapeStatus describes the latest scrape of a target by one node.
+type scrapeStatus struct {
+	Holds  bool         `json:"holds,omitempty"` // Whether the node intends to make the next one too.
+	Due    time.Time    `json:"due,omitzero"`
+	State  outcome      `json:"state,omitempty"`
+	Report scrapeReport `json:"report,omitzero"`
+}
+
+// scrapeReport is what /api/v1/targets shows of a scrape. It moves with the target, whose health
+// would otherwise be unknown for an interval after each failure.
+type scrapeReport struct {
+	At       time.Time     `json:"at"`
+	Duration time.Duration `json:"duration_ns"`
+	Error    string        `json:"error,omitempty"`
+}
+
+// answer serves takeoverPath.
+func (s *schedule) answer(q takeoverQuery) takeoverReport {
+	own := s.standing.get()
+	unreliable := own.independent || !own.isMember && s.cannotCommit()
+	// Of two nodes that ask each other at once, one must go first.
+	goesFirst := own.isMember && s.cluster.ID() < q.Node
+	report := takeoverReport{}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, key := range q.Keys {
+		t := s.byKey[key]
+		if t == nil || t.assigned.isOnOtherMachine() {
+			continue
+		}
+		status := t.last
+		status.Holds = t.loop != nil && (t.epoch == own.epoch || goesFirst) && !unreliable && s.ctx.Err() == nil
+		if unreliable && status.State == scrapeRunning {
+			status.State = scrapeInterrupted
+		}
+		report[key] = status
+	}
+	return report
+}
+
+// runTakeovers asks the peers about the targets in s.asking, until the scraper stops.
+func (s *schedule) runTakeovers() {
+	for {
+		select {
+		case <-s.ctx.Done():
+			return
+		case <-s.ask:
+		}
+		cluster.Sleep(s.ctx, settleTime-time.Since(s.standing.get().lastPause))
+		poll := takeoverPoll{standing: s.standing.get(), start: time.Now()}
+		s.mu.Lock()
+		targets := slices.Collect(maps.Keys(s.asking))
+		s.asking = map[*scheduledTarget]bool{}
+		s.mu.Unlock()
+		if len(targets) > 0 && !poll.independent {
+			poll.reports, poll.incomplete = s.askPeers(targets)
+		}
+		for _, t := range targets {
+			s.acquire(t, poll)
+		}
+	}
+}
+
+// takeoverPoll holds the responses to one takeoverQuery.
+type takeoverPoll struct {
+	standing
+	start   time.Time
+	reports []takeoverReport
+	// incomplete is true if a scraping node has not responded, or runs version 0.5.0 or older.
+	incomplete bool
+}
+
+func (s *schedule) askPeers(targets []*scheduledTarget) (reports []takeoverReport, incomplete bool) {
+	q := takeoverQuery{Node: s.cluster.ID()}
+	for _, t := range targets {
+		q.Keys = append(q.Keys, t.key)
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, takeoverTimeout)
+	defer cancel()
+	peers := slices.DeleteFunc(s.cluster.Members(), func(m cluster.Member) bool { return m.ID == q.Node })
+	reports, errs := make([]takeoverReport, len(peers)), make([]error, len(peers))
+	var requests sync.WaitGroup
+	for i, m := range peers {
+		if silent := m.Stale && m.Relay == ""; !silent && !predatesTakeovers(m) {
+			requests.Go(func() { errs[i] = s.peers.call(ctx, m, takeoverPath, q, &reports[i]) })
+		}
+	}
+	requests.Wait()
+	for i, m := range peers {
+		isMember := slices.Contains(s.members.Load().Nodes, m.ID)
+		incomplete = incomplete || reports[i] == nil && isMember
+		if isMember && stateAttribute.Get(m).Reported() {
+			s.peers.reportFailure(s.ctx, "Cannot ask another node for its last scrapes; a target may miss or repeat one", m, errs[i])
+		}
+	}
+	return reports, incomplete
+}
+
+func predatesTakeovers(m cluster.Member) bool {
+	state, known := stateAttribute.Get(m).LastKnown()
+	return known && !state.MakesUp
+}
+
+// peerScrapes summarizes what the peers have reported about a target.
+type peerScrapes struct {
+	busy       bool         // A peer holds the target, or is scraping it in the current interval.
+	handedOver bool         // A former owner is alive, and has left no request behind.
+	stored     scrapeStatus // The latest scrape that a peer has stored.
+}
+
+func (p takeoverPoll) summarize(key uint64, l *loop, due time.Time) (out peerScrapes) {
+	var interrupted bool
+	for _, report := range p.reports {
+		status, found := report[key]
+		current := l.isSameInterval(status.Due, due)
+		out.busy = out.busy || status.Holds || current && status.State == scrapeRunning
+		out.handedOver = out.handedOver || found && status.Due.After(due.Add(-l.Interval*3/2))
+		interrupted = interrupted || current && status.State == scrapeInterrupted
+		if status.State == scrapeStored && status.Due.After(out.stored.Due) {
+			out.stored = status
+		}
+	}
+	out.handedOver = out.handedOver && !interrupted
+	return out
+}
+
+// acquire lets this node scrape t, unless a peer is busy with it.
+func (s *schedule) acquire(t *scheduledTarget, poll takeoverPoll) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l := t.loop
+	if l == nil || t.epoch == poll.epoch || t.since.After(poll.start) {
+		return
+	}
+	due := l.due(time.Now())
+	peers := poll.summarize(t.key, l, due)
+	if peers.stored.Due.After(t.last.Due) {
+		t.last = peers.stored
+	}
+	if t.last.State == scrapeStored {
+		t.last.Report.show(l)
+	}
+	if peers.busy {
+		return
+	}
+	t.epoch, t.missed = poll.epoch, nil
+	signal(t.wake)
+	ownedWhenDue := !due.Before(t.since) && !due.Before(poll.epochStart)
+	switch {
+	case l.isSameInterval(peers.stored.Due, due), poll.incomplete && !ownedWhenDue:
+		t.done = due
+	case !ownedWhenDue || time.Since(due) > takeoverPollInterval:
+		knownWhenDue := t.assigned.reachable && t.assigned.reachableSince.Before(due)
+		t.missed = &missedScrape{due: due, knownWhenDue: knownWhenDue, mayBeRunning: !peers.handedOver}
+	}
+}
+
+// show sets the health of a target that this node has not scraped since.
+func (r scrapeReport) show(l *loop) {
+	if !r.At.After(l.Target.LastScrape()) {
+		return
+	}
+	var err error
+	if r.Error != "" {
+		err = errors.New(r.Error)
+	}
+	l.Target.Report(r.At, r.Duration, err)
+}

@@ -1,0 +1,66 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/prometheus/config"
+	"github.com/stretchr/testify/require"
+)
+
+func TestStopNeitherMissesNorRepeatsScrapes(t *testing.T) {
+	runFakeNodes(t, ShardSpread, 150, func(c *fakeNodes) {
+		time.Sleep(30 * time.Second)
+		go func() { _ = c.nodes[2].Stop(context.Background()) }()
+		_, load := c.requireScraped(2, 1)
+		require.InDelta(c.t, 1, load, 1e-9)
+		c.requireSteady("n1", "n2")
+	})
+}
+
+func TestLocalTargetsOfStoppedNode(t *testing.T) {
+	runFakeNodes(t, ShardSpread, -1, func(c *fakeNodes) {
+		cfg, err := config.Load(`scrape_configs: [{job_name: j, scrape_interval: 15s, static_configs: [{targets: ["localhost:9100"]}]}]`,
+			slog.New(slog.DiscardHandler))
+		require.NoError(c.t, err)
+		for _, n := range c.nodes {
+			n.ownMachine.Store(true)
+			require.NoError(c.t, n.ApplyConfig(cfg))
+		}
+		time.Sleep(30 * time.Second)
+		require.NoError(c.t, c.nodes[2].Stop(context.Background()))
+		up, _ := c.observe(3 * time.Minute)
+		require.Empty(c.t, up["n3:9100"], "the process still runs, as during a long startup")
+
+		c.network.Cut("n1", "n3")
+		c.network.Cut("n2", "n3")
+		up, _ = c.observe(time.Minute)
+		require.Empty(c.t, up["n3:9100"], "it may be restarting")
+		time.Sleep(10 * time.Second)
+		up, requests := c.observe(time.Minute)
+		require.Equal(c.t, 8, requests)
+		require.Len(c.t, up["n3:9100"], 4)
+		for _, s := range up["n3:9100"] {
+			require.Zero(c.t, s.value)
+			require.True(c.t, s.alone)
+		}
+	})
+}
+
+func TestPauseStartsEpoch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var tracker standingTracker
+		before := tracker.get().epoch
+		time.Sleep(time.Second)
+		require.Equal(t, before, tracker.get().epoch)
+		time.Sleep(5 * time.Second)
+		require.Equal(t, before+1, tracker.get().epoch)
+		require.Equal(t, before+1, tracker.get().epoch)
+	})
+}
