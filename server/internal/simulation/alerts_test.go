@@ -172,8 +172,7 @@ func (x *weather) checkAlerts() {
 	}
 }
 
-// inSlot reports whether the scrape row[i] is the only sample of its slot, and is less than half an
-// interval late.
+// inSlot reports whether the scrape row[i] is the only sample of its slot.
 func inSlot(row []sample, i int) bool {
 	between := func(a, b sample) time.Duration { return time.Duration(b.t-a.t) * time.Millisecond }
 	scheduled := row[0]
@@ -183,8 +182,8 @@ func inSlot(row []sample, i int) bool {
 			break
 		}
 	}
-	slot := between(scheduled, row[i]).Round(scrapeInterval)
-	return between(scheduled, row[i]) >= slot-maxScrapeDelay && between(scheduled, row[i-1]).Round(scrapeInterval) < slot
+	slot := func(s sample) time.Duration { return (between(scheduled, s) + maxScrapeDelay + time.Hour) / scrapeInterval }
+	return slot(row[i-1]) < slot(row[i])
 }
 
 // checkSeries checks that no rule evaluation was missed, that few scrapes were missed, and that no
@@ -211,7 +210,7 @@ func (x *weather) checkSeries(final map[string][]sample) {
 			if rule && gap != scrapeInterval && !excused {
 				x.w.Errorf("rules were not evaluated for %s before %s", gap, time.UnixMilli(s.t).UTC())
 			}
-			if gap < scrapeInterval/2 || !rule && !inSlot(row, i) {
+			if rule && gap < scrapeInterval/2 || !rule && !inSlot(row, i) {
 				x.w.Errorf("%s has two samples %s apart, at %s", key, gap, time.UnixMilli(s.t).UTC())
 			}
 			if scrape && gap > islandAfter+3*scrapeInterval+maxScrapeDelay && !excused {

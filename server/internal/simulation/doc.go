@@ -40,6 +40,9 @@
 //     vanish while heartbeats pass, and connections that a firewall has forgotten.
 //   - TestMixedFaults is a fixed scenario with the load and the checks of TestLives. Its partitions
 //     last until the leader is replaced.
+//   - TestFleet gives an ordinary installation one fault at a time. Its intervals range from 10 seconds
+//     to an hour, and it has slow, serial and dead exporters. The same fleet and its checker run in
+//     TestLives, TestMixedFaults, TestOutages and TestGrayFailures.
 //   - The TestPatience tests are fixed scenarios for the slow faults, a silent leader, and a follower
 //     that accepts no connections. They bound the elections, and require that a cluster which cannot
 //     commit replaces its leader or is not ready.
@@ -98,7 +101,7 @@
 //   - Every alert is delivered and keeps its state, and remote write loses no sample.
 //   - Healthy nodes accept writes and reads, and the faulty node reports why it is degraded.
 //   - Leadership changes at most once, and only if the leader has the fault or the rules change.
-//   - A fault of all nodes moves no target. Without a fault, no request is sent twice.
+//   - A fault of all nodes moves only failing targets. Without a fault, no request is sent twice.
 //
 // # Real and simulated parts
 //

@@ -28,7 +28,7 @@ type fault struct {
 }
 
 var faults = []fault{
-	{"leader partitioned", 12, func(s *injection) { s.cut(append(both(s.leader, s.followers[0]), both(s.leader, s.followers[1])...)) }},
+	{"leader partitioned", 12, func(s *injection) { s.cut(s.w.flowsAround(s.only(s.leader))) }},
 	{"leader partitioned from one follower", 6, func(s *injection) { s.cut(both(s.leader, s.followers[0])) }},
 	{"leader cannot send", 6, func(s *injection) {
 		s.cut([]simnet.Flow{flow(s.leader, s.followers[0]), flow(s.leader, s.followers[1])})
@@ -37,15 +37,15 @@ var faults = []fault{
 		s.cut([]simnet.Flow{flow(s.followers[0], s.leader), flow(s.followers[1], s.leader)})
 	}},
 	{"follower partitioned", 6, func(s *injection) {
-		s.cut(append(both(s.leader, s.followers[0]), both(s.followers[0], s.followers[1])...))
+		s.cut(s.w.flowsAround(s.only(s.followers[0])))
 	}},
 	{"random partitions", 8, func(s *injection) { s.cut(s.randomFlows()) }},
 	{"slow network", 6, (*injection).slow},
 	{"transfers", 6, (*injection).transfer},
-	{"stop", 6, func(s *injection) { s.randomMachine().stop() }},
-	{"kill", 12, func(s *injection) { s.randomMachine().kill(false) }},
+	{"stop", 6, func(s *injection) { s.only(s.randomMachine()).stop() }},
+	{"kill", 12, func(s *injection) { s.only(s.randomMachine()).kill(false) }},
 	{"kill during a partition", 4, func(s *injection) { s.cut(s.randomFlows()); s.randomMachine().kill(false) }},
-	{"power loss", 6, func(s *injection) { s.randomMachine().kill(true) }},
+	{"power loss", 6, func(s *injection) { s.only(s.randomMachine()).kill(true) }},
 	{"power loss on all machines", 3, func(s *injection) { s.all(func(m *machine) { m.kill(true) }) }},
 	{"slow disk", 5, func(s *injection) { s.randomMachine().writeLatency.Store(int64(upTo(s.rng, 400*time.Millisecond))) }},
 	{"full disk", 3, func(s *injection) { s.randomMachine().fillDisk() }},
@@ -71,7 +71,7 @@ var faults = []fault{
 // node in island mode then loses its disk.
 var outages = []fault{
 	{"quorum loss", 2, func(s *injection) {
-		s.quorumLost = true
+		s.quorumLost, s.severity = true, noQuorum
 		s.leader.kill(false)
 		for _, m := range s.minority() {
 			m.kill(s.rng.IntN(2) == 0)
@@ -98,6 +98,14 @@ type injection struct {
 	followers  []*machine
 	duration   time.Duration // how long the fault lasts
 	quorumLost bool          // whether some nodes have no quorum
+	severity   severity
+	victim     *machine // set for the severity singleFault
+}
+
+// only declares that the fault concerns only m.
+func (s *injection) only(m *machine) *machine {
+	s.severity, s.victim = singleFault, m
+	return m
 }
 
 // injectFault injects fault number i of the run. A slow fault may follow, which has its own random
@@ -116,7 +124,7 @@ func (w *world) injectFault(i int) {
 // injectOneOf injects one of the faults, repairs it, and then pauses. The pause is usually, but not
 // always, long enough for the cluster to recover.
 func (w *world) injectOneOf(faults []fault, rng *rand.Rand, i int) {
-	s := &injection{w: w, rng: rng}
+	s := &injection{w: w, rng: rng, severity: arbitrary}
 	sum := 0
 	for _, f := range faults {
 		sum += f.weight
@@ -140,6 +148,7 @@ func (w *world) injectOneOf(faults []fault, rng *rand.Rand, i int) {
 		w.quorumLosses = append(w.quorumLosses, begin, time.Now())
 	}
 	w.repair()
+	w.fleet.declare(begin, s.severity, s.victim)
 	time.Sleep(rest)
 	w.restartStopped()
 	if rest >= progressTimeout && w.slowFaults {

@@ -205,8 +205,8 @@ func (p *phase) checkGaps(what string, times []time.Time) {
 	}
 }
 
-// checkScrapeCount checks that a target has no duplicate samples, and that probes cost it no more
-// than if every node scraped it. Without a fault there must be no probes.
+// checkScrapeCount checks that a target has no duplicate samples, and one request per interval. A
+// faulty node may add a lost scrape or two failed trials, and one that is cut off may be an island.
 func (p *phase) checkScrapeCount(target string, stored []time.Time) {
 	during := func(times []time.Time) (n int) {
 		for _, t := range times {
@@ -220,9 +220,11 @@ func (p *phase) checkScrapeCount(target string, stored []time.Time) {
 	if n := during(stored); n > intervals {
 		p.failf("target %s has %d samples in %d intervals", target, n, intervals)
 	}
-	limit := len(p.machines) * intervals
-	if p.scope == onCluster {
+	limit := intervals + 2
+	if p.scope == onCluster || p.scope == onAll {
 		limit = during(stored)
+	} else if p.network {
+		limit = 2 * intervals
 	}
 	if n := during(p.services.scrapes[target]); n > limit {
 		p.failf("target %s got %d requests in %d intervals, want at most %d", target, n, intervals, limit)

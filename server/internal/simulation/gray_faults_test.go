@@ -116,25 +116,20 @@ var grayFaults = []grayFault{
 	link("cut link", func(p *phase, a, b *machine) { p.net.Cut(p.rng.IntN(3) == 0, both(a, b)...) }),
 	link("one-way packet loss", func(p *phase, a, b *machine) { p.net.Cut(false, flow(a, b)) }),
 	link("one-way firewall", func(p *phase, a, b *machine) { p.block(flow(a, b)) }),
-	{name: "kill -9", scopes: oneNode, seamless: true, inject: (*phase).killBetweenScrapes},
+	{name: "kill -9", scopes: oneNode, seamless: true, inject: (*phase).killDuringScrape},
 }
 
-// killBetweenScrapes kills m while no scrape is in flight or imminent, because a process takes its
-// uncommitted scrapes with it. The margin is small enough that each interval has such a moment.
-func (p *phase) killBetweenScrapes(m *machine) {
-	const margin = scrapeInterval/grayTargets/2 - 2*maxScrapeDelay
-	nearScrape := func() bool {
+// killDuringScrape kills m right after any node has requested a target, before it can have committed.
+func (p *phase) killDuringScrape(m *machine) {
+	requests := func() (n int) {
 		p.services.mu.Lock()
 		defer p.services.mu.Unlock()
 		for _, times := range p.services.scrapes {
-			age := time.Since(times[len(times)-1])
-			if (age - age.Round(scrapeInterval)).Abs() < margin {
-				return true
-			}
+			n += len(times)
 		}
-		return false
+		return n
 	}
-	for nearScrape() {
+	for before := requests(); requests() == before; {
 		time.Sleep(maxScrapeDelay)
 	}
 	m.kill(false)

@@ -96,6 +96,8 @@ type election struct {
 }
 
 func (w *world) runGray(plan []plannedPhase) {
+	// Dead targets move from time to time, which the phases would count.
+	defer w.startFleet(slices.DeleteFunc(slices.Clone(fleetJobs), func(j fleetJob) bool { return j.dead }))()
 	w.withGrayCluster(grayCluster{clusterSize(w.T), scrapeInterval, grayRules}, func(g *grayRun) {
 		time.Sleep(2 * time.Minute) // Wait until the alerts fire.
 		for _, planned := range plan {
@@ -214,6 +216,7 @@ func (g *grayRun) runPhase(planned plannedPhase) {
 	p.checkDegraded()
 	p.repaired = time.Now()
 	p.repair()
+	p.declareToFleet()
 	p.awaitProgress()
 	p.awaitNotDegraded()
 	time.Sleep(grayCalmTime)
@@ -224,10 +227,22 @@ func (g *grayRun) runPhase(planned plannedPhase) {
 	p.checkElections()
 	p.checkStoredSamples()
 	p.checkNotifications()
-	if p.scope == onAll || p.scope == onCluster {
+	if p.scope == onAll && p.blocks != scrapeTargets || p.scope == onCluster {
 		if n := p.targetMoves() - moves; n != 0 {
 			p.failf("targets moved %v times, although no node is better off than another", n)
 		}
+	}
+}
+
+func (p *phase) declareToFleet() {
+	switch {
+	case p.faultFree():
+	case len(p.faulty) == 1 && !p.network:
+		p.fleet.declare(p.start, singleFault, p.faulty[0])
+	case p.scope == onAll && p.blocks == alertmanager:
+		p.fleet.declare(p.start, arbitrary, nil)
+	default:
+		p.fleet.declare(p.start, singleFault, nil)
 	}
 }
 

@@ -48,15 +48,15 @@ func TestAlertPassesBetweenIslands(t *testing.T) {
 			raise()
 		},
 		"the targets are down for all nodes": func(s *injection, raise func()) {
-			island := stall(s)
+			stall(s)
 			s.w.net.Cut(true, outside(s.w.machines[0]), outside(s.w.machines[1]), outside(s.w.machines[2]))
 			for range 20 {
 				time.Sleep(time.Second)
-				require.EqualValues(s.w, 1, s.w.sum("deucalion_island"))
-				require.EqualValues(s.w, 1, island.running.Load().metric("deucalion_island"))
+				require.Positive(s.w, s.w.sum("deucalion_island")) // Each node tries for itself.
 			}
 			s.w.net.Cut(true)
 			time.Sleep(15 * time.Second)
+			require.EqualValues(s.w, 1, s.w.sum("deucalion_island"))
 			raise()
 		},
 		"the island rejoins late": func(s *injection, raise func()) {

@@ -261,6 +261,9 @@ func (p *process) loadConfig() error {
 	if edit := p.m.w.editConfig; edit != nil {
 		edit(p.m, conf)
 	}
+	if f := p.m.w.fleet; f != nil {
+		f.addTo(conf)
+	}
 	defer p.cluster.Agreement().Hold()()
 	for _, apply := range p.configUsers {
 		err = errors.Join(err, apply(conf))

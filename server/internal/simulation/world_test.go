@@ -56,6 +56,7 @@ type world struct {
 	editConfig func(*machine, *config.Config)
 	logger     *slog.Logger
 	machines   []*machine
+	fleet      *fleet            // nil in scenarios that are not about scrapes or alerts
 	killed     sync.WaitGroup    // killed processes that are still shutting down
 	background sync.WaitGroup    // writes that a fault has started
 	repairedAt time.Time         // when the last fault ended
@@ -159,6 +160,7 @@ func (w *world) runFaults(faults []int, inject func(i int)) {
 	w.slowFaults = true
 	x := &weather{w: w}
 	defer x.serve()()
+	defer w.startFleet(fleetJobs)()
 	if os.Getenv(envOutages) != "" {
 		w.startNodes(clusterSize(w.T))
 	} else {
@@ -363,6 +365,7 @@ func (w *world) compareNodes() map[string][]sample {
 					w.Errorf("the data of %s and %s differ at index %d: %s", first.id, r.id, r.index, difference(a, b))
 				}
 			}
+			w.fleet.check(first.data)
 			return first.data
 		}
 	}

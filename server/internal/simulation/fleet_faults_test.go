@@ -1,0 +1,83 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build simulation
+
+package simulation_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
+)
+
+// TestFleet gives the fleet one fault at a time, so that all guarantees for scrapes and alerts apply.
+// Each fault hits the leader and then a follower, briefly and then for longer than islandAfter.
+func TestFleet(t *testing.T) {
+	for name, fault := range map[string]func(*world, *machine){
+		"stop":    func(_ *world, m *machine) { m.stop() },
+		"kill":    func(_ *world, m *machine) { m.kill(false) },
+		"cut off": func(w *world, m *machine) { w.net.Cut(false, w.flowsAround(m)...) },
+		// A frozen process looks the same to the others. Its timers cannot stop in simulated time.
+		"silent": func(w *world, m *machine) {
+			w.net.Cut(false, append(w.flowsAround(m), simnet.Flow{From: m.id, To: fleetHost}, simnet.Flow{From: fleetHost, To: m.id})...)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runFleet(t, func(s *injection, m *machine) {
+				begin := time.Now()
+				fault(s.w, m)
+				time.Sleep(s.duration)
+				s.w.repair()
+				s.w.fleet.declare(begin, singleFault, m)
+			})
+		})
+	}
+	t.Run("quorum loss", func(t *testing.T) {
+		runFleet(t, func(s *injection, m *machine) {
+			begin := time.Now()
+			m.kill(false)
+			s.followers[1].kill(false)
+			time.Sleep(s.duration)
+			s.w.repair()
+			s.w.fleet.declare(begin, noQuorum, nil)
+		})
+	})
+	t.Run("rolling restart", func(t *testing.T) {
+		runFleet(t, func(s *injection, _ *machine) {
+			s.all(func(m *machine) {
+				begin := time.Now()
+				m.stop()
+				// The fault ends here, so the node must cause no extra request when it returns.
+				s.w.fleet.faults = append(s.w.fleet.faults, fleetFault{begin, time.Now(), singleFault, m})
+				s.w.awaitHealthy()
+				time.Sleep(s.duration / 10)
+			})
+		})
+	})
+}
+
+func runFleet(t *testing.T, fault func(*injection, *machine)) {
+	durations := []time.Duration{9 * time.Second, 9 * time.Second, 70 * time.Second, 70 * time.Second}
+	for seed := range seedsForLongRuns(t, 2) {
+		inWorld(t, seed, len(durations), func(w *world) {
+			defer w.startFleet(fleetJobs)()
+			w.config = "global: {}"
+			w.startCluster()
+			defer w.stopAll()
+			time.Sleep(2 * time.Minute)
+			for i, d := range durations {
+				s := &injection{w: w, rng: w.rng(0, i), duration: d}
+				time.Sleep(45*time.Second + upTo(s.rng, scrapeInterval))
+				s.findLeader()
+				m := []*machine{s.leader, s.followers[0]}[i%2]
+				w.Logf("%s%s%s for %s, leader %s", clockTime(time.Now()), faultMark, m.id, d, s.leader.id)
+				fault(s, m)
+				w.awaitHealthy()
+			}
+			time.Sleep(fleetIncidentLength)
+			w.compareNodes()
+		})
+	}
+}
