@@ -90,7 +90,8 @@ func Node(dir, given string, logger *slog.Logger) (string, error) {
 		logger.Warn("Node ID file is corrupt; rewriting it", "file", name, "id", given)
 		return given, durable.ReplaceLine(name, []byte(given))
 	case err == nil && given != "" && given != stored:
-		return "", fmt.Errorf("data directory belongs to node %q, not to %q; each node needs its own directory", stored, given)
+		return "", fmt.Errorf("data directory belongs to node %q, not to %q, and a node's ID cannot change; "+
+			"to keep the data, set --node.id=%[1]s or omit the flag; if this is another node, give it its own directory", stored, given)
 	case err == nil:
 		return stored, nil
 	case !errors.Is(err, os.ErrNotExist):

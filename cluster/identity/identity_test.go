@@ -20,6 +20,8 @@ func TestNodeIDFile(t *testing.T) {
 	dir := t.TempDir()
 	id, err := Node(dir, "", slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
+	_, err = Node(dir, "node1", slog.New(slog.DiscardHandler))
+	require.ErrorContains(t, err, "set --node.id="+id)
 	name := filepath.Join(dir, nodeIDFile)
 	b, err := os.ReadFile(name)
 	require.NoError(t, err)
