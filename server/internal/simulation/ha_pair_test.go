@@ -38,7 +38,11 @@ type haPair struct {
 	accepted []int64     // timestamps of the samples that were acknowledged and not rejected
 	timely   []int64     // those of accepted that were not part of a backlog
 	sent     map[pairSample]bool
+	crashes  []pairCrash
 }
+
+// pairCrash is the time from the first sample that a replica has lost until its next scrape.
+type pairCrash struct{ from, to int64 }
 
 // pairSample is a sample that a replica has tried to send.
 type pairSample struct {
@@ -64,8 +68,12 @@ func (p *haPair) replica(ctx context.Context, name string, rng *rand.Rand) {
 			queue = queue[n:]
 		}
 		if rng.IntN(300) == 0 && !p.settling.Load() {
+			lostFrom := next - int64(len(queue))*pairInterval
 			pause(ctx, upTo(rng, pairRestart))
 			queue, next = nil, time.Now().UnixMilli()+rng.Int64N(pairInterval)
+			p.mu.Lock()
+			p.crashes = append(p.crashes, pairCrash{lostFrom, next})
+			p.mu.Unlock()
 		}
 		pause(ctx, time.Second)
 	}
@@ -118,8 +126,10 @@ func (p *haPair) send(name string, times []int64, rng *rand.Rand) bool {
 }
 
 // check verifies that the samples of the replicas were deduplicated, and that no gap is left where
-// a timely sample could have filled it.
+// an acknowledged sample could have filled it. Each crash excuses one gap, within the time that the
+// replica has lost, if the other replica had a backlog.
 func (p *haPair) check(row []sample) {
+	crashes := slices.Clone(p.crashes)
 	for i := 1; i < len(row); i++ {
 		a, b := row[i-1].t, row[i].t
 		// A replica that restarts quickly can scrape twice in a row, and its samples are not thinned.
@@ -127,8 +137,15 @@ func (p *haPair) check(row []sample) {
 		if 2*(b-a) < pairInterval && !slices.ContainsFunc(pairReplicas, sentBoth) {
 			p.w.Errorf("duplicate samples of the HA pair at %d and %d", a, b)
 		}
-		if 2*(b-a) > 3*pairInterval+10 && slices.ContainsFunc(p.timely, func(t int64) bool { return 2*(t-a) >= pairInterval && 2*(b-t) >= pairInterval }) {
-			p.w.Errorf("gap in the samples of the HA pair from %d to %d", a, b)
+		fills := func(t int64) bool { return 2*(t-a) >= pairInterval && 2*(b-t) >= pairInterval }
+		if 2*(b-a) <= 3*pairInterval+10 || !slices.ContainsFunc(p.accepted, fills) {
+			continue
+		}
+		crash := slices.IndexFunc(crashes, func(c pairCrash) bool { return a >= c.from-2*pairInterval && b <= c.to+pairInterval })
+		if crash < 0 || slices.ContainsFunc(p.timely, fills) {
+			p.w.Errorf("gap in the samples of the HA pair from %d to %d; crashes: %v", a, b, p.crashes)
+		} else {
+			crashes = slices.Delete(crashes, crash, crash+1)
 		}
 	}
 	if len(row) == 0 || row[len(row)-1].t < slices.Max(p.accepted)-3*pairInterval/2 {
