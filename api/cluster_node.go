@@ -33,6 +33,7 @@ type nodeStatus struct {
 	Lag         uint64 `json:"lag"`
 	Voter       bool   `json:"voter"`
 	Alive       bool   `json:"alive"`
+	Restarting  bool   `json:"restarting,omitempty"`
 
 	// The fixed part of the member's own report. See peers.Report.
 	HTTPAddress     string   `json:"http_address"`
@@ -198,7 +199,7 @@ type (
 func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	d := &attributeDecoder{set: s.Attributes(), remaining: maps.Clone(s.Told)}
 	node := nodeStatus{
-		ID: s.ID, Role: s.Role, RaftAddress: s.Address, Lag: s.Lag, Voter: s.Voter, Alive: s.Alive,
+		ID: s.ID, Role: s.Role, RaftAddress: s.Address, Lag: s.Lag, Voter: s.Voter, Alive: s.Alive, Restarting: s.Restarting,
 
 		HTTPAddress: s.HTTPAddress, Version: s.Version, Level: s.Level, Leader: s.Leader, Term: s.Term,
 		AppliedIndex: s.AppliedIndex, CommitIndex: s.CommitIndex, LastIndex: s.LastIndex,

@@ -109,6 +109,7 @@
                                           lag: {type: integer, description: Entries between the applied index and the highest commit index of any member.}
                                           voter: {type: boolean, description: Whether the Raft configuration lists the node as a voter.}
                                           alive: {type: boolean, description: Whether the node has responded or been heard of within the election timeout and has not exited since.}
+                                          restarting: {type: boolean, description: 'Whether the node began a graceful shutdown in the last two minutes and has not returned, or has only just started.'}
                                           http_address: {type: string, description: Address of the HTTP API.}
                                           version: {type: string, description: Deucalion version.}
                                           level: {type: integer, description: Highest log format level that the node supports.}

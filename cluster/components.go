@@ -107,7 +107,7 @@ func (n *Node) buildLeaderRoles() {
 // buildFitness creates the components that move the leadership away from a degraded node.
 func (n *Node) buildFitness() {
 	n.fitness = &fitnessMonitor{
-		id: n.id, raft: n.raft, fsm: n.fsm, log: n.log, peers: n.peers, clock: n.clock, disk: n.disk,
+		id: n.id, timeouts: n.timeouts(), raft: n.raft, fsm: n.fsm, log: n.log, peers: n.peers, clock: n.clock, disk: n.disk,
 		settings: n.settingsPoller, conditions: n.conditions, backpressure: n.proposer.backpressure,
 	}
 	n.stepDown = &stepDown{

@@ -23,7 +23,6 @@ func (n *Node) Snapshot(ctx context.Context) error {
 // Crash stops the node as kill -9 would: without a leadership transfer, a snapshot or a gossip
 // leave.
 func (n *Node) Crash() {
-	n.StopServing()
 	n.life.rejectRequests()
 	n.life.stopGoroutines()
 	_ = n.stopRaft(context.Background())

@@ -26,6 +26,7 @@ const remeasureInterval = time.Second
 // package fitness.
 type fitnessMonitor struct {
 	id         string // The ID of this node.
+	timeouts   timeouts
 	raft       *raftHandle
 	fsm        *fsm.FSM
 	log        *raftlog.Stores
@@ -45,7 +46,7 @@ func (m *fitnessMonitor) run(ctx context.Context) {
 	add := m.conditions.AddHealthCheck
 	add(health.DiskSpace, func() health.Result { return resultOf(m.disk.Err()) })
 	add(health.Clock, func() health.Result { return resultOf(m.clock.Err()) })
-	add(health.Unreachable, fitness.Debounce(func() health.Result { return fitness.Reachability(m.id, m.otherVoters()) }))
+	add(health.Unreachable, fitness.Debounce(m.checkReachable))
 	add(health.FileDescriptors, fitness.Debounce(fitness.Throttle(time.Second, fitness.FileDescriptors)))
 	add(health.SlowFsync, fitness.Debounce(m.checkFsync))
 	add(health.BucketAccess, m.checkBucketConfigured)
@@ -98,6 +99,14 @@ func fitnessOf(reports map[string]peers.Report) map[string]fitness.Report {
 func (m *fitnessMonitor) latency() (l fitness.Latency) {
 	l.Typical, l.Last, l.Age = m.log.WriteLatency()
 	return l
+}
+
+func (m *fitnessMonitor) checkReachable() health.Result {
+	result := fitness.Reachability(m.id, m.otherVoters())
+	if result.State == health.Degraded && m.peers.Restarting(m.id, m.timeouts.reconnect()) {
+		return health.Result{}
+	}
+	return result
 }
 
 func (m *fitnessMonitor) checkFsync() health.Result {

@@ -42,15 +42,21 @@ func (w *leaderWatch) run(ctx context.Context) {
 	})
 	w.raft.get().RegisterObserver(observer)
 	defer w.raft.get().DeregisterObserver(observer)
+	var leaderTerm uint64 // The term of the latest known leader.
 	for {
-		leader, _ := w.raft.leader()
-		w.elections.Record(time.Now(), w.raft.term(), leader)
+		term, leader := w.raft.termAndLeader()
+		w.elections.Record(time.Now(), term, leader)
+		if leader != "" && term != leaderTerm {
+			if leaderTerm != 0 { // The first leader may only be new to this process.
+				w.changes.Inc()
+			}
+			leaderTerm = term
+		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-observations:
 		}
-		w.changes.Inc()
 		w.renewContext()
 	}
 }

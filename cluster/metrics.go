@@ -106,7 +106,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		snapshotSentBytes: counter("deucalion_raft_snapshot_sent_bytes_total", "Bytes of snapshots and imports sent to other nodes."),
 		snapshotInstalls: counter("deucalion_raft_snapshot_installs_total",
 			"Snapshots from other nodes that this node has installed. A steady rate indicates a snapshot install loop (hashicorp/raft#697): if a quorum of the others is intact, move the data directory aside and let the node rejoin."),
-		leaderChanges: counter("deucalion_cluster_leader_changes_total", "Leader changes seen by this node."),
+		leaderChanges: counter("deucalion_cluster_leader_changes_total", "Newly elected leaders that this node has seen, except for the first one after its start."),
 		campaigns: counterVec("deucalion_cluster_elections_started_total",
 			"Elections that this node started because a majority had lost the leader, by the state of that leader.",
 			"reason", leaderExited, leaderResigned, leaderSilent, leaderStalled),

@@ -136,6 +136,10 @@ func (n *Node) listen() error {
 		Credentials: credentials,
 		Refused: func(from net.Addr, err error) {
 			n.metrics.rejectedConns.Inc()
+			if isAborted(err) && n.restartInProgress() {
+				n.logger.Debug("A connection to the cluster port ended early during a restart", "from", from, "err", err)
+				return
+			}
 			// Port checks close without a handshake, and must not crowd out certificate errors.
 			if limiter.Allow(fmt.Sprint("rejected, closed early: ", errors.Is(err, io.EOF))) {
 				n.logger.Warn("Rejected a connection to the cluster port", "from", from, "err", err)
@@ -144,7 +148,9 @@ func (n *Node) listen() error {
 		Dead: func(peer net.Addr) {
 			n.metrics.deadConns.Inc()
 			n.paths.connectionDied()
-			if limiter.Allow("dead " + gossip.Host(peer.String())) {
+			if n.restartInProgress() {
+				n.logger.Debug("Closed a dead connection during a restart", "peer", peer)
+			} else if limiter.Allow("dead " + gossip.Host(peer.String())) {
 				n.logger.Warn("Closed a connection because the peer's host does not acknowledge its packets; "+
 					"if the host is up and this repeats, check firewalls and the MTU", "peer", peer)
 			}

@@ -74,11 +74,11 @@ func (n *Node) startRaft() error {
 		IdlePause:   n.idlePause,
 		Log:         n.log.Log,
 		View:        raftnet.View{Cluster: n.identity.clusterID, Term: n.raft.term, Servers: n.raft.servers},
-		Logger:      liblog.New(n.logger, "raft-net", snapshots.ErrFetching),
+		Logger:      liblog.New(n.peerLogger(), "raft-net", snapshots.ErrFetching),
 	})
 	n.raft.transport = transport
 	n.machine.Log = n.log.Log
-	rc := raftConfig(n.id, n.cfg.ElectionTimeout, n.logger)
+	rc := raftConfig(n.id, n.cfg.ElectionTimeout, n.peerLogger())
 	rc.CommitTimeout = n.cfg.Hooks.CommitTimeout
 	// NewRaft reads every entry that will be replayed. Their size counts toward the next snapshot.
 	n.log.CountReads(true)
@@ -118,7 +118,7 @@ func (n *Node) startGossip() error {
 		Foreign:    n.bootstrapper.handleForeignNode,
 		Changed:    n.peers.NotifyChanged,
 		Obstacle:   n.bootstrapper.joinErrors.Record,
-		Logger:     n.logger,
+		Logger:     n.peerLogger(),
 		Registerer: n.cfg.Registerer,
 	})
 	n.network.gossip.Store(g)

@@ -150,6 +150,7 @@ func (s *statusReporter) pollMember(ctx context.Context, server raft.Server) pee
 		r = peers.Report{HTTPAddress: m.HTTPAddress, Version: m.Version, Level: m.Level, Err: err.Error()}
 	}
 	st.Report, st.Alive, st.Address = r, err == nil || s.peers.Liveness(st.ID).Alive(), s.network.address(st.ID)
+	st.Restarting = s.peers.Restarting(st.ID, s.elector.timeouts.reconnect())
 	if st.ID == s.id {
 		st.Address = s.network.advertised.Current()
 	}

@@ -28,3 +28,7 @@ func (t timeouts) campaign(number uint64) time.Duration { return t.election() <<
 
 // request limits one request to another node, including the wait for an election.
 func (t timeouts) request() time.Duration { return max(defaultTimeout, 2*t.election()) }
+
+// reconnect is how long the peers of a node that has started may need to reach it, because a request
+// to its previous address has to time out first.
+func (t timeouts) reconnect() time.Duration { return 2 * t.election() }

@@ -55,6 +55,7 @@ type member struct {
 
 	crashedAt  time.Time // See Table.CrashedAt.
 	crashedRun string
+	restart    restart
 
 	rejectsDials bool     // The node responds on an existing connection, but accepts no new ones.
 	announced    Liveness // The liveness that the callers of Changed were last woken for.

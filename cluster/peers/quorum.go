@@ -13,7 +13,7 @@ import (
 
 const (
 	// missingVoterDelay is how long a voter must be unavailable before a warning is logged. It is
-	// longer than a restart takes.
+	// longer than the restart after a crash takes.
 	missingVoterDelay  = 30 * time.Second
 	missingVoterRepeat = time.Hour
 )
@@ -28,11 +28,12 @@ type Quorum struct {
 
 	missing     []string // Voters that are unreachable or unable to vote.
 	unreachable []string // The subset of missing that is unreachable, and not known to be running.
+	planned     bool     // Whether all missing voters are restarting gracefully.
 }
 
 func newQuorum(voters int, missing, unreachable []string) Quorum {
 	reachable := voters - len(missing)
-	return Quorum{voters, reachable, max(reachable-Majority(voters), 0), missing, unreachable}
+	return Quorum{voters, reachable, max(reachable-Majority(voters), 0), missing, unreachable, false}
 }
 
 // Majority returns the quorum size for the given number of voters.
@@ -51,7 +52,9 @@ func (t *Table) Quorum(voters []string, self string) Quorum {
 			unreachable = append(unreachable, id)
 		}
 	}
-	return newQuorum(len(voters), missing, unreachable)
+	q := newQuorum(len(voters), missing, unreachable)
+	q.planned = len(missing) > 0 && !slices.ContainsFunc(missing, func(id string) bool { return !t.Restarting(id, 0) })
+	return q
 }
 
 // QuorumOf returns the quorum according to the members' own reports. A voter is available if it is
@@ -126,7 +129,7 @@ func (w *QuorumWatch) warningDue(q Quorum, now time.Time) bool {
 	if missing := strings.Join(q.missing, " "); missing != w.missing {
 		w.missing, w.nextWarning = missing, now.Add(missingVoterDelay)
 	}
-	if w.missing == "" || now.Before(w.nextWarning) {
+	if w.missing == "" || q.planned || now.Before(w.nextWarning) {
 		return false
 	}
 	w.nextWarning = now.Add(missingVoterRepeat)

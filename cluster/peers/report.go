@@ -144,6 +144,8 @@ type Status struct {
 	Lag     uint64 `json:"lag"` // Entries behind the highest commit index of any member.
 	Voter   bool   `json:"voter"`
 	Alive   bool   `json:"alive"` // See Liveness.Alive.
+	// Restarting is set from a graceful shutdown until the member has had time to reconnect.
+	Restarting bool `json:"restarting,omitempty"`
 	Report
 }
 

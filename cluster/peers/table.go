@@ -54,11 +54,12 @@ type Options struct {
 
 // Table holds the latest report and the liveness of each node. Safe for concurrent use.
 type Table struct {
-	calls    *wire.RPC
-	clock    *Clock
-	observer attribute.Observer // May be nil.
-	opts     Options
-	awake    tick.AwakeClock
+	calls     *wire.RPC
+	clock     *Clock
+	observer  attribute.Observer // May be nil.
+	opts      Options
+	awake     tick.AwakeClock
+	createdAt time.Time
 
 	publishMu sync.Mutex // Keeps an older report of the local node from replacing a newer one.
 
@@ -73,7 +74,7 @@ type Table struct {
 // NewTable returns an empty Table. It passes the times in the reports that it receives to clock.
 func NewTable(calls *wire.RPC, clock *Clock) *Table {
 	return &Table{
-		calls: calls, clock: clock, opts: Options{Timeout: StaleAfter},
+		calls: calls, clock: clock, opts: Options{Timeout: StaleAfter}, createdAt: time.Now(),
 		members: make(map[string]*member), changed: make(chan struct{}), version: 1, published: make(chan struct{}),
 	}
 }

@@ -184,6 +184,7 @@ func (t *Table) storeLocked(m *member, r Report, builtAt time.Time) (changed boo
 	}
 	changed = m.reportedAt.IsZero() || !sameState(m.report, r)
 	m.report, m.reportedAt = r, builtAt
+	m.restart.observe(r.Process)
 	if r.Process.Run == m.crashedRun {
 		m.crashedAt, m.crashedRun = time.Time{}, ""
 	}

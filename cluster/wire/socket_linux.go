@@ -38,5 +38,9 @@ func (s tcpSocket) Delivery() (acked uint64, overdue bool, err error) {
 	if err := cmp.Or(err, infoErr); err != nil {
 		return 0, false, err
 	}
+	// A pool keeps idle connections that the peer has closed. Its address may be gone by now.
+	if info.State == unix.BPF_TCP_CLOSE_WAIT && info.Unacked == 0 && info.Notsent_bytes == 0 {
+		return info.Bytes_acked, false, nil
+	}
 	return info.Bytes_acked, max(info.Retransmits, info.Probes) >= overdueRetries, nil
 }

@@ -110,6 +110,7 @@ func printClusterWarnings(w io.Writer, a *api.ClusterStatus) {
 func linkWarning(n peers.Status, leader string) string {
 	const remedy = "check the network between the nodes, or run deucalion transfer-leader --id with a node that reaches all others"
 	switch {
+	case n.Restarting:
 	case n.Role == peers.RoleUnreachable && n.Alive:
 		return fmt.Sprintf("node %s seems to be running, but does not respond to this node; %s", n.ID, remedy)
 	case n.Role != peers.RoleUnreachable && leader != "" && n.ID != leader && n.Hears == "" && n.CanVote():
@@ -125,6 +126,9 @@ func peerNotes(n peers.Status) string {
 		if detail != "" {
 			notes = append(notes, prefix+detail)
 		}
+	}
+	if n.Restarting && n.Role == peers.RoleUnreachable {
+		notes = append(notes, "shut down gracefully")
 	}
 	add("not voting: ", n.Recovering)
 	add("disk ", n.Disk)

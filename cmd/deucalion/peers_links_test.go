@@ -28,3 +28,9 @@ func TestPeersWarnsOfBrokenLinks(t *testing.T) {
 	require.Contains(t, warnings(peers.RoleUnreachable, ""), "n3 seems to be running")
 	require.NotContains(t, warnings(peers.RoleUnreachable, ""), "remove-peer")
 }
+
+func TestPeersDoesNotBlameTheNetworkForARestart(t *testing.T) {
+	for _, role := range []string{peers.RoleFollower, peers.RoleUnreachable} {
+		require.Empty(t, linkWarning(peers.Status{ID: "n2", Role: role, Alive: true, Restarting: true}, "n1"))
+	}
+}

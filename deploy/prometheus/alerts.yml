@@ -106,7 +106,8 @@ groups:
       description: 'The node rejects bounded reads with status 503. If its commit index is above its applied index, the node or its disk is too slow. Otherwise it cannot reach the leader.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodestale
   - alert: DeucalionLeaderFlapping
-    expr: max by (job) (increase(deucalion_cluster_leader_changes_total[15m])) > 4
+    # A rolling restart can change the leader once per voter, and increase() extrapolates.
+    expr: max by (job) (increase(deucalion_cluster_leader_changes_total[15m])) > 4 unless max by (job) (increase(deucalion_cluster_leader_changes_total[15m])) <= max by (job) (deucalion_raft_voters) + 1
     labels:
       severity: warning
     annotations:

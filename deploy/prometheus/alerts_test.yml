@@ -874,3 +874,13 @@ tests:
         summary: 'Node a is degraded: cannot_scrape.'
         description: 'The node is running, but cannot do part of its work. Other nodes take over that work if they can, so the cluster has less redundancy. /api/v1/cluster on this node and its log have the details.'
         runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodedegraded
+
+# A rolling restart of five voters, each of which leads when it stops.
+- interval: 1m
+  input_series:
+  - series: deucalion_cluster_leader_changes_total{job="d",instance="a"}
+    values: 0x15 1+1x4 5x10
+  - series: deucalion_raft_voters{job="d",instance="a"}
+    values: 5x30
+  alert_rule_test:
+  - {eval_time: 25m, alertname: DeucalionLeaderFlapping}
