@@ -111,7 +111,7 @@ tidy:
 	@$(RUNNER) -run=modules lint
 sidebyside:
 	@$(RUNNER) -run=sidebyside test-conformance
-memory: test-memory
+memory: test-memory test-memory-overload
 
 # Records docs/images/failover.gif from a real cluster. Needs Chromium.
 recording: minimal

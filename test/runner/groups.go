@@ -126,9 +126,8 @@ var groups = []group{
 	{"test-race-unit", "the other unit tests with the race detector", []job{
 		raceUnit("race-unit", "... -cluster -fsm/... -storage/... -test/...", ""),
 	}},
-	{"test-memory", "loads under 200 and 600 MiB, beside Prometheus", []job{memory("200,600", "85,200")}},
-	{"test-memory-large", "loads that fit into 2 GiB", []job{memory("2048", "85")}},
-	{"test-memory-overload", "loads that exceed 2 GiB", []job{memory("2048", "200")}},
+	{"test-memory", "loads that fit into 200 and 600 MiB, beside Prometheus", []job{memory("memory", "200,600", "85")}},
+	{"test-memory-overload", "loads that exceed 200 and 600 MiB", []job{memory("memory-overload", "200,600", "200")}},
 }
 
 const exploreEnv = "DEUCALION_EXPLORE=1"
@@ -136,7 +135,9 @@ const exploreEnv = "DEUCALION_EXPLORE=1"
 // exploration returns the groups of "make explore".
 func exploration() []group {
 	plan := mapJobs(groups, func(j job) (job, bool) { return j, j.seeded })
-	plan = append(plan, group{"explore", "bootstrap under kills, and the fuzzers", []job{
+	plan = append(plan, group{"explore", "loads for 2 GiB, bootstrap under kills, and the fuzzers", []job{
+		memory("memory-large", "2048", "85"),
+		memory("memory-large-overload", "2048", "200"),
 		{name: "recovery", packages: "cluster", only: "TestRecoveryFormingUnderKills", build: unitBuild, load: alone},
 		{name: "fuzz", command: []string{scripts + "fuzz.sh"}, load: alone},
 	}})
@@ -168,9 +169,9 @@ func raceUnit(name, packages, except string) job {
 	return job{name: name, packages: packages, except: except, short: true, build: raceBuild, inMemory: true, parallel: 3, load: alone}
 }
 
-func memory(caps, levels string) job {
+func memory(name, caps, levels string) job {
 	return job{
-		name: "memory", packages: "test/robustness/memory", programs: serverWith(framework.Stock), load: alone,
+		name: name, packages: "test/robustness/memory", programs: serverWith(framework.Stock), load: alone,
 		env: []string{"DEUCALION_MEMORY_CAPS=" + caps, "DEUCALION_MEMORY_LEVELS=" + levels},
 	}
 }
