@@ -87,17 +87,15 @@ func (a *attempt) run() {
 // request too. A slow target that serves one request at a time would otherwise look down. A target
 // that is down already gets none, because that could resolve its alert.
 func (s *Scraper) queueingTime(l *loop) time.Duration {
-	took, health := l.Target.LastScrapeDuration(), l.Target.Health()
-	if health == scrape.HealthUnknown {
-		took = s.lastDuration(l.Target, l.Interval)
-	}
-	if took < l.Timeout/3 || health == scrape.HealthBad {
-		return 0
-	}
-	if health == scrape.HealthUnknown {
-		if up, _ := s.lastValue(reportLabels(l.Target, "up"), time.Now().Add(-3*l.Interval)); up != 1 {
+	took := l.Target.LastScrapeDuration()
+	if l.Target.Health() != scrape.HealthGood { // Another node may have scraped it last.
+		if up, _ := s.lastValue(reportLabels(l.Target, "up"), time.Now().Add(-recentIntervals*l.Interval)); up != 1 {
 			return 0
 		}
+		took = s.lastDuration(l.Target, l.Interval)
+	}
+	if took < l.Timeout/3 {
+		return 0
 	}
 	return l.Timeout
 }

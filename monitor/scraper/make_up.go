@@ -92,7 +92,7 @@ func (s *schedule) needsMakeUp(l *loop, m *missedScrape) bool {
 	}
 	// The rules of an island need current samples at once, even if it has just started.
 	forRules := s.standing.get().isIsland && l.Interval <= lookback
-	return forRules || m.knownWhenDue || s.records.ScrapedSince(l.slot(m.due.Add(-l.Interval)))
+	return forRules || m.knownWhenDue || s.records.ScrapedSince(l.slot(m.due.Add(-recentIntervals*l.Interval)))
 }
 
 // awaitFormerOwner waits until this node has applied the scrapes of a node that is gone. As far as

@@ -17,6 +17,9 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
+// recentIntervals is for how many intervals a stored scrape counts as recent.
+const recentIntervals = 3
+
 // scrapeRecords is the part of *fsm.FSM that knows the scrapes of all nodes.
 type scrapeRecords interface {
 	storage.Queryable
@@ -68,7 +71,7 @@ func (s *Scraper) lastValue(series labels.Labels, after time.Time) (v float64, f
 
 // lastDuration returns how long the last stored scrape of t took, or 0 if there is no recent one.
 func (s *Scraper) lastDuration(t *scrape.Target, interval time.Duration) time.Duration {
-	seconds, found := s.lastValue(reportLabels(t, "scrape_duration_seconds"), time.Now().Add(-3*interval))
+	seconds, found := s.lastValue(reportLabels(t, "scrape_duration_seconds"), time.Now().Add(-recentIntervals*interval))
 	if !found {
 		return 0
 	}

@@ -152,7 +152,7 @@ func predatesTakeovers(m cluster.Member) bool {
 
 // peerScrapes summarizes what the peers have reported about a target.
 type peerScrapes struct {
-	busy       bool         // A peer holds the target, or is scraping it in the current interval.
+	busy       bool         // A peer holds the target, or is scraping it.
 	handedOver bool         // A former owner is alive, and has left no request behind.
 	stored     scrapeStatus // The latest scrape that a peer has stored.
 }
@@ -160,11 +160,11 @@ type peerScrapes struct {
 func (p takeoverPoll) summarize(key uint64, l *loop, due time.Time) (out peerScrapes) {
 	var interrupted bool
 	for _, report := range p.reports {
-		status, found := report[key]
-		current := l.isSameInterval(status.Due, due)
-		out.busy = out.busy || status.Holds || current && status.State == scrapeRunning
-		out.handedOver = out.handedOver || found && status.Due.After(due.Add(-l.Interval*3/2))
-		interrupted = interrupted || current && status.State == scrapeInterrupted
+		status := report[key]
+		recent := status.Due.After(due.Add(-l.Interval * 3 / 2)) // A late scrape can outlast its interval.
+		out.busy = out.busy || status.Holds || recent && status.State == scrapeRunning
+		out.handedOver = out.handedOver || recent
+		interrupted = interrupted || recent && status.State == scrapeInterrupted
 		if status.State == scrapeStored && status.Due.After(out.stored.Due) {
 			out.stored = status
 		}

@@ -98,6 +98,8 @@ func (f *fleet) check(stored map[string][]sample) {
 
 func clockTime(t time.Time) string { return t.UTC().Format("15:04:05.000") }
 
+func (r fleetRequest) String() string { return r.ip + " at " + clockTime(r.at) }
+
 func (f *fleet) fromFaultyNode(e *exporter, r fleetRequest) bool {
 	committed := r.at.Add(min(e.takes, e.timeout) + 2*time.Second)
 	return slices.ContainsFunc(f.faults, func(x fleetFault) bool {
@@ -107,10 +109,10 @@ func (f *fleet) fromFaultyNode(e *exporter, r fleetRequest) bool {
 
 // checkRequests allows one request per interval, besides those of nodes that stop, fail or are islands.
 func (f *fleet) checkRequests(instance string, e *exporter, due time.Time) {
-	var regular []string
+	var regular []fleetRequest
 	for _, r := range e.requests {
 		if !r.at.Before(due) && r.at.Sub(due) < e.interval && !f.fromFaultyNode(e, r) {
-			regular = append(regular, r.ip+" at "+clockTime(r.at))
+			regular = append(regular, r)
 		}
 	}
 	if len(regular) > 1 {
@@ -139,7 +141,8 @@ func (f *fleet) checkSample(instance string, e *exporter, due time.Time, up []sa
 		want[0] = 0
 	}
 	if !slices.Equal(got, want) && worst <= singleFault && !f.mayBeCongested(e, due) {
-		f.w.Errorf("%s has up = %v in the interval from %s, want %v", instance, got, clockTime(due), want)
+		near := slices.DeleteFunc(slices.Clone(e.requests), func(r fleetRequest) bool { return r.at.Sub(due).Abs() > 2*e.interval })
+		f.w.Errorf("%s has up = %v in the interval from %s, want %v; requests: %v", instance, got, clockTime(due), want, near)
 	}
 }
 
