@@ -44,9 +44,10 @@ var errNotYet = errors.New("not yet")
 // lead runs while this node is the leader. A leader may stay in office although nothing commits. It
 // then leaves the rules to an island, and recovers afterwards like a new leader.
 func (i *Island) lead(term context.Context) {
-	var heartbeats sync.WaitGroup
-	defer heartbeats.Wait()
-	heartbeats.Go(func() { i.runHeartbeats(term) })
+	var background sync.WaitGroup
+	defer background.Wait()
+	background.Go(func() { i.runHeartbeats(term) })
+	background.Go(func() { i.handOverIfBacklogged(term) })
 	for ; term.Err() == nil; cluster.Sleep(term, tick.Until(checkInterval)) {
 		if p := i.progress.Load(); p.ctx.Err() == nil {
 			ctx, cancel := context.WithCancel(term)
