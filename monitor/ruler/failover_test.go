@@ -238,7 +238,9 @@ func TestFailoverWithRenamedGroup(t *testing.T) {
 
 // A node that leads again continues from the node that led in between, even if their rule files have
 // different paths.
-func TestFailoverWithOtherPaths(t *testing.T) {
+func TestFailoverWithOtherPaths(t *testing.T) { synctest.Test(t, testFailoverWithOtherPaths) }
+
+func testFailoverWithOtherPaths(t *testing.T) {
 	now := time.Now()
 	rule := fmt.Sprintf("  - {alert: High, expr: vector(time()) >= %d / 1000}\n", now.UnixMilli())
 	s := newFailoverHarness(t, rule)
@@ -248,7 +250,7 @@ func TestFailoverWithOtherPaths(t *testing.T) {
 	s.file = filepath.Join(t.TempDir(), "rules.yml")
 	s.configure(rule)
 	s.failOver()
-	s.leader.evaluate(t.Context(), s.group("g"), time.Now().UTC())
+	time.Sleep(time.Hour)
 	before := describe(s.alerts())
 	require.Len(t, before, 1)
 
