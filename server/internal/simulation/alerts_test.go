@@ -172,18 +172,18 @@ func (x *weather) checkAlerts() {
 	}
 }
 
-// inSlot reports whether the scrape row[i] is the only sample of its slot.
-func inSlot(row []sample, i int) bool {
+// slotOf returns the function that numbers the intervals of a target with the given samples. A late
+// sample belongs to the interval in which it lies.
+func slotOf(row []sample, interval time.Duration) func(sample) int {
 	between := func(a, b sample) time.Duration { return time.Duration(b.t-a.t) * time.Millisecond }
 	scheduled := row[0]
 	for j := 1; j < len(row); j++ {
-		if (between(row[j-1], row[j]) - scrapeInterval).Abs() <= maxScrapeDelay {
+		if (between(row[j-1], row[j]) - interval).Abs() <= maxScrapeDelay {
 			scheduled = row[j]
 			break
 		}
 	}
-	slot := func(s sample) time.Duration { return (between(scheduled, s) + maxScrapeDelay + time.Hour) / scrapeInterval }
-	return slot(row[i-1]) < slot(row[i])
+	return func(s sample) int { return int((between(scheduled, s) + maxScrapeDelay + time.Hour) / interval) }
 }
 
 // checkSeries checks that no rule evaluation was missed, that few scrapes were missed, and that no
@@ -210,7 +210,8 @@ func (x *weather) checkSeries(final map[string][]sample) {
 			if rule && gap != scrapeInterval && !excused {
 				x.w.Errorf("rules were not evaluated for %s before %s", gap, time.UnixMilli(s.t).UTC())
 			}
-			if rule && gap < scrapeInterval/2 || !rule && !inSlot(row, i) {
+			slot := slotOf(row, scrapeInterval)
+			if rule && gap < scrapeInterval/2 || !rule && slot(s) == slot(row[i-1]) {
 				x.w.Errorf("%s has two samples %s apart, at %s", key, gap, time.UnixMilli(s.t).UTC())
 			}
 			if scrape && gap > islandAfter+3*scrapeInterval+maxScrapeDelay && !excused {

@@ -41,8 +41,8 @@
 //   - TestMixedFaults is a fixed scenario with the load and the checks of TestLives. Its partitions
 //     last until the leader is replaced.
 //   - TestFleet gives an ordinary installation one fault at a time. Its intervals range from 10 seconds
-//     to an hour, and it has slow, serial and dead exporters. The same fleet and its checker run in
-//     TestLives, TestMixedFaults, TestOutages and TestGrayFailures.
+//     to an hour, and it has slow, serial and dead exporters. The same fleet and its checker run beside
+//     all scenarios with targets, except those that roll back disks or change versions or files.
 //   - The TestPatience tests are fixed scenarios for the slow faults, a silent leader, and a follower
 //     that accepts no connections. They bound the elections, and require that a cluster which cannot
 //     commit replaces its leader or is not ready.

@@ -57,7 +57,7 @@ func (f *fiveNodes) raiseAlerts() {
 // node that had it, and no other node scrapes it.
 func (f *fiveNodes) awaitOriginalOwners() {
 	for ; time.Since(f.repairedAt) < recoveryTimeout; time.Sleep(fiveInterval) {
-		if maps.Equal(f.owners, f.services.scrapers()) && f.sum("deucalion_scrape_targets") == grayTargets {
+		if maps.Equal(f.owners, f.services.scrapers()) && f.sum("deucalion_scrape_targets") == float64(grayTargets+len(f.fleet.exporters)) {
 			return
 		}
 	}
@@ -75,8 +75,9 @@ func targetSeries(stored map[string][]sample, name, target string, more ...strin
 func (f *fiveNodes) checkScrapes(stored map[string][]sample, end time.Time) {
 	for _, target := range grayTargetAddresses() {
 		up, scraped := targetSeries(stored, "up", target), targetSeries(stored, "trouble", target)
+		slot := slotOf(up, fiveInterval)
 		for i := 1; i < len(up); i++ {
-			if gap := time.Duration(up[i].t-up[i-1].t) * time.Millisecond; gap < fiveInterval/2 {
+			if gap := time.Duration(up[i].t-up[i-1].t) * time.Millisecond; slot(up[i]) == slot(up[i-1]) {
 				f.Errorf("target %s has two scrapes %s apart, at %s", target, gap, f.offset(time.UnixMilli(up[i].t)))
 				break
 			}
@@ -89,7 +90,8 @@ func (f *fiveNodes) checkScrapes(stored map[string][]sample, end time.Time) {
 		last := f.start
 		for _, s := range append(scraped, sample{t: end.UnixMilli()}) {
 			t := time.UnixMilli(s.t)
-			if t.After(f.start) && t.Sub(last) > limit {
+			onlyLate := slot(s) == slot(sample{t: last.UnixMilli()})+1
+			if t.After(f.start) && t.Sub(last) > limit && !onlyLate {
 				f.Errorf("target %s of %s has no sample from %s to %s, want a gap of at most %s",
 					target, f.owners[target], f.offset(last), f.offset(t), limit)
 			}

@@ -47,11 +47,16 @@ func (f *fleet) declare(from time.Time, s severity, m *machine) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.expected = nil
 	if n := len(f.faults); n > 0 && f.faults[n-1].to.After(from) {
 		s, m = arbitrary, nil
 	}
 	f.faults = append(f.faults, fleetFault{from, time.Now().Add(fleetSettleTime), s, m})
 }
+
+// expect declares the faults of a scenario that has no phases. They last from now until its last repair.
+// A call of declare or expect replaces that.
+func (f *fleet) expect(s severity) { f.expected = &fleetFault{from: time.Now(), severity: s} }
 
 // worst returns the most severe fault of a period. The formation of the cluster counts as one.
 func (f *fleet) worst(from, to time.Time) (worst severity) {
@@ -73,6 +78,13 @@ func (f *fleet) check(stored map[string][]sample) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if x := f.expected; x != nil {
+		x.to = time.Now()
+		if f.w.repairedAt.After(x.from) {
+			x.to = f.w.repairedAt.Add(fleetSettleTime)
+		}
+		f.faults = []fleetFault{*x}
+	}
 	var intervals [arbitrary + 1]int
 	for instance, e := range f.exporters {
 		var up []sample
@@ -120,7 +132,8 @@ func (f *fleet) checkRequests(instance string, e *exporter, due time.Time) {
 	}
 }
 
-// checkSample requires one sample per interval, with the true health of the target.
+// checkSample requires one sample per interval, with the true health of the target. No fault
+// excuses a second one.
 func (f *fleet) checkSample(instance string, e *exporter, due time.Time, up []sample, worst severity) {
 	var got []float64
 	for _, s := range up {
@@ -140,7 +153,7 @@ func (f *fleet) checkSample(instance string, e *exporter, due time.Time, up []sa
 	if e.dead {
 		want[0] = 0
 	}
-	if !slices.Equal(got, want) && worst <= singleFault && !f.mayBeCongested(e, due) {
+	if len(got) > 1 || !slices.Equal(got, want) && worst <= singleFault && !f.mayBeCongested(e, due) {
 		near := slices.DeleteFunc(slices.Clone(e.requests), func(r fleetRequest) bool { return r.at.Sub(due).Abs() > 2*e.interval })
 		f.w.Errorf("%s has up = %v in the interval from %s, want %v; requests: %v", instance, got, clockTime(due), want, near)
 	}

@@ -6,10 +6,14 @@
 package simulation_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
+	"github.com/deucaliondb/deucalion/monitor/scraper"
 )
 
 // TestFleet gives the fleet one fault at a time, so that all guarantees for scrapes and alerts apply.
@@ -55,6 +59,28 @@ func TestFleet(t *testing.T) {
 				time.Sleep(s.duration / 10)
 			})
 		})
+	})
+}
+
+// All targets follow each transfer of the leadership, which is no fault.
+func TestFleetFollowsLeader(t *testing.T) {
+	inWorld(t, 1, 0, func(w *world) {
+		defer w.startFleet(slices.DeleteFunc(slices.Clone(fleetJobs), func(j fleetJob) bool { return j.dead }))()
+		w.config, w.shardMode = "global: {}", scraper.ShardLeader
+		w.startCluster()
+		defer w.stopAll()
+		for i := range 3 {
+			time.Sleep(37 * time.Second)
+			s := &injection{w: w, rng: w.rng(0, i)}
+			s.findLeader()
+			next := s.followers[0]
+			require.NoError(w, s.leader.running.Load().cluster.TransferLeadership(w.Context(), next.id))
+			time.Sleep(3 * time.Second)
+			require.EqualValues(w, len(w.fleet.exporters), next.running.Load().metric("deucalion_scrape_targets"))
+			require.EqualValues(w, len(w.fleet.exporters), w.sum("deucalion_scrape_targets"))
+		}
+		time.Sleep(2 * time.Minute)
+		w.compareNodes()
 	})
 }
 

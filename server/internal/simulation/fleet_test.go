@@ -72,9 +72,10 @@ type fleet struct {
 	start     time.Time
 	exporters map[string]*exporter // By instance.
 
-	mu     sync.Mutex // Protects the fields below, and those of the exporters.
-	alerts map[fleetAlert][]fleetNotification
-	faults []fleetFault
+	mu       sync.Mutex // Protects the fields below, and those of the exporters.
+	alerts   map[fleetAlert][]fleetNotification
+	faults   []fleetFault
+	expected *fleetFault // See expect.
 }
 
 type exporter struct {
@@ -101,7 +102,6 @@ type fleetNotification struct {
 func (w *world) startFleet(jobs []fleetJob) (stop func()) {
 	f := &fleet{w: w, jobs: jobs, start: time.Now(), exporters: map[string]*exporter{}, alerts: map[fleetAlert][]fleetNotification{}}
 	require.NoError(w, os.WriteFile("fleet.yml", []byte(fleetRules), 0o644))
-	f.createExporters()
 	mux := http.NewServeMux()
 	mux.HandleFunc("/metrics", f.serveMetrics)
 	mux.HandleFunc("/api/v2/alerts", f.receiveAlerts)
@@ -136,24 +136,31 @@ scrape_configs:
 
 // addTo adds the fleet to the configuration of a scenario, whose Alertmanagers do not get its alerts.
 func (f *fleet) addTo(c *config.Config) {
+	if len(f.exporters) == 0 {
+		f.createExporters(c.GlobalConfig)
+	}
 	own := f.config()
 	alertmanager := own.AlertingConfig.AlertmanagerConfigs[0]
 	drop := *alertmanager.AlertRelabelConfigs[0]
 	drop.Action = relabel.Drop
 	for _, other := range c.AlertingConfig.AlertmanagerConfigs {
 		other.AlertRelabelConfigs = append(other.AlertRelabelConfigs, &drop)
+		if d, ok := other.ServiceDiscoveryConfigs[0].(*simDiscovery); ok { // The two fail together.
+			alertmanager.ServiceDiscoveryConfigs = discovery.Configs{&simDiscovery{[]string{fleetIP + ":80"}, d.empty}}
+		}
 	}
 	c.AlertingConfig.AlertmanagerConfigs = append(c.AlertingConfig.AlertmanagerConfigs, alertmanager)
 	c.ScrapeConfigs, c.RuleFiles = append(c.ScrapeConfigs, own.ScrapeConfigs...), append(c.RuleFiles, "fleet.yml")
 }
 
 // createExporters asks a scrape manager for the offset of each target.
-func (f *fleet) createExporters() {
+func (f *fleet) createExporters(global config.GlobalConfig) {
 	options, c := &scrape.Options{InitialScrapeOffset: prompatch.NeverScrape}, f.config()
 	require.NoError(f.w, prompatch.SetScrapeHostname(options, "deucalion"))
 	m, err := scrape.NewManager(options, nil, nil, nil, delayedAppendable{}, prometheus.NewRegistry())
 	require.NoError(f.w, err)
 	defer m.Stop()
+	c.GlobalConfig = global // The offsets depend on the external labels.
 	require.NoError(f.w, m.ApplyConfig(c))
 	sets, jobs := map[string][]*targetgroup.Group{}, map[string]fleetJob{}
 	for i, j := range f.jobs {

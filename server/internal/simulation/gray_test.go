@@ -96,8 +96,6 @@ type election struct {
 }
 
 func (w *world) runGray(plan []plannedPhase) {
-	// Dead targets move from time to time, which the phases would count.
-	defer w.startFleet(slices.DeleteFunc(slices.Clone(fleetJobs), func(j fleetJob) bool { return j.dead }))()
 	w.withGrayCluster(grayCluster{clusterSize(w.T), scrapeInterval, grayRules}, func(g *grayRun) {
 		time.Sleep(2 * time.Minute) // Wait until the alerts fire.
 		for _, planned := range plan {
@@ -122,6 +120,8 @@ func (w *world) withGrayCluster(c grayCluster, play func(*grayRun)) {
 	var stopServices func()
 	g.services, stopServices = startServices(w)
 	defer stopServices()
+	// Dead targets move from time to time, which the scenarios would count.
+	defer w.startFleet(slices.DeleteFunc(slices.Clone(fleetJobs), func(j fleetJob) bool { return j.dead }))()
 	w.bucket = newFlakyBucket(w.rng(5, 0))
 	w.config, w.editConfig = grayConfig(g.rulePath(), c.interval), g.applySetup
 	w.startNodes(c.nodes)
@@ -132,6 +132,7 @@ func (w *world) withGrayCluster(c grayCluster, play func(*grayRun)) {
 	defer wait.Wait()
 	defer cancel()
 	wait.Go(func() { g.recordElections(ctx) })
+	w.fleet.expect(arbitrary)
 	play(g)
 	w.compareNodes()
 }
@@ -237,6 +238,7 @@ func (g *grayRun) runPhase(planned plannedPhase) {
 func (p *phase) declareToFleet() {
 	switch {
 	case p.faultFree():
+		p.fleet.expected = nil
 	case len(p.faulty) == 1 && !p.network:
 		p.fleet.declare(p.start, singleFault, p.faulty[0])
 	case p.scope == onAll && p.blocks == alertmanager:

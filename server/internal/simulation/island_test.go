@@ -79,6 +79,7 @@ func runIslandAlert(w *world, fault func(s *injection, raise func())) {
 	const hold, pending = 45 * time.Second, 15 * time.Second
 	x := &weather{w: w}
 	defer x.serve()()
+	defer w.startFleet(fleetJobs)()
 	rules := w.rulePath()
 	require.NoError(w, os.WriteFile(rules, []byte("groups: [{name: g, rules: [{alert: Storm, expr: max(storm) == 1, for: 45s}]}]"), 0o644))
 	w.config = strings.ReplaceAll(configuration(rules), "15s", stallInterval.String())
@@ -89,6 +90,7 @@ func runIslandAlert(w *world, fault func(s *injection, raise func())) {
 	s := &injection{w: w, rng: w.rng(0, 0)}
 	s.findLeader()
 	var raised time.Time
+	w.fleet.expect(arbitrary)
 	fault(s, func() {
 		raised = time.Now()
 		x.toggle()
@@ -101,6 +103,7 @@ func runIslandAlert(w *world, fault func(s *injection, raise func())) {
 	require.Equal(w, 1, pages, "the alert has started over")
 	w.repair()
 	time.Sleep(90 * time.Second) // A write that hangs is not interrupted.
+	w.repair()
 	w.awaitHealthy()
 	x.toggle()
 	time.Sleep(3 * stallInterval)

@@ -55,6 +55,7 @@ func TestLowDisks(t *testing.T) {
 func runLowDisks(w *world, nodes int) {
 	x := &weather{w: w}
 	defer x.serve()()
+	defer w.startFleet(fleetJobs)()
 	// With a short range, a rule that runs without new samples resolves its alert within a step.
 	require.NoError(w, os.WriteFile(w.rulePath(), []byte(strings.Replace(ruleFile, "[10m]", "[1m]", 1)), 0o644))
 	w.config = configuration(w.rulePath())
@@ -77,7 +78,9 @@ func runLowDisks(w *world, nodes int) {
 		phases = append(phases, shortage{disks, minFree * 7 / 8}, shortage{disks, critical})
 	}
 	for _, i := range rng.Perm(len(phases)) {
+		begin := time.Now()
 		phases[i].play(x, l, i)
+		w.fleet.declare(begin, arbitrary, nil)
 		if w.Failed() {
 			return
 		}

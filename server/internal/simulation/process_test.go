@@ -218,7 +218,7 @@ func (p *process) startMonitoring(env node.Env, repl *node.Replication) error {
 		return err
 	}
 	scrapes, err := node.StartScraper(env, repl, p.suspects, scraper.Options{
-		Appendable: delayedAppendable{repl.Island, int64(3 * p.incarnation % 10)}, SDMetrics: sd,
+		Appendable: delayedAppendable{repl.Island, int64(3 * p.incarnation % 10)}, SDMetrics: sd, Mode: p.m.w.shardMode,
 		Scrape: scrape.Options{HTTPClientOptions: []commonconfig.HTTPClientOption{commonconfig.WithDialContextFunc(p.dial)}},
 	})
 	if err != nil {

@@ -7,6 +7,7 @@ package simulation_test
 
 import (
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -26,17 +27,18 @@ groups:
 - name: stall
   interval: 1s
   rules:
-  - {record: seen, expr: 'sum(count_over_time(up[30s])) or vector(0)'}
+  - {record: seen, expr: 'sum(count_over_time(up{job="weather"}[30s])) or vector(0)'}
   - {alert: Storm, expr: 'sum(storm) == 6', for: 30s}
 `
 )
 
 // runStall starts a cluster with a firing alert, and calls fault. It returns the stored data and the
 // time of the call, once the cluster has recovered. The alert must not have been interrupted.
-func runStall(t *testing.T, fault func(*injection)) (final map[string][]sample, begin time.Time) {
+func runStall(t *testing.T, kind severity, fault func(*injection)) (final map[string][]sample, begin time.Time) {
 	inWorld(t, 1, 1, func(w *world) {
 		x := &weather{w: w}
 		defer x.serve()()
+		defer w.startFleet(fleetJobs)()
 		rules := w.rulePath()
 		require.NoError(w, os.WriteFile(rules, []byte(stallRules), 0o644))
 		w.config = strings.ReplaceAll(configuration(rules), "15s", stallInterval.String())
@@ -48,6 +50,7 @@ func runStall(t *testing.T, fault func(*injection)) (final map[string][]sample, 
 		s := &injection{w: w, rng: w.rng(0, 0)}
 		s.findLeader()
 		begin = time.Now()
+		w.fleet.expect(kind)
 		fault(s)
 		w.repair()
 		w.awaitHealthy()
@@ -101,11 +104,11 @@ func TestStallWithIsland(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			final, begin := runStall(t, func(s *injection) {
+			final, begin := runStall(t, arbitrary, func(s *injection) {
 				fault(s)
 				time.Sleep(2*time.Minute - time.Second)
 				require.EqualValues(s.w, 1, s.w.sum("deucalion_island"))
-				require.EqualValues(s.w, targets, s.w.sum("deucalion_scrape_targets"))
+				require.EqualValues(s.w, targets+len(s.w.fleet.exporters), s.w.sum("deucalion_scrape_targets"))
 				s.w.repair()
 				delays := map[simnet.Flow]time.Duration{}
 				for _, a := range s.w.machines {
@@ -128,29 +131,21 @@ func TestStallWithIsland(t *testing.T) {
 	}
 }
 
-// The survivor of a quorum loss misses no scrape of its own targets, and at most one of the others.
+// The survivor of a quorum loss misses no scrape.
 func TestStallKeepsQueuedScrapes(t *testing.T) {
-	var own int
-	final, begin := runStall(t, func(s *injection) {
-		own = int(s.followers[1].running.Load().metric("deucalion_scrape_targets"))
+	final, begin := runStall(t, noQuorum, func(s *injection) {
 		s.leader.kill(false)
 		s.followers[0].kill(false)
 		time.Sleep(40 * time.Second)
 		require.Zero(s.w, s.w.sum("deucalion_scrape_queue_dropped_total"))
 		require.Zero(s.w, s.w.sum("deucalion_scrape_queue_bytes"))
 	})
-	gaps, complete := longestGaps(final, "up", begin), 0
-	for _, gap := range gaps {
-		require.LessOrEqual(t, gap, 2*stallInterval+maxScrapeDelay)
-		if gap <= stallInterval+maxScrapeDelay {
-			complete++
-		}
-	}
-	require.Positive(t, own)
-	require.GreaterOrEqual(t, complete, own, gaps)
+	gaps := longestGaps(final, "up", begin)
+	require.Len(t, gaps, targets)
+	require.Less(t, slices.Max(gaps), stallInterval*3/2)
 }
 
-// In a failover, the other nodes lose no scrape, no evaluation is lost, and rules do not wait for
+// In a failover, the fleet loses no scrape, no evaluation is lost, and rules do not wait for
 // the old leader.
 func TestStallInFailover(t *testing.T) {
 	for name, fault := range map[string]func(*injection){
@@ -160,23 +155,13 @@ func TestStallInFailover(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			unaffected := 0
-			final, begin := runStall(t, func(s *injection) {
-				unaffected = targets - int(s.leader.running.Load().metric("deucalion_scrape_targets"))
+			final, begin := runStall(t, singleFault, func(s *injection) {
 				fault(s)
 				time.Sleep(10 * time.Second)
 				require.EqualValues(s.w, 1, s.followers[0].running.Load().metric("deucalion_rules_evaluating")+
 					s.followers[1].running.Load().metric("deucalion_rules_evaluating"))
 			})
 			require.Equal(t, []time.Duration{time.Second}, longestGaps(final, "seen", begin))
-			complete := 0
-			for _, gap := range longestGaps(final, "up", begin) {
-				if gap <= stallInterval+maxScrapeDelay {
-					complete++
-				}
-			}
-			require.Positive(t, unaffected)
-			require.GreaterOrEqual(t, complete, unaffected)
 		})
 	}
 }

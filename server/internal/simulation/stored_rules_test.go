@@ -44,6 +44,7 @@ func TestStoredRules(t *testing.T) {
 func (w *world) runRuleChanges(faults int) {
 	x := &weather{w: w}
 	defer x.serve()()
+	defer w.startFleet(fleetJobs)()
 	w.config = configuration(filepath.Join(w.dir, "no-rule-files", "*"))
 	w.startCluster()
 	defer w.stopAll()

@@ -29,6 +29,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
+	"github.com/deucaliondb/deucalion/monitor/scraper"
 )
 
 // recoveryTimeout is the time within which all nodes must be ready after the last fault.
@@ -69,6 +70,7 @@ type world struct {
 	slowFaults   bool        // whether injectFault adds slow faults, and checks for progress after long pauses
 	rollbacks    bool        // whether disks are rolled back to earlier states
 	firstLevel   uint32      // machine.formatLevel of new machines
+	shardMode    scraper.ShardMode
 	storageFlags
 	// editOptions, if not nil, changes the options with which a process starts.
 	editOptions func(*process, *nodeOptions)
