@@ -151,16 +151,18 @@ func (a *attempt) verdict(ctx context.Context) outcome {
 	return scrapeStored
 }
 
-// awaitContact waits until a node that has lost its leader knows whether it was cut off, or is an
-// island. A commit could not succeed any sooner.
+// awaitContact waits until a node that has lost its leader or its quorum knows whether it was cut off,
+// or is an island. A commit could not succeed any sooner, but its entry could stay in the log, and
+// later displace the successful scrape of another node.
 func (s *Scraper) awaitContact(ctx context.Context) {
 	c, ok := s.cluster.(interface{ LastLeaderContact() time.Time })
 	var settled time.Time
 	for start := time.Now(); ok && time.Since(start) < s.maxStall; cluster.Sleep(ctx, settleTime/10) {
-		if time.Since(c.LastLeaderContact()) > maxContactAge {
+		own := s.standing.get()
+		if own.independent || time.Since(c.LastLeaderContact()) > maxContactAge {
 			settled = time.Now().Add(settleTime)
 		}
-		if time.Now().After(settled) || s.standing.get().isIsland || ctx.Err() != nil || s.ctx.Err() != nil {
+		if time.Now().After(settled) || own.isIsland || ctx.Err() != nil || s.ctx.Err() != nil {
 			return
 		}
 	}
