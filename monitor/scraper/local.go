@@ -6,7 +6,6 @@ package scraper
 import (
 	"maps"
 	"net/http"
-	"net/netip"
 	"net/url"
 	"strings"
 
@@ -16,6 +15,8 @@ import (
 	"github.com/prometheus/prometheus/model/relabel"
 	"github.com/prometheus/prometheus/scrape"
 	"go.yaml.in/yaml/v2"
+
+	"github.com/deucaliondb/deucalion/monitor/internal/localhost"
 )
 
 // This file handles machine-local targets. A target is local if its address refers to something
@@ -27,30 +28,6 @@ const nodeLabel = "deucalion_node"
 
 // containerLabel is present on the targets that docker_sd_configs discovers.
 const containerLabel = "__meta_docker_container_id"
-
-// localNames holds the names for the local machine in the hosts files of Debian, Red Hat, Docker
-// and Podman.
-var localNames = map[string]bool{
-	"localhost": true, "localhost.localdomain": true, "localhost4": true, "localhost4.localdomain4": true,
-	"localhost6": true, "localhost6.localdomain6": true, "ip6-localhost": true, "ip6-loopback": true,
-	"host.docker.internal": true, "gateway.docker.internal": true, "host.containers.internal": true,
-}
-
-// localHost reports whether host refers to something different on each machine, and whether it is
-// one of the usual names or addresses of the machine itself.
-func localHost(host string) (local, usual bool) {
-	host = strings.ToLower(strings.TrimSuffix(host, "."))
-	if localNames[host] || strings.HasSuffix(host, ".localhost") {
-		return true, true
-	}
-	ip, err := netip.ParseAddr(host)
-	if err != nil {
-		return false, false
-	}
-	ip = ip.Unmap()
-	usual = ip.IsUnspecified() || ip == netip.IPv6Loopback() || ip == netip.AddrFrom4([4]byte{127, 0, 0, 1})
-	return usual || ip.IsLoopback() || ip.IsLinkLocalUnicast(), usual
-}
 
 // splitHost splits a host, host:port or URL into the host and the text around it.
 func splitHost(s string) (before, host, after string) {
@@ -75,7 +52,7 @@ func splitHost(s string) (before, host, after string) {
 
 func isLocal(address string) bool {
 	_, host, _ := splitHost(address)
-	local, _ := localHost(host)
+	local, _ := localhost.Classify(host)
 	return local
 }
 
@@ -148,7 +125,7 @@ func nameMachine(b *labels.Builder, cfg *config.ScrapeConfig, own, group model.L
 	out := maps.Clone(own)
 	address := plain.Get(model.AddressLabel)
 	_, host, rest := splitHost(address)
-	if _, usual := localHost(host); usual && plain.Get(model.InstanceLabel) == address {
+	if _, usual := localhost.Classify(host); usual && plain.Get(model.InstanceLabel) == address {
 		out[model.InstanceLabel] = model.LabelValue(name + rest)
 		named, err := scrape.PopulateLabels(b, cfg, out, group)
 		if err == nil && named.Get(model.InstanceLabel) == name+rest && !replacesInstance(cfg) {

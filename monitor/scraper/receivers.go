@@ -10,7 +10,7 @@ import (
 
 // LocalReceivers returns the Alertmanagers and the remote-write and remote-read endpoints of c that
 // have a machine-local address, as pairs of setting and address. Such an address refers to a
-// different service on each node, so a leader change also changes the service that is used.
+// different service on each machine.
 func LocalReceivers(c *config.Config) [][2]string {
 	var out [][2]string
 	add := func(setting, address string) {
