@@ -58,7 +58,10 @@ func (s *Scraper) hasLostJob(before bool) bool {
 		if len(targets) < 2 || slices.ContainsFunc(targets, mayBeUp) {
 			continue
 		}
-		if up, _ := s.lastValue(reportLabels(targets[0], "up"), time.Now().Add(-time.Hour)); up == 1 || before {
+		since := time.Now().Add(-time.Hour)
+		up, _ := s.lastValue(reportLabels(targets[0], "up"), since)
+		seconds, _ := s.lastValue(reportLabels(targets[0], "scrape_duration_seconds"), since)
+		if up == 1 && seconds < 1 { // Further islands would only add to the load of a slow target.
 			return true
 		}
 	}

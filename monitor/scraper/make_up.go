@@ -20,6 +20,9 @@ import (
 const (
 	// makeUpSpacing is the least time between the starts of two make-ups.
 	makeUpSpacing = 2 * time.Millisecond
+	// minScrapeDistance is the least time from a make-up to the next scheduled scrape. Closer samples
+	// would distort irate, and a backfill could not tell their intervals apart.
+	minScrapeDistance = 300 * time.Millisecond
 	// catchUpTimeout limits the wait for the last scrapes that the former owner has committed.
 	catchUpTimeout = 500 * time.Millisecond
 	lookback       = 5 * time.Minute // The default of PromQL.
@@ -65,7 +68,7 @@ func (s *schedule) makeUpFailed(l *loop, reason string) {
 
 // awaitMakeUp returns when the make-up may start, is not needed, or has missed its interval.
 func (s *schedule) awaitMakeUp(t *scheduledTarget, l *loop, m *missedScrape) {
-	ctx, cancel := context.WithDeadline(s.ctx, m.due.Add(l.Interval))
+	ctx, cancel := context.WithDeadline(s.ctx, m.due.Add(l.Interval-min(l.Interval/10, minScrapeDistance)))
 	defer cancel()
 	needed := s.needsMakeUp(l, m)
 	if needed {
@@ -75,6 +78,7 @@ func (s *schedule) awaitMakeUp(t *scheduledTarget, l *loop, m *missedScrape) {
 	}
 	if needed && ctx.Err() != nil {
 		s.makeUpFailed(l, "the next scrape was due first")
+		needed = false
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -102,7 +106,7 @@ func (s *schedule) awaitFormerOwner(ctx context.Context, l *loop, m *missedScrap
 	if !m.mayBeRunning {
 		return
 	}
-	latest := m.due.Add(l.Interval * 9 / 10)
+	latest := m.due.Add(l.Interval * 4 / 5)
 	log, ok := s.cluster.(interface {
 		ReadIndex(context.Context) (uint64, error)
 	})

@@ -79,7 +79,8 @@ func (s *schedule) answer(q takeoverQuery) takeoverReport {
 		}
 		status := t.last
 		status.Holds = t.loop != nil && (t.epoch == own.epoch || goesFirst) && !unreliable && s.ctx.Err() == nil
-		if unreliable && status.State == scrapeRunning {
+		// An island that a peer can reach is about to rejoin, and backfills its scrape.
+		if unreliable && !own.isIsland && status.State == scrapeRunning {
 			status.State = scrapeInterrupted
 		}
 		report[key] = status
