@@ -28,10 +28,10 @@ const (
 // and then deletes the local store. It is idempotent, because it skips existing samples. With
 // skipFailed, it leaves out the failed scrapes, and keeps the store for another call.
 //
-// pacer limits the search for those samples, so that it does not slow a cluster that has just
-// recovered. The imports take effect only in the term of ctx, because the next leader may let
+// Without hurry, the search for those samples is paced, so that it does not slow a cluster that has
+// just recovered. The imports take effect only in the term of ctx, because the next leader may let
 // another node backfill the same samples.
-func (i *Island) backfill(ctx context.Context, pacer *digest.Pacer, skipFailed bool) error {
+func (i *Island) backfill(ctx context.Context, hurry, skipFailed bool) error {
 	select {
 	case i.backfilling <- struct{}{}:
 		defer func() { <-i.backfilling }()
@@ -64,6 +64,7 @@ func (i *Island) backfill(ctx context.Context, pacer *digest.Pacer, skipFailed b
 		return err
 	}
 	oldest, newest := s.db.bounds()
+	pacer := digest.NewPacer(hurry) // Not earlier, because it would count the waits above as work.
 	var blocks []string
 	for _, o := range r.Outages {
 		for from := max(o.mint(), oldest); from < o.maxt() && from <= newest; from += backfillBlockDuration.Milliseconds() {

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/internal/kv"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
@@ -296,7 +295,7 @@ func (i *Island) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		// A leader of an older version delays its rules and its heartbeats until the backfill is done.
 		hurry := r.FormValue("paced") == ""
-		err = i.backfill(cluster.WithTerm(r.Context(), term), digest.NewPacer(hurry), r.FormValue("samples") == successfulSamples)
+		err = i.backfill(cluster.WithTerm(r.Context(), term), hurry, r.FormValue("samples") == successfulSamples)
 	}
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
