@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
@@ -52,7 +53,9 @@ func (i *Island) AppenderV2(ctx context.Context) storage.AppenderV2 {
 			return app
 		}
 	}
-	return i.opts.Appendable.AppenderWithFallback(ctx, untilIsland.ctx, i.storeUncommitted)
+	return i.opts.Appendable.AppenderWithFallback(ctx, untilIsland.ctx, func(samples iter.Seq2[labels.Labels, own.Sample]) bool {
+		return i.storeUncommitted(appender.ClaimOf(ctx), samples)
+	})
 }
 
 // localScrape returns an appender for a scrape, or nil if the node is not in island mode.
@@ -60,6 +63,7 @@ func (i *Island) localScrape(ctx context.Context) *localAppender {
 	if e := i.active.Load(); e != nil && e.acquire() {
 		e.openScrapes.Add(1)
 		app := i.newLocalAppender(ctx, e.store)
+		app.slot = appender.ClaimOf(ctx).Slot
 		_, app.task = e.cpus.Begin(ctx, scheduler.Options{})
 		return app
 	}
@@ -69,14 +73,15 @@ func (i *Island) localScrape(ctx context.Context) *localAppender {
 // storeUncommitted writes a scrape whose commit has failed to the local store, if island mode has
 // started or is about to, and reports whether it did. The Raft log may get the scrape too, which is
 // harmless, because queries and the backfill skip duplicates.
-func (i *Island) storeUncommitted(samples iter.Seq2[labels.Labels, own.Sample]) bool {
+func (i *Island) storeUncommitted(claim entry.WriteOptions, samples iter.Seq2[labels.Labels, own.Sample]) bool {
 	for i.active.Load() == nil && i.ctx.Err() == nil && i.expectsIsland() {
 		cluster.Sleep(i.ctx, checkInterval)
 	}
-	app := i.localScrape(i.ctx)
+	app := i.localScrape(appender.WithClaim(i.ctx, claim))
 	if app == nil {
 		return false
 	}
+	app.uncommitted = true
 	app.task.Yield(i.ctx)
 	for ls, x := range samples {
 		// Other errors concern one sample, such as one whose exposed timestamp is out of order.
@@ -122,11 +127,13 @@ func (s refSpace) unwrap(ref storage.SeriesRef) storage.SeriesRef {
 // localAppender writes a scrape, or the samples and state of rules, to the local store.
 type localAppender struct {
 	storage.AppenderV2
-	island  *Island
-	store   *store
-	refs    refSpace
-	samples int
-	task    *scheduler.Task // Nil for rules.
+	island      *Island
+	store       *store
+	refs        refSpace
+	samples     int
+	task        *scheduler.Task  // Nil for rules.
+	slot        entry.ScrapeSlot // Zero for rules.
+	uncommitted bool             // See storeUncommitted.
 
 	fromRule      bool
 	claim         entry.WriteOptions // Of the rules.
@@ -158,6 +165,11 @@ func (a *localAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t in
 	a.samples++
 	if v == 0 && o.MetricFamilyName == "up\xff" { // See appender.IsReportMetric.
 		a.store.failedScrapes.Add(1)
+	}
+	// The samples of an uncommitted scrape have no family name.
+	mayBeReport := o.MetricFamilyName == "up\xff" || a.uncommitted
+	if a.slot.Every > 0 && mayBeReport && !value.IsStaleNaN(v) && ls.Get(model.MetricNameLabel) == upMetric {
+		a.store.schedules.record(ls, schedule{interval: a.slot.Every, anchor: t - a.slot.Late, exact: true})
 	}
 	x := labeledSample{ls, own.Sample{ST: st, T: t, V: v, H: h, FH: fh}}
 	local := a.refs.unwrap(ref)

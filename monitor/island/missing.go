@@ -46,7 +46,7 @@ func (s *store) writeMissing(
 		return false, err
 	}
 	step := func() { _ = pacer.Step(ctx) } // Its callers check ctx themselves.
-	targets, err := decideScrapes(ctx, local, reports, step, skipFailed)
+	targets, err := s.decideScrapes(ctx, local, reports, step, skipFailed)
 	if err = errors.Join(err, reports.Close()); err != nil {
 		return false, err
 	}

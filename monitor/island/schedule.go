@@ -6,6 +6,9 @@ package island
 import (
 	"slices"
 	"sort"
+	"sync"
+
+	"github.com/prometheus/prometheus/model/labels"
 
 	own "github.com/deucaliondb/deucalion/storage"
 )
@@ -13,17 +16,43 @@ import (
 // maxJitter limits how far from its schedule a sample counts as punctual, in milliseconds.
 const maxJitter = 250
 
-// schedule divides the time into the scrape intervals of one series. It is estimated from the
-// samples, because the target may be gone by the time of the backfill. The distance between two
+// schedule divides the time into the scrape intervals of one series. The distance between two
 // samples does not show whether they share an interval, because a scrape can be late by most of one.
 type schedule struct {
 	interval int64
 	anchor   int64 // The time of a punctual sample, or own.NoTime.
+	exact    bool  // Whether the scraper has stated it. Otherwise it is estimated from the samples.
+}
+
+// schedules holds the exact schedules of the targets that this process has scraped as an island. A
+// few late samples are too little for an estimate. Safe for concurrent use.
+type schedules struct {
+	mu   sync.Mutex
+	byUp map[uint64]schedule // By the hash of the series up. The zero value means that it has changed.
+}
+
+func (all *schedules) record(up labels.Labels, s schedule) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if all.byUp == nil {
+		all.byUp = map[uint64]schedule{}
+	}
+	old, found := all.byUp[up.Hash()]
+	if found && (old.interval != s.interval || (s.anchor-old.anchor)%s.interval != 0) {
+		s = schedule{}
+	}
+	all.byUp[up.Hash()] = s
+}
+
+func (all *schedules) get(up labels.Labels) schedule {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	return all.byUp[up.Hash()]
 }
 
 // estimateSchedule returns the schedule at the first local sample.
 func estimateSchedule(local, known []own.Sample) schedule {
-	s := schedule{scrapeInterval(local, known), own.NoTime}
+	s := schedule{interval: scrapeInterval(local, known), anchor: own.NoTime}
 	for n := 1; n < len(local) && s.anchor == own.NoTime; n++ {
 		s.observe(local[n-1].T, local[n].T)
 	}
@@ -47,7 +76,7 @@ func (s *schedule) observe(previous, t int64) {
 // in the estimate would add up. Without a punctual sample, the interval is centered on local[n].
 func (s *schedule) advance(local []own.Sample, n int) (start int64) {
 	t := local[n].T
-	if n+1 < len(local) {
+	if n+1 < len(local) && !s.exact {
 		s.observe(t, local[n+1].T)
 	}
 	if s.anchor == own.NoTime {

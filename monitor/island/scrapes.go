@@ -74,7 +74,7 @@ func (x targetIndex) find(ls labels.Labels) (best targetScrapes) {
 }
 
 // decideScrapes decides about all scrapes in local. It calls step for each series that it reads.
-func decideScrapes(ctx context.Context, local, replicated storage.Querier, step func(), skipFailed bool) (targetIndex, error) {
+func (s *store) decideScrapes(ctx context.Context, local, replicated storage.Querier, step func(), skipFailed bool) (targetIndex, error) {
 	selectMetric := func(q storage.Querier, name string) storage.SeriesSet {
 		return q.Select(ctx, true, nil, labels.MustNewMatcher(labels.MatchEqual, model.MetricNameLabel, name))
 	}
@@ -92,25 +92,33 @@ func decideScrapes(ctx context.Context, local, replicated storage.Querier, step 
 			return nil, err
 		}
 		key := jobAndInstance(ls)
-		index[key] = append(index[key], decideTarget(ls, up.samples, known.samples, durations.samples, skipFailed))
+		index[key] = append(index[key], decideTarget(ls, s.schedules.get(ls), up.samples, known.samples, durations.samples, skipFailed))
 	}
 	return index, errors.Join(targets.Err(), knownUps.err(), knownDurations.err())
 }
 
 // decideTarget decides about the scrapes of a target, given its local and replicated samples of up,
 // which it modifies, and its replicated samples of durationMetric.
-func decideTarget(up labels.Labels, local, known, durations []own.Sample, skipFailed bool) targetScrapes {
+func decideTarget(up labels.Labels, times schedule, local, known, durations []own.Sample, skipFailed bool) targetScrapes {
 	isStale := func(x own.Sample) bool { return x.IsStale() }
 	isPlaceholder := func(x own.Sample) bool { return x.V == 0 && !hasSample(durations, x.T, 1) }
 	local, known = slices.DeleteFunc(local, isStale), slices.DeleteFunc(known, isStale)
 	scraped := slices.DeleteFunc(slices.Clone(known), isPlaceholder)
-	times := estimateSchedule(local, scraped)
+	if !times.exact {
+		times = estimateSchedule(local, scraped)
+	}
+	filled := own.NoTime // The start of the last interval that gets a scrape.
 	decisions := make([]scrapeDecision, len(local))
 	for n, x := range local {
 		start := times.advance(local, n)
 		missing := !hasSample(scraped, start, times.interval)
 		if x.V == 0 {
 			missing = !skipFailed && !hasSample(known, start, times.interval)
+		}
+		// An island that restarts scrapes its current intervals again.
+		missing = missing && !(times.exact && start == filled)
+		if missing {
+			filled = start
 		}
 		decisions[n] = scrapeDecision{x.T, uint32(x.T - start), missing}
 	}

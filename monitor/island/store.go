@@ -35,6 +35,7 @@ type store struct {
 
 	openScrapes   atomic.Int64 // On a slow node, they can outlast island mode by many seconds.
 	failedScrapes atomic.Int64
+	schedules     schedules
 	writeFailed   atomic.Bool       // Whether a commit has failed.
 	refused       atomic.Bool       // Whether a series has not fit since the last trim.
 	savedValues   map[string][]byte // The content of the values file. Used only by save.
