@@ -150,7 +150,7 @@ type step struct {
 // next returns the next step for t. A scrape counts as running from then on, so that no peer can
 // find the interval free between the decision and the request.
 func (s *schedule) next(t *scheduledTarget) step {
-	epoch := s.standing.get().epoch
+	own := s.standing.get()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l, now := t.loop, time.Now()
@@ -168,7 +168,7 @@ func (s *schedule) next(t *scheduledTarget) step {
 	switch {
 	case s.ctx.Err() != nil:
 		return step{loop: l}
-	case t.epoch != epoch:
+	case t.epoch != own.epoch:
 		if !now.Before(t.nextAsk) {
 			t.nextAsk = now.Add(min(tick.Until(takeoverPollInterval), untilNext))
 			s.asking[t] = true
@@ -181,10 +181,10 @@ func (s *schedule) next(t *scheduledTarget) step {
 		return step{loop: l, missed: t.missed}
 	}
 	t.done, t.missed = due, nil
-	t.last = scrapeStatus{Due: due, State: scrapeRunning}
+	t.last = scrapeStatus{Due: due, State: scrapeRunning, onIsland: own.isIsland}
 	return step{loop: l, scrape: &attempt{
 		scraper: s.Scraper, scheduled: t, assigned: t.assigned, loop: l,
-		due: due, start: now, epoch: epoch, isMakeUp: isMakeUp,
+		due: due, start: now, epoch: own.epoch, isMakeUp: isMakeUp,
 	}}
 }
 

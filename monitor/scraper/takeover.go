@@ -53,6 +53,8 @@ type scrapeStatus struct {
 	Due    time.Time    `json:"due,omitzero"`
 	State  outcome      `json:"state,omitempty"`
 	Report scrapeReport `json:"report,omitzero"`
+
+	onIsland bool // Whether the scrape began in island mode.
 }
 
 // scrapeReport is what /api/v1/targets shows of a scrape. It moves with the target, whose health
@@ -80,7 +82,7 @@ func (s *schedule) answer(q takeoverQuery) takeoverReport {
 		status := t.last
 		status.Holds = t.loop != nil && (t.epoch == own.epoch || goesFirst) && !unreliable && s.ctx.Err() == nil
 		// An island that a peer can reach is about to rejoin, and backfills its scrape.
-		if unreliable && !own.isIsland && status.State == scrapeRunning {
+		if unreliable && !status.onIsland && status.State == scrapeRunning {
 			status.State = scrapeInterrupted
 		}
 		report[key] = status

@@ -71,7 +71,7 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 	raceFeatures,
 	{
 		name: "simulation", packages: simulation, short: true, build: simulationBuild, setup: judge, load: core,
-		only: "TestJitterFollowsSeed|TestMixedFaults|TestLowDisks|TestStall.*|TestPatienceWithSilentLeader|TestBucket.*|" +
+		only: "TestJitterFollowsSeed|TestMixedFaults|TestFleetFollowsLeader|TestLowDisks|TestStall.*|TestPatienceWithSilentLeader|TestBucket.*|" +
 			"TestRolloutEndsTargetsWhileVoterIsDown|TestGrowthWithoutFilesKeepsAlerting|TestRemoteWriteFindsTheNodeThatIsAccepted",
 	},
 	chart,

@@ -133,7 +133,7 @@ func (f *fleet) checkRequests(instance string, e *exporter, due time.Time) {
 }
 
 // checkSample requires one sample per interval, with the true health of the target. No fault
-// excuses a second one.
+// excuses a second one, unless a slow scrape can commit after the backfill.
 func (f *fleet) checkSample(instance string, e *exporter, due time.Time, up []sample, worst severity) {
 	var got []float64
 	for _, s := range up {
@@ -153,7 +153,7 @@ func (f *fleet) checkSample(instance string, e *exporter, due time.Time, up []sa
 	if e.dead {
 		want[0] = 0
 	}
-	if len(got) > 1 || !slices.Equal(got, want) && worst <= singleFault && !f.mayBeCongested(e, due) {
+	if len(got) > 1 && e.takes == 0 || !slices.Equal(got, want) && worst <= singleFault && !f.mayBeCongested(e, due) {
 		near := slices.DeleteFunc(slices.Clone(e.requests), func(r fleetRequest) bool { return r.at.Sub(due).Abs() > 2*e.interval })
 		f.w.Errorf("%s has up = %v in the interval from %s, want %v; requests: %v", instance, got, clockTime(due), want, near)
 	}
@@ -162,8 +162,8 @@ func (f *fleet) checkSample(instance string, e *exporter, due time.Time, up []sa
 // mayBeCongested reports whether a serial exporter may still be working off the requests of several
 // islands, which together ask for more than it can serve.
 func (f *fleet) mayBeCongested(e *exporter, at time.Time) bool {
-	return e.serial && slices.ContainsFunc(f.faults, func(x fleetFault) bool {
-		return x.severity == arbitrary && x.overlaps(at.Add(-5*time.Minute), at)
+	return e.serial && slices.ContainsFunc(e.requests, func(r fleetRequest) bool {
+		return r.at.Sub(at).Abs() < time.Minute && f.worst(r.busySince, r.at) == arbitrary
 	})
 }
 

@@ -80,14 +80,15 @@ type fleet struct {
 
 type exporter struct {
 	fleetJob
-	offset    time.Duration // Of its intervals.
-	busyUntil time.Time
-	requests  []fleetRequest
+	offset               time.Duration // Of its intervals.
+	busySince, busyUntil time.Time
+	requests             []fleetRequest
 }
 
 type fleetRequest struct {
-	at time.Time
-	ip string
+	at        time.Time
+	ip        string
+	busySince time.Time // Since when a serial exporter has had no pause.
 }
 
 type fleetAlert struct{ Alertname, Instance, Incident string }
@@ -180,7 +181,10 @@ func (f *fleet) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	ip, _, _ := net.SplitHostPort(r.RemoteAddr)
 	e := f.exporters[id]
 	f.mu.Lock()
-	e.requests = append(e.requests, fleetRequest{now, ip})
+	if now.After(e.busyUntil) {
+		e.busySince = now
+	}
+	e.requests = append(e.requests, fleetRequest{now, ip, e.busySince})
 	end := now.Add(e.takes)
 	if e.serial {
 		end = latest(now, e.busyUntil).Add(e.takes)
