@@ -13,7 +13,7 @@ var Releases = []string{"febe96c", "4d36677", "f953d4e4", "4f8a2e55", "92089f36"
 // LastRelease is the commit of the latest release.
 var LastRelease = Releases[len(Releases)-1]
 
-// OlderFormat is the latest release with a lower log format level than this tree.
+// OlderFormat is the latest release with a lower log format level than LastRelease.
 const OlderFormat = "4f8a2e55"
 
 // Program describes how a binary is built.
