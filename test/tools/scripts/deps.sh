@@ -17,7 +17,8 @@ programs=(
   # Builds and linters. The race detector needs a C compiler.
   gcc git make node=nodejs npm luacheck=lua-check shellcheck
   # Peers and clients.
-  prometheus promtool prometheus-alertmanager prometheus-node-exporter haproxy chromium
+  prometheus promtool prometheus-alertmanager haproxy chromium
+  prometheus-blackbox-exporter prometheus-node-exporter
   # Commands in the guides.
   curl htpasswd=apache2-utils jq openssl rsync systemd-analyze=systemd
   # Fault injection.

@@ -1,0 +1,208 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build e2e
+
+package hapair
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+)
+
+// deliveryTime covers an evaluation, Alertmanager's group_interval and the webhook request.
+const deliveryTime = 5 * time.Second
+
+// An event is a change of an alert, as in Alertmanager's webhook.
+type event struct {
+	Status string
+	Labels struct{ Alertname, Instance, Every, Expect string }
+}
+
+// A notification is one Alertmanager's report of an event.
+type notification struct {
+	event
+	request
+}
+
+func (n notification) String() string { return fmt.Sprintf("%v from %s", n.event, n.request) }
+
+// A pager records the notifications of all Alertmanagers of a deployment.
+type pager struct {
+	mu       sync.Mutex
+	received []notification
+}
+
+func (p *pager) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	var body struct{ Alerts []event }
+	if err := json.NewDecoder(r.Body).Decode(&body); err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, e := range body.Alerts {
+		p.received = append(p.received, notification{e, request{at: time.Now(), from: remoteIP(r)}})
+	}
+}
+
+func (p *pager) notifications() []notification {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Clone(p.received)
+}
+
+// notificationCounts counts events, however many Alertmanagers reported each, as a pager would.
+type notificationCounts struct {
+	wrong, missing, late int
+	longestDelay         time.Duration
+}
+
+// An expectation is an event that an incident must cause.
+type expectation struct {
+	event
+	earliest time.Time     // Before this, the event is false.
+	due      time.Time     // The evaluation that causes it without a fault.
+	mayDelay time.Duration // What the fault may add.
+}
+
+// countNotifications calls report for each violation of the invariant for alerts.
+func (r *trial) countNotifications(t *testing.T, report func(string, ...any)) notificationCounts {
+	var c notificationCounts
+	expected := r.expectations(t)
+	received := r.pager.notifications()
+	for _, name := range []string{"Watchdog", "DeadTarget", "MachineLoad"} {
+		if !slices.ContainsFunc(received, func(n notification) bool { return n.Labels.Alertname == name }) {
+			t.Errorf("%s never fired, so the test cannot see it resolve", name)
+		}
+	}
+
+	wrong := map[event]bool{}
+	for _, n := range received {
+		if n.at.Before(r.faultAt) || !r.isFalse(n, expected) {
+			continue
+		}
+		wrong[n.event] = true
+		// An unplugged node cannot tell that it is not the last survivor, so it reports its targets
+		// to its own Alertmanager. The table shows this documented limit.
+		if n.from == r.unplugged && n.Labels.Alertname == "TargetDown" {
+			t.Logf("False notification of the unplugged machine: %s", n)
+			continue
+		}
+		report("False notification: %s", n)
+	}
+	c.wrong = len(wrong)
+
+	for _, e := range expected {
+		at, ok := r.arrival(e, received)
+		if !ok {
+			c.missing++
+			report("Missing notification: %v, due at %s", e.event, clock(e.due))
+			continue
+		}
+		delay := at.Sub(e.due)
+		if delay > deliveryTime {
+			c.late++
+			c.longestDelay = max(c.longestDelay, delay)
+			t.Logf("%v was due at %s, and came at %s", e.event, clock(e.due), clock(at))
+		}
+		if delay > deliveryTime+e.mayDelay {
+			report("Late notification: %v by %s, but only %s is allowed", e.event, delay, e.mayDelay)
+		}
+	}
+	return c
+}
+
+func (r *trial) isFalse(n notification, expected []expectation) bool {
+	if n.Labels.Expect == "always" {
+		return n.Status == "resolved"
+	}
+	for _, e := range expected {
+		if e.event == n.event {
+			return n.at.Before(e.earliest)
+		}
+	}
+	for m := range r.stopped {
+		// Only this fault lasts long enough for a cluster to report the machine.
+		if r.quorumLost && n.Labels.Alertname == "MachineDown" && n.Labels.Instance == m.localInstance() {
+			return false
+		}
+	}
+	return n.Status == "firing"
+}
+
+// arrival returns when both the central Alertmanager and one at localhost had reported the event,
+// because either kind can be the only one that a user has.
+func (r *trial) arrival(e expectation, received []notification) (time.Time, bool) {
+	var central, local bool
+	for _, n := range received {
+		if n.event != e.event || n.at.Before(e.earliest) {
+			continue
+		}
+		if n.from == r.central.Addr {
+			central = true
+		} else {
+			local = true
+		}
+		if central && local {
+			return n.at, true
+		}
+	}
+	return time.Time{}, false
+}
+
+func (r *trial) expectations(t *testing.T) []expectation {
+	var expected []expectation
+	for _, interval := range groupIntervals {
+		for _, i := range incidents {
+			firing := event{Status: "firing"}
+			firing.Labels.Alertname = i.name
+			firing.Labels.Instance = causesJob.instances()[0]
+			firing.Labels.Every = interval.String()
+			resolved := event{Status: "resolved", Labels: firing.Labels}
+
+			cause := i.cause(r.faultAt)
+			// A scrape's timestamp precedes its request.
+			earliest := cause.start.Add(i.hold - reactionTime)
+			due := r.firstEvaluation(t, cause.start, interval).Add(i.hold)
+			expected = append(expected,
+				expectation{event: firing, earliest: earliest, due: due, mayDelay: r.allowedDelay(i, interval)},
+				expectation{event: resolved, earliest: cause.end, due: r.firstEvaluation(t, cause.end, interval)},
+			)
+		}
+	}
+	return expected
+}
+
+// allowedDelay returns how long the fault may delay an incident's alert in a rule group.
+func (d disruption) allowedDelay(i incident, interval time.Duration) time.Duration {
+	switch {
+	case d.quorumLost:
+		return islandAfter + interval
+	case len(d.stopped) == 0:
+		return 0
+	case i.begins < 0:
+		return d.detection + reactionTime // The alert is already pending, and keeps its start.
+	default:
+		return interval // A late sample can miss one evaluation.
+	}
+}
+
+// firstEvaluation returns when the schedules let a rule group see a change of a cause. For a pair,
+// that is the later of its servers.
+func (r *trial) firstEvaluation(t *testing.T, change time.Time, interval time.Duration) time.Time {
+	watchdog := fmt.Sprintf(`ALERTS{alertname="Watchdog",every=%q}`, interval)
+	var times []time.Time
+	for _, m := range r.replicas() {
+		scrapes := scheduleOf(m.up(t, causesJob.instances()[0]), causesJob.interval)
+		evaluations := scheduleOf(m.samples(t, watchdog), interval)
+		committed := scrapes.next(change).Add(reactionTime)
+		times = append(times, evaluations.next(committed))
+	}
+	return slices.MaxFunc(times, time.Time.Compare)
+}
