@@ -69,6 +69,9 @@ var groups = []group{
 		{name: "promql", packages: "test/conformance/promql", programs: serverWith(), load: core},
 		{name: "differential", packages: "test/conformance/differential", inMemory: true, seeded: true, load: core},
 	}},
+	{"test-hapair", "the same faults for a cluster and for an HA pair of Prometheus servers", []job{
+		{name: "hapair", packages: "test/conformance/hapair", programs: serverWith(framework.Stock), load: alone},
+	}},
 	{"test-faults", "network, clock and process faults", []job{
 		{name: "faults", packages: "test/robustness/fault", only: "TestNamespaces", programs: serverWith(framework.FaultServer), setup: judge, seeded: true, duration: "10m", load: core},
 		{name: "fault-scenarios", packages: "test/robustness/fault", except: "TestNamespaces", programs: serverWith(framework.FaultServer), setup: judge, runs: "20", load: core},
