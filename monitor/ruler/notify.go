@@ -63,7 +63,7 @@ func (r *Ruler) startNotifier(ctx context.Context, cfg *loadedConfig, reg *prome
 		feed: make(chan map[string][]*targetgroup.Group), mu: make(channelMutex, 1),
 		relay: &alertRelay{
 			peers: r.opts.Peers, term: cluster.TermOf(ctx), confirmLeader: r.confirmLeader,
-			requests: r.metrics.relayed, logger: logger, routes: map[string]route{},
+			requests: r.metrics.relayed, logger: logger, routes: map[string]route{}, startedAt: r.createdAt,
 		},
 	}
 	if withoutQuorum(ctx) {

@@ -40,6 +40,8 @@ const (
 	// degradedAfter is how long alerts must have been relayed before this node counts as degraded.
 	// The discovery of a healthy node can be a few seconds behind that of its peers.
 	degradedAfter = 10 * time.Second
+	// startupTime is how long the discovery, the DNS and the network of a new process or pod may lag.
+	startupTime = 30 * time.Second
 	// degradedFor is how long this node counts as degraded after its last relayed batch.
 	degradedFor = 5 * time.Minute
 
@@ -56,6 +58,7 @@ type alertRelay struct {
 	requests      *prometheus.CounterVec
 	logger        *slog.Logger
 	limiter       liblog.Limiter
+	startedAt     time.Time     // When this node started.
 	addedQueues   atomic.Uint64 // Counts the Alertmanagers that have appeared or returned.
 
 	mu     sync.Mutex       // Protects routes.
@@ -69,6 +72,7 @@ type route struct {
 	at            time.Time
 	triedDirectAt time.Time // When this node was last tried.
 	relayedSince  time.Time // Since when via has been a peer.
+	atStartup     bool      // Whether this node was last tried within startupTime.
 }
 
 // batch is one request to an Alertmanager.
@@ -231,8 +235,11 @@ func (r *alertRelay) record(b batch, last route, a attempt, triedDirect bool, er
 	if last.via == direct {
 		next.relayedSince = now
 	}
+	untried := b.sendDirect != nil && !triedDirect
+	next.atStartup = now.Sub(r.startedAt) < startupTime || last.atStartup && untried
 	r.setRoute(b.queue, next)
-	if isDetour(b.queue, a.via) && (a.via != last.via || triedDirect) && r.limiter.Allow(b.queue) {
+	isNews := a.via != last.via || triedDirect || last.atStartup
+	if next.showsFault(b.queue) && isNews && r.limiter.Allow(b.queue) {
 		reason := cmp.Or(errors.Join(errs...), errors.New("no response"))
 		if b.sendDirect == nil {
 			reason = errors.New("this node has not discovered the Alertmanager")
@@ -242,8 +249,10 @@ func (r *alertRelay) record(b batch, last route, a attempt, triedDirect bool, er
 	}
 }
 
-// isDetour reports whether a peer has delivered alerts that a healthy node would send itself.
-func isDetour(queue, via string) bool { return via != direct && !isOnOtherMachine(queue) }
+// showsFault reports whether a peer has delivered alerts that a healthy node would send itself.
+func (r route) showsFault(queue string) bool {
+	return r.via != direct && !r.atStartup && !isOnOtherMachine(queue)
+}
 
 // setQueues sets the queues whose routes are recorded.
 func (r *alertRelay) setQueues(queues []string) {
@@ -276,7 +285,7 @@ func (r *alertRelay) health() health.Result {
 	defer r.mu.Unlock()
 	for _, queue := range slices.Sorted(maps.Keys(r.routes)) {
 		route := r.routes[queue]
-		if isDetour(queue, route.via) && time.Since(route.relayedSince) >= degradedAfter && time.Since(route.at) < degradedFor {
+		if route.showsFault(queue) && time.Since(route.relayedSince) >= degradedAfter && time.Since(route.at) < degradedFor {
 			return health.Degradedf("it sends alerts to %s through node %s; check its credentials, network and discovery",
 				strings.TrimPrefix(queue, relayScheme), route.via)
 		}

@@ -96,7 +96,7 @@ func startRelay(ctx context.Context, t *testing.T, configs ...string) *relayHarn
 		h.rulers = append(h.rulers, r)
 		h.reload(i, configs[i])
 	}
-	h.wait(10 * time.Second) // For discovery.
+	h.wait(startupTime)
 	var err error
 	h.notifier, err = h.rulers[0].startNotifier(cluster.WithTerm(ctx, 1), h.rulers[0].config.Load(), h.metrics)
 	require.NoError(t, err)
@@ -221,6 +221,19 @@ func TestFailedAlertsAreRelayed(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRelayAtStartupIsNoFault(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := startRelay(t.Context(), t, alerting("a"), alerting("a"))
+		h.notifier.relay.startedAt = time.Now()
+		h.respond(hang, "n1>a")
+		for _, want := range []health.State{health.Healthy, health.Healthy, health.Degraded} {
+			h.send("A")
+			h.wait(directRetryInterval * 2 / 3)
+			require.Equal(t, want, h.notifier.relay.health().State)
+		}
+	})
 }
 
 func TestRejectedAlertsAreNotRelayed(t *testing.T) {

@@ -103,6 +103,7 @@ type Ruler struct {
 	opts      Options
 	logger    *slog.Logger
 	metrics   *rulerMetrics
+	createdAt time.Time
 	discovery *alertmanagerDiscovery
 	agreement *agreed.Registry
 	stored    *storedLoader
@@ -135,7 +136,7 @@ func New(o Options) (*Ruler, error) {
 		o.LocalSource = o.Source
 	}
 	r := &Ruler{opts: o, agreement: agreed.Of(o.Peers), logger: o.Logger.With("component", "rules"), configured: make(chan struct{})}
-	r.applyMu = make(channelMutex, 1)
+	r.applyMu, r.createdAt = make(channelMutex, 1), time.Now()
 	r.stopping, r.stop = context.WithCancel(context.Background())
 	r.aborted, r.abort = context.WithCancel(context.Background())
 	r.metrics = newRulerMetrics(o.Registerer, func() bool { return r.current.Load() != nil })
