@@ -62,7 +62,7 @@ func (a *attempt) run() {
 	if a.isMakeUp {
 		s.schedule.makeUps.started.Inc()
 	}
-	if a.assigned.target != nil && s.reachability.isOnTrial(a.assigned.key) {
+	if a.assigned.target != nil && s.reachability.isOnTrial(a.assigned.key) && s.inventory.Load().hasAblePeer(a.assigned.key) {
 		a.isTrial, a.timeout = true, trialTimeout(l, s.lastDuration(l.Target, l.Interval))
 	} else if a.isMakeUp || time.Since(s.standing.get().lastContested) < 2*l.Timeout {
 		a.timeout += s.queueingTime(l)
@@ -130,6 +130,8 @@ func (a *attempt) conclude() {
 func (a *attempt) verdict(ctx context.Context) outcome {
 	s := a.scraper
 	switch {
+	case a.report.Duration > a.timeout && s.standing.get().lastPause.After(a.start):
+		return scrapeInterrupted // Even a success, because the pause has suspended the timeout.
 	case a.err == nil:
 		return scrapeStored
 	case errors.Is(a.err, context.Canceled) && a.loop.Pool.Err() != nil:

@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/pem"
 	"fmt"
+	"math/rand/v2"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -126,6 +127,23 @@ func TestBriefFailure(t *testing.T) {
 			c.requireSteady("n1", "n2", "n3")
 		})
 	}
+}
+
+func TestFlakyTargetsBlameNoNode(t *testing.T) {
+	runFakeNodes(t, ShardSpread, 4, func(c *fakeNodes) {
+		time.Sleep(30 * time.Second)
+		const intervals, steps = 100, 5
+		rng, total := rand.New(rand.NewPCG(1, 0)), 0
+		for range intervals * steps {
+			c.respond([]response{unavailable, blackhole, metricsPage}[min(rng.IntN(6), 2)], c.nodes...)
+			_, requests := c.observe(fakeInterval / steps)
+			total += requests
+			for _, n := range c.nodes {
+				require.Empty(c.t, n.scrapeHealth().Detail)
+			}
+		}
+		require.Equal(c.t, intervals*c.targets, total)
+	})
 }
 
 func TestTargetsReturnOnlyForOneNode(t *testing.T) {

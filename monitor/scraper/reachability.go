@@ -34,6 +34,8 @@ const (
 	trialBackoff = 2 * time.Minute
 	// faultMemory is how long a failed trial counts, in addition to three intervals.
 	faultMemory = 10 * time.Minute
+	// flakyIntervals is for how many intervals a job counts as unreliable after a sporadic failure.
+	flakyIntervals = 20
 )
 
 // mayDependOnNode reports whether another node might not get the same scrape error. That is true of
@@ -86,6 +88,7 @@ type failure struct {
 	served    bool      // Whether another node has succeeded since.
 	wasDown   bool      // Whether all nodes have failed since.
 	suspect   bool      // Whether this node may be the cause.
+	sporadic  bool      // Whether it looks like a fault of this target alone.
 	onTrial   bool
 }
 
@@ -93,6 +96,7 @@ type failure struct {
 type failingJob struct {
 	lastReached time.Time // The start of the last scrape that reached one of its targets.
 	nextTrial   time.Time
+	flakyUntil  time.Time
 	repaired    bool      // Whether a trial has just succeeded.
 	faultyUntil time.Time // Set if a trial has failed in an interval in which another node succeeded.
 }
@@ -168,7 +172,7 @@ func (r *reachability) review(e evidence) {
 			delete(r.failures, key)
 		}
 	}
-	maps.DeleteFunc(r.jobs, func(name string, _ *failingJob) bool { return byJob[name] == nil })
+	maps.DeleteFunc(r.jobs, func(name string, j *failingJob) bool { return byJob[name] == nil && time.Now().After(j.flakyUntil) })
 	for name, job := range r.jobs {
 		job.findSuspects(byJob[name])
 		if e.allowTrials {
@@ -214,16 +218,21 @@ func (f *failure) review(key uint64, job *failingJob, e evidence) bool {
 
 // findSuspects marks the failures that are worth a trial. A timeout or a server error is usually the
 // target's own, and a failed trial would then cost a struggling exporter a second request. Those count
-// only if they have hit several targets, and this node has reached none since.
+// only if they have hit several targets of a job that was reliable, and this node has reached none since.
 func (j *failingJob) findSuspects(failures []*failure) {
 	var recent int
 	for _, f := range failures {
-		if f.served && f.at.After(j.lastReached) {
+		unexplained := !f.suspect && !wasTurnedAway(f.err)
+		ownError := strings.HasPrefix(f.err.Error(), "server returned HTTP status 500")
+		if unexplained && !f.sporadic && (ownError || j.lastReached.After(f.at)) {
+			f.sporadic, j.flakyUntil = true, time.Now().Add(flakyIntervals*f.interval)
+		}
+		if f.served && !f.sporadic {
 			recent++
 		}
 	}
 	for _, f := range failures {
-		lostJob := recent > 1 && f.at.After(j.lastReached)
+		lostJob := recent > 1 && !f.sporadic && time.Now().After(j.flakyUntil)
 		f.suspect = f.suspect || f.served && (lostJob || wasTurnedAway(f.err))
 	}
 }

@@ -133,6 +133,10 @@ func (s *assignment) able(nodes []string, key uint64) []string {
 	})
 }
 
+func (s *assignment) hasAblePeer(key uint64) bool {
+	return len(s.able(without(s.members, s.self), key)) > 0
+}
+
 // localOwner returns the node that scrapes a local target, given the nodes on its machine. If none
 // of them scrapes, it returns a node on another machine and down is true. That node can only report
 // the target as down.
