@@ -54,7 +54,7 @@ var groups = []group{
 	}},
 	{"test-e2e", "features on real nodes", []job{
 		{name: "alerts", packages: "test/e2e/alerts", programs: serverWith(), duration: "5m", parallel: 4, load: 30},
-		{name: "restart", packages: "test/e2e/restart", programs: serverWith(), parallel: 2, load: 30},
+		{name: "restart", packages: "test/e2e/restart", programs: serverWith(), parallel: 2, load: alone},
 		{name: "pairs", packages: "test/e2e/pairs", programs: serverWith(framework.Stock), seeded: true, duration: "5m", env: []string{"DEUCALION_PAIRS_INTERVAL=2s"}, load: 60},
 		{name: "history", packages: "test/e2e/history", programs: serverWith(framework.Stock, framework.Thanos), load: 50},
 		{name: "rules", packages: "test/e2e/rules", programs: serverWith(), load: 40},
