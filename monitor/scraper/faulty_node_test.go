@@ -238,7 +238,8 @@ func TestFailedScrapePool(t *testing.T) {
 	server.Close()
 	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
 	dir := t.TempDir()
-	runFakeNodes(t, ShardSpread, 12, func(c *fakeNodes) {
+	runFakeNodes(t, ShardSpread, -1, func(c *fakeNodes) {
+		c.targets = 12
 		for _, n := range c.nodes {
 			n.configure(c.targets, fmt.Sprintf("tls_config: {ca_file: %q},", filepath.Join(dir, n.ID())))
 		}
