@@ -10,7 +10,8 @@ import (
 const (
 	scripts    = "test/tools/scripts/"
 	simulation = "server/internal/simulation"
-	// storageScenarios divides the simulation between two cores.
+	// fleetScenarios and storageScenarios divide the simulation between two cores.
+	fleetScenarios   = "TestFleet.*|TestGrayFailures|TestFiveNode.*"
 	storageScenarios = "TestHistory|TestOwnership|TestRetention.*|TestBucket.*"
 	// models matches the model-based tests of package fsm, which take the most time with many seeds.
 	models = "TestTwin|TestTwinMarkers"
@@ -47,7 +48,8 @@ var groups = []group{
 		},
 	}},
 	{"test-simulation", "scenarios of a whole cluster in simulated time", []job{
-		simulated("scenarios", "", "TestLives|TestOutages|TestAgeing.*|"+storageScenarios),
+		simulated("scenarios", "", "TestLives|TestOutages|TestAgeing.*|"+fleetScenarios+"|"+storageScenarios),
+		simulated("fleet-scenarios", fleetScenarios, ""),
 		simulated("storage-scenarios", storageScenarios, ""),
 		simulated("lives", "TestLives|TestOutages", ""),
 		simulated("ageing", "TestAgeing.*", ""),
