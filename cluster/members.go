@@ -65,6 +65,9 @@ func (n *Node) isUnreachable() bool {
 // Alive reports whether member id is running, as far as this node knows.
 func (n *Node) Alive(id string) bool { return id == n.id || n.peers.Liveness(id).Alive() }
 
+// Exited reports whether the process of member id is known to have ended. A silent one may still run.
+func (n *Node) Exited(id string) bool { return id != n.id && n.peers.Liveness(id) == peers.Exited }
+
 // CrashedAt returns when this node last saw the process of member id exit without a graceful
 // shutdown, or the zero time. Silence and broken connections do not count. MembersChanged signals a
 // new result.

@@ -56,7 +56,7 @@ func (s *Scraper) scrapeHealth() health.Result {
 		return health.Degradedf("scrape pools failed to start (%.200s), such as %s; see the log of the node",
 			strings.Join(declined.failedPools, ", "), declined.cause)
 	case declined.unable > 0:
-		return health.Degradedf("cannot scrape %d targets that another node reaches, such as one of %s; "+
+		return health.Degradedf("cannot scrape targets that another node reaches (%d in all), such as one of %s; "+
 			"check credentials, certificates, proxy settings, DNS and firewall rules", declined.unable, declined.cause)
 	}
 	return health.OK()

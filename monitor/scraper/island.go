@@ -67,3 +67,12 @@ func (s *Scraper) hasLostJob(before bool) bool {
 	}
 	return before && s.inventory.Load().scraped == 0
 }
+
+// mayHaveRivals reports whether another voter may be scraping regardless of this node. partners are
+// the nodes with which it shares the targets.
+func (s *Scraper) mayHaveRivals(partners []string) bool {
+	c, ok := s.cluster.(interface{ Exited(id string) bool })
+	return ok && slices.ContainsFunc(s.agreement.View().Voters, func(id string) bool {
+		return id != s.cluster.ID() && !slices.Contains(partners, id) && !c.Exited(id)
+	})
+}

@@ -78,7 +78,7 @@ func (s *Scraper) currentAssignment() *assignment {
 	s.machines.update(now.machines, live)
 	isIsland, covered := s.islandRole(peers)
 	if isIsland {
-		s.standing.setRole(role{isIsland: true, independent: true, contested: true}, false)
+		s.standing.setRole(role{isIsland: true, independent: true, contested: s.mayHaveRivals(nil)}, false)
 		return s.assignAll(now, live)
 	}
 	members := s.currentMembers(live)
@@ -103,12 +103,15 @@ func (s *Scraper) currentAssignment() *assignment {
 	}
 	slices.Sort(now.members)
 	now.successors = without(now.members, outdated...)
-	voters := len(s.agreement.View().Voters)
-	majorityGone := 2*len(live) <= voters
+	majorityGone := 2*len(live) <= len(s.agreement.View().Voters)
+	partners := members
+	if majorityGone || !isMember {
+		partners = nil
+	}
 	mustProveCommits := !isMember && s.commits.failing(time.Now())
 	s.standing.setRole(role{
 		isMember: isMember, independent: majorityGone || mustProveCommits,
-		contested: voters > 1 && min(len(live), len(members)) < voters,
+		contested: s.mayHaveRivals(partners),
 	}, s.stopping.Load())
 	switch {
 	case majorityGone && takesShare:

@@ -18,6 +18,9 @@ const (
 	minPause = 3 * time.Second
 	// settleTime is how long a node needs to learn what has happened while it was paused or cut off.
 	settleTime = time.Second
+	// maxContestTime is how long a silent node counts as a possible island. Its machine may be off for
+	// days, and the longer timeouts would hide targets that have become too slow.
+	maxContestTime = 5 * time.Minute
 )
 
 // standing describes how far this node can trust its own view of the targets.
@@ -28,7 +31,7 @@ type standing struct {
 	epochStart time.Time
 
 	role
-	lastContested time.Time // When role.contested was last true.
+	lastContested time.Time // When role.contested was last true, within maxContestTime.
 	lastLag       time.Time // When the node last lacked CPU time.
 	lastPause     time.Time // When the last pause of the process ended.
 }
@@ -39,7 +42,7 @@ type role struct {
 	isIsland bool
 	// independent is true if it scrapes regardless of its peers, and they regardless of it.
 	independent bool
-	contested   bool // Whether any node may be independent.
+	contested   bool // See mayHaveRivals.
 }
 
 // standingTracker keeps the standing of this node. Safe for concurrent use.
@@ -47,6 +50,8 @@ type standingTracker struct {
 	mu      sync.Mutex // Protects the fields below.
 	current standing
 	pulse   time.Time // The last call of get.
+
+	contestedSince time.Time
 }
 
 // get returns the current standing. It must be called at least once per pulseInterval. Every call
@@ -91,7 +96,10 @@ func (t *standingTracker) setRole(r role, stopping bool) {
 	if removed || returned {
 		t.startEpoch()
 	}
-	if r.contested {
+	if !t.current.contested {
+		t.contestedSince = time.Now()
+	}
+	if r.contested && time.Since(t.contestedSince) < maxContestTime {
 		t.current.lastContested = time.Now()
 	}
 	t.current.role = r

@@ -62,6 +62,27 @@ func TestFleet(t *testing.T) {
 	})
 }
 
+// A node that has exited sends no requests, so it is no reason to wait longer for a target.
+func TestFleetTimeoutsWhileNodeIsDown(t *testing.T) {
+	inWorld(t, 1, 1, func(w *world) {
+		defer w.startFleet(fleetJobs)()
+		w.config = "global: {}"
+		w.startCluster()
+		defer w.stopAll()
+		time.Sleep(40 * time.Second)
+		w.machines[0].kill(false)
+		time.Sleep(20 * time.Second)
+		f := w.fleet
+		f.mu.Lock()
+		f.exporters["serial/0"].takes = 12 * time.Second
+		f.mu.Unlock()
+		time.Sleep(3 * scrapeInterval)
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		require.NotEmpty(w, f.alerts[fleetAlert{"Down", "serial/0", ""}])
+	})
+}
+
 // All targets follow each transfer of the leadership, which is no fault.
 func TestFleetFollowsLeader(t *testing.T) {
 	inWorld(t, 1, 0, func(w *world) {
