@@ -69,7 +69,7 @@ func peersWhere(members []cluster.Member, matches func(nodeStatus) bool) (peers 
 // BackfillPending reports whether this node or a reachable peer has scraped in island mode and has
 // not yet backfilled those samples.
 //
-// Deprecated: It served make-up scrapes, which no longer exist.
+// Deprecated: The scraper asks its peers for their last scrapes instead.
 func (i *Island) BackfillPending() bool {
 	return i.store.Load() != nil || slices.ContainsFunc(i.opts.Cluster.Members(), func(m cluster.Member) bool {
 		return statusAttribute.Get(m).Value.Store

@@ -24,7 +24,7 @@ import (
 )
 
 // withBodySizeLimit returns a copy of job that has a body_size_limit. The memory policy normally stops
-// a response much earlier, but it does not apply to probes or to a node without a memory limit.
+// a response much earlier, but it does not apply to a node without a memory limit.
 func withBodySizeLimit(job config.ScrapeConfig) *config.ScrapeConfig {
 	if job.BodySizeLimit <= 0 {
 		job.BodySizeLimit = units.Base2Bytes(memory.DefaultScrapeBodyBytes())
