@@ -42,6 +42,8 @@ type scheduledTarget struct {
 	epoch   uint64    // The epoch in which this node acquired the target, or 0.
 	nextAsk time.Time // When to ask the peers again.
 	done    time.Time // The start of the latest interval that needs no further request.
+	// yielded is true if a peer may have acquired the target since this node last asked.
+	yielded bool
 	missed  *missedScrape
 	last    scrapeStatus // Of this node's latest scrape.
 }
@@ -101,7 +103,7 @@ func (t *scheduledTarget) setLoop(l *loop, inv *inventory) {
 	case l == nil:
 		t.epoch, t.missed, t.forgetAt = 0, nil, now.Add(2*t.loop.Interval)
 	case t.loop == nil:
-		t.since, t.nextAsk = now, now
+		t.since, t.nextAsk, t.yielded = now, now, true
 	case l.Interval != t.loop.Interval || l.Offset != t.loop.Offset:
 		t.done = l.due(now) // As in Prometheus, a new schedule begins with its next interval.
 	}

@@ -71,6 +71,7 @@ func (s *schedule) answer(q takeoverQuery) takeoverReport {
 	unreliable := own.independent || !own.isMember && s.cannotCommit()
 	// Of two nodes that ask each other at once, one must go first.
 	goesFirst := own.isMember && s.cluster.ID() < q.Node
+	yields := !own.independent && q.Node < s.cluster.ID()
 	report := takeoverReport{}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -85,6 +86,7 @@ func (s *schedule) answer(q takeoverQuery) takeoverReport {
 		if unreliable && !status.onIsland && status.State == scrapeRunning {
 			status.State = scrapeInterrupted
 		}
+		t.yielded = t.yielded || yields && !status.Holds
 		report[key] = status
 	}
 	return report
@@ -99,10 +101,13 @@ func (s *schedule) runTakeovers() {
 		case <-s.ask:
 		}
 		cluster.Sleep(s.ctx, settleTime-time.Since(s.standing.get().lastPause))
-		poll := takeoverPoll{standing: s.standing.get(), start: time.Now()}
+		poll := takeoverPoll{standing: s.standing.get()}
 		s.mu.Lock()
 		targets := slices.Collect(maps.Keys(s.asking))
 		s.asking = map[*scheduledTarget]bool{}
+		for _, t := range targets {
+			t.yielded = false
+		}
 		s.mu.Unlock()
 		if len(targets) > 0 && !poll.independent {
 			poll.reports, poll.incomplete = s.askPeers(targets)
@@ -116,7 +121,6 @@ func (s *schedule) runTakeovers() {
 // takeoverPoll holds the responses to one takeoverQuery.
 type takeoverPoll struct {
 	standing
-	start   time.Time
 	reports []takeoverReport
 	// incomplete is true if a scraping node has not responded, or runs version 0.5.0 or older.
 	incomplete bool
@@ -181,7 +185,7 @@ func (s *schedule) acquire(t *scheduledTarget, poll takeoverPoll) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l := t.loop
-	if l == nil || t.epoch == poll.epoch || t.since.After(poll.start) {
+	if l == nil || t.epoch == poll.epoch || t.yielded {
 		return
 	}
 	due := l.due(time.Now())

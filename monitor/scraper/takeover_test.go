@@ -12,6 +12,8 @@ import (
 
 	"github.com/prometheus/prometheus/config"
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
 func TestStopNeitherMissesNorRepeatsScrapes(t *testing.T) {
@@ -62,5 +64,18 @@ func TestPauseStartsEpoch(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		require.Equal(t, before+1, tracker.get().epoch)
 		require.Equal(t, before+1, tracker.get().epoch)
+	})
+}
+
+// n1 has answered n2 just before it got the target too, and asks before n2 has read that answer.
+func TestCrossingTakeovers(t *testing.T) {
+	runFakeNodes(t, ShardSpread, -1, func(c *fakeNodes) {
+		time.Sleep(10 * time.Second)
+		target := &scheduledTarget{key: 1, loop: &loop{ScrapeLoop: &prompatch.ScrapeLoop{Interval: time.Minute}}}
+		s := &schedule{Scraper: c.nodes[1].Scraper, byKey: map[uint64]*scheduledTarget{1: target}}
+		require.True(c.t, s.answer(takeoverQuery{"n3", []uint64{1}})[1].Holds)
+		require.False(c.t, s.answer(takeoverQuery{"n1", []uint64{1}})[1].Holds)
+		s.acquire(target, takeoverPoll{standing: s.standing.get()})
+		require.Zero(c.t, target.epoch)
 	})
 }
