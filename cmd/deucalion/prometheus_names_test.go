@@ -105,7 +105,7 @@ func TestPrometheusMixinMetrics(t *testing.T) {
 	port := freePort(t)
 	require.NoError(t, os.WriteFile(rules, []byte("groups: [{name: g, rules: [{alert: A, expr: vector(1)}]}]"), 0o600))
 	require.NoError(t, os.WriteFile(file, fmt.Appendf(nil, `
-global: {scrape_interval: 100ms, scrape_timeout: 100ms, evaluation_interval: 100ms}
+global: {scrape_interval: 1s, evaluation_interval: 1s}
 rule_files: [%[1]q]
 alerting: {alertmanagers: [{static_configs: [{targets: ["%[3]s"]}]}]}
 remote_write: [{url: "http://%[3]s"}]
