@@ -35,7 +35,9 @@ const (
 	// faultMemory is how long a failed trial counts, in addition to three intervals.
 	faultMemory = 10 * time.Minute
 	// flakyIntervals is for how many intervals a job counts as unreliable after a sporadic failure.
-	flakyIntervals = 20
+	flakyIntervals = 100
+	// massFailure is the number of consecutive failures that is suspicious even in such a job.
+	massFailure = 10
 )
 
 // mayDependOnNode reports whether another node might not get the same scrape error. That is true of
@@ -218,21 +220,22 @@ func (f *failure) review(key uint64, job *failingJob, e evidence) bool {
 
 // findSuspects marks the failures that are worth a trial. A timeout or a server error is usually the
 // target's own, and a failed trial would then cost a struggling exporter a second request. Those count
-// only if they have hit several targets of a job that was reliable, and this node has reached none since.
+// only if they have hit more targets than chance would, and this node has reached none since.
 func (j *failingJob) findSuspects(failures []*failure) {
-	var recent int
+	flaky, recent := time.Now().Before(j.flakyUntil), 0
 	for _, f := range failures {
-		unexplained := !f.suspect && !wasTurnedAway(f.err)
+		unexplained := !f.suspect && !f.wasDown && !wasTurnedAway(f.err)
 		ownError := strings.HasPrefix(f.err.Error(), "server returned HTTP status 500")
-		if unexplained && !f.sporadic && (ownError || j.lastReached.After(f.at)) {
+		if unexplained && !f.sporadic && (flaky || ownError || j.lastReached.After(f.at)) {
 			f.sporadic, j.flakyUntil = true, time.Now().Add(flakyIntervals*f.interval)
 		}
-		if f.served && !f.sporadic {
+		if f.served && f.at.After(j.lastReached) {
 			recent++
 		}
 	}
 	for _, f := range failures {
-		lostJob := recent > 1 && !f.sporadic && time.Now().After(j.flakyUntil)
+		beyondChance := recent >= massFailure || recent > 1 && !f.sporadic
+		lostJob := beyondChance && f.at.After(j.lastReached)
 		f.suspect = f.suspect || f.served && (lostJob || wasTurnedAway(f.err))
 	}
 }
