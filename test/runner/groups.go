@@ -129,8 +129,11 @@ var groups = []group{
 	{"test-race-storage", "unit tests of fsm and storage with the race detector", []job{
 		raceUnit("race-storage", "fsm/... storage/... -fsm/internal/hamodel", ""),
 	}},
+	{"test-race-server", "unit tests of cmd, server and monitor with the race detector", []job{
+		raceUnit("race-server", "cmd/... server/... monitor/...", ""),
+	}},
 	{"test-race-unit", "the other unit tests with the race detector", []job{
-		raceUnit("race-unit", "... -cluster -fsm/... -storage/... -test/...", ""),
+		raceUnit("race-unit", "... -cluster -fsm/... -storage/... -cmd/... -server/... -monitor/... -test/...", ""),
 	}},
 	{"test-memory", "loads that fit into 200 and 600 MiB, beside Prometheus", []job{memory("memory", "200,600", "85")}},
 	{"test-memory-overload", "loads that exceed 200 and 600 MiB", []job{memory("memory-overload", "200,600", "200")}},
