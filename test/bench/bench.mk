@@ -3,7 +3,7 @@
 
 # The benchmarks of docs/background/performance.md. The Makefile includes this file.
 
-.PHONY: bench bench-ageing bench-recording bench-failover bench-catchup bench-history
+.PHONY: bench bench-shapes bench-ageing bench-recording bench-failover bench-catchup bench-history
 
 # Builds bin/prometheus, the stock Prometheus of the release that we depend on.
 # Unlike the one in test/tools/stock, it has Prometheus's own versions of its dependencies.
@@ -12,7 +12,7 @@ STOCK      := GOBIN='$(CURDIR)/bin' $(GO) install -ldflags '-X $(INFO).Version=3
               $(PROMETHEUS)/cmd/prometheus@$$($(GO) list -m -f '{{.Version}}' $(PROMETHEUS))
 
 SCRAPE_TIME ?= 150m
-bench: build bench-ageing bench-recording ## compare with Prometheus and VictoriaMetrics; 90 minutes plus SCRAPE_TIME (150m)
+bench: build bench-ageing bench-recording ## compare with Prometheus and VictoriaMetrics; 4 hours plus SCRAPE_TIME (150m)
 	$(STOCK)
 	cd test/tools/victoria && $(GO) build -o ../../../bin/victoria-metrics github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
 	bin/deucalion-bench dashboards --stock=bin/prometheus --victoria=bin/victoria-metrics
@@ -22,12 +22,17 @@ bench: build bench-ageing bench-recording ## compare with Prometheus and Victori
 	bin/deucalion-bench backfill
 	$(GO) test -tags $(TAGS),remove_all_sd,e2e -timeout 0 -run '^$$' -bench WorstQuery -benchtime 1x ./test/conformance/differential
 	bin/deucalion-bench beside --stock=bin/prometheus --victoria=bin/victoria-metrics --duration=20s $(BENCH_FLAGS)
-	bin/deucalion-bench scrape --stock=bin/prometheus
+	bin/deucalion-bench shapes --stock=bin/prometheus $(SHAPE_FLAGS)
 	bin/deucalion-bench scrape --stock=bin/prometheus --targets=200 --churn=0.5 --duration=$(SCRAPE_TIME)
 	bin/deucalion-bench cardinality
 	bin/deucalion-bench failover
 	$(call THANOS,../../../bin/thanos)
 	bin/deucalion-bench shards
+
+# Only the scrape and rule workloads of "bench"; 160 minutes; SHAPE_FLAGS adds flags. Measuring disk writes needs root.
+bench-shapes: build
+	$(STOCK)
+	bin/deucalion-bench shapes --stock=bin/prometheus $(SHAPE_FLAGS)
 
 # Only the part of "bench" that measures churn, long histories and label calls.
 bench-ageing: build

@@ -2,7 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package bench is a remote write load generator. It reports throughput and latency, and the CPU
-// time, memory (both from /proc) and disk usage of each server process.
+// time, memory and disk usage of each server process.
 //
 // The generator shares a machine with the servers, so it must use little CPU. It encodes each
 // request as protobuf once, and only patches in new values and timestamps before compressing and

@@ -4,89 +4,50 @@
 package bench
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
 	"os"
-	"strconv"
 	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
-
-// errProc is returned when a file in /proc does not have the format documented in proc(5).
-var errProc = errors.New("unexpected format")
-
-// ticks is USER_HZ, the unit of CPU times in /proc. It is 100 on every Linux platform that Go
-// supports.
-const ticks = 100
 
 // Usage is the resource usage of a process since it started.
 type Usage struct {
-	CPU  time.Duration // User plus system time.
-	RSS  int64         // Current resident memory, in bytes.
-	Peak int64         // Peak resident memory, in bytes.
+	CPU       time.Duration // User plus system time.
+	RSS       int64         // Current resident memory, in bytes.
+	Anonymous int64         // The part of RSS that no file backs, so the kernel cannot drop it.
+	Peak      int64         // Peak resident memory, in bytes.
 }
 
-// ReadUsage reads the usage of a process from /proc.
+// ReadUsage reads the usage of a process on Linux.
 func ReadUsage(pid int) (Usage, error) {
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	path := fmt.Sprintf("/proc/%d/status", pid)
+	status, err := os.ReadFile(path)
 	if err != nil {
 		return Usage{}, err
-	}
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	if err != nil {
-		return Usage{}, err
-	}
-	u, err := parseUsage(stat, status)
-	if err != nil {
-		return Usage{}, fmt.Errorf("/proc/%d: %w", pid, err)
-	}
-	return u, nil
-}
-
-// WrittenBytes returns the bytes that a process has written to disk.
-func WrittenBytes(pid int) (int64, error) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
-	if err != nil {
-		return 0, err
-	}
-	for line := range strings.Lines(string(text)) {
-		if number, ok := strings.CutPrefix(line, "write_bytes:"); ok {
-			return strconv.ParseInt(strings.TrimSpace(number), 10, 64)
-		}
-	}
-	return 0, fmt.Errorf("/proc/%d/io: %w", pid, errProc)
-}
-
-func parseUsage(stat, status []byte) (Usage, error) {
-	// The command name in parentheses may contain any character. User and system time are the 12th
-	// and 13th fields after it.
-	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
-	if len(fields) < 13 {
-		return Usage{}, fmt.Errorf("stat %q: %w", stat, errProc)
 	}
 	var u Usage
-	for _, f := range fields[11:13] {
-		n, err := strconv.ParseInt(string(f), 10, 64)
-		if err != nil {
-			return Usage{}, err
-		}
-		u.CPU += time.Duration(n) * (time.Second / ticks)
-	}
+	fields := map[string]*int64{"VmRSS": &u.RSS, "RssAnon": &u.Anonymous, "VmHWM": &u.Peak}
 	for line := range strings.Lines(string(status)) {
-		name, rest, _ := strings.Cut(line, ":")
-		if name != "VmRSS" && name != "VmHWM" {
+		name, kib, _ := strings.Cut(line, ":")
+		field := fields[name]
+		if field == nil {
 			continue
 		}
-		kib, err := strconv.ParseInt(strings.TrimSpace(strings.TrimSuffix(strings.TrimSpace(rest), "kB")), 10, 64)
-		if err != nil {
-			return Usage{}, err
+		if _, err := fmt.Sscan(kib, field); err != nil {
+			return Usage{}, fmt.Errorf("%s in %s: %w", name, path, err)
 		}
-		if name == "VmRSS" {
-			u.RSS = kib << 10
-		} else {
-			u.Peak = kib << 10
-		}
+		*field <<= 10
 	}
-	return u, nil
+	u.CPU, err = CPUTime(pid)
+	return u, err
+}
+
+// CPUTime returns the CPU time of a process on Linux. /proc has it only in steps of 10 ms.
+func CPUTime(pid int) (time.Duration, error) {
+	clock := int32(^pid<<3 | 2) // As returned by clock_getcpuclockid(3).
+	var t unix.Timespec
+	err := unix.ClockGettime(clock, &t)
+	return time.Duration(t.Nano()), err
 }

@@ -63,12 +63,14 @@ func compareCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 // besideCommand registers the "beside" command, which runs the full benchmark suite.
 func besideCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 	var baseline string
+	var writesOnly bool
 	cmd, run := comparison(app, "beside", "Compare writes, queries, memory and restart time with a stock Prometheus, and print one table.",
 		func(ctx context.Context, o compare.Options) error {
-			o.Baseline = baseline
+			o.Baseline, o.WritesOnly = baseline, writesOnly
 			return compare.RunSuite(ctx, o)
 		})
 	cmd.Flag("baseline", "Path of another deucalion binary to compare with, in place of Prometheus and VictoriaMetrics.").ExistingFileVar(&baseline)
+	cmd.Flag("writes-only", "Measure only remote write.").BoolVar(&writesOnly)
 	return cmd, run
 }
 
@@ -93,22 +95,6 @@ func comparison(app *kingpin.Application, name, help string, run func(context.Co
 	}
 }
 
-// scrapeCommand registers the "scrape" command, which measures the cost of scraping and rules.
-func scrapeCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
-	cmd := app.Command("scrape", "Compare the cost of three nodes with that of one stock Prometheus, while they scrape the same targets and evaluate the same rules.")
-	var o compare.ScrapeOptions
-	cmd.Flag("targets", "Number of targets. Can be repeated to measure several sizes. 0 measures idle servers.").Default("0", "200", "1000").IntsVar(&o.Targets)
-	cmd.Flag("series", "Number of series per target.").Default("1000").IntVar(&o.Series)
-	cmd.Flag("churn", "Share of the targets that is replaced per hour.").Default("0").Float64Var(&o.Churn)
-	cmd.Flag("rule-groups", "Number of groups of 7 rules.").Default("20").IntVar(&o.RuleGroups)
-	cmd.Flag("duration", "Duration of each measurement, after a warm-up.").Default("3m").DurationVar(&o.Duration)
-	cmd.Flag("stock", "Path of the stock prometheus binary.").Default("prometheus").StringVar(&o.Stock)
-	w := addServerFlags(cmd)
-	return cmd, func(ctx context.Context, out io.Writer) error {
-		return w.run(&o.Options, out, func() error { return compare.Scrape(ctx, o) })
-	}
-}
-
 // failoverCommand registers the "failover" command, which measures the loss of the leader.
 func failoverCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 	cmd := app.Command("failover", "Kill and pause the leader of three nodes, and report the time to the next write, lost scrapes and failed reads.")
@@ -122,7 +108,7 @@ func failoverCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 
 // dashboardsCommand registers the "dashboards" command, which measures typical range queries.
 func dashboardsCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
-	cmd := app.Command("dashboards", "Compare the latency of dashboard queries on one node, a stock Prometheus and VictoriaMetrics.")
+	cmd := app.Command("dashboards", "Compare the latency and CPU time of dashboard queries on one node, a stock Prometheus and VictoriaMetrics.")
 	var o compare.DashboardOptions
 	cmd.Flag("instances", "Number of instances, each with 100 series.").Default("100").IntVar(&o.Instances)
 	cmd.Flag("range", "Time range of the data, and of the longer queries. At least 2h.").Default("12h").DurationVar(&o.Range)

@@ -16,7 +16,7 @@ import (
 func refreshCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 	cmd := app.Command("refresh", "Compare the CPU time of small dashboard panels and remote reads on one node, a stock Prometheus and VictoriaMetrics.")
 	var o compare.RefreshOptions
-	cmd.Flag("repeat", "Number of refreshes after a warm-up. Use an even number, because the 24 h graphs move every second time.").Default("8").IntVar(&o.Rounds)
+	cmd.Flag("repeat", "Number of refreshes after the first load. Use an even number, because the 24 h graphs move every second time.").Default("8").IntVar(&o.Rounds)
 	cmd.Flag("keep-alive", "Reuse connections, as Grafana does.").BoolVar(&o.KeepAlive)
 	cmd.Flag("gzip", "Request compressed responses, as Grafana does.").BoolVar(&o.Gzip)
 	cmd.Flag("stock", "Path of the stock prometheus binary.").Default("prometheus").StringVar(&o.Stock)

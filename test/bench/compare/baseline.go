@@ -27,6 +27,8 @@ func (b *suite) writesAgainstBaseline(ctx context.Context, round int) error {
 		{"through a follower", false, func(*bench.Options) {}},
 		{"batches of 100 samples", true, func(l *bench.Options) { l.Batch = 100 }},
 		{"200,000 series", true, func(l *bench.Options) { l.Series = 200_000 }},
+		{pacedName, true, paced},
+		{pacedSmallName, true, pacedSmall},
 	} {
 		var runs [2]*run
 		both, ctx := errgroup.WithContext(ctx)

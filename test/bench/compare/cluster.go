@@ -5,8 +5,11 @@ package compare
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"os"
 
+	"github.com/deucaliondb/deucalion/test/bench"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
@@ -101,4 +104,21 @@ func fetchMetrics(ctx context.Context, n *local.Server) (client.Metrics, error) 
 	c := n.Client()
 	defer c.Close()
 	return c.Metrics(ctx)
+}
+
+func readUsages(servers []*local.Server) (all []bench.Usage, _ error) {
+	for _, s := range servers {
+		u, err := bench.ReadUsage(s.PID())
+		if err != nil {
+			return nil, withLog(err, s)
+		}
+		all = append(all, u)
+	}
+	return all, nil
+}
+
+// withLog adds the end of a server's log to err, because the log is removed after the run.
+func withLog(err error, s *local.Server) error {
+	log, errLog := os.ReadFile(s.Log)
+	return errors.Join(fmt.Errorf("%w; the log of %s ends with:\n%s", err, s.Name, log[max(0, len(log)-4096):]), errLog)
 }

@@ -32,6 +32,8 @@ type Options struct {
 	Flags    []string      // Extra flags for each node.
 	Load     bench.Options // The load to send. Its URLs are set for each run.
 
+	WritesOnly bool // Makes RunSuite stop after the remote write loads.
+
 	// Profiles is the directory for the CPU profiles of all processes in the last round. If empty,
 	// profiling and its overhead are disabled.
 	Profiles string

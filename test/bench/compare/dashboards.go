@@ -42,8 +42,9 @@ var dashboardQueries = []struct{ name, expr string }{
 	{"join", `memory_bytes / on (instance) group_left sum by (instance) (memory_bytes)`},
 }
 
-// Dashboards prints the latency of typical range queries on one node, a stock Prometheus and, if
-// configured, a VictoriaMetrics. First evaluations and refreshes have a table each.
+// Dashboards prints the latency and CPU time of typical range queries on one node, a stock
+// Prometheus and, if configured, a VictoriaMetrics. First evaluations and refreshes have a table
+// each. It fails if Deucalion and Prometheus disagree.
 func Dashboards(ctx context.Context, o DashboardOptions) error {
 	if o.Range < 2*time.Hour || o.Instances < 1 || o.Rounds < 1 {
 		return fmt.Errorf("%w: the range must be at least 2h, and instances and repeat must be positive", bench.ErrOptions)
@@ -124,50 +125,101 @@ func writeDashboardData(ctx context.Context, s *local.Server, o DashboardOptions
 	return nil
 }
 
-// timeDashboards sends each query to the servers in turn. The first server is Deucalion. With
-// refresh, each round moves the range by one step, and the servers may use their result caches.
+// timeDashboards prints one table. With refresh, each round moves the range by one step, and the
+// servers may use their result caches. CPU time is shown beside latency, because Deucalion and
+// VictoriaMetrics use several cores for one query, which shortens it only on an idle machine.
 func timeDashboards(ctx context.Context, o DashboardOptions, servers []*local.Server, end time.Time, refresh bool) error {
-	title, send := "first evaluation", get
-	if refresh { // Compression would take longer than most of these queries.
-		title, send = "refresh", func(ctx context.Context, url string) error { return fetch(ctx, url, "identity") }
+	title := "first evaluation"
+	if refresh {
+		title = "refresh"
 	}
-	names := productNames[:len(servers)]
 	fmt.Fprintf(o.Out, "\n%-36s", fmt.Sprintf("%s (ms), median of %d", title, o.Rounds))
-	for _, name := range names {
-		fmt.Fprintf(o.Out, "%16s", name)
+	for _, name := range productNames[:len(servers)] {
+		fmt.Fprintf(o.Out, "%16s%8s", name, "CPU")
 	}
-	logSums := make([]float64, len(servers))
+	logSums := make([]struct{ latency, cpu float64 }, len(servers))
 	for _, span := range []time.Duration{time.Hour, o.Range - 10*time.Minute} {
 		step := max(15*time.Second, (span / 700).Truncate(dashboardInterval))
 		for _, q := range dashboardQueries {
-			took := make([][]float64, len(servers))
-			for round := range o.Rounds {
+			rounds := make([]url.Values, o.Rounds)
+			for round := range rounds {
 				last := end
 				if refresh {
 					last = end.Truncate(step).Add(time.Duration(round+1-o.Rounds) * step)
 				}
-				params := url.Values{
+				rounds[round] = url.Values{
 					"query": {q.expr}, "start": {fmt.Sprint(last.Add(-span).Unix())}, "end": {fmt.Sprint(last.Unix())}, "step": {fmt.Sprint(step.Seconds())},
 				}
-				for _, i := range rand.Perm(len(servers)) {
-					s, start := servers[i], time.Now()
-					if err := send(ctx, "http://"+s.Addr+"/api/v1/query_range?"+params.Encode()); err != nil {
-						return fmt.Errorf("%s on %s: %w", q.name, names[i], err)
-					}
-					took[i] = append(took[i], time.Since(start).Seconds()*1000)
-				}
+			}
+			latency, cpu, err := timeRangeQueries(ctx, servers, rounds, refresh)
+			if err == nil {
+				err = checkRangeQuery(ctx, servers, rounds[len(rounds)-1], refresh)
+			}
+			if err != nil {
+				return fmt.Errorf("%s: %w", q.name, err)
 			}
 			fmt.Fprintf(o.Out, "\n%-36s", fmt.Sprintf("%s, %.0f h", q.name, span.Hours()))
 			for i := range servers {
-				fmt.Fprintf(o.Out, "%16.1f", median(took[i]))
-				logSums[i] += math.Log(median(took[0]) / median(took[i]))
+				fmt.Fprintf(o.Out, "%16.1f%8.1f", latency[i], cpu[i])
+				logSums[i].latency += math.Log(latency[deucalionIndex] / latency[i])
+				logSums[i].cpu += math.Log(cpu[deucalionIndex] / cpu[i])
 			}
 		}
 	}
 	fmt.Fprintf(o.Out, "\n%-36s", "Deucalion to it, geometric mean")
+	rows := float64(2 * len(dashboardQueries))
 	for _, sum := range logSums {
-		fmt.Fprintf(o.Out, "%16.2f", math.Exp(sum/float64(2*len(dashboardQueries))))
+		fmt.Fprintf(o.Out, "%16.2f%8.2f", math.Exp(sum.latency/rows), math.Exp(sum.cpu/rows))
 	}
-	fmt.Fprintln(o.Out)
+	fmt.Fprintln(o.Out, "\nAll results agree with Prometheus.")
 	return nil
+}
+
+// timeRangeQueries sends each query to the servers in turn, and returns their median latencies and
+// CPU times in milliseconds.
+func timeRangeQueries(ctx context.Context, servers []*local.Server, queries []url.Values, cached bool) (latency, cpu []float64, _ error) {
+	send := get
+	if cached { // Compression would take longer than most of these queries.
+		send = func(ctx context.Context, url string) error { return fetch(ctx, url, "identity") }
+	}
+	took, used := make([][]float64, len(servers)), make([][]float64, len(servers))
+	for _, params := range queries {
+		for _, i := range rand.Perm(len(servers)) {
+			d, err := cpuDuring(servers[i], func() error {
+				start := time.Now()
+				err := send(ctx, "http://"+servers[i].Addr+"/api/v1/query_range?"+params.Encode())
+				took[i] = append(took[i], time.Since(start).Seconds()*1000)
+				return err
+			})
+			if err != nil {
+				return nil, nil, fmt.Errorf("%s: %w", productNames[i], err)
+			}
+			used[i] = append(used[i], d.Seconds()*1000)
+		}
+	}
+	return values(took, median), values(used, median), nil
+}
+
+// checkRangeQuery returns an error unless all servers find data, and Deucalion agrees with
+// Prometheus. VictoriaMetrics computes other values.
+func checkRangeQuery(ctx context.Context, servers []*local.Server, params url.Values, cached bool) error {
+	if !cached {
+		params = bench.Uncached(params)
+	}
+	request := panelRequest{"query_range", params}
+	var bodies [][]byte
+	for i, s := range servers {
+		c := s.Client()
+		c.Header.Set("Accept-Encoding", "identity")
+		resp, err := request.send(ctx, c)
+		c.Close()
+		if err != nil {
+			return fmt.Errorf("%s: %w", productNames[i], err)
+		}
+		if !hasSeries(resp.Body) {
+			return fmt.Errorf("the result of %s is empty", productNames[i])
+		}
+		bodies = append(bodies, resp.Body)
+	}
+	return request.check(bodies[deucalionIndex], bodies[stockIndex])
 }

@@ -29,7 +29,8 @@ type HistogramOptions struct {
 }
 
 const (
-	histogramSamples = int(2 * time.Hour / scrapeInterval)
+	histogramInterval = 15 * time.Second
+	histogramSamples  = int(2 * time.Hour / histogramInterval)
 	// lateSample is the position of the sample that arrives last. Every query reads it.
 	lateSample      = histogramSamples * 5 / 8
 	histogramConfig = "storage: {tsdb: {out_of_order_time_window: 1d}}\n"
@@ -101,7 +102,7 @@ func growingHistograms(seed uint64, buckets int, end time.Time) []prompb.Histogr
 			h.PositiveBuckets, previous = append(h.PositiveBuckets, counts[b]-previous), counts[b]
 		}
 		h.Sum = 30 * float64(h.Count)
-		samples[i] = prompb.FromIntHistogram(end.Add(time.Duration(i+1-len(samples))*scrapeInterval).UnixMilli(), &h)
+		samples[i] = prompb.FromIntHistogram(end.Add(time.Duration(i+1-len(samples))*histogramInterval).UnixMilli(), &h)
 	}
 	return samples
 }
@@ -140,7 +141,7 @@ func timeHistograms(ctx context.Context, o HistogramOptions, servers pair, end t
 		for _, name := range histogramMetrics {
 			expr := fmt.Sprintf(query, name)
 			params := url.Values{
-				"query": {expr}, "start": {fmt.Sprint(end.Add(-time.Hour).Unix())}, "end": {fmt.Sprint(end.Unix())}, "step": {scrapeInterval.String()},
+				"query": {expr}, "start": {fmt.Sprint(end.Add(-time.Hour).Unix())}, "end": {fmt.Sprint(end.Unix())}, "step": {histogramInterval.String()},
 			}
 			var ms [len(servers)]float64
 			for i, s := range servers {

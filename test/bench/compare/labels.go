@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/prompb"
-	"golang.org/x/sys/unix"
 
+	"github.com/deucaliondb/deucalion/test/bench"
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
@@ -173,17 +173,9 @@ func (b labelBench) measure(ctx context.Context, path string) (theirs, ours floa
 
 // cpuDuring returns the CPU time that a server uses while f runs.
 func cpuDuring(s *local.Server, f func() error) (time.Duration, error) {
-	before, errBefore := exactCPU(s.PID())
+	before, errBefore := bench.CPUTime(s.PID())
 	err := f()
 	time.Sleep(time.Millisecond) // The clock lags while a thread of the server is still running.
-	after, errAfter := exactCPU(s.PID())
+	after, errAfter := bench.CPUTime(s.PID())
 	return after - before, errors.Join(errBefore, err, errAfter)
-}
-
-// exactCPU returns the CPU time of a process, which bench.ReadUsage has only in steps of 10 ms.
-func exactCPU(pid int) (time.Duration, error) {
-	clock := int32(^pid<<3 | 2) // As returned by clock_getcpuclockid(3).
-	var t unix.Timespec
-	err := unix.ClockGettime(clock, &t)
-	return time.Duration(t.Nano()), err
 }

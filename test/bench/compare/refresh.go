@@ -51,8 +51,9 @@ type refreshBench struct {
 	checked, identical int
 }
 
-// Refresh prints the CPU time of a refresh of many small dashboard panels, of the smallest instant
-// queries and of streamed remote reads. It fails if Deucalion and Prometheus disagree.
+// Refresh prints the CPU time of many small dashboard panels, of the smallest instant queries and
+// of streamed remote reads, for the first load and for refreshes. It fails if Deucalion and
+// Prometheus disagree.
 func Refresh(ctx context.Context, o RefreshOptions) error {
 	if o.Rounds < 1 {
 		return fmt.Errorf("%w: repeat must be positive", bench.ErrOptions)
@@ -99,7 +100,7 @@ func (b *refreshBench) ingest(ctx context.Context, now time.Time) error {
 }
 
 func (b *refreshBench) measureRound(ctx context.Context, now time.Time) (rows []cpuRow, _ error) {
-	total := cpuRow{"refresh of all dashboards", make([]float64, len(b.servers))}
+	total := cpuRow{"all dashboards", make([]float64, len(b.servers))}
 	for _, g := range dashboardPanels {
 		row, err := b.measurePanels(ctx, g, now)
 		if err != nil {
@@ -188,10 +189,14 @@ func (b *refreshBench) measure(name string, servers []*local.Server, send func(s
 }
 
 func (b *refreshBench) print(o RefreshOptions) {
-	rounds := b.rounds[1:] // The first round fills the caches.
 	fmt.Fprintf(o.Out, "\n%d series, keep-alive %t, gzip %t. All %d responses agree with Prometheus, %d byte for byte.\n",
 		b.fleet.seriesCount(), o.KeepAlive, o.Gzip, b.checked, b.identical)
-	fmt.Fprintf(o.Out, "%-30s%10s", fmt.Sprint("CPU ms, median of ", len(rounds)), productNames[deucalionIndex])
+	b.printRounds(o, "First load, with empty result caches", b.rounds[:1])
+	b.printRounds(o, "Refreshes, with warm result caches; Prometheus has none", b.rounds[1:])
+}
+
+func (b *refreshBench) printRounds(o RefreshOptions, title string, rounds [][]cpuRow) {
+	fmt.Fprintf(o.Out, "\n%s\n%-30s%10s", title, fmt.Sprint("CPU ms, median of ", len(rounds)), productNames[deucalionIndex])
 	for _, name := range productNames[stockIndex:len(b.servers)] {
 		fmt.Fprintf(o.Out, "%17s%20s", name, "ratio [min..max]")
 	}

@@ -50,6 +50,9 @@ func RunSuite(ctx context.Context, o Options) error {
 			return err
 		}
 	}
+	if o.WritesOnly {
+		return nil
+	}
 	fmt.Fprintln(o.Out, "the writes are measured; an interrupt prints the results so far")
 	for range o.Rounds {
 		// Repeated, because peak memory depends on GC timing.

@@ -13,6 +13,17 @@ import (
 	"github.com/deucaliondb/deucalion/test/bench"
 )
 
+// paced limits a load to a steady rate. Requests then rarely overlap, so they cannot share a disk
+// sync as they do at saturation.
+func paced(l *bench.Options) { l.Rate = 20_000 }
+
+func pacedSmall(l *bench.Options) { l.Rate, l.Batch = 5000, 100 }
+
+const (
+	pacedName      = "20,000 samples/s"
+	pacedSmallName = "5,000 samples/s in batches of 100"
+)
+
 // writes compares the CPU cost per sample under several loads, each on fresh servers.
 func (b *suite) writes(ctx context.Context, round int) error {
 	onLeader := func(ctx context.Context, o Options, dir string) (*run, error) { return runCluster(ctx, o, dir, true) }
@@ -34,6 +45,10 @@ func (b *suite) writes(ctx context.Context, round int) error {
 		{scenario{"ours, small", onLeader}, small},
 		{scenario{"stock, many", runStock}, many},
 		{scenario{"ours, many", onLeader}, many},
+		{scenario{"stock, paced", runStock}, paced},
+		{scenario{"ours, paced", onLeader}, paced},
+		{scenario{"stock, paced small", runStock}, pacedSmall},
+		{scenario{"ours, paced small", onLeader}, pacedSmall},
 	}
 	if b.Victoria != "" {
 		all = slices.Insert(all, 2, load{scenario{"victoria", runVictoria}, nil})
@@ -60,6 +75,8 @@ func (b *suite) writes(ctx context.Context, round int) error {
 	b.add(cost+"through a follower", runs["stock"].cpu(), runs["ours, follower"].cpu())
 	b.add(cost+"batches of 100 samples", runs["stock, small"].cpu(), runs["ours, small"].cpu())
 	b.add(cost+"200,000 series", runs["stock, many"].cpu(), runs["ours, many"].cpu())
+	b.add(cost+pacedName, runs["stock, paced"].cpu(), runs["ours, paced"].cpu())
+	b.add(cost+pacedSmallName, runs["stock, paced small"].cpu(), runs["ours, paced small"].cpu())
 	return nil
 }
 

@@ -27,6 +27,8 @@ type ClusterOptions struct {
 	Nodes int      // Number of nodes. 0 means three.
 	Hosts []Host   // One host per node. If nil, all nodes listen on loopback.
 	Flags []string // Extra flags for every node, appended to the generated ones.
+
+	NoAdminAPI bool // Omits --web.enable-admin-api.
 }
 
 // Host is a machine or network namespace with its own address. A node on it uses the default ports.
@@ -107,8 +109,10 @@ func (c *Cluster) node(o ClusterOptions, i int, all []addresses) (*Server, error
 		"--web.listen-address="+s.Addr,
 		"--cluster.listen-address="+all[i].cluster,
 		fmt.Sprintf("--cluster.bootstrap-expect=%d", min(o.Nodes, 3)),
-		"--web.enable-admin-api",
 	)
+	if !o.NoAdminAPI {
+		s.args = append(s.args, "--web.enable-admin-api")
+	}
 	if o.Hosts != nil { // Nodes on loopback need no cluster key.
 		key := filepath.Join(o.Dir, "cluster.key")
 		if err := os.WriteFile(key, []byte(testKey), 0o600); err != nil {

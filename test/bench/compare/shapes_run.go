@@ -1,0 +1,216 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package compare
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/deucaliondb/deucalion/internal/testkit/freeport"
+	"github.com/deucaliondb/deucalion/test/bench"
+	"github.com/deucaliondb/deucalion/test/bench/shapes"
+	"github.com/deucaliondb/deucalion/test/framework/local"
+)
+
+// usageInterval is the time between two readings of the memory usage.
+const usageInterval = 2 * time.Second
+
+// shapeRun is one run of a shape.
+type shapeRun struct {
+	opts  ShapeOptions
+	shape shapes.Shape
+	dir   string
+
+	sides    [2]side // Prometheus or the baseline, and the build under test.
+	began    time.Time
+	cleanups []func() error
+}
+
+// side is a stock Prometheus or a cluster.
+type side struct {
+	cluster  *local.Cluster   // Nil for Prometheus.
+	servers  []*meteredServer // The leader is the first.
+	receiver *shapes.Receiver
+	work     work
+}
+
+type meteredServer struct {
+	*local.Server
+	volume *bench.Volume // Nil if disk writes are not measured.
+	cost   serverCost
+}
+
+// start returns when all servers are ready. The caller must call close, even after an error.
+func (r *shapeRun) start(ctx context.Context) error {
+	r.cleanups = append(r.cleanups, func() error { return os.RemoveAll(r.dir) })
+	site, err := r.shape.Open(r.dir)
+	if err != nil {
+		return err
+	}
+	r.cleanups = append(r.cleanups, site.Close)
+	for i, bin := range []string{r.opts.Baseline, r.opts.Bin} {
+		if err := r.prepare(&r.sides[i], site, fmt.Sprint("side-", i), bin); err != nil {
+			return err
+		}
+	}
+	for _, s := range r.servers() {
+		if err := s.Start(); err != nil {
+			return err
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
+	defer cancel()
+	for _, s := range r.servers() {
+		if err := s.WaitReady(ctx); err != nil {
+			return withLog(err, s.Server)
+		}
+	}
+	return nil
+}
+
+// prepare sets up a stock Prometheus if bin is empty, and otherwise a cluster.
+func (r *shapeRun) prepare(s *side, site *shapes.Site, name, bin string) error {
+	config, receiver, err := site.Configure(name)
+	if err != nil {
+		return err
+	}
+	s.receiver = receiver
+	dir, flags := filepath.Join(r.dir, name), []string{"--config.file=" + config}
+	if bin == "" {
+		var ports freeport.Ports
+		r.cleanups = append(r.cleanups, func() error { ports.Release(); return nil })
+		stock, err := local.NewProgram(r.opts.Stock, r.dir, &ports, func(addr string) []string {
+			return append(flags, "--storage.tsdb.path="+dir, "--web.listen-address="+addr)
+		})
+		if err != nil {
+			return err
+		}
+		stock.Dir = dir
+		return r.addServers(s, stock)
+	}
+	s.cluster, err = local.NewCluster(local.ClusterOptions{Bin: bin, Dir: dir, NoAdminAPI: true, Flags: append(flags, r.opts.Flags...)})
+	if err != nil {
+		return err
+	}
+	r.cleanups = append(r.cleanups, s.cluster.Close)
+	return r.addServers(s, s.cluster.Nodes...)
+}
+
+func (r *shapeRun) addServers(to *side, servers ...*local.Server) (err error) {
+	for _, server := range servers {
+		s := &meteredServer{Server: server}
+		for i := range s.cost {
+			s.cost[i] = math.NaN()
+		}
+		if r.opts.volumes {
+			if s.volume, err = bench.MountVolume(s.Dir); err != nil {
+				return err
+			}
+			r.cleanups = append(r.cleanups, s.volume.Close)
+		}
+		r.cleanups = append(r.cleanups, s.Kill)
+		to.servers = append(to.servers, s)
+	}
+	return nil
+}
+
+func (r *shapeRun) close() (err error) {
+	for _, cleanup := range slices.Backward(r.cleanups) {
+		err = errors.Join(err, cleanup())
+	}
+	return err
+}
+
+func (r *shapeRun) servers() []*meteredServer {
+	return slices.Concat(r.sides[0].servers, r.sides[1].servers)
+}
+
+// measure waits for the warm-up, and then records the cost of each server.
+func (r *shapeRun) measure(ctx context.Context) error {
+	if err := sleep(ctx, r.opts.WarmUp); err != nil {
+		return err
+	}
+	for _, s := range r.sides {
+		leader, err := s.leader(ctx)
+		if err != nil {
+			return err
+		}
+		s.servers[0], s.servers[leader] = s.servers[leader], s.servers[0]
+	}
+	r.began = time.Now()
+	all, ctx := errgroup.WithContext(ctx)
+	for _, s := range r.servers() {
+		all.Go(func() error { return s.measure(ctx, r.opts.Duration) })
+	}
+	return all.Wait()
+}
+
+// leader returns the position of the current leader in s.servers.
+func (s *side) leader(ctx context.Context) (int, error) {
+	if s.cluster == nil {
+		return 0, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
+	defer cancel()
+	leader, err := s.cluster.Leader(ctx)
+	return slices.IndexFunc(s.servers, func(m *meteredServer) bool { return m.Server == leader }), err
+}
+
+func (s *meteredServer) measure(ctx context.Context, d time.Duration) error {
+	writtenBefore, flushesBefore, err := s.writes()
+	if err != nil {
+		return err
+	}
+	var history []bench.Usage
+	began := time.Now()
+	for {
+		u, err := bench.ReadUsage(s.PID())
+		if err != nil {
+			return withLog(err, s.Server)
+		}
+		history = append(history, u)
+		left := d - time.Since(began)
+		if left <= 0 {
+			break
+		}
+		if err := sleep(ctx, min(usageInterval, left)); err != nil {
+			return err
+		}
+	}
+	elapsed, last := time.Since(began), history[len(history)-1]
+	written, flushes, err := s.writes()
+	s.cost[cpuPercent] = 100 * (last.CPU - history[0].CPU).Seconds() / elapsed.Seconds()
+	s.cost[residentMiB] = median(values(history, func(u bench.Usage) float64 { return bench.MiB(u.RSS) }))
+	s.cost[anonymousMiB] = median(values(history, func(u bench.Usage) float64 { return bench.MiB(u.Anonymous) }))
+	s.cost[peakMiB] = bench.MiB(last.Peak)
+	s.cost[writtenMiBPerHour] = (written - writtenBefore) / (1 << 20) / elapsed.Hours()
+	s.cost[flushesPerSecond] = (flushes - flushesBefore) / elapsed.Seconds()
+	return err
+}
+
+func (s *meteredServer) writes() (written, flushes float64, err error) {
+	if s.volume == nil {
+		return math.NaN(), math.NaN(), nil
+	}
+	return s.volume.Writes()
+}
+
+func (r *shapeRun) result() shapeResult {
+	var sides [2]sideResult
+	for i, s := range r.sides {
+		sides[i].work = s.work
+		for _, server := range s.servers {
+			sides[i].costs = append(sides[i].costs, server.cost)
+		}
+	}
+	return shapeResult{title: r.shape.Title, other: sides[0], ours: sides[1]}
+}

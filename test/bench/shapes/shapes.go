@@ -1,0 +1,115 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package shapes defines scrape and rule workloads that resemble different installations, and
+// serves their exporters, Alertmanager and remote-write endpoint.
+package shapes
+
+import (
+	"fmt"
+	"math"
+	"time"
+)
+
+// Interval is the scrape and evaluation interval of all shapes.
+const Interval = 15 * time.Second
+
+// Shape is a workload.
+type Shape struct {
+	Name, Title string
+	// Weight is the rough CPU usage of Prometheus at scale 1, in percent of a core.
+	Weight int
+	// Saturates is true if the shape uses all CPU time, so that no other shape may run beside it.
+	Saturates   bool
+	RemoteWrite bool
+	// Recorded has selectors whose samples show that the rule groups were evaluated.
+	Recorded []string
+
+	jobs      int
+	targets   int // Per job.
+	dropped   int // Per job: further targets, which relabeling drops.
+	series    int // Per target.
+	exporter  exporterKind
+	churn     time.Duration // How often a target of the first job is replaced. 0 means never.
+	sharedDir bool          // Whether all discovery files are in one directory.
+	groups    []ruleGroup
+}
+
+// Targets returns the number of targets that are scraped.
+func (s Shape) Targets() int { return s.jobs * s.targets }
+
+// All returns the standard shapes. scale multiplies the number that is characteristic of each.
+func All(scale float64) []Shape {
+	n := func(size float64) int { return max(1, int(math.Round(size*scale))) }
+	plain := func(name, title string, weight, targets int) Shape {
+		return Shape{Name: name, Title: withNumbers(title, targets*1000), Weight: weight, jobs: 1, targets: targets, series: 1000}
+	}
+	small := plain("small", "%s series and 30 rules", 1, n(10))
+	small.groups, small.Recorded = objectiveGroups(5), []string{lastObjectiveRecord}
+	forward := plain("forward", "%s series sent to `remote_write`", 3, n(100))
+	forward.RemoteWrite = true
+	jobs := Shape{
+		Name: "jobs", Title: withNumbers("100 jobs and %s dropped targets", 100*n(100)), Weight: 5,
+		jobs: 100, targets: 4, dropped: n(100), series: 60, churn: 5 * time.Second,
+	}
+	// Each change makes every job read its file again, because file_sd watches the directory.
+	files := jobs
+	files.Name, files.Title = "files", jobs.Title+", with all discovery files in one directory"
+	files.sharedDir, files.Saturates = true, true
+	return []Shape{
+		idle(),
+		small,
+		plain("plain", "%s series, no rules", 4, n(200)),
+		plain("million", "%s series, no rules", 19, n(1000)),
+		{Name: "targets", Title: withNumbers("%s targets of 20 series", n(3000)), Weight: 14, jobs: 1, targets: n(3000), series: 20},
+		{
+			Name: "giant", Title: withNumbers("One target of %s series", n(150_000)), Weight: 4,
+			jobs: 1, targets: 1, series: n(150_000), exporter: podExporter,
+		},
+		jobs,
+		{
+			Name: "groups", Title: withNumbers("%s groups of 6 dependent rules", n(300)), Weight: 4,
+			jobs: 1, targets: objectiveHosts, series: 200, groups: objectiveGroups(n(300)), Recorded: []string{lastObjectiveRecord},
+		},
+		{
+			Name: "storm", Title: withNumbers("%s firing alerts", n(50)*firingRules*seriesPerMetric), Weight: 12,
+			jobs: 1, targets: n(50), series: 200, groups: firingGroups(), Recorded: []string{"ALERTS"},
+		},
+		forward,
+		Heavy(n(200), 1000, 20, 0.5),
+		files,
+	}
+}
+
+func idle() Shape { return Shape{Name: "idle", Title: "No targets or rules"} }
+
+// Heavy returns a shape with groups of seven rules that each read all targets. churn is the share
+// of the targets that is replaced per hour. Without targets, the shape has no rules either.
+func Heavy(targets, series, groups int, churn float64) Shape {
+	if targets == 0 {
+		return idle()
+	}
+	s := Shape{
+		Name: "heavy", Title: withNumbers("%s series and %s heavy rules", targets*series, 7*groups), Weight: 13,
+		jobs: 1, targets: targets, series: series, exporter: teamExporter,
+	}
+	s.groups, s.Recorded = heavyGroups(groups)
+	if churn > 0 {
+		s.Title += ", with churn"
+		s.churn = time.Duration(float64(time.Hour) / churn / float64(targets))
+	}
+	return s
+}
+
+// withNumbers formats numbers with thousands separators.
+func withNumbers(format string, numbers ...int) string {
+	var args []any
+	for _, n := range numbers {
+		text := fmt.Sprint(n)
+		for i := len(text) - 3; i > 0; i -= 3 {
+			text = text[:i] + "," + text[i:]
+		}
+		args = append(args, text)
+	}
+	return fmt.Sprintf(format, args...)
+}
