@@ -6,7 +6,10 @@ package prompatch
 import (
 	"context"
 	"fmt"
+	"maps"
 	"reflect"
+	"runtime"
+	"slices"
 	"sync"
 	"time"
 	"unsafe"
@@ -57,8 +60,16 @@ type IdleLoop struct {
 func SyncScrapeLoops(m *scrape.Manager, sets map[string][]*targetgroup.Group) (loops []IdleLoop, err error) {
 	defer recoverMismatch(&err)
 	manager := reflect.ValueOf(m).Elem()
-	exposeField(manager, "targetSets").Set(reflect.ValueOf(sets))
-	reloadTargets(m)
+	// The manager relabels each job in a goroutine of its own, and a hundred of them starve Raft.
+	batch := map[string][]*targetgroup.Group{}
+	exposeField(manager, "targetSets").Set(reflect.ValueOf(batch))
+	for jobs := range slices.Chunk(slices.Collect(maps.Keys(sets)), max(1, runtime.GOMAXPROCS(0)/2)) {
+		for _, job := range jobs {
+			batch[job] = sets[job]
+		}
+		reloadTargets(m)
+		clear(batch)
+	}
 	defer lockField(manager, "mtxScrape")()
 	for job, pool := range exposeField(manager, "scrapePools").Seq2() {
 		loops = appendLoops(loops, job.String(), pool.Elem())

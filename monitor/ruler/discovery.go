@@ -5,27 +5,37 @@ package ruler
 
 import (
 	"context"
-	"errors"
+	"log/slog"
 	"maps"
 	"net/http"
 	"reflect"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/discovery"
 	"github.com/prometheus/prometheus/discovery/targetgroup"
 
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/monitor/internal/sd"
 	"github.com/deucaliondb/deucalion/monitor/scraper"
 )
 
 // maxRelayURLs limits the size of alertmanagersAttr if discovery is misconfigured.
 const maxRelayURLs = 100
 
+// An update relabels all discovered targets, which can be all Pods of a Kubernetes cluster. The pause
+// after it is therefore a multiple of its duration.
+const (
+	discoveryPauseFactor = 20
+	maxDiscoveryPause    = 5 * time.Second
+)
+
 // alertmanagerDiscovery discovers Alertmanagers. It runs on every node, so that a new leader knows
 // them before its first alert fires, and so that followers can relay alerts.
 type alertmanagerDiscovery struct {
-	manager   *discovery.Manager
+	manager   *sd.Manager
 	transport http.RoundTripper // See Options.Transport.
 	cancel    context.CancelFunc
 	wg        sync.WaitGroup
@@ -34,6 +44,7 @@ type alertmanagerDiscovery struct {
 	entries   config.AlertmanagerConfigs
 	groups    map[string][]*targetgroup.Group // By the discovery key of the entry.
 	endpoints map[string]*endpoint            // Likewise.
+	sets      map[string]sd.Set               // Likewise. Nil while those of entries start.
 	byURL     map[string][]*endpoint          // The endpoints that have discovered each Alertmanager.
 	changed   chan struct{}                   // Closed and replaced when groups changes.
 }
@@ -41,22 +52,34 @@ type alertmanagerDiscovery struct {
 func startAlertmanagerDiscovery(o Options) (*alertmanagerDiscovery, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	a := &alertmanagerDiscovery{transport: o.Transport, cancel: cancel, changed: make(chan struct{})}
-	a.manager = discovery.NewManager(ctx, o.Logger.With("component", "discovery manager notify"), o.Registerer, o.SDMetrics,
-		discovery.Name("notify"), scraper.LimitDiscoveryResponses())
-	if a.manager == nil {
+	var err error
+	a.manager, err = sd.NewManager(ctx, sd.Options{Name: "notify", Logger: o.Logger, Registerer: o.Registerer, SDMetrics: o.SDMetrics},
+		scraper.LimitDiscoveryResponses())
+	if err != nil {
 		cancel()
-		return nil, errors.New("cannot register the metrics of Alertmanager discovery")
+		return nil, err
 	}
-	a.wg.Go(func() { _ = a.manager.Run() }) // Run only returns the context's error.
 	a.wg.Go(func() {
-		for groups := range a.manager.SyncCh() {
-			groups = scraper.DropOversizedLabels(groups, o.Logger)
-			a.mu.Lock()
-			a.setGroupsLocked(groups)
-			a.mu.Unlock()
-		}
+		a.manager.Run(func() {
+			start := time.Now()
+			a.readResults(o.Logger)
+			cluster.Sleep(ctx, min(discoveryPauseFactor*time.Since(start), maxDiscoveryPause))
+		})
 	})
 	return a, nil
+}
+
+func (a *alertmanagerDiscovery) readResults(logger *slog.Logger) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.sets == nil {
+		return
+	}
+	groups := map[string][]*targetgroup.Group{}
+	for key, set := range a.sets {
+		groups[key] = set.Groups()
+	}
+	a.setGroupsLocked(scraper.DropOversizedLabels(groups, logger))
 }
 
 func (a *alertmanagerDiscovery) setGroupsLocked(groups map[string][]*targetgroup.Group) {
@@ -121,7 +144,7 @@ func (a *alertmanagerDiscovery) applyConfig(c *config.Config) error {
 	}
 	a.mu.Lock()
 	groups := a.groupsForLocked(c.AlertingConfig.AlertmanagerConfigs)
-	a.entries, a.endpoints = c.AlertingConfig.AlertmanagerConfigs, endpoints
+	a.entries, a.endpoints, a.sets = c.AlertingConfig.AlertmanagerConfigs, endpoints, nil
 	a.setGroupsLocked(groups)
 	a.mu.Unlock()
 
@@ -129,5 +152,10 @@ func (a *alertmanagerDiscovery) applyConfig(c *config.Config) error {
 	for name, am := range c.AlertingConfig.AlertmanagerConfigs.ToMap() {
 		configs[name] = am.ServiceDiscoveryConfigs
 	}
-	return a.manager.ApplyConfig(configs)
+	sets, err := a.manager.ApplyConfig(configs)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.sets = sets
+	a.manager.Notify()
+	return err
 }

@@ -5,6 +5,8 @@ package scraper
 
 import (
 	"log/slog"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -25,9 +27,10 @@ type target struct {
 	own, group model.LabelSet // The discovered labels.
 	source     string         // Of its group, for the errors that the scrape manager logs.
 
-	key   uint64 // Determines the owner. See targetKey.
-	hash  uint64 // See targetHash. 0 if the target is dropped or invalid.
-	local bool   // Whether the target is machine-local. See local.go.
+	key     uint64 // Determines the owner. See targetKey.
+	hash    uint64 // See targetHash. 0 if the target is dropped or invalid.
+	local   bool   // Whether the target is machine-local. See local.go.
+	invalid bool
 
 	labelsHash uint64        // Includes the internal labels, as the scrape manager's deduplication does.
 	socket     bool          // Whether the target is scraped through a Unix socket.
@@ -38,9 +41,12 @@ type target struct {
 	endpoint   uint64 // The hash of the URL without its scheme and path.
 }
 
-type jobGroup struct {
-	job   string
-	group *targetgroup.Group
+// jobTargets holds the relabeled targets of a job. It is immutable.
+type jobTargets struct {
+	cfg        *config.ScrapeConfig
+	byGroup    [][]target // In the order of catalog.sets.
+	active     []*target  // Those that are neither dropped nor invalid.
+	hasInvalid bool
 }
 
 // catalog holds all discovered targets, including those of other nodes. Relabeling is expensive, so
@@ -49,28 +55,56 @@ type jobGroup struct {
 type catalog struct {
 	jobs       *jobConfigs
 	sets       targetSets             // Nil before the first configuration.
-	completeAt map[string][]time.Time // By job, mechanism.completeAt when sets was read.
-	relabeled  map[jobGroup][]target
+	completeAt map[string][]time.Time // By job, the completionTime of each mechanism when sets was read.
+	relabeled  map[string]*jobTargets
 	logger     *slog.Logger
 }
 
-// update replaces the discovered targets.
-func (c *catalog) update(sets targetSets) {
-	relabeled := make(map[jobGroup][]target, len(c.relabeled))
-	builder := labels.NewBuilder(labels.EmptyLabels())
+// update replaces the discovered targets, and reports whether any job has changed.
+func (c *catalog) update(sets targetSets) (changed bool) {
+	relabeled := make(map[string]*jobTargets, len(sets))
 	for job, groups := range sets {
-		for _, g := range groups {
-			targets, cached := c.relabeled[jobGroup{job, g}]
-			if !cached {
-				targets = c.relabelGroup(builder, (*c.jobs)[job].ScrapeConfig, g)
-			}
-			relabeled[jobGroup{job, g}] = targets
-		}
+		relabeled[job] = c.relabelJob((*c.jobs)[job].ScrapeConfig, groups)
 	}
+	changed = !maps.Equal(relabeled, c.relabeled)
 	c.sets, c.relabeled = sets, relabeled
+	return changed
 }
 
-func (c *catalog) relabelGroup(b *labels.Builder, cfg *config.ScrapeConfig, g *targetgroup.Group) (targets []target) {
+// relabelJob relabels those of groups that are not cached. Groups with invalid targets never are,
+// because alerts expect each update to raise prometheus_target_sync_failed_total.
+func (c *catalog) relabelJob(cfg *config.ScrapeConfig, groups []*targetgroup.Group) *jobTargets {
+	old, oldGroups := c.relabeled[cfg.JobName], c.sets[cfg.JobName]
+	cached := map[*targetgroup.Group][]target{}
+	if old != nil && old.cfg == cfg {
+		if !old.hasInvalid && slices.Equal(groups, oldGroups) {
+			return old
+		}
+		for i, g := range oldGroups {
+			cached[g] = old.byGroup[i]
+		}
+	}
+	next := &jobTargets{cfg: cfg, byGroup: make([][]target, 0, len(groups))}
+	builder := labels.NewBuilder(labels.EmptyLabels())
+	for _, g := range groups {
+		targets, found := cached[g]
+		if !found || slices.ContainsFunc(targets, func(t target) bool { return t.invalid }) {
+			targets = c.relabelGroup(builder, cfg, g)
+		}
+		next.byGroup = append(next.byGroup, targets)
+		for i := range targets {
+			next.hasInvalid = next.hasInvalid || targets[i].invalid
+			if targets[i].hash != 0 {
+				next.active = append(next.active, &targets[i])
+			}
+		}
+	}
+	return next
+}
+
+func (c *catalog) relabelGroup(b *labels.Builder, cfg *config.ScrapeConfig, g *targetgroup.Group) []target {
+	g = DropOversizedLabels(targetSets{cfg.JobName: {g}}, c.logger)[cfg.JobName][0]
+	targets := make([]target, 0, len(g.Targets))
 	for _, own := range g.Targets {
 		t, panicked := newTarget(b, cfg, own, g.Labels)
 		if panicked != nil {
@@ -97,7 +131,7 @@ func newTarget(b *labels.Builder, cfg *config.ScrapeConfig, own, group model.Lab
 	defer func() { panicked = recover() }() // The same panic would crash the scrape manager.
 	ls, err := scrape.PopulateLabels(b, cfg, own, group)
 	if err != nil || ls.IsEmpty() {
-		return target{job: cfg, own: own, group: group, key: targetKey(cfg.JobName, addressOf(own, group))}, nil
+		return target{job: cfg, own: own, group: group, key: targetKey(cfg.JobName, addressOf(own, group)), invalid: err != nil}, nil
 	}
 	t := scrape.NewTarget(ls, cfg, own, group)
 	interval, _ := model.ParseDuration(ls.Get(model.ScrapeIntervalLabel)) // PopulateLabels has validated both.
@@ -121,17 +155,25 @@ func newTarget(b *labels.Builder, cfg *config.ScrapeConfig, own, group model.Lab
 
 // all yields every target that is neither dropped nor invalid.
 func (c *catalog) all(yield func(*target) bool) {
-	for _, targets := range c.relabeled {
-		for i := range targets {
-			if targets[i].hash != 0 && !yield(&targets[i]) {
+	for _, job := range c.relabeled {
+		for _, t := range job.active {
+			if !yield(t) {
 				return
 			}
 		}
 	}
 }
 
-// add adds t as a group of its own.
-func (s targetSets) add(t *target) {
-	g := &targetgroup.Group{Source: t.source, Labels: t.group, Targets: []model.LabelSet{t.own}}
-	s[t.job.JobName] = append(s[t.job.JobName], g)
+// equals reports whether the scrape manager cannot tell t from o. It only compares the labels of
+// machine-local targets, because the others keep their identity while they are unchanged.
+func (t *target) equals(o *target) bool {
+	return t == o || t.local && t.own.Equal(o.own) && t.group.Equal(o.group)
+}
+
+// groupsOf returns a group for each target.
+func groupsOf(targets []*target) (groups []*targetgroup.Group) {
+	for _, t := range targets {
+		groups = append(groups, &targetgroup.Group{Source: t.source, Labels: t.group, Targets: []model.LabelSet{t.own}})
+	}
+	return groups
 }

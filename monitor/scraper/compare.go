@@ -18,6 +18,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // targetsAttribute is a hash of the keys of the targets that a node has discovered.
@@ -27,6 +28,7 @@ const (
 	// targetsPath is the peer endpoint that serves the keys of a node's discovered targets.
 	targetsPath = "/scrape/targets"
 
+	// compareInterval batches the changes of the peers, which often discover a target moments apart.
 	compareInterval = 500 * time.Millisecond
 	// discoveryGrace is how much later than this node a peer may discover a target. After that, the
 	// target is assigned to a node that has discovered it.
@@ -49,7 +51,16 @@ type discoveryComparer struct {
 
 	// Only used by compare.
 	peers   map[string]*peerTargets
-	lacking absences // The targets of the majority that this node lacks.
+	lacking absences     // The targets of the majority that this node lacks.
+	inputs  []nodeHashes // Of the latest comparison.
+	// settled is false if the same inputs may yield another result, after a retry or a grace period.
+	settled bool
+}
+
+// nodeHashes identifies the lists of a node.
+type nodeHashes struct {
+	id, targets, declined, sources string
+	scrapes                        bool
 }
 
 // comparison is an immutable result of comparing this node's targets with those of its peers.
@@ -134,14 +145,56 @@ func (inv *inventory) absencesOfNewPeer() absences {
 // latest returns the result of the latest comparison.
 func (c *discoveryComparer) latest() *comparison { return cmp.Or(c.result.Load(), &comparison{}) }
 
+// runComparisons compares the targets of the nodes whenever they change, until s.ctx is done.
+func (s *Scraper) runComparisons() {
+	for s.ctx.Err() == nil {
+		changed := s.cluster.MembersChanged()
+		next := idlePollInterval
+		if s.comparer.isOutdated() {
+			changed, next = nil, compareInterval
+		}
+		select {
+		case <-s.ctx.Done():
+		case <-changed:
+		case <-tick.Next(next):
+			if s.comparer.isOutdated() && s.comparer.compare(s.ctx, time.Now()) {
+				s.wakeUp()
+			}
+		}
+	}
+}
+
+// isOutdated forgets removed nodes, and reports whether a comparison may have a new result. It does
+// not look at any target.
+func (c *discoveryComparer) isOutdated() bool {
+	if len(c.peers) > len(c.latest().lists) {
+		c.forgetRemovedNodes()
+	}
+	return !c.settled || !slices.Equal(c.inputs, c.hashes(c.own.Load(), c.client.Members()))
+}
+
+func (c *discoveryComparer) hashes(own *inventory, members []cluster.Member) []nodeHashes {
+	all := []nodeHashes{{targets: own.hash, sources: own.withheld.sources.hash}}
+	for _, m := range members {
+		if m.ID == c.client.ID() {
+			continue
+		}
+		targets, _ := targetsAttribute.Get(m).LastKnown()
+		state, _ := stateAttribute.Get(m).LastKnown()
+		all = append(all, nodeHashes{m.ID, targets, state.DeclinedHash, state.SourcesHash, scrapingAttribute.Get(m).Reported()})
+	}
+	return all
+}
+
 // compare fetches the lists whose hashes have changed, and reports whether the result has changed.
 // It remembers the targets of nodes that are down, because their machines still have
 // the same machine-local targets. See assignment.localOwner.
 func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
-	own, before := c.own.Load(), c.latest()
+	own, before, members := c.own.Load(), c.latest(), c.client.Members()
+	c.inputs, c.settled = c.hashes(own, members), true
 	next := &comparison{missing: keySets{}, declined: keySets{}, sources: map[string]nodeSources{}}
 	var others []uint64 // The targets of the participating peers that differ from this node.
-	for _, m := range c.client.Members() {
+	for _, m := range members {
 		if hash, _ := targetsAttribute.Get(m).LastKnown(); m.ID == c.client.ID() || hash == "" {
 			continue
 		}
@@ -165,9 +218,6 @@ func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
 			}
 		}
 	}
-	if len(c.peers) > len(next.lists) {
-		c.forgetRemovedNodes()
-	}
 	next.compared = before.compared || len(next.sources) > 0
 	for id, o := range c.peers {
 		for key, a := range o.missing {
@@ -181,6 +231,7 @@ func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
 			}
 		}
 		slices.Sort(next.missing[id])
+		c.settled = c.settled && len(next.missing[id]) == len(o.missing)
 	}
 	ofMajority := slices.DeleteFunc(others, func(key uint64) bool { return 2*next.peersWith(key) <= len(next.lists)+1 })
 	c.lacking = c.lacking.update(ofMajority, nil, own.keys, now)
@@ -189,21 +240,27 @@ func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
 			next.lacking++
 		}
 	}
+	c.settled = c.settled && next.lacking == len(c.lacking)
+	if reflect.DeepEqual(next, before) {
+		return false
+	}
 	c.result.Store(next)
 	if !maps.EqualFunc(next.missing, before.missing, slices.Equal) {
 		c.client.logger.Info("Nodes have discovered different targets; each target is assigned to a node that has discovered it",
 			"lacking_nodes", slices.Sorted(maps.Keys(next.missing)))
 	}
-	return !reflect.DeepEqual(next, before)
+	return true
 }
 
 // forgetRemovedNodes drops the targets of the nodes that are no longer members of the cluster.
 func (c *discoveryComparer) forgetRemovedNodes() {
 	members, _ := c.client.Machines()
+	before := len(c.peers)
 	maps.DeleteFunc(c.peers, func(id string, _ *peerTargets) bool {
 		_, isMember := members[id]
 		return len(members) > 0 && !isMember
 	})
+	c.settled = c.settled && len(c.peers) == before
 }
 
 // updatePeer fetches those lists of a peer that differ both from the known ones and from this node's.
@@ -212,6 +269,7 @@ func (c *discoveryComparer) updatePeer(ctx context.Context, m cluster.Member, o 
 		if hash == own.hash {
 			*list = own
 		} else if hash != list.hash {
+			c.settled = false
 			keys, err := c.client.fetchKeys(ctx, m, path)
 			if err != nil {
 				return err
@@ -232,6 +290,7 @@ func (c *discoveryComparer) updatePeer(ctx context.Context, m cluster.Member, o 
 	if hash == own.withheld.sources.hash {
 		o.sources = own.withheld.sources
 	} else if hash != o.sources.hash {
+		c.settled = false
 		pairs, err := c.client.fetchKeys(ctx, m, sourcesPath)
 		if err != nil && state.SourcesHash != "" { // Versions before 0.4.0 lack the endpoint.
 			return err

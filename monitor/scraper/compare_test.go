@@ -6,7 +6,6 @@ package scraper
 import (
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -24,6 +23,6 @@ func TestTargetsOfRemovedNodesAreForgotten(t *testing.T) {
 	}
 	c.own = &atomic.Pointer[inventory]{}
 	c.own.Store(&inventory{})
-	c.compare(t.Context(), time.Now())
+	require.True(t, c.isOutdated())
 	require.Equal(t, map[string]*peerTargets{"down": {}}, c.peers)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/config"
 
 	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/monitor/internal/sd"
 )
 
 // This file decides which settings each job runs with. A node that is reloaded before the majority
@@ -27,7 +28,7 @@ type jobConfig struct {
 	kept         bool                      // Whether it is from before the last reload.
 	loaded       bool                      // Whether the files have a job of this name.
 
-	mechanisms []*mechanism // Set by startDiscovery, before the job runs.
+	mechanisms sd.Set // Set by startDiscovery, before the job runs.
 }
 
 // jobConfigs holds jobs by name. It is immutable.

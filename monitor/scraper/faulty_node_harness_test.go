@@ -136,9 +136,7 @@ func (n *fakeNode) configure(targets int, extra string) {
 // discover changes the result of service discovery without a reload.
 func (n *fakeNode) discover(targets int) {
 	found := n.config(targets, "").ScrapeConfigs[0].ServiceDiscoveryConfigs[0].(discovery.StaticConfig)
-	m := (*n.effective.Load())["j"].mechanisms[0]
-	m.record(found)
-	require.NoError(n.c.t, n.discovery.ApplyConfig(map[string]discovery.Configs{"j": {m}})) // Causes an update.
+	(*n.effective.Load())["j"].mechanisms[0].Record(found)
 }
 
 func (n *fakeNode) config(targets int, extra string) *config.Config {

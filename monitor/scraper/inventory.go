@@ -17,9 +17,10 @@ type inventory struct {
 
 	// targets has a machine-local target once for each machine.
 	targets map[targetID]assignedTarget
-	// own holds the input of the scrape manager. It includes the jobs in which this node owns nothing,
-	// so that the manager stops their targets but keeps listing the pool.
-	own        targetSets
+	// own and ownDropped hold the input of the scrape manager, by job. The manager lists the dropped
+	// targets, and logs the invalid ones among them.
+	own, ownDropped map[string][]*target
+
 	scraped    int                // The number of distinct, valid targets in own.
 	movable    map[uint64]*target // The targets that any node may scrape, by key.
 	onlyPinned map[string]bool    // The jobs that have targets, all of which are pinned.
@@ -53,16 +54,20 @@ func (t assignedTarget) present() bool { return t.owned || t.reachable }
 // next returns the inventory of c under a.
 func (inv *inventory) next(c catalog, a *assignment) *inventory {
 	next := &inventory{
-		catalog: c, assignment: *a, targets: map[targetID]assignedTarget{}, own: targetSets{}, movable: map[uint64]*target{},
+		catalog: c, assignment: *a, own: map[string][]*target{}, ownDropped: map[string][]*target{},
+		targets: make(map[targetID]assignedTarget, len(inv.targets)), movable: make(map[uint64]*target, len(inv.movable)),
 		onlyPinned: map[string]bool{}, lastRemoval: map[string]time.Time{},
 	}
-	for job, groups := range c.sets {
-		next.own[job], next.lastRemoval[job] = nil, inv.lastRemoval[job]
-		for _, g := range groups {
-			targets := c.relabeled[jobGroup{job, g}]
-			for i := range targets {
-				a.assign(&targets[i], func(t assignedTarget) { next.add(t, inv) })
-			}
+	sameOwners := a.hasSameOwners(&inv.assignment)
+	for name, job := range c.relabeled {
+		next.lastRemoval[name] = inv.lastRemoval[name]
+		for _, t := range job.active {
+			a.assign(t, func(t assignedTarget) { next.add(t, inv) })
+		}
+		if sameOwners && job == inv.relabeled[name] {
+			next.ownDropped[name] = inv.ownDropped[name]
+		} else {
+			next.ownDropped[name] = job.droppedOwnedUnder(a)
 		}
 	}
 	slices.Sort(next.keys)
@@ -77,7 +82,7 @@ func (inv *inventory) next(c catalog, a *assignment) *inventory {
 
 func (inv *inventory) add(t assignedTarget, previous *inventory) {
 	if t.owned {
-		inv.own.add(t.target) // The manager also lists dropped targets, and logs invalid ones.
+		inv.own[t.job.JobName] = append(inv.own[t.job.JobName], t.target)
 	}
 	id := targetID{t.job.JobName, t.hash}
 	if _, duplicate := inv.targets[id]; duplicate || t.hash == 0 {
@@ -99,4 +104,31 @@ func (inv *inventory) add(t assignedTarget, previous *inventory) {
 	}
 	othersPinned, hasOthers := inv.onlyPinned[id.job]
 	inv.onlyPinned[id.job] = t.pinned && (othersPinned || !hasOthers)
+}
+
+// droppedOwnedUnder returns the dropped and invalid targets that this node owns under a.
+func (job *jobTargets) droppedOwnedUnder(a *assignment) (owned []*target) {
+	for _, targets := range job.byGroup {
+		for i := range targets {
+			if targets[i].hash == 0 && a.owns(&targets[i]) {
+				owned = append(owned, &targets[i])
+			}
+		}
+	}
+	return owned
+}
+
+// changesSince returns the input of the scrape manager for the jobs in which it differs from before,
+// because the manager relabels all targets of each job that it gets. A new job is included even if
+// this node owns nothing of it, so that the manager lists its pool.
+func (inv *inventory) changesSince(before *inventory) targetSets {
+	sets := targetSets{}
+	for job, dropped := range inv.ownDropped {
+		droppedBefore, known := before.ownDropped[job]
+		unchanged := known && slices.Equal(dropped, droppedBefore) && slices.EqualFunc(inv.own[job], before.own[job], (*target).equals)
+		if !unchanged {
+			sets[job] = groupsOf(slices.Concat(inv.own[job], dropped))
+		}
+	}
+	return sets
 }

@@ -10,15 +10,17 @@ import (
 	"slices"
 	"time"
 
-	"github.com/prometheus/prometheus/discovery/targetgroup"
-
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
-// memberPollInterval is how often the member list is read without a notification from gossip. The
-// list also depends on the Raft configuration, whose changes cause no notification.
-const memberPollInterval = 500 * time.Millisecond
+// Changes of the members and of their attributes cause a notification. Changes of the Raft
+// configuration, of this node's readiness and of the results of scrapes are polled.
+const (
+	idlePollInterval = time.Second
+	// memberPollInterval applies while targets are likely to move.
+	memberPollInterval = 500 * time.Millisecond
+)
 
 // runAssignment sends this node's targets to the scrape manager whenever the discovered targets or
 // the assignment change, until s.ctx is done. A new assignment takes effect immediately. Discovery
@@ -26,17 +28,21 @@ const memberPollInterval = 500 * time.Millisecond
 func (s *Scraper) runAssignment() {
 	c := catalog{logger: s.logger, jobs: &jobConfigs{}}
 	handingOver, withholding := handover{}, &withholder{}
-	var pending bool // Whether discovery has results that are not applied yet.
-	var lastRead time.Time
+	var nextRead time.Time
 	for {
-		outdated := s.retryPools.Swap(false)
+		allJobs := s.retryPools.Swap(false)
 		if jobs := s.effective.Load(); jobs != c.jobs && *jobs != nil {
-			c.jobs, c.relabeled, outdated = jobs, nil, true
+			c.jobs, allJobs = jobs, true
 			c.readDiscovery() // New settings apply only to their own discovery results.
+			s.targetLimit.update(&c)
 		}
-		if pending && c.sets != nil && time.Since(lastRead) >= s.discoveryInterval {
-			c.readDiscovery()
-			pending, lastRead, outdated = false, time.Now(), true
+		outdated := allJobs
+		if !time.Now().Before(nextRead) && s.discovered.Swap(false) && c.sets != nil {
+			if c.readDiscovery() {
+				outdated = true
+			}
+			s.targetLimit.update(&c)
+			nextRead = time.Now().Add(s.discoveryInterval)
 		}
 		s.updateDeclined()
 		changed, now := s.cluster.MembersChanged(), s.currentAssignment()
@@ -44,16 +50,22 @@ func (s *Scraper) runAssignment() {
 		inv := s.inventory.Load()
 		handedOver := handingOver.finish(inv, s.comparer.latest())
 		if c.sets != nil && (outdated || handedOver || !reflect.DeepEqual(now, &inv.assignment)) {
-			s.updateTargets(c, now, handingOver, outdated)
+			s.updateTargets(c, now, handingOver, allJobs)
+		}
+		wait := tick.Until(idlePollInterval)
+		own := s.participation.Load()
+		if len(handingOver) > 0 || own.cutOff || !own.wasReady {
+			wait = tick.Until(memberPollInterval)
+		}
+		if s.discovered.Load() {
+			wait = min(wait, time.Until(nextRead))
 		}
 		select {
 		case <-s.ctx.Done():
 			return
 		case <-changed:
-		case <-tick.Next(memberPollInterval):
+		case <-time.After(wait):
 		case <-s.wake:
-		case <-s.discovery.SyncCh():
-			pending = true
 		}
 	}
 }
@@ -161,18 +173,17 @@ func (s *Scraper) updateTargets(c catalog, to *assignment, handingOver handover,
 		s.logger.Info("Scrape target assignment changed", "members", to.members, "targets_in", movedIn, "targets_out", movedOut)
 	}
 	handingOver.finish(inv, s.comparer.latest())
-	for _, t := range handingOver {
-		inv.own.add(t.target)
+	for id, t := range handingOver {
+		inv.own[id.job] = append(inv.own[id.job], t.target)
 		inv.scraped++
 	}
 	s.inventory.Store(inv)
 	s.targets.Set(float64(inv.scraped))
-	s.targetLimit.update(&c)
 
-	changed := maps.Clone(inv.own)
-	if !allJobs { // The manager relabels all targets of a job again.
-		maps.DeleteFunc(changed, func(job string, own []*targetgroup.Group) bool { return reflect.DeepEqual(own, before.own[job]) })
+	if allJobs {
+		before = &inventory{}
 	}
+	changed := inv.changesSince(before)
 	s.managerMu.Lock()
 	defer s.managerMu.Unlock()
 	// The manager would relabel the targets with whichever settings it has by now.

@@ -29,7 +29,6 @@ package scraper
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -58,6 +57,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/monitor/internal/sd"
 )
 
 // Cluster is the part of *cluster.Node that a Scraper uses. The methods are documented there.
@@ -118,7 +118,7 @@ type Scraper struct {
 	logger            *slog.Logger
 	mode              ShardMode
 	discoveryInterval time.Duration // Minimum time between discovery updates.
-	discovery         *discovery.Manager
+	discovery         *sd.Manager
 	manager           *scrape.Manager
 	managerMu         sync.Mutex // Held while the jobs or the targets of manager change.
 	clientOptions     []common.HTTPClientOption
@@ -171,6 +171,7 @@ type Scraper struct {
 	members       atomic.Pointer[memberSet]     // The set in use. Never nil.
 	wake          chan struct{}                 // Signals a change of leadership, configuration or peers' targets.
 	stopping      atomic.Bool
+	discovered    atomic.Bool // Whether discovery has results that are not applied yet.
 	retryPools    atomic.Bool // Asks runAssignment for an update, which starts the missing pools.
 }
 
@@ -190,10 +191,11 @@ func New(o Options) (*Scraper, error) {
 	s.clientOptions = o.Scrape.HTTPClientOptions
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.connectPeers(promauto.With(o.Registerer))
-	s.discovery = discovery.NewManager(s.ctx, o.Logger.With("component", "discovery manager scrape"), o.Registerer, o.SDMetrics,
-		discovery.Name("scrape"), discovery.FeatureRegistry(o.Features), LimitDiscoveryResponses())
-	if s.discovery == nil {
-		return nil, errors.New("cannot create the scrape discovery manager; see the log for details")
+	var err error
+	s.discovery, err = sd.NewManager(s.ctx, sd.Options{Name: "scrape", Logger: o.Logger, Registerer: o.Registerer, SDMetrics: o.SDMetrics},
+		discovery.FeatureRegistry(o.Features), LimitDiscoveryResponses())
+	if err != nil {
+		return nil, err
 	}
 	options := o.Scrape
 	options.PassMetadataInContext = true // The scrape hook needs the target.
@@ -204,7 +206,6 @@ func New(o Options) (*Scraper, error) {
 	if err := prompatch.SetScrapeHostname(&options, "deucalion"); err != nil {
 		return nil, err
 	}
-	var err error
 	s.appendable.observe, s.appendable.synthesizesST = s.observe, options.SynthesizeST
 	s.appendable.AppendableV2, s.appendable.queue = o.Appendable, newCommitQueue(o, s.maxStall, s.memory, &s.commits)
 	s.started = time.Now()
@@ -281,15 +282,11 @@ func (s *Scraper) Manager() *scrape.Manager { return s.manager }
 
 // Start starts service discovery and scraping.
 func (s *Scraper) Start() {
-	s.running.Go(func() { _ = s.discovery.Run() }) // Run only returns the context's error.
+	s.running.Go(func() { s.discovery.Run(s.noteDiscovery) })
 	s.running.Go(s.schedule.runTakeovers)
 	s.running.Go(s.runAssignment)
 	s.running.Go(s.followAgreement)
-	s.every(compareInterval, func() {
-		if s.comparer.compare(s.ctx, time.Now()) {
-			s.wakeUp()
-		}
-	})
+	s.running.Go(s.runComparisons)
 	s.every(pulseInterval, s.standing.watch())
 	s.every(jobCleanupInterval, s.cleanUpJobs)
 	if s.mode == ShardLeader {
@@ -304,6 +301,13 @@ func (s *Scraper) every(interval time.Duration, fn func()) {
 			fn()
 		}
 	})
+}
+
+// noteDiscovery tells runAssignment that discovery has delivered results.
+func (s *Scraper) noteDiscovery() {
+	if !s.discovered.Swap(true) {
+		s.wakeUp()
+	}
 }
 
 // wakeUp makes runAssignment check for changes.

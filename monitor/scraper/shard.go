@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"maps"
+	"reflect"
 	"slices"
 	"time"
 
@@ -73,8 +74,7 @@ func machinesOf(byNode map[string]string) []machine {
 // assign passes t to yield, or each machine's instance of t if it is machine-local.
 func (s *assignment) assign(t *target, yield func(assignedTarget)) {
 	if !t.local || len(s.machines) == 0 {
-		allowed := !s.withheld.targets[t.key]
-		yield(assignedTarget{target: t, owned: allowed && s.self != "" && s.owner(t) == s.self, reachable: allowed})
+		yield(assignedTarget{target: t, owned: s.owns(t), reachable: !s.withheld.targets[t.key]})
 		return
 	}
 	b := labels.NewBuilder(labels.EmptyLabels())
@@ -95,6 +95,19 @@ func (s *assignment) assign(t *target, yield func(assignedTarget)) {
 			owned: owner == s.self && !unknownContainer, reachable: slices.Contains(m.nodes, s.self),
 		})
 	}
+}
+
+// owns reports whether this node scrapes a non-local target.
+func (s *assignment) owns(t *target) bool {
+	return !s.withheld.targets[t.key] && s.self != "" && s.owner(t) == s.self
+}
+
+// hasSameOwners reports whether s and o differ at most in the list of sources, which changes with
+// each new target.
+func (s *assignment) hasSameOwners(o *assignment) bool {
+	other := *o
+	other.withheld.sources = s.withheld.sources
+	return reflect.DeepEqual(s, &other)
 }
 
 // owner returns the node that scrapes a non-local target, or "" if there is none.

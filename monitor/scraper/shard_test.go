@@ -79,7 +79,7 @@ func catalogOf(t *testing.T, yaml string, groups ...*targetgroup.Group) *catalog
 
 func (c *catalog) ownTargets(a *assignment) (sets targetSets, distinct int) {
 	inv := new(inventory).next(*c, a)
-	return inv.own, inv.scraped
+	return inv.changesSince(&inventory{}), inv.scraped
 }
 
 func (c *catalog) moves(from, to *assignment) (movedIn, movedOut int) {

@@ -52,19 +52,19 @@ func newTargetLimiter(r prometheus.Registerer) (*targetLimiter, error) {
 // update counts the targets that one Prometheus would scrape, after relabeling and deduplication. A
 // machine-local target counts once, not once per machine. It must not be called concurrently.
 func (l *targetLimiter) update(c *catalog) {
-	seen, counts := map[targetID]bool{}, map[string]uint{}
-	for t := range c.all {
-		if id := (targetID{t.job.JobName, t.labelsHash}); t.job.TargetLimit > 0 && !seen[id] {
-			seen[id] = true
-			counts[id.job]++
-		}
-	}
 	errs := map[string]error{}
 	for job, cfg := range *c.jobs {
 		l.limits.WithLabelValues(job).Set(float64(cfg.TargetLimit)) // removedJobs deletes it.
-		if counts[job] > cfg.TargetLimit {
+		active, distinct := c.relabeled[job].active, map[uint64]bool{}
+		if cfg.TargetLimit == 0 || uint(len(active)) <= cfg.TargetLimit {
+			continue
+		}
+		for _, t := range active {
+			distinct[t.labelsHash] = true
+		}
+		if uint(len(distinct)) > cfg.TargetLimit {
 			l.exceeded.Inc()
-			errs[job] = fmt.Errorf("%w (number of targets: %d, limit: %d)", errTargetLimit, counts[job], cfg.TargetLimit)
+			errs[job] = fmt.Errorf("%w (number of targets: %d, limit: %d)", errTargetLimit, len(distinct), cfg.TargetLimit)
 		}
 	}
 	l.errs.Store(&errs)

@@ -123,8 +123,12 @@ func (w *withholder) update(v *agreed.View, c *catalog, catalogChanged bool, a *
 	in.outvoted = w.served(agreed.Jobs, in.outvoted, a, before, now)
 	in.statics = w.served(agreed.StaticTargets, in.statics, a, before, now)
 	if w.result == nil || catalogChanged || !reflect.DeepEqual(in, w.inputs) {
-		w.result = in.withhold(c)
-		in.withholdMoved(c, w.result, comparer.own.Load().keys)
+		next := in.withhold(c)
+		in.withholdMoved(c, next, comparer.own.Load().keys)
+		// Each poll compares the result with the previous one, which is only cheap if they share memory.
+		if !reflect.DeepEqual(next, w.result) {
+			w.result = next
+		}
 	}
 	w.inputs = in
 	return *w.result
@@ -226,6 +230,12 @@ func (in withholdInputs) withholdMoved(c *catalog, out *withheld, offered []uint
 	nodes := slices.Clone(in.peers)
 	if in.position >= 0 {
 		nodes[in.position] = nodeSources{out.sources.byID, offered}
+	}
+	differs := func(n nodeSources) bool {
+		return len(n.byID) > 0 && !maps.EqualFunc(n.byID, out.sources.byID, slices.Equal)
+	}
+	if !slices.ContainsFunc(nodes, differs) {
+		return
 	}
 	slices.Sort(sources)
 	for _, source := range slices.Compact(sources) {
