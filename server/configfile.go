@@ -82,7 +82,19 @@ func (l configLoader) usesDefaults() bool {
 
 // load reads and validates the configuration file and all files that it refers to. Passwords are
 // redacted from the returned error.
-func (l configLoader) load() (_ *configuration, err error) {
+func (l configLoader) load() (*configuration, error) {
+	return l.loadWith(func(c *config.Config) error {
+		return rules.ParseFiles(c.RuleFiles, c.GlobalConfig.MetricNameValidationScheme, l.parser, l.logger)
+	})
+}
+
+// reload is like load, but leaves the validation of the rule files to the running ruler, which parses
+// only those that have changed.
+func (l configLoader) reload() (*configuration, error) {
+	return l.loadWith(func(*config.Config) error { return nil })
+}
+
+func (l configLoader) loadWith(checkRules func(*config.Config) error) (_ *configuration, err error) {
 	defer func() {
 		// The parser can panic, for example on a label larger than 16 MiB. A reload reaches every
 		// node, so it must not crash the process.
@@ -111,7 +123,7 @@ func (l configLoader) load() (_ *configuration, err error) {
 	if c.jobs, err = c.file.GetScrapeConfigs(); err != nil {
 		return nil, fmt.Errorf("scrape config files: %w", configcheck.ExplainDiscovery(err))
 	}
-	if err := rules.ParseFiles(c.file.RuleFiles, c.file.GlobalConfig.MetricNameValidationScheme, l.parser, l.logger); err != nil {
+	if err := checkRules(c.file); err != nil {
 		return nil, fmt.Errorf("rule files: %w", err)
 	}
 	if l.features.has("st-storage") && c.file.StorageConfig.TSDBConfig.ChunkEncoding.Floats == config.FloatChunkEncodingXOR {

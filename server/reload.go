@@ -167,7 +167,7 @@ func (r *reloader) reloadConfig(unchanged func() bool) error {
 
 func (r *reloader) reloadLocked(unchanged func() bool) error {
 	r.logger.Info("Loading configuration file", "filename", r.loader.file.Path)
-	c, err := r.loader.load()
+	c, err := r.loader.reload()
 	if err != nil {
 		return r.failLocked(fmt.Errorf("couldn't load configuration (--config.file=%q): %w", r.loader.file.Path, err))
 	}

@@ -4,7 +4,7 @@
 package ruler
 
 import (
-	"errors"
+	"crypto/sha256"
 	"fmt"
 	"log/slog"
 	"net/url"
@@ -29,8 +29,19 @@ type loadedConfig struct {
 
 // loadConfig reads the rule files of c, and validates them and the alerting section.
 func loadConfig(c *config.Config, external *url.URL, p parser.Parser, logger *slog.Logger) (*loadedConfig, error) {
+	return reloadConfig(&ruleSet{}, c, external, p, logger)
+}
+
+// reloadConfig is like loadConfig, but takes the unchanged files from previous.
+func reloadConfig(previous *ruleSet, c *config.Config, external *url.URL, p parser.Parser, logger *slog.Logger) (_ *loadedConfig, err error) {
+	defer func() {
+		// A label larger than 16 MiB causes a panic, and a reload reaches every node.
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("the rule files cannot be read: %v", cause)
+		}
+	}()
 	out := &loadedConfig{conf: c, externalURL: external, relabelingHash: hashAlertRelabeling(c.AlertingConfig), ruleSet: ruleSet{
-		groups:   map[string]*rulefmt.RuleGroups{},
+		groups: map[string]*rulefmt.RuleGroups{}, sums: map[string][sha256.Size]byte{}, scheme: c.GlobalConfig.MetricNameValidationScheme,
 		interval: time.Duration(c.GlobalConfig.EvaluationInterval), queryOffset: time.Duration(c.GlobalConfig.RuleQueryOffset),
 	}}
 	for _, pattern := range c.RuleFiles {
@@ -42,19 +53,14 @@ func loadConfig(c *config.Config, external *url.URL, p parser.Parser, logger *sl
 			if out.groups[file] != nil {
 				continue
 			}
-			groups, errs := rulefmt.ParseFile(file, false, c.GlobalConfig.MetricNameValidationScheme, p, logger)
-			if len(errs) > 0 {
-				return nil, fmt.Errorf("rule file %q: %w", file, errors.Join(errs...))
-			}
-			if err := checkTemplateSizes(groups); err != nil {
+			if err := out.addFile(file, previous, p, logger); err != nil {
 				return nil, fmt.Errorf("rule file %q: %w", file, err)
 			}
-			out.files = append(out.files, file)
-			out.groups[file] = groups
 		}
 	}
-	var err error
-	if out.hash, err = out.computeHash(p); err != nil {
+	if out.hasSameContent(previous) {
+		out.hash = previous.hash
+	} else if out.hash, err = out.computeHash(p); err != nil {
 		return nil, err
 	}
 	// A running notifier loses its queues if it cannot create a client, for example because a

@@ -16,7 +16,11 @@ import (
 // apply is the second half. It takes c, or a copy with other external labels. It may be called
 // repeatedly, and always uses the rule files as PrepareConfig has read them.
 func (r *Ruler) PrepareConfig(c *config.Config, externalURL *url.URL) (apply func(*config.Config) error, _ error) {
-	loaded, err := loadConfig(c, externalURL, r.opts.Parser, r.logger)
+	previous := &ruleSet{}
+	if running := r.config.Load(); running != nil {
+		previous = &running.loaded.ruleSet
+	}
+	loaded, err := reloadConfig(previous, c, externalURL, r.opts.Parser, r.logger)
 	if err != nil {
 		return nil, err
 	}

@@ -6,11 +6,16 @@ package ruler
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"fmt"
+	"log/slog"
+	"maps"
+	"os"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/rulefmt"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/rules"
@@ -19,9 +24,39 @@ import (
 // ruleSet holds the contents of the rule files, and the global defaults for their groups.
 type ruleSet struct {
 	files                 []string
-	groups                map[string]*rulefmt.RuleGroups // By file name.
+	groups                map[string]*rulefmt.RuleGroups // By file name. The groups are immutable.
+	sums                  map[string][sha256.Size]byte   // Of the content of each file.
+	scheme                model.ValidationScheme
 	interval, queryOffset time.Duration
 	hash                  string // Result of computeHash.
+}
+
+// addFile reads a rule file. It parses and validates the file only if previous has another content.
+func (s *ruleSet) addFile(file string, previous *ruleSet, p parser.Parser, logger *slog.Logger) error {
+	content, err := os.ReadFile(file)
+	if err != nil {
+		return err
+	}
+	s.files, s.sums[file] = append(s.files, file), sha256.Sum256(content)
+	if s.sums[file] == previous.sums[file] && s.scheme == previous.scheme {
+		s.groups[file] = previous.groups[file]
+		return nil
+	}
+	groups, errs := rulefmt.Parse(content, false, s.scheme, p, logger)
+	for i, err := range errs {
+		errs[i] = fmt.Errorf("%s: %w", file, err)
+	}
+	if len(errs) > 0 {
+		return errors.Join(errs...)
+	}
+	s.groups[file] = groups
+	return checkTemplateSizes(groups)
+}
+
+// hasSameContent reports whether the hash of previous also applies to s.
+func (s *ruleSet) hasSameContent(previous *ruleSet) bool {
+	sameDefaults := s.interval == previous.interval && s.queryOffset == previous.queryOffset
+	return previous.hash != "" && sameDefaults && maps.Equal(s.sums, previous.sums)
 }
 
 // computeHash returns a hash of everything that affects the results of the rules. It ignores file
