@@ -5,6 +5,7 @@ package fsm
 
 import (
 	"cmp"
+	"unique"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
@@ -57,8 +58,9 @@ type LogReader struct {
 	err             error
 
 	known           map[uint64]*announcedSeries
-	syntheticRefs   uint64 // Number of synthetic refs assigned so far.
-	metadataVersion uint64 // Value of metadataMap.changes for the current entry.
+	last            *announcedSeries // The latest result of byID, or nil.
+	syntheticRefs   uint64           // Number of synthetic refs assigned so far.
+	metadataVersion uint64           // Value of metadataMap.changes for the current entry.
 
 	// dropped lists series that no entry after the index droppedAt refers to.
 	dropped   []uint64
@@ -67,10 +69,15 @@ type LogReader struct {
 
 // announcedSeries is a series that the reader has returned in Added.Series.
 type announcedSeries struct {
+	id              uint64
 	s               *table.Series // Nil if the series is not in the series table.
 	labels          labels.Labels
 	metadataVersion uint64
-	meta            metadata.Metadata
+	meta            unique.Handle[metadata.Metadata]
+
+	// next is the series that last followed this one. Scrapes repeat their order, so it usually saves
+	// a lookup in LogReader.known, whose cache misses would be most of the cost of reading.
+	next *announcedSeries
 
 	// The remaining fields concern only samples from HA replicas.
 
@@ -78,6 +85,8 @@ type announcedSeries struct {
 	step      int64  // Time between that sample and the one before it, or 0.
 	lookupRun uint64 // Value of LogReader.lookupRun when a sample was last found in storage.
 }
+
+var noMetadata = unique.Make(metadata.Metadata{})
 
 // NewLogReader returns a LogReader that has not returned any series yet.
 func (f *FSM) NewLogReader() *LogReader {
@@ -188,16 +197,28 @@ func (r *LogReader) isStored(ref chunks.HeadSeriesRef, x storage.Sample) bool {
 // byID returns the ref of a series that an entry identifies by its ID.
 func (r *LogReader) byID(ref chunks.HeadSeriesRef) (uint64, bool) {
 	id := uint64(ref)
-	if x := r.known[id]; x != nil {
-		r.announce(id, x.s, x.labels)
-		return id, true
+	x := r.findKnown(id)
+	if x == nil {
+		s := r.f.table.Load().LookUp(id)
+		if s == nil {
+			return 0, false
+		}
+		x = r.announce(id, s, s.Labels)
 	}
-	s := r.f.table.Load().LookUp(id)
-	if s == nil {
-		return 0, false
-	}
-	r.announce(id, s, s.Labels)
+	r.last = x
+	r.addMetadata(x)
 	return id, true
+}
+
+// findKnown returns r.known[id], and remembers it as the successor of r.last.
+func (r *LogReader) findKnown(id uint64) *announcedSeries {
+	if r.last == nil {
+		return r.known[id]
+	}
+	if r.last.next == nil || r.last.next.id != id {
+		r.last.next = r.known[id]
+	}
+	return r.last.next
 }
 
 // byLabels returns the ref of a series that an entry identifies by its labels: its ID if it is in
@@ -206,32 +227,37 @@ func (r *LogReader) byLabels(ls labels.Labels) uint64 {
 	s := r.f.table.Load().ByLabels(ls)
 	id := firstSyntheticRef + r.syntheticRefs
 	if s != nil {
-		id = s.ID
+		id, ls = s.ID, s.Labels // Avoids keeping a second copy of the labels.
 	} else {
 		r.syntheticRefs++
 	}
-	r.announce(id, s, ls)
+	x := r.known[id]
+	if x == nil {
+		x = r.announce(id, s, ls)
+	}
+	r.addMetadata(x)
 	return id
 }
 
-// announce adds a series to the result if it is new to the reader, and adds its metadata if that
-// has changed.
-func (r *LogReader) announce(id uint64, s *table.Series, ls labels.Labels) {
-	ref := chunks.HeadSeriesRef(id)
-	x := r.known[id]
-	if x == nil {
-		x = &announcedSeries{s: s, labels: ls, newest: storage.NoTime}
-		r.known[id] = x
-		r.out.Series = append(r.out.Series, record.RefSeries{Ref: ref, Labels: ls})
-	}
+// announce adds a series that is new to the reader to the result.
+func (r *LogReader) announce(id uint64, s *table.Series, ls labels.Labels) *announcedSeries {
+	x := &announcedSeries{id: id, s: s, labels: ls, meta: noMetadata, newest: storage.NoTime}
+	r.known[id] = x
+	r.out.Series = append(r.out.Series, record.RefSeries{Ref: chunks.HeadSeriesRef(id), Labels: ls})
+	return x
+}
+
+// addMetadata adds the metadata of a series to the result if it has changed.
+func (r *LogReader) addMetadata(x *announcedSeries) {
 	if x.metadataVersion == r.metadataVersion+1 {
 		return
 	}
 	x.metadataVersion = r.metadataVersion + 1
-	if m, ok := r.f.metadata.lookup(ls.Get(model.MetricNameLabel)); ok && m != x.meta {
-		x.meta = m
+	m, ok := r.f.metadata.lookup(x.labels.Get(model.MetricNameLabel))
+	if ok && m != x.meta.Value() {
+		x.meta = unique.Make(m)
 		r.out.Metadata = append(r.out.Metadata, record.RefMetadata{
-			Ref: ref, Type: uint8(record.GetMetricType(m.Type)), Unit: m.Unit, Help: m.Help,
+			Ref: chunks.HeadSeriesRef(x.id), Type: uint8(record.GetMetricType(m.Type)), Unit: m.Unit, Help: m.Help,
 		})
 	}
 }
@@ -262,7 +288,9 @@ func (r *LogReader) Forget(index uint64) (remaining []record.RefSeries) {
 		return nil
 	}
 	remaining = make([]record.RefSeries, 0, len(r.known))
+	r.last = nil
 	for id, x := range r.known {
+		x.next = nil // It may have been released.
 		remaining = append(remaining, record.RefSeries{Ref: chunks.HeadSeriesRef(id), Labels: x.labels})
 	}
 	return remaining

@@ -140,6 +140,28 @@ func TestLogReaderWithDroppedSeries(t *testing.T) {
 	require.Len(t, left, 1)
 	require.Equal(t, name("y"), left[0].Labels)
 	require.Nil(t, early.Forget(5), "no series is left to release")
+	require.Nil(t, early.last, "the prediction keeps a released series alive")
+}
+
+// The reader predicts each series from the one before it, which must not affect the result.
+func TestLogReaderWithChangingOrder(t *testing.T) {
+	f, l := newSingleNode(t)
+	for _, series := range []string{"a", "b", "c"} {
+		put(t, f, l, name(series), base, 0)
+	}
+	first := len(l.entries)
+	var want []string
+	for i, order := range []string{"aba", "abc", "abc", "cba"} {
+		var e entry.Append
+		for k, series := range order {
+			ts := base + int64(1+10*i+k)
+			e.Known.Floats = append(e.Known.Floats, record.RefSample{Ref: chunks.HeadSeriesRef(1 + series - 'a'), T: ts, V: 1})
+			want = append(want, line(string(series), ts, 1))
+		}
+		l.apply(t, e.Encode())
+	}
+	got, _, _ := readAll(t, f.NewLogReader(), first+1, l.entries[first:])
+	require.ElementsMatch(t, want, got.lines)
 }
 
 func TestLogReaderReturnsMetadata(t *testing.T) {

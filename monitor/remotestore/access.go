@@ -139,6 +139,12 @@ func (a *accessState) get(id string) (_ probeOutcome, failed bool) {
 	return a.probes[id], time.Since(a.failedAt[id]) < doubtPeriod
 }
 
+func (a *accessState) hasProbes() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return len(a.probes) > 0
+}
+
 func (a *accessState) setProbes(probes map[string]probeOutcome) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -165,17 +171,18 @@ func (a *accessState) workedRecently(id string) bool {
 // because a successor must not trade one endpoint for another. It returns when ctx is done.
 func (s *Shipper) probeWhileInDoubt(ctx context.Context) {
 	var last time.Time
-	for ; ctx.Err() == nil; sleepUntilPoll(ctx) {
+	s.poll(ctx, func() {
+		hasEndpoints, _ := s.hasEndpoints()
 		others := s.otherVoters()
 		inDoubt := func(e endpointInfo) bool { return e.InDoubt }
 		switch {
-		case len(others) == 0, !others.any(inDoubt) && !slices.ContainsFunc(s.report(), inDoubt):
+		case !hasEndpoints, len(others) == 0, !others.any(inDoubt) && !slices.ContainsFunc(s.report(), inDoubt):
 			s.access.setProbes(nil)
 		case time.Since(last) >= probeInterval:
 			last = time.Now()
 			s.probeAll(ctx)
 		}
-	}
+	})
 }
 
 func (s *Shipper) probeAll(ctx context.Context) {
@@ -197,6 +204,9 @@ func (s *Shipper) probeAll(ctx context.Context) {
 // can use, so that an outage of one endpoint does not prevent a handover for the sake of another.
 // A healthy node can use all the other endpoints, so it has no reason to hand over again.
 func (s *Shipper) checkAccess() health.Result {
+	if !s.access.hasProbes() {
+		return health.Result{}
+	}
 	own, others := s.activeEndpoints(), s.otherVoters()
 	result, probed := health.OK(), false
 	for _, e := range own {

@@ -161,11 +161,11 @@ func (s *Shipper) compareWithAgreed(endpoints []*endpoint) health.Result {
 
 // followAgreement does the work that followers have in a rollout, until ctx is done.
 func (s *Shipper) followAgreement(ctx context.Context) {
-	for ; ctx.Err() == nil; sleepUntilPoll(ctx) {
+	s.poll(ctx, func() {
 		if active := s.activeEndpoints(); len(active) > 0 { // Also releases the outdated endpoints.
 			s.startPositions(ctx, active)
 		}
-	}
+	})
 }
 
 // startPositions records a first position for the agreed endpoints that the leader lacks, so that

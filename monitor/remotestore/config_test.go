@@ -32,7 +32,6 @@ func TestSecretQueryIsSentButNotShown(t *testing.T) {
 	require.NoError(t, err)
 	require.NotEqual(t, endpoints[0].name, endpoints[1].name, "the name keeps the metrics apart")
 	s := &Shipper{opts: ShipperOptions{Logger: slog.New(slog.DiscardHandler)}, metrics: newShipMetrics(prometheus.NewRegistry(), nil), dir: t.TempDir()}
-	require.NoError(t, makeEmptyWAL(s.dir))
 	for i, secret := range []string{"a", "b"} {
 		require.Equal(t, "url:"+url+secret+"#0", endpoints[i].key, "positions are stored under this key")
 		client := endpoints[i].client.Load()

@@ -18,6 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 const (
@@ -25,10 +26,12 @@ const (
 	// constant load, the feed periodically pauses until the queue is empty, because only then does
 	// it know which entries have been delivered. A drain takes about one batch deadline. After a
 	// failover, everything since the last drain is sent again.
-	drainRatio        = 5
-	drainPollInterval = 100 * time.Millisecond
-	feedRetryDelay    = time.Second
-	pruneInterval     = 10 * time.Minute
+	drainRatio = 5
+	// settleDelay is the time that the queue gets to update its metrics after a request. If it takes
+	// longer, the next poll finds the update.
+	settleDelay    = 10 * time.Millisecond
+	feedRetryDelay = time.Second
+	pruneInterval  = 10 * time.Minute
 )
 
 // feed reads the Raft log from a given position and passes it to the queue of one remote-write
@@ -158,6 +161,7 @@ func (f *feed) fillQueue(ctx context.Context) {
 			applied = end.index
 		}
 		idle := f.enqueued.index >= applied
+		draining := time.Since(lastDrain) >= drainInterval || idle && end != nil
 		switch {
 		case idle && f.enqueued.lastAppend == f.delivered.Load().lastAppend:
 			f.markDelivered() // None of the entries since the last delivery had samples.
@@ -166,7 +170,8 @@ func (f *feed) fillQueue(ctx context.Context) {
 			} else if f.shipper.opts.FSM.Wait(ctx, f.enqueued.index+1) != nil {
 				cluster.Sleep(ctx, feedRetryDelay)
 			}
-		case idle || time.Since(lastDrain) >= drainInterval:
+		case idle && !draining && f.awaitEntry(ctx): // The next iteration feeds the entry.
+		case idle || draining:
 			switch pending, failed, err := f.queue.progress(); {
 			case err != nil || !pending && f.queue.client.mayHaveDropped():
 				return
@@ -177,8 +182,8 @@ func (f *feed) fillQueue(ctx context.Context) {
 				if f.enqueued.index >= resendUntil {
 					f.queue.client.mayRepeat.Store(false)
 				}
-			default:
-				cluster.Sleep(ctx, drainPollInterval)
+			case draining:
+				f.awaitRequest(ctx)
 			}
 		case !f.feedNext(ctx, reader):
 			return
@@ -189,6 +194,27 @@ func (f *feed) fillQueue(ctx context.Context) {
 			}
 			lastPrune = time.Now()
 		}
+	}
+}
+
+// awaitEntry waits until another entry is applied. It returns false if the next poll comes first.
+func (f *feed) awaitEntry(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, tick.Until(pollInterval))
+	defer cancel()
+	err := f.shipper.opts.FSM.Wait(ctx, f.enqueued.index+1)
+	if err != nil {
+		<-ctx.Done() // A closed FSM fails at once.
+	}
+	return err == nil
+}
+
+// awaitRequest waits until the queue has finished a request, or until the next poll.
+func (f *feed) awaitRequest(ctx context.Context) {
+	select {
+	case <-f.queue.client.requestEnded:
+		cluster.Sleep(ctx, settleDelay)
+	case <-tick.Next(pollInterval):
+	case <-ctx.Done():
 	}
 }
 

@@ -34,10 +34,25 @@ type Cluster interface {
 	AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
 }
 
-// pollInterval is how often every node looks at the endpoints of the other voters.
+// pollInterval is how often a node looks at the endpoints of the other voters, and a feed at a
+// queue that is not empty.
 const pollInterval = time.Second
 
-func sleepUntilPoll(ctx context.Context) { cluster.Sleep(ctx, tick.Until(pollInterval)) }
+// poll calls f periodically until ctx is done. After one call without endpoints, it pauses until
+// the next reload.
+func (s *Shipper) poll(ctx context.Context, f func()) {
+	for ctx.Err() == nil {
+		needed, changed := s.hasEndpoints()
+		f()
+		if !needed {
+			select {
+			case <-changed:
+			case <-ctx.Done():
+			}
+		}
+		cluster.Sleep(ctx, tick.Until(pollInterval))
+	}
+}
 
 // endpointInfo describes one of a node's endpoints to its peers. It holds hashes, because URLs may
 // contain secrets.

@@ -8,8 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -20,7 +18,6 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/storage/remote"
 	walrecord "github.com/prometheus/prometheus/tsdb/record"
-	"github.com/prometheus/prometheus/tsdb/wlog"
 
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
@@ -35,18 +32,6 @@ type queue struct {
 	registry *prometheus.Registry // Holds only this queue's metrics.
 	epoch    int
 	counted  float64 // Failed samples that the feed has added to its metrics.
-}
-
-// makeEmptyWAL creates an empty WAL in <dir>/wal, because every queue manager watches one.
-func makeEmptyWAL(dir string) error {
-	wal := filepath.Join(dir, "wal")
-	if err := os.RemoveAll(wal); err != nil {
-		return err
-	}
-	if err := os.MkdirAll(wal, 0o777); err != nil {
-		return err
-	}
-	return os.WriteFile(wlog.SegmentName(wal, 0), nil, 0o666)
 }
 
 // openQueue creates and starts a queue for r that sends through client.

@@ -18,6 +18,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -65,7 +66,9 @@ type ShipperOptions struct {
 type Shipper struct {
 	opts    ShipperOptions
 	metrics *shipMetrics
-	dir     string // Parent directory of the empty WAL.
+	// dir is where the queues look for a WAL. It does not exist, because their WAL watchers would list
+	// it every 100 ms. Instead they fail every 5 s, which mutingHandler hides. See TestQueueHasNoWAL.
+	dir string
 
 	agreement *agreed.Registry
 	access    accessState
@@ -89,8 +92,8 @@ func NewShipper(o ShipperOptions) (*Shipper, error) {
 		o.FlushDeadline = time.Minute
 	}
 	dir := filepath.Join(o.Dir, "remote-write")
-	if err := makeEmptyWAL(dir); err != nil {
-		return nil, fmt.Errorf("prepare remote-write directory: %w", err)
+	if err := os.RemoveAll(dir); err != nil { // Versions up to 0.5.0 kept an empty WAL there.
+		return nil, fmt.Errorf("remove remote-write directory: %w", err)
 	}
 	// Fail at startup if the Prometheus version does not support the patch.
 	probe := remote.NewWriteStorage(nil, nil, dir, time.Second, nil, false)
@@ -146,6 +149,14 @@ func (s *Shipper) currentEndpoints() []*endpoint {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.endpoints
+}
+
+// hasEndpoints reports whether any endpoint may be active. If not, none can become active until the
+// returned channel is closed.
+func (s *Shipper) hasEndpoints() (bool, <-chan struct{}) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.endpoints)+len(s.previous) > 0, s.changed
 }
 
 // Stop stops remote write. The queues are flushed for at most the flush deadline, and only until

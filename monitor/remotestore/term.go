@@ -13,11 +13,12 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 const (
 	// recordInterval is how often positions that have advanced are recorded. Each time costs a log
-	// entry.
+	// entry, which is proposed at a whole second, when the nodes are awake anyway.
 	recordInterval = 2 * time.Second
 	recordTimeout  = 5 * time.Second
 	// replaceGrace is how long a queue whose section has changed may flush. Its successor sends the
@@ -54,20 +55,21 @@ func (s *Shipper) lead(ctx context.Context) {
 	defer context.AfterFunc(s.stopping, cancel)()
 	t := &shipTerm{Shipper: s, feeds: map[string]*feed{}, waiting: map[string]time.Time{}, orphans: map[string]time.Time{}}
 	defer t.stop()
-	tick := time.Tick(recordInterval)
 	for {
-		s.mu.Lock()
-		changed := s.changed
-		s.mu.Unlock()
+		hasEndpoints, changed := s.hasEndpoints()
 		agreementChanged := s.agreement.Changed()
 		t.reconcile(ctx, s.activeEndpoints())
 		t.recordPositions(ctx)
+		interval := recordInterval
+		if !hasEndpoints && len(t.feeds) == 0 && len(s.opts.FSM.SendPositions()) == 0 {
+			interval = orphanRetention // A follower may still record a position that has to expire.
+		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-changed:
 		case <-agreementChanged:
-		case <-tick:
+		case <-tick.Next(interval):
 		}
 	}
 }

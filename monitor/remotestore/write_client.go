@@ -9,6 +9,7 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -36,13 +37,14 @@ type queueClient struct {
 	rejected  prometheus.Counter // Counts samples that were rejected even when sent alone.
 	// samplesRejected is set when a request fails because of its samples. The feed resets it.
 	samplesRejected atomic.Bool
+	requestEnded    chan struct{} // Signals that a request of a shard has ended.
 
 	mu     sync.Mutex      // Protects shards.
 	shards context.Context // See observeShards.
 }
 
 func newQueueClient(inner remote.WriteClient, rejected prometheus.Counter) *queueClient {
-	c := &queueClient{WriteClient: inner, rejected: rejected, shards: context.Background()}
+	c := &queueClient{WriteClient: inner, rejected: rejected, shards: context.Background(), requestEnded: make(chan struct{}, 1)}
 	c.abandoned, c.abandon = context.WithCancel(context.Background())
 	return c
 }
@@ -52,6 +54,7 @@ func (c *queueClient) Store(ctx context.Context, req []byte, attempt int) (remot
 	fromShard := ctx.Value(metadataKey{}) == nil
 	if fromShard {
 		c.observeShards(ctx)
+		defer c.signalRequestEnded()
 	}
 	if c.abandoned.Err() != nil {
 		return remote.WriteResponseStats{}, errAbandoned
@@ -70,6 +73,13 @@ func (c *queueClient) Store(ctx context.Context, req []byte, attempt int) (remot
 		err = errAbandoned // Keeps the queue from retrying.
 	}
 	return stats, err
+}
+
+func (c *queueClient) signalRequestEnded() {
+	select {
+	case c.requestEnded <- struct{}{}:
+	default:
+	}
 }
 
 // observeShards records the context of the shards that are sending. A new set of shards starts only
@@ -128,7 +138,8 @@ func (c *queueClient) sendHalves(ctx context.Context, series []prompb.TimeSeries
 }
 
 // mutingHandler is a log handler that discards all records once its queue has been abandoned,
-// because an abandoned queue logs every remaining batch as failed.
+// because an abandoned queue logs every remaining batch as failed. It also discards the records of
+// the WAL watcher, which has no WAL.
 type mutingHandler struct {
 	slog.Handler
 	abandoned context.Context
@@ -136,6 +147,13 @@ type mutingHandler struct {
 
 func (h mutingHandler) Enabled(ctx context.Context, l slog.Level) bool {
 	return h.abandoned.Err() == nil && h.Handler.Enabled(ctx, l)
+}
+
+func (h mutingHandler) Handle(ctx context.Context, r slog.Record) error {
+	if strings.Contains(r.Message, "WAL") {
+		return nil
+	}
+	return h.Handler.Handle(ctx, r)
 }
 
 func (h mutingHandler) WithAttrs(as []slog.Attr) slog.Handler {

@@ -38,7 +38,6 @@ var disposableWriters = map[string]string{
 	"internal/util/blockpos.Write":     "a hint in the directory of a live block",
 	"internal/util/inflight.create":    "describes a crash of the process, not of the machine",
 	"server/internal/node.growBallast": "only occupies space",
-	"monitor/remotestore.makeEmptyWAL": "recreated at every start",
 	"server/internal/node.LockDataDir": "the process ID only feeds a metric",
 }
 
