@@ -55,7 +55,7 @@ func (a *API) withAdmission(kind string, text func(*http.Request) string, next h
 }
 
 // schedule lets a read take turns with PromQL queries. The task is nil if the engine has no
-// scheduler.
+// scheduler. read may be nil if the task never calls scheduler.Block.
 func (a *API) schedule(ctx context.Context, read *admission.Read) (context.Context, *scheduler.Task) {
 	if engine, ok := a.cfg.Engine.(*planner.Engine); ok {
 		return engine.Schedule(ctx, read)

@@ -37,18 +37,19 @@ const (
 // must describe only this node. No other paths are served, because peer requests bypass the
 // authentication in the web configuration.
 func (a fanout) peerHandler(local http.Handler) http.Handler {
-	local = http.StripPrefix("/api/v1", limitConcurrency(maxConcurrentPeerRequests, local))
+	limited := http.StripPrefix("/api/v1", limitConcurrency(maxConcurrentPeerRequests, local))
+	list := func() http.Handler { return a.inTurns(maxConcurrentLists, withPooledGzip(limited.ServeHTTP)) }
 	mux := http.NewServeMux()
 	queryLists(a).peerRoutes(mux)
-	mux.Handle("GET /api/v1"+metricUsagePath, local)
+	mux.Handle("GET /api/v1"+metricUsagePath, limited)
 	for path := range targetRoutes {
-		mux.Handle("GET /api/v1"+path, local)
+		mux.Handle("GET /api/v1"+path, a.ownTargets(local, list()))
 	}
 	for _, path := range ruleRoutes {
-		mux.Handle("GET /api/v1"+path, a.requireRuleEvaluator(local))
+		mux.Handle("GET /api/v1"+path, a.requireRuleEvaluator(list()))
 	}
-	mux.Handle("GET /api/v1/rule_sources", a.requireRuleEvaluator(local))
-	mux.Handle("GET /api/v1"+fileGroupsPath, local)
+	mux.Handle("GET /api/v1/rule_sources", a.requireRuleEvaluator(limited))
+	mux.Handle("GET /api/v1"+fileGroupsPath, limited)
 	return mux
 }
 
@@ -67,32 +68,26 @@ func limitConcurrency(n int, next http.Handler) http.Handler {
 // fanout sends a request to all nodes and collects their responses.
 type fanout struct{ *API }
 
-// nodeResponse is the data field of one node's response.
-type nodeResponse struct {
-	node string
-	data json.RawMessage
-}
-
-// gather forwards r to all live nodes in parallel. path is the path of r below /api/v1. This node's
-// response comes first. gather returns a warning for each node that failed, and an error if all of
-// them failed.
-func (a fanout) gather(r *http.Request, path string) (responses []nodeResponse, warnings []string, err error) {
-	return a.gatherFrom(r, path, a.members())
-}
-
-// gatherFrom is like gather, for the given nodes.
-func (a fanout) gatherFrom(r *http.Request, path string, ids []string) (responses []nodeResponse, warnings []string, err error) {
+// gather forwards r to the given nodes, and returns the data fields of their responses. path is the
+// path of r below /api/v1. See askAll for failures.
+func (a fanout) gather(r *http.Request, path string, ids []string) (responses []json.RawMessage, warnings []string, err error) {
 	ctx, cancel := context.WithTimeout(r.Context(), peerTimeout)
 	defer cancel()
-	data, errs := make([]json.RawMessage, len(ids)), make([]error, len(ids))
+	return askAll(ids, func(id string) (json.RawMessage, error) { return a.fetch(ctx, id, path, r.URL.RawQuery) })
+}
+
+// askAll calls ask for all nodes in parallel, and returns the responses in the order of ids. It
+// returns a warning for each node that failed, and an error if all of them failed.
+func askAll[T any](ids []string, ask func(id string) (T, error)) (responses []T, warnings []string, err error) {
+	data, errs := make([]T, len(ids)), make([]error, len(ids))
 	var all sync.WaitGroup
 	for i, id := range ids {
-		all.Go(func() { data[i], errs[i] = a.fetch(ctx, id, path, r.URL.RawQuery) })
+		all.Go(func() { data[i], errs[i] = ask(id) })
 	}
 	all.Wait()
 	for i, id := range ids {
 		if errs[i] == nil {
-			responses = append(responses, nodeResponse{id, data[i]})
+			responses = append(responses, data[i])
 			continue
 		}
 		errs[i] = fmt.Errorf("node %s: %w", id, errs[i])
@@ -123,21 +118,27 @@ func (a fanout) fetch(ctx context.Context, id, path, query string) (json.RawMess
 		return nil, err
 	}
 	defer resp.Body.Close()
-	var body struct {
-		Data      json.RawMessage `json:"data"`
-		ErrorType string          `json:"errorType"`
-		Error     string          `json:"error"`
+	body, err := io.ReadAll(admission.Reader(ctx, io.LimitReader(resp.Body, maxPeerResponseBytes), peerResponseExpansion))
+	if err != nil {
+		return nil, err
 	}
-	err = json.NewDecoder(admission.Reader(ctx, io.LimitReader(resp.Body, maxPeerResponseBytes), peerResponseExpansion)).Decode(&body)
-	switch {
-	case resp.StatusCode == http.StatusOK:
-		// Target labels can contain service discovery URLs with passwords.
-		return redact.Targets(body.Data), err
-	// This is not an API error. For example, the node is not ready.
-	case err != nil || body.Error == "":
-		return nil, errors.New(resp.Status)
+	if resp.StatusCode != http.StatusOK {
+		return nil, peerError(resp.StatusCode, body)
 	}
-	return nil, apiError{error: errors.New(body.Error), code: resp.StatusCode, typ: body.ErrorType}
+	var response decoded[json.RawMessage]
+	err = json.Unmarshal(body, &response)
+	// Queries can select targets by URLs with passwords.
+	return redact.Targets(response.Data), err
+}
+
+// peerError returns the error in a node's response. It returns API errors as apiError.
+func peerError(status int, body []byte) error {
+	var response envelope
+	if json.Unmarshal(body, &response) != nil || response.Error == "" {
+		// This is not an API error. For example, the node is not ready.
+		return fmt.Errorf("%d %s", status, http.StatusText(status))
+	}
+	return apiError{error: errors.New(response.Error), code: status, typ: response.ErrorType}
 }
 
 // combineErrors returns the error for a request that failed on all nodes: the first admission or
@@ -151,5 +152,5 @@ func combineErrors(errs []error) error {
 			return apiErr
 		}
 	}
-	return apiError{error: errors.Join(errs...), code: http.StatusServiceUnavailable}
+	return apiError{error: errors.Join(errs...), code: http.StatusServiceUnavailable, retryAfter: "1"}
 }

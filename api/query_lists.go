@@ -109,14 +109,14 @@ func rankingParams(r *http.Request) (period time.Duration, n int, err error) {
 
 // gatherQueries returns the response of each node, and a warning for each member that sent none.
 func gatherQueries[T any](a queryLists, r *http.Request, path string) (lists []T, warnings []string, _ error) {
-	responses, failures, err := fanout(a).gatherFrom(r, path, a.nodes())
+	responses, failures, err := fanout(a).gather(r, path, a.nodes())
 	for _, failure := range failures {
 		failure = strings.Replace(failure, "404 Not Found", "its version does not record queries", 1)
 		warnings = append(warnings, "missing the queries of "+failure)
 	}
 	lists = make([]T, len(responses))
 	for i, response := range responses {
-		err = errors.Join(err, json.Unmarshal(response.data, &lists[i]))
+		err = errors.Join(err, json.Unmarshal(response, &lists[i]))
 	}
 	return lists, warnings, err
 }

@@ -81,7 +81,7 @@ func (a *API) routes() (http.Handler, error) {
 			}
 		}
 		if slices.Contains(ruleRoutes, name) {
-			h = a.serveOrForwardRules(h)
+			h = a.serveOrForwardRules(a.inTurns(maxConcurrentLists, withPooledGzip(h)))
 		}
 		return a.metrics.instrument("/api/v1"+name, h)
 	})
@@ -105,7 +105,7 @@ func (a *API) ownRoutes(mux router) error {
 	handle("POST", "/read", a.whenReady(a.withConsistency(false, a.newRemoteRead())))
 	handle("GET", "/metadata", a.withCORSAndCompression(a.read("/api/v1/metadata", a.metadata)))
 	for path := range targetRoutes {
-		handle("GET", path, a.withCORSAndCompression(a.withAdmission("/api/v1"+path, queryText, a.targets(path))))
+		handle("GET", path, a.targets(path))
 	}
 	handle("GET", "/status/config", a.withCORSAndCompression(a.whenReady(func(w http.ResponseWriter, _ *http.Request) {
 		respond(w, map[string]string{"yaml": redact.Config(a.cfg.PrometheusConfig())})

@@ -78,6 +78,10 @@ func markSearch(next http.HandlerFunc) http.HandlerFunc {
 // targets only for their metadata. Because each node has different targets, it gets the replicated
 // metadata instead, like /api/v1/metadata.
 func (a *API) targetsFor(ctx context.Context) v1.TargetRetriever {
+	batch, isBatch := ctx.Value(targetBatchKey{}).(v1.TargetRetriever)
+	if isBatch {
+		return batch
+	}
 	if ctx.Value(metricSearchKey{}) == nil {
 		return a.cfg.Scraping
 	}

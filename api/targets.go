@@ -4,158 +4,148 @@
 package api
 
 import (
-	"cmp"
+	"bufio"
 	"encoding/json"
-	"fmt"
 	"net/http"
 	"slices"
 
-	"github.com/prometheus/prometheus/config"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
+	"github.com/deucaliondb/deucalion/api/internal/targetlist"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
 
-// target extends Prometheus's target with the node that scrapes it.
-type target struct {
-	*v1.Target
-	Node string `json:"node"`
-}
+// maxConcurrentCollections limits how many requests of one queue are collected at once.
+const maxConcurrentCollections = 3
 
-type targetDiscovery struct {
-	ActiveTargets       []target            `json:"activeTargets"`
-	DroppedTargets      []*v1.DroppedTarget `json:"droppedTargets"`
-	DroppedTargetCounts map[string]int      `json:"droppedTargetCounts"`
-}
+// narrowingParams are the parameters with which one of targetRoutes usually has a small response.
+var narrowingParams = []string{"scrapePool", "health", "countsOnly", "match_target", "limit"}
 
 // targetRoutes are the routes for which each node knows only the targets that it scrapes. Each
-// route maps to the function that merges the responses of the nodes.
-var targetRoutes = map[string]func(*http.Request, []nodeResponse) (any, error){
-	"/targets":               mergeTargets,
-	"/targets/metadata":      mergeTargetMetadata,
-	"/scrape_pools":          mergeScrapePools,
-	"/scrape_pools/config":   scrapePoolConfig,
-	"/targets/relabel_steps": firstResponse,
+// route maps to the function that collects and merges the responses of the nodes.
+var targetRoutes = map[string]func(*API, *http.Request) (data any, warnings []string, err error){
+	"/targets":               (*API).listTargets,
+	"/targets/metadata":      (*API).listTargetMetadata,
+	"/scrape_pools":          (*API).listScrapePools,
+	"/scrape_pools/config":   (*API).scrapePoolConfig,
+	"/targets/relabel_steps": (*API).relabelSteps,
 }
 
 // targets returns the handler for one of targetRoutes.
 func (a *API) targets(path string) http.HandlerFunc {
-	return a.whenReady(func(w http.ResponseWriter, r *http.Request) {
+	serve := a.withCORSAndCompression(a.whenReady(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(headerNode, a.id)
-		responses, warnings, err := fanout{a}.gather(r, path)
-		if err != nil {
+		data, warnings, err := targetRoutes[path](a, r)
+		list, isList := data.(streamedList)
+		switch {
+		case err != nil:
 			respondError(w, err)
+		case isList:
+			respondWithList(w, list, warnings)
+		default:
+			respond(w, data, warnings...)
+		}
+	}))
+	// There are two queues, so that the web UI does not wait for clients that list all targets.
+	complete := a.inTurns(maxConcurrentCollections, withPooledGzip(serve))
+	narrowed := a.inTurns(maxConcurrentCollections, withPooledGzip(serve))
+	return a.withAdmission("/api/v1"+path, queryText, func(w http.ResponseWriter, r *http.Request) {
+		if slices.ContainsFunc(narrowingParams, form(r).Has) {
+			narrowed(w, r)
 			return
 		}
-		data, err := targetRoutes[path](r, responses)
-		if err != nil {
-			respondError(w, apiError{error: err, code: http.StatusInternalServerError})
-			return
-		}
-		if targets, ok := data.(*targetDiscovery); ok {
-			targets.limitDropped(a.cfg.Scraping.ScrapePoolConfig)
-		}
-		respond(w, data, warnings...)
+		complete(w, r)
 	})
 }
 
-// decode unmarshals the response data.
-func (resp nodeResponse) decode(into any) error {
-	if err := json.Unmarshal(resp.data, into); err != nil {
-		return fmt.Errorf("decode response of node %s: %w", resp.node, err)
+// streamedList is response data that is too large to be copied into one buffer.
+type streamedList interface{ WriteJSON(*bufio.Writer) }
+
+func respondWithList(w http.ResponseWriter, list streamedList, warnings []string) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(http.StatusOK)
+	out := bufio.NewWriterSize(w, stallBytes)
+	_, _ = out.WriteString(`{"status":"success","data":`)
+	list.WriteJSON(out)
+	if len(warnings) > 0 {
+		text, _ := json.Marshal(warnings) // Encoding strings never fails.
+		_, _ = out.WriteString(`,"warnings":` + string(text))
 	}
-	return nil
+	_ = out.WriteByte('}')
+	_ = out.Flush() // This fails only if the client has disconnected.
 }
 
-// mergeTargets merges the targets, sorted by scrape pool and URL. A target that is moving between
-// nodes may appear twice or not at all.
-func mergeTargets(_ *http.Request, responses []nodeResponse) (any, error) {
-	out := &targetDiscovery{ActiveTargets: []target{}, DroppedTargets: []*v1.DroppedTarget{}}
-	for _, resp := range responses {
-		var found v1.TargetDiscovery
-		if err := resp.decode(&found); err != nil {
-			return nil, err
-		}
-		for _, t := range found.ActiveTargets {
-			out.ActiveTargets = append(out.ActiveTargets, target{t, resp.node})
-		}
-		out.DroppedTargets = append(out.DroppedTargets, found.DroppedTargets...)
-		if found.DroppedTargetCounts != nil && out.DroppedTargetCounts == nil {
-			out.DroppedTargetCounts = map[string]int{}
-		}
-		for pool, n := range found.DroppedTargetCounts {
-			out.DroppedTargetCounts[pool] += n
-		}
+func (a *API) listTargets(r *http.Request) (data any, warnings []string, err error) {
+	filter, err := targetlist.ParseFilter(r.URL.Query())
+	if err != nil {
+		return nil, nil, badData(err)
 	}
-	slices.SortStableFunc(out.ActiveTargets, func(a, b target) int {
-		return cmp.Or(cmp.Compare(a.ScrapePool, b.ScrapePool), cmp.Compare(a.ScrapeURL, b.ScrapeURL))
-	})
-	slices.SortStableFunc(out.DroppedTargets, func(a, b *v1.DroppedTarget) int { return cmp.Compare(a.ScrapePool, b.ScrapePool) })
-	return out, nil
+	nodes, warnings, err := collect(a, r, func(id string) *targetlist.Targets { return targetlist.NewTargets(id, filter) })
+	if err != nil {
+		return nil, nil, err
+	}
+	return targetlist.MergeTargets(nodes, a.keepDroppedTargets), warnings, nil
 }
 
-// limitDropped reapplies keep_dropped_targets, which each node has applied to its own share of a
-// scrape pool. As in Prometheus, the counts still include all dropped targets.
-func (d *targetDiscovery) limitDropped(poolConfig func(pool string) (*config.ScrapeConfig, error)) {
-	limits, seen := map[string]uint{}, map[string]uint{}
-	d.DroppedTargets = slices.DeleteFunc(d.DroppedTargets, func(t *v1.DroppedTarget) bool {
-		pool := t.ScrapePool
-		if seen[pool]++; seen[pool] == 1 {
-			if cfg, err := poolConfig(pool); err == nil { // Fails if only other nodes have the pool.
-				limits[pool] = cfg.KeepDroppedTargets
-			}
-		}
-		return limits[pool] > 0 && seen[pool] > limits[pool]
-	})
+func (a *API) keepDroppedTargets(pool string) uint {
+	cfg, err := a.cfg.Scraping.ScrapePoolConfig(pool)
+	if err != nil { // Only other nodes have the pool.
+		return 0
+	}
+	return cfg.KeepDroppedTargets
 }
 
-// mergeTargetMetadata concatenates the metadata and reapplies the limit that each node has applied
-// to its own response.
-func mergeTargetMetadata(r *http.Request, responses []nodeResponse) (any, error) {
+func (a *API) listTargetMetadata(r *http.Request) (data any, warnings []string, err error) {
 	limit, err := optionalInt(r, "limit")
 	if err != nil {
-		return nil, err
+		return nil, nil, badData(err)
 	}
-	out := []json.RawMessage{}
-	for _, resp := range responses {
-		var found []json.RawMessage
-		if err := resp.decode(&found); err != nil {
-			return nil, err
-		}
-		out = append(out, found...)
+	nodes, warnings, err := collect(a, r, func(string) *targetlist.Metadata { return &targetlist.Metadata{Limit: limit} })
+	if err != nil {
+		return nil, nil, err
 	}
-	if limit >= 0 && len(out) > limit {
-		out = out[:limit]
-	}
-	return out, nil
+	return targetlist.MergeMetadata(nodes), warnings, nil
 }
 
-func mergeScrapePools(_ *http.Request, responses []nodeResponse) (any, error) {
-	out := v1.ScrapePoolsDiscovery{ScrapePools: []string{}}
-	for _, resp := range responses {
-		var found v1.ScrapePoolsDiscovery
-		if err := resp.decode(&found); err != nil {
-			return nil, err
-		}
-		out.ScrapePools = append(out.ScrapePools, found.ScrapePools...)
-	}
-	slices.Sort(out.ScrapePools)
-	out.ScrapePools = slices.Compact(out.ScrapePools)
-	return out, nil
+// decoded is a collector for a single small response.
+type decoded[T any] struct {
+	Data T `json:"data"`
 }
 
-// firstResponse returns the first response. It is for data that is the same on all nodes, provided
-// that their configuration files match.
-func firstResponse(_ *http.Request, responses []nodeResponse) (any, error) {
-	return responses[0].data, nil
+func newDecoded[T any](string) *decoded[T] { return &decoded[T]{} }
+
+func (d *decoded[T]) Add(response []byte) (more bool, err error) {
+	return true, json.Unmarshal(response, d)
+}
+
+func (a *API) listScrapePools(r *http.Request) (data any, warnings []string, err error) {
+	nodes, warnings, err := collect(a, r, newDecoded[v1.ScrapePoolsDiscovery])
+	pools := []string{}
+	for _, node := range nodes {
+		pools = append(pools, node.Data.ScrapePools...)
+	}
+	slices.Sort(pools)
+	return v1.ScrapePoolsDiscovery{ScrapePools: slices.Compact(pools)}, warnings, err
+}
+
+// relabelSteps returns the first node's response, because the steps are the same on all nodes whose
+// configuration files match.
+func (a *API) relabelSteps(r *http.Request) (data any, warnings []string, err error) {
+	nodes, warnings, err := collect(a, r, newDecoded[json.RawMessage])
+	if err != nil {
+		return nil, nil, err
+	}
+	return nodes[0].Data, warnings, nil
 }
 
 // scrapePoolConfig returns the first node's configuration of a scrape pool, without secrets.
-func scrapePoolConfig(_ *http.Request, responses []nodeResponse) (any, error) {
-	var config struct {
+func (a *API) scrapePoolConfig(r *http.Request) (data any, warnings []string, err error) {
+	type poolConfig struct {
 		YAML string `json:"yaml"`
 	}
-	err := json.Unmarshal(responses[0].data, &config)
-	config.YAML = redact.YAML(config.YAML)
-	return config, err
+	nodes, warnings, err := collect(a, r, newDecoded[poolConfig])
+	if err != nil {
+		return nil, nil, err
+	}
+	return poolConfig{redact.YAML(nodes[0].Data.YAML)}, warnings, nil
 }

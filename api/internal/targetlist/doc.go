@@ -1,0 +1,11 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package targetlist splits a node's list of targets into batches, and merges the batches of all
+// nodes.
+//
+// Prometheus's handlers build a whole response in memory, and cannot be paused. So a node calls them
+// once for each small Batch of its targets, and sends each response as a frame. The node that serves
+// the client copies the targets from these responses without decoding their labels. Nodes of 0.5.0
+// and earlier send one plain response, which is merged like a single large batch.
+package targetlist

@@ -1,0 +1,126 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package targetlist
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"io"
+	"net/http"
+	"slices"
+
+	"github.com/klauspost/compress/s2"
+)
+
+// ContentType identifies a stream of frames. A frame holds one API response: the HTTP status in two
+// bytes, the length of the body in four, both big-endian, and the body as an S2 block. Compression
+// matters because the stream shares a connection with proposals. A frame with status 0 ends the
+// stream.
+const ContentType = "application/vnd.deucalion.target-frames"
+
+const (
+	frameHeaderBytes = 6
+	maxResponseBytes = 256 << 20
+	readChunkBytes   = 64 << 10
+)
+
+var errTooLarge = errors.New("response is larger than 256 MiB; request one scrape pool at a time")
+
+// FrameWriter is an http.ResponseWriter that records one response after another.
+type FrameWriter struct {
+	status      int
+	body, frame []byte
+}
+
+// Header returns a header that is discarded.
+func (*FrameWriter) Header() http.Header { return http.Header{} }
+
+// WriteHeader sets the status of the frame. Handlers must call it.
+func (w *FrameWriter) WriteHeader(status int) { w.status = status }
+
+// Write appends to the body of the frame.
+func (w *FrameWriter) Write(p []byte) (int, error) {
+	w.body = append(w.body, p...)
+	return len(p), nil
+}
+
+// Send writes the recorded response as a frame. If there is none, it ends the stream.
+func (w *FrameWriter) Send(out io.Writer) error {
+	if len(w.body) > maxResponseBytes {
+		return errTooLarge
+	}
+	w.frame = slices.Grow(w.frame[:0], frameHeaderBytes+s2.MaxEncodedLen(len(w.body)))
+	block := s2.Encode(w.frame[frameHeaderBytes:cap(w.frame)], w.body)
+	w.frame = binary.BigEndian.AppendUint16(w.frame, uint16(w.status))
+	w.frame = binary.BigEndian.AppendUint32(w.frame, uint32(len(block)))
+	w.status, w.body = 0, w.body[:0]
+	_, err := out.Write(append(w.frame, block...))
+	return err
+}
+
+// Reader returns the API responses in a node's HTTP response, which need not be a stream of frames.
+type Reader struct {
+	Response *http.Response
+	// Reserve is called before memory for a body is allocated.
+	Reserve func(size int) error
+
+	block bytes.Buffer
+	ended bool
+}
+
+// Next returns the next response. The status is 0 after the last one.
+func (r *Reader) Next() (status int, body []byte, err error) {
+	switch {
+	case r.ended:
+		return 0, nil, nil
+	case r.Response.Header.Get("Content-Type") == ContentType:
+		return r.readFrame()
+	}
+	r.ended = true
+	body, err = r.readPlain()
+	return r.Response.StatusCode, body, err
+}
+
+func (r *Reader) readFrame() (status int, body []byte, err error) {
+	var header [frameHeaderBytes]byte
+	if _, err := io.ReadFull(r.Response.Body, header[:]); err != nil {
+		return 0, nil, err
+	}
+	r.block.Reset()
+	if _, err := io.CopyN(&r.block, r.Response.Body, int64(binary.BigEndian.Uint32(header[2:]))); err != nil {
+		return 0, nil, err
+	}
+	size, err := s2.DecodedLen(r.block.Bytes())
+	if err != nil {
+		return 0, nil, err
+	}
+	if size > maxResponseBytes {
+		return 0, nil, errTooLarge
+	}
+	if err := r.Reserve(size); err != nil {
+		return 0, nil, err
+	}
+	body, err = s2.Decode(nil, r.block.Bytes())
+	return int(binary.BigEndian.Uint16(header[:])), body, err
+}
+
+func (r *Reader) readPlain() ([]byte, error) {
+	var chunks [][]byte
+	for range maxResponseBytes / readChunkBytes {
+		r.block.Reset()
+		size, err := io.Copy(&r.block, io.LimitReader(r.Response.Body, readChunkBytes))
+		if err != nil {
+			return nil, err
+		}
+		if err := r.Reserve(2 * int(size)); err != nil { // Joining the chunks copies them.
+			return nil, err
+		}
+		chunks = append(chunks, bytes.Clone(r.block.Bytes()))
+		if size < readChunkBytes {
+			return bytes.Join(chunks, nil), nil
+		}
+	}
+	return nil, errTooLarge
+}

@@ -1,0 +1,123 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"sync"
+	"time"
+	"unicode/utf8"
+
+	"github.com/deucaliondb/deucalion/api/internal/targetlist"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
+	"github.com/deucaliondb/deucalion/internal/util/redact"
+)
+
+var errSilentNode = errors.New("timed out waiting for its response")
+
+// collector receives the successful responses of one node, until it wants no more.
+type collector interface {
+	Add(response []byte) (more bool, err error)
+}
+
+// collect forwards a request for one of targetRoutes to all live nodes. It returns the collectors of
+// those that responded, this node first, and a warning for each of the others.
+func collect[C collector](a *API, r *http.Request, newCollector func(node string) C) ([]C, []string, error) {
+	task := scheduler.FromContext(r.Context())
+	task.Release()
+	defer task.Yield(r.Context())
+	ctx, cancel := context.WithTimeout(r.Context(), listTimeout)
+	defer cancel()
+	c := &collection{api: a, uri: "/api/v1" + r.URL.Path + "?" + r.URL.RawQuery}
+	nodes, warnings, err := askAll(fanout{a}.members(), func(id string) (C, error) {
+		into := newCollector(id)
+		return into, c.fetch(ctx, id, into)
+	})
+	return nodes, warnings, cmp.Or(c.refused, admission.FromContext(ctx).Err(), err)
+}
+
+// collection is the state of one call of collect.
+type collection struct {
+	api *API
+	uri string
+
+	mu      sync.Mutex // serializes the use of the request's admission.Read, and protects refused
+	refused error      // why memory could not be reserved
+}
+
+// reserve reserves the memory for a response of the given size, and for the index of its entries.
+func (c *collection) reserve(ctx context.Context, size int) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.refused == nil {
+		c.refused = admission.Reserve(ctx, int64(size+size/2))
+	}
+	return c.refused
+}
+
+// fetch passes the responses of one node to a collector. Only silence is limited, because the time
+// for the whole list depends on its length and on the load.
+func (c *collection) fetch(ctx context.Context, id string, into collector) error {
+	requestCtx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	timeout := peerTimeout
+	if id == c.api.id { // This node can only be slow, not dead.
+		timeout = stallTimeout
+	}
+	silence := time.AfterFunc(timeout, func() { cancel(errSilentNode) })
+	resp, err := c.api.cfg.Cluster.AskPeer(requestCtx, id, http.MethodGet, c.uri, http.Header{headerTargetFrames: {"1"}}, nil)
+	silence.Stop()
+	if err == nil {
+		defer resp.Body.Close()
+		resp.Body = watchedBody{resp.Body, silence}
+		err = c.read(ctx, resp, into)
+	}
+	if err != nil {
+		return cmp.Or(context.Cause(requestCtx), err)
+	}
+	return nil
+}
+
+func (c *collection) read(ctx context.Context, resp *http.Response, into collector) error {
+	ctx, task := c.api.schedule(ctx, admission.FromContext(ctx))
+	defer task.End()
+	responses := targetlist.Reader{Response: resp, Reserve: func(size int) error { return c.reserve(ctx, size) }}
+	for {
+		status, body, err := responses.Next()
+		if err != nil || status == 0 {
+			return err
+		}
+		if status != http.StatusOK {
+			return peerError(status, body)
+		}
+		task.Yield(ctx)
+		if !utf8.Valid(body) { // Prometheus does not validate discovered labels.
+			body = bytes.ToValidUTF8(body, []byte("\uFFFD"))
+		}
+		// Target labels can contain service discovery URLs with passwords.
+		more, err := into.Add(redact.TargetList(body))
+		if err != nil || !more {
+			return err
+		}
+		task.Release()
+	}
+}
+
+// watchedBody fires a timer if a read blocks for stallTimeout.
+type watchedBody struct {
+	io.ReadCloser
+	silence *time.Timer
+}
+
+func (b watchedBody) Read(p []byte) (int, error) {
+	b.silence.Reset(stallTimeout)
+	defer b.silence.Stop()
+	return b.ReadCloser.Read(p)
+}

@@ -1,0 +1,76 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"sync"
+	"time"
+
+	promgate "github.com/prometheus/prometheus/util/gate"
+
+	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
+)
+
+const (
+	// maxConcurrentLists limits how many lists one of Prometheus's handlers builds at once.
+	maxConcurrentLists = 2
+	// listTimeout limits both the wait of a list for its turn, and the time to collect it from the
+	// nodes. It equals the default timeout of a query.
+	listTimeout = 2 * time.Minute
+	// blockedWriteTime is the duration after which a write is assumed to wait for the client.
+	blockedWriteTime = 2 * time.Millisecond
+)
+
+// inTurns wraps a handler of long lists, so that many requests cannot take the CPUs from Raft,
+// scrapes and rules. The handler, including its compression, takes turns with the queries.
+//
+// At most n requests prepare their response at once, because Prometheus's handlers cannot yield. A
+// request stops counting when it calls WriteHeader, so that slow clients do not block others.
+func (a *API) inTurns(n int, next http.HandlerFunc) http.HandlerFunc {
+	gate := promgate.New(n)
+	return func(w http.ResponseWriter, r *http.Request) {
+		waiting, cancel := context.WithTimeout(r.Context(), listTimeout)
+		err := gate.Start(waiting)
+		cancel()
+		if err != nil {
+			respondError(w, fmt.Errorf("too many concurrent requests to this endpoint: %w", err))
+			return
+		}
+		prepared := sync.OnceFunc(gate.Done)
+		defer prepared()
+		ctx, task := a.schedule(r.Context(), admission.FromContext(r.Context()))
+		defer task.End()
+		task.Yield(ctx)
+		next(&turnWriter{w, ctx, task, prepared}, r.WithContext(ctx))
+	}
+}
+
+// turnWriter yields the CPU at each write, and holds none while the client is slow.
+type turnWriter struct {
+	http.ResponseWriter
+	ctx      context.Context
+	task     *scheduler.Task // May be nil.
+	prepared func()
+}
+
+func (w *turnWriter) WriteHeader(code int) {
+	w.prepared()
+	w.ResponseWriter.WriteHeader(code)
+}
+
+func (w *turnWriter) Write(p []byte) (int, error) {
+	// Releasing the CPU at once would send the request to the end of the queue for every write.
+	blocked := time.AfterFunc(blockedWriteTime, w.task.Release)
+	n, err := w.ResponseWriter.Write(p)
+	blocked.Stop()
+	w.task.Yield(w.ctx)
+	return n, err
+}
+
+// Unwrap returns the underlying writer for http.ResponseController.
+func (w *turnWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
