@@ -284,6 +284,41 @@ test('the target, service discovery, rule and metric pages show details', async 
   await close(page);
 });
 
+test('with many targets, the target and service discovery pages load one pool at a time', async () => {
+  const page = await open('about:blank');
+  const lists = new Set();
+  await page.route('**/api/v1/targets?*', async (route) => {
+    const { searchParams } = new URL(route.request().url());
+    if (!searchParams.has('countsOnly')) {
+      lists.add(searchParams.toString());
+      return route.continue();
+    }
+    const json = await (await route.fetch()).json();
+    json.data.activeTargetCounts.agents = { up: 20_000, down: 0, unknown: 0 };
+    return route.fulfill({ json });
+  });
+  const pools = page.getByRole('region', { name: 'Scrape pools' });
+  await page.goto(`${follower.url}/targets`);
+  await until('the pool with a failing target comes first', async () => (await pools.getByRole('link').first().innerText()) === 'app');
+  await accessible(page, 'scrape pools');
+  await pools.getByRole('link', { name: 'deucalion' }).click();
+  await page.getByText('3 of 3 up', { exact: true }).waitFor();
+  await page.goBack();
+  await page.getByRole('group', { name: 'Health' }).getByRole('button', { name: 'Down' }).click();
+  await page.getByText(/HTTP status 500/).waitFor();
+
+  await page.goto(`${follower.url}/service-discovery`);
+  await pools.waitFor();
+  await page.getByRole('combobox', { name: 'Scrape pool' }).selectOption('app');
+  await page.getByText('dropped by relabeling').waitFor();
+  assert.deepEqual([...lists], ['state=active&scrapePool=deucalion', 'state=active&health=down', 'state=any&scrapePool=app']);
+
+  await page.goto(`${follower.url}/targets?search=zone=north`);
+  await page.getByRole('link', { name: /^Search all/ }).click();
+  await page.getByText('1 of 2 up').waitFor();
+  await close(page);
+});
+
 test('the rule page shows the source of each group', async () => {
   const namespace = `${follower.url}/config/v1/rules/team%2Fdb`;
   const stored = await fetch(namespace, { method: 'POST', body: 'name: stored\nrules: [{record: stored:one, expr: vector(1)}]' });

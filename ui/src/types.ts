@@ -102,6 +102,7 @@ export interface Target {
 export interface Targets {
   activeTargets: Target[];
   droppedTargets: { discoveredLabels: Labels; scrapePool: string }[];
+  activeTargetCounts?: Record<string, Record<Target['health'], number>>; // Only with countsOnly.
   droppedTargetCounts: Record<string, number> | null;
 }
 export interface RelabelStep {

@@ -6,7 +6,8 @@ import * as f from '../format';
 import { useData } from '../hooks';
 import { Badge, SegmentedControl, commonLabels, Dialog, Empty, IncrementalList, LabelSet, labelText, matcher, Search, RequestStatus, useSearch } from '../components';
 import { setQuery, useRoute } from '../router';
-import type { Labels, RelabelStep, Targets } from '../types';
+import type { Labels, RelabelStep } from '../types';
+import { PoolOverview, PoolSelect, usePools, type PoolCounts } from './pools';
 
 type Filter = 'all' | 'kept' | 'dropped';
 interface DiscoveredTarget {
@@ -15,11 +16,15 @@ interface DiscoveredTarget {
   pool: string;
 }
 
+const describe = (p: PoolCounts) => `${f.count(p.active)} active, ${f.count(p.dropped)} dropped`;
+
 export default function DiscoveryPage() {
-  const response = useData<Targets>('/targets', {}, 30_000);
   const search = useSearch();
-  const show = (useRoute().query.get('show') ?? 'all') as Filter;
-  const { data } = response;
+  const { query } = useRoute();
+  const show = (['kept', 'dropped'] as const).find((v) => v === query.get('show')) ?? 'all';
+  const state = ({ all: 'any', kept: 'active', dropped: 'dropped' } as const)[show];
+  const pools = usePools('any', state === 'any' ? 'discovered' : state, { state }, 30_000);
+  const data = pools.list?.data;
   const all = useMemo<DiscoveredTarget[]>(
     () => [
       ...(data?.activeTargets ?? []).map((t) => ({ discovered: t.discoveredLabels, labels: t.labels, pool: t.scrapePool })),
@@ -27,17 +32,17 @@ export default function DiscoveryPage() {
     ],
     [data],
   );
-  const pools = useMemo(() => {
+  const groups = useMemo(() => {
     const has = matcher(search);
     const found = new Map<string, DiscoveredTarget[]>();
     for (const t of all) {
-      if (show !== 'all' && (show === 'kept') !== !!t.labels) continue;
-      if (!has(`${t.pool} ${labelText(t.discovered)} ${labelText(t.labels ?? {})}`, { ...t.discovered, ...t.labels })) continue;
-      found.set(t.pool, [...(found.get(t.pool) ?? []), t]);
+      if (search && !has(`${t.pool} ${labelText(t.discovered)} ${labelText(t.labels ?? {})}`, { ...t.discovered, ...t.labels })) continue;
+      if (!found.has(t.pool)) found.set(t.pool, []);
+      found.get(t.pool)!.push(t);
     }
     return [...found].sort(([a], [b]) => (a < b ? -1 : 1));
-  }, [all, search, show]);
-  const dropped = Object.values(data?.droppedTargetCounts ?? {}).reduce((a, b) => a + b, 0);
+  }, [all, search]);
+  const none = pools.total('discovered') === 0;
   return (
     <>
       <div class="head">
@@ -48,31 +53,30 @@ export default function DiscoveryPage() {
           onChange={(v) => setQuery({ show: v === 'all' ? '' : v })}
           options={[
             { value: 'all', text: 'All' },
-            { value: 'kept', text: 'Active', count: data?.activeTargets.length, tone: 'ok' },
-            { value: 'dropped', text: 'Dropped', count: dropped },
+            { value: 'kept', text: 'Active', count: pools.total('active'), tone: 'ok' },
+            { value: 'dropped', text: 'Dropped', count: pools.total('dropped') },
           ]}
         />
-        <Search hint="Filter by labels" />
+        <PoolSelect pools={pools} describe={describe} />
+        <Search hint={pools.overview ? 'Filter by pool' : 'Filter by labels'} />
       </div>
-      <RequestStatus of={response} subject="targets" />
-      {data && !all.length && <Empty title="No targets discovered">Check scrape_configs in the configuration.</Empty>}
-      {all.length > 0 && !pools.length && <Empty title="No matching targets" />}
-      <IncrementalList items={pools} step={20}>
-        {([name, found]) => <Pool key={name} name={name} found={found} dropped={data?.droppedTargetCounts?.[name] ?? 0} />}
+      <PoolOverview pools={pools} columns={[['Active', 'active'], ['Dropped', 'dropped']]} />
+      {data && !groups.length && none && <Empty title="No targets discovered">Check scrape_configs in the configuration.</Empty>}
+      {data && !groups.length && !none && <Empty title="No matching targets" />}
+      <IncrementalList items={groups} step={20}>
+        {([name, found]) => <Pool key={name} name={name} found={found} counts={pools.all.find((p) => p.name === name)} />}
       </IncrementalList>
     </>
   );
 }
 
-function Pool({ name, found, dropped }: { name: string; found: DiscoveredTarget[]; dropped: number }) {
+function Pool({ name, found, counts }: { name: string; found: DiscoveredTarget[]; counts?: PoolCounts }) {
   const common = useMemo(() => commonLabels(found.map((t) => t.discovered)), [found]);
   return (
     <section class="card discovery">
       <header>
         <h2>{name}</h2>
-        <span class="dim">
-          {f.count(found.filter((t) => t.labels).length)} active, {f.count(dropped)} dropped
-        </span>
+        {counts && <span class="dim">{describe(counts)}</span>}
       </header>
       {Object.keys(common).length > 0 && (
         <p class="shared">

@@ -6,84 +6,76 @@ import * as f from '../format';
 import { useData } from '../hooks';
 import { Badge, SegmentedControl, Dialog, Empty, IncrementalList, LabelSet, labelText, matcher, Search, RequestStatus, Time, useSearch, Loading, type Tone } from '../components';
 import { setQuery, useRoute } from '../router';
-import type { Target, Targets } from '../types';
+import type { Target } from '../types';
+import { PoolOverview, PoolSelect, usePools, type PoolCounts } from './pools';
 import { Yaml } from './yaml';
 
 type Health = 'all' | Target['health'];
 const tones: Record<Target['health'], Tone> = { up: 'ok', down: 'bad', unknown: 'dim' };
-const order = ['down', 'unknown', 'up'];
+const order: Target['health'][] = ['down', 'unknown', 'up'];
 
 export default function TargetsPage() {
-  const response = useData<Targets>('/targets', { state: 'active' }, 10_000);
   const search = useSearch();
   const { query } = useRoute();
-  const health = (query.get('health') ?? 'all') as Health;
-  const only = query.get('pool') ?? query.get('scrapePool') ?? '';
-  const all = response.data?.activeTargets;
-  const names = useMemo(() => [...new Set(all?.map((t) => t.scrapePool))], [all]);
-  const pools = useMemo(() => {
+  const health = order.find((h) => h === query.get('health'));
+  const pools = usePools('active', health ?? 'active', { health }, 10_000);
+  const all = pools.list?.data?.activeTargets;
+  const groups = useMemo(() => {
     const has = matcher(search);
     const found = new Map<string, Target[]>();
     for (const t of all ?? []) {
-      if (health !== 'all' && t.health !== health) continue;
-      if (only && t.scrapePool !== only) continue;
-      if (!has(`${t.scrapePool} ${t.scrapeUrl} ${t.node} ${t.lastError} ${labelText(t.labels)}`, t.labels)) continue;
-      found.set(t.scrapePool, [...(found.get(t.scrapePool) ?? []), t]);
+      if (health && t.health !== health) continue;
+      if (search && !has(`${t.scrapePool} ${t.scrapeUrl} ${t.node} ${t.lastError} ${labelText(t.labels)}`, t.labels)) continue;
+      if (!found.has(t.scrapePool)) found.set(t.scrapePool, []);
+      found.get(t.scrapePool)!.push(t);
     }
     for (const targets of found.values()) targets.sort((a, b) => order.indexOf(a.health) - order.indexOf(b.health));
     return [...found];
-  }, [all, search, health, only]);
-  const n = (h: Target['health']) => all?.filter((t) => t.health === h).length ?? 0;
+  }, [all, search, health]);
+  const none = pools.total('active') === 0;
   return (
     <>
       <div class="head">
         <h1>Target health</h1>
         <SegmentedControl<Health>
           label="Health"
-          value={health}
+          value={health ?? 'all'}
           onChange={(v) => setQuery({ health: v === 'all' ? '' : v })}
           options={[
-            { value: 'all', text: 'All', count: all?.length },
-            { value: 'down', text: 'Down', count: n('down'), tone: 'bad' },
-            { value: 'unknown', text: 'Unknown', count: n('unknown') },
-            { value: 'up', text: 'Up', count: n('up'), tone: 'ok' },
+            { value: 'all', text: 'All', count: pools.total('active') },
+            { value: 'down', text: 'Down', count: pools.total('down'), tone: 'bad' },
+            { value: 'unknown', text: 'Unknown', count: pools.total('unknown') },
+            { value: 'up', text: 'Up', count: pools.total('up'), tone: 'ok' },
           ]}
         />
-        {names.length > 1 && (
-          <select aria-label="Scrape pool" value={only} onChange={(e) => setQuery({ pool: e.currentTarget.value, scrapePool: '' })}>
-            <option value="">All scrape pools</option>
-            {names.map((name) => (
-              <option key={name}>{name}</option>
-            ))}
-          </select>
-        )}
-        <Search hint="Filter by endpoint, labels or node" />
+        <PoolSelect pools={pools} describe={(p) => (p.down ? `${f.count(p.down)} down` : `${f.count(p.up)} of ${f.count(p.active)} up`)} />
+        <Search hint={pools.overview ? 'Filter by pool' : 'Filter by endpoint, labels or node'} />
       </div>
-      <RequestStatus of={response} subject="targets" />
-      {all && !all.length && (
+      <PoolOverview pools={pools} columns={[['Down', 'down'], ['Unknown', 'unknown'], ['Up', 'up']]} />
+      {all && !groups.length && none && (
         <Empty title="No targets">
           Check scrape_configs in the configuration. The Service discovery page shows targets that relabeling dropped.
         </Empty>
       )}
-      {all && all.length > 0 && !pools.length && <Empty title="No matching targets" />}
-      <IncrementalList items={pools} step={20}>
-        {([name, targets]) => <Pool key={name} name={name} targets={targets} all={all!} />}
+      {all && !groups.length && !none && <Empty title="No matching targets" />}
+      <IncrementalList items={groups} step={20}>
+        {([name, targets]) => <Pool key={name} name={name} targets={targets} counts={pools.all.find((p) => p.name === name)} />}
       </IncrementalList>
     </>
   );
 }
 
-function Pool({ name, targets, all }: { name: string; targets: Target[]; all: Target[] }) {
+function Pool({ name, targets, counts }: { name: string; targets: Target[]; counts?: PoolCounts }) {
   const [config, setConfig] = useState(false);
-  const poolTargets = all.filter((t) => t.scrapePool === name);
-  const up = poolTargets.filter((t) => t.health === 'up').length;
   return (
     <section class="card targets">
       <header>
         <h2>{name}</h2>
-        <Badge tone={up === poolTargets.length ? 'ok' : 'bad'}>
-          {f.count(up)} of {f.count(poolTargets.length)} up
-        </Badge>
+        {counts && (
+          <Badge tone={counts.up === counts.active ? 'ok' : 'bad'}>
+            {f.count(counts.up)} of {f.count(counts.active)} up
+          </Badge>
+        )}
         <button type="button" class="link end" onClick={() => setConfig(true)}>
           Configuration
         </button>

@@ -1,0 +1,141 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// The choice of a scrape pool, which the Target health and Service discovery pages share.
+import { useMemo, useRef } from 'preact/hooks';
+import type { Params } from '../api';
+import * as f from '../format';
+import { useData, type Loaded } from '../hooks';
+import { Badge, matcher, RequestStatus, Table, useSearch, type Column } from '../components';
+import { href, setQuery, useRoute } from '../router';
+import type { Targets } from '../types';
+
+/** The targets of several pools are loaded together only if there are at most this many. */
+const maxTargetsOfAllPools = 500;
+
+export interface PoolCounts {
+  name: string;
+  up: number;
+  down: number;
+  unknown: number;
+  active: number;
+  dropped: number;
+  discovered: number;
+}
+export type Count = Exclude<keyof PoolCounts, 'name'>;
+
+export interface Pools {
+  counts: Loaded<Targets>;
+  list?: Loaded<Targets>; // Undefined while no targets are requested.
+  all: PoolCounts[];
+  selected: string; // Empty for all pools.
+  overview: boolean; // The pools are shown instead of their targets.
+  paused: boolean; // The list is not refreshed.
+  listed: Count;
+  total(count: Count): number | undefined; // Of the selected pool, or else of all.
+}
+
+function poolCounts(data: Targets | undefined): PoolCounts[] {
+  const active = new Map(Object.entries(data?.activeTargetCounts ?? {}));
+  const droppedByPool = new Map(Object.entries(data?.droppedTargetCounts ?? {}));
+  return [...new Set([...active.keys(), ...droppedByPool.keys()])].sort().map((name) => {
+    const { up, down, unknown } = active.get(name) ?? { up: 0, down: 0, unknown: 0 };
+    const dropped = droppedByPool.get(name) ?? 0;
+    return { name, up, down, unknown, dropped, active: up + down + unknown, discovered: up + down + unknown + dropped };
+  });
+}
+
+/**
+ * Loads the number of targets with the given state in each pool, and the targets of the selected
+ * pool. filter narrows the targets to those that the count named by listed describes.
+ */
+export function usePools(state: 'active' | 'any', listed: Count, filter: Params, every: number): Pools {
+  const { query } = useRoute();
+  const counts = useData<Targets>('/targets', { state, countsOnly: true }, every);
+  const all = useMemo(() => poolCounts(counts.data), [counts.data]);
+  const selected = query.get('pool') ?? query.get('scrapePool') ?? '';
+  const total = (count: Count) => counts.data && all.reduce((sum, p) => sum + (!selected || p.name === selected ? p[count] : 0), 0);
+
+  // The margin keeps the view from switching back and forth when the total is near the limit.
+  const wasLarge = useRef<Count | null>(null);
+  const limit = maxTargetsOfAllPools * (wasLarge.current === listed ? 0.8 : 1);
+  const large = !selected && (total(listed) ?? 0) > limit;
+  wasLarge.current = large ? listed : null;
+
+  const nonEmpty = all.filter((p) => p[listed] > 0);
+  const scrapePool = selected || (large && nonEmpty.length === 1 ? nonEmpty[0].name : undefined);
+  const paused = large && !scrapePool && query.has('all');
+  const overview = large && !scrapePool && !paused;
+  const requested = !!selected || (!!counts.data && !overview);
+  const list = useData<Targets>(requested ? '/targets' : null, { state, ...filter, scrapePool }, paused ? 0 : every);
+  return { counts, list: requested ? list : undefined, all, selected, overview, paused, listed, total };
+}
+
+export function PoolSelect({ pools: { all, selected }, describe }: { pools: Pools; describe: (pool: PoolCounts) => string }) {
+  if (all.length < 2 && !selected) return null;
+  return (
+    <select aria-label="Scrape pool" value={selected} onChange={(e) => setQuery({ pool: e.currentTarget.value, scrapePool: '', all: '' })}>
+      <option value="">All scrape pools</option>
+      {selected && !all.some((p) => p.name === selected) && <option>{selected}</option>}
+      {all.map((p) => (
+        <option key={p.name} value={p.name}>
+          {p.name} ({describe(p)})
+        </option>
+      ))}
+    </select>
+  );
+}
+
+type CountColumns = [title: string, count: Count][];
+
+/** Shows the state of the requests, and the table of pools if there are too many targets to list. */
+export function PoolOverview({ pools, columns }: { pools: Pools; columns: CountColumns }) {
+  const { counts, list } = pools;
+  return (
+    <>
+      <RequestStatus of={list && !counts.error ? list : counts} subject="targets" />
+      {pools.paused && (
+        <p class="dim">
+          The list of all pools is not refreshed automatically.{' '}
+          <button type="button" class="link" onClick={list?.reload}>
+            Refresh
+          </button>
+        </p>
+      )}
+      {pools.overview && <PoolTable pools={pools} columns={columns} />}
+    </>
+  );
+}
+
+function PoolTable({ pools, columns }: { pools: Pools; columns: CountColumns }) {
+  const { page, query } = useRoute();
+  const search = useSearch();
+  const has = matcher(search);
+  const link = (change: Record<string, string>) => href(page, { ...Object.fromEntries(query), ...change });
+  const unfiltered = pools.listed === 'discovered'; // Includes the pools that discover nothing.
+  const rows = pools.all.filter((p) => (unfiltered || p[pools.listed] > 0) && has(p.name));
+  if (columns.some(([, count]) => count === 'down')) rows.sort((a, b) => b.down - a.down);
+  const numbers = columns.map<Column<PoolCounts>>(([name, count]) => ({
+    name,
+    right: true,
+    sort: (p) => p[count],
+    cell: (p) => (count === 'down' && p.down ? <Badge tone="bad">{f.count(p.down)}</Badge> : f.count(p[count])),
+  }));
+  return (
+    <section class="card pools">
+      <header>
+        <h2>Scrape pools</h2>
+        <span class="dim">{rows.length ? 'Select a pool to see its targets.' : 'No pool name matches the filter.'}</span>
+        <a href={link({ all: '1' })}>
+          {search ? 'Search' : 'Load'} all {f.count(pools.total(pools.listed) ?? 0)} targets
+        </a>
+      </header>
+      <Table<PoolCounts>
+        label="Scrape pools"
+        rows={rows}
+        id={(p) => p.name}
+        columns={[...numbers, { name: 'Scrape pool', wide: true, sort: (p) => p.name, cell: (p) => <a href={link({ pool: p.name })}>{p.name}</a> }]}
+      />
+    </section>
+  );
+}
