@@ -57,6 +57,8 @@
 //     TestRoutesSideBySide).
 //   - monitor/scraper, monitor/ruler: requests to targets and Alertmanagers
 //     (TestTargetsLeaveFaultyNodes, TestNotificationsSideBySide).
+//   - monitor/internal/sd: the behavior and the metrics of file discovery; a discovery manager that
+//     starts providers without Run (TestFilesMatchPrometheus, TestHTTPResponsesAreDecodedInTurns).
 //   - monitor/scraper/job_hash.go: the scrape settings that affect samples (no test detects a new
 //     setting).
 //   - monitor/island/limit.go: the memory of a TSDB series (TestLocalStoreStaysWithinMemory).

@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/monitor/internal/sd"
 )
 
 // targetsAttribute is a hash of the keys of the targets that a node has discovered.
@@ -32,7 +33,7 @@ const (
 	compareInterval = 500 * time.Millisecond
 	// discoveryGrace is how much later than this node a peer may discover a target. After that, the
 	// target is assigned to a node that has discovered it.
-	discoveryGrace = 8 * time.Second
+	discoveryGrace = sd.FirstResultTime
 	// removalGrace replaces discoveryGrace for a target that the peer used to have, and that most
 	// nodes lack. Such a target has probably been removed, and this node will soon notice too.
 	removalGrace = 2 * time.Minute

@@ -14,8 +14,12 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/internal/sd"
 )
 
-// maxDiscoveryWait is how long the new settings of a job wait for their first discovery results.
-const maxDiscoveryWait = 3 * time.Second
+const (
+	// maxDiscoveryWait is how long the new settings of a job wait for their first discovery results.
+	maxDiscoveryWait = 3 * time.Second
+	// maxQueuedDiscoveryWait replaces it while discovery waits for the CPUs of a busy node.
+	maxQueuedDiscoveryWait = 30 * time.Second
+)
 
 // startDiscovery sets the mechanisms of jobs and starts the new ones. It waits for those of running
 // jobs, which meanwhile keep their previous settings and targets. s.configMu must be held.
@@ -36,24 +40,33 @@ func (s *Scraper) startDiscovery(jobs jobConfigs) error {
 		job.mechanisms = sets[name]
 		jobs[name] = job
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, maxDiscoveryWait)
-	defer cancel()
-	pending := func(m *sd.Mechanism) bool { return m.FirstResult().IsZero() && !slices.Contains(known, m) }
-	for ctx.Err() == nil && slices.ContainsFunc(awaited, pending) {
-		cluster.Sleep(ctx, maxDiscoveryWait/30)
-	}
+	awaitResults(s.ctx, slices.DeleteFunc(awaited, func(m *sd.Mechanism) bool { return slices.Contains(known, m) }))
 	return err
 }
 
+// awaitResults waits a limited time for the first result of each mechanism. It modifies pending.
+func awaitResults(ctx context.Context, pending sd.Set) {
+	ctx, cancel := context.WithTimeout(ctx, maxQueuedDiscoveryWait)
+	defer cancel()
+	for lastQueued := time.Now(); ctx.Err() == nil; cluster.Sleep(ctx, maxDiscoveryWait/30) {
+		pending = slices.DeleteFunc(pending, func(m *sd.Mechanism) bool { return !m.FirstResult().IsZero() })
+		if slices.ContainsFunc(pending, (*sd.Mechanism).Queued) {
+			lastQueued = time.Now()
+		}
+		if len(pending) == 0 || time.Since(lastQueued) >= maxDiscoveryWait {
+			return
+		}
+	}
+}
+
 // completionTime returns when the first result of m counts as complete, or zero if there is none.
-// Kubernetes and Consul deliver it in parts without marking the last one.
 func completionTime(m *sd.Mechanism) time.Time {
 	first := m.FirstResult()
 	_, isStatic := m.Config.(discovery.StaticConfig)
 	if isStatic || first.IsZero() {
 		return first
 	}
-	return first.Add(discoveryGrace)
+	return first.Add(sd.FirstResultTime)
 }
 
 // readDiscovery replaces the targets of c with the current results of its jobs' mechanisms, and

@@ -49,7 +49,7 @@ type fileState struct {
 var fileBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 
 func newFileReader(m *Mechanism, cfg *file.SDConfig, logger *slog.Logger) *fileReader {
-	return &fileReader{mechanism: m, cfg: cfg, logger: logger, metrics: m.manager.fileMetrics, worker: m.manager.gate.newWorker()}
+	return &fileReader{mechanism: m, cfg: cfg, logger: logger, metrics: m.manager.fileMetrics, worker: m.worker}
 }
 
 // run scans the files after changes and once per refresh interval, until ctx is done.

@@ -154,3 +154,37 @@ func TestHTTPResponsesAreDecodedInTurns(t *testing.T) {
 		})
 	}
 }
+
+// stream is a mechanism that passes on the updates of a channel.
+type stream struct {
+	discovery.StaticConfig
+	source chan []*targetgroup.Group
+}
+
+func (s stream) NewDiscoverer(discovery.DiscovererOptions) (discovery.Discoverer, error) {
+	return s, nil
+}
+
+func (s stream) Run(_ context.Context, updates chan<- []*targetgroup.Group) {
+	for groups := range s.source {
+		updates <- groups
+	}
+}
+
+func TestStreamTakesTurnsAfterItsFirstResult(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, _ := newTestManager(t)
+		m.gate = new(fakeCPU).gate(50)
+		s := stream{source: make(chan []*targetgroup.Group)}
+		defer close(s.source)
+		set := apply(t, m, map[string]discovery.Configs{"job": {s}})["job"]
+		for i, wantQueued := range []bool{false, false, true} {
+			m.gate.newWorker().resume(t.Context())
+			s.source <- []*targetgroup.Group{group(fmt.Sprint(i), "a:1")}
+			synctest.Wait()
+			require.Equal(t, wantQueued, set[0].Queued())
+			time.Sleep(FirstResultTime / 2)
+			require.Len(t, set.Groups(), i+1)
+		}
+	})
+}

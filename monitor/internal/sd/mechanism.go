@@ -18,6 +18,10 @@ import (
 	"github.com/prometheus/prometheus/discovery/targetgroup"
 )
 
+// FirstResultTime is how long the parts of a first result may take to arrive. Kubernetes and Consul do
+// not mark the last one.
+const FirstResultTime = 8 * time.Second
+
 // Set holds the mechanisms of a job or of an entry in the alerting section.
 type Set []*Mechanism
 
@@ -33,6 +37,7 @@ func (s Set) Groups() (groups []*targetgroup.Group) {
 type Mechanism struct {
 	discovery.Config
 	manager *Manager
+	worker  *worker
 	targets atomic.Int64
 
 	mu          sync.Mutex // Protects the fields below.
@@ -42,7 +47,7 @@ type Mechanism struct {
 }
 
 func newMechanism(manager *Manager, cfg discovery.Config) *Mechanism {
-	m := &Mechanism{Config: cfg, manager: manager, bySource: map[string]*targetgroup.Group{}}
+	m := &Mechanism{Config: cfg, manager: manager, worker: manager.gate.newWorker(), bySource: map[string]*targetgroup.Group{}}
 	if static, ok := cfg.(discovery.StaticConfig); ok {
 		m.Record(static)
 	}
@@ -101,6 +106,9 @@ func (m *Mechanism) FirstResult() time.Time {
 	return m.firstResult
 }
 
+// Queued reports whether m is waiting for its turn on the CPUs.
+func (m *Mechanism) Queued() bool { return len(m.worker.queued) > 0 }
+
 // NewDiscoverer implements discovery.Config. The discoverer sends nothing, and calls Record instead.
 func (m *Mechanism) NewDiscoverer(o discovery.DiscovererOptions) (discovery.Discoverer, error) {
 	switch cfg := m.Config.(type) {
@@ -125,7 +133,7 @@ func (f runFunc) Run(ctx context.Context, _ chan<- []*targetgroup.Group) { f(ctx
 // run records the updates of d, and makes d take turns. Nearly all discoverers pass their context to
 // an HTTP client, so a turn can begin with a response, and end with the update that results from it.
 func (m *Mechanism) run(ctx context.Context, d discovery.Discoverer) {
-	w := m.manager.gate.newWorker()
+	w := m.worker
 	defer w.pause()
 	var responded atomic.Bool
 	awaitTurn := func() {
@@ -146,7 +154,9 @@ func (m *Mechanism) run(ctx context.Context, d discovery.Discoverer) {
 			if !open {
 				return
 			}
-			if !responded.Swap(false) {
+			first := m.FirstResult()
+			isComplete := !first.IsZero() && time.Since(first) >= FirstResultTime
+			if !responded.Swap(false) && isComplete {
 				w.resume(ctx) // Holds back a stream of updates, such as that of a Kubernetes watch.
 			}
 			m.Record(groups)
