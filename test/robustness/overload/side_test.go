@@ -135,7 +135,7 @@ func (s *side) checkWork(ctx context.Context, after time.Time) error {
 	seconds := client.Seconds(after.UnixMilli())
 	return errors.Join(
 		s.clients[0].Expect(ctx, "count(timestamp(up) > "+seconds+" and up == 1)", targetCount),
-		s.clients[0].Expect(ctx, "count(timestamp(job:up:sum) > "+seconds+")", 1),
+		s.clients[0].Expect(ctx, "count(min(timestamp(job:up:sum)) > "+seconds+")", 1),
 		s.alerts.CheckReceived(watchdog, after),
 	)
 }
