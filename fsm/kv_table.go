@@ -31,19 +31,13 @@ func (f *FSM) Changed(prefix string) <-chan struct{} { return f.values.changed(p
 // reading a prefix does not visit the keys of every scrape target.
 type kvTable struct {
 	mu      sync.RWMutex
-	byKey   *btree.BTreeG[kvPair]
-	watches []kvWatch // At most one for each prefix.
+	byKey   map[string][]byte
+	keys    *btree.BTreeG[string] // Those of byKey. Searching it for each scrape would be too slow.
+	watches []kvWatch             // At most one for each prefix.
 }
 
 // kvTreeDegree is half the maximum number of children of a B-tree node.
 const kvTreeDegree = 16
-
-type kvPair struct {
-	key   string
-	value []byte
-}
-
-func (p kvPair) less(other kvPair) bool { return p.key < other.key }
 
 // kvWatch holds a channel to close at the next change of a key with the prefix.
 type kvWatch struct {
@@ -79,8 +73,7 @@ func (t *kvTable) notifyLocked(key string) {
 func (t *kvTable) Value(key string) []byte {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	p, _ := t.byKey.Get(kvPair{key: key})
-	return p.value
+	return t.byKey[key]
 }
 
 // Values implements kv.Reader.
@@ -92,8 +85,8 @@ func (t *kvTable) scan(prefix string) iter.Seq2[string, []byte] {
 	return func(yield func(string, []byte) bool) {
 		t.mu.RLock()
 		defer t.mu.RUnlock()
-		t.byKey.AscendGreaterOrEqual(kvPair{key: prefix}, func(p kvPair) bool {
-			return strings.HasPrefix(p.key, prefix) && yield(p.key, p.value)
+		t.keys.AscendGreaterOrEqual(prefix, func(key string) bool {
+			return strings.HasPrefix(key, prefix) && yield(key, t.byKey[key])
 		})
 	}
 }
@@ -107,9 +100,13 @@ func (t *kvTable) put(changes map[string][]byte) {
 	defer t.mu.Unlock()
 	for key, v := range changes {
 		if v == nil {
-			t.byKey.Delete(kvPair{key: key})
+			delete(t.byKey, key)
+			t.keys.Delete(key)
 		} else {
-			t.byKey.ReplaceOrInsert(kvPair{key, v})
+			t.byKey[key] = v
+		}
+		if len(t.byKey) > t.keys.Len() {
+			t.keys.ReplaceOrInsert(key)
 		}
 		t.notifyLocked(key)
 	}
@@ -126,20 +123,19 @@ func (t *kvTable) apply(changes kv.Changes) {
 
 // copy returns all keys and values. It must be called from the apply goroutine.
 func (t *kvTable) copy() map[string][]byte {
-	all := make(map[string][]byte, t.byKey.Len())
-	maps.Insert(all, t.scan(""))
-	return all
+	return maps.Clone(t.byKey)
 }
 
 // reset atomically replaces the contents of the table. It takes ownership of the values in all.
 func (t *kvTable) reset(all map[string][]byte) {
-	tree := btree.NewG(kvTreeDegree, kvPair.less)
+	byKey, keys := make(map[string][]byte, len(all)), btree.NewOrderedG[string](kvTreeDegree)
 	for key, value := range all {
-		tree.ReplaceOrInsert(kvPair{key, value})
+		byKey[key] = value
+		keys.ReplaceOrInsert(key)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.byKey = tree
+	t.byKey, t.keys = byKey, keys
 	for _, w := range t.watches {
 		close(w.done)
 	}

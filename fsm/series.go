@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // SeriesCount returns the number of series in the replicated series table.
@@ -47,12 +48,11 @@ func (f *FSM) TopMetrics() []table.MetricSeries {
 const cardinalityInterval = 3 * time.Second
 
 func (f *FSM) cardinalityLoop(ctx context.Context) {
-	tick := time.Tick(cardinalityInterval)
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick:
+		case <-tick.Next(cardinalityInterval):
 			f.cardinality.Count(f.table.Load())
 		}
 	}

@@ -21,10 +21,10 @@ const (
 	maxSpanMillis = 15_000
 	// maxSpansPerTarget limits the spans that are kept for one target.
 	maxSpansPerTarget = 4
+	spanBytes         = 3 * 8
 )
 
-// scrapeSpan is a period in which one process scraped a target at every interval. Its fields are
-// stored in this order, so the layout must not change.
+// scrapeSpan is a period in which one process scraped a target at every interval.
 type scrapeSpan struct {
 	By       uint64 // See entry.ScrapeSlot.By.
 	From, To int64  // When the first and the last scrape were due, in milliseconds.
@@ -32,10 +32,21 @@ type scrapeSpan struct {
 
 // scrapeSpans holds the spans of each target, least recently extended first.
 var scrapeSpans = kv.BindMap(kv.ScrapeSlots, kv.Codec[[]scrapeSpan]{
-	Encode: func(spans []scrapeSpan) ([]byte, error) { return binary.Append(nil, binary.LittleEndian, spans) },
+	Encode: func(spans []scrapeSpan) ([]byte, error) {
+		b := make([]byte, 0, spanBytes*len(spans))
+		for _, x := range spans {
+			for _, field := range [...]uint64{x.By, uint64(x.From), uint64(x.To)} {
+				b = binary.LittleEndian.AppendUint64(b, field)
+			}
+		}
+		return b, nil
+	},
 	Decode: func(b []byte) ([]scrapeSpan, error) {
-		spans := make([]scrapeSpan, len(b)/binary.Size(scrapeSpan{}))
-		_, _ = binary.Decode(b, binary.LittleEndian, spans) // Cannot fail, because spans is sized to fit b.
+		spans := make([]scrapeSpan, len(b)/spanBytes)
+		for i := range spans {
+			field := func(n int) uint64 { return binary.LittleEndian.Uint64(b[spanBytes*i+8*n:]) }
+			spans[i] = scrapeSpan{By: field(0), From: int64(field(1)), To: int64(field(2))}
+		}
 		return spans, nil
 	},
 })

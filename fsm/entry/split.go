@@ -88,7 +88,7 @@ func (e *Append) Split() []*Append {
 		return []*Append{e}
 	}
 	var out []*Append
-	for _, part := range e.Known.split() {
+	for _, part := range e.Known.splitKnown() {
 		out = append(out, &Append{Known: *part})
 	}
 	for _, part := range e.Fresh.split() {
@@ -105,6 +105,24 @@ func (e *Append) Split() []*Append {
 	}
 	out[0].Metadata, out[0].Claim.Values = e.Metadata, e.Claim.Values
 	return out
+}
+
+// splitKnown is like split. Sorted floats, as in nearly all large scrapes, are cut without a copy,
+// and without regard to MaxSeries, because known series have no labels in an entry.
+func (s *Samples) splitKnown() (parts []*Samples) {
+	if s.Len() != len(s.Floats) || len(s.Exemplars) > 0 || !inOrder(s.Floats) {
+		return s.split()
+	}
+	for rest := s.Floats; len(rest) > 0; {
+		end := 0
+		for i := 1; i <= len(rest) && (i <= MaxSamples || end == 0); i++ {
+			if i == len(rest) || rest[i].Ref != rest[i-1].Ref {
+				end = i
+			}
+		}
+		parts, rest = append(parts, &Samples{Floats: rest[:end:end]}), rest[end:]
+	}
+	return parts
 }
 
 // split splits s into parts of bounded size, keeping the samples and exemplars of each series

@@ -4,6 +4,8 @@
 package kv
 
 import (
+	"encoding/binary"
+	"encoding/hex"
 	"fmt"
 	"maps"
 	"slices"
@@ -84,7 +86,11 @@ func newMap[T any](prefix string, codec Codec[T]) Map[T] {
 }
 
 // HexID formats a number as an ID of 16 hexadecimal digits, so that IDs sort in numeric order.
-func HexID(n uint64) string { return fmt.Sprintf("%016x", n) }
+func HexID(n uint64) string {
+	var b [8]byte
+	binary.BigEndian.PutUint64(b[:], n)
+	return hex.EncodeToString(b[:])
+}
 
 // Prefix returns the prefix of the map's keys as it is stored.
 func (m Map[T]) Prefix() string { return mustBeRegistered(m.prefix) }

@@ -210,7 +210,7 @@ func (b *appender) Commit() error {
 		return errClosed
 	}
 	defer b.Rollback() // Releases the batch's memory.
-	if Panicking() {
+	if !b.fromRule && Panicking() {
 		return nil
 	}
 	if series, ok := b.ctx.Value(untrackedKey{}).(*[]labels.Labels); ok {
