@@ -5,7 +5,7 @@
 //
 // A node publishes two kinds of values, both as JSON under a name that is part of the wire format:
 //
-//   - A node attribute (Key) is polled by every peer four times a second. Nodes use attributes to
+//   - A node attribute (Key) is sent to every peer whenever it changes. Nodes use attributes to
 //     make decisions, such as which node scrapes a target.
 //   - A status field (Field) is computed only when the cluster status is requested.
 //
@@ -36,11 +36,14 @@ type FieldPublisherFunc func(name string, value func() any)
 func (f FieldPublisherFunc) AddStatusField(name string, value func() any) { f(name, value) }
 
 // Key identifies a node attribute with values of type T.
-type Key[T any] struct{ name string }
+type Key[T any] struct {
+	name  string
+	cache *decodeCache[T]
+}
 
 // NewKey returns the key of a node attribute. Nodes of other versions read the attribute too, so
 // neither the name nor the JSON encoding of T may change once released.
-func NewKey[T any](name string) Key[T] { return Key[T]{name} }
+func NewKey[T any](name string) Key[T] { return Key[T]{name, &decodeCache[T]{}} }
 
 // Name returns the name of the attribute on the wire.
 func (k Key[T]) Name() string { return k.name }
@@ -57,8 +60,8 @@ func (k Key[T]) PublishOptional(p Publisher, value func() (T, bool)) {
 	p.PublishAttribute(k.name, nilIfAbsent(value))
 }
 
-// Get reads the attribute of one node.
-func (k Key[T]) Get(node Source) Result[T] { return read[T](node.Attributes(), k.name) }
+// Get reads the attribute of one node. The value is shared, and must not be modified.
+func (k Key[T]) Get(node Source) Result[T] { return read(node.Attributes(), k.name, k.cache) }
 
 // Lookup reads the attribute of node id from a map that holds only the nodes that have responded
 // recently, such as the result of cluster.Node.Reports. The result is Stale for any other node.
@@ -94,7 +97,7 @@ func (f Field[T]) PublishOptional(p FieldPublisher, value func() (T, bool)) {
 
 // Get reads the status field of one node. Only the results of cluster.Node.Nodes include status
 // fields; polled reports do not.
-func (f Field[T]) Get(node Source) Result[T] { return read[T](node.Attributes(), f.name) }
+func (f Field[T]) Get(node Source) Result[T] { return read[T](node.Attributes(), f.name, nil) }
 
 func nilIfAbsent[T any](value func() (T, bool)) func() any {
 	return func() any {

@@ -66,10 +66,9 @@ func (r Result[T]) LastKnown() (value T, ok bool) { return r.lastKnown, r.decode
 // or the value is undecodable. Use it for attributes whose presence alone carries the meaning.
 func (r Result[T]) Reported() bool { return r.decoded || r.Err != nil }
 
-func read[T any](s Set, name string) Result[T] {
+func read[T any](s Set, name string, cache *decodeCache[T]) Result[T] {
 	var r Result[T]
-	var value T
-	found, err := s.Decode(name, &value)
+	value, found, err := cache.decode(s, name)
 	if r.Err = err; found && err == nil {
 		r.lastKnown, r.decoded = value, true
 	}
