@@ -39,8 +39,7 @@ type idler struct {
 // afterEmptyAppend is called when a follower has accepted m, which has no entries. It blocks for as
 // long as the response should be withheld from Raft.
 func (i *idler) afterEmptyAppend(id raft.ServerID, m *raft.AppendEntriesRequest) {
-	isHeartbeat := m.PrevLogEntry == 0
-	if isHeartbeat || m.LeaderCommitIndex < m.PrevLogEntry || i.backlogged == nil || i.backlogged(string(id)) {
+	if isHeartbeat(m) || m.LeaderCommitIndex < m.PrevLogEntry || i.backlogged == nil || i.backlogged(string(id)) {
 		return
 	}
 	i.mu.Lock()

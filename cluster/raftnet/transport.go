@@ -44,8 +44,9 @@ type Transport struct {
 	filter                 *filter
 	*pacer
 	*idler
-	limits *batchLimits
-	log    raft.LogStore // See Config.Log.
+	heartbeats *heartbeatFilter
+	limits     *batchLimits
+	log        raft.LogStore // See Config.Log.
 }
 
 // Consumer implements raft.Transport. It delivers the RPCs that pass the filter.
@@ -91,6 +92,10 @@ func (t Transport) withClusterID(peer []byte) []byte {
 func (t Transport) AppendEntries(
 	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
+	if t.heartbeats.isRedundant(id, args) {
+		resp.Term, resp.Success = args.Term, true
+		return nil
+	}
 	size, full, err := t.loadBatch(args, t.limits.get(id))
 	if err != nil {
 		return err
@@ -99,6 +104,7 @@ func (t Transport) AppendEntries(
 	req.Addr = t.withClusterID(args.Addr)
 	start := time.Now()
 	err = t.NetworkTransport.AppendEntries(id, target, &req, resp)
+	t.heartbeats.observe(id, &req, start, err == nil && resp.Success)
 	if len(req.Entries) > 0 {
 		t.limits.observe(id, size, full, time.Since(start), err)
 	}
@@ -165,6 +171,7 @@ func New(c Config) Transport {
 	t.filter = newFilter(t.NetworkTransport.Consumer(), c.Recovery, c.Space, c.View)
 	t.filter.commitLimit, t.log = c.CommitLimit, c.Log
 	t.pacer, t.idler = newPacer(c.Committed), &idler{backlogged: c.Backlogged, pause: c.IdlePause}
+	t.heartbeats = &heartbeatFilter{maxAge: c.Door.ElectionTimeout() / 5}
 	t.limits = &batchLimits{target: timeout / 5, bytes: map[raft.ServerID]int{}}
 	return t
 }
