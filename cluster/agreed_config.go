@@ -84,14 +84,16 @@ func (a *configAgreement) followPeers(ctx context.Context) {
 	for {
 		changed := a.peers.Changed()
 		a.update()
+		due, _ := reviewTimer(a.peers)
 		if a.fetch(ctx) {
 			a.update()
+			due = tick.Next(settingsInterval) // A request may have failed.
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-changed:
-		case <-tick.Next(settingsInterval): // A change of the Raft configuration is not signaled.
+		case <-due:
 		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/internal/window"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/util/deferral"
+	"github.com/deucaliondb/deucalion/internal/beat"
 	"github.com/deucaliondb/deucalion/internal/util/urgent"
 )
 
@@ -23,7 +23,7 @@ type proposal struct {
 	entry    []byte
 	deadline time.Time // The time by which Raft must have accepted the entry.
 	ticket   *flow.Ticket
-	// releaseWindow is nil for an urgent entry, which overtakes those that wait for the window.
+	// releaseWindow is nil for an entry that overtakes those that wait for a window.
 	releaseWindow func()
 
 	// The following fields are valid once the proposal's group is done.
@@ -34,32 +34,52 @@ type proposal struct {
 // commit hands an entry to Raft and waits for its result. The ticket is held until Raft is done
 // with the entry, even if the caller gives up, because the bytes stay in Raft's queues until then.
 func (p *proposer) commit(ctx context.Context, data []byte, t *flow.Ticket) (fsm.Result, error) {
+	prop := newProposal(ctx, data, t)
+	t.Hold()
+	done, err := p.enqueue(ctx, prop)
+	if err != nil {
+		t.Release()
+		return fsm.Result{}, err
+	}
+	select {
+	case <-done:
+		return prop.result()
+	case <-ctx.Done():
+		return fsm.Result{}, ctx.Err()
+	}
+}
+
+func newProposal(ctx context.Context, data []byte, t *flow.Ticket) *proposal {
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		deadline = time.Now().Add(defaultTimeout)
 	}
-	prop := &proposal{entry: data, deadline: deadline, ticket: t}
-	isUrgent := entry.KindOf(data) != entry.KindAppend || urgent.FromContext(ctx)
+	return &proposal{entry: data, deadline: deadline, ticket: t}
+}
+
+// enqueue adds a proposal to the queue for its kind of writer. Scrapes on the beat need no window,
+// because they are cheap to apply, and each target has at most one in flight.
+func (p *proposer) enqueue(ctx context.Context, prop *proposal) (done <-chan struct{}, err error) {
+	bytes := len(prop.entry)
+	if schedule, ok := beat.ScheduleOf(ctx); ok {
+		return p.scrapes.Add(schedule.Gathered, bytes, prop).Done(), nil
+	}
+	if writer, ok := beat.WriterOf(ctx); ok {
+		return p.ruleResults.AddFor(writer, bytes, prop).Done(), nil
+	}
+	isUrgent := entry.KindOf(prop.entry) != entry.KindAppend || urgent.FromContext(ctx)
 	if !isUrgent {
-		wait, cancel := context.WithDeadline(ctx, deadline)
+		wait, cancel := context.WithDeadline(ctx, prop.deadline)
 		defer cancel()
-		var err error
-		if prop.releaseWindow, err = p.windowFor(data).Acquire(wait, len(data)); err != nil {
-			return fsm.Result{}, err
+		if prop.releaseWindow, err = p.windowFor(prop.entry).Acquire(wait, bytes); err != nil {
+			return nil, err
 		}
 	}
-	t.Hold()
-	var done <-chan struct{}
-	if d := deferral.Of(ctx); d > 0 {
-		done = p.groups.AddDeferred(prop, len(data), d)
-	} else {
-		done = p.groups.Add(prop, len(data), isUrgent)
-	}
-	select {
-	case <-done:
-	case <-ctx.Done():
-		return fsm.Result{}, ctx.Err()
-	}
+	return p.groups.Add(prop, bytes, isUrgent), nil
+}
+
+// result may be called once the proposal's group is done.
+func (prop *proposal) result() (fsm.Result, error) {
 	if prop.err != nil {
 		return fsm.Result{}, prop.err
 	}
@@ -73,8 +93,8 @@ func (p *proposer) commit(ctx context.Context, data []byte, t *flow.Ticket) (fsm
 	}
 }
 
-// windowFor returns the window for an entry. Small entries have their own, so that the regular
-// scrapes on which alerts depend do not wait behind a backlog of new series.
+// windowFor returns the window for an entry. Small entries have their own, so that regular
+// writes do not wait behind a backlog of new series.
 func (p *proposer) windowFor(data []byte) *window.Window {
 	const smallBytes = 16 << 10
 	if len(data) <= smallBytes {

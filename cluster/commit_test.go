@@ -20,7 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
-	"github.com/deucaliondb/deucalion/internal/util/deferral"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 	"github.com/deucaliondb/deucalion/internal/util/urgent"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -109,16 +109,17 @@ func TestScrapesShareSyncs(t *testing.T) {
 		leader, _ := leaderOf(t, nodes)
 		const targets, large = 9, entry.MaxSamples + 1
 		for i := range targets {
-			require.Less(t, nodes[i%3].scrapeTarget(i, 1, 1_000_000), deferral.Max/10, "new series")
+			require.Less(t, nodes[i%3].scrapeTarget(i, 1, 1_000_000), 25*time.Millisecond, "new series")
 		}
 		leader.scrapeTarget(targets, large, 1_000_000)
 		time.Sleep(5 * time.Second)
-		require.Less(t, leader.scrapeTarget(targets, large, 1_015_000), deferral.Max/10, "several entries")
+		require.Less(t, leader.scrapeTarget(targets, large, 1_015_000), 25*time.Millisecond, "several entries")
 
+		time.Sleep(tick.Until(time.Second) + 100*time.Millisecond)
 		before := leader.syncs()
 		var scrapes sync.WaitGroup
 		for i := range targets {
-			scrapes.Go(func() { assert.Less(t, nodes[i%3].scrapeTarget(i, 1, 1_015_000), deferral.Max+10*time.Millisecond) })
+			scrapes.Go(func() { assert.Less(t, nodes[i%3].scrapeTarget(i, 1, 1_015_000), time.Second) })
 			time.Sleep(20 * time.Millisecond)
 		}
 		scrapes.Wait()
@@ -204,7 +205,7 @@ func TestConfirmLeaderCommitsDeferredScrapes(t *testing.T) {
 		var scrapes sync.WaitGroup
 		defer scrapes.Wait()
 		for i, n := range nodes {
-			scrapes.Go(func() { assert.Less(t, n.scrapeTarget(i, 1, 1_015_000), deferral.Max/10) })
+			scrapes.Go(func() { assert.Less(t, n.scrapeTarget(i, 1, 1_015_000), 25*time.Millisecond) })
 		}
 		time.Sleep(10 * time.Millisecond)
 		require.Equal(t, 3, leader.samples())

@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/beat"
 	"github.com/deucaliondb/deucalion/internal/diskbudget"
 )
 
@@ -42,6 +43,7 @@ func (n *Node) buildRequestPath() {
 
 	n.proposer = &proposer{
 		raft: n.raft, leader: n.leaderClient, fsm: n.fsm, levels: n.levels, space: n.space, progress: n.progress, metrics: n.metrics,
+		peers:          n.peers,
 		inflight:       flow.NewInflight(n.cfg.MaxInFlightBytes, n.metrics.inflightBytes),
 		urgentInflight: flow.NewInflight(n.cfg.MaxInFlightBytes, n.metrics.inflightBytes),
 		smallWindow:    window.New(n.fsm.ApplyTime),
@@ -51,6 +53,10 @@ func (n *Node) buildRequestPath() {
 		},
 	}
 	n.proposer.groups = flow.NewGroups(n.proposer.commitGroup)
+	n.proposer.scrapes = beat.NewQueue(n.proposer.commitGroup)
+	n.proposer.ruleResults = beat.NewQueue(n.proposer.commitGroup)
+	n.proposer.outbox = beat.NewQueue(n.proposer.forwardScrapes)
+	n.proposer.followerFlushes = flow.NewBatcher(n.life.ctx, n.proposer.flushFollowers)
 
 	n.readIndexer = &readIndexer{
 		id: n.id, raft: n.raft, leader: n.leaderClient, calls: n.network.calls, fsm: n.fsm,
@@ -88,7 +94,7 @@ func (n *Node) buildLeaderRoles() {
 		ownReport: func() peers.Report { return n.status.report(peers.PollRequest{}) }, put: n.PutAsLeader, logger: n.logger,
 	}
 	// A reload runs this task first, because the others count the votes that it determines.
-	n.AddLeaderTask(LeaderTask{Name: "inheritance", Every: settingsInterval, Do: recorder.reconcile, OnReload: true})
+	n.addReviewTask("inheritance", recorder.reconcile)
 	n.elector = &elector{
 		id: n.id, timeouts: n.timeouts(), raft: n.raft, peers: n.peers, progress: n.progress, paths: n.paths, recovery: n.recovery,
 		logger: n.logger, campaigns: n.metrics.campaigns,
@@ -155,6 +161,7 @@ func (n *Node) buildMaintenance() {
 	}
 	n.peers.Configure(peers.Options{
 		ID: n.id, Run: n.status.process.Run, Timeout: n.cfg.ElectionTimeout, Report: n.status.report, Dial: n.network.testDial,
+		Received: n.progress.observeReports,
 	})
 	n.repairer = &repairer{
 		id: n.id, dir: n.cfg.Dir, raft: n.raft, fsm: n.fsm, life: n.life, status: n.status, logger: n.logger, shortages: shortages,

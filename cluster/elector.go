@@ -82,7 +82,7 @@ func (e *elector) judge() (retry time.Duration) {
 	e.leaderTerm = cmp.Or(e.leaderTerm, term)
 	// Raft also counts a granted vote as contact, which gives the candidate time to win.
 	if !contact.Equal(e.contact) {
-		e.contact, e.contactSeen = contact, now.Add(-min(time.Since(contact), checkInterval))
+		e.contact, e.contactSeen = contact, now.Add(-min(time.Since(contact), settledCheckInterval))
 		e.contactWith, e.proof = leader, ""
 	}
 

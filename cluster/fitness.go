@@ -50,7 +50,7 @@ func (m *fitnessMonitor) run(ctx context.Context) {
 	add(health.FileDescriptors, fitness.Debounce(fitness.Throttle(time.Second, fitness.FileDescriptors)))
 	add(health.SlowFsync, fitness.Debounce(m.checkFsync))
 	add(health.BucketAccess, m.checkBucketConfigured)
-	for ; ctx.Err() == nil; Sleep(ctx, tick.Until(checkInterval)) {
+	for ; ctx.Err() == nil; Sleep(ctx, untilCheck(m.peers)) {
 		m.conditions.Update()
 		m.policy.Observe(m.conditions.Observations())
 		m.backpressure.majorityBehind.Store(m.isMajorityFlushBehind())

@@ -12,16 +12,10 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
-const (
-	// checkInterval is how often a node checks its own health and whether its report has changed.
-	// Waking up dominates the CPU time of an idle node, so no periodic check runs more often.
-	checkInterval = 500 * time.Millisecond
-	// stepDownInterval is the minimum time between an unhealthy leader's attempts to step down.
-	stepDownInterval = 5 * time.Second
-)
+// stepDownInterval is the minimum time between an unhealthy leader's attempts to step down.
+const stepDownInterval = 5 * time.Second
 
 // healthMonitor keeps the member table up to date, and uses it to check the leader, the quorum, and
 // this node's clock and disk. If this node is an unhealthy leader, it transfers the leadership.
@@ -75,7 +69,7 @@ func (h *healthMonitor) run(ctx context.Context) {
 		h.stepDownIfUnhealthy(ctx, &wg)
 		select {
 		case <-ctx.Done():
-		case <-tick.Next(cmp.Or(retry, checkInterval)):
+		case <-time.After(cmp.Or(retry, untilCheck(h.peers))):
 		case <-changed:
 			// Publishing is a change itself, so an attribute that differs each time would spin.
 			Sleep(ctx, minBackoff)

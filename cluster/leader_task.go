@@ -8,6 +8,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
@@ -26,7 +27,7 @@ type LeaderTask struct {
 }
 
 // AddLeaderTask registers a leader task. It must be called before Start.
-func (n *Node) AddLeaderTask(d LeaderTask) { n.leadership.addTask(d) }
+func (n *Node) AddLeaderTask(d LeaderTask) { n.leadership.addTask(d, nil) }
 
 // RunLeaderTask runs the named leader task ahead of its schedule and waits for it. ctx must be
 // canceled when this node loses the leadership, as the context of WhileLeading is. An error is
@@ -49,10 +50,17 @@ func (n *Node) RunLeaderTask(ctx context.Context, name string) {
 type leaderTask struct {
 	spec    LeaderTask
 	trigger chan chan error // Requests an extra run. The result is sent to the inner channel.
+	// members is set if the task follows from their settings, so that it can rest while they do.
+	members *peers.Table
 }
 
-func (l *leadership) addTask(spec LeaderTask) {
-	l.tasks = append(l.tasks, &leaderTask{spec: spec, trigger: make(chan chan error)})
+// addReviewTask registers a task that runs on every reload, and when reviewTimer is ready.
+func (n *Node) addReviewTask(name string, do func(context.Context) error) {
+	n.leadership.addTask(LeaderTask{Name: name, Every: settingsInterval, Do: do, OnReload: true}, n.peers)
+}
+
+func (l *leadership) addTask(spec LeaderTask, members *peers.Table) {
+	l.tasks = append(l.tasks, &leaderTask{spec: spec, trigger: make(chan chan error), members: members})
 	// Create the series now, because an alert on its rate needs a zero before the first failure.
 	l.taskFailures.WithLabelValues(spec.Name)
 }
@@ -71,9 +79,14 @@ func (l *leadership) runTask(ctx context.Context, task *leaderTask) {
 			l.taskFailures.WithLabelValues(task.spec.Name).Inc()
 			l.logger.Warn("Leader task failed, will retry", "duty", task.spec.Name, "err", err)
 		}
+		var changed <-chan struct{}
+		if task.members != nil && err == nil {
+			ticks, changed = reviewTimer(task.members)
+		}
 		select {
 		case <-ctx.Done():
 			return
+		case <-changed:
 		case <-ticks:
 		case done := <-task.trigger:
 			done <- task.spec.Do(ctx)

@@ -72,38 +72,54 @@ type progressMonitor struct {
 	mu        sync.Mutex // Protects the fields below.
 	seen      time.Time
 	appliedAt time.Time // When the FSM last advanced.
+	verified  verifiedTerm
 }
 
-// run runs a read index round every second and right after a leader change, until ctx is done.
+// run runs a read index round every second and right after a leader change, until ctx is done. It
+// skips the rounds that the reports of the members replace.
 func (p *progressMonitor) run(ctx context.Context, r *readIndexer) {
 	for ctx.Err() == nil {
 		leaderCtx, start := r.leader.watch.leaderContext(), time.Now()
+		term := p.raft.term()
 		index, err := uint64(0), ErrStopped
 		if !p.life.isStopped() && p.fsm.Err() == nil {
 			index, err = r.readIndexOnce(ctx)
 		}
 		wait := roundRetryInterval
 		if err == nil {
-			p.record(start, index)
+			p.record(start, time.Now(), index)
 			wait = tick.Until(roundInterval) // Nodes with synchronized clocks share a round.
 		}
 		if _, caughtUp := p.freshness.Age(); !caughtUp {
 			wait = roundStartupInterval
 		}
+		p.setVerified(term, start, err == nil)
+		p.awaitRound(ctx, leaderCtx, wait)
+	}
+}
+
+// awaitRound returns when the next round is due.
+func (p *progressMonitor) awaitRound(ctx, leaderCtx context.Context, wait time.Duration) {
+	for {
 		select {
 		case <-ctx.Done():
 		case <-time.After(wait):
+			if p.reportsReplaceRound() {
+				wait = tick.Until(roundInterval)
+				continue
+			}
 		case <-leaderCtx.Done():
 			// Avoid a busy loop: once the node rejects requests, every leaderCtx is already
 			// canceled.
 			Sleep(ctx, minBackoff)
 		}
+		return
 	}
 }
 
-// record takes the result of a round that began at start.
-func (p *progressMonitor) record(start time.Time, index uint64) {
-	seen := time.Now().Add(-p.leaderStall())
+// record takes the result of a round that lasted from start until end.
+func (p *progressMonitor) record(start, end time.Time, index uint64) {
+	seen := end.Add(-p.leaderStall())
 	if seen.Before(start) {
 		start = seen
 	}
@@ -126,7 +142,7 @@ func (p *progressMonitor) advancing() bool {
 	return max(time.Since(p.seen), time.Since(p.appliedAt)) < p.timeouts.stall()
 }
 
-// observe checks whether the FSM has advanced. It must be called every checkInterval.
+// observe checks whether the FSM has advanced. It must be called with each health check.
 func (p *progressMonitor) observe() {
 	applied, _ := p.fsm.Applied()
 	if applied != p.applied {

@@ -5,7 +5,6 @@ package cluster
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"time"
@@ -13,20 +12,14 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/internal/reserve"
 	"github.com/deucaliondb/deucalion/cluster/internal/window"
-	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/util/deferral"
+	"github.com/deucaliondb/deucalion/internal/beat"
 	"github.com/deucaliondb/deucalion/internal/util/urgent"
 )
 
-const (
-	// callPropose is the RPC that forwards an entry to the leader.
-	callPropose = "propose"
-	// callProposeDeferred is like callPropose, but the entry is preceded by the result of
-	// deferral.Of, in nanoseconds.
-	callProposeDeferred = "propose-deferred"
-	deferralBytes       = 8
-)
+// callPropose is the RPC that forwards an entry to the leader.
+const callPropose = "propose"
 
 // Propose replicates entry and returns when it is committed and applied on the leader. It can be
 // called on any node. The caller must not modify entry afterward, because Raft's caches keep it.
@@ -73,6 +66,12 @@ type proposer struct {
 	largeWindow    *window.Window
 	groups         *flow.Groups[*proposal]
 	checks         []func(ctx context.Context, entry []byte) error // Added by Node.CheckEntries.
+
+	// These fields serve the beat. See forward_scrapes.go.
+	peers                *peers.Table
+	outbox               *beat.Queue[*forwardedScrape] // Used on a follower.
+	scrapes, ruleResults *beat.Queue[*proposal]        // Used on the leader.
+	followerFlushes      *flow.Batcher                 // Batches the calls of flushFollowers.
 }
 
 func proposalResultLabel(err error) string {
@@ -145,9 +144,16 @@ func (p *proposer) admit(ctx context.Context, data []byte) (*flow.Ticket, error)
 func (p *proposer) forward(ctx, leaderCtx context.Context, data []byte) (res fsm.Result, err error) {
 	p.metrics.forwarding.Inc()
 	defer p.metrics.forwarding.Dec()
-	p.progress.forwards.begin()
-	b, err := p.callLeader(ctx, leaderCtx, data)
-	p.progress.forwards.end(err == nil || isPermanent(err)) // A rejection shows that the leader works.
+	var b []byte
+	schedule, onBeat := beat.ScheduleOf(ctx)
+	onBeat = onBeat && p.fsm.Settings().MinVersion >= levelScrapeBatches
+	if onBeat {
+		b, err = p.forwardOnBeat(ctx, schedule, data)
+	}
+	// The leader rejects a batch as a whole, so a bad entry may be that of another scrape.
+	if !onBeat || errors.Is(err, ErrBadEntry) {
+		b, err = p.callLeader(ctx, leaderCtx, callPropose, data)
+	}
 	if err != nil {
 		return res, err
 	}
@@ -157,24 +163,12 @@ func (p *proposer) forward(ctx, leaderCtx context.Context, data []byte) (res fsm
 	return res, nil
 }
 
-// callLeader sends the entry with the RPC that fits ctx, and returns the response.
-func (p *proposer) callLeader(ctx, leaderCtx context.Context, data []byte) ([]byte, error) {
-	if d := deferral.Of(ctx); d > 0 {
-		body := append(binary.BigEndian.AppendUint64(nil, uint64(d)), data...)
-		b, err := p.leader.call(ctx, leaderCtx, 0, callProposeDeferred, body)
-		if !errors.Is(err, wire.ErrNoHandler) { // Otherwise the leader runs an older release.
-			return b, err
-		}
-	}
-	return p.leader.call(ctx, leaderCtx, 0, callPropose, data)
-}
-
-// handleProposeDeferred serves callProposeDeferred.
-func (p *proposer) handleProposeDeferred(ctx context.Context, body []byte) ([]byte, error) {
-	if len(body) < deferralBytes {
-		return nil, fmt.Errorf("%w: the request has only %d bytes", ErrBadEntry, len(body))
-	}
-	return p.handlePropose(deferral.With(ctx, time.Duration(binary.BigEndian.Uint64(body))), body[deferralBytes:])
+// callLeader sends entries with the named RPC, and returns the response.
+func (p *proposer) callLeader(ctx, leaderCtx context.Context, name string, body []byte) ([]byte, error) {
+	p.progress.forwards.begin()
+	b, err := p.leader.call(ctx, leaderCtx, 0, name, body)
+	p.progress.forwards.end(err == nil || isPermanent(err)) // A rejection shows that the leader works.
+	return b, err
 }
 
 // handlePropose serves an entry that another node has forwarded.
@@ -194,25 +188,32 @@ func (p *proposer) handlePropose(ctx context.Context, data []byte) ([]byte, erro
 	return res.MarshalBinary()
 }
 
-// checkAndCommit validates an entry on the leader and commits it. An entry that would make the FSM
-// fail is rejected regardless of its origin: once in the log, it would stop every node, and do so
-// again after every restart.
 func (p *proposer) checkAndCommit(ctx context.Context, data []byte, t *flow.Ticket) (fsm.Result, error) {
-	if err := p.checkDiskSpace(data); err != nil {
+	if err := p.check(ctx, data); err != nil {
 		return fsm.Result{}, err
+	}
+	return p.commit(ctx, data, t)
+}
+
+// check validates an entry on the leader. An entry that would make the FSM fail is rejected
+// regardless of its origin: once in the log, it would stop every node, and do so again after every
+// restart.
+func (p *proposer) check(ctx context.Context, data []byte) error {
+	if err := p.checkDiskSpace(data); err != nil {
+		return err
 	}
 	if err := p.backpressure.admit(ctx, data); err != nil {
-		return fsm.Result{}, err
+		return err
 	}
 	if err := p.fsm.Check(data); err != nil {
-		return fsm.Result{}, fmt.Errorf("%w: %w", ErrBadEntry, err)
+		return fmt.Errorf("%w: %w", ErrBadEntry, err)
 	}
 	for _, check := range p.checks {
 		if err := check(ctx, data); err != nil {
-			return fsm.Result{}, err
+			return err
 		}
 	}
-	return p.commit(ctx, data, t)
+	return nil
 }
 
 // checkDiskSpace returns an error if the leader or a majority of the nodes lacks the disk space for

@@ -19,9 +19,6 @@ import (
 )
 
 const (
-	// deferredWait limits how long ConfirmLeader waits for deferred scrapes.
-	deferredWait = 2 * time.Second
-
 	callReadIndex = "read-index"
 	callTerm      = "term"
 )
@@ -44,11 +41,9 @@ func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 // the call, because the leader applies an entry before acknowledging it. ConfirmLeader does not
 // retry, and fails as soon as this node loses the leadership. The error wraps ErrNoLeader.
 //
-// ConfirmLeader also commits the scrapes that the leader has deferred, and waits up to 2 s for
-// them, so that a rule evaluation sees every scrape that has reached the leader.
+// ConfirmLeader also commits the scrapes that wait for a beat on any node, and waits up to 2 s for
+// them, so that a rule evaluation sees every scrape that has finished.
 func (n *Node) ConfirmLeader(ctx context.Context) error {
-	flushCtx, cancel := context.WithTimeout(ctx, deferredWait)
-	defer cancel()
 	err := n.leaderClient.checkLeader()
 	if err == nil {
 		_, err = n.readIndexer.leaderRounds.Do(ctx)
@@ -56,7 +51,7 @@ func (n *Node) ConfirmLeader(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%w here: %w", ErrNoLeader, err)
 	}
-	n.proposer.groups.FlushDeferred(flushCtx)
+	n.proposer.flushScrapes(ctx)
 	return nil
 }
 

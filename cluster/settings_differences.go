@@ -15,7 +15,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/internal/attribute"
 	"github.com/deucaliondb/deucalion/internal/inherit"
-	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // differencesField lists the settings in which a node's configuration differs from the cluster's.
@@ -67,12 +66,7 @@ func (s *settingsPoller) currentDifferences() ([]agreement.Difference, bool) {
 // leader also logs those of the other members.
 func (s *settingsPoller) watchDifferences(ctx context.Context, logger *slog.Logger, metric *prometheus.GaugeVec) {
 	log := agreement.NewLog(logger)
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.Next(settingsInterval):
-		}
+	for awaitReview(ctx, s.peers) {
 		p, ok := s.currentPoll()
 		if !ok {
 			continue

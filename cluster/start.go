@@ -173,7 +173,9 @@ func (n *Node) registerHandlers() {
 	wire.HandleJSON(calls, callReserve, n.bootstrapper.handleReserve)
 	wire.HandleJSON(calls, callRemoved, n.membership.handleRemoved)
 	calls.Handle(callPropose, MaxEntryBytes, n.proposer.handlePropose)
-	calls.Handle(callProposeDeferred, deferralBytes+MaxEntryBytes, n.proposer.handleProposeDeferred)
+	calls.Handle(callProposeDeferred, waitBytes+MaxEntryBytes, n.proposer.handleProposeDeferred)
+	calls.Handle(callProposeScrapes, maxScrapesBytes, n.proposer.handleProposeScrapes)
+	calls.Handle(callFlushScrapes, 0, n.proposer.handleFlushScrapes)
 	calls.Handle(callReadIndex, positionBytes, n.readIndexer.handleReadIndex)
 	calls.Handle(callTerm, 0, n.readIndexer.handleTerm)
 	wire.HandleLongPoll(calls, callAwait, func(ctx context.Context, r awaitRequest) (struct{}, error) {
@@ -188,8 +190,8 @@ func (n *Node) registerHandlers() {
 // startGoroutines adds this package's leader tasks and starts the goroutines that run until
 // Shutdown.
 func (n *Node) startGoroutines() {
-	n.AddLeaderTask(LeaderTask{Name: "settings", Every: settingsInterval, Do: n.settings.reconcile, OnReload: true})
-	n.AddLeaderTask(LeaderTask{Name: "configuration", Every: settingsInterval, Do: n.config.commit, OnReload: true})
+	n.addReviewTask("settings", n.settings.reconcile)
+	n.addReviewTask("configuration", n.config.commit)
 	n.AddLeaderTask(LeaderTask{Name: "machines", Every: settingsInterval, Do: n.tagMachines})
 	n.AddLeaderTask(LeaderTask{Name: "membership", Every: membershipInterval, Do: n.membership.reconcile})
 	if n.cfg.Siblings != nil {

@@ -127,6 +127,7 @@ func (n *Node) closeResources(leaveTimeout time.Duration) error {
 	if n.readIndexer != nil {
 		n.readIndexer.leaderRounds.Wait()
 		n.readIndexer.followerRounds.Wait()
+		n.proposer.followerFlushes.Wait()
 	}
 	if n.log != nil {
 		errs = append(errs, n.log.Close())

@@ -17,7 +17,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/table"
-	"github.com/deucaliondb/deucalion/internal/util/deferral"
+	"github.com/deucaliondb/deucalion/internal/beat"
 	"github.com/deucaliondb/deucalion/internal/util/urgent"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -42,9 +42,6 @@ const (
 	// maxCatchUp is how long Commit waits for this node to catch up in order to confirm its local
 	// verdicts. After that, the samples are sent to the log instead.
 	maxCatchUp = 500 * time.Millisecond
-	// deferralsPerInterval limits the deferral of a scrape to a small part of its interval, so that
-	// the next scrape starts on time.
-	deferralsPerInterval = 60
 )
 
 var (
@@ -90,7 +87,7 @@ func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
 	// series hold a reservation against the series limit until they are committed. The leader waits
 	// for its fenced writes.
 	if slot := e.Claim.Slot; slot.Target != 0 && e.Claim.Term == 0 && len(work) == 1 && len(e.Series) == 0 {
-		ctx = deferral.With(ctx, time.Duration(slot.Every)*time.Millisecond/deferralsPerInterval)
+		ctx = beat.WithSchedule(ctx, beat.For(time.Now(), time.Duration(slot.Every)*time.Millisecond))
 	}
 	if r, err := b.commitEntries(ctx, p, work, 0); err != nil || r.Taken {
 		return Outcome{Index: r.Index}, err

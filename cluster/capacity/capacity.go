@@ -33,6 +33,7 @@ var (
 
 const (
 	updateInterval  = 500 * time.Millisecond
+	steadyInterval  = time.Second // Replaces updateInterval while no series are added.
 	cleanupInterval = 5 * time.Second
 	// downGrace is how long a member that is down still limits the cluster. It covers a restart.
 	downGrace = 30 * time.Second
@@ -116,9 +117,14 @@ func (lim *limiter) registerMetrics(reg prometheus.Registerer) {
 
 // run updates the series limit until ctx is done.
 func (lim *limiter) run(ctx context.Context) {
-	for ctx.Err() == nil {
+	for series := lim.fsm.SeriesCount(); ctx.Err() == nil; {
 		lim.update()
-		cluster.Sleep(ctx, tick.Until(updateInterval))
+		interval := updateInterval
+		if series == lim.fsm.SeriesCount() {
+			interval = steadyInterval
+		}
+		series = lim.fsm.SeriesCount()
+		cluster.Sleep(ctx, tick.Until(interval))
 	}
 }
 

@@ -4,11 +4,10 @@
 package flow
 
 import (
-	"context"
-	"maps"
-	"slices"
 	"sync"
 	"time"
+
+	"github.com/deucaliondb/deucalion/internal/beat"
 )
 
 const (
@@ -28,33 +27,27 @@ const (
 // send their next entry as soon as the previous one is committed. A group therefore waits for as
 // many entries as were in flight concurrently since the previous group was flushed. A single writer
 // never waits.
-//
-// An entry whose latency does not matter can be deferred instead. It joins the next group, and
-// causes a flush of its own only if there is none in time.
 type Groups[E any] struct {
-	commit func([]E)
+	commit   func([]E)
+	deferred *beat.Queue[E] // Only used by the deprecated methods.
 
 	mu       sync.Mutex // Protects the fields below.
 	open     *group[E]  // The group that is collecting entries, or nil.
-	inFlight int        // Entries that are waiting or being committed, except deferred ones.
+	inFlight int        // Entries that are waiting or being committed.
 	expected int        // Peak of inFlight since the last flush.
-	// The groups with deferred entries that are open or being committed.
-	deferring map[*group[E]]struct{}
 }
 
 type group[E any] struct {
 	entries []E
 	bytes   int
-	writers int         // Entries that are not deferred.
 	timer   *time.Timer // Nil if the group never had to wait.
-	due     time.Time   // When timer fires.
 	done    chan struct{}
 }
 
 // NewGroups returns a Groups that calls commit for each group on a new goroutine, so a group does
 // not wait for the previous one. The caller must limit the entries in flight; see Inflight.
 func NewGroups[E any](commit func([]E)) *Groups[E] {
-	return &Groups[E]{commit: commit, deferring: map[*group[E]]struct{}{}}
+	return &Groups[E]{commit: commit, deferred: beat.NewQueue(commit)}
 }
 
 // Add adds an entry of the given size to the open group. An urgent entry flushes the group
@@ -62,76 +55,25 @@ func NewGroups[E any](commit func([]E)) *Groups[E] {
 func (s *Groups[E]) Add(e E, bytes int, urgent bool) <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	g := s.joinLocked(e, bytes)
-	g.writers++
-	s.inFlight++
-	s.expected = max(s.expected, s.inFlight)
-	if urgent || g.isFull() || g.writers >= s.expected {
-		s.flushLocked(g)
-	} else {
-		s.flushWithinLocked(g, groupWait)
-	}
-	return g.done
-}
-
-// AddDeferred is like Add, but the entry waits up to maxWait for the group to be flushed.
-func (s *Groups[E]) AddDeferred(e E, bytes int, maxWait time.Duration) <-chan struct{} {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	g := s.joinLocked(e, bytes)
-	s.deferring[g] = struct{}{}
-	if g.isFull() {
-		s.flushLocked(g)
-	} else {
-		s.flushWithinLocked(g, maxWait)
-	}
-	return g.done
-}
-
-// FlushDeferred ends the wait of all deferred entries. It returns when commit has returned for
-// them, or when ctx is done.
-func (s *Groups[E]) FlushDeferred(ctx context.Context) {
-	s.mu.Lock()
-	if _, ok := s.deferring[s.open]; ok {
-		s.flushLocked(s.open)
-	}
-	groups := slices.Collect(maps.Keys(s.deferring))
-	s.mu.Unlock()
-	for _, g := range groups {
-		select {
-		case <-g.done:
-		case <-ctx.Done():
-		}
-	}
-}
-
-func (g *group[E]) isFull() bool { return g.bytes >= GroupBytes || len(g.entries) >= GroupEntries }
-
-// joinLocked adds an entry to the open group, which it creates if necessary.
-func (s *Groups[E]) joinLocked(e E, bytes int) *group[E] {
 	if s.open == nil {
 		s.open = &group[E]{done: make(chan struct{})}
 	}
 	g := s.open
 	g.entries, g.bytes = append(g.entries, e), g.bytes+bytes
-	return g
-}
-
-// flushWithinLocked schedules a flush of g after d, unless an earlier one is scheduled.
-func (s *Groups[E]) flushWithinLocked(g *group[E], d time.Duration) {
-	switch due := time.Now().Add(d); {
-	case g.timer == nil:
-		g.due, g.timer = due, time.AfterFunc(d, func() {
+	s.inFlight++
+	s.expected = max(s.expected, s.inFlight)
+	if urgent || g.bytes >= GroupBytes || len(g.entries) >= min(GroupEntries, s.expected) {
+		s.flushLocked(g)
+	} else if g.timer == nil {
+		g.timer = time.AfterFunc(groupWait, func() {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			if s.open == g {
 				s.flushLocked(g)
 			}
 		})
-	case due.Before(g.due):
-		g.due = due
-		g.timer.Reset(d)
 	}
+	return g.done
 }
 
 func (s *Groups[E]) flushLocked(g *group[E]) {
@@ -143,8 +85,7 @@ func (s *Groups[E]) flushLocked(g *group[E]) {
 		s.commit(g.entries)
 		s.mu.Lock()
 		// Do this before waking the writers, or their next entries would be counted twice.
-		s.inFlight -= g.writers
-		delete(s.deferring, g)
+		s.inFlight -= len(g.entries)
 		s.mu.Unlock()
 		close(g.done)
 	}()

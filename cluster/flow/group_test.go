@@ -99,9 +99,9 @@ func TestDeferredEntries(t *testing.T) {
 		require.Equal(t, time.Second, waited(func() { w.AddDeferred(0, 100, time.Minute) }))
 		require.Equal(t, time.Millisecond, waited(func() { w.AddDeferred(0, 100, time.Millisecond) }))
 		require.Zero(t, waited(func() { w.AddDeferred(0, GroupBytes, time.Minute) }), "a full group")
-		require.Zero(t, waited(func() { w.Add(0, 100, false) }), "a single writer must not wait")
+		waited(func() { require.Zero(t, w.waited(100, false), "a single writer must not wait") })
 		require.Zero(t, waited(func() { w.FlushDeferred(t.Context()) }))
-		require.Equal(t, []int{1, 2, 2, 2, 2, 1}, w.sizes)
+		require.Equal(t, []int{1, 2, 2, 2, 1, 1, 1}, w.sizes)
 
 		start := time.Now()
 		w.AddDeferred(0, GroupBytes, time.Second)

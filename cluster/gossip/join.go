@@ -26,7 +26,7 @@ const (
 	joinIntervalAlone = time.Second      // Join interval while no other node is known.
 	joinInterval      = 10 * time.Second // Join interval otherwise.
 	displacedTime     = 15 * time.Second
-	refreshInterval   = 500 * time.Millisecond
+	refreshInterval   = time.Second
 	forgetInterval    = 10 * time.Minute
 	resolveTimeout    = 3 * time.Second
 	defaultPort       = 9190 // Used for peers without a port.

@@ -40,7 +40,7 @@ func (g *Gossip) startList() error {
 	conf.ProbeInterval = g.config.Door.ElectionTimeout()
 	conf.ProbeTimeout = conf.ProbeInterval / 2
 	conf.GossipInterval = 500 * time.Millisecond
-	conf.PushPullInterval = 30 * time.Second
+	conf.PushPullInterval = time.Minute // Each exchange takes a TLS handshake.
 	// Packets already travel over TCP, so the fallback would only add a TLS handshake for a peer that
 	// may be busy, and a warning about UDP.
 	conf.DisableTcpPings = true

@@ -92,13 +92,33 @@ type Candidacy struct {
 	LastTerm uint64 `json:"last_term,omitempty"`
 }
 
-// sameState reports whether two reports differ at most in values that change all the time.
+// readings holds the values of a Report that change all the time.
+type readings struct {
+	Applied     uint64          `json:"applied"`
+	Commit      uint64          `json:"commit"`
+	Last        uint64          `json:"last"`
+	ClockOffset float64         `json:"offset,omitempty"`
+	Fsync       fitness.Latency `json:"fsync,omitzero"`
+	Times
+}
+
+func (r *Report) readings() readings {
+	return readings{r.AppliedIndex, r.CommitIndex, r.LastIndex, r.ClockOffset, r.Fitness.Fsync, r.Times}
+}
+
+func (r *Report) setReadings(x readings) {
+	r.AppliedIndex, r.CommitIndex, r.LastIndex = x.Applied, x.Commit, x.Last
+	r.ClockOffset, r.Fitness.Fsync, r.Times = x.ClockOffset, x.Fsync, x.Times
+}
+
+// sameState reports whether two reports differ at most in their readings.
 func sameState(a, b Report) bool {
 	state := func(r Report) Report {
-		if r.Hears != "" { // Otherwise the length of the log decides who stands for election.
-			r.LastIndex = 0
+		var kept readings
+		if r.Hears == "" { // The length of the log decides who stands for election.
+			kept.Last = r.LastIndex
 		}
-		r.AppliedIndex, r.CommitIndex, r.ClockOffset, r.Times, r.Fitness.Fsync = 0, 0, 0, Times{}, fitness.Latency{}
+		r.setReadings(kept)
 		r.Told, r.node, r.stale, r.observer = nil, "", false, nil
 		return r
 	}

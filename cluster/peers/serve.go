@@ -14,15 +14,19 @@ import (
 // Serve registers the handler for the requests of other nodes. Once running is done, it no longer
 // holds requests open.
 func (t *Table) Serve(running context.Context) {
-	wire.HandleJSON(t.calls, Call, func(ctx context.Context, req watchRequest) (watchResponse, error) {
+	wire.HandleJSON(t.calls, Call, func(ctx context.Context, req watchRequest) (any, error) {
 		start := time.Now()
 		if published := t.receive(req); published != nil {
+			hold := tick.Until(max(req.Hold, PollInterval/2)) // Aligned, so that all responses share one wakeup.
 			select {
 			case <-published:
-			case <-tick.Next(max(req.Hold, PollInterval/2)): // Aligned, so that all responses share one wakeup.
+			case <-time.After(hold):
+				if resp, ok := t.briefResponse(req, start, start.Add(hold)); ok {
+					return resp, nil
+				}
 			case <-running.Done():
 			case <-ctx.Done():
-				return watchResponse{}, ctx.Err()
+				return nil, ctx.Err()
 			}
 		}
 		resp := watchResponse{Held: time.Since(start)}
@@ -32,8 +36,33 @@ func (t *Table) Serve(running context.Context) {
 			resp.Version = 0
 		}
 		resp.Report = t.opts.Report(req.PollRequest)
+		own, _, version := t.own()
+		resp.Exact = version == resp.Version && sameState(own, resp.Report)
 		return resp, nil
 	})
+}
+
+// briefResponse returns the response for a request that was held from start until end, if its sender
+// has the current report. The requests of all peers share one check for changes.
+func (t *Table) briefResponse(req watchRequest, start, end time.Time) (briefResponse, bool) {
+	if req.HasRun == "" || req.HasRun != t.opts.Run || len(req.Relay) > 0 {
+		return briefResponse{}, false
+	}
+	t.publishMu.Lock()
+	defer t.publishMu.Unlock()
+	if _, builtAt, _ := t.own(); builtAt.Before(end) {
+		t.publishLocked()
+	}
+	r, builtAt, version := t.own()
+	return briefResponse{Readings: r.readings(), Held: builtAt.Sub(start)}, version == req.Version
+}
+
+// own returns the published report of the local node.
+func (t *Table) own() (r Report, builtAt time.Time, version uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	m := t.memberLocked(t.opts.ID)
+	return m.report, m.reportedAt, t.version
 }
 
 // receive records a request as a sign of life. If the sender already has the current report, it
@@ -86,13 +115,19 @@ func (t *Table) relay(ids []string) (version uint64, reports map[string]relayedR
 func (t *Table) Publish() {
 	t.publishMu.Lock()
 	defer t.publishMu.Unlock()
+	t.publishLocked()
+}
+
+// publishLocked implements Publish. t.publishMu must be held.
+func (t *Table) publishLocked() {
+	builtAt := time.Now()
 	r := t.opts.Report(PollRequest{})
 	r.node, r.observer = t.opts.ID, t.observer
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	m := t.memberLocked(t.opts.ID)
 	t.respondedLocked(m)
-	if t.storeLocked(m, r, time.Now()) {
+	if t.storeLocked(m, r, builtAt) {
 		t.version++
 		close(t.published)
 		t.published = make(chan struct{})

@@ -50,6 +50,8 @@ type Options struct {
 	Report func(PollRequest) Report
 	// Dial opens and closes a new connection to a member.
 	Dial func(ctx context.Context, id string) error
+	// Received is called after each report from a watched member. Optional.
+	Received func()
 }
 
 // Table holds the latest report and the liveness of each node. Safe for concurrent use.
@@ -63,9 +65,10 @@ type Table struct {
 
 	publishMu sync.Mutex // Keeps an older report of the local node from replacing a newer one.
 
-	mu      sync.Mutex // Protects the fields below, and those of each member.
-	members map[string]*member
-	changed chan struct{} // Closed and replaced to wake the callers of Changed.
+	mu        sync.Mutex // Protects the fields below, and those of each member.
+	members   map[string]*member
+	changed   chan struct{} // Closed and replaced to wake the callers of Changed.
+	changedAt time.Time
 	// version counts the changes of the local node's report, and published is closed by the next one.
 	version   uint64
 	published chan struct{}
@@ -148,6 +151,26 @@ func (t *Table) Within(id string, maxAge time.Duration) (r Report, ok bool) {
 	return r, !r.stale
 }
 
+// BuiltAt returns the latest report of a node, and a time no later than that at which it was built.
+func (t *Table) BuiltAt(id string) (Report, time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	m := t.memberLocked(id)
+	return m.report, m.reportedAt
+}
+
+// Settled reports whether all watched members report on time, and Changed has been quiet for d.
+func (t *Table) Settled(d time.Duration) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, m := range t.members {
+		if m.stopWatch != nil && time.Since(m.reportedAt) > t.holdTime()*3/2 {
+			return false
+		}
+	}
+	return time.Since(t.changedAt) >= d
+}
+
 // Fresh returns the fresh reports of the given nodes. See Get.
 func (t *Table) Fresh(ids []string) map[string]Report {
 	out := make(map[string]Report)
@@ -167,6 +190,7 @@ func (t *Table) NotifyChanged() {
 }
 
 func (t *Table) changeLocked() {
+	t.changedAt = time.Now()
 	close(t.changed)
 	t.changed = make(chan struct{})
 }

@@ -31,6 +31,9 @@ type watchRequest struct {
 	Hold    time.Duration `json:"hold,omitempty"`
 	// Relay lists the nodes whose reports the sender cannot get itself.
 	Relay []string `json:"relay,omitempty"`
+	// HasRun is set if the sender has the report of that run with Version. It permits a briefResponse.
+	HasRun string  `json:"has_run,omitempty"`
+	base   *Report // That report.
 }
 
 type watchResponse struct {
@@ -38,6 +41,15 @@ type watchResponse struct {
 	Version uint64                   `json:"report_version,omitempty"` // 0 if the node holds no requests.
 	Held    time.Duration            `json:"held,omitempty"`
 	Relayed map[string]relayedReport `json:"relayed,omitempty"`
+	// Exact is false if the report may have changes that Version does not count yet.
+	Exact    bool      `json:"exact,omitempty"`
+	Readings *readings `json:"readings,omitempty"` // Only set in a briefResponse.
+}
+
+// briefResponse replaces a watchResponse if nothing else has changed.
+type briefResponse struct {
+	Readings readings      `json:"readings"`
+	Held     time.Duration `json:"held,omitempty"`
 }
 
 type relayedReport struct {
@@ -85,17 +97,20 @@ func (t *Table) isObsoleteLocked(m *member) bool {
 
 // watch keeps a request to node id open until ctx is done.
 func (t *Table) watch(ctx context.Context, id string, m *member) {
-	var version uint64
+	var last watchResponse
 	for retryDelay := minRetryDelay; ctx.Err() == nil; {
-		resp, err := t.watchOnce(ctx, id, m, version)
-		version = resp.Version
+		resp, err := t.watchOnce(ctx, id, m, &last)
+		last = resp
 		delay, retry := PollInterval, (<-chan struct{})(nil)
 		if err != nil {
 			delay, retry = retryDelay, m.retry
 			retryDelay = min(2*retryDelay, t.holdTime())
 		} else {
 			retryDelay = minRetryDelay
-			if t.checkDial(ctx, id, m); version != 0 {
+			if t.opts.Received != nil {
+				t.opts.Received()
+			}
+			if t.checkDial(ctx, id, m); last.Version != 0 {
 				continue
 			}
 		}
@@ -107,10 +122,13 @@ func (t *Table) watch(ctx context.Context, id string, m *member) {
 	}
 }
 
-func (t *Table) watchOnce(ctx context.Context, id string, m *member, version uint64) (watchResponse, error) {
+func (t *Table) watchOnce(ctx context.Context, id string, m *member, last *watchResponse) (watchResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.holdTime()+t.opts.Timeout)
 	defer cancel()
-	req := watchRequest{From: t.opts.ID, Run: t.opts.Run, Version: version, Hold: t.holdTime()}
+	req := watchRequest{From: t.opts.ID, Run: t.opts.Run, Version: last.Version, Hold: t.holdTime()}
+	if last.Exact {
+		req.HasRun, req.base = last.Process.Run, &last.Report
+	}
 	t.mu.Lock()
 	m.abandon = cancel
 	for otherID, other := range t.members {
@@ -149,6 +167,10 @@ func (t *Table) checkDial(ctx context.Context, id string, m *member) {
 func (t *Table) exchange(ctx context.Context, id string, req watchRequest) (watchResponse, error) {
 	start, awakeStart := time.Now(), t.awake.Now()
 	resp, err := wire.CallJSON[watchResponse](ctx, t.calls, id, Call, req)
+	if err == nil && resp.Readings != nil && req.base != nil {
+		resp.Report, resp.Version, resp.Exact = *req.base, req.Version, true
+		resp.setReadings(*resp.Readings)
+	}
 	if err == nil {
 		resp.node, resp.observer = id, t.observer
 		t.clock.record(id, resp.Times, time.Since(start)-resp.Held)

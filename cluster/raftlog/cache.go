@@ -11,7 +11,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-const logCacheEntries = 128
+// logCacheEntries counts an entry below fullEntryBytes as a fraction, because one beat can commit
+// hundreds of small scrapes.
+const (
+	logCacheEntries = 128
+	fullEntryBytes  = 4 << 10
+	maxSmallPerFull = 16
+)
 
 // logCache keeps the newest entries in memory for replication, which raises throughput by a third
 // and lowers CPU usage by a third. It replaces raft.LogCache, which limits only the number of
@@ -54,12 +60,20 @@ func (c *logCache) StoreLogs(ls []*raft.Log) error {
 		c.newest = append(c.newest, l)
 		c.bytes += len(l.Data)
 	}
-	for len(c.newest) > c.maxEntries || c.bytes > c.maxBytes {
+	for c.isOverfullLocked() {
 		c.bytes -= len(c.newest[0].Data)
 		c.newest[0] = nil // Let the entry be garbage collected.
 		c.newest = c.newest[1:]
 	}
 	return nil
+}
+
+func (c *logCache) isOverfullLocked() bool {
+	limit := c.maxEntries
+	if c.bytes < limit*fullEntryBytes {
+		limit *= maxSmallPerFull
+	}
+	return len(c.newest) > limit || c.bytes > c.maxBytes
 }
 
 // DeleteRange implements raft.LogStore. It clears the whole cache, which is cheap and rare.

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 const (
@@ -104,7 +105,7 @@ func (m *endMarker) advance(index, term uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.dirty {
-		time.AfterFunc(endMarkerInterval, m.flush)
+		time.AfterFunc(tick.Until(endMarkerInterval), m.flush)
 	}
 	m.index, m.term, m.dirty = index, term, true
 }

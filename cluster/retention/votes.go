@@ -24,7 +24,7 @@ import (
 // its size limit. A node that is within its limit does not publish it.
 var sizeCutoffAttr = attribute.NewKey[int64]("size_cutoff")
 
-const watchInterval = 500 * time.Millisecond
+const watchInterval = time.Second
 
 // votes has one element per voter. An absent voter supports no change in either direction.
 type votes []cluster.RetentionVote

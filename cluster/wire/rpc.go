@@ -31,7 +31,7 @@ const (
 	bodyTimeout = 30 * time.Second
 	// closeGrace is how long Close waits for in-flight requests.
 	closeGrace = 250 * time.Millisecond
-	// maxStreams limits the concurrent requests of one peer. Each forwarded proposal is a request,
+	// maxStreams limits the concurrent requests of one peer. Each forwarded write is a request,
 	// and a follower may have 16,384 of them in flight.
 	maxStreams = 20_000
 )
@@ -116,6 +116,7 @@ func (c *RPC) Handle(name string, maxBody int64, h func(ctx context.Context, bod
 			c.writeError(w, err)
 			return
 		}
+		w.Header()["Content-Type"], w.Header()["Date"] = nil, nil // They would cost more than a small body.
 		_, _ = w.Write(out)
 	})
 }

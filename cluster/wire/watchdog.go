@@ -70,21 +70,26 @@ func (w *watchdog) watch(raw net.Conn, p Protocol) {
 	w.conns[&watchedConn{socket: s, route: route{p, raw.RemoteAddr().String()}}] = struct{}{}
 }
 
-// run checks the connections until stop is closed.
+// run checks the connections until stop is closed. It skips every second check while no data is
+// overdue, so that an idle node wakes up less often.
 func (w *watchdog) run(interval time.Duration, stop <-chan struct{}) {
-	for {
+	for wait := interval; ; {
 		select {
 		case <-stop:
 			return
-		case <-tick.Next(interval):
-			w.check()
+		case <-tick.Next(wait):
+		}
+		wait = 2 * interval
+		if w.check() {
+			wait = interval
 		}
 	}
 }
 
 // check closes the dead connections. It also closes the quiet connections on their routes, because
-// a pool would hand those out next, and each would take as long again to be found dead.
-func (w *watchdog) check() {
+// a pool would hand those out next, and each would take as long again to be found dead. It
+// reports whether any data was overdue.
+func (w *watchdog) check() (overdue bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	dead := map[route]bool{}
@@ -97,11 +102,13 @@ func (w *watchdog) check() {
 		}
 	}
 	for c := range w.conns {
+		overdue = overdue || c.overdue > 0
 		if c.isDead() || dead[c.route] && c.quiet >= quietChecks {
 			_ = c.SetLinger(0) // Send a reset, because a FIN would queue behind the undelivered data.
 			_ = c.Close()
 		}
 	}
+	return overdue
 }
 
 func (c *watchedConn) update() error {

@@ -89,6 +89,19 @@ func (t *trigger) check(self func() nodeStatus) bool {
 	return status.isIsland() || t.uncovered > time.Duration(turn)*t.cluster.ElectionTimeout()/2
 }
 
+// sleep waits for the next check, and returns false if ctx is done. While the cluster makes
+// progress, it skips every second check, and counts the time that has passed unobserved.
+func (t *trigger) sleep(ctx context.Context) bool {
+	if t.waited > 0 {
+		cluster.Sleep(ctx, tick.Until(checkInterval))
+	} else {
+		cluster.Sleep(ctx, tick.Until(2*checkInterval))
+		unobserved := max(time.Since(t.contact)-checkInterval, 0)
+		t.waited = min(unobserved.Truncate(checkInterval), 2*checkInterval)
+	}
+	return ctx.Err() == nil
+}
+
 func (t *trigger) expired() bool {
 	if t.after == 0 || t.waited < t.wait {
 		return false
@@ -152,12 +165,7 @@ func (i *Island) watch() {
 	if leftoverStore {
 		t.wait = min(t.wait, restartGracePeriod)
 	}
-	for {
-		select {
-		case <-i.ctx.Done():
-			return
-		case <-tick.Next(checkInterval):
-		}
+	for t.sleep(i.ctx) {
 		if leftoverStore {
 			i.mu.Lock()
 			leftoverStore = i.ensureStore() != nil

@@ -28,7 +28,7 @@ var tiers = []tier{
 	{0, []string{
 		"internal/testkit/* internal/util/*",
 		"internal/query/fastpath internal/query/rankmerge internal/query/selectopts",
-		"internal/access internal/attribute internal/diskbudget internal/drift internal/expiry internal/inherit internal/kv internal/prompatch internal/rollout",
+		"internal/access internal/attribute internal/beat internal/diskbudget internal/drift internal/expiry internal/inherit internal/kv internal/prompatch internal/rollout",
 		"internal/agreed internal/compaction internal/dryrun internal/health internal/preview internal/querystats internal/rulegroups",
 		"internal/query/replicas internal/query/samplecount internal/query/scheduler internal/query/syntax",
 		"internal/query/admission internal/query/stream",
