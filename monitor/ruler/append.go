@@ -101,6 +101,10 @@ func (a *ruleAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int
 	c.state.inherited.remove(ls)
 	ref, err := c.batch.appender.Append(ref, ls, st, t, v, h, fh, o)
 	a.rejected = a.rejected || !committed(err)
+	// Only the state machine knows whether it accepts a stale marker.
+	if err == nil && h == nil && fh == nil && !value.IsStaleNaN(v) && c.batch.samples <= maxPendingSamples {
+		c.batch.pending = append(c.batch.pending, promql.Sample{Metric: ls.WithoutEmpty(), T: t, F: v})
+	}
 	return ref, err
 }
 

@@ -9,16 +9,19 @@ import (
 	"slices"
 	"time"
 
+	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/beat"
 	"github.com/deucaliondb/deucalion/internal/kv"
 )
 
 // A commit takes about two disk syncs, so the rules of a group share commits. Their results collect
-// in a batch, which is committed after the last rule, after maxCommitDelay, and before a rule reads
-// or writes one of its series. A rule therefore sees the same data as if each had committed alone.
+// in a batch, which is committed after the last rule, after maxCommitDelay, and before a rule writes
+// one of its series or needs more of one than pending.go provides. A rule therefore sees the same data
+// as if each had committed alone.
 
 const (
 	// maxCommitDelay limits how long the samples and alerts of a rule wait for later rules.
@@ -38,7 +41,8 @@ type resultBatch struct {
 	values     map[string][]byte // Committed by appender.
 	stateBytes int
 	samples    int
-	sends      []func() // Each function sends the alerts of one rule.
+	pending    promql.Vector // The accepted float samples, up to maxPendingSamples.
+	sends      []func()      // Each function sends the alerts of one rule.
 	timer      *time.Timer
 }
 
@@ -71,7 +75,8 @@ func (c *committer) newAppender() (storage.AppenderV2, map[string][]byte) {
 	encoded, _ := changes.Encoded() // Encoding a position cannot fail.
 	values := map[string][]byte{}
 	maps.Copy(values, encoded)
-	return c.term.fencedAppender(c.term.ctx, entry.WriteOptions{Owner: ownerName(key), Values: values}), values
+	ctx := beat.WithWriter(c.term.ctx, beat.Writer{Among: &c.state.turn.round.writers, Deadline: c.state.turn.deadline})
+	return c.term.fencedAppender(ctx, entry.WriteOptions{Owner: ownerName(key), Values: values}), values
 }
 
 // batchLocked returns the current batch, and starts one if there is none.
@@ -115,12 +120,13 @@ func (c *committer) commitOverdue(b *resultBatch) {
 	}
 }
 
-// commitInputsOf commits the results and stale markers of earlier rules if the query may read them.
-func (c *committer) commitInputsOf(query string) {
+// inputsOf provides the results and stale markers of earlier rules if the query may read them. It
+// either commits them, or returns them for withPending.
+func (c *committer) inputsOf(query string, at time.Time) (pending promql.Vector) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.batch == nil && len(c.state.inherited) == 0 {
-		return
+		return nil
 	}
 	selectors, isRule := c.state.selectors[query]
 	if !isRule {
@@ -131,9 +137,15 @@ func (c *committer) commitInputsOf(query string) {
 	for _, selector := range selectors {
 		c.markInheritedLocked(selector)
 	}
-	if c.batch != nil && slices.ContainsFunc(selectors, c.batch.series.matches) {
-		c.commitLocked()
+	b := c.batch
+	if b == nil || !slices.ContainsFunc(selectors, b.series.matches) {
+		return nil
 	}
+	if c.state.readsOnlyNewest[query] && len(b.pending) == b.samples && at.UnixMilli() == c.sampleTime() {
+		return b.pending
+	}
+	c.commitLocked()
+	return nil
 }
 
 // commitLocked commits the current batch, if any, and then sends its alerts. See term.send.
@@ -159,6 +171,7 @@ func (c *committer) commitLocked() {
 
 func (c *committer) commitAppender(app storage.AppenderV2) error {
 	defer c.state.recordWait(c.state.group, time.Now())
+	c.state.turn.yield()
 	err := app.Commit()
 	if !committed(err) {
 		c.state.inheritedLoaded = false // Stale markers may have been lost.

@@ -19,6 +19,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/suspects"
+	"github.com/deucaliondb/deucalion/internal/beat"
 )
 
 // groupState is the state of a rule group within a term. It survives reloads, which replace the
@@ -38,6 +39,7 @@ type groupState struct {
 	behind      bool         // Whether slots after last were missed and need to be evaluated.
 	resends     bool         // Whether the firing alerts are resent until term.notBefore.
 	addedQueues uint64       // The value of alertRelay.addedQueues at the latest evaluation.
+	turn        *turn        // That of the running evaluation.
 	// migrated is set until the group's alerts have been restored from the data of a migrated
 	// Prometheus server. See hasMigratedAlerts.
 	migrated bool
@@ -49,9 +51,11 @@ type groupState struct {
 	inherited       seriesIndex
 	inheritedLoaded bool
 
-	group     *rules.Group // The group from which the maps below were built.
-	alerts    map[string][]alertingRule
-	selectors map[string][]labels.Selector
+	group           *rules.Group // The group from which the fields below were built.
+	alerts          map[string][]alertingRule
+	selectors       map[string][]labels.Selector
+	access          groupAccess
+	readsOnlyNewest map[string]bool
 }
 
 // alertingRule is an alerting rule with the ID under which its alerts are stored.
@@ -80,27 +84,32 @@ func (s *groupState) indexRules(g *rules.Group) {
 		return
 	}
 	s.group, s.alerts, s.selectors = g, map[string][]alertingRule{}, map[string][]labels.Selector{}
+	s.access, s.readsOnlyNewest = groupAccess{}, map[string]bool{}
 	for i, id := range ruleIDs(g) {
 		query := g.Rules()[i].Query()
 		expr := query.String()
-		s.selectors[expr] = selectorsOf(query)
+		s.selectors[expr], s.readsOnlyNewest[expr] = selectorsOf(query), readsOnlyNewest(query)
+		s.access.add(g.Rules()[i], s.selectors[expr])
 		if rule, ok := g.Rules()[i].(*rules.AlertingRule); ok {
 			s.alerts[expr] = append(s.alerts[expr], alertingRule{rule, alertsID(s.key, id), templateSizeOf(rule)})
 		}
 	}
 }
 
-// evaluate implements rules.GroupEvalIterationFunc. Before the slot ts, it evaluates any slots that
+// evaluate evaluates g on a schedule, which may be zero. Before the slot ts, it evaluates any slots that
 // were missed, for example while there was no leader. Queries run at the time of their slot, so the
 // results are the same as if they had run on schedule. They cannot run after ts, because their
 // samples would be out of order, so the rest of them is skipped if they delay ts by half an interval.
-func (t *term) evaluate(ctx context.Context, g *rules.Group, ts time.Time) {
+func (t *term) evaluate(ctx context.Context, g *rules.Group, ts time.Time, schedule beat.Schedule) {
 	s := t.stateOf(g)
 	s.evaluating.Lock()
 	defer s.evaluating.Unlock()
 	ctx, interrupt := context.WithCancel(ctx)
 	defer interrupt()
 	s.interrupt.Store(&interrupt)
+	s.indexRules(g)
+	u := t.timetable.add(g, s.access, ts, schedule) // Before the next check, so that retire cannot miss it.
+	defer t.timetable.remove(u)
 	if s.retired.Load() == g {
 		s.behind = s.behind || s.last.After(t.notBefore) // Its successor evaluates the slot.
 		return
@@ -119,19 +128,16 @@ func (t *term) evaluate(ctx context.Context, g *rules.Group, ts time.Time) {
 	if !s.last.Before(ts) {
 		return
 	}
-	// A partitioned leader believes for a short time that it is still the leader, so ask a quorum.
 	s.stalled.Store(false)
-	start := time.Now()
-	err := t.ruler.confirmLeader(ctx, g.Interval())
-	s.recordWait(g, start)
-	if err != nil {
+	if err := t.awaitTurn(ctx, s, u); err != nil {
 		s.behind = !s.last.IsZero()
 		t.ruler.metrics.unconfirmed.Inc()
 		t.logger.Warn("Skipped rule group evaluation: cannot confirm that this node is the leader",
 			"group", g.Name(), "file", g.File(), "err", err)
 		return
 	}
-	s.indexRules(g)
+	s.turn = u
+	defer time.AfterFunc(headStart, u.yield).Stop()
 	slot := ts
 	if s.behind {
 		since := s.last
@@ -282,7 +288,7 @@ func ruleOf(ls labels.Labels) string {
 // catchUp evaluates the missed slots of g immediately, without waiting for its next slot.
 func (t *term) catchUp(g *rules.Group) {
 	ctx := promql.NewOriginContext(t.ctx, map[string]any{"ruleGroup": map[string]string{"file": g.File(), "name": g.Name()}})
-	t.evaluate(ctx, g, g.EvalTimestamp(time.Now().UnixNano()))
+	t.evaluate(ctx, g, g.EvalTimestamp(time.Now().UnixNano()), beat.Schedule{})
 }
 
 // evaluation is a single evaluation of a rule group. It is attached to the context that Prometheus

@@ -29,6 +29,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/beat"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
@@ -177,7 +178,7 @@ func (s *failoverHarness) slot(group string, n int) time.Time {
 
 // evaluate has the leader evaluate a group at its n-th slot.
 func (s *failoverHarness) evaluate(group string, n int) {
-	s.leader.evaluate(s.t.Context(), s.group(group), s.slot(group, n))
+	s.leader.evaluate(s.t.Context(), s.group(group), s.slot(group, n), beat.Schedule{})
 }
 
 // write writes a sample one minute before the n-th slot of the group named g.

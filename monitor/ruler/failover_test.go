@@ -17,6 +17,8 @@ import (
 	"github.com/prometheus/prometheus/rules"
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/internal/beat"
 )
 
 // Alerts keep their labels, annotations and times across a failover, however their labels are
@@ -108,10 +110,10 @@ func TestFailoverKeepsSeriesOfOtherWriters(t *testing.T) {
 }
 
 // gatedGroup has a rule, half, that produces a series only while the series gate exists. It
-// reads the first rule, so the two are committed separately.
+// reads a range of the first rule, so the two are committed separately.
 const gatedGroup = `
   - {record: whole, expr: vector(1)}
-  - {record: half, expr: gate == whole}
+  - {record: half, expr: 'gate == last_over_time(whole[5m])'}
   - {alert: Held, expr: vector(1)}
 `
 
@@ -139,10 +141,10 @@ func TestFailoverWithFailingRules(t *testing.T) { synctest.Test(t, testFailoverW
 func testFailoverWithFailingRules(t *testing.T) {
 	s := newFailoverHarness(t, `
   - {record: whole, expr: vector(1)}
-  - {record: half, expr: gate == on () whole} # Fails if whole has several series.
+  - {record: half, expr: 'gate == on () last_over_time(whole[5m])'} # Fails if whole has several series.
   - {alert: Held, expr: vector(1)}
   - {alert: Twin, expr: 'label_replace(vector(1), "of", "one", "", "")'}
-  - {alert: Twin, expr: 'label_replace(count(ALERTS), "of", "two", "", "")'}
+  - {alert: Twin, expr: 'label_replace(count(last_over_time(ALERTS[5m])), "of", "two", "", "")'}
 `)
 	s.write("gate", 0, 1)
 	s.evaluate("g", 0)
@@ -222,7 +224,7 @@ func TestFailoverWithRenamedGroup(t *testing.T) {
 	h := s.group("h")
 	// By then, gate has no samples anymore.
 	first := h.EvalTimestamp(slot.UnixNano()).Add(2 * time.Hour)
-	s.leader.evaluate(t.Context(), h, first)
+	s.leader.evaluate(t.Context(), h, first, beat.Schedule{})
 	removedAt := map[string]removal{}
 	for _, hours := range []time.Duration{0, 1} {
 		require.NoError(t, s.leader.cleanUp(t.Context(), removedAt, first.Add(hours*time.Hour)))

@@ -57,6 +57,7 @@ func (t *term) retire(groups []*rules.Group) {
 		s.retired.Store(g)
 		states = append(states, s)
 	}
+	t.timetable.release(func(u *turn) bool { return slices.Contains(groups, u.group) })
 	for timeout := time.After(interruptAfter); len(states) > 0; {
 		select {
 		case states[0].evaluating <- struct{}{}:
@@ -72,24 +73,20 @@ func (t *term) retire(groups []*rules.Group) {
 	}
 }
 
-// interruptible returns a query function that returns as soon as its context is canceled. The query
-// itself may take longer, because the index of a block in the bucket is read without a context.
-func (r *Ruler) interruptible(query rules.QueryFunc) rules.QueryFunc {
-	return func(ctx context.Context, text string, at time.Time) (promql.Vector, error) {
-		var result promql.Vector
-		var err error
-		done := make(chan struct{})
-		r.queries.Go(func() {
-			defer close(done)
-			result, err = query(ctx, text, at)
-		})
-		select {
-		case <-done:
-		case <-ctx.Done():
-		}
-		if ctx.Err() != nil {
-			return nil, errInterrupted
-		}
-		return result, err
+// runQuery returns as soon as ctx is canceled. The query itself may take longer, because the index
+// of a block in the bucket is read without a context.
+func (t *term) runQuery(ctx context.Context, text string, at time.Time, pending promql.Vector) (promql.Vector, error) {
+	var result promql.Vector
+	var err error
+	done := make(chan struct{})
+	query := rules.EngineQueryFunc(t.ruler.opts.Engine, withPending(t.ruler.opts.Source, pending))
+	t.ruler.queries.Go(func() { result, err = query(ctx, text, at) }, done)
+	select {
+	case <-done:
+	case <-ctx.Done():
 	}
+	if ctx.Err() != nil {
+		return nil, errInterrupted
+	}
+	return result, err
 }

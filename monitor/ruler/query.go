@@ -34,8 +34,8 @@ func (t *term) cachedQuery(ctx context.Context, cache queryCache, text string, a
 	if v, ok := cache[text]; ok {
 		return v, nil
 	}
-	ctx.Value(evaluationKey{}).(*evaluation).results.commitInputsOf(text)
-	v, err := t.engine(ctx, text, at)
+	pending := ctx.Value(evaluationKey{}).(*evaluation).results.inputsOf(text, at)
+	v, err := t.runQuery(ctx, text, at, pending)
 	if err == nil {
 		cache[text] = v
 	}
@@ -51,11 +51,11 @@ func (t *term) evaluateRule(ctx context.Context, e *evaluation, cache queryCache
 	}
 	detail := rules.FromOriginContext(ctx)
 	e.endRuleBeforeCommit() // The previous rule is still tracked if its query has failed.
-	e.results.commitInputsOf(text)
+	pending := e.results.inputsOf(text, at)
 	if err := e.beginRule(ctx, t.ruler.opts, detail.Name); err != nil {
 		return nil, err
 	}
-	result, err := t.engine(ctx, text, at)
+	result, err := t.runQuery(ctx, text, at, pending)
 	if err != nil {
 		return nil, err
 	}

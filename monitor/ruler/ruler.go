@@ -38,6 +38,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/suspects"
 	"github.com/deucaliondb/deucalion/internal/agreed"
 	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/monitor/internal/workers"
 )
 
 const (
@@ -108,7 +109,7 @@ type Ruler struct {
 	agreement *agreed.Registry
 	stored    *storedLoader
 	watching  sync.WaitGroup // Tracks watch.
-	queries   sync.WaitGroup // Tracks the queries of rules, which can outlast their term.
+	queries   workers.Pool   // Tracks the queries of rules, which can outlast their term.
 
 	applyMu channelMutex                 // Held while a configuration or the stored groups are applied.
 	config  atomic.Pointer[loadedConfig] // The result of effectiveConfig. Nil before the first ApplyConfig.
@@ -298,7 +299,7 @@ func (r *Ruler) Stop(ctx context.Context) {
 	r.discovery.cancel()
 	r.discovery.wg.Wait()
 	r.watching.Wait()
-	r.queries.Wait()
+	r.queries.Close()
 }
 
 // Evaluates returns nil if this node evaluates rules and a quorum confirms its leadership after the

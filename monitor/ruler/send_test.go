@@ -34,7 +34,7 @@ func TestFiringAlertsAreResentWhileRulesWait(t *testing.T) {
 func TestReturningAlertmanagerGetsNextEvaluation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newFailoverHarness(t, firingGroup)
-		time.Sleep(30 * time.Second)
+		time.Sleep(time.Until(s.slot("g", 2)) + 2*time.Second)
 		require.Equal(t, s.slot("g", -1), s.alerts()[0].LastSentAt)
 		s.leader.notifier.relay.setQueues([]string{"returned"})
 		time.Sleep(15 * time.Second)

@@ -21,7 +21,6 @@ import (
 type term struct {
 	ruler        *Ruler
 	ctx          context.Context // Canceled when leadership is lost.
-	engine       rules.QueryFunc
 	logger       *slog.Logger
 	metrics      *prometheus.Registry // Metrics of the rule manager and the notifier.
 	groupMetrics *rules.Metrics
@@ -36,6 +35,7 @@ type term struct {
 	config       atomic.Pointer[loadedConfig]
 	sources      atomic.Pointer[sources] // The groups of the latest update.
 	restart      chan struct{}           // See requestRestart.
+	timetable    timetable
 
 	mu     sync.Mutex             // Protects groups.
 	groups map[string]*groupState // By group key.
@@ -72,7 +72,7 @@ func (r *Ruler) newTerm(ctx context.Context, cfg *loadedConfig) (*term, error) {
 	t := &term{
 		ruler: r, ctx: ctx, islandMode: withoutQuorum(ctx), logger: r.logger,
 		groups: map[string]*groupState{}, metrics: prometheus.NewRegistry(), began: time.Now(),
-		engine: r.interruptible(rules.EngineQueryFunc(r.opts.Engine, r.opts.Source)), restart: make(chan struct{}, 1),
+		restart: make(chan struct{}, 1),
 	}
 	t.config.Store(cfg)
 	var err error
@@ -98,7 +98,7 @@ func (t *term) newManager(cfg *loadedConfig) *rules.Manager {
 		NotifyFunc:             t.send,
 		Context:                t.ctx,
 		AppendableV2:           t,
-		Logger:                 t.logger.With("component", "rule manager"),
+		Logger:                 slog.New(lazyHandler{Handler: t.logger.With("component", "rule manager").Handler()}),
 		ResendDelay:            o.ResendDelay,
 		Queryable:              o.LocalSource, // This field and the next two are for Group.RestoreForState.
 		OutageTolerance:        o.OutageTolerance,
@@ -181,7 +181,7 @@ func (t *term) update() error {
 
 func (t *term) updateManager(files []string) error {
 	cfg := t.config.Load()
-	return t.rules.Update(cfg.interval, files, cfg.conf.GlobalConfig.ExternalLabels, cfg.externalURL.String(), t.evaluate)
+	return t.rules.Update(cfg.interval, files, cfg.conf.GlobalConfig.ExternalLabels, cfg.externalURL.String(), t.evaluateOnBeat)
 }
 
 // requestRestart makes the ruler replace t with a new term.

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/promql"
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/querystats"
 )
 
@@ -71,6 +72,9 @@ func (t *tracker) Insert(ctx context.Context, query string) (int, error) {
 	if !executing {
 		return parsingUser, nil
 	}
+	if slots == t.rules {
+		awaitCPU(ctx)
+	}
 	index, err := t.file.insert(ctx, query)
 	if err != nil {
 		<-slots
@@ -85,6 +89,17 @@ func (t *tracker) Insert(ctx context.Context, query string) (int, error) {
 	t.lastID++
 	t.permits[t.lastID] = p
 	return t.lastID, nil
+}
+
+// awaitCPU waits for the first time slice of a query without occupying a thread. Many rule groups
+// start on the same beat, and handing a thread over costs as much as a small rule.
+func awaitCPU(ctx context.Context) {
+	task, recorded := scheduler.FromContext(ctx), querystats.FromContext(ctx)
+	if task.IsContended() {
+		recorded.SetQueued(true)
+		task.Yield(ctx)
+		recorded.SetQueued(false)
+	}
 }
 
 // Delete implements promql.QueryTracker.

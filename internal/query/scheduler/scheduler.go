@@ -121,6 +121,9 @@ func (t *Task) Yield(ctx context.Context) {
 	}
 }
 
+// IsContended reports whether other tasks wait for a slot. t may be nil.
+func (t *Task) IsContended() bool { return t != nil && t.scheduler.Waiting() > 0 }
+
 // mayContinue reports whether the task has a slot that it need not hand over yet.
 func (t *Task) mayContinue() bool {
 	end := t.sliceEnd.Load()
