@@ -9,6 +9,7 @@ import (
 
 	common "github.com/prometheus/common/config"
 
+	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/attribute"
 )
 
@@ -63,8 +64,10 @@ func (s *Scraper) state() scrapeState {
 // next update, so failedPools causes an update once the error is gone.
 func (s *Scraper) failedPools(inv *inventory) map[string]error {
 	failed, running := map[string]error{}, s.manager.ScrapePools()
+	slices.Sort(running)
 	for job, groups := range inv.sets {
-		if slices.Contains(running, job) || len(groups) == 0 {
+		_, isRunning := slices.BinarySearch(running, job)
+		if isRunning || len(groups) == 0 {
 			continue
 		}
 		_, err := common.NewClientFromConfig((*inv.jobs)[job].HTTPClientConfig, job, s.clientOptions...)
@@ -104,7 +107,21 @@ func (s *Scraper) updateDeclined() {
 	if len(set) > 0 {
 		next.targetList = newTargetList(slices.Sorted(maps.Keys(set)))
 	}
-	s.declined.Store(next)
+	if s.declined.Swap(next).hash != next.hash {
+		s.announceState()
+	}
+}
+
+// announcer is an optional part of Cluster.
+type announcer interface{ AttributesChanged() }
+
+var _ announcer = (*cluster.Node)(nil)
+
+// announceState tells the peers at once about a change that moves targets.
+func (s *Scraper) announceState() {
+	if c, ok := s.cluster.(announcer); ok {
+		c.AttributesChanged()
+	}
 }
 
 // declineFailures adds the targets whose last scrape has failed to set, and counts them in next.

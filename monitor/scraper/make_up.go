@@ -31,7 +31,7 @@ const (
 // missedScrape is an interval in which no live node has scraped a target.
 type missedScrape struct {
 	due          time.Time
-	knownWhenDue bool // Whether this node had discovered the target by then.
+	knownWhenDue bool // Whether this node or a peer had discovered the target by then.
 	mayBeRunning bool // Whether the target may have a request from a node that has failed.
 	hasTurn      bool // Protected by schedule.mu.
 }

@@ -57,7 +57,7 @@ func (s *Scraper) maintainMembers(term context.Context, node *cluster.Node, stat
 		select {
 		case <-term.Done():
 		case <-changed:
-		case <-tick.Next(memberPollInterval):
+		case <-tick.Next(time.Second):
 		}
 	}
 }

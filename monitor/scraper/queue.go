@@ -7,8 +7,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,15 +20,16 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/internal/workers"
 )
 
 const (
 	// defaultMaxStall is the default of Options.MaxStall. The state machine remembers scrape slots
 	// for as long, so a late scrape cannot duplicate one by another node.
 	defaultMaxStall = 15 * time.Second
-	// maxCommitWait is how long a scrape loop waits for a commit before it leaves it to the queue. A
-	// loop with a short interval waits for a fifth of that interval.
-	maxCommitWait = time.Second
+	// maxCommitWait is how long a scrape loop waits for a commit before it leaves it to the queue. It
+	// includes the wait for the beat. A loop with a short interval waits for a fifth of that interval.
+	maxCommitWait = 2 * time.Second
 	// maxQueueBytes limits the queue on a node with plenty of memory.
 	maxQueueBytes = 512 << 20
 	// queuedScrapeBytes is the memory of a queued scrape without samples, mostly goroutine stacks.
@@ -48,6 +47,7 @@ type commitQueue struct {
 	maxStall time.Duration
 	memory   *scrapeMemory
 	tracker  *commitTracker
+	workers  workers.Pool
 
 	logger        *slog.Logger
 	logLimiter    liblog.Limiter
@@ -95,7 +95,7 @@ func (q *commitQueue) commit(a *queuedAppender) <-chan error {
 	previous := q.last[a.target]
 	q.last[a.target] = done
 	q.mu.Unlock()
-	go func() {
+	q.workers.Go(func() {
 		if previous != nil {
 			<-previous // The timeout of the appendable limits this wait.
 		}
@@ -107,8 +107,7 @@ func (q *commitQueue) commit(a *queuedAppender) <-chan error {
 			delete(q.last, a.target)
 		}
 		result <- err
-		close(done)
-	}()
+	}, done)
 	return result
 }
 
@@ -175,14 +174,7 @@ func (q *commitQueue) expire(a *queuedAppender) {
 }
 
 // drain waits for all commits. The scrape loops must have stopped.
-func (q *commitQueue) drain() {
-	q.mu.Lock()
-	pending := slices.Collect(maps.Values(q.last))
-	q.mu.Unlock()
-	for _, done := range pending {
-		<-done
-	}
-}
+func (q *commitQueue) drain() { q.workers.Close() }
 
 // queuedAppender is the appender of one scrape. It charges the samples to the scrape, and commits
 // through a commitQueue.
@@ -235,6 +227,7 @@ func (a *queuedAppender) Commit() error {
 	}
 	if a.attempt != nil {
 		a.attempt.conclude()
+		a.wait = min(a.wait, a.spareTime())
 	}
 	result := a.queue.commit(a)
 	// The loop of a new target waits. Its next scrape would send the same labels again, and they would
@@ -251,6 +244,17 @@ func (a *queuedAppender) Commit() error {
 		return nil
 	}
 	return <-result
+}
+
+// spareTime returns how long the loop of a scrape can wait without delaying its next scrape, or
+// keeping the memory of a large response whose samples were mostly dropped.
+func (a *queuedAppender) spareTime() time.Duration {
+	const maxResponseFactor = 8
+	if int64(len(a.loop.response())) > maxResponseFactor*a.bytes {
+		return a.wait / 20 // Enough to report a commit that fails at once.
+	}
+	next := a.attempt.due.Add(a.attempt.loop.Interval)
+	return max(time.Until(next), 0)
 }
 
 // Rollback implements storage.AppenderV2.

@@ -68,8 +68,9 @@ func scrapeInto(t *testing.T, q *commitQueue, log *slowLog, target uint64, ref s
 func TestQueueIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q, log := newTestQueue(512<<10), &slowLog{latency: 12 * time.Second}
+		defer q.drain()
 		policy, queued := q.memory.budget.policy, int64(0)
-		for ; scrapeInto(t, q, log, uint64(queued), 1) == maxCommitWait; queued++ {
+		for ; scrapeInto(t, q, log, uint64(queued), 1) == time.Second; queued++ {
 			require.Less(t, queued, int64(10), "allowance: %d", policy.Allowance(memory.Scrapes))
 			require.Positive(t, policy.Used(memory.Scrapes))
 			require.LessOrEqual(t, policy.Used(memory.Scrapes), policy.Allowance(memory.Scrapes)/2)
@@ -84,8 +85,9 @@ func TestQueueIsBounded(t *testing.T) {
 // A new target is not scraped again before its series exist.
 func TestNewTargetWaitsForItsCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		log := &slowLog{latency: 8 * time.Second}
-		require.Equal(t, log.latency, scrapeInto(t, newTestQueue(1<<30), log, 1, 0))
+		q, log := newTestQueue(1<<30), &slowLog{latency: 8 * time.Second}
+		defer q.drain()
+		require.Equal(t, log.latency, scrapeInto(t, q, log, 1, 0))
 	})
 }
 
@@ -123,4 +125,22 @@ func TestFailuresOfQueuedScrapesAreExcused(t *testing.T) {
 	c.begin(now)
 	failTwice()
 	require.True(t, c.failing(now))
+}
+
+// A scrape that takes its whole interval leaves the wait for the beat to the queue.
+func TestCommitDoesNotDelayNextScrape(t *testing.T) {
+	runFakeNodes(t, ShardSpread, -1, func(c *fakeNodes) {
+		c.targets = 3
+		c.respond(blackhole, c.nodes...)
+		for _, n := range c.nodes {
+			c.locked(func() { n.commitDelay = time.Second })
+			n.configure(c.targets, "scrape_timeout: 14900ms,")
+		}
+		time.Sleep(3 * time.Minute)
+		up, _ := c.observe(40 * fakeInterval)
+		require.Len(t, up, c.targets)
+		for instance, samples := range up {
+			require.Len(t, samples, 40, instance)
+		}
+	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/monitor/internal/workers"
 )
 
 // schedule decides when this node scrapes its targets. Each target has a goroutine, which starts at
@@ -21,6 +22,7 @@ type schedule struct {
 	*Scraper
 	workers sync.WaitGroup
 	ask     chan struct{} // Signals that asking is not empty.
+	scrapes workers.Pool  // The garbage collector would shrink the stack of a target before each scrape.
 	makeUps makeUps
 	loops   map[prompatch.IdleLoop]*loop // Only used by update.
 
@@ -42,6 +44,8 @@ type scheduledTarget struct {
 	epoch   uint64    // The epoch in which this node acquired the target, or 0.
 	nextAsk time.Time // When to ask the peers again.
 	done    time.Time // The start of the latest interval that needs no further request.
+	// attempted is the latest interval in which a peer, which may be gone by now, began a scrape.
+	attempted time.Time
 	// yielded is true if a peer may have acquired the target since this node last asked.
 	yielded bool
 	missed  *missedScrape
@@ -124,7 +128,9 @@ func (s *schedule) run(t *scheduledTarget) {
 		current = next.loop
 		switch {
 		case next.scrape != nil:
-			next.scrape.run()
+			done := make(chan struct{})
+			s.scrapes.Go(next.scrape.run, done)
+			<-done
 		case next.missed != nil:
 			s.awaitMakeUp(t, current, next.missed)
 		case next.forget:

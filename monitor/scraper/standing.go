@@ -10,7 +10,7 @@ import (
 
 const (
 	// pulseInterval is how often a node checks that its timers fire on time.
-	pulseInterval = 500 * time.Millisecond
+	pulseInterval = time.Second
 	// maxTimerLag is how late a timer may fire on a node that is not overloaded.
 	maxTimerLag = 250 * time.Millisecond
 	// minPause is the lag from which a process counts as paused. It is less than the default election

@@ -20,8 +20,10 @@ const (
 	// commitGrace is how long the commits of a stopping node may make no progress. Without a quorum,
 	// as when all nodes stop together, they would otherwise delay shutdown for their full timeout.
 	commitGrace = 2 * time.Second
-	// finalCommitTime is how long before the deadline of Stop the remaining requests are aborted.
-	finalCommitTime = 500 * time.Millisecond
+	// finalCommitTime is how long before the deadline of Stop the remaining requests are aborted. It
+	// includes the wait for the beat.
+	finalCommitTime  = 1500 * time.Millisecond
+	stopPollInterval = 100 * time.Millisecond
 )
 
 // Stop hands this node's targets over to the other nodes and stops scraping. It keeps scraping
@@ -32,6 +34,7 @@ func (s *Scraper) Stop(ctx context.Context) error {
 		return nil
 	}
 	s.wakeUp()
+	s.announceState()
 	s.awaitTakeover(ctx)
 	s.managerMu.Lock() // No update may add a target from now on.
 	s.cancel()
@@ -44,6 +47,7 @@ func (s *Scraper) Stop(ctx context.Context) error {
 	go func() {
 		defer close(stopped)
 		s.schedule.workers.Wait()
+		s.schedule.scrapes.Close()
 		abortRequests()
 		s.running.Wait()
 		s.appendable.queue.drain()
@@ -56,7 +60,7 @@ func (s *Scraper) Stop(ctx context.Context) error {
 			return nil
 		case <-ctx.Done():
 			return errors.New("timed out waiting for scrapes in flight")
-		case <-time.After(finalCommitTime / 5):
+		case <-time.After(stopPollInterval):
 		}
 		s.standing.get() // The wait is not a pause.
 		stalled := time.Since(start) >= commitGrace && s.commits.stalled(time.Now(), commitGrace)

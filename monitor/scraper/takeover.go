@@ -161,6 +161,7 @@ func predatesTakeovers(m cluster.Member) bool {
 type peerScrapes struct {
 	busy       bool         // A peer holds the target, or is scraping it.
 	handedOver bool         // A former owner is alive, and has left no request behind.
+	attempted  bool         // A peer has begun a scrape in the current interval.
 	stored     scrapeStatus // The latest scrape that a peer has stored.
 }
 
@@ -171,6 +172,7 @@ func (p takeoverPoll) summarize(key uint64, l *loop, due time.Time) (out peerScr
 		recent := status.Due.After(due.Add(-l.Interval * 3 / 2)) // A late scrape can outlast its interval.
 		out.busy = out.busy || status.Holds || recent && status.State == scrapeRunning
 		out.handedOver = out.handedOver || recent
+		out.attempted = out.attempted || l.isSameInterval(status.Due, due)
 		interrupted = interrupted || recent && status.State == scrapeInterrupted
 		if status.State == scrapeStored && status.Due.After(out.stored.Due) {
 			out.stored = status
@@ -196,6 +198,9 @@ func (s *schedule) acquire(t *scheduledTarget, poll takeoverPoll) {
 	if t.last.State == scrapeStored {
 		t.last.Report.show(l)
 	}
+	if peers.attempted {
+		t.attempted = due
+	}
 	if peers.busy {
 		return
 	}
@@ -206,7 +211,7 @@ func (s *schedule) acquire(t *scheduledTarget, poll takeoverPoll) {
 	case l.isSameInterval(peers.stored.Due, due), poll.incomplete && !ownedWhenDue:
 		t.done = due
 	case !ownedWhenDue || time.Since(due) > takeoverPollInterval:
-		knownWhenDue := t.assigned.reachable && t.assigned.reachableSince.Before(due)
+		knownWhenDue := t.assigned.reachable && t.assigned.reachableSince.Before(due) || t.attempted.Equal(due)
 		t.missed = &missedScrape{due: due, knownWhenDue: knownWhenDue, mayBeRunning: !peers.handedOver}
 	}
 }

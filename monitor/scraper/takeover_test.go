@@ -79,3 +79,16 @@ func TestCrossingTakeovers(t *testing.T) {
 		require.Zero(c.t, target.epoch)
 	})
 }
+
+// In a rolling restart, the new owner may have started after the first scrape of a target was due.
+func TestInterruptedFirstScrapeIsMadeUp(t *testing.T) {
+	runFakeNodes(t, ShardSpread, -1, func(c *fakeNodes) {
+		time.Sleep(10 * time.Second)
+		target := &scheduledTarget{key: 1, since: time.Now(), loop: &loop{ScrapeLoop: &prompatch.ScrapeLoop{Interval: time.Hour}}}
+		s := &schedule{Scraper: c.nodes[1].Scraper}
+		running := takeoverReport{1: {Due: target.loop.due(time.Now()), State: scrapeRunning}}
+		s.acquire(target, takeoverPoll{standing: s.standing.get(), reports: []takeoverReport{running}})
+		s.acquire(target, takeoverPoll{standing: s.standing.get()})
+		require.True(c.t, s.needsMakeUp(target.loop, target.missed))
+	})
+}

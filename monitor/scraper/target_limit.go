@@ -72,6 +72,9 @@ func (l *targetLimiter) update(c *catalog) {
 
 // check returns the error with which a scrape of t must fail, or nil.
 func (l *targetLimiter) check(t *scrape.Target) error {
+	if len(*l.errs.Load()) == 0 {
+		return nil
+	}
 	job, err := prompatch.ScrapeConfigOf(t)
 	if err != nil {
 		return err
