@@ -70,7 +70,7 @@
 //   - monitor/scraper/reachability.go: "server returned HTTP status", "Content-Type"
 //     (TestTargetsLeaveFaultyNodes).
 //   - monitor/remotestore: the HTTP status in errors; queue metrics (TestRejectedRequestIsBisected,
-//     TestDroppedDataIsResent).
+//     TestDroppedDataIsResent); "WAL" in log messages (TestQueueHasNoWAL).
 //   - storage/errors.go, internal/util/durable: "checksum" (TestScrubOnDemand).
 //   - history/adopt/wal.go: WAL replay metrics and warnings (TestReplayHeadReportsCorruption).
 //   - internal/rulegroups: rule validation errors (TestInvalidGroups).
