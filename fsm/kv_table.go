@@ -99,17 +99,32 @@ func (t *kvTable) put(changes map[string][]byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for key, v := range changes {
-		if v == nil {
-			delete(t.byKey, key)
-			t.keys.Delete(key)
-		} else {
-			t.byKey[key] = v
-		}
-		if len(t.byKey) > t.keys.Len() {
-			t.keys.ReplaceOrInsert(key)
-		}
-		t.notifyLocked(key)
+		t.putLocked(key, v)
 	}
+}
+
+func (t *kvTable) putLocked(key string, v []byte) {
+	if v == nil {
+		delete(t.byKey, key)
+		t.keys.Delete(key)
+	} else {
+		t.byKey[key] = v
+	}
+	if len(t.byKey) > t.keys.Len() {
+		t.keys.ReplaceOrInsert(key)
+	}
+	t.notifyLocked(key)
+}
+
+// setValue is a cheaper form of kvTable.apply for one value whose encoding is not empty.
+func setValue[T any](t *kvTable, key kv.Key[T], value T) {
+	encoded, err := key.Encode(value)
+	if err != nil {
+		panic(err) // See apply.
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.putLocked(key.Name(), encoded)
 }
 
 // apply atomically applies changes that the state machine makes itself.

@@ -234,9 +234,11 @@ func (a *appendOp) recordScrape(e *entry.Append) {
 	if op.repeated {
 		op.target.series = op.target.series.With(op.unended.Set())
 	}
-	var changes kv.Changes
-	op.target.save(&changes)
-	a.f.values.apply(changes)
+	if len(op.target.series) == 0 {
+		a.f.values.put(map[string][]byte{op.key.Name(): nil})
+	} else {
+		setValue(&a.f.values, op.key, op.target)
+	}
 }
 
 func (x scrapedTarget) save(c *kv.Changes) {

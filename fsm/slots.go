@@ -81,9 +81,7 @@ func takeSlot(t *kvTable, s entry.ScrapeSlot) {
 		spans = slices.Delete(spans, adjacent, adjacent+1)
 	}
 	spans = append(spans, span)
-	var changes kv.Changes
-	key.Set(&changes, spans[max(0, len(spans)-maxSpansPerTarget):])
-	t.apply(changes)
+	setValue(t, key, spans[max(0, len(spans)-maxSpansPerTarget):])
 }
 
 // expireSlots removes the targets that were last scraped before the given time. It must be called

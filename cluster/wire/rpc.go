@@ -31,6 +31,8 @@ const (
 	bodyTimeout = 30 * time.Second
 	// closeGrace is how long Close waits for in-flight requests.
 	closeGrace = 250 * time.Millisecond
+	// maxPreallocation is the largest request body that gets its memory before it has arrived.
+	maxPreallocation = 512 << 10
 	// maxStreams limits the concurrent requests of one peer. Each forwarded write is a request,
 	// and a follower may have 16,384 of them in flight.
 	maxStreams = 20_000
@@ -189,6 +191,11 @@ func SameCluster(theirs, ours string) error {
 func readBody(w http.ResponseWriter, r *http.Request, maxBody int64) ([]byte, error) {
 	if err := http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTimeout)); err != nil {
 		return nil, err
+	}
+	if r.ContentLength >= 0 && r.ContentLength <= min(maxBody, maxPreallocation) {
+		body := make([]byte, r.ContentLength)
+		_, err := io.ReadFull(r.Body, body)
+		return body, err
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
 	if tooBig := (*http.MaxBytesError)(nil); errors.As(err, &tooBig) {

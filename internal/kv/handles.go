@@ -85,6 +85,9 @@ func newMap[T any](prefix string, codec Codec[T]) Map[T] {
 	return Map[T]{register(prefix, true), codec}
 }
 
+// Encode returns value as it is stored.
+func (k Key[T]) Encode(value T) ([]byte, error) { return k.codec.Encode(value) }
+
 // HexID formats a number as an ID of 16 hexadecimal digits, so that IDs sort in numeric order.
 func HexID(n uint64) string {
 	var b [8]byte

@@ -129,10 +129,10 @@ func (t *hookTracer) Start(ctx context.Context, name string, options ...trace.Sp
 	parent, _ := trace.SpanFromContext(ctx).(*scrapeSpan)
 	next := *t.provider.next.Load()
 	_, tracingIsOff := next.(noop.TracerProvider)
-	if tracingIsOff && parent == nil && name != scrapeSpanName {
-		return ctx, disabledSpan // A query has a dozen spans, and each would derive a context.
+	span := disabledSpan
+	if !tracingIsOff { // A query or a scrape has a dozen spans, and each would derive a context.
+		ctx, span = next.Tracer(t.name, t.options...).Start(ctx, name, options...)
 	}
-	ctx, span := next.Tracer(t.name, t.options...).Start(ctx, name, options...)
 	if parent != nil {
 		ctx = parent.beforeStep(ctx, name)
 	}

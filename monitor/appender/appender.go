@@ -209,8 +209,8 @@ func (b *appender) Commit() error {
 	if b.batch == nil {
 		return errClosed
 	}
-	defer b.Rollback() // Releases the batch's memory.
-	if !b.fromRule && Panicking() {
+	defer b.Rollback()                               // Releases the batch's memory.
+	if !b.fromRule && !b.fromScrape && Panicking() { // The ruler and the scraper need no second check.
 		return nil
 	}
 	if series, ok := b.ctx.Value(untrackedKey{}).(*[]labels.Labels); ok {

@@ -14,7 +14,6 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 )
 
@@ -63,10 +62,7 @@ func (a *scrapeAppendable) forAttempt(ctx context.Context, scrape *attempt, mete
 
 func (a *scrapeAppendable) queued(ctx context.Context, l *loop, lateMillis int64) *queuedAppender {
 	slot := l.slot(time.Now()) // The report metrics determine the time.
-	slot.By, slot.Late = a.runID, lateMillis
-	if job, err := prompatch.ScrapeConfigOf(l.Target); err == nil {
-		slot.TrackTimestamps = job.TrackTimestampsStaleness
-	}
+	slot.By, slot.Late, slot.TrackTimestamps = a.runID, lateMillis, l.trackTimestamps.Load()
 	return a.queue.appender(appender.WithClaim(ctx, entry.WriteOptions{Slot: slot}), a.AppendableV2, slot.Target, l.Interval)
 }
 

@@ -10,7 +10,6 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/suspects"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
-	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
 
 // Guard protects the node from the targets that s scrapes: a panic fails only the scrape that
@@ -56,7 +55,7 @@ func (a *scrapeGuard) BeforeRequest(ctx context.Context) context.Context {
 		a.loop.startScrape()
 	}
 	var err error
-	if a.done, err = a.scraper.suspects.Begin(ctx, suspects.Scrape, redact.URLs(a.target.URL().Redacted())); err != nil {
+	if a.done, err = a.scraper.suspects.Begin(ctx, suspects.Scrape, a.attempt.loop.redactedURL); err != nil {
 		return canceledContext(ctx, err)
 	}
 	return ctx

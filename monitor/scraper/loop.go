@@ -4,18 +4,22 @@
 package scraper
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
 
 // loop is a scrape loop of Prometheus. A reload replaces it. Only the goroutine of its target may use
 // the mutable fields.
 type loop struct {
 	*prompatch.ScrapeLoop
-	id targetID
+	id              targetID
+	redactedURL     string
+	trackTimestamps atomic.Bool // The job's track_timestamps_staleness.
 
 	running   *attempt     // Nil between scrapes.
 	metered   *meteredLoop // Nil before the first scrape, and without Guard.
@@ -26,7 +30,7 @@ type loop struct {
 type loopKey struct{}
 
 func newLoop(idle prompatch.IdleLoop) (l *loop, err error) {
-	l = &loop{id: targetID{idle.Job, targetHash(idle.Target)}}
+	l = &loop{id: targetID{idle.Job, targetHash(idle.Target)}, redactedURL: redact.URLs(idle.Target.URL().Redacted())}
 	l.ScrapeLoop, err = idle.Control(loopKey{}, l)
 	return l, err
 }

@@ -30,6 +30,8 @@ const (
 	// maxCommitWait is how long a scrape loop waits for a commit before it leaves it to the queue. It
 	// includes the wait for the beat. A loop with a short interval waits for a fifth of that interval.
 	maxCommitWait = 2 * time.Second
+	// minCommitWait lets even a loop in a hurry report a commit that fails at once.
+	minCommitWait = 10 * time.Millisecond
 	// maxQueueBytes limits the queue on a node with plenty of memory.
 	maxQueueBytes = 512 << 20
 	// queuedScrapeBytes is the memory of a queued scrape without samples, mostly goroutine stacks.
@@ -192,6 +194,9 @@ type queuedAppender struct {
 	samples, newSeries int
 	started            atomic.Bool // Whether the commit has started.
 	lastErr            error       // The result of the last Append.
+	// parsed is set if the report counts any samples. The parser has then returned, which saves the
+	// search of the stack for a panic.
+	parsed bool
 }
 
 // Append implements storage.AppenderV2.
@@ -199,6 +204,9 @@ func (a *queuedAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t i
 	h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options,
 ) (storage.SeriesRef, error) {
 	a.samples++
+	if o.MetricFamilyName == "scrape_samples_scraped\xff" {
+		a.parsed = v > 0
+	}
 	bytes := appendBytes(ref, ls, h, fh, o)
 	a.bytes += bytes
 	if a.loop.isParsing() {
@@ -222,7 +230,7 @@ func (a *queuedAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t i
 
 // Commit returns the result of the commit, or nil if the scrape has been queued.
 func (a *queuedAppender) Commit() error {
-	if appender.Panicking() {
+	if !a.parsed && appender.Panicking() {
 		return a.Rollback()
 	}
 	if a.attempt != nil {
@@ -251,10 +259,10 @@ func (a *queuedAppender) Commit() error {
 func (a *queuedAppender) spareTime() time.Duration {
 	const maxResponseFactor = 8
 	if int64(len(a.loop.response())) > maxResponseFactor*a.bytes {
-		return a.wait / 20 // Enough to report a commit that fails at once.
+		return minCommitWait
 	}
 	next := a.attempt.due.Add(a.attempt.loop.Interval)
-	return max(time.Until(next), 0)
+	return max(time.Until(next), minCommitWait)
 }
 
 // Rollback implements storage.AppenderV2.

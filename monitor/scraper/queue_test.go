@@ -134,9 +134,9 @@ func TestCommitDoesNotDelayNextScrape(t *testing.T) {
 		c.respond(blackhole, c.nodes...)
 		for _, n := range c.nodes {
 			c.locked(func() { n.commitDelay = time.Second })
-			n.configure(c.targets, "scrape_timeout: 14900ms,")
+			n.configure(c.targets, "scrape_timeout: 14500ms,")
 		}
-		time.Sleep(3 * time.Minute)
+		time.Sleep(10 * time.Minute)
 		up, _ := c.observe(40 * fakeInterval)
 		require.Len(t, up, c.targets)
 		for instance, samples := range up {

@@ -126,9 +126,8 @@ func (l *meteredLoop) decompress(resp *http.Response, encoding string) (err erro
 // body_size_limit, and leaves it to the loop to report that.
 func (l *meteredLoop) read(r io.Reader, size int64) error {
 	r = io.LimitReader(r, l.bodySizeLimit)
-	most := l.memory.budget.maxScrapeBytes()
 	if size < 0 {
-		size = min(l.lastBodyBytes+l.lastBodyBytes/32, most-most/8)
+		size = l.expectedSize()
 	}
 	capacity := bufferCapacity(min(size, l.bodySizeLimit, maxBodyBytes) + bytes.MinRead)
 	// Scrapes that reserve everything at once can queue up without blocking each other.
@@ -160,12 +159,23 @@ func (l *meteredLoop) read(r io.Reader, size int64) error {
 		capacity = bufferCapacity(min(max(total/2, minPartBytes), maxPartBytes))
 		// The parts will have to be joined. Reserving for that too stops an endless response early.
 		if err := l.reservation.growTo(allocated + capacity + total); err != nil {
+			most := l.memory.budget.maxScrapeBytes()
 			if allocated+capacity+total > most {
 				l.measureRest(r, total, most)
 			}
 			return err
 		}
 	}
+}
+
+// expectedSize returns the size to prepare for if a response does not state it.
+func (l *meteredLoop) expectedSize() int64 {
+	size := l.lastBodyBytes + l.lastBodyBytes/32
+	if size <= minPartBytes { // It always fits, and computing the limit costs as much as reading it.
+		return size
+	}
+	most := l.memory.budget.maxScrapeBytes()
+	return min(size, most-most/8)
 }
 
 // measureRest discards the rest of a response that is too large to be joined. If the response has at

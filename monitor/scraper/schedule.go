@@ -74,6 +74,9 @@ func (s *schedule) update(sets targetSets) error {
 				return errors.Join(err, loopErr)
 			}
 		}
+		if job, err := prompatch.ScrapeConfigOf(l.Target); err == nil { // Only a sync changes it.
+			l.trackTimestamps.Store(job.TrackTimestampsStaleness)
+		}
 		key := l.id.hash ^ jobKey(l.id.job)
 		for byKey[key] != nil { // Targets can differ in nothing but their interval or timeout.
 			key++
