@@ -11,11 +11,11 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/klauspost/compress/s2"
+	"github.com/golang/snappy"
 )
 
 // ContentType identifies a stream of frames. A frame holds one API response: the HTTP status in two
-// bytes, the length of the body in four, both big-endian, and the body as an S2 block. Compression
+// bytes, the length of the body in four, both big-endian, and the body as an Snappy block. Compression
 // matters because the stream shares a connection with proposals. A frame with status 0 ends the
 // stream.
 const ContentType = "application/vnd.deucalion.target-frames"
@@ -51,8 +51,8 @@ func (w *FrameWriter) Send(out io.Writer) error {
 	if len(w.body) > maxResponseBytes {
 		return errTooLarge
 	}
-	w.frame = slices.Grow(w.frame[:0], frameHeaderBytes+s2.MaxEncodedLen(len(w.body)))
-	block := s2.Encode(w.frame[frameHeaderBytes:cap(w.frame)], w.body)
+	w.frame = slices.Grow(w.frame[:0], frameHeaderBytes+snappy.MaxEncodedLen(len(w.body)))
+	block := snappy.Encode(w.frame[frameHeaderBytes:cap(w.frame)], w.body)
 	w.frame = binary.BigEndian.AppendUint16(w.frame, uint16(w.status))
 	w.frame = binary.BigEndian.AppendUint32(w.frame, uint32(len(block)))
 	w.status, w.body = 0, w.body[:0]
@@ -92,7 +92,7 @@ func (r *Reader) readFrame() (status int, body []byte, err error) {
 	if _, err := io.CopyN(&r.block, r.Response.Body, int64(binary.BigEndian.Uint32(header[2:]))); err != nil {
 		return 0, nil, err
 	}
-	size, err := s2.DecodedLen(r.block.Bytes())
+	size, err := snappy.DecodedLen(r.block.Bytes())
 	if err != nil {
 		return 0, nil, err
 	}
@@ -102,7 +102,7 @@ func (r *Reader) readFrame() (status int, body []byte, err error) {
 	if err := r.Reserve(size); err != nil {
 		return 0, nil, err
 	}
-	body, err = s2.Decode(nil, r.block.Bytes())
+	body, err = snappy.Decode(nil, r.block.Bytes())
 	return int(binary.BigEndian.Uint16(header[:])), body, err
 }
 
