@@ -107,7 +107,8 @@ func (p *proposer) windowFor(data []byte) *window.Window {
 // one batch. It returns at the latest when Raft stops.
 func (p *proposer) commitGroup(group []*proposal) {
 	p.progress.commits.begin()
-	defer p.progress.commits.end(false) // Only the applied index counts as progress.
+	applied := false
+	defer func() { p.progress.commits.end(applied) }()
 	for _, prop := range group {
 		if left := time.Until(prop.deadline); left > 0 { // Raft treats a timeout of 0 as no timeout.
 			prop.future = p.raft.get().Apply(prop.entry, left)
@@ -118,6 +119,7 @@ func (p *proposer) commitGroup(group []*proposal) {
 		if prop.future != nil {
 			prop.err = p.raft.result(prop.future)
 		}
+		applied = applied || prop.err == nil
 		prop.ticket.Release()
 		if prop.releaseWindow != nil {
 			prop.releaseWindow()

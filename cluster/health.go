@@ -12,6 +12,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // stepDownInterval is the minimum time between an unhealthy leader's attempts to step down.
@@ -67,9 +68,13 @@ func (h *healthMonitor) run(ctx context.Context) {
 		h.checkClock()
 		h.disk.Watch(h.id, h.raft.voters(), h.peers, h.onDiskLevel)
 		h.stepDownIfUnhealthy(ctx, &wg)
+		wait := untilCheck(h.peers)
+		if h.elector.timeouts.election() < 5*settledCheckInterval { // A failover would be notably later.
+			wait = tick.Until(checkInterval)
+		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(cmp.Or(retry, untilCheck(h.peers))):
+		case <-time.After(cmp.Or(retry, wait)):
 		case <-changed:
 			// Publishing is a change itself, so an attribute that differs each time would spin.
 			Sleep(ctx, minBackoff)

@@ -14,6 +14,22 @@ import (
 	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
 )
 
+// Health checks are a second apart, so each commit must itself count as progress.
+func TestSteadyCommitsAreNoStall(t *testing.T) {
+	simulate(t, func(t *sim) {
+		leader, followers := leaderOf(t, startCluster(t, nil))
+		t.net.SetLatency(map[simnet.Flow]time.Duration{
+			{From: leader.ID(), To: followers[0].ID()}: 40 * time.Millisecond,
+			{From: leader.ID(), To: followers[1].ID()}: 40 * time.Millisecond,
+		})
+		time.Sleep(30 * time.Second)
+		for i := range 500 {
+			leader.mustWrite(i)
+			require.Zero(t, followers[0].Reports()[leader.ID()].Candidacy.Stalled)
+		}
+	})
+}
+
 func TestSettledClusterStaysInformed(t *testing.T) {
 	simulate(t, func(t *sim) {
 		nodes := startCluster(t, nil)
