@@ -172,6 +172,8 @@ func (c *committer) commitLocked() {
 func (c *committer) commitAppender(app storage.AppenderV2) error {
 	defer c.state.recordWait(c.state.group, time.Now())
 	c.state.turn.yield()
+	c.state.turn.committing.Store(true)
+	defer c.state.turn.committing.Store(false)
 	err := app.Commit()
 	if !committed(err) {
 		c.state.inheritedLoaded = false // Stale markers may have been lost.

@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/prometheus/rules"
@@ -24,6 +25,9 @@ import (
 
 // headStart is how long a group that has not reached its commit keeps the next one waiting.
 const headStart = 25 * time.Millisecond
+
+// maxInputCommit is how long after its deadline a group still waits for the commit of its inputs.
+const maxInputCommit = 250 * time.Millisecond
 
 // evaluateOnBeat implements rules.GroupEvalIterationFunc.
 func (t *term) evaluateOnBeat(ctx context.Context, g *rules.Group, slot time.Time) {
@@ -54,11 +58,12 @@ type round struct {
 
 // turn is the place of one evaluation in the timetable.
 type turn struct {
-	group    *rules.Group
-	slot     time.Time
-	access   groupAccess
-	released chan struct{} // Signals that the evaluation must not wait for its beat.
-	done     chan struct{}
+	group      *rules.Group
+	slot       time.Time
+	access     groupAccess
+	released   chan struct{} // Signals that the evaluation must not wait for its beat.
+	done       chan struct{}
+	committing atomic.Bool
 
 	// These fields are only used by the evaluation's goroutine.
 	round    *round
@@ -160,6 +165,18 @@ func (tt *timetable) awaitInputs(ctx context.Context, u *turn) {
 		select {
 		case <-input.done:
 		case <-ctx.Done():
+		}
+	}
+	// An input may have waited for other groups until just before u's deadline.
+	timeout := time.After(min(maxInputCommit, u.group.Interval()/10))
+	for _, input := range inputs {
+		if !input.committing.Load() {
+			continue
+		}
+		select {
+		case <-input.done:
+		case <-timeout:
+			return
 		}
 	}
 }

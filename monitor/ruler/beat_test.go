@@ -137,3 +137,18 @@ func TestDependencies(t *testing.T) {
 		require.Equal(t, c.depends, reader.dependsOn(c.writer), "case %d", i)
 	}
 }
+
+// A group whose slot is just after a beat has no time left for the commit of its input.
+func TestInputsCommitAfterTheDeadline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newFailoverHarness(t, "groups: [{name: g, rules: [{record: a, expr: vector(1)}]}, {name: other, rules: [{record: b, expr: a}]}]")
+		s.failCommits(func(int64) bool {
+			time.Sleep(50 * time.Millisecond)
+			return false
+		})
+		go s.evaluate("g", 0)
+		synctest.Wait()
+		s.evaluate("other", 0)
+		require.Len(t, s.query("b", s.slot("other", 0)), 1)
+	})
+}
