@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strings"
 
@@ -29,8 +30,8 @@ func shapesCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 	skip := cmd.Flag("skip", "Shape to omit. Can be repeated.").Enums(names...)
 	scale := cmd.Flag("scale", "Factor for the size of each shape.").Default("1").Float64()
 	return cmd, shapeRunner(cmd, "3", func() ([]shapes.Shape, error) {
-		if *scale <= 0 {
-			return nil, fmt.Errorf("%w: the scale must be positive", bench.ErrOptions)
+		if *scale <= 0 || math.IsNaN(*scale) || math.IsInf(*scale, 0) {
+			return nil, fmt.Errorf("%w: the scale must be a positive number", bench.ErrOptions)
 		}
 		return slices.DeleteFunc(shapes.All(*scale), func(s shapes.Shape) bool {
 			selected := len(*only) == 0 || slices.Contains(*only, s.Name)
@@ -63,7 +64,7 @@ func shapeRunner(cmd *kingpin.CmdClause, defaultRuns string, selected func() ([]
 	cmd.Flag("repeat", "Number of runs of each shape, each with new servers.").Default(defaultRuns).IntVar(&o.Rounds)
 	cmd.Flag("parallel", "Number of shapes to run at once. A shape that saturates the machine always runs alone.").Default("1").IntVar(&o.Parallel)
 	cmd.Flag("warm-up", "Time before each measurement. Rules need a minute until they all have results.").Default("75s").DurationVar(&o.WarmUp)
-	cmd.Flag("duration", "Duration of each measurement, a multiple of 15s.").Default("3m").DurationVar(&o.Duration)
+	cmd.Flag("duration", "Duration of each measurement, a multiple of 15s and at least 30s.").Default("3m").DurationVar(&o.Duration)
 	cmd.Flag("stock", "Path of the stock prometheus binary.").Default("prometheus").StringVar(&o.Stock)
 	cmd.Flag("baseline", "Path of another deucalion binary to compare with, in place of Prometheus.").ExistingFileVar(&o.Baseline)
 	w := addServerFlags(cmd)

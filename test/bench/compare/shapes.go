@@ -33,8 +33,15 @@ type ShapeOptions struct {
 // nodes of the baseline. It prints each run, and then tables of medians. A failed run is omitted
 // from the tables and returned as an error, but does not stop the other runs.
 func Shapes(ctx context.Context, o ShapeOptions) (err error) {
-	if o.Rounds < 1 || o.Parallel < 1 || o.WarmUp < 0 {
-		return fmt.Errorf("%w: repeat and parallel must be positive, and the warm-up must not be negative", bench.ErrOptions)
+	switch {
+	case len(o.Shapes) == 0:
+		return fmt.Errorf("%w: --skip leaves no shape to run", bench.ErrOptions)
+	case o.Rounds < 1:
+		return fmt.Errorf("%w: --repeat must be positive", bench.ErrOptions)
+	case o.Parallel < 1:
+		return fmt.Errorf("%w: --parallel must be positive", bench.ErrOptions)
+	case o.WarmUp < 0:
+		return fmt.Errorf("%w: --warm-up must not be negative", bench.ErrOptions)
 	}
 	// Other durations would give the two sides different numbers of scrapes.
 	if o.Duration < 2*shapes.Interval || o.Duration%shapes.Interval != 0 {
