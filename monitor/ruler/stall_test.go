@@ -55,7 +55,7 @@ func TestStalledCommitDropsNoEvaluation(t *testing.T) {
 			return false
 		})
 		time.Sleep(33 * time.Second)
-		s.requireAllTicks(time.Now())
+		s.requireAllTicks(time.Now().Add(-2 * time.Second / 15)) // A later slot may be waiting for its beat.
 	})
 }
 
