@@ -32,6 +32,8 @@ func retry[T any](
 ) (result T, attempts int, err error) {
 	ctx, cancel := WithTimeout(ctx, c.timeouts.request())
 	defer cancel()
+	// The leader's copy of the deadline can expire first, so one long wait may take two attempts.
+	onlySlow := true
 	for attempts = 1; ; attempts++ {
 		leaderCtx := c.watch.leaderContext()
 		switch {
@@ -45,8 +47,9 @@ func retry[T any](
 		if err == nil || isPermanent(err) {
 			return result, attempts, err
 		}
+		onlySlow = onlySlow && leaderCtx.Err() == nil && errors.Is(err, context.DeadlineExceeded)
 		if ctx.Err() != nil {
-			if attempts == 1 && leaderCtx.Err() == nil && errors.Is(err, context.DeadlineExceeded) {
+			if onlySlow {
 				return result, attempts, slowLeaderError{err}
 			}
 			return result, attempts, fmt.Errorf("%w: %w (last attempt: %w)", ErrNoLeader, context.Cause(ctx), err)

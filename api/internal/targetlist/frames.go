@@ -15,7 +15,7 @@ import (
 )
 
 // ContentType identifies a stream of frames. A frame holds one API response: the HTTP status in two
-// bytes, the length of the body in four, both big-endian, and the body as an Snappy block. Compression
+// bytes, the length of the body in four, both big-endian, and the body as a Snappy block. Compression
 // matters because the stream shares a connection with proposals. A frame with status 0 ends the
 // stream.
 const ContentType = "application/vnd.deucalion.target-frames"
