@@ -42,12 +42,13 @@ const (
 // Deleted pods stop from the highest to the lowest. That order needs no lock: a node counts on the
 // votes of lower deleted pods, which in turn do not count on its vote.
 type termination struct {
-	pod     string // The name of this pod.
-	id      string // The ID of this node.
-	pods    func(context.Context) ([]corev1.Pod, error)
-	members func(context.Context) []peers.Status
-	remove  func(ctx context.Context, id string) (*cluster.Removal, error)
-	logger  *slog.Logger
+	pod      string // The name of this pod.
+	id       string // The ID of this node.
+	pods     func(context.Context) ([]corev1.Pod, error)
+	replicas func(context.Context) (int, error)
+	members  func(context.Context) []peers.Status
+	remove   func(ctx context.Context, id string) (*cluster.Removal, error)
+	logger   *slog.Logger
 }
 
 // wait returns when the node should shut down. It does not delay a container that is stopped
@@ -57,13 +58,17 @@ func (t *termination) wait() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	var (
-		pods    []corev1.Pod
-		limiter liblog.Limiter
-		armed   time.Time // The deadline that cancels ctx. A second deletion can only advance it.
+		pods     []corev1.Pod
+		replicas int // 0 if unknown.
+		limiter  liblog.Limiter
+		armed    time.Time // The deadline that cancels ctx. A second deletion can only advance it.
 	)
 	for lastNeeded := time.Now(); ; time.Sleep(terminationInterval) {
 		// The pods are listed last. A higher pod that is deleted after that finds this node stopping.
 		members := t.members(ctx)
+		if latest, err := t.replicas(ctx); err == nil {
+			replicas = latest
+		}
 		if latest, err := t.pods(ctx); err == nil {
 			pods = latest
 		} else if limiter.Allow("list") {
@@ -76,8 +81,7 @@ func (t *termination) wait() {
 			}
 			continue
 		}
-		allDeleted := !slices.ContainsFunc(pods, func(p corev1.Pod) bool { return p.DeletionTimestamp == nil })
-		if pods[self].DeletionTimestamp == nil || allDeleted {
+		if pods[self].DeletionTimestamp == nil || clusterStops(pods, replicas) {
 			return
 		}
 		votes := t.countVotes(members, pods, self)
@@ -101,7 +105,7 @@ func (t *termination) wait() {
 				return
 			}
 			t.logger.Warn("Failed to leave the cluster before shutdown", "err", err)
-		case len(pods) == 2 && votes.voters == 2:
+		case len(pods) == 2 && votes.voters == 2 && replicas != 1:
 			return // Two voters never tolerate a failure.
 		}
 		if !time.Now().Before(deadline) {
@@ -113,10 +117,19 @@ func (t *termination) wait() {
 			defer time.AfterFunc(time.Until(deadline)+terminationInterval, cancel).Stop()
 		}
 		if limiter.Allow("wait") {
-			t.logger.Warn("Delaying shutdown until the unavailable voters are back or removed, because the quorum needs this node",
+			t.logger.Warn("Delaying shutdown until the unavailable voters are back or removed, because the quorum needs this node; "+
+				"if the update repairs them, replace them first with kubectl delete pod",
 				"unavailable", votes.unavailable, "deadline", deadline)
 		}
 	}
+}
+
+// clusterStops reports whether all nodes are meant to stop, so that there is no quorum to keep. A
+// scale-down to one pod with a new template also deletes all pods, but the others must leave first.
+func clusterStops(pods []corev1.Pod, replicas int) bool {
+	allDeleted := !slices.ContainsFunc(pods, func(p corev1.Pod) bool { return p.DeletionTimestamp == nil })
+	scalingDown := replicas > 0 && replicas < len(pods)
+	return allDeleted && !scalingDown
 }
 
 // voteCount describes the voters as they would be after this node has stopped.

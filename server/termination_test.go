@@ -66,6 +66,7 @@ func TestTermination(t *testing.T) {
 		first, then string // The pods before and after change. "no API" makes the list fail.
 		want        time.Duration
 		leaves      bool
+		replicas    int // If 0, the StatefulSet cannot be read.
 	}{
 		"update":                       {self: 2, first: "up up deleted"},
 		"update, pod returns":          {self: 2, first: "down up deleted", then: "up up deleted", want: change},
@@ -81,6 +82,9 @@ func TestTermination(t *testing.T) {
 		"scale down, pod down":         {self: 3, first: "down up up deleted deleted", then: "down up up deleted", want: change, leaves: true},
 		"scale down to one":            {self: 1, first: "up deleted gone", then: "up deleted", want: change, leaves: true},
 		"all pods deleted":             {self: 0, first: "deleted deleted deleted"},
+		"all pods replaced":            {self: 0, first: "deleted deleted deleted", replicas: 3},
+		"update to one, surplus pod":   {self: 1, first: "deleted deleted gone", then: "deleted deleted", replicas: 1, want: change, leaves: true},
+		"update to one, last pod":      {self: 0, first: "deleted deleted", then: "deleted", replicas: 1, want: change},
 		"container restart":            {self: 2, first: "down up up"},
 		"quorum already lost":          {self: 2, first: "down down deleted", want: terminationPatience},
 		"API down":                     {self: 2, first: "no API", want: terminationPatience},
@@ -111,6 +115,12 @@ func TestTermination(t *testing.T) {
 					_, members, _ := state()
 					return members
 				}
+				term.replicas = func(context.Context) (int, error) {
+					if c.replicas == 0 {
+						return 0, errors.New("forbidden")
+					}
+					return c.replicas, nil
+				}
 				term.remove = func(_ context.Context, id string) (*cluster.Removal, error) {
 					require.Equal(t, self, id)
 					left = true
@@ -131,6 +141,7 @@ func TestTerminationLeavesTimeForShutdown(t *testing.T) {
 		pods, members := describePods("down up deleted", killed)
 		term := termination{pod: "2", id: "2", logger: slog.New(slog.DiscardHandler)}
 		term.members = func(context.Context) []peers.Status { return members }
+		term.replicas = func(context.Context) (int, error) { return 3, nil }
 		term.pods = func(ctx context.Context) ([]corev1.Pod, error) {
 			if time.Until(killed) > shutdownReserve+terminationInterval {
 				return pods, nil

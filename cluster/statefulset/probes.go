@@ -23,8 +23,8 @@ const (
 )
 
 // Probes detects the situations in which a node that is not ready must report itself as ready to
-// Kubernetes. They arise because the Prometheus Operator uses /-/ready for the startup probe as
-// well as for the readiness probe.
+// Kubernetes. They arise because a rolling update waits for each pod to be ready, and because the
+// Prometheus Operator uses /-/ready for the startup probe as well.
 type Probes struct {
 	set       *Set
 	web, node string // Port numbers of the HTTP API and of the cluster port.
@@ -64,15 +64,18 @@ func (p *Probes) StartAwaited(ctx context.Context) bool {
 
 // UpdateAwaited reports whether this node is waiting for peers that a rolling update has not
 // reached yet, which is a deadlock because the update continues only once this pod is ready. This
-// happens when the image of running Prometheus servers is replaced. Such a server is ready and
-// accepts HTTP connections but refuses connections on the cluster port, which a ready node never
-// does.
+// happens when the update repairs broken pods, and when the image of running Prometheus servers is
+// replaced. Such a server is ready and accepts HTTP connections but refuses connections on the cluster
+// port, which a ready node never does.
 func (p *Probes) UpdateAwaited(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	_, pods, err := p.set.pods(ctx)
+	set, pods, err := p.set.pods(ctx)
 	if err != nil {
 		return false
+	}
+	if repairAwaited(set, p.set.pod, pods, time.Now()) {
+		return true
 	}
 	for _, x := range pods {
 		if x.Name != p.set.pod && ready(&x) &&

@@ -21,6 +21,7 @@ import (
 	"strings"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
@@ -35,9 +36,10 @@ const (
 
 // Set is the StatefulSet that runs this node.
 type Set struct {
-	client *http.Client
-	url    string // API URL of the namespace.
-	pod    string // Name of this node's pod.
+	client    *http.Client
+	host      string // URL of the API server.
+	namespace string
+	pod       string // Name of this node's pod.
 }
 
 // Own returns the StatefulSet of the pod that this process runs in.
@@ -67,7 +69,7 @@ func New(config *rest.Config, namespace, pod string) (*Set, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Set{client, config.Host + "/api/v1/namespaces/" + namespace + "/", pod}, nil
+	return &Set{client, config.Host, namespace, pod}, nil
 }
 
 // Pod returns the name of this node's pod. It is unique within the StatefulSet and stays the same
@@ -90,6 +92,20 @@ func hasAddress(p *corev1.Pod) bool {
 	return p.Status.PodIP != "" && p.Status.Phase != corev1.PodFailed && p.Status.Phase != corev1.PodSucceeded
 }
 
+// Replicas returns the number of pods that the StatefulSet should have. Callers must also work
+// without it, because the Prometheus Operator's service account may not read StatefulSets.
+func (s *Set) Replicas(ctx context.Context) (int, error) {
+	name := s.pod[:max(strings.LastIndex(s.pod, "-"), 0)]
+	var set appsv1.StatefulSet
+	if _, err := s.call(ctx, http.MethodGet, "statefulsets/"+name, nil, &set); err != nil {
+		return 0, err
+	}
+	if set.Spec.Replicas == nil || set.Spec.Ordinals != nil && set.Spec.Ordinals.Start != 0 {
+		return 0, fmt.Errorf("the StatefulSet %s does not number its pods from 0", name)
+	}
+	return int(*set.Spec.Replicas), nil
+}
+
 // Dropped returns the nodes whose pods were removed by a scale-down. A scale-down removes the
 // highest ordinals, so any other missing pod is only being replaced.
 func (s *Set) Dropped(ctx context.Context, nodes []string) (dropped []string, err error) {
@@ -102,6 +118,10 @@ func (s *Set) Dropped(ctx context.Context, nodes []string) (dropped []string, er
 		if n, ok := ordinal(set, p.Name); ok {
 			last = max(last, n)
 		}
+	}
+	// A surplus pod may be waiting for the removal of a lower one that has already stopped.
+	if replicas, err := s.Replicas(ctx); err == nil && replicas > 0 {
+		last = replicas - 1
 	}
 	for _, id := range nodes {
 		if n, ok := ordinal(set, id); ok && n > last {
@@ -159,7 +179,11 @@ func owner(pod *corev1.Pod) string {
 func (s *Set) call(ctx context.Context, method, resource string, patch []byte, out any) (status int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	r, err := http.NewRequestWithContext(ctx, method, s.url+resource, bytes.NewReader(patch))
+	group := "/api/v1"
+	if strings.HasPrefix(resource, "statefulsets/") {
+		group = "/apis/apps/v1"
+	}
+	r, err := http.NewRequestWithContext(ctx, method, s.host+group+"/namespaces/"+s.namespace+"/"+resource, bytes.NewReader(patch))
 	if err != nil {
 		return 0, err
 	}
