@@ -1,82 +1,279 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
-image:
-  repository: deucalion
-  tag: "" # defaults to the chart's appVersion
+# After a change, run "go test -C test/deploy/manifests -update". It generates files/defaults.json and
+# docs/reference/helm-values.md from this file.
 
-# Number of nodes: 3 or 5.
+## Nodes
+
+image:
+  # The image of the nodes, without its tag.
+  repository: deucalion
+  # Defaults to the chart's `appVersion`.
+  tag: ""
+  # As `imagePullPolicy` in a container's spec.
+  pullPolicy: ""
+
+# The number of nodes: 3 or 5. A single node tolerates no failure, and 0 stops the cluster.
 replicas: 3
 
-# GOMEMLIMIT is derived from the memory limit.
+# The resources of each node. `GOMEMLIMIT` is derived from the memory limit.
 resources:
   requests: {cpu: "1", memory: 2Gi}
   limits: {memory: 4Gi}
 
 storage:
+  # The size of each node's volume. A later change needs the steps for larger volumes in the guide.
   size: 50Gi
-  className: "" # defaults to the default storage class
+  # Defaults to the default storage class.
+  className: ""
 
-# How long to keep samples, such as 30d. If empty, the server's default applies.
+# How long to keep samples, such as `30d`. If empty, the server's default applies.
 retention: ""
 
-# Name of an existing Secret whose objstore.yml entry configures long-term storage. If you also set
-# config, it must define external_labels.
+# The name of an existing Secret whose `objstore.yml` entry configures long-term storage. If you also
+# set `config`, it must define `external_labels`.
 objstore: ""
 
-# Name of an existing Secret whose cluster.key entry holds the cluster key. If empty, the chart
-# creates the Secret and the nodes generate the key.
+# Additional flags for every node. The probes, jobs and routes follow a path prefix in
+# `--web.external-url` or `--web.route-prefix`.
+extraArgs: []
+
+## Jobs, rules and alerts
+
+kubernetesMonitoring:
+  # Scrapes the API servers, kubelets, cAdvisor, and annotated pods and services. This creates a
+  # ClusterRole.
+  enabled: false
+  # The dashboards and rules that the `job` labels should suit: `community` for those written for
+  # the chart prometheus-community/prometheus, or `kube-prometheus`.
+  jobLabels: community
+  # Verifies the kubelets' certificates with the cluster's CA. Many clusters have self-signed ones.
+  verifyKubelets: false
+  # Changes to these jobs, by job name. `false` removes a job. The lists in a map are appended to
+  # those of the job, and its other settings replace the job's.
+  jobs: {}
+
+# Additional entries for `scrape_configs`, as a list or as text.
+extraScrapeConfigs: ""
+
+# Additional rule files by file name, each as a map or as text.
+ruleFiles: {}
+
+# Entries for `alerting.alertmanagers`.
+alertmanagers: []
+
+# Entries for `remote_write`.
+remoteWrite: []
+
+# Other settings of `prometheus.yml`, such as `global` or `remote_read`. Maps are merged, and lists
+# are appended.
+extraConfig: {}
+
+# Further files in `/etc/deucalion` by file name, such as a retention policy. They are stored in a
+# ConfigMap, so mount passwords with `extraVolumes` instead.
+extraFiles: {}
+
+# Replaces the default `prometheus.yml`, including the job `deucalion` and the list of rule files. The
+# values above still add to it.
+config: ""
+
+# Replaces the default `rules.yml`, which has the dead man's switch.
+rules: ""
+
+configCheck:
+  # Runs `deucalion check config` with the new image, flags and files before an upgrade or a
+  # rollback changes anything.
+  enabled: true
+  # The resources of that Job.
+  resources:
+    requests: {cpu: 10m, memory: 64Mi}
+    limits: {memory: 1Gi}
+
+## Security
+
+# The name of an existing Secret whose `cluster.key` entry holds the cluster key. If empty, the chart
+# creates the Secret and the nodes generate the key. Neither is used if `extraArgs` has
+# `--cluster.tls-config` or `--cluster.key-file`.
 keySecret: ""
 
-# TLS, passwords and roles on the HTTP port. See docs/how-to/kubernetes.md.
 web:
-  # Name of an existing Secret whose web.yml entry is passed to --web.config.file. The probes are
-  # exempt from its passwords.
+  # The name of an existing Secret whose `web.yml` entry is passed to `--web.config.file`. The probes
+  # are exempt from its passwords.
   configSecret: ""
-  # Name of an existing Secret with tls.crt, tls.key and ca.crt, as cert-manager creates it. It is
-  # mounted at /etc/tls, where web.yml must refer to it. Probes and scrapes then use HTTPS.
+  # The name of an existing Secret with `tls.crt`, `tls.key` and `ca.crt`, as cert-manager creates it.
+  # It is mounted at `/etc/tls`, where `web.yml` must refer to it. Probes, scrapes and backups then
+  # use HTTPS.
   tlsSecret: ""
-  # A DNS name in that certificate, which scrapes verify. Defaults to the name of the release.
+  # A DNS name in that certificate, which scrapes and backups verify. Defaults to the name of the
+  # Service.
   serverName: ""
-  # Name of an existing Secret with the username and password for scraping the nodes. The user needs
-  # the role read.
+  # The name of an existing Secret with the `username` and `password` for scraping the nodes. The user
+  # needs the role `read`.
   scrapeSecret: ""
   # The contents of the roles file. If empty, roles are not enforced.
   roles: ""
 
-# Additional flags for every node. The probes, the default configuration and the ServiceMonitor
-# follow a path prefix in --web.external-url or --web.route-prefix.
-extraArgs: []
+serviceAccount:
+  # Set this to `false` to use an existing service account. The chart still binds its roles to it.
+  create: true
+  # Defaults to the name of the StatefulSet. It is required if `create` is `false`.
+  name: ""
+  # The annotations of the service account, as for a workload identity.
+  annotations: {}
+
+rbac:
+  # Set this to `false` to create the roles and their bindings yourself.
+  create: true
+  # Further rules for the ClusterRole, for the service discovery of your own jobs.
+  extraClusterRules: []
+
+## Network
+
+service:
+  # The type of the Service for clients.
+  type: ClusterIP
+  # Its port.
+  port: 9090
+  # Its node port. With 0, Kubernetes chooses one.
+  nodePort: 0
+  # Its annotations.
+  annotations: {}
+  # Its additional labels.
+  labels: {}
+  # As in a Service's spec.
+  clusterIP: ""
+  externalIPs: []
+  externalTrafficPolicy: ""
+  ipFamilies: []
+  ipFamilyPolicy: ""
+  loadBalancerClass: ""
+  loadBalancerIP: ""
+  loadBalancerSourceRanges: []
+  sessionAffinity: ""
+  # Makes the Services select pods by instance and component as well as by name. Helm does that by
+  # itself once all pods have these labels, so only `helm template` needs this value.
+  selectByInstance: false
+
+ingress:
+  # Creates an Ingress for the Service. **Anyone who reaches it can read and write samples**, unless
+  # you set up passwords.
+  enabled: false
+  # The class of the Ingress.
+  ingressClassName: ""
+  # Another name for `ingressClassName`.
+  className: ""
+  # Host names, or maps with `host` and `paths`. If empty, the Ingress matches all hosts.
+  hosts: []
+  # Defaults to the path prefix of the nodes.
+  path: ""
+  # As in an Ingress.
+  pathType: Prefix
+  tls: []
+  annotations: {}
+  labels: {}
+
+httpRoute:
+  # Creates an HTTPRoute of the Gateway API for the Service. The warning for the Ingress applies too.
+  enabled: false
+  # The gateways. At least one is required.
+  parentRefs: []
+  # Defaults to the path prefix of the nodes.
+  matches: []
+  # As in an HTTPRoute.
+  filters: []
+  hostnames: []
+  annotations: {}
+  labels: {}
+
+serviceMonitor:
+  # Creates a ServiceMonitor, so that a separate Prometheus managed by the Operator scrapes the nodes.
+  enabled: false
+  # Its scrape interval.
+  interval: 15s
+  # The labels by which that Prometheus selects it.
+  labels: {}
+
+## Pods
 
 # Additional environment variables, as in a container's spec.
 env: []
 envFrom: []
 
+# Additional volumes, as in a pod's spec.
+extraVolumes: []
+# Additional mounts of the node's container.
+extraVolumeMounts: []
+# Additional containers, as in a pod's spec.
+extraContainers: []
+extraInitContainers: []
+
+# Additional metadata of the pods.
+podLabels: {}
+podAnnotations: {}
+
 # As in a pod's spec.
 imagePullSecrets: []
 nodeSelector: {}
 tolerations: []
+priorityClassName: ""
 
-podAnnotations: {}
-serviceAccount:
-  annotations: {}
+# Replaces the default, which prefers different zones. A constraint without a `labelSelector` selects
+# the nodes.
+topologySpreadConstraints: []
 
-# Each key replaces that of the defaults in templates/_pod.tpl, and null removes it. By default, at
-# most one pod runs on a machine, as user 65534, without privileges and with a read-only root.
+# Each key replaces that of the default, and `null` removes it. By default, at most one pod runs on a
+# machine.
 affinity: {}
+# Like `affinity`. By default, pods run as user 65534.
 podSecurityContext: {}
+# Like `affinity`. By default, the container has no privileges and a read-only root.
 securityContext: {}
 
 # A deleted pod keeps running while the quorum needs it, for at most this time minus 90 seconds.
 terminationGracePeriodSeconds: 600
 
-# The contents of prometheus.yml and rules.yml. If empty, the files in files/ are used. Changes are
-# reloaded without a restart.
-config: ""
-rules: ""
+## Backup and restore
 
-# Creates a ServiceMonitor, so that a separate Prometheus managed by the Operator scrapes the nodes.
-serviceMonitor:
+backup:
+  # Creates a CronJob that runs `deucalion backup`. It needs `--web.enable-admin-api` in `extraArgs`,
+  # and either `objstore` or `existingClaim`.
   enabled: false
-  interval: 15s
-  labels: {}
+  # When to back up, in the format of cron.
+  schedule: 0 2 * * *
+  # The name of an existing Secret whose `objstore.yml` entry describes the bucket of the backups.
+  objstore: ""
+  # The name of an existing PersistentVolumeClaim that holds the backups.
+  existingClaim: ""
+  # The number of backups to keep. 0 keeps all.
+  keep: 30
+  # The name of an existing Secret with the `username` and `password` of a user with the role `backup`.
+  credentialsSecret: ""
+  # Additional flags, such as `--self-contained`.
+  extraArgs: []
+  # A backup or a restore fails after this time, so that one that hangs cannot block the next.
+  activeDeadlineSeconds: 43200
+  # The resources of a backup or a restore.
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+    limits: {memory: 2Gi}
+
+restore:
+  # Creates a suspended CronJob that runs `deucalion restore` on the location in `backup`. It runs
+  # only if you create a Job from it.
+  enabled: false
+  # The name of an existing Secret with the `username` and `password` of a user with the role `admin`.
+  credentialsSecret: ""
+  # Additional flags, such as `--backup=NAME`.
+  extraArgs: []
+
+## Names and other objects
+
+# The label `app.kubernetes.io/name`, which is also appended to the names of the objects. By default,
+# both are the name of the release. It cannot change after the installation.
+nameOverride: ""
+# The name of the objects. It cannot change after the installation.
+fullnameOverride: ""
+
+# Additional Kubernetes objects, each as a map or as text. They are rendered as templates.
+extraObjects: []

@@ -11,7 +11,7 @@ data:
     global:
       scrape_interval: 15s
       evaluation_interval: 15s
-    rule_files: [rules.yml]
+    rule_files: [rules.yml, discovery-alerts.yml]
     scrape_configs:
     # Scrape all nodes under one job, as the dashboard and the alerting rules expect.
     - job_name: deucalion
@@ -23,6 +23,7 @@ data:
         namespaces: {own_namespace: true}
         selectors: [{role: pod, label: app.kubernetes.io/name=deucalion}]
       relabel_configs:
+      - {source_labels: [__meta_kubernetes_pod_container_name], action: keep, regex: deucalion}
       - {source_labels: [__meta_kubernetes_pod_container_port_name], action: keep, regex: http}
       - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
       - {source_labels: [__meta_kubernetes_pod_node_name], target_label: node}

@@ -19,6 +19,11 @@ rules:
   resources: [secrets]
   resourceNames: ["deucalion"]
   verbs: [get, patch]
+# Tells a scale-down from a restart.
+- apiGroups: [apps]
+  resources: [statefulsets]
+  resourceNames: [deucalion]
+  verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

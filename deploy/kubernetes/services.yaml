@@ -8,6 +8,7 @@ kind: Service
 metadata:
   name: deucalion
 spec:
+  type: ClusterIP
   selector: {app.kubernetes.io/name: deucalion}
   ports:
   - {name: http, port: 9090, targetPort: http}

@@ -17,9 +17,10 @@ spec:
     matchLabels: {app.kubernetes.io/name: deucalion}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: deucalion}
+      labels: {app.kubernetes.io/name: deucalion, app.kubernetes.io/instance: deucalion, app.kubernetes.io/component: deucalion}
     spec:
       serviceAccountName: deucalion
+      automountServiceAccountToken: true
       # A deleted pod keeps running while the quorum needs it. The last 90 s are for its shutdown.
       terminationGracePeriodSeconds: 600
       securityContext:
@@ -35,13 +36,13 @@ spec:
           requiredDuringSchedulingIgnoredDuringExecution:
           - topologyKey: kubernetes.io/hostname
             labelSelector:
-              matchLabels: {app.kubernetes.io/name: deucalion}
+              matchLabels: {app.kubernetes.io/name: deucalion, app.kubernetes.io/instance: deucalion, app.kubernetes.io/component: deucalion}
       topologySpreadConstraints:
       - maxSkew: 1
         topologyKey: topology.kubernetes.io/zone
         whenUnsatisfiable: ScheduleAnyway
         labelSelector:
-          matchLabels: {app.kubernetes.io/name: deucalion}
+          matchLabels: {app.kubernetes.io/name: deucalion, app.kubernetes.io/instance: deucalion, app.kubernetes.io/component: deucalion}
       containers:
       - name: deucalion
         image: deucalion

@@ -1,13 +1,13 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
+{{- include "deucalion.addDefaults" . }}
 # Makes a drain wait until the previously evicted pod is ready again.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata:
-  name: {{ .Release.Name }}
-  labels: {app.kubernetes.io/name: {{ .Release.Name }}}
+{{ include "deucalion.metadata" (list .) }}
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {app.kubernetes.io/name: {{ .Release.Name }}}
+    matchLabels: {{ include "deucalion.selectorLabels" . }}
+    matchExpressions: {{ include "deucalion.byPodName" . }}

@@ -1,28 +1,27 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
+{{- include "deucalion.addDefaults" . }}
 {{- if .Values.serviceMonitor.enabled }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
-metadata:
-  name: {{ .Release.Name }}
-  labels: {{ merge (dict "app.kubernetes.io/name" .Release.Name) .Values.serviceMonitor.labels | toJson }}
+{{ include "deucalion.metadata" (list . (pick .Values.serviceMonitor "labels")) }}
 spec:
   jobLabel: app.kubernetes.io/name
   selector:
-    matchLabels: {app.kubernetes.io/name: {{ .Release.Name }}}
+    matchLabels: {{ include "deucalion.nodeLabels" . }}
   endpoints:
   - port: http
     interval: {{ .Values.serviceMonitor.interval }}
     {{- with include "deucalion.routePrefix" . }}
     path: {{ . }}/metrics
     {{- end }}
-    {{- $web := include "deucalion.web" . | fromYaml }}
+    {{- $web := .Values.web }}
     {{- with $web.tlsSecret }}
     scheme: https
     tlsConfig:
       ca: {secret: {name: {{ . }}, key: ca.crt}}
-      serverName: {{ $web.serverName }}
+      serverName: {{ include "deucalion.serverName" $ }}
     {{- end }}
     {{- with $web.scrapeSecret }}
     basicAuth:

@@ -1,28 +1,35 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
+{{- include "deucalion.addDefaults" . }}
+{{- $service := .Values.service }}
+{{- $labels := merge (include "deucalion.nodeLabels" . | fromJson) $service.labels }}
+{{- $selector := include "deucalion.selectorLabels" . }}
 # The Service for clients. It routes to ready nodes only. While no node has a quorum, the remaining
 # nodes count as ready.
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ .Release.Name }}
-  labels: {app.kubernetes.io/name: {{ .Release.Name }}}
+{{ include "deucalion.metadata" (list . (dict "labels" $labels "annotations" $service.annotations)) }}
 spec:
-  selector: {app.kubernetes.io/name: {{ .Release.Name }}}
+  {{- $options := pick $service "type" "clusterIP" "externalIPs" "externalTrafficPolicy" "ipFamilies" "ipFamilyPolicy" "loadBalancerClass" "loadBalancerIP" "loadBalancerSourceRanges" "sessionAffinity" }}
+  {{- include "deucalion.fields" $options | trim | nindent 2 }}
+  selector: {{ $selector }}
   ports:
-  - {name: http, port: 9090, targetPort: http}
+  - name: http
+    port: {{ int $service.port }}
+    targetPort: http
+    {{- if and $service.nodePort (ne $service.type "ClusterIP") }}
+    nodePort: {{ int $service.nodePort }}
+    {{- end }}
 ---
 # The headless Service for peer discovery. It includes nodes that are not ready, because a node
 # cannot become ready without its peers.
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ .Release.Name }}-nodes
-  labels: {app.kubernetes.io/name: {{ .Release.Name }}}
+{{ include "deucalion.metadata" (list . (dict "name" (print (include "deucalion.fullname" .) "-nodes"))) }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: {app.kubernetes.io/name: {{ .Release.Name }}}
+  selector: {{ $selector }}
   ports:
   - {name: cluster, port: 9190, targetPort: cluster}

@@ -25,6 +25,8 @@ import (
 const (
 	chartDir      = "../../../deploy/helm"
 	kubernetesDir = "../../../deploy/kubernetes"
+	notesFile     = "deucalion/templates/NOTES.txt"
+	checkFile     = "deucalion/templates/check.yaml"
 )
 
 // objects holds Kubernetes manifests, keyed by kind and name.
@@ -45,20 +47,51 @@ func (o objects) add(t *testing.T, text string) {
 	}
 }
 
-func render(t *testing.T, release string, values map[string]any) objects {
+func renderFiles(t *testing.T, release string, values map[string]any) (map[string]string, error) {
 	t.Helper()
 	chart, err := loader.Load(chartDir)
 	require.NoError(t, err)
 	require.NoError(t, chart.Validate())
 	all, err := chartutil.ToRenderValues(chart, values, chartutil.ReleaseOptions{Name: release, Namespace: "monitoring"}, nil)
-	require.NoError(t, err)
-	files, err := engine.Engine{Strict: true}.Render(chart, all)
-	require.NoError(t, err)
+	if err != nil {
+		return nil, err
+	}
+	return engine.Engine{Strict: true}.Render(chart, all)
+}
+
+// releaseObjects leaves out the notes and the hooks.
+func releaseObjects(t *testing.T, files map[string]string) objects {
+	t.Helper()
 	out := objects{}
-	for _, name := range slices.Sorted(maps.Keys(files)) {
-		out.add(t, files[name])
+	for name, text := range files {
+		if name != notesFile && name != checkFile {
+			out.add(t, text)
+		}
 	}
 	return out
+}
+
+func render(t *testing.T, release string, values map[string]any) objects {
+	t.Helper()
+	files, err := renderFiles(t, release, values)
+	require.NoError(t, err)
+	return releaseObjects(t, files)
+}
+
+// addReleaseFields adds the fields that only the chart has. The Kustomize files cannot select pods by
+// their names, because an overlay may change those.
+func addReleaseFields(t *testing.T, o objects) {
+	t.Helper()
+	set := func(key, path string, value any) { addAt(t, o[key], strings.Split(path, " "), value) }
+	for key := range o {
+		set(key, "metadata namespace", "monitoring")
+	}
+	names := []any{"deucalion-0", "deucalion-1", "deucalion-2", "deucalion-3", "deucalion-4", "deucalion-5", "deucalion-6"}
+	byName := []any{map[string]any{"key": appsv1.StatefulSetPodNameLabel, "operator": "In", "values": names}}
+	set("PodDisruptionBudget deucalion", "spec selector matchExpressions", byName)
+	set("NetworkPolicy deucalion", "spec podSelector matchExpressions", byName)
+	set("NetworkPolicy deucalion", "spec ingress 1 from 0 podSelector", map[string]any{"matchExpressions": byName})
+	set("Service deucalion", "metadata labels", field(o["StatefulSet deucalion"], "spec template metadata labels"))
 }
 
 // kustomized returns the manifests in deploy/kubernetes with their kustomization applied.
@@ -88,6 +121,7 @@ func kustomized(t *testing.T) objects {
 			container["image"] = k.Images[0].Name + ":" + k.Images[0].NewTag
 		}
 	}
+	addReleaseFields(t, out)
 	return out
 }
 
@@ -107,10 +141,10 @@ func TestChartMatchesManifests(t *testing.T) {
 	}
 }
 
-// TestGuide checks that the "helm install" command in the Kubernetes guide names the file that
-// "helm package" writes, and selects the image that the guide pushes.
+// TestGuide checks that the "helm install" command in the Helm guide names the file that
+// "helm package" writes, and selects the image that the Kubernetes guide pushes.
 func TestGuide(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/how-to/kubernetes.md")
+	text, err := os.ReadFile("../../../docs/how-to/helm.md")
 	require.NoError(t, err)
 	m := regexp.MustCompile(`(?s)helm install (\S+) (\S+\.tgz) .*? --set (\S+)`).FindStringSubmatch(string(text))
 	require.NotNil(t, m)
@@ -120,6 +154,8 @@ func TestGuide(t *testing.T) {
 	values, err := strvals.Parse(m[3])
 	require.NoError(t, err)
 	got := render(t, m[1], values)
+	text, err = os.ReadFile("../../../docs/how-to/kubernetes.md")
+	require.NoError(t, err)
 	require.Contains(t, string(text), "docker push "+containerOf(got["StatefulSet "+m[1]])["image"].(string)+"\n")
 }
 

@@ -82,11 +82,7 @@ func TestValuesOfOlderChart(t *testing.T) {
 	require.NoError(t, err)
 	files, err := engine.Render(chart, values)
 	require.NoError(t, err)
-	got := objects{}
-	for _, text := range files {
-		got.add(t, text)
-	}
-	require.Equal(t, render(t, "metrics", nil), got)
+	require.Equal(t, render(t, "metrics", nil), releaseObjects(t, files))
 }
 
 func TestRoutePrefix(t *testing.T) {

@@ -1,0 +1,13 @@
+groups:
+- name: deucalion-discovery
+  rules:
+  - alert: DeucalionKubernetesDiscoveryFailing
+    # Nodes that may not list pods cannot find themselves either, so their counter is not scraped.
+    expr: sum by (job) (increase(prometheus_sd_kubernetes_failures_total{job="deucalion"}[5m])) > 0 or absent(up{job="deucalion"})
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Kubernetes service discovery is failing, so targets or Alertmanagers may be missing.'
+      description: 'The usual cause is a missing permission. Search the log of a node for "forbidden".'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionkubernetesdiscoveryfailing
