@@ -65,6 +65,13 @@ var (
 	OldClient = Program{Name: "oldclient", module: "test/conformance/clients/oldclient", pkg: "../oldclient"}
 )
 
+// WithKubernetes returns p with Kubernetes service discovery.
+func (p Program) WithKubernetes() Program {
+	p.Name += "-kubernetes"
+	p.tags += ",enable_kubernetes_sd"
+	return p
+}
+
 // Release returns the server of a commit.
 func Release(commit string) Program {
 	return Program{Name: commit, pkg: serverPackage, tags: Tags, commit: commit}

@@ -65,7 +65,7 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 	{name: "syncorder", packages: "test/robustness/syncorder", programs: serverWith(), load: 60},
 	{
 		name: "guides", packages: "test/deploy/guides", programs: serverWith(), load: 30,
-		except: "TestAlertsFire|TestImportGuide|TestKubernetesPods|TestPrometheusOperator",
+		except: "TestAlertsFire|TestImportGuide|TestPrometheusOperator",
 	},
 	ui,
 	raceFeatures,

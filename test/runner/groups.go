@@ -113,6 +113,10 @@ var groups = []group{
 		{name: "operator", packages: "test/deploy/operator", load: core},
 		{name: "release", packages: "deploy/release/...", load: alone},
 	}},
+	{"test-kubernetes", "Helm and Kustomize on a real Kubernetes", []job{{
+		name: "kubernetes", packages: "test/deploy/kubernetes", wrapper: scripts + "kubernetes.sh", parallel: 5, load: alone,
+		programs: []framework.Program{framework.Server.WithKubernetes(), framework.Release(framework.LastRelease).WithKubernetes()},
+	}}},
 	{"test-ui", "the web UI in Chromium", []job{ui}},
 	{"test-mutation", "each injected bug is detected by its assertion", []job{
 		{name: "mutation", packages: "test/robustness/mutation", only: "TestInjectedBugs", load: alone},

@@ -21,7 +21,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -49,11 +48,8 @@ type kubernetes struct {
 	image string            // directory with the image's files
 	api   *httptest.Server
 
-	podLists atomic.Int64 // number of pod lists that the first pod has requested
-
-	mu     sync.Mutex // protects the fields below
-	pods   map[string]corev1.Pod
-	secret corev1.Secret
+	mu   sync.Mutex // protects pods
+	pods map[string]corev1.Pod
 }
 
 func startKubernetes(t *testing.T, set *appsv1.StatefulSet) *kubernetes {
@@ -82,7 +78,7 @@ func startKubernetes(t *testing.T, set *appsv1.StatefulSet) *kubernetes {
 	return k
 }
 
-// serveAPI implements the fake Kubernetes API: listing pods, and reading and patching one Secret.
+// serveAPI implements the fake Kubernetes API, which lists pods.
 func (k *kubernetes) serveAPI(w http.ResponseWriter, r *http.Request) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -90,24 +86,9 @@ func (k *kubernetes) serveAPI(w http.ResponseWriter, r *http.Request) {
 	case r.Header.Get("Authorization") != "Bearer token":
 		w.WriteHeader(http.StatusForbidden)
 		return
-	case what == "secrets/deucalion":
-		if r.Method == http.MethodPatch {
-			var change corev1.Secret
-			if json.NewDecoder(r.Body).Decode(&change) != nil || change.ResourceVersion != k.secret.ResourceVersion {
-				w.WriteHeader(http.StatusConflict)
-				return
-			}
-			change.ResourceVersion += "1"
-			k.secret = change
-		}
-		_ = json.NewEncoder(w).Encode(&k.secret)
-		return
 	case what != "pods":
 		w.WriteHeader(http.StatusNotFound)
 		return
-	}
-	if strings.HasPrefix(r.RemoteAddr, k.net.Hosts[0].Addr+":") {
-		k.podLists.Add(1)
 	}
 	var list corev1.PodList
 	for _, p := range k.pods {
@@ -247,29 +228,6 @@ func (k *kubernetes) voters(names []string) func(context.Context) error {
 		}
 		return nil
 	}
-}
-
-// TestKubernetesPods checks that the pods of the shipped manifests discover each other and generate
-// a shared key, that an update keeps the quorum, and that the last pod stays in the Service.
-func TestKubernetesPods(t *testing.T) {
-	all := manifests(t)
-	k := startKubernetes(t, named[*appsv1.StatefulSet](t, all, ""))
-	for name, text := range named[*corev1.ConfigMap](t, all, "").Data {
-		k.files["etc/deucalion/"+name] = text
-	}
-	c := &k.set.Spec.Template.Spec.Containers[0]
-	c.Args = append(c.Args, "--cluster.island-after=5s")
-	var names []string
-	var pods []container
-	volumes := []string{t.TempDir(), t.TempDir(), t.TempDir()}
-	for i := range k.net.Hosts {
-		name, p := k.start(i, volumes[i])
-		names, pods = append(names, name), append(pods, p)
-	}
-	harness.Await(t, time.Minute, "the cluster to form", k.voters(names))
-	require.Len(t, k.secret.Data["cluster.key"], len(wire.NewKey()))
-	checkUpdateWithPodDown(t, k, pods, volumes)
-	checkLastPod(t, k, pods)
 }
 
 // TestPrometheusOperator migrates a Prometheus HA pair to a three-node cluster with the documented

@@ -91,6 +91,7 @@ func TestEveryAlertHasRunbook(t *testing.T) {
 	require.NoError(t, err)
 	files = slices.DeleteFunc(files, func(name string) bool { return strings.HasSuffix(name, "_test.yml") })
 	require.NotEmpty(t, files)
+	files = append(files, "deploy/helm/files/discovery-alerts.yml")
 
 	for _, file := range files {
 		var rules struct {

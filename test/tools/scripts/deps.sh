@@ -25,6 +25,8 @@ programs=(
   ip=iproute2 iptables mkfs.ext4=e2fsprogs mkfs.xfs=xfsprogs mount nsenter=util-linux strace
   # Containers.
   debootstrap docker=docker-cli dockerd=docker.io
+  # Kubernetes.
+  busybox=busybox-static containerd nft=nftables pkill=procps /usr/lib/cni/ptp=containernetworking-plugins
 )
 
 have() { command -v "$1" >/dev/null; }
@@ -120,6 +122,11 @@ fi
 if have micromamba; then
   have_compose || from_conda docker-compose docker-compose
   have minio || from_conda minio minio-server || true # Reported below.
+  # kubernetes.sh adds these to PATH, and reports if they are missing.
+  if [ ! -x "$cache/conda/kubernetes/bin/helm" ]; then
+    micromamba create --quiet --yes --prefix "$cache/conda/kubernetes" --override-channels -c conda-forge \
+      kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm=4 etcd coredns || true
+  fi
 fi
 
 have minio || echo 'Warning: the S3 tests of "make test-all" need MinIO.' \

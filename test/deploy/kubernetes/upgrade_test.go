@@ -1,0 +1,94 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build e2e
+
+package kubernetes_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/test/framework"
+)
+
+func TestRepairOfAllPods(t *testing.T) {
+	s := newSite(t)
+	s.run(helmUpgrade + "--set extraArgs={--storage.tsdb.retention=30d}")
+	s.awaitOutput("kubectl get pods -o jsonpath={..lastState..exitCode}", "2 2 2")
+	s.upgrade("")
+	s.store("before")
+
+	s.run(helmUpgrade + "--no-hooks --set nodeSelector.disk=none && kubectl delete pods --all")
+	s.awaitOutput("kubectl get pods -o jsonpath={..phase}", "Pending Pending Pending")
+	s.run("helm rollback deucalion")
+	s.awaitRollout()
+	s.awaitCluster(3)
+}
+
+func TestFivePodsAndBack(t *testing.T) {
+	s := newSite(t)
+	s.upgrade("--set affinity.podAntiAffinity=null")
+	s.withoutOutage(func() {
+		s.upgrade("--set affinity.podAntiAffinity=null,replicas=5,retention=30d")
+		s.awaitCluster(5)
+		s.run("helm rollback deucalion")
+		s.awaitRollout()
+		s.awaitCluster(3)
+	})
+}
+
+func TestRollbackToOnePod(t *testing.T) {
+	s := newSite(t)
+	s.upgrade("--set replicas=1")
+	s.store("before")
+	s.upgrade("--set replicas=3,retention=30d")
+	s.awaitCluster(3)
+	s.run("helm rollback deucalion")
+	s.awaitRollout()
+	s.awaitCluster(1)
+}
+
+// Pod 1 is down, so pod 2 cannot leave before it has been removed.
+func TestApplyOfOnePod(t *testing.T) {
+	s := newSite(t)
+	const render = `helm template deucalion "$CHART" --values base.yaml `
+	s.run(render + "| kubectl apply -f -")
+	s.awaitRollout()
+	s.store("before")
+	s.breakPod(1)
+	s.run(render + "--set replicas=1 | kubectl apply -f -")
+	s.awaitRollout()
+	s.awaitCluster(1)
+}
+
+// breakPod stops the node in a pod until the pod is deleted.
+func (s *site) breakPod(i int) {
+	s.t.Helper()
+	pod := fmt.Sprintf("pod/%s-%d", s.name, i)
+	s.run("kubectl set image " + pod + " deucalion=test/busybox:1")
+	s.awaitOutput("kubectl get "+pod+" -o jsonpath={..restartCount},{..ready}", "^[1-9].*false")
+}
+
+func TestUpgradeFromReleasedChart(t *testing.T) {
+	s := newSite(t)
+	s.write("prometheus.yml", fmt.Sprintf("rule_files: [rules.yml]\nalerting: {alertmanagers: [{static_configs: [{targets: [%q]}]}]}", s.alertAddress))
+	s.run(`git -C "$ROOT" archive ` + framework.LastRelease + ` deploy/helm | tar -x
+		grep -v alertmanagers base.yaml >old.yaml
+		helm install deucalion deploy/helm --values old.yaml --set image.tag=released --set-file config=prometheus.yml`)
+	s.awaitRollout()
+	const upgrade = `helm upgrade deucalion "$CHART" --reuse-values --set image.tag=`
+	const selector = "kubectl get service deucalion -o jsonpath={.spec.selector}"
+	s.withoutOutage(func() {
+		s.requireRefusal(upgrade+",replicas=1", "without a quorum")
+		require.NotContains(t, s.run(upgrade), "WARNING")
+		s.awaitRollout()
+		require.NotContains(t, s.run(selector), "instance")
+		s.run(upgrade)
+		require.Contains(t, s.run(selector), "instance")
+		s.awaitCluster(3)
+	})
+	require.NotContains(t, s.run("helm get manifest deucalion"), "ClusterRole")
+}
