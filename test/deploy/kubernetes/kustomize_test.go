@@ -39,7 +39,7 @@ func TestUpdateWithPodDown(t *testing.T) {
 	s.withoutFailedRequest(func() {
 		s.run("kubectl rollout restart statefulset/deucalion")
 		s.awaitOutput("kubectl logs deucalion-2", "Delaying shutdown.*kubectl delete pod")
-		s.run("kubectl delete pod deucalion-0")
+		s.run("kubectl delete pod deucalion-0 --wait=false")
 		s.awaitRollout()
 	})
 	s.awaitCluster(3)

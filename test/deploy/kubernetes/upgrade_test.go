@@ -21,7 +21,7 @@ func TestRepairOfAllPods(t *testing.T) {
 	s.upgrade("")
 	s.store("before")
 
-	s.run(helmUpgrade + "--no-hooks --set nodeSelector.disk=none && kubectl delete pods --all")
+	s.run(helmUpgrade + "--no-hooks --set nodeSelector.disk=none && kubectl delete pods --all --wait=false")
 	s.awaitOutput("kubectl get pods -o jsonpath={..phase}", "Pending Pending Pending")
 	s.run("helm rollback deucalion")
 	s.awaitRollout()
