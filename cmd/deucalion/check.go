@@ -37,6 +37,9 @@ func checkConfigCommand(stdout, stderr io.Writer) job {
 	return job{app: app, action: "checking the configuration", work: func(context.Context) error {
 		logger := slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 		warnAboutMonths(app, logger)
+		if err := checkHelmRollback(); err != nil {
+			return err
+		}
 		files, err := o.checkFiles(*paths, logger)
 		if err != nil {
 			return err

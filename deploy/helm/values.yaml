@@ -14,7 +14,8 @@ image:
   # As `imagePullPolicy` in a container's spec.
   pullPolicy: ""
 
-# The number of nodes: 3 or 5. A single node tolerates no failure, and 0 stops the cluster.
+# The number of nodes: 3 or 5, each on its own machine. A single node tolerates no failure, and 0
+# stops the cluster.
 replicas: 3
 
 # The resources of each node. `GOMEMLIMIT` is derived from the memory limit.
@@ -25,7 +26,7 @@ resources:
 storage:
   # The size of each node's volume. A later change needs the steps for larger volumes in the guide.
   size: 50Gi
-  # Defaults to the default storage class.
+  # Defaults to the default storage class. `-` selects volumes without a class.
   className: ""
 
 # How long to keep samples, such as `30d`. If empty, the server's default applies.
@@ -54,7 +55,7 @@ kubernetesMonitoring:
   # those of the job, and its other settings replace the job's.
   jobs: {}
 
-# Additional entries for `scrape_configs`, as a list or as text.
+# Additional entries for `scrape_configs`, as a list, or as text that is rendered as a template.
 extraScrapeConfigs: ""
 
 # Additional rule files by file name, each as a map or as text.
@@ -94,7 +95,8 @@ configCheck:
 
 # The name of an existing Secret whose `cluster.key` entry holds the cluster key. If empty, the chart
 # creates the Secret and the nodes generate the key. Neither is used if `extraArgs` has
-# `--cluster.tls-config` or `--cluster.key-file`.
+# `--cluster.tls-config` or `--cluster.key-file`. Before you change this value, copy the current key
+# into the new Secret.
 keySecret: ""
 
 web:
@@ -163,7 +165,7 @@ ingress:
   ingressClassName: ""
   # Another name for `ingressClassName`.
   className: ""
-  # Host names, or maps with `host` and `paths`. If empty, the Ingress matches all hosts.
+  # Host names with an optional path, or maps with `host` and `paths`. If empty, the Ingress matches all hosts.
   hosts: []
   # Defaults to the path prefix of the nodes.
   path: ""
@@ -200,12 +202,13 @@ serviceMonitor:
 env: []
 envFrom: []
 
-# Additional volumes, as in a pod's spec.
+# Additional volumes, as in a pod's spec. The Jobs for checks, backups and restores mount them too.
 extraVolumes: []
 # Additional mounts of the node's container.
 extraVolumeMounts: []
 # Additional containers, as in a pod's spec.
 extraContainers: []
+# Containers that run before the node starts.
 extraInitContainers: []
 
 # Additional metadata of the pods.
@@ -223,7 +226,7 @@ priorityClassName: ""
 topologySpreadConstraints: []
 
 # Each key replaces that of the default, and `null` removes it. By default, at most one pod runs on a
-# machine.
+# machine; `podAntiAffinity: null` allows more.
 affinity: {}
 # Like `affinity`. By default, pods run as user 65534.
 podSecurityContext: {}
@@ -270,7 +273,7 @@ restore:
 ## Names and other objects
 
 # The label `app.kubernetes.io/name`, which is also appended to the names of the objects. By default,
-# both are the name of the release. It cannot change after the installation.
+# both are the name of the release, so set it in a subchart. It cannot change after the installation.
 nameOverride: ""
 # The name of the objects. It cannot change after the installation.
 fullnameOverride: ""

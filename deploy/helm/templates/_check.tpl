@@ -50,9 +50,11 @@ waiting for it.
 {{- $account := include "deucalion.serviceAccountName" . -}}
 {{ include "deucalion.podSpec" . }}
 restartPolicy: Never
-{{- /* The service account may have pull secrets, but this upgrade may also be the one to create it. */}}
-{{- if or (not .Values.serviceAccount.create) (lookup "v1" "ServiceAccount" .Release.Namespace $account) }}
+{{- /* The chart's own service account may only be created by the change that is being checked. */}}
+{{- if not .Values.serviceAccount.create }}
 serviceAccountName: {{ quote $account }}
+{{- else if not .Values.imagePullSecrets }}
+{{- include "deucalion.fields" (pick (lookup "v1" "ServiceAccount" .Release.Namespace $account) "imagePullSecrets") }}
 {{- end }}
 automountServiceAccountToken: true
 affinity: {{ pick .Values.affinity "nodeAffinity" | toJson }}
@@ -70,4 +72,12 @@ volumes:
 {{- range $storage.volumes }}
 - {{ toJson . }}
 {{- end }}
+{{- end }}
+
+{{- define "deucalion.rollbackEnv" -}}
+- name: DEUCALION_HELM_TARGET
+  value: {{ include "deucalion.revision" . | quote }}
+- name: DEUCALION_HELM_INSTALLED
+  valueFrom:
+    configMapKeyRef: {name: {{ include "deucalion.fullname" . }}-revision, key: revision.json, optional: true}
 {{- end }}

@@ -40,7 +40,7 @@ SPDX-License-Identifier: Apache-2.0
 {{- $config := dict -}}
 {{- $jobs := .Values.extraScrapeConfigs -}}
 {{- if kindIs "string" $jobs -}}
-  {{- $jobs = include "deucalion.parse" (list "extraScrapeConfigs" "list" $jobs) | fromJsonArray -}}
+  {{- $jobs = include "deucalion.parse" (list "extraScrapeConfigs" "list" (tpl $jobs .)) | fromJsonArray -}}
 {{- end -}}
 {{- if .Values.kubernetesMonitoring.enabled -}}
   {{- $jobs = concat (include "deucalion.kubernetesJobs" . | fromJsonArray) $jobs -}}
@@ -65,7 +65,8 @@ SPDX-License-Identifier: Apache-2.0
   {{- if not (has $name $names) -}}
     {{- fail (printf "kubernetesMonitoring.jobs: there is no job %s; the jobs are %s" $name (join ", " $names)) -}}
   {{- else if kindIs "map" $change -}}
-    {{- include "deucalion.merge" (list (get $jobs $name) $change) -}}
+    {{- include "deucalion.merge" (list (get $jobs $name) (omit $change "enabled")) -}}
+    {{- if not (dig "enabled" true $change) }}{{ $_ := unset $jobs $name }}{{ end -}}
   {{- else if eq (toString $change) "false" -}}
     {{- $_ := unset $jobs $name -}}
   {{- end -}}

@@ -66,7 +66,7 @@ for such pods, and must assume them.
 */}}
 {{- define "deucalion.selectorLabels" -}}
 {{- $labels := include "deucalion.nodeLabels" . | fromJson -}}
-{{- $connected := lookup "apps/v1" "StatefulSet" .Release.Namespace "" -}}
+{{- $connected := include "deucalion.connected" . -}}
 {{- if or (include "deucalion.oldPods" .) (not (or $connected .Values.service.selectByInstance)) -}}
   {{- $labels = pick $labels "app.kubernetes.io/name" -}}
 {{- end -}}
@@ -94,4 +94,9 @@ for such pods, and must assume them.
     {{- if ne (dig "labels" "app.kubernetes.io/component" "" .metadata) "deucalion" }}true{{ end -}}
   {{- end -}}
 {{- end -}}
+{{- end }}
+
+{{/* Empty under "helm template". Otherwise, even a list without items has fields. */}}
+{{- define "deucalion.connected" -}}
+{{- if lookup "apps/v1" "StatefulSet" .Release.Namespace "" }}true{{ end -}}
 {{- end }}

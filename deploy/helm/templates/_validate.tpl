@@ -23,6 +23,23 @@ the StatefulSet last, so an error from Kubernetes would come after the other obj
     {{- fail (printf "podLabels cannot change %s, because the Services select by it" $key) -}}
   {{- end -}}
 {{- end -}}
+{{- range $value, $resources := dict "resources" .Values.resources "backup.resources" .Values.backup.resources -}}
+  {{- range $kind, $limit := index $resources "limits" -}}
+    {{- $request := get (index $resources "requests" | default dict) $kind | default 0 -}}
+    {{- if and $limit (gt (include "deucalion.quantity" $request | float64) (include "deucalion.quantity" $limit | float64)) -}}
+      {{- fail (printf "%s.limits.%s (%v) is below the request (%v); lower %s.requests.%s too" $value $kind $limit $request $value $kind) -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- with first .Values.extraArgs }}{{ if not (regexMatch "^[-$@]" .) -}}
+  {{- fail (printf "extraArgs takes whole flags; write --%s" .) -}}
+{{- end }}{{ end -}}
+{{- $args := join " " .Values.extraArgs -}}
+{{- range $flag, $port := dict "--web.listen-address" 9090 "--cluster.listen-address" 9190 -}}
+  {{- if and (contains $flag $args) (not (regexMatch (printf `%s[= ]\S*(:%d\b|\$)` $flag $port) $args)) -}}
+    {{- fail (printf "%s must keep port %d, which the probes and Services use; clients can use another one through service.port" $flag $port) -}}
+  {{- end -}}
+{{- end -}}
 {{- range lookup "apps/v1" "StatefulSet" .Release.Namespace "" | dig "items" list -}}
   {{- $release := dig "annotations" "meta.helm.sh/release-name" "" .metadata -}}
   {{- if and (eq $release $.Release.Name) (eq (first .spec.template.spec.containers).name "deucalion") -}}
@@ -50,12 +67,17 @@ the StatefulSet last, so an error from Kubernetes would come after the other obj
   {{- $claim := (first $old.spec.volumeClaimTemplates).spec -}}
   {{- $size := $claim.resources.requests.storage -}}
   {{- $class := get $claim "storageClassName" -}}
-  {{- $resized := ne (include "deucalion.bytes" $size) (include "deucalion.bytes" $root.Values.storage.size) -}}
-  {{- if or $resized (ne $class $root.Values.storage.className) -}}
+  {{- $resized := ne (include "deucalion.quantity" $size) (include "deucalion.quantity" $root.Values.storage.size) -}}
+  {{- if or $resized (ne $class (trimPrefix "-" $root.Values.storage.className)) -}}
     {{- fail (printf "Kubernetes cannot change storage.size (now %s) or storage.className (now %q) in a StatefulSet. For larger volumes, expand each claim data-%s-N, run \"kubectl delete statefulset %s --cascade=orphan\", which keeps the pods, and upgrade again" $size $class $name $name) -}}
   {{- end -}}
+  {{- $replicas := int $root.Values.replicas -}}
+  {{- $votersMustLeave := and (gt $replicas 0) (le (mul 2 $replicas) (dig "status" "replicas" 0 $old | int)) -}}
+  {{- if and $votersMustLeave (ne $old.spec.template.spec.serviceAccountName (include "deucalion.serviceAccountName" $root)) -}}
+    {{- fail "the surplus nodes need their service account to leave the cluster; change replicas first, and the account when those pods are gone" -}}
+  {{- end -}}
   {{- $oldNodes := or (include "deucalion.oldPods" $root) (regexMatch `:v?0\.[1-5]\.` (first $old.spec.template.spec.containers).image) -}}
-  {{- if and $oldNodes (eq (int $root.Values.replicas) 1) (gt (dig "status" "replicas" 0 $old | int) 1) -}}
+  {{- if and $oldNodes $votersMustLeave (eq $replicas 1) -}}
     {{- fail (printf "with replicas=1, pods of 0.5.0 and earlier would stop at once and leave the last one without a quorum; upgrade them first, or run \"kubectl scale statefulset/%s --replicas=1\" and wait until the other pods are gone" $name) -}}
   {{- end -}}
 {{- end -}}
@@ -68,7 +90,8 @@ the StatefulSet last, so an error from Kubernetes would come after the other obj
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
 {{- $orphaned := and (not $set) .Release.IsUpgrade -}}
 {{- $stopped := and (not $orphaned) (eq (dig "spec" "replicas" 0 $set | int) 0) -}}
-{{- if and $stopped (gt $replicas 0) (lt $replicas 3) -}}
+{{- $voters := include "deucalion.installedVoters" . | int | default 5 -}}
+{{- if and $stopped (gt $replicas 0) (le (mul 2 $replicas) $voters) -}}
   {{- $claim := printf "data-%s-%d" $name (sub (mul 2 $replicas) 1) -}}
   {{- if eq (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $claim | dig "status" "phase" "") "Bound" -}}
     {{- fail (printf "the claim %s is from a larger cluster, in which replicas=%d is no quorum; start with the previous number of replicas and then scale down, or delete the claims of the nodes that have left the cluster" $claim $replicas) -}}
@@ -76,14 +99,28 @@ the StatefulSet last, so an error from Kubernetes would come after the other obj
 {{- end -}}
 {{- end }}
 
+{{/* What a later rollback must know about this revision. See cmd/deucalion/check_rollback.go. */}}
+{{- define "deucalion.revision" -}}
+{{- $replicas := int .Values.replicas -}}
+{{- $voters := $replicas | default (include "deucalion.installedVoters" . | int) -}}
+{{- $storage := print (include "deucalion.quantity" .Values.storage.size) " " .Values.storage.className -}}
+{{- dict "replicas" $replicas "voters" $voters "serviceAccount" (include "deucalion.serviceAccountName" .) "storage" $storage | toJson -}}
+{{- end }}
+
+{{/* The release's last number of replicas other than 0, or 0 if that is unknown. */}}
+{{- define "deucalion.installedVoters" -}}
+{{- $record := lookup "v1" "ConfigMap" .Release.Namespace (print (include "deucalion.fullname" .) "-revision") -}}
+{{- dig "data" "revision.json" "{}" $record | fromJson | dig "voters" 0 -}}
+{{- end }}
+
 {{/* The value of a quantity. Kubernetes stores 1024Gi as 1Ti, so the texts cannot be compared. */}}
-{{- define "deucalion.bytes" -}}
+{{- define "deucalion.quantity" -}}
 {{- $unit := regexFind "[a-zA-Z]*$" (toString .) -}}
-{{- $bytes := trimSuffix $unit (toString .) | float64 -}}
+{{- $value := trimSuffix $unit (toString .) | float64 -}}
 {{- $powers := dict "k" 1 "K" 1 "M" 2 "G" 3 "T" 4 "P" 5 "E" 6 -}}
 {{- range get $powers (trimSuffix "i" $unit) | int | until -}}
-  {{- $bytes = mulf $bytes (ternary 1024 1000 (hasSuffix "i" $unit)) -}}
+  {{- $value = mulf $value (ternary 1024 1000 (hasSuffix "i" $unit)) -}}
 {{- end -}}
-{{- if eq $unit "m" }}{{ $bytes = divf $bytes 1000 }}{{ end -}}
-{{- printf "%.0f" $bytes -}}
+{{- if eq $unit "m" }}{{ $value = divf $value 1000 }}{{ end -}}
+{{- printf "%.3f" $value -}}
 {{- end }}

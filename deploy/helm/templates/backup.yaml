@@ -14,7 +14,7 @@
 {{- range $command, $values := pick .Values "backup" "restore" }}
 {{- if $values.enabled }}
 {{- if eq (empty $backup.objstore) (empty $backup.existingClaim) }}
-{{- fail (printf "%s.enabled needs either backup.objstore or backup.existingClaim" $command) }}
+{{- fail (printf "%s.enabled needs either backup.objstore or backup.existingClaim, but not both" $command) }}
 {{- end }}
 {{- if not (has "--web.enable-admin-api" $.Values.extraArgs) }}
 {{- fail (printf "%s.enabled needs --web.enable-admin-api in extraArgs; without web.roles, that flag also lets every client delete series" $command) }}

@@ -21,13 +21,23 @@ apiVersion: v1
 {{- $pod := include "deucalion.checkPod" . | fromYaml }}
 {{- include "deucalion.useCopies" (list $copies $pod) }}
 {{- $labels := include "deucalion.jobLabels" (list . "check") | fromJson }}
+{{- $events := list "pre-upgrade" "pre-rollback" }}
+{{- if not (include "deucalion.connected" .) }}
 {{- /* "kubectl apply" of the rendered chart cannot change a Job, so each version has its own name. */}}
-{{- $version := list $pod $labels $inputs | toJson | sha256sum | trunc 6 }}
-{{- $hook = merge (dict "helm.sh/hook-weight" "1" "helm.sh/hook-output-log-policy" "hook-failed") $hook }}
+{{- $name = print $name "-" (list $pod $labels $inputs | toJson | sha256sum | trunc 6) }}
+{{- $events = list "pre-upgrade" }}
+{{- end }}
+{{- range $events }}
+{{- if eq . "pre-rollback" }}
+{{- $name = print $name "-rollback" }}
+{{- $container := first $pod.containers }}
+{{- $_ := set $container "env" (concat $container.env (include "deucalion.rollbackEnv" $ | fromYamlArray)) }}
+{{- end }}
+{{- $annotations := merge (dict "helm.sh/hook" . "helm.sh/hook-weight" "1" "helm.sh/hook-output-log-policy" "hook-failed") $hook }}
 ---
 apiVersion: batch/v1
 kind: Job
-{{ include "deucalion.metadata" (list . (dict "name" (print $name "-" $version) "annotations" $hook)) }}
+{{ include "deucalion.metadata" (list $ (dict "name" $name "annotations" $annotations)) }}
 spec:
   backoffLimit: 0
   # Longer than Helm waits by default, so that a pod that cannot start is still there to show why.
@@ -40,4 +50,5 @@ spec:
       annotations: {linkerd.io/inject: disabled}
     spec:
       {{- toYaml $pod | nindent 6 }}
+{{- end }}
 {{- end }}

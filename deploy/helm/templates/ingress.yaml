@@ -18,15 +18,16 @@ spec:
   rules:
   {{- range $ingress.hosts | default (list "") }}
   {{- $rule := kindIs "string" . | ternary (dict "host" .) . }}
+  {{- $hostPath := regexFind "/.*" $rule.host }}
   - http:
       paths:
       {{- range get $rule "paths" | default (list dict) }}
-      - path: {{ dig "path" $path . | quote }}
+      - path: {{ dig "path" ($hostPath | default $path) . | quote }}
         pathType: {{ dig "pathType" $ingress.pathType . }}
         backend:
           service: {name: {{ include "deucalion.fullname" $ | quote }}, port: {name: http}}
       {{- end }}
-    {{- with get $rule "host" }}
+    {{- with trimSuffix $hostPath $rule.host }}
     host: {{ quote . }}
     {{- end }}
   {{- end }}

@@ -95,7 +95,7 @@ spec:
     spec:
       accessModes: [ReadWriteOnce]
       {{- with .Values.storage.className }}
-      storageClassName: {{ . }}
+      storageClassName: {{ trimPrefix "-" . | quote }}
       {{- end }}
       resources:
         requests: {storage: {{ .Values.storage.size }}}

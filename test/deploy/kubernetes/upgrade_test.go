@@ -51,6 +51,20 @@ func TestRollbackToOnePod(t *testing.T) {
 	s.awaitCluster(1)
 }
 
+func TestUnsafeScaleDownIsRefused(t *testing.T) {
+	s := newSite(t)
+	s.upgrade("--set replicas=1")
+	s.store("before")
+	s.upgrade("--set serviceAccount.name=other")
+	s.awaitCluster(3)
+	s.requireRefusal(helmUpgrade+"--set replicas=1", "need their service account")
+	s.requireRefusal("helm rollback deucalion 1", "need their service account")
+	s.upgrade("--set replicas=0")
+	s.requireRefusal("helm rollback deucalion 1", "first start it with replicas=3")
+	s.run("helm rollback deucalion 2")
+	s.awaitCluster(3)
+}
+
 // Pod 1 is down, so pod 2 cannot leave before it has been removed.
 func TestApplyOfOnePod(t *testing.T) {
 	s := newSite(t)

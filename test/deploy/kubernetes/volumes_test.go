@@ -53,6 +53,7 @@ func TestLargerVolumes(t *testing.T) {
 		s.run(s.block("helm.md", "Expand the volumes."))
 		s.awaitRollout()
 		require.Equal(t, before, s.run(pods))
+		s.requireRefusal("helm rollback deucalion", "another storage.size")
 		s.run("kubectl delete pvc/data-deucalion-0 pod/deucalion-0 --wait=false")
 		s.awaitOutput("kubectl get pv -o jsonpath='{.items[?(.status.phase==\"Released\")]..namespace}'", s.namespace)
 		s.awaitCluster(3)
