@@ -22,6 +22,12 @@ var (
 	urlOrLogin   = regexp.MustCompile(`@|://`)
 )
 
+// syntaxError is an error in the form of a command line, such as an unknown flag.
+type syntaxError struct {
+	error
+	app *kingpin.Application
+}
+
 // parseArgs is like app.Parse, but names the flag that has an invalid value. kingpin does not report
 // the flag, so parseArgs sets the values again until one fails with the same error.
 func parseArgs(app *kingpin.Application, args []string) error {
@@ -31,7 +37,7 @@ func parseArgs(app *kingpin.Application, args []string) error {
 	}
 	parsed, syntaxErr := app.ParseContext(args)
 	if syntaxErr != nil {
-		return err
+		return syntaxError{err, app}
 	}
 	for _, element := range parsed.Elements {
 		clause, ok := element.Clause.(*kingpin.FlagClause)
@@ -62,6 +68,9 @@ func (c command) usageError(err error, args []string) error {
 			if slices.Contains(args, sub.name) {
 				return fmt.Errorf("%w; the command %q must come before all flags", err, sub.name)
 			}
+		}
+		if syntax, ok := errors.AsType[syntaxError](err); ok {
+			return suggestFlag(syntax, m[2], args)
 		}
 		return err
 	}
