@@ -47,7 +47,7 @@ func cardinalityCommand(stdout, stderr io.Writer) job {
 		ctx, cancel := context.WithTimeout(ctx, cardinalityTimeout)
 		defer cancel()
 		params := url.Values{
-			"match[]": *match, "start": {start.String()}, "end": {end.String()}, "focusLabel": {*by}, "sortBy": {*order}, "limit": {strconv.Itoa(*limit)},
+			"match[]": *match, "start": {start.param}, "end": {end.param}, "focusLabel": {*by}, "sortBy": {*order}, "limit": {strconv.Itoa(*limit)},
 		}
 		if *consistency != "" {
 			params.Set("consistency", *consistency)

@@ -128,6 +128,7 @@ func (c command) run(ctx context.Context, args []string, stdout, stderr io.Write
 	if exit != nil { // After --help, kingpin keeps parsing and may report missing arguments.
 		return *exit
 	}
+	warnAboutTimes(j.app, stderr)
 	if err != nil {
 		err = c.usageError(err, args)
 	} else if j.node != nil {

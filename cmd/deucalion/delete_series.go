@@ -42,8 +42,10 @@ func deleteSeriesCommand(stdout, stderr io.Writer) job {
 	d := &seriesDeletion{stdin: bufio.NewReader(os.Stdin), stdout: stdout, stderr: stderr}
 	var hasStart, hasEnd bool
 	match := app.Flag("match", `Series selector, for example up{job="old"}. Repeatable: a series is deleted if it matches any of them.`).Required().Strings()
-	start := app.Flag("start", "Start of the time range, inclusive (RFC 3339 or Unix seconds). Default: the oldest sample.").IsSetByUser(&hasStart).String()
-	end := app.Flag("end", "End of the time range, inclusive (RFC 3339 or Unix seconds). Default: the newest sample.").IsSetByUser(&hasEnd).String()
+	start, end := &pastTime{allowSmall: true}, &pastTime{allowSmall: true}
+	app.Flag("start", "Start of the time range, inclusive: "+pastTimeFormats+". Default: the oldest sample.").IsSetByUser(&hasStart).SetValue(start)
+	app.Flag("end", "End of the time range, inclusive, in the same formats. A date means 00:00 on that day. Default: the newest sample.").
+		IsSetByUser(&hasEnd).SetValue(end)
 	app.Flag("dry-run", "Show the series, samples and time range, and exit.").BoolVar(&d.dryRun)
 	app.Flag("yes", "Do not ask for confirmation.").BoolVar(&d.yes)
 	app.Flag("allow-all", "With --yes, delete even if the selectors match every series in the time range.").BoolVar(&d.allowAll)
@@ -51,7 +53,7 @@ func deleteSeriesCommand(stdout, stderr io.Writer) job {
 	asJSON := outputFlag(app)
 	app.Action(func(*kingpin.ParseContext) error {
 		// An unset variable in a script must not widen the range.
-		if hasStart && *start == "" || hasEnd && *end == "" {
+		if hasStart && start.param == "" || hasEnd && end.param == "" {
 			return errors.New("--start and --end must not be empty; omit the flag to leave that side of the range open")
 		}
 		if asJSON() && !d.dryRun && !d.yes {
@@ -61,7 +63,7 @@ func deleteSeriesCommand(stdout, stderr io.Writer) job {
 	})
 	return job{app: app, node: node, action: "deleting series", work: func(ctx context.Context) error {
 		d.node, d.asJSON = node.URL, asJSON()
-		d.form = url.Values{"match[]": *match, "start": {*start}, "end": {*end}}
+		d.form = url.Values{"match[]": *match, "start": {start.param}, "end": {end.param}}
 		return d.run(ctx)
 	}}
 }

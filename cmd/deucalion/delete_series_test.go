@@ -70,7 +70,7 @@ func TestDeleteSeriesCommand(t *testing.T) {
 	require.Contains(t, cli(exitOK, "--match=a", "--dry-run", "-o", "json"), `"samples": 3`)
 	require.Contains(t, cli(exitOK, "--match=typo", "--yes"), "Nothing was deleted")
 	require.Contains(t, cli(exitUsage, "--match=a", "--yes", "--end", ""), "must not be empty")
-	require.Contains(t, cli(exitFailed, "--match=a", "--yes", "--end=yesterday"), `cannot parse "yesterday"`)
+	require.Contains(t, cli(exitUsage, "--match=a", "--yes", "--end=yesterday"), `--end: invalid time "yesterday"`)
 	require.Regexp(t, "(?s)MATCHES EVERYTHING.*--allow-all", cli(exitFailed, "--match="+everything, "--yes"))
 	for _, answer := range []string{"", "\n", "no\n"} {
 		require.Contains(t, interact("a", answer, func() {}), "not confirmed")

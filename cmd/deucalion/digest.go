@@ -27,8 +27,9 @@ func digestCommand(stdout, _ io.Writer) job {
 	app := kingpin.New("deucalion digest", "Check the consistency of a cluster by comparing hashes of each node's data at the same log index. The server must run with --web.enable-admin-api. "+
 		"Exits with 0 if the data is equal, 1 if nodes differ, and 2 if they could not be compared.")
 	node := addNodeFlags(app)
-	start := app.Flag("start", "Start of the time range to compare (RFC 3339 or Unix seconds). Default: the oldest sample.").String()
-	end := app.Flag("end", "End of the time range to compare (RFC 3339 or Unix seconds). Default: the newest sample.").String()
+	start, end := &pastTime{allowSmall: true}, &pastTime{allowSmall: true}
+	app.Flag("start", "Start of the time range to compare: "+pastTimeFormats+". Default: the oldest sample.").SetValue(start)
+	app.Flag("end", "End of the time range to compare, in the same formats. Default: the newest sample.").SetValue(end)
 	code := exitOK
 	asJSON := outputFlag(app)
 	exitCode := func(usual int) int {
@@ -38,7 +39,7 @@ func digestCommand(stdout, _ io.Writer) job {
 		return code
 	}
 	return job{app: app, node: node, action: "comparing the data", exitCode: exitCode, work: func(ctx context.Context) error {
-		report, err := client.PostForm[digest.Report](ctx, node.URL, "api/v1/admin/cluster/digest", url.Values{"start": {*start}, "end": {*end}})
+		report, err := client.PostForm[digest.Report](ctx, node.URL, "api/v1/admin/cluster/digest", url.Values{"start": {start.param}, "end": {end.param}})
 		if err != nil {
 			return err
 		}

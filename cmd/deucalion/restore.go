@@ -37,7 +37,8 @@ func restoreCommand(stdout, stderr io.Writer) job {
 	}
 	from := app.Flag("from", "Location of the backups. "+locationHelp).Required().String()
 	app.Flag("backup", "Name of the backup. Default: the newest backup of the source cluster.").StringVar(&r.Name)
-	until := app.Flag("until", "Skip samples after this time (RFC 3339).").String()
+	var until pastTime
+	app.Flag("until", "Skip samples after this time: "+pastTimeFormats+".").SetValue(&until)
 	openLongTerm := longTermFlag(app)
 	app.Flag("ignore-later-deletes", "Also restore the samples in long-term storage that were deleted after the backup.").BoolVar(&r.IgnoreLaterDeletes)
 	app.Flag("accept-gaps", "Exit with 0 even if samples are possibly missing or blocks are corrupt. The summary lists them.").BoolVar(&r.AcceptGaps)
@@ -47,11 +48,7 @@ func restoreCommand(stdout, stderr io.Writer) job {
 	tempDir := tempDirFlag(app)
 	node := addNodeFlags(app)
 	return job{app: app, node: node, action: "restoring", work: func(ctx context.Context) (err error) {
-		if *until != "" {
-			if r.Until, err = time.Parse(time.RFC3339, *until); err != nil {
-				return fmt.Errorf("--until: %q is not a time such as 2026-12-24T18:00:00Z", *until)
-			}
-		}
+		r.Until = until.at
 		if r.From, err = openRoot(ctx, openSource, *from); err != nil {
 			return err
 		}
