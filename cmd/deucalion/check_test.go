@@ -126,7 +126,7 @@ remote_read: [{url: "URL", oauth2: {client_id: a, token_url: "URL"}}]
 scrape_configs: [{job_name: a, http_sd_configs: [{url: "URL"}]}]`, "URL", s.URL)
 	for _, bucket := range []string{
 		"{type: GCS, config: {bucket: b}}",
-		"{type: S3, config: {bucket: b, endpoint: 'HOST', sts_endpoint: 'http://HOST', insecure: true}}",
+		"{type: S3, config: {bucket: name, endpoint: 'HOST', sts_endpoint: 'http://HOST', insecure: true}}",
 		"{type: AZURE, config: {storage_account: a, container: c, storage_connection_string: 'AccountName=a;AccountKey=YQ==;BlobEndpoint=http://HOST'}}",
 	} {
 		writeNodeFiles(t, map[string]string{"prometheus.yml": config, "bucket.yml": strings.ReplaceAll(bucket, "HOST", host)})

@@ -60,18 +60,27 @@ func openConfig(text []byte, logger *slog.Logger) (objstore.Bucket, error) {
 	return objstore.NewPrefixedBucket(provider.Uniform(b), c.Prefix), nil
 }
 
-// CheckConfig validates a configuration for Open without using the network.
+// CheckConfig validates a configuration for Open without using the network. It also rejects settings
+// with which Open succeeds, so that a node starts, but every request fails.
 func CheckConfig(text []byte, logger *slog.Logger) error {
 	c, err := parseConfig(text)
 	if err != nil {
 		return err
 	}
-	// Only the GCS client looks for credentials before its first request.
-	if c.Type == string(objstore.GCS) {
-		config, err := yaml.Marshal(c.Config)
-		if err == nil {
-			_, err = provider.ParseGCS(config)
-		}
+	config, err := yaml.Marshal(c.Config)
+	if err != nil {
+		return err
+	}
+	switch c.Type {
+	case string(objstore.GCS):
+		// Only the GCS client looks for credentials before its first request, so it is not opened.
+		return provider.CheckGCS(config)
+	case string(objstore.S3):
+		err = provider.CheckS3(config)
+	case string(objstore.AZURE):
+		err = provider.CheckAzure(config)
+	}
+	if err != nil {
 		return err
 	}
 	b, err := openConfig(text, logger)

@@ -4,6 +4,7 @@
 package bucket
 
 import (
+	"log/slog"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -86,4 +87,27 @@ func TestVariablesInUTF16(t *testing.T) {
 	c, err := parseConfig(file)
 	require.NoError(t, err)
 	require.Equal(t, "größe", c.Prefix)
+}
+
+func TestCheckConfigRejectsIncompleteFiles(t *testing.T) {
+	for text, want := range map[string]string{
+		"S3, config: {endpoint: e.invalid}":                                   "set config.bucket",
+		"S3, config: {endpoint: e.invalid, bucket: 's3://name'}":              "set config.bucket",
+		"S3, config: {bucket: name}":                                          "no s3 endpoint",
+		"S3, config: {endpoint: e.invalid, bucket: name, secret_key: hush42}": "no s3 access_key",
+		"GCS":                                "set config.bucket",
+		"GCS, config: {bucket: 'gs://name'}": "set config.bucket",
+		`GCS, config: {bucket: name, service_account: '{"private_key": "hush42"}'}`:   "whole key file",
+		`GCS, config: {bucket: name, service_account: '{"type": "service_account"}'}`: "whole key file",
+		"GCS, config: {bucket: name, http_config: {tls_config: {ca_file: none}}}":     "no such file",
+		"AZURE, config: {container: c}":                                               "storage_account",
+		"AZURE, config: {storage_account: a}":                                         "no container",
+		"AZURE, config: {storage_account: a, container: c, client_secret: hush42}":    "set together",
+		"AZURE, config: {storage_account: a, container: c, endpoint: ''}":             "config.endpoint",
+		"FILESYSTEM": "missing directory",
+	} {
+		err := CheckConfig([]byte("{type: "+text+"}"), slog.Default())
+		require.ErrorContains(t, err, want, text)
+		require.NotContains(t, err.Error(), "hush42")
+	}
 }

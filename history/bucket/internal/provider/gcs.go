@@ -36,7 +36,7 @@ const (
 // configuration describes. With service_account, the SDK contacts only the token_uri of that key
 // and the storage endpoint, which STORAGE_EMULATOR_HOST overrides.
 func NewGCS(config []byte, component string, logger *slog.Logger) (objstore.Bucket, error) {
-	c, err := ParseGCS(config)
+	c, err := parseGCS(config)
 	if err != nil {
 		return nil, err
 	}
@@ -56,8 +56,8 @@ func NewGCS(config []byte, component string, logger *slog.Logger) (objstore.Buck
 	return gcsBucket{Bucket: b, chunkSize: cmp.Or(max(c.ChunkSizeBytes, 0), googleapi.DefaultUploadChunkSize)}, nil
 }
 
-// ParseGCS parses and validates the "config" section for NewGCS.
-func ParseGCS(config []byte) (gcs.Config, error) {
+// parseGCS parses and validates the "config" section for NewGCS.
+func parseGCS(config []byte) (gcs.Config, error) {
 	c := gcs.DefaultConfig
 	if err := yaml.UnmarshalStrict(config, &c); err != nil {
 		return c, err
