@@ -82,8 +82,7 @@ func (a admin) routes(handle func(methods, path string, h http.HandlerFunc)) {
 	handle("POST PUT", "/admin/cluster/quarantine/lift", a.serve(a.liftQuarantine))
 }
 
-// guard rejects requests unless the admin API is enabled and the node is ready. It also parses the
-// form.
+// guard rejects requests unless the admin API is enabled and the node is ready.
 func (a admin) guard(next http.HandlerFunc) http.HandlerFunc {
 	return a.whenReady(a.whenEnabled(next))
 }
@@ -95,15 +94,6 @@ func (a admin) whenEnabled(next http.HandlerFunc) http.HandlerFunc {
 		w.Header().Set(headerNode, a.id)
 		if !a.cfg.Admin.Enable {
 			respondError(w, apiError{error: errors.New("admin APIs disabled"), code: http.StatusInternalServerError, typ: "unavailable"})
-			return
-		}
-		if r.Method == http.MethodDelete {
-			// net/http parses form bodies only for POST, PUT and PATCH.
-			r = r.Clone(r.Context())
-			r.Method = http.MethodPost
-		}
-		if err := r.ParseForm(); err != nil {
-			respondError(w, badData(fmt.Errorf("error parsing form values: %w", err)))
 			return
 		}
 		// The request has been read. Clear the read deadline, which would cancel a long-running

@@ -4,7 +4,6 @@
 package api
 
 import (
-	"errors"
 	"fmt"
 	"mime"
 	"net/http"
@@ -12,58 +11,57 @@ import (
 	"strings"
 )
 
-const (
-	maxForm       = 32 << 20 // maximum size of a form, including its files
-	maxFormMemory = 1 << 20  // Larger files, which no handler reads, are spilled to disk.
-)
-
-// hasForm reports whether the body of a request to path may be a form. path excludes the route
-// prefix. The result is false for endpoints that read the body themselves. Their Content-Type
-// cannot be trusted, because curl --data-binary declares every body a form.
-func hasForm(path string) bool {
-	switch path {
-	case "/api/v1/write", "/api/v1/read", "/api/v1/otlp/v1/metrics", "/api/v1/admin/tsdb/import", "/debug/pprof/symbol",
-		"/api/v1/rule_groups", "/api/v1/admin/rule_groups/restore":
-		return false
-	}
-	return !strings.HasPrefix(path, gatewayPath) && !strings.HasPrefix(strings.TrimPrefix(path, mimirPrefix), rulerConfigPath)
-}
+// maxFormMemory is the size above which the files of a form, which no handler reads, go to disk.
+const maxFormMemory = 1 << 20
 
 // parseForms parses the parameters in the URL and the form body before any handler runs, and
-// rejects malformed requests. Prometheus's handlers would ignore a parameter that they cannot
-// parse, and so might return all series instead of the selected ones.
+// rejects oversized or malformed requests. Prometheus's handlers would ignore a parameter that they
+// cannot parse, and so might return all series instead of the selected ones.
 //
 // It also removes the temporary files of multipart forms. net/http does this only for the original
 // request, and handlers see copies of it.
 func (a *API) parseForms(next http.Handler) http.Handler {
 	prefix := a.cfg.Site.prefix()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		path := strings.TrimPrefix(r.URL.Path, prefix)
-		if !hasForm(path) {
-			r.Form = r.URL.Query()
-			r.PostForm = url.Values{} // Keep ParseForm from reading the body.
-			next.ServeHTTP(w, r)
-			return
-		}
-		typ, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
-		parse := r.ParseForm
-		switch {
-		case err == nil && typ == "multipart/form-data":
-			defer a.removeFiles(r)
-			parse = func() error { return r.ParseMultipartForm(maxFormMemory) }
-		case r.Method == http.MethodDelete, !strings.HasPrefix(path, "/api/") && path != "/federate":
-			// admin.guard parses the form of a DELETE request, and web pages parse their own URL
-			// parameters.
-			next.ServeHTTP(w, r)
-			return
-		}
-		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
-		if err := parse(); err != nil {
-			respondError(w, apiError{error: fmt.Errorf("error parsing form values: %w", err), code: bodyErrorCode(err)})
+		defer a.removeFiles(r)
+		if err := readForm(w, r, strings.TrimPrefix(r.URL.Path, prefix)); err != nil {
+			respondError(w, err)
 			return
 		}
 		next.ServeHTTP(w, r)
 	})
+}
+
+// readForm applies the limits of path to r, and fills r.Form.
+func readForm(w http.ResponseWriter, r *http.Request, path string) error {
+	rule := bodyRuleOf(path)
+	if err := rule.limitBody(w, r); err != nil {
+		return err
+	}
+	if rule.raw {
+		r.Form = r.URL.Query()
+		r.PostForm = url.Values{} // Keep ParseForm from reading the body.
+		return nil
+	}
+	typ, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
+	switch {
+	case err == nil && typ == "multipart/form-data":
+		err = r.ParseMultipartForm(maxFormMemory)
+	case !strings.HasPrefix(path, "/api/") && path != "/federate":
+		return nil // Web pages parse their own URL parameters.
+	case r.Method == http.MethodDelete:
+		// net/http parses form bodies only for POST, PUT and PATCH.
+		post := *r
+		post.Method = http.MethodPost
+		err = post.ParseForm()
+		r.Form, r.PostForm = post.Form, post.PostForm
+	default:
+		err = r.ParseForm()
+	}
+	if err != nil {
+		return bodyError(fmt.Errorf("error parsing form values: %w", err))
+	}
+	return rule.checkParams(r.Form)
 }
 
 func (a *API) removeFiles(r *http.Request) {
@@ -73,12 +71,4 @@ func (a *API) removeFiles(r *http.Request) {
 	if err := r.MultipartForm.RemoveAll(); err != nil {
 		a.logger.Warn("Failed to remove the temporary files of a multipart form", "err", err)
 	}
-}
-
-// bodyErrorCode returns the HTTP status code for an error from reading the request body.
-func bodyErrorCode(err error) int {
-	if tooLarge := (*http.MaxBytesError)(nil); errors.As(err, &tooLarge) {
-		return http.StatusRequestEntityTooLarge
-	}
-	return http.StatusBadRequest
 }

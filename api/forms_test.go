@@ -40,7 +40,7 @@ func TestMalformedFormIsRejected(t *testing.T) {
 	}
 	// Prometheus ignores forms larger than 10 MB, which a dashboard variable with many values can
 	// produce.
-	long := "match[]=b&x=" + strings.Repeat("x", 11<<20)
+	long := "match[]=b" + strings.Repeat("x", 11<<20)
 	require.JSONEq(t, `{"status":"success","data":[]}`, i.form(http.MethodPost, "/api/v1/labels", long).text)
 	require.Equal(t, 413, i.form(http.MethodPost, "/api/v1/labels", long+long+long).code)
 }

@@ -27,8 +27,6 @@ import (
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
-const maxReadBody = 32 << 20 // maximum size of a remote read request, in bytes
-
 // RemoteReadLimits holds the values of Prometheus's storage.remote.read-* flags. For Samples and
 // Concurrency, 0 means no limit.
 type RemoteReadLimits struct {
@@ -49,9 +47,13 @@ func (a *API) newRemoteRead() http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		// Read the body here. Prometheus's handler takes a concurrency slot before it reads the
 		// body, so slow clients could occupy all slots.
-		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxReadBody))
+		body, err := io.ReadAll(r.Body)
 		if err != nil {
-			http.Error(w, err.Error(), bodyErrorCode(err))
+			respondPlainError(w, bodyError(err))
+			return
+		}
+		if err := checkReadSize(body); err != nil {
+			respondPlainError(w, tooLarge(err))
 			return
 		}
 		r.Body = io.NopCloser(bytes.NewReader(body))

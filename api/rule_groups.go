@@ -153,18 +153,14 @@ func (a ruleGroups) awaitParser(ctx context.Context) error {
 
 // readRuleBody reads a request body of at most limit bytes.
 func readRuleBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, error) {
-	tooLarge := apiError{error: fmt.Errorf("the request exceeds the limit of %d bytes", limit), code: http.StatusRequestEntityTooLarge}
-	if r.ContentLength > limit {
-		return nil, tooLarge
+	if err := (bodyRule{maxBytes: limit}).limitBody(w, r); err != nil {
+		return nil, err
 	}
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
-	switch {
-	case err == nil:
-		return body, nil
-	case bodyErrorCode(err) == tooLarge.code:
-		return nil, tooLarge
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		return nil, bodyError(fmt.Errorf("read the request: %w", err))
 	}
-	return nil, badData(fmt.Errorf("read the request: %w", err))
+	return body, nil
 }
 
 // sources lists the stored groups of the node that evaluates rules. All other groups in

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package syntax wraps the PromQL parser with limits on nesting depth and regular expression size.
+// Package syntax wraps the PromQL parser with limits on size, nesting and regular expressions.
 //
 // Prometheus walks expressions recursively. A deeply nested expression of a few megabytes would use
 // gigabytes of memory or overflow the stack, which a Go program cannot recover from.
@@ -44,10 +44,20 @@ func MaxRegexpLength() int {
 func CheckRegexp(text string) error { return checkRegexp(text, MaxRegexpLength()) }
 
 func checkRegexp(text string, limit int) error {
-	if len(text) <= limit || !strings.ContainsAny(text, `\.+*?()[]{}^$`) {
+	if len(text) <= limit || isLiteralList(text) {
 		return nil
 	}
 	return fmt.Errorf("a regular expression of %d bytes is too long for the memory of this node: more than %d bytes", len(text), limit)
+}
+
+func isLiteralList(pattern string) bool { return !strings.ContainsAny(pattern, `\.+*?()[]{}^$`) }
+
+// possibleRegexp returns the content of item if it may be a regular expression, and "" otherwise.
+func possibleRegexp(before parser.ItemType, item parser.Item) string {
+	if item.Typ != parser.STRING || before == parser.EQL || before == parser.NEQ {
+		return ""
+	}
+	return item.Val[1 : len(item.Val)-1]
 }
 
 // limitedParser checks the limits before it parses. It does not wrap ParseMetric and
@@ -95,13 +105,11 @@ func (p limitedParser) check(text string) error {
 		}
 		before := item.Typ
 		lex.NextItem(&item)
-		if item.Typ == parser.STRING && before != parser.EQL && before != parser.NEQ {
-			if err := checkRegexp(item.Val[1:len(item.Val)-1], p.regexp); err != nil {
-				return err
-			}
+		if err := checkRegexp(possibleRegexp(before, item), p.regexp); err != nil {
+			return err
 		}
 	}
-	return nil
+	return CheckSize(text)
 }
 
 // depth computes an upper bound of an expression's nesting depth, token by token. Each operator

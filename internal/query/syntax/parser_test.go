@@ -69,3 +69,9 @@ func TestLongRegexpsAreRejected(t *testing.T) {
 	_, err := p.ParseExpr(`a{b="` + long + `"}`)
 	require.NoError(t, err)
 }
+
+func TestWideExpressionsAreRejected(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(400 << 20))
+	_, err := syntax.NewParser(parser.Options{}).ParseExpr("sum by (" + strings.Repeat("a,", 200_000) + ") (a)")
+	require.ErrorContains(t, err, "too large for the memory of this node")
+}

@@ -1,0 +1,69 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package syntax
+
+import (
+	"fmt"
+
+	"github.com/prometheus/prometheus/promql/parser"
+
+	"github.com/deucaliondb/deucalion/internal/util/memory"
+)
+
+// Approximate bytes of memory that a parsed query holds.
+const (
+	costPerByte       = 16
+	costPerRegexpByte = 128
+	costPerToken      = 512
+)
+
+// Cost estimates the memory of queries before they are parsed. A limit on their length would not
+// do, because the long list of values from a dashboard variable is far cheaper than other text.
+type Cost struct{ bytes int64 }
+
+// AddBytes adds the length of the input.
+func (c *Cost) AddBytes(n int) { c.bytes += int64(n) * costPerByte }
+
+// AddToken adds one element of the input. pattern is its text if it may be a regular expression.
+func (c *Cost) AddToken(pattern string) {
+	c.bytes += costPerToken
+	if !isLiteralList(pattern) {
+		c.bytes += int64(len(pattern)) * costPerRegexpByte
+	}
+}
+
+// Check returns an error if the input needs more memory than compiling one regular expression may.
+func (c *Cost) Check() error {
+	limit := memory.MaxRegexpBytes()
+	if c.bytes <= limit {
+		return nil
+	}
+	return fmt.Errorf("the query is too large for the memory of this node: parsing it would take more than %d MiB; split it", limit>>20)
+}
+
+// CheckSize returns an error if the expressions or selectors are together too large to parse.
+func CheckSize(texts ...string) error {
+	const alwaysFits = 16 << 10
+	length := 0
+	for _, text := range texts {
+		length += len(text)
+	}
+	if length <= alwaysFits {
+		return nil
+	}
+	var cost Cost
+	cost.AddBytes(length)
+	if err := cost.Check(); err != nil {
+		return err
+	}
+	for _, text := range texts {
+		lex, item := parser.Lex(text), parser.Item{}
+		for item.Typ != parser.EOF && item.Typ != parser.ERROR {
+			before := item.Typ
+			lex.NextItem(&item)
+			cost.AddToken(possibleRegexp(before, item))
+		}
+	}
+	return cost.Check()
+}
