@@ -9,43 +9,67 @@ import (
 	"log/slog"
 	"os"
 
+	"github.com/prometheus/common/model"
+
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
+	"github.com/deucaliondb/deucalion/internal/util/yamlfile"
 	"github.com/deucaliondb/deucalion/server/internal/configcheck"
 	"github.com/deucaliondb/deucalion/server/internal/httpserver"
 )
 
-// CheckFiles loads the files that cfg names, and the files that those refer to, without using the
-// network or writing a file. It calls report at least once for each file, and logs warnings.
+// FileChecker checks the files of a node without using the network or writing a file.
+type FileChecker struct {
+	// Report is called at least once for each file.
+	Report func(kind, path string, err error)
+	// Lint is called for each likely mistake that a node accepts, with promtool's name for the check.
+	// It must not be nil.
+	Lint func(check, kind, path, message string)
+	// SyntaxOnly leaves out the files that the Prometheus configuration refers to.
+	SyntaxOnly bool
+}
+
+// CheckFiles is [FileChecker.Check] without lint checks.
 func CheckFiles(cfg Config, report func(kind, path string, err error)) {
+	FileChecker{Report: report, Lint: func(_, _, _, _ string) {}}.Check(cfg)
+}
+
+// CheckRules checks the text of a rule file with the features of cfg.
+func (c FileChecker) CheckRules(cfg Config, path string, text []byte) {
+	checker := configcheck.Checker{Parser: cfg.Features.parser(), Logger: cmp.Or(cfg.Logger, slog.Default()), Lint: c.Lint}
+	c.Report("rules", path, yamlfile.Explain(text, checker.Rules(path, text, model.UTF8Validation)))
+}
+
+// Check loads the files that cfg names, and the files that those refer to. It logs warnings.
+func (c FileChecker) Check(cfg Config) {
 	cfg.Logger = redact.Logger(cmp.Or(cfg.Logger, slog.Default()))
 	loader := newConfigLoader(&cfg)
 	if !loader.usesDefaults() {
-		loader.check(report)
+		c.checkConfiguration(loader, model.Duration(cfg.Query.Engine.LookbackDelta))
 	}
 	if path := cfg.Web.ConfigFile; path != "" {
-		report("web", path, httpserver.CheckWebConfig(path))
+		c.Report("web", path, httpserver.CheckWebConfig(path))
 	}
 	if path := cfg.Web.RolesFile; path != "" {
 		_, err := openRolesFile(cfg.Web, cfg.Logger, nil)
-		report("roles", path, err)
+		c.Report("roles", path, err)
 	}
 	if path := cfg.Storage.RetentionPolicyFile; path != "" {
 		_, err := loader.loadPolicy(cfg.Storage.retention().time)
-		report("retention policy", path, err)
+		c.Report("retention policy", path, err)
 	}
 	if path := cfg.LongTerm.ConfigFile; path != "" {
 		text, err := os.ReadFile(path)
 		if err == nil {
 			err = bucket.CheckConfig(text, cfg.Logger)
 		}
-		report("bucket", path, err)
+		c.Report("bucket", path, err)
 	}
 }
 
-// check reports on the configuration file and on each file that it refers to.
-func (l configLoader) check(report func(kind, path string, err error)) {
-	reportOwn := func(err error) { report("configuration", l.file.Path, redact.Error(err)) }
+// checkConfiguration reports on the configuration file and on each file that it refers to.
+func (c FileChecker) checkConfiguration(l configLoader, lookback model.Duration) {
+	reportOwn := func(err error) { c.Report("configuration", l.file.Path, redact.Error(err)) }
 	defer func() {
 		if cause := recover(); cause != nil { // See load.
 			reportOwn(fmt.Errorf("the configuration cannot be read: %v", cause))
@@ -58,17 +82,30 @@ func (l configLoader) check(report func(kind, path string, err error)) {
 	}
 	warnIgnored(file, l.logger)
 	valid := true
-	checker := configcheck.Checker{Parser: l.parser, Logger: l.logger, Report: func(kind, path string, err error) {
+	checker := configcheck.Checker{Parser: l.parser, Logger: l.logger, Lint: c.Lint, SyntaxOnly: c.SyntaxOnly}
+	checker.Report = func(kind, path string, err error) {
 		valid = valid && err == nil
-		report(kind, path, err)
-	}}
+		c.Report(kind, path, err)
+	}
 	reportOwn(checker.Check(file))
-	// These stop at their first error, so they would only repeat a failure of a single file.
-	if valid {
-		l.policy, l.logger = policyLoader{}, slog.New(slog.DiscardHandler)
-		_, err = l.load()
+	// The remaining checks read other files. They stop at their first error, so they would only repeat
+	// a failure of a single file.
+	if c.SyntaxOnly || !valid {
+		return
+	}
+	reportOwn(checkTracing(file))
+	reportOwn(configcheck.RemoteStorage(file))
+	l.policy, l.logger = policyLoader{}, slog.New(slog.DiscardHandler)
+	loaded, err := l.load()
+	if err != nil {
 		reportOwn(err)
-		reportOwn(checkTracing(file))
-		reportOwn(configcheck.RemoteStorage(file))
+		return
+	}
+	for _, job := range loaded.jobs {
+		if lookback > 0 && job.ScrapeInterval >= lookback {
+			c.Lint("too-long-scrape-interval", "configuration", l.file.Path, fmt.Sprintf(
+				"job %q has a scrape interval of %s, so queries will show gaps; keep it below --query.lookback-delta, which is %s",
+				job.JobName, job.ScrapeInterval, lookback))
+		}
 	}
 }

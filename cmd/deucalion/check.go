@@ -4,19 +4,16 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
-	"slices"
-	"strings"
+	"os"
 
 	"github.com/alecthomas/kingpin/v2"
 
-	"github.com/deucaliondb/deucalion/internal/util/plural"
-	"github.com/deucaliondb/deucalion/internal/util/redact"
 	"github.com/deucaliondb/deucalion/server"
 )
 
@@ -32,65 +29,82 @@ func checkConfigCommand(stdout, stderr io.Writer) job {
 		}
 	}
 	paths := app.Arg("file", "Prometheus configuration files. Default: --config.file, or else prometheus.yml.").Strings()
-	asJSON := outputFlag(app)
+	syntaxOnly := app.Flag("syntax-only", "Skip the files that the configuration refers to, such as rules, targets and secrets.").Bool()
+	report := newCheckReport(app, "duplicate-rules", "too-long-scrape-interval")
 	app.Action(func(*kingpin.ParseContext) error { return o.check() })
-	return job{app: app, action: "checking the configuration", work: func(context.Context) error {
-		logger := slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	return job{app: app, action: "checking the configuration", exitCode: report.exitCode, work: func(context.Context) error {
+		logger := warningLogger(stderr)
 		warnAboutMonths(app, logger)
 		if err := checkHelmRollback(); err != nil {
 			return err
 		}
-		files, err := o.checkFiles(*paths, logger)
-		if err != nil {
+		checker := server.FileChecker{Report: report.add, Lint: report.addLint, SyntaxOnly: *syntaxOnly}
+		if err := o.checkFiles(checker, *paths, logger); err != nil {
 			return err
 		}
-		if asJSON() {
-			err = printJSON(stdout, files)
-		} else {
-			err = printCheckedFiles(stdout, files)
+		if len(report.files) == 0 {
+			return errors.New("there is no prometheus.yml in this directory; name the file to check")
 		}
-		failed := slices.DeleteFunc(slices.Clone(files), func(f checkedFile) bool { return f.Error == "" })
-		if len(failed) > 0 {
-			return fmt.Errorf("%d of %s failed", len(failed), plural.Count(len(files), "file"))
-		}
-		return err
+		return report.finish(stdout, stderr)
 	}}
 }
 
-type checkedFile struct {
-	File   string `json:"file"`
-	Kind   string `json:"kind"`
-	Result string `json:"result"`
-	Error  string `json:"error"`
+func checkRulesCommand(stdout, stderr io.Writer) job {
+	app := kingpin.New("deucalion check rules", "Check files for rule_files, without contacting a server.")
+	paths := app.Arg("file", "Rule files. Default: standard input.").Strings()
+	features := app.Flag("enable-feature", "Comma separated features of the server, such as promql-experimental-functions.").Strings()
+	report := newCheckReport(app, "duplicate-rules")
+	return job{app: app, action: "checking the rules", exitCode: report.exitCode, work: func(ctx context.Context) (err error) {
+		cfg := server.Config{Logger: warningLogger(stderr)}
+		if cfg.Features, err = server.ParseFeatures(*features, cfg.Logger); err != nil {
+			return err
+		}
+		checker := server.FileChecker{Report: report.add, Lint: report.addLint}
+		if len(*paths) == 0 {
+			text, err := readStdin(ctx)
+			if err != nil {
+				return err
+			}
+			checker.CheckRules(cfg, "standard input", text)
+		}
+		for _, path := range *paths {
+			text, err := os.ReadFile(path)
+			if err != nil {
+				report.add("rules", path, err)
+				continue
+			}
+			checker.CheckRules(cfg, path, text)
+		}
+		return report.finish(stdout, stderr)
+	}}
 }
 
-// checkedFiles has one element for each file and kind, however often the file is referred to.
-type checkedFiles []checkedFile
+// readStdin reads in the background, because Ctrl-C only cancels ctx and would not end the read.
+func readStdin(ctx context.Context) ([]byte, error) {
+	var text bytes.Buffer
+	done := make(chan error, 1)
+	go func() {
+		_, err := text.ReadFrom(os.Stdin)
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return text.Bytes(), err
+	case <-ctx.Done():
+		return nil, errors.New("interrupted while reading standard input; name the files to check")
+	}
+}
 
-func (files *checkedFiles) add(kind, path string, err error) {
-	i := slices.IndexFunc(*files, func(f checkedFile) bool { return f.Kind == kind && f.File == path })
-	if i < 0 {
-		i, *files = len(*files), append(*files, checkedFile{File: path, Kind: kind, Result: "ok"})
-	}
-	if err == nil {
-		return
-	}
-	f, message := &(*files)[i], redact.Error(err).Error()
-	if kind == "configuration" && strings.Contains(message, "field groups not found") {
-		message += "\nthis looks like a rule file; check the configuration file that lists it in rule_files, " +
-			`or run "deucalion rules diff" on its directory`
-	}
-	if !strings.Contains(f.Error, message) {
-		f.Result, f.Error = "failed", strings.TrimSpace(f.Error+"\n"+message)
-	}
+func warningLogger(stderr io.Writer) *slog.Logger {
+	return slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 }
 
 // checkFiles checks the configuration files at paths, and the files that the flags name.
-func (o *options) checkFiles(paths []string, logger *slog.Logger) (files checkedFiles, err error) {
+func (o *options) checkFiles(checker server.FileChecker, paths []string, logger *slog.Logger) (err error) {
 	cfg := o.server
 	cfg.Logger = logger
 	if cfg.Features, err = server.ParseFeatures(o.featureList, logger); err != nil {
-		return nil, err
+		return err
 	}
 	cfg.File.Optional = len(paths) == 0 && !o.configFileSet
 	if len(paths) == 0 || o.configFileSet {
@@ -98,33 +112,13 @@ func (o *options) checkFiles(paths []string, logger *slog.Logger) (files checked
 	}
 	for _, path := range paths {
 		cfg.File.Path = path
-		server.CheckFiles(cfg, files.add)
+		checker.Check(cfg)
 	}
 	for kind, path := range map[string]string{"cluster key": o.access.keyFile, "cluster TLS": o.access.tlsConfig} {
 		if path != "" {
 			_, err := o.access.credentials(cmp.Or(cfg.Cluster.Node.NodeID, "check"))
-			files.add(kind, path, err)
+			checker.Report(kind, path, err)
 		}
 	}
-	if len(files) == 0 {
-		return nil, errors.New("there is no prometheus.yml in this directory; name the file to check")
-	}
-	return files, nil
-}
-
-func printCheckedFiles(w io.Writer, files checkedFiles) error {
-	t := newTable(w, "RESULT", "KIND", "FILE")
-	for _, f := range files {
-		t.row(f.Result, f.Kind, f.File)
-	}
-	err := t.flush()
-	for _, f := range files {
-		if f.Error != "" {
-			fmt.Fprintf(w, "\n%s:\n", printable(f.File))
-			for line := range strings.SplitSeq(f.Error, "\n") {
-				fmt.Fprintln(w, " ", printable(line))
-			}
-		}
-	}
-	return err
+	return nil
 }

@@ -52,6 +52,7 @@ func commands() command {
 		{"cardinality", "show the jobs, metrics and labels that fill the database", cardinalityCommand, nil},
 		{"check", "check the files of a node before it loads them", nil, []command{
 			{"config", "check prometheus.yml and all other files that a node reads", checkConfigCommand, nil},
+			{"rules", "check rule files", checkRulesCommand, nil},
 		}},
 		{"completion", "print a completion script for bash, zsh or fish", completionCommand, nil},
 		{"delete-series", "delete series, after showing the samples that match", deleteSeriesCommand, nil},

@@ -6,27 +6,20 @@
 package configcheck
 
 import (
-	"encoding/json"
 	"errors"
-	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"reflect"
-	"slices"
 	"strings"
 
 	"github.com/prometheus/prometheus/config"
-	"github.com/prometheus/prometheus/discovery/targetgroup"
-	"github.com/prometheus/prometheus/model/rulefmt"
 	"github.com/prometheus/prometheus/promql/parser"
 	"go.yaml.in/yaml/v2"
 
-	"github.com/deucaliondb/deucalion/internal/rulegroups"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
 	"github.com/deucaliondb/deucalion/internal/util/yamlfile"
 	"github.com/deucaliondb/deucalion/monitor/remotestore"
-	"github.com/deucaliondb/deucalion/storage"
 )
 
 // Checker passes the result for each file to Report.
@@ -34,18 +27,23 @@ type Checker struct {
 	Parser parser.Parser
 	Logger *slog.Logger
 	Report func(kind, path string, err error)
+	// Lint receives the likely mistakes that a node accepts, each with promtool's name for the check.
+	Lint func(check, kind, path, message string)
+	// SyntaxOnly leaves out the files that a configuration refers to.
+	SyntaxOnly bool
 }
 
 var escapeGlob = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
 
-// Check reports on the files that cfg refers to, and returns the errors in cfg's own HTTP clients.
+// Check reports on the files that cfg refers to, and returns the errors in cfg's own HTTP clients and
+// static targets.
 func (c Checker) Check(cfg *config.Config) error {
-	c.eachFile("rules", cfg.RuleFiles, true, func(path string, _ []byte) error {
-		groups, errs := rulefmt.ParseFile(path, false, cfg.GlobalConfig.MetricNameValidationScheme, c.Parser, c.Logger)
-		if len(errs) > 0 {
-			return errors.Join(errs...)
-		}
-		return rulegroups.CheckTemplateSizes(groups, storage.MaxLabelBytes)
+	targetsErr := errors.Join(c.scrapeTargets(cfg.ScrapeConfigs), c.alertmanagers(cfg.AlertingConfig.AlertmanagerConfigs))
+	if c.SyntaxOnly {
+		return targetsErr
+	}
+	c.eachFile("rules", cfg.RuleFiles, true, func(path string, text []byte) error {
+		return c.Rules(path, text, cfg.GlobalConfig.MetricNameValidationScheme)
 	})
 	c.eachFile("scrape configs", cfg.ScrapeConfigFiles, false, func(path string, _ []byte) error {
 		one := *cfg
@@ -54,9 +52,10 @@ func (c Checker) Check(cfg *config.Config) error {
 		if err != nil {
 			return ExplainDiscovery(err)
 		}
-		return c.walk(reflect.ValueOf(jobs[len(cfg.ScrapeConfigs):]), "scrape_configs")
+		jobs = jobs[len(cfg.ScrapeConfigs):]
+		return errors.Join(c.scrapeTargets(jobs), c.walk(reflect.ValueOf(jobs), "scrape_configs"))
 	})
-	return c.walk(reflect.ValueOf(cfg), "")
+	return errors.Join(targetsErr, c.walk(reflect.ValueOf(cfg), ""))
 }
 
 // eachFile checks the files that match patterns. A pattern without a match is a warning, unless
@@ -81,28 +80,6 @@ func (c Checker) eachFile(kind string, patterns []string, required bool, check f
 			c.Report(kind, path, err)
 		}
 	}
-}
-
-// checkTargets decodes a file as Prometheus's file discovery does, which exports no such function.
-func checkTargets(path string, text []byte) error {
-	unmarshal := yaml.UnmarshalStrict
-	if strings.EqualFold(filepath.Ext(path), ".json") {
-		unmarshal = json.Unmarshal
-	}
-	var groups []*targetgroup.Group
-	if err := unmarshal(text, &groups); err != nil {
-		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
-			if strings.HasPrefix(string(text), "\ufeff") {
-				return errors.New("JSON must not start with a byte order mark; save the file as UTF-8 without BOM")
-			}
-			return fmt.Errorf("line %d: %w", 1+strings.Count(string(text[:syntax.Offset]), "\n"), err)
-		}
-		return err
-	}
-	if i := slices.Index(groups, nil); i >= 0 {
-		return fmt.Errorf("target group %d is empty", i+1)
-	}
-	return nil
 }
 
 // RemoteStorage checks remote_write and remote_read as a node does. It leaves out the logins of cloud

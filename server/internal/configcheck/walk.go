@@ -48,9 +48,8 @@ func (c Checker) walk(v reflect.Value, key string) (err error) {
 }
 
 func (c Checker) walkStruct(v reflect.Value, key string) (err error) {
-	if sd, ok := v.Interface().(file.SDConfig); ok {
-		c.eachFile("targets", sd.Files, false, checkTargets)
-		return nil
+	if v.Type() == reflect.TypeFor[file.SDConfig]() {
+		return nil // Its "files" are patterns, which Checker.targets expands.
 	}
 	readable, inner := true, c
 	inner.Report = func(kind, path string, err error) {
