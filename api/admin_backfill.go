@@ -23,7 +23,6 @@ import (
 	"github.com/deucaliondb/deucalion/internal/backfill"
 	"github.com/deucaliondb/deucalion/internal/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/querystats"
-	"github.com/deucaliondb/deucalion/internal/rulegroups"
 )
 
 // backfillTimeout limits one slice of a backfill, which usually takes seconds.
@@ -42,6 +41,9 @@ func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminR
 	now, report := time.Now(), backfill.Report{}
 	if report.Start, report.End, err = backfillRange(r, now); err != nil {
 		return res, badData(err)
+	}
+	if err := checkBackfillSize(r.Form["rules"]); err != nil {
+		return res, err
 	}
 	importer, ok := a.cfg.Admin.Imports.(blockImporter)
 	if !ok {
@@ -62,31 +64,12 @@ func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminR
 	if err != nil {
 		return res, err
 	}
-	plan, err := backfill.NewPlan(groups, a.cfg.PrometheusConfig().GlobalConfig, a.cfg.Parser)
-	if err != nil {
-		return res, badData(err)
-	}
-	report.Fingerprint, report.Warnings = plan.Fingerprint(a.cfg.FSM.Settings().ClusterID), append([]string{}, plan.Warnings...)
-	report.Revision = fmt.Sprintf("%d-%.16s", a.cfg.FSM.LastDelete(), a.cfg.FSM.RetentionPolicy().Hash())
-	if err := a.limitToRetention(&report, importer.Retention(), now); err != nil {
-		return res, badData(err)
-	}
-	policy := a.cfg.FSM.RetentionState().Hiding().At(now.UnixMilli())
-	if err := plan.LimitToInput(&report, policy, a.cfg.LookbackDelta); err != nil {
-		return res, badData(err)
-	}
-	slice, err := plan.Evaluate(ctx, backfill.Options{
-		Engine: a.cfg.Usage.Engine(a.cfg.Engine), Budget: a.cfg.Budget, LookbackDelta: a.cfg.LookbackDelta, Now: now,
-		Queries: a.cfg.Queries, Caller: querystats.CallerOf(r), Memory: a.backfilled,
-		Source: a.cfg.Source, Stored: a.stored(), Cutoff: policy.Cutoff,
-	}, report.Start, report.End)
-	if errors.Is(err, backfill.ErrTooLarge) || errors.Is(err, context.Canceled) || errors.As(err, new(promql.ErrTooManySamples)) {
-		return res, apiError{error: err, code: http.StatusUnprocessableEntity}
-	}
+	slice, err := a.evaluateSlice(r.WithContext(ctx), groups, &report, importer.Retention(), now)
 	if err != nil {
 		return res, err
 	}
-	report.Next, report.Rules = slice.Next, slice.Rules
+	report.Next, report.Rules, report.State, report.Repair = slice.Next, slice.Rules, slice.State, slice.Repair
+	report.Warnings = append(report.Warnings, slice.Warnings...)
 	if slices.ContainsFunc(report.Rules, func(r backfill.RuleReport) bool { return r.Expired > 0 }) {
 		report.Warnings = append(report.Warnings, "left out samples that the retention policy expires; to keep them, change the policy and backfill again")
 	}
@@ -95,6 +78,41 @@ func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminR
 		report.Warnings = append(report.Warnings, fmt.Sprintf("node %s is down, and receives the samples when it returns", id))
 	}
 	return adminResult{data: report}, err
+}
+
+// evaluateSlice limits the report's time range to the retention, and evaluates its first slice.
+func (a admin) evaluateSlice(r *http.Request, groups backfillGroups, report *backfill.Report, local imports.Retention, now time.Time) (*backfill.Slice, error) {
+	plan, err := backfill.NewPlan(groups.selected, a.cfg.PrometheusConfig().GlobalConfig, a.cfg.Parser, slices.Concat(groups.unselected, groups.loaded)...)
+	if err != nil {
+		return nil, badData(err)
+	}
+	previous, err := plan.ParseState(r.FormValue("state"))
+	if err != nil {
+		return nil, badData(err)
+	}
+	report.Fingerprint, report.Warnings = plan.Fingerprint(a.cfg.FSM.Settings().ClusterID), append([]string{}, plan.Warnings...)
+	report.Revision = fmt.Sprintf("%d-%.16s", a.cfg.FSM.LastDelete(), a.cfg.FSM.RetentionPolicy().Hash())
+	retained, err := a.limitToRetention(report, local, now)
+	if err != nil {
+		return nil, badData(err)
+	}
+	policy := a.cfg.FSM.RetentionState().Hiding().At(now.UnixMilli())
+	if err := plan.LimitToInput(report, policy, a.cfg.LookbackDelta); err != nil {
+		return nil, badData(err)
+	}
+	slice, err := plan.Evaluate(r.Context(), backfill.Options{
+		Engine: a.cfg.Usage.Engine(a.cfg.Engine), Budget: a.cfg.Budget, LookbackDelta: a.cfg.LookbackDelta, Now: now,
+		Queries: a.cfg.Queries, Caller: querystats.CallerOf(r), Memory: a.backfilled, Previous: previous,
+		Source: a.cfg.Source, Stored: a.stored(), Cutoff: policy.Cutoff, Retained: retained, Oldest: a.cfg.Oldest(),
+	}, report.Start, report.End)
+	missing, lacksHistory := errors.AsType[*backfill.MissingHistoryError](err)
+	switch {
+	case lacksHistory:
+		return nil, badData(fmt.Errorf("%w; %s", missing, groups.howToAdd(missing.Groups)))
+	case errors.Is(err, backfill.ErrTooLarge), errors.Is(err, context.Canceled), errors.As(err, new(promql.ErrTooManySamples)):
+		return nil, apiError{error: err, code: http.StatusUnprocessableEntity}
+	}
+	return slice, err
 }
 
 // backfillRange returns the requested time range, without its part in the future.
@@ -131,56 +149,14 @@ func parsePastTime(name, s string, now time.Time) (time.Time, error) {
 	return now, fmt.Errorf("invalid %s %.100q: use an age such as 30d, a date such as 2026-01-31, RFC 3339 or Unix seconds", name, s)
 }
 
-// backfillGroups returns the selected groups of the request's rule files, or else of the cluster.
-func (a admin) backfillGroups(r *http.Request) (groups []rulegroups.Group, err error) {
-	id := rulegroups.ID{Namespace: r.FormValue("namespace"), Name: r.FormValue("group")}
-	files, names, where := r.Form["rules"], r.Form["filename"], "the rule files have"
-	for i, text := range files {
-		name := fmt.Sprintf("file %d", i+1)
-		if i < len(names) {
-			name = names[i]
-		}
-		_, parsed, err := rulegroups.ParseFile(name, []byte(text))
-		if err != nil {
-			problem, _, _ := strings.Cut(err.Error(), "; complete the file") // That remedy is for a sync.
-			return nil, badData(fmt.Errorf("%s: %s", name, problem))
-		}
-		groups = append(groups, parsed...)
-	}
-	if len(files) == 0 {
-		if id == (rulegroups.ID{}) {
-			return nil, badData(errors.New(`pass the text of a rule file in "rules", or select groups with "namespace" or "group"`))
-		}
-		if groups, err = rulegroups.List(a.cfg.FSM, id.Namespace); err != nil {
-			return nil, err
-		}
-		loaded, err := ruleGroups(a).fileGroups(r.Context(), id)
-		if err != nil {
-			return nil, err
-		}
-		groups, where = append(groups, loaded...), "the cluster has"
-	}
-	groups = slices.DeleteFunc(groups, func(g rulegroups.Group) bool { return !id.Selects(g.ID) })
-	if len(groups) > 0 {
-		return groups, nil
-	}
-	problem := where + " no rule group"
-	if id.Name != "" {
-		problem += fmt.Sprintf(" %q", id.Name)
-	}
-	if id.Namespace != "" {
-		problem += fmt.Sprintf(" in namespace %q", id.Namespace)
-	}
-	return nil, badData(errors.New(problem))
-}
-
-// limitToRetention moves the start of a backfill to the oldest time that the cluster keeps.
-func (a admin) limitToRetention(report *backfill.Report, local imports.Retention, now time.Time) error {
+// limitToRetention moves the start of a backfill to the oldest time that the cluster keeps, and
+// returns that time.
+func (a admin) limitToRetention(report *backfill.Report, local imports.Retention, now time.Time) (int64, error) {
 	oldest, settings := local.Cutoff, a.cfg.FSM.Settings()
 	if settings.Bucket {
 		kept := a.cfg.FSM.RetentionState().Hiding().Extend(settings.BucketRetention)
 		if kept == 0 {
-			return nil
+			return 0, nil
 		}
 		oldest = min(local.Agreed, now.Add(-kept).UnixMilli())
 	}
@@ -188,14 +164,14 @@ func (a admin) limitToRetention(report *backfill.Report, local imports.Retention
 	limit := time.UnixMilli(oldest).UTC().Format(time.RFC3339)
 	switch {
 	case report.End < oldest:
-		return fmt.Errorf("the time range is older than the retention, which reaches back to %s; %s", limit, remedy)
+		return 0, fmt.Errorf("the time range is older than the retention, which reaches back to %s; %s", limit, remedy)
 	case report.Start < oldest:
 		report.Start = oldest
 		report.Warnings = append(report.Warnings, fmt.Sprintf("skipped the time before %s, which is older than the retention; %s", limit, remedy))
 	case report.Start < local.Expected && !settings.Bucket:
 		report.Warnings = append(report.Warnings, "the retention is about to drop the start of the time range; "+remedy)
 	}
-	return nil
+	return oldest, nil
 }
 
 // importSlice writes the samples to a block and imports it. It returns the nodes that are down.

@@ -42,24 +42,24 @@ type ruleBackfill struct {
 }
 
 func rulesBackfillCommand(stdout, stderr io.Writer) job {
-	app := kingpin.New("deucalion rules backfill", "Compute the history of recording rules and import it. Existing samples are not overwritten. "+
+	app := kingpin.New("deucalion rules backfill", "Compute the history of recording rules and import it. Existing samples are not overwritten; if they differ, it prints the commands that repair them. "+
 		"After an interruption, repeat the command to resume. The server must run with --web.enable-admin-api.")
 	files := app.Arg("file", "Rule files or directories. Without any, --namespace and --group select from the stored groups and the cluster's rule_files.").ExistingFilesOrDirs()
-	start := app.Flag("start", "Start of the time range: an age such as 1y or 30d, a UTC date, RFC 3339 or Unix seconds.").Required().String()
-	end := app.Flag("end", "End of the time range, inclusive, in the same formats.").Default("now").String()
-	namespace := app.Flag("namespace", "Only backfill the groups of this namespace.").String()
-	group := app.Flag("group", "Only backfill the groups with this name.").String()
+	var start, end pastTime
+	app.Flag("start", "Start of the time range: "+pastTimeFormats+".").Required().SetValue(&start)
+	app.Flag("end", "End of the time range, inclusive, in the same formats.").Default("now").SetValue(&end)
+	namespaces := app.Flag("namespace", "Only backfill the groups of this namespace. Repeatable.").Strings()
+	groups := app.Flag("group", "Only backfill the groups with this name. Repeatable.").Strings()
 	node, asJSON := addNodeFlags(app), outputFlag(app)
 	app.Action(func(*kingpin.ParseContext) error {
-		if len(*files) == 0 && *namespace == "" && *group == "" {
+		if len(*files) == 0 && cmp.Or(*namespaces...) == "" && cmp.Or(*groups...) == "" {
 			return errors.New("name a rule file, or select groups of the cluster with --namespace or --group")
 		}
-		// The request keeps the text, because a repeated command must find its checkpoint.
-		return cmp.Or(new(pastTime).Set(*start), new(pastTime).Set(*end))
+		return nil
 	})
 	return job{app: app, node: node, action: "backfilling rules", work: func(ctx context.Context) error {
 		b := &ruleBackfill{node: node.URL, retrier: client.Retrier{Logger: commandLogger(stderr)}, stderr: stderr}
-		b.form = url.Values{"start": {*start}, "end": {*end}, "namespace": {*namespace}, "group": {*group}}
+		b.form = url.Values{"start": {start.param}, "end": {end.param}, "namespace": *namespaces, "group": *groups}
 		for _, file := range *files {
 			if err := b.addPath(file); err != nil {
 				return err
@@ -69,10 +69,12 @@ func rulesBackfillCommand(stdout, stderr io.Writer) job {
 		if len(*files) > 0 && !b.form.Has("rules") {
 			return errors.New("found no rule files in the given paths")
 		}
-		if err := b.run(ctx); err != nil {
+		if err := b.run(ctx, start.String(), end.String()); err != nil {
 			return err
 		}
-		return b.print(stdout, asJSON())
+		err := b.print(stdout, asJSON())
+		b.printRepair(node, *files)
+		return err
 	}}
 }
 
@@ -106,17 +108,20 @@ func (b *ruleBackfill) addPath(path string) error {
 	return nil
 }
 
-func (b *ruleBackfill) run(ctx context.Context) error {
+func (b *ruleBackfill) run(ctx context.Context, typedStart, typedEnd string) error {
 	if err := b.requestSlice(ctx); err != nil {
 		return err
 	}
-	checkpoint := newBackfillCheckpoint(b.total, b.form.Get("start"), b.form.Get("end"))
+	checkpoint := newBackfillCheckpoint(b.total, typedStart, typedEnd)
 	resumeAt := checkpoint.load()
 	for b.total.Next <= b.total.End {
 		// The checkpoint counts only once the earlier run's first samples are found, because older input
 		// may have been imported since.
 		written, existing := b.samples()
 		switch {
+		case b.total.Repair != nil:
+			// A resumed run has to find the differences again.
+			checkpoint.save(b.total.Repair.Start)
 		case written > 0 || resumeAt <= b.total.Next:
 			checkpoint.save(b.total.Next)
 		case existing > 0:
@@ -129,7 +134,11 @@ func (b *ruleBackfill) run(ctx context.Context) error {
 			if ctx.Err() != nil {
 				err = errors.New("interrupted")
 			}
-			return fmt.Errorf("%w; to resume, repeat the command or use --start=%s", err, formatTime(b.total.Next))
+			next := b.total.Next
+			if b.total.Repair != nil {
+				next = b.total.Repair.Start
+			}
+			return fmt.Errorf("%w; to resume, repeat the command or use --start=%s", err, formatTime(next))
 		}
 	}
 	checkpoint.remove()
@@ -148,9 +157,11 @@ func (b *ruleBackfill) requestSlice(ctx context.Context) error {
 	switch {
 	case err != nil:
 		return err
+	case slice.State == "" && max(len(b.form["group"]), len(b.form["namespace"])) > 1:
+		return errors.New("the node runs 0.5.0, and has used only the first --group and --namespace; repeat the command through an upgraded node")
 	case b.total.Rules == nil:
 		b.total = *slice
-		b.total.Warnings = []string{}
+		b.total.Warnings, b.total.State = []string{}, ""
 	case slice.Fingerprint != b.total.Fingerprint:
 		return errors.New("the rules have changed during the backfill, or differ between the nodes")
 	default:
@@ -159,6 +170,7 @@ func (b *ruleBackfill) requestSlice(ctx context.Context) error {
 			sum := &b.total.Rules[i]
 			sum.Written += r.Written
 			sum.Existing += r.Existing
+			sum.Differing += r.Differing
 			sum.Expired += r.Expired
 			sum.Failed += r.Failed
 			sum.Error = cmp.Or(sum.Error, r.Error)
@@ -166,6 +178,12 @@ func (b *ruleBackfill) requestSlice(ctx context.Context) error {
 	}
 	for _, w := range slice.Warnings {
 		b.warn(w)
+	}
+	if slice.State == "" {
+		b.warn("a node runs 0.5.0, which detects neither missing history nor samples that differ; repeat the command after the upgrade")
+	} else {
+		b.form.Set("state", slice.State)
+		b.total.Repair = slice.Repair
 	}
 	b.showProgress()
 	return nil
@@ -199,6 +217,9 @@ func (b *ruleBackfill) showProgress() {
 // print shows the totals. It returns an error if an evaluation has failed.
 func (b *ruleBackfill) print(w io.Writer, asJSON bool) (failure error) {
 	for _, r := range b.total.Rules {
+		if r.Differing > 0 {
+			b.warn(fmt.Sprintf("the results of rule %q differ from %s, which a backfill does not overwrite", r.Record, plural.Count(r.Differing, "existing sample")))
+		}
 		if r.Failed > 0 {
 			b.warn(fmt.Sprintf("rule %q first failed at %s", r.Record, r.Error))
 			failure = errors.New("some evaluations failed and left gaps; all other results were imported")

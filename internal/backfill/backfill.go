@@ -7,12 +7,17 @@
 // returns the start of the next slice. Samples are at multiples of their group's interval and only
 // fill gaps, so a slice can be repeated on any node, and the result does not depend on where the
 // slices end.
+//
+// A wrong sample is never overwritten. So a slice checks that the rules which it reads have history
+// (history.go), and compares its results with those of earlier backfills (compare.go, repair.go).
 package backfill
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -37,6 +42,10 @@ const (
 	targetShare = 1.0 / 3
 	// batchGrowth limits the length of a batch relative to the part of the slice before it.
 	batchGrowth = 16
+	// defaultLookback is the default of the query engine.
+	defaultLookback = 5 * time.Minute
+	// maxWarnings limits the warnings of a slice.
+	maxWarnings = 100
 )
 
 // Report is the response of the API. Times are in Unix milliseconds.
@@ -51,6 +60,10 @@ type Report struct {
 	Next     int64        `json:"next"`
 	Rules    []RuleReport `json:"rules"`
 	Warnings []string     `json:"warnings"`
+	// State is the parameter "state" for the next slice. Nodes up to 0.5.0 return none.
+	State string `json:"state,omitempty"`
+	// Repair covers this slice and, if the request had a state, the earlier ones.
+	Repair *Repair `json:"repair,omitempty"`
 }
 
 // RuleReport counts the results of one rule. Stale markers are not counted.
@@ -60,6 +73,7 @@ type RuleReport struct {
 	Record    string `json:"record"`
 	Written   int64  `json:"written"`
 	Existing  int64  `json:"existing"`        // Samples that were already recorded.
+	Differing int64  `json:"differing"`       // Samples of earlier backfills that differ from the results.
 	Expired   int64  `json:"expired"`         // Samples that the retention policy would remove.
 	Failed    int64  `json:"failed"`          // Evaluations that would also have failed live.
 	Error     string `json:"error,omitempty"` // The first failure.
@@ -75,7 +89,11 @@ type Options struct {
 	Source, Stored storage.Queryable
 	// Cutoff returns the time before which the samples of a series expire.
 	Cutoff func(labels.Labels) int64
-	Now    time.Time
+	// Retained is the oldest time that the cluster keeps, and Oldest that of its oldest sample.
+	Retained, Oldest int64
+	Now              time.Time
+	// Previous is the state after the previous slice, or nil for the first one.
+	Previous *State
 	// Queries, if not nil, lists the queries as those of Caller.
 	Queries *querystats.Recorder
 	Caller  querystats.Caller
@@ -85,7 +103,11 @@ type Options struct {
 type Slice struct {
 	Start, Next int64
 	Rules       []RuleReport
+	Warnings    []string
+	State       string
+	Repair      *Repair
 
+	state  State // Unlike State, it includes an incomplete batch.
 	opts   Options
 	states map[*rule]*ruleState
 	series map[string]map[string]*series // By metric name and labels.
@@ -97,17 +119,50 @@ type Slice struct {
 }
 
 // Evaluate evaluates the first slice of [start, end]. The caller must release o.Memory afterward.
-//
-// The cost of the rules is unknown, so it begins with a batch of one interval, and sizes each
-// further batch by the time and memory used so far.
 func (p *Plan) Evaluate(ctx context.Context, o Options, start, end int64) (*Slice, error) {
+	s := p.newSlice(o, start)
+	if o.Previous == nil {
+		for _, r := range p.rules {
+			if err := s.states[r].history.checkBeforeStart(ctx, span{start, end}); err != nil {
+				return nil, r.explain(start, err)
+			}
+		}
+	}
+	if err := s.evaluateBatches(ctx, p, end); err != nil {
+		return nil, err
+	}
+	for i, r := range p.rules {
+		if s.Rules[i].Written == 0 {
+			continue
+		}
+		if err := s.states[r].history.checkUnknown(ctx, span{start, s.Next - 1}); err != nil {
+			return nil, r.explain(start, err)
+		}
+	}
+	return s, nil
+}
+
+func (p *Plan) newSlice(o Options, start int64) *Slice {
+	o.LookbackDelta = cmp.Or(o.LookbackDelta, defaultLookback)
 	s := &Slice{Start: start, Next: start, opts: o, states: map[*rule]*ruleState{}, series: map[string]map[string]*series{}}
-	s.maxBytes = o.Memory.limit()
-	length := window
-	for _, r := range p.rules {
-		s.states[r] = &ruleState{rule: r, report: RuleReport{Namespace: r.group.Namespace, Group: r.group.Name, Record: r.name}}
-		length = min(length, r.interval)
+	s.maxBytes, s.state = o.Memory.limit(), p.stateAt(o.Previous, start)
+	for i, r := range p.rules {
+		s.states[r] = &ruleState{
+			rule: r, damage: &s.state.Damage[i],
+			report:  RuleReport{Namespace: r.group.Namespace, Group: r.group.Name, Record: r.name},
+			history: historyCheck{slice: s, plan: p, reader: r, checked: map[dependency]span{}, warned: map[*rule]bool{}},
+		}
 		s.delay = max(s.delay, min(r.interval, time.Minute.Milliseconds()))
+	}
+	return s
+}
+
+// evaluateBatches begins with a batch of one interval, because the cost of the rules is unknown. It
+// sizes each further batch by the time and memory used so far.
+func (s *Slice) evaluateBatches(ctx context.Context, p *Plan, end int64) error {
+	start, length := s.Start, window
+	for _, r := range p.rules {
+		length = min(length, r.interval)
 	}
 	began, limit := time.Now(), min(end+1, roundUp(start+1, window))
 	bounded, cancel := context.WithTimeout(ctx, maxTime)
@@ -120,9 +175,10 @@ func (p *Plan) Evaluate(ctx context.Context, o Options, start, end int64) (*Slic
 			if overran && s.Next > start && ctx.Err() == nil {
 				break
 			}
-			return nil, err
+			return err
 		}
-		s.Next, s.Rules = to, nil
+		s.Next, s.state.Next, s.Rules = to, to, nil
+		s.State, s.Repair = s.state.encode(), s.state.repair()
 		for _, r := range p.rules {
 			s.Rules = append(s.Rules, s.states[r].report)
 		}
@@ -133,7 +189,7 @@ func (p *Plan) Evaluate(ctx context.Context, o Options, start, end int64) (*Slic
 		}
 		length = 1 + int64(float64(to-start)*min(batchGrowth, (1-used)/used))
 	}
-	return s, nil
+	return nil
 }
 
 // evaluateBatch evaluates all rules in [s.Next, to).
@@ -151,7 +207,23 @@ func (s *Slice) evaluateBatch(ctx context.Context, p *Plan, to int64) error {
 			}
 		}
 	}
+	// This comes last, because a rule outside the backfill may read the new samples.
+	for _, r := range p.rules {
+		if err := s.states[r].history.checkBatch(ctx, span{s.Next, to - 1}); err != nil {
+			return r.explain(s.Next, err)
+		}
+	}
 	return nil
+}
+
+func (s *Slice) warn(format string, args ...any) {
+	text := fmt.Sprintf(format, args...)
+	if len(s.Warnings) >= maxWarnings {
+		text = "more rules depend on missing history; backfill fewer groups to see them"
+	}
+	if !slices.Contains(s.Warnings, text) {
+		s.Warnings = append(s.Warnings, text)
+	}
 }
 
 // earliest returns the rule of a stage whose turn it is, or nil at the end of the batch.

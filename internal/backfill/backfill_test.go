@@ -209,6 +209,7 @@ func TestEqualsLiveEvaluation(t *testing.T) {
 		again, err := p.Evaluate(t.Context(), o, 0, end)
 		require.NoError(t, err)
 		require.Empty(t, dump(t, again))
+		require.Nil(t, again.Repair)
 		var failed []string
 		for _, r := range again.Rules {
 			require.Positive(t, r.Existing, r.Record)

@@ -38,18 +38,28 @@ type rule struct {
 	group            rulegroups.ID
 	name             string
 	expr             parser.Expr
+	text             string        // The formatted expr.
 	labels           labels.Labels // Includes the name. An empty value removes a label.
 	interval, offset int64
 	limit            int
 
-	inputs []*rule // The rules whose results it may select.
+	reads      []*read
+	needsInput bool // It returns nothing where its selectors find no samples.
+	outside    bool // It is not part of the backfill.
+	linked     bool // The inputs of reads are known.
+	shared     bool // Another rule may record series that match its selector.
+
+	inputs []*rule // The rules of the backfill whose results it may select.
 	rank   int     // Orders the evaluations that are due at the same time.
 	// stepwise is set if a range query could return other values than live evaluation.
 	stepwise bool
+	// skipsIdle is set if looking for times without input is safe, and cheaper than evaluating them.
+	skipsIdle bool
 }
 
-// NewPlan validates the groups and orders their recording rules.
-func NewPlan(groups []rulegroups.Group, global config.GlobalConfig, parse parser.Parser) (*Plan, error) {
+// NewPlan validates the groups and orders their recording rules. The rules of the other
+// groups are not backfilled, but must have the history that the backfill reads.
+func NewPlan(groups []rulegroups.Group, global config.GlobalConfig, parse parser.Parser, others ...rulegroups.Group) (*Plan, error) {
 	p, alerts := &Plan{}, 0
 	for _, g := range groups {
 		if len(g.Rules) == 0 {
@@ -78,7 +88,7 @@ func NewPlan(groups []rulegroups.Group, global config.GlobalConfig, parse parser
 	case alerts > 0:
 		p.Warnings = append(p.Warnings, "skipped "+plural.Count(alerts, "alerting rule")+", because only recording rules can be backfilled")
 	}
-	p.findInputs()
+	p.findInputs(newCatalog(p.rules, others, global, parse))
 	p.rankRules()
 	p.formStages()
 	return p, nil
@@ -92,12 +102,14 @@ func newRule(g rulegroups.Group, in rulegroups.Rule, global config.GlobalConfig,
 	if expr.Type() != parser.ValueTypeVector && expr.Type() != parser.ValueTypeScalar {
 		return nil, fmt.Errorf("the expression returns a %s instead of an instant vector or a scalar", parser.DocumentedType(expr.Type()))
 	}
+	scratch, _ := parse.ParseExpr(in.Expr) // It has just been parsed.
 	pairs := []string{model.MetricNameLabel, in.Record}
 	for name, value := range in.Labels {
 		pairs = append(pairs, name, value)
 	}
 	return &rule{
 		group: g.ID, name: in.Record, expr: expr, labels: labels.FromStrings(pairs...), limit: g.Limit,
+		text: expr.String(), reads: findReads(scratch), needsInput: needsInput(expr),
 		interval: time.Duration(cmp.Or(g.Interval, global.EvaluationInterval)).Milliseconds(),
 		offset:   time.Duration(*cmp.Or(g.QueryOffset, &global.RuleQueryOffset)).Milliseconds(),
 	}, nil
@@ -107,13 +119,14 @@ func newRule(g rulegroups.Group, in rulegroups.Rule, global config.GlobalConfig,
 func (p *Plan) Fingerprint(clusterID string) string {
 	h := sha256.New()
 	for _, r := range p.rules {
-		fmt.Fprintln(h, clusterID, r.group.Name, r.labels, r.expr, r.interval, r.offset, r.limit)
+		fmt.Fprintln(h, clusterID, r.group.Name, r.labels, r.text, r.interval, r.offset, r.limit)
 	}
 	return fmt.Sprintf("%.16x", h.Sum(nil))
 }
 
-func (p *Plan) findInputs() {
+func (p *Plan) findInputs(known *catalog) {
 	for _, r := range p.rules {
+		known.link(r)
 		selectors := parser.ExtractSelectors(r.expr)
 		for _, other := range p.rules {
 			if slices.ContainsFunc(selectors, other.mayMatch) {
@@ -129,8 +142,10 @@ func (r *rule) mayMatch(selector []*labels.Matcher) bool {
 }
 
 // selector returns the matchers that all results of r satisfy.
-func (r *rule) selector() (matchers []*labels.Matcher) {
-	r.labels.Range(func(l labels.Label) {
+func (r *rule) selector() []*labels.Matcher { return equalMatchers(r.labels) }
+
+func equalMatchers(ls labels.Labels) (matchers []*labels.Matcher) {
+	ls.Range(func(l labels.Label) {
 		matchers = append(matchers, labels.MustNewMatcher(labels.MatchEqual, l.Name, l.Value))
 	})
 	return matchers
@@ -201,6 +216,8 @@ func (p *Plan) addStage(stage []*rule) {
 	for _, r := range stage {
 		lags := slices.ContainsFunc(r.inputs, func(input *rule) bool { return r.lag(input) > 0 })
 		r.stepwise = len(stage) > 1 || lags || needsInstantQueries(r.expr)
+		// The other rules of a stage could add input to a time that has been searched.
+		r.skipsIdle = r.stepwise && r.needsInput && len(stage) == 1
 	}
 	p.stages = append(p.stages, stage)
 }

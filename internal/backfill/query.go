@@ -32,8 +32,13 @@ type sample struct {
 }
 
 // query returns the results of consecutive evaluations of r.
-func (s *Slice) query(ctx context.Context, r *rule, from, steps int64) (_ [][]sample, err error) {
-	text, data := r.expr.String(), ruleView{s, r, from}
+func (s *Slice) query(ctx context.Context, r *rule, from, steps int64) ([][]sample, error) {
+	return s.queryInto(ctx, s, r, from, steps)
+}
+
+// queryInto is like query, but adds the series of the results to another slice.
+func (s *Slice) queryInto(ctx context.Context, into *Slice, r *rule, from, steps int64) (_ [][]sample, err error) {
+	text, data := r.text, ruleView{s, r, from}
 	// Without a read of its own, the query would have the priority of live rules.
 	ctx, read := s.opts.Budget.Begin(ctx, Path, text)
 	defer read.End()
@@ -55,7 +60,7 @@ func (s *Slice) query(ctx context.Context, r *rule, from, steps int64) (_ [][]sa
 	if err := cmp.Or(read.Err(), ctx.Err(), classify(result)); err != nil {
 		return nil, err
 	}
-	return s.splitSteps(r, asMatrix(result.Value), from, steps)
+	return into.splitSteps(r, asMatrix(result.Value), from, steps)
 }
 
 // classify returns the error of a result. A warning of the storage counts as one, because a wrong

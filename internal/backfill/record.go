@@ -10,6 +10,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/storage"
@@ -30,17 +31,31 @@ type ruleState struct {
 	report    RuleReport
 	next, end int64 // The rest of the batch is [next, end).
 	steps     int64 // The number of evaluations to attempt in the next query.
-	// stored has the stored samples in and shortly before the batch, by labels. Only their times
-	// and staleness are valid.
-	stored map[string]points
+	// stored has the stored samples in and shortly before the batch, by labels.
+	stored map[string]storedSeries
 	// previous has the series of the last successful evaluation. It is nil before the first batch.
 	previous map[*series]bool
+	ended    []*series // The series that the last successful evaluation has marked stale.
+	// The evaluations before idleUntil need no query. findIdle does nothing before idleCheckAt.
+	idleUntil, idleCheckAt int64
+	noInputUntil           int64 // Caches the result of hasInput.
+
+	history historyCheck
+	damage  *damage
 }
+
+type storedSeries struct {
+	labels labels.Labels
+	points points // The values are digests.
+}
+
+// settled returns the time from which the input or the live results of r may still be in flight.
+func (s *Slice) settled(r *rule) int64 { return s.opts.Now.UnixMilli() - r.offset - s.delay }
 
 // beginBatch prepares r for the evaluations in [s.Next, to).
 func (s *Slice) beginBatch(ctx context.Context, r *ruleState, to int64) error {
-	settled := s.opts.Now.UnixMilli() - r.offset - s.delay
-	r.next, r.end, r.steps, r.stored = roundUp(s.Next, r.interval), min(to, settled), maxSteps, map[string]points{}
+	r.next, r.end, r.steps, r.stored = roundUp(s.Next, r.interval), min(to, s.settled(r.rule)), maxSteps, map[string]storedSeries{}
+	r.idleCheckAt = r.next
 	if r.next >= r.end {
 		return nil
 	}
@@ -82,18 +97,12 @@ func (s *Slice) loadStored(ctx context.Context, r *ruleState, from int64) error 
 		var stored points
 		it = set.At().Iterator(it)
 		for typ := it.Seek(from); typ != chunkenc.ValNone && it.AtT() < r.end; typ = it.Next() {
-			p := point{t: it.AtT()}
-			if typ == chunkenc.ValFloat {
-				_, p.f = it.At()
-			} else {
-				_, h := it.AtFloatHistogram(nil)
-				p.f = h.Sum
-			}
-			stored = append(stored, p)
+			stored = append(stored, storedPoint(it, typ))
 		}
-		key := string(set.At().Labels().Bytes(nil))
-		r.stored[key] = stored
-		s.storedBytes += int64(len(key) + pointBytes*(2+cap(stored)))
+		ls := set.At().Labels().Copy()
+		key := string(ls.Bytes(nil))
+		r.stored[key] = storedSeries{ls, stored}
+		s.storedBytes += int64(2*len(key) + pointBytes*(3+cap(stored)))
 		if err := errors.Join(it.Err(), s.reserve(0)); err != nil {
 			return err
 		}
@@ -104,6 +113,9 @@ func (s *Slice) loadStored(ctx context.Context, r *ruleState, from int64) error 
 // advance runs the next query of r. It halves a range that fails, until the range fits in memory or
 // is the single evaluation that fails.
 func (s *Slice) advance(ctx context.Context, r *ruleState) error {
+	if r.next < r.idleUntil {
+		return s.finishStep(ctx, r, nil)
+	}
 	steps := min(r.steps, maxSteps, (r.end-1-r.next)/r.interval+1)
 	if r.stepwise {
 		steps = 1
@@ -113,22 +125,39 @@ func (s *Slice) advance(ctx context.Context, r *ruleState) error {
 	switch {
 	case err == nil:
 		for _, result := range results {
-			paused, err := s.pausedSeries(ctx, r, result)
-			if err != nil {
+			if err := s.finishStep(ctx, r, result); err != nil {
 				return err
 			}
-			s.record(r, result, paused)
-			r.next += r.interval
 		}
 		r.steps = steps + 1 + steps/4
+		if len(results[steps-1]) == 0 {
+			return s.findIdle(ctx, r)
+		}
 	case steps > 1 && (failed || exceedsQueryLimit(err)):
 		r.steps = steps / 2
 	case failed:
 		r.fail(err)
+		s.skipComparison(r)
 		r.next += r.interval
 	default:
 		return err
 	}
+	return nil
+}
+
+// finishStep processes the result of the evaluation at r.next, and moves on to the next one.
+func (s *Slice) finishStep(ctx context.Context, r *ruleState, result []sample) error {
+	paused, err := s.pausedSeries(ctx, r, result)
+	if err != nil {
+		return err
+	}
+	if err := s.record(r, result, paused); err != nil {
+		r.fail(err)
+		s.skipComparison(r)
+	} else if err := s.compare(ctx, r, result); err != nil {
+		return err
+	}
+	r.next += r.interval
 	return nil
 }
 
@@ -188,12 +217,12 @@ func (s *Slice) pausedSeries(ctx context.Context, r *ruleState, result []sample)
 	return paused, nil
 }
 
-// record adds the result of the evaluation at r.next, like rules.Group.Eval.
-func (s *Slice) record(r *ruleState, result []sample, paused map[*series]bool) {
+// record adds the result of the evaluation at r.next, like rules.Group.Eval. It returns the error
+// with which that evaluation would have failed.
+func (s *Slice) record(r *ruleState, result []sample, paused map[*series]bool) error {
 	returned, err := r.check(result)
 	if err != nil {
-		r.fail(err)
-		return
+		return err
 	}
 	t := r.next
 	var invalid error
@@ -211,9 +240,7 @@ func (s *Slice) record(r *ruleState, result []sample, paused map[*series]bool) {
 			s.add(x.series, x.point)
 		}
 	}
-	if invalid != nil {
-		r.fail(invalid)
-	}
+	r.ended = nil
 	for ended := range r.previous {
 		if returned[ended] {
 			continue
@@ -222,14 +249,16 @@ func (s *Slice) record(r *ruleState, result []sample, paused map[*series]bool) {
 		backfilled := last.t != noTime && last.t%r.interval == 0 // Live evaluation ends its own series.
 		if backfilled && last.t < t && !value.IsStaleNaN(last.f) {
 			s.add(ended, point{t: t, f: math.Float64frombits(value.StaleNaN)})
+			r.ended = append(r.ended, ended)
 		}
 	}
 	r.previous = returned
+	return invalid
 }
 
 // latest returns the newest stored or new sample of a series up to r.next.
 func (r *ruleState) latest(of *series) point {
-	stored, added := r.stored[of.key].until(r.next).last(), of.points.until(r.next).last()
+	stored, added := r.stored[of.key].points.until(r.next).last(), of.points.until(r.next).last()
 	if added.t > stored.t {
 		return added
 	}

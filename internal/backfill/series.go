@@ -112,11 +112,15 @@ func (q sliceQuerier) Select(_ context.Context, _ bool, _ *storage.SelectHints, 
 	return serieslist.New(list, storage.EmptySeriesSet())
 }
 
+func excludesMetric(ms []*labels.Matcher, name string) bool {
+	return slices.ContainsFunc(ms, func(m *labels.Matcher) bool { return m.Name == model.MetricNameLabel && !m.Matches(name) })
+}
+
 // selectNew returns the chosen points of the matching series, sorted by labels.
 func (s *Slice) selectNew(ms []*labels.Matcher, choose func(*series) points) []storage.Series {
 	var list []storage.Series
 	for name, metric := range s.series {
-		if slices.ContainsFunc(ms, func(m *labels.Matcher) bool { return m.Name == model.MetricNameLabel && !m.Matches(name) }) {
+		if excludesMetric(ms, name) {
 			continue
 		}
 		for _, x := range metric {

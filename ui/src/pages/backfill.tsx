@@ -4,9 +4,10 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { Failure, useRequest } from '../admin/request';
 import { call, isAbort, type Params } from '../api';
-import { type Column, Notice, RequestStatus, Table, Time } from '../components';
+import { type Column, Copy, Notice, RequestStatus, Table, Time } from '../components';
 import * as f from '../format';
 import { useData } from '../hooks';
+import { base } from '../router';
 import type { RuleGroup } from '../types';
 
 interface RuleReport {
@@ -14,9 +15,18 @@ interface RuleReport {
   record: string;
   written: number;
   existing: number;
+  differing: number;
   expired: number;
   failed: number;
   error?: string;
+}
+
+/** The commands that delete the existing samples which differ, and the start of the backfill that replaces them. */
+interface Repair {
+  deletes: string[];
+  surplus: string[];
+  start: number;
+  partial: boolean;
 }
 
 /** The response for one slice of the time range, or the sum of several. */
@@ -27,6 +37,8 @@ interface Report {
   next: number;
   rules: RuleReport[];
   warnings: string[];
+  state?: string;
+  repair?: Repair;
 }
 
 const isDone = (r: Report) => r.next > r.end;
@@ -35,7 +47,7 @@ function add(total: Report, slice: Report): Report {
   if (slice.fingerprint !== total.fingerprint) throw new Error('The rules have changed during the backfill, or differ between the nodes.');
   const rules = total.rules.map((r, i) => {
     const sum = { ...r, error: r.error ?? slice.rules[i].error };
-    for (const count of ['written', 'existing', 'expired', 'failed'] as const) sum[count] += slice.rules[i][count];
+    for (const count of ['written', 'existing', 'differing', 'expired', 'failed'] as const) sum[count] += slice.rules[i][count];
     return sum;
   });
   return { ...slice, start: total.start, rules, warnings: [...new Set([...total.warnings, ...slice.warnings])] };
@@ -54,14 +66,16 @@ function useBackfill() {
       const options = { method: 'POST', timeout: 11 * 60_000, retryFor: 60_000, idempotent: true, signal: running.current.signal } as const;
       setJob({ params, total });
       while (!total || !isDone(total)) {
-        const rest: Params = total ? { start: total.next / 1000, end: total.end / 1000 } : {};
+        const rest: Params = total ? { start: total.next / 1000, end: total.end / 1000, state: total.state } : {};
         const { data } = await call<Report>('/admin/rules/backfill', { ...params, ...rest }, options);
+        if (!data.state) throw new Error('A node runs 0.5.0, which does not check the results. Continue through an upgraded node.');
         total = total ? add(total, data) : data;
         setJob({ params, total });
       }
     });
   const resume = job?.total && !isDone(job.total) && !request.busy ? () => run(job.params, job.total) : undefined;
-  return { total: job?.total, busy: request.busy, error: isAbort(request.error) ? undefined : request.error, run, stop, resume };
+  const repeat = (start: number, end: number) => run({ ...job?.params, start: start / 1000, end: end / 1000 });
+  return { total: job?.total, busy: request.busy, error: isAbort(request.error) ? undefined : request.error, run, stop, resume, repeat };
 }
 
 const example = `groups:
@@ -70,17 +84,19 @@ const example = `groups:
   - record: job:http_requests:rate5m
     expr: sum by (job) (rate(http_requests_total[5m]))`;
 
+const groupID = (g: RuleGroup) => JSON.stringify({ namespace: g.file, name: g.name });
+
 export default function BackfillPage() {
   const features = useData<Record<string, Record<string, boolean>>>('/features');
   const loaded = useData<{ groups: RuleGroup[] }>('/rules', { type: 'record' });
   const groups = loaded.data?.groups ?? [];
-  const [source, setSource] = useState('');
+  const [ids, setIDs] = useState<string[]>([]);
   const backfill = useBackfill();
   const enabled = features.data?.api?.admin;
   const submit = (e: Event) => {
     e.preventDefault();
     const form = new FormData(e.currentTarget as HTMLFormElement);
-    const rules: Params = source ? JSON.parse(source) : { rules: String(form.get('rules')), filename: 'Rule file' };
+    const rules: Params = ids.length ? { id: ids } : { rules: String(form.get('rules')), filename: 'Rule file' };
     void backfill.run({ ...rules, start: String(form.get('start')).trim(), end: String(form.get('end')).trim() });
   };
   return (
@@ -96,17 +112,19 @@ export default function BackfillPage() {
         </header>
         <fieldset class="body column" disabled={!enabled}>
           <label class="labelled">
-            Rule group
-            <select value={source} onChange={(e) => setSource(e.currentTarget.value)}>
-              <option value="">Paste a rule file</option>
+            Rule groups (hold Ctrl or ⌘ to select several)
+            <select multiple size={Math.min(groups.length + 1, 8)} onChange={(e) => setIDs(Array.from(e.currentTarget.selectedOptions, (o) => o.value).filter(Boolean))}>
+              <option value="" selected={!ids.length}>
+                Paste a rule file
+              </option>
               {groups.map((g, i) => (
-                <option key={i} value={JSON.stringify({ namespace: g.file, group: g.name })}>
+                <option key={i} value={groupID(g)} selected={ids.includes(groupID(g))}>
                   {g.name} ({g.file})
                 </option>
               ))}
             </select>
           </label>
-          {!source && (
+          {!ids.length && (
             <label class="labelled">
               Rule file
               <textarea name="rules" class="mono" rows={7} required spellcheck={false} placeholder={example} />
@@ -137,6 +155,7 @@ export default function BackfillPage() {
       </form>
       <Failure title="The backfill failed" error={backfill.error} />
       {backfill.total && <Progress of={backfill.total} busy={backfill.busy} />}
+      {backfill.total && isDone(backfill.total) && <RepairSteps of={backfill.total} repeat={backfill.repeat} />}
     </>
   );
 }
@@ -154,12 +173,13 @@ const columns: Column<RuleReport>[] = [
   },
   { name: 'Samples written', right: true, cell: (r) => f.count(r.written) },
   { name: 'Existing', right: true, cell: (r) => f.count(r.existing) },
+  { name: 'Differing', right: true, cell: (r) => f.count(r.differing) },
   { name: 'Expired', right: true, cell: (r) => f.count(r.expired) },
   { name: 'Failed evaluations', right: true, cell: (r) => f.count(r.failed) },
 ];
 
 function Progress({ of, busy }: { of: Report; busy?: boolean }) {
-  const outcome = of.rules.some((r) => r.failed) ? 'Finished with gaps' : 'Finished';
+  const outcome = of.rules.some((r) => r.failed) ? 'Finished with gaps' : of.repair ? 'Finished, but existing samples differ' : 'Finished';
   const empty = isDone(of) && of.rules.some((r) => r.written + r.existing + r.expired + r.failed === 0);
   return (
     <section class="card" aria-label="Progress">
@@ -180,5 +200,50 @@ function Progress({ of, busy }: { of: Report; busy?: boolean }) {
       </div>
       <Table label="Results by rule" columns={columns} rows={of.rules} id={(_, i) => i} />
     </section>
+  );
+}
+
+function RepairSteps({ of: { repair, end }, repeat }: { of: Report; repeat: (start: number, end: number) => void }) {
+  if (!repair) return null;
+  return (
+    <section class="card" aria-label="Repair">
+      <header>
+        <h2>Repair the existing samples</h2>
+      </header>
+      <div class="body column">
+        <Commands of={repair.deletes}>
+          Delete the samples that differ, and those computed from them. Live results are not selected. Do not do this if part of their input has expired or was deleted, because the
+          existing samples may then be the right ones.
+        </Commands>
+        <Commands of={repair.surplus}>
+          The rules no longer return some backfilled series. Keep them if another rule recorded them, or if their input is gone. If they are from an earlier expression, delete them.
+        </Commands>
+        <div class="row">
+          <button type="button" class="btn" onClick={() => repeat(repair.start, end)}>
+            Backfill the deleted range
+          </button>
+          <span class="dim">
+            It starts at <Time at={repair.start} />. {repair.partial && 'It then lists further deletes. '}Afterward, backfill any other rules that read these.
+          </span>
+        </div>
+      </div>
+    </section>
+  );
+}
+
+function Commands({ of, children }: { of: string[]; children: string }) {
+  if (!of.length) return null;
+  const url = base.origin + base.pathname.replaceAll("'", '%27');
+  const commands = of.map((command) => `${command} --url='${url}'`);
+  return (
+    <>
+      <Notice tone="warn">{children}</Notice>
+      {commands.map((command) => (
+        <div key={command}>
+          <pre class="code wrap">{command}</pre>
+          <Copy text={command} />
+        </div>
+      ))}
+    </>
   );
 }

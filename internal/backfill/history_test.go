@@ -1,0 +1,102 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package backfill
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/promql/promqltest"
+	"github.com/stretchr/testify/require"
+)
+
+const loadedRules = `groups:
+- {name: a, rules: [{record: 'a:x', expr: x}]}
+- {name: b, rules: [{record: 'b:x', expr: 'a:x'}]}
+- name: c
+  rules:
+  - {record: never, expr: x > 5}
+  - {record: complete, expr: 'a:x'}
+  - {record: hole, expr: x}
+  - {record: recent, expr: x}
+  - {record: shared, expr: x}
+  - {record: shared, expr: sum(x)}
+  - {record: ping, expr: 'max_over_time(pong[10m])'}
+  - {record: pong, expr: 'max_over_time(ping[10m])'}
+`
+
+func TestChecksHistoryOfLoadedRules(t *testing.T) {
+	o := newOptions(t, promqltest.LoadedStorage(t, `load 1m
+		x{i="a"} 1x200
+		complete{i="a"} 1x200
+		shared{i="a"} 1x200
+		hole{i="a"} 1x150 _x10 1x40
+		recent{i="a"} _x100 1x100
+	`), 1e6)
+	_, loaded := newPlan(t, loadedRules)
+	for expr, want := range map[string]struct{ lacking, groups, warning string }{
+		`a:x or vector(0)`:            {lacking: "a:x", groups: "a"},
+		`b:x or vector(0)`:            {lacking: "a:x", groups: "ab"},
+		`sum({__name__=~"b:.+"})`:     {lacking: "a:x", groups: "ab"},
+		`count({i="a"})`:              {lacking: "a:x", groups: "a"},
+		`a:x offset 90m`:              {lacking: "a:x", groups: "a"},
+		`hole`:                        {lacking: "hole", groups: "c"},
+		`sum(shared)`:                 {lacking: "shared", groups: "c"},
+		`a:x{i="other"}`:              {},
+		`shared{i="a"}`:               {},
+		`never or ping or vector(0)`:  {},
+		`avg_over_time(complete[1d])`: {},
+		`recent`:                      {},
+		`recent offset 30m`:           {warning: "--start=1970-01-01T01:10:00Z"},
+		`other:x or vector(0)`:        {warning: `"other:x" had no samples`},
+	} {
+		_, groups := newPlan(t, fmt.Sprintf("groups: [{name: g, rules: [{record: r, expr: %q}]}]", expr))
+		p, err := NewPlan(groups, config.DefaultGlobalConfig, testParser, loaded...)
+		require.NoError(t, err)
+		s, err := p.Evaluate(t.Context(), o, 100*minute, 200*minute)
+		if want.lacking == "" {
+			require.NoError(t, err, expr)
+			require.Equal(t, want.warning == "", len(s.Warnings) == 0, "%s: %s", expr, s.Warnings)
+			require.Contains(t, fmt.Sprint(s.Warnings), want.warning, expr)
+			continue
+		}
+		missing, ok := errors.AsType[*MissingHistoryError](err)
+		require.True(t, ok, "%s: %v", expr, err)
+		require.Equal(t, want.lacking, missing.input.name, expr)
+		var names []string
+		for _, id := range missing.Groups {
+			names = append(names, id.Name)
+		}
+		require.Equal(t, want.groups, strings.Join(names, ""), expr)
+	}
+}
+
+func TestWarnsAboutHistoryBeforeStart(t *testing.T) {
+	o := newOptions(t, promqltest.LoadedStorage(t, "load 1m\n x _x10 1x200"), 1e6)
+	for expr, start := range map[string]int64{
+		`a`:                        0,
+		`a @ end()`:                0,
+		`avg_over_time(x[1h]) + b`: 0,
+		`avg_over_time(a[30d])`:    10,
+		`avg_over_time(b[30m])`:    71,
+		`a offset 20m`:             80,
+		`a @ 1800`:                 30,
+		`max_over_time(rate(a[5m])[20m:1m] offset 10m)`: 66,
+	} {
+		p, _ := newPlan(t, fmt.Sprintf("groups: [{name: g, rules: [{record: a, expr: x}, {record: b, expr: a}, {record: r, expr: %q}]}]", expr))
+		s, err := p.Evaluate(t.Context(), o, 100*minute-1, 110*minute)
+		require.NoError(t, err)
+		if start == 0 {
+			require.Empty(t, s.Warnings, expr)
+			continue
+		}
+		require.Contains(t, fmt.Sprint(s.Warnings), "--start="+formatTime(start*minute), expr)
+		s, err = p.Evaluate(t.Context(), o, 10*minute, 110*minute)
+		require.NoError(t, err)
+		require.Empty(t, s.Warnings, expr)
+	}
+}
