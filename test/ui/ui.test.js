@@ -390,6 +390,82 @@ test('the metric usage page finds an unused metric and offers its drop rule as t
   await close(page);
 });
 
+/** Adds series to the app's metrics for the duration of a test, and waits for the first of them. */
+async function expose(t, ...lines) {
+  const earlier = cluster.moreMetrics;
+  t.after(() => (cluster.moreMetrics = earlier));
+  cluster.moreMetrics += `${lines.join('\n')}\n`;
+  const name = /\w+/.exec(lines[0])[0];
+  await until(`${name} is stored`, async () => (await cluster.api(follower, `/status/metric_names_stats?match_pattern=${name}`)).records.length);
+}
+
+test('browsing leaves a metric unused, and querying it does not', async (t) => {
+  await expose(t, 'browsed{shelf="upper"} 1');
+  const lastUse = async () => (await cluster.api(follower, '/status/metric_names_stats?match_pattern=browsed')).records[0].lastQueryRequestTimestamp;
+  const page = await open('tsdb-status');
+  await page.getByLabel('Show top').selectOption('1000');
+  await page.getByRole('link', { name: 'job=app', exact: true }).click();
+  await page.getByRole('region', { name: 'Metrics' }).getByRole('link', { name: 'app_requests_total' }).waitFor();
+
+  await page.goto(`${follower.url}/${query({ expr: 'count({job="app"})', tab: 'explain' })}`);
+  await page.getByRole('list', { name: 'Query tree' }).getByRole('button', { name: /job="app"/ }).click();
+  await page.getByRole('cell', { name: 'shelf' }).waitFor();
+
+  await page.goto(`${follower.url}/query`);
+  await page.locator('.cm-content').pressSequentially('browsed{she');
+  await page.getByRole('option', { name: 'shelf' }).waitFor();
+  await page.keyboard.type('lf="up');
+  await page.getByRole('option', { name: 'upper' }).waitFor();
+
+  await Promise.all([page.waitForResponse('**/query_range'), page.goto(`${follower.url}/explore?metric=browsed`)]);
+  await page.getByText('shelf', { exact: true }).waitFor();
+  await until('the usage is known', async () => (await lastUse()) !== null);
+  assert.equal(await lastUse(), 0);
+  await page.getByRole('link', { name: 'Open in Query page' }).click();
+  await until('the metric is used', lastUse);
+  await close(page);
+});
+
+test('a series is shown as a selector that finds it', async (t) => {
+  const odd = String.raw`{"odd.name","a.b"="C:\\dir",c="1",v="a\"b,c\n  d"} 1`;
+  await expose(t, odd, 'nan{c="2",v="\u202e\ufffd"} 1');
+  const page = await open(query({ expr: '{__name__=~"odd.name|nan"}', tab: 'table' }));
+  const shown = page.getByRole('region', { name: 'Result' }).locator('.series');
+  await shown.nth(1).waitFor();
+  for (const text of await shown.allInnerTexts()) {
+    assert.equal((await cluster.api(follower, `/query?query=${encodeURIComponent(text)}`))?.result.length, 1, text);
+  }
+  await close(page);
+});
+
+test('a new rule shows escaped labels, and that it has never run', async () => {
+  const never = { lastEvaluation: '0001-01-01T00:00:00Z', evaluationTime: 0 };
+  const rule = { ...never, type: 'recording', name: 'fresh', query: 'up', health: 'unknown', labels: { 'a.b': 'C:\\dir"' } };
+  const groups = [{ ...never, name: 'g', file: 'f', interval: 60, rules: [rule] }];
+  const page = await open('about:blank');
+  await page.route('**/api/v1/rules', (route) => route.fulfill({ json: { status: 'success', data: { groups } } }));
+  const escaped = String.raw`"a.b"="C:\\dir\""`;
+  for (const search of [escaped, 'C:\\dir']) {
+    await page.goto(`${follower.url}/rules?${new URLSearchParams({ search })}`);
+    await page.getByText('fresh').click();
+    assert.equal(await page.locator('.label').innerText(), escaped);
+  }
+  await page.getByText('last run never').waitFor();
+  assert.doesNotMatch(await page.locator('main').innerText(), /\bago\b/);
+  await close(page);
+});
+
+test('a phone shows legend values on one line, and all figures of top queries', async () => {
+  const expr = String.raw`label_replace(vector(-0.001234), "v", "C:\\dir", "", "")`;
+  const page = await open(query({ expr, tab: 'graph' }), { viewport: { width: 390, height: 844 } });
+  const cells = page.locator('button.entry > span');
+  assert.equal(await cells.nth(0).innerText(), String.raw`v="C:\\dir"`);
+  assert.ok((await cells.nth(1).boundingBox()).height < 30, 'the value wraps');
+  await page.goto(`${follower.url}/queries`);
+  assert.equal(await page.getByRole('region', { name: 'Top queries' }).evaluate((e) => e.scrollWidth - e.clientWidth), 0);
+  await close(page);
+});
+
 test('the TSDB status page works before the first sample', async () => {
   const page = await open('tsdb-status');
   await page.route('**/api/v1/status/tsdb?*', async (route) => {

@@ -32,25 +32,32 @@ export function Notice({ tone, title, children }: { tone: Tone; title?: Componen
 }
 
 /**
- * Shows a timestamp in the selected time zone. With ago, it shows the elapsed time instead, and the
- * timestamp as a tooltip.
+ * Shows a timestamp in the selected time zone. With elapsed, it shows "5s" instead, and with ago
+ * "5s ago". The timestamp is then a tooltip.
  */
-export function Time({ at, ago }: { at: number | string | undefined; ago?: boolean }) {
+export function Time({ at, ago, elapsed }: { at: number | string | undefined; ago?: boolean; elapsed?: boolean }) {
   const local = localTime.use();
   const ms = typeof at === 'number' ? at : f.parseTimestamp(at);
   if (isNaN(ms)) return <span class="dim">never</span>;
   const text = f.time(ms, local);
-  return ago ? <Ago ms={ms} text={text} /> : <time dateTime={new Date(ms).toISOString()}>{text}</time>;
+  if (ago || elapsed) return <Elapsed ms={ms} text={text} suffix={ago ? ' ago' : ''} />;
+  return <time dateTime={new Date(ms).toISOString()}>{text}</time>;
 }
 
-function Ago({ ms, text }: { ms: number; text: string }) {
+function Elapsed({ ms, text, suffix }: { ms: number; text: string; suffix: string }) {
   const now = useNow();
   return (
     <time dateTime={new Date(ms).toISOString()} title={text}>
-      {f.age(now - ms)}
+      {f.age(now - ms) + suffix}
     </time>
   );
 }
+
+const labelPair = (name: string, value: string) => (
+  <>
+    <span class="k">{f.labelName(name)}</span>="<span class="v">{f.quote(value).slice(1, -1)}</span>"
+  </>
+);
 
 /** Shows labels as name="value" pairs. If onPick is set, each label is a button. */
 export function LabelSet({ labels, without = [], onPick }: { labels: Labels; without?: string[]; onPick?: (name: string, value: string) => void }) {
@@ -58,13 +65,7 @@ export function LabelSet({ labels, without = [], onPick }: { labels: Labels; wit
   return (
     <span class="labels">
       {all.map(([name, value]) => {
-        const text = (
-          <>
-            <span class="k">{name}</span>={'"'}
-            <span class="v">{value}</span>
-            {'"'}
-          </>
-        );
+        const text = labelPair(name, value);
         return onPick ? (
           <button type="button" class="label" key={name} title="Filter by this label" onClick={() => onPick(name, value)}>
             {text}
@@ -83,16 +84,18 @@ export function LabelSet({ labels, without = [], onPick }: { labels: Labels; wit
 export function Series({ metric }: { metric: Labels }) {
   const { __name__: name, ...labels } = metric;
   if (!name && !Object.keys(labels).length) return <span class="dim">{'{}'}</span>;
+  const quoted = !!name && !f.isPlainName(name);
   return (
     <span class="series">
-      {name && <span class="name">{name}</span>}
+      {quoted && '{'}
+      {name && <span class="name">{f.metricName(name)}</span>}
       {Object.entries(labels).map(([k, v], i) => (
         <span key={k}>
-          {i ? ', ' : '{'}
-          <span class="k">{k}</span>="<span class="v">{v}</span>"
+          {i || quoted ? ', ' : '{'}
+          {labelPair(k, v)}
         </span>
       ))}
-      {Object.keys(labels).length > 0 && '}'}
+      {(quoted || Object.keys(labels).length > 0) && '}'}
     </span>
   );
 }
@@ -198,7 +201,8 @@ export function matcher(search: string): (text: string, labels?: Labels) => bool
   };
 }
 
-export const labelText = (labels: Labels) => Object.entries(labels).map(([k, v]) => `${k}="${v}"`).join(' ');
+/** Returns the text that a filter searches: each label as it is shown, and its unescaped value. */
+export const labelText = (labels: Labels) => Object.entries(labels).map(([k, v]) => `${f.label(k, v)} ${v}`).join(' ');
 
 /** A group of buttons of which exactly one is selected. Each can show a count. */
 export function SegmentedControl<T extends string>(p: {
@@ -254,8 +258,11 @@ export interface Column<T> {
 
 const order = new Intl.Collator('en', { numeric: true });
 
-/** A table that renders its rows in batches, and sorts them when a column header is clicked. */
-export function Table<T>(p: { columns: Column<T>[]; rows: T[]; id: (row: T, i: number) => string | number; label: string; step?: number }) {
+/**
+ * A table that renders its rows in batches, and sorts them when a column header is clicked. With
+ * stacked, a narrow screen wraps the cells of each row instead of scrolling.
+ */
+export function Table<T>(p: { columns: Column<T>[]; rows: T[]; id: (row: T, i: number) => string | number; label: string; step?: number; stacked?: boolean }) {
   const [by, setBy] = useState<[column: number, down: boolean] | null>(null);
   const [shown, setShown] = useState(p.step ?? 200);
   const end = useRef<HTMLTableRowElement>(null);
@@ -278,7 +285,7 @@ export function Table<T>(p: { columns: Column<T>[]; rows: T[]; id: (row: T, i: n
   }, [more, shown]);
   return (
     <div class="scroll" tabIndex={0} role="region" aria-label={p.label}>
-      <table>
+      <table class={p.stacked ? 'stacked' : undefined}>
         <thead>
           <tr>
             {p.columns.map((c, i) => {
@@ -304,7 +311,7 @@ export function Table<T>(p: { columns: Column<T>[]; rows: T[]; id: (row: T, i: n
           {rows.slice(0, shown).map((row, i) => (
             <tr key={p.id(row, i)}>
               {p.columns.map((c) => (
-                <td key={c.name} class={[c.right && 'right', c.wide && 'wide', c.class].filter(Boolean).join(' ')}>
+                <td key={c.name} data-column={p.stacked ? c.name : undefined} class={[c.right && 'right', c.wide && 'wide', c.class].filter(Boolean).join(' ')}>
                   {c.cell(row)}
                 </td>
               ))}

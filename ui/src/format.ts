@@ -109,19 +109,42 @@ export function short(v: number): string {
   return v.toExponential(2);
 }
 
-const quote = (s: string) => JSON.stringify(s);
+// JSON leaves these characters as they are, although they are invisible or reorder the text.
+const unreadable = /[\u007f-\u00a0\u00ad\u200b\u200e\u200f\u2028-\u202e\u2060-\u2069\ufeff\ufffd]/g;
+
+/** Formats a text as a PromQL string. */
+export const quote = (s: string) => JSON.stringify(s).replace(unreadable, (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, '0')}`);
+
 const plainName = /^[a-zA-Z_:][a-zA-Z0-9_:]*$/;
+const reservedName = /^(inf|nan|atan2|bool|on|ignoring|group_left|group_right)$/i;
 const plainLabel = /^[a-zA-Z_][a-zA-Z0-9_]*$/;
 
+/** Reports whether PromQL accepts a metric name without quotes. */
+export const isPlainName = (n: string) => plainName.test(n) && !reservedName.test(n);
+export const metricName = (n: string) => (isPlainName(n) ? n : quote(n));
 export const labelName = (n: string) => (plainLabel.test(n) ? n : quote(n));
+
+/** Formats a label as a PromQL matcher. */
+export const label = (name: string, value: string) => `${labelName(name)}=${quote(value)}`;
 
 /** Formats a label set as a PromQL selector. */
 export function selector(metric: Record<string, string>): string {
   const { __name__: name = '', ...labels } = metric;
-  const parts = Object.entries(labels).map(([k, v]) => `${labelName(k)}=${quote(v)}`);
-  if (name && !plainName.test(name)) return `{${[quote(name), ...parts].join(', ')}}`;
+  const parts = Object.entries(labels).map(([k, v]) => label(k, v));
+  if (name && !isPlainName(name)) return `{${[quote(name), ...parts].join(', ')}}`;
   return name && !parts.length ? name : `${name}{${parts.join(', ')}}`;
 }
+
+/** Adds matchers to a selector, which may be empty. */
+export function narrow(text: string, matchers: string[]): string {
+  if (!matchers.length) return text;
+  const open = text.endsWith('}') ? text.slice(0, -1).trimEnd() : `${text}{`;
+  return `${open}${/[{,]$/.test(open) ? '' : ','}${matchers.join(',')}}`;
+}
+
+/** A selector that matches this label with "" has the same result, but does not count as a use. */
+export const previewLabel = '__ignore_usage__';
+export const asPreview = (text: string) => narrow(text, [label(previewLabel, '')]);
 
 /**
  * Returns the metric family name, under which the type and help text are stored. For example,

@@ -108,7 +108,7 @@ func (m *matches) unseenIn(x *labels.Matcher) (problems []string) {
 	}
 	for _, value := range namedValues(x) {
 		if m.unseen[labels.Label{Name: x.Name, Value: value}] {
-			problems = append(problems, fmt.Sprintf("no series has %s=%q", x.Name, value))
+			problems = append(problems, "no series has "+labels.MustNewMatcher(labels.MatchEqual, x.Name, value).String())
 		}
 	}
 	return problems

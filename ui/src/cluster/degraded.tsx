@@ -16,7 +16,7 @@ export function DegradedConditions({ node }: { node: ClusterNode }) {
             <dt>
               <strong class="mono">{d.reason}</strong>{' '}
               <span class="dim">
-                for <Time at={d.since} ago />
+                for <Time at={d.since} elapsed />
               </span>
             </dt>
             <dd>{d.detail}</dd>

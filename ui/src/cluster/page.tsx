@@ -146,7 +146,7 @@ function NodeCard({ node: n, commitIndex, isLocal, cluster, onAction }: CardProp
             name="Island mode"
             value={
               <>
-                for <Time at={n.island.since} ago />
+                for <Time at={n.island.since} elapsed />
               </>
             }
             tone="bad"
@@ -173,7 +173,7 @@ function NodeCard({ node: n, commitIndex, isLocal, cluster, onAction }: CardProp
             name="Last Raft snapshot"
             value={
               <>
-                <Time at={n.snapshot_time} ago /> ago
+                <Time at={n.snapshot_time} ago />
               </>
             }
           />
@@ -240,7 +240,7 @@ function LastCheck({ node }: { node: ClusterNode }) {
   const d = node.digest!;
   return (
     <>
-      {d.differing ? 'data differs' : d.result === 'equal' ? 'passed' : d.result}, <Time at={d.time} ago /> ago
+      {d.differing ? 'data differs' : d.result === 'equal' ? 'passed' : d.result}, <Time at={d.time} ago />
     </>
   );
 }
@@ -249,7 +249,7 @@ function LastCheck({ node }: { node: ClusterNode }) {
 function LastCrash({ of: crash }: { of: NonNullable<ClusterNode['last_end']> }) {
   return (
     <>
-      <Time at={crash.at} ago /> ago
+      <Time at={crash.at} ago />
       {crash.limit_bytes && crash.used_bytes ? `, using ${f.bytes(crash.used_bytes)} of ${f.bytes(crash.limit_bytes)} memory` : ''}
       {crash.doing.length > 0 && (
         <details>

@@ -35,7 +35,7 @@ export function Replicas({ all }: { all: Sender[] }) {
             name: 'Newest sample',
             cell: (s) => (
               <>
-                {anyActive && silent(s) && <Badge tone="warn">silent</Badge>} <Time at={s.newest} ago /> ago
+                {anyActive && silent(s) && <Badge tone="warn">silent</Badge>} <Time at={s.newest} ago />
               </>
             ),
             sort: (s) => s.newest,

@@ -110,7 +110,7 @@ function RuleCard({ rule, group, alerts }: Item) {
   );
 }
 
-const pick = (name: string, value: string) => setQuery({ search: `${name}=${value}` });
+const pick = (name: string, value: string) => setQuery({ search: /[\s"=]/.test(name + value) ? f.label(name, value) : `${name}=${value}` });
 
 interface InstanceProps {
   alert: Alert;
@@ -129,7 +129,7 @@ function Instance({ alert: a, shared, sharedAnnotations, showState }: InstancePr
         <span class="dim">value</span> {f.short(Number(a.value))}
       </span>
       <span class="since">
-        {showState && <Badge tone={tones[a.state]}>{a.state}</Badge>} active for <Time at={a.activeAt} ago />
+        {showState && <Badge tone={tones[a.state]}>{a.state}</Badge>} active for <Time at={a.activeAt} elapsed />
         {f.parseTimestamp(a.keepFiringSince) > 0 && <span class="dim"> (keep_firing_for)</span>}
       </span>
     </div>
@@ -170,13 +170,13 @@ export function RuleBody({ rule, group }: { rule: Rule; group: RuleGroup }) {
       <p class="row dim">
         <a href={href('query', queryFor(rule.query))}>Run query</a>
         {rule.type === 'alerting' && (
-          <a href={href('query', queryFor(`ALERTS{alertname=${JSON.stringify(rule.name)}}`, { tab: 'graph' }))}>Alert history</a>
+          <a href={href('query', queryFor(`ALERTS{alertname=${f.quote(rule.name)}}`, { tab: 'graph' }))}>Alert history</a>
         )}
         {!!rule.duration && <span>for {f.duration(rule.duration * 1000)}</span>}
         {!!rule.keepFiringFor && <span>keep firing for {f.duration(rule.keepFiringFor * 1000)}</span>}
         <span>every {f.duration(group.interval * 1000)}</span>
         <span>
-          evaluated <Time at={rule.lastEvaluation} ago /> ago, took {f.took(rule.evaluationTime)}
+          evaluated <Time at={rule.lastEvaluation} ago />, took {f.took(rule.evaluationTime)}
         </span>
         <span class="file">{group.file}</span>
       </p>

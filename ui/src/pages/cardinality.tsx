@@ -21,18 +21,10 @@ interface Status extends TSDBStatus, Estimates {
 
 const hour = 3_600_000;
 const rate = (n: number) => (n < 10 ? String(+n.toPrecision(2)) : f.count(Math.round(n)));
-const equals = (name: string, value: string) => `${f.labelName(name)}=${JSON.stringify(value)}`;
-
-/** Adds matchers to a selector, which may be empty. */
-function narrow(selector: string, matchers: string[]): string {
-  if (!matchers.length) return selector;
-  const open = selector.endsWith('}') ? selector.slice(0, -1).trimEnd() : `${selector}{`;
-  return `${open}${/[{,]$/.test(open) ? '' : ','}${matchers.join(',')}}`;
-}
 
 /** Moves a leading metric name into the braces, because PromQL allows no __name__ matcher beside it. */
 const withNameInside = (selector: string) =>
-  selector.replace(/^([a-zA-Z_:][\w:]*)\s*(\{|$)/, (_, name, brace) => `{${equals('__name__', name)}${brace ? ',' : '}'}`);
+  selector.replace(/^([a-zA-Z_:][\w:]*)\s*(\{|$)/, (_, name, brace) => `{${f.label('__name__', name)}${brace ? ',' : '}'}`);
 
 // The steps of the drill-down are URL parameters. An empty job selects the series without one.
 const steps = ['job', 'metric', 'label'];
@@ -51,9 +43,9 @@ export default function CardinalityPage() {
   const start = useMemo(() => (range === hour ? undefined : ((end ?? Date.now()) - range) / 1000), [range, end]);
   const limit = Number(query.get('limit')) || 20;
   const typed = query.get('match') ?? '';
-  const matchers = Object.entries({ job, __name__: metric }).flatMap(([name, value]) => (value === null ? [] : equals(name, value)));
+  const matchers = Object.entries({ job, __name__: metric }).flatMap(([name, value]) => (value === null ? [] : f.label(name, value)));
   const status = useData<Status>('/status/tsdb', {
-    'match[]': narrow(metric === null ? typed : withNameInside(typed), matchers) || undefined,
+    'match[]': f.narrow(metric === null ? typed : withNameInside(typed), matchers) || undefined,
     focusLabel: label || 'job',
     sortBy: query.get('sort') ?? undefined,
     start,

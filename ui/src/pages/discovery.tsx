@@ -155,8 +155,8 @@ function Changes({ before, after }: { before: Labels; after: Labels }) {
     <ul class="changes">
       {names.map((n) => (
         <li key={n}>
-          {n in before && <del>{`${n}="${before[n]}"`}</del>}
-          {n in after && <ins>{`${n}="${after[n]}"`}</ins>}
+          {n in before && <del>{f.label(n, before[n])}</del>}
+          {n in after && <ins>{f.label(n, after[n])}</ins>}
         </li>
       ))}
     </ul>

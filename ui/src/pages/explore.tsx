@@ -74,18 +74,19 @@ export default function ExplorePage() {
 }
 
 /** Returns a default query that suits the type of the metric. */
-function defaultQuery({ name, type }: Metric): string {
-  const sel = /^[a-zA-Z_:][\w:]*$/.test(name) ? name : `{${JSON.stringify(name)}}`;
+function defaultQuery({ name, type }: Metric, sel: string): string {
   if (type === 'histogram' && name.endsWith('_bucket')) return `sum by (le) (rate(${sel}[5m]))`;
   if (type === 'counter' || /_(total|sum|count)$/.test(name) || type === 'histogram') return `rate(${sel}[5m])`;
   return sel;
 }
 
 function Details({ metric }: { metric: Metric }) {
-  const expr = defaultQuery(metric);
-  const [panel, setPanel] = useState<Panel>({ ...emptyPanel, expr, tab: 'graph' });
+  const selector = f.selector({ __name__: metric.name });
+  const preview = f.asPreview(selector);
+  const expr = defaultQuery(metric, selector);
+  const [panel, setPanel] = useState<Panel>({ ...emptyPanel, expr: defaultQuery(metric, preview), tab: 'graph' });
   const [runCount, setRunCount] = useState(0);
-  const series = useData<Labels[]>('/series', { 'match[]': `{__name__=${JSON.stringify(metric.name)}}`, limit: 10_000, start: Math.floor(Date.now() / 6e5) * 600 - 3600 });
+  const series = useData<Labels[]>('/series', { 'match[]': preview, limit: 10_000, start: Math.floor(Date.now() / 6e5) * 600 - 3600 });
   const labels = useMemo(() => {
     const values = new Map<string, Map<string, number>>();
     for (const s of series.data ?? []) {
@@ -138,7 +139,7 @@ function Details({ metric }: { metric: Metric }) {
                 .slice(0, 200)
                 .map(([v, n]) => (
                   <li key={v}>
-                    <a class="mono" href={href('query', queryFor(`{__name__=${JSON.stringify(metric.name)}, ${f.labelName(name)}=${JSON.stringify(v)}}`))}>
+                    <a class="mono" href={href('query', queryFor(f.narrow(selector, [f.label(name, v)])))}>
                       {v || '""'}
                     </a>{' '}
                     <span class="dim">{f.count(n)}</span>

@@ -82,7 +82,8 @@ function Coverage({ report }: { report: Report }) {
     <Notice tone={report.remoteWrite ? 'warn' : 'info'}>
       {since !== null && (
         <>
-          Queries, rules, remote read and federation on all nodes have been recorded since <Time at={since * 1000} /> (<Time at={since * 1000} ago /> ago).{' '}
+          Queries, rules, remote read and federation on all nodes have been recorded since <Time at={since * 1000} /> (<Time at={since * 1000} ago />).
+          Previews and counts across metrics are not uses.{' '}
         </>
       )}
       <span class="mono">remote_write</span> {report.remoteWrite ? 'forwards samples to another system, whose use of them is not recorded.' : 'forwards no samples.'}

@@ -101,6 +101,7 @@ function ActiveQueries({ response }: { response: Loaded<Active[]> }) {
         {rows.length > 0 && (
           <Table<Active>
             label="Active queries"
+            stacked
             rows={rows}
             id={(q) => q.id}
             columns={[
@@ -145,15 +146,16 @@ function TopQueries() {
         {rows.length > 0 && (
           <Table<Total>
             label="Top queries"
+            stacked
             rows={rows}
             id={(_, i) => i}
             columns={[
               { name: 'Query', wide: true, cell: (q) => <QueryText of={q} detail={range(q)} /> },
-              { name: 'Last caller', cell: (q) => <Caller of={q} /> },
               { name: 'Total CPU time', right: true, cell: (q) => f.took(q.sumCpuSeconds) },
               { name: 'Peak memory', right: true, cell: (q) => f.bytes(q.peakMemoryBytes) },
               { name: 'Count', right: true, cell: (q) => f.count(q.count) },
               { name: 'Mean duration', right: true, cell: (q) => f.took(q.sumDurationSeconds / q.count) },
+              { name: 'Last caller', cell: (q) => <Caller of={q} /> },
             ]}
           />
         )}

@@ -75,7 +75,7 @@ function Group({ group: g, stored }: { group: RuleGroup; stored?: boolean }) {
         {stored === false && <Badge title="Loaded from this file on the leader">rule file</Badge>}
         <span class="dim file">{g.file}</span>
         <span class="dim end">
-          every {f.duration(g.interval * 1000)} · last run <Time at={g.lastEvaluation} ago /> ago · took{' '}
+          every {f.duration(g.interval * 1000)} · last run <Time at={g.lastEvaluation} ago /> · took{' '}
           <span class={overrun ? 'bad-text' : ''}>{f.took(g.evaluationTime)}</span>
         </span>
       </header>

@@ -41,7 +41,7 @@ export default function StatusPage() {
           <Box title="Runtime information">
             <DescriptionList
               of={[
-                ['Uptime', <Time at={r.startTime} ago />],
+                ['Uptime', <Time at={r.startTime} elapsed />],
                 ['Start time', <Time at={r.startTime} />],
                 ['Server time', <Time at={r.serverTime} />],
                 ['Hostname', r.hostname],

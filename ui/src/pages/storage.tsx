@@ -7,7 +7,6 @@ import { clusterStatus } from '../cluster/status';
 import * as f from '../format';
 import { useData } from '../hooks';
 import { Empty, Figure, RequestStatus, Table, Time } from '../components';
-import { queryFor } from '../query/panels';
 import { href } from '../router';
 import type { Block, Cluster, Count, TSDBStatus } from '../types';
 import { LongTermStorage } from './long-term-storage';
@@ -61,7 +60,7 @@ export default function StoragePage() {
               title="Series count by metric name"
               rows={s.seriesCountByMetricName}
               of={series}
-              link={(n) => `{__name__=${JSON.stringify(n)}}`}
+              link={(n) => f.selector({ __name__: n })}
             />
             <Top title="Series count by label value pair" rows={s.seriesCountByLabelValuePair} of={series} link={pair} />
             <Top title="Value count by label name" rows={s.labelValueCountByLabelName} />
@@ -103,7 +102,7 @@ export default function StoragePage() {
 
 const pair = (name: string) => {
   const at = name.indexOf('=');
-  return `{${f.labelName(name.slice(0, at))}=${JSON.stringify(name.slice(at + 1))}}`;
+  return `{${f.label(name.slice(0, at), name.slice(at + 1))}}`;
 };
 
 /** Shows the series limit and the percentage in use. */
@@ -135,7 +134,7 @@ function Top({ title, rows, of, link, show = f.count }: { title: string; rows: C
             <li key={r.name}>
               <i class="share" style={{ width: `${Math.min(100, (r.value / top) * 100)}%` }} />
               {link ? (
-                <a class="mono" href={href('query', queryFor(`count(${link(r.name)})`))}>
+                <a class="mono" href={href('cardinality', { match: link(r.name) })}>
                   {r.name}
                 </a>
               ) : (

@@ -99,7 +99,6 @@ function Row({ target: t }: { target: Target }) {
           <span title="Node that scrapes this target">{t.node && `by ${t.node}`}</span>
           <span title="Last target scrape">
             <Time at={t.lastScrape} ago />
-            {f.parseTimestamp(t.lastScrape) > 0 && ' ago'}
           </span>
           <span title="Duration of last target scrape">took {f.took(t.lastScrapeDuration)}</span>
         </span>

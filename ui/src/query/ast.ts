@@ -2,7 +2,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // The PromQL syntax tree that /api/v1/parse_query returns, and functions to format it.
-import { duration, labelName } from '../format';
+import { duration, isPlainName, labelName, previewLabel, quote } from '../format';
 
 type ValueType = 'vector' | 'scalar' | 'matrix' | 'string' | 'none';
 
@@ -124,11 +124,11 @@ function timeModifiers(n: TimeModifiers): string {
 }
 
 function selector(n: Selector): string {
-  const plain = /^[a-zA-Z_:][a-zA-Z0-9_:]*$/.test(n.name);
+  const plain = isPlainName(n.name);
   const matchers = n.matchers
     .filter((m) => !(m.name === '__name__' && m.type === '=' && m.value === n.name))
-    .map((m) => `${labelName(m.name)}${m.type}${JSON.stringify(m.value)}`);
-  if (n.name && !plain) matchers.unshift(JSON.stringify(n.name));
+    .map((m) => `${labelName(m.name)}${m.type}${quote(m.value)}`);
+  if (n.name && !plain) matchers.unshift(quote(n.name));
   const labels = matchers.length || !plain ? `{${matchers.join(', ')}}` : '';
   const range = n.type === 'matrixSelector' ? `[${span(n.range!, n.rangeExpr)}]` : '';
   return (plain ? n.name : '') + labels + range + (n.anchored ? ' anchored' : n.smoothed ? ' smoothed' : '') + timeModifiers(n);
@@ -165,7 +165,7 @@ export function head(n: Node): string {
     case 'parenExpr':
       return '()';
     case 'stringLiteral':
-      return JSON.stringify(n.val);
+      return quote(n.val);
     case 'numberLiteral':
       return n.val;
     default:
@@ -191,4 +191,17 @@ export function serialize(n: Node): string {
     default:
       return head(n);
   }
+}
+
+/** Returns a copy of an expression that does not count as a use of its metrics. */
+export function preview(n: Node): Node {
+  const copy = structuredClone(n);
+  const mark = (node: Node) => {
+    if ('matchers' in node) node.matchers.push({ name: previewLabel, type: '=', value: '' });
+    // Another matcher in the second argument of info would change the labels that it adds.
+    if (node.type === 'call' && node.func.name === 'info') mark(node.args[0]);
+    else children(node).forEach(mark);
+  };
+  mark(copy);
+  return copy;
 }

@@ -12,6 +12,7 @@ import { drawSelection, EditorView, keymap, placeholder, showTooltip, type Toolt
 import { newCompleteStrategy, PromQLExtension } from '@prometheus-io/codemirror-promql';
 import type { CompleteStrategy } from '@prometheus-io/codemirror-promql/dist/esm/complete';
 import { tags } from '@lezer/highlight';
+import { asPreview } from '../format';
 import { base } from '../router';
 import { queryHistory } from '../settings';
 import { signature } from './functions';
@@ -96,13 +97,22 @@ const signatures = StateField.define<Tooltip | null>({
   provide: (f) => showTooltip.from(f),
 });
 
+/** Sends a request for completions, marked so that it does not count as a use of the metric. */
+function fetchCompletions(input: RequestInfo, init?: RequestInit): Promise<Response> {
+  const url = new URL(typeof input === 'string' ? input : input.url);
+  const params = init?.body instanceof URLSearchParams ? init.body : url.searchParams;
+  const selector = params.get('match[]');
+  if (selector) params.set('match[]', asPreview(selector));
+  return fetch(url, init);
+}
+
 export function open(parent: HTMLElement, o: Options): Handle {
   const promql = new PromQLExtension()
     .activateCompletion(o.completion)
     .activateLinter(o.linting)
     .setComplete({
       completeStrategy: new WithHistory(
-        newCompleteStrategy({ remote: { url: base.origin + base.pathname.replace(/\/$/, ''), httpErrorHandler: () => undefined } }),
+        newCompleteStrategy({ remote: { url: base.origin + base.pathname.replace(/\/$/, ''), fetchFn: fetchCompletions, httpErrorHandler: () => undefined } }),
       ),
     });
   const run = () => {

@@ -8,7 +8,7 @@ import * as f from '../format';
 import { useData } from '../hooks';
 import { Empty, Notice, Series, Loading } from '../components';
 import type { InstantSeries, Metadata, QueryData } from '../types';
-import { children, head, valueType, serialize, type Binary, type Node, type Selector } from './ast';
+import { children, head, preview, valueType, serialize, type Binary, type Node, type Selector } from './ast';
 import type { Signature } from './functions';
 import { match, type Group } from './match';
 import { QueryStatus, useRun } from './run';
@@ -109,7 +109,7 @@ export function Explain({ panel, runCount, onCopy }: TabProps & { onCopy: (chang
       <div class="about">
         <pre class="code wrap">{row.expr}</pre>
         <About node={row.node} time={time} />
-        {(valueType(row.node) === 'vector' || valueType(row.node) === 'matrix') && <LabelsOf expr={row.expr} time={time} />}
+        {(valueType(row.node) === 'vector' || valueType(row.node) === 'matrix') && <LabelsOf expr={serialize(preview(row.node))} time={time} />}
         <div class="row">
           <button type="button" class="btn" onClick={() => onCopy({ expr: row.expr, tab: 'table' })}>
             Query this subexpression
@@ -230,7 +230,7 @@ function AboutSelector({ node }: { node: Selector }) {
       <ul class="matchers">
         {node.matchers.map((m) => (
           <li key={m.name + m.type + m.value}>
-            <code>{m.name}</code> {words[m.type]} <code>{m.value || '""'}</code>
+            <code>{f.labelName(m.name)}</code> {words[m.type]} <code>{f.quote(m.value)}</code>
           </li>
         ))}
       </ul>
@@ -279,7 +279,7 @@ function AboutBinary({ node, time }: { node: Binary; time: number }) {
 
 /** Queries both sides of a binary operator and shows which series match. */
 function VectorMatching({ node, time }: { node: Binary; time: number }) {
-  const useOperand = (n: Node) => useRun<QueryData>('/query', () => ({ query: serialize(n), time: time / 1000, limit: maxSeries }), [serialize(n), time]);
+  const useOperand = (n: Node) => useRun<QueryData>('/query', () => ({ query: serialize(preview(n)), time: time / 1000, limit: maxSeries }), [serialize(n), time]);
   const [left, right] = [useOperand(node.lhs), useOperand(node.rhs)];
   const found = useMemo(
     () => left.response && right.response && match(node.matching!, left.response.data.result as InstantSeries[], right.response.data.result as InstantSeries[]),

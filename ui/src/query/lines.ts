@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-import { labelName, selector } from '../format';
+import { label, metricName, selector } from '../format';
 import { commonLabels } from '../components';
 import type { Labels, RangeSeries } from '../types';
 
@@ -54,7 +54,7 @@ export function lines(series: RangeSeries[], start: number, step: number, length
 }
 
 export const text = (labels: Labels) =>
-  Object.entries(labels).map(([k, v]) => (k === '__name__' ? v : `${labelName(k)}="${v}"`)).join(', ') || 'value';
+  Object.entries(labels).map(([k, v]) => (k === '__name__' ? metricName(v) : label(k, v))).join(', ') || 'value';
 
 const hues = [235, 50, 155, 335, 90, 290, 195, 20, 125, 262];
 

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-import { labelName } from '../format';
+import { label } from '../format';
 import type { InstantSeries, Labels } from '../types';
 import type { Matching } from './ast';
 
@@ -27,7 +27,7 @@ export function match(m: Matching, left: InstantSeries[], right: InstantSeries[]
       const labels = Object.entries(metric)
         .filter(([name]) => (m.on ? m.labels.includes(name) : name !== '__name__' && !m.labels.includes(name)))
         .sort(([a], [b]) => (a < b ? -1 : 1));
-      const key = `{${labels.map(([k, v]) => `${labelName(k)}=${JSON.stringify(v)}`).join(', ')}}`;
+      const key = `{${labels.map(([k, v]) => label(k, v)).join(', ')}}`;
       const g = groups.get(key) ?? { key, left: [], right: [] };
       g[side].push(metric);
       groups.set(key, g);
