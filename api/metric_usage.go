@@ -132,11 +132,12 @@ func (a metricUsage) serveLocal(w http.ResponseWriter, r *http.Request) {
 }
 
 // recordLookups records the selectors of the routes that return labels or exemplars. Listing the
-// names of metrics does not use them. next reports invalid selectors.
+// names of metrics does not use them. next reports invalid selectors. On the other routes, the
+// engine records the selectors, and only needs to know the sender.
 func (a metricUsage) recordLookups(path string, next http.HandlerFunc) http.HandlerFunc {
 	isLookup := path == "/query_exemplars" || slices.Contains(labelRoutes, path) && path != "/search/metric_names"
 	if !isLookup {
-		return next
+		return markSavedQueries(next)
 	}
 	return func(w http.ResponseWriter, r *http.Request) {
 		texts := form(r)["match[]"]
@@ -152,6 +153,16 @@ func (a metricUsage) recordLookups(path string, next http.HandlerFunc) http.Hand
 					a.cfg.Usage.RecordLookup(selector)
 				}
 			}
+		}
+		next(w, r)
+	}
+}
+
+// markSavedQueries recognizes the queries of Grafana's dashboards and alert rules by their headers.
+func markSavedQueries(next http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("X-Dashboard-Uid") != "" || r.Header.Get("Fromalert") == "true" {
+			r = r.WithContext(usage.WithSaved(r.Context()))
 		}
 		next(w, r)
 	}

@@ -79,6 +79,11 @@ func TestUsageOfHTTPReads(t *testing.T) {
 		{query, `{job="j"}`, allUsed},
 		{query, `{job="j", __name__!~"a.*"}`, "build_info target_info"},
 		{query, `{__name__=~".+", job="other"}`, ""},
+		{query, `topk(10, count by (__name__) ({__name__=~".+"}))`, ""},
+		{query, `count({job="j"} @ 1)`, ""},
+		{query, `count({job="j"} > 0)`, allUsed},
+		{query, `avg(a{__ignore_usage__="", })`, ""},
+		{series, `a{__ignore_usage__=""}`, ""},
 		{query, `info(a)`, "a target_info"},
 		{query, `info(a, {job="j"})`, "a target_info"},
 		{query, `info(a, {__name__="build_info"})`, "a build_info"},
@@ -101,6 +106,10 @@ func TestUsageOfHTTPReads(t *testing.T) {
 		require.Equal(t, http.StatusOK, resp.code, resp.text)
 		require.Equal(t, c.want, used(), c.path+c.text)
 	}
+	for header, value := range map[string]string{"X-Dashboard-Uid": "d", "FromAlert": "true"} {
+		i.get(query+url.QueryEscape(`avg(a{__ignore_usage__=""}) / count({job="j"})`), header, value)
+		require.Equal(t, "a", used(), header)
+	}
 	for range 3 {
 		i.do("GET", "/api/v1/query_range?query=sum(a)&start=0&end=6000&step=60", "")
 		require.Equal(t, "a", used())
@@ -113,6 +122,9 @@ func TestUsageOfThanosReads(t *testing.T) {
 	ctx := callContext(t)
 	require.NoError(t, receiveResult(i.client.Query(ctx, &querypb.QueryRequest{Query: `{dc="x"}`, TimeSeconds: i.now.Unix()})).err)
 	require.Equal(t, allUsed, used())
+
+	require.NoError(t, receiveResult(i.client.Query(ctx, &querypb.QueryRequest{Query: `count by (dc) ({dc="x"})`, TimeSeconds: i.now.Unix()})).err)
+	require.Empty(t, used())
 
 	conn, _ := i.dial(t, false)
 	store := storepb.NewStoreClient(conn)

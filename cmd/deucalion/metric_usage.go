@@ -24,7 +24,7 @@ const (
 )
 
 func metricUsageCommand(stdout, stderr io.Writer) job {
-	app := kingpin.New("deucalion metric-usage", "List each metric with its series, and when a query, rule, remote read or federation last selected it. "+
+	app := kingpin.New("deucalion metric-usage", "List each metric with its series, and when a query, rule, remote read or federation last used it. "+
 		`"deucalion metric-usage drop-rules" prints the rules that drop metrics.`)
 	name := app.Flag("name", "Regular expression that must match a part of the metric name.").PlaceHolder("<regex>").Default("").Regexp()
 	unused := app.Flag("unused", "List only the metrics without a recorded use.").Bool()

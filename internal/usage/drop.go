@@ -9,9 +9,18 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/grafana/regexp"
+)
+
+const (
+	// maxDropNameBytes limits each name in drop rules, and maxDropBytes their sum, because the rules
+	// and the warnings repeat the names.
+	maxDropNameBytes, maxDropBytes = 4 << 10, 1 << 20
+	// minRecording is the age from which a recording is likely to include monthly queries.
+	minRecording = 30 * 24 * time.Hour
 )
 
 // DropRules is the data of /api/v1/status/metric_names_stats/drop_rules.
@@ -28,14 +37,11 @@ var generated = []string{
 
 // NewDropRules returns the metric_relabel_configs that drop exactly the named metrics.
 func NewDropRules(names []string) (DropRules, error) {
-	if len(names) == 0 {
-		return DropRules{}, errors.New("provide at least one metric name")
+	if err := checkDropNames(names); err != nil {
+		return DropRules{}, err
 	}
 	var literals []string
 	for _, name := range sortedSet(names) {
-		if name == "" || !utf8.ValidString(name) {
-			return DropRules{}, fmt.Errorf("%q is not a valid metric name", name)
-		}
 		literals = append(literals, regexp.QuoteMeta(name))
 	}
 	// For valid UTF-8, each escape of Go has the same meaning in a double-quoted YAML string.
@@ -43,9 +49,34 @@ func NewDropRules(names []string) (DropRules, error) {
 	return DropRules{YAML: "metric_relabel_configs:\n  - source_labels: [__name__]\n    regex: " + regex + "\n    action: drop\n"}, nil
 }
 
+func checkDropNames(names []string) error {
+	if len(names) == 0 {
+		return errors.New("provide at least one metric name")
+	}
+	total := 0
+	for _, name := range names {
+		if len(name) > maxDropNameBytes {
+			return fmt.Errorf("the name that starts with %.40q has %d bytes, but the limit is %d", name, len(name), maxDropNameBytes)
+		}
+		if name == "" || !utf8.ValidString(name) {
+			return fmt.Errorf("%q is not a valid metric name", name)
+		}
+		total += len(name)
+	}
+	if total > maxDropBytes {
+		return fmt.Errorf("the names have %d bytes, but the limit is %d; request the rules in several parts", total, maxDropBytes)
+	}
+	return nil
+}
+
 // DropWarnings returns the reasons why dropping the named metrics may do harm or have no effect.
 func (s *Snapshot) DropWarnings(names []string) []string {
 	warnings := s.gapWarnings()
+	reliableFrom := s.since + minRecording.Milliseconds()
+	if s.since != 0 && s.now < reliableFrom {
+		warnings = append(warnings, fmt.Sprintf("usage has been recorded only since %s, so earlier uses are unknown; "+
+			"search your dashboards for these metrics, or wait until %s", formatTime(s.since), formatTime(reliableFrom)))
+	}
 	if s.remoteWrite {
 		warnings = append(warnings, "remote_write forwards samples to another system, which may use these metrics and would lose them too")
 	}

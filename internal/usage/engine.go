@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
@@ -40,7 +39,7 @@ type engine struct {
 func (e engine) NewInstantQuery(ctx context.Context, data storage.Queryable, o promql.QueryOpts, text string, at time.Time) (promql.Query, error) {
 	q, err := e.next.NewInstantQuery(ctx, data, o, text, at)
 	if err == nil {
-		e.tracker.recordQuery(q.Statement().(*parser.EvalStmt), data)
+		e.tracker.recordQuery(q.Statement().(*parser.EvalStmt), data, isSaved(ctx))
 	}
 	return q, err
 }
@@ -50,16 +49,21 @@ func (e engine) NewRangeQuery(
 ) (promql.Query, error) {
 	q, err := e.next.NewRangeQuery(ctx, data, o, text, start, end, step)
 	if err == nil {
-		e.tracker.recordQuery(q.Statement().(*parser.EvalStmt), data)
+		e.tracker.recordQuery(q.Statement().(*parser.EvalStmt), data, isSaved(ctx))
 	}
 	return q, err
 }
 
-func (t *Tracker) recordQuery(s *parser.EvalStmt, data storage.Queryable) {
+func (t *Tracker) recordQuery(s *parser.EvalStmt, data storage.Queryable, saved bool) {
 	now := t.now()
 	var unnamed [][]*labels.Matcher
-	for _, selector := range appendSelectors(make([][]*labels.Matcher, 0, 4), s.Expr) {
-		canMatch := true
+	selections := appendSelections(make([]selection, 0, 4), s.Expr, false)
+	readsValues := slices.ContainsFunc(selections, func(s selection) bool { return !s.counted })
+	for _, selected := range selections {
+		if !selected.isUse(saved, readsValues) {
+			continue
+		}
+		selector, canMatch := selected.matchers, true
 		if view, ok := data.(resultcache.View); ok { // The stored series lack the external labels.
 			selector, canMatch = view.Selector(selector)
 		}
@@ -74,40 +78,4 @@ func (t *Tracker) recordQuery(s *parser.EvalStmt, data storage.Queryable) {
 	for _, selector := range unnamed {
 		t.recordPattern(selector, mint, now)
 	}
-}
-
-func appendSelectors(all [][]*labels.Matcher, node parser.Node) [][]*labels.Matcher {
-	switch n := node.(type) {
-	case *parser.VectorSelector:
-		return append(all, n.LabelMatchers)
-	case *parser.Call:
-		if n.Func.Name == "info" {
-			return append(appendSelectors(all, n.Args[0]), infoSelector(n))
-		}
-	}
-	for child := range parser.ChildrenIter(node) {
-		all = appendSelectors(all, child)
-	}
-	return all
-}
-
-var (
-	targetInfo = labels.MustNewMatcher(labels.MatchEqual, model.MetricNameLabel, "target_info")
-	anyInfo    = labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".+_info")
-)
-
-// infoSelector returns the selector of the metrics that a call of info joins to its first argument.
-func infoSelector(call *parser.Call) []*labels.Matcher {
-	var names []*labels.Matcher
-	if len(call.Args) > 1 {
-		names = nameMatchers(slices.Concat(parser.ExtractSelectors(call.Args[1])...))
-	}
-	isPositive := func(m *labels.Matcher) bool { return m.Type == labels.MatchEqual || m.Type == labels.MatchRegexp }
-	switch {
-	case len(names) == 0:
-		return []*labels.Matcher{targetInfo}
-	case slices.ContainsFunc(names, isPositive):
-		return names
-	}
-	return append(names, anyInfo)
 }

@@ -12,7 +12,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/grafana/regexp"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/rules"
@@ -33,37 +32,42 @@ type NodeUsage struct {
 	RemoteWrite bool             `json:"remote_write"`
 }
 
-// templateWord matches the possible metric names in a template.
-var templateWord = regexp.MustCompile(`[\pL_:][\pL\d_:.]*`)
-
-// Recent returns the recent uses on this node. It adds the words in those templates of alerts that
-// call query, because such a query runs only while its alert is active. Rules that await their first
-// evaluation count as uses too.
+// Recent returns the recent uses on this node. It adds the queries in the templates of alerts, which
+// run only while their alert is active, and the rules that await their first evaluation.
 func (t *Tracker) Recent(ctx context.Context, loaded []rules.Rule) (map[string]int64, error) {
-	var alerts []*rules.AlertingRule
+	now := t.opts.Now()
+	record := func(expr parser.Expr) {
+		t.recordQuery(&parser.EvalStmt{Expr: expr, Start: now, End: now, LookbackDelta: time.Hour}, nil, true)
+	}
+	templates := map[string]bool{}
+	addTemplate := func(l labels.Label) {
+		if strings.Contains(l.Value, "{{") && strings.Contains(l.Value, "query") {
+			templates[l.Value] = true
+		}
+	}
 	for _, rule := range loaded {
 		if rule.GetEvaluationTimestamp().IsZero() {
-			at := t.opts.Now()
-			t.recordQuery(&parser.EvalStmt{Expr: rule.Query(), Start: at, End: at, LookbackDelta: time.Hour}, nil)
+			record(rule.Query())
 		}
 		if alert, ok := rule.(*rules.AlertingRule); ok {
-			alerts = append(alerts, alert)
+			alert.Labels().Range(addTemplate)
+			alert.Annotations().Range(addTemplate)
+		}
+	}
+	for text := range templates {
+		for _, expr := range templateQueries(text) {
+			record(expr)
 		}
 	}
 	if err := t.resolve(ctx, true); err != nil {
 		return nil, err
 	}
-	uses, now := t.copyRecent(func(*use) bool { return true }), t.now()
-	addTemplate := func(l labels.Label) {
-		if strings.Contains(l.Value, "{{") && strings.Contains(l.Value, "query") {
-			for _, word := range templateWord.FindAllString(l.Value, -1) {
-				uses[keyOf(word)] = now
-			}
+	uses := t.copyRecent(func(*use) bool { return true })
+	// Every word counts too, because templateQueries cannot follow all ways to build a query.
+	for text := range templates {
+		for _, word := range templateWord.FindAllString(text, -1) {
+			uses[keyOf(word)] = now.UnixMilli()
 		}
-	}
-	for _, alert := range alerts {
-		alert.Labels().Range(addTemplate)
-		alert.Annotations().Range(addTemplate)
 	}
 	return uses, nil
 }

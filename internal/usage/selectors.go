@@ -39,18 +39,19 @@ type pattern struct {
 // ignores a selector that does not aim at certain metrics, because autocompletion and backups would
 // otherwise use all metrics.
 func (t *Tracker) RecordLookup(selector []*labels.Matcher) {
-	if t != nil {
+	if t != nil && !isPreview(selector) {
 		t.recordByName(selector, t.now())
 	}
 }
 
 // RecordSelect records a call of storage.Querier.Select. hints may be nil.
 func (t *Tracker) RecordSelect(mint int64, hints *storage.SelectHints, selector []*labels.Matcher) {
-	if t == nil {
+	if t == nil || isPreview(selector) {
 		return
 	}
 	now := t.now()
-	isLookup := hints != nil && hints.Func == "series"
+	// Prometheus names a function only if no operator stands between it and the selector.
+	isLookup := hints != nil && (hints.Func == "series" || onlyCounts(hints.Func))
 	if !t.recordByName(selector, now) && !isLookup {
 		t.recordPattern(selector, mint, now)
 	}
@@ -72,7 +73,7 @@ func (t *Tracker) recordByName(selector []*labels.Matcher, now int64) bool {
 				t.recordNames(now, names...)
 				return true
 			}
-			isNarrow = isNarrow || !m.Matches(arbitraryName)
+			isNarrow = isNarrow || isNamePattern(m)
 		}
 	}
 	if isNarrow {

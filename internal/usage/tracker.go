@@ -4,7 +4,8 @@
 // Package usage records when each metric was last selected by a read.
 //
 // Operators drop the metrics that this package calls unused, so a used metric must never look
-// unused. Every approximation errs toward "used", and incomplete data gives "unknown".
+// unused. Every approximation errs toward "used", and incomplete data gives "unknown". Counting
+// series and previewing metrics are not uses, because operators do both to find what to drop.
 //
 // It records selectors instead of series. That costs nothing per series, and covers cached results
 // and selectors that match no series yet. A selector that names no metric is a pattern, whose

@@ -296,7 +296,7 @@ func BenchmarkRecordQuery(b *testing.B) {
 			require.NoError(b, err)
 			tracker, statement := New(Options{}), &parser.EvalStmt{Expr: expr}
 			for b.Loop() {
-				tracker.recordQuery(statement, nil)
+				tracker.recordQuery(statement, nil, false)
 			}
 		})
 	}
@@ -304,10 +304,38 @@ func BenchmarkRecordQuery(b *testing.B) {
 
 func TestRuleCountsBeforeItsFirstEvaluation(t *testing.T) {
 	f := newFake()
-	expr, err := parser.NewParser(parser.Options{}).ParseExpr(`sum(b) + count({job="j"})`)
+	expr, err := parser.NewParser(parser.Options{}).ParseExpr(`sum(b) + max({job="j"})`)
 	require.NoError(t, err)
 	uses, err := New(Options{Cluster: f, State: f}).Recent(t.Context(), []rules.Rule{rules.NewRecordingRule("r", expr, labels.EmptyLabels())})
 	require.NoError(t, err)
 	require.Contains(t, uses, "a")
 	require.Contains(t, uses, "b")
+}
+
+func TestDropRulesWarnOfYoungRecording(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := newFake().start(t)
+		warnings := func() string {
+			s, err := node.Gather(t.Context(), func(context.Context, string) (NodeUsage, error) { return NodeUsage{}, nil })
+			require.NoError(t, err)
+			return strings.Join(s.DropWarnings([]string{"a"}), "\n")
+		}
+		require.Contains(t, warnings(), "recorded only since 2000-01-01T00:00:00Z")
+		time.Sleep(29 * day)
+		require.Contains(t, warnings(), "wait until 2000-01-31T00:00:00Z")
+		time.Sleep(day)
+		require.Empty(t, warnings())
+	})
+}
+
+func TestDropRulesRefuseOversizedInput(t *testing.T) {
+	longest := strings.Repeat("x", maxDropNameBytes)
+	most := slices.Repeat([]string{longest}, maxDropBytes/maxDropNameBytes)
+	_, err := NewDropRules(most)
+	require.NoError(t, err)
+	for _, names := range [][]string{{longest + "x"}, {longest + "\xff"}, append(most, "x")} {
+		_, err := NewDropRules(names)
+		require.ErrorContains(t, err, "the limit is")
+		require.Less(t, len(err.Error()), 200)
+	}
 }
