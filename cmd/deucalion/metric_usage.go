@@ -42,6 +42,10 @@ func metricUsageCommand(stdout, stderr io.Writer) job {
 		}
 		if unusedFor != 0 {
 			params.Set("unused_for", unusedFor.String())
+			hint := monthsWarning(unusedFor.String())
+			if hint != "" {
+				printWarnings(stderr, []string{"--unused-for=" + hint})
+			}
 		}
 		report, err := client.Get[usage.Report](ctx, node.URL, metricUsagePath, params)
 		if err != nil {

@@ -34,7 +34,7 @@ const usageRules = `groups:
   interval: 1s
   rules:
   - alert: NeverFires
-    expr: by_rule{code="500"}
+    expr: by_rule{code="500", __ignore_usage__=""}
     annotations: {summary: '{{ query "by_template" }}'}
 `
 
@@ -69,6 +69,7 @@ func TestMetricUsage(t *testing.T) {
 	awaitUsage(t, c.Nodes[1], []string{"--limit=1"}, `unused     ="x".\n\x1b`+"\nshowing 1 of 5", "recorded since", "remote_write forwards samples")
 	awaitUsage(t, c.Nodes[1], []string{"drop-rules", hostile, "by_query", "typo", "up"},
 		`regex: "=\"x\"\\.\n\x1b|by_query|typo|up"`, `"by_query" was last used`, `no metric is named "typo"`, "cannot drop it", "would lose them")
+	awaitUsage(t, c.Nodes[1], []string{"--unused-for=6m"}, "warning: --unused-for=6m")
 
 	// Only n3 has seen the reads.
 	require.NoError(t, c.Nodes[2].Stop())
