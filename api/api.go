@@ -181,7 +181,8 @@ func (a *API) handler() (http.Handler, error) {
 	local.Get("/rule_sources", a.withCORSAndCompression(ruleGroups{a}.sources))
 	local.Get(fileGroupsPath, ruleGroups{a}.serveFileGroups)
 	a.cfg.Cluster.HandlePeers("/api/v1/", a.recoverPanics(fanout{a}.peerHandler(local)))
-	return a.recoverPanics(a.authorize(a.withTracing(a.rejectCrossOrigin(a.withGRPC(a.newGRPC(), a.parseForms(routes)))))), nil
+	routes = a.parseForms(routes)
+	return a.recoverPanics(a.authorize(a.withTracing(a.rejectCrossOrigin(a.withGRPC(a.newGRPC(routes), routes))))), nil
 }
 
 // SiteOptions configures the URLs of the server and which web origins may access it.

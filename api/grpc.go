@@ -9,6 +9,7 @@ import (
 	"io"
 	"math"
 	"net/http"
+	"path"
 	"runtime/debug"
 	"strings"
 	"time"
@@ -23,13 +24,14 @@ import (
 
 	"github.com/deucaliondb/deucalion/api/adminpb"
 	"github.com/deucaliondb/deucalion/api/internal/querypb"
+	"github.com/deucaliondb/deucalion/api/internal/sidecar"
 	"github.com/deucaliondb/deucalion/api/storepb"
 	"github.com/deucaliondb/deucalion/internal/querystats"
 )
 
 // newGRPC returns a server for all gRPC services. It starts no goroutines, because it is used only
 // through its ServeHTTP method.
-func (a *API) newGRPC() *grpc.Server {
+func (a *API) newGRPC(routes http.Handler) *grpc.Server {
 	s := grpc.NewServer(
 		grpc.UnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (resp any, err error) {
 			defer a.recoverCall(info.FullMethod, &err)
@@ -37,6 +39,10 @@ func (a *API) newGRPC() *grpc.Server {
 		}),
 		grpc.StreamInterceptor(func(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) (err error) {
 			defer a.recoverCall(info.FullMethod, &err)
+			call, ok := stream.Context().Value(queryCallKey{}).(queryCall)
+			if ok {
+				stream = guardedStream{stream, call.disconnect}
+			}
 			return next(srv, stream)
 		}),
 	)
@@ -45,8 +51,35 @@ func (a *API) newGRPC() *grpc.Server {
 	storepb.RegisterStoreServer(s, store)
 	storepb.RegisterInfoServer(s, store)
 	querypb.RegisterQueryServer(s, queryServer{API: a})
+	sidecar.Register(s, a.onBehalfOfCall(routes), a.externalLabels)
 	reflection.Register(s)
 	return s
+}
+
+// onBehalfOfCall serves the requests of package sidecar with the address and the metadata of the
+// gRPC call, so that they have its consistency level and appear under its caller. The call has
+// already been authorized.
+func (a *API) onBehalfOfCall(routes http.Handler) http.Handler {
+	return a.recoverPanics(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		call := r.Context().Value(queryCallKey{}).(queryCall).request
+		r.URL.Path = a.cfg.Site.prefix() + r.URL.Path
+		r.RemoteAddr, r.Header = call.RemoteAddr, call.Header.Clone()
+		r.Header.Del("Accept") // The response must be uncompressed JSON.
+		r.Header.Del("Accept-Encoding")
+		routes.ServeHTTP(w, r)
+	}))
+}
+
+// guardedStream disconnects a client that has stalled.
+type guardedStream struct {
+	grpc.ServerStream
+	disconnect func()
+}
+
+func (s guardedStream) SendMsg(m any) error {
+	timer := time.AfterFunc(stallTimeout, s.disconnect)
+	defer timer.Stop()
+	return s.ServerStream.SendMsg(m)
 }
 
 // recoverCall is the gRPC equivalent of recoverPanics. It is needed because gRPC runs handlers on
@@ -68,12 +101,17 @@ func (a *API) withGRPC(s *grpc.Server, next http.Handler) http.Handler {
 	}
 	calls := a.metrics.instrument("/prometheus.Admin", serve)
 	queries := a.metrics.instrument("/thanos.Query", withQueryCall(serve))
+	lists := withQueryCall(serve) // The metrics count these calls under their routes in /api/v1.
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch {
-		case !isGRPC(r):
+		if !isGRPC(r) {
 			next.ServeHTTP(w, r)
-		case strings.HasPrefix(r.URL.Path, "/thanos.Query/"):
+			return
+		}
+		switch path.Dir(r.URL.Path) {
+		case "/thanos.Query":
 			queries(w, r)
+		case "/thanos.Rules", "/thanos.Targets", "/thanos.Metadata", "/thanos.Exemplars":
+			lists(w, r)
 		default:
 			calls(w, r)
 		}

@@ -174,7 +174,7 @@ func (s queryServer) serve(
 	if t := expr.Type(); t != parser.ValueTypeVector && t != parser.ValueTypeScalar {
 		return status.Errorf(codes.InvalidArgument, "the Thanos Query API cannot return a %s: use --query.mode=local", parser.DocumentedType(t))
 	}
-	response := queryResponse{out: out, disconnect: call.disconnect, batchSize: r.GetResponseBatchSize()}
+	response := queryResponse{out: out, batchSize: r.GetResponseBatchSize()}
 	response.postponed = view.Postpone(expr)
 	result := query.Exec(resultcache.WithCacheable(ctx))
 	if result.Err != nil {

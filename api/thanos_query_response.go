@@ -7,7 +7,6 @@ import (
 	"iter"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/prompb"
@@ -22,17 +21,16 @@ const maxQueryWarnings = 10
 
 // queryResponse sends the result of a call of the Thanos Query API.
 type queryResponse struct {
-	out        queryStream
-	disconnect func()
-	batchSize  int64          // A client that asks for less than 2 may not know batches, and would skip them.
-	postponed  []labels.Label // Added to each series.
+	out       queryStream
+	batchSize int64          // A client that asks for less than 2 may not know batches, and would skip them.
+	postponed []labels.Label // Added to each series.
 }
 
 func (r queryResponse) sendResult(query promql.Query, result *promql.Result) error {
 	// Infos are dropped, because Thanos would show them as warnings.
 	warnings, _ := result.Warnings.AsStrings(query.String(), maxQueryWarnings, 0)
 	for _, text := range warnings {
-		if err := r.send(&querypb.QueryResponse{Warning: strings.ToValidUTF8(text, "\uFFFD")}); err != nil {
+		if err := r.out.Send(&querypb.QueryResponse{Warning: strings.ToValidUTF8(text, "\uFFFD")}); err != nil {
 			return err
 		}
 	}
@@ -64,7 +62,7 @@ func (r queryResponse) sendResult(query promql.Query, result *promql.Result) err
 		return err
 	}
 	samples := query.Stats().Samples
-	return r.send(&querypb.QueryResponse{Stats: &querypb.QueryStats{SamplesTotal: samples.TotalSamples, PeakSamples: int64(samples.PeakSamples)}})
+	return r.out.Send(&querypb.QueryResponse{Stats: &querypb.QueryStats{SamplesTotal: samples.TotalSamples, PeakSamples: int64(samples.PeakSamples)}})
 }
 
 func (r queryResponse) sendSeries(batch [][]byte) error {
@@ -72,16 +70,9 @@ func (r queryResponse) sendSeries(batch [][]byte) error {
 	case 0:
 		return nil
 	case 1:
-		return r.send(&querypb.QueryResponse{Series: batch[0]})
+		return r.out.Send(&querypb.QueryResponse{Series: batch[0]})
 	}
-	return r.send(&querypb.QueryResponse{Batch: &querypb.QueryBatch{Series: batch}})
-}
-
-// send sends one message, or disconnects a client that has stalled.
-func (r queryResponse) send(m *querypb.QueryResponse) error {
-	timer := time.AfterFunc(stallTimeout, r.disconnect)
-	defer timer.Stop()
-	return r.out.Send(m)
+	return r.out.Send(&querypb.QueryResponse{Batch: &querypb.QueryBatch{Series: batch}})
 }
 
 // seriesOf returns the series of a matrix, vector or scalar. A scalar is a series without labels.

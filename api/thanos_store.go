@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/deucaliondb/deucalion/api/internal/extlabels"
 	"github.com/deucaliondb/deucalion/api/storepb"
@@ -32,8 +33,7 @@ import (
 )
 
 // storeServer implements the Thanos Store API, so that Thanos Query can read from the cluster
-// without a sidecar. Series are returned with the external labels. The Thanos services for rules,
-// targets, metadata and exemplars are not implemented.
+// without a sidecar. Series are returned with the external labels.
 type storeServer struct {
 	storepb.UnimplementedStoreServer
 	storepb.UnimplementedInfoServer
@@ -89,8 +89,8 @@ func admissionStatus(err error) error {
 	return status.Error(codes.ResourceExhausted, rejection.Error())
 }
 
-// Info returns the external labels and the time range of this store. Thanos Query excludes a store
-// for which Info fails.
+// Info returns the external labels, the time range and the APIs of this store. Thanos Query
+// excludes a store for which Info fails.
 func (s *storeServer) Info(ctx context.Context, _ *storepb.InfoRequest) (*storepb.InfoResponse, error) {
 	if err := s.awaitReadable(ctx, s.cfg.Reads.Level, 0); err != nil {
 		return nil, err
@@ -106,6 +106,7 @@ func (s *storeServer) Info(ctx context.Context, _ *storepb.InfoRequest) (*storep
 			TsdbInfos: []*storepb.TSDBInfo{{Labels: set, MinTime: math.MinInt64, MaxTime: math.MaxInt64}},
 		},
 		Query: &storepb.QueryInfo{},
+		Rules: &emptypb.Empty{}, Targets: &emptypb.Empty{}, Metadata: &emptypb.Empty{}, Exemplars: &emptypb.Empty{},
 	}, nil
 }
 

@@ -14,6 +14,7 @@ package storepb
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	emptypb "google.golang.org/protobuf/types/known/emptypb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -67,7 +68,12 @@ type InfoResponse struct {
 	LabelSets     []*LabelSet            `protobuf:"bytes,1,rep,name=label_sets,json=labelSets,proto3" json:"label_sets,omitempty"`
 	ComponentType string                 `protobuf:"bytes,2,opt,name=component_type,json=componentType,proto3" json:"component_type,omitempty"`
 	Store         *StoreInfo             `protobuf:"bytes,3,opt,name=store,proto3" json:"store,omitempty"`
-	Query         *QueryInfo             `protobuf:"bytes,8,opt,name=query,proto3" json:"query,omitempty"`
+	// Each of the remaining fields is present if the endpoint serves that API.
+	Rules         *emptypb.Empty `protobuf:"bytes,4,opt,name=rules,proto3" json:"rules,omitempty"`
+	Metadata      *emptypb.Empty `protobuf:"bytes,5,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	Targets       *emptypb.Empty `protobuf:"bytes,6,opt,name=targets,proto3" json:"targets,omitempty"`
+	Exemplars     *emptypb.Empty `protobuf:"bytes,7,opt,name=exemplars,proto3" json:"exemplars,omitempty"`
+	Query         *QueryInfo     `protobuf:"bytes,8,opt,name=query,proto3" json:"query,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -119,6 +125,34 @@ func (x *InfoResponse) GetComponentType() string {
 func (x *InfoResponse) GetStore() *StoreInfo {
 	if x != nil {
 		return x.Store
+	}
+	return nil
+}
+
+func (x *InfoResponse) GetRules() *emptypb.Empty {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
+}
+
+func (x *InfoResponse) GetMetadata() *emptypb.Empty {
+	if x != nil {
+		return x.Metadata
+	}
+	return nil
+}
+
+func (x *InfoResponse) GetTargets() *emptypb.Empty {
+	if x != nil {
+		return x.Targets
+	}
+	return nil
+}
+
+func (x *InfoResponse) GetExemplars() *emptypb.Empty {
+	if x != nil {
+		return x.Exemplars
 	}
 	return nil
 }
@@ -299,13 +333,17 @@ var File_api_storepb_info_proto protoreflect.FileDescriptor
 
 const file_api_storepb_info_proto_rawDesc = "" +
 	"\n" +
-	"\x16api/storepb/info.proto\x12\vthanos.info\x1a\x17api/storepb/store.proto\"\r\n" +
-	"\vInfoRequest\"\xc2\x01\n" +
+	"\x16api/storepb/info.proto\x12\vthanos.info\x1a\x17api/storepb/store.proto\x1a\x1bgoogle/protobuf/empty.proto\"\r\n" +
+	"\vInfoRequest\"\x8c\x03\n" +
 	"\fInfoResponse\x12/\n" +
 	"\n" +
 	"label_sets\x18\x01 \x03(\v2\x10.thanos.LabelSetR\tlabelSets\x12%\n" +
 	"\x0ecomponent_type\x18\x02 \x01(\tR\rcomponentType\x12,\n" +
 	"\x05store\x18\x03 \x01(\v2\x16.thanos.info.StoreInfoR\x05store\x12,\n" +
+	"\x05rules\x18\x04 \x01(\v2\x16.google.protobuf.EmptyR\x05rules\x122\n" +
+	"\bmetadata\x18\x05 \x01(\v2\x16.google.protobuf.EmptyR\bmetadata\x120\n" +
+	"\atargets\x18\x06 \x01(\v2\x16.google.protobuf.EmptyR\atargets\x124\n" +
+	"\texemplars\x18\a \x01(\v2\x16.google.protobuf.EmptyR\texemplars\x12,\n" +
 	"\x05query\x18\b \x01(\v2\x16.thanos.info.QueryInfoR\x05query\"\v\n" +
 	"\tQueryInfo\"\xbe\x01\n" +
 	"\tStoreInfo\x12\x19\n" +
@@ -335,26 +373,31 @@ func file_api_storepb_info_proto_rawDescGZIP() []byte {
 
 var file_api_storepb_info_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_api_storepb_info_proto_goTypes = []any{
-	(*InfoRequest)(nil),  // 0: thanos.info.InfoRequest
-	(*InfoResponse)(nil), // 1: thanos.info.InfoResponse
-	(*QueryInfo)(nil),    // 2: thanos.info.QueryInfo
-	(*StoreInfo)(nil),    // 3: thanos.info.StoreInfo
-	(*TSDBInfo)(nil),     // 4: thanos.info.TSDBInfo
-	(*LabelSet)(nil),     // 5: thanos.LabelSet
+	(*InfoRequest)(nil),   // 0: thanos.info.InfoRequest
+	(*InfoResponse)(nil),  // 1: thanos.info.InfoResponse
+	(*QueryInfo)(nil),     // 2: thanos.info.QueryInfo
+	(*StoreInfo)(nil),     // 3: thanos.info.StoreInfo
+	(*TSDBInfo)(nil),      // 4: thanos.info.TSDBInfo
+	(*LabelSet)(nil),      // 5: thanos.LabelSet
+	(*emptypb.Empty)(nil), // 6: google.protobuf.Empty
 }
 var file_api_storepb_info_proto_depIdxs = []int32{
-	5, // 0: thanos.info.InfoResponse.label_sets:type_name -> thanos.LabelSet
-	3, // 1: thanos.info.InfoResponse.store:type_name -> thanos.info.StoreInfo
-	2, // 2: thanos.info.InfoResponse.query:type_name -> thanos.info.QueryInfo
-	4, // 3: thanos.info.StoreInfo.tsdb_infos:type_name -> thanos.info.TSDBInfo
-	5, // 4: thanos.info.TSDBInfo.labels:type_name -> thanos.LabelSet
-	0, // 5: thanos.info.Info.Info:input_type -> thanos.info.InfoRequest
-	1, // 6: thanos.info.Info.Info:output_type -> thanos.info.InfoResponse
-	6, // [6:7] is the sub-list for method output_type
-	5, // [5:6] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	5,  // 0: thanos.info.InfoResponse.label_sets:type_name -> thanos.LabelSet
+	3,  // 1: thanos.info.InfoResponse.store:type_name -> thanos.info.StoreInfo
+	6,  // 2: thanos.info.InfoResponse.rules:type_name -> google.protobuf.Empty
+	6,  // 3: thanos.info.InfoResponse.metadata:type_name -> google.protobuf.Empty
+	6,  // 4: thanos.info.InfoResponse.targets:type_name -> google.protobuf.Empty
+	6,  // 5: thanos.info.InfoResponse.exemplars:type_name -> google.protobuf.Empty
+	2,  // 6: thanos.info.InfoResponse.query:type_name -> thanos.info.QueryInfo
+	4,  // 7: thanos.info.StoreInfo.tsdb_infos:type_name -> thanos.info.TSDBInfo
+	5,  // 8: thanos.info.TSDBInfo.labels:type_name -> thanos.LabelSet
+	0,  // 9: thanos.info.Info.Info:input_type -> thanos.info.InfoRequest
+	1,  // 10: thanos.info.Info.Info:output_type -> thanos.info.InfoResponse
+	10, // [10:11] is the sub-list for method output_type
+	9,  // [9:10] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_api_storepb_info_proto_init() }

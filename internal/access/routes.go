@@ -173,6 +173,11 @@ var methods = map[string]Rule{
 	"/thanos.Store/Series":      read,
 	"/thanos.info.Info/Info":    read,
 
+	"/thanos.Exemplars/Exemplars":     read,
+	"/thanos.Metadata/MetricMetadata": read,
+	"/thanos.Rules/Rules":             read,
+	"/thanos.Targets/Targets":         read,
+
 	"/prometheus.Admin/DeleteSeries":        admin,
 	"/prometheus.Admin/TSDBCleanTombstones": admin,
 	"/prometheus.Admin/TSDBSnapshot":        admin,
