@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/oklog/ulid/v2"
 
@@ -77,12 +76,6 @@ func (a admin) bucketInherit(r *http.Request) (any, error) {
 	source := r.FormValue("source")
 	if source == "" {
 		return nil, badData(errors.New(`missing parameter "source"`))
-	}
-	// The memory for decoding follows the number of JSON values. This allows 32 for each of the 16,384
-	// deletes that a catalog holds.
-	const maxValues = 1 << 19
-	if strings.Count(r.FormValue("deletes"), ",") > maxValues {
-		return nil, tooLarge(fmt.Errorf(`the parameter "deletes" has more than %d values`, maxValues))
 	}
 	var deletes []catalog.Mask
 	if err := json.Unmarshal([]byte(r.FormValue("deletes")), &deletes); err != nil {
