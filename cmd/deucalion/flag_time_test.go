@@ -55,16 +55,16 @@ func TestTimeFormats(t *testing.T) {
 }
 
 func TestAllTimeFlagsShareOneParser(t *testing.T) {
-	for _, c := range commands().subcommands {
+	eachCommand(commands(), nil, func(path []string, c command) {
 		if c.define == nil {
-			continue
+			return
 		}
 		for _, f := range c.define(io.Discard, io.Discard).app.Model().Flags {
 			if slices.Contains([]string{"start", "end", "until"}, f.Name) {
-				require.IsType(t, &pastTime{}, f.Value, "%s --%s", c.name, f.Name)
+				require.IsType(t, &pastTime{}, f.Value, "%s --%s", path, f.Name)
 			}
 		}
-	}
+	})
 }
 
 func TestCommandsSendParsedTimes(t *testing.T) {
