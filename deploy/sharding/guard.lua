@@ -3,21 +3,29 @@
 
 -- Rejects a query if Thanos Query would silently omit a shard. The check precedes every query,
 -- because a periodic health check would miss a quick restart. It does not contact the shards.
+-- It then adjusts the request: it selects local mode unless pushdown.lua knows the expression, and
+-- keeps the shard label for a global rule that names it.
+
+package.path = (os.getenv("GUARD_SCRIPT") or ""):gsub("[^/]*$", "", 1) .. "?.lua;" .. package.path
+local promql, pushdown = require("promql"), require("pushdown")
 
 local shards = assert(tonumber(os.getenv("GUARD_SHARDS") or ""), "GUARD_SHARDS must be a number")
 local host, port = (os.getenv("GUARD_THANOS") or ""):match("^(.+):(%d+)$")
 assert(host, "GUARD_THANOS must be an IP address and a port")
 
--- get returns the response of Thanos Query to an API call, or raises an error.
-local function get(path)
+-- try_get returns the response of Thanos Query to an API call, or nil if the status is not 200.
+local function try_get(path)
   local socket = core.tcp()
   socket:settimeout(30)
   assert(socket:connect(host, tonumber(port)))
   socket:send("GET /api/v1/" .. path .. " HTTP/1.0\r\n\r\n")
   local response = socket:receive("*a") or ""
   socket:close()
-  assert(response:find("^HTTP/1%.%d 200"), "Thanos Query failed to serve " .. path)
-  return response
+  return response:find("^HTTP/1%.%d 200") and response
+end
+
+local function get(path)
+  return (assert(try_get(path), "Thanos Query failed to serve " .. path))
 end
 
 local function count(text, pattern)
@@ -26,6 +34,10 @@ end
 
 local function names_shard(list)
   return list:find("%f[%w_]shard%f[^%w_]") ~= nil
+end
+
+local function escape(text)
+  return (text:gsub("[^%w_]", function(char) return ("%%%02X"):format(char:byte()) end))
 end
 
 local function unescape(text)
@@ -48,13 +60,15 @@ local function flag(flags, name)
   return flags:match('"' .. name:gsub("%p", "%%%0") .. '":"(.-)"') or ""
 end
 
--- The next three functions return the reason to reject a query, or nil.
+-- The check functions return the reason to reject a query, or nil.
 
 local function check_flags(flags, params)
   local strict = count(flag(flags, "endpoint-strict"), "[^,]+")
   local partition = flag(flags, "query.partition-label")
-  if names_shard(params["replicaLabels[]"] or flag(flags, "query.replica-label")) then
-    return "shard must not be a replica label"
+  local local_mode = flag(flags, "query.mode") == "local"
+  local replica_labels = params["replicaLabels[]"] or (local_mode and "" or flag(flags, "query.replica-label"))
+  if names_shard(replica_labels) then
+    return "shard must not be a replica label, except in the flags of a Thanos Query in local mode"
   elseif strict ~= shards then
     return ("Thanos Query has %d --endpoint-strict flags, expected %d"):format(strict, shards)
   elseif partition ~= "" and not names_shard(partition) then
@@ -83,70 +97,134 @@ local function check_plan()
   local plan = get("query_explain?query=sum(rate(up%5B50y%5D))")
   local planned = count(plan, "%[remoteExec%]")
   if planned ~= shards then
-    return ("distributed mode would query %d of %d shards; upgrade all nodes, or use local mode"):format(planned, shards)
+    return ("distributed mode would query %d of %d shards; upgrade all nodes, or use local mode")
+      :format(planned, shards)
   end
 end
 
-local function has_fraction(time)
-  return time and (time:find("%.%d*[1-9]") or time:find("ms") or time:find("[eE]%-"))
+-- Local mode removes the counter resets from a selector whose innermost function is resets().
+local function check_resets(tokens)
+  for i, token in ipairs(tokens) do
+    if token == "resets" and tokens[i + 1] == "(" then
+      local first, second = tokens[i + 2] or "", tokens[i + 3]
+      local has_inner_call = promql.name(first) and (second == "(" or second == "by" or second == "without")
+      if not has_inner_call then
+        return "this query needs local mode, in which resets() of a selector is always 0; " ..
+          "use resets(last_over_time(x[1m])[1h:15s]), with the scrape interval as the step"
+      end
+    end
+  end
 end
 
-local function selects_external_label(query, stores)
+local function external_labels(stores)
+  local names = {}
   for labels in stores:gmatch('"labelSets":(.-)"minTime":') do
-    for name in labels:lower():gmatch('"([^"]+)":') do
-      if query:find(name:gsub("%p", "%%%0") .. "[\"'`]?%s*[=!]") then
-        return true
-      end
+    for name in labels:gmatch('"([^"]+)":') do
+      names[name] = true
     end
   end
+  return names
 end
 
--- needs_local_mode reports whether distributed mode is known to get the expression wrong. The
--- patterns may match too much, which only makes a query slower.
-local function needs_local_mode(query, stores)
-  for step in query:gmatch(":([%w%s.-]*)%]") do
-    if has_fraction(step) then
-      return true
-    end
-  end
-  local function has_keyword(keywords, rest)
-    for keyword in keywords:gmatch("%a+") do
-      if query:find("%f[%w_]" .. keyword .. rest) then
-        return true
-      end
-    end
-  end
-  local set_operation = has_keyword("or unless", "%s+on%s*%(") or has_keyword("or unless", "%s+ignoring%s*%(")
-  local quoted_name = has_keyword("by without on ignoring group_left group_right", "%s*%([%w%s_,]*[\"'`]")
-  local range_vector = query:find("%]%s*$")
-  local comment = query:find("#") -- It could hide any of the patterns.
-  return (set_operation and selects_external_label(query, stores)) or quoted_name or range_vector or comment
+-- shards_evaluate_all_selectors reports whether the plan fetches no chunks. Otherwise the query
+-- would have the limits of both modes.
+local function shards_evaluate_all_selectors(query)
+  local plan = try_get("query_explain?query=" .. escape(query))
+  return plan and not plan:find('"name":"%[%a+Selector%]')
+end
+
+local function can_push_down(txn, params, tokens, flags, stores)
+  local fully_read = txn.f:req_body_len() >= txn.f:req_body_size()
+  local default_engine = params.engine ~= "prometheus"
+  local default_lookback = not params.lookback_delta and flag(flags, "query.lookback-delta") == "0s"
+  local whole_seconds = pushdown.allows_time(params.start) and pushdown.allows_time(params.step)
+  -- Where local mode is no alternative, a result with rounded timestamps is better than none.
+  local suitable_times = whole_seconds or check_resets(tokens)
+  return fully_read and default_engine and default_lookback and suitable_times
+    and pushdown.allows_expression(tokens, external_labels(stores))
+    and shards_evaluate_all_selectors(params.query)
+end
+
+-- prepend_param adds a parameter that takes precedence over those in the URL, but not in the body.
+local function prepend_param(txn, name, value)
+  txn.http:req_set_query(escape(name) .. "=" .. escape(value) .. "&" .. txn.sf:query())
 end
 
 -- choose_mode switches a request to local mode if necessary. It returns the reason to reject the
 -- request, or nil.
-local function choose_mode(txn, params, flags, stores)
-  local query = (params.query or ""):lower()
-  local unread = txn.f:req_body_len() < txn.f:req_body_size()
-  local lookback = params.lookback_delta or flag(flags, "query.lookback-delta") ~= "0s"
-  local required = unread or lookback or needs_local_mode(query, stores)
-  if query:find("%f[%w_]resets%s*%(") then
-    return required and "this query needs local mode, in which resets() is always 0"
+local function choose_mode(txn, params, tokens, flags, stores)
+  if can_push_down(txn, params, tokens, flags, stores) then
+    return nil
   end
-  if required and parse(txn.sf:req_body()).engine == "thanos" then -- The body overrides the URL.
+  if parse(txn.sf:req_body()).engine == "thanos" then
     return "this query needs local mode; remove engine=thanos"
   end
-  if required or has_fraction(params.start) or has_fraction(params.step) then
-    txn.http:req_set_query("engine=prometheus&" .. txn.sf:query())
+  prepend_param(txn, "engine", "prometheus")
+  return check_resets(tokens)
+end
+
+-- reads_shard_label reports whether a list of labels or of arguments contains shard. Matchers do
+-- not count, because they also work on a replica label.
+local function reads_shard_label(tokens)
+  local in_selector = false
+  for _, token in ipairs(tokens) do
+    if token == "{" or token == "}" then
+      in_selector = token == "{"
+    elseif not in_selector and promql.name(token) == "shard" then
+      return true
+    end
   end
+end
+
+-- keep_shard_label removes shard from the replica labels of a request that reads this label.
+local function keep_shard_label(txn, tokens, flags)
+  local replica_labels = flag(flags, "query.replica-label")
+  if names_shard(replica_labels) and reads_shard_label(tokens) then
+    for name in replica_labels:gmatch("[^,]+") do
+      -- An empty list would mean the labels of the flag, so an unused name takes the place.
+      prepend_param(txn, "replicaLabels[]", name == "shard" and "__unused__" or name)
+    end
+  end
+end
+
+local function check_query(txn, params, flags, stores)
+  local tokens = promql.tokenize(params.query or "")
+  if flag(flags, "query.mode") == "local" then
+    keep_shard_label(txn, tokens, flags)
+    return check_resets(tokens)
+  end
+  return check_plan() or choose_mode(txn, params, tokens, flags, stores)
+end
+
+local function check_rule_list(flags, rulers)
+  if names_shard(flag(flags, "query.replica-label")) then
+    return "this Thanos Query would list the alerts of only one shard; use the one for dashboards"
+  elseif flag(flags, "endpoint") ~= "" and not rulers:find('"lastError":null') then
+    return "the list would lack the global rules, because Thanos Query cannot reach Thanos Ruler at --endpoint"
+  end
+end
+
+-- get_endpoints returns the JSON of the endpoints that have samples, and of the stateless Rulers,
+-- which advertise no labels.
+local function get_endpoints()
+  local stores = get("stores")
+  local before, rulers, after = stores:match('^(.*)"rule":(%[.-"maxTime":%d+}%])(.*)$')
+  if not rulers or rulers:find('"labelSets":%[{') then
+    return stores, ""
+  end
+  return before .. after, rulers
 end
 
 core.register_action("guard", { "http-req" }, function(txn)
   local params = parse(txn.sf:query() .. "&" .. txn.sf:req_body())
-  local flags, stores = get("status/flags"), get("stores")
+  local call = txn.sf:path():match("[^/]*$")
+  local flags = get("status/flags")
+  local stores, rulers = get_endpoints()
   local problem = check_flags(flags, params) or check_endpoints(stores)
-  if flag(flags, "query.mode") ~= "local" then
-    problem = problem or check_plan() or choose_mode(txn, params, flags, stores)
+  if call == "query" or call == "query_range" then
+    problem = problem or check_query(txn, params, flags, stores)
+  elseif call == "rules" or call == "alerts" then
+    problem = problem or check_rule_list(flags, rulers)
   end
   if problem then
     txn:set_var("txn.problem", problem)

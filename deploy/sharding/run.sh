@@ -11,7 +11,7 @@
 #
 # QUERY_PORT sets the HTTP port of Thanos Query. SHARD0_PORTS, SHARD1_PORTS and so on each list the
 # port of HAProxy, three HTTP ports and three cluster ports. The other servers take the first free
-# ports in EXTRA_PORTS, by default from 10920: six, and one for each shard.
+# ports in EXTRA_PORTS, by default from 10920: seven, and one for each shard.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
@@ -143,7 +143,7 @@ await_shard() { # SHARD
   sed -n "/ is ready/s/^/shard $1: /p" "$dir/shard$1.log"
 }
 
-start_query() { # NAME MODE PORT UNGUARDED_PORT
+start_query() { # NAME MODE PORT UNGUARDED_PORT FLAGS...
   local endpoints=()
   for shard in "${!shards[@]}"; do
     # Thanos Query silently omits an unavailable endpoint unless it is strict.
@@ -152,12 +152,13 @@ start_query() { # NAME MODE PORT UNGUARDED_PORT
   start "$1-guard" env GUARD_LISTEN="127.0.0.1:$3" GUARD_THANOS="127.0.0.1:$4" GUARD_SHARDS=${#shards[@]} \
     GUARD_SCRIPT="$here/guard.lua" haproxy -dR -f "$here/guard.cfg"
   start "$1" "$thanos" query --query.mode="$2" "${endpoints[@]}" --no-query.partial-response \
-    --http-address="127.0.0.1:$4" --grpc-address=127.0.0.1:0
+    --http-address="127.0.0.1:$4" --grpc-address=127.0.0.1:0 "${@:5}"
 }
 
 start_queries() {
-  start_query thanos distributed "$query_port" "$unguarded_port"
-  start_query thanos-local local "$local_port" "$unguarded_local_port"
+  start_query thanos distributed "$query_port" "$unguarded_port" --endpoint="127.0.0.1:$ruler_grpc_port"
+  # Global rules see no shard label, as in one Prometheus.
+  start_query thanos-local local "$local_port" "$unguarded_local_port" --query.replica-label=shard
   await "Thanos Query" request "$query_port/api/v1/query?query=count(up)"
   await "Thanos Query in local mode" request "$local_port/api/v1/query?query=count(up)"
 }
@@ -199,7 +200,7 @@ while [ -d "$dir/shard${#shards[@]}" ]; do
   assign_shard_ports ${#shards[@]}
 done
 modulus=${#shards[@]}
-for variable in local_port ruler_port sender_port sender_cluster_port unguarded_port unguarded_local_port; do
+for variable in local_port ruler_port sender_port sender_cluster_port unguarded_port unguarded_local_port ruler_grpc_port; do
   take_port "$variable"
 done
 [ -e "$dir/rules.yml" ] || cp "$here/rules.yml" "$dir"
@@ -223,10 +224,11 @@ start sender "$deucalion" --config.file="$dir/sender.yml" --storage.tsdb.path="$
 start_queries
 render 0 <"$here/ruler.yml" >"$dir/ruler.yml"
 start ruler "$thanos" rule --query="127.0.0.1:$local_port" --rule-file="$dir/rules.yml" \
-  --remote-write.config-file="$dir/ruler.yml" --restore-ignored-label=shard --data-dir="$dir/ruler" \
-  --http-address="127.0.0.1:$ruler_port" --grpc-address=127.0.0.1:0
+  --remote-write.config-file="$dir/ruler.yml" --data-dir="$dir/ruler" \
+  --http-address="127.0.0.1:$ruler_port" --grpc-address="127.0.0.1:$ruler_grpc_port"
 await "the sender" request "$sender_port/-/ready"
 await "Thanos Ruler" request "$ruler_port/-/ready"
+await "the list of rules" request "$query_port/api/v1/rules"
 echo "The sender is ready: http://127.0.0.1:$sender_port"
 echo "Thanos Ruler is ready: http://127.0.0.1:$ruler_port"
 echo "Thanos Query in local mode is ready: http://127.0.0.1:$local_port"

@@ -6,6 +6,7 @@ package operator_test
 import (
 	"encoding/json"
 	"flag"
+	"fmt"
 	"os"
 	"regexp"
 	"strconv"
@@ -16,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"sigs.k8s.io/yaml"
 
@@ -81,23 +83,84 @@ func TestShards(t *testing.T) {
 	require.NoError(t, json.Unmarshal(text, &got))
 	require.Len(t, got.Sets, 2)
 	require.Contains(t, got.Config, "shard: $(SHARD)")
-	file, err := os.ReadFile("../../../deploy/sharding/kubernetes.yaml")
-	require.NoError(t, err)
-	manifests := strings.Split(string(file), "\n---\n")
-	require.Len(t, manifests, len(got.Sets)+1)
-	var query appsv1.Deployment
-	require.NoError(t, yaml.UnmarshalStrict([]byte(manifests[len(got.Sets)]), &query))
-	thanos, guard := query.Spec.Template.Spec.Containers[0], query.Spec.Template.Spec.Containers[1]
+	var queries []corev1.PodSpec
+	for _, name := range []string{"thanos-query", "thanos-query-rules"} {
+		pod := manifest[appsv1.Deployment](t, "Deployment", name).Spec.Template
+		service := manifest[corev1.Service](t, "Service", name).Spec
+		require.Equal(t, pod.Labels, service.Selector)
+		guard := pod.Spec.Containers[1]
+		require.Contains(t, guard.Env, corev1.EnvVar{Name: "GUARD_LISTEN", Value: fmt.Sprint(":", service.Ports[0].Port)})
+		require.Contains(t, guard.Env, corev1.EnvVar{Name: "GUARD_SHARDS", Value: strconv.Itoa(len(got.Sets))})
+		queries = append(queries, pod.Spec)
+	}
 	for i, set := range got.Sets {
 		reloader := set.Spec.Template.Spec.Containers[1]
 		require.Equal(t, "config-reloader", reloader.Name)
 		require.Contains(t, reloader.Env, corev1.EnvVar{Name: "SHARD", Value: strconv.Itoa(i)})
-		var service corev1.Service
-		require.NoError(t, yaml.UnmarshalStrict([]byte(manifests[i]), &service))
+		service := manifest[corev1.Service](t, "Service", fmt.Sprint("shard-", i))
 		for j, other := range got.Sets {
 			require.Equal(t, i == j, labels.SelectorFromSet(service.Spec.Selector).Matches(labels.Set(other.Spec.Template.Labels)))
 		}
-		require.Contains(t, thanos.Args, "--endpoint-strict="+service.Name+"."+service.Namespace+".svc:9090")
+		for _, query := range queries {
+			require.Contains(t, query.Containers[0].Args, "--endpoint-strict="+service.Name+"."+service.Namespace+".svc:9090")
+		}
 	}
-	require.Contains(t, guard.Env, corev1.EnvVar{Name: "GUARD_SHARDS", Value: strconv.Itoa(len(got.Sets))})
+}
+
+// TestGlobalRules checks that each rule is evaluated in one place, by default in Thanos Ruler, and
+// that the Ruler sees none of the external labels.
+func TestGlobalRules(t *testing.T) {
+	var p v1.Prometheus
+	require.NoError(t, yaml.UnmarshalStrict([]byte(yamlBlocks(t, "kubernetes.md")[0]), &p))
+	require.NoError(t, yaml.UnmarshalStrict([]byte(yamlBlocks(t, "sharding.md")[0]), &p))
+	ruler := manifest[v1.ThanosRuler](t, "ThanosRuler", "global").Spec
+	inShards, err := metav1.LabelSelectorAsSelector(p.Spec.RuleSelector)
+	require.NoError(t, err)
+	inRuler, err := metav1.LabelSelectorAsSelector(ruler.RuleSelector)
+	require.NoError(t, err)
+	for _, rule := range []labels.Set{{}, {"role": "alert-rules"}, {"evaluate-in": "typo"}, {"evaluate-in": "shards"}} {
+		require.Equal(t, rule["evaluate-in"] == "shards", inShards.Matches(rule), rule)
+		require.NotEqual(t, inShards.Matches(rule), inRuler.Matches(rule), rule)
+	}
+
+	resource, err := yaml.Marshal(p)
+	require.NoError(t, err)
+	text, err := operator.Generate(resource)
+	require.NoError(t, err)
+	var got operator.Generated
+	require.NoError(t, json.Unmarshal(text, &got))
+	require.Contains(t, got.Sets[0].Spec.Template.Spec.Containers[0].Args, "--web.enable-remote-write-receiver")
+	var config struct {
+		Global struct {
+			ExternalLabels map[string]string `json:"external_labels"`
+		} `json:"global"`
+	}
+	require.NoError(t, yaml.Unmarshal([]byte(got.Config), &config))
+	require.Contains(t, config.Global.ExternalLabels, "shard")
+	require.Equal(t, []string{"thanos-query-rules.monitoring.svc:10902"}, ruler.QueryEndpoints)
+	query := manifest[appsv1.Deployment](t, "Deployment", "thanos-query-rules").Spec.Template.Spec.Containers[0]
+	for name := range config.Global.ExternalLabels {
+		require.Contains(t, query.Args, "--query.replica-label="+name)
+	}
+
+	file, err := os.ReadFile("../../../deploy/sharding/rules.yml")
+	require.NoError(t, err)
+	var example v1.PrometheusRuleSpec
+	require.NoError(t, yaml.UnmarshalStrict(file, &example))
+	require.Subset(t, example.Groups, manifest[v1.PrometheusRule](t, "PrometheusRule", "sharding").Spec.Groups)
+}
+
+// manifest returns an object of the sharding example, which must have no unknown fields.
+func manifest[T any](t *testing.T, kind, name string) (object T) {
+	t.Helper()
+	file, err := os.ReadFile("../../../deploy/sharding/kubernetes.yaml")
+	require.NoError(t, err)
+	for text := range strings.SplitSeq(string(file), "\n---\n") {
+		if strings.Contains(text, "kind: "+kind+"\nmetadata: {name: "+name+",") {
+			require.NoError(t, yaml.UnmarshalStrict([]byte(text), &object))
+			return object
+		}
+	}
+	t.Fatalf("the example has no %s %s", kind, name)
+	return object
 }

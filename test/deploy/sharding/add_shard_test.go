@@ -49,6 +49,7 @@ func TestAddShard(t *testing.T) {
 	})
 	alerts, before := rulerAlerts(t, ruler), time.Now().Unix()
 	require.Len(t, alerts, 2)
+	require.Len(t, rulerAlerts(t, query), 2, "Thanos Query must list the global alerts")
 
 	require.NoError(t, os.Mkdir(filepath.Join(dir, "shard2"), 0o755))
 	e.awaitOutput(t, "Shard 2 was added")
@@ -72,6 +73,11 @@ func TestAddShard(t *testing.T) {
 		fmt.Sprintf(`count(up @ %d)`, before):              2 * farmSize,
 	}
 	awaitValues(t, query, want)
+
+	// For global rules, a moved series stays one series.
+	want[`count(forwarded_total)`] = farmSize
+	want[`sum(max_over_time(forwarded_total[1h]) - min_over_time(forwarded_total[1h]))`] = 30 * farmSize
+	delete(want, `sum(resets(forwarded_total[1h]))`) // The guard rejects it in local mode.
 	awaitValues(t, e.client(t, "Thanos Query in local mode"), want)
 	require.Equal(t, alerts["pushed"], rulerAlerts(t, ruler)["pushed"], "the alert must have kept firing")
 }

@@ -43,6 +43,10 @@ var typicalQueries = []string{
 	`sum by (version) (free_bytes * on (instance) group_left (version) build_info)`,
 	`max_over_time(sum(rate(requests_total[5m]))[15m:1m])`,
 	`sum(free_bytes) - sum(free_bytes offset 5m)`,
+	`100 * (1 - free_bytes / size_bytes)`,
+	`sum by (label_02) (rate({zone="z0", code="200"}[5m]))`, // The shape of the shard benchmark.
+	`time() - max by (job) (timestamp(up))`,
+	`free_bytes and on (instance) topk(3, avg_over_time(free_bytes[1h] @ end()))`,
 }
 
 // repeatedQueries returns the queries to repeat after a change, which with -short are half of them.
@@ -97,12 +101,15 @@ func (f *fleet) testAllNodes(t *testing.T) {
 	require.Zero(t, fleetCalls(t, f.local, "QueryRange"))
 }
 
-// Distributed mode returns sums that are too low for these queries, so the guard must not use it.
+// Distributed mode returns wrong values for these queries, so the guard must not use it.
 func (f *fleet) testGuardedQueries(t *testing.T) {
 	for _, expr := range []string{
 		`sum(free_bytes unless on (instance, shard) up{shard="1"} == 0)`,
 		`sum(free_bytes or ignoring (job) up{shard="1"})`,
 		`sum_over_time(sum(free_bytes)[1m:1500ms])`,
+		`sort_desc(1 - free_bytes / size_bytes) * 100`,
+		`sort(size_bytes - free_bytes) / 1024`,
+		`build_info * on (instance) group_right (version) duration_seconds`,
 	} {
 		f.compareOn(t, fleetQuery{expr: expr, end: f.recent}, f.guard)
 	}

@@ -73,7 +73,7 @@ func runExample(t *testing.T, thanos, dir string) example {
 	// If the test crashes, SIGTERM lets the script stop its children.
 	script, err := local.StartProcess("setpriv",
 		[]string{"--pdeathsig=TERM", "../../../deploy/sharding/run.sh", os.Getenv("DEUCALION_BIN"), thanos, dir}, log,
-		"QUERY_PORT="+takePorts(t, 1), "EXTRA_PORTS="+takePorts(t, 9),
+		"QUERY_PORT="+takePorts(t, 1), "EXTRA_PORTS="+takePorts(t, 10),
 		"SHARD0_PORTS="+takePorts(t, 7), "SHARD1_PORTS="+takePorts(t, 7), "SHARD2_PORTS="+takePorts(t, 7))
 	require.NoError(t, err)
 	t.Cleanup(func() {

@@ -28,6 +28,8 @@ type fleetQuery struct {
 	expr string
 	end  time.Time
 	span time.Duration
+	// analyze asks Thanos for the operators that it has executed.
+	analyze bool
 }
 
 // fleetResult is a query result. Unlike client.Result, it includes histograms and warnings.
@@ -35,6 +37,7 @@ type fleetResult struct {
 	Type     string
 	Series   map[string]any // The decoded JSON of the points, by label set.
 	Warnings []string
+	Analysis string
 }
 
 func (q fleetQuery) run(ctx context.Context, s *local.Server) (fleetResult, error) {
@@ -44,6 +47,7 @@ func (q fleetQuery) run(ctx context.Context, s *local.Server) (fleetResult, erro
 		start, step := fmt.Sprint(q.end.Add(-q.span).Unix()), fmt.Sprint(q.span.Seconds()/20)
 		path, params = "/api/v1/query_range", url.Values{"query": {q.expr}, "start": {start}, "end": {end}, "step": {step}}
 	}
+	params.Set("analyze", strconv.FormatBool(q.analyze))
 	c := s.Client()
 	defer c.Close()
 	c.Header.Set("Accept-Encoding", "identity") // Compression would cost more than the query.
@@ -54,6 +58,7 @@ func (q fleetQuery) run(ctx context.Context, s *local.Server) (fleetResult, erro
 	var body struct {
 		Warnings []string
 		Data     struct {
+			Analysis   json.RawMessage
 			ResultType string
 			Result     []map[string]any
 		}
@@ -61,7 +66,7 @@ func (q fleetQuery) run(ctx context.Context, s *local.Server) (fleetResult, erro
 	if err := json.Unmarshal(resp.Body, &body); err != nil {
 		return fleetResult{}, err
 	}
-	r := fleetResult{Type: body.Data.ResultType, Series: map[string]any{}, Warnings: body.Warnings}
+	r := fleetResult{Type: body.Data.ResultType, Series: map[string]any{}, Warnings: body.Warnings, Analysis: string(body.Data.Analysis)}
 	for _, series := range body.Data.Result {
 		labels := fmt.Sprint(series["metric"])
 		if r.Series[labels] != nil {

@@ -57,6 +57,13 @@ func TestGuard(t *testing.T) {
 		awaitValues(t, guard, map[string]float64{`sum(x)`: 2})
 	})
 
+	t.Run("unreachable Ruler", func(t *testing.T) {
+		guard, _ := guardedQuery(t, first.Addr, second.Addr, "--query.mode=distributed", "--endpoint=127.0.0.1:"+takePorts(t, 1))
+		awaitValues(t, guard, map[string]float64{guardedSum: 2})
+		_, err := guard.Get(t.Context(), "/api/v1/rules", nil)
+		require.ErrorContains(t, err, "would lack the global rules")
+	})
+
 	guard, thanos := guardedQuery(t, first.Addr, second.Addr, "--query.mode=distributed")
 	awaitValues(t, guard, map[string]float64{guardedSum: 2})
 	t.Run("parameters", func(t *testing.T) { checkGuardedRequests(t, guard) })
@@ -66,6 +73,10 @@ func TestGuard(t *testing.T) {
 		awaitRejection(t, guard, "cannot check Thanos Query")
 		require.NoError(t, thanos.Start())
 		awaitRejection(t, guard, "has reached 1 shards")
+		for _, list := range []string{"rules", "alerts", "targets", "metadata", "query_exemplars"} {
+			_, err := guard.Get(t.Context(), "/api/v1/"+list, nil)
+			require.ErrorContains(t, err, "has reached 1 shards", list)
+		}
 		unguarded := thanos.Client()
 		defer unguarded.Close()
 		require.NoError(t, unguarded.Expect(t.Context(), guardedSum, 1), "Thanos no longer omits the shard")
@@ -90,6 +101,7 @@ func checkGuardedRequests(t *testing.T, guard *client.Client) {
 		want   string
 	}{
 		{"query", url.Values{"query": {guardedSum}, "analyze": {"true"}}, `remoteExec`},
+		{"query", url.Values{"query": {`sort_desc(1 - ` + guardedSum + `)`}, "analyze": {"true"}}, `remoteExec`},
 		{"query", url.Values{"query": {guardedSum}, "replicaLabels[]": {"pod", "shard"}}, `must not be a replica label`},
 		{"query", url.Values{"query": {`sum(last_over_time(x[1d]) or ignoring (job) y{shard="1"})`}}, `,"2"]`},
 		{"query", url.Values{"query": {`count_over_time(` + guardedSum + `[3s:1500ms])`}}, `,"2"]`},
@@ -99,7 +111,14 @@ func checkGuardedRequests(t *testing.T, guard *client.Client) {
 		{"query", url.Values{"query": {`count_over_time(` + guardedSum + `[3s:15e-1])`}}, `,"2"]`},
 		{"query", url.Values{"query": {`x[1d]`}}, `,"1"]]`},
 		{"query", url.Values{"query": {`resets(x[1d])`}, "lookback_delta": {"1d"}}, `is always 0`},
+		{"query", url.Values{"query": {`resets(x[1d])`}, "engine": {"prometheus"}}, `is always 0`},
+		{"query", url.Values{"query": {`resets(x[1d]) + abs(time() - x)`}}, `is always 0`}, // Thanos would fetch its chunks.
+		{"query", url.Values{"query": {"resets(x{a!='\\')#'}[1d]) # sort(\n"}, "analyze": {"true"}}, `remoteExec`},
+		{"query", url.Values{"query": {`sum(x{a="`}}, `parse error`},
+		{"query", url.Values{"query": {strings.Repeat("(", 2000) + guardedSum + strings.Repeat(")", 2000)}}, `,"2"]`},
+		{"query", url.Values{"query": {guardedSum + ` or x{a=~"` + strings.Repeat("host|", 8000) + `b"}`}, "analyze": {"true"}}, `remoteExec`},
 		{"query", url.Values{"query": {`sum(x)`}, "lookback_delta": {"1d"}}, `,"2"]`},
+		{"query_range", url.Values{"query": {`resets(x[1d])`}, "start": {now + ".5"}, "end": {now + ".9"}, "step": {"1"}}, now + `,"0"]`},
 		{"query_range", url.Values{"query": {guardedSum}, "start": {now + ".5"}, "end": {now + ".9"}, "step": {"1"}}, `.500,"2"]`},
 		{"query_range", url.Values{"query": {guardedSum}, "start": {now}, "end": {now + ".9"}, "step": {"500ms"}}, `.500,"2"]`},
 	} {
