@@ -760,18 +760,21 @@
         post:
             tags: [admin]
             summary: Backfill recording rules over the first slice of a time range
-            description: Evaluates up to two days and imports the missing samples. Repeat the call with data.next as start and data.end as end, both converted to seconds, until next is after end. A call can be repeated on any node.
+            description: Evaluates up to two days and imports the missing samples. Repeat the call with data.next as start and data.end as end, both converted to seconds, and with data.state as state, until next is after end. A call can be repeated on any node.
             operationId: backfillRules
             parameters:
                 - {name: start, in: query, required: true, schema: {type: string}, description: 'An age such as 30d, a UTC date, RFC 3339 or Unix seconds.'}
                 - {name: end, in: query, required: false, schema: {type: string}, description: 'Like start, and inclusive. The default is now.'}
                 - {name: rules, in: query, required: false, schema: {type: array, items: {type: string}}, description: 'The text of each rule file, usually sent in a form. Without any, namespace or group selects from the stored groups and rule_files.'}
                 - {name: filename, in: query, required: false, schema: {type: array, items: {type: string}}, description: The name of each file in rules.}
-                - {name: namespace, in: query, required: false, schema: {type: string}, description: Selects the groups of a namespace or rule file.}
-                - {name: group, in: query, required: false, schema: {type: string}, description: Selects the groups with this name.}
+                - {name: namespace, in: query, required: false, schema: {type: array, items: {type: string}}, description: Selects the groups of these namespaces or rule files.}
+                - {name: group, in: query, required: false, schema: {type: array, items: {type: string}}, description: Selects the groups with these names.}
+                - {name: id, in: query, required: false, schema: {type: array, items: {type: string}}, description: 'Selects single groups, each as a JSON object with namespace and name.'}
+                - {name: state, in: query, required: false, schema: {type: string}, description: 'The opaque data.state of the previous slice. Without it, the checks and the repair treat this slice as the first.'}
             responses:
-                "200": {description: 'data has start, end and next in Unix milliseconds, a fingerprint of the cluster and the rules, a revision that changes with every delete and retention policy, and warnings. data.rules has the namespace, group and record of each rule, its written, existing and expired samples, its failed evaluations, and the first error.'}
-                "400": {description: 'The rules or times are invalid, or the range is older than the retention.'}
+                "200": {description: 'data has start, end and next in Unix milliseconds, a fingerprint of the cluster and the rules, a revision that changes with every delete and retention policy, and warnings. data.rules has the namespace, group and record of each rule, its written, existing, differing and expired samples, its failed evaluations, and the first error. If existing samples differ, data.repair of the last slice has the shell commands that delete them (deletes), optional ones for series that the rules no longer return (surplus), the start of the backfill that replaces them, and whether the lists are partial.'}
+                "400": {description: 'The rules or times are invalid, the range is older than the retention, or the rules read an unselected rule that lacks history.'}
+                "413": {description: 'A rule file exceeds 1 MiB, or all of them 4 MiB.'}
                 "403": {description: Roles are configured and the caller lacks the role admin.}
                 "422": {description: 'A single evaluation needs too much memory, a query was canceled, or a block is corrupt.'}
                 "503": {description: 'There is no quorum, another import is running, or the input may be incomplete.'}
@@ -798,8 +801,8 @@
             parameters:
                 - {name: 'metric[]', in: query, required: true, schema: {type: array, items: {type: string}}, description: Exact metric names.}
             responses:
-                "200": {description: 'data.yaml is a part of a scrape job. data.warnings names the metrics that are used, do not exist or cannot be dropped this way.'}
-                "400": {description: 'There is no name, or a name is empty or not UTF-8.'}
+                "200": {description: 'data.yaml is a part of a scrape job. data.warnings names the metrics that are used, do not exist or cannot be dropped this way. It also tells if usage has been recorded for less than 30 days.'}
+                "400": {description: 'There is no name, a name is empty, not UTF-8 or longer than 4 KiB, or all names exceed 1 MiB.'}
                 "403": {description: Roles are configured and the caller lacks the role read.}
     /admin/retention/preview:
         post:

@@ -843,6 +843,14 @@ test('the backfill page explains bad input, resumes after a failure, and shows n
   const [group, record, written, existing] = await page.getByRole('cell').allTextContents();
   assert.deepEqual([group, record, Number(written) + Number(existing)], [name, name, 72]);
 
+  await start('vector(2)');
+  await page.getByRole('heading', { name: 'Finished, but existing samples differ' }).waitFor();
+  const command = await page.getByRole('region', { name: 'Repair' }).locator('pre').textContent();
+  execFileSync('sh', ['-c', `${command.replace('deucalion', '"$0"')} --yes --allow-all`, process.env.DEUCALION_BIN]);
+  await page.getByRole('button', { name: 'Backfill the deleted range' }).click();
+  await page.getByRole('heading', { name: 'Finished', exact: true }).waitFor();
+  assert.equal(await page.getByRole('cell').nth(2).textContent(), '72');
+
   await page.getByLabel('Rule group').selectOption({ label: `app (${path.join(dir, 'rules.yml')})` });
   await page.getByLabel('Start (').fill(String(end - 60));
   await page.getByRole('button', { name: 'Start backfill' }).click();

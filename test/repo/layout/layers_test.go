@@ -70,7 +70,7 @@ var tiers = []tier{
 		"history/ship",
 		"history/backup",
 	}},
-	{5, []string{"api/adminpb api/federate api/internal/* api/remotewrite api/storepb", "api"}},
+	{5, []string{"api/adminpb api/internal/*pb api/storepb", "api/federate api/internal/* api/remotewrite", "api"}},
 	{6, []string{
 		"server/internal/configcheck server/internal/httpserver server/internal/policyeffect",
 		"server/internal/node",
