@@ -32,6 +32,10 @@ func TestPackage(t *testing.T) {
 		t.Parallel()
 		testGuides(t, image)
 	})
+	t.Run("ansible", func(t *testing.T) {
+		t.Parallel()
+		testAnsible(t, image)
+	})
 }
 
 // testGuides installs and operates a cluster. Each step builds on the previous ones.

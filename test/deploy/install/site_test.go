@@ -46,11 +46,17 @@ func newSite(t *testing.T, image string) *site {
 	t.Helper()
 	all := startMachines(t, image, "node1", "node2", "node3", "metrics", "workstation")
 	s := &site{nodes: all[:3], balancer: all[3], workstation: all[4], profile: blocks(t, installGuide, "Name the machines")[0]}
+	s.grantSSH(t, all[:4])
+	return s
+}
+
+// grantSSH lets the reader log in to servers from the workstation.
+func (s *site) grantSSH(t *testing.T, servers []*machine) {
+	t.Helper()
 	key := s.workstation.must(t, "ssh-keygen -q -t ed25519 -N '' -f ~/.ssh/id_ed25519 && cat ~/.ssh/id_ed25519.pub")
-	for _, server := range all[:4] {
+	for _, server := range servers {
 		server.must(t, "mkdir -m 700 .ssh && cat >.ssh/authorized_keys <<END\n"+key+"END")
 	}
-	return s
 }
 
 // run runs commands in the reader's shell.

@@ -10,8 +10,9 @@ root=$(cd "$scripts/../../.." && pwd)
 out=$root/bin/test/package
 
 # The machines cannot reach a mirror, so the tree includes the packages that the guides install.
+# Ansible needs python3-cffi-backend through a virtual package, which debootstrap does not resolve.
 tree=$("$scripts/debian-tree.sh" systemd systemd-sysv dbus sudo openssh-server openssh-client \
-  apache2-utils curl jq openssl haproxy prometheus)
+  apache2-utils curl jq openssl haproxy prometheus ansible-core python3-cffi-backend)
 
 if [ "$1" = --build ]; then
   rm -rf "$out"
