@@ -6,10 +6,10 @@ package remotewrite
 import (
 	"cmp"
 	"context"
+	"math"
 	"slices"
 	"time"
 
-	"github.com/prometheus/prometheus/model/exemplar"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/fsm"
@@ -18,50 +18,27 @@ import (
 )
 
 const (
-	// deltaCost is the memory of a delta and its lock, in bytes.
-	deltaCost = 256
-	// retryReach is how far isCounted looks back for the sum before a resent delta.
+	// retryReach is how far risesBy looks back for the sum before a resent delta.
 	retryReach = 3 * time.Hour
+	// maxShift is how long after its own timestamp a delta may be stored. A series has one sample per
+	// millisecond, so a delta whose millisecond is taken moves to the next free one.
+	maxShift = time.Second
 )
 
-// delta is a translated sample that has yet to be added to the sum of its series.
-type delta struct {
-	storage.Sample
-	labels      labels.Labels // without replica labels
-	hash        uint64
-	exemplars   []exemplar.Exemplar
-	fromReplica bool // the sender is one of several HA replicas
-}
-
-// addDelta validates a delta sample and keeps it for deltaBatch.
-func (t *translation) addDelta(ls labels.Labels, x storage.Sample, exemplars []exemplar.Exemplar) {
-	if x.IsStale() { // The data point has no recorded value, so the sum is unchanged.
-		return
-	}
-	// Deltas bypass the election of a replica, which would hold back the standby's sums.
-	fromReplica := slices.ContainsFunc(t.replicaLabels, ls.Has)
-	if fromReplica {
-		ls = labels.NewBuilder(ls).Del(t.replicaLabels...).Labels()
-	}
-	ls = ls.WithoutEmpty()
-	t.d.sink.Series(ls)
-	switch {
-	case x.T > t.d.acceptUpTo:
-		t.d.tooNew(x.T)
-		t.reject(ls, x.T)
-	case x.H != nil && !t.d.acceptHistogram(x.T, x.H.Schema, x.H):
-		t.reject(ls, x.T)
-	default:
-		t.reserveErr = t.d.charge(deltaCost)
-		t.deltas = append(t.deltas, delta{x, ls, ls.Hash(), slices.Clone(exemplars), fromReplica})
-	}
-}
+// The explanations of reasonLateDelta.
+const (
+	deltaIsLate      = "is not newer than the series' sum: send each series in order, from one source"
+	deltaIsAmbiguous = "is not newer than the series' sum, and is lost unless it is a retry: " +
+		"send deltas with start timestamps, for intervals of at least a millisecond"
+	deltaIsTooFrequent  = "finds no free millisecond in the series: batch the deltas into fewer requests"
+	deltaIsIncompatible = "cannot be added to another delta of that millisecond: send finite values with the same type and bounds"
+)
 
 // deltaBatch is a batch that converts the deltas of a translation when it is committed.
 //
 // The sum of a series is its newest stored sample, so it survives failovers and restarts, and its
-// timestamp says which deltas have been counted. No other write may come between reading a sum and
-// committing the next one. Three things ensure that:
+// timestamp is never before that of a counted delta. No other write may come between reading a sum
+// and committing the next one. Three things ensure that:
 //
 //   - Only the leader converts deltas, and it locks their series.
 //   - A barrier entry precedes the read, because a commit that has timed out may still be pending.
@@ -71,32 +48,33 @@ type deltaBatch struct {
 	o          *otlpHandler
 	t          *translation
 	leaderOnly bool // see export
+
+	recent  recentView
+	records []deltaRecord // of the deltas in this batch
 }
 
 // Commit implements batch. ctx must have a deadline.
 func (b *deltaBatch) Commit(ctx context.Context, p fsm.Proposer) (fsm.Outcome, error) {
-	deltas := mergeDeltas(b.t.deltas)
+	deltas := b.t.deltas
+	sortDeltas(deltas)
 	unlock := b.o.deltaLocks.lock(deltas)
 	defer unlock()
 	term, err := b.barrier(ctx, p)
 	if err != nil {
 		return fsm.Outcome{}, err
 	}
-	var sum storage.Sample
-	for i, d := range deltas {
-		if i == 0 || !labels.Equal(d.labels, deltas[i-1].labels) {
-			b.Series(d.labels)
-			if sum, err = b.stored(d.labels, b.NewestTime()); err != nil {
-				return fsm.Outcome{}, err
-			}
-		}
-		sum, err = b.add(sum, d)
-		if err := cmp.Or(err, ctx.Err()); err != nil {
+	b.recent = b.o.recentDeltas.view()
+	for series := range groupDeltas(deltas, bySeries) {
+		if err := b.addSeries(ctx, series); err != nil {
 			return fsm.Outcome{}, err
 		}
 	}
 	b.SetWriteOptions(entry.WriteOptions{Term: term})
-	return b.batch.Commit(ctx, uncanceledProposer{p})
+	outcome, err := b.batch.Commit(ctx, uncanceledProposer{p})
+	if err == nil {
+		b.o.recentDeltas.remember(b.records, outcome)
+	}
+	return outcome, err
 }
 
 // barrier waits until this node has applied all earlier proposals, and returns the term. Its entry
@@ -118,55 +96,156 @@ func (b *deltaBatch) barrier(ctx context.Context, p fsm.Proposer) (term uint64, 
 	return term, nil
 }
 
-// add adds d to the sum of the current series, and returns the new sum.
-func (b *deltaBatch) add(sum storage.Sample, d delta) (storage.Sample, error) {
-	isLate := d.T <= max(sum.T, b.NewestTime())
-	overlaps := d.ST != 0 && d.ST < sum.T
-	if d.fromReplica && (isLate || overlaps) { // Another replica has reported this interval.
-		return sum, nil
-	}
-	dec := b.t.d
-	if isLate {
-		counted, err := b.isCounted(d)
-		if !counted {
-			dec.rejected.add(reasonLateDelta, 1,
-				"delta for series %v at %d is not newer than the series' sum: send each series in order, from one source", d.labels, d.T)
-			b.t.reject(d.labels, d.T)
-		}
-		return sum, err
-	}
-	isFirst := sum.T == storage.NoTime
-	sum = accumulate(sum, d.Sample)
-	b.Add(sum)
-	if isFirst {
-		dec.start(d.ST, d.T, d.H, nil)
-	}
-	for _, e := range d.exemplars {
-		dec.exemplar(e)
-	}
-	if h := sum.H; h != nil { // It may be much larger than the delta.
-		return sum, dec.charge(2 * histogramExpansion * (len(h.PositiveBuckets) + len(h.NegativeBuckets)))
-	}
-	return sum, nil
+// runningSum is the state of a series while deltas are added to it.
+type runningSum struct {
+	storage.Sample
+	takenUpTo   int64 // timestamp of the newest sample, even if it is deleted
+	countedUpTo int64 // no delta that ends after this nanosecond has been counted
 }
 
-// isCounted reports whether d is a retry: at its timestamp, the series rises by exactly its value.
-func (b *deltaBatch) isCounted(d delta) (bool, error) {
-	after, err := b.stored(d.labels, d.T)
+// addSeries adds the sorted deltas of one series to its sum.
+func (b *deltaBatch) addSeries(ctx context.Context, deltas []delta) error {
+	b.Series(deltas[0].labels)
+	newest := b.NewestTime()
+	stored, err := b.stored(deltas[0].labels, newest)
+	if err != nil {
+		return err
+	}
+	sum := runningSum{Sample: stored, takenUpTo: newest, countedUpTo: math.MaxInt64}
+	origin, known := b.recent.origin(sumID{deltas[0].hash, newest})
+	if known {
+		sum.countedUpTo = origin.end
+	}
+	for group := range groupDeltas(deltas, byMillisecondAndReplica) {
+		err := b.addMillisecond(&sum, b.rejectIncompatible(group))
+		if err := cmp.Or(err, ctx.Err()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// rejectIncompatible returns the deltas that can share a sample with the first one. It modifies the
+// slice.
+func (b *deltaBatch) rejectIncompatible(deltas []delta) []delta {
+	kept := deltas[:1]
+	for _, d := range deltas[1:] {
+		if canContinue(kept[len(kept)-1].Sample, d.Sample) {
+			kept = append(kept, d)
+		} else {
+			b.reject(deltaIsIncompatible, d)
+		}
+	}
+	return kept
+}
+
+// addMillisecond adds the new deltas of one millisecond and replica to sum.
+func (b *deltaBatch) addMillisecond(sum *runningSum, deltas []delta) error {
+	first := deltas[0]
+	isFree := first.T > sum.takenUpTo
+	overlaps := first.ST != 0 && first.ST < sum.T
+	// A replica's deltas are never shifted, because its next interval would then overlap the sum.
+	if first.replica != 0 && (!isFree || overlaps) {
+		origin, _ := b.recent.origin(sumID{first.hash, first.T})
+		if origin.replica != first.replica { // Another replica has reported this interval.
+			return nil
+		}
+		return b.rejectUnlessCounted(deltas)
+	}
+	if isFree {
+		return b.write(sum, deltas, first.T)
+	}
+	firstNew := slices.IndexFunc(deltas, func(d delta) bool { return d.end > sum.countedUpTo })
+	if firstNew < 0 {
+		return b.rejectUnlessCounted(deltas)
+	}
+	if err := b.rejectUnlessCounted(deltas[:firstNew]); err != nil {
+		return err
+	}
+	nextFree := sum.takenUpTo + 1
+	if nextFree > min(first.T+maxShift.Milliseconds(), b.t.d.acceptUpTo) {
+		b.reject(deltaIsTooFrequent, deltas[firstNew:]...)
+		return nil
+	}
+	return b.write(sum, deltas[firstNew:], nextFree)
+}
+
+// write adds deltas to sum, and the result to the batch as the sample at t.
+func (b *deltaBatch) write(sum *runningSum, deltas []delta, t int64) error {
+	dec, total, last := b.t.d, totalOf(deltas), deltas[len(deltas)-1]
+	total.T = t
+	isFirst := sum.T == storage.NoTime
+	*sum = runningSum{Sample: accumulate(sum.Sample, total), takenUpTo: t, countedUpTo: last.end}
+	b.Add(sum.Sample)
+	if isFirst {
+		dec.start(total.ST, t, total.H, nil)
+	}
+	for _, d := range deltas {
+		for _, e := range d.exemplars {
+			dec.exemplar(e)
+		}
+	}
+	for group := range groupDeltas(deltas, byNanosecond) {
+		b.records = append(b.records, deltaRecord{sumID{last.hash, t}, sumOrigin{last.end, last.replica}, fingerprintOf(group)})
+	}
+	if h := sum.H; h != nil { // It may be much larger than the deltas.
+		return dec.charge(2 * histogramExpansion * (len(h.PositiveBuckets) + len(h.NegativeBuckets)))
+	}
+	return nil
+}
+
+// rejectUnlessCounted rejects the late deltas of one millisecond, except for retries.
+func (b *deltaBatch) rejectUnlessCounted(deltas []delta) error {
+	var unknown []delta
+	for group := range groupDeltas(deltas, byNanosecond) {
+		if !b.recent.isCounted(fingerprintOf(group)) {
+			unknown = append(unknown, group...)
+		}
+	}
+	if len(unknown) == 0 {
+		return nil
+	}
+	first := unknown[0]
+	_, isRemembered := b.recent.origin(sumID{first.hash, first.T})
+	switch {
+	case isRemembered: // The sample at this timestamp was made of other deltas.
+		b.reject(deltaIsLate, unknown...)
+	case !first.coversMillisecond(): // Single events often have equal values.
+		b.reject(deltaIsAmbiguous, unknown...)
+	default:
+		counted, err := b.risesBy(first.labels, totalOf(unknown))
+		if err != nil || counted {
+			return err
+		}
+		b.reject(deltaIsLate, unknown...)
+	}
+	return nil
+}
+
+func (b *deltaBatch) reject(explanation string, deltas ...delta) {
+	b.t.d.rejected.add(reasonLateDelta, len(deltas), "delta for series %v at %d %s", deltas[0].labels, deltas[0].T, explanation)
+	for _, d := range deltas {
+		b.t.reject(d.labels, d.point)
+	}
+}
+
+// risesBy reports whether a series rises by exactly d at the timestamp of d.
+func (b *deltaBatch) risesBy(ls labels.Labels, d storage.Sample) (bool, error) {
+	after, err := b.stored(ls, d.T)
 	if err != nil || after.T == storage.NoTime {
 		return false, err
 	}
 	// A delta usually starts at the previous sample, which saves the search.
-	before, err := b.stored(d.labels, d.ST)
-	if err != nil || after.Same(accumulate(before, d.Sample)) {
+	before, err := b.stored(ls, d.ST)
+	if err != nil || after.Same(accumulate(before, d)) {
 		return err == nil, err
 	}
-	previous, _, err := b.o.cfg.FSM.Storage().Around(d.labels, d.T, retryReach.Milliseconds())
+	previous, _, err := b.o.cfg.FSM.Storage().Around(ls, d.T, retryReach.Milliseconds())
 	if err != nil {
 		return false, err
 	}
-	before, err = b.stored(d.labels, previous)
-	return after.Same(accumulate(before, d.Sample)), err
+	before, err = b.stored(ls, previous)
+	return after.Same(accumulate(before, d)), err
 }
 
 // stored returns the sample of a series at t, or one with the timestamp storage.NoTime.
@@ -180,32 +259,6 @@ func (b *deltaBatch) stored(ls labels.Labels, t int64) (storage.Sample, error) {
 		return none, err
 	}
 	return x, err
-}
-
-// mergeDeltas sorts deltas by series and time, in place. A series has one sample per millisecond,
-// so it adds up the deltas of the same millisecond, except for duplicates.
-func mergeDeltas(deltas []delta) []delta {
-	order := func(a, b delta) int {
-		if a.hash != b.hash {
-			return cmp.Compare(a.hash, b.hash)
-		}
-		return cmp.Or(labels.Compare(a.labels, b.labels), cmp.Compare(a.T, b.T))
-	}
-	slices.SortStableFunc(deltas, order)
-	merged := deltas[:0]
-	for _, d := range deltas {
-		last := len(merged) - 1
-		if last < 0 || order(merged[last], d) != 0 || d.fromReplica {
-			merged = append(merged, d)
-			continue
-		}
-		// Deltas without a duration are single events, of which several can look the same.
-		isDuplicate := d.ST != 0 && d.ST < d.T && d.ST == merged[last].ST && d.Same(merged[last].Sample)
-		if !isDuplicate {
-			merged[last].Sample = accumulate(merged[last].Sample, d.Sample)
-		}
-	}
-	return merged
 }
 
 // uncanceledProposer gives up on a proposal only at its deadline, after which the leader no longer

@@ -29,9 +29,8 @@ func accumulate(sum, delta storage.Sample) storage.Sample {
 	if delta.H == nil {
 		return storage.Sample{ST: sum.ST, T: delta.T, V: sum.V + delta.V}
 	}
-	// Prometheus implements addition only for float histograms.
-	h, _, _, err := sum.H.ToFloat(nil).Add(delta.H.ToFloat(nil))
-	if err != nil { // Only one of them has custom buckets.
+	h, err := addHistograms(sum.H, delta.H)
+	if err != nil {
 		return delta
 	}
 	h.Compact(0)
@@ -48,6 +47,43 @@ func accumulate(sum, delta storage.Sample) storage.Sample {
 	}}
 }
 
+// addHistograms returns sum plus delta, with the lower resolution and the wider zero bucket of the
+// two. Prometheus implements addition only for float histograms.
+func addHistograms(sum, delta *histogram.Histogram) (*histogram.FloatHistogram, error) {
+	h, other := sum.ToFloat(nil), delta.ToFloat(nil)
+	// Add widens the zero bucket before it reduces the resolution, and can then count a bucket twice.
+	schema := min(h.Schema, other.Schema)
+	for _, operand := range []*histogram.FloatHistogram{h, other} {
+		if operand.Schema == schema {
+			continue
+		}
+		if err := operand.ReduceResolution(schema); err != nil {
+			return nil, err
+		}
+	}
+	if _, _, _, err := h.Add(other); err != nil {
+		return nil, err
+	}
+	// Add drops the buckets of delta that lie within its own zero bucket.
+	if !h.UsesCustomBuckets() && !math.IsNaN(h.Sum) {
+		h.ZeroCount = h.Count
+		for _, count := range slices.Concat(h.PositiveBuckets, h.NegativeBuckets) {
+			h.ZeroCount -= count
+		}
+	}
+	return h, nil
+}
+
+// ignoreUnusedScale gives an exponential histogram without populated buckets the highest
+// resolution, so that it does not lower that of its sum. SDKs send an arbitrary scale then. The sum
+// cannot simply adopt a later scale, because PromQL takes a rising resolution for a counter reset.
+func ignoreUnusedScale(h *histogram.Histogram) {
+	if h != nil && !h.UsesCustomBuckets() && h.Count == h.ZeroCount {
+		h.Schema = histogram.ExponentialSchemaMax
+		h.PositiveSpans, h.PositiveBuckets, h.NegativeSpans, h.NegativeBuckets = nil, nil, nil, nil
+	}
+}
+
 // canContinue reports whether delta can be added to sum. A sum that is not finite, which includes a
 // stale marker, is abandoned because it would never become finite again.
 func canContinue(sum, delta storage.Sample) bool {
@@ -58,7 +94,7 @@ func canContinue(sum, delta storage.Sample) bool {
 	if sum.H == nil {
 		return isFinite(sum.V)
 	}
-	sameBounds := sum.H.ZeroThreshold == delta.H.ZeroThreshold && slices.Equal(sum.H.CustomValues, delta.H.CustomValues)
+	sameBounds := sum.H.UsesCustomBuckets() == delta.H.UsesCustomBuckets() && slices.Equal(sum.H.CustomValues, delta.H.CustomValues)
 	exact := float64(sum.H.Count)+float64(delta.H.Count) < maxExactCount
 	return sameBounds && exact && isFinite(sum.H.Sum)
 }

@@ -54,7 +54,7 @@ func TestDeltaSums(t *testing.T) {
 	m := newResource()
 	m.delta("a", 10, 20, 2)
 	m.delta("a", 0, 10, 1)  // out of order within the request
-	m.delta("a", 10, 20, 2) // duplicate
+	m.delta("a", 10, 20, 2) // equal, as after the removal of an attribute
 	m.delta("a", 30, 30, 4) // two events in one millisecond
 	m.delta("a", 30, 30, 4)
 	m.delta("a", 30, 40, 0).SetFlags(pmetric.DefaultDataPointFlags.WithNoRecordedValue(true))
@@ -65,7 +65,7 @@ func TestDeltaSums(t *testing.T) {
 		c.nodes[0].export(t, m.md, typeV1).accepted(t)
 	}
 	require.Contains(t, c.send(t, 0, 15, 1).text, "1 late_delta", "even within the out-of-order window")
-	require.Equal(t, []string{"0 0", "10 1", "20 3", "30 11", "60 16", "70 +Inf", "80 3"}, c.sums(t))
+	require.Equal(t, []string{"0 0", "10 1", "20 5", "30 13", "60 18", "70 +Inf", "80 3"}, c.sums(t))
 	require.Equal(t, []metadata.Metadata{{Type: "counter", Help: "Help."}}, c.FSM.FamilyMetadata("a_total"))
 }
 

@@ -29,3 +29,6 @@ func (d *Decoder) WithoutMetadata() int { return d.d.withoutMetadata }
 func (d *Decoder) RetainedBytes() int {
 	return cap(d.d.key) + 4*cap(d.d.refs) + 40*cap(d.d.seenMetadata) + 24*(cap(d.d.symbols)+cap(d.d.series)) + 32*cap(d.d.items)
 }
+
+// GenerationSize exports generationSize.
+const GenerationSize = generationSize

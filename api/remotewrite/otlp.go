@@ -17,6 +17,7 @@ import (
 type otlpHandler struct {
 	*Handler
 	deltaLocks          seriesLocks
+	recentDeltas        recentDeltas
 	warnings            *prometheus.CounterVec
 	withoutMetadata     prometheus.Counter
 	outOfOrderExemplars prometheus.Counter
@@ -61,6 +62,7 @@ type export struct {
 	metrics pmetric.Metrics
 	points  int // number of data points that the client sent
 	dropped droppedPoints
+	details pointDetails
 	// leaderOnly makes the commit of deltas fail with errNotLeader on any other node.
 	leaderOnly bool
 }
@@ -96,7 +98,10 @@ func (o *otlpHandler) serve(w http.ResponseWriter, r *http.Request, store func(*
 
 // store translates and commits e on this node. It responds unless it returns an error.
 func (o *otlpHandler) store(w http.ResponseWriter, r *http.Request, e *export) error {
-	t, batch, err := o.translate(r.Context(), &e.decoder, e.metrics, &e.dropped)
+	if e.details == nil { // An earlier attempt may have extracted them.
+		e.details = extractDetails(e.metrics)
+	}
+	t, batch, err := o.translate(r.Context(), e)
 	if err != nil {
 		return err
 	}

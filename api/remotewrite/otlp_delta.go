@@ -19,20 +19,16 @@ const (
 // markDeltas declares the delta metrics of md as cumulative, so they get the names and types of
 // counters and histograms, and marks them with deltaMark. It reports whether there were any.
 func markDeltas(md pmetric.Metrics, out *droppedPoints) (found bool) {
-	for _, rm := range md.ResourceMetrics().All() {
-		for _, sm := range rm.ScopeMetrics().All() {
-			for _, m := range sm.Metrics().All() {
-				data := aggregationOf(m)
-				if data == nil || data.AggregationTemporality() != pmetric.AggregationTemporalityDelta {
-					continue
-				}
-				found = true
-				data.SetAggregationTemporality(pmetric.AggregationTemporalityCumulative)
-				m.SetDescription(deltaMark + m.Description())
-				if m.Type() == pmetric.MetricTypeExponentialHistogram {
-					dropUnconvertible(m, out)
-				}
-			}
+	for m := range allMetrics(md) {
+		data := aggregationOf(m)
+		if data == nil || data.AggregationTemporality() != pmetric.AggregationTemporalityDelta {
+			continue
+		}
+		found = true
+		data.SetAggregationTemporality(pmetric.AggregationTemporalityCumulative)
+		m.SetDescription(deltaMark + m.Description())
+		if m.Type() == pmetric.MetricTypeExponentialHistogram {
+			dropUnconvertible(m, out)
 		}
 	}
 	return found
@@ -72,10 +68,12 @@ func dropUnconvertible(m pmetric.Metric, out *droppedPoints) {
 }
 
 func convertible(p pmetric.ExponentialHistogramDataPoint) bool {
-	if p.Scale() < minScale || p.Scale() > maxScale || !(p.ZeroThreshold() >= 0 && p.ZeroThreshold() <= maxZeroThreshold) {
+	if p.Scale() < minScale || p.Scale() > maxScale || !validZeroThreshold(p.ZeroThreshold()) {
 		return false
 	}
 	maxOffset := int32(1100) << max(p.Scale(), 0) // Floats range from 2^-1074 to 2^1024.
 	return max(p.Positive().Offset(), p.Negative().Offset()) <= maxOffset &&
 		min(p.Positive().Offset(), p.Negative().Offset()) >= -maxOffset
 }
+
+func validZeroThreshold(v float64) bool { return v >= 0 && v <= maxZeroThreshold }

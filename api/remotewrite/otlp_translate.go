@@ -14,7 +14,6 @@ import (
 	"github.com/prometheus/prometheus/model/metadata"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/storage/remote/otlptranslator/prometheusremotewrite"
-	"go.opentelemetry.io/collector/pdata/pmetric"
 
 	own "github.com/deucaliondb/deucalion/storage"
 )
@@ -31,6 +30,7 @@ func isTargetInfo(o storage.AppendV2Options) bool {
 // the metric.
 type translation struct {
 	d          *decoder
+	details    pointDetails
 	rejected   int   // number of rejected data points
 	reserveErr error // set once a memory reservation has failed
 
@@ -58,7 +58,7 @@ func (u *droppedPoints) drop(n int, reason, format string, args ...any) {
 type dataPoint struct {
 	family string
 	labels uint64 // hash of the labels that all of its series share
-	t      int64
+	id     int64  // see reject
 }
 
 func (t *translation) Append(
@@ -97,31 +97,58 @@ func (t *translation) Append(
 	if reason != "" {
 		return 0, nil
 	}
-	if isDelta {
-		t.addDelta(ls, own.Sample{ST: st, T: ts, V: v, H: h}, o.Exemplars)
-		return 0, t.reserveErr
+	x := own.Sample{ST: st, T: ts, V: v, H: h, FH: fh}
+	isExponential := h != nil && !h.UsesCustomBuckets()
+	if (isDelta || isExponential) && !t.restore(ls, &x, t.details[st]) {
+		return 0, nil
 	}
+	if isDelta {
+		t.addDelta(ls, x, st, o.Exemplars)
+	} else {
+		t.addSample(ls, x, o)
+	}
+	return 0, t.reserveErr
+}
+
+// restore gives x the start timestamp and zero threshold of its data point. If the threshold is
+// invalid, it rejects x and returns false.
+func (t *translation) restore(ls labels.Labels, x *own.Sample, p pointDetail) bool {
+	if !validZeroThreshold(p.zeroThreshold) {
+		t.d.rejected.add(reasonHistogram, 1, "zero threshold %g is out of range for series %v at %d", p.zeroThreshold, ls, x.T)
+		t.reject(ls, x.T)
+		return false
+	}
+	x.ST = p.start / nanosPerMilli
+	if p.zeroThreshold > 0 { // Otherwise the translator's default applies.
+		x.H.ZeroThreshold = p.zeroThreshold
+	}
+	return true
+}
+
+// addSample passes a sample that needs no conversion to the sink.
+func (t *translation) addSample(ls labels.Labels, x own.Sample, o storage.AppendV2Options) {
+	d := t.d
 	before := d.rejected.total
 	d.sink.Series(ls)
 	switch {
-	case fh != nil:
-		d.floatHistogram(ts, st, fh)
-	case h != nil:
-		d.intHistogram(ts, st, h)
+	case x.FH != nil:
+		d.floatHistogram(x.T, x.ST, x.FH)
+	case x.H != nil:
+		d.intHistogram(x.T, x.ST, x.H)
 	case isTargetInfo(o):
-		if ts <= d.acceptUpTo { // Otherwise the corresponding data point is rejected too.
-			d.sink.Extra(ts, v)
+		if x.T <= d.acceptUpTo { // Otherwise the corresponding data point is rejected too.
+			d.sink.Extra(x.T, x.V)
 		}
-		return 0, nil
-	case ts > d.acceptUpTo:
-		d.tooNew(ts)
+		return
+	case x.T > d.acceptUpTo:
+		d.tooNew(x.T)
 	default:
-		d.sink.Add(own.Sample{ST: st, T: ts, V: v})
-		d.start(st, ts, nil, nil)
+		d.sink.Add(x)
+		d.start(x.ST, x.T, nil, nil)
 	}
 	if d.rejected.total > before {
-		t.reject(ls, ts)
-		return 0, nil
+		t.reject(ls, x.T)
+		return
 	}
 	if o.Metadata.IsEmpty() {
 		d.withoutMetadata++
@@ -129,7 +156,6 @@ func (t *translation) Append(
 	for _, e := range o.Exemplars {
 		d.exemplar(e)
 	}
-	return 0, nil
 }
 
 // Commit implements storage.AppenderTransaction. It does nothing, because the handler commits the
@@ -152,8 +178,9 @@ func (t *translation) beginFamily(m metadata.Metadata, floats bool) {
 	}
 }
 
-// reject counts the data point of a rejected sample, unless it has already been counted.
-func (t *translation) reject(ls labels.Labels, ts int64) {
+// reject counts the data point of a rejected sample, unless it has already been counted. id tells
+// the data points of a series apart: it is the timestamp or, for a delta, the index of its details.
+func (t *translation) reject(ls labels.Labels, id int64) {
 	name := ls.Get(model.MetricNameLabel)
 	for _, suffix := range []string{"", "_bucket", "_count", "_sum"} {
 		family, ok := strings.CutSuffix(name, suffix)
@@ -161,7 +188,7 @@ func (t *translation) reject(ls labels.Labels, ts int64) {
 			continue
 		}
 		hash, _ := ls.HashWithoutLabels(nil, model.BucketLabel, model.QuantileLabel)
-		p := dataPoint{family, hash, ts}
+		p := dataPoint{family, hash, id}
 		if _, again := t.counted[p]; again {
 			return
 		}
@@ -171,14 +198,15 @@ func (t *translation) reject(ls labels.Labels, ts int64) {
 	t.rejected++
 }
 
-// translate returns a batch with the samples of md, omitting the data points that cannot be
+// translate returns a batch with the samples of e, omitting the data points that cannot be
 // translated. Unless it returns an error, the caller must release the batch.
-func (o *otlpHandler) translate(ctx context.Context, d *decoder, md pmetric.Metrics, out *droppedPoints) (*translation, batch, error) {
+func (o *otlpHandler) translate(ctx context.Context, e *export) (*translation, batch, error) {
+	d, md, out := &e.decoder, e.metrics, &e.dropped
 	settings := o.settings()
 	for filtered := false; ; filtered = true {
 		batch := o.begin(d)
 		d.rejected = out.clone()
-		t := &translation{d: d, rejected: out.points, replicaLabels: o.cfg.FSM.Settings().ReplicaLabelNames()}
+		t := &translation{d: d, details: e.details, rejected: out.points, replicaLabels: o.cfg.FSM.Settings().ReplicaLabelNames()}
 		warnings, err := convert(ctx, prometheusremotewrite.NewPrometheusConverter(t), md, settings)
 		if abortErr := cmp.Or(t.reserveErr, ctx.Err()); abortErr != nil {
 			batch.Release()

@@ -1,0 +1,77 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package remotewrite
+
+import (
+	"iter"
+	"strings"
+	"time"
+
+	"go.opentelemetry.io/collector/pdata/pcommon"
+	"go.opentelemetry.io/collector/pdata/pmetric"
+)
+
+const nanosPerMilli = int64(time.Millisecond)
+
+// pointDetail holds the fields of a data point that Prometheus's translator truncates or discards.
+type pointDetail struct {
+	start, end    int64 // in nanoseconds
+	zeroThreshold float64
+}
+
+// pointDetails carries details past the translator, which does not tell its appender from which
+// data point a sample comes. It passes the start timestamp on without using it, so that field holds
+// an index into this list during translation.
+type pointDetails []pointDetail
+
+// extractDetails returns the details of the marked deltas and of all exponential histograms in md,
+// and replaces their start timestamps with indexes.
+func extractDetails(md pmetric.Metrics) (details pointDetails) {
+	for m := range allMetrics(md) {
+		isDelta := strings.HasPrefix(m.Description(), deltaMark)
+		switch {
+		case m.Type() == pmetric.MetricTypeExponentialHistogram:
+			for _, p := range m.ExponentialHistogram().DataPoints().All() {
+				details.extract(p, p.ZeroThreshold())
+			}
+		case isDelta && m.Type() == pmetric.MetricTypeHistogram:
+			for _, p := range m.Histogram().DataPoints().All() {
+				details.extract(p, 0)
+			}
+		case isDelta && m.Type() == pmetric.MetricTypeSum:
+			for _, p := range m.Sum().DataPoints().All() {
+				details.extract(p, 0)
+			}
+		case isDelta: // The client has sent the mark, and the samples will have no index.
+			m.SetDescription("")
+		}
+	}
+	return details
+}
+
+type timedPoint interface {
+	Timestamp() pcommon.Timestamp
+	StartTimestamp() pcommon.Timestamp
+	SetStartTimestamp(t pcommon.Timestamp)
+}
+
+func (details *pointDetails) extract(p timedPoint, zeroThreshold float64) {
+	index := int64(len(*details))
+	*details = append(*details, pointDetail{int64(p.StartTimestamp()), int64(p.Timestamp()), zeroThreshold})
+	p.SetStartTimestamp(pcommon.Timestamp(index * nanosPerMilli))
+}
+
+func allMetrics(md pmetric.Metrics) iter.Seq[pmetric.Metric] {
+	return func(yield func(pmetric.Metric) bool) {
+		for _, rm := range md.ResourceMetrics().All() {
+			for _, sm := range rm.ScopeMetrics().All() {
+				for _, m := range sm.Metrics().All() {
+					if !yield(m) {
+						return
+					}
+				}
+			}
+		}
+	}
+}
