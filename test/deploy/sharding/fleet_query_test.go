@@ -30,6 +30,7 @@ type fleetQuery struct {
 	span time.Duration
 	// analyze asks Thanos for the operators that it has executed.
 	analyze bool
+	engine  string // Empty for the default.
 }
 
 // fleetResult is a query result. Unlike client.Result, it includes histograms and warnings.
@@ -48,6 +49,9 @@ func (q fleetQuery) run(ctx context.Context, s *local.Server) (fleetResult, erro
 		path, params = "/api/v1/query_range", url.Values{"query": {q.expr}, "start": {start}, "end": {end}, "step": {step}}
 	}
 	params.Set("analyze", strconv.FormatBool(q.analyze))
+	if q.engine != "" {
+		params.Set("engine", q.engine)
+	}
 	c := s.Client()
 	defer c.Close()
 	c.Header.Set("Accept-Encoding", "identity") // Compression would cost more than the query.

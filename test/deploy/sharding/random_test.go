@@ -27,6 +27,10 @@ const expressionsPerSeed = 300
 func TestRandomExpressions(t *testing.T) {
 	t.Parallel()
 	f := startFleet(t)
+	t.Run("series that get the same labels at different times", func(t *testing.T) {
+		q := fleetQuery{expr: `2 * ((free_bytes > 500 or up) and on () count(up))`, end: f.recent, span: time.Hour}
+		require.Equal(t, localMode, f.compareGuarded(t, q))
+	})
 	for _, seed := range testseed.List(t, int(harness.Number(t, "DEUCALION_RUNS", 2))) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
@@ -74,6 +78,10 @@ func (f *fleet) compareGuarded(t *testing.T, q fleetQuery) outcome {
 		}
 		return nil
 	})
+	if err != nil && q.span > 0 && q.engine == "" && strings.Contains(err.Error(), "same labelset") {
+		q.engine = "prometheus" // The guide gives this remedy.
+		return f.compareGuarded(t, q)
+	}
 	fetched := !strings.Contains(got.Analysis, "[remoteExec]")
 
 	// The guide documents these two limits of local mode.
