@@ -108,7 +108,7 @@ var groups = []group{
 			name: "install", packages: "test/deploy/install", load: 70,
 			setup: []string{scripts + "package.sh --build"}, wrapper: scripts + "package.sh",
 		},
-		{name: "sharding", packages: "test/deploy/sharding", programs: serverWith(framework.Stock, framework.Thanos), load: core},
+		{name: "sharding", packages: "test/deploy/sharding", seeded: true, programs: serverWith(framework.Stock, framework.Thanos), load: core},
 		chart,
 		{name: "operator", packages: "test/deploy/operator", load: core},
 		{name: "release", packages: "deploy/release/...", load: alone},
