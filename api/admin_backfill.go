@@ -42,7 +42,7 @@ func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminR
 	if report.Start, report.End, err = backfillRange(r, now); err != nil {
 		return res, badData(err)
 	}
-	if err := checkBackfillSize(r.Form["rules"]); err != nil {
+	if err := checkBackfillSize(r.Form["rules"], r.Form["filename"]); err != nil {
 		return res, err
 	}
 	importer, ok := a.cfg.Admin.Imports.(blockImporter)

@@ -34,17 +34,24 @@ type backfillGroups struct {
 }
 
 // checkBackfillSize rejects rule files that are too large to parse.
-func checkBackfillSize(files []string) error {
+func checkBackfillSize(files, names []string) error {
 	total := 0
 	for i, text := range files {
 		total += len(text)
 		if len(text) > maxBackfillFile || total > maxBackfillFiles {
-			err := fmt.Errorf("rule file %d exceeds the limit of %d bytes for one file or %d bytes for all; "+
-				"pass only the groups to backfill, or load them and select them by name", i+1, maxBackfillFile, maxBackfillFiles)
+			err := fmt.Errorf("%.1000s exceeds the limit of %d bytes for one file or %d bytes for all; "+
+				"pass only the groups to backfill, or load them and select them by name", backfillFileName(names, i), maxBackfillFile, maxBackfillFiles)
 			return apiError{error: err, code: http.StatusRequestEntityTooLarge}
 		}
 	}
 	return nil
+}
+
+func backfillFileName(names []string, i int) string {
+	if i < len(names) {
+		return names[i]
+	}
+	return fmt.Sprintf("file %d", i+1)
 }
 
 func (a admin) backfillGroups(r *http.Request) (groups backfillGroups, _ error) {
@@ -84,10 +91,7 @@ func (a admin) backfillGroups(r *http.Request) (groups backfillGroups, _ error) 
 func parseBackfillFiles(files, names []string) (groups []rulegroups.Group, _ error) {
 	rules := 0
 	for i, text := range files {
-		name := fmt.Sprintf("file %d", i+1)
-		if i < len(names) {
-			name = names[i]
-		}
+		name := backfillFileName(names, i)
 		_, parsed, err := rulegroups.ParseFile(name, []byte(text))
 		if err != nil {
 			problem, _, _ := strings.Cut(err.Error(), "; complete the file") // That remedy is for a sync.

@@ -42,7 +42,7 @@ type ruleBackfill struct {
 }
 
 func rulesBackfillCommand(stdout, stderr io.Writer) job {
-	app := kingpin.New("deucalion rules backfill", "Compute the history of recording rules and import it. Existing samples are not overwritten; if they differ, it prints the commands that repair them. "+
+	app := kingpin.New("deucalion rules backfill", "Compute the history of recording rules and import it. Existing samples are not overwritten; if they differ, it explains how to repair them. "+
 		"After an interruption, repeat the command to resume. The server must run with --web.enable-admin-api.")
 	files := app.Arg("file", "Rule files or directories. Without any, --namespace and --group select from the stored groups and the cluster's rule_files.").ExistingFilesOrDirs()
 	var start, end pastTime
@@ -158,7 +158,7 @@ func (b *ruleBackfill) requestSlice(ctx context.Context) error {
 	case err != nil:
 		return err
 	case slice.State == "" && max(len(b.form["group"]), len(b.form["namespace"])) > 1:
-		return errors.New("the node runs 0.5.0, and has used only the first --group and --namespace; repeat the command through an upgraded node")
+		return errors.New("the node runs 0.5.0, and has used only the first --group and --namespace; repeat the command with only upgraded nodes in --url")
 	case b.total.Rules == nil:
 		b.total = *slice
 		b.total.Warnings, b.total.State = []string{}, ""
@@ -180,7 +180,7 @@ func (b *ruleBackfill) requestSlice(ctx context.Context) error {
 		b.warn(w)
 	}
 	if slice.State == "" {
-		b.warn("a node runs 0.5.0, which detects neither missing history nor samples that differ; repeat the command after the upgrade")
+		b.warn("a node runs 0.5.0, which detects neither missing history nor samples that differ; repeat the command with only upgraded nodes in --url")
 	} else {
 		b.form.Set("state", slice.State)
 		b.total.Repair = slice.Repair

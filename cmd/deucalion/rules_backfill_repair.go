@@ -27,15 +27,12 @@ func (b *ruleBackfill) printRepair(node *nodeFlags, files []string) {
 			fmt.Fprintf(b.stderr, "  %s%s\n", printable(command), connection)
 		}
 	}
-	printDeletes("To repair the samples that differ and those computed from them, delete them. Live results are not selected.\n"+
-		"Do not do this if part of their input has expired or was deleted, because the existing samples may then be the right ones.", repair.Deletes)
-	printDeletes("warning: the rules no longer return some backfilled series. Keep them if another rule recorded them, or if their input is gone.\n"+
-		"If they are from an earlier expression, delete them:", repair.Surplus)
-	fmt.Fprintf(b.stderr, "\nThen backfill again, followed by any other rules that read these:\n  deucalion rules backfill %s%s%s\n",
-		backfill.RangeFlags(repair.Start, b.total.End), connection, b.selectionArgs(files))
-	if repair.Partial {
-		fmt.Fprintln(b.stderr, "There are too many deletes to list. That backfill prints the next ones.")
+	printDeletes("These samples were computed from incomplete history. To repair them, delete them. Live results are not selected.", repair.Deletes)
+	for _, decision := range repair.Decisions {
+		printDeletes("warning: "+printable(decision.Text)+"\nPreview the samples. If you decide to delete them, remove --dry-run:", decision.Previews)
 	}
+	fmt.Fprintf(b.stderr, "\nAfter deleting, backfill again, followed by any other rules that read these:\n  deucalion rules backfill %s%s%s\n",
+		backfill.RangeFlags(repair.Start, b.total.End), connection, b.selectionArgs(files))
 	if hasPassword {
 		fmt.Fprintln(b.stderr, "Replace xxxxx in --url with the password.")
 	}

@@ -69,5 +69,5 @@ func TestBackfillRemediesWorkAsPrinted(t *testing.T) {
 	require.EqualValues(t, 61*72, sum.Result[0].Value)
 
 	writeNodeFiles(t, map[string]string{dir + "/large.yml": "[" + strings.Repeat("a", 1<<20)})
-	require.Contains(t, fill(exitFailed, 1, dir+"/large.yml"), "exceeds the limit")
+	require.Contains(t, fill(exitFailed, 1, dir+"/large.yml"), "large.yml exceeds the limit")
 }

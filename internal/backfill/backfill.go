@@ -9,7 +9,8 @@
 // slices end.
 //
 // A wrong sample is never overwritten. So a slice checks that the rules which it reads have history
-// (history.go), and compares its results with those of earlier backfills (compare.go, repair.go).
+// (history.go), and compares its results with the stored samples (compare.go, repair.go). It
+// recommends a delete only if that provably loses nothing (proof.go).
 package backfill
 
 import (
@@ -73,7 +74,7 @@ type RuleReport struct {
 	Record    string `json:"record"`
 	Written   int64  `json:"written"`
 	Existing  int64  `json:"existing"`        // Samples that were already recorded.
-	Differing int64  `json:"differing"`       // Samples of earlier backfills that differ from the results.
+	Differing int64  `json:"differing"`       // Existing samples that differ from the results.
 	Expired   int64  `json:"expired"`         // Samples that the retention policy would remove.
 	Failed    int64  `json:"failed"`          // Evaluations that would also have failed live.
 	Error     string `json:"error,omitempty"` // The first failure.
@@ -111,6 +112,7 @@ type Slice struct {
 	opts   Options
 	states map[*rule]*ruleState
 	series map[string]map[string]*series // By metric name and labels.
+	hidden []deletion                    // The samples that queries must not see. Only a replay has any.
 	// bytes is the memory of series, and storedBytes that of ruleState.stored.
 	bytes, storedBytes int64
 	maxBytes           int64
@@ -132,6 +134,11 @@ func (p *Plan) Evaluate(ctx context.Context, o Options, start, end int64) (*Slic
 		return nil, err
 	}
 	for i, r := range p.rules {
+		if s.Next > end {
+			if err := s.states[r].history.checkAfterEnd(ctx, end); err != nil {
+				return nil, r.explain(end, err)
+			}
+		}
 		if s.Rules[i].Written == 0 {
 			continue
 		}
@@ -148,7 +155,7 @@ func (p *Plan) newSlice(o Options, start int64) *Slice {
 	s.maxBytes, s.state = o.Memory.limit(), p.stateAt(o.Previous, start)
 	for i, r := range p.rules {
 		s.states[r] = &ruleState{
-			rule: r, damage: &s.state.Damage[i],
+			rule: r, damage: &s.state.Damage[i], written: &s.state.Written[i],
 			report:  RuleReport{Namespace: r.group.Namespace, Group: r.group.Name, Record: r.name},
 			history: historyCheck{slice: s, plan: p, reader: r, checked: map[dependency]span{}, warned: map[*rule]bool{}},
 		}
@@ -178,7 +185,7 @@ func (s *Slice) evaluateBatches(ctx context.Context, p *Plan, end int64) error {
 			return err
 		}
 		s.Next, s.state.Next, s.Rules = to, to, nil
-		s.State, s.Repair = s.state.encode(), s.state.repair()
+		s.State, s.Repair = s.state.encode(), p.repair(&s.state)
 		for _, r := range p.rules {
 			s.Rules = append(s.Rules, s.states[r].report)
 		}
@@ -205,6 +212,7 @@ func (s *Slice) evaluateBatch(ctx context.Context, p *Plan, to int64) error {
 			if err := s.advance(ctx, r); err != nil {
 				return r.explain(r.next, err)
 			}
+			r.replayed = nil
 		}
 	}
 	// This comes last, because a rule outside the backfill may read the new samples.

@@ -22,14 +22,15 @@ type comparison struct {
 	right     []labels.Labels // A repeated backfill would write the same sample.
 	differing []labels.Labels
 	derived   []labels.Labels // The sample was computed from input that needs repair.
-	surplus   []labels.Labels // The rule no longer returns the series, for an unknown reason.
+	surplus   []labels.Labels // No known rule returns the series.
 	foreign   []labels.Labels // Live results and other samples that a backfill cannot restore.
+	dense     bool            // A differing sample follows another one within the interval.
 }
 
 // compare compares the stored samples with the result of the evaluation at r.next, after it has
 // been recorded, and adds the differences to the repair.
 func (s *Slice) compare(ctx context.Context, r *ruleState, result []sample) error {
-	suspect := s.readsDamage(r)
+	suspect, undecided := s.readsDamage(r)
 	if len(r.stored) == 0 && !suspect {
 		return nil
 	}
@@ -45,6 +46,11 @@ func (s *Slice) compare(ctx context.Context, r *ruleState, result []sample) erro
 			return nil
 		}
 	}
+	if err := s.prove(ctx, r, &c); err != nil {
+		return err
+	}
+	r.damage.ReadsUndecided = r.damage.ReadsUndecided || undecided
+	r.damage.Dense = r.damage.Dense || c.dense
 	r.report.Differing += int64(len(c.differing))
 	wrong := slices.Concat(c.differing, c.derived)
 	if len(wrong) > 0 || suspect {
@@ -60,7 +66,8 @@ func (s *Slice) compare(ctx context.Context, r *ruleState, result []sample) erro
 // skipComparison keeps the stored samples at an evaluation that has failed.
 func (s *Slice) skipComparison(r *ruleState) {
 	r.damage.seal()
-	if s.readsDamage(r) {
+	suspect, _ := s.readsDamage(r)
+	if suspect {
 		r.damage.include(r.next)
 	}
 }
@@ -74,20 +81,28 @@ func (s *Slice) hasInput(ctx context.Context, r *ruleState) (_ bool, err error) 
 }
 
 // readsDamage reports whether the evaluation at r.next may select samples that need repair. Its
-// result then needs repair too, even if it equals the stored one.
-func (s *Slice) readsDamage(r *ruleState) bool {
+// result then needs repair too, even if it equals the stored one. If the operator has to decide
+// about those samples, undecided is set.
+func (s *Slice) readsDamage(r *ruleState) (suspect, undecided bool) {
 	for _, rd := range r.reads {
+		overlaps := func(times span) bool {
+			return !rd.window(span{r.next, r.next}, s.opts.LookbackDelta).intersect(times).empty()
+		}
+		selects := func(d deletion) bool { return mayMatch(labels.FromMap(d.Labels), rd.matchers) && overlaps(d.span) }
 		for _, input := range rd.inputs {
 			if input.outside {
 				continue
 			}
-			damaged := s.states[input].damage.Times
-			if damaged != nil && !rd.window(span{r.next, r.next}, s.opts.LookbackDelta).intersect(*damaged).empty() {
-				return true
+			d := s.states[input].damage
+			if slices.ContainsFunc(d.Surplus.List, selects) {
+				return true, true
+			}
+			if d.Times != nil && overlaps(*d.Times) {
+				suspect, undecided = true, undecided || d.Unproven || d.Dense || d.ReadsUndecided
 			}
 		}
 	}
-	return false
+	return suspect, undecided
 }
 
 func (r *ruleState) sortSeries(result []sample, suspect bool) (c comparison) {
@@ -99,31 +114,29 @@ func (r *ruleState) sortSeries(result []sample, suspect bool) (c comparison) {
 		}
 		returned[x.series.key] = true
 		stored := r.stored[x.series.key].points.until(t).last()
+		// The earlier sample would keep a backfill from writing this one again.
+		dense := r.stored[x.series.key].points.until(t-1).last().t > t-r.interval
 		switch {
 		case stored.t == t && !sameValue(stored.f, x.digest()):
-			c.differing = append(c.differing, x.series.labels)
-		case r.latest(x.series).t != t:
+			c.differing, c.dense = append(c.differing, x.series.labels), c.dense || dense
+		case dense, r.latest(x.series).t != t:
 		case suspect:
 			c.derived = append(c.derived, x.series.labels)
 		default:
 			c.right = append(c.right, x.series.labels)
 		}
 	}
-	readsRules := slices.ContainsFunc(r.reads, func(rd *read) bool { return len(rd.inputs) > 0 })
 	followsDamage := r.damage.Times != nil && r.damage.Times.To == t-r.interval
 	for key, stored := range r.stored {
 		recent := stored.points.since(t - r.interval + 1).until(t)
 		switch {
-		case len(recent) == 0:
-		case recent[0].t < t, r.shared && !returned[key]:
+		case stored.shared && !returned[key], len(recent) > 0 && recent[0].t < t:
 			c.foreign = append(c.foreign, stored.labels)
-		case returned[key]:
-		case value.IsStaleNaN(recent[0].f):
-			if suspect || readsRules && followsDamage { // The marker may end a series that is deleted.
+		case len(recent) == 0, returned[key]:
+		case value.IsStaleNaN(recent[0].f) && r.damage.Surplus.find(stored.labels) < 0:
+			if (suspect || followsDamage) && r.mayRecord(stored.labels) { // It may end a deleted series.
 				c.derived = append(c.derived, stored.labels)
 			}
-		case readsRules: // For example, "or vector(0)" has stood in for missing history.
-			c.differing = append(c.differing, stored.labels)
 		default:
 			c.surplus = append(c.surplus, stored.labels)
 		}

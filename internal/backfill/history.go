@@ -9,6 +9,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
 	"github.com/deucaliondb/deucalion/internal/rulegroups"
 )
 
@@ -173,11 +176,40 @@ func (c *historyCheck) warn(input *rule, at int64) {
 		c.reader.name, input.name, formatTime(at), input.group.Name)
 }
 
-// checkUnknown warns about a metric without samples that is named like the result of a rule. That
-// rule may be in a file which is neither loaded nor part of the request.
+// checkAfterEnd warns if backfilled samples after the end read results that this backfill has added.
+func (c *historyCheck) checkAfterEnd(ctx context.Context, end int64) error {
+	s, r := c.slice, c.reader
+	next := roundUp(end+1, r.interval)
+	affected := span{next, end}
+	for _, rd := range r.reads {
+		for _, input := range rd.inputs {
+			if !input.outside && s.states[input].written.Last > 0 {
+				reach := next - c.needed(r, rd, input, span{next, next}).From
+				affected.To = max(affected.To, min(s.states[input].written.Last+reach, s.settled(r)))
+			}
+		}
+	}
+	if affected.empty() {
+		return nil
+	}
+	found := false
+	err := s.scan(ctx, affected, r.selector(), func(_ labels.Labels, it chunkenc.Iterator) bool {
+		found = it.Seek(next) != chunkenc.ValNone && it.AtT()%r.interval == 0
+		return !found
+	})
+	if !found && !exceedsQueryLimit(err) {
+		return err
+	}
+	s.warn("rule %q has samples after the end that were computed without the history which this backfill has added; "+
+		"to repair them, backfill again with --start=%s and without --end, and run the commands that it reports", r.name, formatTime(end))
+	return nil
+}
+
+// checkUnknown warns about a selector that finds no samples and matches no known rule. The rule may
+// be in a file which is neither loaded nor part of the request.
 func (c *historyCheck) checkUnknown(ctx context.Context, evaluated span) error {
 	for _, rd := range c.reader.reads {
-		if len(rd.inputs) > 0 || !strings.Contains(rd.metric(), ":") {
+		if len(rd.inputs) > 0 {
 			continue
 		}
 		probe := &rule{interval: c.reader.interval, reads: []*read{rd}}
@@ -185,9 +217,14 @@ func (c *historyCheck) checkUnknown(ctx context.Context, evaluated span) error {
 		if err != nil {
 			return err
 		}
-		if first > evaluated.To {
-			c.slice.warn("rule %q has recorded values while its input %q had no samples; if a rule in another file records that input, "+
-				"backfill both files together, and run the commands that it reports", c.reader.name, rd.metric())
+		const problem = "rule %q has recorded values while its input %s had no samples; "
+		switch {
+		case strings.HasPrefix(rd.metric(), "ALERTS") && first > probe.evaluations(evaluated).From:
+			c.slice.warn(problem+"alerts cannot be backfilled, so the values are right only for the time in which the alerting rule was loaded",
+				c.reader.name, formatSelector(rd.matchers))
+		case first > evaluated.To:
+			c.slice.warn(problem+"if that is unexpected, correct the selector or add the file of the rule that records it, and backfill again",
+				c.reader.name, formatSelector(rd.matchers))
 		}
 	}
 	return nil

@@ -22,6 +22,7 @@ const loadedRules = `groups:
   - {record: never, expr: x > 5}
   - {record: complete, expr: 'a:x'}
   - {record: hole, expr: x}
+  - {record: widened, expr: z}
   - {record: recent, expr: x}
   - {record: shared, expr: x}
   - {record: shared, expr: sum(x)}
@@ -32,6 +33,10 @@ const loadedRules = `groups:
 func TestChecksHistoryOfLoadedRules(t *testing.T) {
 	o := newOptions(t, promqltest.LoadedStorage(t, `load 1m
 		x{i="a"} 1x200
+		z{j="old"} 1x200
+		z{j="new"} _x130 1x9
+		widened{j="old"} 1x200
+		ALERTS _x190 1x10
 		complete{i="a"} 1x200
 		shared{i="a"} 1x200
 		hole{i="a"} 1x150 _x10 1x40
@@ -52,7 +57,11 @@ func TestChecksHistoryOfLoadedRules(t *testing.T) {
 		`avg_over_time(complete[1d])`: {},
 		`recent`:                      {},
 		`recent offset 30m`:           {warning: "--start=1970-01-01T01:10:00Z"},
-		`other:x or vector(0)`:        {warning: `"other:x" had no samples`},
+		`other:x or vector(0)`:        {warning: `"other:x"} had no samples`},
+		`sum(ratio) or vector(0)`:     {warning: `"ratio"} had no samples`},
+		`count(ALERTS) or vector(0)`:  {warning: "alerts cannot be backfilled"},
+		`sum(widened)`:                {lacking: "widened", groups: "c"},
+		`widened{j="old"}`:            {},
 	} {
 		_, groups := newPlan(t, fmt.Sprintf("groups: [{name: g, rules: [{record: r, expr: %q}]}]", expr))
 		p, err := NewPlan(groups, config.DefaultGlobalConfig, testParser, loaded...)
@@ -73,6 +82,22 @@ func TestChecksHistoryOfLoadedRules(t *testing.T) {
 		}
 		require.Equal(t, want.groups, strings.Join(names, ""), expr)
 	}
+}
+
+func TestWarnsAboutSamplesAfterEnd(t *testing.T) {
+	const rules = "{record: a, expr: x}, {record: copy, expr: a}, {record: mean, expr: 'avg_over_time(a[1d])'}"
+	db := without(t, promqltest.LoadedStorage(t, "load 1m\n x 0+1x50"), nil)
+	backfillSlices(t, db, rules, 20*minute)
+	p, _ := newPlan(t, "groups: [{name: g, rules: ["+rules+"]}]")
+	s, err := p.Evaluate(t.Context(), newOptions(t, db, 1e6), 0, 19*minute)
+	require.NoError(t, err)
+	require.Len(t, s.Warnings, 1)
+	require.Contains(t, s.Warnings[0], `rule "mean" has samples after the end`)
+
+	copySamples(t, s, db, 0, 19*minute)
+	repair := backfillSlices(t, db, rules, 19*minute)
+	require.Empty(t, repair.Decisions)
+	require.Len(t, repair.Deletes, 1)
 }
 
 func TestWarnsAboutHistoryBeforeStart(t *testing.T) {

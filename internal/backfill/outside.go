@@ -72,7 +72,8 @@ func (c *catalog) link(r *rule) {
 	}
 	r.linked = true
 	own := r.selector()
-	r.shared = slices.ContainsFunc(c.named(r.name), func(other *rule) bool { return other != r && other.mayMatch(own) })
+	r.namesakes = c.named(r.name)
+	r.shared = slices.ContainsFunc(r.namesakes, func(other *rule) bool { return other != r && other.mayMatch(own) })
 	for _, rd := range r.reads {
 		names := c.names
 		if rd.metric() != "" {

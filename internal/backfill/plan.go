@@ -49,8 +49,9 @@ type rule struct {
 	linked     bool // The inputs of reads are known.
 	shared     bool // Another rule may record series that match its selector.
 
-	inputs []*rule // The rules of the backfill whose results it may select.
-	rank   int     // Orders the evaluations that are due at the same time.
+	namesakes []*rule // The known rules that record its metric, including itself.
+	inputs    []*rule // The rules of the backfill whose results it may select.
+	rank      int     // Orders the evaluations that are due at the same time.
 	// stepwise is set if a range query could return other values than live evaluation.
 	stepwise bool
 	// skipsIdle is set if looking for times without input is safe, and cheaper than evaluating them.
@@ -137,8 +138,18 @@ func (p *Plan) findInputs(known *catalog) {
 }
 
 // mayMatch reports whether a selector may match a result of r.
-func (r *rule) mayMatch(selector []*labels.Matcher) bool {
-	return !slices.ContainsFunc(selector, func(m *labels.Matcher) bool { return r.labels.Has(m.Name) && !m.Matches(r.labels.Get(m.Name)) })
+func (r *rule) mayMatch(selector []*labels.Matcher) bool { return mayMatch(r.labels, selector) }
+
+// mayMatch reports whether a selector may match a series that has at least the given labels.
+func mayMatch(ls labels.Labels, selector []*labels.Matcher) bool {
+	return !slices.ContainsFunc(selector, func(m *labels.Matcher) bool { return ls.Has(m.Name) && !m.Matches(ls.Get(m.Name)) })
+}
+
+// mayRecord reports whether a series has the name and the labels of r.
+func (r *rule) mayRecord(ls labels.Labels) bool {
+	matches := true
+	r.labels.Range(func(l labels.Label) { matches = matches && ls.Get(l.Name) == l.Value })
+	return matches
 }
 
 // selector returns the matchers that all results of r satisfy.

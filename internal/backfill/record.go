@@ -10,6 +10,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/rules"
@@ -42,11 +43,16 @@ type ruleState struct {
 
 	history historyCheck
 	damage  *damage
+	written *written
+	// replayed caches the results of replay for the evaluations from replayedFrom on.
+	replayed     [][]sample
+	replayedFrom int64
 }
 
 type storedSeries struct {
 	labels labels.Labels
 	points points // The values are digests.
+	shared bool   // Another known rule may record the series.
 }
 
 // settled returns the time from which the input or the live results of r may still be in flight.
@@ -92,16 +98,23 @@ func (s *Slice) loadStored(ctx context.Context, r *ruleState, from int64) error 
 	}
 	defer q.Close()
 	var it chunkenc.Iterator
-	set := q.Select(ctx, false, &storage.SelectHints{Start: from, End: r.end - 1}, r.selector()...)
+	selector := r.selector()
+	if r.namesakes[0] == r.rule { // One rule of each metric looks for series with obsolete labels.
+		selector = equalMatchers(labels.FromStrings(model.MetricNameLabel, r.name))
+	}
+	set := q.Select(ctx, false, &storage.SelectHints{Start: from, End: r.end - 1}, selector...)
 	for set.Next() {
+		ls := set.At().Labels().Copy()
+		shared := slices.ContainsFunc(r.namesakes, func(other *rule) bool { return other != r.rule && other.mayRecord(ls) })
 		var stored points
 		it = set.At().Iterator(it)
-		for typ := it.Seek(from); typ != chunkenc.ValNone && it.AtT() < r.end; typ = it.Next() {
-			stored = append(stored, storedPoint(it, typ))
+		if !shared || r.mayRecord(ls) {
+			for typ := it.Seek(from); typ != chunkenc.ValNone && it.AtT() < r.end; typ = it.Next() {
+				stored = append(stored, storedPoint(it, typ))
+			}
 		}
-		ls := set.At().Labels().Copy()
 		key := string(ls.Bytes(nil))
-		r.stored[key] = storedSeries{ls, stored}
+		r.stored[key] = storedSeries{ls, stored, shared}
 		s.storedBytes += int64(2*len(key) + pointBytes*(3+cap(stored)))
 		if err := errors.Join(it.Err(), s.reserve(0)); err != nil {
 			return err
@@ -224,7 +237,7 @@ func (s *Slice) record(r *ruleState, result []sample, paused map[*series]bool) e
 	if err != nil {
 		return err
 	}
-	t := r.next
+	t, before := r.next, r.report
 	var invalid error
 	for _, x := range result {
 		switch {
@@ -240,6 +253,7 @@ func (s *Slice) record(r *ruleState, result []sample, paused map[*series]bool) e
 			s.add(x.series, x.point)
 		}
 	}
+	r.written.update(t, r.report.Written > before.Written, r.report.Existing > before.Existing)
 	r.ended = nil
 	for ended := range r.previous {
 		if returned[ended] {

@@ -5,6 +5,7 @@ package backfill
 
 import (
 	"encoding/json"
+	"fmt"
 	"maps"
 	"regexp"
 	"slices"
@@ -20,34 +21,64 @@ const (
 	maxDeletionBytes = maxStateBytes / 2
 )
 
-// Repair describes how to replace the samples of earlier backfills that differ from the results.
+// Repair describes how to replace the existing samples that differ from the results.
 type Repair struct {
-	// Deletes are shell commands. They select only samples that a backfill from Start replaces.
-	Deletes []string `json:"deletes"`
-	// Surplus are shell commands that delete series which the rules no longer return. An earlier
-	// expression may have recorded them, but so may an unknown rule, or input that is gone.
-	Surplus []string `json:"surplus"`
-	Start   int64    `json:"start"`
-	// Partial is set if there were too many deletes. The repeated backfill reports the next ones.
-	Partial bool `json:"partial"`
+	// Deletes are shell commands. They select only samples that were provably computed from
+	// incomplete history, and that a backfill from Start replaces.
+	Deletes   []string   `json:"deletes"`
+	Decisions []Decision `json:"decisions"`
+	Start     int64      `json:"start"`
 }
+
+// Decision describes samples that only the operator can tell from data that must be kept.
+type Decision struct {
+	Text string `json:"text"`
+	// Previews are shell commands that show the samples, and delete them without --dry-run.
+	Previews []string `json:"previews"`
+}
+
+// The texts of the decisions, which follow the name of the rule.
+const (
+	surplusText = "does not return %d or more stored series of its metric. Keep them if they are raw data, from another rule, or from input that is gone. " +
+		"Delete them only if they are from an earlier expression or earlier labels of this rule; no backfill restores them."
+	denseText = "differs from samples that are closer together than its interval, so a backfill cannot replace them one by one. " +
+		"If the interval has changed and the input is still complete, delete the whole range. " +
+		"That includes live results, raw data and results of other rules that match the selector; no backfill restores them."
+	unprovenText = "differs from samples of unknown origin. Keep them if they are raw or imported data, from another rule, " +
+		"or if part of their input has expired or was deleted. Delete them only if they are from an earlier expression or from wrong input; " +
+		"no backfill restores their values."
+	derivedText = "reads samples that need a decision. If you delete those, delete these results too."
+	partialText = "has %d or more affected series, and the commands list only some of their samples. " +
+		"Write a selector that covers all of them, or preview all series of the rule, including live results and raw data."
+)
 
 // damage is the part of a rule's results that needs repair.
 type damage struct {
 	// Times spans the evaluations whose samples are wrong, or may be missing.
 	Times          *span     `json:",omitempty"`
 	Wrong, Surplus deletions `json:",omitzero"`
+	// Each of these leaves the decision about Wrong to the operator.
+	Dense, Unproven, ReadsUndecided bool `json:",omitempty"`
+	// TrialStart is the presumed start of the backfill that wrote the differing samples, or 0.
+	TrialStart int64 `json:",omitempty"`
 }
 
 type deletions struct {
 	List    []deletion
 	Partial bool
+	Series  int // The largest number of series at one evaluation.
+}
+
+// find returns the index of a deletion that can grow to cover a series, or -1.
+func (ds *deletions) find(ls labels.Labels) int {
+	return slices.IndexFunc(ds.List, func(d deletion) bool { return !d.Sealed && d.matches(ls) })
 }
 
 // deletion selects the samples within a span of the series that have certain labels.
 type deletion struct {
 	span
-	Labels map[string]string // An empty value matches the series without that label.
+	Labels  map[string]string // An empty value matches the series without that label.
+	Present []string          `json:",omitempty"` // Labels that must have any value.
 	// Sealed is set once a matching sample that must stay has followed, so the span cannot grow.
 	Sealed bool
 }
@@ -74,18 +105,19 @@ func (d *deletion) matches(ls labels.Labels) bool {
 			return false
 		}
 	}
-	return true
+	return !slices.ContainsFunc(d.Present, func(name string) bool { return !ls.Has(name) })
 }
 
 // extend makes the deletions select the samples at r.next of the series in remove. They never
 // select the samples since the previous evaluation that the series in keep stand for.
 func (s *Slice) extend(ds *deletions, r *ruleState, remove, keep []labels.Labels) {
+	ds.Series = max(ds.Series, len(remove))
 	for i := range ds.List {
 		d := &ds.List[i]
 		d.Sealed = d.Sealed || slices.ContainsFunc(keep, d.matches)
 	}
 	for _, ls := range remove {
-		i := slices.IndexFunc(ds.List, func(d deletion) bool { return !d.Sealed && d.matches(ls) })
+		i := ds.find(ls)
 		if i >= 0 {
 			ds.List[i].To = r.next
 			continue
@@ -93,7 +125,7 @@ func (s *Slice) extend(ds *deletions, r *ruleState, remove, keep []labels.Labels
 		if ds.Partial {
 			continue
 		}
-		d := deletion{span: span{r.next, r.next}, Labels: r.distinguish(ls, keep)}
+		d := r.distinguish(ls, keep)
 		encoded, _ := json.Marshal(d) // No field can fail to encode.
 		ds.Partial = len(ds.List) >= maxDeletions || s.state.Bytes+len(encoded) > maxDeletionBytes
 		if !ds.Partial {
@@ -103,10 +135,11 @@ func (s *Slice) extend(ds *deletions, r *ruleState, remove, keep []labels.Labels
 	}
 }
 
-// distinguish returns labels that select a result of r, but none of the other series. It adds few
+// distinguish returns a deletion that selects a series at r.next, but none of the others. It adds few
 // labels to those of the rule, so that one deletion covers many series.
-func (r *rule) distinguish(ls labels.Labels, others []labels.Labels) map[string]string {
-	d := deletion{Labels: r.labels.Map()}
+func (r *ruleState) distinguish(ls labels.Labels, others []labels.Labels) deletion {
+	d := deletion{span: span{r.next, r.next}, Labels: map[string]string{}}
+	r.labels.Range(func(l labels.Label) { d.Labels[l.Name] = ls.Get(l.Name) })
 	for {
 		excludes := map[string]int{} // The number of other series that each label would exclude.
 		for _, other := range others {
@@ -122,44 +155,72 @@ func (r *rule) distinguish(ls labels.Labels, others []labels.Labels) map[string]
 			}
 		}
 		if len(excludes) == 0 {
-			return d.Labels
+			return d
 		}
 		best := slices.MaxFunc(slices.Sorted(maps.Keys(excludes)), func(a, b string) int { return excludes[a] - excludes[b] })
-		d.Labels[best] = ls.Get(best)
+		if slices.ContainsFunc(others, func(other labels.Labels) bool { return d.matches(other) && other.Has(best) }) {
+			d.Labels[best] = ls.Get(best)
+		} else {
+			d.Present = append(d.Present, best)
+		}
 	}
 }
 
 // repair returns the repair for all slices so far, or nil if none is needed.
-func (s State) repair() *Repair {
-	repair := &Repair{Start: s.Next}
-	var wrong, surplus []deletion
-	for _, d := range s.Damage {
-		wrong, surplus = append(wrong, d.Wrong.List...), append(surplus, d.Surplus.List...)
-		repair.Partial = repair.Partial || d.Wrong.Partial || d.Surplus.Partial
+func (p *Plan) repair(s *State) *Repair {
+	repair := &Repair{Start: s.Next, Decisions: []Decision{}}
+	var proven []deletion
+	for i, r := range p.rules {
+		ask := func(text string, list ...deletion) {
+			for _, d := range list {
+				repair.Start = min(repair.Start, d.From)
+			}
+			if len(list) > 0 {
+				repair.Decisions = append(repair.Decisions, Decision{fmt.Sprintf("rule %q %s", r.name, text), deleteCommands("--dry-run ", list)})
+			}
+		}
+		// A sample in the interval before the first evaluation would keep it from being written.
+		whole := deletion{span: span{max(0, roundUp(s.Start, r.interval)-r.interval+1), s.Next - 1}, Labels: r.labels.Map()}
+		d := s.Damage[i]
+		ask(fmt.Sprintf(surplusText, d.Surplus.Series), d.Surplus.List...)
+		switch {
+		case d.Dense:
+			ask(denseText, whole)
+		case d.Unproven:
+			ask(unprovenText, d.Wrong.List...)
+		case d.ReadsUndecided:
+			ask(derivedText, d.Wrong.List...)
+		default:
+			proven = append(proven, d.Wrong.List...)
+		}
+		if d.Surplus.Partial || d.Wrong.Partial && !d.Dense {
+			ask(fmt.Sprintf(partialText, max(d.Surplus.Series, d.Wrong.Series)), whole)
+		}
 		if d.Times != nil {
 			repair.Start = min(repair.Start, d.Times.From)
 		}
 	}
-	for _, d := range surplus {
-		repair.Start = min(repair.Start, d.From)
-	}
 	if repair.Start == s.Next {
 		return nil
 	}
-	repair.Deletes, repair.Surplus = deleteCommands(wrong), deleteCommands(surplus)
+	repair.Deletes = deleteCommands("", proven)
 	return repair
 }
 
 // deleteCommands returns one command for each time range.
-func deleteCommands(list []deletion) []string {
+func deleteCommands(flags string, list []deletion) []string {
 	commands, bySpan := []string{}, map[span]int{}
 	for _, d := range list {
 		i, ok := bySpan[d.span]
 		if !ok {
 			i, bySpan[d.span] = len(commands), len(commands)
-			commands = append(commands, "deucalion delete-series "+RangeFlags(d.From, d.To))
+			commands = append(commands, "deucalion delete-series "+flags+RangeFlags(d.From, d.To))
 		}
-		commands[i] += " --match=" + ShellQuote(formatSelector(equalMatchers(labels.FromMap(d.Labels))))
+		selector := equalMatchers(labels.FromMap(d.Labels))
+		for _, name := range d.Present {
+			selector = append(selector, labels.MustNewMatcher(labels.MatchNotEqual, name, ""))
+		}
+		commands[i] += " --match=" + ShellQuote(formatSelector(selector))
 	}
 	return commands
 }

@@ -5,12 +5,15 @@ package backfill
 
 import (
 	"context"
+	"slices"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 
@@ -37,7 +40,7 @@ func (v ruleView) Querier(mint, maxt int64) (storage.Querier, error) {
 func (v ruleView) horizon(ls labels.Labels) int64 {
 	name := ls.Get(model.MetricNameLabel)
 	for _, input := range v.rule.inputs {
-		if input.name != name || !labels.Selector(input.selector()).Matches(ls) {
+		if input.name != name || !input.mayRecord(ls) {
 			continue
 		}
 		if known := v.slice.series[name][string(ls.Bytes(nil))]; known != nil {
@@ -76,13 +79,35 @@ func (s viewSet) Err() error {
 }
 
 func (s viewSet) At() storage.Series {
-	x := s.SeriesSet.At()
+	x := s.view.slice.hide(s.SeriesSet.At())
 	if !s.view.rule.stepwise {
 		return x
 	}
 	horizon := s.view.horizon(x.Labels())
 	return &storage.SeriesEntry{Lset: x.Labels(), SampleIteratorFn: func(chunkenc.Iterator) chunkenc.Iterator {
 		return truncated{x.Iterator(nil), horizon}
+	}}
+}
+
+// hide returns a series without the samples that a replay must not see.
+func (s *Slice) hide(x storage.Series) storage.Series {
+	i := slices.IndexFunc(s.hidden, func(d deletion) bool { return d.matches(x.Labels()) })
+	if i < 0 {
+		return x
+	}
+	hidden := tombstones.Interval{Mint: s.hidden[i].From, Maxt: s.hidden[i].To}
+	// More history can add a series to the time of a trial, which the trial has not seen either.
+	added := s.series[x.Labels().Get(model.MetricNameLabel)][string(x.Labels().Bytes(nil))]
+	if added != nil {
+		for _, p := range added.points.since(hidden.Maxt + 1) {
+			if p.t > max(hidden.Maxt, s.Start-1)+added.rule.interval {
+				break
+			}
+			hidden.Maxt = p.t
+		}
+	}
+	return &storage.SeriesEntry{Lset: x.Labels(), SampleIteratorFn: func(chunkenc.Iterator) chunkenc.Iterator {
+		return &tsdb.DeletedIterator{Iter: x.Iterator(nil), Intervals: tombstones.Intervals{hidden}}
 	}}
 }
 

@@ -846,7 +846,8 @@ test('the backfill page explains bad input, resumes after a failure, and shows n
   await start('vector(2)');
   await page.getByRole('heading', { name: 'Finished, but existing samples differ' }).waitFor();
   const command = await page.getByRole('region', { name: 'Repair' }).locator('pre').textContent();
-  execFileSync('sh', ['-c', `${command.replace('deucalion', '"$0"')} --yes --allow-all`, process.env.DEUCALION_BIN]);
+  assert.match(command, /--dry-run/);
+  execFileSync('sh', ['-c', `${command.replace('deucalion', '"$0"').replace('--dry-run', '--yes')} --allow-all`, process.env.DEUCALION_BIN]);
   await page.getByRole('button', { name: 'Backfill the deleted range' }).click();
   await page.getByRole('heading', { name: 'Finished', exact: true }).waitFor();
   assert.equal(await page.getByRole('cell').nth(2).textContent(), '72');

@@ -24,9 +24,8 @@ interface RuleReport {
 /** The commands that delete the existing samples which differ, and the start of the backfill that replaces them. */
 interface Repair {
   deletes: string[];
-  surplus: string[];
+  decisions: { text: string; previews: string[] }[];
   start: number;
-  partial: boolean;
 }
 
 /** The response for one slice of the time range, or the sum of several. */
@@ -211,19 +210,16 @@ function RepairSteps({ of: { repair, end }, repeat }: { of: Report; repeat: (sta
         <h2>Repair the existing samples</h2>
       </header>
       <div class="body column">
-        <Commands of={repair.deletes}>
-          Delete the samples that differ, and those computed from them. Live results are not selected. Do not do this if part of their input has expired or was deleted, because the
-          existing samples may then be the right ones.
-        </Commands>
-        <Commands of={repair.surplus}>
-          The rules no longer return some backfilled series. Keep them if another rule recorded them, or if their input is gone. If they are from an earlier expression, delete them.
-        </Commands>
+        <Commands of={repair.deletes}>These samples were computed from incomplete history. To repair them, delete them. Live results are not selected.</Commands>
+        {repair.decisions.map(({ text, previews }, i) => (
+          <Commands key={i} of={previews}>{`The ${text} Preview the samples. If you decide to delete them, remove --dry-run.`}</Commands>
+        ))}
         <div class="row">
           <button type="button" class="btn" onClick={() => repeat(repair.start, end)}>
             Backfill the deleted range
           </button>
           <span class="dim">
-            It starts at <Time at={repair.start} />. {repair.partial && 'It then lists further deletes. '}Afterward, backfill any other rules that read these.
+            It starts at <Time at={repair.start} />. Afterward, backfill any other rules that read these.
           </span>
         </div>
       </div>
