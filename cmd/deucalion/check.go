@@ -35,7 +35,7 @@ func checkConfigCommand(stdout, stderr io.Writer) job {
 	return job{app: app, action: "checking the configuration", exitCode: report.exitCode, work: func(context.Context) error {
 		logger := warningLogger(stderr)
 		warnAboutMonths(app, logger)
-		if err := checkHelmRollback(); err != nil {
+		if err := checkHelmRollback(stderr); err != nil {
 			return err
 		}
 		checker := server.FileChecker{Report: report.add, Lint: report.addLint, SyntaxOnly: *syntaxOnly}

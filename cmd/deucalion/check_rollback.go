@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 )
 
@@ -27,8 +28,11 @@ type helmRevision struct {
 }
 
 // checkHelmRollback returns why a rollback would fail halfway, or leave no quorum.
-func checkHelmRollback() error {
+func checkHelmRollback(stderr io.Writer) error {
 	installedText, targetText := os.Getenv(installedRevisionEnv), os.Getenv(targetRevisionEnv)
+	if targetText != "" { // Helm shows this output only if the hook fails.
+		fmt.Fprintln(stderr, `After a refused rollback, Helm allows no upgrade until you roll back to the revision that "helm history" shows as deployed.`)
+	}
 	if installedText == "" || targetText == "" {
 		return nil
 	}

@@ -59,6 +59,7 @@ func TestUnsafeScaleDownIsRefused(t *testing.T) {
 	s.awaitCluster(3)
 	s.requireRefusal(helmUpgrade+"--set replicas=1", "need their service account")
 	s.requireRefusal("helm rollback deucalion 1", "need their service account")
+	s.run("helm rollback deucalion 2") // Helm has left the refused rollback pending.
 	s.upgrade("--set replicas=0")
 	s.requireRefusal("helm rollback deucalion 1", "first start it with replicas=3")
 	s.run("helm rollback deucalion 2")
