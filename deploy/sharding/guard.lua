@@ -106,7 +106,11 @@ end
 local function check_resets(tokens)
   for i, token in ipairs(tokens) do
     if token == "resets" and tokens[i + 1] == "(" then
-      local first, second = tokens[i + 2] or "", tokens[i + 3]
+      local argument = i + 2
+      while tokens[argument] == "(" do
+        argument = argument + 1
+      end
+      local first, second = tokens[argument] or "", (tokens[argument + 1] or ""):lower()
       local has_inner_call = promql.name(first) and (second == "(" or second == "by" or second == "without")
       if not has_inner_call then
         return "this query needs local mode, in which resets() of a selector is always 0; " ..
@@ -133,14 +137,13 @@ local function shards_evaluate_all_selectors(query)
   return plan and not plan:find('"name":"%[%a+Selector%]')
 end
 
-local function can_push_down(txn, params, tokens, flags, stores)
-  local fully_read = txn.f:req_body_len() >= txn.f:req_body_size()
+local function can_push_down(params, tokens, flags, stores)
   local default_engine = params.engine ~= "prometheus"
   local default_lookback = not params.lookback_delta and flag(flags, "query.lookback-delta") == "0s"
   local whole_seconds = pushdown.allows_time(params.start) and pushdown.allows_time(params.step)
   -- Where local mode is no alternative, a result with rounded timestamps is better than none.
   local suitable_times = whole_seconds or check_resets(tokens)
-  return fully_read and default_engine and default_lookback and suitable_times
+  return default_engine and default_lookback and suitable_times
     and pushdown.allows_expression(tokens, external_labels(stores))
     and shards_evaluate_all_selectors(params.query)
 end
@@ -153,7 +156,7 @@ end
 -- choose_mode switches a request to local mode if necessary. It returns the reason to reject the
 -- request, or nil.
 local function choose_mode(txn, params, tokens, flags, stores)
-  if can_push_down(txn, params, tokens, flags, stores) then
+  if can_push_down(params, tokens, flags, stores) then
     return nil
   end
   if parse(txn.sf:req_body()).engine == "thanos" then

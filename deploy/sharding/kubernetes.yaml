@@ -35,6 +35,7 @@ spec:
         - query
         - --query.mode=distributed
         - --no-query.partial-response
+        - --query.default-evaluation-interval=30s # The Operator's default for evaluationInterval.
         - --http-address=127.0.0.1:10903
         - --grpc-address=127.0.0.1:10901
         - --endpoint-strict=shard-0.monitoring.svc:9090
@@ -78,6 +79,7 @@ spec:
         - --query.replica-label=shard
         - --query.replica-label=prometheus
         - --no-query.partial-response
+        - --query.default-evaluation-interval=30s # The Operator's default for evaluationInterval.
         - --http-address=127.0.0.1:10903
         - --grpc-address=127.0.0.1:10901
         - --endpoint-strict=shard-0.monitoring.svc:9090

@@ -9,6 +9,8 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -119,6 +121,11 @@ func (s ruleSetup) testResets(t *testing.T) {
 	s.write(t, 1, "restarted_total", 0, 5, 1, 7, 2, 3)
 	_, err := s.guard.Query(t.Context(), `resets(restarted_total[1h])`, s.now.UnixMilli())
 	require.ErrorContains(t, err, "is always 0")
+	_, err = s.guard.Post(t.Context(), "/api/v1/query", url.Values{"query": {strings.Repeat(" ", 550_000) + "resets(x[1h])"}})
+	require.ErrorContains(t, err, "at most 512 KiB")
+	resp, err := s.guard.Do(t.Context(), http.MethodPost, "/api/v1/query", http.Header{"Content-Type": {"multipart/form-data"}}, nil)
+	require.NoError(t, err)
+	require.Equal(t, http.StatusUnsupportedMediaType, resp.Status)
 	s.expect(t, `resets(last_over_time(restarted_total[1m])[1h:15s])`, "2")
 }
 

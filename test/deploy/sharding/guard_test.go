@@ -114,6 +114,8 @@ func checkGuardedRequests(t *testing.T, guard *client.Client) {
 		{"query", url.Values{"query": {`resets(x[1d])`}, "engine": {"prometheus"}}, `is always 0`},
 		{"query", url.Values{"query": {`resets(x[1d]) + abs(time() - x)`}}, `is always 0`}, // Thanos would fetch its chunks.
 		{"query", url.Values{"query": {"resets(x{a!='\\')#'}[1d]) # sort(\n"}, "analyze": {"true"}}, `remoteExec`},
+		{"query", url.Values{"query": {`x{a="` + strings.Repeat("b", 200_000) + `"} or resets(x[1d])`}, "engine": {"prometheus"}}, `is always 0`},
+		{"query", url.Values{"query": {`resets((SUM BY (a) (x))[1m:1s])`}, "engine": {"prometheus"}}, `"success"`},
 		{"query", url.Values{"query": {`sum(x{a="`}}, `parse error`},
 		{"query", url.Values{"query": {strings.Repeat("(", 2000) + guardedSum + strings.Repeat(")", 2000)}}, `,"2"]`},
 		{"query", url.Values{"query": {guardedSum + ` or x{a=~"` + strings.Repeat("host|", 8000) + `b"}`}, "analyze": {"true"}}, `remoteExec`},
