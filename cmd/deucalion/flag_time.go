@@ -72,6 +72,9 @@ func (p *pastTime) Set(text string) error {
 			return nil
 		}
 	}
+	if _, err := time.Parse(time.RFC3339, text+"Z"); err == nil {
+		return fmt.Errorf("time %q lacks a time zone; add Z for UTC", text)
+	}
 	return fmt.Errorf("invalid time %q; use %s", text, pastTimeFormats)
 }
 
@@ -91,7 +94,9 @@ func (p *pastTime) setNumber(seconds float64) error {
 		return fmt.Errorf("time %q lacks a unit; use %s", p.text, pastTimeFormats)
 	}
 	p.at = time.UnixMilli(int64(math.Round(seconds * 1000)))
-	if seconds != 0 && !isThisCentury(p.at) {
+	_, hourErr := time.Parse("2006010215", p.text)
+	mayBeHour := hourErr == nil && strings.HasPrefix(p.text, "20")
+	if seconds != 0 && !isThisCentury(p.at) || mayBeHour {
 		p.warning = fmt.Sprintf("%s is read as Unix seconds, which is %s; write an age as 30d, and a date as 2026-01-31",
 			p.text, formatTime(p.at.UnixMilli()))
 	}

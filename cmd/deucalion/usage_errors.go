@@ -17,7 +17,7 @@ const notShown = "not shown, because it may contain a password"
 
 var (
 	unknownFlag  = regexp.MustCompile(`(?s)^unknown (long|short) flag '(.*)'$`)
-	flagName     = regexp.MustCompile(`^--?[a-zA-Z][a-zA-Z0-9._-]*$`)
+	flagName     = regexp.MustCompile(`^--?[a-zA-Z][a-zA-Z0-9._-]*(\[\])?$`)
 	quotedValues = regexp.MustCompile(`(?s)['"].*['"]`)
 	urlOrLogin   = regexp.MustCompile(`@|://`)
 )

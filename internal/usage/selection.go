@@ -18,7 +18,9 @@ import (
 const previewLabel = "__ignore_usage__"
 
 func isPreview(selector []*labels.Matcher) bool {
-	return slices.ContainsFunc(selector, func(m *labels.Matcher) bool { return m.Name == previewLabel })
+	return slices.ContainsFunc(selector, func(m *labels.Matcher) bool {
+		return m.Name == previewLabel && m.Type == labels.MatchEqual
+	})
 }
 
 type savedKey struct{}

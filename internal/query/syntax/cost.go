@@ -5,6 +5,7 @@ package syntax
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/prometheus/prometheus/promql/parser"
 
@@ -15,6 +16,7 @@ import (
 const (
 	costPerByte       = 16
 	costPerRegexpByte = 128
+	costPerListByte   = 40 // With costPerByte, this covers the 31 to 52 bytes that lists of names take.
 	costPerToken      = 512
 )
 
@@ -28,7 +30,11 @@ func (c *Cost) AddBytes(n int) { c.bytes += int64(n) * costPerByte }
 // AddToken adds one element of the input. pattern is its text if it may be a regular expression.
 func (c *Cost) AddToken(pattern string) {
 	c.bytes += costPerToken
-	if !isLiteralList(pattern) {
+	switch {
+	case isLiteralList(pattern):
+	case !strings.ContainsAny(pattern, "+*?[{"): // Grafana escapes its lists, and adds parentheses.
+		c.bytes += int64(len(pattern)) * costPerListByte
+	default:
 		c.bytes += int64(len(pattern)) * costPerRegexpByte
 	}
 }
@@ -39,7 +45,7 @@ func (c *Cost) Check() error {
 	if c.bytes <= limit {
 		return nil
 	}
-	return fmt.Errorf("the query is too large for the memory of this node: parsing it would take more than %d MiB; split it", limit>>20)
+	return fmt.Errorf("the query is too large for the memory of this node: parsing it would take more than %d MiB; split it, or raise the memory limit", limit>>20)
 }
 
 // CheckSize returns an error if the expressions or selectors are together too large to parse.
