@@ -17,7 +17,7 @@ jobs:
         with: {fetch-depth: 0} # The upgrade and compatibility checks build the previous release.
       - uses: actions/setup-node@v4
         with: {node-version: 22}
-      - uses: mamba-org/setup-micromamba@v2 # "make deps" takes MinIO from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2 # "make deps" takes MinIO and Kubernetes from conda-forge.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: make deps test-all
   explore:

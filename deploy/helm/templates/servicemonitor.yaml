@@ -9,7 +9,9 @@ kind: ServiceMonitor
 spec:
   jobLabel: app.kubernetes.io/name
   selector:
-    matchLabels: {{ include "deucalion.nodeLabels" . }}
+    {{- /* Argo CD may overwrite the instance label of the Service, and the default name is unique. */}}
+    {{- $labels := include "deucalion.nodeLabels" . | fromJson }}
+    matchLabels: {{ empty .Values.nameOverride | ternary (omit $labels "app.kubernetes.io/instance") $labels | toJson }}
   endpoints:
   - port: http
     interval: {{ .Values.serviceMonitor.interval }}

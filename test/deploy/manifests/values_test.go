@@ -69,6 +69,7 @@ func TestEffectOfValues(t *testing.T) {
 		{"storage: {className: '-'}", "StatefulSet m/spec volumeClaimTemplates 0 spec storageClassName", "''"},
 		{"extraScrapeConfigs: '- job_name: {{ .Release.Name }}'", config + "scrape_configs 1 job_name", "m"},
 		{"kubernetesMonitoring: {enabled: true, jobs: {kubernetes-pods: {enabled: false}}}", config + "scrape_configs 5", "null"},
+		{"serviceMonitor: {enabled: true}", "ServiceMonitor m/spec selector matchLabels", "{app.kubernetes.io/name: m, app.kubernetes.io/component: deucalion}"},
 		{"rbac: {create: false}", "Role m/kind", "null"},
 		{"rbac: {extraClusterRules: [{verbs: [list]}]}", "ClusterRole deucalion:monitoring:m/rules", "[{verbs: [list]}]"},
 		{"extraObjects: [{kind: A, metadata: {name: '{{ .Release.Name }}'}}]", "A m/kind", "A"},
