@@ -33,9 +33,9 @@ func (s *Slice) prove(ctx context.Context, r *ruleState, c *comparison) error {
 		return err
 	}
 	unexplained := func(ls labels.Labels) bool {
-		key := string(ls.Bytes(nil))
-		stored := r.stored[key].points.until(r.next).last()
-		replayed, returned := values[key]
+		key := ls.Bytes(nil)
+		stored := r.stored[string(key)].points.until(r.next).last()
+		replayed, returned := values[string(key)]
 		if !returned {
 			return !value.IsStaleNaN(stored.f)
 		}
