@@ -20,7 +20,7 @@ func TestMisspelledFlagGetsASuggestion(t *testing.T) {
 		"--storage.tsdb.retention=1d":                "--storage.tsdb.retention.time or --storage.tsdb.retention.size",
 		"check config --objstore.config.file=a":      "--objstore.config-file",
 		"delete-series --dryrun":                     "--dry-run",
-		"delete-series --match[]=hunter2":            "",
+		"delete-series --match[]=hunter2":            "--match",
 		"digest --start-time=1d":                     "--start",
 		"rules backfill --strat=1d":                  "--start",
 		"backup list --form=a":                       "--from",

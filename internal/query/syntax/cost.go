@@ -32,11 +32,17 @@ func (c *Cost) AddToken(pattern string) {
 	c.bytes += costPerToken
 	switch {
 	case isLiteralList(pattern):
-	case !strings.ContainsAny(pattern, "+*?[{"): // Grafana escapes its lists, and adds parentheses.
+	case isEscapedList(pattern):
 		c.bytes += int64(len(pattern)) * costPerListByte
 	default:
 		c.bytes += int64(len(pattern)) * costPerRegexpByte
 	}
+}
+
+// isEscapedList reports whether pattern is a list in Grafana's format, which has parentheses and
+// escaped dots.
+func isEscapedList(pattern string) bool {
+	return !strings.ContainsAny(pattern, "+*?[{") && strings.Count(pattern, ".") == strings.Count(pattern, `\.`)
 }
 
 // Check returns an error if the input needs more memory than compiling one regular expression may.
