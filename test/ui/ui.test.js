@@ -11,7 +11,7 @@ import os from 'node:os';
 import path from 'node:path';
 import { after, before, test } from 'node:test';
 import { chromium } from 'playwright-core';
-import { Cluster, freePorts, Node, until } from './cluster.js';
+import { binary, Cluster, freePorts, Node, until } from './cluster.js';
 
 const axe = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
 const prefix = '/metrics-db';
@@ -847,7 +847,7 @@ test('the backfill page explains bad input, resumes after a failure, and shows n
   await page.getByRole('heading', { name: 'Finished, but existing samples differ' }).waitFor();
   const command = await page.getByRole('region', { name: 'Repair' }).locator('pre').textContent();
   assert.match(command, /--dry-run/);
-  execFileSync('sh', ['-c', `${command.replace('deucalion', '"$0"').replace('--dry-run', '--yes')} --allow-all`, process.env.DEUCALION_BIN]);
+  execFileSync('sh', ['-c', `${command.replace('deucalion', '"$0"').replace('--dry-run', '--yes')} --allow-all`, binary]);
   await page.getByRole('button', { name: 'Backfill the deleted range' }).click();
   await page.getByRole('heading', { name: 'Finished', exact: true }).waitFor();
   assert.equal(await page.getByRole('cell').nth(2).textContent(), '72');
