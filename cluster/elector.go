@@ -54,6 +54,7 @@ type elector struct {
 	leaderTerm   uint64 // Its term, or the term in which this node started.
 	leading      bool
 	leaderSince  time.Time
+	stuckAt      time.Time // When this node's own disk or FSM was last stuck.
 	contact      time.Time // The latest result of Raft.LastContact, on the real clock.
 	contactSeen  time.Time
 	contactWith  string    // The leader that made the contact, or "" if it was a candidate.
@@ -136,14 +137,18 @@ func (e *elector) reasonToGiveUp(leader string, now time.Time) string {
 		return e.proof
 	case now.Sub(e.contactSeen) >= e.timeouts.election():
 		return leaderSilent
-	// A node that is stuck itself cannot tell whose fault a stall is, and would not do better.
-	case leader == "" || e.progress.stuck():
+	case leader == "":
+		return ""
+	// A node that is stuck itself cannot tell whose fault a stall is, and would not do better. Once it
+	// recovers, the leader needs time to commit with its help.
+	case e.progress.stuck():
+		e.stuckAt = now
 		return ""
 	case e.paths.isBroken(leader):
 		return leaderStalled
 	}
 	stall := max(e.progress.leaderStall(), e.progress.forwards.stall(), e.peers.Unresponsive(leader))
-	if min(stall, now.Sub(e.leaderSince)) >= e.timeouts.stall() {
+	if min(stall, now.Sub(e.leaderSince), now.Sub(e.stuckAt)) >= e.timeouts.stall() {
 		return leaderStalled
 	}
 	return ""

@@ -119,14 +119,18 @@ func (p *progressMonitor) awaitRound(ctx, leaderCtx context.Context, wait time.D
 
 // record takes the result of a round that lasted from start until end.
 func (p *progressMonitor) record(start, end time.Time, index uint64) {
-	seen := end.Add(-p.leaderStall())
+	stall := p.leaderStall()
+	seen := end.Add(-stall)
 	if seen.Before(start) {
 		start = seen
 	}
 	p.freshness.Add(start, index)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.seen = seen
+	// The stall is rounded and reported late, so its beginning seems to move. That is no progress.
+	if stall < p.timeouts.stall() || p.seen.IsZero() || seen.Before(p.seen) {
+		p.seen = seen
+	}
 }
 
 func (p *progressMonitor) lastSeen() time.Time {

@@ -106,9 +106,12 @@ func TestStallWithIsland(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			final, begin := runStall(t, arbitrary, func(s *injection) {
 				fault(s)
-				time.Sleep(2*time.Minute - time.Second)
-				require.EqualValues(s.w, 1, s.w.sum("deucalion_island"))
-				require.EqualValues(s.w, targets+len(s.w.fleet.exporters), s.w.sum("deucalion_scrape_targets"))
+				time.Sleep(time.Minute - time.Second)
+				for range 6 { // The other nodes must not resume scraping in between.
+					time.Sleep(10 * time.Second)
+					require.EqualValues(s.w, 1, s.w.sum("deucalion_island"))
+					require.EqualValues(s.w, targets+len(s.w.fleet.exporters), s.w.sum("deucalion_scrape_targets"))
+				}
 				s.w.repair()
 				delays := map[simnet.Flow]time.Duration{}
 				for _, a := range s.w.machines {
