@@ -20,9 +20,9 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
-	"github.com/deucaliondb/deucalion/internal/backfill"
-	"github.com/deucaliondb/deucalion/internal/diskbudget"
-	"github.com/deucaliondb/deucalion/internal/querystats"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
+	"github.com/deucaliondb/deucalion/internal/rules/backfill"
+	"github.com/deucaliondb/deucalion/internal/stats/querystats"
 )
 
 // backfillTimeout limits one slice of a backfill, which usually takes seconds.

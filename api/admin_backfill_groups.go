@@ -12,8 +12,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/deucaliondb/deucalion/internal/backfill"
-	"github.com/deucaliondb/deucalion/internal/rulegroups"
+	"github.com/deucaliondb/deucalion/internal/rules/backfill"
+	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 )
 
 const (

@@ -18,7 +18,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/deucaliondb/deucalion/internal/dryrun"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/dryrun"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/internal/dryrun"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/dryrun"
 	"github.com/deucaliondb/deucalion/internal/preview"
 )
 

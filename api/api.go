@@ -29,10 +29,10 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/backfill"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/querystats"
-	"github.com/deucaliondb/deucalion/internal/usage"
+	"github.com/deucaliondb/deucalion/internal/rules/backfill"
+	"github.com/deucaliondb/deucalion/internal/stats/querystats"
+	"github.com/deucaliondb/deucalion/internal/stats/usage"
 )
 
 // Cluster is the part of *cluster.Node that this package uses; see that type for details. Methods

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/querystats"
+	"github.com/deucaliondb/deucalion/internal/stats/querystats"
 )
 
 // cancelWriter replaces the response of a canceled query, unless the response has started.

@@ -14,8 +14,8 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/table"
 	"github.com/deucaliondb/deucalion/internal/agreed"
-	"github.com/deucaliondb/deucalion/internal/health"
-	"github.com/deucaliondb/deucalion/internal/rollout"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
+	"github.com/deucaliondb/deucalion/internal/coordination/health"
 )
 
 // clusterStatusTimeout limits how long /api/v1/cluster waits for unresponsive members.

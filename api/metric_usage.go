@@ -21,7 +21,7 @@ import (
 	"github.com/prometheus/prometheus/rules"
 
 	"github.com/deucaliondb/deucalion/internal/query/syntax"
-	"github.com/deucaliondb/deucalion/internal/usage"
+	"github.com/deucaliondb/deucalion/internal/stats/usage"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
-	"github.com/deucaliondb/deucalion/internal/rulegroups"
-	"github.com/deucaliondb/deucalion/internal/rulestore"
+	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
+	"github.com/deucaliondb/deucalion/internal/rules/rulestore"
 )
 
 // maxRuleChangeBytes limits the JSON of a change. It leaves space for the largest set of groups,

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/deucaliondb/deucalion/internal/rulegroups"
+	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 )
 
 // This file adapts the ruler configuration API to clients whose needs conflict.

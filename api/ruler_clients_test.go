@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/internal/rulegroups"
+	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 )
 
 // Older nodes and commands know only the JSON in which each rule has all its labels.

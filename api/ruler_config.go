@@ -13,8 +13,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/deucaliondb/deucalion/internal/rulegroups"
-	"github.com/deucaliondb/deucalion/internal/rulestore"
+	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
+	"github.com/deucaliondb/deucalion/internal/rules/rulestore"
 )
 
 const (

@@ -15,8 +15,8 @@ import (
 
 	"github.com/prometheus/prometheus/model/timestamp"
 
-	"github.com/deucaliondb/deucalion/internal/cardinality"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/stats/cardinality"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )

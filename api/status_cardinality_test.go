@@ -16,7 +16,7 @@ import (
 	"go.yaml.in/yaml/v2"
 
 	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/internal/cardinality"
+	"github.com/deucaliondb/deucalion/internal/stats/cardinality"
 )
 
 const tsdbStatus = "/api/v1/status/tsdb?"

@@ -22,7 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/internal/querypb"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/resultcache"
-	"github.com/deucaliondb/deucalion/internal/querystats"
+	"github.com/deucaliondb/deucalion/internal/stats/querystats"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/beat"
+	"github.com/deucaliondb/deucalion/internal/coordination/beat"
 )
 
 // A follower forwards the scrapes of a beat in one request, and the leader commits them together

@@ -14,7 +14,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/inherit"
+	"github.com/deucaliondb/deucalion/internal/config/inherit"
 )
 
 // startGrown starts a single-node cluster, to which the nodes for the other settings are added at once.

@@ -7,7 +7,7 @@ import (
 	"context"
 
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 )
 
 var _ kv.Writer = (*Node)(nil)

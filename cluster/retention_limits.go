@@ -8,7 +8,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
 	"github.com/deucaliondb/deucalion/cluster/internal/blockspace"
-	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 )
 
 // RetentionLimits returns the retention time and the size limit that the leader has replicated. The

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 )
 
 // Retention is the local retention that a node is configured with. 0 means no limit.

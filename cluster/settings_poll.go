@@ -16,8 +16,8 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/attribute"
-	"github.com/deucaliondb/deucalion/internal/inherit"
+	"github.com/deucaliondb/deucalion/internal/config/inherit"
+	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 )
 
 // restartGrace is how long a voter that stopped responding is assumed to be restarting.

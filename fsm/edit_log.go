@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 )
 
 // maxEdits bounds an editLog. Beyond it, the oldest edits seem larger than they were.

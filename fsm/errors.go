@@ -6,7 +6,7 @@ package fsm
 import (
 	"errors"
 
-	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 )
 
 var (

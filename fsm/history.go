@@ -11,11 +11,11 @@ import (
 	"strings"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// These constants repeat keys that package internal/kv declares, for use outside this module.
+// These constants repeat keys that package internal/coordination/kv declares, for use outside this module.
 const (
 	// HistoryPrefix is the prefix of all keys that describe long-term storage. A single call of
 	// Values returns a consistent view of them.

@@ -4,7 +4,7 @@
 package fsm
 
 import (
-	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/storage"
 )
 

@@ -6,7 +6,7 @@ package server
 import (
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/usage"
+	"github.com/deucaliondb/deucalion/internal/stats/usage"
 	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 

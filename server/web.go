@@ -21,7 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cluster/statefulset"
 	"github.com/deucaliondb/deucalion/cluster/suspects"
-	"github.com/deucaliondb/deucalion/internal/rulestore"
+	"github.com/deucaliondb/deucalion/internal/rules/rulestore"
 	"github.com/deucaliondb/deucalion/server/internal/httpserver"
 	"github.com/deucaliondb/deucalion/server/internal/node"
 )

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/beat"
+	"github.com/deucaliondb/deucalion/internal/coordination/beat"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/internal/reclaim"
-	"github.com/deucaliondb/deucalion/internal/diskbudget"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 )
 
 // reserve reserves disk space for writing bytes to a file or directory.

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/attribute"
-	"github.com/deucaliondb/deucalion/internal/fitness"
+	"github.com/deucaliondb/deucalion/cluster/internal/fitness"
+	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 )
 
 // Values of Status.Role.

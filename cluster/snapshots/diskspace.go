@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/deucaliondb/deucalion/cluster/internal/rebuild"
-	"github.com/deucaliondb/deucalion/internal/diskbudget"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 

@@ -18,7 +18,7 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/dryrun"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/dryrun"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 	v1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 )
 
 const pastTimeFormats = "an age such as 1d, a UTC date such as 2026-01-31, RFC 3339 or Unix seconds"

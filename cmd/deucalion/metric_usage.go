@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/usage"
+	"github.com/deucaliondb/deucalion/internal/stats/usage"
 )
 
 const (

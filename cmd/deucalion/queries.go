@@ -17,7 +17,7 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/querystats"
+	"github.com/deucaliondb/deucalion/internal/stats/querystats"
 )
 
 func queriesListCommand(stdout, stderr io.Writer) job {

@@ -19,7 +19,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/rollout"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 )
 
 func TestAwaitAgreement(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/deucaliondb/deucalion/internal/backfill"
+	"github.com/deucaliondb/deucalion/internal/rules/backfill"
 )
 
 // printRepair prints the commands that replace the existing samples which differ, if there are any.

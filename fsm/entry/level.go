@@ -3,7 +3,7 @@
 
 package entry
 
-import "github.com/deucaliondb/deucalion/internal/kv"
+import "github.com/deucaliondb/deucalion/internal/coordination/kv"
 
 // Level is the newest log format level that this binary supports. It is raised whenever the log may
 // contain something that older binaries cannot apply: a new kind of entry, or new semantics for an

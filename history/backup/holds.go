@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 )
 
 // Hold protects the last backup before a loss of samples from pruning, for one undo window.

@@ -9,7 +9,7 @@ import (
 	"net/url"
 
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/rulegroups"
+	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 )
 
 // restoreRuleGroups adds the stored rule groups of b to the target cluster. A group that the target

@@ -3,7 +3,7 @@
 
 package catalog
 
-import "github.com/deucaliondb/deucalion/internal/kv"
+import "github.com/deucaliondb/deucalion/internal/coordination/kv"
 
 // Keys and key prefixes of the catalog in the replicated key-value store.
 //

@@ -13,7 +13,7 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 )
 
 // loadInherited returns the deletes of the clusters that this one replaces.

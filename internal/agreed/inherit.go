@@ -6,7 +6,7 @@ package agreed
 import (
 	"maps"
 
-	"github.com/deucaliondb/deucalion/internal/inherit"
+	"github.com/deucaliondb/deucalion/internal/config/inherit"
 )
 
 // NextRecord returns the inheritance record that the leader should commit for a section.

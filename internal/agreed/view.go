@@ -8,8 +8,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/deucaliondb/deucalion/internal/inherit"
-	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/internal/config/inherit"
+	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/util/tally"
 )
 

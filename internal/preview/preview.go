@@ -10,7 +10,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 )
 
 // Result is the effect of a policy, in addition to the deletes and the retention that are already in

@@ -73,6 +73,6 @@
 //     TestDroppedDataIsResent); "WAL" in log messages (TestQueueHasNoWAL).
 //   - storage/errors.go, internal/util/durable: "checksum" (TestScrubOnDemand).
 //   - history/adopt/wal.go: WAL replay metrics and warnings (TestReplayHeadReportsCorruption).
-//   - internal/rulegroups: rule validation errors (TestInvalidGroups).
+//   - internal/rules/rulegroups: rule validation errors (TestInvalidGroups).
 //   - internal/util/libmetrics: globally registered metrics (TestSideBySide).
 package prompatch

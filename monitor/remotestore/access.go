@@ -16,7 +16,7 @@ import (
 	remoteapi "github.com/prometheus/client_golang/exp/api/remote"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
-	"github.com/deucaliondb/deucalion/internal/health"
+	"github.com/deucaliondb/deucalion/internal/coordination/health"
 )
 
 // Only the leader sends, so a leader that cannot use an endpoint must hand over to a node that can.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/prometheus/prometheus/rules"
 
-	"github.com/deucaliondb/deucalion/internal/beat"
+	"github.com/deucaliondb/deucalion/internal/coordination/beat"
 )
 
 // An evaluation starts on the first beat after its slot. The groups of a beat share one leadership

@@ -14,7 +14,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 )
 
 // removal records when the cleanup first noticed that a group is gone, and the group's last slot.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/internal/agreed"
-	"github.com/deucaliondb/deucalion/internal/health"
+	"github.com/deucaliondb/deucalion/internal/coordination/health"
 )
 
 // This file makes the rules and the alert relabeling follow the agreed configuration:

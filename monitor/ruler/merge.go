@@ -10,7 +10,7 @@ import (
 
 	"github.com/prometheus/prometheus/rules"
 
-	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 )
 
 // MergeStates merges the rule states of nodes that have evaluated rules independently. Each node may

@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/deucaliondb/deucalion/internal/agreed"
-	"github.com/deucaliondb/deucalion/internal/health"
+	"github.com/deucaliondb/deucalion/internal/coordination/health"
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
 

@@ -19,9 +19,9 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/rules"
 
-	"github.com/deucaliondb/deucalion/internal/health"
-	"github.com/deucaliondb/deucalion/internal/kv"
-	"github.com/deucaliondb/deucalion/internal/rulegroups"
+	"github.com/deucaliondb/deucalion/internal/coordination/health"
+	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 )
 
 // This file loads the groups that the rules API has stored in the replicated state. They are the

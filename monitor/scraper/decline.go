@@ -10,7 +10,7 @@ import (
 	common "github.com/prometheus/common/config"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 )
 
 // stateAttribute describes the scrapes that a node cannot do. Older versions do not report it. They

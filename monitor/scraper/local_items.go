@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/deucaliondb/deucalion/internal/agreed"
-	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 )
 
 // machineLocalField lists the items of the configuration that each node applies for itself, so that

@@ -15,7 +15,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"github.com/deucaliondb/deucalion/internal/compaction"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/compaction"
 )
 
 // Partition is the time span of the smallest blocks, in milliseconds. It equals Prometheus's

@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
-	"github.com/deucaliondb/deucalion/internal/cardinality"
+	"github.com/deucaliondb/deucalion/internal/stats/cardinality"
 	"github.com/deucaliondb/deucalion/internal/util/arena"
 )
 

@@ -8,9 +8,9 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/deucaliondb/deucalion/internal/cardinality"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
-	"github.com/deucaliondb/deucalion/internal/querystats"
+	"github.com/deucaliondb/deucalion/internal/stats/cardinality"
+	"github.com/deucaliondb/deucalion/internal/stats/querystats"
 )
 
 const (

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/internal/attribute"
-	"github.com/deucaliondb/deucalion/internal/rollout"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
+	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 )
 
 // These types hold the parts of package cluster's attributes that a Status needs.

@@ -14,7 +14,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/agreed"
-	"github.com/deucaliondb/deucalion/internal/rollout"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 )
 
 // cluster is the input of rolloutcheck.Status for three nodes.

@@ -13,8 +13,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/expiry"
-	"github.com/deucaliondb/deucalion/internal/inherit"
+	"github.com/deucaliondb/deucalion/internal/config/inherit"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 )
 
 // Settings are named after their flag or their key in the configuration file.

@@ -8,7 +8,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/internal/util/tally"
 )
 

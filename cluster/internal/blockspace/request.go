@@ -3,7 +3,7 @@
 
 package blockspace
 
-import "github.com/deucaliondb/deucalion/internal/attribute"
+import "github.com/deucaliondb/deucalion/internal/coordination/attribute"
 
 // RequestAttr is published by a node whose disk is low, or is about to be.
 var RequestAttr = attribute.NewKey[Request]("space_request")

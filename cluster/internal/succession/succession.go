@@ -10,8 +10,8 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/deucaliondb/deucalion/cluster/internal/fitness"
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/internal/fitness"
 )
 
 // Choose returns the voter that should campaign, given the number of voters and the fresh reports of

@@ -13,7 +13,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
-	"github.com/deucaliondb/deucalion/internal/querystats"
+	"github.com/deucaliondb/deucalion/internal/stats/querystats"
 )
 
 // stallTime is how long a user query waits for one response of object storage or of a remote-read

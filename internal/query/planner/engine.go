@@ -22,7 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/resultcache"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
-	"github.com/deucaliondb/deucalion/internal/querystats"
+	"github.com/deucaliondb/deucalion/internal/stats/querystats"
 	"github.com/deucaliondb/deucalion/internal/util/arena"
 )
 

@@ -5,7 +5,7 @@ package planner
 
 import (
 	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/querystats"
+	"github.com/deucaliondb/deucalion/internal/stats/querystats"
 )
 
 // An evaluation that starts again asks for growth times the memory that was too little, which bounds

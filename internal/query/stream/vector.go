@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/util/annotations"
 
-	"github.com/deucaliondb/deucalion/internal/querystats"
+	"github.com/deucaliondb/deucalion/internal/stats/querystats"
 )
 
 // vector is an instant vector expression whose columns have not been computed yet. It can be run

@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/deucaliondb/deucalion/internal/agreed"
-	"github.com/deucaliondb/deucalion/internal/kv"
+	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 )
 
 // Agreement connects the registries of fake nodes, as a cluster's leader and network do. All nodes are

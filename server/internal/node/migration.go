@@ -5,7 +5,7 @@ package node
 
 import (
 	"github.com/deucaliondb/deucalion/history/adopt"
-	"github.com/deucaliondb/deucalion/internal/attribute"
+	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 )
 
 // migrationAttr is reported by a node while it migrates a Prometheus data directory.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/internal/expiry"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/internal/preview"
 	"github.com/deucaliondb/deucalion/server/internal/policyeffect"
 	"github.com/deucaliondb/deucalion/storage"

@@ -26,7 +26,7 @@ import (
 	"github.com/deucaliondb/deucalion/api"
 	apiclient "github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
-	"github.com/deucaliondb/deucalion/internal/rulestore"
+	"github.com/deucaliondb/deucalion/internal/rules/rulestore"
 )
 
 var apiURL = &url.URL{Scheme: "http", Host: "deucalion.invalid"}

@@ -9,7 +9,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/health"
+	"github.com/deucaliondb/deucalion/internal/coordination/health"
 	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
 )
 

@@ -19,7 +19,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/api"
 	apiclient "github.com/deucaliondb/deucalion/history/client"
-	progress "github.com/deucaliondb/deucalion/internal/rollout"
+	progress "github.com/deucaliondb/deucalion/internal/config/rollout"
 )
 
 // This file compares the outcome of each rollout with that of a single reload.

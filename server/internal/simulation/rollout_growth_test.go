@@ -21,7 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	apiclient "github.com/deucaliondb/deucalion/history/client"
-	progress "github.com/deucaliondb/deucalion/internal/rollout"
+	progress "github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/storage"
 )
 

@@ -19,8 +19,8 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/rulegroups"
-	"github.com/deucaliondb/deucalion/internal/rulestore"
+	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
+	"github.com/deucaliondb/deucalion/internal/rules/rulestore"
 )
 
 // TestStoredRules runs a cluster without rule files, in which clients keep changing stored groups

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/ruledir"
-	"github.com/deucaliondb/deucalion/internal/rulegroups"
+	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 )
 
 const valid = "groups:\n- name: größe\n  rules:\n  - record: a\n    expr: |\n      sum(\n        up)\n"

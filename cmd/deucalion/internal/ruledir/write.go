@@ -12,7 +12,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/deucaliondb/deucalion/internal/rulegroups"
+	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 

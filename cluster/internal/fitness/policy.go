@@ -1,0 +1,149 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package fitness
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/deucaliondb/deucalion/internal/coordination/health"
+)
+
+const (
+	// Persistence is how long a condition must last before it causes a transfer. It also gives the
+	// other nodes time to notice a fault that they share.
+	Persistence = 15 * time.Second
+	// recoveryTime is how long a node stays unfit after a condition has ended. Otherwise the first
+	// node to notice the end of a shared fault would look fitter than the leader.
+	recoveryTime = 20 * time.Second
+
+	// A condition that ends within leaderOnlyWithin of the transfer that it caused may be a result
+	// of leading, such as overload, and would then return with the leadership. The node stays unfit
+	// for minHold. The hold doubles with every repetition, unless the condition has stayed away for
+	// forgetAfter since the last hold.
+	leaderOnlyWithin = 20 * time.Second
+	minHold          = 5 * time.Minute
+	maxHold          = 4 * time.Hour
+	forgetAfter      = time.Hour
+
+	// rulesPersistence replaces Persistence for health.RulesDiffer, because a leader without the agreed
+	// rules evaluates none.
+	rulesPersistence = time.Second
+)
+
+// configReasons are the reasons that compare a node's configuration with the agreed one. They are no
+// shared faults, and leading does not cause them, so a node is fit as soon as they end.
+var configReasons = []health.Reason{health.RulesDiffer, health.RemoteWriteDiffers}
+
+// Policy holds a node's conditions and the history of its transfers. The zero value is ready to
+// use. Safe for concurrent use.
+// The history is kept only in memory, so a restart ends a hold.
+type Policy struct {
+	mu      sync.Mutex // Protects the fields below.
+	current map[health.Reason]health.Observation
+	history map[health.Reason]history
+}
+
+// history is the past of one reason.
+type history struct {
+	transferred time.Time // When the reason last caused a transfer.
+	unfitUntil  time.Time
+	hold        time.Duration // The length of the latest hold.
+	holdEnd     time.Time
+}
+
+// Observe takes the latest results of the node's health checks.
+func (p *Policy) Observe(observations map[health.Reason]health.Observation) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	latest := make(map[health.Reason]health.Observation, len(health.Ranked))
+	for _, reason := range health.Ranked {
+		o := observations[reason]
+		if o.CanLead {
+			o.State = health.Healthy
+		}
+		if p.current[reason].State == health.Degraded && o.State != health.Degraded && !slices.Contains(configReasons, reason) {
+			p.setHistory(reason, p.history[reason].afterRecovery(p.current[reason].Since))
+		}
+		latest[reason] = o
+	}
+	p.current = latest
+}
+
+// afterRecovery returns h updated for a condition that began at onset and has just ended.
+func (h history) afterRecovery(onset time.Time) history {
+	now := time.Now()
+	h.unfitUntil = now.Add(recoveryTime)
+	causedTransfer := h.transferred.After(onset) && now.Sub(h.transferred) <= leaderOnlyWithin
+	if !causedTransfer {
+		return h
+	}
+	if onset.Sub(h.holdEnd) > forgetAfter {
+		h.hold = 0
+	}
+	h.hold = min(max(2*h.hold, minHold), maxHold)
+	h.holdEnd = now.Add(h.hold)
+	return h
+}
+
+func (p *Policy) setHistory(reason health.Reason, h history) {
+	if p.history == nil {
+		p.history = make(map[health.Reason]history)
+	}
+	p.history[reason] = h
+}
+
+// Report returns the node's Report, without the measurements.
+func (p *Policy) Report() Report {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	var r Report
+	now := time.Now()
+	for _, reason := range health.Ranked {
+		switch state, h := p.current[reason].State, p.history[reason]; {
+		case state == health.Degraded, now.Before(h.unfitUntil), now.Before(h.holdEnd):
+			r.Unfit = append(r.Unfit, reason)
+		case state == health.Healthy:
+			r.Healthy = append(r.Healthy, reason)
+		}
+	}
+	return r
+}
+
+// Fitter returns the reason for which this node, the leader, should transfer its leadership to the
+// voter with the given report. ok is false unless that voter is strictly fitter.
+func (p *Policy) Fitter(theirs Report) (_ health.Reason, ok bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, reason := range health.Ranked {
+		lasting := p.callsForTransfer(reason)
+		switch {
+		case lasting && slices.Contains(theirs.Healthy, reason):
+			return reason, true
+		case !lasting && theirs.IsUnfit(reason):
+			return "", false
+		}
+	}
+	return "", false
+}
+
+// callsForTransfer reports whether the leader has a condition for the reason that it should act on.
+func (p *Policy) callsForTransfer(reason health.Reason) bool {
+	own, persistence := p.current[reason], Persistence
+	if reason == health.RulesDiffer {
+		persistence = rulesPersistence
+	}
+	return own.State == health.Degraded && time.Since(own.Since) >= persistence
+}
+
+// Transferring records that this node is about to transfer its leadership for the given reason. It is
+// called in advance because a transfer that times out may still succeed.
+func (p *Policy) Transferring(reason health.Reason) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	h := p.history[reason]
+	h.transferred = time.Now()
+	p.setHistory(reason, h)
+}

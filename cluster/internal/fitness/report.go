@@ -1,0 +1,69 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package fitness decides when a degraded leader transfers its leadership, and to which voter.
+//
+// Every node includes a Report in its responses to polls. Nodes are compared by the reasons in
+// health.Ranked, most severe first. A leader only transfers to a strictly fitter voter, so a fault
+// that all nodes share moves nothing. The package does no I/O; package cluster feeds it.
+package fitness
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/deucaliondb/deucalion/internal/coordination/health"
+)
+
+// Report describes how fit a node is to lead. The zero value, which stands for a node of an older
+// release, means that everything is unknown.
+type Report struct {
+	// Healthy lists the checks that the node passes. Unfit lists those that it fails, has failed
+	// recently, or is expected to fail as the leader. All other reasons are unknown.
+	Healthy []health.Reason `json:"healthy,omitempty"`
+	Unfit   []health.Reason `json:"unfit,omitempty"`
+
+	// CannotReach lists the voters that do not respond to the node or reject its new connections.
+	CannotReach []string `json:"cannot_reach,omitempty"`
+	// Fsync describes the node's latest writes to the Raft log.
+	Fsync Latency `json:"fsync,omitzero"`
+	// WantsWrite asks the leader for a log entry, so that an idle node can measure Fsync again.
+	WantsWrite bool `json:"wants_write,omitempty"`
+	// FlushBehind is set while the node receives samples faster than it can flush them.
+	FlushBehind bool `json:"flush_behind,omitempty"`
+}
+
+// Latency summarizes the durations of a node's latest log writes. It is zero before the first one.
+type Latency struct {
+	Typical time.Duration `json:"typical"`
+	Last    time.Duration `json:"last"`
+	Age     time.Duration `json:"age"` // The time since the last write.
+}
+
+// IsUnfit reports whether Unfit includes the reason.
+func (r Report) IsUnfit(reason health.Reason) bool { return slices.Contains(r.Unfit, reason) }
+
+// ReachesQuorum reports whether the node could collect the votes of a majority of the voters.
+func (r Report) ReachesQuorum(voters int) bool { return voters-len(r.CannotReach) > voters/2 }
+
+// Compare orders candidates for the leadership. The result is negative if a is the better one.
+func Compare(a, b Report) int {
+	for _, reason := range health.Ranked {
+		if c := FalseFirst(a.IsUnfit(reason), b.IsUnfit(reason)); c != 0 {
+			return c
+		}
+	}
+	return cmp.Or(FalseFirst(len(a.Healthy) == 0, len(b.Healthy) == 0), cmp.Compare(len(a.CannotReach), len(b.CannotReach)))
+}
+
+// FalseFirst is cmp.Compare for booleans.
+func FalseFirst(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case b:
+		return -1
+	}
+	return 1
+}

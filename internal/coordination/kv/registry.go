@@ -1,0 +1,202 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package kv
+
+// This file declares every key of the store. The names and encodings are part of the log and
+// snapshot formats and must never change; TestRegistryIsPinned enforces that. All times are Unix
+// milliseconds.
+
+// Namespaces group keys that are read or copied together.
+var (
+	// History contains the catalog of long-term storage.
+	History = Namespace{"history/"}
+	// Rules contains the state of rule evaluation. After a loss of quorum, monitor/island replaces
+	// it with the state of a node that kept evaluating rules.
+	Rules = Namespace{"rules/"}
+	// Inheritance contains the facts that keep new nodes from outvoting the settings in effect.
+	Inheritance = Namespace{"inherit/"}
+)
+
+// Keys that the state machine (package fsm) writes while it applies log entries.
+var (
+	// ScrapeSlots records which nodes have recently scraped a target. The ID is the HexID of the
+	// target's hash, and the value is a list of fixed-size little-endian records.
+	ScrapeSlots = newMap("scrape/", ownerEncoded)
+
+	// ScrapedTargets records the latest scrape and the series of each target. The ID is the HexID of
+	// a hash of the target and its job. The leader's scraper deletes the keys of removed jobs.
+	ScrapedTargets = newMap("scraped/", ownerEncoded)
+
+	// LoneMarkers lists the series that a stale marker has created and that await being forgotten.
+	// Each has its ID and the marker's time, as little-endian 64-bit integers.
+	LoneMarkers = newKey("series/lone-markers", ownerEncoded)
+
+	// LastImport is the log index of the most recent import.
+	LastImport = newKey("import/last", uvarint)
+
+	// ForgottenTo is the newest timestamp of any series that an entry.Forget has dropped.
+	ForgottenTo = newKey("series/forgotten", decimal)
+
+	// RetentionPolicy is the payload of the latest entry.Expiry. It is absent without a policy.
+	RetentionPolicy = newKey("retention/policy", ownerEncoded)
+
+	// RetentionGrace takes the place of RetentionPolicy during a grace period. It is the payload of
+	// the latest entry.GracePeriod.
+	RetentionGrace = newKey("retention/grace", ownerEncoded)
+
+	// RetentionState is the payload of the latest entry.Retention. It replaces the two keys above.
+	RetentionState = newKey("retention/state", ownerEncoded)
+
+	// LastPurge is the log index of the latest entry.Purge.
+	LastPurge = newKey("retention/last-purge", uvarint)
+
+	// PurgedBefore is the time in the latest entry.Purge. It is absent if the policy has changed since.
+	PurgedBefore = newKey("retention/purged-before", decimal)
+
+	// HistoryChanges holds the deletes and imports that long-term storage has yet to process. The
+	// ID is the HexID of the log index, and the value is the payload of a delete entry.
+	// history/ship deletes each key after processing it.
+	HistoryChanges = newMap("history/change/", ownerEncoded)
+
+	// HistoryPastDeletes holds the deletes that were applied before the cluster reached
+	// entry.LevelOwnership, in the same form as HistoryChanges. history/ship deletes each key
+	// after recording it.
+	HistoryPastDeletes = newMap("history/past/", ownerEncoded)
+
+	// HistoryPastComplete is set if HistoryPastDeletes lists every delete that the cluster ever
+	// applied. It is the only key that lies within the prefix of another handle.
+	HistoryPastComplete = newKey("history/past/complete", marker)
+)
+
+// Keys owned by cluster/capacity and cluster/retention.
+var (
+	// NodeCapacity holds the last known series capacity of each member, by node ID. Only leaders of
+	// older releases write it.
+	NodeCapacity = newJSONMap("capacity/")
+
+	// RetentionStall records why the retention cutoff cannot advance. It is absent otherwise.
+	RetentionStall = newJSONKey("retention/stall")
+
+	// RetentionSizeLimit records the cutoff that size-based retention has imposed.
+	RetentionSizeLimit = newJSONKey("retention/size-limit")
+)
+
+// Keys owned by cluster/digest. Older releases store them without reading them.
+var (
+	// DigestProgress holds the time ranges that the scheduled consistency check has found equal.
+	DigestProgress = newJSONKey("digest/progress")
+
+	// DigestFindings holds the parts of the data in which a consistency check has found a problem.
+	DigestFindings = newJSONKey("digest/findings")
+)
+
+// Keys owned by monitor/ruler and monitor/island.
+var (
+	// RuleGroups holds the time of the latest evaluation and the interval of each rule group. The
+	// ID is the rules.GroupKey. The full key also names the group as the owner of its series.
+	RuleGroups = newJSONMap("rules/group/")
+
+	// RuleAlerts holds the alerts of each alerting rule that has any. The ID is the group's key, a
+	// zero byte and the rule's ID. The value is an 8-byte hash followed by Snappy-compressed JSON.
+	RuleAlerts = newMap("rules/alerts/", ownerEncoded)
+
+	// IslandRecord holds the leader's latest heartbeat and the recent periods without a quorum.
+	IslandRecord = newJSONKey("island/record")
+)
+
+// Keys owned by internal/stats/usage. Older releases store them without reading them.
+var (
+	// UsageSince is the time from which every node has recorded the usage of metrics.
+	UsageSince = newKey("usage/since", decimal)
+
+	// MetricUses holds the last use of each metric. The ID is the start of the metric's name. The empty
+	// ID holds the latest use that was discarded because of a size limit.
+	MetricUses = newMap("usage/metric/", decimal)
+)
+
+// LevelUsage is the first log format level at which every node records the usage of metrics.
+const LevelUsage = 15
+
+// MachineTags distinguishes the machines that share an advertised host. It is owned by cluster.
+var MachineTags = newJSONKey("machines/tags")
+
+// ScrapeMembers holds the set of nodes that share the scrape targets. It is owned by monitor/scraper.
+var ScrapeMembers = newJSONKey("scraper/members")
+
+// LevelScrapeMembers is the first log format level at which every leader maintains ScrapeMembers.
+const LevelScrapeMembers = 15
+
+// StoredRuleGroups holds the groups of the rules API (rulegroups.Group). The ID is the namespace, a
+// zero byte and the group's name. It is outside Rules, so that an island cannot undo a change.
+var StoredRuleGroups = newJSONMap("stored-rules/")
+
+// LevelStoredRuleGroups is the first log format level at which StoredRuleGroups may be written.
+const LevelStoredRuleGroups = 12
+
+// AgreedConfig holds the hashes of the agreed configuration, from entry.LevelAgreedConfig on. The ID
+// is an agreed.Section, a slash and the item's ID.
+var AgreedConfig = newMap("agreed/", ownerEncoded)
+
+// Keys owned by cluster, from entry.LevelInheritance on.
+var (
+	// InheritanceRecords holds the inherit.Record of each group of settings.
+	InheritanceRecords = newJSONMap("inherit/group/")
+
+	// FlagsInEffect holds the inherit.Values in effect of the group inherit.Flags.
+	FlagsInEffect = newJSONKey("inherit/flags")
+)
+
+// Keys owned by history/catalog, and written by history/ship.
+var (
+	// HistoryBlocks lists the blocks in the bucket that are queried (catalog.Encode). While it
+	// exists, the state machine records deletes and imports in HistoryChanges.
+	HistoryBlocks = newKey("history/blocks", ownerEncoded)
+
+	// HistoryRetired lists the blocks that are no longer queried and await deletion
+	// (catalog.Encode).
+	HistoryRetired = newKey("history/retired", ownerEncoded)
+
+	// HistoryAdded holds lists of imported or adopted blocks (catalog.Encode) until the leader
+	// merges them into HistoryBlocks. The ID is a ULID. Any node may write these keys.
+	HistoryAdded = newMap("history/added/", ownerEncoded)
+
+	// HistoryUploading records the intent to upload a block. The ID is the block's ULID, and the
+	// value is the uploader's catalog.Scope.
+	HistoryUploading = newMap("history/uploading/", decimal)
+
+	// HistorySuspects asks the leader to verify a block. The ID is the block's ULID.
+	HistorySuspects = newMap("history/suspect/", marker)
+
+	// HistoryMasks holds the deletes (catalog.Mask) that hide samples of uploaded blocks. The ID
+	// is the HexID of the delete's log index.
+	HistoryMasks = newJSONMap("history/mask/")
+
+	// HistoryInherited holds the deletes ([]catalog.Mask) of earlier clusters that used the bucket
+	// with the same external labels.
+	HistoryInherited = newJSONKey("history/inherited")
+
+	// HistoryReview holds the catalog.Review.
+	HistoryReview = newJSONKey("history/review")
+
+	// HistoryState holds the catalog.State.
+	HistoryState = newJSONKey("history/state")
+
+	// HistoryKept is the time from which local storage has all samples, except those that
+	// retention has dropped. The state machine raises it when the retention cutoff is lowered.
+	HistoryKept = newKey("history/kept", decimal)
+)
+
+// Keys owned by history/ship and history/adopt.
+var (
+	// UploadPosition is the end of the last time range that was uploaded to the bucket.
+	UploadPosition = newKey("ship/until", decimal)
+
+	// UploadBarrier never exists. After a write with an unknown outcome, the leader deletes it to
+	// wait until all of its earlier writes have been applied.
+	UploadBarrier = newKey("ship/barrier", marker)
+
+	// Migrations holds, by node ID, the progress of migrating that node's Prometheus data
+	// directory.
+	Migrations = newJSONMap("adopt/")
+)

@@ -1,0 +1,181 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package rulestore changes the rule groups in the replicated state, through any node.
+//
+// Each group has a key of its own, so concurrent changes to different groups do not interfere, and
+// the last change to the same group wins. A node checks the limits against a linearizable read and
+// makes one change at a time. Changes that pass through different nodes at the same moment can
+// therefore exceed a limit, by one change for each further node.
+package rulestore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
+)
+
+const (
+	// Timeout limits the wait for a quorum. It is longer than a leader election.
+	Timeout = 5 * time.Second
+	// maxPending limits the changes that wait for their turn on one node.
+	maxPending = 64
+)
+
+var (
+	// ErrInvalid is wrapped by the errors for a change that is invalid or exceeds a limit.
+	ErrInvalid = errors.New("invalid rule group")
+	// ErrNotFound means that the group or namespace to delete does not exist.
+	ErrNotFound = errors.New("not found")
+
+	errBusy = errors.New("too many changes of rule groups are in progress on this node")
+)
+
+// Cluster is the part of *cluster.Node that a Store uses. The methods are documented there.
+type Cluster interface {
+	kv.Writer
+	ReadIndex(ctx context.Context) (uint64, error)
+	RequireFormatLevel(level uint32) error
+}
+
+// State is the part ostate State that a Store uses. The methods are documented there.
+type State interface {
+	kv.Reader
+	Wait(ctx context.Context, index uint64) error
+	Applied() (index, term uint64)
+}
+
+// Store changes the stored rule groups. After an error other than ErrInvalid, ErrNotFound and
+// cluster.ErrLevel, a change may or may not take effect. Safe for concurrent use.
+type Store struct {
+	// Logger gets a line for each deleted group. It may be replaced before the first change.
+	Logger *slog.Logger
+
+	cluster  Cluster
+	state    State
+	validate func(rulegroups.Group) error
+
+	pending chan struct{} // Has an element for each change that is waiting or running.
+	turn    chan struct{} // Has an element while a change is running.
+}
+
+// New returns a Store that accepts the groups for which validate returns nil.
+func New(c Cluster, state State, validate func(rulegroups.Group) error) *Store {
+	return &Store{slog.New(slog.DiscardHandler), c, state, validate, make(chan struct{}, maxPending), make(chan struct{}, 1)}
+}
+
+// Apply commits a change as one log entry.
+func (s *Store) Apply(ctx context.Context, c rulegroups.Change) error {
+	return s.commit(ctx, c.Set, func() (rulegroups.Change, error) { return c, nil })
+}
+
+// Add stores those of the groups that do not exist yet, as one log entry.
+func (s *Store) Add(ctx context.Context, groups []rulegroups.Group) error {
+	return s.commit(ctx, groups, func() (c rulegroups.Change, _ error) {
+		for _, g := range groups {
+			if !rulegroups.Stored.Key(g.Key()).Exists(s.state) {
+				c.Set = append(c.Set, g)
+			}
+		}
+		return c, nil
+	})
+}
+
+// Delete deletes a group, or all groups of the namespace if id has no name.
+func (s *Store) Delete(ctx context.Context, id rulegroups.ID) error {
+	existed := false // An earlier attempt may have deleted the groups.
+	return s.commit(ctx, nil, func() (c rulegroups.Change, _ error) {
+		for _, key := range rulegroups.Stored.IDs(s.state) {
+			if x := rulegroups.ParseKey(key); x == id || id.Name == "" && x.Namespace == id.Namespace {
+				c.Delete, existed = append(c.Delete, x), true
+			}
+		}
+		if !existed {
+			return c, ErrNotFound
+		}
+		return c, nil
+	})
+}
+
+// commit validates groups, and commits the change that plan derives from the current state.
+func (s *Store) commit(ctx context.Context, groups []rulegroups.Group, plan func() (rulegroups.Change, error)) error {
+	select {
+	case s.pending <- struct{}{}:
+		defer func() { <-s.pending }()
+	default:
+		return errBusy
+	}
+	for _, g := range groups {
+		if err := s.validate(g); err != nil {
+			return fmt.Errorf("%w %.100q in namespace %.100q: %w", ErrInvalid, g.Name, g.Namespace, err)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	select {
+	case s.turn <- struct{}{}:
+		defer func() { <-s.turn }()
+	case <-ctx.Done():
+		return fmt.Errorf("timed out behind other changes of rule groups; the cluster may have no quorum: %w", ctx.Err())
+	}
+	for {
+		if err := s.attempt(ctx, plan); !errors.Is(err, kv.ErrTermOver) {
+			return err
+		}
+	}
+}
+
+func (s *Store) attempt(ctx context.Context, plan func() (rulegroups.Change, error)) error {
+	index, err := s.cluster.ReadIndex(ctx)
+	if err == nil {
+		err = s.state.Wait(ctx, index)
+	}
+	if err != nil {
+		return fmt.Errorf("rule groups were not changed, because this node cannot reach a quorum or lags behind: %w", err)
+	}
+	// The fencing term keeps a request that is stuck at a deposed leader from overwriting a later
+	// change.
+	_, term := s.state.Applied()
+	c, err := plan()
+	if err != nil {
+		return err
+	}
+	if len(c.Set) > 0 {
+		if err := s.cluster.RequireFormatLevel(kv.LevelStoredRuleGroups); err != nil {
+			return fmt.Errorf("cannot store rule groups until all nodes are upgraded: %w", err)
+		}
+	}
+	changes, err := c.Encode(s.state)
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrInvalid, err)
+	}
+	deleted := s.deletedBy(c)
+	err = s.cluster.Put(ctx, term, changes)
+	for _, id := range deleted {
+		if err == nil {
+			s.Logger.Info("Deleted a stored rule group", "namespace", id.Namespace, "group", id.Name)
+		} else {
+			s.Logger.Warn("A stored rule group may have been deleted", "namespace", id.Namespace, "group", id.Name, "err", err)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("the change of rule groups may or may not take effect: %w", err)
+	}
+	return nil
+}
+
+// deletedBy returns the stored groups that c deletes and does not set again.
+func (s *Store) deletedBy(c rulegroups.Change) []rulegroups.ID {
+	set := rulegroups.ByID(c.Set)
+	ids := slices.Compact(slices.SortedFunc(slices.Values(c.Delete), rulegroups.ID.Compare))
+	return slices.DeleteFunc(ids, func(id rulegroups.ID) bool {
+		_, replaced := set[id]
+		return replaced || !rulegroups.Stored.Key(id.Key()).Exists(s.state)
+	})
+}
