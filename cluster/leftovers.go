@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/deucaliondb/deucalion/cluster/internal/leftover"
+	"github.com/deucaliondb/deucalion/cluster/internal/disk/leftover"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/flow"
-	"github.com/deucaliondb/deucalion/cluster/internal/reserve"
+	"github.com/deucaliondb/deucalion/cluster/internal/disk/reserve"
 	"github.com/deucaliondb/deucalion/cluster/internal/window"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/deucaliondb/deucalion/cluster/identity"
-	"github.com/deucaliondb/deucalion/cluster/internal/rebuild"
+	"github.com/deucaliondb/deucalion/cluster/internal/disk/rebuild"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 )

@@ -17,7 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
-	"github.com/deucaliondb/deucalion/cluster/internal/reclaim"
+	"github.com/deucaliondb/deucalion/cluster/internal/disk/reclaim"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/internal/rebuild"
+	"github.com/deucaliondb/deucalion/cluster/internal/disk/rebuild"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm"

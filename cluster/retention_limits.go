@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
-	"github.com/deucaliondb/deucalion/cluster/internal/blockspace"
+	"github.com/deucaliondb/deucalion/cluster/internal/disk/blockspace"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
-	"github.com/deucaliondb/deucalion/cluster/internal/blockspace"
+	"github.com/deucaliondb/deucalion/cluster/internal/disk/blockspace"
 	"github.com/deucaliondb/deucalion/fsm"
 )
 

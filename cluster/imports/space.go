@@ -11,7 +11,7 @@ import (
 	"slices"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/internal/reclaim"
+	"github.com/deucaliondb/deucalion/cluster/internal/disk/reclaim"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/deucaliondb/deucalion/cluster/internal/reserve"
+	"github.com/deucaliondb/deucalion/cluster/internal/disk/reserve"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 )
 

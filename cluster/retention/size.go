@@ -7,7 +7,7 @@ import (
 	"log/slog"
 	"sync"
 
-	"github.com/deucaliondb/deucalion/cluster/internal/blockspace"
+	"github.com/deucaliondb/deucalion/cluster/internal/disk/blockspace"
 )
 
 // fittedSize provides the size limit against which this node measures its blocks. The node still

@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/deucaliondb/deucalion/cluster/internal/rebuild"
+	"github.com/deucaliondb/deucalion/cluster/internal/disk/rebuild"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )

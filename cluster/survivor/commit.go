@@ -16,7 +16,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/cluster/internal/clone"
-	"github.com/deucaliondb/deucalion/cluster/internal/leftover"
+	"github.com/deucaliondb/deucalion/cluster/internal/disk/leftover"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm/entry"

@@ -32,7 +32,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/deucaliondb/deucalion/cluster/identity"
-	"github.com/deucaliondb/deucalion/cluster/internal/leftover"
+	"github.com/deucaliondb/deucalion/cluster/internal/disk/leftover"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm"

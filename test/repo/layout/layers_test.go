@@ -49,7 +49,7 @@ var tiers = []tier{
 		"cluster/flow cluster/internal/fitness cluster/raftlog cluster/statefulset cluster/wire",
 		"cluster/files cluster/gossip cluster/identity cluster/peers",
 		"cluster/diskspace cluster/recovery cluster/transfer",
-		"cluster/internal/*",
+		"cluster/internal/* cluster/internal/disk/*",
 		"cluster/snapshots",
 		"cluster/machine cluster/raftnet cluster/room",
 		"cluster",
