@@ -13,7 +13,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/table"
-	"github.com/deucaliondb/deucalion/internal/agreed"
 	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
 )
@@ -88,7 +87,7 @@ func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 			Series:    seriesUse(a.cfg.FSM),
 			Senders:   senders(a.cfg.FSM),
 
-			Configuration: new(rolloutcheck.Status(agreed.Of(a.cfg.Cluster).View(), members)),
+			Configuration: new(rolloutcheck.Status(rollout.Of(a.cfg.Cluster).View(), members)),
 		},
 		Nodes: make([]nodeStatus, 0, len(members)),
 	}

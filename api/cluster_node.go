@@ -17,7 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/history/adopt"
 	"github.com/deucaliondb/deucalion/history/ship"
-	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
 	"github.com/deucaliondb/deucalion/internal/util/inflight"
@@ -63,7 +63,7 @@ type nodeStatus struct {
 	Capacity            *reported[capacity.NodeCapacity]      `json:"capacity,omitempty"`
 	CatchUp             *reported[snapshots.Progress]         `json:"catch_up,omitempty"`
 	ConfigHash          *reported[string]                     `json:"config_hash,omitempty"`
-	Configuration       *reported[agreed.Summary]             `json:"configuration,omitempty"`
+	Configuration       *reported[rollout.Summary]            `json:"configuration,omitempty"`
 	ConfigInEffect      *reported[string]                     `json:"configuration_in_effect,omitempty"`
 	Degraded            *reported[[]health.Condition]         `json:"degraded,omitempty"`
 	Digest              *reported[digest.Status]              `json:"digest,omitempty"`

@@ -17,27 +17,27 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
-// callConfig returns a node's agreed.Report.
+// callConfig returns a node's rollout.Report.
 const callConfig = "configuration"
 
 // configAttr identifies the report that callConfig returns.
-var configAttr = attribute.NewKey[agreed.Summary]("configuration")
+var configAttr = attribute.NewKey[rollout.Summary]("configuration")
 
 // Agreement returns the registry through which the features of this node agree on their
 // configuration with the other nodes.
-func (n *Node) Agreement() *agreed.Registry { return n.config.registry }
+func (n *Node) Agreement() *rollout.Registry { return n.config.registry }
 
-// configAgreement connects an agreed.Registry to the other nodes and to the key-value store.
+// configAgreement connects an rollout.Registry to the other nodes and to the key-value store.
 type configAgreement struct {
 	id       string
-	registry *agreed.Registry
+	registry *rollout.Registry
 	raft     *raftHandle
 	fsm      *fsm.FSM
 	peers    *peers.Table
@@ -53,15 +53,15 @@ type configAgreement struct {
 
 	mu               sync.Mutex // Protects the fields below.
 	fetched          map[string]fetchedReport
-	committed        agreed.Config
+	committed        rollout.Config
 	committedChanged <-chan struct{} // Closed when committed is outdated. Nil before the first read.
 
-	settled *agreed.View // The last view that needed no commit. Only used by commit.
+	settled *rollout.View // The last view that needed no commit. Only used by commit.
 }
 
 type fetchedReport struct {
-	report  agreed.Report
-	summary agreed.Summary
+	report  rollout.Report
+	summary rollout.Summary
 }
 
 // followState applies commits to the view until ctx is done. It is separate from followPeers, so
@@ -113,7 +113,7 @@ func (a *configAgreement) fetch(ctx context.Context) (changed bool) {
 		wg.Go(func() {
 			callCtx, cancel := context.WithTimeout(ctx, a.timeout)
 			defer cancel()
-			report, err := wire.CallJSON[agreed.Report](callCtx, a.calls, id, callConfig, struct{}{})
+			report, err := wire.CallJSON[rollout.Report](callCtx, a.calls, id, callConfig, struct{}{})
 			if err == nil {
 				a.mu.Lock()
 				defer a.mu.Unlock()
@@ -132,7 +132,7 @@ func (a *configAgreement) fetch(ctx context.Context) (changed bool) {
 
 // reportLocked returns the last known report of node id, and whether it has the given summary.
 // Usually this node has the same one, which saves a request.
-func (a *configAgreement) reportLocked(id string, summary agreed.Summary) (_ agreed.Report, matches bool) {
+func (a *configAgreement) reportLocked(id string, summary rollout.Summary) (_ rollout.Report, matches bool) {
 	if own, ownSummary := a.registry.Own(); summary == ownSummary {
 		a.fetched[id] = fetchedReport{own, summary}
 	}
@@ -141,14 +141,14 @@ func (a *configAgreement) reportLocked(id string, summary agreed.Summary) (_ agr
 
 // update rebuilds the view. It returns the committed configuration, and a channel that is closed when
 // that changes.
-func (a *configAgreement) update() (agreed.Config, <-chan struct{}) {
+func (a *configAgreement) update() (rollout.Config, <-chan struct{}) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.committedChanged == nil || isClosed(a.committedChanged) {
 		a.committedChanged = a.fsm.Changed(kv.AgreedConfig.Prefix())
-		a.committed = agreed.Read(a.fsm)
+		a.committed = rollout.Read(a.fsm)
 	}
-	v := agreed.View{Self: a.id, Voters: a.raft.voters(), Members: map[string]agreed.Member{}}
+	v := rollout.View{Self: a.id, Voters: a.raft.voters(), Members: map[string]rollout.Member{}}
 	v.Directories, v.Inheritance = map[string]string{a.id: a.directoryID}, a.inheritance.get().Records
 	if len(v.Voters) > 1 {
 		v.Agreed = a.committed
@@ -158,7 +158,7 @@ func (a *configAgreement) update() (agreed.Config, <-chan struct{}) {
 		if !live {
 			continue
 		}
-		var m agreed.Member
+		var m rollout.Member
 		if summary, ok := configAttr.Get(r).LastKnown(); ok {
 			_, fresh := a.peers.Get(id)
 			m.Report, m.Current = a.reportLocked(id, summary)

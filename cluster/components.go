@@ -14,7 +14,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/internal/window"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
-	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/beat"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 )
@@ -80,7 +80,7 @@ func (n *Node) buildLeaderRoles() {
 		poller: n.settingsPoller, levels: n.levels, proposer: n.proposer, logger: n.logger,
 	}
 	n.config = &configAgreement{
-		id: n.id, registry: agreed.NewRegistry(n.id), raft: n.raft, fsm: n.fsm, peers: n.peers, calls: n.network.calls,
+		id: n.id, registry: rollout.NewRegistry(n.id), raft: n.raft, fsm: n.fsm, peers: n.peers, calls: n.network.calls,
 		timeout: n.cfg.ElectionTimeout, put: n.PutAsLeader, logger: n.logger, failures: n.metrics.configFetchFailures,
 		fetched: map[string]fetchedReport{}, directoryID: n.directoryID, inheritance: inheritance,
 	}

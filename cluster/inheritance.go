@@ -14,12 +14,12 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
+	"github.com/deucaliondb/deucalion/cluster/internal/settingsvote"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/agreed"
 	"github.com/deucaliondb/deucalion/internal/config/inherit"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 )
@@ -51,11 +51,11 @@ type inheritanceCache struct {
 	fsm *fsm.FSM
 
 	mu      sync.Mutex // Protects the fields below.
-	state   agreement.Inheritance
+	state   settingsvote.Inheritance
 	changed <-chan struct{} // Closed when state is outdated. Nil before the first read.
 }
 
-func (c *inheritanceCache) get() agreement.Inheritance {
+func (c *inheritanceCache) get() settingsvote.Inheritance {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.changed != nil && !isClosed(c.changed) {
@@ -94,7 +94,7 @@ func (r *inheritanceRecorder) reconcile(ctx context.Context) error {
 	r.config.fetch(ctx)
 	have, reports := r.cache.get(), r.peers.Fresh(r.raft.otherVoters())
 	reports[r.poller.id] = r.ownReport() // The cached one may predate a reload.
-	next := agreement.Inheritance{Records: r.nextRecords(have, reports), Flags: have.Flags}
+	next := settingsvote.Inheritance{Records: r.nextRecords(have, reports), Flags: have.Flags}
 	poll := r.poller.pollUnder(next, reports)
 	if !poll.HasQuorum() {
 		return errNotLeader
@@ -121,10 +121,10 @@ func (r *inheritanceRecorder) reconcile(ctx context.Context) error {
 }
 
 // nextRecords gathers the inputs of inherit.Record.Next for every group.
-func (r *inheritanceRecorder) nextRecords(have agreement.Inheritance, reports map[string]peers.Report) inherit.Records {
+func (r *inheritanceRecorder) nextRecords(have settingsvote.Inheritance, reports map[string]peers.Report) inherit.Records {
 	committed, _ := r.config.update()
 	view, next := r.config.registry.View(), inherit.Records{}
-	for _, section := range agreed.Sections {
+	for _, section := range rollout.Sections {
 		next[string(section)] = view.NextRecord(section, committed)
 	}
 	decide := func(group string, inEffect inherit.Values, valuesOf func(id string) (_ inherit.Values, known bool)) {
@@ -137,7 +137,7 @@ func (r *inheritanceRecorder) nextRecords(have agreement.Inheritance, reports ma
 			}
 		}
 		if group == inherit.Flags {
-			next[group] = have.Records[group].NextGuarded(voters, inEffect, agreement.KeepsAll)
+			next[group] = have.Records[group].NextGuarded(voters, inEffect, settingsvote.KeepsAll)
 		} else {
 			next[group] = have.Records[group].Next(voters, inEffect)
 		}

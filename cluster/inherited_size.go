@@ -7,7 +7,7 @@ import (
 	"encoding/json"
 	"maps"
 
-	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
+	"github.com/deucaliondb/deucalion/cluster/internal/settingsvote"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/storage"
@@ -34,7 +34,7 @@ type inheritedSize struct {
 	Purged     uint64  `json:"purged"`      // The index of the latest purge if it has finished, or 0.
 }
 
-func sameSizeLimit(a, b agreement.Values) bool {
+func sameSizeLimit(a, b settingsvote.Values) bool {
 	return a.RetentionPercentage == b.RetentionPercentage && (a.RetentionPercentage > 0 || a.RetentionSize == b.RetentionSize)
 }
 
@@ -60,13 +60,13 @@ func (s *settingsPoller) measureInheritedSize() (_ inheritedSize, inherits bool)
 }
 
 // measurementFor returns the measurement in r, if it was made for the size limit of vote.
-func measurementFor(vote agreement.Values, r peers.Report) (inheritedSize, bool) {
+func measurementFor(vote settingsvote.Values, r peers.Report) (inheritedSize, bool) {
 	size, ok := inheritedSizeAttr.Get(r).LastKnown()
-	return size, ok && sameSizeLimit(vote, agreement.Values{RetentionSize: size.Bytes, RetentionPercentage: size.Percentage})
+	return size, ok && sameSizeLimit(vote, settingsvote.Values{RetentionSize: size.Bytes, RetentionPercentage: size.Percentage})
 }
 
 // withInheritedSize returns r as if its sender were configured with the size limit of vote.
-func withInheritedSize(r peers.Report, vote agreement.Values) peers.Report {
+func withInheritedSize(r peers.Report, vote settingsvote.Values) peers.Report {
 	r.Told = maps.Clone(r.Told)
 	delete(r.Told, sizeCutoffName)
 	delete(r.Told, purgedName)

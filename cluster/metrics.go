@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
+	"github.com/deucaliondb/deucalion/cluster/internal/settingsvote"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
@@ -77,7 +77,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		Name: "deucalion_cluster_setting_differs",
 		Help: "1 if this node's configured value for a cluster-wide setting differs from the value in effect.",
 	}, []string{"setting"})
-	for _, name := range agreement.Names {
+	for _, name := range settingsvote.Names {
 		settingDiffers.WithLabelValues(name)
 	}
 	return &metrics{

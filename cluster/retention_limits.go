@@ -6,8 +6,8 @@ package cluster
 import (
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/blockspace"
+	"github.com/deucaliondb/deucalion/cluster/internal/settingsvote"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 )
 
@@ -15,7 +15,7 @@ import (
 // size is the one that fits this node's volume, and 0 means no limit. This node's own values stand in
 // until the leader has recorded any.
 func (n *Node) RetentionLimits() (age time.Duration, bytes int64) {
-	limits := agreement.WithFlags(n.settingsPoller.ownValues(), n.settingsPoller.inheritance.get().Flags)
+	limits := settingsvote.WithFlags(n.settingsPoller.ownValues(), n.settingsPoller.inheritance.get().Flags)
 	age, bytes = limits.RetentionTime, limits.RetentionSize
 	times := n.fsm.RetentionState().Times
 	switch {

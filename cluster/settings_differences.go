@@ -11,14 +11,14 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
+	"github.com/deucaliondb/deucalion/cluster/internal/settingsvote"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/internal/config/inherit"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 )
 
 // differencesField lists the settings in which a node's configuration differs from the cluster's.
-var differencesField = attribute.NewField[[]agreement.Difference]("settings_differences")
+var differencesField = attribute.NewField[[]settingsvote.Difference]("settings_differences")
 
 // SettingsWarnings returns one sentence for each setting in which a member's configuration differs
 // from the cluster-wide value. The members are those that Node.Nodes returns.
@@ -30,7 +30,7 @@ func SettingsWarnings(members []peers.Status) (warnings []string) {
 			if len(d.InheritedFrom) > 0 {
 				text += "; the node " + inherit.Explain(d.InheritedFrom)
 			}
-			if d.InEffect != agreement.UntilUpgraded {
+			if d.InEffect != settingsvote.UntilUpgraded {
 				text += "; configure all nodes alike"
 			}
 			warnings = append(warnings, text)
@@ -41,7 +41,7 @@ func SettingsWarnings(members []peers.Status) (warnings []string) {
 
 // currentPoll returns the votes in the cached reports. ok is false while this node cannot know
 // the settings in effect, because it has not caught up or has no quorum.
-func (s *settingsPoller) currentPoll() (p agreement.Poll, ok bool) {
+func (s *settingsPoller) currentPoll() (p settingsvote.Poll, ok bool) {
 	if _, caughtUp := s.freshness.Age(); !caughtUp || s.fsm.Settings().ClusterID == "" {
 		return p, false
 	}
@@ -49,12 +49,12 @@ func (s *settingsPoller) currentPoll() (p agreement.Poll, ok bool) {
 	return p, p.HasQuorum()
 }
 
-func (s *settingsPoller) ownDifferences(p agreement.Poll) []agreement.Difference {
+func (s *settingsPoller) ownDifferences(p settingsvote.Poll) []settingsvote.Difference {
 	return s.inheritance.get().Annotate(s.id, p.Differences(s.ownValues(), s.ownSettings().ExternalLabels, s.fsm.Settings()))
 }
 
 // currentDifferences returns the value of differencesField, or false if it cannot be known yet.
-func (s *settingsPoller) currentDifferences() ([]agreement.Difference, bool) {
+func (s *settingsPoller) currentDifferences() ([]settingsvote.Difference, bool) {
 	p, ok := s.currentPoll()
 	if !ok {
 		return nil, false
@@ -65,16 +65,16 @@ func (s *settingsPoller) currentDifferences() ([]agreement.Difference, bool) {
 // watchDifferences reports this node's differences in the metric and the log until ctx is done. The
 // leader also logs those of the other members.
 func (s *settingsPoller) watchDifferences(ctx context.Context, logger *slog.Logger, metric *prometheus.GaugeVec) {
-	log := agreement.NewLog(logger)
+	log := settingsvote.NewLog(logger)
 	for awaitReview(ctx, s.peers) {
 		p, ok := s.currentPoll()
 		if !ok {
 			continue
 		}
 		own := s.ownDifferences(p)
-		for _, name := range agreement.Names {
+		for _, name := range settingsvote.Names {
 			differs := 0.0
-			if slices.ContainsFunc(own, func(d agreement.Difference) bool { return d.Setting == name }) {
+			if slices.ContainsFunc(own, func(d settingsvote.Difference) bool { return d.Setting == name }) {
 				differs = 1
 			}
 			metric.WithLabelValues(name).Set(differs)

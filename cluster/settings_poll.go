@@ -11,8 +11,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/cluster/flow"
-	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/blockspace"
+	"github.com/deucaliondb/deucalion/cluster/internal/settingsvote"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -25,7 +25,7 @@ const restartGrace = 2 * time.Minute
 
 // Node attributes with a node's own configuration.
 var (
-	settingsAttr = attribute.NewKey[agreement.Values]("settings")
+	settingsAttr = attribute.NewKey[settingsvote.Values]("settings")
 	labelsAttr   = attribute.NewKey[labels.Labels]("external_labels")
 )
 
@@ -72,12 +72,12 @@ func (s *settingsPoller) ownSettings() entry.Settings {
 }
 
 // ownValues returns the cluster-wide settings as this node is configured.
-func (s *settingsPoller) ownValues() agreement.Values {
+func (s *settingsPoller) ownValues() settingsvote.Values {
 	own := s.ownSettings()
-	v := agreement.Values{
+	v := settingsvote.Values{
 		Bucket: own.Bucket, BucketRetention: own.BucketRetention, MaxExemplars: own.MaxExemplars,
 		OutOfOrderWindow: own.OutOfOrderWindow.Truncate(time.Millisecond),
-		ReplicaLabels:    agreement.SplitNames(own.ReplicaLabels),
+		ReplicaLabels:    settingsvote.SplitNames(own.ReplicaLabels),
 		ExemplarCapacity: s.fsm.ExemplarCapacity(),
 	}
 	if s.retention != nil {
@@ -99,14 +99,14 @@ func (s *settingsPoller) cachedReports() map[string]peers.Report {
 }
 
 // poll collects the votes from fresh reports of the other nodes. This node's vote comes first.
-func (s *settingsPoller) poll(fresh map[string]peers.Report) agreement.Poll {
+func (s *settingsPoller) poll(fresh map[string]peers.Report) settingsvote.Poll {
 	return s.pollUnder(s.inheritance.get(), fresh)
 }
 
 // pollUnder is like poll, under an inheritance that need not be committed.
-func (s *settingsPoller) pollUnder(in agreement.Inheritance, fresh map[string]peers.Report) agreement.Poll {
+func (s *settingsPoller) pollUnder(in settingsvote.Inheritance, fresh map[string]peers.Report) settingsvote.Poll {
 	voters := s.raft.voters()
-	p := agreement.Poll{Voters: len(voters), RetentionPolicy: s.fsm.RetentionPolicy().Hash(), Times: s.fsm.RetentionState().Times, Flags: in.Flags}
+	p := settingsvote.Poll{Voters: len(voters), RetentionPolicy: s.fsm.RetentionPolicy().Hash(), Times: s.fsm.RetentionState().Times, Flags: in.Flags}
 	addLabels := func(voter inherit.Voter, own labels.Labels) {
 		p.Labels = append(p.Labels, own)
 		p.LabelVotes = append(p.LabelVotes, in.LabelVote(voter, own, s.fsm.Settings().ExternalLabels))
@@ -141,7 +141,7 @@ func (s *settingsPoller) self() inherit.Voter {
 }
 
 // ownVote returns this node's vote, given its own values.
-func (s *settingsPoller) ownVote(in agreement.Inheritance, own agreement.Values) agreement.Values {
+func (s *settingsPoller) ownVote(in settingsvote.Inheritance, own settingsvote.Values) settingsvote.Values {
 	vote := in.Vote(s.self(), own)
 	if vote.RetentionPercentage > 0 && !sameSizeLimit(own, vote) {
 		vote.RetentionSize = s.volume().Share(vote.RetentionPercentage)
@@ -150,7 +150,7 @@ func (s *settingsPoller) ownVote(in agreement.Inheritance, own agreement.Values)
 }
 
 // voteOf returns the vote of the sender of r, given its own values.
-func (s *settingsPoller) voteOf(in agreement.Inheritance, id string, r peers.Report, own agreement.Values) agreement.Values {
+func (s *settingsPoller) voteOf(in settingsvote.Inheritance, id string, r peers.Report, own settingsvote.Values) settingsvote.Values {
 	vote := in.Vote(voterOf(id, r), own)
 	if vote.RetentionPercentage > 0 && !sameSizeLimit(own, vote) {
 		size, measured := measurementFor(vote, r)

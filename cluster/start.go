@@ -21,7 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/cluster/wire"
-	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
@@ -144,7 +144,7 @@ func (n *Node) publishAttributes() {
 	directoryAttr.Publish(n, func() string { return n.directoryID })
 	inheritedSizeAttr.PublishOptional(n, n.settingsPoller.measureInheritedSize)
 	labelsAttr.Publish(n, func() labels.Labels { return n.settingsPoller.ownSettings().ExternalLabels })
-	configAttr.PublishOptional(n, func() (agreed.Summary, bool) {
+	configAttr.PublishOptional(n, func() (rollout.Summary, bool) {
 		_, summary := n.Agreement().Own()
 		return summary, summary.Loaded != ""
 	})
@@ -166,7 +166,7 @@ func (n *Node) registerHandlers() {
 	calls := n.network.calls
 	wire.HandleJSON(calls, gossip.CallIdentity, n.clones.handleIdentity)
 	n.peers.Serve(n.life.ctx)
-	wire.HandleJSON(calls, callConfig, func(context.Context, struct{}) (agreed.Report, error) {
+	wire.HandleJSON(calls, callConfig, func(context.Context, struct{}) (rollout.Report, error) {
 		report, _ := n.Agreement().Own()
 		return report, nil
 	})

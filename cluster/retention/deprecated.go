@@ -7,7 +7,7 @@ import (
 	"log/slog"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
+	"github.com/deucaliondb/deucalion/cluster/internal/settingsvote"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/prometheus/client_golang/prometheus"
@@ -33,7 +33,7 @@ func Keep(n *cluster.Node, f *fsm.FSM, limits Limits, needed OldestNotUploaded, 
 func InEffect(s expiry.State, all []cluster.RetentionVote) (t expiry.Times, size int64, ok bool) {
 	agreed := votes(all).settings()
 	t, _ = agreed.Times(s.Times, s.Policy)
-	if agreed.Size.AtMost != agreement.Unlimited {
+	if agreed.Size.AtMost != settingsvote.Unlimited {
 		size = agreed.Size.AtMost
 	}
 	return t, size, agreed.Size.HasQuorum

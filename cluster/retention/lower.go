@@ -8,7 +8,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
+	"github.com/deucaliondb/deucalion/cluster/internal/settingsvote"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -31,7 +31,7 @@ func (s sizeLimit) binds(cutoff, bytes int64) bool {
 // a leader change between the two entries does not lose the record.
 func (rc *controller) recordSizeLimit(ctx context.Context, v votes, bySize int64) error {
 	bytes := v.settings().Size.AtLeast
-	if rc.fsm.Settings().MinVersion < entry.LevelOwnership || bytes <= 0 || bytes == agreement.Unlimited {
+	if rc.fsm.Settings().MinVersion < entry.LevelOwnership || bytes <= 0 || bytes == settingsvote.Unlimited {
 		return nil
 	}
 	record := sizeLimit{Cutoff: bySize, Bytes: bytes}
@@ -66,7 +66,7 @@ func (rc *controller) lower(ctx context.Context, v votes) error {
 		return nil
 	}
 	want := storage.NoTime
-	if age != agreement.Unlimited {
+	if age != settingsvote.Unlimited {
 		// timeCutoff uses the earlier of this node's and the cluster's clock. Using the later one
 		// here keeps a wrong clock from moving the cutoff back and forth.
 		_, never := rc.cluster.Newest()

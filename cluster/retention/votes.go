@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/internal/agreement"
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/blockspace"
+	"github.com/deucaliondb/deucalion/cluster/internal/settingsvote"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/util/tally"
@@ -30,19 +30,19 @@ const watchInterval = time.Second
 type votes []cluster.RetentionVote
 
 // settings returns the tally of the voters' settings. The other methods count their measurements.
-func (v votes) settings() agreement.Retention {
-	var values []agreement.Values
+func (v votes) settings() settingsvote.Retention {
+	var values []settingsvote.Values
 	for _, vote := range v {
 		if !vote.Known {
 			continue
 		}
 		r := vote.Retention
-		values = append(values, agreement.Values{
+		values = append(values, settingsvote.Values{
 			RetentionTime: r.Time, RetentionSize: r.Size, RetentionPolicy: r.Policy, UndoWindow: r.UndoWindow,
 			Bucket: vote.Bucket, BucketRetention: vote.BucketRetention,
 		})
 	}
-	return agreement.TallyRetention(len(v), values)
+	return settingsvote.TallyRetention(len(v), values)
 }
 
 func (v votes) tally() tally.Tally[cluster.RetentionVote] {

@@ -67,7 +67,7 @@ func TestAwaitAgreement(t *testing.T) {
 
 func TestPeersReportsMixedVersions(t *testing.T) {
 	differs := func(section string) rollout.Node {
-		return rollout.Node{State: rollout.Differs, Differences: []rollout.Section{{Name: section}}}
+		return rollout.Node{State: rollout.Differs, Differences: []rollout.Difference{{Name: section}}}
 	}
 	for third, mixed := range map[rollout.State]bool{rollout.Unreachable: true, rollout.Agrees: false, rollout.Pending: false} {
 		var out strings.Builder

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
 )
 
@@ -24,8 +24,8 @@ const (
 	reportWait   = 15 * time.Second
 )
 
-func hashesOf(endpoints []*endpoint) agreed.Hashes {
-	hashes := agreed.Hashes{}
+func hashesOf(endpoints []*endpoint) rollout.Hashes {
+	hashes := rollout.Hashes{}
 	for _, e := range endpoints {
 		hashes[e.id] = e.relabeling
 	}
@@ -33,12 +33,12 @@ func hashesOf(endpoints []*endpoint) agreed.Hashes {
 }
 
 // agreedHashes returns the agreed hash of each endpoint, given the committed configuration.
-func (s *Shipper) agreedHashes(committed agreed.Config) agreed.Hashes {
-	if hashes := committed[agreed.WriteRelabeling]; len(hashes) > 0 || s.opts.FSM.Settings().MinVersion >= entry.LevelAgreedConfig {
+func (s *Shipper) agreedHashes(committed rollout.Config) rollout.Hashes {
+	if hashes := committed[rollout.WriteRelabeling]; len(hashes) > 0 || s.opts.FSM.Settings().MinVersion >= entry.LevelAgreedConfig {
 		return hashes
 	}
 	// Nothing is committed during an upgrade, but a leader that lacks an endpoint must still hand over.
-	votes, hashes := s.freshVotes(), agreed.Hashes{}
+	votes, hashes := s.freshVotes(), rollout.Hashes{}
 	for _, e := range slices.Concat(votes.Votes...) {
 		same := func(o endpointInfo) bool { return o.ID == e.ID && o.Relabeling == e.Relabeling }
 		if e.Relabeling != "" && votes.Holds(func(infos []endpointInfo) bool { return slices.ContainsFunc(infos, same) }) {
@@ -60,13 +60,13 @@ func (s *Shipper) activeEndpoints() []*endpoint {
 	s.previous = slices.DeleteFunc(s.previous, func(e *endpoint) bool {
 		vote, ok := own[e.id]
 		if !ok {
-			vote = agreed.Removed
+			vote = rollout.Removed
 		}
 		// The reload that completes a majority takes effect without waiting for the commit.
-		return want[e.id] != e.relabeling || vote == e.relabeling || view.Confirms(agreed.WriteRelabeling, e.id, vote)
+		return want[e.id] != e.relabeling || vote == e.relabeling || view.Confirms(rollout.WriteRelabeling, e.id, vote)
 	})
 	if len(s.previous) != before {
-		s.agreement.Keep(agreed.WriteRelabeling, hashesOf(s.previous))
+		s.agreement.Keep(rollout.WriteRelabeling, hashesOf(s.previous))
 	}
 	active := slices.Clone(s.previous)
 	for _, e := range s.endpoints {
@@ -81,7 +81,7 @@ func (s *Shipper) activeEndpoints() []*endpoint {
 // outvoted write_relabel_configs drop would never be sent.
 func (t *shipTerm) awaitsSuccessor(e *endpoint) bool {
 	// The registry's view may lag behind the log when a restarted node is elected.
-	want, others := t.agreedHashes(agreed.Read(t.opts.FSM)), t.otherVoters()
+	want, others := t.agreedHashes(rollout.Read(t.opts.FSM)), t.otherVoters()
 	hash, isAgreed := want[e.id]
 	// Unnamed sections that share a URL change their ID with their relabeling, but not their key.
 	hasAgreed := func(o endpointInfo) bool {
@@ -90,8 +90,8 @@ func (t *shipTerm) awaitsSuccessor(e *endpoint) bool {
 	view := t.agreement.View()
 	var wait time.Duration
 	switch {
-	case hash == e.relabeling, view.Confirms(agreed.WriteRelabeling, e.id, e.relabeling):
-	case hash == agreed.Removed, others.any(hasAgreed), len(view.Holders(agreed.WriteRelabeling, e.id)) > 0:
+	case hash == e.relabeling, view.Confirms(rollout.WriteRelabeling, e.id, e.relabeling):
+	case hash == rollout.Removed, others.any(hasAgreed), len(view.Holders(rollout.WriteRelabeling, e.id)) > 0:
 		wait = transferWait
 	case isAgreed && others.anyUnknown():
 		wait = reportWait
@@ -115,9 +115,9 @@ func (t *shipTerm) awaitsSuccessor(e *endpoint) bool {
 // votes to remove. New nodes inherit an endpoint without knowing it, so any position may be its own.
 func (s *Shipper) lacksAgreedEndpoint() bool {
 	view := s.agreement.View()
-	for id, hash := range view.Agreed[agreed.WriteRelabeling] {
-		_, has := view.Own()[agreed.WriteRelabeling][id]
-		if !has && hash != agreed.Removed && !view.Confirms(agreed.WriteRelabeling, id, agreed.Removed) {
+	for id, hash := range view.Agreed[rollout.WriteRelabeling] {
+		_, has := view.Own()[rollout.WriteRelabeling][id]
+		if !has && hash != rollout.Removed && !view.Confirms(rollout.WriteRelabeling, id, rollout.Removed) {
 			return true
 		}
 	}
@@ -139,12 +139,12 @@ func (s *Shipper) compareWithAgreed(endpoints []*endpoint) health.Result {
 	view := s.agreement.View()
 	want := s.agreedHashes(view.Agreed)
 	// A change that only waits for its commit is no fault, and would make the node unfit for a while.
-	confirmed := func(id, vote string) bool { return view.Confirms(agreed.WriteRelabeling, id, vote) }
+	confirmed := func(id, vote string) bool { return view.Confirms(rollout.WriteRelabeling, id, vote) }
 	const advice = "; check this node's configuration file and whether its last reload failed"
 	for _, e := range endpoints {
 		switch hash, ok := want[e.id]; {
 		case !ok, hash == e.relabeling, confirmed(e.id, e.relabeling):
-		case hash == agreed.Removed:
+		case hash == rollout.Removed:
 			return health.Degradedf("a majority of the voters has removed the remote-write endpoint %s"+advice, e.name)
 		default:
 			return health.Degradedf("its write_relabel_configs for the remote-write endpoint %s differ from the agreed ones"+advice, e.name)
@@ -152,7 +152,7 @@ func (s *Shipper) compareWithAgreed(endpoints []*endpoint) health.Result {
 	}
 	own := hashesOf(endpoints)
 	for id, hash := range want {
-		if _, ok := own[id]; !ok && hash != agreed.Removed && !confirmed(id, agreed.Removed) {
+		if _, ok := own[id]; !ok && hash != rollout.Removed && !confirmed(id, rollout.Removed) {
 			return health.Degradedf("it lacks a remote_write endpoint of the configuration in effect" + advice)
 		}
 	}

@@ -16,7 +16,7 @@ import (
 	"go.yaml.in/yaml/v2"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/drift"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 )
 
 // endpoint is one remote_write section of the configuration file.
@@ -47,7 +47,7 @@ func newEndpoints(c *config.Config) ([]*endpoint, error) {
 		section := *rw
 		moveCredentials(&section.URL, &section.HTTPClientConfig)
 		r := &endpoint{id: ids[i], hash: hash, config: &section, external: c.GlobalConfig.ExternalLabels}
-		r.relabeling = drift.HashRelabeling(rw.WriteRelabelConfigs)
+		r.relabeling = rollout.HashRelabeling(rw.WriteRelabelConfigs)
 		r.name, r.key = rw.Name, "name:"+rw.Name
 		if rw.Name == "" {
 			url := rw.URL.Redacted()

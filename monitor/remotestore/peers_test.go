@@ -17,8 +17,8 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/agreed"
 	"github.com/deucaliondb/deucalion/internal/config/inherit"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
@@ -53,9 +53,9 @@ func follower(t *testing.T, sections string) *Shipper {
 	s := &Shipper{
 		metrics:   &shipMetrics{},
 		opts:      ShipperOptions{Log: log, FSM: log.FSM, Logger: promslog.NewNopLogger()},
-		agreement: agreed.NewRegistry("self"), changed: make(chan struct{}),
+		agreement: rollout.NewRegistry("self"), changed: make(chan struct{}),
 	}
-	s.agreement.Update(agreed.View{Self: "self", Voters: fakeCluster{}.Voters()})
+	s.agreement.Update(rollout.View{Self: "self", Voters: fakeCluster{}.Voters()})
 	require.NoError(t, s.ApplyConfig(loadConfig(t, "remote_write: ["+sections+"]")))
 	return s
 }
@@ -176,13 +176,13 @@ func TestNewNodesKeepThePositionOfAnInheritedEndpoint(t *testing.T) {
 	first, s := follower(t, "{url: 'http://store/'}"), follower(t, "")
 	s.opts.Cluster = fakeCluster{a: first.report(), b: s.report()}
 	own, _ := s.agreement.Own()
-	view := agreed.View{
-		Self: "self", Voters: []string{"self", "a", "b"}, Members: map[string]agreed.Member{"b": {Report: own, Current: true}},
-		Agreed: agreed.Config{agreed.WriteRelabeling: hashesOf(first.endpoints)},
+	view := rollout.View{
+		Self: "self", Voters: []string{"self", "a", "b"}, Members: map[string]rollout.Member{"b": {Report: own, Current: true}},
+		Agreed: rollout.Config{rollout.WriteRelabeling: hashesOf(first.endpoints)},
 	}
 	positions := map[string]uint64{first.endpoints[0].key: 1}
 	for wantExpired, record := range []inherit.Record{{Directories: map[string]string{"a": "1"}}, {}} {
-		view.Inheritance = inherit.Records{string(agreed.WriteRelabeling): record}
+		view.Inheritance = inherit.Records{string(rollout.WriteRelabeling): record}
 		s.agreement.Update(view)
 		synctest.Test(t, func(t *testing.T) {
 			term := &shipTerm{Shipper: s, orphans: map[string]time.Time{}}

@@ -29,7 +29,7 @@ import (
 	"github.com/prometheus/prometheus/storage/remote"
 
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
@@ -70,7 +70,7 @@ type Shipper struct {
 	// it every 100 ms. Instead they fail every 5 s, which mutingHandler hides. See TestQueueHasNoWAL.
 	dir string
 
-	agreement *agreed.Registry
+	agreement *rollout.Registry
 	access    accessState
 	stopping  context.Context // Canceled by Stop.
 	leave     context.CancelFunc
@@ -104,7 +104,7 @@ func NewShipper(o ShipperOptions) (*Shipper, error) {
 	ctx, leave := context.WithCancel(context.Background())
 	s := &Shipper{
 		opts: o, metrics: newShipMetrics(o.Registerer, o.FSM), dir: dir,
-		agreement: agreed.Of(o.Cluster), stopping: ctx, leave: leave, changed: make(chan struct{}),
+		agreement: rollout.Of(o.Cluster), stopping: ctx, leave: leave, changed: make(chan struct{}),
 	}
 	if o.Cluster != nil {
 		s.joinCluster(ctx, o.Cluster)
@@ -139,8 +139,8 @@ func (s *Shipper) replaceEndpoints(endpoints []*endpoint) {
 	})
 	s.endpoints = endpoints
 	s.metrics.setConfigured(endpoints)
-	s.agreement.Set(agreed.WriteRelabeling, own)
-	s.agreement.Keep(agreed.WriteRelabeling, hashesOf(s.previous))
+	s.agreement.Set(rollout.WriteRelabeling, own)
+	s.agreement.Keep(rollout.WriteRelabeling, hashesOf(s.previous))
 	close(s.changed)
 	s.changed = make(chan struct{})
 }

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
 )
 
@@ -24,10 +24,10 @@ import (
 // After that, there is probably no fitter voter, and its own rules are better than none.
 const transferWait = 20 * time.Second
 
-var agreedSections = []agreed.Section{agreed.Rules, agreed.AlertRelabeling}
+var agreedSections = []rollout.Section{rollout.Rules, rollout.AlertRelabeling}
 
-func (c *loadedConfig) hashOf(section agreed.Section) string {
-	if section == agreed.Rules {
+func (c *loadedConfig) hashOf(section rollout.Section) string {
+	if section == rollout.Rules {
 		return c.hash
 	}
 	return c.relabelingHash
@@ -35,16 +35,16 @@ func (c *loadedConfig) hashOf(section agreed.Section) string {
 
 // effectiveConfig returns loaded, except for the parts in which it differs from the agreed
 // configuration and running does not. running may be nil.
-func effectiveConfig(v *agreed.View, loaded, running *loadedConfig) *loadedConfig {
-	keeps := func(s agreed.Section) bool {
-		return running != nil && !v.Allows(s, agreed.Whole, loaded.hashOf(s)) && running.hashOf(s) == v.Agreed[s][agreed.Whole]
+func effectiveConfig(v *rollout.View, loaded, running *loadedConfig) *loadedConfig {
+	keeps := func(s rollout.Section) bool {
+		return running != nil && !v.Allows(s, rollout.Whole, loaded.hashOf(s)) && running.hashOf(s) == v.Agreed[s][rollout.Whole]
 	}
 	out := *loaded
 	out.loaded = loaded
-	if keeps(agreed.Rules) {
+	if keeps(rollout.Rules) {
 		out.ruleSet = running.ruleSet
 	}
-	if keeps(agreed.AlertRelabeling) {
+	if keeps(rollout.AlertRelabeling) {
 		conf := *loaded.conf
 		conf.AlertingConfig = running.conf.AlertingConfig
 		out.conf, out.relabelingHash = &conf, running.relabelingHash
@@ -70,14 +70,14 @@ func (r *Ruler) activate(loaded *loadedConfig) error {
 	r.stored.report(cfg)
 	defer r.agreement.Hold()()
 	for _, section := range agreedSections {
-		var kept agreed.Hashes
+		var kept rollout.Hashes
 		if hash := cfg.hashOf(section); hash != loaded.hashOf(section) {
-			kept = agreed.Hashes{agreed.Whole: hash}
+			kept = rollout.Hashes{rollout.Whole: hash}
 			r.logger.Info("Keeping the previous settings until a majority of the voters has loaded the new ones",
 				"section", section, "previous", hash, "new", loaded.hashOf(section))
 		}
 		r.agreement.Keep(section, kept)
-		r.agreement.Set(section, agreed.Hashes{agreed.Whole: loaded.hashOf(section)})
+		r.agreement.Set(section, rollout.Hashes{rollout.Whole: loaded.hashOf(section)})
 	}
 	return nil
 }
@@ -115,13 +115,13 @@ func (r *Ruler) releaseKept() error {
 
 // lackedSection returns a section whose agreed settings this node lacks and another live node may
 // have, or "" if there is none.
-func (r *Ruler) lackedSection() agreed.Section {
+func (r *Ruler) lackedSection() rollout.Section {
 	r.applyMu.Lock()
 	defer r.applyMu.Unlock()
 	v, running := r.agreement.View(), r.config.Load()
 	cfg := effectiveConfig(v, running.loaded, running)
 	for _, section := range agreedSections {
-		if !v.Allows(section, agreed.Whole, cfg.hashOf(section)) && len(v.Holders(section, agreed.Whole)) > 0 {
+		if !v.Allows(section, rollout.Whole, cfg.hashOf(section)) && len(v.Holders(section, rollout.Whole)) > 0 {
 			return section
 		}
 	}
@@ -157,18 +157,18 @@ func (r *Ruler) awaitAgreed(ctx context.Context) (timedOut bool) {
 // ones.
 func (r *Ruler) checkRules() (result health.Result) {
 	v := r.agreement.View()
-	rules, want := v.Own()[agreed.Rules][agreed.Whole], v.Agreed[agreed.Rules][agreed.Whole]
+	rules, want := v.Own()[rollout.Rules][rollout.Whole], v.Agreed[rollout.Rules][rollout.Whole]
 	switch {
-	case v.Outvoted(agreed.Rules, agreed.Whole):
+	case v.Outvoted(rollout.Rules, rollout.Whole):
 		result = health.Degradedf("its rules (hash %s) differ from those in effect (hash %s); check its rule files and reload it", rules, want)
-	case v.Outvoted(agreed.AlertRelabeling, agreed.Whole):
+	case v.Outvoted(rollout.AlertRelabeling, rollout.Whole):
 		result = health.Degradedf("its alert_relabel_configs differ from those in effect; " +
 			"check the alerting section of its configuration file and reload it")
-	case rules != "" && (rules == want || v.Confirms(agreed.Rules, agreed.Whole, rules)):
+	case rules != "" && (rules == want || v.Confirms(rollout.Rules, rollout.Whole, rules)):
 		result = health.OK()
 	}
-	result.CanLead = result.State == health.Degraded && !slices.ContainsFunc(agreedSections, func(s agreed.Section) bool {
-		return v.Outvoted(s, agreed.Whole) && v.Members[v.Self].Kept[s][agreed.Whole] != v.Agreed[s][agreed.Whole]
+	result.CanLead = result.State == health.Degraded && !slices.ContainsFunc(agreedSections, func(s rollout.Section) bool {
+		return v.Outvoted(s, rollout.Whole) && v.Members[v.Self].Kept[s][rollout.Whole] != v.Agreed[s][rollout.Whole]
 	})
 	return result
 }
@@ -176,7 +176,7 @@ func (r *Ruler) checkRules() (result health.Result) {
 // hasMajorityRules reports whether a majority of the voters has the rules that this term evaluates.
 // Otherwise, a rule that the term lacks may still exist on the other nodes.
 func (t *term) hasMajorityRules() bool {
-	return t.ruler.opts.Peers == nil || t.ruler.agreement.View().Confirms(agreed.Rules, agreed.Whole, t.config.Load().hash)
+	return t.ruler.opts.Peers == nil || t.ruler.agreement.View().Confirms(rollout.Rules, rollout.Whole, t.config.Load().hash)
 }
 
 // hasForeignAlerts reports whether alerts are stored for a rule that this term does not evaluate.

@@ -19,7 +19,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
 )
 
@@ -55,7 +55,7 @@ func rulersOf(configs ...*loadedConfig) (rulers []*Ruler, c *fakeCluster) {
 		r := &Ruler{applyMu: make(channelMutex, 1), logger: slog.New(slog.DiscardHandler), agreement: c.nodes[i].Agreement()}
 		r.config.Store(effectiveConfig(r.agreement.View(), cfg, nil))
 		for _, section := range agreedSections {
-			r.agreement.Set(section, agreed.Hashes{agreed.Whole: cfg.hashOf(section)})
+			r.agreement.Set(section, rollout.Hashes{rollout.Whole: cfg.hashOf(section)})
 		}
 		rulers = append(rulers, r)
 	}
@@ -231,6 +231,6 @@ func TestReloadInIslandMode(t *testing.T) {
 	require.False(t, s.leader.hasMajorityRules(), "the state of the removed alert must be kept")
 
 	s.ruler.agreement.SetSuspended(false)
-	require.Equal(t, agreed.Rules, s.ruler.lackedSection())
+	require.Equal(t, rollout.Rules, s.ruler.lackedSection())
 	require.False(t, s.ruler.checkRules().CanLead)
 }

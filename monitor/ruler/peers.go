@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
 )
@@ -49,9 +49,9 @@ func otherMembers(p Peers) []cluster.Member {
 
 // joinPeers publishes this node's rules, Alertmanagers and health, and serves relay requests.
 func (r *Ruler) joinPeers(p Peers) {
-	for attr, section := range map[attribute.Key[string]]agreed.Section{rulesAttr: agreed.Rules, alertRelabelingAttr: agreed.AlertRelabeling} {
+	for attr, section := range map[attribute.Key[string]]rollout.Section{rulesAttr: rollout.Rules, alertRelabelingAttr: rollout.AlertRelabeling} {
 		attr.PublishOptional(p, func() (string, bool) {
-			hash := r.agreement.View().Own()[section][agreed.Whole]
+			hash := r.agreement.View().Own()[section][rollout.Whole]
 			return hash, hash != ""
 		})
 	}

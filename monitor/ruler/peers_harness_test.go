@@ -7,7 +7,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
@@ -52,10 +52,10 @@ func (p *fakePeer) PublishAttribute(name string, value func() any) {
 	p.cluster.update(func() { p.Tell(name, value) })
 }
 
-func (p *fakePeer) Agreement() *agreed.Registry { return p.cluster.agreement.Registry(p.ID()) }
+func (p *fakePeer) Agreement() *rollout.Registry { return p.cluster.agreement.Registry(p.ID()) }
 
 func (p *fakePeer) setRulesHash(hash string) {
-	p.Agreement().Set(agreed.Rules, agreed.Hashes{agreed.Whole: hash})
+	p.Agreement().Set(rollout.Rules, rollout.Hashes{rollout.Whole: hash})
 	p.cluster.agreement.Sync(nil)
 }
 

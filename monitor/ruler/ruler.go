@@ -36,7 +36,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/suspects"
-	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/monitor/internal/workers"
 )
@@ -106,7 +106,7 @@ type Ruler struct {
 	metrics   *rulerMetrics
 	createdAt time.Time
 	discovery *alertmanagerDiscovery
-	agreement *agreed.Registry
+	agreement *rollout.Registry
 	stored    *storedLoader
 	watching  sync.WaitGroup // Tracks watch.
 	queries   workers.Pool   // Tracks the queries of rules, which can outlast their term.
@@ -136,7 +136,7 @@ func New(o Options) (*Ruler, error) {
 	if o.LocalSource == nil {
 		o.LocalSource = o.Source
 	}
-	r := &Ruler{opts: o, agreement: agreed.Of(o.Peers), logger: o.Logger.With("component", "rules"), configured: make(chan struct{})}
+	r := &Ruler{opts: o, agreement: rollout.Of(o.Peers), logger: o.Logger.With("component", "rules"), configured: make(chan struct{})}
 	r.applyMu, r.createdAt = make(channelMutex, 1), time.Now()
 	r.stopping, r.stop = context.WithCancel(context.Background())
 	r.aborted, r.abort = context.WithCancel(context.Background())

@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 )
@@ -108,7 +108,7 @@ func TestStoredGroupIsCleanedUpWithoutMajorityRules(t *testing.T) {
 	s.configure("groups: []")
 	s.failOver()
 	s.ruler.opts.Peers = struct{ Peers }{}
-	s.ruler.agreement.Set(agreed.Rules, nil) // No voter has reported a hash.
+	s.ruler.agreement.Set(rollout.Rules, nil) // No voter has reported a hash.
 	require.False(t, s.leader.hasMajorityRules())
 
 	removedAt, now := map[string]removal{}, slot.Add(time.Second)

@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
 
-	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/monitor/internal/sd"
 )
 
@@ -22,8 +22,8 @@ import (
 // jobConfig is an immutable scrape configuration together with its hashes.
 type jobConfig struct {
 	*config.ScrapeConfig
-	hash         string                    // The job's item in agreed.Jobs.
-	statics      agreed.Hashes             // The job's items in agreed.StaticTargets.
+	hash         string                    // The job's item in rollout.Jobs.
+	statics      rollout.Hashes            // The job's items in rollout.StaticTargets.
 	staticLabels map[string]model.LabelSet // By staticID.
 	kept         bool                      // Whether it is from before the last reload.
 	loaded       bool                      // Whether the files have a job of this name.
@@ -34,17 +34,17 @@ type jobConfig struct {
 // jobConfigs holds jobs by name. It is immutable.
 type jobConfigs map[string]jobConfig
 
-// register passes the hashes of the jobs that match to set, which is a method of agreed.Registry.
-func (jobs jobConfigs) register(set func(agreed.Section, agreed.Hashes), match func(jobConfig) bool) {
-	hashes, statics := agreed.Hashes{}, agreed.Hashes{}
+// register passes the hashes of the jobs that match to set, which is a method of rollout.Registry.
+func (jobs jobConfigs) register(set func(rollout.Section, rollout.Hashes), match func(jobConfig) bool) {
+	hashes, statics := rollout.Hashes{}, rollout.Hashes{}
 	for name, job := range jobs {
 		if match(job) {
 			hashes[name] = job.hash
 			maps.Copy(statics, job.statics)
 		}
 	}
-	set(agreed.Jobs, hashes)
-	set(agreed.StaticTargets, statics)
+	set(rollout.Jobs, hashes)
+	set(rollout.StaticTargets, statics)
 }
 
 // ApplyConfig applies a new configuration. Scrapes in flight continue, unless their job is removed.
@@ -77,7 +77,7 @@ func (s *Scraper) effectiveJobs() jobConfigs {
 	_, manyMachines := s.cluster.Machines()
 	for name, job := range *running {
 		next, loaded := s.loaded[name]
-		if v.Agreed[agreed.Jobs][name] == job.hash && dropsAgreed(v, job, next, manyMachines) && !s.inventory.Load().onlyPinned[name] {
+		if v.Agreed[rollout.Jobs][name] == job.hash && dropsAgreed(v, job, next, manyMachines) && !s.inventory.Load().onlyPinned[name] {
 			job.kept, job.loaded = true, loaded
 			jobs[name] = job
 		}
@@ -87,9 +87,9 @@ func (s *Scraper) effectiveJobs() jobConfigs {
 
 // dropsAgreed reports whether next changes or lacks the agreed settings or an agreed static target of
 // job. Machine-local targets do not count, because they follow their own node.
-func dropsAgreed(v *agreed.View, job, next jobConfig, manyMachines bool) bool {
+func dropsAgreed(v *rollout.View, job, next jobConfig, manyMachines bool) bool {
 	for id, hash := range job.statics {
-		dropped := next.statics[id] != hash && v.Agreed[agreed.StaticTargets][id] == hash
+		dropped := next.statics[id] != hash && v.Agreed[rollout.StaticTargets][id] == hash
 		if dropped && !(manyMachines && job.isLocalStatic(id)) {
 			return true
 		}

@@ -18,7 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 	"github.com/deucaliondb/deucalion/internal/util/tally"
@@ -107,13 +107,13 @@ func (e *targetEnder) resolve(ctx context.Context, idle []entry.ScrapeSlot) erro
 		return nil
 	}
 	poll, askErr := e.ask(ctx, idle)
-	jobs := e.node.Agreement().View().Agreed[agreed.Jobs]
+	jobs := e.node.Agreement().View().Agreed[rollout.Jobs]
 	var forget kv.Changes
 	var commits errgroup.Group
 	commits.SetLimit(maxParallelEnds)
 	for _, t := range idle {
 		// Prometheus writes no stale markers when a whole job is removed or renamed.
-		if jobs[t.Job] == agreed.Removed || poll.allLack(t.Job) {
+		if jobs[t.Job] == rollout.Removed || poll.allLack(t.Job) {
 			fsm.ForgetTarget(&forget, t)
 		} else if poll.isRemoved(t, e.scraper.maxStall) {
 			commits.Go(func() error { return e.end(ctx, t, poll.markerTime(t, e.scraper.maxStall)) })

@@ -33,7 +33,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
@@ -248,7 +248,7 @@ func (n *fakeNode) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	return client, ctx.Err()
 }
 
-func (n *fakeNode) Agreement() *agreed.Registry { return n.c.agreement.Registry(n.ID()) }
+func (n *fakeNode) Agreement() *rollout.Registry { return n.c.agreement.Registry(n.ID()) }
 
 func (n *fakeNode) WhileLeading(fn func(context.Context)) {
 	if n.ID() == "n1" {

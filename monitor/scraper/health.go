@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
 )
 
@@ -80,9 +80,9 @@ func (s *Scraper) configHealth() health.Result {
 		switch {
 		case job.kept:
 			kept = append(kept, name)
-		case v.Inherits(v.Self, string(agreed.Jobs), name) && s.inventory.Load().onlyPinned[name]:
+		case v.Inherits(v.Self, string(rollout.Jobs), name) && s.inventory.Load().onlyPinned[name]:
 			// The first node's settings of a machine-local job are agreed, but bind no other machine.
-		case !v.Allows(agreed.Jobs, name, job.hash):
+		case !v.Allows(rollout.Jobs, name, job.hash):
 			outvoted = append(outvoted, name)
 		}
 	}

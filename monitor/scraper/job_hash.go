@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
 
-	"github.com/deucaliondb/deucalion/internal/drift"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 )
 
 // jobKey identifies a job. In a set of declined keys, it stands for all targets of the job.
@@ -27,7 +27,7 @@ func hashJob(c *config.ScrapeConfig) uint64 {
 	isSet := func(b *bool) bool { return b != nil && *b }
 	return xxhash.Sum64String(fmt.Sprintln(
 		fmt.Sprintf("%q %q %q", c.Scheme, c.MetricsPath, c.Params.Encode()), int64(c.ScrapeInterval),
-		drift.HashRelabeling(c.RelabelConfigs), drift.HashRelabeling(c.MetricRelabelConfigs),
+		rollout.HashRelabeling(c.RelabelConfigs), rollout.HashRelabeling(c.MetricRelabelConfigs),
 		c.HonorLabels, c.HonorTimestamps, c.TrackTimestampsStaleness,
 		c.SampleLimit, c.TargetLimit, c.LabelLimit, c.LabelNameLengthLimit, c.LabelValueLengthLimit,
 		c.NativeHistogramBucketLimit, c.NativeHistogramMinBucketFactor,
@@ -35,7 +35,7 @@ func hashJob(c *config.ScrapeConfig) uint64 {
 	))
 }
 
-// agreedHash returns the hash of a job in agreed.Jobs. It adds settings that hashJob cannot gain. The
+// agreedHash returns the hash of a job in rollout.Jobs. It adds settings that hashJob cannot gain. The
 // encoding must not change.
 func agreedHash(c *config.ScrapeConfig) string {
 	return strconv.FormatUint(xxhash.Sum64String(fmt.Sprintln(

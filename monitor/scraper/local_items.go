@@ -7,16 +7,16 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 )
 
 // machineLocalField lists the items of the configuration that each node applies for itself, so that
 // the status of a rollout does not wait for the nodes to agree on them.
-var machineLocalField = attribute.NewField[map[agreed.Section][]string]("machine_local")
+var machineLocalField = attribute.NewField[map[rollout.Section][]string]("machine_local")
 
 // machineLocalItems returns the jobs that have only pinned targets, and the pinned static targets.
-func (s *Scraper) machineLocalItems() map[agreed.Section][]string {
+func (s *Scraper) machineLocalItems() map[rollout.Section][]string {
 	inv, jobs := s.inventory.Load(), *s.effective.Load()
 	local, statics := map[string]bool{}, map[string]bool{}
 	for at, t := range inv.targets {
@@ -30,8 +30,8 @@ func (s *Scraper) machineLocalItems() map[agreed.Section][]string {
 	if len(local)+len(statics) == 0 {
 		return nil
 	}
-	return map[agreed.Section][]string{
-		agreed.Jobs:          append([]string{}, slices.Sorted(maps.Keys(local))...),
-		agreed.StaticTargets: append([]string{}, slices.Sorted(maps.Keys(statics))...),
+	return map[rollout.Section][]string{
+		rollout.Jobs:          append([]string{}, slices.Sorted(maps.Keys(local))...),
+		rollout.StaticTargets: append([]string{}, slices.Sorted(maps.Keys(statics))...),
 	}
 }

@@ -52,7 +52,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/suspects"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
@@ -133,7 +133,7 @@ type Scraper struct {
 	guarded    atomic.Bool
 	memory     *scrapeMemory
 
-	agreement *agreed.Registry
+	agreement *rollout.Registry
 	configMu  sync.Mutex // Held while jobs are applied. Protects removed, file and loaded.
 	removed   removedJobs
 	file      *config.Config
@@ -249,7 +249,7 @@ func (s *Scraper) connectPeers(metrics promauto.Factory) {
 	s.comparer = &discoveryComparer{client: s.peers, own: &s.inventory, peers: map[string]*peerTargets{}}
 	s.inventory.Store(&inventory{targetList: newTargetList(nil)})
 	s.declined.Store(&declinedTargets{})
-	s.agreement = agreed.Of(s.cluster)
+	s.agreement = rollout.Of(s.cluster)
 	s.effective.Store(new(jobConfigs))
 	s.standing.startEpoch()
 	s.reachability = reachability{failures: map[uint64]*failure{}, jobs: map[string]*failingJob{}}

@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/prometheus/discovery/targetgroup"
 	"github.com/prometheus/prometheus/model/labels"
 
-	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 )
 
 // Static targets are written in the configuration file, so they change with a rollout like the other
@@ -29,7 +29,7 @@ func staticGroups(configs discovery.Configs) (groups []*targetgroup.Group) {
 	return groups
 }
 
-// staticID returns the ID of a static target in agreed.StaticTargets.
+// staticID returns the ID of a static target in rollout.StaticTargets.
 func staticID(job string, own, group model.LabelSet) string { return job + " " + addressOf(own, group) }
 
 // splitStaticID reverses staticID. A job's name may contain spaces, but an address does not.
@@ -49,7 +49,7 @@ func (job jobConfig) isLocalStatic(id string) bool {
 
 // hashStaticTargets returns a hash of the labels of each static target, and the labels of its group,
 // by staticID. The encoding must not change.
-func hashStaticTargets(job *config.ScrapeConfig) (agreed.Hashes, map[string]model.LabelSet) {
+func hashStaticTargets(job *config.ScrapeConfig) (rollout.Hashes, map[string]model.LabelSet) {
 	groupLabels := map[string]model.LabelSet{}
 	sums := map[string]model.Fingerprint{}
 	for _, g := range staticGroups(job.ServiceDiscoveryConfigs) {
@@ -59,7 +59,7 @@ func hashStaticTargets(job *config.ScrapeConfig) (agreed.Hashes, map[string]mode
 			sums[id] += g.Labels.Merge(own).Fingerprint() // An address may be listed twice.
 		}
 	}
-	hashes := make(agreed.Hashes, len(sums))
+	hashes := make(rollout.Hashes, len(sums))
 	for id, sum := range sums {
 		hashes[id] = fmt.Sprint(sum)
 	}

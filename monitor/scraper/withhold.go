@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/deucaliondb/deucalion/internal/agreed"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 )
 
 // This file finds the targets that this node must not scrape, because that would store other series
@@ -44,30 +44,30 @@ type disagreement struct {
 	partial  map[string]bool // Agreed jobs of which it lacks an agreed static target.
 }
 
-func findDisagreement(v *agreed.View, jobs jobConfigs, manyMachines bool) disagreement {
+func findDisagreement(v *rollout.View, jobs jobConfigs, manyMachines bool) disagreement {
 	d := disagreement{map[string]bool{}, map[string]bool{}, map[string]bool{}, map[string]bool{}, map[string]bool{}}
-	for name, hash := range v.Agreed[agreed.Jobs] {
-		if _, ok := jobs[name]; !ok && hash != agreed.Removed {
+	for name, hash := range v.Agreed[rollout.Jobs] {
+		if _, ok := jobs[name]; !ok && hash != rollout.Removed {
 			d.lacking[name] = true
 		}
 	}
-	for id, hash := range v.Agreed[agreed.StaticTargets] {
+	for id, hash := range v.Agreed[rollout.StaticTargets] {
 		name, _ := splitStaticID(id)
 		job, has := jobs[name]
-		lacksTarget := has && job.hash == v.Agreed[agreed.Jobs][name] && job.statics[id] == ""
-		if lacksTarget && hash != agreed.Removed && !(manyMachines && job.isLocalStatic(id)) {
+		lacksTarget := has && job.hash == v.Agreed[rollout.Jobs][name] && job.statics[id] == ""
+		if lacksTarget && hash != rollout.Removed && !(manyMachines && job.isLocalStatic(id)) {
 			d.partial[name] = true
 		}
 	}
 	for name, job := range jobs {
-		switch want, ok := v.Agreed[agreed.Jobs][name]; {
-		case !ok && len(v.Agreed[agreed.Jobs]) > 0:
+		switch want, ok := v.Agreed[rollout.Jobs][name]; {
+		case !ok && len(v.Agreed[rollout.Jobs]) > 0:
 			d.minority[name] = true
 		case ok && want != job.hash:
 			d.outvoted[name] = true
 		case ok:
 			for id, hash := range job.statics {
-				if !v.Allows(agreed.StaticTargets, id, hash) && !(manyMachines && job.isLocalStatic(id)) {
+				if !v.Allows(rollout.StaticTargets, id, hash) && !(manyMachines && job.isLocalStatic(id)) {
 					d.statics[id] = true
 				}
 			}
@@ -78,13 +78,13 @@ func findDisagreement(v *agreed.View, jobs jobConfigs, manyMachines bool) disagr
 
 // item identifies an item of the agreed configuration.
 type item struct {
-	section agreed.Section
+	section rollout.Section
 	id      string
 }
 
 // withholder computes the withheld targets. Not safe for concurrent use.
 type withholder struct {
-	view         *agreed.View
+	view         *rollout.View
 	jobs         *jobConfigs
 	disagreement disagreement // Between view and jobs.
 
@@ -106,7 +106,7 @@ type withholdInputs struct {
 }
 
 // update returns the withheld targets. catalogChanged says whether c has changed since the last call.
-func (w *withholder) update(v *agreed.View, c *catalog, catalogChanged bool, a *assignment, comparer *discoveryComparer) withheld {
+func (w *withholder) update(v *rollout.View, c *catalog, catalogChanged bool, a *assignment, comparer *discoveryComparer) withheld {
 	peers, manyMachines := comparer.latest(), len(a.machines) > 0
 	if v != w.view || c.jobs != w.jobs || manyMachines != w.inputs.manyMachines {
 		w.view, w.jobs, w.disagreement = v, c.jobs, findDisagreement(v, *c.jobs, manyMachines)
@@ -120,8 +120,8 @@ func (w *withholder) update(v *agreed.View, c *catalog, catalogChanged bool, a *
 	}
 	before, now := w.unserved, time.Now()
 	w.unserved = map[item]time.Time{}
-	in.outvoted = w.served(agreed.Jobs, in.outvoted, a, before, now)
-	in.statics = w.served(agreed.StaticTargets, in.statics, a, before, now)
+	in.outvoted = w.served(rollout.Jobs, in.outvoted, a, before, now)
+	in.statics = w.served(rollout.StaticTargets, in.statics, a, before, now)
 	if w.result == nil || catalogChanged || !reflect.DeepEqual(in, w.inputs) {
 		next := in.withhold(c)
 		in.withholdMoved(c, next, comparer.own.Load().keys)
@@ -137,11 +137,11 @@ func (w *withholder) update(v *agreed.View, c *catalog, catalogChanged bool, a *
 // served returns ids without the items whose agreed settings no participating node has had for
 // discoveryGrace. This node's own settings are then better than no scrapes. The delay lets the other
 // nodes start or restart.
-func (w *withholder) served(section agreed.Section, ids map[string]bool, a *assignment, before map[item]time.Time, now time.Time) map[string]bool {
+func (w *withholder) served(section rollout.Section, ids map[string]bool, a *assignment, before map[item]time.Time, now time.Time) map[string]bool {
 	participates := func(node string) bool { return slices.Contains(a.members, node) }
 	out := maps.Clone(ids)
 	for id := range ids {
-		if !participates(a.self) || w.view.Agreed[section][id] == agreed.Removed || slices.ContainsFunc(w.view.Holders(section, id), participates) {
+		if !participates(a.self) || w.view.Agreed[section][id] == rollout.Removed || slices.ContainsFunc(w.view.Holders(section, id), participates) {
 			continue
 		}
 		since, known := before[item{section, id}]

@@ -34,12 +34,12 @@ var (
 // differingSettings returns the cluster-wide settings in which m differs. It skips a value that all
 // members have, because no rollout could change the outcome. An example is an exemplar limit that
 // exceeds the memory of the smallest node.
-func (c comparison) differingSettings(m peers.Status) (out []rollout.Section) {
+func (c comparison) differingSettings(m peers.Status) (out []rollout.Difference) {
 	for _, s := range differencesField.Get(m).Or(nil) {
 		same := func(o setting) bool { return o.Name == s.Name && o.Value == s.Value }
 		lacks := func(other peers.Status) bool { return !slices.ContainsFunc(differencesField.Get(other).Or(nil), same) }
 		if slices.ContainsFunc(c.members, lacks) {
-			out = append(out, rollout.Section{Name: s.Name, InheritedFrom: s.InheritedFrom})
+			out = append(out, rollout.Difference{Name: s.Name, InheritedFrom: s.InheritedFrom})
 		}
 	}
 	return out

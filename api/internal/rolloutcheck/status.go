@@ -11,7 +11,6 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/agreed"
 	"github.com/deucaliondb/deucalion/internal/config/inherit"
 	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
@@ -23,19 +22,19 @@ import (
 const maxItems = 10
 
 var (
-	summaryAttr       = attribute.NewKey[agreed.Summary]("configuration")
+	summaryAttr       = attribute.NewKey[rollout.Summary]("configuration")
 	inEffectField     = attribute.NewField[string]("configuration_in_effect")
 	reloadFailedField = attribute.NewField[bool]("reload_failed")
-	machineLocalField = attribute.NewField[map[agreed.Section][]string]("machine_local")
+	machineLocalField = attribute.NewField[map[rollout.Section][]string]("machine_local")
 	fileHashField     = attribute.NewField[string]("config_hash")
 )
 
 // Status returns the status of a cluster. members must have been polled for this call, as by
 // cluster.Node.Nodes. The view may be older: a member agrees only if the view has the very report
 // that the member has just announced, so a reload that returned before the poll is never missed.
-func Status(view *agreed.View, members []peers.Status) rollout.Status {
+func Status(view *rollout.View, members []peers.Status) rollout.Status {
 	c := comparison{view: view, members: members, inEffect: view.Agreed.Effective().Digest()}
-	c.machineLocal = map[string]map[agreed.Section][]string{}
+	c.machineLocal = map[string]map[rollout.Section][]string{}
 	for _, m := range members {
 		c.machineLocal[m.ID] = machineLocalField.Get(m).Or(nil)
 	}
@@ -52,10 +51,10 @@ func Status(view *agreed.View, members []peers.Status) rollout.Status {
 
 // comparison holds the inputs of a Status.
 type comparison struct {
-	view         *agreed.View
+	view         *rollout.View
 	members      []peers.Status
 	inEffect     string
-	machineLocal map[string]map[agreed.Section][]string // By member.
+	machineLocal map[string]map[rollout.Section][]string // By member.
 }
 
 func (c comparison) node(m peers.Status) rollout.Node {
@@ -85,7 +84,7 @@ func (c comparison) node(m peers.Status) rollout.Node {
 }
 
 // explainInheritance returns the end of the detail of a node that inherits some of its differences.
-func explainInheritance(differences []rollout.Section) string {
+func explainInheritance(differences []rollout.Difference) string {
 	var names, holders []string
 	for _, s := range differences {
 		if len(s.InheritedFrom) > 0 {
@@ -108,7 +107,7 @@ func isOlderRelease(m peers.Status) bool {
 }
 
 // compareFiles compares the hashes of whole files, which is all that older releases report.
-func (c comparison) compareFiles(m peers.Status) []rollout.Section {
+func (c comparison) compareFiles(m peers.Status) []rollout.Difference {
 	hashes := tally.Tally[string]{Voters: len(c.members)}
 	for _, other := range c.members {
 		if hash, ok := fileHashField.Get(other).LastKnown(); ok {
@@ -120,7 +119,7 @@ func (c comparison) compareFiles(m peers.Status) []rollout.Section {
 	if hashes.Holds(isOwn) || hashes.Count(isOwn) == len(hashes.Votes) {
 		return nil
 	}
-	return []rollout.Section{{Name: fileHashField.Name()}}
+	return []rollout.Difference{{Name: fileHashField.Name()}}
 }
 
 // isCurrent reports whether the view has the report that m announced when it was polled.
@@ -131,14 +130,14 @@ func (c comparison) isCurrent(m peers.Status) bool {
 
 // compareItems compares the items of m with the agreed ones. pending is not empty if the result is
 // not final.
-func (c comparison) compareItems(m peers.Status) (differences, own []rollout.Section, pending string) {
+func (c comparison) compareItems(m peers.Status) (differences, own []rollout.Difference, pending string) {
 	if !c.isCurrent(m) {
 		return nil, nil, "is loading its configuration"
 	}
-	differing, minority := c.view.Differences(m.ID), map[agreed.Section][]string{}
+	differing, minority := c.view.Differences(m.ID), map[rollout.Section][]string{}
 	for section, hashes := range c.view.Members[m.ID].Loaded {
 		for id, hash := range hashes {
-			if _, isAgreed := c.view.Agreed[section][id]; isAgreed || hash == agreed.Abstain || len(c.view.Voters) == 1 {
+			if _, isAgreed := c.view.Agreed[section][id]; isAgreed || hash == rollout.Abstain || len(c.view.Voters) == 1 {
 				continue
 			}
 			votes := c.votes(section, id)
@@ -170,7 +169,7 @@ func (c comparison) compareItems(m peers.Status) (differences, own []rollout.Sec
 	}
 	differences = sections(differing)
 	for i, s := range differences {
-		differences[i].InheritedFrom = c.view.Inheritance[s.Name].Holders(m.ID, differing[agreed.Section(s.Name)]...)
+		differences[i].InheritedFrom = c.view.Inheritance[s.Name].Holders(m.ID, differing[rollout.Section(s.Name)]...)
 	}
 	return differences, sections(minority), pending
 }
@@ -186,7 +185,7 @@ func (c comparison) viewLags() bool {
 
 // isMachineLocal reports whether an item has only machine-local targets on some member, and other
 // targets on none. A node that lacks the item cannot tell.
-func (c comparison) isMachineLocal(section agreed.Section, id string) (local bool) {
+func (c comparison) isMachineLocal(section rollout.Section, id string) (local bool) {
 	for _, m := range c.members {
 		if _, has := c.view.Members[m.ID].Loaded[section][id]; has {
 			if local = slices.Contains(c.machineLocal[m.ID][section], id); !local {
@@ -198,10 +197,10 @@ func (c comparison) isMachineLocal(section agreed.Section, id string) (local boo
 }
 
 // votes returns the hashes of the voters that have an item.
-func (c comparison) votes(section agreed.Section, id string) tally.Tally[string] {
+func (c comparison) votes(section rollout.Section, id string) tally.Tally[string] {
 	t := tally.Tally[string]{Voters: len(c.view.Voters)}
 	for _, voter := range c.view.Voters {
-		if hash := c.view.Members[voter].Loaded[section][id]; hash != agreed.Abstain {
+		if hash := c.view.Members[voter].Loaded[section][id]; hash != rollout.Abstain {
 			t.Votes = append(t.Votes, hash)
 		}
 	}
@@ -209,21 +208,21 @@ func (c comparison) votes(section agreed.Section, id string) tally.Tally[string]
 }
 
 // sections sorts and shortens lists of item IDs. It omits the static targets of the listed jobs.
-func sections(ids map[agreed.Section][]string) (out []rollout.Section) {
+func sections(ids map[rollout.Section][]string) (out []rollout.Difference) {
 	for _, name := range slices.Sorted(maps.Keys(ids)) {
 		items := slices.Sorted(slices.Values(ids[name]))
-		if name == agreed.StaticTargets {
+		if name == rollout.StaticTargets {
 			items = slices.DeleteFunc(items, func(id string) bool {
-				return slices.Contains(ids[agreed.Jobs], id[:max(0, strings.LastIndex(id, " "))])
+				return slices.Contains(ids[rollout.Jobs], id[:max(0, strings.LastIndex(id, " "))])
 			})
 		}
 		switch {
 		case len(items) == 0:
-		case items[0] == agreed.Whole:
-			out = append(out, rollout.Section{Name: string(name)})
+		case items[0] == rollout.Whole:
+			out = append(out, rollout.Difference{Name: string(name)})
 		default:
 			listed := min(len(items), maxItems)
-			out = append(out, rollout.Section{Name: string(name), Items: items[:listed], Omitted: len(items) - listed})
+			out = append(out, rollout.Difference{Name: string(name), Items: items[:listed], Omitted: len(items) - listed})
 		}
 	}
 	return out

@@ -13,29 +13,28 @@ import (
 	"github.com/deucaliondb/deucalion/api/internal/rolloutcheck"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/agreed"
 	"github.com/deucaliondb/deucalion/internal/config/rollout"
 )
 
 // cluster is the input of rolloutcheck.Status for three nodes.
 type cluster struct {
-	view    agreed.View
+	view    rollout.View
 	members []peers.Status
 }
 
 // files returns a configuration with the given rules, and with pairs of job name and hash. Each job
 // has one static target.
-func files(rules string, jobs ...string) agreed.Config {
-	c := agreed.Config{agreed.Rules: {agreed.Whole: rules}, agreed.Jobs: {}, agreed.StaticTargets: {}}
+func files(rules string, jobs ...string) rollout.Config {
+	c := rollout.Config{rollout.Rules: {rollout.Whole: rules}, rollout.Jobs: {}, rollout.StaticTargets: {}}
 	for i := 0; i < len(jobs); i += 2 {
-		c[agreed.Jobs][jobs[i]], c[agreed.StaticTargets][jobs[i]+" host:80"] = jobs[i+1], jobs[i+1]
+		c[rollout.Jobs][jobs[i]], c[rollout.StaticTargets][jobs[i]+" host:80"] = jobs[i+1], jobs[i+1]
 	}
 	return c
 }
 
 // newCluster returns a cluster in which all nodes have loaded and applied the same files.
 func newCluster() *cluster {
-	c := &cluster{view: agreed.View{Self: "n1", Voters: []string{"n1", "n2", "n3"}, Members: map[string]agreed.Member{}}}
+	c := &cluster{view: rollout.View{Self: "n1", Voters: []string{"n1", "n2", "n3"}, Members: map[string]rollout.Member{}}}
 	for _, id := range c.view.Voters {
 		report := peers.Report{Level: entry.LevelAgreedConfig, Told: map[string]json.RawMessage{}}
 		c.members = append(c.members, peers.Status{ID: id, Role: peers.RoleFollower, Report: report})
@@ -51,22 +50,22 @@ func (c *cluster) set(name string, value any, nodes ...int) {
 	}
 }
 
-func (c *cluster) load(config agreed.Config, nodes ...int) {
-	report := agreed.Report{Loaded: config}
+func (c *cluster) load(config rollout.Config, nodes ...int) {
+	report := rollout.Report{Loaded: config}
 	c.set("configuration", report.Summary(), nodes...)
 	for _, i := range nodes {
-		c.view.Members[c.members[i].ID] = agreed.Member{Report: report, Current: true}
+		c.view.Members[c.members[i].ID] = rollout.Member{Report: report, Current: true}
 	}
 }
 
-func (c *cluster) commit(config agreed.Config) {
+func (c *cluster) commit(config rollout.Config) {
 	c.view.Agreed = config
 	c.set("configuration_in_effect", config.Effective().Digest(), 0, 1, 2)
 }
 
 func TestStatus(t *testing.T) {
 	exemplars := []map[string]string{{"setting": "max_exemplars", "value": "9"}}
-	apiIsLocal := map[agreed.Section][]string{agreed.Jobs: {"api"}, agreed.StaticTargets: {"api host:80"}}
+	apiIsLocal := map[rollout.Section][]string{rollout.Jobs: {"api"}, rollout.StaticTargets: {"api host:80"}}
 	const askAnother = "pending: cannot be compared until node n1 has caught up; ask another node"
 	const uncommitted = "pending: has a configuration that the leader has not committed yet"
 	for name, tc := range map[string]struct {
@@ -80,15 +79,15 @@ func TestStatus(t *testing.T) {
 		}, [3]string{2: "differs: differs in rule_files, scrape_configs (api, web)"}},
 		"straggler with a removed job": {func(c *cluster) {
 			c.load(files("r"), 0, 1)
-			c.commit(files("r", "api", agreed.Removed))
+			c.commit(files("r", "api", rollout.Removed))
 		}, [3]string{2: "differs: differs in scrape_configs (api)"}},
 		"other static labels": {func(c *cluster) {
 			other := files("r", "api", "a")
-			other[agreed.StaticTargets]["api host:80"] = "other"
+			other[rollout.StaticTargets]["api host:80"] = "other"
 			c.load(other, 1)
 		}, [3]string{1: "differs: differs in static_configs (api host:80)"}},
 		"reload that the view lacks": {
-			func(c *cluster) { c.set("configuration", agreed.Report{Loaded: files("r2")}.Summary(), 1) },
+			func(c *cluster) { c.set("configuration", rollout.Report{Loaded: files("r2")}.Summary(), 1) },
 			[3]string{1: "pending: is loading its configuration"},
 		},
 		"new job before its commit": {
@@ -100,7 +99,7 @@ func TestStatus(t *testing.T) {
 			c.load(files("r", "api", "a", "web", "w"), 1)
 		}, [3]string{"differs: differs in scrape_configs (web)", "differs: differs in scrape_configs (web)"}},
 		"job of one node": {func(c *cluster) { c.load(files("r", "api", "a", "local", "l"), 0) }, [3]string{}},
-		"abstention":      {func(c *cluster) { c.load(files("r", "api", agreed.Abstain), 0) }, [3]string{}},
+		"abstention":      {func(c *cluster) { c.load(files("r", "api", rollout.Abstain), 0) }, [3]string{}},
 		"machine-local job": {func(c *cluster) {
 			c.load(files("r", "api", "other"), 1)
 			c.load(files("r"), 2)
@@ -169,7 +168,7 @@ func TestStatus(t *testing.T) {
 func TestLongListsAreShortened(t *testing.T) {
 	c, many := newCluster(), files("r", "api", "a")
 	for i := range 12 {
-		many[agreed.Jobs][fmt.Sprintf("%c", 'b'+i)] = "x"
+		many[rollout.Jobs][fmt.Sprintf("%c", 'b'+i)] = "x"
 	}
 	c.load(many, 0)
 	require.Equal(t, "scrape_configs (b, c, d, e, f, g, h, i, j, k and 2 more)", rollout.Format(rolloutcheck.Status(&c.view, c.members).Nodes[0].Own))

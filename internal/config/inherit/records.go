@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// The groups of settings, besides one for each agreed.Section. The names are stored.
+// The groups of settings, besides one for each rollout.Section. The names are stored.
 const (
 	// Flags holds the single cluster-wide values, by the name of their flag or configuration field.
 	Flags = "flags"

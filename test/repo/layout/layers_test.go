@@ -28,8 +28,8 @@ var tiers = []tier{
 	{0, []string{
 		"internal/testkit/* internal/util/*",
 		"internal/query/fastpath internal/query/rankmerge internal/query/selectopts",
-		"internal/access internal/coordination/attribute internal/coordination/beat internal/lifecycle/diskbudget internal/drift internal/lifecycle/expiry internal/config/inherit internal/coordination/kv internal/prompatch internal/config/rollout",
-		"internal/agreed internal/lifecycle/compaction internal/lifecycle/dryrun internal/coordination/health internal/preview internal/stats/querystats internal/rules/rulegroups",
+		"internal/access internal/coordination/attribute internal/coordination/beat internal/lifecycle/diskbudget internal/lifecycle/expiry internal/config/inherit internal/coordination/kv internal/prompatch",
+		"internal/config/rollout internal/lifecycle/compaction internal/lifecycle/dryrun internal/coordination/health internal/preview internal/stats/querystats internal/rules/rulegroups",
 		"internal/query/replicas internal/query/samplecount internal/query/scheduler internal/query/syntax",
 		"internal/query/admission internal/query/stream",
 		"internal/rules/backfill internal/stats/cardinality internal/query/resultcache",

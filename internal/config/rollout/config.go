@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package agreed makes a rollout of configuration files take effect at one log index.
+// Package rollout makes a rollout of configuration files take effect at one log index.
 //
 // Each feature registers hashes of its settings with the node's [Registry]. The leader commits a hash
 // to the key-value store when a majority of the voters reports it; see [View.Decide]. A node is
@@ -9,7 +9,7 @@
 // a voter that is down does not make a wrong configuration right.
 //
 // Only hashes are replicated, because configuration files hold credentials and refer to local files.
-package agreed
+package rollout
 
 import (
 	"crypto/sha256"

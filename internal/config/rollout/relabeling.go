@@ -1,8 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package drift hashes the settings that nodes compare.
-package drift
+package rollout
 
 import (
 	"crypto/sha256"

@@ -1,8 +1,6 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package rollout defines the report on how far a rollout of configuration files has come, which
-// the API serves and the command line prints.
 package rollout
 
 import (
@@ -38,14 +36,14 @@ type Node struct {
 	// Detail explains any state but Agrees. It continues a sentence that starts with the node's ID.
 	Detail string `json:"detail,omitempty"`
 	// Differences lists the sections and cluster-wide settings that differ from those in effect.
-	Differences []Section `json:"differences,omitempty"`
+	Differences []Difference `json:"differences,omitempty"`
 	// Own lists the items that only a minority has, and the machine-local ones with other settings.
 	// They do not count as differences, because a node may have them on purpose.
-	Own []Section `json:"own,omitempty"`
+	Own []Difference `json:"own,omitempty"`
 }
 
-// Section names a section of the configuration or a cluster-wide setting, and some of its items.
-type Section struct {
+// Difference names a section of the configuration or a cluster-wide setting, and some of its items.
+type Difference struct {
 	Name    string   `json:"section"`
 	Items   []string `json:"items,omitempty"`
 	Omitted int      `json:"omitted,omitempty"` // The number of further items.
@@ -54,7 +52,7 @@ type Section struct {
 }
 
 // Format returns a list of sections as text, such as "rule_files, scrape_configs (api, web)".
-func Format(sections []Section) string {
+func Format(sections []Difference) string {
 	var parts []string
 	for _, s := range sections {
 		switch items := strings.Join(s.Items, ", "); {

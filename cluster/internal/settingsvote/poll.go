@@ -1,11 +1,11 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package agreement derives the cluster-wide settings from the values that each voter is
+// Package settingsvote derives the cluster-wide settings from the values that each voter is
 // configured with, so that one misconfigured node changes nothing, even while it leads.
 //
 // A majority always means a majority of all voters, not of those that responded.
-package agreement
+package settingsvote
 
 import (
 	"cmp"
