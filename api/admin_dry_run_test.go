@@ -17,7 +17,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/dryrun"
-	"github.com/deucaliondb/deucalion/internal/preview"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 )
 
 const deletePath = "/api/v1/admin/tsdb/delete_series"
@@ -92,10 +92,10 @@ func TestDryRunCounts(t *testing.T) {
 }
 
 func TestDryRunWarnsOfHiddenSamples(t *testing.T) {
-	hidden := &preview.Hidden{Rules: []preview.HiddenByRule{{Samples: 1}}}
-	i := newInstance(t, func(c *api.Config) { c.Retention.Hidden = func() *preview.Hidden { return hidden } })
+	hidden := &expiry.Hidden{Rules: []expiry.HiddenByRule{{Samples: 1}}}
+	i := newInstance(t, func(c *api.Config) { c.Retention.Hidden = func() *expiry.Hidden { return hidden } })
 	require.Contains(t, fmt.Sprint(i.dryRun(t, "match[]=a").Warnings), "also destroys any matching samples")
-	i = newInstance(t, func(c *api.Config) { c.Retention.Hidden = func() *preview.Hidden { return &preview.Hidden{} } })
+	i = newInstance(t, func(c *api.Config) { c.Retention.Hidden = func() *expiry.Hidden { return &expiry.Hidden{} } })
 	require.NotContains(t, fmt.Sprint(i.dryRun(t, "match[]=a").Warnings), "undo window")
 }
 

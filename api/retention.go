@@ -16,7 +16,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/internal/preview"
 )
 
 // RetentionOptions provides the parts of the retention policy that depend on this node's
@@ -30,11 +29,11 @@ type RetentionOptions struct {
 	// NoQuorum reports whether too few voters respond for any policy to have a majority.
 	NoQuorum func() bool
 	// Preview estimates the effect of the rules of a policy file.
-	Preview func(context.Context, expiry.Policy) (*preview.Result, error)
+	Preview func(context.Context, expiry.Policy) (*expiry.Preview, error)
 	// Limits returns the limits that apply in addition to a policy.
 	Limits func() expiry.Limits
 	// Hidden describes the undo window. It returns nil if none is open.
-	Hidden func() *preview.Hidden
+	Hidden func() *expiry.Hidden
 }
 
 // RetentionStatus is the response of /api/v1/status/retention.
@@ -53,7 +52,7 @@ type RetentionStatus struct {
 	// UndoWindow is a duration as in a flag. It is empty until all nodes support the window.
 	UndoWindow string `json:"undo_window,omitempty"`
 	// Hidden is set during the undo window after a change of the retention.
-	Hidden *preview.Hidden `json:"hidden,omitempty"`
+	Hidden *expiry.Hidden `json:"hidden,omitempty"`
 }
 
 // retentionStatus serves the retention that is in effect.

@@ -13,12 +13,11 @@ import (
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/internal/preview"
 )
 
 func TestRetentionPreviewWarnsAboutUnstoredLabels(t *testing.T) {
 	i := newInstance(t, func(c *api.Config) {
-		c.Retention.Preview = func(context.Context, expiry.Policy) (*preview.Result, error) { return &preview.Result{}, nil }
+		c.Retention.Preview = func(context.Context, expiry.Policy) (*expiry.Preview, error) { return &expiry.Preview{}, nil }
 	})
 	s := i.FSM.Settings()
 	s.MinVersion, s.ReplicaLabels = entry.Level, "prometheus_replica\nreplica"

@@ -13,7 +13,6 @@ import (
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/cluster/retention"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/internal/preview"
 	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
@@ -114,7 +113,7 @@ func formatLimits(t expiry.Times, size int64) expiry.Limits {
 }
 
 // previewPolicy returns the effect that the rules of a policy file would have now.
-func (s *Server) previewPolicy(ctx context.Context, repl *node.Replication, rules expiry.Policy) (*preview.Result, error) {
+func (s *Server) previewPolicy(ctx context.Context, repl *node.Replication, rules expiry.Policy) (*expiry.Preview, error) {
 	times, size := s.retentionInEffect(repl)
 	if times.Bucket != 0 {
 		if repl.FSM.RetentionPolicy().HasDefault() { // The policy that is being replaced has extended the time.
@@ -137,10 +136,10 @@ func (s *Server) retentionOptions(repl *node.Replication) api.RetentionOptions {
 		Own:      func() (string, time.Duration) { return s.reloader.config().policy.vote, s.defaultRetention(repl) },
 		Paused:   func() bool { return retention.IsPaused(policy(), votes()) },
 		NoQuorum: func() bool { return !retention.HasQuorum(votes()) },
-		Preview: func(ctx context.Context, rules expiry.Policy) (*preview.Result, error) {
+		Preview: func(ctx context.Context, rules expiry.Policy) (*expiry.Preview, error) {
 			return s.previewPolicy(ctx, repl, rules)
 		},
 		Limits: func() expiry.Limits { return formatLimits(s.retentionInEffect(repl)) },
-		Hidden: func() *preview.Hidden { return s.longTerm.HiddenSamples() },
+		Hidden: func() *expiry.Hidden { return s.longTerm.HiddenSamples() },
 	}
 }

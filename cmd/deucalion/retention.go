@@ -17,7 +17,6 @@ import (
 	"github.com/deucaliondb/deucalion/api"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/internal/preview"
 )
 
 func retentionShowCommand(stdout, _ io.Writer) job {
@@ -62,7 +61,7 @@ func retentionPreviewCommand(stdout, _ io.Writer) job {
 		if _, err := expiry.Parse(text); err != nil {
 			return fmt.Errorf("%s: %w", *path, err)
 		}
-		result, err := client.Post[preview.Result](ctx, node.URL, "api/v1/admin/retention/preview", "application/yaml", text)
+		result, err := client.Post[expiry.Preview](ctx, node.URL, "api/v1/admin/retention/preview", "application/yaml", text)
 		if err != nil {
 			return err
 		}
@@ -96,7 +95,7 @@ func printLimits(w io.Writer, l expiry.Limits) {
 	}
 }
 
-func printHidden(w io.Writer, h *preview.Hidden) {
+func printHidden(w io.Writer, h *expiry.Hidden) {
 	if h == nil {
 		return
 	}

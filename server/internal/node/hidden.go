@@ -18,9 +18,8 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/internal/preview"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
-	"github.com/deucaliondb/deucalion/server/internal/policyeffect"
+	"github.com/deucaliondb/deucalion/server/internal/retentionpreview"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
@@ -36,7 +35,7 @@ const (
 
 // hiddenCount is a result of countHidden.
 type hiddenCount struct {
-	*preview.Hidden
+	*expiry.Hidden
 	of countInputs
 }
 
@@ -58,7 +57,7 @@ func (l *LongTerm) countInputs(s expiry.State) (in countInputs) {
 
 // HiddenSamples returns the latest count of the samples that a revert of the retention settings would
 // bring back. It returns nil outside an undo window.
-func (l *LongTerm) HiddenSamples() *preview.Hidden {
+func (l *LongTerm) HiddenSamples() *expiry.Hidden {
 	s := l.repl.FSM.RetentionState()
 	if s.Grace == nil {
 		return nil
@@ -71,8 +70,8 @@ func (l *LongTerm) HiddenSamples() *preview.Hidden {
 	return h
 }
 
-func (l *LongTerm) newHiddenCounter(s expiry.State) *policyeffect.HiddenCounter {
-	return policyeffect.NewHiddenCounter(s, min(l.repl.FSM.MaxTime(), time.Now().UnixMilli()))
+func (l *LongTerm) newHiddenCounter(s expiry.State) *retentionpreview.HiddenCounter {
+	return retentionpreview.NewHiddenCounter(s, min(l.repl.FSM.MaxTime(), time.Now().UnixMilli()))
 }
 
 // watchHiddenSamples keeps HiddenSamples current. Each node counts for itself, so that the alert
@@ -140,12 +139,12 @@ func (l *LongTerm) registerHiddenMetrics(reg prometheus.Registerer) (failures pr
 }
 
 // countHidden adds the samples that s hides, on this node and in object storage, to counter.
-func (l *LongTerm) countHidden(ctx context.Context, s expiry.State, counter *policyeffect.HiddenCounter) error {
+func (l *LongTerm) countHidden(ctx context.Context, s expiry.State, counter *retentionpreview.HiddenCounter) error {
 	ctx, cancel := context.WithTimeout(ctx, countTimeout)
 	defer cancel()
 	f, inputs := l.repl.FSM, l.countInputs(s)
 	err := f.Storage().VisitRetainedSources(s.Hiding().HighestCutoff(), func(x *view.Source, cutoff int64) error {
-		return counter.Add(ctx, x, policyeffect.Part{From: max(x.MinTime, cutoff), To: x.MaxTime + 1, Where: policyeffect.Local})
+		return counter.Add(ctx, x, retentionpreview.Part{From: max(x.MinTime, cutoff), To: x.MaxTime + 1, Where: retentionpreview.Local})
 	})
 	if err != nil || !f.Settings().Bucket {
 		return err
@@ -171,9 +170,9 @@ func (l *LongTerm) countHidden(ctx context.Context, s expiry.State, counter *pol
 			local = min(max(c.Kept, b.MinTime), b.MaxTime)
 		}
 		whole := older(b, served)
-		for _, p := range []policyeffect.Part{
-			{From: b.MinTime, To: local, Where: policyeffect.Bucket, Whole: whole},
-			{From: local, To: b.MaxTime, Where: policyeffect.Bucket, Copy: true},
+		for _, p := range []retentionpreview.Part{
+			{From: b.MinTime, To: local, Where: retentionpreview.Bucket, Whole: whole},
+			{From: local, To: b.MaxTime, Where: retentionpreview.Bucket, Copy: true},
 		} {
 			if !counter.Affects(p) {
 				continue

@@ -12,20 +12,19 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/internal/preview"
-	"github.com/deucaliondb/deucalion/server/internal/policyeffect"
+	"github.com/deucaliondb/deucalion/server/internal/retentionpreview"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
 // PreviewPolicy estimates the data that a retention policy would remove now, from this node and
 // from object storage. bucketRetention is the age at which whole blocks would expire there, or 0.
-func (l *LongTerm) PreviewPolicy(ctx context.Context, p expiry.Policy, bucketRetention time.Duration) (*preview.Result, error) {
+func (l *LongTerm) PreviewPolicy(ctx context.Context, p expiry.Policy, bucketRetention time.Duration) (*expiry.Preview, error) {
 	f := l.repl.FSM
 	p = p.At(min(f.MaxTime(), time.Now().UnixMilli()))
-	e, before := policyeffect.New(p), p.HighestCutoff()
+	e, before := retentionpreview.New(p), p.HighestCutoff()
 	err := f.Storage().VisitSources(math.MaxInt64, func(s *view.Source, cutoff int64) error {
-		return errors.Join(e.Match(ctx, s), e.Add(ctx, s, cutoff, policyeffect.Local))
+		return errors.Join(e.Match(ctx, s), e.Add(ctx, s, cutoff, retentionpreview.Local))
 	})
 	if err != nil || !f.Settings().Bucket {
 		return e.Result(), err
@@ -40,9 +39,9 @@ func (l *LongTerm) PreviewPolicy(ctx context.Context, p expiry.Policy, bucketRet
 		if b.MinTime >= before && !whole || !b.Readable() {
 			continue
 		}
-		where := policyeffect.ReadOnly
+		where := retentionpreview.ReadOnly
 		if b.Writable(scope) && !b.NoCompact {
-			where = policyeffect.Bucket
+			where = retentionpreview.Bucket
 		}
 		err := l.repl.bucketCache.VisitSource(ctx, c, b, func(s *view.Source) error {
 			if whole {
@@ -63,7 +62,7 @@ func (l *LongTerm) PreviewPolicy(ctx context.Context, p expiry.Policy, bucketRet
 }
 
 // matchInBucket matches the series of the blocks that are not copies of local samples.
-func (l *LongTerm) matchInBucket(ctx context.Context, e *policyeffect.Estimator, c catalog.Catalog) error {
+func (l *LongTerm) matchInBucket(ctx context.Context, e *retentionpreview.Estimator, c catalog.Catalog) error {
 	for _, b := range c.Blocks {
 		if !b.Readable() || b.Mirrored() && b.MinTime >= c.Kept {
 			continue

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package policyeffect
+package retentionpreview
 
 import (
 	"context"
@@ -11,7 +11,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/internal/preview"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
@@ -27,7 +26,7 @@ type HiddenCounter struct {
 	previous []expiry.Previous
 	// removable are the cutoffs below which the rules of policy have no hidden samples.
 	removable expiry.Policy
-	rules     []preview.HiddenByRule
+	rules     []expiry.HiddenByRule
 	series    []distinct
 	state     expiry.State
 }
@@ -49,13 +48,13 @@ func NewHiddenCounter(s expiry.State, now int64) *HiddenCounter {
 		old.Policy = append(slices.Clip(old.Policy), other)
 		c.previous = append(c.previous, old)
 	}
-	c.rules, c.series = make([]preview.HiddenByRule, len(c.policy)), make([]distinct, len(c.policy))
+	c.rules, c.series = make([]expiry.HiddenByRule, len(c.policy)), make([]distinct, len(c.policy))
 	return c
 }
 
 // Result returns the totals.
-func (c *HiddenCounter) Result() *preview.Hidden {
-	h := &preview.Hidden{Rules: []preview.HiddenByRule{}, Changes: c.state.Reductions()}
+func (c *HiddenCounter) Result() *expiry.Hidden {
+	h := &expiry.Hidden{Rules: []expiry.HiddenByRule{}, Changes: c.state.Reductions()}
 	if c.state.BucketRemoved() {
 		h.Incomplete = "the samples in the bucket are not counted, because a majority of the nodes lacks --objstore.config-file"
 	}

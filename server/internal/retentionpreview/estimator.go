@@ -1,17 +1,16 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package policyeffect estimates how much data each rule of a retention policy would remove, and
+// Package retentionpreview estimates how much data each rule of a retention policy would remove, and
 // how much a change of the policy has hidden. It reads the indexes of the blocks, but hardly any
 // samples.
-package policyeffect
+package retentionpreview
 
 import (
 	"context"
 	"slices"
 
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/internal/preview"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
@@ -30,25 +29,25 @@ const (
 // Estimator adds up the effect of a policy on blocks and memtables.
 type Estimator struct {
 	policy  expiry.Policy
-	effects []preview.Effect
+	effects []expiry.Effect
 	series  []distinct
 	matches *matches
 }
 
 // New returns an Estimator for a policy with its cutoffs.
 func New(p expiry.Policy) *Estimator {
-	return &Estimator{policy: p, effects: make([]preview.Effect, len(p)), series: make([]distinct, len(p)), matches: newMatches(p)}
+	return &Estimator{policy: p, effects: make([]expiry.Effect, len(p)), series: make([]distinct, len(p)), matches: newMatches(p)}
 }
 
 // Result returns the totals.
-func (e *Estimator) Result() *preview.Result {
+func (e *Estimator) Result() *expiry.Preview {
 	for i, r := range e.policy {
 		e.effects[i].Rule, e.effects[i].Series = r, e.series[i].count()
 		if !r.IsDefault() {
 			e.effects[i].Matched = new(e.matches.series[i].count())
 		}
 	}
-	return &preview.Result{Rules: e.effects, Warnings: e.matches.warnings()}
+	return &expiry.Preview{Rules: e.effects, Warnings: e.matches.warnings()}
 }
 
 // Match counts the series of a source to which each rule applies, whatever their age.

@@ -1,32 +1,28 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package preview defines the reports on the effect of a retention policy, which the server
-// computes, the API serves and the command line prints.
-package preview
+package expiry
 
 import (
 	"fmt"
 	"math"
 	"time"
-
-	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 )
 
-// Result is the effect of a policy, in addition to the deletes and the retention that are already in
+// Preview is the effect of a policy, in addition to the deletes and the retention that are already in
 // effect.
-type Result struct {
+type Preview struct {
 	// Rules ends with the default rule, which stands for the cluster's retention time.
 	Rules []Effect `json:"rules"`
 	// Limits apply in addition to the rules.
-	Limits expiry.Limits `json:"limits,omitzero"`
+	Limits Limits `json:"limits,omitzero"`
 	// Warnings describe rules that are probably mistakes.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
 // Effect is the data that one rule would remove.
 type Effect struct {
-	Rule expiry.Rule `json:"rule"`
+	Rule Rule `json:"rule"`
 	// Matched is the number of stored series to which the rule applies. It is nil for the default
 	// rule, because that count would read every series of every block.
 	Matched *int64 `json:"matched_series,omitempty"`
