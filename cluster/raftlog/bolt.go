@@ -22,32 +22,34 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// openBolt creates or verifies a bbolt file, and then calls open; see checkBolt. inspect runs
-// further checks and may be nil. If the file is corrupt, the error is a *CorruptionError for the
-// given part.
+// openBolt creates or verifies a bbolt file, and opens it with raft-boltdb; see checkBolt. inspect
+// runs further checks and may be nil. If the file is corrupt, the error is a *CorruptionError for
+// the given part.
 //
 // All writes are synced except the freelist, which bbolt can rebuild. After a few log truncations,
 // writing the freelist would cost more than writing the entries.
-func openBolt(path, part string, inspect func(*bbolt.Tx) error, open func(*bbolt.Options) error) error {
+func openBolt(path, part string, inspect func(*bbolt.Tx) error) (*raftboltdb.BoltStore, error) {
 	options := bbolt.Options{Timeout: time.Second, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType}
 	info, err := os.Stat(path)
 	if errors.Is(err, os.ErrNotExist) || err == nil && info.Size() == 0 {
 		err = createBolt(path, options)
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	durable.Evict(path)
-	err = catchPanic(func() error {
+	var store *raftboltdb.BoltStore
+	err = catchPanic(func() (err error) {
 		if err := inspectBolt(path, options, inspect); err != nil {
 			return err
 		}
-		return open(&options)
+		store, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &options})
+		return err
 	})
 	if err != nil {
-		return boltError(path, part, err)
+		return nil, boltError(path, part, err)
 	}
-	return nil
+	return store, nil
 }
 
 // createBolt creates an empty database under a temporary name, because a crash while bbolt writes
@@ -65,14 +67,6 @@ func createBolt(path string, options bbolt.Options) error {
 		return err
 	}
 	return durable.Rename(tmp, path)
-}
-
-func openBoltLog(path string) (b *raftboltdb.BoltStore, err error) {
-	err = openBolt(path, PartLog, nil, func(options *bbolt.Options) (err error) {
-		b, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: options})
-		return err
-	})
-	return b, err
 }
 
 func boltError(path, part string, err error) error {

@@ -5,10 +5,11 @@
 //
 // Raft's safety depends on nodes remembering what they have acknowledged, so this package ensures
 // that data is never lost or altered silently. The log is stored by raft-wal or raft-boltdb, and
-// the term and vote by bbolt. These layers wrap them, in order from Raft to the disk:
+// the term and vote by raft-boltdb. These layers wrap them, in order from Raft to the disk:
 //
 //   - logCache keeps the newest entries in memory for replication.
 //   - guard times each write and stops the process if one fails.
+//   - orderedVotes stores the two parts of a vote in the order that is safe in a crash.
 //   - checksumLog and checksumStable checksum every value and record where the log ends.
 //   - repairingLog works around a defect in raft-wal.
 //
@@ -124,7 +125,7 @@ func Open(o Options) (_ *Stores, err error) {
 		}
 	}()
 	stable := filepath.Join(o.Dir, stableFile)
-	bolt, err := openBoltStable(stable)
+	bolt, err := openBolt(stable, PartStable, inspectStable)
 	if err != nil {
 		return nil, err
 	}
@@ -146,7 +147,7 @@ func Open(o Options) (_ *Stores, err error) {
 	s.guard = newGuard(s.base, o)
 	s.closers = append(s.closers, s.guard)
 	s.Log = newLogCache(s.guard, logCacheEntries, int(memory.MaxLogCacheBytes()))
-	s.stable = guardedStable{s.guard, summed}
+	s.stable = guardedStable{s.guard, &orderedVotes{StableStore: summed}}
 	s.Stable = raftStable{s.stable}
 	return s, nil
 }
@@ -189,7 +190,7 @@ func (s *Stores) openLog(stable raft.StableStore) (log LogStore, err error) {
 	o := s.options
 	path := filepath.Join(o.Dir, logName(o.Kind))
 	if o.Kind == BoltDB {
-		db, err := openBoltLog(path)
+		db, err := openBolt(path, PartLog, nil)
 		if err != nil {
 			return nil, err
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-func TestVoteIsAtomic(t *testing.T) {
+func TestVoteTermAwaitsCandidate(t *testing.T) {
 	dir := t.TempDir()
 	s, err := openTestStores(t, dir, WAL)
 	require.NoError(t, err)

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"hash/crc32"
 
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -22,11 +23,14 @@ var (
 	keyLastVoteCand = []byte("LastVoteCand")
 )
 
+// stableBucket is the bucket in which raft-boltdb keeps a stable store.
+var stableBucket = []byte("conf")
+
 // checksumStable adds a checksum to every value in the stable store, because a flipped bit in the
 // term or vote could make this node vote twice. A stored value consists of a version byte, the
 // CRC-32C of the key and value, and the value.
 type checksumStable struct {
-	store *boltStable
+	store *raftboltdb.BoltStore
 	file  string
 }
 
@@ -41,7 +45,10 @@ func (s checksumStable) Set(k, v []byte) error {
 // Get implements raft.StableStore. It returns nil for a key that was never set.
 func (s checksumStable) Get(k []byte) ([]byte, error) {
 	b, err := s.store.Get(k)
-	if err != nil || b == nil {
+	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
+		return nil, nil
+	}
+	if err != nil {
 		return nil, err
 	}
 	v, err := decodeStableValue(k, b)
@@ -107,7 +114,7 @@ func inspectStable(tx *bbolt.Tx) error {
 		return err
 	case !known[string(keyLogStore)],
 		known[string(keyLastVoteTerm)] && !known[string(keyCurrentTerm)],
-		// Up to version 0.4.0, a crash could leave the term of a vote without its candidate.
+		// The reverse, a vote term without a candidate, can result from a crash; see orderedVotes.
 		known[string(keyLastVoteCand)] && !known[string(keyLastVoteTerm)]:
 		return errors.New("a key is missing")
 	}
