@@ -3,7 +3,7 @@
 
 # The benchmarks of docs/background/performance.md. The Makefile includes this file.
 
-.PHONY: bench bench-shapes bench-ageing bench-recording bench-failover bench-catchup bench-history
+.PHONY: bench bench-shapes bench-ageing bench-logstores bench-recording bench-failover bench-catchup bench-history
 
 # Builds bin/prometheus, the stock Prometheus of the release that we depend on.
 # Unlike the one in test/tools/stock, it has Prometheus's own versions of its dependencies.
@@ -12,7 +12,7 @@ STOCK      := GOBIN='$(CURDIR)/bin' $(GO) install -ldflags '-X $(INFO).Version=3
               $(PROMETHEUS)/cmd/prometheus@$$($(GO) list -m -f '{{.Version}}' $(PROMETHEUS))
 
 SCRAPE_TIME ?= 150m
-bench: build bench-ageing bench-recording ## compare with Prometheus and VictoriaMetrics; 4 hours plus SCRAPE_TIME (150m)
+bench: build bench-ageing bench-logstores bench-recording ## compare with Prometheus and VictoriaMetrics; 4 hours plus SCRAPE_TIME (150m)
 	$(STOCK)
 	cd test/tools/victoria && $(GO) build -o ../../../bin/victoria-metrics github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
 	bin/deucalion-bench dashboards --stock=bin/prometheus --victoria=bin/victoria-metrics
@@ -39,6 +39,10 @@ bench-ageing: build
 	$(STOCK)
 	$(GO) test -tags $(TAGS),remove_all_sd -timeout 0 -p 1 -run '^$$' -bench Ageing -benchtime 1x ./fsm ./history/cold ./history/ship
 	bin/deucalion-bench labels --stock=bin/prometheus
+
+# Only the part of "bench" that compares raft-wal with raft-boltdb as the log store.
+bench-logstores: build
+	bin/deucalion-bench logstores --duration=5s
 
 # Only the part of "bench" that measures the overhead of recording query costs and metric usage.
 bench-recording: build

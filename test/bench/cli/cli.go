@@ -26,7 +26,7 @@ type Command func(ctx context.Context, out io.Writer) error
 func Register(app *kingpin.Application) map[string]Command {
 	all := map[string]Command{}
 	for _, add := range []func(*kingpin.Application) (*kingpin.CmdClause, Command){
-		loadCommand, compareCommand, besideCommand, scrapeCommand, failoverCommand, dashboardsCommand, histogramsCommand, catchUpCommand, historyCommand,
+		loadCommand, compareCommand, besideCommand, logStoresCommand, scrapeCommand, failoverCommand, dashboardsCommand, histogramsCommand, catchUpCommand, historyCommand,
 		backfillCommand, shardsCommand, labelsCommand, cardinalityCommand, refreshCommand, shapesCommand,
 	} {
 		clause, command := add(app)

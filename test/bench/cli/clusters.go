@@ -95,6 +95,18 @@ func comparison(app *kingpin.Application, name, help string, run func(context.Co
 	}
 }
 
+// logStoresCommand registers the "logstores" command, which compares the values of --raft.log-store.
+func logStoresCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
+	cmd := app.Command("logstores", "Compare remote write on three nodes with raft-wal and with raft-boltdb as the log store.")
+	o := compare.Options{Load: bench.Defaults()}
+	loadFlags(cmd, &o.Load)
+	cmd.Flag("repeat", "Number of times to run each scenario.").Default("3").IntVar(&o.Rounds)
+	w := addServerFlags(cmd)
+	return cmd, func(ctx context.Context, out io.Writer) error {
+		return w.run(&o, out, func() error { return compare.LogStores(ctx, o) })
+	}
+}
+
 // failoverCommand registers the "failover" command, which measures the loss of the leader.
 func failoverCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 	cmd := app.Command("failover", "Kill and pause the leader of three nodes, and report the time to the next write, lost scrapes and failed reads.")

@@ -13,11 +13,8 @@ import (
 	"github.com/deucaliondb/deucalion/test/bench"
 )
 
-// writesAgainstBaseline is like writes, but compares two builds of Deucalion. Their clusters run at
-// the same time, because the speed of a machine varies more between two runs than the builds
-// differ.
-func (b *suite) writesAgainstBaseline(ctx context.Context, round int) error {
-	for _, x := range []struct {
+// clusterLoads are the loads under which two clusters are compared.
+var clusterLoads = []struct {
 		name     string
 		onLeader bool
 		change   func(*bench.Options)
@@ -29,7 +26,13 @@ func (b *suite) writesAgainstBaseline(ctx context.Context, round int) error {
 		{"200,000 series", true, func(l *bench.Options) { l.Series = 200_000 }},
 		{pacedName, true, paced},
 		{pacedSmallName, true, pacedSmall},
-	} {
+	}
+
+// writesAgainstBaseline is like writes, but compares two builds of Deucalion. Their clusters run at
+// the same time, because the speed of a machine varies more between two runs than the builds
+// differ.
+func (b *suite) writesAgainstBaseline(ctx context.Context, round int) error {
+	for _, x := range clusterLoads {
 		var runs [2]*run
 		both, ctx := errgroup.WithContext(ctx)
 		ready := make(chan struct{})
@@ -54,8 +57,13 @@ func (b *suite) writesAgainstBaseline(ctx context.Context, round int) error {
 		if err := both.Wait(); err != nil {
 			return fmt.Errorf("%s: %w", x.name, err)
 		}
-		b.add("3 nodes: CPU-s per million samples, "+x.name, runs[0].cpu(), runs[1].cpu())
-		b.add("3 nodes: acknowledged samples/s, "+x.name, runs[0].report.PerSecond(), runs[1].report.PerSecond())
+		b.addClusters(x.name, runs[0], runs[1])
 	}
 	return nil
+}
+
+// addClusters records the results of two clusters under the same load.
+func (b *suite) addClusters(load string, other, ours *run) {
+	b.add("3 nodes: CPU-s per million samples, "+load, other.cpu(), ours.cpu())
+	b.add("3 nodes: acknowledged samples/s, "+load, other.report.PerSecond(), ours.report.PerSecond())
 }

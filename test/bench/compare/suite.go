@@ -40,7 +40,7 @@ func (b *suite) add(name string, other, ours float64) {
 // make no difference.
 func RunSuite(ctx context.Context, o Options) error {
 	b := &suite{Options: o, pairs: map[string][][2]float64{}}
-	defer b.print() // A failure must not lose the earlier measurements.
+	defer b.print("baseline", "Deucalion") // A failure must not lose the earlier measurements.
 	writes := b.writes
 	if o.Baseline != "" {
 		writes = b.writesAgainstBaseline
@@ -68,8 +68,8 @@ func RunSuite(ctx context.Context, o Options) error {
 	return nil
 }
 
-func (b *suite) print() {
-	fmt.Fprintf(b.Out, "\n%-76s %12s %12s   %s\n", "median", "baseline", "Deucalion", "ratio [min..max]")
+func (b *suite) print(other, ours string) {
+	fmt.Fprintf(b.Out, "\n%-76s %12s %12s   %s\n", "median", other, ours, "ratio [min..max]")
 	for _, name := range b.names {
 		pairs := b.pairs[name]
 		ratio := spread(values(pairs, func(p [2]float64) float64 { return p[1] / p[0] }), "%.2f")
