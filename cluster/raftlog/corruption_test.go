@@ -291,7 +291,7 @@ func TestNewerVoteIsRejected(t *testing.T) {
 	require.NoError(t, err)
 	fillStores(t, s, 5)
 	require.NoError(t, s.Close())
-	b, err := openBoltStable(filepath.Join(dir, stableFile))
+	b, err := openBolt(filepath.Join(dir, stableFile), PartStable, inspectStable)
 	require.NoError(t, err)
 	raw, err := b.Get(keyLastVoteCand)
 	require.NoError(t, err)

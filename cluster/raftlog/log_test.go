@@ -48,7 +48,7 @@ func (m *failingMeta) CommitState(s types.PersistentState) error {
 }
 
 func openTestBolt(t *testing.T, dir string) raft.StableStore {
-	b, err := openBoltStable(filepath.Join(dir, stableFile))
+	b, err := openBolt(filepath.Join(dir, stableFile), PartStable, inspectStable)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = b.Close() })
 	return checksumStable{b, dir}
