@@ -13,6 +13,7 @@ if [ $# -eq 0 ]; then
 fi
 cd "$(dirname "$0")/../../.."
 exceptions=test/upgrade/testdata/api-exceptions.txt
+moves=test/upgrade/testdata/api-moves.sed
 additions=test/upgrade/testdata/api-additions.txt
 # These constants hold the newest format version, so they grow with every new format.
 ignored='^\./(fsm/entry\.Level|fsm/snapshot\.Version): value changed '
@@ -52,7 +53,8 @@ for ref in "$@"; do
     cat "$dir/log" >&2
     exit 1
   fi
-  if sed -n "s|$module/||g; s|^- ||p" "$dir/changes" | grep -vxF -f "$exceptions" | grep -Ev "$ignored"; then
+  if sed -n "s|$module/||g; s|^- ||p" "$dir/changes" | sed -Ef "$moves" |
+    grep -vxF -f "$exceptions" | grep -Ev "$ignored"; then
     echo "These changes break Go code that compiles against $ref." >&2
     echo "Keep the old name and signature as a deprecated alias or forwarder." >&2
     result=1
