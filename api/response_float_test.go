@@ -38,3 +38,29 @@ func TestValueFormatMatchesPrometheus(t *testing.T) {
 		check(math.Ldexp(short, -r.IntN(60))) // Some lie halfway between two decimals.
 	}
 }
+
+// BenchmarkValueFormat formats 1,000 values, of which half are whole numbers.
+func BenchmarkValueFormat(b *testing.B) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	var values []float64
+	for range 500 {
+		values = append(values, float64(rng.IntN(1e6)), 100*rng.Float64())
+	}
+	b.Run("own", func(b *testing.B) {
+		var out []byte
+		for b.Loop() {
+			for _, f := range values {
+				out = append(appendValue(append(out[:0], '"'), f), '"')
+			}
+		}
+	})
+	b.Run("prometheus", func(b *testing.B) {
+		s := jsoniter.NewStream(jsoniter.ConfigDefault, nil, 64)
+		for b.Loop() {
+			for _, f := range values {
+				s.Reset(nil)
+				jsonutil.MarshalFloat(f, s)
+			}
+		}
+	})
+}

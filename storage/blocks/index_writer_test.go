@@ -168,11 +168,10 @@ func TestIndexWriterMemory(t *testing.T) {
 
 func BenchmarkIndexWriter(b *testing.B) {
 	series, symbols := randomSeries(300_000)
-	name := filepath.Join(b.TempDir(), indexName)
 	b.Run("own", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
-			w, err := newIndexWriter(name)
+			w, err := newIndexWriter(filepath.Join(b.TempDir(), indexName))
 			require.NoError(b, err)
 			fillIndex(b, w, series, symbols, noChunks)
 			require.NoError(b, w.finish(b.Context()))
@@ -182,7 +181,7 @@ func BenchmarkIndexWriter(b *testing.B) {
 	b.Run("tsdb", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
-			w, err := index.NewWriter(b.Context(), name)
+			w, err := index.NewWriter(b.Context(), filepath.Join(b.TempDir(), indexName))
 			require.NoError(b, err)
 			fillIndex(b, w, series, symbols, noChunks)
 			require.NoError(b, w.Close())

@@ -311,3 +311,38 @@ func TestAddDoesNotWaitForReaders(t *testing.T) {
 		t.Fatal("Add waits for a reader")
 	}
 }
+
+// BenchmarkCommitHead is BenchmarkCommit for a tsdb.Head without a WAL and without isolation.
+func BenchmarkCommitHead(b *testing.B) {
+	const series, batch = 200_000, 2000
+	o := tsdb.DefaultHeadOptions()
+	o.ChunkDirRoot, o.IsolationDisabled = b.TempDir(), true
+	head, err := tsdb.NewHead(nil, nil, nil, nil, o, nil)
+	require.NoError(b, err)
+	defer head.Close()
+	require.NoError(b, head.Init(0))
+	refs := make([]storage.SeriesRef, series)
+	app := head.Appender(b.Context())
+	for i := range refs {
+		refs[i], err = app.Append(0, name(i), 0, 0)
+		require.NoError(b, err)
+	}
+	require.NoError(b, app.Commit())
+	rng := rand.New(rand.NewPCG(5, 6))
+	at := int64(0)
+	for i := 0; b.Loop(); i += batch {
+		if i%series == 0 {
+			at += 15_000
+		}
+		app := head.Appender(b.Context())
+		for _, ref := range refs[i%series:][:batch] {
+			if _, err := app.Append(ref, labels.EmptyLabels(), at, float64(rng.IntN(1000))); err != nil {
+				b.Fatal(err)
+			}
+		}
+		if err := app.Commit(); err != nil {
+			b.Fatal(err)
+		}
+	}
+	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/batch, "ns/sample")
+}
