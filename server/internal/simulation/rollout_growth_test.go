@@ -71,7 +71,7 @@ func TestGrowthWithoutFilesKeepsAlerting(t *testing.T) {
 		for i := range firstRevision().unused {
 			require.GreaterOrEqual(w, len(scrapes[exporterAddress(i)]), int(2*time.Minute/longInterval)-1, "scrapes of target %d", i)
 		}
-		require.Contains(w, status().Nodes[1].Differences, progress.Section{Name: "rule_files", InheritedFrom: []string{"n1"}})
+		require.Contains(w, status().Nodes[1].Differences, progress.Difference{Name: "rule_files", InheritedFrom: []string{"n1"}})
 
 		installed = true
 		for _, m := range w.machines {
