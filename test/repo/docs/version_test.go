@@ -14,10 +14,13 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework"
 )
 
-// releasedCommits returns the commits in the version table of CONTRIBUTING.md, oldest first.
+// releasingPage has the table that maps versions to commits.
+const releasingPage = "docs/how-to/releasing.md"
+
+// releasedCommits returns the commits in the version table of the releasing page, oldest first.
 func releasedCommits(t *testing.T) []string {
 	t.Helper()
-	commits := captures("(?m)^\\| \\d+\\.\\d+\\.\\d+ \\| `([0-9a-f]{7,})` \\|", read(t, "CONTRIBUTING.md"))
+	commits := captures("(?m)^\\| \\d+\\.\\d+\\.\\d+ \\| `([0-9a-f]{7,})` \\|", read(t, releasingPage))
 	require.NotEmpty(t, commits)
 	return commits
 }
@@ -26,11 +29,15 @@ func TestVersionTableMatchesReleases(t *testing.T) {
 	assert.Equal(t, releasedCommits(t), framework.Releases)
 }
 
-// TestUserDocsNameNoCommit rejects the released commits everywhere, and any other word that looks
-// like a commit outside code blocks. Sample output and backup names contain other hexadecimal IDs.
+// TestUserDocsNameNoCommit rejects the released commits on all pages but the releasing page, and
+// any other word that looks like a commit outside code blocks. Sample output and backup names
+// contain other hexadecimal IDs.
 func TestUserDocsNameNoCommit(t *testing.T) {
 	codeBlock := regexp.MustCompile("(?s)```.*?```")
 	for _, page := range append(pages(t), "README.md", "SECURITY.md", "CHANGELOG.md") {
+		if page == releasingPage {
+			continue
+		}
 		text := read(t, page)
 		var named []string
 		for _, commit := range releasedCommits(t) {
@@ -41,7 +48,7 @@ func TestUserDocsNameNoCommit(t *testing.T) {
 				named = append(named, word)
 			}
 		}
-		assert.Empty(t, named, "%s must name versions instead of commits; see the table in CONTRIBUTING.md", page)
+		assert.Empty(t, named, "%s must name versions instead of commits; see the table in %s", page, releasingPage)
 	}
 }
 
