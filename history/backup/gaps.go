@@ -5,7 +5,6 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -67,28 +66,6 @@ func (g Gap) String() string {
 	return text + ": " + g.Cause
 }
 
-// addGap records a block as a gap.
-func (r *restorer) addGap(x catalog.Block, cause string) {
-	r.result.Unchecked = append(r.result.Unchecked, Block{x.ULID, x.MinTime, x.MaxTime, x.Bytes()})
-	r.result.Gaps = appendGap(r.result.Gaps, x, cause)
-}
-
-func (r *restorer) addUncounted(x catalog.Block, cause string) {
-	r.result.Uncounted = appendGap(r.result.Uncounted, x, cause)
-}
-
-// appendGap adds a block to gaps. It extends the last gap if that is adjacent.
-func appendGap(gaps []Gap, x catalog.Block, cause string) []Gap {
-	if n := len(gaps); n > 0 {
-		last := &gaps[n-1]
-		if last.Cause == cause && last.MinTime <= x.MinTime && x.MinTime <= last.MaxTime {
-			last.MaxTime, last.Blocks = max(last.MaxTime, x.MaxTime), append(last.Blocks, x.ULID)
-			return gaps
-		}
-	}
-	return append(gaps, Gap{x.MinTime, x.MaxTime, []ulid.ULID{x.ULID}, cause})
-}
-
 // findHoles records the wanted time ranges between the sorted parts of a source without a backup.
 func (r *restorer) findHoles(parts []blockRange) {
 	if r.plan.Backup != nil || len(parts) == 0 {
@@ -103,22 +80,6 @@ func (r *restorer) findHoles(parts []blockRange) {
 		}
 		end = max(end, p.maxt+1)
 	}
-}
-
-// gapsError returns an error for the gaps and the unreadable blocks, unless they are accepted.
-func (r *restorer) gapsError() error {
-	if r.AcceptGaps || len(r.result.Gaps)+len(r.skipped) == 0 {
-		return nil
-	}
-	errs := []error{errors.New("the restore is incomplete; correct the causes below and restore again, or pass --accept-gaps")}
-	for _, g := range r.result.Gaps {
-		errs = append(errs, fmt.Errorf("possibly missing: %s", g))
-	}
-	if len(r.skipped) > 0 {
-		errs = append(errs, fmt.Errorf("%s could not be read; repair the objects or choose another backup with --backup:\n%w",
-			plural.Count(len(r.skipped), "block"), errors.Join(r.skipped...)))
-	}
-	return errors.Join(errs...)
 }
 
 // findGaps accounts for each block that the backup refers to, and records a gap for those whose

@@ -22,6 +22,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -267,4 +268,62 @@ func rangesToRestore(b *Backup, longTerm []blockRange, until time.Time) []blockR
 	parts = slices.DeleteFunc(parts, func(p blockRange) bool { return p.mint > p.maxt })
 	slices.SortStableFunc(parts, func(a, b blockRange) int { return cmp.Compare(a.mint, b.mint) })
 	return parts
+}
+
+// deletes returns the deletes that the restore applies to a block of long-term storage.
+func (r *restorer) deletes(b catalog.Block) catalog.Deletes { return r.source.Catalog.Hiding(b) }
+
+// splitDeletes sorts the recorded deletes into r.earlier and r.later.
+func (r *restorer) splitDeletes() {
+	b := r.plan.Backup
+	if b == nil {
+		return
+	}
+	recorded := cmp.Or(b.LongTerm, &client.LongTerm{})
+	for _, m := range r.source.Catalog.Masks {
+		if m.Index <= b.Index {
+			r.earlier.Masks = append(r.earlier.Masks, m)
+		} else {
+			r.later.Masks = append(r.later.Masks, m)
+		}
+	}
+	for _, m := range r.source.Catalog.InheritedMasks {
+		applied := slices.ContainsFunc(recorded.Inherited, func(x catalog.Mask) bool { return x.Record == m.Record && x.Index == m.Index })
+		// The clocks of two machines only decide if the backup has no catalog.
+		if applied || len(r.source.Listed) == 0 && m.Time <= b.Time.UnixMilli() {
+			r.earlier.InheritedMasks = append(r.earlier.InheritedMasks, m)
+		} else {
+			r.later.InheritedMasks = append(r.later.InheritedMasks, m)
+		}
+	}
+}
+
+// deletedUploads returns the marked blocks that the source wrote between its backup and a delete.
+func (r *restorer) deletedUploads(ctx context.Context) ([]catalog.Block, error) {
+	if len(r.later.Masks) == 0 {
+		return nil, nil
+	}
+	b := r.plan.Backup
+	uploads := slices.DeleteFunc(slices.Clone(r.contents.Marked), func(m *bucket.Meta) bool {
+		return !b.sharesLog(m.Origin()) || m.Origin().Index <= b.Index
+	})
+	l, err := r.examine(ctx, r.from, &bucket.Contents{Whole: uploads})
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(l.source.Catalog.Blocks, func(x catalog.Block) bool { return len(r.later.Pending(x)) == 0 }), nil
+}
+
+// countDeletes returns the number of deletes in c that may affect any of the blocks.
+func countDeletes(c catalog.Catalog, in []catalog.Block) (n int) {
+	count := func(masks []catalog.Mask, concerns func(catalog.Block, catalog.Mask) bool) {
+		for _, m := range masks {
+			if slices.ContainsFunc(in, func(x catalog.Block) bool { return concerns(asForeign(x), m) }) {
+				n++
+			}
+		}
+	}
+	count(c.Masks, func(b catalog.Block, m catalog.Mask) bool { return b.Predates(m.Change) })
+	count(c.InheritedMasks, catalog.Block.Inherits)
+	return n
 }

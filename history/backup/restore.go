@@ -12,23 +12,16 @@ import (
 	"net/url"
 	"os"
 	"slices"
-	"strings"
-	"syscall"
 	"time"
 
-	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/tsdb"
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
-	"github.com/deucaliondb/deucalion/fsm/digest"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
 // batchBytes is roughly how much is staged on the local disk and imported at once.
@@ -365,59 +358,4 @@ func (r *restorer) importBatch(ctx context.Context, parts []blockRange, progress
 			formatTime(merged[0].mint), formatTime(merged[len(merged)-1].maxt), err))
 	}
 	return r.countOverSize(ctx, merged, cutoff, report.ExpectedCutoff)
-}
-
-// stage downloads a block to dir, removes the samples that are deleted or outside the range p, and
-// returns the number of samples that remain.
-func (r *restorer) stage(ctx context.Context, p blockRange, dir string) (samples uint64, err error) {
-	if !p.longTerm {
-		err = r.repo.download(ctx, p.block, dir)
-	} else if err = r.checkRange(p.entry); err == nil {
-		err = bucket.Download(ctx, r.from, p.block.ULID, dir)
-	}
-	if err != nil {
-		return 0, err
-	}
-	if !p.longTerm && p.whole() {
-		m, err := blocks.ReadMeta(dir)
-		return max(m.Stats.NumSamples, 1), err // No checksum covers the count, and the block is not empty.
-	}
-	var d digest.Range
-	if err = r.trim(ctx, p, dir); err == nil {
-		// Decoding checks TSDB's own checksums, which are all that a foreign block may have.
-		d, err = digestOf(ctx, []string{dir}, entry.TimeRange{Mint: p.mint, Maxt: p.maxt})
-	}
-	// A full local disk does not mean that the block is corrupt.
-	if err != nil && ctx.Err() == nil && !errors.Is(err, syscall.ENOSPC) {
-		// TSDB's sample querier names every block by the zero ULID.
-		text := strings.ReplaceAll(err.Error(), " from block "+ulid.ULID{}.String(), "")
-		err = fmt.Errorf("%w: %s", bucket.ErrCorrupt, text)
-	}
-	return d.Samples, err
-}
-
-// trim adds tombstones to a staged block for the samples that are deleted or outside the range p.
-func (r *restorer) trim(ctx context.Context, p blockRange, dir string) (err error) {
-	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, b.Close()) }()
-	if b.MinTime() < p.mint {
-		err = b.Delete(ctx, b.MinTime(), p.mint-1, everySeries)
-	}
-	if b.MaxTime()-1 > p.maxt && err == nil {
-		err = b.Delete(ctx, p.maxt+1, b.MaxTime(), everySeries)
-	}
-	if !p.longTerm {
-		return err
-	}
-	for _, d := range r.deletes(p.entry) {
-		for _, matchers := range d.Selectors {
-			if err == nil {
-				err = b.Delete(ctx, max(d.Mint, b.MinTime()), min(d.Maxt, b.MaxTime()), slices.Clone(matchers)...)
-			}
-		}
-	}
-	return err
 }

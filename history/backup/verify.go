@@ -16,7 +16,6 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/bucket"
-	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
 )
 
@@ -89,29 +88,6 @@ func (r *Repository) VerifyReferences(ctx context.Context, b *Backup, longTerm o
 		}
 	}
 	return References{Intact: intact, Expired: x.result.Uncounted, Gaps: x.result.Gaps}, nil
-}
-
-// verifyLongTerm compares a block with its checksums, or decodes it if it has none.
-func (r *restorer) verifyLongTerm(ctx context.Context, x catalog.Block) error {
-	if err := r.checkRange(x); err != nil {
-		return err
-	}
-	if m := r.metas[x.ULID]; m.HasChecksums() {
-		return bucket.Verify(ctx, r.from, m)
-	}
-	p := fullRange(Block{ULID: x.ULID, MinTime: x.MinTime, MaxTime: x.MaxTime}, true)
-	p.entry = x
-	_, err := r.decode(ctx, p)
-	return err
-}
-
-// checkRange compares the meta.json of a block of long-term storage, which has no checksum, with
-// the catalog entry x.
-func (r *restorer) checkRange(x catalog.Block) error {
-	if m := r.metas[x.ULID]; m.MinTime > x.MinTime || m.MaxTime < x.MaxTime {
-		return fmt.Errorf("%w: %s/meta.json has a shorter time range than the backup recorded", bucket.ErrCorrupt, x.ULID)
-	}
-	return nil
 }
 
 // checkBlock downloads and verifies a block in the same way as a restore.

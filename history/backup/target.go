@@ -8,17 +8,13 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/prometheus/common/model"
-	"github.com/prometheus/prometheus/storage"
-	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
 // defaultRetention is the retention time of a server on which none is configured.
@@ -117,77 +113,10 @@ func cutoffFor(retention time.Duration) int64 {
 	return time.Now().Add(-retention).UnixMilli()
 }
 
-// recordExclusions adds the retention limits that affect samples from the time oldest on to the
-// result.
-func (r *restorer) recordExclusions(oldest int64) {
-	if cutoff := r.cutoff(); cutoff > oldest {
-		r.result.ExpiredBefore = time.UnixMilli(cutoff)
-	}
-	if p := r.targetPolicy(); p.HighestCutoff() > oldest {
-		r.result.Policy = p
-	}
-	// A forgotten flag is no decision to drop history.
-	dropped := r.skipsExpired() || r.result.Expired > 0
-	if dropped && r.retentionUnset && r.sourceKeptLonger(oldest) {
-		r.result.Gaps = append(r.result.Gaps, Gap{
-			MinTime: oldest, MaxTime: r.cutoff(),
-			Cause: "the target cluster has the default retention of 15d, but the source kept samples for longer; set --storage.tsdb.retention.time",
-		})
-	}
-}
-
-// skipsExpired reports whether whole blocks, present or not, are outside the target's retention.
-func (r *restorer) skipsExpired() bool {
-	return r.plan.Expired > 0 || slices.ContainsFunc(r.result.Uncounted, func(g Gap) bool { return g.Cause == causeAged })
-}
-
-// sourceKeptLonger reports whether the source, whose first block starts at oldest, had a longer
-// retention than the target.
-func (r *restorer) sourceKeptLonger(oldest int64) bool {
-	b := r.plan.Backup
-	switch {
-	case b == nil:
-		return true
-	case b.longestRetention() != 0:
-		return b.longestRetention() > r.localRetention
-	}
-	// The first block starts up to one partition before the cutoff, which itself lags.
-	return oldest < b.Time.Add(-r.localRetention).UnixMilli()-2*plan.Partition
-}
-
 // targetPolicy returns the target's policy at this moment. The replicated cutoffs lag behind,
 // especially in a new cluster.
 func (r *restorer) targetPolicy() expiry.Policy {
 	return r.target.RetentionPolicy.At(time.Now().UnixMilli())
-}
-
-// countExpired adds the samples of the blocks that the target does not retain to the result.
-func (r *restorer) countExpired(ctx context.Context, staged []stagedBlock, cutoff int64) (err error) {
-	policy := r.targetPolicy()
-	count := func(q storage.Querier) error {
-		set := q.Select(ctx, false, nil, everySeries)
-		for set.Next() {
-			retainedFrom := max(cutoff, policy.Cutoff(set.At().Labels()))
-			it := set.At().Iterator(nil)
-			for it.Next() != chunkenc.ValNone && it.AtT() < retainedFrom {
-				if it.AtT() < cutoff {
-					r.result.Expired++
-				} else {
-					r.result.ExpiredByPolicy++
-				}
-			}
-			if it.Err() != nil {
-				return it.Err()
-			}
-		}
-		return set.Err()
-	}
-	for _, b := range staged {
-		if err == nil && b.mint < max(cutoff, policy.HighestCutoff()) {
-			err = withQuerier(b.dir, b.mint, b.maxt, count)
-		}
-	}
-	return err
 }
 
 // Remedy says how to make the target cluster keep the samples that its retention excludes.

@@ -1,0 +1,52 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package backup
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/util/plural"
+)
+
+// addGap records a block as a gap.
+func (r *restorer) addGap(x catalog.Block, cause string) {
+	r.result.Unchecked = append(r.result.Unchecked, Block{x.ULID, x.MinTime, x.MaxTime, x.Bytes()})
+	r.result.Gaps = appendGap(r.result.Gaps, x, cause)
+}
+
+func (r *restorer) addUncounted(x catalog.Block, cause string) {
+	r.result.Uncounted = appendGap(r.result.Uncounted, x, cause)
+}
+
+// appendGap adds a block to gaps. It extends the last gap if that is adjacent.
+func appendGap(gaps []Gap, x catalog.Block, cause string) []Gap {
+	if n := len(gaps); n > 0 {
+		last := &gaps[n-1]
+		if last.Cause == cause && last.MinTime <= x.MinTime && x.MinTime <= last.MaxTime {
+			last.MaxTime, last.Blocks = max(last.MaxTime, x.MaxTime), append(last.Blocks, x.ULID)
+			return gaps
+		}
+	}
+	return append(gaps, Gap{x.MinTime, x.MaxTime, []ulid.ULID{x.ULID}, cause})
+}
+
+// gapsError returns an error for the gaps and the unreadable blocks, unless they are accepted.
+func (r *restorer) gapsError() error {
+	if r.AcceptGaps || len(r.result.Gaps)+len(r.skipped) == 0 {
+		return nil
+	}
+	errs := []error{errors.New("the restore is incomplete; correct the causes below and restore again, or pass --accept-gaps")}
+	for _, g := range r.result.Gaps {
+		errs = append(errs, fmt.Errorf("possibly missing: %s", g))
+	}
+	if len(r.skipped) > 0 {
+		errs = append(errs, fmt.Errorf("%s could not be read; repair the objects or choose another backup with --backup:\n%w",
+			plural.Count(len(r.skipped), "block"), errors.Join(r.skipped...)))
+	}
+	return errors.Join(errs...)
+}
