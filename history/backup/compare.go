@@ -49,16 +49,16 @@ func digestOf(ctx context.Context, dirs []string, x entry.TimeRange) (digest.Ran
 }
 
 // compare checks that every node serves the samples of the imported blocks, which are sorted by time.
-func (r *restorer) compare(ctx context.Context, staged []stagedBlock) error {
-	if err := r.refresh(ctx); err != nil {
+func (t *restoreTarget) compare(ctx context.Context, staged []stagedBlock) error {
+	if err := t.refresh(ctx); err != nil {
 		return err
 	}
-	margin := min(expiryMargin, r.plan.Retention/10).Milliseconds()
-	x := entry.TimeRange{Mint: max(staged[0].mint, r.cutoff()+margin), Maxt: staged[len(staged)-1].maxt}
+	margin := min(expiryMargin, t.report.plan.Retention/10).Milliseconds()
+	x := entry.TimeRange{Mint: max(staged[0].mint, t.cutoff()+margin), Maxt: staged[len(staged)-1].maxt}
 	if x.Mint > x.Maxt {
-		return fmt.Errorf("they are about to expire; %s", r.plan.Remedy())
+		return fmt.Errorf("they are about to expire; %s", t.report.plan.Remedy())
 	}
-	nodes, err := r.nodeDigests(ctx, []entry.TimeRange{x})
+	nodes, err := t.nodeDigests(ctx, []entry.TimeRange{x})
 	if err != nil {
 		return err
 	}
@@ -80,7 +80,7 @@ func (r *restorer) compare(ctx context.Context, staged []stagedBlock) error {
 	var d difference
 	for _, b := range staged {
 		b.mint = max(b.mint, x.Mint)
-		if err := r.diff(ctx, b, &d); err != nil {
+		if err := t.diff(ctx, b, &d); err != nil {
 			return err
 		}
 	}
@@ -107,15 +107,15 @@ func hideExpired(ctx context.Context, dirs []string, p expiry.Policy) error {
 }
 
 // nodeDigests returns the digests of all nodes. It fails if any node did not return one.
-func (r *restorer) nodeDigests(ctx context.Context, ranges []entry.TimeRange) ([]report.Node, error) {
+func (t *restoreTarget) nodeDigests(ctx context.Context, ranges []entry.TimeRange) ([]report.Node, error) {
 	form := url.Values{}
 	for _, x := range ranges {
 		form.Add("start", client.Seconds(x.Mint))
 		form.Add("end", client.Seconds(x.Maxt))
 	}
 	var got *report.Report
-	err := r.node.Do(ctx, func() (err error) {
-		got, err = client.PostForm[report.Report](ctx, r.To, "api/v1/admin/cluster/digest", form)
+	err := t.node.Do(ctx, func() (err error) {
+		got, err = client.PostForm[report.Report](ctx, t.node.url, "api/v1/admin/cluster/digest", form)
 		return err
 	})
 	if err != nil {

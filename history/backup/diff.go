@@ -30,22 +30,22 @@ type difference struct {
 
 // diff compares a block, sample by sample, with what the target cluster serves from its nodes and
 // its bucket, and adds the result to d. Samples outside the target's retention do not count.
-func (r *restorer) diff(ctx context.Context, b stagedBlock, d *difference) error {
+func (t *restoreTarget) diff(ctx context.Context, b stagedBlock, d *difference) error {
 	dir := b.dir + ".served"
 	defer os.RemoveAll(dir)
-	for from := max(b.mint, r.cutoff()); from <= b.maxt; from += diffWindow {
+	for from := max(b.mint, t.cutoff()); from <= b.maxt; from += diffWindow {
 		p := client.Partition{Start: from, End: min(from+diffWindow, b.maxt+1)}
-		found, err := r.node.download(ctx, dir, func() (bool, error) { return client.FetchServed(ctx, r.To, p, r.target.Index, dir) })
+		found, err := t.node.download(ctx, dir, func() (bool, error) { return client.FetchServed(ctx, t.node.url, p, t.state.Index, dir) })
 		if err != nil {
 			return err
 		}
 		// The cutoffs must be at least as recent as the export.
-		if err := r.refresh(ctx); err != nil {
+		if err := t.refresh(ctx); err != nil {
 			return err
 		}
 		err = withQuerier(b.dir, p.Start, p.End-1, func(want storage.Querier) error {
 			compare := func(have storage.Querier) error {
-				return d.addAll(ctx, want, have, r.cutoff(), r.target.RetentionPolicy)
+				return d.addAll(ctx, want, have, t.cutoff(), t.state.RetentionPolicy)
 			}
 			if !found {
 				return compare(storage.NoopQuerier())

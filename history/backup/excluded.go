@@ -24,21 +24,33 @@ import (
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
+// exclusionCounter counts the samples that a restore leaves out on purpose: because of
+// Restore.Until, the target's retention, or a delete after the backup.
+type exclusionCounter struct {
+	opts   *Restore
+	source *restoreSource
+	target *restoreTarget
+	stager *stager
+	report *restoreReport
+
+	imported []importedBlock // See countOverSize.
+}
+
 // countAfterUntil adds the samples of the ranges that are later than Until to the result.
-func (r *restorer) countAfterUntil(ctx context.Context, all []blockRange) {
+func (c *exclusionCounter) countAfterUntil(ctx context.Context, all []blockRange) {
 	for _, p := range all {
-		if p.maxt > r.until() {
-			r.result.AfterUntil += r.countSkipped(ctx, p.clip(r.until()+1, p.maxt))
+		if p.maxt > c.opts.until() {
+			c.report.result.AfterUntil += c.countSkipped(ctx, p.clip(c.opts.until()+1, p.maxt))
 		}
 	}
 }
 
 // countSkipped returns the number of samples in a range that is not restored. A failure must not
 // stop the restore, because the range may have been excluded to avoid a corrupt block.
-func (r *restorer) countSkipped(ctx context.Context, p blockRange) int64 {
-	n, err := r.samplesIn(ctx, p)
+func (c *exclusionCounter) countSkipped(ctx context.Context, p blockRange) int64 {
+	n, err := c.stager.samplesIn(ctx, p)
 	if err != nil {
-		r.addUncounted(catalog.Block{ULID: p.block.ULID, MinTime: p.mint, MaxTime: p.maxt + 1}, err.Error())
+		c.report.addUncounted(catalog.Block{ULID: p.block.ULID, MinTime: p.mint, MaxTime: p.maxt + 1}, err.Error())
 		return 0
 	}
 	return int64(n)
@@ -53,11 +65,11 @@ type importedBlock struct {
 
 // countOverSize updates Result.OverSize after the import of a batch, which may also displace earlier
 // batches. The samples before the time from are already counted as expired.
-func (r *restorer) countOverSize(ctx context.Context, batch []stagedBlock, from, expectedCutoff int64) error {
-	if !r.result.SizeLimit || r.hasBucket() || r.target.Retention == nil {
+func (c *exclusionCounter) countOverSize(ctx context.Context, batch []stagedBlock, from, expectedCutoff int64) error {
+	if !c.target.sizeLimit || c.target.hasBucket() || c.target.state.Retention == nil {
 		return nil
 	}
-	cutoff := max(expectedCutoff, r.target.Retention.Cutoff, r.result.OverSizeBefore.UnixMilli())
+	cutoff := max(expectedCutoff, c.target.state.Retention.Cutoff, c.report.result.OverSizeBefore.UnixMilli())
 	for _, b := range batch {
 		mint := max(b.mint, from)
 		all, err := samplecount.Count(ctx, b.dir, mint, b.maxt)
@@ -68,10 +80,10 @@ func (r *restorer) countOverSize(ctx context.Context, batch []stagedBlock, from,
 		if err != nil {
 			return fmt.Errorf("count the samples that exceed the size limit: %w", err)
 		}
-		r.imported = append(r.imported, importedBlock{b.maxt, all.Samples, dropped.Samples})
+		c.imported = append(c.imported, importedBlock{b.maxt, all.Samples, dropped.Samples})
 	}
 	var total uint64
-	for _, b := range r.imported {
+	for _, b := range c.imported {
 		if b.maxt < cutoff {
 			total += b.samples
 		} else {
@@ -79,14 +91,14 @@ func (r *restorer) countOverSize(ctx context.Context, batch []stagedBlock, from,
 		}
 	}
 	if total > 0 {
-		r.result.OverSize, r.result.OverSizeBefore = int64(total), time.UnixMilli(cutoff)
+		c.report.result.OverSize, c.report.result.OverSizeBefore = int64(total), time.UnixMilli(cutoff)
 	}
 	return nil
 }
 
 // countExpired adds the samples of the blocks that the target does not retain to the result.
-func (r *restorer) countExpired(ctx context.Context, staged []stagedBlock, cutoff int64) (err error) {
-	policy := r.targetPolicy()
+func (c *exclusionCounter) countExpired(ctx context.Context, staged []stagedBlock, cutoff int64) (err error) {
+	policy := c.target.policy()
 	count := func(q storage.Querier) error {
 		set := q.Select(ctx, false, nil, everySeries)
 		for set.Next() {
@@ -94,9 +106,9 @@ func (r *restorer) countExpired(ctx context.Context, staged []stagedBlock, cutof
 			it := set.At().Iterator(nil)
 			for it.Next() != chunkenc.ValNone && it.AtT() < retainedFrom {
 				if it.AtT() < cutoff {
-					r.result.Expired++
+					c.report.result.Expired++
 				} else {
-					r.result.ExpiredByPolicy++
+					c.report.result.ExpiredByPolicy++
 				}
 			}
 			if it.Err() != nil {
@@ -115,53 +127,53 @@ func (r *restorer) countExpired(ctx context.Context, staged []stagedBlock, cutof
 
 // recordExclusions adds the retention limits that affect samples from the time oldest on to the
 // result.
-func (r *restorer) recordExclusions(oldest int64) {
-	if cutoff := r.cutoff(); cutoff > oldest {
-		r.result.ExpiredBefore = time.UnixMilli(cutoff)
+func (c *exclusionCounter) recordExclusions(oldest int64) {
+	if cutoff := c.target.cutoff(); cutoff > oldest {
+		c.report.result.ExpiredBefore = time.UnixMilli(cutoff)
 	}
-	if p := r.targetPolicy(); p.HighestCutoff() > oldest {
-		r.result.Policy = p
+	if p := c.target.policy(); p.HighestCutoff() > oldest {
+		c.report.result.Policy = p
 	}
 	// A forgotten flag is no decision to drop history.
-	dropped := r.skipsExpired() || r.result.Expired > 0
-	if dropped && r.retentionUnset && r.sourceKeptLonger(oldest) {
-		r.result.Gaps = append(r.result.Gaps, Gap{
-			MinTime: oldest, MaxTime: r.cutoff(),
+	dropped := c.skipsExpired() || c.report.result.Expired > 0
+	if dropped && c.target.retentionUnset && c.sourceKeptLonger(oldest) {
+		c.report.result.Gaps = append(c.report.result.Gaps, Gap{
+			MinTime: oldest, MaxTime: c.target.cutoff(),
 			Cause: "the target cluster has the default retention of 15d, but the source kept samples for longer; set --storage.tsdb.retention.time",
 		})
 	}
 }
 
 // skipsExpired reports whether whole blocks, present or not, are outside the target's retention.
-func (r *restorer) skipsExpired() bool {
-	return r.plan.Expired > 0 || slices.ContainsFunc(r.result.Uncounted, func(g Gap) bool { return g.Cause == causeAged })
+func (c *exclusionCounter) skipsExpired() bool {
+	return c.report.plan.Expired > 0 || slices.ContainsFunc(c.report.result.Uncounted, func(g Gap) bool { return g.Cause == causeAged })
 }
 
 // sourceKeptLonger reports whether the source, whose first block starts at oldest, had a longer
 // retention than the target.
-func (r *restorer) sourceKeptLonger(oldest int64) bool {
-	b := r.plan.Backup
+func (c *exclusionCounter) sourceKeptLonger(oldest int64) bool {
+	b := c.source.backup
 	switch {
 	case b == nil:
 		return true
 	case b.longestRetention() != 0:
-		return b.longestRetention() > r.localRetention
+		return b.longestRetention() > c.target.localRetention
 	}
 	// The first block starts up to one partition before the cutoff, which itself lags.
-	return oldest < b.Time.Add(-r.localRetention).UnixMilli()-2*plan.Partition
+	return oldest < b.Time.Add(-c.target.localRetention).UnixMilli()-2*plan.Partition
 }
 
 // recordDeleted adds the number of samples that the later deletes leave out to the result.
-func (r *restorer) recordDeleted(ctx context.Context) {
-	if r.IgnoreLaterDeletes || r.plan.LaterDeletes == 0 {
+func (c *exclusionCounter) recordDeleted(ctx context.Context) {
+	if c.opts.IgnoreLaterDeletes || c.report.plan.LaterDeletes == 0 {
 		return
 	}
 	// A failure must not stop the restore, because a delete also writes off an unreadable block.
-	if err := r.countDeleted(ctx); err != nil {
-		r.Logger.Warn("Cannot count all samples that were deleted after the backup", "err", err)
-		for _, x := range r.source.Catalog.Blocks {
-			if len(r.later.Hiding(x)) > 0 {
-				r.addUncounted(x, causeCountFailed)
+	if err := c.countDeleted(ctx); err != nil {
+		c.opts.Logger.Warn("Cannot count all samples that were deleted after the backup", "err", err)
+		for _, x := range c.source.catalog().Blocks {
+			if len(c.source.later.Hiding(x)) > 0 {
+				c.report.addUncounted(x, causeCountFailed)
 			}
 		}
 	}
@@ -169,57 +181,59 @@ func (r *restorer) recordDeleted(ctx context.Context) {
 
 // countDeleted queries long-term storage with and without the later deletes. This reads only the
 // series that they select, whereas a download would fetch every block in their time range.
-func (r *restorer) countDeleted(ctx context.Context) (err error) {
-	dir, err := os.MkdirTemp(r.TempDir, "deucalion-restore-")
+func (c *exclusionCounter) countDeleted(ctx context.Context) (err error) {
+	dir, err := os.MkdirTemp(c.opts.TempDir, "deucalion-restore-")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	store, err := cold.Open(cold.Options{Bucket: r.from, Dir: dir, Bytes: cacheBytes, Logger: r.Logger, Registerer: prometheus.NewRegistry()})
+	store, err := cold.Open(cold.Options{
+		Bucket: c.source.longTerm.from, Dir: dir, Bytes: cacheBytes, Logger: c.opts.Logger, Registerer: prometheus.NewRegistry(),
+	})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
 	var all, foreign []catalog.Block
 	var affected catalog.Ranges
-	for _, x := range r.source.Catalog.Blocks {
-		if x.Sizes, err = r.metas[x.ULID].Sizes(ctx, r.from); err != nil {
+	for _, x := range c.source.catalog().Blocks {
+		if x.Sizes, err = c.source.meta(x.ULID).Sizes(ctx, c.source.longTerm.from); err != nil {
 			return err
 		}
 		all = append(all, x)
-		if !x.Mirrored() && hasBlock(r.references, x.ULID) {
+		if !x.Mirrored() && hasBlock(c.source.references, x.ULID) {
 			foreign = append(foreign, x)
 		}
-		if len(r.later.Hiding(x)) > 0 {
+		if len(c.source.later.Hiding(x)) > 0 {
 			affected = affected.Add(catalog.Range{From: x.MinTime, To: x.MaxTime})
 		}
 	}
 	// In this range, the backup itself brings back the cluster's own samples.
-	held := catalog.Range{From: r.kept, To: r.plan.Backup.Time.UnixMilli()}
-	if r.plan.Backup.SelfContained {
+	held := catalog.Range{From: c.source.kept, To: c.source.backup.Time.UnixMilli()}
+	if c.source.backup.SelfContained {
 		held.From = math.MinInt64
 	}
 	held.From = min(held.From, held.To)
 	for _, x := range affected.Remove(held) {
-		err = errors.Join(err, r.countDeletedIn(ctx, store, all, x))
+		err = errors.Join(err, c.countDeletedIn(ctx, store, all, x))
 	}
 	for _, x := range affected {
-		err = errors.Join(err, r.countDeletedIn(ctx, store, foreign, catalog.Range{From: max(x.From, held.From), To: min(x.To, held.To)}))
+		err = errors.Join(err, c.countDeletedIn(ctx, store, foreign, catalog.Range{From: max(x.From, held.From), To: min(x.To, held.To)}))
 	}
 	return err
 }
 
-func (r *restorer) countDeletedIn(ctx context.Context, store *cold.Store, in []catalog.Block, x catalog.Range) error {
+func (c *exclusionCounter) countDeletedIn(ctx context.Context, store *cold.Store, in []catalog.Block, x catalog.Range) error {
 	var selectors [][]*labels.Matcher
-	for _, m := range slices.Concat(r.later.Masks, r.later.InheritedMasks) {
+	for _, m := range slices.Concat(c.source.later.Masks, c.source.later.InheritedMasks) {
 		selectors = append(selectors, m.Selectors...)
 	}
 	slices.SortFunc(in, func(a, b catalog.Block) int { return cmp.Compare(a.MinTime, b.MinTime) })
-	before, after := r.earlier, r.source.Catalog
+	before, after := c.source.earlier, c.source.catalog()
 	before.Blocks, after.Blocks = in, in
-	last := min(x.To-1, r.until())
+	last := min(x.To-1, c.opts.until())
 	// One query per window bounds the memory, and the number of open blocks.
-	for mint := max(x.From, r.cutoff()); mint <= last; mint += copyWindow {
+	for mint := max(x.From, c.target.cutoff()); mint <= last; mint += copyWindow {
 		maxt := min(mint+copyWindow-1, last)
 		served, err := store.Count(ctx, before, mint, maxt, selectors)
 		if err != nil {
@@ -229,7 +243,7 @@ func (r *restorer) countDeletedIn(ctx context.Context, store *cold.Store, in []c
 		if err != nil {
 			return err
 		}
-		r.result.Deleted += max(served-left, 0)
+		c.report.result.Deleted += max(served-left, 0)
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ const maxSeriesPerRequest = 2000
 
 // writeExemplarsAndMetadata restores exemplars and metric metadata. It uses remote write, because
 // blocks hold neither.
-func (r *restorer) writeExemplarsAndMetadata(ctx context.Context, b *Backup) error {
+func (t *restoreTarget) writeExemplarsAndMetadata(ctx context.Context, b *Backup) error {
 	var series []prompb.TimeSeries
 	for _, x := range b.Exemplars {
 		s := prompb.TimeSeries{Labels: pbLabels(x.SeriesLabels)}
@@ -35,7 +35,7 @@ func (r *restorer) writeExemplarsAndMetadata(ctx context.Context, b *Backup) err
 		series = append(series, s)
 	}
 	for some := range slices.Chunk(series, maxSeriesPerRequest) {
-		if err := r.write(ctx, &prompb.WriteRequest{Timeseries: some}); err != nil {
+		if err := t.write(ctx, &prompb.WriteRequest{Timeseries: some}); err != nil {
 			return fmt.Errorf("restore exemplars: %w", err)
 		}
 	}
@@ -50,7 +50,7 @@ func (r *restorer) writeExemplarsAndMetadata(ctx context.Context, b *Backup) err
 	if len(known) == 0 {
 		return nil
 	}
-	if err := r.write(ctx, &prompb.WriteRequest{Metadata: known}); err != nil {
+	if err := t.write(ctx, &prompb.WriteRequest{Metadata: known}); err != nil {
 		return fmt.Errorf("restore metadata: %w", err)
 	}
 	return nil
@@ -64,17 +64,17 @@ func pbLabels(set model.LabelSet) (out []prompb.Label) {
 	return out
 }
 
-func (r *restorer) write(ctx context.Context, w *prompb.WriteRequest) error {
+func (t *restoreTarget) write(ctx context.Context, w *prompb.WriteRequest) error {
 	raw, err := w.Marshal()
 	if err != nil {
 		return err
 	}
-	return r.node.Do(ctx, func() error { return r.post(ctx, raw) })
+	return t.node.Do(ctx, func() error { return t.post(ctx, raw) })
 }
 
-func (r *restorer) post(ctx context.Context, raw []byte) error {
+func (t *restoreTarget) post(ctx context.Context, raw []byte) error {
 	header := map[string]string{"Content-Encoding": "snappy", "Content-Type": "application/x-protobuf"}
-	resp, err := client.Do(ctx, r.To, http.MethodPost, "api/v1/write", header, bytes.NewReader(snappy.Encode(nil, raw)))
+	resp, err := client.Do(ctx, t.node.url, http.MethodPost, "api/v1/write", header, bytes.NewReader(snappy.Encode(nil, raw)))
 	if err != nil {
 		return err
 	}

@@ -66,17 +66,26 @@ func (g Gap) String() string {
 	return text + ": " + g.Cause
 }
 
+// gapFinder finds the samples that the source should have but lacks, and the cause of each gap.
+type gapFinder struct {
+	opts   *Restore
+	source *restoreSource
+	target *restoreTarget
+	served *servedFilter
+	report *restoreReport
+}
+
 // findHoles records the wanted time ranges between the sorted parts of a source without a backup.
-func (r *restorer) findHoles(parts []blockRange) {
-	if r.plan.Backup != nil || len(parts) == 0 {
+func (g *gapFinder) findHoles(parts []blockRange) {
+	if g.source.backup != nil || len(parts) == 0 {
 		return
 	}
 	const minHole = plan.Partition / 2 // The blocks of Prometheus begin at their first sample.
 	end := parts[0].mint
 	for _, p := range parts {
-		wanted := p.mint > r.cutoff() && end <= r.until()
+		wanted := p.mint > g.target.cutoff() && end <= g.opts.until()
 		if wanted && p.mint-end >= minHole {
-			r.result.Holes = append(r.result.Holes, Gap{MinTime: end, MaxTime: p.mint, Cause: causeHole})
+			g.report.result.Holes = append(g.report.result.Holes, Gap{MinTime: end, MaxTime: p.mint, Cause: causeHole})
 		}
 		end = max(end, p.maxt+1)
 	}
@@ -85,25 +94,25 @@ func (r *restorer) findHoles(parts []blockRange) {
 // findGaps accounts for each block that the backup refers to, and records a gap for those whose
 // samples are neither available nor excluded on purpose. It returns the blocks that hold the
 // available samples.
-func (r *restorer) findGaps(ctx context.Context) (holders []catalog.Block) {
-	needed := slices.Clone(r.references)
-	emptied := sync.OnceValue(func() map[ulid.ULID]*bucket.Origin { return r.readEmptied(ctx) })
+func (g *gapFinder) findGaps(ctx context.Context) (holders []catalog.Block) {
+	needed := slices.Clone(g.source.references)
+	emptied := sync.OnceValue(func() map[ulid.ULID]*bucket.Origin { return g.readEmptied(ctx) })
 	for i := 0; i < len(needed); i++ {
 		x := needed[i]
-		if hasBlock(r.source.Catalog.Blocks, x.ULID) {
+		if hasBlock(g.source.catalog().Blocks, x.ULID) {
 			holders = append(holders, x)
 			continue
 		}
-		successor, cause := r.successorOf(x)
-		switch unwanted := r.whyUnwanted(x); {
+		successor, cause := g.successorOf(x)
+		switch unwanted := g.whyUnwanted(x); {
 		case unwanted != "":
 			if cause != "" || unwanted == causeAllDeleted { // Otherwise the successor is counted.
-				r.addUncounted(x, unwanted)
+				g.report.addUncounted(x, unwanted)
 			}
-		case r.leaveToTarget(ctx, x):
+		case g.served.leaveToTarget(ctx, x):
 		case cause == "":
-			o := r.metas[successor.ULID].Origin()
-			r.recordRewrite(x, o)
+			o := g.source.meta(successor.ULID).Origin()
+			g.recordRewrite(x, o)
 			needed = appendParts(needed, x, o)
 			if !hasBlock(holders, successor.ULID) {
 				holders = append(holders, successor)
@@ -111,37 +120,37 @@ func (r *restorer) findGaps(ctx context.Context) (holders []catalog.Block) {
 		default:
 			o := emptied()[x.ULID]
 			if o != nil {
-				cause = r.whyIncomplete(o, x)
+				cause = g.whyIncomplete(o, x)
 			}
 			if cause != "" {
-				r.addGap(x, cause)
+				g.report.addGap(x, cause)
 				continue
 			}
-			r.recordRewrite(x, o)
+			g.recordRewrite(x, o)
 			needed = appendParts(needed, x, o)
 		}
 	}
-	if b := r.plan.Backup; r.IgnoreLaterDeletes && b.LongTerm == nil && b.Retention == nil {
-		r.findUnlistedGaps()
+	if b := g.source.backup; g.opts.IgnoreLaterDeletes && b.LongTerm == nil && b.Retention == nil {
+		g.findUnlistedGaps()
 	}
 	return holders
 }
 
 // readEmptied returns the origins in the deletion marks of the blocks that had no samples left, by
 // source block. Such a mark is never deleted, and counts as a successor without samples.
-func (r *restorer) readEmptied(ctx context.Context) map[ulid.ULID]*bucket.Origin {
-	ids := slices.Collect(maps.Keys(r.contents.Parts))
-	for _, m := range r.contents.Marked {
+func (g *gapFinder) readEmptied(ctx context.Context) map[ulid.ULID]*bucket.Origin {
+	ids := slices.Collect(maps.Keys(g.source.longTerm.contents.Parts))
+	for _, m := range g.source.longTerm.contents.Marked {
 		ids = append(ids, m.ULID)
 	}
 	slices.SortFunc(ids, ulid.ULID.Compare) // The newest block of a source wins.
 	origins := map[ulid.ULID]*bucket.Origin{}
 	for _, id := range ids {
-		mark, err := bucket.ReadMark(ctx, r.from, id)
+		mark, err := bucket.ReadMark(ctx, g.source.longTerm.from, id)
 		if err != nil {
-			r.Logger.Warn("Cannot read a deletion mark; deleted samples may be reported as a gap", "block", id, "err", err)
+			g.opts.Logger.Warn("Cannot read a deletion mark; deleted samples may be reported as a gap", "block", id, "err", err)
 		}
-		if mark == nil || mark.Proof == nil || !r.plan.Backup.sharesLog(mark.Proof.Origin) {
+		if mark == nil || mark.Proof == nil || !g.source.backup.sharesLog(mark.Proof.Origin) {
 			continue
 		}
 		origins[id] = mark.Proof.Origin
@@ -169,84 +178,85 @@ func appendParts(needed []catalog.Block, x catalog.Block, o *bucket.Origin) []ca
 }
 
 // whyUnwanted returns why all samples of the missing block x are excluded on purpose, or "".
-func (r *restorer) whyUnwanted(x catalog.Block) string {
+func (g *gapFinder) whyUnwanted(x catalog.Block) string {
 	everySample := expiry.Policy{{Cutoff: x.MaxTime}}
 	switch {
-	case x.MinTime > r.until():
+	case x.MinTime > g.opts.until():
 		return causeLater
-	case x.MaxTime <= r.cutoff():
+	case x.MaxTime <= g.target.cutoff():
 		return causeAged
-	case r.excludes(everySample, x):
+	case g.excludes(everySample, x):
 		return causePolicy
-	case r.deletes(asForeign(x)).CoversBlock(x):
+	case g.source.deletes(asForeign(x)).CoversBlock(x):
 		return causeAllDeleted
 	}
 	return ""
 }
 
 // recordRewrite records x as uncounted if its successor, of the origin o, reflects a later delete.
-func (r *restorer) recordRewrite(x catalog.Block, o *bucket.Origin) {
+func (g *gapFinder) recordRewrite(x catalog.Block, o *bucket.Origin) {
 	switch {
-	case o == nil || o.Removals.NewestDelete <= r.plan.Backup.Index:
-	case r.metas[x.ULID] != nil && !r.source.HasRecord:
-		r.addUncounted(x, causeNoRecord)
+	case o == nil || o.Removals.NewestDelete <= g.source.backup.Index:
+	case g.source.meta(x.ULID) != nil && !g.source.hasRecord():
+		g.report.addUncounted(x, causeNoRecord)
 	default:
-		r.addUncounted(x, causeDeleted)
+		g.report.addUncounted(x, causeDeleted)
 	}
 }
 
 // findUnlistedGaps records the blocks that may reflect a later delete, for a backup of a release
 // that recorded no catalog.
-func (r *restorer) findUnlistedGaps() {
-	for _, x := range r.source.Catalog.Blocks {
+func (g *gapFinder) findUnlistedGaps() {
+	for _, x := range g.source.catalog().Blocks {
 		reflects := func(m catalog.Mask) bool { return m.Index <= x.Index && x.Overlaps(m.Mint, m.Maxt) }
-		if x.MinTime < r.kept && slices.ContainsFunc(r.later.Masks, reflects) {
-			r.addGap(x, causeNoCatalog)
+		if x.MinTime < g.source.kept && slices.ContainsFunc(g.source.later.Masks, reflects) {
+			g.report.addGap(x, causeNoCatalog)
 		}
 	}
 }
 
 // successorOf returns a block that has all wanted samples of x, or else the cause of the gap.
-func (r *restorer) successorOf(x catalog.Block) (_ catalog.Block, cause string) {
+func (g *gapFinder) successorOf(x catalog.Block) (_ catalog.Block, cause string) {
+	longTerm := g.source.longTerm
 	switch {
-	case r.contents.Unreadable[x.ULID] != nil:
-		cause = r.contents.Unreadable[x.ULID].Error()
-	case !r.source.HasRecord && r.lacks(r.source.Listed) == len(r.source.Listed):
-		cause = fmt.Sprintf(causeElsewhere, strings.Join(r.tried, " or "))
+	case longTerm.contents.Unreadable[x.ULID] != nil:
+		cause = longTerm.contents.Unreadable[x.ULID].Error()
+	case !g.source.hasRecord() && longTerm.lacks(longTerm.recovered.Listed) == len(longTerm.recovered.Listed):
+		cause = fmt.Sprintf(causeElsewhere, strings.Join(g.source.tried, " or "))
 	default:
 		cause = causeGone
 	}
-	for _, s := range r.source.Catalog.Blocks {
-		m := r.metas[s.ULID]
+	for _, s := range g.source.catalog().Blocks {
+		m := g.source.meta(s.ULID)
 		isParent := func(p tsdb.BlockDesc) bool { return p.ULID == x.ULID }
 		if !slices.Contains(m.Sources(), x.ULID) && !slices.ContainsFunc(m.Compaction.Parents, isParent) {
 			continue
 		}
-		if cause = r.whyIncomplete(m.Origin(), x); cause == "" {
+		if cause = g.whyIncomplete(m.Origin(), x); cause == "" {
 			return s, ""
 		}
 	}
-	if r.metas[x.ULID] != nil && !r.source.HasRecord && !r.IgnoreLaterDeletes {
+	if g.source.meta(x.ULID) != nil && !g.source.hasRecord() && !g.opts.IgnoreLaterDeletes {
 		cause = causeNoRecord
 	}
 	return catalog.Block{}, cause
 }
 
 // whyIncomplete returns why a successor with the origin o may lack wanted samples of x, or "".
-func (r *restorer) whyIncomplete(o *bucket.Origin, x catalog.Block) string {
+func (g *gapFinder) whyIncomplete(o *bucket.Origin, x catalog.Block) string {
 	if o == nil { // A compaction by Thanos keeps all samples.
 		return ""
 	}
-	b := r.plan.Backup
+	b := g.source.backup
 	if !b.sharesLog(o) || o.Removals == nil || o.Removals.KnownAfter > b.Index {
 		return causeRewritten
 	}
 	for index, applied := range o.Removals.Expired {
-		if index > b.Index && !r.excludes(applied, x) {
+		if index > b.Index && !g.excludes(applied, x) {
 			return causeExpired
 		}
 	}
-	if o.Removals.NewestDelete > b.Index && r.IgnoreLaterDeletes {
+	if o.Removals.NewestDelete > b.Index && g.opts.IgnoreLaterDeletes {
 		return causeDeleted
 	}
 	return ""
@@ -254,7 +264,7 @@ func (r *restorer) whyIncomplete(o *bucket.Origin, x catalog.Block) string {
 
 // excludes reports whether the samples of x that p expires are unwanted, because the source did not
 // serve them at its backup, or because the target's policy expires them too.
-func (r *restorer) excludes(p expiry.Policy, x catalog.Block) bool {
+func (g *gapFinder) excludes(p expiry.Policy, x catalog.Block) bool {
 	p = slices.Clone(p)
 	for i, rule := range p {
 		p[i].Cutoff = min(rule.Cutoff, x.MaxTime)
@@ -262,5 +272,5 @@ func (r *restorer) excludes(p expiry.Policy, x catalog.Block) bool {
 			p[i].Cutoff = expiry.NoCutoff
 		}
 	}
-	return r.plan.Backup.RetentionPolicy.Covers(p) || r.targetPolicy().Covers(p)
+	return g.source.backup.RetentionPolicy.Covers(p) || g.target.policy().Covers(p)
 }

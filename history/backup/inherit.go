@@ -19,42 +19,41 @@ import (
 
 // passOnDeletes hands the deletes in the backup to a cluster that replaces the source. That cluster
 // serves the source's blocks itself, so leaving deleted samples out of the imports is not enough.
-func (r *restorer) passOnDeletes(ctx context.Context) {
-	deletes := r.deletesUnknownToTarget()
+func (t *restoreTarget) passOnDeletes(ctx context.Context, b *Backup) {
+	deletes := t.unknownDeletes(b)
 	if len(deletes) == 0 {
 		return
 	}
 	text, err := json.Marshal(deletes)
 	if err == nil {
-		form := url.Values{"source": {r.plan.Backup.ClusterID}, "deletes": {string(text)}}
-		err = r.node.Do(ctx, func() error {
-			_, err := client.PostForm[struct{}](ctx, r.To, "api/v1/admin/bucket/inherit", form)
+		form := url.Values{"source": {b.ClusterID}, "deletes": {string(text)}}
+		err = t.node.Do(ctx, func() error {
+			_, err := client.PostForm[struct{}](ctx, t.node.url, "api/v1/admin/bucket/inherit", form)
 			return err
 		})
 	}
 	var status *client.StatusError
 	switch {
 	case errors.As(err, &status) && status.Code == http.StatusNotFound:
-		r.Logger.Warn("The target cluster runs an older release, and may serve samples from the bucket that were deleted " +
+		t.logger.Warn("The target cluster runs an older release, and may serve samples from the bucket that were deleted " +
 			"just before the backup; repeat those deletes")
 	case err != nil:
-		r.unconfirmed = append(r.unconfirmed,
+		t.report.unconfirmed = append(t.report.unconfirmed,
 			fmt.Errorf("the target cluster may serve samples from the bucket that were deleted before the backup: %w; restore again", err))
 	}
 }
 
-func (r *restorer) deletesUnknownToTarget() []catalog.Mask {
-	b := r.plan.Backup
-	if b == nil || b.LongTerm == nil || !r.hasBucket() {
+func (t *restoreTarget) unknownDeletes(b *Backup) []catalog.Mask {
+	if b == nil || b.LongTerm == nil || !t.hasBucket() {
 		return nil
 	}
-	replacesSource := b.ClusterID != r.target.ClusterID && maps.Equal(b.Labels, r.target.Labels)
+	replacesSource := b.ClusterID != t.state.ClusterID && maps.Equal(b.Labels, t.state.Labels)
 	if !replacesSource {
 		return nil
 	}
 	var known []catalog.Mask
-	if r.target.LongTerm != nil {
-		known = slices.Concat(r.target.LongTerm.Deletes, r.target.LongTerm.Inherited)
+	if t.state.LongTerm != nil {
+		known = slices.Concat(t.state.LongTerm.Deletes, t.state.LongTerm.Inherited)
 	}
 	return slices.DeleteFunc(slices.Concat(b.LongTerm.Deletes, b.LongTerm.Inherited), func(m catalog.Mask) bool {
 		return slices.ContainsFunc(known, func(x catalog.Mask) bool { return x.Index == m.Index && x.Time == m.Time })

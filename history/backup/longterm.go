@@ -27,70 +27,68 @@ import (
 )
 
 // longTermRanges returns the block ranges in long-term storage that the backup is not known to
-// hold. contents are those of r.from.
-func (r *restorer) longTermRanges(ctx context.Context, contents *bucket.Contents) (parts []blockRange, err error) {
-	b := r.plan.Backup
-	if err := r.readLongTerm(ctx, contents); err != nil {
+// hold. contents are those of s.longTerm.from.
+func (s *restoreSource) longTermRanges(ctx context.Context, contents *bucket.Contents) (parts []blockRange, err error) {
+	b := s.backup
+	if err := s.readLongTerm(ctx, contents); err != nil {
 		return nil, err
 	}
-	r.checkUnreadable(ctx)
-	r.checkUnmatched()
-	r.logRecords()
-	for _, x := range r.source.Catalog.Blocks {
+	s.checkUnreadable(ctx)
+	s.checkUnmatched()
+	s.logRecords()
+	for _, x := range s.catalog().Blocks {
 		// A foreign block may not record its size, but must still count toward the progress.
-		p := fullRange(Block{x.ULID, x.MinTime, x.MaxTime, max(r.metas[x.ULID].Bytes(), 1)}, true)
-		if p.entry = x; x.Mirror && !r.overridesImport(x) {
-			p = p.clip(p.mint, r.kept-1)
+		p := fullRange(Block{x.ULID, x.MinTime, x.MaxTime, max(s.meta(x.ULID).Bytes(), 1)}, true)
+		if p.entry = x; x.Mirror && !s.overridesImport(x) {
+			p = p.clip(p.mint, s.kept-1)
 		}
 		if p.mint <= p.maxt {
 			parts = append(parts, p)
 		}
 	}
-	if b != nil && b.LongTerm == nil && !r.source.HasRecord && len(parts) > 0 {
-		r.Logger.Warn("The backup does not record deletes; repeat those that had not reached the blocks in long-term storage")
+	if b != nil && b.LongTerm == nil && !s.hasRecord() && len(parts) > 0 {
+		s.opts.Logger.Warn("The backup does not record deletes; repeat those that had not reached the blocks in long-term storage")
 	}
 	return parts, nil
 }
 
 // overridesImport reports whether the upload x takes precedence over a merge of uploads and imports.
 // The backup cannot stand in for x then, because it ranks after that merge.
-func (r *restorer) overridesImport(x catalog.Block) bool {
-	return x.MaxTime > r.kept && slices.ContainsFunc(r.source.Catalog.Blocks, func(other catalog.Block) bool {
-		o := r.metas[other.ULID].Origin()
+func (s *restoreSource) overridesImport(x catalog.Block) bool {
+	return x.MaxTime > s.kept && slices.ContainsFunc(s.catalog().Blocks, func(other catalog.Block) bool {
+		o := s.meta(other.ULID).Origin()
 		mixed := o != nil && o.Removals != nil && !o.Mirror && !o.Imported
 		return mixed && x.Overlaps(other.MinTime, other.MaxTime-1) && catalog.ComparePrecedence(x, other) < 0
 	})
 }
 
-// readLongTerm finds long-term storage, and fills r.source with the blocks to restore from it and
-// the deletes to apply. contents are those of r.from.
-func (r *restorer) readLongTerm(ctx context.Context, contents *bucket.Contents) (err error) {
-	b := r.plan.Backup
-	if r.references, err = referencesOf(b); err != nil {
+// readLongTerm finds long-term storage, and fills s.longTerm with the blocks to restore from it and
+// the deletes to apply. contents are those of s.longTerm.from.
+func (s *restoreSource) readLongTerm(ctx context.Context, contents *bucket.Contents) (err error) {
+	b := s.backup
+	if s.references, err = referencesOf(b); err != nil {
 		return err
 	}
-	if t := r.target.LongTerm; t != nil {
-		if r.served, err = catalog.Decode(t.Blocks); err != nil {
-			return err
-		}
-	}
-	if r.location, err = r.examine(ctx, r.from, contents); err != nil {
+	if err := s.target.decodeCatalog(); err != nil {
 		return err
 	}
-	r.locate(ctx)
-	if r.kept, err = r.keptFrom(ctx); err != nil {
+	if s.longTerm, err = s.examine(ctx, s.longTerm.from, contents); err != nil {
 		return err
 	}
-	r.splitDeletes()
-	if err := r.addReplaced(ctx); err != nil {
+	s.locate(ctx)
+	if s.kept, err = s.keptFrom(ctx); err != nil {
 		return err
 	}
-	c := &r.source.Catalog
+	s.splitDeletes()
+	if err := s.addReplaced(ctx); err != nil {
+		return err
+	}
+	c := &s.longTerm.recovered.Catalog
 	if b != nil && b.SelfContained {
-		c.Blocks = slices.DeleteFunc(c.Blocks, func(x catalog.Block) bool { return hasBlock(r.source.Listed, x.ULID) })
+		c.Blocks = slices.DeleteFunc(c.Blocks, func(x catalog.Block) bool { return hasBlock(s.longTerm.recovered.Listed, x.ULID) })
 	}
-	if r.IgnoreLaterDeletes {
-		c.Masks, c.InheritedMasks = r.earlier.Masks, r.earlier.InheritedMasks
+	if s.opts.IgnoreLaterDeletes {
+		c.Masks, c.InheritedMasks = s.earlier.Masks, s.earlier.InheritedMasks
 	}
 	return nil
 }
@@ -113,33 +111,33 @@ func hasBlock(list []catalog.Block, id ulid.ULID) bool {
 
 // checkUnreadable reports the blocks without a valid meta.json. Their labels are unknown, so they
 // may be the source's. Those that the backup refers to are left to findGaps.
-func (r *restorer) checkUnreadable(ctx context.Context) {
-	for _, id := range slices.SortedFunc(maps.Keys(r.contents.Unreadable), ulid.ULID.Compare) {
-		if !hasBlock(r.source.Listed, id) {
-			r.skipped = append(r.skipped, fmt.Errorf("block %s, of an unknown cluster: %w", id, r.contents.Unreadable[id]))
+func (s *restoreSource) checkUnreadable(ctx context.Context) {
+	for _, id := range slices.SortedFunc(maps.Keys(s.longTerm.contents.Unreadable), ulid.ULID.Compare) {
+		if !hasBlock(s.longTerm.recovered.Listed, id) {
+			s.report.skipped = append(s.report.skipped, fmt.Errorf("block %s, of an unknown cluster: %w", id, s.longTerm.contents.Unreadable[id]))
 		}
 	}
-	for id := range r.contents.Parts {
+	for id := range s.longTerm.contents.Parts {
 		// A failed read only causes an extra warning.
-		if mark, _ := bucket.ReadMark(ctx, r.from, id); mark == nil {
-			r.Logger.Warn("Ignoring a block without meta.json; its upload is incomplete, or the file was lost", "block", id)
+		if mark, _ := bucket.ReadMark(ctx, s.longTerm.from, id); mark == nil {
+			s.opts.Logger.Warn("Ignoring a block without meta.json; its upload is incomplete, or the file was lost", "block", id)
 		}
 	}
 }
 
 // keptFrom returns the time from which the backup has all samples of the Mirror blocks.
-func (r *restorer) keptFrom(ctx context.Context) (int64, error) {
-	b := r.plan.Backup
+func (s *restoreSource) keptFrom(ctx context.Context) (int64, error) {
+	b := s.backup
 	switch {
 	case b != nil && b.LongTerm != nil:
 		return b.LongTerm.Kept, nil
 	case b == nil || len(b.Blocks) == 0 ||
-		!slices.ContainsFunc(r.source.Catalog.Blocks, func(x catalog.Block) bool { return x.Mirror }):
+		!slices.ContainsFunc(s.catalog().Blocks, func(x catalog.Block) bool { return x.Mirror }):
 		return math.MaxInt64, nil
 	}
 	// The first block spans a whole partition, but the retention may have dropped its start.
 	first := b.Blocks[0].MaxTime
-	err := r.repo.withBlock(ctx, b.Blocks[0], func(dir string) error {
+	err := s.repo.withBlock(ctx, b.Blocks[0], func(dir string) error {
 		return withQuerier(dir, math.MinInt64, math.MaxInt64, func(q storage.Querier) error {
 			set := q.Select(ctx, false, nil, everySeries)
 			for set.Next() {
@@ -172,23 +170,23 @@ func withQuerier(dir string, mint, maxt int64, f func(storage.Querier) error) er
 
 // checkUnmatched reports the blocks that have the source's labels plus unknown additional ones.
 // They fail the restore if the source may have queried them.
-func (r *restorer) checkUnmatched() {
-	if len(r.source.Relabeled) > 0 {
-		r.Logger.Warn("Skipping blocks that the source cluster wrote under other external labels; restore them with --external-label",
-			"labels", labelSets(r.source.Relabeled))
+func (s *restoreSource) checkUnmatched() {
+	if len(s.longTerm.recovered.Relabeled) > 0 {
+		s.opts.Logger.Warn("Skipping blocks that the source cluster wrote under other external labels; restore them with --external-label",
+			"labels", labelSets(s.longTerm.recovered.Relabeled))
 	}
-	if len(r.source.Unmatched) == 0 {
+	if len(s.longTerm.recovered.Unmatched) == 0 {
 		return
 	}
-	names := labelSets(r.source.Unmatched)
-	if b := r.plan.Backup; !r.Labels.IsEmpty() || b != nil && (b.LongTerm != nil || !r.source.HasRecord) {
-		r.Logger.Warn("Skipping blocks with additional external labels", "blocks", len(r.source.Unmatched), "labels", names)
+	names := labelSets(s.longTerm.recovered.Unmatched)
+	if b := s.backup; !s.opts.Labels.IsEmpty() || b != nil && (b.LongTerm != nil || !s.hasRecord()) {
+		s.opts.Logger.Warn("Skipping blocks with additional external labels", "blocks", len(s.longTerm.recovered.Unmatched), "labels", names)
 		return
 	}
-	r.unconfirmed = append(r.unconfirmed,
+	s.report.unconfirmed = append(s.report.unconfirmed,
 		fmt.Errorf("the blocks with the external labels %s were not restored; if they are from an HA pair, start the target "+
 			"cluster with --web.remote-write-receiver.replica-label and restore again; if they are from another cluster, pass %s",
-			names, labelFlags(r.plan.Labels)))
+			names, labelFlags(s.labels)))
 }
 
 func labelSets(metas []*bucket.Meta) string {
@@ -201,42 +199,42 @@ func labelSets(metas []*bucket.Meta) string {
 }
 
 // logRecords logs the owner records of other clusters whose deletes are applied or rejected.
-func (r *restorer) logRecords() {
+func (s *restoreSource) logRecords() {
 	applied := map[string]int{}
-	for _, m := range r.source.Catalog.InheritedMasks {
+	for _, m := range s.catalog().InheritedMasks {
 		applied[m.Record]++
 	}
 	for _, name := range slices.Sorted(maps.Keys(applied)) {
-		r.Logger.Info("Applying the deletes of an owner record", "record", name, "deletes", applied[name])
+		s.opts.Logger.Info("Applying the deletes of an owner record", "record", name, "deletes", applied[name])
 	}
-	for _, name := range r.source.Rejected {
-		r.Logger.Warn("Ignoring the deletes of an owner record, because they were discarded or made by a trial cluster",
+	for _, name := range s.longTerm.recovered.Rejected {
+		s.opts.Logger.Warn("Ignoring the deletes of an owner record, because they were discarded or made by a trial cluster",
 			"record", name)
 	}
 }
 
 // addReplaced adds the blocks that have been marked for deletion since the backup, because a delete
 // or a retention rule may have removed samples from their successors.
-func (r *restorer) addReplaced(ctx context.Context) error {
+func (s *restoreSource) addReplaced(ctx context.Context) error {
 	// Without the owner record, the deletes that the successors reflect are unknown.
-	if !r.source.HasRecord && !r.IgnoreLaterDeletes {
+	if !s.hasRecord() && !s.opts.IgnoreLaterDeletes {
 		return nil
 	}
-	candidates, err := r.deletedUploads(ctx)
+	candidates, err := s.deletedUploads(ctx)
 	if err != nil {
 		return err
 	}
-	c := &r.source.Catalog
-	for _, x := range slices.Concat(r.references, candidates) {
-		if hasBlock(c.Blocks, x.ULID) || r.metas[x.ULID] == nil || !x.Readable() || x.Owner == catalog.Unclassified {
+	c := &s.longTerm.recovered.Catalog
+	for _, x := range slices.Concat(s.references, candidates) {
+		if hasBlock(c.Blocks, x.ULID) || s.meta(x.ULID) == nil || !x.Readable() || x.Owner == catalog.Unclassified {
 			continue
 		}
-		switch err := bucket.Check(ctx, r.from, r.metas[x.ULID]); {
+		switch err := bucket.Check(ctx, s.longTerm.from, s.meta(x.ULID)); {
 		case errors.Is(err, bucket.ErrCorrupt): // Its deletion has begun.
 		case err != nil:
 			return err
 		default:
-			x.Lineage = r.metas[x.ULID].Precedence()
+			x.Lineage = s.meta(x.ULID).Precedence()
 			c.Blocks = append(c.Blocks, asForeign(x))
 		}
 	}
@@ -271,47 +269,47 @@ func rangesToRestore(b *Backup, longTerm []blockRange, until time.Time) []blockR
 }
 
 // deletes returns the deletes that the restore applies to a block of long-term storage.
-func (r *restorer) deletes(b catalog.Block) catalog.Deletes { return r.source.Catalog.Hiding(b) }
+func (s *restoreSource) deletes(b catalog.Block) catalog.Deletes { return s.catalog().Hiding(b) }
 
-// splitDeletes sorts the recorded deletes into r.earlier and r.later.
-func (r *restorer) splitDeletes() {
-	b := r.plan.Backup
+// splitDeletes sorts the recorded deletes into s.earlier and s.later.
+func (s *restoreSource) splitDeletes() {
+	b := s.backup
 	if b == nil {
 		return
 	}
 	recorded := cmp.Or(b.LongTerm, &client.LongTerm{})
-	for _, m := range r.source.Catalog.Masks {
+	for _, m := range s.catalog().Masks {
 		if m.Index <= b.Index {
-			r.earlier.Masks = append(r.earlier.Masks, m)
+			s.earlier.Masks = append(s.earlier.Masks, m)
 		} else {
-			r.later.Masks = append(r.later.Masks, m)
+			s.later.Masks = append(s.later.Masks, m)
 		}
 	}
-	for _, m := range r.source.Catalog.InheritedMasks {
+	for _, m := range s.catalog().InheritedMasks {
 		applied := slices.ContainsFunc(recorded.Inherited, func(x catalog.Mask) bool { return x.Record == m.Record && x.Index == m.Index })
 		// The clocks of two machines only decide if the backup has no catalog.
-		if applied || len(r.source.Listed) == 0 && m.Time <= b.Time.UnixMilli() {
-			r.earlier.InheritedMasks = append(r.earlier.InheritedMasks, m)
+		if applied || len(s.longTerm.recovered.Listed) == 0 && m.Time <= b.Time.UnixMilli() {
+			s.earlier.InheritedMasks = append(s.earlier.InheritedMasks, m)
 		} else {
-			r.later.InheritedMasks = append(r.later.InheritedMasks, m)
+			s.later.InheritedMasks = append(s.later.InheritedMasks, m)
 		}
 	}
 }
 
 // deletedUploads returns the marked blocks that the source wrote between its backup and a delete.
-func (r *restorer) deletedUploads(ctx context.Context) ([]catalog.Block, error) {
-	if len(r.later.Masks) == 0 {
+func (s *restoreSource) deletedUploads(ctx context.Context) ([]catalog.Block, error) {
+	if len(s.later.Masks) == 0 {
 		return nil, nil
 	}
-	b := r.plan.Backup
-	uploads := slices.DeleteFunc(slices.Clone(r.contents.Marked), func(m *bucket.Meta) bool {
+	b := s.backup
+	uploads := slices.DeleteFunc(slices.Clone(s.longTerm.contents.Marked), func(m *bucket.Meta) bool {
 		return !b.sharesLog(m.Origin()) || m.Origin().Index <= b.Index
 	})
-	l, err := r.examine(ctx, r.from, &bucket.Contents{Whole: uploads})
+	l, err := s.examine(ctx, s.longTerm.from, &bucket.Contents{Whole: uploads})
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(l.source.Catalog.Blocks, func(x catalog.Block) bool { return len(r.later.Pending(x)) == 0 }), nil
+	return slices.DeleteFunc(l.recovered.Catalog.Blocks, func(x catalog.Block) bool { return len(s.later.Pending(x)) == 0 }), nil
 }
 
 // countDeletes returns the number of deletes in c that may affect any of the blocks.

@@ -67,9 +67,9 @@ func dirsOf(staged []stagedBlock) (dirs []string) {
 
 // merge returns non-overlapping blocks that hold the samples that a query would find in the staged
 // block ranges. The ranges must be sorted by time.
-func (r *restorer) merge(ctx context.Context, work string, parts []blockRange) (merged []stagedBlock, err error) {
-	m := &merger{work: work, pairs: r.source.Catalog}
-	if err := m.openPairs(parts, r.Logger); err != nil {
+func (s *stager) merge(ctx context.Context, work string, parts []blockRange) (merged []stagedBlock, err error) {
+	m := &merger{work: work, pairs: s.source.catalog()}
+	if err := m.openPairs(parts, s.logger); err != nil {
 		return nil, err
 	}
 	if m.store != nil {

@@ -13,13 +13,22 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/plural"
 )
 
+// restoreReport collects what the parts of a restore have to tell the user.
+type restoreReport struct {
+	plan   Plan
+	result Result
+	// These failures are reported at the end, so that as much as possible is restored.
+	skipped     []error // Blocks that could not be read.
+	unconfirmed []error // Other reasons why the target may differ from the source.
+}
+
 // addGap records a block as a gap.
-func (r *restorer) addGap(x catalog.Block, cause string) {
+func (r *restoreReport) addGap(x catalog.Block, cause string) {
 	r.result.Unchecked = append(r.result.Unchecked, Block{x.ULID, x.MinTime, x.MaxTime, x.Bytes()})
 	r.result.Gaps = appendGap(r.result.Gaps, x, cause)
 }
 
-func (r *restorer) addUncounted(x catalog.Block, cause string) {
+func (r *restoreReport) addUncounted(x catalog.Block, cause string) {
 	r.result.Uncounted = appendGap(r.result.Uncounted, x, cause)
 }
 
@@ -36,8 +45,8 @@ func appendGap(gaps []Gap, x catalog.Block, cause string) []Gap {
 }
 
 // gapsError returns an error for the gaps and the unreadable blocks, unless they are accepted.
-func (r *restorer) gapsError() error {
-	if r.AcceptGaps || len(r.result.Gaps)+len(r.skipped) == 0 {
+func (r *restoreReport) gapsError(accepted bool) error {
+	if accepted || len(r.result.Gaps)+len(r.skipped) == 0 {
 		return nil
 	}
 	errs := []error{errors.New("the restore is incomplete; correct the causes below and restore again, or pass --accept-gaps")}

@@ -124,35 +124,35 @@ type Result struct {
 
 var errAllLater = errors.New("all samples are later than --until")
 
-// restorer holds the state of a running restore.
+// restorer runs the steps of a restore in order. Each of its parts uses only those above it.
 type restorer struct {
-	*Restore
-	location
-	node           *node
-	repo           *Repository
-	result         Result
-	localRetention time.Duration
-	retentionUnset bool // The target has the default retention time.
-	plan           Plan
-	target         *client.History
-	references     []catalog.Block // See referencesOf.
-	kept           int64           // See keptFrom.
-	earlier, later catalog.Catalog // The deletes before and after the backup.
-	served         []catalog.Block // The blocks that the target queries in its own bucket.
-	tried          []string        // The places in which long-term storage was sought.
-	verifyErr      error           // Why the target cannot verify blocks.
-	imported       []importedBlock // See countOverSize.
-	// These failures are reported at the end, so that as much as possible is restored.
-	skipped, unconfirmed []error
+	opts     *Restore
+	report   *restoreReport
+	target   *restoreTarget
+	source   *restoreSource
+	stager   *stager
+	served   *servedFilter
+	gaps     *gapFinder
+	excluded *exclusionCounter
 }
 
-func newRestorer(r *Restore, repo *Repository) *restorer {
-	x := &restorer{Restore: r, repo: repo, location: location{from: repo.root}, tried: []string{"--from"}}
-	if r.LongTerm != nil {
-		x.from = retryingBucket{r.LongTerm, r.Logger}
-		x.tried = []string{"--long-term-storage"}
+func newRestorer(opts *Restore, repo *Repository) *restorer {
+	report := &restoreReport{}
+	target := &restoreTarget{report: report, logger: opts.Logger}
+	source := &restoreSource{
+		opts: opts, repo: repo, target: target, report: report,
+		longTerm: location{from: repo.root}, tried: []string{"--from"},
 	}
-	return x
+	if opts.LongTerm != nil {
+		source.longTerm.from = retryingBucket{opts.LongTerm, opts.Logger}
+		source.tried = []string{"--long-term-storage"}
+	}
+	r := &restorer{opts: opts, report: report, target: target, source: source}
+	r.stager = &stager{source: source, tempDir: opts.TempDir, logger: opts.Logger}
+	r.served = &servedFilter{source: source, target: target, report: report, logger: opts.Logger}
+	r.gaps = &gapFinder{opts: opts, source: source, target: target, served: r.served, report: report}
+	r.excluded = &exclusionCounter{opts: opts, source: source, target: target, stager: r.stager, report: report}
+	return r
 }
 
 // until returns the time of the last sample to restore.
@@ -173,67 +173,73 @@ func (r *Restore) Run(ctx context.Context) error {
 		return errors.New("--only-rule-groups restores no samples, so it cannot be combined with --ignore-later-deletes")
 	}
 	x := newRestorer(r, NewRepository(r.From, r.TempDir, r.Logger))
-	x.node = newNode(r.To, r.Logger)
+	x.target.node = newNode(r.To, r.Logger)
 	err := x.run(ctx)
-	x.result.Unreadable = x.skipped
+	result := x.report.result
+	result.Unreadable, result.SizeLimit = x.report.skipped, x.target.sizeLimit
 	if r.Finished != nil {
-		r.Finished(x.result)
+		r.Finished(result)
 	}
 	return err
 }
 
 func (r *restorer) run(ctx context.Context) error {
-	b, longTerm, err := r.choose(ctx)
+	if err := r.target.refresh(ctx); err != nil {
+		return err
+	}
+	b, longTerm, err := r.source.choose(ctx)
+	r.report.plan.Backup, r.report.plan.Labels = r.source.backup, r.source.labels
 	switch {
 	case err != nil:
-	case !r.OnlyRuleGroups:
+	case !r.opts.OnlyRuleGroups:
 		err = r.restoreSamples(ctx, longTerm)
 	case b == nil:
 		return errors.New("found no backup of the source cluster, and long-term storage holds no rule groups")
 	case len(b.RuleGroups) == 0:
 		return fmt.Errorf("%s has no rule groups; choose another one with --backup", b)
-	case r.Planned != nil:
-		r.Planned(r.plan)
+	case r.opts.Planned != nil:
+		r.opts.Planned(r.report.plan)
 	}
 	// A cluster without its history must still alert. A wrong argument, however, changes nothing.
-	if b != nil && ctx.Err() == nil && !errors.Is(err, errAllLater) {
-		err = errors.Join(err, r.restoreRuleGroups(ctx, b))
+	wantsRuleGroups := b != nil && !r.opts.SkipRuleGroups
+	if wantsRuleGroups && ctx.Err() == nil && !errors.Is(err, errAllLater) {
+		err = errors.Join(err, r.target.restoreRuleGroups(ctx, b))
 	}
-	return errors.Join(err, r.gapsError(), errors.Join(r.unconfirmed...))
+	return errors.Join(err, r.report.gapsError(r.opts.AcceptGaps), errors.Join(r.report.unconfirmed...))
 }
 
 // restoreSamples restores the samples, exemplars and metadata.
 func (r *restorer) restoreSamples(ctx context.Context, longTerm []blockRange) error {
-	parts := rangesToRestore(r.plan.Backup, longTerm, r.Until)
-	all := rangesToRestore(r.plan.Backup, longTerm, time.Time{})
+	parts := rangesToRestore(r.source.backup, longTerm, r.opts.Until)
+	all := rangesToRestore(r.source.backup, longTerm, time.Time{})
 	oldest := int64(math.MaxInt64)
 	for _, p := range all {
 		oldest = min(oldest, p.mint)
 	}
-	for _, x := range r.references {
+	for _, x := range r.source.references {
 		oldest = min(oldest, x.MinTime)
 	}
-	if len(all) > 0 && oldest > r.until() {
+	if len(all) > 0 && oldest > r.opts.until() {
 		return errAllLater
 	}
-	if err := r.readRetention(ctx); err != nil {
+	if err := r.target.readRetention(ctx); err != nil {
 		return err
 	}
-	defer r.recordExclusions(oldest)
-	r.findGaps(ctx)
-	r.findHoles(all)
+	defer r.excluded.recordExclusions(oldest)
+	r.gaps.findGaps(ctx)
+	r.gaps.findHoles(all)
 	parts = r.prepare(ctx, parts)
-	if r.skipsExpired() && r.plan.Served == 0 && len(parts) == 0 {
+	if r.excluded.skipsExpired() && r.report.plan.Served == 0 && len(parts) == 0 {
 		return fmt.Errorf("all samples are older than the retention of the target cluster, which reaches back to %s; %s",
-			formatTime(r.cutoff()), r.plan.Remedy())
+			formatTime(r.target.cutoff()), r.report.plan.Remedy())
 	}
-	if r.Planned != nil {
-		r.Planned(r.plan)
+	if r.opts.Planned != nil {
+		r.opts.Planned(r.report.plan)
 	}
-	r.passOnDeletes(ctx)
-	r.recordDeleted(ctx)
-	r.countAfterUntil(ctx, all)
-	progress := r.Progress(bytesOf(parts))
+	r.target.passOnDeletes(ctx, r.source.backup)
+	r.excluded.recordDeleted(ctx)
+	r.excluded.countAfterUntil(ctx, all)
+	progress := r.opts.Progress(bytesOf(parts))
 	for len(parts) > 0 {
 		// Overlapping ranges go into one batch, because they can only be compared together.
 		n, size, end := 0, int64(0), int64(math.MinInt64)
@@ -246,44 +252,44 @@ func (r *restorer) restoreSamples(ctx context.Context, longTerm []blockRange) er
 		}
 		parts = parts[n:]
 	}
-	if r.plan.Backup == nil {
+	if r.source.backup == nil {
 		return nil
 	}
-	return r.writeExemplarsAndMetadata(ctx, r.plan.Backup)
+	return r.target.writeExemplarsAndMetadata(ctx, r.source.backup)
 }
 
 // prepare fills in the plan and returns the block ranges to download.
 func (r *restorer) prepare(ctx context.Context, parts []blockRange) []blockRange {
-	cutoff := r.cutoff()
+	cutoff := r.target.cutoff()
 	var retained []catalog.Block
 	for _, p := range parts {
 		if p.longTerm && p.maxt >= cutoff {
 			retained = append(retained, p.entry)
 		}
 	}
-	r.plan.Deletes = countDeletes(r.source.Catalog, retained)
-	r.plan.LaterDeletes = countDeletes(r.later, slices.Concat(retained, r.references))
+	r.report.plan.Deletes = countDeletes(r.source.catalog(), retained)
+	r.report.plan.LaterDeletes = countDeletes(r.source.later, slices.Concat(retained, r.source.references))
 	parts = slices.DeleteFunc(parts, func(p blockRange) bool {
 		switch {
-		case p.longTerm && !r.belongsOnNodes(p) && r.leaveToTarget(ctx, p.entry):
+		case p.longTerm && !r.served.belongsOnNodes(p) && r.served.leaveToTarget(ctx, p.entry):
 		case p.maxt < cutoff:
-			r.plan.Expired++
-			r.result.Expired += r.countSkipped(ctx, p)
+			r.report.plan.Expired++
+			r.report.result.Expired += r.excluded.countSkipped(ctx, p)
 		default:
 			// An operator writes off a lost block by deleting its time range, so such a block must
 			// not be read.
-			return p.longTerm && r.deletes(p.entry).CoversBlock(p.entry)
+			return p.longTerm && r.source.deletes(p.entry).CoversBlock(p.entry)
 		}
 		return true
 	})
-	if r.plan.Expired > 0 && r.target.Retention == nil && r.target.LongTerm != nil {
-		r.Logger.Warn("The target cluster runs an older release; upgrade it to restore samples older than its local retention into its bucket")
+	if r.report.plan.Expired > 0 && r.target.state.Retention == nil && r.target.state.LongTerm != nil {
+		r.opts.Logger.Warn("The target cluster runs an older release; upgrade it to restore samples older than its local retention into its bucket")
 	}
 	for _, p := range parts {
 		if p.longTerm {
-			r.plan.BucketBlocks++
+			r.report.plan.BucketBlocks++
 		} else {
-			r.plan.BackupBlocks++
+			r.report.plan.BackupBlocks++
 		}
 	}
 	return parts
@@ -298,30 +304,30 @@ func bytesOf(parts []blockRange) (n int64) {
 
 // importBatch downloads and imports the block ranges, and compares the result with the source.
 func (r *restorer) importBatch(ctx context.Context, parts []blockRange, progress client.Progress) (err error) {
-	work, err := os.MkdirTemp(r.TempDir, "deucalion-restore-")
+	work, err := os.MkdirTemp(r.opts.TempDir, "deucalion-restore-")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
 	var staged []blockRange
 	for _, p := range parts {
-		samples, err := r.stage(ctx, p, p.stagedDir(work))
+		samples, err := r.stager.stage(ctx, p, p.stagedDir(work))
 		if err != nil {
 			err = fmt.Errorf("block %s (%s to %s): %w", p.block.ULID, formatTime(p.block.MinTime), formatTime(p.block.MaxTime), err)
 			if !errors.Is(err, bucket.ErrCorrupt) {
 				return err
 			}
-			r.skipped = append(r.skipped, err)
+			r.report.skipped = append(r.report.skipped, err)
 		} else if samples > 0 { // The server rejects empty blocks.
 			staged = append(staged, p)
 		}
 	}
-	merged, err := r.merge(ctx, work, staged)
+	merged, err := r.stager.merge(ctx, work, staged)
 	if err != nil {
 		return fmt.Errorf("merge overlapping blocks: %w", err)
 	}
-	cutoff := r.cutoff()
-	if err := r.countExpired(ctx, merged, cutoff); err != nil {
+	cutoff := r.target.cutoff()
+	if err := r.excluded.countExpired(ctx, merged, cutoff); err != nil {
 		return fmt.Errorf("count expired samples: %w", err)
 	}
 	// The upload also contains meta.json and tombstones, which the total does not include.
@@ -332,14 +338,14 @@ func (r *restorer) importBatch(ctx context.Context, parts []blockRange, progress
 			shown = n
 		}
 	}
-	if merged = r.withoutServed(ctx, merged); len(merged) == 0 {
+	if merged = r.served.withoutServed(ctx, merged); len(merged) == 0 {
 		advanceTo(total)
 		return nil
 	}
 	var report *imports.Report
-	err = r.node.Do(ctx, func() (err error) {
+	err = r.target.node.Do(ctx, func() (err error) {
 		sent := int64(0)
-		report, err = client.Import(ctx, r.To, dirsOf(merged), imports.DedupNever, func(n int64) {
+		report, err = client.Import(ctx, r.target.node.url, dirsOf(merged), imports.DedupNever, func(n int64) {
 			sent += n
 			advanceTo(sent)
 		})
@@ -350,12 +356,12 @@ func (r *restorer) importBatch(ctx context.Context, parts []blockRange, progress
 	}
 	advanceTo(total)
 	for _, warning := range report.Warnings {
-		r.Logger.Warn("Import returned a warning", "warning", warning)
+		r.opts.Logger.Warn("Import returned a warning", "warning", warning)
 	}
-	r.Logger.Info("Imported blocks", "blocks", len(merged), "samples", report.Samples, "already_present", report.Duplicates)
-	if err := r.compare(ctx, merged); err != nil {
-		r.unconfirmed = append(r.unconfirmed, fmt.Errorf("check the imported samples from %s to %s: %w",
+	r.opts.Logger.Info("Imported blocks", "blocks", len(merged), "samples", report.Samples, "already_present", report.Duplicates)
+	if err := r.target.compare(ctx, merged); err != nil {
+		r.report.unconfirmed = append(r.report.unconfirmed, fmt.Errorf("check the imported samples from %s to %s: %w",
 			formatTime(merged[0].mint), formatTime(merged[len(merged)-1].maxt), err))
 	}
-	return r.countOverSize(ctx, merged, cutoff, report.ExpectedCutoff)
+	return r.excluded.countOverSize(ctx, merged, cutoff, report.ExpectedCutoff)
 }

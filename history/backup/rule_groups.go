@@ -15,17 +15,17 @@ import (
 // restoreRuleGroups adds the stored rule groups of b to the target cluster. A group that the target
 // already has is kept, because it is probably newer than the backup. This must run after the
 // samples are imported, or alerts would fire for missing data.
-func (r *restorer) restoreRuleGroups(ctx context.Context, b *Backup) error {
-	if len(b.RuleGroups) == 0 || r.SkipRuleGroups {
+func (t *restoreTarget) restoreRuleGroups(ctx context.Context, b *Backup) error {
+	if len(b.RuleGroups) == 0 {
 		return nil
 	}
-	if err := r.node.Do(ctx, func() error {
-		return client.PostJSON(ctx, r.To, "api/v1/admin/rule_groups/restore", rulegroups.Change{Set: b.RuleGroups})
+	if err := t.node.Do(ctx, func() error {
+		return client.PostJSON(ctx, t.node.url, "api/v1/admin/rule_groups/restore", rulegroups.Change{Set: b.RuleGroups})
 	}); err != nil {
 		return fmt.Errorf("restore rule groups (they need a release with the rules API and the feature flags of the old cluster; "+
 			"--skip-rule-groups leaves them out): %w", err)
 	}
-	h, err := get[client.History](ctx, r.node, partitionsPath, url.Values{"rule_groups": {"true"}})
+	h, err := get[client.History](ctx, t.node, partitionsPath, url.Values{"rule_groups": {"true"}})
 	if err != nil {
 		return fmt.Errorf("read back the rule groups: %w", err)
 	}
@@ -35,11 +35,11 @@ func (r *restorer) restoreRuleGroups(ctx context.Context, b *Backup) error {
 		case !ok:
 			return fmt.Errorf("%s is missing after the restore; restore again", g.ID)
 		case !got.Equal(g):
-			r.Logger.Warn("Kept a rule group of the target cluster that differs from the backup; to replace it, delete it and restore again",
+			t.logger.Warn("Kept a rule group of the target cluster that differs from the backup; to replace it, delete it and restore again",
 				"namespace", g.Namespace, "group", g.Name)
-			r.result.KeptRuleGroups++
+			t.report.result.KeptRuleGroups++
 		default:
-			r.result.RuleGroups++
+			t.report.result.RuleGroups++
 		}
 	}
 	return nil

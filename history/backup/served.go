@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"slices"
@@ -18,27 +19,42 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
+// servedFilter finds the blocks that need no import, because the target cluster already serves
+// their samples from its bucket.
+type servedFilter struct {
+	source *restoreSource
+	target *restoreTarget
+	report *restoreReport
+	logger *slog.Logger
+
+	verifyErr error // Why the target cannot verify blocks.
+}
+
 // belongsOnNodes reports whether a block range is imported even if the target serves it from its
 // bucket, so that recent samples stay available during an outage of the bucket. Under a size limit,
 // only the samples that the source's nodes held can be expected to fit.
-func (r *restorer) belongsOnNodes(p blockRange) bool {
-	return p.maxt >= r.localCutoff() && (!p.longTerm || !r.result.SizeLimit)
+func (f *servedFilter) belongsOnNodes(p blockRange) bool {
+	return p.maxt >= f.target.localCutoff() && (!p.longTerm || !f.target.sizeLimit)
 }
 
 // queriesBlock reports whether the target cluster queries the block x of long-term storage, and
 // hides no more of it than the restore would. Blocks are immutable, so this needs no comparison.
-func (r *restorer) queriesBlock(x catalog.Block) bool {
-	i := slices.IndexFunc(r.served, func(b catalog.Block) bool { return b.ULID == x.ULID })
-	bucketRemoved := r.target.Retention != nil && !r.hasBucket() // The catalog outlives the bucket.
-	if i < 0 || bucketRemoved || !r.served[i].Readable() || r.served[i].Replica != x.Replica {
+func (f *servedFilter) queriesBlock(x catalog.Block) bool {
+	i := slices.IndexFunc(f.target.bucketBlocks, func(b catalog.Block) bool { return b.ULID == x.ULID })
+	bucketRemoved := f.target.state.Retention != nil && !f.target.hasBucket() // The catalog outlives the bucket.
+	if i < 0 || bucketRemoved {
 		return false
 	}
-	if r.served[i].MinTime > x.MinTime || r.served[i].MaxTime < x.MaxTime {
+	served := f.target.bucketBlocks[i]
+	if !served.Readable() || served.Replica != x.Replica {
 		return false
 	}
-	target := catalog.Catalog{Masks: r.target.LongTerm.Deletes, InheritedMasks: r.target.LongTerm.Inherited}
-	applied := r.deletes(x)
-	for _, d := range append(target.Pending(r.served[i]), target.Inherited(r.served[i])...) {
+	if served.MinTime > x.MinTime || served.MaxTime < x.MaxTime {
+		return false
+	}
+	target := catalog.Catalog{Masks: f.target.state.LongTerm.Deletes, InheritedMasks: f.target.state.LongTerm.Inherited}
+	applied := f.source.deletes(x)
+	for _, d := range append(target.Pending(served), target.Inherited(served)...) {
 		if !slices.ContainsFunc(applied, func(a storage.Deletion) bool {
 			return a.Mint == d.Mint && a.Maxt == d.Maxt && fmt.Sprint(a.Selectors) == fmt.Sprint(d.Selectors)
 		}) {
@@ -51,39 +67,40 @@ func (r *restorer) queriesBlock(x catalog.Block) bool {
 // leaveToTarget reports whether the block x needs no import, because the target cluster queries it
 // and has just read it. A corrupt copy is recorded as a failure. An import would not help, because
 // queries would still read that copy.
-func (r *restorer) leaveToTarget(ctx context.Context, x catalog.Block) bool {
-	if !r.queriesBlock(x) || r.verifyErr != nil {
+func (f *servedFilter) leaveToTarget(ctx context.Context, x catalog.Block) bool {
+	if !f.queriesBlock(x) || f.verifyErr != nil {
 		return false
 	}
-	v, err := r.verifyInTarget(ctx, x)
+	v, err := f.verifyInTarget(ctx, x)
 	switch {
 	case err != nil:
-		r.Logger.Warn("The target cluster cannot verify a block in its bucket; reading the source instead", "block", x.ULID, "err", err)
+		f.logger.Warn("The target cluster cannot verify a block in its bucket; reading the source instead", "block", x.ULID, "err", err)
 		// Status 400 means that the block is gone. Other failures would delay every further block.
 		var status *client.StatusError
 		if !errors.As(err, &status) || status.Code != http.StatusBadRequest {
-			r.verifyErr = err
+			f.verifyErr = err
 		}
 	case v.Fault != "":
-		r.skipped = append(r.skipped, fmt.Errorf("block %s (%s to %s) in the bucket of the target cluster: %s; "+
+		f.report.skipped = append(f.report.skipped, fmt.Errorf("block %s (%s to %s) in the bucket of the target cluster: %s; "+
 			`replace its objects and run "deucalion bucket verify", or move it out and run "deucalion bucket forget"`,
 			x.ULID, formatTime(x.MinTime), formatTime(x.MaxTime), v.Fault))
 	default:
-		r.plan.Served++
-		r.Logger.Info("Verified a block in the bucket of the target cluster", "block", x.ULID, "verified", r.plan.Served, "in_bucket", len(r.served))
+		f.report.plan.Served++
+		f.logger.Info("Verified a block in the bucket of the target cluster",
+			"block", x.ULID, "verified", f.report.plan.Served, "in_bucket", len(f.target.bucketBlocks))
 	}
 	return err == nil
 }
 
-// verifyInTarget has the target cluster compare one of r.served with its checksums.
-func (r *restorer) verifyInTarget(ctx context.Context, x catalog.Block) (v *ship.VerifyResult, err error) {
+// verifyInTarget has the target cluster compare one of its blocks with its checksums.
+func (f *servedFilter) verifyInTarget(ctx context.Context, x catalog.Block) (v *ship.VerifyResult, err error) {
 	const minTimeout, minBytesPerSecond = 5 * time.Minute, 1 << 20
-	i := slices.IndexFunc(r.served, func(b catalog.Block) bool { return b.ULID == x.ULID })
-	transfer := time.Duration(r.served[i].Bytes()/minBytesPerSecond) * time.Second
+	i := slices.IndexFunc(f.target.bucketBlocks, func(b catalog.Block) bool { return b.ULID == x.ULID })
+	transfer := time.Duration(f.target.bucketBlocks[i].Bytes()/minBytesPerSecond) * time.Second
 	ctx, cancel := context.WithTimeout(ctx, minTimeout+transfer)
 	defer cancel()
-	err = r.node.Do(ctx, func() error {
-		v, err = client.PostForm[ship.VerifyResult](ctx, r.To, "api/v1/admin/bucket/verify", url.Values{"block": {x.ULID.String()}})
+	err = f.target.node.Do(ctx, func() error {
+		v, err = client.PostForm[ship.VerifyResult](ctx, f.target.node.url, "api/v1/admin/bucket/verify", url.Values{"block": {x.ULID.String()}})
 		return err
 	})
 	return v, err
@@ -91,24 +108,24 @@ func (r *restorer) verifyInTarget(ctx context.Context, x catalog.Block) (v *ship
 
 // withoutServed removes the blocks whose samples the target cluster already serves, because an
 // import would upload them to its bucket a second time.
-func (r *restorer) withoutServed(ctx context.Context, staged []stagedBlock) []stagedBlock {
+func (f *servedFilter) withoutServed(ctx context.Context, staged []stagedBlock) []stagedBlock {
 	var err error
 	return slices.DeleteFunc(staged, func(b stagedBlock) bool {
-		local := slices.ContainsFunc(b.parts, r.belongsOnNodes)
-		if r.result.SizeLimit { // One block of the backup must not pull days of history onto the nodes.
-			local = !slices.ContainsFunc(b.parts, func(p blockRange) bool { return !r.belongsOnNodes(p) })
+		local := slices.ContainsFunc(b.parts, f.belongsOnNodes)
+		if f.target.sizeLimit { // One block of the backup must not pull days of history onto the nodes.
+			local = !slices.ContainsFunc(b.parts, func(p blockRange) bool { return !f.belongsOnNodes(p) })
 		}
-		if local || !r.hasBucket() || err != nil {
+		if local || !f.target.hasBucket() || err != nil {
 			return false
 		}
 		var d difference
-		if err = r.diff(ctx, b, &d); err != nil {
-			r.Logger.Warn("Cannot tell which samples the target cluster already serves; importing the blocks", "err", err)
+		if err = f.target.diff(ctx, b, &d); err != nil {
+			f.logger.Warn("Cannot tell which samples the target cluster already serves; importing the blocks", "err", err)
 		}
 		if err != nil || d != (difference{}) {
 			return false
 		}
-		r.result.Identical += len(b.parts)
+		f.report.result.Identical += len(b.parts)
 		return true
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
@@ -41,29 +42,54 @@ func (p blockRange) clip(mint, maxt int64) blockRange {
 	return p
 }
 
+// restoreSource finds the data of the source cluster: its backup, its blocks in long-term storage
+// (locate.go), and the deletes that apply to those blocks (longterm.go). It does not change once
+// choose has returned.
+type restoreSource struct {
+	opts   *Restore
+	repo   *Repository
+	target *restoreTarget // Its labels and its bucket file help to find the source.
+	report *restoreReport
+
+	backup *Backup       // Nil if the source cluster has no backup.
+	labels labels.Labels // The external labels of the source cluster.
+
+	longTerm       location
+	tried          []string        // The places in which long-term storage was sought.
+	references     []catalog.Block // See referencesOf.
+	kept           int64           // See keptFrom.
+	earlier, later catalog.Catalog // The deletes before and after the backup.
+}
+
+// catalog returns the blocks to restore from long-term storage, and the deletes to apply.
+func (s *restoreSource) catalog() catalog.Catalog { return s.longTerm.recovered.Catalog }
+
+// meta returns the meta.json of a block in long-term storage, or nil if it has none.
+func (s *restoreSource) meta(id ulid.ULID) *bucket.Meta { return s.longTerm.metas[id] }
+
+// hasRecord reports whether long-term storage has the owner record of the source cluster.
+func (s *restoreSource) hasRecord() bool { return s.longTerm.recovered.HasRecord }
+
 // choose selects the backup, if any, and the block ranges from the same cluster's long-term
 // storage.
-func (r *restorer) choose(ctx context.Context) (b *Backup, longTerm []blockRange, err error) {
-	if err := r.refresh(ctx); err != nil {
-		return nil, nil, err
-	}
-	tooDeep, err := IsFolder(ctx, r.repo.root)
+func (s *restoreSource) choose(ctx context.Context) (b *Backup, longTerm []blockRange, err error) {
+	tooDeep, err := IsFolder(ctx, s.repo.root)
 	if err != nil {
 		return nil, nil, err
 	}
 	if tooDeep {
 		return nil, nil, errors.New("--from is the backup/ folder of a backup location; pass its parent")
 	}
-	contents, err := r.readContents(ctx, r.from)
+	contents, err := s.readContents(ctx, s.longTerm.from)
 	if err != nil {
 		return nil, nil, err
 	}
-	s := Selector{Name: r.Name, ClusterID: r.ClusterID, Labels: r.Labels}
+	sel := Selector{Name: s.opts.Name, ClusterID: s.opts.ClusterID, Labels: s.opts.Labels}
 	var want labels.Labels
-	if s.Name != "" {
-		b, err = r.repo.named(ctx, s)
+	if sel.Name != "" {
+		b, err = s.repo.named(ctx, sel)
 	} else {
-		b, want, err = r.chooseCluster(ctx, s, r.target, contents.Whole)
+		b, want, err = s.chooseCluster(ctx, sel, s.target.state, contents.Whole)
 	}
 	if err != nil {
 		return nil, nil, err
@@ -71,48 +97,49 @@ func (r *restorer) choose(ctx context.Context) (b *Backup, longTerm []blockRange
 	if b != nil {
 		want = labels.FromMap(b.Labels)
 	}
-	if r.plan.Backup, r.plan.Labels = b, want; r.OnlyRuleGroups {
+	s.backup, s.labels = b, want
+	if s.opts.OnlyRuleGroups {
 		return b, nil, nil
 	}
-	if b == nil && r.IgnoreLaterDeletes {
+	if b == nil && s.opts.IgnoreLaterDeletes {
 		return nil, nil, errors.New("--ignore-later-deletes needs a backup from before the deletes, but --from has no backup of the source cluster")
 	}
-	longTerm, err = r.longTermRanges(ctx, contents)
+	longTerm, err = s.longTermRanges(ctx, contents)
 	return b, longTerm, err
 }
 
 // chooseCluster returns the newest backup of the source cluster, or only its external labels if it
 // has no backup. If the source cluster is ambiguous, it fails rather than guess, because a restore
 // cannot be undone.
-func (r *restorer) chooseCluster(ctx context.Context, s Selector, target *client.History, longTerm []*bucket.Meta) (b *Backup, ls labels.Labels, err error) {
-	l, err := r.repo.List(ctx)
+func (s *restoreSource) chooseCluster(ctx context.Context, sel Selector, target *client.History, longTerm []*bucket.Meta) (b *Backup, ls labels.Labels, err error) {
+	l, err := s.repo.List(ctx)
 	if err != nil {
 		return nil, ls, err
 	}
-	explicit := s.ClusterID != "" || !s.Labels.IsEmpty()
+	explicit := sel.ClusterID != "" || !sel.Labels.IsEmpty()
 	if !explicit && hasPredecessor(target, l.Backups, longTerm) {
-		s.Labels = labels.FromMap(target.Labels)
+		sel.Labels = labels.FromMap(target.Labels)
 	}
 
 	var readableSince time.Time
-	switch newest := l.newest(s); {
+	switch newest := l.newest(sel); {
 	case len(newest) > 1:
 		return nil, ls, errAmbiguous(newest)
 	case len(newest) == 1:
 		b, ls = newest[0], labels.FromMap(newest[0].Labels)
 		// If the target itself made this backup, any unreadable manifest may belong to the lost
 		// cluster.
-		if b.ClusterID != target.ClusterID || s.ClusterID != "" {
+		if b.ClusterID != target.ClusterID || sel.ClusterID != "" {
 			readableSince = b.Time
 		}
-	case s.ClusterID != "":
-		err = fmt.Errorf("%w for cluster %s%s", errNoBackup, s.ClusterID, l.describe())
+	case sel.ClusterID != "":
+		err = fmt.Errorf("%w for cluster %s%s", errNoBackup, sel.ClusterID, l.describe())
 	default:
-		if ls, err = chooseLabels(longTerm, s.Labels, target.ReplicaLabels); err != nil {
+		if ls, err = chooseLabels(longTerm, sel.Labels, target.ReplicaLabels); err != nil {
 			err = fmt.Errorf("%w%s", err, l.describe())
 		}
 	}
-	if err := cmp.Or(r.repo.checkUnreadable(l, readableSince), err); err != nil {
+	if err := cmp.Or(s.repo.checkUnreadable(l, readableSince), err); err != nil {
 		return nil, ls, err
 	}
 	if !explicit && conflicts(ls, target.Labels) {
@@ -121,7 +148,7 @@ func (r *restorer) chooseCluster(ctx context.Context, s Selector, target *client
 	}
 	if b != nil {
 		// Read the manifest again, because List omits exemplars and metadata.
-		b, err = readManifest(ctx, r.repo.objects, b.Name())
+		b, err = readManifest(ctx, s.repo.objects, b.Name())
 	}
 	return b, ls, err
 }

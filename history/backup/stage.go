@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"slices"
 	"strings"
@@ -22,13 +23,21 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
+// stager copies blocks of the source to the local disk, checks them, and prepares them for the
+// import.
+type stager struct {
+	source  *restoreSource
+	tempDir string
+	logger  *slog.Logger
+}
+
 // stage downloads a block to dir, removes the samples that are deleted or outside the range p, and
 // returns the number of samples that remain.
-func (r *restorer) stage(ctx context.Context, p blockRange, dir string) (samples uint64, err error) {
+func (s *stager) stage(ctx context.Context, p blockRange, dir string) (samples uint64, err error) {
 	if !p.longTerm {
-		err = r.repo.download(ctx, p.block, dir)
-	} else if err = r.checkRange(p.entry); err == nil {
-		err = bucket.Download(ctx, r.from, p.block.ULID, dir)
+		err = s.source.repo.download(ctx, p.block, dir)
+	} else if err = s.checkRange(p.entry); err == nil {
+		err = bucket.Download(ctx, s.source.longTerm.from, p.block.ULID, dir)
 	}
 	if err != nil {
 		return 0, err
@@ -38,7 +47,7 @@ func (r *restorer) stage(ctx context.Context, p blockRange, dir string) (samples
 		return max(m.Stats.NumSamples, 1), err // No checksum covers the count, and the block is not empty.
 	}
 	var d digest.Range
-	if err = r.trim(ctx, p, dir); err == nil {
+	if err = s.trim(ctx, p, dir); err == nil {
 		// Decoding checks TSDB's own checksums, which are all that a foreign block may have.
 		d, err = digestOf(ctx, []string{dir}, entry.TimeRange{Mint: p.mint, Maxt: p.maxt})
 	}
@@ -52,7 +61,7 @@ func (r *restorer) stage(ctx context.Context, p blockRange, dir string) (samples
 }
 
 // trim adds tombstones to a staged block for the samples that are deleted or outside the range p.
-func (r *restorer) trim(ctx context.Context, p blockRange, dir string) (err error) {
+func (s *stager) trim(ctx context.Context, p blockRange, dir string) (err error) {
 	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
 	if err != nil {
 		return err
@@ -67,7 +76,7 @@ func (r *restorer) trim(ctx context.Context, p blockRange, dir string) (err erro
 	if !p.longTerm {
 		return err
 	}
-	for _, d := range r.deletes(p.entry) {
+	for _, d := range s.source.deletes(p.entry) {
 		for _, matchers := range d.Selectors {
 			if err == nil {
 				err = b.Delete(ctx, max(d.Mint, b.MinTime()), min(d.Maxt, b.MaxTime()), slices.Clone(matchers)...)
@@ -78,47 +87,47 @@ func (r *restorer) trim(ctx context.Context, p blockRange, dir string) (err erro
 }
 
 // samplesIn takes the count from meta.json if it can, and otherwise downloads the block.
-func (r *restorer) samplesIn(ctx context.Context, p blockRange) (_ uint64, err error) {
-	m := r.metas[p.block.ULID]
+func (s *stager) samplesIn(ctx context.Context, p blockRange) (_ uint64, err error) {
+	m := s.source.meta(p.block.ULID)
 	if !p.longTerm {
-		if m, err = bucket.ReadMeta(ctx, r.repo.objects, p.block.ULID); err != nil {
+		if m, err = bucket.ReadMeta(ctx, s.source.repo.objects, p.block.ULID); err != nil {
 			return 0, err
 		}
 	}
 	if m != nil && p.whole() {
 		return m.Stats.NumSamples, nil
 	}
-	return r.decode(ctx, p)
+	return s.decode(ctx, p)
 }
 
 // decode stages a block range temporarily, and returns its number of samples.
-func (r *restorer) decode(ctx context.Context, p blockRange) (uint64, error) {
-	work, err := os.MkdirTemp(r.TempDir, "deucalion-verify-")
+func (s *stager) decode(ctx context.Context, p blockRange) (uint64, error) {
+	work, err := os.MkdirTemp(s.tempDir, "deucalion-verify-")
 	if err != nil {
 		return 0, err
 	}
-	n, err := r.stage(ctx, p, p.stagedDir(work))
+	n, err := s.stage(ctx, p, p.stagedDir(work))
 	return n, errors.Join(err, os.RemoveAll(work))
 }
 
 // verifyLongTerm compares a block with its checksums, or decodes it if it has none.
-func (r *restorer) verifyLongTerm(ctx context.Context, x catalog.Block) error {
-	if err := r.checkRange(x); err != nil {
+func (s *stager) verifyLongTerm(ctx context.Context, x catalog.Block) error {
+	if err := s.checkRange(x); err != nil {
 		return err
 	}
-	if m := r.metas[x.ULID]; m.HasChecksums() {
-		return bucket.Verify(ctx, r.from, m)
+	if m := s.source.meta(x.ULID); m.HasChecksums() {
+		return bucket.Verify(ctx, s.source.longTerm.from, m)
 	}
 	p := fullRange(Block{ULID: x.ULID, MinTime: x.MinTime, MaxTime: x.MaxTime}, true)
 	p.entry = x
-	_, err := r.decode(ctx, p)
+	_, err := s.decode(ctx, p)
 	return err
 }
 
 // checkRange compares the meta.json of a block of long-term storage, which has no checksum, with
 // the catalog entry x.
-func (r *restorer) checkRange(x catalog.Block) error {
-	if m := r.metas[x.ULID]; m.MinTime > x.MinTime || m.MaxTime < x.MaxTime {
+func (s *stager) checkRange(x catalog.Block) error {
+	if m := s.source.meta(x.ULID); m.MinTime > x.MinTime || m.MaxTime < x.MaxTime {
 		return fmt.Errorf("%w: %s/meta.json has a shorter time range than the backup recorded", bucket.ErrCorrupt, x.ULID)
 	}
 	return nil

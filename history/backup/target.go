@@ -7,12 +7,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"strings"
 	"time"
 
 	"github.com/prometheus/common/model"
 
+	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 )
@@ -30,21 +32,37 @@ type clusterStatus struct {
 	} `json:"nodes"`
 }
 
+// restoreTarget is the cluster that a restore loads. It knows which samples that cluster retains,
+// writes to it, and compares it with the staged blocks.
+type restoreTarget struct {
+	node   *node // Nil if a backup is only verified.
+	report *restoreReport
+	logger *slog.Logger
+
+	state        *client.History // See refresh.
+	bucketBlocks []catalog.Block // The blocks that it queried in its bucket before the restore.
+
+	// readRetention sets the following fields.
+	localRetention time.Duration
+	retentionUnset bool // The cluster has the default retention time.
+	sizeLimit      bool // See Result.SizeLimit.
+}
+
 // readRetention reads the local retention limits of the target cluster.
-func (r *restorer) readRetention(ctx context.Context) error {
+func (t *restoreTarget) readRetention(ctx context.Context) error {
 	info, err := get[struct {
 		Retention string `json:"storageRetention"`
-	}](ctx, r.node, "api/v1/status/runtimeinfo", nil)
+	}](ctx, t.node, "api/v1/status/runtimeinfo", nil)
 	if err != nil {
 		return err
 	}
 	// The runtime info shows one node's configuration. If any node differs, the cluster status has
 	// the majority's value.
-	status, err := get[clusterStatus](ctx, r.node, "api/v1/cluster", nil)
+	status, err := get[clusterStatus](ctx, t.node, "api/v1/cluster", nil)
 	if err != nil {
 		return err
 	}
-	r.result.SizeLimit = strings.HasSuffix(info.Retention, "B")
+	t.sizeLimit = strings.HasSuffix(info.Retention, "B")
 	for _, n := range status.Nodes {
 		for _, d := range n.Differences {
 			if d.Setting == "storage.tsdb.retention.time" {
@@ -55,55 +73,71 @@ func (r *restorer) readRetention(ctx context.Context) error {
 	var first string
 	_, _ = fmt.Sscan(info.Retention, &first) // The format is "15d or 10GiB".
 	age, _ := model.ParseDuration(first)     // Parsing fails if there is no time limit.
-	r.localRetention, r.plan.Retention = time.Duration(age), time.Duration(age)
-	if r.plan.Bucket = r.hasBucket(); r.plan.Bucket {
-		if r.plan.Retention = r.target.Retention.BucketRetention; r.plan.Retention > 0 {
-			r.plan.Retention = max(r.plan.Retention, r.localRetention)
-		}
-	}
-	if r.plan.Bucket || r.result.SizeLimit || r.localRetention != defaultRetention {
+	t.localRetention = time.Duration(age)
+	t.report.plan.Retention, t.report.plan.Bucket = t.longestRetention(), t.hasBucket()
+	if t.hasBucket() || t.sizeLimit || t.localRetention != defaultRetention {
 		return nil
 	}
-	flags, err := get[map[string]string](ctx, r.node, "api/v1/status/flags", nil)
+	flags, err := get[map[string]string](ctx, t.node, "api/v1/status/flags", nil)
 	if err != nil {
 		return err
 	}
 	chosen, _ := model.ParseDuration((*flags)["storage.tsdb.retention.time"]) // 0 if it is unset.
-	r.retentionUnset = time.Duration(chosen) != defaultRetention
+	t.retentionUnset = time.Duration(chosen) != defaultRetention
 	return nil
 }
 
+// longestRetention returns how long the nodes or the bucket keep samples, or 0 for no time limit.
+func (t *restoreTarget) longestRetention() time.Duration {
+	if !t.hasBucket() {
+		return t.localRetention
+	}
+	inBucket := t.state.Retention.BucketRetention
+	if inBucket > 0 {
+		return max(inBucket, t.localRetention)
+	}
+	return inBucket
+}
+
 // refresh reads the state of the target cluster, whose cutoffs advance during a restore.
-func (r *restorer) refresh(ctx context.Context) error {
-	h, err := get[client.History](ctx, r.node, partitionsPath, nil)
+func (t *restoreTarget) refresh(ctx context.Context) error {
+	h, err := get[client.History](ctx, t.node, partitionsPath, nil)
 	if err != nil {
 		return err
 	}
 	// The result must name every sample that an earlier comparison has ignored.
-	if r.target != nil && !h.RetentionPolicy.Covers(r.target.RetentionPolicy) {
-		r.unconfirmed = append(r.unconfirmed, errors.New("the retention policy changed during the restore; restore again"))
+	if t.state != nil && !h.RetentionPolicy.Covers(t.state.RetentionPolicy) {
+		t.report.unconfirmed = append(t.report.unconfirmed, errors.New("the retention policy changed during the restore; restore again"))
 	}
-	r.target = h
+	t.state = h
 	return nil
 }
 
-func (r *restorer) hasBucket() bool { return r.target.Retention != nil && r.target.Retention.Bucket }
+// decodeCatalog sets t.bucketBlocks from t.state.
+func (t *restoreTarget) decodeCatalog() (err error) {
+	if t.state.LongTerm != nil {
+		t.bucketBlocks, err = catalog.Decode(t.state.LongTerm.Blocks)
+	}
+	return err
+}
+
+func (t *restoreTarget) hasBucket() bool { return t.state.Retention != nil && t.state.Retention.Bucket }
 
 // localCutoff returns the timestamp before which the target's nodes drop samples at this moment.
-func (r *restorer) localCutoff() int64 {
+func (t *restoreTarget) localCutoff() int64 {
 	// Without a size limit, a higher replicated cutoff is about to be lowered, and excludes nothing.
-	if r.result.SizeLimit && r.target.Retention != nil {
-		return max(cutoffFor(r.localRetention), r.target.Retention.Cutoff)
+	if t.sizeLimit && t.state.Retention != nil {
+		return max(cutoffFor(t.localRetention), t.state.Retention.Cutoff)
 	}
-	return cutoffFor(r.localRetention)
+	return cutoffFor(t.localRetention)
 }
 
 // cutoff returns the timestamp before which neither the target's nodes nor its bucket keep samples.
-func (r *restorer) cutoff() int64 {
-	if r.hasBucket() {
-		return min(r.localCutoff(), cutoffFor(r.target.Retention.BucketRetention))
+func (t *restoreTarget) cutoff() int64 {
+	if t.hasBucket() {
+		return min(t.localCutoff(), cutoffFor(t.state.Retention.BucketRetention))
 	}
-	return r.localCutoff()
+	return t.localCutoff()
 }
 
 func cutoffFor(retention time.Duration) int64 {
@@ -113,10 +147,10 @@ func cutoffFor(retention time.Duration) int64 {
 	return time.Now().Add(-retention).UnixMilli()
 }
 
-// targetPolicy returns the target's policy at this moment. The replicated cutoffs lag behind,
+// policy returns the target's policy at this moment. The replicated cutoffs lag behind,
 // especially in a new cluster.
-func (r *restorer) targetPolicy() expiry.Policy {
-	return r.target.RetentionPolicy.At(time.Now().UnixMilli())
+func (t *restoreTarget) policy() expiry.Policy {
+	return t.state.RetentionPolicy.At(time.Now().UnixMilli())
 }
 
 // Remedy says how to make the target cluster keep the samples that its retention excludes.

@@ -63,31 +63,33 @@ func (r *Repository) VerifyReferences(ctx context.Context, b *Backup, longTerm o
 		return References{}, err
 	}
 	x := newRestorer(&Restore{LongTerm: longTerm, IgnoreLaterDeletes: true, TempDir: r.tempDir, Logger: r.logger}, r)
-	x.target, x.plan = &client.History{RetentionPolicy: b.RetentionPolicy}, Plan{Backup: b, Labels: labels.FromMap(b.Labels)}
+	x.source.backup, x.source.labels = b, labels.FromMap(b.Labels)
+	// The target is an imaginary cluster with the retention of the source.
+	x.target.state = &client.History{RetentionPolicy: b.RetentionPolicy}
 	if b.Retention != nil {
-		x.localRetention = b.Retention.BucketRetention
+		x.target.localRetention = b.Retention.BucketRetention
 	}
-	contents, err := x.readContents(ctx, x.from)
+	contents, err := x.source.readContents(ctx, x.source.longTerm.from)
 	if err == nil {
-		err = x.readLongTerm(ctx, contents)
+		err = x.source.readLongTerm(ctx, contents)
 	}
 	if err != nil {
 		return References{}, fmt.Errorf("read long-term storage: %w", err)
 	}
-	holders := x.findGaps(ctx)
+	holders := x.gaps.findGaps(ctx)
 	r.logger.Info("Reading the blocks of long-term storage that the backup refers to", "blocks", len(holders))
 	intact := 0
 	for _, holder := range holders {
-		switch err := x.verifyLongTerm(ctx, holder); {
+		switch err := x.stager.verifyLongTerm(ctx, holder); {
 		case errors.Is(err, bucket.ErrCorrupt):
-			x.addGap(holder, err.Error())
+			x.report.addGap(holder, err.Error())
 		case err != nil:
 			return References{}, fmt.Errorf("read block %s of long-term storage: %w", holder.ULID, err)
 		default:
 			intact++
 		}
 	}
-	return References{Intact: intact, Expired: x.result.Uncounted, Gaps: x.result.Gaps}, nil
+	return References{Intact: intact, Expired: x.report.result.Uncounted, Gaps: x.report.result.Gaps}, nil
 }
 
 // checkBlock downloads and verifies a block in the same way as a restore.
