@@ -82,7 +82,9 @@ func (d Deletes) CoversBlock(b Block) bool {
 			(ms[0].Value == ".+" || ms[0].Value == ".*")
 	}
 	return slices.ContainsFunc(d, func(x storage.Deletion) bool {
-		return x.Mint <= b.MinTime && b.MaxTime-1 <= x.Maxt && len(x.Except) == 0 && slices.ContainsFunc(x.Selectors, everySeries)
+		coversRange := x.Mint <= b.MinTime && b.MaxTime-1 <= x.Maxt
+		hasExceptions := len(x.Except) > 0
+		return coversRange && !hasExceptions && slices.ContainsFunc(x.Selectors, everySeries)
 	})
 }
 

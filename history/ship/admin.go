@@ -106,9 +106,9 @@ func (a *Admin) Forget(ctx context.Context, id ulid.ULID) (*BlockInfo, error) {
 	}
 	err = a.await(ctx, "the leader has not examined the block yet, or is repairing it; try again", func(c catalog.Catalog) bool {
 		b, listed = c.Find(id)
-		return !listed || !b.Readable() && !slices.ContainsFunc(c.Retired, func(input catalog.Block) bool {
-			return input.Successor == id && input.Readable()
-		})
+		canBeRevived := func(input catalog.Block) bool { return input.Successor == id && input.Readable() }
+		lost := !b.Readable() && !slices.ContainsFunc(c.Retired, canBeRevived)
+		return !listed || lost
 	})
 	if err != nil || !listed || b.Proof != 0 {
 		return &info, err

@@ -153,18 +153,24 @@ func (s *survey) adoptable(r AdoptRequest) (blocks []catalog.Block, err error) {
 			var readable bool
 			b, readable = s.identity.classify(o.meta)
 			b.Sizes, b.Health, b.NoCompact = o.sizes, o.health(), o.noCompact
-			if !explicit && (!readable || b.Writable(s.identity.scope)) || o.meta.Thanos.Downsample.Resolution != 0 {
+			adoptedByDefault := readable && !b.Writable(s.identity.scope)
+			selected := explicit || adoptedByDefault
+			downsampled := o.meta.Thanos.Downsample.Resolution != 0
+			if !selected || downsampled {
 				continue
 			}
 			// A block with a deletion mark may hold deleted samples, so it is only put back into
 			// service if the request names its ULID.
 			if !named {
-				if b.Proof, b.Successor = s.leftoverProof(o); b.Proof == 0 && o.marked() {
+				b.Proof, b.Successor = s.leftoverProof(o)
+				unexplainedMark := b.Proof == 0 && o.marked()
+				if unexplainedMark {
 					continue
 				}
 			}
 		}
-		if b.Scope = s.identity.scope; b.Owner != catalog.Own {
+		b.Scope = s.identity.scope
+		if b.Owner != catalog.Own {
 			b.Owner = catalog.Adopted
 		}
 		blocks = append(blocks, b)
@@ -179,7 +185,9 @@ func (s *survey) adoptable(r AdoptRequest) (blocks []catalog.Block, err error) {
 // if it had kept running. The proof is 0 for any other block.
 func (s *survey) leftoverProof(o *observation) (catalog.Proof, ulid.ULID) {
 	id := o.meta.ULID
-	if successor := s.successorOf(o.meta); !successor.IsZero() || slices.Contains(s.catalog.Redundant, id) {
+	successor := s.successorOf(o.meta)
+	superseded := !successor.IsZero() || slices.Contains(s.catalog.Redundant, id)
+	if superseded {
 		return catalog.Superseded, successor
 	}
 	if !o.marked() || o.mark.Proof == nil {
@@ -192,7 +200,8 @@ func (s *survey) leftoverProof(o *observation) (catalog.Proof, ulid.ULID) {
 	// The deletion mark of an emptied block names the block itself and all blocks that were
 	// compacted into it.
 	for _, other := range s.seen {
-		if other.marked() && other.mark.Proof != nil && slices.Contains(other.mark.Proof.Sources, id) {
+		markHasProof := other.marked() && other.mark.Proof != nil
+		if markHasProof && slices.Contains(other.mark.Proof.Sources, id) {
 			return catalog.Deleted, ulid.ULID{}
 		}
 	}
@@ -204,7 +213,7 @@ func effectOn(c catalog.Catalog, b catalog.Block, horizon int64, policy expiry.P
 	switch pending := c.Pending(b); {
 	case b.Proof == catalog.Superseded || b.Proof == catalog.Deleted:
 		return "clean up"
-	case b.MaxTime <= horizon:
+	case beyondRetention(b, horizon):
 		return "expire"
 	case b.NoCompact:
 		return "keep"

@@ -98,17 +98,21 @@ func (e *edit) pruneMasks() []catalog.Mask {
 		return masks
 	}
 	return e.dropMasks(masks, func(m catalog.Mask) bool {
-		return time.Since(time.UnixMilli(m.Time)) > e.base.Expiry.State().DeletionDelay() && !slices.ContainsFunc(e.blocks, func(b catalog.Block) bool {
-			return b.Predates(m.Change)
-		})
+		needsMask := func(b catalog.Block) bool { return b.Predates(m.Change) }
+		return e.pastDeletionDelay(m) && !slices.ContainsFunc(e.blocks, needsMask)
 	})
+}
+
+func (e *edit) pastDeletionDelay(m catalog.Mask) bool {
+	return time.Since(time.UnixMilli(m.Time)) > e.base.Expiry.State().DeletionDelay()
 }
 
 // expireMasks drops the masks whose time range is before the horizon of the bucket's retention, once
 // no block is left in that range that a longer retention could bring back.
 func (e *edit) expireMasks(horizon int64) {
 	e.dropMasks(slices.Clone(e.base.Masks), func(m catalog.Mask) bool {
-		if m.Maxt >= horizon || time.Since(time.UnixMilli(m.Time)) <= e.base.Expiry.State().DeletionDelay() {
+		expired := m.Maxt < horizon
+		if !expired || !e.pastDeletionDelay(m) {
 			return false
 		}
 		hasBlock := slices.ContainsFunc(e.blocks, func(b catalog.Block) bool { return b.Overlaps(m.Mint, m.Maxt) })

@@ -24,17 +24,26 @@ const (
 
 // compact retires the blocks whose samples are all deleted or, if there are none, writes one block.
 func (l *leader) compact(term context.Context, c catalog.Catalog) (more bool, err error) {
-	if !l.mayRetire(c) || slices.ContainsFunc(c.Changes, func(x fsm.Change) bool { return len(x.Selectors) == 0 }) {
+	isImport := func(x fsm.Change) bool { return len(x.Selectors) == 0 }
+	if !l.mayRetire(c) || slices.ContainsFunc(c.Changes, isImport) {
 		return false, nil
 	}
 	wiped := slices.DeleteFunc(slices.Clone(c.Blocks), func(b catalog.Block) bool {
-		return !b.Writable(l.scope) || b.NoCompact || b.Readable() && !b.Masked || !c.Pending(b).CoversBlock(b)
+		return !retiresAsDeleted(c, b, l.scope)
 	})
 	if len(wiped) > 0 {
 		err := l.update(term, func(e *edit) error { e.replace(wiped, nil); return nil })
 		return err == nil, err
 	}
 	return l.rewriteNext(term, c)
+}
+
+// retiresAsDeleted reports whether a block is retired without a rewrite, because one delete covers
+// all of its samples.
+func retiresAsDeleted(c catalog.Catalog, b catalog.Block, scope catalog.Scope) bool {
+	mayReplace := b.Writable(scope) && !b.NoCompact
+	awaitsMatch := b.Readable() && !b.Masked // matchDeletes skips unreadable blocks.
+	return mayReplace && !awaitsMatch && c.Pending(b).CoversBlock(b)
 }
 
 // rewriteNext works on the first span that is due and fits on the disk. If there is none, a

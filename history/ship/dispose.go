@@ -51,7 +51,8 @@ func (l *leader) sweep(term context.Context, c catalog.Catalog) (more bool, fail
 		default:
 			deleted = append(deleted, id)
 		}
-		if more = time.Since(start) > taskSlice; more {
+		more = time.Since(start) > taskSlice
+		if more {
 			break
 		}
 	}
@@ -60,7 +61,9 @@ func (l *leader) sweep(term context.Context, c catalog.Catalog) (more bool, fail
 	}
 	err := l.update(term, func(e *edit) error {
 		for _, id := range deleted {
-			if b := e.block(id); b != nil && b.Proof != 0 {
+			b := e.block(id)
+			retired := b != nil && b.Proof != 0
+			if retired {
 				e.remove(id)
 			}
 			kv.HistoryUploading.Delete(&e.changes, id.String())
@@ -78,22 +81,27 @@ func (l *leader) sweep(term context.Context, c catalog.Catalog) (more bool, fail
 func (l *leader) dispose(ctx context.Context, c catalog.Catalog, id ulid.ULID) (wait time.Duration, err error) {
 	b, listed := c.Find(id)
 	if !listed {
-		if wait, abandoned, err := l.abandoned(ctx, id); !abandoned {
+		wait, abandoned, err := l.abandoned(ctx, id)
+		if !abandoned {
 			return wait, err
 		}
 		return 0, bucket.Delete(ctx, l.store, id, false)
 	}
-	if b.Proof == 0 || !b.Writable(l.scope) {
+	retired := b.Proof != 0
+	if !retired || !b.Writable(l.scope) {
 		return 0, nil // The upload succeeded, and only its intent remains to be removed.
 	}
 	mark, err := bucket.ReadMark(ctx, l.store, id)
 	if err != nil {
 		return 0, err
 	}
-	ours := mark != nil && mark.Valid() && mark.Proof != nil && slices.Contains(c.Clusters, mark.Proof.Cluster)
+	markHasProof := mark != nil && mark.Valid() && mark.Proof != nil
+	markedByUs := markHasProof && slices.Contains(c.Clusters, mark.Proof.Cluster)
 	delay := c.Expiry.State().DeletionDelay()
-	if ours {
-		if wait = time.Unix(mark.DeletionTime, 0).Add(delay).Sub(now(l.opts.Cluster)); wait > 0 {
+	if markedByUs {
+		deletableAt := time.Unix(mark.DeletionTime, 0).Add(delay)
+		wait = deletableAt.Sub(now(l.opts.Cluster))
+		if wait > 0 {
 			return wait, nil
 		}
 	}
@@ -102,15 +110,18 @@ func (l *leader) dispose(ctx context.Context, c catalog.Catalog, id ulid.ULID) (
 		return 0, err
 	}
 	// Always finish a deletion that has begun, because the remaining objects are useless.
-	if begun := ours && m == nil && !b.Readable(); !begun {
-		if holds, err := l.proofHolds(ctx, c, b, ours); !holds {
+	deletionBegun := markedByUs && m == nil && !b.Readable()
+	if !deletionBegun {
+		holds, err := l.proofHolds(ctx, c, b, markedByUs)
+		if !holds {
 			return listInterval, err
 		}
 	}
-	if !ours {
+	if !markedByUs {
 		return delay, l.mark(ctx, c, b, m)
 	}
-	if err := bucket.Delete(ctx, l.store, id, b.Proof == catalog.Deleted); err != nil {
+	keepMark := b.Proof == catalog.Deleted // See bucket.Emptied.
+	if err := bucket.Delete(ctx, l.store, id, keepMark); err != nil {
 		return 0, err
 	}
 	l.opts.Logger.Info("Deleted block from object storage", "block", id, "reason", b.Proof)
@@ -119,17 +130,21 @@ func (l *leader) dispose(ctx context.Context, c catalog.Catalog, id ulid.ULID) (
 
 // abandoned reports whether an upload of this cluster was never completed and will not be resumed.
 func (l *leader) abandoned(ctx context.Context, id ulid.ULID) (wait time.Duration, abandoned bool, err error) {
-	if wait = id.Timestamp().Add(abandonAfter).Sub(now(l.opts.Cluster)); wait > 0 {
+	abandonedAt := id.Timestamp().Add(abandonAfter)
+	wait = abandonedAt.Sub(now(l.opts.Cluster))
+	if wait > 0 {
 		return wait, false, nil
 	}
 	// Only an intent with the current scope permits a deletion. A clone of the cluster that has
 	// other labels has a copy of the intent, but does not own the upload.
 	scope, found, err := kv.HistoryUploading.Get(l.opts.FSM, id.String())
-	if !found || err != nil || catalog.Scope(scope) != l.scope {
+	ownsUpload := found && err == nil && catalog.Scope(scope) == l.scope
+	if !ownsUpload {
 		return 0, false, nil
 	}
 	m, err := bucket.ReadMeta(ctx, l.store, id)
-	return 0, m == nil && err == nil, err
+	incomplete := m == nil && err == nil
+	return 0, incomplete, err
 }
 
 // proofHolds checks the proof of a retired block again. With final, the successor of a superseded
@@ -140,11 +155,13 @@ func (l *leader) proofHolds(ctx context.Context, c catalog.Catalog, b catalog.Bl
 	case catalog.Deleted:
 		return true, nil
 	case catalog.Expired:
-		undoable := b.MaxTime > now(l.opts.Cluster).Add(-c.Expiry.State().KeptInBucket()).UnixMilli()
-		return b.MaxTime <= expiryHorizon(l.opts) && (!final || !undoable), nil
+		undoHorizon := now(l.opts.Cluster).Add(-c.Expiry.State().KeptInBucket()).UnixMilli()
+		keptForUndo := final && b.MaxTime > undoHorizon
+		return beyondRetention(b, expiryHorizon(l.opts)) && !keptForUndo, nil
 	case catalog.Superseded:
 		successors := partsOf(c, b.ULID)
-		if successor, listed := c.Find(b.Successor); listed {
+		successor, listed := c.Find(b.Successor)
+		if listed {
 			successors = append(successors, successor)
 		}
 		return l.intact(ctx, successors, final)
@@ -182,7 +199,8 @@ func (l *leader) mark(ctx context.Context, c catalog.Catalog, b catalog.Block, m
 	case catalog.Superseded:
 		mark.Details = "superseded by block " + b.Successor.String()
 	case catalog.Deleted:
-		if mark.Details = bucket.Emptied; m != nil {
+		mark.Details = bucket.Emptied
+		if m != nil {
 			mark.Proof.Sources = m.Sources()
 		}
 		mark.Proof.Origin = originOfEmptied(c, b, m, originOf(l.opts.FSM))

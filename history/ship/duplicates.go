@@ -37,6 +37,7 @@ func withoutDuplicates(all []*bucket.Meta) []*bucket.Meta {
 	}
 	return slices.DeleteFunc(all, func(m *bucket.Meta) bool {
 		n := len(m.Sources())
-		return n > 0 && !slices.ContainsFunc(m.Sources(), func(source ulid.ULID) bool { return largest[source] <= n })
+		notReplaced := func(source ulid.ULID) bool { return largest[source] <= n }
+		return n > 0 && !slices.ContainsFunc(m.Sources(), notReplaced)
 	})
 }

@@ -46,9 +46,13 @@ func (e *edit) remove(id ulid.ULID) {
 // replace retires the old blocks in favor of b, which is nil if all of their samples were deleted.
 func (e *edit) replace(old []catalog.Block, b *catalog.Block) {
 	for _, x := range old {
-		if retired := e.block(x.ULID); retired != nil && b == nil {
+		retired := e.block(x.ULID)
+		if retired == nil {
+			continue
+		}
+		if b == nil {
 			retired.Proof = catalog.Deleted
-		} else if retired != nil {
+		} else {
 			retired.Proof, retired.Successor = catalog.Superseded, b.ULID
 		}
 	}
@@ -72,7 +76,10 @@ func (e *edit) markDirty(mint, maxt int64) {
 // unreadable, setHealth schedules its repair from the local samples that still exist.
 func (e *edit) setHealth(b *catalog.Block, h catalog.Health) {
 	wasReadable := b.Readable()
-	if b.Health = h; wasReadable && !b.Readable() && b.Owner == catalog.Own && b.Proof == 0 {
+	b.Health = h
+	becameUnreadable := wasReadable && !b.Readable()
+	ownInService := b.Owner == catalog.Own && b.Proof == 0
+	if becameUnreadable && ownInService {
 		e.markDirty(b.MinTime, b.MaxTime-1)
 	}
 }

@@ -26,8 +26,10 @@ func (l *leader) matchExpired(term context.Context, c catalog.Catalog) (more boo
 	rules, horizon := c.Expiry.Removable(), expiryHorizon(l.opts)
 	var unmatched []catalog.Block
 	for _, b := range c.Blocks {
+		_, stamp := rules.Due(b.MaxTime)
+		dueRulesChanged := stamp != b.RuleStamp
 		// A block before the horizon expires as a whole, which can still be revoked.
-		if _, stamp := rules.Due(b.MaxTime); stamp != b.RuleStamp && b.MaxTime > horizon && b.Readable() {
+		if dueRulesChanged && !beyondRetention(b, horizon) && b.Readable() {
 			unmatched = append(unmatched, b)
 		}
 	}
@@ -38,12 +40,14 @@ func (l *leader) matchExpired(term context.Context, c catalog.Catalog) (more boo
 		if !l.due(key) {
 			continue
 		}
-		if match, err := l.hasExpiredSeries(term, b, rules); err != nil {
+		match, err := l.hasExpiredSeries(term, b, rules)
+		if err != nil {
 			failed = l.blockFailed(term, key, fmt.Errorf("block %s: %w", b.ULID, err), b)
 		} else {
 			matches[b.ULID] = match
 		}
-		if more = time.Since(start) > taskSlice; more {
+		more = time.Since(start) > taskSlice
+		if more {
 			break
 		}
 	}
@@ -52,7 +56,8 @@ func (l *leader) matchExpired(term context.Context, c catalog.Catalog) (more boo
 	}
 	err := l.update(term, func(e *edit) error {
 		for id, match := range matches {
-			if b := e.block(id); b != nil {
+			b := e.block(id)
+			if b != nil {
 				_, b.RuleStamp = rules.Due(b.MaxTime)
 				b.RuleMatch = match
 			}
@@ -63,7 +68,8 @@ func (l *leader) matchExpired(term context.Context, c catalog.Catalog) (more boo
 }
 
 func (l *leader) hasExpiredSeries(ctx context.Context, b catalog.Block, rules *storage.Expiry) (found bool, err error) {
-	if due, _ := rules.Due(b.MaxTime); len(due) > 0 {
+	due, _ := rules.Due(b.MaxTime)
+	if len(due) > 0 {
 		err = l.opts.Samples.Store.VisitSource(ctx, catalog.Catalog{}, b, func(s *view.Source) (err error) {
 			found, err = storage.AnyApplies(ctx, due, s.Index)
 			return err

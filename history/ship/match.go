@@ -27,7 +27,8 @@ func (l *leader) matchDeletes(term context.Context, c catalog.Catalog) (more boo
 	affected := map[ulid.ULID]bool{}
 	start := time.Now()
 	unmatched := slices.DeleteFunc(slices.Clone(c.Blocks), func(b catalog.Block) bool {
-		return b.Masked || max(b.Index, b.Checked) >= newest || !b.Readable() || len(c.Pending(b)) == 0
+		alreadyMatched := b.Masked || max(b.Index, b.Checked) >= newest
+		return alreadyMatched || !b.Readable() || len(c.Pending(b)) == 0
 	})
 	if len(unmatched) == 0 {
 		l.rest(matchTask)
@@ -48,7 +49,8 @@ func (l *leader) matchDeletes(term context.Context, c catalog.Catalog) (more boo
 		} else {
 			affected[b.ULID] = matches
 		}
-		if more = time.Since(start) > taskSlice; more {
+		more = time.Since(start) > taskSlice
+		if more {
 			break
 		}
 	}
@@ -57,7 +59,8 @@ func (l *leader) matchDeletes(term context.Context, c catalog.Catalog) (more boo
 	}
 	err := l.update(term, func(e *edit) error {
 		for id, matches := range affected {
-			if b := e.block(id); b != nil && matches {
+			b := e.block(id)
+			if b != nil && matches {
 				b.Masked = true
 			} else if b != nil {
 				b.Checked = newest

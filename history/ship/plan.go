@@ -51,7 +51,9 @@ func rangeOf(b catalog.Block) catalog.Range { return catalog.Range{From: b.MinTi
 
 // rewritable reports whether compaction may read and replace a block.
 func rewritable(b catalog.Block, scope catalog.Scope) bool {
-	return b.Writable(scope) && !b.NoCompact && (b.Health == catalog.Healthy || b.Health == catalog.NoMeta && b.Owner == catalog.Own)
+	mayReplace := b.Writable(scope) && !b.NoCompact
+	ownWithoutMeta := b.Health == catalog.NoMeta && b.Owner == catalog.Own
+	return mayReplace && (b.Health == catalog.Healthy || ownWithoutMeta)
 }
 
 // planner chooses the blocks to rewrite. It does no I/O.
@@ -72,7 +74,10 @@ type group struct {
 // with the same time range are merged, so that an import across many uploads does not rewrite them.
 func (p planner) groupOf(b catalog.Block) group {
 	start := floor(b.MinTime, compactionWindow)
-	if end := start + compactionWindow; b.MaxTime <= end && end <= p.until {
+	end := start + compactionWindow
+	withinWindow := b.MaxTime <= end
+	windowUploaded := end <= p.until
+	if withinWindow && windowUploaded {
 		return group{Range: catalog.Range{From: start, To: end}}
 	}
 	// Imported samples lose their lower precedence when they are merged with other blocks, so the
@@ -83,7 +88,8 @@ func (p planner) groupOf(b catalog.Block) group {
 // mustRewrite reports whether a block is rewritten whatever that costs, because deleted and expired
 // samples have to leave the bucket.
 func (p planner) mustRewrite(b catalog.Block) bool {
-	return rewritable(b, p.scope) && (p.catalog.NeedsRewrite(b) || b.Health == catalog.NoMeta)
+	lostMeta := b.Health == catalog.NoMeta
+	return rewritable(b, p.scope) && (p.catalog.NeedsRewrite(b) || lostMeta)
 }
 
 // spans returns the merges that are worthwhile, followed by each block that must be rewritten. A
@@ -98,15 +104,18 @@ func (p planner) spans() []span {
 	members := map[group][]catalog.Block{}
 	for _, b := range p.catalog.Blocks {
 		// The parts of an unfinished rewrite are the record of its progress.
-		if !rewritable(b, p.scope) || due[b.Lineage.PartOf] {
+		partOfUnfinished := due[b.Lineage.PartOf]
+		if !rewritable(b, p.scope) || partOfUnfinished {
 			continue
 		}
 		if due[b.ULID] {
 			singles = append(singles, spanOf(b))
 		}
 		// Adopted blocks are never merged, because that would interleave the samples of an HA pair.
+		adopted := b.Owner != catalog.Own
+		rewriteBegun := due[b.ULID] && hasParts[b.ULID]
 		g := p.groupOf(b)
-		if b.Owner != catalog.Own || due[b.ULID] && hasParts[b.ULID] || p.catalog.Dirty.Overlaps(g.Range) {
+		if adopted || rewriteBegun || p.catalog.Dirty.Overlaps(g.Range) {
 			continue
 		}
 		if members[g] == nil {
@@ -137,7 +146,8 @@ func (p planner) choose(candidates []catalog.Block) []catalog.Block {
 		return inputs
 	}
 	i, _ := slices.BinarySearchFunc(candidates, late, catalog.ComparePrecedence)
-	if inputs = p.choose(candidates[:i]); inputs != nil {
+	inputs = p.choose(candidates[:i])
+	if inputs != nil {
 		return inputs
 	}
 	return p.choose(candidates[i:])

@@ -35,7 +35,10 @@ func OldestNotUploadedFunc(f *fsm.FSM, configured bool) func() int64 {
 }
 
 func oldestNotUploaded(f *fsm.FSM, reader *catalog.Reader, configured bool) int64 {
-	if s := f.Settings(); !s.Bucket && (s.MinVersion >= entry.LevelOwnership || !configured) {
+	s := f.Settings()
+	ownFlagCounts := s.MinVersion < entry.LevelOwnership
+	hasBucket := s.Bucket || ownFlagCounts && configured
+	if !hasBucket {
 		return math.MaxInt64
 	}
 	c, err := reader.Get()
@@ -45,7 +48,8 @@ func oldestNotUploaded(f *fsm.FSM, reader *catalog.Reader, configured bool) int6
 	oldest := min(UploadPosition(f), c.OldestNotUploaded())
 	for _, b := range c.Blocks {
 		// A repair in several uploads only replaces the block if the nodes have kept its whole range.
-		if !b.Readable() && b.Mirror && b.MinTime >= c.Kept && c.Dirty.Overlaps(rangeOf(b)) {
+		repairable := !b.Readable() && b.Mirror && b.MinTime >= c.Kept
+		if repairable && c.Dirty.Overlaps(rangeOf(b)) {
 			oldest = min(oldest, b.MinTime)
 		}
 	}

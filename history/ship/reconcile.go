@@ -56,11 +56,15 @@ func bucketRetention(f *fsm.FSM) time.Duration {
 
 // expiryHorizon returns the time up to which a majority of the voters would expire blocks.
 func expiryHorizon(o Options) int64 {
-	if retention := bucketRetention(o.FSM); retention > 0 {
+	retention := bucketRetention(o.FSM)
+	if retention > 0 {
 		return now(o.Cluster).Add(-retention).UnixMilli()
 	}
 	return math.MinInt64
 }
+
+// beyondRetention reports whether all samples of a block are before the expiryHorizon.
+func beyondRetention(b catalog.Block, horizon int64) bool { return b.MaxTime <= horizon }
 
 // reconcile lists the bucket and updates the catalog to match it. An error for one block does not
 // affect the others.

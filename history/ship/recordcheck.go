@@ -193,6 +193,8 @@ func (l *leader) mayWrite(c catalog.Catalog) (bool, error) {
 // mayRetire is mayWrite for tasks that replace or delete blocks. They also need a recent listing
 // and a recent check for a second writer.
 func (l *leader) mayRetire(c catalog.Catalog) bool {
-	ok, _ := l.mayWrite(c) // The upload task reports the error.
-	return ok && !fenced(c) && l.listing.applied && l.listing.inputs.scope == l.scope && time.Since(l.record.read) < 2*listInterval
+	mayWrite, _ := l.mayWrite(c) // The upload task reports the error.
+	listingCurrent := l.listing.applied && l.listing.inputs.scope == l.scope
+	recordRecent := time.Since(l.record.read) < 2*listInterval
+	return mayWrite && !fenced(c) && listingCurrent && recordRecent
 }

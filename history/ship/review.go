@@ -113,7 +113,8 @@ func (r *review) refresh(b *catalog.Block) {
 	if b.Health == catalog.Corrupt || b.Health == health {
 		return
 	}
-	if r.setHealth(b, health); health != catalog.Healthy && b.Proof == 0 {
+	r.setHealth(b, health)
+	if health != catalog.Healthy && b.Proof == 0 {
 		r.logger.Error("A block in object storage has lost objects",
 			"block", b.ULID, "owner", b.Owner, "from", formatTime(b.MinTime), "to", formatTime(b.MaxTime), "state", health, "err", o.broken)
 	}
@@ -145,7 +146,8 @@ func (r *review) discover() (added map[ulid.ULID]bool) {
 		}
 		b, readable := r.classify(o.meta)
 		earlier := slices.IndexFunc(r.state.Gaps, func(g catalog.Gap) bool { return g.ULID == id && g.Disputed })
-		switch unproven := o.marked() && o.mark.Unproven() && !r.overruled(o.mark); {
+		unproven := o.marked() && o.mark.Unproven() && !r.overruled(o.mark)
+		switch {
 		case !readable:
 			if names, ok := r.extraLabels(o.meta); ok {
 				for _, name := range names {
@@ -159,12 +161,14 @@ func (r *review) discover() (added map[ulid.ULID]bool) {
 		case o.err != nil:
 			gaps = append(gaps, gapOf(b))
 		case unproven && !slices.Contains(r.state.Redundant, id):
-			if b.Sizes = o.sizes; o.broken == nil {
+			b.Sizes = o.sizes
+			if o.broken == nil {
 				r.disputed = append(r.disputed, b)
 				gaps = append(gaps, gapOf(b))
 			}
 		case b.Owner == catalog.Own || !o.marked() || r.overruled(o.mark):
-			if o.marked() && r.markedByUs(o.mark) && o.mark.Details == bucket.Emptied {
+			emptiedByUs := o.marked() && r.markedByUs(o.mark) && o.mark.Details == bucket.Emptied
+			if emptiedByUs {
 				// The cluster emptied the block in a state that a disk rollback has discarded.
 				b.Proof = catalog.Deleted
 			}
@@ -222,13 +226,18 @@ func (r *review) commitRewrites(added map[ulid.ULID]bool) {
 		}
 		b := r.block(id)
 		m := r.healthyMeta(*b)
-		// The indexes differ if a clone has completed the upload.
-		if m == nil || !b.Writable(r.scope) || b.Index != m.Origin().Index || r.lacksPart(m.Origin()) {
+		if m == nil || !b.Writable(r.scope) {
+			continue
+		}
+		completedByClone := b.Index != m.Origin().Index
+		if completedByClone || r.lacksPart(m.Origin()) {
 			continue
 		}
 		b.Inputs = len(m.Compaction.Parents)
 		for _, parent := range m.Compaction.Parents {
-			if input := r.block(parent.ULID); input != nil && input.Proof == 0 && rewritable(*input, r.scope) {
+			input := r.block(parent.ULID)
+			inService := input != nil && input.Proof == 0
+			if inService && rewritable(*input, r.scope) {
 				input.Proof, input.Successor = catalog.Superseded, id
 			}
 		}
@@ -240,7 +249,9 @@ func (r *review) commitRewrites(added map[ulid.ULID]bool) {
 func (r *review) lacksPart(o *bucket.Origin) bool {
 	return o.Removals != nil && slices.ContainsFunc(o.Removals.Parts, func(p bucket.Part) bool {
 		part := r.block(p.ULID)
-		return p.Index == o.Index && (part == nil || part.Proof == catalog.Superseded)
+		sameRewrite := p.Index == o.Index
+		outOfService := part == nil || part.Proof == catalog.Superseded
+		return sameRewrite && outOfService
 	})
 }
 
@@ -270,7 +281,9 @@ func (r *review) dropCompacted(added map[ulid.ULID]bool) {
 	}
 	for i, b := range r.blocks {
 		retiredEarlier := added[b.ULID] && b.Owner == catalog.Own && r.seen[b.ULID].marked()
-		if successor, ok := ownSource[b.ULID]; ok && successor != b.ULID && retiredEarlier {
+		successor, isSource := ownSource[b.ULID]
+		hasSuccessor := isSource && successor != b.ULID
+		if retiredEarlier && hasSuccessor {
 			r.blocks[i].Proof, r.blocks[i].Successor = catalog.Superseded, successor
 		}
 	}
@@ -280,7 +293,8 @@ func (r *review) dropCompacted(added map[ulid.ULID]bool) {
 			return false
 		}
 		ours := slices.DeleteFunc(slices.Clone(m.Sources()), func(id ulid.ULID) bool { _, ok := ownSource[id]; return !ok })
-		if len(ours) > 0 && m.Thanos.Source == "compactor" {
+		compactedFromOurs := len(ours) > 0 && m.Thanos.Source == "compactor"
+		if compactedFromOurs {
 			r.compacted = append(r.compacted, b.ULID)
 			return len(ours) == len(m.Sources())
 		}
@@ -312,7 +326,8 @@ func (r *review) dropVanished() {
 	}
 	r.blocks = slices.DeleteFunc(r.blocks, func(b catalog.Block) bool {
 		o := r.seen[b.ULID]
-		if !o.conclusive() || !o.gone {
+		vanished := o.conclusive() && o.gone
+		if !vanished {
 			return false
 		}
 		if b.Proof != 0 {
@@ -332,13 +347,16 @@ func (r *review) reviveInputs() {
 		if broken.Readable() || broken.Proof != 0 {
 			continue
 		}
-		if original := r.block(broken.Lineage.PartOf); original != nil && original.Proof == 0 && original.Readable() {
+		original := r.block(broken.Lineage.PartOf)
+		originalInService := original != nil && original.Proof == 0
+		if originalInService && original.Readable() {
 			broken.Proof, broken.Successor = catalog.Superseded, original.ULID
 			continue
 		}
 		var inputs []*catalog.Block
 		for k, b := range r.blocks {
-			if b.Proof == catalog.Superseded && (b.Successor == broken.ULID || b.ULID == broken.Lineage.PartOf) {
+			isInput := b.Successor == broken.ULID || b.ULID == broken.Lineage.PartOf
+			if b.Proof == catalog.Superseded && isInput {
 				inputs = append(inputs, &r.blocks[k])
 			}
 		}
@@ -346,7 +364,8 @@ func (r *review) reviveInputs() {
 			continue // Try again at the next listing. Until then, dispose keeps the inputs.
 		}
 		inputs = slices.DeleteFunc(inputs, func(b *catalog.Block) bool { return !r.revive(b, "its successor is unreadable") })
-		if len(inputs) > 0 && len(inputs) == broken.Inputs {
+		allRevived := len(inputs) > 0 && len(inputs) == broken.Inputs
+		if allRevived {
 			broken.Proof, broken.Successor = catalog.Superseded, inputs[0].ULID
 		}
 	}
@@ -365,8 +384,11 @@ func (r *review) revive(b *catalog.Block, reason string) bool {
 // expire retires a block that is outside the retention, and revives an expired block that is within
 // the retention again.
 func (r *review) expire(b *catalog.Block) {
-	switch expired := b.MaxTime <= r.horizon; {
-	case expired && b.Proof == 0 && b.Owner != catalog.Unclassified:
+	expired := beyondRetention(*b, r.horizon)
+	inService := b.Proof == 0
+	ownerKnown := b.Owner != catalog.Unclassified
+	switch {
+	case expired && inService && ownerKnown:
 		b.Proof = catalog.Expired
 	case !expired && b.Proof == catalog.Expired:
 		r.revive(b, "the retention was raised")
@@ -383,7 +405,8 @@ func (r *review) protect(b catalog.Block) {
 			return
 		}
 		r.unmark = append(r.unmark, b.ULID)
-		if o.marked() && !r.markedByUs(o.mark) && !o.mark.Unproven() {
+		markedByOther := o.marked() && !r.markedByUs(o.mark) && !o.mark.Unproven()
+		if markedByOther {
 			r.markedByOthers = append(r.markedByOthers, b.ULID)
 		}
 	case o.marked() && r.markedBeforeUpgrade(o.mark):

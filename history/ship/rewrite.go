@@ -45,7 +45,8 @@ func (l *leader) rewrite(term context.Context, x span) (err error) {
 	w.catalog.Expiry = w.catalog.Expiry.Removable()
 	store, disk := l.opts.Samples.Store, l.disk()
 	b := builder{store.Dir, store.Inputs(w.catalog, x.blocks), disk.Reserve, diskbudget.Unlimited}
-	if len(x.blocks) == 1 && storesLineage(l.opts.FSM) {
+	maySplit := len(x.blocks) == 1 && storesLineage(l.opts.FSM)
+	if maySplit {
 		err = w.buildPart(term, b, disk.Available())
 	} else {
 		planned := func(compaction.Size) bool { return true }
@@ -140,13 +141,15 @@ func (l *leader) uploadRewritten(term context.Context, w *rewriting) (*catalog.B
 	first, external, origin := w.blocks[0], l.labels, w.origin
 	origin.Imported, origin.Lineage = first.Imported, first.Precedence()
 	origin.Mirror = !slices.ContainsFunc(w.blocks, func(b catalog.Block) bool { return !b.Mirror })
-	if origin.Adopted = first.Owner == catalog.Adopted; origin.Adopted {
+	origin.Adopted = first.Owner == catalog.Adopted
+	if origin.Adopted {
 		if len(inputs) == 0 {
 			return nil, fmt.Errorf("block %s has lost its meta.json", first.ULID)
 		}
 		external = labels.FromMap(inputs[0].Thanos.Labels)
 	}
-	if !w.last || len(w.parts) > 0 {
+	inParts := !w.last || len(w.parts) > 0
+	if inParts {
 		origin.Lineage.PartOf = first.ULID
 	}
 	inputs = append(inputs, lostParts(w.catalog, w.blocks)...)
@@ -166,7 +169,8 @@ func (l *leader) uploadRewritten(term context.Context, w *rewriting) (*catalog.B
 	if err != nil {
 		return nil, err
 	}
-	if b.Inputs = len(w.blocks); origin.Adopted {
+	b.Inputs = len(w.blocks)
+	if origin.Adopted {
 		b.Owner, b.Replica, b.Written = catalog.Adopted, first.Replica, first.Written
 	}
 	return b, nil
