@@ -183,7 +183,8 @@ func (mg *Migrator) run(ctx context.Context, d Directory) {
 		mg.reportFailure(err)
 	}
 	for ; ctx.Err() == nil; cluster.Sleep(ctx, watchInterval) {
-		if d = d.remaining(mg.opts.Dir); d.empty() {
+		d = d.remaining(mg.opts.Dir)
+		if d.empty() {
 			mg.progress.Store(nil)
 			mg.resetIncomplete()
 			return
@@ -214,7 +215,9 @@ func sources(d Directory) (names []string) {
 func (mg *Migrator) pending(d Directory) []string {
 	return slices.DeleteFunc(sources(d), func(name string) bool {
 		r := mg.state.Sources[name]
-		return mg.abandoned[name] || r != nil && !r.hasGap(mg.state.Horizon) && (r.Verified || mg.failed[name])
+		imported := r != nil && !r.hasGap(mg.state.Horizon)
+		finished := imported && (r.Verified || mg.failed[name])
+		return finished || mg.abandoned[name]
 	})
 }
 
@@ -235,7 +238,8 @@ func (mg *Migrator) migrateAll(ctx context.Context, d Directory, names []string)
 			return
 		}
 		p.Done, p.Samples, p.Newest = p.Done+1, p.Samples+samples, true
-		if mg.failed[name] = err != nil; err != nil {
+		mg.failed[name] = err != nil
+		if err != nil {
 			p.Refused++
 			mg.abandoned[name] = errors.Is(err, imports.ErrRejected)
 			mg.reportFailure(fmt.Errorf("%s: %w", name, err))

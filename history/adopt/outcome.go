@@ -24,6 +24,9 @@ type outcome struct {
 	bucket   bool // The limiting retention is that of object storage.
 }
 
+// complete reports whether the cluster has all samples, so that the old files may be deleted.
+func (o outcome) complete() bool { return o.failed == 0 && o.expired == 0 && o.byPolicy == 0 }
+
 // reportFailure logs that samples of a source are not in the cluster, with the remedy.
 func (mg *Migrator) reportFailure(err error) {
 	remedy := "repair or restore the files and restart this node"
@@ -49,7 +52,8 @@ func (mg *Migrator) reportOutcome(d Directory) {
 	limit := r.Expected
 	// A bucket that only a minority of the nodes has does not receive the samples that expire
 	// later.
-	if settings.Bucket || r.Uploads && settings.MinVersion < entry.LevelOwnership {
+	ownFlagCounts := settings.MinVersion < entry.LevelOwnership
+	if settings.Bucket || ownFlagCounts && r.Uploads {
 		o.bucket, limit = true, min(limit, mg.bucketHorizon())
 	}
 	var expired []string
@@ -58,9 +62,14 @@ func (mg *Migrator) reportOutcome(d Directory) {
 		o.byPolicy += s.ExpiredByPolicy
 	}
 	for _, name := range sources(d) {
-		if s := mg.state.Sources[name]; mg.failed[name] {
+		if mg.failed[name] {
 			o.failed++
-		} else if s.MinTime < max(limit, s.From) && s.MinTime <= s.MaxTime {
+			continue
+		}
+		s := mg.state.Sources[name]
+		hasSamples := s.MinTime <= s.MaxTime
+		keptFrom := max(limit, s.From)
+		if hasSamples && s.MinTime < keptFrom {
 			expired, oldest = append(expired, name), min(oldest, s.MinTime)
 		}
 	}
@@ -68,7 +77,8 @@ func (mg *Migrator) reportOutcome(d Directory) {
 	mg.incomplete.WithLabelValues("error").Set(float64(o.failed))
 	mg.incomplete.WithLabelValues("retention").Set(float64(o.expired))
 	// Warn only once, rather than each time another block passes the retention.
-	if o.expired = min(o.expired, 1); o.expired == 0 {
+	o.expired = min(o.expired, 1)
+	if o.expired == 0 {
 		o.bucket = false
 	}
 	if mg.reported != nil && *mg.reported == o {
@@ -105,7 +115,7 @@ func (mg *Migrator) reportOutcome(d Directory) {
 		mg.logger.Warn("The cluster has another HA replica's samples of the same time, so the Prometheus data only filled their gaps",
 			"dir", mg.opts.Dir, "left_out", n, "remedy", "if the servers were not replicas, run deucalion import --dedup=never on the directory")
 	}
-	if o.failed == 0 && o.expired == 0 && o.byPolicy == 0 {
+	if o.complete() {
 		mg.logger.Info("Migration from Prometheus is complete. The old files are only needed to roll back to Prometheus; "+
 			"delete them soon, because retention cannot free their disk space",
 			"dir", mg.opts.Dir, "files", append([]string{"01*"}, headParts...))

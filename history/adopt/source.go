@@ -68,7 +68,9 @@ func (mg *Migrator) migrate(ctx context.Context, name, head string) (imported ui
 	var problem error
 	err = mg.retry(ctx, name, func() error {
 		n, err := mg.importGap(ctx, s, &r)
-		if imported += n; err == nil && (n > 0 || !r.Verified) {
+		imported += n
+		needsVerification := n > 0 || !r.Verified
+		if err == nil && needsVerification {
 			problem, err = mg.verify(ctx, s, r, known)
 			r.Verified = err == nil && problem == nil && s.corruption == nil
 		}
@@ -104,7 +106,9 @@ func (mg *Migrator) importGap(ctx context.Context, s source, r *record) (uint64,
 			return 0, markPermanent(err)
 		}
 		r.MinTime, r.MaxTime = min(r.MinTime, all.MinTime), max(r.MaxTime, all.MaxTime)
-		if max(from, all.MinTime) >= r.From || from > all.MaxTime || all.Samples == 0 {
+		alreadyImported := max(from, all.MinTime) >= r.From
+		expired := all.MaxTime < from
+		if alreadyImported || expired || all.Samples == 0 {
 			continue
 		}
 		if all.MaxTime >= r.From {
@@ -186,10 +190,12 @@ func (mg *Migrator) verify(ctx context.Context, s source, r record, previous *re
 		}
 		missing += n
 	}
+	neverVerified := previous != nil && !previous.Verified
+	unverifiedBeforeCutoff := neverVerified && max(previous.From, r.MinTime) < retention.Cutoff
 	switch {
 	case missing > deduplicated:
 		return fmt.Errorf("%d of its %w", missing-deduplicated, errMissing), nil
-	case previous != nil && !previous.Verified && mg.hasBucket(retention) && max(previous.From, r.MinTime) < retention.Cutoff:
+	case unverifiedBeforeCutoff && mg.hasBucket(retention):
 		return errUnverified, nil
 	}
 	return nil, nil

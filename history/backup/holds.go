@@ -40,7 +40,9 @@ func (b *Backup) holdOn(name string) (Hold, bool) {
 func (t *backupRun) addHolds(ctx context.Context) error {
 	b := t.backup
 	add := func(h Hold) {
-		if _, held := b.holdOn(h.Backup); !held && h.Until.After(b.Time) {
+		_, held := b.holdOn(h.Backup)
+		inEffect := h.Until.After(b.Time)
+		if inEffect && !held {
 			b.Holds = append(b.Holds, h)
 		}
 	}
@@ -75,7 +77,7 @@ func (t *backupRun) lossSince(ctx context.Context, old *Backup) (reason string, 
 		return "the retention was shortened", nil
 	case old.SelfContained && !b.SelfContained && b.hadBucket():
 		return "--self-contained was left out", nil
-	case b.LongTerm != nil && slices.ContainsFunc(b.LongTerm.Deletes, func(m catalog.Mask) bool { return m.Index > old.Index }):
+	case deletedSince(old, b):
 		return "samples were deleted", nil
 	case b.Retention == nil:
 		return "", nil
@@ -88,6 +90,12 @@ func (t *backupRun) lossSince(ctx context.Context, old *Backup) (reason string, 
 		return "samples may have been lost", nil
 	}
 	return "", ctx.Err()
+}
+
+// deletedSince reports whether b records a delete that came after old.
+func deletedSince(old, b *Backup) bool {
+	isLater := func(m catalog.Mask) bool { return m.Index > old.Index }
+	return b.LongTerm != nil && slices.ContainsFunc(b.LongTerm.Deletes, isLater)
 }
 
 // sizeLowered reports whether b has a lower size limit than old, and no bucket for the excess.
@@ -104,7 +112,8 @@ func retentionShortened(old, b *Backup) bool {
 	now := b.Time.UnixMilli()
 	if old.longestRetention() == 0 || b.longestRetention() == 0 {
 		// The retention times are unknown, so a new undo window is the only sign of their change.
-		return b.undoUntil() > old.undoUntil() || !old.RetentionPolicy.At(now).Covers(b.RetentionPolicy.At(now))
+		newUndoWindow := b.undoUntil() > old.undoUntil()
+		return newUndoWindow || !old.RetentionPolicy.At(now).Covers(b.RetentionPolicy.At(now))
 	}
 	return !old.allRules().At(now).Covers(b.allRules().At(now))
 }

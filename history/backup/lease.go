@@ -90,7 +90,8 @@ func (l *lease) held() bool {
 }
 
 func (l *lease) lapsedLocked() bool {
-	return l.lapsed || !l.renewed.IsZero() && time.Since(l.renewed) > leaseTTL/2
+	renewalOverdue := !l.renewed.IsZero() && time.Since(l.renewed) > leaseTTL/2
+	return l.lapsed || renewalOverdue
 }
 
 // release removes the lease, even if ctx is canceled. If discard is set, it first records the

@@ -37,19 +37,22 @@ func (r *Repository) Prune(ctx context.Context, newest *Backup, keep int) (remov
 		return nil, err
 	}
 	older := slices.DeleteFunc(l.Backups, func(b *Backup) bool {
-		return b.Name() == newest.Name() || !newest.follows(b) || slices.Contains(running, b.Name())
+		isOlder := b.Name() != newest.Name() && newest.follows(b)
+		isRunning := slices.Contains(running, b.Name())
+		return !isOlder || isRunning
 	})
 	// The ID of a recovered cluster sorts after the IDs that it replaces.
 	slices.SortStableFunc(older, func(a, b *Backup) int {
 		return cmp.Or(cmp.Compare(a.ClusterID, b.ClusterID), cmp.Compare(a.Index, b.Index))
 	})
-	for _, b := range older[:max(0, len(older)-(keep-1))] {
-		// Two concurrent backups of an idle cluster have the same log position, so each follows the
-		// other. Break the tie, so that they do not remove each other.
-		if b.follows(newest) && cmp.Or(b.Time.Compare(newest.Time), cmp.Compare(b.Name(), newest.Name())) > 0 {
+	keptOlder := keep - 1 // newest is kept too.
+	surplus := max(0, len(older)-keptOlder)
+	for _, b := range older[:surplus] {
+		if winsTie(b, newest) {
 			continue
 		}
-		if h, held := newest.holdOn(b.Name()); held {
+		h, held := newest.holdOn(b.Name())
+		if held {
 			r.logger.Warn("Keeping the last complete backup during the undo window; \"deucalion backup delete\" removes it earlier",
 				"name", b.Name(), "reason", h.Reason, "until", formatTime(h.Until.UnixMilli()))
 			continue
@@ -60,6 +63,14 @@ func (r *Repository) Prune(ctx context.Context, newest *Backup, keep int) (remov
 		removed = append(removed, b.Name())
 	}
 	return removed, r.collectGarbage(ctx)
+}
+
+// winsTie reports whether b stays although newest follows it. Two concurrent backups of an idle
+// cluster have the same log position, so each follows the other. They must not remove each other.
+func winsTie(b, newest *Backup) bool {
+	samePosition := b.follows(newest)
+	takenLater := cmp.Or(b.Time.Compare(newest.Time), cmp.Compare(b.Name(), newest.Name())) > 0
+	return samePosition && takenLater
 }
 
 // Delete removes one backup of any cluster, even if its manifest is unreadable, and returns its
@@ -143,11 +154,13 @@ func (r *Repository) sweep(ctx context.Context, own *lease, lists []string, need
 			garbage[id] = !needed[id] && !leased[id]
 		}
 		// A running backup may end up not using a leased block, so the next prune must look again.
-		if !slices.ContainsFunc(blocks, func(id ulid.ULID) bool { return leased[id] && !needed[id] }) {
+		onlyLeased := func(id ulid.ULID) bool { return leased[id] && !needed[id] }
+		if !slices.ContainsFunc(blocks, onlyLeased) {
 			finished = append(finished, object)
 		}
 	}
-	if err := bucket.Remove(ctx, r.objects, func(id ulid.ULID) bool { return garbage[id] && own.held() }); err != nil {
+	mayRemove := func(id ulid.ULID) bool { return garbage[id] && own.held() }
+	if err := bucket.Remove(ctx, r.objects, mayRemove); err != nil {
 		return fmt.Errorf("remove unused blocks: %w", err)
 	}
 	if !own.held() {

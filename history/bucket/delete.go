@@ -20,8 +20,11 @@ func Delete(ctx context.Context, b objstore.Bucket, id ulid.ULID, keepMark bool)
 	if keepMark {
 		return clean(ctx, b, id.String(), File{Path: deletionMark})
 	}
-	if err := clean(ctx, b, id.String()); err != nil || b.Provider() != objstore.AZURE {
+	if err := clean(ctx, b, id.String()); err != nil {
 		return err
+	}
+	if b.Provider() != objstore.AZURE {
+		return nil
 	}
 	// With a hierarchical namespace, the empty directory would stay in every listing.
 	return deleteIfExists(ctx, b, id.String())

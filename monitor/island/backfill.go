@@ -122,7 +122,8 @@ func (i *Island) catchUp(ctx context.Context) error {
 func (i *Island) deleteStore(s *store) error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if i.active.Load() != nil {
+	isIslandAgain := i.active.Load() != nil
+	if isIslandAgain {
 		return nil
 	}
 	i.store.Store(nil)

@@ -114,23 +114,30 @@ func (m *memoryTier) trim(ctx context.Context, maxBytes int64, maxSpan time.Dura
 		return 0, err
 	}
 	m.bytes.Store(bytes)
-	keep := maxSpan.Milliseconds()
-	if bytes > maxBytes {
-		const headroom = 0.75 // Only whole chunks are freed.
-		shareThatFits := headroom * float64(maxBytes) / float64(bytes)
-		keep = min(keep, int64(shareThatFits*float64(maxt-mint)))
-	}
-	floor := maxt - max(keep, minKept.Milliseconds())
+	floor := maxt - spanToKeep(maxt-mint, maxSpan.Milliseconds(), bytes, maxBytes)
 	if floor <= mint {
 		return 0, nil
 	}
-	if dropped, _, err = m.measure(ctx, floor-1); err != nil {
+	dropped, _, err = m.measure(ctx, floor-1)
+	if err != nil {
 		return 0, err
 	}
 	m.mu.Lock()
 	m.floor = floor
 	m.mu.Unlock()
 	return dropped, m.head.Truncate(floor)
+}
+
+// spanToKeep returns how much of its time span a memoryTier of the given size may keep. All spans
+// are in milliseconds.
+func spanToKeep(span, maxSpan, bytes, maxBytes int64) int64 {
+	keep := maxSpan
+	if bytes > maxBytes {
+		const headroom = 0.75 // Only whole chunks are freed.
+		shareThatFits := headroom * float64(maxBytes) / float64(bytes)
+		keep = min(keep, int64(shareThatFits*float64(span)))
+	}
+	return max(keep, minKept.Milliseconds())
 }
 
 // measure returns the number of samples up to maxt, and the memory of their chunks except for the last

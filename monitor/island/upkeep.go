@@ -160,8 +160,10 @@ func (i *Island) applyDeletesTo(t tier, after uint64) error {
 		if err != nil {
 			return err
 		}
+		d := decoded.(entry.Delete)
 		// Only a retention policy has exceptions, and it applies to the backfill anyway.
-		if d := decoded.(entry.Delete); len(d.Except) == 0 {
+		hasExceptions := len(d.Except) > 0
+		if !hasExceptions {
 			for _, matchers := range d.Selectors {
 				if err := t.Delete(context.Background(), d.Mint, d.Maxt, matchers...); err != nil {
 					return err
@@ -176,15 +178,19 @@ func (i *Island) applyDeletesTo(t tier, after uint64) error {
 // trim keeps the memory tier within half of the memory for samples. s.upkeep must be held.
 func (i *Island) trim(s *store) error {
 	m := s.db.memory.Load()
-	if m == nil || i.active.Load() == nil || time.Since(s.trimmedAt) < trimInterval {
+	growing := m != nil && i.active.Load() != nil
+	due := time.Since(s.trimmedAt) >= trimInterval
+	if !growing || !due {
 		return nil
 	}
 	s.trimmedAt = time.Now()
 	maxBytes, maxSpan := int64(maxMemoryTierBytes), retention
-	if allowance := i.opts.FSM.Memory().MaxAllowance(memory.Samples); allowance != memory.Unlimited {
+	allowance := i.opts.FSM.Memory().MaxAllowance(memory.Samples)
+	if allowance != memory.Unlimited {
 		maxBytes = allowance / 2
 	}
-	if s.refused.Swap(false) {
+	refusedSeries := s.refused.Swap(false)
+	if refusedSeries {
 		maxSpan = churnSpan
 	}
 	dropped, err := m.trim(i.ctx, maxBytes, maxSpan)
