@@ -9,6 +9,7 @@ import (
 	"net/http"
 
 	promconfig "github.com/prometheus/common/config"
+	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/storage/remote"
 	"go.yaml.in/yaml/v2"
 
@@ -93,4 +94,16 @@ func (t queryTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		r.URL.RawQuery = t.query
 	}
 	return t.next.RoundTrip(r)
+}
+
+// CheckWriteConfig returns the error that Shipper.ApplyConfig would return for c.
+func CheckWriteConfig(c *config.Config) error {
+	_, err := newEndpoints(c)
+	return err
+}
+
+// CheckReadConfig returns the error that Reader.ApplyConfig would return for c.
+func CheckReadConfig(c *config.Config) error {
+	_, err := new(Reader).replaceEndpoints(c)
+	return err
 }

@@ -9,12 +9,15 @@ import (
 	"log/slog"
 	"net/url"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/rulefmt"
 	"github.com/prometheus/prometheus/promql/parser"
+
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
 )
 
 // loadedConfig is a configuration together with the contents of its rule files at the time it was
@@ -82,3 +85,44 @@ func (t *term) Load(file string, _ bool, _ model.ValidationScheme) (*rulefmt.Rul
 
 // Parse implements rules.GroupLoader.
 func (t *term) Parse(expr string) (parser.Expr, error) { return t.ruler.opts.Parser.ParseExpr(expr) }
+
+// hashAlertRelabeling returns a hash of the distinct sequences of alert_relabel_configs that apply
+// to the Alertmanagers of c. It returns rollout.Abstain if c has no Alertmanagers, because such a leader sends
+// alerts through its peers, which apply their own rules.
+//
+// The hash is separate from that of the rules, so that nodes which each add a label of their own to
+// alerts still have a majority for their rules.
+func hashAlertRelabeling(c config.AlertingConfig) string {
+	var hashes []string
+	for _, am := range c.AlertmanagerConfigs {
+		hashes = append(hashes, rollout.HashRelabeling(slices.Concat(c.AlertRelabelConfigs, am.AlertRelabelConfigs)))
+	}
+	if len(hashes) == 0 {
+		return rollout.Abstain
+	}
+	slices.Sort(hashes)
+	sum := sha256.Sum256(fmt.Append(nil, slices.Compact(hashes)))
+	return fmt.Sprintf("%x", sum[:8])
+}
+
+// PrepareConfig is the first half of ApplyConfig: it reads the rule files and validates c, without
+// changing anything. Unlike ApplyConfig, it also rejects a configuration that would stop a stored
+// group.
+//
+// apply is the second half. It takes c, or a copy with other external labels. It may be called
+// repeatedly, and always uses the rule files as PrepareConfig has read them.
+func (r *Ruler) PrepareConfig(c *config.Config, externalURL *url.URL) (apply func(*config.Config) error, _ error) {
+	previous := &ruleSet{}
+	if running := r.config.Load(); running != nil {
+		previous = &running.loaded.ruleSet
+	}
+	loaded, err := reloadConfig(previous, c, externalURL, r.opts.Parser, r.logger)
+	if err != nil {
+		return nil, err
+	}
+	return func(c *config.Config) error {
+		relabeled := *loaded
+		relabeled.conf = c
+		return r.applyLoaded(&relabeled)
+	}, r.stored.checkReload(r.config.Load(), loaded)
+}

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/prometheus/common/model"
@@ -16,6 +17,8 @@ import (
 	"github.com/prometheus/prometheus/scrape"
 	"go.yaml.in/yaml/v2"
 
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
+	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/monitor/internal/localhost"
 )
 
@@ -159,4 +162,55 @@ func replacesInstance(cfg *config.ScrapeConfig) bool {
 		}
 	}
 	return cfg.HonorLabels
+}
+
+// machineLocalField lists the items of the configuration that each node applies for itself, so that
+// the status of a rollout does not wait for the nodes to agree on them.
+var machineLocalField = attribute.NewField[map[rollout.Section][]string]("machine_local")
+
+// machineLocalItems returns the jobs that have only pinned targets, and the pinned static targets.
+func (s *Scraper) machineLocalItems() map[rollout.Section][]string {
+	inv, jobs := s.inventory.Load(), *s.effective.Load()
+	local, statics := map[string]bool{}, map[string]bool{}
+	for at, t := range inv.targets {
+		if inv.onlyPinned[at.job] {
+			local[at.job] = true
+		}
+		if t.pinned && jobs[at.job].statics[staticID(at.job, t.own, t.group)] != "" {
+			statics[staticID(at.job, t.own, t.group)] = true
+		}
+	}
+	if len(local)+len(statics) == 0 {
+		return nil
+	}
+	return map[rollout.Section][]string{
+		rollout.Jobs:          append([]string{}, slices.Sorted(maps.Keys(local))...),
+		rollout.StaticTargets: append([]string{}, slices.Sorted(maps.Keys(statics))...),
+	}
+}
+
+// LocalReceivers returns the Alertmanagers and the remote-write and remote-read endpoints of c that
+// have a machine-local address, as pairs of setting and address. Such an address refers to a
+// different service on each machine.
+func LocalReceivers(c *config.Config) [][2]string {
+	var out [][2]string
+	add := func(setting, address string) {
+		if isLocal(address) {
+			out = append(out, [2]string{setting, address})
+		}
+	}
+	for _, am := range c.AlertingConfig.AlertmanagerConfigs {
+		for _, g := range staticGroups(am.ServiceDiscoveryConfigs) {
+			for _, target := range g.Targets {
+				add("alertmanagers", string(target[model.AddressLabel]))
+			}
+		}
+	}
+	for _, rw := range c.RemoteWriteConfigs {
+		add("remote_write", rw.URL.Host)
+	}
+	for _, rr := range c.RemoteReadConfigs {
+		add("remote_read", rr.URL.Host)
+	}
+	return out
 }
