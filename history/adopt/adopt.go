@@ -14,6 +14,9 @@
 // The progress is stored in the replicated state, together with the samples. A migration therefore
 // resumes after a crash, and a cluster that has lost the samples has also lost the record that they
 // were imported.
+//
+// Taking over blocks that are already in a bucket ("deucalion bucket adopt") is unrelated, and is
+// in package ship.
 package adopt
 
 import (

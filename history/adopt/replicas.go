@@ -28,7 +28,7 @@ func (s *state) standby() bool { return s.deduplicated() > 0 }
 
 // dedupFor returns the deduplication for the source with the given name and time range.
 func (s *state) dedupFor(name string, r record) imports.Dedup {
-	// Out-of-order and backfilled samples are in blocks that overlap the others of their own server.
+	// Out-of-order and imported samples are in blocks that overlap the others of their own server.
 	for other, x := range s.Sources {
 		if other != name && x.MinTime <= r.MaxTime && r.MinTime <= x.MaxTime {
 			return imports.DedupAuto

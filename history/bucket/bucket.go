@@ -5,6 +5,8 @@
 // (thanos.io/tip/thanos/storage.md). Each block is a directory named by its ULID, and its meta.json
 // has an additional Thanos section. meta.json is uploaded last, so a directory without one is a
 // partial upload and not a block.
+//
+// Packages ship (long-term storage) and backup decide which blocks to store and to delete.
 package bucket
 
 import (

@@ -13,7 +13,7 @@ import (
 
 func TestMasksExpireWithTheirBlocks(t *testing.T) {
 	h := newHarness(t)
-	h.backfill(generate("m", 1, window, hour, 1), window)
+	h.uploadOld(generate("m", 1, window, hour, 1), window)
 	h.delete("m0")
 	m := h.get().Masks[0]
 	m.Time, m.Maxt = 1, hour

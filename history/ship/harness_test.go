@@ -196,8 +196,8 @@ func (h *harness) block(s samples, r catalog.Range) (string, tsdb.BlockMeta) {
 	return dir, m
 }
 
-// backfill imports samples that are older than the local retention, and returns their size.
-func (h *harness) backfill(s samples, r catalog.Range) int64 {
+// uploadOld imports samples that are older than the local retention, and returns their size.
+func (h *harness) uploadOld(s samples, r catalog.Range) int64 {
 	dir, _ := h.block(s, r)
 	open := func() (objstore.Bucket, error) { return h.objects, nil }
 	bf := &Backfiller{Open: open, FSM: h.fsm, Appendable: h, Labels: h.opts.Labels, Dir: h.opts.Samples.Store.Dir, Store: h.opts.Samples.Store}

@@ -115,7 +115,7 @@ func TestMergedImportLosesAgainstLocalSamples(t *testing.T) {
 	h, want := newHarness(t), generate("m", 3, window, minute, 1)
 	h.write(want)
 	h.upload(window)
-	h.backfill(samples{"m0": {0: -1}}, window)
+	h.uploadOld(samples{"m0": {0: -1}}, window)
 	h.write(samples{"n": {0: 1}})
 	h.upload(window)
 	h.settle()

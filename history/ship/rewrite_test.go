@@ -22,7 +22,7 @@ func TestDeleteInABlockLargerThanTheDisk(t *testing.T) {
 	h := newHarness(t)
 	// The block has no samples in its middle and at its end.
 	want := generate("m", 30, catalog.Range{To: 12 * hour}, minute, 1).fill(generate("m", 30, catalog.Range{From: 26 * hour, To: 40 * hour}, minute, 1))
-	h.backfill(want, window)
+	h.uploadOld(want, window)
 	original := h.get().Blocks[0]
 	require.Greater(t, original.Bytes(), int64(2*available))
 	h.delete("m0")
@@ -87,8 +87,8 @@ func TestMergesFitOnTheDisk(t *testing.T) {
 
 func TestListingCommitsAnUploadedRewrite(t *testing.T) {
 	h := newHarness(t)
-	h.backfill(generate("a", 1, window, hour, 1), window)
-	h.backfill(generate("b", 1, window, hour, 1), window)
+	h.uploadOld(generate("a", 1, window, hour, 1), window)
+	h.uploadOld(generate("b", 1, window, hour, 1), window)
 	inputs := h.get().Blocks
 	h.settle()
 	want := h.get()
@@ -103,7 +103,7 @@ func TestListingCommitsAnUploadedRewrite(t *testing.T) {
 
 func TestListingKeepsTheOriginalOfALostPart(t *testing.T) {
 	h := newHarness(t)
-	h.backfill(generate("m", 20, window, minute, 1), window)
+	h.uploadOld(generate("m", 20, window, minute, 1), window)
 	h.delete("m0")
 	h.setDisk(0, 1<<20)
 	h.settle()
@@ -131,7 +131,7 @@ func TestListingKeepsTheOriginalOfALostPart(t *testing.T) {
 func startRewrite(t *testing.T) (h *harness, original catalog.Block, early samples) {
 	h, early = newHarness(t), generate("early", 1, catalog.Range{To: 2 * hour}, minute, 1)
 	late := generate("late", 1, catalog.Range{From: 46 * hour, To: window.To}, minute, 1)
-	h.backfill(generate("bulk", 1, window, minute/10, 1).fill(early).fill(late), window)
+	h.uploadOld(generate("bulk", 1, window, minute/10, 1).fill(early).fill(late), window)
 	original = h.get().Blocks[0]
 	h.delete("bulk0")
 	h.setDisk(150<<10, 1<<10) // No merge fits.

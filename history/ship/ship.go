@@ -19,6 +19,10 @@
 // The cluster reads every block that has its external labels, but changes only the blocks that it
 // wrote or that an operator has adopted; see catalog.Block.Writable.
 //
+// Any node may upload imported samples that are older than the local retention (upload_old.go).
+// Package cold queries the blocks, package bucket defines their layout, and package backup makes
+// copies of a cluster that queries do not read.
+//
 // A context parameter named term is canceled when this node loses leadership, and carries the
 // fencing term for writes to the catalog.
 package ship

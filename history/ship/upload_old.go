@@ -26,9 +26,9 @@ import (
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
-// Backfiller backfills long-term storage: it uploads imported samples that are older than the local
-// retention directly to the bucket. It works on any node. Samples that are already in the bucket
-// take precedence.
+// Backfiller uploads imported samples that are older than the local retention directly to the
+// bucket. It works on any node. Samples that are already in the bucket take precedence. Despite its
+// name, it is not the backfill of recording rules, which is in internal/rules/backfill.
 type Backfiller struct {
 	Open func() (objstore.Bucket, error)
 	FSM  *fsm.FSM

@@ -61,27 +61,27 @@ func TestEmptyRangesTakeOneStep(t *testing.T) {
 	h.write(want)
 	require.Equal(t, 3, h.upload(decades))
 	imported := samples{"n": want["m"]}
-	h.backfill(imported, decades)
+	h.uploadOld(imported, decades)
 	h.requireSamples(want.fill(imported), h.get(), 0)
 }
 
-func TestRepeatedBackfillUploadsOnlyMissingSamples(t *testing.T) {
+func TestRepeatedImportUploadsOnlyMissingSamples(t *testing.T) {
 	h, want := newHarness(t), generate("m", 3, window, hour, 1)
-	h.backfill(want, window)
+	h.uploadOld(want, window)
 	before := h.written()
-	h.backfill(want, window)
+	h.uploadOld(want, window)
 	require.Equal(t, before, h.written())
 	require.Len(t, h.get().Blocks, 1)
 
 	h.delete("m0")
-	h.backfill(want.fill(samples{"m1": {1: 7}}), window)
+	h.uploadOld(want.fill(samples{"m1": {1: 7}}), window)
 	h.requireSamples(want, h.get(), 0)
 }
 
 // smallImports adds an hourly series to a range, by each way in which old samples reach the bucket.
 var smallImports = map[string]func(*harness, samples, catalog.Range){
-	"backfill": func(h *harness, s samples, r catalog.Range) { h.backfill(s, r) },
-	"local":    func(h *harness, s samples, r catalog.Range) { h.write(s); h.upload(r) },
+	"old samples": func(h *harness, s samples, r catalog.Range) { h.uploadOld(s, r) },
+	"local":       func(h *harness, s samples, r catalog.Range) { h.write(s); h.upload(r) },
 }
 
 func TestSmallImportsNeitherRewriteNorPileUp(t *testing.T) {

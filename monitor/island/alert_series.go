@@ -21,7 +21,7 @@ import (
 )
 
 // An alert that fires on one island can be pending on another, which has reached the target later.
-// The two states are separate series of ALERTS, and a backfill must not make both visible at once.
+// The two states are separate series of ALERTS, and a merge must not make both visible at once.
 // The state that is stored first wins, and the firing samples of all islands go first.
 
 const (

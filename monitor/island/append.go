@@ -72,7 +72,7 @@ func (i *Island) localScrape(ctx context.Context) *localAppender {
 
 // storeUncommitted writes a scrape whose commit has failed to the local store, if island mode has
 // started or is about to, and reports whether it did. The Raft log may get the scrape too, which is
-// harmless, because queries and the backfill skip duplicates.
+// harmless, because queries and the merge skip duplicates.
 func (i *Island) storeUncommitted(claim entry.WriteOptions, samples iter.Seq2[labels.Labels, own.Sample]) bool {
 	for i.active.Load() == nil && i.ctx.Err() == nil && i.expectsIsland() {
 		cluster.Sleep(i.ctx, checkInterval)

@@ -63,7 +63,7 @@ func TestScrapeReferences(t *testing.T) {
 	require.Equal(t, map[string][]int64{"a": {4}, "b": {1}}, stored(second))
 }
 
-func TestBackfillWaitsForOpenScrapes(t *testing.T) {
+func TestMergeWaitsForOpenScrapes(t *testing.T) {
 	i := activeIsland(t, 1<<30)
 	committed, failed := i.AppenderV2(t.Context()), i.AppenderV2(t.Context())
 	i.active.Store(nil)

@@ -11,7 +11,7 @@ import (
 )
 
 // A former leader often wins the election after a quorum loss, because its log is the longest. As
-// the former island, it must also store its remaining scrapes, serve them to the rules and backfill
+// the former island, it must also store its remaining scrapes, serve them to the rules and merge
 // them. If it is short of CPU, the rules would lag for a minute while the other nodes are idle.
 
 const (

@@ -10,7 +10,7 @@ import (
 	own "github.com/deucaliondb/deucalion/storage"
 )
 
-// filter selects the local samples of a series that the cluster lacks. The backfill stores them, and
+// filter selects the local samples of a series that the cluster lacks. The merge stores them, and
 // rules read them until then.
 type filter struct {
 	skipFailed bool // Omits the samples of failed scrapes, and of pending alerts (see alert_series.go).

@@ -57,7 +57,7 @@ func TestRulesPreferSuccessfulScrapes(t *testing.T) {
 	}
 }
 
-func TestBackfillCanSkipFailedScrapes(t *testing.T) {
+func TestMergeCanSkipFailedScrapes(t *testing.T) {
 	local, state := storeWithScrapes(t, 10_000, 1, 0, 1, 0), storeWithScrapes(t, 10_003, 1)
 	for skipFailed, want := range map[bool][]int64{true: {30_000}, false: {20_000, 30_000, 40_000}} {
 		dir := t.TempDir()

@@ -25,7 +25,7 @@ import (
 )
 
 // gap is an outage whose samples are still in the local stores of former islands. Rules resume
-// before the backfill, so they read the samples from there. Otherwise alerts would fire or resolve
+// before the merge, so they read the samples from there. Otherwise alerts would fire or resolve
 // for lack of data.
 type gap struct {
 	outage
@@ -59,7 +59,7 @@ func (i *Island) findGap(r outageRecord) *gap {
 }
 
 // RuleSource returns the storage for the ruler. It adds to source the samples of the latest outage
-// that have not been backfilled yet.
+// that have not been merged yet.
 func (i *Island) RuleSource(source storage.Queryable) storage.Queryable {
 	return storage.QueryableFunc(func(mint, maxt int64) (storage.Querier, error) {
 		g := i.gap.Load() // First, because the gap is cleared only after its samples have been imported.
@@ -178,7 +178,7 @@ func fillGap(replicated storage.SeriesSet, local []storage.Series, sorted bool) 
 	return serieslist.New(all, replicated)
 }
 
-// filledSeries is a series as it will be after the backfill.
+// filledSeries is a series as it will be after the merge.
 type filledSeries struct {
 	replicated storage.Series // May be nil.
 	islands    []storage.Series
@@ -208,7 +208,7 @@ func (s *filledSeries) Iterator(reuse chunkenc.Iterator) chunkenc.Iterator {
 		it.islands[n].load(local)
 		it.err = cmp.Or(it.err, it.islands[n].err)
 	}
-	inBackfillOrder(it.islands[:len(s.islands)], func(local *sampleBuffer, skipFailed bool) {
+	inMergeOrder(it.islands[:len(s.islands)], func(local *sampleBuffer, skipFailed bool) {
 		it.missing = filter{skipFailed: skipFailed}.appendMissing(it.missing[:0], s.Labels(), local.samples, it.samples)
 		it.samples = ordered.Insert(it.samples, it.missing, func(a, b own.Sample) int { return cmp.Compare(a.T, b.T) })
 	})

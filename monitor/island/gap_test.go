@@ -59,7 +59,7 @@ func ruleQuerier(t *testing.T, i *Island, source storage.Queryable) storage.Quer
 	return q
 }
 
-// Before the backfill, rules see each scrape of the outage once, and no other samples of the island.
+// Before the merge, rules see each scrape of the outage once, and no other samples of the island.
 func TestRulesSeeTheOutage(t *testing.T) {
 	const begin = int64(1_700_000_000_000)
 	former, local, state := &Island{}, openTestStore(t), openTestStore(t)
@@ -85,7 +85,7 @@ func TestRulesSeeTheOutage(t *testing.T) {
 	require.Equal(t, want, got, "a rule fetches its series only once")
 }
 
-// Like the backfill, rules take a scrape that is less than half an interval late as a duplicate.
+// Like the merge, rules take a scrape that is less than half an interval late as a duplicate.
 func TestRulesSkipLateDuplicates(t *testing.T) {
 	former, state := &Island{}, storeWithScrapes(t, 43_000, 1)
 	former.store.Store(storeWithScrapes(t, 10_000, 1, 1, 1, 1))
@@ -95,14 +95,14 @@ func TestRulesSkipLateDuplicates(t *testing.T) {
 	require.Equal(t, []int64{10_000, 20_000, 30_000, 43_000}, got["x"])
 }
 
-// The backfill completes between the opening of a querier and its Select.
-func TestRulesSeeTheBackfill(t *testing.T) {
+// The merge completes between the opening of a querier and its Select.
+func TestRulesSeeTheMerge(t *testing.T) {
 	now := time.Now()
-	current, backfilled := openTestStore(t), openTestStore(t)
-	write(t, backfilled, "x", now.UnixMilli())
+	current, merged := openTestStore(t), openTestStore(t)
+	write(t, merged, "x", now.UnixMilli())
 	leader := leaderWithGap(&Island{}, outage{now, now})
 	q := ruleQuerier(t, leader, storage.QueryableFunc(func(mint, maxt int64) (storage.Querier, error) { return current.db.Querier(mint, maxt) }))
-	current = backfilled
+	current = merged
 	got, err := selectAll(t, q, 0)
 	require.NoError(t, err)
 	require.Equal(t, map[string][]int64{"x": {now.UnixMilli()}}, got)

@@ -18,10 +18,10 @@
 //
 // Once the cluster commits again, the nodes leave island mode, and its data has a gap. The
 // leader merges their rule states and resumes the rules, which read the gap from the former islands
-// (recovery.go, gap.go). It then has each former island backfill the samples that are still missing
-// (backfill.go). If the rest of the cluster kept its quorum while the node was cut off, there is no
-// gap and the local store is simply deleted. A heartbeat in the replicated state distinguishes the
-// two cases (outages.go).
+// (recovery.go, gap.go). It then has each former island merge the samples that are still missing
+// into the cluster (the "island merge", merge.go). If the rest of the cluster kept its quorum while
+// the node was cut off, there is no gap and the local store is simply deleted. A heartbeat in the
+// replicated state distinguishes the two cases (outages.go).
 package island
 
 import (
@@ -77,25 +77,25 @@ type Options struct {
 // Island manages a node's island mode, the degraded mode without a quorum, and the recovery
 // afterwards. Safe for concurrent use.
 type Island struct {
-	opts       Options
-	logger     *slog.Logger
-	backfilled prometheus.Counter
-	unsent     prometheus.Counter
-	failures   prometheus.Counter
-	dropped    prometheus.Counter
-	shortage   func() bool // See cluster.Node.DiskShortage.
-	logLimiter liblog.Limiter
-	running    sync.WaitGroup
-	ctx        context.Context // Canceled by Stop.
-	stop       context.CancelFunc
-	tasks      []func(context.Context) // Run during island mode. Constant after Start.
+	opts          Options
+	logger        *slog.Logger
+	mergedSamples prometheus.Counter
+	unsent        prometheus.Counter
+	failures      prometheus.Counter
+	dropped       prometheus.Counter
+	shortage      func() bool // See cluster.Node.DiskShortage.
+	logLimiter    liblog.Limiter
+	running       sync.WaitGroup
+	ctx           context.Context // Canceled by Stop.
+	stop          context.CancelFunc
+	tasks         []func(context.Context) // Run during island mode. Constant after Start.
 	// Run while this node leads a cluster that commits. Constant after Start.
 	leaderTasks []func(context.Context)
 	askPeer     func(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
 
 	active   atomic.Pointer[episode]  // Nil unless the node is in island mode.
 	progress atomic.Pointer[progress] // Never nil.
-	gap      atomic.Pointer[gap]      // Nil unless this node is the leader and a backfill is pending.
+	gap      atomic.Pointer[gap]      // Nil unless this node is the leader and a merge is pending.
 
 	lastShortage atomic.Int64                // When this node last knew of a disk shortage, in Unix milliseconds.
 	lastStall    atomic.Int64                // When this node last started, stalled or lacked a quorum, likewise.
@@ -109,7 +109,7 @@ type Island struct {
 
 	settled      atomic.Uint64         // The latest term in which recovery was complete.
 	updating     chan struct{}         // Has an element during an update of the outage record.
-	backfilling  chan struct{}         // Has an element during a backfill. Acquired before mu.
+	merging      chan struct{}         // Has an element during a merge. Acquired before mu.
 	mu           sync.Mutex            // Serializes changes to active and store.
 	store        atomic.Pointer[store] // Nil if there is no local store.
 	openFailedAt time.Time             // When opening the store last failed. Protected by mu.
@@ -132,8 +132,8 @@ func New(o Options) *Island {
 	metrics := promauto.With(o.Registerer)
 	i := &Island{
 		opts: o, logger: o.Logger, askPeer: o.Cluster.AskPeer, shortage: o.Cluster.DiskShortage,
-		updating: make(chan struct{}, 1), backfilling: make(chan struct{}, 1),
-		backfilled: metrics.NewCounter(prometheus.CounterOpts{
+		updating: make(chan struct{}, 1), merging: make(chan struct{}, 1),
+		mergedSamples: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_island_filled_samples_total",
 			Help: "Samples that this node collected in island mode (without a quorum) and backfilled afterwards.",
 		}),
@@ -186,8 +186,8 @@ func (i *Island) Start() {
 func (i *Island) Stop() error {
 	i.stop()
 	i.running.Wait()
-	i.backfilling <- struct{}{}
-	defer func() { <-i.backfilling }()
+	i.merging <- struct{}{}
+	defer func() { <-i.merging }()
 	s := i.store.Swap(nil)
 	if s == nil {
 		return nil

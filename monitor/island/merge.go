@@ -17,24 +17,24 @@ import (
 )
 
 const (
-	// backfillBlockDuration is the time range of each block that a backfill imports.
-	backfillBlockDuration = 2 * time.Hour
+	// mergeBlockDuration is the time range of each block that a merge imports.
+	mergeBlockDuration = 2 * time.Hour
 	// outageMargin extends a recorded outage at both ends, because the recorded times are
 	// approximate and scrapes resume one by one.
 	outageMargin = 15 * time.Second
 )
 
-// backfill imports the samples that this node collected during outages and that the cluster lacks,
-// and then deletes the local store. It is idempotent, because it skips existing samples. With
-// skipFailed, it leaves out the failed scrapes, and keeps the store for another call.
+// mergeSamples imports the samples that this node collected during outages and that the cluster
+// lacks, and then deletes the local store. It is idempotent, because it skips existing samples.
+// With skipFailed, it leaves out the failed scrapes, and keeps the store for another call.
 //
 // Without hurry, the search for those samples is paced, so that it does not slow a cluster that has
 // just recovered. The imports take effect only in the term of ctx, because the next leader may let
-// another node backfill the same samples.
-func (i *Island) backfill(ctx context.Context, hurry, skipFailed bool) error {
+// another node merge the same samples.
+func (i *Island) mergeSamples(ctx context.Context, hurry, skipFailed bool) error {
 	select {
-	case i.backfilling <- struct{}{}:
-		defer func() { <-i.backfilling }()
+	case i.merging <- struct{}{}:
+		defer func() { <-i.merging }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -67,10 +67,10 @@ func (i *Island) backfill(ctx context.Context, hurry, skipFailed bool) error {
 	pacer := digest.NewPacer(hurry) // Not earlier, because it would count the waits above as work.
 	var blocks []string
 	for _, o := range r.Outages {
-		for from := max(o.mint(), oldest); from < o.maxt() && from <= newest; from += backfillBlockDuration.Milliseconds() {
-			to := min(from+backfillBlockDuration.Milliseconds(), o.maxt()) - 1
+		for from := max(o.mint(), oldest); from < o.maxt() && from <= newest; from += mergeBlockDuration.Milliseconds() {
+			to := min(from+mergeBlockDuration.Milliseconds(), o.maxt()) - 1
 			block := filepath.Join(dir, strconv.Itoa(len(blocks)))
-			// Without the budget, a backfill that does not fit would stop the writes at every attempt.
+			// Without the budget, a merge that does not fit would stop the writes at every attempt.
 			err := i.withSpace(ctx, s, func(ctx context.Context) error {
 				wrote, err := s.writeMissing(ctx, i.opts.FSM, block, from, to, pacer, skipFailed)
 				if wrote {
@@ -88,7 +88,7 @@ func (i *Island) backfill(ctx context.Context, hurry, skipFailed bool) error {
 		if err != nil {
 			return err
 		}
-		i.backfilled.Add(float64(report.Samples))
+		i.mergedSamples.Add(float64(report.Samples))
 		// Endpoints already have newer samples of these series, and most would reject older ones.
 		if _, hasEndpoints := i.opts.FSM.MinSendPosition(); hasEndpoints {
 			i.unsent.Add(float64(report.Samples))

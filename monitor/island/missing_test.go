@@ -61,7 +61,7 @@ func TestMissing(t *testing.T) {
 	require.NoError(t, err)
 	require.False(t, wrote)
 	_, err = os.Stat(again)
-	require.ErrorIs(t, err, os.ErrNotExist, "a repeated backfill wrote a block")
+	require.ErrorIs(t, err, os.ErrNotExist, "a repeated merge wrote a block")
 }
 
 // A scrape that is up to half an interval late fills the same slot as a punctual one.

@@ -75,7 +75,7 @@ func (r outageRecord) latest() outage {
 }
 
 // latestOutages returns the latest outage, extended by those that preceded it so closely that their
-// backfill may not have completed.
+// merge may not have completed.
 func (r outageRecord) latestOutages() outage {
 	all := r.latest()
 	for _, o := range slices.Backward(r.Outages) {
@@ -139,7 +139,7 @@ func (i *Island) heartbeat(term context.Context) (outageRecord, error) {
 // wasFailover reports whether the cluster has at most replaced its leader since the given heartbeat:
 // this node always had a quorum, and nobody in that quorum became an island. The quorum has then
 // kept scraping. A former leader that is cut off must discard its samples like any isolated node,
-// because a backfill would store them without sending them to remote_write endpoints.
+// because a merge would store them without sending them to remote_write endpoints.
 func (i *Island) wasFailover(alive time.Time) bool {
 	stalled := i.mayHaveIslands(time.Now()) || i.lastStall.Load() > alive.UnixMilli()
 	wasIsland := func(s nodeStatus) bool { return s.isIsland() || s.Newest.After(alive) }

@@ -29,7 +29,7 @@ const (
 	readTimeout = 10 * time.Second
 )
 
-// errNoStore means that a node has completed its backfill and deleted its local store.
+// errNoStore means that a node has completed its merge and deleted its local store.
 var errNoStore = errors.New("the node has no local store")
 
 // serveRead serves readPath.

@@ -24,9 +24,9 @@ import (
 
 const (
 	// peerPath is the peer endpoint from which the leader fetches a node's rule state (GET) and at
-	// which it starts the node's backfill (POST).
+	// which it starts the node's island merge (POST).
 	peerPath = "/island"
-	// successfulSamples requests a backfill without the failed scrapes. Older versions ignore it.
+	// successfulSamples requests a merge without the failed scrapes. Older versions ignore it.
 	successfulSamples = "successful"
 	// maxResponseBytes limits the size of the rule state and of the samples that the leader reads
 	// from a node, unless gapMemoryDivisor allows more.
@@ -58,7 +58,7 @@ func (i *Island) lead(term context.Context) {
 	}
 }
 
-// leadCommitting restores the rule state, and then runs the leader's tasks and the backfills until
+// leadCommitting restores the rule state, and then runs the leader's tasks and the merges until
 // ctx is done. It returns early if an island rejoins late, so that the next call merges its state.
 func (i *Island) leadCommitting(ctx context.Context) {
 	var tasks sync.WaitGroup
@@ -67,12 +67,12 @@ func (i *Island) leadCommitting(ctx context.Context) {
 	defer tasks.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	merged := i.awaitRuleState(ctx)
+	asked := i.awaitRuleState(ctx)
 	every, _ := i.opts.heartbeatTiming()
 	for started := false; ctx.Err() == nil; started = true {
 		r, err := i.readRecord()
 		members := i.opts.Cluster.Members()
-		if slices.ContainsFunc(formerIslands(r, members), func(p peer) bool { return !merged[p.id] }) {
+		if slices.ContainsFunc(formerIslands(r, members), func(p peer) bool { return !asked[p.id] }) {
 			return
 		}
 		i.gap.Store(i.findGap(r))
@@ -85,7 +85,7 @@ func (i *Island) leadCommitting(ctx context.Context) {
 			err = i.replaceRuleState(ctx, kv.Changes{})
 		}
 		if err == nil {
-			if err = i.requestBackfills(ctx, r, members); err == nil || !r.latest().recent() {
+			if err = i.requestMerges(ctx, r, members); err == nil || !r.latest().recent() {
 				i.settled.Store(cluster.TermOf(ctx))
 			}
 		}
@@ -111,7 +111,7 @@ func (i *Island) reportFailure(ctx context.Context, msg string, err error) {
 
 // Recovered reports whether the leader has finished recovering from earlier outages, as far as it
 // knows, in the term to which the context belongs. It is also true during a disk shortage, because
-// the backfill then waits for the uploads that free space, and not the other way around.
+// the merge then waits for the uploads that free space, and not the other way around.
 func (i *Island) Recovered(term context.Context) bool {
 	return i.shortage() || i.settled.Load() == cluster.TermOf(term)
 }
@@ -229,10 +229,10 @@ func (i *Island) replaceRuleState(term context.Context, changes kv.Changes) erro
 	return err
 }
 
-// requestBackfills has every former island backfill its samples. The nodes take turns, so that each
+// requestMerges has every former island merge its samples. The nodes take turns, so that each
 // can skip the samples that the previous ones imported. Shortly after an outage, it returns
 // errNotYet while more islands may rejoin.
-func (i *Island) requestBackfills(term context.Context, r outageRecord, members []cluster.Member) error {
+func (i *Island) requestMerges(term context.Context, r outageRecord, members []cluster.Member) error {
 	islands := peersWhere(members, func(s nodeStatus) bool { return s.Store && s.hasRejoined() })
 	leaving := len(peersWhere(members, nodeStatus.isIsland)) > 0
 	missing := len(peersWhere(members, nodeStatus.hasRejoined)) < len(i.opts.Cluster.Servers())
@@ -241,7 +241,7 @@ func (i *Island) requestBackfills(term context.Context, r outageRecord, members 
 		return errNotYet
 	}
 	var errs []error
-	inBackfillOrder(islands, func(p peer, skipFailed bool) {
+	inMergeOrder(islands, func(p peer, skipFailed bool) {
 		uri := fmt.Sprintf("%s?paced=1&term=%d", peerPath, cluster.TermOf(term))
 		if skipFailed {
 			uri += "&samples=" + successfulSamples
@@ -255,9 +255,9 @@ func (i *Island) requestBackfills(term context.Context, r outageRecord, members 
 	return errors.Join(errs...)
 }
 
-// inBackfillOrder calls add for each step of a backfill. The first write wins, so the successful
+// inMergeOrder calls add for each step of a merge. The first write wins, so the successful
 // scrapes of all islands go before any failed scrape. The last island can add both at once.
-func inBackfillOrder[T any](islands []T, add func(island T, skipFailed bool)) {
+func inMergeOrder[T any](islands []T, add func(island T, skipFailed bool)) {
 	for n := range len(islands) - 1 {
 		add(islands[n], true)
 	}
@@ -284,7 +284,7 @@ func (i *Island) request(ctx context.Context, id, method, uri string, body io.Re
 	return fmt.Errorf("status %s: %s", resp.Status, reason)
 }
 
-// ServeHTTP serves peerPath. GET returns this node's rule state, and POST backfills
+// ServeHTTP serves peerPath. GET returns this node's rule state, and POST merges
 // its samples.
 func (i *Island) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodGet {
@@ -293,9 +293,9 @@ func (i *Island) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	term, err := strconv.ParseUint(r.FormValue("term"), 10, 64)
 	if err == nil {
-		// A leader of an older version delays its rules and its heartbeats until the backfill is done.
+		// A leader of an older version delays its rules and its heartbeats until the merge is done.
 		hurry := r.FormValue("paced") == ""
-		err = i.backfill(cluster.WithTerm(r.Context(), term), hurry, r.FormValue("samples") == successfulSamples)
+		err = i.mergeSamples(cluster.WithTerm(r.Context(), term), hurry, r.FormValue("samples") == successfulSamples)
 	}
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)

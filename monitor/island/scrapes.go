@@ -16,7 +16,7 @@ import (
 	own "github.com/deucaliondb/deucalion/storage"
 )
 
-// A backfill takes or leaves a scrape as a whole. Otherwise it would add the samples of a successful
+// A merge takes or leaves a scrape as a whole. Otherwise it would add the samples of a successful
 // scrape to another node's failed one. The series up lists the scrapes of a target, and a sample
 // belongs to a scrape if it has the target's labels and the scrape's timestamp.
 
@@ -27,7 +27,7 @@ const (
 	durationMetric = "scrape_duration_seconds"
 )
 
-// scrapeDecision says whether to backfill one local scrape.
+// scrapeDecision says whether to merge one local scrape.
 type scrapeDecision struct {
 	at      int64
 	delay   uint32 // Milliseconds since the start of the scrape's interval.

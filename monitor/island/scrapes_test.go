@@ -14,7 +14,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/digest"
 )
 
-func TestBackfillDecidesPerScrape(t *testing.T) {
+func TestMergeDecidesPerScrape(t *testing.T) {
 	type page map[string]float64
 	type scrapes map[int64]page // By time in seconds.
 	ok, failed, placeholder := page{"up": 1, durationMetric: 1, "x": 1}, page{"up": 0, durationMetric: 1}, page{"up": 0}

@@ -67,7 +67,7 @@ func peersWhere(members []cluster.Member, matches func(nodeStatus) bool) (peers 
 }
 
 // BackfillPending reports whether this node or a reachable peer has scraped in island mode and has
-// not yet backfilled those samples.
+// not yet merged those samples into the cluster.
 //
 // Deprecated: The scraper asks its peers for their last scrapes instead.
 func (i *Island) BackfillPending() bool {

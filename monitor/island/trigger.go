@@ -161,7 +161,7 @@ func (i *Island) watch() {
 		_ = os.MkdirAll(filepath.Join(i.memoryDir(), "chunks_head"), 0o777) // See openMemoryTier for a failure.
 	}
 	_, err = os.Stat(i.dir())
-	leftoverStore := err == nil // The node was stopped before it could backfill.
+	leftoverStore := err == nil // The node was stopped before it could merge its samples.
 	if leftoverStore {
 		t.wait = min(t.wait, restartGracePeriod)
 	}

@@ -84,13 +84,13 @@ func (i *Island) openDisk(s *store) error {
 }
 
 // mayUseDisk reports whether new samples may go to the disk. The space below --storage.min-free is
-// for ending a shortage. During one, the store also leaves space for its own backfill.
+// for ending a shortage. During one, the store also leaves space for its own merge.
 func (i *Island) mayUseDisk(s *store) bool {
-	const backfillCopies = 2 // The blocks, and the working copies of their import.
+	const mergeCopies = 2 // The blocks, and the working copies of their import.
 	if _, low := i.diskBudget().Free(); low || s.writeFailed.Load() {
 		return false
 	}
-	return !i.shortage() || i.diskBudget().Available() > backfillCopies*durable.Size(s.dir)
+	return !i.shortage() || i.diskBudget().Available() > mergeCopies*durable.Size(s.dir)
 }
 
 // chooseTier directs new samples to memory if the disk cannot take them.
@@ -142,7 +142,7 @@ func (i *Island) complete(s *store) error {
 	return i.applyDeletes(s)
 }
 
-// applyDeletes applies the cluster's new deletes to s, so that the backfill does not undo them.
+// applyDeletes applies the cluster's new deletes to s, so that the merge does not undo them.
 // s.upkeep must be held.
 func (i *Island) applyDeletes(s *store) (err error) {
 	for _, t := range s.db.all() {
@@ -161,7 +161,7 @@ func (i *Island) applyDeletesTo(t tier, after uint64) error {
 			return err
 		}
 		d := decoded.(entry.Delete)
-		// Only a retention policy has exceptions, and it applies to the backfill anyway.
+		// Only a retention policy has exceptions, and it applies to the merge anyway.
 		hasExceptions := len(d.Except) > 0
 		if !hasExceptions {
 			for _, matchers := range d.Selectors {

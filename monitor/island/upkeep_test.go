@@ -37,7 +37,7 @@ func newDiskIsland(t *testing.T, free int64) *diskIsland {
 	d := &diskIsland{t: t, log: testnode.NewSolo(t)}
 	d.free.Store(free)
 	d.Island = &Island{
-		ctx: t.Context(), stop: func() {}, backfilling: make(chan struct{}, 1), logger: slog.New(slog.DiscardHandler),
+		ctx: t.Context(), stop: func() {}, merging: make(chan struct{}, 1), logger: slog.New(slog.DiscardHandler),
 		opts: Options{Dir: t.TempDir(), FSM: d.log.FSM}, shortage: func() bool { return false },
 		failures: prometheus.NewCounter(prometheus.CounterOpts{Name: "failures_total"}),
 	}
@@ -89,7 +89,7 @@ func TestStoreFollowsTheDisk(t *testing.T) {
 	d.restart()
 	d.scrape(3)
 	require.Equal(t, []int64{3}, d.stored()["a"])
-	require.ErrorIs(t, d.complete(d.store.Load()), durable.ErrDiskFull, "a backfill must not delete unread samples")
+	require.ErrorIs(t, d.complete(d.store.Load()), durable.ErrDiskFull, "a merge must not delete unread samples")
 	d.free.Store(2 * testMinFree)
 	require.NoError(t, d.complete(d.store.Load()))
 	require.Equal(t, []int64{1, 2, 3}, d.stored()["a"])

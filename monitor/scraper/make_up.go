@@ -21,7 +21,7 @@ const (
 	// makeUpSpacing is the least time between the starts of two make-ups.
 	makeUpSpacing = 2 * time.Millisecond
 	// minScrapeDistance is the least time from a make-up to the next scheduled scrape. Closer samples
-	// would distort irate, and a backfill could not tell their intervals apart.
+	// would distort irate, and an island merge could not tell their intervals apart.
 	minScrapeDistance = 300 * time.Millisecond
 	// catchUpTimeout limits the wait for the last scrapes that the former owner has committed.
 	catchUpTimeout = 500 * time.Millisecond

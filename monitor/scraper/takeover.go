@@ -82,7 +82,7 @@ func (s *schedule) answer(q takeoverQuery) takeoverReport {
 		}
 		status := t.last
 		status.Holds = t.loop != nil && (t.epoch == own.epoch || goesFirst) && !unreliable && s.ctx.Err() == nil
-		// An island that a peer can reach is about to rejoin, and backfills its scrape.
+		// An island that a peer can reach is about to rejoin, and merges its scrape.
 		if unreliable && !status.onIsland && status.State == scrapeRunning {
 			status.State = scrapeInterrupted
 		}
