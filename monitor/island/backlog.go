@@ -35,7 +35,7 @@ func (i *Island) handOverIfBacklogged(term context.Context) {
 	i.logger.Info("Transferring leadership because this node is busy with the scrapes of island mode", "to", successor)
 	// A successful transfer ends the term before the call returns.
 	err := i.opts.Cluster.TransferLeadership(term, successor)
-	i.reportFailure(term, "Cannot transfer leadership after island mode; rules may lag until the backfill ends", err)
+	i.reportFailure(term, "Cannot transfer leadership after island mode; rules may lag until the island merge ends", err)
 }
 
 // awaitSuccessor returns a ready member without a local store, or "" if backlogWindow passes without

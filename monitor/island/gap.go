@@ -126,7 +126,7 @@ func (q *gapQuerier) readGap(ctx context.Context, p peer, hints *storage.SelectH
 	}
 	if !errors.Is(err, errNoStore) {
 		err = fmt.Errorf("read the samples of the quorum loss from node %s: %w", p.id, err)
-		i.reportFailure(ctx, "Cannot read the samples of the quorum loss from a former island; rules may lack them until the backfill", err)
+		i.reportFailure(ctx, "Cannot read the samples of the quorum loss from a former island; rules may lack them until the island merge", err)
 		if g.recent() {
 			return nil, err
 		}

@@ -135,19 +135,19 @@ func New(o Options) *Island {
 		updating: make(chan struct{}, 1), merging: make(chan struct{}, 1),
 		mergedSamples: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_island_filled_samples_total",
-			Help: "Samples that this node collected in island mode (without a quorum) and backfilled afterwards.",
+			Help: "Samples that this node collected in island mode (without a quorum) and merged into the cluster afterwards.",
 		}),
 		unsent: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_island_unsent_samples_total",
-			Help: "Samples that this node backfilled after island mode while remote_write was configured. They are stored, but sent to no endpoint.",
+			Help: "Samples that this node merged into the cluster after island mode while remote_write was configured. They are stored, but sent to no endpoint.",
 		}),
 		dropped: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_island_dropped_samples_total",
-			Help: "Samples of island mode that were dropped before their backfill, because they fit neither on the disk nor in memory.",
+			Help: "Samples of island mode that were dropped before the island merge, because they fit neither on the disk nor in memory.",
 		}),
 		failures: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_island_failures_total",
-			Help: "Failures to enter island mode, to persist its state, or to read or backfill its samples afterwards.",
+			Help: "Failures to enter island mode, to persist its state, or to read or merge its samples afterwards.",
 		}),
 	}
 	metrics.NewGaugeFunc(prometheus.GaugeOpts{

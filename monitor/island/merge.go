@@ -92,9 +92,9 @@ func (i *Island) mergeSamples(ctx context.Context, hurry, skipFailed bool) error
 		// Endpoints already have newer samples of these series, and most would reject older ones.
 		if _, hasEndpoints := i.opts.FSM.MinSendPosition(); hasEndpoints {
 			i.unsent.Add(float64(report.Samples))
-			i.logger.Warn("Backfilled samples are not sent to remote_write endpoints, which have a gap", "samples", report.Samples)
+			i.logger.Warn("Samples merged after island mode are not sent to remote_write endpoints, which have a gap", "samples", report.Samples)
 		}
-		i.logger.Info("Backfilled the samples that this node collected during quorum loss",
+		i.logger.Info("Merged the samples that this node collected during quorum loss",
 			"samples", report.Samples, "blocks", len(report.Blocks))
 	}
 	if skipFailed {

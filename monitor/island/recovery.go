@@ -89,7 +89,7 @@ func (i *Island) leadCommitting(ctx context.Context) {
 				i.settled.Store(cluster.TermOf(ctx))
 			}
 		}
-		i.reportFailure(ctx, "Recovery from quorum loss is incomplete: cannot backfill samples, will retry", err)
+		i.reportFailure(ctx, "Recovery from quorum loss is incomplete: cannot merge the samples of island mode, will retry", err)
 		if errors.Is(err, errNotYet) {
 			cluster.Sleep(ctx, checkInterval)
 		} else {
