@@ -4,6 +4,7 @@
 package backup
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"os"
 	"time"
 
 	"github.com/thanos-io/objstore"
@@ -81,6 +83,12 @@ func (b retryingBucket) Delete(ctx context.Context, name string) error {
 	defer cancel()
 	return b.do(ctx, name, func() error { return b.Bucket.Delete(ctx, name) })
 }
+
+// Upload can only retry if it can read the content again, as with these types.
+var (
+	_ io.ReaderAt = (*os.File)(nil)
+	_ io.ReaderAt = (*bytes.Reader)(nil)
+)
 
 func (b retryingBucket) Upload(ctx context.Context, name string, r io.Reader, options ...objstore.ObjectUploadOption) error {
 	content, ok := r.(io.ReaderAt)

@@ -55,13 +55,19 @@ func newEndpoints(c config.AlertingConfig, transport http.RoundTripper) (map[str
 	return out, nil
 }
 
+// labelGetter reads the labels of the notifier's unexported type for an Alertmanager, which embeds
+// labels.Labels.
+type labelGetter interface{ Get(name string) string }
+
+var _ labelGetter = labels.Labels{}
+
 // urls returns the distinct URLs of the Alertmanagers in groups.
 func (e *endpoint) urls(groups []*targetgroup.Group) (urls []string) {
 	for _, g := range groups {
 		// The notifier also skips an invalid group, and logs the error.
 		found, _, _ := notifier.AlertmanagerFromGroup(g, e.config)
 		for _, am := range found {
-			if ls, ok := am.(interface{ Get(name string) string }); ok {
+			if ls, ok := am.(labelGetter); ok {
 				u := url.URL{Scheme: ls.Get(model.SchemeLabel), Host: ls.Get(model.AddressLabel), Path: ls.Get(alertsPathLabel)}
 				urls = append(urls, u.String())
 			}

@@ -10,6 +10,8 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
+
+	"github.com/deucaliondb/deucalion/cluster"
 )
 
 // maxStampAge is how far a timestamp may be from the start of its scrape to count as a reading of
@@ -20,6 +22,8 @@ const maxStampAge = 4 * time.Second
 type trustedClock interface {
 	TrustedTime() (now time.Time, clockOff bool)
 }
+
+var _ trustedClock = (*cluster.Node)(nil)
 
 // withTrustedTime corrects the timestamps of a scrape while this node's clock is wrong. It must be
 // called right after Prometheus has chosen the scrape's timestamp. clock may be nil.

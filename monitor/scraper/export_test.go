@@ -4,6 +4,8 @@
 package scraper
 
 import (
+	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
+	"github.com/deucaliondb/deucalion/internal/coordination/health"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 )
 
@@ -22,4 +24,16 @@ func (s *Scraper) BeforeScrape(fn func(job string)) {
 		}
 		s.observe(a)
 	}
+}
+
+// OptionalCluster has every interface that the scraper looks for in its Cluster.
+type OptionalCluster interface {
+	announcer
+	contactReporter
+	exitReporter
+	islandView
+	readIndexer
+	trustedClock
+	attribute.FieldPublisher
+	health.Registry
 }

@@ -14,9 +14,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
 )
+
+var _ health.Registry = (*cluster.Node)(nil)
 
 // registerHealth registers the health checks and the metrics that show which targets this node or
 // the cluster fails to scrape.

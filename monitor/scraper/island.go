@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/scrape"
+
+	"github.com/deucaliondb/deucalion/cluster"
 )
 
 // islandView is the optional part of Cluster that island.ScraperView adds.
@@ -71,8 +73,15 @@ func (s *Scraper) hasLostJob(before bool) bool {
 // mayHaveRivals reports whether another voter may be scraping regardless of this node. partners are
 // the nodes with which it shares the targets.
 func (s *Scraper) mayHaveRivals(partners []string) bool {
-	c, ok := s.cluster.(interface{ Exited(id string) bool })
+	c, ok := s.cluster.(exitReporter)
 	return ok && slices.ContainsFunc(s.agreement.View().Voters, func(id string) bool {
 		return id != s.cluster.ID() && !slices.Contains(partners, id) && !c.Exited(id)
 	})
 }
+
+// exitReporter is the optional part of Cluster that knows whether a peer's process has exited.
+type exitReporter interface {
+	Exited(id string) bool
+}
+
+var _ exitReporter = (*cluster.Node)(nil)

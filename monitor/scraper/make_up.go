@@ -107,9 +107,7 @@ func (s *schedule) awaitFormerOwner(ctx context.Context, l *loop, m *missedScrap
 		return
 	}
 	latest := m.due.Add(l.Interval * 4 / 5)
-	log, ok := s.cluster.(interface {
-		ReadIndex(context.Context) (uint64, error)
-	})
+	log, ok := s.cluster.(readIndexer)
 	if ok && !s.standing.get().independent {
 		ctx, cancel := context.WithTimeout(ctx, min(catchUpTimeout, time.Until(latest)))
 		if index, err := log.ReadIndex(ctx); err == nil {
@@ -134,3 +132,10 @@ func (s *schedule) awaitTurn(ctx context.Context) {
 	task.End()
 	time.AfterFunc(makeUpSpacing, func() { <-s.makeUps.turn })
 }
+
+// readIndexer is the optional part of Cluster that asks the leader for its commit index.
+type readIndexer interface {
+	ReadIndex(context.Context) (uint64, error)
+}
+
+var _ readIndexer = (*cluster.Node)(nil)

@@ -84,7 +84,7 @@ func (s *Scraper) observeMembers(c Cluster) observation {
 		now: now, live: c.Members(), progress: now, isLeader: leader == c.ID(),
 		slow: s.commits.stalled(now, commitStallDelay/2),
 	}
-	if c, ok := c.(interface{ LastLeaderContact() time.Time }); ok {
+	if c, ok := c.(contactReporter); ok {
 		o.progress = c.LastLeaderContact()
 	}
 	return o

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
@@ -28,6 +29,8 @@ type scrapeRecords interface {
 	ScrapedSince(entry.ScrapeSlot) bool
 	Wait(ctx context.Context, index uint64) error
 }
+
+var _ scrapeRecords = (*fsm.FSM)(nil)
 
 func (s *Scraper) hasRecords() bool {
 	return s.records != nil && s.records.Settings().MinVersion >= entry.LevelScrapedSeries

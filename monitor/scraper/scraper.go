@@ -277,6 +277,8 @@ func (s *Scraper) connectPeers(metrics promauto.Factory) {
 	}
 }
 
+var _ attribute.FieldPublisher = (*cluster.Node)(nil)
+
 // Manager returns Prometheus's scrape manager, which lists the targets of this node.
 func (s *Scraper) Manager() *scrape.Manager { return s.manager }
 

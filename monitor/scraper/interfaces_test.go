@@ -1,0 +1,12 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper_test
+
+import (
+	"github.com/deucaliondb/deucalion/monitor/island"
+	"github.com/deucaliondb/deucalion/monitor/scraper"
+)
+
+// A server passes this wrapper as the Cluster. The check is here because island imports scraper.
+var _ scraper.OptionalCluster = (*island.ScraperView)(nil)
