@@ -74,7 +74,7 @@ func (g *grayRun) runScenario(play func(*fiveNodes)) {
 	f.repair()
 	f.awaitProgress()
 	f.awaitOriginalOwners()
-	time.Sleep(time.Until(f.repairedAt.Add(45 * time.Second))) // The backfill waits for the slowest scrape.
+	time.Sleep(time.Until(f.repairedAt.Add(45 * time.Second))) // The merge waits for the slowest scrape.
 	time.Sleep(5 * fiveInterval)
 	end := time.Now()
 	time.Sleep(time.Second) // The last scrapes must commit.

@@ -133,7 +133,7 @@ func (f *fleet) checkRequests(instance string, e *exporter, due time.Time) {
 }
 
 // checkSample requires one sample per interval, with the true health of the target. No fault
-// excuses a second one, unless a slow scrape can commit after the backfill.
+// excuses a second one, unless a slow scrape can commit after the merge.
 func (f *fleet) checkSample(instance string, e *exporter, due time.Time, up []sample, worst severity) {
 	var got []float64
 	for _, s := range up {

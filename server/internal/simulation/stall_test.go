@@ -92,7 +92,7 @@ func longestGaps(final map[string][]sample, metric string, from time.Time) (gaps
 }
 
 // One node works through a loss of quorum. When the quorum returns, the rules miss no evaluation and
-// see the samples of the island, although a slow network delays the backfill.
+// see the samples of the island, although a slow network delays the merge.
 func TestStallWithIsland(t *testing.T) {
 	for name, fault := range map[string]func(*injection){
 		"two nodes down": func(s *injection) {

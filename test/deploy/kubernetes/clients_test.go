@@ -21,7 +21,7 @@ import (
 // password is that of every user.
 const password = "secret"
 
-// client connects to the Service anew for each request, so that it meets every endpoint.
+// client connects to the Service again for each request, so that it meets every endpoint.
 func (s *site) client() *client.Client {
 	s.t.Helper()
 	address := s.run(`kubectl get service "$NAME" -o jsonpath='{.spec.clusterIP}:{.spec.ports[0].port}'`)

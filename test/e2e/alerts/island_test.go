@@ -135,7 +135,7 @@ func TestLostMajority(t *testing.T) {
 			[2]time.Time{begin.Add(-2 * islandEvery), begin.Add(15*time.Second + 2*islandEvery)},
 			[2]time.Time{restarted.Add(-2 * islandEvery), restarted.Add(10*time.Second + islandEvery)})
 	})
-	t.Logf("backfill complete after %s", time.Since(end).Round(100*time.Millisecond))
+	t.Logf("merge complete after %s", time.Since(end).Round(100*time.Millisecond))
 	harness.Same(t, c)
 	time.Sleep(25 * time.Second) // Long enough for a duplicate notification to arrive.
 	firing, resolved := count(in)

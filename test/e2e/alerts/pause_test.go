@@ -60,7 +60,7 @@ scrape_configs: [{job_name: pause, static_configs: [{targets: ['%s']}]}]
 	require.NoError(t, follower.Resume())
 	require.NoError(t, leader.Resume())
 
-	harness.Await(t, time.Minute, "the backfill", func(context.Context) error {
+	harness.Await(t, time.Minute, "the merge", func(context.Context) error {
 		for _, n := range c.Nodes {
 			if _, err := os.Stat(filepath.Join(n.Dir, "island")); err == nil {
 				return fmt.Errorf("%s still has its local store", n.Name)

@@ -226,12 +226,12 @@ func (w *world) loseQuorum(t *testing.T) {
 		}
 		return nil
 	})
-	since := time.Now().Add(2 * time.Second) // One scrape interval, so that there is something to backfill.
+	since := time.Now().Add(2 * time.Second) // One scrape interval, so that there is something to merge.
 	w.await(t, "an alert from the island", func(context.Context) error { return w.alerts.CheckReceived(w.generation, since) })
 	require.NoError(t, errors.Join(leader.Kill(), paused.Resume(), leader.Start()))
-	w.await(t, "the backfill", func(context.Context) error {
+	w.await(t, "the merge", func(context.Context) error {
 		if harness.Metrics(t, island).Sum("deucalion_island_filled_samples_total") == 0 {
-			return errors.New(island.Name + " has not backfilled any samples")
+			return errors.New(island.Name + " has not merged any samples")
 		}
 		return nil
 	})

@@ -87,7 +87,7 @@ func TestWaysOut(t *testing.T) {
 				way.mitigate(s)
 				s.requireRecovery(way.least, way.most)
 				if s.restarts == 0 { // A restart loses the scrapes that were only in memory.
-					s.requireBackfill("low", mitigated)
+					s.requireIslandMerge("low", mitigated)
 				}
 			})
 		})
@@ -122,7 +122,7 @@ func TestNoFreeByte(t *testing.T) {
 		}
 		s.full = nil
 		s.requireRecovery(historySamples, historySamples)
-		s.requireBackfill("restarted", freed)
+		s.requireIslandMerge("restarted", freed)
 	})
 }
 

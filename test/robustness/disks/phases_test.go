@@ -153,10 +153,10 @@ func (s *site) requireRecovery(least, most int) {
 	s.t.Logf("%d acknowledged samples, %s", historySamples+s.batches*batchSamples, s.alerting.summary())
 }
 
-// requireBackfill waits until every node has scrapes of a cause from before the shortage ended.
-func (s *site) requireBackfill(cause string, ended time.Time) {
+// requireIslandMerge waits until every node has scrapes of a cause from before the shortage ended.
+func (s *site) requireIslandMerge(cause string, ended time.Time) {
 	for _, cl := range harness.Clients(s.t, s.cluster.Nodes) {
-		s.retry("the backfill", func(ctx context.Context) error {
+		s.retry("the merge", func(ctx context.Context) error {
 			return cl.At(client.Linearizable).Expect(ctx, fmt.Sprintf("count(last_over_time(broken{cause=%q}[%s] @ %d))", cause, ruleRange, ended.Unix()), 1)
 		})
 	}
