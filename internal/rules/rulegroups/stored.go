@@ -51,3 +51,10 @@ func Select(r kv.Reader, id ID) ([]Group, error) {
 	}
 	return groups, nil
 }
+
+// Status reports whether a node has loaded a stored group.
+type Status struct {
+	ID
+	// Error is the reason why the node cannot evaluate the group, or empty if it can.
+	Error string `json:"error,omitempty"`
+}
