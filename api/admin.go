@@ -4,7 +4,6 @@
 package api
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -14,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/util/httputil"
 
 	"github.com/deucaliondb/deucalion/cluster/suspects"
+	"github.com/deucaliondb/deucalion/internal/access"
 )
 
 // AdminOptions configures the admin API, which modifies the data or the cluster.
@@ -93,7 +93,7 @@ func (a admin) whenEnabled(next http.HandlerFunc) http.HandlerFunc {
 		httputil.SetCORS(w, a.cfg.Site.CORSOrigin, r)
 		w.Header().Set(headerNode, a.id)
 		if !a.cfg.Admin.Enable {
-			respondError(w, apiError{error: errors.New("admin APIs disabled"), code: http.StatusInternalServerError, typ: "unavailable"})
+			respondError(w, apiError{error: access.ErrAdminDisabled, code: http.StatusInternalServerError, typ: "unavailable"})
 			return
 		}
 		// The request has been read. Clear the read deadline, which would cancel a long-running

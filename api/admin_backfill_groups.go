@@ -93,9 +93,12 @@ func parseBackfillFiles(files, names []string) (groups []rulegroups.Group, _ err
 	for i, text := range files {
 		name := backfillFileName(names, i)
 		_, parsed, err := rulegroups.ParseFile(name, []byte(text))
+		incomplete, isIncomplete := errors.AsType[*rulegroups.IncompleteError](err)
+		if isIncomplete {
+			err = incomplete.Problem // The remedy is for a sync.
+		}
 		if err != nil {
-			problem, _, _ := strings.Cut(err.Error(), "; complete the file") // That remedy is for a sync.
-			return nil, fmt.Errorf("%.1000s: %s", name, problem)
+			return nil, fmt.Errorf("%.1000s: %w", name, err)
 		}
 		for _, g := range parsed {
 			rules += len(g.Rules)

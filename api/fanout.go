@@ -70,15 +70,24 @@ type fanout struct{ *API }
 
 // gather forwards r to the given nodes, and returns the data fields of their responses. path is the
 // path of r below /api/v1. See askAll for failures.
-func (a fanout) gather(r *http.Request, path string, ids []string) (responses []json.RawMessage, warnings []string, err error) {
+func (a fanout) gather(r *http.Request, path string, ids []string) (responses []json.RawMessage, failures []nodeError, err error) {
 	ctx, cancel := context.WithTimeout(r.Context(), peerTimeout)
 	defer cancel()
 	return askAll(ids, func(id string) (json.RawMessage, error) { return a.fetch(ctx, id, path, r.URL.RawQuery) })
 }
 
+// nodeError is the failure of a request to one node.
+type nodeError struct {
+	id    string
+	cause error
+}
+
+func (e nodeError) Error() string { return fmt.Sprintf("node %s: %v", e.id, e.cause) }
+func (e nodeError) Unwrap() error { return e.cause }
+
 // askAll calls ask for all nodes in parallel, and returns the responses in the order of ids. It
-// returns a warning for each node that failed, and an error if all of them failed.
-func askAll[T any](ids []string, ask func(id string) (T, error)) (responses []T, warnings []string, err error) {
+// returns a failure for each node that failed, and an error if all of them failed.
+func askAll[T any](ids []string, ask func(id string) (T, error)) (responses []T, failures []nodeError, err error) {
 	data, errs := make([]T, len(ids)), make([]error, len(ids))
 	var all sync.WaitGroup
 	for i, id := range ids {
@@ -90,13 +99,14 @@ func askAll[T any](ids []string, ask func(id string) (T, error)) (responses []T,
 			responses = append(responses, data[i])
 			continue
 		}
-		errs[i] = fmt.Errorf("node %s: %w", id, errs[i])
-		warnings = append(warnings, errs[i].Error())
+		failure := nodeError{id, errs[i]}
+		failures = append(failures, failure)
+		errs[i] = failure
 	}
 	if len(responses) == 0 {
 		return nil, nil, combineErrors(errs)
 	}
-	return responses, warnings, nil
+	return responses, failures, nil
 }
 
 // members returns the IDs of the live nodes, starting with this node.
@@ -131,12 +141,20 @@ func (a fanout) fetch(ctx context.Context, id, path, query string) (json.RawMess
 	return redact.Targets(response.Data), err
 }
 
+// peerStatusError is the HTTP status of a node's response that holds no API error.
+type peerStatusError int
+
+// errUnknownPeerRoute means that a node runs a version without the requested route.
+const errUnknownPeerRoute = peerStatusError(http.StatusNotFound)
+
+func (e peerStatusError) Error() string { return fmt.Sprintf("%d %s", int(e), http.StatusText(int(e))) }
+
 // peerError returns the error in a node's response. It returns API errors as apiError.
 func peerError(status int, body []byte) error {
 	var response envelope
 	if json.Unmarshal(body, &response) != nil || response.Error == "" {
 		// This is not an API error. For example, the node is not ready.
-		return fmt.Errorf("%d %s", status, http.StatusText(status))
+		return peerStatusError(status)
 	}
 	return apiError{error: errors.New(response.Error), code: status, typ: response.ErrorType}
 }

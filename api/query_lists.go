@@ -111,8 +111,10 @@ func rankingParams(r *http.Request) (period time.Duration, n int, err error) {
 func gatherQueries[T any](a queryLists, r *http.Request, path string) (lists []T, warnings []string, _ error) {
 	responses, failures, err := fanout(a).gather(r, path, a.nodes())
 	for _, failure := range failures {
-		failure = strings.Replace(failure, "404 Not Found", "its version does not record queries", 1)
-		warnings = append(warnings, "missing the queries of "+failure)
+		if errors.Is(failure, errUnknownPeerRoute) {
+			failure.cause = errors.New("its version does not record queries")
+		}
+		warnings = append(warnings, "missing the queries of "+failure.Error())
 	}
 	lists = make([]T, len(responses))
 	for i, response := range responses {

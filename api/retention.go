@@ -110,8 +110,9 @@ func (a *API) retentionDifferences(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, clusterStatusTimeout)
 	defer cancel()
 	return slices.DeleteFunc(cluster.SettingsWarnings(a.cfg.Cluster.Nodes(ctx)), func(warning string) bool {
-		setting, _, _ := strings.Cut(warning, " ")
-		return !strings.Contains(setting, "retention") && !strings.HasPrefix(setting, "objstore.")
+		setting, _, _ := strings.Cut(warning, " ") // Each warning starts with the setting's name.
+		affectsRetention := strings.Contains(setting, "retention") || strings.HasPrefix(setting, "objstore.")
+		return !affectsRetention
 	})
 }
 

@@ -36,10 +36,14 @@ func collect[C collector](a *API, r *http.Request, newCollector func(node string
 	ctx, cancel := context.WithTimeout(r.Context(), listTimeout)
 	defer cancel()
 	c := &collection{api: a, uri: "/api/v1" + r.URL.Path + "?" + r.URL.RawQuery}
-	nodes, warnings, err := askAll(fanout{a}.members(), func(id string) (C, error) {
+	nodes, failures, err := askAll(fanout{a}.members(), func(id string) (C, error) {
 		into := newCollector(id)
 		return into, c.fetch(ctx, id, into)
 	})
+	var warnings []string
+	for _, failure := range failures {
+		warnings = append(warnings, failure.Error())
+	}
 	return nodes, warnings, cmp.Or(c.refused, admission.FromContext(ctx).Err(), err)
 }
 

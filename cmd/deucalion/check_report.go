@@ -78,6 +78,7 @@ func (r *checkReport) add(kind, path string, err error) {
 		return
 	}
 	message := redact.Error(err).Error()
+	// The YAML library names an unknown field only in the text of its error.
 	if kind == "configuration" && strings.Contains(message, "field groups not found") {
 		message += "\n" + `this looks like a rule file; use "deucalion check rules"`
 	}

@@ -63,7 +63,7 @@ func (p *pastTime) Set(text string) error {
 	age, err := model.ParseDuration(ageText)
 	if err == nil || text == "now" {
 		p.setTime(time.Now().Add(-time.Duration(age)))
-		p.warning = monthsWarning(ageText)
+		p.warning = expiry.MonthsHint(ageText)
 		return nil
 	}
 	for _, layout := range []string{time.RFC3339, time.DateOnly, time.DateTime} {
@@ -104,11 +104,6 @@ func (p *pastTime) setNumber(seconds float64) error {
 }
 
 func isThisCentury(t time.Time) bool { return t.UTC().Year()/100 == 20 }
-
-// monthsWarning returns a message if a duration may have been meant as months, and "" otherwise.
-func monthsWarning(written string) string {
-	return strings.TrimPrefix(expiry.MonthsWarning(written), "the retention ")
-}
 
 // warnAboutTimes prints a warning for each time flag that may have been meant differently.
 func warnAboutTimes(app *kingpin.Application, stderr io.Writer) {

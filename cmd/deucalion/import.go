@@ -11,11 +11,11 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/connect"
 	"github.com/deucaliondb/deucalion/history/adopt"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
@@ -78,8 +78,7 @@ func (s *importSet) send(ctx context.Context, to *url.URL, dedup imports.Dedup, 
 				fmt.Fprintln(progress, "verifying the blocks and replicating them to all nodes")
 			}
 		})
-		// The status is 503, as for transient failures, so only the message identifies the cause.
-		if err != nil && strings.Contains(err.Error(), durable.ErrDiskFull.Error()) {
+		if errors.Is(connect.Sentinel(err), durable.ErrDiskFull) {
 			diskFull = fmt.Errorf("the import of %d bytes does not fit; free disk space or import fewer blocks: %w", m.total, err)
 			return nil
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/internal/stats/usage"
 )
 
@@ -42,7 +43,7 @@ func metricUsageCommand(stdout, stderr io.Writer) job {
 		}
 		if unusedFor != 0 {
 			params.Set("unused_for", unusedFor.String())
-			hint := monthsWarning(unusedFor.String())
+			hint := expiry.MonthsHint(unusedFor.String())
 			if hint != "" {
 				printWarnings(stderr, []string{"--unused-for=" + hint})
 			}

@@ -55,6 +55,7 @@ func parseArgs(app *kingpin.Application, args []string) error {
 
 // usageError rewrites an error from kingpin, which quotes the offending argument. That argument may
 // be a URL whose flag was forgotten, or a piece of a password that the shell split at a space.
+// It matches texts, because kingpin has no types for these errors.
 func (c command) usageError(err error, args []string) error {
 	message := err.Error()
 	if stray, ok := strings.CutPrefix(message, "unexpected "); ok {

@@ -9,6 +9,7 @@
 package access
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -56,3 +57,7 @@ func (r Roles) Names() []string {
 	}
 	return names
 }
+
+// ErrAdminDisabled rejects an admin call, whatever the caller's role, on a node that runs without
+// --web.enable-admin-api. The text is that of Prometheus, and clients match it.
+var ErrAdminDisabled = errors.New("admin APIs disabled")

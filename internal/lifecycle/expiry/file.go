@@ -223,6 +223,15 @@ var yearsAndMinutes = regexp.MustCompile(`^(?:(\d+)y)?0*([1-9]\d{0,2})m$`)
 // MonthsWarning returns a message if a retention was probably meant as months, and "" otherwise. It
 // needs the retention as written, because 120m is suspicious and 2h is not.
 func MonthsWarning(written string) string {
+	hint := MonthsHint(written)
+	if hint == "" {
+		return ""
+	}
+	return "the retention " + hint
+}
+
+// MonthsHint is like MonthsWarning, for any duration.
+func MonthsHint(written string) string {
 	parts := yearsAndMinutes.FindStringSubmatch(written)
 	read, err := model.ParseDuration(written)
 	if parts == nil || err != nil {
@@ -237,7 +246,7 @@ func MonthsWarning(written string) string {
 	if rest := months % 12; rest > 0 {
 		meant += fmt.Sprintf("%dd", rest*31) // Too long is the safe direction.
 	}
-	return fmt.Sprintf("the retention %s is read as %s, because m means minutes; if you meant months, write %s", written, read, meant)
+	return fmt.Sprintf("%s is read as %s, because m means minutes; if you meant months, write %s", written, read, meant)
 }
 
 func errorAt(node *yaml.Node, format string, args ...any) error {

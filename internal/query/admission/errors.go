@@ -34,6 +34,10 @@ const (
 // ErrCanceled is the error of a read after Cancel.
 var ErrCanceled = &Error{reasonCanceled, "query was canceled by an administrator"}
 
+// ErrTooLarge matches an Error whose read needs more memory than the node has. Only a smaller read
+// can succeed, such as one with a shorter time range.
+var ErrTooLarge = errors.New("query needs too much memory")
+
 // Cancel aborts the read with ErrCanceled. Any goroutine may call it.
 func (r *Read) Cancel() {
 	r.budget.mu.Lock()
@@ -43,6 +47,11 @@ func (r *Read) Cancel() {
 
 // Error implements the error interface.
 func (e *Error) Error() string { return e.text }
+
+// Is reports whether target is ErrTooLarge and applies to e.
+func (e *Error) Is(target error) bool {
+	return target == ErrTooLarge && (e.reason == reasonTooLarge || e.reason == reasonMemory)
+}
 
 // Status returns the HTTP status code for the error. It is 5xx only if a retry may succeed, because
 // load balancers retry 5xx responses on another node.

@@ -8,7 +8,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/prometheus/prometheus/model/histogram"
@@ -80,9 +79,9 @@ func classify(result *promql.Result) error {
 
 // exceedsQueryLimit reports whether a query may succeed with a shorter range.
 func exceedsQueryLimit(err error) bool {
-	if rejection, ok := errors.AsType[*admission.Error](err); ok {
-		// Only the remedy tells a lack of memory from a cancellation or a corrupt block.
-		return strings.Contains(rejection.Error(), "shorter time range")
+	rejection, rejected := errors.AsType[*admission.Error](err)
+	if rejected { // A wait for memory or for the bucket unwraps to a timeout, which must not count.
+		return errors.Is(rejection, admission.ErrTooLarge)
 	}
 	return errors.Is(err, ErrTooLarge) || errors.As(err, new(promql.ErrTooManySamples)) || errors.As(err, new(promql.ErrQueryTimeout))
 }

@@ -48,7 +48,7 @@ func parseFile(namespace string, text []byte) (_ string, groups []Group, _ error
 		return "", nil, err
 	}
 	if root == nil {
-		return "", nil, errors.New("the file is empty or has only comments; " + noGroupsRemedy)
+		return "", nil, &IncompleteError{errors.New("the file is empty or has only comments"), noGroupsRemedy}
 	}
 	var nodes []yaml.Node
 	m := newMapping(root, "a rule file")
@@ -58,7 +58,7 @@ func parseFile(namespace string, text []byte) (_ string, groups []Group, _ error
 		return "", nil, err
 	}
 	if nodes == nil {
-		return "", nil, m.lines.errorf("groups", "the file has no list of groups; %s", noGroupsRemedy)
+		return "", nil, &IncompleteError{m.lines.errorf("groups", "the file has no list of groups"), noGroupsRemedy}
 	}
 	seen := map[string]bool{}
 	for i := range nodes {
@@ -67,7 +67,7 @@ func parseFile(namespace string, text []byte) (_ string, groups []Group, _ error
 			return "", nil, err
 		}
 		if g.Rules == nil {
-			return "", nil, g.lines.errorf("rules", "group %.100q has no list of rules; %s", g.Name, noRulesRemedy)
+			return "", nil, &IncompleteError{g.lines.errorf("rules", "group %.100q has no list of rules", g.Name), noRulesRemedy}
 		}
 		if seen[g.Name] {
 			return "", nil, g.lines.errorf("name", "the file has a second group named %q", g.Name)
@@ -76,6 +76,16 @@ func parseFile(namespace string, text []byte) (_ string, groups []Group, _ error
 	}
 	return namespace, groups, nil
 }
+
+// IncompleteError means that a rule file lacks a list of groups or rules.
+type IncompleteError struct {
+	// Problem is the error without the remedy, which applies only to a sync.
+	Problem error
+	remedy  string
+}
+
+// Error implements the error interface.
+func (e *IncompleteError) Error() string { return e.Problem.Error() + "; " + e.remedy }
 
 const (
 	noGroupsRemedy = `complete the file, or write "groups: []" to delete its stored groups`

@@ -87,7 +87,7 @@ func (o targetOwner) check(groups []*targetgroup.Group, meta model.LabelSet) err
 			if err == nil {
 				continue
 			}
-			if strings.HasSuffix(err.Error(), "is not a valid hostname") {
+			if strings.HasSuffix(err.Error(), "is not a valid hostname") { // Prometheus has no sentinel.
 				err = fmt.Errorf("%w; __address__ must be HOST or HOST:PORT, without a scheme or path", err)
 			}
 			return fmt.Errorf("%s: target %d of group %d, after relabeling: %w", o.name, j+1, i+1, err)

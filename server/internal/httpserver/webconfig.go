@@ -63,7 +63,7 @@ func CheckWebConfig(path string) error {
 var quotedValue = regexp.MustCompile("(?s) `.*?` into ")
 
 // explain removes values from an error of the file, because they may be passwords, and adds the
-// remedy for common mistakes.
+// remedy for common mistakes. It matches texts, because the libraries lack sentinels for most.
 func explain(err error) error {
 	text := quotedValue.ReplaceAllString(err.Error(), " into ")
 	switch {

@@ -16,7 +16,23 @@ import (
 	"syscall"
 
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/access"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
+
+// Sentinel returns the sentinel error that a server has reported in err, or nil if there is none.
+// The HTTP API has no distinct codes for these errors, so their texts must not change.
+func Sentinel(err error) error {
+	if err == nil {
+		return nil
+	}
+	for _, sentinel := range []error{access.ErrAdminDisabled, durable.ErrDiskFull} {
+		if strings.Contains(err.Error(), sentinel.Error()) {
+			return sentinel
+		}
+	}
+	return nil
+}
 
 // Explain adds the likely cause and its remedy to an error from a request to the server. It returns
 // other errors unchanged.
@@ -53,12 +69,13 @@ func (s *Server) statusRemedy(e *client.StatusError) string {
 		return "the server requires credentials: set basic_auth in --http.config.file"
 	case e.Code == http.StatusForbidden:
 		return "use a user or client certificate that has the required role (--http.config.file), or grant the role on the server"
+	// The next two texts are from net/http or a proxy, which send no other sign of the cause.
 	case e.Code == http.StatusBadRequest && strings.Contains(e.Message, "HTTP request") && strings.Contains(e.Message, "HTTPS"):
 		return "the server uses TLS: start --url with https://"
 	case e.Code == http.StatusNotFound && strings.Contains(e.Message, "page not found"):
 		return "check that --url is the address of a Deucalion node, including its --web.route-prefix, " +
 			"and that the node is not older than this command"
-	case strings.Contains(e.Message, "admin APIs disabled"):
+	case errors.Is(Sentinel(e), access.ErrAdminDisabled):
 		// The response is that of Prometheus, which does not name the flag.
 		return "start the server with --web.enable-admin-api"
 	}
