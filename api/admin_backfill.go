@@ -35,6 +35,8 @@ type blockImporter interface {
 	Retention() imports.Retention
 }
 
+var _ blockImporter = (*imports.Importer)(nil)
+
 // backfillRules evaluates recording rules over the first slice of a time range, and imports the
 // results.
 func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminResult, err error) {

@@ -77,6 +77,8 @@ type admissionStatusWriter struct {
 	task *scheduler.Task // May be nil.
 }
 
+var _ http.Flusher = (*admissionStatusWriter)(nil)
+
 // Write first gives up everything but the read's memory, because the client may be slow. A series
 // call that has stopped at its limit still has the turn.
 func (w *admissionStatusWriter) Write(p []byte) (int, error) {

@@ -74,6 +74,22 @@ type Cluster interface {
 	AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
 }
 
+// These are optional methods of a Cluster, which is a released interface and cannot grow. They are
+// documented at cluster.Node.
+type (
+	stopReporter     interface{ Stopping() bool }
+	catchUpReporter  interface{ HasCaughtUp() bool }
+	recoveryReporter interface{ Recovering() error }
+	serverLister     interface{ Servers() []string }
+)
+
+var (
+	_ stopReporter     = (*cluster.Node)(nil)
+	_ catchUpReporter  = (*cluster.Node)(nil)
+	_ recoveryReporter = (*cluster.Node)(nil)
+	_ serverLister     = (*cluster.Node)(nil)
+)
+
 // Config holds the dependencies and options of the API. Fields are required unless noted otherwise.
 type Config struct {
 	FSM     *fsm.FSM

@@ -21,6 +21,8 @@ type cancelWriter struct {
 	started  atomic.Bool
 }
 
+var _ http.Flusher = (*cancelWriter)(nil)
+
 func newCancelWriter(w http.ResponseWriter, query *querystats.Query) *cancelWriter {
 	return &cancelWriter{ResponseWriter: w, query: query, encoding: w.Header()["Content-Encoding"]}
 }

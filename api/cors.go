@@ -65,6 +65,8 @@ type corsWriter struct {
 	wrote bool
 }
 
+var _ http.Flusher = (*corsWriter)(nil)
+
 func (w *corsWriter) WriteHeader(code int) {
 	if !w.wrote {
 		w.wrote = true

@@ -27,8 +27,7 @@ func (a *API) healthy(w http.ResponseWriter, r *http.Request) {
 // writes fail with their own, more specific 503 error.
 func (a *API) checkServing() error {
 	// Ready takes several locks, and its other conditions no longer matter after the catch-up.
-	// Stopping is optional because Cluster is a released interface.
-	c, ok := a.cfg.Cluster.(interface{ Stopping() bool })
+	c, ok := a.cfg.Cluster.(stopReporter)
 	if ok && a.caughtUp.Load() && !c.Stopping() {
 		return nil
 	}
@@ -45,9 +44,8 @@ func (a *API) checkServing() error {
 }
 
 // hasCaughtUp also asks the cluster, because a node may lose its quorum before its first request.
-// HasCaughtUp is optional because Cluster is a released interface.
 func (a *API) hasCaughtUp() bool {
-	c, ok := a.cfg.Cluster.(interface{ HasCaughtUp() bool })
+	c, ok := a.cfg.Cluster.(catchUpReporter)
 	return a.caughtUp.Load() || ok && c.HasCaughtUp()
 }
 
@@ -83,11 +81,11 @@ func (a *API) passesProbe(r *http.Request, err error, island bool) bool {
 }
 
 // readiness also fails while the node serves requests but cannot vote yet, because a rolling restart
-// stops the next node as soon as this one is ready. Recovering is optional because Cluster is a
-// released interface.
+// stops the next node as soon as this one is ready.
 func readiness(c Cluster) error {
 	err := c.Ready()
-	if r, ok := c.(interface{ Recovering() error }); ok && err == nil {
+	r, ok := c.(recoveryReporter)
+	if ok && err == nil {
 		return r.Recovering()
 	}
 	return err

@@ -87,6 +87,8 @@ type measuredResponse struct {
 	bytes int64
 }
 
+var _ http.Flusher = (*measuredResponse)(nil)
+
 func (w *measuredResponse) WriteHeader(code int) {
 	w.code = code
 	w.ResponseWriter.WriteHeader(code)

@@ -124,10 +124,11 @@ func gatherQueries[T any](a queryLists, r *http.Request, path string) (lists []T
 }
 
 // nodes returns the IDs of all members. It includes those that seem to be down, because a node that
-// a query overloads can look like that. Servers is optional because Cluster is a released interface.
+// a query overloads can look like that.
 func (a queryLists) nodes() []string {
 	ids := fanout(a).members()
-	if c, ok := a.cfg.Cluster.(interface{ Servers() []string }); ok {
+	c, ok := a.cfg.Cluster.(serverLister)
+	if ok {
 		ids = append(ids, c.Servers()...)
 	}
 	slices.Sort(ids)

@@ -107,6 +107,8 @@ type frameWriter struct {
 	buffer *bufio.Writer
 }
 
+var _ http.Flusher = frameWriter{}
+
 func (w frameWriter) Write(b []byte) (int, error) { return w.buffer.Write(b) }
 
 func (frameWriter) Flush() {}

@@ -61,6 +61,11 @@ func (a *API) targets(path string) http.HandlerFunc {
 // streamedList is response data that is too large to be copied into one buffer.
 type streamedList interface{ WriteJSON(*bufio.Writer) }
 
+var (
+	_ streamedList = (*targetlist.Targets)(nil)
+	_ streamedList = (*targetlist.Metadata)(nil)
+)
+
 func respondWithList(w http.ResponseWriter, list streamedList, warnings []string) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(http.StatusOK)

@@ -20,6 +20,8 @@ const headerTargetFrames = "X-Deucalion-Target-Frames"
 // targetBatchKey is the context key for the v1.TargetRetriever that Prometheus's handlers see.
 type targetBatchKey struct{}
 
+var _ v1.TargetRetriever = (*targetlist.Batch)(nil)
+
 // ownTargets serves one of targetRoutes to another node. stock has Prometheus's handlers, and plain
 // serves the nodes that do not ask for frames.
 func (a *API) ownTargets(stock, plain http.Handler) http.HandlerFunc {

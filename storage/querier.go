@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
+	"github.com/deucaliondb/deucalion/internal/stats/cardinality"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
@@ -90,6 +91,8 @@ type querier struct {
 	tiers   []tier
 	readers []tierReader // readers[i] reads tiers[i].
 }
+
+var _ cardinality.Scanner = (*querier)(nil)
 
 func (q *querier) Close() error {
 	tiers, readers := q.tiers, q.readers

@@ -46,6 +46,8 @@ type sequenceIterator struct {
 	single            fastpath.Single
 }
 
+var _ fastpath.Batcher = (*sequenceIterator)(nil)
+
 // FloatBatch implements fastpath.Batcher.
 func (i *sequenceIterator) FloatBatch(until int64) ([]int64, []float64) {
 	return i.single.Batch(i.Iterator, until)

@@ -39,6 +39,8 @@ func (s *series) Labels() labels.Labels { return s.labels }
 
 type sharedSeries struct{ *series }
 
+var _ fastpath.SharedSeries = sharedSeries{}
+
 // Shared implements fastpath.SharedSeries.
 func (sharedSeries) Shared() {}
 
@@ -68,7 +70,7 @@ func (s *seriesSet) load() (all []series, _ error) {
 		all = arena.Append(memory, all, series{stored, ls})
 
 		bytes := seriesBytes + int64(ls.ByteSize())
-		if sized, ok := stored.(interface{ ExtraBytes() int }); ok {
+		if sized, ok := stored.(fastpath.Sized); ok {
 			bytes += int64(sized.ExtraBytes())
 		}
 		if err := meter.Charge(bytes); err != nil {

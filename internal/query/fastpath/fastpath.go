@@ -19,6 +19,12 @@ type SharedSeries interface {
 	Shared()
 }
 
+// Sized is implemented by a series that reports its memory to query admission.
+type Sized interface {
+	// ExtraBytes returns the bytes that the series holds beyond the planner's fixed estimate.
+	ExtraBytes() int
+}
+
 // Combine returns build(a, b). The result is a SharedSeries if both a and b are.
 func Combine(a, b storage.Series, build func(a, b storage.Series) storage.Series) storage.Series {
 	x, okA := a.(SharedSeries)
@@ -34,13 +40,18 @@ type combined struct {
 	a, b SharedSeries
 }
 
+var (
+	_ SharedSeries = (*combined)(nil)
+	_ Sized        = (*combined)(nil)
+)
+
 // Shared implements SharedSeries.
 func (*combined) Shared() {}
 
-// ExtraBytes returns the memory that both series report to query admission.
+// ExtraBytes implements Sized. It returns the sum for both series.
 func (c *combined) ExtraBytes() (n int) {
 	for _, s := range []SharedSeries{c.a, c.b} {
-		if sized, ok := s.(interface{ ExtraBytes() int }); ok {
+		if sized, ok := s.(Sized); ok {
 			n += sized.ExtraBytes()
 		}
 	}

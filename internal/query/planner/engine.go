@@ -50,6 +50,8 @@ type Engine struct {
 	arenas     chan *arenas // those that no query is using
 }
 
+var _ promql.QuerySlotAcquirer = (*Engine)(nil)
+
 // arenas holds the reusable memory of one query. scratch is reset after each attempt to evaluate it.
 type arenas struct{ series, scratch arena.Arena }
 

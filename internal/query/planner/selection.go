@@ -31,9 +31,6 @@ type selection struct {
 // reports more through the sized interface.
 const selectedSeriesBytes = 200
 
-// sized is a series that knows the bytes that it holds in addition to selectedSeriesBytes.
-type sized interface{ ExtraBytes() int }
-
 // seriesPerCheck is how many series load reads before it yields and checks for cancellation again.
 const seriesPerCheck = 64
 
@@ -52,7 +49,7 @@ func (s *selection) load(p *plan, m *admission.Meter) error {
 		_, isShared := series.(fastpath.SharedSeries)
 		bytes := int64(series.Labels().ByteSize())
 		s.series, s.labelBytes, s.shared = arena.Append(a, s.series, series), s.labelBytes+bytes, s.shared && isShared
-		if x, ok := series.(sized); ok {
+		if x, ok := series.(fastpath.Sized); ok {
 			bytes += int64(x.ExtraBytes())
 		}
 		p.selectedBytes += selectedSeriesBytes + bytes

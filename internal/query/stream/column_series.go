@@ -7,6 +7,8 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"github.com/deucaliondb/deucalion/internal/query/fastpath"
 )
 
 // columnSeries presents a column as a series. It has stale markers at the steps without a point and
@@ -37,6 +39,8 @@ type columnIterator struct {
 	at                int
 	times             [64]int64
 }
+
+var _ fastpath.Batcher = (*columnIterator)(nil)
 
 func (it *columnIterator) current() chunkenc.ValueType {
 	switch {

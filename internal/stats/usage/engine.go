@@ -22,14 +22,20 @@ func (t *Tracker) Engine(next promql.QueryEngine) promql.QueryEngine {
 	if t == nil {
 		return next
 	}
-	if slots, ok := next.(promql.QuerySlotAcquirer); ok { // The query cost API looks for this interface.
-		return struct {
-			engine
-			promql.QuerySlotAcquirer
-		}{engine{next, t}, slots}
+	slots, ok := next.(promql.QuerySlotAcquirer)
+	if ok {
+		return engineWithSlots{engine{next, t}, slots}
 	}
 	return engine{next, t}
 }
+
+// engineWithSlots passes on the optional interface that the query cost API looks for.
+type engineWithSlots struct {
+	engine
+	promql.QuerySlotAcquirer
+}
+
+var _ promql.QuerySlotAcquirer = engineWithSlots{}
 
 type engine struct {
 	next    promql.QueryEngine

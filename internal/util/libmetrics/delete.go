@@ -17,6 +17,13 @@ type vector interface {
 	Delete(prometheus.Labels) bool
 }
 
+var (
+	_ vector = (*prometheus.CounterVec)(nil)
+	_ vector = (*prometheus.GaugeVec)(nil)
+	_ vector = (*prometheus.HistogramVec)(nil)
+	_ vector = (*prometheus.SummaryVec)(nil)
+)
+
 // Delete deletes the obsolete series of the metric vectors in r whose names start with prefix. It is
 // for libraries that neither delete the series of a removed component nor export their vectors.
 func Delete(r *prometheus.Registry, prefix string, obsolete func(prometheus.Labels) bool) {

@@ -162,6 +162,8 @@ type trackedWriter struct {
 	*trackedConn
 }
 
+var _ http.Flusher = (*trackedWriter)(nil)
+
 func (w *trackedWriter) Write(p []byte) (int, error) {
 	w.addActive(-1)
 	defer w.addActive(1)

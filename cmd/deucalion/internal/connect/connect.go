@@ -217,9 +217,18 @@ func (t transport) roundTripOAuth2(req *http.Request) (*http.Response, error) {
 	}
 }
 
+// idleCloser is the optional method of an http.RoundTripper that http.Client looks for.
+type idleCloser interface{ CloseIdleConnections() }
+
+var (
+	_ idleCloser = (*http.Transport)(nil)
+	_ idleCloser = transport{}
+	_ idleCloser = (*failover)(nil)
+)
+
 // CloseIdleConnections is called by the http.Client method of the same name.
 func (t transport) CloseIdleConnections() {
-	if next, ok := t.next.(interface{ CloseIdleConnections() }); ok {
+	if next, ok := t.next.(idleCloser); ok {
 		next.CloseIdleConnections()
 	}
 }
