@@ -89,7 +89,9 @@ func (a admin) bucketAdopt(r *http.Request) (_ any, err error) {
 	// Reject unknown parameters, because a misspelled dry_run or block would adopt every block.
 	known := []string{"block", "match", "discard_deletes", "dry_run", "plan"}
 	for name, values := range r.Form {
-		if !slices.Contains(known, name) || name != "block" && len(values) > 1 {
+		unknown := !slices.Contains(known, name)
+		wronglyRepeated := name != "block" && len(values) > 1
+		if unknown || wronglyRepeated {
 			return nil, badData(fmt.Errorf("unknown or repeated parameter %q; the parameters are %v", name, known))
 		}
 	}
@@ -102,7 +104,8 @@ func (a admin) bucketAdopt(r *http.Request) (_ any, err error) {
 		request.Blocks = append(request.Blocks, id)
 	}
 	if r.Form.Has("match") {
-		if request.Match, err = a.cfg.Parser.ParseMetricSelector(r.FormValue("match")); err == nil && len(request.Match) == 0 {
+		request.Match, err = a.cfg.Parser.ParseMetricSelector(r.FormValue("match"))
+		if err == nil && len(request.Match) == 0 {
 			err = errors.New("the selector has no matchers")
 		}
 		if err != nil {
@@ -111,7 +114,8 @@ func (a admin) bucketAdopt(r *http.Request) (_ any, err error) {
 	}
 	for name, to := range map[string]*bool{"dry_run": &request.DryRun, "discard_deletes": &request.DiscardDeletes} {
 		if r.Form.Has(name) {
-			if *to, err = strconv.ParseBool(r.FormValue(name)); err != nil {
+			*to, err = strconv.ParseBool(r.FormValue(name))
+			if err != nil {
 				return nil, badData(fmt.Errorf("invalid parameter %q: %w", name, err))
 			}
 		}

@@ -91,10 +91,11 @@ func (a admin) hiddenMaxTime(d dryrun.Delete) *int64 {
 	state := a.cfg.FSM.RetentionState()
 	before := state.Hiding().HighestCutoff()
 	bucketShortened := state.KeptInBucket() > state.Times.Bucket
+	hasBucket := state.Times.Bucket != 0
 	switch {
 	case state.BucketRemoved():
 		before = max(before, a.cfg.FSM.Cutoff())
-	case bucketShortened && state.Times.Bucket != 0:
+	case hasBucket && bucketShortened:
 		before = max(before, time.Now().Add(-state.Times.Bucket).UnixMilli())
 	}
 	if before <= d.Mint {
@@ -109,7 +110,8 @@ func (a admin) deleteWarnings(texts []string, selectors [][]*labels.Matcher) (wa
 	for i, matchers := range selectors {
 		unstored := a.unstoredLabelWarnings(texts[i], matchers)
 		warnings = append(warnings, unstored...)
-		if len(unstored) == 0 && labels.Selector(matchers).Matches(labels.EmptyLabels()) {
+		matchesUnlabeled := labels.Selector(matchers).Matches(labels.EmptyLabels())
+		if len(unstored) == 0 && matchesUnlabeled {
 			warnings = append(warnings, texts[i]+" matches every series that lacks its labels; add a metric name to narrow it")
 		}
 	}
@@ -131,7 +133,8 @@ func rejectDryRun(params url.Values) error {
 	}
 	for name, values := range params {
 		word := separators.Replace(strings.ToLower(name))
-		if slices.Contains([]string{"dry", "dryrun", "preview"}, word) && slices.ContainsFunc(values, enabled) {
+		meansDryRun := slices.Contains([]string{"dry", "dryrun", "preview"}, word)
+		if meansDryRun && slices.ContainsFunc(values, enabled) {
 			return fmt.Errorf("unknown parameter %q, so nothing was changed; for a dry run of a delete, use POST %s", name, deletePreviewPath)
 		}
 	}

@@ -113,7 +113,8 @@ func parseAdminMatchers(matchers []*adminpb.LabelMatcher) ([]*labels.Matcher, er
 	}
 	var out []*labels.Matcher
 	for _, m := range matchers {
-		if _, known := adminpb.LabelMatcher_Type_name[int32(m.GetType())]; !known {
+		_, known := adminpb.LabelMatcher_Type_name[int32(m.GetType())]
+		if !known {
 			return nil, errors.New("unknown matcher type")
 		}
 		// An empty name is probably a client bug, and could delete more than intended.

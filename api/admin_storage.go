@@ -42,14 +42,16 @@ func (a admin) deleteSeries(_ http.ResponseWriter, r *http.Request) (adminResult
 }
 
 func (a admin) deleteSelected(ctx context.Context, selectors [][]*labels.Matcher, mint, maxt int64) (adminResult, error) {
-	if full := a.cfg.Admin.ChangesFull; full != nil && full() {
+	backlogFull := a.cfg.Admin.ChangesFull != nil && a.cfg.Admin.ChangesFull()
+	if backlogFull {
 		err := errors.New("too many deletes are waiting to be applied to object storage " +
 			"(see deucalion_ship_failures_total): try again later")
 		return adminResult{}, apiError{error: err, code: http.StatusServiceUnavailable, retryAfter: "60"}
 	}
 	e := entry.EncodeDelete(entry.Delete{ID: requestID(), Selectors: selectors, Mint: mint, Maxt: maxt})
 	res, _, err := a.onAllNodes(ctx, e, "", deleteTimeout)
-	if res.index > 0 {
+	committed := res.index > 0 // Even if the wait for the other nodes has failed.
+	if committed {
 		var selectorTexts []string
 		for _, ms := range selectors {
 			selectorTexts = append(selectorTexts, (&parser.VectorSelector{LabelMatchers: ms}).String())

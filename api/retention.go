@@ -89,7 +89,9 @@ func (a *API) retentionStatus(w http.ResponseWriter, r *http.Request) {
 		s.Warnings = append(s.Warnings, "the policy is paused because no majority of the nodes has it, so old samples may fill the disks; "+
 			`give all nodes the same --storage.retention.policy-file, with "rules: []" to remove the policy`)
 	}
-	if before, found, _ := kv.PurgedBefore.Get(a.cfg.FSM); found && state.Grace != nil {
+	before, purged, _ := kv.PurgedBefore.Get(a.cfg.FSM)
+	inUndoWindow := state.Grace != nil
+	if purged && inUndoWindow {
 		s.Warnings = append(s.Warnings, fmt.Sprintf("the nodes were short of space, and have already removed the expired samples before %s; "+
 			"only a bucket or a backup can return those", time.UnixMilli(before).UTC().Format(time.RFC3339)))
 	}

@@ -86,8 +86,9 @@ func (a rulerConfig) serve(w http.ResponseWriter, r *http.Request, names []strin
 		return errRulesAPIDisabled
 	}
 	// A trailing slash may be an empty name, which must not widen a deletion to the namespace.
-	if n := len(names); n > 0 && names[n-1] == "" && r.Method != http.MethodDelete {
-		names = names[:n-1]
+	trailingSlash := len(names) > 0 && names[len(names)-1] == ""
+	if trailingSlash && r.Method != http.MethodDelete {
+		names = names[:len(names)-1]
 	}
 	if len(names) > 2 || slices.Contains(names, "") {
 		return badData(errors.New("the path must end with /{namespace} or /{namespace}/{group}; escape a slash in a name as %2F"))

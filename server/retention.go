@@ -37,7 +37,8 @@ func (r retentionLimits) String() string {
 // retention returns the limits that apply if the configuration file sets none.
 func (c StorageConfig) retention() retentionLimits {
 	r := retentionLimits{time: c.RetentionTime, size: c.RetentionSize}
-	if r.time == 0 && r.size == 0 {
+	noLimitSet := r.time == 0 && r.size == 0
+	if noLimitSet {
 		r.time = defaultRetention
 	}
 	if r.time < 0 { // More than 292 years overflow. Prometheus uses 100 years in that case.
@@ -52,7 +53,8 @@ func (c *configuration) retention(dir string) retentionLimits {
 	r := c.file.StorageConfig.TSDBConfig.Retention
 	out := retentionLimits{time: c.retentionTime(), size: int64(r.Size)}
 	if r.Percentage > 0 {
-		if total := promruntime.FsSize(dir); total > 0 {
+		total := promruntime.FsSize(dir)
+		if total > 0 {
 			out.size = int64(float64(total) * r.Percentage / 100)
 		}
 	}

@@ -80,7 +80,8 @@ func (s *Server) retentionInEffect(repl *node.Replication) (expiry.Times, int64)
 	age, size := repl.Cluster.RetentionLimits()
 	if !times.Known() {
 		times.Local = cmp.Or(age, expiry.Forever)
-		if settings := s.localSettings(); settings.Bucket {
+		settings := s.localSettings()
+		if settings.Bucket {
 			times.Bucket = cmp.Or(settings.BucketRetention, expiry.Forever)
 		}
 	}
@@ -96,7 +97,8 @@ func (s *Server) localLimits(repl *node.Replication) retentionLimits {
 // defaultRetention returns how long the cluster keeps the series that match no rule, on the nodes or
 // in object storage.
 func (s *Server) defaultRetention(repl *node.Replication) time.Duration {
-	if p := repl.FSM.RetentionPolicy(); p.HasDefault() {
+	p := repl.FSM.RetentionPolicy()
+	if p.HasDefault() {
 		return p.DefaultRetention()
 	}
 	times, _ := s.retentionInEffect(repl)

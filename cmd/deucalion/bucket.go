@@ -160,8 +160,11 @@ func bucketAdoptCommand(stdout, _ io.Writer) job {
 			fmt.Fprintln(stdout, "Nothing to adopt. `deucalion bucket ls` shows the owner of each block.")
 			return nil
 		}
-		if err := printAdoptPlan(stdout, plan, *discard); err != nil || *dryRun {
+		if err := printAdoptPlan(stdout, plan, *discard); err != nil {
 			return err
+		}
+		if *dryRun {
+			return nil
 		}
 		if !*yes {
 			if !confirmed(ctx, bufio.NewReader(os.Stdin), stdout, "yes") {
@@ -170,7 +173,8 @@ func bucketAdoptCommand(stdout, _ io.Writer) job {
 			form.Set("plan", plan.ID) // The operator has agreed to this plan only.
 		}
 		form.Del("dry_run")
-		if plan, err = client.PostForm[ship.AdoptPlan](ctx, node.URL, "api/v1/admin/bucket/adopt", form); err == nil {
+		plan, err = client.PostForm[ship.AdoptPlan](ctx, node.URL, "api/v1/admin/bucket/adopt", form)
+		if err == nil {
 			fmt.Fprintf(stdout, "Adopted %s.\n", countBlocks(len(plan.Blocks)))
 		}
 		return err

@@ -34,5 +34,6 @@ func confirmed(ctx context.Context, in *bufio.Reader, out io.Writer, phrase stri
 		fmt.Fprintln(out)
 	}
 	line = strings.ToLower(strings.TrimSpace(line))
-	return line == phrase || phrase == "yes" && line == "y"
+	shortYes := phrase == "yes" && line == "y"
+	return line == phrase || shortYes
 }

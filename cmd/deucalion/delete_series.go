@@ -53,10 +53,13 @@ func deleteSeriesCommand(stdout, stderr io.Writer) job {
 	asJSON := outputFlag(app)
 	app.Action(func(*kingpin.ParseContext) error {
 		// An unset variable in a script must not widen the range.
-		if hasStart && start.param == "" || hasEnd && end.param == "" {
+		emptyStart := hasStart && start.param == ""
+		emptyEnd := hasEnd && end.param == ""
+		if emptyStart || emptyEnd {
 			return errors.New("--start and --end must not be empty; omit the flag to leave that side of the range open")
 		}
-		if asJSON() && !d.dryRun && !d.yes {
+		interactive := !d.dryRun && !d.yes
+		if asJSON() && interactive {
 			return errors.New("--output=json needs --dry-run or --yes")
 		}
 		return nil
@@ -83,9 +86,12 @@ func (d *seriesDeletion) run(ctx context.Context) error {
 	}
 	// Samples that are newer than the preview must survive.
 	d.form.Set("end", client.Seconds(end))
-	if !d.yes {
+	needsConfirmation := !d.yes
+	tooBroadForScript := plan.MatchesEverything && !d.allowAll
+	switch {
+	case needsConfirmation:
 		plan, err = d.confirm(ctx, plan)
-	} else if plan.MatchesEverything && !d.allowAll {
+	case tooBroadForScript:
 		err = errors.New("the selectors match every series, so nothing was deleted; add --allow-all if that is intended")
 	}
 	if err != nil {
@@ -124,8 +130,11 @@ func (d *seriesDeletion) confirm(ctx context.Context, plan *dryrun.Result) (*dry
 			return nil, errors.New("not confirmed, so nothing was deleted; scripts can use --yes")
 		}
 		recount, err := d.preview(ctx)
-		if err != nil || !recount.Exceeds(plan) {
-			return recount, err
+		if err != nil {
+			return nil, err
+		}
+		if !recount.Exceeds(plan) {
+			return recount, nil
 		}
 		plan = recount
 		fmt.Fprint(d.stdout, "\nMore samples match than before, so nothing was deleted yet.\n\n")

@@ -65,14 +65,17 @@ func (r *recoverOptions) run(ctx context.Context, in io.Reader, stdout, stderr i
 		return err
 	}
 	defer release()
+	otherIsBetter := best != nil && best.Newer(remains)
+	lacksExpectedIndex := remains.Index < r.expectIndex
 	switch {
 	case r.force:
-	case best != nil && best.Newer(remains):
+	case otherIsBetter:
 		return preferOther(remains, best, bestDir)
-	case remains.Index < r.expectIndex:
+	case lacksExpectedIndex:
 		return fmt.Errorf("node %s has only index %d, but %d is expected; recover the node that has that index", remains.NodeID, remains.Index, r.expectIndex)
 	}
-	if best != nil && compareLogs(best, remains) > 0 {
+	otherHasNewerLog := best != nil && compareLogs(best, remains) > 0
+	if otherHasNewerLog {
 		fmt.Fprintf(stdout, "Node %s has a newer log. Its writes and deletes after index %d are not recovered.\n", best.NodeID, remains.Index)
 	}
 	if err := r.confirm(remains, in, stdout); err != nil {

@@ -117,7 +117,9 @@ func printHidden(w io.Writer, h *expiry.Hidden) {
 			formatTime(r.RemovedFrom), cmp.Or(r.Match, otherSeries))
 	}
 	fmt.Fprintln(w)
-	if from, to := h.Range(); to.UnixMilli() != 0 { // Older releases report no range.
+	from, to := h.Range()
+	hasRange := to.UnixMilli() != 0 // Older releases report no range.
+	if hasRange {
 		fmt.Fprintf(w, "Hidden time range: %s to %s\n", formatTime(from.UnixMilli()), formatTime(to.UnixMilli()))
 	}
 	fmt.Fprintln(w, "To get the hidden samples back, revert the change on all nodes before they are removed. To remove them now, call /api/v1/admin/tsdb/clean_tombstones.")

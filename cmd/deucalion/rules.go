@@ -115,8 +115,9 @@ func (c *ruleComparison) load(ctx context.Context, stderr io.Writer) error {
 		return err
 	}
 	for _, namespace := range *c.scope {
-		if contents.Files[namespace] == "" &&
-			!slices.ContainsFunc(c.have, func(g rulegroups.Group) bool { return g.Namespace == namespace }) {
+		hasFile := contents.Files[namespace] != ""
+		isStored := slices.ContainsFunc(c.have, func(g rulegroups.Group) bool { return g.Namespace == namespace })
+		if !hasFile && !isStored {
 			return fmt.Errorf("neither %s nor the cluster has the namespace %q", *c.dir, namespace)
 		}
 	}
@@ -127,22 +128,24 @@ func (c *ruleComparison) load(ctx context.Context, stderr io.Writer) error {
 
 // checkDirectory fails if the directory is probably not the one that the user meant, or incomplete.
 func (c *ruleComparison) checkDirectory() error {
-	known := slices.ContainsFunc(c.have, func(g rulegroups.Group) bool { return c.contents.Files[g.Namespace] != "" })
+	sharesNamespace := slices.ContainsFunc(c.have, func(g rulegroups.Group) bool { return c.contents.Files[g.Namespace] != "" })
 	switch {
 	case len(c.contents.Files) == 0:
 		return fmt.Errorf("%s has no rule files; pass --force to delete the %d stored groups", *c.dir, len(c.have))
-	case len(c.have) > 0 && !known:
+	case len(c.have) > 0 && !sharesNamespace:
 		return fmt.Errorf("%s has no file for any stored namespace, such as %q; select namespaces with --namespace, "+
 			"or pass --force to delete the %d stored groups", *c.dir, c.have[0].Namespace, len(c.have))
 	}
 	for _, id := range c.change.Delete {
-		if file := c.contents.Misnamed(id.Namespace); file != "" {
+		misnamedFile := c.contents.Misnamed(id.Namespace)
+		if misnamedFile != "" {
 			return fmt.Errorf("the stored namespace %q has no file, because %s is ignored; rename or remove that file, "+
-				"or pass --force to delete %d stored groups", id.Namespace, file, len(c.change.Delete))
+				"or pass --force to delete %d stored groups", id.Namespace, misnamedFile, len(c.change.Delete))
 		}
-		if dir := c.contents.Emptied(id.Namespace); dir != "" {
+		emptiedDir := c.contents.Emptied(id.Namespace)
+		if emptiedDir != "" {
 			return fmt.Errorf("%s has no rule files, and the stored namespace %q has no file; check for a missing mount or submodule, "+
-				"or else remove that directory or pass --force to delete %d stored groups", filepath.Join(*c.dir, dir), id.Namespace, len(c.change.Delete))
+				"or else remove that directory or pass --force to delete %d stored groups", filepath.Join(*c.dir, emptiedDir), id.Namespace, len(c.change.Delete))
 		}
 	}
 	return nil
@@ -227,7 +230,8 @@ func (c *ruleComparison) apply(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("the change was accepted, but reading it back failed: %w", err)
 	}
-	if left := rulegroups.Diff(got, c.want); !left.Empty() {
+	left := rulegroups.Diff(got, c.want)
+	if !left.Empty() {
 		return fmt.Errorf("the change was accepted, but %d groups differ from the directory; another client may be changing them",
 			len(left.Set)+len(left.Delete))
 	}

@@ -170,20 +170,24 @@ func (c *Cache) add(e *entry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, old := range slices.Clone(c.entries[e.Key]) {
-		if old.overlap(e.Request) >= (old.End-old.Start)/4*3 {
+		superseded := old.overlap(e.Request) >= (old.End-old.Start)/4*3
+		if superseded {
 			c.remove(old)
 		}
 	}
-	if same := c.entries[e.Key]; len(same) == maxRanges {
+	same := c.entries[e.Key]
+	if len(same) == maxRanges {
 		c.remove(same[0])
 		c.evictions.Inc()
 	}
-	c.entries[e.Key], e.element = append(c.entries[e.Key], e), c.recent.PushFront(e)
+	c.entries[e.Key] = append(c.entries[e.Key], e)
+	e.element = c.recent.PushFront(e)
 	c.bytes.Add(e.bytes)
 }
 
 func (c *Cache) remove(e *entry) {
-	if c.entries[e.Key] = slices.DeleteFunc(c.entries[e.Key], func(x *entry) bool { return x == e }); len(c.entries[e.Key]) == 0 {
+	c.entries[e.Key] = slices.DeleteFunc(c.entries[e.Key], func(x *entry) bool { return x == e })
+	if len(c.entries[e.Key]) == 0 {
 		delete(c.entries, e.Key)
 	}
 	c.recent.Remove(e.element)

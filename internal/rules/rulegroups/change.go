@@ -27,7 +27,8 @@ func (c Change) Empty() bool { return len(c.Set)+len(c.Delete) == 0 }
 func Diff(have, want []Group) (c Change) {
 	left := ByID(have)
 	for _, g := range want {
-		if old, ok := left[g.ID]; !ok || !old.Equal(g) {
+		old, exists := left[g.ID]
+		if !exists || !old.Equal(g) {
 			c.Set = append(c.Set, g)
 		}
 		delete(left, g.ID)

@@ -92,8 +92,11 @@ func (s *Store) Delete(ctx context.Context, id rulegroups.ID) error {
 	existed := false // An earlier attempt may have deleted the groups.
 	return s.commit(ctx, nil, func() (c rulegroups.Change, _ error) {
 		for _, key := range rulegroups.Stored.IDs(s.state) {
-			if x := rulegroups.ParseKey(key); x == id || id.Name == "" && x.Namespace == id.Namespace {
-				c.Delete, existed = append(c.Delete, x), true
+			stored := rulegroups.ParseKey(key)
+			inDeletedNamespace := id.Name == "" && stored.Namespace == id.Namespace
+			if stored == id || inDeletedNamespace {
+				c.Delete = append(c.Delete, stored)
+				existed = true
 			}
 		}
 		if !existed {

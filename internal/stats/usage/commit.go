@@ -205,17 +205,27 @@ func (t *Tracker) evict(ctx context.Context) error {
 	}
 	uses := slices.DeleteFunc(kv.MetricUses.List(t.opts.State), func(u kv.Item[int64]) bool { return u.ID == discardedKey })
 	slices.SortFunc(uses, func(a, b kv.Item[int64]) int { return cmp.Compare(b.Value, a.Value) })
-	for free := t.maxBytes; len(uses) > 0 && entryBytes(uses[0].ID) <= free; uses = uses[1:] {
-		free -= entryBytes(uses[0].ID)
-	}
-	for batch := range slices.Chunk(uses, keysPerEntry) {
+	evicted := beyondSizeLimit(uses, t.maxBytes)
+	for batch := range slices.Chunk(evicted, keysPerEntry) {
 		var changes kv.Changes
 		for _, u := range batch {
 			kv.MetricUses.Delete(&changes, u.ID)
 		}
-		kv.MetricUses.Set(&changes, discardedKey, max(uses[0].Value, t.committed(discardedKey)))
+		kv.MetricUses.Set(&changes, discardedKey, max(evicted[0].Value, t.committed(discardedKey)))
 		if err := t.opts.Cluster.Put(ctx, kv.Unfenced, changes); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// beyondSizeLimit returns the first use that does not fit into maxBytes, and all older ones.
+func beyondSizeLimit(newestFirst []kv.Item[int64], maxBytes int) []kv.Item[int64] {
+	total := 0
+	for i, u := range newestFirst {
+		total += entryBytes(u.ID)
+		if total > maxBytes {
+			return newestFirst[i:]
 		}
 	}
 	return nil

@@ -69,13 +69,16 @@ func (c *Contents) Emptied(namespace string) (dir string) {
 // "team.yml.txt", or the test file that has taken the place of its rule file. It returns "" if there
 // is none or the namespace has a file.
 func (c *Contents) Misnamed(namespace string) string {
+	if c.Files[namespace] != "" {
+		return ""
+	}
 	for file, name := range c.Tests {
-		if c.Files[namespace] == "" && name == namespace {
+		if name == namespace {
 			return file
 		}
 	}
 	for i, name := range c.ignoredNames {
-		if c.Files[namespace] == "" && strings.HasPrefix(name+".", namespace+".") {
+		if strings.HasPrefix(name+".", namespace+".") {
 			return c.Ignored[i]
 		}
 	}
