@@ -36,7 +36,8 @@ func (s *Slice) compare(ctx context.Context, r *ruleState, result []sample) erro
 	}
 	c := r.sortSeries(result, suspect)
 	mayLackInput := len(r.reads) > 0 && (len(result) == 0 || !r.needsInput)
-	if len(c.differing)+len(c.surplus) > 0 && mayLackInput && !suspect {
+	hasMismatch := len(c.differing)+len(c.surplus) > 0
+	if hasMismatch && mayLackInput && !suspect {
 		hasInput, err := s.hasInput(ctx, r)
 		if err != nil {
 			return err
@@ -57,7 +58,8 @@ func (s *Slice) compare(ctx context.Context, r *ruleState, result []sample) erro
 		r.damage.include(r.next)
 	}
 	s.extend(&r.damage.Wrong, r, wrong, slices.Concat(c.foreign, c.surplus))
-	if len(c.surplus)+len(r.damage.Surplus.List) > 0 {
+	hasSurplus := len(c.surplus)+len(r.damage.Surplus.List) > 0
+	if hasSurplus {
 		s.extend(&r.damage.Surplus, r, c.surplus, slices.Concat(c.foreign, c.right, wrong))
 	}
 	return nil
@@ -98,7 +100,8 @@ func (s *Slice) readsDamage(r *ruleState) (suspect, undecided bool) {
 				return true, true
 			}
 			if d.Times != nil && overlaps(*d.Times) {
-				suspect, undecided = true, undecided || d.Unproven || d.Dense || d.ReadsUndecided
+				suspect = true
+				undecided = undecided || d.needsDecision()
 			}
 		}
 	}
@@ -107,6 +110,7 @@ func (s *Slice) readsDamage(r *ruleState) (suspect, undecided bool) {
 
 func (r *ruleState) sortSeries(result []sample, suspect bool) (c comparison) {
 	t := r.next
+	hasSampleNow := func(s *series) bool { return r.latest(s).t == t }
 	returned := make(map[string]bool, len(result))
 	for _, x := range result {
 		if x.series.rule != r.rule { // If two rules record a series, the first one wins.
@@ -116,10 +120,12 @@ func (r *ruleState) sortSeries(result []sample, suspect bool) (c comparison) {
 		stored := r.stored[x.series.key].points.until(t).last()
 		// The earlier sample would keep a backfill from writing this one again.
 		dense := r.stored[x.series.key].points.until(t-1).last().t > t-r.interval
+		differs := stored.t == t && !sameValue(stored.f, x.digest())
 		switch {
-		case stored.t == t && !sameValue(stored.f, x.digest()):
-			c.differing, c.dense = append(c.differing, x.series.labels), c.dense || dense
-		case dense, r.latest(x.series).t != t:
+		case differs:
+			c.differing = append(c.differing, x.series.labels)
+			c.dense = c.dense || dense
+		case dense, !hasSampleNow(x.series):
 		case suspect:
 			c.derived = append(c.derived, x.series.labels)
 		default:
@@ -127,14 +133,18 @@ func (r *ruleState) sortSeries(result []sample, suspect bool) (c comparison) {
 		}
 	}
 	followsDamage := r.damage.Times != nil && r.damage.Times.To == t-r.interval
+	isKnownSurplus := func(ls labels.Labels) bool { return r.damage.Surplus.find(ls) >= 0 }
 	for key, stored := range r.stored {
 		recent := stored.points.since(t - r.interval + 1).until(t)
+		mayBeFromOtherRule := stored.shared && !returned[key]
+		betweenEvaluations := len(recent) > 0 && recent[0].t < t
 		switch {
-		case stored.shared && !returned[key], len(recent) > 0 && recent[0].t < t:
+		case mayBeFromOtherRule, betweenEvaluations:
 			c.foreign = append(c.foreign, stored.labels)
 		case len(recent) == 0, returned[key]:
-		case value.IsStaleNaN(recent[0].f) && r.damage.Surplus.find(stored.labels) < 0:
-			if (suspect || followsDamage) && r.mayRecord(stored.labels) { // It may end a deleted series.
+		case value.IsStaleNaN(recent[0].f) && !isKnownSurplus(stored.labels):
+			mayEndDeletedSeries := (suspect || followsDamage) && r.mayRecord(stored.labels)
+			if mayEndDeletedSeries {
 				c.derived = append(c.derived, stored.labels)
 			}
 		default:

@@ -21,10 +21,15 @@ const maxReplaySteps = maxSteps / 8
 // input that is gone. The only proof is to compute the stored value again, from less history of the
 // rules that r reads.
 func (s *Slice) prove(ctx context.Context, r *ruleState, c *comparison) error {
-	if r.damage.Unproven || len(c.differing) == 0 && !slices.ContainsFunc(c.surplus, r.mayRecord) {
+	if r.damage.Unproven {
 		return nil
 	}
-	if !slices.ContainsFunc(r.reads, func(rd *read) bool { return len(rd.inputs) > 0 }) {
+	needsProof := len(c.differing) > 0 || slices.ContainsFunc(c.surplus, r.mayRecord)
+	if !needsProof {
+		return nil
+	}
+	readsRules := slices.ContainsFunc(r.reads, func(rd *read) bool { return len(rd.inputs) > 0 })
+	if !readsRules {
 		r.damage.Unproven = len(c.differing) > 0
 		return nil
 	}
@@ -42,7 +47,8 @@ func (s *Slice) prove(ctx context.Context, r *ruleState, c *comparison) error {
 		return !sameValue(stored.f, replayed)
 	}
 	if slices.ContainsFunc(c.differing, unexplained) {
-		if r.damage.TrialStart != r.next {
+		triedThisStart := r.damage.TrialStart == r.next
+		if !triedThisStart {
 			r.damage.TrialStart, r.replayed = r.next, nil
 			return s.prove(ctx, r, c)
 		}
@@ -51,7 +57,8 @@ func (s *Slice) prove(ctx context.Context, r *ruleState, c *comparison) error {
 	var surplus []labels.Labels
 	for _, ls := range c.surplus {
 		_, returned := values[string(ls.Bytes(nil))]
-		if returned && !unexplained(ls) { // For example, "or vector(0)" has stood in for missing history.
+		reproduced := returned && !unexplained(ls)
+		if reproduced { // For example, "or vector(0)" has stood in for missing history.
 			c.differing = append(c.differing, ls)
 		} else {
 			surplus = append(surplus, ls)
@@ -63,8 +70,11 @@ func (s *Slice) prove(ctx context.Context, r *ruleState, c *comparison) error {
 
 // replay returns the digests that an earlier backfill would have computed at r.next, by labels.
 func (s *Slice) replay(ctx context.Context, r *ruleState) (map[string]float64, error) {
-	if r.next >= r.replayedFrom+int64(len(r.replayed))*r.interval {
-		steps := min(r.steps, maxReplaySteps, (r.end-1-r.next)/r.interval+1, (r.next-r.damage.TrialStart)/r.interval+1)
+	replayedUntil := r.replayedFrom + int64(len(r.replayed))*r.interval
+	if r.next >= replayedUntil {
+		stepsLeft := (r.end-1-r.next)/r.interval + 1
+		stepsInTrial := (r.next-r.damage.TrialStart)/r.interval + 1
+		steps := min(r.steps, maxReplaySteps, stepsLeft, stepsInTrial)
 		if r.stepwise || steps < 1 {
 			steps = 1
 		}

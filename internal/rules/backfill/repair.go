@@ -83,6 +83,9 @@ type deletion struct {
 	Sealed bool
 }
 
+// needsDecision reports whether only the operator can decide to delete the samples in Wrong.
+func (d *damage) needsDecision() bool { return d.Dense || d.Unproven || d.ReadsUndecided }
+
 func (d *damage) include(t int64) {
 	if d.Times == nil {
 		d.Times = &span{t, t}
@@ -127,7 +130,9 @@ func (s *Slice) extend(ds *deletions, r *ruleState, remove, keep []labels.Labels
 		}
 		d := r.distinguish(ls, keep)
 		encoded, _ := json.Marshal(d) // No field can fail to encode.
-		ds.Partial = len(ds.List) >= maxDeletions || s.state.Bytes+len(encoded) > maxDeletionBytes
+		tooMany := len(ds.List) >= maxDeletions
+		tooLarge := s.state.Bytes+len(encoded) > maxDeletionBytes
+		ds.Partial = tooMany || tooLarge
 		if !ds.Partial {
 			ds.List = append(ds.List, d)
 			s.state.Bytes += len(encoded)
@@ -158,7 +163,8 @@ func (r *ruleState) distinguish(ls labels.Labels, others []labels.Labels) deleti
 			return d
 		}
 		best := slices.MaxFunc(slices.Sorted(maps.Keys(excludes)), func(a, b string) int { return excludes[a] - excludes[b] })
-		if slices.ContainsFunc(others, func(other labels.Labels) bool { return d.matches(other) && other.Has(best) }) {
+		othersHaveLabel := slices.ContainsFunc(others, func(other labels.Labels) bool { return d.matches(other) && other.Has(best) })
+		if othersHaveLabel {
 			d.Labels[best] = ls.Get(best)
 		} else {
 			d.Present = append(d.Present, best)
@@ -180,7 +186,9 @@ func (p *Plan) repair(s *State) *Repair {
 			}
 		}
 		// A sample in the interval before the first evaluation would keep it from being written.
-		whole := deletion{span: span{max(0, roundUp(s.Start, r.interval)-r.interval+1), s.Next - 1}, Labels: r.labels.Map()}
+		firstEvaluation := roundUp(s.Start, r.interval)
+		from := max(0, firstEvaluation-r.interval+1)
+		whole := deletion{span: span{from, s.Next - 1}, Labels: r.labels.Map()}
 		d := s.Damage[i]
 		ask(fmt.Sprintf(surplusText, d.Surplus.Series), d.Surplus.List...)
 		switch {
@@ -193,14 +201,16 @@ func (p *Plan) repair(s *State) *Repair {
 		default:
 			proven = append(proven, d.Wrong.List...)
 		}
-		if d.Surplus.Partial || d.Wrong.Partial && !d.Dense {
+		omitsWrongSamples := d.Wrong.Partial && !d.Dense // The command for Dense selects all.
+		if d.Surplus.Partial || omitsWrongSamples {
 			ask(fmt.Sprintf(partialText, max(d.Surplus.Series, d.Wrong.Series)), whole)
 		}
 		if d.Times != nil {
 			repair.Start = min(repair.Start, d.Times.From)
 		}
 	}
-	if repair.Start == s.Next {
+	nothingToRepair := repair.Start == s.Next
+	if nothingToRepair {
 		return nil
 	}
 	repair.Deletes = deleteCommands("", proven)
