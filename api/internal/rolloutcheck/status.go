@@ -2,6 +2,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package rolloutcheck compares the configuration of each node with the one in effect.
+//
+// It only reports. The rollout itself is in internal/config/rollout, and the validation of files in
+// server/internal/configcheck.
 package rolloutcheck
 
 import (

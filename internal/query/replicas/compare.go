@@ -19,8 +19,8 @@ const minConflicts = 3
 type Comparison struct {
 	// Shared is the number of new samples whose series has a stored sample at the same timestamp.
 	Shared uint64
-	// Alternating reports that new and stored samples repeatedly alternate in some series. A backfill
-	// can do that as well as a second replica.
+	// Alternating reports that new and stored samples repeatedly alternate in some series. Imported
+	// samples with another interval can do that, as well as those of a second replica.
 	Alternating bool
 	// Conflicting reports that some series repeatedly has other values at the same timestamps.
 	Conflicting bool

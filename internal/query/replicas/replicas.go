@@ -12,6 +12,8 @@
 // The election runs on fixed windows of time, and reads a fixed margin around each window. Its
 // result therefore depends only on the samples: not on the range or the matchers of a query, nor on
 // the blocks that hold the samples.
+//
+// This package works on stored samples. Package fsm deduplicates HA replicas as they write.
 package replicas
 
 import (

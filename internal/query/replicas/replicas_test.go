@@ -310,9 +310,9 @@ func TestCompare(t *testing.T) {
 	}{
 		"other series":      {series(gauge, run(0, 300, 0, 1)), series(total, run(7, 300, 0, 1)), Comparison{}},
 		"repeated import":   {series(duration, run(0, 150, 0, 1)), series(duration, run(0, 300, 0, 1)), Comparison{Shared: 10}},
-		"backfill of a gap": {series(total, run(150, 300, 9, 1)), series(total, run(7, 150, 0, 1), run(307, 600, 0, 1)), Comparison{}},
+		"import into a gap": {series(total, run(150, 300, 9, 1)), series(total, run(7, 150, 0, 1), run(307, 600, 0, 1)), Comparison{}},
 		"other values":      {series(gauge, run(0, 150, 0, 1)), series(gauge, run(0, 300, 1, 1)), Comparison{Shared: 10, Conflicting: true}},
-		"finer backfill":    {series(total, run(0, 300, 0, 1)), series(total, run(7, 300, 0, 1)), Comparison{Alternating: true}},
+		"finer import":      {series(total, run(0, 300, 0, 1)), series(total, run(7, 300, 0, 1)), Comparison{Alternating: true}},
 		"gauge":             {series(gauge, run(0, 300, 99, 1)), series(gauge, run(7, 300, 0, 1)), Comparison{Alternating: true}},
 		"two counters":      {series(total, run(0, 300, 99, 1)), series(total, run(7, 300, 0, 1)), Comparison{Alternating: true, Proof: total.String()}},
 		"two scrapers":      {series(duration, run(0, 300, 1, 0)), series(duration, run(7, 300, 1, 0)), Comparison{Alternating: true, Proof: duration.String()}},

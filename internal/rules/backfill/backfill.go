@@ -11,6 +11,9 @@
 // A wrong sample is never overwritten. So a slice checks that the rules which it reads have history
 // (history.go), and compares its results with the stored samples (compare.go, repair.go). It
 // recommends a delete only if that provably loses nothing (proof.go).
+//
+// Other old samples take other paths: monitor/island merges those of island mode, cluster/imports
+// imports blocks, and history/ship uploads old blocks to the bucket.
 package backfill
 
 import (

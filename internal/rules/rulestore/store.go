@@ -7,6 +7,8 @@
 // the last change to the same group wins. A node checks the limits against a linearizable read and
 // makes one change at a time. Changes that pass through different nodes at the same moment can
 // therefore exceed a limit, by one change for each further node.
+//
+// Package rulegroups defines and validates the groups.
 package rulestore
 
 import (

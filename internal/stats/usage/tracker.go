@@ -14,6 +14,8 @@
 // Each node keeps its recent uses in memory, and commits them to kv.MetricUses with a coarse
 // resolution. A report merges the committed uses with the recent uses of all nodes. All times are
 // Unix milliseconds.
+//
+// Package cardinality reports the size of each metric, and querystats the cost of each query.
 package usage
 
 import (

@@ -3,6 +3,8 @@
 
 // Package configcheck checks the files that a Prometheus configuration refers to, one at a time.
 // It uses no network and writes no file.
+//
+// Package api/internal/rolloutcheck compares the configurations of running nodes.
 package configcheck
 
 import (

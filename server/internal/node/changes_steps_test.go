@@ -112,7 +112,7 @@ func (m *cacheModel) block(from, span int64) (string, tsdb.BlockMeta) {
 	return dir, meta
 }
 
-// importBlock also stands for restores and the backfill after island mode, which are imports.
+// importBlock also stands for restores and island merges, which are imports.
 func (m *cacheModel) importBlock() {
 	dir, _ := m.block(m.past()-10*minute, 10*minute)
 	p, err := m.f.Storage().PrepareImport(m.Context(), dir, m.imports, math.MaxInt64, true)

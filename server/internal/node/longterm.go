@@ -73,10 +73,10 @@ func OpenLongTerm(env Env, r *Replication, o LongTermOptions) (*LongTerm, error)
 	}
 	l.samples = exact
 	env.Shutdown.Go(exact.Run)
-	backfill := &ship.Backfiller{
+	uploader := &ship.Backfiller{
 		Open: l.bucket.Open, FSM: r.FSM, Appendable: r.Cluster, Labels: l.externalLabels, Dir: r.bucketCache.Dir, Store: r.bucketCache,
 	}
-	r.Imports.SetBackfillUploader(backfill.Put)
+	r.Imports.SetBackfillUploader(uploader.Put)
 	r.Imports.SetStored(exact.Owned())
 	if o.CacheBytes == 0 {
 		l.Exact = r.FSM.ExactQueryable()
@@ -111,7 +111,7 @@ func (l *LongTerm) StartUploads(env Env) error {
 	}
 	o := ship.Options{
 		Open: l.bucket.Open, Cluster: l.repl.Cluster, FSM: l.repl.FSM,
-		Labels: l.externalLabels, FileLabels: l.opts.FileLabels, Samples: l.samples, Incomplete: l.pendingBackfill,
+		Labels: l.externalLabels, FileLabels: l.opts.FileLabels, Samples: l.samples, Incomplete: l.pendingSamples,
 		Logger: env.ComponentLogger("ship"), Registerer: env.Registerer,
 	}
 	if err := ship.Start(o); err != nil {
@@ -142,9 +142,9 @@ func (l *LongTerm) externalLabels() labels.Labels {
 	return l.repl.Cluster.ExternalLabels(l.opts.FileLabels())
 }
 
-// pendingBackfill returns an error while old samples may still arrive, either from a node that was
-// in island mode or from the migration of a Prometheus data directory. Uploads wait for them.
-func (l *LongTerm) pendingBackfill(term context.Context) error {
+// pendingSamples returns an error while old samples may still arrive, either from an island merge
+// or from the migration of a Prometheus data directory. Uploads wait for them.
+func (l *LongTerm) pendingSamples(term context.Context) error {
 	if !l.repl.Island.Recovered(term) {
 		return errors.New("samples written during a quorum loss are still being backfilled")
 	}

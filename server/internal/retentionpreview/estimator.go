@@ -4,6 +4,9 @@
 // Package retentionpreview estimates how much data each rule of a retention policy would remove, and
 // how much a change of the policy has hidden. It reads the indexes of the blocks, but hardly any
 // samples.
+//
+// Package internal/lifecycle/expiry defines the policy, and cluster/retention enforces it. The
+// preview of a delete is in internal/lifecycle/dryrun.
 package retentionpreview
 
 import (
