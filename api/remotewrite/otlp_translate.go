@@ -178,8 +178,9 @@ func (t *translation) beginFamily(m metadata.Metadata, floats bool) {
 	}
 }
 
-// reject counts the data point of a rejected sample, unless it has already been counted. id tells
-// the data points of a series apart: it is the timestamp or, for a delta, the index of its details.
+// reject counts the data point of a rejected sample, unless it has already been counted. id
+// identifies the data point within its series: it is the timestamp or, for a delta, the index of
+// its details.
 func (t *translation) reject(ls labels.Labels, id int64) {
 	name := ls.Get(model.MetricNameLabel)
 	for _, suffix := range []string{"", "_bucket", "_count", "_sum"} {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/dryrun"
+	"github.com/deucaliondb/deucalion/internal/util/plural"
 )
 
 const (
@@ -100,7 +101,7 @@ func (d *seriesDeletion) run(ctx context.Context) error {
 	if err := d.commit(ctx); err != nil {
 		return fmt.Errorf("%w; --dry-run shows whether the delete has taken effect", err)
 	}
-	d.printOutcome(fmt.Sprintf("Deleted %d samples of %d series.", plan.Samples, plan.Series))
+	d.printOutcome(fmt.Sprintf("Deleted %s of %d series.", plural.Count(plan.Samples, "sample"), plan.Series))
 	if plan.HiddenMaxTime != nil {
 		d.printOutcome("Also deleted any matching samples that the change of the retention hides.")
 	}
@@ -172,8 +173,8 @@ func (d *seriesDeletion) print(plan *dryrun.Result) error {
 		fmt.Fprintf(&b, "and %d more series\n", more)
 	}
 	if plan.Samples > 0 {
-		fmt.Fprintf(&b, "\nThis would delete %d samples of %d series, from %s to %s.\n",
-			plan.Samples, plan.Series, formatTime(plan.MinTime), formatTime(plan.MaxTime))
+		fmt.Fprintf(&b, "\nThis would delete %s of %d series, from %s to %s.\n",
+			plural.Count(plan.Samples, "sample"), plan.Series, formatTime(plan.MinTime), formatTime(plan.MaxTime))
 	}
 	printWarnings(&b, plan.Warnings)
 	if plan.MatchesEverything {

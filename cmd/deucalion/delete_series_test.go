@@ -84,9 +84,9 @@ func TestDeleteSeriesCommand(t *testing.T) {
 	require.Regexp(t, "(?s)More samples match.*Deleted 7 samples of 2 series", interact(some, "yes\nyes\n", func() { add("a2", 3, 4, 5, 10) }))
 	requireLeft(2)
 
-	require.Contains(t, cli(exitOK, "--match=b", "--yes"), "Deleted 1 samples")
+	require.Contains(t, cli(exitOK, "--match=b", "--yes"), "Deleted 1 sample of")
 	requireLeft(1)
-	require.Contains(t, interact(everything, "delete everything\n", func() { add("c", 11) }), "Deleted 1 samples")
+	require.Contains(t, interact(everything, "delete everything\n", func() { add("c", 11) }), "Deleted 1 sample of")
 	requireLeft(1)
 	cli(exitOK, "--match="+everything, "--yes", "--allow-all")
 	requireLeft(0)

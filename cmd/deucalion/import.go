@@ -88,7 +88,7 @@ func (s *importSet) send(ctx context.Context, to *url.URL, dedup imports.Dedup, 
 }
 
 // collect finds the blocks in dir, which may be a block itself, and turns a write-ahead log into
-// blocks. The caller removes s.work, also after an error.
+// blocks. The caller removes s.tempDir, also after an error.
 func (s *importSet) collect(ctx context.Context, dir string, progress io.Writer) (err error) {
 	if _, err := os.Stat(filepath.Join(dir, "meta.json")); err == nil {
 		s.dirs = []string{dir}

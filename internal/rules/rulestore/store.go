@@ -46,7 +46,7 @@ type Cluster interface {
 	RequireFormatLevel(level uint32) error
 }
 
-// State is the part ostate State that a Store uses. The methods are documented there.
+// State is the part of *fsm.FSM that a Store uses. The methods are documented there.
 type State interface {
 	kv.Reader
 	Wait(ctx context.Context, index uint64) error

@@ -42,8 +42,8 @@ type selection struct {
 	counted bool
 }
 
-// isUse reports whether s uses its metrics. saved tells that a dashboard or rule has the query, and
-// readsValues that any selector of the query is more than counted.
+// isUse reports whether s uses its metrics. saved is true if a dashboard or rule has the query.
+// readsValues is true if the query needs the sample values of any of its selectors.
 func (s selection) isUse(saved, readsValues bool) bool {
 	switch {
 	case isPreview(s.matchers) && !saved: // A preview may have been copied with its marker.
@@ -72,7 +72,7 @@ func onlyCounts(name string) bool {
 	return name == "count" || name == "group" || name == "count_over_time" || name == "present_over_time"
 }
 
-// appendSelections appends the selectors below node. counted tells that only the labels and times
+// appendSelections appends the selectors below node. counted is true if only the labels and times
 // of node's result matter. That holds for its operands too, unless their values decide which series
 // node returns.
 func appendSelections(all []selection, node parser.Node, counted bool) []selection {
