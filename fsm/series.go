@@ -68,3 +68,6 @@ func (f *FSM) Stats(label string, limit int) (*tsdb.Stats, error) {
 		IndexPostingStats: f.cardinality.Stats(f.table.Load(), label, limit),
 	}, err
 }
+
+// SeriesByMetric returns the number of series of each metric in the series table.
+func (f *FSM) SeriesByMetric() map[string]int { return f.cardinality.SeriesByMetric(f.table.Load()) }

@@ -260,3 +260,31 @@ func MostVariedLabel(all []labels.Labels) string {
 	}
 	return name
 }
+
+// SeriesByMetric returns the current number of series of each metric in t.
+func (c *Cardinality) SeriesByMetric(t *Table) map[string]int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.count(t.share())
+	series := map[string]int{}
+	if names := c.counts[model.MetricNameLabel]; names != nil {
+		maps.Insert(series, names.all())
+	}
+	return series
+}
+
+// HasMetric reports whether any of the metric names had series at the last call of Count.
+func (c *Cardinality) HasMetric(names ...string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	counts := c.counts[model.MetricNameLabel]
+	if counts == nil {
+		return false
+	}
+	for _, name := range names {
+		if i, ok := counts.values.Find(name); ok && counts.series[i] > 0 {
+			return true
+		}
+	}
+	return false
+}
