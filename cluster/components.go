@@ -79,7 +79,7 @@ func (n *Node) buildLeaderRoles() {
 		identity: n.identity, raft: n.raft, fsm: n.fsm, network: n.network, peers: n.peers,
 		poller: n.settingsPoller, levels: n.levels, proposer: n.proposer, logger: n.logger,
 	}
-	n.config = &configAgreement{
+	n.config = &configRollout{
 		id: n.id, registry: rollout.NewRegistry(n.id), raft: n.raft, fsm: n.fsm, peers: n.peers, calls: n.network.calls,
 		timeout: n.cfg.ElectionTimeout, put: n.PutAsLeader, logger: n.logger, failures: n.metrics.configFetchFailures,
 		fetched: map[string]fetchedReport{}, directoryID: n.directoryID, inheritance: inheritance,

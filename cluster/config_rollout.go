@@ -34,8 +34,8 @@ var configAttr = attribute.NewKey[rollout.Summary]("configuration")
 // configuration with the other nodes.
 func (n *Node) Agreement() *rollout.Registry { return n.config.registry }
 
-// configAgreement connects an rollout.Registry to the other nodes and to the key-value store.
-type configAgreement struct {
+// configRollout connects a rollout.Registry to the other nodes and to the key-value store.
+type configRollout struct {
 	id       string
 	registry *rollout.Registry
 	raft     *raftHandle
@@ -66,7 +66,7 @@ type fetchedReport struct {
 
 // followState applies commits to the view until ctx is done. It is separate from followPeers, so
 // that a slow peer does not delay them.
-func (a *configAgreement) followState(ctx context.Context) {
+func (a *configRollout) followState(ctx context.Context) {
 	for {
 		inheritanceChanged := a.fsm.Changed(kv.Inheritance.Prefix())
 		_, changed := a.update()
@@ -80,7 +80,7 @@ func (a *configAgreement) followState(ctx context.Context) {
 }
 
 // followPeers applies the members' reports to the view until ctx is done.
-func (a *configAgreement) followPeers(ctx context.Context) {
+func (a *configRollout) followPeers(ctx context.Context) {
 	for {
 		changed := a.peers.Changed()
 		a.update()
@@ -99,7 +99,7 @@ func (a *configAgreement) followPeers(ctx context.Context) {
 }
 
 // fetch gets the reports whose summaries have changed, and reports whether there were any.
-func (a *configAgreement) fetch(ctx context.Context) (changed bool) {
+func (a *configRollout) fetch(ctx context.Context) (changed bool) {
 	var wg sync.WaitGroup
 	for id, r := range a.peers.Fresh(a.raft.otherMembers()) {
 		summary := configAttr.Get(r)
@@ -132,7 +132,7 @@ func (a *configAgreement) fetch(ctx context.Context) (changed bool) {
 
 // reportLocked returns the last known report of node id, and whether it has the given summary.
 // Usually this node has the same one, which saves a request.
-func (a *configAgreement) reportLocked(id string, summary rollout.Summary) (_ rollout.Report, matches bool) {
+func (a *configRollout) reportLocked(id string, summary rollout.Summary) (_ rollout.Report, matches bool) {
 	if own, ownSummary := a.registry.Own(); summary == ownSummary {
 		a.fetched[id] = fetchedReport{own, summary}
 	}
@@ -141,7 +141,7 @@ func (a *configAgreement) reportLocked(id string, summary rollout.Summary) (_ ro
 
 // update rebuilds the view. It returns the committed configuration, and a channel that is closed when
 // that changes.
-func (a *configAgreement) update() (rollout.Config, <-chan struct{}) {
+func (a *configRollout) update() (rollout.Config, <-chan struct{}) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.committedChanged == nil || isClosed(a.committedChanged) {
@@ -181,7 +181,7 @@ func isClosed(c <-chan struct{}) bool {
 }
 
 // commit is the leader task that commits what a majority of the voters has.
-func (a *configAgreement) commit(ctx context.Context) error {
+func (a *configRollout) commit(ctx context.Context) error {
 	if a.fsm.Settings().MinVersion < entry.LevelAgreedConfig {
 		return nil
 	}

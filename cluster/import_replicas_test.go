@@ -136,7 +136,7 @@ func recordGauges() (a, b, healthy hatest.Data) {
 
 var gaugeQueries = []hatest.Query{{Expr: "count_over_time(temperature[10m])", Tolerance: 1}}
 
-// Without proof, interleaved samples are a backfill unless the user or a label says otherwise.
+// Without proof, interleaved samples are new data unless the user or a label says otherwise.
 func TestImportWithoutProof(t *testing.T) {
 	a, b, healthy := recordGauges()
 	simulate(t, func(t *sim) {

@@ -80,7 +80,7 @@ type inheritanceRecorder struct {
 	peers     *peers.Table
 	cache     *inheritanceCache
 	poller    *settingsPoller
-	config    *configAgreement
+	config    *configRollout
 	ownReport func() peers.Report
 	put       func(context.Context, kv.Changes) error
 	logger    *slog.Logger

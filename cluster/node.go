@@ -77,7 +77,7 @@ type Node struct {
 	proposer       *proposer
 	readIndexer    *readIndexer
 	settingsPoller *settingsPoller
-	config         *configAgreement
+	config         *configRollout
 	settings       *settingsReplicator
 	leadership     *leadership
 	transferrer    *transferrer

@@ -34,7 +34,7 @@ type appendOp struct {
 	scrape        *scrapeOp // Nil unless the entry is a scrape whose series are recorded.
 	createsSeries bool      // Whether a stale marker creates its series.
 	loneMarkers   []byte    // The series that stale markers have created. See kv.LoneMarkers.
-	backfilled    []uint64  // The series that have received an out-of-order sample.
+	outOfOrder    []uint64  // The series that have received an out-of-order sample.
 
 	sender      pairs.Sender // HA replica that sent the entry; zero if it is not from a replica.
 	dedup       dedupResult
@@ -304,8 +304,8 @@ func (a *appendOp) storeSample(s *table.Series, lastT int64, x storage.Sample, b
 	x = typedStaleMarker(x, kind)
 	a.app.Append(s.Ref(), s.Labels, x)
 	if x.T <= lastT {
-		if n := len(a.backfilled); n == 0 || a.backfilled[n-1] != s.ID {
-			a.backfilled = append(a.backfilled, s.ID)
+		if n := len(a.outOfOrder); n == 0 || a.outOfOrder[n-1] != s.ID {
+			a.outOfOrder = append(a.outOfOrder, s.ID)
 		}
 		return
 	}

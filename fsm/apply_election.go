@@ -238,15 +238,15 @@ func (a *appendOp) storeFirstRelease(r *election.Release) (_ Reason, stored bool
 	return reason, effect, err
 }
 
-// storeLate applies the verdict Backfill or FillGap. It reports whether the sample was stored or
-// rejected, and not deduplicated.
+// storeLate applies the verdict FinishScrape or FillGap. It reports whether the sample was stored
+// or rejected, and not deduplicated.
 func (a *appendOp) storeLate(u pendingSample, s *table.Series, verdict election.Verdict) (bool, error) {
 	lastT := s.LastT().Load()
 	if u.x.T > lastT {
 		return false, nil // It is held, and stored if no other replica has the series.
 	}
 	m := s.Member()
-	needsNoWindow := verdict == election.Backfill || m.MayFillWithoutWindow(u.x.T)
+	needsNoWindow := verdict == election.FinishScrape || m.MayFillWithoutWindow(u.x.T)
 	if verdict == election.FillGap {
 		fills, err := a.fillsGap(s, u.x, needsNoWindow || a.f.Settings().OutOfOrderWindow > 0)
 		if !fills || err != nil {
@@ -254,7 +254,7 @@ func (a *appendOp) storeLate(u pendingSample, s *table.Series, verdict election.
 		}
 	}
 	reason, effect, err := a.f.admit(&a.gap, s.Ref(), s.Labels, lastT, u.x)
-	if verdict == election.Backfill && (effect || reason == OutOfOrder) {
+	if verdict == election.FinishScrape && (effect || reason == OutOfOrder) {
 		// The series may have been taken from a standby while this queue was stuck.
 		every := m.Interval()
 		before, after, err := a.f.store.Around(s.Labels, u.x.T, every)

@@ -15,7 +15,8 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// These constants repeat keys that package internal/coordination/kv declares, for use outside this module.
+// These constants repeat keys that package internal/coordination/kv declares, for use outside this
+// module.
 const (
 	// HistoryPrefix is the prefix of all keys that describe long-term storage. A single call of
 	// Values returns a consistent view of them.

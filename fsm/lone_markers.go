@@ -43,14 +43,14 @@ func (a *appendOp) addLoneMarker(s *table.Series, t int64) {
 // recordLoneMarkers adds the entry's lone markers to the list, and forgets their series if the list
 // is full.
 func (a *appendOp) recordLoneMarkers() {
-	if len(a.loneMarkers) == 0 && (len(a.backfilled) == 0 || !kv.LoneMarkers.Exists(a.f)) {
+	if len(a.loneMarkers) == 0 && (len(a.outOfOrder) == 0 || !kv.LoneMarkers.Exists(a.f)) {
 		return
 	}
 	before, _, _ := kv.LoneMarkers.Get(a.f)
 	list := slices.Concat(before, a.loneMarkers)
-	if len(a.backfilled) > 0 {
+	if len(a.outOfOrder) > 0 {
 		// Remote write needs the series to send the samples that refer to it by ID.
-		list = removeLoneMarkers(list, a.backfilled)
+		list = removeLoneMarkers(list, a.outOfOrder)
 	}
 	if int64(len(list)/loneMarkerSize) > a.f.SeriesCount()/loneMarkerDivisor {
 		a.f.forgetLoneMarkers(list)

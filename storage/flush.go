@@ -114,7 +114,7 @@ func (s *storeState) flushMemtable(m *memtable) (_ []*blocks.Block, err error) {
 }
 
 // groupPartitions returns the partitions of m for each of its blocks. Normally each partition gets
-// a block, but a backfill can put a few samples into thousands of them.
+// a block, but out-of-order writes can put a few samples into thousands of them.
 func (s *storeState) groupPartitions(m *memtable) [][]int64 {
 	// Live samples are in the newest partitions, and must compact with those of the next flushes.
 	const livePartitions = 2

@@ -12,9 +12,9 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// backfillMargin is how far the retention cutoff is expected to advance during an import. If it
+// cutoffMargin is how far the retention cutoff is expected to advance during an import. If it
 // advances further, uploadRemainder uploads the difference afterward.
-const backfillMargin = 6 * time.Hour
+const cutoffMargin = 6 * time.Hour
 
 // SetBackfillUploader registers put, which uploads samples that are too old for the local retention
 // to long-term storage. put must store the samples of the block in dir that are older than before.
@@ -23,15 +23,15 @@ func (m *Importer) SetBackfillUploader(put func(ctx context.Context, dir string,
 	m.uploadOld = put
 }
 
-// backfillBoundary returns the timestamp before which imported samples must be uploaded, because
+// uploadBoundary returns the timestamp before which imported samples must be uploaded, because
 // the members will soon drop them. It first applies all committed entries, so that earlier
 // deletions do not affect the import.
-func (m *Importer) backfillBoundary(ctx context.Context) (int64, error) {
+func (m *Importer) uploadBoundary(ctx context.Context) (int64, error) {
 	// Catch up even without a bucket: a stale cutoff may be higher than the current one.
 	if _, err := m.catchUp(ctx); err != nil {
 		return 0, err
 	}
-	return m.fsm.Cutoff() + backfillMargin.Milliseconds(), nil
+	return m.fsm.Cutoff() + cutoffMargin.Milliseconds(), nil
 }
 
 // catchUp waits until all committed entries are applied locally and returns the read index.
@@ -82,7 +82,7 @@ func (m *Importer) uploadRemainder(ctx context.Context, x entry.Import, before i
 	}
 	for _, b := range x.Blocks {
 		if b.MinTime < now {
-			if err := m.uploadOld(ctx, b.Dir(m.path(x.ID)), now+backfillMargin.Milliseconds()); err != nil {
+			if err := m.uploadOld(ctx, b.Dir(m.path(x.ID)), now+cutoffMargin.Milliseconds()); err != nil {
 				return err
 			}
 		}

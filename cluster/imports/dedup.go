@@ -89,7 +89,7 @@ type seenBlock struct {
 
 // decide reports whether a block is from a second replica.
 func (s *dedupState) decide(mode Dedup, b seenBlock, c replicas.Comparison) bool {
-	// Out-of-order and backfilled samples are in blocks that overlap the others of their own server.
+	// Out-of-order and imported samples are in blocks that overlap the others of their own server.
 	overlapsOwn := slices.ContainsFunc(s.seen, func(x seenBlock) bool {
 		return x.replica == b.replica && x.minTime < b.maxTime && b.minTime < x.maxTime
 	})

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package imports adds whole TSDB blocks to the replicated state, for backfill and migration.
+// Package imports adds whole TSDB blocks to the replicated state, for example in a migration.
 //
 // Block data bypasses the Raft log. The node that receives the blocks validates them, and the other
 // members fetch them from it (fetch.go). Once enough members have the files on disk, a single log
@@ -185,7 +185,7 @@ func (m *Importer) run(ctx context.Context, from source) (*Report, error) {
 	m.runningID.Store(x.ID)
 	defer m.runningID.Store("")
 	defer m.claimed.Store(false)
-	before, err := m.backfillBoundary(ctx)
+	before, err := m.uploadBoundary(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -172,7 +172,7 @@ func (j *preparation) add(ctx context.Context, b stagedBlock) error {
 func (j *preparation) place(ctx context.Context, name string, p storage.Prepared) error {
 	cutoff, dir := j.fsm.Cutoff(), p.Dir(j.path(j.entry.ID))
 	// Preparing the blocks so far may have taken hours.
-	j.before = max(j.before, cutoff+backfillMargin.Milliseconds())
+	j.before = max(j.before, cutoff+cutoffMargin.Milliseconds())
 	if j.uploadOld != nil && p.MinTime < j.before {
 		// The upload needs its own links, because combineBlocks may replace the block.
 		if err := j.linkBlock(ctx, dir, p.Dir(j.uploadDir)); err != nil {

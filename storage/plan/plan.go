@@ -138,7 +138,8 @@ func planLevels(blocks []Block, now, maxSpan, maxBytes int64) []ulid.ULID {
 }
 
 // planSameRange selects blocks that are wider than a partition and cover about the same time range.
-// Repeated backfills and imports produce them, and they would pile up if no window contains them.
+// Repeated imports and out-of-order writes produce them, and they would pile up if no window
+// contains them.
 func planSameRange(blocks []Block, maxBytes int64) []ulid.ULID {
 	for i, first := range blocks {
 		span := first.MaxTime - first.MinTime

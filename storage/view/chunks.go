@@ -149,7 +149,7 @@ func (c *storedChunkIterator) read(s storedChunk) bool {
 }
 
 // withoutResetHeader returns a histogram chunk that does not say whether it starts with a counter
-// reset. Older clients trust that header, but a delete or a backfill may have outdated it.
+// reset. Older clients trust that header, but a delete or a late sample may have outdated it.
 func withoutResetHeader(c chunkenc.Chunk) (chunkenc.Chunk, error) {
 	const headerByte = 2
 	header := chunkenc.CounterResetHeader(c.Bytes()[headerByte] & chunkenc.CounterResetHeaderMask)

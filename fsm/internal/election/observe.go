@@ -75,7 +75,7 @@ func (f *family) observeLate(m *Member, h heldSample, e *effects) Verdict {
 		f.down = f.down && (h.quality == down || h.t < f.storedTo)
 		return Standby
 	case wasElected && h.t <= f.epochStart: // A past epoch, even if its replica has been elected again.
-		return Backfill
+		return FinishScrape
 	case wasElected && soleSource:
 		return Admit
 	case !wasElected && continuesFamily:

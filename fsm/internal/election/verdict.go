@@ -29,9 +29,9 @@ const (
 	Deferred
 	// Admit means that the sample is a retry or out of order, and the normal rules apply.
 	Admit
-	// Backfill means that the sample is the rest of a stored scrape. Only the change of replica has
-	// made it out of order, so it must be stored even without an out-of-order window.
-	Backfill
+	// FinishScrape means that the sample is the rest of a stored scrape. Only the change of replica
+	// has made it out of order, so it must be stored even without an out-of-order window.
+	FinishScrape
 	// FillGap means that the sample is a copy unless the stored series has a gap around it.
 	FillGap
 )

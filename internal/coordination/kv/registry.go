@@ -135,7 +135,7 @@ var StoredRuleGroups = newJSONMap("stored-rules/")
 const LevelStoredRuleGroups = 12
 
 // AgreedConfig holds the hashes of the agreed configuration, from entry.LevelAgreedConfig on. The ID
-// is an rollout.Section, a slash and the item's ID.
+// is a rollout.Section, a slash and the item's ID.
 var AgreedConfig = newMap("agreed/", ownerEncoded)
 
 // Keys owned by cluster, from entry.LevelInheritance on.

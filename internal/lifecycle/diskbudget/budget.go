@@ -170,7 +170,7 @@ func (b *Budget) Reserved() int64 {
 func (b *Budget) Reserve(kind Kind, bytes int64) (*Reservation, error) {
 	return b.reserve(kind, bytes, func(s space) int64 {
 		if kind == Import {
-			// The backfill after a shortage must fit although the disk has only just recovered.
+			// The island merge after a shortage must fit although the disk has only just recovered.
 			s.log = min(s.log, max(0, bytes))
 		}
 		return s.available()
