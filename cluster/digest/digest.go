@@ -6,6 +6,9 @@
 // a fault that nothing else would detect, such as silent disk or memory corruption, or a bug.
 //
 // The leader starts a comparison once an hour by default. Operators can start one at any time.
+//
+// This package schedules the check and compares the results. Package fsm/digest computes the hashes
+// on each node.
 package digest
 
 import (

@@ -2,8 +2,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package recovery lets a node that has lost its persistent Raft state (log, term or vote) rejoin
-// its cluster safely, by keeping it from voting until it has caught up. For forced recovery after
-// the loss of a quorum, see package survivor.
+// its cluster safely, by keeping it from voting until it has caught up.
+//
+// This recovery is automatic, and needs a quorum of intact nodes. If the quorum is lost, an
+// operator runs "deucalion recover", which is package cluster/survivor. Package
+// cluster/internal/disk/rebuild deletes an outdated state on purpose, to make space for a catch-up,
+// and then rejoins through this package.
 package recovery
 
 import (

@@ -16,6 +16,11 @@
 //
 // hashicorp/raft's RecoverCluster is similar, but it would keep the cluster ID and give the
 // snapshot an index that the FSM has not applied.
+//
+// An operator starts a forced recovery on a stopped node with "deucalion recover", and it can lose
+// acknowledged writes. While a quorum is intact, nodes repair themselves without loss: see package
+// cluster/recovery for lost or corrupt Raft state, and package cluster/internal/disk/rebuild for a
+// disk that is too full to catch up.
 package survivor
 
 import (

@@ -4,6 +4,9 @@
 // Package digest hashes the replicated state for the consistency check between nodes. Nodes at the
 // same log index must compute the same hashes, so everything that depends on the physical layout of
 // their storage is excluded.
+//
+// This package only computes the hashes of one node. Package cluster/digest schedules the check and
+// compares the results.
 package digest
 
 import (

@@ -5,6 +5,10 @@
 // configured with, so that one misconfigured node changes nothing, even while it leads.
 //
 // A majority always means a majority of all voters, not of those that responded.
+//
+// These settings, such as the retention and the external labels, are replicated as values. Scrape
+// jobs and rule files are only compared by hash; see package internal/config/rollout. Both packages
+// ask package internal/config/inherit whether a node has a vote of its own.
 package settingsvote
 
 import (

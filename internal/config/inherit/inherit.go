@@ -10,6 +10,9 @@
 // instead, the heirs follow their majority, unless that would let a minority destroy data.
 //
 // The leader replicates one [Record] for each group of settings, and updates it with [Record.Next].
+//
+// This package only decides whose vote counts. Package internal/config/rollout tallies the votes on
+// configuration files, and package cluster/internal/settingsvote those on cluster-wide settings.
 package inherit
 
 import (

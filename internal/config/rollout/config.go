@@ -9,6 +9,10 @@
 // a voter that is down does not make a wrong configuration right.
 //
 // Only hashes are replicated, because configuration files hold credentials and refer to local files.
+//
+// Settings whose values are replicated, such as the retention and the external labels, are decided
+// by package cluster/internal/settingsvote. Both packages ask package internal/config/inherit
+// whether a node has a vote of its own.
 package rollout
 
 import (

@@ -3,6 +3,8 @@
 
 // Package compaction decides whether a rewrite of blocks is worth its cost, and how large its output
 // may be. Local blocks and the blocks in object storage follow the same rules.
+//
+// Package storage/plan applies the rules to local blocks, and package history/ship to the bucket.
 package compaction
 
 import (

@@ -20,6 +20,9 @@
 //     free space, so that no shortage is too deep to end.
 //   - The object storage cache leaves as much as a compaction, and its pages also leave space for
 //     the largest block. When the cache is cleared, the index headers in use stay.
+//
+// The budget never stops the ingestion of samples. Package cluster/diskspace does that, and its
+// comment lists the other packages that manage disk space.
 package diskbudget
 
 import (

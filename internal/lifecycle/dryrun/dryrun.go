@@ -3,6 +3,8 @@
 
 // Package dryrun counts the samples that a delete would remove. The API serves the result, and the
 // command line prints it.
+//
+// For the effect of a retention policy, see package server/internal/retentionpreview.
 package dryrun
 
 import (

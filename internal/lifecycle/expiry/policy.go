@@ -7,6 +7,10 @@
 // A node loads a policy from a file (file.go). Once a majority of the voters has the same one, the
 // leader replicates it together with a cutoff for each rule (package cluster/retention). Queries
 // hide the samples below the cutoffs, and compactions remove them after the undo window (state.go).
+//
+// This package deletes nothing. It also has the result of a preview (preview.go), which package
+// server/internal/retentionpreview computes. The comment of package cluster/retention lists all
+// parts of retention.
 package expiry
 
 import (

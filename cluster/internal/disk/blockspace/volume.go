@@ -6,6 +6,8 @@
 // The size limit drops visible samples, so it depends only on the size of the volume. Otherwise
 // another program's files would delete history. Free space only decides when the samples that a
 // majority has already expired are removed.
+//
+// Package cluster/retention enforces the limit, and package cluster/diskspace stops the writes.
 package blockspace
 
 const (

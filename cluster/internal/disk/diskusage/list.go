@@ -2,6 +2,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package diskusage lists what occupies the disk of a data directory.
+//
+// It only measures used space. Package cluster/diskspace monitors the free space, and package
+// reclaim deletes files.
 package diskusage
 
 import (

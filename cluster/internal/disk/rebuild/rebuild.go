@@ -7,6 +7,9 @@
 //
 // It deletes the whole state and not just the obsolete blocks, because a state that lacks blocks
 // must never be queried, offered to a peer or used to apply an entry.
+//
+// A rebuild is automatic and loses nothing, because it waits until all other voters are healthy.
+// For the forced recovery of a cluster that has lost its quorum, see package cluster/survivor.
 package rebuild
 
 import (

@@ -4,6 +4,9 @@
 // Package reclaim decides when a node frees its pinned blocks: those that were compacted, cleaned or
 // expired, but stay on disk because a Raft snapshot or an import has hard links to them. It also
 // deletes quarantined Raft state after a repair.
+//
+// Reclaiming is local, and changes no query result. Package cluster/retention drops samples, and
+// package cluster/diskspace lists the other packages that manage disk space.
 package reclaim
 
 import (

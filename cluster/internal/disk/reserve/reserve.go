@@ -4,6 +4,9 @@
 // Package reserve decides which log entries may use the disk space below --storage.min-free. That
 // reserve exists to end a shortage, so it admits everything except new samples and imports: the
 // bucket catalog, deletes, cleanups, retention and membership.
+//
+// Package cluster/diskspace detects the shortage. The reservations that compactions and imports
+// make for their output are a different matter; see package internal/lifecycle/diskbudget.
 package reserve
 
 import (
