@@ -16,6 +16,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
+
+	"github.com/deucaliondb/deucalion/internal/query/fastpath"
 )
 
 // tierReader holds the open readers of a tier.
@@ -78,16 +80,10 @@ func (o tierReader) lookup(ref storage.SeriesRef, ls labels.Labels, t int64) (x 
 
 // find returns the ref of the series with exactly these labels, or 0 if there is none.
 func (o tierReader) find(ls labels.Labels) (storage.SeriesRef, error) {
-	if x, ok := o.index.(seriesFinder); ok {
+	if x, ok := o.index.(fastpath.SeriesFinder); ok {
 		return x.Find(ls)
 	}
 	return o.findInPostings(ls)
-}
-
-// seriesFinder is implemented by the index readers of memtables, and of blocks in the current index
-// format.
-type seriesFinder interface {
-	Find(labels.Labels) (storage.SeriesRef, error)
 }
 
 // findInPostings is like find for any index. It only intersects the postings of the three longest

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
+	"github.com/deucaliondb/deucalion/internal/query/fastpath"
 	"github.com/deucaliondb/deucalion/internal/util/blockpos"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
@@ -179,6 +180,8 @@ type recyclingReader struct {
 	tsdb.ChunkReader
 	pool chunkenc.Pool
 }
+
+var _ fastpath.ChunkRecycler = recyclingReader{}
 
 func (r recyclingReader) Recycle(c *chunkenc.XORChunk) {
 	_ = r.pool.Put(c) // Only fails for an unknown encoding.

@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/fileutil"
 	"github.com/prometheus/prometheus/tsdb/index"
 
+	"github.com/deucaliondb/deucalion/internal/query/fastpath"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
@@ -120,6 +121,14 @@ type indexReader struct {
 	cache *labelCache // May be nil.
 	scan  scan
 }
+
+var (
+	_ fastpath.BlockSizer   = (*indexReader)(nil)
+	_ fastpath.LabelCacher  = (*indexReader)(nil)
+	_ fastpath.Prober       = (*indexReader)(nil)
+	_ fastpath.RangeTester  = (*indexReader)(nil)
+	_ fastpath.SeriesFinder = (*indexReader)(nil)
+)
 
 // Series implements tsdb.IndexReader.
 func (x *indexReader) Series(ref storage.SeriesRef, b *labels.ScratchBuilder, metas *[]chunks.Meta) error {

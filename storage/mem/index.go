@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/index"
 
+	"github.com/deucaliondb/deucalion/internal/query/fastpath"
 	"github.com/deucaliondb/deucalion/internal/util/arena"
 )
 
@@ -23,6 +24,14 @@ type indexReader struct {
 	newest  bool         // See Newest.
 	buffers *readBuffers // See WithArena. May be nil.
 }
+
+var (
+	_ fastpath.ArenaUser    = indexReader{}
+	_ fastpath.LazySorter   = indexReader{}
+	_ fastpath.NewestReader = indexReader{}
+	_ fastpath.Prober       = indexReader{}
+	_ fastpath.SeriesFinder = indexReader{}
+)
 
 func (indexReader) Close() error { return nil }
 

@@ -12,6 +12,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
+
+	"github.com/deucaliondb/deucalion/internal/query/fastpath"
 )
 
 // Reader returns a tsdb.BlockReader over the samples in the closed range [mint, maxt], for use by
@@ -163,6 +165,8 @@ type mergedChunk struct {
 	chunkenc.Chunk // Always nil. Embedded so that a mergedChunk fits into chunks.Meta.
 	parts          []chunks.Meta
 }
+
+var _ fastpath.MergedChunk = (*mergedChunk)(nil)
 
 // Parts lets queries use their own decoders, and remote read pass chunks through.
 func (m *mergedChunk) Parts() []chunks.Meta { return m.parts }

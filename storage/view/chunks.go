@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
+	"github.com/deucaliondb/deucalion/internal/query/fastpath"
 	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 )
 
@@ -59,9 +60,6 @@ func (s storedChunkSeries) Iterator(it chunks.Iterator) chunks.Iterator {
 	return c
 }
 
-// mergedChunk is a memtable's series with out-of-order samples.
-type mergedChunk interface{ Parts() []chunks.Meta }
-
 type storedChunk struct {
 	chunks.Meta
 	source  *Source
@@ -89,7 +87,7 @@ func (c *storedChunkIterator) list(run *series) {
 		c.err = i.Err()
 		metas := i.chunks
 		if len(metas) == 1 {
-			if merged, ok := metas[0].Chunk.(mergedChunk); ok {
+			if merged, ok := metas[0].Chunk.(fastpath.MergedChunk); ok {
 				metas = merged.Parts()
 			}
 		}

@@ -96,15 +96,25 @@ func (c *compatibleChunks) At() chunks.Meta { return c.cur }
 
 func (c *compatibleChunks) Err() error { return errors.Join(c.err, c.Iterator.Err()) }
 
+// resetHeaderChunk is a chunk of histograms, whose header says whether they are gauges.
+type resetHeaderChunk interface {
+	GetCounterResetHeader() chunkenc.CounterResetHeader
+}
+
+var (
+	_ resetHeaderChunk = (*chunkenc.HistogramChunk)(nil)
+	_ resetHeaderChunk = (*chunkenc.FloatHistogramChunk)(nil)
+	_ resetHeaderChunk = (*chunkenc.HistogramSTChunk)(nil)
+	_ resetHeaderChunk = (*chunkenc.FloatHistogramSTChunk)(nil)
+)
+
 // recode re-encodes a chunk without start timestamps. It returns an error if the samples do not fit
 // into a single chunk, which should not happen.
 func recode(from chunkenc.Chunk) (to chunkenc.Chunk, err error) {
 	it := from.Iterator(nil)
 	var app chunkenc.Appender
 	// A stale marker is decoded without its hint, but a chunk of gauge histograms accepts only gauges.
-	header, ok := from.(interface {
-		GetCounterResetHeader() chunkenc.CounterResetHeader
-	})
+	header, ok := from.(resetHeaderChunk)
 	isGauge := ok && header.GetCounterResetHeader() == chunkenc.GaugeType
 	for vt := it.Next(); vt != chunkenc.ValNone; vt = it.Next() {
 		if app == nil {

@@ -14,6 +14,8 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"github.com/deucaliondb/deucalion/internal/query/fastpath"
 )
 
 // histogramIterator is a faster iterator for the format of chunkenc.HistogramChunk, whose own
@@ -43,7 +45,7 @@ func chunkIterator(c chunkenc.Iterable, it chunkenc.Iterator) chunkenc.Iterator 
 		if h.reset(c.Bytes()) {
 			return h
 		}
-	case mergedChunk:
+	case fastpath.MergedChunk:
 		var all []chunkenc.Iterator
 		for _, part := range c.Parts() {
 			all = append(all, chunkIterator(part.Chunk, nil))

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
+	"github.com/deucaliondb/deucalion/internal/query/fastpath"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 )
 
@@ -30,26 +31,16 @@ type indexScan struct {
 	ctx        context.Context
 	mint, maxt int64
 	matchers   []*labels.Matcher
-	prober     prober // May be nil.
-	steps      int    // Since the last yield.
+	prober     fastpath.Prober // May be nil.
+	steps      int             // Since the last yield.
 
 	b       labels.ScratchBuilder
 	scratch labels.Labels
 	metas   []chunks.Meta
 }
 
-// prober is an index reader with shortcuts for label and series calls.
-type prober interface {
-	// Witnesses returns a function that returns any series with the given value of a label, or 0 if
-	// it finds none. The values must be passed in ascending order.
-	Witnesses(name string) func(value string) storage.SeriesRef
-	// SurelyHasSample reports whether a series is known to have a sample in the closed range,
-	// without decoding labels or chunks. It ignores deletes.
-	SurelyHasSample(ref storage.SeriesRef, mint, maxt int64) bool
-}
-
 func newIndexScan(ctx context.Context, source *Source, mint, maxt int64, ms []*labels.Matcher) indexScan {
-	p, _ := source.Index.(prober)
+	p, _ := source.Index.(fastpath.Prober)
 	return indexScan{Source: source, ctx: ctx, mint: mint, maxt: maxt, matchers: ms, prober: p}
 }
 

@@ -12,6 +12,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/prometheus/prometheus/util/annotations"
+
+	"github.com/deucaliondb/deucalion/internal/query/fastpath"
 )
 
 // selectLabels returns the series that have a sample in the closed range [mint, maxt], without
@@ -55,13 +57,6 @@ func (s *labelsOnlySet) Next() bool {
 // Err implements storage.SeriesSet.
 func (s *labelsOnlySet) Err() error { return s.onError(s.err) }
 
-// lazySorter is an index reader whose postings are not in label order, and that can return the
-// first of them without sorting all.
-type lazySorter interface {
-	// LazilySortedPostings is like SortedPostings. p must be the postings of ms.
-	LazilySortedPostings(p index.Postings, ms []*labels.Matcher) index.Postings
-}
-
 // sourceLabelSet is the part of a labelsOnlySet that reads one source.
 type sourceLabelSet struct {
 	indexScan
@@ -72,7 +67,7 @@ type sourceLabelSet struct {
 
 func (s *sourceLabelSet) open(limited bool) {
 	p, err := s.matchingPostings()
-	sorter, isLazy := s.Index.(lazySorter)
+	sorter, isLazy := s.Index.(fastpath.LazySorter)
 	switch {
 	case err != nil:
 		s.postings = index.ErrPostings(err)

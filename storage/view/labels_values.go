@@ -10,6 +10,8 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
+
+	"github.com/deucaliondb/deucalion/internal/query/fastpath"
 )
 
 const (
@@ -40,15 +42,10 @@ func (s *labelSearch) addValues(name string, own []*labels.Matcher) error {
 	}
 }
 
-// rangeTester is an index reader that caches when the series of label values have samples.
-type rangeTester interface {
-	RangeTest(name string, numValues int, mint, maxt int64) func(position int, value string) (has, known bool)
-}
-
 // addBatch adds values from listed[first:], which it overwrites. listed holds the lowest values.
 func (s *labelSearch) addBatch(name string, listed []string, first int, own []*labels.Matcher) error {
 	var inRange func(int, string) (has, known bool)
-	tester, canTest := s.Index.(rangeTester)
+	tester, canTest := s.Index.(fastpath.RangeTester)
 	if canTest && len(s.matchers) == 0 && s.Gone == nil && !s.allInRange() {
 		inRange = tester.RangeTest(name, len(listed), s.mint, s.maxt)
 	}

@@ -4,22 +4,12 @@
 package view
 
 import (
-	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 )
 
 // An instant query only needs the newest sample of each series, but may select very many series.
 // The code in this file skips older chunks as early as possible.
-
-// newestReader is an index reader that can skip older samples itself.
-type newestReader interface {
-	// Newest returns an index reader for queries that only need the newest sample of each series in
-	// the closed range [mint, maxt].
-	Newest(mint, maxt int64) tsdb.IndexReader
-	// Within returns an index reader for queries that need all samples in that range.
-	Within(mint, maxt int64) tsdb.IndexReader
-}
 
 // surelyAfter reports whether the series is known to have a sample in the range of in, and to have
 // only samples after t.

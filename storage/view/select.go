@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"github.com/deucaliondb/deucalion/internal/query/fastpath"
 	"github.com/deucaliondb/deucalion/internal/util/arena"
 )
 
@@ -47,7 +48,8 @@ type Source struct {
 	// query holds all its series at once and a series has thousands of chunks per year.
 	Held int
 	// Ahead, if set, wraps postings to prefetch the index entry of each series shortly before it is
-	// read, and also its chunks if withChunks is true. The result may implement chunkPrefetcher.
+	// read, and also its chunks if withChunks is true. The result may implement
+	// fastpath.ChunkPrefetcher.
 	Ahead func(p index.Postings, withChunks bool) index.Postings
 	// Mapped is true if the strings returned by Index become invalid when it is closed. It must be
 	// false for a memtable, whose reader assigns labels in a form that Overwrite does not see.
@@ -72,37 +74,18 @@ func (s *Source) find(ctx context.Context, mint, maxt int64, newest bool, ms ...
 		return &sourceSet{err: err, postings: index.EmptyPostings()}
 	}
 	out := &sourceSet{source: s, index: s.Index, mint: mint, maxt: maxt, newest: newest && s.Gone == nil, arena: arena.FromContext(ctx)}
-	if x, ok := out.index.(arenaUser); ok && out.arena != nil {
+	if x, ok := out.index.(fastpath.ArenaUser); ok && out.arena != nil {
 		out.index = x.WithArena(out.arena)
 	}
 	out.postings = s.withPrefetch(out.index.SortedPostings(p), true)
-	out.prefetcher, _ = out.postings.(chunkPrefetcher)
-	if x, ok := out.index.(newestReader); ok && out.newest {
+	out.prefetcher, _ = out.postings.(fastpath.ChunkPrefetcher)
+	if x, ok := out.index.(fastpath.NewestReader); ok && out.newest {
 		out.index = x.Newest(mint, maxt)
 	} else if ok {
 		out.index = x.Within(mint, maxt)
 	}
-	out.cache, _ = s.Index.(labelCacher)
+	out.cache, _ = s.Index.(fastpath.LabelCacher)
 	return out
-}
-
-// chunkPrefetcher is a postings list that follows the reading of its series. PromQL selects all
-// series before it reads any, so a cache may be too small to prefetch during the selection alone.
-type chunkPrefetcher interface {
-	// WillRead is called before the chunks of a series are read, possibly by several goroutines.
-	WillRead(storage.SeriesRef, []chunks.Meta)
-}
-
-// arenaUser is an index reader that can take the memory for its results from an arena.
-type arenaUser interface {
-	WithArena(*arena.Arena) tsdb.IndexReader
-}
-
-// labelCacher is an index reader that may have the labels of some series cached in memory.
-type labelCacher interface {
-	// Known returns the cached labels of a series, if there are any. at is a cursor: pass 0 first,
-	// and then the value that the previous call returned.
-	Known(ref storage.SeriesRef, at int) (ls labels.Labels, now int, ok bool)
 }
 
 func (s *Source) withPrefetch(p index.Postings, withChunks bool) index.Postings {
@@ -116,14 +99,14 @@ func (s *Source) withPrefetch(p index.Postings, withChunks bool) index.Postings 
 type sourceSet struct {
 	source      *Source
 	index       tsdb.IndexReader
-	cache       labelCacher // May be nil.
-	cacheCursor int         // Cursor for labelCacher.Known.
+	cache       fastpath.LabelCacher // May be nil.
+	cacheCursor int                  // Cursor for fastpath.LabelCacher.Known.
 	mint, maxt  int64
 	newest      bool // Only the chunk with the newest sample is needed.
 	postings    index.Postings
-	prefetcher  chunkPrefetcher // May be nil.
-	position    int             // Index of the source in Querier.Sources.
-	loadOrder   int             // A mergeSet loads the copies of a series in this order.
+	prefetcher  fastpath.ChunkPrefetcher // May be nil.
+	position    int                      // Index of the source in Querier.Sources.
+	loadOrder   int                      // A mergeSet loads the copies of a series in this order.
 
 	ref          storage.SeriesRef
 	key          labels.Labels // Labels of the current series.

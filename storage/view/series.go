@@ -9,7 +9,6 @@ import (
 	"sort"
 
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
@@ -122,12 +121,6 @@ func (i *iterator) open(t int64) bool {
 	return false
 }
 
-// metaReader is an index reader that can skip the labels of a series.
-type metaReader interface {
-	// ChunkMetas is like Series, but uses the builder only as scratch space.
-	ChunkMetas(storage.SeriesRef, *labels.ScratchBuilder, *[]chunks.Meta) error
-}
-
 func (i *iterator) openPart() {
 	p := &i.parts[0]
 	i.parts = i.parts[1:]
@@ -136,7 +129,7 @@ func (i *iterator) openPart() {
 		i.metaBuf = append(i.metaBuf[:0], chunks.Meta{Ref: p.onlyChunk, MinTime: p.mint, MaxTime: p.maxt})
 		i.chunks = i.metaBuf
 	} else if p.chunks == nil {
-		if x, ok := p.set.source.Index.(metaReader); ok {
+		if x, ok := p.set.source.Index.(fastpath.MetaReader); ok {
 			i.err = x.ChunkMetas(p.ref, &i.b, &i.metaBuf)
 		} else {
 			i.err = p.set.source.Index.Series(p.ref, &i.b, &i.metaBuf)
@@ -151,10 +144,6 @@ func (i *iterator) openPart() {
 	}
 }
 
-// chunkRecycler is a chunk reader that takes back the chunks that it has returned. Their bytes stay
-// valid.
-type chunkRecycler interface{ Recycle(*chunkenc.XORChunk) }
-
 func (i *iterator) openChunk() bool {
 	m := i.chunks[0]
 	i.chunks = i.chunks[1:]
@@ -168,7 +157,7 @@ func (i *iterator) openChunk() bool {
 			i.xor = &xorIterator{}
 		}
 		i.xor.reset(x.Bytes())
-		if r, ok := i.set.source.Chunks.(chunkRecycler); ok {
+		if r, ok := i.set.source.Chunks.(fastpath.ChunkRecycler); ok {
 			r.Recycle(x)
 		}
 		i.raw = i.xor

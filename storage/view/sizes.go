@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
+	"github.com/deucaliondb/deucalion/internal/query/fastpath"
 	"github.com/deucaliondb/deucalion/internal/stats/cardinality"
 	"github.com/deucaliondb/deucalion/internal/util/arena"
 )
@@ -49,7 +50,7 @@ func (q *Querier) scanSources(ctx context.Context, sources []*Source, mint int64
 		}
 		s.set = source.find(ctx, q.MinTime, q.MaxTime, false, ms...)
 		s.set.loadOrder, s.set.cache = len(scans), nil
-		if block, ok := source.Index.(blockSizer); ok {
+		if block, ok := source.Index.(fastpath.BlockSizer); ok {
 			s.chunkLength = block.ChunkLengths()
 			if len(scans) > 0 {
 				s.set.cache = &labelBorrower{match: block.SeriesMatcher(), set: s.set, newer: scans[len(scans)-1].set}
@@ -76,24 +77,16 @@ func (q *Querier) scanSources(ctx context.Context, sources []*Source, mint int64
 	}
 }
 
-type matchSeries = func(storage.SeriesRef, labels.Labels, []uint32, *[]chunks.Meta) []uint32
-
-// blockSizer is the index reader of a block, with shortcuts for ScanSizes.
-type blockSizer interface {
-	SeriesMatcher() matchSeries
-	ChunkLengths() func(chunks.ChunkRef) int
-}
-
 // labelBorrower lets a set use the labels of the next newer source, which is usually at the same
 // series. Comparing labels is cheaper than decoding them. They stay valid, because sets at the same
 // series advance together.
 type labelBorrower struct {
-	match      matchSeries
+	match      fastpath.MatchSeries
 	symbols    []uint32 // The result of match for the current series.
 	set, newer *sourceSet
 }
 
-// Known implements labelCacher.
+// Known implements fastpath.LabelCacher.
 func (b *labelBorrower) Known(ref storage.SeriesRef, _ int) (labels.Labels, int, bool) {
 	var other []uint32
 	if newer, ok := b.newer.cache.(*labelBorrower); ok {
@@ -149,7 +142,7 @@ func (s *sizeScan) addSize(sum *cardinality.Series) (err error) {
 		sum.ChunkBytes += share * float64(size)
 		sum.IndexEntries += share / float64(len(set.metas))
 	}
-	if x, ok := set.index.(arenaUser); ok && s.steps == 0 {
+	if x, ok := set.index.(fastpath.ArenaUser); ok && s.steps == 0 {
 		s.arena.Reset()
 		set.index = x.WithArena(&s.arena)
 	}
@@ -209,7 +202,7 @@ func (s *sizeScan) firstChunkBytes(metas []chunks.Meta) (int, error) {
 		return 0, err
 	}
 	size := framing
-	if merged, ok := iterable.(mergedChunk); ok {
+	if merged, ok := iterable.(fastpath.MergedChunk); ok {
 		for _, part := range merged.Parts() {
 			size += len(part.Chunk.Bytes())
 		}

@@ -163,8 +163,16 @@ func (s *nonEmptySet) Next() bool {
 	return false
 }
 
+// sampleProber is a series that may know that it has a sample without reading a chunk.
+type sampleProber interface{ surelyHasSample() bool }
+
+var (
+	_ sampleProber = (*series)(nil)
+	_ sampleProber = (*overlappingSeries)(nil)
+)
+
 func (s *nonEmptySet) hasSample(x storage.Series) bool {
-	if own, ok := x.(interface{ surelyHasSample() bool }); ok && own.surelyHasSample() {
+	if own, ok := x.(sampleProber); ok && own.surelyHasSample() {
 		return true
 	}
 	s.it = x.Iterator(s.it)
