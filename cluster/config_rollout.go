@@ -30,6 +30,8 @@ const callConfig = "configuration"
 // configAttr identifies the report that callConfig returns.
 var configAttr = attribute.NewKey[rollout.Summary]("configuration")
 
+var _ rollout.Provider = (*Node)(nil)
+
 // Agreement returns the registry through which the features of this node agree on their
 // configuration with the other nodes.
 func (n *Node) Agreement() *rollout.Registry { return n.config.registry }

@@ -272,6 +272,8 @@ type catchUpTarget struct {
 	shortages   chan<- rebuild.Shortage
 }
 
+var _ rebuild.Reserver = (*catchUpTarget)(nil)
+
 func (t *catchUpTarget) Applied() (index, term uint64) { return t.fsm.Applied() }
 
 // Snapshot takes a local snapshot, unless the FSM has failed or nothing was applied since the last

@@ -55,3 +55,12 @@ func (v View) check(command any) error {
 	}
 	return nil
 }
+
+// View.check rejects any request without a header.
+var (
+	_ raft.WithRPCHeader = (*raft.AppendEntriesRequest)(nil)
+	_ raft.WithRPCHeader = (*raft.InstallSnapshotRequest)(nil)
+	_ raft.WithRPCHeader = (*raft.RequestPreVoteRequest)(nil)
+	_ raft.WithRPCHeader = (*raft.RequestVoteRequest)(nil)
+	_ raft.WithRPCHeader = (*raft.TimeoutNowRequest)(nil)
+)

@@ -18,15 +18,6 @@ import (
 // catching up. The next offer that fits starts from scratch. If the node's own outdated data is in
 // the way, package rebuild removes it.
 
-// reserver is a Node that has a disk budget.
-type reserver interface {
-	Reserve(bytes int64, shrinks bool) (*diskbudget.Reservation, error)
-	// BlockBytes returns the size of the live blocks.
-	BlockBytes() int64
-	// ReportShortage is called for each offer that does not fit. It must not block.
-	ReportShortage(rebuild.Shortage)
-}
-
 // reserve replaces the reservation of the fetch with one for size bytes in dir. Bytes already in dir
 // count as downloaded.
 func (f *fetch) reserve(size int64, dir string) (err error) {
@@ -37,7 +28,7 @@ func (f *fetch) reserve(size int64, dir string) (err error) {
 }
 
 func (c *Fetcher) reserveFor(o *offer, bytes int64) (*diskbudget.Reservation, error) {
-	budget, ok := c.node.(reserver)
+	budget, ok := c.node.(rebuild.Reserver)
 	if !ok {
 		return nil, c.node.Fits(c.store.dir, bytes)
 	}
@@ -53,7 +44,7 @@ func (c *Fetcher) shrinks(o *offer) bool {
 			offered += b.Bytes()
 		}
 	}
-	budget, ok := c.node.(reserver)
+	budget, ok := c.node.(rebuild.Reserver)
 	return ok && offered < budget.BlockBytes()
 }
 
@@ -76,7 +67,7 @@ func (c *Fetcher) checkStillTooLarge(o *offer) error {
 func (c *Fetcher) rejectTooLarge(o *offer, why error) {
 	c.tooLarge = o
 	c.discardDownloads(why)
-	budget, ok := c.node.(reserver)
+	budget, ok := c.node.(rebuild.Reserver)
 	p := c.Progress()
 	if ok && p != nil {
 		budget.ReportShortage(rebuild.Shortage{

@@ -30,10 +30,13 @@ func NewRegistry(self string) *Registry {
 	return r
 }
 
+// Provider is a cluster whose nodes agree on their configuration.
+type Provider interface{ Agreement() *Registry }
+
 // Of returns the registry of cluster, which is normally a *cluster.Node. For anything else, it
 // returns a new registry, so that the caller uses its own configuration.
 func Of(cluster any) *Registry {
-	if c, ok := cluster.(interface{ Agreement() *Registry }); ok {
+	if c, ok := cluster.(Provider); ok {
 		return c.Agreement()
 	}
 	return NewRegistry("")

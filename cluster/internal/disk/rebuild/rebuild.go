@@ -17,6 +17,7 @@ import (
 	"slices"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 )
 
 // ErrRequested is the error with which a node exits for a rebuild.
@@ -52,4 +53,14 @@ func (s Shortage) Safe(self string, voters []peers.Status) bool {
 		}
 	}
 	return copies >= peers.Majority(len(voters))
+}
+
+// Reserver is a snapshots.Node that has a disk budget, and that can start a rebuild if a catch-up
+// exceeds the budget.
+type Reserver interface {
+	Reserve(bytes int64, shrinks bool) (*diskbudget.Reservation, error)
+	// BlockBytes returns the size of the live blocks.
+	BlockBytes() int64
+	// ReportShortage is called for each offer that does not fit. It must not block.
+	ReportShortage(Shortage)
 }
