@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/deucaliondb/deucalion/internal/coordination/health"
 )
 
 // staleAddressTime is how long after a restart gossip and DNS caches may still have a node's previous
@@ -24,6 +26,7 @@ const staleAddressTime = 45 * time.Second
 
 // restartSymptoms are the beginnings of the warnings that a graceful restart causes. Lowering them
 // hides no other fault, because healthMonitor warns about each member that fails unannounced.
+// They are matched by text, because Raft and memberlist only log these events.
 var restartSymptoms = []string{
 	// Raft.
 	"appendEntries rejected, sending older logs",
@@ -37,7 +40,7 @@ var restartSymptoms = []string{
 	"new leader elected, stepping down",
 	"peer has newer term",
 	// Gossip.
-	"Cannot reach a peer",
+	health.PeerUnreachableMessage,
 	"Conflicting address for", // Package gossip logs an error if both addresses are alive.
 	"Failed to push local state",
 	"Failed to send",

@@ -19,6 +19,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/deucaliondb/deucalion/internal/coordination/health"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
@@ -108,7 +109,7 @@ func (g *Gossip) recordJoin(peer string, err error) {
 	}
 	g.config.Obstacle("peer "+peer, fmt.Sprintf("peer %s cannot be reached: %s", peer, why))
 	if g.limit.Allow("join " + peer) {
-		g.config.Logger.Warn("Cannot reach a peer; will retry", "peer", peer, "err", why)
+		g.config.Logger.Warn(health.PeerUnreachableMessage, "peer", peer, "err", why)
 	}
 }
 

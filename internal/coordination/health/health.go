@@ -106,3 +106,7 @@ func (c Condition) Warning(node string) string {
 // DegradedField lists the conditions of a node in the order of Reasons. It is not reported by a
 // healthy node.
 var DegradedField = attribute.NewField[[]Condition]("degraded")
+
+// PeerUnreachableMessage is the warning that package gossip logs if it cannot join a peer. Package
+// cluster lowers its level while a member restarts gracefully.
+const PeerUnreachableMessage = "Cannot reach a peer; will retry"
