@@ -21,13 +21,16 @@ func (rc *controller) forcedCutoff(v votes, byTime, bySize int64) (cutoff int64,
 		return bySize, "the retention size is exceeded and a majority of the nodes is low on disk space"
 	}
 	cutoff = storage.NoTime
-	if s.Limit > 0 && s.Duration >= s.Limit {
+	timeLimitOverdue := s.Limit > 0 && s.Duration >= s.Limit
+	if timeLimitOverdue {
 		cutoff = rangeStart(min(byTime-s.Limit.Milliseconds(), decided))
 		reason = "uploads have stalled for longer than the retention time allows"
 	}
-	if s.SizeWaiting && s.SizeDuration >= sizeStall {
-		if c := min(bySize, rangeStart(decided)); c > cutoff {
-			return c, "the retention size is exceeded and uploads have stalled"
+	sizeLimitOverdue := s.SizeWaiting && s.SizeDuration >= sizeStall
+	if sizeLimitOverdue {
+		sizeCutoff := min(bySize, rangeStart(decided))
+		if sizeCutoff > cutoff {
+			return sizeCutoff, "the retention size is exceeded and uploads have stalled"
 		}
 	}
 	return cutoff, reason
@@ -51,8 +54,9 @@ func (rc *controller) force(ctx context.Context, v votes, byTime, bySize int64) 
 	}()
 	for rc.fsm.Cutoff() < target {
 		u := rc.uploads(v)
-		if u.position > rc.stall.Position && !v.disksLow() {
-			return nil // Uploads have resumed.
+		uploadsResumed := u.position > rc.stall.Position
+		if uploadsResumed && !v.disksLow() {
+			return nil
 		}
 		to, loss := rc.nextDrop(ctx, max(u.hold, rc.fsm.Cutoff()), target)
 		err := rc.raise(ctx, to, u)
@@ -79,11 +83,13 @@ func (rc *controller) nextDrop(ctx context.Context, from, target int64) (to int6
 		return to, time.Duration(max(span, 0)) * time.Millisecond
 	}
 	// Skip the gap with a binary search, because it may span years.
-	for from, to = to, target; from < to && rc.hasSamples(ctx, from, to); {
+	from, to = to, target
+	for from < to && rc.hasSamples(ctx, from, to) {
 		if rangeEnd(from) >= to {
 			return from, 0
 		}
-		if middle := max(rangeStart(from+(to-from)/2), rangeEnd(from)); rc.hasSamples(ctx, from, middle) {
+		middle := max(rangeStart(from+(to-from)/2), rangeEnd(from))
+		if rc.hasSamples(ctx, from, middle) {
 			to = middle
 		} else {
 			from = middle

@@ -24,23 +24,29 @@ type sizeLimit struct {
 // binds reports whether the size limit has set the cutoff and has not been raised since. A limit
 // that is a percentage of the disk varies slightly on some file systems, hence the margin of 1%.
 func (s sizeLimit) binds(cutoff, bytes int64) bool {
-	return s.Cutoff >= cutoff && bytes <= s.Bytes+s.Bytes/100
+	setCutoff := s.Cutoff >= cutoff
+	raised := bytes > s.Bytes+s.Bytes/100
+	return setCutoff && !raised
 }
 
 // recordSizeLimit keeps the sizeLimit record current. It runs before the cutoff is raised, so that
 // a leader change between the two entries does not lose the record.
 func (rc *controller) recordSizeLimit(ctx context.Context, v votes, bySize int64) error {
 	bytes := v.settings().Size.AtLeast
-	if rc.fsm.Settings().MinVersion < entry.LevelOwnership || bytes <= 0 || bytes == settingsvote.Unlimited {
+	supported := rc.fsm.Settings().MinVersion >= entry.LevelOwnership
+	hasLimit := bytes > 0 && bytes != settingsvote.Unlimited
+	if !supported || !hasLimit {
 		return nil
 	}
 	record := sizeLimit{Cutoff: bySize, Bytes: bytes}
 	if record.Cutoff == storage.NoTime {
-		if _, ok := load(rc.fsm, sizeLimitKey); ok {
+		_, recorded := load(rc.fsm, sizeLimitKey)
+		if recorded {
 			return nil
 		}
 		// Older releases did not record which limit set the cutoff.
-		if rc.fsm.Storage().BlocksSize() > bytes/2 {
+		probablySetBySize := rc.fsm.Storage().BlocksSize() > bytes/2
+		if probablySetBySize {
 			record.Cutoff = rc.fsm.Cutoff()
 		}
 	}
@@ -51,7 +57,9 @@ func (rc *controller) recordSizeLimit(ctx context.Context, v votes, bySize int64
 // it is the first drop or the limit was lowered since the last one.
 func (rc *controller) logSizeDrop(ctx context.Context, v votes, last sizeLimit, from, to int64) {
 	level, bytes := slog.LevelInfo, v.settings().Size.AtLeast
-	if last.Bytes == 0 || last.Cutoff == storage.NoTime || bytes < last.Bytes-last.Bytes/100 {
+	firstDrop := last.Bytes == 0 || last.Cutoff == storage.NoTime
+	limitLowered := bytes < last.Bytes-last.Bytes/100
+	if firstDrop || limitLowered {
 		level = slog.LevelWarn
 	}
 	rc.logger.Log(ctx, level, "Dropped the oldest local samples because the retention size is exceeded; only a bucket or a backup can return them",
@@ -61,8 +69,13 @@ func (rc *controller) logSizeDrop(ctx context.Context, v votes, last sizeLimit, 
 // lower lowers the cutoff if a majority has reported a retention that reaches further back.
 func (rc *controller) lower(ctx context.Context, v votes) error {
 	have, age := rc.fsm.Cutoff(), v.settings().Time.AtLeast
-	if have == storage.NoTime || age <= 0 || v.sizeCutoff() != storage.NoTime ||
-		rc.fsm.Settings().MinVersion < entry.KindLowerCutoff.Level() {
+	hasCutoff, hasMajority := have != storage.NoTime, age > 0
+	if !hasCutoff || !hasMajority {
+		return nil
+	}
+	sizeExceeded := v.sizeCutoff() != storage.NoTime
+	supported := rc.fsm.Settings().MinVersion >= entry.KindLowerCutoff.Level()
+	if sizeExceeded || !supported {
 		return nil
 	}
 	want := storage.NoTime

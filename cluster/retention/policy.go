@@ -60,7 +60,8 @@ func HasQuorum(all []cluster.RetentionVote) bool {
 
 func (rc *controller) logPause(v votes, have expiry.Policy, active bool) {
 	was := rc.paused
-	switch rc.paused = !active && len(have) > 0; {
+	rc.paused = !active && len(have) > 0
+	switch {
 	case was, !rc.paused:
 	case !HasQuorum(v):
 		rc.logger.Warn("The retention policy is paused because no quorum of the voters responds; it resumes once the quorum is restored",
@@ -75,10 +76,11 @@ func (rc *controller) logPause(v votes, have expiry.Policy, active bool) {
 func (rc *controller) agreedPolicy(ctx context.Context, v votes, have expiry.Policy) (_ expiry.Policy, active bool, _ error) {
 	agreed := v.settings()
 	hash := agreed.Policy
-	switch {
 	// A policy has a default rule if it extends the retention time of the nodes or of the bucket. A
 	// forgotten flag must not drop the series that it keeps.
-	case !agreed.PolicyAgreed, hash == "" && have.HasDefault():
+	flagMayBeForgotten := hash == "" && have.HasDefault()
+	switch {
+	case !agreed.PolicyAgreed, flagMayBeForgotten:
 		return have, false, nil
 	case hash == "", hash == expiry.NoRules:
 		return nil, true, nil

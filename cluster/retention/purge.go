@@ -62,7 +62,8 @@ func (rc *controller) shortage(v votes, u uploads) shortage {
 	last, _, _ := kv.LastPurge.Get(rc.fsm)
 	imported, _, _ := kv.LastImport.Get(rc.fsm)
 	before, found, _ := kv.PurgedBefore.Get(rc.fsm)
-	if found && imported < last {
+	importedSincePurge := imported >= last // The import may have added expired samples.
+	if found && !importedSincePurge {
 		s.purgedBefore = before
 	}
 	s.sizeCutoffAfterPurge, s.majorityPurged = v.afterPurge(last)
@@ -75,8 +76,9 @@ func (rc *controller) shortage(v votes, u uploads) shortage {
 		if leaderExceeds {
 			s.requested = max(s.requested, leaderCutoff)
 		}
-		stillShort := r.Purged == last || leaderPurged && leaderExceeds
-		s.purgeFellShort = s.purgeFellShort || stillShort
+		requesterStillShort := r.Purged == last
+		leaderStillTooLarge := leaderPurged && leaderExceeds
+		s.purgeFellShort = s.purgeFellShort || requesterStillShort || leaderStillTooLarge
 		s.requesterLow = s.requesterLow || r.low
 	}
 	return s
@@ -90,7 +92,8 @@ func (v votes) afterPurge(index uint64) (cutoff int64, finished bool) {
 	}
 	of := func(vote cluster.RetentionVote) purged { return purgedAttr.Get(vote.Report).Or(purged{}) }
 	cutoff = v.atLeast(func(vote cluster.RetentionVote) int64 {
-		if p := of(vote); p.Index == index {
+		p := of(vote)
+		if p.Index == index {
 			return p.SizeCutoff
 		}
 		return storage.NoTime

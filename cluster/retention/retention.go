@@ -119,16 +119,20 @@ func RegisterWithPolicy(
 	})
 	f.Storage().SetRetentionSize(size.bytes)
 	sizeCutoff := func() (cutoff int64, exceeded bool) {
-		if limit := size.bytes(); limit > 0 {
-			if cutoff, exceeded = f.Storage().CutoffForSize(limit); exceeded {
-				return cutoff, true
-			}
+		limit := size.bytes()
+		if limit <= 0 {
+			return storage.NoTime, false
 		}
-		return storage.NoTime, false
+		cutoff, exceeded = f.Storage().CutoffForSize(limit)
+		if !exceeded {
+			return storage.NoTime, false
+		}
+		return cutoff, true
 	}
 	sizeCutoffAttr.PublishOptional(n, sizeCutoff)
 	purgedAttr.PublishOptional(n, func() (p purged, finished bool) {
-		if p.Index, finished = f.FinishedPurge(); finished {
+		p.Index, finished = f.FinishedPurge()
+		if finished {
 			p.SizeCutoff, _ = sizeCutoff()
 		}
 		return p, finished
@@ -156,7 +160,8 @@ func (rc *controller) updateCutoff(ctx context.Context) error {
 	}
 	age, stalledAge := rc.removalAges(votes)
 	byTime, uploads := rc.timeCutoff(age), rc.uploads(votes)
-	rc.stall.observe(uploads, stalledAge, votes.sizeCutoff() > max(uploads.hold, rc.fsm.Cutoff()))
+	sizeAwaitsUploads := votes.sizeCutoff() > max(uploads.hold, rc.fsm.Cutoff())
+	rc.stall.observe(uploads, stalledAge, sizeAwaitsUploads)
 	bySize, purgeErr := rc.purgeFirst(ctx, votes, uploads)
 	if policyErr != nil && !votes.disksLow() {
 		bySize = storage.NoTime // The policy that could not take effect may free enough space.
@@ -166,8 +171,11 @@ func (rc *controller) updateCutoff(ctx context.Context) error {
 	sizeErr := rc.recordSizeLimit(ctx, votes, bySize)
 
 	oldest, _ := rc.fsm.StartTime() // Never fails.
-	err := rc.advance(ctx, min(max(byTime, bySize), uploads.hold), uploads)
-	if cutoff := rc.fsm.Cutoff(); bySize > byTime && cutoff > oldest {
+	expiredBefore := max(byTime, bySize)
+	err := rc.advance(ctx, min(expiredBefore, uploads.hold), uploads)
+	cutoff := rc.fsm.Cutoff()
+	droppedBySize := bySize > byTime && cutoff > oldest
+	if droppedBySize {
 		rc.logSizeDrop(ctx, votes, lastDrop, oldest, cutoff)
 	}
 	if err == nil {
@@ -181,7 +189,8 @@ func (rc *controller) updateCutoff(ctx context.Context) error {
 
 // timeCutoff returns the cutoff for a retention time, or storage.NoTime if nothing expires.
 func (rc *controller) timeCutoff(age time.Duration) int64 {
-	if age <= 0 || age == expiry.Forever || rc.fsm.MaxTime() == storage.NoTime {
+	unlimited := age <= 0 || age == expiry.Forever
+	if unlimited || rc.fsm.MaxTime() == storage.NoTime {
 		return storage.NoTime
 	}
 	sure, _ := rc.cluster.Newest() // A sample from the future must not expire the present.
@@ -204,7 +213,9 @@ func (rc *controller) advance(ctx context.Context, want int64, u uploads) error 
 // raise proposes a cutoff that was derived from u. The entry has no effect if an import is
 // committed in between. The next run of the task then takes the import into account.
 func (rc *controller) raise(ctx context.Context, to int64, u uploads) error {
-	if u.hold == math.MaxInt64 || rc.fsm.Settings().MinVersion < entry.KindGuardedCutoff.Level() {
+	hasBucket := u.hold != math.MaxInt64
+	supportsGuard := rc.fsm.Settings().MinVersion >= entry.KindGuardedCutoff.Level()
+	if !hasBucket || !supportsGuard {
 		return rc.proposeCutoff(ctx, entry.EncodeCutoff(to))
 	}
 	return rc.proposeCutoff(ctx, entry.EncodeGuardedCutoff(entry.GuardedCutoff{To: to, Seen: u.index}))

@@ -83,7 +83,8 @@ func (s shortage) forRequests() int64 {
 // forMajority is like decide, for a majority that exceeds its size limit or has low disks.
 func (s shortage) forMajority() (purgeBefore, bySize int64) {
 	bySize = s.sizeCutoff
-	if s.majorityPurged && (bySize != storage.NoTime || s.majorityLow) {
+	reportsShortage := bySize != storage.NoTime || s.majorityLow
+	if s.majorityPurged && reportsShortage {
 		bySize = s.sizeCutoffAfterPurge
 	}
 	exceeded := bySize != storage.NoTime
@@ -114,10 +115,13 @@ func (s shortage) forMajority() (purgeBefore, bySize int64) {
 // expired returns the time range of the samples that may be purged, and whether it is worth a purge.
 func (s shortage) expired(low bool) (from, end int64, left bool) {
 	from, end = max(s.oldest, s.purgedBefore), s.expiredBefore
-	if s.undoable && !low && !s.uploadsStalled {
+	awaitsUploads := s.undoable && !low && !s.uploadsStalled
+	if awaitsUploads {
 		end = min(end, s.uploadedBefore) // Hidden samples wait for their upload as long as live ones do.
 	}
-	return from, end, from < end && s.purgedBefore+purgeSlack <= end
+	anyExpired := from < end
+	worthAnotherPurge := s.purgedBefore+purgeSlack <= end
+	return from, end, anyExpired && worthAnotherPurge
 }
 
 // step returns the end of a purge whose effect cannot be predicted.
@@ -131,7 +135,8 @@ func (s shortage) step(from, end int64, low bool) int64 {
 
 // limit returns before, or end if the expired samples in between are not worth keeping.
 func (s shortage) limit(before, end int64) int64 {
-	if !s.undoable || before+purgeSlack > end {
+	restIsNegligible := before+purgeSlack > end
+	if !s.undoable || restIsNegligible {
 		return end
 	}
 	return before

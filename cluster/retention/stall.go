@@ -83,8 +83,9 @@ type stallTimer struct {
 }
 
 func (t *stallTimer) observe(u uploads, age time.Duration, sizeWaiting bool) {
+	progressed := u.position > t.Position
 	switch {
-	case !u.due || u.position > t.Position:
+	case !u.due, progressed:
 		t.stall = stall{}
 	case !t.lastDue.IsZero():
 		// Capped because the process may have been suspended.

@@ -36,21 +36,18 @@ func (rc *controller) updateState(ctx context.Context, v votes) error {
 	newTimes := level >= entry.LevelUndoWindow && times != have.Times
 	newPolicy := p.Hash() != have.Policy.Hash()
 	changed := newTimes || newPolicy
+	firstTimes := newTimes && !have.Times.Known()
 	switch {
-	case have.Times.Known(), !newTimes:
-	case newPolicy:
+	case firstTimes && newPolicy:
 		have.Times = rc.unrecordedTimes(times.Usual(p))
-	default:
+	case firstTimes:
 		have.Times = rc.unrecordedTimes(times)
 	}
 	next := rc.nextState(have, p, times, changed, active && confirmed)
 	_, never := rc.cluster.Newest()
-	hiding := have.Hiding()
-	switch {
-	case changed, !sameUndoWindow(have, next):
-	case isAhead(hiding, hiding.At(min(rc.fsm.MaxTime(), never.UnixMilli()))):
-		// The clocks were ahead and have been corrected. The old cutoffs could hide new samples.
-	case !active || !isAhead(next.Hiding(), hiding):
+	newest := min(rc.fsm.MaxTime(), never.UnixMilli())
+	needsEntry := changed || !sameUndoWindow(have, next) || cutoffsOutdated(have, next, newest, active)
+	if !needsEntry {
 		return fetchErr
 	}
 	if err := rc.replicate(ctx, v, have, next, changed); err != nil {
@@ -58,7 +55,7 @@ func (rc *controller) updateState(ctx context.Context, v votes) error {
 	}
 	if changed {
 		rc.logChange(have, next)
-	} else if len(next.Previous()) < len(have.Previous()) {
+	} else if endsUndoWindow(have, next) {
 		rc.logger.Info("The undo window of a change of the retention has ended; its hidden samples are now removed", "policy", expiry.Name(p.Hash()))
 	}
 	return fetchErr
@@ -73,15 +70,19 @@ func (rc *controller) nextState(have expiry.State, p expiry.Policy, t expiry.Tim
 	// A node that has lost its flags shortens the window together with the retention.
 	window := max(have.Times.UndoWindow, t.UndoWindow)
 	previous := slices.Clone(have.Previous())
+	supportsUndo := rc.fsm.Settings().MinVersion >= entry.LevelGracePeriod
+	opensWindow := changed && window > 0
 	switch {
-	case rc.fsm.Settings().MinVersion < entry.LevelGracePeriod:
-	case changed && window > 0:
+	case !supportsUndo:
+	case opensWindow:
 		previous = have.ReplacedBy(p, t, latest.Add(window).UnixMilli())
 	case confirmed:
-		previous = slices.DeleteFunc(previous, func(old expiry.Previous) bool { return old.Until <= now })
+		hasEnded := func(old expiry.Previous) bool { return old.Until <= now }
+		previous = slices.DeleteFunc(previous, hasEnded)
 		lastEnd := latest.Add(max(window, have.LongestUndoWindow())).UnixMilli()
 		for i := range previous {
-			if previous[i].Until > lastEnd+maxWindowSkew.Milliseconds() {
+			setByWrongClock := previous[i].Until > lastEnd+maxWindowSkew.Milliseconds()
+			if setByWrongClock {
 				previous[i].Until = lastEnd
 			}
 		}
@@ -93,7 +94,25 @@ func (rc *controller) nextState(have expiry.State, p expiry.Policy, t expiry.Tim
 func sameUndoWindow(a, b expiry.State) bool {
 	x, _ := a.Deferred()
 	y, _ := b.Deferred()
-	return x.Retention == y.Retention && slices.EqualFunc(a.Previous(), b.Previous(), func(a, b expiry.Previous) bool { return a.Until == b.Until })
+	sameEnd := func(a, b expiry.Previous) bool { return a.Until == b.Until }
+	return x.Retention == y.Retention && slices.EqualFunc(a.Previous(), b.Previous(), sameEnd)
+}
+
+// endsUndoWindow reports whether next protects the samples of fewer replaced settings than have.
+func endsUndoWindow(have, next expiry.State) bool {
+	return len(next.Previous()) < len(have.Previous())
+}
+
+// cutoffsOutdated reports whether the cutoffs of next should replace those of have. Both states
+// must have the same settings and undo window. newest is the latest plausible sample time.
+func cutoffsOutdated(have, next expiry.State, newest int64, active bool) bool {
+	hiding := have.Hiding()
+	// After clocks that were ahead have been corrected, the old cutoffs could hide new samples.
+	clocksWereAhead := isAhead(hiding, hiding.At(newest))
+	if clocksWereAhead {
+		return true
+	}
+	return active && isAhead(next.Hiding(), hiding)
 }
 
 // isAhead reports whether a cutoff of a is at least cutoffStep above that of the same rule in b.
@@ -109,17 +128,20 @@ func isAhead(a, b expiry.Policy) bool {
 // replicate commits the step from one state to the next. changed is set if their settings differ.
 func (rc *controller) replicate(ctx context.Context, v votes, have, next expiry.State, changed bool) error {
 	// The cutoff must take over from the deferred one first, or samples would reappear in between.
-	if len(next.Previous()) < len(have.Previous()) {
+	if endsUndoWindow(have, next) {
 		deferred, _ := have.Deferred()
 		u := rc.uploads(v)
-		if to := min(deferred.Cutoff, rc.timeCutoff(next.KeptLocally(true)), u.hold); to > rc.fsm.Cutoff() {
+		removableBefore := rc.timeCutoff(next.KeptLocally(true))
+		to := min(deferred.Cutoff, removableBefore, u.hold)
+		if to > rc.fsm.Cutoff() {
 			if err := rc.raise(ctx, to, u); err != nil {
 				return err
 			}
 		}
 	}
 	var e []byte
-	switch continues := !changed && next.Grace != nil; {
+	continues := !changed && next.Grace != nil
+	switch {
 	case have.Times.Known():
 		e = entry.EncodeRetention(entry.Retention{State: next, Continues: continues})
 	case next.Grace != nil:
@@ -144,7 +166,9 @@ func (rc *controller) removalAges(v votes) (uploaded, stalled time.Duration) {
 	if !s.Times.Known() {
 		// The voters stop delaying a shorter time as soon as the log format level rises.
 		s.Times, _ = v.settings().Times(s.Times, s.Policy)
-		if earlier := rc.unrecordedTimes(s.Times).Local; s.Times.UndoWindow > 0 && awaitsUndoWindow(rc.fsm, earlier) {
+		earlier := rc.unrecordedTimes(s.Times).Local
+		keepsEarlierTime := s.Times.UndoWindow > 0 && awaitsUndoWindow(rc.fsm, earlier)
+		if keepsEarlierTime {
 			s.Times.Local = earlier
 		}
 	}
@@ -153,11 +177,12 @@ func (rc *controller) removalAges(v votes) (uploaded, stalled time.Duration) {
 	oldest, _ := rc.fsm.StartTime() // Never fails.
 	hiddenArePurged := deferred.Cutoff < min(oldest, rc.fsm.MaxTime())+purgeSlack
 	uploaded, stalled = max(agreed, s.KeptLocally(true)), max(agreed, s.KeptLocally(false))
+	hasBucket := s.Times.Bucket != 0
+	yieldsToShortage := hasBucket && hiddenArePurged
 	switch {
-	case s.Times.Bucket == 0, !hiddenArePurged:
-	case v.disksLow():
+	case yieldsToShortage && v.disksLow():
 		return agreed, agreed
-	case len(v.requesters()) > 0:
+	case yieldsToShortage && len(v.requesters()) > 0:
 		return agreed, stalled
 	}
 	return uploaded, stalled

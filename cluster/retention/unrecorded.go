@@ -47,8 +47,10 @@ func earlierAge(f *fsm.FSM, age time.Duration, now time.Time) time.Duration {
 	}
 	newest := time.UnixMilli(min(f.MaxTime(), now.UnixMilli()))
 	oldest, _ := f.StartTime() // Never fails.
-	switch cutoff := f.Cutoff(); {
-	case oldest >= newest.Add(-age).Add(-cutoffLag).UnixMilli():
+	cutoff := f.Cutoff()
+	allWithinAge := oldest >= newest.Add(-age).Add(-cutoffLag).UnixMilli()
+	switch {
+	case allWithinAge:
 		return age
 	case cutoff == storage.NoTime:
 		return expiry.Forever
@@ -62,7 +64,8 @@ func (rc *controller) unrecordedTimes(t expiry.Times) expiry.Times {
 	if rc.beganAt == storage.NoTime {
 		return t
 	}
-	if sure, _ := rc.cluster.Newest(); !cutoffFollows(rc.fsm, t.Local, rc.beganAt) {
+	sure, _ := rc.cluster.Newest()
+	if !cutoffFollows(rc.fsm, t.Local, rc.beganAt) {
 		t.Local = earlierAge(rc.fsm, t.Local, sure)
 	}
 	uploadedTo, hasUploaded, _ := kv.UploadPosition.Get(rc.fsm)
@@ -83,7 +86,9 @@ func DelayUntilUpgraded(f *fsm.FSM, configured func() cluster.Retention, logger 
 	var unchanged atomic.Int64 // A retention time that the cutoff was seen to follow.
 	return func() cluster.Retention {
 		vote, level := configured(), f.Settings().MinVersion
-		if level == 0 || level >= entry.LevelUndoWindow || vote.Time == 0 || vote.UndoWindow < 0 {
+		awaitsUpgrade := level != 0 && level < entry.LevelUndoWindow
+		keepsForever, undoDisabled := vote.Time == 0, vote.UndoWindow < 0
+		if !awaitsUpgrade || keepsForever || undoDisabled {
 			return vote
 		}
 		if cutoffFollows(f, vote.Time, f.MaxTime()) {

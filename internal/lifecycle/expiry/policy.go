@@ -102,7 +102,8 @@ func (p Policy) Find(ls labels.Labels) int {
 
 // Cutoff returns the time before which the samples of a series have expired.
 func (p Policy) Cutoff(ls labels.Labels) int64 {
-	if i := p.Find(ls); i >= 0 {
+	i := p.Find(ls)
+	if i >= 0 {
 		return p[i].Cutoff
 	}
 	return NoCutoff
@@ -120,7 +121,8 @@ func (p Policy) HighestCutoff() int64 {
 // Extend returns a retention time of the cluster that is at least limit, and that drops no sample
 // which a rule other than the default keeps. As in flags, 0 means no limit.
 func (p Policy) Extend(limit time.Duration) time.Duration {
-	if limit = max(cmp.Or(limit, Forever), p.longest()); limit == Forever {
+	limit = max(cmp.Or(limit, Forever), p.longest())
+	if limit == Forever {
 		return 0
 	}
 	return limit
@@ -149,7 +151,8 @@ func (p Policy) WithDefault(limit time.Duration) Policy {
 // rules extend. A rule applies to the nodes too, so the default rule keeps series for the longer of
 // the two retention times.
 func (p Policy) WithBucketDefault(local, bucket time.Duration) Policy {
-	if p = p.WithDefault(bucket); p.HasDefault() {
+	p = p.WithDefault(bucket)
+	if p.HasDefault() {
 		p[len(p)-1].Retention = max(bucket, cmp.Or(local, Forever))
 	}
 	return p
@@ -171,7 +174,10 @@ func (p Policy) DefaultRetention() time.Duration {
 func (p Policy) At(now int64) Policy {
 	p = slices.Clone(p)
 	for i, r := range p {
-		if p[i].Cutoff = NoCutoff; r.Retention != Forever && now > NoCutoff+r.Retention.Milliseconds() {
+		p[i].Cutoff = NoCutoff
+		expires := r.Retention != Forever
+		underflows := now <= NoCutoff+r.Retention.Milliseconds()
+		if expires && !underflows {
 			p[i].Cutoff = now - r.Retention.Milliseconds()
 		}
 	}

@@ -64,7 +64,8 @@ func (s State) Deferred() (Rule, bool) {
 
 // Hiding returns the cutoffs that queries follow.
 func (s State) Hiding() Policy {
-	if r, ok := s.Deferred(); ok && !s.Policy.HasDefault() {
+	r, deferred := s.Deferred()
+	if deferred && !s.Policy.HasDefault() {
 		return append(slices.Clip(s.Policy), r)
 	}
 	return s.Policy
@@ -145,7 +146,8 @@ func (s State) ReplacedBy(p Policy, t Times, until int64) []Previous {
 	replaced := Previous{Policy: s.Policy, Times: s.Times, Longest: s.longest(), Until: until}
 	all := append(slices.Clone(s.Previous()), replaced)
 	all = slices.DeleteFunc(all, State{Policy: p, Times: t}.keepsAllOf)
-	if last := len(all) - 1; last >= maxPrevious {
+	last := len(all) - 1
+	if last >= maxPrevious {
 		// Merging the newest two lets the older ones end on time, however often the settings change.
 		all[last-1] = merge(all[last], all[last-1])
 		return all[:last]
@@ -157,7 +159,8 @@ func (s State) ReplacedBy(p Policy, t Times, until int64) []Previous {
 func (s State) keepsAllOf(old Previous) bool {
 	longerTimes := len(s.Times.Reductions(old.Times)) == 0 && s.longest() >= old.Longest
 	longerRules := s.Policy.Hash() == old.Policy.Hash() || s.Policy.Hash() == s.Policy.atLeast(old.Policy).Hash()
-	return longerTimes && longerRules && s.Times.UndoWindow >= old.Times.UndoWindow
+	longerWindow := s.Times.UndoWindow >= old.Times.UndoWindow
+	return longerTimes && longerRules && longerWindow
 }
 
 // merge returns settings that keep every sample that a or b keeps.
@@ -188,7 +191,8 @@ func NewState(p Policy, t Times, previous []Previous, now int64) State {
 		g.Removal = append(g.Removal, r.Cutoff)
 	}
 	s.Grace = g
-	if s.KeptLocally(true) > s.longest() {
+	keepsExpiredBlocks := s.KeptLocally(true) > s.longest()
+	if keepsExpiredBlocks {
 		g.Deferred = Policy{{Retention: s.longest()}}.At(now)[0]
 	}
 	return s
