@@ -48,6 +48,9 @@ type blockView struct {
 
 func (b *block) viewLocked() blockView { return blockView{b, b.deleteState} }
 
+// beyondRetention reports whether all samples of b are below the cutoff. MaxTime is exclusive.
+func (b *block) beyondRetention(cutoff int64) bool { return b.MaxTime() <= cutoff }
+
 // newBlock wraps b and takes over the caller's pin on it.
 func newBlock(b *blocks.Block, dels []Deletion) *block {
 	return &block{Block: b, deleteState: deleteState{

@@ -24,8 +24,12 @@ import (
 func (s *Store) Clean(ctx context.Context) error {
 	for {
 		before := s.resetCount()
-		if err := s.cleanOnce(ctx); err != nil || s.resetCount() == before {
+		if err := s.cleanOnce(ctx); err != nil {
 			return err
+		}
+		wasReset := s.resetCount() != before
+		if !wasReset {
+			return nil
 		}
 	}
 }
@@ -56,7 +60,8 @@ func (s *Store) cleanBlocks(ctx context.Context, dirty []*block) (postponed []*b
 		if err := errors.Join(ctx.Err(), s.ctx.Err()); err != nil {
 			return nil, err
 		}
-		switch done, err := s.cleanBlock(ctx, b); {
+		done, err := s.cleanBlock(ctx, b)
+		switch {
 		case errors.Is(err, durable.ErrWrite):
 			return nil, err
 		case err != nil:

@@ -24,7 +24,8 @@ func (s *Store) compact(sources []*block, splitAt ...int64) error {
 			old = append(old, b.viewLocked())
 		}
 	}
-	if s.closed || len(old) != len(sources) { // Retention or a Reset has dropped a source.
+	sourceDropped := len(old) != len(sources) // By retention or a Reset.
+	if s.closed || sourceDropped {
 		s.mu.Unlock()
 		return nil
 	}
@@ -77,19 +78,20 @@ func (s *Store) installCompacted(sources []blockView, output []*blocks.Block, re
 	var installed []*block // Sources that are still installed.
 	// Whether all other sources were dropped by retention. If so, the output is still correct,
 	// because queries hide samples below the cutoff.
-	expired := true
+	othersExpired := true
 	for _, h := range sources {
 		if slices.Contains(s.blocks, h.b) {
 			installed = append(installed, h.b)
 		} else {
-			expired = expired && h.b.MaxTime() <= s.cutoff.Load()
+			othersExpired = othersExpired && h.b.beyondRetention(s.cutoff.Load())
 		}
 	}
 	var fresh []*block
 	for _, b := range output {
 		fresh = append(fresh, newBlock(b, *s.compactionDeletes))
 	}
-	if s.closed || s.resets != resets || !expired { // The store was closed or reset.
+	wasReset := s.resets != resets
+	if s.closed || wasReset || !othersExpired {
 		unpin(fresh...)
 		return
 	}

@@ -51,7 +51,8 @@ func (d Deletion) Postings(ctx context.Context, ir tsdb.IndexReader) index.Posti
 		for i, ms := range selectors {
 			var err error
 			// Clone, because PostingsForMatchers sorts its arguments.
-			if all[i], err = tsdb.PostingsForMatchers(ctx, ir, slices.Clone(ms)...); err != nil {
+			all[i], err = tsdb.PostingsForMatchers(ctx, ir, slices.Clone(ms)...)
+			if err != nil {
 				return index.ErrPostings(err)
 			}
 		}
@@ -73,7 +74,8 @@ func (d Deletion) Postings(ctx context.Context, ir tsdb.IndexReader) index.Posti
 // time range.
 func AnyApplies(ctx context.Context, dels []Deletion, ir tsdb.IndexReader) (bool, error) {
 	for _, d := range dels {
-		if p := d.Postings(ctx, ir); p.Next() || p.Err() != nil {
+		p := d.Postings(ctx, ir)
+		if p.Next() || p.Err() != nil {
 			return p.Err() == nil, p.Err()
 		}
 	}
@@ -153,7 +155,8 @@ func (s *Store) DeleteMatching(d Deletion) error {
 // affectedBy reports whether d overlaps the time range of the memtable and matches one of its
 // series.
 func (m *memtable) affectedBy(d Deletion) (bool, error) {
-	if mint, maxt := m.Bounds(); m.Empty() || !d.overlaps(mint, maxt) {
+	mint, maxt := m.Bounds()
+	if m.Empty() || !d.overlaps(mint, maxt) {
 		return false, nil
 	}
 	ir, err := m.Reader(d.Mint, d.Maxt).Index()

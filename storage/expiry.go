@@ -129,7 +129,10 @@ func (e *Expiry) Pending(mint, dueAt int64, purged uint64) (dels []Deletion) {
 	}
 	_, stamp := e.Due(dueAt)
 	for _, d := range e.deletes {
-		if d.Maxt >= mint && (stamp != purged || d.Maxt < dueAt-1) {
+		reachesBlock := d.Maxt >= mint
+		isDue := d.Maxt >= dueAt-1
+		alreadyPurged := isDue && stamp == purged
+		if reachesBlock && !alreadyPurged {
 			dels = append(dels, d)
 		}
 	}

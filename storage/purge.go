@@ -28,7 +28,8 @@ func (s *Store) nextPurge(from []*block) (*rewrite, error) {
 		if !needed {
 			continue
 		}
-		if r := s.reservePurge(b, e); r != nil {
+		r := s.reservePurge(b, e)
+		if r != nil {
 			return r, nil
 		}
 		s.retryLater()
@@ -40,14 +41,17 @@ func (s *Store) nextPurge(from []*block) (*rewrite, error) {
 // b.purgeSize. It remembers either result, so that a postponed purge does not read the index again.
 func (s *Store) needsPurge(b *block, e *Expiry) (bool, error) {
 	due, stamp := e.Due(b.dueAt())
-	if len(due) == 0 || stamp == b.purged.Load() {
+	alreadyPurged := stamp == b.purged.Load()
+	if len(due) == 0 || alreadyPurged {
 		return false, nil
 	}
 	view := s.viewOf(b)
-	if b.purgeSize.rules == stamp && b.purgeSize.tombs == view.tombs {
+	alreadyMeasured := b.purgeSize.rules == stamp && b.purgeSize.tombs == view.tombs
+	if alreadyMeasured {
 		return true, nil
 	}
-	switch applies, err := s.anyApplies(due, b); {
+	applies, err := s.anyApplies(due, b)
+	switch {
 	case err != nil:
 		return false, durable.MarkCorruption(err)
 	case !applies:

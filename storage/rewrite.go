@@ -62,10 +62,12 @@ func (s *Store) nextRewrite() (*rewrite, error) {
 	if len(freeable) < len(ready) {
 		s.retryLater()
 	}
-	if r := s.nextCompaction(freeable); r != nil {
+	r := s.nextCompaction(freeable)
+	if r != nil {
 		return r, nil
 	}
-	if r := s.nextCleanup(ready, migrated); r != nil {
+	r = s.nextCleanup(ready, migrated)
+	if r != nil {
 		return r, nil
 	}
 	return s.nextPurge(freeable)
@@ -122,7 +124,8 @@ func (s *Store) nextCleanup(from []*block, migrated originals) *rewrite {
 		if !described[i].WorthRewriting(0) { // It frees memory, but would only prolong a disk shortage.
 			reserve = s.disk.Reserve
 		}
-		if r := s.reserveCleanup(from[i], reserve); r != nil {
+		r := s.reserveCleanup(from[i], reserve)
+		if r != nil {
 			return r
 		}
 		s.retryLater()

@@ -105,9 +105,13 @@ func unpin(bs ...*block) {
 // dropExpiredLocked uninstalls the blocks that are entirely below the cutoff.
 func (s *storeState) dropExpiredLocked() {
 	cutoff := s.cutoff.Load()
-	// MaxTime is exclusive.
-	old := slices.DeleteFunc(slices.Clone(s.blocks), func(b *block) bool { return b.MaxTime() > cutoff })
-	s.replaceLocked(old, nil)
+	var expired []*block
+	for _, b := range s.blocks {
+		if b.beyondRetention(cutoff) {
+			expired = append(expired, b)
+		}
+	}
+	s.replaceLocked(expired, nil)
 }
 
 // Changes returns the journal of the time ranges whose query results have changed.

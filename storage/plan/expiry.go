@@ -32,20 +32,25 @@ func planExpiring(blocks []Block, now, maxSpan, maxBytes, global int64, cutoffs 
 	if len(cutoffs) == 0 {
 		return planWindows(blocks, now, maxSpan, maxBytes)
 	}
-	if p := planWindows(blocks, now, min(maxSpan, ExpirySpan), maxBytes); len(p) > 0 {
-		return p
+	narrow := planWindows(blocks, now, min(maxSpan, ExpirySpan), maxBytes)
+	if len(narrow) > 0 {
+		return narrow
 	}
+	// A block may only grow wider than ExpirySpan once the shorter rules have passed it.
+	passedBefore := now
 	for _, cutoff := range cutoffs {
-		if cutoff > global+cutoffSlack {
-			now = min(now, cutoff)
+		shorterThanGlobal := cutoff > global+cutoffSlack
+		if shorterThanGlobal {
+			passedBefore = min(passedBefore, cutoff)
 			continue
 		}
 		// The cluster's cutoff drops whole blocks right after this rule, so the rule does not limit
 		// their span. Instead, a large block is split when the rule reaches it, and its parts must
 		// not be compacted again.
-		blocks = slices.DeleteFunc(slices.Clone(blocks), func(b Block) bool { return b.MinTime < cutoff+maxSpan })
+		mayBeSplitPart := func(b Block) bool { return b.MinTime < cutoff+maxSpan }
+		blocks = slices.DeleteFunc(slices.Clone(blocks), mayBeSplitPart)
 	}
-	return planLevels(blocks, now, maxSpan, maxBytes)
+	return planLevels(blocks, passedBefore, maxSpan, maxBytes)
 }
 
 // SplitTimes returns the times at which to split a block, so that each of the cutoffs has either
@@ -58,10 +63,13 @@ func SplitTimes(b Block, cutoffs []int64) (times []int64) {
 			first = min(first, cutoff)
 		}
 	}
-	if first == b.MaxTime || b.MaxTime-b.MinTime <= ExpirySpan {
+	containsCutoff := first < b.MaxTime
+	tooWide := b.MaxTime-b.MinTime > ExpirySpan
+	if !containsCutoff || !tooWide {
 		return nil
 	}
-	for t := Window(first, ExpirySpan) * ExpirySpan; t < b.MaxTime && len(times) < maxSplits; t += ExpirySpan {
+	windowStart := Window(first, ExpirySpan) * ExpirySpan
+	for t := windowStart; t < b.MaxTime && len(times) < maxSplits; t += ExpirySpan {
 		if t > b.MinTime {
 			times = append(times, t)
 		}
