@@ -20,8 +20,11 @@ const freezeAfterDropDivisor = 8
 func (f *FSM) Erasures() uint64 { return f.erasures.Load() }
 
 func (f *FSM) applyDelete(index uint64, d entry.Delete, payload []byte) error {
-	if d.ID != "" && !f.requestIDs.add(d.ID, struct{}{}, maxRequestIDs) {
-		return nil // The request was retried after a lost response.
+	if d.ID != "" {
+		isNew := f.requestIDs.add(d.ID, struct{}{}, maxRequestIDs)
+		if !isNew {
+			return nil // The request was retried after a lost response.
+		}
 	}
 	f.deletes.add(index, payload)
 	f.recordChange(index, payload)
@@ -44,17 +47,20 @@ func (f *FSM) applyDelete(index uint64, d entry.Delete, payload []byte) error {
 // dropEmptiedSeries drops the series that a delete has left without samples at or above
 // minValidTime, just as applyCutoff drops idle series.
 func (f *FSM) dropEmptiedSeries(d storage.Deletion) {
-	if d.Mint > f.minValidTime {
+	sparesOlderSamples := d.Mint > f.minValidTime
+	if sparesOlderSamples {
 		return
 	}
 	t := f.table.Load()
-	n := t.Drop(func(ls labels.Labels, lastT int64) bool { return lastT <= d.Maxt && d.Matches(ls) })
+	isEmptied := func(ls labels.Labels, lastT int64) bool { return lastT <= d.Maxt && d.Matches(ls) }
+	n := t.Drop(isEmptied)
 	f.afterSeriesDropped(n)
 	f.freezeAfterDrop(n)
 }
 
 func (f *FSM) freezeAfterDrop(dropped int) {
-	if f.droppedSinceFreeze += int64(dropped); f.droppedSinceFreeze > f.SeriesCount()/freezeAfterDropDivisor {
+	f.droppedSinceFreeze += int64(dropped)
+	if f.droppedSinceFreeze > f.SeriesCount()/freezeAfterDropDivisor {
 		f.droppedSinceFreeze = 0
 		f.store.Freeze() // Flushing the memtable frees the memory of the dropped series.
 	}

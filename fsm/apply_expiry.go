@@ -26,7 +26,8 @@ func (f *FSM) RetentionState() expiry.State { return f.store.Expiry().State() }
 
 // applyRetention applies x, unless the undo window that it continues has ended.
 func (f *FSM) applyRetention(index uint64, x entry.Retention, payload []byte) error {
-	if x.Continues && f.RetentionState().Grace == nil {
+	undoWindowEnded := x.Continues && f.RetentionState().Grace == nil
+	if undoWindowEnded {
 		return nil
 	}
 	return f.applyExpiry(index, x.State, payload)
@@ -56,7 +57,8 @@ func (f *FSM) applyExpiry(index uint64, s expiry.State, payload []byte) error {
 	case len(s.Policy) > 0:
 		kv.RetentionPolicy.Set(&changes, slices.Clone(payload))
 	}
-	if s.Hiding().Hash() != old.Policy().Hash() {
+	rulesChanged := s.Hiding().Hash() != old.Policy().Hash()
+	if rulesChanged {
 		kv.PurgedBefore.Delete(&changes)
 	}
 	f.values.apply(changes)
@@ -69,7 +71,9 @@ func (f *FSM) applyExpiry(index uint64, s expiry.State, payload []byte) error {
 
 // applyClean starts an operator's tombstone cleanup, which also ends the undo window.
 func (f *FSM) applyClean(index uint64, id string) error {
-	if s := f.RetentionState(); s.Grace != nil {
+	s := f.RetentionState()
+	inUndoWindow := s.Grace != nil
+	if inUndoWindow {
 		f.logger.Warn("A tombstone cleanup has ended the undo window of the retention; hidden samples are now removed", "index", index)
 		if err := f.endUndoWindow(index, expiry.State{Policy: s.Policy, Times: s.Times}); err != nil {
 			return err
@@ -98,7 +102,8 @@ func (f *FSM) endUndoWindow(index uint64, next expiry.State) error {
 // applyPurge deletes the expired local samples before a time, and starts to free their space.
 func (f *FSM) applyPurge(index uint64, before int64) error {
 	defer f.erasures.Add(1)
-	if f.RetentionState().Grace != nil {
+	inUndoWindow := f.RetentionState().Grace != nil
+	if inUndoWindow {
 		// The bucket keeps the hidden samples, so queries must read them from there after a revert.
 		f.raiseHistoryKept(before)
 	}
@@ -124,10 +129,12 @@ func isPolicyCleanup(id string) bool { return strings.HasPrefix(id, policyCleanu
 
 // deleteHidden deletes the local samples before a time that the policy hides from queries.
 func (f *FSM) deleteHidden(index uint64, before int64) error {
-	// Raise the cutoff first, because the blocks that it drops need no rewrite.
-	// Before entry.LevelUndoWindow, a deferred cutoff did not respect the retention of a bucket.
 	s := f.RetentionState()
-	if r, ok := s.Deferred(); ok && (!f.Settings().Bucket || s.Times.Bucket != 0) {
+	r, deferred := s.Deferred()
+	// Before entry.LevelUndoWindow, a deferred cutoff did not respect the retention of a bucket.
+	ignoresBucket := f.Settings().Bucket && s.Times.Bucket == 0
+	if deferred && !ignoresBucket {
+		// Raise the cutoff first, because the blocks that it drops need no rewrite.
 		f.applyCutoff(min(r.Cutoff, before))
 	}
 	return f.deleteExpired(index, storage.NewExpiry(f.RetentionPolicy()), before)

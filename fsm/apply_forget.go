@@ -19,8 +19,12 @@ func (f *FSM) applyForget(x entry.Forget) {
 	t, newest := f.table.Load(), storage.NoTime
 	recent := horizon(f.maxT.Load(), storage.NoTime, 0)
 	n := t.Drop(func(ls labels.Labels, lastT int64) bool {
+		if !x.Matches(ls, lastT) {
+			return false
+		}
 		// The owner of a recent series has yet to mark it as stale.
-		if !x.Matches(ls, lastT) || lastT >= recent && t.ByLabels(ls).Owner() != nil {
+		awaitsStaleMarker := lastT >= recent && t.ByLabels(ls).Owner() != nil
+		if awaitsStaleMarker {
 			return false
 		}
 		newest = max(newest, lastT)

@@ -19,8 +19,10 @@ func (f *FSM) applyCutoff(t int64) {
 	f.minValidTime = f.lowestValidTime()
 	f.metadata.expire(f.maxT.Load())
 	expireSlots(&f.values, f.minValidTime)
-	dropped := f.table.Load().Drop(func(_ labels.Labels, lastT int64) bool { return lastT < f.minValidTime })
-	if f.afterSeriesDropped(dropped); dropped == 0 {
+	isIdle := func(_ labels.Labels, lastT int64) bool { return lastT < f.minValidTime }
+	dropped := f.table.Load().Drop(isIdle)
+	f.afterSeriesDropped(dropped)
+	if dropped == 0 {
 		f.pruneScrapedTargets() // Other targets may be writing all series of an idle one.
 	}
 	f.table.Load().Senders.Forget(f.minValidTime)
@@ -28,7 +30,9 @@ func (f *FSM) applyCutoff(t int64) {
 
 // applyGuardedCutoff raises the cutoff, unless the proposer has missed an import.
 func (f *FSM) applyGuardedCutoff(c entry.GuardedCutoff) {
-	if last, _, _ := kv.LastImport.Get(f); last <= c.Seen {
+	lastImport, _, _ := kv.LastImport.Get(f)
+	missedImport := lastImport > c.Seen
+	if !missedImport {
 		f.applyCutoff(c.To)
 	}
 }

@@ -73,7 +73,8 @@ func (f *FSM) recordChange(index uint64, payload []byte) {
 	changes := map[string][]byte{ChangeKey(index): slices.Clone(payload)}
 	count, bytes := f.recordedChanges()
 	for key, oldest := range f.values.scan(HistoryChange) {
-		if count < maxChanges && bytes+len(payload) <= maxChangeBytes {
+		fits := count < maxChanges && bytes+len(payload) <= maxChangeBytes
+		if fits {
 			break
 		}
 		changes[key] = nil
@@ -121,7 +122,9 @@ func EncodeImportChange(mint, maxt int64) []byte {
 // raiseHistoryKept records that the nodes have no samples before t, even though their retention
 // would allow them.
 func (f *FSM) raiseHistoryKept(t int64) {
-	if old, found, err := kv.HistoryKept.Get(f); found && err == nil && old < t {
+	old, found, err := kv.HistoryKept.Get(f)
+	recorded := found && err == nil
+	if recorded && old < t {
 		var changes kv.Changes
 		kv.HistoryKept.Set(&changes, t)
 		f.values.apply(changes)
