@@ -31,7 +31,8 @@ func (n *Node) settleLeftovers() error {
 			return err
 		}
 	}
-	canReplay := !n.recovery.Active() && (needed == 0 || n.hasImportFiles(snapshot+1, last))
+	hasBlocks := needed > 0
+	canReplay := !n.recovery.Active() && (!hasBlocks || n.hasImportFiles(snapshot+1, last))
 	if canReplay {
 		return leftover.Discard(n.cfg.Dir) // At once, because the replay may need the disk space.
 	}

@@ -94,14 +94,16 @@ func (n *Node) openLog(isNew bool) (err error) {
 // overrides the flags: the node would elect itself at once and lose the data silently.
 func (n *Node) beginRecovery(corruption *raftlog.CorruptionError) error {
 	replicated := false
-	if c, ok := n.snapshots.Configuration(); ok {
+	c, hasSnapshot := n.snapshots.Configuration()
+	if hasSnapshot {
 		replicated = slices.ContainsFunc(raftnet.Voters(c.Servers), func(id string) bool { return id != n.id })
 	} else {
 		seen, err := gossip.ReadSeen(filepath.Join(n.raftDir(), gossip.SeenFile))
 		if durable.IsSystemError(err) {
 			return err
 		}
-		replicated = n.hasPeers() && n.cfg.BootstrapExpect > 1 || len(seen) > 0
+		expectsPeers := n.hasPeers() && n.cfg.BootstrapExpect > 1
+		replicated = expectsPeers || len(seen) > 0
 	}
 	if !replicated {
 		return fmt.Errorf("%w; no other node is known to have a copy: salvage the readable data with: deucalion recover %s;"+
@@ -130,7 +132,8 @@ func (n *Node) lostSnapshot() error {
 func (n *Node) keepLogFrom() uint64 {
 	keep := n.snapshots.Oldest()
 	sent, ok := n.fsm.MinSendPosition()
-	if !ok || sent >= keep || n.disk.Level() != diskspace.OK || n.log == nil {
+	wouldDropUnsent := ok && sent < keep
+	if !wouldDropUnsent || n.disk.Level() != diskspace.OK || n.log == nil {
 		return keep
 	}
 	last, err := n.log.Log.LastIndex()
@@ -139,7 +142,8 @@ func (n *Node) keepLogFrom() uint64 {
 	}
 	meanBytes, _ := n.log.MeanBytes()
 	maxEntries := uint64(n.cfg.UnshippedLogBytes / meanBytes)
-	if last-min(last, sent) > maxEntries {
+	unsentEntries := last - min(last, sent)
+	if unsentEntries > maxEntries {
 		sent = last - maxEntries
 	}
 	return min(keep, sent)

@@ -57,7 +57,8 @@ func (n *Node) trimLog(ctx context.Context) {
 	var before map[string]uint64
 	var limiter liblog.Limiter
 	for ; ctx.Err() == nil; Sleep(ctx, tick.Until(reclaimInterval)) {
-		if n.fsm.Err() != nil || n.fsm.Corruption() != nil || n.recovery.Active() || n.life.isStopped() {
+		mayBeCorrupt := n.fsm.Err() != nil || n.fsm.Corruption() != nil
+		if mayBeCorrupt || n.recovery.Active() || n.life.isStopped() {
 			continue
 		}
 		now := n.reclaimer.lowFollowers()
@@ -78,7 +79,9 @@ func (n *Node) trimLog(ctx context.Context) {
 // entries that would free their disks come after samples for which they have no space.
 func (n *Node) offerSnapshot(before, now map[string]uint64) error {
 	for id, last := range now {
-		if last != before[id] || last >= n.snapshots.Oldest() || n.space().Exhausted() {
+		stalled := last == before[id]
+		needsSnapshot := stalled && last < n.snapshots.Oldest()
+		if !needsSnapshot || n.space().Exhausted() {
 			continue
 		}
 		if _, err := n.reclaimer.truncateBefore(last + 1); err != nil {

@@ -21,7 +21,8 @@ func CheckRebuild(cfg Config) error {
 	if err != nil || !requested {
 		return err
 	}
-	if cfg, err = cfg.withDefaults(); err != nil {
+	cfg, err = cfg.withDefaults()
+	if err != nil {
 		return err
 	}
 	if len(grounds.Voters) == 0 {
@@ -40,13 +41,15 @@ func CheckRebuild(cfg Config) error {
 	for id := range grounds.Voters {
 		voter := peers.Status{ID: id}
 		if id != grounds.Self {
-			if voter.Report, err = table.PollOne(context.Background(), peers.PollRequest{All: true}, id); err != nil {
+			voter.Report, err = table.PollOne(context.Background(), peers.PollRequest{All: true}, id)
+			if err != nil {
 				voter.Role = peers.RoleUnreachable
 			}
 		}
 		voters = append(voters, voter)
 	}
-	if (rebuild.Shortage{Index: grounds.Index}).Safe(grounds.Self, voters) {
+	stillSafe := rebuild.Shortage{Index: grounds.Index}.Safe(grounds.Self, voters)
+	if stillSafe {
 		return nil
 	}
 	cfg.Logger.Warn("Keeping this node's outdated data, because not all other voters are known to be healthy")

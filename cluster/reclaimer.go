@@ -113,13 +113,16 @@ func (r *reclaimer) step(ctx context.Context) {
 	defer r.publishShortage()
 	r.fsm.Storage().DiskBudget().ClearCacheIfShort()
 	// After corruption, a pinned block may be the only intact copy.
-	if r.fsm.Err() != nil || r.fsm.Corruption() != nil || r.life.isStopped() || time.Now().Before(r.retryAt) {
+	mayBeCorrupt := r.fsm.Err() != nil || r.fsm.Corruption() != nil
+	backingOff := time.Now().Before(r.retryAt)
+	if mayBeCorrupt || r.life.isStopped() || backingOff {
 		return
 	}
 	r.expireQuarantined()
 	var err error
 	start, urgency := time.Now(), r.urgency()
-	if urgency == reclaim.Now || urgency == reclaim.Soon && start.After(r.pausedUntil) {
+	dueAfterPause := urgency == reclaim.Soon && start.After(r.pausedUntil)
+	if urgency == reclaim.Now || dueAfterPause {
 		err = r.replaceSnapshots(ctx)
 		r.pausedUntil = time.Now().Add(max(reclaimPause, reclaimPauseFactor*time.Since(start)))
 	}
@@ -189,6 +192,11 @@ func (r *reclaimer) urgency() reclaim.Urgency {
 
 func (r *reclaimer) isLow() bool { return r.disk.Level() != diskspace.OK }
 
+func (r *reclaimer) lowLongerThan(d time.Duration) bool {
+	since := r.lowSince.Load()
+	return since != nil && time.Since(*since) > d
+}
+
 // replaceSnapshots takes snapshots until the retained ones pin nothing. The node thus keeps a
 // fallback for a corrupt snapshot, which it only gives up if it is short of space and cannot take one.
 func (r *reclaimer) replaceSnapshots(ctx context.Context) (err error) {
@@ -202,7 +210,8 @@ func (r *reclaimer) replaceSnapshots(ctx context.Context) (err error) {
 		}
 		err = r.replaceOlderSnapshot(ctx)
 	}
-	if (fetched || err != nil) && r.isLow() {
+	cannotReplace := fetched || err != nil
+	if cannotReplace && r.isLow() {
 		err = errors.Join(err, r.store.DropOlder())
 	}
 	return err
@@ -212,8 +221,12 @@ func (r *reclaimer) replaceSnapshots(ctx context.Context) (err error) {
 // first, which may already free all pinned blocks.
 func (r *reclaimer) replaceOlderSnapshot(ctx context.Context) error {
 	if r.snapshotter.checkSpace() != nil {
-		if err := r.store.DropOlder(); err != nil || r.pins().AwaitingSnapshot == 0 {
+		if err := r.store.DropOlder(); err != nil {
 			return err
+		}
+		allFreed := r.pins().AwaitingSnapshot == 0
+		if allFreed {
+			return nil
 		}
 		if err := r.snapshotter.checkSpace(); err != nil {
 			return err
@@ -248,8 +261,10 @@ func (r *reclaimer) removeImports(needed func(index uint64) bool) error {
 // Node.keepLogFrom asks for.
 func (r *reclaimer) truncateBefore(index uint64) (bool, error) {
 	first, last, err := raftlog.Bounds(r.log)
-	if err == nil && first < index && index <= last {
-		if err = r.log.DeleteRange(first, index-1); err == nil {
+	hasOlderEntries, keepsLastEntry := first < index, index <= last
+	if err == nil && hasOlderEntries && keepsLastEntry {
+		err = r.log.DeleteRange(first, index-1)
+		if err == nil {
 			first, err = r.log.FirstIndex()
 		}
 	}
@@ -257,14 +272,15 @@ func (r *reclaimer) truncateBefore(index uint64) (bool, error) {
 }
 
 func (r *reclaimer) neededByPeer(index uint64) bool {
-	if since := r.lowSince.Load(); since != nil && time.Since(*since) > maxImportWait {
+	if r.lowLongerThan(maxImportWait) {
 		return false
 	}
 	return slices.ContainsFunc(r.raft.otherMembers(), func(id string) bool {
 		report, _ := r.peers.Get(id)
 		alive := r.peers.Liveness(id).Alive()
 		// A member that is down can repair itself later, and must not stop the writes of the others.
-		return (alive || !r.isLow()) && reclaim.NeedsImport(report, alive, index)
+		worthWaitingFor := alive || !r.isLow()
+		return worthWaitingFor && reclaim.NeedsImport(report, alive, index)
 	})
 }
 
@@ -284,8 +300,8 @@ func (r *reclaimer) publishShortage() { r.fsm.Storage().SetLowDisk(r.isLow() && 
 // reclaiming reports whether the disk is low only because of pinned blocks and running rewrites.
 // That ends by itself, so it is no reason to destroy samples.
 func (r *reclaimer) reclaiming() bool {
-	since := r.lowSince.Load()
-	if !r.isLow() || since != nil && time.Since(*since) > maxReclaimWait {
+	waitedTooLong := r.lowLongerThan(maxReclaimWait)
+	if !r.isLow() || waitedTooLong {
 		return false
 	}
 	freeable := r.pinsExcept(r.usage.list().Held).Bytes

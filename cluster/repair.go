@@ -93,10 +93,13 @@ func (r *repairer) repairCorruption(ctx context.Context) {
 func (r *repairer) needsRebuild(s rebuild.Shortage) bool {
 	applied, _ := r.fsm.Applied()
 	rewriting := r.fsm.Storage().DiskBudget().Reserved() > 0
-	if r.stuckSince.IsZero() || applied != r.stuckAt || rewriting {
+	progressed := applied != r.stuckAt
+	if r.stuckSince.IsZero() || progressed || rewriting {
 		r.stuckSince, r.stuckAt = time.Now(), applied
 	}
-	if applied >= s.Index || time.Since(r.stuckSince) < rebuildDelay {
+	caughtUp := applied >= s.Index
+	stuck := time.Since(r.stuckSince) >= rebuildDelay
+	if caughtUp || !stuck {
 		return false
 	}
 	return s.Helps(r.fsm.Storage().DiskBudget().Spare(), rebuild.FreeableBytes(r.dir))
@@ -134,12 +137,14 @@ func (r *repairer) takeTurn(
 	for ; ctx.Err() == nil; Sleep(ctx, repairAnnounceDelay) {
 		members := poll(ctx)
 		other := firstRepairingPeer(members, r.id)
-		if !safe(r.id, members) || other != "" && other < r.id {
+		otherGoesFirst := other != "" && other < r.id
+		if !safe(r.id, members) || otherGoesFirst {
 			break
 		}
 		// Check again after the announcement. Another node may have made the same decision at the
 		// same time, and restarting both would lose the quorum.
-		if r.announced.Swap(true) && other == "" {
+		wasAnnounced := r.announced.Swap(true)
+		if wasAnnounced && other == "" {
 			return true
 		}
 	}

@@ -86,7 +86,9 @@ func (fg *forgetter) planIdle(now int64) {
 		step = urgentForgetStep
 	}
 	fg.idleBefore = min(fg.idleBefore, before) // The clocks may have been set back.
-	if before < fg.idleBefore+step.Milliseconds() || slices.ContainsFunc(fg.planned, func(p plannedForget) bool { return p.idle }) {
+	tooSoon := before < fg.idleBefore+step.Milliseconds()
+	isForIdle := func(p plannedForget) bool { return p.idle }
+	if tooSoon || slices.ContainsFunc(fg.planned, isForIdle) {
 		return
 	}
 	fg.idleBefore = before
@@ -110,7 +112,8 @@ func (fg *forgetter) planReclaims(now int64) {
 	}
 	maps.DeleteFunc(fg.reclaimed, func(_ fsm.Offender, at time.Time) bool { return time.Since(at) >= reclaimBackoff })
 	for o := range fg.offenders {
-		if _, recent := fg.reclaimed[o]; recent || slices.ContainsFunc(active, o.Overlaps) {
+		_, recent := fg.reclaimed[o]
+		if recent || slices.ContainsFunc(active, o.Overlaps) {
 			continue
 		}
 		delete(fg.offenders, o)
@@ -120,7 +123,8 @@ func (fg *forgetter) planReclaims(now int64) {
 		if level < urgentLevel || len(fg.planned) >= maxTracked {
 			continue
 		}
-		if after := fg.fsm.SeriesLevelAfter(x); after < min(level, 1) {
+		freesCapacity := fg.fsm.SeriesLevelAfter(x) < min(level, 1)
+		if freesCapacity {
 			fg.reclaimed[o] = time.Now()
 			fg.plan(x, false)
 		}
@@ -140,8 +144,10 @@ func (fg *forgetter) plan(x entry.Forget, idle bool) {
 // for remote write, because an endpoint that is down must not stop ingestion.
 func (fg *forgetter) propose(ctx context.Context) (err error) {
 	sent, sending := fg.fsm.MinSendPosition()
+	isUrgent := func(p plannedForget) bool { return p.idle && fg.fsm.SeriesLevel() >= 1-fsm.SeriesReserve }
 	fg.planned = slices.DeleteFunc(fg.planned, func(p plannedForget) bool {
-		if err != nil || sending && sent < p.index && !(p.idle && fg.fsm.SeriesLevel() >= 1-fsm.SeriesReserve) {
+		unsent := sending && sent < p.index
+		if err != nil || unsent && !isUrgent(p) {
 			return false
 		}
 		_, err = fg.cluster.ProposeAsLeader(ctx, entry.EncodeForget(p.Forget))

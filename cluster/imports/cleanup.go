@@ -29,7 +29,8 @@ func (m *Importer) cleanup() {
 	}
 	for _, e := range es {
 		id := e.Name()
-		if strings.HasSuffix(id, uploadSuffix) || !m.obsolete(id) {
+		isUpload := strings.HasSuffix(id, uploadSuffix)
+		if isUpload || !m.obsolete(id) {
 			continue
 		}
 		m.remove(id)
@@ -101,7 +102,8 @@ func (m *Importer) obsolete(id string) bool {
 	if !ok {
 		// A leader without a quorum can hold an uncommitted import entry for a long time. It keeps
 		// the files while it has unapplied entries, so the other nodes can safely delete theirs.
-		return known && time.Since(used) > orphanRetention && m.cluster.AllApplied()
+		abandoned := known && time.Since(used) > orphanRetention
+		return abandoned && m.cluster.AllApplied()
 	}
 	return m.cluster.IsCompacted(index)
 }

@@ -140,7 +140,8 @@ func (j *preparation) add(ctx context.Context, b stagedBlock) error {
 	if err := j.checkBucket(b.ULID, whole.MinTime, cutoff); err != nil {
 		return fmt.Errorf("%w: %w", ErrRejected, err)
 	}
-	if whole.MaxTime <= cutoff && j.uploadOld == nil {
+	beyondRetention, canUpload := whole.MaxTime <= cutoff, j.uploadOld != nil
+	if beyondRetention && !canUpload {
 		j.skip("block %s is skipped: it ends before the retention cutoff at %s; %s", b.ULID, formatTime(cutoff), raiseRetention)
 		r.Expired += whole.Samples
 		return os.RemoveAll(whole.Dir(parent))
@@ -173,13 +174,15 @@ func (j *preparation) place(ctx context.Context, name string, p storage.Prepared
 	cutoff, dir := j.fsm.Cutoff(), p.Dir(j.path(j.entry.ID))
 	// Preparing the blocks so far may have taken hours.
 	j.before = max(j.before, cutoff+cutoffMargin.Milliseconds())
-	if j.uploadOld != nil && p.MinTime < j.before {
+	needsUpload := j.uploadOld != nil && p.MinTime < j.before
+	if needsUpload {
 		// The upload needs its own links, because combineBlocks may replace the block.
 		if err := j.linkBlock(ctx, dir, p.Dir(j.uploadDir)); err != nil {
 			return err
 		}
 		j.old = append(j.old, p.Files)
-		if p.MaxTime <= cutoff {
+		beyondRetention := p.MaxTime <= cutoff
+		if beyondRetention {
 			return os.RemoveAll(dir)
 		}
 	}

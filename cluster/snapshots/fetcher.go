@@ -233,16 +233,21 @@ func (c *Fetcher) cleanup() {
 	index, _ := c.store.Newest()
 	c.mu.Lock()
 	applied, _ := c.node.Applied()
-	if c.ready != nil && max(applied, index) >= c.ready.Index {
+	reached := max(applied, index)
+	readyIsObsolete := c.ready != nil && reached >= c.ready.Index
+	abandoned := c.progress != nil && c.newest == nil && c.ready == nil
+	if readyIsObsolete {
 		c.ready, c.newest, c.progress = nil, nil, nil // The node caught up from the log after all.
-	} else if p := c.progress; p != nil && c.newest == nil && c.ready == nil && applied >= p.Index {
+	} else if abandoned && applied >= c.progress.Index {
 		c.progress = nil // The snapshot did not fit and is no longer needed.
 	}
 	wanted := c.newest
 	c.mu.Unlock()
 	left := wanted != nil
 	for _, id := range c.staged() {
-		if id.index > max(applied, index) || wanted != nil && id.String() == wanted.Snapshot {
+		isAhead := id.index > reached
+		isWanted := wanted != nil && id.String() == wanted.Snapshot
+		if isAhead || isWanted {
 			left = true
 			continue
 		}

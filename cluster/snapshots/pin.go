@@ -86,7 +86,8 @@ func (s *Store) pin(id string) (m raft.SnapshotMeta, unpin func() error, err err
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		x.pins--
-		if x.pins > 0 || slices.Contains(s.retained, x) {
+		pinned, retained := x.pins > 0, slices.Contains(s.retained, x)
+		if pinned || retained {
 			return nil
 		}
 		return s.removeLocked(id)

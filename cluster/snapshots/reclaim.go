@@ -80,7 +80,8 @@ func (s *Store) reapLocked(keep int) (err error) {
 	for len(s.retained) > keep {
 		old := s.retained[len(s.retained)-1]
 		s.retained = s.retained[:len(s.retained)-1]
-		if old.pins == 0 { // Otherwise the last unpin deletes it.
+		pinned := old.pins > 0 // If so, the last unpin deletes it.
+		if !pinned {
 			err = errors.Join(err, s.removeLocked(old.Raft.ID))
 		}
 	}

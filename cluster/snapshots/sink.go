@@ -92,7 +92,8 @@ func (k *sink) Write(p []byte) (int, error) {
 // download. The leader retries at least every ten seconds.
 func (k *sink) Close() error {
 	k.once.Do(func() {
-		if k.err = k.finish(); k.err != nil {
+		k.err = k.finish()
+		if k.err != nil {
 			if k.store.onError != nil {
 				k.store.onError(k.err)
 			}
@@ -105,7 +106,9 @@ func (k *sink) Close() error {
 func (k *sink) finish() error {
 	if k.offer != nil {
 		err := k.installOffer()
-		if id := k.store.find(k.meta.Raft.Index, k.meta.Raft.Term); id != "" && errors.Is(err, errInstalled) {
+		id := k.store.find(k.meta.Raft.Index, k.meta.Raft.Term)
+		alreadyInstalled := id != "" && errors.Is(err, errInstalled)
+		if alreadyInstalled {
 			k.meta.Raft.ID = id // Raft opens the snapshot by this ID next.
 			return os.RemoveAll(k.dir)
 		}

@@ -47,7 +47,8 @@ func (d *DataDir) Recover(ctx context.Context) (backupDir string, err error) {
 		return "", fmt.Errorf("nothing was changed: %w", err)
 	}
 	d.ClusterID, d.Voters = d.fsm.Settings().ClusterID, []string{d.NodeID}
-	if backupDir, err = d.commit(written, term); err != nil {
+	backupDir, err = d.commit(written, term)
+	if err != nil {
 		return "", fmt.Errorf("the recovery is incomplete; run the command again: %w", err)
 	}
 	return backupDir, nil
@@ -125,7 +126,8 @@ func (d *DataDir) oldState() ([]string, error) {
 			paths = append(paths, path)
 		}
 	}
-	paths = append(paths, raftlog.Files(d.raftDir(), d.kind, d.currentTerm == 0)...)
+	termLost := d.currentTerm == 0
+	paths = append(paths, raftlog.Files(d.raftDir(), d.kind, termLost)...)
 	for _, dir := range []string{d.raftDir(), d.snapshotsDir()} {
 		es, err := os.ReadDir(dir)
 		if err != nil {
@@ -134,7 +136,8 @@ func (d *DataDir) oldState() ([]string, error) {
 		for _, e := range es {
 			path := filepath.Join(dir, e.Name())
 			isSnapshot := dir == d.snapshotsDir() && path != d.scratch
-			if isSnapshot || strings.Contains(e.Name(), durable.CorruptSuffix) {
+			isQuarantined := strings.Contains(e.Name(), durable.CorruptSuffix)
+			if isSnapshot || isQuarantined {
 				paths = append(paths, path)
 			}
 		}

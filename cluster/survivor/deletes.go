@@ -54,7 +54,8 @@ func (r *replay) readDeletes() (*knownDeletes, error) {
 	for _, s := range r.inspected {
 		state := s.state
 		if s == r.base {
-			if state, err = s.readState(); err != nil {
+			state, err = s.readState()
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -62,7 +63,8 @@ func (r *replay) readDeletes() (*knownDeletes, error) {
 			continue
 		}
 		h := state.Header
-		if h.DeletesSince != nil && h.Index >= k.since {
+		adjoinsKnownDeletes := h.DeletesSince != nil && h.Index >= k.since
+		if adjoinsKnownDeletes {
 			k.since = min(k.since, *h.DeletesSince)
 		}
 		for _, d := range h.Deletes {
@@ -83,14 +85,17 @@ func (r *replay) hideDeleted(ctx context.Context, b block, c *copies, dst string
 		return b, err
 	}
 	for index, d := range deletes.byIndex {
-		if index >= c.listed.Pos {
+		alreadyInChunks := index < c.listed.Pos
+		if !alreadyInChunks {
 			extra = append(extra, d)
 		}
 	}
-	if c.listed.Pos == 0 && len(deletes.byIndex) > 0 {
+	orderUnknown := c.listed.Pos == 0 && len(deletes.byIndex) > 0
+	if orderUnknown {
 		r.problem("the order of some blocks and deletes, so samples that were written into a deleted range afterward are deleted too")
 	}
-	r.mayUndelete = r.mayUndelete || c.listed.Pos < deletes.since || r.isTailLost()
+	predatesKnownDeletes := c.listed.Pos < deletes.since
+	r.mayUndelete = r.mayUndelete || predatesKnownDeletes || r.isTailLost()
 	f, err := storage.LinkBlock(ctx, filepath.Dir(b.dir), dst, b.Files, extra)
 	return block{f, f.Dir(dst)}, err
 }

@@ -90,7 +90,9 @@ func (d *DataDir) addManifest(dir string) error {
 		c.listed = f
 	}
 	name := filepath.Base(filepath.Dir(dir))
-	if !strings.Contains(name, durable.TmpSuffix) || strings.Contains(name, leftover.DivergedSuffix) {
+	isTemporary := strings.Contains(name, durable.TmpSuffix)
+	isDiverged := strings.Contains(name, leftover.DivergedSuffix)
+	if !isTemporary || isDiverged {
 		return nil
 	}
 	info, err := os.Stat(dir)

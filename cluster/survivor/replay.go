@@ -189,7 +189,8 @@ func (r *replay) advanceTo(ctx context.Context, s *source) error {
 		return err
 	}
 	r.fsm.Publish(s.Index, s.Term)
-	if len(r.salvager.Lost) == 0 && r.stateLostFrom == 0 {
+	replayIsComplete := len(r.salvager.Lost) == 0 && r.stateLostFrom == 0
+	if replayIsComplete {
 		return nil
 	}
 	if !s.hasManifest {

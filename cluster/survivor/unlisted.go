@@ -94,10 +94,15 @@ func (r *replay) linkUnlisted(ctx context.Context, dir string) (found []blocks.F
 // wantedFrom returns the time ranges in which a block with the log position pos can have samples
 // that the replayed state lacks.
 func (r *replay) wantedFrom(pos uint64) tombstones.Intervals {
+	positionKnown := pos > 0
+	coveredBySnapshot := positionKnown && r.base != nil && pos <= r.base.Index
+	newerThanLog := pos > r.Index
+	mayBeFromLostTail := !positionKnown && r.isTailLost()
+	logHasGap := r.stateLostFrom > 0
 	switch {
-	case pos > 0 && r.base != nil && pos <= r.base.Index:
+	case coveredBySnapshot:
 		return nil
-	case pos > r.Index, pos == 0 && r.isTailLost(), r.stateLostFrom > 0:
+	case newerThanLog, mayBeFromLostTail, logHasGap:
 		return tombstones.Intervals{allTime}
 	}
 	return r.salvager.Lost

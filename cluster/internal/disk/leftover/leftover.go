@@ -41,10 +41,13 @@ func SetAside(dir string) error {
 		if err != nil {
 			return err
 		}
-		isRedundant := len(unique) == 0 || filepath.Base(path) == RecoveryScratch
-		if !isRedundant {
+		linkedElsewhere := len(unique) == 0
+		isScratch := filepath.Base(path) == RecoveryScratch
+		if !linkedElsewhere && !isScratch {
 			keep = append(keep, path)
-		} else if err := os.RemoveAll(path); err != nil {
+			continue
+		}
+		if err := os.RemoveAll(path); err != nil {
 			return err
 		}
 	}

@@ -135,7 +135,8 @@ func acceptRequest(dir string, logger *slog.Logger) error {
 	}
 	text, _, _ = bytes.Cut(text, []byte("\n"))
 	at, err := time.Parse(time.RFC3339, string(text))
-	if err != nil || time.Since(at).Abs() > requestTTL {
+	isRecent := err == nil && time.Since(at).Abs() <= requestTTL
+	if !isRecent {
 		logger.Warn("Keeping this node's outdated data, because the request to delete it has expired", "requested", string(text))
 		return durable.Remove(requested)
 	}

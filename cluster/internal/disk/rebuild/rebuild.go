@@ -36,7 +36,9 @@ type Shortage struct {
 // above --storage.min-free, and freeable is the result of FreeableBytes.
 func (s Shortage) Helps(spare, freeable int64) bool {
 	margin := s.TotalBytes / 20 // The leader's next snapshot may be larger.
-	return s.MissingBytes > spare && s.TotalBytes+margin <= spare+freeable
+	fitsNow := s.MissingBytes <= spare
+	fitsAfterRebuild := s.TotalBytes+margin <= spare+freeable
+	return !fitsNow && fitsAfterRebuild
 }
 
 // Safe reports whether node self may delete its state. All other voters must be healthy, and those
@@ -45,7 +47,8 @@ func (s Shortage) Safe(self string, voters []peers.Status) bool {
 	others := slices.DeleteFunc(slices.Clone(voters), func(v peers.Status) bool { return v.ID == self })
 	copies := 0
 	for _, v := range others {
-		if v.Role == peers.RoleUnreachable || !v.CanVote() || v.Damaged != "" {
+		healthy := v.Role != peers.RoleUnreachable && v.CanVote() && v.Damaged == ""
+		if !healthy {
 			return false
 		}
 		if v.AppliedIndex >= s.Index {

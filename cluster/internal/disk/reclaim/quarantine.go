@@ -29,7 +29,9 @@ type Repair struct {
 
 // Complete reports whether the quarantined files have an intact replacement, both loaded and on disk.
 func (r Repair) Complete() bool {
-	return r.CaughtUp && !r.Recovering && r.IntactSnapshot >= r.CorruptSnapshot
+	rejoined := r.CaughtUp && !r.Recovering
+	replacedOnDisk := r.IntactSnapshot >= r.CorruptSnapshot
+	return rejoined && replacedOnDisk
 }
 
 // Quarantine deletes corrupt Raft state some time after its repair. A quarantined snapshot links
@@ -54,12 +56,14 @@ func (q *Quarantine) Expire(paths []string, now time.Time, keep time.Duration) (
 			continue
 		}
 		since, known := q.repaired[path]
-		if !known || since.After(now) {
+		clockWentBack := since.After(now)
+		if !known || clockWentBack {
 			since = now
 			q.Logger.Info("Quarantined Raft state has been replaced, and will be deleted after the undo window", "path", name, "at", now.Add(keep))
 		}
 		remaining[path] = since
-		if now.Sub(since) >= keep {
+		expired := now.Sub(since) >= keep
+		if expired {
 			q.Logger.Info("Deleting quarantined Raft state", "path", name, "repaired", since)
 			err = errors.Join(err, os.RemoveAll(name), durable.SyncDir(filepath.Dir(name)))
 		}

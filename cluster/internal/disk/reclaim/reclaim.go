@@ -50,7 +50,8 @@ func Find(live map[ulid.ULID]bool, inSnapshots []blocks.Files, imports []Import,
 	type set map[ulid.ULID]blocks.Files
 	add := func(to set, from []blocks.Files) (pinsAny bool) {
 		for _, b := range from {
-			if !live[b.ULID] && !b.IsMemtable() {
+			isPinned := !live[b.ULID] && !b.IsMemtable()
+			if isPinned {
 				to[b.ULID], pinsAny = b, true
 			}
 		}
@@ -60,9 +61,13 @@ func Find(live map[ulid.ULID]bool, inSnapshots []blocks.Files, imports []Import,
 	all, awaiting := set{}, set{}
 	add(awaiting, inSnapshots)
 	for _, x := range imports {
-		if x.Index > covered {
+		mayBeReplayed := x.Index > covered
+		if mayBeReplayed {
 			add(awaiting, x.Blocks)
-		} else if add(all, x.Blocks) {
+			continue
+		}
+		pinsAny := add(all, x.Blocks)
+		if pinsAny {
 			p.Imports = append(p.Imports, x)
 		}
 	}
@@ -128,5 +133,6 @@ func (u Usage) Urgency() Urgency {
 func NeedsImport(r peers.Report, alive bool, index uint64) bool {
 	hasEntry := r.LastIndex >= index
 	acceptsEntries := alive && r.Disk == ""
-	return r.AppliedIndex < index && r.Err == "" && (hasEntry || acceptsEntries)
+	hasYetToApply := r.AppliedIndex < index && r.Err == ""
+	return hasYetToApply && (hasEntry || acceptsEntries)
 }
