@@ -256,17 +256,20 @@ func (f *FSM) pruneScrapedTargets() {
 	t := f.table.Load()
 	for _, item := range scrapedTargets.List(f) {
 		x := item.Value
+		targetIsIdle := x.slot.At+x.slot.Every < f.minValidTime
 		var dropped idset.Builder
 		var p *table.Page
 		for id := range x.series.All() {
 			if !p.Has(id) {
 				p = t.Page(id)
 			}
-			if p == nil || p.Series(id) == nil || x.slot.At+x.slot.Every < f.minValidTime {
+			seriesIsGone := p == nil || p.Series(id) == nil
+			if seriesIsGone || targetIsIdle {
 				dropped.Add(id)
 			}
 		}
-		if gone := dropped.Set(); len(gone) > 0 {
+		gone := dropped.Set()
+		if len(gone) > 0 {
 			x.series = x.series.Without(gone)
 			x.save(&changes)
 		}

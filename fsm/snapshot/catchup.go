@@ -120,7 +120,8 @@ func PlanCatchUp(offer Manifest, statePath string, base *Base) (*CatchUp, error)
 		}
 	}
 	for _, b := range base.intact {
-		if b.MaxTime > h.Cutoff && c.needed(b) {
+		withinRetention := b.MaxTime > h.Cutoff
+		if withinRetention && c.needed(b) {
 			c.Keep = append(c.Keep, b)
 		}
 	}
@@ -156,8 +157,9 @@ func (b *Base) covers(o blocks.Files) bool {
 	if slices.ContainsFunc(b.intact, o.SameSamples) {
 		return true
 	}
-	return o.Pos > 0 && o.Pos <= b.Index() &&
-		!slices.ContainsFunc(b.corrupt, func(d blocks.Files) bool { return overlap(d, o) })
+	predatesBase := o.Pos > 0 && o.Pos <= b.Index()
+	overlapsOffered := func(d blocks.Files) bool { return overlap(d, o) }
+	return predatesBase && !slices.ContainsFunc(b.corrupt, overlapsOffered)
 }
 
 // needed reports whether the base block b may hold the samples of an offered block that is not

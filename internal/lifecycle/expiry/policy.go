@@ -217,9 +217,11 @@ func (p Policy) Covers(old Policy) bool {
 // coversRule is Covers for the series that match old but none of the earlier rules.
 func (p Policy) coversRule(old Rule, earlier Policy) bool {
 	for _, r := range p {
+		takenByEarlier := slices.ContainsFunc(earlier, func(e Rule) bool { return e.includes(r) })
+		keepsLonger := r.Cutoff < old.Cutoff
 		switch {
-		case slices.ContainsFunc(earlier, func(e Rule) bool { return e.includes(r) }):
-		case r.Cutoff < old.Cutoff:
+		case takenByEarlier:
+		case keepsLonger:
 			return false
 		case r.includes(old):
 			return true
@@ -234,7 +236,8 @@ func (p Policy) AgreesOn(other Policy, from, to int64) bool {
 	clamp := func(p Policy) Policy {
 		p = slices.Clone(p)
 		for i := range p {
-			if p[i].Cutoff = min(p[i].Cutoff, to); p[i].Cutoff <= from {
+			p[i].Cutoff = min(p[i].Cutoff, to)
+			if p[i].Cutoff <= from {
 				p[i].Cutoff = NoCutoff
 			}
 		}
