@@ -22,6 +22,7 @@ var differencesField = attribute.NewField[[]settingsvote.Difference]("settings_d
 
 // SettingsWarnings returns one sentence for each setting in which a member's configuration differs
 // from the cluster-wide value. The members are those that Node.Nodes returns.
+// Each sentence starts with the name of the setting, by which package api filters them.
 func SettingsWarnings(members []peers.Status) (warnings []string) {
 	for _, m := range members {
 		// A member that is unreachable or whose field is undecodable causes no warning.
