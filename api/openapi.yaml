@@ -960,7 +960,7 @@
         post:
             tags: [admin]
             summary: Import TSDB blocks
-            description: Backfills the blocks in a tar archive. Existing samples take precedence. All live nodes have the blocks when the request returns.
+            description: Imports the blocks in a tar archive. Existing samples take precedence. All live nodes have the blocks when the request returns.
             operationId: importBlocks
             parameters:
                 - {name: dedup, in: query, required: false, schema: {type: string, enum: [auto, always, never], default: auto}, description: 'Whether the blocks are from a second HA replica, and only fill the gaps in the existing samples. auto requires proof of that.'}

@@ -34,7 +34,7 @@ func (c *accountedSet) Next() bool {
 		return false
 	}
 	blocks := c.blocks
-	if s, ok := c.At().(interface{ NumSources() int }); ok { // A short-lived series is in few blocks.
+	if s, ok := c.At().(admission.SourceCounter); ok { // A short-lived series is in few blocks.
 		blocks = int64(s.NumSources())
 	}
 	if c.unreserved += bytesPerSeriesAndBlock * blocks; c.unreserved >= reserveBatchBytes {

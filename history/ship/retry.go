@@ -14,6 +14,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/pages"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/internal/util/retry"
 )
 
 // blockTask identifies the work of one task on one block. It is a key of leader.notBefore.
@@ -93,7 +94,7 @@ func retryDelay(err error) time.Duration {
 
 // isArchived reports whether a request failed because the object is in an archive tier.
 func isArchived(err error) bool {
-	var e interface{ Archived() bool }
+	var e retry.ArchiveReporter
 	return errors.As(err, &e) && e.Archived()
 }
 

@@ -22,6 +22,28 @@
 // into the cluster (the "island merge", merge.go). If the rest of the cluster kept its quorum while
 // the node was cut off, there is no gap and the local store is simply deleted. A heartbeat in the
 // replicated state distinguishes the two cases (outages.go).
+//
+// # Corner cases
+//
+// The limits that matter to operators are in docs/how-to/quorum-loss.md. These are the details:
+//
+//   - A majority that is alive but stalled delays island mode to at least three election timeouts.
+//     The island that covers for it takes 90 seconds to notice targets that it has not discovered.
+//   - The rules of an island wait for its first scrapes if it replaces another island, or has had
+//     no samples for over a minute. The wait is the global scrape_timeout plus 5 seconds.
+//   - An island that reaches neither Alertmanager nor another node holds its alerts until 15
+//     seconds after its network returns, and discards them if it rejoins by then.
+//   - Among the islands that rejoin within recoveryTimeout, a successful scrape beats a failed one
+//     that had not reached the Raft log.
+//   - The merge stores one whole scrape per interval. Series that lack their target's labels or
+//     timestamp, as with honor_labels, are decided one by one.
+//   - Rules need about twice the CPU time while they read samples that await the merge, so an
+//     island that wins the election with a backlog of scrapes transfers the leadership.
+//   - If an island fails before its merge, rules that read the outage fail for up to
+//     recoveryTimeout.
+//   - Series can stay visible for five minutes if a reload removes or relabels their target before
+//     the island has scraped it, or if the only island that recorded them restarts before the
+//     first evaluation after the merge starts.
 package island
 
 import (

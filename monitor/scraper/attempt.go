@@ -85,7 +85,8 @@ func (a *attempt) run() {
 
 // queueingTime returns the extra time for a scrape while an island or a failed node may have sent a
 // request too. A slow target that serves one request at a time would otherwise look down. A target
-// that is down already gets none, because that could resolve its alert.
+// that is down already gets none, because that could resolve its alert. Slow means that its last
+// scrape took at least a third of its timeout.
 func (s *Scraper) queueingTime(l *loop) time.Duration {
 	took := l.Target.LastScrapeDuration()
 	if l.Target.Health() != scrape.HealthGood { // Another node may have scraped it last.

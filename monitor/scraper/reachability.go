@@ -221,6 +221,7 @@ func (f *failure) review(key uint64, job *failingJob, e evidence) bool {
 // findSuspects marks the failures that are worth a trial. A timeout or a server error is usually the
 // target's own, and a failed trial would then cost a struggling exporter a second request. Those count
 // only if they have hit more targets than chance would, and this node has reached none since.
+// That takes two targets, or massFailure in a job with sporadic failures.
 func (j *failingJob) findSuspects(failures []*failure) {
 	flaky, recent := time.Now().Before(j.flakyUntil), 0
 	for _, f := range failures {

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
+	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/fastpath"
 )
 
@@ -284,3 +285,9 @@ func (i *iterator) failure() error {
 	}
 	return i.err
 }
+
+var (
+	_ admission.SourceCounter = (*series)(nil)
+	_ admission.SourceCounter = (*overlappingSeries)(nil)
+	_ admission.SourceCounter = (*labelsOnlySeries)(nil)
+)

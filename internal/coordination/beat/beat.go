@@ -7,7 +7,9 @@
 // A beat is a multiple of a second on the wall clock, or of a half, a quarter and so on for short
 // intervals. Scrapes run on their own schedule and are committed on the next beat. Rule groups
 // start on it. Timestamps do not change. If the clocks of the nodes differ, each has its own beat,
-// which only costs more syncs.
+// which only costs more syncs. Clocks that differ by less than MaxGather still share them.
+//
+// An interval of 10 s has 2 beats per second, one of 5 s has 4, and one of 1 s has 16.
 package beat
 
 import (

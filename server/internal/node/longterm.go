@@ -146,7 +146,7 @@ func (l *LongTerm) externalLabels() labels.Labels {
 // or from the migration of a Prometheus data directory. Uploads wait for them.
 func (l *LongTerm) pendingSamples(term context.Context) error {
 	if !l.repl.Island.Recovered(term) {
-		return errors.New("samples written during a quorum loss are still being backfilled")
+		return errors.New("samples written during a quorum loss are still being merged")
 	}
 	for _, m := range l.repl.Cluster.Members() {
 		if migrationAttr.Get(m).Reported() { // A stale report counts too.

@@ -308,7 +308,7 @@ var bugs = []bug{
 		name:        "hide-foreign-blocks",
 		description: "Local samples hide other writers' blocks for the same time range.",
 		patches: []patch{
-			insertBefore("history/ship/review.go", "switch expired := b.MaxTime <= r.horizon;",
+			insertBefore("history/ship/review.go", "expired := beyondRetention(*b, r.horizon)",
 				"if BUG && b.Owner == catalog.Foreign && b.MinTime >= r.base.Kept { defer func() { b.Mirror = true }() }"),
 		},
 		detectors: []detector{

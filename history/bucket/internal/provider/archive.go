@@ -7,6 +7,8 @@ import (
 	"errors"
 	"slices"
 	"strings"
+
+	"github.com/deucaliondb/deucalion/internal/util/retry"
 )
 
 // archivedTexts occur in the errors for an object in an archive tier: Azure's error codes, and the
@@ -15,6 +17,8 @@ var archivedTexts = []string{
 	"BlobArchived", "BlobBeingRehydrated",
 	"not valid for the object's storage class", "not valid for the object's access tier",
 }
+
+var _ retry.ArchiveReporter = (*opError)(nil)
 
 // Archived reports whether the object must be restored from an archive tier before it can be read.
 // Packages that cannot import this one test for the method, as for Timeout of a net.Error.
