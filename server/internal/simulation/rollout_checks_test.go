@@ -259,6 +259,15 @@ func (r *rollout) maxGap(target string, t time.Time) time.Duration {
 	return gap
 }
 
+// mayBeMakeUp reports whether a late scrape can replace the one that was due after previous, because
+// a node was killed around that time.
+func (r *rollout) mayBeMakeUp(previous, at time.Time, interval time.Duration) bool {
+	due := previous.Add(interval)
+	inItsInterval := at.After(due) && at.Before(due.Add(interval))
+	afterKill := slices.ContainsFunc(r.kills, func(kill time.Time) bool { return kill.After(previous) && !kill.After(at) })
+	return inItsInterval && afterKill && !r.spansSwitch(previous, at)
+}
+
 // checkSpacing checks that a target is stored once per interval, without long gaps.
 func (r *rollout) checkSpacing(target string, scrapes []storedScrape) {
 	before, after := r.intervals(target)
@@ -284,6 +293,10 @@ func (r *rollout) checkSpacing(target string, scrapes []storedScrape) {
 			r.observe(previous, true, fits(after), what)
 		case fits(after):
 			r.observe(s.at, false, true, what)
+		case r.mayBeMakeUp(previous, s.at, before):
+			last = previous.Add(before) // The next scrape must be on schedule again.
+		case r.mayBeMakeUp(previous, s.at, after):
+			last = previous.Add(after)
 		default:
 			// Each of the two steps of a reload can change the schedule.
 			if offSchedule++; offSchedule > 2 || !r.spansSwitch(previous, s.at) {

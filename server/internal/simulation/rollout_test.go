@@ -113,6 +113,7 @@ type rollout struct {
 	history  []string   // the change and the steps, for failure messages
 
 	start, end time.Time
+	kills      []time.Time
 	// firstMajority is when a majority had loaded the new files, or zero if it never did.
 	// majority is the same, unless one of its nodes halted so soon that the leader may have missed it.
 	firstMajority, majority time.Time
@@ -270,6 +271,7 @@ func (r *rollout) halt(machines ...*machine) {
 	for _, m := range machines {
 		if r.rng.IntN(3) == 0 {
 			r.step("kill", m)
+			r.kills = append(r.kills, time.Now())
 			m.kill(false)
 		} else {
 			r.step("stop", m)
