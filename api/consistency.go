@@ -40,6 +40,7 @@ func ParseConsistencyLevel(s string) (ConsistencyLevel, error) {
 
 const (
 	headerConsistency = "X-Deucalion-Consistency"
+	headerFallback    = "X-Deucalion-Fallback"
 	headerMinIndex    = "X-Deucalion-Min-Index"
 	headerIndex       = "X-Deucalion-Index"
 	headerNode        = "X-Deucalion-Node"

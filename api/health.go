@@ -53,12 +53,20 @@ func (a *API) hasCaughtUp() bool {
 // requests the local consistency level is served even before the node has caught up.
 func (a *API) whenReady(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if err := a.checkServing(); err != nil && (errors.Is(err, cluster.ErrStopped) || !requestsLocal(r)) {
+		if err := a.checkServing(); err != nil && (errors.Is(err, cluster.ErrStopped) || !a.servesBeforeCatchUp(r)) {
 			notReady(w, err, "Service Unavailable")
 			return
 		}
 		next(w, r)
 	}
+}
+
+// servesBeforeCatchUp reports whether r accepts the state of a node that is still replaying its log.
+// A load balancer that falls back to an island does not: it may not have noticed yet that the node
+// has restarted, and its client would get an empty result without a warning.
+func (a *API) servesBeforeCatchUp(r *http.Request) bool {
+	expectsIsland := r.Header.Get(headerFallback) == "island"
+	return requestsLocal(r) && (!expectsIsland || a.islandNotice() != "")
 }
 
 func notReady(w http.ResponseWriter, err error, text string) {

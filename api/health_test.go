@@ -93,3 +93,16 @@ func TestLastPod(t *testing.T) {
 		require.Equal(t, 503, probe())
 	}
 }
+
+// A load balancer can still take a node for an island just after that node has restarted.
+func TestFallbackToRestartedIsland(t *testing.T) {
+	const query = "/api/v1/query?query=up&consistency=local"
+	notice := ""
+	i := newInstance(t, func(c *api.Config) { c.Status.Island = func() string { return notice } })
+	i.Set(state{ReadyErr: errors.New("replaying the log")})
+	require.Equal(t, 503, i.get(query, "X-Deucalion-Fallback", "island").code)
+	require.Equal(t, 200, i.get(query).code)
+
+	notice = "This node has reached no majority since its start."
+	require.Equal(t, 200, i.get(query, "X-Deucalion-Fallback", "island").code)
+}
