@@ -3,13 +3,18 @@
 
 package island
 
-import "github.com/deucaliondb/deucalion/cluster"
+import (
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
+)
 
 // ScraperView is the scraper's view of the cluster, which adds the node's role in island mode.
 type ScraperView struct {
 	*cluster.Node
 	island *Island
 }
+
+var _ rollout.Provider = (*ScraperView)(nil)
 
 // ScraperView returns the view for a scraper.
 func (i *Island) ScraperView() *ScraperView { return &ScraperView{i.opts.Cluster, i} }
