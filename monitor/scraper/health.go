@@ -31,7 +31,7 @@ func (s *Scraper) registerHealth(metrics promauto.Factory) {
 	}
 	metrics.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "deucalion_scrape_unscraped_targets",
-		Help: "Number of targets that this node has discovered and that no node has scraped recently. It is 0 on an unready node and below log format level 13.",
+		Help: "Number of targets that this node has discovered and that no node has scraped recently. It is 0 on an unready node.",
 	}, s.countUnscraped)
 	s.memberFailures = metrics.NewCounter(prometheus.CounterOpts{
 		Name: "deucalion_scrape_member_commit_failures_total",
