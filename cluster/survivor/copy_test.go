@@ -11,13 +11,16 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
@@ -208,4 +211,26 @@ func TestOneCorruptChunkWeighsLessThanMissingEntries(t *testing.T) {
 		}
 	}
 	require.Contains(t, fmt.Sprint(ranked[1].Problems), "corrupt chunks: 1;")
+}
+
+// Relaxing a retention policy deletes what its rules have expired, all at one log index.
+func TestFileCopyKeepsDeletesOfAllRules(t *testing.T) {
+	policy, err := expiry.Parse([]byte(`rules: [{match: '{i="0"}', retention: 1d}, {match: '{i="1"}', retention: 2d}]`))
+	require.NoError(t, err)
+	b := newBuilder(t)
+	b.write(1, 0, series)
+	b.flush()
+	beforeRewrite := os.DirFS(copyWithout(t, filepath.Join(b.dir, "live")))
+	b.apply(entry.EncodeExpiry(entry.Expiry{Policy: policy.At((72 * time.Hour).Milliseconds())}))
+	b.apply(entry.EncodeExpiry(entry.Expiry{}))
+	b.snapshot()
+	first := b.next()
+	b.write(2, 0, series)
+	want := b.finish(raftlog.WAL, first)
+	require.NotContains(t, want, point{"0", 1})
+
+	dir := copyWithout(t, b.dir, "live", "snapshots-raft/*/data/blocks", "snapshots-raft/*/data/manifest.json")
+	require.NoError(t, os.CopyFS(filepath.Join(dir, "live"), beforeRewrite))
+	_, f := salvage(t, dir)
+	require.Equal(t, want, samples(t, f))
 }

@@ -17,9 +17,16 @@ import (
 
 // knownDeletes holds the deletes that any state file or log entry records.
 type knownDeletes struct {
-	byIndex map[uint64]storage.Deletion
+	all map[deleteID]storage.Deletion
 	// since is the index after which no delete is missing, up to the last readable entry.
 	since uint64
+}
+
+// deleteID includes the payload, because a retention policy records one delete per rule at the same
+// log index.
+type deleteID struct {
+	index   uint64
+	payload string
 }
 
 func (k *knownDeletes) add(index uint64, payload []byte) error {
@@ -28,13 +35,13 @@ func (k *knownDeletes) add(index uint64, payload []byte) error {
 		return unlessLoss(err)
 	}
 	d := x.(entry.Delete)
-	k.byIndex[index] = storage.Deletion{Mint: d.Mint, Maxt: d.Maxt, Selectors: d.Selectors, Except: d.Except}
+	k.all[deleteID{index, string(payload)}] = storage.Deletion{Mint: d.Mint, Maxt: d.Maxt, Selectors: d.Selectors, Except: d.Except}
 	return nil
 }
 
 // readDeletes reads the whole log and the state files of the inspected snapshots.
 func (r *replay) readDeletes() (*knownDeletes, error) {
-	k := &knownDeletes{byIndex: map[uint64]storage.Deletion{}}
+	k := &knownDeletes{all: map[deleteID]storage.Deletion{}}
 	err := r.log.each(1, r.Index, func(e *raft.Log) error {
 		if e.Type != raft.LogCommand || entry.KindOf(e.Data) != entry.KindDelete {
 			return nil
@@ -84,13 +91,13 @@ func (r *replay) hideDeleted(ctx context.Context, b block, c *copies, dst string
 	if err != nil {
 		return b, err
 	}
-	for index, d := range deletes.byIndex {
-		alreadyInChunks := index < c.listed.Pos
+	for id, d := range deletes.all {
+		alreadyInChunks := id.index < c.listed.Pos
 		if !alreadyInChunks {
 			extra = append(extra, d)
 		}
 	}
-	orderUnknown := c.listed.Pos == 0 && len(deletes.byIndex) > 0
+	orderUnknown := c.listed.Pos == 0 && len(deletes.all) > 0
 	if orderUnknown {
 		r.problem("the order of some blocks and deletes, so samples that were written into a deleted range afterward are deleted too")
 	}
