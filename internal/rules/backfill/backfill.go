@@ -37,6 +37,7 @@ const Path = "/api/v1/admin/rules/backfill"
 
 const (
 	// window is the longest slice, in milliseconds. It matches the blocks in object storage.
+	// A backfill therefore imports at least one block for every two days.
 	window = int64(48 * time.Hour / time.Millisecond)
 	// A slice aims for at most targetTime, which is below the usual timeouts of proxies, and for
 	// targetShare of its memory limit. A batch that exceeds maxTime or that limit is left to the next

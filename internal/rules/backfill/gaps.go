@@ -44,7 +44,8 @@ func (s *Slice) firstMissing(ctx context.Context, d dependency, within span) (at
 	return noTime, gaps, nil
 }
 
-// gapSearch is a search for the first missing result of a dependency.
+// gapSearch is a search for the first missing result of a dependency. A result is missing if the
+// expression has results but none is stored, or if one series lacks two evaluations in a row.
 type gapSearch struct {
 	dependency
 	gaps   []span

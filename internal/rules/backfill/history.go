@@ -206,7 +206,8 @@ func (c *historyCheck) checkAfterEnd(ctx context.Context, end int64) error {
 }
 
 // checkUnknown warns about a selector that finds no samples and matches no known rule. The rule may
-// be in a file which is neither loaded nor part of the request.
+// be in a file which is neither loaded nor part of the request. The selector must find nothing in
+// the whole evaluated span, which is up to two days long.
 func (c *historyCheck) checkUnknown(ctx context.Context, evaluated span) error {
 	for _, rd := range c.reader.reads {
 		if len(rd.inputs) > 0 {

@@ -55,6 +55,8 @@ type rule struct {
 	// stepwise is set if a range query could return other values than live evaluation.
 	stepwise bool
 	// skipsIdle is set if looking for times without input is safe, and cheaper than evaluating them.
+	// It is unsafe if rules read each other in a cycle, or if the rule can return a result without
+	// input, as absent(x) and "x or vector(0)" can.
 	skipsIdle bool
 }
 

@@ -23,7 +23,8 @@ import (
 const maxSteps = 256
 
 // maxPause is the number of intervals for which a live stale marker is considered by pausedSeries. It
-// limits the stored samples that a batch loads.
+// limits the stored samples that a batch loads. Where the rule ran live, a series that is new, or
+// was absent for longer, can therefore start one sample earlier after a backfill.
 const maxPause = 10
 
 // ruleState is the progress of a rule within a slice.
