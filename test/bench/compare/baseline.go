@@ -15,18 +15,18 @@ import (
 
 // clusterLoads are the loads under which two clusters are compared.
 var clusterLoads = []struct {
-		name     string
-		onLeader bool
-		change   func(*bench.Options)
-	}{
-		{"remote write 1.0", true, func(*bench.Options) {}},
-		{"remote write 2.0", true, func(l *bench.Options) { l.Protocol = 2 }},
-		{"through a follower", false, func(*bench.Options) {}},
-		{"batches of 100 samples", true, func(l *bench.Options) { l.Batch = 100 }},
-		{"200,000 series", true, func(l *bench.Options) { l.Series = 200_000 }},
-		{pacedName, true, paced},
-		{pacedSmallName, true, pacedSmall},
-	}
+	name     string
+	onLeader bool
+	change   func(*bench.Options)
+}{
+	{"remote write 1.0", true, func(*bench.Options) {}},
+	{"remote write 2.0", true, func(l *bench.Options) { l.Protocol = 2 }},
+	{"through a follower", false, func(*bench.Options) {}},
+	{"batches of 100 samples", true, func(l *bench.Options) { l.Batch = 100 }},
+	{"200,000 series", true, func(l *bench.Options) { l.Series = 200_000 }},
+	{pacedName, true, paced},
+	{pacedSmallName, true, pacedSmall},
+}
 
 // writesAgainstBaseline is like writes, but compares two builds of Deucalion. Their clusters run at
 // the same time, because the speed of a machine varies more between two runs than the builds
