@@ -49,8 +49,11 @@ func TestMovedGroupKeepsItsState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const group = "groups: [{name: g, interval: 1m, rules: [{alert: A, expr: vector(1), for: 1ms}]}]"
 		s := newFailoverHarness(t, group)
-		time.Sleep(time.Minute)
+		// The group's offset depends on its path, and its commit can wait a second for the beat.
+		time.Sleep(time.Minute + time.Second)
+		synctest.Wait()
 		keys := storedAlerts.IDs(s.fsm)
+		require.NotEmpty(t, keys)
 		s.file = filepath.Join(t.TempDir(), "moved.yml")
 		s.configure(group)
 		require.NoError(t, s.ruler.applyToTerm(s.leader, s.config))
