@@ -59,7 +59,7 @@ func TestLicenseHeaders(t *testing.T) {
 // may be a prefix of test names.
 func TestReferencedTestsExist(t *testing.T) {
 	var (
-		declaration = regexp.MustCompile(`(?m)^func (Test\w+)\(`)
+		declaration = regexp.MustCompile(`(?m)^ *func (Test\w+)\(`)
 		reference   = regexp.MustCompile(`(?:^|[^\w.])(Test[A-Z]\w+)`)
 		comment     = regexp.MustCompile(`(?m)(?:^|\s)// .*`)
 		declared    []string
@@ -77,10 +77,11 @@ func TestReferencedTestsExist(t *testing.T) {
 			return nil
 		}
 		text, err := os.ReadFile(name)
+		// A page can declare a test too, as an example.
+		for _, m := range declaration.FindAllSubmatch(text, -1) {
+			declared = append(declared, string(m[1]))
+		}
 		if ext == ".go" {
-			for _, m := range declaration.FindAllSubmatch(text, -1) {
-				declared = append(declared, string(m[1]))
-			}
 			text = bytes.Join(comment.FindAll(text, -1), []byte("\n"))
 		}
 		for _, m := range reference.FindAllSubmatch(text, -1) {
