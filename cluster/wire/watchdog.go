@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/deucaliondb/deucalion/internal/util/socket"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
@@ -20,18 +21,9 @@ const (
 	quietChecks = 2
 )
 
-// socket is a connection that can tell whether the peer's kernel acknowledges its data. The
-// connections of a Network are watched if they implement it, or if they use TCP on Linux.
-type socket interface {
-	net.Conn
-	SetLinger(seconds int) error
-	// Delivery returns the number of bytes that the peer has acknowledged, and whether further data
-	// is overdue because TCP has retransmitted it repeatedly. It fails if the connection is closed.
-	Delivery() (acked uint64, overdue bool, err error)
-}
-
 // watchdog closes connections that have died silently, for example because a firewall has
-// forgotten them or drops large packets. Their users then get an error and redial.
+// forgotten them or drops large packets. Their users then get an error and redial. It watches
+// the connections that socket.Of accepts.
 //
 // It judges only by TCP's acknowledgments, which the peer's kernel sends even if the process is
 // busy or paused, so it sends nothing and spares slow peers. TCP_USER_TIMEOUT is not used because it
@@ -51,7 +43,7 @@ type route struct {
 }
 
 type watchedConn struct {
-	socket
+	socket.Socket
 	route route
 
 	acked   uint64
@@ -61,13 +53,13 @@ type watchedConn struct {
 
 // watch adds a connection of protocol p. The first check after its closing removes it again.
 func (w *watchdog) watch(raw net.Conn, p Protocol) {
-	s, ok := asSocket(raw)
+	s, ok := socket.Of(raw)
 	if !ok {
 		return
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.conns[&watchedConn{socket: s, route: route{p, raw.RemoteAddr().String()}}] = struct{}{}
+	w.conns[&watchedConn{Socket: s, route: route{p, raw.RemoteAddr().String()}}] = struct{}{}
 }
 
 // run checks the connections until stop is closed. It skips every second check while no data is

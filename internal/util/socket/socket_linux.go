@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package wire
+package socket
 
 import (
 	"cmp"
@@ -15,17 +15,18 @@ import (
 // two take 0.8 s.
 const overdueRetries = 2
 
-func asSocket(c net.Conn) (socket, bool) {
+// Of returns c as a Socket, if it is one or uses TCP.
+func Of(c net.Conn) (Socket, bool) {
 	if tcp, ok := c.(*net.TCPConn); ok {
 		return tcpSocket{tcp}, true
 	}
-	s, ok := c.(socket)
+	s, ok := c.(Socket)
 	return s, ok
 }
 
 type tcpSocket struct{ *net.TCPConn }
 
-// Delivery implements socket. TCP sends probes in place of retransmissions while the connection is
+// Delivery implements Socket. TCP sends probes in place of retransmissions while the connection is
 // idle, the peer's buffer is full, or there is no route. It counts only the unanswered ones.
 func (s tcpSocket) Delivery() (acked uint64, overdue bool, err error) {
 	raw, err := s.SyscallConn()

@@ -1,0 +1,16 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package socket asks the kernel whether the data of a connection reaches its peer.
+package socket
+
+import "net"
+
+// Socket is a connection that can tell whether the peer's kernel acknowledges its data.
+type Socket interface {
+	net.Conn
+	SetLinger(seconds int) error
+	// Delivery returns the number of bytes that the peer has acknowledged, and whether further data
+	// is overdue because TCP has retransmitted it repeatedly. It fails if the connection is closed.
+	Delivery() (acked uint64, overdue bool, err error)
+}
