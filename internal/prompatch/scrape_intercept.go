@@ -43,14 +43,13 @@ func (l *ScrapeLoop) Intercept(i ScrapeInterceptor) (bodySizeLimit int64, err er
 	defer recoverMismatch(&err)
 	scraper := exposeField(l.fields, "scraper").Elem().Elem()
 	bodySizeLimit = exposeField(scraper, "bodySizeLimit").Int()
-	client := exposeField(scraper, "client").Addr().Interface().(**http.Client)
 	buffers := exposeField(l.fields, "buffers").Addr().Interface().(**pool.Pool)
 	mutator := exposeField(l.fields, "sampleMutator")
 	relabel := mutator.Convert(reflect.TypeFor[func(labels.Labels) labels.Labels]()).Interface().(func(labels.Labels) labels.Labels)
 
-	own := **client // The original is shared by all targets of the job.
+	own := **l.client // The original is shared by all targets of the job.
 	own.Transport = interceptedTransport{i, own.Transport}
-	*client = &own
+	*l.client = &own
 	// A pool whose smallest size exceeds its largest has no buckets, so it never keeps a buffer.
 	*buffers = pool.New(2, 1, 2, func(int) any { return i.Buffer() })
 	mutator.Set(reflect.ValueOf(func(exposed labels.Labels) labels.Labels {

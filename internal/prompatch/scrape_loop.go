@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net/http"
 	"reflect"
 	"runtime"
 	"slices"
@@ -54,7 +55,7 @@ type IdleLoop struct {
 // If that changes: a missing function fails the build, and a missing field is an error, with which
 // nothing is scraped. Only the tests detect another signature or formula.
 //
-// Tests: TestScrapeLoops and TestScrapeLoopSignatures.
+// Tests: TestScrapeLoops, TestScrapeWithExtension and TestScrapeLoopSignatures.
 //
 // Upstream fix: a field of scrape.Options for a scheduler.
 func SyncScrapeLoops(m *scrape.Manager, sets map[string][]*targetgroup.Group) (loops []IdleLoop, err error) {
@@ -99,6 +100,7 @@ type ScrapeLoop struct {
 
 	fields    reflect.Value
 	timeout   *time.Duration
+	client    **http.Client
 	lastStart time.Time
 }
 
@@ -112,6 +114,7 @@ func (i IdleLoop) Control(key, value any) (_ *ScrapeLoop, err error) {
 	l.timeout = exposeField(l.fields, "timeout").Addr().Interface().(*time.Duration)
 	l.Interval, l.Timeout = exposeField(l.fields, "interval").Interface().(time.Duration), *l.timeout
 	l.Offset = time.Duration((i.Hash ^ exposeField(l.fields, "offsetSeed").Uint()) % uint64(l.Interval))
+	l.client = exposeField(exposeField(l.fields, "scraper").Elem().Elem(), "client").Addr().Interface().(**http.Client)
 	l.Cache = newScrapeCache(exposeField(l.fields, "cache"))
 	l.Pool = exposeField(l.fields, "parentCtx").Interface().(context.Context)
 	ctx := exposeField(l.fields, "appenderCtx").Addr().Interface().(*context.Context)

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/prometheus/scrape"
@@ -38,6 +39,8 @@ type attempt struct {
 	timeout time.Duration
 	isTrial bool // See reachability.go.
 
+	extended atomic.Bool // Set by extendTimeout.
+
 	// These fields are set by conclude.
 	concluded bool
 	err       error
@@ -64,14 +67,17 @@ func (a *attempt) run() {
 	}
 	if a.assigned.target != nil && s.reachability.isOnTrial(a.assigned.key) && s.inventory.Load().hasAblePeer(a.assigned.key) {
 		a.isTrial, a.timeout = true, trialTimeout(l, s.lastDuration(l.Target, l.Interval))
-	} else if a.isMakeUp || time.Since(s.standing.get().lastContested) < 2*l.Timeout {
-		a.timeout += s.queueingTime(l)
 	}
 	if l.metered == nil && s.guarded.Load() {
 		l.metered = s.memory.meter(l.ScrapeLoop)
 	}
 	l.running = a
-	l.Scrape(a.at, a.timeout)
+	knownToBeFast := l.Target.Health() == scrape.HealthGood && !l.isSlow(l.Target.LastScrapeDuration())
+	if a.isTrial || knownToBeFast {
+		l.Scrape(a.at, a.timeout)
+	} else {
+		l.ScrapeWithExtension(a.at, a.extendTimeout)
+	}
 	l.running = nil
 	if !a.concluded {
 		s.schedule.finish(a, scrapeDropped)
@@ -83,28 +89,39 @@ func (a *attempt) run() {
 	}
 }
 
-// queueingTime returns the extra time for a scrape while an island or a failed node may have sent a
-// request too. A slow target that serves one request at a time would otherwise look down. A target
-// that is down already gets none, because that could resolve its alert. Slow means that its last
-// scrape took at least a third of its timeout.
-func (s *Scraper) queueingTime(l *loop) time.Duration {
-	took := l.Target.LastScrapeDuration()
-	if l.Target.Health() != scrape.HealthGood { // Another node may have scraped it last.
-		if up, _ := s.lastValue(reportLabels(l.Target, "up"), time.Now().Add(-recentIntervals*l.Interval)); up != 1 {
-			return 0
-		}
-		took = s.lastDuration(l.Target, l.Interval)
+// extendTimeout reports whether the scrape gets its timeout once more, because an island or a failed
+// node may have sent a request too. A slow target that serves one request at a time would otherwise
+// look down. That is decided when the timeout expires, because a node that is cut off starts to scrape
+// all targets before its peers know of the fault.
+func (a *attempt) extendTimeout() bool {
+	s, l := a.scraper, a.loop
+	contested := a.start.Sub(s.standing.get().lastContested) < 2*l.Timeout
+	if (a.isMakeUp || contested) && s.isUpAndSlow(l, a.start) {
+		a.extended.Store(true)
 	}
-	if took < l.Timeout/3 {
-		return 0
-	}
-	return l.Timeout
+	return a.extended.Load()
 }
+
+// isUpAndSlow describes the last scrape of a target by any node. More time for a target that is down
+// could resolve its alert.
+func (s *Scraper) isUpAndSlow(l *loop, now time.Time) bool {
+	if l.Target.Health() == scrape.HealthGood {
+		return l.isSlow(l.Target.LastScrapeDuration())
+	}
+	up, _ := s.lastValue(reportLabels(l.Target, "up"), now.Add(-recentIntervals*l.Interval))
+	return up == 1 && l.isSlow(s.lastDuration(l.Target, l.Interval))
+}
+
+// isSlow reports whether the requests of three nodes, one after another, would exceed the timeout.
+func (l *loop) isSlow(took time.Duration) bool { return took >= l.Timeout/3 }
 
 // conclude takes the result of the request, just before the commit.
 func (a *attempt) conclude() {
 	s, t := a.scraper, a.loop.Target
 	a.concluded, a.err = true, t.LastError()
+	if a.extended.Load() {
+		a.timeout *= 2
+	}
 	a.report = scrapeReport{At: a.at, Duration: t.LastScrapeDuration()}
 	if a.err != nil {
 		a.report.Error = fmt.Sprintf("%.1000s", a.err)
