@@ -33,6 +33,7 @@ import (
 	"io"
 	"log/slog"
 	"math/rand/v2"
+	"net"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -56,6 +57,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/internal/util/socket"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 	"github.com/deucaliondb/deucalion/monitor/internal/sd"
 )
@@ -188,7 +190,8 @@ func New(o Options) (*Scraper, error) {
 		s.discoveryInterval = 5 * time.Second
 	}
 	s.records, _ = o.Source.(scrapeRecords)
-	s.clientOptions = o.Scrape.HTTPClientOptions
+	dialer := common.WithDialContextFunc(socket.DiscardOnClose(new(net.Dialer).DialContext))
+	s.clientOptions = append([]common.HTTPClientOption{dialer}, o.Scrape.HTTPClientOptions...) // The last dialer wins.
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.connectPeers(promauto.With(o.Registerer))
 	var err error
@@ -198,6 +201,7 @@ func New(o Options) (*Scraper, error) {
 		return nil, err
 	}
 	options := o.Scrape
+	options.HTTPClientOptions = s.clientOptions
 	options.PassMetadataInContext = true // The scrape hook needs the target.
 	options.InitialScrapeOffset, options.ScrapeOnShutdown = prompatch.NeverScrape, false
 	options.AppendMetadata = true // /api/v1/metadata is served from the replicated state.

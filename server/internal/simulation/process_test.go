@@ -38,6 +38,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
+	"github.com/deucaliondb/deucalion/internal/util/socket"
 	"github.com/deucaliondb/deucalion/monitor/remotestore"
 	"github.com/deucaliondb/deucalion/monitor/ruler"
 	"github.com/deucaliondb/deucalion/monitor/scraper"
@@ -219,7 +220,7 @@ func (p *process) startMonitoring(env node.Env, repl *node.Replication) error {
 	}
 	scrapes, err := node.StartScraper(env, repl, p.suspects, scraper.Options{
 		Appendable: delayedAppendable{repl.Island, int64(3 * p.incarnation % 10)}, SDMetrics: sd, Mode: p.m.w.shardMode,
-		Scrape: scrape.Options{HTTPClientOptions: []commonconfig.HTTPClientOption{commonconfig.WithDialContextFunc(p.dial)}},
+		Scrape: scrape.Options{HTTPClientOptions: []commonconfig.HTTPClientOption{commonconfig.WithDialContextFunc(socket.DiscardOnClose(p.dial))}},
 	})
 	if err != nil {
 		return err
