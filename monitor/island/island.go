@@ -134,6 +134,7 @@ type Island struct {
 	merging      chan struct{}         // Has an element during a merge. Acquired before mu.
 	mu           sync.Mutex            // Serializes changes to active and store.
 	store        atomic.Pointer[store] // Nil if there is no local store.
+	closing      atomic.Pointer[store] // The store between Interrupt and Stop.
 	openFailedAt time.Time             // When opening the store last failed. Protected by mu.
 }
 
@@ -204,20 +205,31 @@ func (i *Island) Start() {
 }
 
 // Stop leaves island mode and stops all background work. The local store stays on disk for the next
-// start.
+// start. Stop waits for the scrapes and queries that use the store.
 func (i *Island) Stop() error {
+	i.Interrupt()
+	s := i.closing.Swap(nil)
+	if s == nil {
+		return nil
+	}
+	return s.close()
+}
+
+// Interrupt is the part of Stop that waits for no scrape or query, so that the caller can abort those
+// in between. The caller must still call Stop.
+func (i *Island) Interrupt() {
 	i.stop()
 	i.running.Wait()
 	i.merging <- struct{}{}
 	defer func() { <-i.merging }()
 	s := i.store.Swap(nil)
 	if s == nil {
-		return nil
+		return
 	}
 	if err := errors.Join(s.save(), i.spill(s)); err != nil {
 		i.logger.Error("Cannot persist the local store of island mode; the samples and the rule state in memory are lost", "err", err)
 	}
-	return s.close()
+	i.closing.Store(s)
 }
 
 // ensureStore opens or creates the local store, unless it is already open. i.mu must be held.

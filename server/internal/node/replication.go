@@ -116,6 +116,7 @@ func StartReplication(env Env, state *State, o ReplicationOptions) (*Replication
 		StartTimestamps: o.StartTimestamps, Changed: o.IslandChanged,
 		Logger: env.ComponentLogger("island"), Registerer: reg,
 	})
+	env.Shutdown.Defer(r.Island.Stop) // By then, the scrapes and queries that use its store have ended.
 	return r, nil
 }
 
@@ -127,7 +128,7 @@ func maxStall(c *cluster.Node) time.Duration { return max(10*time.Second, 3*c.El
 // StartRuler.
 func (r *Replication) EnableIsland(env Env) {
 	r.Island.Start()
-	env.Shutdown.Defer(r.Island.Stop)
+	env.Shutdown.DeferFunc(r.Island.Interrupt)
 }
 
 // DeferLeadershipTransfer registers a shutdown step that transfers leadership to another node.
