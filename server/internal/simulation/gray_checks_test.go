@@ -47,6 +47,15 @@ func (p *phase) recovered() time.Time { return p.start.Add(grayRecoveryTime) }
 // unreachable reports whether no node can use s during the fault.
 func (p *phase) unreachable(s service) bool { return p.scope == onAll && p.blocks == s }
 
+// commitDelay returns the time that slow disks on all nodes add to a commit. On the leader and then on
+// a follower, an entry waits for the running fsync and for its own.
+func (p *phase) commitDelay() time.Duration {
+	if p.scope == onAll && p.reason == health.SlowFsync {
+		return 4 * slowestFsync
+	}
+	return 0
+}
+
 func (p *phase) faultFree() bool { return p.name == noFault.name }
 
 // checkHandover checks that an unfit node does not lead.
@@ -234,7 +243,7 @@ func (p *phase) checkScrapeCount(target string, stored []time.Time) {
 // checkRemoteWrite checks that the remote_write endpoint has received the samples of a target.
 func (p *phase) checkRemoteWrite(target string, stored []time.Time) {
 	for _, t := range stored {
-		due := latest(t, p.recovered()).Add(deliveryTime)
+		due := latest(t, p.recovered()).Add(deliveryTime + p.commitDelay())
 		if p.unreachable(remoteStore) || t.Before(p.start) || due.After(p.end) {
 			continue
 		}
