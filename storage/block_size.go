@@ -34,6 +34,10 @@ const (
 // none. It only limits the size of compacted blocks.
 func (s *Store) SetRetentionSize(bytes func() int64) { s.retentionSize.Store(&bytes) }
 
+// SetRetentionTime sets the function that returns the retention time, or 0 if there is none. It only
+// limits the time span of new blocks.
+func (s *Store) SetRetentionTime(age func() time.Duration) { s.retentionTime.Store(&age) }
+
 // maxBlockBytes returns the size that the output of a compaction must not exceed.
 func (s *Store) maxBlockBytes() int64 {
 	var retained int64
@@ -49,7 +53,18 @@ func (s *Store) maxBlockBytes() int64 {
 // maxBlockSpan returns the time span that a new block should not exceed. newest is its highest
 // timestamp, if that may be above those of the installed blocks.
 func (s *storeState) maxBlockSpan(newest int64) time.Duration {
-	return cmp.Or(s.opts.MaxBlockSpan, plan.MaxSpan(defaultMaxBlockSpan, max(newest, s.blocksMaxTime()), s.cutoff.Load()))
+	newest = max(newest, s.blocksMaxTime())
+	var retained time.Duration
+	if age := s.retentionTime.Load(); age != nil {
+		retained = (*age)()
+	}
+	// A new cluster has no cutoff while it imports its first blocks. Later, pending uploads and the undo
+	// window can hold the cutoff back.
+	cutoff := s.cutoff.Load()
+	if retained > 0 && newest != NoTime {
+		cutoff = max(cutoff, newest-retained.Milliseconds())
+	}
+	return cmp.Or(s.opts.MaxBlockSpan, plan.MaxSpan(defaultMaxBlockSpan, newest, cutoff))
 }
 
 // blocksMaxTime returns the end of the newest block, or NoTime.

@@ -171,3 +171,16 @@ func TestMaxBlockSpanOverridesTheRetention(t *testing.T) {
 		require.Equal(t, wantHours*hourMillis, x.widestBlock(), maxSpan)
 	}
 }
+
+func TestRetentionTimeLimitsBlocksWhileTheCutoffLags(t *testing.T) {
+	for _, cutoff := range []int64{NoTime, base - 1000*hourMillis} {
+		for retention, wantHours := range map[time.Duration]int64{0: 18, 100 * time.Hour: 6, 200 * time.Hour: 18} {
+			x := openStore(t, Options{Manual: true})
+			x.SetCutoff(cutoff)
+			x.SetRetentionTime(func() time.Duration { return retention })
+			x.fillBlock(base, base+32*hourMillis, "a")
+			x.compactAll()
+			require.Equal(t, wantHours*hourMillis, x.widestBlock(), retention)
+		}
+	}
+}

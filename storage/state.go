@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/tsdb"
@@ -36,6 +37,8 @@ type storeState struct {
 	floatEncoding atomic.Uint32 // See SetFloatEncoding.
 
 	expiry atomic.Pointer[Expiry] // See Expiry. Written with mu held.
+
+	retentionTime atomic.Pointer[func() time.Duration] // Nil until SetRetentionTime is called.
 
 	freezeRequested atomic.Bool // See RequestFreeze.
 

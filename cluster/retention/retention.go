@@ -118,6 +118,13 @@ func RegisterWithPolicy(
 		return cluster.Retention{Time: age, Size: bytes}
 	})
 	f.Storage().SetRetentionSize(size.bytes)
+	f.Storage().SetRetentionTime(func() time.Duration {
+		age, _ := limits()
+		if f.Settings().Bucket {
+			return age
+		}
+		return policy().Extend(age)
+	})
 	sizeCutoff := func() (cutoff int64, exceeded bool) {
 		limit := size.bytes()
 		if limit <= 0 {
