@@ -136,7 +136,7 @@ func (m *usageMonitor) reportFailure(err error) {
 }
 
 func (m *usageMonitor) samples() diskusage.Samples {
-	s := diskusage.Samples{Blocks: m.fsm.Storage().BlockMetas(), HiddenBefore: math.MinInt64, UploadedBefore: math.MaxInt64}
+	s := diskusage.Samples{Blocks: m.fsm.Storage().BlockMetas(), Cutoff: m.fsm.Cutoff(), HiddenBefore: math.MinInt64, UploadedBefore: math.MaxInt64}
 	rule, deferred := m.fsm.RetentionState().Deferred()
 	if deferred {
 		s.HiddenBefore = rule.Cutoff

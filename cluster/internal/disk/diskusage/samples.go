@@ -8,6 +8,9 @@ import "github.com/prometheus/prometheus/tsdb"
 // Samples describes the live blocks. Times are in milliseconds.
 type Samples struct {
 	Blocks []tsdb.BlockMeta
+	// Cutoff is the retention cutoff. Older samples are not hidden but deleted, although they take
+	// space until their whole block has expired.
+	Cutoff int64
 	// HiddenBefore is the time before which the undo window keeps the samples of all series, or
 	// math.MinInt64.
 	HiddenBefore int64
@@ -19,7 +22,9 @@ type Samples struct {
 // count as awaiting upload, because the end of the undo window does not free them.
 func (s Samples) split(b tsdb.BlockMeta, bytes int64) (hidden, awaitingUpload int64) {
 	uploaded := bytesBefore(b, bytes, s.UploadedBefore)
-	return min(uploaded, bytesBefore(b, bytes, s.HiddenBefore)), bytes - uploaded
+	expired := min(uploaded, bytesBefore(b, bytes, s.HiddenBefore))
+	deleted := bytesBefore(b, bytes, s.Cutoff)
+	return max(0, expired-deleted), bytes - uploaded
 }
 
 // bytesBefore assumes that the samples of a block are spread evenly over its time range.

@@ -56,6 +56,11 @@ func TestScanCountsEachFileOnce(t *testing.T) {
 	require.Equal(t, []string{"raft/stable.db.damaged-1", "snapshots-raft/1-1-1.damaged", "snapshots-raft/1-2-2.damaged"}, list.Quarantined)
 	require.Regexp(t, `^other programs 5.6 MiB, old Prometheus files 128.0 KiB, `, list.String())
 
+	samples.Cutoff = samples.HiddenBefore
+	list, err = Scan(dir, 0, samples)
+	require.NoError(t, err)
+	require.Zero(t, list.Bytes[Hidden], "no cleanup can free the samples below the cutoff")
+
 	samples.HiddenBefore, samples.UploadedBefore = math.MinInt64, math.MaxInt64
 	list, err = Scan(dir, 0, samples)
 	require.NoError(t, err)
