@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/reserve"
 	"github.com/deucaliondb/deucalion/cluster/internal/window"
@@ -36,9 +38,9 @@ func (n *Node) Propose(ctx context.Context, entry []byte) (fsm.Result, error) {
 	return res, err
 }
 
-// ProposeAsLeader is like Propose, but fails unless this node is the leader, and does not retry.
-// Use it for a leader's decisions, which must not be forwarded to its successor. If the FSM rejects
-// the entry, ProposeAsLeader returns that as an error.
+// ProposeAsLeader is like Propose, but fails unless this node is the leader, and retries only after
+// a failed leadership transfer. Use it for a leader's decisions, which must not be forwarded to its
+// successor. If the FSM rejects the entry, ProposeAsLeader returns that as an error.
 func (n *Node) ProposeAsLeader(ctx context.Context, entry []byte) (fsm.Result, error) {
 	return n.proposer.proposeAsLeader(ctx, entry)
 }
@@ -111,6 +113,7 @@ func (p *proposer) propose(ctx context.Context, data []byte) (fsm.Result, error)
 
 // proposeAsLeader implements Node.ProposeAsLeader.
 func (p *proposer) proposeAsLeader(ctx context.Context, data []byte) (fsm.Result, error) {
+	term := p.raft.term()
 	if !p.raft.isLeader() {
 		return fsm.Result{}, errNotLeader
 	}
@@ -122,6 +125,14 @@ func (p *proposer) proposeAsLeader(ctx context.Context, data []byte) (fsm.Result
 	ctx, cancel := context.WithTimeout(ctx, p.leader.timeouts.request())
 	defer cancel()
 	res, err := p.checkAndCommit(ctx, data, ticket)
+	// Raft rejects entries during a leadership transfer, whose outcome decides whether they are needed.
+	for errors.Is(err, raft.ErrLeadershipTransferInProgress) && ctx.Err() == nil {
+		Sleep(ctx, maxBackoff)
+		if !p.raft.isLeader() || p.raft.term() != term {
+			return fsm.Result{}, errNotLeader
+		}
+		res, err = p.checkAndCommit(ctx, data, ticket)
+	}
 	if err == nil && res.Err != "" {
 		err = errors.New(res.Err)
 	}

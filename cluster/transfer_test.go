@@ -10,9 +10,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
 // transfer moves the leadership to the voter id, or away from n if id is empty. It retries the
@@ -93,5 +95,23 @@ func TestTransferLeadershipRejected(t *testing.T) {
 		alone.waitReady()
 		require.ErrorIs(t, alone.TransferLeadership(t.Context(), ""), cluster.ErrRejected)
 		alone.mustWrite(1)
+	})
+}
+
+// A leader task would otherwise report a failure during each slow transfer.
+func TestProposeAsLeaderAwaitsTransfer(t *testing.T) {
+	simulate(t, func(t *sim) {
+		nodes := startCluster(t, nil)
+		leader, followers := leaderOf(t, nodes)
+		t.net.SetLatency(linksOf(followers[0], nodes, 20*time.Millisecond))
+		transferred := make(chan error, 1)
+		go func() { transferred <- leader.TransferLeadership(t.Context(), followers[0].ID()) }()
+		require.Eventually(t, func() bool {
+			return errors.Is(leader.Offer(t.Context()), raft.ErrLeadershipTransferInProgress)
+		}, time.Second, time.Millisecond)
+		_, err := leader.ProposeAsLeader(t.Context(), entry.EncodeNoop())
+		require.ErrorContains(t, err, "not the leader")
+		require.False(t, leader.IsLeader())
+		require.NoError(t, <-transferred)
 	})
 }

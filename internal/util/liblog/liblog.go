@@ -78,6 +78,8 @@ func (s *slogSink) isExpected(msg string, args []any) bool {
 	switch msg {
 	case "opening snapshot", "installing snapshot on", "snapshot network transfer progress", "copied to local snapshot":
 		return true
+	case "skipping application of old log": // After a restart, the snapshot can include the commit index.
+		return true
 	}
 	// Memberlist logs this without a level when a connection is closed.
 	if strings.HasPrefix(msg, "Err: Could not set the deadline") {

@@ -24,6 +24,7 @@ func TestExpectedErrorsAreNotWarnings(t *testing.T) {
 	l := New(logger, "raft", errFetching)
 	fetching := fmt.Errorf("%w: 2-7-100 of node a", errFetching)
 	l.Info("opening snapshot", "id", "2-7-100")
+	l.Warn("skipping application of old log", "index", 100)
 	l.Error("failed to get log", "index", 5, "error", raft.ErrLogNotFound)
 	l.Error("failed to finalize snapshot", "error", fetching)
 	l.Error("failed to install snapshot", "peer", "b", "id", "2-7-100", "error", errors.New(fetching.Error()))
