@@ -113,12 +113,15 @@ func canOpen(block string) (ok bool) {
 	return err == nil && b.Close() == nil
 }
 
+// chunkSegmentBytes is small because TSDB preallocates each segment, by default with 512 MiB.
+const chunkSegmentBytes = 8 << 20
+
 // openRepaired opens the TSDB in dir, and returns a description of the samples that it could not
 // replay.
 func openRepaired(dir string) (db *tsdb.DB, losses []string, err error) {
 	o := tsdb.DefaultOptions()
 	o.RetentionDuration, o.NoLockfile = 0, true
-	o.MaxBlockChunkSegmentSize = 8 << 20 // TSDB preallocates each segment, by default with 512 MiB.
+	o.MaxBlockChunkSegmentSize = chunkSegmentBytes
 	// Keep everything that the log may hold: start timestamps and out-of-order samples.
 	o.EnableSTStorage, o.FloatChunkEncoding, o.EnableHistogramSTEncoding = true, chunkenc.EncXOR2, true
 	o.OutOfOrderTimeWindow = (100 * 365 * 24 * time.Hour).Milliseconds()
@@ -187,7 +190,10 @@ func writeHead(ctx context.Context, db *tsdb.DB) error {
 	}
 	// DB.CompactHead would also write a checkpoint of the log, which nothing reads.
 	c, err := tsdb.NewLeveledCompactorWithOptions(ctx, nil, slog.New(slog.DiscardHandler), []int64{tsdb.DefaultBlockDuration}, nil,
-		tsdb.LeveledCompactorOptions{FloatChunkEncoding: func() chunkenc.Encoding { return chunkenc.EncXOR2 }})
+		tsdb.LeveledCompactorOptions{
+			MaxBlockChunkSegmentSize: chunkSegmentBytes,
+			FloatChunkEncoding:       func() chunkenc.Encoding { return chunkenc.EncXOR2 },
+		})
 	if err != nil {
 		return err
 	}
