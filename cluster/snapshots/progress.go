@@ -47,7 +47,7 @@ func (f *fetch) logAttrs() []any {
 	var s Progress
 	f.withProgress(func(p *Progress) { s = *p })
 	return []any{
-		"snapshot", s.Snapshot, "source", s.Source, "index", s.Index, "from_index", s.FromIndex, "fetched_bytes", s.FetchedBytes,
+		"snapshot", s.Snapshot, "peer", s.Source, "index", s.Index, "from_index", s.FromIndex, "fetched_bytes", s.FetchedBytes,
 		"fetch_bytes", s.FetchBytes, "keep_bytes", s.KeptBytes, "duration", time.Since(f.start).Round(time.Millisecond),
 	}
 }

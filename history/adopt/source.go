@@ -134,7 +134,7 @@ func (mg *Migrator) importGap(ctx context.Context, s source, r *record) (uint64,
 			return 0, fmt.Errorf("%w: the import counted %d samples instead of %d", imports.ErrRejected, got, want)
 		}
 		mg.logger.Info("Imported Prometheus samples",
-			"source", s.name, "samples", report.Samples, "duplicates", report.Duplicates, "deduplicated", report.Deduplicated,
+			"from", s.name, "samples", report.Samples, "duplicates", report.Duplicates, "deduplicated", report.Deduplicated,
 			"expired", report.Expired)
 	}
 	r.Deduplicated += report.Deduplicated

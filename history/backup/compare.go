@@ -20,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
+	"github.com/deucaliondb/deucalion/internal/util/plural"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/view"
@@ -85,10 +86,10 @@ func (t *restoreTarget) compare(ctx context.Context, staged []stagedBlock) error
 		}
 	}
 	if d.changed > 0 {
-		err = fmt.Errorf("the cluster already had other values for %d samples, and keeps them; to replace them, delete them and restore again", d.changed)
+		err = fmt.Errorf("the cluster already had other values for %s, and keeps them; to replace them, delete them and restore again", plural.Count(int64(d.changed), "sample"))
 	}
 	if d.missing > 0 {
-		err = errors.Join(err, fmt.Errorf("the cluster lacks %d samples; check its retention, and that --objstore.cache-size is not 0", d.missing))
+		err = errors.Join(err, fmt.Errorf("the cluster lacks %s; check its retention, and that --objstore.cache-size is not 0", plural.Count(int64(d.missing), "sample")))
 	}
 	if err != nil {
 		return fmt.Errorf("the cluster differs from the source, first in %s: %w", d.example, err)

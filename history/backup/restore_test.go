@@ -177,7 +177,7 @@ func TestRestoreCompares(t *testing.T) {
 		target := newCluster(t, "new", "eu")
 		target.imported = []string{writeBlock(t, 0, "m0", 11), writeBlock(t, 1, "m1", 9), writeBlock(t, 1, "scraped", 50)}
 		target.dropImports = true
-		require.ErrorContains(t, target.restore(b, Restore{}), "lacks 1 samples")
+		require.ErrorContains(t, target.restore(b, Restore{}), "lacks 1 sample;")
 		target.dropImports = false
 		require.NoError(t, target.restore(b, Restore{}))
 	})
