@@ -179,6 +179,8 @@ func (s *site) upgrade(t *testing.T) {
 	s.run(t, nextPackage, blocks(t, installGuide, "Rolling restart")[0])
 	starts := func(n *machine) int { return n.logged(t, "--unit=deucalion", "msg=\"Starting Deucalion\"") }
 	configured, started := map[*machine]string{}, map[*machine]int{}
+	// Some editors add a byte order mark, which must not cost the node its flags.
+	s.nodes[0].must(t, `sudo sed -i '1s/^/\xef\xbb\xbf/' /etc/default/deucalion`)
 	for _, n := range s.nodes {
 		configured[n], started[n] = n.must(t, checksums), starts(n)
 	}
