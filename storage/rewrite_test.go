@@ -174,13 +174,16 @@ func TestMaxBlockSpanOverridesTheRetention(t *testing.T) {
 
 func TestRetentionTimeLimitsBlocksWhileTheCutoffLags(t *testing.T) {
 	for _, cutoff := range []int64{NoTime, base - 1000*hourMillis} {
-		for retention, wantHours := range map[time.Duration]int64{0: 18, 100 * time.Hour: 6, 200 * time.Hour: 18} {
+		for retention, wantHours := range map[time.Duration]int64{0: 26, 100 * time.Hour: 6, 200 * time.Hour: 18} {
 			x := openStore(t, Options{Manual: true})
 			x.SetCutoff(cutoff)
 			x.SetRetentionTime(func() time.Duration { return retention })
-			x.fillBlock(base, base+32*hourMillis, "a")
+			for from := int64(base); from < base+32*hourMillis; from += 2 * hourMillis {
+				x.fillBlock(from, from+2*hourMillis, "a")
+			}
 			x.compactAll()
-			require.Equal(t, wantHours*hourMillis, x.widestBlock(), retention)
+			// A block ends just after its last sample, which is at the start of an hour.
+			require.Equal(t, (wantHours-1)*hourMillis+1, x.widestBlock(), retention)
 		}
 	}
 }
