@@ -11,59 +11,67 @@ import (
 )
 
 // ScrapeWithExtension is like Scrape with the loop's own timeout, which it doubles if extend returns
-// true. It calls extend on another goroutine, and only once that timeout has passed.
+// true. It calls extend on another goroutine, and only once that timeout has passed. The target and
+// scrape_timeout_seconds see the configured timeout.
 func (l *ScrapeLoop) ScrapeWithExtension(at time.Time, extend func() bool) {
+	scrape, cancel := context.WithCancel(l.Pool)
+	defer cancel()
 	original := *l.client
 	defer func() { *l.client = original }()
 	client := *original
-	client.Transport = extensibleTransport{next: original.Transport, extension: l.Timeout, extend: extend}
+	client.Transport = extensibleTransport{next: original.Transport, scrape: scrape, extension: l.Timeout, extend: extend}
 	*l.client = &client
-	l.Scrape(at, 2*l.Timeout)
+	l.Scrape(at, l.Timeout)
 }
 
-// extensibleTransport takes requests whose deadline includes an extension, and times them out before
-// the extension unless it is granted.
+// extensibleTransport lets the requests of one scrape outlast their deadline.
 type extensibleTransport struct {
 	next      http.RoundTripper
+	scrape    context.Context // Ends with the scrape or its job.
 	extension time.Duration
 	extend    func() bool
 }
 
 func (t extensibleTransport) RoundTrip(req *http.Request) (*http.Response, error) {
-	parent := req.Context() // The loop cancels it after it has read the response.
-	extended, _ := parent.Deadline()
-	expiry, expire := context.WithCancelCause(parent)
-	ctx := extensibleContext{Context: parent, expiry: expiry, regular: extended.Add(-t.extension)}
-	timer := time.AfterFunc(time.Until(ctx.regular), func() {
-		if !t.extend() {
-			expire(context.DeadlineExceeded)
+	regular := req.Context()
+	if errors.Is(regular.Err(), context.Canceled) { // A ScrapeObserver has refused the request.
+		return t.next.RoundTrip(req)
+	}
+	deadline, _ := regular.Deadline()
+	expiry, expire := context.WithCancelCause(t.scrape)
+	ctx := extensibleContext{
+		Context: context.WithoutCancel(regular), expiry: expiry,
+		regular: deadline, extended: deadline.Add(t.extension),
+	}
+	context.AfterFunc(regular, func() {
+		if errors.Is(regular.Err(), context.DeadlineExceeded) && t.extend() {
+			select {
+			case <-expiry.Done():
+			case <-time.After(time.Until(ctx.extended)):
+			}
 		}
+		expire(regular.Err())
 	})
-	context.AfterFunc(expiry, func() { timer.Stop() })
 	return t.next.RoundTrip(req.WithContext(ctx))
 }
 
 // extensibleContext ends like a context with a deadline. The cause of a cancellation would not do,
 // because the HTTP/2 client reports only Err.
 type extensibleContext struct {
-	context.Context
-	expiry  context.Context
-	regular time.Time // The deadline without the extension.
+	context.Context   // Provides the values.
+	expiry            context.Context
+	regular, extended time.Time
 }
 
 func (c extensibleContext) Done() <-chan struct{} { return c.expiry.Done() }
 
+func (c extensibleContext) Err() error { return context.Cause(c.expiry) }
+
+// Deadline includes the extension only once it is in use. It is meant for a target that responds late,
+// and must not prolong other waits, such as that for memory.
 func (c extensibleContext) Deadline() (time.Time, bool) {
 	if time.Now().Before(c.regular) {
 		return c.regular, true
 	}
-	return c.Context.Deadline()
-}
-
-func (c extensibleContext) Err() error {
-	err := c.expiry.Err()
-	if err != nil && errors.Is(context.Cause(c.expiry), context.DeadlineExceeded) {
-		return context.DeadlineExceeded
-	}
-	return err
+	return c.extended, true
 }

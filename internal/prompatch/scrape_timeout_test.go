@@ -49,6 +49,7 @@ func TestScrapeWithExtension(t *testing.T) {
 				return c.granted
 			})
 			require.Equal(t, c.want, time.Since(start))
+			require.Equal(t, l.Timeout, *l.timeout, "the loop reports this as scrape_timeout_seconds")
 			if c.want < c.takes {
 				require.EqualError(t, l.Target.LastError(), `Get "http://app.test:80/metrics": context deadline exceeded`)
 			} else {

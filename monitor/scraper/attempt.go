@@ -66,7 +66,7 @@ func (a *attempt) run() {
 		s.schedule.makeUps.started.Inc()
 	}
 	if a.assigned.target != nil && s.reachability.isOnTrial(a.assigned.key) && s.inventory.Load().hasAblePeer(a.assigned.key) {
-		a.isTrial, a.timeout = true, trialTimeout(l, s.lastDuration(l.Target, l.Interval))
+		a.isTrial, a.timeout = true, trialTimeout(l, s.lastDuration(l, a.start))
 	}
 	if l.metered == nil && s.guarded.Load() {
 		l.metered = s.memory.meter(l.ScrapeLoop)
@@ -109,7 +109,7 @@ func (s *Scraper) isUpAndSlow(l *loop, now time.Time) bool {
 		return l.isSlow(l.Target.LastScrapeDuration())
 	}
 	up, _ := s.lastValue(reportLabels(l.Target, "up"), now.Add(-recentIntervals*l.Interval))
-	return up == 1 && l.isSlow(s.lastDuration(l.Target, l.Interval))
+	return up == 1 && l.isSlow(s.lastDuration(l, now))
 }
 
 // isSlow reports whether the requests of three nodes, one after another, would exceed the timeout.

@@ -115,7 +115,7 @@ func (s *schedule) awaitFormerOwner(ctx context.Context, l *loop, m *missedScrap
 		}
 		cancel()
 	}
-	took := s.lastDuration(l.Target, l.Interval) * 21 / 20
+	took := s.lastDuration(l, time.Now()) * 21 / 20
 	cluster.Sleep(ctx, time.Until(m.due.Add(min(took, l.Interval-took))))
 }
 

@@ -73,8 +73,8 @@ func (s *Scraper) lastValue(series labels.Labels, after time.Time) (v float64, f
 }
 
 // lastDuration returns how long the last stored scrape of t took, or 0 if there is no recent one.
-func (s *Scraper) lastDuration(t *scrape.Target, interval time.Duration) time.Duration {
-	seconds, found := s.lastValue(reportLabels(t, "scrape_duration_seconds"), time.Now().Add(-recentIntervals*interval))
+func (s *Scraper) lastDuration(l *loop, now time.Time) time.Duration {
+	seconds, found := s.lastValue(reportLabels(l.Target, "scrape_duration_seconds"), now.Add(-recentIntervals*l.Interval))
 	if !found {
 		return 0
 	}
