@@ -119,11 +119,12 @@ func RegisterWithPolicy(
 	})
 	f.Storage().SetRetentionSize(size.bytes)
 	f.Storage().SetRetentionTime(func() time.Duration {
-		age, _ := limits()
-		if f.Settings().Bucket {
-			return age
+		inEffect := f.RetentionState().Times
+		if inEffect.Known() { // This node may lack the flags of the majority.
+			return inEffect.Local
 		}
-		return policy().Extend(age)
+		age, _ := limits()
+		return age
 	})
 	sizeCutoff := func() (cutoff int64, exceeded bool) {
 		limit := size.bytes()
