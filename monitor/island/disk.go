@@ -38,7 +38,8 @@ func openDiskTier(dir string, meter *headMeter, startTimestamps bool, logger *sl
 	o.RetentionDuration = retention.Milliseconds()
 	o.SeriesLifecycleCallback = meter
 	o.StripeSize, o.HeadChunksWriteBufferSize = headStripes, headWriteBufferBytes
-	o.NoLockfile = true // The data directory is already locked.
+	o.MaxBlockChunkSegmentSize = 8 << 20 // TSDB preallocates each segment, by default with 512 MiB.
+	o.NoLockfile = true                  // The data directory is already locked.
 	if startTimestamps {
 		o.EnableSTStorage, o.FloatChunkEncoding, o.EnableHistogramSTEncoding = true, chunkenc.EncXOR2, true
 	}
