@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/internal/util/socket"
 )
 
 // pair connects two new hosts, and returns both sides of the connection and both hosts.
@@ -121,3 +123,6 @@ func TestFirewall(t *testing.T) {
 		require.NoError(t, deliver(a, b))
 	})
 }
+
+// The simulation would otherwise run without the features that need a socket.
+var _ socket.Socket = (*endpoint)(nil)
