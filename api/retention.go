@@ -10,7 +10,6 @@ import (
 	"io"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
@@ -111,11 +110,7 @@ func (a *API) retentionStatus(w http.ResponseWriter, r *http.Request) {
 func (a *API) retentionDifferences(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, clusterStatusTimeout)
 	defer cancel()
-	return slices.DeleteFunc(cluster.SettingsWarnings(a.cfg.Cluster.Nodes(ctx)), func(warning string) bool {
-		setting, _, _ := strings.Cut(warning, " ") // Each warning starts with the setting's name.
-		affectsRetention := strings.Contains(setting, "retention") || strings.HasPrefix(setting, "objstore.")
-		return !affectsRetention
-	})
+	return cluster.RetentionWarnings(a.cfg.Cluster.Nodes(ctx))
 }
 
 // previewRetention estimates the effect of the policy file in the request body. It changes nothing.

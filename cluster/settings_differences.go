@@ -22,11 +22,22 @@ var differencesField = attribute.NewField[[]settingsvote.Difference]("settings_d
 
 // SettingsWarnings returns one sentence for each setting in which a member's configuration differs
 // from the cluster-wide value. The members are those that Node.Nodes returns.
-// Each sentence starts with the name of the setting, by which package api filters them.
 func SettingsWarnings(members []peers.Status) (warnings []string) {
+	return describeDifferences(members, func(settingsvote.Difference) bool { return true })
+}
+
+// RetentionWarnings is like SettingsWarnings, for the settings that decide how long samples are kept.
+func RetentionWarnings(members []peers.Status) []string {
+	return describeDifferences(members, settingsvote.Difference.AffectsRetention)
+}
+
+func describeDifferences(members []peers.Status, selected func(settingsvote.Difference) bool) (warnings []string) {
 	for _, m := range members {
 		// A member that is unreachable or whose field is undecodable causes no warning.
 		for _, d := range differencesField.Get(m).Or(nil) {
+			if !selected(d) {
+				continue
+			}
 			text := fmt.Sprintf("%s is %s on node %s, but the cluster-wide value is %s", d.Setting, d.Value, m.ID, d.InEffect)
 			if len(d.InheritedFrom) > 0 {
 				text += "; the node " + inherit.Explain(d.InheritedFrom)

@@ -52,6 +52,15 @@ type Difference struct {
 	InheritedFrom []string `json:"inherited_from,omitempty"`
 }
 
+// AffectsRetention reports whether the setting decides how long samples are kept.
+func (d Difference) AffectsRetention() bool {
+	switch d.Setting {
+	case nameRetentionTime, nameRetentionSize, nameRetentionPolicy, nameUndoWindow, nameBucket, nameBucketRetention:
+		return true
+	}
+	return false
+}
+
 // Differences compares one node's values and external labels with the settings in effect. It skips
 // settings that the cluster cannot agree on yet because some nodes run an older release.
 func (p Poll) Differences(node Values, nodeLabels labels.Labels, current entry.Settings) (out []Difference) {

@@ -51,11 +51,23 @@ func IsSystemError(err error) bool {
 // WithAdvice appends the result of Advice to err, unless it is empty or already included. dir is
 // the data directory.
 func WithAdvice(err error, dir string) error {
-	if advice := Advice(err, dir); advice != "" && !strings.Contains(err.Error(), advice) {
-		return fmt.Errorf("%w; %s", err, advice)
+	advice := Advice(err, dir)
+	var earlier advisedError
+	included := errors.As(err, &earlier) && earlier.advice == advice
+	if advice == "" || included {
+		return err
 	}
-	return err
+	return advisedError{err, advice}
 }
+
+type advisedError struct {
+	err    error
+	advice string
+}
+
+func (e advisedError) Error() string { return e.err.Error() + "; " + e.advice }
+
+func (e advisedError) Unwrap() error { return e.err }
 
 // Advice returns a remedy that an operator can apply for an operating system error, or "" if none
 // is known. dir is the data directory.
