@@ -23,6 +23,8 @@ type scrapeState struct {
 	DeclinedHash string `json:"declined_hash,omitempty"`
 	// CannotCommit is true while the node is cut off from the leader, or its commits fail or stall.
 	CannotCommit bool `json:"cannot_commit,omitempty"`
+	// Isolated is true while the node hears from no majority of the voters.
+	Isolated bool `json:"isolated,omitempty"`
 	// JobsHash is a hash of the loaded jobs, for the status of the cluster. It is empty before the first configuration.
 	JobsHash string `json:"jobs_hash,omitempty"`
 	// SourcesHash is the hash of the list at sourcesPath.
@@ -56,6 +58,7 @@ func (s *Scraper) state() scrapeState {
 	return scrapeState{
 		DeclinedHash: s.declined.Load().hash, CannotCommit: s.cannotCommit(), JobsHash: jobsHash,
 		SourcesHash: s.inventory.Load().withheld.sources.hash, Spreads: s.mode != ShardLeader, MakesUp: true,
+		Isolated: s.standing.get().isolated,
 	}
 }
 

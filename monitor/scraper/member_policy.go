@@ -25,7 +25,8 @@ const (
 
 // memberPolicy decides which nodes share the targets. The zero value is ready to use.
 type memberPolicy struct {
-	progress  time.Time // The cluster's latest progress, as of the previous decision.
+	decidedAt time.Time // The time of the previous decision.
+	stalled   bool      // As of the previous decision.
 	lastStall time.Time
 	removed   map[string]removal
 }
@@ -43,6 +44,8 @@ type observation struct {
 	progress time.Time // When the cluster was last known to commit.
 	slow     bool      // Whether the observer's own commits are waiting.
 	isLeader bool
+	// lastIsolated is when the observer last heard from no majority, or else when it started.
+	lastIsolated time.Time
 }
 
 // isFit reports whether m scrapes and commits. The leader cannot replicate to a node whose reports
@@ -50,7 +53,14 @@ type observation struct {
 func (o observation) isFit(m cluster.Member) bool {
 	state, _ := stateAttribute.Get(m).LastKnown()
 	linkDown := o.isLeader && m.Stale
-	return scrapingAttribute.Get(m).Reported() && !state.CannotCommit && !linkDown
+	return scrapingAttribute.Get(m).Reported() && !state.CannotCommit && !linkDown && !o.isOnlyOneIsolated(m)
+}
+
+// isOnlyOneIsolated reports whether m hears from no majority although the observer has had no such
+// trouble, as when m cannot open connections.
+func (o observation) isOnlyOneIsolated(m cluster.Member) bool {
+	state, _ := stateAttribute.Get(m).LastKnown()
+	return state.Isolated && o.now.Sub(o.lastIsolated) >= recoveryTime
 }
 
 // hasWithdrawn reports whether m does not scrape for a reason of its own, such as its startup, a
@@ -60,16 +70,17 @@ func hasWithdrawn(m cluster.Member) bool {
 	return known && !state.CannotCommit && !scrapingAttribute.Get(m).Reported()
 }
 
-// next returns the sorted members that follow current. Nodes that are down or have withdrawn are
-// removed at once. Other unfit nodes are removed only while the rest of the cluster works well,
-// because they may share its trouble, and moving targets adds load.
+// next returns the sorted members that follow current. Nodes that are down, isolated or have
+// withdrawn are removed at once. Other unfit nodes are removed only while the rest of the cluster
+// works well, because they may share its trouble, and moving targets adds load.
 func (p *memberPolicy) next(current []string, o observation) []string {
-	// The previous progress also reveals a new term, and a pause of this process.
-	if o.slow || o.now.Sub(p.progress) >= maxProgressAge {
+	stalled := o.now.Sub(o.progress) >= maxProgressAge
+	unobserved := o.now.Sub(p.decidedAt) >= maxProgressAge // A new term, or a pause of this process.
+	if o.slow || stalled || p.stalled || unobserved {
 		p.lastStall = o.now
 	}
-	p.progress = o.progress
-	if o.now.Sub(o.progress) >= maxProgressAge {
+	p.decidedAt, p.stalled = o.now, stalled
+	if stalled {
 		return current // A change would commit after the stall, when its reasons no longer hold.
 	}
 	keepUnfit := o.now.Sub(p.lastStall) < recoveryTime || !slices.ContainsFunc(o.live, o.isFit)
@@ -77,7 +88,8 @@ func (p *memberPolicy) next(current []string, o observation) []string {
 	for _, m := range o.live {
 		r, wasRemoved := p.removed[m.ID]
 		fit, isMember := o.isFit(m), slices.Contains(current, m.ID)
-		stays := isMember && (fit || keepUnfit && !hasWithdrawn(m))
+		hasOwnFault := hasWithdrawn(m) || o.isOnlyOneIsolated(m)
+		stays := isMember && (fit || keepUnfit && !hasOwnFault)
 		joins := fit && o.now.Sub(r.lastUnfit) >= r.backoff
 		if stays || joins {
 			next = append(next, m.ID)

@@ -25,6 +25,8 @@ func reportsOf(conditions string) (live []cluster.Member) {
 			continue
 		case "stuck":
 			m.Told[stateAttribute.Name()] = json.RawMessage(`{"cannot_commit":true}`)
+		case "isolated":
+			m.Told[stateAttribute.Name()] = json.RawMessage(`{"isolated":true}`)
 		case "stopping":
 			delete(m.Told, scrapingAttribute.Name())
 		case "island":
@@ -48,6 +50,9 @@ func TestMemberPolicy(t *testing.T) {
 	for name, steps := range map[string][]step{
 		"a new leader acts on proof":  {{1, true, "ok down stopping", "a"}},
 		"a new leader is patient":     {{5, true, "ok stuck island", "abc"}, {1, true, "ok ok island", "ab"}},
+		"isolated former leader":      {{10, true, "ok isolated ok", "ac"}},
+		"all were isolated":           {calm, stall, {9, false, "isolated down down", "abc"}, {4, true, "ok isolated ok", "abc"}, calm},
+		"progress is noticed late":    {calm, {2, false, "ok ok ok", "abc"}, {1, true, "ok relayed ok", "ac"}},
 		"broken link":                 {calm, {60, true, "ok relayed ok", "ac"}, {4, true, "ok ok ok", "ac"}, calm},
 		"fit for a moment":            {calm, {1, true, "ok ok stuck", "ab"}, {1, true, "ok ok ok", "ab"}, {1, true, "ok ok stuck", "ab"}, {4, true, "ok ok ok", "ab"}, calm},
 		"no node would do better":     {calm, {60, true, "stuck stuck stuck", "abc"}},
@@ -72,6 +77,9 @@ func TestMemberPolicy(t *testing.T) {
 					o.now, o.live = o.now.Add(time.Second), reportsOf(s.reports)
 					if s.commits {
 						o.progress = o.now
+					}
+					if strings.HasPrefix(s.reports, "isolated") {
+						o.lastIsolated = o.now
 					}
 					members = policy.next(members, o)
 					require.Equal(t, s.want, strings.Join(members, ""), "step %d", i)

@@ -4,6 +4,7 @@
 package scraper
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -82,7 +83,7 @@ func (s *Scraper) observeMembers(c Cluster) observation {
 	leader, _ := c.Leader()
 	o := observation{
 		now: now, live: c.Members(), progress: now, isLeader: leader == c.ID(),
-		slow: s.commits.stalled(now, commitStallDelay/2),
+		slow: s.commits.stalled(now, commitStallDelay/2), lastIsolated: cmp.Or(s.standing.get().lastIsolated, s.started),
 	}
 	if c, ok := c.(contactReporter); ok {
 		o.progress = c.LastLeaderContact()

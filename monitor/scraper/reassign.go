@@ -88,9 +88,10 @@ func (s *Scraper) currentAssignment() *assignment {
 	}
 	live := s.cluster.Members()
 	s.machines.update(now.machines, live)
+	majorityGone := 2*len(live) <= len(s.agreement.View().Voters)
 	isIsland, covered := s.islandRole(peers)
 	if isIsland {
-		s.standing.setRole(role{isIsland: true, independent: true, contested: s.mayHaveRivals(nil)}, false)
+		s.standing.setRole(role{isIsland: true, isolated: majorityGone, independent: true, contested: s.mayHaveRivals(nil)}, false)
 		return s.assignAll(now, live)
 	}
 	members := s.currentMembers(live)
@@ -115,14 +116,13 @@ func (s *Scraper) currentAssignment() *assignment {
 	}
 	slices.Sort(now.members)
 	now.successors = without(now.members, outdated...)
-	majorityGone := 2*len(live) <= len(s.agreement.View().Voters)
 	partners := members
 	if majorityGone || !isMember {
 		partners = nil
 	}
 	mustProveCommits := !isMember && s.commits.failing(time.Now())
 	s.standing.setRole(role{
-		isMember: isMember, independent: majorityGone || mustProveCommits,
+		isMember: isMember, isolated: majorityGone, independent: majorityGone || mustProveCommits,
 		contested: s.mayHaveRivals(partners),
 	}, s.stopping.Load())
 	switch {

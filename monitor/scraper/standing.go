@@ -32,6 +32,8 @@ type standing struct {
 
 	role
 	lastContested time.Time // When role.contested was last true, within maxContestTime.
+	lastIsolated  time.Time // When role.isolated was last true.
+	lastExcluded  time.Time // When the node last knew that the others had taken over its targets.
 	lastLag       time.Time // When the node last lacked CPU time.
 	lastPause     time.Time // When the last pause of the process ended.
 }
@@ -40,6 +42,7 @@ type standing struct {
 type role struct {
 	isMember bool // Whether it is in the committed set of scraping nodes.
 	isIsland bool
+	isolated bool // Whether it hears from no majority of the voters.
 	// independent is true if it scrapes regardless of its peers, and they regardless of it.
 	independent bool
 	contested   bool // See mayHaveRivals.
@@ -101,6 +104,12 @@ func (t *standingTracker) setRole(r role, stopping bool) {
 	}
 	if r.contested && time.Since(t.contestedSince) < maxContestTime {
 		t.current.lastContested = time.Now()
+	}
+	if !r.isMember && !r.isIsland {
+		t.current.lastExcluded = time.Now()
+	}
+	if r.isolated {
+		t.current.lastIsolated = time.Now()
 	}
 	t.current.role = r
 }
