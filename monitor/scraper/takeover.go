@@ -82,9 +82,15 @@ func (s *schedule) answer(q takeoverQuery) takeoverReport {
 		}
 		status := t.last
 		status.Holds = t.loop != nil && (t.epoch == own.epoch || goesFirst) && !unreliable && s.ctx.Err() == nil
-		// An island that a peer can reach is about to rejoin, and merges its scrape.
-		if unreliable && !status.onIsland && status.State == scrapeRunning {
+		// An island that hears from a majority is about to rejoin, and merges its scrape. One that only
+		// answers it may stay an island, and the majority then has no outage to merge the scrape into.
+		willMerge := status.onIsland && !own.isolated
+		switch {
+		case willMerge:
+		case status.State == scrapeRunning && unreliable:
 			status.State = scrapeInterrupted
+		case status.State == scrapeStored && status.onIsland:
+			status.State = scrapeDropped
 		}
 		t.yielded = t.yielded || yields && !status.Holds
 		report[key] = status

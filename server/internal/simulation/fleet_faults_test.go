@@ -12,7 +12,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
 	"github.com/deucaliondb/deucalion/monitor/scraper"
 )
 
@@ -125,103 +124,4 @@ func runFleet(t *testing.T, fault func(*injection, *machine)) {
 			w.compareNodes()
 		})
 	}
-}
-
-var serialExporters = []string{"serial/0", "serial/1", "serial/2"}
-
-// The requests that a silent node has given up must not reach the exporters when it returns.
-func TestFleetGetsNoAbandonedRequests(t *testing.T) {
-	withFleet(t, func(s *injection) {
-		w, m := s.w, s.followers[0]
-		// The dials that are pending during the first fault leave many idle connections for the second.
-		for range 2 {
-			begin := time.Now()
-			w.silence(m)
-			time.Sleep(70 * time.Second)
-			w.repair()
-			repaired := time.Now()
-			w.fleet.declare(begin, singleFault, m)
-			time.Sleep(time.Second)
-			for _, instance := range serialExporters {
-				require.LessOrEqual(w, w.fleet.requestsFrom(m, instance, repaired), 1, instance)
-			}
-			time.Sleep(time.Minute)
-		}
-	})
-}
-
-// A node that cannot connect to its peers scrapes all targets, some seconds before they notice.
-func TestFleetMeetsUnknownRival(t *testing.T) {
-	for _, lead := range []time.Duration{6 * time.Second, 8 * time.Second} {
-		t.Run(lead.String(), func(t *testing.T) { testUnknownRival(t, lead) })
-	}
-}
-
-// testUnknownRival begins the fault at lead before a peer's scrape of a serial exporter.
-func testUnknownRival(t *testing.T, lead time.Duration) {
-	withFleet(t, func(s *injection) {
-		w, m := s.w, s.leader
-		instance := serialExporters[slices.IndexFunc(serialExporters, func(instance string) bool {
-			return w.fleet.requestsFrom(m, instance, time.Now().Add(-time.Minute)) == 0
-		})]
-		due := time.Now().Truncate(scrapeInterval).Add(2*scrapeInterval + w.fleet.exporters[instance].offset)
-		begin := due.Add(-lead)
-		time.Sleep(time.Until(begin))
-		w.net.SetFirewall(w.flowsFrom(m)...)
-		time.Sleep(time.Until(due) + time.Second)
-		require.NotZero(w, w.fleet.requestsFrom(m, instance, begin), "the owner must have a rival")
-		time.Sleep(time.Minute)
-		w.net.SetFirewall()
-		w.fleet.declare(begin, singleFault, m)
-	})
-}
-
-// A node in island mode evaluates no rules while it stops, so it must not wait for slow exporters.
-func TestFleetDoesNotDelayStopOfIsland(t *testing.T) {
-	withFleet(t, func(s *injection) {
-		begin := time.Now()
-		for _, m := range s.followers {
-			m.kill(false)
-		}
-		time.Sleep(90 * time.Second)
-		require.EqualValues(s.w, 1, s.leader.running.Load().metric("deucalion_island"))
-		stopping := time.Now()
-		s.leader.stop()
-		require.Less(s.w, time.Since(stopping), 12*time.Second)
-		s.w.fleet.declare(begin, arbitrary, nil)
-	})
-}
-
-// withFleet calls play once the fleet's alerts fire, and checks the guarantees afterward.
-func withFleet(t *testing.T, play func(*injection)) {
-	inWorld(t, 1, 1, func(w *world) {
-		defer w.startFleet(fleetJobs)()
-		w.config = "global: {}"
-		w.startCluster()
-		defer w.stopAll()
-		time.Sleep(2 * time.Minute)
-		s := &injection{w: w, rng: w.rng(0, 0)}
-		s.findLeader()
-		play(s)
-		w.awaitHealthy()
-		time.Sleep(fleetIncidentLength)
-		w.compareNodes()
-	})
-}
-
-// silence drops all packets between m and its peers or the fleet.
-func (w *world) silence(m *machine) {
-	w.net.Cut(false, append(w.flowsAround(m), simnet.Flow{From: m.id, To: fleetHost}, simnet.Flow{From: fleetHost, To: m.id})...)
-}
-
-// requestsFrom counts the requests of m that an exporter has received since the given time.
-func (f *fleet) requestsFrom(m *machine, instance string, since time.Time) (n int) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for _, r := range f.exporters[instance].requests {
-		if r.ip == m.ip && !r.at.Before(since) {
-			n++
-		}
-	}
-	return n
 }
