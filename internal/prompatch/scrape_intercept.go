@@ -47,9 +47,7 @@ func (l *ScrapeLoop) Intercept(i ScrapeInterceptor) (bodySizeLimit int64, err er
 	mutator := exposeField(l.fields, "sampleMutator")
 	relabel := mutator.Convert(reflect.TypeFor[func(labels.Labels) labels.Labels]()).Interface().(func(labels.Labels) labels.Labels)
 
-	own := **l.client // The original is shared by all targets of the job.
-	own.Transport = interceptedTransport{i, own.Transport}
-	*l.client = &own
+	l.WrapTransport(func(next http.RoundTripper) http.RoundTripper { return interceptedTransport{i, next} })
 	// A pool whose smallest size exceeds its largest has no buckets, so it never keeps a buffer.
 	*buffers = pool.New(2, 1, 2, func(int) any { return i.Buffer() })
 	mutator.Set(reflect.ValueOf(func(exposed labels.Labels) labels.Labels {

@@ -123,6 +123,13 @@ func (i IdleLoop) Control(key, value any) (_ *ScrapeLoop, err error) {
 	return l, nil
 }
 
+// WrapTransport replaces the HTTP transport of this loop. Call it between scrapes.
+func (l *ScrapeLoop) WrapTransport(wrap func(http.RoundTripper) http.RoundTripper) {
+	own := **l.client // The original is shared by all targets of the job.
+	own.Transport = wrap(own.Transport)
+	*l.client = &own
+}
+
 // Scrape scrapes the target and commits the samples, with at as their default timestamp.
 func (l *ScrapeLoop) Scrape(at time.Time, timeout time.Duration) {
 	*l.timeout = timeout

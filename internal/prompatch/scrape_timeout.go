@@ -18,9 +18,9 @@ func (l *ScrapeLoop) ScrapeWithExtension(at time.Time, extend func() bool) {
 	defer cancel()
 	original := *l.client
 	defer func() { *l.client = original }()
-	client := *original
-	client.Transport = extensibleTransport{next: original.Transport, scrape: scrape, extension: l.Timeout, extend: extend}
-	*l.client = &client
+	l.WrapTransport(func(next http.RoundTripper) http.RoundTripper {
+		return extensibleTransport{next: next, scrape: scrape, extension: l.Timeout, extend: extend}
+	})
 	l.Scrape(at, l.Timeout)
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
+	"github.com/deucaliondb/deucalion/internal/util/socket"
 )
 
 // loop is a scrape loop of Prometheus. A reload replaces it. Only the goroutine of its target may use
@@ -32,7 +33,11 @@ type loopKey struct{}
 func newLoop(idle prompatch.IdleLoop) (l *loop, err error) {
 	l = &loop{id: targetID{idle.Job, targetHash(idle.Target)}, redactedURL: redact.URLs(idle.Target.URL().Redacted())}
 	l.ScrapeLoop, err = idle.Control(loopKey{}, l)
-	return l, err
+	if err != nil {
+		return nil, err
+	}
+	l.WrapTransport(socket.TrackRequests)
+	return l, nil
 }
 
 // due returns the start of the interval that contains t.

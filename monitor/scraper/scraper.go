@@ -190,7 +190,7 @@ func New(o Options) (*Scraper, error) {
 		s.discoveryInterval = 5 * time.Second
 	}
 	s.records, _ = o.Source.(scrapeRecords)
-	dialer := common.WithDialContextFunc(socket.DiscardOnClose(new(net.Dialer).DialContext))
+	dialer := common.WithDialContextFunc(socket.DropAbandoned(new(net.Dialer).DialContext))
 	s.clientOptions = append([]common.HTTPClientOption{dialer}, o.Scrape.HTTPClientOptions...) // The last dialer wins.
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.connectPeers(promauto.With(o.Registerer))

@@ -6,17 +6,41 @@ package socket
 import (
 	"context"
 	"net"
+	"net/http"
 )
 
 // DialFunc is the type of net.Dialer.DialContext.
 type DialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
 
-// DiscardOnClose returns a dialer whose connections discard overdue data when they are closed. The
-// kernel would otherwise keep retransmitting the requests that have timed out during a network
-// fault, and the server would get them all at once when the fault ends.
-func DiscardOnClose(dial DialFunc) DialFunc {
+// requestKey is the context key of the context of an HTTP request.
+type requestKey struct{}
+
+// TrackRequests lets the dialer of DropAbandoned see when a request through next ends. net/http
+// passes only the values of the request's context to a dialer.
+func TrackRequests(next http.RoundTripper) http.RoundTripper { return trackingTransport{next} }
+
+type trackingTransport struct{ next http.RoundTripper }
+
+func (t trackingTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+	ctx := req.Context()
+	return t.next.RoundTrip(req.WithContext(context.WithValue(ctx, requestKey{}, ctx)))
+}
+
+// DropAbandoned returns a dialer that leaves nothing behind of the requests that time out during a
+// network fault. When the fault ends, the server would otherwise get all of them at once, and their
+// dials would become unused connections, which block a server that handles one at a time.
+func DropAbandoned(dial DialFunc) DialFunc {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		request, tracked := ctx.Value(requestKey{}).(context.Context)
+		if tracked {
+			defer context.AfterFunc(request, cancel)()
+		}
 		conn, err := dial(ctx, network, address)
+		if err != nil && tracked && request.Err() != nil {
+			return nil, request.Err() // A timeout must not look like a cancellation.
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -28,6 +52,7 @@ func DiscardOnClose(dial DialFunc) DialFunc {
 	}
 }
 
+// discardingConn keeps the kernel from retransmitting its data after Close.
 type discardingConn struct{ Socket }
 
 // Close resets only a connection with overdue data, because some servers log each reset.

@@ -17,7 +17,7 @@ func connect(t *testing.T) (client Socket, server *net.TCPConn) {
 	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	require.NoError(t, err)
 	defer l.Close()
-	conn, err := DiscardOnClose(new(net.Dialer).DialContext)(t.Context(), "tcp", l.Addr().String())
+	conn, err := DropAbandoned(new(net.Dialer).DialContext)(t.Context(), "tcp", l.Addr().String())
 	require.NoError(t, err)
 	server, err = l.AcceptTCP()
 	require.NoError(t, err)

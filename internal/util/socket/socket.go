@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package socket asks the kernel whether the data of a connection reaches its peer.
+// Package socket detects and cleans up connections whose data does not reach the peer.
 package socket
 
 import "net"

@@ -6,6 +6,7 @@
 package simulation_test
 
 import (
+	"net"
 	"slices"
 	"testing"
 	"time"
@@ -23,7 +24,7 @@ var serialExporters = []string{"serial/0", "serial/1", "serial/2"}
 func TestFleetGetsNoAbandonedRequests(t *testing.T) {
 	withFleet(t, func(s *injection) {
 		w, m := s.w, s.followers[0]
-		// The dials that are pending during the first fault leave many idle connections for the second.
+		// The node scrapes all targets during the first fault, so it has more connections in the second.
 		for range 2 {
 			begin := time.Now()
 			w.silence(m)
@@ -36,6 +37,23 @@ func TestFleetGetsNoAbandonedRequests(t *testing.T) {
 				require.LessOrEqual(w, w.fleet.requestsFrom(m, instance, repaired), 1, instance)
 			}
 			time.Sleep(time.Minute)
+		}
+	})
+}
+
+// A single-threaded exporter, such as Python's HTTPServer, closes each connection after one response.
+// It serves nobody else while it waits for a request on an unused one.
+func TestFleetGetsNoUnusedConnections(t *testing.T) {
+	withFleet(t, func(s *injection) {
+		w, m, begin := s.w, s.followers[0], time.Now()
+		w.fleet.server.SetKeepAlivesEnabled(false)
+		w.silence(m)
+		time.Sleep(70 * time.Second)
+		w.repair()
+		w.fleet.declare(begin, singleFault, m)
+		time.Sleep(time.Minute)
+		for c := range w.fleet.unused.Range {
+			w.Errorf("unused connection from %s", c.(net.Conn).RemoteAddr())
 		}
 	})
 }

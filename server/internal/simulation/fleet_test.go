@@ -71,6 +71,8 @@ type fleet struct {
 	jobs      []fleetJob
 	start     time.Time
 	exporters map[string]*exporter // By instance.
+	server    *http.Server
+	unused    sync.Map // The open connections that have sent no request yet.
 
 	mu       sync.Mutex // Protects the fields below, and those of the exporters.
 	alerts   map[fleetAlert][]fleetNotification
@@ -108,10 +110,18 @@ func (w *world) startFleet(jobs []fleetJob) (stop func()) {
 	mux.HandleFunc("/api/v2/alerts", f.receiveAlerts)
 	l, err := w.net.Host(fleetHost, fleetIP).Listen(fleetIP + ":80")
 	require.NoError(w, err)
-	server := &http.Server{Handler: mux}
-	go func() { _ = server.Serve(l) }() // Serve returns ErrServerClosed.
+	f.server = &http.Server{Handler: mux, ConnState: f.trackUnused}
+	go func() { _ = f.server.Serve(l) }() // Serve returns ErrServerClosed.
 	w.fleet = f
-	return func() { _ = server.Close() }
+	return func() { _ = f.server.Close() }
+}
+
+func (f *fleet) trackUnused(c net.Conn, state http.ConnState) {
+	if state == http.StateNew {
+		f.unused.Store(c, true)
+	} else {
+		f.unused.Delete(c)
+	}
 }
 
 func (f *fleet) config() *config.Config {

@@ -220,7 +220,7 @@ func (p *process) startMonitoring(env node.Env, repl *node.Replication) error {
 	}
 	scrapes, err := node.StartScraper(env, repl, p.suspects, scraper.Options{
 		Appendable: delayedAppendable{repl.Island, int64(3 * p.incarnation % 10)}, SDMetrics: sd, Mode: p.m.w.shardMode,
-		Scrape: scrape.Options{HTTPClientOptions: []commonconfig.HTTPClientOption{commonconfig.WithDialContextFunc(socket.DiscardOnClose(p.dial))}},
+		Scrape: scrape.Options{HTTPClientOptions: []commonconfig.HTTPClientOption{commonconfig.WithDialContextFunc(socket.DropAbandoned(p.dial))}},
 	})
 	if err != nil {
 		return err
