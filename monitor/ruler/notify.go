@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -45,6 +46,7 @@ type termNotifier struct {
 	ctx       context.Context   // Canceling it aborts requests to Alertmanagers.
 	cancel    context.CancelFunc
 	wg        sync.WaitGroup
+	inFlight  atomic.Int64                         // The running calls of do.
 	feed      chan map[string][]*targetgroup.Group // Passes Alertmanagers to the manager.
 	connected chan struct{}                        // Alerts are held until it is closed. Nil unless the node may be isolated.
 
@@ -81,6 +83,9 @@ func (r *Ruler) startNotifier(ctx context.Context, cfg *loadedConfig, reg *prome
 	n.wg.Go(func() {
 		defer n.cancel()
 		n.manager.Run(n.feed)
+		if r.opts.Drain {
+			n.awaitRequests()
+		}
 	})
 	discovered := n.discovery.nextChange()
 	if err := n.applyConfig(cfg.conf); err != nil {
@@ -175,6 +180,8 @@ func (n *termNotifier) Send(alerts ...*notifier.Alert) {
 // The result is that of the delivery through any node, so the manager's metrics count an alert as
 // dropped only if every node has failed.
 func (n *termNotifier) do(ctx context.Context, client *http.Client, req *http.Request) (*http.Response, error) {
+	n.inFlight.Add(1)
+	defer n.inFlight.Add(-1)
 	body, err := io.ReadAll(req.Body)
 	if err != nil {
 		return nil, err
@@ -205,6 +212,18 @@ func (n *termNotifier) do(ctx context.Context, client *http.Client, req *http.Re
 		return nil, err
 	}
 	return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}, nil
+}
+
+// awaitRequests waits for the batches that had left their queues before the manager drained those.
+// The wait is short because no node evaluates rules meanwhile.
+func (n *termNotifier) awaitRequests() {
+	const timeout, pollInterval = time.Second, 10 * time.Millisecond
+	ctx, cancel := context.WithTimeout(n.ctx, timeout)
+	defer cancel()
+	cluster.Sleep(ctx, pollInterval) // The manager may still be encoding a batch.
+	for n.inFlight.Load() > 0 && ctx.Err() == nil {
+		cluster.Sleep(ctx, pollInterval)
+	}
 }
 
 // stop stops the notifier. If Options.Drain is set, it first sends the queued alerts, for as long

@@ -199,6 +199,20 @@ func TestHealthyLeaderSendsOnlyDirectly(t *testing.T) {
 	})
 }
 
+func TestDrainAwaitsRequestInFlight(t *testing.T) {
+	for latency, want := range map[time.Duration]time.Duration{300 * time.Millisecond: 300 * time.Millisecond, time.Hour: time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			h := startRelay(t.Context(), t, alerting("a"), alerting("a"), alerting("a"))
+			h.rulers[0].opts.Drain, h.latency = true, latency
+			start := time.Now()
+			h.send("A")
+			synctest.Wait()
+			h.notifier.stop(t.Context())
+			require.InDelta(t, want, time.Since(start), float64(10*time.Millisecond))
+		})
+	}
+}
+
 func TestFailedAlertsAreRelayed(t *testing.T) {
 	for _, status := range []int{http.StatusUnauthorized, http.StatusServiceUnavailable, hang} {
 		t.Run(fmt.Sprint(status), func(t *testing.T) {
