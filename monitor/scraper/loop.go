@@ -4,8 +4,11 @@
 package scraper
 
 import (
+	"net/http"
 	"sync/atomic"
 	"time"
+
+	"github.com/prometheus/prometheus/scrape"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -36,7 +39,9 @@ func newLoop(idle prompatch.IdleLoop) (l *loop, err error) {
 	if err != nil {
 		return nil, err
 	}
-	l.WrapTransport(socket.TrackRequests)
+	// The scraper's dialer also replaces the one that Prometheus has for each Unix socket.
+	unixSocket := l.Target.GetValue(scrape.UnixSocketLabel)
+	l.WrapTransport(func(next http.RoundTripper) http.RoundTripper { return socket.TrackRequests(next, unixSocket) })
 	return l, nil
 }
 

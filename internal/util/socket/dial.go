@@ -12,18 +12,30 @@ import (
 // DialFunc is the type of net.Dialer.DialContext.
 type DialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
 
-// requestKey is the context key of the context of an HTTP request.
+// trackedRequest describes the HTTP request that has caused a dial.
+type trackedRequest struct {
+	ctx        context.Context
+	unixSocket string
+}
+
+// requestKey is the context key of a trackedRequest.
 type requestKey struct{}
 
 // TrackRequests lets the dialer of DropAbandoned see when a request through next ends. net/http
-// passes only the values of the request's context to a dialer.
-func TrackRequests(next http.RoundTripper) http.RoundTripper { return trackingTransport{next} }
+// passes only the values of the request's context to a dialer. If unixSocket is not empty, the dialer
+// connects to that path, and next must not be used for any other destination.
+func TrackRequests(next http.RoundTripper, unixSocket string) http.RoundTripper {
+	return trackingTransport{next, unixSocket}
+}
 
-type trackingTransport struct{ next http.RoundTripper }
+type trackingTransport struct {
+	next       http.RoundTripper
+	unixSocket string
+}
 
 func (t trackingTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	ctx := req.Context()
-	return t.next.RoundTrip(req.WithContext(context.WithValue(ctx, requestKey{}, ctx)))
+	return t.next.RoundTrip(req.WithContext(context.WithValue(ctx, requestKey{}, trackedRequest{ctx, t.unixSocket})))
 }
 
 // DropAbandoned returns a dialer that leaves nothing behind of the requests that time out during a
@@ -33,13 +45,16 @@ func DropAbandoned(dial DialFunc) DialFunc {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		request, tracked := ctx.Value(requestKey{}).(context.Context)
+		request, tracked := ctx.Value(requestKey{}).(trackedRequest)
 		if tracked {
-			defer context.AfterFunc(request, cancel)()
+			defer context.AfterFunc(request.ctx, cancel)()
+		}
+		if request.unixSocket != "" {
+			network, address = "unix", request.unixSocket
 		}
 		conn, err := dial(ctx, network, address)
-		if err != nil && tracked && request.Err() != nil {
-			return nil, request.Err() // A timeout must not look like a cancellation.
+		if err != nil && tracked && request.ctx.Err() != nil {
+			return nil, request.ctx.Err() // A timeout must not look like a cancellation.
 		}
 		if err != nil {
 			return nil, err
