@@ -81,6 +81,7 @@ func TestRulesContinue(t *testing.T) {
 					g.repair()
 					time.Sleep(time.Minute)
 					end := time.Now()
+					time.Sleep(2 * time.Second) // A slot just before the end waits for the beat.
 					g.awaitHealthy()
 					stored := g.compareNodes()
 					g.checkTicks(stored, start, end)
