@@ -10,7 +10,9 @@ import (
 	"fmt"
 	"io"
 	"net/url"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/alecthomas/kingpin/v2"
 
@@ -46,7 +48,7 @@ func peersCommand(stdout, stderr io.Writer) job {
 		if *wait {
 			result, err = awaitAgreement(ctx, *timeout, get)
 		} else {
-			result, err = get(ctx)
+			result, err = confirmedStatus(ctx, get)
 		}
 		switch {
 		case result == nil:
@@ -60,6 +62,26 @@ func peersCommand(stdout, stderr io.Writer) job {
 		}
 		return err
 	}}
+}
+
+// confirmedStatus asks a second time before it returns a status that blames the network. The reports
+// of the nodes are not simultaneous, so a change of the leader can look like a broken link.
+func confirmedStatus(ctx context.Context, get func(context.Context) (*api.ClusterStatus, error)) (*api.ClusterStatus, error) {
+	first, err := get(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if !slices.ContainsFunc(first.Nodes, func(n peers.Status) bool { return lacksLeader(n, first.Leader) }) {
+		return first, nil
+	}
+	cluster.Sleep(ctx, time.Second)
+	second, _ := get(ctx) // An unconfirmed status is more useful than an error.
+	return cmp.Or(second, first), nil
+}
+
+// lacksLeader reports whether a responsive node that could follow the leader does not.
+func lacksLeader(n peers.Status, leader string) bool {
+	return n.Role != peers.RoleUnreachable && leader != "" && n.ID != leader && n.Hears == "" && n.CanVote()
 }
 
 func printPeers(w io.Writer, a *api.ClusterStatus) {
@@ -113,7 +135,7 @@ func linkWarning(n peers.Status, leader string) string {
 	case n.Restarting:
 	case n.Role == peers.RoleUnreachable && n.Alive:
 		return fmt.Sprintf("node %s seems to be running, but does not respond to this node; %s", n.ID, remedy)
-	case n.Role != peers.RoleUnreachable && leader != "" && n.ID != leader && n.Hears == "" && n.CanVote():
+	case lacksLeader(n, leader):
 		return fmt.Sprintf("node %s is running, but does not follow the leader %s, so it can neither store samples nor help to commit them; %s", n.ID, leader, remedy)
 	}
 	return ""

@@ -4,8 +4,11 @@
 package main
 
 import (
+	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -32,5 +35,22 @@ func TestPeersWarnsOfBrokenLinks(t *testing.T) {
 func TestPeersDoesNotBlameTheNetworkForARestart(t *testing.T) {
 	for _, role := range []string{peers.RoleFollower, peers.RoleUnreachable} {
 		require.Empty(t, linkWarning(peers.Status{ID: "n2", Role: role, Alive: true, Restarting: true}, "n1"))
+	}
+}
+
+func TestPeersDoesNotBlameTheNetworkForAnElection(t *testing.T) {
+	for leaderless, warns := range map[time.Duration]bool{100 * time.Millisecond: false, time.Minute: true} {
+		synctest.Test(t, func(t *testing.T) {
+			start := time.Now()
+			status, err := confirmedStatus(t.Context(), func(context.Context) (*api.ClusterStatus, error) {
+				n := peers.Status{ID: "n2", Role: peers.RoleFollower, Alive: true}
+				if time.Since(start) > leaderless {
+					n.Hears = "n1"
+				}
+				return &api.ClusterStatus{Leader: "n1", Nodes: []peers.Status{n}}, nil
+			})
+			require.NoError(t, err)
+			require.Equal(t, warns, linkWarning(status.Nodes[0], status.Leader) != "")
+		})
 	}
 }
