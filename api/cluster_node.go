@@ -150,6 +150,7 @@ type (
 	scrapeState struct {
 		DeclinedHash string `json:"declined_hash,omitempty"`
 		CannotCommit bool   `json:"cannot_commit,omitempty"`
+		Isolated     bool   `json:"isolated,omitempty"`
 		JobsHash     string `json:"jobs_hash,omitempty"`
 		SourcesHash  string `json:"sources_hash,omitempty"`
 		MakesUp      bool   `json:"makes_up,omitempty"`

@@ -376,6 +376,7 @@
                                             properties:
                                               declined_hash: {type: string, description: Hash of the targets and jobs that the node leaves to other nodes.}
                                               cannot_commit: {type: boolean, description: Set while the scrapes of the node fail to commit.}
+                                              isolated: {type: boolean, description: Set while the node hears from no majority of the voters.}
                                               jobs_hash: {type: string, description: Hash of the settings that determine which samples the scrape jobs of the node store.}
                                               sources_hash: {type: string, description: Hash of the labels and URLs of the targets of the node.}
                                               makes_up: {type: boolean, description: Whether the node makes up missed scrapes.}
