@@ -122,10 +122,14 @@ func (e *elector) proofAgainst(leader string, term uint64) string {
 	if e.peers.Liveness(leader) == peers.Exited {
 		return leaderExited
 	}
-	// In a later term, it has merely stepped down for a candidate. A node that has lost its Raft state
-	// does not know the term that it used to lead.
-	r, fresh := e.peers.Get(leader)
-	if fresh && (r.Term == term && term == e.leaderTerm && r.Candidacy.Resigned || r.Recovering != "") {
+	_, fresh := e.peers.Get(leader)
+	r, builtAt := e.peers.BuiltAt(leader)
+	// In a later term, it has merely stepped down for a candidate.
+	resigned := r.Term == term && term == e.leaderTerm && r.Candidacy.Resigned
+	// A node that has lost its Raft state does not know the term that it used to lead. But a report from
+	// before its last heartbeat proves nothing, because every new node begins without that state.
+	lostState := r.Recovering != "" && builtAt.After(e.contact)
+	if fresh && (resigned || lostState) {
 		return leaderResigned
 	}
 	return ""
@@ -199,7 +203,11 @@ func (e *elector) act(ctx context.Context) {
 	voters := e.raft.voters()
 	reports := e.peers.Fresh(voters)
 	successor, unanimous := succession.Choose(len(voters), reports)
-	isCandidate := e.raft.get().State() == raft.Candidate
+	state := e.raft.get().State()
+	if state == raft.Leader { // It has won since the leader was read, and a campaign would depose it.
+		return
+	}
+	isCandidate := state == raft.Candidate
 	if successor == "" || term > e.campaignTerm && !isCandidate {
 		e.campaigning = false
 	}

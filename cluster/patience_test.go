@@ -174,6 +174,22 @@ func TestKilledLeaderIsReplacedAtOnce(t *testing.T) {
 	}
 }
 
+// The followers hear from each other long before they get a report of the distant leader. Until then,
+// they only have the one from before the bootstrap, when it had no Raft state.
+func TestFirstLeaderOutlastsItsOldReport(t *testing.T) {
+	for _, delay := range []time.Duration{10 * time.Millisecond, 20 * time.Millisecond, 30 * time.Millisecond} {
+		t.Run(delay.String(), func(t *testing.T) {
+			simulate(t, func(t *sim) {
+				t.net.SetLatency(map[simnet.Flow]time.Duration{
+					{From: "n0", To: "n1"}: delay, {From: "n1", To: "n0"}: delay,
+					{From: "n0", To: "n2"}: delay, {From: "n2", To: "n0"}: delay,
+				})
+				require.Equal(t, "n0", startSlowCluster(t, 3).leader.ID())
+			})
+		})
+	}
+}
+
 func TestGracefulStopIsNoCrash(t *testing.T) {
 	simulate(t, func(t *sim) {
 		c := startSlowCluster(t, 3)
