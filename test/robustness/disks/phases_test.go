@@ -25,6 +25,7 @@ import (
 func (s *site) operate(low int) {
 	harness.Start(s.t, s.cluster)
 	s.writeHistory() // Before the first scrape, after which these samples would be too old.
+	s.flushHistory()
 	s.write(batch("unwanted", s.recentEnd(), func(int) float64 { return 1 }))
 	s.await("the first recent samples", s.writeRecent)
 	s.startMonitoring()

@@ -34,6 +34,8 @@ const (
 	batchesPerDay  = 12
 	samplesPerDay  = batchesPerDay * batchSamples
 	historySamples = historyDays * samplesPerDay
+	// minDataBytes is slightly less than the history and the ballast file.
+	minDataBytes = 30 * mib
 	// maxDataBytes covers the history, the recent samples and the ballast file.
 	maxDataBytes = 38 * mib
 
@@ -69,6 +71,22 @@ func (s *site) writeHistory() {
 			from = from.Add(batchSpan)
 		}
 	}
+}
+
+// flushHistory waits until the history is on all disks. If they were shrunk while a part of it was in
+// memory, dropping it might not free enough to end the shortage.
+func (s *site) flushHistory() {
+	s.retry("the tombstone cleanup", s.balancer.Clean) // It starts a flush on every node.
+	s.await("the flush of the history", func(context.Context) error {
+		for _, n := range s.cluster.Nodes {
+			v := volume(n.Dir)
+			used, _ := v.space(s.t)
+			if data := used - v.logBytes(s.t); data < minDataBytes {
+				return fmt.Errorf("%s has only %d bytes of data", n.Name, data)
+			}
+		}
+		return nil
+	})
 }
 
 // recentEnd returns the timestamp of the first recent sample that has not been acknowledged.
