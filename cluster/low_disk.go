@@ -26,7 +26,7 @@ func (n *Node) DiskWarning() string {
 	if n.disk.Level() == diskspace.OK {
 		return ""
 	}
-	return "The disk of this node is below --storage.min-free. In use: " + cmp.Or(n.diskUsageSummary(), "not measured yet") + "."
+	return "The disk of this node has fallen below --storage.min-free. In use: " + cmp.Or(n.diskUsageSummary(), "not measured yet") + "."
 }
 
 func (n *Node) space() reserve.Space {

@@ -109,12 +109,14 @@ func (d *Disk) Measure() (changed bool) {
 	return was != now
 }
 
-// nextLevel returns the level for the given free space. For hysteresis, leaving a level requires
-// 10% more free space than its threshold.
+// withHysteresis returns the free space that it takes to leave the level with the given threshold.
+func withHysteresis(threshold int64) int64 { return threshold + threshold/10 }
+
+// nextLevel returns the level for the given free space.
 func (d *Disk) nextLevel(was Level, free int64) Level {
 	below := func(level Level, m int64) bool {
 		if was >= level {
-			m += m / 10
+			m = withHysteresis(m)
 		}
 		return free < m
 	}
@@ -134,7 +136,7 @@ func (d *Disk) Err() error {
 	if d.Level() == OK {
 		return nil
 	}
-	return fmt.Errorf("%w: %d bytes free, want %d", durable.ErrDiskFull, d.free.Load(), d.minFree)
+	return fmt.Errorf("%w: %d bytes free, want %d", durable.ErrDiskFull, d.free.Load(), withHysteresis(d.minFree))
 }
 
 // Full is like Err but returns an error only at level Critical.

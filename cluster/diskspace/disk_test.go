@@ -31,3 +31,10 @@ func TestDiskLevels(t *testing.T) {
 	}
 	require.Equal(t, OK, (&Disk{}).nextLevel(OK, 0), "monitoring is disabled")
 }
+
+func TestErrorNamesTheSpaceThatEndsTheShortage(t *testing.T) {
+	d := &Disk{minFree: 1000}
+	d.current.Store(int32(Low))
+	d.free.Store(1050)
+	require.EqualError(t, d.Err(), "disk is full: 1050 bytes free, want 1100")
+}
