@@ -79,7 +79,8 @@ func StartRegisters(s *System, run string, seed uint64, pace time.Duration, gaps
 	for _, n := range s.Nodes {
 		r.targets = append(r.targets, n.Client())
 	}
-	r.balanced = client.New(s.Balancer)
+	// While all nodes are islands, the load balancer turns reads without a level into local ones.
+	r.balanced = client.New(s.Balancer).At(client.Bounded)
 	for range s.Nodes {
 		r.targets = append(r.targets, r.balanced)
 	}
