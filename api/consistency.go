@@ -109,11 +109,16 @@ func (a *API) parseConsistency(r *http.Request) (level ConsistencyLevel, minInde
 
 // requestedLevel returns the consistency level that r specifies, or "" if there is none.
 func requestedLevel(r *http.Request) string {
-	if s := r.Header.Get(headerConsistency); s != "" {
-		return s
+	header := r.Header.Get(headerConsistency)
+	// The header of a load balancer replaces only the default, not the client's choice.
+	fromBalancer := header == string(Local) && fallsBackToIsland(r)
+	if header != "" && !fromBalancer {
+		return header
 	}
-	return form(r).Get(paramConsistency)
+	return cmp.Or(form(r).Get(paramConsistency), header)
 }
+
+func fallsBackToIsland(r *http.Request) bool { return r.Header.Get(headerFallback) == "island" }
 
 // form returns the parameters of r. It ignores parse errors, because parseForms has already
 // rejected API requests that have any.

@@ -65,8 +65,7 @@ func (a *API) whenReady(next http.HandlerFunc) http.HandlerFunc {
 // A load balancer that falls back to an island does not: it may not have noticed yet that the node
 // has restarted, and its client would get an empty result without a warning.
 func (a *API) servesBeforeCatchUp(r *http.Request) bool {
-	expectsIsland := r.Header.Get(headerFallback) == "island"
-	return requestsLocal(r) && (!expectsIsland || a.islandNotice() != "")
+	return requestsLocal(r) && (!fallsBackToIsland(r) || a.islandNotice() != "")
 }
 
 func notReady(w http.ResponseWriter, err error, text string) {

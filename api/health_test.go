@@ -106,3 +106,14 @@ func TestFallbackToRestartedIsland(t *testing.T) {
 	notice = "This node has reached no majority since its start."
 	require.Equal(t, 200, i.get(query, "X-Deucalion-Fallback", "island").code)
 }
+
+// A load balancer adds its header without reading the parameters, which may be in the body.
+func TestFallbackKeepsRequestedConsistency(t *testing.T) {
+	i := newInstance(t, func(c *api.Config) { c.Status.Island = func() string { return "This node has reached no majority." } })
+	i.Set(state{ReadyErr: cluster.ErrNoLeader, Staleness: time.Hour})
+	for param, want := range map[string]int{"": 200, "local": 200, "bounded": 503} {
+		query := "/api/v1/query?query=up&consistency=" + param
+		require.Equal(t, want, i.get(query, "X-Deucalion-Consistency", "local", "X-Deucalion-Fallback", "island").code, param)
+		require.Equal(t, 200, i.get(query, "X-Deucalion-Consistency", "local").code, param)
+	}
+}
