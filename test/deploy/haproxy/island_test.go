@@ -8,6 +8,7 @@ package haproxy_test
 import (
 	"context"
 	"errors"
+	"net/http"
 	"net/url"
 	"strings"
 	"testing"
@@ -40,6 +41,10 @@ func TestBalancerWithoutMajority(t *testing.T) {
 		require.NoError(t, n.Kill())
 	}
 	harness.Await(t, time.Minute, "a response from the remaining node", query(true))
+	form := http.Header{"Content-Type": {"application/x-www-form-urlencoded"}}
+	resp, err := cl.Do(t.Context(), http.MethodPost, "/api/v1/query", form, []byte("query=up&consistency=linearizable"))
+	require.NoError(t, err)
+	require.Equal(t, http.StatusServiceUnavailable, resp.Status, "the fallback must not weaken a requested level")
 	harness.Start(t, c)
 	harness.Await(t, time.Minute, "a response from the recovered cluster", query(false))
 }
