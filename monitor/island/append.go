@@ -47,15 +47,40 @@ func (r ruleAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 // AppenderV2 implements storage.AppendableV2 for scrapes. It writes to the local store in island
 // mode, and to the Raft log otherwise.
 func (i *Island) AppenderV2(ctx context.Context) storage.AppenderV2 {
-	untilIsland := i.untilIsland.Load() // Before i.active, so that enter cannot miss this scrape.
-	if e := i.active.Load(); e != nil && !e.draining.Load() {
+	if i.takesScrapes() {
 		if app := i.localScrape(ctx); app != nil {
 			return app
 		}
 	}
-	return i.opts.Appendable.AppenderWithFallback(ctx, untilIsland.ctx, func(samples iter.Seq2[labels.Labels, own.Sample]) bool {
+	redirected, redirect := context.WithCancel(context.Background())
+	app := i.opts.Appendable.AppenderWithFallback(ctx, redirected, func(samples iter.Seq2[labels.Labels, own.Sample]) bool {
 		return i.storeUncommitted(appender.ClaimOf(ctx), samples)
 	})
+	return &logAppender{AppenderV2: app, island: i, redirect: redirect}
+}
+
+// takesScrapes reports whether scrapes go to the local store.
+func (i *Island) takesScrapes() bool {
+	e := i.active.Load()
+	return e != nil && !e.draining.Load()
+}
+
+// logAppender writes a scrape that started outside island mode.
+type logAppender struct {
+	storage.AppenderV2
+	island   *Island
+	redirect context.CancelFunc // Aborts the commit to the Raft log, which then calls storeUncommitted.
+}
+
+// Commit writes to the Raft log unless the node is or becomes an island. That is decided only now,
+// because island mode can both start and end during a slow scrape.
+func (a *logAppender) Commit() error {
+	untilIsland := a.island.untilIsland.Load() // First, so that enter cannot miss this scrape.
+	if a.island.takesScrapes() {
+		a.redirect()
+	}
+	defer context.AfterFunc(untilIsland.ctx, a.redirect)()
+	return a.AppenderV2.Commit()
 }
 
 // localScrape returns an appender for a scrape, or nil if the node is not in island mode.

@@ -33,13 +33,14 @@ func (l silentLog) Propose(ctx context.Context, data []byte) (fsm.Result, error)
 	return fsm.Result{}, ctx.Err()
 }
 
-// Island mode starts during the commit of one scrape, while another waits behind it.
+// Island mode starts during the commit of one scrape, while another waits behind it. A third scrape
+// outlasts island mode.
 func TestUncommittedScrapesGoToTheIsland(t *testing.T) {
 	i, log := activeIsland(t, 1<<30), testnode.NewSolo(t)
 	e := i.active.Swap(nil)
 	enter := func() {
 		i.active.Store(e)
-		i.untilIsland.Load().cancel()
+		i.untilIsland.Swap(newProgress()).cancel()
 	}
 	i.ctx, i.opts.FSM = t.Context(), log.FSM
 	i.untilIsland.Store(newProgress())
@@ -67,6 +68,8 @@ func TestUncommittedScrapesGoToTheIsland(t *testing.T) {
 	}
 	require.NoError(t, scrape(healthy, 1, "old").Commit())
 	running, waiting := scrape(i, 2, "old", "new", "histogram"), scrape(i, 3, "old", "new", "histogram")
+	i.opts.Appendable = healthy
+	slow := scrape(i, 5, "slow")
 	require.NoError(t, running.Commit())
 	local := scrape(i, 4, "old", "new", "histogram")
 	require.NoError(t, waiting.Commit())
@@ -75,4 +78,8 @@ func TestUncommittedScrapesGoToTheIsland(t *testing.T) {
 	require.Equal(t, map[string][]int64{"old": {1, 2}, "new": {2}, "histogram": {2}}, stored(log.FSM))
 	require.Equal(t, map[string][]int64{"old": {2, 3, 4}, "new": {2, 3, 4}, "histogram": {2, 3, 4}}, stored(e.db))
 	require.Equal(t, []int64{1, 2, 3, 4}, stored(i.Source())["old"])
+
+	i.active.Store(nil)
+	require.NoError(t, slow.Commit())
+	require.Equal(t, []int64{5}, stored(log.FSM)["slow"])
 }
