@@ -120,11 +120,18 @@ type (
 
 	// islandState describes a node's current or latest period in island mode.
 	islandState struct {
-		Since         time.Time `json:"since,omitzero"`
-		Store         bool      `json:"store,omitempty"`
-		Newest        time.Time `json:"newest,omitzero"`
-		Covers        bool      `json:"covers,omitempty"`
-		FailedScrapes int64     `json:"failed_scrapes,omitempty"`
+		Since         time.Time       `json:"since,omitzero"`
+		Store         bool            `json:"store,omitempty"`
+		Newest        time.Time       `json:"newest,omitzero"`
+		Covers        bool            `json:"covers,omitempty"`
+		FailedScrapes int64           `json:"failed_scrapes,omitempty"`
+		Episodes      []islandEpisode `json:"episodes,omitempty"`
+	}
+
+	// islandEpisode is a period in island mode whose samples a node still has.
+	islandEpisode struct {
+		Since time.Time `json:"since"`
+		After time.Time `json:"after,omitzero"`
 	}
 
 	// purgeState describes a node's blocks after it has removed expired samples.

@@ -295,6 +295,15 @@
                                               newest: {type: string, format: date-time, description: Time of the newest of those samples.}
                                               covers: {type: boolean, description: 'Whether the node scrapes and alerts, in island mode or as part of a cluster that commits.'}
                                               failed_scrapes: {type: integer, description: How many scrapes have failed in island mode since the node opened its local store.}
+                                              episodes:
+                                                type: array
+                                                description: 'The periods in island mode whose samples the node still has, oldest first. At most 16 are listed.'
+                                                items:
+                                                  type: object
+                                                  required: [since]
+                                                  properties:
+                                                    since: {type: string, format: date-time, description: When the node entered island mode.}
+                                                    after: {type: string, format: date-time, description: Time of the newest sample from earlier periods. Absent if there was none.}
                                           last_end:
                                             type: object
                                             description: Set if the previous process of this node crashed.

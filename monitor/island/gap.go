@@ -108,7 +108,7 @@ func (q *gapQuerier) readGap(ctx context.Context, p peer, hints *storage.SelectH
 	}
 	end := min(g.maxt(), p.Newest.Add(time.Second).UnixMilli()) // The report may lag.
 	key := fmt.Sprint(p.id, matchers, maxt-mint, end)
-	mint, maxt = max(mint, g.mint()), min(maxt, end)
+	mint, maxt = max(mint, g.mint(p.Episodes)), min(maxt, end)
 	if mint > maxt {
 		return nil, nil
 	}

@@ -37,6 +37,8 @@
 //     that had not reached the Raft log.
 //   - The merge stores one whole scrape per interval. Series that lack their target's labels or
 //     timestamp, as with honor_labels, are decided one by one.
+//   - Timestamps from before the outage are merged only if the node became an island during it, and
+//     only if they are newer than its unmerged samples from earlier episodes (episodes.go).
 //   - Rules need about twice the CPU time while they read samples that await the merge, so an
 //     island that wins the election with a backlog of scrapes transfers the leadership.
 //   - If an island fails before its merge, rules that read the outage fail for up to
@@ -264,6 +266,7 @@ func (i *Island) enter(t *trigger) {
 			"err", err)
 	}
 	e := &episode{store: i.store.Load(), since: t.contact, entered: time.Now(), current: t.hasCurrentSamples()}
+	e.startEpisode(e.entered)
 	r, err := i.readRecord()
 	if err != nil {
 		i.logger.Error("Cannot decode the outage record", "err", err)

@@ -67,7 +67,8 @@ func (i *Island) mergeSamples(ctx context.Context, hurry, skipFailed bool) error
 	pacer := digest.NewPacer(hurry) // Not earlier, because it would count the waits above as work.
 	var blocks []string
 	for _, o := range r.Outages {
-		for from := max(o.mint(), oldest); from < o.maxt() && from <= newest; from += mergeBlockDuration.Milliseconds() {
+		mint := o.mint(s.episodeStarts())
+		for from := max(mint, oldest); from < o.maxt() && from <= newest; from += mergeBlockDuration.Milliseconds() {
 			to := min(from+mergeBlockDuration.Milliseconds(), o.maxt()) - 1
 			block := filepath.Join(dir, strconv.Itoa(len(blocks)))
 			// Without the budget, a merge that does not fit would stop the writes at every attempt.

@@ -57,8 +57,7 @@ type outage struct {
 	To   time.Time `json:"to"`
 }
 
-// mint and maxt return the range of the samples that belong to the outage, in milliseconds.
-func (o outage) mint() int64 { return o.From.Add(-outageMargin).UnixMilli() }
+// maxt returns the exclusive end of the timestamps that belong to the outage. See also mint.
 func (o outage) maxt() int64 { return o.To.Add(outageMargin).UnixMilli() }
 
 // recent reports whether the outage ended less than recoveryTimeout ago.

@@ -49,12 +49,13 @@ func (a *localAppender) trackOwner(x labeledSample) {
 func (i *Island) handOverRuleSeries(term context.Context, s *store, o outage, skipPending bool) (err error) {
 	ctx, cancel := context.WithTimeout(term, recoveryTimeout)
 	defer cancel()
+	mint := o.mint(s.episodeStarts())
 	for owner, series := range s.newestOwned() {
 		b := i.opts.FSM.NewBatch()
 		b.SetWriteOptions(entry.WriteOptions{Term: cluster.TermOf(term), Owner: owner})
 		for _, x := range series {
 			b.Series(x.labels)
-			isNewest := x.T > max(b.NewestTime(), o.mint()) && x.T < o.maxt()
+			isNewest := x.T > max(b.NewestTime(), mint) && x.T < o.maxt()
 			if !isNewest || skipPending && isPendingAlert(x.labels) {
 				continue
 			}

@@ -23,6 +23,8 @@ type nodeStatus struct {
 	Covers bool `json:"covers,omitempty"`
 	// FailedScrapes counts the failed scrapes since the local store was opened.
 	FailedScrapes int64 `json:"failed_scrapes,omitempty"`
+	// Episodes tells the leader which samples of the local store belong to an outage.
+	Episodes []episodeStart `json:"episodes,omitempty"`
 }
 
 func (s nodeStatus) isIsland() bool    { return !s.Since.IsZero() }
@@ -43,6 +45,7 @@ func (i *Island) status() nodeStatus {
 	if s := i.store.Load(); s != nil {
 		status.Store, status.Newest = true, s.newest()
 		status.FailedScrapes = s.failedScrapes.Load()
+		status.Episodes = s.episodeStarts()
 	}
 	return status
 }

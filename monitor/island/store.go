@@ -24,8 +24,9 @@ import (
 
 // store is the local storage of island mode. Safe for concurrent use. Its files are:
 //
-//	<dir>/samples/     a tsdb.DB
-//	<dir>/values.json  the rule state that would have gone to the replicated key-value store
+//	<dir>/samples/       a tsdb.DB
+//	<dir>/episodes.json  the start of each episode that wrote to it (see episodes.go)
+//	<dir>/values.json    the rule state that would have gone to the replicated key-value store
 type store struct {
 	dir   string
 	db    *tiers
@@ -39,15 +40,17 @@ type store struct {
 	writeFailed   atomic.Bool       // Whether a commit has failed.
 	refused       atomic.Bool       // Whether a series has not fit since the last trim.
 	savedValues   map[string][]byte // The content of the values file. Used only by save.
+	savedEpisodes int               // The number of episodes in their file.
 
 	upkeep       sync.Mutex // Serializes the changes of the tiers, and protects the next three fields.
 	lastDelete   uint64     // Deletes up to this log index precede the samples.
 	trimmedAt    time.Time
 	diskFailedAt time.Time // When opening the disk tier last failed.
 
-	mu     sync.Mutex // Protects the fields below.
-	closed bool
-	values map[string][]byte // Changes to the rule state. A nil value is a deletion.
+	mu       sync.Mutex // Protects the fields below.
+	closed   bool
+	episodes []episodeStart
+	values   map[string][]byte // Changes to the rule state. A nil value is a deletion.
 	// owned has the newest sample of each live rule series, by owner and label hash.
 	owned map[string]map[uint64]labeledSample
 }
@@ -62,15 +65,35 @@ func newStore(dir string, lastDelete uint64) *store {
 
 // loadValues reads the values of an earlier process. It must be called before the store is shared.
 func (s *store) loadValues() error {
-	b, err := os.ReadFile(s.valuesFile())
-	if err == nil {
-		err = json.Unmarshal(b, &s.savedValues)
-	}
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("%s: %w", s.valuesFile(), err)
+	if err := readJSON(s.valuesFile(), &s.savedValues); err != nil {
+		return err
 	}
 	maps.Copy(s.values, s.savedValues)
 	return nil
+}
+
+// readJSON decodes a file into v. It leaves v unchanged if the file does not exist.
+func readJSON(file string, v any) error {
+	b, err := os.ReadFile(file)
+	if err == nil {
+		err = json.Unmarshal(b, v)
+	}
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("%s: %w", file, err)
+	}
+	return nil
+}
+
+// writeJSON replaces a file atomically and durably, and creates its directory if necessary.
+func writeJSON(file string, v any) error {
+	b, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	if err := durable.MkdirAll(filepath.Dir(file), 0o777); err != nil {
+		return err
+	}
+	return durable.ReplaceFile(file, b)
 }
 
 func (s *store) samplesDir() string { return filepath.Join(s.dir, "samples") }
@@ -146,7 +169,7 @@ func (s *store) overlay(replicated map[string][]byte, prefix string) {
 // not overlap.
 func (s *store) save() (err error) {
 	if d := s.db.disk.Load(); d != nil {
-		err = d.syncWAL()
+		err = errors.Join(d.syncWAL(), s.saveEpisodes())
 	}
 	return errors.Join(err, s.saveValues())
 }
@@ -159,13 +182,7 @@ func (s *store) saveValues() error {
 	if maps.EqualFunc(values, s.savedValues, bytes.Equal) {
 		return nil
 	}
-	b, err := json.Marshal(values)
-	if err == nil {
-		err = durable.MkdirAll(s.dir, 0o777)
-	}
-	if err == nil {
-		err = durable.ReplaceFile(s.valuesFile(), b)
-	}
+	err := writeJSON(s.valuesFile(), values)
 	if err == nil {
 		s.savedValues = values
 	}

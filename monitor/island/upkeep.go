@@ -52,6 +52,7 @@ func (i *Island) withSpace(ctx context.Context, s *store, write func(context.Con
 func (i *Island) openStore() (*store, error) {
 	s := newStore(i.dir(), i.opts.FSM.LastDelete())
 	i.reportFailure(i.ctx, "Cannot read the rule state of island mode; pending alerts may start over", s.loadValues())
+	i.reportFailure(i.ctx, "Cannot read when island mode started; the island merge may skip samples with timestamps before the outage", s.loadEpisodes())
 	if i.mayUseDisk(s) || s.hasUnopenedSamples() {
 		i.reportFailure(i.ctx, "Cannot open the local store of island mode on the disk", i.openDisk(s))
 	}
@@ -239,5 +240,8 @@ func (i *Island) spill(s *store) error {
 	if err := durable.SyncTree(tmp); err != nil {
 		return err
 	}
-	return durable.Rename(tmp, dir)
+	if err := durable.Rename(tmp, dir); err != nil {
+		return err
+	}
+	return s.saveEpisodes()
 }
