@@ -36,6 +36,7 @@ type fleetFault struct {
 	from, to time.Time
 	severity severity
 	machine  *machine // Nil if all nodes may be affected.
+	survivor *machine // See declareQuorumLoss.
 }
 
 func (x fleetFault) overlaps(from, to time.Time) bool { return !x.from.After(to) && !x.to.Before(from) }
@@ -51,7 +52,15 @@ func (f *fleet) declare(from time.Time, s severity, m *machine) {
 	if n := len(f.faults); n > 0 && f.faults[n-1].to.After(from) {
 		s, m = arbitrary, nil
 	}
-	f.faults = append(f.faults, fleetFault{from, time.Now().Add(fleetSettleTime), s, m})
+	f.faults = append(f.faults, fleetFault{from: from, to: time.Now().Add(fleetSettleTime), severity: s, machine: m})
+}
+
+// declareQuorumLoss is like declare, and also requires a sample for each request of the survivor.
+func (f *fleet) declareQuorumLoss(from time.Time, survivor *machine) {
+	f.declare(from, noQuorum, nil)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.faults[len(f.faults)-1].survivor = survivor
 }
 
 // expect declares the faults of a scenario that has no phases. They last from now until its last repair.
@@ -153,10 +162,23 @@ func (f *fleet) checkSample(instance string, e *exporter, due time.Time, up []sa
 	if e.dead {
 		want[0] = 0
 	}
-	if len(got) > 1 && e.takes == 0 || !slices.Equal(got, want) && worst <= singleFault && !f.mayBeCongested(e, due) {
+	duplicate := len(got) > 1 && e.takes == 0
+	wrong := !slices.Equal(got, want) && worst <= singleFault && !f.mayBeCongested(e, due)
+	lost := len(got) == 0 && worst == noQuorum && !e.dead && f.scrapedBySurvivor(e, due)
+	if duplicate || wrong || lost {
 		near := slices.DeleteFunc(slices.Clone(e.requests), func(r fleetRequest) bool { return r.at.Sub(due).Abs() > 2*e.interval })
 		f.w.Errorf("%s has up = %v in the interval from %s, want %v; requests: %v", instance, got, clockTime(due), want, near)
 	}
+}
+
+// scrapedBySurvivor reports whether the survivor of a quorum loss has scraped e in the interval.
+func (f *fleet) scrapedBySurvivor(e *exporter, due time.Time) bool {
+	return slices.ContainsFunc(e.requests, func(r fleetRequest) bool {
+		inInterval := !r.at.Before(due) && r.at.Sub(due) < e.interval
+		return inInterval && slices.ContainsFunc(f.faults, func(x fleetFault) bool {
+			return x.survivor != nil && x.survivor.ip == r.ip && x.overlaps(r.at, r.at.Add(e.takes))
+		})
+	})
 }
 
 // mayBeCongested reports whether a serial exporter may still be working off the requests of several

@@ -38,11 +38,10 @@ func TestFleet(t *testing.T) {
 	t.Run("quorum loss", func(t *testing.T) {
 		runFleet(t, func(s *injection, m *machine) {
 			begin := time.Now()
-			m.kill(false)
-			s.followers[1].kill(false)
+			s.w.killAllBut(m)
 			time.Sleep(s.duration)
 			s.w.repair()
-			s.w.fleet.declare(begin, noQuorum, nil)
+			s.w.fleet.declareQuorumLoss(begin, m)
 		})
 	})
 	t.Run("rolling restart", func(t *testing.T) {
@@ -51,7 +50,7 @@ func TestFleet(t *testing.T) {
 				begin := time.Now()
 				m.stop()
 				// The fault ends here, so the node must cause no extra request when it returns.
-				s.w.fleet.faults = append(s.w.fleet.faults, fleetFault{begin, time.Now(), singleFault, m})
+				s.w.fleet.faults = append(s.w.fleet.faults, fleetFault{from: begin, to: time.Now(), severity: singleFault, machine: m})
 				s.w.awaitHealthy()
 				time.Sleep(s.duration / 10)
 			})

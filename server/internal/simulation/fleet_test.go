@@ -50,6 +50,7 @@ type fleetJob struct {
 	interval, timeout, takes time.Duration
 	serial                   bool // It serves one request at a time, even if the client has gone.
 	dead                     bool
+	lag                      time.Duration // If set, it also exposes fleet_lagging, with a timestamp of this age.
 }
 
 // The long intervals have more targets, so that some are due during each fault.
@@ -207,6 +208,9 @@ func (f *fleet) serveMetrics(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	fmt.Fprintln(w, "fleet_value 1")
+	if e.lag != 0 {
+		fmt.Fprintln(w, "fleet_lagging 1", now.Add(-e.lag).Truncate(e.interval).UnixMilli())
+	}
 	for at := now.Truncate(time.Minute); id == "fast/0" && now.Sub(at) < fleetIncidentLength; at = at.Add(-time.Minute) {
 		fmt.Fprintf(w, "fleet_incident{incident=\"%d\"} 1\n", at.Unix())
 	}
