@@ -19,6 +19,8 @@
 // testdata/*/elections holds HA elections that begin in the snapshot and end in the log, for the
 // rules of log format level 12.
 //
+// testdata/*/outage holds three nodes, one of which has samples from island mode to merge.
+//
 // testdata/*/bucket holds uploaded blocks and a backup, both of which this version must restore.
 //
 // testdata/4d36677/marks, testdata/v0.1-level9/catalog and testdata/v0.4-level15/lineage each hold a

@@ -20,8 +20,12 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
-// outageRelease holds the data directories of three nodes of the first release.
-const outageRelease = "testdata/v0.1/outage"
+// Each recording holds the data directories of three nodes.
+const (
+	outageRelease = "testdata/v0.1/outage"
+	// In episodesRelease, the timestamps lie before the outage, so the merge needs episodes.json.
+	episodesRelease = "testdata/v0.5-level16/outage"
+)
 
 // outage is the recorded query result of a node that had lost quorum.
 type outage struct {
@@ -29,18 +33,25 @@ type outage struct {
 	Scraped map[string]string `json:"scraped"`
 }
 
-// TestOutage starts three nodes on data directories that the first release left during an outage.
+// TestOutage starts three nodes on data directories that were recorded during an outage.
 // Two nodes were killed, and the third kept scraping in island mode (degraded mode without quorum)
 // until it was killed too. Every node must return the scrapes from before and during the outage.
 func TestOutage(t *testing.T) {
 	t.Parallel()
+	for _, release := range []string{outageRelease, episodesRelease} {
+		t.Run(filepath.Base(filepath.Dir(release)), func(t *testing.T) { testOutage(t, release) })
+	}
+}
+
+func testOutage(t *testing.T, release string) {
+	t.Parallel()
 	c := prepareOutage(t, "") // New scrapes would only interfere with the comparison.
 	var want outage
-	b, err := os.ReadFile(outageRelease + ".json")
+	b, err := os.ReadFile(release + ".json")
 	require.NoError(t, err)
 	require.NoError(t, json.Unmarshal(b, &want))
 	all := t.TempDir()
-	unpack(t, outageRelease, all)
+	unpack(t, release, all)
 	for _, n := range c.Nodes {
 		require.NoError(t, os.RemoveAll(n.Dir))
 		require.NoError(t, os.CopyFS(n.Dir, os.DirFS(filepath.Join(all, n.Name))))

@@ -9,6 +9,8 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -182,7 +184,20 @@ func TestMakeScrapeMembers(t *testing.T) {
 func TestMakeOutage(t *testing.T) {
 	targets := fake.StaticTargets("answer 42\n")
 	t.Cleanup(targets.Close)
-	c := prepareOutage(t, targets.ScrapeConfig("j", 1))
+	recordOutage(t, outageRelease, targets.ScrapeConfig("j", 1))
+}
+
+// TestMakeEpisodes records episodesRelease with this tree's binary.
+func TestMakeEpisodes(t *testing.T) {
+	target := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintln(w, "answer 42", time.Now().Add(-2*time.Minute).UnixMilli())
+	}))
+	t.Cleanup(target.Close)
+	recordOutage(t, episodesRelease, fmt.Sprintf("{job_name: j, static_configs: [{targets: ['%s']}]}", target.Listener.Addr()))
+}
+
+func recordOutage(t *testing.T, release, job string) {
+	c := prepareOutage(t, job)
 	harness.Start(t, c)
 	time.Sleep(5 * time.Second)
 	for _, n := range c.Nodes[:2] {
@@ -198,7 +213,7 @@ func TestMakeOutage(t *testing.T) {
 		require.NoError(t, os.RemoveAll(filepath.Join(n.Dir, "live")))
 		require.NoError(t, os.CopyFS(filepath.Join(all, n.Name), os.DirFS(n.Dir)))
 	}
-	pack(t, outageRelease, all, data)
+	pack(t, release, all, data)
 }
 
 // expire removes the samples of a metric before a time from the expected data, and waits for the node
