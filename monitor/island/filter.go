@@ -21,9 +21,11 @@ type filter struct {
 
 // appendMissing appends to dst the local samples of the series ls that known lacks. A sample follows
 // the decision about its scrape. Without one, it is missing if known has no sample in its interval.
+// A series with irregular timestamps has no intervals, so only a very close sample is a duplicate.
 // dst may be local[:0].
 func (f filter) appendMissing(dst []own.Sample, ls labels.Labels, local, known []own.Sample) []own.Sample {
 	times, target := estimateSchedule(local, known), f.targets.find(ls)
+	irregular := !times.fits(local, known)
 	for n, x := range local {
 		start := times.advance(local, n)
 		scrape, found := target.scrapeAt(x.T)
@@ -36,7 +38,12 @@ func (f filter) appendMissing(dst []own.Sample, ls labels.Labels, local, known [
 			missing = !hasSample(known, x.T-int64(scrape.delay), target.interval)
 		case !found, x.IsStale(): // The other scrape does not end a series that only this node has seen.
 			skipped := f.skipFailed && (isFailure(ls, x) || isPendingAlert(ls))
-			missing = !skipped && !hasSample(known, start, times.interval)
+			length := times.interval
+			if irregular && !isFailure(ls, x) { // A failure has the time of its scrape.
+				length = min(length, duplicateWindow)
+				start = x.T - length/2
+			}
+			missing = !skipped && !hasSample(known, start, length)
 		}
 		if missing {
 			dst = append(dst, x)

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 	"math"
+	"math/rand/v2"
 	"net/http"
 	"path/filepath"
 	"slices"
@@ -20,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/digest"
+	own "github.com/deucaliondb/deucalion/storage"
 )
 
 // storeWithScrapes returns a store with one scrape every 10 seconds for each value of up.
@@ -65,4 +67,26 @@ func TestMergeCanSkipFailedScrapes(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, map[string][]int64{"up": want, "x": want}, timestampsByMetric(t, dir))
 	}
+}
+
+// cAdvisor exposes the time of its last measurement, so two scrapes can fall into one interval.
+func TestIrregularTimestampsAreNoDuplicates(t *testing.T) {
+	const before, after = 60, 2 // Scrapes that the cluster has stored.
+	rng, ls := rand.New(rand.NewPCG(1, 1)), labels.FromStrings("__name__", "x")
+	for range 1000 {
+		lost := 1 + rng.IntN(10)
+		all := make([]own.Sample, before+lost+after)
+		for n := range all {
+			all[n].T = int64(n)*15_000 + rng.Int64N(13_000)
+		}
+		known := slices.Concat(all[:before], all[before+lost:])
+		local := all[before : before+lost+rng.IntN(2)] // Both may have made the last scrape.
+		require.Equal(t, local[:lost], filter{}.appendMissing(nil, ls, local, known))
+	}
+
+	// A rule reads only a few samples.
+	local, known := []own.Sample{{T: 26_000}, {T: 47_300}}, []own.Sample{{T: 52_000}, {T: 75_100}}
+	require.Equal(t, local, filter{}.appendMissing(nil, ls, local, known))
+	marker := own.Sample{T: 72_000, V: math.Float64frombits(value.StaleNaN)}
+	require.Equal(t, local, filter{}.appendMissing(nil, ls, append(local, marker), known), "another node has reached the target")
 }

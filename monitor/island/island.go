@@ -36,7 +36,8 @@
 //   - Among the islands that rejoin within recoveryTimeout, a successful scrape beats a failed one
 //     that had not reached the Raft log.
 //   - The merge stores one whole scrape per interval. Series that lack their target's labels or
-//     timestamp, as with honor_labels, are decided one by one.
+//     timestamp, as with honor_labels, are decided one by one, from an estimate of their interval. If
+//     their timestamps are irregular or too few for that, they keep the samples of all nodes.
 //   - Timestamps from before the outage are merged only if the node became an island during it, and
 //     only if they are newer than its unmerged samples from earlier episodes (episodes.go).
 //   - Rules need about twice the CPU time while they read samples that await the merge, so an

@@ -13,8 +13,12 @@ import (
 	own "github.com/deucaliondb/deucalion/storage"
 )
 
-// maxJitter limits how far from its schedule a sample counts as punctual, in milliseconds.
-const maxJitter = 250
+const (
+	// maxJitter limits how far from its schedule a sample counts as punctual, in milliseconds.
+	maxJitter = 250
+	// duplicateWindow replaces the interval of a series that has no known schedule, in milliseconds.
+	duplicateWindow = 2000
+)
 
 // schedule divides the time into the scrape intervals of one series. The distance between two
 // samples does not show whether they share an interval, because a scrape can be late by most of one.
@@ -64,6 +68,26 @@ func estimateSchedule(local, known []own.Sample) schedule {
 
 func (s *schedule) jitter() int64 { return min(s.interval/20, maxJitter) }
 
+// fits reports whether a series follows the estimated interval. Timestamps that a target exposes, as
+// cAdvisor does, may not: those of two consecutive scrapes can be any distance apart.
+func (s *schedule) fits(local, known []own.Sample) bool {
+	var gaps, regular int
+	// The replicated samples alone are enough, because an overloaded island scrapes irregularly.
+	for _, samples := range [][]own.Sample{known, local} {
+		for n := 1; n < len(samples); n++ {
+			gaps++
+			if (samples[n].T-samples[n-1].T+s.jitter())%s.interval <= 2*s.jitter() {
+				regular++
+			}
+		}
+		// One regular gap proves nothing, because the estimate is one of the gaps.
+		if regular > 1 && 2*regular >= gaps {
+			return true
+		}
+	}
+	return false
+}
+
 // observe takes two consecutive samples as punctual if they are one interval apart.
 func (s *schedule) observe(previous, t int64) {
 	deviation := t - previous - s.interval
@@ -97,14 +121,14 @@ func hasSample(samples []own.Sample, start, length int64) bool {
 
 // scrapeInterval estimates the interval in milliseconds as the median distance between two samples.
 // The smallest distance would be too short after a late scrape, and the largest may span an outage.
-// It assumes two seconds if there are too few samples.
+// It returns duplicateWindow if there are too few samples.
 func scrapeInterval(samples, fallback []own.Sample) int64 {
 	const enough = 4
 	if len(samples) < enough && len(fallback) >= enough {
 		samples = fallback
 	}
 	if len(samples) < 2 {
-		return 2000
+		return duplicateWindow
 	}
 	gaps := make([]int64, 0, 32) // A constant capacity needs no allocation.
 	for n, x := range samples[1:] {
