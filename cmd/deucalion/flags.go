@@ -208,7 +208,7 @@ func (o *options) clusterFlags(app *kingpin.Application) {
 		Default("1").IsSetByUser(&o.bootstrapExpectSet).IntVar(&o.server.Cluster.Node.BootstrapExpect)
 	app.Flag("cluster.election-timeout", "How long the leader may be silent before it is replaced, from 1s to 1m. Use the same value on all nodes. The other timeouts between nodes scale with it. Raise it for distant zones or slow disks, and raise --query.max-staleness to twice its value. A leader whose process has exited is replaced at once.").
 		Default("5s").SetValue((*model.Duration)(&o.server.Cluster.Node.ElectionTimeout))
-	app.Flag("cluster.island-after", "How long a node without quorum waits before it enters island mode, in which it scrapes and alerts on its own. Low disks on a majority start island mode at once. 0 disables island mode.").
+	app.Flag("cluster.island-after", "How long a node without quorum waits before it enters island mode, in which it scrapes and alerts on its own. Low disks on a majority start island mode at once. The minimum is 5s, and 0 disables island mode.").
 		Default("15s").SetValue((*model.Duration)(&o.server.Cluster.IslandAfter))
 	app.Flag("cluster.digest-interval", "Interval of the consistency check, in which all nodes compare hashes of their data. 0 disables the check.").
 		Default("1h").SetValue((*model.Duration)(&o.server.Cluster.DigestInterval))
