@@ -84,8 +84,12 @@ func TestIrregularTimestampsAreNoDuplicates(t *testing.T) {
 		require.Equal(t, local[:lost], filter{}.appendMissing(nil, ls, local, known))
 	}
 
+	// In this new series, one gap is almost five times another.
+	local, known := []own.Sample{{T: 93_239}}, []own.Sample{{T: 25_020}, {T: 30_507}, {T: 55_604}, {T: 61_352}, {T: 89_887}}
+	require.Equal(t, local, filter{}.appendMissing(nil, ls, local, known))
+
 	// A rule reads only a few samples.
-	local, known := []own.Sample{{T: 26_000}, {T: 47_300}}, []own.Sample{{T: 52_000}, {T: 75_100}}
+	local, known = []own.Sample{{T: 26_000}, {T: 47_300}}, []own.Sample{{T: 52_000}, {T: 75_100}}
 	require.Equal(t, local, filter{}.appendMissing(nil, ls, local, known))
 	marker := own.Sample{T: 72_000, V: math.Float64frombits(value.StaleNaN)}
 	require.Equal(t, local, filter{}.appendMissing(nil, ls, append(local, marker), known), "another node has reached the target")

@@ -71,12 +71,13 @@ func (s *schedule) jitter() int64 { return min(s.interval/20, maxJitter) }
 // fits reports whether a series follows the estimated interval. Timestamps that a target exposes, as
 // cAdvisor does, may not: those of two consecutive scrapes can be any distance apart.
 func (s *schedule) fits(local, known []own.Sample) bool {
+	tolerance := s.jitter() / 5 // Most scrapes meet this, but few random timestamps do.
 	var gaps, regular int
 	// The replicated samples alone are enough, because an overloaded island scrapes irregularly.
 	for _, samples := range [][]own.Sample{known, local} {
 		for n := 1; n < len(samples); n++ {
 			gaps++
-			if (samples[n].T-samples[n-1].T+s.jitter())%s.interval <= 2*s.jitter() {
+			if (samples[n].T-samples[n-1].T+tolerance)%s.interval <= 2*tolerance {
 				regular++
 			}
 		}
