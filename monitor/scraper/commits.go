@@ -10,16 +10,17 @@ import (
 )
 
 // commitStallDelay is how long a node's commits may wait or fail without any success before the node
-// reports that it cannot commit.
+// reports that it cannot commit. See also overdue.
 const commitStallDelay = 4 * time.Second
 
 // commitTracker detects that a node cannot commit its scrapes. Safe for concurrent use.
 type commitTracker struct {
-	mu           sync.Mutex // Protects the fields below.
-	pending      int        // The number of commits in flight.
-	waitingSince time.Time  // When a commit last succeeded, or the first pending one started.
-	firstFailure time.Time  // The first failure since the last success, or zero.
-	failed       bool       // Whether a commit that started long after firstFailure has failed too.
+	mu           sync.Mutex    // Protects the fields below.
+	pending      int           // The number of commits in flight.
+	waitingSince time.Time     // When a commit last succeeded, or the first pending one started.
+	firstFailure time.Time     // The first failure since the last success, or zero.
+	failed       bool          // Whether a commit that started long after firstFailure has failed too.
+	latency      time.Duration // Of the last successful commit.
 }
 
 // begin records the start of a commit.
@@ -32,13 +33,14 @@ func (c *commitTracker) begin(now time.Time) {
 	c.pending++
 }
 
-// record takes the result of a commit.
-func (c *commitTracker) record(err error, now time.Time) {
+// record takes the result of a commit that began at start.
+func (c *commitTracker) record(err error, start, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.pending--
 	if err == nil {
 		c.waitingSince, c.firstFailure, c.failed = now, time.Time{}, false
+		c.latency = now.Sub(start)
 		return
 	}
 	c.firstFailure = cmp.Or(c.firstFailure, now)
@@ -65,4 +67,13 @@ func (c *commitTracker) stalled(now time.Time, d time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.pending > 0 && now.Sub(c.waitingSince) >= d
+}
+
+// overdue reports whether commits have waited commitStallDelay longer than the last successful one.
+// With a fixed limit, a slow cluster would move the targets of whichever node happens to exceed it.
+func (c *commitTracker) overdue(now time.Time) bool {
+	c.mu.Lock()
+	usual := min(c.latency, commitStallDelay)
+	c.mu.Unlock()
+	return c.stalled(now, usual+commitStallDelay)
 }

@@ -59,7 +59,7 @@ func (s *Scraper) updateParticipation(err error, isMember bool) participation {
 // cannotCommit returns the value of scrapeState.CannotCommit.
 func (s *Scraper) cannotCommit() bool {
 	p, now := s.participation.Load(), time.Now()
-	commitsFail := s.commits.failing(now) || s.commits.stalled(now, commitStallDelay)
+	commitsFail := s.commits.failing(now) || s.commits.overdue(now)
 	return p.cutOff || p.offers && commitsFail
 }
 

@@ -127,9 +127,10 @@ func (q *commitQueue) settle(a *queuedAppender) (err error) {
 		err = a.AppenderV2.Commit() // This skips the Raft log, but island mode may store the scrape.
 	default:
 		a.started.Store(true)
-		q.tracker.begin(time.Now())
+		start := time.Now()
+		q.tracker.begin(start)
 		err = a.AppenderV2.Commit()
-		q.tracker.record(err, time.Now())
+		q.tracker.record(err, start, time.Now())
 	}
 	if err != nil {
 		result = scrapeDropped

@@ -111,9 +111,9 @@ func TestFailuresOfQueuedScrapesAreExcused(t *testing.T) {
 	var c commitTracker
 	now := time.Now()
 	failTwice := func() {
-		c.record(context.DeadlineExceeded, now)
+		c.record(context.DeadlineExceeded, now, now)
 		now = now.Add(commitStallDelay)
-		c.record(context.DeadlineExceeded, now)
+		c.record(context.DeadlineExceeded, now, now)
 	}
 	c.begin(now)
 	c.begin(now)
@@ -143,4 +143,18 @@ func TestCommitDoesNotDelayNextScrape(t *testing.T) {
 			require.Len(t, samples, 40, instance)
 		}
 	})
+}
+
+func TestSlowCommitsGetMoreTime(t *testing.T) {
+	var c commitTracker
+	now := time.Now()
+	c.begin(now) // This commit never finishes.
+	for latency, limit := range map[time.Duration]time.Duration{0: 4 * time.Second, 2 * time.Second: 6 * time.Second, time.Minute: 8 * time.Second} {
+		start := now
+		c.begin(start)
+		now = now.Add(latency)
+		c.record(nil, start, now)
+		require.False(t, c.overdue(now.Add(limit-time.Millisecond)), latency)
+		require.True(t, c.overdue(now.Add(limit)), latency)
+	}
 }
