@@ -137,8 +137,10 @@ func (s *site) shortenRetention() {
 	s.reload()
 }
 
+// limitSize leaves space for the recent samples (2 MiB) and the newest block of the history. That
+// block can hold two days (5 MiB), and is dropped as a whole.
 func (s *site) limitSize() {
-	s.retention = "size: 6MB"
+	s.retention = "size: 8MB"
 	s.reload()
 }
 
