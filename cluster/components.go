@@ -181,7 +181,8 @@ func (n *Node) buildReclaimer() {
 	}
 	n.DiskBudget().Configure(diskbudget.Config{
 		MinFree: n.cfg.MinFree, DiskSpace: n.cfg.Hooks.Room, Low: n.reclaimer.isLow, ReleasePinned: n.reclaimer.releaseIfUrgent,
-		LogBytes: int64(n.cfg.LogSegmentBytes), // The next segment is allocated at once.
+		LogBytes:      int64(n.cfg.LogSegmentBytes), // The next segment is allocated at once.
+		WritesStopped: n.disk.Shortage,
 	})
 	n.publishSpaceRequests()
 }

@@ -17,7 +17,8 @@
 //     automatic removal of deleted or expired samples follows this rule only on a low disk.
 //   - A catch-up need not leave space for the memtables either.
 //   - On a low disk, a cleanup, an upload or a catch-up that frees space leaves only a quarter of the
-//     free space, so that no shortage is too deep to end.
+//     free space, so that no shortage is too deep to end. The same holds for a requested cleanup or
+//     an upload while the disks of other nodes have stopped the writes.
 //   - The object storage cache leaves as much as a compaction, and its pages also leave space for
 //     the largest block. When the cache is cleared, the index headers in use stay.
 //
@@ -76,6 +77,8 @@ type Config struct {
 	// Low reports whether the disk of the node counts as low, which it keeps doing until it
 	// has somewhat more than MinFree. It may be nil.
 	Low func() bool
+	// WritesStopped reports whether the cluster rejects samples because its disks are low. It may be nil.
+	WritesStopped func() bool
 	// ReleasePinned implements Budget.ReleasePinned. It may be nil.
 	ReleasePinned func(context.Context)
 
@@ -183,7 +186,12 @@ func (b *Budget) Reserve(kind Kind, bytes int64) (*Reservation, error) {
 // ReserveToFree is like Reserve, for an operation that can end a shortage, such as the removal of
 // deleted or expired samples. It may use more of the disk.
 func (b *Budget) ReserveToFree(kind Kind, bytes int64) (*Reservation, error) {
-	return b.reserve(kind, bytes, space.availableToFree)
+	return b.reserve(kind, bytes, func(s space) int64 {
+		// A leader with just over MinFree would otherwise never upload what fills its peers' disks.
+		// Without writes, its own disk does not become low either.
+		s.low = s.low || s.writesStopped
+		return s.availableToFree()
+	})
 }
 
 // ReserveToCleanUp is like ReserveToFree on a low disk, and otherwise like Reserve. It is for automatic
@@ -269,6 +277,7 @@ func (b *Budget) measureLocked() space {
 		return space{}
 	}
 	s := space{minFree: c.MinFree, log: c.LogBytes, flush: b.flushBytes(), low: c.Low != nil && c.Low()}
+	s.writesStopped = c.WritesStopped != nil && c.WritesStopped()
 	// In this order, bytes that are written meanwhile count twice rather than not at all.
 	for r := range b.granted {
 		s.unwritten += r.unwrittenLocked()
@@ -287,6 +296,8 @@ type space struct {
 	minFree    int64
 	flush, log int64
 	low        bool // See Config.Low.
+
+	writesStopped bool // See Config.WritesStopped.
 }
 
 func (s space) isLow() bool { return s.low || s.free < s.minFree }

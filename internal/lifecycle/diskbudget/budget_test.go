@@ -93,6 +93,23 @@ func TestReserveToFree(t *testing.T) {
 	}
 }
 
+// Disks of the same size fill up together, and the one with a few bytes more gets the leadership.
+func TestUploadEndsShortageOfOtherNodes(t *testing.T) {
+	b, fill, _ := newBudget(t, 500)
+	fill(1099)
+	stopped, c := false, *b.config.Load()
+	c.WritesStopped = func() bool { return stopped }
+	b.Configure(c)
+	_, err := b.ReserveToFree(Bucket, 100)
+	require.ErrorIs(t, err, durable.ErrDiskFull, "an upload must not stop the writes")
+
+	stopped = true
+	_, err = b.Reserve(Compaction, 100)
+	require.ErrorIs(t, err, durable.ErrDiskFull)
+	_, err = b.ReserveToFree(Bucket, 100)
+	require.NoError(t, err)
+}
+
 func TestReserveWhileStopsTheWriter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, fill, _ := newBudget(t, 500)
