@@ -292,10 +292,3 @@ require (
 	sigs.k8s.io/randfill v1.0.0 // indirect
 	sigs.k8s.io/structured-merge-diff/v6 v6.4.2 // indirect
 )
-
-// memberlist 0.7 requires go-metrics 0.7, which lacks the package compat that raft-wal 0.4 imports.
-// memberlist works with go-metrics 0.6 too. It is replaced instead of required, because modules that
-// import Deucalion ignore both directives, and would otherwise no longer compile.
-replace github.com/hashicorp/memberlist => github.com/hashicorp/memberlist v0.7.0
-
-exclude github.com/hashicorp/go-metrics v0.7.0
