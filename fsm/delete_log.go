@@ -5,6 +5,8 @@ package fsm
 
 import (
 	"slices"
+	"sort"
+	"sync"
 	"sync/atomic"
 
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
@@ -26,8 +28,16 @@ type deleteLog struct {
 	bytes int
 	// newest is an upper bound for the index of the latest delete. Any goroutine may read it.
 	newest atomic.Uint64
-	// shared is list, for any goroutine. Its elements are never modified.
-	shared atomic.Pointer[[]snapshot.Delete]
+	// shared is a copy of since and list, for any goroutine.
+	shared atomic.Pointer[knownDeletes]
+	// holds counts the callers of HoldDeletes. It is local to this node.
+	holds atomic.Int64
+}
+
+// knownDeletes is an immutable view of a deleteLog.
+type knownDeletes struct {
+	since uint64
+	list  []snapshot.Delete
 }
 
 // LastDelete returns an upper bound for the log index of the latest delete.
@@ -36,11 +46,33 @@ func (f *FSM) LastDelete() uint64 { return f.deletes.newest.Load() }
 // RecentDeletes returns up to 1024 of the latest deletes in log order. The caller must not modify
 // them.
 func (f *FSM) RecentDeletes() []snapshot.Delete {
-	if list := f.deletes.shared.Load(); list != nil {
-		return *list
-	}
-	return nil
+	list, _ := f.DeletesAfter(0)
+	return list
 }
+
+// DeletesAfter returns the known deletes with a log index above index, in log order. complete is
+// false if there may have been others, which are no longer known. The caller must not modify them.
+func (f *FSM) DeletesAfter(index uint64) (list []snapshot.Delete, complete bool) {
+	known := f.deletes.shared.Load()
+	if known == nil {
+		return nil, true
+	}
+	first := sort.Search(len(known.list), func(i int) bool { return known.list[i].Index > index })
+	return known.list[first:], known.since <= index
+}
+
+// HoldDeletes asks the cluster to remember its deletes until release is called, because this node
+// has samples outside the log that may still enter the cluster. The limits of the delete log apply
+// regardless, so the caller must still check the result of DeletesAfter.
+func (f *FSM) HoldDeletes() (release func()) {
+	f.deletes.holds.Add(1)
+	return sync.OnceFunc(func() { f.deletes.holds.Add(-1) })
+}
+
+// DeletesHeld reports whether a caller of HoldDeletes on this node still needs the deletes.
+func (f *FSM) DeletesHeld() bool { return f.deletes.holds.Load() > 0 }
+
+func (l *deleteLog) publish() { l.shared.Store(&knownDeletes{l.since, l.list}) }
 
 func (l *deleteLog) add(index uint64, payload []byte) {
 	l.list = append(l.list, snapshot.Delete{Index: index, Payload: slices.Clone(payload)})
@@ -51,7 +83,7 @@ func (l *deleteLog) add(index uint64, payload []byte) {
 		l.bytes -= len(l.list[0].Payload)
 		l.list = l.list[1:]
 	}
-	l.shared.Store(new(l.list))
+	l.publish()
 }
 
 // reset loads the deletes of a snapshot taken at index. since is nil for snapshot format version 1,
@@ -65,4 +97,5 @@ func (l *deleteLog) reset(index uint64, since *uint64, list []snapshot.Delete) {
 	for _, d := range list {
 		l.add(d.Index, d.Payload)
 	}
+	l.publish()
 }
