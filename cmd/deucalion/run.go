@@ -24,7 +24,7 @@ import (
 
 // devVersion is the version of a binary that was built without -ldflags. It is a copy of the
 // file VERSION; TestCopiesOfVersion compares them.
-const devVersion = "0.6.0-dev"
+const devVersion = "0.7.0-dev"
 
 // Exit codes. They match those of Prometheus.
 const (
