@@ -9,7 +9,11 @@ import "github.com/deucaliondb/deucalion/internal/coordination/kv"
 // contain something that older binaries cannot apply: a new kind of entry, or new semantics for an
 // existing one. A cluster uses the level in Settings.MinVersion, which the leader raises once every
 // member supports the new level.
-const Level = 16
+const Level = 17
+
+// LevelErasure is the first level at which a delete also drops exemplars, and at which the cluster
+// can forget its deletes.
+const LevelErasure = 17
 
 // LevelLateScrapes is the first level at which a ScrapeSlot may have the fields Late and Untracked.
 const LevelLateScrapes = 16
