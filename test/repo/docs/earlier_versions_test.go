@@ -16,7 +16,10 @@ import (
 // operator finds everything about an earlier one in the upgrade guide.
 func TestEarlierVersionsStayOnTheirPages(t *testing.T) {
 	const upgradePage = "docs/how-to/upgrade.md"
-	allowed := []string{upgradePage, releasingPage, "docs/background/status.md", "CHANGELOG.md"}
+	allowed := []string{
+		upgradePage, releasingPage, "docs/background/status.md", "CHANGELOG.md",
+		"docs/background/performance.md", // A figure names the version that was measured.
+	}
 	// Whole dotted words are compared, so neither the address 10.0.1.0 nor a library's v0.4.0
 	// counts as a release.
 	const dottedWord = `(\w+(?:\.\d+)+)`
