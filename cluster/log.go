@@ -128,7 +128,7 @@ func (n *Node) lostSnapshot() error {
 // keepLogFrom returns the index after which the log is kept even if Raft wants to truncate it. It
 // is called for every truncation. The log always reaches back to the oldest snapshot. It also keeps
 // the entries that remote-write endpoints have not received yet, as long as they fit into
-// Config.UnshippedLogBytes and the disk has enough free space.
+// Config.UnshippedLogBytes and into the space that writes do not need.
 func (n *Node) keepLogFrom() uint64 {
 	keep := n.snapshots.Oldest()
 	sent, ok := n.fsm.MinSendPosition()
@@ -146,5 +146,5 @@ func (n *Node) keepLogFrom() uint64 {
 	if unsentEntries > maxEntries {
 		sent = last - maxEntries
 	}
-	return min(keep, sent)
+	return min(keep, max(sent, n.unaffordableLog()))
 }

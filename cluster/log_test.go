@@ -4,12 +4,17 @@
 package cluster_test
 
 import (
+	"path/filepath"
+	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
 // markSent records that the named remote-write endpoint has received the log up to index.
@@ -67,5 +72,40 @@ func TestLogForRemoteWriteIsBounded(t *testing.T) {
 		n.growLog()
 		_, err := n.AppliedEntry(first + 2)
 		require.ErrorIs(t, err, cluster.ErrCompacted)
+	})
+}
+
+// The log that is kept for a dead endpoint uses the free disk space, but does not stop writes.
+func TestLogForRemoteWriteGivesWayToWrites(t *testing.T) {
+	simulate(t, func(t *sim) {
+		const mib = 1 << 20
+		var volume atomic.Int64
+		volume.Store(5 * mib)
+		cfg := cluster.Config{
+			NodeID: "a", Dir: t.TempDir(), MinFree: mib, TrailingLogBytes: 64 << 10, SnapshotLogBytes: 256 << 10, LogSegmentBytes: 64 << 10,
+		}
+		logBytes := func() int64 { return durable.Size(filepath.Join(cfg.Dir, "raft", "wal")) }
+		cfg.Hooks.Room = fakeDiskSpace(func() int64 { return volume.Load() - logBytes() })
+		n := startNode(t, cfg)
+		n.waitReady()
+		index := n.put(strings.Repeat("m", 8<<10), 1_000_000, 1).Index
+		n.markSent("sink", index)
+		samples, err := n.AppliedEntry(index)
+		require.NoError(t, err)
+		for written := 0; written < 6*mib; written += len(samples) {
+			_, err := n.Propose(t.Context(), samples)
+			require.NoError(t, err)
+			time.Sleep(250 * time.Millisecond)
+		}
+		require.Greater(t, logBytes(), int64(3*mib), "the endpoint loses only the oldest entries")
+
+		// Another program takes space while the node is down.
+		n.stop()
+		volume.Store(logBytes() + mib*3/4)
+		n.start()
+		time.Sleep(15 * time.Second)
+		_, err = n.Propose(t.Context(), samples)
+		require.NoError(t, err)
+		require.Greater(t, logBytes(), int64(2*mib))
 	})
 }

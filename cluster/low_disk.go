@@ -52,7 +52,8 @@ func (r *reclaimer) lowFollowers() map[string]uint64 {
 	return positions
 }
 
-// trimLog gives up the parts of the log that keep a full disk from freeing itself, until ctx is done.
+// trimLog gives up the parts of the log that would fill the disk, or that keep a full disk from
+// freeing itself, until ctx is done.
 func (n *Node) trimLog(ctx context.Context) {
 	var before map[string]uint64
 	var limiter liblog.Limiter
@@ -62,7 +63,7 @@ func (n *Node) trimLog(ctx context.Context) {
 			continue
 		}
 		now := n.reclaimer.lowFollowers()
-		err := errors.Join(n.offerSnapshot(before, now), n.freeOwnLog())
+		err := errors.Join(n.offerSnapshot(before, now), n.trimUnaffordableLog(), n.freeOwnLog())
 		before = now
 		if err == nil {
 			continue
