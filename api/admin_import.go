@@ -32,12 +32,16 @@ type Importer interface {
 // index. Existing samples take precedence over imported ones. After it returns, every live node
 // serves the new samples.
 func (a admin) importBlocks(w http.ResponseWriter, r *http.Request) (res adminResult, err error) {
-	dedup, err := imports.ParseDedup(r.URL.Query().Get("dedup"))
+	params := r.URL.Query()
+	dedup, err := imports.ParseDedup(params.Get("dedup"))
 	if err != nil {
 		return res, badData(err)
 	}
 	ctx, cancel := context.WithTimeout(imports.WithDedup(r.Context(), dedup), importTimeout)
 	defer cancel()
+	if params.Get("batch") == "true" {
+		ctx = imports.WithBatch(ctx, imports.Batch{SecondReplica: params.Get("second_replica") == "true"})
+	}
 	report, err := a.cfg.Admin.Imports.Import(ctx, &idleTimeoutBody{ctx, http.NewResponseController(w), r.Body})
 	if report != nil {
 		res = adminResult{index: report.Index, data: report}

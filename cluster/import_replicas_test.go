@@ -153,6 +153,19 @@ func TestImportWithoutProof(t *testing.T) {
 	})
 }
 
+// The proof may have been in an earlier batch.
+func TestBatchContinuesASecondReplica(t *testing.T) {
+	a, b, healthy := recordGauges()
+	simulate(t, func(t *sim) {
+		n := startSingleNode(t)
+		n.importReplica(a, hatest.Hour, imports.DedupAuto)
+		ctx := imports.WithBatch(t.Context(), imports.Batch{SecondReplica: true})
+		_, err := n.Import(ctx, packDir(t, writeReplica(t, t.TempDir(), b, hatest.Hour, "")))
+		require.NoError(t, err)
+		hatest.RequireSameResults(t, healthy, n.fsm, pairQueried, gaugeQueries)
+	})
+}
+
 func TestImportSidecarBlocks(t *testing.T) {
 	a, b, healthy := recordGauges()
 	simulate(t, func(t *sim) {

@@ -57,6 +57,27 @@ func TestImportWarnsOfPendingRetention(t *testing.T) {
 		r := n.mustImport(blockOf(t, 0, 5))
 		require.Len(t, r.Warnings, 1)
 		require.Contains(t, r.Warnings[0], "the retention is about to drop")
+		require.Zero(t, r.ExpectedCutoff, "there is no size limit")
+	})
+}
+
+func TestImportReportsTheSizeLimit(t *testing.T) {
+	simulate(t, func(t *sim) {
+		t.retention = func(string) (time.Duration, int64) { return 0, 1 }
+		r := startSingleNode(t).mustImport(blockOf(t, 0, 5))
+		require.Greater(t, r.ExpectedCutoff, r.Blocks[0].MinTime)
+	})
+}
+
+func TestBatchOfExpiredBlocksSucceeds(t *testing.T) {
+	simulate(t, func(t *sim) {
+		n := startWithCutoff(t, entry.Settings{})
+		_, err := n.Import(t.Context(), blockOf(t, 0, 4))
+		require.ErrorIs(t, err, imports.ErrRejected)
+		r, err := n.Import(imports.WithBatch(t.Context(), imports.Batch{}), blockOf(t, 0, 4))
+		require.NoError(t, err)
+		require.EqualValues(t, 4, r.Expired)
+		require.Empty(t, n.importDirs())
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/deucaliondb/deucalion/internal/query/samplecount"
@@ -44,9 +45,7 @@ func (m *Importer) reportExpired(ctx context.Context, r *Report, blocks []instal
 		return nil
 	}
 	now := m.Retention()
-	if now.Expected > now.Agreed && !m.fsm.Settings().Bucket {
-		r.ExpectedCutoff = now.Expected
-	}
+	r.ExpectedCutoff = m.sizeCutoff()
 	for _, k := range blocks {
 		// Lowering the cutoff deletes the samples below it, so the higher of the two values
 		// applies.
@@ -73,6 +72,25 @@ func (m *Importer) reportExpired(ctx context.Context, r *Report, blocks []instal
 		}
 	}
 	return nil
+}
+
+// sizeCutoff returns Report.ExpectedCutoff.
+func (m *Importer) sizeCutoff() int64 {
+	age, size := m.cluster.RetentionLimits()
+	if size == 0 || m.uploadOld != nil || m.fsm.Settings().Bucket {
+		return 0
+	}
+	byAge := int64(math.MinInt64)
+	if age > 0 {
+		// The replicated cutoff follows the leader's clock, which may be ahead of this node's.
+		const clockMargin = time.Minute
+		byAge = time.Now().Add(clockMargin - age).UnixMilli()
+	}
+	expected := m.Retention().Expected
+	if expected <= byAge {
+		return 0
+	}
+	return expected
 }
 
 const raiseRetention = "to keep these samples, raise the retention on all nodes and import again"

@@ -64,8 +64,8 @@ type Report struct {
 	Expired uint64 `json:"expired,omitempty"`
 	// ExpiredByPolicy is the number of the Samples that the retention policy removes.
 	ExpiredByPolicy uint64 `json:"expired_by_policy,omitempty"`
-	// ExpectedCutoff is the time, in Unix milliseconds, before which a size limit is about to drop
-	// all samples, or 0.
+	// ExpectedCutoff is the time, in Unix milliseconds, before which a size limit has dropped or is
+	// about to drop all samples, or 0.
 	ExpectedCutoff int64 `json:"expected_cutoff,omitempty"`
 	// Duplicates is the number of samples that were ignored because their series already had a
 	// sample at that timestamp.
@@ -205,6 +205,7 @@ func (m *Importer) run(ctx context.Context, from source) (*Report, error) {
 		if report.Index, err = m.catchUp(ctx); err == nil {
 			_, err = m.cluster.AwaitAll(ctx, report.Index, "")
 		}
+		report.ExpectedCutoff = m.sizeCutoff()
 		return report, job.explainPartial(err)
 	}
 	m.lookAhead(ctx, x)

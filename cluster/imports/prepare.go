@@ -49,13 +49,17 @@ func (m *Importer) prepareBlocks(ctx context.Context, x *entry.Import, from sour
 	}
 	job := &preparation{Importer: m, entry: x, from: from, before: before, uploadDir: uploadDir, report: &Report{}}
 	job.safeUntil, job.maxTime = m.cluster.Newest()
+	batch, isBatch := batchOf(ctx)
+	if batch.SecondReplica {
+		job.reason = "like the earlier blocks of the import"
+	}
 	for _, b := range m.stagedBlocks(uploadDir, n) {
 		if err := job.add(ctx, b); err != nil {
 			return nil, m.explainDiskFull(err, "a working copy of block "+b.ULID)
 		}
 	}
 	r := job.report
-	if len(r.Blocks) == 0 {
+	if len(r.Blocks) == 0 && !isBatch {
 		return nil, fmt.Errorf("%w: %s", ErrRejected, strings.Join(r.Warnings, "; "))
 	}
 	job.reportDedup()

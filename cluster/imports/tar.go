@@ -18,11 +18,8 @@ import (
 	"strconv"
 )
 
-const (
-	maxImportBlocks = 1024
-	// maxImportFiles limits the number of files in an import. Most are 512 MiB chunk segments.
-	maxImportFiles = 1 << 16
-)
+// maxImportFiles limits the number of files in an import. Most are 512 MiB chunk segments.
+const maxImportFiles = 1 << 16
 
 // blockFile matches the paths that are allowed in a tar archive. The first group is the block's
 // directory, which can have any name, and the second is the file within the block.
@@ -63,8 +60,9 @@ func (m *Importer) unpack(ctx context.Context, dir string, tarball io.Reader) (n
 			k = len(blocks)
 			blocks[parts[1]] = k
 		}
-		if files++; files > maxImportFiles || len(blocks) > maxImportBlocks {
-			return 0, fmt.Errorf("%w: more than %d blocks or %d files", ErrRejected, maxImportBlocks, maxImportFiles)
+		if files++; files > maxImportFiles || len(blocks) > MaxBlocks {
+			return 0, fmt.Errorf("%w: more than %d blocks or %d files; send several archives, or use \"deucalion import\"",
+				ErrRejected, MaxBlocks, maxImportFiles)
 		}
 		file := filepath.Join(dir, strconv.Itoa(k), filepath.FromSlash(parts[2]))
 		space, err := m.reserve(file, h.Size)

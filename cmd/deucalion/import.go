@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/alecthomas/kingpin/v2"
 
@@ -38,9 +39,6 @@ func importCommand(stdout, stderr io.Writer) job {
 		if err != nil {
 			return err
 		}
-		for _, w := range report.Warnings {
-			fmt.Fprintf(stderr, "warning: %s\n", w)
-		}
 		for _, b := range report.Blocks {
 			fmt.Fprintf(stdout, "%s  %s to %s  %d series  %d samples\n", b.ULID, formatTime(b.MinTime), formatTime(b.MaxTime), b.Series, b.Samples)
 		}
@@ -51,11 +49,23 @@ func importCommand(stdout, stderr io.Writer) job {
 		if report.Expired > 0 {
 			fmt.Fprintf(stdout, "skipped %d samples that are older than the retention\n", report.Expired)
 		}
+		err = checkSizeLimit(report)
 		if len(set.unreadable) > 0 {
-			return fmt.Errorf("the import is incomplete, so keep the old files; repair the following and import again: %w", errors.Join(set.unreadable...))
+			err = errors.Join(err, fmt.Errorf("the import is incomplete, so keep the old files; repair the following and import again: %w", errors.Join(set.unreadable...)))
 		}
-		return nil
+		return err
 	}}
+}
+
+// checkSizeLimit returns an error if the size limit has dropped or will drop samples of an import.
+func checkSizeLimit(r *imports.Report) error {
+	isDropped := func(b imports.Block) bool { return b.MinTime < r.ExpectedCutoff }
+	affected := r.Expired > 0 || slices.ContainsFunc(r.Blocks, isDropped)
+	if r.ExpectedCutoff == 0 || !affected {
+		return nil
+	}
+	return fmt.Errorf("the import is incomplete, so keep the old files: the size limit drops the samples before %s; "+
+		"raise --storage.tsdb.retention.size and import again", formatTime(r.ExpectedCutoff))
 }
 
 // importSet holds the blocks that the import command sends.
@@ -65,26 +75,111 @@ type importSet struct {
 	tempDir    string   // temporary directory, if any
 }
 
-// send imports the blocks. It retries transient failures, but not a lack of disk space, because each
+// send imports the blocks, in batches if they exceed importLimit, and prints the warnings. It returns
+// the sum of the reports.
+func (s *importSet) send(ctx context.Context, to *url.URL, dedup imports.Dedup, stderr io.Writer) (*imports.Report, error) {
+	blocks := readImportBlocks(s.dirs)
+	size := sizeOfBlocks(blocks)
+	run := &importRun{
+		to: to, dedup: dedup, stderr: stderr,
+		retrier: client.Retrier{Logger: commandLogger(stderr)}, meter: newProgressMeter(stderr, "sent", size.Bytes),
+	}
+	batches := [][]importBlock{blocks}
+	if !size.Within(importLimit) {
+		replicaLabels, err := run.readReplicaLabels(ctx)
+		if err != nil {
+			return nil, err
+		}
+		batches = splitImport(blocks, replicaLabels, importLimit)
+	}
+	run.isSplit = len(batches) > 1
+	for i, some := range batches {
+		err := run.send(ctx, some)
+		if err != nil && i > 0 {
+			err = fmt.Errorf("%w; %d of %d batches are imported, and repeating the command adds the rest", err, i, len(batches))
+		}
+		if err != nil {
+			return nil, err
+		}
+		if run.isSplit {
+			fmt.Fprintf(stderr, "imported batch %d of %d\n", i+1, len(batches))
+		}
+	}
+	if run.isSplit && len(run.total.Blocks) == 0 {
+		return nil, errors.New("all blocks were skipped; the warnings give the reasons")
+	}
+	return &run.total, nil
+}
+
+// importRun sends the batches of one import.
+type importRun struct {
+	to      *url.URL
+	dedup   imports.Dedup
+	isSplit bool
+	stderr  io.Writer
+	retrier client.Retrier
+	meter   *progressMeter
+	total   imports.Report // The sum of the finished batches, without their warnings.
+}
+
+// readReplicaLabels returns the cluster's labels for the servers of an HA pair.
+func (r *importRun) readReplicaLabels(ctx context.Context) (names []string, err error) {
+	err = r.retrier.Do(ctx, func() error {
+		h, err := client.Get[client.History](ctx, r.to, "api/v1/admin/tsdb/partitions", nil)
+		if err == nil {
+			names = h.ReplicaLabels
+		}
+		return err
+	})
+	return names, err
+}
+
+// send imports one batch. It retries transient failures, but not a lack of disk space, because each
 // attempt would fill the disks again.
-func (s *importSet) send(ctx context.Context, to *url.URL, dedup imports.Dedup, progress io.Writer) (report *imports.Report, err error) {
+func (r *importRun) send(ctx context.Context, blocks []importBlock) error {
+	var dirs []string
+	for _, b := range blocks {
+		dirs = append(dirs, b.dir)
+	}
+	before := r.meter.done
+	var report *imports.Report
 	var diskFull error
-	retrier := client.Retrier{Logger: commandLogger(progress)}
-	err = retrier.Do(ctx, func() (err error) {
-		m := newProgressMeter(progress, "sent", s.dirs...)
-		report, err = client.Import(ctx, to, s.dirs, dedup, func(n int64) {
-			m.add(n)
-			if m.done == m.total {
-				fmt.Fprintln(progress, "verifying the blocks and replicating them to all nodes")
-			}
-		})
+	err := r.retrier.Do(ctx, func() (err error) {
+		r.meter.done = before
+		report, err = r.request(ctx, dirs)
 		if errors.Is(connect.Sentinel(err), durable.ErrDiskFull) {
-			diskFull = fmt.Errorf("the import of %d bytes does not fit; free disk space or import fewer blocks: %w", m.total, err)
+			diskFull = fmt.Errorf("the import of %d bytes does not fit; free disk space or import fewer blocks: %w", r.meter.total, err)
 			return nil
 		}
 		return err
 	})
-	return report, errors.Join(err, diskFull)
+	if err := errors.Join(err, diskFull); err != nil {
+		return err
+	}
+	for _, w := range report.Warnings {
+		fmt.Fprintf(r.stderr, "warning: %s\n", w)
+	}
+	r.total.Index = report.Index
+	r.total.Blocks = append(r.total.Blocks, report.Blocks...)
+	r.total.Samples += report.Samples
+	r.total.Expired += report.Expired
+	r.total.Duplicates += report.Duplicates
+	r.total.Deduplicated += report.Deduplicated
+	r.total.ExpectedCutoff = max(r.total.ExpectedCutoff, report.ExpectedCutoff)
+	return nil
+}
+
+func (r *importRun) request(ctx context.Context, dirs []string) (*imports.Report, error) {
+	sent := func(n int64) {
+		r.meter.add(n)
+		if r.meter.done == r.meter.total {
+			fmt.Fprintln(r.stderr, "verifying the blocks and replicating them to all nodes")
+		}
+	}
+	if !r.isSplit {
+		return client.Import(ctx, r.to, dirs, r.dedup, sent)
+	}
+	return client.ImportBatch(ctx, r.to, dirs, r.dedup, imports.Batch{SecondReplica: r.total.Deduplicated > 0}, sent)
 }
 
 // collect finds the blocks in dir, which may be a block itself, and turns a write-ahead log into

@@ -7,38 +7,31 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/mattn/go-isatty"
 
-	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/history/client"
 )
 
+const progressInterval = 10 * time.Second
+
 // progressMeter shows the progress of a transfer. It draws a bar on a terminal, and otherwise
-// prints a line every 10 percent.
+// prints a line every 10 percent or progressInterval.
 type progressMeter struct {
 	out         io.Writer
 	verb        string
 	terminal    bool
 	total, done int64
 	shown       int64 // last percentage shown
+	shownAt     time.Time
 }
 
-// newProgressMeter returns a meter whose total is the size of the given block directories.
-func newProgressMeter(out io.Writer, verb string, blocks ...string) *progressMeter {
-	m := &progressMeter{out: out, verb: verb}
+func newProgressMeter(out io.Writer, verb string, total int64) *progressMeter {
+	m := &progressMeter{out: out, verb: verb, total: total, shownAt: time.Now()}
 	if f, ok := out.(*os.File); ok {
 		m.terminal = isatty.IsTerminal(f.Fd())
-	}
-	for _, dir := range blocks {
-		files, _ := imports.BlockFiles(dir) // Errors are reported later, when the files are read.
-		for _, name := range files {
-			if info, err := os.Stat(filepath.Join(dir, name)); err == nil {
-				m.total += info.Size()
-			}
-		}
 	}
 	return m
 }
@@ -47,6 +40,7 @@ func (m *progressMeter) add(n int64) {
 	m.done += n
 	now := 100 * m.done / max(m.total, 1)
 	text := fmt.Sprintf("%s %3d%% of %.1f MiB", m.verb, now, float64(m.total)/(1<<20))
+	isDue := now/10 != m.shown/10 || time.Since(m.shownAt) >= progressInterval
 	switch {
 	case m.terminal && now != m.shown:
 		const width = 40
@@ -55,17 +49,14 @@ func (m *progressMeter) add(n int64) {
 		if now >= 100 {
 			fmt.Fprintln(m.out)
 		}
-	case !m.terminal && now/10 != m.shown/10:
+	case !m.terminal && isDue:
 		fmt.Fprintln(m.out, text)
+		m.shownAt = time.Now()
 	}
 	m.shown = now
 }
 
 // progress returns a function that starts a progress meter once the total is known.
 func progress(w io.Writer, verb string) func(total int64) client.Progress {
-	return func(total int64) client.Progress {
-		m := newProgressMeter(w, verb)
-		m.total = total
-		return m.add
-	}
+	return func(total int64) client.Progress { return newProgressMeter(w, verb, total).add }
 }

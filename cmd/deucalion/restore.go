@@ -122,8 +122,6 @@ func printRestoreResult(w io.Writer, p backup.Plan, r backup.Result, until time.
 	switch gaps := len(r.Gaps) + len(r.Unreadable); {
 	case gaps > 0:
 		fmt.Fprintf(w, "%sRestore finished with %s.\n", &except, plural.Count(gaps, "accepted gap"))
-	case r.OverSize > 0:
-		fmt.Fprintf(w, "%sRestore finished, but the samples do not fit; to keep all, raise --storage.tsdb.retention.size and restore again.\n", &except)
 	case except.Len() > 0 || p.Deletes > 0:
 		fmt.Fprintf(w, "%sRestore complete: the cluster serves %s, with the exceptions above.\n", &except, served)
 	default:

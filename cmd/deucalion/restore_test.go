@@ -35,7 +35,7 @@ func TestRestoreSummaryNamesExceptions(t *testing.T) {
 		"after the backup: 7 samples":            {Deleted: 7},
 		"not counted: samples from 1970":         {Uncounted: []backup.Gap{{}}},
 		"found no samples from 1970":             {Holes: []backup.Gap{{}}},
-		"the samples do not fit":                 {OverSize: 3},
+		"expected to drop about 3 samples":       {OverSize: 3},
 	} {
 		var out strings.Builder
 		printRestoreResult(&out, backup.Plan{Backup: &backup.Backup{}}, r, time.Time{})

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"time"
 
 	promstorage "github.com/prometheus/prometheus/storage"
@@ -28,6 +29,12 @@ import (
 
 // expiryMargin excludes the samples that may expire during the comparison.
 const expiryMargin = 5 * time.Minute
+
+// maxComparedBlocks limits the blocks that are open at once, each with at least two files, so that a
+// restore works with the common limit of 1,024 open files.
+const maxComparedBlocks = 256
+
+var errExpiring = errors.New("they are about to expire")
 
 // digestOf hashes the samples of the given block directories in a time range, in the same way as
 // the nodes do.
@@ -49,7 +56,24 @@ func digestOf(ctx context.Context, dirs []string, x entry.TimeRange) (digest.Ran
 	return digest.Samples(ctx, rankmerge.Queriers(view.Overlay, qs...), x, digest.NewPacer(true))
 }
 
-// compare checks that every node serves the samples of the imported blocks, which are sorted by time.
+// confirm compares a batch of imported blocks with the target, and records the differences. isLast
+// reports that the batch has the newest samples of the restore.
+func (t *restoreTarget) confirm(ctx context.Context, staged []stagedBlock, isLast bool) {
+	newest := staged[len(staged)-1].maxt
+	for some := range slices.Chunk(staged, maxComparedBlocks) {
+		mint, maxt := some[0].mint, some[len(some)-1].maxt
+		err := t.compare(ctx, some)
+		// The oldest samples may expire during any restore. That is a failure only if all of them do.
+		newerFollow := !isLast || maxt < newest
+		if err == nil || newerFollow && errors.Is(err, errExpiring) {
+			continue
+		}
+		t.report.unconfirmed = append(t.report.unconfirmed,
+			fmt.Errorf("check the imported samples from %s to %s: %w", formatTime(mint), formatTime(maxt), err))
+	}
+}
+
+// compare checks that the nodes serve the samples of the imported blocks, which are sorted by time.
 func (t *restoreTarget) compare(ctx context.Context, staged []stagedBlock) error {
 	if err := t.refresh(ctx); err != nil {
 		return err
@@ -57,7 +81,7 @@ func (t *restoreTarget) compare(ctx context.Context, staged []stagedBlock) error
 	margin := min(expiryMargin, t.report.plan.Retention/10).Milliseconds()
 	x := entry.TimeRange{Mint: max(staged[0].mint, t.cutoff()+margin), Maxt: staged[len(staged)-1].maxt}
 	if x.Mint > x.Maxt {
-		return fmt.Errorf("they are about to expire; %s", t.report.plan.Remedy())
+		return fmt.Errorf("%w; %s", errExpiring, t.report.plan.Remedy())
 	}
 	nodes, err := t.nodeDigests(ctx, []entry.TimeRange{x})
 	if err != nil {
@@ -107,7 +131,8 @@ func hideExpired(ctx context.Context, dirs []string, p expiry.Policy) error {
 	return nil
 }
 
-// nodeDigests returns the digests of all nodes. It fails if any node did not return one.
+// nodeDigests returns the digests of the nodes that respond, which must be at least half of them. The
+// others get the same blocks through the log, and verify their checksums.
 func (t *restoreTarget) nodeDigests(ctx context.Context, ranges []entry.TimeRange) ([]report.Node, error) {
 	form := url.Values{}
 	for _, x := range ranges {
@@ -125,17 +150,31 @@ func (t *restoreTarget) nodeDigests(ctx context.Context, ranges []entry.TimeRang
 	if len(got.Nodes) == 0 {
 		return nil, errors.New("no node returned a digest")
 	}
+	var checked, absent []report.Node
 	for _, n := range got.Nodes {
-		reason := n.Missing
-		if n.Result != nil {
-			if reason = n.Result.Err; reason == "" && len(n.Result.Ranges) == len(ranges) {
-				continue
-			}
+		switch {
+		case n.Result == nil:
+			absent = append(absent, n)
+		case n.Result.Err != "" || len(n.Result.Ranges) != len(ranges):
+			return nil, errUnchecked(n.ID, n.Result.Err)
+		default:
+			checked = append(checked, n)
 		}
-		return nil, fmt.Errorf("node %s could not be checked (%s); make sure that it is running, then restore again",
-			n.ID, cmp.Or(reason, "no digest"))
 	}
-	return got.Nodes, nil
+	if len(checked) < len(absent) {
+		return nil, errUnchecked(absent[0].ID, absent[0].Missing)
+	}
+	for _, n := range absent {
+		if !slices.Contains(t.absent, n.ID) {
+			t.absent = append(t.absent, n.ID)
+			t.logger.Warn("A node could not be checked; it receives the samples when it returns", "node", n.ID, "reason", n.Missing)
+		}
+	}
+	return checked, nil
+}
+
+func errUnchecked(node, reason string) error {
+	return fmt.Errorf("node %s could not be checked (%s); make sure that it is running, then restore again", node, cmp.Or(reason, "no digest"))
 }
 
 func formatTime(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }

@@ -134,6 +134,12 @@ func (c *exclusionCounter) recordExclusions(oldest int64) {
 	if p := c.target.policy(); p.HighestCutoff() > oldest {
 		c.report.result.Policy = p
 	}
+	if c.exceedsSizeLimit() {
+		c.report.result.Gaps = append(c.report.result.Gaps, Gap{
+			MinTime: oldest, MaxTime: max(c.target.cutoff(), c.report.result.OverSizeBefore.UnixMilli()),
+			Cause: "the samples do not fit within the size limit of the target cluster; raise --storage.tsdb.retention.size",
+		})
+	}
 	// A forgotten flag is no decision to drop history.
 	dropped := c.skipsExpired() || c.report.result.Expired > 0
 	if dropped && c.target.retentionUnset && c.sourceKeptLonger(oldest) {
@@ -142,6 +148,17 @@ func (c *exclusionCounter) recordExclusions(oldest int64) {
 			Cause: "the target cluster has the default retention of 15d, but the source kept samples for longer; set --storage.tsdb.retention.time",
 		})
 	}
+}
+
+// exceedsSizeLimit reports whether the target's size limit drops samples of the source. It may have
+// dropped them before the restore, for example during an earlier attempt. That does not count if the
+// target is the source cluster itself, whose oldest samples are bound to expire after a backup.
+func (c *exclusionCounter) exceedsSizeLimit() bool {
+	t := c.target
+	limitedBySize := !t.hasBucket() && t.localCutoff() > cutoffFor(t.localRetention)+expiryMargin.Milliseconds()
+	isSource := c.source.backup != nil && c.source.backup.ClusterID == t.state.ClusterID
+	droppedBefore := limitedBySize && !isSource && c.report.result.Expired > 0
+	return droppedBefore || c.report.result.OverSize > 0
 }
 
 // skipsExpired reports whether whole blocks, present or not, are outside the target's retention.

@@ -55,6 +55,8 @@ type fakeCluster struct {
 	imported    []string // Directories of the imported blocks.
 	inBucket    []string // Directories of the blocks that are served, but not part of digests.
 	dropImports bool
+	imports     int
+	maxImports  int // Further imports fail, unless it is 0.
 
 	retention, majorityRetention string
 	flags                        map[string]string
@@ -142,6 +144,11 @@ func (c *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			data = json.RawMessage(`{"nodes":[{"settings_differences":[{"setting":"storage.tsdb.retention.time","in_effect":"` + c.majorityRetention + `"}]}]}`)
 		}
 	case "import":
+		if c.imports++; c.maxImports > 0 && c.imports > c.maxImports {
+			_, _ = io.Copy(io.Discard, r.Body)
+			http.Error(w, "no more imports", http.StatusInternalServerError)
+			return
+		}
 		c.unpack(r.Body)
 		data = c.report
 	case "digest":

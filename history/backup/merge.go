@@ -26,6 +26,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/cold"
 	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
+	"github.com/deucaliondb/deucalion/internal/util/batch"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
@@ -75,22 +76,21 @@ func (s *stager) merge(ctx context.Context, work string, parts []blockRange) (me
 	if m.store != nil {
 		defer func() { err = errors.Join(err, m.store.Close()) }()
 	}
-	for len(parts) > 0 {
-		n, end := 1, parts[0].maxt
-		for ; n < len(parts) && parts[n].mint <= end; n++ {
-			end = max(end, parts[n].maxt)
+	for _, group := range batch.Overlapping(parts, blockRange.bounds) {
+		end := group[0].maxt
+		for _, p := range group {
+			end = max(end, p.maxt)
 		}
-		dir, found := parts[0].stagedDir(work), true
-		if n > 1 {
+		dir, found := group[0].stagedDir(work), true
+		if len(group) > 1 {
 			dir = filepath.Join(work, "merged-"+strconv.Itoa(len(merged)))
-			if found, err = m.write(ctx, dir, parts[:n], end); err != nil {
+			if found, err = m.write(ctx, dir, group, end); err != nil {
 				return nil, err
 			}
 		}
 		if found {
-			merged = append(merged, stagedBlock{dir, parts[0].mint, end, parts[:n]})
+			merged = append(merged, stagedBlock{dir, group[0].mint, end, group})
 		}
-		parts = parts[n:]
 	}
 	return merged, nil
 }

@@ -22,10 +22,11 @@ import (
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
+	"github.com/deucaliondb/deucalion/internal/util/batch"
 )
 
-// batchBytes is roughly how much is staged on the local disk and imported at once.
-const batchBytes = 1 << 30
+// importLimit is how much is staged on the local disk and imported at once.
+var importLimit = batch.Size{Count: imports.MaxBlocks, Bytes: imports.BatchBytes}
 
 // Restore loads a new cluster from a backup, and from the blocks that the old cluster uploaded to
 // long-term storage. Samples that the new cluster already has are kept.
@@ -96,7 +97,8 @@ type Result struct {
 	Policy expiry.Policy
 	// SizeLimit reports that the target's nodes drop their oldest samples when they exceed a size.
 	SizeLimit bool
-	// OverSize estimates how many restored samples that limit drops. They are before OverSizeBefore.
+	// OverSize estimates how many restored samples that limit drops. They are before OverSizeBefore,
+	// and also count as a gap.
 	OverSize       int64
 	OverSizeBefore time.Time
 	// Expired counts the samples that the target's retention excludes, and ExpiredByPolicy the other
@@ -240,17 +242,12 @@ func (r *restorer) restoreSamples(ctx context.Context, longTerm []blockRange) er
 	r.excluded.recordDeleted(ctx)
 	r.excluded.countAfterUntil(ctx, all)
 	progress := r.opts.Progress(bytesOf(parts))
-	for len(parts) > 0 {
-		// Overlapping ranges go into one batch, because they can only be compared together.
-		n, size, end := 0, int64(0), int64(math.MinInt64)
-		for n < len(parts) && (size < batchBytes || parts[n].mint <= end) {
-			size, end = size+parts[n].block.Bytes, max(end, parts[n].maxt)
-			n++
-		}
-		if err := r.importBatch(ctx, parts[:n], progress); err != nil {
+	batches := splitRanges(parts)
+	for i, some := range batches {
+		isLast := i == len(batches)-1
+		if err := r.importBatch(ctx, some, isLast, progress); err != nil {
 			return err
 		}
-		parts = parts[n:]
 	}
 	if r.source.backup == nil {
 		return nil
@@ -302,8 +299,19 @@ func bytesOf(parts []blockRange) (n int64) {
 	return n
 }
 
+// splitRanges divides block ranges, which must be sorted by time, into the batches to import.
+// Overlapping ranges stay together and count as one block, because they are merged first.
+func splitRanges(parts []blockRange) (batches [][]blockRange) {
+	groups := batch.Overlapping(parts, blockRange.bounds)
+	sizeOf := func(group []blockRange) batch.Size { return batch.Size{Count: 1, Bytes: bytesOf(group)} }
+	for _, some := range batch.Split(groups, importLimit, sizeOf) {
+		batches = append(batches, slices.Concat(some...))
+	}
+	return batches
+}
+
 // importBatch downloads and imports the block ranges, and compares the result with the source.
-func (r *restorer) importBatch(ctx context.Context, parts []blockRange, progress client.Progress) (err error) {
+func (r *restorer) importBatch(ctx context.Context, parts []blockRange, isLast bool, progress client.Progress) (err error) {
 	work, err := os.MkdirTemp(r.opts.TempDir, "deucalion-restore-")
 	if err != nil {
 		return err
@@ -345,7 +353,7 @@ func (r *restorer) importBatch(ctx context.Context, parts []blockRange, progress
 	var report *imports.Report
 	err = r.target.node.Do(ctx, func() (err error) {
 		sent := int64(0)
-		report, err = client.Import(ctx, r.target.node.url, dirsOf(merged), imports.DedupNever, func(n int64) {
+		report, err = client.ImportBatch(ctx, r.target.node.url, dirsOf(merged), imports.DedupNever, imports.Batch{}, func(n int64) {
 			sent += n
 			advanceTo(sent)
 		})
@@ -359,9 +367,6 @@ func (r *restorer) importBatch(ctx context.Context, parts []blockRange, progress
 		r.opts.Logger.Warn("Import returned a warning", "warning", warning)
 	}
 	r.opts.Logger.Info("Imported blocks", "blocks", len(merged), "samples", report.Samples, "already_present", report.Duplicates)
-	if err := r.target.compare(ctx, merged); err != nil {
-		r.report.unconfirmed = append(r.report.unconfirmed, fmt.Errorf("check the imported samples from %s to %s: %w",
-			formatTime(merged[0].mint), formatTime(merged[len(merged)-1].maxt), err))
-	}
+	r.target.confirm(ctx, merged, isLast)
 	return r.excluded.countOverSize(ctx, merged, cutoff, report.ExpectedCutoff)
 }

@@ -156,8 +156,11 @@ func TestRestoreCompares(t *testing.T) {
 		"newest missing": {diverge(func(x *digest.Range) { x.Samples-- }), "node n2 has 19"},
 		"other values":   {diverge(func(x *digest.Range) { x.Hash = "x" }), "node n2 has 20 (hash x)"},
 		"additional":     {diverge(func(x *digest.Range) { x.Samples++ }), "node n2 has 21"},
-		"node is down": {func(r *report.Report) {
-			r.Nodes = append(r.Nodes, report.Node{ID: "n2", Missing: "it is down"})
+		"one node is down": {func(r *report.Report) {
+			r.Nodes = []report.Node{{ID: "n0", Missing: "it is down"}, r.Nodes[0], r.Nodes[0]}
+		}, ""},
+		"most nodes are down": {func(r *report.Report) {
+			r.Nodes = append(r.Nodes, report.Node{ID: "n2", Missing: "it is down"}, report.Node{ID: "n3", Missing: "it is down"})
 		}, "node n2 could not be checked (it is down)"},
 		"node cannot read": {func(r *report.Report) { r.Nodes[0].Result.Err = "bad disk" }, "bad disk"},
 		"no nodes":         {func(r *report.Report) { r.Nodes = nil }, "no node"},

@@ -37,6 +37,8 @@ func fullRange(x Block, longTerm bool) blockRange {
 
 func (p blockRange) whole() bool { return p.mint == p.block.MinTime && p.maxt == p.block.MaxTime-1 }
 
+func (p blockRange) bounds() (mint, maxt int64) { return p.mint, p.maxt }
+
 func (p blockRange) clip(mint, maxt int64) blockRange {
 	p.mint, p.maxt = max(p.mint, mint), min(p.maxt, maxt)
 	return p

@@ -41,6 +41,7 @@ type restoreTarget struct {
 
 	state        *client.History // See refresh.
 	bucketBlocks []catalog.Block // The blocks that it queried in its bucket before the restore.
+	absent       []string        // The nodes that have missed a comparison.
 
 	// readRetention sets the following fields.
 	localRetention time.Duration
@@ -62,7 +63,7 @@ func (t *restoreTarget) readRetention(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.sizeLimit = strings.HasSuffix(info.Retention, "B")
+	t.sizeLimit = strings.HasSuffix(info.Retention, "B") || t.state.Retention != nil && t.state.Retention.SizeBytes > 0
 	for _, n := range status.Nodes {
 		for _, d := range n.Differences {
 			if d.Setting == "storage.tsdb.retention.time" {

@@ -125,9 +125,20 @@ func SendBlocks(ctx context.Context, base *url.URL, dirs []string, sent Progress
 
 // Import is like SendBlocks, with a choice of deduplication.
 func Import(ctx context.Context, base *url.URL, dirs []string, dedup imports.Dedup, sent Progress) (*imports.Report, error) {
+	return importBlocks(ctx, base, url.Values{}, dirs, dedup, sent)
+}
+
+// ImportBatch is like Import, for one batch of a larger import.
+func ImportBatch(ctx context.Context, base *url.URL, dirs []string, dedup imports.Dedup, b imports.Batch, sent Progress) (*imports.Report, error) {
+	params := url.Values{"batch": {"true"}, "second_replica": {strconv.FormatBool(b.SecondReplica)}}
+	return importBlocks(ctx, base, params, dirs, dedup, sent)
+}
+
+func importBlocks(ctx context.Context, base *url.URL, params url.Values, dirs []string, dedup imports.Dedup, sent Progress) (*imports.Report, error) {
 	if dedup != imports.DedupAuto {
-		base = withQuery(base, url.Values{"dedup": {string(dedup)}})
+		params.Set("dedup", string(dedup))
 	}
+	base = withQuery(base, params)
 	out, in := io.Pipe()
 	packed := make(chan struct{})
 	go func() {

@@ -1,0 +1,33 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package imports
+
+import "context"
+
+const (
+	// MaxBlocks limits the blocks in one archive. Commands split larger imports into batches.
+	MaxBlocks = 1024
+	// BatchBytes is the size up to which commands fill a batch. It bounds the disk space for staging,
+	// the duration of a request, and the work that a retry repeats.
+	BatchBytes = 1 << 30
+)
+
+// Batch describes an archive that is one of several parts of a larger import. Unlike a whole import,
+// a batch succeeds if all its blocks are skipped.
+type Batch struct {
+	// SecondReplica reports that an earlier batch was deduplicated as a second HA replica.
+	SecondReplica bool
+}
+
+type batchKey struct{}
+
+// WithBatch returns a context whose imports are batches of a larger import.
+func WithBatch(ctx context.Context, b Batch) context.Context {
+	return context.WithValue(ctx, batchKey{}, b)
+}
+
+func batchOf(ctx context.Context) (b Batch, isBatch bool) {
+	b, isBatch = ctx.Value(batchKey{}).(Batch)
+	return b, isBatch
+}

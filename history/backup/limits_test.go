@@ -1,0 +1,80 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package backup
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/thanos-io/objstore"
+
+	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/util/batch"
+	"github.com/deucaliondb/deucalion/storage/plan"
+)
+
+// lowerLimit replaces a limit for the duration of a test, which must not be parallel.
+func lowerLimit(t *testing.T, limit *batch.Size, to batch.Size) {
+	before := *limit
+	t.Cleanup(func() { *limit = before })
+	*limit = to
+}
+
+func TestTenYearsFitTheLimitsOfAnImport(t *testing.T) {
+	for _, bytes := range []int64{1 << 10, 100 << 20} {
+		var parts []blockRange
+		for i := range int64(10 * 365 * 12) {
+			parts = append(parts, fullRange(Block{MinTime: i * plan.Partition, MaxTime: (i + 1) * plan.Partition, Bytes: bytes}, false))
+		}
+		batches := splitRanges(parts)
+		for _, some := range batches {
+			require.LessOrEqual(t, len(some), imports.MaxBlocks)
+			require.LessOrEqual(t, bytesOf(some), int64(imports.BatchBytes))
+		}
+		require.True(t, slices.EqualFunc(parts, slices.Concat(batches...), func(a, b blockRange) bool { return a.block == b.block }))
+	}
+}
+
+func TestInterruptedRestoreCanBeRepeated(t *testing.T) {
+	lowerLimit(t, &importLimit, batch.Size{Count: 2, Bytes: imports.BatchBytes})
+	b := objstore.NewInMemBucket()
+	newCluster(t, "a", "eu", "m0", "m1", "m2", "m3", "m4").backUp(b)
+	target := newCluster(t, "new", "eu")
+	target.maxImports = 1
+	require.ErrorContains(t, target.restore(b, Restore{}), "no more imports")
+	require.Equal(t, "m0 m1", target.restored())
+
+	target.maxImports, target.imports = 0, 0
+	require.NoError(t, target.restore(b, Restore{}))
+	require.Equal(t, 3, target.imports)
+	require.Equal(t, "m0 m0 m1 m1 m2 m3 m4", target.restored(), "the fake keeps duplicates")
+}
+
+func TestOldestBatchMayExpireDuringRestore(t *testing.T) {
+	lowerLimit(t, &importLimit, batch.Size{Count: 1, Bytes: imports.BatchBytes})
+	b := objstore.NewInMemBucket()
+	newCluster(t, "a", "eu", "m0", "m1").backUp(b)
+	target := newCluster(t, "new", "eu")
+	target.retention = (time.Since(time.UnixMilli(plan.Partition)) + expiryMargin/2).Truncate(time.Second).String()
+	require.NoError(t, target.restore(b, Restore{}))
+	require.ErrorIs(t, target.restore(b, Restore{Until: time.UnixMilli(plan.Partition - 1)}), errExpiring)
+}
+
+// The second attempt finds that the size limit has already dropped the samples of the first.
+func TestRestoreFailsAgainWhileTheSizeLimitIsTooLow(t *testing.T) {
+	s := newSource(t, samples{"m": {1, 2}}, samples{"m": {121}})
+	s.backUp(s.bucket)
+	for id, fails := range map[string]bool{"new": true, s.ClusterID: false} {
+		target := newCluster(t, id, "eu")
+		target.Retention = &client.Retention{Cutoff: plan.Partition, SizeBytes: 1 << 30}
+		if err := target.restore(s.bucket, Restore{}); fails {
+			require.ErrorContains(t, err, "raise --storage.tsdb.retention.size")
+		} else {
+			require.NoError(t, err, "these samples have merely aged out of their own cluster")
+		}
+	}
+}
