@@ -12,6 +12,9 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 )
 
+// headerCluster has the cluster ID, so that commands do not fail over to a node of another cluster.
+const headerCluster = "X-Deucalion-Cluster"
+
 // healthy serves /-/healthy. It succeeds regardless of the state of the cluster, because restarting
 // this process would not help a cluster that has no leader.
 func (a *API) healthy(w http.ResponseWriter, r *http.Request) {
@@ -101,6 +104,9 @@ func readiness(c Cluster) error {
 // ready serves /-/ready. Unlike checkServing, it reflects every change in readiness, so that load
 // balancers can choose between nodes.
 func (a *API) ready(w http.ResponseWriter, r *http.Request) {
+	if id := a.cfg.FSM.Settings().ClusterID; id != "" {
+		w.Header().Set(headerCluster, id)
+	}
 	notice := a.islandNotice()
 	var details string
 	for _, line := range []string{notice, a.diskWarning()} {

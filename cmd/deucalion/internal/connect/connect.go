@@ -54,6 +54,7 @@ type Server struct {
 	// In TLS 1.3, a server rejects a client certificate after the client has finished its
 	// handshake, so the client may only see a closed connection. These fields identify that case.
 	certificateRequested, responded atomic.Bool
+	reportedID                      atomic.Value // See clusterID.
 }
 
 // New reads the configuration and returns the server. It does not use the network.

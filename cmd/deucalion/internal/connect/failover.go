@@ -29,14 +29,18 @@ var repeatablePosts = []string{"query", "query_range", "series", "labels", "read
 
 var errUnknownRoute = errors.New("endpoint not found; the node may be older than this command")
 
-// failover sends the requests for its first node to any node that works. It stays with a node until
-// that node fails, so that a command reads its own writes. Safe for concurrent use.
+// failover sends the requests for its first node to any working node of the same cluster. It stays
+// with a node until that node fails, so that a command reads its own writes. Safe for concurrent
+// use.
 type failover struct {
 	nodes []*Server
 	warn  func(error)
 	// current is the node that was chosen last. failed is set if a request has failed since then.
 	current atomic.Pointer[Server]
 	failed  atomic.Bool
+
+	cluster    atomic.Value // The ID of the cluster that the command uses. See checkCluster.
+	allChecked atomic.Bool  // See checkAllClusters.
 }
 
 func newFailover(nodes []*Server, warn func(error)) *Server {
@@ -50,6 +54,7 @@ func newFailover(nodes []*Server, warn func(error)) *Server {
 // RoundTrip sends req to each node at most once.
 func (f *failover) RoundTrip(req *http.Request) (*http.Response, error) {
 	repeatable := req.Method == http.MethodGet || req.Method == http.MethodPost && slices.Contains(repeatablePosts, path.Base(req.URL.Path))
+	changesData := !repeatable || path.Base(req.URL.Path) == "backfill"
 	failure := &failoverError{summary: "no node could serve the request", nodes: f.nodes, errs: map[*Server]error{}}
 	untried, body := slices.Clone(f.nodes), req.Body
 	var notFound *http.Response
@@ -60,13 +65,17 @@ func (f *failover) RoundTrip(req *http.Request) (*http.Response, error) {
 			node = f.choose(req.Context(), untried, failure.errs)
 		}
 		if node == nil {
-			if body != nil {
-				_ = body.Close() // A RoundTripper must close the body.
-			}
+			closeBody(body)
 			if notFound != nil && failure.cause == nil {
 				return notFound, nil // The caller may be able to do without the endpoint.
 			}
 			return nil, failure
+		}
+		if changesData {
+			if err := f.checkAllClusters(req.Context(), node); err != nil {
+				closeBody(body)
+				return nil, err
+			}
 		}
 		resp, rejected, err := f.attempt(node, f.retarget(req, node, body), repeatable)
 		canResend := body == nil || req.GetBody != nil
@@ -93,6 +102,13 @@ func (f *failover) RoundTrip(req *http.Request) (*http.Response, error) {
 			}
 		}
 		untried = slices.DeleteFunc(untried, func(s *Server) bool { return s == node })
+	}
+}
+
+// closeBody closes the body of a request that is not sent, as a RoundTripper must.
+func closeBody(body io.Closer) {
+	if body != nil {
+		_ = body.Close()
 	}
 }
 

@@ -27,6 +27,7 @@ import (
 // fakeNode replaces the network, so that the tests run in simulated time.
 type fakeNode struct {
 	fault    string
+	cluster  string
 	requests atomic.Int32 // Without probes.
 }
 
@@ -43,7 +44,10 @@ func (n *fakeNode) RoundTrip(r *http.Request) (*http.Response, error) {
 		Request: r, StatusCode: http.StatusOK, Header: http.Header{"Content-Type": {"application/json"}},
 		Body: io.NopCloser(strings.NewReader(fmt.Sprintf(`{"data":"%s %s"}`, r.URL, body))),
 	}
+	resp.Header.Set(clusterHeader, n.cluster)
 	switch {
+	case n.fault == "lags" && probe:
+		time.Sleep(probeTimeout / 2)
 	case n.fault == "down":
 		return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
 	case n.fault == "frozen", n.fault == "freezes" && n.requests.Load() > 0:
@@ -132,6 +136,49 @@ func TestFailover(t *testing.T) {
 				require.True(t, want == a || nodes[0].requests.Load() <= 1, "%s: returned to the failed node", faults)
 			})
 		}
+	}
+}
+
+func TestNoFailoverToAnotherCluster(t *testing.T) {
+	// Each node is given as FAULT:CLUSTER. The result is the address that imports, or the error.
+	for nodes, want := range map[string]string{
+		"ok:x ok:y":           "http://a/",
+		"crashes:x ok:y":      "belongs to cluster y instead of x",
+		"crashes:x ok:y ok:x": "http://c/",
+		"unready:x ok:y":      "http://a/",
+		"lags:x ok:y":         "several clusters",
+		"down:x ok:y ok:x":    "several clusters",
+		"down:x ok:x ok:x":    "http://b/",
+		"crashes: ok:x":       "http://b/",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			specs := strings.Fields(nodes)
+			urls, err := ParseURLs("http://a,http://b,http://c")
+			require.NoError(t, err)
+			s, err := New(Options{URL: urls[0], Fallbacks: urls[1:len(specs)]})
+			require.NoError(t, err)
+			foreign := &fakeNode{}
+			for i, spec := range specs {
+				node := &fakeNode{}
+				if node.fault, node.cluster, _ = strings.Cut(spec, ":"); node.cluster == "y" {
+					foreign = node
+				}
+				s.Client.Transport.(*failover).nodes[i].Client.Transport = node
+			}
+			ctx := client.WithHTTPClient(t.Context(), s.Client)
+			var got string
+			retrier := client.Retrier{Logger: slog.New(slog.DiscardHandler)}
+			err = retrier.Do(ctx, func() error {
+				response, err := client.PostForm[string](ctx, s.URL, "import", nil)
+				if err == nil {
+					got = *response
+				}
+				return err
+			})
+			require.Contains(t, fmt.Sprint(got, err), want, nodes)
+			require.Zero(t, foreign.requests.Load(), nodes)
+			time.Sleep(probeTimeout) // Let the canceled probes end.
+		})
 	}
 }
 

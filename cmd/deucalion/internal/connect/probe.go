@@ -44,6 +44,9 @@ func (s *Server) probe(ctx context.Context) error {
 		return err
 	}
 	defer resp.Body.Close()
+	if id := resp.Header.Get(clusterHeader); id != "" {
+		s.reportedID.Store(id)
+	}
 	err = client.ResponseError(resp) // This also drains the body, so that the connection is reused.
 	if resp.StatusCode == http.StatusOK {
 		return nil
@@ -60,7 +63,7 @@ func (f *failover) choose(ctx context.Context, candidates []*Server, errs map[*S
 	if first < 0 || f.failed.Load() {
 		first++
 	}
-	node := findNode(ctx, slices.Concat(candidates[first:], candidates[:first]), errs)
+	node := f.findMember(ctx, slices.Concat(candidates[first:], candidates[:first]), errs)
 	if node == nil {
 		return nil
 	}

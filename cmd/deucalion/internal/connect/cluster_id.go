@@ -1,0 +1,81 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package connect
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// clusterHeader has the cluster ID in the response to a probe. Nodes up to 0.6.0 do not send it, nor
+// do nodes that have not joined a cluster yet.
+const clusterHeader = "X-Deucalion-Cluster"
+
+// clusterID returns the cluster ID that the node has last reported, or "".
+func (s *Server) clusterID() string {
+	id, _ := s.reportedID.Load().(string)
+	return id
+}
+
+// findMember is like findNode, but passes over the nodes of other clusters.
+func (f *failover) findMember(ctx context.Context, nodes []*Server, errs map[*Server]error) *Server {
+	for {
+		node := findNode(ctx, nodes, errs)
+		if node == nil {
+			return nil
+		}
+		err := f.checkCluster(node)
+		if err == nil {
+			return node
+		}
+		errs[node] = err
+		nodes = slices.DeleteFunc(nodes, func(s *Server) bool { return s == node })
+	}
+}
+
+// checkCluster returns an error if node belongs to another cluster than the command. That is the
+// cluster of the first address or, if that has not responded, of the first node that was used.
+func (f *failover) checkCluster(node *Server) error {
+	id := node.clusterID()
+	if id == "" {
+		return nil
+	}
+	f.cluster.CompareAndSwap(nil, cmp.Or(f.nodes[0].clusterID(), id))
+	if want := f.cluster.Load(); id != want {
+		return fmt.Errorf("the node belongs to cluster %s instead of %s; correct --url", id, want)
+	}
+	return nil
+}
+
+// checkAllClusters returns an error if the nodes that respond belong to several clusters. Without
+// the cluster ID of the first address, there is no other way to tell that the chosen node is foreign.
+func (f *failover) checkAllClusters(ctx context.Context, chosen *Server) error {
+	if chosen == f.nodes[0] || f.nodes[0].clusterID() == f.cluster.Load() || f.allChecked.Load() {
+		return nil
+	}
+	var wg sync.WaitGroup
+	for _, node := range f.nodes {
+		if node.clusterID() == "" {
+			wg.Go(func() { _ = node.probe(ctx) }) // A node that is down cannot be compared.
+		}
+	}
+	wg.Wait()
+	ids := map[string]bool{}
+	var lines []string
+	for _, node := range f.nodes {
+		if id := node.clusterID(); id != "" {
+			ids[id] = true
+			lines = append(lines, fmt.Sprintf("%s is in cluster %s", node.URL, id))
+		}
+	}
+	if len(ids) > 1 {
+		return fmt.Errorf("--url lists nodes of several clusters: %s", strings.Join(lines, ", "))
+	}
+	f.allChecked.Store(true)
+	return nil
+}
