@@ -29,6 +29,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/rules/backfill"
 	"github.com/deucaliondb/deucalion/internal/stats/querystats"
@@ -156,6 +157,7 @@ type API struct {
 	dryRuns     *promgate.Gate   // limits concurrent dry runs of deletes, which use CPU
 	backfills   *promgate.Gate   // admits one slice of a rule backfill, whose results use memory
 	backfilled  *backfill.Memory // accounts for those results
+	catalog     *catalog.Reader  // caches the description of long-term storage for backups
 	previewing  atomic.Bool      // whether a preview of a retention policy is running
 	metrics     *metrics
 	prometheus  *v1.API
@@ -177,6 +179,7 @@ func newAPI(cfg Config) *API {
 		dryRuns:     promgate.New(maxConcurrentDryRuns),
 		backfills:   promgate.New(1),
 		backfilled:  backfill.NewMemory(cfg.FSM.Memory()),
+		catalog:     catalog.NewReader(cfg.FSM),
 		metrics:     newMetrics(cfg.Registerer, cfg.Cluster),
 	}
 	a.registerFeatures()

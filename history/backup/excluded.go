@@ -38,7 +38,9 @@ type exclusionCounter struct {
 
 // countAfterUntil adds the samples of the ranges that are later than Until to the result.
 func (c *exclusionCounter) countAfterUntil(ctx context.Context, all []blockRange) {
+	progress := newProgressLog(c.opts.Logger, "Counting the samples after --until", len(all))
 	for _, p := range all {
+		progress.advance()
 		if p.maxt > c.opts.until() {
 			c.report.result.AfterUntil += c.countSkipped(ctx, p.clip(c.opts.until()+1, p.maxt))
 		}

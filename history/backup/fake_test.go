@@ -49,14 +49,15 @@ type fakeCluster struct {
 	t   *testing.T
 	url *url.URL
 	client.History
-	partitions  []fakePartition
-	content     []samples // If set, replaces the samples of the partitions.
-	exports     int
-	imported    []string // Directories of the imported blocks.
-	inBucket    []string // Directories of the blocks that are served, but not part of digests.
-	dropImports bool
-	imports     int
-	maxImports  int // Further imports fail, unless it is 0.
+	partitions       []fakePartition
+	content          []samples // If set, replaces the samples of the partitions.
+	exports          int
+	listedPartitions int
+	imported         []string // Directories of the imported blocks.
+	inBucket         []string // Directories of the blocks that are served, but not part of digests.
+	dropImports      bool
+	imports          int
+	maxImports       int // Further imports fail, unless it is 0.
 
 	retention, majorityRetention string
 	flags                        map[string]string
@@ -103,7 +104,12 @@ func (c *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "partitions":
 		since, _ := strconv.ParseUint(r.FormValue("since"), 10, 64)
 		h := c.History
-		for i, p := range c.partitions {
+		listed := c.partitions
+		if r.FormValue("partitions") == "false" {
+			listed = nil
+		}
+		c.listedPartitions += len(listed)
+		for i, p := range listed {
 			start := int64(i) * plan.Partition
 			h.Partitions = append(h.Partitions, client.Partition{
 				Start: start, End: start + plan.Partition, Changed: p.changedAt > since,

@@ -4,7 +4,11 @@
 package backup
 
 import (
+	"context"
+	"io"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -37,6 +41,44 @@ func TestTenYearsFitTheLimitsOfAnImport(t *testing.T) {
 		}
 		require.True(t, slices.EqualFunc(parts, slices.Concat(batches...), func(a, b blockRange) bool { return a.block == b.block }))
 	}
+}
+
+// listingBucket counts the names in listings, and the bytes that are written to leases.
+type listingBucket struct {
+	objstore.Bucket
+	names, leaseBytes *int64
+}
+
+func (b listingBucket) Iter(ctx context.Context, dir string, f func(string) error, options ...objstore.IterOption) error {
+	return b.Bucket.Iter(ctx, dir, func(name string) error {
+		*b.names++
+		return f(name)
+	}, options...)
+}
+
+func (b listingBucket) Upload(ctx context.Context, object string, r io.Reader, options ...objstore.ObjectUploadOption) error {
+	if size, _ := objstore.TryToGetSize(r); strings.HasSuffix(object, runningSuffix) {
+		atomic.AddInt64(b.leaseBytes, size)
+	}
+	return b.Bucket.Upload(ctx, object, r, options...)
+}
+
+func TestWorkOfABackupGrowsLinearly(t *testing.T) {
+	const blocks, bytesPerID = 40, 29
+	var names, leaseBytes int64
+	c := newCluster(t, "a", "eu", slices.Repeat([]string{"m"}, blocks)...)
+	made := c.backUp(listingBucket{objstore.NewInMemBucket(), &names, &leaseBytes})
+	require.Len(t, made.Blocks, blocks)
+	require.Equal(t, blocks, c.listedPartitions)
+	require.LessOrEqual(t, names, int64(5*blocks))
+	require.LessOrEqual(t, leaseBytes, int64(5*blocks*bytesPerID), "this allows for periodic renewals")
+}
+
+func TestBackupStaysWithOneCluster(t *testing.T) {
+	c := newCluster(t, "a", "eu", "m0", "m1")
+	c.beforeExport = func(int) { c.ClusterID = "b" }
+	_, err := Take(t.Context(), objstore.NewInMemBucket(), c.url, quiet)
+	require.ErrorContains(t, err, "cluster b responded instead of cluster a")
 }
 
 func TestInterruptedRestoreCanBeRepeated(t *testing.T) {

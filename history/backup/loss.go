@@ -24,29 +24,39 @@ func (t *backupRun) compareWith(ctx context.Context, old *Backup) error {
 	if err != nil {
 		return err
 	}
-	uncovered := expected
+	progress := newProgressLog(t.logger, "Comparing the blocks with the previous backup", len(t.backup.Blocks))
 	for _, x := range t.backup.Blocks {
-		uncovered = uncovered.Remove(catalog.Range{From: x.MinTime, To: x.MaxTime})
-		shared := within(expected, x)
+		progress.advance()
+		earlier, shared := old.overlapping(x), within(expected, x)
 		overlaps := func(o Block) bool { return len(within(shared, o)) > 0 }
-		if slices.Contains(old.Blocks, x) || !slices.ContainsFunc(old.Blocks, overlaps) {
+		if slices.Contains(earlier, x) || !slices.ContainsFunc(earlier, overlaps) {
 			continue
 		}
 		err := t.withBlock(ctx, x, func(dir string) error {
 			return withQuerier(dir, x.MinTime, x.MaxTime-1, func(have storage.Querier) error {
-				return t.compareRanges(ctx, old, shared, have)
+				return t.compareRanges(ctx, earlier, shared, have)
 			})
 		})
 		if err != nil {
 			return err
 		}
 	}
-	return t.compareRanges(ctx, old, uncovered, storage.NoopQuerier())
+	for _, o := range old.Blocks {
+		uncovered := within(expected, o)
+		for _, x := range t.backup.overlapping(o) {
+			uncovered = uncovered.Remove(catalog.Range{From: x.MinTime, To: x.MaxTime})
+		}
+		if err := t.compareRanges(ctx, []Block{o}, uncovered, storage.NoopQuerier()); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-// compareRanges returns errLost if have lacks an unexpired sample that old has in the ranges.
-func (t *backupRun) compareRanges(ctx context.Context, old *Backup, ranges catalog.Ranges, have storage.Querier) error {
-	for _, x := range old.Blocks {
+// compareRanges returns errLost if have lacks an unexpired sample that the old blocks have in the
+// ranges.
+func (t *backupRun) compareRanges(ctx context.Context, old []Block, ranges catalog.Ranges, have storage.Querier) error {
+	for _, x := range old {
 		for _, part := range within(ranges, x) {
 			var d difference
 			err := t.withBlock(ctx, x, func(dir string) error {

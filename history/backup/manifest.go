@@ -5,6 +5,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -13,6 +14,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -114,7 +116,18 @@ func (b *Backup) blockIDs() (ids []ulid.ULID) {
 
 // indexOf returns the index of the block with exactly the given time range, or -1.
 func (b *Backup) indexOf(minTime, maxTime int64) int {
-	return slices.IndexFunc(b.Blocks, func(x Block) bool { return x.MinTime == minTime && x.MaxTime == maxTime })
+	i, found := slices.BinarySearchFunc(b.Blocks, minTime, func(x Block, t int64) int { return cmp.Compare(x.MinTime, t) })
+	if !found || b.Blocks[i].MaxTime != maxTime {
+		return -1
+	}
+	return i
+}
+
+// overlapping returns the blocks that overlap x.
+func (b *Backup) overlapping(x Block) []Block {
+	first := sort.Search(len(b.Blocks), func(i int) bool { return b.Blocks[i].MaxTime > x.MinTime })
+	end := sort.Search(len(b.Blocks), func(i int) bool { return b.Blocks[i].MinTime >= x.MaxTime })
+	return b.Blocks[first:end]
 }
 
 // hadBucket reports whether the cluster queried the blocks in LongTerm. The catalog outlives a

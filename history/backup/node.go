@@ -5,6 +5,7 @@ package backup
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"net/url"
 	"os"
@@ -26,6 +27,18 @@ func get[T any](ctx context.Context, n *node, path string, params url.Values) (d
 		return err
 	})
 	return data, err
+}
+
+// readState returns the state of the cluster without its partitions, and with only the long-term
+// storage that overlaps p. Its cost thus does not grow with the history. Nodes up to 0.6.0 return all.
+func (n *node) readState(ctx context.Context, p client.Partition) (*client.History, error) {
+	params := url.Values{"partitions": {"false"}, "start": {client.Seconds(p.Start)}, "end": {client.Seconds(p.End)}}
+	return get[client.History](ctx, n, partitionsPath, params)
+}
+
+// errOtherCluster reports that a load balancer or a failover has led to a node of another cluster.
+func errOtherCluster(got, want string) error {
+	return fmt.Errorf("a node of cluster %s responded instead of cluster %s; all addresses in --url must lead to one cluster", got, want)
 }
 
 // download calls fetch, which writes a block to dir, and removes the remains of failed attempts.

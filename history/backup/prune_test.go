@@ -14,6 +14,7 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
+	"github.com/deucaliondb/deucalion/internal/util/batch"
 )
 
 func TestPruneTouchesOnlyOwnBackups(t *testing.T) {
@@ -80,6 +81,7 @@ func TestPruneRemovesOnlyDiscardedBlocks(t *testing.T) {
 }
 
 func TestPruneDuringAnotherBackup(t *testing.T) {
+	lowerLimit(t, &exportLimit, batch.Size{}) // The shared block is then reused before the prune.
 	b := objstore.NewInMemBucket()
 	eu, us := newCluster(t, "a", "eu", "shared", "old"), newCluster(t, "b", "us", "shared", "us1", "us2")
 	old := eu.backUp(b)

@@ -186,7 +186,7 @@ func (r *Restore) Run(ctx context.Context) error {
 }
 
 func (r *restorer) run(ctx context.Context) error {
-	if err := r.target.refresh(ctx); err != nil {
+	if err := r.target.readState(ctx); err != nil {
 		return err
 	}
 	b, longTerm, err := r.source.choose(ctx)
@@ -266,7 +266,9 @@ func (r *restorer) prepare(ctx context.Context, parts []blockRange) []blockRange
 	}
 	r.report.plan.Deletes = countDeletes(r.source.catalog(), retained)
 	r.report.plan.LaterDeletes = countDeletes(r.source.later, slices.Concat(retained, r.source.references))
+	progress := newProgressLog(r.opts.Logger, "Choosing the blocks to restore", len(parts))
 	parts = slices.DeleteFunc(parts, func(p blockRange) bool {
+		progress.advance()
 		switch {
 		case p.longTerm && !r.served.belongsOnNodes(p) && r.served.leaveToTarget(ctx, p.entry):
 		case p.maxt < cutoff:
@@ -318,7 +320,9 @@ func (r *restorer) importBatch(ctx context.Context, parts []blockRange, isLast b
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
 	var staged []blockRange
+	downloads := newProgressLog(r.opts.Logger, "Downloading the blocks of a batch", len(parts))
 	for _, p := range parts {
+		downloads.advance()
 		samples, err := r.stager.stage(ctx, p, p.stagedDir(work))
 		if err != nil {
 			err = fmt.Errorf("block %s (%s to %s): %w", p.block.ULID, formatTime(p.block.MinTime), formatTime(p.block.MaxTime), err)

@@ -97,7 +97,7 @@ func fingerprint(c catalog.Catalog, local []client.Partition, p client.Partition
 		return ""
 	}
 	// A partition that has lost its last local sample is no longer listed, so it has no Changed flag.
-	hasLocal := slices.ContainsFunc(local, func(l client.Partition) bool { return l.Start == p.Start })
+	_, hasLocal := slices.BinarySearchFunc(local, p.Start, func(l client.Partition, start int64) int { return cmp.Compare(l.Start, start) })
 	sum := sha256.Sum256(fmt.Append(text, hasLocal))
 	return fmt.Sprintf("%x", sum[:16])
 }
@@ -114,7 +114,7 @@ func (t *backupRun) confirmCopy(h *client.History, p client.Partition) error {
 	}
 	c, err := catalogOf(h.LongTerm)
 	tooRecent := p.End > t.backup.Time.Add(-cold.MinBlockAge).UnixMilli()
-	if tooRecent || fingerprint(c, h.Partitions, p) != planned {
+	if tooRecent || fingerprint(c, t.local, p) != planned {
 		t.backup.Copied[p.Start] = unstableCopy
 	}
 	return err

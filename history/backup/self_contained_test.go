@@ -14,9 +14,11 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/util/batch"
 )
 
 func TestSelfContained(t *testing.T) {
+	lowerLimit(t, &exportLimit, batch.Size{}) // Each block is stored at once.
 	s, backups := newSource(t), objstore.NewInMemBucket()
 	repo, withoutBucket := NewRepository(backups, "", quiet), source{s.fakeCluster, backups}
 	var listed []catalog.Block

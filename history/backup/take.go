@@ -4,6 +4,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,15 +15,23 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/oklog/ulid/v2"
 	v1 "github.com/prometheus/client_golang/api/prometheus/v1"
+	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/util/batch"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
 const partitionsPath = "api/v1/admin/tsdb/partitions"
+
+// exportLimit is how much a backup exports to the local disk before it stores those blocks. They are
+// leased together, because each change of the lease rewrites it and lists the whole repository.
+var exportLimit = batch.Size{Count: 1024, Bytes: 32 << 20}
 
 // Take backs up the cluster that node belongs to. Blocks that the repository already has are read
 // back, and uploaded again if they are missing or corrupt.
@@ -48,10 +57,8 @@ func (r *Repository) take(ctx context.Context, node *url.URL, b *Backup) (_ *Bac
 	if err := t.lease.protect(ctx, reusable.blockIDs()...); err != nil {
 		return nil, err
 	}
-	for _, p := range partitions {
-		if err := t.add(ctx, p, reusable); err != nil {
-			return nil, fmt.Errorf("samples from %s: %w", formatTime(p.Start), err)
-		}
+	if err := t.addAll(ctx, partitions, reusable); err != nil {
+		return nil, err
 	}
 	if err := t.addExemplarsAndMetadata(ctx); err != nil {
 		return nil, err
@@ -73,6 +80,19 @@ type backupRun struct {
 	lease  *lease
 	// existing are the backups of all clusters when the run began.
 	existing []*Backup
+	// local are the partitions of the nodes when the run began.
+	local []client.Partition
+
+	work         string          // The temporary directory of the exported blocks.
+	exported     []exportedBlock // They are yet to be stored.
+	exportedSize batch.Size
+}
+
+// exportedBlock is a checked block on the local disk.
+type exportedBlock struct {
+	Block
+	dir  string
+	meta tsdb.BlockMeta
 }
 
 // plan returns the cluster's partitions, and the base backup that their Changed flags refer to.
@@ -119,16 +139,19 @@ func (t *backupRun) readPartitions(ctx context.Context, since uint64) ([]client.
 	}
 	t.backup.ClusterID, t.backup.Index, t.backup.Terms, t.backup.Labels = h.ClusterID, h.Index, h.Terms, h.Labels
 	t.backup.LongTerm, t.backup.RetentionPolicy, t.backup.RuleGroups = h.LongTerm, h.RetentionPolicy, h.RuleGroups
-	t.backup.Retention = h.Retention
+	t.backup.Retention, t.local = h.Retention, h.Partitions
 	return h.Partitions, nil
 }
 
 // updateRetention accounts for the samples that have expired during the export of p. The manifest
 // must describe what its blocks lack, or later backups would reuse them after a policy is reverted.
 func (t *backupRun) updateRetention(ctx context.Context, p client.Partition) error {
-	h, err := get[client.History](ctx, t.node, partitionsPath, nil)
+	h, err := t.node.readState(ctx, p)
 	if err != nil {
 		return err
+	}
+	if h.ClusterID != t.backup.ClusterID {
+		return errOtherCluster(h.ClusterID, t.backup.ClusterID)
 	}
 	if !h.RetentionPolicy.Covers(t.backup.RetentionPolicy) {
 		return errors.New("the retention policy changed during the backup; run the backup again")
@@ -140,7 +163,30 @@ func (t *backupRun) updateRetention(ctx context.Context, p client.Partition) err
 	return t.confirmCopy(h, p)
 }
 
-// add adds the block of one partition to the backup, unless the partition has no samples.
+// addAll adds the blocks of the partitions to the backup.
+func (t *backupRun) addAll(ctx context.Context, partitions []client.Partition, base *Backup) (err error) {
+	if t.work, err = os.MkdirTemp(t.tempDir, "deucalion-backup-"); err != nil {
+		return err
+	}
+	defer os.RemoveAll(t.work)
+	progress := newProgressLog(t.logger, "Backing up time ranges", len(partitions))
+	for i, p := range partitions {
+		if err := t.add(ctx, p, base); err != nil {
+			return fmt.Errorf("samples from %s: %w", formatTime(p.Start), err)
+		}
+		progress.advance()
+		isFull := t.exportedSize.Count >= exportLimit.Count || t.exportedSize.Bytes >= exportLimit.Bytes
+		if isFull || i == len(partitions)-1 {
+			if err := t.storeExported(ctx); err != nil {
+				return err
+			}
+		}
+	}
+	slices.SortFunc(t.backup.Blocks, func(a, b Block) int { return cmp.Compare(a.MinTime, b.MinTime) })
+	return nil
+}
+
+// add adds the block of one partition to the backup if base has it, and otherwise exports it.
 func (t *backupRun) add(ctx context.Context, p client.Partition, base *Backup) error {
 	unchanged := !p.Changed && t.backup.RetentionPolicy.AgreesOn(base.RetentionPolicy, p.Start, p.End)
 	sameCopy := t.backup.Copied[p.Start] == base.Copied[p.Start]
@@ -154,12 +200,7 @@ func (t *backupRun) add(ctx context.Context, p client.Partition, base *Backup) e
 		}
 		t.logger.Warn("Block of an earlier backup is missing or corrupt; exporting it again", "from", formatTime(p.Start), "err", err)
 	}
-	work, err := os.MkdirTemp(t.tempDir, "deucalion-backup-")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(work)
-	dir := filepath.Join(work, "block")
+	dir := filepath.Join(t.work, strconv.FormatInt(p.Start, 10))
 	fetch := client.Fetch
 	if t.backup.SelfContained {
 		fetch = client.FetchComplete
@@ -171,11 +212,11 @@ func (t *backupRun) add(ctx context.Context, p client.Partition, base *Backup) e
 	if err != nil || !found {
 		return err
 	}
-	return t.store(ctx, dir, p)
+	return t.checkExport(ctx, dir, p)
 }
 
-// store uploads the exported block in dir.
-func (t *backupRun) store(ctx context.Context, dir string, p client.Partition) error {
+// checkExport reads the block in dir, and adds it to t.exported.
+func (t *backupRun) checkExport(ctx context.Context, dir string, p client.Partition) error {
 	m, err := blocks.ReadMeta(dir)
 	if err != nil {
 		return err
@@ -193,22 +234,48 @@ func (t *backupRun) store(ctx context.Context, dir string, p client.Partition) e
 	if x.ULID, err = bucket.Name(dir, p.End); err != nil {
 		return err
 	}
-	if err := t.lease.protect(ctx, x.ULID); err != nil {
+	t.exported = append(t.exported, exportedBlock{x, dir, m})
+	t.exportedSize = t.exportedSize.Add(batch.Size{Count: 1, Bytes: durable.Size(dir)})
+	return nil
+}
+
+// storeExported moves the exported blocks into the repository, and adds them to the backup.
+func (t *backupRun) storeExported(ctx context.Context) error {
+	if len(t.exported) == 0 {
+		return nil
+	}
+	var ids []ulid.ULID
+	for _, e := range t.exported {
+		ids = append(ids, e.ULID)
+	}
+	if err := t.lease.protect(ctx, ids...); err != nil {
 		return err
 	}
+	for _, e := range t.exported {
+		if err := errors.Join(t.store(ctx, e), os.RemoveAll(e.dir)); err != nil {
+			return fmt.Errorf("samples from %s: %w", formatTime(e.MinTime), err)
+		}
+	}
+	t.exported, t.exportedSize = nil, batch.Size{}
+	return nil
+}
+
+// store uploads a leased block, unless the repository already has it.
+func (t *backupRun) store(ctx context.Context, e exportedBlock) error {
+	x := e.Block
 	stored, err := t.reuse(ctx, x)
 	if err != nil {
 		return err
 	}
 	if stored == nil {
-		stored, err = bucket.Upload(ctx, t.objects, dir, bucket.Meta{
-			BlockMeta: m, Thanos: bucket.Thanos{Labels: t.backup.Labels},
-		}, p.End)
+		stored, err = bucket.Upload(ctx, t.objects, e.dir, bucket.Meta{
+			BlockMeta: e.meta, Thanos: bucket.Thanos{Labels: t.backup.Labels},
+		}, x.MaxTime)
 		// The read-back also fails if a concurrent backup has written its meta.json for this block.
 		if err != nil && (!errors.Is(err, bucket.ErrCorrupt) || stored == nil || t.checkBlock(ctx, x) != nil) {
 			return err
 		}
-		t.logger.Info("Stored a block", "block", x.ULID, "from", formatTime(p.Start), "bytes", stored.Bytes())
+		t.logger.Info("Stored a block", "block", x.ULID, "from", formatTime(x.MinTime), "bytes", stored.Bytes())
 	}
 	x.Bytes = stored.Bytes()
 	t.backup.Blocks = append(t.backup.Blocks, x)
@@ -257,9 +324,11 @@ func (t *backupRun) commit(ctx context.Context) error {
 		return fmt.Errorf("write manifest: %w", err)
 	}
 	_, err := readManifest(ctx, t.objects, t.backup.name)
+	progress := newProgressLog(t.logger, "Checking that the blocks are still present", len(t.backup.Blocks))
 	for _, x := range t.backup.Blocks {
 		if err == nil {
 			err = t.checkPresent(ctx, x)
+			progress.advance()
 		}
 	}
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"net/url"
 	"strings"
 	"time"
 
@@ -100,14 +101,25 @@ func (t *restoreTarget) longestRetention() time.Duration {
 	return inBucket
 }
 
-// refresh reads the state of the target cluster, whose cutoffs advance during a restore.
+// readState reads the state of the target cluster at the start of a restore.
+func (t *restoreTarget) readState(ctx context.Context) (err error) {
+	t.state, err = get[client.History](ctx, t.node, partitionsPath, url.Values{"partitions": {"false"}})
+	return err
+}
+
+// refresh updates the state of the target cluster, whose cutoffs advance during a restore. It keeps
+// the description of long-term storage, which is large and only needed for the plan.
 func (t *restoreTarget) refresh(ctx context.Context) error {
-	h, err := get[client.History](ctx, t.node, partitionsPath, nil)
+	h, err := t.node.readState(ctx, client.Partition{})
 	if err != nil {
 		return err
 	}
+	if h.ClusterID != t.state.ClusterID {
+		return errOtherCluster(h.ClusterID, t.state.ClusterID)
+	}
+	h.LongTerm = t.state.LongTerm
 	// The result must name every sample that an earlier comparison has ignored.
-	if t.state != nil && !h.RetentionPolicy.Covers(t.state.RetentionPolicy) {
+	if !h.RetentionPolicy.Covers(t.state.RetentionPolicy) {
 		t.report.unconfirmed = append(t.report.unconfirmed, errors.New("the retention policy changed during the restore; restore again"))
 	}
 	t.state = h

@@ -79,6 +79,7 @@ func (r *Repository) VerifyReferences(ctx context.Context, b *Backup, longTerm o
 	holders := x.gaps.findGaps(ctx)
 	r.logger.Info("Reading the blocks of long-term storage that the backup refers to", "blocks", len(holders))
 	intact := 0
+	progress := newProgressLog(r.logger, "Checking the blocks of long-term storage", len(holders))
 	for _, holder := range holders {
 		switch err := x.stager.verifyLongTerm(ctx, holder); {
 		case errors.Is(err, bucket.ErrCorrupt):
@@ -88,6 +89,7 @@ func (r *Repository) VerifyReferences(ctx context.Context, b *Backup, longTerm o
 		default:
 			intact++
 		}
+		progress.advance()
 	}
 	return References{Intact: intact, Expired: x.report.result.Uncounted, Gaps: x.report.result.Gaps}, nil
 }

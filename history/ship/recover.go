@@ -27,17 +27,33 @@ import (
 // Describe returns the part of the catalog that a backup records, or nil if the cluster has never
 // used a bucket.
 func Describe(f *fsm.FSM) (*client.LongTerm, error) {
-	c, err := catalog.Of(f)
+	return DescribeRange(catalog.NewReader(f), math.MinInt64, math.MaxInt64)
+}
+
+// DescribeRange is like Describe, but has only the blocks that overlap [mint, maxt], and the deletes
+// that may affect those blocks or that range.
+func DescribeRange(r *catalog.Reader, mint, maxt int64) (*client.LongTerm, error) {
+	c, err := r.Get()
 	if err != nil || c.First == math.MaxInt64 {
 		return nil, err
 	}
-	// Earlier releases must be able to decode the blocks. A restore finds lineages in meta.json.
-	listed := catalog.Encode(withoutLineage(c.Blocks))
-	out := &client.LongTerm{
-		Kept: c.Kept, Blocks: listed, Deletes: slices.Clone(c.Masks), Inherited: c.InheritedMasks,
+	var inRange []catalog.Block
+	first, last := mint, maxt
+	for _, b := range c.Blocks {
+		if b.Overlaps(mint, maxt) {
+			inRange = append(inRange, b)
+			first, last = min(first, b.MinTime), max(last, b.MaxTime-1)
+		}
 	}
+	isRelevant := func(x fsm.Change) bool { return x.Mint <= last && first <= x.Maxt }
+	relevant := func(masks []catalog.Mask) []catalog.Mask {
+		return slices.DeleteFunc(slices.Clone(masks), func(m catalog.Mask) bool { return !isRelevant(m.Change) })
+	}
+	// Earlier releases must be able to decode the blocks. A restore finds lineages in meta.json.
+	listed := catalog.Encode(withoutLineage(inRange))
+	out := &client.LongTerm{Kept: c.Kept, Blocks: listed, Deletes: relevant(c.Masks), Inherited: relevant(c.InheritedMasks)}
 	for _, x := range c.Changes {
-		if len(x.Selectors) > 0 {
+		if len(x.Selectors) > 0 && isRelevant(x) {
 			out.Deletes = append(out.Deletes, new(leader).maskOf(c.Blocks, x))
 		}
 	}
