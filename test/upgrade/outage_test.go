@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -20,12 +21,9 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
-// Each recording holds the data directories of three nodes.
-const (
-	outageRelease = "testdata/v0.1/outage"
-	// In episodesRelease, the timestamps lie before the outage, so the merge needs episodes.json.
-	episodesRelease = "testdata/v0.5-level16/outage"
-)
+// outageRelease is older than episodes.json. In later recordings, the timestamps lie before the outage,
+// so the merge needs that file.
+const outageRelease = "testdata/v0.1/outage"
 
 // outage is the recorded query result of a node that had lost quorum.
 type outage struct {
@@ -38,7 +36,11 @@ type outage struct {
 // until it was killed too. Every node must return the scrapes from before and during the outage.
 func TestOutage(t *testing.T) {
 	t.Parallel()
-	for _, release := range []string{outageRelease, episodesRelease} {
+	archives, err := filepath.Glob("testdata/*/outage.tar.gz")
+	require.NoError(t, err)
+	require.Contains(t, archives, outageRelease+".tar.gz")
+	for _, archive := range archives {
+		release := strings.TrimSuffix(archive, ".tar.gz")
 		t.Run(filepath.Base(filepath.Dir(release)), func(t *testing.T) { testOutage(t, release) })
 	}
 }

@@ -187,13 +187,13 @@ func TestMakeOutage(t *testing.T) {
 	recordOutage(t, outageRelease, targets.ScrapeConfig("j", 1))
 }
 
-// TestMakeEpisodes records episodesRelease with this tree's binary.
+// TestMakeEpisodes records the outage of a release. Only test/tools/scripts/fixture.sh runs it.
 func TestMakeEpisodes(t *testing.T) {
 	target := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintln(w, "answer 42", time.Now().Add(-2*time.Minute).UnixMilli())
 	}))
 	t.Cleanup(target.Close)
-	recordOutage(t, episodesRelease, fmt.Sprintf("{job_name: j, static_configs: [{targets: ['%s']}]}", target.Listener.Addr()))
+	recordOutage(t, filepath.Join(outputDir(t), "outage"), fmt.Sprintf("{job_name: j, static_configs: [{targets: ['%s']}]}", target.Listener.Addr()))
 }
 
 func recordOutage(t *testing.T, release, job string) {
