@@ -87,14 +87,32 @@ func (s *site) breakPod(i int) {
 	s.awaitOutput("kubectl get "+pod+" -o jsonpath={..restartCount},{..ready}", "^[1-9].*false")
 }
 
-func TestUpgradeFromReleasedChart(t *testing.T) {
-	s := newSite(t)
+// installReleasedChart installs the chart of a commit with the binary of the last release. It returns
+// the command that upgrades both.
+func (s *site) installReleasedChart(commit string) (upgrade string) {
+	s.t.Helper()
 	s.write("prometheus.yml", fmt.Sprintf("rule_files: [rules.yml]\nalerting: {alertmanagers: [{static_configs: [{targets: [%q]}]}]}", s.alertAddress))
-	s.run(`git -C "$ROOT" archive ` + framework.LastRelease + ` deploy/helm | tar -x
+	s.run(`git -C "$ROOT" archive ` + commit + ` deploy/helm | tar -x
 		grep -v alertmanagers base.yaml >old.yaml
 		helm install deucalion deploy/helm --values old.yaml --set image.tag=released --set-file config=prometheus.yml`)
 	s.awaitRollout()
-	const upgrade = `helm upgrade deucalion "$CHART" --reuse-values --set image.tag=`
+	return `helm upgrade deucalion "$CHART" --reuse-values --set image.tag=`
+}
+
+func TestUpgradeFromReleasedChart(t *testing.T) {
+	s := newSite(t)
+	upgrade := s.installReleasedChart(framework.LastRelease)
+	s.withoutOutage(func() {
+		require.NotContains(t, s.run(upgrade), "WARNING")
+		s.awaitRollout()
+		s.awaitCluster(3)
+	})
+}
+
+func TestUpgradeFromChartWithoutInstanceLabel(t *testing.T) {
+	const release05 = "92089f36"
+	s := newSite(t)
+	upgrade := s.installReleasedChart(release05)
 	const selector = "kubectl get service deucalion -o jsonpath={.spec.selector}"
 	s.withoutOutage(func() {
 		s.requireRefusal(upgrade+",replicas=1", "without a quorum")
