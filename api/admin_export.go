@@ -20,7 +20,6 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/history/cold"
 	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
@@ -108,10 +107,6 @@ func (a admin) export(w http.ResponseWriter, r *http.Request) {
 	if err == nil && mint >= maxt {
 		err = errors.New("end timestamp must be after start time")
 	}
-	_, queriesBucket := a.cfg.Exact.(*cold.Samples)
-	if r.FormValue("complete") == "true" && a.cfg.FSM.Settings().Bucket && !queriesBucket {
-		err = errors.New("this node cannot export long-term storage, because it runs with --objstore.cache-size=0")
-	}
 	if err != nil {
 		respondError(w, badData(err))
 		return
@@ -187,7 +182,7 @@ func (a admin) writeSamples(ctx context.Context, m tsdb.BlockMeta, longTerm bool
 	if !longTerm || e == nil {
 		return a.cfg.FSM.WriteBlock(ctx, m)
 	}
-	dir, m, err := e.Export(ctx, a.cfg.Exact, m)
+	dir, m, err := e.Export(ctx, a.stored(), m)
 	if err != nil { // The bucket may be down, or not listed yet.
 		err = apiError{error: cmp.Or(context.Cause(ctx), err), code: http.StatusServiceUnavailable}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/template"
 	"github.com/prometheus/prometheus/util/httputil"
 
+	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 	"github.com/deucaliondb/deucalion/ui"
 )
 
@@ -110,8 +111,9 @@ func (a pages) console(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
+	ctx := selectopts.WithWarningsIgnored(httputil.ContextFromRequest(r.Context(), r))
 	page := template.NewTemplateExpander(
-		httputil.ContextFromRequest(r.Context(), r), consolePreamble+string(text), "__console_/"+name, data, model.Now(),
+		ctx, consolePreamble+string(text), "__console_/"+name, data, model.Now(),
 		template.QueryFunc(rules.EngineQueryFunc(a.cfg.Usage.Engine(a.cfg.Engine), a.cfg.Source)), a.cfg.Site.ExternalURL, nil,
 	)
 	result, err := page.ExpandHTML(libraries)

@@ -62,7 +62,7 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 	c.Gatherer = aliasGatherer{cfg.Registry}
 
 	c.Source, c.Budget, c.Engine, c.Parser = s.queries.source, s.queries.budget, s.queries.engine, s.parser
-	c.Exact, c.Oldest = s.longTerm.Exact, s.longTerm.MinTime
+	c.Exact, c.Oldest = s.longTerm.Exact, s.longTerm.OldestStored
 	c.LookbackDelta = cfg.Query.Engine.LookbackDelta
 	c.Reads.Timeout = cfg.Query.Engine.Timeout
 	c.Queries = s.queries.stats

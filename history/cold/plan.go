@@ -34,7 +34,9 @@ type queryPlan struct {
 	// starts.
 	disjoint bool
 	// dedup reports that the blocks of HA replicas must be deduplicated. They are then not in blocks.
-	dedup    bool
+	dedup bool
+	// omitted reports that the query needs blocks, but Samples.Disabled keeps it from reading them.
+	omitted  bool
 	warnings []string
 }
 
@@ -71,6 +73,7 @@ func (s *Samples) plan(mint, maxt int64) (p queryPlan, err error) {
 	switch {
 	case s.Disabled != "" && (len(p.blocks) > 0 || p.dedup):
 		p.blocks, p.dedup, p.warnings = nil, false, append(p.warnings, s.Disabled)
+		p.omitted = true
 	case p.disjoint:
 	case slices.ContainsFunc(p.blocks, func(b catalog.Block) bool { return b.Imported && b.MaxTime > c.Cutoff }):
 		p.imports = slices.DeleteFunc(slices.Clone(p.blocks), func(b catalog.Block) bool { return !b.Imported })
@@ -128,6 +131,9 @@ func (s *Samples) execute(p queryPlan, q storage.Querier) storage.Querier {
 		stored := s.only(func(b catalog.Block) bool { return !isReplica(b) })
 		stored.partial = blocks.partial
 		q = rankmerge.Queriers(view.Overlay, q, newReplicaQuerier(blocks, stored))
+	}
+	if p.omitted {
+		q = omittingQuerier{Querier: q, reason: errors.New(s.Disabled), exact: s.Exact, beyondLocal: p.mint < s.localStart(p.catalog)}
 	}
 	if len(p.warnings) == 0 {
 		return q

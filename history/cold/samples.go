@@ -37,7 +37,7 @@ type Samples struct {
 	// whether a query lies within the local retention.
 	Oldest func() int64
 	// Disabled, if it is not empty, is the warning that a query gets instead of the samples in
-	// object storage.
+	// object storage. For callers that cannot see a warning, it is an error.
 	Disabled string
 	// Warnings returns the reasons why a query for the closed range may lack samples. It may be
 	// nil.

@@ -12,6 +12,8 @@ import (
 
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/rules"
+
+	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 )
 
 // Prometheus's rule manager holds its lock while it waits for the groups that it replaces or stops.
@@ -80,7 +82,7 @@ func (t *term) runQuery(ctx context.Context, text string, at time.Time, pending 
 	var err error
 	done := make(chan struct{})
 	query := rules.EngineQueryFunc(t.ruler.opts.Engine, withPending(t.ruler.opts.Source, pending))
-	t.ruler.queries.Go(func() { result, err = query(ctx, text, at) }, done)
+	t.ruler.queries.Go(func() { result, err = query(selectopts.WithWarningsIgnored(ctx), text, at) }, done)
 	select {
 	case <-done:
 	case <-ctx.Done():

@@ -80,3 +80,14 @@ func WithSinglePass(ctx context.Context) context.Context {
 
 // SinglePass reports whether ctx is derived from WithSinglePass.
 func SinglePass(ctx context.Context) bool { return ctx.Value(singlePassKey{}) != nil }
+
+type warningsIgnoredKey struct{}
+
+// WithWarningsIgnored returns a context for a Select call whose caller discards warnings, such as a
+// rule.
+func WithWarningsIgnored(ctx context.Context) context.Context {
+	return context.WithValue(ctx, warningsIgnoredKey{}, true)
+}
+
+// WarningsIgnored reports whether ctx is derived from WithWarningsIgnored.
+func WarningsIgnored(ctx context.Context) bool { return ctx.Value(warningsIgnoredKey{}) != nil }

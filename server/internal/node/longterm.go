@@ -79,7 +79,9 @@ func OpenLongTerm(env Env, r *Replication, o LongTermOptions) (*LongTerm, error)
 	r.Imports.SetBackfillUploader(uploader.Put)
 	r.Imports.SetStored(exact.Owned())
 	if o.CacheBytes == 0 {
-		l.Exact = r.FSM.ExactQueryable()
+		disabled := *exact
+		disabled.Disabled = "the time range has samples in object storage, which this node does not read because it runs with --objstore.cache-size=0"
+		l.Exact = &disabled
 		queryable.Disabled = "samples in object storage are left out of this result because this node runs with --objstore.cache-size=0"
 	}
 	return l, nil
@@ -127,8 +129,18 @@ func (l *LongTerm) HasBucket() bool { return l.bucket != nil }
 // MinTime returns the lowest timestamp that a query can return, in milliseconds, or math.MaxInt64
 // if there are no samples.
 func (l *LongTerm) MinTime() int64 {
+	if l.bucket != nil && l.opts.CacheBytes != 0 {
+		return l.OldestStored()
+	}
 	t, _ := l.repl.FSM.StartTime() // StartTime never fails.
-	if l.bucket == nil || l.opts.CacheBytes == 0 {
+	return t
+}
+
+// OldestStored is like MinTime, but includes the cluster's bucket even if this node does not read
+// it. Thanos Query would otherwise skip the node for older times, and never see its error.
+func (l *LongTerm) OldestStored() int64 {
+	t, _ := l.repl.FSM.StartTime() // StartTime never fails.
+	if l.bucket == nil && !l.repl.FSM.Settings().Bucket {
 		return t
 	}
 	if c, err := l.catalog.Get(); err == nil && len(c.Blocks) > 0 {
