@@ -80,7 +80,7 @@ func (a *autoReloader) reload(state configState) bool {
 
 func (a *autoReloader) read() configState {
 	loader, file := a.reloader.loader, a.reloader.config().file
-	sum, paths := loader.checksum(), []string{loader.file.Path, loader.policy.path}
+	sum, paths := loader.checksum(), []string{loader.file.Path, loader.policy.path, loader.bucket}
 	for _, pattern := range slices.Concat(file.RuleFiles, file.ScrapeConfigFiles) {
 		matches, _ := filepath.Glob(pattern) // The pattern was validated when it was loaded.
 		paths = append(paths, matches...)

@@ -61,6 +61,7 @@ type configuration struct {
 type configLoader struct {
 	file     FileConfig
 	policy   policyLoader
+	bucket   string // path of the bucket file, or ""
 	defaults prompatch.ConfigDefaults
 	features Features
 	parser   parser.Parser
@@ -71,6 +72,7 @@ func newConfigLoader(cfg *Config) configLoader {
 	return configLoader{
 		file: cfg.File, defaults: configDefaults(cfg), features: cfg.Features, parser: cfg.Features.parser(), logger: cfg.Logger,
 		policy: policyLoader{path: cfg.Storage.RetentionPolicyFile, longTerm: cfg.LongTerm},
+		bucket: cfg.LongTerm.ConfigFile,
 	}
 }
 
@@ -175,13 +177,13 @@ func (l configLoader) loadFile(path string) (*config.Config, error) {
 }
 
 // checksum returns the checksum of the configuration file and the files that it refers to, followed
-// by that of the retention policy file.
+// by those of the retention policy file and the bucket file.
 func (l configLoader) checksum() string {
 	s, err := config.GenerateChecksum(l.file.Path)
 	if err != nil {
 		s = err.Error() // This counts as a change, and the reload reports the cause.
 	}
-	return s + l.policy.checksum()
+	return s + l.policy.checksum() + bucketFileChecksum(l.bucket)
 }
 
 // hashFiles hashes the configuration file at path, the files that match patterns, and the external

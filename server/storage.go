@@ -4,16 +4,12 @@
 package server
 
 import (
-	"os"
-
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
-	"github.com/thanos-io/objstore"
 
-	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
@@ -52,11 +48,11 @@ func openLongTerm(env node.Env, cfg LongTermConfig, repl *node.Replication, r *r
 		FileLabels: func() labels.Labels { return r.config().labels },
 	}
 	if cfg.ConfigFile != "" {
-		content, err := os.ReadFile(cfg.ConfigFile)
+		b, err := loadBucketFile(cfg.ConfigFile, r, env.ComponentLogger("history"))
 		if err != nil {
 			return nil, err
 		}
-		o.OpenBucket = func() (objstore.Bucket, error) { return bucket.Open(content) }
+		o.OpenBucket = b.Open
 	}
 	longTerm, err := node.OpenLongTerm(env, repl, o)
 	if err != nil {
