@@ -25,6 +25,11 @@ const (
 
 // MemberlistTransport implements memberlist.NodeAwareTransport on top of a Transport. Packets are
 // sent over persistent connections, one per peer and direction.
+//
+// memberlist 0.6 limits neither the length that a user message claims nor the size of a decompressed
+// message. Only authenticated peers reach memberlist, and they can also write to the Raft log, so a
+// filter here would protect nothing. Packets are smaller than 64 KiB, and memberlist gives each stream
+// a deadline.
 type MemberlistTransport struct {
 	transport *Transport
 	packets   chan *memberlist.Packet
