@@ -100,7 +100,8 @@ type Config struct {
 	Source storage.SampleAndChunkQueryable
 	// Exact returns every sample exactly as stored. It serves remote read and the Thanos Store API.
 	Exact storage.SampleAndChunkQueryable
-	// Oldest returns the lowest timestamp that a query can return, in milliseconds.
+	// Oldest returns the time of the oldest sample, in milliseconds. It includes long-term storage
+	// even if this node cannot read it.
 	Oldest func() int64
 	// Budget limits the memory of all reads. Source and Engine must reserve their memory from it.
 	Budget *admission.Budget

@@ -113,7 +113,7 @@ func (t *restoreTarget) compare(ctx context.Context, staged []stagedBlock) error
 		err = fmt.Errorf("the cluster already had other values for %s, and keeps them; to replace them, delete them and restore again", plural.Count(int64(d.changed), "sample"))
 	}
 	if d.missing > 0 {
-		err = errors.Join(err, fmt.Errorf("the cluster lacks %s; check its retention, and that --objstore.cache-size is not 0", plural.Count(int64(d.missing), "sample")))
+		err = errors.Join(err, fmt.Errorf("the cluster lacks %s; check its retention", plural.Count(int64(d.missing), "sample")))
 	}
 	if err != nil {
 		return fmt.Errorf("the cluster differs from the source, first in %s: %w", d.example, err)

@@ -241,7 +241,8 @@ func FetchServed(ctx context.Context, base *url.URL, p Partition, index uint64, 
 	return fetch(ctx, base, url.Values{"long_term": {"true"}}, p, index, dir)
 }
 
-// FetchComplete is like FetchServed, but fails if the node does not query the cluster's bucket.
+// FetchComplete is like FetchServed, but fails if a node of 0.6.0 or earlier would leave out
+// the cluster's bucket. Later versions always include it.
 func FetchComplete(ctx context.Context, base *url.URL, p Partition, index uint64, dir string) (some bool, err error) {
 	return fetch(ctx, base, url.Values{"long_term": {"true"}, "complete": {"true"}}, p, index, dir)
 }
