@@ -104,7 +104,12 @@ var errHasTombstones = errors.New("block has tombstones")
 func (s *storeState) linkTrusted(ctx context.Context, src, dst string, maxTime int64) (out Prepared, err error) {
 	c := blockChecker{ctx: ctx, readable: s.readable, maxTime: maxTime, trusted: true, mint: math.MaxInt64, maxt: math.MinInt64}
 	err = withBlock(src, func(b *tsdb.Block) error {
-		if b.Meta().Stats.NumTombstones > 0 {
+		// Not every writer of tombstones counts them in meta.json.
+		tombs, err := blocks.ReadTombstones(src)
+		if err != nil {
+			return err
+		}
+		if tombs.N > 0 {
 			return errHasTombstones
 		}
 		return c.checkBlock(b)

@@ -45,8 +45,8 @@ type activeView struct {
 
 // Snapshot returns a point-in-time view of all samples without copying them. It freezes the active
 // memtable if that is worth flushing, and otherwise leaves it active. Callers that need all samples
-// in blocks, such as users of PersistClean and Snapshot.ExactQuerier, must call Freeze first. Must
-// be called from the apply goroutine.
+// in blocks, such as users of PersistLinked, PersistClean and Snapshot.ExactQuerier, must call Freeze
+// first. Must be called from the apply goroutine.
 func (s *Store) Snapshot() *Snapshot {
 	p := &Snapshot{s: s.storeState, cutoff: s.cutoff.Load(), expiry: s.Expiry()}
 	if m := s.active; !m.Empty() && !m.worthFlushing() {
@@ -139,18 +139,22 @@ func (p *Snapshot) Flush() error {
 // memtable is written as a memtable file, which only Load and LinkBlock can read. Everything under
 // dst is synced when Persist returns. It must not be called from the apply goroutine.
 func (p *Snapshot) Persist(ctx context.Context, dst string) ([]blocks.Files, error) {
-	return p.persist(ctx, dst, nil, false)
+	return p.persist(ctx, dst, nil, linkWithTombstones)
 }
 
 // PersistClean is like Persist, but rewrites blocks so that deleted and expired samples are
-// physically removed. Use it when other programs read the directory: stock Prometheus does not know
-// the cutoff, and can panic on a series with two tombstones (see DeletedIntervals).
+// physically removed. Use it for programs that ignore tombstones, such as Thanos.
 func (p *Snapshot) PersistClean(ctx context.Context, dst string) ([]blocks.Files, error) {
+	return p.persist(ctx, dst, p.expiredSamples(), p.s.rewriteForSnapshot)
+}
+
+// expiredSamples returns deletes for the samples that only the retention hides.
+func (p *Snapshot) expiredSamples() []Deletion {
 	dels := p.expiry.Deletes()
 	if p.cutoff != NoTime {
 		dels = append(dels, Deletion{Mint: NoTime, Maxt: p.cutoff - 1, Selectors: [][]*labels.Matcher{allSeries}})
 	}
-	return p.persist(ctx, dst, dels, true)
+	return dels
 }
 
 // PersistCompatible is like PersistClean, but drops start timestamps and only writes chunk
@@ -163,7 +167,22 @@ func (p *Snapshot) PersistCompatible(ctx context.Context, dst string) error {
 	return err
 }
 
-func (p *Snapshot) persist(ctx context.Context, dst string, dels []Deletion, clean bool) (out []blocks.Files, err error) {
+// blockSaver saves a block that has tombstones below dst. It may return no files if no sample is left.
+type blockSaver func(ctx context.Context, x blocks.Source, dst string) (blocks.Files, error)
+
+func linkWithTombstones(_ context.Context, x blocks.Source, dst string) (blocks.Files, error) {
+	return x.Files.Link(x.Dir(), dst, x.Dead)
+}
+
+func (s *storeState) rewriteForSnapshot(ctx context.Context, x blocks.Source, dst string) (f blocks.Files, err error) {
+	err = s.withSpace(diskbudget.Snapshot, x.Size(), dst, func() (err error) {
+		f, err = s.folder.Compact(ctx, dst, x)
+		return err
+	})
+	return f, err
+}
+
+func (p *Snapshot) persist(ctx context.Context, dst string, dels []Deletion, withTombstones blockSaver) (out []blocks.Files, err error) {
 	if err := p.Flush(); err != nil {
 		return nil, err
 	}
@@ -175,11 +194,8 @@ func (p *Snapshot) persist(ctx context.Context, dst string, dels []Deletion, cle
 		f := h.b.Files
 		switch {
 		case err != nil:
-		case clean && x.Dead.N > 0:
-			err = p.s.withSpace(diskbudget.Snapshot, h.b.Size(), dst, func() (err error) {
-				f, err = p.s.folder.Compact(ctx, dst, x)
-				return err
-			})
+		case x.Dead.N > 0:
+			f, err = withTombstones(ctx, x, dst)
 		default:
 			f, err = f.Link(h.b.Dir(), dst, x.Dead)
 		}

@@ -1,0 +1,62 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package storage
+
+import (
+	"context"
+	"errors"
+
+	"github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"github.com/deucaliondb/deucalion/storage/blocks"
+)
+
+// PersistLinked writes the snapshot to dst as a data directory for Prometheus. Like Persist, it
+// hard-links the blocks. Their tombstones also cover the expired samples, because Prometheus knows
+// neither the cutoff nor the retention policy.
+func (p *Snapshot) PersistLinked(ctx context.Context, dst string) error {
+	_, err := p.persist(ctx, dst, p.expiredSamples(), linkForPrometheus)
+	return err
+}
+
+// linkForPrometheus links a block that has tombstones, and counts them in its meta.json, from which
+// Prometheus decides whether to compact the block. It omits a block whose samples are all deleted.
+func linkForPrometheus(ctx context.Context, x blocks.Source, dst string) (blocks.Files, error) {
+	live, err := hasLiveSamples(ctx, x)
+	if err != nil || !live {
+		return blocks.Files{}, err
+	}
+	f, err := x.Files.Link(x.Dir(), dst, x.Dead)
+	if err != nil {
+		return f, err
+	}
+	meta := x.Meta()
+	meta.Stats.NumTombstones = x.Dead.N
+	if err := blocks.WriteMeta(f.Dir(dst), meta); err != nil {
+		return f, err
+	}
+	return f.RefreshMeta(f.Dir(dst))
+}
+
+// hasLiveSamples reports whether the tombstones of x spare any sample.
+func hasLiveSamples(ctx context.Context, x blocks.Source) (_ bool, err error) {
+	q, err := tsdb.NewBlockQuerier(x, x.MinTime(), x.MaxTime())
+	if err != nil {
+		return false, err
+	}
+	defer func() { err = errors.Join(err, q.Close()) }()
+	set := q.Select(ctx, false, nil, allSeries...)
+	var it chunkenc.Iterator
+	for set.Next() {
+		it = set.At().Iterator(it)
+		if it.Next() != chunkenc.ValNone {
+			return true, nil
+		}
+		if err := it.Err(); err != nil {
+			return false, err
+		}
+	}
+	return false, set.Err()
+}
