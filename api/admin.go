@@ -63,6 +63,9 @@ func (a admin) routes(handle func(methods, path string, h http.HandlerFunc)) {
 	handle("POST", "/admin/tsdb/delete_series/preview", a.serve(a.previewDelete))
 	handle("POST PUT", "/admin/tsdb/clean_tombstones", a.serve(a.cleanTombstones))
 	handle("POST PUT", "/admin/tsdb/snapshot", a.serve(a.snapshot))
+	// A node that is not ready may need these two calls to free its disk.
+	handle("GET", snapshotsPath, a.whenEnabled(respondWith(a.listSnapshots)))
+	handle("POST PUT", deleteSnapshotPath, a.whenEnabled(respondWith(a.deleteSnapshot)))
 	handle("POST PUT", "/admin/tsdb/import", a.serve(a.importBlocks))
 	handle("GET", "/admin/tsdb/partitions", a.serve(a.partitions))
 	handle("GET", "/admin/tsdb/export", a.guard(a.export))
@@ -103,9 +106,12 @@ func (a admin) whenEnabled(next http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// serve returns a handler that runs call and writes its result as the response.
-func (a admin) serve(call adminCall) http.HandlerFunc {
-	return a.guard(func(w http.ResponseWriter, r *http.Request) {
+// serve returns a handler for call that passes the checks of guard first.
+func (a admin) serve(call adminCall) http.HandlerFunc { return a.guard(respondWith(call)) }
+
+// respondWith returns a handler that runs call and writes its result as the response.
+func respondWith(call adminCall) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
 		res, err := call(w, r)
 		if res.index != 0 {
 			w.Header().Set(headerIndex, strconv.FormatUint(res.index, 10))
@@ -118,7 +124,7 @@ func (a admin) serve(call adminCall) http.HandlerFunc {
 		default:
 			respond(w, res.data, res.warnings...)
 		}
-	})
+	}
 }
 
 // postCommitError wraps an error that occurred after the call's entry was committed at index.

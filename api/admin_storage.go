@@ -9,23 +9,19 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
-	"strconv"
 	"time"
 
-	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql/parser"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// Timeouts of admin calls. Tombstone cleanup rewrites blocks and a snapshot flushes the memtable,
-// on every node, so both take longer.
+// Timeouts of admin calls. Tombstone cleanup rewrites blocks on every node, so it takes longer.
 const (
-	proposeTimeout  = 10 * time.Second
-	deleteTimeout   = 30 * time.Second
-	cleanTimeout    = 30 * time.Minute
-	snapshotTimeout = 10 * time.Minute
+	proposeTimeout = 10 * time.Second
+	deleteTimeout  = 30 * time.Second
+	cleanTimeout   = 30 * time.Minute
 )
 
 // deleteSeries deletes the samples selected by the match[] parameters atomically, in one log entry.
@@ -76,69 +72,45 @@ func (a admin) clean(ctx context.Context) (adminResult, error) {
 	return res, err
 }
 
-// snapshot creates a snapshot with the same name and contents on every node.
-//
-// skip_head is validated but has no effect, because each node decides for itself which samples are
-// still in memory, and the snapshots must not differ. chunk_encoding=xor writes chunks for Thanos
-// and for Prometheus versions that cannot read the current encoding.
-func (a admin) snapshot(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
-	if s := r.FormValue("skip_head"); s != "" {
-		if _, err := strconv.ParseBool(s); err != nil {
-			return adminResult{}, badData(fmt.Errorf("invalid parameter %q: unable to parse boolean: %w", "skip_head", err))
-		}
-	}
-	e := r.FormValue("chunk_encoding")
-	if e != "" && e != config.FloatChunkEncodingXOR {
-		return adminResult{}, badData(fmt.Errorf("invalid parameter %q: %q; use %q, or omit it to keep the stored encoding", "chunk_encoding", e, config.FloatChunkEncodingXOR))
-	}
-	return a.makeSnapshot(r.Context(), e != "")
-}
-
-type snapshotData struct {
-	Name string `json:"name"`
-}
-
-// makeSnapshot creates a snapshot on every node, and returns a warning for each node that is down.
-func (a admin) makeSnapshot(ctx context.Context, xorOnly bool) (adminResult, error) {
-	s := entry.UserSnapshot{
-		ID:   requestID(),
-		Name: time.Now().UTC().Format("20060102T150405Z0700") + "-" + requestID(),
-		// Below this format level, all chunks are XOR-compatible anyway.
-		Common: xorOnly && a.cfg.FSM.Settings().MinVersion >= entry.LevelStartTimestamps,
-	}
-	res, down, err := a.onAllNodes(ctx, entry.EncodeUserSnapshot(s), s.ID, snapshotTimeout)
-	for _, id := range down {
-		res.warnings = append(res.warnings, fmt.Sprintf("node %s is down and may never create this snapshot", id))
-	}
-	res.data = snapshotData{s.Name}
-	return res, err
-}
-
 // onAllNodes commits an entry and waits until all live nodes have applied it and finished its
 // background task, if any. It returns the IDs of the nodes that are down.
 func (a admin) onAllNodes(
 	parent context.Context, entry []byte, task string, timeout time.Duration,
 ) (res adminResult, down []string, err error) {
-	ctx, cancel := context.WithTimeout(parent, proposeTimeout)
+	res, err = a.commit(parent, entry)
+	if err != nil {
+		return res, nil, err
+	}
+	ctx, cancel := context.WithTimeout(parent, timeout)
+	defer cancel()
+	down, err = a.cfg.Cluster.AwaitAll(ctx, res.index, task)
+	return res, down, awaitError(res.index, err)
+}
+
+// commit commits an entry, and returns its index.
+func (a admin) commit(ctx context.Context, entry []byte) (adminResult, error) {
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	result, err := a.cfg.Cluster.Propose(ctx, entry)
 	if err != nil {
-		return adminResult{}, nil, err
+		return adminResult{}, err
 	}
-	res.index = result.Index
+	res := adminResult{index: result.Index}
 	if result.Err != "" {
-		return res, nil, apiError{error: errors.New(result.Err), code: http.StatusInternalServerError}
+		return res, apiError{error: errors.New(result.Err), code: http.StatusInternalServerError}
 	}
-	ctx, cancelWait := context.WithTimeout(parent, timeout)
-	defer cancelWait()
-	down, err = a.cfg.Cluster.AwaitAll(ctx, result.Index, task)
+	return res, nil
+}
+
+// awaitError returns the API error for a failed wait for the entry at index, or nil if err is nil.
+func awaitError(index uint64, err error) error {
 	switch {
+	case err == nil:
+		return nil
 	case errors.Is(err, context.DeadlineExceeded):
-		err = postCommitError(result.Index, http.StatusGatewayTimeout, err)
-	case err != nil:
-		err = postCommitError(result.Index, http.StatusInternalServerError, err)
+		return postCommitError(index, http.StatusGatewayTimeout, err)
 	}
-	return res, down, err
+	return postCommitError(index, http.StatusInternalServerError, err)
 }
 
 // requestID returns 16 random hexadecimal digits.

@@ -91,7 +91,7 @@ func TestSnapshotWarnsOfDownNode(t *testing.T) {
 	a := i.do(http.MethodPost, target, "")
 	require.Equal(t, 200, a.code, a.text)
 	require.Regexp(t, `^\d{8}T\d{6}Z-[0-9a-f]{16}$`, a.json(t)["data"].(map[string]any)["name"])
-	require.Equal(t, []any{"node n3 is down and may never create this snapshot"}, a.json(t)["warnings"])
+	require.Equal(t, []any{"node n3 is down, full or catching up, and may never create this snapshot"}, a.json(t)["warnings"])
 }
 
 func TestAdminErrors(t *testing.T) {
@@ -119,7 +119,7 @@ func TestAdminErrors(t *testing.T) {
 		"bad encoding":       {state{}, "snapshot?chunk_encoding=xor2", 400, "bad_data", `invalid parameter "chunk_encoding": "xor2"; use "xor"`},
 		"no leader":          {noLeader, "clean_tombstones", 503, "unavailable", "no leader"},
 		"a node hangs":       {state{AwaitErr: fmt.Errorf("n2: %w", context.DeadlineExceeded)}, "clean_tombstones", 504, "timeout", "n2"},
-		"a node fails":       {state{AwaitErr: errors.New("n3: disk full")}, "snapshot", 500, "internal", "n3: disk full"},
+		"a node fails":       {state{AwaitErr: errors.New("n3: disk full")}, "clean_tombstones", 500, "internal", "n3: disk full"},
 		"delete unconfirmed": {state{AwaitErr: errors.New("n3")}, "delete_series?match[]=a", 500, "internal", ", but: n3"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -41,6 +41,7 @@ func (a fanout) peerHandler(local http.Handler) http.Handler {
 	list := func() http.Handler { return a.inTurns(maxConcurrentLists, withPooledGzip(limited.ServeHTTP)) }
 	mux := http.NewServeMux()
 	queryLists(a).peerRoutes(mux)
+	admin(a).snapshotPeerRoutes(mux)
 	mux.Handle("GET /api/v1"+metricUsagePath, limited)
 	for path := range targetRoutes {
 		mux.Handle("GET /api/v1"+path, a.ownTargets(local, list()))

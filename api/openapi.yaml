@@ -983,6 +983,29 @@
                 "200": {description: "data summarizes the import. data.expired counts the samples that were left out because they are older than the retention, and data.warnings names their blocks. data.expired_by_policy counts the imported samples that the retention policy removes. data.expected_cutoff is the time in milliseconds before which a size limit is about to drop all samples. data.deduplicated counts the samples that were left out in favor of another HA replica."}
                 "400": {description: The archive or one of its blocks is invalid. Nothing was imported.}
                 "503": {description: 'There is no quorum, or not enough free disk space. Retry later.'}
+    /admin/tsdb/snapshots:
+        get:
+            tags: [admin]
+            summary: List the user snapshots of all nodes
+            description: Needs no quorum. A warning names each node that has not responded.
+            operationId: listSnapshots
+            responses:
+                "403": {description: Roles are configured and the caller lacks the role admin.}
+                "200": {description: 'data lists the name, the state (creating, kept, removed or deleting) and the nodes of each snapshot.'}
+    /admin/tsdb/snapshots/delete:
+        post:
+            tags: [admin]
+            summary: Delete a user snapshot on all nodes
+            description: A node that does not respond deletes its copy when it returns. That needs a quorum, but deleting the other copies does not.
+            operationId: deleteSnapshot
+            parameters:
+                - {name: name, in: query, required: true, schema: {type: string}, description: Name of the snapshot.}
+            responses:
+                "403": {description: Roles are configured and the caller lacks the role admin.}
+                "200": {description: 'data.nodes lists the nodes that have removed a copy. A warning names each node that has not responded.'}
+                "400": {description: The name is missing or invalid.}
+                "404": {description: No node has the snapshot.}
+                "503": {description: 'A node has not responded, and the cluster could not record the deletion for it. Repeat the call later.'}
     /admin/tsdb/partitions:
         get:
             tags: [admin]

@@ -179,10 +179,12 @@ func (n *Node) buildReclaimer() {
 		snapshotter: n.snapshotter, logger: n.logger, failures: n.metrics.reclaimFailures, requests: make(chan chan struct{}),
 		usage: usage, quarantine: reclaim.Quarantine{Dir: n.cfg.Dir, Logger: n.logger}, repair: n.repairProgress, clock: n.clock,
 	}
+	n.snapshotKeeper = n.newSnapshotKeeper()
 	n.DiskBudget().Configure(diskbudget.Config{
 		MinFree: n.cfg.MinFree, DiskSpace: n.cfg.Hooks.Room, Low: n.reclaimer.isLow, ReleasePinned: n.reclaimer.releaseIfUrgent,
 		LogBytes:      int64(n.cfg.LogSegmentBytes), // The next segment is allocated at once.
 		WritesStopped: n.disk.Shortage,
+		GiveWay:       n.snapshotKeeper.GiveWay,
 	})
 	n.publishSpaceRequests()
 }

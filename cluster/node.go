@@ -22,6 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/usersnapshot"
 )
 
 // Node is this process's member of the cluster. Open creates it, the layers above then register
@@ -86,6 +87,7 @@ type Node struct {
 	bootstrapper   *bootstrapper
 	snapshotter    *snapshotter
 	reclaimer      *reclaimer
+	snapshotKeeper *usersnapshot.Keeper
 	health         *healthMonitor
 	fitness        *fitnessMonitor
 	stepDown       *stepDown

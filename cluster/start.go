@@ -178,9 +178,7 @@ func (n *Node) registerHandlers() {
 	calls.Handle(callFlushScrapes, 0, n.proposer.handleFlushScrapes)
 	calls.Handle(callReadIndex, positionBytes, n.readIndexer.handleReadIndex)
 	calls.Handle(callTerm, 0, n.readIndexer.handleTerm)
-	wire.HandleLongPoll(calls, callAwait, func(ctx context.Context, r awaitRequest) (struct{}, error) {
-		return struct{}{}, n.AwaitLocal(ctx, r.Index, r.Task)
-	})
+	wire.HandleLongPoll(calls, callAwait, n.handleAwait)
 	handleAdminRequest(n.leaderClient, callTransfer, n.transferrer.transferAsLeader)
 	handleAdminRequest(n.leaderClient, callRemove, n.membership.removeAsLeader)
 	handleAdminRequest(n.leaderClient, callReload, n.reloadAsLeader)
@@ -215,6 +213,7 @@ func (n *Node) startGoroutines() {
 	n.Go(func(ctx context.Context) { n.progress.run(ctx, n.readIndexer) })
 	n.Go(n.snapshotter.run)
 	n.Go(n.reclaimer.run)
+	n.Go(n.snapshotKeeper.Run)
 	n.Go(n.trimLog)
 	n.Go(n.fileServer.Expire)
 	n.Go(n.fetcher.Run)

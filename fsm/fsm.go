@@ -20,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/refusals"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/fsm/table"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/usersnapshot"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -118,13 +119,12 @@ func Open(o Options, from string) (*FSM, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	userSnapshots := filepath.Join(o.Dir, "snapshots")
-	if err := removeUnfinishedSnapshots(userSnapshots); err != nil {
-		o.Logger.Warn("Failed to remove unfinished user snapshots", "err", err)
-	}
-	ledger, err := openSnapshotLedger(o.Dir)
+	userSnapshots, err := usersnapshot.Open(o.Dir)
 	if err != nil {
 		return nil, err
+	}
+	if err := userSnapshots.RemoveUnfinished(); err != nil {
+		o.Logger.Warn("Failed to remove unfinished user snapshots", "err", err)
 	}
 	f := &FSM{
 		opts:    o,
@@ -156,13 +156,12 @@ func Open(o Options, from string) (*FSM, error) {
 	f.background = newBackgroundGroup()
 	f.applied.closed = f.background.ctx.Done()
 	f.tasks = &taskRunner{
-		store:       f.store,
-		snapshotDir: userSnapshots,
-		ledger:      ledger,
-		background:  f.background,
-		logger:      f.logger,
-		failures:    f.metrics.taskFailures,
-		open:        map[*job[error]]string{},
+		store:      f.store,
+		snapshots:  userSnapshots,
+		background: f.background,
+		logger:     f.logger,
+		failures:   f.metrics.taskFailures,
+		open:       map[*job[error]]string{},
 	}
 	f.digests = &digestRunner{
 		takeSnapshot: f.snapshotOfRanges,

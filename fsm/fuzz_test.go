@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/usersnapshot"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -105,7 +106,7 @@ func FuzzSnapshot(f *testing.F) {
 	// A string of 2^64-1 bytes.
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01})
 	fuzzKind(f, entry.KindUserSnapshot, entry.EncodeUserSnapshot, func(t *testing.T, s entry.UserSnapshot) {
-		if isValidSnapshotName(s.Name) {
+		if usersnapshot.ValidName(s.Name) {
 			require.NotContains(t, s.Name, "/")
 			require.NotContains(t, []string{".", "..", ""}, s.Name)
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/deucaliondb/deucalion/internal/lifecycle/usersnapshot"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -29,12 +30,11 @@ const (
 // taskRunner runs tombstone cleanups and user snapshots, which a log entry asks every node to
 // perform in the background.
 type taskRunner struct {
-	store       *storage.Store
-	snapshotDir string // Parent directory of the user snapshots.
-	ledger      *snapshotLedger
-	background  *backgroundGroup
-	logger      *slog.Logger
-	failures    prometheus.Counter
+	store      *storage.Store
+	snapshots  *usersnapshot.Dir
+	background *backgroundGroup
+	logger     *slog.Logger
+	failures   prometheus.Counter
 
 	results jobTracker[error]
 
@@ -68,7 +68,8 @@ func (t *taskRunner) start(id string, isCleanup bool, work func(context.Context)
 	}
 	t.background.run(func(ctx context.Context) {
 		err := work(ctx)
-		if err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, storage.ErrClosed) {
+		interrupted := errors.Is(err, context.Canceled) || errors.Is(err, storage.ErrClosed)
+		if err != nil && !interrupted && !errors.Is(err, usersnapshot.ErrCatchingUp) {
 			t.failures.Inc()
 			t.logger.Error("Tombstone cleanup or user snapshot failed on this node", "id", id, "err", err)
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/usersnapshot"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -135,7 +136,7 @@ func TestUserSnapshot(t *testing.T) {
 	require.Contains(t, l.propose(t, entry.EncodeUserSnapshot(entry.UserSnapshot{ID: "bad", Name: "../x"})).Err, "snapshot name")
 	require.ErrorIs(t, f.WaitTask(t.Context(), "bad"), ErrUnknownTask)
 	for _, n := range []string{"", ".", "..", ".x", "a/b", "a.tmp", "-x"} {
-		require.False(t, isValidSnapshotName(n), n)
+		require.False(t, usersnapshot.ValidName(n), n)
 	}
 	require.Empty(t, l.propose(t, entry.EncodeUserSnapshot(entry.UserSnapshot{ID: "s", Name: "first"})).Err)
 	require.NoError(t, waitTask(t, f, "s"))
@@ -177,40 +178,6 @@ func TestUserSnapshotRemoved(t *testing.T) {
 	require.NoDirExists(t, a)
 	require.NoDirExists(t, b)
 	require.DirExists(t, c)
-}
-
-// The ledger drops the oldest names when it is full.
-func TestSnapshotLedgerIsBounded(t *testing.T) {
-	m, err := openSnapshotLedger(t.TempDir())
-	require.NoError(t, err)
-	for i := range maxTaskResults {
-		m.names = append(m.names, fmt.Sprint("n", i))
-	}
-	require.NoError(t, m.add("new"))
-	m, err = openSnapshotLedger(filepath.Dir(m.path))
-	require.NoError(t, err)
-	require.Len(t, m.names, maxTaskResults)
-	require.False(t, m.has("n0"))
-	require.True(t, m.has("n1"))
-	require.True(t, m.has("new"))
-}
-
-// The apply goroutine can look up a name while another one is being recorded, without waiting for
-// the disk.
-func TestSnapshotLedgerWriteDoesNotBlockLookups(t *testing.T) {
-	m, err := openSnapshotLedger(t.TempDir())
-	require.NoError(t, err)
-	m.mu.Lock() // The lock that has takes.
-	done := make(chan error, 1)
-	go func() { done <- m.add("a") }()
-	written := assert.Eventually(t, func() bool {
-		b, err := os.ReadFile(m.path)
-		return err == nil && string(b) == "a\n"
-	}, deadline, time.Millisecond, "writing the file must not require the lock that the apply goroutine takes")
-	m.mu.Unlock()
-	require.NoError(t, <-done)
-	require.True(t, written)
-	require.True(t, m.has("a"))
 }
 
 // Open removes user snapshots that a crash left unfinished, because they would hold on to the disk

@@ -88,6 +88,10 @@ func commands() command {
 			{"sync", "make the stored rule groups equal to a directory", rulesSyncCommand, nil},
 			{"backfill", "compute and import the history of recording rules", rulesBackfillCommand, nil},
 		}},
+		{"snapshot", "list or delete the user snapshots of all nodes", nil, []command{
+			{"list", "list the snapshots, and the nodes that have them", snapshotListCommand, nil},
+			{"delete", "delete snapshots on all nodes", snapshotDeleteCommand, nil},
+		}},
 		{"transfer-leader", "transfer leadership to another node", transferLeaderCommand, nil},
 		{"version", "show the version", versionCommand, nil},
 	}}

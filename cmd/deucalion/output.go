@@ -50,10 +50,15 @@ func commandLogger(w io.Writer) *slog.Logger { return slog.New(slog.NewTextHandl
 
 // getAndWarn is like client.Get, but also prints the warnings of the response.
 func getAndWarn[T any](ctx context.Context, base *url.URL, path string, params url.Values, stderr io.Writer) (*T, error) {
+	return callAndWarn[T](ctx, base, http.MethodGet, path, params, stderr)
+}
+
+// callAndWarn is like getAndWarn, for any method.
+func callAndWarn[T any](ctx context.Context, base *url.URL, method, path string, params url.Values, stderr io.Writer) (*T, error) {
 	const maxResponseBytes = 256 << 20
 	target := *base
 	target.RawQuery = params.Encode()
-	resp, err := client.Do(ctx, &target, http.MethodGet, path, nil, nil)
+	resp, err := client.Do(ctx, &target, method, path, nil, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -156,6 +156,8 @@ var routes = map[string]Rule{
 	"/api/v1/admin/tsdb/delete_series/preview": admin,
 	"/api/v1/admin/tsdb/import":                admin,
 	"/api/v1/admin/tsdb/snapshot":              admin, // Snapshots can fill the disks of all nodes.
+	"/api/v1/admin/tsdb/snapshots":             admin,
+	"/api/v1/admin/tsdb/snapshots/delete":      admin,
 	"/api/v2/admin/tsdb/clean_tombstones":      admin,
 	"/api/v2/admin/tsdb/delete_series":         admin,
 	"/api/v2/admin/tsdb/snapshot":              admin,

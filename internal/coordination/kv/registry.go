@@ -147,6 +147,19 @@ var (
 	FlagsInEffect = newJSONKey("inherit/flags")
 )
 
+// Keys owned by internal/lifecycle/usersnapshot. Each holds a usersnapshot.Mark, and the ID is the
+// name of a user snapshot. Older releases store them without reading them.
+var (
+	// PendingSnapshots holds the snapshots whose API call has not succeeded yet.
+	PendingSnapshots = newJSONMap("snapshot/pending/")
+
+	// RemovedSnapshots holds the snapshots of which a node has lost its copy.
+	RemovedSnapshots = newJSONMap("snapshot/removed/")
+
+	// DeletedSnapshots holds the snapshots that every node must drop.
+	DeletedSnapshots = newJSONMap("snapshot/deleted/")
+)
+
 // Keys owned by history/catalog, and written by history/ship.
 var (
 	// HistoryBlocks lists the blocks in the bucket that are queried (catalog.Encode). While it

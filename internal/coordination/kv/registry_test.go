@@ -29,6 +29,9 @@ func TestRegistryIsPinned(t *testing.T) {
 	for _, m := range []JSONMap{NodeCapacity, RuleGroups, HistoryMasks, Migrations, StoredRuleGroups, InheritanceRecords} {
 		BindJSONMap[map[string]int](m).Set(&c, "id", object)
 	}
+	for _, m := range []JSONMap{PendingSnapshots, RemovedSnapshots, DeletedSnapshots} {
+		BindJSONMap[map[string]int](m).Set(&c, "id", object)
+	}
 	BindJSON[map[string]int](ScrapeMembers).Set(&c, object)
 	BindJSON[map[string]int](MachineTags).Set(&c, object)
 	BindJSON[map[string]int](DigestProgress).Set(&c, object)
@@ -91,6 +94,9 @@ func TestRegistryIsPinned(t *testing.T) {
 		"agreed/00000000000000ff":         raw,
 		"inherit/flags":                   asJSON,
 		"inherit/group/id":                asJSON,
+		"snapshot/pending/id":             asJSON,
+		"snapshot/removed/id":             asJSON,
+		"snapshot/deleted/id":             asJSON,
 		"stored-rules/id":                 asJSON,
 	}, got)
 	require.Len(t, got, len(registered), "every registered handle must be pinned here")

@@ -81,6 +81,9 @@ type Config struct {
 	WritesStopped func() bool
 	// ReleasePinned implements Budget.ReleasePinned. It may be nil.
 	ReleasePinned func(context.Context)
+	// GiveWay deletes files that nobody needs, until enough reports true. It is called before each
+	// reservation, under the same rules as Cache.Clear. It may be nil.
+	GiveWay func(enough func() bool)
 
 	paused bool
 }
@@ -226,6 +229,10 @@ func (b *Budget) reserve(kind Kind, bytes int64, limit func(space) int64) (*Rese
 	}
 	if b.config.Load().paused {
 		return nil, fmt.Errorf("%w: no space can be reserved until the node has started", durable.ErrDiskFull)
+	}
+	giveWay := b.config.Load().GiveWay
+	if giveWay != nil {
+		giveWay(func() bool { return r.bytes <= limit(b.measure()) })
 	}
 	b.clearCacheToFit(r.bytes, limit)
 	b.mu.Lock()

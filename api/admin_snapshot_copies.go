@@ -1,0 +1,138 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/usersnapshot"
+)
+
+const (
+	snapshotsPath      = "/admin/tsdb/snapshots"
+	deleteSnapshotPath = "/admin/tsdb/snapshots/delete"
+
+	// removeCopyTimeout limits the wait for a node that removes its copy of a snapshot.
+	removeCopyTimeout = 30 * time.Second
+)
+
+// snapshotPeerRoutes registers the handlers for this node's copies of the user snapshots.
+func (a admin) snapshotPeerRoutes(mux *http.ServeMux) {
+	mux.HandleFunc("GET /api/v1"+snapshotsPath, func(w http.ResponseWriter, _ *http.Request) {
+		copies, err := a.cfg.FSM.UserSnapshots().Copies()
+		if err != nil {
+			respondError(w, apiError{error: err, code: http.StatusInternalServerError})
+			return
+		}
+		respond(w, copies)
+	})
+	mux.HandleFunc("POST /api/v1"+deleteSnapshotPath, func(w http.ResponseWriter, r *http.Request) {
+		existed, err := a.cfg.FSM.UserSnapshots().Remove(r.FormValue("name"))
+		if err != nil {
+			respondError(w, apiError{error: err, code: http.StatusInternalServerError})
+			return
+		}
+		respond(w, existed)
+	})
+}
+
+// listSnapshots returns the user snapshots of all nodes. It needs no quorum.
+func (a admin) listSnapshots(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+	ctx, cancel := context.WithTimeout(r.Context(), peerTimeout)
+	defer cancel()
+	copies, failures, err := askAboutSnapshots[[]usersnapshot.Copy](ctx, a, http.MethodGet, snapshotsPath)
+	res := adminResult{data: usersnapshot.Merge(a.cfg.FSM, copies)}
+	for _, failure := range failures {
+		res.warnings = append(res.warnings, "missing the snapshots of "+failure.Error())
+	}
+	return res, err
+}
+
+// deleteSnapshot deletes the user snapshot in the name parameter on all nodes.
+func (a admin) deleteSnapshot(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+	name := r.FormValue("name")
+	if !usersnapshot.ValidName(name) || len(r.Form["name"]) != 1 {
+		return adminResult{}, badData(errors.New(`invalid parameter "name": provide the name of one snapshot, such as 20270101T033007Z-dc698217e8885376`))
+	}
+	a.logger.Info("Received request to delete a user snapshot", "snapshot", name, "client", r.RemoteAddr)
+	return a.deleteEverywhere(r.Context(), name)
+}
+
+// deleteEverywhere removes the copies on the nodes that respond, and then marks the snapshot for the
+// others. In this order, it frees space even while full disks keep the cluster from committing.
+func (a admin) deleteEverywhere(ctx context.Context, name string) (adminResult, error) {
+	removeCtx, cancel := context.WithTimeout(ctx, removeCopyTimeout)
+	defer cancel()
+	existed, failures, err := askAboutSnapshots[bool](removeCtx, a, http.MethodPost, deleteSnapshotPath+"?name="+url.QueryEscape(name))
+	if err != nil {
+		return adminResult{}, err
+	}
+	deletion := usersnapshot.Deletion{Name: name, Nodes: []string{}}
+	for id, had := range existed {
+		if had {
+			deletion.Nodes = append(deletion.Nodes, id)
+		}
+	}
+	slices.Sort(deletion.Nodes)
+	if len(deletion.Nodes) == 0 && len(failures) == 0 {
+		err := fmt.Errorf(`no node has the snapshot %s; "deucalion snapshot list" shows the names`, name)
+		return adminResult{}, apiError{error: err, code: http.StatusNotFound}
+	}
+
+	var changes kv.Changes
+	usersnapshot.Deleted.Add(&changes, a.cfg.FSM, a.newSnapshotMark(), name)
+	markErr := a.putAndApply(ctx, changes)
+	res := adminResult{data: deletion}
+	for _, failure := range failures {
+		if markErr != nil {
+			err := fmt.Errorf("deleted %d copies of snapshot %s, but %w; repeat the call later, because the cluster has not recorded it: %w",
+				len(deletion.Nodes), name, failure, markErr)
+			return adminResult{}, apiError{error: err, code: http.StatusServiceUnavailable}
+		}
+		res.warnings = append(res.warnings, fmt.Sprintf("%v; it deletes its copy as soon as it can", failure))
+	}
+	return res, nil
+}
+
+// askAboutSnapshots sends a request to all members, and returns their responses by node ID. See
+// askAll for the other results.
+func askAboutSnapshots[T any](ctx context.Context, a admin, method, uri string) (map[string]T, []nodeError, error) {
+	type answer struct {
+		node string
+		data T
+	}
+	answers, failures, err := askAll(queryLists(a).nodes(), func(id string) (answer, error) {
+		resp, err := a.cfg.Cluster.AskPeer(ctx, id, method, "/api/v1"+uri, nil, nil)
+		if err != nil {
+			return answer{}, err
+		}
+		defer resp.Body.Close()
+		body, err := io.ReadAll(io.LimitReader(resp.Body, maxPeerResponseBytes))
+		switch {
+		case err != nil:
+			return answer{}, err
+		case resp.StatusCode == http.StatusNotFound:
+			return answer{}, errors.New("its version cannot list or delete snapshots")
+		case resp.StatusCode != http.StatusOK:
+			return answer{}, peerError(resp.StatusCode, body)
+		}
+		var response decoded[T]
+		err = json.Unmarshal(body, &response)
+		return answer{id, response.Data}, err
+	})
+	byNode := map[string]T{}
+	for _, x := range answers {
+		byNode[x.node] = x.data
+	}
+	return byNode, failures, err
+}

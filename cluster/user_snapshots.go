@@ -1,0 +1,31 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/usersnapshot"
+)
+
+// newSnapshotKeeper returns the component that drops this node's copies of removed user snapshots.
+func (n *Node) newSnapshotKeeper() *usersnapshot.Keeper {
+	dir := n.fsm.UserSnapshots()
+	dir.SkipUntil(func() bool {
+		_, caughtUp := n.freshness.Age()
+		return caughtUp
+	})
+	return usersnapshot.NewKeeper(usersnapshot.KeeperConfig{
+		NodeID: n.id, Dir: dir, State: n.fsm, Writer: n, Applied: n.appliedIndex,
+		HasSpace: func() bool { return hasSpaceForSnapshots(n.DiskBudget(), n.cfg.MinFree) },
+		Logger:   n.logger, Registerer: n.cfg.Registerer,
+	})
+}
+
+// hasSpaceForSnapshots reports whether the node can afford snapshots that nobody needs. They must
+// give way before compactions are made smaller, and before the node asks the leader to remove hidden
+// samples, which it does at a quarter above minFree.
+func hasSpaceForSnapshots(budget *diskbudget.Budget, minFree int64) bool {
+	maxBlock := budget.MaxBlockBytes()
+	return maxBlock == diskbudget.Unlimited || budget.Available() >= maxBlock+minFree/2
+}

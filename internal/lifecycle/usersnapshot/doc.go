@@ -1,0 +1,17 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package usersnapshot manages the snapshots that users request through the admin API.
+//
+// A log entry makes every node write its own copy of a snapshot to its [Dir]. A script that was
+// written for one Prometheus knows only one of those copies, so the cluster records what happens to
+// a snapshot as a [Mark] in the replicated key-value store, and each node's [Keeper] acts on them:
+//
+//   - A snapshot without a mark is never dropped.
+//   - Once a node has lost its copy, the others drop theirs when they need the space.
+//   - Once a snapshot is deleted through the API, or its call has failed, all nodes drop it.
+//
+// A Keeper only drops the copies that its node has created and has had ever since. Other
+// directories, such as a snapshot that someone has renamed or has unpacked from an archive, belong
+// to the operator.
+package usersnapshot
