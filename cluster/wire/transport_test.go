@@ -343,6 +343,42 @@ func TestKeyFiles(t *testing.T) {
 	}
 }
 
+// memberlist trusts the lengths in a message, so only a peer with the key may reach it.
+func TestGossipOfStrangersIsNotDelivered(t *testing.T) {
+	keys := keyFile(t, NewKey())
+	d, rejected := open(t, "n1", withKeys(t, keys, "n1"), TCP{})
+	m := NewMemberlistTransport(d)
+	defer m.Shutdown()
+	address := memberlist.Address{Name: "n1", Addr: d.Addr().String()}
+	peer := func(keys string) *MemberlistTransport {
+		other, _ := open(t, "n2", withKeys(t, keys, "n2"), TCP{})
+		p := NewMemberlistTransport(other)
+		t.Cleanup(func() { require.NoError(t, p.Shutdown()) })
+		return p
+	}
+
+	stranger := peer(keyFile(t, NewKey()))
+	_, err := stranger.DialAddressTimeout(address, 10*time.Second)
+	require.ErrorContains(t, err, "another key")
+	_, err = stranger.WriteToAddress([]byte("stranger"), address)
+	require.NoError(t, err)
+	require.Eventually(t, func() bool { return rejected.count() == 2 }, 10*time.Second, time.Millisecond)
+
+	member, largest := peer(keys), bytes.Repeat([]byte{1}, 1<<16-1)
+	_, err = member.WriteToAddress(append(largest, 1), address)
+	require.ErrorContains(t, err, "too long")
+	_, err = member.WriteToAddress(largest, address)
+	require.NoError(t, err)
+	select {
+	case p := <-m.PacketCh():
+		require.Equal(t, largest, p.Buf)
+	case <-m.StreamCh():
+		t.Fatal("the stranger's connection was delivered")
+	case <-time.After(10 * time.Second):
+		t.Fatal("the member's packet was not delivered")
+	}
+}
+
 // Three memberlist nodes discover each other over the transport and detect a failed node.
 func TestMembers(t *testing.T) {
 	keys := keyFile(t, NewKey())
