@@ -85,7 +85,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 			"Proposals completed on this node, by result.", "result", "ok", "overloaded", "disk_full", "no_leader", "error"),
 		reclaimFailures: counter("deucalion_disk_reclaim_failures_total",
 			"Failed attempts to free quarantined files, or the blocks that only Raft snapshots and imports keep on disk."),
-		usageFailures: counter("deucalion_disk_usage_failures_total", "Measurements of deucalion_disk_usage_bytes that could not examine every file."),
+		usageFailures: counter("deucalion_disk_usage_failures_total", "Measurements of deucalion_disk_usage_bytes that could not examine every file, and failures to read or write the recorded size of the volume."),
 		proposalRetries: counter("deucalion_cluster_proposal_retries_total",
 			"Proposal attempts that were retried, for example after an election or a lost connection."),
 		proposalDuration: histogram("deucalion_cluster_proposal_duration_seconds",

@@ -14,6 +14,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/files"
 	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/internal/disk/blockspace"
 	"github.com/deucaliondb/deucalion/cluster/machine"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
@@ -52,6 +53,7 @@ type Node struct {
 	logReader     *raftlog.Reader
 	snapshots     *snapshots.Store
 	disk          *diskspace.Disk
+	largestSize   *blockspace.LargestSize
 	recovery      *recovery.State
 	leftoverIndex uint64 // See leftover.Position. 0 unless the start has kept leftovers.
 	freshness     *flow.Freshness

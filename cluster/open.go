@@ -62,6 +62,7 @@ func Open(cfg Config, f *fsm.FSM, s *snapshots.Store) (_ *Node, err error) {
 		}
 	}()
 	n.disk.Measure()
+	n.loadVolumeSize()
 	if n.directoryID, err = loadDirectoryID(dir, n.logger); err != nil {
 		return nil, err
 	}

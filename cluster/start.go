@@ -215,6 +215,7 @@ func (n *Node) startGoroutines() {
 	n.Go(n.reclaimer.run)
 	n.Go(n.snapshotKeeper.Run)
 	n.Go(n.trimLog)
+	n.Go(n.watchVolumeSize)
 	n.Go(n.fileServer.Expire)
 	n.Go(n.fetcher.Run)
 	n.Go(n.watchFSM)

@@ -3,9 +3,9 @@
 
 // Package blockspace computes how much space a node's blocks may take before writes stop.
 //
-// The size limit drops visible samples, so it depends only on the size of the volume. Otherwise
-// another program's files would delete history. Free space only decides when the samples that a
-// majority has already expired are removed.
+// The size limit drops visible samples, so it depends only on the largest size of the volume.
+// Otherwise another program's files would delete history. Free space only decides when the samples
+// that a majority has already expired are removed, and how much log is kept for remote_write.
 //
 // Package cluster/retention enforces the limit, and package cluster/diskspace stops the writes.
 package blockspace
@@ -65,6 +65,13 @@ func (v Volume) Fit(limit int64) (int64, Verdict) {
 func (v Volume) Caps(limit int64) bool {
 	_, verdict := v.Fit(limit + 1)
 	return limit > 0 && verdict == Lowered
+}
+
+// Holds reports whether blocks of that size leave the space that Fit reserves, give or take the usual
+// variation of a volume's size.
+func (v Volume) Holds(bytes int64) bool {
+	_, verdict := v.Fit(bytes - bytes/growthDivisor)
+	return verdict == Fits
 }
 
 // Share converts a percentage of the volume to bytes.
