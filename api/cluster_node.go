@@ -78,6 +78,7 @@ type nodeStatus struct {
 	Loopback            *reported[string]                     `json:"loopback,omitempty"`
 	MachineLocal        *reported[map[string][]string]        `json:"machine_local,omitempty"`
 	Memory              *reported[memory.Report]              `json:"memory,omitempty"`
+	MinFreeBytes        *reported[int64]                      `json:"min_free_bytes,omitempty"`
 	ReloadFailed        *reported[bool]                       `json:"reload_failed,omitempty"`
 	RemoteWrite         *reported[[]remoteWriteEndpoint]      `json:"remote_write,omitempty"`
 	Repairing           *reported[bool]                       `json:"repairs,omitempty"`
@@ -142,9 +143,11 @@ type (
 
 	// spaceRequest describes the space that a node with a nearly full disk needs.
 	spaceRequest struct {
-		MaxBytes int64  `json:"max_bytes"`
-		Cutoff   int64  `json:"cutoff"`
-		Purged   uint64 `json:"purged"`
+		MaxBytes     int64   `json:"max_bytes"`
+		Cutoff       int64   `json:"cutoff"`
+		Purged       uint64  `json:"purged"`
+		BlockEnds    []int64 `json:"block_ends,omitempty"`
+		AboveMinFree bool    `json:"above_min_free,omitempty"`
 	}
 
 	// scrapeMembers is the committed set of scraping nodes that a node has applied.
@@ -237,6 +240,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	decodeAttribute(d, "loopback", &node.Loopback)
 	decodeAttribute(d, "machine_local", &node.MachineLocal)
 	decodeAttribute(d, "memory", &node.Memory)
+	decodeAttribute(d, "min_free_bytes", &node.MinFreeBytes)
 	decodeAttribute(d, "reload_failed", &node.ReloadFailed)
 	decodeAttribute(d, "remote_write", &node.RemoteWrite)
 	decodeAttribute(d, "repairs", &node.Repairing)

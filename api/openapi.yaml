@@ -427,6 +427,7 @@
                                             properties:
                                               index: {type: integer, description: Log index of the purge.}
                                               size_cutoff: {type: integer, description: 'Like size_cutoff, but measured after the purge. The lowest 64-bit integer if the node is within its limit.'}
+                                          min_free_bytes: {type: integer, description: Value of --storage.min-free on this node.}
                                           space_request:
                                             type: object
                                             description: Set if the node's disk is low or about to be. The leader then removes expired and hidden samples.
@@ -435,6 +436,8 @@
                                               max_bytes: {type: integer, description: Total size of blocks at which the node has enough free space.}
                                               cutoff: {type: integer, description: Lowest cutoff in Unix milliseconds that would reduce its blocks to that size.}
                                               purged: {type: integer, description: 'Log index of the latest purge that the node has finished, or 0.'}
+                                              block_ends: {type: array, items: {type: integer}, description: Cutoffs in Unix milliseconds at which its oldest blocks are dropped.}
+                                              above_min_free: {type: boolean, description: Set if the disk is low only because the node has a higher --storage.min-free than a majority.}
                                           snapshot_time: {type: string, format: date-time, description: Time of the newest Raft snapshot. A time in the year 1 means that there is none.}
                                           targets: {type: string, description: Hash of the scrape targets that the node has discovered.}
                                 warnings: {type: array, items: {type: string}, description: 'Problems and their remedies, such as missing voters, differing settings or an undecodable attribute.'}

@@ -4,11 +4,14 @@
 package cluster_test
 
 import (
+	"os"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/cluster"
 )
 
 // queryCutoff returns the time before which the retention time has dropped or hidden all samples.
@@ -43,5 +46,75 @@ func TestRetentionTimeOfAMajority(t *testing.T) {
 		time.Sleep(time.Minute)
 		step(leader, 2, 10)
 		step(leader, 30, 30)
+	})
+}
+
+// Hidden samples give way only to a disk that is low by the --storage.min-free of a majority.
+func TestOneRaisedMinFreeKeepsHiddenSamples(t *testing.T) {
+	simulate(t, func(t *sim) {
+		const usual = 32 << 10
+		var hours, free atomic.Int64
+		hours.Store(30)
+		free.Store(1 << 30)
+		t.retention = func(string) (time.Duration, int64) { return time.Duration(hours.Load()) * time.Hour, 0 }
+		nodes := startCluster(t, func(c *cluster.Config) { c.MinFree, c.LogSegmentBytes = usual, usual/2 })
+		waitLevel(t, nodes)
+		leader, followers := leaderOf(t, nodes)
+		leader.fill(0, 6)
+		leader.snapshotOfBlocks()
+		hours.Store(1)
+		time.Sleep(5 * time.Second)
+		n, cutoff := followers[0], leader.fsm.Cutoff()
+		require.Greater(t, leader.queryCutoff(), cutoff)
+
+		free.Store(n.fsm.Storage().BlocksSize())
+		require.Greater(t, free.Load(), int64(2*usual))
+		n.stop()
+		n.cfg.MinFree, n.cfg.Hooks.Room = free.Load()+1, fakeDiskSpace(free.Load)
+		n.start()
+		n.waitDisk("low")
+		time.Sleep(20 * time.Second)
+		require.Equal(t, cutoff, leader.fsm.Cutoff())
+		followers[1].stop()
+		n.crash()
+		n.start()
+		time.Sleep(20 * time.Second)
+		require.Equal(t, cutoff, leader.fsm.Cutoff(), "a voter that is down does not support the value")
+
+		followers[1].start()
+		free.Store(usual - 1)
+		leader.eventually("hidden samples are removed", func() bool { return leader.fsm.Cutoff() > cutoff })
+	})
+}
+
+// ZFS reports a smaller size when another dataset takes space from the pool.
+func TestShrinkingVolumeDoesNotLowerTheSizeLimit(t *testing.T) {
+	simulate(t, func(t *sim) {
+		const gib = 1 << 30
+		var size atomic.Int64
+		t.retention = func(string) (time.Duration, int64) { return 0, 95 * gib }
+		cfg := cluster.Config{NodeID: "n0"}
+		cfg.Hooks.Room = func(string) (free, total int64, err error) { return 10 * gib, size.Load(), nil }
+		size.Store(96 * gib)
+		n := startNode(t, cfg)
+		limitAt := func(volume int64) int64 {
+			size.Store(volume)
+			time.Sleep(61 * time.Second)
+			_, limit := n.RetentionLimits()
+			return limit
+		}
+		small, large := limitAt(96*gib), limitAt(100*gib)
+		require.Greater(t, large, small)
+		require.Equal(t, large, limitAt(96*gib))
+		n.crash()
+		n.start()
+		require.Equal(t, large, limitAt(96*gib), "after a restart")
+
+		n.stop()
+		moved := t.TempDir()
+		require.NoError(t, os.CopyFS(moved, os.DirFS(n.cfg.Dir)))
+		n.cfg.Dir = moved
+		n.start()
+		require.Equal(t, small, limitAt(96*gib), "after a move to a smaller volume")
 	})
 }

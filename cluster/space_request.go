@@ -9,16 +9,25 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/blockspace"
+	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 )
 
 const spaceRequestInterval = 2 * time.Second
+
+// minFreeAttr is the node attribute with Config.MinFree.
+var minFreeAttr = attribute.NewKey[int64]("min_free_bytes")
 
 // spaceRequester computes blockspace.RequestAttr. Safe for concurrent use.
 type spaceRequester struct {
 	fsm              *fsm.FSM
 	disk             *diskspace.Disk
 	reclaimer        *reclaimer
+	raft             *raftHandle
+	peers            *peers.Table
+	measureLog       func() (first uint64, _ blockspace.Log)
+	dir              string
 	minFree, segment int64
 
 	mu               sync.Mutex // Protects the fields below.
@@ -27,7 +36,11 @@ type spaceRequester struct {
 }
 
 func (n *Node) publishSpaceRequests() {
-	r := &spaceRequester{fsm: n.fsm, disk: n.disk, reclaimer: n.reclaimer, minFree: n.cfg.MinFree, segment: int64(n.cfg.LogSegmentBytes)}
+	r := &spaceRequester{
+		fsm: n.fsm, disk: n.disk, reclaimer: n.reclaimer, raft: n.raft, peers: n.peers, measureLog: n.measureLog,
+		dir: n.cfg.Dir, minFree: n.cfg.MinFree, segment: int64(n.cfg.LogSegmentBytes),
+	}
+	minFreeAttr.Publish(n, func() int64 { return r.minFree })
 	blockspace.RequestAttr.PublishOptional(n, r.request)
 }
 
@@ -57,14 +70,19 @@ func (r *spaceRequester) measure() *blockspace.Request {
 	if !low && budget.Available() > 0 { // The next flush fits, if necessary in place of the cache.
 		return nil
 	}
+	agreed := r.agreedMinFree()
+	if agreed <= 0 {
+		return nil
+	}
 	// In this order, a block that is dropped meanwhile counts twice rather than not at all.
 	var request blockspace.Request
 	index, finished := r.fsm.FinishedPurge()
 	if finished {
 		request.Purged = index
 	}
-	disk := blockspace.Disk{Blocks: store.BlocksSize(), MinFree: r.minFree, Segment: r.segment, Low: low}
-	soonFree := r.reclaimer.pins().Bytes + budget.Reserved()
+	disk := blockspace.Disk{Blocks: store.BlocksSize(), MinFree: agreed, Segment: r.segment, Low: low}
+	_, log := r.measureLog()
+	soonFree := r.reclaimer.pins().Bytes + budget.Reserved() + log.Excess()
 	disk.Free = r.minFree + budget.Spare() + soonFree
 
 	var asks, exceeded bool
@@ -73,5 +91,22 @@ func (r *spaceRequester) measure() *blockspace.Request {
 	if !asks || !exceeded {
 		return nil
 	}
+	request.BlockEnds = blockspace.EndsOf(store.BlockMetas(), store.Cutoff())
+	request.AboveMinFree = low && agreed < r.minFree && r.disk.Free() >= agreed
 	return &request
+}
+
+func (r *spaceRequester) agreedMinFree() int64 {
+	var others []int64
+	ids := r.raft.otherVoters()
+	for _, id := range ids {
+		report, responds := r.peers.Within(id, restartGrace)
+		if !responds {
+			continue
+		}
+		// 0.6.0 and earlier report no value. The default lets a low node recover during an upgrade.
+		defaultValue := max(diskspace.DefaultMinFree(r.dir), 2*r.segment)
+		others = append(others, minFreeAttr.Get(report).Or(defaultValue))
+	}
+	return blockspace.AgreedMinFree(r.minFree, others, len(ids)+1)
 }

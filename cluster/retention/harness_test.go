@@ -65,6 +65,8 @@ func simulateAt(t *testing.T, level uint32, test func(*fakeCluster)) {
 
 func (c *fakeCluster) RetentionVotes(context.Context) []cluster.RetentionVote { return c.votes }
 
+func (c *fakeCluster) FirstLogIndex() uint64 { return c.index }
+
 func (c *fakeCluster) Newest() (sure, never time.Time) {
 	now := time.Now().Add(peers.MaxAhead)
 	return now.Add(min(c.skew, 0)), now.Add(max(c.skew, 0))

@@ -6,12 +6,16 @@ package retention
 import (
 	"context"
 	"fmt"
+	"math"
+	"slices"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/internal/disk/blockspace"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -30,8 +34,10 @@ func (rc *controller) purgeFirst(ctx context.Context, v votes, u uploads) (int64
 	if rc.fsm.Settings().MinVersion < entry.KindPurge.Level() {
 		return v.sizeCutoff(), nil
 	}
-	before, bySize := rc.shortage(v, u).decide()
+	s := rc.shortage(v, u)
+	before, bySize := s.decide()
 	if before == storage.NoTime {
+		rc.logKeptBlock(s)
 		return bySize, nil
 	}
 	if _, err := rc.cluster.ProposeAsLeader(ctx, entry.EncodePurge(before)); err != nil {
@@ -45,6 +51,28 @@ func (rc *controller) purgeFirst(ctx context.Context, v votes, u uploads) (int64
 	return storage.NoTime, nil
 }
 
+// logKeptBlock tells the operator, once per block, why the hidden samples free no more space.
+func (rc *controller) logKeptBlock(s shortage) {
+	end := s.blockEnds.AtLeast(s.oldest + 1)
+	partlyHidden := s.oldest < s.hiddenBefore && s.hiddenBefore < end && end != math.MaxInt64
+	low := s.majorityLow || s.requesterLow
+	if !low || !partlyHidden || end == rc.keptBlock {
+		return
+	}
+	rc.keptBlock = end
+	rc.logger.Warn("Disk space is low, but the oldest block has not expired entirely; shorten the retention past its end to free it",
+		"block_end", formatCutoff(end), "expired_before", formatCutoff(s.hiddenBefore))
+}
+
+// hidesByTimeOnly reports whether the retention time hides samples, and no rule of the policy does.
+// Such samples are freed only with their whole block, whereas a rule causes a rewrite.
+func hidesByTimeOnly(s expiry.State) bool {
+	_, deferred := s.Deferred()
+	changed := slices.ContainsFunc(s.Previous(), func(old expiry.Previous) bool { return old.Policy.Hash() != s.Policy.Hash() })
+	ruleHides := len(s.Policy) > 0 && (changed || s.Policy.HasDefault())
+	return deferred && !ruleHides
+}
+
 // shortage gathers the inputs of the decision to purge.
 func (rc *controller) shortage(v votes, u uploads) shortage {
 	state := rc.fsm.RetentionState()
@@ -52,10 +80,13 @@ func (rc *controller) shortage(v votes, u uploads) shortage {
 		undoable: state.Grace != nil, expiredBefore: state.Hiding().HighestCutoff(), purgedBefore: storage.NoTime,
 		uploadedBefore: u.hold, uploadsStalled: rc.stall.SizeDuration >= sizeStall,
 		sizeCutoff: v.sizeCutoff(), majorityLow: v.disksLow(), sincePurge: time.Since(rc.lastPurge),
-		requested: storage.NoTime,
 	}
 	s.oldest, _ = rc.fsm.StartTime() // Never fails.
-	_, s.dropsBlocks = state.Deferred()
+	deferred, dropsBlocks := state.Deferred()
+	s.dropsBlocks, s.hiddenBefore, s.wholeBlocks = dropsBlocks, deferred.Cutoff, hidesByTimeOnly(state)
+	if s.wholeBlocks {
+		s.blockEnds = blockspace.EndsOf(rc.fsm.Storage().BlockMetas(), rc.fsm.Cutoff())
+	}
 	times, confirmed := v.settings().Times(state.Times, state.Policy)
 	s.confirmed = confirmed && times == state.Times && !rc.paused
 
@@ -70,11 +101,17 @@ func (rc *controller) shortage(v votes, u uploads) shortage {
 
 	_, leaderPurged := rc.fsm.FinishedPurge()
 	for _, r := range v.requesters() {
-		s.requested = max(s.requested, r.Cutoff)
+		ends := r.BlockEnds
+		if len(ends) == 0 { // An older release. Its cutoff is the only known end of one of its blocks.
+			ends = append(slices.Clone(s.blockEnds), r.Cutoff)
+			slices.Sort(ends)
+		}
+		s.needs = append(s.needs, need{r.Cutoff, ends})
 		// A low follower is behind, and also needs space for the blocks that it has missed.
 		leaderCutoff, leaderExceeds := rc.fsm.Storage().CutoffForSize(r.MaxBytes)
-		if leaderExceeds {
-			s.requested = max(s.requested, leaderCutoff)
+		needsSnapshot := r.critical || r.applied+1 < rc.cluster.FirstLogIndex()
+		if leaderExceeds && (needsSnapshot || !s.wholeBlocks) {
+			s.needs = append(s.needs, need{leaderCutoff, s.blockEnds})
 		}
 		requesterStillShort := r.Purged == last
 		leaderStillTooLarge := leaderPurged && leaderExceeds

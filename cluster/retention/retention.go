@@ -66,6 +66,7 @@ type OldestNotUploaded func() int64
 type node interface {
 	RetentionVotes(ctx context.Context) []cluster.RetentionVote
 	Newest() (sure, never time.Time)
+	FirstLogIndex() uint64
 	ProposeAsLeader(ctx context.Context, entry []byte) (fsm.Result, error)
 	PutAsLeader(ctx context.Context, changes kv.Changes) error
 }
@@ -83,6 +84,7 @@ type controller struct {
 	// Used only by the goroutine of the retention task.
 	lastEntry time.Time // When this node last proposed a cutoff.
 	lastPurge time.Time // When this node last proposed a purge, or else became the leader.
+	keptBlock int64     // The end of the last block that logKeptBlock has reported.
 	stall     stallTimer
 	paused    bool // Whether the last run found no majority for the retention policy.
 

@@ -6,6 +6,7 @@ package retention
 import (
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/internal/disk/blockspace"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
@@ -39,6 +40,11 @@ type shortage struct {
 	confirmed      bool // A majority still has the settings in effect.
 	sincePurge     time.Duration
 
+	// The samples that the retention time hides.
+	hiddenBefore int64
+	wholeBlocks  bool            // No other samples are hidden, so a purge must stop at the end of a block.
+	blockEnds    blockspace.Ends // Of the leader. Only set with wholeBlocks.
+
 	// The needs of a majority.
 	sizeCutoff           int64
 	sizeCutoffAfterPurge int64 // Only valid with majorityPurged.
@@ -46,9 +52,15 @@ type shortage struct {
 	majorityLow          bool
 
 	// The needs of single voters.
-	requested      int64 // The cutoff that would satisfy all their requests.
-	requesterLow   bool  // One of them is below --storage.min-free.
-	purgeFellShort bool  // The latest purge is known to have freed too little for one of them.
+	needs          []need
+	requesterLow   bool // One of them is below --storage.min-free.
+	purgeFellShort bool // The latest purge is known to have freed too little for one of them.
+}
+
+// need is a cutoff that a voter asks for, and the ends of the blocks that it would drop.
+type need struct {
+	cutoff    int64
+	blockEnds blockspace.Ends
 }
 
 // decide returns either the time before which to purge, or the cutoff that the size limit may apply,
@@ -69,11 +81,20 @@ func (s shortage) decide() (purgeBefore, bySize int64) {
 // expired the samples, and because the cluster tolerates no failure while that voter is out.
 func (s shortage) forRequests() int64 {
 	from, end, left := s.expired(s.requesterLow)
+	requested := storage.NoTime
+	for _, n := range s.needs {
+		if s.wholeBlocks {
+			n.cutoff = n.blockEnds.Toward(n.cutoff, min(end, s.hiddenBefore))
+		}
+		requested = max(requested, n.cutoff)
+	}
 	switch {
-	case s.requested == storage.NoTime, !s.confirmed, !left:
+	case requested == storage.NoTime, !s.confirmed, !left:
 		return storage.NoTime
-	case s.requested > from:
-		return s.limit(s.requested, end)
+	case s.wholeBlocks:
+		return after(from, requested)
+	case requested > from:
+		return s.limit(requested, end)
 	case s.purgeFellShort: // A policy frees only a part of each block.
 		return s.limit(s.step(from, end, s.requesterLow), end)
 	}
@@ -106,10 +127,33 @@ func (s shortage) forMajority() (purgeBefore, bySize int64) {
 		return storage.NoTime, storage.NoTime
 	case !left:
 		return storage.NoTime, bySize
+	case s.wholeBlocks && bySize <= s.hiddenBefore: // Otherwise the size limit drops all hidden samples.
+		return s.wholeBlocksForMajority(from, min(end, s.hiddenBefore), bySize, staysLow)
 	case exceeded && s.majorityLow:
 		return end, storage.NoTime
 	}
 	return s.limit(max(s.step(from, end, s.majorityLow), bySize), end), storage.NoTime
+}
+
+// wholeBlocksForMajority is like forMajority, for the blocks that end in (from, end].
+func (s shortage) wholeBlocksForMajority(from, end, sizeCutoff int64, staysLow bool) (purgeBefore, bySize int64) {
+	before := min(sizeCutoff, end) // The size limit asks for the end of a block.
+	if staysLow {
+		step := max(s.step(from, end, true), s.blockEnds.AtLeast(from+1))
+		before = max(before, s.blockEnds.AtMost(min(step, end)))
+	}
+	if before <= from {
+		return storage.NoTime, sizeCutoff
+	}
+	return before, storage.NoTime
+}
+
+// after returns t if it is after from, and otherwise storage.NoTime.
+func after(from, t int64) int64 {
+	if t <= from {
+		return storage.NoTime
+	}
+	return t
 }
 
 // expired returns the time range of the samples that may be purged, and whether it is worth a purge.

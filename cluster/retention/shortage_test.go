@@ -5,6 +5,7 @@ package retention
 
 import (
 	"encoding/json"
+	"fmt"
 	"log/slog"
 	"math"
 	"strings"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/blockspace"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
@@ -89,4 +91,93 @@ func TestSizeLimitFollowsTheVolume(t *testing.T) {
 		require.EqualValues(t, 1500, size.bytes())
 	}
 	require.Contains(t, log.String(), "exceeds the volume")
+}
+
+// withLargeBlocks stores 12 days, and compacts them. It returns the age of each block's start.
+func (c *fakeCluster) withLargeBlocks(v cluster.RetentionVote) (starts []time.Duration) {
+	c.configure(v)
+	c.pass(day) // A new policy has an undo window.
+	c.write(12*day, 0)
+	c.run(0)
+	c.compact()
+	for _, b := range c.f.Storage().BlockMetas() {
+		starts = append(starts, c.start.Sub(time.UnixMilli(b.MinTime)))
+	}
+	require.Greater(c, starts[2]-starts[3], day)
+	return starts
+}
+
+// Removing a part of a block would free nothing.
+func TestShortageKeepsAPartlyHiddenBlock(t *testing.T) {
+	const otherSeries = "rules: [{match: n, retention: 1h}]"
+	for name, shortage := range map[string]func(*fakeCluster){
+		"one voter": func(c *fakeCluster) { c.request(blockspace.Request{Cutoff: c.ago(0)}) },
+		"a low majority": func(c *fakeCluster) {
+			for i := range c.votes {
+				c.votes[i].Report.Disk = "low"
+			}
+			c.run(30 * time.Minute)
+		},
+	} {
+		for _, hasPolicy := range []bool{false, true} {
+			simulate(t, func(c *fakeCluster) {
+				retention := func(age time.Duration) cluster.RetentionVote {
+					v := voter(age, 0)
+					if hasPolicy {
+						v.Retention.Policy = c.withPolicy(otherSeries).Retention.Policy
+					}
+					return v
+				}
+				starts := c.withLargeBlocks(retention(30 * day))
+				c.configure(retention(starts[3] + 3*time.Hour))
+				shortage(c)
+				c.configure(retention(30 * day))
+				c.requireOldest(starts[2], fmt.Sprint(name, ", with a policy: ", hasPolicy))
+			})
+		}
+	}
+}
+
+func TestSizeLimitKeepsAPartlyHiddenBlock(t *testing.T) {
+	simulate(t, func(c *fakeCluster) {
+		long := voter(30*day, 0)
+		starts := c.withLargeBlocks(long)
+		c.configure(voter(starts[2]-time.Hour, 0))
+		c.finishPurge(c.f.Storage().BlockMetas()[1].MaxTime)
+		c.configure(long)
+		c.requireOldest(starts[2], "two blocks were enough")
+	})
+}
+
+// Each node compacts its own blocks, so the leader's blocks do not show what a purge would free.
+func TestPurgeFollowsTheBlocksOfTheRequester(t *testing.T) {
+	for left, ends := range map[time.Duration][]time.Duration{12 * day: {day}, 7 * day: {9 * day, 7 * day, day}} {
+		simulate(t, func(c *fakeCluster) {
+			long := voter(20*day, 0)
+			c.withHistory(long)
+			c.configure(voter(5*day, 0))
+			r := blockspace.Request{Cutoff: c.ago(day)}
+			for _, age := range ends {
+				r.BlockEnds = append(r.BlockEnds, c.ago(age))
+			}
+			c.votes[0].Report.AppliedIndex = math.MaxUint32
+			c.request(r)
+			c.configure(long)
+			c.requireOldest(left, "the last block of the requester is not entirely hidden")
+		})
+	}
+}
+
+func TestPartlyHiddenBlockIsLoggedOnce(t *testing.T) {
+	simulate(t, func(c *fakeCluster) {
+		starts := c.withLargeBlocks(voter(30*day, 0))
+		short := voter(starts[3]+3*time.Hour, 0)
+		c.configure(short)
+		short.Report.Disk = "low"
+		var log string
+		for range 10 {
+			log += c.warningsOf(three(short))
+		}
+		require.Equal(t, 1, strings.Count(log, "the oldest block has not expired entirely"))
+	})
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/blockspace"
 	"github.com/deucaliondb/deucalion/cluster/internal/settingsvote"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -98,14 +99,19 @@ func (v votes) sizeCutoff() int64 {
 // requester is a voter that asks for space.
 type requester struct {
 	blockspace.Request
-	low bool // The voter is below --storage.min-free.
+	low      bool // The voter is below the --storage.min-free of a majority.
+	critical bool // The voter may have stopped replicating.
+	applied  uint64
 }
 
 func (v votes) requesters() (all []requester) {
 	for _, vote := range v {
 		request := blockspace.RequestAttr.Get(vote.Report)
 		if request.State == attribute.Present {
-			all = append(all, requester{request.Value, vote.Report.Disk != ""})
+			all = append(all, requester{
+				Request: request.Value, low: vote.Report.Disk != "" && !request.Value.AboveMinFree,
+				critical: vote.Report.Disk == diskspace.Critical.String(), applied: vote.Report.AppliedIndex,
+			})
 		}
 	}
 	return all

@@ -4,8 +4,12 @@
 package blockspace
 
 import (
+	"math"
+	"os"
+	"path/filepath"
 	"testing"
 
+	"github.com/prometheus/prometheus/tsdb"
 	"github.com/stretchr/testify/require"
 )
 
@@ -48,4 +52,68 @@ func TestMaxBytes(t *testing.T) {
 		require.Equal(t, x.want, got, name)
 		require.Equal(t, x.want > 0, asks, name)
 	}
+}
+
+func TestAgreedMinFree(t *testing.T) {
+	for name, x := range map[string]struct {
+		others []int64
+		voters int
+		want   int64
+	}{
+		"alone":               {nil, 1, 100},
+		"only its own flag":   {[]int64{10, 20}, 3, 20},
+		"a majority":          {[]int64{10, 100}, 3, 100},
+		"the others are high": {[]int64{500, 500}, 3, 100},
+		"one is down":         {[]int64{10}, 3, 10},
+		"no quorum":           {nil, 3, 0},
+		"two of five":         {[]int64{100, 10, 10, 10}, 5, 10},
+	} {
+		require.Equal(t, x.want, AgreedMinFree(100, x.others, x.voters), name)
+	}
+}
+
+func TestEntriesToFree(t *testing.T) {
+	for name, x := range map[string]struct {
+		bytes, missing int64
+		covered, want  uint64
+	}{
+		"enough space":       {1000, 0, 90, 0},
+		"no backlog":         {200, 500, 90, 0},
+		"a part":             {1000, 250, 90, 25},
+		"at least a segment": {1000, 1, 90, 5},
+		"the whole backlog":  {800, 5000, 90, 75},
+		"snapshots fail":     {1000, 500, 10, 10},
+	} {
+		log := Log{Entries: 100, Covered: x.covered, Bytes: x.bytes, Normal: 200, Segment: 50}
+		require.Equal(t, x.want, log.EntriesToFree(x.missing), name)
+	}
+}
+
+func TestEnds(t *testing.T) {
+	block := func(from, to int64, samples uint64) tsdb.BlockMeta {
+		return tsdb.BlockMeta{MinTime: from, MaxTime: to, Stats: tsdb.BlockStats{NumSamples: samples}}
+	}
+	ends := EndsOf([]tsdb.BlockMeta{
+		block(0, 10, 1000), block(5, 10, 10),
+		block(9, 100, 1000), // Overlaps slightly.
+		block(50, 60, 10),   // A backfill within the previous block.
+		block(100, 110, 100),
+	}, math.MinInt64)
+	require.Equal(t, Ends{10, 100, 110}, ends)
+	require.EqualValues(t, 100, ends.Toward(60, 200))
+	require.EqualValues(t, 10, ends.Toward(60, 99))
+	require.EqualValues(t, 110, ends.Toward(500, 110))
+	require.EqualValues(t, math.MinInt64, ends.Toward(10, 9))
+}
+
+func TestCorruptSizeFileIsReplaced(t *testing.T) {
+	dir := t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(dir, SizeFile), []byte("junk"), 0o600))
+	size, err := LoadLargestSize(dir)
+	require.Error(t, err)
+	require.EqualValues(t, 1000, size.Observe(1000))
+	require.NoError(t, size.Save())
+	size, err = LoadLargestSize(dir)
+	require.NoError(t, err)
+	require.EqualValues(t, 1000, size.Observe(0))
 }

@@ -3,7 +3,12 @@
 
 package blockspace
 
-import "github.com/deucaliondb/deucalion/internal/coordination/attribute"
+import (
+	"cmp"
+
+	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
+	"github.com/deucaliondb/deucalion/internal/util/tally"
+)
 
 // RequestAttr is published by a node whose disk is low, or is about to be.
 var RequestAttr = attribute.NewKey[Request]("space_request")
@@ -17,6 +22,20 @@ type Request struct {
 	Cutoff int64 `json:"cutoff"`
 	// Purged is the log index of the latest purge that the node had finished, or 0.
 	Purged uint64 `json:"purged"`
+	// BlockEnds is empty in the requests of 0.6.0 and earlier.
+	BlockEnds Ends `json:"block_ends,omitempty"`
+	// AboveMinFree is set if the disk counts as low only because the node has a higher
+	// --storage.min-free than a majority.
+	AboveMinFree bool `json:"above_min_free,omitempty"`
+}
+
+// AgreedMinFree returns the --storage.min-free for which a node may ask: its own, but no more than a
+// majority of the voters has. Otherwise one wrong flag would destroy hidden samples on all nodes.
+// others holds the values of the other voters that have responded.
+func AgreedMinFree(own int64, others []int64, voters int) int64 {
+	votes := tally.Tally[int64]{Voters: voters, Votes: append([]int64{own}, others...)}
+	agreed, _ := votes.Quantile(func(a, b int64) int { return cmp.Compare(b, a) }) // 0 without a quorum.
+	return min(own, agreed)
 }
 
 // WantedFree returns the free space below which a node asks for more. The margin covers the next
@@ -28,13 +47,13 @@ type Disk struct {
 	// Free includes the space that the node is about to free by itself.
 	Free             int64
 	Blocks           int64
-	MinFree, Segment int64
+	MinFree, Segment int64 // MinFree is the result of AgreedMinFree.
 	Low              bool
 }
 
 // MaxBytes returns Request.MaxBytes, or false if the node should make no request. If even the
-// removal of all blocks would not help, the cause is another program or a wrong --storage.min-free,
-// and that must not end the undo window on the other nodes.
+// removal of all blocks would not help, the cause is another program, and that must not end the
+// undo window on the other nodes.
 func (d Disk) MaxBytes() (int64, bool) {
 	missing := WantedFree(d.MinFree, d.Segment) - d.Free
 	blocksSuffice := missing <= d.Blocks
