@@ -143,14 +143,21 @@ func checkBolt(path string) error {
 	}
 	defer f.Close()
 	return catchPanic(func() error {
-		p := &boltPages{file: f, seen: map[uint64]bool{0: true, 1: true}}
-		root, freelist := p.meta()
-		p.walk(p.page(root), &keyOrder{})
-		if freelist != boltNoFreelist {
-			p.checkFreelist(p.page(freelist))
-		}
+		walkBolt(f)
 		return nil
 	})
+}
+
+// walkBolt visits all pages of a bbolt file that are in use or on a stored freelist. It panics if the
+// file is corrupt.
+func walkBolt(f io.ReaderAt) *boltPages {
+	p := &boltPages{file: f, seen: map[uint64]bool{0: true, 1: true}}
+	root, freelist := p.meta()
+	p.walk(p.page(root), &keyOrder{})
+	if freelist != boltNoFreelist {
+		p.checkFreelist(p.page(freelist))
+	}
+	return p
 }
 
 // must panics with the formatted error unless ok is true.

@@ -25,15 +25,16 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	wal "github.com/hashicorp/raft-wal"
 	"github.com/hashicorp/raft-wal/fs"
 	"github.com/hashicorp/raft-wal/metadb"
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
+	"go.etcd.io/bbolt"
 
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 
@@ -83,6 +84,9 @@ type Stores struct {
 	guard   *guard           // Guards both Log and Stable.
 	tail    allocation
 	closers []io.Closer // Closed in reverse order.
+
+	endSegment atomic.Bool // See EndSegment.
+	boltFiles  []*boltFile
 }
 
 // Options configures Open. All fields except WriteTimeout, Files and BeforeWrite are required.
@@ -125,11 +129,10 @@ func Open(o Options) (_ *Stores, err error) {
 		}
 	}()
 	stable := filepath.Join(o.Dir, stableFile)
-	bolt, err := openBolt(stable, PartStable, inspectStable)
+	bolt, err := s.openBoltFile(stable, PartStable, inspectStable)
 	if err != nil {
 		return nil, err
 	}
-	s.closers = append(s.closers, bolt)
 	summed := checksumStable{bolt, stable}
 	if err := checkKind(summed, o.Kind); err != nil {
 		return nil, err
@@ -150,6 +153,17 @@ func Open(o Options) (_ *Stores, err error) {
 	s.stable = guardedStable{s.guard, &orderedVotes{StableStore: summed}}
 	s.Stable = raftStable{s.stable}
 	return s, nil
+}
+
+// openBoltFile opens a bbolt file that is closed and erased with s.
+func (s *Stores) openBoltFile(path, part string, inspect func(*bbolt.Tx) error) (*boltFile, error) {
+	store, err := openBolt(path, part, inspect)
+	if err != nil {
+		return nil, err
+	}
+	b := &boltFile{store: store, path: path}
+	s.closers, s.boltFiles = append(s.closers, store), append(s.boltFiles, b)
+	return b, nil
 }
 
 // walFiles returns the file system that raft-wal should use.
@@ -190,11 +204,10 @@ func (s *Stores) openLog(stable raft.StableStore) (log LogStore, err error) {
 	o := s.options
 	path := filepath.Join(o.Dir, logName(o.Kind))
 	if o.Kind == BoltDB {
-		db, err := openBolt(path, PartLog, nil)
+		db, err := s.openBoltFile(path, PartLog, nil)
 		if err != nil {
 			return nil, err
 		}
-		s.closers = append(s.closers, db)
 		return boltLog{db}, nil
 	}
 	if err := durable.MkdirAll(path, 0o755); err != nil {
@@ -209,7 +222,7 @@ func (s *Stores) openLog(stable raft.StableStore) (log LogStore, err error) {
 	defer files.opened.Store(true)
 	err = catchPanic(func() error {
 		w, err := wal.Open(path, wal.WithSegmentSize(o.SegmentBytes), wal.WithLogger(liblog.New(o.Logger, "raft-wal")),
-			wal.WithSegmentFiler(segment.NewFiler(path, files)))
+			wal.WithSegmentFiler(endingFiler{segment.NewFiler(path, files), &s.endSegment}))
 		if err != nil {
 			return err
 		}
@@ -281,7 +294,7 @@ func (s *Stores) Close() error {
 // boltLog is the bbolt log store. It claims to be monotonic although it could hold gaps. That makes
 // Raft clear the log after InstallSnapshot, as it does for the WAL, so that a later startup never
 // finds a gap after an older snapshot.
-type boltLog struct{ *raftboltdb.BoltStore }
+type boltLog struct{ *boltFile }
 
 func (boltLog) IsMonotonic() bool { return true }
 

@@ -30,8 +30,11 @@ var stableBucket = []byte("conf")
 // term or vote could make this node vote twice. A stored value consists of a version byte, the
 // CRC-32C of the key and value, and the value.
 type checksumStable struct {
-	store *raftboltdb.BoltStore
-	file  string
+	store interface {
+		Get(k []byte) ([]byte, error)
+		Set(k, v []byte) error
+	}
+	file string
 }
 
 func stableChecksum(k, v []byte) uint32 {
