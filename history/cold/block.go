@@ -62,14 +62,23 @@ type openIndex struct {
 func newBlock(s *Store, of catalog.Block) *block {
 	id := of.ULID.String()
 	b := &block{id: of.ULID, store: s, cache: s.pages, budget: &s.budget, header: filepath.Join(s.headers(), id)}
-	for i, size := range of.Sizes {
-		if i == 0 {
-			b.index = pages.NewObject(path.Join(id, bucket.IndexFile), size)
-		} else {
-			b.chunks = append(b.chunks, pages.NewObject(path.Join(id, bucket.SegmentFile(i)), size))
-		}
+	objects := objectsOf(of)
+	if len(objects) > 0 {
+		b.index, b.chunks = objects[0], objects[1:]
 	}
 	return b
+}
+
+// objectsOf returns the index of a block, followed by its chunk segments.
+func objectsOf(b catalog.Block) (out []*pages.Object) {
+	for i, size := range b.Sizes {
+		name := bucket.IndexFile
+		if i > 0 {
+			name = bucket.SegmentFile(i)
+		}
+		out = append(out, pages.NewObject(path.Join(b.ULID.String(), name), size))
+	}
+	return out
 }
 
 // acquire opens the index if necessary and returns it. The caller must call release afterwards.

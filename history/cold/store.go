@@ -123,17 +123,20 @@ func (s *Store) block(of catalog.Block) *block {
 	return b
 }
 
-// Tidy closes idle blocks, deletes the index headers of blocks that have left the catalog, and
-// evicts headers that exceed their share of the cache. If the disk is nearly full, it also empties
-// the cache.
+// Tidy closes idle blocks, deletes the index headers and pages of blocks that have left the
+// catalog, and evicts headers that exceed their share of the cache. If the disk is nearly full, it
+// also empties the cache.
 func (s *Store) Tidy(c catalog.Catalog) {
 	if s.usedBytes() > 0 && !s.Room(0) {
 		s.clear()
 	}
 	wanted := map[string]bool{}
+	var objects []*pages.Object
 	for _, b := range c.Blocks {
 		wanted[b.ULID.String()] = true
+		objects = append(objects, objectsOf(b)...)
 	}
+	s.logCleanupError(s.pages.Retain(objects))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id, b := range s.blocks {

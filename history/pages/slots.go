@@ -8,6 +8,7 @@ import (
 	"errors"
 	"hash/crc32"
 	"io"
+	"slices"
 
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
@@ -82,6 +83,67 @@ func (c *Cache) Clear() error {
 	return errors.Join(c.index.Truncate(0), c.pages.Truncate(0))
 }
 
+// Retain overwrites the cached pages of all objects but the given ones. A replaced index would
+// otherwise keep the label values of deleted series on the disk until its pages are evicted.
+func (c *Cache) Retain(objects []*Object) error {
+	retained := map[[16]byte]bool{{}: true} // An empty slot has no object.
+	for _, o := range objects {
+		retained[o.hash] = true
+	}
+	var obsolete []int
+	c.mu.Lock()
+	for i, s := range c.slots {
+		if !retained[s.object] {
+			obsolete = append(obsolete, i)
+		}
+	}
+	c.mu.Unlock()
+	for _, i := range obsolete {
+		if err := c.erase(i, retained); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// erase empties slot i, unless it is in use or now belongs to a retained object.
+func (c *Cache) erase(i int, retained map[[16]byte]bool) error {
+	c.clearing.RLock()
+	defer c.clearing.RUnlock()
+	c.mu.Lock()
+	if i >= len(c.slots) || c.slots[i].readers > 0 || c.pins[c.slots[i].key] > 0 || retained[c.slots[i].object] {
+		c.mu.Unlock()
+		return nil
+	}
+	old := c.slots[i].key
+	if at, ok := c.slotByKey[old]; ok && at == i {
+		delete(c.slotByKey, old)
+	}
+	c.slots[i].readers++
+	c.mu.Unlock()
+	err := c.write(i, slot{}, nil)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.slots[i].readers--
+	if err == nil {
+		c.slots[i] = slot{}
+	}
+	return err
+}
+
+// write writes a page and its index record. It pads a short page, so that nothing remains of the
+// slot's previous page.
+func (c *Cache) write(i int, s slot, data []byte) error {
+	if len(data) < Size {
+		data = append(slices.Clip(data), make([]byte, Size-len(data))...)
+	}
+	if _, err := c.pages.WriteAt(data, int64(i)*Size); err != nil {
+		return err
+	}
+	_, err := c.index.WriteAt(s.encode(), int64(i)*recordSize)
+	return err
+}
+
 // store writes a page into a free or evicted slot. The page is not cached if all slots are in
 // use or the write fails.
 func (c *Cache) store(k key, data []byte) {
@@ -98,10 +160,7 @@ func (c *Cache) store(k key, data []byte) {
 		return
 	}
 	s := slot{key: k, length: uint32(len(data)), sum: crc32.Checksum(data, durable.Castagnoli), checked: true}
-	_, err := c.pages.WriteAt(data, int64(i)*Size)
-	if err == nil {
-		_, err = c.index.WriteAt(s.encode(), int64(i)*recordSize)
-	}
+	err := c.write(i, s, data)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.slots[i].readers--
