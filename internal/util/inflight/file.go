@@ -209,7 +209,10 @@ func (f *File) End(slot int) {
 	if f == nil || slot == 0 {
 		return
 	}
-	f.update(func(m []byte) { m[slot] = slotFree })
+	f.update(func(m []byte) {
+		m[slot] = slotFree
+		clear(m[slot+atText : slot+slotSize]) // A query can name a label value that is deleted later.
+	})
 	f.free <- slot
 }
 
