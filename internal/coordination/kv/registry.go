@@ -54,6 +54,16 @@ var (
 	// PurgedBefore is the time in the latest entry.Purge. It is absent if the policy has changed since.
 	PurgedBefore = newKey("retention/purged-before", decimal)
 
+	// ErasedDeletes is the log index up to which an entry.Erase has forgotten the deletes.
+	ErasedDeletes = newKey("erase/deletes", uvarint)
+
+	// LastErasure is the log index of the latest entry.Erase. history/ship raises it too, when it drops
+	// the masks of erased deletes. After each change, every node replaces its snapshots and its log.
+	LastErasure = newKey("erase/last", uvarint)
+
+	// ErasureBarrier never exists. A node deletes it to add an entry without effect to the log.
+	ErasureBarrier = newKey("erase/barrier", marker)
+
 	// HistoryChanges holds the deletes and imports that long-term storage has yet to process. The
 	// ID is the HexID of the log index, and the value is the payload of a delete entry.
 	// history/ship deletes each key after processing it.

@@ -38,6 +38,9 @@ func TestRegistryIsPinned(t *testing.T) {
 	BindJSON[map[string]int](DigestFindings).Set(&c, object)
 	LastImport.Set(&c, 300)
 	LastPurge.Set(&c, 300)
+	ErasedDeletes.Set(&c, 300)
+	LastErasure.Set(&c, 300)
+	ErasureBarrier.Delete(&c)
 	ForgottenTo.Set(&c, 1_700_000_000_000)
 	PurgedBefore.Set(&c, 1_700_000_000_000)
 	HistoryPastComplete.Set(&c, Marker{})
@@ -87,6 +90,9 @@ func TestRegistryIsPinned(t *testing.T) {
 		"scraped/00000000000000ff":        raw,
 		"series/lone-markers":             raw,
 		"series/forgotten":                []byte("1700000000000"),
+		"erase/deletes":                   {0xac, 0x02},
+		"erase/last":                      {0xac, 0x02},
+		"erase/barrier":                   nil,
 		"ship/barrier":                    nil,
 		"ship/until":                      []byte("2000"),
 		"usage/metric/up":                 []byte("4000"),
