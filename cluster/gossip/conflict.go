@@ -4,6 +4,7 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -16,6 +17,12 @@ import (
 
 // movedTimeout is how long a member's new address is trusted without confirmation by memberlist.
 const movedTimeout = time.Minute
+
+// move is a change of address that memberlist has not confirmed.
+type move struct {
+	since time.Time
+	from  string // The IP address and port that memberlist still has.
+}
 
 // IdentityResponse is the response to the CallIdentity RPC.
 type IdentityResponse struct {
@@ -39,6 +46,21 @@ func (d *delegate) NotifyConflict(_, other *memberlist.Node) {
 	if m.ID == d.config.ID {
 		d.displaced = time.Now()
 	}
+	d.checkAddressLocked(m)
+}
+
+// checkReturn notices a member that is back at the address from which it has just moved. memberlist
+// reports no event for that, because it has never dropped that address.
+func (d *delegate) checkReturn(m Member) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.moved[m.ID].from == m.ipPort {
+		d.checkAddressLocked(m)
+	}
+}
+
+// checkAddressLocked runs resolveConflict in the background.
+func (d *delegate) checkAddressLocked(m Member) {
 	if d.checking[m.ID] {
 		return
 	}
@@ -72,7 +94,12 @@ func (g *Gossip) resolveConflict(m Member, before string) {
 		if g.known[m.ID].Address != m.Address {
 			g.config.Logger.Info("Node rejoined with a new address", "id", m.ID, "old", before, "new", m.Address)
 		}
-		g.moved[m.ID] = time.Now()
+		from := cmp.Or(g.moved[m.ID].from, g.known[m.ID].ipPort)
+		if from == m.ipPort {
+			delete(g.moved, m.ID)
+		} else {
+			g.moved[m.ID] = move{time.Now(), from}
+		}
 		(*delegate)(g).setLocked(m)
 	case old.Instance != now.Instance:
 		g.metrics.idConflicts.Inc()
@@ -103,8 +130,8 @@ func (g *Gossip) identify(address string) IdentityResponse {
 func (g *Gossip) expireMoved() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for id, since := range g.moved {
-		if time.Since(since) > movedTimeout {
+	for id, m := range g.moved {
+		if time.Since(m.since) > movedTimeout {
 			delete(g.moved, id)
 			delete(g.alive, id)
 		}

@@ -34,6 +34,7 @@ func (d *delegate) NotifyAlive(node *memberlist.Node) error {
 	}
 	ours := d.config.Meta().ClusterID
 	if ours == "" || m.ClusterID == "" || ours == m.ClusterID {
+		d.checkReturn(m)
 		return nil
 	}
 	d.metrics.foreign.Inc()

@@ -113,8 +113,8 @@ type Gossip struct {
 	reporting *list             // The instance whose events count.
 	known     map[string]Member // The last known state by ID, including dead members.
 	alive     map[string]bool   // The IDs of the live members.
-	// When a member moved to an address that memberlist has not confirmed.
-	moved     map[string]time.Time
+	// The members that have moved to an address that memberlist has not confirmed.
+	moved     map[string]move
 	checking  map[string]bool // IDs for which resolveConflict is running.
 	displaced time.Time       // When this node's ID was last seen at a different address.
 }
@@ -123,7 +123,7 @@ type Gossip struct {
 func Start(c Config) (*Gossip, error) {
 	g := &Gossip{
 		config: c, replacing: make(chan struct{}, 1), stop: make(chan struct{}),
-		known: make(map[string]Member), moved: make(map[string]time.Time), checking: make(map[string]bool),
+		known: make(map[string]Member), moved: make(map[string]move), checking: make(map[string]bool),
 	}
 	g.metrics = newMetrics(c.Registerer, g)
 	seen, err := ReadSeen(c.SeenFile)
