@@ -18,80 +18,89 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/cluster/internal/clone"
+	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 )
 
-// identifyTimeout limits each round of questions. It is short because an abandoned address delays the
-// start by that much, and cloneGuard finds an original that answers later.
-const identifyTimeout = 2 * time.Second
+// These timeouts limit each round of questions. They are short because an abandoned address delays the
+// start by that much, and cloneGuard finds another copy that answers later. A node that has not moved
+// is rarely a copy, and the quorum may be waiting for it.
+const (
+	identifyTimeout        = 2 * time.Second
+	unmovedIdentifyTimeout = 500 * time.Millisecond
+)
 
-// checkClone returns an error if the data directory is a copy of a live node's. It runs before the
-// node opens its port, so that a clone takes no part in gossip or Raft. See package clone.
+// checkClone returns an error if another copy of the data directory runs as this node, or has done so
+// since the two parted. It runs before the node opens its port, so that a clone takes no part in gossip
+// or Raft. See package clone.
 func (n *Node) checkClone() error {
 	dir := n.cfg.Dir
 	if err := clone.Check(dir); err != nil {
 		return err
 	}
 	last, recorded := clone.Load(dir)
-	here := clone.Place{Address: n.expectedAddress(), Inode: clone.Inode(dir), Peers: n.cfg.Peers}
+	here := clone.Place{Address: n.expectedAddress(), Peers: n.cfg.Peers}
 	if !recorded {
-		last = clone.Record{Place: clone.Place{Address: n.addressInSnapshot(), Inode: here.Inode, Peers: here.Peers}}
+		last = clone.Record{Place: clone.Place{Address: n.addressInSnapshot(), Peers: here.Peers}}
 	}
 	n.clones = &cloneGuard{
 		id: n.id, dir: dir, instance: identity.Random(8), started: n.started, here: here, origin: last.Origin,
 		identity: n.identity, network: n.network, raft: n.raft, freshness: n.freshness, life: n.life, logger: n.logger,
-		asked: make(chan struct{}, 1),
+		lastReport: func(id string) peers.Report { r, _ := n.peers.Get(id); return r },
+		asked:      make(chan struct{}, 1),
 	}
 	if n.identity.clusterID() == "" {
 		return nil
 	}
 	members, _ := gossip.ReadSeen(filepath.Join(n.raftDir(), gossip.SeenFile)) // Gossip logs the error.
 	origin := clone.Origin{Place: last.Place, Left: n.started, Members: members}
-	if here.Address != last.Address || here.Inode != last.Inode {
-		n.clones.origin, n.clones.justMoved = &origin, true
+	logIndex, err := n.log.Log.LastIndex()
+	if err != nil {
+		return err
+	}
+	snapshotIndex, _ := n.snapshots.Newest()
+	self := clone.Candidate{Index: max(logIndex, snapshotIndex), Moved: here.Address != last.Address}
+	n.clones.atStart = &self
+	if self.Moved {
+		n.clones.origin = &origin
 	}
 	calls, release, err := openDialer(n.cfg, wire.Identity{Node: n.id, Cluster: n.identity.clusterID})
 	if err != nil {
 		return err
 	}
 	defer release()
-	evidence := n.findOriginal(calls, origin, here)
+	answers := n.askAboutSelf(calls, self, origin, here)
+	evidence := n.findOtherCopy(answers, self, origin, here)
+	if evidence == "" && !last.Refused {
+		evidence = n.findLaterRun(answers, self, here)
+	}
 	if evidence == "" {
 		return nil
 	}
 	last.Peers = here.Peers // An operator who deletes the marker confirms the new peers.
-	return errors.Join(clone.Mark(dir, evidence), last.Save(dir))
+	saveErr := last.Save(dir)
+	return errors.Join(clone.Mark(dir, evidence), saveErr)
 }
 
-// findOriginal returns the evidence that this node is a clone, or "" if there is none.
-func (n *Node) findOriginal(calls *wire.RPC, origin clone.Origin, here clone.Place) string {
-	question := clone.Question{ID: n.id}
-	if here.Inode == origin.Inode {
-		question.Inode = here.Inode
+// askAboutSelf asks the earlier address of this node, and the members of its cluster.
+func (n *Node) askAboutSelf(calls *wire.RPC, self clone.Candidate, origin clone.Origin, here clone.Place) map[string]clone.Answer {
+	addresses, timeout := slices.AppendSeq([]string{origin.Address}, maps.Values(origin.Members)), unmovedIdentifyTimeout
+	if self.Moved {
+		addresses, timeout = append(addresses, withPorts(here.Peers)...), identifyTimeout
 	}
-	// A node that is still at its address is the original, unless another process answers there.
-	addresses := []string{origin.Address}
-	hasMoved := here.Address != origin.Address
-	if hasMoved {
-		addresses = slices.AppendSeq(addresses, maps.Values(origin.Members))
-		addresses = append(addresses, withPorts(here.Peers)...)
-	}
-	answers := identifyAll(n.life.ctx, calls, question, addresses)
-	var referrals []string // The original may have moved since the copy was made.
-	for _, a := range answers {
-		if hasMoved && !slices.Contains(addresses, a.KnownAt) {
-			referrals = append(referrals, a.KnownAt)
-		}
-	}
-	maps.Copy(answers, identifyAll(n.life.ctx, calls, question, referrals))
+	return identifyCopies(n.life.ctx, calls, clone.Question{ID: n.id, Candidate: &self}, addresses, timeout)
+}
+
+// findOtherCopy returns the evidence that this node is a clone of a live one, or "" if there is none.
+func (n *Node) findOtherCopy(answers map[string]clone.Answer, self clone.Candidate, origin clone.Origin, here clone.Place) string {
 	for address, a := range answers {
 		if a.Holds(n.id) {
-			return originalAt(n.id, address)
+			return otherCopyAt(n.id, address)
 		}
 	}
 
-	hasOtherPeers := hasMoved && n.cfg.Siblings == nil && !slices.Equal(origin.Peers, here.Peers) && origin.HasOtherPeers(here.Peers)
+	hasOtherPeers := self.Moved && n.cfg.Siblings == nil && !slices.Equal(origin.Peers, here.Peers) && origin.HasOtherPeers(here.Peers)
 	reachesCluster := slices.ContainsFunc(withPorts(here.Peers), func(peer string) bool { return answers[peer].ID != "" && !answers[peer].Empty })
 	for id, address := range origin.Members {
 		if hasOtherPeers && !reachesCluster && answers[address].Holds(id) {
@@ -101,13 +110,43 @@ func (n *Node) findOriginal(calls *wire.RPC, origin clone.Origin, here clone.Pla
 	return ""
 }
 
-func originalAt(id, address string) string {
-	return fmt.Sprintf("the original node %s was running at %s", id, address)
+// findLaterRun returns the evidence that another copy, which may be down now, has gone on elsewhere
+// from where this directory ends. A node that has moved takes its whole log along.
+func (n *Node) findLaterRun(answers map[string]clone.Answer, self clone.Candidate, here clone.Place) string {
+	// A recovering node knows that it lacks entries. An orchestrator runs only one copy of a node, but
+	// gives a restored volume a new address.
+	if n.recovery.Active() || n.cfg.Siblings != nil {
+		return ""
+	}
+	for _, a := range answers {
+		if a.KnownAt != here.Address && a.KnownIndex > self.Index {
+			return fmt.Sprintf("its log ends at index %d, but another copy of node %s has reached index %d at %s", self.Index, n.id, a.KnownIndex, a.KnownAt)
+		}
+	}
+	return ""
+}
+
+func otherCopyAt(id, address string) string {
+	return fmt.Sprintf("another copy of node %s was running at %s", id, address)
+}
+
+// identifyCopies is like identifyAll, but also asks the addresses at which the responders know the
+// node in the question.
+func identifyCopies(ctx context.Context, calls *wire.RPC, q clone.Question, addresses []string, timeout time.Duration) map[string]clone.Answer {
+	answers := identifyAll(ctx, calls, q, addresses, timeout)
+	var referrals []string
+	for _, a := range answers {
+		if !slices.Contains(addresses, a.KnownAt) {
+			referrals = append(referrals, a.KnownAt)
+		}
+	}
+	maps.Copy(answers, identifyAll(ctx, calls, q, referrals, timeout))
+	return answers
 }
 
 // identifyAll returns the answers by address. Nodes of other clusters do not answer.
-func identifyAll(ctx context.Context, calls *wire.RPC, q clone.Question, addresses []string) map[string]clone.Answer {
-	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
+func identifyAll(ctx context.Context, calls *wire.RPC, q clone.Question, addresses []string, timeout time.Duration) map[string]clone.Answer {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	answers := map[string]clone.Answer{}
 	var mu sync.Mutex

@@ -11,6 +11,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/internal/clone"
+	"github.com/deucaliondb/deucalion/cluster/peers"
 )
 
 // The intervals of cloneGuard before and after the node has caught up at its place.
@@ -19,15 +20,15 @@ const (
 	settledInterval   = time.Minute
 )
 
-// cloneGuard records where this node runs, and stops a clone whose original was down or unreachable
-// during Node.checkClone.
+// cloneGuard records where this node runs, and stops the node if it must yield to another copy that
+// was down or unreachable during Node.checkClone.
 type cloneGuard struct {
-	id, dir   string
-	instance  string // Random per process.
-	started   time.Time
-	here      clone.Place
-	origin    *clone.Origin // Nil if the node has never moved.
-	justMoved bool          // Whether the node has not caught up at this place before this start.
+	id, dir  string
+	instance string // Random per process.
+	started  time.Time
+	here     clone.Place
+	origin   *clone.Origin    // Nil if the node has never moved.
+	atStart  *clone.Candidate // Nil if the node started without a cluster, so that it is no copy.
 
 	identity  *clusterIdentity
 	network   *network
@@ -36,12 +37,14 @@ type cloneGuard struct {
 	life      *lifecycle
 	logger    *slog.Logger
 
+	lastReport func(id string) peers.Report
+
 	asked chan struct{} // Signals an identity request, which gossip sends when an ID has two addresses.
 }
 
 func (g *cloneGuard) handleIdentity(_ context.Context, q clone.Question) (clone.Answer, error) {
 	a := clone.Answer{ID: g.id, Instance: g.instance, Empty: g.identity.clusterID() == "", Uptime: time.Since(g.started)}
-	isCopyOfAsker := q.ID == g.id && g.origin != nil && q.Inode == g.origin.Inode && q.Inode != g.here.Inode
+	a.Candidate = g.candidate()
 	switch {
 	case q.ID == "":
 		select {
@@ -49,10 +52,11 @@ func (g *cloneGuard) handleIdentity(_ context.Context, q clone.Question) (clone.
 		default:
 		}
 	case q.ID != g.id:
-		a.KnownAt = g.network.address(q.ID)
-	case isCopyOfAsker && g.mustYield(time.Now()):
+		r := g.lastReport(q.ID)
+		a.KnownAt, a.KnownIndex = g.network.address(q.ID), min(r.AppliedIndex, r.LastIndex)
+	case q.Candidate != nil && a.Candidate != nil && a.Candidate.YieldsTo(q.Candidate):
 		a.Yields = true
-		g.life.fatal(clone.Mark(g.dir, "node "+g.id+" was started again from the original directory"))
+		g.life.fatal(clone.Mark(g.dir, "node "+g.id+" was started from another copy, which is no older"))
 	}
 	return a, nil
 }
@@ -60,11 +64,13 @@ func (g *cloneGuard) handleIdentity(_ context.Context, q clone.Question) (clone.
 func (g *cloneGuard) run(ctx context.Context) {
 	saved, _ := clone.Load(g.dir)
 	for asked := false; ctx.Err() == nil; {
-		joined, interval := g.hasJoined(), unsettledInterval
-		if (asked || !joined) && g.yieldToOriginal(ctx) {
+		_, caughtUp := g.freshness.Age()
+		justMoved := !caughtUp && g.atStart != nil && g.atStart.Moved
+		if (asked || justMoved) && g.yieldToOtherCopy(ctx) {
 			return
 		}
-		if joined {
+		interval := unsettledInterval
+		if caughtUp {
 			saved, interval = g.save(saved), settledInterval
 		}
 		select {
@@ -77,9 +83,12 @@ func (g *cloneGuard) run(ctx context.Context) {
 	}
 }
 
-func (g *cloneGuard) hasJoined() bool {
-	_, caughtUp := g.freshness.Age()
-	return caughtUp || !g.justMoved
+// candidate returns nil if this node has caught up, or cannot be a copy.
+func (g *cloneGuard) candidate() *clone.Candidate {
+	if _, caughtUp := g.freshness.Age(); caughtUp || g.atStart == nil {
+		return nil
+	}
+	return &clone.Candidate{Index: g.raft.get().LastIndex(), Moved: g.atStart.Moved}
 }
 
 // save writes the record if it differs from saved, and returns the content of the file.
@@ -96,24 +105,32 @@ func (g *cloneGuard) save(saved clone.Record) clone.Record {
 	return r
 }
 
-// yieldToOriginal stops the node if its original has appeared, and reports whether it did.
-func (g *cloneGuard) yieldToOriginal(ctx context.Context) bool {
-	if g.origin == nil || g.origin.Address == g.network.advertised.Current() {
-		return false
+// yieldToOtherCopy stops the node if another copy has the better claim, and reports whether it did.
+func (g *cloneGuard) yieldToOtherCopy(ctx context.Context) bool {
+	var addresses []string
+	if g.origin != nil {
+		addresses = append(addresses, g.origin.Address)
 	}
-	address := g.origin.Address
-	a := identifyAll(ctx, g.network.calls, clone.Question{ID: g.id}, []string{address})[address]
-	if !a.Holds(g.id) || a.Instance == g.instance || !g.mustYield(time.Now().Add(-a.Uptime)) {
-		return false
+	if g.candidate() != nil {
+		for _, id := range g.raft.otherMembers() {
+			addresses = append(addresses, g.network.address(id))
+		}
 	}
-	g.life.fatal(clone.Mark(g.dir, originalAt(g.id, address)))
-	return true
+	for address, a := range identifyCopies(ctx, g.network.calls, clone.Question{ID: g.id}, addresses, identifyTimeout) {
+		if a.Holds(g.id) && a.Instance != g.instance && g.mustYield(a) {
+			g.life.fatal(clone.Mark(g.dir, otherCopyAt(g.id, address)))
+			return true
+		}
+	}
+	return false
 }
 
-func (g *cloneGuard) mustYield(otherStarted time.Time) bool {
-	members := map[string]string{}
-	for _, id := range g.raft.otherMembers() {
-		members[id] = g.network.address(id)
+// mustYield decides between this node and another live copy. A node that has caught up yields only to
+// an original that never stopped, because one that did may be a retired machine.
+func (g *cloneGuard) mustYield(other clone.Answer) bool {
+	if self := g.candidate(); self != nil {
+		return self.YieldsTo(other.Candidate)
 	}
-	return clone.Encounter{Origin: *g.origin, Joined: g.hasJoined(), CurrentMembers: members, OtherStarted: otherStarted}.MustYield()
+	otherStarted := time.Now().Add(-other.Uptime)
+	return g.origin != nil && other.Candidate == nil && otherStarted.Before(g.origin.Left)
 }

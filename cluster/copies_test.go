@@ -52,7 +52,7 @@ func TestClonesStayOut(t *testing.T) {
 		nodes[2].waitReady()
 		for range 2 {
 			for _, c := range clones {
-				c.requireRefusal("the original node " + c.cfg.NodeID)
+				c.requireRefusal("another copy of node " + c.cfg.NodeID)
 			}
 			for _, n := range nodes {
 				n.stop()
@@ -84,34 +84,115 @@ func TestCloneWithOtherPeersWaitsForTheOperator(t *testing.T) {
 	})
 }
 
-func TestCloneYieldsToReturningOriginal(t *testing.T) {
-	for _, sameAddress := range []bool{true, false} {
-		t.Run(fmt.Sprint("same address: ", sameAddress), func(t *testing.T) {
-			simulate(t, func(t *sim) {
-				nodes := startCluster(t, nil)
-				original := nodes[2]
-				c := original.fileCopy()
-				if sameAddress {
-					original.cfg.ListenAddress = original.ListenAddress()
-				}
-				original.crash()
-				var exits atomic.Bool
-				c.cfg.OnFatal = func(error) { exits.Store(true) }
-				c.start()
-				c.waitReady()
-				c.writeMany(0, 10)
-				time.Sleep(time.Minute)
+// A copy of a running node falls behind it, which the other nodes remember while the original is down.
+func TestCloneDoesNotDisplaceAStoppedOriginal(t *testing.T) {
+	simulate(t, func(t *sim) {
+		nodes := startCluster(t, nil)
+		original := nodes[2]
+		c := original.fileCopy()
+		original.writeMany(0, 10)
+		time.Sleep(3 * time.Second)
+		original.crash()
+		c.requireRefusal("another copy of node n2 has reached index")
+		original.start()
+		original.waitReady()
 
-				original.start()
-				c.eventually("the clone exits", exits.Load)
-				c.crash()
-				original.waitReady()
-				original.waitCount(10)
-				original.stop()
-				c.requireRefusal("is a clone")
+		// The operator decides that the copy is the real node.
+		original.stop()
+		c.requireRefusal("if it is the real node")
+		require.NoError(t, os.Remove(filepath.Join(c.cfg.Dir, "cloned")))
+		c.start()
+		c.waitReady()
+		c.waitCount(10)
+	})
+}
+
+// The node is back before gossip has declared its first address dead.
+func TestNodeReturnsToItsPreviousAddress(t *testing.T) {
+	simulate(t, func(t *sim) {
+		_, followers := leaderOf(t, startCluster(t, nil))
+		n := followers[0]
+		time.Sleep(3 * time.Second)
+		for _, address := range []string{"127.0.0.1:0", n.ListenAddress()} {
+			n.crash()
+			n.cfg.ListenAddress = address
+			n.start()
+			n.waitReady()
+		}
+		time.Sleep(2 * time.Minute)
+		require.EqualValues(t, 3, followers[1].metric("deucalion_gossip_members"))
+		n.mustWrite(0)
+	})
+}
+
+// moveNode moves n to a new machine, and leaves its old directory behind.
+func moveNode(n *testNode) (moved *testNode) {
+	time.Sleep(3 * time.Second)
+	n.stop()
+	moved = n.fileCopy()
+	moved.start()
+	moved.waitReady()
+	moved.writeMany(0, 10)
+	time.Sleep(time.Minute)
+	return moved
+}
+
+func TestRetiredMachineDoesNotEvictItsSuccessor(t *testing.T) {
+	for _, sameAddress := range []bool{true, false} {
+		for _, successorRuns := range []bool{true, false} {
+			t.Run(fmt.Sprintf("same address %t, successor runs %t", sameAddress, successorRuns), func(t *testing.T) {
+				simulate(t, func(t *sim) {
+					retired := startCluster(t, nil)[2]
+					if sameAddress {
+						retired.cfg.ListenAddress = retired.ListenAddress()
+					}
+					moved := moveNode(retired)
+					if !successorRuns {
+						moved.stop()
+					}
+					retired.requireRefusal("another copy of node n2")
+					if !successorRuns {
+						moved.start()
+					}
+					moved.mustWrite(10)
+
+					// The operator goes back to the old machine.
+					moved.stop()
+					require.NoError(t, os.Remove(filepath.Join(retired.cfg.Dir, "cloned")))
+					retired.start()
+					retired.waitReady()
+					retired.waitCount(11)
+					moved.requireRefusal("another copy of node n2")
+				})
 			})
-		})
+		}
 	}
+}
+
+// The retired machine finds nobody at its start.
+func TestRetiredMachineYieldsLater(t *testing.T) {
+	simulate(t, func(t *sim) {
+		nodes := startCluster(t, nil)
+		for _, n := range nodes {
+			n.cfg.ListenAddress = n.ListenAddress()
+		}
+		retired := nodes[2]
+		moved := moveNode(retired)
+		moved.cfg.ListenAddress = moved.ListenAddress()
+		nodes[0].stop()
+		nodes[1].stop()
+		var exits atomic.Bool
+		retired.cfg.OnFatal = func(error) { exits.Store(true) }
+		retired.start()
+		time.Sleep(10 * time.Second)
+		nodes[0].start()
+		nodes[1].start()
+		retired.eventually("the retired machine exits", exits.Load)
+		retired.crash()
+		moved.waitReady()
+		moved.mustWrite(10)
+		retired.requireRefusal("another copy of node n2")
+	})
 }
 
 func TestMovedClusterIgnoresRetiredMachines(t *testing.T) {
@@ -128,8 +209,11 @@ func TestMovedClusterIgnoresRetiredMachines(t *testing.T) {
 			n.restart(moved)
 		}
 		time.Sleep(time.Minute)
+		var exits atomic.Bool
+		retired[0].cfg.OnFatal = func(error) { exits.Store(true) }
 		retired[0].restart(moved)
 		time.Sleep(time.Minute)
+		require.True(t, exits.Load(), "the retired machine exits")
 		for i, n := range moved {
 			n.mustWrite(i)
 		}

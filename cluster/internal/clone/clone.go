@@ -5,7 +5,12 @@
 //
 // Both have the IDs of the original and know its peers. A clone would take the original's place at
 // its next restart, and the two would share one vote. So each directory records where its node has
-// run, and a node that finds its original alive writes a marker that prevents all further starts.
+// run, and a node that finds another copy in its place writes a marker that prevents all further
+// starts.
+//
+// A clone that started while its original was down can look exactly like a node that has moved, and
+// the original like a retired machine. So the copy that has caught up with the cluster keeps its
+// place, and the operator decides whether the other one should replace it.
 package clone
 
 import (
@@ -16,10 +21,8 @@ import (
 
 // Place describes where a node runs.
 type Place struct {
-	Address string `json:"address"`
-	// Inode is that of the node ID file. A file copy changes it, but a copy of the volume does not.
-	Inode uint64   `json:"inode,omitempty"`
-	Peers []string `json:"peers,omitempty"` // The values of --cluster.peer.
+	Address string   `json:"address"`
+	Peers   []string `json:"peers,omitempty"` // The values of --cluster.peer.
 }
 
 // Origin is the place from which a node has last moved or was copied.
@@ -33,12 +36,33 @@ type Origin struct {
 type Record struct {
 	Place
 	Origin *Origin `json:"origin,omitempty"`
+	// Refused is set along with the marker. If the marker is gone, an operator has chosen this copy.
+	Refused bool `json:"refused,omitempty"`
 }
 
-// Question is the request of the identity RPC. Only a starting node fills it in.
+// Candidate describes a copy of a node that has not caught up since its start.
+type Candidate struct {
+	Index uint64 `json:"index"` // The last index in its log.
+	Moved bool   `json:"moved,omitempty"`
+}
+
+// YieldsTo reports whether c must leave its place to another live copy, which is nil if that has
+// caught up.
+func (c Candidate) YieldsTo(other *Candidate) bool {
+	if other == nil {
+		return true
+	}
+	if c.Index != other.Index {
+		return c.Index < other.Index
+	}
+	return c.Moved && !other.Moved
+}
+
+// Question is the request of the identity RPC. Gossip sends it empty.
 type Question struct {
-	ID    string `json:"id,omitempty"`
-	Inode uint64 `json:"inode,omitempty"` // Set if the files of the node have not been copied.
+	ID string `json:"id,omitempty"`
+	// Candidate is set by a node that has not opened its port yet.
+	Candidate *Candidate `json:"candidate,omitempty"`
 }
 
 // Answer is the response of the identity RPC. 0.5.0 and earlier send only ID and Instance.
@@ -47,9 +71,13 @@ type Answer struct {
 	Instance string        `json:"instance"`        // Random per process.
 	Empty    bool          `json:"empty,omitempty"` // The node belongs to no cluster yet.
 	Uptime   time.Duration `json:"uptime,omitempty"`
-	// KnownAt is the last known address of the node in the question.
-	KnownAt string `json:"known_at,omitempty"`
-	// Yields reports that the responder is a clone of the node in the question, and exits.
+	// Candidate is set until the responder has caught up. 0.6.0 and earlier never set it.
+	Candidate *Candidate `json:"candidate,omitempty"`
+	// KnownAt is the last known address of the node in the question, and KnownIndex the last index
+	// that it is known to have applied.
+	KnownAt    string `json:"known_at,omitempty"`
+	KnownIndex uint64 `json:"known_index,omitempty"`
+	// Yields reports that the responder is another copy of the node in the question, and exits.
 	Yields bool `json:"yields,omitempty"`
 }
 
@@ -62,20 +90,4 @@ func (o Origin) HasOtherPeers(peers []string) bool {
 	known := slices.AppendSeq(slices.Clone(o.Peers), maps.Values(o.Members))
 	isKnown := func(peer string) bool { return slices.Contains(known, peer) }
 	return len(o.Peers)+len(peers) > 0 && !slices.ContainsFunc(peers, isKnown)
-}
-
-// Encounter describes a running node that has moved, and finds the node from its origin alive.
-type Encounter struct {
-	Origin
-	Joined         bool // Whether this node has caught up since the move.
-	CurrentMembers map[string]string
-	OtherStarted   time.Time
-}
-
-// MustYield reports whether this node must leave its place to the other one. That one could also be a
-// retired machine that was switched on again, so a cluster that has moved as a whole never yields.
-func (e Encounter) MustYield() bool {
-	neverStopped := e.OtherStarted.Before(e.Left)
-	movedAlone := len(e.Members) > 0 && maps.Equal(e.Members, e.CurrentMembers)
-	return !e.Joined || neverStopped || movedAlone
 }

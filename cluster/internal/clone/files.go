@@ -11,7 +11,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
@@ -21,13 +20,6 @@ const (
 	recordName = "raft/place"
 	markerName = "cloned" // Holds the evidence.
 )
-
-// Inode returns Place.Inode for the data directory dir, or 0 if it is unknown.
-func Inode(dir string) uint64 {
-	var stat syscall.Stat_t
-	_ = syscall.Stat(filepath.Join(dir, "raft", "node-id"), &stat)
-	return stat.Ino
-}
 
 // Load returns the record in the data directory dir, and whether there is a readable one.
 func Load(dir string) (r Record, ok bool) {
@@ -53,6 +45,10 @@ func Mark(dir, evidence string) error {
 		_, err = f.Write([]byte(evidence + "\n"))
 		err = errors.Join(err, f.Close(), durable.SyncDir(dir))
 	}
+	if r, ok := Load(dir); ok && err == nil {
+		r.Refused = true
+		err = r.Save(dir)
+	}
 	return errors.Join(refusal(dir, evidence), err)
 }
 
@@ -69,8 +65,8 @@ func Check(dir string) error {
 }
 
 func refusal(dir, evidence string) error {
-	return fmt.Errorf("this data directory is a clone: %s; to make it a separate cluster, give it a new cluster key and run: deucalion recover %s; "+
-		"to let it replace the original node, stop that node permanently and delete the file %s", evidence, dir, filepath.Join(dir, markerName))
+	return fmt.Errorf("this data directory is a clone or is outdated: %s; to make it a separate cluster, give it a new cluster key and run: deucalion recover %s; "+
+		"if it is the real node, stop the other copy permanently and delete the file %s", evidence, dir, filepath.Join(dir, markerName))
 }
 
 // Forget removes the marker and the record from a data directory that has a new cluster ID.
