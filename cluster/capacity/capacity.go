@@ -3,6 +3,7 @@
 
 // Package capacity sets the cluster-wide series limit to the capacity of the smallest node. Every
 // node holds every series, so a load that runs one node out of memory would crash the others too.
+// The exception is a minority that the series have outgrown in its absence; see outgrown.go.
 // It also frees capacity, by having the cluster forget inactive series.
 package capacity
 
@@ -11,6 +12,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -20,6 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
+	"github.com/deucaliondb/deucalion/internal/coordination/health"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
@@ -45,6 +48,7 @@ type node interface {
 	ID() string
 	Reports() map[string]peers.Report
 	Machines() (machines map[string]string, many bool)
+	Staleness() time.Duration
 	Newest() (sure, never time.Time)
 	ProposeAsLeader(ctx context.Context, entry []byte) (fsm.Result, error)
 }
@@ -55,6 +59,9 @@ type limiter struct {
 	fsm     *fsm.FSM
 	local   localCapacity
 	members map[string]memberCapacity // Only used by update.
+
+	own     atomic.Pointer[NodeCapacity]
+	ignored atomic.Bool // Whether the limit exceeds the capacity of this node.
 }
 
 // memberCapacity is the capacity that a member has last reported.
@@ -64,7 +71,9 @@ type memberCapacity struct {
 }
 
 func newLimiter(n node, f *fsm.FSM, maxSeries int64) *limiter {
-	return &limiter{cluster: n, fsm: f, local: localCapacity{fsm: f, maxSeries: maxSeries}, members: map[string]memberCapacity{}}
+	lim := &limiter{cluster: n, fsm: f, local: localCapacity{fsm: f, maxSeries: maxSeries}, members: map[string]memberCapacity{}}
+	lim.own.Store(&NodeCapacity{Returning: true})
+	return lim
 }
 
 // Register makes this node reject new series once any member is at capacity. series is this node's
@@ -75,7 +84,8 @@ func Register(n *cluster.Node, f *fsm.FSM, series int64, reg prometheus.Register
 	lim := newLimiter(n, f, series)
 	lim.update()
 	lim.registerMetrics(reg)
-	capacityAttr.Publish(n, lim.local.get)
+	capacityAttr.Publish(n, func() NodeCapacity { return *lim.own.Load() })
+	n.AddHealthCheck(health.SeriesCapacity, lim.checkHealth)
 	offendersAttr.PublishOptional(n, func() ([]fsm.Offender, bool) {
 		offenders := f.Offenders()
 		return offenders, len(offenders) > 0
@@ -108,7 +118,7 @@ func (lim *limiter) registerMetrics(reg prometheus.Registerer) {
 		})
 	gauge("deucalion_series_memory_short", "1 while this node is so low on memory that the cluster rejects the new series of all jobs.",
 		func() float64 {
-			if lim.local.get().Short {
+			if lim.local.get().Short && !lim.ignored.Load() {
 				return 1
 			}
 			return 0
@@ -128,13 +138,11 @@ func (lim *limiter) run(ctx context.Context) {
 	}
 }
 
-// update sets the series limit to the lowest capacity among the members that are up. A member that
-// returns after more than downGrace limits the cluster again, even if the series have outgrown it
-// in the meantime, because any further series would endanger it more.
+// update sets the series limit to the lowest capacity among the members that are up.
 func (lim *limiter) update() {
 	now := time.Now()
-	for id, report := range lim.cluster.Reports() {
-		if r := capacityAttr.Get(report); r.State == attribute.Present {
+	for id, latest := range lim.cluster.Reports() {
+		if r := capacityAttr.Get(latest); r.State == attribute.Present {
 			lim.members[id] = memberCapacity{r.Value, now}
 		}
 	}
@@ -145,10 +153,18 @@ func (lim *limiter) update() {
 	})
 	delete(machines, lim.cluster.ID())
 	lim.local.update(len(machines) == 0)
-	lim.members[lim.cluster.ID()] = memberCapacity{lim.local.get(), now}
+	size := tableSize{lim.fsm.SeriesCount(), lim.fsm.LabelBytes()}
+	own := lim.own.Load().next(lim.local.get(), size, lim.cluster.Staleness() > downGrace)
+	lim.own.Store(&own)
+	lim.members[lim.cluster.ID()] = memberCapacity{own, now}
+	ignored := ignoredMembers(lim.members, len(machines)+1, size)
+	lim.ignored.Store(slices.Contains(ignored, lim.cluster.ID()))
 
 	var l fsm.SeriesLimit
 	for _, id := range slices.Sorted(maps.Keys(lim.members)) {
+		if slices.Contains(ignored, id) {
+			continue
+		}
 		m := lim.members[id]
 		m.Short = m.Short && m.at.Equal(now) // Memory pressure does not outlast a restart.
 		m.lower(&l, id)

@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -18,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/coordination/health"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/testkit/fakeheap"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
@@ -31,6 +33,7 @@ type fakeNode struct {
 	nodes     map[string]string
 	reported  map[string]NodeCapacity
 	offenders []fsm.Offender // Reported by all other nodes.
+	staleness time.Duration
 }
 
 func newFakeNode(t *testing.T, memoryLimit int64) *fakeNode {
@@ -64,8 +67,9 @@ func (c *fakeNode) Put(ctx context.Context, term uint64, changes kv.Changes) err
 }
 
 func (c *fakeNode) ReadIndex(context.Context) (uint64, error) { return c.index, nil }
+func (c *fakeNode) Staleness() time.Duration                  { return c.staleness }
 func (*fakeNode) ID() string                                  { return "n1" }
-func (c *fakeNode) Machines() (map[string]string, bool)       { return c.nodes, true }
+func (c *fakeNode) Machines() (map[string]string, bool)       { return maps.Clone(c.nodes), true }
 func (*fakeNode) Newest() (sure, never time.Time)             { return time.Now(), time.Now() }
 
 func (c *fakeNode) Reports() map[string]peers.Report {
@@ -126,6 +130,60 @@ func TestSmallestNodeCounts(t *testing.T) {
 		require.NoError(t, lim.deleteStored(t.Context()))
 		require.Equal(t, written, c.index)
 	})
+}
+
+func TestOutgrownNodeDoesNotBlockOtherJobs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		large, small := newFakeNode(t, memory.Unlimited), newFakeNode(t, memory.Unlimited)
+		ofLarge, ofSmall := newLimiter(large, large.f, 1000), newLimiter(small, small.f, 100)
+		roomy := NodeCapacity{Series: 1000}
+		small.reported = map[string]NodeCapacity{"n2": roomy, "n3": roomy}
+		exchange := func() {
+			ofSmall.update()
+			large.reported = map[string]NodeCapacity{"n2": roomy, "n3": *ofSmall.own.Load()}
+			ofLarge.update()
+		}
+		require.Equal(t, 500, large.write(t, "grown", 500))
+
+		small.staleness = time.Hour
+		exchange()
+		require.Equal(t, 10, large.write(t, "during the catch-up", 10))
+
+		small.f.LimitSeries(fsm.SeriesLimit{}) // The log is applied regardless of the limit.
+		small.write(t, "grown", 500)
+		small.staleness = 0
+		exchange()
+		exchange()
+		require.Equal(t, 10, large.write(t, "afterwards", 10))
+		require.Equal(t, 10, small.write(t, "afterwards", 10))
+		require.Equal(t, health.Degraded, ofSmall.checkHealth().State)
+		require.Equal(t, health.Healthy, ofLarge.checkHealth().State)
+
+		// Without n2, the quorum depends on the small node.
+		delete(large.reported, "n2")
+		time.Sleep(2 * downGrace)
+		ofLarge.update()
+		require.Zero(t, large.write(t, "without n2", 10))
+	})
+}
+
+func TestOnlyAReturningNodeIsOutgrown(t *testing.T) {
+	capacity, r := NodeCapacity{Series: 100}, NodeCapacity{Returning: true}
+	for i, step := range []struct {
+		series           int64
+		behind, outgrown bool
+	}{
+		{105, false, false}, // It returns within the reserve.
+		{120, false, false}, // The series fill it while it runs.
+		{90, true, false},
+		{200, false, true},
+		{105, false, true},
+		{99, false, false},
+		{120, false, false},
+	} {
+		r = r.next(capacity, tableSize{series: step.series}, step.behind)
+		require.Equal(t, step.outgrown, r.Outgrown, "step %d", i)
+	}
 }
 
 func TestLocalCapacity(t *testing.T) {

@@ -33,6 +33,11 @@ type NodeCapacity struct {
 	Bytes int64 `json:"bytes,omitempty"`
 	// MaxSeries is the value of --storage.max-series, if that is a number and Bytes is set.
 	MaxSeries int64 `json:"max_series,omitempty"`
+	// Returning is set until the node has caught up after a start or a long absence. Until then it
+	// does not know all series, so the other nodes judge whether they fit.
+	Returning bool `json:"returning,omitempty"`
+	// Outgrown is set from a return to too many series until the series are within the capacity.
+	Outgrown bool `json:"outgrown,omitempty"`
 }
 
 // localCapacity derives the capacity of this node from its memory policy.

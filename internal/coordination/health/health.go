@@ -27,6 +27,7 @@ const (
 	Clock              Reason = "clock"
 	Unreachable        Reason = "unreachable"
 	FileDescriptors    Reason = "file_descriptors"
+	SeriesCapacity     Reason = "series_capacity"
 	SlowFsync          Reason = "slow_fsync"
 	RulesDiffer        Reason = "rules_differ"
 	StoredRules        Reason = "stored_rules"
@@ -45,7 +46,7 @@ const (
 
 var (
 	// Ranked lists the reasons that make a node unfit to lead, most severe first.
-	Ranked = []Reason{DiskSpace, Clock, Unreachable, FileDescriptors, SlowFsync, RulesDiffer, StoredRules, BucketAccess, RemoteWriteDiffers, CannotRemoteWrite}
+	Ranked = []Reason{DiskSpace, Clock, Unreachable, FileDescriptors, SeriesCapacity, SlowFsync, RulesDiffer, StoredRules, BucketAccess, RemoteWriteDiffers, CannotRemoteWrite}
 	// Reasons lists all reasons.
 	Reasons = slices.Concat(Ranked, []Reason{CannotScrape, ScrapeConfigDiffers, DiscoveryDiffers, CannotNotify})
 )
