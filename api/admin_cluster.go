@@ -4,9 +4,12 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
+	"strconv"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
@@ -34,16 +37,31 @@ func (a admin) transferLeader(_ http.ResponseWriter, r *http.Request) (adminResu
 	}{leader}}, nil
 }
 
+// forcedRemover is an optional method of a Cluster.
+type forcedRemover interface {
+	ForceRemovePeer(ctx context.Context, id string) (*cluster.Removal, error)
+}
+
+var _ forcedRemover = (*cluster.Node)(nil)
+
 // removePeer removes the node in the id parameter from the cluster and returns the outcome.
 func (a admin) removePeer(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	id := r.FormValue("id")
 	if id == "" {
 		return adminResult{}, badData(errors.New("no id parameter provided"))
 	}
-	a.logger.Info("Received request to remove a node", "id", id, "client", r.RemoteAddr)
+	force, err := strconv.ParseBool(cmp.Or(r.FormValue("force"), "false"))
+	if err != nil {
+		return adminResult{}, badData(fmt.Errorf("invalid parameter \"force\": %w", err))
+	}
+	remove := a.cfg.Cluster.RemovePeer
+	if c, ok := a.cfg.Cluster.(forcedRemover); ok && force {
+		remove = c.ForceRemovePeer
+	}
+	a.logger.Info("Received request to remove a node", "id", id, "force", force, "client", r.RemoteAddr)
 	ctx, cancel := context.WithTimeout(r.Context(), membershipTimeout)
 	defer cancel()
-	removal, err := a.cfg.Cluster.RemovePeer(ctx, id)
+	removal, err := remove(ctx, id)
 	if err != nil {
 		return adminResult{}, membershipError(err)
 	}

@@ -68,6 +68,9 @@ func TestMembershipEndpoints(t *testing.T) {
 		require.JSONEq(t, `{"status":"success","data":{"index":7,"voters":["solo"],"running":true}}`, a.text)
 		require.Equal(t, "7", a.header.Get("X-Deucalion-Index"))
 	}
+	require.Contains(t, i.form(http.MethodPost, remove, "id=dead&force=true").text, `"released":["rule_files"]`)
+	require.NotContains(t, i.form(http.MethodPost, remove, "id=dead&force=false").text, "released")
+	require.Equal(t, 400, i.form(http.MethodPost, remove, "id=dead&force=maybe").code)
 	a := i.do(http.MethodPost, remove, "")
 	require.Equal(t, 400, a.code)
 	require.Contains(t, a.text, "no id parameter")

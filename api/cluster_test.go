@@ -166,6 +166,15 @@ func (n *node) RemovePeer(context.Context, string) (*cluster.Removal, error) {
 	return &cluster.Removal{Index: 7, Voters: []string{n.ID()}, Running: true}, nil
 }
 
+// ForceRemovePeer is like RemovePeer, and reports a released setting.
+func (n *node) ForceRemovePeer(ctx context.Context, id string) (*cluster.Removal, error) {
+	removal, err := n.RemovePeer(ctx, id)
+	if err == nil {
+		removal.Released = []string{"rule_files"}
+	}
+	return removal, err
+}
+
 // Import accepts any body and reports its size in bytes as the number of samples.
 func (n *node) Import(_ context.Context, tarball io.Reader) (*imports.Report, error) {
 	size, err := io.Copy(io.Discard, tarball)

@@ -19,6 +19,11 @@ const adminGrace = time.Second
 type adminRequest struct {
 	Target    string `json:"id"` // The node to act on, if any.
 	Requester string `json:"by"` // The node that received the request from the operator.
+
+	// Permanent marks a removal that an operator has asked for, unlike one that lets a pod stop. Older
+	// releases do not tell the two apart, and never set it.
+	Permanent bool `json:"permanent,omitempty"`
+	Force     bool `json:"force,omitempty"` // See Node.ForceRemovePeer.
 }
 
 // adminHandler carries out an adminRequest on the leader.
@@ -28,9 +33,9 @@ type adminHandler[R any] func(context.Context, adminRequest) (R, error)
 // as the named RPC. The same handler must be registered under that name with handleAdminRequest.
 // Transient errors are retried; see retry.
 func runOnLeader[R any](
-	ctx context.Context, c *leaderClient, name, target string, handler adminHandler[R],
+	ctx context.Context, c *leaderClient, name string, req adminRequest, handler adminHandler[R],
 ) (result R, attempts int, err error) {
-	req := adminRequest{Target: target, Requester: c.id}
+	req.Requester = c.id
 	return retry(ctx, c, func(ctx, leaderCtx context.Context) (resp R, err error) {
 		if c.raft.isLeader() {
 			return handler(ctx, req)

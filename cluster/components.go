@@ -92,6 +92,7 @@ func (n *Node) buildLeaderRoles() {
 	recorder := &inheritanceRecorder{
 		raft: n.raft, fsm: n.fsm, peers: n.peers, cache: inheritance, poller: n.settingsPoller, config: n.config,
 		ownReport: func() peers.Report { return n.status.report(peers.PollRequest{}) }, put: n.PutAsLeader, logger: n.logger,
+		ephemeral: n.cfg.EphemeralDir,
 	}
 	// A reload runs this task first, because the others count the votes that it determines.
 	n.addReviewTask("inheritance", recorder.reconcile)
@@ -106,7 +107,7 @@ func (n *Node) buildLeaderRoles() {
 	n.membership = &membership{
 		id: n.id, identity: n.identity, raft: n.raft, leader: n.leaderClient, fsm: n.fsm, life: n.life,
 		network: n.network, peers: n.peers, transferrer: n.transferrer, logger: n.logger,
-		levels: n.levels, inheritance: inheritance, passedChecks: make(map[string]int),
+		levels: n.levels, inheritance: recorder, passedChecks: make(map[string]int),
 	}
 }
 

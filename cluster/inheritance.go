@@ -83,7 +83,10 @@ type inheritanceRecorder struct {
 	config    *configRollout
 	ownReport func() peers.Report
 	put       func(context.Context, kv.Changes) error
+	ephemeral bool // Config.EphemeralDir.
 	logger    *slog.Logger
+
+	mu sync.Mutex // Held while the records are updated.
 }
 
 // reconcile is the leader task.
@@ -92,6 +95,8 @@ func (r *inheritanceRecorder) reconcile(ctx context.Context) error {
 		return nil
 	}
 	r.config.fetch(ctx)
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	have, reports := r.cache.get(), r.peers.Fresh(r.raft.otherVoters())
 	reports[r.poller.id] = r.ownReport() // The cached one may predate a reload.
 	next := settingsvote.Inheritance{Records: r.nextRecords(have, reports), Flags: have.Flags}
@@ -137,7 +142,7 @@ func (r *inheritanceRecorder) nextRecords(have settingsvote.Inheritance, reports
 			}
 		}
 		if group == inherit.Flags {
-			next[group] = have.Records[group].NextGuarded(voters, inEffect, settingsvote.KeepsAll)
+			next[group] = have.Records[group].NextGuarded(voters, inEffect, r.guard())
 		} else {
 			next[group] = have.Records[group].Next(voters, inEffect)
 		}
@@ -158,6 +163,52 @@ func (r *inheritanceRecorder) nextRecords(have settingsvote.Inheritance, reports
 		return inherit.Values{inherit.BucketFlag: strconv.FormatBool(check.Found)}, check.Token != ""
 	})
 	return next
+}
+
+func (r *inheritanceRecorder) guard() inherit.Guard {
+	guard := inherit.Guard{KeepsAll: settingsvote.KeepsAll}
+	// Ephemeral nodes lose their directory whenever a flag changes, so they could never lower it.
+	if !r.ephemeral {
+		guard.Outlasts = settingsvote.Outlasting
+	}
+	return guard
+}
+
+// heldOnlyBy returns the sorted names of the flags and sections whose value in effect no voter
+// other than id is configured with. reports holds fresh reports of the other voters.
+func (r *inheritanceRecorder) heldOnlyBy(id string, reports map[string]peers.Report) []string {
+	state := r.cache.get()
+	names := state.Records.HeldOnlyBy(id)
+	// The records omit the flags without heirs, but a voter with its own vote can differ too.
+	mayHave := func(voter, name string) bool {
+		report := reports[voter]
+		switch voter {
+		case r.poller.id:
+			report = r.ownReport()
+		case id:
+			report, _ = r.peers.Get(id)
+		}
+		own, known := settingsAttr.Get(report).LastKnown()
+		return !known || own.Flags()[name] == state.Flags[name]
+	}
+	for name := range state.Flags {
+		_, hasHeirs := state.Records[inherit.Flags].Settings[name]
+		holders := slices.DeleteFunc(r.raft.voters(), func(voter string) bool { return !mayHave(voter, name) })
+		if !hasHeirs && slices.Equal(holders, []string{id}) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// release gives the heirs of the named flags their own votes, even if those keep less data.
+func (r *inheritanceRecorder) release(ctx context.Context, names []string) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var changes kv.Changes
+	inheritanceRecords.Set(&changes, inherit.Flags, r.cache.get().Records[inherit.Flags].Release(names))
+	return r.put(ctx, changes)
 }
 
 func (r *inheritanceRecorder) logChanges(before, after inherit.Records) {

@@ -5,6 +5,8 @@ package cluster_test
 
 import (
 	"fmt"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -56,7 +58,7 @@ func TestNewNodesInheritSettings(t *testing.T) {
 		check(0, first, time.Hour)
 		require.Contains(t, cluster.SettingsWarnings(heir.Nodes(t.Context())),
 			"storage.tsdb.retention.time is 1m on node n1, but the cluster-wide value is 1h; the node inherits from n0 "+
-				"and has no vote on this until it matches, but its own values count if n0 is removed or wiped; configure all nodes alike")
+				"and has no vote on this until it matches; configure all nodes alike")
 
 		for _, n := range nodes {
 			n.stop()
@@ -73,10 +75,124 @@ func TestNewNodesInheritSettings(t *testing.T) {
 			check(10*time.Second, settings, time.Hour)
 		}
 
-		removal, err := heir.RemovePeer(t.Context(), "n0")
+		_, err := heir.RemovePeer(t.Context(), "n0")
+		require.ErrorIs(t, err, cluster.ErrRejected)
+		require.ErrorContains(t, err, "storage.tsdb.retention.size, storage.tsdb.retention.time")
+		check(5*time.Second, other, time.Hour)
+
+		removal, err := heir.ForceRemovePeer(t.Context(), "n0")
 		require.NoError(t, err)
 		require.Equal(t, []string{"storage.tsdb.retention.size", "storage.tsdb.retention.time"}, removal.Released)
 		check(5*time.Second, other, time.Minute)
+	})
+}
+
+// configuredRetention holds the retention time and size limit of each node.
+type configuredRetention struct{ byNode sync.Map }
+
+func (c *configuredRetention) set(age time.Duration, size int64, nodes ...string) {
+	for _, id := range nodes {
+		c.byNode.Store(id, cluster.Retention{Time: age, Size: size})
+	}
+}
+
+func (c *configuredRetention) get(id string) (time.Duration, int64) {
+	r, _ := c.byNode.Load(id)
+	return r.(cluster.Retention).Time, r.(cluster.Retention).Size
+}
+
+// requireRetention requires that the retention time is age, and that the size limit of the node is
+// outvoted or not.
+func (n *testNode) requireRetention(age time.Duration, sizeDiffers bool) {
+	n.t.Helper()
+	time.Sleep(20 * time.Second)
+	require.Equal(n.t, age, n.AgreedRetention(n.t.Context()))
+	warnings := strings.Join(cluster.SettingsWarnings(n.Nodes(n.t.Context())), "\n")
+	require.Equal(n.t, sizeDiffers, strings.Contains(warnings, "storage.tsdb.retention.size"), warnings)
+}
+
+func TestRetentionOutlastsItsLastHolder(t *testing.T) {
+	for name, lose := range map[string]func(holder *testNode, nodes []*testNode){
+		"wiped": func(holder *testNode, nodes []*testNode) {
+			holder.wipe()
+			holder.cfg.BootstrapExpect = 3
+			holder.restart(nodes)
+		},
+		"scaled down": func(holder *testNode, nodes []*testNode) {
+			_, err := nodes[1].SuspendPeer(holder.t.Context(), "n0")
+			require.NoError(holder.t, err)
+		},
+		"forced recovery": func(_ *testNode, nodes []*testNode) {
+			nodes[1].stop()
+			nodes[2].stop()
+			recoverNode(nodes[1].t, nodes[1])
+			nodes[1].start()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *sim) {
+				var c configuredRetention
+				c.set(time.Hour, 0, "n0")
+				c.set(time.Minute, 1, "n1", "n2")
+				t.retention = c.get
+				nodes, _ := startGrown(t, entry.Settings{}, entry.Settings{}, entry.Settings{})
+				nodes[0].stop()
+				c.set(time.Minute, 1, "n0")
+				lose(nodes[0], nodes)
+				nodes[1].requireRetention(time.Hour, true)
+
+				// A node that has had the value can lower it on purpose.
+				c.set(time.Hour, 0, "n1")
+				time.Sleep(5 * time.Second)
+				c.set(time.Minute, 1, "n1")
+				nodes[1].requireRetention(time.Minute, false)
+			})
+		})
+	}
+}
+
+// A founder has its own vote, which is harmless only while the others outvote it.
+func TestOutvotedRetentionDoesNotTakeOver(t *testing.T) {
+	simulate(t, func(t *sim) {
+		var c configuredRetention
+		c.set(time.Hour, 0, "n0", "n1")
+		c.set(time.Minute, 1, "n2")
+		t.retention = c.get
+		nodes := startCluster(t, nil)
+		odd := nodes[2]
+		odd.requireRetention(time.Hour, true)
+		_, err := odd.RemovePeer(t.Context(), "n0")
+		require.NoError(t, err)
+		_, err = odd.RemovePeer(t.Context(), "n1")
+		require.ErrorContains(t, err, "last voter with the values in effect of storage.tsdb.retention.size")
+
+		for _, n := range nodes {
+			n.stop()
+		}
+		recoverNode(t, odd)
+		odd.start()
+		odd.requireRetention(time.Hour, true)
+		c.set(2*time.Hour, 0, "n2")
+		odd.requireRetention(2*time.Hour, false)
+	})
+}
+
+// Ephemeral nodes are wiped by every change of their flags.
+func TestEphemeralNodesLowerTheRetention(t *testing.T) {
+	simulate(t, func(t *sim) {
+		var c configuredRetention
+		c.set(time.Hour, 0, "n0", "n1", "n2")
+		t.retention = c.get
+		nodes := startCluster(t, func(cfg *cluster.Config) { cfg.RecoveryWait, cfg.EphemeralDir = shortWait, true })
+		for _, n := range nodes {
+			time.Sleep(10 * time.Second)
+			n.stop()
+			n.wipe()
+			c.set(time.Minute, 1, n.ID())
+			n.restart(nodes)
+			n.waitReady()
+		}
+		nodes[0].requireRetention(time.Minute, false)
 	})
 }
 

@@ -43,7 +43,7 @@ type membership struct {
 	peers       *peers.Table
 	transferrer *transferrer
 	levels      *formatLevels
-	inheritance *inheritanceCache
+	inheritance *inheritanceRecorder
 	logger      *slog.Logger
 	logLimiter  liblog.Limiter
 
@@ -69,10 +69,19 @@ func (m *membership) reconcile(ctx context.Context) error {
 	for _, s := range m.raft.servers() {
 		servers[string(s.ID)] = s
 	}
+	for id := range servers {
+		if m.wasRemoved(id) { // The removal has failed, or a leader of an older release has undone it.
+			return m.forgetRemoval(ctx, id)
+		}
+	}
 	level := m.fsm.Settings().MinVersion
 	for _, node := range m.network.liveMembers() {
 		s, isMember := servers[node.ID]
 		switch {
+		case m.wasRemoved(node.ID):
+			if err := m.reviewRemoved(ctx, node); err != nil {
+				return err
+			}
 		case !isMember && node.Level < level:
 			if m.logLimiter.Allow("too old " + node.ID) {
 				m.logger.Error("A node is too old to join the cluster; upgrade it",
@@ -152,5 +161,5 @@ func (m *membership) readyToPromote(ctx context.Context, id string) bool {
 // voter its own vote, so it must not include a new node.
 func (m *membership) awaitsFounders() bool {
 	level := max(m.fsm.Settings().MinVersion, m.levels.common())
-	return level >= entry.LevelInheritance && len(m.inheritance.get().Records) == 0
+	return level >= entry.LevelInheritance && len(m.inheritance.cache.get().Records) == 0
 }

@@ -50,6 +50,14 @@ func (n *testNode) waitVoter(id string) {
 	require.Eventually(n.t, func() bool { v, _ := n.voting(id); return v }, 60*time.Second, 20*time.Millisecond)
 }
 
+// requireStaysOut requires that the running node n is not added again, and knows why.
+func (n *testNode) requireStaysOut(member *testNode) {
+	n.t.Helper()
+	time.Sleep(20 * time.Second)
+	require.NotContains(n.t, member.Servers(), n.ID())
+	require.ErrorContains(n.t, n.Ready(), "to add it again, move its data directory aside")
+}
+
 // waitGone waits until no running node lists id as a member.
 func waitGone(t testing.TB, nodes []*testNode, id string) {
 	t.Helper()
@@ -111,8 +119,12 @@ func TestRemoveLivePeers(t *testing.T) {
 		require.ErrorIs(t, err, cluster.ErrRejected)
 		require.ErrorContains(t, err, "only voter")
 
-		// After a restart, the removed node rejoins.
+		// The removed node stays out after a restart, until its data directory is empty.
 		gone.stop()
+		gone.restart([]*testNode{leader})
+		gone.requireStaysOut(leader)
+		gone.stop()
+		gone.wipe()
 		gone.restart([]*testNode{leader})
 		leader.waitVoter(gone.ID())
 		gone.waitReady()
@@ -204,8 +216,37 @@ func TestRemovePeerIsNotDoneBeforeItIsCommitted(t *testing.T) {
 	})
 }
 
+// A node that was down during its removal stays out, also after all others have restarted.
+func TestRemovalOutlastsRestarts(t *testing.T) {
+	simulate(t, func(t *sim) {
+		nodes := startCluster(t, nil)
+		nodes[2].crash()
+		nodes[0].removeDead("n2")
+		nodes[0].stop()
+		nodes[1].stop()
+		for _, n := range nodes {
+			n.restart(nodes)
+		}
+		nodes[0].waitReady()
+		nodes[2].requireStaysOut(nodes[0])
+	})
+}
+
+// A pod that leaves so that the others keep their quorum may only be restarting.
+func TestSuspendedPeerRejoins(t *testing.T) {
+	simulate(t, func(t *sim) {
+		nodes := startCluster(t, nil)
+		_, err := nodes[2].SuspendPeer(t.Context(), "n2")
+		require.NoError(t, err)
+		waitGone(t, nodes[:2], "n2")
+		nodes[2].stop()
+		nodes[2].restart(nodes)
+		nodes[0].waitVoter("n2")
+	})
+}
+
 // A dead node is removed through a follower, and the other two keep working. The node later
-// rejoins, either with its old data or with an empty directory.
+// rejoins with an empty directory, at once or after an attempt with its old data.
 func TestRemovedPeerRejoins(t *testing.T) {
 	for name, wiped := range map[string]bool{"with old data": false, "empty": true} {
 		t.Run(name, func(t *testing.T) { simulate(t, func(t *sim) { testRemoveAndRejoin(t, wiped) }) })
@@ -251,6 +292,12 @@ func testRemoveAndRejoin(t *sim, wiped bool) {
 	require.False(t, member)
 	for _, n := range []*testNode{leader, other} {
 		n.HoldTransfer(false)
+	}
+	if !wiped {
+		gone.requireStaysOut(leader)
+		gone.stop()
+		gone.wipe()
+		gone.restart(nodes)
 	}
 	leader.waitVoter(gone.ID())
 	gone.waitReady()

@@ -33,34 +33,47 @@ type Removal struct {
 	// Voters lists the remaining voters.
 	Voters []string `json:"voters"`
 	// Running is true if the node was up and acknowledged its removal. Its process keeps running
-	// outside the cluster, and rejoins only if it is restarted.
+	// outside the cluster.
 	Running bool `json:"running"`
-	// Released lists the flags and configuration sections that other voters inherited from this node
-	// alone. Their own values count from now on.
+	// Released lists the flags and configuration sections whose value in effect only this node had.
+	// The other voters' own values count from now on.
 	Released []string `json:"released,omitempty"`
 }
 
 // RemovePeer removes node id from the Raft configuration and returns when the change is committed.
 // It can be called on any node, and can shrink the cluster down to a single node. The node to
 // remove may be up or down. If it is the leader, it transfers the leadership first. A removed node
-// is added again if it restarts, or if it was down during the removal and comes back. The default
-// timeout is 10 s.
+// is added again only with an empty data directory. The default timeout is 10 s.
 //
-// The error wraps ErrRejected if id is the only voter or the remaining voters would lack a quorum.
-// The other errors are ErrUnknownNode, ErrNoLeader and ErrStopped.
+// The error wraps ErrRejected if id is the only voter, if the remaining voters would lack a quorum,
+// or if none of them has a setting that is in effect. The other errors are ErrUnknownNode,
+// ErrNoLeader and ErrStopped.
 func (n *Node) RemovePeer(ctx context.Context, id string) (*Removal, error) {
-	return n.membership.remove(ctx, id)
+	return n.membership.remove(ctx, adminRequest{Target: id, Permanent: true})
+}
+
+// ForceRemovePeer is like RemovePeer, but also removes the last voter that has a setting. The values
+// of the remaining voters then take effect, even if they delete samples.
+func (n *Node) ForceRemovePeer(ctx context.Context, id string) (*Removal, error) {
+	return n.membership.remove(ctx, adminRequest{Target: id, Permanent: true, Force: true})
+}
+
+// SuspendPeer is like RemovePeer, but for a node that an orchestrator stops. The node is added again
+// when it restarts, and its settings do not prevent the removal.
+func (n *Node) SuspendPeer(ctx context.Context, id string) (*Removal, error) {
+	return n.membership.remove(ctx, adminRequest{Target: id})
 }
 
 // remove implements Node.RemovePeer.
-func (m *membership) remove(ctx context.Context, id string) (*Removal, error) {
+func (m *membership) remove(ctx context.Context, req adminRequest) (*Removal, error) {
+	id := req.Target
 	wasMember := slices.Contains(m.raft.memberIDs(), id)
-	removal, attempts, err := runOnLeader(ctx, m.leader, callRemove, id, m.removeAsLeader)
+	removal, attempts, err := runOnLeader(ctx, m.leader, callRemove, req, m.removeAsLeader)
 	switch removed := m.life.removed.Load(); {
 	case err == nil:
 		return removal, nil
 	case removed != nil && id == m.id: // This node left the cluster before the response arrived.
-		return &removed.removal, nil
+		return &removed.notice.Removal, nil
 	case wasMember && attempts > 1 && errors.Is(err, ErrUnknownNode): // An earlier attempt succeeded.
 		return &Removal{}, nil
 	case errors.Is(err, ErrNoLeader):
@@ -86,7 +99,7 @@ func (m *membership) removeAsLeader(ctx context.Context, req adminRequest) (*Rem
 	}
 	defer m.changeMu.Unlock()
 	id := req.Target
-	err := m.checkRemoval(ctx, id)
+	held, err := m.checkRemoval(ctx, req)
 	if errors.Is(err, ErrUnknownNode) {
 		// An earlier attempt may have appended the removal without committing it. The node is a
 		// member until that entry commits, so commit another entry before reporting the node as
@@ -106,33 +119,45 @@ func (m *membership) removeAsLeader(ctx context.Context, req adminRequest) (*Rem
 		}
 		return nil, errNotLeader // The caller retries on the new leader.
 	}
-	released := m.inheritance.get().Records.HeldOnlyBy(id)
+	if req.Permanent {
+		if err := m.recordRemoval(ctx, id); err != nil {
+			return nil, fmt.Errorf("record the removal of node %s: %w", id, err)
+		}
+	}
 	f := m.raft.get().RemoveServer(raft.ServerID(id), 0, configChangeTimeout)
 	if err := m.awaitChange(ctx, f); err != nil {
 		return nil, fmt.Errorf("remove node %s: %w", id, err)
 	}
-	removal := &Removal{Index: f.Index(), Voters: m.raft.voters(), Released: released}
-	if len(released) > 0 {
+	removal := &Removal{Index: f.Index(), Voters: m.raft.voters()}
+	if req.Force && len(held) > 0 {
+		if err := m.inheritance.release(ctx, held); err != nil {
+			return nil, fmt.Errorf("node %s is removed, but its retention settings may stay in effect: %w", id, err)
+		}
+		removal.Released = held
 		m.logger.Warn("Removed the last voter that had some of the settings in effect; the values of the remaining nodes count from now on",
-			"id", id, "settings", strings.Join(released, ", "))
+			"id", id, "settings", strings.Join(held, ", "))
 	}
-	removal.Running = m.notifyRemoved(ctx, id, *removal)
+	if m.peers.Liveness(id).Alive() {
+		removal.Running = m.notifyRemoved(ctx, id, removalNotice{*removal, req.Permanent})
+	}
 	m.logger.Info("Node removed", "id", id, "requested_on", req.Requester, "index", f.Index(), "voters", removal.Voters)
 	return removal, nil
 }
 
-// checkRemoval returns an error if node id is not a member or cannot be removed safely.
-func (m *membership) checkRemoval(ctx context.Context, id string) error {
+// checkRemoval returns an error if the node is not a member or cannot be removed safely. held lists
+// the settings in effect that only this node has.
+func (m *membership) checkRemoval(ctx context.Context, req adminRequest) (held []string, _ error) {
+	id := req.Target
 	if !slices.Contains(m.raft.memberIDs(), id) {
-		return fmt.Errorf("%w: %s is not a cluster member", ErrUnknownNode, id)
+		return nil, fmt.Errorf("%w: %s is not a cluster member", ErrUnknownNode, id)
 	}
 	voters := m.raft.voters()
 	if !slices.Contains(voters, id) {
-		return nil
+		return nil, nil
 	}
 	remaining := slices.DeleteFunc(voters, func(v string) bool { return v == id })
 	if len(remaining) == 0 {
-		return fmt.Errorf("%w: node %s is the only voter; to shut the cluster down, stop the node", ErrRejected, id)
+		return nil, fmt.Errorf("%w: node %s is the only voter; to shut the cluster down, stop the node", ErrRejected, id)
 	}
 	reports := m.peers.Poll(ctx, remaining...)
 	var unable []string
@@ -144,35 +169,43 @@ func (m *membership) checkRemoval(ctx context.Context, id string) error {
 		}
 	}
 	if able := len(remaining) - len(unable); able < peers.Majority(len(remaining)) {
-		return fmt.Errorf("%w: without node %s only %d of %d voters could vote, which is not a quorum; first bring back or remove %s",
+		return nil, fmt.Errorf("%w: without node %s only %d of %d voters could vote, which is not a quorum; first bring back or remove %s",
 			ErrRejected, id, able, len(remaining), strings.Join(unable, ", "))
 	}
-	return nil
+	held = m.inheritance.heldOnlyBy(id, reports)
+	if len(held) > 0 && req.Permanent && !req.Force {
+		return nil, fmt.Errorf("%w: node %s is the last voter with the values in effect of %s; first give the other nodes its flags and files, "+
+			"or use --force (force=true in the API) to let their own values take effect, which can delete samples",
+			ErrRejected, id, strings.Join(held, ", "))
+	}
+	return held, nil
+}
+
+// removalNotice tells a node that it was removed.
+type removalNotice struct {
+	Removal
+	Permanent bool `json:"permanent,omitempty"`
 }
 
 // notifyRemoved informs a node of its removal, so that it neither requests votes nor is added
-// again. It reports whether the node responded. One that did not is treated as down, and is added
-// again when it comes back.
+// again. It reports whether the node responded.
 //
-// Such a node still considers itself a voter, but cannot disrupt the cluster: Raft ignores vote
+// One that did not still considers itself a voter, but cannot disrupt the cluster: Raft ignores vote
 // requests from outside its configuration, and pre-vote keeps the node's term from increasing.
-func (m *membership) notifyRemoved(ctx context.Context, id string, r Removal) bool {
-	if !m.peers.Liveness(id).Alive() {
-		return false
-	}
+func (m *membership) notifyRemoved(ctx context.Context, id string, notice removalNotice) bool {
 	ctx, cancel := context.WithTimeout(ctx, wire.DialTimeout)
 	defer cancel()
-	r.Running = true
-	if _, err := wire.CallJSON[struct{}](ctx, m.network.calls, id, callRemoved, r); err != nil {
-		m.logger.Info("The removed node does not respond; it will be added again if it comes back", "id", id, "err", err)
+	notice.Running = true
+	if _, err := wire.CallJSON[struct{}](ctx, m.network.calls, id, callRemoved, notice); err != nil {
+		m.logger.Info("The removed node does not respond", "id", id, "err", err)
 		return false
 	}
 	return true
 }
 
 // handleRemoved shuts Raft down after this node was removed. The process keeps running, because a
-// supervisor would restart it at once, and it would then rejoin.
-func (m *membership) handleRemoved(_ context.Context, r Removal) (none struct{}, err error) {
+// supervisor would only restart it.
+func (m *membership) handleRemoved(_ context.Context, r removalNotice) (none struct{}, err error) {
 	removed := &removedError{r}
 	if !m.life.removed.CompareAndSwap(nil, removed) {
 		return none, nil
@@ -188,11 +221,13 @@ func (m *membership) handleRemoved(_ context.Context, r Removal) (none struct{},
 }
 
 // removedError is the reason that a removed node is not ready.
-type removedError struct{ removal Removal }
+type removedError struct{ notice removalNotice }
 
 func (e *removedError) Error() string {
-	return fmt.Sprintf("this node was removed from the cluster at log index %d and is idle until it is restarted; "+
-		"stop it if it should not rejoin", e.removal.Index)
+	if !e.notice.Permanent {
+		return fmt.Sprintf("this node was removed from the cluster at log index %d and is idle until it is restarted", e.notice.Index)
+	}
+	return "this node was removed from the cluster and is idle; stop it, or to add it again, move its data directory aside and restart it"
 }
 
 // Is makes the error match ErrStopped.

@@ -31,7 +31,7 @@ const (
 func (n *Node) ApplySettings(ctx context.Context) error {
 	ctx, cancel := WithTimeout(ctx, defaultTimeout)
 	defer cancel()
-	index, _, err := runOnLeader(ctx, n.leaderClient, callReload, "", n.reloadAsLeader)
+	index, _, err := runOnLeader(ctx, n.leaderClient, callReload, adminRequest{}, n.reloadAsLeader)
 	if err != nil {
 		return err
 	}

@@ -8,8 +8,11 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"strconv"
 	"time"
+
+	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 )
 
 // Siblings discovers the nodes that one orchestrator runs, such as the pods of a Kubernetes
@@ -60,10 +63,14 @@ type scaleDown struct {
 type droppedPeriod struct{ first, latest time.Time }
 
 // removeDropped is the leader task that removes members which have been dropped for scaleDownDelay.
+// A scale-up brings them back with their volumes, even if an operator has removed them first.
 func (s *scaleDown) removeDropped(ctx context.Context) error {
-	var down []string
-	for _, id := range s.raft.otherMembers() {
-		if !s.membership.peers.Liveness(id).Alive() {
+	members, down := s.raft.otherMembers(), kv.RemovedNodes.IDs(s.membership.fsm)
+	for _, node := range s.membership.network.liveMembers() {
+		down = slices.DeleteFunc(down, func(id string) bool { return id == node.ID })
+	}
+	for _, id := range members {
+		if !s.membership.peers.Liveness(id).Alive() && !slices.Contains(down, id) {
 			down = append(down, id)
 		}
 	}
@@ -86,6 +93,12 @@ func (s *scaleDown) removeDropped(ctx context.Context) error {
 		period.latest = now
 		s.dropped[id] = period
 		if now.Sub(period.first) < scaleDownDelay {
+			continue
+		}
+		if !slices.Contains(members, id) {
+			if err := s.membership.forgetRemoval(ctx, id); err != nil {
+				return fmt.Errorf("forget the removal of node %s after a scale-down: %w", id, err)
+			}
 			continue
 		}
 		s.logger.Info("Removing a node that was scaled down", "id", id, "unreachable_since", period.first)

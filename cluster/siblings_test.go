@@ -95,5 +95,15 @@ func TestSiblings(t *testing.T) {
 		nodes[3].start()
 		nodes[0].waitVoter("n3") // It rejoins with its old data.
 		nodes[3].waitCount(nodes[0].count())
+
+		// So does a node that an operator has removed before the scale-down.
+		_, err := nodes[0].RemovePeer(t.Context(), "n3")
+		require.NoError(t, err)
+		s.set(3, false)
+		nodes[3].stop()
+		time.Sleep(time.Minute)
+		s.set(4, false)
+		nodes[3].start()
+		nodes[0].waitVoter("n3")
 	})
 }

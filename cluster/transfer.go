@@ -68,7 +68,7 @@ type transferrer struct {
 
 // transfer implements Node.TransferLeadership.
 func (t *transferrer) transfer(ctx context.Context, id string) error {
-	previous, _, err := runOnLeader(ctx, t.leader, callTransfer, id, t.transferAsLeader)
+	previous, _, err := runOnLeader(ctx, t.leader, callTransfer, adminRequest{Target: id}, t.transferAsLeader)
 	if err != nil {
 		return err
 	}

@@ -116,7 +116,7 @@ func (s *Server) start() (err error) {
 	env.Shutdown.DeferFunc(s.replication.Cluster.StopServing)
 	// Before that, a deleted pod keeps working for as long as the quorum needs it.
 	if c := s.replication.Cluster; pods != nil {
-		t := termination{pod: pods.Pod(), id: c.ID(), pods: pods.Pods, replicas: pods.Replicas, members: c.Nodes, remove: c.RemovePeer, logger: s.logger}
+		t := termination{pod: pods.Pod(), id: c.ID(), pods: pods.Pods, replicas: pods.Replicas, members: c.Nodes, remove: c.SuspendPeer, logger: s.logger}
 		env.Shutdown.DeferFunc(t.wait)
 	}
 	return nil

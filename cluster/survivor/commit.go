@@ -86,6 +86,11 @@ func (d *DataDir) commit(written string, term uint64) (backupDir string, _ error
 	if err := snapshots.KeepAll(d.dir); err != nil {
 		return "", err
 	}
+	// With a new directory ID the node counts as new, so it inherits the retention in effect. Its
+	// own flags may have been outvoted until now, and must not delete samples just because it is alone.
+	if err := durable.Remove(filepath.Join(d.raftDir(), "directory-id")); err != nil {
+		return "", err
+	}
 	// The snapshot links the old blocks, which an operator may have just copied here.
 	if err := durable.SyncTree(written); err != nil {
 		return "", err

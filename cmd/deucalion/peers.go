@@ -187,11 +187,16 @@ func transferLeaderCommand(stdout, _ io.Writer) job {
 
 func removePeerCommand(stdout, _ io.Writer) job {
 	app := kingpin.New("deucalion remove-peer", "Remove a live or dead node from the cluster, so that it no longer counts toward the quorum. To shrink a cluster, first remove the node and then stop it. "+
-		"A removed node joins again when it is restarted. The server must run with --web.enable-admin-api.")
+		"A removed node joins again only with an empty data directory. The server must run with --web.enable-admin-api.")
 	id := app.Flag("id", "ID of the node to remove, as shown by \"deucalion peers\".").Required().String()
+	force := app.Flag("force", "Remove the node even if it is the last voter that has a setting in effect. The other nodes' own values then take effect, which can delete samples.").Bool()
 	node := addNodeFlags(app)
 	return job{app: app, node: node, action: "removing the node", work: func(ctx context.Context) error {
-		result, err := client.PostForm[cluster.Removal](ctx, node.URL, "api/v1/admin/cluster/remove_peer", url.Values{"id": {*id}})
+		form := url.Values{"id": {*id}}
+		if *force {
+			form.Set("force", "true")
+		}
+		result, err := client.PostForm[cluster.Removal](ctx, node.URL, "api/v1/admin/cluster/remove_peer", form)
 		if err == nil {
 			printRemoval(stdout, *id, result)
 		}
@@ -206,7 +211,7 @@ func printRemoval(w io.Writer, id string, r *cluster.Removal) {
 			"If that is a mistake, give them the flags and files of node %s. Samples that a size limit has dropped do not return.\n", id, strings.Join(r.Released, ", "), id)
 	}
 	if r.Running {
-		fmt.Fprintf(w, "Node %s is still running but no longer participates. It would rejoin after a restart, so stop it and disable its service.\n", id)
+		fmt.Fprintf(w, "Node %s is still running but no longer participates. Stop it and disable its service.\n", id)
 	}
 	if len(r.Voters) == 2 {
 		fmt.Fprintln(w, "Both voters are needed for a quorum. Add a node, or remove one more.")

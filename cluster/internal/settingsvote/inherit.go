@@ -131,6 +131,10 @@ func (p Poll) limitInEffect(f flag, last string) string {
 	return f.encode(Values{})
 }
 
+// Outlasting is the value of inherit.Guard.Outlasts. It omits the bucket, because no node could use
+// the bucket any more, and its blocks stay where they are.
+var Outlasting = []string{nameRetentionTime, nameRetentionSize, nameRetentionPolicy, nameBucketRetention, nameUndoWindow}
+
 // KeepsAll implements inherit.KeepsAll. Only the retention settings can destroy data. Values that
 // cannot be compared, such as two policies or a percentage and a size, count as keeping less.
 func KeepsAll(name, value, other string) bool {

@@ -99,7 +99,8 @@ func TestHeirsFollowOnlyAHarmlessChange(t *testing.T) {
 		}
 		record := inherit.Record{}.Next(voters[:1], inEffect).Next(voters, inEffect)
 		voters[0].Values = x.after.Flags()
-		record = record.NextGuarded(voters, inEffect, KeepsAll).NextGuarded(voters, inEffect, KeepsAll)
+		guard := inherit.Guard{KeepsAll: KeepsAll, Outlasts: Outlasting}
+		record = record.NextGuarded(voters, inEffect, guard).NextGuarded(voters, inEffect, guard)
 		want := x.before
 		if x.follows {
 			want = x.after

@@ -7,7 +7,7 @@
 // vote is replaced with that value. All tallies count the replaced votes, so a majority still means
 // a majority of all voters. An heir gains its own vote, permanently, when it has the value itself or
 // when the last voter that had the value leaves. If the established voters all change the value
-// instead, the heirs follow their majority, unless that would let a minority destroy data.
+// instead, the heirs follow their majority. A [Guard] restricts both for settings that destroy data.
 //
 // The leader replicates one [Record] for each group of settings, and updates it with [Record.Next].
 //
@@ -54,6 +54,8 @@ type Setting struct {
 	Heirs []string `json:"heirs"`
 	// Holders are the voters that had Value in their latest report.
 	Holders []string `json:"holders,omitempty"`
+	// Former is set if Value has outlasted its holders, and lists them. See Guard.Outlasts.
+	Former []string `json:"former,omitempty"`
 }
 
 // Exists reports whether the leader has written the record.
@@ -77,30 +79,61 @@ func (r Record) Inherited(v Voter, name, inEffect string) (value string, ok bool
 	return s.Value, slices.Contains(s.Heirs, v.ID)
 }
 
-// Holders returns the voters from which a node inherits any of the given settings, sorted.
+// Holders returns the current or former voters from which a node inherits any of the given
+// settings, sorted.
 func (r Record) Holders(node string, names ...string) (holders []string) {
 	for _, name := range names {
 		if s := r.Settings[name]; slices.Contains(s.Heirs, node) {
-			holders = append(holders, s.Holders...)
+			holders = slices.Concat(holders, s.Holders, s.Former)
 		}
 	}
 	slices.Sort(holders)
 	return slices.Compact(holders)
 }
 
+// Release returns r without the given settings, so that their heirs gain their votes.
+func (r Record) Release(names []string) Record {
+	r.Settings = maps.Clone(r.Settings)
+	maps.DeleteFunc(r.Settings, func(name string, _ Setting) bool { return slices.Contains(names, name) })
+	return r
+}
+
 // Next returns the record that should replace r, given all voters and the values in effect. The
 // voters of the first record all have their own votes, which covers both a bootstrap and an upgrade.
 func (r Record) Next(voters []Voter, inEffect Values) Record {
-	return r.NextGuarded(voters, inEffect, func(_, _, _ string) bool { return true })
+	return r.NextGuarded(voters, inEffect, Guard{KeepsAll: func(_, _, _ string) bool { return true }})
 }
 
 // KeepsAll reports whether a value of a setting keeps all the data that another value keeps.
 type KeepsAll func(name, value, other string) bool
 
-// NextGuarded is like Next for settings that can destroy data. The established voters may be a single
-// node with a typo, so the heirs follow them to a value that keeps less only if a majority of all
-// voters is configured to drop that data too.
-func (r Record) NextGuarded(voters []Voter, inEffect Values, keepsAll KeepsAll) Record {
+// Guard describes the settings that can destroy data.
+type Guard struct {
+	KeepsAll KeepsAll
+	// Outlasts lists the settings whose value stays in effect when its last holder is gone. A lost
+	// disk is no decision to delete samples, so an heir that would keep less goes on inheriting.
+	Outlasts []string
+}
+
+// mayFollow reports whether the heirs may follow the established voters to another value. Those may
+// be a single node with a typo, so a value that keeps less needs a majority of all voters that is
+// configured to drop that data too.
+func (g Guard) mayFollow(name, value, inEffect string, voters []Voter) bool {
+	consents := func(v Voter) bool { return v.reported() && g.KeepsAll(name, value, v.Values[name]) }
+	majorityConsents := tally.Tally[Voter]{Voters: len(voters), Votes: voters}.Holds(consents)
+	return majorityConsents || g.KeepsAll(name, value, inEffect)
+}
+
+// mayRelease reports whether an heir gains its vote on a setting that has no holder left.
+func (g Guard) mayRelease(name, inEffect string, heir Voter) bool {
+	if inEffect == "" || !slices.Contains(g.Outlasts, name) {
+		return true
+	}
+	return heir.reported() && g.KeepsAll(name, heir.Values[name], inEffect)
+}
+
+// NextGuarded is like Next for settings that can destroy data.
+func (r Record) NextGuarded(voters []Voter, inEffect Values, guard Guard) Record {
 	known := slices.DeleteFunc(slices.Clone(voters), r.isNew)
 	// New voters wait for the report of a known one, whose values may not be in effect yet.
 	canCompare := len(known) == 0 || slices.ContainsFunc(known, Voter.reported)
@@ -122,12 +155,7 @@ func (r Record) NextGuarded(voters []Voter, inEffect Values, keepsAll KeepsAll) 
 	}
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		mayFollow := func(value string) bool {
-			consents := func(v Voter) bool { return v.reported() && keepsAll(name, value, v.Values[name]) }
-			majorityConsents := tally.Tally[Voter]{Voters: len(voters), Votes: voters}.Holds(consents)
-			return majorityConsents || keepsAll(name, value, inEffect[name])
-		}
-		s := r.nextSetting(name, inEffect[name], known, joined, mayFollow)
+		s := r.nextSetting(name, inEffect[name], voters, known, joined, guard)
 		if len(s.Heirs) == 0 {
 			continue
 		}
@@ -140,7 +168,7 @@ func (r Record) NextGuarded(voters []Voter, inEffect Values, keepsAll KeepsAll) 
 }
 
 // nextSetting decides one setting. known are the voters in r that remain, and joined are the new ones.
-func (r Record) nextSetting(name, inEffect string, known, joined []Voter, mayFollow func(value string) bool) Setting {
+func (r Record) nextSetting(name, inEffect string, voters, known, joined []Voter, guard Guard) Setting {
 	last, hadHeirs := r.Settings[name]
 	var established []Voter
 	heirs := slices.Clone(joined)
@@ -156,12 +184,13 @@ func (r Record) nextSetting(name, inEffect string, known, joined []Voter, mayFol
 		inEffect = successor // If it is not in effect yet, it is about to be.
 	}
 	if !hadHeirs || last.Value != inEffect {
+		last.Former = nil
 		last.Holders = slices.Collect(maps.Keys(r.Directories)) // Any voter may have the value.
 	}
 	holderRemains := slices.ContainsFunc(established, func(v Voter) bool {
 		return v.has(name, inEffect) || !v.reported() && slices.Contains(last.Holders, v.ID)
 	})
-	holderLeft := len(established) == 0 || slices.ContainsFunc(last.Holders, func(id string) bool {
+	holderLeft := len(established) == 0 || len(last.Former) > 0 || slices.ContainsFunc(last.Holders, func(id string) bool {
 		return !slices.ContainsFunc(known, func(v Voter) bool { return v.ID == id })
 	})
 	heirHasValue := slices.ContainsFunc(heirs, func(v Voter) bool { return v.has(name, inEffect) })
@@ -170,11 +199,14 @@ func (r Record) nextSetting(name, inEffect string, known, joined []Voter, mayFol
 	switch {
 	case holderRemains:
 	case hasSuccessor && !holderLeft: // The established voters have changed the value.
-		if mayFollow(successor) {
+		if guard.mayFollow(name, successor, inEffect, voters) {
 			next.Value = successor
 		}
 	case heirHasValue:
-	case holderLeft, !hadHeirs: // There is nobody to inherit from.
+	case holderLeft:
+		heirs = slices.DeleteFunc(heirs, func(v Voter) bool { return guard.mayRelease(name, inEffect, v) })
+		next.Former = slices.Sorted(slices.Values(slices.Concat(last.Former, last.Holders)))
+	case !hadHeirs: // There is nobody to inherit from.
 		return Setting{}
 	}
 	for _, v := range established {

@@ -30,8 +30,8 @@ func (rs Records) InheritedBy(node string) []string {
 	return rs.names(func(s Setting) bool { return slices.Contains(s.Heirs, node) })
 }
 
-// HeldOnlyBy returns the sorted names of the flags and sections in which heirs would gain a vote if
-// a node left.
+// HeldOnlyBy returns the sorted names of the flags and sections that heirs inherit from one node
+// alone.
 func (rs Records) HeldOnlyBy(node string) []string {
 	return rs.names(func(s Setting) bool { return slices.Equal(s.Holders, []string{node}) })
 }
@@ -54,9 +54,5 @@ func (rs Records) names(match func(Setting) bool) (names []string) {
 // Explain tells an operator what an heir waits for. The text continues a sentence whose subject is
 // the heir.
 func Explain(holders []string) string {
-	list, verb := strings.Join(holders, ", "), " is"
-	if len(holders) > 1 {
-		verb = " are"
-	}
-	return "inherits from " + list + " and has no vote on this until it matches, but its own values count if " + list + verb + " removed or wiped"
+	return "inherits from " + strings.Join(holders, ", ") + " and has no vote on this until it matches"
 }

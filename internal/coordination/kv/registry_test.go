@@ -36,6 +36,7 @@ func TestRegistryIsPinned(t *testing.T) {
 	BindJSON[map[string]int](MachineTags).Set(&c, object)
 	BindJSON[map[string]int](DigestProgress).Set(&c, object)
 	BindJSON[map[string]int](DigestFindings).Set(&c, object)
+	RemovedNodes.Set(&c, "id", 300)
 	LastImport.Set(&c, 300)
 	LastPurge.Set(&c, 300)
 	ErasedDeletes.Set(&c, 300)
@@ -77,6 +78,7 @@ func TestRegistryIsPinned(t *testing.T) {
 		"island/record":                   asJSON,
 		"scraper/members":                 asJSON,
 		"machines/tags":                   asJSON,
+		"removed/id":                      {0xac, 0x02},
 		"retention/policy":                raw,
 		"retention/grace":                 raw,
 		"retention/state":                 raw,

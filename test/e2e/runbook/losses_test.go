@@ -106,9 +106,9 @@ func TestRecoverWithForgottenRetention(t *testing.T) {
 
 	s.run(page.command("recover", survivor.Dir)...)
 	s.restart(survivor)
-	s.awaitSamples(s.within(defaultRetention), survivor)
+	time.Sleep(voteDelay)
+	s.requireSamples(survivor)
 	s.restart(survivor, s.settings...)
-	s.awaitSamples(s.want, survivor)
 	s.join(survivor, nodes[1:]...)
 	s.afterRecovery(nodes...)
 }

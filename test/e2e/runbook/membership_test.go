@@ -118,26 +118,33 @@ func (s *site) removal(via, n *node) []string {
 	return section(s.T, "membership.md", "remove-a-node").command("remove-peer", via.url(), "--id="+n.Name)
 }
 
-// TestReplaceNodes replaces every machine. The defaults take effect with the last one, and that can
-// be undone.
+// TestReplaceNodes replaces every machine. The defaults take effect only if the removal of the last
+// one is forced, and that can be undone.
 func TestReplaceNodes(t *testing.T) {
 	s := newSite(t)
 	membershipSection(t, "Replace a node").says("`deucalion peers` shows it as a voter")
 	nodes := s.clusterWithHistory(3)
-	replace := func(i int) string {
+	replace := func(i int, force bool) string {
 		added := s.newMachine()
 		s.join(nodes[0], added)
 		s.awaitVoters(append(nodes, added)...)
-		out := s.run(s.removal(nodes[0], nodes[i])...)
+		command := s.removal(nodes[0], nodes[i])
+		if force {
+			_, err := s.try(command...)
+			require.ErrorContains(t, err, "last voter with the values in effect of storage.tsdb.retention.time")
+			s.requireSamples(added)
+			command = append(command, "--force")
+		}
+		out := s.run(command...)
 		s.destroy(nodes[i])
 		nodes[i] = added
 		return out
 	}
-	replace(2)
-	replace(1)
+	replace(2, false)
+	replace(1, false)
 	s.requireIntact(nodes...)
 
-	require.Contains(t, replace(0), "retention", "remove-peer names the settings that change")
+	require.Contains(t, replace(0, true), "retention", "remove-peer names the settings that change")
 	s.awaitSamples(s.within(defaultRetention), nodes...)
 	for _, n := range nodes[1:] {
 		s.restart(n, keepAYear, nodes[0].peer())
@@ -147,7 +154,7 @@ func TestReplaceNodes(t *testing.T) {
 
 func TestRemoveNode(t *testing.T) {
 	s := newSite(t)
-	membershipSection(t, "Remove a node").says("whether the node is running or not", "rejoins if it is restarted")
+	membershipSection(t, "Remove a node").says("whether the node is running or not", "stays out of the cluster if it is restarted")
 	first, running, stopped := s.clusterWithHistory(1)[0], s.newMachine(), s.newMachine()
 	s.join(first, running, stopped)
 	s.awaitVoters(first, running, stopped)
@@ -160,7 +167,9 @@ func TestRemoveNode(t *testing.T) {
 	s.write(running)
 	s.requireSamples(first, running)
 
-	s.start(stopped)
+	membershipSection(t, "Bring a removed node back").says("empty data directory")
+	s.destroy(stopped)
+	s.join(first, stopped)
 	s.requireIntact(first, running, stopped)
 }
 

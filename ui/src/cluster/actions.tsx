@@ -36,9 +36,9 @@ export const remove = (id: string, held: string[]): Action => ({
   title: `Remove ${id} from the cluster?`,
   description:
     `Remove ${id} only if it is permanently lost. Its data is replicated on the other nodes. ` +
-    'If it is restarted, it rejoins the cluster.' +
+    'It can rejoin only with an empty data directory.' +
     (held.length
-      ? ` Warning: it is the last voter with the values in effect of ${held.join(', ')}. The other nodes' own values will count.`
+      ? ` It is the last voter with the values in effect of ${held.join(', ')}, so first give the other nodes its flags and files.`
       : ''),
   button: `Remove ${id}`,
   danger: true,

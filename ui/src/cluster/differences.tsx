@@ -32,7 +32,7 @@ function Inherited({ from }: { from?: string[] }) {
 export function inheritanceAdvice(differences: { inherited_from?: string[] }[]) {
   const holders = [...new Set(differences.flatMap((d) => d.inherited_from ?? []))].join(', ');
   if (!holders) return undefined;
-  return `It is new, and inherits from ${holders}. Give it the same flags and files. Its own values count once you remove or wipe ${holders}.`;
+  return `It is new, and inherits from ${holders}. Give it the same flags and files.`;
 }
 
 /** Returns the settings and sections that other nodes inherit from this node alone. */
