@@ -71,7 +71,7 @@ func (f *FSM) Apply(index, term uint64, b []byte) Result {
 	case entry.Shipped:
 		f.positions.advance(x)
 	case entry.Import:
-		if x.Term != 0 && x.Term != term {
+		if x.Term != 0 && x.Term != term || f.mayUndoDelete(x) {
 			r.Late = true
 			break
 		}

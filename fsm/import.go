@@ -40,6 +40,16 @@ func (f *FSM) ImportOutcome(ctx context.Context, id string) (storage.ImportStats
 	return f.importResults.wait(ctx, id)
 }
 
+// mayUndoDelete reports whether a delete was committed after the proposer of x checked its blocks.
+func (f *FSM) mayUndoDelete(x entry.Import) bool {
+	_, isRetry := f.requestIDs.known[x.ID] // The proposer must learn that the first attempt took effect.
+	if x.DeletesChecked == 0 || isRetry {
+		return false
+	}
+	unchecked, complete := f.DeletesAfter(x.DeletesChecked)
+	return len(unchecked) > 0 || !complete
+}
+
 func (f *FSM) applyImport(index uint64, x entry.Import) error {
 	if !f.requestIDs.add(x.ID, struct{}{}, maxRequestIDs) {
 		return nil // The request was retried after a lost response.

@@ -18,7 +18,7 @@ import (
 type Result struct {
 	Index   uint64      // Log index of the entry.
 	Unknown bool        // The entry referred to the ID of a dropped series.
-	Late    bool        // The entry was not committed in its fencing term.
+	Late    bool        // The entry missed its fencing term, or a delete overtook an import.
 	Taken   bool        // Another node's scrape has already filled the scrape slot.
 	Err     string      // Why an entry other than an append was rejected, or empty.
 	Refused []Rejection // Rejected samples of an append, sorted by position.

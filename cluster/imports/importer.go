@@ -195,7 +195,10 @@ func (m *Importer) run(ctx context.Context, from source) (*Report, error) {
 		m.drop(x.ID)
 		return nil, err
 	}
-	if err := job.transfer(ctx); err != nil {
+	if err = job.transfer(ctx); err == nil {
+		err = m.guardAgainstDeletes(ctx, &x)
+	}
+	if err != nil {
 		m.abort(x.ID)
 		m.drop(x.ID)
 		return nil, err
@@ -217,7 +220,7 @@ func (m *Importer) run(ctx context.Context, from source) (*Report, error) {
 	}
 	if res.Late {
 		m.remove(x.ID)
-		return nil, job.explainPartial(fsm.ErrTermOver)
+		return nil, job.explainPartial(explainLate(x))
 	}
 	report.Index = res.Index
 	// A node that is down fetches the blocks before it applies later entries.

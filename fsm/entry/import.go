@@ -24,6 +24,9 @@ type Import struct {
 	// Term is the fencing term, or 0 for none. If set, the import only takes effect in that Raft
 	// term. It is used for imports that the leader starts itself.
 	Term uint64
+	// DeletesChecked is a log index up to which no delete matches the blocks, or 0. If set, the import
+	// only takes effect if no later delete precedes it. It requires LevelErasure.
+	DeletesChecked uint64
 }
 
 // Bytes returns the total size of all files.
@@ -64,8 +67,11 @@ func EncodeImport(x Import) []byte {
 			b = binary.LittleEndian.AppendUint32(b, f.CRC32C)
 		}
 	}
-	if x.Term != 0 {
+	if x.Term != 0 || x.DeletesChecked != 0 {
 		b = binary.AppendUvarint(b, x.Term)
+	}
+	if x.DeletesChecked != 0 {
+		b = binary.AppendUvarint(b, x.DeletesChecked)
 	}
 	return seal(b)
 }
@@ -112,6 +118,9 @@ func decodeImport(p []byte) (Import, error) {
 	}
 	if w.Len() > 0 {
 		x.Term = w.Uvarint64()
+	}
+	if w.Len() > 0 {
+		x.DeletesChecked = w.Uvarint64()
 	}
 	if err := Done(&w.Decbuf); err != nil {
 		return Import{}, err

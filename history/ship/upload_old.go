@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/thanos-io/objstore"
 
+	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/bucket"
@@ -61,6 +62,10 @@ func (bf *Backfiller) Put(ctx context.Context, dir string, before int64) error {
 		window := catalog.Range{From: rest.From, To: min(floor(rest.From, compactionWindow)+compactionWindow, end)}
 		origin := originOf(bf.FSM)
 		origin.Imported = true
+		// The block will claim to reflect the deletes up to its origin. Masks cover the later ones.
+		if err := imports.CheckDeletes(ctx, bf.FSM, dir); err != nil {
+			return err
+		}
 		out, err := bf.buildMissing(ctx, reader, source, window)
 		if err == nil && !out.empty() {
 			err = bf.put(ctx, reader, out, origin)

@@ -1,0 +1,129 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package imports
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/prometheus/prometheus/tsdb"
+
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/storage"
+)
+
+// errOvertaken means that the caller of an import must apply further deletes to its blocks.
+var errOvertaken = errors.New("samples may have been deleted during their import, so it must be repeated without them")
+
+type deletesKey struct{}
+
+// WithDeletesApplied returns a context for the import of old samples that nobody has asked to
+// restore. The caller has applied the deletes up to the given log index to them. The import fails
+// instead of undoing a later delete, and the caller may then apply that one too and try again.
+func WithDeletesApplied(ctx context.Context, index uint64) context.Context {
+	return context.WithValue(ctx, deletesKey{}, index)
+}
+
+// MissedDeletes returns the deletes that users have made after a log index. complete is false if the
+// cluster no longer knows all of them.
+func MissedDeletes(f *fsm.FSM, after uint64) (missed []storage.Deletion, complete bool, _ error) {
+	list, complete := f.DeletesAfter(after)
+	for _, logged := range list {
+		decoded, err := entry.Decode(entry.KindDelete, logged.Payload, nil)
+		if err != nil {
+			return nil, false, fmt.Errorf("decode the delete at log index %d: %w", logged.Index, err)
+		}
+		d := decoded.(entry.Delete)
+		// The state machine records deletes without an ID for samples that the retention has dropped.
+		// A longer retention is meant to let those in again.
+		if d.ID != "" {
+			missed = append(missed, storage.Deletion{Mint: d.Mint, Maxt: d.Maxt, Selectors: d.Selectors})
+		}
+	}
+	return missed, complete, nil
+}
+
+// CheckDeletes returns an error if ctx is from WithDeletesApplied, and f has applied a later delete
+// that may match samples of the blocks in dirs. Other deletes do not count, because a job that
+// deletes regularly could otherwise keep a long import from ever finishing.
+func CheckDeletes(ctx context.Context, f *fsm.FSM, dirs ...string) error {
+	applied, guarded := ctx.Value(deletesKey{}).(uint64)
+	if !guarded {
+		return nil
+	}
+	missed, complete, err := MissedDeletes(f, applied)
+	switch {
+	case err != nil:
+		return err
+	case !complete:
+		return errOvertaken
+	case len(missed) == 0:
+		return nil
+	}
+	for _, dir := range dirs {
+		if err := checkBlockAgainst(ctx, dir, missed); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func checkBlockAgainst(ctx context.Context, dir string, deletes []storage.Deletion) error {
+	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
+	if err != nil {
+		return err
+	}
+	defer b.Close()
+	for _, d := range deletes {
+		q, err := tsdb.NewBlockChunkQuerier(b, d.Mint, d.Maxt)
+		if err != nil {
+			return err
+		}
+		for _, matchers := range d.Selectors {
+			set := q.Select(ctx, false, nil, slices.Clone(matchers)...)
+			if set.Next() {
+				err = errOvertaken
+			}
+			err = errors.Join(err, set.Err())
+		}
+		if err := errors.Join(err, q.Close()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// guardAgainstDeletes checks x against all committed deletes, if ctx is from WithDeletesApplied. It
+// leaves the deletes between this check and the commit of x to the state machine.
+func (m *Importer) guardAgainstDeletes(ctx context.Context, x *entry.Import) error {
+	if ctx.Value(deletesKey{}) == nil {
+		return nil
+	}
+	checked, err := m.catchUp(ctx)
+	if err != nil {
+		return err
+	}
+	if m.fsm.Settings().MinVersion >= entry.LevelErasure {
+		x.DeletesChecked = checked
+	}
+	var dirs []string
+	for _, b := range x.Blocks {
+		dirs = append(dirs, b.Dir(m.path(x.ID)))
+	}
+	return CheckDeletes(ctx, m.fsm, dirs...)
+}
+
+// explainLate returns the reason why the state machine has ignored x.
+func explainLate(x entry.Import) error {
+	switch {
+	case x.DeletesChecked == 0:
+		return fsm.ErrTermOver
+	case x.Term == 0:
+		return errOvertaken
+	}
+	return fmt.Errorf("%w, or %w", fsm.ErrTermOver, errOvertaken)
+}
