@@ -40,6 +40,8 @@
 //     their timestamps are irregular or too few for that, they keep the samples of all nodes.
 //   - Timestamps from before the outage are merged only if the node became an island during it, and
 //     only if they are newer than its unmerged samples from earlier episodes (episodes.go).
+//   - A delete that a node had not applied when it became an island also removes the matching samples
+//     of its store, because their order is unknown.
 //   - Rules need about twice the CPU time while they read samples that await the merge, so an
 //     island that wins the election with a backlog of scrapes transfers the leadership.
 //   - If an island fails before its merge, rules that read the outage fail for up to
@@ -56,6 +58,7 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -139,6 +142,7 @@ type Island struct {
 	store        atomic.Pointer[store] // Nil if there is no local store.
 	closing      atomic.Pointer[store] // The store between Interrupt and Stop.
 	openFailedAt time.Time             // When opening the store last failed. Protected by mu.
+	releaseHold  func()                // Nil unless the deletes are held. Protected by mu.
 }
 
 // episode is one continuous period of island mode.
@@ -194,6 +198,9 @@ func New(o Options) *Island {
 	o.Cluster.HandlePeers(peerPath, i)
 	o.Cluster.HandlePeers(readPath, http.HandlerFunc(i.serveRead))
 	statusAttribute.Publish(o.Cluster, i.status)
+	if _, err := os.Stat(i.dir()); err == nil {
+		i.holdDeletes()
+	}
 	return i
 }
 
@@ -250,6 +257,7 @@ func (i *Island) ensureStore() error {
 		i.logger.Error("Cannot open the local store for island mode, will retry", "dir", i.dir(), "err", err)
 		return err
 	}
+	i.holdDeletes()
 	i.store.Store(s)
 	return nil
 }
@@ -258,13 +266,15 @@ func (i *Island) ensureStore() error {
 func (i *Island) enter(t *trigger) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
+	// The replay comes first, so that a new store does not take its deletes for later ones.
+	replayErr := i.opts.Cluster.ReplayApplied(i.ctx)
 	if i.ensureStore() != nil {
 		return
 	}
-	if err := i.opts.Cluster.ReplayApplied(i.ctx); err != nil {
+	if replayErr != nil {
 		i.failures.Inc()
 		i.logger.Error("Cannot replay the Raft log for island mode; some data from before the restart is unavailable until quorum is restored",
-			"err", err)
+			"err", replayErr)
 	}
 	e := &episode{store: i.store.Load(), since: t.contact, entered: time.Now(), current: t.hasCurrentSamples()}
 	e.startEpisode(e.entered)

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
@@ -63,6 +64,7 @@ func (i *Island) mergeSamples(ctx context.Context, hurry, skipFailed bool) error
 	if err := i.complete(s); err != nil {
 		return err
 	}
+	lastDelete := s.lastDelete.Load()
 	oldest, newest := s.db.bounds()
 	pacer := digest.NewPacer(hurry) // Not earlier, because it would count the waits above as work.
 	var blocks []string
@@ -84,24 +86,34 @@ func (i *Island) mergeSamples(ctx context.Context, hurry, skipFailed bool) error
 			}
 		}
 	}
-	if len(blocks) > 0 {
-		report, err := i.opts.Imports.ImportBlocks(ctx, blocks...)
-		if err != nil {
-			return err
-		}
-		i.mergedSamples.Add(float64(report.Samples))
-		// Endpoints already have newer samples of these series, and most would reject older ones.
-		if _, hasEndpoints := i.opts.FSM.MinSendPosition(); hasEndpoints {
-			i.unsent.Add(float64(report.Samples))
-			i.logger.Warn("Samples merged after island mode are not sent to remote_write endpoints, which have a gap", "samples", report.Samples)
-		}
-		i.logger.Info("Merged the samples that this node collected during quorum loss",
-			"samples", report.Samples, "blocks", len(report.Blocks))
+	_, deletesKnown := i.opts.FSM.DeletesAfter(lastDelete)
+	switch {
+	case len(blocks) == 0:
+	case deletesKnown:
+		err = i.importMissing(imports.WithDeletesApplied(ctx, lastDelete), blocks)
+	case !skipFailed:
+		err = i.setAside(dir, blocks)
 	}
-	if skipFailed {
-		return nil
+	if err != nil || skipFailed {
+		return err
 	}
 	return i.deleteStore(s)
+}
+
+func (i *Island) importMissing(ctx context.Context, blocks []string) error {
+	report, err := i.opts.Imports.ImportBlocks(ctx, blocks...)
+	if err != nil {
+		return err
+	}
+	i.mergedSamples.Add(float64(report.Samples))
+	// Endpoints already have newer samples of these series, and most would reject older ones.
+	if _, hasEndpoints := i.opts.FSM.MinSendPosition(); hasEndpoints {
+		i.unsent.Add(float64(report.Samples))
+		i.logger.Warn("Samples merged after island mode are not sent to remote_write endpoints, which have a gap", "samples", report.Samples)
+	}
+	i.logger.Info("Merged the samples that this node collected during quorum loss",
+		"samples", report.Samples, "blocks", len(report.Blocks))
+	return nil
 }
 
 // catchUp waits until this node has all committed samples. It gives up soon, because a node with a
@@ -128,5 +140,6 @@ func (i *Island) deleteStore(s *store) error {
 		return nil
 	}
 	i.store.Store(nil)
+	defer i.releaseDeletes()
 	return errors.Join(s.close(), durable.RemoveAll(i.dir()))
 }

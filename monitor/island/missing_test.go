@@ -21,7 +21,7 @@ import (
 
 func openTestStore(t *testing.T) *store {
 	t.Helper()
-	s := newStore(filepath.Join(t.TempDir(), "island"), 0)
+	s := newStore(filepath.Join(t.TempDir(), "island"))
 	d, err := openDiskTier(s.samplesDir(), &s.meter, true, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	s.db.disk.Store(d)

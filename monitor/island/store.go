@@ -26,6 +26,7 @@ import (
 //
 //	<dir>/samples/       a tsdb.DB
 //	<dir>/episodes.json  the start of each episode that wrote to it (see episodes.go)
+//	<dir>/last-delete-N  the log index of the last delete that it reflects (see deletes.go)
 //	<dir>/values.json    the rule state that would have gone to the replicated key-value store
 type store struct {
 	dir   string
@@ -42,8 +43,11 @@ type store struct {
 	savedValues   map[string][]byte // The content of the values file. Used only by save.
 	savedEpisodes int               // The number of episodes in their file.
 
-	upkeep       sync.Mutex // Serializes the changes of the tiers, and protects the next three fields.
-	lastDelete   uint64     // Deletes up to this log index precede the samples.
+	// Each delete up to the log index lastDelete precedes the samples, or has been applied to them.
+	lastDelete      atomic.Uint64
+	lacksLastDelete atomic.Bool // Whether the store is from 0.6.0 or earlier, which recorded no index.
+
+	upkeep       sync.Mutex // Serializes the changes of the tiers, and protects the next two fields.
 	trimmedAt    time.Time
 	diskFailedAt time.Time // When opening the disk tier last failed.
 
@@ -55,10 +59,10 @@ type store struct {
 	owned map[string]map[uint64]labeledSample
 }
 
-// newStore returns a store without a tier. It ignores the deletes up to the log index lastDelete.
-func newStore(dir string, lastDelete uint64) *store {
+// newStore returns a store without a tier.
+func newStore(dir string) *store {
 	return &store{
-		dir: dir, db: &tiers{}, cpus: scheduler.New(scheduler.CPUs), lastDelete: lastDelete, trimmedAt: time.Now(),
+		dir: dir, db: &tiers{}, cpus: scheduler.New(scheduler.CPUs), trimmedAt: time.Now(),
 		values: map[string][]byte{}, owned: map[string]map[uint64]labeledSample{},
 	}
 }
@@ -168,10 +172,21 @@ func (s *store) overlay(replicated map[string][]byte, prefix string) {
 // slow disk must not delay alerts, so a power failure loses up to saveInterval of both. Calls must
 // not overlap.
 func (s *store) save() (err error) {
-	if d := s.db.disk.Load(); d != nil {
-		err = errors.Join(d.syncWAL(), s.saveEpisodes())
+	if s.db.disk.Load() != nil {
+		err = errors.Join(s.saveSamples(), s.saveEpisodes())
 	}
 	return errors.Join(err, s.saveValues())
+}
+
+// saveSamples syncs the disk tier, if there is one, and then records which deletes it reflects.
+func (s *store) saveSamples() error {
+	lastDelete := s.lastDelete.Load()
+	if d := s.db.disk.Load(); d != nil {
+		if err := d.syncWAL(); err != nil {
+			return err
+		}
+	}
+	return s.saveLastDelete(lastDelete)
 }
 
 // saveValues writes the values if they have changed. It does not hold s.mu while it writes.

@@ -17,7 +17,6 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
@@ -50,7 +49,8 @@ func (i *Island) withSpace(ctx context.Context, s *store, write func(context.Con
 // openStore opens or creates the local store. Files that it cannot read do not stop it, because
 // alerting comes first.
 func (i *Island) openStore() (*store, error) {
-	s := newStore(i.dir(), i.opts.FSM.LastDelete())
+	s := newStore(i.dir())
+	i.reportFailure(i.ctx, "Cannot read which deletes the local store of island mode reflects", s.loadLastDelete(i.opts.FSM.LastDelete()))
 	i.reportFailure(i.ctx, "Cannot read the rule state of island mode; pending alerts may start over", s.loadValues())
 	i.reportFailure(i.ctx, "Cannot read when island mode started; the island merge may skip samples with timestamps before the outage", s.loadEpisodes())
 	if i.mayUseDisk(s) || s.hasUnopenedSamples() {
@@ -75,7 +75,11 @@ func (i *Island) openDisk(s *store) error {
 	if needed := spaceToOpen(s.samplesDir()); free < needed {
 		return fmt.Errorf("%w: %d bytes free, but %s needs %d", durable.ErrDiskFull, free, s.samplesDir(), needed)
 	}
-	d, err := openDiskTier(s.samplesDir(), &s.meter, i.opts.StartTimestamps, i.logger)
+	var d *diskTier
+	_, err := s.writeLastDelete(s.lastDelete.Load()) // No sample may reach the disk before this record.
+	if err == nil {
+		d, err = openDiskTier(s.samplesDir(), &s.meter, i.opts.StartTimestamps, i.logger)
+	}
 	if err != nil {
 		s.diskFailedAt = time.Now()
 		return err
@@ -121,9 +125,6 @@ func (i *Island) runUpkeep() {
 			continue
 		}
 		s.upkeep.Lock()
-		if !i.opts.Cluster.HasCaughtUp() {
-			s.lastDelete = i.opts.FSM.LastDelete() // Replayed deletes may be older than the samples.
-		}
 		err := errors.Join(i.chooseTier(s), i.applyDeletes(s), i.trim(s))
 		s.upkeep.Unlock()
 		s.release()
@@ -141,39 +142,6 @@ func (i *Island) complete(s *store) error {
 		}
 	}
 	return i.applyDeletes(s)
-}
-
-// applyDeletes applies the cluster's new deletes to s, so that the merge does not undo them.
-// s.upkeep must be held.
-func (i *Island) applyDeletes(s *store) (err error) {
-	for _, t := range s.db.all() {
-		err = errors.Join(err, i.applyDeletesTo(t, max(s.lastDelete, t.state().lastDelete)))
-	}
-	return err
-}
-
-func (i *Island) applyDeletesTo(t tier, after uint64) error {
-	for _, logged := range i.opts.FSM.RecentDeletes() {
-		if logged.Index <= after {
-			continue
-		}
-		decoded, err := entry.Decode(entry.KindDelete, logged.Payload, nil)
-		if err != nil {
-			return err
-		}
-		d := decoded.(entry.Delete)
-		// Only a retention policy has exceptions, and it applies to the merge anyway.
-		hasExceptions := len(d.Except) > 0
-		if !hasExceptions {
-			for _, matchers := range d.Selectors {
-				if err := t.Delete(context.Background(), d.Mint, d.Maxt, matchers...); err != nil {
-					return err
-				}
-			}
-		}
-		t.state().lastDelete = logged.Index
-	}
-	return nil
 }
 
 // trim keeps the memory tier within half of the memory for samples. s.upkeep must be held.
@@ -238,6 +206,9 @@ func (i *Island) spill(s *store) error {
 		return err
 	}
 	if err := durable.SyncTree(tmp); err != nil {
+		return err
+	}
+	if err := s.saveSamples(); err != nil {
 		return err
 	}
 	if err := durable.Rename(tmp, dir); err != nil {

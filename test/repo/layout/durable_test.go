@@ -35,8 +35,9 @@ var disposableWriters = map[string]string{
 	"history/client.unpack":            "temporary copy of a block",
 	"history/cold.writeHeader":         "cache with checksums",
 	"history/pages.Open":               "cache with checksums",
-	"internal/util/blockpos.Write":     "a hint in the directory of a live block",
+	"internal/util/blockpos.create":    "a hint in the directory of a live block",
 	"internal/util/inflight.create":    "describes a crash of the process, not of the machine",
+	"monitor/island.writeLastDelete":   "an empty file whose directory the store syncs with its samples",
 	"server/internal/node.growBallast": "only occupies space",
 	"server/internal/node.LockDataDir": "the process ID only feeds a metric",
 }
