@@ -11,6 +11,10 @@
 // every sample is present and within the retention. As long as the files exist, the node monitors
 // the retention, and imports the older samples if the retention is raised.
 //
+// Blocks that are put into the directory of a running node are migrated in the same way (watch.go).
+// No source undoes a delete: the samples that match the cluster's deletes are left out, and so is a
+// whole source if the cluster no longer knows them all (deletes.go).
+//
 // The progress is stored in the replicated state, together with the samples. A migration therefore
 // resumes after a crash, and a cluster that has lost the samples has also lost the record that they
 // were imported.
@@ -38,6 +42,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 const (
@@ -48,6 +53,9 @@ const (
 	// watchInterval is how often the retention and the old files are checked after the migration.
 	watchInterval = time.Second
 	retryInterval = 5 * time.Second
+	// sourcesPerSave spaces out the saves of a large state, whose total size would otherwise grow with
+	// the square of the blocks. A backfill of one year has 4,380.
+	sourcesPerSave = 64
 )
 
 var progressAttr = attribute.NewKey[Progress](Attribute)
@@ -105,16 +113,26 @@ type runState struct {
 	state        state
 	savedHorizon int64
 	failed       map[string]bool // Sources for which an error has been logged.
-	abandoned    map[string]bool // Sources that are not retried until the node restarts.
+	abandoned    map[string]bool // Sources that are not retried until they change or the node restarts.
 	reported     *outcome
+	unsaved      bool // Whether state has changed since it was saved.
+
+	watcher        *watcher
+	arrived        []string // Sources that have settled and await acceptArrivals.
+	releaseDeletes func()   // Nil unless the deletes are held.
+	misplaced      []string // The foreign blocks among the live ones, as of misplacedAt.
+	misplacedAt    time.Time
 }
 
-// Start migrates the Prometheus data in o.Dir, if there is any, in the background. The migration
-// stops when the node stops.
+// Start migrates the Prometheus data that is in o.Dir or is put there later, in the background. The
+// migration stops when the node stops.
 func Start(o Options) *Migrator {
 	metrics := promauto.With(o.Registerer)
 	a := &Migrator{
-		opts: o, logger: o.Logger, known: make(chan struct{}), runState: &runState{failed: map[string]bool{}, abandoned: map[string]bool{}},
+		opts: o, logger: o.Logger, known: make(chan struct{}),
+		runState: &runState{
+			failed: map[string]bool{}, abandoned: map[string]bool{}, watcher: newWatcher(o.Dir), misplacedAt: time.Now(),
+		},
 		failures: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_adopt_failures_total", Help: "Failed attempts to migrate the Prometheus data in the data directory.",
 		}),
@@ -130,11 +148,12 @@ func Start(o Options) *Migrator {
 		}
 		return Progress{}, false
 	})
-	if d := Scan(o.Dir); !d.empty() {
-		o.Cluster.Go(func(ctx context.Context) { a.run(ctx, d) })
-	} else {
+	d := a.watcher.directory()
+	a.holdDeletes(!d.empty())
+	if d.empty() {
 		close(a.known)
 	}
+	o.Cluster.Go(func(ctx context.Context) { a.run(ctx, d) })
 	return a
 }
 
@@ -164,42 +183,66 @@ func (mg *Migrator) AwaitNewest(ctx context.Context) {
 	}
 }
 
-// run migrates d, and then monitors the retention until the old files are deleted or ctx is
-// canceled.
+// run migrates d and the sources that are added later, and monitors the retention while there are
+// any, until ctx is canceled.
 func (mg *Migrator) run(ctx context.Context, d Directory) {
 	// Remove files left by a crash. If the directory is unusable, migrate reports it.
 	_ = os.RemoveAll(mg.workDir())
-	mg.resume(mg.awaitReady(ctx))
-	// Prometheus has run on the directory since the last migration.
-	if d.HasHead() && d.head != mg.state.Head {
-		delete(mg.state.Sources, walName)
+	active := !d.empty() // Whether the state follows the retention.
+	if active {
+		mg.begin(ctx, d)
+		mg.announce(d)
+		close(mg.known)
 	}
-	mg.state.observe(mg.horizon(), time.Now().UnixMilli(), mg.savedHorizon)
-	if pending := mg.pending(d); len(pending) > 0 {
-		mg.publish(Progress{Blocks: len(pending), Newest: !d.HasHead() || mg.state.Sources[walName] != nil})
-		mg.logger.Info("Found Prometheus data in the data directory; migrating it into the cluster",
-			"dir", mg.opts.Dir, "blocks", len(d.Blocks), "write_ahead_log", slices.Contains(pending, walName))
-	}
-	close(mg.known)
-	mg.save(ctx)
-	for _, err := range d.Unreadable {
-		mg.reportFailure(err)
-	}
-	for ; ctx.Err() == nil; cluster.Sleep(ctx, watchInterval) {
-		d = d.remaining(mg.opts.Dir)
-		if d.empty() {
+	for ; ctx.Err() == nil; cluster.Sleep(ctx, tick.Until(watchInterval)) {
+		d = mg.refresh(d)
+		mg.warnAboutMisplaced()
+		if !active && !d.empty() {
+			mg.begin(ctx, d)
+		}
+		active = !d.empty()
+		mg.acceptArrivals(d)
+		mg.holdDeletes(mg.needsDeletes(d))
+		if mg.forgetRemoved() || mg.unsaved {
+			mg.save(ctx)
+		}
+		if !active {
 			mg.progress.Store(nil)
 			mg.resetIncomplete()
-			return
+			continue
 		}
 		mg.observeHorizon(ctx)
 		for pending := mg.pending(d); len(pending) > 0 && ctx.Err() == nil; pending = mg.pending(d) {
 			mg.migrateAll(ctx, d, pending)
 		}
-		if ctx.Err() == nil {
-			mg.progress.Store(nil)
+		if ctx.Err() != nil {
+			return
+		}
+		mg.progress.Store(nil)
+		// The outcome may say that all old files can be deleted, so it must cover them all.
+		if !mg.watcher.hasUnsettled() {
 			mg.reportOutcome(d)
 		}
+	}
+}
+
+// begin waits until the node is ready, and loads the state.
+func (mg *Migrator) begin(ctx context.Context, d Directory) {
+	mg.resume(mg.awaitReady(ctx))
+	mg.state.observeHead(d)
+	mg.state.observe(mg.horizon(), time.Now().UnixMilli(), mg.savedHorizon)
+	mg.unsaved = true
+}
+
+// announce logs and publishes the work that d requires.
+func (mg *Migrator) announce(d Directory) {
+	if pending := mg.pending(d); len(pending) > 0 {
+		mg.publish(Progress{Blocks: len(pending), Newest: !d.HasHead() || mg.state.Sources[walName] != nil})
+		mg.logger.Info("Found Prometheus data in the data directory; migrating it into the cluster",
+			"dir", mg.opts.Dir, "blocks", len(d.Blocks), "write_ahead_log", slices.Contains(pending, walName))
+	}
+	for _, err := range d.Unreadable {
+		mg.reportFailure(err)
 	}
 }
 
@@ -246,6 +289,9 @@ func (mg *Migrator) migrateAll(ctx context.Context, d Directory, names []string)
 			p.Refused++
 			mg.abandoned[name] = errors.Is(err, imports.ErrRejected)
 			mg.reportFailure(fmt.Errorf("%s: %w", name, err))
+		}
+		if p.Done%(1+len(mg.state.Sources)/sourcesPerSave) == 0 || p.Done == p.Blocks {
+			mg.save(ctx)
 		}
 		mg.observeHorizon(ctx)
 	}

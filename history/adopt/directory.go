@@ -37,13 +37,16 @@ func (d Directory) HasHead() bool { return d.head != "" }
 func (d Directory) empty() bool { return len(d.Blocks) == 0 && len(d.Unreadable) == 0 && !d.HasHead() }
 
 // Scan lists the Prometheus data in dir. Like Prometheus, it follows symbolic links.
-func Scan(dir string) (d Directory) {
+func Scan(dir string) (d Directory) { return scan(dir, func(string) bool { return true }) }
+
+// scan is like Scan, for the sources whose names include accepts.
+func scan(dir string, include func(name string) bool) (d Directory) {
 	entries, err := os.ReadDir(dir) // The entries are sorted by name, and ULIDs sort by age.
 	if err != nil {
 		return Directory{Unreadable: []error{err}}
 	}
 	for _, e := range entries {
-		if _, err := ulid.ParseStrict(e.Name()); err != nil {
+		if _, err := ulid.ParseStrict(e.Name()); err != nil || !include(e.Name()) {
 			continue
 		}
 		block := filepath.Join(dir, e.Name())
@@ -52,6 +55,9 @@ func Scan(dir string) (d Directory) {
 		} else if is {
 			d.Blocks = append(d.Blocks, block)
 		}
+	}
+	if !include(walName) {
+		return d
 	}
 	if d.head, err = headFingerprint(dir); err != nil {
 		d.Unreadable = append(d.Unreadable, fmt.Errorf("%s: %w", walName, err))

@@ -37,6 +37,8 @@ func (mg *Migrator) reportFailure(err error) {
 		remedy = "make the files readable for the user of this node and restart it"
 	case errors.Is(err, ErrCorruptWAL):
 		remedy = "the readable samples were imported, and Prometheus would drop the rest too; if an intact copy of the directory exists, pass it to deucalion import"
+	case errors.Is(err, errDeletesUnknown):
+		remedy = "to import the samples anyway, run deucalion import on " + mg.opts.Dir + " and repeat your deletes; then delete the old files"
 	case errors.Is(err, errMissing), errors.Is(err, errUnverified):
 		remedy = "unless these samples were deleted on purpose, run deucalion import on " + mg.opts.Dir
 	}

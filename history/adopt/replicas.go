@@ -24,10 +24,20 @@ func (s *state) deduplicated() (n uint64) {
 }
 
 // standby reports whether the directory has turned out to be from a second HA replica.
-func (s *state) standby() bool { return s.deduplicated() > 0 }
+func (s *state) standby() bool {
+	for _, r := range s.Sources {
+		if r.Deduplicated > 0 && !r.Added {
+			return true
+		}
+	}
+	return false
+}
 
 // dedupFor returns the deduplication for the source with the given name and time range.
 func (s *state) dedupFor(name string, r record) imports.Dedup {
+	if r.Added {
+		return imports.DedupAuto // It may be a backfill, so it is treated as by deucalion import.
+	}
 	// Out-of-order and imported samples are in blocks that overlap the others of their own server.
 	for other, x := range s.Sources {
 		if other != name && x.MinTime <= r.MaxTime && r.MinTime <= x.MaxTime {

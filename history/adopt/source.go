@@ -12,13 +12,10 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/prometheus/common/model"
-	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/tsdb"
-
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/query/samplecount"
+	"github.com/deucaliondb/deucalion/storage"
 )
 
 var (
@@ -38,7 +35,7 @@ type source struct {
 }
 
 // migrate imports the samples of a source that the cluster has not received yet, compares the
-// source with the cluster, and saves the result. It returns the number of imported samples, and an
+// source with the cluster, and records the result. It returns the number of imported samples, and an
 // error if the cluster lacks samples for a reason other than the retention.
 func (mg *Migrator) migrate(ctx context.Context, name, head string) (imported uint64, err error) {
 	defer os.RemoveAll(mg.workDir())
@@ -60,13 +57,14 @@ func (mg *Migrator) migrate(ctx context.Context, name, head string) (imported ui
 	if err != nil {
 		return 0, err
 	}
-	r := record{From: math.MaxInt64}
-	known := mg.state.Sources[name]
-	if known != nil {
-		r = *known
-	}
+	r, known := mg.recordOf(name), mg.state.Sources[name]
 	var problem error
 	err = mg.retry(ctx, name, func() error {
+		if r.Added && known == nil {
+			if err := checkTombstones(s.dirs[0]); err != nil {
+				return err
+			}
+		}
 		n, err := mg.importGap(ctx, s, &r)
 		imported += n
 		needsVerification := n > 0 || !r.Verified
@@ -85,25 +83,26 @@ func (mg *Migrator) migrate(ctx context.Context, name, head string) (imported ui
 	} else if !slices.Contains(mg.state.Blocks, name) {
 		mg.state.Blocks = append(mg.state.Blocks, name)
 	}
-	mg.save(ctx)
 	return imported, errors.Join(s.corruption, problem)
 }
 
-// importGap imports the samples of s before r.From, as far back as the cluster accepts them, and
-// updates r.
-func (mg *Migrator) importGap(ctx context.Context, s source, r *record) (uint64, error) {
-	retention := mg.opts.Imports.Retention()
-	from := retention.Cutoff
-	if mg.hasBucket(retention) {
-		from = math.MinInt64
-	}
-	var dirs []string
-	want, newest := uint64(0), int64(math.MinInt64)
+// gap is the part of a source that is due for an import.
+type gap struct {
+	dirs    []string // Blocks, or views of them.
+	samples uint64
+	newest  int64
+	deleted uint64 // The number of samples that dirs lack because of the cluster's deletes.
+}
+
+// findGap returns the samples of s in [from, r.From) that are not deleted, and sets the time range of
+// r. It may also return older samples, which the import leaves out.
+func (mg *Migrator) findGap(ctx context.Context, s source, r *record, from int64, deletes []storage.Deletion) (gap, error) {
+	g := gap{newest: math.MinInt64}
 	r.MinTime, r.MaxTime = math.MaxInt64, math.MinInt64
 	for _, dir := range s.dirs {
 		all, err := samplecount.Count(ctx, dir, math.MinInt64, math.MaxInt64)
 		if err != nil {
-			return 0, markPermanent(err)
+			return gap{}, markPermanent(err)
 		}
 		r.MinTime, r.MaxTime = min(r.MinTime, all.MinTime), max(r.MaxTime, all.MaxTime)
 		alreadyImported := max(from, all.MinTime) >= r.From
@@ -111,31 +110,70 @@ func (mg *Migrator) importGap(ctx context.Context, s source, r *record) (uint64,
 		if alreadyImported || expired || all.Samples == 0 {
 			continue
 		}
+		var trims []storage.Deletion
 		if all.MaxTime >= r.From {
-			if dir, all, err = mg.trim(ctx, dir, from, r.From); err != nil {
-				return 0, err
-			}
+			trims = outside(all, from, r.From)
 		}
-		if all.Samples > 0 {
-			dirs, want, newest = append(dirs, dir), want+all.Samples, max(newest, all.MaxTime)
+		view, due, err := mg.countWithout(ctx, dir, all, trims)
+		left := due
+		if err == nil && len(deletes) > 0 {
+			view, left, err = mg.countWithout(ctx, dir, all, slices.Concat(trims, deletes))
+		}
+		if err != nil {
+			return gap{}, err
+		}
+		g.deleted += due.Samples - left.Samples
+		if left.Samples > 0 {
+			g.dirs, g.samples, g.newest = append(g.dirs, view), g.samples+left.Samples, max(g.newest, left.MaxTime)
 		}
 	}
+	return g, nil
+}
+
+// importGap imports the samples of s before r.From, as far back as the cluster accepts them and
+// except for the deleted ones, and updates r.
+func (mg *Migrator) importGap(ctx context.Context, s source, r *record) (uint64, error) {
+	retention := mg.opts.Imports.Retention()
+	from := retention.Cutoff
+	if mg.hasBucket(retention) {
+		from = math.MinInt64
+	}
+	applied, _ := mg.opts.FSM.Applied()
+	deletes, complete, err := imports.MissedDeletes(mg.opts.FSM, r.DeletesAfter)
+	if err != nil {
+		return 0, err
+	}
+	g, err := mg.findGap(ctx, s, r, from, deletes)
+	if err != nil {
+		return 0, err
+	}
 	report := &imports.Report{}
-	if len(dirs) > 0 {
-		var err error
-		if report, err = mg.opts.Imports.ImportBlocks(imports.WithDedup(ctx, mg.state.dedupFor(s.name, *r)), dirs...); err != nil {
-			if mg.opts.FSM.Cutoff() > newest && !mg.hasBucket(retention) {
+	if len(g.dirs) > 0 {
+		if !complete {
+			return 0, errDeletesUnknown
+		}
+		importCtx := imports.WithDeletesApplied(imports.WithDedup(ctx, mg.state.dedupFor(s.name, *r)), applied)
+		if report, err = mg.opts.Imports.ImportBlocks(importCtx, g.dirs...); err != nil {
+			if mg.opts.FSM.Cutoff() > g.newest && !mg.hasBucket(retention) {
 				// The samples expired during the import, so the retry skips them.
 				return mg.importGap(ctx, s, r)
 			}
 			return 0, err
 		}
-		if got := report.Samples + report.Expired; got != want {
-			return 0, fmt.Errorf("%w: the import counted %d samples instead of %d", imports.ErrRejected, got, want)
+		if got := report.Samples + report.Expired; got != g.samples {
+			return 0, fmt.Errorf("%w: the import counted %d samples instead of %d", imports.ErrRejected, got, g.samples)
 		}
 		mg.logger.Info("Imported Prometheus samples",
 			"from", s.name, "samples", report.Samples, "duplicates", report.Duplicates, "deduplicated", report.Deduplicated,
 			"expired", report.Expired)
+	}
+	if g.deleted > 0 {
+		dir := mg.opts.Dir
+		if s.name != walName {
+			dir = s.dirs[0]
+		}
+		mg.logger.Warn("Prometheus samples that match a delete of the cluster are left out",
+			"from", s.name, "samples", g.deleted, "remedy", "if you want these samples, run deucalion import on "+dir)
 	}
 	r.Deduplicated += report.Deduplicated
 	r.ExpiredByPolicy += report.ExpiredByPolicy
@@ -143,29 +181,10 @@ func (mg *Migrator) importGap(ctx context.Context, s source, r *record) (uint64,
 	return report.Samples, nil
 }
 
-// trim returns a view of the block in dir that has only the samples in [from, to).
-func (mg *Migrator) trim(ctx context.Context, dir string, from, to int64) (view string, s samplecount.Stats, err error) {
-	view = filepath.Join(mg.workDir(), "trimmed", filepath.Base(dir))
-	if err := errors.Join(os.RemoveAll(view), mirror(dir, view)); err != nil {
-		return "", s, markPermanent(err)
-	}
-	b, err := tsdb.OpenBlock(nil, view, nil, nil)
-	if err != nil {
-		return "", s, markPermanent(err)
-	}
-	all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
-	if err = b.Delete(ctx, to, math.MaxInt64, all); err == nil && from > b.MinTime() {
-		err = b.Delete(ctx, math.MinInt64, from-1, all)
-	}
-	if err = errors.Join(err, b.Close()); err == nil {
-		s, err = samplecount.Count(ctx, view, math.MinInt64, math.MaxInt64)
-	}
-	return view, s, markPermanent(err)
-}
-
 // verify looks up the samples of s in this node's replica, and returns a non-nil problem if some
-// are missing. It skips the samples that the previous record, if any, has verified. It also skips
-// samples older than the cutoff: they are not on the nodes, and the import verifies their upload.
+// are missing and not deleted. It skips the samples that the previous record, if any, has verified.
+// It also skips samples older than the cutoff: they are not on the nodes, and the import verifies
+// their upload.
 func (mg *Migrator) verify(ctx context.Context, s source, r record, previous *record) (problem, err error) {
 	to, deduplicated := r.MaxTime, r.Deduplicated
 	if previous != nil && previous.Verified {
@@ -183,8 +202,16 @@ func (mg *Migrator) verify(ctx context.Context, s source, r record, previous *re
 	// Read the retention after creating the querier, so that this cutoff is at least as recent as
 	// the one by which the querier hides samples.
 	retention, policy := mg.opts.Imports.Retention(), mg.opts.FSM.RetentionState().Hiding()
+	deletes, _, err := imports.MissedDeletes(mg.opts.FSM, r.DeletesAfter) // Likewise.
+	if err != nil {
+		return nil, err
+	}
 	for _, dir := range s.dirs {
-		n, err := samplecount.Missing(ctx, dir, max(from, retention.Cutoff), to, q, policy.Cutoff)
+		view, err := mg.without(ctx, dir, deletes)
+		if err != nil {
+			return nil, err
+		}
+		n, err := samplecount.Missing(ctx, view, max(from, retention.Cutoff), to, q, policy.Cutoff)
 		if err != nil {
 			return nil, fmt.Errorf("compare the samples with the cluster: %w", err)
 		}

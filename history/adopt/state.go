@@ -43,8 +43,13 @@ type record struct {
 	MinTime int64 `json:"min_time"`
 	MaxTime int64 `json:"max_time"`
 	// From is the time from which its samples were imported. Only older samples are ever imported
-	// again, so that samples which a user has deleted since stay deleted.
+	// again.
 	From int64 `json:"from"`
+	// DeletesAfter is the log index after which the cluster's deletes apply to the source. It is 0
+	// unless the source is known to be newer than some of them.
+	DeletesAfter uint64 `json:"deletes_after,omitempty"`
+	// Added reports that the source is a block that appeared while the node was running.
+	Added bool `json:"added,omitempty"`
 	// Verified reports whether all of its samples since From were found in the cluster.
 	Verified bool `json:"verified,omitempty"`
 	// Deduplicated is the number of its samples that were left out in favor of another HA replica.
@@ -66,6 +71,19 @@ func (s *state) hasGap(horizon int64) bool {
 		}
 	}
 	return false
+}
+
+// observeHead removes the record of the write-ahead log if Prometheus has run on d since its import.
+func (s *state) observeHead(d Directory) {
+	if d.HasHead() && d.head != s.Head {
+		delete(s.Sources, walName)
+	}
+}
+
+// forget removes the record of a block.
+func (s *state) forget(name string) {
+	delete(s.Sources, name)
+	s.Blocks = slices.DeleteFunc(s.Blocks, func(block string) bool { return block == name })
 }
 
 // expire records that the retention may have dropped all samples before t.
@@ -123,6 +141,18 @@ func (s *state) upgrade() {
 	}
 }
 
+// recordOf returns a copy of the record of a source, or its initial record if it has none yet.
+func (mg *Migrator) recordOf(name string) record {
+	if r := mg.state.Sources[name]; r != nil {
+		return *r
+	}
+	r := record{From: math.MaxInt64}
+	if s := mg.watcher.sources[name]; s != nil {
+		r.Added, r.DeletesAfter = s.added, s.deletesAfter
+	}
+	return r
+}
+
 // load reads this node's state. A missing or undecodable state starts the migration from scratch.
 func (mg *Migrator) load() {
 	var err error
@@ -146,7 +176,7 @@ func (mg *Migrator) save(ctx context.Context) {
 		if err := mg.opts.writer().Put(ctx, kv.Unfenced, changes); err != nil {
 			return fmt.Errorf("record the progress of the migration: %w", err)
 		}
-		mg.savedHorizon = mg.state.Horizon
+		mg.savedHorizon, mg.unsaved = mg.state.Horizon, false
 		return nil
 	})
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/tsdb"
 
+	"github.com/deucaliondb/deucalion/internal/util/blockpos"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
@@ -107,7 +108,7 @@ func Sum(dir string, f Files) (Files, error) {
 	}
 	f.MinTime, f.MaxTime, f.Files = meta.MinTime, meta.MaxTime, nil
 	err = fs.WalkDir(os.DirFS(dir), ".", func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
+		if err != nil || d.IsDir() || blockpos.IsRecord(path) {
 			return err
 		}
 		x, err := sumOf(dir, path)

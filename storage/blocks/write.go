@@ -22,6 +22,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
+	"github.com/deucaliondb/deucalion/internal/util/blockpos"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
@@ -45,6 +46,9 @@ func (f *Folder) Write(ctx context.Context, dir string, m tsdb.BlockMeta, size i
 		m.Compaction = tsdb.BlockMetaCompaction{Level: 1, Sources: []ulid.ULID{m.ULID}}
 	}
 	x := Files{ULID: m.ULID}
+	if dir == f.dir {
+		blockpos.MarkOwn(x.Dir(dir))
+	}
 	floats := f.floats()
 	segment := min(max(size, minSegment), chunks.DefaultChunkSegmentSize)
 	m, err := create(ctx, x.Dir(dir), m, segment, func(m *tsdb.BlockMeta, cw tsdb.ChunkWriter, iw tsdb.IndexWriter) error {

@@ -3,7 +3,8 @@
 
 // Package blockpos records the log position of a live block (blocks.Files.Pos) in its directory. A
 // file copy of a running node may lack all manifests, and a recovery needs the position to tell
-// which deletes came after the block's samples.
+// which deletes came after the block's samples. The record also tells the node's own blocks from
+// those that someone else has put beside them.
 package blockpos
 
 import (
@@ -19,8 +20,12 @@ const prefix = "position-"
 // failure only leaves the position unknown, as in the blocks of 0.5.0 and earlier.
 func Write(dir string, pos uint64) {
 	if pos > 0 {
-		_ = os.WriteFile(filepath.Join(dir, prefix+strconv.FormatUint(pos, 10)), nil, 0o666)
+		create(dir, pos)
 	}
+}
+
+func create(dir string, pos uint64) {
+	_ = os.WriteFile(filepath.Join(dir, prefix+strconv.FormatUint(pos, 10)), nil, 0o666)
 }
 
 // Read returns the position of the block in dir, or 0 if it is unknown.

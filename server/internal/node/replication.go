@@ -62,6 +62,8 @@ type Replication struct {
 	Digests  *digest.Comparer
 	Appender *appender.Appendable
 	Island   *island.Island
+
+	releaseDeletes func() // Called by StartMigration.
 }
 
 // StartReplication joins the cluster and starts applying the Raft log to state. It does not wait
@@ -86,6 +88,9 @@ func StartReplication(env Env, state *State, o ReplicationOptions) (*Replication
 
 	// These register RPC handlers, leader tasks and node attributes, so they precede c.Start.
 	r := &Replication{State: state, Cluster: c}
+	// The peers must not hear that this node needs no deletes before island mode and the migration
+	// have looked for their files.
+	r.releaseDeletes = f.HoldDeletes()
 	if r.Imports, err = imports.New(env.Dir, c, f, env.ComponentLogger("imports"), reg); err != nil {
 		return nil, err
 	}

@@ -27,6 +27,9 @@ type State struct {
 // startTimestamps, the start timestamps of samples are stored.
 func OpenState(env Env, opts storage.Options, startTimestamps bool) (*State, error) {
 	removeScratch(env)
+	if err := rescueForeignBlocks(env); err != nil {
+		return nil, err
+	}
 	store, err := snapshots.Open(env.Dir, env.Logger)
 	if err != nil {
 		return nil, fmt.Errorf("open snapshots: %w", err)
