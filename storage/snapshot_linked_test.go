@@ -15,6 +15,8 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
+const minute = 60_000 // The step of tester.fill.
+
 // persistLinked returns the directories of the blocks in a new user snapshot.
 func (x *tester) persistLinked(t *testing.T) (dir string, blockDirs []string) {
 	snap := x.Snapshot()
@@ -35,9 +37,9 @@ func TestUserSnapshotLinksBlocksWithHiddenSamples(t *testing.T) {
 	x.freezeFlush()
 	x.delete("emptied", base+partition, base+partition)
 	x.delete("emptied", base+partition+1, math.MaxInt64)
-	x.delete("a", base+4, base+5)
-	x.delete("a", base+8, math.MaxInt64)
-	x.SetCutoff(base + 2)
+	x.delete("a", base+4*minute, base+5*minute)
+	x.delete("a", base+8*minute, math.MaxInt64)
+	x.SetCutoff(base + 2*minute)
 
 	dir, linked := x.persistLinked(t)
 	require.Len(t, linked, 1, "a block without live samples is omitted")
@@ -72,7 +74,7 @@ func TestTrustedImportAppliesUncountedTombstones(t *testing.T) {
 	x := openManual(t)
 	x.fill("a", base, 10)
 	x.freezeFlush()
-	x.delete("a", base+4, base+5)
+	x.delete("a", base+4*minute, base+5*minute)
 	snap := x.Snapshot()
 	defer snap.Release()
 	src := t.TempDir()
