@@ -71,8 +71,8 @@ func (f *Folder) Write(ctx context.Context, dir string, m tsdb.BlockMeta, size i
 	return Sum(x.Dir(dir), x)
 }
 
-// Compact compacts one or more blocks into a new block under dir, omitting deleted samples. Its
-// result is like that of Write.
+// Compact compacts one or more blocks into a new block under dir, omitting deleted samples and the
+// symbols of deleted series. Its result is like that of Write.
 func (f *Folder) Compact(ctx context.Context, dir string, from ...Source) (Files, error) {
 	var metas []*tsdb.BlockMeta
 	var readers []tsdb.BlockReader
@@ -80,8 +80,12 @@ func (f *Folder) Compact(ctx context.Context, dir string, from ...Source) (Files
 	var pos uint64
 	known := true
 	for _, s := range from {
+		used, err := s.usedSymbols(ctx, s.Dead)
+		if err != nil {
+			return Files{}, err
+		}
 		m := s.Meta()
-		metas, readers, size = append(metas, &m), append(readers, s), size+s.Size()
+		metas, readers, size = append(metas, &m), append(readers, withSymbols{s, used}), size+s.Size()
 		pos, known = max(pos, s.Files.Pos), known && s.Files.Pos > 0
 	}
 	x, err := f.Write(ctx, dir, *tsdb.CompactBlockMetas(ulid.ULID{}, metas...), size, readers...)
