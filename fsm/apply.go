@@ -44,6 +44,8 @@ func (f *FSM) Apply(index, term uint64, b []byte) Result {
 		err = f.applyDelete(index, x, p)
 	case entry.Clean:
 		err = f.applyClean(index, string(x))
+	case entry.Erase:
+		f.applyErase(index, x)
 	case entry.Cutoff:
 		f.applyCutoff(int64(x))
 	case entry.GuardedCutoff:

@@ -41,7 +41,21 @@ func (f *FSM) applyDelete(index uint64, d entry.Delete, payload []byte) error {
 	if f.Settings().MinVersion >= entry.LevelEndedSeries {
 		f.dropEmptiedSeries(x)
 	}
+	if f.Settings().MinVersion >= entry.LevelErasure {
+		f.dropOtherLabels(x)
+	}
 	return nil
+}
+
+// dropOtherLabels drops the state outside the series table that holds the labels of deleted series:
+// exemplars, and series that only a standby replica has sent.
+func (f *FSM) dropOtherLabels(d storage.Deletion) {
+	f.Ring.Delete(d.Mint, d.Maxt, d.Matches)
+	f.recountExemplarLabels()
+	elections := &f.table.Load().Elections
+	elections.Lock()
+	defer elections.Unlock()
+	elections.RemoveEmptied(d.Matches)
 }
 
 // dropEmptiedSeries drops the series that a delete has left without samples at or above

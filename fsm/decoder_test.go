@@ -22,7 +22,7 @@ func TestLevels(t *testing.T) {
 		entry.KindNoop: 1, entry.KindSettings: 1,
 		entry.KindDigest: 2, entry.KindShipped: 3, entry.KindImport: 5, entry.KindClockBack: 6, entry.KindCompatibleSnapshot: 7,
 		entry.KindLowerCutoff: 9, entry.KindGuardedCutoff: 9, entry.KindForget: 10, entry.KindExpiry: 12,
-		entry.KindGracePeriod: 14, entry.KindPurge: 14, entry.KindRetention: 15, entry.KindRetention + 1: 0, 255: 0,
+		entry.KindGracePeriod: 14, entry.KindPurge: 14, entry.KindRetention: 15, entry.KindErase: 17, entry.KindErase + 1: 0, 255: 0,
 	} {
 		require.Equal(t, want, k.Level(), k)
 		require.Equal(t, want, entry.KindOf([]byte{entryVersion, byte(k)}).Level())

@@ -20,7 +20,7 @@ const (
 
 // deleteLog holds the most recent deletes, so that a node that missed some of them can apply them
 // to its own blocks during snapshot catch-up instead of downloading all blocks again. It is part of
-// the replicated state.
+// the replicated state. A selector can itself be a secret, so an entry.Erase removes deletes early.
 type deleteLog struct {
 	// list contains every delete with an index greater than since.
 	since uint64
@@ -79,11 +79,24 @@ func (l *deleteLog) add(index uint64, payload []byte) {
 	l.bytes += len(payload)
 	l.newest.Store(index)
 	for len(l.list) > maxLoggedDeletes || l.bytes > maxLoggedDeleteBytes {
-		l.since = l.list[0].Index
-		l.bytes -= len(l.list[0].Payload)
-		l.list = l.list[1:]
+		l.dropOldest()
 	}
 	l.publish()
+}
+
+// forget removes the deletes up to a log index.
+func (l *deleteLog) forget(through uint64) {
+	for len(l.list) > 0 && l.list[0].Index <= through {
+		l.dropOldest()
+	}
+	l.list = slices.Clone(l.list) // Release the payloads.
+	l.publish()
+}
+
+func (l *deleteLog) dropOldest() {
+	l.since = l.list[0].Index
+	l.bytes -= len(l.list[0].Payload)
+	l.list = l.list[1:]
 }
 
 // reset loads the deletes of a snapshot taken at index. since is nil for snapshot format version 1,

@@ -240,6 +240,8 @@ func TestGoldenOtherKinds(t *testing.T) {
 	shortened := entry.Retention{Continues: true, State: expiry.NewState(nil, times, old.ReplacedBy(nil, times, base+1), base)}
 	require.Equal(t, shortened, goldenKind[entry.Retention](t, "retention", entry.KindRetention, entry.EncodeRetention(shortened)))
 	require.EqualValues(t, base, goldenKind[entry.Purge](t, "purge", entry.KindPurge, entry.EncodePurge(base)))
+	erase := entry.Erase{Through: 300}
+	require.Equal(t, erase, goldenKind[entry.Erase](t, "erase", entry.KindErase, entry.EncodeErase(erase)))
 	guarded := entry.GuardedCutoff{To: base, Seen: 300}
 	require.Equal(t, guarded, goldenKind[entry.GuardedCutoff](t, "guarded-cutoff", entry.KindGuardedCutoff,
 		entry.EncodeGuardedCutoff(guarded)))

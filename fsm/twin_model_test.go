@@ -37,19 +37,20 @@ const (
 
 // twinModel is a simple, map-based reference implementation of the state machine.
 type twinModel struct {
-	lastT       map[int]int64
-	table       map[int]*modelSeries
-	nextID      uint64
-	storedTo    int64          // See FSM.storedTo.
-	ids         map[int]uint64 // The proposer's view of the series IDs, which may include dropped ones.
-	maxT        int64
-	cutoff      int64
-	retention   expiry.State
-	expiredTo   int64  // The highest cutoff that was later lowered.
-	forgottenTo int64  // See FSM.forgottenTo.
-	lastImport  uint64 // Log index of the latest import.
-	settings    entry.Settings
-	exemplars   []modelExemplar // Oldest first.
+	lastT         map[int]int64
+	table         map[int]*modelSeries
+	nextID        uint64
+	storedTo      int64          // See FSM.storedTo.
+	ids           map[int]uint64 // The proposer's view of the series IDs, which may include dropped ones.
+	maxT          int64
+	cutoff        int64
+	retention     expiry.State
+	expiredTo     int64  // The highest cutoff that was later lowered.
+	forgottenTo   int64  // See FSM.forgottenTo.
+	lastImport    uint64 // Log index of the latest import.
+	erasedDeletes uint64 // See kv.ErasedDeletes.
+	settings      entry.Settings
+	exemplars     []modelExemplar // Oldest first.
 	// Metadata written since youngSince, and in the period before.
 	young, old map[string][]metadata.Metadata
 	youngSince int64
@@ -349,6 +350,13 @@ func (m *twinModel) delete(d entry.Delete) {
 			}
 		}
 	}
+	m.exemplars = slices.DeleteFunc(m.exemplars, func(x modelExemplar) bool {
+		deleted := m.settings.MinVersion >= entry.LevelErasure && d.Mint <= x.Ts && x.Ts <= d.Maxt && matches(x.series)
+		if deleted {
+			m.events["exemplar deleted"]++
+		}
+		return deleted
+	})
 	floor := m.minValidTime()
 	for s, row := range m.table {
 		if t := row.pair.Spare.T; row.pair.Spare.By != 0 && d.Mint <= t && t <= d.Maxt && matches(s) {

@@ -44,6 +44,8 @@ func (w *twin) step() {
 		w.apply(entry.EncodeClockBack(t), nil, false)
 	case k < 23:
 		w.stepLowerCutoff()
+	case k >= 70 && k < 78 && w.model.settings.MinVersion >= entry.LevelErasure:
+		w.stepErase()
 	case k >= 98 && w.model.settings.MinVersion >= entry.LevelForget:
 		w.stepForget()
 	case k >= 93 && k < 98, k >= 80 && w.gracePeriods:

@@ -34,6 +34,7 @@ const (
 	KindGracePeriod        Kind = 17
 	KindPurge              Kind = 18
 	KindRetention          Kind = 19
+	KindErase              Kind = 20
 )
 
 // kinds holds, for each known kind, its name (used as a metric label value), the level that
@@ -70,6 +71,7 @@ var kinds = [...]struct {
 	KindGracePeriod: {"grace_period", LevelGracePeriod, untyped(decodeGracePeriod)},
 	KindPurge:       {"purge", LevelGracePeriod, fromDecbuf(func(d *encoding.Decbuf) any { return Purge(d.Varint64()) })},
 	KindRetention:   {"retention", LevelUndoWindow, untyped(decodeRetention)},
+	KindErase:       {"erase", LevelErasure, fromDecbuf(func(d *encoding.Decbuf) any { return Erase{d.Uvarint64()} })},
 }
 
 // untyped adapts a typed decoder to the signature in kinds.

@@ -138,6 +138,38 @@ func (e *Ring) Add(ls labels.Labels, x exemplar.Exemplar) bool {
 	return true
 }
 
+// Delete removes the exemplars in the closed range [mint, maxt] from the series that match.
+func (e *Ring) Delete(mint, maxt int64, matches func(labels.Labels) bool) {
+	old := e.contents.View
+	matching := map[*series]bool{} // Matching costs more than a lookup.
+	isDeleted := func(x *slot) bool {
+		if x.ts < mint || x.ts > maxt {
+			return false
+		}
+		match, known := matching[x.series]
+		if !known {
+			match = matches(x.series.labels)
+			matching[x.series] = match
+		}
+		return match
+	}
+	first := 0
+	for first < old.len && !isDeleted(old.at(first)) {
+		first++
+	}
+	if first == old.len {
+		return
+	}
+	kept := newContents() // Views share the pages, so they cannot be changed in place.
+	for i := range old.len {
+		x := old.at(i)
+		if !isDeleted(x) {
+			kept.push(x.series.labels, x.series.hash, x.exemplar(), exemplarHash(x.series.hash, x.exemplar()))
+		}
+	}
+	e.update(func() { e.contents = kept })
+}
+
 // IsNewest reports whether x is already the newest exemplar of its series. Proposers use it to skip
 // duplicates. They leave all other rejections to the state machine, so that the client is informed.
 func (e *Ring) IsNewest(ls labels.Labels, x exemplar.Exemplar) bool {

@@ -7,6 +7,8 @@ import (
 	"math"
 	"slices"
 
+	"github.com/prometheus/prometheus/model/labels"
+
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -114,4 +116,19 @@ func (t *Tracker) removeUnstored(f *family) {
 			t.Remove(m)
 		}
 	}
+}
+
+// RemoveEmptied removes the matching members that have neither a stored nor a held sample. A sweep
+// would do so too, but only if the newest timestamp advances.
+func (t *Tracker) RemoveEmptied(matches func(labels.Labels) bool) {
+	var view familyView
+	for _, f := range t.families {
+		for i := len(f.members) - 1; i >= 0; i-- {
+			m := f.members[i]
+			if m.ID == 0 && len(view.ofMember(m).held) == 0 && matches(m.Labels) {
+				t.Remove(m)
+			}
+		}
+	}
+	t.Compact()
 }
