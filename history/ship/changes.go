@@ -97,10 +97,34 @@ func (e *edit) pruneMasks() []catalog.Mask {
 	if len(masks) <= pruneMasksAbove {
 		return masks
 	}
-	return e.dropMasks(masks, func(m catalog.Mask) bool {
-		needsMask := func(b catalog.Block) bool { return b.Predates(m.Change) }
-		return e.pastDeletionDelay(m) && !slices.ContainsFunc(e.blocks, needsMask)
+	return e.dropMasks(masks, e.isUnneeded)
+}
+
+func (e *edit) isUnneeded(m catalog.Mask) bool {
+	needsMask := func(b catalog.Block) bool { return b.Predates(m.Change) }
+	return e.pastDeletionDelay(m) && !slices.ContainsFunc(e.blocks, needsMask)
+}
+
+// overlapsGap reports whether m may apply to a block that could not be examined.
+func (e *edit) overlapsGap(m catalog.Mask) bool {
+	return slices.ContainsFunc(e.state.Gaps, func(g catalog.Gap) bool { return g.From <= m.Maxt && m.Mint < g.To })
+}
+
+// eraseMasks drops the unneeded masks of the deletes that a tombstone cleanup has erased, because a
+// selector can name a leaked value. It must follow a listing, so that e has every block.
+func (e *edit) eraseMasks(f *fsm.FSM) {
+	// Blocks that are left out because of their labels may yet be put into service.
+	if len(e.state.ExtraLabels) > 0 {
+		return
+	}
+	erased, _, _ := kv.ErasedDeletes.Get(f)
+	remaining := e.dropMasks(slices.Clone(e.base.Masks), func(m catalog.Mask) bool {
+		return m.Index <= erased && e.isUnneeded(m) && !e.overlapsGap(m)
 	})
+	if len(remaining) < len(e.base.Masks) { // The nodes' snapshots and logs have the masks too.
+		applied, _ := f.Applied()
+		kv.LastErasure.Set(&e.changes, applied+1)
+	}
 }
 
 func (e *edit) pastDeletionDelay(m catalog.Mask) bool {
@@ -116,8 +140,7 @@ func (e *edit) expireMasks(horizon int64) {
 			return false
 		}
 		hasBlock := slices.ContainsFunc(e.blocks, func(b catalog.Block) bool { return b.Overlaps(m.Mint, m.Maxt) })
-		hasGap := slices.ContainsFunc(e.state.Gaps, func(g catalog.Gap) bool { return g.From <= m.Maxt && m.Mint < g.To })
-		return !hasBlock && !hasGap
+		return !hasBlock && !e.overlapsGap(m)
 	})
 }
 

@@ -4,10 +4,12 @@
 package ship
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/catalog"
 )
 
@@ -24,5 +26,42 @@ func TestMasksExpireWithTheirBlocks(t *testing.T) {
 	h.edit(func(e *edit) { e.blocks = nil; e.expireMasks(hour) })
 	require.Len(t, h.get().Masks, 1, "a foreign block can still arrive")
 	h.edit(func(e *edit) { e.expireMasks(window.To) })
+	require.Empty(t, h.get().Masks)
+}
+
+func TestErasedMasksStayWhileTheyHideSamples(t *testing.T) {
+	h := newHarness(t)
+	h.uploadOld(generate("m", 1, window, hour, 1), window)
+	h.delete("m0")
+	m, blocks := h.get().Masks[0], h.get().Blocks
+	// requireMask makes a change to a catalog without blocks, and requires the mask to survive it.
+	requireMask := func(why string, change func(*edit)) {
+		t.Helper()
+		h.edit(func(e *edit) {
+			e.blocks, e.state.Gaps, e.state.ExtraLabels = nil, nil, nil
+			change(e)
+			e.eraseMasks(h.opts.FSM)
+		})
+		require.Len(t, h.get().Masks, 1, why)
+	}
+	setTime := func(at int64) {
+		m.Time = at
+		h.edit(func(e *edit) { catalog.SetMask(&e.changes, m) })
+	}
+	recent := m.Time
+	setTime(1)
+	requireMask("no cleanup has followed the delete", func(*edit) {})
+	h.apply(entry.EncodeErase(entry.Erase{Through: m.Index}))
+	requireMask("a block has the samples", func(e *edit) { e.blocks = slices.Clone(blocks) })
+	requireMask("a retired block can be revived", func(e *edit) {
+		e.blocks = slices.Clone(blocks)
+		e.blocks[0].Proof = catalog.Expired
+	})
+	requireMask("an unreadable block may have the samples", func(e *edit) { e.state.Gaps = []catalog.Gap{{Range: window}} })
+	requireMask("blocks with other labels may be adopted", func(e *edit) { e.state.ExtraLabels = []string{"zone"} })
+	setTime(recent)
+	requireMask("an upload may still appear", func(*edit) {})
+	setTime(1)
+	h.edit(func(e *edit) { e.eraseMasks(h.opts.FSM) })
 	require.Empty(t, h.get().Masks)
 }

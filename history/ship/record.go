@@ -68,13 +68,14 @@ type recordState struct {
 // recordContent summarizes the owner record. If it changes, the record is rewritten immediately.
 type recordContent struct {
 	name       string
+	masks      int
 	newestMask uint64
 	discarded  int
 }
 
 // syncRecord checks the owner record for a second writer, and then overwrites it.
 func (l *leader) syncRecord(term context.Context, c catalog.Catalog) (bool, error) {
-	content := recordContent{name: recordName(c, l.scope), discarded: len(c.Review.Discarded)}
+	content := recordContent{name: recordName(c, l.scope), masks: len(c.Masks), discarded: len(c.Review.Discarded)}
 	if len(c.Masks) > 0 {
 		content.newestMask = c.Masks[len(c.Masks)-1].Index
 	}
