@@ -4,6 +4,7 @@
 package api
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -32,6 +33,9 @@ type AdminOptions struct {
 	// Stored is like Config.Exact, but includes object storage even if queries leave it out, because
 	// deletes still apply there. If it is nil, Config.Exact is used.
 	Stored storage.Queryable
+	// Erase completes a tombstone cleanup; see cluster.Node.Erase. If it is nil, the Raft log and
+	// snapshots keep deleted series until they are replaced.
+	Erase func(ctx context.Context, cleanup uint64, away []string) (unfinished []error)
 }
 
 // admin serves the endpoints under /api/v1/admin. adminServer also serves the ones that Prometheus
@@ -45,6 +49,9 @@ func (a admin) stored() storage.Queryable {
 	}
 	return a.cfg.Exact
 }
+
+// headerWarning carries the warnings of an admin call whose response has no body in Prometheus.
+const headerWarning = "X-Deucalion-Warning"
 
 // adminResult is the result of an admin call.
 type adminResult struct {
@@ -120,6 +127,9 @@ func respondWith(call adminCall) http.HandlerFunc {
 		case err != nil:
 			respondError(w, err)
 		case res.data == nil:
+			for _, warning := range res.warnings {
+				w.Header().Add(headerWarning, warning)
+			}
 			w.WriteHeader(http.StatusNoContent)
 		default:
 			respond(w, res.data, res.warnings...)

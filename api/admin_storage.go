@@ -58,7 +58,8 @@ func (a admin) deleteSelected(ctx context.Context, selectors [][]*labels.Matcher
 	return res, err
 }
 
-// cleanTombstones rewrites the blocks that contain deleted samples, on every node.
+// cleanTombstones rewrites the blocks that contain deleted samples, and then erases the other copies
+// of deleted series, on every node.
 func (a admin) cleanTombstones(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	if err := rejectDryRun(r.Form); err != nil {
 		return adminResult{}, badData(err)
@@ -67,9 +68,20 @@ func (a admin) cleanTombstones(_ http.ResponseWriter, r *http.Request) (adminRes
 }
 
 func (a admin) clean(ctx context.Context) (adminResult, error) {
-	id := requestID()
-	res, _, err := a.onAllNodes(ctx, entry.EncodeClean(id), id, cleanTimeout)
-	return res, err
+	id, deadline := requestID(), time.Now().Add(cleanTimeout)
+	res, away, err := a.onAllNodes(ctx, entry.EncodeClean(id), id, cleanTimeout)
+	if err != nil || a.cfg.Admin.Erase == nil {
+		return res, err
+	}
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	// The blocks are clean and their space is free, so what is left is no reason to fail the call.
+	for _, cause := range a.cfg.Admin.Erase(ctx, res.index, away) {
+		a.logger.Warn("A tombstone cleanup has left copies of deleted series or their selectors; repeat it to erase them", "err", cause)
+		res.warnings = append(res.warnings, fmt.Sprintf("deleted series or their selectors are still on disk: %v; "+
+			"repeat the cleanup once that is resolved", cause))
+	}
+	return res, nil
 }
 
 // onAllNodes commits an entry and waits until all live nodes have applied it and finished its

@@ -142,6 +142,7 @@ func (n *Node) buildMaintenance() {
 		testHook:     n.cfg.Hooks.Snapshot,
 	}
 	n.buildReclaimer()
+	n.buildEraser()
 	shortages := make(chan rebuild.Shortage)
 	target := &catchUpTarget{fsm: n.fsm, snapshotter: n.snapshotter, disk: n.disk, shortages: shortages}
 	n.fetcher = snapshots.NewFetcher(n.snapshots, target, n.network.calls, n.cfg.Registerer)

@@ -89,6 +89,7 @@ type Node struct {
 	bootstrapper   *bootstrapper
 	snapshotter    *snapshotter
 	reclaimer      *reclaimer
+	eraser         *eraser
 	snapshotKeeper *usersnapshot.Keeper
 	health         *healthMonitor
 	fitness        *fitnessMonitor

@@ -213,6 +213,7 @@ func (n *Node) startGoroutines() {
 	n.Go(func(ctx context.Context) { n.progress.run(ctx, n.readIndexer) })
 	n.Go(n.snapshotter.run)
 	n.Go(n.reclaimer.run)
+	n.Go(n.eraser.run)
 	n.Go(n.snapshotKeeper.Run)
 	n.Go(n.trimLog)
 	n.Go(n.watchVolumeSize)
