@@ -84,7 +84,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		proposals: counterVec("deucalion_cluster_proposals_total",
 			"Proposals completed on this node, by result.", "result", "ok", "overloaded", "disk_full", "no_leader", "error"),
 		reclaimFailures: counter("deucalion_disk_reclaim_failures_total",
-			"Failed attempts to free quarantined files, or the blocks that only Raft snapshots and imports keep on disk."),
+			"Failed attempts to free quarantined files, deleted series, or the blocks that only Raft snapshots and imports keep on disk."),
 		usageFailures: counter("deucalion_disk_usage_failures_total", "Measurements of deucalion_disk_usage_bytes that could not examine every file, and failures to read or write the recorded size of the volume."),
 		proposalRetries: counter("deucalion_cluster_proposal_retries_total",
 			"Proposal attempts that were retried, for example after an election or a lost connection."),

@@ -14,7 +14,7 @@ const (
 	fleetScenarios   = "TestFleet.*|TestGrayFailures|TestFiveNode.*"
 	storageScenarios = "TestHistory|TestOwnership|TestRetention.*|TestBucket.*"
 	// models matches the model-based tests of package fsm, which take the most time with many seeds.
-	models = "TestTwin|TestTwinMarkers"
+	models = "TestTwin|TestTwinMarkers|TestTwinErasure"
 )
 
 var (

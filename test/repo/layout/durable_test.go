@@ -28,6 +28,7 @@ var (
 var disposableWriters = map[string]string{
 	"cluster/imports.unpackFile":       "an upload is rewritten before it is imported",
 	"cluster/raftlog.openEndMarker":    "an old or missing marker is valid; lowering it syncs",
+	"cluster/raftlog.zeroFreePages":    "overwrites unused pages, and syncs them",
 	"cluster/survivor.openWithNewMeta": "temporary view of a block",
 	"cluster/survivor.restoreParts":    "temporary view of a snapshot",
 	"cmd/deucalion.save":               "a backfill without its checkpoint only repeats work",
