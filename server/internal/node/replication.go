@@ -100,6 +100,9 @@ func StartReplication(env Env, state *State, o ReplicationOptions) (*Replication
 	})
 	limits := func() (time.Duration, int64) {
 		own := o.Cluster.Retention()
+		if own.Percentage > 0 {
+			own.Size = cmp.Or(c.Volume().Share(own.Percentage), own.Size)
+		}
 		return own.Time, own.Size
 	}
 	notUploaded := ship.OldestNotUploadedFunc(f, o.HasBucket)
