@@ -33,6 +33,8 @@ var (
 	}
 	raceFeatures = raceNodes(job{name: "race-features", packages: "test/e2e/race"})
 	chart        = job{name: "chart", packages: "test/deploy/manifests", load: core}
+	// This test runs the compiler, which would disturb timed tests.
+	goInstall = job{name: "go-install", packages: "test/deploy/goinstall", load: alone}
 )
 
 // groups is what "make test-all" runs after "make lint". Each test needs a job here that is not
@@ -62,7 +64,7 @@ var groups = []group{
 		{name: "rules", packages: "test/e2e/rules", programs: serverWith(), load: 40},
 		{name: "crashloop", packages: "test/e2e/crashloop", programs: faultServer, load: 40},
 		{name: "admin", packages: "test/e2e/admin", programs: serverWith(), load: 50},
-		{name: "runbook", packages: "test/e2e/runbook", programs: serverWith(framework.Release(framework.OlderFormat)), parallel: 5, load: core},
+		{name: "runbook", packages: "test/e2e/runbook", programs: serverWith(framework.Stock, framework.Release(framework.OlderFormat)), parallel: 5, load: core},
 		{name: "scrape", packages: "test/e2e/scrape", programs: serverWith(), load: core},
 	}},
 	{"test-conformance", "comparisons with Prometheus, and its clients", []job{
@@ -110,6 +112,7 @@ var groups = []group{
 		},
 		{name: "sharding", packages: "test/deploy/sharding", seeded: true, programs: serverWith(framework.Stock, framework.Thanos), load: core},
 		chart,
+		goInstall,
 		{name: "operator", packages: "test/deploy/operator", load: core},
 		{name: "release", packages: "deploy/release/...", load: alone},
 	}},
