@@ -18,7 +18,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/internal/query/samplecount"
 	"github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
 // errDeletesUnknown means that a source cannot be imported without the risk of undoing a delete.
@@ -66,30 +65,11 @@ func (mg *Migrator) without(ctx context.Context, dir string, deletes []storage.D
 	if err := errors.Join(os.RemoveAll(view), mirror(dir, view)); err != nil {
 		return "", markPermanent(err)
 	}
-	return view, markPermanent(deleteFromView(ctx, view, deletes))
-}
-
-// deleteFromView replaces the links to the tombstones and to meta.json, which counts them.
-func deleteFromView(ctx context.Context, view string, deletes []storage.Deletion) error {
-	// A crash of Prometheus can leave these files behind, and nothing may be written through their links.
-	for _, name := range []string{"tombstones.tmp", "meta.json.tmp"} {
-		if err := os.RemoveAll(filepath.Join(view, name)); err != nil {
-			return err
-		}
+	// TSDB would write through a link to this file, which a crash of Prometheus can leave behind.
+	if err := os.RemoveAll(filepath.Join(view, "tombstones.tmp")); err != nil {
+		return "", markPermanent(err)
 	}
-	if err := storage.DeleteFromBlock(ctx, view, deletes); err != nil {
-		return err
-	}
-	tombstones, err := blocks.ReadTombstones(view)
-	if err != nil {
-		return err
-	}
-	meta, err := blocks.ReadMeta(view)
-	if err != nil {
-		return err
-	}
-	meta.Stats.NumTombstones = tombstones.N
-	return blocks.WriteMeta(view, meta)
+	return view, markPermanent(storage.DeleteFromBlock(ctx, view, deletes))
 }
 
 // countWithout is like without, and also describes the samples of the view. all describes those of
