@@ -167,6 +167,7 @@ func (a *API) writeRoutes(handle func(methods, path string, h http.HandlerFunc))
 		Logger:        a.logger.With("component", "remote write"),
 		Registerer:    a.cfg.Registerer,
 	})
+	handle("POST", "/admin/tsdb/restore_metadata", admin{a}.guard(write.ServeRestore))
 	// For a disabled receiver, Prometheus's handler responds with instructions for enabling it.
 	if !a.cfg.Write.DisableRemoteWrite {
 		handle("POST", "/write", a.whenReady(write.ServeHTTP))

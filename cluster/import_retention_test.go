@@ -15,7 +15,9 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/testkit/filetest"
 )
 
@@ -66,6 +68,26 @@ func TestImportReportsTheSizeLimit(t *testing.T) {
 		t.retention = func(string) (time.Duration, int64) { return 0, 1 }
 		r := startSingleNode(t).mustImport(blockOf(t, 0, 5))
 		require.Greater(t, r.ExpectedCutoff, r.Blocks[0].MinTime)
+	})
+}
+
+// The record of an import must not displace a delete that the bucket has yet to apply.
+func TestImportWaitsForTheBucket(t *testing.T) {
+	simulate(t, func(t *sim) {
+		n := startSingleNode(t)
+		n.SetBackfillUploader(func(context.Context, string, int64) error { return nil })
+		var add, remove kv.Changes
+		for i := range uint64(8193) {
+			key := kv.HistoryChanges.Key(kv.HexID(i))
+			key.Set(&add, fsm.EncodeImportChange(0, 1))
+			key.Delete(&remove)
+		}
+		require.NoError(t, n.PutAsLeader(t.Context(), add))
+		_, err := n.Import(t.Context(), blockOf(t, 0, 5))
+		require.ErrorContains(t, err, "waiting to be applied to object storage")
+		require.NotErrorIs(t, err, imports.ErrRejected, "the caller must retry")
+		require.NoError(t, n.PutAsLeader(t.Context(), remove))
+		n.mustImport(blockOf(t, 0, 5))
 	})
 }
 

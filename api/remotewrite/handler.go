@@ -124,6 +124,15 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusUnsupportedMediaType)
 		return
 	}
+	decode := (*decoder).v1
+	if msg == remoteapi.WriteV2MessageType {
+		decode = (*decoder).v2
+	}
+	h.serve(w, r, msg, decode)
+}
+
+// serve reads, decodes and commits a request whose message type is known.
+func (h *Handler) serve(w http.ResponseWriter, r *http.Request, msg remoteapi.WriteMessageType, decode func(*decoder, []byte) error) {
 	req := h.requests.Get().(*request)
 	defer h.release(r.Context(), req)
 	v2 := msg == remoteapi.WriteV2MessageType
@@ -136,11 +145,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	d := &req.decoder
 	batch := h.begin(d)
 	defer batch.Release()
-	decode := d.v1
-	if v2 {
-		decode = d.v2
-	}
-	if err := decode(body); err != nil {
+	if err := decode(d, body); err != nil {
 		h.fail(w, respond, http.StatusBadRequest, err)
 		return
 	}

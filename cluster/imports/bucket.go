@@ -5,6 +5,7 @@ package imports
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"time"
@@ -16,6 +17,8 @@ import (
 // advances further, uploadRemainder uploads the difference afterward.
 const cutoffMargin = 6 * time.Hour
 
+var errChangesFull = errors.New("too many deletes and imports are waiting to be applied to object storage; check the bucket and retry")
+
 // SetBackfillUploader registers put, which uploads samples that are too old for the local retention
 // to long-term storage. put must store the samples of the block in dir that are older than before.
 // SetBackfillUploader must be called before the first import.
@@ -25,11 +28,15 @@ func (m *Importer) SetBackfillUploader(put func(ctx context.Context, dir string,
 
 // uploadBoundary returns the timestamp before which imported samples must be uploaded, because
 // the members will soon drop them. It first applies all committed entries, so that earlier
-// deletions do not affect the import.
+// deletions do not affect the import. It fails if long-term storage cannot take further changes.
 func (m *Importer) uploadBoundary(ctx context.Context) (int64, error) {
 	// Catch up even without a bucket: a stale cutoff may be higher than the current one.
 	if _, err := m.catchUp(ctx); err != nil {
 		return 0, err
+	}
+	// Each import records a change. Too many would displace deletes that the bucket has yet to apply.
+	if m.uploadOld != nil && m.fsm.ChangesFull() {
+		return 0, errChangesFull
 	}
 	return m.fsm.Cutoff() + cutoffMargin.Milliseconds(), nil
 }

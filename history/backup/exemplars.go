@@ -6,6 +6,7 @@ package backup
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -16,25 +17,26 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/util/batch"
 )
 
-// maxSeriesPerRequest limits the number of series in one remote-write request.
-const maxSeriesPerRequest = 2000
+const (
+	restoreMetadataPath = "api/v1/admin/tsdb/restore_metadata"
+	// remoteWritePath takes its place on nodes up to 0.6.0.
+	remoteWritePath = "api/v1/write"
+)
 
-// writeExemplarsAndMetadata restores exemplars and metric metadata. It uses remote write, because
-// blocks hold neither.
+// writeLimit is the size of one request with exemplars or metadata. It is far below the server's
+// limit for the body, because a node with little memory rejects smaller requests too.
+var writeLimit = batch.Size{Count: 1000, Bytes: 1 << 20}
+
+// writeExemplarsAndMetadata restores exemplars and metric metadata. It uses the format of remote
+// write, because blocks hold neither.
 func (t *restoreTarget) writeExemplarsAndMetadata(ctx context.Context, b *Backup) error {
-	var series []prompb.TimeSeries
-	for _, x := range b.Exemplars {
-		s := prompb.TimeSeries{Labels: pbLabels(x.SeriesLabels)}
-		for _, e := range x.Exemplars {
-			s.Exemplars = append(s.Exemplars, prompb.Exemplar{
-				Labels: pbLabels(e.Labels), Value: float64(e.Value), Timestamp: int64(e.Timestamp),
-			})
-		}
-		series = append(series, s)
+	seriesSize := func(s prompb.TimeSeries) batch.Size {
+		return batch.Size{Count: len(s.Exemplars), Bytes: int64(s.Size())}
 	}
-	for some := range slices.Chunk(series, maxSeriesPerRequest) {
+	for _, some := range batch.Split(pbExemplars(b.Exemplars), writeLimit, seriesSize) {
 		if err := t.write(ctx, &prompb.WriteRequest{Timeseries: some}); err != nil {
 			return fmt.Errorf("restore exemplars: %w", err)
 		}
@@ -47,13 +49,30 @@ func (t *restoreTarget) writeExemplarsAndMetadata(ctx context.Context, b *Backup
 			})
 		}
 	}
-	if len(known) == 0 {
-		return nil
-	}
-	if err := t.write(ctx, &prompb.WriteRequest{Metadata: known}); err != nil {
-		return fmt.Errorf("restore metadata: %w", err)
+	metadataSize := func(m prompb.MetricMetadata) batch.Size { return batch.Size{Count: 1, Bytes: int64(m.Size())} }
+	for _, some := range batch.Split(known, writeLimit, metadataSize) {
+		if err := t.write(ctx, &prompb.WriteRequest{Metadata: some}); err != nil {
+			return fmt.Errorf("restore metadata: %w", err)
+		}
 	}
 	return nil
+}
+
+// pbExemplars converts exemplars. A series that has too many for one request appears several times.
+func pbExemplars(all []Exemplars) (series []prompb.TimeSeries) {
+	for _, x := range all {
+		ls := pbLabels(x.SeriesLabels)
+		for some := range slices.Chunk(x.Exemplars, writeLimit.Count) {
+			s := prompb.TimeSeries{Labels: ls}
+			for _, e := range some {
+				s.Exemplars = append(s.Exemplars, prompb.Exemplar{
+					Labels: pbLabels(e.Labels), Value: float64(e.Value), Timestamp: int64(e.Timestamp),
+				})
+			}
+			series = append(series, s)
+		}
+	}
+	return series
 }
 
 func pbLabels(set model.LabelSet) (out []prompb.Label) {
@@ -69,22 +88,32 @@ func (t *restoreTarget) write(ctx context.Context, w *prompb.WriteRequest) error
 	if err != nil {
 		return err
 	}
-	return t.node.Do(ctx, func() error { return t.post(ctx, raw) })
+	body := snappy.Encode(nil, raw)
+	err = t.node.Do(ctx, func() error { return t.post(ctx, restoreMetadataPath, body) })
+	if isNotFound(err) {
+		err = t.node.Do(ctx, func() error { return t.post(ctx, remoteWritePath, body) })
+	}
+	if isNotFound(err) {
+		return fmt.Errorf("the samples are restored, but this older node needs the remote-write receiver for exemplars and metadata; "+
+			"upgrade it, or start it without --no-web.enable-remote-write-receiver, and restore again: %w", err)
+	}
+	return err
 }
 
-func (t *restoreTarget) post(ctx context.Context, raw []byte) error {
+func (t *restoreTarget) post(ctx context.Context, path string, body []byte) error {
 	header := map[string]string{"Content-Encoding": "snappy", "Content-Type": "application/x-protobuf"}
-	resp, err := client.Do(ctx, t.node.url, http.MethodPost, "api/v1/write", header, bytes.NewReader(snappy.Encode(nil, raw)))
+	resp, err := client.Do(ctx, t.node.url, http.MethodPost, path, header, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
-	if resp.StatusCode == http.StatusNotFound {
-		return fmt.Errorf("the samples are restored, but exemplars and metadata need the remote-write receiver; "+
-			"start the node without --no-web.enable-remote-write-receiver and restore again: %w", client.ResponseError(resp))
-	}
 	if resp.StatusCode/100 != 2 {
 		return client.ResponseError(resp)
 	}
 	return nil
+}
+
+func isNotFound(err error) bool {
+	status, ok := errors.AsType[*client.StatusError](err)
+	return ok && status.Code == http.StatusNotFound
 }

@@ -64,6 +64,7 @@ type fakeCluster struct {
 	verified                     ship.VerifyResult
 	report                       imports.Report
 
+	intercept    func(http.ResponseWriter, *http.Request) (handled bool)
 	beforeExport func(partition int)
 	editDigest   func(*report.Report)
 }
@@ -99,6 +100,9 @@ func (c *fakeCluster) set(partition int, metric string) {
 }
 
 func (c *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if c.intercept != nil && c.intercept(w, r) {
+		return
+	}
 	var data any = map[string]any{}
 	switch filepath.Base(r.URL.Path) {
 	case "partitions":
@@ -119,7 +123,7 @@ func (c *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "restore":
 		var change rulegroups.Change
 		assert.NoError(c.t, json.NewDecoder(r.Body).Decode(&change))
-		c.RuleGroups = change.Set
+		c.RuleGroups = append(c.RuleGroups, change.Set...)
 	case "export":
 		i := int(millis(r.FormValue("start")) / plan.Partition)
 		if c.exports++; c.beforeExport != nil {

@@ -6,41 +6,46 @@ package backup
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"net/url"
 	"slices"
 
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/util/batch"
 )
 
 // passOnDeletes hands the deletes in the backup to a cluster that replaces the source. That cluster
 // serves the source's blocks itself, so leaving deleted samples out of the imports is not enough.
 func (t *restoreTarget) passOnDeletes(ctx context.Context, b *Backup) {
-	deletes := t.unknownDeletes(b)
-	if len(deletes) == 0 {
-		return
-	}
-	text, err := json.Marshal(deletes)
-	if err == nil {
-		form := url.Values{"source": {b.ClusterID}, "deletes": {string(text)}}
-		err = t.node.Do(ctx, func() error {
-			_, err := client.PostForm[struct{}](ctx, t.node.url, "api/v1/admin/bucket/inherit", form)
-			return err
-		})
-	}
-	var status *client.StatusError
+	err := t.sendDeletes(ctx, b)
 	switch {
-	case errors.As(err, &status) && status.Code == http.StatusNotFound:
+	case isNotFound(err):
 		t.logger.Warn("The target cluster runs an older release, and may serve samples from the bucket that were deleted " +
 			"just before the backup; repeat those deletes")
 	case err != nil:
 		t.report.unconfirmed = append(t.report.unconfirmed,
 			fmt.Errorf("the target cluster may serve samples from the bucket that were deleted before the backup: %w; restore again", err))
 	}
+}
+
+func (t *restoreTarget) sendDeletes(ctx context.Context, b *Backup) error {
+	for _, some := range batch.Split(t.unknownDeletes(b), jsonLimit, jsonSize) {
+		text, err := json.Marshal(some)
+		if err != nil {
+			return err
+		}
+		form := url.Values{"source": {b.ClusterID}, "deletes": {string(text)}}
+		err = t.node.Do(ctx, func() error {
+			_, err := client.PostForm[struct{}](ctx, t.node.url, "api/v1/admin/bucket/inherit", form)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (t *restoreTarget) unknownDeletes(b *Backup) []catalog.Mask {

@@ -5,18 +5,28 @@ package backup
 
 import (
 	"context"
+	"encoding/json"
 	"io"
+	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/golang/snappy"
+	v1 "github.com/prometheus/client_golang/api/prometheus/v1"
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/prompb"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 	"github.com/deucaliondb/deucalion/internal/util/batch"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
@@ -118,5 +128,54 @@ func TestRestoreFailsAgainWhileTheSizeLimitIsTooLow(t *testing.T) {
 		} else {
 			require.NoError(t, err, "these samples have merely aged out of their own cluster")
 		}
+	}
+}
+
+func TestRestoreSplitsExemplarsMetadataRulesAndDeletes(t *testing.T) {
+	const many, maxBody = 3000, 3 << 20
+	b, long := objstore.NewInMemBucket(), strings.Repeat("<", 1200)
+	made := newCluster(t, "a", "eu", "m0").backUp(b)
+	made.Exemplars = []Exemplars{{SeriesLabels: model.LabelSet{"__name__": "m0"}, Exemplars: make([]v1.Exemplar, many)}}
+	made.Metadata, made.LongTerm = map[string][]v1.Metadata{}, &client.LongTerm{Blocks: catalog.Encode(nil)}
+	for i := range many {
+		name := strconv.Itoa(i)
+		made.Metadata[name] = []v1.Metadata{{Help: long}}
+		made.RuleGroups = append(made.RuleGroups, rulegroups.Group{ID: rulegroups.ID{Namespace: long[:200], Name: name}})
+		made.LongTerm.Deletes = append(made.LongTerm.Deletes, deleted(long[:200], uint64(i)))
+	}
+	require.NoError(t, NewRepository(b, "", quiet).writeManifest(t.Context(), made))
+
+	// An older node lacks the route for exemplars and metadata.
+	for _, writePath := range []string{restoreMetadataPath, remoteWritePath} {
+		var exemplars, metadata, deletes int
+		target := newCluster(t, "new", "eu")
+		target.Retention = &client.Retention{Bucket: true}
+		target.intercept = func(w http.ResponseWriter, r *http.Request) bool {
+			assert.Less(t, r.ContentLength, int64(maxBody), r.URL.Path)
+			switch strings.TrimPrefix(r.URL.Path, "/") {
+			case writePath:
+				body, _ := io.ReadAll(r.Body)
+				raw, _ := snappy.Decode(nil, body)
+				var request prompb.WriteRequest
+				assert.NoError(t, request.Unmarshal(raw))
+				assert.Less(t, len(raw), maxBody)
+				metadata += len(request.Metadata)
+				for _, s := range request.Timeseries {
+					assert.Less(t, len(s.Exemplars), many)
+					exemplars += len(s.Exemplars)
+				}
+				return true
+			case restoreMetadataPath, remoteWritePath:
+				http.NotFound(w, r)
+				return true
+			case "api/v1/admin/bucket/inherit":
+				var masks []json.RawMessage
+				assert.NoError(t, json.Unmarshal([]byte(r.FormValue("deletes")), &masks))
+				deletes += len(masks)
+			}
+			return false
+		}
+		require.NoError(t, target.restore(b, Restore{}))
+		require.Equal(t, []int{many, many, many, many}, []int{exemplars, metadata, deletes, len(target.RuleGroups)})
 	}
 }

@@ -5,13 +5,25 @@ package backup
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"log/slog"
 	"net/url"
 	"os"
 
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/util/batch"
 )
+
+// jsonLimit is the size of one request with rule groups or deletes. The server allows much more than
+// one of them, but not as much as all of them can take once they are escaped.
+var jsonLimit = batch.Size{Count: 1000, Bytes: 1 << 20}
+
+// jsonSize returns the size of an element of a JSON array. A failure is left to the request.
+func jsonSize[T any](x T) batch.Size {
+	text, _ := json.Marshal(x)
+	return batch.Size{Count: 1, Bytes: int64(len(text))}
+}
 
 // node is the HTTP API of a cluster. Its requests are retried after transient failures.
 type node struct {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
+	"github.com/deucaliondb/deucalion/internal/util/batch"
 )
 
 // restoreRuleGroups adds the stored rule groups of b to the target cluster. A group that the target
@@ -19,13 +20,16 @@ func (t *restoreTarget) restoreRuleGroups(ctx context.Context, b *Backup) error 
 	if len(b.RuleGroups) == 0 {
 		return nil
 	}
-	if err := t.node.Do(ctx, func() error {
-		return client.PostJSON(ctx, t.node.url, "api/v1/admin/rule_groups/restore", rulegroups.Change{Set: b.RuleGroups})
-	}); err != nil {
-		return fmt.Errorf("restore rule groups (they need a release with the rules API and the feature flags of the old cluster; "+
-			"--skip-rule-groups leaves them out): %w", err)
+	for _, some := range batch.Split(b.RuleGroups, jsonLimit, jsonSize) {
+		err := t.node.Do(ctx, func() error {
+			return client.PostJSON(ctx, t.node.url, "api/v1/admin/rule_groups/restore", rulegroups.Change{Set: some})
+		})
+		if err != nil {
+			return fmt.Errorf("restore rule groups (they need a release with the rules API and the feature flags of the old cluster; "+
+				"--skip-rule-groups leaves them out): %w", err)
+		}
 	}
-	h, err := get[client.History](ctx, t.node, partitionsPath, url.Values{"rule_groups": {"true"}})
+	h, err := get[client.History](ctx, t.node, partitionsPath, url.Values{"rule_groups": {"true"}, "partitions": {"false"}})
 	if err != nil {
 		return fmt.Errorf("read back the rule groups: %w", err)
 	}

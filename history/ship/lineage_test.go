@@ -12,6 +12,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/history/cold"
 	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
 )
@@ -70,6 +71,30 @@ func (m *precedenceModel) check() {
 	listed, err := Describe(m.fsm)
 	require.NoError(m, err)
 	m.requireSamples(want, m.recovered(Source{Labels: m.labels, Backup: new(originOf(m.fsm)), LongTerm: listed}), 0)
+	m.checkRanges(listed)
+}
+
+// checkRanges checks that the description of a range has the blocks of that range, with their deletes.
+func (m *precedenceModel) checkRanges(whole *client.LongTerm) {
+	describe := func(t *client.LongTerm, at int64) (lines []string, blocks int) {
+		listed, err := catalog.Decode(t.Blocks)
+		require.NoError(m, err)
+		c := catalog.Catalog{Masks: t.Deletes, InheritedMasks: t.Inherited}
+		for _, b := range listed {
+			if b.Overlaps(at, at) {
+				lines = append(lines, fmt.Sprint(b.ULID, len(c.Hiding(b))))
+			}
+		}
+		return lines, len(listed)
+	}
+	for _, b := range m.get().Blocks {
+		part, err := DescribeRange(catalog.NewReader(m.fsm), b.MinTime, b.MinTime)
+		require.NoError(m, err)
+		want, _ := describe(whole, b.MinTime)
+		got, blocks := describe(part, b.MinTime)
+		require.Equal(m, want, got)
+		require.Len(m, got, blocks)
+	}
 }
 
 func (m *precedenceModel) run() {

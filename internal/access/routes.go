@@ -155,6 +155,7 @@ var routes = map[string]Rule{
 	"/api/v1/admin/tsdb/delete_series":         admin,
 	"/api/v1/admin/tsdb/delete_series/preview": admin,
 	"/api/v1/admin/tsdb/import":                admin,
+	"/api/v1/admin/tsdb/restore_metadata":      admin,
 	"/api/v1/admin/tsdb/snapshot":              admin, // Snapshots can fill the disks of all nodes.
 	"/api/v1/admin/tsdb/snapshots":             admin,
 	"/api/v1/admin/tsdb/snapshots/delete":      admin,
