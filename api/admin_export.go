@@ -38,6 +38,9 @@ const maxConcurrentExports = 2
 // partitions lists, for a backup, the time ranges that contain samples and whether each may have
 // changed since the Raft index in the since parameter. The list is linearizable: it covers every
 // write acknowledged before the request.
+//
+// Backups and restores also poll it for the retention after each block. They omit the list with
+// partitions=false, and limit the description of long-term storage with start and end.
 func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	since := uint64(0)
 	if s := r.FormValue("since"); s != "" {
@@ -45,6 +48,10 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 		if since, err = strconv.ParseUint(s, 10, 64); err != nil {
 			return adminResult{}, badData(fmt.Errorf("invalid parameter %q: %w", "since", err))
 		}
+	}
+	mint, maxt, err := rangeParams(r)
+	if err != nil {
+		return adminResult{}, badData(err)
 	}
 	if err := a.awaitConsistency(r.Context(), Linearizable, 0); err != nil {
 		return adminResult{}, err
@@ -55,8 +62,7 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 	h.ReplicaLabels = a.cfg.FSM.Settings().ReplicaLabelNames()
 	state := a.cfg.FSM.RetentionState()
 	h.RetentionPolicy, h.Retention = state.Hiding(), a.describeRetention(state)
-	var err error
-	if h.LongTerm, err = ship.Describe(a.cfg.FSM); err != nil {
+	if h.LongTerm, err = ship.DescribeRange(a.catalog, mint, maxt); err != nil {
 		return adminResult{}, err
 	}
 	if file := a.cfg.Status.Flags["objstore.config-file"]; file != "" && h.LongTerm != nil {
@@ -66,6 +72,9 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 		if h.RuleGroups, err = rulegroups.List(a.cfg.FSM, ""); err != nil {
 			return adminResult{}, err
 		}
+	}
+	if r.FormValue("partitions") == "false" {
+		return adminResult{index: h.Index, data: h}, nil
 	}
 	all := a.cfg.FSM.Partitions(since)
 	for _, w := range slices.Sorted(maps.Keys(all)) {

@@ -973,17 +973,19 @@
         post:
             tags: [admin]
             summary: Import TSDB blocks
-            description: Imports the blocks in a tar archive. Existing samples take precedence. All live nodes have the blocks when the request returns.
+            description: Imports up to 1,024 blocks in a tar archive. Existing samples take precedence. All live nodes have the blocks when the request returns.
             operationId: importBlocks
             parameters:
                 - {name: dedup, in: query, required: false, schema: {type: string, enum: [auto, always, never], default: auto}, description: 'Whether the blocks are from a second HA replica, and only fill the gaps in the existing samples. auto requires proof of that.'}
+                - {name: batch, in: query, required: false, schema: {type: boolean}, description: 'Whether the archive is one part of a larger import. It then succeeds even if all its blocks are skipped.'}
+                - {name: second_replica, in: query, required: false, schema: {type: boolean}, description: 'With batch, whether an earlier part was deduplicated as a second HA replica.'}
             requestBody:
                 required: true
                 content:
                     application/x-tar: {schema: {type: string, format: binary}}
             responses:
                 "403": {description: Roles are configured and the caller lacks the role admin.}
-                "200": {description: "data summarizes the import. data.expired counts the samples that were left out because they are older than the retention, and data.warnings names their blocks. data.expired_by_policy counts the imported samples that the retention policy removes. data.expected_cutoff is the time in milliseconds before which a size limit is about to drop all samples. data.deduplicated counts the samples that were left out in favor of another HA replica."}
+                "200": {description: "data summarizes the import. data.expired counts the samples that were left out because they are older than the retention, and data.warnings names their blocks. data.expired_by_policy counts the imported samples that the retention policy removes. data.expected_cutoff is the time in milliseconds before which a size limit has dropped or is about to drop all samples. data.deduplicated counts the samples that were left out in favor of another HA replica."}
                 "400": {description: The archive or one of its blocks is invalid. Nothing was imported.}
                 "503": {description: 'There is no quorum, or not enough free disk space. Retry later.'}
     /admin/tsdb/snapshots:
@@ -1018,9 +1020,27 @@
             parameters:
                 - {name: since, in: query, required: false, schema: {type: integer}, description: A log index. Partitions that have changed after it are marked.}
                 - {name: rule_groups, in: query, required: false, schema: {type: boolean}, description: Whether to add the stored rule groups as data.rule_groups.}
+                - {name: partitions, in: query, required: false, schema: {type: boolean, default: true}, description: Whether to list the partitions.}
+                - {name: start, in: query, required: false, schema: {type: string}, description: Start of the time range that data.long_term describes.}
+                - {name: end, in: query, required: false, schema: {type: string}, description: 'End of that time range, inclusive.'}
             responses:
                 "403": {description: Roles are configured and the caller lacks the role backup.}
                 "200": {description: 'data lists the two-hour partitions, and the log index at which the list was made. data.retention has the cutoff in milliseconds, bucket, bucket_retention_ns, longest_ns (how far back queries reach), size_bytes (the size limit), undo_window_ns and, while an undo window hides samples, undo_until in milliseconds. data.long_term.config_file is the path of the bucket file on the node.'}
+    /admin/tsdb/restore_metadata:
+        post:
+            tags: [admin]
+            summary: Add the exemplars and metadata of a backup
+            description: Used by deucalion restore. The body is a remote write 1.0 request without samples. The remote-write receiver need not be enabled.
+            operationId: restoreMetadata
+            requestBody:
+                required: true
+                content:
+                    application/x-protobuf: {schema: {type: string, format: binary}}
+            responses:
+                "403": {description: Roles are configured and the caller lacks the role admin.}
+                "204": {description: The request was committed.}
+                "400": {description: The request is malformed or has samples.}
+                "503": {description: There is no quorum. Retry later.}
     /admin/tsdb/export:
         get:
             tags: [admin]
