@@ -6,9 +6,9 @@ package connect
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 )
 
@@ -66,15 +66,16 @@ func (f *failover) checkAllClusters(ctx context.Context, chosen *Server) error {
 	}
 	wg.Wait()
 	ids := map[string]bool{}
-	var lines []string
+	mixed := &failoverError{summary: "--url lists nodes of several clusters", nodes: f.nodes, errs: map[*Server]error{}}
 	for _, node := range f.nodes {
+		mixed.errs[node] = errors.New("unknown cluster")
 		if id := node.clusterID(); id != "" {
 			ids[id] = true
-			lines = append(lines, fmt.Sprintf("%s is in cluster %s", node.URL, id))
+			mixed.errs[node] = fmt.Errorf("cluster %s", id)
 		}
 	}
 	if len(ids) > 1 {
-		return fmt.Errorf("--url lists nodes of several clusters: %s", strings.Join(lines, ", "))
+		return mixed
 	}
 	f.allChecked.Store(true)
 	return nil
