@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
 func TestRestoreMetadataWithoutTheReceiver(t *testing.T) {
@@ -32,6 +33,9 @@ func TestRestoreMetadataWithoutTheReceiver(t *testing.T) {
 		c.Admin.Enable, c.Write.DisableRemoteWrite = true, true
 		c.Write.Accept = remoteapi.MessageTypes{remoteapi.WriteV2MessageType}
 	})
+	// Restored series are only in blocks, so their exemplars arrive without a live series.
+	_, err := i.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MaxExemplars: 100, MinVersion: entry.LevelLoneExemplars}))
+	require.NoError(t, err)
 	require.Equal(t, 204, post(i).code)
 	require.Contains(t, i.get("/api/v1/metadata").text, "restored help")
 	require.Contains(t, i.get("/api/v1/query_exemplars?query=m").text, "abc")
