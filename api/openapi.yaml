@@ -1051,7 +1051,7 @@
                 - {name: start, in: query, required: true, schema: {type: string}, description: Start of the time range.}
                 - {name: end, in: query, required: true, schema: {type: string}, description: 'End of the time range, exclusive.'}
                 - {name: long_term, in: query, required: false, schema: {type: boolean}, description: Whether to include the samples in long-term storage.}
-                - {name: complete, in: query, required: false, schema: {type: boolean}, description: Whether to fail with status 400 if queries of long-term storage are disabled on the node.}
+                - {name: complete, in: query, required: false, schema: {type: boolean}, description: Deprecated and ignored. An export with long_term is complete even if queries of long-term storage are disabled on the node.}
             responses:
                 "503": {description: Long-term storage cannot be read. Retry later.}
                 "403": {description: Roles are configured and the caller lacks the role backup.}
