@@ -157,6 +157,8 @@
                                               short: {type: boolean, description: Whether the node is low on memory.}
                                               bytes: {type: integer, description: 'Maximum size of all series, counted as their labels plus 500 bytes each. If present, series and label_bytes are estimates.'}
                                               max_series: {type: integer, description: 'The value of --storage.max-series, if it is a number and bytes is present.'}
+                                              returning: {type: boolean, description: Whether the node has yet to catch up after a start or a long absence.}
+                                              outgrown: {type: boolean, description: Whether the node has returned to more series than it can hold.}
                                           series_offenders:
                                             type: array
                                             description: The jobs and metrics whose new series the node has rejected in the last 30 seconds.
@@ -201,7 +203,7 @@
                                               type: object
                                               required: [reason, detail, since]
                                               properties:
-                                                reason: {type: string, description: "One of disk_space, clock, unreachable, file_descriptors, slow_fsync, rules_differ, stored_rules, bucket_access, remote_write_differs, cannot_scrape, scrape_config_differs, discovery_differs, cannot_notify and cannot_remote_write. Later versions may add more."}
+                                                reason: {type: string, description: "One of disk_space, clock, unreachable, file_descriptors, series_capacity, slow_fsync, rules_differ, stored_rules, bucket_access, remote_write_differs, cannot_scrape, scrape_config_differs, discovery_differs, cannot_notify and cannot_remote_write. Later versions may add more."}
                                                 detail: {type: string, description: Description of the condition for operators.}
                                                 since: {type: string, format: date-time, description: Start time in RFC 3339 format.}
                                           digest:
@@ -544,9 +546,10 @@
             operationId: removePeer
             parameters:
                 - {name: id, in: query, required: true, schema: {type: string}, description: ID of the node to remove.}
+                - {name: force, in: query, schema: {type: boolean}, description: 'Removes the node even if it is the last voter that has a setting in effect. The values of the other nodes then take effect, which can delete samples.'}
             responses:
                 "403": {description: Roles are configured and the caller lacks the role admin.}
-                "200": {description: The removal is committed. data.released lists the settings that other voters inherited from this node alone. Their own values count from now on.}
+                "200": {description: The removal is committed. With force, data.released lists the settings that only this node had. The values of the other nodes count from now on.}
                 "404": {description: No member has this ID.}
                 "409": {description: The request is unsafe in the current state of the cluster. Nothing was changed.}
                 "503": {description: There is no leader.}
