@@ -64,12 +64,17 @@ func (s *storeState) prepareImport(ctx context.Context, src, dst string, maxTime
 	}
 	// Rewrite the block so that we build the index ourselves and do not depend on what another
 	// writer included or omitted. Chunks are copied byte for byte.
-	space, err := s.disk.Reserve(diskbudget.Import, durable.Size(src))
+	size := durable.Size(src)
+	space, err := s.disk.Reserve(diskbudget.Import, size)
 	if err != nil {
 		return Prepared{}, err
 	}
 	defer space.Release()
-	space.Track(dst)
+	// Tracking walks all blocks that are already in dst, which costs more than writing a small one.
+	const minTrackedBytes = 1 << 20
+	if size >= minTrackedBytes {
+		space.Track(dst)
+	}
 	var written blocks.Files
 	err = withBlock(src, func(b *tsdb.Block) (err error) {
 		written, err = s.folder.Write(ctx, dst, tsdb.BlockMeta{MinTime: b.MinTime(), MaxTime: b.MaxTime()}, b.Size(), b)
