@@ -136,6 +136,7 @@ func TestMakeFixture(t *testing.T) {
 	s := prepareNodeWithFlags(t, []string{"--enable-feature=st-storage", replicaLabelFlag}, config)
 	start(t, s)
 	harness.AwaitLevel(t, entry.Level, s)
+	eraseOne(t, s)
 	importBlock(t, s, "old", -30*60)
 	writeSamples(t, s, 0, 100)
 	// Idle for an hour by the end of these writes, but too new for a retention cutoff to drop it first.
@@ -154,6 +155,11 @@ func TestMakeFixture(t *testing.T) {
 	start(t, s)
 	writeSamples(t, s, 180, 240) // Everything from here on is only in the Raft log.
 	writeHAPair(t, s, 180, 240)
+	send(t, s, &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
+		Labels:    client.Labels("__name__", "gone"),
+		Exemplars: []prompb.Exemplar{{Labels: client.Labels("trace_id", "deleted"), Timestamp: base + 200*60_000}},
+	}}})
+	require.Contains(t, string(queryResults(t, s).Exemplars), "deleted")
 	deleteSamples(t, s, "gone", 0, 240)
 	writeOutOfOrder(t, s)
 	writeOvertakingMarker(t, s, "overtaken_in_log")
@@ -175,6 +181,7 @@ func TestMakeFixture(t *testing.T) {
 	require.NoError(t, s.Kill())
 	require.Zero(t, most.samples(unsentMetric)+early.samples(unsentMetric))
 	require.NotContains(t, a.Data, `{__name__="gone"}`)
+	require.NotContains(t, string(a.Exemplars), "deleted")
 	require.Greater(t, a.Data.Len(), 250)
 	require.Len(t, a.Data[`{__name__="overtaken_in_log"}`], 2)
 	require.Len(t, a.Starts, 4)
@@ -194,6 +201,18 @@ func writeOne(t *testing.T, s *local.Server, metric string, at int64) {
 	send(t, s, &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{
 		{Labels: client.Labels("__name__", metric), Samples: []prompb.Sample{{Timestamp: at, Value: 1}}},
 	}})
+}
+
+// eraseOne writes and deletes a series, and makes s forget the delete.
+func eraseOne(t *testing.T, s *local.Server) {
+	t.Helper()
+	writeOne(t, s, "erased", base)
+	deleteSamples(t, s, "erased", 0, 0)
+	c := s.Client()
+	defer c.Close()
+	resp, err := c.Post(t.Context(), "/api/v1/admin/tsdb/clean_tombstones", nil)
+	require.NoError(t, err)
+	require.Empty(t, resp.Header.Get("X-Deucalion-Warning"))
 }
 
 // writeOvertakingMarker writes a stale marker, and then the sample before it.
