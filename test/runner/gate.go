@@ -62,6 +62,7 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 		name: "recorded-data", packages: "test/upgrade", programs: serverWith(), load: 60,
 		except: ".*RollingUpgrade|TestUpgradeWith.*|.*OfEarlierVersion|TestSurface",
 	},
+	{name: "erase", packages: "test/e2e/runbook", only: "TestErase.*", programs: serverWith(), load: 40},
 	{name: "syncorder", packages: "test/robustness/syncorder", programs: serverWith(), load: 60},
 	{
 		name: "guides", packages: "test/deploy/guides", programs: serverWith(), load: 30,
