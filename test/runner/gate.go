@@ -76,6 +76,7 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 			"TestRolloutEndsTargetsWhileVoterIsDown|TestGrowthWithoutFilesKeepsAlerting|TestRemoteWriteFindsTheNodeThatIsAccepted",
 	},
 	chart,
+	goInstall,
 	{
 		name: "race-unit", packages: "fsm storage storage/mem", only: ".*Races.*|.*Concurrent.*",
 		build: raceBuild, inMemory: true, load: alone,
