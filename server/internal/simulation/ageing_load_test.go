@@ -214,10 +214,17 @@ func (l *ageingLoad) importSeries(rng *rand.Rand, all []labels.Labels, oldest, n
 // both retentions are enforced.
 func (l *ageingLoad) query(day int) {
 	rng := l.w.rng(8, day)
-	mint, maxt, m := daysAgo(rng.IntN(ageingBucketDays)), time.Now().UnixMilli(), randomShard(rng)
+	mint, m := daysAgo(rng.IntN(ageingBucketDays)), randomShard(rng)
 	if day == daysPerMonth-1 {
 		mint, m = daysAgo(ageingBucketDays-1), everything
 	}
+	l.compare(day+1, mint, m)
+	l.request("query", day+1, func(_ context.Context, p *process) error { return checkOldest(p) })
+}
+
+// compare compares the matching samples from mint on with the model, on the node whose turn it is.
+func (l *ageingLoad) compare(turn int, mint int64, m *labels.Matcher) {
+	maxt := time.Now().UnixMilli()
 	want := map[string][]sample{}
 	for _, s := range l.model {
 		if s.matches(mint, maxt, m) {
@@ -225,7 +232,7 @@ func (l *ageingLoad) query(day int) {
 			want[key] = append(want[key], s.samples...)
 		}
 	}
-	l.request("query", day+1, func(ctx context.Context, p *process) error {
+	l.request("query", turn, func(ctx context.Context, p *process) error {
 		if err := p.catchUp(ctx); err != nil {
 			return err
 		}
@@ -237,7 +244,7 @@ func (l *ageingLoad) query(day int) {
 		if !maps.EqualFunc(got, want, slices.Equal) {
 			return fmt.Errorf("the result for %s and the model differ: %s", m, difference(formatSamples(got), formatSamples(want)))
 		}
-		return checkOldest(p)
+		return nil
 	})
 }
 

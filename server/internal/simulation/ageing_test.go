@@ -7,7 +7,6 @@ package simulation_test
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"os"
 	"strconv"
@@ -19,7 +18,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/capacity"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
-	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/history/backup"
 	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
 )
 
@@ -47,7 +46,8 @@ const (
 // It compares resources, such as the heap, descriptors, disk and bucket, and the work per day. The
 // disks are sized by docs/how-to/size.md, with its fixed part scaled down, and must never reject a
 // write. No node restarts between the two months, because that would hide a leak. The leader
-// changes regularly in the first year, and stays in the second.
+// changes regularly in the first year, and stays in the second. In the end, a backup must restore
+// every sample into an empty cluster.
 //
 // The method has limits. Periodic work runs once after each skip of the clock, so a small leak per
 // heartbeat would go unnoticed. The load has no scrapes or rules. The lists of the last 1,024 deletes
@@ -99,7 +99,7 @@ func (a *ageing) run(months int) {
 	a.startCluster()
 	defer a.stopAll()
 	a.awaitHealthy()
-	time.Sleep(15 * time.Second) // The nodes agree on their settings and find the bucket.
+	time.Sleep(settlingTime)
 	// Snapshots and the bucket's metadata list the latest terms. Fill that list before measuring.
 	for i := range snapshot.MaxTerms {
 		a.makeLeader(a.machines[i%len(a.machines)])
@@ -130,6 +130,20 @@ func (a *ageing) run(months int) {
 		a.restartNodes(day)
 		a.takeNodeDown(day)
 	})
+	a.restoreIntoEmptyCluster()
+}
+
+// restoreIntoEmptyCluster moves the samples to new machines and a new bucket by way of a backup.
+func (a *ageing) restoreIntoEmptyCluster() {
+	x := backup.Restore{From: objstore.NewInMemBucket(), LongTerm: a.bucket.InMemBucket}
+	a.backUpTo(x.From, a.machines[0].running.Load(), false)
+	flags := a.storageFlags
+	flags.bucket, a.editOptions = newFlakyBucket(a.rng(5, 1)), nil
+	a.replaceCluster(len(a.machines), flags, nil)
+	a.restoreTo(a.machines[0].running.Load(), x)
+	for turn := range a.machines {
+		a.load.compare(turn, daysAgo(ageingBucketDays-1), everything)
+	}
 }
 
 // runMonth runs one in step days of a month, and calls after at the end of each.
@@ -141,18 +155,6 @@ func (a *ageing) runMonth(step int, after func(day int)) {
 		a.runDay(day)
 		after(day)
 	}
-}
-
-// idleUntil skips the time until end. It stands in for the leader's heartbeats to the outage record,
-// which would otherwise list each night as a quorum loss.
-func (a *ageing) idleUntil(end time.Time) {
-	var heartbeat kv.Changes
-	kv.BindJSON[map[string]time.Time](kv.IslandRecord).Set(&heartbeat, map[string]time.Time{"alive": end})
-	a.load.request("heartbeat", 0, func(ctx context.Context, p *process) error {
-		return p.cluster.Put(ctx, p.cluster.CurrentTerm(), heartbeat)
-	})
-	time.Sleep(quietTime) // A Raft request that is in flight would exceed its deadline.
-	skipTo(end)
 }
 
 // runDay runs the load of a day of the month, and the background work that follows from it.

@@ -6,13 +6,17 @@
 package simulation_test
 
 import (
+	"context"
 	"reflect"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 	"unsafe"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 )
 
 // Simulated time is only free while no timer fires, and an idle cluster has dozens of timers per
@@ -53,6 +57,21 @@ func skipTo(end time.Time) {
 		resetRuntimeTimer(timer.UnsafePointer(), due.UnixNano(), timer.Elem().FieldByName("period").Int())
 	}
 	time.Sleep(time.Until(end))
+}
+
+// idleUntil skips the time until end. It stands in for the leader's heartbeats to the outage
+// record, which would otherwise list the skip as a quorum loss. The caller must commit next.
+func (w *world) idleUntil(end time.Time) {
+	var heartbeat kv.Changes
+	kv.BindJSON[map[string]time.Time](kv.IslandRecord).Set(&heartbeat, map[string]time.Time{"alive": end})
+	running := slices.IndexFunc(w.machines, func(m *machine) bool { return m.running.Load() != nil })
+	node := w.machines[running].running.Load().cluster
+	ctx, cancel := context.WithTimeout(w.Context(), time.Minute)
+	err := node.Put(ctx, node.CurrentTerm(), heartbeat)
+	cancel()
+	require.NoError(w, err, "heartbeat at %s", time.Now().Format(time.DateTime))
+	time.Sleep(quietTime) // A Raft request that is in flight would exceed its deadline.
+	skipTo(end)
 }
 
 // pendingTimers returns the timers of the bubble, as values of type *runtime.timer. It finds fields
