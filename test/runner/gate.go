@@ -75,6 +75,7 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 		only: "TestJitterFollowsSeed|TestMixedFaults|TestFleetFollowsLeader|TestLowDisks|TestStall.*|TestPatienceWithSilentLeader|TestBucket.*|" +
 			"TestRolloutEndsTargetsWhileVoterIsDown|TestGrowthWithoutFilesKeepsAlerting|TestRemoteWriteFindsTheNodeThatIsAccepted",
 	},
+	{name: "walk", packages: simulation, only: "TestRandomWalk", short: true, build: simulationBuild, load: core},
 	chart,
 	goInstall,
 	{

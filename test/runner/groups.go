@@ -50,11 +50,13 @@ var groups = []group{
 		},
 	}},
 	{"test-simulation", "scenarios of a whole cluster in simulated time", []job{
-		simulated("scenarios", "", "TestLives|TestOutages|TestAgeing.*|"+fleetScenarios+"|"+storageScenarios),
+		simulated("scenarios", "", "TestLives|TestOutages|TestRandomWalk|TestAgeing.*|"+fleetScenarios+"|"+storageScenarios),
 		simulated("fleet-scenarios", fleetScenarios, ""),
 		simulated("storage-scenarios", storageScenarios, ""),
 		simulated("lives", "TestLives|TestOutages", ""),
-		simulated("ageing", "TestAgeing.*", ""),
+		simulated("walk", "TestRandomWalk", ""),
+		simulated("ageing", "TestAgeing|TestAgeingClock", ""),
+		simulated("ageing-tiny", "TestAgeingTinyServer", ""),
 	}},
 	{"test-e2e", "features on real nodes", []job{
 		{name: "alerts", packages: "test/e2e/alerts", programs: serverWith(), duration: "5m", parallel: 4, load: 30},

@@ -23,6 +23,9 @@
 //
 // testdata/*/bucket holds uploaded blocks and a backup, both of which this version must restore.
 //
+// testdata/v0.6/aged-* hold backups of a tiny server after three years: with a long retention time,
+// with a retention policy, and with a bucket. TestMakeAgedBackups recorded them.
+//
 // testdata/4d36677/marks, testdata/v0.1-level9/catalog and testdata/v0.4-level15/lineage each hold a
 // data directory together with its bucket. TestMakeMarks, TestMakeCatalog and TestMakeLineage
 // recorded them.

@@ -72,8 +72,14 @@
 //     straggler. It compares the series, stale markers and notifications with a model of one
 //     Prometheus that is reloaded once.
 //   - The TestBucket tests are fixed scenarios for lost objects, expiry and the grace period.
+//   - TestRandomWalk takes random steps on three nodes, with and without a bucket: writes, imports,
+//     deletes, cleanups, user snapshots, retention changes, backups, restores, crashes and outages.
+//     After each, it compares every node with a model. Prometheus's TSDB reads the snapshots.
 //   - TestAgeing runs a steady load for two years on small disks, skipping the idle time, and compares
-//     the costs of the second month and the last. It measures its process, so it must run alone.
+//     the costs of the second month and the last. It measures its process, so it must run alone. It
+//     ends with a backup, and a restore into an empty cluster.
+//   - TestAgeingTinyServer backs up and restores a single node after three years: with a long
+//     retention time, with a retention policy, and with a bucket. It compares every sample.
 //
 // # Invariants
 //
@@ -118,7 +124,8 @@
 // These parts of the server are left out:
 //
 //   - The HTTP server and Kubernetes discovery, because real sockets do not work in simulated time.
-//     Clients call the components directly. Backups and restores call the API's handler.
+//     Clients call the components directly. Backups, restores and the admin calls of TestRandomWalk
+//     go through the API's handler.
 //   - Query admission and tracing, because they depend on the memory and the global variables of the
 //     process, which all simulated nodes share. Rules use a plain PromQL engine.
 //   - Flags and remote read, because no run exercises them. A reload calls the components directly.
