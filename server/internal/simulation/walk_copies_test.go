@@ -134,7 +134,7 @@ func (r *walk) restore() bool {
 	for p, v := range b.doubtful {
 		r.model.addDoubtful(p, v)
 	}
-	if needsBucket { // Later samples return too if they were uploaded before their delete.
+	if r.bucket != nil { // Later samples return too if they were uploaded before their delete.
 		for p, v := range r.model.restorable {
 			r.model.addDoubtful(p, v)
 		}
