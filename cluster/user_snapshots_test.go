@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/digest"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 )
@@ -91,11 +92,15 @@ func TestAwaitAllSkipsNodeThatIsCatchingUp(t *testing.T) {
 		l.behind.eventually("the download starts", func() bool { return l.behind.CatchUp() != nil })
 		res, err := l.leader.Propose(t.Context(), entry.EncodeClean("clean"))
 		require.NoError(t, err)
-		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		away, err := l.other.AwaitAll(ctx, res.Index, "clean")
 		require.NoError(t, err)
 		require.Equal(t, []string{l.behind.ID()}, away)
+		report, err := l.other.Digest(ctx, nil)
+		require.NoError(t, err)
+		require.NoError(t, ctx.Err(), "a restore must not wait for the download either")
+		require.Equal(t, digest.Incomplete, report.Result)
 		require.True(t, l.other.Alive(l.behind.ID()))
 		require.NotNil(t, l.behind.CatchUp(), "the download must still be running")
 	})

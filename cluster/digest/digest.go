@@ -38,6 +38,10 @@ const (
 	// catchUpTimeout is how long a lagging node waits to apply the digest entry before it lists the
 	// members, because it may not know of a recently added member yet.
 	catchUpTimeout = 15 * time.Second
+	// A member whose state is older than maxStaleness, as after its start, has only staleWait to apply
+	// the digest entry. staleWait must be below wire.LongPollTimeout.
+	maxStaleness = time.Minute
+	staleWait    = 3 * time.Second
 	// outcomeTimeout is the time limit for sending the outcome to the members.
 	outcomeTimeout = 5 * time.Second
 
@@ -220,10 +224,16 @@ type computeRequest struct {
 	ID    string `json:"id"`
 }
 
-var errSkipped = errors.New("this node skipped the digest because it restarted or installed a snapshot")
+var (
+	errSkipped    = errors.New("this node skipped the digest because it restarted or installed a snapshot")
+	errCatchingUp = errors.New("this node is catching up")
+)
 
 // compute waits for the local node's result and returns it.
 func (c *Comparer) compute(ctx context.Context, q computeRequest) (fsm.DigestResult, error) {
+	if c.isFarBehind(ctx, q.Index) {
+		return fsm.DigestResult{}, errCatchingUp
+	}
 	if err := c.Cluster.AwaitLocal(ctx, q.Index, ""); err != nil {
 		return fsm.DigestResult{}, err
 	}
@@ -232,6 +242,17 @@ func (c *Comparer) compute(ctx context.Context, q computeRequest) (fsm.DigestRes
 		err = errSkipped
 	}
 	return res, err
+}
+
+// isFarBehind reports whether this node is catching up, and is not about to apply index. A download
+// can take hours, and the snapshot then usually takes the place of the entry.
+func (c *Comparer) isFarBehind(ctx context.Context, index uint64) bool {
+	if c.Cluster.Staleness() <= maxStaleness {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, staleWait)
+	defer cancel()
+	return errors.Is(c.Cluster.AwaitLocal(ctx, index, ""), context.DeadlineExceeded)
 }
 
 // log logs the outcome, with each member's hashes unless all are equal.
