@@ -73,7 +73,8 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 	{
 		name: "simulation", packages: simulation, short: true, build: simulationBuild, setup: judge, load: core,
 		only: "TestJitterFollowsSeed|TestMixedFaults|TestFleetFollowsLeader|TestLowDisks|TestStall.*|TestPatienceWithSilentLeader|TestBucket.*|" +
-			"TestRolloutEndsTargetsWhileVoterIsDown|TestGrowthWithoutFilesKeepsAlerting|TestRemoteWriteFindsTheNodeThatIsAccepted",
+			"TestRolloutEndsTargetsWhileVoterIsDown|TestGrowthWithoutFilesKeepsAlerting|TestRemoteWriteFindsTheNodeThatIsAccepted|" +
+			"TestKeptFiles.*|TestDeleteDuringImport|TestBlocksAddedToRunningNode|TestIslandIsDownDuringDelete",
 	},
 	{name: "walk", packages: simulation, only: "TestRandomWalk", short: true, build: simulationBuild, load: core},
 	chart,

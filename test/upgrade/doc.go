@@ -32,6 +32,8 @@
 //
 // testdata/v0.4-level15/members holds the set of scraping nodes. TestMakeScrapeMembers recorded it.
 //
+// testdata/v0.6-level17/removals holds a removed node and user snapshots. TestMakeRemovals recorded it.
+//
 // TestSurface compares this version with testdata/*/surface.json, which lists the flags, commands,
 // routes, metrics, alerts and JSON fields of each release.
 //
