@@ -53,17 +53,7 @@ func digestOf(ctx context.Context, dirs []string, x entry.TimeRange) (digest.Ran
 		defer q.Close()
 		qs = append(qs, q)
 	}
-	return digest.Samples(ctx, overlayAll(qs), x, digest.NewPacer(true))
-}
-
-// overlayAll merges queriers, of which the earlier ones win. It builds a balanced tree, because a
-// flat merge passes each sample through one iterator per querier.
-func overlayAll(qs []promstorage.Querier) promstorage.Querier {
-	if len(qs) <= 2 {
-		return rankmerge.Queriers(view.Overlay, qs...)
-	}
-	half := len(qs) / 2
-	return rankmerge.Queriers(view.Overlay, overlayAll(qs[:half]), overlayAll(qs[half:]))
+	return digest.Samples(ctx, rankmerge.Queriers(view.Overlay, qs...), x, digest.NewPacer(true))
 }
 
 // confirm compares a batch of imported blocks with the target, and records the differences. isLast

@@ -37,7 +37,7 @@ type overlayIterator struct {
 	chunkenc.Iterator // Either over or under, whichever has the current sample.
 	over, under       chunkenc.Iterator
 	overT, underT     chunkenc.ValueType // Value types of their current samples.
-	started           bool
+	started, failed   bool
 	previous          chunkenc.Iterator // The source of the previous sample, or nil if that is not known.
 	single            fastpath.Single
 }
@@ -47,14 +47,14 @@ func (o *overlayIterator) Next() chunkenc.ValueType {
 	switch {
 	case !o.started:
 		o.started = true
-		o.overT, o.underT = o.over.Next(), o.under.Next()
+		o.overT, o.underT = o.check(o.over, o.over.Next()), o.check(o.under, o.under.Next())
 	case o.Iterator != nil:
 		t := o.AtT()
 		if o.overT != chunkenc.ValNone && o.over.AtT() == t {
-			o.overT = o.over.Next()
+			o.overT = o.check(o.over, o.over.Next())
 		}
 		if o.underT != chunkenc.ValNone && o.under.AtT() == t {
-			o.underT = o.under.Next()
+			o.underT = o.check(o.under, o.under.Next())
 		}
 	}
 	return o.pick()
@@ -62,10 +62,10 @@ func (o *overlayIterator) Next() chunkenc.ValueType {
 
 func (o *overlayIterator) Seek(t int64) chunkenc.ValueType {
 	if !o.started || o.overT != chunkenc.ValNone {
-		o.overT = o.over.Seek(t)
+		o.overT = o.check(o.over, o.over.Seek(t))
 	}
 	if !o.started || o.underT != chunkenc.ValNone {
-		o.underT = o.under.Seek(t)
+		o.underT = o.check(o.under, o.under.Seek(t))
 	}
 	o.started, o.previous = true, nil
 	return o.pick()
@@ -93,9 +93,18 @@ func (o *overlayIterator) FloatBatch(until int64) ([]int64, []float64) {
 	return o.single.Batch(o.Iterator, until)
 }
 
+// check returns the result of advancing it, and records an error. It asks for one only at the end,
+// because Err visits all nested overlays.
+func (o *overlayIterator) check(it chunkenc.Iterator, result chunkenc.ValueType) chunkenc.ValueType {
+	if result == chunkenc.ValNone && it.Err() != nil {
+		o.failed = true
+	}
+	return result
+}
+
 func (o *overlayIterator) pick() chunkenc.ValueType {
 	switch {
-	case o.over.Err() != nil || o.under.Err() != nil:
+	case o.failed:
 		o.overT, o.underT, o.Iterator = chunkenc.ValNone, chunkenc.ValNone, nil
 		return chunkenc.ValNone
 	case o.overT != chunkenc.ValNone && (o.underT == chunkenc.ValNone || o.over.AtT() <= o.under.AtT()):

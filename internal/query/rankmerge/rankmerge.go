@@ -49,11 +49,17 @@ func Sets(combine Combine, sets ...storage.SeriesSet) storage.SeriesSet {
 
 func (combine Combine) merge(all ...storage.Series) storage.Series {
 	slices.SortFunc(all, func(a, b storage.Series) int { return cmp.Compare(a.(rankedSeries).rank, b.(rankedSeries).rank) })
-	series := unranked(all[0])
-	for _, s := range all[1:] {
-		series = combine(series, unranked(s))
+	return combine.tree(all)
+}
+
+// tree combines sorted series as a balanced tree, because a chain would pass each sample through one
+// iterator per series.
+func (combine Combine) tree(all []storage.Series) storage.Series {
+	if len(all) == 1 {
+		return unranked(all[0])
 	}
-	return series
+	half := (len(all) + 1) / 2
+	return combine(combine.tree(all[:half]), combine.tree(all[half:]))
 }
 
 func rankQueriers(queriers []storage.Querier) []storage.Querier {
