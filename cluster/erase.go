@@ -97,6 +97,7 @@ func (n *Node) buildEraser() {
 	n.eraser = &eraser{
 		fsm: n.fsm, log: n.log, reclaimer: n.reclaimer, propose: n.Propose, caughtUp: n.HasCaughtUp,
 		file: filepath.Join(n.raftDir(), erasedFile), logger: n.logger, failures: n.metrics.reclaimFailures,
+		retryNow: make(chan struct{}, 1),
 	}
 	wire.HandleLongPoll(n.network.calls, callHoldsDeletes, func(context.Context, struct{}) (bool, error) {
 		return n.fsm.DeletesHeld(), nil

@@ -4,6 +4,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,6 +48,7 @@ type eraser struct {
 	caughtUp  func() bool
 	logger    *slog.Logger
 	failures  prometheus.Counter
+	retryNow  chan struct{} // Has a capacity of one.
 
 	mu        sync.Mutex // Protects the fields below.
 	attempted uint64     // The kv.LastErasure of the latest attempt.
@@ -78,6 +80,21 @@ func (e *eraser) setOutcome(erasure uint64, running bool, failure error) {
 	e.attempted, e.running, e.failure = erasure, running, failure
 }
 
+// retryIfFailed starts another attempt if the latest one has failed. An operator who has removed the
+// cause would otherwise be given the old error.
+func (e *eraser) retryIfFailed() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.running || e.failure == nil {
+		return
+	}
+	e.running = true
+	select {
+	case e.retryNow <- struct{}{}:
+	default:
+	}
+}
+
 func (e *eraser) run(ctx context.Context) {
 	line, _ := durable.ReadLine(e.file) // Without the file, the erasure is only repeated.
 	finished, _ := strconv.ParseUint(string(line), 10, 64)
@@ -107,6 +124,7 @@ func (e *eraser) run(ctx context.Context) {
 		case <-ctx.Done():
 		case <-changed:
 		case <-retry:
+		case <-e.retryNow:
 		}
 	}
 }
@@ -117,6 +135,7 @@ func (e *eraser) await(ctx context.Context, index uint64) error {
 	if err := e.fsm.Wait(ctx, index); err != nil {
 		return err
 	}
+	e.retryIfFailed()
 	for ctx.Err() == nil {
 		ended, err := e.outcome(e.requested())
 		if ended {
@@ -231,7 +250,7 @@ func (e *eraser) truncateLog(ctx context.Context) error {
 		}
 		obstacle = errors.New("a remote-write endpoint has not received all samples in the Raft log")
 	}
-	return errors.Join(obstacle, context.Cause(ctx))
+	return cmp.Or(obstacle, ctx.Err())
 }
 
 // removeImports deletes the files of the imports whose entries have been truncated.
