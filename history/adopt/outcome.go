@@ -29,7 +29,7 @@ func (o outcome) complete() bool { return o.failed == 0 && o.expired == 0 && o.b
 
 // reportFailure logs that samples of a source are not in the cluster, with the remedy.
 func (mg *Migrator) reportFailure(err error) {
-	remedy := "repair or restore the files and restart this node"
+	remedy := "repair or restore the files; the node tries again when they change, or at its next start"
 	switch {
 	case errors.Is(err, imports.ErrNoBucket):
 		remedy = "restart this node with the --objstore.config-file of the other nodes"

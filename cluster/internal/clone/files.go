@@ -66,7 +66,7 @@ func Check(dir string) error {
 
 func refusal(dir, evidence string) error {
 	return fmt.Errorf("this data directory is a clone or is outdated: %s; to make it a separate cluster, give it a new cluster key and run: deucalion recover %s; "+
-		"if it is the real node, stop the other copy permanently and delete the file %s", evidence, dir, filepath.Join(dir, markerName))
+		"if it is left over from a move, disable this node; if it is the real node, stop the other copy permanently and delete the file %s", evidence, dir, filepath.Join(dir, markerName))
 }
 
 // Forget removes the marker and the record from a data directory that has a new cluster ID.
