@@ -72,7 +72,7 @@ func requiredArgs(t *testing.T) map[string]string {
 		"backup": "--to=" + t.TempDir(), "restore": "--from=" + t.TempDir(), "import": block,
 		"remove-peer": "--id=n1", "quarantine lift": "--all", "bucket forget": "--block=x", "queries cancel": "--id=n1-1",
 		"rules diff": t.TempDir(), "rules sync": t.TempDir(), "retention preview": policy, "delete-series": "--match=up",
-		"rules backfill": "--start=1d\n--group=g", "metric-usage drop-rules": "up",
+		"rules backfill": "--start=1d\n--group=g", "metric-usage drop-rules": "up", "snapshot delete": "name",
 	}
 }
 
