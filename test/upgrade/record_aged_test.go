@@ -49,7 +49,7 @@ func TestMakeAgedBackups(t *testing.T) {
 		s := newSite(t)
 		s.retention = "15d"
 		s.restart("", s.bucketFlag())
-		s.writeThreeYears(12*agedInterval)
+		s.writeThreeYears(12 * agedInterval)
 		s.awaitDroppedLocally(-16 * day)
 		s.stop()
 		buckettest.DateMarks(t, s.bucket, time.Now().Add(-73*time.Hour))
