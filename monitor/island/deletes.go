@@ -79,10 +79,14 @@ func (s *store) writeLastDelete(index uint64) (changed bool, _ error) {
 // saveLastDelete is like writeLastDelete, but durable.
 func (s *store) saveLastDelete(index uint64) error {
 	changed, err := s.writeLastDelete(index)
-	if err != nil || !changed {
+	isDurable := s.lastDeleteSynced && !changed
+	if err != nil || isDurable || s.lacksLastDelete.Load() {
 		return err
 	}
-	return durable.SyncDir(s.dir)
+	// The file may be from an earlier call of writeLastDelete.
+	err = errors.Join(durable.SyncFile(s.lastDeleteFile(index)), durable.SyncDir(s.dir))
+	s.lastDeleteSynced = err == nil
+	return err
 }
 
 // holdDeletes keeps the cluster from forgetting its deletes until releaseDeletes is called. i.mu must

@@ -46,6 +46,8 @@ type store struct {
 	// Each delete up to the log index lastDelete precedes the samples, or has been applied to them.
 	lastDelete      atomic.Uint64
 	lacksLastDelete atomic.Bool // Whether the store is from 0.6.0 or earlier, which recorded no index.
+	// lastDeleteSynced is used only by saveLastDelete.
+	lastDeleteSynced bool
 
 	upkeep       sync.Mutex // Serializes the changes of the tiers, and protects the next two fields.
 	trimmedAt    time.Time
