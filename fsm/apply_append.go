@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/prometheus/prometheus/model/exemplar"
 	"github.com/prometheus/prometheus/model/histogram"
@@ -334,8 +335,14 @@ func (a *appendOp) advanceMaxTime(t int64) {
 
 // applyExemplars adds the entry's exemplars to the ring buffer and counts the rejected ones.
 func (a *appendOp) applyExemplars(e *entry.Append) {
+	settings := a.f.settings.Load()
+	var window time.Duration
+	if settings.MinVersion >= entry.LevelExemplarWindow {
+		window = settings.OutOfOrderWindow
+	}
 	add := func(ls labels.Labels, x record.RefExemplar) {
-		kept := !ls.IsEmpty() && a.f.Ring.Add(ls, exemplar.Exemplar{Labels: x.Labels, Value: x.V, Ts: x.T, HasTs: true})
+		added := exemplar.Exemplar{Labels: x.Labels, Value: x.V, Ts: x.T, HasTs: true}
+		kept := !ls.IsEmpty() && a.f.Ring.AddWithin(ls, added, window)
 		// Rejections are not reported to HA replicas, because the usual cause is a newer exemplar
 		// from the other replica.
 		if !kept && a.sender.Replica == 0 {

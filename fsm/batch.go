@@ -133,6 +133,7 @@ func (b *Batch) Exemplar(e exemplar.Exemplar) {
 		return
 	}
 	b.out.Exemplars++
+	e.Labels = e.Labels.WithoutEmpty()
 	if b.cur != nil && b.f.Ring.IsNewest(b.cur.Labels, e) {
 		return // Targets expose their newest exemplar again at every scrape.
 	}

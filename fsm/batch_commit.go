@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/fsm/exemplars"
 	"github.com/deucaliondb/deucalion/fsm/table"
 	"github.com/deucaliondb/deucalion/internal/coordination/beat"
 	"github.com/deucaliondb/deucalion/internal/util/urgent"
@@ -256,6 +257,8 @@ func (b *Batch) split(e *entry.Append) []*entry.Append {
 	e.Fresh.Normalise(func(ref chunks.HeadSeriesRef, x storage.Sample, again bool) {
 		b.repeats = append(b.repeats, repeatedSample{e.Series[ref].Labels, x, again})
 	})
+	exemplars.SortPerSeries(e.Known.Exemplars)
+	exemplars.SortPerSeries(e.Fresh.Exemplars)
 	return e.Split()
 }
 

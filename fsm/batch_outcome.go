@@ -26,8 +26,8 @@ type Outcome struct {
 	// Refused counts the rejected samples by reason, and RefusedSamples lists them.
 	Refused        map[Reason]int
 	RefusedSamples []RejectedSample
-	// RefusedExemplars counts the exemplars that were not stored because the series has a newer
-	// one, the series is unknown, or Settings.MaxExemplars is zero.
+	// RefusedExemplars counts the exemplars that were not stored because they are out of order
+	// beyond the window, the series is unknown, or Settings.MaxExemplars is zero.
 	RefusedExemplars int
 	// Advice is set if samples were rejected as TooManySeries. It names the offender and suggests a
 	// remedy.

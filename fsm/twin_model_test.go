@@ -463,8 +463,8 @@ func (m *twinModel) applySettings(s entry.Settings) {
 	m.exemplars = m.exemplars[max(0, len(m.exemplars)-int(s.MaxExemplars)):]
 }
 
-// addExemplar adds an exemplar by Prometheus's rules: it must not be older than the newest exemplar
-// of its series, or a duplicate of it.
+// addExemplar adds an exemplar by Prometheus's rules: it must be no duplicate, and must follow the
+// newest exemplar of its series or lie within the out-of-order window.
 func (m *twinModel) addExemplar(s int, r record.RefExemplar) {
 	switch {
 	case s < 0 || m.table[s] == nil && m.settings.MinVersion < entry.LevelLoneExemplars:
@@ -474,17 +474,30 @@ func (m *twinModel) addExemplar(s int, r record.RefExemplar) {
 		return
 	}
 	x := exemplar.Exemplar{Labels: r.Labels, Value: r.V, Ts: r.T, HasTs: true}
-	for _, old := range slices.Backward(m.exemplars) {
-		if old.series != s {
-			continue
+	var newest *exemplar.Exemplar
+	for _, old := range m.exemplars {
+		switch {
+		case old.series != s:
+		case old.Equals(x):
+			return
+		case newest == nil || old.Ts >= newest.Ts:
+			newest = &old.Exemplar
 		}
-		if c := cmp.Or(cmp.Compare(x.Ts, old.Ts), cmp.Compare(x.Value, old.Value), cmp.Compare(x.Labels.Hash(), old.Labels.Hash())); c <= 0 {
+	}
+	if newest != nil && compareExemplars(x, *newest) < 0 {
+		age := newest.Ts - x.Ts
+		hasWindow := m.settings.MinVersion >= entry.LevelExemplarWindow
+		if !hasWindow || age == 0 || age >= m.settings.OutOfOrderWindow.Milliseconds() {
 			return
 		}
-		break
+		m.events["exemplar out of order"]++
 	}
 	m.exemplars = append(m.exemplars, modelExemplar{s, x})
 	m.exemplars = m.exemplars[max(0, len(m.exemplars)-int(m.settings.MaxExemplars)):]
+}
+
+func compareExemplars(a, b exemplar.Exemplar) int {
+	return cmp.Or(cmp.Compare(a.Ts, b.Ts), cmp.Compare(a.Value, b.Value), cmp.Compare(a.Labels.Hash(), b.Labels.Hash()))
 }
 
 func (m *twinModel) addMetadata(x entry.Metadata) {
@@ -535,7 +548,9 @@ func (m *twinModel) forgetDroppedIDs() {
 
 func (m *twinModel) exemplarDump() string {
 	lines := map[int]string{}
-	for _, x := range m.exemplars {
+	sorted := slices.Clone(m.exemplars)
+	slices.SortFunc(sorted, func(a, b modelExemplar) int { return compareExemplars(a.Exemplar, b.Exemplar) })
+	for _, x := range sorted {
 		if lines[x.series] == "" {
 			lines[x.series] = seriesLabels(x.series).String()
 		}

@@ -75,8 +75,8 @@ func (r *rejections) addOutcome(o fsm.Outcome) {
 		r.counts[reason.String()] += n
 	}
 	if n := o.RefusedExemplars; n > 0 {
-		r.add(reasonExemplar, n, "%d exemplars were not stored: their series is unknown or has a newer exemplar, or storage.exemplars.max_exemplars is 0",
-			n)
+		r.add(reasonExemplar, n, "%d exemplars were not stored: their series is unknown or has a newer exemplar "+
+			"(see out_of_order_time_window), or storage.exemplars.max_exemplars is 0", n)
 	}
 }
 

@@ -9,7 +9,10 @@ import "github.com/deucaliondb/deucalion/internal/coordination/kv"
 // contain something that older binaries cannot apply: a new kind of entry, or new semantics for an
 // existing one. A cluster uses the level in Settings.MinVersion, which the leader raises once every
 // member supports the new level.
-const Level = 17
+const Level = 18
+
+// LevelExemplarWindow is the first level at which the out-of-order window applies to exemplars.
+const LevelExemplarWindow = 18
 
 // LevelErasure is the first level at which a delete also drops exemplars, and at which the cluster
 // can forget its deletes.

@@ -23,7 +23,7 @@ const (
 	// Measured average sizes of an element of contents.hashes, and of a series with its element of
 	// contents.series.
 	hashBytes   = 20
-	seriesBytes = 80
+	seriesBytes = 96
 )
 
 // slot is a stored exemplar. It is never modified.
@@ -44,11 +44,40 @@ type page [pageSlots]slot
 type series struct {
 	labels labels.Labels
 	hash   uint64
+	// newest is the exemplar with the highest timestamp, or the last one added if there are several.
+	// It depends only on the contents of the ring, so a node that loads a snapshot finds the same one.
 	newest *slot
-	count  int32
+	// successors are the exemplars that become the newest as earlier ones are evicted, in order of
+	// addition and with decreasing timestamps. It is empty while exemplars arrive in order.
+	successors []*slot
+	count      int32
 	// ownsLabels is set once the series table no longer holds the labels, so that their memory
 	// counts toward the ring.
 	ownsLabels bool
+}
+
+// add records x, the latest addition to the ring.
+func (s *series) add(x *slot) {
+	s.count++
+	if s.newest == nil || x.ts >= s.newest.ts {
+		s.newest, s.successors = x, nil
+		return
+	}
+	newer := len(s.successors)
+	for newer > 0 && s.successors[newer-1].ts <= x.ts {
+		newer--
+	}
+	clear(s.successors[newer:]) // A pointer to a slot would keep its page alive.
+	s.successors = append(s.successors[:newer], x)
+}
+
+// evict forgets x, the earliest addition to the ring.
+func (s *series) evict(x *slot) {
+	s.count--
+	if s.newest == x && len(s.successors) > 0 {
+		s.newest, s.successors[0] = s.successors[0], nil
+		s.successors = s.successors[1:]
+	}
 }
 
 // View is an immutable sequence of exemplars. It implements snapshot.ExemplarSource.
@@ -63,7 +92,7 @@ func (v View) at(i int) *slot { return &v.pages[(v.first+i)/pageSlots][(v.first+
 // Len returns the number of exemplars.
 func (v View) Len() int { return v.len }
 
-// All returns the exemplars, oldest first.
+// All returns the exemplars in the order in which they were added.
 func (v View) All() iter.Seq[snapshot.Exemplar] {
 	return func(yield func(snapshot.Exemplar) bool) {
 		for i := range v.len {
@@ -118,25 +147,26 @@ func (c *contents) push(ls labels.Labels, seriesHash uint64, x exemplar.Exemplar
 	if c.first+c.len == len(c.pages)*pageSlots {
 		c.pages = append(c.pages, new(page))
 	}
-	s.newest = c.at(c.len)
-	*s.newest = slot{series: s, labels: x.Labels, ts: x.Ts, value: x.Value}
+	added := c.at(c.len)
+	*added = slot{series: s, labels: x.Labels, ts: x.Ts, value: x.Value}
 	if !labels.Equal(s.labels, ls) { // The rules treat colliding series as one, but queries must not.
-		s.newest.series = &series{labels: ls, hash: seriesHash}
+		added.series = &series{labels: ls, hash: seriesHash}
 	}
-	s.count++
+	s.add(added)
 	c.len++
 	c.hashes[hash] = struct{}{}
 	c.labelBytes += sizeOf(x.Labels)
 }
 
-// trim evicts the oldest exemplars until at most size are left.
+// trim evicts exemplars in the order in which they were added, until at most size are left.
 func (c *contents) trim(size int) {
 	for c.len > size {
 		x := c.at(0)
 		delete(c.hashes, exemplarHash(x.series.hash, x.exemplar()))
 		c.labelBytes -= sizeOf(x.labels)
 		s := c.series[x.series.hash]
-		if s.count--; s.count == 0 {
+		s.evict(x)
+		if s.count == 0 {
 			delete(c.series, s.hash)
 			if s.ownsLabels {
 				c.labelBytes -= sizeOf(s.labels)

@@ -20,7 +20,7 @@ func (e *Ring) ExemplarQuerier(context.Context) (storage.ExemplarQuerier, error)
 type querier struct{ ring *Ring }
 
 // Select returns the exemplars in [start, end] of the series that match any of the selectors,
-// sorted by series. It scans a View, so it does not block the apply goroutine.
+// sorted by series and then by time. It scans a View, so it does not block the apply goroutine.
 func (q querier) Select(start, end int64, selectors ...[]*labels.Matcher) ([]exemplar.QueryResult, error) {
 	const noMatch = -1
 	v, results, indexes := q.ring.View(), []exemplar.QueryResult{}, map[*series]int{}
@@ -40,6 +40,9 @@ func (q querier) Select(start, end int64, selectors ...[]*labels.Matcher) ([]exe
 		if index != noMatch {
 			results[index].Exemplars = append(results[index].Exemplars, x.exemplar())
 		}
+	}
+	for _, r := range results {
+		slices.SortFunc(r.Exemplars, compare)
 	}
 	slices.SortStableFunc(results, func(a, b exemplar.QueryResult) int { return labels.Compare(a.SeriesLabels, b.SeriesLabels) })
 	return results, nil

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
@@ -83,7 +84,7 @@ type Builder struct{ contents contents }
 // NewBuilder returns an empty Builder.
 func NewBuilder() *Builder { return &Builder{newContents()} }
 
-// Add appends an exemplar. Exemplars must be added oldest first.
+// Add appends an exemplar. Exemplars must be added in the order of View.All.
 func (b *Builder) Add(x snapshot.Exemplar) {
 	h := hashOf(x.Series)
 	b.contents.push(x.Series, h, x.Exemplar, exemplarHash(h, x.Exemplar))
@@ -115,9 +116,13 @@ func (e *Ring) Resize(size int64) {
 	})
 }
 
-// Add stores an exemplar unless it is already present. It returns false if the exemplar is rejected
-// because it is out of order, its labels are invalid or too long, or the ring has no capacity.
-func (e *Ring) Add(ls labels.Labels, x exemplar.Exemplar) bool {
+// Add is AddWithin without an out-of-order window.
+func (e *Ring) Add(ls labels.Labels, x exemplar.Exemplar) bool { return e.AddWithin(ls, x, 0) }
+
+// AddWithin stores an exemplar unless it is already present. It returns false if the exemplar is
+// rejected because it is too far behind the newest one of its series for the out-of-order window,
+// its labels are invalid or too long, or the ring has no capacity.
+func (e *Ring) AddWithin(ls labels.Labels, x exemplar.Exemplar, window time.Duration) bool {
 	seriesHash := hashOf(ls)
 	hash := exemplarHash(seriesHash, x)
 	if _, exists := e.contents.hashes[hash]; exists {
@@ -126,7 +131,7 @@ func (e *Ring) Add(ls labels.Labels, x exemplar.Exemplar) bool {
 	if e.size == 0 || !hasValidLabels(x) {
 		return false
 	}
-	if s := e.contents.series[seriesHash]; s != nil && !isInOrder(s.newest, x) {
+	if s := e.contents.series[seriesHash]; s != nil && !mayFollow(s.newest, x, window.Milliseconds()) {
 		e.outOfOrder.Inc()
 		return false
 	}
@@ -172,12 +177,21 @@ func (e *Ring) Delete(mint, maxt int64, matches func(labels.Labels) bool) {
 
 // IsNewest reports whether x is already the newest exemplar of its series. Proposers use it to skip
 // duplicates. They leave all other rejections to the state machine, so that the client is informed.
+//
+// If a target exposes no timestamp, x has the time of the scrape. As in Prometheus, that time does
+// not make it a new exemplar.
 func (e *Ring) IsNewest(ls labels.Labels, x exemplar.Exemplar) bool {
 	h := hashOf(ls)
 	e.mu.RLock()
 	defer e.mu.RUnlock()
 	s := e.contents.series[h]
-	return s != nil && s.newest.exemplar().Equals(x) && labels.Equal(s.newest.series.labels, ls)
+	if s == nil || !labels.Equal(s.newest.series.labels, ls) {
+		return false
+	}
+	newest := s.newest.exemplar()
+	hasScrapeTime := !x.HasTs && x.Ts != 0
+	newest.HasTs = !hasScrapeTime
+	return newest.Equals(x)
 }
 
 // View returns the current exemplars without copying them.
@@ -187,7 +201,7 @@ func (e *Ring) View() View {
 	return e.contents.view()
 }
 
-// Copy returns all exemplars, oldest first, which is an order in which Reset accepts them.
+// Copy returns all exemplars in the order in which they were added, which Reset needs.
 func (e *Ring) Copy() []snapshot.Exemplar { return slices.Collect(e.View().All()) }
 
 // Bytes returns the memory that the ring holds.

@@ -28,12 +28,19 @@ func hasValidLabels(x exemplar.Exemplar) bool {
 	return runes <= maxExemplarRunes
 }
 
-// isInOrder reports whether x may follow the newest exemplar of its series.
-func isInOrder(newest *slot, x exemplar.Exemplar) bool {
+// mayFollow reports whether x may be added after the newest exemplar of its series, given an
+// out-of-order window in milliseconds.
+//
+// Prometheus acknowledges, but does not store, an exemplar within the window whose timestamp is
+// taken by another one. That is not copied, because an acknowledged exemplar must be stored.
+func mayFollow(newest *slot, x exemplar.Exemplar, window int64) bool {
 	switch {
 	case x.Ts > newest.ts:
 		return true
-	case x.Ts < newest.ts, x.Value < newest.value:
+	case x.Ts < newest.ts:
+		age := uint64(newest.ts - x.Ts) // The difference may exceed an int64.
+		return age < uint64(window)
+	case x.Value < newest.value:
 		return false
 	}
 	return x.Value != newest.value || hashOf(x.Labels) >= hashOf(newest.labels)
