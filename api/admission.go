@@ -90,9 +90,13 @@ func (w *admissionStatusWriter) Write(p []byte) (int, error) {
 }
 
 func (w *admissionStatusWriter) WriteHeader(code int) {
-	if code == http.StatusInternalServerError {
-		if rejection := w.read.Refusal(); rejection != nil {
+	if code == http.StatusInternalServerError || code == http.StatusServiceUnavailable {
+		rejection := w.read.Refusal()
+		if rejection != nil && code == http.StatusInternalServerError {
 			code = rejection.Status()
+		}
+		if rejection != nil && rejection.Unavailable() { // Another node may reach the data.
+			w.Header().Set("Retry-After", "1")
 		}
 	}
 	w.ResponseWriter.WriteHeader(code)

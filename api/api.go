@@ -78,17 +78,21 @@ type Cluster interface {
 // These are optional methods of a Cluster, which is a released interface and cannot grow. They are
 // documented at cluster.Node.
 type (
-	stopReporter     interface{ Stopping() bool }
-	catchUpReporter  interface{ HasCaughtUp() bool }
-	recoveryReporter interface{ Recovering() error }
-	serverLister     interface{ Servers() []string }
+	stopReporter       interface{ Stopping() bool }
+	catchUpReporter    interface{ HasCaughtUp() bool }
+	recoveryReporter   interface{ Recovering() error }
+	quorumReporter     interface{ HasQuorum() bool }
+	leaderlessReporter interface{ Leaderless() error }
+	serverLister       interface{ Servers() []string }
 )
 
 var (
-	_ stopReporter     = (*cluster.Node)(nil)
-	_ catchUpReporter  = (*cluster.Node)(nil)
-	_ recoveryReporter = (*cluster.Node)(nil)
-	_ serverLister     = (*cluster.Node)(nil)
+	_ stopReporter       = (*cluster.Node)(nil)
+	_ catchUpReporter    = (*cluster.Node)(nil)
+	_ recoveryReporter   = (*cluster.Node)(nil)
+	_ quorumReporter     = (*cluster.Node)(nil)
+	_ leaderlessReporter = (*cluster.Node)(nil)
+	_ serverLister       = (*cluster.Node)(nil)
 )
 
 // Config holds the dependencies and options of the API. Fields are required unless noted otherwise.
@@ -186,7 +190,7 @@ func newAPI(cfg Config) *API {
 	a.registerFeatures()
 	a.prometheus = a.newPrometheusAPI()
 	a.prometheus.ClearCodecs()
-	a.prometheus.InstallCodec(preallocatingCodec{})
+	a.prometheus.InstallCodec(warningCodec{preallocatingCodec{}, a.stalenessWarning})
 	return a
 }
 
@@ -202,7 +206,8 @@ func (a *API) handler() (http.Handler, error) {
 	local.Get(fileGroupsPath, ruleGroups{a}.serveFileGroups)
 	a.cfg.Cluster.HandlePeers("/api/v1/", a.recoverPanics(fanout{a}.peerHandler(local)))
 	routes = a.parseForms(routes)
-	return a.recoverPanics(a.authorize(a.withTracing(a.rejectCrossOrigin(a.withGRPC(a.newGRPC(routes), routes))))), nil
+	routes = a.withGRPC(a.newGRPC(routes), routes)
+	return a.recoverPanics(a.closeWhileUnready(a.authorize(a.withTracing(a.rejectCrossOrigin(routes))))), nil
 }
 
 // SiteOptions configures the URLs of the server and which web origins may access it.

@@ -40,6 +40,7 @@ type state struct {
 	// The IDs of unreachable members.
 	Away     []string
 	NoLeader bool
+	NoQuorum bool
 	// Makes Nodes panic.
 	Panic bool
 }
@@ -77,6 +78,8 @@ func (n *node) Newest() (sure, never time.Time) {
 func (n *node) Ready() error { return n.now().ReadyErr }
 
 func (n *node) Recovering() error { return n.now().RecoveringErr }
+
+func (n *node) HasQuorum() bool { return !n.now().NoQuorum }
 
 // Leader returns this node, unless state.NoLeader is set.
 func (n *node) Leader() (string, bool) {

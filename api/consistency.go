@@ -80,6 +80,10 @@ func (a *API) withConsistency(canWarn bool, next http.HandlerFunc) http.HandlerF
 		if canWarn && a.cfg.Reads.LevelIsDefault && requestedLevel(r) == "" && a.isLastPod() {
 			level = Local
 		}
+		// The client of a load balancer has not asked for stale data, so it must be told.
+		if !canWarn && relaxedByBalancer(r) && a.islandNotice() == "" {
+			level = a.cfg.Reads.Level
+		}
 		if err := a.awaitConsistency(r.Context(), level, minIndex); err != nil {
 			respondError(w, err)
 			return
@@ -118,6 +122,11 @@ func requestedLevel(r *http.Request) string {
 	return cmp.Or(form(r).Get(paramConsistency), header)
 }
 
+// relaxedByBalancer reports whether r has the level Local only because a load balancer has set it.
+func relaxedByBalancer(r *http.Request) bool {
+	return fallsBackToIsland(r) && r.Header.Get(headerConsistency) == string(Local) && form(r).Get(paramConsistency) == ""
+}
+
 func fallsBackToIsland(r *http.Request) bool { return r.Header.Get(headerFallback) == "island" }
 
 // form returns the parameters of r. It ignores parse errors, because parseForms has already
@@ -154,6 +163,9 @@ func (a *API) awaitConsistency(ctx context.Context, level ConsistencyLevel, minI
 	if minIndex == 0 {
 		return nil
 	}
+	if err := a.checkReachable(minIndex); err != nil {
+		return fmt.Errorf("wait for index %d: %w", minIndex, err)
+	}
 	if err := a.cfg.FSM.Wait(ctx, minIndex); err != nil {
 		applied, _ := a.cfg.FSM.Applied()
 		if errors.Is(err, context.DeadlineExceeded) {
@@ -162,6 +174,17 @@ func (a *API) awaitConsistency(ctx context.Context, level ConsistencyLevel, minI
 		return fmt.Errorf("wait for index %d: %w", minIndex, err)
 	}
 	return nil
+}
+
+// checkReachable returns an error if this node has not applied index, and has no leader that could
+// send it.
+func (a *API) checkReachable(index uint64) error {
+	applied, _ := a.cfg.FSM.Applied()
+	c, ok := a.cfg.Cluster.(leaderlessReporter)
+	if !ok || applied >= index {
+		return nil
+	}
+	return c.Leaderless()
 }
 
 func formatStaleness(d time.Duration) string {

@@ -35,7 +35,9 @@ func (a *API) newGRPC(routes http.Handler) *grpc.Server {
 	s := grpc.NewServer(
 		grpc.UnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (resp any, err error) {
 			defer a.recoverCall(info.FullMethod, &err)
-			return next(ctx, req)
+			resp, err = next(ctx, req)
+			closeIfUnavailable(ctx, err)
+			return resp, err
 		}),
 		grpc.StreamInterceptor(func(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) (err error) {
 			defer a.recoverCall(info.FullMethod, &err)
@@ -43,7 +45,9 @@ func (a *API) newGRPC(routes http.Handler) *grpc.Server {
 			if ok {
 				stream = guardedStream{stream, call.disconnect}
 			}
-			return next(srv, stream)
+			err = next(srv, stream)
+			closeIfUnavailable(stream.Context(), err)
+			return err
 		}),
 	)
 	adminpb.RegisterAdminServer(s, adminServer{admin: admin{a}})

@@ -108,13 +108,18 @@ func (a *API) ready(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(headerCluster, id)
 	}
 	notice := a.islandNotice()
+	err := readiness(a.cfg.Cluster)
+	lines := []string{notice, a.diskWarning()}
+	if err != nil && a.lacksQuorum() && !errors.Is(err, cluster.ErrStopped) && !errors.Is(err, cluster.ErrFSMFailed) {
+		lines = append(lines, localReadsNotice)
+	}
 	var details string
-	for _, line := range []string{notice, a.diskWarning()} {
+	for _, line := range lines {
 		if line != "" {
 			details += line + "\n"
 		}
 	}
-	if err := readiness(a.cfg.Cluster); err != nil {
+	if err != nil {
 		text := fmt.Sprintf("%s is %v.\n%s", appName, err, details)
 		if a.passesProbe(r, err, notice != "") {
 			fmt.Fprint(w, text)

@@ -38,6 +38,7 @@ func (n *Node) buildRequestPath() {
 	n.leaderWatch.renewContext()
 	n.leaderClient = &leaderClient{
 		id: n.id, timeouts: n.timeouts(), raft: n.raft, fsm: n.fsm, life: n.life, watch: n.leaderWatch, calls: n.network.calls,
+		leaderless: n.Leaderless,
 	}
 	n.levels = &formatLevels{raft: n.raft, peers: n.peers, fsm: n.fsm}
 

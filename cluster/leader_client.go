@@ -22,6 +22,8 @@ type leaderClient struct {
 	life     *lifecycle
 	watch    *leaderWatch
 	calls    *wire.RPC
+
+	leaderless func() error // Node.Leaderless.
 }
 
 // call sends an RPC to the current leader. Once leaderCtx is canceled, it waits at most grace for

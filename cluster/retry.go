@@ -23,7 +23,7 @@ const (
 
 // retry runs an operation that needs a leader. It retries after elections, lost connections and
 // other transient errors until ctx is done, or for timeouts.request if ctx has no deadline. The
-// error then wraps ErrNoLeader.
+// error then wraps ErrNoLeader. See FailFast for an earlier end.
 //
 // Each attempt gets a leaderCtx that is canceled when the leader changes. If attempts is greater
 // than one, an earlier attempt may have taken effect.
@@ -45,6 +45,9 @@ func retry[T any](
 			result, err = attempt(ctx, leaderCtx)
 		}
 		if err == nil || isPermanent(err) {
+			return result, attempts, err
+		}
+		if err := c.checkFailFast(ctx); err != nil {
 			return result, attempts, err
 		}
 		onlySlow = onlySlow && leaderCtx.Err() == nil && errors.Is(err, context.DeadlineExceeded)

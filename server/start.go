@@ -4,6 +4,7 @@
 package server
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/prometheus/prometheus/promql/parser"
@@ -112,6 +113,7 @@ func (s *Server) start() (err error) {
 	s.activity.WatchStartup(env, s.replication.Cluster, func() { s.notifications.DeleteNotification(startingNotification) })
 	env.Shutdown.DeferFunc(s.reloader.startWatching(s.reloadRequests))
 	s.web.Serve(handler, cfg.Web.ReadTimeout, s.serveErr)
+	env.Shutdown.Go(func(ctx context.Context) { closeIdleWhenUnready(ctx, s.replication.Cluster.Ready, s.web.CloseIdle) })
 	// The shutdown begins by failing the readiness check, so that clients turn to other nodes.
 	env.Shutdown.DeferFunc(s.replication.Cluster.StopServing)
 	// Before that, a deleted pod keeps working for as long as the quorum needs it.

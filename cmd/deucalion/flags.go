@@ -124,7 +124,7 @@ func (o *options) webFlags(app *kingpin.Application) {
 		Default("0.0.0.0:9090").StringsVar(&o.server.Web.ListenAddresses)
 	app.Flag("web.read-timeout", "Maximum duration before timing out read of the request, and closing idle connections.").
 		Default("5m").SetValue((*model.Duration)(&o.server.Web.ReadTimeout))
-	app.Flag("web.max-connections", "Maximum number of connections that are served concurrently, across all listeners. Further requests get status 503.").
+	app.Flag("web.max-connections", "Maximum number of connections that are served concurrently, across all listeners. Further requests get status 503. Each kind of request can always use an eighth of the limit, and writes at most seven eighths.").
 		Default("512").IntVar(&o.server.Web.MaxConnections)
 	app.Flag("web.external-url", "The URL under which this node is externally reachable (for example, if it is served via a reverse proxy). If the URL has a path portion, it will be used to prefix all HTTP endpoints. If omitted, relevant URL components will be derived automatically.").
 		PlaceHolder("<URL>").StringVar(&o.server.Web.ExternalURL)

@@ -53,6 +53,9 @@ func (e *Error) Is(target error) bool {
 	return target == ErrTooLarge && (e.reason == reasonTooLarge || e.reason == reasonMemory)
 }
 
+// Unavailable reports whether the read failed because this node could not reach its data.
+func (e *Error) Unavailable() bool { return e.reason == reasonUnavailable }
+
 // Status returns the HTTP status code for the error. It is 5xx only if a retry may succeed, because
 // load balancers retry 5xx responses on another node.
 func (e *Error) Status() int {

@@ -9,7 +9,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"strings"
 	"sync"
 	"time"
 
@@ -21,26 +20,39 @@ import (
 // --web.max-connections.
 const spareConnections = 512
 
+// minIdleTime lets an HTTP/2 connection, which becomes idle before it has sent all of its last
+// response, finish that before closeIdle closes it.
+const minIdleTime = 250 * time.Millisecond
+
 // connLimiter limits the connections of all listeners in such a way that clients which send
 // nothing, send half a request or do not read the response cannot lock others out.
 //
 // A connection counts as served while the node is working on one of its requests, but not while the
 // request is waiting for the client to send the body or to read the response. Beyond maxServed such
-// connections, requests get a 503. Beyond maxOpen open connections, the one that has waited longest
-// for its client is closed.
+// connections, requests get a 503; see kind.admits for the details. Beyond maxOpen open connections,
+// the one that has waited longest for its client is closed.
 type connLimiter struct {
 	maxServed, maxOpen int
 	rejected, closed   prometheus.Counter
 
-	mu     sync.Mutex // protects the fields below and those of each trackedConn
-	open   map[net.Conn]*trackedConn
-	served int // number of connections that are being served
+	mu           sync.Mutex // protects the fields below and those of each trackedConn
+	open         map[net.Conn]*trackedConn
+	served       int        // number of connections that are being served
+	servedByKind [kinds]int // An HTTP/2 connection can count for several kinds.
 }
 
 type trackedConn struct {
-	limiter  *connLimiter
-	requests int       // requests that are waiting for the node rather than for the client
-	since    time.Time // time of the last change of requests
+	limiter        *connLimiter
+	requests       int // requests that are waiting for the node rather than for the client
+	requestsByKind [kinds]int
+	since          time.Time // time of the last change of requests
+	idle           bool      // whether the connection is between requests
+}
+
+// trackedRequest is a request on a trackedConn.
+type trackedRequest struct {
+	conn *trackedConn
+	kind kind
 }
 
 func newConnLimiter(maxServed, maxOpen int, reg prometheus.Registerer) *connLimiter {
@@ -62,7 +74,10 @@ func (c *connLimiter) connContext(ctx context.Context, conn net.Conn) context.Co
 	defer c.mu.Unlock()
 	x := &trackedConn{limiter: c, since: time.Now()}
 	c.open[conn] = x
-	if len(c.open) > c.maxOpen {
+	// The shares can take the served connections beyond maxServed. New connections must still get
+	// the time to send a request.
+	waiting := len(c.open) - c.served
+	if len(c.open) > c.maxOpen && waiting > (c.maxOpen-c.maxServed)/2 {
 		c.closeOneLocked()
 	}
 	return context.WithValue(ctx, connectionKey{}, x)
@@ -70,10 +85,24 @@ func (c *connLimiter) connContext(ctx context.Context, conn net.Conn) context.Co
 
 // connState implements http.Server.ConnState. It stops tracking a closed connection.
 func (c *connLimiter) connState(conn net.Conn, state http.ConnState) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if x := c.open[conn]; x != nil {
+		x.idle = state == http.StateIdle
+	}
 	if state == http.StateClosed {
-		c.mu.Lock()
-		defer c.mu.Unlock()
 		delete(c.open, conn)
+	}
+}
+
+// closeIdle closes the connections between requests. net/http can do so only for HTTP/1.
+func (c *connLimiter) closeIdle() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for conn, x := range c.open {
+		if x.idle && time.Since(x.since) >= minIdleTime {
+			c.closeLocked(conn)
+		}
 	}
 }
 
@@ -86,27 +115,31 @@ func (c *connLimiter) closeOneLocked() {
 			oldest = conn
 		}
 	}
-	delete(c.open, oldest)
 	c.closed.Inc()
-	if t, ok := oldest.(*tls.Conn); ok {
-		oldest = t.NetConn() // Closing t would send a TLS alert first, which can block for seconds.
-	}
-	_ = oldest.Close() // The HTTP server notices the close and cleans up.
+	c.closeLocked(oldest)
 }
 
-// handler wraps next with the limit on served connections. Health checks are exempt, so that a busy
-// node is not mistaken for a dead one.
+func (c *connLimiter) closeLocked(conn net.Conn) {
+	delete(c.open, conn)
+	if t, ok := conn.(*tls.Conn); ok {
+		conn = t.NetConn() // Closing t would send a TLS alert first, which can block for seconds.
+	}
+	_ = conn.Close() // The HTTP server notices the close and cleans up.
+}
+
+// handler wraps next with the limit on served connections.
 func (c *connLimiter) handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		x := r.Context().Value(connectionKey{}).(*trackedConn)
-		served := x.addActive(1)
-		defer x.addActive(-1)
-		if served > c.maxServed && !isHealthCheck(r) && !controlsQueries(r) {
+		x := trackedRequest{r.Context().Value(connectionKey{}).(*trackedConn), kindOf(r)}
+		own, total := x.addActive(1)
+		if !x.kind.admits(own, total, c.maxServed) {
+			x.addActive(-1)
 			c.rejected.Inc()
 			w.Header().Set("Retry-After", "1")
 			http.Error(w, "Too many connections are being served (--web.max-connections). Try again.", http.StatusServiceUnavailable)
 			return
 		}
+		defer x.addActive(-1)
 		if r.Body != http.NoBody {
 			r.Body = &trackedBody{r.Body, x}
 		}
@@ -114,39 +147,37 @@ func (c *connLimiter) handler(next http.Handler) http.Handler {
 	})
 }
 
-// addActive adds delta to the number of requests on x that are waiting for the node. It returns the
-// number of connections that have such requests.
-func (x *trackedConn) addActive(delta int) int {
-	c := x.limiter
+// addActive adds delta to the number of requests on the connection that are waiting for the node.
+// It returns the number of connections that have such requests, of this kind and of any kind.
+func (r trackedRequest) addActive(delta int) (own, total int) {
+	x, c := r.conn, r.conn.limiter
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	before := x.requests > 0
-	x.requests += delta
 	x.since = time.Now()
-	if after := x.requests > 0; after && !before {
-		c.served++
-	} else if before && !after {
-		c.served--
+	c.served += addRequests(&x.requests, delta)
+	c.servedByKind[r.kind] += addRequests(&x.requestsByKind[r.kind], delta)
+	return c.servedByKind[r.kind], c.served
+}
+
+// addRequests adds delta to the requests of a connection. It returns 1 if they became positive, -1
+// if they stopped being so, and 0 otherwise.
+func addRequests(requests *int, delta int) int {
+	before := *requests > 0
+	*requests += delta
+	after := *requests > 0
+	switch {
+	case after && !before:
+		return 1
+	case before && !after:
+		return -1
 	}
-	return c.served
-}
-
-func isHealthCheck(r *http.Request) bool {
-	return (r.Method == http.MethodGet || r.Method == http.MethodHead) &&
-		(strings.HasSuffix(r.URL.Path, "/-/healthy") || strings.HasSuffix(r.URL.Path, "/-/ready"))
-}
-
-// controlsQueries reports whether r lists or cancels queries, which must work while waiting queries
-// hold all connections.
-func controlsQueries(r *http.Request) bool {
-	_, path, _ := strings.Cut(r.URL.Path, "/api/v1/")
-	return path == "status/active_queries" || path == "status/top_queries" || path == "admin/queries/cancel"
+	return 0
 }
 
 // trackedBody wraps a request body. During Read, the request counts as waiting for the client.
 type trackedBody struct {
 	io.ReadCloser
-	*trackedConn
+	trackedRequest
 }
 
 func (b *trackedBody) Read(p []byte) (int, error) {
@@ -159,7 +190,7 @@ func (b *trackedBody) Read(p []byte) (int, error) {
 // the client.
 type trackedWriter struct {
 	http.ResponseWriter
-	*trackedConn
+	trackedRequest
 }
 
 var _ http.Flusher = (*trackedWriter)(nil)

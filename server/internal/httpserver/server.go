@@ -70,7 +70,7 @@ func (s *Server) Serve(h http.Handler, readTimeout time.Duration, failed chan<- 
 	if s.webConfig != nil {
 		h = newAuthenticator(s.webConfig, s.logger, h)
 	}
-	h = withGrownStack(h)
+	h = withGrownStack(withUnavailable(h))
 	for _, l := range s.listeners {
 		srv := &http.Server{
 			Protocols:         new(http.Protocols),
@@ -108,6 +108,9 @@ func (s *Server) serve(srv *http.Server, l net.Listener) error {
 	srv.TLSConfig = s.webConfig.tlsConfig(protocols)
 	return srv.ServeTLS(l, "", "")
 }
+
+// CloseIdle closes the connections that are waiting for their next request.
+func (s *Server) CloseIdle() { s.limiter.closeIdle() }
 
 // Stop closes the listeners and waits for in-flight requests. When ctx is done, it closes the
 // remaining connections.
