@@ -100,6 +100,9 @@ var groups = []group{
 			programs: serverWith(framework.Release(framework.LastRelease), framework.Release(framework.OlderFormat), framework.Release("4d36677")),
 		},
 	}},
+	{"test-balancers", "the same clients and faults through HAProxy, nginx, a TCP balancer and DNS", []job{
+		{name: "balancers", packages: "test/deploy/balancers", programs: serverWith(), load: core},
+	}},
 	{"test-deploy", "HAProxy, Compose, Helm, the Operator, shards and the Debian package", []job{
 		{name: "haproxy", packages: "test/deploy/haproxy", programs: serverWith(framework.VMAgent), load: 70},
 		{name: "guides", packages: "test/deploy/guides", programs: serverWith(), setup: imageRoot, load: 50},

@@ -60,7 +60,11 @@ func LaunchBalancer(t *testing.T, config string, nodes []*local.Server, env ...s
 	check.Env = append(os.Environ(), env...)
 	out, err := check.CombinedOutput()
 	require.NoError(t, err, "%s", out)
-	require.NotContains(t, string(out), "WARNING")
+	for line := range strings.Lines(string(out)) {
+		if !strings.Contains(line, "nameserver") { // The machine may be offline.
+			require.NotContains(t, line, "WARNING")
+		}
+	}
 	require.NoError(t, b.Start(env...))
 	return b
 }

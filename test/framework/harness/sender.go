@@ -25,8 +25,18 @@ type Sender struct {
 // StartSender starts Debian's Prometheus.
 func StartSender(t *testing.T, b *Balancer) *Sender {
 	t.Helper()
-	s := &Sender{send: "global: {external_labels: {sender: stock}}\nremote_write: [{url: 'http://" + b.Addr + "/api/v1/write'}]\n"}
-	s.Stock = Stock(t, local.StockOptions{Bin: Installed(t, "prometheus"), Config: s.send})
+	return StartSenderTo(t, b.Addr)
+}
+
+// StartSenderTo is like StartSender for any address. It runs Prometheus with the command prefix
+// wrapper.
+func StartSenderTo(t *testing.T, addr string, wrapper ...string) *Sender {
+	t.Helper()
+	s := &Sender{send: "global: {external_labels: {sender: stock}}\nremote_write: [{url: 'http://" + addr + "/api/v1/write'}]\n"}
+	s.Stock = PrepareStock(t, local.StockOptions{Bin: Installed(t, "prometheus"), Config: s.send})
+	s.Wrap(wrapper...)
+	require.NoError(t, s.Start())
+	WaitReady(t, s.Server)
 	require.NoError(t, s.Configure(s.send+
 		"scrape_configs: [{job_name: self, scrape_interval: 1s, static_configs: [{targets: ['"+s.Addr+"']}]}]\n"))
 	require.NoError(t, s.Reload())

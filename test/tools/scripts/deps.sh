@@ -17,7 +17,7 @@ programs=(
   # Builds and linters. The race detector needs a C compiler.
   gcc git make node=nodejs npm luacheck=lua-check shellcheck
   # Peers and clients.
-  prometheus promtool prometheus-alertmanager haproxy chromium
+  prometheus promtool prometheus-alertmanager haproxy nginx chromium
   prometheus-blackbox-exporter prometheus-node-exporter
   # Commands in the guides.
   curl htpasswd=apache2-utils jq openssl rsync systemd-analyze=systemd
@@ -78,7 +78,7 @@ apt_name() {
 # enabled_units prints the links that make systemd start the units of our servers at boot.
 enabled_units() {
   local link
-  for link in /etc/systemd/system/*.wants/{containerd,docker,e2scrub,haproxy,prometheus,rsync,xfs}*; do
+  for link in /etc/systemd/system/*.wants/{containerd,docker,e2scrub,haproxy,nginx,prometheus,rsync,xfs}*; do
     [ ! -L "$link" ] || echo "$link"
   done
 }

@@ -1,0 +1,187 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build e2e
+
+package balancers_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/test/framework/harness"
+	"github.com/deucaliondb/deucalion/test/framework/local"
+)
+
+// The longest times that a client may go without a successful response. Each has room for a busy
+// machine, and the first two are below clientTimeout.
+const (
+	// The fault is noticed at once, or after an election timeout.
+	promptly = 12 * time.Second
+	// A write waits for up to 10 s on a node that has lost its quorum.
+	afterWriteWait = 20 * time.Second
+	// Nothing tells the client that its node is gone.
+	afterTimeout = clientTimeout + promptly
+)
+
+// observation is how long the clients are watched while a fault lasts. It exceeds
+// --query.max-staleness, after which a node that is cut off refuses reads.
+const observation = 12 * time.Second
+
+type fault struct {
+	name   string
+	short  bool // Whether the fault also runs with -short.
+	bounds [frontEnds]time.Duration
+	// run injects the fault, waits for the clients, and restores the cluster.
+	run func(s *site, t *testing.T, leader *local.Server)
+}
+
+func forAll(bound time.Duration) [frontEnds]time.Duration {
+	return [frontEnds]time.Duration{bound, bound, bound, bound}
+}
+
+var faults = []fault{
+	{name: "Process killed", bounds: forAll(promptly), run: (*site).kill},
+	{name: "Rolling restart", bounds: forAll(promptly), run: (*site).restartAll},
+	{name: "Disk full", bounds: forAll(afterWriteWait), run: (*site).fillDisk},
+	{name: "Cut off from its peers", short: true, bounds: forAll(afterWriteWait), run: (*site).partition},
+	{name: "Process frozen", bounds: [...]time.Duration{promptly, afterTimeout, afterTimeout, afterTimeout}, run: (*site).freeze},
+	{name: "Machine silent", bounds: [...]time.Duration{promptly, afterTimeout, afterTimeout, afterTimeout}, run: (*site).silence},
+	{name: "Machines replaced", bounds: forAll(promptly), run: (*site).replaceAll},
+}
+
+// TestFaults gives each fault to the leader, and prints the table of docs/background/guarantees.md.
+// It does not run in parallel, because it measures time.
+func TestFaults(t *testing.T) {
+	s := startSite(t)
+	table := "| Fault | " + strings.Join(frontEndNames[:], " | ") + " |\n|---|--:|--:|--:|--:|\n"
+	for _, f := range faults {
+		if testing.Short() && !f.short {
+			continue
+		}
+		t.Run(f.name, func(t *testing.T) { table += s.measure(t, f) })
+	}
+	t.Log("Seconds without a successful query / write:\n" + table)
+	s.finish(t)
+}
+
+// measure runs f, checks its bounds, and returns its row of the table.
+func (s *site) measure(t *testing.T, f fault) (row string) {
+	leader := harness.Leader(t, s.cluster)
+	s.gatherOn(t, leader)
+	for _, u := range s.users() {
+		_, err := u.takeOutage()
+		require.NoError(t, err, u.name)
+	}
+	f.run(s, t, leader)
+	harness.Start(t, s.cluster)
+	restored := time.Now()
+	s.awaitUsers(t, "the clients to be served", func(u *user) error { return u.checkServed(restored, "") })
+
+	row = "| " + f.name
+	for via, bound := range f.bounds {
+		var gaps []any
+		for _, u := range []*user{s.dashboards[via], s.senders[via]} {
+			o, err := u.takeOutage()
+			t.Logf("%s: %d failed requests, %.1f s without a success", u.name, o.failed, o.gap.Seconds())
+			assert.NoError(t, err, u.name)
+			assert.LessOrEqual(t, o.gap, bound, u.name)
+			gaps = append(gaps, o.gap.Seconds())
+		}
+		row += fmt.Sprintf(" | %.1f / %.1f", gaps...)
+	}
+	return row + " |\n"
+}
+
+// observe keeps a fault of n in place until the users have left n, and have had time to return.
+func (s *site) observe(t *testing.T, n *local.Server) {
+	t.Helper()
+	s.awaitServedWithout(t, n)
+	later := time.Now().Add(observation)
+	s.awaitUsers(t, "the clients to stay away from "+n.Name, func(u *user) error { return u.checkServed(later, n.Name) })
+}
+
+func (s *site) kill(t *testing.T, n *local.Server) {
+	require.NoError(t, n.Kill())
+	s.observe(t, n)
+}
+
+func (s *site) restartAll(t *testing.T, _ *local.Server) {
+	for _, n := range s.cluster.Nodes {
+		s.gatherOn(t, n)
+		require.NoError(t, n.Stop())
+		harness.Start(t, s.cluster)
+		s.gatherOn(t, n) // As the manual's script does, let the balancers see that n is ready.
+	}
+}
+
+func (s *site) fillDisk(t *testing.T, n *local.Server) {
+	filler, err := os.Create(filepath.Join(n.Dir, "other-program.log"))
+	require.NoError(t, err)
+	defer func() { assert.NoError(t, errors.Join(filler.Close(), os.Remove(filler.Name()))) }()
+	for block := make([]byte, 1<<20); err == nil; {
+		_, err = filler.Write(block)
+	}
+	require.ErrorIs(t, err, syscall.ENOSPC)
+	cl := n.Client()
+	defer cl.Close()
+	harness.Await(t, time.Minute, n.Name+" to report its disk", func(ctx context.Context) error {
+		resp, err := cl.Do(ctx, http.MethodGet, "/-/ready", nil, nil)
+		if err == nil && resp.Status == http.StatusOK {
+			err = errors.New("it is ready")
+		}
+		return err
+	})
+	s.observe(t, n)
+}
+
+func (s *site) partition(t *testing.T, n *local.Server) {
+	defer func() { assert.NoError(t, s.hosts[n].Filter("-F")) }()
+	for _, peer := range s.cluster.Followers(n) {
+		require.NoError(t, s.hosts[n].Filter("-A", "INPUT", "-s", s.hosts[peer].Addr, "-j", "DROP"))
+		require.NoError(t, s.hosts[n].Filter("-A", "OUTPUT", "-d", s.hosts[peer].Addr, "-j", "DROP"))
+	}
+	s.observe(t, n)
+}
+
+func (s *site) freeze(t *testing.T, n *local.Server) {
+	require.NoError(t, n.Pause())
+	defer func() { assert.NoError(t, n.Resume()) }()
+	s.observe(t, n)
+}
+
+// silence drops packets instead of unplugging the machine, because a failed ARP request would tell
+// the clients that it is gone. Clients behind a router get no such signal.
+func (s *site) silence(t *testing.T, n *local.Server) {
+	defer func() { assert.NoError(t, s.hosts[n].Filter("-F")) }()
+	require.NoError(t, s.hosts[n].Filter("-A", "INPUT", "-j", "DROP"))
+	require.NoError(t, s.hosts[n].Filter("-A", "OUTPUT", "-j", "DROP"))
+	s.observe(t, n)
+}
+
+// replaceAll replaces one machine after another, with a new address and an empty disk. A balancer
+// that keeps the old addresses ends up with no node.
+func (s *site) replaceAll(t *testing.T, _ *local.Server) {
+	for i, old := range slices.Clone(s.cluster.Nodes) {
+		s.gatherOn(t, old)
+		require.NoError(t, old.Kill())
+		s.awaitServedWithout(t, old)
+		s.cluster.Nodes[i], s.spares.Nodes[i] = s.spares.Nodes[i], old
+		s.publishAddresses()
+		harness.Start(t, s.cluster)
+		require.NoError(t, s.nginx.Reload()) // As "Replace a node" in the manual says.
+		s.gatherOn(t, s.cluster.Nodes[i])
+	}
+}
