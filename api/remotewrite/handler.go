@@ -112,8 +112,9 @@ func New(cfg Config) *Handler {
 //   - 204 if the whole request was committed.
 //   - 400 if some samples were rejected and the rest committed, or if the request is malformed and
 //     nothing was committed.
-//   - 503 if the request is not known to be committed, or was not committed because of clock skew.
-//     The sender should retry.
+//   - 415 if the headers name an unsupported format, or another version than that of the body.
+//   - 503 if the request is not known to be committed, or was not committed because of clock skew
+//     or because its body did not arrive. The sender should retry.
 //
 // Rejected exemplars cause a 400 only in version 2, because a version 1 sender would conclude that
 // all samples were lost.
@@ -140,6 +141,10 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request, msg remoteapi.Wr
 	body, err := h.read(req, r)
 	if err != nil {
 		h.fail(w, respond, http.StatusBadRequest, err)
+		return
+	}
+	if err := checkMessageType(body, msg); err != nil {
+		h.fail(w, respond, http.StatusUnsupportedMediaType, err)
 		return
 	}
 	d := &req.decoder

@@ -48,7 +48,7 @@ func TestInFlightLimit(t *testing.T) {
 	require.Empty(t, r.dump(t))
 
 	require.NoError(t, sender.CloseWithError(errors.New("gone")))
-	require.Equal(t, 400, <-codes)
+	require.Equal(t, 503, <-codes)
 	require.Equal(t, 204, r.v1(t, series("a", at(0, 1))).code)
 }
 

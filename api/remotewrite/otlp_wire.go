@@ -59,10 +59,13 @@ func otlpEncodingOf(r *http.Request) (*otlpEncoding, error) {
 // decompression.
 func (h *Handler) readOTLP(req *request, r *http.Request, enc *otlpEncoding) (pmetric.Metrics, error) {
 	export := pmetricotlp.NewExportRequest()
-	body := io.Reader(http.MaxBytesReader(nil, r.Body, int64(h.cfg.MaxBodyBytes)))
-	switch compression := r.Header.Get("Content-Encoding"); compression {
+	if err := h.checkContentLength(r); err != nil {
+		return export.Metrics(), err
+	}
+	body := io.Reader(http.MaxBytesReader(nil, networkBody{r.Body}, int64(h.cfg.MaxBodyBytes)))
+	switch compression := contentEncoding(r); compression {
 	case "", "identity":
-	case "gzip":
+	case "gzip", "x-gzip":
 		unzipped, err := gzip.NewReader(body)
 		if err != nil {
 			return export.Metrics(), fmt.Errorf("gzip: %w", err)

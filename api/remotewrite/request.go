@@ -12,7 +12,6 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/klauspost/compress/snappy"
-	remoteapi "github.com/prometheus/client_golang/exp/api/remote"
 )
 
 // maxPooledBuffer is the size of the largest buffer that is returned to the pool. A request of
@@ -57,13 +56,13 @@ func (r *request) reset() {
 // the sender declares against the limits before allocating.
 func (h *Handler) read(req *request, r *http.Request) ([]byte, error) {
 	limit := h.cfg.MaxBodyBytes
-	if r.ContentLength > int64(limit) {
-		return nil, fmt.Errorf("%w: %d bytes exceed the limit of %d", ErrTooLarge, r.ContentLength, limit)
+	if err := h.checkContentLength(r); err != nil {
+		return nil, err
 	}
 	if r.ContentLength > 0 {
 		req.compressed.Grow(int(min(r.ContentLength, maxPooledBuffer/4)) + bytes.MinRead)
 	}
-	n, err := req.compressed.ReadFrom(io.LimitReader(meteredBody{h, req, r.Body}, int64(limit)+1))
+	n, err := req.compressed.ReadFrom(io.LimitReader(meteredBody{h, req, networkBody{r.Body}}, int64(limit)+1))
 	if err != nil {
 		return nil, fmt.Errorf("read body: %w", err)
 	}
@@ -95,6 +94,26 @@ func (h *Handler) read(req *request, r *http.Request) ([]byte, error) {
 	return body, nil
 }
 
+// checkContentLength rejects a body that is too large before any of it is read.
+func (h *Handler) checkContentLength(r *http.Request) error {
+	if r.ContentLength > int64(h.cfg.MaxBodyBytes) {
+		return fmt.Errorf("%w: %d bytes exceed the limit of %d", ErrTooLarge, r.ContentLength, h.cfg.MaxBodyBytes)
+	}
+	return nil
+}
+
+// networkBody marks the errors of receiving a body with errIncomplete, which tells them from the
+// errors of decompressing it.
+type networkBody struct{ io.ReadCloser }
+
+func (b networkBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if err != nil && err != io.EOF {
+		return n, fmt.Errorf("%w: %w", errIncomplete, err)
+	}
+	return n, err
+}
+
 // beginDecoding registers the request with crash-loop protection. The description identifies the
 // request, so it must be the same on every node to which the sender retries it.
 func (h *Handler) beginDecoding(req *request, r *http.Request) (err error) {
@@ -105,26 +124,4 @@ func (h *Handler) beginDecoding(req *request, r *http.Request) (err error) {
 	req.done, err = h.cfg.Hold(r.Context(), fmt.Sprintf("%d bytes of %s, with the XXH64 sum %016x",
 		len(body), cmp.Or(r.UserAgent(), "an unknown sender"), xxhash.Sum64(body)))
 	return err
-}
-
-// negotiate returns the message type of the request body, following Prometheus's rules: a missing
-// Content-Type means version 1 and a missing Content-Encoding means snappy. It returns an error for
-// unknown values, which the caller reports as 415.
-func (h *Handler) negotiate(r *http.Request) (remoteapi.WriteMessageType, error) {
-	if enc := r.Header.Get("Content-Encoding"); enc != "" && enc != string(remoteapi.SnappyBlockCompression) {
-		return "", fmt.Errorf("%v encoding (compression) is not accepted by this server; only %v is acceptable",
-			enc, remoteapi.SnappyBlockCompression)
-	}
-	contentType := r.Header.Get("Content-Type")
-	if contentType == "" {
-		contentType = protobufType
-	}
-	msg, err := remoteapi.ParseProtoMsg(contentType)
-	if err != nil {
-		return "", err
-	}
-	if !h.cfg.Accept.Contains(msg) {
-		return "", fmt.Errorf("%v protobuf message is not accepted by this server; only accepts %v", msg, h.cfg.Accept.String())
-	}
-	return msg, nil
 }

@@ -51,6 +51,8 @@ func (h *Handler) fail(w http.ResponseWriter, respond responder, code int, err e
 		code = http.StatusServiceUnavailable
 	case errors.Is(err, ErrTooLarge), errors.Is(err, cluster.ErrTooLarge), errors.As(err, &tooLarge):
 		code = http.StatusRequestEntityTooLarge
+	case errors.Is(err, errIncomplete): // Senders do not retry after a 400 or 408.
+		code = http.StatusServiceUnavailable
 	case errors.Is(err, cluster.ErrBadEntry): // A retry would fail again.
 		code = http.StatusBadRequest
 	}
@@ -78,5 +80,6 @@ var (
 	errClockSkew = fmt.Errorf("%w, and a sample is too far in the future according to one of the clocks: "+
 		"nothing was written; retry later or on another node", cluster.ErrClockOff)
 
-	errSymbols = errors.New("symbol references")
+	errIncomplete = errors.New("the request body did not arrive completely")
+	errSymbols    = errors.New("symbol references")
 )
