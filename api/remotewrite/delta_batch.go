@@ -6,6 +6,7 @@ package remotewrite
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -18,7 +19,7 @@ import (
 )
 
 const (
-	// retryReach is how far risesBy looks back for the sum before a resent delta.
+	// retryReach is how far stepAt looks back for the sum before a resent delta.
 	retryReach = 3 * time.Hour
 	// maxShift is how long after its own timestamp a delta may be stored. A series has one sample per
 	// millisecond, so a delta whose millisecond is taken moves to the next free one.
@@ -30,6 +31,10 @@ const (
 	deltaIsLate      = "is not newer than the series' sum: send each series in order, from one source"
 	deltaIsAmbiguous = "is not newer than the series' sum, and is lost unless it is a retry: " +
 		"send deltas with start timestamps, for intervals of at least a millisecond"
+	deltaOverlaps = "overlaps an earlier delta, and is lost unless it is a retry: " +
+		"start each delta where the previous one ends, and send each series from one source"
+	deltaMayBeLate = "was taken for a retry, because the series rose by its value at that time; " +
+		"if it was not sent before, it is a " + reasonLateDelta + " and is lost"
 	deltaIsTooFrequent  = "finds no free millisecond in the series: batch the deltas into fewer requests"
 	deltaIsIncompatible = "cannot be added to another delta of that millisecond: send finite values with the same type and bounds"
 )
@@ -213,11 +218,7 @@ func (b *deltaBatch) rejectUnlessCounted(deltas []delta) error {
 	case !first.coversMillisecond(): // Single events often have equal values.
 		b.reject(deltaIsAmbiguous, unknown...)
 	default:
-		counted, err := b.risesBy(first.labels, totalOf(unknown))
-		if err != nil || counted {
-			return err
-		}
-		b.reject(deltaIsLate, unknown...)
+		return b.rejectUnlessStored(unknown)
 	}
 	return nil
 }
@@ -229,23 +230,50 @@ func (b *deltaBatch) reject(explanation string, deltas ...delta) {
 	}
 }
 
-// risesBy reports whether a series rises by exactly d at the timestamp of d.
-func (b *deltaBatch) risesBy(ls labels.Labels, d storage.Sample) (bool, error) {
-	after, err := b.stored(ls, d.T)
-	if err != nil || after.T == storage.NoTime {
-		return false, err
-	}
-	// A delta usually starts at the previous sample, which saves the search.
-	before, err := b.stored(ls, d.ST)
-	if err != nil || after.Same(accumulate(before, d)) {
-		return err == nil, err
-	}
-	previous, _, err := b.o.cfg.FSM.Storage().Around(ls, d.T, retryReach.Milliseconds())
+// rejectUnlessStored judges late deltas of one millisecond that this node does not remember, by the
+// stored samples. Those show by how much the sum rose, but not the start of the interval that made
+// it rise. So only a delta that starts at the previous sample is certain to be a retry.
+func (b *deltaBatch) rejectUnlessStored(deltas []delta) error {
+	first, total := deltas[0], totalOf(deltas)
+	before, after, err := b.stepAt(first)
 	if err != nil {
-		return false, err
+		return err
 	}
-	before, err = b.stored(ls, previous)
-	return after.Same(accumulate(before, d)), err
+	followsPause := before.T < first.ST
+	continuesSum := after.Same(accumulate(before, total))
+	restartsSum := followsPause && after.Same(total)
+	switch {
+	case after.T == storage.NoTime, !continuesSum && !restartsSum:
+		b.reject(deltaIsLate, deltas...)
+	case before.T > first.ST:
+		b.reject(deltaOverlaps, deltas...)
+	case followsPause && b.t.warning == "":
+		b.t.warning = fmt.Sprintf("delta for series %s at %d %s", brief(first.labels), first.T, deltaMayBeLate)
+	}
+	return nil
+}
+
+// stepAt returns the sample of a series at the end of d, and the sample before that one. A missing
+// sample has the timestamp storage.NoTime.
+func (b *deltaBatch) stepAt(d delta) (before, after storage.Sample, err error) {
+	after, err = b.stored(d.labels, d.T)
+	if err != nil || after.T == storage.NoTime {
+		return after, after, err
+	}
+	// A delta usually starts at the previous sample, which saves the wider search.
+	widest := retryReach.Milliseconds()
+	for _, reach := range []int64{min(d.T-d.ST, widest), widest} {
+		previous, _, err := b.o.cfg.FSM.Storage().Around(d.labels, d.T, reach)
+		if err != nil {
+			return before, after, err
+		}
+		before, err = b.stored(d.labels, previous)
+		if err != nil || before.T != storage.NoTime {
+			return before, after, err
+		}
+	}
+	before, err = b.stored(d.labels, d.ST) // The interval may exceed the search.
+	return before, after, err
 }
 
 // stored returns the sample of a series at t, or one with the timestamp storage.NoTime.

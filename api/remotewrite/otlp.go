@@ -124,6 +124,10 @@ func (o *otlpHandler) store(w http.ResponseWriter, r *http.Request, e *export) e
 }
 
 func (o *otlpHandler) respond(w http.ResponseWriter, enc *otlpEncoding, points int, t *translation, outcome fsm.Outcome) {
+	if t.rejected == 0 && t.warning != "" {
+		enc.partialSuccess(w, 0, t.warning) // OTLP defines this as a success with a warning.
+		return
+	}
 	if t.rejected == 0 {
 		enc.write(w, http.StatusOK, []byte(enc.empty), nil)
 		return

@@ -36,6 +36,7 @@ type translation struct {
 
 	deltas        []delta // not in the batch yet; see deltaBatch
 	replicaLabels []string
+	warning       string // for the sender, if no data point is rejected
 
 	newest  int64  // latest timestamp so far, excluding target_info
 	family  string // metric family of the previous sample
