@@ -150,6 +150,7 @@ func TestMakeFixture(t *testing.T) {
 	awaitPositionsPersisted(t, s, most, early)
 	heldInSnapshot.write(t, s)
 	writeOvertakingMarker(t, s, "overtaken_in_snapshot")
+	writeExemplars(t, s, 170, 160)
 	require.NoError(t, s.Stop()) // A clean shutdown takes a snapshot.
 	early.startRejecting()
 	start(t, s)
@@ -162,6 +163,7 @@ func TestMakeFixture(t *testing.T) {
 	require.Contains(t, string(queryResults(t, s).Exemplars), "deleted")
 	deleteSamples(t, s, "gone", 0, 240)
 	writeOutOfOrder(t, s)
+	writeExemplars(t, s, 165, 45) // The second is within the window of 160, but not of 170.
 	writeOvertakingMarker(t, s, "overtaken_in_log")
 	importBlock(t, s, "older", -60*60)
 	most.await(t, "counter", 48+4)
@@ -182,6 +184,9 @@ func TestMakeFixture(t *testing.T) {
 	require.Zero(t, most.samples(unsentMetric)+early.samples(unsentMetric))
 	require.NotContains(t, a.Data, `{__name__="gone"}`)
 	require.NotContains(t, string(a.Exemplars), "deleted")
+	require.Contains(t, string(a.Exemplars), "minute160")
+	require.Contains(t, string(a.Exemplars), "minute165")
+	require.NotContains(t, string(a.Exemplars), "minute45")
 	require.Greater(t, a.Data.Len(), 250)
 	require.Len(t, a.Data[`{__name__="overtaken_in_log"}`], 2)
 	require.Len(t, a.Starts, 4)
@@ -201,6 +206,17 @@ func writeOne(t *testing.T, s *local.Server, metric string, at int64) {
 	send(t, s, &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{
 		{Labels: client.Labels("__name__", metric), Samples: []prompb.Sample{{Timestamp: at, Value: 1}}},
 	}})
+}
+
+// writeExemplars sends one request with an exemplar for each of the minutes.
+func writeExemplars(t *testing.T, s *local.Server, minutes ...int64) {
+	t.Helper()
+	for _, minute := range minutes {
+		x := prompb.Exemplar{Labels: client.Labels("trace_id", fmt.Sprint("minute", minute)), Timestamp: base + minute*60_000}
+		send(t, s, &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{
+			{Labels: client.Labels("__name__", "traced"), Exemplars: []prompb.Exemplar{x}},
+		}})
+	}
 }
 
 // eraseOne writes and deletes a series, and makes s forget the delete.
