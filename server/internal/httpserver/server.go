@@ -70,7 +70,7 @@ func (s *Server) Serve(h http.Handler, readTimeout time.Duration, failed chan<- 
 	if s.webConfig != nil {
 		h = newAuthenticator(s.webConfig, s.logger, h)
 	}
-	h = withGrownStack(withUnavailable(h))
+	h = withGrownStack(withDrainedBody(withUnavailable(h)))
 	for _, l := range s.listeners {
 		srv := &http.Server{
 			Protocols:         new(http.Protocols),

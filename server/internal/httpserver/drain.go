@@ -1,0 +1,135 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package httpserver
+
+import (
+	"bytes"
+	"io"
+	"net/http"
+	"strconv"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// drainedByServer is how much of an unread body net/http discards on a connection that stays open.
+	drainedByServer = 256 << 10
+	// maxDrainBytes and maxDrainTime limit the rest of a body that is discarded after a refusal.
+	maxDrainBytes = 256 << 20
+	maxDrainTime  = 30 * time.Second
+	// drainTimeout is the time in which the client must send each drainStep bytes.
+	drainTimeout = 5 * time.Second
+	drainStep    = 8 << 10
+)
+
+// withDrainedBody makes a refusal readable for an HTTP/1 client that is still sending its request.
+// Closing a connection with unread data resets it, so such a client would get a broken pipe, and
+// would retry instead of reporting the status. HTTP/2 ends only the stream, and needs no draining.
+//
+// The response goes out first, so a client that reads while it sends can stop at once. The body is
+// discarded after next has returned, so the request holds no memory reservation meanwhile. next must
+// include the connLimiter, which then counts the connection as waiting for its client.
+func withDrainedBody(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		isSmall := r.ContentLength >= 0 && r.ContentLength <= drainedByServer
+		if r.ProtoMajor != 1 || r.Body == http.NoBody || isSmall && !r.Close {
+			next.ServeHTTP(w, r)
+			return
+		}
+		body := &watchedBody{Reader: r.Body}
+		r.Body = body
+		refusal := &refusalWriter{ResponseWriter: w, body: body}
+		next.ServeHTTP(refusal, r)
+		if refusal.status != 0 && refusal.send() == nil {
+			drain(w, body)
+		}
+	})
+}
+
+// drain discards body until it ends or a limit is reached.
+func drain(w http.ResponseWriter, body io.Reader) {
+	conn := http.NewResponseController(w)
+	end := time.Now().Add(maxDrainTime)
+	for range maxDrainBytes / drainStep {
+		timeout := min(drainTimeout, time.Until(end))
+		if err := conn.SetReadDeadline(time.Now().Add(timeout)); err != nil {
+			return
+		}
+		if _, err := io.CopyN(io.Discard, body, drainStep); err != nil {
+			return
+		}
+	}
+}
+
+// watchedBody records whether a request body has ended. Only the HTTP server closes the body.
+type watchedBody struct {
+	io.Reader
+	ended atomic.Bool
+}
+
+func (b *watchedBody) Read(p []byte) (int, error) {
+	n, err := b.Reader.Read(p)
+	if err != nil {
+		b.ended.Store(true)
+	}
+	return n, err
+}
+
+func (*watchedBody) Close() error { return nil }
+
+// refusalWriter holds back an error or redirect that is written before the request body has ended,
+// in order to send it with a Content-Length. Without that header, the client would see the end of
+// the response only after the draining.
+type refusalWriter struct {
+	http.ResponseWriter
+	body   *watchedBody
+	passed bool // whether the response is passed on instead
+	status int  // status of the held response, or 0
+	text   bytes.Buffer
+}
+
+func (w *refusalWriter) WriteHeader(status int) {
+	switch {
+	case w.status != 0:
+	case !w.passed && status >= http.StatusMultipleChoices && !w.body.ended.Load():
+		w.status = status
+	default:
+		w.passed = true
+		w.ResponseWriter.WriteHeader(status)
+	}
+}
+
+func (w *refusalWriter) Write(p []byte) (int, error) {
+	if w.status != 0 {
+		return w.text.Write(p)
+	}
+	w.passed = true
+	return w.ResponseWriter.Write(p)
+}
+
+func (w *refusalWriter) Flush() {
+	if w.status == 0 {
+		w.passed = true
+		_ = http.NewResponseController(w.ResponseWriter).Flush() // The next Write returns the same error.
+	}
+}
+
+// Unwrap gives http.ResponseController access to the underlying writer.
+func (w *refusalWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+// send sends the held response. It announces the end of the connection, because the draining may
+// stop in the middle of the body.
+func (w *refusalWriter) send() error {
+	conn := http.NewResponseController(w.ResponseWriter)
+	if err := conn.EnableFullDuplex(); err != nil {
+		return err
+	}
+	w.Header().Set("Connection", "close")
+	w.Header().Set("Content-Length", strconv.Itoa(w.text.Len()))
+	w.ResponseWriter.WriteHeader(w.status)
+	if _, err := w.text.WriteTo(w.ResponseWriter); err != nil {
+		return err
+	}
+	return conn.Flush()
+}
