@@ -72,6 +72,7 @@ var groups = []group{
 	{"test-conformance", "comparisons with Prometheus, and its clients", []job{
 		{name: "sidebyside", packages: "test/conformance/sidebyside", programs: serverWith(framework.Stock), duration: "10m", parallel: 4, load: 60},
 		{name: "clients", packages: "test/conformance/clients", programs: serverWith(framework.OldClient), load: core},
+		{name: "collector", packages: "test/conformance/collector", programs: serverWith(framework.Stock, framework.Collector), load: 50},
 		{name: "promql", packages: "test/conformance/promql", programs: serverWith(), load: core},
 		{name: "differential", packages: "test/conformance/differential", inMemory: true, seeded: true, load: core},
 	}},

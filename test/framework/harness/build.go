@@ -72,3 +72,12 @@ func BuildVMAgent(t *testing.T) string {
 	t.Helper()
 	return Build(t, framework.VMAgent)
 }
+
+// BuildCollector is Build for the OpenTelemetry Collector. DEUCALION_COLLECTOR names another binary.
+func BuildCollector(t *testing.T) string {
+	t.Helper()
+	if bin := os.Getenv("DEUCALION_COLLECTOR"); bin != "" {
+		return bin
+	}
+	return Build(t, framework.Collector)
+}
