@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -23,17 +24,16 @@ const (
 	drainStep    = 8 << 10
 )
 
-// withDrainedBody makes a refusal readable for an HTTP/1 client that is still sending its request.
-// Closing a connection with unread data resets it, so such a client would get a broken pipe, and
-// would retry instead of reporting the status. HTTP/2 ends only the stream, and needs no draining.
+// withDrainedBody makes a refusal readable for a client that is still sending its request. With an
+// unread body, net/http resets the HTTP/1 connection or the HTTP/2 stream. Many clients then report
+// a broken pipe or a stream error instead of the status, and retry.
 //
-// The response goes out first, so a client that reads while it sends can stop at once. The body is
-// discarded after next has returned, so the request holds no memory reservation meanwhile. next must
-// include the connLimiter, which then counts the connection as waiting for its client.
+// The body is discarded after next has returned, so the request holds no memory reservation
+// meanwhile. next must include the connLimiter, which then counts the connection as waiting for its
+// client.
 func withDrainedBody(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		isSmall := r.ContentLength >= 0 && r.ContentLength <= drainedByServer
-		if r.ProtoMajor != 1 || r.Body == http.NoBody || isSmall && !r.Close {
+		if !mayNeedDraining(r) {
 			next.ServeHTTP(w, r)
 			return
 		}
@@ -41,10 +41,33 @@ func withDrainedBody(next http.Handler) http.Handler {
 		r.Body = body
 		refusal := &refusalWriter{ResponseWriter: w, body: body}
 		next.ServeHTTP(refusal, r)
-		if refusal.status != 0 && refusal.send() == nil {
+		switch {
+		case refusal.status == 0:
+		case r.ProtoMajor == 1:
+			// A client that reads while it sends can stop at once.
+			if refusal.sendBeforeDraining() == nil {
+				drain(w, body)
+			}
+		default:
+			// An HTTP/2 response ends only with the handler. A client that saw the status earlier
+			// would stop sending, and then wait for the draining to time out.
 			drain(w, body)
+			_ = refusal.send() // An error means that the client has left.
 		}
 	})
+}
+
+// mayNeedDraining reports whether the client of r could miss a response that ignores the body.
+func mayNeedDraining(r *http.Request) bool {
+	switch {
+	case r.ContentLength == 0:
+		return false
+	case r.ProtoMajor == 1:
+		isSmall := r.ContentLength > 0 && r.ContentLength <= drainedByServer
+		return !isSmall || r.Close
+	default: // A gRPC client expects early responses, and may keep its side of a stream open.
+		return !strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc")
+	}
 }
 
 // drain discards body until it ends or a limit is reached.
@@ -79,8 +102,8 @@ func (b *watchedBody) Read(p []byte) (int, error) {
 func (*watchedBody) Close() error { return nil }
 
 // refusalWriter holds back an error or redirect that is written before the request body has ended,
-// in order to send it with a Content-Length. Without that header, the client would see the end of
-// the response only after the draining.
+// in order to send it with a Content-Length. Without that header, an HTTP/1 client would see the end
+// of the response only after the draining.
 type refusalWriter struct {
 	http.ResponseWriter
 	body   *watchedBody
@@ -118,17 +141,23 @@ func (w *refusalWriter) Flush() {
 // Unwrap gives http.ResponseController access to the underlying writer.
 func (w *refusalWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// send sends the held response. It announces the end of the connection, because the draining may
-// stop in the middle of the body.
+// send writes the held response.
 func (w *refusalWriter) send() error {
+	w.Header().Set("Content-Length", strconv.Itoa(w.text.Len()))
+	w.ResponseWriter.WriteHeader(w.status)
+	_, err := w.text.WriteTo(w.ResponseWriter)
+	return err
+}
+
+// sendBeforeDraining sends the held response to an HTTP/1 client. It announces the end of the
+// connection, because the draining may stop in the middle of the body.
+func (w *refusalWriter) sendBeforeDraining() error {
 	conn := http.NewResponseController(w.ResponseWriter)
 	if err := conn.EnableFullDuplex(); err != nil {
 		return err
 	}
 	w.Header().Set("Connection", "close")
-	w.Header().Set("Content-Length", strconv.Itoa(w.text.Len()))
-	w.ResponseWriter.WriteHeader(w.status)
-	if _, err := w.text.WriteTo(w.ResponseWriter); err != nil {
+	if err := w.send(); err != nil {
 		return err
 	}
 	return conn.Flush()

@@ -65,10 +65,14 @@ func TestRefusalIsReadable(t *testing.T) {
 		transport := &http.Transport{Protocols: new(http.Protocols)}
 		transport.Protocols.SetHTTP1(!http2)
 		transport.Protocols.SetUnencryptedHTTP2(http2)
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+address, strings.NewReader(body))
+		unsent := strings.NewReader(body)
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+address, unsent)
 		require.NoError(t, err)
 		res, err := transport.RoundTrip(req)
 		requireRefusal(t, res, err)
+		if http2 {
+			require.Zero(t, unsent.Len(), "curl loses the response if its stream is reset while it sends")
+		}
 		transport.CloseIdleConnections()
 	}
 }
