@@ -41,6 +41,8 @@ type state struct {
 	Away     []string
 	NoLeader bool
 	NoQuorum bool
+	// The result of Leaderless.
+	LeaderlessErr error
 	// Makes Nodes panic.
 	Panic bool
 }
@@ -78,6 +80,8 @@ func (n *node) Newest() (sure, never time.Time) {
 func (n *node) Ready() error { return n.now().ReadyErr }
 
 func (n *node) Recovering() error { return n.now().RecoveringErr }
+
+func (n *node) Leaderless() error { return n.now().LeaderlessErr }
 
 func (n *node) HasQuorum() bool { return !n.now().NoQuorum }
 

@@ -112,3 +112,18 @@ func TestFallbackBeforeIslandMode(t *testing.T) {
 	i.Set(state{ReadyErr: cluster.ErrStopped, NoQuorum: true})
 	require.NotContains(t, i.get("/-/ready").text, "serves local reads")
 }
+
+func TestHopelessRequestsAreRefused(t *testing.T) {
+	i := newInstance(t, func(c *api.Config) { c.Write.EnableOTLP = true })
+	i.write(t, "m", 1)
+	i.Set(state{ReadyErr: cluster.ErrNoLeader, LeaderlessErr: errors.New("no leader for 11s")})
+	for path, contentType := range map[string]string{"/api/v1/write": "application/x-protobuf", "/api/v1/otlp/v1/metrics": "application/json"} {
+		a := i.do(http.MethodPost, path, "a body that is never decoded", "Content-Type", contentType)
+		require.Equal(t, http.StatusServiceUnavailable, a.code, path)
+		require.Equal(t, "5", a.header.Get("Retry-After"), path)
+		require.Contains(t, a.text, "no leader for 11s", path)
+	}
+	require.Contains(t, i.get("/metrics").text, "deucalion_remote_write_unavailable_requests_total 2")
+	require.Contains(t, i.get("/api/v1/query?query=m", "X-Deucalion-Min-Index", "1000").text, "no leader for 11s")
+	require.Equal(t, http.StatusOK, i.get("/api/v1/query?query=m", "X-Deucalion-Min-Index", "1").code)
+}

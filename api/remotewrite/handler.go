@@ -138,6 +138,9 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request, msg remoteapi.Wr
 	defer h.release(r.Context(), req)
 	v2 := msg == remoteapi.WriteV2MessageType
 	respond := textResponder(v2)
+	if h.refuseWithoutLeader(w, respond) {
+		return
+	}
 	body, err := h.read(req, r)
 	if err != nil {
 		h.fail(w, respond, http.StatusBadRequest, err)

@@ -84,6 +84,9 @@ func (o *otlpHandler) serve(w http.ResponseWriter, r *http.Request, store func(*
 		o.fail(w, textResponder(false), http.StatusBadRequest, err)
 		return
 	}
+	if o.refuseWithoutLeader(w, enc.respondError) {
+		return
+	}
 	req := o.requests.Get().(*request)
 	defer o.release(r.Context(), req)
 	md, err := o.readOTLP(req, r, enc)
