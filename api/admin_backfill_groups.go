@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/deucaliondb/deucalion/internal/query/syntax"
 	"github.com/deucaliondb/deucalion/internal/rules/backfill"
 	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 )
@@ -108,7 +109,9 @@ func parseBackfillFiles(files, names []string) (groups []rulegroups.Group, _ err
 		}
 		groups = append(groups, parsed...)
 	}
-	return groups, nil
+	var expansion syntax.Expansion
+	expansion.AddGroups(groups...)
+	return groups, expansion.Check()
 }
 
 // howToAdd explains how to backfill the given groups too.

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/deucaliondb/deucalion/api/adminpb"
+	"github.com/deucaliondb/deucalion/internal/query/syntax"
 )
 
 // grpcCodes maps HTTP status codes to gRPC codes. All other status codes map to codes.Internal.
@@ -112,6 +113,7 @@ func parseAdminMatchers(matchers []*adminpb.LabelMatcher) ([]*labels.Matcher, er
 		return nil, errors.New("no matchers provided")
 	}
 	var out []*labels.Matcher
+	var limits syntax.Matchers
 	for _, m := range matchers {
 		_, known := adminpb.LabelMatcher_Type_name[int32(m.GetType())]
 		if !known {
@@ -121,8 +123,11 @@ func parseAdminMatchers(matchers []*adminpb.LabelMatcher) ([]*labels.Matcher, er
 		if m.GetName() == "" {
 			return nil, errors.New("matcher has no label name")
 		}
-		// The enum values equal those of labels.MatchType.
-		matcher, err := labels.NewMatcher(labels.MatchType(m.GetType()), m.GetName(), m.GetValue())
+		typ := labels.MatchType(m.GetType()) // The enum values are equal.
+		if err := limits.Add(typ, m.GetValue()); err != nil {
+			return nil, err
+		}
+		matcher, err := labels.NewMatcher(typ, m.GetName(), m.GetValue())
 		if err != nil {
 			return nil, fmt.Errorf("bad regexp matcher: %w", err)
 		}

@@ -109,7 +109,26 @@ func (b bodyRule) checkParams(form url.Values) error {
 	if err := syntax.CheckSize(slices.Concat(form["query"], form["match[]"])...); err != nil {
 		return tooLarge(err)
 	}
+	if err := checkRegexps(form); err != nil {
+		return badData(err)
+	}
 	return nil
+}
+
+// checkRegexps returns an error if the regular expressions in the parameters of any route are too
+// large to compile.
+func checkRegexps(form url.Values) error {
+	var expansion syntax.Expansion
+	for _, text := range slices.Concat(form["query"], form["match[]"], form["match"], form["match_target"]) {
+		expansion.AddQuery(text)
+	}
+	for _, pattern := range slices.Concat(form["match_pattern"], form["metric_name_pattern"]) {
+		if err := syntax.CheckRegexp(pattern); err != nil {
+			return err
+		}
+		expansion.AddPattern(pattern)
+	}
+	return expansion.Check()
 }
 
 func tooLarge(err error) error { return apiError{error: err, code: http.StatusRequestEntityTooLarge} }

@@ -20,7 +20,6 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/rules"
 
-	"github.com/deucaliondb/deucalion/internal/query/syntax"
 	"github.com/deucaliondb/deucalion/internal/stats/usage"
 )
 
@@ -74,10 +73,7 @@ func parseUsageFilter(r *http.Request) (f usage.Filter, err error) {
 		}
 		f.UnusedFor = time.Duration(d)
 	}
-	pattern := r.FormValue("match_pattern")
-	if err = syntax.CheckRegexp(pattern); err == nil {
-		f.Name, err = regexp.Compile(pattern)
-	}
+	f.Name, err = regexp.Compile(r.FormValue("match_pattern")) // checkRegexps has limited its size.
 	if err != nil {
 		return f, fmt.Errorf(`invalid parameter "match_pattern": %w`, err)
 	}

@@ -4,19 +4,23 @@
 package api
 
 import (
+	"context"
 	"io"
 	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/template"
 	"github.com/prometheus/prometheus/util/httputil"
 
 	"github.com/deucaliondb/deucalion/internal/query/selectopts"
+	"github.com/deucaliondb/deucalion/internal/query/syntax"
 	"github.com/deucaliondb/deucalion/ui"
 )
 
@@ -114,7 +118,7 @@ func (a pages) console(w http.ResponseWriter, r *http.Request) {
 	ctx := selectopts.WithWarningsIgnored(httputil.ContextFromRequest(r.Context(), r))
 	page := template.NewTemplateExpander(
 		ctx, consolePreamble+string(text), "__console_/"+name, data, model.Now(),
-		template.QueryFunc(rules.EngineQueryFunc(a.cfg.Usage.Engine(a.cfg.Engine), a.cfg.Source)), a.cfg.Site.ExternalURL, nil,
+		a.consoleQuery, a.cfg.Site.ExternalURL, nil,
 	)
 	result, err := page.ExpandHTML(libraries)
 	if err != nil {
@@ -122,6 +126,14 @@ func (a pages) console(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	_, _ = io.WriteString(w, result) // This fails only if the client has disconnected.
+}
+
+// consoleQuery evaluates a query of a console, which may contain the parameters of the request.
+func (a pages) consoleQuery(ctx context.Context, text string, at time.Time) (promql.Vector, error) {
+	if err := syntax.CheckExpansion(text); err != nil {
+		return nil, err
+	}
+	return rules.EngineQueryFunc(a.cfg.Usage.Engine(a.cfg.Engine), a.cfg.Source)(ctx, text, at)
 }
 
 // readFile reads the named file in dir. It uses http.Dir to prevent path traversal.

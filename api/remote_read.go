@@ -144,9 +144,11 @@ func remoteReadSelectors(r *http.Request) (string, error) {
 		return "", nil // Prometheus's handler reports the error.
 	}
 	var all []string
+	var limits syntax.Matchers
 	for _, q := range request.Queries {
 		for _, m := range q.Matchers {
-			if err := syntax.CheckRegexp(m.Value); err != nil {
+			// The enum values equal those of labels.MatchType.
+			if err := limits.Add(labels.MatchType(m.Type), m.Value); err != nil {
 				return "", err
 			}
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
+	"github.com/deucaliondb/deucalion/internal/query/syntax"
 )
 
 // RetentionOptions provides the parts of the retention policy that depend on this node's
@@ -124,6 +125,9 @@ func (a admin) previewRetention(_ http.ResponseWriter, r *http.Request) (adminRe
 	}
 	if len(r.PostForm) > 0 {
 		return adminResult{}, badData(errors.New("send the policy file as the request body, with Content-Type: application/yaml"))
+	}
+	if err := syntax.CheckExpansion(expiry.Selectors(text)...); err != nil {
+		return adminResult{}, badData(fmt.Errorf("invalid retention policy: %w", err))
 	}
 	rules, err := expiry.Parse(text)
 	if err != nil {

@@ -22,6 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/internal/querypb"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/resultcache"
+	"github.com/deucaliondb/deucalion/internal/query/syntax"
 	"github.com/deucaliondb/deucalion/internal/stats/querystats"
 )
 
@@ -114,6 +115,9 @@ func fitsDuration(seconds int64) bool {
 
 // viewFor validates r and returns the series that it queries.
 func (s queryServer) viewFor(r queryRequest) (*extlabels.View, error) {
+	if err := syntax.CheckExpansion(r.GetQuery()); err != nil {
+		return nil, status.Error(codes.InvalidArgument, err.Error())
+	}
 	var replicaLabels []string
 	if r.GetEnableDedup() {
 		replicaLabels = r.GetReplicaLabels()

@@ -116,12 +116,13 @@ func pbLabels(ls labels.Labels) (out []*storepb.Label) {
 }
 
 func parseStoreMatchers(in []*storepb.LabelMatcher) (out []*labels.Matcher, err error) {
+	var limits syntax.Matchers
 	for _, m := range in {
-		if err := syntax.CheckRegexp(m.GetValue()); err != nil {
+		typ := labels.MatchType(m.GetType()) // The enum values are equal.
+		if err := limits.Add(typ, m.GetValue()); err != nil {
 			return nil, status.Error(codes.InvalidArgument, err.Error())
 		}
-		// The enum values equal those of labels.MatchType.
-		matcher, err := labels.NewMatcher(labels.MatchType(m.GetType()), m.GetName(), m.GetValue())
+		matcher, err := labels.NewMatcher(typ, m.GetName(), m.GetValue())
 		if err != nil {
 			return nil, status.Error(codes.InvalidArgument, err.Error())
 		}

@@ -51,6 +51,21 @@ func Parse(text []byte) (Policy, error) {
 	return yamlfile.Parse(text, parse)
 }
 
+// Selectors returns the selectors that Parse may compile, without parsing them. It leaves errors to
+// Parse.
+func Selectors(text []byte) (selectors []string) {
+	if len(text) > MaxFileBytes {
+		return nil
+	}
+	list, _ := yamlfile.Parse(text, parseDocument)
+	for _, node := range list[:min(len(list), maxRules)] {
+		if values, err := fields(node, "match", "retention"); err == nil {
+			selectors = append(selectors, values[0].Value)
+		}
+	}
+	return selectors
+}
+
 func parse(text []byte) (Policy, error) {
 	list, err := parseDocument(text)
 	if err != nil {

@@ -40,7 +40,7 @@ func MaxRegexpLength() int {
 	return int(memory.MaxRegexpBytes() / regexpExpansion)
 }
 
-// CheckRegexp returns an error if compiling the regular expression would need too much memory.
+// CheckRegexp returns an error if the regular expression is too long to compile. See also Expansion.
 func CheckRegexp(text string) error { return checkRegexp(text, MaxRegexpLength()) }
 
 func checkRegexp(text string, limit int) error {

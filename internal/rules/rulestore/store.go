@@ -20,7 +20,9 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/internal/query/syntax"
 	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
 const (
@@ -116,8 +118,14 @@ func (s *Store) commit(ctx context.Context, groups []rulegroups.Group, plan func
 	default:
 		return errBusy
 	}
+	var expansion syntax.Expansion
 	for _, g := range groups {
-		if err := s.validate(g); err != nil {
+		expansion.AddGroups(g)
+		err := expansion.Check()
+		if err == nil { // Validation compiles the regular expressions.
+			err = s.validate(g)
+		}
+		if err != nil {
 			return fmt.Errorf("%w %.100q in namespace %.100q: %w", ErrInvalid, g.Name, g.Namespace, err)
 		}
 	}
@@ -156,6 +164,9 @@ func (s *Store) attempt(ctx context.Context, plan func() (rulegroups.Change, err
 			return fmt.Errorf("cannot store rule groups until all nodes are upgraded: %w", err)
 		}
 	}
+	if err := s.checkTotalExpansion(c); err != nil {
+		return fmt.Errorf("%w: together with the stored groups, %w", ErrInvalid, err)
+	}
 	changes, err := c.Encode(s.state)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
@@ -183,4 +194,30 @@ func (s *Store) deletedBy(c rulegroups.Change) []rulegroups.ID {
 		_, replaced := set[id]
 		return replaced || !rulegroups.Stored.Key(id.Key()).Exists(s.state)
 	})
+}
+
+// checkTotalExpansion applies the limit of one request to all groups after c, because the leader
+// keeps their regular expressions compiled. A change that adds little is always accepted, so that
+// groups beyond the limit can be corrected, and most changes need not read the other groups.
+func (s *Store) checkTotalExpansion(c rulegroups.Change) error {
+	var total, replaced syntax.Expansion
+	total.AddGroups(c.Set...)
+	added := total.Bytes()
+	if added <= memory.MaxRegexpBytes()/rulegroups.MaxGroups {
+		return nil
+	}
+	stored, _ := rulegroups.List(s.state, "") // A group that cannot be decoded must not block others.
+	set := rulegroups.ByID(c.Set)
+	for _, g := range stored {
+		_, isSet := set[g.ID]
+		if isSet || slices.Contains(c.Delete, g.ID) {
+			replaced.AddGroups(g)
+		} else {
+			total.AddGroups(g)
+		}
+	}
+	if added <= replaced.Bytes() {
+		return nil
+	}
+	return total.Check()
 }
