@@ -4,7 +4,9 @@
 package api
 
 import (
+	"bytes"
 	"fmt"
+	"io"
 	"mime"
 	"net/http"
 	"net/url"
@@ -48,7 +50,7 @@ func readForm(w http.ResponseWriter, r *http.Request, path string) error {
 	case err == nil && typ == "multipart/form-data":
 		err = r.ParseMultipartForm(maxFormMemory)
 	case !strings.HasPrefix(path, "/api/") && path != "/federate":
-		return nil // Web pages parse their own URL parameters.
+		return readRest(r) // Web pages parse their own URL parameters.
 	case r.Method == http.MethodDelete:
 		// net/http parses form bodies only for POST, PUT and PATCH.
 		post := *r
@@ -61,7 +63,28 @@ func readForm(w http.ResponseWriter, r *http.Request, path string) error {
 	if err != nil {
 		return bodyError(fmt.Errorf("error parsing form values: %w", err))
 	}
+	if err := readRest(r); err != nil {
+		return err
+	}
 	return rule.checkParams(r.Form)
+}
+
+// readRest reads the body to its end, because only then does net/http cancel the context of a
+// request whose client has left. The handler can still read it: only the routes that take nothing
+// but a form allow more than smallBody.
+func readRest(r *http.Request) error {
+	if r.ContentLength == 0 {
+		return nil
+	}
+	rest, err := io.ReadAll(io.LimitReader(r.Body, smallBody))
+	if err == nil {
+		_, err = io.Copy(io.Discard, r.Body)
+	}
+	if err != nil {
+		return bodyError(fmt.Errorf("read the request: %w", err))
+	}
+	r.Body = io.NopCloser(bytes.NewReader(rest))
+	return nil
 }
 
 func (a *API) removeFiles(r *http.Request) {

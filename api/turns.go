@@ -46,6 +46,10 @@ func (a *API) inTurns(n int, next http.HandlerFunc) http.HandlerFunc {
 		ctx, task := a.schedule(r.Context(), admission.FromContext(r.Context()))
 		defer task.End()
 		task.Yield(ctx)
+		if ctx.Err() != nil { // Prometheus's handlers would build the list for nobody.
+			respondError(w, context.Cause(ctx))
+			return
+		}
 		next(&turnWriter{w, ctx, task, prepared}, r.WithContext(ctx))
 	}
 }
