@@ -114,6 +114,10 @@ func (c preallocatingCodec) Encode(resp *v1.Response) ([]byte, error) {
 	if all, ok := resp.Data.([]labels.Labels); ok && len(all) > 0 {
 		return encodeLabelSets(*resp, all)
 	}
+	// This is the tree of /api/v1/parse_query. jsoniter would copy the output at each of its levels.
+	if _, ok := resp.Data.(map[string]any); ok {
+		return json.Marshal(resp)
+	}
 	size := planner.JSONBytes(resp.Data)
 	if data, ok := resp.Data.(*v1.QueryData); ok {
 		size = planner.JSONBytes(data.Result)

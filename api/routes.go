@@ -71,6 +71,8 @@ func (a *API) routes() (http.Handler, error) {
 			h = markCacheable(h)
 		case "/search/metric_names":
 			h = markSearch(h)
+		case "/format_query":
+			h = a.withCORSAndCompression(a.whenReady(a.formatQuery))
 		case "/openapi.yaml":
 			h = withOwnPaths(h)
 		case "/status/tsdb":
