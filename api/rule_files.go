@@ -11,6 +11,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"time"
 
 	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 )
@@ -22,17 +23,23 @@ var errRuleFile = badData(errors.New("the namespace is the path of a rule file; 
 
 // fileGroups returns the groups of rule files that id selects. They come from the same node as
 // /api/v1/rules, because the paths and contents of the files can differ between nodes.
-func (a ruleGroups) fileGroups(ctx context.Context, id rulegroups.ID) ([]rulegroups.Group, error) {
+func (a ruleGroups) fileGroups(ctx context.Context, id rulegroups.ID) (groups []rulegroups.Group, err error) {
+	err = a.untilLeaderAnswers(ctx, func(deadline time.Time) (err error) {
+		groups, err = a.fileGroupsOfLeader(ctx, deadline, id)
+		return err
+	})
+	return groups, err
+}
+
+func (a ruleGroups) fileGroupsOfLeader(ctx context.Context, deadline time.Time, id rulegroups.ID) ([]rulegroups.Group, error) {
 	leader, ok := a.cfg.Cluster.Leader()
 	if !ok || leader == a.id || a.isAlone() {
 		return a.localFileGroups(id), nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, ruleTimeout)
-	defer cancel()
 	query := url.Values{"file": {id.Namespace}, "group": {id.Name}}
-	resp, err := a.cfg.Cluster.AskPeer(ctx, leader, http.MethodGet, "/api/v1"+fileGroupsPath+"?"+query.Encode(), http.Header{}, nil)
+	resp, err := a.askLeader(ctx, deadline, leader, "/api/v1"+fileGroupsPath+"?"+query.Encode(), http.Header{})
 	if err != nil {
-		return nil, fmt.Errorf("ask leader %s for its rule files: %w", leader, err)
+		return nil, fmt.Errorf("list the rule files: %w", err)
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode == http.StatusNotFound { // The leader runs an older release.

@@ -165,9 +165,13 @@ func readRuleBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, 
 
 // sources lists the stored groups of the node that evaluates rules. All other groups in
 // /api/v1/rules come from rule files.
-func (a ruleGroups) sources(w http.ResponseWriter, _ *http.Request) {
+func (a ruleGroups) sources(w http.ResponseWriter, r *http.Request) {
 	stored := []rulegroups.Status{}
-	if list := a.cfg.RuleGroups.Evaluated; list != nil {
+	list := a.cfg.RuleGroups.Evaluated
+	if evaluation, ok := a.rulesFor(r.Context()).(rulegroups.Evaluation); ok {
+		list = evaluation.StoredGroups
+	}
+	if list != nil {
 		stored = append(stored, list()...)
 	}
 	respond(w, map[string]any{"stored": stored})

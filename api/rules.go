@@ -4,16 +4,22 @@
 package api
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/prometheus/prometheus/util/httputil"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
+
+	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
+	"github.com/deucaliondb/deucalion/internal/util/plural"
 )
 
 // Ruler evaluates rules and sends alerts to Alertmanagers. It is active on one node at a time.
@@ -25,8 +31,10 @@ type Ruler interface {
 	Evaluates(ctx context.Context) error
 }
 
-// ruleTimeout limits the wait for the node that evaluates rules.
-const ruleTimeout = 10 * time.Second
+// evaluationReporter extends Ruler, which is released and cannot grow.
+type evaluationReporter interface {
+	Evaluation(ctx context.Context) (rulegroups.Evaluation, error)
+}
 
 // ruleRoutes are the routes served by the node that evaluates rules.
 var ruleRoutes = []string{"/rules", "/alerts", "/alertmanagers"}
@@ -34,37 +42,109 @@ var ruleRoutes = []string{"/rules", "/alerts", "/alertmanagers"}
 // forwardHeaders are the request headers that are forwarded to that node.
 var forwardHeaders = []string{"Accept", "Accept-Encoding", "Origin"}
 
+// evaluationKey is the context key of the rulegroups.Evaluation that a request lists.
+type evaluationKey struct{}
+
+// ruleLists is what Prometheus's handlers need of a Ruler.
+type ruleLists interface {
+	v1.RulesRetriever
+	v1.AlertmanagerRetriever
+}
+
+// rulesFor returns the lists for a request to one of ruleRoutes.
+func (a *API) rulesFor(ctx context.Context) ruleLists {
+	if evaluation, ok := ctx.Value(evaluationKey{}).(rulegroups.Evaluation); ok {
+		return evaluation
+	}
+	return a.cfg.Ruler
+}
+
 // serveOrForwardRules wraps a handler for one of ruleRoutes. It runs the handler if this node
 // evaluates the rules, and forwards the request to the leader otherwise.
 func (a *API) serveOrForwardRules(next http.HandlerFunc) http.HandlerFunc {
 	return a.whenReady(func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithCancelCause(r.Context())
-		defer cancel(nil)
-		timeout := time.AfterFunc(ruleTimeout, func() { cancel(context.DeadlineExceeded) })
-		defer timeout.Stop()
-		if a.cfg.Ruler.Evaluates(ctx) == nil {
-			w.Header().Set(headerNode, a.id)
-			next(w, r)
-			return
-		}
-		if err := a.forwardToLeader(ctx, timeout, w, r); err != nil {
+		err := a.untilLeaderAnswers(r.Context(), func(deadline time.Time) error {
+			ownErr := a.serveOwnRules(deadline, w, r, next)
+			if ownErr == nil {
+				return nil
+			}
+			leader, ok := a.cfg.Cluster.Leader()
+			switch {
+			case !ok:
+				return errors.New("no leader: rules are not being evaluated")
+			case leader == a.id:
+				return fmt.Errorf("leader has not started evaluating rules yet: %w", ownErr)
+			}
+			return a.forwardToLeader(deadline, leader, w, r)
+		})
+		if err != nil {
 			httputil.SetCORS(w, a.cfg.Site.CORSOrigin, r)
-			respondError(w, err)
+			respondError(w, apiError{error: err, code: http.StatusServiceUnavailable, typ: "unavailable", retryAfter: "1"})
 		}
 	})
 }
 
-// forwardToLeader proxies r to the leader. timeout cancels ctx unless it is stopped, which happens
-// when the response header arrives; copying the body has no time limit. If forwardToLeader returns
-// an error, nothing has been written to w.
-func (a *API) forwardToLeader(ctx context.Context, timeout *time.Timer, w http.ResponseWriter, r *http.Request) error {
-	leader, ok := a.cfg.Cluster.Leader()
-	if !ok {
-		return errors.New("no leader: rules are not being evaluated")
+// serveOwnRules runs next if a quorum confirms before the deadline that this node evaluates the
+// rules. If it returns an error, nothing has been written to w.
+func (a *API) serveOwnRules(deadline time.Time, w http.ResponseWriter, r *http.Request, next http.HandlerFunc) error {
+	evaluation, err := a.confirmEvaluation(r.Context(), deadline)
+	if err != nil {
+		return err
 	}
-	if leader == a.id {
-		return errors.New("leader has not started evaluating rules yet")
+	w.Header().Set(headerNode, a.id)
+	if evaluation == nil {
+		next(w, r)
+		return nil
 	}
+	if strings.HasSuffix(r.URL.Path, "/rules") {
+		if n := evaluation.AwaitingEvaluation(); n > 0 {
+			next = withWarning(fmt.Sprintf("node %s has taken over the rules; the health of %s is unknown until the next evaluation",
+				a.id, plural.Count(n, "rule group")), next)
+		}
+	}
+	next(w, r.WithContext(context.WithValue(r.Context(), evaluationKey{}, evaluation)))
+	return nil
+}
+
+// confirmEvaluation is Ruler.Evaluates. The result is nil unless the Ruler is an evaluationReporter.
+func (a *API) confirmEvaluation(ctx context.Context, deadline time.Time) (rulegroups.Evaluation, error) {
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	if reporter, ok := a.cfg.Ruler.(evaluationReporter); ok {
+		return reporter.Evaluation(ctx)
+	}
+	return nil, a.cfg.Ruler.Evaluates(ctx)
+}
+
+// withWarning adds a warning to a successful response of one of Prometheus's handlers that has none.
+// These handlers write their JSON in one call.
+func withWarning(text string, next http.HandlerFunc) http.HandlerFunc {
+	return withPooledGzip(func(w http.ResponseWriter, r *http.Request) {
+		r.Header.Del("Accept-Encoding")
+		next(warningWriter{w, text}, r)
+	})
+}
+
+type warningWriter struct {
+	http.ResponseWriter
+	text string
+}
+
+func (w warningWriter) Write(p []byte) (int, error) {
+	fields, isObject := bytes.CutSuffix(p, []byte("}"))
+	if !isObject || !bytes.HasPrefix(p, []byte(`{"status":"success"`)) {
+		return w.ResponseWriter.Write(p)
+	}
+	if n, err := w.ResponseWriter.Write(fields); err != nil {
+		return n, err
+	}
+	quoted, _ := json.Marshal(w.text) // Encoding a string never fails.
+	_, err := fmt.Fprintf(w.ResponseWriter, `,"warnings":[%s]}`, quoted)
+	return len(p), err
+}
+
+// forwardToLeader proxies r to the leader. If it returns an error, nothing has been written to w.
+func (a *API) forwardToLeader(deadline time.Time, leader string, w http.ResponseWriter, r *http.Request) error {
 	header := http.Header{}
 	for _, name := range forwardHeaders {
 		if v := r.Header.Values(name); len(v) > 0 {
@@ -72,12 +152,15 @@ func (a *API) forwardToLeader(ctx context.Context, timeout *time.Timer, w http.R
 		}
 	}
 	path := r.URL.Path[strings.LastIndex(r.URL.Path, "/"):] // Strip the route prefix and /api/v1.
-	resp, err := a.cfg.Cluster.AskPeer(ctx, leader, http.MethodGet, "/api/v1"+path+"?"+r.URL.RawQuery, header, nil)
+	resp, err := a.askLeader(r.Context(), deadline, leader, "/api/v1"+path+"?"+r.URL.RawQuery, header)
 	if err != nil {
-		return fmt.Errorf("forward to leader %s: %w", leader, err)
+		return err
 	}
 	defer resp.Body.Close()
-	timeout.Stop()
+	// A node can be elected before it serves its API. All releases have ruleRoutes.
+	if resp.StatusCode == http.StatusNotFound && slices.Contains(ruleRoutes, path) {
+		return fmt.Errorf("leader %s is still starting", leader)
+	}
 	for name, values := range resp.Header {
 		w.Header()[name] = values
 	}
@@ -93,13 +176,8 @@ func (a *API) forwardToLeader(ctx context.Context, timeout *time.Timer, w http.R
 // if this node does not evaluate the rules, and never forwards a request again.
 func (a *API) requireRuleEvaluator(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), ruleTimeout)
-		defer cancel()
-		w.Header().Set(headerNode, a.id)
-		if err := a.cfg.Ruler.Evaluates(ctx); err != nil {
+		if err := a.serveOwnRules(time.Now().Add(ruleTimeout), w, r, next.ServeHTTP); err != nil {
 			respondError(w, err)
-			return
 		}
-		next.ServeHTTP(w, r)
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"testing/iotest"
 	"testing/synctest"
@@ -97,11 +98,22 @@ func TestRulesOnAnyNode(t *testing.T) {
 	require.NotContains(t, other.get("/prefix/api/v1/rules?type=alert").text, `"name":"a"`)
 	require.Contains(t, other.get("/prefix/api/v1/alertmanagers").text, "am:9093")
 
-	ruler.err = errors.New("deposed")
-	requireUnavailable(t, other.get("/prefix/api/v1/alerts"), "deposed")
-	requireUnavailable(t, leader.get("/api/v1/alerts"), "has not started evaluating rules yet")
-	other.Set(state{NoLeader: true})
-	requireUnavailable(t, other.get("/prefix/api/v1/rules"), "no leader")
+	synctest.Test(t, func(t *testing.T) {
+		ruler.err = errors.New("deposed")
+		requireUnavailable(t, other.get("/prefix/api/v1/alerts"), "deposed")
+		requireUnavailable(t, leader.get("/api/v1/alerts"), "has not started evaluating rules yet")
+		other.Set(state{NoLeader: true})
+		start := time.Now()
+		requireUnavailable(t, other.get("/prefix/api/v1/rules"), "no leader")
+		require.InDelta(t, 10, time.Since(start).Seconds(), 0.2)
+
+		// The attempts end when the client leaves.
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		start = time.Now()
+		other.handler.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, http.MethodGet, "/prefix/api/v1/rules", nil))
+		require.Equal(t, time.Second, time.Since(start))
+	})
 }
 
 func requireUnavailable(t *testing.T, a response, text string) {
@@ -124,7 +136,8 @@ func newFollower(t *testing.T, body func(io.ReadCloser) io.ReadCloser) *instance
 // A truncated response from the leader must not appear complete to the client.
 func TestTruncatedRulesResponse(t *testing.T) {
 	i := newFollower(t, func(whole io.ReadCloser) io.ReadCloser {
-		part := io.MultiReader(io.LimitReader(whole, 10), iotest.ErrReader(errors.New("leader died")))
+		// A shorter response is requested again.
+		part := io.MultiReader(strings.NewReader(strings.Repeat(" ", 5<<20)), iotest.ErrReader(errors.New("leader died")))
 		return struct {
 			io.Reader
 			io.Closer
@@ -143,6 +156,20 @@ func TestTruncatedRulesResponse(t *testing.T) {
 	defer resp.Body.Close()
 	_, err = io.ReadAll(resp.Body)
 	require.Error(t, err)
+}
+
+func TestInterruptedRulesResponseIsRepeated(t *testing.T) {
+	attempts := 0
+	i := newFollower(t, func(whole io.ReadCloser) io.ReadCloser {
+		attempts++
+		if attempts > 1 {
+			return whole
+		}
+		return io.NopCloser(io.MultiReader(io.LimitReader(whole, 10), iotest.ErrReader(errors.New("leader died"))))
+	})
+	synctest.Test(t, func(t *testing.T) {
+		require.Equal(t, "success", i.get("/api/v1/rules").json(t)["status"])
+	})
 }
 
 // slowBody simulates a response body on a slow link.

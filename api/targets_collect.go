@@ -36,7 +36,8 @@ func collect[C collector](a *API, r *http.Request, newCollector func(node string
 	ctx, cancel := context.WithTimeout(r.Context(), listTimeout)
 	defer cancel()
 	c := &collection{api: a, uri: "/api/v1" + r.URL.Path + "?" + r.URL.RawQuery}
-	nodes, failures, err := askAll(fanout{a}.members(), func(id string) (C, error) {
+	ids, start := fanout{a}.members(), time.Now()
+	nodes, failures, err := askAll(ids, func(id string) (C, error) {
 		into := newCollector(id)
 		return into, c.fetch(ctx, id, into)
 	})
@@ -44,7 +45,25 @@ func collect[C collector](a *API, r *http.Request, newCollector func(node string
 	for _, failure := range failures {
 		warnings = append(warnings, failure.Error())
 	}
-	return nodes, warnings, cmp.Or(c.refused, admission.FromContext(ctx).Err(), err)
+	err = cmp.Or(c.refused, admission.FromContext(ctx).Err(), err)
+	if err == nil && len(failures) == 0 {
+		warnings = a.movingTargetWarnings(r, ids, start)
+	}
+	return nodes, warnings, err
+}
+
+// movingTargetWarnings describes what a list may lack although all live nodes have responded.
+func (a *API) movingTargetWarnings(r *http.Request, nodes []string, start time.Time) []string {
+	describe := a.cfg.Status.TargetWarnings
+	switch {
+	case describe == nil:
+		return nil
+	case r.URL.Path == "/targets":
+		return describe(r.Context(), nodes, start, r.URL.Query().Get("scrapePool"), false)
+	case r.URL.Path == "/targets/metadata":
+		return describe(r.Context(), nodes, start, "", true)
+	}
+	return nil // Every node has all scrape pools.
 }
 
 // collection is the state of one call of collect.

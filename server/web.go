@@ -85,6 +85,7 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 	c.Status.BuildInfo = apiBuildInfo()
 	c.Status.Retention = func() string { return s.localLimits(repl).String() }
 	c.Retention = s.retentionOptions(repl)
+	c.Status.TargetWarnings = s.monitoring.scraper.ListWarnings
 	c.Status.LastReload = s.reloader.lastReload
 	c.Status.Notifications = s.notifications
 	c.Status.Island, c.Status.Disk = repl.Island.Notice, repl.Cluster.DiskWarning

@@ -49,6 +49,7 @@ func (t *term) resume(now time.Time) {
 	exists, _ := t.stateIDs()
 	former := formerGroups(stored, positions, exists)
 	newest := newestSlot(positions)
+	t.resumed = map[string]bool{}
 	for _, g := range t.rules.RuleGroups() {
 		key := t.stateKey(groupKey(g))
 		p, known := positions[key]
@@ -59,6 +60,7 @@ func (t *term) resume(now time.Time) {
 				sources[id], p = other, positions[other]
 			}
 		}
+		t.resumed[groupKey(g)] = !p.Slot.IsZero()
 		s := t.stateOf(g)
 		// Do not catch up on slots before the first scrapes. Old data could fire
 		// alerts that have been resolved elsewhere.

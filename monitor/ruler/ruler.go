@@ -16,7 +16,6 @@ package ruler
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -305,16 +304,8 @@ func (r *Ruler) Stop(ctx context.Context) {
 // Evaluates returns nil if this node evaluates rules and a quorum confirms its leadership after the
 // start of the call. It gives up when ctx is done.
 func (r *Ruler) Evaluates(ctx context.Context) error {
-	if r.current.Load() == nil {
-		return errors.New("rules are not evaluated on this node")
-	}
-	if err := r.opts.Cluster.ConfirmLeader(ctx); err != nil {
-		return err
-	}
-	if r.current.Load() == nil {
-		return errors.New("rules are no longer evaluated on this node")
-	}
-	return nil
+	_, err := r.Evaluation(ctx)
+	return err
 }
 
 // RuleGroups returns the groups that this node evaluates.

@@ -36,6 +36,7 @@ type term struct {
 	sources      atomic.Pointer[sources] // The groups of the latest update.
 	restart      chan struct{}           // See requestRestart.
 	timetable    timetable
+	resumed      map[string]bool // The keys of the groups that an earlier term has evaluated. Set by start.
 
 	mu     sync.Mutex             // Protects groups.
 	groups map[string]*groupState // By group key.

@@ -32,6 +32,9 @@ const (
 	maxResponseBytes = 64 << 20
 )
 
+// errUnknownPath is the response of a release that lacks an endpoint.
+var errUnknownPath = errors.New("404 Not Found")
+
 // peerClient calls the scrapers of other nodes. Safe for concurrent use.
 type peerClient struct {
 	Cluster
@@ -134,6 +137,9 @@ func (c *peerClient) ask(ctx context.Context, m cluster.Member, uri string, body
 		return nil, err
 	}
 	defer resp.Body.Close()
+	if resp.StatusCode == http.StatusNotFound {
+		return nil, errUnknownPath
+	}
 	if resp.StatusCode != http.StatusOK {
 		return nil, errors.New(resp.Status)
 	}

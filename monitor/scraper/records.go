@@ -46,13 +46,19 @@ func reportLabels(t *scrape.Target, name string) labels.Labels {
 // lastValue returns the newest stored value of a series after the given time. Its callers can do
 // without the value, so an error only means that none is found.
 func (s *Scraper) lastValue(series labels.Labels, after time.Time) (v float64, found bool) {
+	_, v, found = s.lastSample(series, after)
+	return v, found
+}
+
+// lastSample is like lastValue, and also returns the timestamp.
+func (s *Scraper) lastSample(series labels.Labels, after time.Time) (at int64, v float64, found bool) {
 	if s.records == nil {
-		return 0, false
+		return 0, 0, false
 	}
 	from := after.UnixMilli() + 1
 	q, err := s.records.Querier(from, math.MaxInt64)
 	if err != nil {
-		return 0, false
+		return 0, 0, false
 	}
 	defer q.Close()
 	var matchers []*labels.Matcher
@@ -65,11 +71,11 @@ func (s *Scraper) lastValue(series labels.Labels, after time.Time) (v float64, f
 		}
 		it := set.At().Iterator(nil)
 		for kind := it.Seek(from); kind == chunkenc.ValFloat; kind = it.Next() {
-			_, v = it.At()
+			at, v = it.At()
 			found = !math.IsNaN(v)
 		}
 	}
-	return v, found
+	return at, v, found
 }
 
 // lastDuration returns how long the last stored scrape of t took, or 0 if there is no recent one.

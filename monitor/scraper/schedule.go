@@ -34,12 +34,19 @@ type schedule struct {
 // scheduledTarget is a target that this node scrapes, or did within the last two intervals.
 type scheduledTarget struct {
 	key  uint64 // The same on all nodes.
+	id   targetID
 	wake chan struct{}
 
 	loop     *loop          // Nil if the target has left this node.
 	assigned assignedTarget // As of the last inventory that had the target.
 	since    time.Time      // When the target came to this node.
+	until    time.Time      // When it left. Only valid if loop is nil.
 	forgetAt time.Time      // Only set if loop is nil.
+
+	// These describe what the API lists of the target since it came to this node.
+	shownAt   time.Time // When it got the health of an earlier scrape.
+	scrapedAt time.Time // When this node finished its first scrape.
+	recalled  bool      // Whether showStoredScrape has been tried.
 
 	epoch   uint64    // The epoch in which this node acquired the target, or 0.
 	nextAsk time.Time // When to ask the peers again.
@@ -77,7 +84,7 @@ func (s *schedule) update(sets targetSets) error {
 		if job, err := prompatch.ScrapeConfigOf(l.Target); err == nil { // Only a sync changes it.
 			l.trackTimestamps.Store(job.TrackTimestampsStaleness)
 		}
-		key := l.id.hash ^ jobKey(l.id.job)
+		key := l.id.key()
 		for byKey[key] != nil { // Targets can differ in nothing but their interval or timeout.
 			key++
 		}
@@ -87,9 +94,9 @@ func (s *schedule) update(sets targetSets) error {
 	inv := s.inventory.Load()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for key := range byKey {
+	for key, l := range byKey {
 		if s.byKey[key] == nil {
-			t := &scheduledTarget{key: key, wake: make(chan struct{}, 1)}
+			t := &scheduledTarget{key: key, id: l.id, wake: make(chan struct{}, 1)}
 			s.byKey[key] = t
 			s.workers.Go(func() { s.run(t) })
 		}
@@ -109,8 +116,10 @@ func (t *scheduledTarget) setLoop(l *loop, inv *inventory) {
 		return
 	case l == nil:
 		t.epoch, t.missed, t.forgetAt = 0, nil, now.Add(2*t.loop.Interval)
+		t.until = now
 	case t.loop == nil:
 		t.since, t.nextAsk, t.yielded = now, now, true
+		t.shownAt, t.scrapedAt, t.recalled = time.Time{}, time.Time{}, false
 	case l.Interval != t.loop.Interval || l.Offset != t.loop.Offset:
 		t.done = l.due(now) // As in Prometheus, a new schedule begins with its next interval.
 	}
@@ -136,6 +145,8 @@ func (s *schedule) run(t *scheduledTarget) {
 			<-done
 		case next.missed != nil:
 			s.awaitMakeUp(t, current, next.missed)
+		case next.recall:
+			s.showStoredScrape(t, current)
 		case next.forget:
 			return
 		default:
@@ -154,6 +165,7 @@ type step struct {
 	loop   *loop
 	scrape *attempt
 	missed *missedScrape
+	recall bool
 	forget bool
 	wait   time.Duration
 }
@@ -187,6 +199,10 @@ func (s *schedule) next(t *scheduledTarget) step {
 		}
 		return step{loop: l, wait: t.nextAsk.Sub(now)}
 	case l.isSameInterval(t.done, due): // Any other interval is due, even if the clock was set back.
+		if !t.recalled && !own.independent { // An island judges its fitness by its own scrapes.
+			t.recalled = true
+			return step{loop: l, recall: true}
+		}
 		return step{loop: l, wait: untilNext}
 	case isMakeUp && !t.missed.hasTurn:
 		return step{loop: l, missed: t.missed}
@@ -208,6 +224,7 @@ func (s *schedule) finish(a *attempt, state outcome) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t := a.scheduled
+	t.scrapedAt = cmp.Or(t.scrapedAt, time.Now())
 	if !t.last.Due.Equal(a.due) {
 		return
 	}

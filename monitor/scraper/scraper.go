@@ -267,6 +267,7 @@ func (s *Scraper) connectPeers(metrics promauto.Factory) {
 	s.cluster.HandlePeers(sourcesPath, serveKeys(func() []uint64 { return s.inventory.Load().withheld.sources.keys }))
 	s.cluster.HandlePeers(probePath, serveJSON(refuseProbes))
 	s.cluster.HandlePeers(takeoverPath, serveJSON(s.schedule.answer))
+	s.cluster.HandlePeers(sharePath, serveJSON(s.schedule.share))
 	s.cluster.HandlePeers(relayPath, s.peers)
 	publisher := attribute.PublisherFunc(s.cluster.Tell)
 	scrapingAttribute.PublishOptional(publisher, func() (value, ok bool) { return true, s.participation.Load().offers && !s.stopping.Load() })

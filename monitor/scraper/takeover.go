@@ -11,6 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/prometheus/scrape"
+
 	"github.com/deucaliondb/deucalion/cluster"
 )
 
@@ -202,7 +204,7 @@ func (s *schedule) acquire(t *scheduledTarget, poll takeoverPoll) {
 		t.last = peers.stored
 	}
 	if t.last.State == scrapeStored {
-		t.last.Report.show(l)
+		t.show(t.last.Report, l)
 	}
 	if peers.attempted {
 		t.attempted = due
@@ -222,10 +224,39 @@ func (s *schedule) acquire(t *scheduledTarget, poll takeoverPoll) {
 	}
 }
 
-// show sets the health of a target that this node has not scraped since.
-func (r scrapeReport) show(l *loop) {
+// storedFailure stands for the error of a stored scrape, of which only the value of up is known.
+const storedFailure = "the last scrape failed before the target came to this node; the next scrape shows the cause"
+
+// showStoredScrape sets the health of a target whose former owner is gone, from its last samples.
+func (s *schedule) showStoredScrape(t *scheduledTarget, l *loop) {
+	if l.Target.Health() != scrape.HealthUnknown || !s.hasRecords() {
+		return
+	}
+	now := time.Now()
+	after := now.Add(-recentIntervals * l.Interval)
+	if !s.records.ScrapedSince(l.slot(after)) { // This is cheaper than a query, and most are new.
+		return
+	}
+	at, up, found := s.lastSample(reportLabels(l.Target, "up"), after)
+	if !found {
+		return
+	}
+	report := scrapeReport{At: time.UnixMilli(at), Duration: s.lastDuration(l, now)}
+	if up == 0 {
+		report.Error = storedFailure
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t.show(report, l)
+}
+
+// show sets the health of a target that this node has not scraped since. schedule.mu must be held.
+func (t *scheduledTarget) show(r scrapeReport, l *loop) {
 	if !r.At.After(l.Target.LastScrape()) {
 		return
+	}
+	if l.Target.Health() == scrape.HealthUnknown {
+		t.shownAt = time.Now()
 	}
 	var err error
 	if r.Error != "" {

@@ -60,6 +60,9 @@ func (p *process) newAPI() http.Handler {
 		Admin:  api.AdminOptions{Enable: true, Imports: p.imports, Digests: p.digests},
 		Logger: logger, Registerer: registry, Gatherer: registry,
 	}
+	if p.scrapes != nil {
+		c.Scraping, c.Status.TargetWarnings = p.scrapes.Manager(), p.scrapes.ListWarnings
+	}
 	c.RuleGroups.Enable, c.RuleGroups.Store = true, rulestore.New(p.cluster, p.fsm, p.rules.ValidateStored)
 	if p.longTerm.Admin != nil { // A nil pointer would make the interface non-nil.
 		c.Admin.Bucket = p.longTerm.Admin

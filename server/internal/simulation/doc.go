@@ -56,6 +56,7 @@
 //     TestGrayFailures also run on five nodes, with DEUCALION_SIMULATION_NODES=5.
 //   - TestStoredRules changes the groups of the rules API during the faults of TestLives and
 //     TestOutages.
+//   - TestListsDuringFailover polls the lists of rules, alerts and targets while the leader changes.
 //   - TestDisksGoBack rolls disks back to earlier states.
 //   - TestHistory simulates days with a local retention of hours and a failing object storage. It
 //     checks every query result against a model, even after all disks were rolled back by days.

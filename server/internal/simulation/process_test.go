@@ -82,6 +82,7 @@ type process struct {
 	handler  http.Handler // nil until it is needed; see apiContext
 	suspects *suspects.Quarantine
 	longTerm *node.LongTerm
+	scrapes  *scraper.Scraper
 	rules    *ruler.Ruler
 	shutdown node.Shutdown
 	registry *prometheus.Registry
@@ -236,7 +237,7 @@ func (p *process) startMonitoring(env node.Env, repl *node.Replication) error {
 	if err != nil {
 		return err
 	}
-	p.rules = rules
+	p.scrapes, p.rules = scrapes, rules
 	repl.EnableIsland(env)
 	p.configUsers = append(p.configUsers, scrapes.ApplyConfig, func(c *config.Config) error {
 		return rules.ApplyConfig(c, &url.URL{Scheme: "http", Host: "deucalion"})

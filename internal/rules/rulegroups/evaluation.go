@@ -1,0 +1,24 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package rulegroups
+
+import (
+	"net/url"
+
+	"github.com/prometheus/prometheus/rules"
+)
+
+// Evaluation is what a node evaluates during one leadership term. Its lists stay complete after the
+// term has ended, so a request that has begun in the term never finds them empty.
+type Evaluation interface {
+	RuleGroups() []*rules.Group
+	AlertingRules() []*rules.AlertingRule
+	Alertmanagers() []*url.URL
+	DroppedAlertmanagers() []*url.URL
+	// StoredGroups returns the stored groups, including those that cannot be loaded.
+	StoredGroups() []Status
+	// AwaitingEvaluation returns the number of groups that were evaluated before the term, but not in
+	// it. The health of their rules is unknown.
+	AwaitingEvaluation() int
+}

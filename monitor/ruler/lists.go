@@ -1,0 +1,55 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ruler
+
+import (
+	"context"
+	"errors"
+	"net/url"
+
+	"github.com/prometheus/prometheus/rules"
+
+	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
+)
+
+// Evaluation is like Evaluates, and also returns the lists of the term that has been confirmed.
+func (r *Ruler) Evaluation(ctx context.Context) (rulegroups.Evaluation, error) {
+	if r.current.Load() == nil {
+		return nil, errors.New("rules are not evaluated on this node")
+	}
+	if err := r.opts.Cluster.ConfirmLeader(ctx); err != nil {
+		return nil, err
+	}
+	t := r.current.Load()
+	if t == nil {
+		return nil, errors.New("rules are no longer evaluated on this node")
+	}
+	return termLists{t}, nil
+}
+
+// termLists implements rulegroups.Evaluation.
+type termLists struct{ t *term }
+
+func (l termLists) RuleGroups() []*rules.Group { return l.t.rules.RuleGroups() }
+
+func (l termLists) AlertingRules() []*rules.AlertingRule { return l.t.rules.AlertingRules() }
+
+func (l termLists) Alertmanagers() []*url.URL {
+	return withoutRelayScheme(l.t.notifier.manager.Alertmanagers())
+}
+
+func (l termLists) DroppedAlertmanagers() []*url.URL {
+	return l.t.notifier.manager.DroppedAlertmanagers()
+}
+
+func (l termLists) StoredGroups() []rulegroups.Status { return l.t.sources.Load().stored }
+
+func (l termLists) AwaitingEvaluation() (n int) {
+	for _, g := range l.RuleGroups() {
+		if l.t.resumed[groupKey(g)] && g.GetLastEvaluation().IsZero() {
+			n++
+		}
+	}
+	return n
+}

@@ -1,0 +1,175 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package scraper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/prometheus/scrape"
+
+	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/util/plural"
+)
+
+// The list of all targets is put together from the nodes' shares, which change at different times.
+// The replicated state knows every target that has been scraped, so it shows what such a list lacks.
+
+// sharePath is the peer endpoint that takes a shareQuery and returns a shareReport.
+const sharePath = "/scrape/share"
+
+// discoveryWarmUp is how long after its start a node may not have discovered all targets.
+const discoveryWarmUp = 30 * time.Second
+
+// shareQuery asks which targets a node has had during the last Period.
+type shareQuery struct {
+	Period time.Duration `json:"period_ns"`
+	Job    string        `json:"job,omitempty"` // Empty for all jobs.
+}
+
+// shareReport holds results of targetID.key.
+type shareReport struct {
+	Listed     []uint64 `json:"listed,omitempty"`      // The node has had them throughout the period.
+	Moving     []uint64 `json:"moving,omitempty"`      // They have come or gone in the period.
+	Removed    []uint64 `json:"removed,omitempty"`     // The node's discovery has recently dropped them.
+	Unknown    []uint64 `json:"unknown,omitempty"`     // The listed ones that have lacked a health in the period.
+	NoMetadata []uint64 `json:"no_metadata,omitempty"` // The listed ones that it had not scraped before.
+}
+
+// key returns the same value on all nodes.
+func (id targetID) key() uint64 { return id.hash ^ jobKey(id.job) }
+
+// share serves sharePath.
+func (s *schedule) share(q shareQuery) (report shareReport) {
+	start, inv := time.Now().Add(-q.Period), s.inventory.Load()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for key, t := range s.byKey {
+		_, discovered := inv.targets[t.id]
+		switch {
+		case q.Job != "" && q.Job != t.id.job, key != t.id.key():
+		case !discovered:
+			report.Removed = append(report.Removed, key)
+		case t.since.After(start), t.loop == nil && t.until.After(start):
+			report.Moving = append(report.Moving, key)
+		case t.loop != nil:
+			report.Listed = append(report.Listed, key)
+			if t.loop.Target.Health() == scrape.HealthUnknown || t.shownAt.After(start) {
+				report.Unknown = append(report.Unknown, key)
+			}
+			if t.scrapedAt.IsZero() || t.scrapedAt.After(start) {
+				report.NoMetadata = append(report.NoMetadata, key)
+			}
+		}
+	}
+	return report
+}
+
+// ListWarnings describes what may be wrong with a list of the targets of a job, or of all jobs if it
+// is empty, that the given nodes have returned since start. If metadata is set, the list is that of
+// the targets' metadata.
+func (s *Scraper) ListWarnings(ctx context.Context, nodes []string, start time.Time, job string, metadata bool) (warnings []string) {
+	if !s.hasRecords() {
+		return s.absentMemberWarnings(nodes)
+	}
+	reports, err := s.askShares(ctx, nodes, start, job)
+	if errors.Is(err, errUnknownPath) {
+		return s.absentMemberWarnings(nodes)
+	}
+	if err != nil {
+		return []string{"targets may be missing: " + err.Error()}
+	}
+	faults := findListFaults(s.expectedTargets(job, start), reports)
+	if faults.missing > 0 {
+		warnings = append(warnings, plural.Count(faults.missing, "target")+" may be missing until another node has taken over")
+	}
+	if faults.repeated > 0 {
+		warnings = append(warnings, plural.Count(faults.repeated, "target")+" may be listed twice while moving between nodes")
+	}
+	if !metadata && faults.unknown > 0 {
+		warnings = append(warnings, "the health of "+plural.Count(faults.unknown, "target")+" is unknown until the next scrape, after a move or a restart")
+	}
+	if metadata && faults.noMetadata > 0 {
+		warnings = append(warnings, "the metadata of "+plural.Count(faults.noMetadata, "target")+" is missing until the next scrape, after a move or a restart")
+	}
+	return warnings
+}
+
+// absentMemberWarnings replaces the comparison while the cluster includes an older release.
+func (s *Scraper) absentMemberWarnings(nodes []string) (warnings []string) {
+	for _, id := range without(s.members.Load().Nodes, nodes...) {
+		warnings = append(warnings, "the targets of node "+id+" are missing until another node has taken over")
+	}
+	return warnings
+}
+
+func (s *Scraper) askShares(ctx context.Context, nodes []string, start time.Time, job string) ([]shareReport, error) {
+	reports, errs := make([]shareReport, len(nodes)), make([]error, len(nodes))
+	var requests sync.WaitGroup
+	for i, id := range nodes {
+		requests.Go(func() {
+			q := shareQuery{Period: time.Since(start), Job: job}
+			if id == s.cluster.ID() {
+				reports[i] = s.schedule.share(q)
+			} else if err := s.peers.call(ctx, cluster.Member{ID: id}, sharePath, q, &reports[i]); err != nil {
+				errs[i] = fmt.Errorf("node %s: %w", id, err)
+			}
+		})
+	}
+	requests.Wait()
+	return reports, errors.Join(errs...)
+}
+
+// expectedTargets returns the keys of the targets that have been scraped and still exist. A record
+// outlives its target until the leader has written the final stale markers.
+func (s *Scraper) expectedTargets(job string, start time.Time) map[uint64]bool {
+	inv, expected := s.inventory.Load(), map[uint64]bool{}
+	warmingUp := time.Since(s.started) < discoveryWarmUp
+	for _, slot := range s.records.ScrapedTargets() {
+		id := targetID{slot.Job, slot.Target}
+		_, discovered := inv.targets[id]
+		_, jobHasTargets := inv.onlyPinned[id.job]
+		recent := start.UnixMilli()-slot.At < 2*slot.Every
+		awaitsDiscovery := warmingUp && !jobHasTargets && recent
+		if (job == "" || job == id.job) && (discovered || awaitsDiscovery) {
+			expected[id.key()] = true
+		}
+	}
+	return expected
+}
+
+// listFaults holds numbers of targets.
+type listFaults struct{ missing, repeated, unknown, noMetadata int }
+
+func findListFaults(expected map[uint64]bool, reports []shareReport) (faults listFaults) {
+	type holders struct{ listed, moving, removed int }
+	byKey := make(map[uint64]holders, len(expected))
+	add := func(keys []uint64, h holders) {
+		for _, key := range keys {
+			sum := byKey[key]
+			byKey[key] = holders{sum.listed + h.listed, sum.moving + h.moving, sum.removed + h.removed}
+		}
+	}
+	isNew := func(key uint64) bool { return !expected[key] }
+	for _, r := range reports {
+		add(r.Listed, holders{listed: 1})
+		add(r.Moving, holders{moving: 1})
+		add(r.Removed, holders{removed: 1})
+		faults.unknown += len(slices.DeleteFunc(r.Unknown, isNew))
+		faults.noMetadata += len(slices.DeleteFunc(r.NoMetadata, isNew))
+	}
+	for key := range expected {
+		switch h := byKey[key]; {
+		case h.listed == 0 && h.removed == 0:
+			faults.missing++
+		case h.listed+h.moving > 1:
+			faults.repeated++
+		}
+	}
+	return faults
+}
