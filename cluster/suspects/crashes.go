@@ -71,6 +71,8 @@ func (q *Quarantine) addLocked(e Crash) {
 	if e.Run == "" || e.Run == q.opts.File.Run() {
 		return
 	}
+	// This node adds its own report at startup, which then takes the place of an inferred crash.
+	e.replaced = e.Guessed && e.Node == q.id
 	now := time.Now()
 	// Use monotonic time, so that a clock change cannot extend the quarantine.
 	e.when = now.Add(-max(0, now.Round(0).Sub(e.At)))
@@ -204,7 +206,12 @@ type Crash struct {
 
 	when  time.Time // Time of the crash on the local monotonic clock.
 	exact bool      // This node saw the crash. Otherwise when may be that of the last heartbeat.
+	// replaced is true if the node runs again and has no report of the crash, as with a new disk.
+	replaced bool
 }
+
+// awaitsReport reports whether the node may yet tell which work it was running.
+func (e *Crash) awaitsReport() bool { return e.Guessed && !e.replaced }
 
 // precedes reports whether the crash certainly happened before t.
 func (e *Crash) precedes(t time.Time) bool {

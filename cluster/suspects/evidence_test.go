@@ -174,3 +174,18 @@ func TestSuccessesOfRemovedTargetsExpire(t *testing.T) {
 	}
 	require.LessOrEqual(t, len(q.successes), 10)
 }
+
+// A node with a new disk never reports its crash, but it no longer counts as down.
+func TestReplacedNodeIsNoEvidence(t *testing.T) {
+	withCluster(t, func(t *testing.T, w *testCluster) {
+		a, b, _ := startThree(w)
+		a.crash()
+		a.dir = t.TempDir()
+		w.restart("a")
+		_, err := b.Begin(t.Context(), Write, "harmless")
+		require.NoError(t, err)
+		b.crash()
+		time.Sleep(time.Second)
+		w.requireQuarantined(0, "a", "c")
+	})
+}

@@ -113,7 +113,7 @@ func withUnannouncedWrite(sequence []*Crash, crashes []Crash, id uint64) []*Cras
 		return sequence
 	}
 	for i := range crashes {
-		if e := &crashes[i]; e.Guessed && e.Node != only.Node && e.work(id) == nil && e.when.Sub(only.when).Abs() <= crashWindow {
+		if e := &crashes[i]; e.awaitsReport() && e.Node != only.Node && e.work(id) == nil && e.when.Sub(only.when).Abs() <= crashWindow {
 			return append(sequence, e)
 		}
 	}

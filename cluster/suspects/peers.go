@@ -372,6 +372,21 @@ func (q *Quarantine) handleMessage(m *message) {
 		e.Witnessed = e.Witnessed || e.Guessed && m.Marks == 0 // Older versions do not set it.
 		q.addLocked(e)
 	}
+	q.markReplacedLocked(m)
+}
+
+// markReplacedLocked marks the inferred crashes of earlier runs of m's sender, once this node has
+// all of the sender's reports.
+func (q *Quarantine) markReplacedLocked(m *message) {
+	if m.Sum != q.digestLocked() {
+		return
+	}
+	for run, e := range q.crashes {
+		if e.Guessed && e.Node == m.Node && run != m.Run {
+			e.replaced = true
+			q.crashes[run] = e
+		}
+	}
 }
 
 // checkCrashLocked records the crash of a peer if the member table has proof of one, and withdraws it
