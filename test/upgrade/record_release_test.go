@@ -178,6 +178,7 @@ func TestMakeFixture(t *testing.T) {
 	}
 	heldInSnapshot.requireStored(t, s, 2, 3, 56, 57, 58, 59, 60)
 	heldInLog.write(t, s)
+	renewMetadata(t, s)
 	a := queryResults(t, s)
 	a.Unshipped, a.Held = unsentMetric, true
 	require.NoError(t, s.Kill())
@@ -215,6 +216,17 @@ func writeExemplars(t *testing.T, s *local.Server, minutes ...int64) {
 		x := prompb.Exemplar{Labels: client.Labels("trace_id", fmt.Sprint("minute", minute)), Timestamp: base + minute*60_000}
 		send(t, s, &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{
 			{Labels: client.Labels("__name__", "traced"), Exemplars: []prompb.Exemplar{x}},
+		}})
+	}
+}
+
+// renewMetadata sends the metadata of each hour again. The retention task that runs when the
+// recording is opened would otherwise expire the older metadata, and change the results.
+func renewMetadata(t *testing.T, s *local.Server) {
+	t.Helper()
+	for i := range 4 {
+		send(t, s, &prompb.WriteRequest{Metadata: []prompb.MetricMetadata{
+			{MetricFamilyName: "ints", Type: prompb.MetricMetadata_HISTOGRAM, Help: fmt.Sprint("hour ", i)},
 		}})
 	}
 }
