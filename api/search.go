@@ -4,6 +4,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 
@@ -47,14 +48,39 @@ var _ storage.Searcher = searcher{}
 
 func (s searcher) SearchLabelNames(ctx context.Context, hints *storage.SearchHints, matchers ...*labels.Matcher) storage.SearchResultSet {
 	names, warnings, err := s.LabelNames(ctx, searchLimit(hints), matchers...)
-	return storage.NewSearchResultSetFromSliceAndError(storage.ApplySearchHints(names, hints), warnings, err)
+	results := applySearchHints(ctx, names, hints)
+	return storage.NewSearchResultSetFromSliceAndError(results, warnings, cmp.Or(err, context.Cause(ctx)))
 }
 
 func (s searcher) SearchLabelValues(
 	ctx context.Context, name string, hints *storage.SearchHints, matchers ...*labels.Matcher,
 ) storage.SearchResultSet {
 	values, warnings, err := s.LabelValues(ctx, name, searchLimit(hints), matchers...)
-	return storage.NewSearchResultSetFromSliceAndError(storage.ApplySearchHints(values, hints), warnings, err)
+	results := applySearchHints(ctx, values, hints)
+	return storage.NewSearchResultSetFromSliceAndError(results, warnings, cmp.Or(err, context.Cause(ctx)))
+}
+
+// applySearchHints filters and orders values. The result is incomplete if ctx is done.
+func applySearchHints(ctx context.Context, values []string, hints *storage.SearchHints) []storage.SearchResult {
+	if hints == nil || hints.Filter == nil {
+		return storage.ApplySearchHints(values, hints)
+	}
+	own := *hints
+	own.Filter = cancelableFilter{hints.Filter, ctx}
+	return storage.ApplySearchHints(values, &own)
+}
+
+// cancelableFilter accepts nothing once ctx is done, because a fuzzy search can take minutes.
+type cancelableFilter struct {
+	storage.Filter
+	ctx context.Context
+}
+
+func (f cancelableFilter) Accept(value string) (accepted bool, score float64) {
+	if f.ctx.Err() != nil {
+		return false, 0
+	}
+	return f.Filter.Accept(value)
 }
 
 // searchLimit returns the limit for the storage. A search that filters or reorders needs all values.

@@ -13,11 +13,14 @@ import (
 )
 
 // ExemplarQuerier implements storage.ExemplarQueryable.
-func (e *Ring) ExemplarQuerier(context.Context) (storage.ExemplarQuerier, error) {
-	return querier{e}, nil
+func (e *Ring) ExemplarQuerier(ctx context.Context) (storage.ExemplarQuerier, error) {
+	return querier{e, ctx}, nil
 }
 
-type querier struct{ ring *Ring }
+type querier struct {
+	ring *Ring
+	ctx  context.Context
+}
 
 // Select returns the exemplars in [start, end] of the series that match any of the selectors,
 // sorted by series and then by time. It scans a View, so it does not block the apply goroutine.
@@ -31,6 +34,9 @@ func (q querier) Select(start, end int64, selectors ...[]*labels.Matcher) ([]exe
 		}
 		index, seen := indexes[x.series]
 		if !seen {
+			if err := q.ctx.Err(); err != nil { // Matching a series can be slow.
+				return nil, err
+			}
 			if index = noMatch; matchesAny(x.series.labels, selectors) {
 				index = len(results)
 				results = append(results, exemplar.QueryResult{SeriesLabels: x.series.labels})

@@ -4,6 +4,7 @@
 package exemplars
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -67,4 +68,16 @@ func selectSome(t *testing.T, from storage.ExemplarQueryable, at int64) []exempl
 		[]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "__name__", "m7")})
 	require.NoError(t, err)
 	return found
+}
+
+func TestSelectStopsWhenCanceled(t *testing.T) {
+	e := New(prometheus.NewRegistry())
+	e.Reset(20, nil)
+	require.True(t, e.Add(labels.FromStrings("__name__", "m"), exemplar.Exemplar{Ts: 1, HasTs: true, Labels: labels.FromStrings("t", "1")}))
+	ctx, cancel := context.WithCancel(t.Context())
+	q, err := e.ExemplarQuerier(ctx)
+	require.NoError(t, err)
+	cancel()
+	_, err = q.Select(0, 1, nil)
+	require.ErrorIs(t, err, context.Canceled)
 }

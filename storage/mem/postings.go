@@ -144,7 +144,7 @@ func (p *postings) forValues(ctx context.Context, name string, texts ...string) 
 func (p *postings) matching(ctx context.Context, name string, match func(string) bool) index.Postings {
 	var numbers []uint32
 	for i, text := range p.labelValues(name) {
-		if i%1024 == 0 && ctx.Err() != nil {
+		if i%32 == 0 && ctx.Err() != nil {
 			return index.ErrPostings(ctx.Err())
 		}
 		if match(text) {
