@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -184,4 +185,29 @@ func (s *site) replaceAll(t *testing.T, _ *local.Server) {
 		require.NoError(t, s.nginx.Reload()) // As "Replace a node" in the manual says.
 		s.gatherOn(t, s.cluster.Nodes[i])
 	}
+}
+
+// TestQuorumLoss checks that both shipped files keep a dashboard working from the loss of the quorum
+// on, long before the last node enters island mode.
+func TestQuorumLoss(t *testing.T) {
+	c := harness.New(t, "--cluster.island-after=1h")
+	var o proxyOptions
+	for _, n := range c.Nodes {
+		o.nodes = append(o.nodes, n.Addr)
+	}
+	clients := harness.Clients(t, []*local.Server{startHAProxy(t, o).Server, startNginx(t, o)})
+	last := harness.Leader(t, c)
+	for _, n := range c.Followers(last) {
+		require.NoError(t, n.Stop())
+	}
+	harness.Await(t, time.Minute, "responses with a warning", func(context.Context) (pending error) {
+		for _, cl := range clients {
+			resp, err := cl.Get(t.Context(), "/api/v1/query", url.Values{"query": {"up"}})
+			require.NoError(t, err)
+			if !strings.Contains(string(resp.Body), `"warnings"`) {
+				pending = fmt.Errorf("%s: %s", cl.URL, resp.Body)
+			}
+		}
+		return pending
+	})
 }

@@ -316,3 +316,19 @@ func TestNginxOptions(t *testing.T) {
 		require.Equal(t, want, resp.Status, name)
 	}
 }
+
+// The kernel of a frozen node still accepts connections, so only a missing response reveals it.
+func TestNginxAvoidsFrozenNode(t *testing.T) {
+	frozen, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer frozen.Close()
+	addrs := new(fakeNodes).start(t)
+	addrs[0] = frozen.Addr().String()
+	cl := startNginx(t, proxyOptions{nodes: addrs}).Client()
+	defer cl.Close()
+	cl.HTTP.Timeout = clientTimeout
+	for range 3 * len(addrs) {
+		_, err := cl.Get(t.Context(), "/api/v1/query", nil)
+		require.NoError(t, err)
+	}
+}
