@@ -6,7 +6,6 @@ package api
 import (
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -85,9 +84,6 @@ func (b bodyRule) limitBody(w http.ResponseWriter, r *http.Request) error {
 	case r.ContentLength <= b.maxBytes:
 		r.Body = http.MaxBytesReader(w, r.Body, b.maxBytes)
 		return nil
-	case r.Header.Get("Expect") == "":
-		// Many clients read no response until they have sent the body, and would report a broken pipe.
-		_, _ = io.CopyN(io.Discard, r.Body, 2*largeBody)
 	}
 	return bodyTooLarge(b.maxBytes)
 }
