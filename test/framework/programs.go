@@ -62,7 +62,10 @@ var (
 		pkg: "github.com/VictoriaMetrics/VictoriaMetrics/app/vmagent",
 	}
 	// Collector is an OpenTelemetry Collector. With Tags, it shares compiled packages with the server.
-	Collector = Program{Name: "collector", module: "test/tools/collector", tags: Tags, pkg: "../collector"}
+	Collector = Program{
+		Name: "collector", module: "test/tools/collector", tags: Tags + ",collector",
+		pkg: "../collector",
+	}
 	// OldClient calls the gRPC API with the stubs of an old Prometheus.
 	OldClient = Program{Name: "oldclient", module: "test/conformance/clients/oldclient", pkg: "../oldclient"}
 )

@@ -1,8 +1,13 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
+//go:build collector
+
 // Command collector is an OpenTelemetry Collector with only the components that send metrics to a
 // Prometheus server. It is a separate module because the server needs few of its dependencies.
+//
+// The build tag keeps "make lint" from compiling and analyzing those dependencies, which would take
+// minutes.
 package main
 
 import (
