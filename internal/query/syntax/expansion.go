@@ -21,6 +21,7 @@ import (
 // accepted. Each handler that takes a regular expression from a client must therefore apply it.
 type Expansion struct {
 	bytes   int64
+	visited int64 // See maxVisitedRunes.
 	tooLong error // Set if a pattern is too long to be measured.
 }
 
@@ -40,6 +41,10 @@ func (e *Expansion) Bytes() int64 { return e.bytes }
 // Check returns an error if the limit is exceeded.
 func (e *Expansion) Check() error {
 	limit := memory.MaxRegexpBytes()
+	if e.visited > maxVisitedRunes && e.bytes <= limit {
+		return fmt.Errorf("the regular expressions would take too long to compile: they have more than %d wide character classes such as [^/]",
+			maxVisitedRunes/lastFoldedRune)
+	}
 	if e.bytes <= limit {
 		return e.tooLong
 	}
@@ -62,8 +67,10 @@ func (e *Expansion) add(pattern string, isMatcher bool) {
 		return
 	}
 	left := memory.MaxRegexpBytes() - e.bytes
-	if left >= 0 {
-		e.bytes += expansionCost(pattern, isMatcher, left)
+	if left >= 0 && e.visited <= maxVisitedRunes {
+		bytes, visited := expansionCost(pattern, isMatcher, left)
+		e.bytes += bytes
+		e.visited += visited
 	}
 }
 

@@ -41,8 +41,6 @@ func TestExpandingRegexpsAreRejected(t *testing.T) {
 		"optional":          selector(strings.Repeat(".{0,1000}", 300)),
 		"classes":           selector(strings.Repeat(`\pL`, 20_000)),
 		"repeated classes":  strings.Repeat(selector(`\pL{990}`)+" or ", 50) + "a",
-		"folded ranges":     selector("(?i)" + strings.Repeat(`[B-\x{1e942}]`, 5000)),
-		"wide classes":      selector(strings.Repeat(`\S`, 50_000)),
 		"sets":              selector(alternatives(5000, "%d[a-p][a-p]")),
 		"long sets":         strings.Repeat(selector("[a-p][a-p]"+strings.Repeat("x", 100_000))+" or ", 3) + "a",
 		"groups":            selector(strings.Repeat("(a?)", 20_000)),
@@ -54,6 +52,17 @@ func TestExpandingRegexpsAreRejected(t *testing.T) {
 		"valid if enclosed": `label_replace(a, "b", "", "c", "a)(` + repeats + `")`,
 	} {
 		require.ErrorContains(t, syntax.CheckExpansion(text), "they would expand to more than 100 MiB", name)
+	}
+}
+
+func TestSlowRegexpsAreRejectedWithAnyMemory(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(64 << 30))
+	for name, text := range map[string]string{
+		"folded ranges": selector("(?i)" + strings.Repeat(`[B-\x{1e942}]`, 1000)),
+		"wide classes":  selector(strings.Repeat(`\S`, 1000)),
+		"sum":           strings.Repeat(selector(`[^/]+`)+" or ", 1000) + "a",
+	} {
+		require.ErrorContains(t, syntax.CheckExpansion(text), "more than 800 wide character classes", name)
 	}
 }
 

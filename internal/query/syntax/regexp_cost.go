@@ -33,10 +33,13 @@ const (
 	maxOnePassInstructions = 1000
 	maxSetValues           = 256
 	// lastFoldedRune is the last character that has another case. Parsing a range without regard to
-	// case, and printing a class such as [^/], visit each character up to it. That takes time instead
-	// of memory, and each character counts as one byte.
+	// case, and printing a class such as [^/], visit each character up to it.
 	lastFoldedRune = 0x1e943
 )
+
+// maxVisitedRunes limits those visits in one request. They take time that no timeout can interrupt,
+// so the limit does not grow with the memory.
+const maxVisitedRunes = 800 * lastFoldedRune
 
 // isFlat reports whether the cost of a pattern is certain to follow its length. That covers most
 // patterns, and the long lists of dashboard variables, without parsing them.
@@ -55,12 +58,13 @@ func isFlat(pattern string) bool {
 	return true
 }
 
-// expansionCost returns the bytes that a pattern needs beyond the cost of its length. It may stop
-// early if they exceed limit. An invalid pattern is never compiled, so only its parsing counts.
-func expansionCost(pattern string, isMatcher bool, limit int64) int64 {
-	cost := parsingCost(pattern)
-	if cost > limit {
-		return cost
+// expansionCost returns the bytes that a pattern needs beyond the cost of its length, and the
+// characters that its compilation visits. It may stop early if they exceed limit or maxVisitedRunes.
+// An invalid pattern is never compiled, so only its parsing counts.
+func expansionCost(pattern string, isMatcher bool, limit int64) (cost, visited int64) {
+	cost, visited = parsingCost(pattern)
+	if cost > limit || visited > maxVisitedRunes {
+		return cost, visited
 	}
 	text := pattern
 	if !isMatcher { // As in label_replace. The parentheses can make a pattern valid.
@@ -71,7 +75,7 @@ func expansionCost(pattern string, isMatcher bool, limit int64) int64 {
 		re, err = resyntax.Parse(pattern, resyntax.Perl)
 	}
 	if err != nil {
-		return cost
+		return cost, visited
 	}
 	var tree treeTotals
 	size := tree.measure(re)
@@ -81,21 +85,22 @@ func expansionCost(pattern string, isMatcher bool, limit int64) int64 {
 	union := min(tree.classRunes, 4*tree.largestClass)
 	cost += min(size.instructions, maxOnePassInstructions) * union * costPerOnePassRune
 	if isMatcher {
-		cost += size.setBytes + tree.foldedRunes
+		cost += size.setBytes
+		visited += tree.foldedRunes
 	}
 	if !isMatcher || !isListOfLiterals(re) {
 		cost += size.threads * tree.groups * costPerThreadGroup
 	}
-	return cost
+	return cost, visited
 }
 
 // parsingCost returns an upper bound of the cost of the parts that expand as soon as they are parsed.
-func parsingCost(pattern string) int64 {
+func parsingCost(pattern string) (cost, visited int64) {
 	classes := strings.Count(pattern, `\p`) + strings.Count(pattern, `\P`)
-	cost := int64(classes) * costPerUnicodeClass
+	cost = int64(classes) * costPerUnicodeClass
 	mayFoldRanges := strings.Contains(pattern, "(?") && strings.Contains(pattern, "[")
 	if !mayFoldRanges {
-		return cost
+		return cost, 0
 	}
 	_, rest, found := strings.Cut(pattern, "-")
 	for ; found; _, rest, found = strings.Cut(rest, "-") {
@@ -104,10 +109,10 @@ func parsingCost(pattern string) int64 {
 			last = lastFoldedRune
 		}
 		if last >= utf8.RuneSelf {
-			cost += int64(min(last, lastFoldedRune))
+			visited += int64(min(last, lastFoldedRune))
 		}
 	}
-	return cost
+	return cost, visited
 }
 
 // isListOfLiterals reports whether re is like (a)|(b), which Prometheus matches without the program.
