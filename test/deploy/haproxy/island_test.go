@@ -45,6 +45,27 @@ func TestBalancerWithoutMajority(t *testing.T) {
 	resp, err := cl.Do(t.Context(), http.MethodPost, "/api/v1/query", form, []byte("query=up&consistency=linearizable"))
 	require.NoError(t, err)
 	require.Equal(t, http.StatusServiceUnavailable, resp.Status, "the fallback must not weaken a requested level")
+	_, err = cl.Get(t.Context(), "/api/v1/admin/cluster/quarantine", nil)
+	require.NoError(t, err, "admin calls that need no quorum must get through")
 	harness.Start(t, c)
 	harness.Await(t, time.Minute, "a response from the recovered cluster", query(false))
+}
+
+// TestBalancerReachesStartingNode checks that an operator can ask a node that has never been ready
+// what it is waiting for.
+func TestBalancerReachesStartingNode(t *testing.T) {
+	t.Parallel()
+	c := harness.New(t, "--cluster.island-after=0s")
+	cl := harness.StartBalancer(t, c.Nodes).Client()
+	defer cl.Close()
+	for _, n := range c.Nodes {
+		require.NoError(t, n.Kill())
+	}
+	require.NoError(t, c.Nodes[2].Start())
+	harness.Await(t, time.Minute, "the cluster status", func(ctx context.Context) error {
+		_, err := cl.Get(ctx, "/api/v1/cluster", nil)
+		return err
+	})
+	_, err := cl.Get(t.Context(), "/api/v1/query", url.Values{"query": {"up"}})
+	require.Error(t, err, "a node that has not caught up must not answer queries")
 }
