@@ -188,6 +188,7 @@ func newAPI(cfg Config) *API {
 		metrics:     newMetrics(cfg.Registerer, cfg.Cluster),
 	}
 	a.registerFeatures()
+	a.publishReceivers()
 	a.prometheus = a.newPrometheusAPI()
 	a.prometheus.ClearCodecs()
 	a.prometheus.InstallCodec(warningCodec{preallocatingCodec{}, a.stalenessWarning})

@@ -96,7 +96,7 @@ func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 	}
 
 	var warnings []string
-	for _, warning := range []string{resp.Warning(), a.islandNotice(), resp.RetentionWarning, RolesWarning(members)} {
+	for _, warning := range []string{resp.Warning(), a.islandNotice(), resp.RetentionWarning, RolesWarning(members), ReceiversWarning(members)} {
 		if warning != "" {
 			warnings = append(warnings, warning)
 		}

@@ -79,6 +79,7 @@ type nodeStatus struct {
 	MachineLocal        *reported[map[string][]string]        `json:"machine_local,omitempty"`
 	Memory              *reported[memory.Report]              `json:"memory,omitempty"`
 	MinFreeBytes        *reported[int64]                      `json:"min_free_bytes,omitempty"`
+	Receivers           *reported[[]string]                   `json:"receivers,omitempty"`
 	ReloadFailed        *reported[bool]                       `json:"reload_failed,omitempty"`
 	RemoteWrite         *reported[[]remoteWriteEndpoint]      `json:"remote_write,omitempty"`
 	Repairing           *reported[bool]                       `json:"repairs,omitempty"`
@@ -241,6 +242,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	decodeAttribute(d, "machine_local", &node.MachineLocal)
 	decodeAttribute(d, "memory", &node.Memory)
 	decodeAttribute(d, "min_free_bytes", &node.MinFreeBytes)
+	decodeAttribute(d, "receivers", &node.Receivers)
 	decodeAttribute(d, "reload_failed", &node.ReloadFailed)
 	decodeAttribute(d, "remote_write", &node.RemoteWrite)
 	decodeAttribute(d, "repairs", &node.Repairing)

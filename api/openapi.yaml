@@ -195,6 +195,7 @@
                                             type: object
                                             description: The jobs (scrape_configs) and static targets (static_configs) that concern only the node's machine. The nodes need not agree on them.
                                             additionalProperties: {type: array, items: {type: string}}
+                                          receivers: {type: array, items: {type: string}, description: "The remote-write message types that the node accepts, and otlp. They should be the same on all nodes."}
                                           reload_failed: {type: boolean, description: Set if the node's most recent reload failed.}
                                           degraded:
                                             type: array

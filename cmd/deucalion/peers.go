@@ -123,6 +123,9 @@ func printClusterWarnings(w io.Writer, a *api.ClusterStatus) {
 	if detail := api.RolesWarning(a.Nodes); detail != "" {
 		fmt.Fprintf(w, "warning: %s\n", detail)
 	}
+	if detail := api.ReceiversWarning(a.Nodes); detail != "" {
+		fmt.Fprintf(w, "warning: %s\n", detail)
+	}
 	for _, detail := range cluster.SettingsWarnings(a.Nodes) {
 		fmt.Fprintf(w, "warning: %s\n", detail)
 	}

@@ -19,7 +19,7 @@ import (
 // applies them to the external labels too.
 func (s *server) Rules(r *sidecarpb.RulesRequest, out sidecarpb.Rules_RulesServer) error {
 	c := call[sidecarpb.RulesResponse]{
-		out: out, // The list is never partial, so a warning is no reason to abort.
+		out:     out, // The list is never partial, so a warning is no reason to abort.
 		warning: func(text string) *sidecarpb.RulesResponse { return &sidecarpb.RulesResponse{Warning: text} },
 	}
 	params := url.Values{"rule_name[]": r.GetNames(), "rule_group[]": r.GetGroups(), "file[]": r.GetFiles()}

@@ -1,0 +1,59 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/deucaliondb/deucalion/api/remotewrite"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
+)
+
+var receiversField = attribute.NewField[[]string]("receivers")
+
+// publishReceivers adds the protocols that this node accepts to its status.
+func (a *API) publishReceivers() {
+	publisher, ok := a.cfg.Cluster.(attribute.FieldPublisher)
+	if ok {
+		receiversField.Publish(publisher, func() []string { return receivers(a.cfg.Write) })
+	}
+}
+
+// receivers returns the sorted names of the protocols that o enables. The result is never nil.
+func receivers(o remotewrite.Options) []string {
+	names := []string{}
+	if !o.DisableRemoteWrite {
+		names = append(names, o.Accept.Strings()...)
+	}
+	if o.EnableOTLP {
+		names = append(names, "otlp")
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// ReceiversWarning returns a warning if the members accept different protocols, and otherwise "".
+// Senders do not retry a request that a node has refused for that reason.
+func ReceiversWarning(members []peers.Status) string {
+	var each []string
+	distinct := map[string]bool{}
+	for _, m := range members {
+		names := receiversField.Get(m).Or(nil)
+		if names == nil { // The node is unreachable, or runs an older release.
+			continue
+		}
+		text := cmp.Or(strings.Join(names, " and "), "none")
+		distinct[text] = true
+		each = append(each, m.ID+": "+text)
+	}
+	if len(distinct) < 2 {
+		return ""
+	}
+	return fmt.Sprintf("the nodes accept different protocols (%s), so senders behind a load balancer lose samples; "+
+		"give all nodes the same --web.enable-otlp-receiver and remote-write receiver flags", strings.Join(each, ", "))
+}
