@@ -187,8 +187,8 @@ func (s *site) replaceAll(t *testing.T, _ *local.Server) {
 	}
 }
 
-// TestQuorumLoss checks that both shipped files keep a dashboard working from the loss of the quorum
-// on, long before the last node enters island mode.
+// TestQuorumLoss checks that both shipped files keep a dashboard working after a quorum loss, long
+// before the last node enters island mode.
 func TestQuorumLoss(t *testing.T) {
 	c := harness.New(t, "--cluster.island-after=1h")
 	var o proxyOptions
