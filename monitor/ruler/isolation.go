@@ -14,61 +14,97 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 )
 
-// An island that reaches neither a peer nor an Alertmanager has probably lost its own network, so
-// its rules find all targets down. When the network returns, it reaches the Alertmanagers some
-// seconds before it rejoins the cluster. This file holds its alerts for that time. They are
-// discarded with the term, or sent late if the quorum is really lost.
+// A node that reaches neither a peer nor an Alertmanager has probably lost its own network, so all
+// of its scrapes fail. When the network returns, it reaches the Alertmanagers some seconds before it
+// rejoins the cluster, and it may even become an island only then. This file holds an island's alerts
+// for that time. They are discarded with the term, or sent late if the quorum is really lost.
 
 const (
 	// rejoinTime is how long a node may need to leave island mode after its network has returned.
 	rejoinTime = 15 * time.Second
-	// pingInterval is the pause between attempts to reach an Alertmanager. An answer that takes longer
-	// may have waited for the network to return.
+	// pingInterval is the pause between attempts to reach an Alertmanager.
 	pingInterval = 2 * time.Second
 	// maxHoldTime is how long a batch is held before it counts as dropped.
 	maxHoldTime = 2 * rejoinTime
+	// holdPollInterval is how often a batch that is held checks whether it may be sent.
+	holdPollInterval = 100 * time.Millisecond
 )
 
 var errIsolated = errors.New("this node reaches neither another node nor an Alertmanager; check its network")
 
-// hasLostAllPeers reports whether the cluster has other voters, and no other node is alive. p may be
-// nil.
-func hasLostAllPeers(p Peers) bool {
-	return p != nil && len(p.Voters()) > 1 && len(otherMembers(p)) == 0
+// isolation tracks whether this node has a network. Safe for concurrent use.
+type isolation struct {
+	peers     Peers
+	discovery *alertmanagerDiscovery
+
+	offline    atomic.Bool               // Set until the network is proven to work.
+	returnedAt atomic.Pointer[time.Time] // When the network last returned. Nil if it was never lost.
 }
 
-// watchIsolation closes n.connected once this node has a network, and has had the time to rejoin.
-func (n *termNotifier) watchIsolation() {
-	isAlone := func() bool { return n.ctx.Err() == nil && hasLostAllPeers(n.relay.peers) }
-	for isAlone() && len(n.remoteAlertmanagers()) == 0 { // As just after a start.
-		cluster.Sleep(n.ctx, pingInterval)
+// watch tests the network whenever this node has lost all of its peers, until ctx is done.
+func (i *isolation) watch(ctx context.Context) {
+	cluster.Sleep(ctx, pingInterval) // A node that starts needs a moment to find its peers.
+	for ctx.Err() == nil {
+		changed := i.peers.MembersChanged()
+		if i.isAlone() {
+			i.watchAlone(ctx)
+			continue
+		}
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		}
 	}
-	start := time.Now()
-	for isAlone() && !n.pingAlertmanagers() {
-		cluster.Sleep(n.ctx, pingInterval)
+}
+
+// watchAlone pings the Alertmanagers until a peer returns or ctx is done.
+func (i *isolation) watchAlone(ctx context.Context) {
+	isAlone := func() bool { return ctx.Err() == nil && i.isAlone() }
+	i.offline.Store(true)
+	for isAlone() && len(i.remoteAlertmanagers()) == 0 { // As just after a start.
+		cluster.Sleep(ctx, pingInterval)
 	}
-	hadNetwork := isAlone() && time.Since(start) < pingInterval
-	if !hadNetwork {
-		cluster.Sleep(n.ctx, rejoinTime)
+	// Only a prompt first response proves that the network was never lost. A slow one may have waited
+	// for it to return. Later responses may be slow, or a slow Alertmanager would never get alerts.
+	for start := time.Now(); isAlone(); cluster.Sleep(ctx, pingInterval) {
+		switch {
+		case !i.pingAlertmanagers(ctx):
+			i.offline.Store(true)
+		case time.Since(start) < pingInterval:
+			i.offline.Store(false)
+		default:
+			i.recordReturn()
+		}
 	}
-	if n.ctx.Err() == nil {
-		close(n.connected)
+	i.recordReturn()
+}
+
+// recordReturn records that the network works.
+func (i *isolation) recordReturn() {
+	if i.offline.Load() {
+		i.returnedAt.Store(new(time.Now()))
+		i.offline.Store(false)
 	}
+}
+
+// isAlone reports whether the cluster has other voters, and no other node is alive.
+func (i *isolation) isAlone() bool {
+	return len(i.peers.Voters()) > 1 && len(otherMembers(i.peers)) == 0
 }
 
 // remoteAlertmanagers returns the URLs of the discovered Alertmanagers that need a network.
-func (n *termNotifier) remoteAlertmanagers() []string {
-	return slices.DeleteFunc(n.discovery.relayURLs(), isOnThisMachine)
+func (i *isolation) remoteAlertmanagers() []string {
+	return slices.DeleteFunc(i.discovery.relayURLs(), isOnThisMachine)
 }
 
 // pingAlertmanagers reports whether a remote Alertmanager responds to an empty batch, with any status.
-func (n *termNotifier) pingAlertmanagers() bool {
-	ctx, cancel := context.WithCancel(n.ctx)
+func (i *isolation) pingAlertmanagers(ctx context.Context) bool {
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var requests sync.WaitGroup
 	var responded atomic.Bool
-	for _, url := range n.remoteAlertmanagers() {
-		for _, e := range n.discovery.endpointsOf(url) {
+	for _, url := range i.remoteAlertmanagers() {
+		for _, e := range i.discovery.endpointsOf(url) {
 			requests.Go(func() {
 				if _, err := e.send(ctx, url, []byte("[]"), false); err == nil {
 					responded.Store(true)
@@ -81,18 +117,25 @@ func (n *termNotifier) pingAlertmanagers() bool {
 	return responded.Load()
 }
 
-// awaitConnected returns nil as soon as alerts may be sent to a queue. An Alertmanager on this machine
+// holdsAlerts reports whether this node has no network, or has not had the time to rejoin.
+func (i *isolation) holdsAlerts() bool {
+	if i.offline.Load() {
+		return true
+	}
+	returnedAt := i.returnedAt.Load()
+	return returnedAt != nil && time.Since(*returnedAt) < rejoinTime
+}
+
+// await returns nil as soon as an island may send alerts to a queue. An Alertmanager on this machine
 // gets them at once, because it may be the only one left.
-func (n *termNotifier) awaitConnected(queue string) error {
-	if n.connected == nil || isOnThisMachine(queue) {
+func (i *isolation) await(ctx context.Context, queue string) error {
+	if isOnThisMachine(queue) {
 		return nil
 	}
-	select {
-	case <-n.connected:
-		return nil
-	case <-n.ctx.Done():
-		return n.ctx.Err()
-	case <-time.After(maxHoldTime):
-		return errIsolated
+	ctx, cancel := context.WithTimeoutCause(ctx, maxHoldTime, errIsolated)
+	defer cancel()
+	for i.holdsAlerts() && ctx.Err() == nil {
+		cluster.Sleep(ctx, holdPollInterval)
 	}
+	return context.Cause(ctx)
 }

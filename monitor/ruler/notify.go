@@ -48,7 +48,7 @@ type termNotifier struct {
 	wg        sync.WaitGroup
 	inFlight  atomic.Int64                         // The running calls of do.
 	feed      chan map[string][]*targetgroup.Group // Passes Alertmanagers to the manager.
-	connected chan struct{}                        // Alerts are held until it is closed. Nil unless the node may be isolated.
+	isolation *isolation                           // Nil outside island mode.
 
 	// mu protects the fields below. It is also held while the manager's Alertmanagers are updated,
 	// because an alert would be lost or duplicated while one of them moves between queues.
@@ -70,9 +70,7 @@ func (r *Ruler) startNotifier(ctx context.Context, cfg *loadedConfig, reg *prome
 	}
 	if withoutQuorum(ctx) {
 		n.relay.term = math.MaxUint64 // No election deposes an island.
-		if hasLostAllPeers(r.opts.Peers) {
-			n.connected = make(chan struct{})
-		}
+		n.isolation = r.isolation
 	}
 	// Detach from ctx, because a graceful shutdown drains the queue after the rules have stopped.
 	n.ctx, n.cancel = context.WithCancel(context.WithoutCancel(ctx))
@@ -93,9 +91,6 @@ func (r *Ruler) startNotifier(ctx context.Context, cfg *loadedConfig, reg *prome
 		return nil, fmt.Errorf("notifier: %w", err)
 	}
 	n.wg.Go(func() { n.watch(discovered) })
-	if n.connected != nil {
-		n.wg.Go(n.watchIsolation)
-	}
 	return n, nil
 }
 
@@ -192,8 +187,10 @@ func (n *termNotifier) do(ctx context.Context, client *http.Client, req *http.Re
 	// The configured timeout applies to this node's attempt alone, to leave time for the peers.
 	deadline, _ := ctx.Deadline()
 	timeout := time.Until(deadline)
-	if err := n.awaitConnected(req.URL.String()); err != nil {
-		return nil, err
+	if n.isolation != nil {
+		if err := n.isolation.await(n.ctx, req.URL.String()); err != nil {
+			return nil, err
+		}
 	}
 	b := batch{queue: req.URL.String(), body: body}
 	ctx = n.ctx

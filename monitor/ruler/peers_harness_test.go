@@ -16,6 +16,7 @@ import (
 type fakeCluster struct {
 	mu        sync.Mutex // Protects term and changed.
 	nodes     []*fakePeer
+	network   *testnode.Network
 	term      uint64
 	agreement *testnode.Agreement
 	changed   chan struct{}
@@ -29,7 +30,8 @@ type fakePeer struct {
 
 func newFakeCluster(ids ...string) *fakeCluster {
 	c := &fakeCluster{term: 1, agreement: testnode.NewAgreement(ids...), changed: make(chan struct{})}
-	for _, peer := range testnode.NewNetwork(ids...).Peers {
+	c.network = testnode.NewNetwork(ids...)
+	for _, peer := range c.network.Peers {
 		c.nodes = append(c.nodes, &fakePeer{Peer: peer, cluster: c})
 	}
 	return c

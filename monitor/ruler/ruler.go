@@ -105,9 +105,10 @@ type Ruler struct {
 	metrics   *rulerMetrics
 	createdAt time.Time
 	discovery *alertmanagerDiscovery
+	isolation *isolation
 	agreement *rollout.Registry
 	stored    *storedLoader
-	watching  sync.WaitGroup // Tracks watch.
+	watching  sync.WaitGroup // Tracks watch and isolation.watch.
 	queries   workers.Pool   // Tracks the queries of rules, which can outlast their term.
 
 	applyMu channelMutex                 // Held while a configuration or the stored groups are applied.
@@ -145,8 +146,10 @@ func New(o Options) (*Ruler, error) {
 	if r.discovery, err = startAlertmanagerDiscovery(o); err != nil {
 		return nil, err
 	}
+	r.isolation = &isolation{peers: o.Peers, discovery: r.discovery}
 	if o.Peers != nil {
 		r.joinPeers(o.Peers)
+		r.watching.Go(func() { r.isolation.watch(r.stopping) })
 	}
 	storedChanged := r.storedChanged() // Before anything reads the groups.
 	r.watching.Go(func() { r.watch(storedChanged) })
