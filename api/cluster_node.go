@@ -74,6 +74,7 @@ type nodeStatus struct {
 	LongTermStorage     *reported[ship.Status]                `json:"history,omitempty"`
 	InheritedSize       *reported[inheritedSize]              `json:"inherited_size,omitempty"`
 	Island              *reported[islandState]                `json:"island,omitempty"`
+	IslandEnded         *reported[time.Time]                  `json:"island_ended,omitempty"`
 	LastCrash           *reported[inflight.Crash]             `json:"last_end,omitempty"`
 	Loopback            *reported[string]                     `json:"loopback,omitempty"`
 	MachineLocal        *reported[map[string][]string]        `json:"machine_local,omitempty"`
@@ -237,6 +238,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	decodeAttribute(d, "history", &node.LongTermStorage)
 	decodeAttribute(d, "inherited_size", &node.InheritedSize)
 	decodeAttribute(d, "island", &node.Island)
+	decodeAttribute(d, "island_ended", &node.IslandEnded)
 	decodeAttribute(d, "last_end", &node.LastCrash)
 	decodeAttribute(d, "loopback", &node.Loopback)
 	decodeAttribute(d, "machine_local", &node.MachineLocal)

@@ -307,6 +307,7 @@
                                                   properties:
                                                     since: {type: string, format: date-time, description: When the node entered island mode.}
                                                     after: {type: string, format: date-time, description: Time of the newest sample from earlier periods. Absent if there was none.}
+                                          island_ended: {type: string, format: date-time, description: 'When the node left island mode, if it had alerts. Reported for a minute, in which the leader fetches those alerts.'}
                                           last_end:
                                             type: object
                                             description: Set if the previous process of this node crashed.

@@ -80,6 +80,11 @@ func (r RulerView) ConfirmLeader(ctx context.Context) error {
 	return err
 }
 
+// MergePending reports whether a live node has samples of island mode that are not merged yet.
+func (r RulerView) MergePending() bool {
+	return len(peersWhere(r.island.opts.Cluster.Members(), func(s nodeStatus) bool { return s.Store })) > 0
+}
+
 // Value returns the value of key, or nil if it does not exist. In island mode it includes local
 // changes.
 func (r RulerView) Value(key string) []byte {

@@ -4,6 +4,7 @@
 package ruler
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -38,6 +39,7 @@ type groupState struct {
 	last        time.Time    // Slot of the latest evaluation, by this or an earlier leader.
 	behind      bool         // Whether slots after last were missed and need to be evaluated.
 	resends     bool         // Whether the firing alerts are resent until term.notBefore.
+	notBefore   time.Time    // Replaces term.notBefore unless it is zero. See evaluateNow.
 	addedQueues uint64       // The value of alertRelay.addedQueues at the latest evaluation.
 	turn        *turn        // That of the running evaluation.
 	// migrated is set until the group's alerts have been restored from the data of a migrated
@@ -118,7 +120,8 @@ func (t *term) evaluate(ctx context.Context, g *rules.Group, ts time.Time, sched
 		t.rewind(g, s, ahead+g.Interval())
 	}
 	// Skip slots before notBefore, unless the wait is so long that the clock must have moved back.
-	if wait := t.notBefore.Sub(ts); wait > 0 && wait <= t.firstScrapeDelay()+g.Interval()+clockSkew {
+	wait := cmp.Or(s.notBefore, t.notBefore).Sub(ts)
+	if wait > 0 && wait <= t.firstScrapeDelay()+g.Interval()+clockSkew {
 		if s.resends {
 			t.resendFiring(ctx, g)
 		}
@@ -205,6 +208,7 @@ func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, 
 		markUnsent(g)
 	}
 	ctx = context.WithValue(ctx, evaluationKey{}, e)
+	seen := t.evidenceFor(g, slot)
 	rules.DefaultEvalIterationFunc(ctx, g, slot)
 	e.endRules()
 	e.results.close()
@@ -231,6 +235,9 @@ func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, 
 	}
 	if done < len(g.Rules()) {
 		return done > 0
+	}
+	if seen != nil {
+		t.decideIslandAlerts(ctx, s, *seen)
 	}
 	if err := t.finish(e, unknown); err != nil && ctx.Err() == nil {
 		t.logger.Warn("Cannot commit the stale markers and position of a rule group, will retry at the next evaluation",
@@ -287,8 +294,12 @@ func ruleOf(ls labels.Labels) string {
 
 // catchUp evaluates the missed slots of g immediately, without waiting for its next slot.
 func (t *term) catchUp(g *rules.Group) {
-	ctx := promql.NewOriginContext(t.ctx, map[string]any{"ruleGroup": map[string]string{"file": g.File(), "name": g.Name()}})
-	t.evaluate(ctx, g, g.EvalTimestamp(time.Now().UnixNano()), beat.Schedule{})
+	t.evaluate(t.originContext(g), g, g.EvalTimestamp(time.Now().UnixNano()), beat.Schedule{})
+}
+
+// originContext returns the context for an evaluation of g outside its own loop.
+func (t *term) originContext(g *rules.Group) context.Context {
+	return promql.NewOriginContext(t.ctx, map[string]any{"ruleGroup": map[string]string{"file": g.File(), "name": g.Name()}})
 }
 
 // evaluation is a single evaluation of a rule group. It is attached to the context that Prometheus

@@ -39,6 +39,7 @@ type isolation struct {
 
 	offline    atomic.Bool               // Set until the network is proven to work.
 	returnedAt atomic.Pointer[time.Time] // When the network last returned. Nil if it was never lost.
+	sentAt     atomic.Pointer[time.Time] // When await last returned nil. May be nil.
 }
 
 // watch tests the network whenever this node has lost all of its peers, until ctx is done.
@@ -129,13 +130,21 @@ func (i *isolation) holdsAlerts() bool {
 // await returns nil as soon as an island may send alerts to a queue. An Alertmanager on this machine
 // gets them at once, because it may be the only one left.
 func (i *isolation) await(ctx context.Context, queue string) error {
-	if isOnThisMachine(queue) {
-		return nil
-	}
 	ctx, cancel := context.WithTimeoutCause(ctx, maxHoldTime, errIsolated)
 	defer cancel()
-	for i.holdsAlerts() && ctx.Err() == nil {
-		cluster.Sleep(ctx, holdPollInterval)
+	for !isOnThisMachine(queue) && i.holdsAlerts() {
+		if cluster.Sleep(ctx, holdPollInterval); ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
 	}
-	return context.Cause(ctx)
+	i.sentAt.Store(new(time.Now()))
+	return nil
+}
+
+// lastSent returns when this node last sent alerts as an island, or the zero time.
+func (i *isolation) lastSent() time.Time {
+	if at := i.sentAt.Load(); at != nil {
+		return *at
+	}
+	return time.Time{}
 }

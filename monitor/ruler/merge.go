@@ -70,12 +70,7 @@ func mergeAlerts(versions []alertVersion) []byte {
 			resolvedAt[a.Labels.Hash()] = a.ResolvedAt
 		}
 	}
-	slices.SortStableFunc(versions, func(a, b alertVersion) int {
-		if a.State != b.State {
-			return int(b.State - a.State) // Firing, then pending, then resolved.
-		}
-		return a.ActiveAt.Compare(b.ActiveAt)
-	})
+	slices.SortStableFunc(versions, func(a, b alertVersion) int { return compareAlerts(a.Alert, b.Alert) })
 	return encodeAlerts(func(add func(*rules.Alert)) {
 		seen := map[uint64]bool{}
 		for _, a := range versions {
@@ -86,4 +81,12 @@ func mergeAlerts(versions []alertVersion) []byte {
 			}
 		}
 	}, nil)
+}
+
+// compareAlerts orders the versions of an alert: firing, pending and resolved, each by their start.
+func compareAlerts(a, b *rules.Alert) int {
+	if a.State != b.State {
+		return int(b.State - a.State)
+	}
+	return a.ActiveAt.Compare(b.ActiveAt)
 }

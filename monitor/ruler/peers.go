@@ -69,5 +69,6 @@ func (r *Ruler) joinPeers(p Peers) {
 		}
 		return health.Result{}
 	})
+	r.publishIslandReports(p)
 	p.HandlePeers(relayPath, &relayHandler{term: p.CurrentTerm, endpoints: r.discovery.endpointsOf})
 }

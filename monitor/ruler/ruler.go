@@ -71,6 +71,9 @@ type Options struct {
 	Watcher kv.Watcher
 	// Suspects quarantines rules that may have crashed other nodes. Optional.
 	Suspects *suspects.Quarantine
+	// AwaitScrapes returns nil once this node, as an island, has stored a scrape of every target.
+	// Optional: without it, an island that lacks samples waits for a fixed time.
+	AwaitScrapes func(context.Context) error
 	// Parser must be the parser that Engine uses.
 	Parser parser.Parser
 
@@ -121,6 +124,8 @@ type Ruler struct {
 	abort      context.CancelFunc
 	termMu     sync.Mutex           // Held for the duration of a term.
 	current    atomic.Pointer[term] // Nil while this node is not evaluating rules.
+
+	islandReport atomic.Pointer[islandReport] // Nil unless this node has just left island mode.
 }
 
 // channelMutex has a capacity of 1. Its holder may wait for the network, whereas simulated time does
@@ -236,6 +241,9 @@ func (r *Ruler) lead(ctx context.Context) {
 		r.current.Store(nil)
 		r.applyMu.Unlock()
 		t.stop()
+		if t.islandMode && ctx.Err() != nil {
+			r.offerIslandReport(t)
+		}
 	}
 }
 

@@ -33,6 +33,7 @@ func (t *term) send(ctx context.Context, expr string, alerts ...*rules.Alert) {
 	}
 	e := ctx.Value(evaluationKey{}).(*evaluation)
 	n := notification{rules: e.state.alerts[expr]}
+	alerts = slices.DeleteFunc(alerts, func(a *rules.Alert) bool { return t.islandAlerts.contradict(n.rules, a) })
 	if len(alerts) > 0 {
 		n.send = func() {
 			if t.ctx.Err() == nil {

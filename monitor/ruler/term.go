@@ -28,14 +28,15 @@ type term struct {
 	rules        *rules.Manager
 	islandMode   bool // Whether this is island mode. See WithoutQuorum.
 	began        time.Time
-	notBefore    time.Time          // Earlier slots are not evaluated.
-	cancel       context.CancelFunc // Stops the background cleanup.
+	notBefore    time.Time          // Earlier slots are not evaluated, unless groupState.notBefore is set.
+	cancel       context.CancelFunc // Stops the background work.
 	running      sync.WaitGroup
 	catchUps     sync.WaitGroup // Tracks catch-up evaluations, which run outside the groups' own loops.
 	config       atomic.Pointer[loadedConfig]
 	sources      atomic.Pointer[sources] // The groups of the latest update.
 	restart      chan struct{}           // See requestRestart.
 	timetable    timetable
+	islandAlerts islandAlerts
 	resumed      map[string]bool // The keys of the groups that an earlier term has evaluated. Set by start.
 
 	mu     sync.Mutex             // Protects groups.
@@ -46,8 +47,8 @@ type aloneKey struct{}
 
 // WithoutQuorum marks ctx as the context of a term that is not backed by a quorum, as in island
 // mode. Other nodes may be evaluating the same rules and may reach more targets. Therefore the
-// ruler does not send a resolution for an alert that was firing before the term. Alertmanager
-// resolves such an alert itself if no node refreshes it.
+// ruler does not send a resolution for an alert that was firing before the term. The leader
+// resolves such an alert when the quorum returns, or Alertmanager does if no node refreshes it.
 func WithoutQuorum(ctx context.Context) context.Context {
 	return context.WithValue(ctx, aloneKey{}, true)
 }
@@ -134,6 +135,12 @@ func (t *term) start() error {
 		if s := t.stateOf(g); s.behind || s.resends {
 			t.catchUps.Go(func() { t.catchUp(g) })
 		}
+	}
+	if t.islandMode && !t.notBefore.IsZero() && t.ruler.opts.AwaitScrapes != nil {
+		t.catchUps.Go(func() { t.evaluateAfterFirstScrapes(background) })
+	}
+	if !t.islandMode && t.ruler.opts.Peers != nil {
+		t.running.Go(func() { t.collectIslandReports(background) })
 	}
 	t.running.Go(func() { t.runCleanup(background) })
 	return nil

@@ -36,6 +36,7 @@ func StartScraper(env Env, r *Replication, quarantine *suspects.Quarantine, o sc
 	s.ReplicateMembers(r.Cluster, r.FSM)
 	s.EndRemovedTargets(r.Cluster, r.FSM, env.Registerer)
 	s.Start()
+	r.awaitScrapes = s.AwaitIslandScrapes
 	env.Shutdown.DeferBestEffort(scrapeTimeout, s.Stop, env.Logger, "Aborted in-flight scrapes during shutdown")
 	return s, nil
 }
@@ -52,6 +53,7 @@ func StartRuler(env Env, r *Replication, quarantine *suspects.Quarantine, migrat
 	o.Cluster, o.State, o.Appendable, o.Suspects = ruling, ruling, r.Island.ForRules(), quarantine
 	o.Source, o.LocalSource = r.Island.RuleSource(o.Source), r.Island.Source()
 	o.Peers, o.Watcher, o.Logger, o.Registerer = r.Cluster, r.FSM, env.Logger, env.Registerer
+	o.AwaitScrapes = r.awaitScrapes
 	rules, err := ruler.New(o)
 	if err != nil {
 		return nil, fmt.Errorf("start rules: %w", err)

@@ -1,0 +1,122 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ruler
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/prometheus/prometheus/rules"
+
+	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
+	"github.com/deucaliondb/deucalion/internal/util/liblog"
+)
+
+// A node that leaves island mode offers its last alerts for failoverTime, so that a leader gets them
+// even across an election. island_alerts.go describes what the leader does with them.
+
+const (
+	// islandReportPath is the peer endpoint that returns an islandReport.
+	islandReportPath = "/rules/island"
+	// maxIslandReportBytes and islandReportTimeout limit the leader's request for a report.
+	maxIslandReportBytes = 64 << 20
+	islandReportTimeout  = 10 * time.Second
+)
+
+// islandEndedAttr is islandReport.Ended, for as long as a node offers a report.
+var islandEndedAttr = attribute.NewKey[time.Time]("island_ended")
+
+// islandReport holds the alerts that a node had when it left island mode.
+type islandReport struct {
+	Ended time.Time `json:"ended"`
+	// LastSent is when the node last sent alerts as an island. It has held back all that fired later.
+	LastSent time.Time         `json:"last_sent,omitzero"`
+	Alerts   map[string][]byte `json:"alerts"` // The results of encodeAlerts, by alertsID.
+}
+
+// offerIslandReport offers the alerts of an island's term, which must have stopped.
+func (r *Ruler) offerIslandReport(t *term) {
+	report := &islandReport{Ended: time.Now(), LastSent: r.isolation.lastSent(), Alerts: map[string][]byte{}}
+	for _, g := range t.rules.RuleGroups() {
+		for i, id := range ruleIDs(g) {
+			rule, ok := g.Rules()[i].(*rules.AlertingRule)
+			if !ok {
+				continue
+			}
+			if value := encodeAlerts(rule.ForEachActiveAlert, nil); value != nil {
+				report.Alerts[alertsID(t.stateKey(groupKey(g)), id)] = value
+			}
+		}
+	}
+	if len(report.Alerts) > 0 {
+		r.islandReport.Store(report)
+		time.AfterFunc(failoverTime, func() { r.islandReport.CompareAndSwap(report, nil) })
+	}
+}
+
+// publishIslandReports makes the reports of this node available to the leader.
+func (r *Ruler) publishIslandReports(p Peers) {
+	islandEndedAttr.PublishOptional(p, func() (time.Time, bool) {
+		if report := r.islandReport.Load(); report != nil {
+			return report.Ended, true
+		}
+		return time.Time{}, false
+	})
+	p.HandlePeers(islandReportPath, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_ = json.NewEncoder(w).Encode(r.islandReport.Load()) // The leader retries if the response is incomplete.
+	}))
+}
+
+// collectIslandReports fetches each report that a node offers, until ctx is done.
+func (t *term) collectIslandReports(ctx context.Context) {
+	peers := t.ruler.opts.Peers
+	fetched := map[string]time.Time{} // The end of island mode, by node.
+	var logLimiter liblog.Limiter
+	for ctx.Err() == nil {
+		changed, retry := peers.MembersChanged(), (<-chan time.Time)(nil)
+		for _, m := range peers.Members() {
+			ended, offers := islandEndedAttr.Get(m).LastKnown()
+			if !offers || ended.Equal(fetched[m.ID]) {
+				continue
+			}
+			err := t.fetchIslandReport(ctx, m.ID)
+			if err == nil || ctx.Err() != nil {
+				fetched[m.ID] = ended
+				continue
+			}
+			retry = time.After(time.Second)
+			t.ruler.metrics.failures.Inc()
+			if logLimiter.Allow(m.ID) {
+				t.logger.Warn("Cannot fetch the alerts of a node that has left island mode, will retry", "peer", m.ID, "err", err)
+			}
+		}
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		case <-retry:
+		}
+	}
+}
+
+// fetchIslandReport adds the alerts in the report of a node to t.islandAlerts.
+func (t *term) fetchIslandReport(ctx context.Context, node string) error {
+	ctx, cancel := context.WithTimeout(ctx, islandReportTimeout)
+	defer cancel()
+	resp, err := t.ruler.opts.Peers.AskPeer(ctx, node, http.MethodGet, islandReportPath, nil, nil)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("status %s", resp.Status)
+	}
+	var report islandReport // Stays empty if the offer has just ended.
+	if err := json.NewDecoder(http.MaxBytesReader(nil, resp.Body, maxIslandReportBytes)).Decode(&report); err != nil {
+		return err
+	}
+	return t.islandAlerts.add(node, report)
+}
