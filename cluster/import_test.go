@@ -130,6 +130,43 @@ func TestImport(t *testing.T) {
 	})
 }
 
+// A member whose disk is full does not hold up an import, and fetches the blocks once it has space.
+// A member that is only low still replicates, so the import must not be committed without it.
+func TestImportWithFullMember(t *testing.T) {
+	simulate(t, func(t *sim) {
+		nodes, free := startWithDisks(t)
+		waitLevel(t, nodes)
+		leader, rest := leaderOf(t, nodes)
+		full, other := rest[0], rest[1]
+		setDisk := func(n *testNode, bytes int64, level string) {
+			free[n.ID()].Store(bytes)
+			n.waitDisk(level)
+			other.eventually("the level is known", func() bool { return other.Reports()[n.ID()].Disk == level })
+		}
+		setDisk(full, minFree-1, "low")
+		_, err := other.Import(t.Context(), blockOf(t, 0, 20))
+		require.ErrorContains(t, err, "not all members could fetch the blocks: node "+full.ID())
+
+		setDisk(full, minFree/4, "critical")
+		other.mustImport(blockOf(t, 0, 20))
+		leader.writeMany(20, 30)
+		other.waitCount(30)
+		require.Zero(t, full.count())
+
+		setDisk(full, minFree-1, "low")
+		full.waitCount(30)
+		setDisk(full, 2*minFree, "")
+		full.waitReady()
+		require.Equal(t, leader.content(), full.content())
+
+		free[leader.ID()].Store(minFree / 4)
+		setDisk(full, minFree/4, "critical")
+		setDisk(leader, minFree/4, "critical")
+		_, err = other.Import(t.Context(), blockOf(t, 30, 40))
+		require.ErrorContains(t, err, cluster.ErrDiskFull.Error(), "a quorum needs the blocks")
+	})
+}
+
 // Thanos keeps the external labels that distinguish replicas in meta.json, not in the series. An
 // import warns that it does not add them.
 func TestImportWarnsOfExternalLabels(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/files"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/wire"
@@ -30,6 +31,10 @@ const (
 
 // distribute makes the other members fetch the files of x. It succeeds once all live members, and
 // at least a quorum of voters, have them on disk.
+//
+// A member at the critical disk level counts as down, because it does not replicate the entry until
+// it has space again. A member that is only low would replicate it, and then wait for space while it
+// applies the entry, ahead of the entries that could free its disk.
 func (m *Importer) distribute(ctx context.Context, x entry.Import) error {
 	if len(x.Blocks) == 0 {
 		return nil
@@ -47,19 +52,27 @@ func (m *Importer) distribute(ctx context.Context, x entry.Import) error {
 	}
 	wg.Wait()
 	have := 0
-	var failed []error
+	var failed, full []error
+	reports := m.cluster.Reports()
 	for i, id := range ids {
 		switch {
 		case errs[i] == nil && slices.Contains(voters, id):
 			have++
-		case errs[i] != nil && !errors.Is(errs[i], wire.ErrDead):
+		case errs[i] == nil, errors.Is(errs[i], wire.ErrDead):
+		case reports[id].Disk == diskspace.Critical.String():
+			full = append(full, fmt.Errorf("node %s: %w", id, errs[i]))
+		default:
 			failed = append(failed, fmt.Errorf("node %s: %w", id, errs[i]))
 		}
+	}
+	hasQuorum := have >= peers.Majority(len(voters))
+	if !hasQuorum {
+		failed = append(failed, full...)
 	}
 	if len(failed) > 0 {
 		return fmt.Errorf("import aborted because not all members could fetch the blocks: %w", errors.Join(failed...))
 	}
-	if have < peers.Majority(len(voters)) {
+	if !hasQuorum {
 		return fmt.Errorf("%w: import aborted because only %d of %d voters have the blocks", cluster.ErrNoLeader, have, len(voters))
 	}
 	return nil
