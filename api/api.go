@@ -104,6 +104,8 @@ type Config struct {
 	Source storage.SampleAndChunkQueryable
 	// Exact returns every sample exactly as stored. It serves remote read and the Thanos Store API.
 	Exact storage.SampleAndChunkQueryable
+	// Recent is the storage for federation. If it is nil, FSM is used.
+	Recent storage.SampleAndChunkQueryable
 	// Oldest returns the time of the oldest sample, in milliseconds. It includes long-term storage
 	// even if this node cannot read it.
 	Oldest func() int64

@@ -128,7 +128,9 @@ type (
 		Newest        time.Time       `json:"newest,omitzero"`
 		Covers        bool            `json:"covers,omitempty"`
 		FailedScrapes int64           `json:"failed_scrapes,omitempty"`
-		Episodes      []islandEpisode `json:"episodes,omitempty"`
+		Oldest        time.Time       `json:"oldest,omitzero"`
+		MergedFrom    time.Time       `json:"merged_from,omitzero"`
+		Episodes      []islandEpisode `json:"episodes,omitempty"` // Only 0.6.0 reports them.
 	}
 
 	// islandEpisode is a period in island mode whose samples a node still has.

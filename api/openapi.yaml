@@ -298,9 +298,12 @@
                                               newest: {type: string, format: date-time, description: Time of the newest of those samples.}
                                               covers: {type: boolean, description: 'Whether the node scrapes and alerts, in island mode or as part of a cluster that commits.'}
                                               failed_scrapes: {type: integer, description: How many scrapes have failed in island mode since the node opened its local store.}
+                                              oldest: {type: string, format: date-time, description: Time of the oldest of those samples.}
+                                              merged_from: {type: string, format: date-time, description: The samples from this time on have been merged. Absent before the first two-hour window.}
                                               episodes:
+                                                deprecated: true
                                                 type: array
-                                                description: 'The periods in island mode whose samples the node still has, oldest first. At most 16 are listed.'
+                                                description: 'The periods in island mode whose samples the node still has, oldest first. Only nodes of version 0.6.0 report them.'
                                                 items:
                                                   type: object
                                                   required: [since]

@@ -163,8 +163,10 @@ func (b *Batch) NewestTime() int64 {
 }
 
 // Samples returns the samples that the batch sends to the log, so that the caller can store them
-// elsewhere if Commit fails. It omits those that this node has rejected or already stores.
+// elsewhere if Commit fails. It omits those that this node has rejected or already stores, and
+// includes the stale markers of MarkMissingSeries.
 func (b *Batch) Samples() iter.Seq2[labels.Labels, storage.Sample] {
+	b.addMissingMarkers()
 	return func(yield func(labels.Labels, storage.Sample) bool) {
 		byID := b.labelsByID()
 		for id, x := range b.entry.Known.All() {

@@ -63,6 +63,7 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 
 	c.Source, c.Budget, c.Engine, c.Parser = s.queries.source, s.queries.budget, s.queries.engine, s.parser
 	c.Exact, c.Oldest = s.longTerm.Exact, s.longTerm.OldestStored
+	c.Recent = repl.Island.Complete(repl.FSM)
 	c.LookbackDelta = cfg.Query.Engine.LookbackDelta
 	c.Reads.Timeout = cfg.Query.Engine.Timeout
 	c.Queries = s.queries.stats

@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
@@ -21,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/internal/writers"
 	own "github.com/deucaliondb/deucalion/storage"
 )
 
@@ -38,7 +38,7 @@ func (r ruleAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 	// The store stays open until rules have stopped. See leave.
 	if s, ok := ctx.Value(storeKey{}).(*store); ok && s.acquire() {
 		app := r.newLocalAppender(ctx, s)
-		app.fromRule, app.claim = true, appender.ClaimOf(ctx)
+		app.fromRule, app.group = true, writers.GroupOf(ctx, app.claim.Owner)
 		return app
 	}
 	return r.opts.Appendable.AppenderV2(ctx)
@@ -46,18 +46,51 @@ func (r ruleAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 
 // AppenderV2 implements storage.AppendableV2 for scrapes. It writes to the local store in island
 // mode, and to the Raft log otherwise.
+//
+// An island's first scrape of a target is prepared as a log entry too. Its loop may be new, but the
+// replicated record of the target adds the stale markers for the series that have ended.
 func (i *Island) AppenderV2(ctx context.Context) storage.AppenderV2 {
-	if i.takesScrapes() {
+	claim := appender.ClaimOf(ctx)
+	if e := i.active.Load(); e != nil && !e.draining.Load() && e.hasScraped(claim.Slot) {
 		if app := i.localScrape(ctx); app != nil {
 			return app
 		}
 	}
 	redirected, redirect := context.WithCancel(context.Background())
-	app := i.opts.Appendable.AppenderWithFallback(ctx, redirected, func(samples iter.Seq2[labels.Labels, own.Sample]) bool {
-		return i.storeUncommitted(appender.ClaimOf(ctx), samples)
+	app := &logAppender{island: i, redirect: redirect}
+	app.AppenderV2 = i.opts.Appendable.AppenderWithFallback(ctx, redirected, func(samples iter.Seq2[labels.Labels, own.Sample]) bool {
+		return i.storeUncommitted(claim, app.report, samples)
 	})
-	return &logAppender{AppenderV2: app, island: i, redirect: redirect}
+	return app
 }
+
+// target identifies a target, like its record in the replicated state.
+type target struct {
+	job  string
+	hash uint64
+}
+
+func targetOf(s entry.ScrapeSlot) target { return target{s.Job, s.Target} }
+
+func (e *episode) hasScraped(s entry.ScrapeSlot) bool {
+	_, found := e.scraped.Load(targetOf(s))
+	return found || s.Job == "" // Such a scrape has no record.
+}
+
+// report is the sample of up that ends a scrape. It is a stale marker if the target has been removed.
+type report struct {
+	up labels.Labels // Empty if there is none.
+	at int64
+	v  float64
+}
+
+func (r *report) observe(ls labels.Labels, t int64, v float64, o storage.AppendV2Options) {
+	if o.MetricFamilyName == "up\xff" { // See appender.IsReportMetric.
+		*r = report{ls, t, v}
+	}
+}
+
+func (r report) isScrape() bool { return !r.up.IsEmpty() && !value.IsStaleNaN(r.v) }
 
 // takesScrapes reports whether scrapes go to the local store.
 func (i *Island) takesScrapes() bool {
@@ -70,6 +103,14 @@ type logAppender struct {
 	storage.AppenderV2
 	island   *Island
 	redirect context.CancelFunc // Aborts the commit to the Raft log, which then calls storeUncommitted.
+	report   report
+}
+
+func (a *logAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int64, v float64,
+	h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options,
+) (storage.SeriesRef, error) {
+	a.report.observe(ls, t, v, o)
+	return a.AppenderV2.Append(ref, ls, st, t, v, h, fh, o)
 }
 
 // Commit writes to the Raft log unless the node is or becomes an island. That is decided only now,
@@ -88,7 +129,6 @@ func (i *Island) localScrape(ctx context.Context) *localAppender {
 	if e := i.active.Load(); e != nil && e.acquire() {
 		e.openScrapes.Add(1)
 		app := i.newLocalAppender(ctx, e.store)
-		app.slot = appender.ClaimOf(ctx).Slot
 		_, app.task = e.cpus.Begin(ctx, scheduler.Options{})
 		return app
 	}
@@ -98,7 +138,7 @@ func (i *Island) localScrape(ctx context.Context) *localAppender {
 // storeUncommitted writes a scrape whose commit has failed to the local store, if island mode has
 // started or is about to, and reports whether it did. The Raft log may get the scrape too, which is
 // harmless, because queries and the merge skip duplicates.
-func (i *Island) storeUncommitted(claim entry.WriteOptions, samples iter.Seq2[labels.Labels, own.Sample]) bool {
+func (i *Island) storeUncommitted(claim entry.WriteOptions, r report, samples iter.Seq2[labels.Labels, own.Sample]) bool {
 	for i.active.Load() == nil && i.ctx.Err() == nil && i.expectsIsland() {
 		cluster.Sleep(i.ctx, checkInterval)
 	}
@@ -106,7 +146,10 @@ func (i *Island) storeUncommitted(claim entry.WriteOptions, samples iter.Seq2[la
 	if app == nil {
 		return false
 	}
-	app.uncommitted = true
+	if e := i.active.Load(); e != nil && r.isScrape() {
+		e.scraped.Store(targetOf(claim.Slot), true)
+	}
+	app.report = r
 	app.task.Yield(i.ctx)
 	for ls, x := range samples {
 		// Other errors concern one sample, such as one whose exposed timestamp is out of order.
@@ -152,17 +195,18 @@ func (s refSpace) unwrap(ref storage.SeriesRef) storage.SeriesRef {
 // localAppender writes a scrape, or the samples and state of rules, to the local store.
 type localAppender struct {
 	storage.AppenderV2
-	island      *Island
-	store       *store
-	refs        refSpace
-	samples     int
-	task        *scheduler.Task  // Nil for rules.
-	slot        entry.ScrapeSlot // Zero for rules.
-	uncommitted bool             // See storeUncommitted.
+	island  *Island
+	store   *store
+	refs    refSpace
+	samples int
+	claim   entry.WriteOptions
+	written []writers.Sample
+	task    *scheduler.Task // Nil for rules.
+	report  report          // Zero for rules.
 
 	fromRule      bool
-	claim         entry.WriteOptions // Of the rules.
-	limitReported bool               // Whether Append has returned errStoreFull to a rule.
+	group         writers.Writer // Zero for scrapes.
+	limitReported bool           // Whether Append has returned errStoreFull to a rule.
 
 	// The samples of new series wait for Commit, because a tsdb.DB keeps the series of an appender
 	// that is rolled back.
@@ -171,7 +215,7 @@ type localAppender struct {
 
 func (i *Island) newLocalAppender(ctx context.Context, s *store) *localAppender {
 	t := s.db.writable()
-	return &localAppender{AppenderV2: t.AppenderV2(ctx), island: i, store: s, refs: t.state().refs}
+	return &localAppender{AppenderV2: t.AppenderV2(ctx), island: i, store: s, refs: t.state().refs, claim: appender.ClaimOf(ctx)}
 }
 
 type labeledSample struct {
@@ -188,14 +232,6 @@ func (a *localAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t in
 		return 0, err
 	}
 	a.samples++
-	if v == 0 && o.MetricFamilyName == "up\xff" { // See appender.IsReportMetric.
-		a.store.failedScrapes.Add(1)
-	}
-	// The samples of an uncommitted scrape have no family name.
-	mayBeReport := o.MetricFamilyName == "up\xff" || a.uncommitted
-	if a.slot.Every > 0 && mayBeReport && !value.IsStaleNaN(v) && ls.Get(model.MetricNameLabel) == upMetric {
-		a.store.schedules.record(ls, schedule{interval: a.slot.Every, anchor: t - a.slot.Late, exact: true})
-	}
 	x := labeledSample{ls, own.Sample{ST: st, T: t, V: v, H: h, FH: fh}}
 	local := a.refs.unwrap(ref)
 	if local == 0 {
@@ -206,11 +242,11 @@ func (a *localAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t in
 		if err != nil {
 			return 0, err
 		}
-		a.trackOwner(x)
+		a.track(x, o)
 		return a.refs.wrap(local), nil
 	}
 	class := largeTargetSeries
-	if a.fromRule || appender.IsReportMetric(o.MetricFamilyName) {
+	if a.fromRule || appender.IsReportMetric(o.MetricFamilyName) || labels.Equal(ls, a.report.up) {
 		class = essentialSeries
 	} else if a.samples <= smallTargetSamples && !value.IsStaleNaN(v) {
 		class = smallTargetSeries
@@ -228,7 +264,7 @@ func (a *localAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t in
 		return 0, errStoreFull
 	}
 	a.pending = append(a.pending, x)
-	a.trackOwner(x)
+	a.track(x, o)
 	a.island.pendingSeries.Add(1)
 	a.island.pendingBytes.Add(seriesBytes(ls))
 	return appender.RefOf(ref, ls), nil
@@ -237,6 +273,7 @@ func (a *localAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t in
 func (a *localAppender) Commit() error {
 	a.task.Yield(context.Background())
 	defer a.release()
+	a.recordWriter()
 	for _, x := range a.pending {
 		_, err := a.AppenderV2.Append(0, x.labels, x.ST, x.T, x.V, x.H, x.FH, storage.AOptions{})
 		a.releasePending(x)

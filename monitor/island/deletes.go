@@ -4,6 +4,7 @@
 package island
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,7 +17,6 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
 // The merge must not undo a delete, even if the node was down at the time. So the store records the
@@ -163,27 +163,18 @@ func applyDelete(t tier, payload []byte) error {
 	return nil
 }
 
-// setAside moves the blocks of a merge into a directory of their own, because they may have deleted
-// samples. They must be the only content of dir.
-func (i *Island) setAside(dir string, blockDirs []string) error {
-	for _, block := range blockDirs {
-		meta, err := blocks.ReadMeta(block)
-		if err != nil {
-			return err
-		}
-		if err := durable.Rename(block, filepath.Join(dir, meta.ULID.String())); err != nil {
-			return err
-		}
+// setAside moves a block of a merge out of the store, because it may have deleted samples.
+func (i *Island) setAside(s *store, block string) error {
+	s.asideDir = cmp.Or(s.asideDir, i.dir()+"-unmerged-"+time.Now().UTC().Format("20060102T150405Z"))
+	err := errors.Join(durable.SyncTree(block), durable.MkdirAll(s.asideDir, 0o777))
+	if err == nil {
+		err = durable.Rename(block, filepath.Join(s.asideDir, filepath.Base(block)))
 	}
-	if err := durable.SyncTree(dir); err != nil {
-		return err
-	}
-	to := i.dir() + "-unmerged-" + time.Now().UTC().Format("20060102T150405Z")
-	if err := durable.Rename(dir, to); err != nil {
+	if err != nil {
 		return fmt.Errorf("set the unmerged samples aside: %w", err)
 	}
 	i.failures.Inc()
 	i.logger.Error("The samples of island mode are not merged, because the cluster no longer knows all deletes that they have missed",
-		"dir", to, "remedy", "to merge them anyway, run deucalion import on the directory and repeat your deletes; then remove the directory")
+		"dir", s.asideDir, "remedy", "to merge them anyway, run deucalion import on the directory and repeat your deletes; then remove the directory")
 	return nil
 }

@@ -5,6 +5,8 @@ package island
 
 import (
 	"context"
+
+	"github.com/prometheus/prometheus/storage"
 )
 
 // Settled is the former name of [Island.Recovered].
@@ -31,3 +33,8 @@ type Scraping = ScraperView
 //
 // Deprecated: Use ScraperView.
 func (i *Island) Scraping() *ScraperView { return i.ScraperView() }
+
+// RuleSource returns source.
+//
+// Deprecated: Source includes the samples that have not been merged yet.
+func (i *Island) RuleSource(source storage.Queryable) storage.Queryable { return source }

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/wlog"
@@ -19,6 +20,9 @@ import (
 
 // retention is the retention time of a diskTier. A longer outage loses its oldest samples.
 const retention = 60 * 24 * time.Hour
+
+// blockCheckInterval is how soon a merged block is deleted.
+const blockCheckInterval = 5 * time.Second
 
 // TSDB's defaults take 7 MB, which a small node cannot spare.
 const (
@@ -33,10 +37,12 @@ type diskTier struct {
 	syncedSegment int // The last WAL segment at the previous syncWAL.
 }
 
-func openDiskTier(dir string, meter *headMeter, startTimestamps bool, logger *slog.Logger) (*diskTier, error) {
-	o := tsdb.DefaultOptions()
+func openDiskTier(s *store, startTimestamps bool, logger *slog.Logger) (*diskTier, error) {
+	dir, o := s.samplesDir(), tsdb.DefaultOptions()
 	o.RetentionDuration = retention.Milliseconds()
-	o.SeriesLifecycleCallback = meter
+	o.BlocksToDelete = func(all []*tsdb.Block) map[ulid.ULID]struct{} { return obsoleteBlocks(all, s.mergedFrom.Load()) }
+	o.BlockReloadInterval = blockCheckInterval
+	o.SeriesLifecycleCallback = &s.meter
 	o.StripeSize, o.HeadChunksWriteBufferSize = headStripes, headWriteBufferBytes
 	o.MaxBlockChunkSegmentSize = 8 << 20 // TSDB preallocates each segment, by default with 512 MiB.
 	o.NoLockfile = true                  // The data directory is already locked.
@@ -52,6 +58,24 @@ func openDiskTier(dir string, meter *headMeter, startTimestamps bool, logger *sl
 		return nil, err
 	}
 	return &diskTier{DB: db, tierState: tierState{refs: newRefSpace()}, syncedSegment: -1}, nil
+}
+
+// obsoleteBlocks returns the blocks that are empty, expired or merged. The newest one stays, because
+// TSDB would otherwise replay its samples from the WAL, including the deleted ones.
+func obsoleteBlocks(all []*tsdb.Block, mergedFrom int64) map[ulid.ULID]struct{} {
+	var end int64
+	for _, b := range all {
+		end = max(end, b.MaxTime())
+	}
+	obsolete := map[ulid.ULID]struct{}{}
+	for _, b := range all {
+		isExpired := end-b.MaxTime() >= retention.Milliseconds()
+		isMerged := b.MinTime() >= mergedFrom && b.MaxTime() < end
+		if b.Meta().Compaction.Deletable || isExpired || isMerged {
+			obsolete[b.Meta().ULID] = struct{}{}
+		}
+	}
+	return obsolete
 }
 
 // spaceToOpen returns the free space that openDiskTier needs. TSDB writes chunks while it replays its

@@ -4,11 +4,11 @@
 package island
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
+	"math"
+	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -16,28 +16,39 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
-	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
+	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
-	"github.com/deucaliondb/deucalion/internal/util/ordered"
-	"github.com/deucaliondb/deucalion/internal/util/serieslist"
-	own "github.com/deucaliondb/deucalion/storage"
 )
 
-// gap is an outage whose samples are still in the local stores of former islands. Rules resume
-// before the merge, so they read the samples from there. Otherwise alerts would fire or resolve
-// for lack of data.
+// gapMaxAge is how long a gap is reused, because it also depends on the outage record.
+const gapMaxAge = 100 * time.Millisecond
+
+var errBehind = errors.New("it has not caught up with the cluster")
+
+// gap describes the samples of outages that are still in the local stores of former islands. Readers
+// fetch them from there. Otherwise alerts would fire or resolve for lack of data.
 type gap struct {
-	outage
-	islands []peer
+	outage             // The latest one.
+	islands []unmerged // Empty if there is no gap.
 	cache   *gapCache
+
+	changed <-chan struct{} // See cluster.Node.MembersChanged.
+	expires time.Time       // Zero if no member has a store.
 }
 
-// gapCache keeps the series that rules have read, because fetching them for every evaluation would
-// triple the cost of a rule. A former island's samples do not change.
+// unmerged is a former island, and the closed range of the samples that it may have to merge.
+type unmerged struct {
+	peer
+	mint, maxt int64
+}
+
+// gapCache keeps the series that have been read, because fetching them for every evaluation would
+// triple the cost of a rule.
 type gapCache struct {
-	reads sync.Map // Holds a cachedRead for each node, selector and end time.
-	bytes atomic.Int64
+	version string   // Changes with each merged window and each delete.
+	reads   sync.Map // Holds a cachedRead for each node, selector and range.
+	bytes   atomic.Int64
 }
 
 type cachedRead struct {
@@ -45,172 +56,95 @@ type cachedRead struct {
 	series []storage.Series
 }
 
-// findGap returns the gap of the latest outage, or nil if no reachable node has its samples.
-func (i *Island) findGap(r outageRecord) *gap {
-	o := r.latestOutages()
-	islands := peersWhere(i.opts.Cluster.Members(), func(s nodeStatus) bool { return s.Newest.After(o.From) })
-	if len(r.Outages) == 0 || len(islands) == 0 {
-		return nil
+func (g *gap) isCurrent() bool {
+	select {
+	case <-g.changed:
+		return false
+	default:
+		return g.expires.IsZero() || time.Now().Before(g.expires)
 	}
-	if g := i.gap.Load(); g != nil {
-		return &gap{o, islands, g.cache}
-	}
-	return &gap{o, islands, &gapCache{}}
 }
 
-// RuleSource returns the storage for the ruler. It adds to source the samples of the latest outage
-// that have not been merged yet.
-func (i *Island) RuleSource(source storage.Queryable) storage.Queryable {
-	return storage.QueryableFunc(func(mint, maxt int64) (storage.Querier, error) {
-		g := i.gap.Load() // First, because the gap is cleared only after its samples have been imported.
-		q, err := source.Querier(mint, maxt)
-		if err != nil || g == nil {
-			return q, err
+func (g *gap) overlaps(mint, maxt int64) bool {
+	return slices.ContainsFunc(g.islands, func(p unmerged) bool { return p.mint <= maxt && mint <= p.maxt })
+}
+
+// currentGap returns the gap as this node knows it. It is cheap while no member has a store.
+func (i *Island) currentGap() *gap {
+	old := i.gap.Load()
+	if old != nil && old.isCurrent() {
+		return old
+	}
+	g := &gap{changed: i.opts.Cluster.MembersChanged()}
+	defer i.gap.Store(g)
+	stores := peersWhere(i.opts.Cluster.Members(), func(s nodeStatus) bool { return s.Store })
+	if len(stores) == 0 {
+		return g
+	}
+	r, _ := i.currentRecord() // The leader reports a record that cannot be decoded.
+	g.outage, g.expires = r.latest(), time.Now().Add(gapMaxAge)
+	version := fmt.Sprint(i.opts.FSM.LastDelete())
+	for _, p := range stores {
+		if u, found := p.unmerged(r); found {
+			g.islands, version = append(g.islands, u), fmt.Sprint(version, p.id, u.mint, u.maxt)
 		}
-		return &gapQuerier{Querier: q, source: source, island: i, gap: g, mint: mint, maxt: maxt}, nil
+	}
+	g.cache = &gapCache{version: version}
+	if old != nil && old.cache != nil && old.cache.version == version {
+		g.cache = old.cache
+	}
+	return g
+}
+
+// unmerged returns the range of p that readers lack. A node that was only cut off has none, because a
+// single fault must not slow the readers. Its few additional samples appear on all nodes at once.
+func (p peer) unmerged(r outageRecord) (_ unmerged, found bool) {
+	u := unmerged{peer: p, mint: p.Oldest.UnixMilli(), maxt: math.MaxInt64}
+	if p.hasRejoined() {
+		u.maxt = p.Newest.Add(time.Second).UnixMilli() // The report may lag.
+	}
+	if p.Oldest.IsZero() { // The store is empty, or the node runs 0.6.0 or earlier and filters nothing.
+		outage := r.latestOutages().timestamps()
+		u.mint, u.maxt = outage.From, min(u.maxt, outage.To)
+	}
+	if !p.MergedFrom.IsZero() {
+		u.maxt = p.MergedFrom.UnixMilli() - 1
+	}
+	// Exposed timestamps can lie long before the outage, so a recent one counts in any case.
+	return u, slices.ContainsFunc(r.Outages, func(o outage) bool {
+		return u.mint < o.timestamps().To && (p.Newest.After(o.From) || o.recent() && !p.Newest.IsZero())
 	})
 }
 
-// gapQuerier fills a gap in the results of Select. Not safe for concurrent use.
-type gapQuerier struct {
-	storage.Querier
-	source     storage.Queryable
-	island     *Island
-	gap        *gap
-	mint, maxt int64
-	opened     []io.Closer // The other queriers on which the results depend.
-}
-
-func (q *gapQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, matchers ...*labels.Matcher) storage.SeriesSet {
-	var local []storage.Series
-	for _, p := range q.gap.islands {
-		series, err := q.readGap(ctx, p, hints, matchers)
-		if err != nil {
-			return storage.ErrSeriesSet(err)
-		}
-		local = append(local, series...)
-	}
-	set := q.Querier.Select(ctx, sorted, hints, matchers...) // After readGap, which may reopen it.
-	if len(local) == 0 {
-		return set
-	}
-	return fillGap(set, local, sorted)
-}
-
-// readGap returns the matching series of a former island. Shortly after the outage, a failure
-// fails the rule, which leaves its alerts as they are. Later the rules continue with the gap,
-// because alerting must not depend on one node.
-func (q *gapQuerier) readGap(ctx context.Context, p peer, hints *storage.SelectHints, matchers []*labels.Matcher) ([]storage.Series, error) {
-	i, g := q.island, q.gap
-	mint, maxt := q.mint, q.maxt
-	if hints != nil {
-		mint, maxt = hints.Start, hints.End
-	}
-	end := min(g.maxt(), p.Newest.Add(time.Second).UnixMilli()) // The report may lag.
-	key := fmt.Sprint(p.id, matchers, maxt-mint, end)
-	mint, maxt = max(mint, g.mint(p.Episodes)), min(maxt, end)
+// read returns the matching series of a former island in a closed range.
+func (g *gap) read(ctx context.Context, i *Island, p unmerged, mint, maxt int64, matchers []*labels.Matcher) ([]storage.Series, error) {
+	key := fmt.Sprint(p.id, matchers, maxt-mint)
+	mint, maxt = max(mint, p.mint), min(maxt, p.maxt)
 	if mint > maxt {
 		return nil, nil
+	}
+	if !g.recent() && (p.isIsland() || !p.Covers) { // It cannot tell which samples the cluster lacks.
+		return nil, errBehind
 	}
 	if cached, ok := g.cache.reads.Load(key); ok && cached.(cachedRead).mint <= mint {
 		return cached.(cachedRead).series, nil
 	}
-	maxt = min(maxt+maxStateAge.Milliseconds(), end) // Also for the next missed evaluations.
+	maxt += min(maxStateAge.Milliseconds(), p.maxt-maxt) // Also for the next missed evaluations.
 	series, bytes, err := i.readPeer(ctx, p.id, mint, maxt, matchers)
-	reusable := err == nil && maxt == end && p.hasRejoined()
+	if err != nil {
+		return nil, err
+	}
+	reusable := maxt == p.maxt && p.hasRejoined()
 	if reusable && g.cache.bytes.Add(bytes+int64(len(key))) <= memory.Limit()/gapMemoryDivisor {
 		g.cache.reads.Store(key, cachedRead{mint, series})
+		return series, nil
 	}
-	if err == nil || ctx.Err() != nil {
-		return series, err
-	}
-	if !errors.Is(err, errNoStore) {
-		err = fmt.Errorf("read the samples of the quorum loss from node %s: %w", p.id, err)
-		i.reportFailure(ctx, "Cannot read the samples of the quorum loss from a former island; rules may lack them until the island merge", err)
-		if g.recent() {
-			return nil, err
-		}
-	}
-	others := slices.DeleteFunc(slices.Clone(g.islands), func(other peer) bool { return other.id == p.id })
-	rest := &gap{g.outage, others, g.cache}
-	i.gap.CompareAndSwap(g, rest)
-	// The samples may have been imported since the querier was opened.
-	reopened, err := q.source.Querier(q.mint, q.maxt)
-	if err == nil {
-		q.gap, q.opened, q.Querier = rest, append(q.opened, q.Querier), reopened
-	}
-	return nil, err
+	return series, admission.Reserve(ctx, bytes)
 }
 
-func (q *gapQuerier) Close() error {
-	err := q.Querier.Close()
-	for _, c := range q.opened {
-		err = errors.Join(err, c.Close())
-	}
-	return err
-}
-
-// fillGap adds the series of the former islands to replicated. It matches them by their hashes, as
-// PromQL does, because a sorted Select would cost a recovering leader more than the rule itself.
-func fillGap(replicated storage.SeriesSet, local []storage.Series, sorted bool) storage.SeriesSet {
-	all := make([]storage.Series, 0, len(local))
-	byHash := make(map[uint64]*filledSeries, len(local))
-	for n, s := range local {
-		if filled := byHash[s.Labels().Hash()]; filled != nil {
-			filled.islands = append(filled.islands, s)
-		} else {
-			filled = &filledSeries{islands: slices.Clip(local[n : n+1])}
-			byHash[s.Labels().Hash()] = filled
-			all = append(all, filled)
-		}
-	}
-	for replicated.Next() {
-		s := replicated.At()
-		if filled := byHash[s.Labels().Hash()]; filled != nil {
-			filled.replicated = s
-		} else {
-			all = append(all, s)
-		}
-	}
-	if sorted {
-		slices.SortFunc(all, func(a, b storage.Series) int { return labels.Compare(a.Labels(), b.Labels()) })
-	}
-	return serieslist.New(all, replicated)
-}
-
-// filledSeries is a series as it will be after the merge.
-type filledSeries struct {
-	replicated storage.Series // May be nil.
-	islands    []storage.Series
-}
-
-// filledIterator keeps the buffers of a filledSeries for the next one.
-type filledIterator struct {
-	sampleBuffer
-	islands []*sampleBuffer
-	missing []own.Sample
-}
-
-func (s *filledSeries) Labels() labels.Labels { return s.islands[0].Labels() }
-
-// Iterator merges decoded samples, because decoding them again for the merge would make rules 40%
-// more expensive.
-func (s *filledSeries) Iterator(reuse chunkenc.Iterator) chunkenc.Iterator {
-	it, ok := reuse.(*filledIterator)
-	if !ok {
-		it = &filledIterator{}
-	}
-	it.load(s.replicated)
-	for n, local := range s.islands {
-		if n == len(it.islands) {
-			it.islands = append(it.islands, &sampleBuffer{})
-		}
-		it.islands[n].load(local)
-		it.err = cmp.Or(it.err, it.islands[n].err)
-	}
-	inMergeOrder(it.islands[:len(s.islands)], func(local *sampleBuffer, skipFailed bool) {
-		it.missing = filter{skipFailed: skipFailed}.appendMissing(it.missing[:0], s.Labels(), local.samples, it.samples)
-		it.samples = ordered.Insert(it.samples, it.missing, func(a, b own.Sample) int { return cmp.Compare(a.T, b.T) })
-	})
-	return it
+// failsRule reports whether a rule fails if it cannot read a former island, which leaves its alerts as
+// they are. Later, only a rule that reads too much does, because alerting must not depend on one node.
+func (g *gap) failsRule(err error) bool {
+	_, tooLarge := errors.AsType[*http.MaxBytesError](err)
+	return g.recent() || tooLarge || errors.Is(err, errSlowRead)
 }

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"runtime/debug"
 	"testing"
 	"time"
 
@@ -20,23 +21,55 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/storage/remote"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/util/gate"
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
 
-// leaderWithGap returns a leader whose rules read an outage from former.
-func leaderWithGap(former *Island, o outage) *Island {
-	i := &Island{logger: slog.New(slog.DiscardHandler), failures: prometheus.NewCounter(prometheus.CounterOpts{Name: "failures"})}
-	i.askPeer = func(ctx context.Context, _, method, uri string, _ http.Header, body io.Reader) (*http.Response, error) {
-		if former == nil {
-			return nil, context.DeadlineExceeded
-		}
+// gapTest has a node that reads an outage from a former island. Both have the same replicated state.
+type gapTest struct {
+	*testing.T
+	reader, former *Island
+	cluster        *appender.Appendable
+	fail           func(w http.ResponseWriter) // If set, it replaces the former island's response.
+}
+
+func newGapTest(t *testing.T, o outage) *gapTest {
+	log := testnode.NewSolo(t)
+	g := &gapTest{T: t, former: activeIsland(t, 1<<30), cluster: appender.New(appender.Options{FSM: log.FSM, Proposer: log})}
+	var changes kv.Changes
+	recordKey.Set(&changes, outageRecord{Alive: time.Now(), Outages: []outage{o}})
+	require.NoError(t, g.cluster.Put(t.Context(), 0, changes))
+	g.former.opts.FSM = log.FSM
+	g.former.active.Load().scraped.Store(target{"job", 1}, true)
+	g.reader = &Island{
+		opts: Options{FSM: log.FSM}, logger: slog.New(slog.DiscardHandler), clientReads: gate.New(1),
+		failures: prometheus.NewCounter(prometheus.CounterOpts{Name: "failures"}),
+	}
+	g.reader.askPeer = func(ctx context.Context, _, method, uri string, _ http.Header, body io.Reader) (*http.Response, error) {
 		w := httptest.NewRecorder()
-		former.serveRead(w, httptest.NewRequestWithContext(ctx, method, uri, body))
+		if g.fail != nil {
+			g.fail(w)
+		} else {
+			g.former.serveRead(w, httptest.NewRequestWithContext(ctx, method, uri, body))
+		}
 		return w.Result(), nil
 	}
-	i.gap.Store(&gap{outage: o, cache: &gapCache{}, islands: []peer{{"former", nodeStatus{Newest: o.To}}}})
-	return i
+	p := peer{"former", nodeStatus{Covers: true}}
+	g.reader.gap.Store(&gap{outage: o, cache: &gapCache{}, islands: []unmerged{{p, 0, o.timestamps().To}}})
+	return g
+}
+
+func (g *gapTest) querier(from storage.Queryable) storage.Querier {
+	q, err := from.Querier(0, 1<<50)
+	require.NoError(g, err)
+	return q
 }
 
 // selectAll returns the timestamps from the given time on, by metric.
@@ -53,95 +86,124 @@ func selectAll(t *testing.T, q storage.Querier, from int64) (map[string][]int64,
 	return out, set.Err()
 }
 
-func ruleQuerier(t *testing.T, i *Island, source storage.Queryable) storage.Querier {
-	q, err := i.RuleSource(source).Querier(0, 1<<50)
-	require.NoError(t, err)
-	return q
-}
+// Before the merge, each reader sees each interval once.
+func TestReadersSeeTheOutage(t *testing.T) {
+	g := newGapTest(t, outage{time.UnixMilli(16_000), time.UnixMilli(61_000)})
+	scrapeTarget(t, g.cluster, 1000, "old")
+	scrapeTarget(t, g.cluster, 28_000, "both") // A late scrape.
+	for _, at := range []int64{16_000, 31_000, 46_004, 61_000} {
+		scrapeTarget(t, g.former, at, "both", "new")
+	}
+	scrapeTarget(t, g.cluster, 61_003, "both")
+	both := []int64{28_000, 31_000, 46_004, 61_003}
+	want := map[string][]int64{"both": both, "new": {31_000, 46_004, 61_003}, "old": {1000}, "up": append([]int64{1000}, both...)}
+	for _, source := range []storage.SampleAndChunkQueryable{g.reader.Source(), g.reader.Complete(g.reader.opts.FSM.ExactQueryable())} {
+		got, err := selectAll(t, g.querier(source), 0)
+		require.NoError(t, err)
+		require.Equal(t, want, got, "the series new ends with a stale marker")
 
-// Before the merge, rules see each scrape of the outage once, and no other samples of the island.
-func TestRulesSeeTheOutage(t *testing.T) {
-	const begin = int64(1_700_000_000_000)
-	former, local, state := &Island{}, openTestStore(t), openTestStore(t)
-	former.store.Store(local)
-	write(t, local, "isolated", begin-60_000)
-	write(t, local, "both", begin+3, begin+15_000, begin+30_000, begin+45_004)
-	write(t, state, "both", begin, begin+45_000, begin+60_000)
-	write(t, local, "new", begin+30_000)
-	write(t, state, "old", begin)
-	leader := leaderWithGap(former, outage{time.UnixMilli(begin), time.UnixMilli(begin + 45_000)})
-	got, err := selectAll(t, ruleQuerier(t, leader, state.db), begin-60_000)
-	require.NoError(t, err)
-	both := []int64{begin, begin + 15_000, begin + 30_000, begin + 45_000, begin + 60_000}
-	want := map[string][]int64{"both": both, "new": {begin + 30_000}, "old": {begin}}
-	require.Equal(t, want, got)
-	got, err = selectAll(t, ruleQuerier(t, leader, state.db), begin+1)
-	require.NoError(t, err)
-	require.Equal(t, both[1:], got["both"], "Seek must skip a duplicate too")
+		q, err := source.ChunkQuerier(0, 1<<50)
+		require.NoError(t, err)
+		set := storage.NewSeriesSetFromChunkSeriesSet(q.Select(t.Context(), true, nil, labels.MustNewMatcher(labels.MatchEqual, "__name__", "new")))
+		require.True(t, set.Next())
+		require.Equal(t, chunkenc.ValFloat, set.At().Iterator(nil).Seek(46_004))
+		require.NoError(t, q.Close())
+	}
 
-	leader.askPeer = leaderWithGap(nil, outage{}).askPeer
-	got, err = selectAll(t, ruleQuerier(t, leader, state.db), begin-60_000)
+	g.fail = func(w http.ResponseWriter) { w.WriteHeader(http.StatusInternalServerError) }
+	got, err := selectAll(t, g.querier(g.reader.Source()), 0)
 	require.NoError(t, err)
-	require.Equal(t, want, got, "a rule fetches its series only once")
-}
-
-// Like the merge, rules take a scrape that is less than half an interval late as a duplicate.
-func TestRulesSkipLateDuplicates(t *testing.T) {
-	former, state := &Island{}, storeWithScrapes(t, 43_000, 1)
-	former.store.Store(storeWithScrapes(t, 10_000, 1, 1, 1, 1))
-	leader := leaderWithGap(former, outage{time.UnixMilli(0), time.UnixMilli(50_000)})
-	got, err := selectAll(t, ruleQuerier(t, leader, state.db), 0)
-	require.NoError(t, err)
-	require.Equal(t, []int64{10_000, 20_000, 30_000, 43_000}, got["x"])
+	require.Equal(t, want, got, "the series are fetched only once")
 }
 
 // The merge completes between the opening of a querier and its Select.
-func TestRulesSeeTheMerge(t *testing.T) {
-	now := time.Now()
-	current, merged := openTestStore(t), openTestStore(t)
-	write(t, merged, "x", now.UnixMilli())
-	leader := leaderWithGap(&Island{}, outage{now, now})
-	q := ruleQuerier(t, leader, storage.QueryableFunc(func(mint, maxt int64) (storage.Querier, error) { return current.db.Querier(mint, maxt) }))
-	current = merged
+func TestReadersSeeTheMerge(t *testing.T) {
+	g := newGapTest(t, outage{time.UnixMilli(0), time.UnixMilli(60_000)})
+	q := g.querier(g.reader.Source())
+	scrapeTarget(t, g.cluster, 1000)
+	g.former.store.Store(nil)
 	got, err := selectAll(t, q, 0)
 	require.NoError(t, err)
-	require.Equal(t, map[string][]int64{"x": {now.UnixMilli()}}, got)
-	require.Zero(t, testutil.ToFloat64(leader.failures))
+	require.Equal(t, map[string][]int64{"up": {1000}}, got)
+	require.Zero(t, testutil.ToFloat64(g.reader.failures))
 }
 
-// A former island that does not respond fails rules only shortly after the outage.
+// Each reader learns of a gap that cannot be read, and one reader's failure does not affect the next.
 func TestUnreadableGap(t *testing.T) {
-	now, state := time.Now(), openTestStore(t)
-	write(t, state, "x", now.UnixMilli())
-	_, err := selectAll(t, ruleQuerier(t, leaderWithGap(nil, outage{now, now}), state.db), 0)
-	require.ErrorIs(t, err, context.DeadlineExceeded)
-
-	leader := leaderWithGap(nil, outage{now.Add(-time.Hour), now.Add(-recoveryTimeout)})
-	for range 2 {
-		got, err := selectAll(t, ruleQuerier(t, leader, state.db), 0)
-		require.NoError(t, err)
-		require.Len(t, got, 1)
+	budget := admission.New(admission.Options{Memory: testnode.MemoryPolicy(1 << 30), Logger: slog.New(slog.DiscardHandler)})
+	defer func() { require.NoError(t, budget.Close()) }()
+	broken := func(w http.ResponseWriter) { w.WriteHeader(http.StatusInternalServerError) }
+	tooLarge := func(w http.ResponseWriter) {
+		frames, frame := remote.NewChunkedWriter(w, noFlush{}), make([]byte, maxResponseBytes)
+		_, _ = frames.Write(frame)
 	}
-	require.EqualValues(t, 1, testutil.ToFloat64(leader.failures), "later rules must not wait for the node again")
+	for name, c := range map[string]struct {
+		age           time.Duration
+		kind          string
+		strict, fails bool
+		fail          func(http.ResponseWriter)
+	}{
+		"query":                    {fail: broken},
+		"federation":               {strict: true, fails: true, fail: broken},
+		"rule after the outage":    {kind: admission.KindRule, fails: true, fail: broken},
+		"rule later":               {age: recoveryTimeout, kind: admission.KindRule, fail: broken},
+		"rule that reads too much": {age: recoveryTimeout, kind: admission.KindRule, fails: true, fail: tooLarge},
+	} {
+		t.Run(name, func(t *testing.T) {
+			defer debug.SetMemoryLimit(debug.SetMemoryLimit(1 << 30))
+			g := newGapTest(t, outage{time.UnixMilli(0), time.Now().Add(-c.age)})
+			scrapeTarget(t, g.former, 1000)
+			source := g.reader.Source()
+			if c.strict {
+				source = g.reader.Complete(g.reader.opts.FSM)
+			}
+			ctx, read := budget.Begin(t.Context(), c.kind, "")
+			defer read.End()
+			q := g.querier(source)
+			defer q.Close()
+			g.fail = c.fail
+			set := q.Select(ctx, false, nil, allSeries)
+			require.False(t, set.Next())
+			require.Equal(t, c.fails, set.Err() != nil, set.Err())
+			require.Equal(t, !c.fails, len(set.Warnings()) == 1)
+
+			g.fail = nil
+			got, err := selectAll(t, g.querier(source), 0)
+			require.NoError(t, err)
+			require.Equal(t, map[string][]int64{"up": {1000}}, got)
+		})
+	}
+}
+
+// Only an outage makes the readers depend on a former island.
+func TestUnmergedRange(t *testing.T) {
+	end := time.Now().Add(-time.Hour).Truncate(time.Second)
+	r := outageRecord{Outages: []outage{{end.Add(-5 * time.Hour), end}}}
+	_, found := peer{"cut off", nodeStatus{Oldest: end.Add(time.Minute), Newest: time.Now()}}.unmerged(r)
+	require.False(t, found)
+
+	u, found := peer{"merging", nodeStatus{Oldest: end.Add(-5 * time.Hour), Newest: end, MergedFrom: end.Add(-time.Hour)}}.unmerged(r)
+	require.True(t, found)
+	require.Equal(t, end.Add(-time.Hour).UnixMilli()-1, u.maxt)
+
+	u, _ = peer{"0.6.0", nodeStatus{Newest: time.Now()}}.unmerged(r)
+	require.Equal(t, end.Add(outageMargin).UnixMilli(), u.maxt)
 }
 
 // A counter is reset during the outage. The replicated samples around it look like one increase.
 func TestHistogramResetInGap(t *testing.T) {
-	const begin = int64(1_700_000_000_000)
-	former, local, state := &Island{}, openTestStore(t), openTestStore(t)
-	former.store.Store(local)
+	g := newGapTest(t, outage{time.UnixMilli(0), time.UnixMilli(30_000)})
 	for n, x := range []struct {
-		to    *store
+		to    storage.AppendableV2
 		count uint64
-	}{{state, 1}, {local, 9}, {state, 2}} {
-		app := x.to.db.disk.Load().Appender(t.Context())
+	}{{g.cluster, 1}, {g.former, 9}, {g.cluster, 2}} {
+		app := x.to.AppenderV2(t.Context())
 		h := &histogram.Histogram{Count: x.count, ZeroCount: x.count}
-		_, err := app.AppendHistogram(0, labels.FromStrings("__name__", "h"), begin+int64(n)*15_000, h, nil)
+		_, err := app.Append(0, labels.FromStrings("__name__", "h"), 0, int64(n)*15_000, 0, h, nil, storage.AOptions{})
 		require.NoError(t, errors.Join(err, app.Commit()))
 	}
-	leader := leaderWithGap(former, outage{time.UnixMilli(begin), time.UnixMilli(begin + 30_000)})
 	engine := promql.NewEngine(promql.EngineOpts{MaxSamples: 100, Timeout: time.Minute})
-	resets, err := rules.EngineQueryFunc(engine, leader.RuleSource(state.db))(t.Context(), "resets(h[1m])", time.UnixMilli(begin+30_000))
+	resets, err := rules.EngineQueryFunc(engine, g.reader.Source())(t.Context(), "resets(h[1m])", time.UnixMilli(30_000))
 	require.NoError(t, err)
 	require.Len(t, resets, 1)
 	require.EqualValues(t, 1, resets[0].F)

@@ -16,16 +16,17 @@
 // wait for: every node that is up to date becomes an island at once, and its store uses memory if the
 // disk is low (upkeep.go). These nodes stay ready, so each needs all samples for its queries.
 //
-// Once the cluster commits again, the nodes leave island mode, and its data has a gap. The
-// leader merges their rule states and resumes the rules, which read the gap from the former islands
-// (recovery.go, gap.go). It then has each former island merge the samples that are still missing
-// into the cluster (the "island merge", merge.go). If the rest of the cluster kept its quorum while
-// the node was cut off, there is no gap and the local store is simply deleted. A heartbeat in the
-// replicated state distinguishes the two cases (outages.go).
+// Once the cluster commits again, the nodes leave island mode, and its data has a gap. The leader
+// merges their rule states and resumes the rules (recovery.go). All readers fetch the gap from the
+// former islands (gap.go). Each of these commits its last writes (handover.go), and then imports the
+// samples that the cluster lacks, one window at a time (the "island merge", merge.go). Package writers
+// selects those samples. If the rest of the cluster kept its quorum while the node was cut off, there
+// is no gap, and only successful scrapes are merged. A heartbeat in the replicated state distinguishes
+// the two cases (outages.go).
 //
 // # Corner cases
 //
-// The limits that matter to operators are in docs/how-to/quorum-loss.md. These are the details:
+// The limits that matter to operators are in docs/background/island-mode.md. These are the details:
 //
 //   - A majority that is alive but stalled delays island mode to at least three election timeouts.
 //     The island that covers for it takes 90 seconds to notice targets that it has not discovered.
@@ -33,22 +34,18 @@
 //     no samples for over a minute. The wait is the global scrape_timeout plus 5 seconds.
 //   - An island that reaches neither Alertmanager nor another node holds its alerts until 15
 //     seconds after its network returns, and discards them if it rejoins by then.
-//   - Among the islands that rejoin within recoveryTimeout, a successful scrape beats a failed one
-//     that had not reached the Raft log.
-//   - The merge stores one whole scrape per interval. Series that lack their target's labels or
-//     timestamp, as with honor_labels, are decided one by one, from an estimate of their interval. If
-//     their timestamps are irregular or too few for that, they keep the samples of all nodes.
-//   - Timestamps from before the outage are merged only if the node became an island during it, and
-//     only if they are newer than its unmerged samples from earlier episodes (episodes.go).
+//   - Among the islands that rejoin within recoveryTimeout, a successful scrape beats a failed one.
+//     A later island adds its samples, but up stays 0.
+//   - Until the merge, readers take a series from the island with the fewest failed scrapes, and from
+//     the others only before and after that.
 //   - A delete that a node had not applied when it became an island also removes the matching samples
 //     of its store, because their order is unknown.
-//   - Rules need about twice the CPU time while they read samples that await the merge, so an
-//     island that wins the election with a backlog of scrapes transfers the leadership.
+//   - An island that wins the election with a backlog of scrapes transfers the leadership, because it
+//     must also serve the gap.
 //   - If an island fails before its merge, rules that read the outage fail for up to
 //     recoveryTimeout.
-//   - Series can stay visible for five minutes if a reload removes or relabels their target before
-//     the island has scraped it, or if the only island that recorded them restarts before the
-//     first evaluation after the merge starts.
+//   - Series can stay visible for five minutes if they end while their island restarts, or if a reload
+//     removes or relabels their target before the island has scraped it.
 package island
 
 import (
@@ -66,6 +63,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
+	"github.com/prometheus/prometheus/util/gate"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/imports"
@@ -119,11 +117,13 @@ type Island struct {
 	tasks         []func(context.Context) // Run during island mode. Constant after Start.
 	// Run while this node leads a cluster that commits. Constant after Start.
 	leaderTasks []func(context.Context)
+	offer       func(ctx context.Context, blockDir string) // See OnMerged. May be nil.
+	clientReads *gate.Gate
 	askPeer     func(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
 
 	active   atomic.Pointer[episode]  // Nil unless the node is in island mode.
 	progress atomic.Pointer[progress] // Never nil.
-	gap      atomic.Pointer[gap]      // Nil unless this node is the leader and a merge is pending.
+	gap      atomic.Pointer[gap]      // The last result of currentGap. May be nil.
 
 	lastShortage atomic.Int64                // When this node last knew of a disk shortage, in Unix milliseconds.
 	lastStall    atomic.Int64                // When this node last started, stalled or lacked a quorum, likewise.
@@ -153,6 +153,7 @@ type episode struct {
 	current  bool        // Whether scrapes were committed until then.
 	lowDisks atomic.Bool // The latest result of onlyLacksSpace.
 	draining atomic.Bool // Whether scrapes still go to the Raft log. See redirectScrapes.
+	scraped  sync.Map    // Has each target that has been scraped.
 	cancel   context.CancelFunc
 	running  sync.WaitGroup // Tracks the goroutines that run Island.tasks.
 }
@@ -162,7 +163,7 @@ func New(o Options) *Island {
 	metrics := promauto.With(o.Registerer)
 	i := &Island{
 		opts: o, logger: o.Logger, askPeer: o.Cluster.AskPeer, shortage: o.Cluster.DiskShortage,
-		updating: make(chan struct{}, 1), merging: make(chan struct{}, 1),
+		updating: make(chan struct{}, 1), merging: make(chan struct{}, 1), clientReads: gate.New(maxClientReads),
 		mergedSamples: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_island_filled_samples_total",
 			Help: "Samples that this node collected in island mode (without a quorum) and merged into the cluster afterwards.",
@@ -173,7 +174,7 @@ func New(o Options) *Island {
 		}),
 		dropped: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_island_dropped_samples_total",
-			Help: "Samples of island mode that were dropped before the island merge, because they fit neither on the disk nor in memory.",
+			Help: "Samples of island mode that were dropped before the island merge, because they fit neither on the disk nor in memory, or lie in the future.",
 		}),
 		failures: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_island_failures_total",
@@ -277,7 +278,8 @@ func (i *Island) enter(t *trigger) {
 			"err", replayErr)
 	}
 	e := &episode{store: i.store.Load(), since: t.contact, entered: time.Now(), current: t.hasCurrentSamples()}
-	e.startEpisode(e.entered)
+	e.entries.Add(1)
+	e.mergedFrom.Store(nothingMerged)
 	r, err := i.readRecord()
 	if err != nil {
 		i.logger.Error("Cannot decode the outage record", "err", err)

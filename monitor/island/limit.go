@@ -64,7 +64,7 @@ var errStoreFull = fmt.Errorf("%w: the local store of island mode is full; resto
 func (i *Island) memoryBytes() int64 {
 	bytes := i.pendingBytes.Load()
 	if s := i.store.Load(); s != nil {
-		bytes += s.meter.bytes.Load()
+		bytes += s.meter.bytes.Load() + s.writers.Bytes()
 	}
 	return bytes
 }

@@ -7,32 +7,47 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
-	"strconv"
 	"time"
 
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb"
+
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/monitor/internal/writers"
+	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
 const (
-	// mergeBlockDuration is the time range of each block that a merge imports.
-	mergeBlockDuration = 2 * time.Hour
-	// outageMargin extends a recorded outage at both ends, because the recorded times are
-	// approximate and scrapes resume one by one.
-	outageMargin = 15 * time.Second
+	// window is the time range of one import of a merge, and of a block of the local store.
+	window = 2 * time.Hour
+	// nothingMerged is the value of store.mergedFrom before the first window.
+	nothingMerged = math.MaxInt64
 )
 
-// mergeSamples imports the samples that this node collected during outages and that the cluster
-// lacks, and then deletes the local store. It is idempotent, because it skips existing samples.
-// With skipFailed, it leaves out the failed scrapes, and keeps the store for another call.
-//
-// Without hurry, the search for those samples is paced, so that it does not slow a cluster that has
-// just recovered. The imports take effect only in the term of ctx, because the next leader may let
-// another node merge the same samples.
-func (i *Island) mergeSamples(ctx context.Context, hurry, skipFailed bool) error {
+// windowOf returns the start of the window that contains t.
+func windowOf(t int64) int64 { return time.UnixMilli(t).Truncate(window).UnixMilli() }
+
+// mergeRequest is what the leader asks of a former island.
+type mergeRequest struct {
+	from int64 // The start of the oldest window to merge.
+	// skipFailed leaves out the failed scrapes, and keeps the windows for another request.
+	skipFailed bool
+	// hurry turns off the pacing, which keeps the merge from slowing a cluster that has just recovered.
+	hurry bool
+}
+
+// mergeSamples imports the samples that the cluster lacks, one window at a time and the newest
+// first. It deletes the local store after its last window. It is idempotent, because it skips existing
+// samples. The imports take effect only in the term of ctx, because the next leader may let another
+// node merge the same window.
+func (i *Island) mergeSamples(ctx context.Context, req mergeRequest) error {
 	select {
 	case i.merging <- struct{}{}:
 		defer func() { <-i.merging }()
@@ -46,73 +61,129 @@ func (i *Island) mergeSamples(ctx context.Context, hurry, skipFailed bool) error
 	if s == nil {
 		return nil
 	}
+	entries := s.entries.Load()
+	if i.active.Load() != nil {
+		return errNotYet
+	}
+	if err := i.prepareMerge(ctx, s, req); err != nil {
+		return err
+	}
+	oldest, newest := s.db.bounds()
+	if oldest > newest {
+		return i.recordMerged(s, entries, 0, true)
+	}
+	latest := min(newest, time.Now().UnixMilli())
+	oldest = max(oldest, latest-retention.Milliseconds())
+	end := min(s.mergedFrom.Load(), newest+s.writers.Reach()+1)
+	for from := windowOf(min(end-1, latest)); from >= req.from; from, end = from-window.Milliseconds(), from {
+		err := i.mergeWindow(ctx, s, from, end-1, req)
+		isLast := from <= oldest
+		if err == nil && !req.skipFailed {
+			err = i.recordMerged(s, entries, from, isLast)
+		}
+		if err != nil || isLast {
+			return err
+		}
+	}
+	return nil
+}
+
+// prepareMerge makes the samples of the cluster and of s final, so that they can be compared.
+func (i *Island) prepareMerge(ctx context.Context, s *store, req mergeRequest) error {
 	if err := i.catchUp(ctx); err != nil {
 		return err
 	}
-	r, err := i.readRecord()
-	if err != nil {
+	err := i.complete(s)
+	if err != nil || s.mergedFrom.Load() != nothingMerged {
 		return err
 	}
-	err = i.handOverRuleSeries(ctx, s, r.latestOutages(), skipFailed)
-	i.reportFailure(ctx, "Cannot pass the rule series of island mode to the leader; some may get no stale markers", err)
+	const failure = "Cannot pass the last writes of island mode to the leader; some series may get no stale markers"
+	i.reportFailure(ctx, failure, errors.Join(i.handOverRuleSeries(ctx, s, req.skipFailed), i.handOverScrapes(ctx, s)))
 	s.awaitScrapes(ctx) // Their samples would otherwise be deleted with the store.
+	i.reportFailure(ctx, failure, i.handOverScrapes(ctx, s))
+	return errors.Join(i.catchUp(ctx), i.complete(s))
+}
+
+// newFilter returns a filter for the samples of s in a closed range.
+func (i *Island) newFilter(s *store, o writers.Options) (*writers.Filter, error) {
+	r, err := i.currentRecord()
+	if err != nil {
+		return nil, err
+	}
+	for _, x := range r.Outages {
+		o.Outages = append(o.Outages, x.timestamps())
+	}
+	o.Now, o.Newest = time.Now().UnixMilli(), time.Now().Add(peers.MaxAhead).UnixMilli()
+	return writers.NewFilter(&s.writers, s.db, i.opts.FSM.ExactQueryable(), o)
+}
+
+// mergeWindow imports the missing samples in a closed range.
+func (i *Island) mergeWindow(ctx context.Context, s *store, mint, maxt int64, req mergeRequest) error {
 	dir := filepath.Join(i.dir(), "fill")
 	if err := os.RemoveAll(dir); err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	if err := i.complete(s); err != nil {
-		return err
-	}
 	lastDelete := s.lastDelete.Load()
-	oldest, newest := s.db.bounds()
-	pacer := digest.NewPacer(hurry) // Not earlier, because it would count the waits above as work.
-	var blocks []string
-	for _, o := range r.Outages {
-		mint := o.mint(s.episodeStarts())
-		for from := max(mint, oldest); from < o.maxt() && from <= newest; from += mergeBlockDuration.Milliseconds() {
-			to := min(from+mergeBlockDuration.Milliseconds(), o.maxt()) - 1
-			block := filepath.Join(dir, strconv.Itoa(len(blocks)))
-			// Without the budget, a merge that does not fit would stop the writes at every attempt.
-			err := i.withSpace(ctx, s, func(ctx context.Context) error {
-				wrote, err := s.writeMissing(ctx, i.opts.FSM, block, from, to, pacer, skipFailed)
-				if wrote {
-					blocks = append(blocks, block)
-				}
-				return err
-			})
-			if err != nil {
-				return err
-			}
-		}
+	pacer := digest.NewPacer(req.hurry)
+	step := func() { _ = pacer.Step(ctx) } // The filter checks ctx itself.
+	filter, err := i.newFilter(s, writers.Options{Mint: mint, Maxt: maxt, Final: !req.skipFailed, Step: step})
+	if err != nil {
+		return err
 	}
 	_, deletesKnown := i.opts.FSM.DeletesAfter(lastDelete)
-	switch {
-	case len(blocks) == 0:
+	block := s.db.blockOf(mint, maxt)
+	canLink := false
+	if block != "" && deletesKnown {
+		canLink, err = filter.KeepsAll(ctx)
+	}
+	if err == nil && !canLink {
+		// Without the budget, a window that does not fit would stop the writes at every attempt.
+		err = i.withSpace(ctx, s, func(ctx context.Context) (err error) {
+			block, err = writeMissing(ctx, filter, dir)
+			return err
+		})
+	}
+	switch err = errors.Join(err, filter.Close()); {
+	case err != nil, block == "":
 	case deletesKnown:
-		err = i.importMissing(imports.WithDeletesApplied(ctx, lastDelete), blocks)
-	case !skipFailed:
-		err = i.setAside(dir, blocks)
+		err = i.importMissing(imports.WithDeletesApplied(ctx, lastDelete), block)
+	case !req.skipFailed:
+		err = i.setAside(s, block)
 	}
-	if err != nil || skipFailed {
-		return err
+	if err == nil && filter.Future > 0 && !req.skipFailed {
+		i.dropped.Add(float64(filter.Future))
+		i.logger.Warn("Dropped samples of island mode whose timestamps are in the future; check the clocks", "samples", filter.Future)
 	}
-	return i.deleteStore(s)
+	return err
 }
 
-func (i *Island) importMissing(ctx context.Context, blocks []string) error {
-	report, err := i.opts.Imports.ImportBlocks(ctx, blocks...)
+// writeMissing writes the samples of f to a new block in dir. It returns "" if there are none.
+func writeMissing(ctx context.Context, f *writers.Filter, dir string) (block string, _ error) {
+	meta := tsdb.BlockMeta{ULID: ulid.Make(), MinTime: f.Mint, MaxTime: f.Maxt + 1}
+	block = filepath.Join(dir, meta.ULID.String())
+	pass := 0
+	meta, err := blocks.Write(ctx, block, meta, func() storage.SeriesSet {
+		pass++
+		sorted := pass > 1 // A sort cannot be paced, and the first pass only collects symbols.
+		return f.Select(ctx, sorted, allSeries)
+	})
+	if err != nil || meta.Stats.NumSamples == 0 {
+		return "", err
+	}
+	meta.MinTime, meta.MaxTime = f.Selected.From, f.Selected.To+1 // The window can end in the future.
+	return block, blocks.WriteMeta(block, meta)
+}
+
+func (i *Island) importMissing(ctx context.Context, block string) error {
+	// As a batch, a window that the retention has expired counts as merged.
+	report, err := i.opts.Imports.ImportBlocks(imports.WithBatch(ctx, imports.Batch{}), block)
 	if err != nil {
 		return err
 	}
 	i.mergedSamples.Add(float64(report.Samples))
-	// Endpoints already have newer samples of these series, and most would reject older ones.
-	if _, hasEndpoints := i.opts.FSM.MinSendPosition(); hasEndpoints {
-		i.unsent.Add(float64(report.Samples))
-		i.logger.Warn("Samples merged after island mode are not sent to remote_write endpoints, which have a gap", "samples", report.Samples)
-	}
-	i.logger.Info("Merged the samples that this node collected during quorum loss",
-		"samples", report.Samples, "blocks", len(report.Blocks))
+	i.logger.Info("Merged samples that this node collected in island mode", "samples", report.Samples, "expired", report.Expired)
+	i.offerMerged(ctx, block, report.Samples)
 	return nil
 }
 
@@ -131,12 +202,16 @@ func (i *Island) catchUp(ctx context.Context) error {
 	return nil
 }
 
-// deleteStore closes and deletes the local store, unless the node is in island mode again.
-func (i *Island) deleteStore(s *store) error {
+// recordMerged releases the samples from the given time on, or the whole store after its last window.
+// It fails if the node has entered island mode again since s.entries had the given value.
+func (i *Island) recordMerged(s *store, entries, from int64, isLast bool) error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	isIslandAgain := i.active.Load() != nil
-	if isIslandAgain {
+	if s.entries.Load() != entries {
+		return errNotYet
+	}
+	if !isLast {
+		s.mergedFrom.Store(from)
 		return nil
 	}
 	i.store.Store(nil)

@@ -13,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/monitor/internal/writers"
 )
 
 const (
@@ -24,14 +25,16 @@ const (
 	// maxFailover is the gap between heartbeats that is an outage in any case, because other nodes may
 	// have a shorter Options.After than the leader.
 	maxFailover = 30 * time.Second
+	// outageMargin extends a recorded outage at both ends, because the recorded times are approximate.
+	outageMargin = 15 * time.Second
 )
 
 // recordKey holds the outage record in the replicated key-value store.
 var recordKey = kv.BindJSON[outageRecord](kv.IslandRecord)
 
 // heartbeatTiming returns the interval between the leader's heartbeats, and the shortest gap
-// between heartbeats that counts as an outage. That gap must not exceed Options.After, or samples
-// collected in island mode would be discarded. See wasFailover for the exception.
+// between heartbeats that counts as an outage. That gap must not exceed Options.After, or the rule
+// results of an island would be discarded. See wasFailover for the exception.
 func (o *Options) heartbeatTiming() (every, outage time.Duration) {
 	every, outage = 5*time.Second, 10*time.Second
 	if o.After > 0 {
@@ -57,8 +60,10 @@ type outage struct {
 	To   time.Time `json:"to"`
 }
 
-// maxt returns the exclusive end of the timestamps that belong to the outage. See also mint.
-func (o outage) maxt() int64 { return o.To.Add(outageMargin).UnixMilli() }
+// timestamps returns the range of the timestamps that belong to the outage.
+func (o outage) timestamps() writers.Range {
+	return writers.Range{From: o.From.Add(-outageMargin).UnixMilli(), To: o.To.Add(outageMargin).UnixMilli()}
+}
 
 // recent reports whether the outage ended less than recoveryTimeout ago.
 func (o outage) recent() bool {
@@ -119,6 +124,17 @@ func (i *Island) readRecord() (outageRecord, error) {
 	return r, err
 }
 
+// currentRecord is like readRecord, but includes an outage that the leader has yet to record.
+func (i *Island) currentRecord() (outageRecord, error) {
+	r, err := i.readRecord()
+	_, minOutage := i.opts.heartbeatTiming()
+	if i.lastShortage.Load() > r.Alive.UnixMilli() {
+		minOutage = 0
+	}
+	r.beat(time.Now(), minOutage)
+	return r, err
+}
+
 // heartbeat records that the cluster commits samples.
 func (i *Island) heartbeat(term context.Context) (outageRecord, error) {
 	if i.observeShortage() {
@@ -137,8 +153,8 @@ func (i *Island) heartbeat(term context.Context) (outageRecord, error) {
 
 // wasFailover reports whether the cluster has at most replaced its leader since the given heartbeat:
 // this node always had a quorum, and nobody in that quorum became an island. The quorum has then
-// kept scraping. A former leader that is cut off must discard its samples like any isolated node,
-// because a merge would store them without sending them to remote_write endpoints.
+// kept evaluating. A former leader that is cut off must discard its rule results and its failed scrapes,
+// like any isolated node.
 func (i *Island) wasFailover(alive time.Time) bool {
 	stalled := i.mayHaveIslands(time.Now()) || i.lastStall.Load() > alive.UnixMilli()
 	wasIsland := func(s nodeStatus) bool { return s.isIsland() || s.Newest.After(alive) }

@@ -6,6 +6,7 @@ package island
 import (
 	"context"
 	"errors"
+	"math"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -15,61 +16,103 @@ import (
 	storageview "github.com/deucaliondb/deucalion/storage/view"
 )
 
-// source queries the replicated state. In island mode it also queries the local store, and adds a
-// warning to every result.
+// source queries the replicated state and the samples that it still lacks: in island mode those of
+// the local store, and afterward those of the former islands.
 type source struct {
-	storage.SampleAndChunkQueryable // The replicated state.
-	island                          *Island
+	replicated storage.SampleAndChunkQueryable
+	island     *Island
+	strict     bool // See Complete.
 }
 
-// Source returns the storage for queries. In island mode it includes the local store.
-func (i *Island) Source() storage.SampleAndChunkQueryable { return source{i.opts.FSM, i} }
+// Source returns the storage for queries and rules. Results carry a warning in island mode, and if
+// they lack samples that a former island has not merged yet.
+func (i *Island) Source() storage.SampleAndChunkQueryable { return source{i.opts.FSM, i, false} }
+
+// Complete is like Source for the readers that cannot pass on a warning, such as federation. A result
+// that would lack samples fails instead. replicated is a view of the replicated state.
+func (i *Island) Complete(replicated storage.SampleAndChunkQueryable) storage.SampleAndChunkQueryable {
+	return source{replicated, i, true}
+}
+
+// HasUnmerged reports whether Source returns more than the replicated state, or should.
+func (i *Island) HasUnmerged() bool { return i.addsTo(math.MinInt64, math.MaxInt64) }
+
+func (i *Island) addsTo(mint, maxt int64) bool {
+	return i.active.Load() != nil || i.currentGap().overlaps(mint, maxt)
+}
 
 func (s source) Querier(mint, maxt int64) (storage.Querier, error) {
-	replicated, err := s.SampleAndChunkQueryable.Querier(mint, maxt)
-	e := s.island.active.Load()
-	if err != nil || e == nil || !e.acquire() {
-		return replicated, err
+	if e := s.island.active.Load(); e != nil && e.acquire() {
+		return s.islandQuerier(e, mint, maxt)
 	}
-	local, err := e.db.Querier(mint, maxt)
+	g := s.island.currentGap() // First, because a gap ends only after its samples have been imported.
+	q, err := s.replicated.Querier(mint, maxt)
+	if err != nil || !g.overlaps(mint, maxt) {
+		return q, err
+	}
+	warned := &querier{Querier: q, release: func() {}, warnings: annotations.New().Add(errLabelsUnmerged)}
+	return &gapQuerier{Querier: warned, source: s, gap: g, mint: mint, maxt: maxt}, nil
+}
+
+// islandQuerier releases e when its result is closed.
+func (s source) islandQuerier(e *episode, mint, maxt int64) (storage.Querier, error) {
+	both, err := openEach([]storage.Queryable{s.replicated, e.db}, func(from storage.Queryable) (storage.Querier, error) {
+		return from.Querier(mint, maxt)
+	})
 	if err != nil {
 		e.release()
-		return nil, errors.Join(err, replicated.Close())
+		return nil, err
 	}
-	both := rankmerge.Queriers(storageview.Overlay, replicated, local)
-	return &querier{both, e.store, errors.New(e.notice())}, nil
+	q := &querier{Querier: rankmerge.Queriers(storageview.Overlay, both...), release: e.release}
+	if !s.strict {
+		q.warnings.Add(errors.New(e.notice()))
+	}
+	return q, nil
 }
 
-// querier adds the island mode warning to its results, and keeps the local store open.
+func (s source) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
+	if !s.island.addsTo(mint, maxt) {
+		return s.replicated.ChunkQuerier(mint, maxt)
+	}
+	q, err := s.Querier(mint, maxt)
+	return chunkQuerier{q}, err
+}
+
+// chunkQuerier encodes the samples of a querier.
+type chunkQuerier struct{ storage.Querier }
+
+func (q chunkQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, matchers ...*labels.Matcher) storage.ChunkSeriesSet {
+	return storage.NewSeriesSetToChunkSet(q.Querier.Select(ctx, sorted, hints, matchers...))
+}
+
+// querier adds warnings to its results.
 type querier struct {
 	storage.Querier
-	store   *store
-	warning error
+	release  func()
+	warnings annotations.Annotations
 }
 
-// warn returns others plus the island mode warning.
-func (q *querier) warn(others annotations.Annotations) annotations.Annotations {
-	all := annotations.New()
-	all.Merge(others)
-	return all.Add(q.warning)
+func join(a, b annotations.Annotations) (all annotations.Annotations) {
+	all.Merge(a)
+	return all.Merge(b)
 }
 
 func (q *querier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, matchers ...*labels.Matcher) storage.SeriesSet {
-	return warningSeriesSet{q.Querier.Select(ctx, sorted, hints, matchers...), q}
+	return warningSeriesSet{q.Querier.Select(ctx, sorted, hints, matchers...), q.warnings}
 }
 
 func (q *querier) LabelValues(ctx context.Context, name string, hints *storage.LabelHints,
 	matchers ...*labels.Matcher,
 ) ([]string, annotations.Annotations, error) {
 	values, warnings, err := q.Querier.LabelValues(ctx, name, smallest(hints), matchers...)
-	return values, q.warn(warnings), err
+	return values, join(warnings, q.warnings), err
 }
 
 func (q *querier) LabelNames(ctx context.Context, hints *storage.LabelHints,
 	matchers ...*labels.Matcher,
 ) ([]string, annotations.Annotations, error) {
 	names, warnings, err := q.Querier.LabelNames(ctx, smallest(hints), matchers...)
-	return names, q.warn(warnings), err
+	return names, join(warnings, q.warnings), err
 }
 
 // smallest makes the local store apply a limit as the replicated state does. By default, TSDB keeps
@@ -82,15 +125,15 @@ func smallest(hints *storage.LabelHints) *storage.LabelHints {
 }
 
 func (q *querier) Close() error {
-	defer q.store.release()
+	defer q.release()
 	return q.Querier.Close()
 }
 
 type warningSeriesSet struct {
 	storage.SeriesSet
-	querier *querier
+	warnings annotations.Annotations
 }
 
 func (w warningSeriesSet) Warnings() annotations.Annotations {
-	return w.querier.warn(w.SeriesSet.Warnings())
+	return join(w.SeriesSet.Warnings(), w.warnings)
 }

@@ -7,9 +7,11 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"math"
 	"net/http"
+	"strconv"
 	"sync"
 	"time"
 
@@ -17,20 +19,28 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/storage/remote"
+
+	"github.com/deucaliondb/deucalion/monitor/internal/writers"
 )
 
 const (
-	// readPath is the peer endpoint that serves a prompb.Query from the local store, as a streamed
-	// remote read response.
+	// readPath is the peer endpoint that serves a prompb.Query from the samples of the local store that
+	// the cluster lacks, as a streamed remote read response. 0.6.0 and earlier send all samples.
 	readPath = "/island/read"
 	// gapMemoryDivisor limits a gapCache, and one response, to a part of the memory limit.
 	gapMemoryDivisor = 32
 	// readTimeout limits one request to readPath.
 	readTimeout = 10 * time.Second
+	// maxClientReads limits a node's concurrent requests to readPath, except for those of rules.
+	maxClientReads = 2
+	// headerIndex has the log index up to which a response omits the samples of the cluster.
+	headerIndex = "X-Deucalion-Index"
 )
 
 // errNoStore means that a node has completed its merge and deleted its local store.
 var errNoStore = errors.New("the node has no local store")
+
+var errSlowRead = fmt.Errorf("the samples did not arrive within %s", readTimeout)
 
 // serveRead serves readPath.
 func (i *Island) serveRead(w http.ResponseWriter, r *http.Request) {
@@ -48,15 +58,21 @@ func (i *Island) serveRead(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer s.release()
-	q, err := s.db.ChunkQuerier(query.StartTimestampMs, query.EndTimestampMs)
+	lastDelete, _ := strconv.ParseUint(r.URL.Query().Get("last_delete"), 10, 64) // Older versions send none.
+	if err := errors.Join(i.opts.FSM.Wait(r.Context(), lastDelete), i.complete(s)); err != nil {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		return
+	}
+	filter, err := i.newFilter(s, writers.Options{Mint: query.StartTimestampMs, Maxt: query.EndTimestampMs, Final: true})
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	defer q.Close()
-	// The client trims the chunks, which saves encoding them again.
-	hints := &storage.SelectHints{Start: query.StartTimestampMs, End: query.EndTimestampMs, DisableTrimming: true}
-	series := q.Select(r.Context(), false, hints, matchers...)
+	defer filter.Close()
+	applied, _ := i.opts.FSM.Applied()
+	w.Header().Set(headerIndex, strconv.FormatUint(applied, 10))
+	_ = http.NewResponseController(w).Flush() // Tells a large read from a node that does not respond.
+	series := storage.NewSeriesSetToChunkSet(filter.Select(r.Context(), true, matchers...))
 	frames := remote.NewChunkedWriter(w, noFlush{})
 	if _, err := remote.StreamChunkedReadResponses(frames, 0, series, nil, maxResponseBytes, &sync.Pool{}); err != nil {
 		panic(http.ErrAbortHandler) // A response that just ended would look complete.
@@ -80,14 +96,29 @@ func (i *Island) readPeer(ctx context.Context, node string, mint, maxt int64, ma
 	}
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	err = i.request(ctx, node, http.MethodPost, readPath, bytes.NewReader(body), func(r io.Reader) error {
+	if !isRule(ctx) { // Dashboards must not keep a former island from its merge.
+		if err := i.clientReads.Start(ctx); err != nil {
+			return nil, 0, fmt.Errorf("too many concurrent reads: %w", err)
+		}
+		defer i.clientReads.Done()
+	}
+	uri := fmt.Sprintf("%s?last_delete=%d", readPath, i.opts.FSM.LastDelete())
+	var index uint64
+	err = i.request(ctx, node, http.MethodPost, uri, bytes.NewReader(body), func(header http.Header, r io.Reader) error {
+		index, _ = strconv.ParseUint(header.Get(headerIndex), 10, 64) // Older versions send none.
 		counted := &io.LimitedReader{R: r, N: math.MaxInt64}
 		set := remote.NewChunkedSeriesSet(remote.NewChunkedReader(counted, maxResponseBytes, nil), http.NoBody, mint, maxt, func(error) {})
 		for set.Next() {
 			series = append(series, &storage.SeriesEntry{Lset: set.At().Labels(), SampleIteratorFn: set.At().Iterator})
 		}
 		size = 2*(math.MaxInt64-counted.N) + int64(len(series))*headSeriesBytes // Labels are held twice.
+		if set.Err() != nil && ctx.Err() != nil {
+			return errSlowRead
+		}
 		return set.Err()
 	})
+	if err == nil {
+		err = i.opts.FSM.Wait(ctx, index)
+	}
 	return series, size, err
 }

@@ -11,7 +11,6 @@ import (
 	"io"
 	"net/http"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -26,8 +25,6 @@ const (
 	// peerPath is the peer endpoint from which the leader fetches a node's rule state (GET) and at
 	// which it starts the node's island merge (POST).
 	peerPath = "/island"
-	// successfulSamples requests a merge without the failed scrapes. Older versions ignore it.
-	successfulSamples = "successful"
 	// maxResponseBytes limits the size of the rule state and of the samples that the leader reads
 	// from a node, unless gapMemoryDivisor allows more.
 	maxResponseBytes = 64 << 20
@@ -63,7 +60,6 @@ func (i *Island) lead(term context.Context) {
 func (i *Island) leadCommitting(ctx context.Context) {
 	var tasks sync.WaitGroup
 	defer i.settled.Store(0)
-	defer i.gap.Store(nil)
 	defer tasks.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -75,7 +71,6 @@ func (i *Island) leadCommitting(ctx context.Context) {
 		if slices.ContainsFunc(formerIslands(r, members), func(p peer) bool { return !asked[p.id] }) {
 			return
 		}
-		i.gap.Store(i.findGap(r))
 		if !started {
 			for _, task := range i.leaderTasks {
 				tasks.Go(func() { task(ctx) })
@@ -85,7 +80,8 @@ func (i *Island) leadCommitting(ctx context.Context) {
 			err = i.replaceRuleState(ctx, kv.Changes{})
 		}
 		if err == nil {
-			if err = i.requestMerges(ctx, r, members); err == nil || !r.latest().recent() {
+			err = i.requestMerges(ctx, r, members)
+			if err == nil || !r.latest().recent() && !errors.Is(err, errNotYet) {
 				i.settled.Store(cluster.TermOf(ctx))
 			}
 		}
@@ -203,7 +199,7 @@ func (i *Island) fetchRuleState(ctx context.Context, base kv.Snapshot, islands [
 	var requests sync.WaitGroup
 	for n, p := range islands {
 		requests.Go(func() {
-			decode := func(r io.Reader) error { return json.NewDecoder(r).Decode(&states[n]) }
+			decode := func(_ http.Header, r io.Reader) error { return json.NewDecoder(r).Decode(&states[n]) }
 			if err := i.request(ctx, p.id, http.MethodGet, peerPath, nil, decode); err != nil {
 				errs[n] = fmt.Errorf("fetch rule state from node %s: %w", p.id, err)
 			}
@@ -229,45 +225,8 @@ func (i *Island) replaceRuleState(term context.Context, changes kv.Changes) erro
 	return err
 }
 
-// requestMerges has every former island merge its samples. The nodes take turns, so that each
-// can skip the samples that the previous ones imported. Shortly after an outage, it returns
-// errNotYet while more islands may rejoin.
-func (i *Island) requestMerges(term context.Context, r outageRecord, members []cluster.Member) error {
-	islands := peersWhere(members, func(s nodeStatus) bool { return s.Store && s.hasRejoined() })
-	leaving := len(peersWhere(members, nodeStatus.isIsland)) > 0
-	missing := len(peersWhere(members, nodeStatus.hasRejoined)) < len(i.opts.Cluster.Servers())
-	failedScrapes := slices.ContainsFunc(islands, func(p peer) bool { return p.FailedScrapes > 0 })
-	if r.latest().recent() && (leaving || missing && failedScrapes) {
-		return errNotYet
-	}
-	var errs []error
-	inMergeOrder(islands, func(p peer, skipFailed bool) {
-		uri := fmt.Sprintf("%s?paced=1&term=%d", peerPath, cluster.TermOf(term))
-		if skipFailed {
-			uri += "&samples=" + successfulSamples
-		} else if len(errs) > 0 && r.latest().recent() {
-			return // The retry may still import successful scrapes.
-		}
-		if err := i.request(term, p.id, http.MethodPost, uri, nil, func(io.Reader) error { return nil }); err != nil {
-			errs = append(errs, fmt.Errorf("node %s: %w", p.id, err))
-		}
-	})
-	return errors.Join(errs...)
-}
-
-// inMergeOrder calls add for each step of a merge. The first write wins, so the successful
-// scrapes of all islands go before any failed scrape. The last island can add both at once.
-func inMergeOrder[T any](islands []T, add func(island T, skipFailed bool)) {
-	for n := range len(islands) - 1 {
-		add(islands[n], true)
-	}
-	for _, island := range slices.Backward(islands) {
-		add(island, false)
-	}
-}
-
 // request sends a request to the Island of node id, and passes the response body to read.
-func (i *Island) request(ctx context.Context, id, method, uri string, body io.Reader, read func(io.Reader) error) error {
+func (i *Island) request(ctx context.Context, id, method, uri string, body io.Reader, read func(http.Header, io.Reader) error) error {
 	resp, err := i.askPeer(ctx, id, method, uri, nil, body)
 	if err != nil {
 		return err
@@ -276,7 +235,7 @@ func (i *Island) request(ctx context.Context, id, method, uri string, body io.Re
 	limited := http.MaxBytesReader(nil, resp.Body, max(maxResponseBytes, memory.Limit()/gapMemoryDivisor))
 	switch resp.StatusCode {
 	case http.StatusOK:
-		return read(limited)
+		return read(resp.Header, limited)
 	case http.StatusGone:
 		return errNoStore
 	}
@@ -291,13 +250,7 @@ func (i *Island) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_ = json.NewEncoder(w).Encode(i.ruleState()) // The peer retries if the response is incomplete.
 		return
 	}
-	term, err := strconv.ParseUint(r.FormValue("term"), 10, 64)
-	if err == nil {
-		// A leader of an older version delays its rules and its heartbeats until the merge is done.
-		hurry := r.FormValue("paced") == ""
-		err = i.mergeSamples(cluster.WithTerm(r.Context(), term), hurry, r.FormValue("samples") == successfulSamples)
-	}
-	if err != nil {
+	if err := i.serveMerge(r); err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 	}
 }

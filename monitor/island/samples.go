@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 	"math"
+	"slices"
 	"sync/atomic"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -69,6 +70,20 @@ func (t *tiers) bounds() (mint, maxt int64) {
 	return mint, maxt
 }
 
+// blockOf returns the directory of a block that has exactly the samples in a closed range, or "".
+func (t *tiers) blockOf(mint, maxt int64) string {
+	d := t.disk.Load()
+	inHead := func(x tier) bool { return x.Head().OverlapsClosedInterval(mint, maxt) }
+	if d == nil || slices.ContainsFunc(t.all(), inHead) {
+		return ""
+	}
+	found := slices.DeleteFunc(slices.Clone(d.Blocks()), func(b *tsdb.Block) bool { return !b.OverlapsClosedInterval(mint, maxt) })
+	if len(found) != 1 || found[0].MinTime() < mint || found[0].MaxTime() > maxt+1 || found[0].Meta().Stats.NumTombstones > 0 {
+		return ""
+	}
+	return found[0].Dir()
+}
+
 func (t *tiers) Querier(mint, maxt int64) (storage.Querier, error) {
 	all, err := openEach(t.all(), func(x tier) (storage.Querier, error) { return x.Querier(mint, maxt) })
 	return storage.NewMergeQuerier(all, nil, storage.ChainedSeriesMerge), err
@@ -79,7 +94,7 @@ func (t *tiers) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
 	return storage.NewMergeChunkQuerier(all, nil, storage.NewCompactingChunkSeriesMerger(storage.ChainedSeriesMerge)), err
 }
 
-func openEach[Q io.Closer](from []tier, open func(tier) (Q, error)) (queriers []Q, _ error) {
+func openEach[T any, Q io.Closer](from []T, open func(T) (Q, error)) (queriers []Q, _ error) {
 	for _, x := range from {
 		q, err := open(x)
 		if err != nil {

@@ -23,8 +23,10 @@ type nodeStatus struct {
 	Covers bool `json:"covers,omitempty"`
 	// FailedScrapes counts the failed scrapes since the local store was opened.
 	FailedScrapes int64 `json:"failed_scrapes,omitempty"`
-	// Episodes tells the leader which samples of the local store belong to an outage.
-	Episodes []episodeStart `json:"episodes,omitempty"`
+	// Oldest is the time of the oldest sample in the local store. 0.6.0 and earlier omit it.
+	Oldest time.Time `json:"oldest,omitzero"`
+	// MergedFrom is the time from which the samples are merged. Zero before the first window.
+	MergedFrom time.Time `json:"merged_from,omitzero"`
 }
 
 func (s nodeStatus) isIsland() bool    { return !s.Since.IsZero() }
@@ -45,7 +47,12 @@ func (i *Island) status() nodeStatus {
 	if s := i.store.Load(); s != nil {
 		status.Store, status.Newest = true, s.newest()
 		status.FailedScrapes = s.failedScrapes.Load()
-		status.Episodes = s.episodeStarts()
+		if oldest, newest := s.db.bounds(); oldest <= newest {
+			status.Oldest = time.UnixMilli(max(oldest, 0))
+		}
+		if from := s.mergedFrom.Load(); from != nothingMerged {
+			status.MergedFrom = time.UnixMilli(from)
+		}
 	}
 	return status
 }

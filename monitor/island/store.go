@@ -20,12 +20,13 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/monitor/internal/writers"
 )
 
 // store is the local storage of island mode. Safe for concurrent use. Its files are:
 //
 //	<dir>/samples/       a tsdb.DB
-//	<dir>/episodes.json  the start of each episode that wrote to it (see episodes.go)
+//	<dir>/writers        the target or rule group that has written each series (see package writers)
 //	<dir>/last-delete-N  the log index of the last delete that it reflects (see deletes.go)
 //	<dir>/values.json    the rule state that would have gone to the replicated key-value store
 type store struct {
@@ -37,11 +38,14 @@ type store struct {
 
 	openScrapes   atomic.Int64 // On a slow node, they can outlast island mode by many seconds.
 	failedScrapes atomic.Int64
-	schedules     schedules
 	writeFailed   atomic.Bool       // Whether a commit has failed.
 	refused       atomic.Bool       // Whether a series has not fit since the last trim.
 	savedValues   map[string][]byte // The content of the values file. Used only by save.
-	savedEpisodes int               // The number of episodes in their file.
+
+	writers    writers.Log
+	entries    atomic.Int64 // How often the node has entered island mode with this store.
+	mergedFrom atomic.Int64 // The samples from this time on are merged. Both change under Island.mu.
+	asideDir   string       // Used only by setAside.
 
 	// Each delete up to the log index lastDelete precedes the samples, or has been applied to them.
 	lastDelete      atomic.Uint64
@@ -53,20 +57,23 @@ type store struct {
 	trimmedAt    time.Time
 	diskFailedAt time.Time // When opening the disk tier last failed.
 
-	mu       sync.Mutex // Protects the fields below.
-	closed   bool
-	episodes []episodeStart
-	values   map[string][]byte // Changes to the rule state. A nil value is a deletion.
+	mu     sync.Mutex // Protects the fields below.
+	closed bool
+	values map[string][]byte // Changes to the rule state. A nil value is a deletion.
 	// owned has the newest sample of each live rule series, by owner and label hash.
 	owned map[string]map[uint64]labeledSample
+	// lastScrapes has the last scrape of each target, if it succeeded.
+	lastScrapes map[target]lastScrape
 }
 
 // newStore returns a store without a tier.
 func newStore(dir string) *store {
-	return &store{
+	s := &store{
 		dir: dir, db: &tiers{}, cpus: scheduler.New(scheduler.CPUs), trimmedAt: time.Now(),
-		values: map[string][]byte{}, owned: map[string]map[uint64]labeledSample{},
+		values: map[string][]byte{}, owned: map[string]map[uint64]labeledSample{}, lastScrapes: map[target]lastScrape{},
 	}
+	s.mergedFrom.Store(nothingMerged)
+	return s
 }
 
 // loadValues reads the values of an earlier process. It must be called before the store is shared.
@@ -102,8 +109,9 @@ func writeJSON(file string, v any) error {
 	return durable.ReplaceFile(file, b)
 }
 
-func (s *store) samplesDir() string { return filepath.Join(s.dir, "samples") }
-func (s *store) valuesFile() string { return filepath.Join(s.dir, "values.json") }
+func (s *store) samplesDir() string  { return filepath.Join(s.dir, "samples") }
+func (s *store) writersFile() string { return filepath.Join(s.dir, "writers") }
+func (s *store) valuesFile() string  { return filepath.Join(s.dir, "values.json") }
 
 // clearValues discards the local rule state. It is called when the replicated state is newer.
 func (s *store) clearValues() {
@@ -175,14 +183,18 @@ func (s *store) overlay(replicated map[string][]byte, prefix string) {
 // not overlap.
 func (s *store) save() (err error) {
 	if s.db.disk.Load() != nil {
-		err = errors.Join(s.saveSamples(), s.saveEpisodes())
+		err = s.saveSamples()
 	}
 	return errors.Join(err, s.saveValues())
 }
 
-// saveSamples syncs the disk tier, if there is one, and then records which deletes it reflects.
+// saveSamples syncs the writers, then the disk tier if there is one, and then records which deletes it
+// reflects.
 func (s *store) saveSamples() error {
 	lastDelete := s.lastDelete.Load()
+	if err := s.writers.Save(s.writersFile()); err != nil {
+		return err
+	}
 	if d := s.db.disk.Load(); d != nil {
 		if err := d.syncWAL(); err != nil {
 			return err

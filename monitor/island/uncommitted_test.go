@@ -6,9 +6,12 @@ package island
 import (
 	"context"
 	"testing"
+	"time"
 
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 
@@ -16,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
+	"github.com/deucaliondb/deucalion/monitor/internal/writers"
 )
 
 // silentLog applies entries, but never acknowledges them.
@@ -82,4 +86,50 @@ func TestUncommittedScrapesGoToTheIsland(t *testing.T) {
 	i.active.Store(nil)
 	require.NoError(t, slow.Commit())
 	require.Equal(t, []int64{5}, stored(log.FSM)["slow"])
+}
+
+// A target dies together with the node that has scraped it, so the island's loop knows no series.
+func TestFirstScrapeEndsReplicatedSeries(t *testing.T) {
+	i, log := activeIsland(t, 1<<30), testnode.NewSolo(t)
+	_, err := log.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.Level}))
+	require.NoError(t, err)
+	i.ctx, i.opts.FSM = t.Context(), log.FSM
+	i.untilIsland.Store(newProgress())
+	i.opts.Appendable = appender.New(appender.Options{FSM: log.FSM, Proposer: log})
+	scrapeTarget(t, i.opts.Appendable, 1000, "x", "y")
+	scrapeTarget(t, i, 16_000, "y")
+	scrapeTarget(t, i, 31_000, "y")
+	engine := promql.NewEngine(promql.EngineOpts{MaxSamples: 100, Timeout: time.Minute})
+	for at, want := range map[int64]int{15_999: 2, 16_000: 1, 31_000: 1} {
+		visible, err := rules.EngineQueryFunc(engine, i.Source())(t.Context(), `{__name__=~"x|y"}`, time.UnixMilli(at))
+		require.NoError(t, err)
+		require.Len(t, visible, want, at)
+	}
+
+	// The island hands its last scrape over, once.
+	s := i.store.Load()
+	last := s.lastScrapes[target{"job", 1}]
+	require.True(t, i.lacksScrape(last.slot))
+	samples, err := s.readScrapes(t.Context(), map[writers.ID]entry.ScrapeSlot{last.writer: last.slot})
+	require.NoError(t, err)
+	require.Len(t, samples[last.writer], 2)
+	scrapeTarget(t, i.opts.Appendable, 31_004, "y")
+	require.False(t, i.lacksScrape(last.slot))
+}
+
+// scrapeTarget commits a successful scrape of a target whose intervals of 15 s start at 1 s.
+func scrapeTarget(t *testing.T, to storage.AppendableV2, at int64, names ...string) {
+	t.Helper()
+	const every = 15_000
+	slot := entry.ScrapeSlot{Target: 1, Job: "job", By: 1, Every: every, Late: (at - 1000) % every}
+	app := to.AppenderV2(appender.WithClaim(t.Context(), entry.WriteOptions{Slot: slot}))
+	for _, name := range append(names, "up") {
+		var o storage.AOptions
+		if name == "up" {
+			o.MetricFamilyName = "up\xff"
+		}
+		_, err := app.Append(0, labels.FromStrings("__name__", name), 0, at, 1, nil, nil, o)
+		require.NoError(t, err)
+	}
+	require.NoError(t, app.Commit())
 }

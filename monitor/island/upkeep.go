@@ -52,7 +52,7 @@ func (i *Island) openStore() (*store, error) {
 	s := newStore(i.dir())
 	i.reportFailure(i.ctx, "Cannot read which deletes the local store of island mode reflects", s.loadLastDelete(i.opts.FSM.LastDelete()))
 	i.reportFailure(i.ctx, "Cannot read the rule state of island mode; pending alerts may start over", s.loadValues())
-	i.reportFailure(i.ctx, "Cannot read when island mode started; the island merge may skip samples with timestamps before the outage", s.loadEpisodes())
+	i.reportFailure(i.ctx, "Cannot read all writers of island mode; the island merge may keep some duplicates", s.writers.Load(s.writersFile()))
 	if i.mayUseDisk(s) || s.hasUnopenedSamples() {
 		i.reportFailure(i.ctx, "Cannot open the local store of island mode on the disk", i.openDisk(s))
 	}
@@ -78,7 +78,7 @@ func (i *Island) openDisk(s *store) error {
 	var d *diskTier
 	_, err := s.writeLastDelete(s.lastDelete.Load()) // No sample may reach the disk before this record.
 	if err == nil {
-		d, err = openDiskTier(s.samplesDir(), &s.meter, i.opts.StartTimestamps, i.logger)
+		d, err = openDiskTier(s, i.opts.StartTimestamps, i.logger)
 	}
 	if err != nil {
 		s.diskFailedAt = time.Now()
@@ -211,8 +211,5 @@ func (i *Island) spill(s *store) error {
 	if err := s.saveSamples(); err != nil {
 		return err
 	}
-	if err := durable.Rename(tmp, dir); err != nil {
-		return err
-	}
-	return s.saveEpisodes()
+	return durable.Rename(tmp, dir)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/coordination/beat"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/monitor/internal/writers"
 )
 
 // A commit takes about two disk syncs, so the rules of a group share commits. Their results collect
@@ -76,6 +77,7 @@ func (c *committer) newAppender() (storage.AppenderV2, map[string][]byte) {
 	values := map[string][]byte{}
 	maps.Copy(values, encoded)
 	ctx := beat.WithWriter(c.term.ctx, beat.Writer{Among: &c.state.turn.round.writers, Deadline: c.state.turn.deadline})
+	ctx = writers.WithGroup(ctx, c.state.group.Interval(), c.state.group.QueryOffset())
 	return c.term.fencedAppender(ctx, entry.WriteOptions{Owner: ownerName(key), Values: values}), values
 }
 

@@ -49,7 +49,7 @@ type SampleChanges struct {
 // Changes returns the changes of the samples in l.Queryable. remote reports whether queries also read
 // remote_read endpoints.
 func (l *LongTerm) Changes(remote func() bool) *SampleChanges {
-	return newSampleChanges(l.repl.FSM, l.bucket != nil && l.opts.CacheBytes > 0, func() bool { return remote() || l.repl.Island.Notice() != "" })
+	return newSampleChanges(l.repl.FSM, l.bucket != nil && l.opts.CacheBytes > 0, func() bool { return remote() || l.repl.Island.HasUnmerged() })
 }
 
 func newSampleChanges(f *fsm.FSM, readsBucket bool, otherSources func() bool) *SampleChanges {

@@ -40,9 +40,10 @@ type LongTermOptions struct {
 type LongTerm struct {
 	// Queryable is the source for queries. It includes the samples written in island mode.
 	Queryable promstorage.SampleAndChunkQueryable
-	// Exact returns every sample as it is stored. See api.Config.Exact.
+	// Exact returns every sample as it is stored, also on an island. See api.Config.Exact.
 	Exact promstorage.SampleAndChunkQueryable
-	// Stored is like Exact, but includes the bucket even if queries against it are disabled.
+	// Stored is like Exact, but omits the islands, and includes the bucket even if queries against it
+	// are disabled.
 	Stored promstorage.Queryable
 	// Admin implements the bucket admin API. StartUploads sets it if there is a bucket.
 	Admin *ship.Admin
@@ -67,7 +68,8 @@ func OpenLongTerm(env Env, r *Replication, o LongTermOptions) (*LongTerm, error)
 	l.watchHiddenSamples(env)
 	exact := ship.NewQueryable(r.FSM, r.FSM.ExactQueryable(), r.bucketCache, true)
 	queryable := ship.NewQueryable(r.FSM, r.Island.Source(), r.bucketCache, false)
-	l.Exact, l.Stored, l.Queryable = exact, exact, queryable
+	complete := ship.NewQueryable(r.FSM, r.Island.Complete(r.FSM.ExactQueryable()), r.bucketCache, true)
+	l.Exact, l.Stored, l.Queryable = complete, exact, queryable
 	if l.bucket == nil {
 		return l, nil
 	}
@@ -79,9 +81,7 @@ func OpenLongTerm(env Env, r *Replication, o LongTermOptions) (*LongTerm, error)
 	r.Imports.SetBackfillUploader(uploader.Put)
 	r.Imports.SetStored(exact.Owned())
 	if o.CacheBytes == 0 {
-		disabled := *exact
-		disabled.Disabled = "the time range has samples in object storage, which this node does not read because it runs with --objstore.cache-size=0"
-		l.Exact = &disabled
+		complete.Disabled = "the time range has samples in object storage, which this node does not read because it runs with --objstore.cache-size=0"
 		queryable.Disabled = "samples in object storage are left out of this result because this node runs with --objstore.cache-size=0"
 	}
 	return l, nil

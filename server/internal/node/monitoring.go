@@ -51,7 +51,7 @@ func StartRuler(env Env, r *Replication, quarantine *suspects.Quarantine, migrat
 		migration.AwaitNewest(ctx)
 	})
 	o.Cluster, o.State, o.Appendable, o.Suspects = ruling, ruling, r.Island.ForRules(), quarantine
-	o.Source, o.LocalSource = r.Island.RuleSource(o.Source), r.Island.Source()
+	o.LocalSource = r.Island.Source()
 	o.Peers, o.Watcher, o.Logger, o.Registerer = r.Cluster, r.FSM, env.Logger, env.Registerer
 	o.AwaitScrapes = r.awaitScrapes
 	rules, err := ruler.New(o)

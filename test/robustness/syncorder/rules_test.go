@@ -24,7 +24,7 @@ var (
 	logSegment   = regexp.MustCompile(`^(n\d)/raft/wal/(\d+)-\w+\.wal$`)
 	raftStore    = regexp.MustCompile(`^n\d/raft/.*\.(wal|db)$`)
 	// atomicTree matches the files of directories that cannot be opened if a part is missing.
-	atomicTree = regexp.MustCompile(`^n\d/(snapshots-raft/[\d-]+/|island/(values|episodes)\.json$)`)
+	atomicTree = regexp.MustCompile(`^n\d/(snapshots-raft/[\d-]+/|island/values\.json$)`)
 	// commitRecord matches the files that declare a directory complete, and captures the directory.
 	commitRecord = regexp.MustCompile(`^(n\d/imports/[^/]+)/list$|^(bucket/\w{26})/meta\.json$|^(backup)/[^/]*\.json$`)
 )

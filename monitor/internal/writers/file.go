@@ -1,0 +1,135 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package writers
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/prometheus/prometheus/tsdb/encoding"
+
+	"github.com/deucaliondb/deucalion/internal/util/durable"
+)
+
+// The file is a sequence of frames. Each has the length of its payload and the payload's CRC-32C, as
+// big-endian 32-bit numbers, and then the payload, which is one of these:
+//
+//	'w', and the next Writer as JSON
+//	's', an ID (uvarint), the time from which it writes (varint), and 8-byte hashes of series
+const (
+	frameHeaderBytes = 8
+	writerFrame      = 'w'
+	seriesFrame      = 's'
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+func appendFrame(b, payload []byte) []byte {
+	b = binary.BigEndian.AppendUint32(b, uint32(len(payload)))
+	b = binary.BigEndian.AppendUint32(b, crc32.Checksum(payload, castagnoli))
+	return append(b, payload...)
+}
+
+func appendWriterFrame(b []byte, w Writer) []byte {
+	text, _ := json.Marshal(w) // It has only numbers and strings.
+	return appendFrame(b, append([]byte{writerFrame}, text...))
+}
+
+func appendSeriesFrame(b []byte, id ID, since int64, hashes []uint64) []byte {
+	payload := binary.AppendVarint(binary.AppendUvarint([]byte{seriesFrame}, uint64(id)), since)
+	for _, hash := range hashes {
+		payload = binary.BigEndian.AppendUint64(payload, hash)
+	}
+	return appendFrame(b, payload)
+}
+
+// Load reads the file of an earlier process, if there is one. It must be called before any other
+// method. After an error, l holds the frames before the damage, and Save replaces the rest.
+func (l *Log) Load(file string) error {
+	b, err := os.ReadFile(file)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	for err == nil && len(b) >= frameHeaderBytes {
+		end := frameHeaderBytes + int64(binary.BigEndian.Uint32(b))
+		if end == frameHeaderBytes || end > int64(len(b)) {
+			break // A crash has torn the last write.
+		}
+		payload := b[frameHeaderBytes:end]
+		if crc32.Checksum(payload, castagnoli) != binary.BigEndian.Uint32(b[4:]) || !l.replay(payload) {
+			return fmt.Errorf("%w: %s at byte %d", durable.ErrCorrupt, file, l.saved)
+		}
+		l.saved, b = l.saved+end, b[end:]
+	}
+	return err
+}
+
+// replay applies a frame, and reports whether it is valid.
+func (l *Log) replay(payload []byte) bool {
+	if payload[0] == writerFrame {
+		var w Writer
+		if json.Unmarshal(payload[1:], &w) != nil || w.Interval <= 0 {
+			return false
+		}
+		l.addWriterLocked(w)
+		return true
+	}
+	d := encoding.Decbuf{B: payload[1:]}
+	id, since := d.Uvarint64(), d.Varint64()
+	hasWriter := len(l.writers) > 0 && id < uint64(firstWriter)+uint64(len(l.writers))
+	if payload[0] != seriesFrame || d.Err() != nil || d.Len()%8 != 0 || !hasWriter {
+		return false
+	}
+	for d.Len() > 0 {
+		l.setLocked(d.Be64(), ID(id), since)
+	}
+	return true
+}
+
+// Save appends the new records to the file, and syncs it. Calls must not overlap.
+func (l *Log) Save(file string) error {
+	l.mu.RLock()
+	frames, offset := l.unsaved, l.saved
+	l.mu.RUnlock()
+	if len(frames) == 0 {
+		return nil
+	}
+	if err := durable.MkdirAll(filepath.Dir(file), 0o777); err != nil {
+		return err
+	}
+	if err := writeAt(file, frames, offset); err != nil {
+		return err
+	}
+	if offset == 0 {
+		if err := durable.SyncDir(filepath.Dir(file)); err != nil {
+			return err
+		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.unsaved, l.saved = slices.Clone(l.unsaved[len(frames):]), offset+int64(len(frames))
+	return nil
+}
+
+// writeAt replaces the content of file from offset on with b.
+func writeAt(file string, b []byte, offset int64) error {
+	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE, 0o666)
+	if err != nil {
+		return err
+	}
+	err = f.Truncate(offset)
+	if err == nil {
+		_, err = f.WriteAt(b, offset)
+	}
+	if err == nil {
+		err = f.Sync()
+	}
+	return errors.Join(err, f.Close())
+}

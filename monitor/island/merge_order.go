@@ -1,0 +1,101 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package island
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/deucaliondb/deucalion/cluster"
+)
+
+// successfulSamples requests a merge without the failed scrapes. Older versions ignore it.
+const successfulSamples = "successful"
+
+// nextWindow returns the start of the newest window that a former island has not merged. The progress
+// is in the island's status, so it survives an election.
+func (s nodeStatus) nextWindow(now time.Time) int64 {
+	switch {
+	case !s.MergedFrom.IsZero():
+		return windowOf(s.MergedFrom.UnixMilli() - 1)
+	case s.Newest.IsZero(): // Its samples may be on a disk that it has not opened yet.
+		return windowOf(now.UnixMilli())
+	}
+	return windowOf(min(s.Newest.UnixMilli(), now.UnixMilli()))
+}
+
+// requestMerges has the former islands merge the newest window that is left. It returns errNotYet if
+// there may be more to do.
+func (i *Island) requestMerges(term context.Context, r outageRecord, members []cluster.Member) error {
+	byWindow, now := map[int64][]peer{}, time.Now()
+	failedScrapes := false
+	for _, p := range peersWhere(members, func(s nodeStatus) bool { return s.Store && s.hasRejoined() }) {
+		byWindow[p.nextWindow(now)] = append(byWindow[p.nextWindow(now)], p)
+		failedScrapes = failedScrapes || p.FailedScrapes > 0
+	}
+	// Shortly after an outage, another island may yet bring a success for each failed scrape.
+	leaving := len(peersWhere(members, nodeStatus.isIsland)) > 0
+	missing := len(peersWhere(members, nodeStatus.hasRejoined)) < len(i.opts.Cluster.Servers())
+	if r.latest().recent() && (leaving || missing && failedScrapes) {
+		return errNotYet
+	}
+	var errs []error
+	// An island that keeps failing must not hold up the older windows of the others.
+	for _, from := range slices.Backward(slices.Sorted(maps.Keys(byWindow))) {
+		merged, err := i.requestWindow(term, from, byWindow[from], r.latest().recent())
+		errs = append(errs, err)
+		if merged {
+			i.reportFailure(term, "Cannot merge the samples of a former island, will retry", errors.Join(errs...))
+			return errNotYet
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// requestWindow has the islands merge one window, and reports whether any of them has finished it.
+// They take turns, so that each can skip the samples of the previous ones. The first write wins, so
+// the successful scrapes of all islands go before any failed scrape.
+func (i *Island) requestWindow(term context.Context, from int64, islands []peer, mayWait bool) (merged bool, err error) {
+	uri := fmt.Sprintf("%s?paced=1&term=%d&from=%d", peerPath, cluster.TermOf(term), from)
+	ask := func(p peer, uri string) bool {
+		failure := i.request(term, p.id, http.MethodPost, uri, nil, func(http.Header, io.Reader) error { return nil })
+		if failure != nil {
+			err = errors.Join(err, fmt.Errorf("node %s: %w", p.id, failure))
+		}
+		return failure == nil
+	}
+	for _, p := range islands[:len(islands)-1] { // The last island can add both kinds at once.
+		ask(p, uri+"&samples="+successfulSamples)
+	}
+	for _, p := range slices.Backward(islands) {
+		if err != nil && mayWait { // The retry may still import successful scrapes.
+			break
+		}
+		merged = ask(p, uri) || merged
+	}
+	return merged, err
+}
+
+// serveMerge serves a request of requestWindow.
+func (i *Island) serveMerge(r *http.Request) error {
+	term, err := strconv.ParseUint(r.FormValue("term"), 10, 64)
+	// A leader of an older version asks for all windows at once. It may also delay its rules and its
+	// heartbeats until the merge is done.
+	req := mergeRequest{from: math.MinInt64, hurry: r.FormValue("paced") == "", skipFailed: r.FormValue("samples") == successfulSamples}
+	if err == nil && r.FormValue("from") != "" {
+		req.from, err = strconv.ParseInt(r.FormValue("from"), 10, 64)
+	}
+	if err != nil {
+		return err
+	}
+	return i.mergeSamples(cluster.WithTerm(r.Context(), term), req)
+}
