@@ -94,11 +94,15 @@ func (x *islandAlerts) contradict(of []alertingRule, a *rules.Alert) bool {
 type evidence struct {
 	slot     time.Time
 	lifetime time.Duration // See term.alertLifetime.
-	// scrapedSince is a time after which the targets with the global interval have been scraped.
-	scrapedSince time.Time
+	sampled  time.Time     // The slot minus the query offset.
+	// scrapeRound is the time in which every target with the global settings is scraped once.
+	scrapeRound time.Duration
 	// merged lists the live nodes if all of their samples of island mode have been merged.
 	merged []string
 }
+
+// roundsSince returns the number of scrape rounds after t that the evaluation has seen.
+func (e evidence) roundsSince(t time.Time) int { return int(e.sampled.Sub(t) / e.scrapeRound) }
 
 // decide compares the islands' alerts with those of a rule that has just been evaluated. It returns
 // the notifications to send, and whether it has changed an alert of the rule.
@@ -117,7 +121,7 @@ func (x *islandAlerts) decide(rule alertingRule, e evidence) (send []*rules.Aler
 			return
 		}
 		continues := other.isContinuedBy(own)
-		if continues && !other.sent && other.fetched.After(e.scrapedSince) {
+		if continues && !other.sent && e.roundsSince(other.fetched) < 1 {
 			return // The island's own samples must not page for an alert that it has held back.
 		}
 		delete(undecided, own.Labels.Hash())
@@ -135,13 +139,15 @@ func (x *islandAlerts) decide(rule alertingRule, e evidence) (send []*rules.Aler
 		}
 	})
 	for hash, a := range undecided {
-		if a.fetched.After(e.scrapedSince) || !slices.Contains(e.merged, a.node) {
-			continue
-		}
-		delete(undecided, hash)
-		if a.sent {
+		rounds := e.roundsSince(a.fetched)
+		isOver := rounds >= 1 && slices.Contains(e.merged, a.node)
+		if isOver && a.sent {
 			a.ResolvedAt = e.slot
 			send = append(send, a.Alert)
+		}
+		// Two scrapes suffice for a rate. During a slow merge, a later alert must not skip its "for".
+		if isOver || !a.sent && rounds >= 2 {
+			delete(undecided, hash)
 		}
 	}
 	return send, changed
@@ -166,8 +172,10 @@ func (t *term) evidenceFor(g *rules.Group, slot time.Time) *evidence {
 		return nil
 	}
 	global := t.config.Load().conf.GlobalConfig
-	scrapeRound := time.Duration(global.ScrapeInterval + global.ScrapeTimeout)
-	e := &evidence{slot: slot, lifetime: t.alertLifetime(g), scrapedSince: slot.Add(-g.QueryOffset() - scrapeRound)}
+	e := &evidence{
+		slot: slot, sampled: slot.Add(-g.QueryOffset()), lifetime: t.alertLifetime(g),
+		scrapeRound: time.Duration(global.ScrapeInterval + global.ScrapeTimeout),
+	}
 	if c, ok := t.ruler.opts.Cluster.(mergeReporter); ok && c.MergePending() {
 		return e
 	}
