@@ -116,6 +116,11 @@ func (f *FSM) FamilyMetadata(family string) []metadata.Metadata {
 	return families.Of(x.old, x.young, family)
 }
 
+// SeriesMetadata returns the newest metadata of the family that a metric name belongs to.
+func (f *FSM) SeriesMetadata(name string) (_ metadata.Metadata, found bool) {
+	return f.metadata.lookup(name)
+}
+
 // familySuffixes lists the suffixes that series add to the name of their metric family, and the
 // metric types that use each.
 var familySuffixes = []struct {

@@ -183,7 +183,7 @@ func (f *feed) fillQueue(ctx context.Context) {
 					f.queue.client.mayRepeat.Store(false)
 				}
 			case draining:
-				f.awaitRequest(ctx)
+				f.queue.awaitRequest(ctx)
 			}
 		case !f.feedNext(ctx, reader):
 			return
@@ -206,16 +206,6 @@ func (f *feed) awaitEntry(ctx context.Context) bool {
 		<-ctx.Done() // A closed FSM fails at once.
 	}
 	return err == nil
-}
-
-// awaitRequest waits until the queue has finished a request, or until the next poll.
-func (f *feed) awaitRequest(ctx context.Context) {
-	select {
-	case <-f.queue.client.requestEnded:
-		cluster.Sleep(ctx, settleDelay)
-	case <-tick.Next(pollInterval):
-	case <-ctx.Done():
-	}
 }
 
 // feedNext passes the next log entry to the queue. It returns false if the queue has been closed.

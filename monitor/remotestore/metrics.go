@@ -28,6 +28,7 @@ type shipMetrics struct {
 	dropped  *prometheus.CounterVec
 	relayed  *prometheus.CounterVec
 	failures *prometheus.CounterVec
+	unsent   prometheus.Counter
 	// queues collects the metrics of Prometheus's queues. It omits the WAL metrics, because there
 	// is no WAL, and the highest timestamp, which is the same for all queues.
 	queues *libmetrics.Collector
@@ -68,6 +69,10 @@ func newShipMetrics(reg prometheus.Registerer, f *fsm.FSM) *shipMetrics {
 			"Deprecated: always 0, because a leader that cannot send hands over instead of relaying requests.", "remote_name"),
 		failures: counter("deucalion_remote_storage_failures_total",
 			"Remote-write failures that are retried, by step: read (reading the Raft log), queue (starting a queue), position (recording the position).", "step"),
+		unsent: p.NewCounter(prometheus.CounterOpts{
+			Name: "deucalion_island_unsent_samples_total",
+			Help: "Samples that this node merged into the cluster after island mode, and that a remote-write endpoint rejected or did not receive. A sample counts once per endpoint.",
+		}),
 		queues: &libmetrics.Collector{Filter: func(name string) bool {
 			return strings.HasPrefix(name, "prometheus_remote_storage_") && name != highestTimestamp
 		}},

@@ -19,8 +19,10 @@ import (
 	"github.com/prometheus/prometheus/storage/remote"
 	walrecord "github.com/prometheus/prometheus/tsdb/record"
 
+	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // queue wraps Prometheus's queue manager for one endpoint. A single goroutine feeds it, but close
@@ -36,12 +38,20 @@ type queue struct {
 
 // openQueue creates and starts a queue for r that sends through client.
 func (s *Shipper) openQueue(r *endpoint, client remote.WriteClient) (*queue, error) {
-	q := &queue{client: newQueueClient(client, s.metrics.rejected.WithLabelValues(r.name)), registry: prometheus.NewRegistry()}
-	logger := slog.New(mutingHandler{s.opts.Logger.Handler(), q.client.abandoned})
+	settings := r.config.QueueConfig
+	settings.BatchSendDeadline = model.Duration(r.batchDeadline())
+	watched := newQueueClient(client, s.metrics.rejected.WithLabelValues(r.name))
+	return s.openQueueWith(r, settings, watched, mutingHandler{s.opts.Logger.Handler(), watched.abandoned})
+}
+
+// openQueueWith is like openQueue, with the given settings instead of r's queue_config.
+func (s *Shipper) openQueueWith(r *endpoint, settings config.QueueConfig, client *queueClient, log slog.Handler) (*queue, error) {
+	q := &queue{client: client, registry: prometheus.NewRegistry()}
+	logger := slog.New(log)
 	q.storage = remote.NewWriteStorage(logger, q.registry, s.dir, s.opts.FlushDeadline, nil, s.opts.TypeAndUnitLabels)
 	conf := *r.config
 	conf.URL = redactQuery(conf.URL) // The queue's metrics show it.
-	conf.Name, conf.QueueConfig.BatchSendDeadline = r.name, model.Duration(r.batchDeadline())
+	conf.Name, conf.QueueConfig = r.name, settings
 	// The storage builds a client that is replaced below. That must not fail on a missing file.
 	conf.HTTPClientConfig = promconfig.DefaultHTTPClientConfig
 	conf.SigV4Config, conf.AzureADConfig, conf.GoogleIAMConfig = nil, nil, nil
@@ -108,6 +118,16 @@ func (q *queue) progress() (pending bool, failed float64, err error) {
 		}
 	}
 	return pending, failed, err
+}
+
+// awaitRequest waits until the queue has finished a request, or until the next poll.
+func (q *queue) awaitRequest(ctx context.Context) {
+	select {
+	case <-q.client.requestEnded:
+		cluster.Sleep(ctx, settleDelay)
+	case <-tick.Next(pollInterval):
+	case <-ctx.Done():
+	}
 }
 
 // close stops the queue and reports whether all of its data was sent. The queue flushes until ctx

@@ -9,6 +9,9 @@
 // continue from there. A leader that cannot use an endpoint, or that lacks the agreed settings,
 // hands over, and the log holds the backlog (access.go, sender.go, agreement.go).
 //
+// The samples of an island merge bypass the log. The node that has merged them offers them to the
+// endpoints through separate queues (offer.go).
+//
 // A Reader on every node merges remote-read results into queries.
 package remotestore
 
@@ -47,6 +50,9 @@ type ShipperOptions struct {
 	FSM *fsm.FSM
 	// Cluster enables the agreement with the other nodes, and handovers. Optional.
 	Cluster Cluster
+	// Ready returns an error while this node may lack committed deletes. See cluster.Node.Ready.
+	// Optional.
+	Ready func() error
 	// Dir is the data directory. The Shipper owns its subdirectory remote-write.
 	Dir string
 	// FlushDeadline is how long a queue may keep sending when it is stopped. It corresponds to
@@ -66,8 +72,9 @@ type ShipperOptions struct {
 type Shipper struct {
 	opts    ShipperOptions
 	metrics *shipMetrics
-	// dir is where the queues look for a WAL. It does not exist, because their WAL watchers would list
-	// it every 100 ms. Instead they fail every 5 s, which mutingHandler hides. See TestQueueHasNoWAL.
+	// dir holds the blocks of the offers. The queues look for a WAL in it. There is none, because their
+	// WAL watchers would list it every 100 ms. Instead they fail every 5 s, which mutingHandler hides.
+	// See TestQueueHasNoWAL.
 	dir string
 
 	agreement *rollout.Registry
@@ -80,8 +87,9 @@ type Shipper struct {
 	previous  []*endpoint     // Those of earlier files that may still be agreed. See activeEndpoints.
 	changed   chan struct{}   // Closed and replaced when endpoints changes.
 	stopped   context.Context // The context passed to Stop. Nil before that.
+	offers    []*offer        // In the order of the calls of Offer.
 
-	sending    sync.WaitGroup // Tracks the terms and their feeds, which can outlast them.
+	sending    sync.WaitGroup // Tracks the offers, the terms, and their feeds, which can outlast them.
 	background sync.WaitGroup // Tracks the goroutines of joinCluster.
 }
 
@@ -91,8 +99,11 @@ func NewShipper(o ShipperOptions) (*Shipper, error) {
 	if o.FlushDeadline <= 0 {
 		o.FlushDeadline = time.Minute
 	}
+	if o.Ready == nil {
+		o.Ready = func() error { return nil }
+	}
 	dir := filepath.Join(o.Dir, "remote-write")
-	if err := os.RemoveAll(dir); err != nil { // Versions up to 0.5.0 kept an empty WAL there.
+	if err := os.RemoveAll(dir); err != nil { // Offers do not survive a restart.
 		return nil, fmt.Errorf("remove remote-write directory: %w", err)
 	}
 	// Fail at startup if the Prometheus version does not support the patch.

@@ -31,6 +31,7 @@ var directories = map[string]Kind{
 	"adopting":       Imports,
 	"leftover":       Quarantined,
 	"island":         Island,
+	"remote-write":   Island,
 	"objstore-cache": Cache,
 	"wal":            Prometheus,
 	"wbl":            Prometheus,
