@@ -35,6 +35,8 @@ type diskTier struct {
 	*tsdb.DB
 	tierState
 	syncedSegment int // The last WAL segment at the previous syncWAL.
+	// spilled has the copies of the memory tier, by the start of their window. Protected by store.upkeep.
+	spilled map[int64]spilledWindow
 }
 
 func openDiskTier(s *store, startTimestamps bool, logger *slog.Logger) (*diskTier, error) {
@@ -53,24 +55,30 @@ func openDiskTier(s *store, startTimestamps bool, logger *slog.Logger) (*diskTie
 	if err := os.RemoveAll(filepath.Join(dir, "chunks_head")); err != nil {
 		return nil, err
 	}
+	if err := adoptSpilled(dir); err != nil {
+		return nil, err
+	}
 	db, err := tsdb.Open(dir, logger, nil, o, nil)
 	if err != nil {
 		return nil, err
 	}
-	return &diskTier{DB: db, tierState: tierState{refs: newRefSpace()}, syncedSegment: -1}, nil
+	return &diskTier{DB: db, tierState: tierState{refs: newRefSpace()}, syncedSegment: -1, spilled: map[int64]spilledWindow{}}, nil
 }
 
-// obsoleteBlocks returns the blocks that are empty, expired or merged. The newest one stays, because
-// TSDB would otherwise replay its samples from the WAL, including the deleted ones.
+// obsoleteBlocks returns the blocks that are empty, expired or merged. The newest one that came from
+// the WAL stays, because TSDB would otherwise replay its samples, including the deleted ones.
 func obsoleteBlocks(all []*tsdb.Block, mergedFrom int64) map[ulid.ULID]struct{} {
-	var end int64
+	var end, replayFrom int64
 	for _, b := range all {
 		end = max(end, b.MaxTime())
+		if meta := b.Meta(); !meta.Compaction.FromOutOfOrder() {
+			replayFrom = max(replayFrom, b.MaxTime())
+		}
 	}
 	obsolete := map[ulid.ULID]struct{}{}
 	for _, b := range all {
 		isExpired := end-b.MaxTime() >= retention.Milliseconds()
-		isMerged := b.MinTime() >= mergedFrom && b.MaxTime() < end
+		isMerged := b.MinTime() >= mergedFrom && b.MaxTime() != replayFrom
 		if b.Meta().Compaction.Deletable || isExpired || isMerged {
 			obsolete[b.Meta().ULID] = struct{}{}
 		}

@@ -26,6 +26,7 @@ import (
 // store is the local storage of island mode. Safe for concurrent use. Its files are:
 //
 //	<dir>/samples/       a tsdb.DB
+//	<dir>/spilled/       copies of the samples in memory (see spill.go)
 //	<dir>/writers        the target or rule group that has written each series (see package writers)
 //	<dir>/last-delete-N  the log index of the last delete that it reflects (see deletes.go)
 //	<dir>/values.json    the rule state that would have gone to the replicated key-value store
@@ -53,9 +54,11 @@ type store struct {
 	// lastDeleteSynced is used only by saveLastDelete.
 	lastDeleteSynced bool
 
-	upkeep       sync.Mutex // Serializes the changes of the tiers, and protects the next two fields.
-	trimmedAt    time.Time
-	diskFailedAt time.Time // When opening the disk tier last failed.
+	upkeep        sync.Mutex // Serializes the changes of the tiers, and protects the next three fields.
+	trimmedAt     time.Time
+	diskFailedAt  time.Time // When opening the disk tier last failed.
+	spillFailedAt time.Time
+	saving        sync.Mutex // Serializes saveSamples.
 
 	mu     sync.Mutex // Protects the fields below.
 	closed bool
@@ -191,6 +194,8 @@ func (s *store) save() (err error) {
 // saveSamples syncs the writers, then the disk tier if there is one, and then records which deletes it
 // reflects.
 func (s *store) saveSamples() error {
+	s.saving.Lock()
+	defer s.saving.Unlock()
 	lastDelete := s.lastDelete.Load()
 	if err := s.writers.Save(s.writersFile()); err != nil {
 		return err

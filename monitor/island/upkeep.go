@@ -7,21 +7,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"os"
 	"path/filepath"
 	"time"
-
-	"github.com/oklog/ulid/v2"
-	"github.com/prometheus/prometheus/storage"
-	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
-	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
 const (
@@ -29,10 +23,8 @@ const (
 	trimInterval = time.Minute
 	// maxMemoryTierBytes applies to a process without a memory limit.
 	maxMemoryTierBytes = 1 << 30
-	// churnSpan is what the memory tier keeps if new series do not fit, so that ended ones make space.
+	// churnSpan is what the memory tier keeps if ended series have to make space for new ones.
 	churnSpan = 2 * time.Hour
-	// spillTimeout limits how long spill delays a shutdown.
-	spillTimeout = 10 * time.Second
 )
 
 // memoryDir is created at startup, because a full disk may have no space even for a directory.
@@ -125,7 +117,7 @@ func (i *Island) runUpkeep() {
 			continue
 		}
 		s.upkeep.Lock()
-		err := errors.Join(i.chooseTier(s), i.applyDeletes(s), i.trim(s))
+		err := errors.Join(i.chooseTier(s), i.applyDeletes(s), i.trim(s), i.spillIfSpace(s))
 		s.upkeep.Unlock()
 		s.release()
 		i.reportFailure(i.ctx, "Cannot maintain the local store of island mode, will retry", err)
@@ -168,48 +160,4 @@ func (i *Island) trim(s *store) error {
 		i.logger.Warn("Dropped the oldest samples of island mode because they do not fit in memory; free disk space", "samples", dropped)
 	}
 	return err
-}
-
-// spill writes the memory tier as a block of the disk tier, if it fits, because a restart with other
-// flags is one way to end a shortage.
-func (i *Island) spill(s *store) error {
-	m := s.db.memory.Load()
-	if m == nil || m.head.NumSeries() == 0 {
-		return nil
-	}
-	if err := i.complete(s); err != nil {
-		return err
-	}
-	// The block includes the head of the disk tier, because TSDB ignores WAL samples that are older
-	// than its newest block.
-	meta := tsdb.BlockMeta{ULID: ulid.Make(), MinTime: math.MaxInt64}
-	for _, t := range s.db.all() {
-		meta.MinTime, meta.MaxTime = min(meta.MinTime, t.Head().MinTime()), max(meta.MaxTime, t.Head().MaxTime()+1)
-	}
-	q, err := s.db.Querier(meta.MinTime, meta.MaxTime-1)
-	if err != nil {
-		return err
-	}
-	defer q.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), spillTimeout)
-	defer cancel()
-	dir := filepath.Join(s.samplesDir(), meta.ULID.String())
-	tmp := dir + ".tmp-for-creation" // TSDB deletes such a directory after a crash.
-	err = i.withSpace(ctx, s, func(ctx context.Context) error {
-		err := durable.MkdirAll(s.samplesDir(), 0o777)
-		if err == nil {
-			meta, err = blocks.Write(ctx, tmp, meta, func() storage.SeriesSet { return q.Select(ctx, true, nil, allSeries) })
-		}
-		return err
-	})
-	if err != nil || meta.Stats.NumSamples == 0 {
-		return err
-	}
-	if err := durable.SyncTree(tmp); err != nil {
-		return err
-	}
-	if err := s.saveSamples(); err != nil {
-		return err
-	}
-	return durable.Rename(tmp, dir)
 }

@@ -4,10 +4,13 @@
 package island
 
 import (
+	"errors"
 	"log/slog"
 	"math"
 	"os"
+	"path/filepath"
 	"runtime"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -93,6 +96,67 @@ func TestStoreFollowsTheDisk(t *testing.T) {
 	d.free.Store(2 * testMinFree)
 	require.NoError(t, d.complete(d.store.Load()))
 	require.Equal(t, []int64{1, 2, 3}, d.stored()["a"])
+}
+
+// crash restarts the node without the spill of a shutdown.
+func (d *diskIsland) crash() {
+	s := d.store.Swap(nil)
+	require.NoError(d.t, errors.Join(s.save(), s.close()))
+	d.restart()
+}
+
+// scrapeHours scrapes once on the disk, and then hourly in memory. It returns the timestamps.
+func (d *diskIsland) scrapeHours(hours int64) (times []int64) {
+	for n := range hours {
+		times = append(times, n*time.Hour.Milliseconds()+1)
+		d.scrape(times[n])
+		d.free.Store(testMinFree - 1)
+	}
+	return times
+}
+
+// A shutdown that runs out of space keeps the newest windows, and the samples that were on the disk.
+func TestSpillKeepsTheNewestWindows(t *testing.T) {
+	d := newDiskIsland(t, 2*testMinFree)
+	times := d.scrapeHours(8)
+	d.diskBudget().Configure(diskbudget.Config{MinFree: testMinFree, DiskSpace: func(string) (int64, int64, error) {
+		written, _ := filepath.Glob(filepath.Join(d.dir(), "spilled", "*[^p]")) // Without those in *.tmp.
+		if len(written) >= 2 {
+			return testMinFree / 4, 1 << 40, nil
+		}
+		return testMinFree - 1, 1 << 40, nil
+	}})
+	d.restart()
+	require.Equal(t, slices.Concat(times[:1], times[4:]), d.stored()["a"])
+	for _, from := range []int64{2 * window.Milliseconds(), 3 * window.Milliseconds()} {
+		require.NotEmpty(t, d.store.Load().db.blockOf(from, from+window.Milliseconds()-1), "the merge can link the block")
+	}
+}
+
+// Once there is space, a crash loses no samples, and brings no deleted ones back.
+func TestSpillWhenSpaceReturns(t *testing.T) {
+	d := newDiskIsland(t, testMinFree-1)
+	upkeep := func() {
+		for range 5 {
+			s := d.store.Load()
+			require.NoError(t, errors.Join(d.applyDeletes(s), d.spillIfSpace(s)))
+		}
+	}
+	times := d.scrapeHours(5)
+	upkeep()
+	require.Zero(t, durable.Size(d.opts.Dir))
+	d.free.Store(2 * testMinFree)
+	upkeep()
+	b := labels.MustNewMatcher(labels.MatchEqual, "__name__", "b")
+	_, err := d.log.Propose(t.Context(), entry.EncodeDelete(entry.Delete{Maxt: math.MaxInt64, Selectors: [][]*labels.Matcher{{b}}}))
+	require.NoError(t, err)
+	upkeep()
+	later := times[4] + respillAfter.Milliseconds()
+	d.scrape(later)
+	upkeep()
+	d.crash()
+	require.Equal(t, map[string][]int64{"a": append(times, later), "b": {later}}, d.stored())
+	require.Len(t, d.store.Load().db.disk.Load().Blocks(), 3)
 }
 
 func TestStoreNeedsNoDirectory(t *testing.T) {

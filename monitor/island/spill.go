@@ -1,0 +1,158 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package island
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb"
+
+	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/storage/blocks"
+)
+
+// A spill copies the memory tier to the disk, as one block per window. These blocks are for the next
+// process, which moves them into its disk tier. This one keeps reading the memory tier.
+
+// respillAfter is how far the memory tier grows before a running node copies a window again.
+const respillAfter = 15 * time.Minute
+
+// spilledWindow is the copy of one window.
+type spilledWindow struct {
+	dir    string
+	newest int64 // The newest timestamp of the whole memory tier when the copy was made.
+}
+
+func spillDir(samplesDir string) string { return filepath.Join(filepath.Dir(samplesDir), "spilled") }
+
+// adoptSpilled moves the blocks of an earlier process into the disk tier, which must not be open.
+func adoptSpilled(samplesDir string) error {
+	found, err := os.ReadDir(spillDir(samplesDir))
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	for _, e := range found { // TSDB deletes the unfinished ones.
+		err = errors.Join(err, durable.Rename(filepath.Join(spillDir(samplesDir), e.Name()), filepath.Join(samplesDir, e.Name())))
+	}
+	return err
+}
+
+// Delete also discards the spilled blocks, which are then written again without the deleted samples.
+func (d *diskTier) Delete(ctx context.Context, mint, maxt int64, matchers ...*labels.Matcher) error {
+	clear(d.spilled)
+	return errors.Join(durable.RemoveAll(spillDir(d.Dir())), d.DB.Delete(ctx, mint, maxt, matchers...))
+}
+
+// windowsToSpill returns the unmerged windows of the memory tier, newest first, that have no copy or
+// one that may be behind by at least lag. s.upkeep must be held.
+func (s *store) windowsToSpill(lag time.Duration) (starts []int64) {
+	m, d := s.db.memory.Load(), s.db.disk.Load()
+	if m == nil || m.head.NumSeries() == 0 {
+		return nil
+	}
+	oldest, newest := m.bounds()
+	oldest = max(oldest, newest-retention.Milliseconds())
+	const openFor = window + window/2 // A head accepts samples that are up to half a window late.
+	for from := windowOf(newest); from >= windowOf(oldest); from -= window.Milliseconds() {
+		var isCurrent bool
+		if d != nil && d.spilled[from].dir != "" {
+			at := d.spilled[from].newest
+			isCurrent = at >= from+openFor.Milliseconds() || newest-at < lag.Milliseconds()
+		}
+		if !isCurrent && from < s.mergedFrom.Load() {
+			starts = append(starts, from)
+		}
+	}
+	return starts
+}
+
+// spillIfSpace spills one window, if that leaves enough space for the merge. s.upkeep must be held.
+func (i *Island) spillIfSpace(s *store) error {
+	isDue := len(s.windowsToSpill(respillAfter)) > 0 && time.Since(s.spillFailedAt) >= trimInterval
+	memoryBytes := s.meter.bytes.Load() + s.chunkBytes()
+	if !isDue || !i.mayUseDisk(s) || i.diskBudget().Available() < 2*memoryBytes {
+		return nil
+	}
+	err := i.prepareSpill(s)
+	starts := s.windowsToSpill(respillAfter)
+	if err == nil && len(starts) > 0 {
+		err = i.spillWindow(i.ctx, s, starts[0])
+	}
+	if err != nil {
+		s.spillFailedAt = time.Now()
+	}
+	return err
+}
+
+// spill spills as much as fits, because a restart with other flags is one way to end a shortage. It
+// has no deadline, because the newest windows survive if the process is killed.
+func (i *Island) spill(s *store) error {
+	s.upkeep.Lock()
+	defer s.upkeep.Unlock()
+	if len(s.windowsToSpill(0)) == 0 {
+		return nil
+	}
+	err := i.prepareSpill(s)
+	for _, from := range s.windowsToSpill(0) {
+		if err == nil {
+			err = i.spillWindow(context.Background(), s, from)
+		}
+	}
+	return err
+}
+
+// prepareSpill opens the disk tier, which tracks the copies, and applies the pending deletes.
+func (i *Island) prepareSpill(s *store) error {
+	if s.db.disk.Load() == nil {
+		if err := i.openDisk(s); err != nil {
+			return err
+		}
+		s.db.disk.Load().DisableCompactions()
+	}
+	return i.applyDeletes(s)
+}
+
+// spillWindow writes or replaces the copy of one window. s.upkeep must be held.
+func (i *Island) spillWindow(ctx context.Context, s *store, from int64) error {
+	m, d := s.db.memory.Load(), s.db.disk.Load()
+	oldest, newest := m.bounds()
+	meta := tsdb.BlockMeta{ULID: ulid.Make(), MinTime: max(from, oldest), MaxTime: min(from+window.Milliseconds(), newest+1)}
+	meta.Compaction.SetOutOfOrder() // TSDB would otherwise ignore the older samples in its WAL.
+	q, err := m.Querier(meta.MinTime, meta.MaxTime-1)
+	if err != nil {
+		return err
+	}
+	defer q.Close()
+	dir := filepath.Join(spillDir(d.Dir()), meta.ULID.String())
+	tmp := dir + durable.TmpSuffix
+	defer os.RemoveAll(tmp)
+	err = i.withSpace(ctx, s, func(ctx context.Context) error {
+		err := durable.MkdirAll(filepath.Dir(dir), 0o777)
+		if err == nil {
+			meta, err = blocks.Write(ctx, tmp, meta, func() storage.SeriesSet { return q.Select(ctx, true, nil, allSeries) })
+		}
+		return err
+	})
+	if err == nil && meta.Stats.NumSamples > 0 {
+		if err = errors.Join(durable.SyncTree(tmp), s.saveSamples()); err == nil {
+			err = durable.Rename(tmp, dir)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	previous := d.spilled[from].dir
+	d.spilled[from] = spilledWindow{dir, newest}
+	if previous == "" {
+		return nil
+	}
+	return durable.RemoveAll(previous)
+}
