@@ -109,3 +109,8 @@ func (n *Node) Fits(_ string, bytes int64) error {
 	r.Release()
 	return err
 }
+
+// DrainsScrapes returns false.
+//
+// Deprecated: A DiskShortage stops scrapes at once, and the nodes copy them outside the log.
+func (n *Node) DrainsScrapes() bool { return false }

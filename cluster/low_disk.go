@@ -18,9 +18,6 @@ import (
 // rules, because no quorum has enough free disk space. It does not block.
 func (n *Node) DiskShortage() bool { return n.disk.Shortage() }
 
-// DrainsScrapes reports whether scrapes are still committed at the start of a DiskShortage.
-func (n *Node) DrainsScrapes() bool { return n.disk.DrainsScrapes() }
-
 // DiskWarning returns a sentence that names what occupies this node's disk, or "" unless it is low.
 func (n *Node) DiskWarning() string {
 	if n.disk.Level() == diskspace.OK {

@@ -59,3 +59,8 @@ func (d *Disk) CheckStart() error {
 func (d *Disk) RejectsEntries() bool {
 	return d.Level() == Critical || d.Level() == Low && d.QuorumHasSpace()
 }
+
+// DrainsScrapes returns false.
+//
+// Deprecated: A shortage stops scrapes at once, and the nodes copy them outside the log.
+func (d *Disk) DrainsScrapes() bool { return false }

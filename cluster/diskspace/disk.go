@@ -30,8 +30,6 @@ import (
 const (
 	maxDefaultMinFree = 1 << 30
 	measureInterval   = time.Second
-	// drainTime exceeds the duration of almost any scrape. See DrainsScrapes.
-	drainTime = 30 * time.Second
 )
 
 // DefaultMinFree returns the default of --storage.min-free for the file system of dir. It is 1 GiB,
@@ -68,14 +66,12 @@ type Disk struct {
 	// Used only by the goroutine that calls Watch.
 	measureFailed bool // The last measurement failed.
 	measured      time.Time
-	hadSpace      time.Time // When there last was no shortage.
 
 	free           atomic.Int64
 	current        atomic.Int32 // Holds a Level.
 	quorumHasSpace atomic.Bool  // This node is low on space and a quorum of the others is not.
 	majorityLow    atomic.Bool
 	shortage       atomic.Bool
-	draining       atomic.Bool
 }
 
 // New returns a Disk for the data directory dir. minFree is the number of bytes to keep free, and 0
@@ -166,10 +162,6 @@ func (d *Disk) MajorityLow() bool { return d.majorityLow.Load() }
 // Shortage reports whether the cluster rejects new samples for lack of disk space.
 func (d *Disk) Shortage() bool { return d.shortage.Load() }
 
-// DrainsScrapes reports whether a shortage has only just begun, and scrapes are still committed. The
-// scrapes that were running then must reach every node, or its rules would see a gap in island mode.
-func (d *Disk) DrainsScrapes() bool { return d.Shortage() && d.draining.Load() }
-
 // Watch runs one monitoring step and must be called frequently. It measures free space at most once
 // per second and calls changed when the level changes. It also updates QuorumHasSpace, MajorityLow
 // and Shortage from the reports of the other voters.
@@ -192,11 +184,6 @@ func (d *Disk) Watch(self string, voters []string, others *peers.Table, changed 
 		c.add(r.Disk, fresh && r.CanVote())
 	}
 	d.UpdateQuorum(c.voters, c.withSpace, c.low)
-	if !c.shortage() {
-		d.hadSpace = time.Now()
-	}
-	quorumFollows := c.working-c.critical >= peers.Majority(c.voters) && d.Level() != Critical
-	d.draining.Store(quorumFollows && time.Since(d.hadSpace) < drainTime)
 	d.shortage.Store(c.shortage())
 }
 

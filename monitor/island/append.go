@@ -20,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/internal/copies"
 	"github.com/deucaliondb/deucalion/monitor/internal/writers"
 	own "github.com/deucaliondb/deucalion/storage"
 )
@@ -51,7 +52,7 @@ func (r ruleAppendable) AppenderV2(ctx context.Context) storage.AppenderV2 {
 // replicated record of the target adds the stale markers for the series that have ended.
 func (i *Island) AppenderV2(ctx context.Context) storage.AppenderV2 {
 	claim := appender.ClaimOf(ctx)
-	if e := i.active.Load(); e != nil && !e.draining.Load() && e.hasScraped(claim.Slot) {
+	if e := i.active.Load(); e != nil && e.hasScraped(claim.Slot) {
 		if app := i.localScrape(ctx); app != nil {
 			return app
 		}
@@ -92,12 +93,6 @@ func (r *report) observe(ls labels.Labels, t int64, v float64, o storage.AppendV
 
 func (r report) isScrape() bool { return !r.up.IsEmpty() && !value.IsStaleNaN(r.v) }
 
-// takesScrapes reports whether scrapes go to the local store.
-func (i *Island) takesScrapes() bool {
-	e := i.active.Load()
-	return e != nil && !e.draining.Load()
-}
-
 // logAppender writes a scrape that started outside island mode.
 type logAppender struct {
 	storage.AppenderV2
@@ -117,7 +112,7 @@ func (a *logAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int6
 // because island mode can both start and end during a slow scrape.
 func (a *logAppender) Commit() error {
 	untilIsland := a.island.untilIsland.Load() // First, so that enter cannot miss this scrape.
-	if a.island.takesScrapes() {
+	if a.island.active.Load() != nil {
 		a.redirect()
 	}
 	defer context.AfterFunc(untilIsland.ctx, a.redirect)()
@@ -129,6 +124,9 @@ func (i *Island) localScrape(ctx context.Context) *localAppender {
 	if e := i.active.Load(); e != nil && e.acquire() {
 		e.openScrapes.Add(1)
 		app := i.newLocalAppender(ctx, e.store)
+		if e.lowDisks.Load() {
+			app.copy = &copies.Scrape{}
+		}
 		_, app.task = e.cpus.Begin(ctx, scheduler.Options{})
 		return app
 	}
@@ -149,16 +147,21 @@ func (i *Island) storeUncommitted(claim entry.WriteOptions, r report, samples it
 	if e := i.active.Load(); e != nil && r.isScrape() {
 		e.scraped.Store(targetOf(claim.Slot), true)
 	}
-	app.report = r
-	app.task.Yield(i.ctx)
+	return app.storeAll(r, samples)
+}
+
+// storeAll commits a whole scrape, and reports whether it has succeeded.
+func (a *localAppender) storeAll(r report, samples iter.Seq2[labels.Labels, own.Sample]) bool {
+	a.report = r
+	a.task.Yield(a.island.ctx)
 	for ls, x := range samples {
 		// Other errors concern one sample, such as one whose exposed timestamp is out of order.
-		if _, err := app.Append(0, ls, x.ST, x.T, x.V, x.H, x.FH, storage.AOptions{}); errors.Is(err, errStoreFull) {
-			_ = app.Rollback()
+		if _, err := a.Append(0, ls, x.ST, x.T, x.V, x.H, x.FH, storage.AOptions{}); errors.Is(err, errStoreFull) {
+			_ = a.Rollback()
 			return false
 		}
 	}
-	return app.Commit() == nil
+	return a.Commit() == nil
 }
 
 // expectsIsland reports whether the cluster has stalled, and island mode is not overdue. It limits the
@@ -203,6 +206,7 @@ type localAppender struct {
 	written []writers.Sample
 	task    *scheduler.Task // Nil for rules.
 	report  report          // Zero for rules.
+	copy    *copies.Scrape  // Nil unless the other islands need the samples.
 
 	fromRule      bool
 	group         writers.Writer // Zero for scrapes.
@@ -272,7 +276,11 @@ func (a *localAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t in
 
 func (a *localAppender) Commit() error {
 	a.task.Yield(context.Background())
+	if a.isDuplicate() {
+		return a.Rollback()
+	}
 	defer a.release()
+	defer a.publish() // Also after an error, which concerns only this node's disk.
 	a.recordWriter()
 	for _, x := range a.pending {
 		_, err := a.AppenderV2.Append(0, x.labels, x.ST, x.T, x.V, x.H, x.FH, storage.AOptions{})

@@ -43,6 +43,9 @@ func (s *store) ownedLocked(state *fsm.FSM, owner string) map[uint64]labeledSamp
 func (a *localAppender) track(x labeledSample, o storage.AppendV2Options) {
 	a.report.observe(x.labels, x.T, x.V, o)
 	a.written = append(a.written, writers.Sample{Hash: x.labels.Hash(), T: x.T, IsStale: x.IsStale()})
+	if a.copy != nil {
+		a.copy.Add(x.labels, x.Sample, labels.Equal(x.labels, a.report.up))
+	}
 	if !a.fromRule {
 		return
 	}

@@ -7,14 +7,15 @@
 // Without a quorum, nothing can be written to the replicated state. A node in island mode (an
 // "island") scrapes all targets, evaluates all rules and notifies Alertmanagers on its own, like
 // one replica of a Prometheus HA pair. It writes to a local store, and its queries merge that store
-// with the replicated state. Rules need the samples of all targets, so islands cannot share the
+// with the replicated state. Rules need the samples of all targets, so such islands do not share the
 // work. When a majority is gone, every survivor is an island. When a majority is alive but stalled,
 // one island covers for the others, so that they have the CPU time to form a quorum (trigger.go,
 // cover.go).
 //
 // Low disks on a majority stop the commits too. Nodes report that themselves, so there is nothing to
 // wait for: every node that is up to date becomes an island at once, and its store uses memory if the
-// disk is low (upkeep.go). These nodes stay ready, so each needs all samples for its queries.
+// disk is low (upkeep.go). These nodes stay ready and connected, so they share the targets and copy
+// each other's scrapes (sharing.go).
 //
 // Once the cluster commits again, the nodes leave island mode, and its data has a gap. The leader
 // merges their rule states and resumes the rules (recovery.go). All readers fetch the gap from the
@@ -72,6 +73,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/internal/copies"
 	"github.com/deucaliondb/deucalion/monitor/ruler"
 )
 
@@ -119,6 +121,8 @@ type Island struct {
 	leaderTasks []func(context.Context)
 	offer       func(ctx context.Context, blockDir string) // See OnMerged. May be nil.
 	clientReads *gate.Gate
+	outbox      copies.Outbox // See sharing.go.
+	fetcher     *copies.Fetcher
 	askPeer     func(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error)
 
 	active   atomic.Pointer[episode]  // Nil unless the node is in island mode.
@@ -130,7 +134,7 @@ type Island struct {
 	lacksTargets atomic.Bool                 // See ScraperView.SetLacksTargets.
 	peerState    atomic.Pointer[kv.Snapshot] // The rule state of other islands. May be nil.
 
-	// untilIsland is canceled and replaced by redirectScrapes, for the scrapes that wait for the log.
+	// untilIsland is canceled and replaced by enter, for the scrapes that wait for the log.
 	untilIsland atomic.Pointer[progress]
 	// The new series of the scrapes in progress.
 	pendingSeries, pendingBytes atomic.Int64
@@ -152,7 +156,6 @@ type episode struct {
 	entered  time.Time
 	current  bool        // Whether scrapes were committed until then.
 	lowDisks atomic.Bool // The latest result of onlyLacksSpace.
-	draining atomic.Bool // Whether scrapes still go to the Raft log. See redirectScrapes.
 	scraped  sync.Map    // Has each target that has been scraped.
 	cancel   context.CancelFunc
 	running  sync.WaitGroup // Tracks the goroutines that run Island.tasks.
@@ -191,11 +194,13 @@ func New(o Options) *Island {
 		return 0
 	})
 	o.FSM.Memory().Track(memory.Series, i.memoryBytes)
-	o.FSM.Memory().Track(memory.Samples, func() int64 { return i.store.Load().chunkBytes() })
+	o.FSM.Memory().Track(memory.Samples, func() int64 { return i.store.Load().chunkBytes() + i.outbox.Bytes() })
 	i.ctx, i.stop = context.WithCancel(context.Background())
 	i.progress.Store(newProgress())
 	i.untilIsland.Store(newProgress())
 	i.lastStall.Store(time.Now().UnixMilli())
+	i.fetcher = i.newFetcher()
+	o.Cluster.HandlePeers(copies.Path, &i.outbox)
 	o.Cluster.HandlePeers(peerPath, i)
 	o.Cluster.HandlePeers(readPath, http.HandlerFunc(i.serveRead))
 	statusAttribute.Publish(o.Cluster, i.status)
@@ -295,9 +300,9 @@ func (i *Island) enter(t *trigger) {
 	}
 	e.lowDisks.Store(i.onlyLacksSpace())
 	i.opts.Cluster.Agreement().SetSuspended(true)
-	e.draining.Store(true)
 	i.active.Store(e)
-	i.redirectScrapes(e)
+	i.untilIsland.Swap(newProgress()).cancel()
+	e.running.Go(func() { i.fetcher.Run(ctx) })
 	for _, task := range i.tasks {
 		e.running.Go(func() {
 			e.awaitQueuedScrapes(ctx)
@@ -311,14 +316,6 @@ func (i *Island) enter(t *trigger) {
 	}
 	i.logger.Warn(cause+", entering island mode: this node scrapes, evaluates rules and serves queries on its own", "since", e.since.UTC())
 	i.opts.Changed(e.notice())
-}
-
-// redirectScrapes sends scrapes to the local store as soon as the log no longer takes them.
-func (i *Island) redirectScrapes(e *episode) {
-	logTakesScrapes := e.current && e.lowDisks.Load() && i.opts.Cluster.DrainsScrapes()
-	if !logTakesScrapes && e.draining.Swap(false) {
-		i.untilIsland.Swap(newProgress()).cancel()
-	}
 }
 
 // leave leaves island mode and waits for its tasks, including rule evaluation, to stop. It holds

@@ -23,7 +23,7 @@ func (i *Island) ScraperView() *ScraperView { return &ScraperView{i.opts.Cluster
 // a peer that is one.
 func (s *ScraperView) IslandRole() (isIsland, covered bool) {
 	if s.island.active.Load() != nil {
-		return true, false
+		return s.island.scrapesAlone(), false
 	}
 	stalled := s.island.progress.Load().ctx.Err() != nil
 	return false, stalled && len(peersWhere(s.Node.Members(), nodeStatus.isIsland)) > 0
@@ -36,11 +36,11 @@ func (s *ScraperView) SetLacksTargets(lacks bool) { s.island.lacksTargets.Store(
 // Tell implements scraper.Cluster by calling PublishAttribute.
 func (s *ScraperView) Tell(name string, value func() any) { s.PublishAttribute(name, value) }
 
-// PublishAttribute publishes a node attribute, except in island mode, so that no peer counts on an
-// island for a share of the targets.
+// PublishAttribute publishes a node attribute, except while this node scrapes all targets as an
+// island, so that no peer counts on it for a share of them.
 func (s *ScraperView) PublishAttribute(name string, value func() any) {
 	s.Node.PublishAttribute(name, func() any {
-		if s.island.active.Load() != nil {
+		if s.island.scrapesAlone() {
 			return nil
 		}
 		return value()

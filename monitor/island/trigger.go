@@ -182,7 +182,6 @@ func (i *Island) watch() {
 			i.enter(&t)
 		case wanted:
 			i.updateNotice(e)
-			i.redirectScrapes(e)
 		case e != nil:
 			i.leave()
 		}

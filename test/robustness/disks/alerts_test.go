@@ -21,8 +21,6 @@ import (
 const (
 	// ruleRange is short, so that a rule which runs without new samples soon resolves its alerts.
 	ruleRange = 15 * time.Second
-	// drainTime is how long low disks still commit scrapes. Only later ones need the store of an island.
-	drainTime = 30 * time.Second
 	// maxSilence limits the delay of a new alert, and the time between two heartbeats. It covers the
 	// wait for island mode and a restart on a busy machine.
 	maxSilence = time.Minute

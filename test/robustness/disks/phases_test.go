@@ -101,7 +101,7 @@ func (s *site) requireService(cause string) {
 		s.await("the rejection of a write", s.checkWriteRejected)
 	}
 	s.retry("evaluations without older samples", func(context.Context) error {
-		if time.Since(began) < drainTime+ruleRange+5*time.Second {
+		if time.Since(began) < ruleRange+5*time.Second {
 			return errors.New("too early")
 		}
 		return nil

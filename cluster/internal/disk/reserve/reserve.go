@@ -42,12 +42,12 @@ type Space struct {
 	// Preallocated is what the log can still write without taking anything from Free.
 	Preallocated int64
 	// These are the results of the methods of diskspace.Disk.
-	Shortage, DrainsScrapes, QuorumHasSpace bool
+	Shortage, QuorumHasSpace bool
 }
 
 // Of returns the fields that d reports.
 func Of(d *diskspace.Disk) Space {
-	return Space{Level: d.Level(), Free: d.Free(), Shortage: d.Shortage(), DrainsScrapes: d.DrainsScrapes(), QuorumHasSpace: d.QuorumHasSpace()}
+	return Space{Level: d.Level(), Free: d.Free(), Shortage: d.Shortage(), QuorumHasSpace: d.QuorumHasSpace()}
 }
 
 // Exhausted reports whether nothing but the preallocated log can be written.
@@ -67,8 +67,6 @@ func (s Space) fits(bytes int) bool {
 func (s Space) CheckProposal(data []byte) error {
 	grows, fits := entry.AddsData(data), s.fits(len(data))
 	switch {
-	case s.DrainsScrapes && entry.IsScrape(data):
-		return nil
 	case grows && s.Shortage:
 		return ErrShortage
 	case s.Level == diskspace.Critical && !s.Shortage && (grows || !fits):

@@ -59,14 +59,3 @@ func TestAdmission(t *testing.T) {
 		})
 	}
 }
-
-func TestOnlyScrapesDrain(t *testing.T) {
-	var a entry.Append
-	a.Known.Add(1, storage.Sample{T: 1})
-	s := Space{Level: diskspace.Low, Shortage: true, DrainsScrapes: true}
-	require.ErrorIs(t, s.CheckProposal(a.Encode()), ErrShortage)
-	a.Claim.Slot = entry.ScrapeSlot{Target: 1, By: 1, Every: 1}
-	require.NoError(t, s.CheckProposal(a.Encode()))
-	s.DrainsScrapes = false
-	require.ErrorIs(t, s.CheckProposal(a.Encode()), ErrShortage)
-}

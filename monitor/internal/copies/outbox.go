@@ -1,0 +1,177 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package copies passes scrapes between nodes whose disks are too low for the Raft log. The nodes
+// then keep sharing the targets, although each needs all samples for its rules and queries.
+//
+// Each node fetches the scrapes of the others, so it knows when it is missing some.
+package copies
+
+import (
+	"encoding/binary"
+	"net/http"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/klauspost/compress/s2"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/tsdb/chunks"
+	"github.com/prometheus/prometheus/tsdb/record"
+
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
+	own "github.com/deucaliondb/deucalion/storage"
+)
+
+const (
+	// Path is the peer endpoint of an Outbox. Its parameter "after" is the last headerPosition.
+	Path = "/island/copies"
+	// headerPosition identifies the last scrape of a response, and headerMissed is set if earlier ones
+	// were dropped.
+	headerPosition = "X-Deucalion-Position"
+	headerMissed   = "X-Deucalion-Missed"
+
+	// maxAge is how long a scrape waits for the peers. It covers the start of their island mode.
+	maxAge = 30 * time.Second
+	// maxWait is how long a request waits for a scrape.
+	maxWait = 5 * time.Second
+	// maxBytes limits the waiting scrapes, as does the memory limit divided by memoryDivisor.
+	maxBytes, memoryDivisor = 256 << 20, 32
+)
+
+// Scrape is one write of a scrape loop.
+type Scrape struct {
+	entry  entry.Append
+	report uint64 // The index of the series up, plus one. 0 if there is none.
+}
+
+// Add adds a sample. isUp marks the one that reports the result of the scrape.
+func (s *Scrape) Add(ls labels.Labels, x own.Sample, isUp bool) {
+	ref := chunks.HeadSeriesRef(len(s.entry.Series))
+	s.entry.Series = append(s.entry.Series, record.RefSeries{Ref: ref, Labels: ls})
+	s.entry.Fresh.Add(ref, x)
+	if isUp {
+		s.report = uint64(ref) + 1
+	}
+}
+
+// Slot returns the slot that was passed to Publish.
+func (s *Scrape) Slot() entry.ScrapeSlot { return s.entry.Claim.Slot }
+
+// Up returns the sample that reports the result. Its labels are empty if there is none.
+func (s *Scrape) Up() (labels.Labels, own.Sample) {
+	for ref, x := range s.entry.Fresh.All() {
+		if uint64(ref)+1 == s.report {
+			return s.entry.Series[ref].Labels, x
+		}
+	}
+	return labels.EmptyLabels(), own.Sample{}
+}
+
+// Samples yields all samples.
+func (s *Scrape) Samples(yield func(labels.Labels, own.Sample) bool) {
+	for ref, x := range s.entry.Fresh.All() {
+		if !yield(s.entry.Series[ref].Labels, x) {
+			return
+		}
+	}
+}
+
+// frame is a scrape as it is sent: Scrape.report and the length of the rest as uvarints, and then the
+// compressed log entry.
+type frame struct {
+	bytes    []byte
+	position int64
+	at       time.Time
+}
+
+// Outbox holds the recent scrapes of this node. The zero value is ready to use. Safe for concurrent
+// use.
+type Outbox struct {
+	mu     sync.Mutex // Protects the fields below.
+	frames []frame
+	bytes  int64
+	// Positions are consecutive from first to last. They start at the time of the first scrape, so that
+	// those of another process are out of range.
+	first, last int64
+	added       chan struct{} // Closed by the next Publish. May be nil.
+}
+
+// Publish offers a scrape to the peers.
+func (o *Outbox) Publish(slot entry.ScrapeSlot, s *Scrape) {
+	s.entry.Claim.Slot = slot
+	compressed := s2.Encode(nil, s.entry.Encode())
+	header := binary.AppendUvarint(binary.AppendUvarint(nil, s.report), uint64(len(compressed)))
+	f := frame{bytes: append(header, compressed...), at: time.Now()}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.first == 0 {
+		o.first, o.last = f.at.UnixNano(), f.at.UnixNano()-1
+	}
+	o.last++
+	f.position = o.last
+	o.frames, o.bytes = append(o.frames, f), o.bytes+int64(len(f.bytes))
+	o.trimLocked()
+	if o.added != nil {
+		close(o.added)
+		o.added = nil
+	}
+}
+
+func (o *Outbox) trimLocked() {
+	limit := min(maxBytes, memory.Limit()/memoryDivisor)
+	for len(o.frames) > 0 && (time.Since(o.frames[0].at) > maxAge || o.bytes > limit && len(o.frames) > 1) {
+		o.bytes -= int64(len(o.frames[0].bytes))
+		o.frames[0] = frame{}
+		o.frames = o.frames[1:]
+	}
+}
+
+// Bytes drops the expired scrapes, and returns the memory of the others.
+func (o *Outbox) Bytes() int64 {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.trimLocked()
+	return o.bytes
+}
+
+// after returns the frames after a position, and whether others have been dropped. If there are none,
+// the channel is closed when there are.
+func (o *Outbox) after(position int64) (frames []frame, missed bool, added <-chan struct{}) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.trimLocked()
+	skip := 0
+	if o.first <= position && position <= o.last {
+		skip = len(o.frames) - int(o.last-position)
+	}
+	if o.added == nil {
+		o.added = make(chan struct{})
+	}
+	return append(frames, o.frames[max(skip, 0):]...), skip < 0, o.added
+}
+
+// ServeHTTP serves Path.
+func (o *Outbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	position, _ := strconv.ParseInt(r.URL.Query().Get("after"), 10, 64) // The first request has none.
+	frames, missed, added := o.after(position)
+	if len(frames) == 0 {
+		select {
+		case <-added:
+			frames, missed, _ = o.after(position)
+		case <-time.After(maxWait):
+		case <-r.Context().Done():
+		}
+	}
+	if len(frames) == 0 {
+		return
+	}
+	w.Header().Set(headerPosition, strconv.FormatInt(frames[len(frames)-1].position, 10))
+	if missed {
+		w.Header().Set(headerMissed, "true")
+	}
+	for _, f := range frames {
+		_, _ = w.Write(f.bytes) // The peer repeats a request whose response is incomplete.
+	}
+}
