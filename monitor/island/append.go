@@ -256,7 +256,7 @@ func (a *localAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t in
 		class = smallTargetSeries
 	}
 	if !a.island.admits(a.store, ls, class) {
-		a.store.refused.Store(true)
+		a.island.noteRefused(a.store, ls, len(a.pending))
 		a.island.opts.Appendable.CountRejected(fsm.TooManySeries, 1)
 		if a.island.logLimiter.Allow("full") {
 			a.island.logger.Warn("Series limit reached in island mode, rejected new series", "err", errStoreFull)

@@ -128,6 +128,22 @@ func (m *memoryTier) trim(ctx context.Context, maxBytes int64, maxSpan time.Dura
 	return dropped, m.head.Truncate(floor)
 }
 
+// countEnded returns the number of series that have no sample in the last span.
+func (m *memoryTier) countEnded(ctx context.Context, span time.Duration) (int64, error) {
+	ended := int64(m.head.NumSeries())
+	newest := min(m.head.MaxTime(), time.Now().UnixMilli())
+	q, err := m.ChunkQuerier(newest-span.Milliseconds(), math.MaxInt64)
+	if err != nil {
+		return 0, err
+	}
+	defer q.Close()
+	set := q.Select(ctx, false, nil, allSeries)
+	for set.Next() {
+		ended--
+	}
+	return ended, set.Err()
+}
+
 // spanToKeep returns how much of its time span a memoryTier of the given size may keep. All spans
 // are in milliseconds.
 func spanToKeep(span, maxSpan, bytes, maxBytes int64) int64 {

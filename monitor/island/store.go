@@ -40,7 +40,7 @@ type store struct {
 	openScrapes   atomic.Int64 // On a slow node, they can outlast island mode by many seconds.
 	failedScrapes atomic.Int64
 	writeFailed   atomic.Bool       // Whether a commit has failed.
-	refused       atomic.Bool       // Whether a series has not fit since the last trim.
+	refused       atomic.Int64      // The fewest new series that a refused write has wanted since the last trim.
 	savedValues   map[string][]byte // The content of the values file. Used only by save.
 
 	writers    writers.Log

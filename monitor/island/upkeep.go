@@ -11,6 +11,9 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
@@ -150,9 +153,14 @@ func (i *Island) trim(s *store) error {
 	if allowance != memory.Unlimited {
 		maxBytes = allowance / 2
 	}
-	refusedSeries := s.refused.Swap(false)
-	if refusedSeries {
-		maxSpan = churnSpan
+	if wanted := s.refused.Swap(0); wanted > 0 {
+		ended, err := m.countEnded(i.ctx, churnSpan)
+		if err != nil {
+			return err
+		}
+		if endedSeriesAreInTheWay(ended, int64(m.head.NumSeries()), wanted) {
+			maxSpan = churnSpan
+		}
 	}
 	dropped, err := m.trim(i.ctx, maxBytes, maxSpan)
 	if dropped > 0 {
@@ -160,4 +168,24 @@ func (i *Island) trim(s *store) error {
 		i.logger.Warn("Dropped the oldest samples of island mode because they do not fit in memory; free disk space", "samples", dropped)
 	}
 	return err
+}
+
+// noteRefused records that the series ls has not fit, after its scrape or rule group had already added
+// some. The other jobs must not lose their samples to a job that exceeds its share, or to a limit that
+// rejects even the first series.
+func (i *Island) noteRefused(s *store, ls labels.Labels, added int) {
+	if i.opts.FSM.ExceedsSeriesLimit(0, ls) || i.opts.FSM.ExceedsFairShare(ls.Get(model.JobLabel)) {
+		return
+	}
+	wanted := int64(added + 1)
+	if least := s.refused.Load(); least == 0 || wanted < least {
+		s.refused.Store(wanted) // A lost update is repeated by the next scrape.
+	}
+}
+
+// endedSeriesAreInTheWay reports whether it is worth the old samples of all series to free the ended
+// ones, for a write that wants at least the given number of new series. If they are few, the store is
+// full of live series. If the write has wanted more, the write itself is too large.
+func endedSeriesAreInTheWay(ended, total, wanted int64) bool {
+	return ended >= total/reserveDivisor && ended >= wanted
 }

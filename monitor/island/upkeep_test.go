@@ -20,9 +20,11 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
 
@@ -157,6 +159,40 @@ func TestSpillWhenSpaceReturns(t *testing.T) {
 	d.crash()
 	require.Equal(t, map[string][]int64{"a": append(times, later), "b": {later}}, d.stored())
 	require.Len(t, d.store.Load().db.disk.Load().Blocks(), 3)
+}
+
+// The samples of all series are cut to two hours only if that makes space for the refused ones.
+func TestRefusedSeriesTrimTheMemoryTier(t *testing.T) {
+	for name, c := range map[string]struct {
+		ended, room, added int
+		trims              bool
+	}{
+		"live series":      {ended: 0, added: 100},
+		"few ended series": {ended: 10, added: 100},
+		"oversized target": {ended: 100, room: 600, added: 5000},
+		"churn":            {ended: 700, room: 100, added: 400, trims: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := newDiskIsland(t, 0)
+			d.opts.Appendable = appender.New(appender.Options{FSM: d.log.FSM})
+			d.dropped = prometheus.NewCounter(prometheus.CounterOpts{Name: "dropped_total"})
+			d.log.FSM.LimitSeries(fsm.SeriesLimit{Series: int64(900 + c.room)})
+			scrape := func(job string, n int, hour int64) error {
+				return appendSeries(d.AppenderV2(t.Context()), job, n, hour*time.Hour.Milliseconds())
+			}
+			require.NoError(t, scrape("ended", c.ended, 0))
+			for hour := range int64(6) {
+				require.NoError(t, scrape("live", 900-c.ended, hour))
+			}
+			require.ErrorIs(t, scrape("new", c.added, 5), fsm.ErrTooManySeries)
+			s := d.store.Load()
+			s.trimmedAt = time.Time{}
+			require.NoError(t, d.trim(s))
+			oldest, _ := s.db.bounds()
+			require.Equal(t, c.trims, oldest > 0)
+			require.Equal(t, c.trims, scrape("new", c.added, 6) == nil)
+		})
+	}
 }
 
 func TestStoreNeedsNoDirectory(t *testing.T) {
