@@ -108,7 +108,6 @@ type Island struct {
 	opts          Options
 	logger        *slog.Logger
 	mergedSamples prometheus.Counter
-	unsent        prometheus.Counter
 	failures      prometheus.Counter
 	dropped       prometheus.Counter
 	shortage      func() bool // See cluster.Node.DiskShortage.
@@ -119,7 +118,7 @@ type Island struct {
 	tasks         []func(context.Context) // Run during island mode. Constant after Start.
 	// Run while this node leads a cluster that commits. Constant after Start.
 	leaderTasks []func(context.Context)
-	offer       func(ctx context.Context, blockDir string) // See OnMerged. May be nil.
+	offer       atomic.Pointer[func(string, uint64)] // See OnMerged. May be nil.
 	clientReads *gate.Gate
 	outbox      copies.Outbox // See sharing.go.
 	fetcher     *copies.Fetcher
@@ -170,10 +169,6 @@ func New(o Options) *Island {
 		mergedSamples: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_island_filled_samples_total",
 			Help: "Samples that this node collected in island mode (without a quorum) and merged into the cluster afterwards.",
-		}),
-		unsent: metrics.NewCounter(prometheus.CounterOpts{
-			Name: "deucalion_island_unsent_samples_total",
-			Help: "Samples that this node merged into the cluster after island mode while remote_write was configured. They are stored, but sent to no endpoint.",
 		}),
 		dropped: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_island_dropped_samples_total",

@@ -147,7 +147,7 @@ func (i *Island) mergeWindow(ctx context.Context, s *store, mint, maxt int64, re
 	switch err = errors.Join(err, filter.Close()); {
 	case err != nil, block == "":
 	case deletesKnown:
-		err = i.importMissing(imports.WithDeletesApplied(ctx, lastDelete), block)
+		err = i.importMissing(ctx, block, lastDelete)
 	case !req.skipFailed:
 		err = i.setAside(s, block)
 	}
@@ -175,16 +175,19 @@ func writeMissing(ctx context.Context, f *writers.Filter, dir string) (block str
 	return block, blocks.WriteMeta(block, meta)
 }
 
-func (i *Island) importMissing(ctx context.Context, block string) error {
+func (i *Island) importMissing(ctx context.Context, block string, lastDelete uint64) error {
+	ctx = imports.WithDeletesApplied(ctx, lastDelete)
 	// As a batch, a window that the retention has expired counts as merged.
 	report, err := i.opts.Imports.ImportBlocks(imports.WithBatch(ctx, imports.Batch{}), block)
-	if err != nil {
+	// After an error that follows the commit, the next attempt finds no missing samples to offer.
+	isCommitted := report != nil && report.Index > 0
+	if !isCommitted {
 		return err
 	}
 	i.mergedSamples.Add(float64(report.Samples))
 	i.logger.Info("Merged samples that this node collected in island mode", "samples", report.Samples, "expired", report.Expired)
-	i.offerMerged(ctx, block, report.Samples)
-	return nil
+	i.offerMerged(block, lastDelete)
+	return err
 }
 
 // catchUp waits until this node has all committed samples. It gives up soon, because a node with a

@@ -3,18 +3,12 @@
 
 package island
 
-import "context"
+// OnMerged registers a function that is called with each block that the merge has imported, and with
+// the log index of the last delete that the block reflects. The block is deleted when the call returns.
+func (i *Island) OnMerged(offer func(blockDir string, lastDelete uint64)) { i.offer.Store(&offer) }
 
-// OnMerged registers a function that is called with each block that the merge has imported. The block
-// is deleted when the call returns. OnMerged must be called before Start.
-func (i *Island) OnMerged(offer func(ctx context.Context, blockDir string)) { i.offer = offer }
-
-func (i *Island) offerMerged(ctx context.Context, block string, samples uint64) {
-	if i.offer != nil {
-		i.offer(ctx, block)
-		return
-	}
-	if _, hasEndpoints := i.opts.FSM.MinSendPosition(); hasEndpoints {
-		i.unsent.Add(float64(samples))
+func (i *Island) offerMerged(block string, lastDelete uint64) {
+	if offer := i.offer.Load(); offer != nil {
+		(*offer)(block, lastDelete)
 	}
 }

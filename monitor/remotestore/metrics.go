@@ -69,7 +69,7 @@ func newShipMetrics(reg prometheus.Registerer, f *fsm.FSM) *shipMetrics {
 			"Deprecated: always 0, because a leader that cannot send hands over instead of relaying requests.", "remote_name"),
 		failures: counter("deucalion_remote_storage_failures_total",
 			"Remote-write failures that are retried, by step: read (reading the Raft log), queue (starting a queue), position (recording the position).", "step"),
-		unsent: prometheus.NewCounter(prometheus.CounterOpts{
+		unsent: p.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_island_unsent_samples_total",
 			Help: "Samples that this node merged into the cluster after island mode, and that a remote-write endpoint rejected or did not receive. A sample counts once per endpoint.",
 		}),

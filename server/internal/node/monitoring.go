@@ -70,11 +70,13 @@ func StartRuler(env Env, r *Replication, quarantine *suspects.Quarantine, migrat
 // after it has stopped are sent by the next leader, which resumes from the recorded log position.
 func StartRemoteWrite(env Env, r *Replication, o remotestore.ShipperOptions) (*remotestore.Shipper, error) {
 	o.Log, o.Cluster, o.FSM, o.Dir = r.Cluster, r.Cluster, r.FSM, env.Dir
+	o.Ready = r.Cluster.Ready
 	o.Logger, o.Registerer = env.ComponentLogger("remote"), env.Registerer
 	s, err := remotestore.NewShipper(o)
 	if err != nil {
 		return nil, err
 	}
+	r.Island.OnMerged(s.Offer)
 	env.Shutdown.DeferBestEffort(remoteWriteTimeout, s.Stop, env.Logger,
 		"Aborted remote write during shutdown; the next leader sends the remaining samples")
 	return s, nil

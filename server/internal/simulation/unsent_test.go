@@ -16,7 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
 )
 
-// Only a loss of the quorum may store samples that remote_write does not get, and they are counted.
+// An endpoint that accepts old samples gets all stored ones, including those that islands merge.
 func TestUnsentSamples(t *testing.T) {
 	inWorld(t, 1, 1, func(w *world) {
 		w.withGrayCluster(grayCluster{3, scrapeInterval, grayRules}, func(g *grayRun) {
@@ -40,15 +40,13 @@ func TestUnsentSamples(t *testing.T) {
 				time.Sleep(time.Until(time.Now().Truncate(heartbeat).Add(2*heartbeat - early)))
 				g.isolateForAWhile(1, s.leader)
 				require.Zero(w, g.unsentScrapes(start))
-				require.Zero(w, w.sum("deucalion_island_filled_samples_total"))
 			}
 
+			mergedBefore := w.sum("deucalion_island_filled_samples_total")
 			g.isolateForAWhile(3, w.machines[:2]...)
-			const samplesPerScrape = 7 // With the report.
-			scrapes, counted := g.unsentScrapes(start), w.sum("deucalion_island_unsent_samples_total")
-			require.Positive(w, scrapes)
-			require.GreaterOrEqual(w, int(counted), scrapes*samplesPerScrape)
-			require.Equal(w, w.sum("deucalion_island_filled_samples_total"), counted)
+			require.Greater(w, w.sum("deucalion_island_filled_samples_total"), mergedBefore)
+			require.Zero(w, g.unsentScrapes(start))
+			require.Zero(w, w.sum("deucalion_island_unsent_samples_total"))
 		})
 	})
 }
