@@ -18,7 +18,7 @@ func (i *Island) watchCover() {
 		if time.Since(i.opts.Cluster.LastLeaderContact()) < every && !i.shortage() {
 			i.peerState.Store(nil)
 		} else if i.active.Load() == nil {
-			state, err := i.fetchRuleState(ctx, nil, peersWhere(i.opts.Cluster.Members(), nodeStatus.isIsland))
+			state, err := i.fetchRuleState(ctx, peersWhere(i.opts.Cluster.Members(), nodeStatus.isIsland))
 			i.reportFailure(ctx, "Cannot copy the rule state of an island, will retry", err)
 			if len(state) > 0 {
 				i.peerState.Store(&state)

@@ -56,7 +56,7 @@ func (i *Island) lead(term context.Context) {
 }
 
 // leadCommitting restores the rule state, and then runs the leader's tasks and the merges until
-// ctx is done. It returns early if an island rejoins late, so that the next call merges its state.
+// ctx is done. It returns early after another outage with islands, so that it can be called again.
 func (i *Island) leadCommitting(ctx context.Context) {
 	var tasks sync.WaitGroup
 	defer i.settled.Store(0)
@@ -134,7 +134,7 @@ func (i *Island) awaitRuleState(ctx context.Context) map[string]bool {
 		for _, p := range islands {
 			asked[p.id] = true
 		}
-		err := i.restoreRuleState(ctx, r, islands)
+		err := i.restoreRuleState(ctx, islands)
 		i.reportFailure(ctx, "Cannot restore the rule state from island mode; pending alerts may start over", err)
 		if err == nil || !mayWait {
 			return asked
@@ -142,10 +142,10 @@ func (i *Island) awaitRuleState(ctx context.Context) map[string]bool {
 	}
 }
 
-// formerIslands returns the nodes that have left island mode with a rule state to merge. Long after
-// an outage there are none, because an island was then merely cut off from a working cluster.
+// formerIslands returns the nodes that have left island mode with a rule state to merge. Once the
+// rules run again there are none, because the ruler itself takes over the alerts of a later island.
 func formerIslands(r outageRecord, members []cluster.Member) []peer {
-	if !r.RulesDue && time.Since(r.latest().To) > maxStateAge {
+	if !r.RulesDue {
 		return nil
 	}
 	return peersWhere(members, func(s nodeStatus) bool { return s.hasRejoined() && s.Newest.After(r.due().From) })
@@ -168,20 +168,15 @@ func hasLatestState(r outageRecord, members []cluster.Member, nodes int) bool {
 }
 
 // restoreRuleState commits the merged rule state of the islands that respond.
-func (i *Island) restoreRuleState(term context.Context, r outageRecord, islands []peer) error {
+func (i *Island) restoreRuleState(term context.Context, islands []peer) error {
 	if len(islands) == 0 {
 		return nil
 	}
-	replicated := kv.Rules.Snapshot(i.opts.FSM)
-	var base kv.Snapshot
-	if !r.RulesDue { // The rules have run since the outage.
-		base = replicated
-	}
-	values, err := i.fetchRuleState(term, base, islands)
+	values, err := i.fetchRuleState(term, islands)
 	if len(values) == 0 {
 		return err
 	}
-	for key := range replicated {
+	for key := range kv.Rules.Snapshot(i.opts.FSM) {
 		if _, ok := values[key]; !ok {
 			values[key] = nil // Deletes the key.
 		}
@@ -191,8 +186,8 @@ func (i *Island) restoreRuleState(term context.Context, r outageRecord, islands 
 	return errors.Join(err, i.replaceRuleState(term, changes))
 }
 
-// fetchRuleState merges base with the rule states of the islands. On error, the result is partial.
-func (i *Island) fetchRuleState(ctx context.Context, base kv.Snapshot, islands []peer) (kv.Snapshot, error) {
+// fetchRuleState merges the rule states of the islands. On error, the result is partial.
+func (i *Island) fetchRuleState(ctx context.Context, islands []peer) (kv.Snapshot, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	states, errs := make([]map[string][]byte, len(islands)), make([]error, len(islands))
@@ -206,7 +201,7 @@ func (i *Island) fetchRuleState(ctx context.Context, base kv.Snapshot, islands [
 		})
 	}
 	requests.Wait()
-	merged, err := ruler.MergeStates(append(states, base)...)
+	merged, err := ruler.MergeStates(states...)
 	return merged, errors.Join(append(errs, err)...)
 }
 

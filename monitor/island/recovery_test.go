@@ -41,6 +41,8 @@ func TestFormerIslands(t *testing.T) {
 		}
 		require.Equal(t, tc.ids, ids, name)
 		require.Equal(t, tc.sure, hasLatestState(r, tc.members, 3), name)
+		r.RulesDue = false
+		require.Empty(t, formerIslands(r, tc.members), "a late island must not restart the rules")
 	}
 }
 

@@ -75,7 +75,8 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 		name: "simulation", packages: simulation, short: true, build: simulationBuild, setup: judge, load: core,
 		only: "TestJitterFollowsSeed|TestMixedFaults|TestFleetFollowsLeader|TestLowDisks|TestStall.*|TestPatienceWithSilentLeader|TestBucket.*|" +
 			"TestRolloutEndsTargetsWhileVoterIsDown|TestGrowthWithoutFilesKeepsAlerting|TestRemoteWriteFindsTheNodeThatIsAccepted|" +
-			"TestKeptFiles.*|TestDeleteDuringImport|TestBlocksAddedToRunningNode|TestIslandIsDownDuringDelete",
+			"TestKeptFiles.*|TestDeleteDuringImport|TestBlocksAddedToRunningNode|TestIslandIsDownDuringDelete|" +
+			"TestSmallSiteRejoins|TestColdStartAlertsAfterFirstScrapes",
 	},
 	{name: "walk", packages: simulation, only: "TestRandomWalk", short: true, build: simulationBuild, load: core},
 	chart,
