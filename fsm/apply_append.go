@@ -88,6 +88,7 @@ func (f *FSM) applyAppend(term uint64, e *entry.Append, r *Result) error {
 		return err
 	}
 	a.applyExemplars(e)
+	a.recordPushed(e)
 	if a.scrape != nil {
 		a.recordScrape(e)
 	}

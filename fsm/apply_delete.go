@@ -94,5 +94,6 @@ func (f *FSM) afterSeriesDropped(dropped int) {
 	f.store.ForgetRefs()
 	f.recountExemplarLabels()
 	f.pruneScrapedTargets()
+	f.prunePushed()
 	f.metrics.seriesDropped.Add(float64(dropped))
 }

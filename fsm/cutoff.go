@@ -20,7 +20,7 @@ func (f *FSM) applyCutoff(t int64) {
 	f.metadata.expire(f.maxT.Load())
 	expireSlots(&f.values, f.minValidTime)
 	isIdle := func(_ labels.Labels, lastT int64) bool { return lastT < f.minValidTime }
-	dropped := f.table.Load().Drop(isIdle)
+	dropped := f.dropIdle(isIdle)
 	f.afterSeriesDropped(dropped)
 	if dropped == 0 {
 		f.pruneScrapedTargets() // Other targets may be writing all series of an idle one.

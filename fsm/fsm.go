@@ -90,6 +90,7 @@ type FSM struct {
 	limiter         seriesLimiter
 	metadataLimiter metadataLimiter
 	cardinality     table.Cardinality
+	pushed          pushedSeries
 	refusals        refusals.Log  // Rejected samples of recent entries, for LogReader.
 	releases        releaseLog    // Held samples that recent entries have stored, for LogReader.
 	takeovers       atomic.Uint64 // Counts the committed entries in which an HA replica took over.

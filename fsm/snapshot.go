@@ -66,6 +66,7 @@ func (f *FSM) snapshotWith(capture func() *storage.Snapshot) (*Snapshot, error) 
 			Sum:           f.terms.sum,
 			Terms:         f.Terms(),
 			StampedTo:     f.MaxLocalTimestamp(),
+			Pushed:        f.pushed.encode(),
 		},
 		ExemplarSource: f.Ring.View(),
 		MetadataSource: f.metadata.view(),
@@ -192,6 +193,7 @@ func (f *FSM) restoreTables(st *snapshot.State, streamed *streamedTables) {
 	f.positions.reset(h.Shipped)
 	f.terms.reset(h.Sum, h.Terms)
 	f.stampedTo.Store(h.StampedTo)
+	f.pushed.restore(h.Pushed)
 	f.Ring.Restore(h.Settings.MaxExemplars, streamed.exemplars)
 	f.recountExemplarLabels()
 	f.metadata.reset(h.MetadataSince, streamed.oldMetadata, streamed.youngMetadata)

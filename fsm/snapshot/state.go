@@ -94,6 +94,9 @@ type Header struct {
 	// Replicas are the known HA replicas, and LastReplica is the last replica number assigned.
 	Replicas    []pairs.ReplicaInfo `json:"replicas,omitempty"`
 	LastReplica pairs.Replica       `json:"last_replica,omitempty"`
+	// Pushed holds the IDs of the series whose newest sample a client has written, as encoded runs.
+	// Older releases neither read nor write it, so digests omit it.
+	Pushed []byte `json:"pushed,omitempty"`
 }
 
 // Delete is the log index and encoded payload of a delete entry.
