@@ -20,6 +20,14 @@ var ownPaths []byte
 // stockTSDBStatus matches Prometheus's description of a path that ownPaths extends.
 var stockTSDBStatus = regexp.MustCompile(`\n {4}/status/tsdb:(\n {5}.*)+`)
 
+// stockRule is the last line of Prometheus's schema of a rule, and heldProperty extends that schema.
+const (
+	stockRule    = "\n                        description: Rule definition.\n"
+	heldProperty = `                        properties:
+                            held: {type: string, enum: [full, partial], description: 'Set while the rule is held, because pushed series that it reads lack samples after an outage.'}
+`
+)
+
 // withOwnPaths inserts ownPaths into the OpenAPI document that next serves.
 func withOwnPaths(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) { next(openAPIWriter{w}, r) }
@@ -30,6 +38,7 @@ type openAPIWriter struct{ http.ResponseWriter }
 // Write implements io.Writer. It relies on the document being written in a single call.
 func (d openAPIWriter) Write(b []byte) (int, error) {
 	paths := []byte("\npaths:\n")
-	_, err := d.ResponseWriter.Write(bytes.Replace(stockTSDBStatus.ReplaceAll(b, nil), paths, append(paths, ownPaths...), 1))
+	document := bytes.Replace(stockTSDBStatus.ReplaceAll(b, nil), []byte(stockRule), []byte(stockRule+heldProperty), 1)
+	_, err := d.ResponseWriter.Write(bytes.Replace(document, paths, append(paths, ownPaths...), 1))
 	return len(b), err
 }

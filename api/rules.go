@@ -97,6 +97,9 @@ func (a *API) serveOwnRules(deadline time.Time, w http.ResponseWriter, r *http.R
 		return nil
 	}
 	if strings.HasSuffix(r.URL.Path, "/rules") {
+		if held := evaluation.HeldRules(); len(held) > 0 {
+			next = withHeldRules(held, next)
+		}
 		if n := evaluation.AwaitingEvaluation(); n > 0 {
 			next = withWarning(fmt.Sprintf("node %s has taken over the rules; the health of %s is unknown until the next evaluation",
 				a.id, plural.Count(n, "rule group")), next)

@@ -4,6 +4,8 @@
 package prompatch
 
 import (
+	"sync"
+
 	"github.com/prometheus/prometheus/rules"
 )
 
@@ -30,4 +32,33 @@ func ActiveAlerts(rule *rules.AlertingRule) (map[uint64]*rules.Alert, error) {
 		return nil, err
 	}
 	return *active, nil
+}
+
+// PutAlerts adds copies of alerts to a rule that may be in use, in place of those with the same labels.
+//
+// Why: an evaluation must leave the alerts alone whose input is missing after an outage. Prometheus
+// can only skip a whole rule, and counts that as a failure.
+//
+// Relies on: what ActiveAlerts relies on, and the field AlertingRule.activeMtx that protects the map.
+//
+// If that changes: PutAlerts returns an error, and held alerts resolve.
+//
+// Tests: TestHeldAlertsKeepTheirState in monitor/ruler.
+//
+// Upstream fix: the same as for ActiveAlerts.
+func PutAlerts(rule *rules.AlertingRule, alerts map[uint64]rules.Alert) error {
+	mu, err := privateField[sync.Mutex](rule, "activeMtx")
+	if err != nil {
+		return err
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	active, err := ActiveAlerts(rule)
+	if err != nil {
+		return err
+	}
+	for hash, a := range alerts {
+		active[hash] = &a
+	}
+	return nil
 }

@@ -54,6 +54,7 @@ type committer struct {
 	slot  time.Time
 	// previous has the timestamp of each rule before this evaluation, if there are inherited series.
 	previous []time.Time
+	held     *heldEvaluation // Nil unless rules may be held.
 
 	// mu protects the fields below. It is held during a commit, and while a rule appends.
 	mu       channelMutex

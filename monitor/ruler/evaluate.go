@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/suspects"
 	"github.com/deucaliondb/deucalion/internal/coordination/beat"
+	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 )
 
 // groupState is the state of a rule group within a term. It survives reloads, which replace the
@@ -52,6 +53,10 @@ type groupState struct {
 	// rules run, committer.mu protects both fields.
 	inherited       seriesIndex
 	inheritedLoaded bool
+	// expired is set on an island if Alertmanagers had resolved the group's alerts before the term.
+	expired bool
+	// held lists the rules that the latest evaluation has held, or is nil. Safe for concurrent use.
+	held atomic.Pointer[map[rulegroups.HeldRule]rulegroups.Hold]
 
 	group           *rules.Group // The group from which the fields below were built.
 	alerts          map[string][]alertingRule
@@ -200,6 +205,7 @@ func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, 
 	start := time.Now()
 	e := &evaluation{state: s, slot: slot, results: t.newCommitter(s, slot)}
 	e.results.loadInherited()
+	e.results.held = t.beginHold(e)
 	// An Alertmanager misses the alerts while its node restarts. With the default intervals, they would
 	// expire just before the next regular resend.
 	added := t.notifier.relay.addedQueues.Load()
@@ -212,6 +218,7 @@ func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, 
 	rules.DefaultEvalIterationFunc(ctx, g, slot)
 	e.endRules()
 	e.results.close()
+	t.endHold(e)
 	if t.precedesIsland(slot) {
 		markUnsent(g) // See islandWithholds.
 	}
@@ -274,7 +281,7 @@ func (t *term) finish(e *evaluation, unknown map[string]bool) error {
 	}
 	app, _ := e.results.newAppender()
 	for _, ls := range owned {
-		if !unknown[ruleOf(ls)] {
+		if !unknown[ruleOf(ls)] && !e.results.held.keeps(ls) {
 			e.state.inherited.remove(ls)
 			markStale(app, ls, at)
 		}

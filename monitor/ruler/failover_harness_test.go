@@ -40,6 +40,7 @@ import (
 type failoverHarness struct {
 	t          *testing.T
 	fsm        *fsm.FSM
+	log        *testnode.Solo
 	ruler      *Ruler
 	file       string
 	config     *loadedConfig
@@ -82,7 +83,7 @@ func (a failingAppender) Commit() error {
 func newFailoverHarness(t *testing.T, content string) *failoverHarness {
 	s := &failoverHarness{t: t, file: ruleFileName(t)}
 	log := testnode.NewSolo(t)
-	s.fsm = log.FSM
+	s.fsm, s.log = log.FSM, log
 	reg := prometheus.NewRegistry()
 	sd, err := discovery.CreateAndRegisterSDMetrics(reg)
 	require.NoError(t, err)

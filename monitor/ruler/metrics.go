@@ -24,7 +24,7 @@ type rulerMetrics struct {
 	term *libmetrics.Collector
 }
 
-func newRulerMetrics(reg prometheus.Registerer, evaluates func() bool) *rulerMetrics {
+func newRulerMetrics(reg prometheus.Registerer, current func() *term) *rulerMetrics {
 	term := &libmetrics.Collector{}
 	reg.MustRegister(term)
 	f := promauto.With(reg)
@@ -32,11 +32,15 @@ func newRulerMetrics(reg prometheus.Registerer, evaluates func() bool) *rulerMet
 		Name: "deucalion_rules_evaluating",
 		Help: "Whether this node evaluates rules and sends alerts to Alertmanagers.",
 	}, func() float64 {
-		if evaluates() {
+		if current() != nil {
 			return 1
 		}
 		return 0
 	})
+	f.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "deucalion_rules_held",
+		Help: "Number of rules that this node holds fully or partly, because pushed series that they read lack samples during or after an outage.",
+	}, func() float64 { return float64(len(current().heldRules())) })
 	counter := func(name, help string) prometheus.Counter {
 		return f.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 	}

@@ -55,7 +55,7 @@ func (t *term) evaluateRule(ctx context.Context, e *evaluation, cache queryCache
 	if err := e.beginRule(ctx, t.ruler.opts, detail.Name); err != nil {
 		return nil, err
 	}
-	result, err := t.runQuery(ctx, text, at, pending)
+	result, err := t.queryRule(ctx, e, text, at, pending)
 	if err != nil {
 		return nil, err
 	}

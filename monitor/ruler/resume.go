@@ -71,6 +71,7 @@ func (t *term) resume(now time.Time) {
 		// An island with an old state may have been cut off from a cluster that has resolved the alerts.
 		outdated := t.islandMode && !outageStart.IsZero() || now.Sub(p.Slot) > t.alertLifetime(g)
 		s.resends = lacksSamples && !outdated
+		s.expired = t.islandMode && now.Sub(p.Slot) > t.alertLifetime(g)
 		s.migrated = migrated
 		ahead := time.Duration(0)
 		if s.last.After(now.Add(g.Interval() + clockSkew)) {

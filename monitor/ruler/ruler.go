@@ -11,6 +11,8 @@
 // A fault of the leader alone does not stop alerting: the leader sends alerts through other nodes
 // if it has to (relay.go), and compares its rules with theirs (majority.go).
 //
+// Rules on pushed series are held while those lack samples because of an outage (held.go).
+//
 // Groups come from the rule files and from the replicated state (stored.go).
 package ruler
 
@@ -37,6 +39,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/suspects"
 	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/monitor/internal/hold"
 	"github.com/deucaliondb/deucalion/monitor/internal/workers"
 )
 
@@ -66,6 +69,8 @@ type Options struct {
 	// LocalSource is Source without object storage and remote reads. Alerts are restored from it, so
 	// that a term starts while those are down. Optional: the default is Source.
 	LocalSource storage.Queryable
+	// Pushes tells which series are pushed, as *fsm.FSM does. Optional: without it, no rule is held.
+	Pushes hold.State
 	// Watcher signals changes of the rule groups that are stored in State. Optional: without it,
 	// they take effect with the next reload or term.
 	Watcher kv.Watcher
@@ -145,7 +150,7 @@ func New(o Options) (*Ruler, error) {
 	r.applyMu, r.createdAt = make(channelMutex, 1), time.Now()
 	r.stopping, r.stop = context.WithCancel(context.Background())
 	r.aborted, r.abort = context.WithCancel(context.Background())
-	r.metrics = newRulerMetrics(o.Registerer, func() bool { return r.current.Load() != nil })
+	r.metrics = newRulerMetrics(o.Registerer, r.current.Load)
 	r.stored = &storedLoader{state: o.State, parser: o.Parser, logger: r.logger, metrics: r.metrics}
 	var err error
 	if r.discovery, err = startAlertmanagerDiscovery(o); err != nil {

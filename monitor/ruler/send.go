@@ -22,6 +22,8 @@ type notification struct {
 // every alert that Alertmanagers have received. They are sent even if the commit fails, because
 // they may be about the cause of the failure, such as full disks.
 func (t *term) send(ctx context.Context, expr string, alerts ...*rules.Alert) {
+	e := ctx.Value(evaluationKey{}).(*evaluation)
+	alerts = t.restoreHeld(e, expr, alerts)
 	if t.islandMode {
 		alerts = slices.DeleteFunc(alerts, t.islandWithholds)
 	}
@@ -31,7 +33,6 @@ func (t *term) send(ctx context.Context, expr string, alerts ...*rules.Alert) {
 		// so they can be modified.
 		a.ValidUntil = a.ValidUntil.Add(time.Since(a.LastSentAt))
 	}
-	e := ctx.Value(evaluationKey{}).(*evaluation)
 	n := notification{rules: e.state.alerts[expr]}
 	alerts = slices.DeleteFunc(alerts, func(a *rules.Alert) bool { return t.islandAlerts.contradict(n.rules, a) })
 	if len(alerts) > 0 {

@@ -36,6 +36,7 @@ type term struct {
 	sources      atomic.Pointer[sources] // The groups of the latest update.
 	restart      chan struct{}           // See requestRestart.
 	timetable    timetable
+	holder       holder
 	islandAlerts islandAlerts
 	resumed      map[string]bool // The keys of the groups that an earlier term has evaluated. Set by start.
 
@@ -177,6 +178,7 @@ func (t *term) update() error {
 		t.sources.Store(old)
 		return err
 	}
+	t.holder.groups.Store(new(t.rules.RuleGroups()))
 	// Reloads and clients can create and delete any number of groups within one term.
 	t.mu.Lock()
 	defer t.mu.Unlock()

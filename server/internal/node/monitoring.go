@@ -54,6 +54,7 @@ func StartRuler(env Env, r *Replication, quarantine *suspects.Quarantine, migrat
 	o.LocalSource = r.Island.Source()
 	o.Peers, o.Watcher, o.Logger, o.Registerer = r.Cluster, r.FSM, env.Logger, env.Registerer
 	o.AwaitScrapes = r.awaitScrapes
+	o.Pushes = r.FSM
 	rules, err := ruler.New(o)
 	if err != nil {
 		return nil, fmt.Errorf("start rules: %w", err)
