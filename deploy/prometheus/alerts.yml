@@ -158,6 +158,16 @@ groups:
       summary: 'No node of cluster {{ $labels.job }} is evaluating rules.'
       description: 'The cluster sends no alerts and records no series. If there is no leader, see DeucalionNoLeader. Otherwise the log of the leader explains why it could not start evaluating rules.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrulesnotevaluated
+  # A node that is cut off holds its rules too, which is harmless while a leader evaluates all of them.
+  - alert: DeucalionRulesHeld
+    expr: max by (job) (deucalion_rules_held) > 0 unless on (job) (deucalion_rules_evaluating == 1 unless deucalion_island == 1 unless deucalion_rules_held > 0)
+    for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Cluster {{ $labels.job }} holds {{ $value }} rules on pushed series.'
+      description: 'Series from remote write and OTLP lack samples because of an outage, so alerts on them neither fire nor resolve, and their recording rules have a gap. Restore the quorum or free disk space. The hold ends when the senders have caught up, at most 15 minutes later.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrulesheld
   - alert: DeucalionRuleTakeoverFailing
     expr: increase(deucalion_rules_takeover_failures_total[30m]) > 0
     labels:

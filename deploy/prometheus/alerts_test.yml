@@ -422,6 +422,46 @@ tests:
     - {labels: '{alertname="DeucalionRulesNotEvaluated"}', value: 1}
     - {labels: '{alertname="DeucalionRuleTakeoverFailing"}', value: 1}
 
+- name: held rules are reported, unless a leader evaluates all rules
+  interval: 30s
+  input_series:
+  - series: deucalion_rules_evaluating{job="island",instance="a"}
+    values: 1x10
+  - series: deucalion_island{job="island",instance="a"}
+    values: 1x10
+  - series: deucalion_rules_held{job="island",instance="a"}
+    values: 3x10
+  - series: deucalion_rules_evaluating{job="catching-up",instance="a"}
+    values: 1x10
+  - series: deucalion_island{job="catching-up",instance="a"}
+    values: 0x10
+  - series: deucalion_rules_held{job="catching-up",instance="a"}
+    values: 2x10
+  - series: deucalion_rules_evaluating{job="catching-up",instance="b"}
+    values: 0x10
+  - series: deucalion_island{job="catching-up",instance="b"}
+    values: 0x10
+  - series: deucalion_rules_held{job="catching-up",instance="b"}
+    values: 0x10
+  - series: deucalion_rules_evaluating{job="cut-off",instance="a"}
+    values: 1x10
+  - series: deucalion_island{job="cut-off",instance="a"}
+    values: 0x10
+  - series: deucalion_rules_held{job="cut-off",instance="a"}
+    values: 0x10
+  - series: deucalion_rules_evaluating{job="cut-off",instance="b"}
+    values: 1x10
+  - series: deucalion_island{job="cut-off",instance="b"}
+    values: 1x10
+  - series: deucalion_rules_held{job="cut-off",instance="b"}
+    values: 3x10
+  promql_expr_test:
+  - expr: count by (alertname, job) (ALERTS{alertname="DeucalionRulesHeld",alertstate="firing"})
+    eval_time: 2m
+    exp_samples:
+    - {labels: '{alertname="DeucalionRulesHeld",job="island"}', value: 1}
+    - {labels: '{alertname="DeucalionRulesHeld",job="catching-up"}', value: 1}
+
 - name: alerts with long pending periods
   interval: 5m
   input_series:

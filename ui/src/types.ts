@@ -66,6 +66,7 @@ export interface Rule {
   labels?: Labels;
   health: 'ok' | 'unknown' | 'err';
   lastError?: string;
+  held?: 'full' | 'partial';
   evaluationTime: number;
   lastEvaluation: string;
   // The remaining fields are set for alerting rules only.

@@ -4,7 +4,7 @@
 import { useMemo } from 'preact/hooks';
 import * as f from '../format';
 import { useData } from '../hooks';
-import { Badge, SegmentedControl, commonLabels, Empty, IncrementalList, LabelSet, labelText, matcher, Search, RequestStatus, Time, useSearch, type Tone } from '../components';
+import { Badge, SegmentedControl, commonLabels, Empty, IncrementalList, LabelSet, labelText, matcher, Notice, Search, RequestStatus, Time, useSearch, type Tone } from '../components';
 import { queryFor } from '../query/panels';
 import { href, setQuery, useRoute } from '../router';
 import type { Alert, AlertState, Labels, Rule, RuleGroup } from '../types';
@@ -65,6 +65,7 @@ export default function AlertsPage() {
         <Search hint="Filter by name or label, such as severity=page" />
       </div>
       <RequestStatus of={response} subject="alerts" />
+      <HeldNotice rules={rules.map((r) => r.rule)} />
       {response.data && !rules.length && <Empty title="No alerting rules found">Add rule files to rule_files in the configuration.</Empty>}
       {rules.length > 0 && !items.length && <Empty title="No matching alerts" />}
       <IncrementalList items={items} step={40}>
@@ -89,6 +90,7 @@ function RuleCard({ rule, group, alerts }: Item) {
           })}
           <h2>{rule.name}</h2>
           {rule.health === 'err' && <Badge tone="bad">evaluation failed</Badge>}
+          <HeldBadge rule={rule} />
           <span class="dim group">{group.name}</span>
         </summary>
         <RuleBody rule={rule} group={group} />
@@ -107,6 +109,28 @@ function RuleCard({ rule, group, alerts }: Item) {
         </div>
       )}
     </article>
+  );
+}
+
+/** Explains the held rules, if there are any. The Alerts and Rules pages both use it. */
+export function HeldNotice({ rules }: { rules: Rule[] }) {
+  const n = rules.filter((r) => r.held).length;
+  if (!n) return null;
+  return (
+    <Notice tone="warn" title={`${f.count(n)} ${n === 1 ? 'rule is' : 'rules are'} held`}>
+      Series from remote write or OTLP lack samples because of an outage. Alerts on them keep their state, and results are not recorded. The hold ends when
+      the senders have caught up, at most 15 minutes after the cluster accepts writes again.
+    </Notice>
+  );
+}
+
+export function HeldBadge({ rule }: { rule: Rule }) {
+  if (!rule.held) return null;
+  const full = rule.held === 'full';
+  return (
+    <Badge tone="warn" title={full ? 'All series of this rule lack samples' : 'Only the results that depend on pushed series are held'}>
+      {full ? 'held' : 'partly held'}
+    </Badge>
   );
 }
 

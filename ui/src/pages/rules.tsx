@@ -7,9 +7,9 @@ import { useData } from '../hooks';
 import { Badge, SegmentedControl, Empty, IncrementalList, labelText, matcher, Notice, Search, RequestStatus, Time, useSearch } from '../components';
 import { setQuery, useRoute } from '../router';
 import type { Rule, RuleGroup, StoredGroup } from '../types';
-import { RuleBody, tones } from './alerts';
+import { HeldBadge, HeldNotice, RuleBody, tones } from './alerts';
 
-type Filter = 'all' | 'err' | 'alerting' | 'recording';
+type Filter = 'all' | 'err' | 'held' | 'alerting' | 'recording';
 
 const groupKey = (file: string, name: string) => JSON.stringify([file, name]);
 
@@ -24,12 +24,13 @@ export default function RulesPage() {
   const rules = useMemo(() => all?.flatMap((g) => g.rules) ?? [], [all]);
   const groups = useMemo(() => {
     const has = matcher(search);
-    const wanted = (r: Rule) => show === 'all' || (show === 'err' ? r.health === 'err' : r.type === show);
+    const wanted = (r: Rule) => show === 'all' || (show === 'err' ? r.health === 'err' : show === 'held' ? !!r.held : r.type === show);
     return (all ?? [])
       .map((g) => ({ ...g, rules: g.rules.filter((r) => wanted(r) && has(`${g.name} ${g.file} ${r.name} ${r.query} ${labelText(r.labels ?? {})}`, r.labels)) }))
       .filter((g) => g.rules.length);
   }, [all, search, show]);
   const n = (test: (r: Rule) => boolean) => rules.filter(test).length;
+  const held = n((r) => !!r.held);
   return (
     <>
       <div class="head">
@@ -43,11 +44,13 @@ export default function RulesPage() {
             { value: 'alerting', text: 'Alerting', count: n((r) => r.type === 'alerting') },
             { value: 'recording', text: 'Recording', count: n((r) => r.type === 'recording') },
             { value: 'err', text: 'Failing', count: n((r) => r.health === 'err'), tone: n((r) => r.health === 'err') ? 'bad' : 'ok' },
+            ...(held || show === 'held' ? [{ value: 'held' as const, text: 'Held', count: held, tone: 'warn' as const }] : []),
           ]}
         />
         <Search hint="Filter by name, expression or label" />
       </div>
       <RequestStatus of={response} subject="rules" />
+      <HeldNotice rules={rules} />
       <IncrementalList items={failed} step={15}>
         {(g) => (
           <Notice key={groupKey(g.namespace, g.name)} tone="bad" title={`Stored group "${g.name}" in namespace "${g.namespace}" is not evaluated`}>
@@ -92,7 +95,9 @@ function Group({ group: g, stored }: { group: RuleGroup; stored?: boolean }) {
               <span class="kind">
                 {r.type === 'recording' ? <Badge>record</Badge> : <Badge tone={tones[r.state ?? 'unknown']}>{r.state ?? 'alert'}</Badge>}
               </span>
-              <span class="name">{r.name}</span>
+              <span class="name">
+                {r.name} <HeldBadge rule={r} />
+              </span>
               <code class="dim">{r.query}</code>
               <span class="dim right" title="Duration of last rule evaluation">{f.took(r.evaluationTime)}</span>
               {r.lastError && <span class="bad-text error">{r.lastError}</span>}
