@@ -21,8 +21,12 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
 
-// gapMaxAge is how long a gap is reused, because it also depends on the outage record.
-const gapMaxAge = 100 * time.Millisecond
+const (
+	// gapMaxAge is how long a gap is reused, because it also depends on the outage record.
+	gapMaxAge = 100 * time.Millisecond
+	// lookback is how long a sample without a stale marker stays visible to queries by default.
+	lookback = 5 * time.Minute
+)
 
 var errBehind = errors.New("it has not caught up with the cluster")
 
@@ -46,7 +50,7 @@ type unmerged struct {
 // gapCache keeps the series that have been read, because fetching them for every evaluation would
 // triple the cost of a rule.
 type gapCache struct {
-	version string   // Changes with each merged window and each delete.
+	version string   // Changes with the unmerged ranges, and with each delete.
 	reads   sync.Map // Holds a cachedRead for each node, selector and range.
 	bytes   atomic.Int64
 }
@@ -101,7 +105,10 @@ func (i *Island) currentGap() *gap {
 func (p peer) unmerged(r outageRecord) (_ unmerged, found bool) {
 	u := unmerged{peer: p, mint: p.Oldest.UnixMilli(), maxt: math.MaxInt64}
 	if p.hasRejoined() {
-		u.maxt = p.Newest.Add(time.Second).UnixMilli() // The report may lag.
+		// Until the first window is merged, running scrapes add samples, and the cluster's scrapes add
+		// stale markers. The end therefore follows the clock, which also renews the gapCache.
+		sinceNewest := time.Since(p.Newest).Truncate(time.Second)
+		u.maxt = p.Newest.Add(min(max(sinceNewest, 0), lookback) + 2*time.Second).UnixMilli() // The report may lag.
 	}
 	if p.Oldest.IsZero() { // The store is empty, or the node runs 0.6.0 or earlier and filters nothing.
 		outage := r.latestOutages().timestamps()
