@@ -42,7 +42,7 @@ func (s *store) ownedLocked(state *fsm.FSM, owner string) map[uint64]labeledSamp
 // track notes a sample that the appender has accepted.
 func (a *localAppender) track(x labeledSample, o storage.AppendV2Options) {
 	a.report.observe(x.labels, x.T, x.V, o)
-	a.written = append(a.written, writers.Sample{Hash: x.labels.Hash(), T: x.T, IsStale: x.IsStale()})
+	a.written = append(a.written, writers.Sample{Hash: labels.StableHash(x.labels), T: x.T, IsStale: x.IsStale()})
 	if a.copy != nil {
 		a.copy.Add(x.labels, x.Sample, labels.Equal(x.labels, a.report.up))
 	}

@@ -22,7 +22,7 @@ import (
 // big-endian 32-bit numbers, and then the payload, which is one of these:
 //
 //	'w', and the next Writer as JSON
-//	's', an ID (uvarint), the time from which it writes (varint), and 8-byte hashes of series
+//	's', an ID (uvarint), the time from which it writes (varint), and 8-byte stable hashes of series
 const (
 	frameHeaderBytes = 8
 	writerFrame      = 'w'

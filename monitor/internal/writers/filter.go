@@ -178,7 +178,7 @@ func (s *filteredSet) Next() bool {
 	f := s.filter
 	for s.err == nil && s.SeriesSet.Next() {
 		f.Step()
-		h := f.log.historyOf(s.SeriesSet.At().Labels().Hash())
+		h := f.log.historyOf(labels.StableHash(s.SeriesSet.At().Labels()))
 		var t targetDecisions
 		if len(h.earlier) == 0 && f.writer(h.current).isTarget() {
 			t, s.err = f.target(s.ctx, h.current)
@@ -209,7 +209,7 @@ func (s *filteredSet) Err() error { return errors.Join(s.err, s.SeriesSet.Err(),
 // missing returns the samples of a local series that the cluster lacks.
 func (s *filteredSet) missing(local storage.Series) (_ []own.Sample, err error) {
 	f, ls := s.filter, local.Labels()
-	h := f.log.historyOf(ls.Hash())
+	h := f.log.historyOf(labels.StableHash(ls))
 	reach := f.writer(h.current).reach()
 	mint, maxt := f.Mint-reach, f.Maxt+reach
 	s.local.load(local, mint, maxt)

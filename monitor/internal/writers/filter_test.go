@@ -74,7 +74,7 @@ func (n *node) write(w Writer, at int64, report map[string]float64, series ...st
 	var written []Sample
 	for name, v := range values {
 		n.put(name, at, v)
-		written = append(written, Sample{named(name).Hash(), at, value.IsStaleNaN(v)})
+		written = append(written, Sample{labels.StableHash(named(name)), at, value.IsStaleNaN(v)})
 	}
 	n.log.Record(w, at, written)
 	n.live = series
@@ -235,7 +235,7 @@ func TestOwnTimestamps(t *testing.T) {
 	local, cluster := newNode().play(testTarget, "60:x 120:x 600:x"), newNode().play(testTarget, "60:x 120:x")
 	for _, at := range []int64{7000, 9000, 8 * minute, 20 * minute} {
 		local.put("y", at, 1)
-		local.log.Record(testTarget, 2*minute, []Sample{{Hash: named("y").Hash(), T: at}})
+		local.log.Record(testTarget, 2*minute, []Sample{{Hash: labels.StableHash(named("y")), T: at}})
 	}
 	cluster.put("y", 9000, 1)
 	got, f := local.missing(t, cluster, Options{Final: true, Now: 3 * minute, Newest: 13 * minute})

@@ -82,7 +82,7 @@ const maxChanges = 8
 
 // Sample is what a Log needs to know of a sample.
 type Sample struct {
-	Hash    uint64 // The hash of its labels.
+	Hash    uint64 // The result of labels.StableHash.
 	T       int64
 	IsStale bool
 }
@@ -180,7 +180,7 @@ func (l *Log) historyOf(hash uint64) history {
 }
 
 // Current returns the latest writer of a series.
-func (l *Log) Current(series labels.Labels) ID { return l.historyOf(series.Hash()).current }
+func (l *Log) Current(series labels.Labels) ID { return l.historyOf(labels.StableHash(series)).current }
 
 // Offset returns the query_offset of the rule group that has last written a series, or 0.
 func (l *Log) Offset(series labels.Labels) int64 {
