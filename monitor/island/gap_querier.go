@@ -21,10 +21,14 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/util/serieslist"
 	"github.com/deucaliondb/deucalion/monitor/internal/writers"
+	own "github.com/deucaliondb/deucalion/storage"
 	storageview "github.com/deucaliondb/deucalion/storage/view"
 )
 
-var errLabelsUnmerged = errors.New("this result may lack the labels of series that existed only during an outage, until the island merge ends")
+var (
+	errLabelsUnmerged = errors.New("this result may lack the labels of series that existed only during an outage, until the island merge ends")
+	errIslandsDiffer  = errors.New("several islands have different samples of an outage, so some may be missing or doubled until the island merge ends")
+)
 
 // gapQuerier fills a gap in the results of Select. Not safe for concurrent use.
 type gapQuerier struct {
@@ -53,6 +57,13 @@ func (q *gapQuerier) Select(ctx context.Context, sorted bool, hints *storage.Sel
 			return storage.ErrSeriesSet(failure)
 		}
 		warnings.Add(err)
+	}
+	local, differ := combine(local)
+	if differ && q.source.strict {
+		return storage.ErrSeriesSet(admission.AbortIncomplete(ctx, errIslandsDiffer, true))
+	}
+	if differ {
+		warnings.Add(errIslandsDiffer)
 	}
 	// The islands omit what they have merged, so an earlier querier could lack those samples.
 	replicated, err := q.source.replicated.Querier(q.mint, q.maxt)
@@ -94,15 +105,9 @@ func fillGap(replicated storage.SeriesSet, local []storage.Series, sorted bool) 
 	if len(local) == 0 {
 		return replicated
 	}
-	all := make([]storage.Series, 0, len(local))
-	indexes := make(map[uint64]int, len(local))
-	for _, s := range local {
-		n, found := indexes[s.Labels().Hash()]
-		if found {
-			all[n] = storageview.Overlay(all[n], outside(all[n], s))
-			continue
-		}
-		indexes[s.Labels().Hash()], all = len(all), append(all, s)
+	all, indexes := local, make(map[uint64]int, len(local))
+	for n, s := range local {
+		indexes[s.Labels().Hash()] = n
 	}
 	for replicated.Next() {
 		s := replicated.At()
@@ -116,6 +121,36 @@ func fillGap(replicated storage.SeriesSet, local []storage.Series, sorted bool) 
 		slices.SortFunc(all, func(a, b storage.Series) int { return labels.Compare(a.Labels(), b.Labels()) })
 	}
 	return serieslist.New(all, replicated)
+}
+
+// combine returns each series once, and reports whether two islands have different samples of one.
+func combine(local []storage.Series) (all []storage.Series, differ bool) {
+	indexes := make(map[uint64]int, len(local))
+	for _, s := range local {
+		n, found := indexes[s.Labels().Hash()]
+		switch {
+		case !found:
+			indexes[s.Labels().Hash()], all = len(all), append(all, s)
+		case !sameSamples(all[n], s):
+			all[n], differ = storageview.Overlay(all[n], outside(all[n], s)), true
+		}
+	}
+	return all, differ
+}
+
+func sameSamples(a, b storage.Series) bool {
+	for x, y := a.Iterator(nil), b.Iterator(nil); ; {
+		kind := x.Next()
+		if kind != y.Next() {
+			return false
+		}
+		if kind == chunkenc.ValNone {
+			return true
+		}
+		if x.AtT() != y.AtT() || !own.SampleAt(x, kind).Same(own.SampleAt(y, kind)) {
+			return false
+		}
+	}
 }
 
 // outside returns the samples of s before and after those of first, which is from another island. The

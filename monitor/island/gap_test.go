@@ -175,6 +175,30 @@ func TestUnreadableGap(t *testing.T) {
 	}
 }
 
+func TestIslandsThatDiffer(t *testing.T) {
+	series := func(times ...int64) storage.Series {
+		s := openTestStore(t)
+		write(t, s, "x", times...)
+		q, err := s.db.Querier(0, 1<<50)
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, q.Close()) })
+		set := q.Select(t.Context(), false, nil, allSeries)
+		require.True(t, set.Next())
+		return set.At()
+	}
+	all, differ := combine([]storage.Series{series(1000, 16_000), series(1000, 16_000)})
+	require.Len(t, all, 1)
+	require.False(t, differ)
+
+	all, differ = combine([]storage.Series{series(16_000, 31_000), series(1000, 16_004, 31_004, 46_000)})
+	require.True(t, differ)
+	var times []int64
+	for it := all[0].Iterator(nil); it.Next() != chunkenc.ValNone; {
+		times = append(times, it.AtT())
+	}
+	require.Equal(t, []int64{1000, 16_000, 31_000, 46_000}, times)
+}
+
 // Only an outage makes the readers depend on a former island.
 func TestUnmergedRange(t *testing.T) {
 	end := time.Now().Add(-time.Hour).Truncate(time.Second)

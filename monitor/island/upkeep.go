@@ -86,11 +86,12 @@ func (i *Island) openDisk(s *store) error {
 // mayUseDisk reports whether new samples may go to the disk. The space below --storage.min-free is
 // for ending a shortage. During one, the store also leaves space for its own merge.
 func (i *Island) mayUseDisk(s *store) bool {
-	const mergeCopies = 2 // The blocks, and the working copies of their import.
+	const mergeCopies = 2 // The block of a window, and the working copy of its import.
 	if _, low := i.diskBudget().Free(); low || s.writeFailed.Load() {
 		return false
 	}
-	return !i.shortage() || i.diskBudget().Available() > mergeCopies*durable.Size(s.dir)
+	// The WAL has at least one window.
+	return !i.shortage() || i.diskBudget().Available() > mergeCopies*durable.Size(filepath.Join(s.samplesDir(), "wal"))
 }
 
 // chooseTier directs new samples to memory if the disk cannot take them.

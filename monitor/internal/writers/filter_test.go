@@ -206,6 +206,12 @@ func TestScrapes(t *testing.T) {
 	}
 }
 
+func TestSuccessAtTheTimeOfAStaleMarker(t *testing.T) {
+	local, cluster := newNode().play(testTarget, "60:x"), newNode().play(testTarget, "0:x 60:")
+	got, _ := local.missing(t, cluster, Options{Final: true})
+	require.Equal(t, map[string]map[int64]float64{"x": {60_001: 1}}, got.samples)
+}
+
 func TestRules(t *testing.T) {
 	for name, c := range map[string]struct {
 		local, cluster string

@@ -99,6 +99,10 @@ func (s *selection) scraped(n int, w Writer, decisions []decision) {
 		if isReport || filledBefore {
 			return
 		}
+		// Both scrapes may be punctual, and the stale marker of the failed one would win.
+		if !x.IsStale() && len(between(s.known, x.T, x.T+1)) > 0 {
+			x.T++
+		}
 	}
 	switch {
 	case d.fate != lost:
