@@ -6,7 +6,7 @@ package httpserver
 import "net/http"
 
 const (
-	// headerRetryStatus is sent by a load balancer that can retry only by status. Prometheus reports a
+	// headerRetryStatus has the status that a load balancer retries, 502 or 503. Prometheus reports a
 	// query's own timeout as 503 too, and that query must not be repeated on every node.
 	headerRetryStatus = "X-Deucalion-Retry-Status"
 	// headerStatus has the status that the load balancer must restore for its client.
@@ -15,27 +15,38 @@ const (
 
 // withUnavailable handles the responses after which another node may do better: those with status
 // 503 and Retry-After. It closes their connection, so that a load balancer which moves only new
-// connections can choose again. If a load balancer asks for it, their status becomes 502.
+// connections can choose again. If a load balancer asks for it, only they get the status that it
+// retries.
 func withUnavailable(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		next.ServeHTTP(&unavailableWriter{w, r.Header.Get(headerRetryStatus) == "502"}, r)
+		next.ServeHTTP(&unavailableWriter{w, r.Header.Get(headerRetryStatus)}, r)
 	})
 }
 
 type unavailableWriter struct {
 	http.ResponseWriter
-	asBadGateway bool
+	retryStatus string
 }
 
 var _ http.Flusher = (*unavailableWriter)(nil)
 
 func (w *unavailableWriter) WriteHeader(code int) {
-	if code == http.StatusServiceUnavailable && w.Header().Get("Retry-After") != "" {
+	if code != http.StatusServiceUnavailable {
+		w.ResponseWriter.WriteHeader(code)
+		return
+	}
+	worthRetry := w.Header().Get("Retry-After") != ""
+	if worthRetry {
 		w.Header().Set("Connection", "close")
-		if w.asBadGateway {
-			w.Header().Set(headerStatus, "503")
-			code = http.StatusBadGateway
-		}
+	}
+	switch {
+	case worthRetry && w.retryStatus == "502":
+		code = http.StatusBadGateway
+	case !worthRetry && w.retryStatus == "503":
+		code = http.StatusGatewayTimeout
+	}
+	if code != http.StatusServiceUnavailable {
+		w.Header().Set(headerStatus, "503")
 	}
 	w.ResponseWriter.WriteHeader(code)
 }

@@ -73,14 +73,11 @@ func TestClientsReconnect(t *testing.T) {
 
 func TestRetryStatus(t *testing.T) {
 	base := "http://" + serveForTest(t, 10, respondAsAsked).Addr().String()
-	balancer := http.Header{"X-Deucalion-Retry-Status": {"502"}}
-	res := getWith(t, http.DefaultClient, base+"/unavailable", balancer)
-	require.Equal(t, http.StatusBadGateway, res.StatusCode)
-	require.Equal(t, "503", res.Header.Get("X-Deucalion-Status"))
-
-	res = getWith(t, http.DefaultClient, base+"/timeout", balancer)
-	require.Equal(t, http.StatusServiceUnavailable, res.StatusCode)
-	require.Empty(t, res.Header.Get("X-Deucalion-Status"))
-
-	require.Equal(t, http.StatusServiceUnavailable, getWith(t, http.DefaultClient, base+"/unavailable", http.Header{}).StatusCode)
+	for retried, want := range map[string]struct{ unavailable, timeout int }{"": {503, 503}, "502": {502, 503}, "503": {503, 504}} {
+		for path, code := range map[string]int{"/unavailable": want.unavailable, "/timeout": want.timeout} {
+			res := getWith(t, http.DefaultClient, base+path, http.Header{"X-Deucalion-Retry-Status": {retried}})
+			require.Equal(t, code, res.StatusCode, "%s with %q", path, retried)
+			require.Equal(t, code != 503, res.Header.Get("X-Deucalion-Status") == "503", "%s with %q", path, retried)
+		}
+	}
 }

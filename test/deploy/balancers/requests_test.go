@@ -73,6 +73,16 @@ func refuse(w http.ResponseWriter, r *http.Request) {
 	http.Error(w, "no leader", status)
 }
 
+// timeOut responds as a node does to a query that has exceeded its timeout.
+func timeOut(w http.ResponseWriter, r *http.Request) {
+	status := http.StatusServiceUnavailable
+	if r.Header.Get("X-Deucalion-Retry-Status") == "503" {
+		w.Header().Set("X-Deucalion-Status", "503")
+		status = http.StatusGatewayTimeout
+	}
+	http.Error(w, "query timed out", status)
+}
+
 // throughBoth runs test with HAProxy and with nginx in front of three fake nodes. Both files get
 // the same edits, where they have the text.
 func throughBoth(t *testing.T, serve http.HandlerFunc, test func(*testing.T, *fakeNodes, *client.Client), edits ...string) {
@@ -110,7 +120,7 @@ func TestRetries(t *testing.T) {
 		case r.URL.RawQuery == "crash":
 			panic(http.ErrAbortHandler)
 		default:
-			http.Error(w, "query timed out", http.StatusServiceUnavailable)
+			timeOut(w, r)
 		}
 	}
 	throughBoth(t, serve, func(t *testing.T, nodes *fakeNodes, cl *client.Client) {
