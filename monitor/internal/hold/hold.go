@@ -23,6 +23,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/internal/query/selectopts"
 	"github.com/deucaliondb/deucalion/internal/rules/pushgap"
 )
 
@@ -91,7 +92,7 @@ func (h *Hold) pushedLocked(ctx context.Context, gap pushgap.Gap, selector label
 	defer func() { err = errors.Join(err, q.Close()) }()
 	found := map[uint64]pushedSeries{}
 	var it chunkenc.Iterator
-	set := q.Select(ctx, false, nil, selector...)
+	set := q.Select(selectopts.WithoutLatestOnly(ctx), false, nil, selector...) // The interval needs two samples.
 	for set.Next() {
 		ls := set.At().Labels()
 		if _, pushed := h.state.NewestSample(ls); !pushed {
