@@ -282,6 +282,9 @@ func (a *localAppender) Commit() error {
 	defer a.release()
 	defer a.publish() // Also after an error, which concerns only this node's disk.
 	a.recordWriter()
+	if a.fromRule {
+		a.store.evaluatedAt.Store(time.Now().UnixMilli())
+	}
 	for _, x := range a.pending {
 		_, err := a.AppenderV2.Append(0, x.labels, x.ST, x.T, x.V, x.H, x.FH, storage.AOptions{})
 		a.releasePending(x)

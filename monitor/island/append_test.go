@@ -32,7 +32,9 @@ func TestRulePutFollowsIslandMode(t *testing.T) {
 		require.NoError(t, i.ForRules().AppenderV2(appender.WithClaim(ctx, entry.WriteOptions{Values: values})).Commit())
 	}
 	put(t.Context(), "replicated")
+	require.Zero(t, local.newest())
 	put(context.WithValue(t.Context(), storeKey{}, local), "local")
+	require.NotZero(t, local.newest(), "the leader must fetch the state of held rules, although they have no samples")
 	require.Equal(t, []string{"replicated"}, kv.RuleAlerts.IDs(log.FSM))
 	require.Equal(t, []string{"local"}, kv.RuleAlerts.IDs(kv.Snapshot(local.values)))
 }

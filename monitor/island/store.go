@@ -39,6 +39,7 @@ type store struct {
 
 	openScrapes   atomic.Int64 // On a slow node, they can outlast island mode by many seconds.
 	failedScrapes atomic.Int64
+	evaluatedAt   atomic.Int64      // The time of the last commit of a rule group, in Unix milliseconds.
 	writeFailed   atomic.Bool       // Whether a commit has failed.
 	refused       atomic.Int64      // The fewest new series that a refused write has wanted since the last trim.
 	savedValues   map[string][]byte // The content of the values file. Used only by save.
@@ -223,10 +224,14 @@ func (s *store) saveValues() error {
 	return err
 }
 
-// newest returns the time of the newest sample, or the zero time if the store is empty.
+// newest returns the time of the newest sample. Held rules change their state without samples, so an
+// empty store returns the time of their last evaluation, or the zero time.
 func (s *store) newest() time.Time {
 	_, t := s.db.bounds()
 	if t < 0 {
+		t = s.evaluatedAt.Load()
+	}
+	if t <= 0 {
 		return time.Time{}
 	}
 	return time.UnixMilli(t)

@@ -218,7 +218,7 @@ func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, 
 	rules.DefaultEvalIterationFunc(ctx, g, slot)
 	e.endRules()
 	e.results.close()
-	t.endHold(e)
+	t.endHold(ctx, e)
 	if t.precedesIsland(slot) {
 		markUnsent(g) // See islandWithholds.
 	}

@@ -243,12 +243,15 @@ func (t *term) restoreHeld(e *evaluation, expr string, alerts []*rules.Alert) []
 }
 
 // endHold publishes the held rules of a finished evaluation.
-func (t *term) endHold(e *evaluation) {
+func (t *term) endHold(ctx context.Context, e *evaluation) {
 	s, g, h := e.state, e.state.group, e.results.held
 	var extents *map[rulegroups.HeldRule]rulegroups.Hold
 	if h != nil && len(h.extents) > 0 {
 		extents = &h.extents
 		s.inheritedLoaded = false // Prometheus has forgotten the held series.
+	}
+	if ctx.Err() != nil { // The remaining rules may be held too.
+		return
 	}
 	switch previous := s.held.Swap(extents); {
 	case previous == nil && extents != nil:
