@@ -27,6 +27,13 @@ type nodeStatus struct {
 	Oldest time.Time `json:"oldest,omitzero"`
 	// MergedFrom is the time from which the samples are merged. Zero before the first window.
 	MergedFrom time.Time `json:"merged_from,omitzero"`
+	// Episodes is reported only by 0.6.0. It stays because it is part of /api/v1/cluster.
+	Episodes []episodeStart `json:"episodes,omitempty"`
+}
+
+type episodeStart struct {
+	Since time.Time `json:"since"`
+	After time.Time `json:"after,omitzero"`
 }
 
 func (s nodeStatus) isIsland() bool    { return !s.Since.IsZero() }

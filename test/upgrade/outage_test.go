@@ -21,8 +21,8 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
-// outageRelease is older than episodes.json. In later recordings, the timestamps lie before the outage,
-// so the merge needs that file.
+// outageRelease is the oldest recording. In those with episodes.json, the timestamps lie before the
+// outage.
 const outageRelease = "testdata/v0.1/outage"
 
 // outage is the recorded query result of a node that had lost quorum.
@@ -78,8 +78,8 @@ func prepareOutage(t *testing.T, job string) *local.Cluster {
 	return harness.Prepare(t, local.ClusterOptions{Flags: []string{"--config.file=" + file, "--cluster.island-after=5s"}})
 }
 
-// scraped returns values by timestamp. It uses PromQL because samples that were scraped in
-// island mode are visible only to queries.
+// scraped returns values by timestamp. It uses PromQL, which is the only reader of island mode in
+// older releases.
 func scraped(t *testing.T, s *local.Server, at int64) map[string]string {
 	cl := s.Client()
 	defer cl.Close()

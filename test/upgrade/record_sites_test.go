@@ -196,6 +196,13 @@ func TestMakeEpisodes(t *testing.T) {
 	recordOutage(t, filepath.Join(outputDir(t), "outage"), fmt.Sprintf("{job_name: j, static_configs: [{targets: ['%s']}]}", target.Listener.Addr()))
 }
 
+// TestMakeWriters records an outage whose merge depends on the file island/writers.
+func TestMakeWriters(t *testing.T) {
+	targets := fake.StaticTargets("answer 42\n")
+	t.Cleanup(targets.Close)
+	recordOutage(t, "testdata/v0.6-writers/outage", targets.ScrapeConfig("j", 1))
+}
+
 func recordOutage(t *testing.T, release, job string) {
 	c := prepareOutage(t, job)
 	harness.Start(t, c)
