@@ -61,6 +61,7 @@ type targetDecisions struct {
 
 // NewFilter returns a Filter for a store and its log. The caller must close it.
 func NewFilter(log *Log, local, cluster storage.Queryable, o Options) (_ *Filter, err error) {
+	o.Mint, o.Maxt = max(o.Mint, -never/2), min(o.Maxt, never/2) // The filter reads beyond both.
 	f := &Filter{Options: o, log: log, Selected: Range{never, -never}, targets: map[ID]targetDecisions{}}
 	if f.Step == nil {
 		f.Step = func() {}

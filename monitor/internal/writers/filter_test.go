@@ -212,6 +212,11 @@ func TestSuccessAtTheTimeOfAStaleMarker(t *testing.T) {
 	require.Equal(t, map[string]map[int64]float64{"x": {60_001: 1}}, got.samples)
 }
 
+func TestUnboundedRange(t *testing.T) {
+	got, _ := newNode().play(testTarget, "60:x").missing(t, newNode(), Options{Mint: math.MinInt64, Maxt: math.MaxInt64})
+	require.Equal(t, "60", got.format("x"))
+}
+
 func TestRules(t *testing.T) {
 	for name, c := range map[string]struct {
 		local, cluster string
