@@ -34,19 +34,19 @@ func ActiveAlerts(rule *rules.AlertingRule) (map[uint64]*rules.Alert, error) {
 	return *active, nil
 }
 
-// PutAlerts adds copies of alerts to a rule that may be in use, in place of those with the same labels.
+// ChangeAlerts calls change with the map of ActiveAlerts, under the lock of a rule that may be in use.
 //
 // Why: an evaluation must leave the alerts alone whose input is missing after an outage. Prometheus
 // can only skip a whole rule, and counts that as a failure.
 //
 // Relies on: what ActiveAlerts relies on, and the field AlertingRule.activeMtx that protects the map.
 //
-// If that changes: PutAlerts returns an error, and held alerts resolve.
+// If that changes: ChangeAlerts returns an error, and held alerts resolve.
 //
 // Tests: TestHeldAlertsKeepTheirState in monitor/ruler.
 //
 // Upstream fix: the same as for ActiveAlerts.
-func PutAlerts(rule *rules.AlertingRule, alerts map[uint64]rules.Alert) error {
+func ChangeAlerts(rule *rules.AlertingRule, change func(map[uint64]*rules.Alert)) error {
 	mu, err := privateField[sync.Mutex](rule, "activeMtx")
 	if err != nil {
 		return err
@@ -57,8 +57,6 @@ func PutAlerts(rule *rules.AlertingRule, alerts map[uint64]rules.Alert) error {
 	if err != nil {
 		return err
 	}
-	for hash, a := range alerts {
-		active[hash] = &a
-	}
+	change(active)
 	return nil
 }

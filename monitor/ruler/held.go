@@ -141,6 +141,9 @@ func (t *term) queryRule(ctx context.Context, e *evaluation, text string, at tim
 	if err != nil {
 		return nil, err
 	}
+	if out.Extent == rulegroups.FullyHeld {
+		t.forgetResolved(same, h.gap)
+	}
 	series := h.keep(e.state.group, same, out)
 	err = h.hold.SetHeldResults(ctx, h.gap, holdID(e.state.key, same[0]), at.UnixMilli(), series)
 	return out.Valid, err
@@ -234,12 +237,34 @@ func (t *term) restoreHeld(e *evaluation, expr string, alerts []*rules.Alert) []
 				held[hash], resend = a, append(resend, &a)
 			}
 		}
-		if err := prompatch.PutAlerts(rule.AlertingRule, held); err != nil {
-			t.ruler.metrics.failures.Inc()
-			t.logger.Error("Cannot keep the alerts of a held rule; they start over", "alertname", rule.Name(), "err", err)
-		}
+		t.changeAlerts(rule.AlertingRule, func(active map[uint64]*rules.Alert) {
+			for hash, a := range held {
+				active[hash] = &a
+			}
+		})
 	}
 	return append(alerts, resend...)
+}
+
+// forgetResolved drops the alerts of held rules that were resolved well before the outage. Alertmanager
+// has those resolutions, and repeating them would claim knowledge that the rules do not have.
+func (t *term) forgetResolved(held []rules.Rule, gap pushgap.Gap) {
+	const deliveryTime = 10 * time.Second
+	isOld := func(_ uint64, a *rules.Alert) bool {
+		return a.State == rules.StateInactive && a.ResolvedAt.Before(gap.Since.Add(-deliveryTime))
+	}
+	for _, rule := range held {
+		if alerting, ok := rule.(*rules.AlertingRule); ok {
+			t.changeAlerts(alerting, func(active map[uint64]*rules.Alert) { maps.DeleteFunc(active, isOld) })
+		}
+	}
+}
+
+func (t *term) changeAlerts(rule *rules.AlertingRule, change func(map[uint64]*rules.Alert)) {
+	if err := prompatch.ChangeAlerts(rule, change); err != nil {
+		t.ruler.metrics.failures.Inc()
+		t.logger.Error("Cannot keep the alerts of a held rule; they start over", "alertname", rule.Name(), "err", err)
+	}
 }
 
 // endHold publishes the held rules of a finished evaluation.

@@ -70,6 +70,7 @@ func TestHeldAlertsKeepTheirState(t *testing.T) {
 		require.NotEmpty(t, h.recorded("doubled", time.Now().Add(-2*pushStep)))
 		require.True(t, h.firedThroughout("Busy"))
 		require.True(t, h.firedThroughout("Pending"))
+		require.NotContains(t, h.paged(), "Dropped", "not even its resolution from before the outage")
 		for name, messages := range h.sent {
 			for _, m := range messages {
 				require.False(t, name != "Busy" && name != "Pending" && m.endsAt.After(m.at), "%s fired at %s", name, m.at)
