@@ -40,8 +40,8 @@ type deployment struct {
 // starting spaces the deployments, so that their starts and faults do not compete for the CPUs.
 var starting sync.Mutex
 
-func startCluster(t *testing.T, e exporters) *deployment {
-	d := prepare(t, e, 3)
+func startCluster(t *testing.T, e exporters, f fault) *deployment {
+	d := prepare(t, e, f, 3)
 	options := local.ClusterOptions{Dir: t.ArtifactDir(), Flags: []string{d.configFlag(t, "")}}
 	for _, m := range d.machines {
 		options.Hosts = append(options.Hosts, local.Host{Addr: m.host.Addr, Command: m.host.Command()})
@@ -54,8 +54,8 @@ func startCluster(t *testing.T, e exporters) *deployment {
 	return d
 }
 
-func startPair(t *testing.T, e exporters, stock string) *deployment {
-	d := prepare(t, e, 2)
+func startPair(t *testing.T, e exporters, f fault, stock string) *deployment {
+	d := prepare(t, e, f, 2)
 	for i, m := range d.machines {
 		config := d.configFlag(t, fmt.Sprintf("replica: r%d", i))
 		server := startOn(t, m.host, stock, config, "--storage.tsdb.path="+t.TempDir())
@@ -67,7 +67,7 @@ func startPair(t *testing.T, e exporters, stock string) *deployment {
 }
 
 // prepare starts all of a deployment except its servers.
-func prepare(t *testing.T, e exporters, machines int) *deployment {
+func prepare(t *testing.T, e exporters, f fault, machines int) *deployment {
 	starting.Lock()
 	time.AfterFunc(10*time.Second, starting.Unlock)
 
@@ -76,7 +76,7 @@ func prepare(t *testing.T, e exporters, machines int) *deployment {
 	t.Cleanup(func() { assert.NoError(t, network.Close()) })
 	d := &deployment{
 		central:  network.Hosts[machines],
-		fleet:    startFleet(t, network.Addr, e),
+		fleet:    startFleet(t, network.Addr, e, f.hitsSite),
 		pager:    &pager{},
 		ruleFile: writeFile(t, "rules.yml", rules()),
 	}

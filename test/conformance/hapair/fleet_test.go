@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -44,6 +45,10 @@ type job struct {
 
 // causesJob exports the conditions on which the incidents alert.
 var causesJob = job{name: "causes", targets: 1, interval: shortInterval}
+
+// siteJob has the targets that share a rack or a site with some machines. They have their own port,
+// so that a packet filter can tell them apart.
+var siteJob = job{name: "site", targets: 6, interval: shortInterval}
 
 // jobs has enough slow targets that a fault almost always interrupts a scrape.
 var jobs = []job{
@@ -140,17 +145,22 @@ func (r request) String() string { return r.from + " at " + clock(r.at) }
 
 // A fleet serves the remote targets of one deployment, and records their requests.
 type fleet struct {
-	addr string
+	jobs           []job
+	addr, siteAddr string
+	siteIsDown     atomic.Bool
 
 	mu       sync.Mutex
 	requests map[string][]request // By instance.
 	faultAt  time.Time            // Zero until the fault is scheduled.
 }
 
-func startFleet(t *testing.T, ip string, e exporters) *fleet {
-	f := &fleet{requests: map[string][]request{}}
+func startFleet(t *testing.T, ip string, e exporters, withSite bool) *fleet {
+	f := &fleet{jobs: jobs, requests: map[string][]request{}}
+	if withSite {
+		f.jobs = slices.Concat(jobs, []job{siteJob})
+	}
 	mux := http.NewServeMux()
-	for _, j := range jobs {
+	for _, j := range f.jobs {
 		for _, instance := range j.instances() {
 			target := e.handler(j)
 			if j == causesJob {
@@ -158,11 +168,14 @@ func startFleet(t *testing.T, ip string, e exporters) *fleet {
 			}
 			mux.HandleFunc("/"+instance, func(w http.ResponseWriter, r *http.Request) {
 				f.record(instance, r)
+				if j == siteJob && f.siteIsDown.Load() {
+					panic(http.ErrAbortHandler)
+				}
 				target.ServeHTTP(w, r)
 			})
 		}
 	}
-	f.addr = serve(t, ip, mux)
+	f.addr, f.siteAddr = serve(t, ip, mux), serve(t, ip, mux)
 	return f
 }
 
@@ -199,11 +212,14 @@ func (f *fleet) serveCauses(w http.ResponseWriter, _ *http.Request) {
 
 func (f *fleet) scrapeConfigs() string {
 	var b strings.Builder
-	for _, j := range jobs {
-		timeout := j.interval * 2 / 3
+	for _, j := range f.jobs {
+		timeout, addr := j.interval*2/3, f.addr
+		if j == siteJob {
+			addr = f.siteAddr
+		}
 		fmt.Fprintf(&b, "- job_name: %s\n  scrape_interval: %s\n  scrape_timeout: %s\n  static_configs:\n", j.name, j.interval, timeout)
 		for _, instance := range j.instances() {
-			fmt.Fprintf(&b, "  - {targets: [%q], labels: {instance: %s, __metrics_path__: /%[2]s}}\n", f.addr, instance)
+			fmt.Fprintf(&b, "  - {targets: [%q], labels: {instance: %s, __metrics_path__: /%[2]s}}\n", addr, instance)
 		}
 	}
 	return b.String()

@@ -24,7 +24,7 @@ const (
 	// observation exceeds the four minutes after which Alertmanager resolves an alert that is no
 	// longer sent to it.
 	observation = 5 * time.Minute
-	// concurrentTrials makes two rounds. All trials at once starve the exporters on a busy machine.
+	// concurrentTrials makes three rounds. All trials at once starve the exporters on a busy machine.
 	concurrentTrials = 7
 )
 
@@ -49,12 +49,12 @@ func TestFaultsBesidePair(t *testing.T) {
 	}
 	for i, f := range faults {
 		run(f.name+"/cluster", func(t *testing.T) {
-			r := runTrial(t, startCluster(t, e), f)
+			r := runTrial(t, startCluster(t, e, f), f)
 			r.checkScrapes(t)
 			rows[2*i] = row(f, "Cluster", r.countScrapes(t), r.countNotifications(t, t.Errorf))
 		})
 		run(f.name+"/pair", func(t *testing.T) {
-			r := runTrial(t, startPair(t, e, stock), f)
+			r := runTrial(t, startPair(t, e, f, stock), f)
 			scrapes, notifications := r.countScrapes(t), r.countNotifications(t, t.Logf)
 			rows[2*i+1] = row(f, "Pair", scrapes, notifications)
 			if len(r.stopped) == 0 {
@@ -79,7 +79,7 @@ func runTrial(t *testing.T, d *deployment, f fault) *trial {
 	r := &trial{deployment: d, faultAt: time.Now().Add(warmUp)}
 	d.fleet.scheduleIncidents(r.faultAt)
 	sleepUntil(r.faultAt)
-	r.disruption = f.inject(t, d.leaderFirst(t))
+	r.disruption = f.inject(t, d, d.leaderFirst(t))
 	for m, stop := range r.stopped {
 		t.Logf("%s (%s) went out of service from %s", m.Name, m.host.Addr, stop)
 	}

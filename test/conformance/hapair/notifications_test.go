@@ -88,13 +88,14 @@ func (r *trial) countNotifications(t *testing.T, report func(string, ...any)) no
 			continue
 		}
 		wrong[n.event] = true
-		// An unplugged node cannot tell that it is not the last survivor, so it reports its targets
-		// to its own Alertmanager. The table shows this documented limit.
-		if n.from == r.unplugged && n.Labels.Alertname == "TargetDown" {
-			t.Logf("False notification of the unplugged machine: %s", n)
-			continue
+		switch {
+		case !r.isAboutCut(n):
+			report("False notification: %s", n)
+		case !r.isResolvedOnReturn(n, received):
+			report("Not resolved when the machine returned: %s", n)
+		default:
+			t.Logf("False notification about unreachable targets: %s", n)
 		}
-		report("False notification: %s", n)
 	}
 	c.wrong = len(wrong)
 
@@ -118,6 +119,35 @@ func (r *trial) countNotifications(t *testing.T, report func(string, ...any)) no
 	return c
 }
 
+// isAboutCut reports whether n is about targets that a machine could not reach. A machine that is
+// alone cannot tell that it is not the last survivor, so it reports those to its own Alertmanager.
+// The table shows this documented limit.
+func (r *trial) isAboutCut(n notification) bool {
+	if r.split != "" && n.isAboutSite() {
+		return true
+	}
+	alone := n.from == r.unplugged || n.from == r.split
+	return alone && n.Labels.Alertname == "TargetDown"
+}
+
+func (e event) isAboutSite() bool {
+	isDown := e.Labels.Alertname == "TargetDown" && slices.Contains(siteJob.instances(), e.Labels.Instance)
+	return isDown || e.Labels.Alertname == "SiteGone"
+}
+
+// isResolvedOnReturn reports whether the Alertmanager of n has resolved it within one scrape and one
+// evaluation of the machine's return, instead of letting it expire.
+func (r *trial) isResolvedOnReturn(n notification, received []notification) bool {
+	var deadline time.Time
+	for _, s := range r.isolated {
+		deadline = s.end.Add(longInterval + shortInterval + deliveryTime)
+	}
+	return slices.ContainsFunc(received, func(later notification) bool {
+		isResolution := later.Status == "resolved" && later.Labels == n.Labels && later.from == n.from
+		return isResolution && span{n.at, deadline}.contains(later.at)
+	})
+}
+
 func (r *trial) isFalse(n notification, expected []expectation) bool {
 	if n.Labels.Expect == "always" {
 		return n.Status == "resolved"
@@ -126,6 +156,9 @@ func (r *trial) isFalse(n notification, expected []expectation) bool {
 		if e.event == n.event {
 			return n.at.Before(e.earliest)
 		}
+	}
+	if n.isAboutSite() && !r.siteDown.start.IsZero() {
+		return false
 	}
 	for m := range r.stopped {
 		// Only this fault lasts long enough for a cluster to report the machine.
@@ -176,7 +209,34 @@ func (r *trial) expectations(t *testing.T) []expectation {
 			)
 		}
 	}
+	if !r.siteDown.start.IsZero() {
+		expected = append(expected, r.siteExpectations(t)...)
+	}
 	return expected
+}
+
+// siteExpectations returns the events of the alert that needs the stale markers of all of siteJob.
+func (r *trial) siteExpectations(t *testing.T) []expectation {
+	// This alert of the same group gives the schedule, because SiteGone may never have fired.
+	const alwaysFiring = `ALERTS{alertname="DeadTarget",job="dead-15s"}`
+	due := func(change time.Time) time.Time {
+		var times []time.Time
+		for _, m := range r.replicas() {
+			evaluations := scheduleOf(m.samples(t, alwaysFiring), shortInterval)
+			for _, instance := range siteJob.instances() {
+				scraped := scheduleOf(m.up(t, instance), siteJob.interval).next(change)
+				times = append(times, evaluations.next(scraped.Add(reactionTime)))
+			}
+		}
+		return slices.MaxFunc(times, time.Time.Compare)
+	}
+	firing := event{Status: "firing"}
+	firing.Labels.Alertname = "SiteGone"
+	resolved := event{Status: "resolved", Labels: firing.Labels}
+	return []expectation{
+		{event: firing, earliest: r.siteDown.start, due: due(r.siteDown.start), mayDelay: islandAfter + shortInterval},
+		{event: resolved, earliest: r.siteDown.end, due: due(r.siteDown.end), mayDelay: shortInterval},
+	}
 }
 
 // allowedDelay returns how long the fault may delay an incident's alert in a rule group.

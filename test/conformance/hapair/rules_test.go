@@ -46,6 +46,7 @@ const fleetRules = `groups:
   - {alert: MachineDown, expr: 'up{job="machine"} == 0'}
   - {alert: TargetDown, expr: 'up{job!~"dead.*|machine"} == 0 or probe_success == 0'}
   - {alert: TargetGone, expr: 'up{job!="machine"} offset 1m unless up'}
+  - {alert: SiteGone, expr: 'count(up{job="site"}) unless count(node_load1{job="site"})'}
 `
 
 func rules() string {

@@ -53,6 +53,19 @@ func (m machine) up(t *testing.T, instance string) []sample {
 	return m.samples(t, fmt.Sprintf("up{instance=%q}", instance))
 }
 
+// scrapes returns a sample with the value 1 for each successful scrape of a target. The scrapes that
+// an island adds to the failed ones of the cluster leave up at 0, so siteJob needs another metric.
+func (m machine) scrapes(t *testing.T, j job, instance string) []sample {
+	if j != siteJob {
+		return m.up(t, instance)
+	}
+	samples := m.samples(t, fmt.Sprintf("node_load1{instance=%q}", instance))
+	for i := range samples {
+		samples[i].value = "1"
+	}
+	return samples
+}
+
 // jitter is how much earlier than the typical sample a punctual one can be.
 const jitter = 250 * time.Millisecond
 

@@ -26,14 +26,14 @@ type scrapeCounts struct {
 func (r *trial) countScrapes(t *testing.T) scrapeCounts {
 	var c scrapeCounts
 	gapsByReplica := make([]int, len(r.replicas()))
-	for _, j := range jobs {
+	for _, j := range r.fleet.jobs {
 		for _, instance := range j.instances() {
 			// The servers of a pair have different offsets. Joint counts use the last one's.
 			var intervals []span
 			var merged []sample
 			for i, m := range r.replicas() {
-				up := m.up(t, instance)
-				intervals = scheduleOf(up, j.interval).intervals(r.window())
+				up := m.scrapes(t, j, instance)
+				intervals = r.intervalsOf(j, up)
 				gapsByReplica[i] += len(j.gaps(intervals, up))
 				merged = append(merged, up...)
 			}
@@ -50,6 +50,13 @@ func (r *trial) countScrapes(t *testing.T) scrapeCounts {
 	return c
 }
 
+// intervalsOf returns the intervals that count for a target, which are those in which it is up.
+func (r *trial) intervalsOf(j job, up []sample) []span {
+	return slices.DeleteFunc(scheduleOf(up, j.interval).intervals(r.window()), func(interval span) bool {
+		return j == siteJob && r.siteDown.contains(interval.start.Add(jitter))
+	})
+}
+
 // gaps returns the intervals without a sample. A failed scrape of a live target is no sample.
 func (j job) gaps(intervals []span, up []sample) []span {
 	return slices.DeleteFunc(slices.Clone(intervals), func(interval span) bool {
@@ -61,12 +68,12 @@ func (j job) gaps(intervals []span, up []sample) []span {
 
 // checkScrapes asserts a cluster's invariants for requests and samples.
 func (r *trial) checkScrapes(t *testing.T) {
-	for _, j := range jobs {
+	for _, j := range r.fleet.jobs {
 		for _, instance := range j.instances() {
-			up := r.machines[0].up(t, instance)
-			intervals := scheduleOf(up, j.interval).intervals(r.window())
+			up := r.machines[0].scrapes(t, j, instance)
+			intervals := r.intervalsOf(j, up)
 			for _, interval := range intervals {
-				requests := slices.DeleteFunc(r.fleet.requestsIn(instance, interval), r.mayBeRetransmitted)
+				requests := slices.DeleteFunc(r.fleet.requestsIn(instance, interval), func(x request) bool { return r.mayBeRetransmitted(j, x) })
 				if len(requests) > 1+r.extraRequests(j, requests) {
 					t.Errorf("%s got too many requests from %s: %v", instance, interval, requests)
 				}
@@ -93,10 +100,10 @@ func (r *trial) checkScrapes(t *testing.T) {
 }
 
 // mayBeRetransmitted reports whether a request may belong to an earlier interval, because TCP
-// delivers the requests of an unplugged machine when its link returns.
-func (d disruption) mayBeRetransmitted(r request) bool {
+// delivers the requests of a machine that was cut off when its link returns.
+func (d disruption) mayBeRetransmitted(j job, r request) bool {
 	for _, s := range d.isolated {
-		if r.from == d.unplugged && s.contains(r.at) {
+		if d.cannotReach(r.from, j) && s.contains(r.at) {
 			return true
 		}
 	}
