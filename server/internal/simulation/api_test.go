@@ -7,11 +7,13 @@ package simulation_test
 
 import (
 	"context"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
 	"time"
 
+	remoteapi "github.com/prometheus/client_golang/exp/api/remote"
 	"github.com/prometheus/client_golang/prometheus"
 	commonmodel "github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
@@ -24,41 +26,64 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/api/remotewrite"
 	apiclient "github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/rules/rulestore"
+)
+
+// These are the defaults of the flags.
+const (
+	maxStaleness  = 10 * time.Second
+	lookbackDelta = 5 * time.Minute
 )
 
 var apiURL = &url.URL{Scheme: "http", Host: "deucalion.invalid"}
 
 // apiContext returns a context in which backups and restores call the API of p.
 func (p *process) apiContext() context.Context {
-	if p.handler == nil {
-		p.handler = p.newAPI()
-	}
-	return apiclient.WithHTTPClient(p.m.w.Context(), &http.Client{Transport: handlerTransport{p.handler}})
+	return apiclient.WithHTTPClient(p.m.w.Context(), &http.Client{Transport: handlerTransport{p.api()}})
+}
+
+// api returns the handler of p. It is built on first use, which saves the time if nothing calls it.
+func (p *process) api() http.Handler {
+	p.apiOnce.Do(func() { p.handler = p.newAPI() })
+	return p.handler
+}
+
+// call sends a request to the API of p. It claims HTTP/2, which gRPC needs.
+func (p *process) call(ctx context.Context, method, uri string, header http.Header, body io.Reader) *httptest.ResponseRecorder {
+	response, request := httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, method, uri, body)
+	request.Header, request.ProtoMajor = header, 2
+	p.api().ServeHTTP(response, request)
+	return response
 }
 
 func (p *process) newAPI() http.Handler {
 	registry, logger := prometheus.NewRegistry(), p.m.w.logger
-	budget := admission.New(admission.Options{MaxWait: time.Minute, Logger: logger, Registerer: registry})
-	p.m.w.Cleanup(func() { require.NoError(p.m.w, budget.Close()) })
+	p.budget = admission.New(admission.Options{MaxWait: time.Minute, Logger: logger, Registerer: registry})
+	parse := parser.NewParser(parser.Options{})
 	c := api.Config{
 		FSM: p.fsm, Cluster: p.cluster, Source: p.longTerm.Queryable, Exact: p.longTerm.Exact, Oldest: p.longTerm.MinTime,
-		Budget: budget, Parser: parser.NewParser(parser.Options{}), Scraping: &scrape.Manager{}, Ruler: p.rules,
+		Recent: p.island.Complete(p.fsm),
+		Budget: p.budget, Parser: parse, Engine: newEngine(parse), LookbackDelta: lookbackDelta,
+		Scraping: &scrape.Manager{}, Ruler: p.rules,
 		PrometheusConfig: func() config.Config {
 			return config.Config{GlobalConfig: config.GlobalConfig{ExternalLabels: p.externalLabels()}}
 		},
 		Features: features.NewRegistry(),
-		Site:     api.SiteOptions{ExternalURL: apiURL, CORSOrigin: relabel.MustNewRegexp(".*").Regexp},
+		Site:     api.SiteOptions{Documented: []string{"/query"}, ExternalURL: apiURL, CORSOrigin: relabel.MustNewRegexp(".*").Regexp},
 		Status: api.StatusOptions{
 			BuildInfo: &v1.PrometheusVersion{}, Notifications: notifications.NewNotifications(1, registry),
 			Retention:  func() string { return commonmodel.Duration(p.retentionVote().Time).String() },
+			Island:     p.island.Notice,
 			LastReload: func() (bool, time.Time) { return true, time.Now() },
 		},
-		Reads:  api.ReadOptions{Level: api.Linearizable, Timeout: time.Minute},
-		Admin:  api.AdminOptions{Enable: true, Imports: p.imports, Digests: p.digests},
-		Logger: logger, Registerer: registry, Gatherer: registry,
+		Reads:      api.ReadOptions{Level: api.Linearizable, MaxStaleness: maxStaleness, Timeout: time.Minute},
+		Write:      remotewrite.Options{Accept: remoteapi.MessageTypes{remoteapi.WriteV1MessageType}},
+		RemoteRead: api.RemoteReadLimits{BytesInFrame: 1 << 20},
+		Admin:      api.AdminOptions{Enable: true, Imports: p.imports, Digests: p.digests},
+		Logger:     logger, Registerer: registry, Gatherer: registry,
 	}
 	if p.scrapes != nil {
 		c.Scraping, c.Status.TargetWarnings = p.scrapes.Manager(), p.scrapes.ListWarnings

@@ -43,6 +43,12 @@
 //   - TestFleet gives an ordinary installation one fault at a time. Its intervals range from 10 seconds
 //     to an hour, and it has slow, serial and dead exporters. The same fleet and its checker run beside
 //     all scenarios with targets, except those that roll back disks or change versions or files.
+//     It includes a remote-write sender with rules on its series, and a federating reader.
+//   - The TestFleetOutage tests give the fleet one outage: of a rack, all links, the link between two
+//     sites, one port, or the disk space. Targets die and start meanwhile. The stored samples, all
+//     readers, the recorded results and the notifications are compared with what the exporters served.
+//   - TestLongOutage merges an outage of three days into a cluster at its size limit, with little free
+//     space and with an election.
 //   - The TestPatience tests are fixed scenarios for the slow faults, a silent leader, and a follower
 //     that accepts no connections. They bound the elections, and require that a cluster which cannot
 //     commit replaces its leader or is not ready.
@@ -125,9 +131,9 @@
 // These parts of the server are left out:
 //
 //   - The HTTP server and Kubernetes discovery, because real sockets do not work in simulated time.
-//     Clients call the components directly. Backups, restores and the admin calls of TestRandomWalk
-//     go through the API's handler.
+//     Clients call the components directly. Backups, restores, the admin calls of TestRandomWalk,
+//     and the fleet's sender and readers go through the API's handler.
 //   - Query admission and tracing, because they depend on the memory and the global variables of the
-//     process, which all simulated nodes share. Rules use a plain PromQL engine.
-//   - Flags and remote read, because no run exercises them. A reload calls the components directly.
+//     process, which all simulated nodes share. Rules and queries use a plain PromQL engine.
+//   - Flags and remote_read endpoints, because no run uses them. A reload calls the components directly.
 package simulation

@@ -108,11 +108,12 @@ func (f *fleet) check(stored map[string][]sample) {
 			f.checkRequests(instance, e, due)
 			f.checkSample(instance, e, due, up, worst)
 		}
-		if e.interval < 5*time.Minute {
+		if e.isFrequent() && f.outage == nil { // See checkPages for an outage.
 			f.checkSteadyAlerts(instance, e)
 		}
 	}
 	f.checkIncidents()
+	f.compareWithReference(stored)
 	f.w.Logf("fleet: %v intervals with no fault, one faulty node, no quorum, and other faults", intervals)
 	maps.DeleteFunc(stored, func(key string, _ []sample) bool { return strings.Contains(key, `fleet="`) })
 }
@@ -159,7 +160,7 @@ func (f *fleet) checkSample(instance string, e *exporter, due time.Time, up []sa
 		return
 	}
 	want := []float64{1}
-	if e.dead {
+	if e.isDown(due) {
 		want[0] = 0
 	}
 	duplicate := len(got) > 1 && e.takes == 0

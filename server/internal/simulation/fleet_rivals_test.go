@@ -84,8 +84,8 @@ func testUnknownRival(t *testing.T, lead time.Duration) {
 	})
 }
 
-// An island that cannot connect to its peers still answers them, but its scrapes are never merged. A
-// peer that has been an island itself asks about each of its targets when that is due.
+// An island that cannot connect to its peers still answers them, but its scrapes do not reach the
+// log. A peer that has been an island itself asks about each of its targets when that is due.
 func TestFleetIgnoresScrapesOfLoneIsland(t *testing.T) {
 	withFleet(t, func(s *injection) {
 		for i, d := range []time.Duration{30 * time.Second, 4 * time.Minute} {

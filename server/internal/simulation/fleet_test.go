@@ -6,12 +6,16 @@
 package simulation_test
 
 import (
+	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"math"
 	"net"
 	"net/http"
 	"os"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -30,6 +34,9 @@ import (
 const (
 	fleetHost = "fleet"
 	fleetIP   = "10.0.9.1"
+	// Exporters can also be at one of two other sites.
+	eastHost = "east"
+	westHost = "west"
 	// The exporter "fast/0" starts an incident every minute.
 	fleetIncidentLength = 3 * time.Minute
 	fleetRules          = `
@@ -40,8 +47,29 @@ groups:
   - {alert: Down, expr: 'up{fleet="frequent"} == 0'}
   - {alert: Standing, expr: 'fleet_value{fleet="frequent"}', for: 15s}
   - {alert: Incident, expr: fleet_incident, for: 1m}
+  - {alert: Alarm, expr: fleet_alarm, for: 30s}
+  - {alert: Empty, expr: 'up{job="changing"} unless fleet_value'}
+  - {record: 'fleet:scrapes', expr: 'count_over_time(fleet_value{job="fast"}[2m])'}
+  - {record: 'fleet:pushes', expr: 'count_over_time(fleet_pushed_total[2m])'}
+  - {alert: Pushing, expr: 'rate(fleet_pushed_total[1m]) > 0', for: 15s}
+  - {alert: PushedAlarm, expr: 'fleet_pushed_alarm == 1'}
+  - {alert: PushesAbsent, expr: 'absent_over_time(fleet_pushed_total{fleet="pushed",instance="sender"}[45s])'}
+  - {alert: PushesUnrecorded, expr: 'time() - timestamp(fleet:pushes) > 40'}
+  - {alert: Mixed, expr: '{__name__=~"up|fleet_pushed_total",instance=~"changing/.*|sender"} == 0'}
 `
 )
+
+var siteIPs = map[string]string{fleetHost: fleetIP, eastHost: "10.0.9.2", westHost: "10.0.9.3"}
+
+// period is a time range that excludes its end. The zero value is empty.
+type period struct{ from, to time.Time }
+
+// forever ends a period that outlasts the run.
+var forever = simulationStart.AddDate(10, 0, 0)
+
+func (p period) contains(t time.Time) bool { return !t.Before(p.from) && t.Before(p.to) }
+func (p period) overlaps(q period) bool    { return p.from.Before(q.to) && q.from.Before(p.to) }
+func (p period) String() string            { return clockTime(p.from) + " to " + clockTime(p.to) }
 
 // fleetJob is a kind of exporter.
 type fleetJob struct {
@@ -51,7 +79,14 @@ type fleetJob struct {
 	serial                   bool // It serves one request at a time, even if the client has gone.
 	dead                     bool
 	lag                      time.Duration // If set, it also exposes fleet_lagging, with a timestamp of this age.
+	site                     string        // Its host, if that is not fleetHost.
+	filler                   int           // The number of further series, whose values compress badly.
 }
+
+func (j fleetJob) host() string { return cmp.Or(j.site, fleetHost) }
+
+// isFrequent reports whether the job's series stay in instant queries between two scrapes.
+func (j fleetJob) isFrequent() bool { return j.interval < 5*time.Minute }
 
 // The long intervals have more targets, so that some are due during each fault.
 var fleetJobs = []fleetJob{
@@ -65,8 +100,9 @@ var fleetJobs = []fleetJob{
 	{name: "hanging", targets: 2, interval: time.Minute, timeout: 10 * time.Second, takes: 20 * time.Second, dead: true},
 }
 
-// fleet is an ordinary installation, which runs beside the targets and rules of a scenario. All its
-// series and alerts have the label "fleet". world.compareNodes checks it; see fleet_checks_test.go.
+// fleet is an ordinary installation, which runs beside the targets and rules of a scenario. Besides
+// its exporters, it has a sender and a federating reader. All its series and alerts have the label
+// "fleet". world.compareNodes checks it; see fleet_checks_test.go and fleet_reference_test.go.
 type fleet struct {
 	w         *world
 	jobs      []fleetJob
@@ -74,11 +110,18 @@ type fleet struct {
 	exporters map[string]*exporter // By instance.
 	server    *http.Server
 	unused    sync.Map // The open connections that have sent no request yet.
+	// startClients starts the sender and the reader. It is called once the machines exist.
+	startClients func()
+	outage       *fleetOutage // Set only by runOutage.
 
-	mu       sync.Mutex // Protects the fields below, and those of the exporters.
-	alerts   map[fleetAlert][]fleetNotification
-	faults   []fleetFault
-	expected *fleetFault // See expect.
+	mu          sync.Mutex // Protects the fields below, and those of the exporters.
+	alerts      map[fleetAlert][]fleetNotification
+	faults      []fleetFault
+	expected    *fleetFault // See expect.
+	pushes      []fleetPush
+	pushedAlarm period
+	answers     []fleetAnswer
+	findings    map[string]int // By check.
 }
 
 type exporter struct {
@@ -86,12 +129,17 @@ type exporter struct {
 	offset               time.Duration // Of its intervals.
 	busySince, busyUntil time.Time
 	requests             []fleetRequest
+	down                 period               // When it fails, unless it is dead anyway.
+	alarm                period               // When it exposes fleet_alarm.
+	exposed              map[fleetSeries]bool // The series of all its requests.
 }
 
 type fleetRequest struct {
 	at        time.Time
 	ip        string
-	busySince time.Time // Since when a serial exporter has had no pause.
+	busySince time.Time     // Since when a serial exporter has had no pause.
+	answered  time.Time     // Zero if the client has given up.
+	series    []fleetSeries // Those that the readers select. Empty if the exporter was down.
 }
 
 type fleetAlert struct{ Alertname, Instance, Incident string }
@@ -109,12 +157,24 @@ func (w *world) startFleet(jobs []fleetJob) (stop func()) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/metrics", f.serveMetrics)
 	mux.HandleFunc("/api/v2/alerts", f.receiveAlerts)
-	l, err := w.net.Host(fleetHost, fleetIP).Listen(fleetIP + ":80")
-	require.NoError(w, err)
 	f.server = &http.Server{Handler: mux, ConnState: f.trackUnused}
-	go func() { _ = f.server.Serve(l) }() // Serve returns ErrServerClosed.
+	for host, ip := range siteIPs {
+		l, err := w.net.Host(host, ip).Listen(ip + ":80")
+		require.NoError(w, err)
+		go func() { _ = f.server.Serve(l) }() // Serve returns ErrServerClosed.
+	}
+	ctx, cancel := context.WithCancel(w.Context())
+	var clients sync.WaitGroup
+	f.startClients = func() {
+		clients.Go(func() { f.push(ctx) })
+		clients.Go(func() { f.federateRegularly(ctx) })
+	}
 	w.fleet = f
-	return func() { _ = f.server.Close() }
+	return func() {
+		cancel()
+		clients.Wait()
+		_ = f.server.Close()
+	}
 }
 
 func (f *fleet) trackUnused(c net.Conn, state http.ConnState) {
@@ -133,12 +193,12 @@ scrape_configs:
 `, fleetIP)
 	for _, j := range f.jobs {
 		class := "frequent"
-		if j.interval >= 5*time.Minute { // Its series vanish from instant queries, in Prometheus too.
+		if !j.isFrequent() {
 			class = "rare"
 		}
 		fmt.Fprintf(&text, "- job_name: %s\n  scrape_interval: %s\n  scrape_timeout: %s\n  static_configs:\n", j.name, j.interval, j.timeout)
 		for i := range j.targets {
-			fmt.Fprintf(&text, "  - {targets: ['%s:80'], labels: {fleet: %s, instance: %[3]s/%[4]d, __param_id: %[3]s/%[4]d}}\n", fleetIP, class, j.name, i)
+			fmt.Fprintf(&text, "  - {targets: ['%s:80'], labels: {fleet: %s, instance: %[3]s/%[4]d, __param_id: %[3]s/%[4]d}}\n", siteIPs[j.host()], class, j.name, i)
 		}
 	}
 	c, err := config.Load(text.String(), slog.New(slog.DiscardHandler))
@@ -150,6 +210,7 @@ scrape_configs:
 func (f *fleet) addTo(c *config.Config) {
 	if len(f.exporters) == 0 {
 		f.createExporters(c.GlobalConfig)
+		f.startClients()
 	}
 	own := f.config()
 	alertmanager := own.AlertingConfig.AlertmanagerConfigs[0]
@@ -183,7 +244,7 @@ func (f *fleet) createExporters(global config.GlobalConfig) {
 	for _, idle := range loops {
 		l, err := idle.Control(f, nil)
 		require.NoError(f.w, err)
-		f.exporters[l.Target.GetValue("instance")] = &exporter{fleetJob: jobs[l.Job], offset: l.Offset}
+		f.exporters[l.Target.GetValue("instance")] = &exporter{fleetJob: jobs[l.Job], offset: l.Offset, exposed: map[fleetSeries]bool{}}
 	}
 }
 
@@ -195,7 +256,11 @@ func (f *fleet) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	if now.After(e.busyUntil) {
 		e.busySince = now
 	}
-	e.requests = append(e.requests, fleetRequest{now, ip, e.busySince})
+	number, series := len(e.requests), e.seriesAt(id, now)
+	e.requests = append(e.requests, fleetRequest{at: now, ip: ip, busySince: e.busySince, series: series})
+	for _, s := range series {
+		e.exposed[s] = true
+	}
 	end := now.Add(e.takes)
 	if e.serial {
 		end = latest(now, e.busyUntil).Add(e.takes)
@@ -203,17 +268,45 @@ func (f *fleet) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	}
 	f.mu.Unlock()
 	pause(r.Context(), time.Until(end))
-	if e.dead {
+	if r.Context().Err() == nil {
+		f.mu.Lock()
+		e.requests[number].answered = time.Now()
+		f.mu.Unlock()
+	}
+	if len(series) == 0 {
 		w.WriteHeader(http.StatusServiceUnavailable)
 		return
 	}
-	fmt.Fprintln(w, "fleet_value 1")
+	for _, s := range series {
+		fmt.Fprintf(w, "%s{incident=%q} 1\n", s.name, s.incident)
+	}
 	if e.lag != 0 {
 		fmt.Fprintln(w, "fleet_lagging 1", now.Add(-e.lag).Truncate(e.interval).UnixMilli())
 	}
-	for at := now.Truncate(time.Minute); id == "fast/0" && now.Sub(at) < fleetIncidentLength; at = at.Add(-time.Minute) {
-		fmt.Fprintf(w, "fleet_incident{incident=\"%d\"} 1\n", at.Unix())
+	for i := range e.filler {
+		fmt.Fprintf(w, "fleet_filler{i=\"%d\"} %g\n", i, fillerValue(i, now))
 	}
+}
+
+func fillerValue(series int, at time.Time) float64 {
+	return math.Sin(float64(at.Unix() + int64(series)))
+}
+
+func (e *exporter) isDown(at time.Time) bool { return e.dead || e.down.contains(at) }
+
+// seriesAt returns the series for the readers that e exposes at the given time.
+func (e *exporter) seriesAt(instance string, now time.Time) []fleetSeries {
+	if e.isDown(now) {
+		return nil
+	}
+	series := []fleetSeries{{instance, "fleet_value", ""}}
+	if e.alarm.contains(now) {
+		series = append(series, fleetSeries{instance, "fleet_alarm", ""})
+	}
+	for at := now.Truncate(time.Minute); instance == "fast/0" && now.Sub(at) < fleetIncidentLength; at = at.Add(-time.Minute) {
+		series = append(series, fleetSeries{instance, "fleet_incident", strconv.FormatInt(at.Unix(), 10)})
+	}
+	return series
 }
 
 func (f *fleet) receiveAlerts(_ http.ResponseWriter, r *http.Request) {

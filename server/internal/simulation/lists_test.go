@@ -51,7 +51,7 @@ func (r *listResponse) isComplete(path string) bool {
 // checkList requests a list from p, and returns its warnings.
 func (w *world) checkList(p *process, path string) []string {
 	response := httptest.NewRecorder()
-	p.handler.ServeHTTP(response, httptest.NewRequestWithContext(w.Context(), http.MethodGet, "/api/v1/"+path, nil))
+	p.api().ServeHTTP(response, httptest.NewRequestWithContext(w.Context(), http.MethodGet, "/api/v1/"+path, nil))
 	var list listResponse
 	switch err := json.Unmarshal(response.Body.Bytes(), &list); {
 	case err != nil || response.Code != http.StatusOK:

@@ -37,8 +37,10 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
+	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
 	"github.com/deucaliondb/deucalion/internal/util/socket"
+	"github.com/deucaliondb/deucalion/monitor/island"
 	"github.com/deucaliondb/deucalion/monitor/remotestore"
 	"github.com/deucaliondb/deucalion/monitor/ruler"
 	"github.com/deucaliondb/deucalion/monitor/scraper"
@@ -79,7 +81,7 @@ type process struct {
 	cluster  *cluster.Node
 	imports  *imports.Importer
 	digests  *digest.Comparer
-	handler  http.Handler // nil until it is needed; see apiContext
+	island   *island.Island
 	suspects *suspects.Quarantine
 	longTerm *node.LongTerm
 	scrapes  *scraper.Scraper
@@ -87,6 +89,10 @@ type process struct {
 	shutdown node.Shutdown
 	registry *prometheus.Registry
 	fatal    atomic.Pointer[error]
+
+	apiOnce sync.Once // sets the next two fields; see api
+	handler http.Handler
+	budget  *admission.Budget
 
 	configUsers  []func(*config.Config) error // the components that apply a configuration, in order
 	bucketDenied atomic.Bool                  // whether all requests to the object storage fail
@@ -115,6 +121,7 @@ func (p *process) start(logger *slog.Logger) error {
 		return err
 	}
 	p.fsm, p.cluster, p.imports, p.digests = repl.FSM, repl.Cluster, repl.Imports, repl.Digests
+	p.island = repl.Island
 	p.suspects = node.StartQuarantine(env, p.cluster, activity)
 
 	if p.longTerm, err = node.OpenLongTerm(env, repl, opts.longTerm); err != nil {
@@ -230,7 +237,7 @@ func (p *process) startMonitoring(env node.Env, repl *node.Replication) error {
 	parse := parser.NewParser(parser.Options{})
 	rules, err := node.StartRuler(env, repl, p.suspects, node.StartMigration(env, repl), ruler.Options{
 		Source: p.longTerm.Queryable, Parser: parse, SDMetrics: sd,
-		Engine:          promql.NewEngine(promql.EngineOpts{MaxSamples: 1e6, Timeout: time.Minute, LookbackDelta: 5 * time.Minute, Parser: parse}),
+		Engine:          newEngine(parse),
 		OutageTolerance: time.Hour, ForGracePeriod: 10 * time.Minute, ResendDelay: resendDelay,
 		QueueCapacity: 1000, MaxBatchSize: 100, Drain: true, Transport: p.transport(),
 	})
@@ -243,6 +250,10 @@ func (p *process) startMonitoring(env node.Env, repl *node.Replication) error {
 		return rules.ApplyConfig(c, &url.URL{Scheme: "http", Host: "deucalion"})
 	})
 	return nil
+}
+
+func newEngine(parse parser.Parser) *promql.Engine {
+	return promql.NewEngine(promql.EngineOpts{MaxSamples: 1e6, Timeout: time.Minute, LookbackDelta: lookbackDelta, Parser: parse})
 }
 
 func (p *process) dial(ctx context.Context, _, address string) (net.Conn, error) {
@@ -273,12 +284,15 @@ func (p *process) loadConfig() error {
 	return err
 }
 
-// drainUsers rejects new calls of machine.use and waits for the running ones.
+// drainUsers rejects new calls of machine.use, waits for the running ones, and closes the API.
 func (p *process) drainUsers() {
 	p.mu.Lock()
 	p.closed = true
 	p.mu.Unlock()
 	p.users.Wait()
+	if p.budget != nil {
+		_ = p.budget.Close() // It never fails.
+	}
 }
 
 func (p *process) enter() bool {
