@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/klauspost/compress/s2"
+	"github.com/klauspost/compress/snappy"
 	"github.com/prometheus/prometheus/tsdb/encoding"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -142,7 +142,7 @@ func (f *Fetcher) fetch(ctx context.Context, id string, position *string) error 
 
 func decode(d *encoding.Decbuf) (*Scrape, error) {
 	s := &Scrape{report: d.Uvarint64()}
-	encoded, err := s2.Decode(nil, d.UvarintBytes())
+	encoded, err := snappy.Decode(nil, d.UvarintBytes())
 	if err = cmp.Or(d.Err(), err); err != nil {
 		return nil, err
 	}

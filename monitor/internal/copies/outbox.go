@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/klauspost/compress/s2"
+	"github.com/klauspost/compress/snappy"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/record"
@@ -101,7 +101,7 @@ type Outbox struct {
 // Publish offers a scrape to the peers.
 func (o *Outbox) Publish(slot entry.ScrapeSlot, s *Scrape) {
 	s.entry.Claim.Slot = slot
-	compressed := s2.Encode(nil, s.entry.Encode())
+	compressed := snappy.Encode(nil, s.entry.Encode())
 	header := binary.AppendUvarint(binary.AppendUvarint(nil, s.report), uint64(len(compressed)))
 	f := frame{bytes: append(header, compressed...), at: time.Now()}
 	o.mu.Lock()
