@@ -220,17 +220,12 @@ func (s *schedule) finish(a *attempt, state outcome) {
 	if a.isMakeUp && state != scrapeStored {
 		s.makeUpFailed(a.loop, "its samples were not committed")
 	}
-	excluded := s.standing.get().lastExcluded.After(a.start)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t := a.scheduled
 	t.scrapedAt = cmp.Or(t.scrapedAt, time.Now())
 	if !t.last.Due.Equal(a.due) {
 		return
-	}
-	// The majority has worked without this island, so it does not merge the scrape.
-	if t.last.onIsland && excluded {
-		state = scrapeInterrupted
 	}
 	t.last.State, t.last.Report = state, a.report
 	// A make-up is not repeated, so that it cannot feed an overload.

@@ -33,7 +33,6 @@ type standing struct {
 	role
 	lastContested time.Time // When role.contested was last true, within maxContestTime.
 	lastIsolated  time.Time // When role.isolated was last true.
-	lastExcluded  time.Time // When the node last knew that the others had taken over its targets.
 	lastLag       time.Time // When the node last lacked CPU time.
 	lastPause     time.Time // When the last pause of the process ended.
 }
@@ -104,9 +103,6 @@ func (t *standingTracker) setRole(r role, stopping bool) {
 	}
 	if r.contested && time.Since(t.contestedSince) < maxContestTime {
 		t.current.lastContested = time.Now()
-	}
-	if !r.isMember && !r.isIsland {
-		t.current.lastExcluded = time.Now()
 	}
 	if r.isolated {
 		t.current.lastIsolated = time.Now()

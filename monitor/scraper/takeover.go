@@ -85,7 +85,7 @@ func (s *schedule) answer(q takeoverQuery) takeoverReport {
 		status := t.last
 		status.Holds = t.loop != nil && (t.epoch == own.epoch || goesFirst) && !unreliable && s.ctx.Err() == nil
 		// An island that hears from a majority is about to rejoin, and merges its scrape. One that only
-		// answers it may stay an island, and the majority then has no outage to merge the scrape into.
+		// answers it may stay an island for long, and the majority's rules need the samples now.
 		willMerge := status.onIsland && !own.isolated
 		switch {
 		case willMerge:
