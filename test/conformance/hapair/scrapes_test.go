@@ -100,9 +100,11 @@ func (r *trial) checkScrapes(t *testing.T) {
 }
 
 // mayBeRetransmitted reports whether a request may belong to an earlier interval, because TCP
-// delivers the requests of a machine that was cut off when its link returns.
+// delivers the requests of a machine that was cut off after its link returns. The wait between
+// retransmissions doubles, so the last one can come as long after the fault as the fault has lasted.
 func (d disruption) mayBeRetransmitted(j job, r request) bool {
 	for _, s := range d.isolated {
+		s.end = s.end.Add(s.end.Sub(s.start))
 		if d.cannotReach(r.from, j) && s.contains(r.at) {
 			return true
 		}
