@@ -93,8 +93,10 @@ func (s *Shipper) awaitEndpoint(ctx context.Context, o *offer, id string) (*endp
 // usableEndpoint returns the endpoint with the given ID, if this node is up to date and has its
 // agreed write_relabel_configs. Other ones might send series that the operator wants to keep back.
 func (s *Shipper) usableEndpoint(id string) (*endpoint, error) {
-	if err := s.opts.Ready(); err != nil {
-		return nil, err
+	if node := s.opts.Node; node != nil {
+		if err := node.Ready(); err != nil {
+			return nil, err
+		}
 	}
 	hash, isAgreed := s.agreedHashes(rollout.Read(s.opts.FSM))[id]
 	if !isAgreed || hash == rollout.Removed {

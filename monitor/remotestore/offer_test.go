@@ -292,12 +292,12 @@ func TestOfferNeedsACurrentNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ready atomic.Bool
 		s, to := newSimulatedSolo(t, simulatedEndpoint, func(o *ShipperOptions) {
-			o.Ready = func() error {
+			o.Node = readyFunc(func() error {
 				if ready.Load() {
 					return nil
 				}
 				return cluster.ErrNotReady
-			}
+			})
 		})
 		e := s.currentEndpoints()[0]
 		agree := func(hash string) {
@@ -319,3 +319,7 @@ func TestOfferNeedsACurrentNode(t *testing.T) {
 		s.requireOffersOver(0)
 	})
 }
+
+type readyFunc func() error
+
+func (f readyFunc) Ready() error { return f() }

@@ -50,9 +50,8 @@ type ShipperOptions struct {
 	FSM *fsm.FSM
 	// Cluster enables the agreement with the other nodes, and handovers. Optional.
 	Cluster Cluster
-	// Ready returns an error while this node may lack committed deletes. See cluster.Node.Ready.
-	// Optional.
-	Ready func() error
+	// Node is not ready while it may lack committed deletes. See cluster.Node.Ready. Optional.
+	Node interface{ Ready() error }
 	// Dir is the data directory. The Shipper owns its subdirectory remote-write.
 	Dir string
 	// FlushDeadline is how long a queue may keep sending when it is stopped. It corresponds to
@@ -98,9 +97,6 @@ type Shipper struct {
 func NewShipper(o ShipperOptions) (*Shipper, error) {
 	if o.FlushDeadline <= 0 {
 		o.FlushDeadline = time.Minute
-	}
-	if o.Ready == nil {
-		o.Ready = func() error { return nil }
 	}
 	dir := filepath.Join(o.Dir, "remote-write")
 	if err := os.RemoveAll(dir); err != nil { // Offers do not survive a restart.

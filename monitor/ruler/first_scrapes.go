@@ -18,12 +18,12 @@ import (
 // then waits for its next slot. The scrapes usually take only a moment, so this file evaluates the
 // groups once outside their slots, as soon as those scrapes are stored.
 
-// evaluateAfterFirstScrapes evaluates the groups when Options.AwaitScrapes returns, unless that takes
+// evaluateAfterFirstScrapes evaluates the groups when Options.Scraper is done, unless that takes
 // until t.notBefore. A group goes after those whose results it reads, because they are outdated too.
 func (t *term) evaluateAfterFirstScrapes(ctx context.Context) {
 	waiting, cancel := context.WithDeadline(ctx, t.notBefore)
 	defer cancel()
-	if t.ruler.opts.AwaitScrapes(waiting) != nil {
+	if t.ruler.opts.Scraper.AwaitIslandScrapes(waiting) != nil {
 		return
 	}
 	remaining := map[*rules.Group]groupAccess{}

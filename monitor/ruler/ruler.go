@@ -76,9 +76,9 @@ type Options struct {
 	Watcher kv.Watcher
 	// Suspects quarantines rules that may have crashed other nodes. Optional.
 	Suspects *suspects.Quarantine
-	// AwaitScrapes returns nil once this node, as an island, has stored a scrape of every target.
+	// Scraper tells when this node, as an island, has stored a scrape of every target.
 	// Optional: without it, an island that lacks samples waits for a fixed time.
-	AwaitScrapes func(context.Context) error
+	Scraper interface{ AwaitIslandScrapes(context.Context) error }
 	// Parser must be the parser that Engine uses.
 	Parser parser.Parser
 

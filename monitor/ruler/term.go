@@ -137,7 +137,7 @@ func (t *term) start() error {
 			t.catchUps.Go(func() { t.catchUp(g) })
 		}
 	}
-	if t.islandMode && !t.notBefore.IsZero() && t.ruler.opts.AwaitScrapes != nil {
+	if t.islandMode && !t.notBefore.IsZero() && t.ruler.opts.Scraper != nil {
 		t.catchUps.Go(func() { t.evaluateAfterFirstScrapes(background) })
 	}
 	if !t.islandMode && t.ruler.opts.Peers != nil {

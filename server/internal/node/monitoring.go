@@ -36,7 +36,7 @@ func StartScraper(env Env, r *Replication, quarantine *suspects.Quarantine, o sc
 	s.ReplicateMembers(r.Cluster, r.FSM)
 	s.EndRemovedTargets(r.Cluster, r.FSM, env.Registerer)
 	s.Start()
-	r.awaitScrapes = s.AwaitIslandScrapes
+	r.scraper = s
 	env.Shutdown.DeferBestEffort(scrapeTimeout, s.Stop, env.Logger, "Aborted in-flight scrapes during shutdown")
 	return s, nil
 }
@@ -53,7 +53,7 @@ func StartRuler(env Env, r *Replication, quarantine *suspects.Quarantine, migrat
 	o.Cluster, o.State, o.Appendable, o.Suspects = ruling, ruling, r.Island.ForRules(), quarantine
 	o.LocalSource = r.Island.Source()
 	o.Peers, o.Watcher, o.Logger, o.Registerer = r.Cluster, r.FSM, env.Logger, env.Registerer
-	o.AwaitScrapes = r.awaitScrapes
+	o.Scraper = r.scraper
 	o.Pushes = r.FSM
 	rules, err := ruler.New(o)
 	if err != nil {
@@ -71,7 +71,7 @@ func StartRuler(env Env, r *Replication, quarantine *suspects.Quarantine, migrat
 // after it has stopped are sent by the next leader, which resumes from the recorded log position.
 func StartRemoteWrite(env Env, r *Replication, o remotestore.ShipperOptions) (*remotestore.Shipper, error) {
 	o.Log, o.Cluster, o.FSM, o.Dir = r.Cluster, r.Cluster, r.FSM, env.Dir
-	o.Ready = r.Cluster.Ready
+	o.Node = r.Cluster
 	o.Logger, o.Registerer = env.ComponentLogger("remote"), env.Registerer
 	s, err := remotestore.NewShipper(o)
 	if err != nil {

@@ -63,8 +63,8 @@ type Replication struct {
 	Appender *appender.Appendable
 	Island   *island.Island
 
-	releaseDeletes func()                      // Called by StartMigration.
-	awaitScrapes   func(context.Context) error // Set by StartScraper for StartRuler.
+	releaseDeletes func()                                                 // Called by StartMigration.
+	scraper        interface{ AwaitIslandScrapes(context.Context) error } // Set by StartScraper for StartRuler.
 }
 
 // StartReplication joins the cluster and starts applying the Raft log to state. It does not wait
