@@ -16,6 +16,7 @@ import (
 	"math"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/klauspost/compress/snappy"
@@ -80,10 +81,16 @@ func (a fleetAnswer) String() string {
 }
 
 // federateRegularly reads from the nodes in turn until ctx is canceled, like a global Prometheus.
+// Like the shipped load balancers, it reads from a node that is not ready only if none is.
 func (f *fleet) federateRegularly(ctx context.Context) {
+	isReady := func(m *machine) bool {
+		return m.use(func(p *process) error { return p.cluster.Ready() }) == nil
+	}
 	for turn := 0; ctx.Err() == nil; turn++ {
 		pause(ctx, federationInterval)
-		f.read(ctx, f.w.machines[turn%len(f.w.machines)], federation)
+		if m := f.w.machines[turn%len(f.w.machines)]; isReady(m) || !slices.ContainsFunc(f.w.machines, isReady) {
+			f.read(ctx, m, federation)
+		}
 	}
 }
 
