@@ -27,32 +27,28 @@ import (
 // No entry's effect depends on this fact, and digests omit it, so it needs no log format level. A
 // snapshot of an older release lacks it until each series gets its next sample.
 
-const (
-	pushedPageIDs = 1024
-	// maxPushedBytes keeps the set within the limit for a snapshot's header, even if every second one
-	// of eight million series is pushed.
-	maxPushedBytes = 8 << 20
-)
+const pushedPageIDs = 1024
 
 // pushedPage has one bit for each of pushedPageIDs consecutive series IDs.
 type pushedPage [pushedPageIDs / 64]uint64
 
 // pushedSeries is the set of pushed series. The zero value is empty. Only the apply goroutine changes it.
 type pushedSeries struct {
-	used atomic.Bool // False if the maps are empty.
+	used atomic.Bool // False if pages is empty and dropped is not set.
 
 	mu    sync.RWMutex
 	pages map[uint64]*pushedPage // By ID divided by pushedPageIDs.
-	// dropped holds the newest timestamp of the series that became idle during a long outage, by the
-	// hash of their labels. Rules must still wait for them.
-	dropped map[uint64]int64
+	// dropped is set if series that rules wait for have left the table, because an outage has made them
+	// idle. Those can be all series, so they are not listed.
+	dropped bool
 }
 
 // HasPushedSeries reports whether NewestSample may report a series as pushed.
 func (f *FSM) HasPushedSeries() bool { return f.pushed.used.Load() }
 
 // NewestSample returns the newest timestamp of a series, or storage.NoTime if the series is unknown.
-// pushed reports whether a client has written that sample, and has not ended the series with it.
+// pushed reports whether a client has written that sample, and has not ended the series with it. For
+// an unknown series, it reports whether that may have been so before an outage made the series idle.
 func (f *FSM) NewestSample(ls labels.Labels) (t int64, pushed bool) {
 	t = storage.NoTime
 	s := f.table.Load().ByLabels(ls)
@@ -64,10 +60,7 @@ func (f *FSM) NewestSample(ls labels.Labels) (t int64, pushed bool) {
 	if t != storage.NoTime {
 		return t, f.pushed.has(s.ID)
 	}
-	if last, ok := f.pushed.dropped[ls.Hash()]; ok {
-		return last, true
-	}
-	return t, false
+	return t, f.pushed.dropped
 }
 
 func (p *pushedSeries) has(id uint64) bool {
@@ -109,25 +102,38 @@ func (p *pushedSeries) ids() idset.Set {
 	return ids.Set()
 }
 
-// encode returns the set for a snapshot, or nil if it is too large.
+// droppedFlag is the bit for pushedSeries.dropped in the first byte of the encoding.
+const droppedFlag = 1
+
+// encode returns the set for a snapshot: a byte of flags, and then the runs of IDs. It must be called
+// from the apply goroutine.
 func (p *pushedSeries) encode() []byte {
-	if b := p.ids().Append(nil); len(b) <= maxPushedBytes {
-		return b
+	if !p.used.Load() {
+		return nil
 	}
-	return nil
+	var flags byte
+	if p.dropped {
+		flags = droppedFlag
+	}
+	return p.ids().Append([]byte{flags})
 }
 
 // restore replaces the set with the result of encode.
 func (p *pushedSeries) restore(encoded []byte) {
-	ids, _ := idset.Decode(encoded) // The snapshot has a checksum, and the next pushes fill an empty set.
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.pages = nil
-	for id := range ids.All() {
-		p.setLocked(id, true)
+	p.pages, p.dropped = nil, false
+	if len(encoded) > 0 {
+		p.dropped = encoded[0]&droppedFlag != 0
+		ids, _ := idset.Decode(encoded[1:]) // The snapshot has a checksum.
+		for id := range ids.All() {
+			p.setLocked(id, true)
+		}
 	}
-	p.used.Store(len(p.pages)+len(p.dropped) > 0)
+	p.updateUsedLocked()
 }
+
+func (p *pushedSeries) updateUsedLocked() { p.used.Store(len(p.pages) > 0 || p.dropped) }
 
 // recordPushed updates the set after the samples of e were stored.
 func (a *appendOp) recordPushed(e *entry.Append) {
@@ -168,33 +174,33 @@ func (a *appendOp) recordPushed(e *entry.Append) {
 }
 
 // dropIdle is table.Table.Drop for idle series. After an outage of more than an hour, those include
-// all pushed series and the results of held rules, so it remembers both until the gap has closed.
+// all pushed series and the results of held rules, so it sets dropped until the gap has closed.
 func (f *FSM) dropIdle(isIdle func(ls labels.Labels, lastT int64) bool) int {
 	p, t := &f.pushed, f.table.Load()
 	if !p.used.Load() {
 		return t.Drop(isIdle)
 	}
 	gap, open := pushgap.At(f, time.UnixMilli(f.maxT.Load()), false)
-	isAwaited := func(lastT int64) bool { return open && lastT > gap.Horizon().UnixMilli() }
-	awaited := map[uint64]int64{}
-	for hash, lastT := range p.dropped {
-		if isAwaited(lastT) {
-			awaited[hash] = lastT
-		}
-	}
-	if open { // First, so that a concurrent NewestSample finds each series in one of the two places.
-		for s := range t.Newest(0) {
-			lastT := s.LastT().Load()
-			if isAwaited(lastT) && (p.has(s.ID) || s.Owner() != nil) && isIdle(s.Labels, lastT) {
-				awaited[s.Labels.Hash()] = lastT
-			}
-		}
-	}
-	p.mu.Lock()
-	p.dropped = awaited
-	p.used.Store(len(p.pages)+len(p.dropped) > 0)
+	dropped := open && (p.dropped || f.hasIdleAwaited(gap, isIdle))
+	p.mu.Lock() // Before the drop, so that a concurrent NewestSample misses no series.
+	p.dropped = dropped
+	p.updateUsedLocked()
 	p.mu.Unlock()
 	return t.Drop(isIdle)
+}
+
+// hasIdleAwaited reports whether a pushed series or a rule's result is idle, although it has a sample
+// shortly before a gap.
+func (f *FSM) hasIdleAwaited(gap pushgap.Gap, isIdle func(ls labels.Labels, lastT int64) bool) bool {
+	horizon := gap.Horizon().UnixMilli()
+	for s := range f.table.Load().Newest(0) {
+		lastT := s.LastT().Load()
+		awaited := lastT > horizon && (f.pushed.has(s.ID) || s.Owner() != nil)
+		if awaited && isIdle(s.Labels, lastT) {
+			return true
+		}
+	}
+	return false
 }
 
 // prunePushed removes the series that have left the table.
@@ -213,5 +219,5 @@ func (f *FSM) prunePushed() {
 		}
 	}
 	maps.DeleteFunc(p.pages, func(_ uint64, page *pushedPage) bool { return *page == pushedPage{} })
-	p.used.Store(len(p.pages)+len(p.dropped) > 0)
+	p.updateUsedLocked()
 }

@@ -49,3 +49,18 @@ func TestNewestSampleTellsPushedSeries(t *testing.T) {
 	l.apply(t, entry.EncodeForget(entry.Forget{Before: 3000}))
 	require.False(t, f.HasPushedSeries())
 }
+
+// Series that alternate between clients and scrapes take the most space in a snapshot.
+func TestSnapshotKeepsLargeSetOfPushedSeries(t *testing.T) {
+	const series = 10_000_000
+	f, _ := newSingleNode(t)
+	f.pushed.mu.Lock()
+	for id := uint64(0); id < series; id += 2 {
+		f.pushed.setLocked(id, true)
+	}
+	f.pushed.mu.Unlock()
+	restored := newFSM(t, persist(t, f))
+	require.Len(t, restored.pushed.pages, len(f.pushed.pages))
+	require.True(t, restored.pushed.has(series-2))
+	require.False(t, restored.pushed.has(series-1))
+}

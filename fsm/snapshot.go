@@ -66,12 +66,12 @@ func (f *FSM) snapshotWith(capture func() *storage.Snapshot) (*Snapshot, error) 
 			Sum:           f.terms.sum,
 			Terms:         f.Terms(),
 			StampedTo:     f.MaxLocalTimestamp(),
-			Pushed:        f.pushed.encode(),
 		},
 		ExemplarSource: f.Ring.View(),
 		MetadataSource: f.metadata.view(),
 		Values:         f.values.copy(),
 		Elections:      t.Elections.Encode(),
+		Pushed:         f.pushed.encode(),
 	}
 	s.state.Header.Replicas, s.state.Header.LastReplica = t.Senders.List()
 	f.metrics.snapshotHold.Observe(time.Since(start).Seconds())
@@ -193,7 +193,7 @@ func (f *FSM) restoreTables(st *snapshot.State, streamed *streamedTables) {
 	f.positions.reset(h.Shipped)
 	f.terms.reset(h.Sum, h.Terms)
 	f.stampedTo.Store(h.StampedTo)
-	f.pushed.restore(h.Pushed)
+	f.pushed.restore(st.Pushed)
 	f.Ring.Restore(h.Settings.MaxExemplars, streamed.exemplars)
 	f.recountExemplarLabels()
 	f.metadata.reset(h.MetadataSince, streamed.oldMetadata, streamed.youngMetadata)

@@ -45,6 +45,9 @@ type State struct {
 	Values    map[string][]byte // The replicated key-value store.
 	Pairs     []Pair            // Sorted by ID.
 	Elections [][]byte          // Replaces Pairs from entry.LevelFamilies on. See package election.
+	// Pushed is the encoded set of the series whose newest sample a client has written. Older releases
+	// neither read nor write it, so digests omit it.
+	Pushed []byte
 
 	// If set, these take the place of Exemplars and Metadata.
 	ExemplarSource ExemplarSource
@@ -94,9 +97,6 @@ type Header struct {
 	// Replicas are the known HA replicas, and LastReplica is the last replica number assigned.
 	Replicas    []pairs.ReplicaInfo `json:"replicas,omitempty"`
 	LastReplica pairs.Replica       `json:"last_replica,omitempty"`
-	// Pushed holds the IDs of the series whose newest sample a client has written, as encoded runs.
-	// Older releases neither read nor write it, so digests omit it.
-	Pushed []byte `json:"pushed,omitempty"`
 }
 
 // Delete is the log index and encoded payload of a delete entry.

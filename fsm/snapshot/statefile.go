@@ -30,7 +30,7 @@ import (
 // section is the tag of a section in the state file.
 //
 // Like an append entry, the file is a sequence of sections, each with a tag (1 byte), a length (4
-// bytes, little endian) and the content. It starts with the header and ends with an empty stateEnd
+// bytes, little endian) and the content. It starts with the header and ends with a stateEnd
 // section. Large tables are split across several sections.
 type section byte
 
@@ -41,10 +41,12 @@ const (
 	stateExemplars section = 3
 	// Encoded as in an append entry. Occurs twice: the old generation, then the young one.
 	stateMetadata section = 4
-	stateEnd      section = 5
-	stateOwner    section = 6 // One Owner. Follows all series.
-	stateValues   section = 7 // One key-value pair. See entry.EncodeValues.
-	statePairs    section = 8 // A batch of pairs. Follows all series. See putPairs.
+	// Holds State.Pushed, because older releases ignore the content of this section, whereas they
+	// reject an unknown section and a large header.
+	stateEnd    section = 5
+	stateOwner  section = 6 // One Owner. Follows all series.
+	stateValues section = 7 // One key-value pair. See entry.EncodeValues.
+	statePairs  section = 8 // A batch of pairs. Follows all series. See putPairs.
 	// One element of State.Elections. Follows all series.
 	stateElections section = 9
 )
@@ -114,7 +116,7 @@ func (s *State) Write(dir string) (blocks.File, error) {
 	for _, batch := range s.Elections {
 		w.put(stateElections, func(b []byte) []byte { return append(b, batch...) })
 	}
-	w.put(stateEnd, func(b []byte) []byte { return b })
+	w.put(stateEnd, func(b []byte) []byte { return append(b, s.Pushed...) })
 	if w.err == nil {
 		w.err = w.w.Flush()
 	}
@@ -186,7 +188,7 @@ func StreamState(dir string, to Sinks) (*State, error) {
 		var tag section
 		if next, _ := r.Peek(1); len(next) == 1 && section(next[0]) == stateMetadata {
 			err = readMetadata(r, to.Generation())
-		} else if tag, buf, err = readSection(r, buf, math.MaxUint32); err == nil && tag != stateEnd {
+		} else if tag, buf, err = readSection(r, buf, math.MaxUint32); err == nil {
 			err = s.section(tag, buf, to)
 		}
 		if err != nil {
@@ -251,6 +253,9 @@ func (s *State) section(tag section, p []byte, to Sinks) error {
 		return s.readPairs(p)
 	case stateElections:
 		s.Elections = append(s.Elections, slices.Clone(p))
+		return nil
+	case stateEnd:
+		s.Pushed = append([]byte(nil), p...)
 		return nil
 	case stateOwner:
 		return s.readOwner(p)

@@ -162,6 +162,7 @@ func (h *Hold) behind(
 	since := gap.Since.UnixMilli() - (slot - hints.End)
 	for hash, s := range known {
 		newest, pushed := h.state.NewestSample(s.labels)
+		newest = max(newest, s.last) // The series may have left the table.
 		ended := s.hadEnded(since) && newest <= gap.From.UnixMilli()
 		if pushed && !ended && isBehind(gap, newest, s.interval, hints.End) {
 			out[hash] = max(since, newest)
