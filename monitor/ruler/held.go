@@ -141,9 +141,6 @@ func (t *term) queryRule(ctx context.Context, e *evaluation, text string, at tim
 	if err != nil {
 		return nil, err
 	}
-	if out.Extent == rulegroups.FullyHeld {
-		t.forgetResolved(same, h.gap)
-	}
 	series := h.keep(e.state.group, same, out)
 	err = h.hold.SetHeldResults(ctx, h.gap, holdID(e.state.key, same[0]), at.UnixMilli(), series)
 	return out.Valid, err
@@ -246,20 +243,6 @@ func (t *term) restoreHeld(e *evaluation, expr string, alerts []*rules.Alert) []
 	return append(alerts, resend...)
 }
 
-// forgetResolved drops the alerts of held rules that were resolved well before the outage. Alertmanager
-// has those resolutions, and repeating them would claim knowledge that the rules do not have.
-func (t *term) forgetResolved(held []rules.Rule, gap pushgap.Gap) {
-	const deliveryTime = 10 * time.Second
-	isOld := func(_ uint64, a *rules.Alert) bool {
-		return a.State == rules.StateInactive && a.ResolvedAt.Before(gap.Since.Add(-deliveryTime))
-	}
-	for _, rule := range held {
-		if alerting, ok := rule.(*rules.AlertingRule); ok {
-			t.changeAlerts(alerting, func(active map[uint64]*rules.Alert) { maps.DeleteFunc(active, isOld) })
-		}
-	}
-}
-
 func (t *term) changeAlerts(rule *rules.AlertingRule, change func(map[uint64]*rules.Alert)) {
 	if err := prompatch.ChangeAlerts(rule, change); err != nil {
 		t.ruler.metrics.failures.Inc()
@@ -281,7 +264,7 @@ func (t *term) endHold(ctx context.Context, e *evaluation) {
 	switch previous := s.held.Swap(extents); {
 	case previous == nil && extents != nil:
 		t.logger.Warn("Holding rules until the pushed series that they read are up to date",
-			"group", g.Name(), "file", g.File(), "rules", len(*extents), "since", h.gap.Since.UTC())
+			"group", g.Name(), "file", g.File(), "rules", len(*extents), "since", h.gap.From.UTC())
 	case previous != nil && extents == nil:
 		t.logger.Info("Rules are no longer held", "group", g.Name(), "file", g.File())
 	}

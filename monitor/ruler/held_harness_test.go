@@ -26,10 +26,12 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
 
 // pushStep is the interval of samples, heartbeats and rules in an outageHarness.
@@ -63,29 +65,33 @@ func perSecond(v float64) func(float64) float64 {
 
 // inOutageHarness runs a test. Each of groups is the list of rules of one group.
 func inOutageHarness(t *testing.T, groups []string, test func(*testing.T, *outageHarness)) {
-	synctest.Test(t, func(t *testing.T) {
-		content := "groups:\n"
-		for i, rules := range groups {
-			content += "- {name: g" + strings.Repeat("x", i) + ", interval: 5s, rules: [" + rules + "]}\n"
-		}
-		h := &outageHarness{
-			failoverHarness: newFailoverHarness(t, "groups: []"), sent: map[string][]heldMsg{},
-			scraped: map[string]func(float64) float64{}, pushed: map[string]func(float64) float64{},
-		}
-		require.NoError(t, os.WriteFile(h.file, []byte(content), 0o644))
-		conf, err := config.Load("global: {scrape_interval: 5s}\nrule_files: ['"+h.file+"']\n"+
-			"alerting: {alertmanagers: [{static_configs: [{targets: ['alertmanager:9093']}]}]}", promslog.NewNopLogger())
-		require.NoError(t, err)
-		h.leader.stop()
-		_, err = h.log.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.Level}))
-		require.NoError(t, err)
-		h.ruler.opts.Pushes, h.ruler.opts.Transport = h.fsm, h
-		h.config, err = loadConfig(conf, &url.URL{}, h.ruler.opts.Parser, h.ruler.logger)
-		require.NoError(t, err)
-		require.NoError(t, h.ruler.applyLoaded(h.config))
-		h.startLeader()
-		test(t, h)
-	})
+	synctest.Test(t, func(t *testing.T) { test(t, newOutageHarness(t, ruleFileName(t), pushStep, groups)) })
+}
+
+// newOutageHarness starts a leader that evaluates the groups at the given interval.
+func newOutageHarness(t *testing.T, file string, interval time.Duration, groups []string) *outageHarness {
+	content := "groups:\n"
+	for i, rules := range groups {
+		content += "- {name: g" + strings.Repeat("x", i) + ", interval: " + interval.String() + ", rules: [" + rules + "]}\n"
+	}
+	h := &outageHarness{
+		failoverHarness: newFailoverHarness(t, "groups: []"), sent: map[string][]heldMsg{},
+		scraped: map[string]func(float64) float64{}, pushed: map[string]func(float64) float64{},
+	}
+	h.file = file
+	require.NoError(t, os.WriteFile(h.file, []byte(content), 0o644))
+	conf, err := config.Load("global: {scrape_interval: 5s}\nrule_files: ['"+h.file+"']\n"+
+		"alerting: {alertmanagers: [{static_configs: [{targets: ['alertmanager:9093']}]}]}", promslog.NewNopLogger())
+	require.NoError(t, err)
+	h.leader.stop()
+	_, err = h.log.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.Level}))
+	require.NoError(t, err)
+	h.ruler.opts.Pushes, h.ruler.opts.Transport = h.fsm, h
+	h.config, err = loadConfig(conf, &url.URL{}, h.ruler.opts.Parser, h.ruler.logger)
+	require.NoError(t, err)
+	require.NoError(t, h.ruler.applyLoaded(h.config))
+	h.startLeader()
+	return h
 }
 
 // RoundTrip implements Alertmanager.
@@ -181,10 +187,39 @@ func (h *outageHarness) loseQuorum() {
 // restoreQuorum records the outage, and starts a leader.
 func (h *outageHarness) restoreQuorum() {
 	h.leader.stop()
+	h.startLeaderAfterOutage()
+}
+
+func (h *outageHarness) startLeaderAfterOutage() {
 	h.outage = false
 	h.record.Outages = append(h.record.Outages, map[string]time.Time{"from": h.record.Alive, "to": time.Now()})
 	h.heartbeat()
 	h.startLeader()
+}
+
+// restart starts a leader that knows only as much about pushed series as a snapshot has now.
+func (h *outageHarness) restart() {
+	h.leader.stop()
+	snapshot, err := h.fsm.Snapshot()
+	require.NoError(h.t, err)
+	defer snapshot.Release()
+	dir, restored := h.t.TempDir(), testnode.NewSolo(h.t).FSM
+	require.NoError(h.t, snapshot.Persist(h.t.Context(), dir))
+	require.NoError(h.t, restored.Restore(dir))
+	h.ruler.opts.Pushes = restoredPushes{h.fsm, restored}
+	h.startLeader()
+}
+
+// restoredPushes has the current samples and values, and the series of a restored snapshot.
+type restoredPushes struct {
+	*fsm.FSM
+	restored *fsm.FSM
+}
+
+func (p restoredPushes) HasPushedSeries() bool { return p.restored.HasPushedSeries() }
+
+func (p restoredPushes) NewestSample(ls labels.Labels) (int64, bool) {
+	return p.restored.NewestSample(ls)
 }
 
 // held returns the held rules by name.

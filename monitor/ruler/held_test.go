@@ -4,6 +4,8 @@
 package ruler
 
 import (
+	"bytes"
+	"log/slog"
 	"testing"
 	"time"
 
@@ -202,6 +204,23 @@ func TestEndedSeriesHoldNoRule(t *testing.T) {
 	})
 }
 
+func TestHoldIsLoggedWithTheLatestOutage(t *testing.T) {
+	inOutageHarness(t, []string{`{alert: Gone, expr: absent(load)}`}, func(t *testing.T, h *outageHarness) {
+		h.pushed["load"] = constant(3)
+		h.run(time.Minute)
+		h.loseQuorum()
+		h.restoreQuorum()
+		h.run(time.Minute)
+		var log bytes.Buffer
+		h.ruler.logger = slog.New(slog.NewTextHandler(&log, nil))
+		h.loseQuorum()
+		h.run(time.Minute)
+		h.ruler.logger = slog.New(slog.DiscardHandler)
+		h.failOver() // Ends the writes to log.
+		require.Contains(t, log.String(), "since="+h.record.Alive.UTC().Format("2006-01-02T15:04:05"))
+	})
+}
+
 // After more than an hour, the leader forgets the pushed series before their senders return.
 func TestHoldOutlastsForgottenSeries(t *testing.T) {
 	rules := `{record: total, expr: sum(load)}, {alert: Gone, expr: absent(load)}, {alert: NoTotal, expr: absent(total)}`
@@ -217,7 +236,7 @@ func TestHoldOutlastsForgottenSeries(t *testing.T) {
 		_, err := h.log.Propose(t.Context(), forget)
 		require.NoError(t, err)
 		require.EqualValues(t, 1, h.fsm.SeriesCount())
-		h.failOver()
+		h.restart()
 		h.run(14 * time.Minute)
 		require.Empty(t, h.paged())
 		h.run(2 * time.Minute)

@@ -115,9 +115,14 @@ func (x *islandAlerts) decide(rule alertingRule, e evidence) (send []*rules.Aler
 		delete(x.byRule, rule.alertsID)
 		return nil, false
 	}
+	resolved := map[uint64]bool{} // Whether the rule itself sends the resolution.
 	rule.ForEachActiveAlert(func(own *rules.Alert) {
 		other, known := undecided[own.Labels.Hash()]
-		if !known || own.State == rules.StateInactive {
+		if !known {
+			return
+		}
+		if own.State == rules.StateInactive {
+			resolved[own.Labels.Hash()] = other.isResolvedBy(own)
 			return
 		}
 		continues := other.isContinuedBy(own)
@@ -141,8 +146,10 @@ func (x *islandAlerts) decide(rule alertingRule, e evidence) (send []*rules.Aler
 	for hash, a := range undecided {
 		rounds := e.roundsSince(a.fetched)
 		isOver := rounds >= 1 && slices.Contains(e.merged, a.node)
-		if isOver && a.sent {
-			a.ResolvedAt = e.slot
+		if isOver && a.sent && !resolved[hash] {
+			if a.State != rules.StateInactive {
+				a.ResolvedAt = e.slot
+			}
 			send = append(send, a.Alert)
 		}
 		// Two scrapes suffice for a rate. During a slow merge, a later alert must not skip its "for".
@@ -151,6 +158,12 @@ func (x *islandAlerts) decide(rule alertingRule, e evidence) (send []*rules.Aler
 		}
 	}
 	return send, changed
+}
+
+// isResolvedBy reports whether a resolved alert of the leader also ends a. Otherwise a was still
+// firing after that resolution.
+func (a islandAlert) isResolvedBy(own *rules.Alert) bool {
+	return a.State == rules.StateInactive || !own.ResolvedAt.Before(a.ended)
 }
 
 // isContinuedBy reports whether an alert of the leader is to take over the start of a. An alert that

@@ -7,7 +7,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/prometheus/prometheus/rules"
@@ -16,8 +18,12 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 )
 
-// A node that leaves island mode offers its last alerts for failoverTime, so that a leader gets them
-// even across an election. island_alerts.go describes what the leader does with them.
+// A node that leaves island mode offers its last alerts for failoverTime plus the interval of their
+// group, so that a leader evaluates them even across an election. A longer offer would let a later
+// leader continue an alert that has been resolved. island_alerts.go describes what the leader does.
+//
+// The offer does not survive a restart of the node. Its alerts then expire in Alertmanager, like those
+// of a server of an HA pair that fails.
 
 const (
 	// islandReportPath is the peer endpoint that returns an islandReport.
@@ -36,11 +42,26 @@ type islandReport struct {
 	// LastSent is when the node last sent alerts as an island. It has held back all that fired later.
 	LastSent time.Time         `json:"last_sent,omitzero"`
 	Alerts   map[string][]byte `json:"alerts"` // The results of encodeAlerts, by alertsID.
+
+	offeredFor map[string]time.Duration // How long after Ended each element of Alerts is offered.
+}
+
+// offered returns the part of the report that is still offered. r may be nil.
+func (r *islandReport) offered() *islandReport {
+	if r == nil {
+		return nil
+	}
+	alerts := maps.Clone(r.Alerts)
+	maps.DeleteFunc(alerts, func(id string, _ []byte) bool { return time.Since(r.Ended) > r.offeredFor[id] })
+	return &islandReport{Ended: r.Ended, LastSent: r.LastSent, Alerts: alerts}
 }
 
 // offerIslandReport offers the alerts of an island's term, which must have stopped.
 func (r *Ruler) offerIslandReport(t *term) {
-	report := &islandReport{Ended: time.Now(), LastSent: r.isolation.lastSent(), Alerts: map[string][]byte{}}
+	report := &islandReport{
+		Ended: time.Now(), LastSent: r.isolation.lastSent(),
+		Alerts: map[string][]byte{}, offeredFor: map[string]time.Duration{},
+	}
 	for _, g := range t.rules.RuleGroups() {
 		for i, id := range ruleIDs(g) {
 			rule, ok := g.Rules()[i].(*rules.AlertingRule)
@@ -48,13 +69,15 @@ func (r *Ruler) offerIslandReport(t *term) {
 				continue
 			}
 			if value := encodeAlerts(rule.ForEachActiveAlert, nil); value != nil {
-				report.Alerts[alertsID(t.stateKey(groupKey(g)), id)] = value
+				key := alertsID(t.stateKey(groupKey(g)), id)
+				report.Alerts[key], report.offeredFor[key] = value, failoverTime+g.Interval()
 			}
 		}
 	}
 	if len(report.Alerts) > 0 {
 		r.islandReport.Store(report)
-		time.AfterFunc(failoverTime, func() { r.islandReport.CompareAndSwap(report, nil) })
+		longest := slices.Max(slices.Collect(maps.Values(report.offeredFor)))
+		time.AfterFunc(longest, func() { r.islandReport.CompareAndSwap(report, nil) })
 	}
 }
 
@@ -67,7 +90,7 @@ func (r *Ruler) publishIslandReports(p Peers) {
 		return time.Time{}, false
 	})
 	p.HandlePeers(islandReportPath, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		_ = json.NewEncoder(w).Encode(r.islandReport.Load()) // The leader retries if the response is incomplete.
+		_ = json.NewEncoder(w).Encode(r.islandReport.Load().offered()) // The leader retries if the response is incomplete.
 	}))
 }
 

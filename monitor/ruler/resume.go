@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/rules"
 
 	"github.com/deucaliondb/deucalion/internal/prompatch"
+	"github.com/deucaliondb/deucalion/internal/rules/pushgap"
 )
 
 const (
@@ -23,6 +24,8 @@ const (
 	clockSkew = 20 * time.Second
 	// discoveryDelay is how long service discovery takes to report its first targets.
 	discoveryDelay = 5 * time.Second
+	// deliveryTime is how long a notification may take to reach the Alertmanagers.
+	deliveryTime = 10 * time.Second
 )
 
 // resume restores the state that the previous leader left into the groups, which must not be
@@ -49,7 +52,7 @@ func (t *term) resume(now time.Time) {
 	exists, _ := t.stateIDs()
 	former := formerGroups(stored, positions, exists)
 	newest := newestSlot(positions)
-	t.resumed = map[string]bool{}
+	t.resumed, t.resolvedAfter = map[string]bool{}, t.oldestValidResolution(now)
 	for _, g := range t.rules.RuleGroups() {
 		key := t.stateKey(groupKey(g))
 		p, known := positions[key]
@@ -95,6 +98,18 @@ func (t *term) resume(now time.Time) {
 			}
 		}
 	}
+}
+
+// oldestValidResolution returns the time before which this term must not repeat resolutions, or the
+// zero time. Like a restarted Prometheus, a leader forgets those that were sent before an outage,
+// because an island whose state it lacks may have fired the alert again. An island keeps them for
+// MergeStates, and sends none. See islandWithholds.
+func (t *term) oldestValidResolution(now time.Time) time.Time {
+	gap, followsOutage := pushgap.At(t.ruler.opts.State, now, false)
+	if t.islandMode || !followsOutage {
+		return time.Time{}
+	}
+	return gap.From.Add(-deliveryTime)
 }
 
 // firstScrapeDelay returns how long it may take until all targets have been scraped once.
@@ -190,6 +205,9 @@ func (t *term) restoreAlerts(rule *rules.AlertingRule, value []byte, ahead time.
 	}
 	for _, a := range alerts {
 		shiftBack(a, ahead)
+		if a.State == rules.StateInactive && a.ResolvedAt.Before(t.resolvedAfter) {
+			continue
+		}
 		if outageStart.IsZero() || t.adjustForOutage(rule, a, outageStart, now) {
 			active[a.Labels.Hash()] = a
 			t.ruler.metrics.restored.Inc()

@@ -19,26 +19,27 @@ import (
 
 // term holds everything that runs during one leadership term of this node.
 type term struct {
-	ruler        *Ruler
-	ctx          context.Context // Canceled when leadership is lost.
-	logger       *slog.Logger
-	metrics      *prometheus.Registry // Metrics of the rule manager and the notifier.
-	groupMetrics *rules.Metrics
-	notifier     *termNotifier
-	rules        *rules.Manager
-	islandMode   bool // Whether this is island mode. See WithoutQuorum.
-	began        time.Time
-	notBefore    time.Time          // Earlier slots are not evaluated, unless groupState.notBefore is set.
-	cancel       context.CancelFunc // Stops the background work.
-	running      sync.WaitGroup
-	catchUps     sync.WaitGroup // Tracks catch-up evaluations, which run outside the groups' own loops.
-	config       atomic.Pointer[loadedConfig]
-	sources      atomic.Pointer[sources] // The groups of the latest update.
-	restart      chan struct{}           // See requestRestart.
-	timetable    timetable
-	holder       holder
-	islandAlerts islandAlerts
-	resumed      map[string]bool // The keys of the groups that an earlier term has evaluated. Set by start.
+	ruler         *Ruler
+	ctx           context.Context // Canceled when leadership is lost.
+	logger        *slog.Logger
+	metrics       *prometheus.Registry // Metrics of the rule manager and the notifier.
+	groupMetrics  *rules.Metrics
+	notifier      *termNotifier
+	rules         *rules.Manager
+	islandMode    bool // Whether this is island mode. See WithoutQuorum.
+	began         time.Time
+	notBefore     time.Time          // Earlier slots are not evaluated, unless groupState.notBefore is set.
+	cancel        context.CancelFunc // Stops the background work.
+	running       sync.WaitGroup
+	catchUps      sync.WaitGroup // Tracks catch-up evaluations, which run outside the groups' own loops.
+	config        atomic.Pointer[loadedConfig]
+	sources       atomic.Pointer[sources] // The groups of the latest update.
+	restart       chan struct{}           // See requestRestart.
+	timetable     timetable
+	holder        holder
+	islandAlerts  islandAlerts
+	resumed       map[string]bool // The keys of the groups that an earlier term has evaluated. Set by start.
+	resolvedAfter time.Time       // The result of oldestValidResolution. Set by start.
 
 	mu     sync.Mutex             // Protects groups.
 	groups map[string]*groupState // By group key.
