@@ -10,9 +10,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/cluster"
@@ -29,6 +31,8 @@ const (
 	offerLifetime = 2 * time.Hour
 	// maxOffers exceeds the number of two-hour windows in the local store of an island.
 	maxOffers = 1024
+	// markerPrefix starts the name of each result of offer.marker.
+	markerPrefix = "waiting-"
 )
 
 // The reasons for which an offer ends early.
@@ -36,6 +40,7 @@ var (
 	errOfferExpired   = fmt.Errorf("the endpoint has not taken the samples within %s", offerLifetime)
 	errOfferNoSpace   = errors.New("the node needs the disk space")
 	errTooManyOffers  = errors.New("too many blocks are waiting")
+	errOfferLost      = errors.New("the node crashed before it had sent them; the number is an upper bound")
 	errDeletesUnknown = errors.New("the cluster no longer knows the deletes since the merge")
 )
 
@@ -103,7 +108,36 @@ func (o *offer) link(blockDir, parent string) (err error) {
 		}
 	}
 	o.bytes = durable.Size(o.dir)
+	for id := range o.done {
+		if err := os.Mkdir(o.marker(id), 0o777); err != nil {
+			return err
+		}
+	}
 	return nil
+}
+
+// marker returns the path of an empty directory that exists until o is over for an endpoint.
+func (o *offer) marker(id string) string {
+	return filepath.Join(o.dir, fmt.Sprintf("%s%x", markerPrefix, xxhash.Sum64String(id)))
+}
+
+// reportLostOffers counts and logs the offers that a crash has left in s.dir.
+func (s *Shipper) reportLostOffers() {
+	entries, _ := os.ReadDir(s.dir) // The caller notices if it cannot remove the directory.
+	for _, entry := range entries {
+		dir := filepath.Join(s.dir, entry.Name())
+		files, _ := os.ReadDir(dir)
+		markers := slices.DeleteFunc(files, func(f os.DirEntry) bool { return !strings.HasPrefix(f.Name(), markerPrefix) })
+		if len(markers) == 0 {
+			continue
+		}
+		meta, err := blocks.ReadMeta(dir)
+		unsent := meta.Stats.NumSamples * uint64(len(markers))
+		s.metrics.unsent.Add(float64(unsent))
+		s.opts.Logger.Warn("Remote-write endpoints did not get all merged samples of island mode",
+			"endpoints", len(markers), "from", time.UnixMilli(meta.MinTime).UTC(), "to", time.UnixMilli(meta.MaxTime).UTC(),
+			"unsent_samples", unsent, "err", errors.Join(errOfferLost, err))
+	}
 }
 
 func (s *Shipper) removeLinks(o *offer) {
@@ -151,6 +185,7 @@ func (s *Shipper) runOffer(o *offer) {
 			s.awaitTurn(ctx, o, id)
 			unsent, err := s.sendOffer(ctx, o, id)
 			s.reportOffer(o, id, unsent, err)
+			_ = os.Remove(o.marker(id)) // removeLinks tries again, and reports a failure.
 		})
 	}
 	senders.Wait()

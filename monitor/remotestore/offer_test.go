@@ -224,6 +224,26 @@ func TestOfferToFailingEndpoint(t *testing.T) {
 	})
 }
 
+// Only one of two endpoints has received the samples when the node crashes.
+func TestOfferLostInCrashIsCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const config = "remote_write: [{url: 'http://good.invalid'}, {url: 'http://bad.invalid'}]"
+		s, _ := newFilteredSolo(t, config, func(host string, _ int64) int {
+			if host == "bad.invalid" {
+				return http.StatusServiceUnavailable
+			}
+			return 0
+		})
+		s.offer(everyMinute(10, "a"))
+		s.offer(everyMinute(5, "b"))
+		time.Sleep(10 * time.Second)
+		crashed := t.TempDir()
+		require.NoError(t, os.CopyFS(crashed, os.DirFS(s.opts.Dir)))
+		restarted, _ := newSimulatedSolo(t, simulatedEndpoint, func(o *ShipperOptions) { o.Dir = crashed })
+		restarted.requireOffersOver(15)
+	})
+}
+
 func TestOfferLeavesTheRateLimitToLiveSamples(t *testing.T) {
 	for retry, want := range map[bool]struct{ sent, unsent int }{false: {0, 60}, true: {60, 0}} {
 		synctest.Test(t, func(t *testing.T) {

@@ -99,22 +99,23 @@ func NewShipper(o ShipperOptions) (*Shipper, error) {
 		o.FlushDeadline = time.Minute
 	}
 	dir := filepath.Join(o.Dir, "remote-write")
-	if err := os.RemoveAll(dir); err != nil { // Offers do not survive a restart.
-		return nil, fmt.Errorf("remove remote-write directory: %w", err)
-	}
 	// Fail at startup if the Prometheus version does not support the patch.
 	probe := remote.NewWriteStorage(nil, nil, dir, time.Second, nil, false)
 	_, err := prompatch.QueueManager(probe)
 	if err = errors.Join(err, probe.Close()); err != nil {
 		return nil, err
 	}
-	ctx, leave := context.WithCancel(context.Background())
 	s := &Shipper{
 		opts: o, metrics: newShipMetrics(o.Registerer, o.FSM), dir: dir,
-		agreement: rollout.Of(o.Cluster), stopping: ctx, leave: leave, changed: make(chan struct{}),
+		agreement: rollout.Of(o.Cluster), changed: make(chan struct{}),
 	}
+	s.reportLostOffers()
+	if err := os.RemoveAll(dir); err != nil { // Offers do not survive a restart.
+		return nil, fmt.Errorf("remove remote-write directory: %w", err)
+	}
+	s.stopping, s.leave = context.WithCancel(context.Background())
 	if o.Cluster != nil {
-		s.joinCluster(ctx, o.Cluster)
+		s.joinCluster(s.stopping, o.Cluster)
 	}
 	o.Log.WhileLeading(s.lead)
 	return s, nil
