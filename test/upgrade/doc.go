@@ -34,6 +34,8 @@
 //
 // testdata/v0.6-level17/removals holds a removed node and user snapshots. TestMakeRemovals recorded it.
 //
+// testdata/v0.6-level18/pushed holds a Raft snapshot with pushed series. TestMakePushed recorded it.
+//
 // TestSurface compares this version with testdata/*/surface.json, which lists the flags, commands,
 // routes, metrics, alerts and JSON fields of each release.
 //
