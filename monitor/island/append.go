@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/prometheus/model/histogram"
@@ -21,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/internal/copies"
+	"github.com/deucaliondb/deucalion/monitor/internal/localdb"
 	"github.com/deucaliondb/deucalion/monitor/internal/writers"
 	own "github.com/deucaliondb/deucalion/storage"
 )
@@ -172,35 +172,11 @@ func (i *Island) expectsIsland() bool {
 	return i.opts.After > 0 && stall >= timeout && stall < overdue
 }
 
-// refSpace marks the series references of one tier. The scrape loop caches references beyond
-// the end of island mode, and in the next tier they would identify other series.
-type refSpace storage.SeriesRef
-
-// headRefBits is the number of bits that a reference keeps for the tsdb.DB. The highest bit is set
-// only in the references of appender.RefOf.
-const headRefBits = 40
-
-var openedStores atomic.Uint64
-
-func newRefSpace() refSpace { return refSpace(openedStores.Add(1) << headRefBits) }
-
-// wrap returns the reference to hand out for a reference of the tsdb.DB.
-func (s refSpace) wrap(head storage.SeriesRef) storage.SeriesRef { return storage.SeriesRef(s) | head }
-
-// unwrap is the inverse of wrap. It returns 0 for any other reference.
-func (s refSpace) unwrap(ref storage.SeriesRef) storage.SeriesRef {
-	if head := ref ^ storage.SeriesRef(s); head < 1<<headRefBits {
-		return head
-	}
-	return 0
-}
-
 // localAppender writes a scrape, or the samples and state of rules, to the local store.
 type localAppender struct {
-	storage.AppenderV2
+	*localdb.Appender
 	island  *Island
 	store   *store
-	refs    refSpace
 	samples int
 	claim   entry.WriteOptions
 	written []writers.Sample
@@ -218,8 +194,7 @@ type localAppender struct {
 }
 
 func (i *Island) newLocalAppender(ctx context.Context, s *store) *localAppender {
-	t := s.db.writable()
-	return &localAppender{AppenderV2: t.AppenderV2(ctx), island: i, store: s, refs: t.state().refs, claim: appender.ClaimOf(ctx)}
+	return &localAppender{Appender: s.db.Appender(ctx), island: i, store: s, claim: appender.ClaimOf(ctx)}
 }
 
 type labeledSample struct {
@@ -237,17 +212,13 @@ func (a *localAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t in
 	}
 	a.samples++
 	x := labeledSample{ls, own.Sample{ST: st, T: t, V: v, H: h, FH: fh}}
-	local := a.refs.unwrap(ref)
-	if local == 0 {
-		local, _ = a.AppenderV2.(storage.GetRef).GetRef(ls, ls.Hash())
-	}
-	if local != 0 {
-		local, err := a.AppenderV2.Append(local, ls, st, t, v, h, fh, o)
+	if known := a.Find(ref, ls); known != 0 {
+		known, err := a.Appender.Append(known, ls, st, t, v, h, fh, o)
 		if err != nil {
 			return 0, err
 		}
 		a.track(x, o)
-		return a.refs.wrap(local), nil
+		return known, nil
 	}
 	class := largeTargetSeries
 	if a.fromRule || appender.IsReportMetric(o.MetricFamilyName) || labels.Equal(ls, a.report.up) {
@@ -256,7 +227,7 @@ func (a *localAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t in
 		class = smallTargetSeries
 	}
 	if !a.island.admits(a.store, ls, class) {
-		a.island.noteRefused(a.store, ls, len(a.pending))
+		a.store.db.NoteRefused(ls, len(a.pending))
 		a.island.opts.Appendable.CountRejected(fsm.TooManySeries, 1)
 		if a.island.logLimiter.Allow("full") {
 			a.island.logger.Warn("Series limit reached in island mode, rejected new series", "err", errStoreFull)
@@ -270,7 +241,7 @@ func (a *localAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t in
 	a.pending = append(a.pending, x)
 	a.track(x, o)
 	a.island.pendingSeries.Add(1)
-	a.island.pendingBytes.Add(seriesBytes(ls))
+	a.island.pendingBytes.Add(localdb.SeriesBytes(ls))
 	return appender.RefOf(ref, ls), nil
 }
 
@@ -286,17 +257,15 @@ func (a *localAppender) Commit() error {
 		a.store.evaluatedAt.Store(time.Now().UnixMilli())
 	}
 	for _, x := range a.pending {
-		_, err := a.AppenderV2.Append(0, x.labels, x.ST, x.T, x.V, x.H, x.FH, storage.AOptions{})
+		_, err := a.Appender.Append(0, x.labels, x.ST, x.T, x.V, x.H, x.FH, storage.AOptions{})
 		a.releasePending(x)
 		if err != nil && a.island.logLimiter.Allow("append") {
 			a.island.logger.Warn("Dropped the first sample of a series in island mode", "series", x.labels, "err", err)
 		}
 	}
-	err := a.AppenderV2.Commit()
+	err := a.Appender.Commit()
 	if err == nil {
 		a.store.put(a.claim.Values)
-	} else {
-		a.store.writeFailed.Store(true)
 	}
 	return err
 }
@@ -306,7 +275,7 @@ func (a *localAppender) Rollback() error {
 	for _, x := range a.pending {
 		a.releasePending(x)
 	}
-	return a.AppenderV2.Rollback()
+	return a.Appender.Rollback()
 }
 
 func (a *localAppender) release() {
@@ -319,5 +288,5 @@ func (a *localAppender) release() {
 
 func (a *localAppender) releasePending(x labeledSample) {
 	a.island.pendingSeries.Add(-1)
-	a.island.pendingBytes.Add(-seriesBytes(x.labels))
+	a.island.pendingBytes.Add(-localdb.SeriesBytes(x.labels))
 }

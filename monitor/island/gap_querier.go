@@ -97,7 +97,13 @@ func isRule(ctx context.Context) bool {
 	return read != nil && read.IsRule()
 }
 
-func (q *gapQuerier) Close() error { return errors.Join(q.Querier.Close(), closeEach(q.opened)) }
+func (q *gapQuerier) Close() error {
+	err := q.Querier.Close()
+	for _, opened := range q.opened {
+		err = errors.Join(err, opened.Close())
+	}
+	return err
+}
 
 // fillGap adds the series of the former islands to replicated. It matches them by their hashes, as
 // PromQL does, because a sorted Select would cost a recovering leader more than the rule itself.

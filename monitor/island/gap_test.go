@@ -29,6 +29,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/internal/localdb"
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
 
@@ -162,7 +163,7 @@ func TestUnreadableGap(t *testing.T) {
 			q := g.querier(source)
 			defer q.Close()
 			g.fail = c.fail
-			set := q.Select(ctx, false, nil, allSeries)
+			set := q.Select(ctx, false, nil, localdb.AllSeries)
 			require.False(t, set.Next())
 			require.Equal(t, c.fails, set.Err() != nil, set.Err())
 			require.Equal(t, !c.fails, len(set.Warnings()) == 1)
@@ -182,7 +183,7 @@ func TestIslandsThatDiffer(t *testing.T) {
 		q, err := s.db.Querier(0, 1<<50)
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, q.Close()) })
-		set := q.Select(t.Context(), false, nil, allSeries)
+		set := q.Select(t.Context(), false, nil, localdb.AllSeries)
 		require.True(t, set.Next())
 		return set.At()
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/monitor/internal/localdb"
 	"github.com/deucaliondb/deucalion/monitor/internal/writers"
 	own "github.com/deucaliondb/deucalion/storage"
 )
@@ -69,7 +70,7 @@ type lastScrape struct {
 func (a *localAppender) recordWriter() {
 	s, slot := a.store, a.claim.Slot
 	if a.group.Interval > 0 && len(a.written) > 0 {
-		s.writers.Record(a.group, a.written[0].T, a.written)
+		s.db.Writers.Record(a.group, a.written[0].T, a.written)
 	}
 	if a.report.up.IsEmpty() || slot.Every <= 0 {
 		return
@@ -78,7 +79,7 @@ func (a *localAppender) recordWriter() {
 	last := lastScrape{slot: slot}
 	if a.report.isScrape() {
 		w := writers.Writer{Up: a.report.up, Job: slot.Job, Hash: slot.Target, Interval: slot.Every, Phase: slot.At - slot.Late}
-		last.writer = s.writers.Record(w, slot.At, a.written)
+		last.writer = s.db.Writers.Record(w, slot.At, a.written)
 	}
 	if a.report.v == 0 {
 		s.failedScrapes.Add(1)
@@ -100,7 +101,7 @@ func (i *Island) handOverScrapes(term context.Context, s *store) error {
 	s.mu.Lock()
 	all := maps.Clone(s.lastScrapes)
 	s.mu.Unlock()
-	_, deletesKnown := i.opts.FSM.DeletesAfter(s.lastDelete.Load())
+	_, deletesKnown := i.opts.FSM.DeletesAfter(s.db.LastDelete())
 	slots := map[writers.ID]entry.ScrapeSlot{}
 	for _, last := range all {
 		if deletesKnown && i.lacksScrape(last.slot) {
@@ -156,10 +157,10 @@ func (s *store) readScrapes(ctx context.Context, slots map[writers.ID]entry.Scra
 	defer q.Close()
 	out := map[writers.ID][]labeledSample{}
 	var it chunkenc.Iterator
-	set := q.Select(ctx, false, nil, allSeries)
+	set := q.Select(ctx, false, nil, localdb.AllSeries)
 	for set.Next() {
 		ls := set.At().Labels()
-		id := s.writers.Current(ls)
+		id := s.db.Writers.Current(ls)
 		slot, found := slots[id]
 		if !found {
 			continue
@@ -188,7 +189,7 @@ func (i *Island) handOverRuleSeries(term context.Context, s *store, skipPending 
 		b := i.opts.FSM.NewBatch()
 		b.SetWriteOptions(entry.WriteOptions{Term: cluster.TermOf(term), Owner: owner})
 		for _, x := range series {
-			evaluatedAt := x.T + s.writers.Offset(x.labels)
+			evaluatedAt := x.T + s.db.Writers.Offset(x.labels)
 			if evaluatedAt < outage.From || evaluatedAt >= outage.To || skipPending && writers.IsPendingAlert(x.labels) {
 				continue
 			}

@@ -14,7 +14,7 @@
 //
 // Low disks on a majority stop the commits too. Nodes report that themselves, so there is nothing to
 // wait for: every node that is up to date becomes an island at once, and its store uses memory if the
-// disk is low (upkeep.go). These nodes stay ready and connected, so they share the targets and copy
+// disk is low (package localdb). These nodes stay ready and connected, so they share the targets and copy
 // each other's scrapes (sharing.go).
 //
 // Once the cluster commits again, the nodes leave island mode, and its data has a gap. The leader
@@ -74,18 +74,14 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/internal/copies"
+	"github.com/deucaliondb/deucalion/monitor/internal/localdb"
 	"github.com/deucaliondb/deucalion/monitor/ruler"
 )
 
 // MinAfter is the smallest valid value of Options.After, other than 0.
 const MinAfter = 5 * time.Second
 
-const (
-	saveInterval = time.Second
-	// openRetryDelay is the delay after a failure to open the local store. Opening can be slow, and
-	// the disk may be full.
-	openRetryDelay = 10 * time.Second
-)
+const saveInterval = time.Second
 
 // Options configures an Island. All fields are required.
 type Options struct {
@@ -189,7 +185,7 @@ func New(o Options) *Island {
 		return 0
 	})
 	o.FSM.Memory().Track(memory.Series, i.memoryBytes)
-	o.FSM.Memory().Track(memory.Samples, func() int64 { return i.store.Load().chunkBytes() + i.outbox.Bytes() })
+	o.FSM.Memory().Track(memory.Samples, i.sampleBytes)
 	i.ctx, i.stop = context.WithCancel(context.Background())
 	i.progress.Store(newProgress())
 	i.untilIsland.Store(newProgress())
@@ -237,7 +233,7 @@ func (i *Island) Interrupt() {
 	if s == nil {
 		return
 	}
-	if err := errors.Join(s.save(), i.spill(s)); err != nil {
+	if err := errors.Join(s.save(), s.db.Spill()); err != nil {
 		i.logger.Error("Cannot persist the local store of island mode; the samples and the rule state in memory are lost", "err", err)
 	}
 	i.closing.Store(s)
@@ -248,7 +244,7 @@ func (i *Island) ensureStore() error {
 	if i.store.Load() != nil {
 		return nil
 	}
-	if time.Since(i.openFailedAt) < openRetryDelay {
+	if time.Since(i.openFailedAt) < localdb.RetryDelay {
 		return errNotYet
 	}
 	s, err := i.openStore()
@@ -279,7 +275,7 @@ func (i *Island) enter(t *trigger) {
 	}
 	e := &episode{store: i.store.Load(), since: t.contact, entered: time.Now(), current: t.hasCurrentSamples()}
 	e.entries.Add(1)
-	e.mergedFrom.Store(nothingMerged)
+	e.db.SetMergedFrom(localdb.NothingMerged)
 	r, err := i.readRecord()
 	if err != nil {
 		i.logger.Error("Cannot decode the outage record", "err", err)

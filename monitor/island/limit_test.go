@@ -5,18 +5,19 @@ package island
 
 import (
 	"context"
-	"log/slog"
 	"runtime"
 	"strconv"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
-	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 	own "github.com/deucaliondb/deucalion/storage"
 )
@@ -26,10 +27,8 @@ func activeIsland(t *testing.T, usable int64) *Island {
 	f, err := fsm.Open(fsm.Options{Dir: t.TempDir(), Storage: own.Options{Manual: true}, Memory: testnode.MemoryPolicy(usable)}, "")
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, f.Close()) })
-	i := &Island{logger: slog.New(slog.DiscardHandler), opts: Options{FSM: f, Appendable: appender.New(appender.Options{FSM: f})}}
+	i := islandOn(t, f)
 	f.Memory().Track(memory.Series, i.memoryBytes)
-	i.store.Store(openTestStore(t))
-	i.active.Store(&episode{store: i.store.Load()})
 	return i
 }
 
@@ -74,4 +73,40 @@ func TestLocalStoreSize(t *testing.T) {
 	grown := testnode.LiveHeap() - before
 	require.InEpsilon(t, grown, i.memoryBytes(), 0.25)
 	runtime.KeepAlive(i)
+}
+
+// The samples of all series are cut to two hours only if that makes space for the refused ones.
+func TestRefusedSeriesTrimTheMemoryTier(t *testing.T) {
+	for name, c := range map[string]struct {
+		ended, room, added int
+		trims              bool
+	}{
+		"live series":      {ended: 0, added: 100},
+		"few ended series": {ended: 10, added: 100},
+		"oversized target": {ended: 100, room: 600, added: 5000},
+		"churn":            {ended: 700, room: 100, added: 400, trims: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := testnode.NewSolo(t).FSM
+				f.Storage().DiskBudget().Configure(diskbudget.Config{MinFree: 1, DiskSpace: func(string) (int64, int64, error) { return 0, 1 << 40, nil }})
+				d := islandOn(t, f)
+				f.LimitSeries(fsm.SeriesLimit{Series: int64(900 + c.room)})
+				scrape := func(job string, n int, hour int64) error {
+					return appendSeries(d.AppenderV2(t.Context()), job, n, hour*time.Hour.Milliseconds())
+				}
+				require.NoError(t, scrape("ended", c.ended, 0))
+				for hour := range int64(6) {
+					require.NoError(t, scrape("live", 900-c.ended, hour))
+				}
+				require.ErrorIs(t, scrape("new", c.added, 5), fsm.ErrTooManySeries)
+				s := d.store.Load()
+				time.Sleep(time.Minute)
+				require.NoError(t, s.db.Maintain(t.Context()))
+				oldest, _ := s.db.Bounds()
+				require.Equal(t, c.trims, oldest > 0)
+				require.Equal(t, c.trims, scrape("new", c.added, 6) == nil)
+			})
+		})
+	}
 }

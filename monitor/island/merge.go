@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"os"
 	"path/filepath"
 	"time"
@@ -20,19 +19,10 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/monitor/internal/localdb"
 	"github.com/deucaliondb/deucalion/monitor/internal/writers"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
-
-const (
-	// window is the time range of one import of a merge, and of a block of the local store.
-	window = 2 * time.Hour
-	// nothingMerged is the value of store.mergedFrom before the first window.
-	nothingMerged = math.MaxInt64
-)
-
-// windowOf returns the start of the window that contains t.
-func windowOf(t int64) int64 { return time.UnixMilli(t).Truncate(window).UnixMilli() }
 
 // mergeRequest is what the leader asks of a former island.
 type mergeRequest struct {
@@ -68,14 +58,14 @@ func (i *Island) mergeSamples(ctx context.Context, req mergeRequest) error {
 	if err := i.prepareMerge(ctx, s, req); err != nil {
 		return err
 	}
-	oldest, newest := s.db.bounds()
+	oldest, newest := s.db.Bounds()
 	if oldest > newest {
 		return i.recordMerged(s, entries, 0, true)
 	}
 	latest := min(newest, time.Now().UnixMilli())
-	oldest = max(oldest, latest-retention.Milliseconds())
-	end := min(s.mergedFrom.Load(), newest+s.writers.Reach()+1)
-	for from := windowOf(min(end-1, latest)); from >= req.from; from, end = from-window.Milliseconds(), from {
+	oldest = max(oldest, latest-localdb.Retention.Milliseconds())
+	end := min(s.db.MergedFrom(), newest+s.db.Writers.Reach()+1)
+	for from := localdb.WindowOf(min(end-1, latest)); from >= req.from; from, end = from-localdb.Window.Milliseconds(), from {
 		err := i.mergeWindow(ctx, s, from, end-1, req)
 		isLast := from <= oldest
 		if err == nil && !req.skipFailed {
@@ -93,15 +83,15 @@ func (i *Island) prepareMerge(ctx context.Context, s *store, req mergeRequest) e
 	if err := i.catchUp(ctx); err != nil {
 		return err
 	}
-	err := i.complete(s)
-	if err != nil || s.mergedFrom.Load() != nothingMerged {
+	err := s.db.Complete()
+	if err != nil || s.db.MergedFrom() != localdb.NothingMerged {
 		return err
 	}
 	const failure = "Cannot pass the last writes of island mode to the leader; some series may get no stale markers"
 	i.reportFailure(ctx, failure, errors.Join(i.handOverRuleSeries(ctx, s, req.skipFailed), i.handOverScrapes(ctx, s)))
 	s.awaitScrapes(ctx) // Their samples would otherwise be deleted with the store.
 	i.reportFailure(ctx, failure, i.handOverScrapes(ctx, s))
-	return errors.Join(i.catchUp(ctx), i.complete(s))
+	return errors.Join(i.catchUp(ctx), s.db.Complete())
 }
 
 // newFilter returns a filter for the samples of s in a closed range.
@@ -114,7 +104,7 @@ func (i *Island) newFilter(s *store, o writers.Options) (*writers.Filter, error)
 		o.Outages = append(o.Outages, x.timestamps())
 	}
 	o.Now, o.Newest = time.Now().UnixMilli(), time.Now().Add(peers.MaxAhead).UnixMilli()
-	return writers.NewFilter(&s.writers, s.db, i.opts.FSM.ExactQueryable(), o)
+	return writers.NewFilter(&s.db.Writers, s.db, i.opts.FSM.ExactQueryable(), o)
 }
 
 // mergeWindow imports the missing samples in a closed range.
@@ -124,7 +114,7 @@ func (i *Island) mergeWindow(ctx context.Context, s *store, mint, maxt int64, re
 		return err
 	}
 	defer os.RemoveAll(dir)
-	lastDelete := s.lastDelete.Load()
+	lastDelete := s.db.LastDelete()
 	pacer := digest.NewPacer(req.hurry)
 	step := func() { _ = pacer.Step(ctx) } // The filter checks ctx itself.
 	filter, err := i.newFilter(s, writers.Options{Mint: mint, Maxt: maxt, Final: !req.skipFailed, Step: step})
@@ -132,14 +122,14 @@ func (i *Island) mergeWindow(ctx context.Context, s *store, mint, maxt int64, re
 		return err
 	}
 	_, deletesKnown := i.opts.FSM.DeletesAfter(lastDelete)
-	block := s.db.blockOf(mint, maxt)
+	block := s.db.BlockOf(mint, maxt)
 	canLink := false
 	if block != "" && deletesKnown {
 		canLink, err = filter.KeepsAll(ctx)
 	}
 	if err == nil && !canLink {
 		// Without the budget, a window that does not fit would stop the writes at every attempt.
-		err = i.withSpace(ctx, s, func(ctx context.Context) (err error) {
+		err = s.db.WithSpace(ctx, func(ctx context.Context) (err error) {
 			block, err = writeMissing(ctx, filter, dir)
 			return err
 		})
@@ -166,7 +156,7 @@ func writeMissing(ctx context.Context, f *writers.Filter, dir string) (block str
 	meta, err := blocks.Write(ctx, block, meta, func() storage.SeriesSet {
 		pass++
 		sorted := pass > 1 // A sort cannot be paced, and the first pass only collects symbols.
-		return f.Select(ctx, sorted, allSeries)
+		return f.Select(ctx, sorted, localdb.AllSeries)
 	})
 	if err != nil || meta.Stats.NumSamples == 0 {
 		return "", err
@@ -214,7 +204,7 @@ func (i *Island) recordMerged(s *store, entries, from int64, isLast bool) error 
 		return errNotYet
 	}
 	if !isLast {
-		s.mergedFrom.Store(from)
+		s.db.SetMergedFrom(from)
 		return nil
 	}
 	i.store.Store(nil)

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/monitor/internal/localdb"
 )
 
 // successfulSamples requests a merge without the failed scrapes. Older versions ignore it.
@@ -26,11 +27,11 @@ const successfulSamples = "successful"
 func (s nodeStatus) nextWindow(now time.Time) int64 {
 	switch {
 	case !s.MergedFrom.IsZero():
-		return windowOf(s.MergedFrom.UnixMilli() - 1)
+		return localdb.WindowOf(s.MergedFrom.UnixMilli() - 1)
 	case s.Newest.IsZero(): // Its samples may be on a disk that it has not opened yet.
-		return windowOf(now.UnixMilli())
+		return localdb.WindowOf(now.UnixMilli())
 	}
-	return windowOf(min(s.Newest.UnixMilli(), now.UnixMilli()))
+	return localdb.WindowOf(min(s.Newest.UnixMilli(), now.UnixMilli()))
 }
 
 // requestMerges has the former islands merge the newest window that is left. It returns errNotYet if

@@ -56,14 +56,17 @@ func (s source) Querier(mint, maxt int64) (storage.Querier, error) {
 
 // islandQuerier releases e when its result is closed.
 func (s source) islandQuerier(e *episode, mint, maxt int64) (storage.Querier, error) {
-	both, err := openEach([]storage.Queryable{s.replicated, e.db}, func(from storage.Queryable) (storage.Querier, error) {
-		return from.Querier(mint, maxt)
-	})
+	replicated, err := s.replicated.Querier(mint, maxt)
 	if err != nil {
 		e.release()
 		return nil, err
 	}
-	q := &querier{Querier: rankmerge.Queriers(storageview.Overlay, both...), release: e.release}
+	local, err := e.db.Querier(mint, maxt)
+	if err != nil {
+		e.release()
+		return nil, errors.Join(err, replicated.Close())
+	}
+	q := &querier{Querier: rankmerge.Queriers(storageview.Overlay, replicated, local), release: e.release}
 	if !s.strict {
 		q.warnings.Add(errors.New(e.notice()))
 	}

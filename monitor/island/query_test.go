@@ -14,9 +14,9 @@ import (
 // A limit keeps the lowest strings of the local store, not those that were scraped first.
 func TestLabelLimitKeepsLowest(t *testing.T) {
 	i := activeIsland(t, 8<<20)
-	app := i.store.Load().db.disk.Load().Appender(t.Context())
+	app := i.store.Load().db.Appender(t.Context())
 	for _, s := range []string{"e", "d", "c", "b", "a"} {
-		_, err := app.Append(0, labels.FromStrings("job", "j", "pod", s, s, "1"), 1, 1)
+		_, err := app.Append(0, labels.FromStrings("job", "j", "pod", s, s, "1"), 0, 1, 1, nil, nil, storage.AOptions{})
 		require.NoError(t, err)
 	}
 	require.NoError(t, app.Commit())

@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/storage/remote"
 
+	"github.com/deucaliondb/deucalion/monitor/internal/localdb"
 	"github.com/deucaliondb/deucalion/monitor/internal/writers"
 )
 
@@ -59,7 +60,7 @@ func (i *Island) serveRead(w http.ResponseWriter, r *http.Request) {
 	}
 	defer s.release()
 	lastDelete, _ := strconv.ParseUint(r.URL.Query().Get("last_delete"), 10, 64) // Older versions send none.
-	if err := errors.Join(i.opts.FSM.Wait(r.Context(), lastDelete), i.complete(s)); err != nil {
+	if err := errors.Join(i.opts.FSM.Wait(r.Context(), lastDelete), s.db.Complete()); err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
@@ -111,7 +112,7 @@ func (i *Island) readPeer(ctx context.Context, node string, mint, maxt int64, ma
 		for set.Next() {
 			series = append(series, &storage.SeriesEntry{Lset: set.At().Labels(), SampleIteratorFn: set.At().Iterator})
 		}
-		size = 2*(math.MaxInt64-counted.N) + int64(len(series))*headSeriesBytes // Labels are held twice.
+		size = 2*(math.MaxInt64-counted.N) + int64(len(series))*localdb.HeadSeriesBytes // Labels are held twice.
 		if set.Err() != nil && ctx.Err() != nil {
 			return errSlowRead
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/monitor/internal/localdb"
 	"github.com/deucaliondb/deucalion/monitor/ruler"
 )
 
@@ -96,7 +97,7 @@ func (i *Island) leadCommitting(ctx context.Context) {
 
 // reportFailure counts and logs an error of background work, unless it is expected.
 func (i *Island) reportFailure(ctx context.Context, msg string, err error) {
-	if err == nil || errors.Is(err, errNotYet) || ctx.Err() != nil {
+	if err == nil || errors.Is(err, errNotYet) || errors.Is(err, localdb.ErrRetryDelay) || ctx.Err() != nil {
 		return
 	}
 	i.failures.Inc()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
+	"github.com/deucaliondb/deucalion/monitor/internal/localdb"
 	"github.com/deucaliondb/deucalion/monitor/scraper"
 )
 
@@ -54,10 +55,10 @@ func (i *Island) status() nodeStatus {
 	if s := i.store.Load(); s != nil {
 		status.Store, status.Newest = true, s.newest()
 		status.FailedScrapes = s.failedScrapes.Load()
-		if oldest, newest := s.db.bounds(); oldest <= newest {
+		if oldest, newest := s.db.Bounds(); oldest <= newest {
 			status.Oldest = time.UnixMilli(max(oldest, 0))
 		}
-		if from := s.mergedFrom.Load(); from != nothingMerged {
+		if from := s.db.MergedFrom(); from != localdb.NothingMerged {
 			status.MergedFrom = time.UnixMilli(from)
 		}
 	}

@@ -20,46 +20,26 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
-	"github.com/deucaliondb/deucalion/monitor/internal/writers"
+	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/monitor/internal/localdb"
 )
 
-// store is the local storage of island mode. Safe for concurrent use. Its files are:
-//
-//	<dir>/samples/       a tsdb.DB
-//	<dir>/spilled/       copies of the samples in memory (see spill.go)
-//	<dir>/writers        the target or rule group that has written each series (see package writers)
-//	<dir>/last-delete-N  the log index of the last delete that it reflects (see deletes.go)
-//	<dir>/values.json    the rule state that would have gone to the replicated key-value store
+// store is the local storage of island mode. Safe for concurrent use. Besides the files of package
+// localdb, its directory has values.json, the rule state that would have gone to the replicated
+// key-value store.
 type store struct {
 	dir   string
-	db    *tiers
-	meter headMeter
+	db    *localdb.DB
 	cpus  *scheduler.Scheduler // Scrapes take turns to commit, so that their backlog delays no rule.
 	users sync.WaitGroup       // Tracks open appenders and queriers.
 
 	openScrapes   atomic.Int64 // On a slow node, they can outlast island mode by many seconds.
 	failedScrapes atomic.Int64
 	evaluatedAt   atomic.Int64      // The time of the last commit of a rule group, in Unix milliseconds.
-	writeFailed   atomic.Bool       // Whether a commit has failed.
-	refused       atomic.Int64      // The fewest new series that a refused write has wanted since the last trim.
 	savedValues   map[string][]byte // The content of the values file. Used only by save.
 
-	writers    writers.Log
-	entries    atomic.Int64 // How often the node has entered island mode with this store.
-	mergedFrom atomic.Int64 // The samples from this time on are merged. Both change under Island.mu.
-	asideDir   string       // Used only by setAside.
-
-	// Each delete up to the log index lastDelete precedes the samples, or has been applied to them.
-	lastDelete      atomic.Uint64
-	lacksLastDelete atomic.Bool // Whether the store is from 0.6.0 or earlier, which recorded no index.
-	// lastDeleteSynced is used only by saveLastDelete.
-	lastDeleteSynced bool
-
-	upkeep        sync.Mutex // Serializes the changes of the tiers, and protects the next three fields.
-	trimmedAt     time.Time
-	diskFailedAt  time.Time // When opening the disk tier last failed.
-	spillFailedAt time.Time
-	saving        sync.Mutex // Serializes saveSamples.
+	entries  atomic.Int64 // How often the node has entered island mode with this store.
+	asideDir string       // Used only by setAside.
 
 	mu     sync.Mutex // Protects the fields below.
 	closed bool
@@ -70,14 +50,35 @@ type store struct {
 	lastScrapes map[target]lastScrape
 }
 
-// newStore returns a store without a tier.
-func newStore(dir string) *store {
+// memoryDir is created at startup, because a full disk may have no space even for a directory.
+func (i *Island) memoryDir() string { return filepath.Join(i.opts.Dir, "island-memory") }
+
+// openStore opens or creates the local store.
+func (i *Island) openStore() (*store, error) {
+	db, err := localdb.Open(localdb.Options{
+		Dir: i.dir(), MemoryDir: i.memoryDir(), FSM: i.opts.FSM, StartTimestamps: i.opts.StartTimestamps,
+		Shortage: i.shortage, HasCaughtUp: i.opts.Cluster.HasCaughtUp, IsGrowing: func() bool { return i.active.Load() != nil },
+		Failed: func(msg string, err error) { i.reportFailure(i.ctx, msg, err) }, Dropped: i.dropped, Logger: i.logger,
+	})
+	if err != nil {
+		return nil, err
+	}
 	s := &store{
-		dir: dir, db: &tiers{}, cpus: scheduler.New(scheduler.CPUs), trimmedAt: time.Now(),
+		dir: i.dir(), db: db, cpus: scheduler.New(scheduler.CPUs),
 		values: map[string][]byte{}, owned: map[string]map[uint64]labeledSample{}, lastScrapes: map[target]lastScrape{},
 	}
-	s.mergedFrom.Store(nothingMerged)
-	return s
+	i.reportFailure(i.ctx, "Cannot read the rule state of island mode; pending alerts may start over", s.loadValues())
+	return s, nil
+}
+
+// runUpkeep maintains the local store, if there is one, until Stop.
+func (i *Island) runUpkeep() {
+	for ; i.ctx.Err() == nil; cluster.Sleep(i.ctx, tick.Until(saveInterval)) {
+		if s := i.store.Load(); s != nil && s.acquire() {
+			i.reportFailure(i.ctx, "Cannot maintain the local store of island mode, will retry", s.db.Maintain(i.ctx))
+			s.release()
+		}
+	}
 }
 
 // loadValues reads the values of an earlier process. It must be called before the store is shared.
@@ -113,9 +114,7 @@ func writeJSON(file string, v any) error {
 	return durable.ReplaceFile(file, b)
 }
 
-func (s *store) samplesDir() string  { return filepath.Join(s.dir, "samples") }
-func (s *store) writersFile() string { return filepath.Join(s.dir, "writers") }
-func (s *store) valuesFile() string  { return filepath.Join(s.dir, "values.json") }
+func (s *store) valuesFile() string { return filepath.Join(s.dir, "values.json") }
 
 // clearValues discards the local rule state. It is called when the replicated state is newer.
 func (s *store) clearValues() {
@@ -149,7 +148,7 @@ func (s *store) close() error {
 	s.closed = true
 	s.mu.Unlock()
 	s.users.Wait()
-	return closeEach(s.db.all())
+	return s.db.Close()
 }
 
 // put records changes that would have gone to the replicated key-value store.
@@ -185,29 +184,7 @@ func (s *store) overlay(replicated map[string][]byte, prefix string) {
 // save makes the samples and the values durable. Scrapes and rules do not wait for it, because a
 // slow disk must not delay alerts, so a power failure loses up to saveInterval of both. Calls must
 // not overlap.
-func (s *store) save() (err error) {
-	if s.db.disk.Load() != nil {
-		err = s.saveSamples()
-	}
-	return errors.Join(err, s.saveValues())
-}
-
-// saveSamples syncs the writers, then the disk tier if there is one, and then records which deletes it
-// reflects.
-func (s *store) saveSamples() error {
-	s.saving.Lock()
-	defer s.saving.Unlock()
-	lastDelete := s.lastDelete.Load()
-	if err := s.writers.Save(s.writersFile()); err != nil {
-		return err
-	}
-	if d := s.db.disk.Load(); d != nil {
-		if err := d.syncWAL(); err != nil {
-			return err
-		}
-	}
-	return s.saveLastDelete(lastDelete)
-}
+func (s *store) save() error { return errors.Join(s.db.Save(), s.saveValues()) }
 
 // saveValues writes the values if they have changed. It does not hold s.mu while it writes.
 func (s *store) saveValues() error {
@@ -227,7 +204,7 @@ func (s *store) saveValues() error {
 // newest returns the time of the newest sample. Held rules change their state without samples, so an
 // empty store returns the time of their last evaluation, or the zero time.
 func (s *store) newest() time.Time {
-	_, t := s.db.bounds()
+	_, t := s.db.Bounds()
 	if t < 0 {
 		t = s.evaluatedAt.Load()
 	}

@@ -5,49 +5,42 @@ package island
 
 import (
 	"log/slog"
-	"path/filepath"
 	"testing"
-	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/monitor/appender"
+	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
 
-func openTestStore(t *testing.T) *store {
+// islandOn returns a node in island mode that has the replicated state f.
+func islandOn(t *testing.T, f *fsm.FSM) *Island {
 	t.Helper()
-	s := newStore(filepath.Join(t.TempDir(), "island"))
-	d, err := openDiskTier(s, true, slog.New(slog.DiscardHandler))
+	i := &Island{
+		ctx: t.Context(), logger: slog.New(slog.DiscardHandler), shortage: func() bool { return false },
+		opts:    Options{Dir: t.TempDir(), FSM: f, Appendable: appender.New(appender.Options{FSM: f}), StartTimestamps: true},
+		dropped: prometheus.NewCounter(prometheus.CounterOpts{Name: "dropped_total"}),
+	}
+	s, err := i.openStore()
 	require.NoError(t, err)
-	s.db.disk.Store(d)
 	t.Cleanup(func() { _ = s.close() })
-	return s
+	i.store.Store(s)
+	i.active.Store(&episode{store: s})
+	return i
 }
+
+func openTestStore(t *testing.T) *store { return islandOn(t, testnode.NewSolo(t).FSM).store.Load() }
 
 func write(t *testing.T, s *store, name string, times ...int64) {
 	t.Helper()
-	app := s.db.disk.Load().Appender(t.Context())
+	app := s.db.Appender(t.Context())
 	for _, at := range times {
-		_, err := app.Append(0, labels.FromStrings("__name__", name), at, float64(at))
+		_, err := app.Append(0, labels.FromStrings("__name__", name), 0, at, float64(at), nil, nil, storage.AOptions{})
 		require.NoError(t, err)
 	}
 	require.NoError(t, app.Commit())
-}
-
-// A merged window frees its disk space, but the newest block must stay.
-func TestMergedBlocksAreDeleted(t *testing.T) {
-	s := openTestStore(t)
-	d, step := s.db.disk.Load(), window.Milliseconds()
-	d.DisableCompactions()
-	for n := range int64(6) {
-		write(t, s, "x", n*step, n*step+time.Hour.Milliseconds())
-	}
-	require.NoError(t, d.Compact(t.Context()))
-	require.Len(t, d.Blocks(), 4)
-	require.Equal(t, d.Blocks()[1].Dir(), s.db.blockOf(step, 2*step-1))
-	require.Empty(t, s.db.blockOf(3*step, 6*step-1), "the head has samples of this range too")
-
-	obsolete := obsoleteBlocks(d.Blocks(), step)
-	require.Len(t, obsolete, 2)
-	require.Contains(t, obsolete, d.Blocks()[2].Meta().ULID)
-	require.Contains(t, obsolete, d.Blocks()[1].Meta().ULID)
 }

@@ -58,6 +58,7 @@ var tiers = []tier{
 		"cluster/survivor",
 	}},
 	{4, []string{
+		"monitor/internal/writers",
 		"monitor/appender monitor/internal/* monitor/remotestore",
 		"monitor/scraper",
 		"monitor/ruler",

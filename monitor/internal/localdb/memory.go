@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package island
+package localdb
 
 import (
 	"context"
@@ -23,13 +23,14 @@ import (
 
 const (
 	// minKept is the time range that a memoryTier never drops, because most rules read it. It lies
-	// within the open chunks, which headSeriesBytes accounts for.
+	// within the open chunks, which HeadSeriesBytes accounts for.
 	minKept = 15 * time.Minute
 	// chunkOverheadBytes is the memory of a head chunk besides its samples.
 	chunkOverheadBytes = 96
 )
 
-var allSeries = labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
+// AllSeries matches every series.
+var AllSeries = labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
 
 // memoryTier holds samples without writing to the disk. It is a tsdb.Head without a WAL. Such a head
 // keeps its full chunks in memory, because only a tsdb.DB makes it write them.
@@ -137,7 +138,7 @@ func (m *memoryTier) countEnded(ctx context.Context, span time.Duration) (int64,
 		return 0, err
 	}
 	defer q.Close()
-	set := q.Select(ctx, false, nil, allSeries)
+	set := q.Select(ctx, false, nil, AllSeries)
 	for set.Next() {
 		ended--
 	}
@@ -164,7 +165,7 @@ func (m *memoryTier) measure(ctx context.Context, maxt int64) (samples int, byte
 		return 0, 0, err
 	}
 	defer q.Close()
-	set := q.Select(ctx, false, nil, allSeries)
+	set := q.Select(ctx, false, nil, AllSeries)
 	var it chunks.Iterator
 	for set.Next() && ctx.Err() == nil {
 		previous := 0

@@ -1,11 +1,10 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package island
+package localdb
 
 import (
 	"errors"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"time"
@@ -18,8 +17,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// retention is the retention time of a diskTier. A longer outage loses its oldest samples.
-const retention = 60 * 24 * time.Hour
+// Retention is the retention time of a DB. A longer outage loses its oldest samples.
+const Retention = 60 * 24 * time.Hour
 
 // blockCheckInterval is how soon a merged block is deleted.
 const blockCheckInterval = 5 * time.Second
@@ -35,20 +34,20 @@ type diskTier struct {
 	*tsdb.DB
 	tierState
 	syncedSegment int // The last WAL segment at the previous syncWAL.
-	// spilled has the copies of the memory tier, by the start of their window. Protected by store.upkeep.
+	// spilled has the copies of the memory tier, by the start of their window. Protected by DB.upkeep.
 	spilled map[int64]spilledWindow
 }
 
-func openDiskTier(s *store, startTimestamps bool, logger *slog.Logger) (*diskTier, error) {
-	dir, o := s.samplesDir(), tsdb.DefaultOptions()
-	o.RetentionDuration = retention.Milliseconds()
-	o.BlocksToDelete = func(all []*tsdb.Block) map[ulid.ULID]struct{} { return obsoleteBlocks(all, s.mergedFrom.Load()) }
+func (db *DB) openDiskTier() (*diskTier, error) {
+	dir, o := db.samplesDir(), tsdb.DefaultOptions()
+	o.RetentionDuration = Retention.Milliseconds()
+	o.BlocksToDelete = func(all []*tsdb.Block) map[ulid.ULID]struct{} { return obsoleteBlocks(all, db.mergedFrom.Load()) }
 	o.BlockReloadInterval = blockCheckInterval
-	o.SeriesLifecycleCallback = &s.meter
+	o.SeriesLifecycleCallback = &db.meter
 	o.StripeSize, o.HeadChunksWriteBufferSize = headStripes, headWriteBufferBytes
 	o.MaxBlockChunkSegmentSize = 8 << 20 // TSDB preallocates each segment, by default with 512 MiB.
 	o.NoLockfile = true                  // The data directory is already locked.
-	if startTimestamps {
+	if db.opts.StartTimestamps {
 		o.EnableSTStorage, o.FloatChunkEncoding, o.EnableHistogramSTEncoding = true, chunkenc.EncXOR2, true
 	}
 	// TSDB does not sync its head chunks, so a power failure can tear them. The WAL has their samples.
@@ -58,11 +57,11 @@ func openDiskTier(s *store, startTimestamps bool, logger *slog.Logger) (*diskTie
 	if err := adoptSpilled(dir); err != nil {
 		return nil, err
 	}
-	db, err := tsdb.Open(dir, logger, nil, o, nil)
+	opened, err := tsdb.Open(dir, db.opts.Logger, nil, o, nil)
 	if err != nil {
 		return nil, err
 	}
-	return &diskTier{DB: db, tierState: tierState{refs: newRefSpace()}, syncedSegment: -1, spilled: map[int64]spilledWindow{}}, nil
+	return &diskTier{DB: opened, tierState: tierState{refs: newRefSpace()}, syncedSegment: -1, spilled: map[int64]spilledWindow{}}, nil
 }
 
 // obsoleteBlocks returns the blocks that are empty, expired or merged. The newest one that came from
@@ -77,7 +76,7 @@ func obsoleteBlocks(all []*tsdb.Block, mergedFrom int64) map[ulid.ULID]struct{} 
 	}
 	obsolete := map[ulid.ULID]struct{}{}
 	for _, b := range all {
-		isExpired := end-b.MaxTime() >= retention.Milliseconds()
+		isExpired := end-b.MaxTime() >= Retention.Milliseconds()
 		isMerged := b.MinTime() >= mergedFrom && b.MaxTime() != replayFrom
 		if b.Meta().Compaction.Deletable || isExpired || isMerged {
 			obsolete[b.Meta().ULID] = struct{}{}

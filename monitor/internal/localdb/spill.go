@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package island
+package localdb
 
 import (
 	"context"
@@ -52,79 +52,79 @@ func (d *diskTier) Delete(ctx context.Context, mint, maxt int64, matchers ...*la
 }
 
 // windowsToSpill returns the unmerged windows of the memory tier, newest first, that have no copy or
-// one that may be behind by at least lag. s.upkeep must be held.
-func (s *store) windowsToSpill(lag time.Duration) (starts []int64) {
-	m, d := s.db.memory.Load(), s.db.disk.Load()
+// one that may be behind by at least lag. db.upkeep must be held.
+func (db *DB) windowsToSpill(lag time.Duration) (starts []int64) {
+	m, d := db.memory.Load(), db.disk.Load()
 	if m == nil || m.head.NumSeries() == 0 {
 		return nil
 	}
 	oldest, newest := m.bounds()
-	oldest = max(oldest, newest-retention.Milliseconds())
-	const openFor = window + window/2 // A head accepts samples that are up to half a window late.
-	for from := windowOf(newest); from >= windowOf(oldest); from -= window.Milliseconds() {
+	oldest = max(oldest, newest-Retention.Milliseconds())
+	const openFor = Window + Window/2 // A head accepts samples that are up to half a window late.
+	for from := WindowOf(newest); from >= WindowOf(oldest); from -= Window.Milliseconds() {
 		var isCurrent bool
 		if d != nil && d.spilled[from].dir != "" {
 			at := d.spilled[from].newest
 			isCurrent = at >= from+openFor.Milliseconds() || newest-at < lag.Milliseconds()
 		}
-		if !isCurrent && from < s.mergedFrom.Load() {
+		if !isCurrent && from < db.mergedFrom.Load() {
 			starts = append(starts, from)
 		}
 	}
 	return starts
 }
 
-// spillIfSpace spills one window, if that leaves enough space for the merge. s.upkeep must be held.
-func (i *Island) spillIfSpace(s *store) error {
-	isDue := len(s.windowsToSpill(respillAfter)) > 0 && time.Since(s.spillFailedAt) >= trimInterval
-	memoryBytes := s.meter.bytes.Load() + s.chunkBytes()
-	if !isDue || !i.mayUseDisk(s) || i.diskBudget().Available() < 2*memoryBytes {
+// spillIfSpace spills one window, if that leaves enough space for the merge. db.upkeep must be held.
+func (db *DB) spillIfSpace(ctx context.Context) error {
+	isDue := len(db.windowsToSpill(respillAfter)) > 0 && time.Since(db.spillFailedAt) >= trimInterval
+	memoryBytes := db.meter.bytes.Load() + db.ChunkBytes()
+	if !isDue || !db.mayUseDisk() || db.diskBudget().Available() < 2*memoryBytes {
 		return nil
 	}
-	err := i.prepareSpill(s)
-	starts := s.windowsToSpill(respillAfter)
+	err := db.prepareSpill()
+	starts := db.windowsToSpill(respillAfter)
 	if err == nil && len(starts) > 0 {
-		err = i.spillWindow(i.ctx, s, starts[0])
+		err = db.spillWindow(ctx, starts[0])
 	}
 	if err != nil {
-		s.spillFailedAt = time.Now()
+		db.spillFailedAt = time.Now()
 	}
 	return err
 }
 
-// spill spills as much as fits, because a restart with other flags is one way to end a shortage. It
+// Spill spills as much as fits, because a restart with other flags is one way to end a shortage. It
 // has no deadline, because the newest windows survive if the process is killed.
-func (i *Island) spill(s *store) error {
-	s.upkeep.Lock()
-	defer s.upkeep.Unlock()
-	if len(s.windowsToSpill(0)) == 0 {
+func (db *DB) Spill() error {
+	db.upkeep.Lock()
+	defer db.upkeep.Unlock()
+	if len(db.windowsToSpill(0)) == 0 {
 		return nil
 	}
-	err := i.prepareSpill(s)
-	for _, from := range s.windowsToSpill(0) {
+	err := db.prepareSpill()
+	for _, from := range db.windowsToSpill(0) {
 		if err == nil {
-			err = i.spillWindow(context.Background(), s, from)
+			err = db.spillWindow(context.Background(), from)
 		}
 	}
 	return err
 }
 
 // prepareSpill opens the disk tier, which tracks the copies, and applies the pending deletes.
-func (i *Island) prepareSpill(s *store) error {
-	if s.db.disk.Load() == nil {
-		if err := i.openDisk(s); err != nil {
+func (db *DB) prepareSpill() error {
+	if db.disk.Load() == nil {
+		if err := db.openDisk(); err != nil {
 			return err
 		}
-		s.db.disk.Load().DisableCompactions()
+		db.disk.Load().DisableCompactions()
 	}
-	return i.applyDeletes(s)
+	return db.applyDeletes()
 }
 
-// spillWindow writes or replaces the copy of one window. s.upkeep must be held.
-func (i *Island) spillWindow(ctx context.Context, s *store, from int64) error {
-	m, d := s.db.memory.Load(), s.db.disk.Load()
+// spillWindow writes or replaces the copy of one window. db.upkeep must be held.
+func (db *DB) spillWindow(ctx context.Context, from int64) error {
+	m, d := db.memory.Load(), db.disk.Load()
 	oldest, newest := m.bounds()
-	meta := tsdb.BlockMeta{ULID: ulid.Make(), MinTime: max(from, oldest), MaxTime: min(from+window.Milliseconds(), newest+1)}
+	meta := tsdb.BlockMeta{ULID: ulid.Make(), MinTime: max(from, oldest), MaxTime: min(from+Window.Milliseconds(), newest+1)}
 	meta.Compaction.SetOutOfOrder() // TSDB would otherwise ignore the older samples in its WAL.
 	q, err := m.Querier(meta.MinTime, meta.MaxTime-1)
 	if err != nil {
@@ -134,15 +134,15 @@ func (i *Island) spillWindow(ctx context.Context, s *store, from int64) error {
 	dir := filepath.Join(spillDir(d.Dir()), meta.ULID.String())
 	tmp := dir + durable.TmpSuffix
 	defer os.RemoveAll(tmp)
-	err = i.withSpace(ctx, s, func(ctx context.Context) error {
+	err = db.WithSpace(ctx, func(ctx context.Context) error {
 		err := durable.MkdirAll(filepath.Dir(dir), 0o777)
 		if err == nil {
-			meta, err = blocks.Write(ctx, tmp, meta, func() storage.SeriesSet { return q.Select(ctx, true, nil, allSeries) })
+			meta, err = blocks.Write(ctx, tmp, meta, func() storage.SeriesSet { return q.Select(ctx, true, nil, AllSeries) })
 		}
 		return err
 	})
 	if err == nil && meta.Stats.NumSamples > 0 {
-		if err = errors.Join(durable.SyncTree(tmp), s.saveSamples()); err == nil {
+		if err = errors.Join(durable.SyncTree(tmp), db.Save()); err == nil {
 			err = durable.Rename(tmp, dir)
 		}
 	}

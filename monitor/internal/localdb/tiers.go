@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package island
+package localdb
 
 import (
 	"context"
@@ -61,7 +61,8 @@ func (t *tiers) writable() tier {
 	return t.disk.Load()
 }
 
-func (t *tiers) bounds() (mint, maxt int64) {
+// Bounds returns the closed time range of the samples. Without samples, mint exceeds maxt.
+func (t *tiers) Bounds() (mint, maxt int64) {
 	mint, maxt = math.MaxInt64, math.MinInt64
 	for _, x := range t.all() {
 		from, to := x.bounds()
@@ -70,8 +71,8 @@ func (t *tiers) bounds() (mint, maxt int64) {
 	return mint, maxt
 }
 
-// blockOf returns the directory of a block that has exactly the samples in a closed range, or "".
-func (t *tiers) blockOf(mint, maxt int64) string {
+// BlockOf returns the directory of a block that has exactly the samples in a closed range, or "".
+func (t *tiers) BlockOf(mint, maxt int64) string {
 	d := t.disk.Load()
 	inHead := func(x tier) bool { return x.Head().OverlapsClosedInterval(mint, maxt) }
 	if d == nil || slices.ContainsFunc(t.all(), inHead) {
