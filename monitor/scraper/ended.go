@@ -198,7 +198,8 @@ func (p presencePoll) allLack(job string) bool {
 // isRemoved reports whether the target whose last scrape is t no longer exists.
 func (p presencePoll) isRemoved(t entry.ScrapeSlot, maxStall time.Duration) bool {
 	idle := p.at.Sub(time.UnixMilli(t.At))
-	if len(p.all) < p.asked && idle < maxStall {
+	hasSilentNode := len(p.all) < p.asked
+	if hasSilentNode && idle < maxStall {
 		return false // A live node that has not responded may have scrapes in its queue.
 	}
 	allResponded, confirmed := len(p.voters.Votes) == p.voters.Voters, false
@@ -208,6 +209,8 @@ func (p presencePoll) isRemoved(t entry.ScrapeSlot, maxStall time.Duration) bool
 		switch {
 		case job.Has[t.Target]:
 			return false
+		case job.Local && hasSilentNode:
+			return false // Once a machine's node is running again, only that node has its local targets.
 		case !hasJob, job.Outvoted: // The node also lacks the targets that the agreed settings keep.
 		case job.Discovered:
 			confirmed = true

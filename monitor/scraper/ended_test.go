@@ -4,6 +4,8 @@
 package scraper
 
 import (
+	"maps"
+	"slices"
 	"testing"
 	"time"
 
@@ -77,6 +79,29 @@ func TestNodeHasItsLocalTargetsBeforeItScrapes(t *testing.T) {
 	c := catalogOf(t, "", addresses("localhost:9100"))
 	inv := new(inventory).next(*c, &assignment{self: "n1", machines: machinesOf(map[string]string{"n1": "a", "n2": "b"})})
 	require.Len(t, inv.presence("j", inv.hashes(), time.Hour).Has, 1)
+}
+
+// A node that restarts is live before it knows its targets. The other machines then no longer report
+// its local targets as down, so no node has them.
+func TestRestartEndsNoLocalTarget(t *testing.T) {
+	c, now := catalogOf(t, "", addresses("localhost:9100")), time.Now()
+	machines := machinesOf(map[string]string{"n1": "a", "n2": "b", "n3": "c"})
+	inventoryOf := func(self string) *inventory {
+		inv := new(inventory).next(*c, &assignment{self: self, machines: machines, members: []string{"n1", "n2"}, localOnly: []string{"n3"}})
+		inv.completeAt = nil
+		return inv
+	}
+	restarted := inventoryOf("n3")
+	last := entry.ScrapeSlot{Job: "j", At: now.Add(-time.Minute).UnixMilli(), Every: 15_000}
+	last.Target = slices.Collect(maps.Keys(restarted.presence("j", restarted.hashes(), 0).Has))[0]
+	var all []presenceReport
+	for _, id := range []string{"n1", "n2"} {
+		all = append(all, presenceReport{"j": inventoryOf(id).presence("j", []uint64{last.Target}, time.Hour)})
+	}
+	poll := presencePoll{now, 3, all, tally.Tally[presenceReport]{Voters: 3, Votes: all}}
+	require.False(t, poll.isRemoved(last, defaultMaxStall))
+	poll.asked = 2
+	require.True(t, poll.isRemoved(last, defaultMaxStall), "all live nodes lack the target")
 }
 
 func (inv *inventory) hashes() (hashes []uint64) {

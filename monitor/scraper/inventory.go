@@ -24,6 +24,7 @@ type inventory struct {
 	scraped    int                // The number of distinct, valid targets in own.
 	movable    map[uint64]*target // The targets that any node may scrape, by key.
 	onlyPinned map[string]bool    // The jobs that have targets, all of which are pinned.
+	anyPinned  map[string]bool    // The jobs that have a pinned target.
 
 	lastRemoval map[string]time.Time // By job, when a target last disappeared from this node.
 }
@@ -56,7 +57,7 @@ func (inv *inventory) next(c catalog, a *assignment) *inventory {
 	next := &inventory{
 		catalog: c, assignment: *a, own: map[string][]*target{}, ownDropped: map[string][]*target{},
 		targets: make(map[targetID]assignedTarget, len(inv.targets)), movable: make(map[uint64]*target, len(inv.movable)),
-		onlyPinned: map[string]bool{}, lastRemoval: map[string]time.Time{},
+		onlyPinned: map[string]bool{}, anyPinned: map[string]bool{}, lastRemoval: map[string]time.Time{},
 	}
 	sameOwners := a.hasSameOwners(&inv.assignment)
 	for name, job := range c.relabeled {
@@ -101,6 +102,9 @@ func (inv *inventory) add(t assignedTarget, previous *inventory) {
 	}
 	if !t.pinned && !t.socket {
 		inv.movable[t.key] = t.target
+	}
+	if t.pinned {
+		inv.anyPinned[id.job] = true
 	}
 	othersPinned, hasOthers := inv.onlyPinned[id.job]
 	inv.onlyPinned[id.job] = t.pinned && (othersPinned || !hasOthers)

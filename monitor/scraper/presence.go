@@ -21,6 +21,8 @@ type jobPresence struct {
 	// Discovered is whether every discovery mechanism of the job has delivered a complete result.
 	Discovered bool            `json:"discovered,omitempty"`
 	Has        map[uint64]bool `json:"has,omitempty"`
+	// Local is whether the job has targets that are different on each machine. 0.6.0 and earlier omit it.
+	Local bool `json:"local,omitempty"`
 	// Uptime is how long the node has been discovering the job's targets. Version 0.4.0 omits it.
 	Uptime time.Duration `json:"uptime,omitempty"`
 	// SinceRemoval is how long ago any target of the job last disappeared, or 0 if none has.
@@ -44,6 +46,7 @@ func (s *Scraper) presence(q presenceQuery) presenceReport {
 
 func (inv *inventory) presence(job string, hashes []uint64, uptime time.Duration) jobPresence {
 	r := jobPresence{Outvoted: inv.withheld.outvoted[job], Discovered: true, Has: map[uint64]bool{}, Uptime: uptime}
+	r.Local = inv.anyPinned[job]
 	for _, at := range inv.completeAt[job] {
 		left := time.Until(at)
 		r.Discovered = r.Discovered && !at.IsZero() && left <= 0
