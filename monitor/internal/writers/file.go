@@ -57,16 +57,15 @@ func (l *Log) Load(file string) error {
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	for err == nil && len(b) >= frameHeaderBytes {
-		end := frameHeaderBytes + int64(binary.BigEndian.Uint32(b))
-		if end == frameHeaderBytes || end > int64(len(b)) {
-			break // A crash has torn the last write.
+	for err == nil && len(b) > 0 {
+		d := encoding.Decbuf{B: b}
+		length, checksum := int64(d.Be32()), d.Be32()
+		payload := d.B[:min(length, int64(d.Len()))]
+		isWhole := length > 0 && int64(len(payload)) == length && crc32.Checksum(payload, castagnoli) == checksum
+		if !isWhole || !l.replay(payload) { // A torn write and a corrupt length look the same.
+			return fmt.Errorf("%s is truncated or corrupt at byte %d", file, l.saved)
 		}
-		payload := b[frameHeaderBytes:end]
-		if crc32.Checksum(payload, castagnoli) != binary.BigEndian.Uint32(b[4:]) || !l.replay(payload) {
-			return fmt.Errorf("%w: %s at byte %d", durable.ErrCorrupt, file, l.saved)
-		}
-		l.saved, b = l.saved+end, b[end:]
+		l.saved, b = l.saved+frameHeaderBytes+length, d.B[length:]
 	}
 	return err
 }

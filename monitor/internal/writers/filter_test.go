@@ -21,7 +21,6 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/serieslist"
 )
 
@@ -228,6 +227,7 @@ func TestRules(t *testing.T) {
 		"with a query_offset":       {local: "0:x 60:x 120:x 180:x", offset: 2 * minute, want: [3]string{"0 60 120 180!"}},
 		"another island came first": {local: "120:x 180:x 240:x", cluster: "125:x", want: [3]string{"180 240"}},
 		"pending alerts wait":       {local: "120:pending 180:firing 240:", notFinal: true, want: [3]string{2: "180"}},
+		"and then end":              {local: "0:pending 180:firing", cluster: "180:firing", want: [3]string{1: "180!"}},
 		"one state at a time":       {local: "120:pending 180:pending 240:pending", cluster: "180:firing 240:firing", want: [3]string{1: "120 180!"}},
 		"the leader is behind":      {local: "120:firing", cluster: "180:pending", want: [3]string{2: "120 180!"}},
 	} {
@@ -287,17 +287,23 @@ func TestDamagedFile(t *testing.T) {
 	for length := range b {
 		require.NoError(t, os.WriteFile(file, b[:length], 0o644))
 		torn := newNode()
-		require.NoError(t, torn.log.Load(file))
+		err := torn.log.Load(file)
+		require.Equal(t, torn.log.saved < int64(length), err != nil, "a partial frame is reported")
 		require.NoError(t, torn.play(testTarget, "120:z").log.Save(file))
 		var again Log
 		require.NoError(t, again.Load(file))
 		require.Equal(t, firstWriter, again.Current(named("z")))
 	}
-	b[len(b)-1]++
-	require.NoError(t, os.WriteFile(file, b, 0o644))
-	var damaged Log
-	require.ErrorIs(t, damaged.Load(file), durable.ErrCorrupt)
-	require.Equal(t, firstWriter, damaged.Current(named("x")))
+	for at := range b {
+		b[at]++
+		require.NoError(t, os.WriteFile(file, b, 0o644))
+		b[at]--
+		var damaged Log
+		require.ErrorContains(t, damaged.Load(file), "truncated or corrupt")
+		if at == len(b)-1 {
+			require.Equal(t, firstWriter, damaged.Current(named("x")))
+		}
+	}
 }
 
 func TestKeepsAll(t *testing.T) {

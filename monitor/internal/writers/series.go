@@ -125,7 +125,7 @@ func (s *selection) evaluated(n int, w Writer) {
 	waits := !s.Final && (x.IsStale() || IsPendingAlert(s.labels))
 	switch {
 	case len(between(s.known, from, to)) > 0:
-	case !s.inOutage(x.T+w.Offset, w.Interval), hasValue(between(s.rival, from, to)):
+	case !s.inOutage(x.T+w.Offset, w.Interval), !x.IsStale() && hasValue(between(s.rival, from, to)):
 		if wasOpen {
 			s.addMarker(x.T)
 		}
