@@ -180,6 +180,19 @@ func TestSpillWhenSpaceReturns(t *testing.T) {
 	require.Len(t, d.disk.Load().Blocks(), 3)
 }
 
+// The disk is low again when a delete arrives, so the spilled blocks cannot be written a second time.
+func TestDeleteKeepsSpilledSamples(t *testing.T) {
+	d := newTestDB(t, testMinFree-1)
+	times := d.scrapeHours(5)
+	require.NoError(t, d.Spill())
+	b := labels.MustNewMatcher(labels.MatchEqual, "__name__", "b")
+	_, err := d.log.Propose(t.Context(), entry.EncodeDelete(entry.Delete{Maxt: math.MaxInt64, Selectors: [][]*labels.Matcher{{b}}}))
+	require.NoError(t, err)
+	require.NoError(t, d.Maintain(t.Context()))
+	d.crash()
+	require.Equal(t, map[string][]int64{"a": times}, d.stored())
+}
+
 func TestStoreNeedsNoDirectory(t *testing.T) {
 	d := newTestDB(t, 2*testMinFree)
 	require.NoError(t, d.stop())

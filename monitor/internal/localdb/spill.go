@@ -45,10 +45,21 @@ func adoptSpilled(samplesDir string) error {
 	return err
 }
 
-// Delete also discards the spilled blocks, which are then written again without the deleted samples.
+// Delete also adds tombstones to the spilled blocks.
 func (d *diskTier) Delete(ctx context.Context, mint, maxt int64, matchers ...*labels.Matcher) error {
-	clear(d.spilled)
-	return errors.Join(durable.RemoveAll(spillDir(d.Dir())), d.DB.Delete(ctx, mint, maxt, matchers...))
+	for _, w := range d.spilled {
+		b, err := tsdb.OpenBlock(nil, w.dir, nil, nil)
+		if errors.Is(err, os.ErrNotExist) {
+			continue // The window has no samples.
+		}
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(b.Delete(ctx, mint, maxt, matchers...), b.Close()); err != nil {
+			return err
+		}
+	}
+	return d.DB.Delete(ctx, mint, maxt, matchers...)
 }
 
 // windowsToSpill returns the unmerged windows of the memory tier, newest first, that have no copy or
