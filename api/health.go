@@ -57,11 +57,20 @@ func (a *API) hasCaughtUp() bool {
 func (a *API) whenReady(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if err := a.checkServing(); err != nil && (errors.Is(err, cluster.ErrStopped) || !a.servesBeforeCatchUp(r)) {
-			notReady(w, err, "Service Unavailable")
+			text := "Service Unavailable"
+			if a.islandNotice() != "" {
+				text += "\n" + a.islandAdvice()
+			}
+			notReady(w, err, text)
 			return
 		}
 		next(w, r)
 	}
+}
+
+// islandAdvice explains why an island has refused a read.
+func (a *API) islandAdvice() string {
+	return a.islandNotice() + " Use consistency=local to read its data."
 }
 
 // servesBeforeCatchUp reports whether r accepts the state of a node that is still replaying its log.

@@ -107,6 +107,20 @@ func TestFallbackToRestartedIsland(t *testing.T) {
 	require.Equal(t, 200, i.get(query, "X-Deucalion-Fallback", "island").code)
 }
 
+// An island has no leader to lag behind, and may never have caught up with one.
+func TestIslandExplainsRefusedReads(t *testing.T) {
+	const notice = "This node has reached no majority."
+	i := newInstance(t, func(c *api.Config) { c.Status.Island = func() string { return notice } })
+	for _, s := range []state{{ReadyErr: errors.New("not caught up yet")}, {}, {ReadyErr: cluster.ErrNoLeader, Staleness: time.Hour}} {
+		i.Set(s)
+		a := i.get("/api/v1/query?query=up")
+		if s.ReadyErr != nil {
+			require.Equal(t, 503, a.code)
+			require.Contains(t, a.text, notice+" Use consistency=local")
+		}
+	}
+}
+
 // A load balancer adds its header without reading the parameters, which may be in the body.
 func TestFallbackKeepsRequestedConsistency(t *testing.T) {
 	i := newInstance(t, func(c *api.Config) { c.Status.Island = func() string { return "This node has reached no majority." } })
