@@ -99,7 +99,7 @@ func (b *appender) add(ref storage.SeriesRef, ls labels.Labels, x own.Sample, o 
 	if IsReportMetric(o.MetricFamilyName) {
 		b.batch.UseSeriesReserve()
 		// The report ends a scrape, and its timestamp has just been found valid for the markers.
-		if b.fromScrape && !isPartialScrape(b.ctx) {
+		if b.fromScrape && !IsPartialScrape(b.ctx) {
 			b.batch.MarkMissingSeries()
 		}
 	}

@@ -29,7 +29,8 @@ func WithPartialScrape(ctx context.Context, partial func() bool) context.Context
 	return context.WithValue(ctx, partialKey{}, partial)
 }
 
-func isPartialScrape(ctx context.Context) bool {
+// IsPartialScrape reports whether the scrape of ctx omits series. See WithPartialScrape.
+func IsPartialScrape(ctx context.Context) bool {
 	partial, ok := ctx.Value(partialKey{}).(func() bool)
 	return ok && partial()
 }

@@ -124,6 +124,7 @@ func (i *Island) localScrape(ctx context.Context) *localAppender {
 	if e := i.active.Load(); e != nil && e.acquire() {
 		e.openScrapes.Add(1)
 		app := i.newLocalAppender(ctx, e.store)
+		app.episode = e
 		if e.lowDisks.Load() {
 			app.copy = &copies.Scrape{}
 		}
@@ -143,9 +144,6 @@ func (i *Island) storeUncommitted(claim entry.WriteOptions, r report, samples it
 	app := i.localScrape(appender.WithClaim(i.ctx, claim))
 	if app == nil {
 		return false
-	}
-	if e := i.active.Load(); e != nil && r.isScrape() {
-		e.scraped.Store(targetOf(claim.Slot), true)
 	}
 	return app.storeAll(r, samples)
 }
@@ -175,14 +173,17 @@ func (i *Island) expectsIsland() bool {
 // localAppender writes a scrape, or the samples and state of rules, to the local store.
 type localAppender struct {
 	*localdb.Appender
-	island  *Island
-	store   *store
-	samples int
-	claim   entry.WriteOptions
-	written []writers.Sample
-	task    *scheduler.Task // Nil for rules.
-	report  report          // Zero for rules.
-	copy    *copies.Scrape  // Nil unless the other islands need the samples.
+	ctx      context.Context
+	island   *Island
+	store    *store
+	episode  *episode // Nil for rules.
+	samples  int
+	claim    entry.WriteOptions
+	written  []writers.Sample
+	task     *scheduler.Task // Nil for rules.
+	report   report          // Zero for rules.
+	copy     *copies.Scrape  // Nil unless the other islands need the samples.
+	received copies.Encoded  // Nil unless the scrape is a copy.
 
 	fromRule      bool
 	group         writers.Writer // Zero for scrapes.
@@ -194,7 +195,7 @@ type localAppender struct {
 }
 
 func (i *Island) newLocalAppender(ctx context.Context, s *store) *localAppender {
-	return &localAppender{Appender: s.db.Appender(ctx), island: i, store: s, claim: appender.ClaimOf(ctx)}
+	return &localAppender{Appender: s.db.Appender(ctx), ctx: ctx, island: i, store: s, claim: appender.ClaimOf(ctx)}
 }
 
 type labeledSample struct {
@@ -252,6 +253,7 @@ func (a *localAppender) Commit() error {
 	}
 	defer a.release()
 	defer a.publish() // Also after an error, which concerns only this node's disk.
+	a.endCopiedSeries()
 	a.recordWriter()
 	if a.fromRule {
 		a.store.evaluatedAt.Store(time.Now().UnixMilli())

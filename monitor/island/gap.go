@@ -28,7 +28,10 @@ const (
 	lookback = 5 * time.Minute
 )
 
-var errBehind = errors.New("it has not caught up with the cluster")
+var (
+	errBehind = errors.New("it has not caught up with the cluster")
+	errAbsent = errors.New("it is down or unreachable; start it, or remove it from the cluster if its data is lost")
+)
 
 // gap describes the samples of outages that are still in the local stores of former islands. Readers
 // fetch them from there. Otherwise alerts would fire or resolve for lack of data.
@@ -38,13 +41,16 @@ type gap struct {
 	cache   *gapCache
 
 	changed <-chan struct{} // See cluster.Node.MembersChanged.
-	expires time.Time       // Zero if no member has a store.
+	expires time.Time       // Zero if all nodes are live, and none has a store.
 }
 
 // unmerged is a former island, and the closed range of the samples that it may have to merge.
 type unmerged struct {
 	peer
 	mint, maxt int64
+	// optional is set for a node that was only cut off, or has not returned. The fault of one node must
+	// not fail a read or delay a rule, and the rules have never had its samples.
+	optional bool
 }
 
 // gapCache keeps the series that have been read, because fetching them for every evaluation would
@@ -73,7 +79,7 @@ func (g *gap) overlaps(mint, maxt int64) bool {
 	return slices.ContainsFunc(g.islands, func(p unmerged) bool { return p.mint <= maxt && mint <= p.maxt })
 }
 
-// currentGap returns the gap as this node knows it. It is cheap while no member has a store.
+// currentGap returns the gap as this node knows it. It is cheap in a healthy cluster.
 func (i *Island) currentGap() *gap {
 	old := i.gap.Load()
 	if old != nil && old.isCurrent() {
@@ -81,8 +87,9 @@ func (i *Island) currentGap() *gap {
 	}
 	g := &gap{changed: i.opts.Cluster.MembersChanged()}
 	defer i.gap.Store(g)
-	stores := peersWhere(i.opts.Cluster.Members(), func(s nodeStatus) bool { return s.Store })
-	if len(stores) == 0 {
+	members := i.opts.Cluster.Members()
+	stores := peersWhere(members, func(s nodeStatus) bool { return s.Store })
+	if len(stores) == 0 && len(members) == len(i.opts.Cluster.Servers()) {
 		return g
 	}
 	r, _ := i.currentRecord() // The leader reports a record that cannot be decoded.
@@ -93,6 +100,7 @@ func (i *Island) currentGap() *gap {
 			g.islands, version = append(g.islands, u), fmt.Sprint(version, p.id, u.mint, u.maxt)
 		}
 	}
+	g.islands = append(g.islands, r.absent(members)...)
 	g.cache = &gapCache{version: version}
 	if old != nil && old.cache != nil && old.cache.version == version {
 		g.cache = old.cache
@@ -100,8 +108,8 @@ func (i *Island) currentGap() *gap {
 	return g
 }
 
-// unmerged returns the range of p that readers lack. A node that was only cut off has none, because a
-// single fault must not slow the readers. Its few additional samples appear on all nodes at once.
+// unmerged returns the range of p that readers lack. While a node is cut off from a working cluster
+// it has none, because the cluster's own failed scrapes show what is missing.
 func (p peer) unmerged(r outageRecord) (_ unmerged, found bool) {
 	u := unmerged{peer: p, mint: p.Oldest.UnixMilli(), maxt: math.MaxInt64}
 	if p.hasRejoined() {
@@ -118,17 +126,21 @@ func (p peer) unmerged(r outageRecord) (_ unmerged, found bool) {
 		u.maxt = p.MergedFrom.UnixMilli() - 1
 	}
 	// Exposed timestamps can lie long before the outage, so a recent one counts in any case.
-	return u, slices.ContainsFunc(r.Outages, func(o outage) bool {
+	u.optional = !slices.ContainsFunc(r.Outages, func(o outage) bool {
 		return u.mint < o.timestamps().To && (p.Newest.After(o.From) || o.recent() && !p.Newest.IsZero())
 	})
+	return u, !u.optional || p.hasRejoined() && !p.Oldest.IsZero()
 }
 
 // read returns the matching series of a former island in a closed range.
 func (g *gap) read(ctx context.Context, i *Island, p unmerged, mint, maxt int64, matchers []*labels.Matcher) ([]storage.Series, error) {
 	key := fmt.Sprint(p.id, matchers, maxt-mint)
 	mint, maxt = max(mint, p.mint), min(maxt, p.maxt)
-	if mint > maxt {
+	if mint > maxt || p.optional && isRule(ctx) {
 		return nil, nil
+	}
+	if !p.Store {
+		return nil, errAbsent
 	}
 	if !g.recent() && (p.isIsland() || !p.Covers) { // It cannot tell which samples the cluster lacks.
 		return nil, errBehind

@@ -52,8 +52,8 @@ func (q *gapQuerier) Select(ctx context.Context, sorted bool, hints *storage.Sel
 		if err == nil || errors.Is(err, errNoStore) {
 			continue
 		}
-		err = fmt.Errorf("cannot read the samples of an outage from node %s, which has yet to merge them: %w", p.id, err)
-		if failure := q.judge(ctx, err); failure != nil {
+		err = fmt.Errorf("cannot read the samples of an outage from node %s, which may have yet to merge them: %w", p.id, err)
+		if failure := q.judge(ctx, p, err); failure != nil {
 			return storage.ErrSeriesSet(failure)
 		}
 		warnings.Add(err)
@@ -76,14 +76,15 @@ func (q *gapQuerier) Select(ctx context.Context, sorted bool, hints *storage.Sel
 }
 
 // judge returns the error of a read that has failed with err, or nil if a warning is enough.
-func (q *gapQuerier) judge(ctx context.Context, err error) error {
+func (q *gapQuerier) judge(ctx context.Context, p unmerged, err error) error {
 	if ctx.Err() != nil {
 		return err
 	}
-	if !errors.Is(err, errBehind) {
+	if !errors.Is(err, errBehind) && !errors.Is(err, errAbsent) {
 		q.source.island.reportFailure(ctx, "Cannot read the samples of an outage from a former island; results lack them until the island merge", err)
 	}
 	switch {
+	case p.optional:
 	case q.source.strict:
 		return admission.AbortIncomplete(ctx, err, true)
 	case isRule(ctx) && q.gap.failsRule(err):

@@ -62,8 +62,8 @@ func newGapTest(t *testing.T, o outage) *gapTest {
 		}
 		return w.Result(), nil
 	}
-	p := peer{"former", nodeStatus{Covers: true}}
-	g.reader.gap.Store(&gap{outage: o, cache: &gapCache{}, islands: []unmerged{{p, 0, o.timestamps().To}}})
+	p := peer{"former", nodeStatus{Covers: true, Store: true}}
+	g.reader.gap.Store(&gap{outage: o, cache: &gapCache{}, islands: []unmerged{{peer: p, maxt: o.timestamps().To}}})
 	return g
 }
 
@@ -142,10 +142,12 @@ func TestUnreadableGap(t *testing.T) {
 		age           time.Duration
 		kind          string
 		strict, fails bool
+		optional      bool
 		fail          func(http.ResponseWriter)
 	}{
 		"query":                    {fail: broken},
 		"federation":               {strict: true, fails: true, fail: broken},
+		"federation, node cut off": {strict: true, optional: true, fail: broken},
 		"rule after the outage":    {kind: admission.KindRule, fails: true, fail: broken},
 		"rule later":               {age: recoveryTimeout, kind: admission.KindRule, fail: broken},
 		"rule that reads too much": {age: recoveryTimeout, kind: admission.KindRule, fails: true, fail: tooLarge},
@@ -154,6 +156,7 @@ func TestUnreadableGap(t *testing.T) {
 			defer debug.SetMemoryLimit(debug.SetMemoryLimit(1 << 30))
 			g := newGapTest(t, outage{time.UnixMilli(0), time.Now().Add(-c.age)})
 			scrapeTarget(t, g.former, 1000)
+			g.reader.gap.Load().islands[0].optional = c.optional
 			source := g.reader.Source()
 			if c.strict {
 				source = g.reader.Complete(g.reader.opts.FSM)
@@ -200,15 +203,20 @@ func TestIslandsThatDiffer(t *testing.T) {
 	require.Equal(t, []int64{1000, 16_000, 31_000, 46_000}, times)
 }
 
-// Only an outage makes the readers depend on a former island.
+// Only an outage makes rules and strict readers depend on a former island.
 func TestUnmergedRange(t *testing.T) {
 	end := time.Now().Add(-time.Hour).Truncate(time.Second)
 	r := outageRecord{Outages: []outage{{end.Add(-5 * time.Hour), end}}}
-	_, found := peer{"cut off", nodeStatus{Oldest: end.Add(time.Minute), Newest: time.Now()}}.unmerged(r)
+	_, found := peer{"cut off", nodeStatus{Since: end.Add(time.Minute), Oldest: end.Add(time.Minute), Newest: time.Now()}}.unmerged(r)
 	require.False(t, found)
 
-	u, found := peer{"merging", nodeStatus{Oldest: end.Add(-5 * time.Hour), Newest: end, MergedFrom: end.Add(-time.Hour)}}.unmerged(r)
+	u, found := peer{"was cut off", nodeStatus{Oldest: end.Add(time.Minute), Newest: time.Now()}}.unmerged(r)
 	require.True(t, found)
+	require.True(t, u.optional)
+
+	u, found = peer{"merging", nodeStatus{Oldest: end.Add(-5 * time.Hour), Newest: end, MergedFrom: end.Add(-time.Hour)}}.unmerged(r)
+	require.True(t, found)
+	require.False(t, u.optional)
 	require.Equal(t, end.Add(-time.Hour).UnixMilli()-1, u.maxt)
 
 	u, _ = peer{"0.6.0", nodeStatus{Newest: time.Now()}}.unmerged(r)

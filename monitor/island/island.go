@@ -151,7 +151,7 @@ type episode struct {
 	entered  time.Time
 	current  bool        // Whether scrapes were committed until then.
 	lowDisks atomic.Bool // The latest result of onlyLacksSpace.
-	scraped  sync.Map    // Has each target that has been scraped.
+	scraped  sync.Map    // Has each target that has been scraped, and its last scrape if that is a copy.
 	cancel   context.CancelFunc
 	running  sync.WaitGroup // Tracks the goroutines that run Island.tasks.
 }
@@ -219,6 +219,10 @@ func (i *Island) Stop() error {
 	if s == nil {
 		return nil
 	}
+	s.drain()
+	if s.hasLateScrapes {
+		i.persist(s)
+	}
 	return s.close()
 }
 
@@ -233,10 +237,15 @@ func (i *Island) Interrupt() {
 	if s == nil {
 		return
 	}
+	s.hasLateScrapes = s.openScrapes.Load() > 0
+	i.persist(s) // Already now, because the process may be killed before Stop.
+	i.closing.Store(s)
+}
+
+func (i *Island) persist(s *store) {
 	if err := errors.Join(s.save(), s.db.Spill()); err != nil {
 		i.logger.Error("Cannot persist the local store of island mode; the samples and the rule state in memory are lost", "err", err)
 	}
-	i.closing.Store(s)
 }
 
 // ensureStore opens or creates the local store, unless it is already open. i.mu must be held.

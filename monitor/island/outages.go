@@ -52,6 +52,8 @@ type outageRecord struct {
 	RulesDue bool `json:"rules_due,omitempty"`
 	// FirstDue is the outage that set RulesDue. Older versions do not record it.
 	FirstDue outage `json:"first_due,omitzero"`
+	// Unmerged has the outages whose samples may still be on a node. 0.6.0 and earlier drop it.
+	Unmerged []unmergedOutage `json:"unmerged,omitempty"`
 }
 
 // outage is a period without a quorum, accurate to one heartbeat interval.
@@ -183,7 +185,14 @@ func (i *Island) updateRecord(term context.Context, changes kv.Changes, update f
 	if err != nil {
 		return r, fmt.Errorf("read outage record: %w", err)
 	}
+	previous := r.latest()
 	update(&r)
+	servers := i.opts.Cluster.Servers()
+	o := r.latest()
+	if o.To.After(previous.To) && i.opts.After > 0 && o.To.Sub(o.From) >= max(i.opts.After, maxFailover) {
+		r.Unmerged = append(r.Unmerged, unmergedOutage{o, slices.Clone(servers)})
+	}
+	r.forgetMerged(i.opts.Cluster.Members(), servers)
 	recordKey.Set(&changes, r)
 	return r, i.opts.Appendable.Put(term, cluster.TermOf(term), changes)
 }

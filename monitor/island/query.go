@@ -6,7 +6,6 @@ package island
 import (
 	"context"
 	"errors"
-	"math"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -34,10 +33,8 @@ func (i *Island) Complete(replicated storage.SampleAndChunkQueryable) storage.Sa
 	return source{replicated, i, true}
 }
 
-// HasUnmerged reports whether Source returns more than the replicated state, or should.
-func (i *Island) HasUnmerged() bool { return i.addsTo(math.MinInt64, math.MaxInt64) }
-
-func (i *Island) addsTo(mint, maxt int64) bool {
+// HasUnmerged reports whether Source returns more than the replicated state in a closed range, or should.
+func (i *Island) HasUnmerged(mint, maxt int64) bool {
 	return i.active.Load() != nil || i.currentGap().overlaps(mint, maxt)
 }
 
@@ -74,7 +71,7 @@ func (s source) islandQuerier(e *episode, mint, maxt int64) (storage.Querier, er
 }
 
 func (s source) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
-	if !s.island.addsTo(mint, maxt) {
+	if !s.island.HasUnmerged(mint, maxt) {
 		return s.replicated.ChunkQuerier(mint, maxt)
 	}
 	q, err := s.Querier(mint, maxt)

@@ -40,6 +40,8 @@ type store struct {
 
 	entries  atomic.Int64 // How often the node has entered island mode with this store.
 	asideDir string       // Used only by setAside.
+	// hasLateScrapes is whether scrapes were still running at Island.Interrupt.
+	hasLateScrapes bool
 
 	mu     sync.Mutex // Protects the fields below.
 	closed bool
@@ -142,12 +144,16 @@ func (s *store) awaitScrapes(ctx context.Context) {
 	}
 }
 
-// close waits for all appenders and queriers, and closes the store.
-func (s *store) close() error {
+// drain waits for all appenders and queriers, and admits no new ones.
+func (s *store) drain() {
 	s.mu.Lock()
 	s.closed = true
 	s.mu.Unlock()
 	s.users.Wait()
+}
+
+func (s *store) close() error {
+	s.drain()
 	return s.db.Close()
 }
 

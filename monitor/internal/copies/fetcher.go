@@ -18,6 +18,7 @@ import (
 	"github.com/klauspost/compress/snappy"
 	"github.com/prometheus/prometheus/tsdb/encoding"
 
+	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
@@ -55,7 +56,7 @@ func (f *Fetcher) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	stops := map[string]context.CancelFunc{}
-	for ok := true; ok; ok = sleep(ctx, peerInterval) {
+	for ; ctx.Err() == nil; cluster.Sleep(ctx, peerInterval) {
 		peers := f.Peers()
 		for id, stop := range stops {
 			if !slices.Contains(peers, id) {
@@ -73,22 +74,13 @@ func (f *Fetcher) Run(ctx context.Context) {
 	}
 }
 
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
-}
-
 // follow fetches the scrapes of one node until ctx is done.
 func (f *Fetcher) follow(ctx context.Context, id string) {
 	var position string
 	var failing int32
 	defer func() { f.failing.Add(-failing) }()
 	succeeded := time.Now()
-	for wait := time.Duration(0); sleep(ctx, wait); {
+	for wait := time.Duration(0); ctx.Err() == nil; cluster.Sleep(ctx, wait) {
 		err := f.fetch(ctx, id, &position)
 		f.failing.Add(-failing)
 		failing, wait = 0, pause
@@ -117,7 +109,7 @@ func (f *Fetcher) fetch(ctx context.Context, id string, position *string) error 
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode == http.StatusNotFound { // An island of 0.6.0 or earlier takes no share of the targets.
-		sleep(ctx, maxWait)
+		cluster.Sleep(ctx, maxWait)
 		return nil
 	}
 	if resp.StatusCode != http.StatusOK {
@@ -141,11 +133,13 @@ func (f *Fetcher) fetch(ctx context.Context, id string, position *string) error 
 }
 
 func decode(d *encoding.Decbuf) (*Scrape, error) {
+	rest := d.B
 	s := &Scrape{report: d.Uvarint64()}
 	encoded, err := snappy.Decode(nil, d.UvarintBytes())
 	if err = cmp.Or(d.Err(), err); err != nil {
 		return nil, err
 	}
+	s.encoded = slices.Clone(rest[:len(rest)-d.Len()])
 	_, payload, err := entry.Open(encoded)
 	if err != nil {
 		return nil, err

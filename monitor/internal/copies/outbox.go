@@ -17,6 +17,7 @@ import (
 	"github.com/klauspost/compress/snappy"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/chunks"
+	"github.com/prometheus/prometheus/tsdb/encoding"
 	"github.com/prometheus/prometheus/tsdb/record"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -42,8 +43,9 @@ const (
 
 // Scrape is one write of a scrape loop.
 type Scrape struct {
-	entry  entry.Append
-	report uint64 // The index of the series up, plus one. 0 if there is none.
+	entry   entry.Append
+	report  uint64  // The index of the series up, plus one. 0 if there is none.
+	encoded Encoded // Nil unless the scrape is from another node.
 }
 
 // Add adds a sample. isUp marks the one that reports the result of the scrape.
@@ -78,10 +80,30 @@ func (s *Scrape) Samples(yield func(labels.Labels, own.Sample) bool) {
 	}
 }
 
-// frame is a scrape as it is sent: Scrape.report and the length of the rest as uvarints, and then the
-// compressed log entry.
+// Encoded is a scrape as it is sent: Scrape.report and the length of the rest as uvarints, and then the
+// compressed log entry. It takes a fraction of the memory of a Scrape.
+type Encoded []byte
+
+// Encoded returns the form in which s has arrived.
+func (s *Scrape) Encoded() Encoded { return s.encoded }
+
+// TrackedSeries yields the series that need a stale marker if the next scrape lacks them.
+func (e Encoded) TrackedSeries(yield func(labels.Labels) bool) {
+	s, err := decode(&encoding.Decbuf{B: e})
+	if err != nil {
+		panic(err) // It has been decoded before.
+	}
+	_, up := s.Up()
+	for ls, x := range s.Samples {
+		isTracked := x.T == up.T || s.Slot().TrackTimestamps
+		if isTracked && !x.IsStale() && !yield(ls) {
+			return
+		}
+	}
+}
+
 type frame struct {
-	bytes    []byte
+	bytes    Encoded
 	position int64
 	at       time.Time
 }

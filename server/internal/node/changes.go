@@ -31,8 +31,8 @@ type SampleChanges struct {
 	catalog *catalog.Reader
 	// readsBucket is false if blocks in the bucket cause a warning or an error instead.
 	readsBucket bool
-	// otherSources reports whether queries also read samples that are not replicated.
-	otherSources func() bool
+	// otherSources reports whether queries of a range also read samples that are not replicated.
+	otherSources func(mint, maxt int64) bool
 
 	mu       sync.Mutex // Guards the fields below.
 	outdated <-chan struct{}
@@ -49,10 +49,11 @@ type SampleChanges struct {
 // Changes returns the changes of the samples in l.Queryable. remote reports whether queries also read
 // remote_read endpoints.
 func (l *LongTerm) Changes(remote func() bool) *SampleChanges {
-	return newSampleChanges(l.repl.FSM, l.bucket != nil && l.opts.CacheBytes > 0, func() bool { return remote() || l.repl.Island.HasUnmerged() })
+	otherSources := func(mint, maxt int64) bool { return remote() || l.repl.Island.HasUnmerged(mint, maxt) }
+	return newSampleChanges(l.repl.FSM, l.bucket != nil && l.opts.CacheBytes > 0, otherSources)
 }
 
-func newSampleChanges(f *fsm.FSM, readsBucket bool, otherSources func() bool) *SampleChanges {
+func newSampleChanges(f *fsm.FSM, readsBucket bool, otherSources func(mint, maxt int64) bool) *SampleChanges {
 	return &SampleChanges{fsm: f, journal: f.Storage().Changes(), catalog: catalog.NewReader(f), readsBucket: readsBucket, otherSources: otherSources}
 }
 
@@ -83,7 +84,7 @@ func electionsAround(r journal.Range) journal.Range {
 
 // Untracked implements resultcache.Source.
 func (s *SampleChanges) Untracked(ctx context.Context, h *promstorage.SelectHints, ms []*labels.Matcher) bool {
-	return s.otherSources() || s.fsm.ShowsHeldSamples(ctx, h, ms)
+	return s.otherSources(h.Start, h.End) || s.fsm.ShowsHeldSamples(ctx, h, ms)
 }
 
 // followCatalog records the changes of the bucket since the last call. It returns s.replicas.

@@ -26,7 +26,9 @@ const (
 	outageLength = 170 * time.Second
 	// slowestScrape is the longest timeout in fleetJobs. A merge waits for the running scrapes.
 	slowestScrape = time.Minute
-	changingJob   = "changing"
+	// reportTime covers the check in which a node leaves island mode, and its next report.
+	reportTime  = 2 * time.Second
+	changingJob = "changing"
 )
 
 // outageJobs are added to fleetJobs. Only a scenario's cuts make the two sites differ.
@@ -91,7 +93,6 @@ func flowsWith(host string, machines ...*machine) (flows []simnet.Flow) {
 type fleetOutage struct {
 	period             // Until the repair.
 	rejoined time.Time // When the nodes that were cut off were ready again.
-	merged   time.Time // See findMerge.
 	machines []*machine
 
 	keepsQuorum bool // Whether only one node is cut off.
@@ -140,7 +141,6 @@ func runOutage(t *testing.T, length time.Duration, plan func(*injection, *fleetO
 				f.read(w.Context(), m, allReaders...)
 			}
 			f.outage = o
-			o.findMerge(f.answers)
 			w.compareNodes()
 		})
 	}
@@ -219,29 +219,15 @@ func (o *fleetOutage) mayHaveLost(e *exporter, r fleetRequest) bool {
 }
 
 // conceals reports whether an answer may lack a scrape, because its node could not have heard of it.
-// The scrapes of a node that was cut off alone also wait for its merge. o may be nil.
+// The others learn that an island has rejoined with its next report. o may be nil.
 func (o *fleetOutage) conceals(r fleetRequest, a fleetAnswer) bool {
 	if o == nil || r.answered.Before(o.from.Add(-time.Second)) {
 		return false
 	}
 	scraper := o.senderOf(r)
 	wasAlone := o.keepsQuorum && len(slices.DeleteFunc(slices.Clone(o.machines), func(m *machine) bool { return o.isCut(scraper, m.id) })) == 1
-	awaitsMerge := wasAlone && period{o.to, o.merged}.contains(a.at)
-	return awaitsMerge || o.isCut(scraper, a.node.id) && a.at.Before(o.rejoined)
-}
-
-// findMerge sets o.merged to the time from which all readers must have the scrapes of a node that was
-// cut off alone. That is when another node first returns them, and at most slowestScrape after the return.
-func (o *fleetOutage) findMerge(answers []fleetAnswer) {
-	o.merged = o.rejoined.Add(slowestScrape)
-	// At the edges, the quorum's own scrapes may have succeeded.
-	middle := period{o.from.Add(scrapeInterval), o.to.Add(-scrapeInterval)}
-	for _, a := range answers {
-		values, _ := countIn(a.series[fleetSeries{"east/0", "fleet_value", ""}], middle)
-		if !a.instant && values > 0 && o.isCut(a.node, eastHost) && a.at.Add(time.Second).Before(o.merged) {
-			o.merged = a.at.Add(time.Second) // The nodes apply an import at slightly different times.
-		}
-	}
+	awaitsReport := wasAlone && period{o.to, o.rejoined.Add(reportTime)}.contains(a.at)
+	return awaitsReport || o.isCut(scraper, a.node.id) && a.at.Before(o.rejoined)
 }
 
 // hides reports whether some node's scrapes of e may fail during p, or be its latest. o may be nil.

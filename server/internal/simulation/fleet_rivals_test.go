@@ -84,9 +84,9 @@ func testUnknownRival(t *testing.T, lead time.Duration) {
 	})
 }
 
-// An island that cannot connect to its peers still answers them, but its scrapes do not reach the
-// log. A peer that has been an island itself asks about each of its targets when that is due.
-func TestFleetIgnoresScrapesOfLoneIsland(t *testing.T) {
+// An island that cannot connect to its peers still answers them, but its scrapes reach the cluster
+// only with its merge. Each interval must end up with one sample.
+func TestFleetMergesScrapesOfOneWayIsland(t *testing.T) {
 	withFleet(t, func(s *injection) {
 		for i, d := range []time.Duration{30 * time.Second, 4 * time.Minute} {
 			w, m, begin := s.w, s.followers[i], time.Now()
@@ -102,7 +102,7 @@ func TestFleetIgnoresScrapesOfLoneIsland(t *testing.T) {
 
 // A slow target returns to a former island while its interim owner is still busy with a make-up, and so
 // has not begun the current interval.
-func TestFleetRepeatsLastScrapeOfLoneIsland(t *testing.T) {
+func TestFleetReturnsSlowTargetToFormerIsland(t *testing.T) {
 	withFleet(t, func(s *injection) {
 		const instance = "slow/0"
 		w := s.w
