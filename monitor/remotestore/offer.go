@@ -206,8 +206,9 @@ func (s *Shipper) checkOffer(o *offer, deadline time.Time) error {
 	case !deletesKnown: // A tombstone cleanup has made the cluster forget them, so the files must go too.
 		return errDeletesUnknown
 	// The links keep the blocks on disk after their compaction, and the import of the next window needs
-	// about twice its size. The merge goes back in time, so this drops the oldest samples first.
-	case 2*pinned > s.opts.FSM.Storage().DiskBudget().Spare():
+	// about twice its size. The merge goes back in time, so this drops the oldest samples first. A node
+	// can merge while its disk is still low, and no other node will offer those samples.
+	case 2*pinned > s.opts.FSM.Storage().DiskBudget().SpareInReserve():
 		return errOfferNoSpace
 	}
 	return nil

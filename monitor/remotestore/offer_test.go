@@ -282,6 +282,11 @@ func TestOfferChangesWhileItWaits(t *testing.T) {
 		}, nil, 4},
 		"relabeling": {func(s *solo) { require.NoError(s.t, s.ApplyConfig(loadConfig(s.t, dropA))) }, all[2:], 0},
 		"removal":    {func(s *solo) { require.NoError(s.t, s.ApplyConfig(loadConfig(s.t, ""))) }, nil, 4},
+		"low disk": {func(s *solo) {
+			s.log.FSM.Storage().DiskBudget().Configure(diskbudget.Config{
+				MinFree: 1 << 30, DiskSpace: func(string) (int64, int64, error) { return 1<<30 - 100, 1 << 40, nil },
+			})
+		}, all, 0},
 		"full disk": {func(s *solo) {
 			s.log.FSM.Storage().DiskBudget().Configure(diskbudget.Config{
 				MinFree: 1 << 30, DiskSpace: func(string) (int64, int64, error) { return 1<<30 + 100, 1 << 40, nil },

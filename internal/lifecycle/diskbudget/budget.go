@@ -151,6 +151,12 @@ func (b *Budget) Free() (bytes int64, low bool) {
 // Spare returns the unreserved space above --storage.min-free. It is negative below that.
 func (b *Budget) Spare() int64 { return b.measure().spare() }
 
+// SpareInReserve is like Spare, but includes the upper half of --storage.min-free on a low disk.
+func (b *Budget) SpareInReserve() int64 {
+	s := b.measure()
+	return s.availableInReserve() + s.flush
+}
+
 // CheckRaftSnapshot returns an error that wraps durable.ErrDiskFull if a Raft snapshot may not fit,
 // even in the space that reservations leave. The last snapshot has written lastBytes, and changed
 // says whether entries were applied since.
