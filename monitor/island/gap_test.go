@@ -31,6 +31,7 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/internal/localdb"
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
+	"github.com/deucaliondb/deucalion/monitor/internal/writers"
 )
 
 // gapTest has a node that reads an outage from a former island. Both have the same replicated state.
@@ -115,6 +116,21 @@ func TestReadersSeeTheOutage(t *testing.T) {
 	got, err := selectAll(t, g.querier(g.reader.Source()), 0)
 	require.NoError(t, err)
 	require.Equal(t, want, got, "the series are fetched only once")
+}
+
+// The quorum is lost again after another island has merged its scrapes of the first outage.
+func TestSecondOutageReadsEachIntervalOnce(t *testing.T) {
+	g := newGapTest(t, outage{time.UnixMilli(1000), time.UnixMilli(61_000)})
+	for _, at := range []int64{16_000, 31_000, 46_000, 76_000} {
+		scrapeTarget(t, g.former, at, "x")
+	}
+	scrapeTarget(t, g.cluster, 16_004, "x")
+	scrapeTarget(t, g.cluster, 46_004, "x")
+	g.former.active.Load().overlap = writers.Range{From: 16_000, To: 61_000}
+	got, err := selectAll(t, g.querier(g.former.Source()), 0)
+	require.NoError(t, err)
+	want := []int64{16_004, 31_000, 46_004, 76_000}
+	require.Equal(t, map[string][]int64{"x": want, "up": want}, got)
 }
 
 // The merge completes between the opening of a querier and its Select.

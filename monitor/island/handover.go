@@ -79,6 +79,7 @@ func (a *localAppender) recordWriter() {
 	last := lastScrape{slot: slot}
 	if a.report.isScrape() {
 		w := writers.Writer{Up: a.report.up, Job: slot.Job, Hash: slot.Target, Interval: slot.Every, Phase: slot.At - slot.Late}
+		w.TracksTimestamps = slot.TrackTimestamps
 		last.writer = s.db.Writers.Record(w, slot.At, a.written)
 	}
 	if a.report.v == 0 {
@@ -149,6 +150,9 @@ func (s *store) readScrapes(ctx context.Context, slots map[writers.ID]entry.Scra
 	mint := int64(math.MaxInt64)
 	for _, slot := range slots {
 		mint = min(mint, slot.At)
+		if slot.TrackTimestamps {
+			mint = min(mint, slot.At-lookback.Milliseconds())
+		}
 	}
 	q, err := s.db.Querier(mint, math.MaxInt64)
 	if err != nil {
@@ -160,14 +164,21 @@ func (s *store) readScrapes(ctx context.Context, slots map[writers.ID]entry.Scra
 	set := q.Select(ctx, false, nil, localdb.AllSeries)
 	for set.Next() {
 		ls := set.At().Labels()
-		id := s.db.Writers.Current(ls)
+		id, isTracked := s.db.Writers.Tracker(ls)
+		if !isTracked {
+			id = s.db.Writers.Current(ls)
+		}
 		slot, found := slots[id]
 		if !found {
 			continue
 		}
 		it = set.At().Iterator(it)
-		if kind := it.Seek(slot.At); kind != chunkenc.ValNone && it.AtT() == slot.At {
-			out[id] = append(out[id], labeledSample{ls, own.SampleAt(it, kind)})
+		var last own.Sample
+		for kind := it.Next(); kind != chunkenc.ValNone && it.AtT() <= slot.At; kind = it.Next() {
+			last = own.SampleAt(it, kind)
+		}
+		if last.T == slot.At || isTracked && last.T != 0 && !last.IsStale() {
+			out[id] = append(out[id], labeledSample{ls, last})
 		}
 	}
 	if set.Err() != nil {

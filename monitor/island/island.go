@@ -75,6 +75,7 @@ import (
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/internal/copies"
 	"github.com/deucaliondb/deucalion/monitor/internal/localdb"
+	"github.com/deucaliondb/deucalion/monitor/internal/writers"
 	"github.com/deucaliondb/deucalion/monitor/ruler"
 )
 
@@ -147,9 +148,11 @@ type Island struct {
 // episode is one continuous period of island mode.
 type episode struct {
 	*store
-	since    time.Time // Time of the last contact with a quorum.
-	entered  time.Time
-	current  bool        // Whether scrapes were committed until then.
+	since   time.Time // Time of the last contact with a quorum.
+	entered time.Time
+	current bool // Whether scrapes were committed until then.
+	// overlap is the range of earlier samples in the store that the cluster may have scraped too.
+	overlap  writers.Range
 	lowDisks atomic.Bool // The latest result of onlyLacksSpace.
 	scraped  sync.Map    // Has each target that has been scraped, and its last scrape if that is a copy.
 	cancel   context.CancelFunc
@@ -289,6 +292,8 @@ func (i *Island) enter(t *trigger) {
 	if err != nil {
 		i.logger.Error("Cannot decode the outage record", "err", err)
 	}
+	oldest, newest := e.db.Bounds()
+	e.overlap = writers.Range{From: oldest, To: min(newest+1, r.Alive.Add(outageMargin).UnixMilli())}
 	if !r.olderThan(e.newest()) {
 		e.clearValues()
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
+	"github.com/deucaliondb/deucalion/monitor/internal/writers"
 	storageview "github.com/deucaliondb/deucalion/storage/view"
 )
 
@@ -58,7 +59,7 @@ func (s source) islandQuerier(e *episode, mint, maxt int64) (storage.Querier, er
 		e.release()
 		return nil, err
 	}
-	local, err := e.db.Querier(mint, maxt)
+	local, err := s.island.localQuerier(e, mint, maxt)
 	if err != nil {
 		e.release()
 		return nil, errors.Join(err, replicated.Close())
@@ -68,6 +69,19 @@ func (s source) islandQuerier(e *episode, mint, maxt int64) (storage.Querier, er
 		q.warnings.Add(errors.New(e.notice()))
 	}
 	return q, nil
+}
+
+// localQuerier omits the samples of an earlier outage that the merge would omit. Another island may have
+// merged its scrapes of the same intervals, and two interleaved scrapes look like a counter reset.
+func (i *Island) localQuerier(e *episode, mint, maxt int64) (storage.Querier, error) {
+	if e.overlap.From > maxt || max(mint, e.overlap.From) >= e.overlap.To {
+		return e.db.Querier(mint, maxt)
+	}
+	filter, err := i.newFilter(e.store, writers.Options{Mint: mint, Maxt: maxt, Final: true})
+	if err != nil {
+		return nil, err
+	}
+	return filter.Querier(), nil
 }
 
 func (s source) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {

@@ -117,6 +117,24 @@ func TestFirstScrapeEndsReplicatedSeries(t *testing.T) {
 	require.False(t, i.lacksScrape(last.slot))
 }
 
+// The target's record must learn of these series, or the cluster's first scrape cannot end them.
+func TestHandOverIncludesTrackedTimestamps(t *testing.T) {
+	i := activeIsland(t, 1<<30)
+	i.active.Load().scraped.Store(target{"job", 1}, true)
+	slot := entry.ScrapeSlot{Target: 1, Job: "job", By: 1, Every: 15_000, TrackTimestamps: true}
+	app := i.AppenderV2(appender.WithClaim(t.Context(), entry.WriteOptions{Slot: slot}))
+	for name, at := range map[string]int64{"exposed": 10_000, "up": 30_000} {
+		_, err := app.Append(0, labels.FromStrings("__name__", name), 0, at, 1, nil, nil, storage.AOptions{MetricFamilyName: name + "\xff"})
+		require.NoError(t, err)
+	}
+	require.NoError(t, app.Commit())
+	s := i.store.Load()
+	last := s.lastScrapes[target{"job", 1}]
+	samples, err := s.readScrapes(t.Context(), map[writers.ID]entry.ScrapeSlot{last.writer: last.slot})
+	require.NoError(t, err)
+	require.Len(t, samples[last.writer], 2)
+}
+
 // scrapeTarget commits a successful scrape of a target whose intervals of 15 s start at 1 s.
 func scrapeTarget(t *testing.T, to storage.AppendableV2, at int64, names ...string) {
 	t.Helper()

@@ -23,10 +23,12 @@ import (
 //
 //	'w', and the next Writer as JSON
 //	's', an ID (uvarint), the time from which it writes (varint), and 8-byte stable hashes of series
+//	't', and the same for a target with track_timestamps_staleness, and its series with exposed timestamps
 const (
 	frameHeaderBytes = 8
 	writerFrame      = 'w'
 	seriesFrame      = 's'
+	trackerFrame     = 't'
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -42,8 +44,8 @@ func appendWriterFrame(b []byte, w Writer) []byte {
 	return appendFrame(b, append([]byte{writerFrame}, text...))
 }
 
-func appendSeriesFrame(b []byte, id ID, since int64, hashes []uint64) []byte {
-	payload := binary.AppendVarint(binary.AppendUvarint([]byte{seriesFrame}, uint64(id)), since)
+func appendSeriesFrame(b []byte, kind byte, id ID, since int64, hashes []uint64) []byte {
+	payload := binary.AppendVarint(binary.AppendUvarint([]byte{kind}, uint64(id)), since)
 	for _, hash := range hashes {
 		payload = binary.BigEndian.AppendUint64(payload, hash)
 	}
@@ -83,11 +85,16 @@ func (l *Log) replay(payload []byte) bool {
 	d := encoding.Decbuf{B: payload[1:]}
 	id, since := d.Uvarint64(), d.Varint64()
 	hasWriter := len(l.writers) > 0 && id < uint64(firstWriter)+uint64(len(l.writers))
-	if payload[0] != seriesFrame || d.Err() != nil || d.Len()%8 != 0 || !hasWriter {
+	isTracker := payload[0] == trackerFrame && id >= uint64(firstWriter)
+	if payload[0] != seriesFrame && !isTracker || d.Err() != nil || d.Len()%8 != 0 || !hasWriter {
 		return false
 	}
 	for d.Len() > 0 {
-		l.setLocked(d.Be64(), ID(id), since)
+		if isTracker {
+			l.trackers[d.Be64()] = ID(id)
+		} else {
+			l.setLocked(d.Be64(), ID(id), since)
+		}
 	}
 	return true
 }

@@ -127,7 +127,7 @@ func (f *Filter) target(ctx context.Context, id ID) (targetDecisions, error) {
 	local := scrapesOf(up, up) // The island's placeholders count as failures.
 	t.decisions = decide(w, local, scrapesOf(known, durations), func(at int64) bool { return f.inOutage(at, w.Interval) }, f.Final)
 	hasEnded := len(local) < len(up)
-	t.allLost = len(local) > 0 && !hasEnded && !slices.ContainsFunc(t.decisions, func(d decision) bool { return d.fate != lost })
+	t.allLost = len(local) > 0 && !hasEnded && !slices.ContainsFunc(t.decisions, func(d decision) bool { return !d.addsNothing() })
 	f.targets[id] = t
 	return t, nil
 }
@@ -146,7 +146,7 @@ func (f *Filter) KeepsAll(ctx context.Context) (bool, error) {
 		}
 		f.Step()
 		t, err := f.target(ctx, firstWriter+ID(n))
-		changes := func(d decision) bool { return d.at <= f.Maxt && (d.fate != kept || d.next <= f.Maxt) }
+		changes := func(d decision) bool { return d.at <= f.Maxt && (d.fate != kept || d.end != d.heir && d.end <= f.Maxt) }
 		if err != nil || slices.ContainsFunc(t.decisions, changes) {
 			return false, err
 		}
@@ -158,6 +158,10 @@ func (f *Filter) KeepsAll(ctx context.Context) (bool, error) {
 // Select returns the matching series, of which some may be empty. Their samples can be read only if
 // sorted is set, and only in the order of the series.
 func (f *Filter) Select(ctx context.Context, sorted bool, matchers ...*labels.Matcher) storage.SeriesSet {
+	return f.selectSet(ctx, sorted, matchers)
+}
+
+func (f *Filter) selectSet(ctx context.Context, sorted bool, matchers []*labels.Matcher) *filteredSet {
 	open := func(q storage.Querier, sorted bool) storage.SeriesSet {
 		return q.Select(ctx, sorted, nil, slices.Clone(matchers)...)
 	}
@@ -172,8 +176,11 @@ type filteredSet struct {
 	cursor seriesCursor
 	err    error
 
-	local, known, out buffer
+	buffers
 }
+
+// buffers holds the samples of one series.
+type buffers struct{ local, known, out buffer }
 
 func (s *filteredSet) Next() bool {
 	f := s.filter
@@ -195,8 +202,7 @@ func (s *filteredSet) Next() bool {
 func (s *filteredSet) At() storage.Series {
 	local := s.SeriesSet.At()
 	return &storage.SeriesEntry{Lset: local.Labels(), SampleIteratorFn: func(chunkenc.Iterator) chunkenc.Iterator {
-		samples, err := s.missing(local)
-		s.out = buffer{samples: samples, at: -1, err: err}
+		samples := s.load(local, s.cursor.find(local.Labels()), &s.buffers).samples
 		if len(samples) > 0 {
 			r := &s.filter.Selected
 			r.From, r.To = min(r.From, samples[0].T), max(r.To, samples[len(samples)-1].T)
@@ -207,15 +213,16 @@ func (s *filteredSet) At() storage.Series {
 
 func (s *filteredSet) Err() error { return errors.Join(s.err, s.SeriesSet.Err(), s.cursor.err()) }
 
-// missing returns the samples of a local series that the cluster lacks.
-func (s *filteredSet) missing(local storage.Series) (_ []own.Sample, err error) {
+// load returns b.out with the samples of a local series that known lacks. known may be nil.
+func (s *filteredSet) load(local, known storage.Series, b *buffers) *buffer {
+	var err error
 	f, ls := s.filter, local.Labels()
 	h := f.log.historyOf(labels.StableHash(ls))
 	reach := f.writer(h.current).reach()
 	mint, maxt := f.Mint-reach, f.Maxt+reach
-	s.local.load(local, mint, maxt)
-	s.known.load(s.cursor.find(ls), mint, maxt)
-	sel := selection{Filter: f, labels: ls, local: s.local.samples, known: s.known.samples, out: s.out.samples[:0]}
+	b.local.load(local, mint, maxt)
+	b.known.load(known, mint, maxt)
+	sel := selection{Filter: f, labels: ls, local: b.local.samples, known: b.known.samples, out: b.out.samples[:0]}
 	if rival, isAlert := OtherAlertState(ls); isAlert {
 		sel.rival, err = readSeries(s.ctx, f.cluster, rival, mint, maxt)
 	}
@@ -240,5 +247,11 @@ func (s *filteredSet) missing(local storage.Series) (_ []own.Sample, err error) 
 			sel.evaluated(n, w)
 		}
 	}
-	return sel.out, errors.Join(err, s.local.err, s.known.err)
+	if h.tracker != unknown && err == nil {
+		var t targetDecisions
+		t, err = f.target(s.ctx, h.tracker)
+		sel.endTracked(t.decisions)
+	}
+	b.out = buffer{samples: sel.out, at: -1, err: errors.Join(err, b.local.err, b.known.err)}
+	return &b.out
 }

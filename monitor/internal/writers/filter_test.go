@@ -186,6 +186,7 @@ func TestScrapes(t *testing.T) {
 		"the cluster has failed":       {local: "0:x 60:x 120:x", cluster: "1: 61:", cutOff: true, x: "0 60 120", up: "120"},
 		"a placeholder is no scrape":   {local: "60:x", cluster: "61:placeholder", cutOff: true, x: "60", up: "60"},
 		"one failure is enough":        {local: "0:x 60:", cluster: "61:placeholder", x: "0 61!", up: "0"},
+		"the machine has failed since": {local: "0:x", cluster: "120:placeholder", x: "0", up: "0"},
 		"a failure ends the series":    {local: "0:x 60: 120:", x: "0 60!", up: "0 60 120"},
 		"failures wait":                {local: "0:x 60:", notFinal: true, x: "0", up: "0"},
 		"failures of a cut-off node":   {local: "0:x 60: 120:", cutOff: true, x: "0 60!", up: "0 60!"},
@@ -209,6 +210,41 @@ func TestSuccessAtTheTimeOfAStaleMarker(t *testing.T) {
 	local, cluster := newNode().play(testTarget, "60:x"), newNode().play(testTarget, "0:x 60:")
 	got, _ := local.missing(t, cluster, Options{Final: true})
 	require.Equal(t, map[string]map[int64]float64{"x": {60_001: 1}}, got.samples)
+}
+
+// A new loop, or another node, writes no stale marker for a series that it has never seen.
+func TestSeriesEndsWithTheNextScrape(t *testing.T) {
+	o := Options{Outages: always, Final: true}
+	local := newNode().play(testTarget, "0:x,y")
+	local.live = nil
+	got, _ := local.play(testTarget, "60:y").missing(t, newNode(), o)
+	require.Equal(t, "0 60!", got.format("x"))
+
+	// The first pass has merged this island's scrape, and then another island's.
+	cluster := newNode().play(testTarget, "0:x,y")
+	cluster.live = nil
+	got, _ = newNode().play(testTarget, "0:x,y").missing(t, cluster.play(testTarget, "61:y"), o)
+	require.Equal(t, map[string]string{"x": "61!", "y": ""}, map[string]string{"x": got.format("x"), "y": got.format("y")})
+}
+
+// With track_timestamps_staleness, the cluster's first scrape ends the series that it lacks.
+func TestTrackedTimestamps(t *testing.T) {
+	local, cluster, tracking := newNode().play(testTarget, "60:x"), newNode().play(testTarget, "120:x"), testTarget
+	tracking.TracksTimestamps = true
+	for name, w := range map[string]Writer{"ends": tracking, "continues": tracking, "repeats": tracking, "untracked": testTarget} {
+		local.put(name, 40_000, 1)
+		local.log.Record(w, minute, []Sample{{Hash: labels.StableHash(named(name)), T: 40_000}})
+	}
+	cluster.put("continues", 100_000, 1)
+	cluster.put("repeats", 40_000, 1)
+	file := filepath.Join(t.TempDir(), "writers")
+	require.NoError(t, local.log.Save(file))
+	local.log = Log{}
+	require.NoError(t, local.log.Load(file))
+	got, _ := local.missing(t, cluster, Options{Final: true})
+	for name, want := range map[string]string{"ends": "40 120!", "continues": "40", "repeats": "", "untracked": "40"} {
+		require.Equal(t, want, got.format(name), name)
+	}
 }
 
 func TestUnboundedRange(t *testing.T) {

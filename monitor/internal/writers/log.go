@@ -26,6 +26,8 @@ type Writer struct {
 	Job   string        `json:"job,omitempty"`   // See entry.ScrapeSlot.
 	Hash  uint64        `json:"hash,omitempty"`  // See entry.ScrapeSlot.Target.
 	Phase int64         `json:"phase,omitempty"` // The start of any one of its intervals.
+	// TracksTimestamps is its track_timestamps_staleness. Only Record reads it.
+	TracksTimestamps bool `json:"-"`
 
 	// These fields are set for a rule group.
 	Owner  string `json:"owner,omitempty"`  // See entry.WriteOptions.
@@ -100,8 +102,10 @@ type Log struct {
 	ids     map[key]ID
 	current map[uint64]ID // By the hash of a series.
 	earlier map[uint64][]earlierWriter
-	unsaved []byte // The frames that are not in the file yet.
-	saved   int64  // The length of the intact frames in the file.
+	// trackers has the targets that end series with exposed timestamps, by the hash of the series.
+	trackers map[uint64]ID
+	unsaved  []byte // The frames that are not in the file yet.
+	saved    int64  // The length of the intact frames in the file.
 }
 
 // Record notes that w has written the samples at the given time, and returns its ID. It must be
@@ -115,7 +119,11 @@ func (l *Log) Record(w Writer, at int64, samples []Sample) ID {
 		l.unsaved = appendWriterFrame(l.unsaved, w)
 	}
 	changes := map[ID][]uint64{}
+	var tracked []uint64
 	for _, x := range samples {
+		if w.TracksTimestamps && x.T != at && l.trackers[x.Hash] != id {
+			l.trackers[x.Hash], tracked = id, append(tracked, x.Hash)
+		}
 		old, next := l.current[x.Hash], id
 		switch {
 		case old == ownTimestamps, old == shared, x.IsStale && old != unknown:
@@ -131,7 +139,10 @@ func (l *Log) Record(w Writer, at int64, samples []Sample) ID {
 		changes[next] = append(changes[next], x.Hash)
 	}
 	for next, hashes := range changes {
-		l.unsaved = appendSeriesFrame(l.unsaved, next, at, hashes)
+		l.unsaved = appendSeriesFrame(l.unsaved, seriesFrame, next, at, hashes)
+	}
+	if len(tracked) > 0 {
+		l.unsaved = appendSeriesFrame(l.unsaved, trackerFrame, id, at, tracked)
 	}
 	return id
 }
@@ -139,6 +150,7 @@ func (l *Log) Record(w Writer, at int64, samples []Sample) ID {
 func (l *Log) addWriterLocked(w Writer) ID {
 	if l.ids == nil {
 		l.ids, l.current, l.earlier = map[key]ID{}, map[uint64]ID{}, map[uint64][]earlierWriter{}
+		l.trackers = map[uint64]ID{}
 	}
 	id := firstWriter + ID(len(l.writers))
 	l.writers, l.ids[w.key()] = append(l.writers, w), id
@@ -162,6 +174,7 @@ func (l *Log) setLocked(hash uint64, id ID, since int64) {
 type history struct {
 	current ID
 	earlier []earlierWriter
+	tracker ID // See Log.trackers.
 }
 
 func (h history) at(t int64) ID {
@@ -176,11 +189,17 @@ func (h history) at(t int64) ID {
 func (l *Log) historyOf(hash uint64) history {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return history{l.current[hash], l.earlier[hash]}
+	return history{l.current[hash], l.earlier[hash], l.trackers[hash]}
 }
 
 // Current returns the latest writer of a series.
 func (l *Log) Current(series labels.Labels) ID { return l.historyOf(labels.StableHash(series)).current }
+
+// Tracker returns the target that ends a series with exposed timestamps, if there is one.
+func (l *Log) Tracker(series labels.Labels) (_ ID, found bool) {
+	id := l.historyOf(labels.StableHash(series)).tracker
+	return id, id != unknown
+}
 
 // Offset returns the query_offset of the rule group that has last written a series, or 0.
 func (l *Log) Offset(series labels.Labels) int64 {
@@ -203,7 +222,7 @@ func (l *Log) Bytes() int64 {
 	const perWriter, perSeries = 400, 28
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return int64(len(l.writers)*perWriter + len(l.current)*perSeries + len(l.unsaved))
+	return int64(len(l.writers)*perWriter + (len(l.current)+len(l.trackers))*perSeries + len(l.unsaved))
 }
 
 type groupKey struct{}

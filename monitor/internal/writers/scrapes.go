@@ -78,10 +78,15 @@ const (
 type decision struct {
 	at   int64
 	fate fate
-	// next is never, or a time for stale markers. For a lost scrape, it is the next scrape that is
-	// not lost, which inherits its markers. For any other, it is the next scrape of the cluster if that
-	// comes first, because the cluster's record lacks the series that only the island has seen.
-	next int64
+	// heir is the next local scrape that is not lost, or never. It inherits the stale markers of a lost one.
+	heir int64
+	// end is when a series of this scrape gets a stale marker unless it continues, or never. The next
+	// scrape may lack that marker, because its node or its loop has not seen this one.
+	end int64
+	// isStored is whether the cluster has this very scrape, from a hand-over or from an earlier pass.
+	isStored bool
+	// nextIsForeign is whether end is a scrape that only the cluster has.
+	nextIsForeign bool
 }
 
 // decide returns the fate of each local scrape of the target w. mayFail reports whether a failure at
@@ -103,25 +108,42 @@ func decide(w Writer, local, cluster []scrape, mayFail func(int64) bool, final b
 			all[n].fate, filled = kept, slot
 		}
 	}
-	// A failure that may not be stored still ends the series of the scrape before it.
-	var nextKept, nextFailure int64 = never, never
-	for n, s := range slices.Backward(local) {
-		if all[n].fate == lost {
-			all[n].next = nextKept
-			if s.result != succeeded && !mayFail(s.at) {
-				nextFailure = s.at
-			}
-			continue
-		}
-		all[n].next = nextFailure
-		later := scrapesFrom(cluster, w.slot(s.at)+w.Interval)
-		if len(later) > 0 && (nextKept == never || later[0].at < w.slot(nextKept)) {
-			all[n].next = min(later[0].at, nextFailure)
-		}
-		nextKept, nextFailure = s.at, never
-	}
+	findSuccessors(w, all, local, cluster, mayFail)
 	return all
 }
+
+// findSuccessors completes the decisions, whose fates are set.
+func findSuccessors(w Writer, all []decision, local, cluster []scrape, mayFail func(int64) bool) {
+	// A failure that may not be stored still ends the series of the scrape before it.
+	var nextKept, nextSuccess, nextFailure int64 = never, never, never
+	for n, s := range slices.Backward(local) {
+		d := &all[n]
+		d.heir, d.end, d.isStored = nextKept, min(nextSuccess, nextFailure), hasScrapeAt(cluster, s.at)
+		later := scrapesFrom(cluster, w.slot(s.at)+w.Interval)
+		for len(later) > 0 && n == len(local)-1 && later[0].result == placeholder {
+			later = later[1:] // The series of a machine that is down get no stale markers.
+		}
+		if len(later) > 0 && (nextKept == never || later[0].at < w.slot(nextKept)) {
+			d.end, d.nextIsForeign = min(later[0].at, nextFailure), !hasScrapeAt(local, later[0].at)
+		}
+		switch {
+		case d.fate != lost && s.result == succeeded:
+			nextKept, nextSuccess, nextFailure = s.at, s.at, never
+		case d.fate != lost: // It may be a placeholder, which ends no series.
+			nextKept, nextSuccess, nextFailure = s.at, never, never
+		case s.result != succeeded && !mayFail(s.at):
+			nextFailure = s.at
+		}
+	}
+}
+
+func hasScrapeAt(all []scrape, t int64) bool {
+	later := scrapesFrom(all, t)
+	return len(later) > 0 && later[0].at == t
+}
+
+// addsNothing reports whether the cluster needs neither samples nor stale markers for the scrape.
+func (d decision) addsNothing() bool { return d.fate == lost && !(d.isStored && d.nextIsForeign) }
 
 // between returns the samples in the half-open range from mint to end.
 func between(samples []own.Sample, mint, end int64) []own.Sample {

@@ -104,14 +104,31 @@ func (s *selection) scraped(n int, w Writer, decisions []decision) {
 			x.T++
 		}
 	}
-	switch {
-	case d.fate != lost:
+	if d.fate != lost {
 		s.add(x)
-		if d.next != never && !x.IsStale() && len(between(s.known, x.T+1, d.next)) == 0 {
-			s.addMarker(d.next)
+	}
+	continuesHere := d.end == d.heir && s.following(n) <= d.end
+	switch {
+	case x.IsStale():
+		if d.fate == lost && d.heir < s.following(n) {
+			s.addMarker(d.heir)
 		}
-	case x.IsStale() && d.next < s.following(n):
-		s.addMarker(d.next)
+	case d.addsNothing(), d.end == never, continuesHere:
+	case d.fate == lost && !hasValue(between(s.known, x.T, x.T+1)): // Another node's scrape has the same time.
+	case len(between(s.known, x.T+1, d.end)) == 0:
+		s.addMarker(d.end)
+	}
+}
+
+// endTracked ends a series with exposed timestamps after its last local sample, if the cluster's next
+// scrape of its target has lacked it. A scrape that repeats the last timestamp has stored that sample.
+func (s *selection) endTracked(decisions []decision) {
+	if len(s.local) == 0 || len(decisions) == 0 {
+		return
+	}
+	x, last := s.local[len(s.local)-1], decisions[len(decisions)-1]
+	if !x.IsStale() && last.nextIsForeign && len(between(s.known, x.T, never)) == 0 {
+		s.addMarker(last.end)
 	}
 }
 
