@@ -19,7 +19,8 @@
 // testdata/*/elections holds HA elections that begin in the snapshot and end in the log, for the
 // rules of log format level 12.
 //
-// testdata/*/outage holds three nodes, one of which has samples from island mode to merge.
+// testdata/*/outage holds three nodes, one of which has samples from island mode to merge. In
+// testdata/v0.6-spilled, it has saved them from memory. TestMakeSpill recorded that.
 //
 // testdata/*/bucket holds uploaded blocks and a backup, both of which this version must restore.
 //

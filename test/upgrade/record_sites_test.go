@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -26,6 +27,7 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/fake"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
+	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
 // TestMakeCatalog records catalogRelease with this tree's binary.
@@ -203,18 +205,51 @@ func TestMakeWriters(t *testing.T) {
 	recordOutage(t, "testdata/v0.6-writers/outage", targets.ScrapeConfig("j", 1))
 }
 
+// TestMakeSpill records an outage whose samples are in island/spilled.
+func TestMakeSpill(t *testing.T) {
+	targets := fake.StaticTargets("answer 42\n")
+	t.Cleanup(targets.Close)
+	c := startOutage(t, targets.ScrapeConfig("j", 1))
+	island := c.Nodes[2]
+	require.NoError(t, island.Stop())
+	var fs syscall.Statfs_t
+	require.NoError(t, syscall.Statfs(island.Dir, &fs))
+	lowButNotFull := int64(fs.Bavail) * fs.Bsize * 5 / 4
+	island.AddFlags(fmt.Sprintf("--storage.min-free=%dB", lowButNotFull))
+	require.NoError(t, island.Start())
+	data := observeOutage(t, island)
+	require.NoError(t, island.Stop())
+	require.DirExists(t, filepath.Join(island.Dir, "island", "spilled"))
+	packOutage(t, "testdata/v0.6-spilled/outage", c, data)
+}
+
 func recordOutage(t *testing.T, release, job string) {
+	c := startOutage(t, job)
+	data := observeOutage(t, c.Nodes[2])
+	require.NoError(t, c.Nodes[2].Kill())
+	packOutage(t, release, c, data)
+}
+
+// startOutage returns a cluster of which only the last node is running.
+func startOutage(t *testing.T, job string) *local.Cluster {
 	c := prepareOutage(t, job)
 	harness.Start(t, c)
 	time.Sleep(5 * time.Second)
 	for _, n := range c.Nodes[:2] {
 		require.NoError(t, n.Kill())
 	}
+	return c
+}
+
+func observeOutage(t *testing.T, island *local.Server) outage {
 	time.Sleep(15 * time.Second)
 	now := time.Now().UnixMilli()
-	data := outage{now, scraped(t, c.Nodes[2], now)}
+	data := outage{now, scraped(t, island, now)}
 	require.Greater(t, len(data.Scraped), 10)
-	require.NoError(t, c.Nodes[2].Kill())
+	return data
+}
+
+func packOutage(t *testing.T, release string, c *local.Cluster, data outage) {
 	all := t.TempDir()
 	for _, n := range c.Nodes {
 		require.NoError(t, os.RemoveAll(filepath.Join(n.Dir, "live")))
