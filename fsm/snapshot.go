@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/fsm/table"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
@@ -28,7 +29,7 @@ type Snapshot struct {
 
 	samples *storage.Snapshot
 	table   *table.Copy
-	state   snapshot.State // Excludes the series table; see fullState.
+	state   snapshot.State // Excludes the series table.
 }
 
 // Snapshot captures the state as of the last published entry. It is quick, because it references
@@ -87,18 +88,16 @@ func (s *Snapshot) Release() {
 	s.table.Release()
 }
 
-// fullState returns the state including the series table. It must not be called after Release.
-func (s *Snapshot) fullState() *snapshot.State {
-	state := s.state
-	state.Series, state.Owners = s.table.List()
-	state.Pairs = s.table.Pairs()
-	return &state
-}
-
 // Persist durably writes the snapshot into dir, which must be an existing empty directory on the
 // same file system as Options.Dir, because blocks are hard-linked. It may run concurrently with the
 // apply goroutine and never blocks it.
-func (s *Snapshot) Persist(ctx context.Context, dir string) (err error) {
+func (s *Snapshot) Persist(ctx context.Context, dir string) error {
+	return s.PersistAfter(ctx, dir, "")
+}
+
+// PersistAfter is like Persist, but hard-links the label segments of the snapshot in the directory
+// previous instead of writing them again. That directory must not be removed meanwhile.
+func (s *Snapshot) PersistAfter(ctx context.Context, dir, previous string) (err error) {
 	start := time.Now()
 	defer func() {
 		if err != nil {
@@ -111,10 +110,24 @@ func (s *Snapshot) Persist(ctx context.Context, dir string) (err error) {
 		return err
 	}
 	m := snapshot.Manifest{Index: s.state.Header.Index, Term: s.state.Header.Term}
+	segmented := s.state.Header.Settings.MinVersion >= entry.LevelLabelSegments
+	if segmented {
+		s.samples.UseSeriesIDs(s.table.IDFinder())
+	}
 	if m.Blocks, err = s.samples.Persist(ctx, blocks); err != nil {
 		return fmt.Errorf("write blocks: %w", err)
 	}
-	state := s.fullState() // Done as late as possible, because it allocates memory for each series.
+	state := s.state
+	state.Owners, state.Pairs = s.table.Owners(), s.table.Pairs()
+	if segmented {
+		state.SeriesSource = s.table
+		if m.Labels, err = state.WriteLabels(ctx, dir, previous); err != nil {
+			return fmt.Errorf("write labels: %w", err)
+		}
+	} else {
+		// Done as late as possible, because it allocates memory for each series.
+		state.Series, _ = s.table.List()
+	}
 	m.Version = state.Version()
 	if m.State, err = state.Write(dir); err != nil {
 		return fmt.Errorf("write state: %w", err)
@@ -153,8 +166,9 @@ func (f *FSM) Restore(dir string) error {
 		return err
 	}
 	h := st.Header
+	find := t.Finder()
 	f.store.Reset(samples, h.Cutoff, func(ls labels.Labels) (labels.Labels, *storage.Ref) {
-		if s := t.ByLabels(ls); s != nil {
+		if s := find(ls); s != nil {
 			return s.Labels, s.Ref()
 		}
 		return ls, nil

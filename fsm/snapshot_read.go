@@ -24,16 +24,16 @@ import (
 // readSnapshot loads the snapshot in dir without changing the state. The caller must close samples
 // if they are not nil, even after an error.
 //
-// The state file and the memtable file both contain the labels of the series. They take about
-// equally long to load, so they are loaded in parallel if there is memory for a second copy of the
-// labels. Otherwise the memtable is loaded last, and shares the labels of the series table.
+// The memtable is loaded last, and shares the labels of the series table. In a snapshot without
+// label segments, however, both files contain the labels and take about equally long to load, so
+// they are loaded in parallel if there is memory for a second copy of the labels.
 func (f *FSM) readSnapshot(
 	dir string, m snapshot.Manifest, streamed *streamedTables,
 ) (t *table.Table, st *snapshot.State, samples *storage.Content, err error) {
 	blocks := filepath.Join(dir, snapshot.BlocksName)
-	if m.State.Size > f.Memory().Allowance(memory.Samples)/4 {
+	if len(m.Labels) > 0 || m.State.Size > f.Memory().Allowance(memory.Samples)/4 {
 		if t, st, err = f.readState(dir, m, streamed); err == nil {
-			samples, err = f.store.LoadInterned(blocks, m.Blocks, func(ls labels.Labels) labels.Labels { return internLabels(t, ls) })
+			samples, err = f.store.LoadWithIDs(blocks, m.Blocks, labelInterner(t), labelsByID(t))
 		}
 		return t, st, samples, err
 	}
@@ -45,14 +45,27 @@ func (f *FSM) readSnapshot(
 	return t, st, samples, cmp.Or(loadErr, err)
 }
 
-// internLabels returns the table's own copy of ls, or ls if the table does not have that series.
-func internLabels(t *table.Table, ls labels.Labels) labels.Labels {
-	if t.N.Load() > 0 {
-		if s := t.ByLabels(ls); s != nil {
+// labelInterner returns a function that returns the table's own copy of a label set, or its argument
+// if the table does not have that series.
+func labelInterner(t *table.Table) func(labels.Labels) labels.Labels {
+	find := t.Finder()
+	return func(ls labels.Labels) labels.Labels {
+		if s := find(ls); s != nil {
 			return s.Labels
 		}
+		return ls
 	}
-	return ls
+}
+
+// labelsByID returns a function that resolves the series IDs in a memtable file.
+func labelsByID(t *table.Table) func(uint64) (labels.Labels, error) {
+	return func(id uint64) (labels.Labels, error) {
+		s := t.ByID(id)
+		if s == nil {
+			return labels.EmptyLabels(), fmt.Errorf("%w: series %d is not in the state file", snapshot.ErrUnusable, id)
+		}
+		return s.Labels, nil
+	}
 }
 
 // readState reads everything from a snapshot except the samples.
@@ -60,14 +73,14 @@ func (f *FSM) readState(dir string, m snapshot.Manifest, streamed *streamedTable
 	t := table.New(f.sums, f.opts.hashClasses)
 	// During a catch-up the old table stays in memory until the new one is complete. Most series
 	// are in both, so they share their labels.
-	old := f.table.Load()
+	internOld, internNew := labelInterner(f.table.Load()), labelInterner(t)
 	st, err := snapshot.StreamState(dir, snapshot.Sinks{
 		Series: func(s snapshot.Series) {
-			s.Labels = internLabels(old, s.Labels)
+			s.Labels = internOld(s.Labels)
 			t.Restore(s)
 		},
 		Exemplar: func(x snapshot.Exemplar) {
-			x.Series = internLabels(t, x.Series)
+			x.Series = internNew(x.Series)
 			streamed.exemplars.Add(x)
 		},
 		Generation: streamed.nextGeneration,

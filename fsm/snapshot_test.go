@@ -335,14 +335,14 @@ func TestSnapshotManySeries(t *testing.T) {
 }
 
 // testdata/snapshot-v<N> holds a snapshot of each format version. Versions 1 to 3 contain the state
-// that testdata/snapshot.txt describes. Later versions also contain series from HA replicas, as
-// described by testdata/snapshot-pairs.txt. For a new version, -update adds a directory; the
-// existing ones must not change.
+// that testdata/snapshot.txt describes. Each later version adds to that state, and has its own
+// text. For a new version, -update adds a directory; the existing ones must not change.
 const (
 	snapshotDirs     = "testdata/snapshot-v%d"
 	snapshotText     = "testdata/snapshot.txt"
 	snapshotPairs    = "testdata/snapshot-pairs.txt"
 	snapshotFamilies = "testdata/snapshot-families.txt"
+	snapshotSegments = "testdata/snapshot-segments.txt"
 )
 
 // formatFSM returns a state machine with every type of sample and table, and two blocks, one of
@@ -412,8 +412,14 @@ func TestSnapshotFormats(t *testing.T) {
 	f, _ := formatFSM(t)
 	paired, l := formatFSM(t)
 	sendAs(t, paired, l, name("paired"), "a1300 b1305 a1315 b1320") // Replica b is the standby.
+	segmented, l := formatFSM(t)
+	settings := segmented.Settings()
+	settings.MinVersion = entry.LevelLabelSegments
+	l.apply(t, entry.EncodeSettings(settings))
+	// A forgotten series keeps its labels in the memtable file.
+	put(t, segmented, l, name("forgotten"), base+20*60_000, 1)
+	l.apply(t, entry.EncodeForget(entry.Forget{Before: math.MaxInt64, Metric: "forgotten"}))
 	elected, l := formatFSM(t)
-	settings := elected.Settings()
 	settings.MinVersion = entry.LevelFamilies
 	l.apply(t, entry.EncodeSettings(settings))
 	// A failover, a partial scrape, and a series that only the standby sends.
@@ -422,11 +428,11 @@ func TestSnapshotFormats(t *testing.T) {
 	if *update {
 		dir := fmt.Sprintf(snapshotDirs, snapshot.Version)
 		if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-			require.NoError(t, os.CopyFS(dir, os.DirFS(persist(t, elected))))
+			require.NoError(t, os.CopyFS(dir, os.DirFS(persist(t, segmented))))
 		}
 	}
 	texts := map[string]string{}
-	for file, f := range map[string]*FSM{snapshotText: f, snapshotPairs: paired, snapshotFamilies: elected} {
+	for file, f := range map[string]*FSM{snapshotText: f, snapshotPairs: paired, snapshotFamilies: elected, snapshotSegments: segmented} {
 		now := stateText(t, f) // Freezes the memtable.
 		if *update {
 			require.NoError(t, os.WriteFile(file, []byte(now), 0o666))
@@ -438,7 +444,7 @@ func TestSnapshotFormats(t *testing.T) {
 	}
 	for v := 1; v <= snapshot.Version; v++ {
 		t.Run(fmt.Sprint("version ", v), func(t *testing.T) {
-			want := texts[cmp.Or(map[int]string{4: snapshotPairs, 5: snapshotFamilies}[v], snapshotText)]
+			want := texts[cmp.Or(map[int]string{4: snapshotPairs, 5: snapshotFamilies, 6: snapshotSegments}[v], snapshotText)]
 			dir := t.TempDir() // Copy the snapshot, because hard links cannot cross file systems.
 			require.NoError(t, os.CopyFS(dir, os.DirFS(fmt.Sprintf(snapshotDirs, v))))
 			m, err := snapshot.ReadManifest(dir)

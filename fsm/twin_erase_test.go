@@ -16,9 +16,9 @@ import (
 	"github.com/deucaliondb/deucalion/internal/testkit/testseed"
 )
 
-// TestTwinErasure is TestTwin at a level at which deletes drop exemplars and can be forgotten, and
-// at which exemplars may be out of order. A replica that has missed a forgotten delete must not keep
-// its own blocks in a catch-up.
+// TestTwinErasure is TestTwin at a level at which deletes drop exemplars and can be forgotten, at
+// which exemplars may be out of order, and at which snapshots have label segments. A replica that has
+// missed a forgotten delete must not keep its own blocks in a catch-up.
 func TestTwinErasure(t *testing.T) {
 	runs, entries := envInt("DEUCALION_RUNS", 3), envInt("DEUCALION_TWIN_ENTRIES", 120)
 	if testing.Short() {
@@ -28,7 +28,7 @@ func TestTwinErasure(t *testing.T) {
 	for _, seed := range testseed.List(t, runs) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := newTwin(t, seed)
-			w.level, w.events, w.model.events = entry.LevelExemplarWindow, events, events
+			w.level, w.events, w.model.events = entry.LevelLabelSegments, events, events
 			w.run(entries)
 		})
 	}

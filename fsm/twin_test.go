@@ -352,7 +352,11 @@ func (w *twin) persist(r *replica) {
 	w.n++
 	dir := filepath.Join(w.dir, fmt.Sprintf("snap-%s-%d", r.name, w.n))
 	require.NoError(w, os.Mkdir(dir, 0o777))
-	require.NoError(w, s.Persist(w.Context(), dir))
+	var previous string
+	if n := len(r.snaps); n > 0 {
+		previous = r.snaps[n-1].dir
+	}
+	require.NoError(w, s.PersistAfter(w.Context(), dir, previous))
 	s.Release()
 	require.NoError(w, snapshot.Verifier(true)(dir))
 	r.keep(snap{dir, int(s.Index())})

@@ -23,7 +23,7 @@ func LinkBlock(ctx context.Context, src, dst string, f blocks.Files, dels []Dele
 	case len(dels) == 0:
 		return f.Link(dir, dst, nil)
 	case f.IsMemtable():
-		return deleteFromMemFile(ctx, f, src, dst, dels)
+		return CopyMemtable(ctx, src, dst, f, dels, nil)
 	}
 	tombs, err := blocks.ReadTombstones(dir)
 	if err == nil {

@@ -34,7 +34,15 @@ func (s *storeState) Load(dir string, from []blocks.Files) (*Content, error) {
 
 // LoadInterned is like Load, but shares the label sets of memtables with the caller. See
 // mem.ReadOptions.Intern.
-func (s *storeState) LoadInterned(dir string, from []blocks.Files, intern func(labels.Labels) labels.Labels) (_ *Content, err error) {
+func (s *storeState) LoadInterned(dir string, from []blocks.Files, intern func(labels.Labels) labels.Labels) (*Content, error) {
+	return s.LoadWithIDs(dir, from, intern, nil)
+}
+
+// LoadWithIDs is like LoadInterned, but also reads memtable files that have series IDs. See
+// mem.ReadOptions.LabelsOf.
+func (s *storeState) LoadWithIDs(
+	dir string, from []blocks.Files, intern func(labels.Labels) labels.Labels, labelsOf func(uint64) (labels.Labels, error),
+) (_ *Content, err error) {
 	c := &Content{}
 	defer func() {
 		if err != nil {
@@ -50,7 +58,7 @@ func (s *storeState) LoadInterned(dir string, from []blocks.Files, intern func(l
 			c.blocks = append(c.blocks, b)
 			continue
 		}
-		if err := s.loadMemFile(c, dir, f, intern); err != nil {
+		if err := s.loadMemFile(c, dir, f, mem.ReadOptions{Intern: intern, LabelsOf: labelsOf}); err != nil {
 			return nil, err
 		}
 	}
@@ -68,7 +76,7 @@ func (s *storeState) LoadInterned(dir string, from []blocks.Files, intern func(l
 
 // loadMemFile adds the memtable file f to c. The file may have been written by a node with more
 // memory, so the series that do not fit are flushed to blocks while it is read.
-func (s *storeState) loadMemFile(c *Content, dir string, f blocks.Files, intern func(labels.Labels) labels.Labels) error {
+func (s *storeState) loadMemFile(c *Content, dir string, f blocks.Files, o mem.ReadOptions) error {
 	wrap := func(t *mem.Table) *memtable {
 		m := s.newMemtable()
 		m.Table, m.pos = t, f.Pos
@@ -76,8 +84,8 @@ func (s *storeState) loadMemFile(c *Content, dir string, f blocks.Files, intern 
 	}
 	// During a catch-up, the current memtables stay in memory too.
 	allowance := s.opts.Memory.MaxAllowance(memory.Samples)
-	maxBytes := max(min(allowance/3*2, s.indexRoom()/2), allowance/8, minFreezeBytes)
-	spill := func(t *mem.Table) error {
+	o.MaxBytes = max(min(allowance/3*2, s.indexRoom()/2), allowance/8, minFreezeBytes)
+	o.Spill = func(t *mem.Table) error {
 		m := wrap(t)
 		defer m.release()
 		m.updateCharge(math.MaxInt64, true)
@@ -88,7 +96,7 @@ func (s *storeState) loadMemFile(c *Content, dir string, f blocks.Files, intern 
 		}
 		return s.reportWriteError(err)
 	}
-	t, err := readMemFile(dir, f, mem.ReadOptions{Intern: intern, MaxBytes: maxBytes, Spill: spill})
+	t, err := readMemFile(dir, f, o)
 	if err == nil {
 		c.mems = append(c.mems, wrap(t))
 	}

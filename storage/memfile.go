@@ -105,21 +105,26 @@ func (m *memtable) restoreRefs(known SeriesResolver) {
 	})
 }
 
-// deleteFromMemFile copies the memtable file f from src to dst, omitting the samples that dels
-// delete.
-func deleteFromMemFile(ctx context.Context, f blocks.Files, src, dst string, dels []Deletion) (blocks.Files, error) {
+// CopyMemtable copies the memtable file f from the directory src to a new block in the directory
+// dst, omitting the samples that dels delete. The copy has labels instead of series IDs; see
+// mem.ReadOptions.LabelsOf. The directory entries in dst are not synced.
+func CopyMemtable(
+	ctx context.Context, src, dst string, f blocks.Files, dels []Deletion, labelsOf func(uint64) (labels.Labels, error),
+) (blocks.Files, error) {
+	dels = overlappingDeletes(dels, f.MinTime, f.MaxTime-1)
 	return writeMemFile(ctx, dst, func(ctx context.Context, w io.Writer) error {
 		write := (*mem.Mark).Write
-		copyPart := func(t *mem.Table) error {
-			kept, err := withoutDeleted(ctx, t, dels)
-			if err != nil {
-				return err
+		copyPart := func(t *mem.Table) (err error) {
+			if len(dels) > 0 {
+				if t, err = withoutDeleted(ctx, t, dels); err != nil {
+					return err
+				}
 			}
-			err = write(kept.Mark(), ctx, w)
+			err = write(t.Mark(), ctx, w)
 			write = (*mem.Mark).AppendTo
 			return err
 		}
-		last, err := readMemFile(src, f, mem.ReadOptions{MaxBytes: rewriteBytes, Spill: copyPart})
+		last, err := readMemFile(src, f, mem.ReadOptions{LabelsOf: labelsOf, MaxBytes: rewriteBytes, Spill: copyPart})
 		if err != nil {
 			return err
 		}

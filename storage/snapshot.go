@@ -6,6 +6,7 @@ package storage
 import (
 	"context"
 	"errors"
+	"io"
 	"sync"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -41,6 +42,14 @@ type activeView struct {
 	m     *memtable
 	mark  *mem.Mark
 	files blocks.Files
+	idOf  func(labels.Labels) uint64 // See Snapshot.UseSeriesIDs.
+}
+
+func (v *activeView) write(ctx context.Context, w io.Writer) error {
+	if v.idOf == nil {
+		return v.mark.Write(ctx, w)
+	}
+	return v.mark.WriteWithIDs(ctx, w, v.idOf)
 }
 
 // Snapshot returns a point-in-time view of all samples without copying them. It freezes the active
@@ -53,7 +62,7 @@ func (s *Store) Snapshot() *Snapshot {
 		if mark := m.Mark(); mark != nil {
 			m.acquire()
 			mint, maxt := m.Bounds()
-			p.active = &activeView{m, mark, blocks.Files{MinTime: mint, MaxTime: maxt + 1, Pos: s.pos}}
+			p.active = &activeView{m: m, mark: mark, files: blocks.Files{MinTime: mint, MaxTime: maxt + 1, Pos: s.pos}}
 		}
 	}
 	if p.active == nil {
@@ -142,6 +151,15 @@ func (p *Snapshot) Persist(ctx context.Context, dst string) ([]blocks.Files, err
 	return p.persist(ctx, dst, nil, linkWithTombstones)
 }
 
+// UseSeriesIDs makes Persist write the IDs that idOf returns to the memtable file, instead of labels.
+// idOf returns 0 for a series whose labels the caller does not store. Only LoadWithIDs and
+// CopyMemtable can read such a file.
+func (p *Snapshot) UseSeriesIDs(idOf func(labels.Labels) uint64) {
+	if p.active != nil {
+		p.active.idOf = idOf
+	}
+}
+
 // PersistClean is like Persist, but rewrites blocks so that deleted and expired samples are
 // physically removed. Use it for programs that ignore tombstones, such as Thanos.
 func (p *Snapshot) PersistClean(ctx context.Context, dst string) ([]blocks.Files, error) {
@@ -207,7 +225,7 @@ func (p *Snapshot) persist(ctx context.Context, dst string, dels []Deletion, wit
 		}
 	}
 	if p.active != nil {
-		f, err := writeMemFile(ctx, dst, p.active.mark.Write, p.active.files)
+		f, err := writeMemFile(ctx, dst, p.active.write, p.active.files)
 		if err != nil {
 			return nil, p.s.reportWriteError(err)
 		}

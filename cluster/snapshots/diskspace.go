@@ -58,7 +58,7 @@ func (c *Fetcher) checkStillTooLarge(o *offer) error {
 	if p == nil || !o.same(c.tooLarge) {
 		return nil
 	}
-	space, err := c.reserveFor(o, max(p.FetchBytes, o.manifest.State.Size))
+	space, err := c.reserveFor(o, max(p.FetchBytes, o.manifest.TableBytes()))
 	space.Release()
 	return err
 }
@@ -71,7 +71,7 @@ func (c *Fetcher) rejectTooLarge(o *offer, why error) {
 	p := c.Progress()
 	if ok && p != nil {
 		budget.ReportShortage(rebuild.Shortage{
-			Leader: o.Node, Index: o.Index, MissingBytes: max(p.FetchBytes, o.manifest.State.Size), TotalBytes: o.manifest.Bytes(),
+			Leader: o.Node, Index: o.Index, MissingBytes: max(p.FetchBytes, o.manifest.TableBytes()), TotalBytes: o.manifest.Bytes(),
 		})
 	}
 }

@@ -45,24 +45,38 @@ func (f *fetch) run(ctx context.Context) error {
 	if err := f.prepareStageDir(); err != nil {
 		return err
 	}
-	state := f.offer.manifest.State
-	if err := f.reserve(state.Size, f.stageDir(f.offer)); err != nil {
-		return err
-	}
-	if err := f.source().Fetch(ctx, state.Path, state, f.statePath(), f.received); err != nil {
+	if err := f.fetchTables(ctx); err != nil {
 		return err
 	}
 	plan, err := f.makePlan(ctx)
 	if err != nil {
 		return err
 	}
+	tables := f.offer.manifest.TableBytes()
 	err = f.source().FetchBlocks(ctx, blocksName, plan.Fetch, f.blocksDir(),
-		func(n int, have int64) { f.received(n, state.Size+have) })
+		func(n int, have int64) { f.received(n, tables+have) })
 	if err != nil {
 		return err
 	}
 	fault.Point(fault.CatchUpFetched)
 	return f.assemble(ctx, plan)
+}
+
+// fetchTables downloads the state file and the label segments into the staging directory.
+func (f *fetch) fetchTables(ctx context.Context) error {
+	m, dir := f.offer.manifest, f.stageDir(f.offer)
+	if err := f.reserve(m.TableBytes(), dir); err != nil {
+		return err
+	}
+	var before int64 // Total size of the completed files.
+	for _, x := range m.TableFiles() {
+		progress := func(n int, have int64) { f.received(n, before+have) }
+		if err := f.source().Fetch(ctx, x.Path, x, filepath.Join(dir, x.Path), progress); err != nil {
+			return err
+		}
+		before += x.Size
+	}
+	return nil
 }
 
 // keepAlive renews the lease on the source's snapshot until ctx is done. Minutes can pass between
@@ -153,7 +167,7 @@ func (f *fetch) makePlan(ctx context.Context) (*snapshot.CatchUp, error) {
 		if base != nil && plan.Reason == "" {
 			p.FromIndex = base.Index()
 		}
-		p.FetchBytes, p.KeptBytes = f.offer.manifest.State.Size+plan.FetchBytes(), plan.KeepBytes()
+		p.FetchBytes, p.KeptBytes = f.offer.manifest.TableBytes()+plan.FetchBytes(), plan.KeepBytes()
 	})
 	if err := f.reserve(plan.FetchBytes(), f.blocksDir()); err != nil {
 		return nil, err

@@ -42,7 +42,10 @@ func (s *Store) Files() files.Kind {
 		if err != nil {
 			return set, errors.Join(err, set.Release())
 		}
-		set.Sizes = map[string]int64{m.State.Path: m.State.Size}
+		set.Sizes = map[string]int64{}
+		for _, x := range m.TableFiles() {
+			set.Sizes[x.Path] = x.Size
+		}
 		set.AddBlocks(blocksName, m.Blocks)
 		return set, nil
 	}}

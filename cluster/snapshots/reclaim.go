@@ -13,8 +13,9 @@ import (
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
-// Contents returns the blocks of all retained snapshots, and the size of the files that the newest
-// snapshot has written rather than linked.
+// Contents returns the blocks of all retained snapshots, and the size of the newest snapshot's
+// files that the next one may have to write again. That includes both copies of the label segments,
+// because a delete can affect all of them.
 func (s *Store) Contents() (all []blocks.Files, written int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -29,6 +30,9 @@ func (s *Store) Contents() (all []blocks.Files, written int64) {
 		if b.IsMemtable() {
 			written += b.Bytes()
 		}
+	}
+	for _, x := range newest.Labels {
+		written += 2 * x.Size
 	}
 	return all, written + newest.State.Size
 }

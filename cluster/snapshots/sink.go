@@ -166,5 +166,15 @@ func Persist(ctx context.Context, s *fsm.Snapshot, to raft.SnapshotSink) error {
 	if !ok {
 		return errors.New("sink was not created by this snapshot store")
 	}
-	return s.Persist(ctx, k.dataDir())
+	id := k.store.NewestID()
+	_, unpin, err := k.store.pin(id)
+	if err != nil { // There is no snapshot yet, or it has just been removed.
+		return s.Persist(ctx, k.dataDir())
+	}
+	defer func() {
+		if err := unpin(); err != nil {
+			k.store.logger.Error("Failed to remove old Raft snapshot", "err", err)
+		}
+	}()
+	return s.PersistAfter(ctx, k.dataDir(), k.store.dataDir(id))
 }

@@ -10,7 +10,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"syscall"
 
 	"github.com/oklog/ulid/v2"
@@ -36,9 +35,10 @@ type source struct {
 	snapshots.Found
 	manifest    snapshot.Manifest
 	hasManifest bool
-	hasState    bool            // Whether the state file is complete.
+	hasState    bool            // Whether the state file is complete, and the labels of its series are readable.
 	state       *snapshot.State // See readState.
 	reassembled bool            // Whether an intact block has files from outside the snapshot.
+	badLabels   bool            // Whether a label segment is corrupt. Its second copy may be intact.
 	intact      []block
 	suspect     []blocks.Files // Corrupt, or without Files if the manifest is lost.
 }
@@ -50,7 +50,7 @@ type block struct {
 }
 
 func (s *source) isIntact() bool {
-	return s.hasManifest && s.hasState && !s.reassembled && len(s.suspect) == 0
+	return s.hasManifest && s.hasState && !s.reassembled && !s.badLabels && len(s.suspect) == 0
 }
 
 func (s *source) blocksDir() string { return filepath.Join(s.Dir, snapshot.BlocksName) }
@@ -80,6 +80,9 @@ func (d *DataDir) inspect(ctx context.Context, found snapshots.Found, sums block
 		return s, failed
 	}
 	s.hasState = passed(m.State.CheckFile(s.Dir))
+	for _, x := range m.Labels {
+		s.badLabels = !passed(x.CheckFile(s.Dir)) || s.badLabels
+	}
 	for _, f := range m.Blocks {
 		if err := ctx.Err(); err != nil {
 			return nil, err
@@ -119,8 +122,12 @@ func (s *source) readState() (*snapshot.State, error) {
 	if state == nil || state.Header.Index != s.Index {
 		return nil, unlessLoss(err)
 	}
-	state.Series, s.hasState = series, whole
-	return state, unlessLoss(err)
+	if err := unlessLoss(err); err != nil {
+		return nil, err
+	}
+	state.Series, err = s.withLabels(series)
+	s.hasState = whole && len(state.Series) == len(series)
+	return state, err
 }
 
 func unlessLoss(err error) error {
@@ -169,9 +176,17 @@ func writtenPrefix(name string, want int64) (size int64, whole bool, _ error) {
 
 // readableBlocks returns the readable samples of s, and the time ranges of the others.
 func (r *replay) readableBlocks(ctx context.Context, s *source) (all []block, lost tombstones.Intervals, _ error) {
-	all = slices.Clone(s.intact)
-	for _, b := range all {
+	for _, b := range s.intact {
 		r.used[b.ULID] = true
+		if b.IsMemtable() {
+			var unlabeled tombstones.Intervals
+			var err error
+			if b, unlabeled, err = r.copyMemtable(ctx, s, b); err != nil {
+				return nil, nil, err
+			}
+			lost = union(lost, unlabeled)
+		}
+		all = append(all, b)
 	}
 	if !s.hasManifest {
 		lost = lost.Add(allTime) // Any number of blocks may be missing.
@@ -184,7 +199,7 @@ func (r *replay) readableBlocks(ctx context.Context, s *source) (all []block, lo
 		_, err := os.Stat(filepath.Join(b.dir, blocks.MemtableName))
 		switch {
 		case err == nil || f.IsMemtable():
-			b, loss.span, err = salvageMemtable(b)
+			b, loss.span, err = r.salvageMemtable(ctx, s, b)
 		case s.hasManifest:
 			b, loss, err = r.salvageBlock(ctx, b)
 		default:
@@ -218,8 +233,22 @@ func (r *replay) readableBlocks(ctx context.Context, s *source) (all []block, lo
 
 var errNoSamples = errors.New("no readable samples")
 
-// salvageMemtable shortens the memtable file b to its complete sections, without changing the file.
-func salvageMemtable(b block) (_ block, lost tombstones.Intervals, _ error) {
+// salvageMemtable returns a copy of the readable part of the corrupt memtable file b.
+func (r *replay) salvageMemtable(ctx context.Context, s *source, b block) (block, tombstones.Intervals, error) {
+	whole := tombstones.Intervals{timeRange(b.Files)}
+	b, lost, err := shortenMemtable(b)
+	if err != nil {
+		return b, nil, err
+	}
+	b, unlabeled, err := r.copyMemtable(ctx, s, b)
+	if len(unlabeled) > 0 {
+		lost = whole
+	}
+	return b, lost, err
+}
+
+// shortenMemtable shortens the memtable file b to its complete sections, without changing the file.
+func shortenMemtable(b block) (_ block, lost tombstones.Intervals, _ error) {
 	name := filepath.Join(b.dir, blocks.MemtableName)
 	size, whole, err := writtenPrefix(name, b.Bytes())
 	if err != nil {
@@ -240,7 +269,7 @@ func salvageMemtable(b block) (_ block, lost tombstones.Intervals, _ error) {
 		}
 		return err
 	}
-	last, err := mem.ReadWithOptions(file, size, mem.ReadOptions{Spill: keep, MaxBytes: -1})
+	last, err := mem.ReadWithOptions(file, size, mem.ReadOptions{LabelsOf: placeholderLabels, Spill: keep, MaxBytes: -1})
 	if err == nil {
 		err = keep(last)
 	}

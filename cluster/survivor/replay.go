@@ -127,9 +127,11 @@ func (r *replay) markUsed(all []blocks.Files) {
 
 // suspectUnloadable finds the blocks of s that cannot be loaded although their checksums match.
 func (r *replay) suspectUnloadable(s *source) error {
+	segments := snapshot.NewLabelReader(s.Dir)
+	defer segments.Close()
 	var loadable []block
 	for _, b := range s.intact {
-		content, err := r.fsm.Storage().Load(filepath.Dir(b.dir), []blocks.Files{b.Files})
+		content, err := r.fsm.Storage().LoadWithIDs(filepath.Dir(b.dir), []blocks.Files{b.Files}, nil, segments.Get)
 		switch {
 		case isLoss(err):
 			s.suspect = append(s.suspect, b.Files)
@@ -248,8 +250,8 @@ func (r *replay) checkpoint(ctx context.Context) (dir string, err error) {
 	return dir, s.Persist(ctx, dir)
 }
 
-// restoreParts restores a snapshot that consists of the state file in stateDir and the given
-// blocks.
+// restoreParts restores a snapshot that consists of the state file and the label segments in
+// stateDir, and the given blocks.
 func (r *replay) restoreParts(s *source, stateDir string, readable []block) error {
 	dir, err := os.MkdirTemp(r.scratch, "merged")
 	if err != nil {
@@ -262,6 +264,7 @@ func (r *replay) restoreParts(s *source, stateDir string, readable []block) erro
 	err = errors.Join(
 		os.MkdirAll(blocksDir, 0o755),
 		os.Symlink(filepath.Join(stateDir, snapshot.StateName), filepath.Join(dir, snapshot.StateName)),
+		os.Symlink(filepath.Join(stateDir, snapshot.LabelsName), filepath.Join(dir, snapshot.LabelsName)),
 	)
 	for _, b := range readable {
 		m.Blocks = append(m.Blocks, b.Files)

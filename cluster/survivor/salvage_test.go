@@ -23,11 +23,13 @@ import (
 )
 
 const (
-	memtable = "blocks/*/memtable"
-	state    = "state"
-	series   = 600 // A memtable file has three sections.
-	oldRule  = "stored-rules/a\x00old"
-	newRule  = "stored-rules/a\x00new"
+	memtable    = "blocks/*/memtable"
+	state       = "state"
+	labelFile   = "labels/*[0-9]"
+	labelCopies = "labels/*"
+	series      = 600 // A memtable file has three sections.
+	oldRule     = "stored-rules/a\x00old"
+	newRule     = "stored-rules/a\x00new"
 )
 
 func remove([]byte) []byte     { return nil }
@@ -91,6 +93,11 @@ func TestSalvage(t *testing.T) {
 		{name: "states", files: both(state), changes: unusable, missing: series, lost: span(6, 6), stateLost: true},
 		{name: "states", files: both(state), changes: changes{"truncated": truncate}, missing: series, lost: span(6, 6), stateLost: true},
 		{name: "states", files: both(state), changes: changes{"truncated after the series": cutEnd}, stateLost: true},
+		{name: "one copy of the labels", files: both(labelFile), changes: unusable},
+		{name: "one copy of the labels and the manifests", files: both(labelFile, "manifest.json"), changes: missing, lost: span(allTime.Mint, allTime.Maxt)},
+		{name: "labels", files: both(labelCopies), changes: missing, missing: 4 * series, lost: span(3, 6), stateLost: true},
+		{name: "labels", files: both(labelCopies), changes: changes{"flipped": flip}, missing: 4 * 64, lost: span(3, 6), stateLost: true},
+		{name: "labels with the whole log", files: both(labelCopies), changes: missing, wholeLog: true},
 		{name: "both", files: both(memtable, state), changes: missing, missing: 4 * series, lost: span(3, 6), stateLost: true},
 		{name: "both with the whole log", files: both(memtable, state), changes: missing, wholeLog: true},
 		{name: "old memtable and new state", files: [2][]string{{memtable}, {state}}, changes: missing},

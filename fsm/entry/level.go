@@ -9,7 +9,11 @@ import "github.com/deucaliondb/deucalion/internal/coordination/kv"
 // contain something that older binaries cannot apply: a new kind of entry, or new semantics for an
 // existing one. A cluster uses the level in Settings.MinVersion, which the leader raises once every
 // member supports the new level.
-const Level = 18
+const Level = 19
+
+// LevelLabelSegments is the first level at which snapshots keep the labels of series in segments. It
+// changes no entry, but an older node could not catch up from such a snapshot.
+const LevelLabelSegments = 19
 
 // LevelExemplarWindow is the first level at which the out-of-order window applies to exemplars.
 const LevelExemplarWindow = 18

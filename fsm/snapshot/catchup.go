@@ -4,6 +4,7 @@
 package snapshot
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -23,6 +24,7 @@ const maxHeader = 16 << 20
 // Base is a local snapshot whose blocks a catch-up can reuse.
 type Base struct {
 	dir     string
+	version uint32
 	header  Header
 	intact  []blocks.Files
 	corrupt []blocks.Files
@@ -43,7 +45,11 @@ func OpenBase(ctx context.Context, dir string) (*Base, error) {
 	if err := m.State.CheckFile(dir); err != nil {
 		return nil, unusable(err)
 	}
-	b := &Base{dir: dir}
+	b := &Base{dir: dir, version: m.Version}
+	var labelsErr error
+	for _, x := range m.Labels {
+		labelsErr = cmp.Or(labelsErr, x.CheckFile(dir))
+	}
 	if b.header, err = readHeader(filepath.Join(dir, StateName)); err != nil {
 		return nil, err
 	}
@@ -51,7 +57,11 @@ func OpenBase(ctx context.Context, dir string) (*Base, error) {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
-		if err := f.Check(filepath.Join(dir, BlocksName), true, nil); err != nil {
+		err := f.Check(filepath.Join(dir, BlocksName), true, nil)
+		if err == nil && f.IsMemtable() {
+			err = labelsErr
+		}
+		if err != nil {
 			b.corrupt = append(b.corrupt, f)
 			b.errs = append(b.errs, err)
 			continue
@@ -181,8 +191,8 @@ func (c *CatchUp) KeepBytes() int64 { return blocks.TotalBytes(c.Keep) }
 
 // Assemble builds the snapshot in dst by hard-linking the fetched and kept files. dst must be an
 // existing empty directory on the same file system. fetched must contain a directory for each block
-// in c.Fetch, with checksums verified by the caller. Everything under dst is synced when Assemble
-// returns.
+// in c.Fetch, and the directory of statePath must contain all of Manifest.TableFiles, with checksums
+// verified by the caller. Everything under dst is synced when Assemble returns.
 //
 // This node may have missed a tombstone cleanup, which is no longer in the log and has not touched
 // the kept blocks. If they contain deleted samples, Assemble therefore sets Manifest.Clean.
@@ -192,13 +202,14 @@ func (c *CatchUp) Assemble(ctx context.Context, dst, fetched, statePath string) 
 		return err
 	}
 	m := c.offer
-	m.Version, m.Blocks = Version, nil
-	link := func(src string, fs []blocks.Files, dels []storage.Deletion) error {
+	// The kept blocks may be of a newer version than the offer, but never refer to segments.
+	m.Version, m.Blocks = max(m.Version, segmentsVersion-1), nil
+	link := func(fs []blocks.Files, one func(blocks.Files) (blocks.Files, error)) error {
 		for _, f := range fs {
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			made, err := storage.LinkBlock(ctx, src, dir, f, dels)
+			made, err := one(f)
 			if err != nil {
 				return err
 			}
@@ -206,11 +217,13 @@ func (c *CatchUp) Assemble(ctx context.Context, dst, fetched, statePath string) 
 		}
 		return nil
 	}
-	if err := link(fetched, c.Fetch, nil); err != nil {
+	linkFetched := func(f blocks.Files) (blocks.Files, error) { return storage.LinkBlock(ctx, fetched, dir, f, nil) }
+	if err := link(c.Fetch, linkFetched); err != nil {
 		return fmt.Errorf("link fetched blocks: %w", err)
 	}
 	if c.base != nil {
-		if err := link(filepath.Join(c.base.dir, BlocksName), c.Keep, c.Deletes); err != nil {
+		linkKept := func(f blocks.Files) (blocks.Files, error) { return c.base.link(ctx, dir, f, c.Deletes) }
+		if err := link(c.Keep, linkKept); err != nil {
 			return fmt.Errorf("link kept blocks: %w", err)
 		}
 		m.Clean = m.Clean || slices.ContainsFunc(m.Blocks[len(c.Fetch):], blocks.Files.Tombstoned)
@@ -218,10 +231,27 @@ func (c *CatchUp) Assemble(ctx context.Context, dst, fetched, statePath string) 
 	if err := durable.Link(statePath, filepath.Join(dst, StateName)); err != nil {
 		return err
 	}
+	for _, x := range m.Labels {
+		if err := durable.Link(filepath.Join(filepath.Dir(statePath), x.Path), filepath.Join(dst, x.Path)); err != nil {
+			return err
+		}
+	}
 	if err := m.Write(dst); err != nil {
 		return err
 	}
 	return durable.SyncDirs(dst)
+}
+
+// link is storage.LinkBlock for a block of b. A memtable file gets its own copy of the labels,
+// because the segments of the offered snapshot lack the series that have been dropped since.
+func (b *Base) link(ctx context.Context, dst string, f blocks.Files, dels []storage.Deletion) (blocks.Files, error) {
+	src := filepath.Join(b.dir, BlocksName)
+	if !f.IsMemtable() || b.version < segmentsVersion {
+		return storage.LinkBlock(ctx, src, dst, f, dels)
+	}
+	segments := NewLabelReader(b.dir)
+	defer segments.Close()
+	return storage.CopyMemtable(ctx, src, dst, f, dels, segments.Get)
 }
 
 // deletesAfter decodes the deletes whose log index is greater than from.

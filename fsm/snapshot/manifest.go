@@ -22,13 +22,26 @@ type Manifest struct {
 	Index   uint64         `json:"index"`
 	Term    uint64         `json:"term"`
 	State   blocks.File    `json:"state"`
+	Labels  []Segment      `json:"labels,omitempty"` // In the order of their series IDs.
 	Blocks  []blocks.Files `json:"blocks"`
 	// Clean requests a tombstone cleanup after the snapshot is restored. See CatchUp.Assemble.
 	Clean bool `json:"clean,omitempty"`
 }
 
 // Bytes returns the total size of the files in the manifest.
-func (m Manifest) Bytes() int64 { return m.State.Size + blocks.TotalBytes(m.Blocks) }
+func (m Manifest) Bytes() int64 { return m.TableBytes() + blocks.TotalBytes(m.Blocks) }
+
+// TableFiles returns the files outside the blocks: the state file and the label segments.
+func (m Manifest) TableFiles() []blocks.File {
+	all := []blocks.File{m.State}
+	for _, x := range m.Labels {
+		all = append(all, x.File)
+	}
+	return all
+}
+
+// TableBytes returns the total size of TableFiles.
+func (m Manifest) TableBytes() int64 { return blocks.Files{Files: m.TableFiles()}.Bytes() }
 
 // ParseManifest verifies and decodes the content of a manifest file.
 func ParseManifest(b []byte) (Manifest, error) {
@@ -50,9 +63,14 @@ func ParseManifest(b []byte) (Manifest, error) {
 	return m, m.checkPaths()
 }
 
-// checkPaths rejects paths that escape the block directory, because the manifest may come from
-// another node.
+// checkPaths rejects paths that escape their directory, because the manifest may come from another
+// node.
 func (m Manifest) checkPaths() error {
+	for _, x := range m.Labels {
+		if !segmentPath.MatchString(x.Path) || x.Size < 0 {
+			return fmt.Errorf("%w: label segment %q of %d bytes", ErrUnusable, x.Path, x.Size)
+		}
+	}
 	for _, b := range m.Blocks {
 		for _, f := range b.Files {
 			if !filepath.IsLocal(filepath.FromSlash(f.Path)) || f.Size < 0 {
@@ -96,16 +114,18 @@ func unusable(err error) error {
 }
 
 // Verify checks that the snapshot in dir is usable and returns its manifest. It verifies the
-// checksums of the manifest, the state file and the block indexes. For chunk segments it only
-// checks the size, unless full is set (see blocks.Files.Check). If sums is not nil, it caches
-// checksums across calls. The error names the offending file.
+// checksums of the manifest, the state file, the label segments and the block indexes. For chunk
+// segments it only checks the size, unless full is set (see blocks.Files.Check). If sums is not nil,
+// it caches checksums across calls. The error names the offending file.
 func Verify(dir string, full bool, sums blocks.Sums) (Manifest, error) {
 	m, err := ReadManifest(dir)
 	if err != nil {
 		return Manifest{}, err
 	}
-	if err := m.State.CheckFile(dir); err != nil {
-		return Manifest{}, unusable(err)
+	for _, x := range m.TableFiles() {
+		if err := x.CheckFile(dir); err != nil {
+			return Manifest{}, unusable(err)
+		}
 	}
 	for _, f := range m.Blocks {
 		if err := f.Check(filepath.Join(dir, BlocksName), full, sums); err != nil {

@@ -14,7 +14,8 @@ import (
 
 // ReadPartialState reads the complete sections in the first size bytes of a state file, except for
 // the exemplars and metadata. It passes the series to add. The state is nil if not even the header
-// is complete, and whole reports whether no section is missing.
+// is complete, and whole reports whether no section is missing. From version 6, the series have no
+// labels; see LabelReader.
 func ReadPartialState(file io.Reader, size int64, add func(Series)) (s *State, whole bool, err error) {
 	r := bufio.NewReader(io.LimitReader(file, size))
 	read := &State{Values: map[string][]byte{}}

@@ -2,8 +2,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package snapshot defines the format of a snapshot directory, which contains a manifest, a state
-// file and blocks. It also plans snapshot catch-up, by determining which blocks a node must fetch
-// from another node and which it already has (see PlanCatchUp).
+// file, label segments and blocks. It also plans snapshot catch-up, by determining which blocks a
+// node must fetch from another node and which it already has (see PlanCatchUp).
 package snapshot
 
 import (
@@ -27,11 +27,17 @@ const (
 	//   - 3: memtable files for the newest samples (see package storage/mem).
 	//   - 4: HA deduplication state. A snapshot without any is written as version 3.
 	//   - 5: HA deduplication state per metric family. A snapshot without any has an older version.
-	Version = 5
+	//   - 6: label segments, to which the state file and the memtable file refer by series ID. It is
+	//     written from entry.LevelLabelSegments on.
+	Version = 6
 
-	// ManifestName, StateName and BlocksName are the entries of a snapshot directory.
+	// segmentsVersion is the first version with label segments.
+	segmentsVersion = 6
+
+	// ManifestName, StateName, LabelsName and BlocksName are the entries of a snapshot directory.
 	ManifestName = "manifest.json"
 	StateName    = "state"
+	LabelsName   = "labels"
 	BlocksName   = "blocks"
 )
 
@@ -52,11 +58,16 @@ type State struct {
 	// If set, these take the place of Exemplars and Metadata.
 	ExemplarSource ExemplarSource
 	MetadataSource MetadataSource
+	// SeriesSource, if set, takes the place of Series in Write, which then leaves the labels to
+	// WriteLabels.
+	SeriesSource SeriesSource
 }
 
 // Version returns the oldest format version that s can be written as.
 func (s *State) Version() uint32 {
 	switch {
+	case s.SeriesSource != nil:
+		return segmentsVersion
 	case len(s.Elections) > 0:
 		return 5
 	case len(s.Pairs) > 0:

@@ -49,6 +49,7 @@ const (
 	statePairs  section = 8 // A batch of pairs. Follows all series. See putPairs.
 	// One element of State.Elections. Follows all series.
 	stateElections section = 9
+	stateRows      section = 10 // Replaces stateSeries from version 6. See putRows.
 )
 
 // stateBatch is the maximum number of series, exemplars or pairs in one section.
@@ -98,6 +99,9 @@ func (s *State) Write(dir string) (blocks.File, error) {
 		w.put(stateSeries, func(b []byte) []byte { return putSeries(b, rest[:n]) })
 		rest = rest[n:]
 	}
+	if s.SeriesSource != nil {
+		w.putAllRows(s.SeriesSource)
+	}
 	w.putAllExemplars(s.AllExemplars())
 	old, young := s.AllMetadata().Lists()
 	w.putMetadata(old)
@@ -138,6 +142,37 @@ func putSeries(b []byte, ss []Series) []byte {
 		record.EncodeLabels(&e, s.Labels)
 	}
 	return e.B
+}
+
+func (w *stateWriter) putAllRows(source SeriesSource) {
+	batch := make([]Series, 0, stateBatch)
+	flush := func() {
+		w.put(stateRows, func(b []byte) []byte { return putRows(b, batch) })
+		batch = batch[:0]
+	}
+	for s := range source.From(0) {
+		batch = append(batch, s)
+		if len(batch) == stateBatch {
+			flush()
+		}
+	}
+	if len(batch) > 0 {
+		flush()
+	}
+}
+
+// putRows is like putSeries, but omits the labels, and stores each ID and timestamp as the
+// difference from the previous one.
+func putRows(b []byte, ss []Series) []byte {
+	b = binary.AppendUvarint(b, uint64(len(ss)))
+	var previous Series
+	for _, s := range ss {
+		b = binary.AppendUvarint(b, s.ID-previous.ID)
+		b = binary.AppendVarint(b, s.LastT-previous.LastT)
+		b = append(b, s.Kind)
+		previous = s
+	}
+	return b
 }
 
 func (w *stateWriter) putAllExemplars(source ExemplarSource) {
@@ -183,6 +218,8 @@ func StreamState(dir string, to Sinks) (*State, error) {
 	r := bufio.NewReaderSize(f, 1<<20)
 	s := &State{Values: map[string][]byte{}}
 	to = to.withDefaults(s)
+	to.labels = NewLabelReader(dir)
+	defer to.labels.Close()
 	var buf []byte
 	for {
 		var tag section
@@ -247,6 +284,8 @@ func (s *State) section(tag section, p []byte, to Sinks) error {
 		return json.Unmarshal(p, &s.Header)
 	case stateSeries:
 		return readSeries(p, to.Series)
+	case stateRows:
+		return readRows(p, to)
 	case stateExemplars:
 		return readExemplars(p, to.Exemplar)
 	case statePairs:
@@ -273,6 +312,26 @@ func readSeries(p []byte, add func(Series)) error {
 	dec := record.NewDecoder(nil, nil)
 	for n := d.Uvarint(); n > 0 && d.Err() == nil; n-- {
 		add(Series{ID: d.Uvarint64(), LastT: d.Varint64(), Kind: d.Byte(), Labels: dec.DecodeLabels(&d)})
+	}
+	return entry.Done(&d)
+}
+
+func readRows(p []byte, to Sinks) (err error) {
+	d := encoding.Decbuf{B: p}
+	var s Series
+	for n := d.Uvarint(); n > 0; n-- {
+		s.ID += d.Uvarint64()
+		s.LastT += d.Varint64()
+		s.Kind = d.Byte()
+		if d.Err() != nil {
+			break
+		}
+		if to.labels != nil {
+			if s.Labels, err = to.labels.Get(s.ID); err != nil {
+				return err
+			}
+		}
+		to.Series(s)
 	}
 	return entry.Done(&d)
 }

@@ -28,6 +28,12 @@ type ExemplarSource interface {
 	All() iter.Seq[Exemplar]
 }
 
+// SeriesSource provides the series of a State without copying them.
+type SeriesSource interface {
+	// From returns the series whose ID is at least id, sorted by ID.
+	From(id uint64) iter.Seq[Series]
+}
+
 // AllMetadata returns s.MetadataSource if it is set, and otherwise s.Metadata.
 func (s *State) AllMetadata() MetadataSource {
 	if s.MetadataSource != nil {
@@ -57,6 +63,8 @@ type Sinks struct {
 	// Generation is called at the start of each generation of metadata, old before young, and
 	// returns the sink for that generation. If it is nil, State.Metadata is filled.
 	Generation func() func(entry.Metadata)
+
+	labels *LabelReader // If nil, series whose labels are in segments are passed on without them.
 }
 
 // withDefaults replaces the missing sinks with ones that fill s.

@@ -7,6 +7,8 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/prometheus/prometheus/model/labels"
+
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/pairs"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
@@ -26,18 +28,20 @@ func (t *Table) share() []*Rows {
 
 // Copy is a point-in-time copy of a Table.
 type Copy struct {
-	table *Table
-	n     int64
+	table  *Table
+	n      int64
+	nextID uint64
 	// These have one element per slab.
-	rows  []*Rows
-	lastT [][slabSize]int64
-	pairs []*[slabSize]pairs.Pair
+	firsts []uint64
+	rows   []*Rows
+	lastT  [][slabSize]int64
+	pairs  []*[slabSize]pairs.Pair
 }
 
 // Copy returns a point-in-time copy of the table, which the caller must Release. Must be called
 // from the apply goroutine.
 func (t *Table) Copy() *Copy {
-	c := &Copy{table: t, n: t.N.Load(), rows: t.share()}
+	c := &Copy{table: t, n: t.N.Load(), nextID: t.NextID, firsts: t.firsts, rows: t.share()}
 	n := len(c.rows)
 	if spare := t.spareTimes.Swap(nil); spare != nil && cap(*spare) <= 2*n {
 		c.lastT = *spare
@@ -69,11 +73,19 @@ func (c *Copy) List() (all []snapshot.Series, owners []snapshot.Owner) {
 }
 
 // All yields the series of List without allocating them.
-func (c *Copy) All() iter.Seq[snapshot.Series] {
+func (c *Copy) All() iter.Seq[snapshot.Series] { return c.From(0) }
+
+// From implements snapshot.SeriesSource.
+func (c *Copy) From(id uint64) iter.Seq[snapshot.Series] {
 	return func(yield func(snapshot.Series) bool) {
-		for i, r := range c.rows {
+		after, _ := slices.BinarySearch(c.firsts, id)
+		for i := max(after-1, 0); i < len(c.rows); i++ {
+			r := c.rows[i]
 			for j, s := range &r.series {
-				if s != nil && !yield(snapshot.Series{ID: s.ID, LastT: c.lastT[i][j], Kind: byte(r.kinds[j]), Labels: s.Labels}) {
+				if s == nil || s.ID < id {
+					continue
+				}
+				if !yield(snapshot.Series{ID: s.ID, LastT: c.lastT[i][j], Kind: byte(r.kinds[j]), Labels: s.Labels}) {
 					return
 				}
 			}
@@ -81,10 +93,26 @@ func (c *Copy) All() iter.Seq[snapshot.Series] {
 	}
 }
 
+// IDFinder returns a function that returns the ID of a series in c. It returns 0 for all other
+// labels, and for the series that the table has dropped since. See Table.Finder.
+func (c *Copy) IDFinder() func(labels.Labels) uint64 {
+	find := c.table.Finder()
+	return func(ls labels.Labels) uint64 {
+		// IDs are never reused, so a series that is older than c and still exists is in c.
+		if s := find(ls); s != nil && s.ID < c.nextID {
+			return s.ID
+		}
+		return 0
+	}
+}
+
 // Owners returns the owners of List.
 func (c *Copy) Owners() (owners []snapshot.Owner) {
 	owned := map[string][]uint64{}
 	for _, r := range c.rows {
+		if r.owners == nil {
+			continue
+		}
 		for j, s := range &r.series {
 			if o := r.owner(uint64(j)); s != nil && o != nil {
 				owned[o.name] = append(owned[o.name], s.ID)

@@ -34,10 +34,14 @@ import (
 // A chunk list starts with its length (uvarint). For each chunk it holds the encoding (1 byte), the
 // first timestamp (varint), the difference between the last and first timestamps (uvarint), and the
 // size in bytes (uvarint). The file contains no checksum.
+//
+// Version 2 refers to labels that are stored elsewhere. Each series starts with its ID minus the
+// previous ID in the section (varint). Only if that is 0, the series has no ID and its labels follow.
 const (
-	fileVersion       = 1
-	sectionHeaderSize = 8
-	sectionSeries     = 256
+	fileVersion        = 1
+	fileVersionWithIDs = 2
+	sectionHeaderSize  = 8
+	sectionSeries      = 256
 )
 
 var errFile = errors.New("invalid memtable file")
@@ -51,15 +55,54 @@ func (m *Mark) Write(ctx context.Context, w io.Writer) error {
 	return m.AppendTo(ctx, w)
 }
 
+// WriteWithIDs is like Write, but replaces each label set with the ID that idOf returns, unless that
+// is 0. Reading the file requires ReadOptions.LabelsOf.
+func (m *Mark) WriteWithIDs(ctx context.Context, w io.Writer, idOf func(labels.Labels) uint64) error {
+	if _, err := w.Write([]byte{fileVersionWithIDs}); err != nil {
+		return err
+	}
+	return m.writeSections(ctx, w, idOf)
+}
+
 // AppendTo is like Write, but continues a file that another Mark has begun with other series.
-func (m *Mark) AppendTo(ctx context.Context, w io.Writer) (err error) {
-	var index encoding.Encbuf
+func (m *Mark) AppendTo(ctx context.Context, w io.Writer) error { return m.writeSections(ctx, w, nil) }
+
+// sectionIndex builds the index of a section.
+type sectionIndex struct {
+	encoding.Encbuf
+	withIDs bool
+	lastID  uint64
+}
+
+func (x *sectionIndex) putSeries(id uint64, ls labels.Labels) {
+	if id != 0 && id != x.lastID {
+		x.PutVarint64(int64(id - x.lastID))
+		x.lastID = id
+		return
+	}
+	if x.withIDs {
+		x.PutVarint64(0)
+	}
+	record.EncodeLabels(&x.Encbuf, ls)
+}
+
+func (m *Mark) writeSections(ctx context.Context, w io.Writer, idOf func(labels.Labels) uint64) (err error) {
+	index := sectionIndex{withIDs: idOf != nil}
+	sets := m.t.labelSets()
+	var ids [sectionSeries]uint64
 	var data []byte
 	for first := 0; first < m.series && err == nil; first += sectionSeries {
+		n := min(sectionSeries, m.series-first)
 		index.B, data = append(index.B[:0], make([]byte, sectionHeaderSize)...), data[:0]
+		index.lastID = 0
+		if idOf != nil { // It is called without the lock, because it may take locks of its own.
+			for i := range n {
+				ids[i] = idOf(sets.at(first + i))
+			}
+		}
 		m.t.mu.RLock()
-		for i := first; i < min(first+sectionSeries, m.series); i++ {
-			data = m.encode(i, &index, data)
+		for i := range n {
+			data = m.encode(first+i, ids[i], &index, data)
 		}
 		m.t.mu.RUnlock()
 		binary.BigEndian.PutUint32(index.B, uint32(len(index.B)-sectionHeaderSize))
@@ -76,7 +119,7 @@ func (m *Mark) AppendTo(ctx context.Context, w io.Writer) (err error) {
 
 // encode appends the series with the zero-based index i, as of the Mark, to index and data. It
 // skips a series that had no samples.
-func (m *Mark) encode(i int, index *encoding.Encbuf, data []byte) []byte {
+func (m *Mark) encode(i int, id uint64, index *sectionIndex, data []byte) []byte {
 	s := m.t.at(storage.SeriesRef(i + 1))
 	var buf [4]chunkPrefix
 	run := s.appendChunks(buf[:0])
@@ -87,7 +130,7 @@ func (m *Mark) encode(i int, index *encoding.Encbuf, data []byte) []byte {
 	if len(run)+len(ooo) == 0 {
 		return data
 	}
-	record.EncodeLabels(index, s.labels)
+	index.putSeries(id, s.labels)
 	for _, list := range [][]chunkPrefix{run, ooo} {
 		index.PutUvarint(len(list))
 		for _, c := range list {
@@ -107,6 +150,9 @@ type ReadOptions struct {
 	// Intern, if set, replaces each label set with an equal one, so that label sets which the caller
 	// already has are never in memory twice.
 	Intern func(labels.Labels) labels.Labels
+	// LabelsOf returns the labels for an ID that Mark.WriteWithIDs has written. If they are empty, the
+	// series is skipped.
+	LabelsOf func(id uint64) (labels.Labels, error)
 	// Spill, if set, receives the Table whenever its samples exceed MaxBytes. Reading then continues
 	// with an empty Table. Each series is in exactly one Table.
 	Spill    func(*Table) error
@@ -120,8 +166,14 @@ func Read(r io.Reader, size int64) (*Table, error) { return ReadWithOptions(r, s
 func ReadWithOptions(r io.Reader, size int64, o ReadOptions) (*Table, error) {
 	t := New()
 	head := make([]byte, sectionHeaderSize)
-	if _, err := io.ReadFull(r, head[:1]); err != nil || head[0] != fileVersion {
-		return nil, errors.Join(fmt.Errorf("%w: expected format version %d", errFile, fileVersion), err)
+	if _, err := io.ReadFull(r, head[:1]); err != nil || head[0] < fileVersion || head[0] > fileVersionWithIDs {
+		return nil, errors.Join(fmt.Errorf("%w: expected format version %d or %d", errFile, fileVersion, fileVersionWithIDs), err)
+	}
+	withIDs := head[0] == fileVersionWithIDs
+	if o.LabelsOf == nil {
+		o.LabelsOf = func(id uint64) (labels.Labels, error) {
+			return labels.EmptyLabels(), fmt.Errorf("the labels of series %d are stored elsewhere", id)
+		}
 	}
 	var index []byte
 	for size--; size > 0; {
@@ -145,20 +197,37 @@ func ReadWithOptions(r io.Reader, size int64, o ReadOptions) (*Table, error) {
 				return nil, fmt.Errorf("%w: %w", errFile, err)
 			}
 		}
-		if err := t.readSection(index, data, o.Intern); err != nil {
+		if err := t.readSection(index, data, withIDs, o); err != nil {
 			return nil, fmt.Errorf("%w: %w", errFile, err)
 		}
 	}
 	return t, nil
 }
 
-func (t *Table) readSection(index, data []byte, intern func(labels.Labels) labels.Labels) error {
+func (t *Table) readSection(index, data []byte, withIDs bool, o ReadOptions) (err error) {
 	d := encoding.Decbuf{B: index}
 	dec := record.NewDecoder(nil, nil)
+	var id uint64
 	for d.Len() > 0 && d.Err() == nil {
-		ls := dec.DecodeLabels(&d)
-		if intern != nil {
-			ls = intern(ls)
+		var delta int64
+		if withIDs {
+			delta = d.Varint64()
+		}
+		var ls labels.Labels
+		if delta == 0 {
+			ls = dec.DecodeLabels(&d)
+			if o.Intern != nil {
+				ls = o.Intern(ls)
+			}
+		} else {
+			id += uint64(delta)
+			if ls, err = o.LabelsOf(id); err != nil {
+				return err
+			}
+			if ls.IsEmpty() {
+				skipChunks(&d, &data)
+				continue
+			}
 		}
 		s := t.at(t.Add(ls))
 		if full := t.readChunks(&d, &data); len(full) > 0 {
@@ -178,6 +247,13 @@ func (t *Table) readSection(index, data []byte, intern func(labels.Labels) label
 		return errors.Join(d.Err(), fmt.Errorf("%d bytes of chunk data belong to no series", len(data)))
 	}
 	return d.Err()
+}
+
+// skipChunks consumes both chunk lists of a series.
+func skipChunks(d *encoding.Decbuf, data *[]byte) {
+	var discarded Table
+	discarded.readChunks(d, data)
+	discarded.readChunks(d, data)
 }
 
 // readChunks decodes a chunk list from d and consumes the chunks' bytes from the front of data.
