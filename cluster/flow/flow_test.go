@@ -8,11 +8,14 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/internal/coordination/beat"
 )
 
 func TestInflight(t *testing.T) {
@@ -69,4 +72,34 @@ func TestBatcherSharesOnlyLaterRounds(t *testing.T) {
 	b.Wait()
 	_, err := b.Do(t.Context())
 	require.ErrorIs(t, err, ErrClosed)
+}
+
+func TestSmallEntriesOvertakeABacklog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const limit, large = 1 << 20, 64 << 10
+		f := NewInflight(limit, prometheus.NewGauge(prometheus.GaugeOpts{}))
+		var backlog sync.WaitGroup
+		for range 5 * limit / large {
+			backlog.Go(func() {
+				if ticket, err := f.Admit(t.Context(), large); err == nil {
+					time.Sleep(admitTimeout * 2 / 5)
+					ticket.Release()
+				}
+			})
+		}
+		synctest.Wait()
+		start := time.Now()
+		small, err := f.Admit(t.Context(), smallBytes)
+		require.NoError(t, err)
+		onBeat, err := f.Admit(beat.WithSchedule(t.Context(), beat.Schedule{}), large)
+		require.NoError(t, err)
+		require.Zero(t, time.Since(start))
+		require.LessOrEqual(t, testutil.ToFloat64(f.bytes), float64(limit))
+
+		small.Release()
+		onBeat.Release()
+		backlog.Wait()
+		_, err = f.Admit(t.Context(), limit)
+		require.NoError(t, err, "the entries that were rejected must hold no capacity")
+	})
 }
