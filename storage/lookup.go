@@ -55,7 +55,14 @@ func (s *storeState) lookup(r *Ref, ls labels.Labels, t, maxt int64) (x Sample, 
 	if t < s.cutoff.Load() {
 		return Sample{}, t, false, nil
 	}
+	maxt, inMemtable, inBlock := s.narrow(r, ls, t, maxt)
+	if !inMemtable && !inBlock {
+		return Sample{}, maxt, false, nil
+	}
 	_, ts, readers, err := s.openTiersIf(retained, t, maxt, func(x tier) bool {
+		if x.m != nil && !inMemtable {
+			return false
+		}
 		if x.mint > t { // It is not searched, so the range must end before it.
 			maxt = min(maxt, x.mint-1)
 		}
@@ -66,11 +73,7 @@ func (s *storeState) lookup(r *Ref, ls labels.Labels, t, maxt int64) (x Sample, 
 			maxt = t
 			continue
 		}
-		var known storage.SeriesRef
-		if m := ts[i].m; r != nil && m != nil && m.gen == r.gen {
-			known = storage.SeriesRef(r.ref)
-		}
-		x, emptyTo, found, err = readers[i].lookup(known, ls, t)
+		x, emptyTo, found, err = readers[i].lookup(r.in(ts[i].m), ls, t)
 		maxt = min(maxt, emptyTo)
 	}
 	_ = closeTiers(ts, readers)
@@ -78,6 +81,63 @@ func (s *storeState) lookup(r *Ref, ls labels.Labels, t, maxt int64) (x Sample, 
 		return Sample{}, t, false, fmt.Errorf("look up %s at %d: %w", ls, t, durable.MarkCorruption(s.reportReadError(err)))
 	}
 	return x, maxt, found, nil
+}
+
+// narrow reports which kinds of tiers may have a sample of series ls at t. It opens no readers, which
+// would be most of the cost of a late sample. It also lowers maxt, so that the tiers that it has ruled
+// out have no sample of the series after t and up to that time.
+func (s *storeState) narrow(r *Ref, ls labels.Labels, t, maxt int64) (emptyTo int64, inMemtable, inBlock bool) {
+	s.mu.RLock()
+	if s.closed {
+		s.mu.RUnlock()
+		return maxt, true, true // Opening the tiers reports the error.
+	}
+	for _, b := range s.blocks {
+		if t < b.MinTime() {
+			maxt = min(maxt, b.MinTime()-1)
+		} else if t < b.MaxTime() {
+			inBlock = true
+		}
+	}
+	memtables := append(make([]*memtable, 0, 4), s.frozen...) // The capacity keeps it on the stack.
+	if s.active != nil {
+		memtables = append(memtables, s.active)
+	}
+	for _, m := range memtables {
+		m.acquire()
+	}
+	s.mu.RUnlock() // The first search by labels builds an index, which must not block others.
+
+	for _, m := range memtables {
+		next, err := m.nextTime(r, ls, t)
+		m.release()
+		if next == t || err != nil {
+			inMemtable = true
+		} else {
+			maxt = min(maxt, next-1)
+		}
+	}
+	return maxt, inMemtable, inBlock
+}
+
+// nextTime returns t if series ls has a sample at t, even a deleted one. Otherwise it returns a later
+// time before which the series has none.
+func (m *memtable) nextTime(r *Ref, ls labels.Labels, t int64) (int64, error) {
+	switch mint, maxt := m.Bounds(); {
+	case t > maxt:
+		return math.MaxInt64, nil
+	case t < mint:
+		return mint, nil
+	}
+	return m.NextTime(r.in(m), ls, t)
+}
+
+// in returns the ref of the series in m, or 0 if r does not point into m. r and m may be nil.
+func (r *Ref) in(m *memtable) storage.SeriesRef {
+	if r == nil || m == nil || m.gen != r.gen {
+		return 0
+	}
+	return storage.SeriesRef(r.ref)
 }
 
 // Around returns the timestamps of the last sample of series ls before t and of its first sample at

@@ -12,16 +12,16 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 )
 
-// numSearchHints is large enough for the series of all concurrent write requests.
-const numSearchHints = 256
+// minSearchHints is large enough for the series of all concurrent write requests.
+const minSearchHints = 256
 
 // seriesList supports a binary search for a label set. It is built on demand, because only
 // out-of-order samples and retries need it.
 type seriesList struct {
 	refs []uint32 // An index stores its series in label order.
 	// hints holds the results of recent searches as positions in refs, by label hash. A backlog has
-	// many consecutive samples of each series.
-	hints [numSearchHints]atomic.Uint32
+	// many samples of each series, but often only one in each request, so there is a hint per series.
+	hints []atomic.Uint32
 }
 
 func (x *indexReader) loadSeriesList() (*seriesList, error) {
@@ -40,6 +40,7 @@ func (x *indexReader) loadSeriesList() (*seriesList, error) {
 	if err := all.Err(); err != nil {
 		return nil, err
 	}
+	l.hints = make([]atomic.Uint32, max(len(l.refs), minSearchHints))
 	x.list.Store(l)
 	return l, nil
 }
@@ -50,7 +51,7 @@ func (x *indexReader) Find(ls labels.Labels) (storage.SeriesRef, error) {
 	if err != nil {
 		return 0, err
 	}
-	hint := &l.hints[ls.Hash()%numSearchHints]
+	hint := &l.hints[ls.Hash()%uint64(len(l.hints))]
 	guess := int(hint.Load())
 	var b labels.ScratchBuilder
 	var other labels.Labels

@@ -1,0 +1,84 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package storage
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/prometheus/prometheus/model/histogram"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/stretchr/testify/require"
+)
+
+// Samples that arrive in random order end up in open and full chunks that overlap.
+func TestLookupInMemtables(t *testing.T) {
+	x, rnd := openManual(t), rand.New(rand.NewPCG(2, 0))
+	const step, steps = 15_000, 1000
+	var ref Ref
+	stored := map[int64]Sample{}
+	for i := range int64(600) {
+		sample := Sample{T: base + i*step, V: float64(i)}
+		if i%3 == 0 {
+			sample.T = base + rnd.Int64N(steps)*step/2
+		}
+		if i/100 == 2 {
+			sample = Sample{T: sample.T, FH: &histogram.FloatHistogram{Sum: float64(i)}}
+		}
+		if _, exists := stored[sample.T]; !exists {
+			stored[sample.T] = sample
+			a := x.Appender()
+			a.Append(&ref, series("a"), sample)
+			require.NoError(t, a.Commit())
+		}
+		if i == 400 {
+			x.freeze()
+		}
+	}
+	for _, r := range []*Ref{nil, &ref} {
+		var gap Gap
+		for at := base - step; at < base+steps*step; at += step / 4 {
+			want, exists := stored[at]
+			got, found, err := x.LookupWith(&gap, r, series("a"), at)
+			require.NoError(t, err)
+			require.Equal(t, exists, found, "at %d", at-base)
+			require.True(t, !found || got.Same(want), "at %d", at-base)
+		}
+	}
+}
+
+// lateStore returns a store whose series have a sample at base and an hour later, and their labels.
+func lateStore(tb testing.TB, n int) (*tester, []labels.Labels) {
+	x := openManual(tb)
+	var all []labels.Labels
+	for i := range n {
+		name := fmt.Sprint("m", i)
+		all = append(all, series(name))
+		x.add(name, base+3600_000, 1)
+		x.add(name, base, 1)
+	}
+	return x, all
+}
+
+// Each node looks up every sample of a backlog.
+func TestLateSampleAllocatesNothing(t *testing.T) {
+	x, all := lateStore(t, 1)
+	require.Zero(t, testing.AllocsPerRun(100, func() { _, _, _ = x.Lookup(nil, all[0], base+1) }))
+}
+
+func BenchmarkLateSample(b *testing.B) {
+	x, all := lateStore(b, 10_000)
+	lookup := func(b *testing.B) {
+		b.ReportAllocs()
+		for i := 0; b.Loop(); i++ {
+			if _, found, err := x.Lookup(nil, all[i%len(all)], base+1); found || err != nil {
+				b.Fatal(found, err)
+			}
+		}
+	}
+	b.Run("memtable", lookup)
+	x.freezeFlush()
+	b.Run("block", lookup)
+}
