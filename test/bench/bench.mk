@@ -3,7 +3,7 @@
 
 # The benchmarks of docs/background/performance.md. The Makefile includes this file.
 
-.PHONY: bench bench-shapes bench-ageing bench-logstores bench-recording bench-failover bench-catchup bench-history
+.PHONY: bench bench-shapes bench-senders bench-coldstart bench-ageing bench-logstores bench-recording bench-failover bench-catchup bench-history
 
 # Builds bin/prometheus, the stock Prometheus of the release that we depend on.
 # Unlike the one in test/tools/stock, it has Prometheus's own versions of its dependencies.
@@ -12,7 +12,7 @@ STOCK      := GOBIN='$(CURDIR)/bin' $(GO) install -ldflags '-X $(INFO).Version=3
               $(PROMETHEUS)/cmd/prometheus@$$($(GO) list -m -f '{{.Version}}' $(PROMETHEUS))
 
 SCRAPE_TIME ?= 150m
-bench: build bench-ageing bench-logstores bench-recording ## compare with Prometheus and VictoriaMetrics; 4 hours plus SCRAPE_TIME (150m)
+bench: build bench-ageing bench-logstores bench-recording bench-coldstart ## compare with Prometheus and VictoriaMetrics; 5 hours plus SCRAPE_TIME (150m)
 	$(STOCK)
 	cd test/tools/victoria && $(GO) build -o ../../../bin/victoria-metrics github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
 	bin/deucalion-bench dashboards --stock=bin/prometheus --victoria=bin/victoria-metrics
@@ -29,10 +29,20 @@ bench: build bench-ageing bench-logstores bench-recording ## compare with Promet
 	$(call THANOS,../../../bin/thanos)
 	bin/deucalion-bench shards
 
-# Only the scrape and rule workloads of "bench"; 160 minutes; SHAPE_FLAGS adds flags. Measuring disk writes needs root.
+# Only the scrape, rule and push workloads of "bench"; 200 minutes; SHAPE_FLAGS adds flags. Measuring disk writes needs root.
 bench-shapes: build
 	$(STOCK)
 	bin/deucalion-bench shapes --stock=bin/prometheus $(SHAPE_FLAGS)
+
+# Only the push workloads of "bench-shapes"; 40 minutes; SHAPE_FLAGS adds flags.
+bench-senders: build
+	$(STOCK)
+	bin/deucalion-bench shapes --stock=bin/prometheus --shape=agents --shape=devices --shape=late $(SHAPE_FLAGS)
+
+# Only the part of "bench" that starts and restarts a million series; 30 minutes; COLDSTART_FLAGS adds flags, such as --series and --cores.
+bench-coldstart: build
+	$(STOCK)
+	bin/deucalion-bench coldstart --stock=bin/prometheus $(COLDSTART_FLAGS)
 
 # Only the part of "bench" that measures churn, long histories and label calls.
 bench-ageing: build

@@ -89,7 +89,7 @@ func (r *shapeRun) prepare(s *side, site *shapes.Site, name, bin string) error {
 		var ports freeport.Ports
 		r.cleanups = append(r.cleanups, func() error { ports.Release(); return nil })
 		stock, err := local.NewProgram(r.opts.Stock, r.dir, &ports, func(addr string) []string {
-			return append(flags, "--storage.tsdb.path="+dir, "--web.listen-address="+addr)
+			return append(flags, "--storage.tsdb.path="+dir, "--web.listen-address="+addr, "--web.enable-remote-write-receiver")
 		})
 		if err != nil {
 			return err
@@ -134,8 +134,21 @@ func (r *shapeRun) servers() []*meteredServer {
 	return slices.Concat(r.sides[0].servers, r.sides[1].servers)
 }
 
-// measure waits for the warm-up, and then records the cost of each server.
+// measure records the cost of each server, and runs the senders of the shape meanwhile.
 func (r *shapeRun) measure(ctx context.Context) error {
+	all, ctx := errgroup.WithContext(ctx)
+	if r.shape.Fleet.Senders > 0 {
+		for _, s := range r.sides {
+			servers := slices.Clone(s.servers) // measureServers reorders them.
+			all.Go(func() error { return r.push(ctx, servers) })
+		}
+	}
+	all.Go(func() error { return r.measureServers(ctx) })
+	return all.Wait()
+}
+
+// measureServers waits for the warm-up, and then records the cost of each server.
+func (r *shapeRun) measureServers(ctx context.Context) error {
 	if err := sleep(ctx, r.opts.WarmUp); err != nil {
 		return err
 	}

@@ -21,12 +21,13 @@ const (
 	writtenMiBPerHour
 	flushesPerSecond
 	targetsMillis
+	writeMillis
 	quantities
 )
 
 var quantityNames = [quantities]string{
 	"CPU, % of a core", "resident MiB, median", "anonymous MiB, median", "resident MiB, peak since the start",
-	"disk writes, MiB per hour", "disk flushes per second", "/api/v1/targets, median ms",
+	"disk writes, MiB per hour", "disk flushes per second", "/api/v1/targets, median ms", "writes, median ms",
 }
 
 // serverCost holds NaN for a quantity that was not measured.
@@ -42,7 +43,7 @@ func (s sideResult) total(q quantity) (sum float64) {
 	for _, c := range s.costs {
 		sum += c[q]
 	}
-	if q == targetsMillis {
+	if q == targetsMillis || q == writeMillis {
 		return sum / float64(len(s.costs))
 	}
 	return sum
@@ -136,6 +137,7 @@ func printShapeTables(o ShapeOptions, results []shapeResult) {
 		{"Ratio of disk writes", shapeResult.ratio, writtenMiBPerHour, false},
 		{"Leader's disk flushes/s", shapeResult.leader, flushesPerSecond, false},
 	})
+	printSenderTable(o, byTitle)
 }
 
 func printShapeTable(o ShapeOptions, byTitle map[string][]shapeResult, columns []shapeColumn) {

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package shapes defines scrape and rule workloads that resemble different installations, and
+// Package shapes defines scrape, rule and push workloads that resemble different installations, and
 // serves their exporters, Alertmanager and remote-write endpoint.
 package shapes
 
@@ -9,10 +9,16 @@ import (
 	"fmt"
 	"math"
 	"time"
+
+	"github.com/deucaliondb/deucalion/test/bench"
 )
 
-// Interval is the scrape and evaluation interval of all shapes.
-const Interval = 15 * time.Second
+const (
+	// Interval is the scrape, evaluation and push interval of all shapes except Large.
+	Interval = 15 * time.Second
+	// LargeInterval is the scrape interval of Large.
+	LargeInterval = 30 * time.Second
+)
 
 // Shape is a workload.
 type Shape struct {
@@ -24,6 +30,8 @@ type Shape struct {
 	RemoteWrite bool
 	// Recorded has selectors whose samples show that the rule groups were evaluated.
 	Recorded []string
+	// Fleet has the senders that write to the servers, if there are any.
+	Fleet bench.Fleet
 
 	jobs      int
 	targets   int // Per job.
@@ -33,6 +41,8 @@ type Shape struct {
 	churn     time.Duration // How often a target of the first job is replaced. 0 means never.
 	sharedDir bool          // Whether all discovery files are in one directory.
 	groups    []ruleGroup
+	interval  time.Duration // 0 means Interval.
+	podLabels bool          // Whether targets have the labels of a Kubernetes pod.
 }
 
 // Targets returns the number of targets that are scraped.
@@ -78,10 +88,32 @@ func All(scale float64) []Shape {
 		forward,
 		Heavy(n(200), 1000, 20, 0.5),
 		files,
+		pushed("agents", 3, n(480), 300, 0),
+		pushed("devices", 1, n(480), 20, 0),
+		pushed("late", 6, n(4), 12_500, n(2)),
 	}
 }
 
 func idle() Shape { return Shape{Name: "idle", Title: "No targets or rules"} }
+
+// pushed returns a shape with senders of the given number of series. late of them replay a backlog.
+func pushed(name string, weight, senders, series, late int) Shape {
+	title := withNumbers("%s senders of %s series", senders, series)
+	if late > 0 {
+		title += withNumbers(", of which %s replay a backlog", late)
+	}
+	return Shape{Name: name, Title: title, Weight: weight, Fleet: bench.Fleet{Senders: senders, Series: series, Late: late, Interval: Interval}}
+}
+
+// Large returns an installation with about the given number of series, which have nine labels each.
+func Large(series int) Shape {
+	const perTarget = 2000
+	targets := max(1, series/perTarget)
+	return Shape{
+		Name: "large", Title: withNumbers("%s series in %s targets", targets*perTarget, targets),
+		jobs: 1, targets: targets, series: perTarget, interval: LargeInterval, podLabels: true,
+	}
+}
 
 // Heavy returns a shape with groups of seven rules that each read all targets. churn is the share
 // of the targets that is replaced per hour. Without targets, the shape has no rules either.

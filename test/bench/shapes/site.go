@@ -4,6 +4,7 @@
 package shapes
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -64,7 +65,10 @@ func (s *Site) Close() error {
 // returns the path of the file, and the endpoint that receives the remote writes of that server.
 func (s *Site) Configure(name string) (string, *Receiver, error) {
 	var b strings.Builder
-	fmt.Fprintf(&b, "global: {scrape_interval: %s, evaluation_interval: %[1]s}\nrule_files: [%q]\n", Interval, s.ruleFile())
+	fmt.Fprintf(&b, "global: {scrape_interval: %s, evaluation_interval: %[1]s}\nrule_files: [%q]\n", cmp.Or(s.shape.interval, Interval), s.ruleFile())
+	if s.shape.Fleet.Late > 0 {
+		b.WriteString("storage: {tsdb: {out_of_order_time_window: 2h}}\n")
+	}
 	fmt.Fprintf(&b, "alerting: {alertmanagers: [{static_configs: [{targets: [%q]}]}]}\n", s.server.Listener.Addr())
 	b.WriteString("scrape_configs:\n")
 	for job := range s.shape.jobs {
@@ -118,6 +122,11 @@ func (s *Site) writeTargets(job, replaced int) error {
 		}
 		labels := map[string]string{
 			"instance": fmt.Sprint("host-", id), "__metrics_path__": fmt.Sprint("/metrics/", id), "__meta_scrape": fmt.Sprint(id >= 0),
+		}
+		if s.shape.podLabels {
+			labels["namespace"], labels["container"] = fmt.Sprint("team-", id%40), "main"
+			labels["pod"] = fmt.Sprintf("backend-%d-5c8d7b9f4-%05d", id/8, id)
+			labels["node"] = fmt.Sprintf("worker-%d.example.test", id%200)
 		}
 		if s.shape.dropped > 0 {
 			for k := range metaLabels {

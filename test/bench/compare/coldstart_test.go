@@ -1,0 +1,24 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package compare
+
+import (
+	"math"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestStartTableOmitsFiguresThatARunLacks(t *testing.T) {
+	var out strings.Builder
+	printStartTable(ColdStartOptions{Options: Options{Out: &out}, Series: 1_000_000, Cores: 0.32}, [][2]startResult{
+		{{100, 4}, {50, 1}},
+		{{100, 4}, {math.NaN(), 3}},
+		{{100, 4}, {60, 2}},
+	})
+	require.Contains(t, out.String(), "1,000,000 series in 500 targets, with 0.32 cores per server")
+	require.Contains(t, out.String(), "| Seconds until all targets are up | 100 | - | - |\n")
+	require.Contains(t, out.String(), "meanwhile, seconds | 4.00 | 2.00 | 0.50 |\n")
+}
