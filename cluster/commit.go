@@ -57,8 +57,8 @@ func newProposal(ctx context.Context, data []byte, t *flow.Ticket) *proposal {
 	return &proposal{entry: data, deadline: deadline, ticket: t}
 }
 
-// enqueue adds a proposal to the queue for its kind of writer. Scrapes on the beat need no window,
-// because they are cheap to apply, and each target has at most one in flight.
+// enqueue adds a proposal to the queue for its kind of writer. Entries on the beat need no window,
+// because they are cheap to apply, and each target or sender has at most one in flight.
 func (p *proposer) enqueue(ctx context.Context, prop *proposal) (done <-chan struct{}, err error) {
 	bytes := len(prop.entry)
 	if schedule, ok := beat.ScheduleOf(ctx); ok {

@@ -57,6 +57,7 @@ func (n *Node) buildRequestPath() {
 	n.proposer.scrapes = beat.NewQueue(n.proposer.commitGroup)
 	n.proposer.ruleResults = beat.NewQueue(n.proposer.commitGroup)
 	n.proposer.outbox = beat.NewQueue(n.proposer.forwardScrapes)
+	n.proposer.clientOutbox = beat.NewQueue(n.proposer.forwardScrapes)
 	n.proposer.followerFlushes = flow.NewBatcher(n.life.ctx, n.proposer.flushFollowers)
 
 	n.readIndexer = &readIndexer{

@@ -17,6 +17,9 @@ import (
 
 // A follower forwards the scrapes of a beat in one request, and the leader commits them together
 // with those of the other nodes. Each scrape remains a log entry with its own result.
+//
+// The writes of clients that wait for the beat take the same path. They have a request of their own,
+// because the leader rejects a request as a whole, and backpressure rejects them before scrapes.
 
 const (
 	// callProposeScrapes takes the time for which the leader may wait for other scrapes, in
@@ -54,8 +57,12 @@ type forwardedScrape struct {
 // forwardOnBeat returns the leader's encoded result for an entry.
 func (p *proposer) forwardOnBeat(ctx context.Context, schedule beat.Schedule, data []byte) ([]byte, error) {
 	s := &forwardedScrape{ctx: ctx, entry: data, gathered: schedule.Gathered}
+	outbox := p.outbox
+	if entry.IsExternalAppend(data) {
+		outbox = p.clientOutbox
+	}
 	select {
-	case <-p.outbox.Add(schedule.Beat, frameHeaderBytes+len(data), s).Done():
+	case <-outbox.Add(schedule.Beat, frameHeaderBytes+len(data), s).Done():
 		return s.result, s.err
 	case <-ctx.Done():
 		return nil, ctx.Err()
@@ -152,7 +159,7 @@ func (p *proposer) handleProposeScrapes(ctx context.Context, body []byte) (respo
 	if err := p.leader.checkLeader(); err != nil {
 		return nil, err
 	}
-	ticket, err := p.inflight.Admit(ctx, len(body))
+	ticket, err := p.inflight.Admit(beat.WithSchedule(ctx, beat.Schedule{Gathered: due}), len(body))
 	if err != nil {
 		return nil, err
 	}

@@ -5,17 +5,21 @@ package cluster_test
 
 import (
 	"context"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/coordination/beat"
 	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
+	"github.com/deucaliondb/deucalion/storage"
 )
 
 // startScraping returns a cluster that knows one series of each target, just after a beat.
@@ -101,5 +105,63 @@ func TestRuleGroupsShareSyncs(t *testing.T) {
 		}
 		commits.Wait()
 		require.LessOrEqual(t, leader.syncs()-before, groups/4) // Raft may wake up before the last entry.
+	})
+}
+
+// writeOnBeat is a write of a client that can wait, to a series that startScraping has created.
+func (n *testNode) writeOnBeat(target int) error {
+	b := n.fsm.NewBatch()
+	defer b.Release()
+	b.Series(labels.FromStrings("__name__", "m", "target", strconv.Itoa(target), "i", "0"))
+	b.Add(storage.Sample{T: 1_015_000, V: 1})
+	_, err := b.Commit(beat.WithOffer(n.t.Context(), beat.For(time.Now(), 15*time.Second)), n)
+	return err
+}
+
+func TestPeriodicWritesShareASyncWithScrapes(t *testing.T) {
+	simulate(t, func(t *sim) {
+		const writers = 12
+		leader, followers := startScraping(t, writers+1)
+		nodes, before := append(followers, leader), leader.syncs()
+		var all sync.WaitGroup
+		all.Go(func() { followers[0].scrapeTarget(writers, 1, 1_015_000) })
+		for i := range writers {
+			all.Go(func() { assert.NoError(t, nodes[i%3].writeOnBeat(i)) })
+			time.Sleep(20 * time.Millisecond)
+		}
+		all.Wait()
+		require.Equal(t, 2*(writers+1), leader.samples())
+		require.LessOrEqual(t, leader.syncs()-before, 2) // Raft may wake up before the last entry.
+	})
+}
+
+func TestRejectedWriteFailsNoScrape(t *testing.T) {
+	simulate(t, func(t *sim) {
+		leader, followers := startScraping(t, 2)
+		leader.CheckEntries(func(_ context.Context, data []byte) error {
+			if entry.IsExternalAppend(data) {
+				return cluster.ErrOverloaded
+			}
+			return nil
+		})
+		var scrapes sync.WaitGroup
+		scrapes.Go(func() { followers[0].scrapeTarget(0, 1, 1_015_000) })
+		err := followers[0].writeOnBeat(1)
+		scrapes.Wait()
+		require.ErrorIs(t, err, cluster.ErrOverloaded)
+		require.Equal(t, 3, leader.samples())
+	})
+}
+
+func TestWaitingWriteSurvivesTheLeader(t *testing.T) {
+	simulate(t, func(t *sim) {
+		leader, followers := startScraping(t, 1)
+		written := make(chan error)
+		go func() { written <- followers[0].writeOnBeat(0) }()
+		time.Sleep(100 * time.Millisecond)
+		leader.crash()
+		require.NoError(t, <-written)
+		next, _ := leaderOf(t, followers)
+		require.Equal(t, 2, next.samples())
 	})
 }

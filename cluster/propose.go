@@ -71,7 +71,7 @@ type proposer struct {
 
 	// These fields serve the beat. See forward_scrapes.go.
 	peers                *peers.Table
-	outbox               *beat.Queue[*forwardedScrape] // Used on a follower.
+	outbox, clientOutbox *beat.Queue[*forwardedScrape] // Used on a follower.
 	scrapes, ruleResults *beat.Queue[*proposal]        // Used on the leader.
 	followerFlushes      *flow.Batcher                 // Batches the calls of flushFollowers.
 }

@@ -43,6 +43,9 @@ const (
 	// maxCatchUp is how long Commit waits for this node to catch up in order to confirm its local
 	// verdicts. After that, the samples are sent to the log instead.
 	maxCatchUp = 500 * time.Millisecond
+	// largeWriteSamples is the size from which a write is worth a commit of its own. It is also that
+	// of a full batch of Prometheus, which suggests that more samples are queued.
+	largeWriteSamples = 2000
 )
 
 var (
@@ -84,11 +87,9 @@ func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
 		e = e.Relabel(b.labelsByID())
 	}
 	work := b.split(e)
-	// No client waits for a scrape. However, the delays of several entries would add up, and new
-	// series hold a reservation against the series limit until they are committed. The leader waits
-	// for its fenced writes.
-	if slot := e.Claim.Slot; slot.Target != 0 && e.Claim.Term == 0 && len(work) == 1 && len(e.Series) == 0 {
-		ctx = beat.WithSchedule(ctx, beat.For(time.Now(), time.Duration(slot.Every)*time.Millisecond))
+	// The delays of several entries would add up.
+	if len(work) == 1 {
+		ctx = withBeat(ctx, work[0])
 	}
 	if r, err := b.commitEntries(ctx, p, work, 0); err != nil || r.Taken {
 		return Outcome{Index: r.Index}, err
@@ -98,6 +99,24 @@ func (b *Batch) Commit(ctx context.Context, p Proposer) (Outcome, error) {
 		return out, ErrBehind
 	}
 	return out, nil
+}
+
+// withBeat returns a context that commits e on the beat, if e is a scrape, or a small write whose
+// sender can wait.
+func withBeat(ctx context.Context, e *entry.Append) context.Context {
+	// New series hold a reservation against the series limit until they are committed. The leader
+	// waits for its fenced writes.
+	if len(e.Series) > 0 || e.Claim.Term != 0 {
+		return ctx
+	}
+	if slot := e.Claim.Slot; slot.Target != 0 {
+		return beat.WithSchedule(ctx, beat.For(time.Now(), time.Duration(slot.Every)*time.Millisecond))
+	}
+	schedule, offered := beat.OfferOf(ctx)
+	if offered && e.Len() < largeWriteSamples {
+		return beat.WithSchedule(ctx, schedule)
+	}
+	return ctx
 }
 
 // commitEntries commits work and collects the results. It stops at an entry whose scrape slot is

@@ -75,6 +75,7 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 	c.Write.ZeroSamples = cfg.Features.has("created-timestamp-zero-ingestion")
 	c.Write.ConvertDelta = cfg.Features.has("otlp-deltatocumulative")
 	c.Write.NativeDelta = cfg.Features.has("otlp-native-delta-ingestion")
+	c.Write.MaxWaiting = httpserver.Share(cfg.Web.MaxConnections)
 	c.Write.Hold = func(ctx context.Context, text string) (func(), error) {
 		return s.quarantine.Begin(ctx, suspects.Write, text)
 	}

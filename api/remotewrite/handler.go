@@ -37,6 +37,9 @@ type Options struct {
 	// ConvertDelta converts OTLP delta samples to cumulative ones.
 	// NativeDelta stores them unchanged. At most one of them may be set.
 	ConvertDelta, NativeDelta bool
+	// MaxWaiting is the number of writes that wait for a shared commit at which it starts early. It
+	// must be well below the limit on connections. 0 selects the default.
+	MaxWaiting int
 	// Hold registers a request with crash-loop protection. It returns a function to call when the
 	// request has been decoded, or an error if the request is quarantined. Optional.
 	Hold func(ctx context.Context, text string) (end func(), err error)
@@ -85,6 +88,7 @@ type Handler struct {
 	cfg      Config
 	metrics  *metrics
 	limiter  *memoryLimiter
+	commits  *sharedCommits
 	otlp     *otlpHandler
 	requests sync.Pool // pool of *request
 }
@@ -95,6 +99,7 @@ func New(cfg Config) *Handler {
 	cfg.MaxInFlightBytes = cmp.Or(cfg.MaxInFlightBytes, 16*int64(cfg.MaxBodyBytes))
 	cfg.MaxLabelBytes = cmp.Or(cfg.MaxLabelBytes, storage.MaxLabelBytes)
 	h := &Handler{cfg: cfg, metrics: newMetrics(cfg.Registerer), limiter: newMemoryLimiter(cfg.FSM.Memory(), cfg.MaxInFlightBytes)}
+	h.commits = newSharedCommits(cmp.Or(cfg.MaxWaiting, defaultMaxWaiting), h.limiter)
 	h.requests.New = func() any {
 		req := &request{decoder: decoder{typeAndUnit: cfg.TypeAndUnitLabels, zeroSamples: cfg.ZeroSamples}}
 		req.decoder.reserve = func(n int) error { return h.reserve(req, n) }
@@ -199,7 +204,9 @@ func (h *Handler) commit(w http.ResponseWriter, r *http.Request, d *decoder, bat
 	if d.clockSkew {
 		return fsm.Outcome{}, errClockSkew
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), commitTimeout)
+	ctx, end := h.commits.begin(r, batch.Labels().Hash()) // The last series stands for all.
+	defer end()
+	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	outcome, err := batch.Commit(ctx, h.cfg.Proposer)
 	if err != nil {

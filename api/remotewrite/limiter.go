@@ -69,6 +69,9 @@ func (r *memoryLimiter) tryReserve(req *request, n int64) bool {
 	return true
 }
 
+// isFilling reports whether the requests in flight hold more than a quarter of the limit.
+func (r *memoryLimiter) isFilling() bool { return r.reserved.Load() > r.limit.Load()/4 }
+
 // release releases n of the bytes that req has reserved.
 func (r *memoryLimiter) release(req *request, n int64) {
 	req.reserved -= n

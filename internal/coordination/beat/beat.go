@@ -1,8 +1,8 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package beat lets scrapes and rule groups share the fixed costs of replication: a request, a
-// leadership check and a disk sync on each node cost more than a thousand samples do.
+// Package beat lets scrapes, rule groups and periodic writes share the fixed costs of replication: a
+// request, a leadership check and a disk sync on each node cost more than a thousand samples do.
 //
 // A beat is a multiple of a second on the wall clock, or of a half, a quarter and so on for short
 // intervals. Scrapes run on their own schedule and are committed on the next beat. Rule groups
@@ -57,5 +57,19 @@ func WithSchedule(ctx context.Context, s Schedule) context.Context {
 // ScheduleOf returns the argument of WithSchedule, if there was one.
 func ScheduleOf(ctx context.Context) (Schedule, bool) {
 	s, ok := ctx.Value(scheduleKey{}).(Schedule)
+	return s, ok
+}
+
+type offerKey struct{}
+
+// WithOffer returns a context for a client's write that can afford to wait for the beat of s.
+// Whether it does wait depends on its log entries.
+func WithOffer(ctx context.Context, s Schedule) context.Context {
+	return context.WithValue(ctx, offerKey{}, s)
+}
+
+// OfferOf returns the argument of WithOffer, if there was one.
+func OfferOf(ctx context.Context) (Schedule, bool) {
+	s, ok := ctx.Value(offerKey{}).(Schedule)
 	return s, ok
 }

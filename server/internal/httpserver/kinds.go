@@ -67,13 +67,16 @@ func kindOf(r *http.Request) kind {
 	return kindOther
 }
 
+// Share returns the number of connections that each kind of request can always use.
+func Share(limit int) int { return max(limit/shareDivisor, 1) }
+
 // admits reports whether a request of kind k is served. own is the number of connections that are
 // being served for this kind, and total that for all kinds. Both include the request's connection.
 //
 // Each kind can use its share even beyond the limit, so no kind can lock out another. Health checks
 // have no limit, so that a busy node is not mistaken for a dead one.
 func (k kind) admits(own, total, limit int) bool {
-	share := max(limit/shareDivisor, 1)
+	share := Share(limit)
 	if k == kindAdmin || k == kindStatus {
 		share = max(share, minOperatorShare)
 	}
