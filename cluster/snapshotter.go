@@ -22,6 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
@@ -43,8 +44,7 @@ const (
 	minFetchedAge = 15 * time.Second
 
 	// logBytesPerSeries raises the log size threshold with the number of series. A snapshot
-	// contains the labels of all series, however few samples they have received, so it costs more
-	// with each one.
+	// lists all series, however few samples they have received, so it costs more with each one.
 	logBytesPerSeries = 160
 	// maxSeriesScale limits that increase, because the log has to be replayed after a crash.
 	maxSeriesScale = 16
@@ -151,7 +151,13 @@ func (s *snapshotter) isDue(last, now progress, entries uint64, age time.Duratio
 		scale, age = fetchedScale, 0
 	}
 	limits := s.limits
-	limits.logBytes = logBytesThreshold(limits.logBytes, s.fsm.SeriesCount(), s.fsm.DeduplicatedSeriesCount())
+	series, deduplicated := s.fsm.SeriesCount(), s.fsm.DeduplicatedSeriesCount()
+	if s.fsm.Settings().MinVersion >= entry.LevelLabelSegments {
+		// A snapshot that links the labels costs half as much, except for HA deduplication. Taking it
+		// twice as often halves the replay after a crash.
+		series = (series + deduplicated) / 2
+	}
+	limits.logBytes = logBytesThreshold(limits.logBytes, series, deduplicated)
 	return limits.reached(last, now, entries, age, scale)
 }
 

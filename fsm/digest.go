@@ -99,8 +99,18 @@ func (f *FSM) snapshotOfRanges(ranges []entry.TimeRange) (*Snapshot, error) {
 
 // SkipDigests makes this node skip the digest entries up to index, which is the end of the log at
 // startup. Nobody is waiting for their results any more, and replaying the log would start several
-// of them at once.
-func (f *FSM) SkipDigests(index uint64) { f.digests.skipUpTo.Store(index) }
+// of them at once. Other optional work waits for that index too.
+func (f *FSM) SkipDigests(index uint64) {
+	f.digests.skipUpTo.Store(index)
+	f.replayEnd.Store(index)
+}
+
+// isReplaying reports whether entries from before the start have yet to be applied. Optional work
+// would then delay the node's readiness.
+func (f *FSM) isReplaying() bool {
+	applied, _ := f.Applied()
+	return applied < f.replayEnd.Load()
+}
 
 // WaitDigest waits for this node's result of a digest. It returns ErrUnknownTask if the entry has
 // not been applied yet, was applied too long ago, or was skipped by restoring a snapshot.

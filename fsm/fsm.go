@@ -101,6 +101,8 @@ type FSM struct {
 	erasures atomic.Uint64
 	// lowered is nil until this process has lowered the cutoff. See CutoffBeforeLowering.
 	lowered atomic.Pointer[cutoffAtIndex]
+	// replayEnd is the end of the log at startup. See SkipDigests.
+	replayEnd atomic.Uint64
 	// applyTime is local to this node, and affects no result. See ApplyTime.
 	applyTime atomic.Int64
 
@@ -140,6 +142,7 @@ func Open(o Options, from string) (*FSM, error) {
 	so.Memory = o.Memory
 	so.OnDamage, so.OnWriteError = f.health.markCorrupt, f.health.stopOnWriteError
 	so.Newer = func() bool { return f.Settings().MinVersion >= entry.LevelStartTimestamps }
+	so.Replaying = f.isReplaying
 	if f.store, err = storage.Open(so); err != nil {
 		return nil, fmt.Errorf("open storage: %w", err)
 	}

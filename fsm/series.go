@@ -53,7 +53,9 @@ func (f *FSM) cardinalityLoop(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.Next(cardinalityInterval):
-			f.cardinality.Count(f.table.Load())
+			if !f.isReplaying() {
+				f.cardinality.Count(f.table.Load())
+			}
 		}
 	}
 }

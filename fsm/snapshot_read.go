@@ -30,6 +30,9 @@ import (
 func (f *FSM) readSnapshot(
 	dir string, m snapshot.Manifest, streamed *streamedTables,
 ) (t *table.Table, st *snapshot.State, samples *storage.Content, err error) {
+	if isStart := f.SeriesCount() == 0; isStart && len(m.Labels) > 0 {
+		defer memory.BeginLoad()()
+	}
 	blocks := filepath.Join(dir, snapshot.BlocksName)
 	if len(m.Labels) > 0 || m.State.Size > f.Memory().Allowance(memory.Samples)/4 {
 		if t, st, err = f.readState(dir, m, streamed); err == nil {
@@ -71,6 +74,11 @@ func labelsByID(t *table.Table) func(uint64) (labels.Labels, error) {
 // readState reads everything from a snapshot except the samples.
 func (f *FSM) readState(dir string, m snapshot.Manifest, streamed *streamedTables) (*table.Table, *snapshot.State, error) {
 	t := table.New(f.sums, f.opts.hashClasses)
+	var series int
+	for _, x := range m.Labels {
+		series += x.Series
+	}
+	t.Reserve(series)
 	// During a catch-up the old table stays in memory until the new one is complete. Most series
 	// are in both, so they share their labels.
 	internOld, internNew := labelInterner(f.table.Load()), labelInterner(t)

@@ -72,6 +72,9 @@ func (s *Store) prepareLoop() {
 			return
 		case <-tick.Next(prepareInterval):
 		}
+		if s.opts.Replaying() {
+			continue
+		}
 		s.mu.Lock()
 		m := s.active
 		m.acquire()

@@ -58,6 +58,10 @@ type Options struct {
 	// and start timestamps. The default always returns true.
 	Newer func() bool
 
+	// Replaying reports whether the caller is replaying its log after a start. The store then leaves
+	// new series unindexed until a query needs them. The default always returns false.
+	Replaying func() bool
+
 	// Manual disables the background goroutines. The caller must call FlushOne, CompactOne,
 	// ResolveDeletesOne and DeduplicateOne instead. It is meant for tests that control the
 	// schedule.
@@ -86,6 +90,9 @@ func (o *Options) setDefaults() {
 	}
 	if o.Newer == nil {
 		o.Newer = func() bool { return true }
+	}
+	if o.Replaying == nil {
+		o.Replaying = func() bool { return false }
 	}
 	if o.onDisk == nil {
 		o.onDisk = func() {}

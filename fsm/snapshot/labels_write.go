@@ -231,7 +231,7 @@ func (s *State) writeSegments(ctx context.Context, dir string, p part) (all []Se
 
 // writeSegment writes both copies of a segment with the given number of series, from firstID on.
 func (s *State) writeSegment(dir string, firstID uint64, series int) (x Segment, lastID uint64, _ error) {
-	x.Index, x.MaxT = s.Header.Index, s.Header.MaxT
+	x.Series, x.Index, x.MaxT = series, s.Header.Index, s.Header.MaxT
 	for first := range s.SeriesSource.From(firstID) {
 		x.Path = fmt.Sprintf("%s/%d-%d", LabelsName, x.Index, first.ID)
 		break

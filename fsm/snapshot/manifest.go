@@ -67,8 +67,8 @@ func ParseManifest(b []byte) (Manifest, error) {
 // node.
 func (m Manifest) checkPaths() error {
 	for _, x := range m.Labels {
-		if !segmentPath.MatchString(x.Path) || x.Size < 0 {
-			return fmt.Errorf("%w: label segment %q of %d bytes", ErrUnusable, x.Path, x.Size)
+		if !segmentPath.MatchString(x.Path) || x.Series < 0 || int64(x.Series) > x.Size {
+			return fmt.Errorf("%w: label segment %q of %d bytes and %d series", ErrUnusable, x.Path, x.Size, x.Series)
 		}
 	}
 	for _, b := range m.Blocks {

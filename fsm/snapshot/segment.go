@@ -31,6 +31,7 @@ import (
 //     otherwise its length plus 1, followed by the text
 type Segment struct {
 	blocks.File
+	Series int `json:"series"`
 	// Index and MaxT are those of the snapshot that wrote the segment.
 	Index uint64 `json:"index"`
 	MaxT  int64  `json:"max_time"`

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/fsm/internal/election"
@@ -163,10 +164,8 @@ func (t *Table) Add(ls labels.Labels) *Series {
 }
 
 func (t *Table) insert(id uint64, ls labels.Labels) *Series {
-	var buf [512]byte
-	key := keyOf(buf[:0], ls)
-	keySum, sum, tenant := maphash.Bytes(t.sums.Seed, key), t.sums.ofLabels(ls), t.TenantOf(ls)
-	s := &Series{ID: id, Labels: ls, keyLen: uint32(len(key)), keySum: keySum, sum: sum}
+	s := &Series{ID: id, Labels: ls}
+	tenant, numLabels := t.fingerprint(s)
 	if id <= t.lastID { // Compaction restores the order.
 		t.Elections.Lock()
 		defer t.Elections.Unlock()
@@ -183,10 +182,39 @@ func (t *Table) insert(id uint64, ls labels.Labels) *Series {
 	t.countTenant(tenant, s, 1)
 	t.lastID = max(t.lastID, id)
 	t.mu.Unlock()
-	t.size.labels.Add(int64(ls.Len()))
+	t.size.labels.Add(int64(numLabels))
 	t.N.Add(1)
 	t.Bytes.Add(int64(ls.ByteSize()))
 	return s
+}
+
+// fingerprint sets the hashes of s, and returns its tenant and its number of labels. It reads the
+// labels only once, because that is a large part of the cost of a new series.
+func (t *Table) fingerprint(s *Series) (_ TenantID, numLabels int) {
+	var buf [512]byte
+	var job, metric string
+	key := buf[:0]
+	s.Labels.Range(func(l labels.Label) {
+		key = AppendKey(key, l.Name, l.Value)
+		s.sum = t.sums.add(s.sum, numLabels, l)
+		numLabels++
+		switch l.Name {
+		case model.JobLabel:
+			job = l.Value
+		case model.MetricNameLabel:
+			metric = l.Value
+		}
+	})
+	s.keyLen, s.keySum = uint32(len(key)), maphash.Bytes(t.sums.Seed, key)
+	return t.tenantID(job, metric), numLabels
+}
+
+// Reserve prepares an empty table for about n series, so that its index need not grow step by step.
+// No other goroutine may use t yet.
+func (t *Table) Reserve(n int) {
+	if t.byHash.series == 0 && n > 0 {
+		t.byHash.buckets, t.byHash.filters = make([]*Series, n), make([]uint8, n)
+	}
 }
 
 // Restore adds a series from a snapshot. It is slow unless the IDs ascend. Must be called from the

@@ -22,9 +22,16 @@ type tenant struct {
 // TenantOf returns the tenant of a series.
 func (t *Table) TenantOf(ls labels.Labels) TenantID {
 	if job := ls.Get(model.JobLabel); job != "" {
+		return t.tenantID(job, "")
+	}
+	return t.tenantID("", ls.Get(model.MetricNameLabel))
+}
+
+func (t *Table) tenantID(job, metric string) TenantID {
+	if job != "" {
 		return TenantID(maphash.String(t.sums.Seed, job))
 	}
-	return ^TenantID(maphash.String(t.sums.Seed, ls.Get(model.MetricNameLabel)))
+	return ^TenantID(maphash.String(t.sums.Seed, metric))
 }
 
 // TenantPredates reports whether the tenant has had series since before the given series ID was

@@ -204,10 +204,18 @@ func ReadWithOptions(r io.Reader, size int64, o ReadOptions) (*Table, error) {
 	return t, nil
 }
 
+// loadedRun is what a series with one chunk needs besides the data. A section allocates them all at
+// once.
+type loadedRun struct {
+	runExtra
+	first [1]chunk
+}
+
 func (t *Table) readSection(index, data []byte, withIDs bool, o ReadOptions) (err error) {
 	d := encoding.Decbuf{B: index}
 	dec := record.NewDecoder(nil, nil)
 	var id uint64
+	batch := make([]loadedRun, 0, sectionSeries)
 	for d.Len() > 0 && d.Err() == nil {
 		var delta int64
 		if withIDs {
@@ -230,15 +238,21 @@ func (t *Table) readSection(index, data []byte, withIDs bool, o ReadOptions) (er
 			}
 		}
 		s := t.at(t.Add(ls))
-		if full := t.readChunks(&d, &data); len(full) > 0 {
-			s.ensureExtra().full, s.maxt = full, full[len(full)-1].maxt
+		if len(batch) == cap(batch) {
+			batch = make([]loadedRun, 0, sectionSeries)
+		}
+		batch = batch[:len(batch)+1]
+		loaded := &batch[len(batch)-1]
+		if full := t.readChunks(loaded.first[:0], &d, &data); len(full) > 0 {
+			loaded.full = full
+			s.extra, s.maxt = &loaded.runExtra, full[len(full)-1].maxt
 			account := &t.usage.Floats
 			if !chunkenc.CompatibleValues(full[0].encoding, chunkenc.EncXOR) {
 				account = &t.usage.Histograms
 			}
 			*account += t.settle(&s.run, footprint{bytes: initialChunkBytes})
 		}
-		if ooo := t.readChunks(&d, &data); len(ooo) > 0 {
+		if ooo := t.readChunks(nil, &d, &data); len(ooo) > 0 {
 			s.ooo = newOutOfOrder(ooo)
 			t.usage.OutOfOrder += int64(unsafe.Sizeof(*s.ooo)) + t.settle(&s.ooo.run, footprint{})
 		}
@@ -252,12 +266,13 @@ func (t *Table) readSection(index, data []byte, withIDs bool, o ReadOptions) (er
 // skipChunks consumes both chunk lists of a series.
 func skipChunks(d *encoding.Decbuf, data *[]byte) {
 	var discarded Table
-	discarded.readChunks(d, data)
-	discarded.readChunks(d, data)
+	discarded.readChunks(nil, d, data)
+	discarded.readChunks(nil, d, data)
 }
 
-// readChunks decodes a chunk list from d and consumes the chunks' bytes from the front of data.
-func (t *Table) readChunks(d *encoding.Decbuf, data *[]byte) (out []chunk) {
+// readChunks appends a chunk list from d to out, and consumes the chunks' bytes from the front of
+// data.
+func (t *Table) readChunks(out []chunk, d *encoding.Decbuf, data *[]byte) []chunk {
 	for n := d.Uvarint(); n > 0 && d.Err() == nil; n-- {
 		c := chunk{encoding: chunkenc.Encoding(d.Byte()), mint: d.Varint64()}
 		c.maxt = c.mint + int64(d.Uvarint64())

@@ -22,11 +22,15 @@ type postings struct {
 	mu    sync.Mutex
 	names map[string]*valueIndex
 	added int // Number of series indexed so far.
+	// recent holds the label that was last indexed at each position. It saves a lookup, because
+	// consecutive series mostly have the same names.
+	recent [32]*valueIndex
 }
 
 // valueIndex holds the values of one label name and their postings.
 type valueIndex struct {
 	dict.Dict
+	name     string
 	postings []valuePostings // Indexed by the value's number in Dict.
 	// lists are encoded by appendRef. They are append-only, so a slice read under the lock stays
 	// valid after unlocking.
@@ -47,14 +51,19 @@ type valuePostings struct {
 }
 
 // add indexes one label of a series, and returns the number of bytes by which the postings grew.
-// ref must be higher than those of all earlier series.
-func (p *postings) add(name, value string, ref uint32) (grown int64) {
-	v := p.names[name]
-	if v == nil {
-		v = &valueIndex{}
-		p.names[name] = v
+// position counts the earlier calls for that series. ref must be higher than those of all earlier
+// series.
+func (p *postings) add(position int, name, value string, ref uint32) (grown int64) {
+	recent := &p.recent[position%len(p.recent)]
+	if *recent == nil || (*recent).name != name {
+		*recent = p.names[name]
+	}
+	if *recent == nil {
+		*recent = &valueIndex{name: name}
+		p.names[name] = *recent
 		grown = labelNameBytes
 	}
+	v := *recent
 	before := v.bytes()
 	listGrowth := v.add(value, ref)
 	return grown + int64(v.bytes()-before+listGrowth)
@@ -206,10 +215,10 @@ func (t *Table) index() *postings {
 	for sets := t.labelSets(); p.added < sets.n; {
 		ls := sets.at(p.added)
 		p.added++
-		grown, numLabels := p.add(everySeries, everySeries, uint32(p.added)), 0
+		grown, numLabels := p.add(0, everySeries, everySeries, uint32(p.added)), 0
 		ls.Range(func(l labels.Label) {
-			grown += p.add(l.Name, l.Value, uint32(p.added))
 			numLabels++
+			grown += p.add(numLabels, l.Name, l.Value, uint32(p.added))
 		})
 		t.size.index.Add(grown - estimatePostings(numLabels))
 	}

@@ -40,6 +40,17 @@ func BeginBackgroundWork() (end func()) {
 	return func() { backgroundWork.ended.Add(1) }
 }
 
+// loads counts the calls of BeginLoad that have not ended.
+var loads atomic.Int64
+
+// BeginLoad announces work that fills the heap and leaves little garbage, such as loading a snapshot.
+// Until shortly after end is called, an adaptive Pacer collects only at the memory limit, because
+// each collection would mark the whole heap and free nothing.
+func BeginLoad() (end func()) {
+	loads.Add(1)
+	return func() { loads.Add(-1) }
+}
+
 // Pacer sets GOGC. Most of a node's heap is long-lived series, so a fixed GOGC lets a node that
 // allocates little hold minutes of garbage. An adaptive Pacer lowers GOGC on such a node, and raises
 // it as soon as collections become frequent. The zero value is ready to use. Safe for concurrent use.
@@ -47,6 +58,7 @@ type Pacer struct {
 	mu       sync.Mutex // Protects the fields below.
 	adaptive bool
 	pace     pace
+	paused   bool   // Whether GOGC is off. See BeginLoad.
 	ended    uint64 // backgroundWork.ended at the last adaptation.
 }
 
@@ -56,6 +68,7 @@ func (p *Pacer) Set(percent int, adaptive bool) {
 	defer p.mu.Unlock()
 	if !adaptive || !p.adaptive || percent != p.pace.maxPercent {
 		p.adaptive, p.pace = adaptive, pace{percent: percent, maxPercent: percent, neededAt: time.Now()}
+		p.paused = false
 		debug.SetGCPercent(percent)
 	}
 }
@@ -91,7 +104,12 @@ func (p *Pacer) adapt(now time.Time) bool {
 	before := p.pace.percent
 	p.pace.background, p.ended = backgroundWork.begun.Load() > p.ended, backgroundWork.ended.Load()
 	p.pace.observe(now, s[0].Value.Uint64(), s[1].Value.Uint64())
-	if p.pace.percent != before {
+	wasPaused := p.paused
+	p.paused = loads.Load() > 0
+	switch {
+	case p.paused && !wasPaused:
+		debug.SetGCPercent(-1)
+	case !p.paused && (wasPaused || p.pace.percent != before):
 		debug.SetGCPercent(p.pace.percent)
 	}
 	return p.pace.percent <= before*2/3

@@ -56,3 +56,21 @@ func TestPacerKeepsFixedPercent(t *testing.T) {
 	require.Equal(t, -1, settle(-1, false))
 	require.Equal(t, 20, settle(75, true))
 }
+
+func TestPacerPausesDuringLoad(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(100))
+	var p Pacer
+	percent := func() int {
+		p.adapt(time.Now())
+		s := []metrics.Sample{{Name: "/gc/gogc:percent"}}
+		metrics.Read(s)
+		return int(s[0].Value.Uint64())
+	}
+	end := BeginLoad()
+	p.Set(75, false)
+	require.Equal(t, 75, percent(), "the user's choice")
+	p.Set(75, true)
+	require.Equal(t, -1, percent())
+	end()
+	require.Equal(t, 75, percent())
+}
