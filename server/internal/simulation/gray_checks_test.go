@@ -235,7 +235,10 @@ func (p *phase) checkScrapeCount(target string, stored []time.Time) {
 	} else if p.network {
 		limit = 2 * intervals
 	}
-	if n := during(p.services.scrapes[target]); n > limit {
+	// The sample of a request that arrives just after the start can have a timestamp before it.
+	const maxLatency = 250 * time.Millisecond
+	requests := slices.DeleteFunc(slices.Clone(p.services.scrapes[target]), func(t time.Time) bool { return t.Sub(p.start) < maxLatency })
+	if n := during(requests); n > limit {
 		p.failf("target %s got %d requests in %d intervals, want at most %d", target, n, intervals, limit)
 	}
 }
