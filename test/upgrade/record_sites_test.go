@@ -205,6 +205,17 @@ func TestMakeWriters(t *testing.T) {
 	recordOutage(t, "testdata/v0.6-writers/outage", targets.ScrapeConfig("j", 1))
 }
 
+// TestMakeTrackedTimestamps records an outage whose file island/writers has a target with
+// track_timestamps_staleness.
+func TestMakeTrackedTimestamps(t *testing.T) {
+	target := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintln(w, "answer 42", time.Now().Add(-time.Second).UnixMilli())
+	}))
+	t.Cleanup(target.Close)
+	job := fmt.Sprintf("{job_name: j, track_timestamps_staleness: true, static_configs: [{targets: ['%s']}]}", target.Listener.Addr())
+	recordOutage(t, "testdata/v0.6-tracked/outage", job)
+}
+
 // TestMakeSpill records an outage whose samples are in island/spilled.
 func TestMakeSpill(t *testing.T) {
 	targets := fake.StaticTargets("answer 42\n")
