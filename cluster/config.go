@@ -228,4 +228,6 @@ type Hooks struct {
 	// Snapshot runs before each Raft snapshot. If it returns an error, the snapshot fails with that
 	// error.
 	Snapshot func() error
+	// AfterApply runs after each log entry, as part of applying it.
+	AfterApply func()
 }

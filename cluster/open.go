@@ -111,6 +111,7 @@ func newNode(cfg Config, id string, f *fsm.FSM, s *snapshots.Store, r *recovery.
 	n.machine = &machine.Machine{
 		FSM:        f,
 		Persisting: persisting,
+		AfterApply: n.cfg.Hooks.AfterApply,
 		Installs:   n.metrics.snapshotInstalls,
 		Restored:   func() { n.fetcher.Wake() },
 		Named:      func(clusterID string) error { return identity.SaveCluster(n.raftDir(), clusterID) },

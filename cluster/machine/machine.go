@@ -11,6 +11,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
@@ -32,9 +33,12 @@ const (
 	replayBatchBytes = 1 << 20
 )
 
-// publishEvery is the number of entries after which the applied index advances within a batch. A
-// whole batch of large entries can take seconds, and the node would look stalled meanwhile.
-const publishEvery = 32
+// The applied index advances within a batch after this many entries, or this much time. A batch of
+// large entries can take many seconds, and the node would look stalled meanwhile.
+const (
+	publishEvery    = 32
+	publishInterval = 100 * time.Millisecond
+)
 
 // Machine adapts an fsm.FSM for Raft. It implements raft.BatchingFSM because only that interface
 // receives configuration entries. Without them, the applied index would stay behind the commit
@@ -53,6 +57,8 @@ type Machine struct {
 	// succeeds. Both fields are used only from the apply goroutine.
 	Named   func(id string) error
 	Cluster string
+	// AfterApply is called after each entry. It is optional, and for tests.
+	AfterApply func()
 
 	mu        sync.Mutex // Held while applying entries. Protects the fields below.
 	replayed  uint64     // Last index applied by Replay.
@@ -134,12 +140,21 @@ func (m *Machine) ApplyBatch(ls []*raft.Log) []any {
 func (m *Machine) apply(ls []*raft.Log) []any {
 	fault.Point(fault.ApplyBefore)
 	out := make([]any, len(ls))
+	published := time.Now()
 	for i, l := range ls {
 		if m.FSM.Err() != nil {
 			break
 		}
+		if i > 0 && time.Since(published) >= publishInterval {
+			m.recordClusterID()
+			m.FSM.Publish(ls[i-1].Index, ls[i-1].Term)
+			published = time.Now()
+		}
 		if l.Type == raft.LogCommand {
 			out[i] = m.applyCommand(l)
+		}
+		if m.AfterApply != nil {
+			m.AfterApply()
 		}
 	}
 	if m.FSM.Err() != nil {
