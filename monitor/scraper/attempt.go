@@ -39,6 +39,9 @@ type attempt struct {
 	timeout time.Duration
 	isTrial bool // See reachability.go.
 
+	guard *scrapeGuard // Nil without Scraper.Guard.
+	turn  attemptTurn
+
 	extended atomic.Bool // Set by extendTimeout.
 
 	// These fields are set by conclude.
@@ -71,7 +74,7 @@ func (a *attempt) run() {
 	if l.metered == nil && s.guarded.Load() {
 		l.metered = s.memory.meter(l.ScrapeLoop)
 	}
-	l.running = a
+	l.running, a.turn.coldCache = a, l.Cache.Len().Entries() < emptyCacheEntries
 	knownToBeFast := l.Target.Health() == scrape.HealthGood && !l.isSlow(l.Target.LastScrapeDuration())
 	if a.isTrial || knownToBeFast {
 		l.Scrape(a.at, a.timeout)
@@ -80,6 +83,7 @@ func (a *attempt) run() {
 	}
 	l.running = nil
 	if !a.concluded {
+		a.endTurn()
 		s.schedule.finish(a, scrapeDropped)
 	}
 	if a.declined && l.Interval >= minMoveInterval {
@@ -119,6 +123,13 @@ func (l *loop) isSlow(took time.Duration) bool { return took >= l.Timeout/3 }
 func (a *attempt) conclude() {
 	s, t := a.scraper, a.loop.Target
 	a.concluded, a.err = true, t.LastError()
+	if a.turn.restoreHealth != nil {
+		a.turn.restoreHealth()
+		return
+	}
+	if a.turn.waited > 0 {
+		t.Report(t.LastScrape(), t.LastScrapeDuration()-a.turn.waited, a.err)
+	}
 	if a.extended.Load() {
 		a.timeout *= 2
 	}
@@ -148,6 +159,8 @@ func (a *attempt) conclude() {
 func (a *attempt) verdict(ctx context.Context) outcome {
 	s := a.scraper
 	switch {
+	case a.turn.restoreHealth != nil:
+		return scrapeDropped
 	case a.report.Duration > a.timeout && s.standing.get().lastPause.After(a.start):
 		return scrapeInterrupted // Even a success, because the pause has suspended the timeout.
 	case a.err == nil:

@@ -15,12 +15,14 @@ const commitStallDelay = 4 * time.Second
 
 // commitTracker detects that a node cannot commit its scrapes. Safe for concurrent use.
 type commitTracker struct {
-	mu           sync.Mutex    // Protects the fields below.
-	pending      int           // The number of commits in flight.
-	waitingSince time.Time     // When a commit last succeeded, or the first pending one started.
-	firstFailure time.Time     // The first failure since the last success, or zero.
-	failed       bool          // Whether a commit that started long after firstFailure has failed too.
-	latency      time.Duration // Of the last successful commit.
+	mu           sync.Mutex // Protects the fields below.
+	pending      int        // The number of commits in flight.
+	waitingSince time.Time  // When a commit last succeeded, or the first pending one started.
+	// unsuccessfulSince is when the first commit since the last success began, or zero.
+	unsuccessfulSince time.Time
+	firstFailure      time.Time     // The first failure since the last success, or zero.
+	failed            bool          // Whether a commit that started long after firstFailure has failed too.
+	latency           time.Duration // Of the last successful commit.
 }
 
 // begin records the start of a commit.
@@ -30,6 +32,7 @@ func (c *commitTracker) begin(now time.Time) {
 	if c.pending == 0 {
 		c.waitingSince = now
 	}
+	c.unsuccessfulSince = cmp.Or(c.unsuccessfulSince, now)
 	c.pending++
 }
 
@@ -40,7 +43,7 @@ func (c *commitTracker) record(err error, start, now time.Time) {
 	c.pending--
 	if err == nil {
 		c.waitingSince, c.firstFailure, c.failed = now, time.Time{}, false
-		c.latency = now.Sub(start)
+		c.latency, c.unsuccessfulSince = now.Sub(start), time.Time{}
 		return
 	}
 	c.firstFailure = cmp.Or(c.firstFailure, now)
@@ -60,6 +63,13 @@ func (c *commitTracker) failing(now time.Time) bool {
 	defer c.mu.Unlock()
 	stillWaiting := !c.firstFailure.IsZero() && c.pending > 0 && now.Sub(c.waitingSince) >= commitStallDelay
 	return c.failed || stillWaiting
+}
+
+// withoutSuccess returns for how long this node has tried to commit in vain.
+func (c *commitTracker) withoutSuccess(now time.Time) time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return now.Sub(cmp.Or(c.unsuccessfulSince, now))
 }
 
 // stalled reports whether commits have waited for d without any success.

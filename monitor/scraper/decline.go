@@ -23,6 +23,10 @@ type scrapeState struct {
 	DeclinedHash string `json:"declined_hash,omitempty"`
 	// CannotCommit is true while the node is cut off from the leader, or its commits fail or stall.
 	CannotCommit bool `json:"cannot_commit,omitempty"`
+	// Backlogged is true while first scrapes wait for their turn.
+	Backlogged bool `json:"backlogged,omitempty"`
+	// Overloaded is true while the node lacks CPU time. Its reports may then be late.
+	Overloaded bool `json:"overloaded,omitempty"`
 	// Isolated is true while the node hears from no majority of the voters.
 	Isolated bool `json:"isolated,omitempty"`
 	// JobsHash is a hash of the loaded jobs, for the status of the cluster. It is empty before the first configuration.
@@ -58,7 +62,7 @@ func (s *Scraper) state() scrapeState {
 	return scrapeState{
 		DeclinedHash: s.declined.Load().hash, CannotCommit: s.cannotCommit(), JobsHash: jobsHash,
 		SourcesHash: s.inventory.Load().withheld.sources.hash, Spreads: s.mode != ShardLeader, MakesUp: true,
-		Isolated: s.standing.get().isolated,
+		Isolated: s.standing.get().isolated, Backlogged: s.schedule.waiting.Load() > 0, Overloaded: s.isOverloaded(),
 	}
 }
 

@@ -4,6 +4,7 @@
 package scraper
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/prometheus/prometheus/scrape"
@@ -26,9 +27,11 @@ func (s *Scraper) Guard() {
 // observe attaches a scrapeGuard to a running scrape, if Guard has been called.
 func (s *Scraper) observe(a *attempt) {
 	if t := a.loop.Target; s.guarded.Load() {
-		prompatch.ObserveScrape(t, &scrapeGuard{
+		guard := &scrapeGuard{
 			attempt: a, scraper: s, target: t, loop: a.loop.metered, lastErr: t.LastError(), limitErr: s.targetLimit.check(t),
-		})
+		}
+		a.guard = cmp.Or(a.guard, guard) // Only the first one is called.
+		prompatch.ObserveScrape(t, guard)
 	}
 }
 
@@ -54,11 +57,15 @@ func (a *scrapeGuard) BeforeRequest(ctx context.Context) context.Context {
 	if a.loop != nil {
 		a.loop.startScrape()
 	}
-	var err error
-	if a.done, err = a.scraper.suspects.Begin(ctx, suspects.Scrape, a.attempt.loop.redactedURL); err != nil {
+	if err := a.startTracking(ctx); err != nil {
 		return canceledContext(ctx, err)
 	}
 	return ctx
+}
+
+func (a *scrapeGuard) startTracking(ctx context.Context) (err error) {
+	a.done, err = a.scraper.suspects.Begin(ctx, suspects.Scrape, a.attempt.loop.redactedURL)
+	return err
 }
 
 func canceledContext(ctx context.Context, cause error) context.Context {

@@ -33,6 +33,10 @@ func (s *Scraper) registerHealth(metrics promauto.Factory) {
 		Name: "deucalion_scrape_unscraped_targets",
 		Help: "Number of targets that this node has discovered and that no node has scraped recently. It is 0 on an unready node.",
 	}, s.countUnscraped)
+	metrics.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "deucalion_scrape_waiting_targets",
+		Help: "Number of this node's targets whose first scrape has waited for its turn for over a second.",
+	}, func() float64 { return float64(s.schedule.waiting.Load()) })
 	s.memberFailures = metrics.NewCounter(prometheus.CounterOpts{
 		Name: "deucalion_scrape_member_commit_failures_total",
 		Help: "The leader's failed attempts to commit the set of scraping nodes.",

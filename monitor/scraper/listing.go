@@ -39,6 +39,7 @@ type shareReport struct {
 	Removed    []uint64 `json:"removed,omitempty"`     // The node's discovery has recently dropped them.
 	Unknown    []uint64 `json:"unknown,omitempty"`     // The listed ones that have lacked a health in the period.
 	NoMetadata []uint64 `json:"no_metadata,omitempty"` // The listed ones that it had not scraped before.
+	Waiting    int      `json:"waiting,omitempty"`     // The number of targets that wait for their turn.
 }
 
 // key returns the same value on all nodes.
@@ -51,6 +52,9 @@ func (s *schedule) share(q shareQuery) (report shareReport) {
 	defer s.mu.Unlock()
 	for key, t := range s.byKey {
 		_, discovered := inv.targets[t.id]
+		if t.isWaiting() && (q.Job == "" || q.Job == t.id.job) {
+			report.Waiting++
+		}
 		switch {
 		case q.Job != "" && q.Job != t.id.job, key != t.id.key():
 		case !discovered:
@@ -85,6 +89,9 @@ func (s *Scraper) ListWarnings(ctx context.Context, nodes []string, start time.T
 		return []string{"targets may be missing: " + err.Error()}
 	}
 	faults := findListFaults(s.expectedTargets(job, start), reports)
+	if faults.waiting > 0 {
+		warnings = append(warnings, "the first scrape of "+plural.Count(faults.waiting, "target")+" is waiting for its turn, because the nodes are busy with new series")
+	}
 	if faults.missing > 0 {
 		warnings = append(warnings, plural.Count(faults.missing, "target")+" may be missing until another node has taken over")
 	}
@@ -144,7 +151,7 @@ func (s *Scraper) expectedTargets(job string, start time.Time) map[uint64]bool {
 }
 
 // listFaults holds numbers of targets.
-type listFaults struct{ missing, repeated, unknown, noMetadata int }
+type listFaults struct{ missing, repeated, unknown, noMetadata, waiting int }
 
 func findListFaults(expected map[uint64]bool, reports []shareReport) (faults listFaults) {
 	type holders struct{ listed, moving, removed int }
@@ -160,6 +167,7 @@ func findListFaults(expected map[uint64]bool, reports []shareReport) (faults lis
 		add(r.Listed, holders{listed: 1})
 		add(r.Moving, holders{moving: 1})
 		add(r.Removed, holders{removed: 1})
+		faults.waiting += r.Waiting
 		faults.unknown += len(slices.DeleteFunc(r.Unknown, isNew))
 		faults.noMetadata += len(slices.DeleteFunc(r.NoMetadata, isNew))
 	}

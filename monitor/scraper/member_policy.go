@@ -52,7 +52,8 @@ type observation struct {
 // it only gets through a third one.
 func (o observation) isFit(m cluster.Member) bool {
 	state, _ := stateAttribute.Get(m).LastKnown()
-	linkDown := o.isLeader && m.Stale
+	isOnlyLate := state.Overloaded && m.Relay == ""
+	linkDown := o.isLeader && m.Stale && !isOnlyLate
 	return scrapingAttribute.Get(m).Reported() && !state.CannotCommit && !linkDown && !o.isOnlyOneIsolated(m)
 }
 

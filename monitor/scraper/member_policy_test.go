@@ -33,6 +33,11 @@ func reportsOf(conditions string) (live []cluster.Member) {
 			m.Told = nil
 		case "relayed":
 			m.Stale = true
+		case "overloaded", "overloaded,relayed":
+			m.Told[stateAttribute.Name()], m.Stale = json.RawMessage(`{"overloaded":true}`), true
+			if condition != "overloaded" {
+				m.Relay = "c"
+			}
 		}
 		live = append(live, m)
 	}
@@ -54,6 +59,7 @@ func TestMemberPolicy(t *testing.T) {
 		"all were isolated":           {calm, stall, {9, false, "isolated down down", "abc"}, {4, true, "ok isolated ok", "abc"}, calm},
 		"progress is noticed late":    {calm, {2, false, "ok ok ok", "abc"}, {1, true, "ok relayed ok", "ac"}},
 		"broken link":                 {calm, {60, true, "ok relayed ok", "ac"}, {4, true, "ok ok ok", "ac"}, calm},
+		"late reports under overload": {calm, {60, true, "ok overloaded ok", "abc"}, {1, true, "ok overloaded,relayed ok", "ac"}},
 		"fit for a moment":            {calm, {1, true, "ok ok stuck", "ab"}, {1, true, "ok ok ok", "ab"}, {1, true, "ok ok stuck", "ab"}, {4, true, "ok ok ok", "ab"}, calm},
 		"no node would do better":     {calm, {60, true, "stuck stuck stuck", "abc"}},
 		"partition":                   {calm, stall, {60, false, "ok down down", "abc"}, calm},

@@ -6,11 +6,13 @@ package scraper
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
@@ -21,6 +23,8 @@ import (
 type memberSet struct {
 	Version uint64   `json:"version"`         // Counts the changes. 0 if no set is committed.
 	Nodes   []string `json:"nodes,omitempty"` // Sorted.
+	// Shares has the nodes that do not have all of their targets back yet. See rampPolicy.
+	Shares map[string]int `json:"shares,omitempty"`
 }
 
 var (
@@ -43,6 +47,7 @@ func (s *Scraper) ReplicateMembers(node *cluster.Node, state *fsm.FSM) {
 // maintainMembers keeps membersKey up to date during a leadership term.
 func (s *Scraper) maintainMembers(term context.Context, node *cluster.Node, state *fsm.FSM) {
 	var policy memberPolicy
+	var ramp rampPolicy
 	start := time.Now()
 	for term.Err() == nil {
 		changed := node.MembersChanged()
@@ -52,8 +57,14 @@ func (s *Scraper) maintainMembers(term context.Context, node *cluster.Node, stat
 			o.progress = start // A term starts with a commit.
 		}
 		next := policy.next(current.Nodes, o)
-		if !slices.Equal(next, current.Nodes) && state.Settings().MinVersion >= kv.LevelScrapeMembers {
-			s.commitMembers(term, node, memberSet{current.Version + 1, next})
+		level := state.Settings().MinVersion
+		var shares map[string]int
+		if level >= entry.LevelScrapeShares {
+			shares = ramp.next(current, next, state.SeriesCount(), o)
+		}
+		isUnchanged := slices.Equal(next, current.Nodes) && maps.Equal(shares, current.Shares)
+		if !isUnchanged && level >= kv.LevelScrapeMembers {
+			s.commitMembers(term, node, memberSet{current.Version + 1, next, shares})
 		}
 		select {
 		case <-term.Done():
@@ -93,7 +104,7 @@ func (s *Scraper) observeMembers(c Cluster) observation {
 
 // currentMembers returns the newest committed set that a live node reports. There is none while an
 // older release may lead, so each node then applies the leader's policy by itself.
-func (s *Scraper) currentMembers(live []cluster.Member) []string {
+func (s *Scraper) currentMembers(live []cluster.Member) memberSet {
 	newest := memberSet{Nodes: s.members.Load().Nodes}
 	for _, m := range live {
 		set, _ := membersAttribute.Get(m).LastKnown()
@@ -105,5 +116,5 @@ func (s *Scraper) currentMembers(live []cluster.Member) []string {
 		newest.Nodes = s.localPolicy.next(newest.Nodes, s.observeMembers(s.cluster))
 	}
 	s.members.Store(&newest)
-	return newest.Nodes
+	return newest
 }

@@ -56,9 +56,28 @@ func (s *Scraper) updateParticipation(err error, isMember bool) participation {
 	return p
 }
 
+const (
+	// overloadMemory is how long a node counts as overloaded after it has last lacked CPU time.
+	overloadMemory = 15 * time.Second
+	// overloadPatience is how long an overloaded node keeps its targets without a successful commit.
+	overloadPatience = 30 * time.Second
+)
+
+// isOverloaded reports whether this node is short of CPU time. The end of a pause does not count,
+// because the pause may have had any cause.
+func (s *Scraper) isOverloaded() bool {
+	own := s.standing.get()
+	hasLagged := time.Since(own.lastLag) < overloadMemory && own.lastLag.Sub(own.lastPause) > 2*pulseInterval
+	return hasLagged || s.schedule.waiting.Load() > 0
+}
+
 // cannotCommit returns the value of scrapeState.CannotCommit.
 func (s *Scraper) cannotCommit() bool {
 	p, now := s.participation.Load(), time.Now()
+	if s.isOverloaded() {
+		// The other nodes have the same load, and would have to parse these targets without a cache.
+		return p.offers && s.commits.withoutSuccess(now) >= overloadPatience || p.cutOff && !p.offers
+	}
 	commitsFail := s.commits.failing(now) || s.commits.overdue(now)
 	return p.cutOff || p.offers && commitsFail
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
@@ -102,6 +103,10 @@ func (q *commitQueue) commit(a *queuedAppender) <-chan error {
 			<-previous // The timeout of the appendable limits this wait.
 		}
 		err := q.settle(a)
+		if err == nil {
+			a.attempt.endTurnWhenApplied()
+		}
+		a.attempt.endTurn()
 		a.cancel(nil)
 		q.mu.Lock()
 		defer q.mu.Unlock()
@@ -208,12 +213,14 @@ func (a *queuedAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t i
 	if o.MetricFamilyName == "scrape_samples_scraped\xff" {
 		a.parsed = v > 0
 	}
+	if o.MetricFamilyName == "scrape_duration_seconds\xff" && a.attempt != nil && !value.IsStaleNaN(v) {
+		v -= a.attempt.turn.waited.Seconds()
+	}
 	bytes := appendBytes(ref, ls, h, fh, o)
 	a.bytes += bytes
 	if a.loop.isParsing() {
-		if err := a.loop.charge(bytes); err != nil {
-			a.lastErr = err
-			return ref, err
+		if a.lastErr = a.admit(ref, bytes); a.lastErr != nil {
+			return ref, a.lastErr
 		}
 	}
 	weight := 1
@@ -229,6 +236,16 @@ func (a *queuedAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t i
 	return ref, a.lastErr
 }
 
+// admit waits for the turn and the memory that a sample of the response needs.
+func (a *queuedAppender) admit(ref storage.SeriesRef, bytes int64) error {
+	if ref == 0 {
+		if err := a.attempt.admitUncached(); err != nil {
+			return err
+		}
+	}
+	return a.loop.charge(bytes)
+}
+
 // Commit returns the result of the commit, or nil if the scrape has been queued.
 func (a *queuedAppender) Commit() error {
 	if !a.parsed && appender.Panicking() {
@@ -237,6 +254,9 @@ func (a *queuedAppender) Commit() error {
 	if a.attempt != nil {
 		a.attempt.conclude()
 		a.wait = min(a.wait, a.spareTime())
+	}
+	if a.newSeries == 0 {
+		a.attempt.endTurn() // As after a move. The commit is cheap, and may wait for the beat.
 	}
 	result := a.queue.commit(a)
 	// The loop of a new target waits. Its next scrape would send the same labels again, and they would
@@ -272,5 +292,6 @@ func (a *queuedAppender) Rollback() error {
 	if a.loop.isParsing() {
 		a.loop.rollBack(a.lastErr)
 	}
+	a.attempt.endTurn()
 	return a.AppenderV2.Rollback()
 }

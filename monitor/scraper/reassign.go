@@ -94,7 +94,9 @@ func (s *Scraper) currentAssignment() *assignment {
 		s.standing.setRole(role{isIsland: true, isolated: majorityGone, independent: true, contested: s.mayHaveRivals(nil)}, false)
 		return s.assignAll(now, live)
 	}
-	members := s.currentMembers(live)
+	set := s.currentMembers(live)
+	members := set.Nodes
+	now.shares = set.Shares
 	isMember := slices.Contains(members, now.self)
 	own := s.updateParticipation(s.cluster.Ready(), isMember)
 	leader, known := s.cluster.Leader()

@@ -5,9 +5,11 @@ package scraper
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/deucaliondb/deucalion/internal/prompatch"
@@ -25,6 +27,9 @@ type schedule struct {
 	scrapes workers.Pool  // The garbage collector would shrink the stack of a target before each scrape.
 	makeUps makeUps
 	loops   map[prompatch.IdleLoop]*loop // Only used by update.
+
+	waiting       atomic.Int64 // The targets that wait for their turn. See turns.go.
+	loggedWaiting bool         // Only used by reportWaiting.
 
 	mu     sync.Mutex // Protects the fields below, and those of the targets.
 	byKey  map[uint64]*scheduledTarget
@@ -57,6 +62,9 @@ type scheduledTarget struct {
 	yielded bool
 	missed  *missedScrape
 	last    scrapeStatus // Of this node's latest scrape.
+
+	waitingSince time.Time          // Zero unless the latest scrape waits for its turn, or got none.
+	cancelWait   context.CancelFunc // May be nil.
 }
 
 func signal(c chan<- struct{}) {
@@ -123,7 +131,10 @@ func (t *scheduledTarget) setLoop(l *loop, inv *inventory) {
 	case l.Interval != t.loop.Interval || l.Offset != t.loop.Offset:
 		t.done = l.due(now) // As in Prometheus, a new schedule begins with its next interval.
 	}
-	t.loop = l
+	if t.cancelWait != nil {
+		t.cancelWait()
+	}
+	t.loop, t.waitingSince = l, time.Time{}
 	signal(t.wake)
 }
 
@@ -223,7 +234,12 @@ func (s *schedule) finish(a *attempt, state outcome) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t := a.scheduled
-	t.scrapedAt = cmp.Or(t.scrapedAt, time.Now())
+	if a.turn.restoreHealth == nil {
+		t.scrapedAt = cmp.Or(t.scrapedAt, time.Now())
+	}
+	if a.turn.restoreHealth == nil && t.last.Due.Equal(a.due) {
+		t.waitingSince = time.Time{} // The target may have failed since it got no turn.
+	}
 	if !t.last.Due.Equal(a.due) {
 		return
 	}

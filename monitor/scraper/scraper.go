@@ -22,6 +22,8 @@
 // two nodes scrape anyway, the state machine keeps the first scrape of each interval. The leader
 // writes the final stale markers of a target that no live node has (ended.go).
 //
+// Scrapes with many uncached series take turns (turns.go).
+//
 // A node owns all targets in island mode, or if a majority is down. While the cluster includes an
 // older release, no set is committed, and each node applies the leader's policy by itself.
 package scraper
@@ -134,6 +136,7 @@ type Scraper struct {
 	records    scrapeRecords // May be nil.
 	guarded    atomic.Bool
 	memory     *scrapeMemory
+	turns      *turns
 
 	agreement *rollout.Registry
 	configMu  sync.Mutex // Held while jobs are applied. Protects removed, file and loaded.
@@ -183,7 +186,7 @@ func New(o Options) (*Scraper, error) {
 		cluster: o.Cluster, suspects: o.Suspects, logger: o.Logger, mode: o.Mode,
 		discoveryInterval: time.Duration(o.Scrape.DiscoveryReloadInterval),
 		memory:            newScrapeMemory(o), maxStall: cmp.Or(o.MaxStall, defaultMaxStall),
-		wake:    make(chan struct{}, 1),
+		turns: newTurns(o.Memory), wake: make(chan struct{}, 1),
 		removed: removedJobs{registerer: o.Registerer, stoppedAt: map[string]time.Time{}},
 	}
 	if s.discoveryInterval <= 0 {
@@ -295,6 +298,7 @@ func (s *Scraper) Start() {
 	s.running.Go(s.followAgreement)
 	s.running.Go(s.runComparisons)
 	s.every(pulseInterval, s.standing.watch())
+	s.every(pulseInterval, s.schedule.reportWaiting)
 	s.every(jobCleanupInterval, s.cleanUpJobs)
 	if s.mode == ShardLeader {
 		s.cluster.WhileLeading(func(context.Context) { s.wakeUp() })

@@ -30,13 +30,14 @@ const (
 // nothing to this node.
 type assignment struct {
 	self       string
-	members    []string  // The participating nodes, sorted.
-	candidates []string  // The members that may own non-local targets.
-	localOnly  []string  // The other nodes that scrape the local targets of their machines.
-	machines   []machine // Sorted by name. Empty if the cluster has only ever had one machine.
-	missing    keySets   // By node, the targets that it has not discovered.
-	declined   keySets   // By node, the targets and the jobs that it cannot scrape.
-	successors []string  // The members that take over the targets that other nodes decline.
+	members    []string       // The participating nodes, sorted.
+	candidates []string       // The members that may own non-local targets.
+	shares     map[string]int // See memberSet.Shares.
+	localOnly  []string       // The other nodes that scrape the local targets of their machines.
+	machines   []machine      // Sorted by name. Empty if the cluster has only ever had one machine.
+	missing    keySets        // By node, the targets that it has not discovered.
+	declined   keySets        // By node, the targets and the jobs that it cannot scrape.
+	successors []string       // The members that take over the targets that other nodes decline.
 	withheld   withheld
 	// turn is the Unix time, rounded down to turnPeriod. It is 0 while this node declines nothing.
 	turn time.Duration
@@ -115,7 +116,7 @@ func (s *assignment) owner(t *target) string {
 	if len(s.candidates) == 0 {
 		return ""
 	}
-	return s.ableOwner(rendezvousOwner(s.discoverers(s.candidates, t.key), t.key), s.members, t)
+	return s.ableOwner(rendezvousOwner(withinShare(s.discoverers(s.candidates, t.key), s.shares, t.key), t.key), s.members, t)
 }
 
 // ableOwner returns first, unless that is empty or has declined the target or its job. In that case
