@@ -17,7 +17,7 @@ const LevelLabelSegments = 19
 
 // LevelScrapeShares is the first level at which a scraping node may have a part of its share of the
 // targets. Nodes of a lower level would disagree about the owners.
-const LevelScrapeShares = 18
+const LevelScrapeShares = 19
 
 // LevelExemplarWindow is the first level at which the out-of-order window applies to exemplars.
 const LevelExemplarWindow = 18

@@ -103,10 +103,7 @@ func (q *commitQueue) commit(a *queuedAppender) <-chan error {
 			<-previous // The timeout of the appendable limits this wait.
 		}
 		err := q.settle(a)
-		if err == nil {
-			a.attempt.endTurnWhenApplied()
-		}
-		a.attempt.endTurn()
+		a.attempt.endTurnWhenApplied()
 		a.cancel(nil)
 		q.mu.Lock()
 		defer q.mu.Unlock()
@@ -219,7 +216,7 @@ func (a *queuedAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t i
 	bytes := appendBytes(ref, ls, h, fh, o)
 	a.bytes += bytes
 	if a.loop.isParsing() {
-		if a.lastErr = a.admit(ref, bytes); a.lastErr != nil {
+		if a.lastErr = a.admit(ref, ls, bytes); a.lastErr != nil {
 			return ref, a.lastErr
 		}
 	}
@@ -237,11 +234,9 @@ func (a *queuedAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t i
 }
 
 // admit waits for the turn and the memory that a sample of the response needs.
-func (a *queuedAppender) admit(ref storage.SeriesRef, bytes int64) error {
-	if ref == 0 {
-		if err := a.attempt.admitUncached(); err != nil {
-			return err
-		}
+func (a *queuedAppender) admit(ref storage.SeriesRef, ls labels.Labels, bytes int64) error {
+	if err := a.attempt.admit(ls, ref != 0); err != nil {
+		return err
 	}
 	return a.loop.charge(bytes)
 }
@@ -255,7 +250,7 @@ func (a *queuedAppender) Commit() error {
 		a.attempt.conclude()
 		a.wait = min(a.wait, a.spareTime())
 	}
-	if a.newSeries == 0 {
+	if a.attempt != nil && a.newSeries == 0 && !a.attempt.turn.hasUnstored {
 		a.attempt.endTurn() // As after a move. The commit is cheap, and may wait for the beat.
 	}
 	result := a.queue.commit(a)

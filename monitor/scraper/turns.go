@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/deucaliondb/deucalion/internal/prompatch"
@@ -29,6 +30,8 @@ const (
 	smallResponseBytes = 64 << 10
 	// coldSeries is the number of uncached series from which a target with a warm cache needs a turn.
 	coldSeries = 512
+	// Only every cachedStride-th cached series is looked up in the storage, to save CPU time.
+	cachedStride = 128
 	// emptyCacheEntries exceeds the report metrics, which even a failed scrape adds to its cache.
 	emptyCacheEntries = 16
 	// maxTurnWait is when a response is discarded, because instant queries would no longer see it.
@@ -86,22 +89,42 @@ func (t *turns) take(ctx context.Context, bytes int64, beforeWait func()) (end f
 
 // attemptTurn is the part of an attempt that concerns its turn.
 type attemptTurn struct {
-	coldCache bool // Whether the scrape cache was empty before the scrape.
-	uncached  int
-	end       func()        // Nil unless the scrape has a turn.
-	waited    time.Duration // Not part of the scrape's duration.
+	coldCache     bool          // Whether the scrape cache was empty before the scrape.
+	samples, cold int           // cold estimates the series that are not cached or not stored.
+	hasUnstored   bool          // Whether some cached series are not stored.
+	end           func()        // Nil unless the scrape has a turn.
+	waited        time.Duration // Not part of the scrape's duration.
 	// restoreHealth is set if the scrape got no turn. It is then discarded.
 	restoreHealth func()
 }
 
-// admitUncached must be called for each series that is not in the scrape cache. It returns an error
-// if the scrape needs a turn and gets none.
-func (a *attempt) admitUncached() error {
-	a.turn.uncached++
-	needsTurn := a.turn.uncached == 1 && a.turn.coldCache || a.turn.uncached == coldSeries
-	if !needsTurn || a.turn.end != nil {
+// admit must be called for each sample of the response. It returns an error if the scrape needs a turn
+// and gets none.
+func (a *attempt) admit(ls labels.Labels, isCached bool) error {
+	t := &a.turn
+	t.samples++
+	switch {
+	case !isCached:
+		t.cold++
+	case t.samples%cachedStride == 0 && a.scraper.lacksSeries(ls):
+		t.cold, t.hasUnstored = t.cold+cachedStride, true
+	default:
 		return nil
 	}
+	if t.end != nil || !t.coldCache && t.cold < coldSeries {
+		return nil
+	}
+	return a.awaitTurn()
+}
+
+// lacksSeries reports whether a commit of ls to the log would create a series. Cached series can be
+// new too, after island mode or a failed commit.
+func (s *Scraper) lacksSeries(ls labels.Labels) bool {
+	_, stored := s.memory.caches.stored(ls)
+	return !stored && s.hasRecords() && !s.agreement.Suspended()
+}
+
+func (a *attempt) awaitTurn() error {
 	s, l := a.scraper, a.loop.metered
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
@@ -137,8 +160,8 @@ func (a *attempt) endTurn() {
 	}
 }
 
-// endTurnWhenApplied ends the turn of a committed scrape once this node has its series, because a
-// follower would otherwise fall ever further behind.
+// endTurnWhenApplied ends the turn after the commit, once this node has applied the log. A follower
+// would otherwise fall ever further behind, and a commit that has timed out may still be in the log.
 func (a *attempt) endTurnWhenApplied() {
 	if a == nil || a.turn.end == nil {
 		return

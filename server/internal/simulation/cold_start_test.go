@@ -41,6 +41,7 @@ func TestColdStartWithLittleCPU(t *testing.T) {
 		w.awaitHealthy()
 		w.config += largeTargetsConfig()
 		for _, m := range w.machines {
+			m.running.Load().scrapes.Guard() // As in package server. Only guarded scrapes take turns.
 			require.NoError(w, m.running.Load().loadConfig())
 		}
 		begin, term, waiting := time.Now(), w.machines[0].node().CurrentTerm(), 0.0
