@@ -68,7 +68,8 @@ const (
 func (s *Scraper) isOverloaded() bool {
 	own := s.standing.get()
 	hasLagged := time.Since(own.lastLag) < overloadMemory && own.lastLag.Sub(own.lastPause) > 2*pulseInterval
-	return hasLagged || s.schedule.waiting.Load() > 0
+	wasBusy := time.Since(time.UnixMilli(s.schedule.lastBusy.Load())) < overloadMemory
+	return hasLagged || wasBusy
 }
 
 // cannotCommit returns the value of scrapeState.CannotCommit.

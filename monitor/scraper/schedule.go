@@ -29,6 +29,7 @@ type schedule struct {
 	loops   map[prompatch.IdleLoop]*loop // Only used by update.
 
 	waiting       atomic.Int64 // The targets that wait for their turn. See turns.go.
+	lastBusy      atomic.Int64 // When first scrapes last waited or were slow, in Unix milliseconds.
 	loggedWaiting bool         // Only used by reportWaiting.
 
 	mu     sync.Mutex // Protects the fields below, and those of the targets.
@@ -63,8 +64,9 @@ type scheduledTarget struct {
 	missed  *missedScrape
 	last    scrapeStatus // Of this node's latest scrape.
 
-	waitingSince time.Time          // Zero unless the latest scrape waits for its turn, or got none.
-	cancelWait   context.CancelFunc // May be nil.
+	waitingSince   time.Time          // Zero unless the latest scrape waits for its turn, or got none.
+	largeTurnSince time.Time          // Zero unless the running scrape is large and has had a turn.
+	cancelWait     context.CancelFunc // May be nil.
 }
 
 func signal(c chan<- struct{}) {
@@ -234,6 +236,7 @@ func (s *schedule) finish(a *attempt, state outcome) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t := a.scheduled
+	t.largeTurnSince = time.Time{}
 	if a.turn.restoreHealth == nil {
 		t.scrapedAt = cmp.Or(t.scrapedAt, time.Now())
 	}

@@ -40,6 +40,9 @@ const (
 	maxWaitingBytes = 512 << 20
 	// noticeableWait is the wait from which a target is reported as waiting.
 	noticeableWait = time.Second
+	// slowTurn is how long a large first scrape takes in an overloaded cluster. A node notices that
+	// before it would report that it cannot commit.
+	slowTurn = commitStallDelay / 2
 )
 
 var errNoTurn = errors.New("the node is busy with the first scrapes of other targets")
@@ -148,7 +151,7 @@ func (a *attempt) awaitTurn() error {
 		a.turn.restoreHealth = prompatch.SaveHealth(a.loop.Target)
 		return err
 	}
-	s.schedule.endWait(a.scheduled)
+	s.schedule.endWait(a.scheduled, len(l.response()) > smallResponseBytes)
 	return nil
 }
 
@@ -194,10 +197,13 @@ func (s *schedule) beginWait(a *attempt, cancel context.CancelFunc) {
 	}
 }
 
-func (s *schedule) endWait(t *scheduledTarget) {
+func (s *schedule) endWait(t *scheduledTarget, isLarge bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t.waitingSince, t.cancelWait = time.Time{}, nil
+	if isLarge {
+		t.largeTurnSince = time.Now()
+	}
 }
 
 // isWaiting must be called with schedule.mu held.
@@ -205,17 +211,22 @@ func (t *scheduledTarget) isWaiting() bool {
 	return t.loop != nil && !t.waitingSince.IsZero() && time.Since(t.waitingSince) >= noticeableWait
 }
 
-// reportWaiting updates s.waiting, and logs it. It must be called once per pulseInterval.
+// reportWaiting updates s.waiting and s.lastBusy, and logs the former. It must be called once per pulseInterval.
 func (s *schedule) reportWaiting() {
 	var n int64
+	hasSlowTurn := false
 	s.mu.Lock()
 	for _, t := range s.byKey {
 		if t.isWaiting() {
 			n++
 		}
+		hasSlowTurn = hasSlowTurn || !t.largeTurnSince.IsZero() && time.Since(t.largeTurnSince) >= slowTurn
 	}
 	s.mu.Unlock()
 	s.waiting.Store(n)
+	if n > 0 || hasSlowTurn {
+		s.lastBusy.Store(time.Now().UnixMilli())
+	}
 	switch {
 	case n > 0 && s.peers.logLimiter.Allow("turns"):
 		s.loggedWaiting = true

@@ -88,7 +88,6 @@ func TestFirstScrapesTakeTurns(t *testing.T) {
 		require.Greater(t, n.FSM.SeriesCount(), series+4000)
 		require.Zero(t, n.metric(t, "deucalion_scrape_waiting_targets"))
 		require.Equal(t, scrape.HealthGood, n.target("cold").Health())
-		require.Less(t, n.target("cold").LastScrapeDuration(), time.Second)
 	})
 }
 

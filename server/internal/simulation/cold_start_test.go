@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -29,16 +30,22 @@ const (
 	longestWait = 8 * seriesPerTarget * seriesCost
 )
 
-// The nodes are so slow that the first scrapes take several intervals, and one is slower still.
+// The nodes are so slow that the first scrapes take several intervals, and one follower is slower still. It
+// falls behind, but keeps its targets.
 func TestColdStartWithLittleCPU(t *testing.T) {
 	inWorld(t, 1, 1, func(w *world) {
 		defer w.serveLargeTargets()()
-		w.editOptions = chargeForNewSeries
+		var slow atomic.Pointer[machine]
+		w.editOptions = func(p *process, o *nodeOptions) { chargeForNewSeries(p, o, &slow) }
 		require.NoError(w, os.WriteFile(w.rulePath(), []byte("groups: [{name: g, rules: [{record: beat, expr: vector(1)}]}]"), 0o644))
 		w.config = fmt.Sprintf("global: {scrape_interval: 15s, evaluation_interval: 15s}\nrule_files: [%s]\n", w.rulePath())
 		w.startCluster()
 		defer w.stopAll()
 		w.awaitHealthy()
+		s := &injection{w: w, rng: w.rng(0, 0)}
+		s.findLeader()
+		slowest, leader := s.followers[0], s.leader
+		slow.Store(slowest)
 		w.config += largeTargetsConfig()
 		for _, m := range w.machines {
 			m.running.Load().scrapes.Guard() // As in package server. Only guarded scrapes take turns.
@@ -49,13 +56,13 @@ func TestColdStartWithLittleCPU(t *testing.T) {
 		for up := 0; up < largeTargets; time.Sleep(time.Second) {
 			require.Less(w, time.Since(begin), 10*scrapeInterval, "%d targets are up", up)
 			for _, m := range w.machines {
-				require.NoError(w, m.node().Ready(), m.id)
+				require.True(w, m.node().Ready() == nil || m == slowest, "%s is not ready", m.id)
 			}
 			start := time.Now()
-			require.NoError(w, w.machines[up%len(w.machines)].appendSmall())
+			require.NoError(w, []*machine{leader, s.followers[1]}[up%2].appendSmall())
 			require.Less(w, time.Since(start), longestWait, "the wait of a write")
 			warnings = append(warnings, w.machines[0].running.Load().scrapes.ListWarnings(w.Context(), []string{"n1", "n2", "n3"}, time.Now(), "", false)...)
-			waiting, up = max(waiting, w.sum("deucalion_scrape_waiting_targets")), w.count(`up{job="large"} == 1`)
+			waiting, up = max(waiting, w.sum("deucalion_scrape_waiting_targets")), leader.count(`up{job="large"} == 1`)
 		}
 		require.Greater(w, waiting, float64(largeTargets/3))
 		require.Contains(w, strings.Join(warnings, "\n"), "targets is waiting for its turn")
@@ -65,23 +72,23 @@ func TestColdStartWithLittleCPU(t *testing.T) {
 		} {
 			require.Zero(w, w.sum(metric), metric)
 		}
-		require.Zero(w, w.count(`min_over_time(up[5m]) == 0 or max_over_time(scrape_duration_seconds[5m]) > 1`))
-		require.Equal(w, 1, w.count(`count_over_time(up{job="small"}[1m]) == 4`), "the small target has waited")
+		require.Zero(w, leader.count(`min_over_time(up[5m]) == 0 or max_over_time(scrape_duration_seconds[5m]) > 1`))
+		require.Equal(w, 1, leader.count(`count_over_time(up{job="small"}[1m]) == 4`), "the small target has waited")
 		time.Sleep(2 * scrapeInterval)
 		require.Zero(w, w.sum("deucalion_scrape_waiting_targets"))
 	})
 }
 
 // chargeForNewSeries makes applying an entry take time, because computing takes no simulated time.
-func chargeForNewSeries(p *process, o *nodeOptions) {
-	cost, charged := seriesCost, int64(0)
-	if p.m == p.m.w.machines[2] {
-		cost += cost / 10
-	}
+func chargeForNewSeries(p *process, o *nodeOptions, slow *atomic.Pointer[machine]) {
+	var charged int64
 	o.storage.FreezeSamples = 0
 	o.replication.Cluster.Hooks.AfterApply = func() {
 		if p.m.running.Load() == p {
-			series := p.fsm.SeriesCount()
+			series, cost := p.fsm.SeriesCount(), seriesCost
+			if p.m == slow.Load() {
+				cost += cost / 3
+			}
 			time.Sleep(time.Duration(series-charged) * cost)
 			charged = series
 		}
@@ -129,9 +136,10 @@ func (m *machine) appendSmall() error {
 }
 
 // count returns the number of series in the result of a query.
-func (w *world) count(expr string) (n int) {
+func (m *machine) count(expr string) (n int) {
+	w := m.w
 	bounded := http.Header{"X-Deucalion-Consistency": {"bounded"}}
-	series, err := readCall{w.Context(), w.machines[0].running.Load(), bounded}.query(expr)
+	series, err := readCall{w.Context(), m.running.Load(), bounded}.query(expr)
 	require.NoError(w, err)
 	return len(series)
 }
