@@ -23,6 +23,9 @@ const (
 	// Less headroom than this would save too little memory to pay for the collections.
 	minGCPercent     = 20
 	minHeadroomBytes = 16 << 20
+	// A large heap may go down to minLargeGCPercent, as long as it has about largeHeadroomBytes.
+	minLargeGCPercent  = 10
+	largeHeadroomBytes = 64 << 20
 	// gcPercentStep keeps changes of GOGC rare, because each one stops the world.
 	gcPercentStep = 5
 	// backgroundDiscount divides the allocations during background work.
@@ -142,7 +145,9 @@ func (p *pace) observe(now time.Time, live, allocated uint64) {
 		p.recent = p.recent[1:]
 	}
 	headroom := max(allocated-p.recent[0].bytes, minHeadroomBytes)
-	needed := max(100*headroom/max(live, 1)/gcPercentStep*gcPercentStep, minGCPercent)
+	percentOf := func(bytes uint64) uint64 { return 100 * bytes / max(live, 1) / gcPercentStep * gcPercentStep }
+	lowest := min(max(percentOf(largeHeadroomBytes), minLargeGCPercent), minGCPercent)
+	needed := max(percentOf(headroom), lowest)
 	if percent := int(min(needed, uint64(p.maxPercent))); percent >= p.percent || now.Sub(p.neededAt) >= paceHold {
 		p.percent, p.neededAt = percent, now
 	}

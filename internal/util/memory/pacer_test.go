@@ -37,6 +37,8 @@ func TestPaceFollowsAllocations(t *testing.T) {
 	require.Equal(t, 50, run(120, 300, 10))
 	p.background = true
 	require.Equal(t, 50, run(600, 300, 110), "a steady load keeps its headroom during a compaction")
+	p.background = false
+	require.Equal(t, 10, run(120, 600, 2), "a quiet node with a million series")
 }
 
 func TestPacerKeepsFixedPercent(t *testing.T) {
