@@ -23,11 +23,12 @@ const (
 	// Less headroom than this would save too little memory to pay for the collections.
 	minGCPercent     = 20
 	minHeadroomBytes = 16 << 20
-	// A large heap may go down to minLargeGCPercent, as long as it has about largeHeadroomBytes.
-	minLargeGCPercent  = 10
-	largeHeadroomBytes = 64 << 20
 	// gcPercentStep keeps changes of GOGC rare, because each one stops the world.
 	gcPercentStep = 5
+	// slowCollection is the cost from which a collection stalls a node, as with a large heap and a low
+	// CPU quota. The time between collections is then slowCollectionGap times their cost.
+	slowCollection    = 2 * time.Second
+	slowCollectionGap = 10
 	// backgroundDiscount divides the allocations during background work.
 	backgroundDiscount = 32
 )
@@ -102,8 +103,15 @@ func (p *Pacer) adapt(now time.Time) bool {
 	if !p.adaptive {
 		return false
 	}
-	s := [...]metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/heap/allocs:bytes"}}
+	s := [...]metrics.Sample{
+		{Name: "/gc/heap/live:bytes"},
+		{Name: "/gc/heap/allocs:bytes"},
+		{Name: "/gc/cycles/total:gc-cycles"},
+		{Name: "/cpu/classes/gc/mark/assist:cpu-seconds"},
+		{Name: "/cpu/classes/gc/mark/dedicated:cpu-seconds"},
+	}
 	metrics.Read(s[:])
+	p.pace.observeCollections(s[2].Value.Uint64(), s[3].Value.Float64()+s[4].Value.Float64())
 	before := p.pace.percent
 	p.pace.background, p.ended = backgroundWork.begun.Load() > p.ended, backgroundWork.ended.Load()
 	p.pace.observe(now, s[0].Value.Uint64(), s[1].Value.Uint64())
@@ -125,6 +133,18 @@ type pace struct {
 	recent              []allocationTotal // Oldest first. Covers paceWindow.
 	background          bool              // Background work has run since the last observation.
 	discounted          uint64            // Allocations that recent leaves out.
+
+	collections uint64
+	markSeconds float64       // Of all collections. It includes the time for which a CPU quota paused them.
+	cost        time.Duration // The part of markSeconds for the latest collection.
+}
+
+// observeCollections updates p.cost, given the totals since the process started.
+func (p *pace) observeCollections(collections uint64, markSeconds float64) {
+	if collections > p.collections {
+		each := (markSeconds - p.markSeconds) / float64(collections-p.collections)
+		p.collections, p.markSeconds, p.cost = collections, markSeconds, time.Duration(each*float64(time.Second))
+	}
 }
 
 type allocationTotal struct {
@@ -134,7 +154,8 @@ type allocationTotal struct {
 
 // observe updates p.percent, given the live heap and the bytes allocated since the process started.
 func (p *pace) observe(now time.Time, live, allocated uint64) {
-	if n := len(p.recent); p.background && n > 0 {
+	isSlow := p.cost >= slowCollection
+	if n := len(p.recent); p.background && !isSlow && n > 0 {
 		fresh := allocated - p.discounted - p.recent[n-1].bytes
 		p.discounted += fresh - fresh/backgroundDiscount
 		p.neededAt = now
@@ -145,9 +166,10 @@ func (p *pace) observe(now time.Time, live, allocated uint64) {
 		p.recent = p.recent[1:]
 	}
 	headroom := max(allocated-p.recent[0].bytes, minHeadroomBytes)
-	percentOf := func(bytes uint64) uint64 { return 100 * bytes / max(live, 1) / gcPercentStep * gcPercentStep }
-	lowest := min(max(percentOf(largeHeadroomBytes), minLargeGCPercent), minGCPercent)
-	needed := max(percentOf(headroom), lowest)
+	if isSlow {
+		headroom = uint64(float64(headroom) * slowCollectionGap * p.cost.Seconds() / paceWindow.Seconds())
+	}
+	needed := max(100*headroom/max(live, 1)/gcPercentStep*gcPercentStep, minGCPercent)
 	if percent := int(min(needed, uint64(p.maxPercent))); percent >= p.percent || now.Sub(p.neededAt) >= paceHold {
 		p.percent, p.neededAt = percent, now
 	}

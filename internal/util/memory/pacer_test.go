@@ -37,8 +37,8 @@ func TestPaceFollowsAllocations(t *testing.T) {
 	require.Equal(t, 50, run(120, 300, 10))
 	p.background = true
 	require.Equal(t, 50, run(600, 300, 110), "a steady load keeps its headroom during a compaction")
-	p.background = false
-	require.Equal(t, 10, run(120, 600, 2), "a quiet node with a million series")
+	p.observeCollections(2, 20)
+	require.Equal(t, 50, run(120, 2000, 10), "collections that take 10 s are 100 s apart, even during a snapshot")
 }
 
 func TestPacerKeepsFixedPercent(t *testing.T) {
