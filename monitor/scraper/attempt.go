@@ -54,6 +54,10 @@ type attempt struct {
 // run returns once the scrape is committed or waits in the commit queue.
 func (a *attempt) run() {
 	s, l := a.scraper, a.loop
+	if !a.awaitLog() {
+		s.schedule.finish(a, scrapeDropped)
+		return
+	}
 	a.at, a.timeout = a.start.Round(0), l.Timeout
 	// As in Prometheus, because regular timestamps compress much better.
 	tolerance := min(l.Interval/100, scrape.ScrapeTimestampTolerance) + timerPrecision

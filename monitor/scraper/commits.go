@@ -72,6 +72,14 @@ func (c *commitTracker) withoutSuccess(now time.Time) time.Duration {
 	return now.Sub(cmp.Or(c.unsuccessfulSince, now))
 }
 
+// isSlow reports whether the last commit has taken at least d, or the pending ones have waited as long.
+func (c *commitTracker) isSlow(now time.Time, d time.Duration) bool {
+	c.mu.Lock()
+	latency := c.latency
+	c.mu.Unlock()
+	return latency >= d || c.stalled(now, d)
+}
+
 // stalled reports whether commits have waited for d without any success.
 func (c *commitTracker) stalled(now time.Time, d time.Duration) bool {
 	c.mu.Lock()

@@ -68,12 +68,12 @@ func (s *schedule) makeUpFailed(l *loop, reason string) {
 
 // awaitMakeUp returns when the make-up may start, is not needed, or has missed its interval.
 func (s *schedule) awaitMakeUp(t *scheduledTarget, l *loop, m *missedScrape) {
-	ctx, cancel := context.WithDeadline(s.ctx, m.due.Add(l.Interval-min(l.Interval/10, minScrapeDistance)))
+	ctx, cancel := context.WithDeadline(s.ctx, l.latestStart(m.due))
 	defer cancel()
 	needed := s.needsMakeUp(l, m)
 	if needed {
 		s.awaitFormerOwner(ctx, l, m)
-		s.awaitTurn(ctx)
+		s.awaitTurn(ctx, func() {})
 		needed = s.needsMakeUp(l, m)
 	}
 	if needed && ctx.Err() != nil {
@@ -86,6 +86,11 @@ func (s *schedule) awaitMakeUp(t *scheduledTarget, l *loop, m *missedScrape) {
 	if !needed && t.missed == m {
 		t.done = m.due
 	}
+}
+
+// latestStart returns the last time for a late scrape in the interval that starts at due.
+func (l *loop) latestStart(due time.Time) time.Time {
+	return due.Add(l.Interval - min(l.Interval/10, minScrapeDistance))
 }
 
 // needsMakeUp is false for a new target and after a long downtime, where Prometheus also waits for the
@@ -120,13 +125,15 @@ func (s *schedule) awaitFormerOwner(ctx context.Context, l *loop, m *missedScrap
 }
 
 // awaitTurn starts make-ups one by one, and only when the running scrapes leave a CPU free. Those of
-// a failed node would otherwise all compete for memory and CPU time at once.
-func (s *schedule) awaitTurn(ctx context.Context) {
+// a failed node would otherwise all compete for memory and CPU time at once. The next one waits
+// until awaitMore has returned.
+func (s *schedule) awaitTurn(ctx context.Context, awaitMore func()) {
 	select {
 	case <-ctx.Done():
 		return
 	case s.makeUps.turn <- struct{}{}:
 	}
+	awaitMore()
 	_, task := s.memory.cpus.Begin(ctx, scheduler.Options{})
 	task.Yield(ctx)
 	task.End()

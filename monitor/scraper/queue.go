@@ -52,11 +52,12 @@ type commitQueue struct {
 	tracker  *commitTracker
 	workers  workers.Pool
 
-	logger        *slog.Logger
-	logLimiter    liblog.Limiter
-	dropped, full prometheus.Counter
+	logger                 *slog.Logger
+	logLimiter             liblog.Limiter
+	dropped, full, delayed prometheus.Counter
 
-	bytes atomic.Int64 // The memory of the scrapes that no loop waits for.
+	bytes   atomic.Int64 // The memory of the scrapes that no loop waits for.
+	samples atomic.Int64 // The samples of all scrapes that wait for their commit.
 
 	mu   sync.Mutex               // Protects last.
 	last map[uint64]chan struct{} // By target: closed when its latest commit has finished.
@@ -69,6 +70,10 @@ func newCommitQueue(o Options, maxStall time.Duration, m *scrapeMemory, tracker 
 		dropped: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_scrape_queue_dropped_total",
 			Help: "Scrapes that waited in the commit queue and could not be committed.",
+		}),
+		delayed: metrics.NewCounter(prometheus.CounterOpts{
+			Name: "deucalion_scrape_delayed_total",
+			Help: "Scrapes that this node delayed or skipped because it was short of CPU time and earlier scrapes were not stored yet.",
 		}),
 		full: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_scrape_queue_full_total",
@@ -98,11 +103,13 @@ func (q *commitQueue) commit(a *queuedAppender) <-chan error {
 	previous := q.last[a.target]
 	q.last[a.target] = done
 	q.mu.Unlock()
+	q.samples.Add(int64(a.samples))
 	q.workers.Go(func() {
 		if previous != nil {
 			<-previous // The timeout of the appendable limits this wait.
 		}
 		err := q.settle(a)
+		q.samples.Add(-int64(a.samples))
 		a.attempt.endTurnWhenApplied()
 		a.cancel(nil)
 		q.mu.Lock()

@@ -32,7 +32,7 @@ func turnFiller() []byte {
 
 func comment(bytes int64) string { return "# " + strings.Repeat("x", int(bytes)) + "\n" }
 
-func startBlockedNode(t *testing.T, usable int64, before func(*meteredNode), jobs ...string) *blockedNode {
+func startBlockedNode(t *testing.T, usable int64, blocker []byte, before func(*meteredNode), jobs ...string) *blockedNode {
 	settings, block := map[string]string{"blocker": ""}, make(chan chan struct{}, 1)
 	for _, job := range jobs {
 		settings[job] = ""
@@ -49,7 +49,7 @@ func startBlockedNode(t *testing.T, usable int64, before func(*meteredNode), job
 	before(n.meteredNode)
 	released := make(chan struct{})
 	block <- released
-	n.start("blocker", turnFiller())
+	n.start("blocker", blocker)
 	n.release = sync.OnceFunc(func() { close(released) })
 	t.Cleanup(n.release)
 	return n
@@ -67,7 +67,7 @@ func (n *meteredNode) target(job string) *scrape.Target { return n.Manager().Tar
 func TestFirstScrapesTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		large := exposition(requestSeries, 2000)
-		n := startBlockedNode(t, 1<<30, func(n *meteredNode) {
+		n := startBlockedNode(t, 1<<30, turnFiller(), func(n *meteredNode) {
 			require.NoError(t, n.scrape("warm", large))
 			require.NoError(t, n.scrape("churning", large))
 		}, "warm", "churning", "cold", "small")
@@ -94,7 +94,7 @@ func TestFirstScrapesTakeTurns(t *testing.T) {
 // A response that cannot wait says nothing about its target.
 func TestScrapeWithoutTurnIsDiscarded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := startBlockedNode(t, 256<<20, func(*meteredNode) {}, "waits", "discarded")
+		n := startBlockedNode(t, 256<<20, turnFiller(), func(*meteredNode) {}, "waits", "discarded")
 		body := append(exposition("x{n=\"%d\"} 1", 10), comment(n.policy.Allowance(memory.Scrapes)/6)...)
 		n.start("waits", body)
 		n.start("discarded", body)
@@ -108,5 +108,33 @@ func TestScrapeWithoutTurnIsDiscarded(t *testing.T) {
 		n.start("discarded", body)
 		require.Len(t, samples(t, n.FSM, "up"), 3)
 		require.Zero(t, n.metric(t, "deucalion_scrape_waiting_targets"))
+	})
+}
+
+// While an overloaded node has a large backlog of commits, it starts only the scrapes of small targets.
+func TestBacklogDelaysLargeScrapes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bodies := map[string][]byte{"large": exposition(requestSeries, 1000), "small": exposition(requestSeries, 10)}
+		n := startBlockedNode(t, 1<<30, exposition("backlog{n=\"%d\"} 1", 100_000), func(n *meteredNode) {
+			for job, body := range bodies {
+				require.NoError(t, n.scrape(job, body))
+			}
+		}, "large", "small")
+		begins := func(job string) bool {
+			select {
+			case <-n.gates[job].reached:
+				return true
+			case <-time.After(3 * time.Minute):
+				return false
+			}
+		}
+		for job, body := range bodies { // These scrapes have begun before the backlog.
+			n.start(job, body)
+		}
+		require.True(t, begins("small"))
+		require.False(t, begins("large"))
+		require.Positive(t, n.metric(t, "deucalion_scrape_delayed_total"))
+		n.release()
+		require.True(t, begins("large"))
 	})
 }
