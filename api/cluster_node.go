@@ -156,14 +156,17 @@ type (
 
 	// scrapeMembers is the committed set of scraping nodes that a node has applied.
 	scrapeMembers struct {
-		Version uint64   `json:"version"`
-		Nodes   []string `json:"nodes,omitempty"`
+		Version uint64         `json:"version"`
+		Nodes   []string       `json:"nodes,omitempty"`
+		Shares  map[string]int `json:"shares,omitempty"`
 	}
 
 	// scrapeState describes the scrapes that a node leaves to other nodes.
 	scrapeState struct {
 		DeclinedHash string `json:"declined_hash,omitempty"`
 		CannotCommit bool   `json:"cannot_commit,omitempty"`
+		Backlogged   bool   `json:"backlogged,omitempty"`
+		Overloaded   bool   `json:"overloaded,omitempty"`
 		Isolated     bool   `json:"isolated,omitempty"`
 		JobsHash     string `json:"jobs_hash,omitempty"`
 		SourcesHash  string `json:"sources_hash,omitempty"`

@@ -386,12 +386,15 @@
                                             properties:
                                               version: {type: integer, description: Number of changes of the set.}
                                               nodes: {type: array, items: {type: string}, description: IDs of the nodes.}
+                                              shares: {type: object, additionalProperties: {type: integer}, description: 'By ID, how many 64ths of its targets a returning node has. Other nodes are omitted.'}
                                           scrape_state:
                                             type: object
                                             description: The scrape jobs of the node, and the scrapes that it leaves to other nodes.
                                             properties:
                                               declined_hash: {type: string, description: Hash of the targets and jobs that the node leaves to other nodes.}
                                               cannot_commit: {type: boolean, description: Set while the scrapes of the node fail to commit.}
+                                              backlogged: {type: boolean, description: Set while first scrapes wait for their turn.}
+                                              overloaded: {type: boolean, description: Set while the node lacks CPU time.}
                                               isolated: {type: boolean, description: Set while the node hears from no majority of the voters.}
                                               jobs_hash: {type: string, description: Hash of the settings that determine which samples the scrape jobs of the node store.}
                                               sources_hash: {type: string, description: Hash of the labels and URLs of the targets of the node.}

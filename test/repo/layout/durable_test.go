@@ -26,22 +26,22 @@ var (
 // disposableWriters lists the functions that bypass package durable, each with the reason why its
 // files need not survive a power failure.
 var disposableWriters = map[string]string{
-	"cluster/imports.unpackFile":       "an upload is rewritten before it is imported",
-	"cluster/raftlog.openEndMarker":    "an old or missing marker is valid; lowering it syncs",
-	"cluster/raftlog.zeroFreePages":    "overwrites unused pages, and syncs them",
-	"cluster/survivor.openWithNewMeta": "temporary view of a block",
-	"cluster/survivor.restoreParts":    "temporary view of a snapshot",
-	"cmd/deucalion.save":               "a backfill without its checkpoint only repeats work",
-	"history/adopt.mirror":             "temporary view of Prometheus's files",
-	"history/client.unpack":            "temporary copy of a block",
-	"history/cold.writeHeader":         "cache with checksums",
-	"history/pages.Open":               "cache with checksums",
-	"internal/util/blockpos.create":    "a hint in the directory of a live block",
-	"internal/util/inflight.create":    "describes a crash of the process, not of the machine",
-	"monitor/internal/writers.writeAt": "syncs what it appends, and readers ignore a torn end",
-	"monitor/internal/localdb.writeLastDelete":   "an empty file whose directory the store syncs with its samples",
-	"server/internal/node.growBallast": "only occupies space",
-	"server/internal/node.LockDataDir": "the process ID only feeds a metric",
+	"cluster/imports.unpackFile":               "an upload is rewritten before it is imported",
+	"cluster/raftlog.openEndMarker":            "an old or missing marker is valid; lowering it syncs",
+	"cluster/raftlog.zeroFreePages":            "overwrites unused pages, and syncs them",
+	"cluster/survivor.openWithNewMeta":         "temporary view of a block",
+	"cluster/survivor.restoreParts":            "temporary view of a snapshot",
+	"cmd/deucalion.save":                       "a backfill without its checkpoint only repeats work",
+	"history/adopt.mirror":                     "temporary view of Prometheus's files",
+	"history/client.unpack":                    "temporary copy of a block",
+	"history/cold.writeHeader":                 "cache with checksums",
+	"history/pages.Open":                       "cache with checksums",
+	"internal/util/blockpos.create":            "a hint in the directory of a live block",
+	"internal/util/inflight.create":            "describes a crash of the process, not of the machine",
+	"monitor/internal/writers.writeAt":         "syncs what it appends, and readers ignore a torn end",
+	"monitor/internal/localdb.writeLastDelete": "an empty file whose directory the store syncs with its samples",
+	"server/internal/node.growBallast":         "only occupies space",
+	"server/internal/node.LockDataDir":         "the process ID only feeds a metric",
 }
 
 func TestFilesAreWrittenDurably(t *testing.T) {
