@@ -149,11 +149,10 @@ func (a *API) awaitConsistency(ctx context.Context, level ConsistencyLevel, minI
 	}
 	switch level {
 	case Bounded:
-		s := a.cfg.Cluster.Staleness()
-		if s > opts.MaxStaleness && a.islandNotice() != "" {
-			return errors.New(a.islandAdvice())
-		}
-		if s > opts.MaxStaleness {
+		if s := a.cfg.Cluster.Staleness(); s > opts.MaxStaleness {
+			if a.islandNotice() != "" {
+				return errors.New(a.islandAdvice())
+			}
 			return fmt.Errorf("state of this node is %s behind the leader, more than %s; use consistency=local to read stale data",
 				formatStaleness(s), opts.MaxStaleness)
 		}
