@@ -396,8 +396,8 @@ var bugs = []bug{
 		description: "The result cache ignores samples that are not replicated.",
 		patches: []patch{{
 			"server/internal/node/changes.go",
-			"s.otherSources()",
-			"s.otherSources() && !BUG",
+			"s.otherSources(h.Start, h.End)",
+			"s.otherSources(h.Start, h.End) && !BUG",
 		}},
 		detectors: []detector{staleCache},
 	},
