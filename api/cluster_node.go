@@ -130,6 +130,7 @@ type (
 		FailedScrapes int64           `json:"failed_scrapes,omitempty"`
 		Oldest        time.Time       `json:"oldest,omitzero"`
 		MergedFrom    time.Time       `json:"merged_from,omitzero"`
+		Changed       time.Time       `json:"changed,omitzero"`
 		Episodes      []islandEpisode `json:"episodes,omitempty"` // Only 0.6.0 reports them.
 	}
 

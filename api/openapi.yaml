@@ -300,6 +300,7 @@
                                               failed_scrapes: {type: integer, description: How many scrapes have failed in island mode since the node opened its local store.}
                                               oldest: {type: string, format: date-time, description: Time of the oldest of those samples.}
                                               merged_from: {type: string, format: date-time, description: The samples from this time on have been merged. Absent before the first two-hour window.}
+                                              changed: {type: string, format: date-time, description: When the samples that are not merged yet may have last changed. Absent in island mode.}
                                               episodes:
                                                 deprecated: true
                                                 type: array

@@ -105,6 +105,8 @@ type FSM struct {
 	replayEnd atomic.Uint64
 	// applyTime is local to this node, and affects no result. See ApplyTime.
 	applyTime atomic.Int64
+	// lateScrapes is local too. See LateScrapes.
+	lateScrapes atomic.Uint64
 
 	// Used only by the apply goroutine.
 

@@ -90,6 +90,10 @@ func (f *FSM) ScrapedSince(s entry.ScrapeSlot) bool {
 	return found && target.slot.At >= s.At || isSlotTaken(&f.values, s)
 }
 
+// LateScrapes counts the entries of scrapes that this process has applied after a later scrape of the
+// same target, as when the target has moved while its scrapes were queued.
+func (f *FSM) LateScrapes() uint64 { return f.lateScrapes.Load() }
+
 // Untrack declares that these series of a scrape have their own timestamps, so that they get no stale
 // markers. That is only needed for a timestamp that equals the time of the scrape.
 func (b *Batch) Untrack(series []labels.Labels) {
@@ -196,6 +200,9 @@ func (a *appendOp) isMarkerDue(u pendingSample, s *table.Series) (bool, error) {
 // recordScrape updates the target's record after the samples of e were stored.
 func (a *appendOp) recordScrape(e *entry.Append) {
 	op, t := a.scrape, a.f.table.Load()
+	if op.late {
+		a.f.lateScrapes.Add(1)
+	}
 	var tracked, untracked idset.Builder
 	listed := map[uint64]bool{}
 	for hash := range slices.Chunk([]byte(op.slot.Untracked), 8) {

@@ -281,6 +281,7 @@ func (a *localAppender) Rollback() error {
 }
 
 func (a *localAppender) release() {
+	a.store.changes.appended(a.report.at)
 	if !a.fromRule {
 		a.task.End()
 		a.store.openScrapes.Add(-1)

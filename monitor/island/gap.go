@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/monitor/internal/writers"
 )
 
 const (
@@ -26,6 +26,9 @@ const (
 	gapMaxAge = 100 * time.Millisecond
 	// lookback is how long a sample without a stale marker stays visible to queries by default.
 	lookback = 5 * time.Minute
+	// markerReach is how long after an island's newest sample readers look for the stale markers that
+	// the cluster's scrapes imply. It allows for a report that lags.
+	markerReach = lookback + 2*time.Second
 )
 
 var (
@@ -53,17 +56,36 @@ type unmerged struct {
 	optional bool
 }
 
-// gapCache keeps the series that have been read, because fetching them for every evaluation would
-// triple the cost of a rule.
+// gapCache keeps the series that have been read, because fetching them costs the former island
+// several times as much as the rule costs the leader.
 type gapCache struct {
-	version string   // Changes with the unmerged ranges, and with each delete.
+	version string   // Changes with the unmerged samples, and with each delete.
 	reads   sync.Map // Holds a cachedRead for each node, selector and range.
 	bytes   atomic.Int64
 }
 
 type cachedRead struct {
 	mint   int64
-	series []storage.Series
+	series []*fetchedSeries
+	bytes  int64
+}
+
+// add reports whether the cache has room for a read. Other readers may fill only half of it, so that
+// dashboards cannot make the rules fetch their series again.
+func (c *gapCache) add(key string, read cachedRead, byRule bool) bool {
+	limit := memory.Limit() / gapMemoryDivisor
+	if !byRule {
+		limit /= 2
+	}
+	read.bytes += int64(len(key))
+	if c.bytes.Add(read.bytes) > limit {
+		c.bytes.Add(-read.bytes)
+		return false
+	}
+	if old, replaced := c.reads.Swap(key, read); replaced {
+		c.bytes.Add(-old.(cachedRead).bytes)
+	}
+	return true
 }
 
 func (g *gap) isCurrent() bool {
@@ -94,18 +116,26 @@ func (i *Island) currentGap() *gap {
 	}
 	r, _ := i.currentRecord() // The leader reports a record that cannot be decoded.
 	g.outage, g.expires = r.latest(), time.Now().Add(gapMaxAge)
-	version := fmt.Sprint(i.opts.FSM.LastDelete())
 	for _, p := range stores {
 		if u, found := p.unmerged(r); found {
-			g.islands, version = append(g.islands, u), fmt.Sprint(version, p.id, u.mint, u.maxt)
+			g.islands = append(g.islands, u)
 		}
 	}
+	g.cache = nextCache(old, g.islands, i.opts.FSM.LastDelete())
 	g.islands = append(g.islands, r.absent(members)...)
-	g.cache = &gapCache{version: version}
-	if old != nil && old.cache != nil && old.cache.version == version {
-		g.cache = old.cache
-	}
 	return g
+}
+
+// nextCache returns the cache of old if it is still valid, and otherwise an empty one. old may be nil.
+func nextCache(old *gap, islands []unmerged, lastDelete uint64) *gapCache {
+	version := fmt.Sprint(lastDelete)
+	for _, u := range islands {
+		version = fmt.Sprintln(version, u.id, u.mint, u.maxt, u.Newest.UnixMilli(), u.Changed.UnixMilli())
+	}
+	if old != nil && old.cache != nil && old.cache.version == version {
+		return old.cache
+	}
+	return &gapCache{version: version}
 }
 
 // unmerged returns the range of p that readers lack. While a node is cut off from a working cluster
@@ -113,10 +143,7 @@ func (i *Island) currentGap() *gap {
 func (p peer) unmerged(r outageRecord) (_ unmerged, found bool) {
 	u := unmerged{peer: p, mint: p.Oldest.UnixMilli(), maxt: math.MaxInt64}
 	if p.hasRejoined() {
-		// Until the first window is merged, running scrapes add samples, and the cluster's scrapes add
-		// stale markers. The end therefore follows the clock, which also renews the gapCache.
-		sinceNewest := time.Since(p.Newest).Truncate(time.Second)
-		u.maxt = p.Newest.Add(min(max(sinceNewest, 0), lookback) + 2*time.Second).UnixMilli() // The report may lag.
+		u.maxt = p.Newest.Add(markerReach).UnixMilli()
 	}
 	if p.Oldest.IsZero() { // The store is empty, or the node runs 0.6.0 or earlier and filters nothing.
 		outage := r.latestOutages().timestamps()
@@ -133,7 +160,7 @@ func (p peer) unmerged(r outageRecord) (_ unmerged, found bool) {
 }
 
 // read returns the matching series of a former island in a closed range.
-func (g *gap) read(ctx context.Context, i *Island, p unmerged, mint, maxt int64, matchers []*labels.Matcher) ([]storage.Series, error) {
+func (g *gap) read(ctx context.Context, i *Island, p unmerged, mint, maxt int64, matchers []*labels.Matcher) ([]*fetchedSeries, error) {
 	key := fmt.Sprint(p.id, matchers, maxt-mint)
 	mint, maxt = max(mint, p.mint), min(maxt, p.maxt)
 	if mint > maxt || p.optional && isRule(ctx) {
@@ -149,16 +176,25 @@ func (g *gap) read(ctx context.Context, i *Island, p unmerged, mint, maxt int64,
 		return cached.(cachedRead).series, nil
 	}
 	maxt += min(maxStateAge.Milliseconds(), p.maxt-maxt) // Also for the next missed evaluations.
+	if p.hasRejoined() && maxt >= p.Newest.UnixMilli() { // Only stale markers follow.
+		maxt = p.maxt
+	}
 	series, bytes, err := i.readPeer(ctx, p.id, mint, maxt, matchers)
 	if err != nil {
 		return nil, err
 	}
-	reusable := maxt == p.maxt && p.hasRejoined()
-	if reusable && g.cache.bytes.Add(bytes+int64(len(key))) <= memory.Limit()/gapMemoryDivisor {
-		g.cache.reads.Store(key, cachedRead{mint, series})
+	reusable := maxt == p.maxt && p.hasRejoined() && !slices.ContainsFunc(series, isAlert)
+	if reusable && g.cache.add(key, cachedRead{mint, series, bytes}, isRule(ctx)) {
 		return series, nil
 	}
 	return series, admission.Reserve(ctx, bytes)
+}
+
+// isAlert reports whether s is a series of ALERTS. It ends where the cluster stores the alert's other
+// state, which nodeStatus.Changed does not show.
+func isAlert(s *fetchedSeries) bool {
+	_, found := writers.OtherAlertState(s.Labels())
+	return found
 }
 
 // failsRule reports whether a rule fails if it cannot read a former island, which leaves its alerts as

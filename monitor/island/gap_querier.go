@@ -8,20 +8,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
-	"github.com/prometheus/prometheus/tsdb"
-	"github.com/prometheus/prometheus/tsdb/chunkenc"
-	"github.com/prometheus/prometheus/tsdb/tombstones"
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/util/serieslist"
-	"github.com/deucaliondb/deucalion/monitor/internal/writers"
-	own "github.com/deucaliondb/deucalion/storage"
 	storageview "github.com/deucaliondb/deucalion/storage/view"
 )
 
@@ -44,11 +38,15 @@ func (q *gapQuerier) Select(ctx context.Context, sorted bool, hints *storage.Sel
 	if hints != nil {
 		mint, maxt = hints.Start, hints.End
 	}
-	var local []storage.Series
+	var local []*fetchedSeries
 	var warnings annotations.Annotations
 	for _, p := range q.gap.islands {
 		series, err := q.gap.read(ctx, q.source.island, p, mint, maxt, matchers)
-		local = append(local, series...)
+		for _, s := range series {
+			if s.last >= mint { // The cache also has the series of earlier evaluations.
+				local = append(local, s)
+			}
+		}
 		if err == nil || errors.Is(err, errNoStore) {
 			continue
 		}
@@ -108,13 +106,13 @@ func (q *gapQuerier) Close() error {
 
 // fillGap adds the series of the former islands to replicated. It matches them by their hashes, as
 // PromQL does, because a sorted Select would cost a recovering leader more than the rule itself.
-func fillGap(replicated storage.SeriesSet, local []storage.Series, sorted bool) storage.SeriesSet {
+func fillGap(replicated storage.SeriesSet, local []*fetchedSeries, sorted bool) storage.SeriesSet {
 	if len(local) == 0 {
 		return replicated
 	}
-	all, indexes := local, make(map[uint64]int, len(local))
+	all, indexes := make([]storage.Series, len(local)), make(map[uint64]int, len(local))
 	for n, s := range local {
-		indexes[s.Labels().Hash()] = n
+		all[n], indexes[s.hash] = s, n
 	}
 	for replicated.Next() {
 		s := replicated.At()
@@ -128,46 +126,4 @@ func fillGap(replicated storage.SeriesSet, local []storage.Series, sorted bool) 
 		slices.SortFunc(all, func(a, b storage.Series) int { return labels.Compare(a.Labels(), b.Labels()) })
 	}
 	return serieslist.New(all, replicated)
-}
-
-// combine returns each series once, and reports whether two islands have different samples of one.
-func combine(local []storage.Series) (all []storage.Series, differ bool) {
-	indexes := make(map[uint64]int, len(local))
-	for _, s := range local {
-		n, found := indexes[s.Labels().Hash()]
-		switch {
-		case !found:
-			indexes[s.Labels().Hash()], all = len(all), append(all, s)
-		case !sameSamples(all[n], s):
-			all[n], differ = storageview.Overlay(all[n], outside(all[n], s)), true
-		}
-	}
-	return all, differ
-}
-
-func sameSamples(a, b storage.Series) bool {
-	for x, y := a.Iterator(nil), b.Iterator(nil); ; {
-		kind := x.Next()
-		if kind != y.Next() {
-			return false
-		}
-		if kind == chunkenc.ValNone {
-			return true
-		}
-		if x.AtT() != y.AtT() || !own.SampleAt(x, kind).Same(own.SampleAt(y, kind)) {
-			return false
-		}
-	}
-}
-
-// outside returns the samples of s before and after those of first, which is from another island. The
-// islands have not compared their samples, so those in between would be duplicates.
-func outside(first, s storage.Series) storage.Series {
-	covered := tombstones.Interval{Mint: math.MaxInt64}
-	for it := first.Iterator(nil); it.Next() != chunkenc.ValNone; {
-		covered.Mint, covered.Maxt = min(covered.Mint, it.AtT()-writers.MaxJitter), it.AtT()+writers.MaxJitter
-	}
-	return &storage.SeriesEntry{Lset: s.Labels(), SampleIteratorFn: func(chunkenc.Iterator) chunkenc.Iterator {
-		return &tsdb.DeletedIterator{Iter: s.Iterator(nil), Intervals: tombstones.Intervals{covered}}
-	}}
 }

@@ -38,13 +38,14 @@ import (
 type gapTest struct {
 	*testing.T
 	reader, former *Island
+	log            *testnode.Solo
 	cluster        *appender.Appendable
 	fail           func(w http.ResponseWriter) // If set, it replaces the former island's response.
 }
 
 func newGapTest(t *testing.T, o outage) *gapTest {
 	log := testnode.NewSolo(t)
-	g := &gapTest{T: t, former: activeIsland(t, 1<<30), cluster: appender.New(appender.Options{FSM: log.FSM, Proposer: log})}
+	g := &gapTest{T: t, log: log, former: activeIsland(t, 1<<30), cluster: appender.New(appender.Options{FSM: log.FSM, Proposer: log})}
 	var changes kv.Changes
 	recordKey.Set(&changes, outageRecord{Alive: time.Now(), Outages: []outage{o}})
 	require.NoError(t, g.cluster.Put(t.Context(), 0, changes))
@@ -196,7 +197,7 @@ func TestUnreadableGap(t *testing.T) {
 }
 
 func TestIslandsThatDiffer(t *testing.T) {
-	series := func(times ...int64) storage.Series {
+	series := func(times ...int64) *fetchedSeries {
 		s := openTestStore(t)
 		write(t, s, "x", times...)
 		q, err := s.db.Querier(0, 1<<50)
@@ -204,13 +205,13 @@ func TestIslandsThatDiffer(t *testing.T) {
 		t.Cleanup(func() { require.NoError(t, q.Close()) })
 		set := q.Select(t.Context(), false, nil, localdb.AllSeries)
 		require.True(t, set.Next())
-		return set.At()
+		return newFetchedSeries(set.At())
 	}
-	all, differ := combine([]storage.Series{series(1000, 16_000), series(1000, 16_000)})
+	all, differ := combine([]*fetchedSeries{series(1000, 16_000), series(1000, 16_000)})
 	require.Len(t, all, 1)
 	require.False(t, differ)
 
-	all, differ = combine([]storage.Series{series(16_000, 31_000), series(1000, 16_004, 31_004, 46_000)})
+	all, differ = combine([]*fetchedSeries{series(16_000, 31_000), series(1000, 16_004, 31_004, 46_000)})
 	require.True(t, differ)
 	var times []int64
 	for it := all[0].Iterator(nil); it.Next() != chunkenc.ValNone; {

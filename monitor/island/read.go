@@ -86,7 +86,7 @@ type noFlush struct{}
 func (noFlush) Flush() {}
 
 // readPeer returns the matching series in the local store of a node, and their memory.
-func (i *Island) readPeer(ctx context.Context, node string, mint, maxt int64, matchers []*labels.Matcher) (series []storage.Series, size int64, _ error) {
+func (i *Island) readPeer(ctx context.Context, node string, mint, maxt int64, matchers []*labels.Matcher) (series []*fetchedSeries, size int64, _ error) {
 	query, err := remote.ToQuery(mint, maxt, matchers, nil)
 	if err != nil {
 		return nil, 0, err
@@ -110,7 +110,7 @@ func (i *Island) readPeer(ctx context.Context, node string, mint, maxt int64, ma
 		counted := &io.LimitedReader{R: r, N: math.MaxInt64}
 		set := remote.NewChunkedSeriesSet(remote.NewChunkedReader(counted, maxResponseBytes, nil), http.NoBody, mint, maxt, func(error) {})
 		for set.Next() {
-			series = append(series, &storage.SeriesEntry{Lset: set.At().Labels(), SampleIteratorFn: set.At().Iterator})
+			series = append(series, newFetchedSeries(set.At()))
 		}
 		size = 2*(math.MaxInt64-counted.N) + int64(len(series))*localdb.HeadSeriesBytes // Labels are held twice.
 		if set.Err() != nil && ctx.Err() != nil {

@@ -28,6 +28,9 @@ type nodeStatus struct {
 	Oldest time.Time `json:"oldest,omitzero"`
 	// MergedFrom is the time from which the samples are merged. Zero before the first window.
 	MergedFrom time.Time `json:"merged_from,omitzero"`
+	// Changed is when the samples that the cluster lacks may have last changed. Zero in island mode.
+	// 0.6.0 and earlier omit it.
+	Changed time.Time `json:"changed,omitzero"`
 	// Episodes is reported only by 0.6.0. It stays because it is part of /api/v1/cluster.
 	Episodes []episodeStart `json:"episodes,omitempty"`
 }
@@ -60,6 +63,10 @@ func (i *Island) status() nodeStatus {
 		}
 		if from := s.db.MergedFrom(); from != localdb.NothingMerged {
 			status.MergedFrom = time.UnixMilli(from)
+		}
+		if status.hasRejoined() {
+			r, _ := i.currentRecord() // The leader reports a record that cannot be decoded.
+			status.Changed = s.changes.lastChange(i.opts.FSM, &s.db.Writers, r.Outages)
 		}
 	}
 	return status

@@ -33,6 +33,8 @@ type store struct {
 	cpus  *scheduler.Scheduler // Scrapes take turns to commit, so that their backlog delays no rule.
 	users sync.WaitGroup       // Tracks open appenders and queriers.
 
+	changes changeWatch
+
 	openScrapes   atomic.Int64 // On a slow node, they can outlast island mode by many seconds.
 	failedScrapes atomic.Int64
 	evaluatedAt   atomic.Int64      // The time of the last commit of a rule group, in Unix milliseconds.
@@ -68,6 +70,7 @@ func (i *Island) openStore() (*store, error) {
 	s := &store{
 		dir: i.dir(), db: db, cpus: scheduler.New(scheduler.CPUs),
 		values: map[string][]byte{}, owned: map[string]map[uint64]labeledSample{}, lastScrapes: map[target]lastScrape{},
+		changes: changeWatch{lastScrape: time.Now().UnixMilli()},
 	}
 	i.reportFailure(i.ctx, "Cannot read the rule state of island mode; pending alerts may start over", s.loadValues())
 	return s, nil

@@ -210,6 +210,19 @@ func (l *Log) Offset(series labels.Labels) int64 {
 	return l.all()[id-firstWriter].Offset
 }
 
+// ClusterProgress returns a number that changes with the cluster's scrapes of the targets in l, as far
+// as they can change the result of a Filter. For each target, that ends with the first scrape in a
+// later interval than lastLocal, which decides about its stale markers. newest returns the time of
+// the cluster's newest sample of a series.
+func (l *Log) ClusterProgress(lastLocal int64, newest func(labels.Labels) int64) (sum int64) {
+	for _, w := range l.all() {
+		if w.isTarget() {
+			sum += min(max(newest(w.Up), 0), w.slot(lastLocal)+w.Interval)
+		}
+	}
+	return sum
+}
+
 // all returns the writers by ID, from firstWriter on. The caller must not modify them.
 func (l *Log) all() []Writer {
 	l.mu.RLock()
