@@ -43,6 +43,10 @@ type groupState struct {
 	notBefore   time.Time    // Replaces term.notBefore unless it is zero. See evaluateNow.
 	addedQueues uint64       // The value of alertRelay.addedQueues at the latest evaluation.
 	turn        *turn        // That of the running evaluation.
+	// mayHaveFetched is set if the latest evaluation may have waited for the samples of a former island.
+	// Readers keep those, so the slots that it has missed are cheap to make up. If they are not,
+	// staysSlow is set until an evaluation takes less than half an interval.
+	mayHaveFetched, staysSlow bool
 	// migrated is set until the group's alerts have been restored from the data of a migrated
 	// Prometheus server. See hasMigratedAlerts.
 	migrated bool
@@ -146,14 +150,22 @@ func (t *term) evaluate(ctx context.Context, g *rules.Group, ts time.Time, sched
 	}
 	s.turn = u
 	defer time.AfterFunc(headStart, u.yield).Stop()
+	t.evaluateUpTo(ctx, g, s, ts)
+}
+
+// evaluateUpTo evaluates the missed slots of g, if they are to be made up, and then the slot ts.
+func (t *term) evaluateUpTo(ctx context.Context, g *rules.Group, s *groupState, ts time.Time) {
+	duringMerge := !t.islandMode && t.mergePending()
+	onlyFetched := s.mayHaveFetched && !s.staysSlow && !s.behind
 	slot := ts
-	if s.behind {
+	if s.behind || onlyFetched {
 		since := s.last
 		if oldest := ts.Add(-g.Interval() - failoverTime); since.Before(oldest) {
 			since = oldest
 		}
 		slot = g.EvalTimestamp(since.UnixNano()).Add(g.Interval())
 	}
+	first := slot
 	for confirmed := time.Now(); !slot.After(ts); slot = slot.Add(g.Interval()) {
 		if slot.Before(ts) && time.Since(confirmed) > g.Interval()/2 {
 			skipped := int(ts.Sub(slot) / g.Interval())
@@ -162,11 +174,17 @@ func (t *term) evaluate(ctx context.Context, g *rules.Group, ts time.Time, sched
 				"group", g.Name(), "file", g.File(), "skipped", skipped)
 			slot = ts
 		}
+		start := time.Now()
 		if !t.evaluateSlot(ctx, g, s, slot) {
 			s.behind = !s.last.IsZero()
 			return
 		}
 		s.last = slot
+		isSlow := time.Since(start) > g.Interval()/2
+		s.staysSlow = isSlow && (s.staysSlow || onlyFetched && slot.Before(ts))
+		if onlyFetched && slot.Equal(first) { // It has fetched what the current slot needs too.
+			confirmed = time.Now()
+		}
 		if s.migrated {
 			g.RestoreForState(slot)
 			s.migrated = false
@@ -176,7 +194,7 @@ func (t *term) evaluate(ctx context.Context, g *rules.Group, ts time.Time, sched
 		}
 	}
 	// A group that is merely too slow for its interval skips slots, as in Prometheus.
-	s.behind = s.stalled.Load()
+	s.behind, s.mayHaveFetched = s.stalled.Load(), duringMerge
 }
 
 // recordWait records a wait for the cluster that began at start, during an evaluation of g.

@@ -179,6 +179,11 @@ type mergeReporter interface {
 	MergePending() bool
 }
 
+func (t *term) mergePending() bool {
+	c, ok := t.ruler.opts.Cluster.(mergeReporter)
+	return ok && c.MergePending()
+}
+
 // evidenceFor must be called before g is evaluated at slot. It returns nil if no alert is undecided.
 func (t *term) evidenceFor(g *rules.Group, slot time.Time) *evidence {
 	if t.islandAlerts.empty() {
@@ -189,7 +194,7 @@ func (t *term) evidenceFor(g *rules.Group, slot time.Time) *evidence {
 		slot: slot, sampled: slot.Add(-g.QueryOffset()), lifetime: t.alertLifetime(g),
 		scrapeRound: time.Duration(global.ScrapeInterval + global.ScrapeTimeout),
 	}
-	if c, ok := t.ruler.opts.Cluster.(mergeReporter); ok && c.MergePending() {
+	if t.mergePending() {
 		return e
 	}
 	for _, m := range t.ruler.opts.Peers.Members() {

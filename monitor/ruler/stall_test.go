@@ -5,6 +5,7 @@ package ruler
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -77,6 +78,44 @@ func TestCatchUpYieldsToCurrentSlot(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		require.Len(t, s.query("tick == time()", current), 1)
 		require.EqualValues(t, 17, testutil.ToFloat64(s.ruler.metrics.abandoned))
+	})
+}
+
+// merging is a cluster with an island merge that does not end.
+type merging struct{ Cluster }
+
+func (merging) MergePending() bool { return true }
+
+func newMergingHarness(t *testing.T, onSelect func()) *failoverHarness {
+	s := newFailoverHarness(t, "groups: [{name: g, interval: 2s, rules: [{record: tick, expr: absent(input) * time()}]}]")
+	s.leader.stop()
+	s.ruler.opts.Cluster = merging{s.ruler.opts.Cluster}
+	s.stallSelects("input", onSelect)
+	s.startLeader()
+	return s
+}
+
+func TestSlowReadOfFormerIslandDropsNoEvaluation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var reads atomic.Int64
+		s := newMergingHarness(t, func() {
+			if reads.Add(1)%8 == 0 {
+				time.Sleep(5 * time.Second)
+			}
+		})
+		time.Sleep(50 * time.Second)
+		s.requireAllTicks(time.Now().Add(-10 * time.Second))
+	})
+}
+
+// Otherwise a late evaluation would delay each current one until the merge ends.
+func TestGroupThatStaysSlowDuringMergeSkipsSlots(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newMergingHarness(t, func() { time.Sleep(7 * time.Second) })
+		time.Sleep(time.Minute)
+		before := testutil.ToFloat64(s.ruler.metrics.abandoned)
+		time.Sleep(2 * time.Minute)
+		require.Equal(t, before, testutil.ToFloat64(s.ruler.metrics.abandoned))
 	})
 }
 
