@@ -113,6 +113,7 @@ type FSM struct {
 	droppedSinceFreeze int64           // Series deleted or forgotten since that last froze the memtable.
 	decodeBuf          entry.Append    // Reused by Apply.
 	resolveBuf         []*table.Series // Reused by resolve.
+	ownSegments        *ownSegments    // Replaced together with the series table.
 	freshBuf           []freshSeries   // Reused for appendOp.fresh.
 	positionBuf        []uint32        // Backs dedupResult.deduplicated until the next entry.
 }
@@ -151,6 +152,7 @@ func Open(o Options, from string) (*FSM, error) {
 
 	f.Ring = exemplars.New(o.Registerer)
 	f.table.Store(table.New(f.sums, o.hashClasses))
+	f.ownSegments = newOwnSegments(nil)
 	f.LimitSeries(SeriesLimit{})
 	f.trackSeriesMemory()
 	f.restoreTables(&snapshot.State{

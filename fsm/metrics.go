@@ -21,7 +21,7 @@ type metrics struct {
 	snapshotHold, snapshotPersist           prometheus.Histogram
 
 	snapshotFailures, taskFailures, digestFailures prometheus.Counter
-	digestSamples                                  prometheus.Counter
+	digestSamples, corruptSegments                 prometheus.Counter
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
@@ -52,6 +52,8 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 			Buckets: prometheus.ExponentialBuckets(0.01, 3, 10),
 		}),
 		snapshotFailures: p.NewCounter(opts("snapshot_failures_total", "Snapshots that could not be written.")),
+		corruptSegments: p.NewCounter(opts("corrupt_label_segments_total",
+			"Label segments of Raft snapshots that were found corrupt, and written again from memory.")),
 		taskFailures: p.NewCounter(opts("task_failures_total",
 			"Tombstone cleanups and user snapshots that failed on this node.")),
 		digestFailures: p.NewCounter(opts("digest_failures_total",

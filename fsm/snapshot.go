@@ -6,9 +6,11 @@ package fsm
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -26,10 +28,24 @@ import (
 type Snapshot struct {
 	metrics *metrics
 	health  *health
+	logger  *slog.Logger
+	// ownSegments is FSM.ownSegments at the time of the capture.
+	ownSegments *ownSegments
 
 	samples *storage.Snapshot
 	table   *table.Copy
 	state   snapshot.State // Excludes the series table.
+}
+
+// ownSegments holds the label segments that were last written from a series table, or loaded into it.
+type ownSegments struct {
+	list atomic.Pointer[[]snapshot.Segment]
+}
+
+func newOwnSegments(list []snapshot.Segment) *ownSegments {
+	own := &ownSegments{}
+	own.list.Store(&list)
+	return own
 }
 
 // Snapshot captures the state as of the last published entry. It is quick, because it references
@@ -48,7 +64,10 @@ func (f *FSM) snapshotWith(capture func() *storage.Snapshot) (*Snapshot, error) 
 	samples := capture()
 	t := f.table.Load()
 	index, term := f.Applied()
-	s := &Snapshot{metrics: f.metrics, health: f.health, samples: samples, table: t.Copy()}
+	s := &Snapshot{
+		metrics: f.metrics, health: f.health, logger: f.logger, ownSegments: f.ownSegments,
+		samples: samples, table: t.Copy(),
+	}
 	s.state = snapshot.State{
 		Header: snapshot.Header{
 			Index:         index,
@@ -121,7 +140,7 @@ func (s *Snapshot) PersistAfter(ctx context.Context, dir, previous string) (err 
 	state.Owners, state.Pairs = s.table.Owners(), s.table.Pairs()
 	if segmented {
 		state.SeriesSource = s.table
-		if m.Labels, err = state.WriteLabels(ctx, dir, previous); err != nil {
+		if m.Labels, err = s.writeLabels(ctx, &state, dir, previous); err != nil {
 			return fmt.Errorf("write labels: %w", err)
 		}
 	} else {
@@ -138,6 +157,18 @@ func (s *Snapshot) PersistAfter(ctx context.Context, dir, previous string) (err 
 	}
 	s.metrics.snapshotPersist.Observe(time.Since(start).Seconds())
 	return durable.SyncDir(dir)
+}
+
+func (s *Snapshot) writeLabels(ctx context.Context, state *snapshot.State, dir, previous string) ([]snapshot.Segment, error) {
+	onCorrupt := func(name string, err error) {
+		s.metrics.corruptSegments.Inc()
+		s.logger.Warn("A label segment of the last snapshot is corrupt, and is written again from memory; check the disk", "file", name, "err", err)
+	}
+	written, err := state.WriteLabels(ctx, dir, snapshot.Previous{Dir: previous, Own: *s.ownSegments.list.Load(), OnCorrupt: onCorrupt})
+	if err == nil {
+		s.ownSegments.list.Store(&written)
+	}
+	return written, err
 }
 
 // Restore replaces the whole state with the snapshot in dir and publishes its index. It hard-links
@@ -176,6 +207,7 @@ func (f *FSM) Restore(dir string) error {
 	fault.Point(fault.RestoreHalf)
 	f.erasures.Add(1)
 	f.table.Store(t)
+	f.ownSegments = newOwnSegments(m.Labels)
 	f.restoreTables(st, streamed)
 	f.refusals.Skip(h.Index)
 	f.releases.Skip(h.Index)

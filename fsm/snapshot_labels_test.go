@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/stretchr/testify/require"
 
@@ -151,6 +152,7 @@ func TestCorruptSegmentSparesOneSnapshot(t *testing.T) {
 		newer = persistAfter(t, f, newer)
 		requireRestores(t, f, newer)
 	}
+	require.Equal(t, 1.0, testutil.ToFloat64(f.metrics.corruptSegments))
 }
 
 func TestSegmentsOfAnotherLogAreNotLinked(t *testing.T) {
@@ -159,6 +161,12 @@ func TestSegmentsOfAnotherLogAreNotLinked(t *testing.T) {
 	f, l := newFSMAtLevel(t, entry.LevelLabelSegments)
 	writeUsers(t, f, l, 1, 11, base)
 	requireRestores(t, f, persistAfter(t, f, persist(t, other)))
+	require.Zero(t, testutil.ToFloat64(f.metrics.corruptSegments))
+
+	// A node's own segments become those of another log when its state is replaced.
+	own := persist(t, f)
+	require.NoError(t, f.Restore(persist(t, other)))
+	requireRestores(t, other, persistAfter(t, f, own))
 }
 
 // Series that come and go while a snapshot is written must not change it.

@@ -91,12 +91,7 @@ func (e *Append) Split() []*Append {
 	for _, part := range e.Known.splitKnown() {
 		out = append(out, &Append{Known: *part})
 	}
-	for _, part := range e.Fresh.split() {
-		n := &Append{}
-		at := map[chunks.HeadSeriesRef]chunks.HeadSeriesRef{}
-		n.Fresh.addAll(part, func(r chunks.HeadSeriesRef) chunks.HeadSeriesRef { return internSeries(n, at, r, e.Series[r].Labels) })
-		out = append(out, n)
-	}
+	out = append(out, e.splitFresh()...)
 	if len(out) == 0 {
 		out = append(out, &Append{})
 	}
@@ -105,6 +100,44 @@ func (e *Append) Split() []*Append {
 	}
 	out[0].Metadata, out[0].Claim.Values = e.Metadata, e.Claim.Values
 	return out
+}
+
+// splitFresh returns entries for the samples of new series.
+func (e *Append) splitFresh() (out []*Append) {
+	if e.hasOneFloatPerSeries() { // As in a first scrape. It needs no maps.
+		for floats := range slices.Chunk(e.Fresh.Floats, MaxSeries) {
+			n := &Append{Series: make([]record.RefSeries, len(floats))}
+			n.Fresh.Floats = slices.Clone(floats)
+			for i, x := range floats {
+				ref := chunks.HeadSeriesRef(i)
+				n.Series[i] = record.RefSeries{Ref: ref, Labels: e.Series[x.Ref].Labels}
+				n.Fresh.Floats[i].Ref = ref
+			}
+			out = append(out, n)
+		}
+		return out
+	}
+	for _, part := range e.Fresh.split() {
+		n := &Append{}
+		at := map[chunks.HeadSeriesRef]chunks.HeadSeriesRef{}
+		n.Fresh.addAll(part, func(r chunks.HeadSeriesRef) chunks.HeadSeriesRef { return internSeries(n, at, r, e.Series[r].Labels) })
+		out = append(out, n)
+	}
+	return out
+}
+
+// hasOneFloatPerSeries reports whether e.Fresh has only floats, each of a later series than the last.
+func (e *Append) hasOneFloatPerSeries() bool {
+	floats := e.Fresh.Floats
+	if e.Fresh.Len() != len(floats) || len(e.Fresh.Exemplars) > 0 {
+		return false
+	}
+	for i := 1; i < len(floats); i++ {
+		if floats[i].Ref <= floats[i-1].Ref {
+			return false
+		}
+	}
+	return true
 }
 
 // splitKnown is like split. Sorted floats, as in nearly all large scrapes, are cut without a copy,

@@ -13,6 +13,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
@@ -29,18 +30,27 @@ const (
 	maxDroppedAge = int64(24 * time.Hour / time.Millisecond)
 )
 
+// Previous is an earlier snapshot whose segments WriteLabels may link.
+type Previous struct {
+	// Dir may be "", corrupt or even from another cluster.
+	Dir string
+	// Own lists segments that were written from the same series table, or loaded into it. Their
+	// checksums are enough. All others are compared with the series before they are linked.
+	Own []Segment
+	// OnCorrupt, if set, is called for each of Own that is written again because it is corrupt.
+	OnCorrupt func(name string, err error)
+}
+
 // WriteLabels durably stores the labels of s.SeriesSource as segments in the snapshot directory dir.
-// It hard-links the segments of the snapshot in the directory previous that are still useful, and
-// writes the others. previous may be "", corrupt or even from another cluster, because a segment is
-// only linked after it has been compared with the series.
-func (s *State) WriteLabels(ctx context.Context, dir, previous string) ([]Segment, error) {
+// It hard-links the segments of the previous snapshot that are still useful, and writes the others.
+func (s *State) WriteLabels(ctx context.Context, dir string, previous Previous) ([]Segment, error) {
 	if err := os.Mkdir(filepath.Join(dir, LabelsName), 0o777); err != nil {
 		return nil, err
 	}
 	var all []Segment
 	for _, p := range s.planSegments(ctx, previous) {
 		if p.reuse != nil {
-			if err := linkSegment(previous, dir, *p.reuse); err != nil {
+			if err := linkSegment(previous.Dir, dir, *p.reuse); err != nil {
 				return nil, err
 			}
 			all = append(all, *p.reuse)
@@ -86,17 +96,21 @@ func appendPart(plan []part, p part) []part {
 }
 
 // planSegments divides all series into parts, in the order of their IDs.
-func (s *State) planSegments(ctx context.Context, previous string) (plan []part) {
+func (s *State) planSegments(ctx context.Context, previous Previous) (plan []part) {
 	var old Manifest
-	if previous != "" {
-		old, _ = ReadManifest(previous) // Without it, all labels are written.
+	if previous.Dir != "" {
+		old, _ = ReadManifest(previous.Dir) // Without it, all labels are written.
 	}
 	var next uint64 // The first ID that is not in the plan.
 	for _, x := range old.Labels {
 		if ctx.Err() != nil {
 			break
 		}
-		c, err := s.compareSegment(previous, x)
+		isOwn := slices.Contains(previous.Own, x)
+		c, err := s.checkSegment(previous.Dir, x, isOwn)
+		if err != nil && isOwn && previous.OnCorrupt != nil {
+			previous.OnCorrupt(filepath.Join(previous.Dir, x.Path), err)
+		}
 		if err != nil || c.firstID < next || !s.isWorthKeeping(x, c) {
 			continue
 		}
@@ -136,80 +150,6 @@ func (s *State) lastRemoval() uint64 {
 		index = max(index, deletes[len(deletes)-1].Index)
 	}
 	return index
-}
-
-// segmentContent describes the series of a segment.
-type segmentContent struct {
-	firstID, lastID uint64
-	live, dropped   int
-}
-
-var errSegmentDiffers = errors.New("the segment differs from the series table")
-
-// compareSegment reads the copy of x on which the next snapshot would depend. It returns an error
-// unless that copy is intact, and has the labels of every series in its range of IDs.
-func (s *State) compareSegment(dir string, x Segment) (c segmentContent, _ error) {
-	name := filepath.Join(dir, x.Path)
-	if _, err := os.Stat(name); err != nil { // Both copies must exist to be linked.
-		return c, err
-	}
-	file, err := os.Open(name + spareSuffix)
-	if err != nil {
-		return c, err
-	}
-	defer file.Close()
-	sum := crc32.New(durable.Castagnoli)
-	cursor := segmentCursor{frames: newFrameScanner(io.TeeReader(file, sum), x.Size)}
-	if err := cursor.next(); err != nil {
-		return c, err
-	}
-	c.firstID = cursor.id
-	for series := range s.SeriesSource.From(c.firstID) {
-		for err == nil && cursor.id < series.ID {
-			err = cursor.next()
-		}
-		if err != nil {
-			break
-		}
-		if cursor.id != series.ID || !cursor.equals(series.Labels) {
-			return c, errSegmentDiffers
-		}
-		c.live++
-	}
-	for err == nil {
-		err = cursor.next()
-	}
-	if !errors.Is(err, io.EOF) {
-		return c, err
-	}
-	info, err := file.Stat()
-	if err != nil || info.Size() != x.Size || sum.Sum32() != x.CRC32C {
-		return c, errSegmentDiffers
-	}
-	c.lastID, c.dropped = cursor.id, cursor.series-c.live
-	return c, nil
-}
-
-// segmentCursor iterates over the series of a segment.
-type segmentCursor struct {
-	frameDecoder
-	frames *frameScanner
-	series int // The number of series so far.
-}
-
-// next decodes a series. At the end of the segment, it returns io.EOF and keeps the last ID.
-func (c *segmentCursor) next() error {
-	if len(c.rest) == 0 {
-		frame, err := c.frames.next()
-		if err != nil {
-			return err
-		}
-		if err := c.reset(frame); err != nil {
-			return err
-		}
-	}
-	c.series++
-	return c.frameDecoder.next()
 }
 
 // writeSegments writes the series of p to segments of about equal size.

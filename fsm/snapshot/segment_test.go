@@ -26,7 +26,7 @@ func (l seriesList) From(id uint64) iter.Seq[Series] {
 
 func writeSnapshot(t *testing.T, series seriesList, previous string) (string, Manifest) {
 	dir, s := t.TempDir(), &State{SeriesSource: series}
-	segments, err := s.WriteLabels(t.Context(), dir, previous)
+	segments, err := s.WriteLabels(t.Context(), dir, Previous{Dir: previous})
 	require.NoError(t, err)
 	state, err := s.Write(dir)
 	require.NoError(t, err)

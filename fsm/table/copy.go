@@ -43,10 +43,7 @@ type Copy struct {
 func (t *Table) Copy() *Copy {
 	c := &Copy{table: t, n: t.N.Load(), nextID: t.NextID, firsts: t.firsts, rows: t.share()}
 	n := len(c.rows)
-	if spare := t.spareTimes.Swap(nil); spare != nil && cap(*spare) <= 2*n {
-		c.lastT = *spare
-	}
-	c.lastT, c.pairs = slices.Grow(c.lastT[:0], n)[:n], make([]*[slabSize]pairs.Pair, n)
+	c.lastT, c.pairs = make([][slabSize]int64, n), make([]*[slabSize]pairs.Pair, n)
 	for i, b := range t.slabs {
 		c.pairs[i], b.pairsShared = b.pairs, b.pairs != nil
 		from, to := &b.lastT, &c.lastT[i]
@@ -57,14 +54,8 @@ func (t *Table) Copy() *Copy {
 	return c
 }
 
-// Release makes the copy's timestamp buffer available to the next copy. Allocating 8 MB for a
-// million series can take longer than filling it.
-func (c *Copy) Release() {
-	if own := c.lastT; own != nil {
-		c.lastT = nil
-		c.table.spareTimes.Store(&own)
-	}
-}
+// Release frees the copy's timestamps, which take 8 bytes per series.
+func (c *Copy) Release() { c.lastT = nil }
 
 // List returns all series sorted by ID, and all owners sorted by name. It may be called from any
 // goroutine.

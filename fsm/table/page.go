@@ -68,8 +68,22 @@ func (s *Series) Owner() *Owner { return s.page.Load().Owner(s.ID) }
 // Kind is like Page.Kind.
 func (s *Series) Kind() Kind { return s.page.Load().Kind(s.ID) }
 
-// Sum returns the fingerprint of the series' labels. See Sums.
-func (s *Series) Sum() uint64 { return s.sum }
+// Sum returns the fingerprint of the series' labels, or 0 if it has none. See Sums. It is computed on
+// first use, because only a node that receives the series by remote write 2.0 needs it. Safe for
+// concurrent use.
+func (s *Series) Sum() uint64 {
+	sum := s.sum.Load()
+	if sum != 0 {
+		return sum
+	}
+	sums := s.page.Load().sums
+	if sums == nil { // The series has been dropped.
+		return 0
+	}
+	sum = sums.of(s.Labels)
+	s.sum.Store(sum)
+	return sum
+}
 
 // SetKind sets the type of the newest sample of s. Must be called from the apply goroutine.
 func (t *Table) SetKind(s *Series, k Kind) {

@@ -14,7 +14,7 @@ import (
 const (
 	seriesBytes = int64(unsafe.Sizeof(Series{})) + 10 // Includes its bucket in the hashIndex.
 	pageBytes   = int64(unsafe.Sizeof(Page{}))
-	// slabBytes includes the timestamp buffer that is kept for snapshots.
+	// slabBytes includes the timestamps that a snapshot copies.
 	slabBytes    = int64(unsafe.Sizeof(slab{})+unsafe.Sizeof(Rows{})) + 8*slabSize
 	pairsBytes   = int64(unsafe.Sizeof([slabSize]pairs.Pair{}))
 	membersBytes = int64(unsafe.Sizeof(memberSlab{}))

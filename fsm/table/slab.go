@@ -38,6 +38,7 @@ type slab struct {
 	members *memberSlab
 
 	size  *size  // That of the table.
+	sums  *Sums  // Those of the table.
 	pages []Page // In the order of their IDs. Guarded like rows.
 
 	lastT [slabSize]atomic.Int64
@@ -111,11 +112,11 @@ func (l *layout) page(id uint64) *Page {
 }
 
 // allocate gives the next free slot to id, and returns its page.
-func (l *layout) allocate(id uint64, sz *size) *Page {
+func (l *layout) allocate(id uint64, t *Table) *Page {
 	slot := uint64(l.slots % slabSize)
 	l.slots++
 	if slot == 0 {
-		l.slabs, l.firsts = append(l.slabs, &slab{rows: &Rows{}, size: sz}), append(l.firsts, id)
+		l.slabs, l.firsts = append(l.slabs, &slab{rows: &Rows{}, size: &t.size, sums: t.sums}), append(l.firsts, id)
 	}
 	b := l.slabs[len(l.slabs)-1]
 	if slot == 0 || b.pages[len(b.pages)-1].end() != id {
@@ -165,7 +166,7 @@ func (t *Table) compact() {
 	}
 	slices.SortFunc(all, func(a, b *Series) int { return cmp.Compare(a.ID, b.ID) }) // See Restore.
 	for _, s := range all {
-		t.move(s, s.page.Load(), to.allocate(s.ID, &t.size))
+		t.move(s, s.page.Load(), to.allocate(s.ID, t))
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -34,14 +34,17 @@ func NewSums() *Sums {
 	return s
 }
 
-// add returns the sum of a label set, given its last label and the sum and the number of the others.
-// It returns 0 if the set has too many labels.
-func (s *Sums) add(sum uint64, others int, l labels.Label) uint64 {
-	i := 2 * others
-	if i >= maxSummed {
+// of returns the sum of ls, or 0 if it has too many labels.
+func (s *Sums) of(ls labels.Labels) (sum uint64) {
+	if 2*ls.Len() > maxSummed {
 		return 0
 	}
-	return sum + s.factors[i]*maphash.String(s.Seed, l.Name) + s.factors[i+1]*maphash.String(s.Seed, l.Value)
+	i := 0
+	ls.Range(func(l labels.Label) {
+		sum += s.factors[i]*maphash.String(s.Seed, l.Name) + s.factors[i+1]*maphash.String(s.Seed, l.Value)
+		i += 2
+	})
+	return sum
 }
 
 // OfPacked returns the sum of a label set given as packed varint indexes into hashes. It returns 0

@@ -40,7 +40,7 @@ type Series struct {
 	Dropped atomic.Bool          // Set when the series is removed from the table, which invalidates its ID.
 	keyLen  uint32               // Length of the key. See AppendKey.
 	keySum  uint64               // Hash of the key.
-	sum     uint64               // See Sums.
+	sum     atomic.Uint64        // See Sum. 0 until it is needed.
 	next    *Series              // Next series in the hashIndex bucket. Guarded by Table.mu.
 
 	// After is the series that followed this one in the latest request that contained it. It
@@ -64,9 +64,8 @@ type Table struct {
 	// Elections is the HA deduplication state from entry.LevelFamilies on.
 	Elections election.Tracker
 
-	size       size
-	drops      atomic.Uint64
-	spareTimes atomic.Pointer[[][slabSize]int64] // A reusable timestamp buffer. See Copy.Release.
+	size  size
+	drops atomic.Uint64
 
 	// mu guards the fields below. Only the apply goroutine writes them, so it may read the
 	// layout without the lock.
@@ -172,7 +171,7 @@ func (t *Table) insert(id uint64, ls labels.Labels) *Series {
 		defer t.compact()
 	}
 	t.mu.Lock()
-	p := t.allocate(id, &t.size)
+	p := t.allocate(id, t)
 	s.page.Store(p)
 	p.mutableRows().series[p.slot(id)] = s
 	if p.n == 1 {
@@ -188,7 +187,7 @@ func (t *Table) insert(id uint64, ls labels.Labels) *Series {
 	return s
 }
 
-// fingerprint sets the hashes of s, and returns its tenant and its number of labels. It reads the
+// fingerprint sets the hash of s, and returns its tenant and its number of labels. It reads the
 // labels only once, because that is a large part of the cost of a new series.
 func (t *Table) fingerprint(s *Series) (_ TenantID, numLabels int) {
 	var buf [512]byte
@@ -196,7 +195,6 @@ func (t *Table) fingerprint(s *Series) (_ TenantID, numLabels int) {
 	key := buf[:0]
 	s.Labels.Range(func(l labels.Label) {
 		key = AppendKey(key, l.Name, l.Value)
-		s.sum = t.sums.add(s.sum, numLabels, l)
 		numLabels++
 		switch l.Name {
 		case model.JobLabel:

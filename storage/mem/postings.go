@@ -187,12 +187,17 @@ func (v *valueIndex) union(ctx context.Context, numbers []uint32) index.Postings
 	return index.Merge(ctx, lists...)
 }
 
-// slowSortSeries is the number of series from which sorting delays a reader noticeably.
-const slowSortSeries = 250_000
+const (
+	// slowSortSeries is the number of series from which sorting delays a reader noticeably.
+	slowSortSeries = 250_000
+	// quietPrepares is the number of calls of Prepare after which series have stopped arriving. A node
+	// that is short of CPU time can go without new series for many seconds in the middle of its start.
+	quietPrepares = 30
+)
 
 // Prepare indexes all new series, so that the next reader does not have to. If there are very many,
-// it also sorts them, which the flush would have to do anyway. It waits with that until few more
-// have arrived since the previous call, because one sort is cheaper than several merges.
+// it also sorts them, which the flush would have to do anyway. It waits with that until they have
+// stopped arriving, because the arrivals need the CPU time, and one sort is cheaper than several merges.
 func (t *Table) Prepare() {
 	t.index()
 	all, _ := t.Counts()
@@ -200,7 +205,12 @@ func (t *Table) Prepare() {
 	if o := t.order.Load(); o != nil {
 		unsorted -= len(*o)
 	}
-	if unsorted >= slowSortSeries && arrived < unsorted/100 {
+	if arrived >= unsorted/100 {
+		t.quiet.Store(0)
+		return
+	}
+	quiet := t.quiet.Add(1)
+	if unsorted >= slowSortSeries && quiet >= quietPrepares {
 		t.ranks()
 	}
 }

@@ -46,7 +46,15 @@ func TestPrepareSortsManySeriesOnceTheyHaveArrived(t *testing.T) {
 	for i := range slowSortSeries {
 		table.Add(labels.FromStrings("n", fmt.Sprint(1_000_000+i)))
 	}
-	table.Prepare()
+	for range quietPrepares {
+		table.Prepare()
+	}
+	for i := range slowSortSeries / 10 { // They had only paused.
+		table.Add(labels.FromStrings("n", fmt.Sprint(i)))
+	}
+	for range quietPrepares {
+		table.Prepare()
+	}
 	require.Nil(t, table.order.Load())
 	table.Prepare()
 	require.NotNil(t, table.order.Load())

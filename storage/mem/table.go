@@ -40,6 +40,7 @@ type Table struct {
 	byRank   atomic.Pointer[[]uint32] // Inverse of order. Only limited series calls build it.
 	unranked atomic.Int64             // Number of comparisons that sortFew has made without ranks.
 	prepared atomic.Int64             // Number of series at the last call of Prepare.
+	quiet    atomic.Int64             // Number of consecutive calls of Prepare that found few new series.
 	size     indexSize
 	series   atomic.Int64 // The number of series. It only counts those that are initialized.
 

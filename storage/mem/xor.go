@@ -11,8 +11,11 @@ import (
 )
 
 const (
-	// initialChunkBytes is the initial capacity of the first chunk of a series.
-	initialChunkBytes = 64
+	// initialChunkBytes is the initial capacity of the first chunk of a series. It is small, because
+	// memory use peaks after a freeze, when all series start in a new Table.
+	initialChunkBytes = 32
+	// constantChunkBytes is the capacity that a full chunk needs if its value never changes.
+	constantChunkBytes = 64
 	// wordBytes is the number of bytes that write stores at once.
 	wordBytes = 8
 	// noWindow is the value of run.leading until the first value change in a chunk.
@@ -147,7 +150,7 @@ func (r *run) write(x uint64, n int) {
 	size := len(r.bytes)
 	// Grow more slowly than append would, because every series has such a buffer.
 	if cap(r.bytes)-size < wordBytes {
-		r.bytes = append(allocBytes(size+size/4+2*wordBytes), r.bytes...)
+		r.bytes = append(allocBytes(max(size+size/4+2*wordBytes, constantChunkBytes)), r.bytes...)
 	}
 	whole := (n + 7) / 8
 	binary.BigEndian.PutUint64(r.bytes[size:size+wordBytes], x)
