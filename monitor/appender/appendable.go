@@ -90,11 +90,10 @@ func (a *Appendable) AppenderWithFallback(
 	ctx, abort context.Context, fallback func(iter.Seq2[labels.Labels, own.Sample]) (stored bool),
 ) storage.AppenderV2 {
 	b := &appender{
-		appendable: a, ctx: ctx, abort: abort, fallback: fallback, batch: a.opts.FSM.NewBatch(),
+		appendable: a, ctx: ctx, abort: abort, fallback: fallback,
 		oldest: math.MinInt64, newest: math.MaxInt64, returned: map[fsm.Reason]int{},
 	}
 	claim := ClaimOf(ctx)
-	b.batch.SetWriteOptions(claim)
 	b.fromRule, b.fromScrape = claim.Owner != "", claim.Slot.Target != 0
 	if a.opts.Clock != nil {
 		oldest, newest := a.opts.Clock.OwnTimes()

@@ -32,7 +32,8 @@ type appender struct {
 	appendable *Appendable
 	ctx, abort context.Context
 	fallback   func(iter.Seq2[labels.Labels, own.Sample]) (stored bool)
-	batch      *fsm.Batch         // Nil after Commit or Rollback.
+	batch      *fsm.Batch // Nil before open, and after Commit or Rollback.
+	closed     bool
 	oldest     int64              // Earlier samples are rejected. In milliseconds.
 	newest     int64              // Later samples are rejected. In milliseconds.
 	returned   map[fsm.Reason]int // Number of rejections that Append has returned.
@@ -42,12 +43,25 @@ type appender struct {
 	limitReported bool // Whether Append has returned the series limit error.
 }
 
+// open takes a batch when it is first needed. A scrape loop creates its appender before its request,
+// so thousands of scrapes that wait for their target or their turn would each hold a batch's buffers.
+func (b *appender) open() error {
+	if b.closed {
+		return errClosed
+	}
+	if b.batch == nil {
+		b.batch = b.appendable.opts.FSM.NewBatch()
+		b.batch.SetWriteOptions(ClaimOf(b.ctx))
+	}
+	return nil
+}
+
 // Append implements storage.AppenderV2.
 func (b *appender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int64, v float64,
 	h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options,
 ) (storage.SeriesRef, error) {
-	if b.batch == nil {
-		return 0, errClosed
+	if err := b.open(); err != nil {
+		return 0, err
 	}
 	if b.fromScrape && IsReportMetric(o.MetricFamilyName) {
 		// Use the report's timestamp, because a target may set its own on other samples.
@@ -206,8 +220,8 @@ func storageError(r fsm.Reason) error {
 // Commit implements storage.AppenderTransaction. Samples that passed Append but are rejected when
 // the entry is applied are counted and logged. As in Prometheus, they do not cause an error.
 func (b *appender) Commit() error {
-	if b.batch == nil {
-		return errClosed
+	if err := b.open(); err != nil {
+		return err
 	}
 	defer b.Rollback()                               // Releases the batch's memory.
 	if !b.fromRule && !b.fromScrape && Panicking() { // The ruler and the scraper need no second check.
@@ -277,10 +291,12 @@ func exampleSeries(out fsm.Outcome, r fsm.Reason) string {
 
 // Rollback implements storage.AppenderTransaction.
 func (b *appender) Rollback() error {
-	if b.batch == nil {
+	if b.closed {
 		return errClosed
 	}
-	b.batch.Release()
-	b.batch = nil
+	if b.batch != nil {
+		b.batch.Release()
+	}
+	b.batch, b.closed = nil, true
 	return nil
 }
