@@ -53,8 +53,7 @@ type appendOp struct {
 // freshSeries is a series that an entry identifies by its labels. It is assigned an ID with its
 // first accepted sample, so a rejected sample never creates a series.
 type freshSeries struct {
-	labels  labels.Labels
-	hash    uint64        // Hash of the labels; see table.Table.Hash.
+	table.Hashed
 	s       *table.Series // Nil until the series is in the series table.
 	invalid bool          // The labels cannot be stored.
 }
@@ -184,10 +183,10 @@ func (a *appendOp) applySamples(e *entry.Append) error {
 	a.f.freshBuf = slices.Grow(a.f.freshBuf, len(e.Series))
 	a.fresh = a.f.freshBuf
 	for _, s := range e.Series {
-		hash := t.Hash(s.Labels)
-		a.fresh = append(a.fresh, freshSeries{
-			labels: s.Labels, hash: hash, s: t.ByHash(hash, s.Labels), invalid: !storage.Storable(s.Labels),
-		})
+		a.fresh = append(a.fresh, freshSeries{Hashed: t.HashLabels(s.Labels), invalid: !storage.Storable(s.Labels)})
+	}
+	for i := range a.fresh {
+		a.fresh[i].s = t.ByHashed(a.fresh[i].Hashed)
 	}
 	mixed := e.Mixed()
 	var all []pendingSample
@@ -227,7 +226,7 @@ func (a *appendOp) applySample(u pendingSample) error {
 	if s == nil {
 		if u.fresh.s == nil {
 			// The entry may list the same labels twice.
-			u.fresh.s = a.f.table.Load().ByHash(u.fresh.hash, u.fresh.labels)
+			u.fresh.s = a.f.table.Load().ByHashed(u.fresh.Hashed)
 		}
 		s = u.fresh.s
 	}
@@ -267,7 +266,7 @@ func (a *appendOp) admit(u pendingSample, s *table.Series) error {
 		lastT = s.LastT().Load()
 		r, effect, err = a.f.admit(&a.gap, s.Ref(), s.Labels, lastT, u.x)
 	} else {
-		r, effect, err = a.f.admit(&a.gap, nil, u.fresh.labels, lastT, u.x)
+		r, effect, err = a.f.admit(&a.gap, nil, u.fresh.Labels, lastT, u.x)
 	}
 	if err != nil {
 		return err
@@ -286,7 +285,7 @@ func (a *appendOp) admit(u pendingSample, s *table.Series) error {
 		return nil
 	}
 	if s == nil {
-		s = a.f.table.Load().Add(u.fresh.labels)
+		s = a.f.table.Load().AddHashed(u.fresh.Hashed)
 		if u.fresh.s = s; u.x.IsStale() {
 			a.addLoneMarker(s, u.x.T)
 		}
@@ -361,7 +360,7 @@ func (a *appendOp) applyExemplars(e *entry.Append) {
 	for _, x := range e.Fresh.Exemplars {
 		ls := labels.EmptyLabels()
 		if s := a.fresh[x.Ref]; s.s != nil || lone && !s.invalid {
-			ls = s.labels
+			ls = s.Labels
 		}
 		add(ls, x)
 	}

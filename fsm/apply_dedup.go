@@ -77,7 +77,7 @@ func (a *appendOp) deduplicateForgotten(u pendingSample, s *table.Series) (bool,
 	case s != nil:
 		ls = s.Labels
 	default:
-		ls = u.fresh.labels
+		ls = u.fresh.Labels
 	}
 	covered, err := a.f.coveredByStored(ls, u.x.T)
 	if covered {

@@ -33,11 +33,11 @@ func (a *appendOp) elect(u pendingSample, s *table.Series) error {
 	case s != nil:
 		m = t.Join(s)
 	default:
-		if m = t.Elections.Find(u.fresh.labels); m == nil {
+		if m = t.Elections.Find(u.fresh.Labels); m == nil {
 			if u.x.IsStale() {
 				return a.admit(u, s)
 			}
-			m = t.Elections.Join(u.fresh.labels, 0, storage.NoTime)
+			m = t.Elections.Join(u.fresh.Labels, 0, storage.NoTime)
 		}
 	}
 	verdict, released := a.observe(m, u.x)

@@ -174,7 +174,7 @@ func (a *appendOp) isMarkerDue(u pendingSample, s *table.Series) (bool, error) {
 		if a.f.forgottenTo() < u.x.T-neighborReach {
 			return false, nil
 		}
-		before, _, err := a.f.store.Around(u.fresh.labels, u.x.T, neighborReach)
+		before, _, err := a.f.store.Around(u.fresh.Labels, u.x.T, neighborReach)
 		return before != storage.NoTime, err
 	}
 	lastT := s.LastT().Load()

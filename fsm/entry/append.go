@@ -280,7 +280,7 @@ func (e *Append) decode(p []byte, withSeries bool) error {
 		case tag == seriesSection:
 			numSeries, err = checkRecord(rec, record.Series)
 			if err == nil && withSeries {
-				e.Series, err = dec.Series(rec, e.Series)
+				e.Series = decodeSeries(rec, e.Series, &dec)
 			}
 		case tag > freshSections:
 			err = e.Fresh.decode(tag-freshSections, rec, &dec)

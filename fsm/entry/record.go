@@ -4,11 +4,15 @@
 package entry
 
 import (
+	"encoding/binary"
 	"errors"
 
 	"github.com/prometheus/prometheus/model/histogram"
+	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/encoding"
 	"github.com/prometheus/prometheus/tsdb/record"
+
+	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
 // maxLabel is the maximum length of a label name or value. Package labels panics on longer ones.
@@ -52,19 +56,40 @@ func checkRecord(rec []byte, want record.Type) (items int, err error) {
 	return items, w.Err()
 }
 
-func (w *scanner) labels() {
+// decodeSeries is a faster dec.Series for a record that has passed checkRecord.
+func decodeSeries(rec []byte, out []record.RefSeries, dec *record.Decoder) []record.RefSeries {
+	w := scanner{encoding.Decbuf{B: rec[1:]}}
+	for w.Len() > 0 && w.Err() == nil {
+		s := record.RefSeries{Ref: chunks.HeadSeriesRef(w.Be64())}
+		start := w.B
+		if w.labels() {
+			_, countBytes := binary.Uvarint(start)
+			s.Labels = prompatch.ShortLabels(start[countBytes : len(start)-w.Len()])
+		} else {
+			s.Labels = dec.DecodeLabels(&encoding.Decbuf{B: start})
+		}
+		out = append(out, s)
+	}
+	return out
+}
+
+// labels skips a label set, and reports whether the length of each name and value takes one byte.
+func (w *scanner) labels() (allShort bool) {
+	allShort = true
 	for range 2 * w.count(2) {
 		// Nearly all lengths take one byte.
-		if b := w.B; len(b) > 0 && b[0] < 0x80 && int(b[0]) < len(b) {
+		if b := w.B; len(b) > 0 && b[0] <= prompatch.MaxShortLabel && int(b[0]) < len(b) {
 			w.B = b[1+b[0]:]
 			continue
 		}
+		allShort = false
 		n := w.count(1)
 		if n > maxLabel {
 			w.E = encoding.ErrInvalidSize
 		}
 		w.Skip(n)
 	}
+	return allShort
 }
 
 func (w *scanner) histogram(float, custom bool) {

@@ -15,6 +15,8 @@ import (
 	"strings"
 
 	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
 // LabelReader finds the labels of series in the segments of a snapshot. It needs no manifest,
@@ -28,10 +30,10 @@ type LabelReader struct {
 	frames    []frameRef // Sorted by first ID.
 	failure   error      // The first error of the operating system during a scan.
 
-	current int // The element of frames that decoder reads, or -1.
-	buf     []byte
-	decoder frameDecoder
-	builder labels.ScratchBuilder
+	current     int // The element of frames that decoder reads, or -1.
+	buf, packed []byte
+	decoder     frameDecoder
+	builder     labels.ScratchBuilder
 }
 
 // frameRef locates an intact frame.
@@ -70,11 +72,25 @@ func (r *LabelReader) Get(id uint64) (labels.Labels, error) {
 		r.scanAll(r.unscanned[0])
 		r.unscanned = r.unscanned[1:]
 	}
+	return r.labels(), nil
+}
+
+// labels returns the labels of the decoder's series.
+func (r *LabelReader) labels() labels.Labels {
+	packed, allShort := r.packed[:0], true
+	for _, text := range r.decoder.texts {
+		allShort = allShort && len(text) <= prompatch.MaxShortLabel
+		packed = append(append(packed, byte(len(text))), text...)
+	}
+	r.packed = packed
+	if allShort {
+		return prompatch.ShortLabels(packed)
+	}
 	r.builder.Reset()
 	for texts := r.decoder.texts; len(texts) > 0; texts = texts[2:] {
 		r.builder.Add(texts[0], texts[1])
 	}
-	return r.builder.Labels(), nil
+	return r.builder.Labels()
 }
 
 // seek moves the decoder to a series, and reports whether it was found.

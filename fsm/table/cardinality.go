@@ -35,9 +35,18 @@ type Cardinality struct {
 	at     time.Time
 	stats  *index.PostingsStats
 
+	// recent holds the label that was last counted at each position, during one call of count. It saves
+	// a lookup, because consecutive series mostly have the same names.
+	recent [32]namedCounts
+
 	grownAt, largestAt time.Time
 	grown              MetricSeries   // Cached result of Growth.
 	largest            []MetricSeries // Cached result of TopMetrics.
+}
+
+type namedCounts struct {
+	name   string
+	counts *valueCounts
 }
 
 // Stats returns the cardinality statistics of t for Prometheus's TSDB status API. See Rank. The
@@ -66,6 +75,7 @@ func (c *Cardinality) count(now []*Rows) {
 	}
 	c.replace(rowCursor{rest: changedRows(c.seen, now)}, rowCursor{rest: changedRows(now, c.seen)})
 	c.seen = now
+	clear(c.recent[:])
 	values := 0
 	for name, x := range c.counts {
 		if x.compact(); x.used == 0 {
@@ -96,15 +106,26 @@ func (c *Cardinality) replace(old, now rowCursor) {
 
 func (c *Cardinality) add(s *Series, n int) {
 	c.series += n
+	position := 0
 	s.Labels.Range(func(l labels.Label) {
-		v := c.counts[l.Name]
-		if v == nil {
-			v = &valueCounts{}
-			c.counts[l.Name] = v
+		recent := &c.recent[position%len(c.recent)]
+		position++
+		if recent.counts == nil || recent.name != l.Name {
+			*recent = namedCounts{l.Name, c.countsOf(l.Name)}
 		}
+		v := recent.counts
 		v.bytes += n * int(labels.SizeOfLabels(l.Name, l.Value, 1))
 		v.add(l.Value, n)
 	})
+}
+
+func (c *Cardinality) countsOf(name string) *valueCounts {
+	v := c.counts[name]
+	if v == nil {
+		v = &valueCounts{}
+		c.counts[name] = v
+	}
+	return v
 }
 
 // Rank returns the highest counts as of the last update, with at most limit entries per statistic.

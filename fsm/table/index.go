@@ -6,6 +6,8 @@ package table
 import (
 	"math/bits"
 	"slices"
+
+	"github.com/prometheus/prometheus/model/labels"
 )
 
 // hashIndex is a hash table from key hashes to series. It needs nine bytes per series, a quarter
@@ -19,6 +21,8 @@ type hashIndex struct {
 	// times before it is added, and each step along a chain is a CPU cache miss.
 	filters []uint8
 	series  int
+
+	prefetchSink uint64 // Keeps the compiler from optimizing prefetch away.
 }
 
 func (x *hashIndex) class(hash uint64) uint64 {
@@ -44,10 +48,21 @@ func (x *hashIndex) filterBit(hash uint64) uint8 { return 1 << (x.class(hash) >>
 // chain returns the start of a chain that includes all series with the given hash, or nil.
 func (x *hashIndex) chain(hash uint64) *Series {
 	i := x.bucket(hash)
-	if x.filters[i]&x.filterBit(hash) == 0 {
+	first := x.buckets[i] // Loaded in any case, so that it is in the CPU cache when the series is added.
+	if first == nil || x.filters[i]&x.filterBit(hash) == 0 {
 		return nil
 	}
-	return x.buckets[i]
+	return first
+}
+
+// find returns the series with the given hash whose labels are the same, or nil.
+func (x *hashIndex) find(hash uint64, same func(labels.Labels) bool) *Series {
+	for s := x.chain(hash); s != nil; s = s.next {
+		if x.class(s.keySum) == hash && same(s.Labels) {
+			return s
+		}
+	}
+	return nil
 }
 
 func (x *hashIndex) add(s *Series) {
@@ -57,7 +72,30 @@ func (x *hashIndex) add(s *Series) {
 	}
 	split := x.bucketToSplit()
 	x.buckets, x.filters = append(x.buckets, nil), append(x.filters, 0)
+	if split%prefetchBuckets == 0 {
+		x.prefetch(x.buckets[split:min(split+prefetchBuckets, uint64(len(x.buckets)))])
+	}
 	x.relink(split)
+}
+
+// prefetchBuckets is the number of buckets whose series are loaded together before they are split.
+const prefetchBuckets = 64
+
+// prefetch loads the chains of some buckets into the CPU cache. It advances all chains in turn, so that
+// their cache misses overlap.
+func (x *hashIndex) prefetch(buckets []*Series) {
+	var buf [prefetchBuckets]*Series
+	chains := append(buf[:0], buckets...)
+	for len(chains) > 0 {
+		rest := chains[:0]
+		for _, s := range chains {
+			if s != nil {
+				x.prefetchSink += s.keySum
+				rest = append(rest, s.next)
+			}
+		}
+		chains = rest
+	}
 }
 
 // relink moves the series of bucket i to the buckets where they belong, and rebuilds its filter.

@@ -11,7 +11,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/fsm/internal/election"
@@ -146,25 +145,22 @@ func (t *Table) ByHash(hash uint64, ls labels.Labels) *Series {
 func (t *Table) find(hash uint64, same func(labels.Labels) bool) *Series {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	for s := t.byHash.chain(hash); s != nil; s = s.next {
-		if t.byHash.class(s.keySum) == hash && same(s.Labels) {
-			return s
-		}
-	}
-	return nil
+	return t.byHash.find(hash, same)
 }
 
 // Add creates a series with the next ID. Must be called from the apply goroutine.
-func (t *Table) Add(ls labels.Labels) *Series {
-	s := t.insert(t.NextID, ls)
+func (t *Table) Add(ls labels.Labels) *Series { return t.AddHashed(t.HashLabels(ls)) }
+
+// AddHashed is like Add.
+func (t *Table) AddHashed(h Hashed) *Series {
+	s := t.insert(t.NextID, h)
 	s.LastT().Store(storage.NoTime)
 	t.NextID++
 	return s
 }
 
-func (t *Table) insert(id uint64, ls labels.Labels) *Series {
-	s := &Series{ID: id, Labels: ls}
-	tenant, numLabels := t.fingerprint(s)
+func (t *Table) insert(id uint64, h Hashed) *Series {
+	s := &Series{ID: id, Labels: h.Labels, keyLen: h.keyLen, keySum: h.keySum}
 	if id <= t.lastID { // Compaction restores the order.
 		t.Elections.Lock()
 		defer t.Elections.Unlock()
@@ -178,33 +174,13 @@ func (t *Table) insert(id uint64, ls labels.Labels) *Series {
 		t.size.setLayout(&t.layout)
 	}
 	t.byHash.add(s)
-	t.countTenant(tenant, s, 1)
+	t.countTenant(h.tenant, s, 1)
 	t.lastID = max(t.lastID, id)
 	t.mu.Unlock()
-	t.size.labels.Add(int64(numLabels))
+	t.size.labels.Add(int64(h.numLabels))
 	t.N.Add(1)
-	t.Bytes.Add(int64(ls.ByteSize()))
+	t.Bytes.Add(int64(h.Labels.ByteSize()))
 	return s
-}
-
-// fingerprint sets the hash of s, and returns its tenant and its number of labels. It reads the
-// labels only once, because that is a large part of the cost of a new series.
-func (t *Table) fingerprint(s *Series) (_ TenantID, numLabels int) {
-	var buf [512]byte
-	var job, metric string
-	key := buf[:0]
-	s.Labels.Range(func(l labels.Label) {
-		key = AppendKey(key, l.Name, l.Value)
-		numLabels++
-		switch l.Name {
-		case model.JobLabel:
-			job = l.Value
-		case model.MetricNameLabel:
-			metric = l.Value
-		}
-	})
-	s.keyLen, s.keySum = uint32(len(key)), maphash.Bytes(t.sums.Seed, key)
-	return t.tenantID(job, metric), numLabels
 }
 
 // Reserve prepares an empty table for about n series, so that its index need not grow step by step.
@@ -218,7 +194,7 @@ func (t *Table) Reserve(n int) {
 // Restore adds a series from a snapshot. It is slow unless the IDs ascend. Must be called from the
 // apply goroutine.
 func (t *Table) Restore(x snapshot.Series) {
-	s := t.insert(x.ID, x.Labels)
+	s := t.insert(x.ID, t.HashLabels(x.Labels))
 	s.LastT().Store(x.LastT)
 	p := s.page.Load()
 	p.rows.kinds[p.slot(s.ID)] = Kind(x.Kind)

@@ -15,6 +15,7 @@
 //	evaluation.go       WithSampleLimit    a sample limit for each query    TestWithSampleLimit
 //	expression.go       ReplaceExpression  stream a query                   TestReplaceExpression
 //	interrupt.go        Interruptible      cancel a query within a series   TestInterruptible
+//	label_bytes.go      ShortLabels        decode labels with one copy      TestShortLabels
 //	queue_manager.go    QueueManager       remote write without a WAL       TestQueueManager
 //	scrape_config.go    ScrapeConfigOf     the job of a scraped target      TestScrapeConfigOf
 //	scrape_hook.go      InstallScrapeHook  observe scrapes, recover panics  TestScrapeHook

@@ -48,8 +48,8 @@ func BeginBackgroundWork() (end func()) {
 var loads atomic.Int64
 
 // BeginLoad announces work that fills the heap and leaves little garbage, such as loading a snapshot.
-// Until shortly after end is called, an adaptive Pacer collects only at the memory limit, because
-// each collection would mark the whole heap and free nothing.
+// Meanwhile an adaptive Pacer collects only at the memory limit, because each collection would mark the
+// whole heap and free nothing. It then treats the heap as live, and resumes once that has grown by GOGC.
 func BeginLoad() (end func()) {
 	loads.Add(1)
 	return func() { loads.Add(-1) }
@@ -63,6 +63,7 @@ type Pacer struct {
 	adaptive bool
 	pace     pace
 	paused   bool   // Whether GOGC is off. See BeginLoad.
+	resumeAt uint64 // The allocated bytes at which a pause ends, or 0 during the load.
 	ended    uint64 // backgroundWork.ended at the last adaptation.
 }
 
@@ -109,6 +110,7 @@ func (p *Pacer) adapt(now time.Time) bool {
 		{Name: "/gc/cycles/total:gc-cycles"},
 		{Name: "/cpu/classes/gc/mark/assist:cpu-seconds"},
 		{Name: "/cpu/classes/gc/mark/dedicated:cpu-seconds"},
+		{Name: "/memory/classes/heap/objects:bytes"},
 	}
 	metrics.Read(s[:])
 	p.pace.observeCollections(s[2].Value.Uint64(), s[3].Value.Float64()+s[4].Value.Float64())
@@ -116,7 +118,7 @@ func (p *Pacer) adapt(now time.Time) bool {
 	p.pace.background, p.ended = backgroundWork.begun.Load() > p.ended, backgroundWork.ended.Load()
 	p.pace.observe(now, s[0].Value.Uint64(), s[1].Value.Uint64())
 	wasPaused := p.paused
-	p.paused = loads.Load() > 0
+	p.updatePause(s[5].Value.Uint64(), s[1].Value.Uint64())
 	switch {
 	case p.paused && !wasPaused:
 		debug.SetGCPercent(-1)
@@ -124,6 +126,18 @@ func (p *Pacer) adapt(now time.Time) bool {
 		debug.SetGCPercent(p.pace.percent)
 	}
 	return p.pace.percent <= before*2/3
+}
+
+// updatePause sets p.paused, given the size of the heap and the bytes allocated since the process started.
+func (p *Pacer) updatePause(heap, allocated uint64) {
+	switch {
+	case loads.Load() > 0:
+		p.paused, p.resumeAt = true, 0
+	case p.paused && p.resumeAt == 0:
+		p.resumeAt = allocated + heap/100*uint64(p.pace.maxPercent)
+	case allocated >= p.resumeAt:
+		p.paused = false
+	}
 }
 
 // pace derives GOGC from the recent allocations.

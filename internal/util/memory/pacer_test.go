@@ -74,5 +74,9 @@ func TestPacerPausesDuringLoad(t *testing.T) {
 	p.Set(75, true)
 	require.Equal(t, -1, percent())
 	end()
+	require.Equal(t, -1, percent(), "a collection would free nothing yet")
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	runtime.KeepAlive(make([]byte, m.HeapAlloc))
 	require.Equal(t, 75, percent())
 }
