@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -72,6 +73,7 @@ func (n *Node) startRaft() error {
 		CommitLimit: n.raft.commitLimit,
 		Backlogged:  func(id string) bool { return mayLimitCommit(n.peers.Get(id)) },
 		IdlePause:   n.idlePause,
+		Awaited:     n.isAwaited,
 		Log:         n.log.Log,
 		View:        raftnet.View{Cluster: n.identity.clusterID, Term: n.raft.term, Servers: n.raft.servers},
 		Logger:      liblog.New(n.peerLogger(), "raft-net", snapshots.ErrFetching),
@@ -92,6 +94,16 @@ func (n *Node) startRaft() error {
 	n.raft.instance.Store(r)
 	transport.Start()
 	return nil
+}
+
+// isAwaited implements raftnet.Config.Awaited.
+func (n *Node) isAwaited(id string, term uint64) bool {
+	if n.raft.get() == nil {
+		return false
+	}
+	current, isLeader := n.raft.leadingTerm()
+	isMember := slices.ContainsFunc(n.raft.servers(), func(s raft.Server) bool { return string(s.ID) == id })
+	return isLeader && current == term && isMember && !n.peers.Liveness(id).Alive()
 }
 
 // idlePause returns how long the leader may send no log messages to the idle follower id. These

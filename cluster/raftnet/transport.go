@@ -46,7 +46,8 @@ type Transport struct {
 	*idler
 	heartbeats *heartbeatFilter
 	limits     *batchLimits
-	log        raft.LogStore // See Config.Log.
+	log        raft.LogStore                     // See Config.Log.
+	awaited    func(id string, term uint64) bool // See Config.Awaited.
 }
 
 // Consumer implements raft.Transport. It delivers the RPCs that pass the filter.
@@ -110,6 +111,7 @@ func (t Transport) AppendEntries(
 	}
 	switch {
 	case err != nil:
+		t.awaitReturn(id, &req)
 	case !resp.Success:
 		t.limits.rejected(id)
 	case len(req.Entries) > 0:
@@ -139,6 +141,8 @@ type Config struct {
 	// IdlePause returns how long replication to a follower pauses while there is nothing to send. It
 	// must be well below the follower's heartbeat timeout. Optional.
 	IdlePause func(id string) time.Duration
+	// Awaited reports whether this node is the leader of term, and id is a member that is down. Optional.
+	Awaited func(id string, term uint64) bool
 	// Log has the payloads of the entries to send, if Raft was given raftlog.WithoutPayloads.
 	Log    raft.LogStore
 	Logger hclog.Logger
@@ -169,7 +173,7 @@ func New(c Config) Transport {
 		c.Space = func() reserve.Space { return reserve.Of(c.Disk) }
 	}
 	t.filter = newFilter(t.NetworkTransport.Consumer(), c.Recovery, c.Space, c.View)
-	t.filter.commitLimit, t.log = c.CommitLimit, c.Log
+	t.filter.commitLimit, t.log, t.awaited = c.CommitLimit, c.Log, c.Awaited
 	t.pacer, t.idler = newPacer(c.Committed), &idler{backlogged: c.Backlogged, pause: c.IdlePause}
 	t.heartbeats = &heartbeatFilter{maxAge: c.Door.ElectionTimeout() / 5}
 	t.limits = &batchLimits{target: timeout / 5, bytes: map[raft.ServerID]int{}}

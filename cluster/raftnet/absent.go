@@ -1,0 +1,35 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package raftnet
+
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const (
+	// maxAbsentPause is the longest time for which a failure is withheld.
+	maxAbsentPause     = time.Minute
+	absentPollInterval = 100 * time.Millisecond
+)
+
+// awaitReturn withholds the failure of a request from Raft for as long as its follower is down.
+//
+// Workaround: after each failed request, hashicorp/raft 1.7.3 doubles its delay before the next one, up
+// to 10.24 s, and nothing ends that delay. A follower that was down for ten seconds would wait up to ten
+// more for its first entries, and be unready meanwhile. The pause keeps Raft's count of failures low.
+// Heartbeats have their own goroutine and are not affected.
+//
+// Cost: after about ten minutes of absence, the delay still reaches its maximum, but a returning
+// follower then meets it only one time in seven. Test: TestRestartedFollowerIsReadyAtOnce. The
+// workaround can be removed when a successful heartbeat ends Raft's delay.
+func (t Transport) awaitReturn(id raft.ServerID, m *raft.AppendEntriesRequest) {
+	if isHeartbeat(m) || t.awaited == nil {
+		return
+	}
+	for start := time.Now(); time.Since(start) < maxAbsentPause && t.awaited(string(id), m.Term); {
+		time.Sleep(absentPollInterval)
+	}
+}
