@@ -79,7 +79,7 @@ func (s *Store) prepareLoop() {
 		m := s.active
 		m.acquire()
 		s.mu.Unlock()
-		m.Prepare()
+		m.PrepareContext(s.ctx)
 		m.release()
 	}
 }

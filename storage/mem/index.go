@@ -8,6 +8,7 @@ import (
 	"errors"
 	"math/bits"
 	"slices"
+	"sync/atomic"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -159,12 +160,16 @@ func (t *Table) sortFew(refs []storage.SeriesRef, all int) {
 type labelSets struct {
 	pages []*[pageSize]series
 	n     int
+	// canceled, if not nil, makes a sort end early with any order once it is set.
+	canceled *atomic.Bool
 }
+
+func (s labelSets) isCanceled() bool { return s.canceled != nil && s.canceled.Load() }
 
 func (t *Table) labelSets() labelSets {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return labelSets{t.pages, t.numSeries()}
+	return labelSets{pages: t.pages, n: t.numSeries()}
 }
 
 // at returns the labels of the series with the ref i+1.
@@ -182,7 +187,10 @@ func (t *Table) Ordered() []labels.Labels {
 
 // ranks returns the position of each series in label order, indexed by ref-1. The result is cached.
 // Series added since the last call are sorted and merged into the cached order.
-func (t *Table) ranks() []uint32 {
+func (t *Table) ranks() []uint32 { return t.ranksUnless(nil) }
+
+// ranksUnless is like ranks, but returns nil soon after canceled is set. canceled may be nil.
+func (t *Table) ranksUnless(canceled *atomic.Bool) []uint32 {
 	t.ranking.Lock()
 	defer t.ranking.Unlock()
 	var old []uint32
@@ -193,7 +201,12 @@ func (t *Table) ranks() []uint32 {
 	if sets.n == len(old) {
 		return old
 	}
-	ranks := invert(extendOrder(invert(old), sets.n, func(fresh []uint32) { sets.sort(fresh, 0) }, sets.compare))
+	sets.canceled = canceled
+	order := extendOrder(invert(old), sets.n, func(fresh []uint32) { sets.sort(fresh, 0) }, sets.compare)
+	if sets.isCanceled() {
+		return nil
+	}
+	ranks := invert(order)
 	t.order.Store(&ranks)
 	return ranks
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -198,7 +199,10 @@ const (
 // Prepare indexes all new series, so that the next reader does not have to. If there are very many,
 // it also sorts them, which the flush would have to do anyway. It waits with that until they have
 // stopped arriving, because the arrivals need the CPU time, and one sort is cheaper than several merges.
-func (t *Table) Prepare() {
+func (t *Table) Prepare() { t.PrepareContext(context.Background()) }
+
+// PrepareContext is like Prepare, but abandons the sort when ctx is done, because it can take a minute.
+func (t *Table) PrepareContext(ctx context.Context) {
 	t.index()
 	all, _ := t.Counts()
 	arrived, unsorted := all-int(t.prepared.Swap(int64(all))), all
@@ -211,7 +215,9 @@ func (t *Table) Prepare() {
 	}
 	quiet := t.quiet.Add(1)
 	if unsorted >= slowSortSeries && quiet >= quietPrepares {
-		t.ranks()
+		var canceled atomic.Bool
+		defer context.AfterFunc(ctx, func() { canceled.Store(true) })()
+		t.ranksUnless(&canceled)
 	}
 }
 

@@ -19,13 +19,18 @@ const (
 	maxSplitLabels = 8
 )
 
-func (s labelSets) compare(a, b uint32) int { return labels.Compare(s.at(int(a)), s.at(int(b))) }
+func (s labelSets) compare(a, b uint32) int {
+	if s.isCanceled() {
+		return 0
+	}
+	return labels.Compare(s.at(int(a)), s.at(int(b)))
+}
 
 // sort sorts series, given as ref-1, whose first depth labels are equal. It is a radix sort with
 // one label per digit. That reads a label set a few times, whereas a comparison sort reads it dozens
 // of times, mostly with a cache miss.
 func (s labelSets) sort(series []uint32, depth int) {
-	if len(series) >= minSplitSeries && depth < maxSplitLabels {
+	if len(series) >= minSplitSeries && depth < maxSplitLabels && !s.isCanceled() {
 		if buckets, ok := s.split(series, depth); ok {
 			for _, b := range buckets {
 				s.sort(b.series, depth+1)

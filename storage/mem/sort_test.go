@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -58,6 +59,17 @@ func TestPrepareSortsManySeriesOnceTheyHaveArrived(t *testing.T) {
 	require.Nil(t, table.order.Load())
 	table.Prepare()
 	require.NotNil(t, table.order.Load())
+}
+
+func TestCanceledSortLeavesNoOrder(t *testing.T) {
+	table := New()
+	want := []labels.Labels{labels.FromStrings("n", "1"), labels.FromStrings("n", "2")}
+	table.Add(want[1])
+	table.Add(want[0])
+	var canceled atomic.Bool
+	canceled.Store(true)
+	require.Nil(t, table.ranksUnless(&canceled))
+	require.Equal(t, want, table.Ordered())
 }
 
 func BenchmarkRankNewSeries(b *testing.B) {
