@@ -271,12 +271,18 @@ func (i *Island) ensureStore() error {
 	return nil
 }
 
-// enter enters island mode, unless the local store cannot be opened.
+// enter enters island mode, unless the local store cannot be opened, or the trigger must be checked
+// again.
 func (i *Island) enter(t *trigger) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	// The replay comes first, so that a new store does not take its deletes for later ones.
+	start := time.Now()
 	replayErr := i.opts.Cluster.ReplayApplied(i.ctx)
+	// A large node may have made no progress only because it was still replaying its log.
+	if replayErr == nil && time.Since(start) > checkInterval && i.opts.Cluster.HasQuorum() {
+		return
+	}
 	if i.ensureStore() != nil {
 		return
 	}

@@ -79,6 +79,33 @@ func TestColdStartWithLittleCPU(t *testing.T) {
 	})
 }
 
+// A node that needs longer for its log than the wait for island mode has not lost its quorum.
+func TestSlowReplayIsNoOutage(t *testing.T) {
+	inWorld(t, 1, 1, func(w *world) {
+		var replaying atomic.Bool
+		w.editOptions = func(_ *process, o *nodeOptions) {
+			o.replication.Cluster.Hooks.AfterApply = func() {
+				if replaying.CompareAndSwap(true, false) {
+					time.Sleep(time.Minute)
+				}
+			}
+		}
+		w.config = "global: {scrape_interval: 15s}"
+		w.startNodes(1)
+		defer w.stopAll()
+		time.Sleep(time.Minute)
+		m := w.machines[0]
+		require.NoError(w, m.appendSmall())
+		m.kill(false)
+		replaying.Store(true)
+		m.start()
+		for start := time.Now(); time.Since(start) < 2*time.Minute; time.Sleep(10 * time.Millisecond) {
+			require.Zero(w, m.running.Load().metric("deucalion_island"))
+		}
+		require.NoError(w, m.node().Ready())
+	})
+}
+
 // chargeForNewSeries makes applying an entry take time, because computing takes no simulated time.
 func chargeForNewSeries(p *process, o *nodeOptions, slow *atomic.Pointer[machine]) {
 	var charged int64
