@@ -64,19 +64,19 @@ func (n *Node) Start() (err error) {
 
 func (n *Node) startRaft() error {
 	transport := raftnet.New(raftnet.Config{
-		Door:        n.network.listener,
-		Advertise:   n.Address(),
-		Address:     n.network.address,
-		Recovery:    n.recovery,
-		Space:       n.space,
-		Committed:   n.raft.commitIndex,
-		CommitLimit: n.raft.commitLimit,
-		Backlogged:  func(id string) bool { return mayLimitCommit(n.peers.Get(id)) },
-		IdlePause:   n.idlePause,
-		Awaited:     n.isAwaited,
-		Log:         n.log.Log,
-		View:        raftnet.View{Cluster: n.identity.clusterID, Term: n.raft.term, Servers: n.raft.servers},
-		Logger:      liblog.New(n.peerLogger(), "raft-net", snapshots.ErrFetching),
+		Door:          n.network.listener,
+		Advertise:     n.Address(),
+		Address:       n.network.address,
+		Recovery:      n.recovery,
+		Space:         n.space,
+		Committed:     n.raft.commitIndex,
+		CommitLimit:   n.raft.commitLimit,
+		Backlogged:    func(id string) bool { return mayLimitCommit(n.peers.Get(id)) },
+		IdlePause:     n.idlePause,
+		FollowerState: n.followerState,
+		Log:           n.log.Log,
+		View:          raftnet.View{Cluster: n.identity.clusterID, Term: n.raft.term, Servers: n.raft.servers},
+		Logger:        liblog.New(n.peerLogger(), "raft-net", snapshots.ErrFetching),
 	})
 	n.raft.transport = transport
 	n.machine.Log = n.log.Log
@@ -96,14 +96,14 @@ func (n *Node) startRaft() error {
 	return nil
 }
 
-// isAwaited implements raftnet.Config.Awaited.
-func (n *Node) isAwaited(id string, term uint64) bool {
+// followerState implements raftnet.Config.FollowerState.
+func (n *Node) followerState(id string, term uint64) (isFollower, isDown bool) {
 	if n.raft.get() == nil {
-		return false
+		return false, false
 	}
 	current, isLeader := n.raft.leadingTerm()
 	isMember := slices.ContainsFunc(n.raft.servers(), func(s raft.Server) bool { return string(s.ID) == id })
-	return isLeader && current == term && isMember && !n.peers.Liveness(id).Alive()
+	return isLeader && current == term && isMember, !n.peers.Liveness(id).Alive()
 }
 
 // idlePause returns how long the leader may send no log messages to the idle follower id. These

@@ -15,21 +15,28 @@ const (
 	absentPollInterval = 100 * time.Millisecond
 )
 
-// awaitReturn withholds the failure of a request from Raft for as long as its follower is down.
+// awaitReturn blocks for as long as the follower of a failed request is down, and reports whether it
+// has returned. The request is then sent once more.
 //
 // Workaround: after each failed request, hashicorp/raft 1.7.3 doubles its delay before the next one, up
 // to 10.24 s, and nothing ends that delay. A follower that was down for ten seconds would wait up to ten
 // more for its first entries, and be unready meanwhile. The pause keeps Raft's count of failures low.
 // Heartbeats have their own goroutine and are not affected.
 //
-// Cost: after about ten minutes of absence, the delay still reaches its maximum, but a returning
+// Cost: after some minutes of absence, the delay still reaches its maximum, but a returning
 // follower then meets it only one time in seven. Test: TestRestartedFollowerIsReadyAtOnce. The
 // workaround can be removed when a successful heartbeat ends Raft's delay.
-func (t Transport) awaitReturn(id raft.ServerID, m *raft.AppendEntriesRequest) {
-	if isHeartbeat(m) || t.awaited == nil {
-		return
+func (t Transport) awaitReturn(id raft.ServerID, m *raft.AppendEntriesRequest) (returned bool) {
+	if isHeartbeat(m) || t.followerState == nil {
+		return false
 	}
-	for start := time.Now(); time.Since(start) < maxAbsentPause && t.awaited(string(id), m.Term); {
-		time.Sleep(absentPollInterval)
+	wasDown := false
+	for start := time.Now(); time.Since(start) < maxAbsentPause; time.Sleep(absentPollInterval) {
+		isFollower, isDown := t.followerState(string(id), m.Term)
+		if !isFollower || !isDown {
+			return isFollower && wasDown
+		}
+		wasDown = true
 	}
+	return false
 }

@@ -46,8 +46,9 @@ type Transport struct {
 	*idler
 	heartbeats *heartbeatFilter
 	limits     *batchLimits
-	log        raft.LogStore                     // See Config.Log.
-	awaited    func(id string, term uint64) bool // See Config.Awaited.
+	log        raft.LogStore // See Config.Log.
+
+	followerState func(id string, term uint64) (isFollower, isDown bool) // See Config.FollowerState.
 }
 
 // Consumer implements raft.Transport. It delivers the RPCs that pass the filter.
@@ -105,13 +106,16 @@ func (t Transport) AppendEntries(
 	req.Addr = t.withClusterID(args.Addr)
 	start := time.Now()
 	err = t.NetworkTransport.AppendEntries(id, target, &req, resp)
+	if err != nil && t.awaitReturn(id, &req) {
+		start = time.Now()
+		err = t.NetworkTransport.AppendEntries(id, target, &req, resp)
+	}
 	t.heartbeats.observe(id, &req, start, err == nil && resp.Success)
 	if len(req.Entries) > 0 {
 		t.limits.observe(id, size, full, time.Since(start), err)
 	}
 	switch {
 	case err != nil:
-		t.awaitReturn(id, &req)
 	case !resp.Success:
 		t.limits.rejected(id)
 	case len(req.Entries) > 0:
@@ -141,8 +145,8 @@ type Config struct {
 	// IdlePause returns how long replication to a follower pauses while there is nothing to send. It
 	// must be well below the follower's heartbeat timeout. Optional.
 	IdlePause func(id string) time.Duration
-	// Awaited reports whether this node is the leader of term, and id is a member that is down. Optional.
-	Awaited func(id string, term uint64) bool
+	// FollowerState reports whether this node replicates to id in term, and whether id is down. Optional.
+	FollowerState func(id string, term uint64) (isFollower, isDown bool)
 	// Log has the payloads of the entries to send, if Raft was given raftlog.WithoutPayloads.
 	Log    raft.LogStore
 	Logger hclog.Logger
@@ -173,7 +177,7 @@ func New(c Config) Transport {
 		c.Space = func() reserve.Space { return reserve.Of(c.Disk) }
 	}
 	t.filter = newFilter(t.NetworkTransport.Consumer(), c.Recovery, c.Space, c.View)
-	t.filter.commitLimit, t.log, t.awaited = c.CommitLimit, c.Log, c.Awaited
+	t.filter.commitLimit, t.log, t.followerState = c.CommitLimit, c.Log, c.FollowerState
 	t.pacer, t.idler = newPacer(c.Committed), &idler{backlogged: c.Backlogged, pause: c.IdlePause}
 	t.heartbeats = &heartbeatFilter{maxAge: c.Door.ElectionTimeout() / 5}
 	t.limits = &batchLimits{target: timeout / 5, bytes: map[raft.ServerID]int{}}
