@@ -3,7 +3,7 @@
 
 # The benchmarks of docs/background/performance.md. The Makefile includes this file.
 
-.PHONY: bench bench-shapes bench-senders bench-coldstart bench-ageing bench-logstores bench-recording bench-failover bench-catchup bench-history
+.PHONY: bench bench-shapes bench-senders bench-coldstart bench-capacity bench-ageing bench-logstores bench-recording bench-failover bench-catchup bench-history
 
 # Builds bin/prometheus, the stock Prometheus of the release that we depend on.
 # Unlike the one in test/tools/stock, it has Prometheus's own versions of its dependencies.
@@ -12,7 +12,7 @@ STOCK      := GOBIN='$(CURDIR)/bin' $(GO) install -ldflags '-X $(INFO).Version=3
               $(PROMETHEUS)/cmd/prometheus@$$($(GO) list -m -f '{{.Version}}' $(PROMETHEUS))
 
 SCRAPE_TIME ?= 150m
-bench: build bench-ageing bench-logstores bench-recording bench-coldstart ## compare with Prometheus and VictoriaMetrics; 5 hours plus SCRAPE_TIME (150m)
+bench: build bench-ageing bench-logstores bench-recording bench-coldstart bench-capacity ## compare with Prometheus and VictoriaMetrics; 7 hours plus SCRAPE_TIME (150m)
 	$(STOCK)
 	cd test/tools/victoria && $(GO) build -o ../../../bin/victoria-metrics github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
 	bin/deucalion-bench dashboards --stock=bin/prometheus --victoria=bin/victoria-metrics
@@ -43,6 +43,10 @@ bench-senders: build
 bench-coldstart: build
 	$(STOCK)
 	bin/deucalion-bench coldstart --stock=bin/prometheus $(COLDSTART_FLAGS)
+
+# Only the part of "bench" that runs one node with 1, 4 and 10 million series; 40 minutes and 16 GiB; CAPACITY_FLAGS adds flags, such as --memory.
+bench-capacity: build
+	bin/deucalion-bench capacity $(CAPACITY_FLAGS)
 
 # Only the part of "bench" that measures churn, long histories and label calls.
 bench-ageing: build

@@ -34,6 +34,10 @@ type startRun struct {
 	patience time.Duration
 	side     side
 	figures  startResult
+
+	memoryMiB int                              // The memory limit of each server, or 0.
+	onFigure  func(name string, value float64) // May be nil.
+	restarted time.Time                        // When a server was last started again.
 }
 
 func newStartRun(o ColdStartOptions, dir string) *startRun {
@@ -47,6 +51,10 @@ func newStartRun(o ColdStartOptions, dir string) *startRun {
 
 // run measures a cluster of bin, or Prometheus if bin is empty. The caller must call close.
 func (r *startRun) run(ctx context.Context, bin string) error {
+	return r.runSteps(ctx, bin, r.startAll, r.firstScrapes, r.steadyState, r.kill, r.restartGracefully)
+}
+
+func (r *startRun) runSteps(ctx context.Context, bin string, steps ...func(context.Context) error) error {
 	if err := errors.Join(ctx.Err(), os.MkdirAll(r.dir, 0o755)); err != nil {
 		return err
 	}
@@ -59,7 +67,7 @@ func (r *startRun) run(ctx context.Context, bin string) error {
 	if err := r.prepare(&r.side, site, "servers", bin); err != nil {
 		return err
 	}
-	for _, step := range []func(context.Context) error{r.startAll, r.firstScrapes, r.steadyState, r.kill, r.restartGracefully} {
+	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -69,20 +77,22 @@ func (r *startRun) run(ctx context.Context, bin string) error {
 
 func (r *startRun) record(f startFigure, value float64) {
 	r.figures[f] = value
-	fmt.Fprintf(r.opts.Out, "%-46s %s\n", startFigureNames[f], figure(value))
+	r.report(startFigureNames[f], value)
+}
+
+func (r *startRun) report(name string, value float64) {
+	fmt.Fprintf(r.opts.Out, "%-46s %s\n", name, figure(value))
+	if r.onFigure != nil {
+		r.onFigure(name, value)
+	}
 }
 
 // startAll starts each server under a quota of its own, and waits until all are ready.
 func (r *startRun) startAll(ctx context.Context) error {
 	r.began = time.Now()
 	for _, s := range r.side.servers {
-		if r.cores > 0 {
-			quota, err := cgroup.WithCPU(int(math.Round(r.cores * 1000)))
-			if err != nil {
-				return fmt.Errorf("--cores needs the permission to create cgroups: %w", err)
-			}
-			s.Wrap(quota.Command()...)
-			r.cleanups = append(r.cleanups, quota.Remove, s.Kill) // They run backward.
+		if err := r.limit(s.Server); err != nil {
+			return fmt.Errorf("--cores and --memory need the permission to create cgroups: %w", err)
 		}
 		if err := s.Start(); err != nil {
 			return err
@@ -94,6 +104,22 @@ func (r *startRun) startAll(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// limit puts s under the CPU quota or the memory limit, if there is one. No command sets both.
+func (r *startRun) limit(s *local.Server) (err error) {
+	var group *cgroup.Group
+	switch {
+	case r.cores > 0:
+		group, err = cgroup.WithCPU(int(math.Round(r.cores * 1000)))
+	case r.memoryMiB > 0:
+		group, err = cgroup.WithMemory(r.memoryMiB)
+	}
+	if group != nil && err == nil {
+		s.Wrap(group.Command()...)
+		r.cleanups = append(r.cleanups, group.Remove, s.Kill) // They run backward.
+	}
+	return err
 }
 
 func (r *startRun) awaitReady(ctx context.Context, s *local.Server) error {
@@ -111,7 +137,7 @@ func (r *startRun) firstScrapes(ctx context.Context) error {
 	defer cancel()
 	longestWait := make(chan time.Duration, 1)
 	go func() { longestWait <- r.probeWrites(ctx) }()
-	err := r.awaitTargets(ctx)
+	err := r.awaitTargets(ctx, "sum(up)")
 	if err == nil {
 		r.record(allUpSeconds, time.Since(r.began).Seconds())
 	}
@@ -120,13 +146,14 @@ func (r *startRun) firstScrapes(ctx context.Context) error {
 	return err
 }
 
-func (r *startRun) awaitTargets(ctx context.Context) error {
+// awaitTargets waits until the query count returns the number of targets.
+func (r *startRun) awaitTargets(ctx context.Context, count string) error {
 	first := r.side.servers[0]
 	c := first.Client()
 	defer c.Close()
 	last := errors.New("no query has finished")
 	for sleep(ctx, upInterval) == nil {
-		err := c.Expect(ctx, "sum(up)", float64(r.shape.Targets()))
+		err := c.Expect(ctx, count, float64(r.shape.Targets()))
 		if err == nil {
 			return nil
 		}
@@ -162,23 +189,28 @@ func (r *startRun) probeWrites(ctx context.Context) (longest time.Duration) {
 
 // steadyState lets the servers settle for an interval, and measures them for two more.
 func (r *startRun) steadyState(ctx context.Context) error {
-	if err := sleep(ctx, shapes.LargeInterval); err != nil {
+	steady, err := r.measureSteady(ctx, shapes.LargeInterval, 2*shapes.LargeInterval)
+	if err != nil {
 		return err
-	}
-	var all errgroup.Group
-	for _, s := range r.side.servers {
-		all.Go(func() error { return s.measure(ctx, 2*shapes.LargeInterval) })
-	}
-	if err := all.Wait(); err != nil {
-		return err
-	}
-	var steady sideResult
-	for _, s := range r.side.servers {
-		steady.costs = append(steady.costs, s.cost)
 	}
 	r.record(steadyCPUPercent, steady.total(cpuPercent))
 	r.record(steadyResidentMiB, steady.total(residentMiB))
 	return nil
+}
+
+func (r *startRun) measureSteady(ctx context.Context, settle, d time.Duration) (steady sideResult, _ error) {
+	if err := sleep(ctx, settle); err != nil {
+		return steady, err
+	}
+	var all errgroup.Group
+	for _, s := range r.side.servers {
+		all.Go(func() error { return s.measure(ctx, d) })
+	}
+	err := all.Wait()
+	for _, s := range r.side.servers {
+		steady.costs = append(steady.costs, s.cost)
+	}
+	return steady, err
 }
 
 func (r *startRun) kill(ctx context.Context) error {
@@ -211,7 +243,7 @@ func (r *startRun) restartLeader(ctx context.Context, stop func(*local.Server) e
 	if err := stop(s); err != nil {
 		return 0, 0, withLog(err, s)
 	}
-	stopped = time.Since(began)
+	stopped, r.restarted = time.Since(began), time.Now()
 	if err := s.Start(); err != nil {
 		return 0, 0, err
 	}

@@ -11,6 +11,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+func TestCapacityTableKeepsTheFiguresOfAFailedRun(t *testing.T) {
+	var out strings.Builder
+	printCapacityTable(CapacityOptions{Options: Options{Out: &out}, Series: []int{10, 20, 30}, Nodes: 1}, []capacityResult{
+		{[]string{"first", "second"}, []float64{100, 200}},
+		{[]string{"first"}, []float64{300}},
+	})
+	require.Contains(t, out.String(), "10 series | 20 series |\n|---|--:|--:|\n| first | 100 | 300 |\n| second | 200 | - |\n")
+}
+
 func TestStartTableOmitsFiguresThatARunLacks(t *testing.T) {
 	var out strings.Builder
 	printStartTable(ColdStartOptions{Options: Options{Out: &out}, Series: 1_000_000, Cores: 0.32}, [][2]startResult{

@@ -29,6 +29,7 @@ type shapeRun struct {
 	opts  ShapeOptions
 	shape shapes.Shape
 	dir   string
+	nodes int // Of each cluster. 0 means three.
 
 	sides    [2]side // Prometheus or the baseline, and the build under test.
 	began    time.Time
@@ -97,7 +98,7 @@ func (r *shapeRun) prepare(s *side, site *shapes.Site, name, bin string) error {
 		stock.Dir = dir
 		return r.addServers(s, stock)
 	}
-	s.cluster, err = local.NewCluster(local.ClusterOptions{Bin: bin, Dir: dir, NoAdminAPI: true, Flags: append(flags, r.opts.Flags...)})
+	s.cluster, err = local.NewCluster(local.ClusterOptions{Bin: bin, Dir: dir, Nodes: r.nodes, NoAdminAPI: true, Flags: append(flags, r.opts.Flags...)})
 	if err != nil {
 		return err
 	}
