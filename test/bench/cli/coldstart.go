@@ -19,6 +19,7 @@ func coldStartCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 	cmd.Flag("series", "Number of series, in targets of 2,000 that are scraped every 30 seconds.").Default("1000000").IntVar(&o.Series)
 	cmd.Flag("cores", "CPU quota of each server, which needs the permission to create cgroups. 0 means no quota.").Default("0").Float64Var(&o.Cores)
 	cmd.Flag("patience", "Maximum time for each start and stop.").Default("20m").DurationVar(&o.Patience)
+	cmd.Flag("start-only", "End each run once all targets are up.").BoolVar(&o.StartOnly)
 	cmd.Flag("repeat", "Number of runs, each with new servers.").Default("3").IntVar(&o.Rounds)
 	cmd.Flag("stock", "Path of the stock prometheus binary.").Default("prometheus").StringVar(&o.Stock)
 	cmd.Flag("baseline", "Path of another deucalion binary to compare with, in place of Prometheus.").ExistingFileVar(&o.Baseline)

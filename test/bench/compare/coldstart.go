@@ -18,9 +18,10 @@ import (
 // ColdStartOptions configures ColdStart.
 type ColdStartOptions struct {
 	Options
-	Series   int
-	Cores    float64       // The CPU quota of each server. 0 means none.
-	Patience time.Duration // How long each start may take.
+	Series    int
+	Cores     float64       // The CPU quota of each server. 0 means none.
+	Patience  time.Duration // How long each start may take.
+	StartOnly bool          // Ends a run once all targets are up.
 }
 
 // startFigure is something that ColdStart measures.
@@ -68,7 +69,7 @@ func ColdStart(ctx context.Context, o ColdStartOptions) (err error) {
 			name := o.sideNames()[i]
 			fmt.Fprintf(o.Out, "\n%s, run %d of %d\n", name, round, o.Rounds)
 			r := newStartRun(o, filepath.Join(o.Dir, fmt.Sprintf("start-%d-%d", round, i)))
-			if err := errors.Join(r.run(ctx, bin), r.close()); err != nil {
+			if err := errors.Join(r.run(ctx, bin, o.StartOnly), r.close()); err != nil {
 				fmt.Fprintln(o.Out, "FAILED:", err)
 				failures = append(failures, fmt.Errorf("%s, run %d: %w", name, round, err))
 			}

@@ -50,7 +50,10 @@ func newStartRun(o ColdStartOptions, dir string) *startRun {
 }
 
 // run measures a cluster of bin, or Prometheus if bin is empty. The caller must call close.
-func (r *startRun) run(ctx context.Context, bin string) error {
+func (r *startRun) run(ctx context.Context, bin string, startOnly bool) error {
+	if startOnly {
+		return r.runSteps(ctx, bin, r.startAll, r.firstScrapes)
+	}
 	return r.runSteps(ctx, bin, r.startAll, r.firstScrapes, r.steadyState, r.kill, r.restartGracefully)
 }
 
