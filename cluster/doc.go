@@ -51,6 +51,7 @@
 //
 // Each workaround is documented with the code that it protects and names the upstream issue. See
 // transferWatchdog (raft#696), readIndexer.leaderRound (VerifyLeader), and the packages raftnet
-// (raft#695, raft#612, futures that never complete), raftlog (raft#614, raft-wal's sealed tail) and
-// gossip (memberlist#222). The elector replaces a leader with a hung disk (raft#503).
+// (raft#695, raft#612, futures that never complete, the backoff of replication), raftlog (raft#614,
+// raft-wal's sealed tail) and gossip (memberlist#222). The elector replaces a leader with a hung disk
+// (raft#503).
 package cluster
