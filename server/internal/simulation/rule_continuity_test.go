@@ -47,7 +47,7 @@ func TestRulesContinue(t *testing.T) {
 		time.Sleep(d)
 	}
 	unplug := func(d time.Duration, m *machine) {
-		outside := []simnet.Flow{towards(scrapeTargets, m), towards(alertmanager, m)}
+		outside := []simnet.Flow{towards(scrapeTargets, m), towards(alertmanager, m), towards(fleetHost, m)}
 		m.w.net.Cut(false, append(m.w.flowsAround(m), outside...)...)
 		time.Sleep(d)
 	}
