@@ -190,9 +190,10 @@ func (r *startRun) probeWrites(ctx context.Context) (longest time.Duration) {
 	return longest
 }
 
-// steadyState lets the servers settle for an interval, and measures them for two more.
+// steadyState measures the servers for two intervals. It first lets three pass, because a node sorts
+// its new series and keeps the heap of its start for a minute.
 func (r *startRun) steadyState(ctx context.Context) error {
-	steady, err := r.measureSteady(ctx, shapes.LargeInterval, 2*shapes.LargeInterval)
+	steady, err := r.measureSteady(ctx, 3*shapes.LargeInterval, 2*shapes.LargeInterval)
 	if err != nil {
 		return err
 	}
