@@ -16,7 +16,7 @@ import (
 func capacityCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 	cmd := app.Command("capacity", "Measure the CPU time, memory, disk space and restarts of a node with millions of series.")
 	var o compare.CapacityOptions
-	cmd.Flag("series", "Number of series, in targets of 2,000 that are scraped every 30 seconds. Can be repeated.").
+	cmd.Flag("series", "Number of series, in targets of 2,000 that are scraped every minute. Can be repeated.").
 		Default("1000000", "4000000", "10000000").IntsVar(&o.Series)
 	cmd.Flag("nodes", "Number of nodes.").Default("1").IntVar(&o.Nodes)
 	cmd.Flag("memory", "Memory limit of each node in MiB, which needs the permission to create cgroups. 0 means no limit.").

@@ -16,6 +16,9 @@ import (
 	"github.com/deucaliondb/deucalion/test/bench/shapes"
 )
 
+// capacityInterval is the default scrape interval of Prometheus.
+const capacityInterval = time.Minute
+
 // CapacityOptions configures Capacity.
 type CapacityOptions struct {
 	Options
@@ -84,6 +87,7 @@ type capacityRun struct {
 
 func newCapacityRun(o CapacityOptions, series int, dir string) *capacityRun {
 	r := &capacityRun{startRun: newStartRun(ColdStartOptions{Options: o.Options, Series: series, Patience: o.Patience}, dir)}
+	r.shape = r.shape.WithInterval(capacityInterval)
 	r.nodes, r.memoryMiB, r.onFigure = o.Nodes, o.MemoryMiB, r.add
 	return r
 }
@@ -96,9 +100,9 @@ func (r *capacityRun) run(ctx context.Context) error {
 	return r.runSteps(ctx, r.opts.Bin, r.startAll, r.firstScrapes, r.steadyCosts, r.query, r.kill, r.awaitScrapes, r.restartGracefully, r.diskUsage)
 }
 
-// steadyCosts lets the nodes finish the work of their start, and measures them for four intervals.
+// steadyCosts lets the nodes finish the work of their start, and measures them for two intervals.
 func (r *capacityRun) steadyCosts(ctx context.Context) error {
-	steady, err := r.measureSteady(ctx, 4*shapes.LargeInterval, 4*shapes.LargeInterval)
+	steady, err := r.measureSteady(ctx, 2*capacityInterval, 2*capacityInterval)
 	if err != nil {
 		return err
 	}
@@ -117,7 +121,7 @@ func (r *capacityRun) query(ctx context.Context) error {
 	defer c.Close()
 	const seriesPerTarget = 20
 	began := time.Now()
-	if err := c.Expect(ctx, "count(rate(app_m3_total[2m]))", float64(seriesPerTarget*r.shape.Targets())); err != nil {
+	if err := c.Expect(ctx, "count(rate(app_m3_total[5m]))", float64(seriesPerTarget*r.shape.Targets())); err != nil {
 		return err
 	}
 	r.report("Seconds for the rates of 1% of the series", time.Since(began).Seconds())

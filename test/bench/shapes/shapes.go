@@ -115,6 +115,12 @@ func Large(series int) Shape {
 	}
 }
 
+// WithInterval returns s with another scrape interval.
+func (s Shape) WithInterval(d time.Duration) Shape {
+	s.interval = d
+	return s
+}
+
 // Heavy returns a shape with groups of seven rules that each read all targets. churn is the share
 // of the targets that is replaced per hour. Without targets, the shape has no rules either.
 func Heavy(targets, series, groups int, churn float64) Shape {
