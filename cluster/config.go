@@ -84,6 +84,9 @@ type Config struct {
 	// DefaultElectionTimeout). The other timeouts between nodes are proportional to it. A leader
 	// whose process has exited is replaced at once, whatever the value.
 	ElectionTimeout time.Duration
+	// QuotaExhausted reports whether the process has used up its CPU quota. The node then waits longer
+	// before it replaces a leader that commits nothing. Optional.
+	QuotaExhausted func() bool
 
 	// LogWriteTimeout makes the node call OnFatal if one write to the log or the stable store takes
 	// longer. The default is no limit, because a leader with a hung disk is replaced, and a restart

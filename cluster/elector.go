@@ -49,12 +49,14 @@ type elector struct {
 	campaigns *prometheus.CounterVec
 	awake     tick.AwakeClock
 
+	quotaExhausted func() bool // See Config.QuotaExhausted. May be nil.
+
 	// Only used by judge and act. The times are on awake.
 	leader       string // The latest leader, which may be this node.
 	leaderTerm   uint64 // Its term, or the term in which this node started.
 	leading      bool
 	leaderSince  time.Time
-	stuckAt      time.Time // When this node's own disk or FSM was last stuck.
+	stuckAt      time.Time // When this node's own disk, FSM or CPU was last stuck.
 	contact      time.Time // The latest result of Raft.LastContact, on the real clock.
 	contactSeen  time.Time
 	contactWith  string    // The leader that made the contact, or "" if it was a candidate.
@@ -152,6 +154,11 @@ func (e *elector) reasonToGiveUp(leader string, now time.Time) string {
 		return leaderStalled
 	}
 	stall := max(e.progress.leaderStall(), e.progress.forwards.stall(), e.peers.Unresponsive(leader))
+	// Nor would a node that has no CPU time left. An election would only add retries to the load.
+	mayBeOverload := stall >= e.timeouts.settle() && stall < e.timeouts.overload()
+	if mayBeOverload && e.quotaExhausted != nil && e.quotaExhausted() {
+		e.stuckAt = now
+	}
 	if min(stall, now.Sub(e.leaderSince), now.Sub(e.stuckAt)) >= e.timeouts.stall() {
 		return leaderStalled
 	}

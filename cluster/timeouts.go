@@ -15,6 +15,9 @@ func (t timeouts) election() time.Duration { return time.Duration(t) }
 // It is longer than election, because overload looks the same.
 func (t timeouts) stall() time.Duration { return t.election() * 3 / 2 }
 
+// overload is how long a node that has used up its CPU quota does not blame a stall on the leader.
+func (t timeouts) overload() time.Duration { return 12 * t.election() }
+
 // settle is how long a successor waits for the opinion of the remaining voters.
 func (t timeouts) settle() time.Duration { return t.election() / 10 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
@@ -29,6 +30,9 @@ var reloadFailedField = attribute.NewField[bool]("reload_failed")
 func (s *Server) replicationOptions(httpAddr net.Addr) node.ReplicationOptions {
 	cfg := &s.cfg
 	c := cfg.Cluster.Node
+	if c.QuotaExhausted == nil {
+		c.QuotaExhausted = new(scheduler.QuotaMeter).IsExhausted
+	}
 	c.HTTPAddress = httpAddr.String()
 	c.Version = nodeVersion(version.Version, version.GetRevision())
 	c.MaxStaleness = cfg.Web.API.Reads.MaxStaleness

@@ -55,6 +55,9 @@ func (s *storeState) lookup(r *Ref, ls labels.Labels, t, maxt int64) (x Sample, 
 	if t < s.cutoff.Load() {
 		return Sample{}, t, false, nil
 	}
+	if v, ok := s.newestFloat(r, t); ok {
+		return Sample{T: t, V: v}, t, true, nil
+	}
 	maxt, inMemtable, inBlock := s.narrow(r, ls, t, maxt)
 	if !inMemtable && !inBlock {
 		return Sample{}, maxt, false, nil
@@ -81,6 +84,20 @@ func (s *storeState) lookup(r *Ref, ls labels.Labels, t, maxt int64) (x Sample, 
 		return Sample{}, t, false, fmt.Errorf("look up %s at %d: %w", ls, t, durable.MarkCorruption(s.reportReadError(err)))
 	}
 	return x, maxt, found, nil
+}
+
+// newestFloat is a shortcut for the samples of a retried entry. Retries come when the cluster is
+// overloaded, so they must not cost more than the first attempt.
+func (s *storeState) newestFloat(r *Ref, t int64) (v float64, ok bool) {
+	s.mu.RLock()
+	m := s.active
+	ref := r.in(m)
+	usable := ref != 0 && !s.closed && len(m.deletes) == 0
+	s.mu.RUnlock()
+	if !usable {
+		return 0, false
+	}
+	return m.FloatAt(ref, t)
 }
 
 // narrow reports which kinds of tiers may have a sample of series ls at t. It opens no readers, which

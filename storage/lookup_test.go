@@ -68,6 +68,26 @@ func TestLateSampleAllocatesNothing(t *testing.T) {
 	require.Zero(t, testing.AllocsPerRun(100, func() { _, _, _ = x.Lookup(nil, all[0], base+1) }))
 }
 
+// Each node looks up every sample of a retried entry.
+func TestRetriedSampleAllocatesNothing(t *testing.T) {
+	x, ls := openManual(t), series("a")
+	var ref Ref
+	for i := range int64(3) {
+		a := x.Appender()
+		a.Append(&ref, ls, Sample{T: base + i, V: float64(i)})
+		require.NoError(t, a.Commit())
+	}
+	require.Zero(t, testing.AllocsPerRun(100, func() {
+		if got, found, _ := x.Lookup(&ref, ls, base+2); !found || got.V != 2 {
+			t.Error(got, found)
+		}
+	}))
+	require.NoError(t, x.Delete(base+2, base+2, []*labels.Matcher{labels.MustNewMatcher(labels.MatchNotEqual, "__name__", "")}))
+	_, found, err := x.Lookup(&ref, ls, base+2)
+	require.NoError(t, err)
+	require.False(t, found, "a deleted sample")
+}
+
 func BenchmarkLateSample(b *testing.B) {
 	x, all := lateStore(b, 10_000)
 	lookup := func(b *testing.B) {

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 
+	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/mem"
@@ -66,6 +67,7 @@ func (s *storeState) newMemtable() *memtable {
 // prepareLoop periodically adds new series to the postings of the active memtable. After a start or
 // a snapshot all series are new, and the first query would otherwise have to index them.
 func (s *Store) prepareLoop() {
+	var quota scheduler.QuotaMeter
 	for {
 		select {
 		case <-s.ctx.Done():
@@ -79,7 +81,7 @@ func (s *Store) prepareLoop() {
 		m := s.active
 		m.acquire()
 		s.mu.Unlock()
-		m.PrepareContext(s.ctx)
+		m.PrepareContext(s.ctx, quota.IsExhausted)
 		m.release()
 	}
 }

@@ -190,7 +190,7 @@ func (s *Store) quarantine(name string, why error) error {
 		return fmt.Errorf("snapshot %s: %w", dir, why)
 	}
 	s.corruptIndex = max(s.corruptIndex, indexOf(name))
-	s.logger.Error("Quarantined corrupt Raft snapshot; falling back to the previous one, if any",
+	s.logger.Error("Quarantined corrupt Raft snapshot; the node starts from its other snapshot, if it has one",
 		"snapshot", dir+durable.CorruptSuffix, "err", why)
 	return durable.Rename(dir, dir+durable.CorruptSuffix)
 }

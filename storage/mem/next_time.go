@@ -31,6 +31,15 @@ func (t *Table) NextTime(ref storage.SeriesRef, ls labels.Labels, at int64) (nex
 	return min(next, nextOutOfOrder), err
 }
 
+// FloatAt returns the value of a series at a time, if that is its newest sample and a plain float in
+// an open chunk. It decodes nothing.
+func (t *Table) FloatAt(ref storage.SeriesRef, at int64) (v float64, ok bool) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	s := t.at(ref)
+	return math.Float64frombits(s.value), s.maxt == at && s.n > 0 && s.bytes != nil
+}
+
 // nextTime is like Table.NextTime for a run. Its chunks may overlap.
 func (r *run) nextTime(at int64) (int64, error) {
 	next := int64(math.MaxInt64)

@@ -199,22 +199,23 @@ const (
 // Prepare indexes all new series, so that the next reader does not have to. If there are very many,
 // it also sorts them, which the flush would have to do anyway. It waits with that until they have
 // stopped arriving, because the arrivals need the CPU time, and one sort is cheaper than several merges.
-func (t *Table) Prepare() { t.PrepareContext(context.Background()) }
+func (t *Table) Prepare() { t.PrepareContext(context.Background(), func() bool { return false }) }
 
 // PrepareContext is like Prepare, but abandons the sort when ctx is done, because it can take a minute.
-func (t *Table) PrepareContext(ctx context.Context) {
+// It also postpones the sort until isBusy has returned false for a while.
+func (t *Table) PrepareContext(ctx context.Context, isBusy func() bool) {
 	t.index()
 	all, _ := t.Counts()
 	arrived, unsorted := all-int(t.prepared.Swap(int64(all))), all
 	if o := t.order.Load(); o != nil {
 		unsorted -= len(*o)
 	}
-	if arrived >= unsorted/100 {
+	if unsorted < slowSortSeries || arrived >= unsorted/100 || isBusy() {
 		t.quiet.Store(0)
 		return
 	}
 	quiet := t.quiet.Add(1)
-	if unsorted >= slowSortSeries && quiet >= quietPrepares {
+	if quiet >= quietPrepares {
 		var canceled atomic.Bool
 		defer context.AfterFunc(ctx, func() { canceled.Store(true) })()
 		t.ranksUnless(&canceled)

@@ -57,7 +57,11 @@ func TestPrepareSortsManySeriesOnceTheyHaveArrived(t *testing.T) {
 		table.Prepare()
 	}
 	require.Nil(t, table.order.Load())
-	table.Prepare()
+	table.PrepareContext(t.Context(), func() bool { return true })
+	require.Nil(t, table.order.Load(), "a busy node has sorted")
+	for range quietPrepares {
+		table.Prepare()
+	}
 	require.NotNil(t, table.order.Load())
 }
 

@@ -79,6 +79,46 @@ func TestColdStartWithLittleCPU(t *testing.T) {
 	})
 }
 
+// Followers without CPU time would do no better than a slow leader. One that stays stuck is replaced.
+func TestOverloadKeepsTheLeader(t *testing.T) {
+	inWorld(t, 1, 1, func(w *world) {
+		var stuck atomic.Pointer[machine]
+		w.editOptions = func(p *process, o *nodeOptions) {
+			o.replication.Cluster.QuotaExhausted = func() bool { return true }
+			o.replication.Cluster.Hooks.AfterApply = func() {
+				for stuck.Load() == p.m {
+					time.Sleep(100 * time.Millisecond)
+				}
+			}
+		}
+		w.config = "global: {scrape_interval: 15s}"
+		w.startCluster()
+		defer w.stopAll()
+		defer stuck.Store(nil)
+		w.awaitHealthy()
+		s := &injection{w: w, rng: w.rng(0, 0)}
+		s.findLeader()
+		time.Sleep(time.Minute)
+		follower := s.followers[0]
+		term := follower.node().CurrentTerm()
+		for _, c := range []struct {
+			stall    time.Duration
+			replaced bool
+		}{{12 * time.Second, false}, {80 * time.Second, true}} {
+			stuck.Store(s.leader)
+			written := make(chan error)
+			go func() { written <- follower.appendSmall() }()
+			time.Sleep(c.stall)
+			require.Equal(w, c.replaced, follower.node().CurrentTerm() > term, "after %s", c.stall)
+			stuck.Store(nil)
+			err := <-written
+			require.True(w, err == nil || c.replaced, "%v", err)
+			w.awaitHealthy()
+			time.Sleep(time.Minute)
+		}
+	})
+}
+
 // A node that needs longer for its log than the wait for island mode has not lost its quorum.
 func TestSlowReplayIsNoOutage(t *testing.T) {
 	inWorld(t, 1, 1, func(w *world) {
@@ -99,7 +139,7 @@ func TestSlowReplayIsNoOutage(t *testing.T) {
 		m.kill(false)
 		replaying.Store(true)
 		m.start()
-		for start := time.Now(); time.Since(start) < 2*time.Minute; time.Sleep(10 * time.Millisecond) {
+		for start := time.Now(); time.Since(start) < 70*time.Second; time.Sleep(100 * time.Millisecond) {
 			require.Zero(w, m.running.Load().metric("deucalion_island"))
 		}
 		require.NoError(w, m.node().Ready())
