@@ -15,8 +15,8 @@ const (
 	absentPollInterval = 100 * time.Millisecond
 )
 
-// awaitReturn blocks for as long as the follower of a failed request is down, and reports whether it
-// has returned. The request is then sent once more.
+// awaitReturn blocks for as long as the follower of a failed request is down, and reports whether the
+// request should then be sent once more.
 //
 // Workaround: after each failed request, hashicorp/raft 1.7.3 doubles its delay before the next one, up
 // to 10.24 s, and nothing ends that delay. A follower that was down for ten seconds would wait up to ten
@@ -26,7 +26,7 @@ const (
 // Cost: after some minutes of absence, the delay still reaches its maximum, but a returning
 // follower then meets it only one time in seven. Test: TestRestartedFollowerIsReadyAtOnce. The
 // workaround can be removed when a successful heartbeat ends Raft's delay.
-func (t Transport) awaitReturn(id raft.ServerID, m *raft.AppendEntriesRequest) (returned bool) {
+func (t Transport) awaitReturn(id raft.ServerID, m *raft.AppendEntriesRequest) (resend bool) {
 	if isHeartbeat(m) || t.followerState == nil {
 		return false
 	}
@@ -34,9 +34,19 @@ func (t Transport) awaitReturn(id raft.ServerID, m *raft.AppendEntriesRequest) (
 	for start := time.Now(); time.Since(start) < maxAbsentPause; time.Sleep(absentPollInterval) {
 		isFollower, isDown := t.followerState(string(id), m.Term)
 		if !isFollower || !isDown {
-			return isFollower && wasDown
+			return isFollower && wasDown && t.isInLog(m)
 		}
 		wasDown = true
 	}
 	return false
+}
+
+// isInLog reports whether Raft could still build m. Otherwise the follower needs a snapshot, because the
+// files to which its entries refer, such as those of an import, may have been deleted with them.
+func (t Transport) isInLog(m *raft.AppendEntriesRequest) bool {
+	if t.log == nil {
+		return false
+	}
+	first, err := t.log.FirstIndex()
+	return err == nil && first > 0 && first <= max(m.PrevLogEntry, 1)
 }
