@@ -155,6 +155,17 @@ func TestCorruptSegmentSparesOneSnapshot(t *testing.T) {
 	require.Equal(t, 1.0, testutil.ToFloat64(f.metrics.corruptSegments))
 }
 
+// A catch-up fetches only one copy of each segment.
+func TestMissingSpareIsNoCorruption(t *testing.T) {
+	f, l := newFSMAtLevel(t, entry.LevelLabelSegments)
+	writeUsers(t, f, l, 0, 200, base)
+	fetched := persist(t, f)
+	require.NoError(t, os.Remove(filepath.Join(fetched, segmentsOf(t, fetched)[0].Path+".spare")))
+	g := newFSM(t, fetched)
+	requireRestores(t, g, persistAfter(t, g, fetched))
+	require.Zero(t, testutil.ToFloat64(g.metrics.corruptSegments))
+}
+
 func TestSegmentsOfAnotherLogAreNotLinked(t *testing.T) {
 	other, l := newFSMAtLevel(t, entry.LevelLabelSegments)
 	writeUsers(t, other, l, 0, 10, base)

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"io/fs"
 	"math"
 	"os"
 	"path/filepath"
@@ -108,7 +109,9 @@ func (s *State) planSegments(ctx context.Context, previous Previous) (plan []par
 		}
 		isOwn := slices.Contains(previous.Own, x)
 		c, err := s.checkSegment(previous.Dir, x, isOwn)
-		if err != nil && isOwn && previous.OnCorrupt != nil {
+		// A snapshot from another node has no spare copies.
+		isCorrupt := isOwn && err != nil && !errors.Is(err, fs.ErrNotExist) && !durable.IsSystemError(err)
+		if isCorrupt && previous.OnCorrupt != nil {
 			previous.OnCorrupt(filepath.Join(previous.Dir, x.Path), err)
 		}
 		if err != nil || c.firstID < next || !s.isWorthKeeping(x, c) {
