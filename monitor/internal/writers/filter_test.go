@@ -190,6 +190,7 @@ func TestScrapes(t *testing.T) {
 		"a failure ends the series":    {local: "0:x 60: 120:", x: "0 60!", up: "0 60 120"},
 		"failures wait":                {local: "0:x 60:", notFinal: true, x: "0", up: "0"},
 		"failures of a cut-off node":   {local: "0:x 60: 120:", cutOff: true, x: "0 60!", up: "0 60!"},
+		"the cluster reports later":    {local: "0:x 60:", cluster: "61:", cutOff: true, x: "0 60!", up: "0"},
 		"the series ends with the gap": {local: "0:x,y 60:x,y", cluster: "61:y", x: "0 61!", up: "0"},
 		"both fail after a success":    {local: "0:x 60:", cluster: "1: 61:", cutOff: true, x: "0 60!"},
 		"a lost scrape has the marker": {local: "0:x,y 61:y 120:y", cluster: "0:x,y 60:x,y", x: "120!", up: "120"},

@@ -115,9 +115,20 @@ func (s *selection) scraped(n int, w Writer, decisions []decision) {
 		}
 	case d.addsNothing(), d.end == never, continuesHere:
 	case d.fate == lost && !hasValue(between(s.known, x.T, x.T+1)): // Another node's scrape has the same time.
+	case s.isReportedInstead(n, w, d.end):
 	case len(between(s.known, x.T+1, d.end)) == 0:
 		s.addMarker(d.end)
 	}
+}
+
+// isReportedInstead reports whether the sample after local[n] is the report of a scrape at end, and the
+// cluster has its own for that interval. The series then continues, although that scrape is not stored.
+func (s *selection) isReportedInstead(n int, w Writer, end int64) bool {
+	if s.following(n) != end || s.local[n+1].IsStale() {
+		return false
+	}
+	slot := w.slot(end)
+	return hasValue(between(s.known, slot, slot+w.Interval))
 }
 
 // endTracked ends a series with exposed timestamps after its last local sample, if the cluster's next
