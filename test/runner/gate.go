@@ -76,7 +76,7 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 		only: "TestJitterFollowsSeed|TestMixedFaults|TestFleetFollowsLeader|TestLowDisks|TestStall.*|TestPatienceWithSilentLeader|TestBucket.*|" +
 			"TestRolloutEndsTargetsWhileVoterIsDown|TestGrowthWithoutFilesKeepsAlerting|TestRemoteWriteFindsTheNodeThatIsAccepted|" +
 			"TestKeptFiles.*|TestDeleteDuringImport|TestBlocksAddedToRunningNode|TestIslandIsDownDuringDelete|" +
-			"TestSmallSiteRejoins|TestColdStart.*|TestQueriesWarnOfAbsentIsland|TestFleetOutageOfRack",
+			"TestSmallSiteRejoins|TestColdStart.*|TestOverloadKeepsTheLeader|TestQueriesWarnOfAbsentIsland|TestFleetOutageOfRack",
 	},
 	{name: "walk", packages: simulation, only: "TestRandomWalk", short: true, build: simulationBuild, load: core},
 	chart,

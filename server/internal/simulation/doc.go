@@ -52,6 +52,7 @@
 //   - The TestPatience tests are fixed scenarios for the slow faults, a silent leader, and a follower
 //     that accepts no connections. They bound the elections, and require that a cluster which cannot
 //     commit replaces its leader or is not ready.
+//   - TestOverloadKeepsTheLeader stalls a leader whose followers have used up their CPU quota.
 //   - TestColdStartWithLittleCPU charges time for each new series, so that the first scrapes take
 //     several intervals. The cluster must keep its leader, its targets, its writes and its rules.
 //   - TestOutages repeatedly loses quorum for minutes. Set DEUCALION_SIMULATION_OUTAGES=yes to
