@@ -15,6 +15,11 @@ const (
 	absentPollInterval = 100 * time.Millisecond
 )
 
+// followerWatch holds Config.FollowerState.
+type followerWatch struct {
+	state func(id string, term uint64) (isFollower, isDown bool)
+}
+
 // awaitReturn blocks for as long as the follower of a failed request is down, and reports whether the
 // request should then be sent once more.
 //
@@ -27,12 +32,12 @@ const (
 // follower then meets it only one time in seven. Test: TestRestartedFollowerIsReadyAtOnce. The
 // workaround can be removed when a successful heartbeat ends Raft's delay.
 func (t Transport) awaitReturn(id raft.ServerID, m *raft.AppendEntriesRequest) (resend bool) {
-	if isHeartbeat(m) || t.followerState == nil {
+	if isHeartbeat(m) || t.followers == nil || t.followers.state == nil {
 		return false
 	}
 	wasDown := false
 	for start := time.Now(); time.Since(start) < maxAbsentPause; time.Sleep(absentPollInterval) {
-		isFollower, isDown := t.followerState(string(id), m.Term)
+		isFollower, isDown := t.followers.state(string(id), m.Term)
 		if !isFollower || !isDown {
 			return isFollower && wasDown && t.isInLog(m)
 		}

@@ -46,9 +46,8 @@ type Transport struct {
 	*idler
 	heartbeats *heartbeatFilter
 	limits     *batchLimits
-	log        raft.LogStore // See Config.Log.
-
-	followerState func(id string, term uint64) (isFollower, isDown bool) // See Config.FollowerState.
+	log        raft.LogStore  // See Config.Log.
+	followers  *followerWatch // A pointer, because Transport must stay comparable.
 }
 
 // Consumer implements raft.Transport. It delivers the RPCs that pass the filter.
@@ -177,7 +176,7 @@ func New(c Config) Transport {
 		c.Space = func() reserve.Space { return reserve.Of(c.Disk) }
 	}
 	t.filter = newFilter(t.NetworkTransport.Consumer(), c.Recovery, c.Space, c.View)
-	t.filter.commitLimit, t.log, t.followerState = c.CommitLimit, c.Log, c.FollowerState
+	t.filter.commitLimit, t.log, t.followers = c.CommitLimit, c.Log, &followerWatch{c.FollowerState}
 	t.pacer, t.idler = newPacer(c.Committed), &idler{backlogged: c.Backlogged, pause: c.IdlePause}
 	t.heartbeats = &heartbeatFilter{maxAge: c.Door.ElectionTimeout() / 5}
 	t.limits = &batchLimits{target: timeout / 5, bytes: map[raft.ServerID]int{}}
