@@ -20,7 +20,7 @@ const (
 	exhaustedPercent = 80
 )
 
-// QuotaMeter tells whether the kernel throttles this process. Every step of every goroutine then waits
+// QuotaMeter reports whether the kernel throttles this process. Every step of every goroutine then waits
 // for the next period of the quota, so a commit takes seconds. The zero value is ready to use. Safe for
 // concurrent use.
 type QuotaMeter struct {
