@@ -23,11 +23,11 @@ import (
 // Config configures a Server. Most fields correspond to a flag of the deucalion command, and
 // docs/reference/flags.md lists their defaults. Start with [DefaultConfig] to get all of them.
 //
-// In a Config that is written as a literal, [New] fills in the defaults of the fields that a node
-// cannot work without: the data directory, the configuration file, the addresses, and the limits
-// of connections, queries and alert notifications. Every other zero means the same as a flag that is
-// set to 0 or "". So such a node has no series limit, disk space check, island mode or HTTP read
-// timeout, and accepts no remote-write message type.
+// [New] always fills in the defaults of the fields that a node cannot work without: the data
+// directory, the configuration file, the addresses, and the limits of connections, queries and alert
+// notifications. A minimal Config, which leaves Query.MaxConcurrency at 0, also gets the command's
+// safeguards, such as the series limit, the disk space check, island mode and the undo windows. In
+// any other Config, a zero disables them, like a flag that is set to 0.
 //
 // Some fields are the option structs of other packages. The caller sets their plain values, such
 // as limits and timeouts. The server sets the fields that refer to other components.
@@ -153,7 +153,8 @@ type ClusterConfig struct {
 // QueryConfig configures the PromQL engine.
 type QueryConfig struct {
 	Engine promql.EngineOpts
-	// MaxConcurrency limits the queries that run concurrently. 0 selects the default.
+	// MaxConcurrency limits the queries that run concurrently. 0 selects the default, here and for
+	// the safeguards that [Config] lists.
 	MaxConcurrency int
 	// NoFastPaths leaves all evaluation of PromQL to Prometheus's engine.
 	NoFastPaths bool
