@@ -4,35 +4,25 @@
 package server
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
-	"github.com/prometheus/prometheus/util/runutil"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/cluster/statefulset"
 	"github.com/deucaliondb/deucalion/cluster/wire"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/server/internal/keysecret"
 	"github.com/deucaliondb/deucalion/server/internal/node"
 )
 
-const (
-	// keyTimeout bounds the first read of the cluster key. It outlasts a brief outage of the API.
-	keyTimeout = time.Minute
-	// keyRefreshInterval is how often the Secret is checked for a new cluster key.
-	keyRefreshInterval = 30 * time.Second
-	// volumeTimeout bounds the lookup of the data volume. It is short because it delays every
-	// start.
-	volumeTimeout = 2 * time.Second
-)
+// volumeTimeout bounds the lookup of the data volume. It is short because it delays every start.
+const volumeTimeout = 2 * time.Second
 
 // setUpKubernetes fills in the fields of cfg.Node that come from the Kubernetes API. It returns
 // this pod's StatefulSet if cfg.Kubernetes is set, and nil otherwise.
@@ -55,7 +45,7 @@ func setUpKubernetes(env node.Env, cfg *ClusterConfig) (pods *statefulset.Set, e
 	if cfg.KeySecret != "" {
 		file := filepath.Join(env.Dir, "cluster.key")
 		cfg.Node.Credentials = func(id string) (*wire.Credentials, error) { return wire.KeyFileCredentials(file, id) }
-		err = syncClusterKey(env, set.Secret(cfg.KeySecret), file, failures)
+		err = syncClusterKey(env, keysecret.New(set, cfg.KeySecret, file, env.Logger), failures)
 	}
 	return pods, err
 }
@@ -78,39 +68,15 @@ func useStatefulSet(env node.Env, c *cluster.Config, set *statefulset.Set) {
 	}
 }
 
-// syncClusterKey copies the cluster key from secret to file, so that the node can also start while
-// the Kubernetes API is down. It refreshes the copy until shutdown, so keys can be rotated in a
-// Secret in the same way as in a key file.
-func syncClusterKey(env node.Env, secret *statefulset.Secret, file string, failures prometheus.Counter) error {
-	update := func(ctx context.Context) error {
-		cached, _ := os.ReadFile(file) // The file does not exist on the first start.
-		// If the Secret has no key, for example because it was recreated, it gets the cached one.
-		fallback := cached
-		if len(cached) == 0 {
-			fallback = []byte(wire.NewKey())
-		}
-		key, err := secret.Entry(ctx, "cluster.key", fallback)
-		if err != nil || bytes.Equal(cached, key) {
-			return err
-		}
-		return durable.ReplaceSecret(file, key)
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), keyTimeout)
-	defer cancel()
-	err := runutil.Retry(time.Second, ctx.Done(), func() error {
-		err := update(ctx)
-		if cached, _ := os.ReadFile(file); err != nil && len(cached) > 0 {
-			env.Logger.Warn("Failed to read the cluster key from the Secret; using the copy in the data directory", "err", err)
-			return nil
-		}
-		return err
-	})
-	if err != nil {
+// syncClusterKey loads the cluster key. It refreshes the key until shutdown, so keys can be rotated
+// in a Secret in the same way as in a key file.
+func syncClusterKey(env node.Env, key *keysecret.Key, failures prometheus.Counter) error {
+	if err := key.Load(context.Background()); err != nil {
 		return fmt.Errorf("read the cluster key from the Secret: %w", err)
 	}
 	env.Shutdown.Go(func(ctx context.Context) {
-		for cluster.Sleep(ctx, keyRefreshInterval); ctx.Err() == nil; cluster.Sleep(ctx, keyRefreshInterval) {
-			if err := update(ctx); err != nil && ctx.Err() == nil {
+		for cluster.Sleep(ctx, keysecret.RefreshInterval); ctx.Err() == nil; cluster.Sleep(ctx, keysecret.RefreshInterval) {
+			if err := key.Refresh(ctx); err != nil && ctx.Err() == nil {
 				failures.Inc()
 				env.Logger.Warn("Failed to refresh the cluster key from the Secret", "err", err)
 			}

@@ -25,14 +25,15 @@ func (s *Set) Secret(name string) *Secret { return &Secret{s, name} }
 const maxConflicts = 10
 
 // Entry returns the value of an entry in the Secret, first setting it to fresh if it does not
-// exist. If several pods race, all of them get the winner's value.
+// exist. If several pods race, all of them get the winner's value. With an empty fresh, Entry
+// only reads.
 func (s *Secret) Entry(ctx context.Context, entry string, fresh []byte) ([]byte, error) {
 	for range maxConflicts {
 		var now corev1.Secret
 		if _, err := s.set.call(ctx, http.MethodGet, "secrets/"+s.name, nil, &now); err != nil {
 			return nil, fmt.Errorf("read the Secret %s: %w", s.name, err)
 		}
-		if b := now.Data[entry]; len(b) > 0 {
+		if b := now.Data[entry]; len(b) > 0 || len(fresh) == 0 {
 			return b, nil
 		}
 		patch, err := json.Marshal(map[string]any{

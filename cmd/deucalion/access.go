@@ -25,7 +25,7 @@ type clusterAccess struct {
 func (a *clusterAccess) flags(app *kingpin.Application) {
 	app.Flag("cluster.key-file", "File with the key that all nodes of the cluster share. Create it with \"deucalion keygen\". To rotate keys, list several, one per line: the first is used and all are accepted.").
 		PlaceHolder("<file>").StringVar(&a.keyFile)
-	app.Flag("cluster.key-secret", "Name of a Kubernetes Secret in this pod's namespace that holds the cluster key in its entry cluster.key. The first node generates the key if the entry is missing. The service account needs permission to get and patch the Secret.").
+	app.Flag("cluster.key-secret", "Name of a Kubernetes Secret in this pod's namespace that holds the cluster key in its entry cluster.key. If the entry is missing, a node that has the key writes it back, or else one node generates it. The service account needs permission to get and patch the Secret.").
 		PlaceHolder("<name>").StringVar(&a.keySecret)
 	app.Flag("cluster.tls-config", "File that configures TLS certificates for the connections between nodes, as an alternative to a key. It has the same format as for Alertmanager's flag of this name.").
 		PlaceHolder("<file>").StringVar(&a.tlsConfig)

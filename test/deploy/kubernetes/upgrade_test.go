@@ -111,15 +111,14 @@ func TestUpgradeFromReleasedChart(t *testing.T) {
 	})
 }
 
+const readKey = `kubectl get secret deucalion -o jsonpath='{.data.cluster\.key}' | base64 -d`
+
 // The released chart copied the key into each upgraded release. Without server-side apply, as in
 // Helm 3, the next upgrade removes that copy from the Secret.
 func TestRollbackKeepsRotatedKey(t *testing.T) {
 	s := newSite(t)
 	upgrade := s.installReleasedChart(framework.LastRelease, "--server-side=false")
-	const (
-		readKey  = `kubectl get secret deucalion -o jsonpath='{.data.cluster\.key}' | base64 -d`
-		manifest = "helm get manifest deucalion"
-	)
+	const manifest = "helm get manifest deucalion"
 	first := s.run(readKey)
 	s.run("helm upgrade deucalion deploy/helm --reuse-values")
 	require.Contains(t, s.run(manifest), "cluster.key:")
@@ -137,6 +136,18 @@ func TestRollbackKeepsRotatedKey(t *testing.T) {
 	s.run("helm rollback deucalion 3")
 	require.Equal(t, both, s.run(readKey))
 	s.awaitCluster(3)
+}
+
+// The new pods start with empty volumes just after Helm has removed the key from the Secret.
+func TestUpgradeWithScaleUpKeepsKey(t *testing.T) {
+	s := newSite(t)
+	upgrade := s.installReleasedChart(framework.LastRelease, "--server-side=false", "--set replicas=1")
+	first := s.run(readKey)
+	s.run("helm upgrade deucalion deploy/helm --reuse-values")
+	s.run(upgrade + ",replicas=3")
+	s.awaitRollout()
+	s.awaitCluster(3)
+	require.Equal(t, first, s.run(readKey))
 }
 
 func TestUpgradeFromChartWithoutInstanceLabel(t *testing.T) {

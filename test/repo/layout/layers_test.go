@@ -74,7 +74,7 @@ var tiers = []tier{
 	}},
 	{5, []string{"api/adminpb api/internal/*pb api/storepb", "api/federate api/internal/* api/remotewrite", "api"}},
 	{6, []string{
-		"server/internal/configcheck server/internal/configpush server/internal/httpserver server/internal/retentionpreview",
+		"server/internal/configcheck server/internal/configpush server/internal/httpserver server/internal/keysecret server/internal/retentionpreview",
 		"server/internal/node",
 		"server server/internal/simulation",
 	}},
