@@ -237,7 +237,7 @@ priorityClassName: ""
 # the nodes.
 topologySpreadConstraints: []
 
-# Each key replaces that of the default. `null` removes it, and so does `false` unless the default is
+# Each key replaces that of the default. `null` removes it, and so does `false` unless the field is
 # a Boolean. By default, at most one pod runs on a machine; `podAntiAffinity: false` allows more.
 affinity: {}
 # Like `affinity`. By default, pods run as user 65534.

@@ -57,7 +57,7 @@ serviceAccountName: {{ quote $account }}
 {{- include "deucalion.fields" (pick (lookup "v1" "ServiceAccount" .Release.Namespace $account) "imagePullSecrets") }}
 {{- end }}
 automountServiceAccountToken: true
-affinity: {{ pick .Values.affinity "nodeAffinity" | toJson }}
+affinity: {{ pick (include "deucalion.override" (list . "affinity") | fromJson) "nodeAffinity" | toJson }}
 containers:
 - name: check
   {{- include "deucalion.container" . | nindent 2 }}

@@ -33,14 +33,14 @@ Argo CD can lose a null.
 */}}
 {{- define "deucalion.override" -}}
 {{- $root := first . -}}
-{{- $defaults := index (include "deucalion.podDefaults" $root | fromYaml) (last .) -}}
-{{- $result := deepCopy $defaults -}}
+{{- $result := index (include "deucalion.podDefaults" $root | fromYaml) (last .) -}}
+{{- $booleans := list "allowPrivilegeEscalation" "privileged" "readOnlyRootFilesystem" "runAsNonRoot" -}}
 {{- if include "deucalion.onOpenShift" $root -}}
   {{- $result = omit $result "runAsUser" "runAsGroup" "fsGroup" -}}
 {{- end -}}
 {{- range $key, $value := index $root.Values (last .) -}}
   {{- $isFalse := eq (toJson $value) "false" -}}
-  {{- $takesBoolean := kindIs "bool" (dig $key false $defaults) -}}
+  {{- $takesBoolean := has $key $booleans -}}
   {{- if or (kindIs "invalid" $value) (and $isFalse (not $takesBoolean)) -}}
     {{- $_ := unset $result $key -}}
   {{- else -}}

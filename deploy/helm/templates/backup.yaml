@@ -65,7 +65,7 @@ spec:
           restartPolicy: Never
           serviceAccountName: {{ include "deucalion.serviceAccountName" $ | quote }} # for a workload identity
           automountServiceAccountToken: false
-          affinity: {{ pick $.Values.affinity "nodeAffinity" | toJson }}
+          affinity: {{ pick (include "deucalion.override" (list $ "affinity") | fromJson) "nodeAffinity" | toJson }}
           containers:
           - name: {{ $command }}
             {{- include "deucalion.container" $ | nindent 12 }}

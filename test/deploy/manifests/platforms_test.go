@@ -99,6 +99,14 @@ func TestFalseRemovesDefaultsButKeepsBooleans(t *testing.T) {
 		toJSON(t, pod.Spec.Containers[0].SecurityContext))
 }
 
+// A later values file may remove a key that an earlier one has set, and that has no default.
+func TestFalseRemovesKeysWithoutDefault(t *testing.T) {
+	const values = "affinity: {nodeAffinity: false}\nsecurityContext: {runAsUser: false}\n" +
+		"podSecurityContext: {supplementalGroups: false}"
+	want := podTemplates(renderWithHooks(t, "m", withBackup))
+	require.Equal(t, want, podTemplates(renderWithHooks(t, "m", withBackup+values)))
+}
+
 func TestServiceMesh(t *testing.T) {
 	for mesh, want := range map[string]struct{ ports, annotation string }{
 		"istio":   {"[{port: http}, {port: 15008}]", "sidecar.istio.io/nativeSidecar"},
