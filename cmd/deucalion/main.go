@@ -15,9 +15,16 @@ import (
 	"os"
 	"os/exec"
 	"syscall"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/volumeowner"
 )
 
 func main() {
+	// Subcommands are checked too, because some of them change the data directory.
+	if err := volumeowner.ClaimFromEnvironment(); err != nil {
+		fmt.Fprintln(os.Stderr, "Error:", err)
+		os.Exit(exitFailed)
+	}
 	environment := os.Environ() // The server sets GOGC, which must not look like the user's choice.
 	code := run(context.Background(), os.Args[1:], os.Stdout, os.Stderr)
 	if code == exitRestart {

@@ -32,6 +32,9 @@ x-node: &node
   pull_policy: never # the "key" service builds the image
   restart: unless-stopped
   depends_on: {key: {condition: service_completed_successfully}}
+  environment: # for the volume "owner"; see the end of this file
+    DEUCALION_COMPOSE_PROJECT: ${COMPOSE_PROJECT_NAME:-}
+    DEUCALION_VOLUME_PREFIX: ${DEUCALION_VOLUME_PREFIX:-compose}
   stop_grace_period: 2m # leadership transfer, drain and final snapshot take up to 90 s
   read_only: true
   cap_drop: [ALL]
@@ -59,7 +62,7 @@ services:
     depends_on: {}
     healthcheck: {disable: true}
     network_mode: none
-    volumes: ["key:/data"]
+    volumes: ["key:/data", "owner:/owner"]
   node1:
     <<: *node
     command:
@@ -77,6 +80,7 @@ services:
     volumes:
     - node1:/data
     - key:/key:ro
+    - owner:/owner
     - ./prometheus:/etc/prometheus:ro
     - ../prometheus:/etc/deucalion/rules:ro
     networks:
@@ -100,6 +104,7 @@ services:
     volumes:
     - node2:/data
     - key:/key:ro
+    - owner:/owner
     - ./prometheus:/etc/prometheus:ro
     - ../prometheus:/etc/deucalion/rules:ro
     networks:
@@ -123,6 +128,7 @@ services:
     volumes:
     - node3:/data
     - key:/key:ro
+    - owner:/owner
     - ./prometheus:/etc/prometheus:ro
     - ../prometheus:/etc/deucalion/rules:ro
     networks:
@@ -154,6 +160,7 @@ services:
     image: prom/alertmanager:v0.27.0
     command: [--config.file=/etc/alertmanager/alertmanager.yml, --storage.path=/alertmanager, "--web.external-url=http://localhost:9094/"]
     restart: unless-stopped
+    depends_on: {key: {condition: service_completed_successfully}}
     volumes: ["alertmanager:/alertmanager", "./alertmanager:/etc/alertmanager:ro"]
     networks: [client]
     ports: ["${DEUCALION_BIND:-127.0.0.1}:9094:9093"]
@@ -161,6 +168,7 @@ services:
   grafana:
     image: grafana/grafana:12.4.3
     restart: unless-stopped
+    depends_on: {key: {condition: service_completed_successfully}}
     environment:
       GF_SECURITY_ADMIN_PASSWORD: ${GRAFANA_PASSWORD:-admin}
       GF_ANALYTICS_REPORTING_ENABLED: "false"
@@ -181,8 +189,11 @@ networks:
     ipam: {config: [{subnet: "${DEUCALION_CLIENT_NET:-172.30.91}.0/24"}]}
 
 # Up to 0.4.0 the project was named after this directory, so the volumes keep the prefix "compose".
-# A project with another name (--project-name) needs its own DEUCALION_VOLUME_PREFIX.
+# A second project (--project-name) needs its own DEUCALION_VOLUME_PREFIX. The volume "owner" records
+# the first project that starts. In any other project, the "key" service and the nodes exit, so every
+# service with a volume depends on "key".
 volumes:
+  owner: {name: "${DEUCALION_VOLUME_PREFIX:-compose}_owner"}
   key: {name: "${DEUCALION_VOLUME_PREFIX:-compose}_key"}
   node1: {name: "${DEUCALION_VOLUME_PREFIX:-compose}_node1"}
   node2: {name: "${DEUCALION_VOLUME_PREFIX:-compose}_node2"}

@@ -21,7 +21,7 @@ import (
 
 // TestContainerUpgrade follows docs/how-to/docker-compose.md from the previous release: it moves
 // the volumes to a project with the current files and another name, and then replaces the image
-// of one node at a time.
+// of one node at a time. Finally, it returns to the Compose file of the previous release.
 func TestContainerUpgrade(t *testing.T) {
 	requireEngine(t)
 	previous := previousTree(t)
@@ -52,6 +52,18 @@ func TestContainerUpgrade(t *testing.T) {
 	w.requireVersion(t, current)
 	w.finish(t)
 
+	// The upgraded nodes have recorded their project, although the key service has not run again.
+	second := secondProject(t, c.project)
+	second.requireRefused(t, c.project)
+	second.compose(t, "down")
+
+	// The previous Compose file ignores the record, and finds the same data.
+	c.compose(t, "down")
+	c.copyFiles(t, previous)
+	c.compose(t, "up", "--detach")
+	w.requireSamples(t)
+
+	c.copyFiles(t, current)
 	c.compose(t, "down", "--volumes", "--timeout=0")
 	require.Empty(t, docker(t, "volume", "ls", "--quiet", "--filter", "name="+c.volumes))
 }

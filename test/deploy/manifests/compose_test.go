@@ -68,6 +68,20 @@ func TestComposeKeepsVolumeNames(t *testing.T) {
 	}
 }
 
+// TestComposeChecksVolumeOwner checks that no service with a volume starts before the "key" service
+// has compared the project with the owner of the volumes.
+func TestComposeChecksVolumeOwner(t *testing.T) {
+	p := loadCompose(t)
+	require.Equal(t, new("deucalion"), p.Services["key"].Environment["DEUCALION_COMPOSE_PROJECT"])
+	for name, s := range p.Services {
+		for _, v := range s.Volumes {
+			if v.Type == types.VolumeTypeVolume && name != "key" {
+				require.Equal(t, types.ServiceConditionCompletedSuccessfully, s.DependsOn["key"].Condition, name)
+			}
+		}
+	}
+}
+
 // TestComposeBuildsOnce checks that one service builds the image of the nodes, because parallel
 // builds of one tag can fail. The nodes must not look for that image in a registry.
 func TestComposeBuildsOnce(t *testing.T) {
