@@ -31,7 +31,7 @@ func ClaimFromEnvironment() error {
 }
 
 const refusal = `the volumes %[1]s_* belong to the Compose project %[2]q, not to %[3]q.
-First run "docker compose -p %[3]s down". Do not add --volumes, which would delete the data of %[2]q.
+First run "docker compose -p %[3]s down". Do not add --volumes, which can delete the data of %[2]q.
 To give %[3]q its own volumes, set DEUCALION_VOLUME_PREFIX to an unused prefix.
 To take the volumes over, run "docker compose -p %[2]s down" and "docker volume rm %[1]s_owner"`
 
