@@ -142,6 +142,7 @@ func TestRollbackKeepsRotatedKey(t *testing.T) {
 func TestUpgradeWithScaleUpKeepsKey(t *testing.T) {
 	s := newSite(t)
 	upgrade := s.installReleasedChart(framework.LastRelease, "--server-side=false", "--set replicas=1")
+	s.store("before")
 	first := s.run(readKey)
 	s.run("helm upgrade deucalion deploy/helm --reuse-values")
 	s.run(upgrade + ",replicas=3")
