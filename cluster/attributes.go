@@ -13,27 +13,6 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 )
 
-// PublishAttribute publishes the JSON encoding of value's result as a node attribute, which other
-// nodes see within a second through Members and Reports. A nil result is not reported. The attribute
-// is checked for changes once or twice a second, so value must be cheap and safe for concurrent use. A
-// change of the result wakes all callers that wait on MembersChanged.
-//
-// Code in this module publishes through a typed attribute.Key instead of calling this method.
-func (n *Node) PublishAttribute(name string, value func() any) {
-	n.attributes.add(publishedValue{name: name, value: value})
-}
-
-// AttributesChanged publishes the attributes now, instead of at the next check. It does not block.
-func (n *Node) AttributesChanged() { n.peers.NotifyChanged() }
-
-// AddStatusField adds a field to this node's entry in /api/v1/cluster. Unlike an attribute, it is
-// computed on request and is not polled by peers. A nil result is not reported.
-//
-// Code in this module publishes through a typed attribute.Field instead of calling this method.
-func (n *Node) AddStatusField(name string, value func() any) {
-	n.attributes.add(publishedValue{name: name, value: value, statusOnly: true})
-}
-
 // publishedValue is a node attribute or, if statusOnly is set, a status field.
 type publishedValue struct {
 	name       string
@@ -46,6 +25,16 @@ type publishedValue struct {
 type attributeRegistry struct {
 	mu     sync.Mutex
 	values []publishedValue // Append-only, so a copy of the slice can be read without mu.
+}
+
+// PublishAttribute implements attribute.Publisher.
+func (s *statusReporter) PublishAttribute(name string, value func() any) {
+	s.attributes.add(publishedValue{name: name, value: value})
+}
+
+// AddStatusField implements attribute.FieldPublisher.
+func (s *statusReporter) AddStatusField(name string, value func() any) {
+	s.attributes.add(publishedValue{name: name, value: value, statusOnly: true})
 }
 
 func (r *attributeRegistry) add(v publishedValue) {

@@ -39,36 +39,27 @@ type awaitResponse struct {
 // errCatchingUp stands for awaitResponse.CatchingUp.
 var errCatchingUp = errors.New("node is catching up")
 
-// AwaitAll waits until every live member has applied index and has finished the local work for
-// task. task is the ID of a tombstone cleanup or user snapshot entry, or "" for none.
-//
-// Members that are down, are catching up, or have stopped replicating because of a full disk, are not
-// waited for and are listed in away. None of them serves reads with bounded staleness. Such a member
-// does the work when it applies the entry. If it catches up from a snapshot instead, it cleans up the
-// blocks that it kept. It may never create a user snapshot.
-//
-// The error names the members that failed or had not finished when ctx was done. The default
-// timeout is 5 minutes.
-func (n *Node) AwaitAll(ctx context.Context, index uint64, task string) (away []string, err error) {
-	ctx, cancel := WithTimeout(ctx, awaitTimeout)
+// AwaitAll implements cluster.Node.AwaitAll.
+func (p *requestPath) AwaitAll(ctx context.Context, index uint64, task string) (away []string, err error) {
+	ctx, cancel := withTimeout(ctx, awaitTimeout)
 	defer cancel()
 	// Catch up first, because a lagging node may not know of a member that was just added.
-	if err := n.AwaitLocal(ctx, index, ""); err != nil {
-		return nil, fmt.Errorf("node %s: %w", n.id, err)
+	if err := p.AwaitLocal(ctx, index, ""); err != nil {
+		return nil, fmt.Errorf("node %s: %w", p.id, err)
 	}
 	start := time.Now()
 	expected := func(id string) bool {
-		r, _ := n.peers.Get(id)
-		rejectsEntry := r.Disk != "" && r.LastIndex < index && time.Since(start) > n.cfg.ElectionTimeout
-		return n.Alive(id) && (id == n.id || !rejectsEntry)
+		r, _ := p.network.Peers().Get(id)
+		rejectsEntry := r.Disk != "" && r.LastIndex < index && time.Since(start) > p.timeouts.election()
+		return p.network.Alive(id) && (id == p.id || !rejectsEntry)
 	}
-	ids := n.raft.memberIDs()
+	ids := p.raft.memberIDs()
 	errs := make([]error, len(ids))
 	var wg sync.WaitGroup
 	for i, id := range ids {
 		wg.Go(func() {
 			var response awaitResponse
-			response, errs[i] = wire.LongPoll[awaitResponse](ctx, n.network.calls, expected, id, callAwait, awaitRequest{index, task})
+			response, errs[i] = wire.LongPoll[awaitResponse](ctx, p.network.Calls(), expected, id, callAwait, awaitRequest{index, task})
 			if response.CatchingUp {
 				errs[i] = errCatchingUp
 			}
@@ -87,19 +78,20 @@ func (n *Node) AwaitAll(ctx context.Context, index uint64, task string) (away []
 }
 
 // handleAwait serves one poll of AwaitAll.
-func (n *Node) handleAwait(ctx context.Context, r awaitRequest) (awaitResponse, error) {
+func (p *requestPath) handleAwait(ctx context.Context, r awaitRequest) (awaitResponse, error) {
 	// The staleness is unlimited until the node has caught up after its start.
-	behind := n.Staleness() > n.cfg.MaxStaleness
-	if !behind || n.appliedIndex() >= r.Index {
-		return awaitResponse{}, n.AwaitLocal(ctx, r.Index, r.Task)
+	behind := p.progress.Staleness() > p.maxStaleness
+	applied, _ := p.fsm.Applied()
+	if !behind || applied >= r.Index {
+		return awaitResponse{}, p.AwaitLocal(ctx, r.Index, r.Task)
 	}
 	graceCtx, cancel := context.WithTimeout(ctx, catchUpGrace)
 	defer cancel()
-	err := n.AwaitLocal(graceCtx, r.Index, "")
+	err := p.AwaitLocal(graceCtx, r.Index, "")
 	if errors.Is(err, context.DeadlineExceeded) {
 		return awaitResponse{CatchingUp: true}, nil
 	}
-	err = n.AwaitLocal(ctx, r.Index, r.Task)
+	err = p.AwaitLocal(ctx, r.Index, r.Task)
 	// A snapshot has taken the place of the entry.
 	if errors.Is(err, fsm.ErrUnknownTask) {
 		return awaitResponse{CatchingUp: true}, nil
@@ -107,13 +99,13 @@ func (n *Node) handleAwait(ctx context.Context, r awaitRequest) (awaitResponse, 
 	return awaitResponse{}, err
 }
 
-// AwaitLocal waits until this node has applied index and has finished task. See AwaitAll.
-func (n *Node) AwaitLocal(ctx context.Context, index uint64, task string) error {
-	if n.fsm.Err() != nil {
-		return fmt.Errorf("%w: %w", ErrFSMFailed, n.fsm.Err())
+// AwaitLocal implements cluster.Node.AwaitLocal.
+func (p *requestPath) AwaitLocal(ctx context.Context, index uint64, task string) error {
+	if p.fsm.Err() != nil {
+		return fmt.Errorf("%w: %w", errFSMFailed, p.fsm.Err())
 	}
-	if err := n.fsm.Wait(ctx, index); err != nil || task == "" {
+	if err := p.fsm.Wait(ctx, index); err != nil || task == "" {
 		return err
 	}
-	return n.fsm.WaitTask(ctx, task)
+	return p.fsm.WaitTask(ctx, task)
 }

@@ -7,14 +7,11 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"strconv"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 )
@@ -25,11 +22,6 @@ const (
 	flushWait = 2 * time.Second
 	// backpressurePoll is how often a waiting write checks whether it may continue.
 	backpressurePoll = 20 * time.Millisecond
-
-	// maxQueuedBatches is the length at which Raft's queue for the FSM counts as full. When its 128
-	// slots are really full, Raft's main loop blocks and stops answering heartbeats, so a stalled FSM
-	// would cause elections. The rest is for the entries that are already on their way.
-	maxQueuedBatches = 64
 )
 
 // Values of the label "reason" of metrics.throttled.
@@ -70,7 +62,7 @@ func (b *backpressure) admit(ctx context.Context, data []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
-		Sleep(ctx, backpressurePoll)
+		sleep(ctx, backpressurePoll)
 		reason, text := b.check(external)
 		switch {
 		case reason == "":
@@ -82,7 +74,7 @@ func (b *backpressure) admit(ctx context.Context, data []byte) error {
 			if b.limiter.Allow(reason) {
 				b.logger.Warn("Rejecting writes until memory is freed; check the disk, or add memory", "reason", text)
 			}
-			return fmt.Errorf("%w: %s; retry later", ErrOverloaded, text)
+			return fmt.Errorf("%w: %s; retry later", errOverloaded, text)
 		}
 	}
 }
@@ -98,32 +90,4 @@ func (b *backpressure) check(external bool) (reason, text string) {
 		return throttledQueue, "the leader is behind in applying its log"
 	}
 	return "", ""
-}
-
-// applyQueueFull reports whether Raft should be given no more committed entries for now.
-func (h *raftHandle) applyQueueFull() bool {
-	r := h.get()
-	// Stats is slow, so first rule out the common case. Every batch has at least one entry.
-	if applied, _ := h.fsm.Applied(); r.AppliedIndex() < applied+maxQueuedBatches {
-		return false
-	}
-	queued, _ := strconv.Atoi(r.Stats()["fsm_pending"])
-	return queued >= maxQueuedBatches
-}
-
-// commitLimit returns the highest commit index that this follower should learn of now. A follower
-// whose FSM is behind thus keeps storing entries and answering heartbeats, and applies the entries
-// later. One message adds at most one batch to the FSM's queue. It is always safe to know less about
-// the commit index.
-func (h *raftHandle) commitLimit() uint64 {
-	r := h.get()
-	if h.applyQueueFull() {
-		return r.CommitIndex()
-	}
-	return max(r.CommitIndex(), r.AppliedIndex()) + raftnet.BatchEntries
-}
-
-// mayLimitCommit reports whether commitLimit may be holding back the follower that sent r.
-func mayLimitCommit(r peers.Report, fresh bool) bool {
-	return !fresh || r.LastIndex >= r.AppliedIndex+maxQueuedBatches
 }

@@ -38,7 +38,7 @@ const (
 
 // bootstrapper forms a new cluster, or waits until this node is added to an existing one.
 //
-// The first Config.BootstrapExpect nodes that see each other and have no Raft state form the
+// The first cluster.Config.BootstrapExpect nodes that see each other and have no Raft state form the
 // cluster. The one with the lowest ID reserves the others, then writes the first configuration with
 // all of them as voters. A node grants only one reservation at a time. Otherwise two clusters could
 // form when more nodes than expected start and each sees a different subset of the others.
@@ -53,13 +53,13 @@ type bootstrapper struct {
 	freshness *flow.Freshness
 	logger    *slog.Logger
 
-	expect    int                        // Config.BootstrapExpect.
-	expectSet bool                       // Whether expect is not just the default.
-	hasPeers  bool                       // Whether the node is configured to look for other nodes.
-	started   time.Time                  // When the node was opened.
-	meta      func() gossip.Meta         // Returns this node's gossip metadata.
-	catchUp   func() *snapshots.Progress // See snapshots.Fetcher.Progress.
-	lost      func() error               // See Node.lostData.
+	expect               int       // cluster.Config.BootstrapExpect.
+	expectSet            bool      // Whether expect is not just the default.
+	hasPeers             bool      // Whether the node is configured to look for other nodes.
+	started              time.Time // When the node was opened.
+	httpAddress, version string
+	catchUp              func() *snapshots.Progress // See snapshots.Fetcher.Progress.
+	lost                 func() error               // See membershipConfig.LostData.
 
 	joinErrors  gossip.JoinProblems
 	foreigners  gossip.JoinProblems    // The subset of joinErrors about peers of other clusters.
@@ -72,6 +72,19 @@ type bootstrapper struct {
 	mu            sync.Mutex // Protects the fields below.
 	reservedBy    string
 	reservedUntil time.Time
+}
+
+// meta returns the metadata that gossip spreads about this node.
+func (b *bootstrapper) meta() gossip.Meta {
+	return gossip.Meta{
+		Address:     b.network.Advertised().Current(),
+		HTTPAddress: b.network.Advertised().Reachable(b.httpAddress),
+		Version:     b.version,
+		ClusterID:   b.identity.clusterID(),
+		Expect:      b.expect,
+		HasState:    b.raft.hasState(),
+		Level:       b.fsm.Level(),
+	}
 }
 
 // run returns when this node belongs to a cluster or ctx is done.
@@ -94,7 +107,7 @@ func (b *bootstrapper) run(ctx context.Context) {
 			}
 			b.logger.Log(ctx, level, "Waiting for a cluster", "why", b.waitingFor())
 		}
-		Sleep(ctx, bootstrapInterval)
+		sleep(ctx, bootstrapInterval)
 	}
 	b.peers.NotifyChanged() // The first election need not wait for the next periodic check.
 }
@@ -131,7 +144,7 @@ func (b *bootstrapper) bootstrap(ctx context.Context, group []gossip.Member) err
 		r.Group = append(r.Group, m.ID)
 		conf.Servers = append(conf.Servers, raft.Server{ID: raft.ServerID(m.ID), Address: raft.ServerAddress(m.Address)})
 	}
-	ctx, cancel := context.WithTimeout(ctx, min(b.network.listener.MaxDialTime(), reservationTTL))
+	ctx, cancel := context.WithTimeout(ctx, min(b.network.Listener().MaxDialTime(), reservationTTL))
 	defer cancel()
 	if err := b.reserveAll(ctx, r); err != nil {
 		return err
@@ -151,7 +164,7 @@ func (b *bootstrapper) bootstrap(ctx context.Context, group []gossip.Member) err
 
 func (b *bootstrapper) reserveAll(ctx context.Context, r reservation) error {
 	for _, id := range r.Group {
-		_, err := wire.CallJSON[struct{}](ctx, b.network.calls, id, callReserve, r)
+		_, err := wire.CallJSON[struct{}](ctx, b.network.Calls(), id, callReserve, r)
 		if netErr := (*net.OpError)(nil); errors.As(err, &netErr) {
 			return fmt.Errorf("node %s cannot be reached at %s; if that address is wrong, set or correct --cluster.advertise-address on that node: %w",
 				id, b.network.address(id), err)

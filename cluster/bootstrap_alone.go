@@ -31,13 +31,13 @@ func (b *bootstrapper) mayBootstrapAlone(ctx context.Context) bool {
 		return false
 	}
 	b.aloneChecked = time.Now()
-	self, byLookup := b.network.gossip.Load().OnlyPeerIsSelf(ctx)
+	self, byLookup := b.network.Gossip().OnlyPeerIsSelf(ctx)
 	wait := aloneWait
-	if gossip.Host(b.network.advertised.Current()) == "localhost" {
+	if gossip.Host(b.network.Advertised().Current()) == "localhost" {
 		wait = aloneWaitLoopback
 	}
 	reason, may := "", false
-	switch caller := b.network.calls.ClusterCaller(); {
+	switch caller := b.network.Calls().ClusterCaller(); {
 	case !self || len(b.network.liveMembers()) > 1:
 	case caller != "":
 		reason = fmt.Sprintf("waiting to rejoin the existing cluster of node %s, which has contacted this node", caller)

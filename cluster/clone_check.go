@@ -16,9 +16,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/gossip"
-	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/cluster/internal/clone"
-	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 )
@@ -31,80 +29,82 @@ const (
 	unmovedIdentifyTimeout = 500 * time.Millisecond
 )
 
+// placement is where this node runs, and where it has run before.
+type placement struct {
+	here    clone.Place
+	origin  *clone.Origin    // Nil if the node has never moved.
+	atStart *clone.Candidate // Nil if the node started without a cluster, so that it is no copy.
+}
+
 // checkClone returns an error if another copy of the data directory runs as this node, or has done so
 // since the two parted. It runs before the node opens its port, so that a clone takes no part in gossip
 // or Raft. See package clone.
-func (n *Node) checkClone() error {
-	dir := n.cfg.Dir
+func (p *preflight) checkClone() (placement, error) {
+	dir := p.Dir
 	if err := clone.Check(dir); err != nil {
-		return err
+		return placement{}, err
 	}
 	last, recorded := clone.Load(dir)
-	here := clone.Place{Address: n.expectedAddress(), Inode: clone.Inode(dir), Peers: n.cfg.Peers}
+	here := clone.Place{Address: p.expectedAddress(), Inode: clone.Inode(dir), Peers: p.Peers}
 	if !recorded {
-		last = clone.Record{Place: clone.Place{Address: n.addressInSnapshot(), Inode: here.Inode, Peers: here.Peers}}
+		last = clone.Record{Place: clone.Place{Address: p.addressInSnapshot(), Inode: here.Inode, Peers: here.Peers}}
 	}
-	n.clones = &cloneGuard{
-		id: n.id, dir: dir, instance: identity.Random(8), started: n.started, here: here, origin: last.Origin,
-		identity: n.identity, network: n.network, raft: n.raft, freshness: n.freshness, life: n.life, logger: n.logger,
-		lastReport: func(id string) peers.Report { r, _ := n.peers.Get(id); return r },
-		asked:      make(chan struct{}, 1),
+	found := placement{here: here, origin: last.Origin}
+	if p.Identity.clusterID() == "" {
+		return found, nil
 	}
-	if n.identity.clusterID() == "" {
-		return nil
-	}
-	members, _ := gossip.ReadSeen(filepath.Join(n.raftDir(), gossip.SeenFile)) // Gossip logs the error.
-	origin := clone.Origin{Place: last.Place, Left: n.started, Members: members}
-	logIndex, err := n.log.Log.LastIndex()
+	members, _ := gossip.ReadSeen(filepath.Join(p.RaftDir, gossip.SeenFile)) // Gossip logs the error.
+	origin := clone.Origin{Place: last.Place, Left: p.Started, Members: members}
+	logIndex, err := p.Log.Log.LastIndex()
 	if err != nil {
-		return err
+		return placement{}, err
 	}
-	snapshotIndex, _ := n.snapshots.Newest()
+	snapshotIndex, _ := p.Snapshots.Newest()
 	self := clone.Candidate{Index: max(logIndex, snapshotIndex), Moved: here.Address != last.Address}
-	n.clones.atStart = &self
+	found.atStart = &self
 	if self.Moved {
-		n.clones.origin = &origin
+		found.origin = &origin
 	}
-	calls, release, err := openDialer(n.cfg, wire.Identity{Node: n.id, Cluster: n.identity.clusterID})
+	calls, release, err := openDialer(p.Dialer, wire.Identity{Node: p.ID, Cluster: p.Identity.clusterID})
 	if err != nil {
-		return err
+		return placement{}, err
 	}
 	defer release()
-	answers := n.askAboutSelf(calls, self, origin, here)
-	evidence := n.findOtherCopy(answers, self, origin, here)
+	answers := p.askAboutSelf(calls, self, origin, here)
+	evidence := p.findOtherCopy(answers, self, origin, here)
 	if evidence == "" && !last.Refused {
-		evidence = n.findLaterRun(answers, self, here)
+		evidence = p.findLaterRun(answers, self, here)
 	}
 	if evidence == "" {
-		return nil
+		return found, nil
 	}
 	last.Peers = here.Peers // An operator who deletes the marker confirms the new peers.
 	saveErr := last.Save(dir)
-	return errors.Join(clone.Mark(dir, evidence), saveErr)
+	return placement{}, errors.Join(clone.Mark(dir, evidence), saveErr)
 }
 
 // askAboutSelf asks the earlier address of this node, and the members of its cluster.
-func (n *Node) askAboutSelf(calls *wire.RPC, self clone.Candidate, origin clone.Origin, here clone.Place) map[string]clone.Answer {
+func (p *preflight) askAboutSelf(calls *wire.RPC, self clone.Candidate, origin clone.Origin, here clone.Place) map[string]clone.Answer {
 	addresses, timeout := slices.AppendSeq([]string{origin.Address}, maps.Values(origin.Members)), unmovedIdentifyTimeout
 	if self.Moved {
 		addresses, timeout = append(addresses, withPorts(here.Peers)...), identifyTimeout
 	}
-	return identifyCopies(n.life.ctx, calls, clone.Question{ID: n.id, Candidate: &self}, addresses, timeout)
+	return identifyCopies(p.Life.Context(), calls, clone.Question{ID: p.ID, Candidate: &self}, addresses, timeout)
 }
 
 // findOtherCopy returns the evidence that this node is a clone of a live one, or "" if there is none.
-func (n *Node) findOtherCopy(answers map[string]clone.Answer, self clone.Candidate, origin clone.Origin, here clone.Place) string {
+func (p *preflight) findOtherCopy(answers map[string]clone.Answer, self clone.Candidate, origin clone.Origin, here clone.Place) string {
 	for address, a := range answers {
-		if a.Holds(n.id) {
-			return otherCopyAt(n.id, address)
+		if a.Holds(p.ID) {
+			return otherCopyAt(p.ID, address)
 		}
 	}
 
-	hasOtherPeers := self.Moved && n.cfg.Siblings == nil && !slices.Equal(origin.Peers, here.Peers) && origin.HasOtherPeers(here.Peers)
+	hasOtherPeers := self.Moved && !p.Orchestrated && !slices.Equal(origin.Peers, here.Peers) && origin.HasOtherPeers(here.Peers)
 	reachesCluster := slices.ContainsFunc(withPorts(here.Peers), func(peer string) bool { return answers[peer].ID != "" && !answers[peer].Empty })
 	for id, address := range origin.Members {
 		if hasOtherPeers && !reachesCluster && answers[address].Holds(id) {
-			return fmt.Sprintf("node %s has a new address and new peers, while node %s of its cluster was running at %s", n.id, id, address)
+			return fmt.Sprintf("node %s has a new address and new peers, while node %s of its cluster was running at %s", p.ID, id, address)
 		}
 	}
 	return ""
@@ -112,15 +112,15 @@ func (n *Node) findOtherCopy(answers map[string]clone.Answer, self clone.Candida
 
 // findLaterRun returns the evidence that another copy, which may be down now, has gone on elsewhere
 // from where this directory ends. A node that has moved takes its whole log along.
-func (n *Node) findLaterRun(answers map[string]clone.Answer, self clone.Candidate, here clone.Place) string {
+func (p *preflight) findLaterRun(answers map[string]clone.Answer, self clone.Candidate, here clone.Place) string {
 	// A recovering node knows that it lacks entries. An orchestrator runs only one copy of a node, but
 	// gives a restored volume a new address.
-	if n.recovery.Active() || n.cfg.Siblings != nil {
+	if p.Recovery.Active() || p.Orchestrated {
 		return ""
 	}
 	for _, a := range answers {
 		if a.KnownAt != here.Address && a.KnownIndex > self.Index {
-			return fmt.Sprintf("its log ends at index %d, but another copy of node %s has reached index %d at %s", self.Index, n.id, a.KnownIndex, a.KnownAt)
+			return fmt.Sprintf("its log ends at index %d, but another copy of node %s has reached index %d at %s", self.Index, p.ID, a.KnownIndex, a.KnownAt)
 		}
 	}
 	return ""
@@ -179,16 +179,16 @@ func withPorts(peers []string) (addresses []string) {
 	return addresses
 }
 
-// expectedAddress returns the address that this node will advertise. Node.listen reports any errors.
-func (n *Node) expectedAddress() string {
-	listen, err := net.ResolveTCPAddr("tcp", n.cfg.ListenAddress)
+// expectedAddress returns the address that this node will advertise. Opening the port reports any errors.
+func (p *preflight) expectedAddress() string {
+	listen, err := net.ResolveTCPAddr("tcp", p.ListenAddress)
 	if err != nil {
 		return ""
 	}
 	if listen.IP == nil {
 		listen.IP = net.IPv6unspecified
 	}
-	advertised, err := gossip.Advertise(n.cfg.AdvertiseAddress, listen, n.cfg.Peers)
+	advertised, err := gossip.Advertise(p.AdvertiseAddress, listen, p.Peers)
 	if err != nil {
 		return ""
 	}
@@ -196,10 +196,10 @@ func (n *Node) expectedAddress() string {
 }
 
 // addressInSnapshot stands in for the record, which the directories of 0.5.0 and earlier lack.
-func (n *Node) addressInSnapshot() (address string) {
-	configuration, _ := n.snapshots.Configuration()
+func (p *preflight) addressInSnapshot() (address string) {
+	configuration, _ := p.Snapshots.Configuration()
 	for _, s := range configuration.Servers {
-		if string(s.ID) == n.id {
+		if string(s.ID) == p.ID {
 			_, address = raftnet.SplitTarget(s.Address)
 		}
 	}

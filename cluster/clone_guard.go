@@ -11,7 +11,6 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/internal/clone"
-	"github.com/deucaliondb/deucalion/cluster/peers"
 )
 
 // The intervals of cloneGuard before and after the node has caught up at its place.
@@ -21,14 +20,12 @@ const (
 )
 
 // cloneGuard records where this node runs, and stops the node if it must yield to another copy that
-// was down or unreachable during Node.checkClone.
+// was down or unreachable during preflight.checkClone.
 type cloneGuard struct {
 	id, dir  string
 	instance string // Random per process.
 	started  time.Time
-	here     clone.Place
-	origin   *clone.Origin    // Nil if the node has never moved.
-	atStart  *clone.Candidate // Nil if the node started without a cluster, so that it is no copy.
+	placement
 
 	identity  *clusterIdentity
 	network   *network
@@ -36,8 +33,6 @@ type cloneGuard struct {
 	freshness *flow.Freshness
 	life      *lifecycle
 	logger    *slog.Logger
-
-	lastReport func(id string) peers.Report
 
 	asked chan struct{} // Signals an identity request, which gossip sends when an ID has two addresses.
 }
@@ -52,7 +47,7 @@ func (g *cloneGuard) handleIdentity(_ context.Context, q clone.Question) (clone.
 		default:
 		}
 	case q.ID != g.id:
-		r := g.lastReport(q.ID)
+		r, _ := g.network.Peers().Get(q.ID)
 		a.KnownAt, a.KnownIndex = g.network.address(q.ID), min(r.AppliedIndex, r.LastIndex)
 	case q.Candidate != nil && a.Candidate != nil && a.Candidate.YieldsTo(q.Candidate):
 		a.Yields = true
@@ -94,7 +89,7 @@ func (g *cloneGuard) candidate() *clone.Candidate {
 // save writes the record if it differs from saved, and returns the content of the file.
 func (g *cloneGuard) save(saved clone.Record) clone.Record {
 	r := clone.Record{Place: g.here, Origin: g.origin}
-	r.Address = g.network.advertised.Current()
+	r.Address = g.network.Advertised().Current()
 	if reflect.DeepEqual(r, saved) {
 		return saved
 	}
@@ -116,7 +111,7 @@ func (g *cloneGuard) yieldToOtherCopy(ctx context.Context) bool {
 			addresses = append(addresses, g.network.address(id))
 		}
 	}
-	for address, a := range identifyCopies(ctx, g.network.calls, clone.Question{ID: g.id}, addresses, identifyTimeout) {
+	for address, a := range identifyCopies(ctx, g.network.Calls(), clone.Question{ID: g.id}, addresses, identifyTimeout) {
 		if a.Holds(g.id) && a.Instance != g.instance && g.mustYield(a) {
 			g.life.fatal(clone.Mark(g.dir, otherCopyAt(g.id, address)))
 			return true

@@ -5,6 +5,7 @@ package cluster
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -23,12 +24,16 @@ import (
 
 // MaxEntryBytes is the maximum size of a log entry. It is half of raft-wal's limit of 64 MiB, which
 // leaves ample space for framing.
-const MaxEntryBytes = 32 << 20
+const MaxEntryBytes = maxEntryBytes
 
 // DefaultElectionTimeout is the default of Config.ElectionTimeout. A silent leader is replaced after
 // this time, and one that cannot commit after 1.5 times as long. Both must fit into the default
 // staleness limit of 10 s.
 const DefaultElectionTimeout = 5 * time.Second
+
+// commitTimeout is how soon an idle follower learns that an entry is committed. Package raftnet
+// pauses the empty messages that it triggers once the follower is up to date.
+const commitTimeout = 10 * time.Millisecond
 
 // The range of Config.ElectionTimeout.
 const (
@@ -167,6 +172,17 @@ type Config struct {
 	Hooks Hooks
 }
 
+// Siblings discovers the nodes that one orchestrator runs, such as the pods of a Kubernetes
+// StatefulSet. The orchestrator knows where the nodes are and how many there should be.
+type Siblings interface {
+	// Addresses returns the hosts of all running nodes, possibly including this one. They must
+	// listen on the same port as this node.
+	Addresses(ctx context.Context) ([]string, error)
+	// Dropped returns those of the given nodes that the orchestrator no longer runs and will not
+	// restart with their data.
+	Dropped(ctx context.Context, nodes []string) ([]string, error)
+}
+
 // withDefaults validates c and returns a copy with the defaults filled in.
 func (c Config) withDefaults() (Config, error) {
 	c.loopback = cmp.Or(c.loopback, loopbackID())
@@ -241,4 +257,14 @@ type Hooks struct {
 	Snapshot func() error
 	// AfterApply runs after each log entry, as part of applying it.
 	AfterApply func()
+}
+
+// normalLogBytes returns the size of the Raft log without a backlog for remote-write endpoints.
+func (c *Config) normalLogBytes() int64 {
+	// The first and the last segment take their full size, however few entries they hold.
+	return c.TrailingLogBytes + c.SnapshotLogBytes + 2*int64(c.LogSegmentBytes)
+}
+
+func (c *Config) dialer() dialerConfig {
+	return dialerConfig{Credentials: c.Credentials, Network: c.Hooks.Network, ElectionTimeout: c.ElectionTimeout}
 }

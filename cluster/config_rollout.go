@@ -30,11 +30,8 @@ const callConfig = "configuration"
 // configAttr identifies the report that callConfig returns.
 var configAttr = attribute.NewKey[rollout.Summary]("configuration")
 
-var _ rollout.Provider = (*Node)(nil)
-
-// Agreement returns the registry through which the features of this node agree on their
-// configuration with the other nodes.
-func (n *Node) Agreement() *rollout.Registry { return n.config.registry }
+// Agreement implements cluster.Node.Agreement.
+func (m *settingsManager) Agreement() *rollout.Registry { return m.config.registry }
 
 // configRollout connects a rollout.Registry to the other nodes and to the key-value store.
 type configRollout struct {
@@ -66,6 +63,12 @@ type fetchedReport struct {
 	summary rollout.Summary
 }
 
+// handleReport serves callConfig.
+func (a *configRollout) handleReport(context.Context, struct{}) (rollout.Report, error) {
+	report, _ := a.registry.Own()
+	return report, nil
+}
+
 // followState applies commits to the view until ctx is done. It is separate from followPeers, so
 // that a slow peer does not delay them.
 func (a *configRollout) followState(ctx context.Context) {
@@ -89,7 +92,7 @@ func (a *configRollout) followPeers(ctx context.Context) {
 		due, _ := reviewTimer(a.peers)
 		if a.fetch(ctx) {
 			a.update()
-			due = tick.Next(settingsInterval) // A request may have failed.
+			due = tick.Next(reviewInterval) // A request may have failed.
 		}
 		select {
 		case <-ctx.Done():

@@ -10,32 +10,30 @@ import (
 
 // Sleep waits until d has passed or ctx is done.
 func Sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
+	sleep(ctx, d)
 }
 
 // WithTimeout is like context.WithTimeout, but returns ctx unchanged if it already has a deadline.
 func WithTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
-	if _, ok := ctx.Deadline(); ok {
-		return ctx, func() {}
-	}
-	return context.WithTimeout(ctx, d)
+	return withTimeout(ctx, d)
 }
-
-type termKey struct{}
 
 // WithTerm returns a context for which TermOf returns term. Use it to serve a request from the
 // leader of that term.
 func WithTerm(ctx context.Context, term uint64) context.Context {
-	return context.WithValue(ctx, termKey{}, term)
+	return withTerm(ctx, term)
 }
 
 // TermOf returns the Raft term of a context from WhileLeading or WithTerm, and 0 for any other
 // context. Writes use it as their fencing term, which keeps a deposed leader's write from taking
 // effect under its successor.
 func TermOf(ctx context.Context) uint64 {
-	term, _ := ctx.Value(termKey{}).(uint64)
-	return term
+	return termOf(ctx)
+}
+
+// FailFast returns a context whose requests do not wait for a leader once Node.Leaderless returns
+// an error. It is for the requests of clients, which can turn to another node. Scrapes and rules
+// cannot, so they wait.
+func FailFast(ctx context.Context) context.Context {
+	return failFast(ctx)
 }

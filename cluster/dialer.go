@@ -5,19 +5,27 @@ package cluster
 
 import (
 	"net"
+	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/wire"
 )
 
+// dialerConfig says how this node connects to others. The fields come from cluster.Config.
+type dialerConfig struct {
+	Credentials     func(id string) (*wire.Credentials, error)
+	Network         wire.Network
+	ElectionTimeout time.Duration
+}
+
 // openDialer returns an RPC client for the questions that a node asks before it starts. It opens no
 // port, so that nodes which start together never wait for each other's answers.
-func openDialer(cfg Config, self wire.Identity) (_ *wire.RPC, release func(), _ error) {
+func openDialer(cfg dialerConfig, self wire.Identity) (_ *wire.RPC, release func(), _ error) {
 	credentials, err := cfg.Credentials(self.Node)
 	if err != nil {
 		return nil, nil, err
 	}
 	transport, err := wire.Open(wire.Config{
-		ID: self.Node, Network: dialOnly{cfg.Hooks.Network}, Credentials: credentials,
+		ID: self.Node, Network: dialOnly{cfg.Network}, Credentials: credentials,
 		Refused: func(net.Addr, error) {}, ElectionTimeout: cfg.ElectionTimeout,
 	})
 	if err != nil {

@@ -35,16 +35,6 @@ var diskUsageDesc = prometheus.NewDesc("deucalion_disk_usage_bytes",
 	"Used space on the disk of the data directory, by kind. A file with several hard links counts once, toward the live blocks if they have it.",
 	[]string{"kind"}, nil)
 
-// SetOldestNotUploaded lets the node report the disk space of the blocks that await upload. oldest
-// returns math.MaxInt64 without a bucket. It must be called before Start.
-func (n *Node) SetOldestNotUploaded(oldest func() int64) {
-	n.reclaimer.usage.oldestNotUploaded = oldest
-}
-
-// diskUsageSummary names what occupies the disk, largest first. It does not block, and returns ""
-// before the first scan.
-func (n *Node) diskUsageSummary() string { return n.reclaimer.usage.list().String() }
-
 // usageMonitor keeps the list of what occupies the disk current, and exports it as a metric.
 type usageMonitor struct {
 	dir               string

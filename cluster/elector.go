@@ -16,12 +16,13 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/internal/succession"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
 // The reasons for which a follower gives up on the leader, as values of the label "reason" of
-// metrics.campaigns.
+// elector.campaigns.
 const (
 	leaderExited   = "exited"   // Its port refuses connections.
 	leaderResigned = "resigned" // It reports that it no longer leads, as after a restart.
@@ -42,6 +43,7 @@ type elector struct {
 	timeouts  timeouts
 	raft      *raftHandle
 	peers     *peers.Table
+	log       *raftlog.Stores
 	progress  *progressMonitor
 	paths     *pathMonitor
 	recovery  *recovery.State
@@ -49,7 +51,7 @@ type elector struct {
 	campaigns *prometheus.CounterVec
 	awake     tick.AwakeClock
 
-	quotaExhausted func() bool // See Config.QuotaExhausted. May be nil.
+	quotaExhausted func() bool // See cluster.Config.QuotaExhausted. May be nil.
 	postponed      prometheus.Counter
 
 	// Only used by judge and act. The times are on awake.
@@ -79,7 +81,7 @@ type elector struct {
 func (e *elector) judge() (retry time.Duration) {
 	now, contact := e.awake.Now(), e.raft.get().LastContact()
 	term, leader := e.raft.termAndLeader()
-	deposed := e.leading && leader != e.id && e.raft.transferTerm.Load() != e.leaderTerm
+	deposed := e.leading && leader != e.id && e.raft.lastTransferTerm() != e.leaderTerm
 	e.leading = leader == e.id
 	if leader != "" && (leader != e.leader || term != e.leaderTerm) {
 		e.leader, e.leaderTerm, e.leaderSince = leader, term, now
@@ -105,7 +107,7 @@ func (e *elector) judge() (retry time.Duration) {
 	defer e.mu.Unlock()
 	// The last entries from the leader may still make this node the only one that can win, and it
 	// cannot vote before they are written.
-	if write := e.progress.log.PendingWrite(); write > 0 && lost != "" && e.lost == "" {
+	if write := e.log.PendingWrite(); write > 0 && lost != "" && e.lost == "" {
 		lost, retry = "", min(max(write/4, minBackoff), checkInterval)
 	}
 	e.lost, e.lostTerm = lost, term
@@ -155,7 +157,7 @@ func (e *elector) reasonToGiveUp(leader string, now time.Time) string {
 	case e.paths.isBroken(leader):
 		return leaderStalled
 	}
-	stall := max(e.progress.leaderStall(), e.progress.forwards.stall(), e.peers.Unresponsive(leader))
+	stall := max(e.progress.leaderStall(), e.progress.ForwardStall(), e.peers.Unresponsive(leader))
 	// Nor would a node that has no CPU time left. An election would only add retries to the load.
 	mayBeOverload := stall >= e.timeouts.settle() && stall < e.timeouts.overload()
 	overloaded := mayBeOverload && e.quotaExhausted != nil && e.quotaExhausted()
@@ -199,7 +201,7 @@ func (e *elector) report(term uint64) (hears string, c peers.Candidacy) {
 
 	c.Campaigning = state == raft.Candidate
 	// A candidate may still win its term, unless it has led that term and now asks for pre-votes.
-	c.Resigned = state != raft.Leader && (!c.Campaigning || led) && e.raft.transferTerm.Load() != term
+	c.Resigned = state != raft.Leader && (!c.Campaigning || led) && e.raft.lastTransferTerm() != term
 	// If every node has failed as the leader, the last one stays. Otherwise a cluster that is merely
 	// slow would hold one election after the other.
 	c.Abstains = !e.recovery.MayCampaign() || c.Deposed && lost == leaderStalled || !slices.Contains(e.raft.voters(), e.id)
@@ -253,7 +255,7 @@ func (e *elector) act(ctx context.Context) {
 	case e.campaigning && (term == e.campaignTerm || !succession.SplitVote(e.id, term, reports)):
 	case transferred && !succession.SplitVote(e.id, term, reports):
 	case isCandidate:
-		e.raft.transport.AbandonCampaign(ctx, term)
+		e.raft.Transport().AbandonCampaign(ctx, term)
 	default:
 		e.campaign(ctx, reason, term)
 	}
@@ -274,7 +276,7 @@ func (e *elector) mayCampaign(reason string, term uint64, voters []string, repor
 
 func (e *elector) campaign(ctx context.Context, reason string, term uint64) {
 	e.setElectionTimeout(1 + term - min(e.leaderTerm, term))
-	if !e.raft.transport.Campaign(ctx) {
+	if !e.raft.Transport().Campaign(ctx) {
 		return
 	}
 	e.campaigning, e.campaignTerm = true, term

@@ -141,7 +141,7 @@ func (e *eraser) await(ctx context.Context, index uint64) error {
 		if ended {
 			return err
 		}
-		Sleep(ctx, erasePollInterval)
+		sleep(ctx, erasePollInterval)
 	}
 	return ctx.Err()
 }
@@ -238,13 +238,13 @@ func (e *eraser) truncateLog(ctx context.Context) error {
 		return alive && reclaim.NeedsImport(report, alive, e.keepFrom)
 	}
 	var obstacle error
-	for ; ctx.Err() == nil; Sleep(ctx, erasePollInterval) {
+	for ; ctx.Err() == nil; sleep(ctx, erasePollInterval) {
 		members := r.raft.otherMembers()
 		if i := slices.IndexFunc(members, lags); i >= 0 {
 			obstacle = fmt.Errorf("node %s still needs the Raft log", members[i])
 			continue
 		}
-		truncated, err := r.truncateBefore(e.keepFrom)
+		truncated, err := r.log.truncateBefore(e.keepFrom)
 		if truncated || err != nil {
 			return err
 		}

@@ -5,20 +5,16 @@ package cluster
 
 import (
 	"context"
-	"sync"
 
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
 // Snapshot takes a Raft snapshot now.
-func (n *Node) Snapshot(ctx context.Context) error {
-	err := n.snapshotter.snapshotWithRetry(ctx)
-	n.snapshotter.updateTrailingLogs()
-	return err
-}
+func (n *Node) Snapshot(ctx context.Context) error { return n.upkeep.Snapshot(ctx) }
 
 // Crash stops the node as kill -9 would: without a leadership transfer, a snapshot or a gossip
 // leave.
@@ -37,44 +33,44 @@ func (n *Node) Offer(ctx context.Context) error {
 
 // ProposeUnchecked commits an entry without the leader's check that it can be applied.
 func (n *Node) ProposeUnchecked(ctx context.Context, data []byte) (fsm.Result, error) {
-	t, err := n.proposer.inflight.Admit(ctx, len(data))
-	if err != nil {
+	f := n.raft.get().Apply(data, 0)
+	if err := n.raft.await(ctx, f); err != nil {
 		return fsm.Result{}, err
 	}
-	defer t.Release()
-	return n.proposer.commit(ctx, data, t)
+	if err, ok := f.Response().(error); ok {
+		return fsm.Result{}, err
+	}
+	return f.Response().(fsm.Result), nil
 }
 
 // Candidacy returns what the node tells its peers about its part in elections.
-func (n *Node) Candidacy() peers.Candidacy {
-	_, c := n.elector.report(n.raft.term())
-	return c
-}
+func (n *Node) Candidacy() peers.Candidacy { return n.status.report(peers.PollRequest{}).Candidacy }
 
 // ClusterID returns the ID of the node's cluster.
 func (n *Node) ClusterID() string { return n.identity.clusterID() }
 
 // HoldTransfer makes the node behave as if a leadership transfer were in progress.
-func (n *Node) HoldTransfer(on bool) { n.raft.transferring.Store(on) }
-
-// HoldSnapshots blocks the node's snapshots until release is called.
-func (n *Node) HoldSnapshots() (release func()) {
-	_ = n.snapshotter.turn.Acquire(context.Background(), 1)
-	return sync.OnceFunc(func() { n.snapshotter.turn.Release(1) })
+func (n *Node) HoldTransfer(on bool) {
+	if on {
+		n.raft.beginTransfer()
+	} else {
+		n.raft.endTransfer()
+	}
 }
 
 // ListenAddress returns the address that the node listens on, which may not be the advertised one.
-func (n *Node) ListenAddress() string { return n.network.listener.Addr().String() }
+func (n *Node) ListenAddress() string { return n.network.Listener().Addr().String() }
 
 // CatchUp returns the progress of the node's snapshot catch-up, or nil if none is running.
-func (n *Node) CatchUp() *snapshots.Progress { return n.fetcher.Progress() }
+func (n *Node) CatchUp() *snapshots.Progress { return n.upkeep.CatchUp() }
 
 // LeadingTerm returns the current term and whether the node is its leader.
 func (n *Node) LeadingTerm() (term uint64, ok bool) { return n.raft.leadingTerm() }
 
 // Reserve sends the node a bootstrap reservation on behalf of node from.
 func (n *Node) Reserve(from string, group []string, form bool) error {
-	_, err := n.bootstrapper.handleReserve(context.Background(), reservation{For: from, Expect: len(group), Group: group, Form: form})
+	_, err := wire.CallJSON[struct{}](context.Background(), n.Calls(), n.id, "reserve",
+		map[string]any{"for": from, "expect": len(group), "group": group, "form": form})
 	return err
 }
 
@@ -82,18 +78,13 @@ func (n *Node) Reserve(from string, group []string, form bool) error {
 func (n *Node) DiskSpare() bool { return n.disk.QuorumHasSpace() }
 
 // CaughtUp reports whether node id would pass a promotion check now.
-func (n *Node) CaughtUp(ctx context.Context, id string) bool {
-	m := &membership{raft: n.raft, peers: n.peers, passedChecks: map[string]int{id: promotionChecks}}
-	return m.readyToPromote(ctx, id)
-}
+func (n *Node) CaughtUp(ctx context.Context, id string) bool { return n.membership.KeepsUp(ctx, id) }
 
 // ConfiguredAddress returns the address that the node would use for node id without gossip.
-func (n *Node) ConfiguredAddress(id string) string {
-	return (&network{id: "nobody", raft: n.raft}).address(id)
-}
+func (n *Node) ConfiguredAddress(id string) string { return n.network.ConfiguredAddress(id) }
 
 // Campaign makes the node start an election now.
-func (n *Node) Campaign() bool { return n.raft.transport.Campaign(n.life.ctx) }
+func (n *Node) Campaign() bool { return n.raft.Transport().Campaign(n.life.Context()) }
 
 // SetLoopback makes the node appear to have the loopback interface with the given ID.
 func (c *Config) SetLoopback(id string) { c.loopback = id }

@@ -33,12 +33,11 @@ type fitnessMonitor struct {
 	peers      *peers.Table
 	clock      *peers.Clock
 	disk       *diskspace.Disk
-	settings   *settingsPoller
 	conditions *health.Tracker
 
-	backpressure *backpressure
-	policy       fitness.Policy
-	wantsWrite   atomic.Bool // See fitness.Report.WantsWrite.
+	requests   *requestPath
+	policy     fitness.Policy
+	wantsWrite atomic.Bool // See fitness.Report.WantsWrite.
 }
 
 // run adds the checks of this package, and runs all checks until ctx is done.
@@ -49,11 +48,10 @@ func (m *fitnessMonitor) run(ctx context.Context) {
 	add(health.Unreachable, fitness.Debounce(m.checkReachable))
 	add(health.FileDescriptors, fitness.Debounce(fitness.Throttle(time.Second, fitness.FileDescriptors)))
 	add(health.SlowFsync, fitness.Debounce(m.checkFsync))
-	add(health.BucketAccess, m.checkBucketConfigured)
-	for ; ctx.Err() == nil; Sleep(ctx, untilCheck(m.peers)) {
+	for ; ctx.Err() == nil; sleep(ctx, untilCheck(m.peers)) {
 		m.conditions.Update()
 		m.policy.Observe(m.conditions.Observations())
-		m.backpressure.majorityBehind.Store(m.isMajorityFlushBehind())
+		m.requests.SetMajorityBehind(m.isMajorityFlushBehind())
 	}
 }
 
@@ -115,18 +113,6 @@ func (m *fitnessMonitor) checkFsync() health.Result {
 	return result
 }
 
-// checkBucketConfigured fails on a node without a bucket if a majority of the voters has one. On a
-// node with a bucket, the uploader checks the access.
-func (m *fitnessMonitor) checkBucketConfigured() health.Result {
-	if !m.fsm.Settings().Bucket || m.settings.ownSettings().Bucket {
-		return health.Result{}
-	}
-	if !m.settings.poll(m.settings.cachedReports()).MajorityHasBucket() {
-		return health.Result{}
-	}
-	return health.Degradedf("the cluster uses object storage, but this node has none; set --objstore.config-file")
-}
-
 // remeasure commits an empty entry if the log is idle and a node needs another write to confirm or
 // clear a slow measurement. An entry, unlike a test file, measures the real write path, and does so
 // on all nodes at the same time.
@@ -144,7 +130,7 @@ func (m *fitnessMonitor) remeasure(ctx context.Context) {
 
 // remeasureWhileLeading calls remeasure periodically until the term is over.
 func (m *fitnessMonitor) remeasureWhileLeading(term context.Context) {
-	for ; term.Err() == nil; Sleep(term, tick.Until(remeasureInterval)) {
+	for ; term.Err() == nil; sleep(term, tick.Until(remeasureInterval)) {
 		m.remeasure(term)
 	}
 }

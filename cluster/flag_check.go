@@ -11,30 +11,55 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/cluster/internal/clone"
+	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
+	"github.com/deucaliondb/deucalion/cluster/recovery"
+	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 )
 
 // This file checks that the flags of a node fit the cluster in its data directory.
 
+// preflight holds what the checks need that run before the node opens its port.
+type preflight struct {
+	ID      string
+	Started time.Time
+
+	// These fields come from cluster.Config.
+	Dir, RaftDir                    string
+	ListenAddress, AdvertiseAddress string
+	Peers                           []string
+	BootstrapExpect                 int
+	NoClusterFlags                  bool
+	Orchestrated                    bool // Whether cluster.Config.Siblings is set.
+	Dialer                          dialerConfig
+
+	Identity  *clusterIdentity
+	Life      *lifecycle
+	Log       *raftlog.Stores
+	Snapshots *snapshots.Store
+	Recovery  *recovery.State
+}
+
 // checkTrialID replaces the usual error for a changed node ID, whose advice to keep the old ID would
 // turn the trial runs on three machines into three clusters.
-func checkTrialID(cfg Config) error {
-	stored, _ := identity.Read(cfg.Dir) // identity.Node reports the error.
-	idDiffers := stored != "" && cfg.NodeID != "" && stored != cfg.NodeID
-	if !idDiffers || cfg.BootstrapExpect == 1 || !alwaysAlone(cfg.Dir) {
+func checkTrialID(dir, nodeID string, bootstrapExpect int) error {
+	stored, _ := identity.Read(dir) // identity.Node reports the error.
+	idDiffers := stored != "" && nodeID != "" && stored != nodeID
+	if !idDiffers || bootstrapExpect == 1 || !alwaysAlone(dir) {
 		return nil
 	}
 	return fmt.Errorf("data directory %s holds a single-node cluster from an earlier start as node %s, but the flags are for node %s of a new cluster; "+
 		"move the contents of the directory aside, and start the node again; "+
 		"only to grow that single node into the cluster with its data, set --node.id=%[2]s instead, and start all other nodes empty",
-		cfg.Dir, stored, cfg.NodeID)
+		dir, stored, nodeID)
 }
 
 // alwaysAlone reports whether the data directory holds a cluster that has never had another member.
@@ -46,32 +71,32 @@ func alwaysAlone(dir string) bool {
 	return clusterID != "" && !isRecovered && err == nil && len(seen) == 0
 }
 
-// checkFlags runs before the node opens its port.
-func (n *Node) checkFlags() error {
-	if n.cfg.NoClusterFlags {
-		return n.checkNotMember()
+// checkFlags returns an error if the flags would cut this node off from its cluster, or split one.
+func (p *preflight) checkFlags() error {
+	if p.NoClusterFlags {
+		return p.checkNotMember()
 	}
-	expectsOthers := n.cfg.BootstrapExpect > 1 && len(n.cfg.Peers) > 0
-	if expectsOthers && alwaysAlone(n.cfg.Dir) {
-		return n.checkPeersHaveNoCluster()
+	expectsOthers := p.BootstrapExpect > 1 && len(p.Peers) > 0
+	if expectsOthers && alwaysAlone(p.Dir) {
+		return p.checkPeersHaveNoCluster()
 	}
 	return nil
 }
 
 // checkNotMember returns an error if a node without cluster flags belongs to a cluster. It has then
 // probably lost all of its flags, including those for TLS, passwords and the retention.
-func (n *Node) checkNotMember() error {
-	servers, err := n.latestServers()
+func (p *preflight) checkNotMember() error {
+	servers, err := p.latestServers()
 	if err != nil {
 		return err
 	}
-	others := cutOffMembers(servers, n.id, n.expectedAddress())
+	others := cutOffMembers(servers, p.ID, p.expectedAddress())
 	if len(others) == 0 {
 		return nil
 	}
 	return fmt.Errorf("node %s belongs to a cluster with %s, but was started without its cluster flags, such as --cluster.key-file and --cluster.peer; "+
 		"restore its flags; with systemd, they are in /etc/deucalion/deucalion.args, or in DEUCALION_FLAGS in /etc/default/deucalion, "+
-		`which systemd drops after a byte order mark, "export" or a second assignment`, n.id, strings.Join(others, ", "))
+		`which systemd drops after a byte order mark, "export" or a second assignment`, p.ID, strings.Join(others, ", "))
 }
 
 // cutOffMembers returns the other members, unless they know the node id at address. The first node of
@@ -90,19 +115,19 @@ func cutOffMembers(servers []raft.Server, id, address string) (others []string) 
 }
 
 // latestServers returns the members in the configuration that Raft will start with.
-func (n *Node) latestServers() ([]raft.Server, error) {
-	last, err := n.log.Log.LastIndex()
+func (p *preflight) latestServers() ([]raft.Server, error) {
+	last, err := p.Log.Log.LastIndex()
 	if err != nil {
 		return nil, err
 	}
-	inSnapshot, _ := n.snapshots.Configuration()
-	snapshotIndex, _ := n.snapshots.Newest()
-	if len(inSnapshot.Servers) == 1 && alwaysAlone(n.cfg.Dir) {
+	inSnapshot, _ := p.Snapshots.Configuration()
+	snapshotIndex, _ := p.Snapshots.Newest()
+	if len(inSnapshot.Servers) == 1 && alwaysAlone(p.Dir) {
 		return inSnapshot.Servers, nil // This spares a single node from reading its log twice.
 	}
 	for i := last; i > snapshotIndex; i-- {
 		var e raft.Log
-		err := n.log.Read(i, &e)
+		err := p.Log.Read(i, &e)
 		if errors.Is(err, raft.ErrLogNotFound) {
 			break
 		}
@@ -119,24 +144,24 @@ func (n *Node) latestServers() ([]raft.Server, error) {
 // checkPeersHaveNoCluster returns an error if a peer of a single-node cluster belongs to another one.
 // Growing a single node takes the same flags as a new cluster, so only the peers tell the two apart.
 // A node that already runs is never stopped. It reports health.OtherCluster instead.
-func (n *Node) checkPeersHaveNoCluster() error {
-	servers, err := n.latestServers()
+func (p *preflight) checkPeersHaveNoCluster() error {
+	servers, err := p.latestServers()
 	if err != nil || len(servers) != 1 {
 		return err
 	}
-	calls, release, err := openDialer(n.cfg, wire.Identity{Node: n.id, Cluster: n.identity.clusterID})
+	calls, release, err := openDialer(p.Dialer, wire.Identity{Node: p.ID, Cluster: p.Identity.clusterID})
 	if err != nil {
 		return err
 	}
 	defer release()
-	ctx, cancel := context.WithTimeout(n.life.ctx, identifyTimeout)
+	ctx, cancel := context.WithTimeout(p.Life.Context(), identifyTimeout)
 	defer cancel()
-	addresses := withPorts(n.cfg.Peers)
+	addresses := withPorts(p.Peers)
 	errs := make([]error, len(addresses))
 	var wg sync.WaitGroup
 	for i, address := range addresses {
 		wg.Go(func() {
-			_, errs[i] = wire.CallJSONAt[clone.Answer](ctx, calls, "", address, gossip.CallIdentity, clone.Question{ID: n.id})
+			_, errs[i] = wire.CallJSONAt[clone.Answer](ctx, calls, "", address, gossip.CallIdentity, clone.Question{ID: p.ID})
 		})
 	}
 	wg.Wait()
@@ -146,5 +171,5 @@ func (n *Node) checkPeersHaveNoCluster() error {
 	}
 	return fmt.Errorf("data directory %s holds a single-node cluster from an earlier start, but the peer %s belongs to another cluster, and clusters cannot merge; "+
 		"to join that cluster, move the contents of this directory aside, and start the node again; "+
-		"to keep this node's data instead, stop the other nodes and move theirs aside", n.cfg.Dir, addresses[i])
+		"to keep this node's data instead, stop the other nodes and move theirs aside", p.Dir, addresses[i])
 }

@@ -34,7 +34,7 @@ const (
 
 	waitBytes        = 8
 	frameHeaderBytes = 4
-	maxScrapesBytes  = waitBytes + beat.BatchBytes + frameHeaderBytes + MaxEntryBytes
+	maxScrapesBytes  = waitBytes + beat.BatchBytes + frameHeaderBytes + maxEntryBytes
 
 	// followerFlushWait is how long rules wait for a follower's scrapes to arrive. It is short
 	// because one slow node must not delay alerts.
@@ -79,9 +79,9 @@ func (p *proposer) forwardScrapes(batch []*forwardedScrape) {
 	if len(batch) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), p.leader.timeouts.request())
+	ctx, cancel := context.WithTimeout(context.Background(), p.timeouts.request())
 	defer cancel()
-	response, err := p.callLeader(ctx, p.leader.watch.leaderContext(), callProposeScrapes, encodeScrapes(batch))
+	response, err := p.callLeader(ctx, p.leader.Context(), callProposeScrapes, encodeScrapes(batch))
 	results, _ := splitFrames(response)
 	if err == nil && len(results) != len(batch) {
 		err = fmt.Errorf("the leader has returned %d results for %d scrapes", len(results), len(batch))
@@ -131,7 +131,7 @@ func splitFrames(b []byte) (frames [][]byte, ok bool) {
 // cutWait returns when the entries of a request are due, and the rest of the request.
 func cutWait(body []byte) (due time.Time, rest []byte, err error) {
 	if len(body) < waitBytes {
-		return due, nil, fmt.Errorf("%w: the request has only %d bytes", ErrBadEntry, len(body))
+		return due, nil, fmt.Errorf("%w: the request has only %d bytes", errBadEntry, len(body))
 	}
 	wait := min(time.Duration(binary.BigEndian.Uint64(body)), time.Second)
 	return time.Now().Add(wait), body[waitBytes:], nil
@@ -154,7 +154,7 @@ func (p *proposer) handleProposeScrapes(ctx context.Context, body []byte) (respo
 	}
 	entries, ok := splitFrames(frames)
 	if !ok || slices.ContainsFunc(entries, func(e []byte) bool { return entry.KindOf(e) != entry.KindAppend }) {
-		return nil, fmt.Errorf("%w: the request is not a list of scrapes", ErrBadEntry)
+		return nil, fmt.Errorf("%w: the request is not a list of scrapes", errBadEntry)
 	}
 	if err := p.leader.checkLeader(); err != nil {
 		return nil, err
@@ -208,7 +208,7 @@ func (p *proposer) flushFollowers(ctx context.Context) (uint64, error) {
 	var calls sync.WaitGroup
 	for _, id := range p.raft.otherMembers() {
 		if p.peers.Responsive(id) {
-			calls.Go(func() { _, _ = p.leader.calls.Call(ctx, id, callFlushScrapes, nil) })
+			calls.Go(func() { _, _ = p.calls.Call(ctx, id, callFlushScrapes, nil) })
 		}
 	}
 	calls.Wait()

@@ -19,31 +19,31 @@ const leadershipCheckInterval = 200 * time.Millisecond
 // watchFSM shuts Raft down when the FSM fails, so that the node neither acknowledges entries nor
 // leads. The process usually keeps running, so that an operator can inspect it and Ready reports
 // the cause. A node that is waiting to repair corrupt data keeps voting.
-func (n *Node) watchFSM(ctx context.Context) {
+func (m *upkeepManager) watchFSM(ctx context.Context) {
 	select {
 	case <-ctx.Done():
 		return
-	case <-n.fsm.Failed():
+	case <-m.fsm.Failed():
 	}
-	err := n.fsm.Err()
+	err := m.fsm.Err()
 	mustExit := errors.Is(err, entry.ErrNewer) || // The binary is too old; there is nothing to inspect.
 		errors.Is(err, durable.ErrWrite) || // Treated like a failed write to the log.
 		durable.IsSystemError(err) // An OS error, such as too many open files, which a restart may fix.
-	if n.fsm.Corruption() != nil && !mustExit {
-		if n.voteWithoutLeading(ctx); ctx.Err() != nil {
+	if m.fsm.Corruption() != nil && !mustExit {
+		if m.voteWithoutLeading(ctx); ctx.Err() != nil {
 			return
 		}
 	}
-	n.logger.Error("The state machine has stopped; this node no longer takes part in Raft", "err", err)
-	n.raft.shutdown()
+	m.logger.Error("The state machine has stopped; this node no longer takes part in Raft", "err", err)
+	m.raft.shutdown()
 	if mustExit {
-		n.life.fatal(durable.WithAdvice(err, n.cfg.Dir))
+		m.life.fatal(durable.WithAdvice(err, m.dir))
 	}
 	// Raft closes its transport only when the shutdown future is awaited, and markStopped releases
 	// the futures that Raft abandons. Without both, every message from another node would leak a
 	// connection and a goroutine for as long as the process runs.
-	if n.raft.await(ctx, n.raft.shutdown()) == nil {
-		n.raft.markStopped()
+	if m.raft.await(ctx, m.raft.shutdown()) == nil {
+		m.raft.markStopped()
 	}
 }
 
@@ -52,9 +52,9 @@ func (n *Node) watchFSM(ctx context.Context) {
 // one can only get its data from a leader, which needs a quorum. The node does not stand for
 // election. The method returns if votes that were already in flight elect it anyway, or when ctx is
 // done.
-func (n *Node) voteWithoutLeading(ctx context.Context) {
-	for ctx.Err() == nil && !n.raft.isLeader() {
-		n.recovery.Yield(time.Now().Add(time.Minute))
-		Sleep(ctx, leadershipCheckInterval)
+func (m *upkeepManager) voteWithoutLeading(ctx context.Context) {
+	for ctx.Err() == nil && !m.raft.isLeader() {
+		m.recovery.Yield(time.Now().Add(time.Minute))
+		sleep(ctx, leadershipCheckInterval)
 	}
 }

@@ -22,6 +22,7 @@ const stepDownInterval = 5 * time.Second
 // this node's clock and disk. If this node is an unhealthy leader, it transfers the leadership.
 type healthMonitor struct {
 	id          string // The ID of this node.
+	timeouts    timeouts
 	raft        *raftHandle
 	peers       *peers.Table
 	clock       *peers.Clock
@@ -69,7 +70,7 @@ func (h *healthMonitor) run(ctx context.Context) {
 		h.disk.Watch(h.id, h.raft.voters(), h.peers, h.onDiskLevel)
 		h.stepDownIfUnhealthy(ctx, &wg)
 		wait := untilCheck(h.peers)
-		if h.elector.timeouts.election() < 5*settledCheckInterval { // A failover would be notably later.
+		if h.timeouts.election() < 5*settledCheckInterval { // A failover would be notably later.
 			wait = tick.Until(checkInterval)
 		}
 		select {
@@ -77,7 +78,7 @@ func (h *healthMonitor) run(ctx context.Context) {
 		case <-time.After(cmp.Or(retry, wait)):
 		case <-changed:
 			// Publishing is a change itself, so an attribute that differs each time would spin.
-			Sleep(ctx, minBackoff)
+			sleep(ctx, minBackoff)
 		}
 	}
 }
@@ -87,7 +88,7 @@ func (h *healthMonitor) logLiveness(id string, m *loggedMember) {
 	now := h.peers.Liveness(id)
 	if now != peers.Unreachable {
 		m.unreachableSince = time.Time{}
-	} else if m.unreachableSince = cmp.Or(m.unreachableSince, time.Now()); time.Since(m.unreachableSince) < h.elector.timeouts.election()/2 {
+	} else if m.unreachableSince = cmp.Or(m.unreachableSince, time.Now()); time.Since(m.unreachableSince) < h.timeouts.election()/2 {
 		return // Every node passes through this state when it starts, pauses or resumes.
 	}
 	if now == m.liveness || now == peers.Unknown {
@@ -104,7 +105,7 @@ func (h *healthMonitor) logLiveness(id string, m *loggedMember) {
 // logElectionTimeout warns once about each different election timeout of another member.
 func (h *healthMonitor) logElectionTimeout(id string, m *loggedMember) {
 	r, _ := h.peers.Get(id)
-	own, other := h.elector.timeouts.election(), r.Process.ElectionTimeout
+	own, other := h.timeouts.election(), r.Process.ElectionTimeout
 	if other != 0 && other != own && other != m.electionTimeout {
 		h.logger.Warn("A member has a different --cluster.election-timeout, and the longer one can delay a failover; configure all nodes alike",
 			"peer", id, "peer_timeout", other, "timeout", own)

@@ -20,6 +20,14 @@ type clusterIdentity struct {
 	persisted string // The cluster ID that an earlier process wrote to the data directory, if any.
 }
 
+// newClusterIdentity returns the identity of the node with the given state and Raft directory.
+func newClusterIdentity(f *fsm.FSM, raftDir string) *clusterIdentity {
+	return &clusterIdentity{fsm: f, persisted: identity.Cluster(raftDir)}
+}
+
+// Persisted returns the cluster ID that an earlier process wrote to the data directory, if any.
+func (c *clusterIdentity) Persisted() string { return c.persisted }
+
 // clusterID returns the ID of the cluster, or "" until the first leader's settings have been
 // applied on this node. After a restart, the FSM may not know the ID until a leader sends the
 // commit index. The persisted ID covers that gap, so that the node never accepts data from another

@@ -19,7 +19,9 @@ const (
 	// checkInterval is how often a node checks its own health and whether its report has changed.
 	checkInterval        = 500 * time.Millisecond
 	settledCheckInterval = time.Second
-	// settledReviewInterval is how often it repeats the work that follows from the members' settings.
+	// reviewInterval is how often it repeats the work that follows from the members' settings. It is
+	// short because that work only reads cached reports.
+	reviewInterval        = time.Second
 	settledReviewInterval = 30 * time.Second
 )
 
@@ -37,7 +39,7 @@ func reviewTimer(members *peers.Table) (due <-chan time.Time, changed <-chan str
 	if members.Settled(settleTime) {
 		return tick.Next(settledReviewInterval), changed
 	}
-	return tick.Next(settingsInterval), nil
+	return tick.Next(reviewInterval), nil
 }
 
 // awaitReview waits for reviewTimer. It returns false if ctx is done.

@@ -83,7 +83,7 @@ type inheritanceRecorder struct {
 	config    *configRollout
 	ownReport func() peers.Report
 	put       func(context.Context, kv.Changes) error
-	ephemeral bool // Config.EphemeralDir.
+	ephemeral bool // cluster.Config.EphemeralDir.
 	logger    *slog.Logger
 
 	mu sync.Mutex // Held while the records are updated.
@@ -174,9 +174,15 @@ func (r *inheritanceRecorder) guard() inherit.Guard {
 	return guard
 }
 
-// heldOnlyBy returns the sorted names of the flags and sections whose value in effect no voter
+// HasInheritanceRecords reports whether a leader has recorded which voters inherit which settings.
+func (m *settingsManager) HasInheritanceRecords() bool {
+	return len(m.inheritance.cache.get().Records) > 0
+}
+
+// HeldOnlyBy returns the sorted names of the flags and sections whose value in effect no voter
 // other than id is configured with. reports holds fresh reports of the other voters.
-func (r *inheritanceRecorder) heldOnlyBy(id string, reports map[string]peers.Report) []string {
+func (m *settingsManager) HeldOnlyBy(id string, reports map[string]peers.Report) []string {
+	r := m.inheritance
 	state := r.cache.get()
 	names := state.Records.HeldOnlyBy(id)
 	// The records omit the flags without heirs, but a voter with its own vote can differ too.
@@ -202,8 +208,9 @@ func (r *inheritanceRecorder) heldOnlyBy(id string, reports map[string]peers.Rep
 	return slices.Compact(names)
 }
 
-// release gives the heirs of the named flags their own votes, even if those keep less data.
-func (r *inheritanceRecorder) release(ctx context.Context, names []string) error {
+// Release gives the heirs of the named flags their own votes, even if those keep less data.
+func (m *settingsManager) Release(ctx context.Context, names []string) error {
+	r := m.inheritance
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var changes kv.Changes

@@ -5,9 +5,7 @@ package cluster
 
 import (
 	"testing"
-	"time"
 
-	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster/gossip"
@@ -42,21 +40,6 @@ func TestMinFreeHoldsTwoSegments(t *testing.T) {
 	}
 }
 
-func TestTransferWatchdog(t *testing.T) {
-	var fatal error
-	w := transferWatchdog{fatal: func(err error) { fatal = err }}
-	w.observe(raft.ErrLeadershipTransferInProgress)
-	require.False(t, w.since.IsZero())
-	w.observe(nil)
-	require.True(t, w.since.IsZero(), "a successful apply must reset the watchdog")
-	w.since = time.Now().Add(-stuckTransferTimeout / 2)
-	w.observe(raft.ErrLeadershipTransferInProgress)
-	require.NoError(t, fatal)
-	w.since = time.Now().Add(-stuckTransferTimeout - time.Second)
-	w.observe(raft.ErrLeadershipTransferInProgress)
-	require.ErrorContains(t, fatal, "raft#696")
-}
-
 // A node may be unable to vote while it repairs a corrupt block, so only one node may repair at a
 // time.
 func TestMayRepair(t *testing.T) {
@@ -81,30 +64,5 @@ func TestMayRepair(t *testing.T) {
 			tc.change(&a, &b, &c)
 			require.Equal(t, tc.may, peers.MayRepair("b", []peers.Status{a, b, c}))
 		})
-	}
-}
-
-// The cost of a snapshot grows with the number of series, so the log size threshold does too, up to
-// a limit.
-// Late samples take long to apply and little space in the log, so only the time bounds their replay.
-func TestSlowEntriesMakeASnapshotDue(t *testing.T) {
-	limits := snapshotLimits{logBytes: 16 << 20, entries: 1 << 20, age: 30 * time.Minute}
-	last := progress{logBytes: 1 << 30, applyTime: time.Hour}
-	due := func(applying time.Duration, scale float64) bool {
-		now := progress{logBytes: last.logBytes + 1<<20, applyTime: last.applyTime + applying}
-		return limits.reached(last, now, 500, time.Minute, scale)
-	}
-	require.False(t, due(10*time.Second, 1))
-	require.True(t, due(20*time.Second, 1))
-	require.False(t, due(20*time.Second, fetchedScale), "another node is fetching the last snapshot")
-}
-
-func TestLogBytesThreshold(t *testing.T) {
-	const configured = 16 << 20
-	for series, want := range map[int64]int64{0: configured, 10_000: configured, 200_000: 200_000 * logBytesPerSeries, 10_000_000: maxSeriesScale * configured} {
-		require.Equal(t, want, logBytesThreshold(configured, series, 0), "%d series", series)
-		if series > 0 {
-			require.Equal(t, min(3*want, maxSeriesScale*configured), logBytesThreshold(configured, series, series), "%d series of a pair", series)
-		}
 	}
 }

@@ -17,20 +17,12 @@ import (
 //
 // It probes only after a connection has died, and until the probes pass.
 type pathMonitor struct {
+	raft     *raftHandle
 	network  *network
 	interval time.Duration // The least time between two probes of a node.
-	suspect  chan struct{} // Has a capacity of 1.
 
 	mu     sync.Mutex      // Protects broken.
 	broken map[string]bool // The result of the latest probe, by node ID.
-}
-
-// connectionDied requests probes. It does not block.
-func (p *pathMonitor) connectionDied() {
-	select {
-	case p.suspect <- struct{}{}:
-	default:
-	}
 }
 
 // run probes until ctx is done. A probe that fails is a dead connection, and so requests the next.
@@ -39,19 +31,19 @@ func (p *pathMonitor) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-p.suspect:
+		case <-p.network.DeadConnections():
 		}
 		var probes sync.WaitGroup
-		for _, id := range p.network.raft.otherVoters() {
+		for _, id := range p.raft.otherVoters() {
 			probes.Go(func() { p.probe(ctx, id) })
 		}
-		Sleep(ctx, p.interval)
+		sleep(ctx, p.interval)
 		probes.Wait()
 	}
 }
 
 func (p *pathMonitor) probe(ctx context.Context, id string) {
-	drops := p.network.listener.DropsLargePackets(ctx, id, p.network.address(id))
+	drops := p.network.Listener().DropsLargePackets(ctx, id, p.network.address(id))
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.broken[id] = drops
@@ -65,7 +57,7 @@ func (p *pathMonitor) isBroken(id string) bool {
 
 // leaderErr returns an error if large packets to the leader vanish.
 func (p *pathMonitor) leaderErr() error {
-	if leader, _ := p.network.raft.leader(); p.isBroken(leader) {
+	if leader, _ := p.raft.leader(); p.isBroken(leader) {
 		return fmt.Errorf("large packets to the leader %s are lost; check the MTU of the network between the nodes", leader)
 	}
 	return nil

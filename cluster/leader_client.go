@@ -8,6 +8,10 @@ import (
 	"errors"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/deucaliondb/deucalion/cluster/internal/metric"
+	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
 )
@@ -22,9 +26,48 @@ type leaderClient struct {
 	life     *lifecycle
 	watch    *leaderWatch
 	calls    *wire.RPC
+	peers    *peers.Table
 
-	leaderless func() error // Node.Leaderless.
+	lastContact func() time.Time
 }
+
+// LeaderConfig is what a leaderClient needs.
+type LeaderConfig struct {
+	ID       string
+	Timeouts timeouts
+	Raft     *raftHandle
+	FSM      *fsm.FSM
+	Life     *lifecycle
+	Network  *network
+	// LastContact returns when this node last knew of a leader that made progress, or the zero time.
+	LastContact func() time.Time
+
+	Registerer prometheus.Registerer // May be nil.
+}
+
+// newLeaderClient returns a client that notices no leader change before Start.
+func newLeaderClient(c LeaderConfig) *leaderClient {
+	watch := &leaderWatch{
+		raft: c.Raft, life: c.Life, peers: c.Network.Peers(),
+		changes: metric.Counter(c.Registerer, "deucalion_cluster_leader_changes_total",
+			"Newly elected leaders that this node has seen, except for the first one after its start."),
+	}
+	watch.renewContext()
+	return &leaderClient{
+		id: c.ID, timeouts: c.Timeouts, raft: c.Raft, fsm: c.FSM, life: c.Life, watch: watch,
+		calls: c.Network.Calls(), peers: c.Network.Peers(), lastContact: c.LastContact,
+	}
+}
+
+// Start follows the leader changes until the node stops. Raft must have started.
+func (c *leaderClient) Start() { c.life.spawn(c.watch.run) }
+
+// Context returns a context that is canceled at the next leader change, or when this node starts to
+// reject requests.
+func (c *leaderClient) Context() context.Context { return c.watch.leaderContext() }
+
+// Elections returns the recent elections.
+func (c *leaderClient) Elections() []peers.Election { return c.watch.elections.List() }
 
 // call sends an RPC to the current leader. Once leaderCtx is canceled, it waits at most grace for
 // the response, because the former leader may be frozen for longer than the caller can wait.
@@ -36,7 +79,7 @@ func (c *leaderClient) call(ctx, leaderCtx context.Context, grace time.Duration,
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(leaderCtx, func() {
-		Sleep(ctx, grace)
+		sleep(ctx, grace)
 		cancel()
 	})()
 	return c.calls.Call(ctx, leader, name, body)
@@ -48,9 +91,9 @@ func (c *leaderClient) call(ctx, leaderCtx context.Context, grace time.Duration,
 func (c *leaderClient) checkLeader() error {
 	switch {
 	case c.life.isStopped():
-		return ErrStopped
+		return errStopped
 	case c.fsm.Err() != nil:
-		return ErrFSMFailed
+		return errFSMFailed
 	case !c.raft.isLeader():
 		return errNotLeader
 	}

@@ -12,28 +12,9 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
-// LeaderTask is a periodic task that runs only on the leader.
-type LeaderTask struct {
-	// Name identifies the task in logs and in the failure metric.
-	Name string
-	// Every is the interval between runs. The first run starts at the beginning of the term.
-	Every time.Duration
-	// Do runs the task once. It must return promptly when ctx is canceled, which means that the
-	// leadership was lost. An error is logged and counted, and the task runs again on schedule.
-	// Unlike the context of WhileLeading, ctx carries no fencing term: TermOf(ctx) is 0.
-	Do func(ctx context.Context) error
-	// OnReload makes the task also run right after a configuration reload. See Node.ApplySettings.
-	OnReload bool
-}
-
-// AddLeaderTask registers a leader task. It must be called before Start.
-func (n *Node) AddLeaderTask(d LeaderTask) { n.leadership.addTask(d, nil) }
-
-// RunLeaderTask runs the named leader task ahead of its schedule and waits for it. ctx must be
-// canceled when this node loses the leadership, as the context of WhileLeading is. An error is
-// discarded, but a regular run follows immediately, and its error is logged and counted.
-func (n *Node) RunLeaderTask(ctx context.Context, name string) {
-	for _, task := range n.leadership.tasks {
+// RunLeaderTask implements cluster.Node.RunLeaderTask.
+func (l *leadership) RunLeaderTask(ctx context.Context, name string) {
+	for _, task := range l.tasks {
 		if task.spec.Name != name {
 			continue
 		}
@@ -46,20 +27,37 @@ func (n *Node) RunLeaderTask(ctx context.Context, name string) {
 	}
 }
 
+// leaderTaskSpec is a periodic task that runs only on the leader.
+type leaderTaskSpec struct {
+	// Name identifies the task in logs and in the failure metric.
+	Name string
+	// Every is the interval between runs. The first run starts at the beginning of the term.
+	Every time.Duration
+	// Do runs the task once. It must return promptly when ctx is canceled, which means that the
+	// leadership was lost. An error is logged and counted, and the task runs again on schedule.
+	// Unlike the context of WhileLeading, ctx carries no fencing term: TermOf(ctx) is 0.
+	Do func(ctx context.Context) error
+	// OnReload makes the task also run right after a configuration reload. See cluster.Node.ApplySettings.
+	OnReload bool
+}
+
 // leaderTask is a registered task.
 type leaderTask struct {
-	spec    LeaderTask
+	spec    leaderTaskSpec
 	trigger chan chan error // Requests an extra run. The result is sent to the inner channel.
 	// members is set if the task follows from their settings, so that it can rest while they do.
 	members *peers.Table
 }
 
-// addReviewTask registers a task that runs on every reload, and when reviewTimer is ready.
-func (n *Node) addReviewTask(name string, do func(context.Context) error) {
-	n.leadership.addTask(LeaderTask{Name: name, Every: settingsInterval, Do: do, OnReload: true}, n.peers)
+// AddTask registers a task. It must be called before Start.
+func (l *leadership) AddTask(spec leaderTaskSpec) { l.addTask(spec, nil) }
+
+// addReviewTask is like AddTask for a task that runs on every reload, and when reviewTimer is ready.
+func (l *leadership) addReviewTask(name string, do func(context.Context) error) {
+	l.addTask(leaderTaskSpec{Name: name, Every: reviewInterval, Do: do, OnReload: true}, l.peers)
 }
 
-func (l *leadership) addTask(spec LeaderTask, members *peers.Table) {
+func (l *leadership) addTask(spec leaderTaskSpec, members *peers.Table) {
 	l.tasks = append(l.tasks, &leaderTask{spec: spec, trigger: make(chan chan error), members: members})
 	// Create the series now, because an alert on its rate needs a zero before the first failure.
 	l.taskFailures.WithLabelValues(spec.Name)

@@ -61,8 +61,6 @@ func (w *leaderWatch) run(ctx context.Context) {
 	}
 }
 
-// leaderContext returns a context that is canceled at the next leader change, or when this node
-// starts to reject requests.
 func (w *leaderWatch) leaderContext() context.Context {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -12,31 +12,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/deucaliondb/deucalion/cluster/internal/metric"
+	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
-
-// BeforeTerm registers fn to run whenever this node becomes the leader, before any leader task and
-// any function passed to WhileLeading. It must be called before Start.
-func (n *Node) BeforeTerm(fn func()) { n.leadership.beforeTerm = append(n.leadership.beforeTerm, fn) }
-
-// WhileLeading runs fn once for every term in which this node is the leader, until Shutdown. It
-// starts fn when the local state includes every write that earlier leaders acknowledged.
-//
-// The context is canceled when the leadership is lost, and fn must then return. TermOf(ctx) is the
-// term. fn never runs concurrently on one node. It can run on two nodes at once only until the
-// former leader notices that it was deposed.
-func (n *Node) WhileLeading(fn func(ctx context.Context)) {
-	n.Go(func(ctx context.Context) {
-		for {
-			termCtx := n.leadership.awaitTerm(ctx)
-			if termCtx == nil {
-				return
-			}
-			fn(termCtx)
-			<-termCtx.Done()
-		}
-	})
-}
 
 // leadership starts the leader's work when this node is elected and cancels it when the node steps
 // down.
@@ -44,8 +23,8 @@ type leadership struct {
 	timeouts     timeouts
 	raft         *raftHandle
 	life         *lifecycle
-	commits      *stallTimer                    // See progressMonitor.commits.
-	initCluster  func(ctx context.Context) bool // See settingsReplicator.initCluster.
+	peers        *peers.Table
+	commits      *stallTimer
 	logger       *slog.Logger
 	taskFailures *prometheus.CounterVec
 
@@ -58,15 +37,61 @@ type leadership struct {
 	termChanged chan struct{}   // Closed and replaced when termCtx changes.
 }
 
+// LeadershipConfig is what newLeadership needs.
+type LeadershipConfig struct {
+	Timeouts timeouts
+	Raft     *raftHandle
+	Life     *lifecycle
+	Peers    *peers.Table
+	// Commits is told of the first entry of each term, so that a leader that cannot commit it counts as
+	// stalled.
+	Commits *stallTimer
+
+	Logger     *slog.Logger
+	Registerer prometheus.Registerer // May be nil.
+}
+
+// newLeadership returns a scheduler without tasks.
+func newLeadership(c LeadershipConfig) *leadership {
+	return &leadership{
+		timeouts: c.Timeouts, raft: c.Raft, life: c.Life, peers: c.Peers, commits: c.Commits, logger: c.Logger,
+		taskFailures: metric.CounterVec(c.Registerer, "deucalion_cluster_duty_failures_total", "Failed runs of periodic leader tasks.", "duty"),
+		termChanged:  make(chan struct{}),
+	}
+}
+
+// Start begins to lead the terms that this node wins. In each, initCluster runs before all other work,
+// which starts only if it returns true. Raft must have started.
+func (l *leadership) Start(initCluster func(context.Context) bool) {
+	l.life.spawn(func(ctx context.Context) { l.run(ctx, initCluster) })
+}
+
+// BeforeTerm implements cluster.Node.BeforeTerm.
+func (l *leadership) BeforeTerm(fn func()) { l.beforeTerm = append(l.beforeTerm, fn) }
+
+// WhileLeading implements cluster.Node.WhileLeading.
+func (l *leadership) WhileLeading(fn func(ctx context.Context)) {
+	l.life.spawn(func(ctx context.Context) {
+		for {
+			termCtx := l.awaitTerm(ctx)
+			if termCtx == nil {
+				return
+			}
+			fn(termCtx)
+			<-termCtx.Done()
+		}
+	})
+}
+
 // run calls leadTerm whenever this node becomes the leader, until ctx is done.
-func (l *leadership) run(ctx context.Context) {
+func (l *leadership) run(ctx context.Context, initCluster func(context.Context) bool) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case isLeader := <-l.raft.get().LeaderCh():
 			for isLeader {
-				isLeader = l.leadTerm(ctx)
+				isLeader = l.leadTerm(ctx, initCluster)
 			}
 		}
 	}
@@ -74,18 +99,18 @@ func (l *leadership) run(ctx context.Context) {
 
 // leadTerm runs the leader tasks until the leadership is lost. It reports whether the node has
 // already been elected again.
-func (l *leadership) leadTerm(ctx context.Context) (reelected bool) {
+func (l *leadership) leadTerm(ctx context.Context, initCluster func(context.Context) bool) (reelected bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		term, ok := l.commitTermEntry(ctx)
-		if !ok || !l.initCluster(ctx) {
+		if !ok || !initCluster(ctx) {
 			return
 		}
 		for _, fn := range l.beforeTerm {
 			fn()
 		}
-		l.publishTerm(WithTerm(ctx, term))
+		l.publishTerm(withTerm(ctx, term))
 		for _, task := range l.tasks {
 			wg.Go(func() { l.runTask(ctx, task) })
 		}
@@ -113,7 +138,7 @@ func (l *leadership) commitTermEntry(ctx context.Context) (uint64, bool) {
 			return term, true
 		}
 		watchdog.observe(err)
-		Sleep(ctx, minBackoff)
+		sleep(ctx, minBackoff)
 	}
 	return 0, false
 }

@@ -13,22 +13,31 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
+	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 )
 
-// CheckFormatLevel returns an error that wraps ErrLevel if the cluster's log format level is too
-// low for the entry b. The error names the members that must be upgraded, or the command that
-// raises a held level.
-func (n *Node) CheckFormatLevel(b []byte) error { return n.levels.check(b) }
+var (
+	// undoWindowAttr is a node's cluster.Config.UpgradeUndoWindow.
+	undoWindowAttr = attribute.NewKey[time.Duration]("upgrade_undo_window_ns")
+	// holdRecord is the replicated state of a held upgrade.
+	holdRecord = kv.BindJSON[levelhold.Record](kv.UpgradeHold)
+)
 
-// RequireFormatLevel is like CheckFormatLevel, for a feature that needs the given level although it
-// has no entry kind of its own.
-func (n *Node) RequireFormatLevel(level uint32) error { return n.levels.require(level) }
+// heldUpgrade describes an upgrade that can still be undone, because the cluster has kept its log
+// format level.
+type heldUpgrade struct {
+	// Level is the level that all members support.
+	Level uint32 `json:"level"`
+	// Until is when the leader raises the level without a confirmation. It moves while a member is down.
+	Until time.Time `json:"until"`
+}
 
 // formatLevels lets members of different versions work together, by keeping entries out of the log
 // that the oldest member cannot decode.
 //
 // Each node reports the highest log format level that it supports (entry.Level). The leader raises
-// Settings.MinVersion to the lowest of those when levelHold allows it, and no node proposes an entry
+// Settings.MinVersion to the lowest of those when package settings allows it, and no node proposes an entry
 // of a higher level. MinVersion is never lowered, because the log may already hold entries of that
 // level.
 type formatLevels struct {
@@ -36,6 +45,11 @@ type formatLevels struct {
 	peers *peers.Table
 	clock *peers.Clock
 	fsm   *fsm.FSM
+}
+
+// newFormatLevels returns the levels of the members in table.
+func newFormatLevels(r *raftHandle, table *peers.Table, clock *peers.Clock, f *fsm.FSM) *formatLevels {
+	return &formatLevels{raft: r, peers: table, clock: clock, fsm: f}
 }
 
 // live returns the last report of a member, and false if it is down or has not reported yet.
@@ -68,8 +82,8 @@ func (l *formatLevels) common() uint32 {
 	return 0
 }
 
-// held implements Node.HeldUpgrade.
-func (l *formatLevels) held() *HeldUpgrade {
+// held implements cluster.Node.HeldUpgrade.
+func (l *formatLevels) held() *heldUpgrade {
 	level, members := l.fsm.Settings().MinVersion, l.members()
 	if !levelhold.Applies(level, members) {
 		return nil
@@ -82,7 +96,7 @@ func (l *formatLevels) held() *HeldUpgrade {
 		}
 		record = levelhold.Record{Level: members.Level, Window: members.Window} // The leader is about to write it.
 	}
-	return &HeldUpgrade{Level: record.Level, Until: record.End(now).UTC().Truncate(time.Second)}
+	return &heldUpgrade{Level: record.Level, Until: record.End(now).UTC().Truncate(time.Second)}
 }
 
 // obstacles describes the members that are not known to support a level.
@@ -99,10 +113,10 @@ func (l *formatLevels) obstacles(level uint32, report func(id string) (peers.Rep
 	return reasons
 }
 
-// check implements Node.CheckFormatLevel.
+// check implements cluster.Node.CheckFormatLevel.
 func (l *formatLevels) check(data []byte) error { return l.require(entry.KindOf(data).Level()) }
 
-// require implements Node.RequireFormatLevel.
+// require implements cluster.Node.RequireFormatLevel.
 func (l *formatLevels) require(need uint32) error {
 	have := max(l.fsm.Settings().MinVersion, 1)
 	if need <= have {
@@ -118,5 +132,5 @@ func (l *formatLevels) require(need uint32) error {
 	case reasons == nil:
 		reasons = []string{"the leader is about to raise it"}
 	}
-	return fmt.Errorf("%w: it needs format level %d, the cluster is at %d: %s", ErrLevel, need, have, strings.Join(reasons, ", "))
+	return fmt.Errorf("%w: it needs format level %d, the cluster is at %d: %s", errLevel, need, have, strings.Join(reasons, ", "))
 }

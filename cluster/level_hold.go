@@ -14,95 +14,77 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/internal/levelhold"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 )
 
 const callConfirmUpgrade = "confirm-upgrade"
 
-var (
-	undoWindowAttr = attribute.NewKey[time.Duration]("upgrade_undo_window_ns")
-	holdRecord     = kv.BindJSON[levelhold.Record](kv.UpgradeHold)
-)
-
-// HeldUpgrade describes an upgrade that can still be undone, because the cluster has kept its log
-// format level.
-type HeldUpgrade struct {
-	// Level is the level that all members support.
-	Level uint32 `json:"level"`
-	// Until is when the leader raises the level without a confirmation. It moves while a member is down.
-	Until time.Time `json:"until"`
-}
-
-// Confirmation is the result of Node.ConfirmUpgrade.
-type Confirmation struct {
+// confirmation is the result of Node.ConfirmUpgrade.
+type confirmation struct {
 	Level  uint32 `json:"level"`  // The cluster's log format level.
 	Raised bool   `json:"raised"` // False if the cluster already had that level.
 	Index  uint64 `json:"index"`  // A log index at which the level is in effect.
 }
 
-// HeldUpgrade returns nil unless all members support a higher level than the cluster uses.
-func (n *Node) HeldUpgrade() *HeldUpgrade { return n.levels.held() }
-
-// ConfirmUpgrade ends the undo window of an upgrade, and returns when the cluster uses the highest
-// log format level. The error wraps ErrRejected if a member is down or runs an older release.
-func (n *Node) ConfirmUpgrade(ctx context.Context) (Confirmation, error) {
-	ctx, cancel := WithTimeout(ctx, defaultTimeout)
+// ConfirmUpgrade implements cluster.Node.ConfirmUpgrade.
+func (m *settingsManager) ConfirmUpgrade(ctx context.Context) (confirmation, error) {
+	ctx, cancel := withTimeout(ctx, defaultTimeout)
 	defer cancel()
 	// The leader checks again, but one of an older release would not know the call.
-	if err := n.checkConfirmable(ctx); err != nil {
-		return Confirmation{}, err
+	if err := m.checkConfirmable(ctx); err != nil {
+		return confirmation{}, err
 	}
-	result, _, err := runOnLeader(ctx, n.leaderClient, callConfirmUpgrade, adminRequest{}, n.confirmAsLeader)
-	if err != nil || n.disk.Full() != nil { // A node with a full disk gets no entries.
+	result, _, err := runOnLeader(ctx, m.leader, callConfirmUpgrade, adminRequest{}, m.confirmAsLeader)
+	if err != nil || m.disk.Full() != nil { // A node with a full disk gets no entries.
 		return result, err
 	}
-	return result, n.fsm.Wait(ctx, result.Index)
+	return result, m.fsm.Wait(ctx, result.Index)
 }
 
 // checkConfirmable returns an error unless the cluster has this node's level, or can have it.
-func (n *Node) checkConfirmable(ctx context.Context) error {
-	if n.fsm.Settings().MinVersion >= n.fsm.Level() {
+func (m *settingsManager) checkConfirmable(ctx context.Context) error {
+	if m.fsm.Settings().MinVersion >= m.fsm.Level() {
 		return nil
 	}
-	fresh := n.peers.Poll(ctx, n.raft.otherMembers()...)
-	obstacles := n.levels.obstacles(n.fsm.Level(), func(id string) (peers.Report, bool) {
+	fresh := m.peers.Poll(ctx, m.raft.otherMembers()...)
+	obstacles := m.levels.obstacles(m.fsm.Level(), func(id string) (peers.Report, bool) {
 		r, responded := fresh[id]
-		if id == n.id {
-			return n.levels.live(id)
+		if id == m.id {
+			return m.levels.live(id)
 		}
 		return r, responded
 	})
 	if len(obstacles) > 0 {
-		return fmt.Errorf("%w: %s; all members must be up and upgraded", ErrRejected, strings.Join(obstacles, ", "))
+		return fmt.Errorf("%w: %s; all members must be up and upgraded", errRejected, strings.Join(obstacles, ", "))
 	}
 	return nil
 }
 
 // confirmAsLeader is the leader's part of ConfirmUpgrade. The settings task raises the level, so that
 // none of its own proposals can overtake that one.
-func (n *Node) confirmAsLeader(ctx context.Context, _ adminRequest) (Confirmation, error) {
+func (m *settingsManager) confirmAsLeader(ctx context.Context, _ adminRequest) (confirmation, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(n.leaderWatch.leaderContext(), cancel)()
-	if err := n.checkConfirmable(ctx); err != nil {
-		return Confirmation{}, err
+	defer context.AfterFunc(m.leader.Context(), cancel)()
+	if err := m.checkConfirmable(ctx); err != nil {
+		return confirmation{}, err
 	}
-	before := n.fsm.Settings().MinVersion
-	n.settings.hold.confirmations.Add(1)
-	defer n.settings.hold.confirmations.Add(-1)
-	n.RunLeaderTask(ctx, settingsTask)
-	level := n.fsm.Settings().MinVersion
-	if level < n.fsm.Level() {
-		return Confirmation{}, errNotLeader // Makes the caller retry.
+	before := m.fsm.Settings().MinVersion
+	m.replicator.hold.confirmations.Add(1)
+	defer m.replicator.hold.confirmations.Add(-1)
+	m.leadership.RunLeaderTask(ctx, settingsTask)
+	level := m.fsm.Settings().MinVersion
+	if level < m.fsm.Level() {
+		return confirmation{}, errNotLeader // Makes the caller retry.
 	}
-	return Confirmation{Level: level, Raised: level > before, Index: n.raft.commitIndex()}, nil
+	return confirmation{Level: level, Raised: level > before, Index: m.raft.commitIndex()}, nil
 }
 
 // levelHold decides on the leader when the cluster's level rises. See package levelhold.
 type levelHold struct {
 	fsm    *fsm.FSM
 	levels *formatLevels
+	clock  *peers.Clock
 	put    func(context.Context, kv.Changes) error
 	logger *slog.Logger
 
@@ -138,7 +120,7 @@ func (h *levelHold) review(ctx context.Context) (allowed uint32, err error) {
 }
 
 func (h *levelHold) facts() levelhold.Facts {
-	_, now, _ := h.levels.clock.Now()
+	_, now, _ := h.clock.Now()
 	facts := levelhold.Facts{
 		Level: h.fsm.Settings().MinVersion, Members: h.levels.members(), SinceUpdate: time.Since(h.updated), Now: now,
 	}

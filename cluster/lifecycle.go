@@ -10,14 +10,11 @@ import (
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/internal/metric"
+	"github.com/deucaliondb/deucalion/cluster/peers"
 )
-
-// Go runs fn in a goroutine. The context is canceled when the node shuts down, and Shutdown waits
-// for fn to return. Go does nothing once the node has begun to stop its goroutines.
-func (n *Node) Go(fn func(ctx context.Context)) { n.life.spawn(fn) }
-
-// Context returns a context that is canceled when the node shuts down.
-func (n *Node) Context() context.Context { return n.life.ctx }
 
 // lifecycle tracks the node's background goroutines and the reasons for which the node stops
 // serving: a shutdown, its removal from the cluster, or a fatal error.
@@ -32,20 +29,28 @@ type lifecycle struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
-	serving        context.Context // Canceled by rejectRequests.
-	rejectRequests context.CancelFunc
+	serving     context.Context // Canceled by rejectRequests.
+	stopServing context.CancelFunc
 
-	removed atomic.Pointer[removedError] // Nil unless this node was removed from the cluster.
+	draining atomic.Bool
+	removed  atomic.Pointer[error] // Nil unless this node was removed from the cluster.
 }
 
-func newLifecycle(onFatal func(error), fatalErrors prometheus.Counter, logger *slog.Logger) *lifecycle {
-	l := &lifecycle{logger: logger, fatalErrors: fatalErrors, onFatal: onFatal}
+// newLifecycle returns the state of a running node. See cluster.Config.OnFatal.
+func newLifecycle(onFatal func(error), logger *slog.Logger, reg prometheus.Registerer) *lifecycle {
+	l := &lifecycle{
+		logger: logger, onFatal: onFatal,
+		fatalErrors: metric.Counter(reg, "deucalion_cluster_fatal_errors_total", "Errors after which the process must exit."),
+	}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
-	l.serving, l.rejectRequests = context.WithCancel(context.Background())
+	l.serving, l.stopServing = context.WithCancel(context.Background())
 	return l
 }
 
-// spawn implements Node.Go.
+// Context returns the context of all background goroutines.
+func (l *lifecycle) Context() context.Context { return l.ctx }
+
+// spawn implements cluster.Node.Go.
 func (l *lifecycle) spawn(fn func(ctx context.Context)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -62,6 +67,27 @@ func (l *lifecycle) stopGoroutines() {
 	l.wg.Wait()
 }
 
+// drain records that load balancers should drain this node, and reports whether that is new.
+func (l *lifecycle) drain() bool { return !l.draining.Swap(true) }
+
+// isDraining reports whether drain was called.
+func (l *lifecycle) isDraining() bool { return l.draining.Load() }
+
+// markRemoved records why this node is no longer a member. Only the first call does so, and returns
+// true.
+func (l *lifecycle) markRemoved(reason error) bool { return l.removed.CompareAndSwap(nil, &reason) }
+
+// removal returns the reason that markRemoved has recorded, or nil.
+func (l *lifecycle) removal() error {
+	if reason := l.removed.Load(); reason != nil {
+		return *reason
+	}
+	return nil
+}
+
+// rejectRequests makes the node stop accepting proposals and read index requests.
+func (l *lifecycle) rejectRequests() { l.stopServing() }
+
 // isStopped reports whether the node has stopped accepting proposals and read index requests.
 func (l *lifecycle) isStopped() bool { return l.serving.Err() != nil }
 
@@ -73,4 +99,10 @@ func (l *lifecycle) fatal(err error) {
 		// Use a new goroutine, because the handler may wait for the calling one to stop.
 		go l.onFatal(err)
 	})
+}
+
+// hasCaughtUp implements cluster.Node.HasCaughtUp.
+func hasCaughtUp(freshness *flow.Freshness, clock *peers.Clock) bool {
+	_, caughtUp := freshness.Age()
+	return caughtUp && clock.Ready()
 }

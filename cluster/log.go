@@ -4,84 +4,147 @@
 package cluster
 
 import (
-	"context"
 	"fmt"
+	"log/slog"
 	"path/filepath"
 	"slices"
+	"time"
+
+	"github.com/hashicorp/raft-wal/types"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/gossip"
+	"github.com/deucaliondb/deucalion/cluster/internal/metric"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
+	"github.com/deucaliondb/deucalion/cluster/recovery"
+	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// AppliedEntry returns the log entry at index, which this node must have applied. The caller must
-// not modify it. The result is nil for Raft's internal entries, and the error wraps ErrCompacted if
-// the log no longer holds the entry. All but the newest entries are read from disk.
-func (n *Node) AppliedEntry(index uint64) ([]byte, error) { return n.logReader.AppliedEntry(index) }
+// partSnapshot is the label value under which localLog.repairs counts corrupt snapshots. Package
+// raftlog defines the other values.
+const partSnapshot = "snapshot"
 
-// FirstLogIndex returns the first index in this node's log, or 0 if the log is empty or unreadable.
-func (n *Node) FirstLogIndex() uint64 { return n.logReader.FirstLogIndex() }
+// LogConfig is what openLog needs.
+type LogConfig struct {
+	ID           string
+	IsNew        bool // Whether the data directory was empty.
+	ExpectsPeers bool // Whether the node is configured to bootstrap with other nodes.
 
-// AllApplied reports whether this node has applied its whole log, which means that the log holds no
-// entry that may or may not be committed later. It is false while the node recovers its Raft state,
-// because a quarantined log may hold such entries.
-func (n *Node) AllApplied() bool { return !n.recovery.Active() && n.logReader.AllApplied() }
+	// These fields come from cluster.Config.
+	Dir, RaftDir      string
+	LogStore          string
+	LogSegmentBytes   int
+	LogWriteTimeout   time.Duration
+	UnshippedLogBytes int64
+	NormalBytes       int64 // The size of the log without a backlog for remote-write endpoints.
+	MinFree           int64
+	LogFiles          types.VFS // May be nil.
+	BeforeWrite       func()    // May be nil.
 
-// IsCompacted reports whether the entry at index is covered by a snapshot and has been truncated
-// from the log, so that no restart will apply it again.
-func (n *Node) IsCompacted(index uint64) bool { return n.logReader.IsCompacted(index) }
+	FSM       *fsm.FSM
+	Life      *lifecycle
+	Snapshots *snapshots.Store
+	Disk      *diskspace.Disk
+	Freshness *flow.Freshness
+	Recovery  *recovery.State
 
-// ReplayApplied applies the entries that this node had applied before its restart. Raft does not
-// replay them without a quorum, because the log alone does not show how far it is committed.
-func (n *Node) ReplayApplied(ctx context.Context) error {
-	last, err := n.log.Log.LastIndex()
-	if err != nil {
-		return err
-	}
-	return n.machine.Replay(ctx, n.log.Log, min(n.log.PreviousAppliedIndex(), last))
+	Logger     *slog.Logger
+	Registerer prometheus.Registerer // May be nil.
 }
 
-// openLog opens and verifies the Raft log and the stable store. A member of a multi-node cluster
+// localLog is this node's Raft log on disk. It decides whether the log can be trusted at startup, and
+// how far it may be truncated.
+type localLog struct {
+	cfg       LogConfig
+	fsm       *fsm.FSM
+	life      *lifecycle
+	snapshots *snapshots.Store
+	disk      *diskspace.Disk
+	freshness *flow.Freshness
+	recovery  *recovery.State
+	logger    *slog.Logger
+	repairs   *prometheus.CounterVec
+
+	stores        *raftlog.Stores
+	reader        *raftlog.Reader
+	leftoverIndex uint64 // See leftover.Position. 0 unless the start has kept leftovers.
+}
+
+// openLog opens and verifies the log. The caller must close its Stores.
+func openLog(c LogConfig) (*localLog, error) {
+	l := &localLog{
+		cfg: c, fsm: c.FSM, life: c.Life, snapshots: c.Snapshots, disk: c.Disk, freshness: c.Freshness, recovery: c.Recovery, logger: c.Logger,
+		repairs: metric.CounterVec(c.Registerer, "deucalion_cluster_heals_total",
+			"Corrupt parts of the Raft state that were moved aside at startup, to be restored from other nodes: "+
+				"log, stable (term and vote) or snapshot (which may also be restored from an older snapshot and the log).",
+			"what", raftlog.PartLog, raftlog.PartStable, partSnapshot),
+	}
+	if c.Snapshots.CorruptIndex() > 0 {
+		l.repairs.WithLabelValues(partSnapshot).Inc()
+	}
+	if err := l.open(); err != nil {
+		if l.stores != nil {
+			_ = l.stores.Close()
+		}
+		return nil, err
+	}
+	return l, nil
+}
+
+// Stores returns the log and the stable store.
+func (l *localLog) Stores() *raftlog.Stores { return l.stores }
+
+// Reader returns the reader of the applied entries.
+func (l *localLog) Reader() *raftlog.Reader { return l.reader }
+
+func (l *localLog) appliedIndex() uint64 {
+	index, _ := l.fsm.Applied()
+	return index
+}
+
+// open opens and verifies the Raft log and the stable store. A member of a multi-node cluster
 // moves corrupt files aside and gets their content back from the other nodes; it does not vote
 // until then (see package recovery). A single-node cluster has no other copy, so it fails to start.
-func (n *Node) openLog(isNew bool) (err error) {
-	snapshotIndex := func() uint64 { index, _ := n.snapshots.Newest(); return index }
-	index, term := n.snapshots.Newest()
-	n.log, err = raftlog.OpenVerified(raftlog.Options{
-		Dir:          n.raftDir(),
-		Kind:         n.cfg.LogStore,
-		SegmentBytes: n.cfg.LogSegmentBytes,
-		WriteTimeout: n.cfg.LogWriteTimeout,
-		KeepFrom:     n.keepLogFrom,
+func (l *localLog) open() (err error) {
+	snapshotIndex := func() uint64 { index, _ := l.snapshots.Newest(); return index }
+	index, term := l.snapshots.Newest()
+	l.stores, err = raftlog.OpenVerified(raftlog.Options{
+		Dir:          l.cfg.RaftDir,
+		Kind:         l.cfg.LogStore,
+		SegmentBytes: l.cfg.LogSegmentBytes,
+		WriteTimeout: l.cfg.LogWriteTimeout,
+		KeepFrom:     l.keepLogFrom,
 		Snapshot:     snapshotIndex,
-		Applied:      n.appliedIndex,
-		Logger:       n.logger,
-		Metrics:      raftlog.NewMetrics(n.cfg.Registerer),
-		OnFatal:      n.life.fatal,
-		Files:        n.cfg.Hooks.LogFiles,
-		BeforeWrite:  n.cfg.Hooks.BeforeWrite,
+		Applied:      l.appliedIndex,
+		Logger:       l.logger,
+		Metrics:      raftlog.NewMetrics(l.cfg.Registerer),
+		OnFatal:      l.life.fatal,
+		Files:        l.cfg.LogFiles,
+		BeforeWrite:  l.cfg.BeforeWrite,
 	}, raftlog.NodeState{
 		Snapshot:     index,
 		SnapshotTerm: term,
-		Damaged:      n.snapshots.CorruptIndex(),
-		New:          isNew,
-		TermLost:     n.recovery.Active(),
-		OtherLog:     n.snapshots.LogDiverged(),
-	}, n.beginRecovery)
+		Damaged:      l.snapshots.CorruptIndex(),
+		New:          l.cfg.IsNew,
+		TermLost:     l.recovery.Active(),
+		OtherLog:     l.snapshots.LogDiverged(),
+	}, l.beginRecovery)
 	if err != nil {
 		return err
 	}
-	if n.snapshots.LogDiverged() {
-		if err := n.snapshots.LogReplaced(); err != nil {
+	if l.snapshots.LogDiverged() {
+		if err := l.snapshots.LogReplaced(); err != nil {
 			return err
 		}
 	}
-	n.logReader = &raftlog.Reader{Log: n.log.Log, Applied: n.appliedIndex, Snapshot: snapshotIndex}
-	n.Reader = n.logReader
-	last, err := n.log.Log.LastIndex()
-	n.fsm.SkipDigests(last)
+	l.reader = &raftlog.Reader{Log: l.stores.Log, Applied: l.appliedIndex, Snapshot: snapshotIndex}
+	last, err := l.stores.Log.LastIndex()
+	l.fsm.SkipDigests(last)
 	return err
 }
 
@@ -92,59 +155,72 @@ func (n *Node) openLog(isNew bool) (err error) {
 // without a snapshot, if this node has seen peers or is configured to bootstrap with some. Peers
 // alone are no evidence, because they may be the node itself. A snapshot that lists only this node
 // overrides the flags: the node would elect itself at once and lose the data silently.
-func (n *Node) beginRecovery(corruption *raftlog.CorruptionError) error {
+func (l *localLog) beginRecovery(corruption *raftlog.CorruptionError) error {
 	replicated := false
-	c, hasSnapshot := n.snapshots.Configuration()
+	c, hasSnapshot := l.snapshots.Configuration()
 	if hasSnapshot {
-		replicated = slices.ContainsFunc(raftnet.Voters(c.Servers), func(id string) bool { return id != n.id })
+		replicated = slices.ContainsFunc(raftnet.Voters(c.Servers), func(id string) bool { return id != l.cfg.ID })
 	} else {
-		seen, err := gossip.ReadSeen(filepath.Join(n.raftDir(), gossip.SeenFile))
+		seen, err := gossip.ReadSeen(filepath.Join(l.cfg.RaftDir, gossip.SeenFile))
 		if durable.IsSystemError(err) {
 			return err
 		}
-		expectsPeers := n.hasPeers() && n.cfg.BootstrapExpect > 1
-		replicated = expectsPeers || len(seen) > 0
+		replicated = l.cfg.ExpectsPeers || len(seen) > 0
 	}
 	if !replicated {
 		return fmt.Errorf("%w; no other node is known to have a copy: salvage the readable data with: deucalion recover %s;"+
-			" or move the directory aside and restore a backup. Do not delete the directory, because it may be the last copy", corruption, n.cfg.Dir)
+			" or move the directory aside and restore a backup. Do not delete the directory, because it may be the last copy", corruption, l.cfg.Dir)
 	}
-	n.metrics.repairs.WithLabelValues(corruption.Part).Inc()
-	return n.recovery.Begin(fmt.Sprintf("%s could not be used: %v", corruption.File, corruption.Err))
+	l.repairs.WithLabelValues(corruption.Part).Inc()
+	return l.recovery.Begin(fmt.Sprintf("%s could not be used: %v", corruption.File, corruption.Err))
 }
 
 // lostSnapshot returns an error while this node lacks the data of a corrupt snapshot, and waits for
 // a leader to replace it.
-func (n *Node) lostSnapshot() error {
-	index := n.snapshots.CorruptIndex()
-	if !n.recovery.Active() || index <= n.appliedIndex() {
+func (l *localLog) lostSnapshot() error {
+	index := l.snapshots.CorruptIndex()
+	if !l.recovery.Active() || index <= l.appliedIndex() {
 		return nil
 	}
 	return fmt.Errorf("the snapshot of node %s at index %d is corrupt, and a quorum of intact nodes must replace it; "+
 		"if there is none, keep all data directories, stop the nodes and salvage the readable data with: deucalion recover %s",
-		n.id, index, n.cfg.Dir)
+		l.cfg.ID, index, l.cfg.Dir)
 }
 
 // keepLogFrom returns the index after which the log is kept even if Raft wants to truncate it. It
 // is called for every truncation. The log always reaches back to the oldest snapshot. It also keeps
 // the entries that remote-write endpoints have not received yet, as long as they fit into
-// Config.UnshippedLogBytes and into the space that writes do not need.
-func (n *Node) keepLogFrom() uint64 {
-	keep := n.snapshots.Oldest()
-	sent, ok := n.fsm.MinSendPosition()
+// cluster.Config.UnshippedLogBytes and into the space that writes do not need.
+func (l *localLog) keepLogFrom() uint64 {
+	keep := l.snapshots.Oldest()
+	sent, ok := l.fsm.MinSendPosition()
 	wouldDropUnsent := ok && sent < keep
-	if !wouldDropUnsent || n.disk.Level() != diskspace.OK || n.log == nil {
+	if !wouldDropUnsent || l.disk.Level() != diskspace.OK || l.stores == nil {
 		return keep
 	}
-	last, err := n.log.Log.LastIndex()
+	last, err := l.stores.Log.LastIndex()
 	if err != nil {
 		return keep
 	}
-	meanBytes, _ := n.log.MeanBytes()
-	maxEntries := uint64(n.cfg.UnshippedLogBytes / meanBytes)
+	meanBytes, _ := l.stores.MeanBytes()
+	maxEntries := uint64(l.cfg.UnshippedLogBytes / meanBytes)
 	unsentEntries := last - min(last, sent)
 	if unsentEntries > maxEntries {
 		sent = last - maxEntries
 	}
-	return min(keep, max(sent, n.unaffordableLog()))
+	return min(keep, max(sent, l.unaffordableLog()))
+}
+
+// truncateBefore reports whether it could remove all entries before index. The log keeps those that
+// keepLogFrom asks for.
+func (l *localLog) truncateBefore(index uint64) (bool, error) {
+	first, last, err := raftlog.Bounds(l.stores.Log)
+	hasOlderEntries, keepsLastEntry := first < index, index <= last
+	if err == nil && hasOlderEntries && keepsLastEntry {
+		err = l.stores.Log.DeleteRange(first, index-1)
+		if err == nil {
+			first, err = l.stores.Log.FirstIndex()
+		}
+	}
+	return first == 0 || first >= index, err
 }

@@ -27,10 +27,6 @@ import (
 // loopbackAttr is the node's loopbackID.
 var loopbackAttr = attribute.NewKey[string]("loopback")
 
-// machineTags maps node IDs to tags. Nodes share a machine if they have the same host and tag. The
-// first machine of a host has the empty tag, which is not stored.
-var machineTags = kv.BindJSON[map[string]string](kv.MachineTags)
-
 // loopbackID identifies the loopback interface of this process, which is what localhost refers to:
 // one network namespace of one running kernel. It returns "" if that is unknown.
 func loopbackID() string {
@@ -47,31 +43,31 @@ func loopbackID() string {
 }
 
 // tagMachines is the leader task that updates machineTags.
-func (n *Node) tagMachines(ctx context.Context) error {
-	if n.fsm.Settings().MinVersion < entry.LevelAgreedConfig {
+func (m *membership) tagMachines(ctx context.Context) error {
+	if m.fsm.Settings().MinVersion < entry.LevelAgreedConfig {
 		return nil // Older nodes would group the machines differently.
 	}
-	have, _, _ := machineTags.Get(n.fsm) // Undecodable tags are replaced.
-	hosts, others := n.network.hosts(), n.raft.otherMembers()
+	have, _, _ := machineTags.Get(m.fsm) // Undecodable tags are replaced.
+	hosts, others := m.network.hosts(), m.raft.otherMembers()
 	desired := func(reports map[string]peers.Report) map[string]string {
-		loopbacks := map[string]string{n.id: n.cfg.loopback}
+		loopbacks := map[string]string{m.id: m.loopback}
 		for id, r := range reports {
 			loopbacks[id] = loopbackAttr.Get(r).Or("")
 		}
 		return retag(have, hosts, loopbacks)
 	}
-	if maps.Equal(desired(n.peers.Fresh(others)), have) {
+	if maps.Equal(desired(m.peers.Fresh(others)), have) {
 		return nil
 	}
 	// A cached report may predate a reboot.
-	want := desired(n.peers.Poll(ctx, others...))
+	want := desired(m.peers.Poll(ctx, others...))
 	if maps.Equal(want, have) {
 		return nil
 	}
-	n.logger.Info("Updating the machines that share an advertised host", "hosts", hosts, "tags", want)
+	m.logger.Info("Updating the machines that share an advertised host", "hosts", hosts, "tags", want)
 	var changes kv.Changes
 	machineTags.Set(&changes, want)
-	return n.PutAsLeader(ctx, changes)
+	return m.requests.PutAsLeader(ctx, changes)
 }
 
 // retag returns the tags of the members in hosts. Running nodes on one host get the same tag if and

@@ -62,9 +62,6 @@ func (n *Node) isUnreachable() bool {
 	return len(reports) > 0
 }
 
-// Alive reports whether member id is running, as far as this node knows.
-func (n *Node) Alive(id string) bool { return id == n.id || n.peers.Liveness(id).Alive() }
-
 // Exited reports whether the process of member id is known to have ended. A silent one may still run.
 func (n *Node) Exited(id string) bool { return id != n.id && n.peers.Liveness(id) == peers.Exited }
 
@@ -79,3 +76,6 @@ func (n *Node) MembersChanged() <-chan struct{} { return n.peers.Changed() }
 
 // Reports returns the fresh reports of the other members, by node ID. See peers.Table.Get.
 func (n *Node) Reports() map[string]peers.Report { return n.peers.Fresh(n.raft.otherMembers()) }
+
+// Alive reports whether member id is running, as far as this node knows.
+func (n *Node) Alive(id string) bool { return n.network.Alive(id) }

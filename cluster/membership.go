@@ -5,8 +5,6 @@ package cluster
 
 import (
 	"context"
-	"log/slog"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -15,9 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
-	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/util/liblog"
 )
 
 const (
@@ -27,41 +23,20 @@ const (
 	// A non-voter is promoted after it has been within maxVoterLag entries of the leader for
 	// promotionChecks checks in a row. A lagging voter would delay every commit as soon as another
 	// voter fails.
-	maxVoterLag     = 256
 	promotionChecks = 3
 )
-
-// membership adds, promotes and removes the members of the Raft configuration.
-type membership struct {
-	id          string // The ID of this node.
-	identity    *clusterIdentity
-	raft        *raftHandle
-	leader      *leaderClient
-	fsm         *fsm.FSM
-	life        *lifecycle
-	network     *network
-	peers       *peers.Table
-	transferrer *transferrer
-	levels      *formatLevels
-	inheritance *inheritanceRecorder
-	logger      *slog.Logger
-	logLimiter  liblog.Limiter
-
-	changeMu     sync.Mutex     // Held during a membership change. Protects passedChecks.
-	passedChecks map[string]int // The number of consecutive promotion checks passed, by node ID.
-}
 
 // reconcile is the leader task that compares the Raft configuration with gossip. It adds new nodes
 // as non-voters and promotes those that have caught up, making at most one change per run. It never
 // removes a member, because an unresponsive one may be back with its vote in a minute. That
-// decision is left to an operator; see Node.RemovePeer.
+// decision is left to an operator; see RemovePeer.
 //
 // Changed addresses are not written to the configuration. That is unnecessary, because every node
 // looks an address up in gossip, which persists it, before it falls back to the configuration. It
 // would also trigger a data race in raft v1.7.3: startStopReplication replaces a follower's Server
 // while updateLastAppended reads it without a lock.
 func (m *membership) reconcile(ctx context.Context) error {
-	if m.raft.transferring.Load() || !m.changeMu.TryLock() {
+	if m.raft.isTransferring() || !m.changeMu.TryLock() {
 		return nil
 	}
 	defer m.changeMu.Unlock()
@@ -145,11 +120,7 @@ func (m *membership) awaitChange(ctx context.Context, f raft.Future) error {
 // readyToPromote runs one promotion check on a non-voter and reports whether it has now passed
 // enough checks in a row.
 func (m *membership) readyToPromote(ctx context.Context, id string) bool {
-	committed := m.raft.commitIndex() // Read first, so that the poll's round trip is not taken for lag.
-	r, err := m.peers.PollOne(ctx, peers.PollRequest{}, id)
-	// A node whose disk space is critical accepts no entries.
-	unhealthy := err != nil || !r.CanVote() || r.Disk == diskspace.Critical.String()
-	if unhealthy || r.AppliedIndex == 0 || r.AppliedIndex+maxVoterLag < committed {
+	if !m.KeepsUp(ctx, id) {
 		delete(m.passedChecks, id)
 		return false
 	}
@@ -157,9 +128,18 @@ func (m *membership) readyToPromote(ctx context.Context, id string) bool {
 	return m.passedChecks[id] >= promotionChecks
 }
 
+// KeepsUp polls node id, and reports whether it could vote and follows the log closely.
+func (m *membership) KeepsUp(ctx context.Context, id string) bool {
+	committed := m.raft.commitIndex() // Read first, so that the poll's round trip is not taken for lag.
+	r, err := m.peers.PollOne(ctx, peers.PollRequest{}, id)
+	// A node whose disk space is critical accepts no entries.
+	unhealthy := err != nil || !r.CanVote() || r.Disk == diskspace.Critical.String()
+	return !unhealthy && r.AppliedIndex > 0 && r.AppliedIndex+maxVoterLag >= committed
+}
+
 // awaitsFounders reports whether the first inheritance record is about to be written. It gives every
 // voter its own vote, so it must not include a new node.
 func (m *membership) awaitsFounders() bool {
 	level := max(m.fsm.Settings().MinVersion, m.levels.common())
-	return level >= entry.LevelInheritance && len(m.inheritance.cache.get().Records) == 0
+	return level >= entry.LevelInheritance && !m.settings.HasInheritanceRecords()
 }

@@ -9,135 +9,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/deucaliondb/deucalion/cluster/internal/settingsvote"
-	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
-
-// partSnapshot is the label value under which metrics.repairs counts corrupt snapshots. Package
-// raftlog defines the other values.
-const partSnapshot = "snapshot"
-
-// metrics holds the metrics that components update. registerGauges adds those that are computed
-// when they are collected.
-type metrics struct {
-	proposals        *prometheus.CounterVec
-	reclaimFailures  prometheus.Counter
-	usageFailures    prometheus.Counter
-	proposalRetries  prometheus.Counter
-	proposalDuration prometheus.Histogram
-	throttled        *prometheus.CounterVec
-	inflightBytes    prometheus.Gauge
-	forwarding       prometheus.Gauge
-
-	readIndexRounds   *prometheus.CounterVec
-	readIndexDuration prometheus.Histogram
-
-	snapshots         *prometheus.CounterVec
-	snapshotDuration  prometheus.Histogram
-	snapshotSentBytes prometheus.Counter
-	snapshotInstalls  prometheus.Counter
-
-	leaderChanges      prometheus.Counter
-	campaigns          *prometheus.CounterVec
-	postponedCampaigns prometheus.Counter
-	transfers          *prometheus.CounterVec
-	leaderTaskFailures *prometheus.CounterVec
-
-	fatal               prometheus.Counter
-	repairs             *prometheus.CounterVec
-	decodeFailures      *prometheus.CounterVec
-	configFetchFailures prometheus.Counter
-	rejectedConns       prometheus.Counter
-	deadConns           prometheus.Counter
-	invalidCredentials  prometheus.Gauge
-	settingDiffers      *prometheus.GaugeVec
-}
-
-func newMetrics(reg prometheus.Registerer) *metrics {
-	f := promauto.With(reg)
-	counter := func(name, help string) prometheus.Counter {
-		return f.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
-	}
-	// The series are created up front, because an alert on a rate needs a zero before the first
-	// failure.
-	counterVec := func(name, help, label string, values ...string) *prometheus.CounterVec {
-		v := f.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, []string{label})
-		for _, value := range values {
-			v.WithLabelValues(value)
-		}
-		return v
-	}
-	histogram := func(name, help string, start, factor float64, count int) prometheus.Histogram {
-		return f.NewHistogram(prometheus.HistogramOpts{Name: name, Help: help, Buckets: prometheus.ExponentialBuckets(start, factor, count)})
-	}
-	gauge := func(name, help string) prometheus.Gauge {
-		return f.NewGauge(prometheus.GaugeOpts{Name: name, Help: help})
-	}
-	settingDiffers := f.NewGaugeVec(prometheus.GaugeOpts{
-		Name: "deucalion_cluster_setting_differs",
-		Help: "1 if this node's configured value for a cluster-wide setting differs from the value in effect.",
-	}, []string{"setting"})
-	for _, name := range settingsvote.Names {
-		settingDiffers.WithLabelValues(name)
-	}
-	return &metrics{
-		proposals: counterVec("deucalion_cluster_proposals_total",
-			"Proposals completed on this node, by result.", "result", "ok", "overloaded", "disk_full", "no_leader", "error"),
-		reclaimFailures: counter("deucalion_disk_reclaim_failures_total",
-			"Failed attempts to free quarantined files, deleted series, or the blocks that only Raft snapshots and imports keep on disk."),
-		usageFailures: counter("deucalion_disk_usage_failures_total", "Measurements of deucalion_disk_usage_bytes that could not examine every file, and failures to read or write the recorded size of the volume."),
-		proposalRetries: counter("deucalion_cluster_proposal_retries_total",
-			"Proposal attempts that were retried, for example after an election or a lost connection."),
-		proposalDuration: histogram("deucalion_cluster_proposal_duration_seconds",
-			"Latency of proposals on this node, from admission to response, including failed ones.", 0.0005, 2, 16),
-		throttled: counterVec("deucalion_cluster_throttled_proposals_total",
-			"Appends that this node rejected as the leader because flushing or applying was behind, by reason.",
-			"reason", throttledLeader, throttledMajority, throttledQueue),
-		inflightBytes: gauge("deucalion_cluster_proposal_inflight_bytes", "Size of the proposals in flight on this node."),
-		forwarding: gauge("deucalion_cluster_forwarding_proposals",
-			"Proposals that this node has forwarded to the leader and that are waiting for a response."),
-		readIndexRounds: counterVec("deucalion_cluster_read_index_rounds_total",
-			"Read index rounds run by this node as the leader, by result. Concurrent reads share a round.", "result", "ok", "error"),
-		readIndexDuration: histogram("deucalion_cluster_read_index_duration_seconds",
-			"Latency of getting the read index for a linearizable read, including retries and failures.", 0.0005, 2, 16),
-		snapshots: counterVec("deucalion_raft_snapshots_total",
-			"Raft snapshots attempted on this node, by result.", "result", "ok", "error"),
-		snapshotDuration:  histogram("deucalion_raft_snapshot_duration_seconds", "Time taken to create a Raft snapshot.", 0.01, 3, 10),
-		snapshotSentBytes: counter("deucalion_raft_snapshot_sent_bytes_total", "Bytes of snapshots and imports sent to other nodes."),
-		snapshotInstalls: counter("deucalion_raft_snapshot_installs_total",
-			"Snapshots from other nodes that this node has installed. A steady rate indicates a snapshot install loop (hashicorp/raft#697): if a quorum of the others is intact, move the data directory aside and let the node rejoin."),
-		leaderChanges: counter("deucalion_cluster_leader_changes_total", "Newly elected leaders that this node has seen, except for the first one after its start."),
-		campaigns: counterVec("deucalion_cluster_elections_started_total",
-			"Elections that this node started because a majority had lost the leader, by the state of that leader.",
-			"reason", leaderExited, leaderResigned, leaderSilent, leaderStalled),
-		postponedCampaigns: counter("deucalion_cluster_elections_postponed_total",
-			"Stalls of the leader that this node tolerated for longer than usual, because it had used up its own CPU quota."),
-		transfers: counterVec("deucalion_cluster_leadership_transfers_total",
-			"Leadership transfers started on this node, by result.", "result", "ok", "error"),
-		leaderTaskFailures: counterVec("deucalion_cluster_duty_failures_total", "Failed runs of periodic leader tasks.", "duty"),
-		fatal:              counter("deucalion_cluster_fatal_errors_total", "Errors after which the process must exit."),
-		configFetchFailures: counter("deucalion_cluster_configuration_fetch_failures_total",
-			"Failed requests to other nodes for the hashes of their configuration."),
-		repairs: counterVec("deucalion_cluster_heals_total",
-			"Corrupt parts of the Raft state that were moved aside at startup, to be restored from other nodes: "+
-				"log, stable (term and vote) or snapshot (which may also be restored from an older snapshot and the log).",
-			"what", raftlog.PartLog, raftlog.PartStable, partSnapshot),
-		decodeFailures: counterVec("deucalion_cluster_attribute_decode_failures_total",
-			"Reads of a node attribute or status field that failed because the value could not be decoded.", "attribute"),
-		rejectedConns: counter("deucalion_cluster_connections_refused_total", "Connections to the cluster port that were rejected."),
-		deadConns: counter("deucalion_cluster_connections_timed_out_total",
-			"Connections between nodes that were closed because the peer's host did not acknowledge their packets."),
-		invalidCredentials: gauge("deucalion_cluster_credentials_invalid",
-			"1 while the cluster key file or certificate files are invalid. The last valid credentials stay in use."),
-		settingDiffers: settingDiffers,
-	}
-}
 
 // registerGauges registers the gauges that read the node's state when they are collected.
 func (n *Node) registerGauges(reg prometheus.Registerer) {
 	if reg != nil {
-		reg.MustRegister(n.reclaimer.usage)
+		reg.MustRegister(n.upkeep.Usage())
 	}
 	f := promauto.With(reg)
 	gauge := func(name, help string, fn func() float64) {
@@ -198,12 +76,12 @@ func (n *Node) registerGauges(reg prometheus.Registerer) {
 	gauge("deucalion_storage_free_bytes", "Free space on the disk of the data directory, or 0 if it is not monitored.",
 		func() float64 { return float64(n.disk.Free()) })
 	gauge("deucalion_disk_pinned_bytes", "Size of the replaced and expired blocks that Raft snapshots and imports still keep on disk.",
-		func() float64 { return float64(n.reclaimer.pins().Bytes) })
+		func() float64 { return float64(n.upkeep.PinnedBytes()) })
 	gauge("deucalion_storage_disk_low", "1 if the disk is nearly full, 2 if it is so full that this node has stopped replicating samples.",
 		func() float64 { return float64(n.disk.Level()) })
 	gauge("deucalion_cluster_clock_offset_seconds",
 		"How far this node's clock is ahead of the time that the nodes agree on. Beyond 10 s in either direction, the node is not ready.",
 		func() float64 { return n.clock.Offset().Seconds() })
 	gauge("deucalion_cluster_connections", "Open incoming connections on the cluster port, including those from this node itself.",
-		func() float64 { return float64(n.network.listener.Connections()) })
+		func() float64 { return float64(n.network.Listener().Connections()) })
 }

@@ -6,66 +6,51 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"io"
-	"net/http"
+	"log/slog"
 	"sync/atomic"
 
-	"github.com/deucaliondb/deucalion/cluster/files"
 	"github.com/deucaliondb/deucalion/cluster/gossip"
+	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 )
 
-// Address returns the advertised address of this node. Other nodes dial it and may list it as a
-// peer.
-func (n *Node) Address() string { return n.network.advertised.Current() }
-
-// Calls returns the client and server for RPCs between nodes. Handlers must be added before Start.
-func (n *Node) Calls() *wire.RPC { return n.network.calls }
-
-// HandlePeers registers h for the requests that other nodes send with AskPeer. The pattern has the
-// syntax of http.ServeMux. Only cluster members can reach h, which sees the path and the query that
-// were passed to AskPeer.
-func (n *Node) HandlePeers(pattern string, h http.Handler) { n.network.calls.HandleHTTP(pattern, h) }
-
-// AskPeer sends an HTTP request to a handler that node id registered with HandlePeers. See
-// wire.RPC.Do.
-func (n *Node) AskPeer(ctx context.Context, id, method, uri string, header http.Header, body io.Reader) (*http.Response, error) {
-	return n.network.calls.Do(ctx, id, method, uri, header, body)
-}
-
-// ServeFiles lets other nodes fetch files of the given kind; see package files. It must be called
-// before Start.
-func (n *Node) ServeFiles(name string, k files.Kind) { n.fileKinds[name] = k }
-
-// RecentlyFetched reports whether another node is fetching the given set of files, or did so
-// recently.
-func (n *Node) RecentlyFetched(kind, id string) bool { return n.fileServer.InUse(kind, id) }
-
-// Machines maps the ID of each member, including unreachable ones, to the machine that it runs on.
-// Nodes that advertise the same host or a loopback address share a machine, unless they are known to
-// have different loopback interfaces, as behind NAT. many reports whether the cluster spans more
-// than one machine or ever did.
-func (n *Node) Machines() (machines map[string]string, many bool) {
-	machines, many = n.network.machines()
-	return machines, many || n.fsm.Settings().ManyMachines
-}
-
 // network holds this node's connections to other nodes and resolves node IDs to addresses.
 type network struct {
-	id    string // The ID of this node.
-	raft  *raftHandle
-	state kv.Reader
+	id     string // The ID of this node.
+	raft   *raftHandle
+	state  kv.Reader
+	logger *slog.Logger
 
-	// Set by Node.listen.
 	listener   *wire.Transport
 	advertised *gossip.Advertised
 	calls      *wire.RPC
+	peers      *peers.Table
+	died       chan struct{} // Has a capacity of 1.
 
-	// gossip is set by Node.Start. It is atomic because Raft starts first and resolves addresses.
+	// gossip is set by startGossip. It is atomic because Raft starts first and resolves addresses.
 	gossip atomic.Pointer[gossip.Gossip]
 }
+
+// Listener returns the transport of the cluster port.
+func (nw *network) Listener() *wire.Transport { return nw.listener }
+
+// Advertised returns the address that other nodes dial.
+func (nw *network) Advertised() *gossip.Advertised { return nw.advertised }
+
+// Calls returns the client and server for RPCs between nodes.
+func (nw *network) Calls() *wire.RPC { return nw.calls }
+
+// Peers returns the member table.
+func (nw *network) Peers() *peers.Table { return nw.peers }
+
+// Gossip returns nil until startGossip has succeeded.
+func (nw *network) Gossip() *gossip.Gossip { return nw.gossip.Load() }
+
+// DeadConnections signals to a single receiver that a peer's host has stopped acknowledging the packets
+// of a connection.
+func (nw *network) DeadConnections() <-chan struct{} { return nw.died }
 
 // liveMembers returns the nodes that gossip considers alive, including this one, sorted by ID.
 func (nw *network) liveMembers() []gossip.Member { return nw.gossip.Load().Members() }
@@ -75,6 +60,9 @@ func (nw *network) liveMembers() []gossip.Member { return nw.gossip.Load().Membe
 func (nw *network) member(id string) (m gossip.Member, alive bool) {
 	return nw.gossip.Load().Member(id)
 }
+
+// Alive reports whether member id is running, as far as this node knows.
+func (nw *network) Alive(id string) bool { return id == nw.id || nw.peers.Liveness(id).Alive() }
 
 // testDial opens and closes a new connection to node id.
 func (nw *network) testDial(ctx context.Context, id string) error {
@@ -97,9 +85,14 @@ func (nw *network) address(id string) string {
 			return addr
 		}
 	}
+	return nw.ConfiguredAddress(id)
+}
+
+// ConfiguredAddress returns the address of node id in the Raft configuration, or "" if it is not in it.
+func (nw *network) ConfiguredAddress(id string) string {
 	for _, s := range nw.raft.servers() {
 		if string(s.ID) == id {
-			_, addr := raftnet.SplitTarget(s.Address) // uniqueAddress may have added a prefix.
+			_, addr := raftnet.SplitTarget(s.Address) // Package membership may have added a prefix.
 			return addr
 		}
 	}
@@ -115,7 +108,11 @@ func (nw *network) explain(reason string) string {
 	return reason
 }
 
-// machines is like Node.Machines, but many only describes the current configuration.
+// machineTags maps node IDs to tags. Nodes share a machine if they have the same host and tag. The
+// first machine of a host has the empty tag, which is not stored.
+var machineTags = kv.BindJSON[map[string]string](kv.MachineTags)
+
+// machines is like cluster.Node.Machines, but many only describes the current configuration.
 func (nw *network) machines() (machines map[string]string, many bool) {
 	machines = nw.hosts()
 	tags, _, _ := machineTags.Get(nw.state) // Without tags, the hosts decide.

@@ -8,13 +8,10 @@ import (
 	"log/slog"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
-	"github.com/deucaliondb/deucalion/cluster/files"
 	"github.com/deucaliondb/deucalion/cluster/flow"
-	"github.com/deucaliondb/deucalion/cluster/internal/disk/blockspace"
 	"github.com/deucaliondb/deucalion/cluster/machine"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
@@ -23,81 +20,56 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/usersnapshot"
 )
 
 // Node is this process's member of the cluster. Open creates it, the layers above then register
 // their hooks, Start joins the cluster, and Shutdown stops the node. Safe for concurrent use.
 //
-// Node owns the components below and forwards most calls to one of them. Components do not refer
-// back to Node: buildComponents gives each one the dependencies that it uses.
+// Node is a facade. It creates the components below, starts and stops them in order, and forwards most
+// calls to one of them. The package comment says what each one owns.
 type Node struct {
 	// Reader is embedded only because released versions exposed it and its fields.
 	//
 	// Deprecated: Use the methods AppliedEntry, FirstLogIndex, AllApplied and IsCompacted of Node.
 	*raftlog.Reader
 
-	cfg         Config
-	id          string
-	identity    *clusterIdentity
-	directoryID string // See loadDirectoryID.
-	started     time.Time
-	logger      *slog.Logger
-	metrics     *metrics
-	life        *lifecycle
+	cfg     Config
+	id      string
+	started time.Time
+	logger  *slog.Logger
 
-	// Local state.
+	// Local state, which the components share.
 	fsm           *fsm.FSM
 	machine       *machine.Machine // Adapts fsm to Raft.
-	log           *raftlog.Stores
+	log           *localLog
 	logReader     *raftlog.Reader
 	snapshots     *snapshots.Store
 	disk          *diskspace.Disk
-	largestSize   *blockspace.LargestSize
 	recovery      *recovery.State
-	leftoverIndex uint64 // See leftover.Position. 0 unless the start has kept leftovers.
 	freshness     *flow.Freshness
 	conditions    *health.Tracker
+	clock         *peers.Clock
 	cancelPersist context.CancelFunc // Aborts the snapshot that is being written, if any.
 
-	// Communication with other nodes.
+	// This node as a member of a Raft group.
+	life       *lifecycle
+	identity   *clusterIdentity
 	raft       *raftHandle
 	network    *network
-	paths      *pathMonitor
 	peers      *peers.Table
-	clock      *peers.Clock
-	attributes attributeRegistry
-	fileKinds  map[string]files.Kind
-	fileServer *files.Server // Set by Start.
-	fetcher    *snapshots.Fetcher
+	leader     *leaderClient
+	leadership *leadership
+	levels     *formatLevels
+	status     *statusReporter
 
-	// Components.
-	progress       *progressMonitor
-	elector        *elector
-	leaderWatch    *leaderWatch
-	leaderClient   *leaderClient
-	levels         *formatLevels
-	proposer       *proposer
-	readIndexer    *readIndexer
-	settingsPoller *settingsPoller
-	config         *configRollout
-	settings       *settingsReplicator
-	leadership     *leadership
-	transferrer    *transferrer
-	membership     *membership
-	clones         *cloneGuard
-	bootstrapper   *bootstrapper
-	snapshotter    *snapshotter
-	reclaimer      *reclaimer
-	eraser         *eraser
-	snapshotKeeper *usersnapshot.Keeper
-	health         *healthMonitor
-	fitness        *fitnessMonitor
-	stepDown       *stepDown
-	status         *statusReporter
-	repairer       *repairer
+	// The other components.
+	progress   *progressMonitor
+	requests   *requestPath
+	settings   *settingsManager
+	upkeep     *upkeepManager
+	failover   *failoverManager
+	membership *membership
 
-	draining atomic.Bool // Set by StopServing.
 	stopOnce sync.Once
 	stopErr  error
 }
@@ -107,6 +79,13 @@ func (n *Node) ID() string { return n.id }
 
 // ElectionTimeout returns Config.ElectionTimeout, from which other timeouts between nodes derive.
 func (n *Node) ElectionTimeout() time.Duration { return n.cfg.ElectionTimeout }
+
+// Context returns a context that is canceled when the node shuts down.
+func (n *Node) Context() context.Context { return n.life.Context() }
+
+// Go runs fn in a goroutine. The context is canceled when the node shuts down, and Shutdown waits
+// for fn to return. Go does nothing once the node has begun to stop its goroutines.
+func (n *Node) Go(fn func(ctx context.Context)) { n.life.spawn(fn) }
 
 // AddHealthCheck registers a check for a degraded condition of this node. See package health.
 func (n *Node) AddHealthCheck(reason health.Reason, check health.Check) {

@@ -90,10 +90,13 @@ func TestLeaderStopsGracefully(t *testing.T) {
 // would have to wait for it.
 func TestLeaderStopsWithoutHandingOver(t *testing.T) {
 	simulate(t, func(t *sim) {
-		nodes := startCluster(t, nil)
+		released := make(chan struct{})
+		nodes := startCluster(t, func(c *cluster.Config) {
+			c.Hooks.Snapshot = func() error { <-released; return nil }
+		})
 		leader, rest := leaderOf(t, nodes)
 		leader.HoldTransfer(true)
-		release := leader.HoldSnapshots()
+		release := sync.OnceFunc(func() { close(released) })
 		defer release()
 		stopped := make(chan struct{})
 		go func() {

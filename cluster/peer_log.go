@@ -25,7 +25,7 @@ import (
 const staleAddressTime = 45 * time.Second
 
 // restartSymptoms are the beginnings of the warnings that a graceful restart causes. Lowering them
-// hides no other fault, because healthMonitor warns about each member that fails unannounced.
+// hides no other fault, because package failover warns about each member that fails unannounced.
 // They are matched by text, because Raft and memberlist only log these events.
 var restartSymptoms = []string{
 	// Raft.
@@ -53,12 +53,14 @@ var restartSymptoms = []string{
 
 // peerLogger returns the logger for Raft and gossip, which know neither that a node is restarting
 // nor, in the case of Raft, where it is now.
-func (n *Node) peerLogger() *slog.Logger { return slog.New(peerLogHandler{n.logger.Handler(), n}) }
+func (nw *network) peerLogger() *slog.Logger {
+	return slog.New(peerLogHandler{nw.logger.Handler(), nw})
+}
 
 // restartInProgress reports whether any member, including this node, is restarting gracefully.
-func (n *Node) restartInProgress() bool {
-	restarting := func(id string) bool { return n.peers.Restarting(id, staleAddressTime) }
-	return slices.ContainsFunc(n.raft.memberIDs(), restarting)
+func (nw *network) restartInProgress() bool {
+	restarting := func(id string) bool { return nw.peers.Restarting(id, staleAddressTime) }
+	return slices.ContainsFunc(nw.raft.memberIDs(), restarting)
 }
 
 // isAborted reports whether a handshake failed because either end went away.
@@ -70,16 +72,16 @@ func isAborted(err error) bool {
 // peerLogHandler logs restartSymptoms at info level during a restart, and names peers by their IDs.
 type peerLogHandler struct {
 	slog.Handler
-	node *Node
+	network *network
 }
 
 func (h peerLogHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return peerLogHandler{h.Handler.WithAttrs(attrs), h.node}
+	return peerLogHandler{h.Handler.WithAttrs(attrs), h.network}
 }
 
 func (h peerLogHandler) Handle(ctx context.Context, r slog.Record) error {
 	isSymptom := slices.ContainsFunc(restartSymptoms, func(s string) bool { return strings.HasPrefix(r.Message, s) })
-	if isSymptom && !strings.Contains(r.Message, "quorum") && h.node.restartInProgress() {
+	if isSymptom && !strings.Contains(r.Message, "quorum") && h.network.restartInProgress() {
 		r.Level = min(r.Level, slog.LevelInfo)
 	}
 	if !h.Enabled(ctx, r.Level) {
@@ -98,7 +100,7 @@ func (h peerLogHandler) withPeerID(a slog.Attr) slog.Attr {
 	case raft.Server:
 		return slog.String(a.Key, string(v.ID))
 	case raft.ServerAddress:
-		for _, s := range h.node.raft.servers() {
+		for _, s := range h.network.raft.servers() {
 			if s.Address == v && a.Key == "peer" {
 				return slog.String(a.Key, string(s.ID))
 			}

@@ -28,21 +28,6 @@ const (
 // minStall is the shortest wait that counts as a stall.
 const minStall = time.Second
 
-// Staleness returns an upper bound on how far this node's state is behind the writes that the
-// cluster has been given, or math.MaxInt64 if it is unknown. It grows while the node has no contact
-// with a leader, while it lags, and while the leader does not commit. It does not block.
-func (n *Node) Staleness() time.Duration {
-	age, known := n.freshness.Age()
-	if !known {
-		return math.MaxInt64
-	}
-	return age
-}
-
-// LastLeaderContact returns the last time at which this node knew of a leader that had a quorum and
-// committed its entries, or the zero time if it has not since it started. It does not block.
-func (n *Node) LastLeaderContact() time.Time { return n.progress.lastSeen() }
-
 // progressMonitor holds the signal behind readiness, staleness, island mode and the replacement of a
 // stalled leader. The cluster has made progress up to a time if a quorum then confirmed the leader (a
 // read index round), and the leader was applying the entries that it had been given. Heartbeats alone
@@ -75,13 +60,49 @@ type progressMonitor struct {
 	verified  verifiedTerm
 }
 
+// ProgressConfig is what newProgressMonitor needs.
+type ProgressConfig struct {
+	ID        string
+	Timeouts  timeouts
+	Raft      *raftHandle
+	FSM       *fsm.FSM
+	Log       *raftlog.Stores
+	Life      *lifecycle
+	Peers     *peers.Table
+	Freshness *flow.Freshness
+	Logger    *slog.Logger
+}
+
+// newProgressMonitor returns a monitor that has seen no progress. requestPath.Start runs its rounds.
+func newProgressMonitor(c ProgressConfig) *progressMonitor {
+	return &progressMonitor{
+		id: c.ID, timeouts: c.Timeouts, raft: c.Raft, fsm: c.FSM, log: c.Log, life: c.Life, peers: c.Peers,
+		freshness: c.Freshness, logger: c.Logger,
+	}
+}
+
+// Commits returns the timer of the entries that this node has given to Raft as the leader.
+func (p *progressMonitor) Commits() *stallTimer { return &p.commits }
+
+// ForwardStall returns how long the leader has answered none of the entries that this node has sent.
+func (p *progressMonitor) ForwardStall() time.Duration { return p.forwards.stall() }
+
+// Staleness implements cluster.Node.Staleness.
+func (p *progressMonitor) Staleness() time.Duration {
+	age, known := p.freshness.Age()
+	if !known {
+		return math.MaxInt64
+	}
+	return age
+}
+
 // run runs a read index round every second and right after a leader change, until ctx is done. It
 // skips the rounds that the reports of the members replace.
 func (p *progressMonitor) run(ctx context.Context, r *readIndexer) {
 	for ctx.Err() == nil {
-		leaderCtx, start := r.leader.watch.leaderContext(), time.Now()
+		leaderCtx, start := r.leader.Context(), time.Now()
 		term := p.raft.term()
-		index, err := uint64(0), ErrStopped
+		index, err := uint64(0), errStopped
 		if !p.life.isStopped() && p.fsm.Err() == nil {
 			index, err = r.readIndexOnce(ctx)
 		}
@@ -111,7 +132,7 @@ func (p *progressMonitor) awaitRound(ctx, leaderCtx context.Context, wait time.D
 		case <-leaderCtx.Done():
 			// Avoid a busy loop: once the node rejects requests, every leaderCtx is already
 			// canceled.
-			Sleep(ctx, minBackoff)
+			sleep(ctx, minBackoff)
 		}
 		return
 	}
@@ -133,6 +154,7 @@ func (p *progressMonitor) record(start, end time.Time, index uint64) {
 	}
 }
 
+// lastSeen implements cluster.Node.LastLeaderContact.
 func (p *progressMonitor) lastSeen() time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -15,51 +14,29 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/reserve"
 	"github.com/deucaliondb/deucalion/cluster/internal/window"
 	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/coordination/beat"
 	"github.com/deucaliondb/deucalion/internal/util/urgent"
 )
 
+// maxEntryBytes is the maximum size of a log entry. See cluster.MaxEntryBytes.
+const maxEntryBytes = 32 << 20
+
 // callPropose is the RPC that forwards an entry to the leader.
 const callPropose = "propose"
 
-// Propose replicates entry and returns when it is committed and applied on the leader. It can be
-// called on any node. The caller must not modify entry afterward, because Raft's caches keep it.
-//
-// Elections, lost connections and other transient errors are retried until ctx is done, or for 10 s
-// if it has no deadline. The error then wraps ErrNoLeader, and the entry may or may not be in the
-// log. After ErrOverloaded or ErrDiskFull, the entry was not proposed. The other errors are
-// ErrTooLarge, ErrBadEntry, ErrLevel, ErrStopped and ErrFSMFailed.
-func (n *Node) Propose(ctx context.Context, entry []byte) (fsm.Result, error) {
-	start := time.Now()
-	res, err := n.proposer.propose(ctx, entry)
-	n.metrics.proposalDuration.Observe(time.Since(start).Seconds())
-	n.metrics.proposals.WithLabelValues(proposalResultLabel(err)).Inc()
-	return res, err
-}
-
-// ProposeAsLeader is like Propose, but fails unless this node is the leader, and retries only after
-// a failed leadership transfer. Use it for a leader's decisions, which must not be forwarded to its
-// successor. If the FSM rejects the entry, ProposeAsLeader returns that as an error.
-func (n *Node) ProposeAsLeader(ctx context.Context, entry []byte) (fsm.Result, error) {
-	return n.proposer.proposeAsLeader(ctx, entry)
-}
-
-// CheckEntries registers a check that the leader runs on each entry before it proposes the entry.
-// An error keeps the entry out of the log. CheckEntries must be called before Start.
-func (n *Node) CheckEntries(check func(ctx context.Context, entry []byte) error) {
-	n.proposer.checks = append(n.proposer.checks, check)
-}
-
 // proposer admits entries, forwards them to the leader and, on the leader, hands them to Raft.
 type proposer struct {
+	timeouts timeouts
 	raft     *raftHandle
+	calls    *wire.RPC
 	leader   *leaderClient
 	fsm      *fsm.FSM
 	levels   *formatLevels
 	space    func() reserve.Space
 	progress *progressMonitor
-	metrics  *metrics
+	metrics  *requestMetrics
 
 	backpressure   *backpressure
 	inflight       *flow.Inflight
@@ -67,7 +44,7 @@ type proposer struct {
 	smallWindow    *window.Window // See windowFor.
 	largeWindow    *window.Window
 	groups         *flow.Groups[*proposal]
-	checks         []func(ctx context.Context, entry []byte) error // Added by Node.CheckEntries.
+	checks         []func(ctx context.Context, entry []byte) error // Added by CheckEntries.
 
 	// These fields serve the beat. See forward_scrapes.go.
 	peers                *peers.Table
@@ -76,25 +53,43 @@ type proposer struct {
 	followerFlushes      *flow.Batcher                 // Batches the calls of flushFollowers.
 }
 
+func newProposer(c requestConfig, m *requestMetrics) *proposer {
+	p := &proposer{
+		timeouts: c.Timeouts, raft: c.Raft, calls: c.Network.Calls(), leader: c.Leader, fsm: c.FSM, levels: c.Levels, space: c.Space,
+		progress: c.Progress, metrics: m, peers: c.Network.Peers(),
+		inflight:       flow.NewInflight(c.MaxInFlightBytes, m.inflightBytes),
+		urgentInflight: flow.NewInflight(c.MaxInFlightBytes, m.inflightBytes),
+		smallWindow:    window.New(c.FSM.ApplyTime),
+		largeWindow:    window.New(c.FSM.ApplyTime),
+		backpressure:   &backpressure{raft: c.Raft, logger: c.Logger, throttled: m.throttled, flushBehind: c.FSM.Storage().FlushBehind},
+	}
+	p.groups = flow.NewGroups(p.commitGroup)
+	p.scrapes = beat.NewQueue(p.commitGroup)
+	p.ruleResults = beat.NewQueue(p.commitGroup)
+	p.outbox = beat.NewQueue(p.forwardScrapes)
+	p.clientOutbox = beat.NewQueue(p.forwardScrapes)
+	p.followerFlushes = flow.NewBatcher(c.Life.Context(), p.flushFollowers)
+	return p
+}
+
 func proposalResultLabel(err error) string {
 	switch {
 	case err == nil:
 		return "ok"
-	case errors.Is(err, ErrOverloaded):
+	case errors.Is(err, errOverloaded):
 		return "overloaded"
-	case errors.Is(err, ErrDiskFull):
+	case errors.Is(err, errDiskFull):
 		return "disk_full"
-	case errors.Is(err, ErrNoLeader):
+	case errors.Is(err, errNoLeader):
 		return "no_leader"
 	default:
 		return "error"
 	}
 }
 
-// propose implements Node.Propose.
 func (p *proposer) propose(ctx context.Context, data []byte) (fsm.Result, error) {
-	if len(data) > MaxEntryBytes {
-		return fsm.Result{}, fmt.Errorf("%w: the entry has %d bytes, the limit is %d", ErrTooLarge, len(data), MaxEntryBytes)
+	if len(data) > maxEntryBytes {
+		return fsm.Result{}, fmt.Errorf("%w: the entry has %d bytes, the limit is %d", errTooLarge, len(data), maxEntryBytes)
 	}
 	ticket, err := p.admit(ctx, data)
 	if err != nil {
@@ -111,7 +106,6 @@ func (p *proposer) propose(ctx context.Context, data []byte) (fsm.Result, error)
 	return res, err
 }
 
-// proposeAsLeader implements Node.ProposeAsLeader.
 func (p *proposer) proposeAsLeader(ctx context.Context, data []byte) (fsm.Result, error) {
 	term := p.raft.term()
 	if !p.raft.isLeader() {
@@ -122,12 +116,12 @@ func (p *proposer) proposeAsLeader(ctx context.Context, data []byte) (fsm.Result
 		return fsm.Result{}, err
 	}
 	defer ticket.Release()
-	ctx, cancel := context.WithTimeout(ctx, p.leader.timeouts.request())
+	ctx, cancel := context.WithTimeout(ctx, p.timeouts.request())
 	defer cancel()
 	res, err := p.checkAndCommit(ctx, data, ticket)
 	// Raft rejects entries during a leadership transfer, whose outcome decides whether they are needed.
 	for errors.Is(err, raft.ErrLeadershipTransferInProgress) && ctx.Err() == nil {
-		Sleep(ctx, maxBackoff)
+		sleep(ctx, maxBackoff)
 		if !p.raft.isLeader() || p.raft.term() != term {
 			return fsm.Result{}, errNotLeader
 		}
@@ -162,7 +156,7 @@ func (p *proposer) forward(ctx, leaderCtx context.Context, data []byte) (res fsm
 		b, err = p.forwardOnBeat(ctx, schedule, data)
 	}
 	// The leader rejects a batch as a whole, so a bad entry may be that of another scrape.
-	if !onBeat || errors.Is(err, ErrBadEntry) {
+	if !onBeat || errors.Is(err, errBadEntry) {
 		b, err = p.callLeader(ctx, leaderCtx, callPropose, data)
 	}
 	if err != nil {
@@ -217,7 +211,7 @@ func (p *proposer) check(ctx context.Context, data []byte) error {
 		return err
 	}
 	if err := p.fsm.Check(data); err != nil {
-		return fmt.Errorf("%w: %w", ErrBadEntry, err)
+		return fmt.Errorf("%w: %w", errBadEntry, err)
 	}
 	for _, check := range p.checks {
 		if err := check(ctx, data); err != nil {

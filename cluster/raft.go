@@ -18,23 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 )
 
-// Leader returns the ID of the leader as this node knows it. The information is at most one
-// election timeout old.
-func (n *Node) Leader() (id string, ok bool) { return n.raft.leader() }
-
-// IsLeader reports whether this node believes that it is the leader. See also ConfirmLeader.
-func (n *Node) IsLeader() bool { return n.raft.isLeader() }
-
-// CurrentTerm returns the latest Raft term that this node has seen.
-func (n *Node) CurrentTerm() uint64 { return n.raft.term() }
-
-// Servers returns the IDs of all members of the Raft configuration.
-func (n *Node) Servers() (ids []string) { return n.raft.memberIDs() }
-
-// Voters returns the IDs of the voting members of the Raft configuration.
-func (n *Node) Voters() []string { return n.raft.voters() }
-
-// raftHandle gives components access to the Raft instance, which does not exist until Node.Start.
+// raftHandle gives components access to the Raft instance, which does not exist until start.
 // The methods that list members and commitIndex may be called earlier; the others may not.
 type raftHandle struct {
 	id  string   // The ID of this node.
@@ -43,32 +27,59 @@ type raftHandle struct {
 	// instance is atomic because Raft calls the transport, which reads the configuration through
 	// this handle, before raft.NewRaft has returned.
 	instance  atomic.Pointer[raft.Raft]
-	transport raftnet.Transport // Set by Node.Start before any component runs.
+	transport raftnet.Transport // Set by start before any component runs.
 
 	transferring atomic.Bool   // True while this node is transferring its leadership.
 	transferTerm atomic.Uint64 // The latest term whose leadership this node tried to transfer.
 	reloadMu     sync.Mutex    // Serializes reload.
 
-	// shutdown starts to shut Raft down. All calls return the same future, because a second call of
-	// Raft's own Shutdown would complete before the first.
-	shutdown    func() raft.Future
-	stopped     chan struct{} // Closed once Raft has stopped. Its pending futures may never complete.
-	markStopped func()        // Closes stopped. It may be called more than once.
+	shutdownOnce func() raft.Future
+	stopped      chan struct{} // Closed once Raft has stopped. Its pending futures may never complete.
+	stoppedOnce  sync.Once
 }
 
+// newRaftHandle returns the handle of node id, whose Raft has not started.
 func newRaftHandle(id string, f *fsm.FSM) *raftHandle {
 	h := &raftHandle{id: id, fsm: f, stopped: make(chan struct{})}
-	h.shutdown = sync.OnceValue(func() raft.Future {
+	h.shutdownOnce = sync.OnceValue(func() raft.Future {
 		defer h.transport.StopIdling()
 		return h.get().Shutdown()
 	})
-	h.markStopped = sync.OnceFunc(func() { close(h.stopped) })
 	return h
 }
+
+// shutdown starts to shut Raft down. All calls return the same future, because a second call of
+// Raft's own Shutdown would complete before the first.
+func (h *raftHandle) shutdown() raft.Future { return h.shutdownOnce() }
+
+// markStopped releases the waits for futures that Raft has abandoned. It may be called more than once.
+func (h *raftHandle) markStopped() { h.stoppedOnce.Do(func() { close(h.stopped) }) }
+
+// Transport returns Raft's transport.
+func (h *raftHandle) Transport() raftnet.Transport { return h.transport }
+
+// beginTransfer records the start of a leadership transfer. It returns false if one is in progress.
+func (h *raftHandle) beginTransfer() bool {
+	if !h.transferring.CompareAndSwap(false, true) {
+		return false
+	}
+	h.transferTerm.Store(h.term())
+	return true
+}
+
+// endTransfer records the end of a leadership transfer, whatever its outcome.
+func (h *raftHandle) endTransfer() { h.transferring.Store(false) }
+
+// isTransferring reports whether this node is transferring its leadership.
+func (h *raftHandle) isTransferring() bool { return h.transferring.Load() }
+
+// lastTransferTerm returns the latest term whose leadership this node tried to transfer.
+func (h *raftHandle) lastTransferTerm() uint64 { return h.transferTerm.Load() }
 
 // get returns the Raft instance, or nil before Raft has started.
 func (h *raftHandle) get() *raft.Raft { return h.instance.Load() }
 
+// term returns the latest term that this node has seen.
 func (h *raftHandle) term() uint64 { return h.get().CurrentTerm() }
 
 // commitIndex returns Raft's commit index, or 0 before Raft has started.
@@ -79,8 +90,10 @@ func (h *raftHandle) commitIndex() uint64 {
 	return 0
 }
 
+// isLeader reports whether this node believes that it is the leader.
 func (h *raftHandle) isLeader() bool { return h.get().State() == raft.Leader }
 
+// leader returns the leader as this node knows it.
 func (h *raftHandle) leader() (id string, ok bool) {
 	if h.get().State() == raft.Shutdown {
 		return "", false
@@ -120,6 +133,11 @@ func (h *raftHandle) lastTerm() uint64 {
 	return max(inLog, inSnapshot)
 }
 
+// snapshot makes Raft take a snapshot, and waits until it is done or Raft has stopped.
+func (h *raftHandle) snapshot() error {
+	return raftnet.WithShutdownCh(h.get().Snapshot(), h.stopped).Error()
+}
+
 // reload changes the configuration of the running Raft.
 func (h *raftHandle) reload(change func(*raft.ReloadableConfig)) error {
 	h.reloadMu.Lock()
@@ -147,6 +165,7 @@ func (h *raftHandle) servers() []raft.Server {
 	return r.GetConfiguration().Configuration().Servers
 }
 
+// memberIDs returns the IDs of all members.
 func (h *raftHandle) memberIDs() (ids []string) {
 	for _, s := range h.servers() {
 		ids = append(ids, string(s.ID))
@@ -154,10 +173,13 @@ func (h *raftHandle) memberIDs() (ids []string) {
 	return ids
 }
 
+// voters returns the IDs of the voting members.
 func (h *raftHandle) voters() []string { return raftnet.Voters(h.servers()) }
 
+// otherMembers returns the members other than this node.
 func (h *raftHandle) otherMembers() []string { return h.withoutSelf(h.memberIDs()) }
 
+// otherVoters returns the voters other than this node.
 func (h *raftHandle) otherVoters() []string { return h.withoutSelf(h.voters()) }
 
 func (h *raftHandle) withoutSelf(ids []string) []string {
@@ -184,7 +206,7 @@ func (h *raftHandle) result(f raft.Future) error {
 	case !errors.Is(err, raft.ErrRaftShutdown):
 		return err
 	case h.fsm.Err() != nil:
-		return fmt.Errorf("%w: %w", ErrFSMFailed, err)
+		return fmt.Errorf("%w: %w", errFSMFailed, err)
 	}
-	return fmt.Errorf("%w: %w", ErrStopped, err)
+	return fmt.Errorf("%w: %w", errStopped, err)
 }

@@ -8,7 +8,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/peers"
@@ -23,51 +22,30 @@ const (
 	callTerm      = "term"
 )
 
-// ReadIndex returns an index that covers every write that any node acknowledged before the call.
-// For a linearizable read, wait for that index with fsm.Wait and then read. It can be called on any
-// node, and concurrent callers share a round. It retries until ctx is done, or for 10 s if ctx has
-// no deadline. The error then wraps ErrNoLeader.
-func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
-	start := time.Now()
-	defer func() { n.metrics.readIndexDuration.Observe(time.Since(start).Seconds()) }()
-	index, _, err := retry(ctx, n.leaderClient, func(ctx, _ context.Context) (uint64, error) {
-		return n.readIndexer.readIndexOnce(ctx)
-	})
-	return index, err
-}
-
-// ConfirmLeader returns nil if this node is the leader and a quorum of the voters has confirmed
-// that after the call began. The local state then includes every write that was acknowledged before
-// the call, because the leader applies an entry before acknowledging it. ConfirmLeader does not
-// retry, and fails as soon as this node loses the leadership. The error wraps ErrNoLeader.
-//
-// ConfirmLeader also commits the scrapes that wait for a beat on any node, and waits up to 2 s for
-// them, so that a rule evaluation sees every scrape that has finished.
-func (n *Node) ConfirmLeader(ctx context.Context) error {
-	err := n.leaderClient.checkLeader()
-	if err == nil {
-		_, err = n.readIndexer.leaderRounds.Do(ctx)
-	}
-	if err != nil {
-		return fmt.Errorf("%w here: %w", ErrNoLeader, err)
-	}
-	n.proposer.flushScrapes(ctx)
-	return nil
-}
-
 // readIndexer implements Raft's read index protocol, on the leader and on followers.
 type readIndexer struct {
 	id         string // The ID of this node.
+	timeouts   timeouts
 	raft       *raftHandle
 	leader     *leaderClient
 	calls      *wire.RPC
 	fsm        *fsm.FSM
 	recovery   *recovery.State
 	divergence divergenceCheck
-	metrics    *metrics
+	metrics    *requestMetrics
 
 	leaderRounds   *flow.Batcher // Batches the calls of leaderRound.
 	followerRounds *flow.Batcher // Batches the calls of followerRound.
+}
+
+func newReadIndexer(c requestConfig, m *requestMetrics) *readIndexer {
+	r := &readIndexer{
+		id: c.ID, timeouts: c.Timeouts, raft: c.Raft, leader: c.Leader, calls: c.Network.Calls(), fsm: c.FSM, recovery: c.Recovery,
+		divergence: divergenceCheck{fsm: c.FSM, dir: c.Dir}, metrics: m,
+	}
+	r.leaderRounds = flow.NewBatcher(c.Life.Context(), r.leaderRound)
+	r.followerRounds = flow.NewBatcher(c.Life.Context(), r.followerRound)
+	return r
 }
 
 // readIndexOnce joins the next round and returns its read index. It does not retry.
@@ -80,12 +58,12 @@ func (r *readIndexer) readIndexOnce(ctx context.Context) (uint64, error) {
 
 // followerRound requests a read index from the leader.
 func (r *readIndexer) followerRound(ctx context.Context) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, r.leader.timeouts.request())
+	ctx, cancel := context.WithTimeout(ctx, r.timeouts.request())
 	defer cancel()
-	b, err := r.leader.call(ctx, r.leader.watch.leaderContext(), 0, callReadIndex, r.divergence.position())
-	if errors.Is(err, ErrTooLarge) && r.fsm.Settings().MinVersion < entry.LevelTerms {
+	b, err := r.leader.call(ctx, r.leader.Context(), 0, callReadIndex, r.divergence.position())
+	if errors.Is(err, errTooLarge) && r.fsm.Settings().MinVersion < entry.LevelTerms {
 		// The leader runs an older release, which accepts only an empty request.
-		b, err = r.leader.call(ctx, r.leader.watch.leaderContext(), 0, callReadIndex, nil)
+		b, err = r.leader.call(ctx, r.leader.Context(), 0, callReadIndex, nil)
 	}
 	if err == nil && len(b) == len(divergedPrefix)+8 {
 		return 0, r.divergence.discardAfter(binary.BigEndian.Uint64(b[len(divergedPrefix):]))
@@ -110,7 +88,7 @@ func (r *readIndexer) handleReadIndex(ctx context.Context, position []byte) ([]b
 		return nil, err
 	}
 	index, err := r.leaderRounds.Do(ctx)
-	r.raft.transport.Hurry(index)
+	r.raft.Transport().Hurry(index)
 	if err == nil && len(position) > 0 {
 		if ok, commonIndex := r.divergence.matches(position); !ok {
 			return binary.BigEndian.AppendUint64([]byte(divergedPrefix), commonIndex), nil
@@ -121,7 +99,7 @@ func (r *readIndexer) handleReadIndex(ctx context.Context, position []byte) ([]b
 
 // leaderRound runs one round on the leader:
 //
-//  1. Check that an entry of the current term has been applied (see leadership.commitTermEntry).
+//  1. Check that an entry of the current term has been applied (see raftnode.Leadership).
 //     The commit index then covers every entry that earlier leaders acknowledged.
 //  2. Read the commit index.
 //  3. Ask the voters for their terms. If a quorum, including this node, is still in this term, no
@@ -134,10 +112,10 @@ func (r *readIndexer) handleReadIndex(ctx context.Context, position []byte) ([]b
 // suspended VM) with such a response in its socket buffer serves a stale read. And it waits for
 // Raft's main loop, and thus for the disk.
 func (r *readIndexer) leaderRound(ctx context.Context) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, r.leader.timeouts.request())
+	ctx, cancel := context.WithTimeout(ctx, r.timeouts.request())
 	defer cancel()
 	// A round of an earlier term must not delay the first round of the next one.
-	defer context.AfterFunc(r.leader.watch.leaderContext(), cancel)()
+	defer context.AfterFunc(r.leader.Context(), cancel)()
 	index, err := r.confirmedIndex(ctx)
 	result := "ok"
 	if err != nil {
@@ -149,7 +127,7 @@ func (r *readIndexer) leaderRound(ctx context.Context) (uint64, error) {
 
 func (r *readIndexer) confirmedIndex(ctx context.Context) (uint64, error) {
 	term := r.raft.term()
-	if !r.raft.isLeader() || r.raft.transferring.Load() {
+	if !r.raft.isLeader() || r.raft.isTransferring() {
 		return 0, errNotLeader
 	}
 	if _, appliedTerm := r.fsm.Applied(); appliedTerm != term {

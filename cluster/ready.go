@@ -35,13 +35,10 @@ func (n *Node) Ready() error {
 
 // HasCaughtUp reports whether this node has completed its startup: it has caught up with a leader at
 // least once, and has compared its clock with those of the other nodes.
-func (n *Node) HasCaughtUp() bool {
-	_, caughtUp := n.freshness.Age()
-	return caughtUp && n.clock.Ready()
-}
+func (n *Node) HasCaughtUp() bool { return hasCaughtUp(n.freshness, n.clock) }
 
 // Stopping reports whether this node is shutting down or was removed from the cluster.
-func (n *Node) Stopping() bool { return n.draining.Load() || n.life.removed.Load() != nil }
+func (n *Node) Stopping() bool { return n.life.isDraining() || n.life.removal() != nil }
 
 // Recovering returns an error that wraps ErrNotReady while this node cannot vote because it has lost
 // its Raft state. It may serve requests by then, but stopping another voter could cost the quorum.
@@ -53,18 +50,18 @@ func (n *Node) Recovering() error {
 }
 
 func (n *Node) checkReady() error {
-	if removed := n.life.removed.Load(); removed != nil {
+	if removed := n.life.removal(); removed != nil {
 		return removed
 	}
 	switch {
-	case n.draining.Load():
+	case n.life.isDraining():
 		return ErrStopped
 	case n.fsm.Err() != nil:
 		return fmt.Errorf("%w: %w", ErrFSMFailed, n.fsm.Err())
 	}
 	staleness, caughtUp := n.freshness.Age()
 	if !caughtUp {
-		return errors.New(n.bootstrapper.waitingFor())
+		return errors.New(n.membership.WaitingFor())
 	}
 	// Until then, a change of the membership would make this node look like a wiped voter.
 	if m := n.recovery.Get(); m != nil && m.Forming != nil {
@@ -86,12 +83,12 @@ func (n *Node) checkReady() error {
 	}
 	if staleness > n.cfg.MaxStaleness {
 		err := fmt.Errorf("no confirmation from a leader for %s: %s", staleness.Round(time.Millisecond), n.network.explain(n.progress.cause()))
-		if n.progress.advancing() && n.paths.leaderErr() == nil {
+		if n.progress.advancing() && n.failover.LeaderPathErr() == nil {
 			return fmt.Errorf("%w (%w)", err, ErrLagging)
 		}
 		return err
 	}
-	return n.paths.leaderErr()
+	return n.failover.LeaderPathErr()
 }
 
 // HasQuorum reports whether this node belongs to a cluster and a quorum of its voters responds.

@@ -5,6 +5,7 @@ package cluster
 
 import (
 	"context"
+	"log/slog"
 	"path/filepath"
 
 	"github.com/deucaliondb/deucalion/cluster/identity"
@@ -13,30 +14,20 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/wire"
 )
 
-// CheckRebuild must be called before snapshots.Open, which deletes the data of a node that has exited
-// because its outdated data left no space for a catch-up. It asks the other voters again, and cancels
-// the deletion unless they can still replace the data. The node then tries again when they can.
-func CheckRebuild(cfg Config) error {
-	grounds, requested, err := rebuild.Requested(cfg.Dir)
-	if err != nil || !requested {
-		return err
-	}
-	cfg, err = cfg.withDefaults()
-	if err != nil {
-		return err
-	}
+// confirmRebuild cancels a requested rebuild unless the other voters can still replace the data.
+func confirmRebuild(dir string, grounds rebuild.Grounds, dialer dialerConfig, clock *peers.Clock, logger *slog.Logger) error {
 	if len(grounds.Voters) == 0 {
-		return rebuild.Cancel(cfg.Dir)
+		return rebuild.Cancel(dir)
 	}
-	clusterID := identity.Cluster(filepath.Join(cfg.Dir, "raft"))
-	calls, release, err := openDialer(cfg, wire.Identity{
+	clusterID := identity.Cluster(filepath.Join(dir, "raft"))
+	calls, release, err := openDialer(dialer, wire.Identity{
 		Node: grounds.Self, Cluster: func() string { return clusterID }, Address: func(id string) string { return grounds.Voters[id] },
 	})
 	if err != nil {
 		return err
 	}
 	defer release()
-	table := peers.NewTable(calls, peers.NewClock(cfg.Now))
+	table := peers.NewTable(calls, clock)
 	var voters []peers.Status
 	for id := range grounds.Voters {
 		voter := peers.Status{ID: id}
@@ -52,6 +43,6 @@ func CheckRebuild(cfg Config) error {
 	if stillSafe {
 		return nil
 	}
-	cfg.Logger.Warn("Keeping this node's outdated data, because not all other voters are known to be healthy")
-	return rebuild.Cancel(cfg.Dir)
+	logger.Warn("Keeping this node's outdated data, because not all other voters are known to be healthy")
+	return rebuild.Cancel(dir)
 }

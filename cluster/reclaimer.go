@@ -18,8 +18,9 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/reclaim"
+	"github.com/deucaliondb/deucalion/cluster/internal/metric"
 	"github.com/deucaliondb/deucalion/cluster/peers"
-	"github.com/deucaliondb/deucalion/cluster/raftlog"
+	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
@@ -40,24 +41,21 @@ const (
 	maxImportWait = time.Minute
 )
 
-// SetImports lets the node delete the files of imports whose blocks have been replaced. Package
-// imports calls it before Start.
-func (n *Node) SetImports(imports reclaim.Imports) { n.reclaimer.imports = imports }
-
 // reclaimer frees pinned blocks and quarantined files; see package reclaim. It needs no new log
 // entry and no quorum, because full disks may prevent both.
 type reclaimer struct {
 	raft        *raftHandle
 	fsm         *fsm.FSM
 	life        *lifecycle
-	log         raftlog.LogStore
+	log         *localLog
 	peers       *peers.Table
 	disk        *diskspace.Disk
 	store       *snapshots.Store
 	snapshotter *snapshotter
 	usage       *usageMonitor
 	quarantine  reclaim.Quarantine
-	repair      func() reclaim.Repair
+	recovery    *recovery.State
+	caughtUp    func() bool
 	clock       *peers.Clock
 	imports     reclaim.Imports // May be nil.
 	logger      *slog.Logger
@@ -69,6 +67,21 @@ type reclaimer struct {
 
 	// Used only by run.
 	pausedUntil, retryAt, quarantineRetryAt time.Time
+}
+
+func newReclaimer(c upkeepConfig, s *snapshotter) *reclaimer {
+	usage := &usageMonitor{
+		dir: c.Dir, fsm: c.FSM, disk: c.Disk, diskSpace: c.DiskSpace, logger: c.Logger,
+		failures: c.UsageFailures, levelChanged: make(chan struct{}, 1), warnedAt: c.Started,
+	}
+	return &reclaimer{
+		raft: c.Raft, fsm: c.FSM, life: c.Life, log: c.Log, peers: c.Network.Peers(), disk: c.Disk, store: c.Snapshots,
+		snapshotter: s, usage: usage, quarantine: reclaim.Quarantine{Dir: c.Dir, Logger: c.Logger}, recovery: c.Recovery,
+		caughtUp: func() bool { return hasCaughtUp(c.Freshness, c.Clock) },
+		clock:    c.Clock, logger: c.Logger, requests: make(chan chan struct{}),
+		failures: metric.Counter(c.Registerer, "deucalion_disk_reclaim_failures_total",
+			"Failed attempts to free quarantined files, deleted series, or the blocks that only Raft snapshots and imports keep on disk."),
+	}
 }
 
 func (r *reclaimer) run(ctx context.Context) {
@@ -97,7 +110,7 @@ func (r *reclaimer) releaseIfUrgent(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, reclaimTimeout)
 	defer cancel()
-	defer context.AfterFunc(r.life.ctx, cancel)()
+	defer context.AfterFunc(r.life.Context(), cancel)()
 	done := make(chan struct{})
 	select {
 	case r.requests <- done:
@@ -141,7 +154,7 @@ func (r *reclaimer) expireQuarantined() {
 		return
 	}
 	_, now, clockOff := r.clock.Now()
-	if clockOff || !r.repair().Complete() {
+	if clockOff || !r.repairProgress().Complete() {
 		return
 	}
 	if err := r.quarantine.Expire(paths, now, r.fsm.RetentionState().LongestUndoWindow()); err != nil {
@@ -151,10 +164,10 @@ func (r *reclaimer) expireQuarantined() {
 	}
 }
 
-func (n *Node) repairProgress() reclaim.Repair {
-	intact, _ := n.snapshots.Newest()
+func (r *reclaimer) repairProgress() reclaim.Repair {
+	intact, _ := r.store.Newest()
 	return reclaim.Repair{
-		CaughtUp: n.HasCaughtUp(), Recovering: n.recovery.Active(), IntactSnapshot: intact, CorruptSnapshot: n.snapshots.CorruptIndex(),
+		CaughtUp: r.caughtUp(), Recovering: r.recovery.Active(), IntactSnapshot: intact, CorruptSnapshot: r.store.CorruptIndex(),
 	}
 }
 
@@ -246,7 +259,7 @@ func (r *reclaimer) removeImports(needed func(index uint64) bool) error {
 		if needed(x.Index) {
 			continue
 		}
-		truncated, err := r.truncateBefore(x.Index)
+		truncated, err := r.log.truncateBefore(x.Index)
 		if err != nil {
 			return err
 		}
@@ -255,20 +268,6 @@ func (r *reclaimer) removeImports(needed func(index uint64) bool) error {
 		}
 	}
 	return nil
-}
-
-// truncateBefore reports whether it could remove all entries before index. The log keeps those that
-// Node.keepLogFrom asks for.
-func (r *reclaimer) truncateBefore(index uint64) (bool, error) {
-	first, last, err := raftlog.Bounds(r.log)
-	hasOlderEntries, keepsLastEntry := first < index, index <= last
-	if err == nil && hasOlderEntries && keepsLastEntry {
-		err = r.log.DeleteRange(first, index-1)
-		if err == nil {
-			first, err = r.log.FirstIndex()
-		}
-	}
-	return first == 0 || first >= index, err
 }
 
 func (r *reclaimer) neededByPeer(index uint64) bool {

@@ -26,8 +26,8 @@ const (
 // its safety checks still hold when the change is applied. It is retried.
 var errChangeInProgress = errors.New("another membership change is in progress")
 
-// Removal is the result of removing a node from the cluster.
-type Removal struct {
+// removalResult is the result of removing a node from the cluster.
+type removalResult struct {
 	// Index is the log index of the configuration change, or 0 if the leader's response was lost.
 	Index uint64 `json:"index"`
 	// Voters lists the remaining voters.
@@ -40,43 +40,34 @@ type Removal struct {
 	Released []string `json:"released,omitempty"`
 }
 
-// RemovePeer removes node id from the Raft configuration and returns when the change is committed.
-// It can be called on any node, and can shrink the cluster down to a single node. The node to
-// remove may be up or down. If it is the leader, it transfers the leadership first. A removed node
-// is added again only with an empty data directory. The default timeout is 10 s.
-//
-// The error wraps ErrRejected if id is the only voter, if the remaining voters would lack a quorum,
-// or if none of them has a setting that is in effect. The other errors are ErrUnknownNode,
-// ErrNoLeader and ErrStopped.
-func (n *Node) RemovePeer(ctx context.Context, id string) (*Removal, error) {
-	return n.membership.remove(ctx, adminRequest{Target: id, Permanent: true})
+// RemovePeer implements cluster.Node.RemovePeer.
+func (m *membership) RemovePeer(ctx context.Context, id string) (*removalResult, error) {
+	return m.remove(ctx, adminRequest{Target: id, Permanent: true})
 }
 
-// ForceRemovePeer is like RemovePeer, but also removes the last voter that has a setting. The values
-// of the remaining voters then take effect, even if they delete samples.
-func (n *Node) ForceRemovePeer(ctx context.Context, id string) (*Removal, error) {
-	return n.membership.remove(ctx, adminRequest{Target: id, Permanent: true, Force: true})
+// ForceRemovePeer implements cluster.Node.ForceRemovePeer.
+func (m *membership) ForceRemovePeer(ctx context.Context, id string) (*removalResult, error) {
+	return m.remove(ctx, adminRequest{Target: id, Permanent: true, Force: true})
 }
 
-// SuspendPeer is like RemovePeer, but for a node that an orchestrator stops. The node is added again
-// when it restarts, and its settings do not prevent the removal.
-func (n *Node) SuspendPeer(ctx context.Context, id string) (*Removal, error) {
-	return n.membership.remove(ctx, adminRequest{Target: id})
+// SuspendPeer implements cluster.Node.SuspendPeer.
+func (m *membership) SuspendPeer(ctx context.Context, id string) (*removalResult, error) {
+	return m.remove(ctx, adminRequest{Target: id})
 }
 
-// remove implements Node.RemovePeer.
-func (m *membership) remove(ctx context.Context, req adminRequest) (*Removal, error) {
+func (m *membership) remove(ctx context.Context, req adminRequest) (*removalResult, error) {
 	id := req.Target
 	wasMember := slices.Contains(m.raft.memberIDs(), id)
 	removal, attempts, err := runOnLeader(ctx, m.leader, callRemove, req, m.removeAsLeader)
-	switch removed := m.life.removed.Load(); {
+	removed, isRemoved := errors.AsType[*removedError](m.life.removal())
+	switch {
 	case err == nil:
 		return removal, nil
-	case removed != nil && id == m.id: // This node left the cluster before the response arrived.
-		return &removed.notice.Removal, nil
-	case wasMember && attempts > 1 && errors.Is(err, ErrUnknownNode): // An earlier attempt succeeded.
-		return &Removal{}, nil
-	case errors.Is(err, ErrNoLeader):
+	case isRemoved && id == m.id: // This node left the cluster before the response arrived.
+		return &removed.notice.removalResult, nil
+	case wasMember && attempts > 1 && errors.Is(err, errUnknownNode): // An earlier attempt succeeded.
+		return &removalResult{}, nil
+	case errors.Is(err, errNoLeader):
 		q := m.peers.Quorum(m.raft.voters(), m.id)
 		if q.Missing(id) {
 			err = fmt.Errorf("%w; the vote of node %s is needed to remove it: start it again, and remove it while it runs", err, id)
@@ -89,9 +80,9 @@ func (m *membership) remove(ctx context.Context, req adminRequest) (*Removal, er
 }
 
 // removeAsLeader is the leader's part of RemovePeer.
-func (m *membership) removeAsLeader(ctx context.Context, req adminRequest) (*Removal, error) {
+func (m *membership) removeAsLeader(ctx context.Context, req adminRequest) (*removalResult, error) {
 	// A leader without a quorum is about to step down.
-	if m.raft.transferring.Load() || m.peers.Quorum(m.raft.voters(), m.id).Lost() {
+	if m.raft.isTransferring() || m.peers.Quorum(m.raft.voters(), m.id).Lost() {
 		return nil, errNotLeader
 	}
 	if !m.changeMu.TryLock() {
@@ -100,7 +91,7 @@ func (m *membership) removeAsLeader(ctx context.Context, req adminRequest) (*Rem
 	defer m.changeMu.Unlock()
 	id := req.Target
 	held, err := m.checkRemoval(ctx, req)
-	if errors.Is(err, ErrUnknownNode) {
+	if errors.Is(err, errUnknownNode) {
 		// An earlier attempt may have appended the removal without committing it. The node is a
 		// member until that entry commits, so commit another entry before reporting the node as
 		// unknown.
@@ -114,7 +105,7 @@ func (m *membership) removeAsLeader(ctx context.Context, req adminRequest) (*Rem
 	}
 	m.logger.Warn("Removing a node from the configuration", "id", id, "requested_on", req.Requester)
 	if id == m.id {
-		if err := m.transferrer.transferToBest(ctx); err != nil {
+		if err := m.failover.TransferToBest(ctx); err != nil {
 			return nil, fmt.Errorf("transfer leadership before removing the leader: %w", err)
 		}
 		return nil, errNotLeader // The caller retries on the new leader.
@@ -128,9 +119,9 @@ func (m *membership) removeAsLeader(ctx context.Context, req adminRequest) (*Rem
 	if err := m.awaitChange(ctx, f); err != nil {
 		return nil, fmt.Errorf("remove node %s: %w", id, err)
 	}
-	removal := &Removal{Index: f.Index(), Voters: m.raft.voters()}
+	removal := &removalResult{Index: f.Index(), Voters: m.raft.voters()}
 	if req.Force && len(held) > 0 {
-		if err := m.inheritance.release(ctx, held); err != nil {
+		if err := m.settings.Release(ctx, held); err != nil {
 			return nil, fmt.Errorf("node %s is removed, but its retention settings may stay in effect: %w", id, err)
 		}
 		removal.Released = held
@@ -149,7 +140,7 @@ func (m *membership) removeAsLeader(ctx context.Context, req adminRequest) (*Rem
 func (m *membership) checkRemoval(ctx context.Context, req adminRequest) (held []string, _ error) {
 	id := req.Target
 	if !slices.Contains(m.raft.memberIDs(), id) {
-		return nil, fmt.Errorf("%w: %s is not a cluster member", ErrUnknownNode, id)
+		return nil, fmt.Errorf("%w: %s is not a cluster member", errUnknownNode, id)
 	}
 	voters := m.raft.voters()
 	if !slices.Contains(voters, id) {
@@ -157,7 +148,7 @@ func (m *membership) checkRemoval(ctx context.Context, req adminRequest) (held [
 	}
 	remaining := slices.DeleteFunc(voters, func(v string) bool { return v == id })
 	if len(remaining) == 0 {
-		return nil, fmt.Errorf("%w: node %s is the only voter; to shut the cluster down, stop the node", ErrRejected, id)
+		return nil, fmt.Errorf("%w: node %s is the only voter; to shut the cluster down, stop the node", errRejected, id)
 	}
 	reports := m.peers.Poll(ctx, remaining...)
 	var unable []string
@@ -170,20 +161,20 @@ func (m *membership) checkRemoval(ctx context.Context, req adminRequest) (held [
 	}
 	if able := len(remaining) - len(unable); able < peers.Majority(len(remaining)) {
 		return nil, fmt.Errorf("%w: without node %s only %d of %d voters could vote, which is not a quorum; first bring back or remove %s",
-			ErrRejected, id, able, len(remaining), strings.Join(unable, ", "))
+			errRejected, id, able, len(remaining), strings.Join(unable, ", "))
 	}
-	held = m.inheritance.heldOnlyBy(id, reports)
+	held = m.settings.HeldOnlyBy(id, reports)
 	if len(held) > 0 && req.Permanent && !req.Force {
 		return nil, fmt.Errorf("%w: node %s is the last voter with the values in effect of %s; first give the other nodes its flags and files, "+
 			"or use --force (force=true in the API) to let their own values take effect, which can delete samples",
-			ErrRejected, id, strings.Join(held, ", "))
+			errRejected, id, strings.Join(held, ", "))
 	}
 	return held, nil
 }
 
 // removalNotice tells a node that it was removed.
 type removalNotice struct {
-	Removal
+	removalResult
 	Permanent bool `json:"permanent,omitempty"`
 }
 
@@ -196,7 +187,7 @@ func (m *membership) notifyRemoved(ctx context.Context, id string, notice remova
 	ctx, cancel := context.WithTimeout(ctx, wire.DialTimeout)
 	defer cancel()
 	notice.Running = true
-	if _, err := wire.CallJSON[struct{}](ctx, m.network.calls, id, callRemoved, notice); err != nil {
+	if _, err := wire.CallJSON[struct{}](ctx, m.network.Calls(), id, callRemoved, notice); err != nil {
 		m.logger.Info("The removed node does not respond", "id", id, "err", err)
 		return false
 	}
@@ -207,7 +198,7 @@ func (m *membership) notifyRemoved(ctx context.Context, id string, notice remova
 // supervisor would only restart it.
 func (m *membership) handleRemoved(_ context.Context, r removalNotice) (none struct{}, err error) {
 	removed := &removedError{r}
-	if !m.life.removed.CompareAndSwap(nil, removed) {
+	if !m.life.markRemoved(removed) {
 		return none, nil
 	}
 	m.logger.Error("This node is no longer a member of the cluster", "err", removed, "voters", r.Voters)
@@ -231,4 +222,4 @@ func (e *removedError) Error() string {
 }
 
 // Is makes the error match ErrStopped.
-func (*removedError) Is(target error) bool { return target == ErrStopped }
+func (*removedError) Is(target error) bool { return target == errStopped }

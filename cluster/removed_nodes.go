@@ -68,7 +68,7 @@ func (m *membership) reviewRemoved(ctx context.Context, node gossip.Member) erro
 	default:
 		m.logger.Warn("A removed node is running, and is not added again; stop it, or restart it with an empty data directory",
 			"id", node.ID, "address", node.Address)
-		m.notifyRemoved(ctx, node.ID, removalNotice{Removal: Removal{Voters: m.raft.voters()}, Permanent: true})
+		m.notifyRemoved(ctx, node.ID, removalNotice{removalResult: removalResult{Voters: m.raft.voters()}, Permanent: true})
 	}
 	return nil
 }

@@ -73,7 +73,7 @@ func (r *repairer) run(ctx context.Context) {
 
 func (r *repairer) repairCorruption(ctx context.Context) {
 	err := r.fsm.Corruption()
-	for ; ctx.Err() == nil; Sleep(ctx, repairRetryInterval) {
+	for ; ctx.Err() == nil; sleep(ctx, repairRetryInterval) {
 		if voters := r.raft.voters(); len(voters) == 1 && voters[0] == r.id {
 			r.logger.Error("Data is corrupt and there is no other node to repair it from; restore the data directory from a backup", "err", err)
 			return
@@ -135,7 +135,7 @@ func (r *repairer) tryRebuild(ctx context.Context, s rebuild.Shortage) bool {
 func (r *repairer) takeTurn(
 	ctx context.Context, poll func(context.Context) []peers.Status, safe func(self string, members []peers.Status) bool,
 ) bool {
-	for ; ctx.Err() == nil; Sleep(ctx, repairAnnounceDelay) {
+	for ; ctx.Err() == nil; sleep(ctx, repairAnnounceDelay) {
 		members := poll(ctx)
 		other := firstRepairingPeer(members, r.id)
 		otherGoesFirst := other != "" && other < r.id

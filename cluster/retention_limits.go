@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/blockspace"
 	"github.com/deucaliondb/deucalion/cluster/internal/settingsvote"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
@@ -17,20 +19,18 @@ import (
 
 const volumeSizeInterval = time.Minute
 
-// RetentionLimits returns the retention time and the size limit that the leader has replicated. The
-// size is the one that fits this node's volume, and 0 means no limit. This node's own values stand in
-// until the leader has recorded any.
-func (n *Node) RetentionLimits() (age time.Duration, bytes int64) {
-	limits := settingsvote.WithFlags(n.settingsPoller.ownValues(), n.settingsPoller.inheritance.get().Flags)
+// RetentionLimits implements cluster.Node.RetentionLimits.
+func (m *settingsManager) RetentionLimits() (age time.Duration, bytes int64) {
+	limits := settingsvote.WithFlags(m.poller.ownValues(), m.poller.inheritance.get().Flags)
 	age, bytes = limits.RetentionTime, limits.RetentionSize
-	times := n.fsm.RetentionState().Times
+	times := m.fsm.RetentionState().Times
 	switch {
 	case times.Local == expiry.Forever:
 		age = 0
 	case times.Known():
 		age = times.Local
 	}
-	volume := n.Volume()
+	volume := m.Volume()
 	if limits.RetentionPercentage > 0 {
 		bytes = volume.Share(limits.RetentionPercentage)
 	}
@@ -38,61 +38,77 @@ func (n *Node) RetentionLimits() (age time.Duration, bytes int64) {
 	return age, bytes
 }
 
-// Volume describes the file system of the data directory, at the largest size that it has had. It is
-// only for use within this module.
-func (n *Node) Volume() blockspace.Volume {
-	v := n.currentVolume()
-	v.Size = n.largestSize.Observe(v.Size)
-	return v
+// Volume implements cluster.Node.Volume.
+func (m *settingsManager) Volume() blockspace.Volume { return m.volume.largest() }
+
+// dataVolume measures the file system of the data directory. Safe for concurrent use.
+type dataVolume struct {
+	dir         string
+	reserved    blockspace.Volume // Without a size.
+	diskSpace   func(dir string) (free, total int64, err error)
+	largestSize *blockspace.LargestSize
+	failures    prometheus.Counter
 }
 
-func (n *Node) currentVolume() blockspace.Volume {
-	v := blockspace.Volume{MinFree: n.cfg.MinFree, Log: n.cfg.normalLogBytes()}
-	_, total, err := n.cfg.Hooks.Room(n.cfg.Dir)
-	if err == nil { // The disk monitor logs the error.
-		v.Size = total
+func loadDataVolume(c settingsConfig) *dataVolume {
+	v := &dataVolume{
+		dir: c.Dir, reserved: blockspace.Volume{MinFree: c.MinFree, Log: c.NormalLogBytes}, diskSpace: c.DiskSpace, failures: c.VolumeFailures,
 	}
-	return v
-}
-
-// loadVolumeSize must be called before the first call to Volume. It makes a percentage in this
-// node's vote refer to the same size.
-func (n *Node) loadVolumeSize() {
 	var err error
-	n.largestSize, err = blockspace.LoadLargestSize(n.cfg.Dir)
+	v.largestSize, err = blockspace.LoadLargestSize(c.Dir)
 	if err != nil {
-		n.metrics.usageFailures.Inc()
-		n.logger.Warn("Failed to read the recorded size of the volume; using its current size", "err", err)
+		v.failures.Inc()
+		c.Logger.Warn("Failed to read the recorded size of the volume; using its current size", "err", err)
 	}
-	configured := n.cfg.Retention
+	return v
+}
+
+// largest describes the volume at the largest size that it has had.
+func (v *dataVolume) largest() blockspace.Volume {
+	volume := v.current()
+	volume.Size = v.largestSize.Observe(volume.Size)
+	return volume
+}
+
+func (v *dataVolume) current() blockspace.Volume {
+	volume := v.reserved
+	_, total, err := v.diskSpace(v.dir)
+	if err == nil { // The disk monitor logs the error.
+		volume.Size = total
+	}
+	return volume
+}
+
+// resolvePercentage makes a percentage in this node's vote refer to the largest size. It passes nil on.
+func (v *dataVolume) resolvePercentage(configured func() localRetention) func() localRetention {
 	if configured == nil {
-		return
+		return nil
 	}
-	n.cfg.Retention = func() Retention {
+	return func() localRetention {
 		r := configured()
 		if r.Percentage > 0 {
-			r.Size = cmp.Or(n.Volume().Share(r.Percentage), r.Size)
+			r.Size = cmp.Or(v.largest().Share(r.Percentage), r.Size)
 		}
 		return r
 	}
 }
 
 // watchVolumeSize records the size of the volume, and warns if it has shrunk, until ctx is done.
-func (n *Node) watchVolumeSize(ctx context.Context) {
+func (m *settingsManager) watchVolumeSize(ctx context.Context) {
 	var warned bool
-	for ; ctx.Err() == nil; Sleep(ctx, tick.Until(volumeSizeInterval)) {
-		current := n.currentVolume()
-		largest := n.largestSize.Observe(current.Size)
-		if err := n.largestSize.Save(); err != nil {
-			n.metrics.usageFailures.Inc()
-			n.logger.Warn("Failed to record the size of the volume; will retry", "err", err)
+	for ; ctx.Err() == nil; sleep(ctx, tick.Until(volumeSizeInterval)) {
+		current := m.volume.current()
+		largest := m.volume.largestSize.Observe(current.Size)
+		if err := m.volume.largestSize.Save(); err != nil {
+			m.volume.failures.Inc()
+			m.logger.Warn("Failed to record the size of the volume; will retry", "err", err)
 		}
-		_, limit := n.RetentionLimits()
+		_, limit := m.RetentionLimits()
 		outgrown := current.Size < largest && !current.Holds(limit)
 		if outgrown && !warned {
-			n.logger.Warn("The volume has shrunk, so the disk can fill up before the retention size is reached; "+
+			m.logger.Warn("The volume has shrunk, so the disk can fill up before the retention size is reached; "+
 				"free space in its pool or, to lower the limit and drop the oldest samples, delete the file and restart the node",
-				"volume_bytes", current.Size, "largest_bytes", largest, "limit_bytes", limit, "file", filepath.Join(n.cfg.Dir, blockspace.SizeFile))
+				"volume_bytes", current.Size, "largest_bytes", largest, "limit_bytes", limit, "file", filepath.Join(m.volume.dir, blockspace.SizeFile))
 		}
 		warned = outgrown
 	}

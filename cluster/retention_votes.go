@@ -11,8 +11,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 )
 
-// Retention is the local retention that a node is configured with. 0 means no limit.
-type Retention struct {
+// localRetention is the local retention that a node is configured with. 0 means no limit.
+type localRetention struct {
 	Time time.Duration
 	// Size is the limit for the node's blocks in bytes.
 	Size int64
@@ -29,54 +29,49 @@ type Retention struct {
 	UndoWindow time.Duration
 }
 
-// RetentionVote is one voter's input to local retention. It is zero for an absent voter. The
+// retentionVote is one voter's input to local retention. It is zero for an absent voter. The
 // vote of a new node has the values in effect in place of those on which the node has no vote yet.
-type RetentionVote struct {
+type retentionVote struct {
 	// Responded reports whether Report is valid.
 	Responded bool
 	Report    peers.Report
 	// Known reports whether Retention and Bucket are valid. Releases before entry.LevelOwnership
 	// report neither.
 	Known     bool
-	Retention Retention
+	Retention localRetention
 	Bucket    bool
 	// BucketRetention is only valid with Bucket. 0 means no limit.
 	BucketRetention time.Duration
 }
 
-// SetDefaultRetention provides this node's vote if Config.Retention is nil. It must be called
-// before Start.
-func (n *Node) SetDefaultRetention(retention func() Retention) {
-	if n.settingsPoller.retention == nil {
-		n.settingsPoller.retention = retention
+// SetDefaultRetention implements cluster.Node.SetDefaultRetention.
+func (m *settingsManager) SetDefaultRetention(retention func() localRetention) {
+	if m.poller.retention == nil {
+		m.poller.retention = retention
 	}
 }
 
-// AgreedRetention polls the voters and returns the shortest age at which a majority of all voters
-// would drop local samples. A voter that does not respond within a second, or whose release does
-// not report its retention, counts as keeping everything. 0 means that nothing may be dropped by
-// age right now; it does not imply that the configured retention has grown.
-func (n *Node) AgreedRetention(ctx context.Context) time.Duration {
-	return n.settingsPoller.poll(n.peers.Poll(ctx, n.raft.otherVoters()...)).Retention()
+// AgreedRetention implements cluster.Node.AgreedRetention.
+func (m *settingsManager) AgreedRetention(ctx context.Context) time.Duration {
+	return m.poller.poll(m.peers.Poll(ctx, m.raft.otherVoters()...)).Retention()
 }
 
-// RetentionVotes polls the voters for at most a second and returns one element per voter.
-func (n *Node) RetentionVotes(ctx context.Context) []RetentionVote {
-	reports := n.peers.Poll(ctx, n.raft.otherVoters()...)
-	reports[n.id] = n.status.report(peers.PollRequest{})
-	return n.settingsPoller.retentionVotes(n.raft.voters(), reports)
+// RetentionVotes implements cluster.Node.RetentionVotes.
+func (m *settingsManager) RetentionVotes(ctx context.Context) []retentionVote {
+	reports := m.peers.Poll(ctx, m.raft.otherVoters()...)
+	reports[m.id] = m.status.report(peers.PollRequest{})
+	return m.poller.retentionVotes(m.raft.voters(), reports)
 }
 
-// CachedRetentionVotes is like RetentionVotes, but uses the reports of the last second instead of
-// polling.
-func (n *Node) CachedRetentionVotes() []RetentionVote {
-	voters := n.raft.voters()
-	return n.settingsPoller.retentionVotes(voters, n.peers.Fresh(voters))
+// CachedRetentionVotes implements cluster.Node.CachedRetentionVotes.
+func (m *settingsManager) CachedRetentionVotes() []retentionVote {
+	voters := m.raft.voters()
+	return m.poller.retentionVotes(voters, m.peers.Fresh(voters))
 }
 
-func (s *settingsPoller) retentionVotes(voters []string, reports map[string]peers.Report) []RetentionVote {
+func (s *settingsPoller) retentionVotes(voters []string, reports map[string]peers.Report) []retentionVote {
 	in := s.inheritance.get()
-	votes := make([]RetentionVote, len(voters))
+	votes := make([]retentionVote, len(voters))
 	for i, id := range voters {
 		vote := &votes[i]
 		vote.Report, vote.Responded = reports[id]
@@ -90,7 +85,7 @@ func (s *settingsPoller) retentionVotes(voters []string, reports map[string]peer
 				vote.Report = withInheritedSize(vote.Report, v)
 			}
 			vote.Known, vote.Bucket, vote.BucketRetention = true, v.Bucket, v.BucketRetention
-			vote.Retention = Retention{
+			vote.Retention = localRetention{
 				Time: v.RetentionTime, Size: v.RetentionSize, Percentage: v.RetentionPercentage, Policy: v.RetentionPolicy,
 				UndoWindow: v.UndoWindow,
 			}

@@ -30,7 +30,7 @@ const (
 func retry[T any](
 	ctx context.Context, c *leaderClient, attempt func(ctx, leaderCtx context.Context) (T, error),
 ) (result T, attempts int, err error) {
-	ctx, cancel := WithTimeout(ctx, c.timeouts.request())
+	ctx, cancel := withTimeout(ctx, c.timeouts.request())
 	defer cancel()
 	// The leader's copy of the deadline can expire first, so one long wait may take two attempts.
 	onlySlow := true
@@ -38,9 +38,9 @@ func retry[T any](
 		leaderCtx := c.watch.leaderContext()
 		switch {
 		case c.life.isStopped():
-			err = ErrStopped
+			err = errStopped
 		case c.fsm.Err() != nil: // Raft is shut down, so this node will never learn of a leader.
-			err = fmt.Errorf("%w: %w", ErrFSMFailed, ErrNoLeader)
+			err = fmt.Errorf("%w: %w", errFSMFailed, errNoLeader)
 		default:
 			result, err = attempt(ctx, leaderCtx)
 		}
@@ -55,7 +55,7 @@ func retry[T any](
 			if onlySlow {
 				return result, attempts, slowLeaderError{err}
 			}
-			return result, attempts, fmt.Errorf("%w: %w (last attempt: %w)", ErrNoLeader, context.Cause(ctx), err)
+			return result, attempts, fmt.Errorf("%w: %w (last attempt: %w)", errNoLeader, context.Cause(ctx), err)
 		}
 		select {
 		case <-ctx.Done():
@@ -73,18 +73,18 @@ func (e slowLeaderError) Error() string {
 	return "timed out waiting for the leader, which may be overloaded or unreachable: " + e.err.Error()
 }
 
-func (e slowLeaderError) Unwrap() []error { return []error{ErrNoLeader, e.err} }
+func (e slowLeaderError) Unwrap() []error { return []error{errNoLeader, e.err} }
 
 // isPermanent reports whether retry should return err instead of trying again. ErrStopped and
 // ErrFSMFailed are transient if they come from another node, which will not stay the leader for
 // long.
 func isPermanent(err error) bool {
-	for _, e := range []error{ErrOverloaded, wire.ErrTooLarge, ErrDiskFull, ErrBadEntry, ErrUnknownNode, ErrRejected, ErrTransfer} {
+	for _, e := range []error{errOverloaded, wire.ErrTooLarge, errDiskFull, errBadEntry, errUnknownNode, errRejected, errTransfer} {
 		if errors.Is(err, e) {
 			return true
 		}
 	}
-	return (errors.Is(err, ErrStopped) || errors.Is(err, ErrFSMFailed)) && !errors.Is(err, wire.ErrRemote)
+	return (errors.Is(err, errStopped) || errors.Is(err, errFSMFailed)) && !errors.Is(err, wire.ErrRemote)
 }
 
 // backoff returns an exponentially growing delay with a jitter of 50% in either direction.

@@ -29,7 +29,7 @@ func TestRetryTellsSlowLeaderFromNoLeader(t *testing.T) {
 				<-ctx.Done()
 				return 0, ctx.Err()
 			})
-			require.ErrorIs(t, err, ErrNoLeader)
+			require.ErrorIs(t, err, errNoLeader)
 			require.ErrorContains(t, err, want)
 		})
 	}

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 
@@ -19,28 +18,22 @@ import (
 )
 
 const (
-	// settingsInterval is short because the check only reads cached peer reports.
-	settingsInterval = time.Second
-
 	settingsTask = "settings"
 	callReload   = "reload"
 )
 
-// ApplySettings makes the leader poll the voters and run the leader tasks that depend on their
-// configuration (LeaderTask.OnReload). It returns when the resulting changes are in effect on this
-// node; a value that has no majority yet is not an error. Call it on any node after the result of
-// Config.Settings or Config.Retention has changed. The default timeout is 10 s.
-func (n *Node) ApplySettings(ctx context.Context) error {
-	ctx, cancel := WithTimeout(ctx, defaultTimeout)
+// ApplySettings implements cluster.Node.ApplySettings.
+func (m *settingsManager) ApplySettings(ctx context.Context) error {
+	ctx, cancel := withTimeout(ctx, defaultTimeout)
 	defer cancel()
-	index, _, err := runOnLeader(ctx, n.leaderClient, callReload, adminRequest{}, n.reloadAsLeader)
+	index, _, err := runOnLeader(ctx, m.leader, callReload, adminRequest{}, m.reloadAsLeader)
 	if err != nil {
 		return err
 	}
-	if n.disk.Full() != nil {
+	if m.disk.Full() != nil {
 		return nil // This node may not get the entries until the new settings have freed its disk.
 	}
-	if err := n.fsm.Wait(ctx, index); err != nil {
+	if err := m.fsm.Wait(ctx, index); err != nil {
 		return fmt.Errorf("wait for index %d: %w", index, err)
 	}
 	return nil
@@ -49,26 +42,25 @@ func (n *Node) ApplySettings(ctx context.Context) error {
 // reloadAsLeader is the leader's part of ApplySettings. It returns a log index at which all changes
 // are in effect. The work is done on the goroutines of the leader tasks, so that a proposal based
 // on an older configuration cannot overtake one based on a newer configuration.
-func (n *Node) reloadAsLeader(ctx context.Context, _ adminRequest) (index uint64, err error) {
-	leaderCtx := n.leaderWatch.leaderContext()
-	if !n.raft.isLeader() {
+func (m *settingsManager) reloadAsLeader(ctx context.Context, _ adminRequest) (index uint64, err error) {
+	leaderCtx := m.leader.Context()
+	if !m.raft.isLeader() {
 		return 0, errNotLeader
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(leaderCtx, cancel)()
-	n.peers.Poll(ctx, n.raft.otherVoters()...) // The cached reports may predate the reload.
-	if err := n.leadership.runReloadTasks(ctx); err != nil {
+	m.peers.Poll(ctx, m.raft.otherVoters()...) // The cached reports may predate the reload.
+	if err := m.leadership.runReloadTasks(ctx); err != nil {
 		return 0, err
 	}
-	return n.raft.commitIndex(), nil
+	return m.raft.commitIndex(), nil
 }
 
-// ExternalLabels returns the external labels in effect, given those of this node's configuration
-// file. They are the same on all nodes; a single-node cluster uses its own file.
-func (n *Node) ExternalLabels(own labels.Labels) labels.Labels {
-	inEffect := n.fsm.Settings()
-	if inEffect.ClusterID == "" || len(n.raft.servers()) == 1 {
+// ExternalLabels implements cluster.Node.ExternalLabels.
+func (m *settingsManager) ExternalLabels(own labels.Labels) labels.Labels {
+	inEffect := m.fsm.Settings()
+	if inEffect.ClusterID == "" || len(m.raft.servers()) == 1 {
 		return own
 	}
 	return inEffect.ExternalLabels
@@ -84,7 +76,7 @@ type settingsReplicator struct {
 	poller   *settingsPoller
 	levels   *formatLevels
 	hold     *levelHold
-	proposer *proposer
+	requests *requestPath
 	logger   *slog.Logger
 
 	// inDoubt is set after a failed proposal of a higher level, which may still be committed.
@@ -102,13 +94,13 @@ func (s *settingsReplicator) initCluster(ctx context.Context) bool {
 		fresh := s.peers.Poll(ctx, s.raft.otherVoters()...)
 		first, err := s.desired(s.fsm.Settings(), fresh, s.levels.common())
 		if err != nil {
-			Sleep(ctx, minBackoff)
+			sleep(ctx, minBackoff)
 			continue
 		}
 		first.ClusterID = identity.Random(8)
 		s.logger.Info("Assigning an ID to the new cluster", "cluster_id", first.ClusterID)
-		if _, err := s.proposer.proposeAsLeader(ctx, entry.EncodeSettings(first)); err != nil {
-			Sleep(ctx, maxBackoff)
+		if _, err := s.requests.ProposeAsLeader(ctx, entry.EncodeSettings(first)); err != nil {
+			sleep(ctx, maxBackoff)
 		}
 	}
 	return false
@@ -124,7 +116,7 @@ func (s *settingsReplicator) reconcile(ctx context.Context) error {
 func (s *settingsReplicator) replicate(ctx context.Context, level uint32) error {
 	// Settings that are derived from the state before a pending entry would lower the level again.
 	if s.inDoubt {
-		if _, err := s.proposer.proposeAsLeader(ctx, entry.EncodeNoop()); err != nil {
+		if _, err := s.requests.ProposeAsLeader(ctx, entry.EncodeNoop()); err != nil {
 			return err
 		}
 		s.inDoubt = false
@@ -135,7 +127,7 @@ func (s *settingsReplicator) replicate(ctx context.Context, level uint32) error 
 		return err
 	}
 	s.logger.Info("Proposing new cluster-wide settings", "settings", fmt.Sprintf("%+v", want))
-	_, err = s.proposer.proposeAsLeader(ctx, entry.EncodeSettings(want))
+	_, err = s.requests.ProposeAsLeader(ctx, entry.EncodeSettings(want))
 	s.inDoubt = err != nil && want.MinVersion > have.MinVersion
 	return err
 }

@@ -10,24 +10,25 @@ import (
 	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/deucaliondb/deucalion/cluster/internal/settingsvote"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/internal/config/inherit"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
+	"github.com/deucaliondb/deucalion/internal/coordination/health"
 )
 
 // differencesField lists the settings in which a node's configuration differs from the cluster's.
 var differencesField = attribute.NewField[[]settingsvote.Difference]("settings_differences")
 
-// SettingsWarnings returns one sentence for each setting in which a member's configuration differs
-// from the cluster-wide value. The members are those that Node.Nodes returns.
-func SettingsWarnings(members []peers.Status) (warnings []string) {
+// settingsWarnings implements cluster.SettingsWarnings.
+func settingsWarnings(members []peers.Status) (warnings []string) {
 	return describeDifferences(members, func(settingsvote.Difference) bool { return true })
 }
 
-// RetentionWarnings is like SettingsWarnings, for the settings that decide how long samples are kept.
-func RetentionWarnings(members []peers.Status) []string {
+// retentionWarnings implements cluster.RetentionWarnings.
+func retentionWarnings(members []peers.Status) []string {
 	return describeDifferences(members, settingsvote.Difference.AffectsRetention)
 }
 
@@ -77,6 +78,17 @@ func (s *settingsPoller) currentDifferences() ([]settingsvote.Difference, bool) 
 	return s.ownDifferences(p), true
 }
 
+func newDiffersGauge(reg prometheus.Registerer) *prometheus.GaugeVec {
+	differs := promauto.With(reg).NewGaugeVec(prometheus.GaugeOpts{
+		Name: "deucalion_cluster_setting_differs",
+		Help: "1 if this node's configured value for a cluster-wide setting differs from the value in effect.",
+	}, []string{"setting"})
+	for _, name := range settingsvote.Names {
+		differs.WithLabelValues(name)
+	}
+	return differs
+}
+
 // watchDifferences reports this node's differences in the metric and the log until ctx is done. The
 // leader also logs those of the other members.
 func (s *settingsPoller) watchDifferences(ctx context.Context, logger *slog.Logger, metric *prometheus.GaugeVec) {
@@ -107,4 +119,27 @@ func (s *settingsPoller) watchDifferences(ctx context.Context, logger *slog.Logg
 			}
 		}
 	}
+}
+
+// inEffectField identifies the agreed configuration that the node has applied.
+var inEffectField = attribute.NewField[string]("configuration_in_effect")
+
+// configurationInEffect returns the value of inEffectField. It returns false whenever
+// differencesField cannot be known, which tells readers that a missing differencesField is no proof
+// of agreement.
+func (m *settingsManager) configurationInEffect() (string, bool) {
+	_, known := m.poller.currentPoll()
+	return m.Agreement().View().Agreed.Effective().Digest(), known
+}
+
+// checkBucketConfigured fails on a node without a bucket if a majority of the voters has one. On a
+// node with a bucket, the uploader checks the access.
+func (s *settingsPoller) checkBucketConfigured() health.Result {
+	if !s.fsm.Settings().Bucket || s.ownSettings().Bucket {
+		return health.Result{}
+	}
+	if !s.poll(s.cachedReports()).MajorityHasBucket() {
+		return health.Result{}
+	}
+	return health.Degradedf("the cluster uses object storage, but this node has none; set --objstore.config-file")
 }

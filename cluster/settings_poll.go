@@ -20,24 +20,19 @@ import (
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 )
 
-// restartGrace is how long a voter that stopped responding is assumed to be restarting.
-const restartGrace = 2 * time.Minute
-
 // Node attributes with a node's own configuration.
 var (
 	settingsAttr = attribute.NewKey[settingsvote.Values]("settings")
 	labelsAttr   = attribute.NewKey[labels.Labels]("external_labels")
 )
 
-// SetBucketRetention makes this node vote for having a bucket with the given retention, overriding
-// those two fields of Config.Settings. A retention of 0 removes the override.
-func (n *Node) SetBucketRetention(retention time.Duration) {
-	n.settingsPoller.bucketRetention.Store(int64(retention))
+// SetBucketRetention implements cluster.Node.SetBucketRetention.
+func (m *settingsManager) SetBucketRetention(retention time.Duration) {
+	m.poller.bucketRetention.Store(int64(retention))
 }
 
-// SetAbstention makes this node cast no vote on the cluster-wide settings while abstains returns true,
-// because it has no configuration yet. It must be called before Start.
-func (n *Node) SetAbstention(abstains func() bool) { n.settingsPoller.abstention = abstains }
+// SetAbstention implements cluster.Node.SetAbstention.
+func (m *settingsManager) SetAbstention(abstains func() bool) { m.poller.abstention = abstains }
 
 // settingsPoller collects the voters' votes on the cluster-wide settings. A node's vote is the
 // value that it is configured with, unless it inherits another one.
@@ -52,10 +47,10 @@ type settingsPoller struct {
 	directoryID string
 	inheritance *inheritanceCache
 
-	configured      func() entry.Settings // Config.Settings. May be nil.
-	retention       func() Retention      // Config.Retention, or the default set before Start. May be nil.
-	bucketRetention atomic.Int64          // Set by Node.SetBucketRetention.
-	abstention      func() bool           // Set by Node.SetAbstention. May be nil.
+	configured      func() entry.Settings // cluster.Config.Settings. May be nil.
+	retention       func() localRetention // cluster.Config.Retention, or the default set before Start. May be nil.
+	bucketRetention atomic.Int64          // Set by Manager.SetBucketRetention.
+	abstention      func() bool           // Set by Manager.SetAbstention. May be nil.
 }
 
 // votes reports whether this node's own values count.
@@ -67,7 +62,7 @@ func (s *settingsPoller) hasOwnSettings() bool {
 }
 
 // ownSettings returns the replicated settings as this node is configured. A node without
-// Config.Settings accepts those in effect.
+// cluster.Config.Settings accepts those in effect.
 func (s *settingsPoller) ownSettings() entry.Settings {
 	own := s.fsm.Settings()
 	if s.configured != nil {

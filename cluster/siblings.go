@@ -15,14 +15,9 @@ import (
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 )
 
-// Siblings discovers the nodes that one orchestrator runs, such as the pods of a Kubernetes
-// StatefulSet. The orchestrator knows where the nodes are and how many there should be.
-type Siblings interface {
-	// Addresses returns the hosts of all running nodes, possibly including this one. They must
-	// listen on the same port as this node.
+// orchestrator is cluster.Siblings.
+type orchestrator interface {
 	Addresses(ctx context.Context) ([]string, error)
-	// Dropped returns those of the given nodes that the orchestrator no longer runs and will not
-	// restart with their data.
 	Dropped(ctx context.Context, nodes []string) ([]string, error)
 }
 
@@ -32,14 +27,14 @@ const (
 	scaleDownDelay = 30 * time.Second
 )
 
-// discoverPeers returns the addresses of the nodes that Config.Siblings lists. It serves as
+// discoverPeers returns the addresses of the nodes that the orchestrator lists. It serves as
 // gossip.Config.Find.
-func (n *Node) discoverPeers(ctx context.Context) (addresses []string, err error) {
-	if n.cfg.Siblings == nil {
+func (m *membership) discoverPeers(ctx context.Context) (addresses []string, err error) {
+	if m.siblings == nil {
 		return nil, nil
 	}
-	hosts, err := n.cfg.Siblings.Addresses(ctx)
-	port := strconv.Itoa(n.network.listener.Addr().(*net.TCPAddr).Port)
+	hosts, err := m.siblings.Addresses(ctx)
+	port := strconv.Itoa(m.network.Listener().Addr().(*net.TCPAddr).Port)
 	for _, host := range hosts {
 		addresses = append(addresses, net.JoinHostPort(host, port))
 	}
@@ -51,7 +46,7 @@ func (n *Node) discoverPeers(ctx context.Context) (addresses []string, err error
 // failure.
 type scaleDown struct {
 	id         string // The ID of this node.
-	siblings   Siblings
+	siblings   orchestrator
 	raft       *raftHandle
 	membership *membership
 	logger     *slog.Logger

@@ -12,18 +12,18 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/semaphore"
 
-	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/cluster/files"
 	"github.com/deucaliondb/deucalion/cluster/flow"
-	"github.com/deucaliondb/deucalion/cluster/internal/disk/rebuild"
+	"github.com/deucaliondb/deucalion/cluster/internal/metric"
 	"github.com/deucaliondb/deucalion/cluster/machine"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
-	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
@@ -67,7 +67,7 @@ const (
 // has been applied, which happens soon.
 var errConfigPending = errors.New("a configuration change has not been applied yet")
 
-// snapshotLimits holds the snapshot-related fields of Config.
+// snapshotLimits holds the snapshot-related fields of cluster.Config.
 type snapshotLimits struct {
 	logBytes, entries int64
 	age               time.Duration
@@ -85,14 +85,29 @@ type snapshotter struct {
 	store     *snapshots.Store
 	freshness *flow.Freshness
 	logger    *slog.Logger
-	metrics   *metrics
+	results   *prometheus.CounterVec
+	duration  prometheus.Histogram
 
 	limits       snapshotLimits
 	beingFetched func(id string) bool // Reports whether another node is fetching the snapshot.
-	testHook     func() error         // Hooks.Snapshot.
+	testHook     func() error         // cluster.Hooks.Snapshot.
 
 	// turn serializes snapshots. Unlike with a mutex, the wait for a stalled snapshot can time out.
 	turn *semaphore.Weighted
+}
+
+func newSnapshotter(c upkeepConfig, served *files.Server) *snapshotter {
+	return &snapshotter{
+		raft: c.Raft, fsm: c.FSM, machine: c.Machine, life: c.Life, log: c.Log.Stores(), store: c.Snapshots, freshness: c.Freshness,
+		logger: c.Logger, turn: semaphore.NewWeighted(1), testHook: c.BeforeSnapshot,
+		limits: snapshotLimits{
+			logBytes: c.SnapshotLogBytes, entries: c.SnapshotEntries, age: c.SnapshotAge, trailingBytes: c.TrailingLogBytes,
+		},
+		beingFetched: func(id string) bool { return served.InUse(snapshots.Kind, id) },
+		results: metric.CounterVec(c.Registerer, "deucalion_raft_snapshots_total",
+			"Raft snapshots attempted on this node, by result.", "result", "ok", "error"),
+		duration: metric.Histogram(c.Registerer, "deucalion_raft_snapshot_duration_seconds", "Time taken to create a Raft snapshot.", 0.01, 3, 10),
+	}
 }
 
 // run takes a snapshot whenever one is due, until ctx is done.
@@ -104,7 +119,7 @@ func (s *snapshotter) run(ctx context.Context) {
 	lastTime := start
 	jitter := snapshotJitter()
 	var retryAt time.Time
-	for Sleep(ctx, snapshotCheckInterval); ctx.Err() == nil; Sleep(ctx, tick.Until(snapshotCheckInterval)) {
+	for sleep(ctx, snapshotCheckInterval); ctx.Err() == nil; sleep(ctx, tick.Until(snapshotCheckInterval)) {
 		// A snapshot during the replay would delay readiness, and would not shorten the log until
 		// the replay is over.
 		if _, caughtUp := s.freshness.Age(); !caughtUp && time.Since(start) < maxReplayWait {
@@ -189,7 +204,7 @@ func (s *snapshotter) snapshotWithRetry(ctx context.Context) error {
 		if !errors.Is(err, errConfigPending) {
 			return err
 		}
-		Sleep(ctx, maxBackoff)
+		sleep(ctx, maxBackoff)
 		if ctx.Err() != nil {
 			return err
 		}
@@ -210,7 +225,7 @@ func (s *snapshotter) snapshot(ctx context.Context) error {
 				return err
 			}
 		}
-		return raftnet.WithShutdownCh(s.raft.get().Snapshot(), s.raft.stopped).Error()
+		return s.raft.snapshot()
 	}))
 	// Raft has no sentinel for this error.
 	if err != nil && strings.Contains(err.Error(), "wait until the configuration entry") {
@@ -218,10 +233,10 @@ func (s *snapshotter) snapshot(ctx context.Context) error {
 	}
 	switch {
 	case err == nil:
-		s.metrics.snapshots.WithLabelValues("ok").Inc()
-		s.metrics.snapshotDuration.Observe(time.Since(start).Seconds())
+		s.results.WithLabelValues("ok").Inc()
+		s.duration.Observe(time.Since(start).Seconds())
 	case !errors.Is(err, raft.ErrNothingNewToSnapshot):
-		s.metrics.snapshots.WithLabelValues("error").Inc()
+		s.results.WithLabelValues("error").Inc()
 	}
 	return err
 }
@@ -257,7 +272,7 @@ func (s *snapshotter) refresh(ctx context.Context) error {
 	return s.store.Repeat(state)
 }
 
-// updateTrailingLogs converts Config.TrailingLogBytes into Raft's TrailingLogs, a number of
+// updateTrailingLogs converts cluster.Config.TrailingLogBytes into Raft's TrailingLogs, a number of
 // entries.
 func (s *snapshotter) updateTrailingLogs() {
 	meanBytes, ok := s.log.MeanBytes()
@@ -269,56 +284,3 @@ func (s *snapshotter) updateTrailingLogs() {
 		s.logger.Warn("Cannot update the number of trailing log entries", "err", err)
 	}
 }
-
-// catchUpTarget gives snapshots.Fetcher access to the node for which it fetches a snapshot.
-type catchUpTarget struct {
-	fsm         *fsm.FSM
-	snapshotter *snapshotter
-	disk        *diskspace.Disk
-	shortages   chan<- rebuild.Shortage
-}
-
-var _ rebuild.Reserver = (*catchUpTarget)(nil)
-
-func (t *catchUpTarget) Applied() (index, term uint64) { return t.fsm.Applied() }
-
-// Snapshot takes a local snapshot, unless the FSM has failed or nothing was applied since the last
-// one.
-func (t *catchUpTarget) Snapshot(ctx context.Context) error {
-	if t.fsm.Err() != nil {
-		return nil
-	}
-	if err := t.snapshotter.checkSpace(); err != nil {
-		return err
-	}
-	if err := t.snapshotter.snapshotWithRetry(ctx); !errors.Is(err, raft.ErrNothingNewToSnapshot) {
-		return err
-	}
-	return nil
-}
-
-// Reserve takes precedence over compactions, because the node cannot apply the retention cutoff, or
-// do anything else, until it has caught up.
-func (t *catchUpTarget) Reserve(bytes int64, shrinks bool) (*diskbudget.Reservation, error) {
-	if shrinks {
-		return t.fsm.Storage().DiskBudget().ReserveToShrink(diskbudget.CatchUp, bytes)
-	}
-	return t.fsm.Storage().DiskBudget().ReserveToCatchUp(diskbudget.CatchUp, bytes)
-}
-
-func (t *catchUpTarget) BlockBytes() int64 { return t.fsm.Storage().BlocksSize() }
-
-func (t *catchUpTarget) ReportShortage(s rebuild.Shortage) {
-	select {
-	case t.shortages <- s:
-	default: // The leader repeats its offer.
-	}
-}
-
-func (t *catchUpTarget) Fits(_ string, bytes int64) error {
-	r, err := t.Reserve(bytes, false)
-	r.Release()
-	return err
-}
-
-func (t *catchUpTarget) Full() error { return t.disk.Full() }

@@ -16,7 +16,7 @@ import (
 
 const spaceRequestInterval = 2 * time.Second
 
-// minFreeAttr is the node attribute with Config.MinFree.
+// minFreeAttr is the node attribute with cluster.Config.MinFree.
 var minFreeAttr = attribute.NewKey[int64]("min_free_bytes")
 
 // spaceRequester computes blockspace.RequestAttr. Safe for concurrent use.
@@ -26,22 +26,13 @@ type spaceRequester struct {
 	reclaimer        *reclaimer
 	raft             *raftHandle
 	peers            *peers.Table
-	measureLog       func() (first uint64, _ blockspace.Log)
+	log              *localLog
 	dir              string
 	minFree, segment int64
 
 	mu               sync.Mutex // Protects the fields below.
 	measured         time.Time
 	previous, latest *blockspace.Request // Nil if there was enough space.
-}
-
-func (n *Node) publishSpaceRequests() {
-	r := &spaceRequester{
-		fsm: n.fsm, disk: n.disk, reclaimer: n.reclaimer, raft: n.raft, peers: n.peers, measureLog: n.measureLog,
-		dir: n.cfg.Dir, minFree: n.cfg.MinFree, segment: int64(n.cfg.LogSegmentBytes),
-	}
-	minFreeAttr.Publish(n, func() int64 { return r.minFree })
-	blockspace.RequestAttr.PublishOptional(n, r.request)
 }
 
 // request returns the more modest of the last two measurements, because files that are being deleted
@@ -81,7 +72,7 @@ func (r *spaceRequester) measure() *blockspace.Request {
 		request.Purged = index
 	}
 	disk := blockspace.Disk{Blocks: store.BlocksSize(), MinFree: agreed, Segment: r.segment, Low: low}
-	_, log := r.measureLog()
+	_, log := r.log.measureLog()
 	soonFree := r.reclaimer.pins().Bytes + budget.Reserved() + log.Excess()
 	disk.Free = r.minFree + budget.Spare() + soonFree
 

@@ -6,62 +6,84 @@ package cluster
 import (
 	"context"
 	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
-	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
+	"github.com/deucaliondb/deucalion/internal/coordination/health"
 )
 
 // Status fields that describe the node's Raft state and storage.
 var (
-	catchUpField      = attribute.NewField[*snapshots.Progress]("catch_up")
-	electionsField    = attribute.NewField[[]peers.Election]("elections")
-	snapshotTimeField = attribute.NewField[time.Time]("snapshot_time")
-	blocksBytesField  = attribute.NewField[int64]("blocks_bytes")
+	electionsField   = attribute.NewField[[]peers.Election]("elections")
+	blocksBytesField = attribute.NewField[int64]("blocks_bytes")
 )
 
-// inEffectField identifies the agreed configuration that the node has applied.
-var inEffectField = attribute.NewField[string]("configuration_in_effect")
+// ReporterConfig is what newStatusReporter needs.
+type ReporterConfig struct {
+	ID, HTTPAddress, Version string // These describe this node.
+	Timeouts                 timeouts
 
-// configurationInEffect returns the value of inEffectField. It returns false whenever
-// differencesField cannot be known, which tells readers that a missing differencesField is no proof
-// of agreement.
-func (n *Node) configurationInEffect() (string, bool) {
-	_, known := n.settingsPoller.currentPoll()
-	return n.Agreement().View().Agreed.Effective().Digest(), known
+	Raft       *raftHandle
+	FSM        *fsm.FSM
+	Life       *lifecycle
+	Network    *network
+	Leader     *leaderClient
+	Clock      *peers.Clock
+	Disk       *diskspace.Disk
+	Recovery   *recovery.State
+	Conditions *health.Tracker
+	// Received is called whenever the reports of other members have arrived.
+	Received func()
 }
-
-// Nodes returns the status of every member of the Raft configuration, in the order of the
-// configuration. Before there is a configuration, it returns only this node. It polls the members
-// concurrently for at most a second, and the results include their status fields.
-func (n *Node) Nodes(ctx context.Context) []peers.Status { return n.status.pollMembers(ctx) }
 
 // statusReporter builds this node's report and collects the reports of all members.
 type statusReporter struct {
 	id, httpAddress, version string // These describe this node.
 
-	raft       *raftHandle
-	fsm        *fsm.FSM
-	life       *lifecycle
-	network    *network
-	peers      *peers.Table
-	clock      *peers.Clock
-	disk       *diskspace.Disk
-	recovery   *recovery.State
-	attributes *attributeRegistry
-	fitness    *fitnessMonitor
-	elector    *elector
-	process    peers.Process
-	reclaimer  *reclaimer
-	stopping   *atomic.Bool
+	timeouts timeouts
+	raft     *raftHandle
+	fsm      *fsm.FSM
+	life     *lifecycle
+	network  *network
+	peers    *peers.Table
+	clock    *peers.Clock
+	disk     *diskspace.Disk
+	recovery *recovery.State
+	process  peers.Process
+
+	attributes attributeRegistry
+	parts      []func(*peers.Report) // Only modified before Start.
 }
+
+// newStatusReporter returns a reporter, and makes it the source of the member table's own report.
+func newStatusReporter(c ReporterConfig) *statusReporter {
+	s := &statusReporter{
+		id: c.ID, httpAddress: c.HTTPAddress, version: c.Version, timeouts: c.Timeouts, raft: c.Raft, fsm: c.FSM, life: c.Life,
+		network: c.Network, peers: c.Network.Peers(), clock: c.Clock, disk: c.Disk, recovery: c.Recovery,
+		process: peers.Process{Run: identity.Random(8), ElectionTimeout: c.Timeouts.election()},
+	}
+	s.peers.Configure(peers.Options{
+		ID: c.ID, Run: s.process.Run, Timeout: c.Timeouts.election(), Report: s.report, Dial: c.Network.testDial, Received: c.Received,
+	})
+	health.DegradedField.Publish(s, c.Conditions.Conditions)
+	electionsField.Publish(s, c.Leader.Elections)
+	blocksBytesField.Publish(s, func() int64 { return c.FSM.Storage().BlocksSize() })
+	return s
+}
+
+// Extend makes fill add its fields to every report, after those that this package sets. It must be
+// called before Start.
+func (s *statusReporter) Extend(fill func(*peers.Report)) { s.parts = append(s.parts, fill) }
+
+// Start serves the polls of other members. All attributes must have been published, because peers
+// read a missing attribute as a vote.
+func (s *statusReporter) Start() { s.peers.Serve(s.life.Context()) }
 
 // report returns this node's response to a poll.
 func (s *statusReporter) report(req peers.PollRequest) peers.Report {
@@ -69,7 +91,7 @@ func (s *statusReporter) report(req peers.PollRequest) peers.Report {
 	applied, _ := s.fsm.Applied()
 	term, isLeader := s.raft.leadingTerm()
 	r := peers.Report{
-		HTTPAddress:  s.network.advertised.Reachable(s.httpAddress),
+		HTTPAddress:  s.network.Advertised().Reachable(s.httpAddress),
 		Version:      s.version,
 		Level:        s.fsm.Level(),
 		Leader:       isLeader,
@@ -84,17 +106,16 @@ func (s *statusReporter) report(req peers.PollRequest) peers.Report {
 		ClockOffset:  wall.Sub(trusted).Seconds(),
 		ClockOff:     clockOff,
 		Times:        s.clock.Times(),
-		Fitness:      s.fitness.report(),
 		Told:         s.attributes.encode(req.All),
 	}
-	// The level may have returned to OK since it was read.
-	r.Reclaiming = r.Disk != "" && (s.reclaimer.reclaiming() || s.disk.Level() == diskspace.OK)
-	r.Process.Stopping = s.stopping.Load()
-	r.Hears, r.Candidacy = s.elector.report(term)
+	r.Process.Stopping = s.life.isDraining()
+	for _, fill := range s.parts {
+		fill(&r)
+	}
 	if err := s.fsm.Corruption(); err != nil {
 		r.Damaged = err.Error()
 	}
-	if removed := s.life.removed.Load(); removed != nil {
+	if removed := s.life.removal(); removed != nil {
 		r.Err = removed.Error()
 	}
 	if s.fsm.Err() != nil {
@@ -103,11 +124,11 @@ func (s *statusReporter) report(req peers.PollRequest) peers.Report {
 	return r
 }
 
-// pollMembers implements Node.Nodes.
+// pollMembers implements cluster.Node.Nodes.
 func (s *statusReporter) pollMembers(ctx context.Context) []peers.Status {
 	servers := s.raft.servers()
 	if len(servers) == 0 {
-		address := raft.ServerAddress(s.network.advertised.Current())
+		address := raft.ServerAddress(s.network.Advertised().Current())
 		servers = []raft.Server{{ID: raft.ServerID(s.id), Address: address, Suffrage: raft.Nonvoter}}
 	}
 	members := make([]peers.Status, len(servers))
@@ -150,9 +171,9 @@ func (s *statusReporter) pollMember(ctx context.Context, server raft.Server) pee
 		r = peers.Report{HTTPAddress: m.HTTPAddress, Version: m.Version, Level: m.Level, Err: err.Error()}
 	}
 	st.Report, st.Alive, st.Address = r, err == nil || s.peers.Liveness(st.ID).Alive(), s.network.address(st.ID)
-	st.Restarting = s.peers.Restarting(st.ID, s.elector.timeouts.reconnect())
+	st.Restarting = s.peers.Restarting(st.ID, s.timeouts.reconnect())
 	if st.ID == s.id {
-		st.Address = s.network.advertised.Current()
+		st.Address = s.network.Advertised().Current()
 	}
 	switch {
 	case err != nil:

@@ -40,7 +40,7 @@ type stepDown struct {
 // run checks this node's fitness whenever it is the leader, until ctx is done. It does not use
 // WhileLeading, because an unfit leader may take long to start its term.
 func (s *stepDown) run(ctx context.Context) {
-	for ; ctx.Err() == nil; Sleep(ctx, untilCheck(s.peers)) {
+	for ; ctx.Err() == nil; sleep(ctx, untilCheck(s.peers)) {
 		if term, ok := s.raft.leadingTerm(); ok {
 			s.watchTerm(ctx, term)
 		}
@@ -51,7 +51,7 @@ func (s *stepDown) run(ctx context.Context) {
 func (s *stepDown) watchTerm(ctx context.Context, term uint64) {
 	failures := make(map[string]int) // By successor.
 	retry, notBefore := minStepDownRetry, time.Now().Add(minTenure)
-	for ; ctx.Err() == nil && s.raft.isLeader() && s.raft.term() == term; Sleep(ctx, untilCheck(s.peers)) {
+	for ; ctx.Err() == nil && s.raft.isLeader() && s.raft.term() == term; sleep(ctx, untilCheck(s.peers)) {
 		if time.Now().Before(notBefore) {
 			continue
 		}

@@ -27,7 +27,8 @@ const (
 // StopServing makes Ready return an error, so that load balancers drain this node. Everything else
 // keeps running.
 func (n *Node) StopServing() {
-	if !n.draining.Swap(true) && n.network.gossip.Load() != nil {
+	isNew := n.life.drain()
+	if isNew && n.network.Gossip() != nil {
 		n.peers.Publish() // Otherwise the peers could take the exit for a crash.
 	}
 }
@@ -74,10 +75,10 @@ func (n *Node) takeFinalSnapshot(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, finalSnapshotTimeout)
 	defer cancel()
 	index, _ := n.snapshots.Newest()
-	if n.appliedIndex() <= index || n.fsm.Err() != nil || n.life.removed.Load() != nil {
+	if n.appliedIndex() <= index || n.fsm.Err() != nil || n.life.removal() != nil {
 		return
 	}
-	err := n.snapshotter.snapshotWithRetry(ctx)
+	err := n.upkeep.Snapshot(ctx)
 	if err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		n.logger.Warn("Snapshot before shutdown failed; the next start will replay the log", "err", err)
 	}
@@ -112,25 +113,13 @@ func (n *Node) abort() error {
 // leaveTimeout announcing that this node is leaving.
 func (n *Node) closeResources(leaveTimeout time.Duration) error {
 	var errs []error
-	if g := n.network.gossip.Load(); g != nil {
-		errs = append(errs, g.Close(leaveTimeout))
-	}
-	if n.network.calls != nil {
-		n.network.calls.Close()
-	}
-	if n.fileServer != nil {
-		n.fileServer.Close()
-	}
-	if n.network.listener != nil {
-		errs = append(errs, n.network.listener.Close())
-	}
-	if n.readIndexer != nil {
-		n.readIndexer.leaderRounds.Wait()
-		n.readIndexer.followerRounds.Wait()
-		n.proposer.followerFlushes.Wait()
+	if n.network != nil { // The components are created right after it.
+		errs = append(errs, n.network.Close(leaveTimeout))
+		n.upkeep.Close()
+		n.requests.Wait()
 	}
 	if n.log != nil {
-		errs = append(errs, n.log.Close())
+		errs = append(errs, n.log.Stores().Close())
 	}
 	return errors.Join(errs...)
 }

@@ -5,7 +5,7 @@ package cluster
 
 import "time"
 
-// timeouts derives the timeouts between nodes from Config.ElectionTimeout.
+// timeouts derives the timeouts between nodes from cluster.Config.ElectionTimeout.
 type timeouts time.Duration
 
 // election is how long a node may be silent before it counts as down.
@@ -35,3 +35,6 @@ func (t timeouts) request() time.Duration { return max(defaultTimeout, 2*t.elect
 // reconnect is how long the peers of a node that has started may need to reach it, because a request
 // to its previous address has to time out first.
 func (t timeouts) reconnect() time.Duration { return 2 * t.election() }
+
+// restartGrace is how long a voter that stopped responding is assumed to be restarting.
+const restartGrace = 2 * time.Minute

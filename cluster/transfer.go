@@ -25,54 +25,33 @@ const (
 	// handOverTimeout limits the transfer in HandOver.
 	handOverTimeout = 3 * time.Second
 
+	// maxVoterLag is the number of entries by which a voter may lag and still count as caught up.
+	maxVoterLag = 256
+
 	callTransfer = "transfer-leader"
 )
 
-// TransferLeadership moves the leadership to the voter id, or to the fittest voter if id is empty.
-// It can be called on any node, and returns when this node knows the new leader. It succeeds if id
-// is already the leader. A degraded node passes the leadership on again if a fitter voter exists.
-// The default timeout is 10 s.
-//
-// After ErrUnknownNode or ErrRejected, nothing was changed. After ErrTransfer, a transfer was
-// attempted and the cluster has a leader, possibly the same one. The other errors are ErrNoLeader,
-// ErrStopped and ErrFSMFailed.
-func (n *Node) TransferLeadership(ctx context.Context, id string) error {
-	return n.transferrer.transfer(ctx, id)
-}
-
-// HandOver transfers the leadership to another voter, if this node is the leader and there is
-// another voter. It takes at most 3 s. A failure is only logged, because the other nodes hold an
-// election once this node stops.
-func (n *Node) HandOver(ctx context.Context) {
-	if !n.raft.isLeader() || len(n.raft.voters()) < 2 {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
-	defer cancel()
-	if err := n.transferrer.transferToBest(ctx); err != nil {
-		n.logger.Warn("Leadership transfer failed; the other nodes will hold an election", "err", err)
-	}
-}
-
 // transferrer moves the leadership to another node.
 type transferrer struct {
-	id        string // The ID of this node.
-	raft      *raftHandle
-	leader    *leaderClient
-	fsm       *fsm.FSM
-	life      *lifecycle
-	peers     *peers.Table
-	logger    *slog.Logger
-	transfers *prometheus.CounterVec
+	id         string // The ID of this node.
+	timeouts   timeouts
+	raft       *raftHandle
+	leadership *leadership
+	leader     *leaderClient
+	fsm        *fsm.FSM
+	life       *lifecycle
+	peers      *peers.Table
+	logger     *slog.Logger
+	transfers  *prometheus.CounterVec
 }
 
-// transfer implements Node.TransferLeadership.
+// transfer implements cluster.Node.TransferLeadership.
 func (t *transferrer) transfer(ctx context.Context, id string) error {
 	previous, _, err := runOnLeader(ctx, t.leader, callTransfer, adminRequest{Target: id}, t.transferAsLeader)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, t.leader.timeouts.election())
+	ctx, cancel := context.WithTimeout(ctx, t.timeouts.election())
 	defer cancel()
 	for {
 		leader, ok := t.raft.leader()
@@ -80,15 +59,15 @@ func (t *transferrer) transfer(ctx context.Context, id string) error {
 		case ok && id == "" && leader != previous, ok && leader == id:
 			return nil
 		case t.life.isStopped():
-			return ErrStopped
+			return errStopped
 		case t.fsm.Err() != nil:
-			return ErrFSMFailed
+			return errFSMFailed
 		case ctx.Err() != nil && ok:
-			return fmt.Errorf("%w: node %s is the leader", ErrTransfer, leader)
+			return fmt.Errorf("%w: node %s is the leader", errTransfer, leader)
 		case ctx.Err() != nil:
-			return fmt.Errorf("%w: %w", ErrNoLeader, ctx.Err())
+			return fmt.Errorf("%w: %w", errNoLeader, ctx.Err())
 		}
-		Sleep(ctx, 5*time.Millisecond)
+		sleep(ctx, 5*time.Millisecond)
 	}
 }
 
@@ -106,7 +85,7 @@ func (t *transferrer) transferAsLeader(ctx context.Context, req adminRequest) (p
 	err = t.transferTo(ctx, to)
 	if err != nil && !errors.Is(err, errNotLeader) && !isPermanent(err) {
 		// The cause is not wrapped, because an RPC response carries only one sentinel error.
-		err = fmt.Errorf("%w: %s", ErrTransfer, err)
+		err = fmt.Errorf("%w: %s", errTransfer, err)
 	}
 	return t.id, err
 }
@@ -125,11 +104,10 @@ func (t *transferrer) transferTo(ctx context.Context, to raft.Server) error {
 	if !t.raft.isLeader() {
 		return errNotLeader
 	}
-	if !t.raft.transferring.CompareAndSwap(false, true) {
-		return fmt.Errorf("%w: a leadership transfer is in progress", ErrRejected)
+	if !t.raft.beginTransfer() {
+		return fmt.Errorf("%w: a leadership transfer is in progress", errRejected)
 	}
-	t.raft.transferTerm.Store(t.raft.term())
-	ctx, cancel := context.WithTimeout(ctx, t.leader.timeouts.election())
+	ctx, cancel := context.WithTimeout(ctx, t.timeouts.election())
 	defer cancel()
 	var f raft.Future
 	if to.ID == "" {
@@ -140,13 +118,13 @@ func (t *transferrer) transferTo(ctx context.Context, to raft.Server) error {
 	err := t.raft.await(ctx, f)
 	for err == nil && t.raft.isLeader() {
 		if err = ctx.Err(); err == nil {
-			Sleep(ctx, 5*time.Millisecond)
+			sleep(ctx, 5*time.Millisecond)
 		}
 	}
-	t.raft.transferring.Store(false)
+	t.raft.endTransfer()
 	if err != nil {
 		t.transfers.WithLabelValues("error").Inc()
-		t.life.spawn(t.watchFailedTransfer)
+		t.life.spawn(t.leadership.watchFailedTransfer)
 		return fmt.Errorf("leadership transfer: %w", err)
 	}
 	t.transfers.WithLabelValues("ok").Inc()
@@ -163,7 +141,7 @@ func (t *transferrer) successor(ctx context.Context, id string) (raft.Server, er
 	}
 	ranked := rankSuccessors(raftnet.Voters(servers), reports)
 	if len(ranked) == 0 {
-		return raft.Server{}, fmt.Errorf("%w: no other voter is alive and able to lead", ErrRejected)
+		return raft.Server{}, fmt.Errorf("%w: no other voter is alive and able to lead", errRejected)
 	}
 	return servers[slices.IndexFunc(servers, func(s raft.Server) bool { return string(s.ID) == ranked[0] })], nil
 }
@@ -196,7 +174,7 @@ func rankSuccessors(voters []string, reports map[string]peers.Report) []string {
 func (t *transferrer) checkSuccessor(id string, servers []raft.Server, reports map[string]peers.Report) (raft.Server, error) {
 	i := slices.IndexFunc(servers, func(s raft.Server) bool { return string(s.ID) == id })
 	if i < 0 {
-		return raft.Server{}, fmt.Errorf("%w: %s is not a cluster member", ErrUnknownNode, id)
+		return raft.Server{}, fmt.Errorf("%w: %s is not a cluster member", errUnknownNode, id)
 	}
 	r, responded := reports[id]
 	reason := r.CannotLeadReason()
@@ -209,7 +187,7 @@ func (t *transferrer) checkSuccessor(id string, servers []raft.Server, reports m
 		reason = fmt.Sprintf("is %d entries behind", t.raft.commitIndex()-r.AppliedIndex)
 	}
 	if reason != "" {
-		return raft.Server{}, fmt.Errorf("%w: node %s %s", ErrRejected, id, reason)
+		return raft.Server{}, fmt.Errorf("%w: node %s %s", errRejected, id, reason)
 	}
 	return servers[i], nil
 }

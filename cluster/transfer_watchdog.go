@@ -44,15 +44,15 @@ func (w *transferWatchdog) observe(err error) {
 }
 
 // watchFailedTransfer probes Raft with empty commands until a failed transfer has ended. If the
-// node steps down and is elected again, leadership.commitTermEntry runs the watchdog instead.
-func (t *transferrer) watchFailedTransfer(ctx context.Context) {
-	watchdog := transferWatchdog{timeouts: t.leader.timeouts, fatal: t.life.fatal}
-	for ctx.Err() == nil && t.raft.isLeader() {
-		err := t.raft.await(ctx, t.raft.get().Apply(entry.EncodeNoop(), time.Second))
+// node steps down and is elected again, commitTermEntry runs the watchdog instead.
+func (l *leadership) watchFailedTransfer(ctx context.Context) {
+	watchdog := transferWatchdog{timeouts: l.timeouts, fatal: l.life.fatal}
+	for ctx.Err() == nil && l.raft.isLeader() {
+		err := l.raft.await(ctx, l.raft.get().Apply(entry.EncodeNoop(), time.Second))
 		watchdog.observe(err)
 		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
 			return
 		}
-		Sleep(ctx, maxBackoff)
+		sleep(ctx, maxBackoff)
 	}
 }

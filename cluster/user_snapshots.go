@@ -9,16 +9,16 @@ import (
 )
 
 // newSnapshotKeeper returns the component that drops this node's copies of removed user snapshots.
-func (n *Node) newSnapshotKeeper() *usersnapshot.Keeper {
-	dir := n.fsm.UserSnapshots()
+func newSnapshotKeeper(c upkeepConfig) *usersnapshot.Keeper {
+	dir := c.FSM.UserSnapshots()
 	dir.SkipUntil(func() bool {
-		_, caughtUp := n.freshness.Age()
+		_, caughtUp := c.Freshness.Age()
 		return caughtUp
 	})
 	return usersnapshot.NewKeeper(usersnapshot.KeeperConfig{
-		NodeID: n.id, Dir: dir, State: n.fsm, Writer: n, Applied: n.appliedIndex,
-		HasSpace: func() bool { return hasSpaceForSnapshots(n.DiskBudget(), n.cfg.MinFree) },
-		Logger:   n.logger, Registerer: n.cfg.Registerer,
+		NodeID: c.ID, Dir: dir, State: c.FSM, Writer: c.Requests, Applied: c.Log.appliedIndex,
+		HasSpace: func() bool { return hasSpaceForSnapshots(c.FSM.Storage().DiskBudget(), c.MinFree) },
+		Logger:   c.Logger, Registerer: c.Registerer,
 	})
 }
 

@@ -1,0 +1,69 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"errors"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/cluster/internal/disk/rebuild"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
+)
+
+// catchUpTarget gives snapshots.Fetcher access to the node for which it fetches a snapshot.
+type catchUpTarget struct {
+	fsm         *fsm.FSM
+	snapshotter *snapshotter
+	disk        *diskspace.Disk
+	shortages   chan<- rebuild.Shortage
+}
+
+var _ rebuild.Reserver = (*catchUpTarget)(nil)
+
+func (t *catchUpTarget) Applied() (index, term uint64) { return t.fsm.Applied() }
+
+// Snapshot takes a local snapshot, unless the FSM has failed or nothing was applied since the last
+// one.
+func (t *catchUpTarget) Snapshot(ctx context.Context) error {
+	if t.fsm.Err() != nil {
+		return nil
+	}
+	if err := t.snapshotter.checkSpace(); err != nil {
+		return err
+	}
+	if err := t.snapshotter.snapshotWithRetry(ctx); !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+		return err
+	}
+	return nil
+}
+
+// Reserve takes precedence over compactions, because the node cannot apply the retention cutoff, or
+// do anything else, until it has caught up.
+func (t *catchUpTarget) Reserve(bytes int64, shrinks bool) (*diskbudget.Reservation, error) {
+	if shrinks {
+		return t.fsm.Storage().DiskBudget().ReserveToShrink(diskbudget.CatchUp, bytes)
+	}
+	return t.fsm.Storage().DiskBudget().ReserveToCatchUp(diskbudget.CatchUp, bytes)
+}
+
+func (t *catchUpTarget) BlockBytes() int64 { return t.fsm.Storage().BlocksSize() }
+
+func (t *catchUpTarget) ReportShortage(s rebuild.Shortage) {
+	select {
+	case t.shortages <- s:
+	default: // The leader repeats its offer.
+	}
+}
+
+func (t *catchUpTarget) Fits(_ string, bytes int64) error {
+	r, err := t.Reserve(bytes, false)
+	r.Release()
+	return err
+}
+
+func (t *catchUpTarget) Full() error { return t.disk.Full() }

@@ -1,0 +1,139 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/deucaliondb/deucalion/cluster/gossip"
+	"github.com/deucaliondb/deucalion/cluster/internal/metric"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/internal/util/liblog"
+)
+
+// NetworkConfig is what a node needs to open its cluster port. The first group of fields comes from
+// cluster.Config.
+type NetworkConfig struct {
+	ListenAddress, AdvertiseAddress string
+	Seeds                           []string // The configured peers.
+	Dialer                          dialerConfig
+
+	ID       string
+	Identity *clusterIdentity
+	Raft     *raftHandle
+	State    kv.Reader
+	Clock    *peers.Clock
+	Life     *lifecycle
+
+	Logger     *slog.Logger
+	Registerer prometheus.Registerer // May be nil.
+}
+
+// listen opens the cluster port and creates the RPC client and the member table. No RPC is served
+// before Calls().Serve.
+func listen(c NetworkConfig) (*network, error) {
+	credentials, err := c.Dialer.Credentials(c.ID)
+	if err != nil {
+		return nil, err
+	}
+	nw := &network{id: c.ID, raft: c.Raft, state: c.State, logger: c.Logger, died: make(chan struct{}, 1)}
+	log := &connectionLog{
+		network:  nw,
+		rejected: metric.Counter(c.Registerer, "deucalion_cluster_connections_refused_total", "Connections to the cluster port that were rejected."),
+		dead: metric.Counter(c.Registerer, "deucalion_cluster_connections_timed_out_total",
+			"Connections between nodes that were closed because the peer's host did not acknowledge their packets."),
+	}
+	nw.listener, err = wire.Open(wire.Config{
+		Address: c.ListenAddress, ID: c.ID, Network: c.Dialer.Network, Credentials: credentials,
+		Refused: log.connectionRefused, Dead: log.connectionDied, ElectionTimeout: c.Dialer.ElectionTimeout,
+	})
+	if err != nil {
+		return nil, fmt.Errorf("--cluster.listen-address: %w", err)
+	}
+	nw.advertised, err = gossip.Advertise(c.AdvertiseAddress, nw.listener.Addr().(*net.TCPAddr), c.Seeds)
+	if err != nil {
+		_ = nw.listener.Close()
+		return nil, err
+	}
+	self := wire.Identity{Node: c.ID, Cluster: c.Identity.clusterID, Address: nw.address}
+	nw.calls = wire.NewRPC(nw.listener, self, wireErrors())
+	nw.peers = peers.NewTable(nw.calls, c.Clock)
+	nw.peers.SetAttributeObserver(&decodeFailureLog{
+		logger: c.Logger,
+		failures: metric.CounterVec(c.Registerer, "deucalion_cluster_attribute_decode_failures_total",
+			"Reads of a node attribute or status field that failed because the value could not be decoded.", "attribute"),
+	})
+	if c.Registerer != nil {
+		c.Registerer.MustRegister(credentials.Collector())
+	}
+	invalid := metric.Gauge(c.Registerer, "deucalion_cluster_credentials_invalid",
+		"1 while the cluster key file or certificate files are invalid. The last valid credentials stay in use.")
+	c.Life.spawn(func(ctx context.Context) { credentials.Watch(ctx, c.Logger, invalid) })
+	return nw, nil
+}
+
+// startGossip adds this node's connections and members to c, and starts gossip.
+func (nw *network) startGossip(c gossip.Config) error {
+	c.ID, c.Door, c.Calls, c.Advertise = nw.id, nw.listener, nw.calls, nw.advertised
+	c.Members, c.Changed, c.Logger = nw.raft.otherMembers, nw.peers.NotifyChanged, nw.peerLogger()
+	c.Run = func(id string) string { r, _, _ := nw.peers.Live(id); return r.Process.Run }
+	g, err := gossip.Start(c)
+	nw.gossip.Store(g)
+	return err
+}
+
+// Close stops gossip, if it has started, and closes the port. Gossip spends at most leaveTimeout
+// announcing that this node is leaving.
+func (nw *network) Close(leaveTimeout time.Duration) (err error) {
+	if g := nw.gossip.Load(); g != nil {
+		err = g.Close(leaveTimeout)
+	}
+	nw.calls.Close()
+	return errors.Join(err, nw.listener.Close())
+}
+
+// connectionLog counts and logs the connections that have failed.
+type connectionLog struct {
+	network        *network
+	rejected, dead prometheus.Counter
+	limiter        liblog.Limiter
+}
+
+func (l *connectionLog) connectionRefused(from net.Addr, err error) {
+	l.rejected.Inc()
+	logger := l.network.logger
+	if isAborted(err) && l.network.restartInProgress() {
+		logger.Debug("A connection to the cluster port ended early during a restart", "from", from, "err", err)
+		return
+	}
+	// Port checks close without a handshake, and must not crowd out certificate errors.
+	if l.limiter.Allow(fmt.Sprint("rejected, closed early: ", errors.Is(err, io.EOF))) {
+		logger.Warn("Rejected a connection to the cluster port", "from", from, "err", err)
+	}
+}
+
+func (l *connectionLog) connectionDied(peer net.Addr) {
+	l.dead.Inc()
+	select {
+	case l.network.died <- struct{}{}:
+	default:
+	}
+	logger := l.network.logger
+	if l.network.restartInProgress() {
+		logger.Debug("Closed a dead connection during a restart", "peer", peer)
+	} else if l.limiter.Allow("dead " + gossip.Host(peer.String())) {
+		logger.Warn("Closed a connection because the peer's host does not acknowledge its packets; "+
+			"if the host is up and this repeats, check firewalls and the MTU", "peer", peer)
+	}
+}

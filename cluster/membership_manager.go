@@ -1,0 +1,171 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"log/slog"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/gossip"
+	"github.com/deucaliondb/deucalion/cluster/identity"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/recovery"
+	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/coordination/health"
+	"github.com/deucaliondb/deucalion/internal/util/liblog"
+)
+
+// membershipConfig is what newMembership needs.
+type membershipConfig struct {
+	ID        string
+	Started   time.Time
+	Placement placement // The result of preflight.checkClone.
+
+	// These fields come from cluster.Config.
+	Dir, RaftDir         string
+	HTTPAddress, Version string
+	Peers                []string
+	Siblings             orchestrator // May be nil.
+	BootstrapExpect      int
+	BootstrapExpectSet   bool // Whether BootstrapExpect is not just the default.
+	EphemeralDir         bool
+	RecoveryWait         time.Duration
+	Loopback             string // The result of loopbackID.
+
+	Identity   *clusterIdentity
+	Raft       *raftHandle
+	FSM        *fsm.FSM
+	Life       *lifecycle
+	Network    *network
+	Leader     *leaderClient
+	Leadership *leadership
+	Levels     *formatLevels
+	Reporter   *statusReporter
+	Requests   *requestPath
+	Settings   *settingsManager
+	Failover   *failoverManager
+	Freshness  *flow.Freshness
+	Recovery   *recovery.State
+	Conditions *health.Tracker
+	// CatchUp returns the progress of a catch-up from a snapshot, or nil if none is running.
+	CatchUp func() *snapshots.Progress
+	// LostData returns an error while this node lacks data that only other nodes can replace.
+	LostData func() error
+
+	Logger     *slog.Logger
+	Registerer prometheus.Registerer // May be nil.
+}
+
+// membership forms the cluster, and adds, promotes and removes its members. Safe for concurrent use.
+type membership struct {
+	id         string // The ID of this node.
+	loopback   string
+	siblings   orchestrator // May be nil.
+	identity   *clusterIdentity
+	raft       *raftHandle
+	fsm        *fsm.FSM
+	life       *lifecycle
+	network    *network
+	peers      *peers.Table
+	leader     *leaderClient
+	leadership *leadership
+	levels     *formatLevels
+	requests   *requestPath
+	settings   *settingsManager
+	failover   *failoverManager
+	recovery   *recovery.State
+	logger     *slog.Logger
+	logLimiter liblog.Limiter
+
+	bootstrapper *bootstrapper
+	clones       *cloneGuard
+	discovery    gossip.Config
+	rejoin       recovery.Node
+
+	changeMu     sync.Mutex     // Held during a membership change. Protects passedChecks.
+	passedChecks map[string]int // The number of consecutive promotion checks passed, by node ID.
+}
+
+// newMembership creates the components of this package and registers their RPC handlers.
+func newMembership(c membershipConfig) *membership {
+	table, calls := c.Network.Peers(), c.Network.Calls()
+	m := &membership{
+		id: c.ID, loopback: c.Loopback, siblings: c.Siblings, identity: c.Identity, raft: c.Raft, fsm: c.FSM, life: c.Life,
+		network: c.Network, peers: table, leader: c.Leader, leadership: c.Leadership, levels: c.Levels, requests: c.Requests,
+		settings: c.Settings, failover: c.Failover, recovery: c.Recovery, logger: c.Logger,
+		rejoin: rejoiningNode(c), passedChecks: make(map[string]int),
+	}
+	m.bootstrapper = &bootstrapper{
+		id: c.ID, identity: c.Identity, raft: c.Raft, fsm: c.FSM, network: c.Network, peers: table,
+		recovery: c.Recovery, freshness: c.Freshness, logger: c.Logger,
+		expect: c.BootstrapExpect, expectSet: c.BootstrapExpectSet, hasPeers: len(c.Peers) > 0 || c.Siblings != nil,
+		started: c.Started, httpAddress: c.HTTPAddress, version: c.Version, catchUp: c.CatchUp, lost: c.LostData,
+	}
+	m.clones = &cloneGuard{
+		id: c.ID, dir: c.Dir, instance: identity.Random(8), started: c.Started, placement: c.Placement,
+		identity: c.Identity, network: c.Network, raft: c.Raft, freshness: c.Freshness, life: c.Life, logger: c.Logger,
+		asked: make(chan struct{}, 1),
+	}
+	m.discovery = gossip.Config{
+		Peers: c.Peers, Find: m.discoverPeers, SeenFile: filepath.Join(c.RaftDir, gossip.SeenFile), Meta: m.bootstrapper.meta,
+		Foreign: m.bootstrapper.handleForeignNode, Obstacle: m.bootstrapper.joinErrors.Record, Registerer: c.Registerer,
+	}
+	c.Conditions.AddHealthCheck(health.OtherCluster, m.bootstrapper.checkOtherClusters)
+	loopbackAttr.PublishOptional(c.Reporter, func() (string, bool) { return c.Loopback, c.Loopback != "" })
+
+	wire.HandleJSON(calls, gossip.CallIdentity, m.clones.handleIdentity)
+	wire.HandleJSON(calls, callReserve, m.bootstrapper.handleReserve)
+	wire.HandleJSON(calls, callRemoved, m.handleRemoved)
+	handleAdminRequest(c.Leader, callRemove, m.removeAsLeader)
+	return m
+}
+
+// rejoiningNode describes this node to package recovery, which restores its vote once that is safe.
+func rejoiningNode(c membershipConfig) recovery.Node {
+	return recovery.Node{
+		ID:        c.ID,
+		Started:   c.Started,
+		Wait:      c.RecoveryWait,
+		Ephemeral: c.EphemeralDir,
+		Term:      c.Raft.term,
+		Voters:    c.Raft.voters,
+		Seen: func() (ids []string) {
+			for _, m := range c.Network.liveMembers() {
+				ids = append(ids, m.ID)
+			}
+			return ids
+		},
+		Ask:     c.Network.Peers().Poll,
+		Applied: func() uint64 { index, _ := c.FSM.Applied(); return index },
+		Fresh:   func() bool { _, caughtUp := c.Freshness.Age(); return caughtUp },
+	}
+}
+
+// Discover starts gossip. Raft must have started.
+func (m *membership) Discover() error { return m.network.startGossip(m.discovery) }
+
+// Start adds the leader tasks and starts the goroutines of this package. Discover must have succeeded,
+// and the leadership must not have started.
+func (m *membership) Start() {
+	m.leadership.AddTask(leaderTaskSpec{Name: "machines", Every: reviewInterval, Do: m.tagMachines})
+	m.leadership.AddTask(leaderTaskSpec{Name: "membership", Every: membershipInterval, Do: m.reconcile})
+	if m.siblings != nil {
+		s := &scaleDown{id: m.id, siblings: m.siblings, raft: m.raft, membership: m, logger: m.logger}
+		m.leadership.AddTask(leaderTaskSpec{Name: "dismissal", Every: scaleDownInterval, Do: s.removeDropped})
+	}
+	m.life.spawn(m.bootstrapper.run)
+	m.life.spawn(func(ctx context.Context) { m.recovery.Rejoin(ctx, m.rejoin) })
+	m.life.spawn(m.clones.run)
+}
+
+// WaitingFor explains why the node has not yet caught up with a leader since it started.
+func (m *membership) WaitingFor() string { return m.bootstrapper.waitingFor() }

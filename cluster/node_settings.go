@@ -1,0 +1,116 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"github.com/deucaliondb/deucalion/cluster/internal/disk/blockspace"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
+)
+
+// CheckFormatLevel returns an error that wraps ErrLevel if the cluster's log format level is too
+// low for the entry b. The error names the members that must be upgraded, or the command that
+// raises a held level.
+func (n *Node) CheckFormatLevel(b []byte) error { return n.levels.check(b) }
+
+// RequireFormatLevel is like CheckFormatLevel, for a feature that needs the given level although it
+// has no entry kind of its own.
+func (n *Node) RequireFormatLevel(level uint32) error { return n.levels.require(level) }
+
+// HeldUpgrade describes an upgrade that can still be undone, because the cluster has kept its log
+// format level.
+type HeldUpgrade = heldUpgrade
+
+// HeldUpgrade returns nil unless all members support a higher level than the cluster uses.
+func (n *Node) HeldUpgrade() *HeldUpgrade { return n.levels.held() }
+
+// Confirmation is the result of Node.ConfirmUpgrade.
+type Confirmation = confirmation
+
+// RetentionVote is one voter's input to local retention. It is zero for an absent voter. The
+// vote of a new node has the values in effect in place of those on which the node has no vote yet.
+type RetentionVote = retentionVote
+
+// Retention is the local retention that a node is configured with. 0 means no limit.
+type Retention = localRetention
+
+// ApplySettings makes the leader poll the voters and run the leader tasks that depend on their
+// configuration (LeaderTask.OnReload). It returns when the resulting changes are in effect on this
+// node; a value that has no majority yet is not an error. Call it on any node after the result of
+// Config.Settings or Config.Retention has changed. The default timeout is 10 s.
+func (n *Node) ApplySettings(ctx context.Context) error { return n.settings.ApplySettings(ctx) }
+
+// ExternalLabels returns the external labels in effect, given those of this node's configuration
+// file. They are the same on all nodes; a single-node cluster uses its own file.
+func (n *Node) ExternalLabels(own labels.Labels) labels.Labels {
+	return n.settings.ExternalLabels(own)
+}
+
+// ConfirmUpgrade ends the undo window of an upgrade, and returns when the cluster uses the highest
+// log format level. The error wraps ErrRejected if a member is down or runs an older release.
+func (n *Node) ConfirmUpgrade(ctx context.Context) (confirmation, error) {
+	return n.settings.ConfirmUpgrade(ctx)
+}
+
+// SetBucketRetention makes this node vote for having a bucket with the given retention, overriding
+// those two fields of Config.Settings. A retention of 0 removes the override.
+func (n *Node) SetBucketRetention(retention time.Duration) {
+	n.settings.SetBucketRetention(retention)
+}
+
+// SetAbstention makes this node cast no vote on the cluster-wide settings while abstains returns true,
+// because it has no configuration yet. It must be called before Start.
+func (n *Node) SetAbstention(abstains func() bool) { n.settings.SetAbstention(abstains) }
+
+// Agreement returns the registry through which the features of this node agree on their
+// configuration with the other nodes.
+func (n *Node) Agreement() *rollout.Registry { return n.settings.Agreement() }
+
+// RetentionLimits returns the retention time and the size limit that the leader has replicated. The
+// size is the one that fits this node's volume, and 0 means no limit. This node's own values stand in
+// until the leader has recorded any.
+func (n *Node) RetentionLimits() (age time.Duration, bytes int64) {
+	return n.settings.RetentionLimits()
+}
+
+// Volume describes the file system of the data directory, at the largest size that it has had. It is
+// only for use within this module.
+func (n *Node) Volume() blockspace.Volume { return n.settings.Volume() }
+
+// SetDefaultRetention provides this node's vote if Config.Retention is nil. It must be called
+// before Start.
+func (n *Node) SetDefaultRetention(retention func() localRetention) {
+	n.settings.SetDefaultRetention(retention)
+}
+
+// AgreedRetention polls the voters and returns the shortest age at which a majority of all voters
+// would drop local samples. A voter that does not respond within a second, or whose release does
+// not report its retention, counts as keeping everything. 0 means that nothing may be dropped by
+// age right now; it does not imply that the configured retention has grown.
+func (n *Node) AgreedRetention(ctx context.Context) time.Duration {
+	return n.settings.AgreedRetention(ctx)
+}
+
+// RetentionVotes polls the voters for at most a second and returns one element per voter.
+func (n *Node) RetentionVotes(ctx context.Context) []retentionVote {
+	return n.settings.RetentionVotes(ctx)
+}
+
+// CachedRetentionVotes is like RetentionVotes, but uses the reports of the last second instead of
+// polling.
+func (n *Node) CachedRetentionVotes() []retentionVote { return n.settings.CachedRetentionVotes() }
+
+var _ rollout.Provider = (*Node)(nil)
+
+// SettingsWarnings returns one sentence for each setting in which a member's configuration differs
+// from the cluster-wide value. The members are those that Node.Nodes returns.
+func SettingsWarnings(members []peers.Status) (warnings []string) { return settingsWarnings(members) }
+
+// RetentionWarnings is like SettingsWarnings, for the settings that decide how long samples are kept.
+func RetentionWarnings(members []peers.Status) []string { return retentionWarnings(members) }

@@ -1,0 +1,117 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"cmp"
+	"fmt"
+	"log/slog"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/deucaliondb/deucalion/cluster/internal/disk/reserve"
+	"github.com/deucaliondb/deucalion/cluster/machine"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/raftlog"
+	"github.com/deucaliondb/deucalion/cluster/raftnet"
+	"github.com/deucaliondb/deucalion/cluster/recovery"
+	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/internal/util/liblog"
+)
+
+// initialTrailingLogs applies until the mean entry size is known. See updateTrailingLogs in package
+// upkeep.
+const initialTrailingLogs = 1024
+
+// RaftConfig is what Raft needs to start. All fields are required.
+type RaftConfig struct {
+	ElectionTimeout time.Duration
+	CommitTimeout   time.Duration
+
+	Identity  *clusterIdentity
+	Network   *network
+	Machine   *machine.Machine
+	Log       *raftlog.Stores
+	Snapshots *snapshots.Store
+	Recovery  *recovery.State
+	Space     func() reserve.Space // Returns the free disk space, which limits replication.
+}
+
+// start starts Raft and its transport.
+func (h *raftHandle) start(c RaftConfig) error {
+	table := c.Network.Peers()
+	transport := raftnet.New(raftnet.Config{
+		Door:          c.Network.Listener(),
+		Advertise:     c.Network.Advertised().Current(),
+		Address:       c.Network.address,
+		Recovery:      c.Recovery,
+		Space:         c.Space,
+		Committed:     h.commitIndex,
+		CommitLimit:   h.commitLimit,
+		Backlogged:    func(id string) bool { return mayLimitCommit(table.Get(id)) },
+		IdlePause:     func(id string) time.Duration { return idlePause(table, id, c.ElectionTimeout) },
+		FollowerState: func(id string, term uint64) (bool, bool) { return h.followerState(table, id, term) },
+		Log:           c.Log.Log,
+		View:          raftnet.View{Cluster: c.Identity.clusterID, Term: h.term, Servers: h.servers},
+		Logger:        liblog.New(c.Network.peerLogger(), "raft-net", snapshots.ErrFetching),
+	})
+	h.transport = transport
+	rc := raftConfig(h.id, c.ElectionTimeout, c.Network.peerLogger())
+	rc.CommitTimeout = c.CommitTimeout
+	// NewRaft reads every entry that will be replayed. Their size counts toward the next snapshot.
+	c.Log.CountReads(true)
+	log := transport.WatchLog(raftlog.WithoutPayloads(c.Log.Log))
+	r, err := raft.NewRaft(rc, c.Machine, log, c.Log.Stable, c.Snapshots, transport)
+	c.Log.CountReads(false)
+	if err != nil {
+		_ = transport.Close()
+		return fmt.Errorf("raft: %w", err)
+	}
+	h.instance.Store(r)
+	transport.Start()
+	return nil
+}
+
+// followerState implements raftnet.Config.FollowerState.
+func (h *raftHandle) followerState(table *peers.Table, id string, term uint64) (isFollower, isDown bool) {
+	if h.get() == nil {
+		return false, false
+	}
+	current, isLeader := h.leadingTerm()
+	isMember := slices.ContainsFunc(h.servers(), func(s raft.Server) bool { return string(s.ID) == id })
+	return isLeader && current == term && isMember, !table.Liveness(id).Alive()
+}
+
+// idlePause returns how long the leader may send no log messages to the idle follower id. These
+// messages keep a follower with a shorter election timeout than the leader's from timing out, as the
+// heartbeats are too rare for it.
+func idlePause(table *peers.Table, id string, electionTimeout time.Duration) time.Duration {
+	const olderReleases = 700 * time.Millisecond // Their election timeout, which they do not report.
+	r, _ := table.Get(id)
+	return min(electionTimeout, cmp.Or(r.Process.ElectionTimeout, olderReleases)) / 4
+}
+
+// raftConfig returns the configuration for hashicorp/raft. Raft's own snapshot trigger is disabled
+// because it only counts entries; the snapshotter replaces it.
+func raftConfig(id string, electionTimeout time.Duration, logger *slog.Logger) *raft.Config {
+	c := raft.DefaultConfig()
+	c.LocalID = raft.ServerID(id)
+	c.HeartbeatTimeout = electionTimeout
+	c.ElectionTimeout = electionTimeout // The elector raises it while there is no leader.
+	// The lease only makes a leader without a quorum step down. No read or write relies on it.
+	c.LeaderLeaseTimeout = electionTimeout
+	c.MaxAppendEntries = raftnet.BatchEntries
+	c.BatchApplyCh = true // Lets a whole group of proposals fit into Raft's queue.
+	c.ShutdownOnRemove = false
+	c.TrailingLogs = initialTrailingLogs
+	c.SnapshotInterval = 1000 * time.Hour
+	c.SnapshotThreshold = math.MaxUint64
+	c.NoSnapshotRestoreOnStart = true // The FSM was already opened from the newest snapshot.
+	c.NoLegacyTelemetry = true
+	c.Logger = liblog.New(logger, "raft", snapshots.ErrFetching) // Raft logs this expected error on every retry.
+	return c
+}

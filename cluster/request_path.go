@@ -1,0 +1,152 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/deucaliondb/deucalion/cluster/internal/disk/reserve"
+	"github.com/deucaliondb/deucalion/cluster/recovery"
+	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+)
+
+// requestConfig is what newRequestPath needs. The limits come from cluster.Config.
+type requestConfig struct {
+	ID, Dir          string
+	Timeouts         timeouts
+	MaxInFlightBytes int64
+	MaxStaleness     time.Duration
+
+	Raft     *raftHandle
+	FSM      *fsm.FSM
+	Life     *lifecycle
+	Network  *network
+	Leader   *leaderClient
+	Levels   *formatLevels
+	Progress *progressMonitor
+	Recovery *recovery.State
+	Space    func() reserve.Space // Returns the free disk space, which limits proposals.
+
+	Logger     *slog.Logger
+	Registerer prometheus.Registerer // May be nil.
+}
+
+// requestPath serves writes and linearizable reads. Safe for concurrent use.
+type requestPath struct {
+	id           string // The ID of this node.
+	timeouts     timeouts
+	maxStaleness time.Duration
+
+	raft     *raftHandle
+	fsm      *fsm.FSM
+	life     *lifecycle
+	network  *network
+	leader   *leaderClient
+	progress *progressMonitor
+	metrics  *requestMetrics
+
+	proposer    *proposer
+	readIndexer *readIndexer
+}
+
+// newRequestPath creates the components of this package and registers their RPC handlers.
+func newRequestPath(c requestConfig) *requestPath {
+	m := newRequestMetrics(c.Registerer)
+	p := &requestPath{
+		id: c.ID, timeouts: c.Timeouts, maxStaleness: c.MaxStaleness, raft: c.Raft, fsm: c.FSM, life: c.Life, network: c.Network,
+		leader: c.Leader, progress: c.Progress, metrics: m,
+		proposer: newProposer(c, m), readIndexer: newReadIndexer(c, m),
+	}
+	calls := c.Network.Calls()
+	calls.Handle(callPropose, maxEntryBytes, p.proposer.handlePropose)
+	calls.Handle(callProposeDeferred, waitBytes+maxEntryBytes, p.proposer.handleProposeDeferred)
+	calls.Handle(callProposeScrapes, maxScrapesBytes, p.proposer.handleProposeScrapes)
+	calls.Handle(callFlushScrapes, 0, p.proposer.handleFlushScrapes)
+	calls.Handle(callReadIndex, positionBytes, p.readIndexer.handleReadIndex)
+	calls.Handle(callTerm, 0, p.readIndexer.handleTerm)
+	wire.HandleLongPoll(calls, callAwait, p.handleAwait)
+	return p
+}
+
+// Start measures the cluster's progress until the node stops. Raft must have started.
+func (p *requestPath) Start() {
+	p.life.spawn(func(ctx context.Context) { p.progress.run(ctx, p.readIndexer) })
+}
+
+// Wait returns when the last rounds have ended. The node's goroutines must have been stopped.
+func (p *requestPath) Wait() {
+	p.readIndexer.leaderRounds.Wait()
+	p.readIndexer.followerRounds.Wait()
+	p.proposer.followerFlushes.Wait()
+}
+
+// SetMajorityBehind holds external writes back while a majority of the voters cannot flush its samples
+// as fast as they arrive.
+func (p *requestPath) SetMajorityBehind(behind bool) {
+	p.proposer.backpressure.majorityBehind.Store(behind)
+}
+
+// Propose implements cluster.Node.Propose.
+func (p *requestPath) Propose(ctx context.Context, entry []byte) (fsm.Result, error) {
+	start := time.Now()
+	res, err := p.proposer.propose(ctx, entry)
+	p.metrics.proposalDuration.Observe(time.Since(start).Seconds())
+	p.metrics.proposals.WithLabelValues(proposalResultLabel(err)).Inc()
+	return res, err
+}
+
+// ProposeAsLeader implements cluster.Node.ProposeAsLeader.
+func (p *requestPath) ProposeAsLeader(ctx context.Context, entry []byte) (fsm.Result, error) {
+	return p.proposer.proposeAsLeader(ctx, entry)
+}
+
+// CheckEntries implements cluster.Node.CheckEntries.
+func (p *requestPath) CheckEntries(check func(ctx context.Context, entry []byte) error) {
+	p.proposer.checks = append(p.proposer.checks, check)
+}
+
+// Put implements cluster.Node.Put.
+func (p *requestPath) Put(ctx context.Context, term uint64, changes kv.Changes) error {
+	return fsm.KVWriter{Proposer: p}.Put(ctx, term, changes)
+}
+
+// PutAsLeader implements cluster.Node.PutAsLeader.
+func (p *requestPath) PutAsLeader(ctx context.Context, changes kv.Changes) error {
+	data, err := fsm.EncodePut(kv.Unfenced, changes)
+	if data == nil {
+		return err
+	}
+	_, err = p.proposer.proposeAsLeader(ctx, data)
+	return err
+}
+
+// ReadIndex implements cluster.Node.ReadIndex.
+func (p *requestPath) ReadIndex(ctx context.Context) (uint64, error) {
+	start := time.Now()
+	defer func() { p.metrics.readIndexDuration.Observe(time.Since(start).Seconds()) }()
+	index, _, err := retry(ctx, p.leader, func(ctx, _ context.Context) (uint64, error) {
+		return p.readIndexer.readIndexOnce(ctx)
+	})
+	return index, err
+}
+
+// ConfirmLeader implements cluster.Node.ConfirmLeader.
+func (p *requestPath) ConfirmLeader(ctx context.Context) error {
+	err := p.leader.checkLeader()
+	if err == nil {
+		_, err = p.readIndexer.leaderRounds.Do(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("%w here: %w", errNoLeader, err)
+	}
+	p.proposer.flushScrapes(ctx)
+	return nil
+}

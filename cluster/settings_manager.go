@@ -1,0 +1,155 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/internal/metric"
+	"github.com/deucaliondb/deucalion/cluster/internal/settingsvote"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/config/rollout"
+	"github.com/deucaliondb/deucalion/internal/coordination/health"
+)
+
+// settingsConfig is what newSettingsManager needs.
+type settingsConfig struct {
+	ID          string
+	DirectoryID string // See loadDirectoryID.
+
+	// These fields come from cluster.Config.
+	Dir               string
+	EphemeralDir      bool
+	MinFree           int64
+	NormalLogBytes    int64 // The size of the Raft log without a backlog for remote-write endpoints.
+	UpgradeUndoWindow time.Duration
+	Timeouts          timeouts
+	Settings          func() entry.Settings // May be nil.
+	Retention         func() localRetention // May be nil.
+	DiskSpace         func(dir string) (free, total int64, err error)
+
+	Identity   *clusterIdentity
+	Raft       *raftHandle
+	FSM        *fsm.FSM
+	Life       *lifecycle
+	Network    *network
+	Leader     *leaderClient
+	Leadership *leadership
+	Levels     *formatLevels
+	Reporter   *statusReporter
+	Requests   *requestPath
+	Clock      *peers.Clock
+	Disk       *diskspace.Disk
+	Freshness  *flow.Freshness
+	Conditions *health.Tracker
+
+	Logger         *slog.Logger
+	Registerer     prometheus.Registerer // May be nil.
+	VolumeFailures prometheus.Counter    // Counts failures to read or write the size of the volume.
+}
+
+// settingsManager decides, together with the other nodes, which settings and which configuration are in
+// effect. Safe for concurrent use.
+type settingsManager struct {
+	id         string // The ID of this node.
+	raft       *raftHandle
+	fsm        *fsm.FSM
+	life       *lifecycle
+	peers      *peers.Table
+	leader     *leaderClient
+	leadership *leadership
+	levels     *formatLevels
+	status     *statusReporter
+	disk       *diskspace.Disk
+	logger     *slog.Logger
+	differs    *prometheus.GaugeVec
+
+	volume      *dataVolume
+	poller      *settingsPoller
+	replicator  *settingsReplicator
+	config      *configRollout
+	inheritance *inheritanceRecorder
+}
+
+// newSettingsManager creates the components of this package, registers their RPC handlers and publishes
+// this node's votes.
+func newSettingsManager(c settingsConfig) *settingsManager {
+	table, calls, put := c.Network.Peers(), c.Network.Calls(), c.Requests.PutAsLeader
+	m := &settingsManager{
+		id: c.ID, raft: c.Raft, fsm: c.FSM, life: c.Life, peers: table, leader: c.Leader, leadership: c.Leadership, levels: c.Levels,
+		status: c.Reporter, disk: c.Disk, logger: c.Logger, differs: newDiffersGauge(c.Registerer), volume: loadDataVolume(c),
+	}
+	cache := &inheritanceCache{fsm: c.FSM}
+	m.poller = &settingsPoller{
+		id: c.ID, raft: c.Raft, fsm: c.FSM, peers: table, freshness: c.Freshness,
+		configured: c.Settings, retention: m.volume.resolvePercentage(c.Retention),
+		volume: m.volume.largest, directoryID: c.DirectoryID, inheritance: cache,
+	}
+	m.replicator = &settingsReplicator{
+		identity: c.Identity, raft: c.Raft, fsm: c.FSM, network: c.Network, peers: table,
+		poller: m.poller, levels: c.Levels, requests: c.Requests, logger: c.Logger,
+		hold: &levelHold{fsm: c.FSM, levels: c.Levels, clock: c.Clock, put: put, logger: c.Logger},
+	}
+	m.config = &configRollout{
+		id: c.ID, registry: rollout.NewRegistry(c.ID), raft: c.Raft, fsm: c.FSM, peers: table, calls: calls,
+		timeout: c.Timeouts.election(), put: put, logger: c.Logger,
+		fetched: map[string]fetchedReport{}, directoryID: c.DirectoryID, inheritance: cache,
+		failures: metric.Counter(c.Registerer, "deucalion_cluster_configuration_fetch_failures_total",
+			"Failed requests to other nodes for the hashes of their configuration."),
+	}
+	m.inheritance = &inheritanceRecorder{
+		raft: c.Raft, fsm: c.FSM, peers: table, cache: cache, poller: m.poller, config: m.config,
+		ownReport: func() peers.Report { return c.Reporter.report(peers.PollRequest{}) },
+		put:       put, logger: c.Logger, ephemeral: c.EphemeralDir,
+	}
+	// A reload runs this task first, because the others count the votes that it determines.
+	c.Leadership.addReviewTask("inheritance", m.inheritance.reconcile)
+	c.Conditions.AddHealthCheck(health.BucketAccess, m.poller.checkBucketConfigured)
+
+	wire.HandleJSON(calls, callConfig, m.config.handleReport)
+	handleAdminRequest(c.Leader, callReload, m.reloadAsLeader)
+	handleAdminRequest(c.Leader, callConfirmUpgrade, m.confirmAsLeader)
+	m.publishAttributes(c)
+	return m
+}
+
+func (m *settingsManager) publishAttributes(c settingsConfig) {
+	settingsAttr.PublishOptional(c.Reporter, func() (settingsvote.Values, bool) {
+		votes := m.poller.votes() // Read first, because an abstention can end at any time.
+		return m.poller.ownValues(), votes
+	})
+	directoryAttr.Publish(c.Reporter, func() string { return c.DirectoryID })
+	undoWindowAttr.Publish(c.Reporter, func() time.Duration { return c.UpgradeUndoWindow })
+	inheritedSizeAttr.PublishOptional(c.Reporter, m.poller.measureInheritedSize)
+	labelsAttr.PublishOptional(c.Reporter, m.poller.ownLabels)
+	configAttr.PublishOptional(c.Reporter, func() (rollout.Summary, bool) {
+		_, summary := m.Agreement().Own()
+		return summary, summary.Loaded != ""
+	})
+	inEffectField.PublishOptional(c.Reporter, m.configurationInEffect)
+	differencesField.PublishOptional(c.Reporter, m.poller.currentDifferences)
+}
+
+// Start adds the remaining leader tasks, which a reload thus runs after those of the features, and
+// starts the goroutines of this package. Raft must have started, and the leadership must not have.
+func (m *settingsManager) Start() {
+	m.leadership.addReviewTask(settingsTask, m.replicator.reconcile)
+	m.leadership.addReviewTask("configuration", m.config.commit)
+	m.life.spawn(m.config.followState)
+	m.life.spawn(m.config.followPeers)
+	m.life.spawn(m.watchVolumeSize)
+	m.life.spawn(func(ctx context.Context) { m.poller.watchDifferences(ctx, m.logger, m.differs) })
+}
+
+// InitCluster gives a new cluster its ID and its first settings. See settingsReplicator.initCluster.
+func (m *settingsManager) InitCluster(ctx context.Context) bool { return m.replicator.initCluster(ctx) }

@@ -1,0 +1,206 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"log/slog"
+	"path/filepath"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/cluster/files"
+	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/internal/disk/blockspace"
+	"github.com/deucaliondb/deucalion/cluster/internal/disk/rebuild"
+	"github.com/deucaliondb/deucalion/cluster/internal/disk/reclaim"
+	"github.com/deucaliondb/deucalion/cluster/internal/metric"
+	"github.com/deucaliondb/deucalion/cluster/machine"
+	"github.com/deucaliondb/deucalion/cluster/peers"
+	"github.com/deucaliondb/deucalion/cluster/recovery"
+	"github.com/deucaliondb/deucalion/cluster/snapshots"
+	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/usersnapshot"
+)
+
+// Status fields that describe the node's snapshots.
+var (
+	catchUpField      = attribute.NewField[*snapshots.Progress]("catch_up")
+	snapshotTimeField = attribute.NewField[time.Time]("snapshot_time")
+)
+
+// upkeepConfig is what newUpkeepManager needs.
+type upkeepConfig struct {
+	ID      string
+	Started time.Time
+
+	// These fields come from cluster.Config.
+	Dir, RaftDir                      string
+	MinFree                           int64
+	LogSegmentBytes, TrailingLogBytes int64
+	SnapshotLogBytes, SnapshotEntries int64
+	SnapshotAge                       time.Duration
+	SnapshotMaxRate                   int64
+	DiskSpace                         func(dir string) (free, total int64, err error)
+	BeforeSnapshot                    func() error // May be nil.
+
+	Raft      *raftHandle
+	FSM       *fsm.FSM
+	Life      *lifecycle
+	Network   *network
+	Levels    *formatLevels
+	Reporter  *statusReporter
+	Requests  *requestPath
+	Log       *localLog
+	Snapshots *snapshots.Store
+	Clock     *peers.Clock
+	Disk      *diskspace.Disk
+	Freshness *flow.Freshness
+	Recovery  *recovery.State
+	// Machine adapts FSM to Raft.
+	Machine *machine.Machine
+
+	Logger        *slog.Logger
+	Registerer    prometheus.Registerer // May be nil.
+	UsageFailures prometheus.Counter    // Counts incomplete measurements of the disk usage.
+}
+
+// upkeepManager runs the work that keeps this node's disk small and intact. Safe for concurrent use.
+type upkeepManager struct {
+	dir      string // The data directory.
+	raft     *raftHandle
+	fsm      *fsm.FSM
+	life     *lifecycle
+	network  *network
+	levels   *formatLevels
+	requests *requestPath
+	log      *localLog
+	disk     *diskspace.Disk
+	recovery *recovery.State
+	logger   *slog.Logger
+
+	files       *files.Server
+	fileKinds   map[string]files.Kind // Only modified before the node serves RPCs.
+	snapshotter *snapshotter
+	fetcher     *snapshots.Fetcher
+	reclaimer   *reclaimer
+	eraser      *eraser
+	keeper      *usersnapshot.Keeper
+	repairer    *repairer
+}
+
+// newUpkeepManager creates the components of this package, registers their RPC handlers and configures
+// the disk budget.
+func newUpkeepManager(c upkeepConfig) *upkeepManager {
+	m := &upkeepManager{
+		dir: c.Dir, raft: c.Raft, fsm: c.FSM, life: c.Life, network: c.Network, levels: c.Levels, requests: c.Requests,
+		log: c.Log, disk: c.Disk, recovery: c.Recovery, logger: c.Logger,
+		fileKinds: map[string]files.Kind{snapshots.Kind: c.Snapshots.Files()}, keeper: newSnapshotKeeper(c),
+	}
+	sentBytes := metric.Counter(c.Registerer, "deucalion_raft_snapshot_sent_bytes_total", "Bytes of snapshots and imports sent to other nodes.")
+	m.files = files.NewServer(m.fileKinds, c.SnapshotMaxRate, sentBytes, c.Logger)
+	m.snapshotter = newSnapshotter(c, m.files)
+	m.reclaimer = newReclaimer(c, m.snapshotter)
+	m.eraser = &eraser{
+		fsm: c.FSM, log: c.Log.Stores(), reclaimer: m.reclaimer, propose: c.Requests.Propose, caughtUp: m.reclaimer.caughtUp,
+		file: filepath.Join(c.RaftDir, erasedFile), logger: c.Logger, failures: m.reclaimer.failures, retryNow: make(chan struct{}, 1),
+	}
+	calls, shortages := c.Network.Calls(), make(chan rebuild.Shortage)
+	target := &catchUpTarget{fsm: c.FSM, snapshotter: m.snapshotter, disk: c.Disk, shortages: shortages}
+	m.fetcher = snapshots.NewFetcher(c.Snapshots, target, calls, c.Registerer)
+	m.repairer = &repairer{
+		id: c.ID, dir: c.Dir, raft: c.Raft, fsm: c.FSM, life: c.Life, status: c.Reporter, logger: c.Logger, shortages: shortages,
+	}
+	c.FSM.Storage().DiskBudget().Configure(diskbudget.Config{
+		MinFree: c.MinFree, DiskSpace: c.DiskSpace, Low: m.reclaimer.isLow, ReleasePinned: m.reclaimer.releaseIfUrgent,
+		LogBytes:      c.LogSegmentBytes, // The next segment is allocated at once.
+		WritesStopped: c.Disk.Shortage,
+		GiveWay:       m.keeper.GiveWay,
+	})
+
+	wire.HandleLongPoll(calls, callHoldsDeletes, m.handleHoldsDeletes)
+	wire.HandleLongPoll(calls, callAwaitErasure, m.handleAwaitErasure)
+	calls.HandleHTTP(files.Path, m.files)
+	m.publishAttributes(c)
+	return m
+}
+
+func (m *upkeepManager) publishAttributes(c upkeepConfig) {
+	space := &spaceRequester{
+		fsm: c.FSM, disk: c.Disk, reclaimer: m.reclaimer, raft: c.Raft, peers: c.Network.Peers(), log: c.Log,
+		dir: c.Dir, minFree: c.MinFree, segment: c.LogSegmentBytes,
+	}
+	minFreeAttr.Publish(c.Reporter, func() int64 { return c.MinFree })
+	blockspace.RequestAttr.PublishOptional(c.Reporter, space.request)
+	repairAttr.PublishOptional(c.Reporter, func() (bool, bool) { return true, m.repairer.announced.Load() })
+	catchUpField.Publish(c.Reporter, m.fetcher.Progress)
+	snapshotTimeField.Publish(c.Reporter, c.Snapshots.NewestTime)
+	c.Reporter.Extend(func(r *peers.Report) {
+		// The level may have returned to OK since it was read.
+		r.Reclaiming = r.Disk != "" && (m.reclaimer.reclaiming() || c.Disk.Level() == diskspace.OK)
+	})
+}
+
+// BeforeReplay tells the storage whether the disk is low. It must be called before Raft starts.
+func (m *upkeepManager) BeforeReplay() { m.reclaimer.diskChanged() }
+
+// Start starts the goroutines of this package. Raft must have started.
+func (m *upkeepManager) Start() {
+	m.life.spawn(m.snapshotter.run)
+	m.life.spawn(m.reclaimer.run)
+	m.life.spawn(m.eraser.run)
+	m.life.spawn(m.keeper.Run)
+	m.life.spawn(m.trimLog)
+	m.life.spawn(m.files.Expire)
+	m.life.spawn(m.fetcher.Run)
+	m.life.spawn(m.watchFSM)
+	m.life.spawn(m.repairer.run)
+}
+
+// Close releases the files that other nodes were fetching. The network must be closed.
+func (m *upkeepManager) Close() { m.files.Close() }
+
+// DiskChanged must be called when the level of the free disk space has changed.
+func (m *upkeepManager) DiskChanged(diskspace.Level) {
+	m.reclaimer.diskChanged()
+	m.fetcher.DiskChanged()
+}
+
+// SnapshotRestored must be called when the FSM has installed a snapshot.
+func (m *upkeepManager) SnapshotRestored() { m.fetcher.Wake() }
+
+// Snapshot takes a Raft snapshot now.
+func (m *upkeepManager) Snapshot(ctx context.Context) error {
+	err := m.snapshotter.snapshotWithRetry(ctx)
+	m.snapshotter.updateTrailingLogs()
+	return err
+}
+
+// CatchUp returns the progress of a catch-up from a snapshot, or nil if none is running.
+func (m *upkeepManager) CatchUp() *snapshots.Progress { return m.fetcher.Progress() }
+
+// Usage returns the collector of the disk usage.
+func (m *upkeepManager) Usage() prometheus.Collector { return m.reclaimer.usage }
+
+// PinnedBytes returns the size of the blocks that only Raft snapshots and imports keep on disk.
+func (m *upkeepManager) PinnedBytes() int64 { return m.reclaimer.pins().Bytes }
+
+// ServeFiles implements cluster.Node.ServeFiles.
+func (m *upkeepManager) ServeFiles(name string, k files.Kind) { m.fileKinds[name] = k }
+
+// RecentlyFetched implements cluster.Node.RecentlyFetched.
+func (m *upkeepManager) RecentlyFetched(kind, id string) bool { return m.files.InUse(kind, id) }
+
+// SetImports implements cluster.Node.SetImports.
+func (m *upkeepManager) SetImports(imports reclaim.Imports) { m.reclaimer.imports = imports }
+
+// SetOldestNotUploaded implements cluster.Node.SetOldestNotUploaded.
+func (m *upkeepManager) SetOldestNotUploaded(oldest func() int64) {
+	m.reclaimer.usage.oldestNotUploaded = oldest
+}
