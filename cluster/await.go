@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
 )
@@ -41,7 +42,7 @@ var errCatchingUp = errors.New("node is catching up")
 
 // AwaitAll implements cluster.Node.AwaitAll.
 func (p *requestPath) AwaitAll(ctx context.Context, index uint64, task string) (away []string, err error) {
-	ctx, cancel := withTimeout(ctx, awaitTimeout)
+	ctx, cancel := raftnode.WithTimeout(ctx, awaitTimeout)
 	defer cancel()
 	// Catch up first, because a lagging node may not know of a member that was just added.
 	if err := p.AwaitLocal(ctx, index, ""); err != nil {
@@ -50,10 +51,10 @@ func (p *requestPath) AwaitAll(ctx context.Context, index uint64, task string) (
 	start := time.Now()
 	expected := func(id string) bool {
 		r, _ := p.network.Peers().Get(id)
-		rejectsEntry := r.Disk != "" && r.LastIndex < index && time.Since(start) > p.timeouts.election()
+		rejectsEntry := r.Disk != "" && r.LastIndex < index && time.Since(start) > p.timeouts.Election()
 		return p.network.Alive(id) && (id == p.id || !rejectsEntry)
 	}
-	ids := p.raft.memberIDs()
+	ids := p.raft.MemberIDs()
 	errs := make([]error, len(ids))
 	var wg sync.WaitGroup
 	for i, id := range ids {
@@ -102,7 +103,7 @@ func (p *requestPath) handleAwait(ctx context.Context, r awaitRequest) (awaitRes
 // AwaitLocal implements cluster.Node.AwaitLocal.
 func (p *requestPath) AwaitLocal(ctx context.Context, index uint64, task string) error {
 	if p.fsm.Err() != nil {
-		return fmt.Errorf("%w: %w", errFSMFailed, p.fsm.Err())
+		return fmt.Errorf("%w: %w", raftnode.ErrFSMFailed, p.fsm.Err())
 	}
 	if err := p.fsm.Wait(ctx, index); err != nil || task == "" {
 		return err

@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 )
@@ -37,7 +38,7 @@ const (
 // scrape or rule evaluation cannot be repeated. A minority of followers is never waited for. Such a
 // follower stalls on its own and lags.
 type backpressure struct {
-	raft      *raftHandle
+	raft      *raftnode.Raft
 	logger    *slog.Logger
 	throttled *prometheus.CounterVec
 
@@ -55,26 +56,26 @@ func (b *backpressure) admit(ctx context.Context, data []byte) error {
 	if reason, _ := b.check(external); reason == "" {
 		return nil
 	}
-	timeout := defaultTimeout
+	timeout := raftnode.DefaultTimeout
 	if external {
 		timeout = flushWait
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
-		sleep(ctx, backpressurePoll)
+		raftnode.Sleep(ctx, backpressurePoll)
 		reason, text := b.check(external)
 		switch {
 		case reason == "":
 			return nil
-		case !b.raft.isLeader():
-			return errNotLeader
+		case !b.raft.IsLeader():
+			return raftnode.ErrNotLeader
 		case ctx.Err() != nil:
 			b.throttled.WithLabelValues(reason).Inc()
 			if b.limiter.Allow(reason) {
 				b.logger.Warn("Rejecting writes until memory is freed; check the disk, or add memory", "reason", text)
 			}
-			return fmt.Errorf("%w: %s; retry later", errOverloaded, text)
+			return fmt.Errorf("%w: %s; retry later", raftnode.ErrOverloaded, text)
 		}
 	}
 }
@@ -86,7 +87,7 @@ func (b *backpressure) check(external bool) (reason, text string) {
 		return throttledLeader, "samples are arriving faster than the leader can flush them to disk"
 	case external && b.majorityBehind.Load():
 		return throttledMajority, "samples are arriving faster than a majority of the nodes can flush them to disk"
-	case b.raft.applyQueueFull():
+	case b.raft.ApplyQueueFull():
 		return throttledQueue, "the leader is behind in applying its log"
 	}
 	return "", ""

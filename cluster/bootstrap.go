@@ -20,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/identity"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
@@ -44,10 +45,10 @@ const (
 // form when more nodes than expected start and each sees a different subset of the others.
 type bootstrapper struct {
 	id        string // The ID of this node.
-	identity  *clusterIdentity
-	raft      *raftHandle
+	identity  *raftnode.Identity
+	raft      *raftnode.Raft
 	fsm       *fsm.FSM
-	network   *network
+	network   *raftnode.Network
 	peers     *peers.Table
 	recovery  *recovery.State
 	freshness *flow.Freshness
@@ -80,9 +81,9 @@ func (b *bootstrapper) meta() gossip.Meta {
 		Address:     b.network.Advertised().Current(),
 		HTTPAddress: b.network.Advertised().Reachable(b.httpAddress),
 		Version:     b.version,
-		ClusterID:   b.identity.clusterID(),
+		ClusterID:   b.identity.ClusterID(),
 		Expect:      b.expect,
-		HasState:    b.raft.hasState(),
+		HasState:    b.raft.HasState(),
 		Level:       b.fsm.Level(),
 	}
 }
@@ -91,7 +92,7 @@ func (b *bootstrapper) meta() gossip.Meta {
 func (b *bootstrapper) run(ctx context.Context) {
 	var logged time.Time
 	b.running = time.Now()
-	for ctx.Err() == nil && !b.raft.hasState() {
+	for ctx.Err() == nil && !b.raft.HasState() {
 		if group := b.initialMembers(ctx); group != nil {
 			reason := ""
 			if err := b.bootstrap(ctx, group); err != nil {
@@ -99,7 +100,7 @@ func (b *bootstrapper) run(ctx context.Context) {
 			}
 			b.joinErrors.Record("form", reason)
 		}
-		if time.Since(logged) > waitingLogInterval && !b.raft.hasState() {
+		if time.Since(logged) > waitingLogInterval && !b.raft.HasState() {
 			logged = time.Now()
 			level := slog.LevelInfo
 			if time.Since(b.started) > waitingLogInterval { // An operator may have to step in.
@@ -107,7 +108,7 @@ func (b *bootstrapper) run(ctx context.Context) {
 			}
 			b.logger.Log(ctx, level, "Waiting for a cluster", "why", b.waitingFor())
 		}
-		sleep(ctx, bootstrapInterval)
+		raftnode.Sleep(ctx, bootstrapInterval)
 	}
 	b.peers.NotifyChanged() // The first election need not wait for the next periodic check.
 }
@@ -122,7 +123,7 @@ func (b *bootstrapper) initialMembers(ctx context.Context) []gossip.Member {
 		return []gossip.Member{{ID: b.id, Meta: b.meta()}}
 	}
 	var group []gossip.Member // Sorted by ID.
-	for _, m := range b.network.liveMembers() {
+	for _, m := range b.network.LiveMembers() {
 		if m.HasState || m.ClusterID != "" {
 			return nil // A cluster already exists, and its leader will add this node.
 		}
@@ -156,7 +157,7 @@ func (b *bootstrapper) bootstrap(ctx context.Context, group []gossip.Member) err
 		return err
 	}
 	b.logger.Info("Forming a new cluster", "nodes", r.Group)
-	if err := b.raft.await(ctx, b.raft.get().BootstrapCluster(conf)); err != nil {
+	if err := b.raft.Await(ctx, b.raft.Get().BootstrapCluster(conf)); err != nil {
 		return fmt.Errorf("bootstrap: %w", err)
 	}
 	return nil
@@ -167,7 +168,7 @@ func (b *bootstrapper) reserveAll(ctx context.Context, r reservation) error {
 		_, err := wire.CallJSON[struct{}](ctx, b.network.Calls(), id, callReserve, r)
 		if netErr := (*net.OpError)(nil); errors.As(err, &netErr) {
 			return fmt.Errorf("node %s cannot be reached at %s; if that address is wrong, set or correct --cluster.advertise-address on that node: %w",
-				id, b.network.address(id), err)
+				id, b.network.Address(id), err)
 		}
 		if err != nil {
 			return err
@@ -193,7 +194,7 @@ func (b *bootstrapper) handleReserve(_ context.Context, r reservation) (none str
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
-	case b.raft.hasState():
+	case b.raft.HasState():
 		return none, fmt.Errorf("node %s already has Raft state", b.id)
 	case r.Expect != b.expect:
 		return none, fmt.Errorf("node %s expects %d nodes, not %d", b.id, b.expect, r.Expect)
@@ -213,7 +214,7 @@ func (b *bootstrapper) handleReserve(_ context.Context, r reservation) (none str
 func (b *bootstrapper) waitingFor() string {
 	// Join errors come first, because a wrong key or a foreign cluster is the cause of the missing
 	// quorum, and the general advice for a lost quorum would then be misleading.
-	return b.network.explain(strings.Join(append(b.joinErrors.List(), b.nextStep()), "; "))
+	return b.network.Explain(strings.Join(append(b.joinErrors.List(), b.nextStep()), "; "))
 }
 
 // nextStep describes what has to happen next for the node to catch up. It is never empty.
@@ -224,22 +225,22 @@ func (b *bootstrapper) nextStep() string {
 	if err := b.lost(); err != nil {
 		return err.Error()
 	}
-	if !b.raft.hasState() {
+	if !b.raft.HasState() {
 		return b.noClusterReason()
 	}
-	voters := b.raft.voters()
+	voters := b.raft.Voters()
 	if len(voters) == 0 { // A leader has made contact, but has sent no configuration yet.
 		return "waiting for the leader to send its log or a snapshot"
 	}
 	if q := b.peers.Quorum(voters, b.id); q.Lost() {
 		return q.Warning()
 	}
-	if _, ok := b.raft.leader(); !ok {
+	if _, ok := b.raft.Leader(); !ok {
 		return "not caught up with the leader yet, because no leader is known"
 	}
 	applied, _ := b.fsm.Applied()
 	// Raft's commit index is 0 after a restart, until the leader sends it.
-	return fmt.Sprintf("not caught up with the leader yet, applied index %d, commit index %d", applied, max(applied, b.raft.commitIndex()))
+	return fmt.Sprintf("not caught up with the leader yet, applied index %d, commit index %d", applied, max(applied, b.raft.CommitIndex()))
 }
 
 func describeCatchUp(p *snapshots.Progress) string {
@@ -261,7 +262,7 @@ func describeCatchUp(p *snapshots.Progress) string {
 // a quorum with other old members, and two clusters would accept writes. If it has caught up, it
 // keeps running, because the forced recovery may have been the mistake.
 func (b *bootstrapper) handleForeignNode(m gossip.Member) (advice string) {
-	ours := b.identity.clusterID()
+	ours := b.identity.ClusterID()
 	switch {
 	case identity.Replaces(ours, m.ClusterID):
 		return "its data predates the forced recovery of this cluster; to let it join, stop it, move its data directory aside, and start it again"
@@ -288,7 +289,7 @@ func (b *bootstrapper) checkOtherClusters() health.Result {
 	if len(b.foreigners.List()) == 0 {
 		return health.OK()
 	}
-	for _, id := range b.raft.otherMembers() {
+	for _, id := range b.raft.OtherMembers() {
 		if b.peers.Liveness(id) == peers.Reachable { // It has joined with an empty directory.
 			b.foreigners.Record(id, "")
 		}

@@ -38,10 +38,10 @@ func (b *bootstrapper) mayBootstrapAlone(ctx context.Context) bool {
 	}
 	reason, may := "", false
 	switch caller := b.network.Calls().ClusterCaller(); {
-	case !self || len(b.network.liveMembers()) > 1:
+	case !self || len(b.network.LiveMembers()) > 1:
 	case caller != "":
 		reason = fmt.Sprintf("waiting to rejoin the existing cluster of node %s, which has contacted this node", caller)
-	case b.identity.clusterID() != "":
+	case b.identity.ClusterID() != "":
 		reason = "waiting for the other nodes of the cluster that this node belonged to"
 	case byLookup && !b.expectSet:
 		// A name that all nodes share also resolves to this node alone while the others are down.
@@ -61,5 +61,5 @@ func (b *bootstrapper) noClusterReason() string {
 	if reason := b.aloneReason.Load(); reason != nil && *reason != "" {
 		return *reason
 	}
-	return gossip.WaitingFor(b.network.liveMembers(), b.meta())
+	return gossip.WaitingFor(b.network.LiveMembers(), b.meta())
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/internal/clone"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 )
@@ -50,7 +51,7 @@ func (p *preflight) checkClone() (placement, error) {
 		last = clone.Record{Place: clone.Place{Address: p.addressInSnapshot(), Inode: here.Inode, Peers: here.Peers}}
 	}
 	found := placement{here: here, origin: last.Origin}
-	if p.Identity.clusterID() == "" {
+	if p.Identity.ClusterID() == "" {
 		return found, nil
 	}
 	members, _ := gossip.ReadSeen(filepath.Join(p.RaftDir, gossip.SeenFile)) // Gossip logs the error.
@@ -65,7 +66,7 @@ func (p *preflight) checkClone() (placement, error) {
 	if self.Moved {
 		found.origin = &origin
 	}
-	calls, release, err := openDialer(p.Dialer, wire.Identity{Node: p.ID, Cluster: p.Identity.clusterID})
+	calls, release, err := raftnode.OpenDialer(p.Dialer, wire.Identity{Node: p.ID, Cluster: p.Identity.ClusterID})
 	if err != nil {
 		return placement{}, err
 	}

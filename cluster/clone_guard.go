@@ -11,6 +11,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/internal/clone"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 )
 
 // The intervals of cloneGuard before and after the node has caught up at its place.
@@ -27,18 +28,18 @@ type cloneGuard struct {
 	started  time.Time
 	placement
 
-	identity  *clusterIdentity
-	network   *network
-	raft      *raftHandle
+	identity  *raftnode.Identity
+	network   *raftnode.Network
+	raft      *raftnode.Raft
 	freshness *flow.Freshness
-	life      *lifecycle
+	life      *raftnode.Lifecycle
 	logger    *slog.Logger
 
 	asked chan struct{} // Signals an identity request, which gossip sends when an ID has two addresses.
 }
 
 func (g *cloneGuard) handleIdentity(_ context.Context, q clone.Question) (clone.Answer, error) {
-	a := clone.Answer{ID: g.id, Instance: g.instance, Empty: g.identity.clusterID() == "", Uptime: time.Since(g.started)}
+	a := clone.Answer{ID: g.id, Instance: g.instance, Empty: g.identity.ClusterID() == "", Uptime: time.Since(g.started)}
 	a.Candidate = g.candidate()
 	switch {
 	case q.ID == "":
@@ -48,10 +49,10 @@ func (g *cloneGuard) handleIdentity(_ context.Context, q clone.Question) (clone.
 		}
 	case q.ID != g.id:
 		r, _ := g.network.Peers().Get(q.ID)
-		a.KnownAt, a.KnownIndex = g.network.address(q.ID), min(r.AppliedIndex, r.LastIndex)
+		a.KnownAt, a.KnownIndex = g.network.Address(q.ID), min(r.AppliedIndex, r.LastIndex)
 	case q.Candidate != nil && a.Candidate != nil && a.Candidate.YieldsTo(q.Candidate):
 		a.Yields = true
-		g.life.fatal(clone.Mark(g.dir, "node "+g.id+" was started from another copy, which is no older"))
+		g.life.Fatal(clone.Mark(g.dir, "node "+g.id+" was started from another copy, which is no older"))
 	}
 	return a, nil
 }
@@ -83,7 +84,7 @@ func (g *cloneGuard) candidate() *clone.Candidate {
 	if _, caughtUp := g.freshness.Age(); caughtUp || g.atStart == nil {
 		return nil
 	}
-	return &clone.Candidate{Index: g.raft.get().LastIndex(), Moved: g.atStart.Moved}
+	return &clone.Candidate{Index: g.raft.Get().LastIndex(), Moved: g.atStart.Moved}
 }
 
 // save writes the record if it differs from saved, and returns the content of the file.
@@ -107,13 +108,13 @@ func (g *cloneGuard) yieldToOtherCopy(ctx context.Context) bool {
 		addresses = append(addresses, g.origin.Address)
 	}
 	if g.candidate() != nil {
-		for _, id := range g.raft.otherMembers() {
-			addresses = append(addresses, g.network.address(id))
+		for _, id := range g.raft.OtherMembers() {
+			addresses = append(addresses, g.network.Address(id))
 		}
 	}
 	for address, a := range identifyCopies(ctx, g.network.Calls(), clone.Question{ID: g.id}, addresses, identifyTimeout) {
 		if a.Holds(g.id) && a.Instance != g.instance && g.mustYield(a) {
-			g.life.fatal(clone.Mark(g.dir, otherCopyAt(g.id, address)))
+			g.life.Fatal(clone.Mark(g.dir, otherCopyAt(g.id, address)))
 			return true
 		}
 	}

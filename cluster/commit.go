@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/internal/window"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -52,7 +53,7 @@ func (p *proposer) commit(ctx context.Context, data []byte, t *flow.Ticket) (fsm
 func newProposal(ctx context.Context, data []byte, t *flow.Ticket) *proposal {
 	deadline, ok := ctx.Deadline()
 	if !ok {
-		deadline = time.Now().Add(defaultTimeout)
+		deadline = time.Now().Add(raftnode.DefaultTimeout)
 	}
 	return &proposal{entry: data, deadline: deadline, ticket: t}
 }
@@ -106,18 +107,18 @@ func (p *proposer) windowFor(data []byte) *window.Window {
 // commitGroup submits all proposals before it waits for any of them, so that Raft writes them as
 // one batch. It returns at the latest when Raft stops.
 func (p *proposer) commitGroup(group []*proposal) {
-	p.progress.commits.begin()
+	p.progress.commits.Begin()
 	applied := false
-	defer func() { p.progress.commits.end(applied) }()
+	defer func() { p.progress.commits.End(applied) }()
 	for _, prop := range group {
 		if left := time.Until(prop.deadline); left > 0 { // Raft treats a timeout of 0 as no timeout.
-			prop.future = p.raft.get().Apply(prop.entry, left)
+			prop.future = p.raft.Get().Apply(prop.entry, left)
 		}
 	}
 	for _, prop := range group {
 		prop.err = context.DeadlineExceeded
 		if prop.future != nil {
-			prop.err = p.raft.result(prop.future)
+			prop.err = p.raft.Result(prop.future)
 		}
 		applied = applied || prop.err == nil
 		prop.ticket.Release()

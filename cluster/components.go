@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster/internal/metric"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 )
 
 // This file gives each component its dependencies. It contains no other logic.
@@ -42,7 +43,7 @@ func (n *Node) preflight() *preflight {
 
 func (n *Node) listen() (err error) {
 	c := &n.cfg
-	n.network, err = listen(NetworkConfig{
+	n.network, err = raftnode.Listen(raftnode.NetworkConfig{
 		ListenAddress: c.ListenAddress, AdvertiseAddress: c.AdvertiseAddress, Seeds: c.Peers, Dialer: c.dialer(),
 		ID: n.id, Identity: n.identity, Raft: n.raft, State: n.fsm, Clock: n.clock, Life: n.life,
 		Logger: n.logger, Registerer: c.Registerer,
@@ -72,16 +73,16 @@ func (n *Node) buildRequestPath() {
 		ID: n.id, Timeouts: n.timeouts(), Raft: n.raft, FSM: n.fsm, Log: n.log.Stores(), Life: n.life, Peers: n.peers,
 		Freshness: n.freshness, Logger: n.logger,
 	})
-	n.leader = newLeaderClient(LeaderConfig{
+	n.leader = raftnode.NewLeaderClient(raftnode.LeaderConfig{
 		ID: n.id, Timeouts: n.timeouts(), Raft: n.raft, FSM: n.fsm, Life: n.life, Network: n.network,
 		LastContact: n.progress.lastSeen, Registerer: c.Registerer,
 	})
-	n.leadership = newLeadership(LeadershipConfig{
+	n.leadership = raftnode.NewLeadership(raftnode.LeadershipConfig{
 		Timeouts: n.timeouts(), Raft: n.raft, Life: n.life, Peers: n.peers, Commits: n.progress.Commits(),
 		Logger: n.logger, Registerer: c.Registerer,
 	})
-	n.levels = newFormatLevels(n.raft, n.peers, n.clock, n.fsm)
-	n.status = newStatusReporter(ReporterConfig{
+	n.levels = raftnode.NewLevels(n.raft, n.peers, n.clock, n.fsm)
+	n.status = raftnode.NewReporter(raftnode.ReporterConfig{
 		ID: n.id, HTTPAddress: c.HTTPAddress, Version: c.Version, Timeouts: n.timeouts(),
 		Raft: n.raft, FSM: n.fsm, Life: n.life, Network: n.network, Leader: n.leader, Clock: n.clock, Disk: n.disk,
 		Recovery: n.recovery, Conditions: n.conditions, Received: n.progress.observeReports,
@@ -144,7 +145,7 @@ func (n *Node) buildMembership(place placement) {
 }
 
 func (n *Node) startRaft() error {
-	return n.raft.start(RaftConfig{
+	return n.raft.Start(raftnode.RaftConfig{
 		ElectionTimeout: n.cfg.ElectionTimeout, CommitTimeout: n.cfg.Hooks.CommitTimeout,
 		Identity: n.identity, Network: n.network, Machine: n.machine, Log: n.log.Stores(), Snapshots: n.snapshots,
 		Recovery: n.recovery, Space: n.log.Space,

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster/gossip"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -265,6 +266,6 @@ func (c *Config) normalLogBytes() int64 {
 	return c.TrailingLogBytes + c.SnapshotLogBytes + 2*int64(c.LogSegmentBytes)
 }
 
-func (c *Config) dialer() dialerConfig {
-	return dialerConfig{Credentials: c.Credentials, Network: c.Hooks.Network, ElectionTimeout: c.ElectionTimeout}
+func (c *Config) dialer() raftnode.DialerConfig {
+	return raftnode.DialerConfig{Credentials: c.Credentials, Network: c.Hooks.Network, ElectionTimeout: c.ElectionTimeout}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -37,7 +38,7 @@ func (m *settingsManager) Agreement() *rollout.Registry { return m.config.regist
 type configRollout struct {
 	id       string
 	registry *rollout.Registry
-	raft     *raftHandle
+	raft     *raftnode.Raft
 	fsm      *fsm.FSM
 	peers    *peers.Table
 	calls    *wire.RPC
@@ -89,10 +90,10 @@ func (a *configRollout) followPeers(ctx context.Context) {
 	for {
 		changed := a.peers.Changed()
 		a.update()
-		due, _ := reviewTimer(a.peers)
+		due, _ := raftnode.ReviewTimer(a.peers)
 		if a.fetch(ctx) {
 			a.update()
-			due = tick.Next(reviewInterval) // A request may have failed.
+			due = tick.Next(raftnode.ReviewInterval) // A request may have failed.
 		}
 		select {
 		case <-ctx.Done():
@@ -106,7 +107,7 @@ func (a *configRollout) followPeers(ctx context.Context) {
 // fetch gets the reports whose summaries have changed, and reports whether there were any.
 func (a *configRollout) fetch(ctx context.Context) (changed bool) {
 	var wg sync.WaitGroup
-	for id, r := range a.peers.Fresh(a.raft.otherMembers()) {
+	for id, r := range a.peers.Fresh(a.raft.OtherMembers()) {
 		summary := configAttr.Get(r)
 		a.mu.Lock()
 		_, known := a.reportLocked(id, summary.Value)
@@ -153,12 +154,12 @@ func (a *configRollout) update() (rollout.Config, <-chan struct{}) {
 		a.committedChanged = a.fsm.Changed(kv.AgreedConfig.Prefix())
 		a.committed = rollout.Read(a.fsm)
 	}
-	v := rollout.View{Self: a.id, Voters: a.raft.voters(), Members: map[string]rollout.Member{}}
+	v := rollout.View{Self: a.id, Voters: a.raft.Voters(), Members: map[string]rollout.Member{}}
 	v.Directories, v.Inheritance = map[string]string{a.id: a.directoryID}, a.inheritance.get().Records
 	if len(v.Voters) > 1 {
 		v.Agreed = a.committed
 	}
-	for _, id := range a.raft.otherMembers() {
+	for _, id := range a.raft.OtherMembers() {
 		r, _, live := a.peers.Live(id)
 		if !live {
 			continue

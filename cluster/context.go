@@ -6,34 +6,36 @@ package cluster
 import (
 	"context"
 	"time"
+
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 )
 
 // Sleep waits until d has passed or ctx is done.
 func Sleep(ctx context.Context, d time.Duration) {
-	sleep(ctx, d)
+	raftnode.Sleep(ctx, d)
 }
 
 // WithTimeout is like context.WithTimeout, but returns ctx unchanged if it already has a deadline.
 func WithTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
-	return withTimeout(ctx, d)
+	return raftnode.WithTimeout(ctx, d)
 }
 
 // WithTerm returns a context for which TermOf returns term. Use it to serve a request from the
 // leader of that term.
 func WithTerm(ctx context.Context, term uint64) context.Context {
-	return withTerm(ctx, term)
+	return raftnode.WithTerm(ctx, term)
 }
 
 // TermOf returns the Raft term of a context from WhileLeading or WithTerm, and 0 for any other
 // context. Writes use it as their fencing term, which keeps a deposed leader's write from taking
 // effect under its successor.
 func TermOf(ctx context.Context) uint64 {
-	return termOf(ctx)
+	return raftnode.TermOf(ctx)
 }
 
 // FailFast returns a context whose requests do not wait for a leader once Node.Leaderless returns
 // an error. It is for the requests of clients, which can turn to another node. Scrapes and rules
 // cannot, so they wait.
 func FailFast(ctx context.Context) context.Context {
-	return failFast(ctx)
+	return raftnode.FailFast(ctx)
 }

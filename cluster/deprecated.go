@@ -93,7 +93,7 @@ func (n *Node) HasMajority() bool { return n.HasQuorum() }
 //
 // Deprecated: The transport resolves addresses itself. Use Nodes to list the members' addresses.
 func (n *Node) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
-	addr := n.network.address(string(id))
+	addr := n.network.Address(string(id))
 	if addr == "" {
 		return "", fmt.Errorf("the address of node %s is unknown", id)
 	}

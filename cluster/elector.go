@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/internal/succession"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
@@ -40,8 +41,8 @@ const (
 // nor a working path for large packets for that, and it stays if no majority can replace it.
 type elector struct {
 	id        string // The ID of this node.
-	timeouts  timeouts
-	raft      *raftHandle
+	timeouts  raftnode.Timeouts
+	raft      *raftnode.Raft
 	peers     *peers.Table
 	log       *raftlog.Stores
 	progress  *progressMonitor
@@ -79,9 +80,9 @@ type elector struct {
 // judge updates this node's opinion of the leader. If it has postponed giving up on the leader, it
 // returns when it should be called again, and otherwise 0.
 func (e *elector) judge() (retry time.Duration) {
-	now, contact := e.awake.Now(), e.raft.get().LastContact()
-	term, leader := e.raft.termAndLeader()
-	deposed := e.leading && leader != e.id && e.raft.lastTransferTerm() != e.leaderTerm
+	now, contact := e.awake.Now(), e.raft.Get().LastContact()
+	term, leader := e.raft.TermAndLeader()
+	deposed := e.leading && leader != e.id && e.raft.LastTransferTerm() != e.leaderTerm
 	e.leading = leader == e.id
 	if leader != "" && (leader != e.leader || term != e.leaderTerm) {
 		e.leader, e.leaderTerm, e.leaderSince = leader, term, now
@@ -89,7 +90,7 @@ func (e *elector) judge() (retry time.Duration) {
 	e.leaderTerm = cmp.Or(e.leaderTerm, term)
 	// Raft also counts a granted vote as contact, which gives the candidate time to win.
 	if !contact.Equal(e.contact) {
-		e.contact, e.contactSeen = contact, now.Add(-min(time.Since(contact), settledCheckInterval))
+		e.contact, e.contactSeen = contact, now.Add(-min(time.Since(contact), raftnode.SettledCheckInterval))
 		e.contactWith, e.proof = leader, ""
 	}
 
@@ -108,7 +109,7 @@ func (e *elector) judge() (retry time.Duration) {
 	// The last entries from the leader may still make this node the only one that can win, and it
 	// cannot vote before they are written.
 	if write := e.log.PendingWrite(); write > 0 && lost != "" && e.lost == "" {
-		lost, retry = "", min(max(write/4, minBackoff), checkInterval)
+		lost, retry = "", min(max(write/4, raftnode.MinBackoff), raftnode.CheckInterval)
 	}
 	e.lost, e.lostTerm = lost, term
 	if e.leading {
@@ -145,7 +146,7 @@ func (e *elector) reasonToGiveUp(leader string, now time.Time) string {
 	switch {
 	case e.proof != "":
 		return e.proof
-	case now.Sub(e.contactSeen) >= e.timeouts.election():
+	case now.Sub(e.contactSeen) >= e.timeouts.Election():
 		return leaderSilent
 	case leader == "":
 		return ""
@@ -159,13 +160,13 @@ func (e *elector) reasonToGiveUp(leader string, now time.Time) string {
 	}
 	stall := max(e.progress.leaderStall(), e.progress.ForwardStall(), e.peers.Unresponsive(leader))
 	// Nor would a node that has no CPU time left. An election would only add retries to the load.
-	mayBeOverload := stall >= e.timeouts.settle() && stall < e.timeouts.overload()
+	mayBeOverload := stall >= e.timeouts.Settle() && stall < e.timeouts.Overload()
 	overloaded := mayBeOverload && e.quotaExhausted != nil && e.quotaExhausted()
 	if overloaded {
 		e.stuckAt = now
 	}
 	e.reportPostponement(leader, stall, overloaded)
-	if min(stall, now.Sub(e.leaderSince), now.Sub(e.stuckAt)) >= e.timeouts.stall() {
+	if min(stall, now.Sub(e.leaderSince), now.Sub(e.stuckAt)) >= e.timeouts.Stall() {
 		return leaderStalled
 	}
 	return ""
@@ -174,7 +175,7 @@ func (e *elector) reasonToGiveUp(leader string, now time.Time) string {
 // reportPostponement logs and counts each stall that only this node's overload keeps from ending
 // in an election.
 func (e *elector) reportPostponement(leader string, stall time.Duration, overloaded bool) {
-	if stall < e.timeouts.stall() {
+	if stall < e.timeouts.Stall() {
 		e.postponing = false
 		return
 	}
@@ -189,26 +190,26 @@ func (e *elector) reportPostponement(leader string, stall time.Duration, overloa
 
 // report returns the values of Report.Hears and Report.Candidacy for a report with the given term.
 func (e *elector) report(term uint64) (hears string, c peers.Candidacy) {
-	hears, _ = e.raft.leader()
+	hears, _ = e.raft.Leader()
 	e.mu.Lock()
-	state, led := e.raft.get().State(), e.ledTerm == term
+	state, led := e.raft.Get().State(), e.ledTerm == term
 	lost := e.lost
 	if e.lostTerm != term {
 		lost = ""
 	}
-	c.Deposed = time.Since(e.deposedAt) < e.timeouts.deposed()
+	c.Deposed = time.Since(e.deposedAt) < e.timeouts.Deposed()
 	e.mu.Unlock()
 
 	c.Campaigning = state == raft.Candidate
 	// A candidate may still win its term, unless it has led that term and now asks for pre-votes.
-	c.Resigned = state != raft.Leader && (!c.Campaigning || led) && e.raft.lastTransferTerm() != term
+	c.Resigned = state != raft.Leader && (!c.Campaigning || led) && e.raft.LastTransferTerm() != term
 	// If every node has failed as the leader, the last one stays. Otherwise a cluster that is merely
 	// slow would hold one election after the other.
-	c.Abstains = !e.recovery.MayCampaign() || c.Deposed && lost == leaderStalled || !slices.Contains(e.raft.voters(), e.id)
+	c.Abstains = !e.recovery.MayCampaign() || c.Deposed && lost == leaderStalled || !slices.Contains(e.raft.Voters(), e.id)
 	if state == raft.Leader {
 		c.Stalled = e.progress.leaderStall()
 	} else if lost != "" || hears == "" {
-		hears, c.LastTerm = "", e.raft.lastTerm()
+		hears, c.LastTerm = "", e.raft.LastTerm()
 	}
 	return hears, c
 }
@@ -216,7 +217,7 @@ func (e *elector) report(term uint64) (hears string, c peers.Candidacy) {
 // act campaigns if a majority has given up on the leader and this node is the best successor. The
 // node's report must have been published since the last call of judge.
 func (e *elector) act(ctx context.Context) {
-	term, leader := e.raft.termAndLeader()
+	term, leader := e.raft.TermAndLeader()
 	e.mu.Lock()
 	reason, judged := e.lost, e.lostTerm == term
 	e.mu.Unlock()
@@ -229,10 +230,10 @@ func (e *elector) act(ctx context.Context) {
 		return
 	}
 
-	voters := e.raft.voters()
+	voters := e.raft.Voters()
 	reports := e.peers.Fresh(voters)
 	successor, unanimous := succession.Choose(len(voters), reports)
-	state := e.raft.get().State()
+	state := e.raft.Get().State()
 	if state == raft.Leader { // It has won since the leader was read, and a campaign would depose it.
 		return
 	}
@@ -246,11 +247,11 @@ func (e *elector) act(ctx context.Context) {
 	}
 	e.chosenSince = cmp.Or(e.chosenSince, time.Now())
 	// Before Raft's own timer can expire, a candidacy that act did not start is a leadership transfer.
-	transferred := isCandidate && e.awake.Now().Sub(e.contactSeen) < e.timeouts.election()
+	transferred := isCandidate && e.awake.Now().Sub(e.contactSeen) < e.timeouts.Election()
 	switch {
 	case reason == "" || !e.mayCampaign(reason, term, voters, reports):
 	// A voter that has not given up yet is probably about to, and may be the better successor.
-	case !unanimous && time.Since(e.chosenSince) < e.timeouts.settle():
+	case !unanimous && time.Since(e.chosenSince) < e.timeouts.Settle():
 	// Do not interrupt an election that is only slow. Raft repeats it after the backoff.
 	case e.campaigning && (term == e.campaignTerm || !succession.SplitVote(e.id, term, reports)):
 	case transferred && !succession.SplitVote(e.id, term, reports):
@@ -290,8 +291,8 @@ func (e *elector) campaign(ctx context.Context, reason string, term uint64) {
 // setElectionTimeout sets how long Raft waits for the outcome of an election, given the number of
 // elections since the last leader.
 func (e *elector) setElectionTimeout(elections uint64) {
-	timeout := e.timeouts.campaign(elections)
-	if err := e.raft.reload(func(c *raft.ReloadableConfig) { c.ElectionTimeout = timeout }); err != nil {
+	timeout := e.timeouts.Campaign(elections)
+	if err := e.raft.Reload(func(c *raft.ReloadableConfig) { c.ElectionTimeout = timeout }); err != nil {
 		e.logger.Warn("Cannot change the election timeout", "timeout", timeout, "err", err)
 	}
 }

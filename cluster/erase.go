@@ -35,7 +35,7 @@ func (m *upkeepManager) Erase(ctx context.Context, cleanup uint64, away []string
 		return unfinished
 	}
 	if hasDeletes {
-		if err := m.levels.require(entry.LevelErasure); err != nil {
+		if err := m.levels.Require(entry.LevelErasure); err != nil {
 			return []error{err}
 		}
 		// A member that starts to hold deletes after this call has already applied all that are forgotten.
@@ -70,7 +70,7 @@ func (m *upkeepManager) checkReleased(ctx context.Context, id string) error {
 
 // callMembers runs call for all members concurrently, and returns the errors with their node IDs.
 func (m *upkeepManager) callMembers(call func(id string) error) (failed []error) {
-	ids := m.raft.memberIDs()
+	ids := m.raft.MemberIDs()
 	errs := make([]error, len(ids))
 	var wg sync.WaitGroup
 	for i, id := range ids {

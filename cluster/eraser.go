@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/reclaim"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
@@ -141,7 +142,7 @@ func (e *eraser) await(ctx context.Context, index uint64) error {
 		if ended {
 			return err
 		}
-		sleep(ctx, erasePollInterval)
+		raftnode.Sleep(ctx, erasePollInterval)
 	}
 	return ctx.Err()
 }
@@ -238,8 +239,8 @@ func (e *eraser) truncateLog(ctx context.Context) error {
 		return alive && reclaim.NeedsImport(report, alive, e.keepFrom)
 	}
 	var obstacle error
-	for ; ctx.Err() == nil; sleep(ctx, erasePollInterval) {
-		members := r.raft.otherMembers()
+	for ; ctx.Err() == nil; raftnode.Sleep(ctx, erasePollInterval) {
+		members := r.raft.OtherMembers()
 		if i := slices.IndexFunc(members, lags); i >= 0 {
 			obstacle = fmt.Errorf("node %s still needs the Raft log", members[i])
 			continue

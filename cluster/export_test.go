@@ -19,8 +19,8 @@ func (n *Node) Snapshot(ctx context.Context) error { return n.upkeep.Snapshot(ct
 // Crash stops the node as kill -9 would: without a leadership transfer, a snapshot or a gossip
 // leave.
 func (n *Node) Crash() {
-	n.life.rejectRequests()
-	n.life.stopGoroutines()
+	n.life.RejectRequests()
+	n.life.StopGoroutines()
 	_ = n.stopRaft(context.Background())
 	_ = n.closeResources(0)
 	n.stopOnce.Do(func() {})
@@ -28,13 +28,13 @@ func (n *Node) Crash() {
 
 // Offer submits an empty entry directly to Raft and waits for the result.
 func (n *Node) Offer(ctx context.Context) error {
-	return n.raft.await(ctx, n.raft.get().Apply(entry.EncodeNoop(), 0))
+	return n.raft.Await(ctx, n.raft.Get().Apply(entry.EncodeNoop(), 0))
 }
 
 // ProposeUnchecked commits an entry without the leader's check that it can be applied.
 func (n *Node) ProposeUnchecked(ctx context.Context, data []byte) (fsm.Result, error) {
-	f := n.raft.get().Apply(data, 0)
-	if err := n.raft.await(ctx, f); err != nil {
+	f := n.raft.Get().Apply(data, 0)
+	if err := n.raft.Await(ctx, f); err != nil {
 		return fsm.Result{}, err
 	}
 	if err, ok := f.Response().(error); ok {
@@ -44,17 +44,17 @@ func (n *Node) ProposeUnchecked(ctx context.Context, data []byte) (fsm.Result, e
 }
 
 // Candidacy returns what the node tells its peers about its part in elections.
-func (n *Node) Candidacy() peers.Candidacy { return n.status.report(peers.PollRequest{}).Candidacy }
+func (n *Node) Candidacy() peers.Candidacy { return n.status.Report(peers.PollRequest{}).Candidacy }
 
 // ClusterID returns the ID of the node's cluster.
-func (n *Node) ClusterID() string { return n.identity.clusterID() }
+func (n *Node) ClusterID() string { return n.identity.ClusterID() }
 
 // HoldTransfer makes the node behave as if a leadership transfer were in progress.
 func (n *Node) HoldTransfer(on bool) {
 	if on {
-		n.raft.beginTransfer()
+		n.raft.BeginTransfer()
 	} else {
-		n.raft.endTransfer()
+		n.raft.EndTransfer()
 	}
 }
 
@@ -65,7 +65,7 @@ func (n *Node) ListenAddress() string { return n.network.Listener().Addr().Strin
 func (n *Node) CatchUp() *snapshots.Progress { return n.upkeep.CatchUp() }
 
 // LeadingTerm returns the current term and whether the node is its leader.
-func (n *Node) LeadingTerm() (term uint64, ok bool) { return n.raft.leadingTerm() }
+func (n *Node) LeadingTerm() (term uint64, ok bool) { return n.raft.LeadingTerm() }
 
 // Reserve sends the node a bootstrap reservation on behalf of node from.
 func (n *Node) Reserve(from string, group []string, form bool) error {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/internal/metric"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
@@ -21,17 +22,17 @@ import (
 // failoverConfig is what newFailoverManager needs.
 type failoverConfig struct {
 	ID             string
-	Timeouts       timeouts
+	Timeouts       raftnode.Timeouts
 	QuotaExhausted func() bool // See cluster.Config.QuotaExhausted. May be nil.
 
-	Raft       *raftHandle
+	Raft       *raftnode.Raft
 	FSM        *fsm.FSM
 	Log        *raftlog.Stores
-	Life       *lifecycle
-	Network    *network
-	Leader     *leaderClient
-	Leadership *leadership
-	Reporter   *statusReporter
+	Life       *raftnode.Lifecycle
+	Network    *raftnode.Network
+	Leader     *raftnode.LeaderClient
+	Leadership *raftnode.Leadership
+	Reporter   *raftnode.Reporter
 	Progress   *progressMonitor
 	Requests   *requestPath
 	Clock      *peers.Clock
@@ -47,9 +48,9 @@ type failoverConfig struct {
 
 // failoverManager keeps the leadership on a node that is able to lead. Safe for concurrent use.
 type failoverManager struct {
-	raft       *raftHandle
-	life       *lifecycle
-	leadership *leadership
+	raft       *raftnode.Raft
+	life       *raftnode.Lifecycle
+	leadership *raftnode.Leadership
 	logger     *slog.Logger
 
 	paths       *pathMonitor
@@ -64,7 +65,7 @@ type failoverManager struct {
 func newFailoverManager(c failoverConfig) *failoverManager {
 	table := c.Network.Peers()
 	m := &failoverManager{raft: c.Raft, life: c.Life, leadership: c.Leadership, logger: c.Logger}
-	m.paths = &pathMonitor{raft: c.Raft, network: c.Network, interval: c.Timeouts.election(), broken: map[string]bool{}}
+	m.paths = &pathMonitor{raft: c.Raft, network: c.Network, interval: c.Timeouts.Election(), broken: map[string]bool{}}
 	e := &elector{
 		id: c.ID, timeouts: c.Timeouts, raft: c.Raft, peers: table, log: c.Log, progress: c.Progress, paths: m.paths,
 		recovery: c.Recovery, logger: c.Logger, quotaExhausted: c.QuotaExhausted,
@@ -89,7 +90,7 @@ func newFailoverManager(c failoverConfig) *failoverManager {
 		id: c.ID, timeouts: c.Timeouts, raft: c.Raft, peers: table, clock: c.Clock, disk: c.Disk, transferrer: m.transferrer,
 		progress: c.Progress, elector: e, logger: c.Logger, onDiskLevel: c.OnDiskLevel,
 	}
-	handleAdminRequest(c.Leader, callTransfer, m.transferrer.transferAsLeader)
+	raftnode.HandleAdminRequest(c.Leader, callTransfer, m.transferrer.transferAsLeader)
 	c.Reporter.Extend(func(r *peers.Report) {
 		r.Fitness = m.fitness.report()
 		r.Hears, r.Candidacy = e.report(r.Term)
@@ -99,10 +100,10 @@ func newFailoverManager(c failoverConfig) *failoverManager {
 
 // Start starts the goroutines of this package. Raft must have started.
 func (m *failoverManager) Start() {
-	m.life.spawn(m.health.run)
-	m.life.spawn(m.fitness.run)
-	m.life.spawn(m.paths.run)
-	m.life.spawn(m.stepDown.run)
+	m.life.Go(m.health.run)
+	m.life.Go(m.fitness.run)
+	m.life.Go(m.paths.run)
+	m.life.Go(m.stepDown.run)
 	m.leadership.WhileLeading(m.fitness.remeasureWhileLeading)
 }
 
@@ -118,7 +119,7 @@ func (m *failoverManager) TransferToBest(ctx context.Context) error {
 
 // HandOver implements cluster.Node.HandOver.
 func (m *failoverManager) HandOver(ctx context.Context) {
-	if !m.raft.isLeader() || len(m.raft.voters()) < 2 {
+	if !m.raft.IsLeader() || len(m.raft.Voters()) < 2 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/internal/fitness"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -26,8 +27,8 @@ const remeasureInterval = time.Second
 // package fitness.
 type fitnessMonitor struct {
 	id         string // The ID of this node.
-	timeouts   timeouts
-	raft       *raftHandle
+	timeouts   raftnode.Timeouts
+	raft       *raftnode.Raft
 	fsm        *fsm.FSM
 	log        *raftlog.Stores
 	peers      *peers.Table
@@ -48,7 +49,7 @@ func (m *fitnessMonitor) run(ctx context.Context) {
 	add(health.Unreachable, fitness.Debounce(m.checkReachable))
 	add(health.FileDescriptors, fitness.Debounce(fitness.Throttle(time.Second, fitness.FileDescriptors)))
 	add(health.SlowFsync, fitness.Debounce(m.checkFsync))
-	for ; ctx.Err() == nil; sleep(ctx, untilCheck(m.peers)) {
+	for ; ctx.Err() == nil; raftnode.Sleep(ctx, raftnode.UntilCheck(m.peers)) {
 		m.conditions.Update()
 		m.policy.Observe(m.conditions.Observations())
 		m.requests.SetMajorityBehind(m.isMajorityFlushBehind())
@@ -63,7 +64,7 @@ func (m *fitnessMonitor) isMajorityFlushBehind() bool {
 			behind++
 		}
 	}
-	return behind >= peers.Majority(len(m.raft.voters()))
+	return behind >= peers.Majority(len(m.raft.Voters()))
 }
 
 func resultOf(err error) health.Result {
@@ -76,14 +77,14 @@ func resultOf(err error) health.Result {
 // report returns the fitness of this node for its response to a poll.
 func (m *fitnessMonitor) report() fitness.Report {
 	r := m.policy.Report()
-	r.CannotReach, r.Fsync, r.WantsWrite = m.peers.CannotReach(m.raft.otherVoters()), m.latency(), m.wantsWrite.Load()
+	r.CannotReach, r.Fsync, r.WantsWrite = m.peers.CannotReach(m.raft.OtherVoters()), m.latency(), m.wantsWrite.Load()
 	r.FlushBehind = m.fsm.Storage().FlushBehind()
 	return r
 }
 
 // otherVoters returns the fitness of the other voters that have a fresh report.
 func (m *fitnessMonitor) otherVoters() map[string]fitness.Report {
-	return fitnessOf(m.peers.Fresh(m.raft.otherVoters()))
+	return fitnessOf(m.peers.Fresh(m.raft.OtherVoters()))
 }
 
 func fitnessOf(reports map[string]peers.Report) map[string]fitness.Report {
@@ -101,7 +102,7 @@ func (m *fitnessMonitor) latency() (l fitness.Latency) {
 
 func (m *fitnessMonitor) checkReachable() health.Result {
 	result := fitness.Reachability(m.id, m.otherVoters())
-	if result.State == health.Degraded && m.peers.Restarting(m.id, m.timeouts.reconnect()) {
+	if result.State == health.Degraded && m.peers.Restarting(m.id, m.timeouts.Reconnect()) {
 		return health.Result{}
 	}
 	return result
@@ -118,19 +119,19 @@ func (m *fitnessMonitor) checkFsync() health.Result {
 // on all nodes at the same time.
 func (m *fitnessMonitor) remeasure(ctx context.Context) {
 	wanted := false
-	for _, r := range m.peers.Fresh(m.raft.memberIDs()) {
+	for _, r := range m.peers.Fresh(m.raft.MemberIDs()) {
 		wanted = wanted || r.Fitness.WantsWrite
 	}
 	if !wanted || m.latency().Age < remeasureInterval/2 || m.disk.Level() != diskspace.OK {
 		return
 	}
 	// Raft only fails the entry if the leadership moves, and the next leader then takes over.
-	_ = m.raft.await(ctx, m.raft.get().Apply(entry.EncodeNoop(), remeasureInterval))
+	_ = m.raft.Await(ctx, m.raft.Get().Apply(entry.EncodeNoop(), remeasureInterval))
 }
 
 // remeasureWhileLeading calls remeasure periodically until the term is over.
 func (m *fitnessMonitor) remeasureWhileLeading(term context.Context) {
-	for ; term.Err() == nil; sleep(term, tick.Until(remeasureInterval)) {
+	for ; term.Err() == nil; raftnode.Sleep(term, tick.Until(remeasureInterval)) {
 		m.remeasure(term)
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/cluster/internal/clone"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
@@ -39,10 +40,10 @@ type preflight struct {
 	BootstrapExpect                 int
 	NoClusterFlags                  bool
 	Orchestrated                    bool // Whether cluster.Config.Siblings is set.
-	Dialer                          dialerConfig
+	Dialer                          raftnode.DialerConfig
 
-	Identity  *clusterIdentity
-	Life      *lifecycle
+	Identity  *raftnode.Identity
+	Life      *raftnode.Lifecycle
 	Log       *raftlog.Stores
 	Snapshots *snapshots.Store
 	Recovery  *recovery.State
@@ -149,7 +150,7 @@ func (p *preflight) checkPeersHaveNoCluster() error {
 	if err != nil || len(servers) != 1 {
 		return err
 	}
-	calls, release, err := openDialer(p.Dialer, wire.Identity{Node: p.ID, Cluster: p.Identity.clusterID})
+	calls, release, err := raftnode.OpenDialer(p.Dialer, wire.Identity{Node: p.ID, Cluster: p.Identity.ClusterID})
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/coordination/beat"
 )
@@ -79,7 +80,7 @@ func (p *proposer) forwardScrapes(batch []*forwardedScrape) {
 	if len(batch) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), p.timeouts.request())
+	ctx, cancel := context.WithTimeout(context.Background(), p.timeouts.Request())
 	defer cancel()
 	response, err := p.callLeader(ctx, p.leader.Context(), callProposeScrapes, encodeScrapes(batch))
 	results, _ := splitFrames(response)
@@ -131,7 +132,7 @@ func splitFrames(b []byte) (frames [][]byte, ok bool) {
 // cutWait returns when the entries of a request are due, and the rest of the request.
 func cutWait(body []byte) (due time.Time, rest []byte, err error) {
 	if len(body) < waitBytes {
-		return due, nil, fmt.Errorf("%w: the request has only %d bytes", errBadEntry, len(body))
+		return due, nil, fmt.Errorf("%w: the request has only %d bytes", raftnode.ErrBadEntry, len(body))
 	}
 	wait := min(time.Duration(binary.BigEndian.Uint64(body)), time.Second)
 	return time.Now().Add(wait), body[waitBytes:], nil
@@ -154,9 +155,9 @@ func (p *proposer) handleProposeScrapes(ctx context.Context, body []byte) (respo
 	}
 	entries, ok := splitFrames(frames)
 	if !ok || slices.ContainsFunc(entries, func(e []byte) bool { return entry.KindOf(e) != entry.KindAppend }) {
-		return nil, fmt.Errorf("%w: the request is not a list of scrapes", errBadEntry)
+		return nil, fmt.Errorf("%w: the request is not a list of scrapes", raftnode.ErrBadEntry)
 	}
-	if err := p.leader.checkLeader(); err != nil {
+	if err := p.leader.CheckLeader(); err != nil {
 		return nil, err
 	}
 	ticket, err := p.inflight.Admit(beat.WithSchedule(ctx, beat.Schedule{Gathered: due}), len(body))
@@ -206,7 +207,7 @@ func (p *proposer) flushFollowers(ctx context.Context) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, followerFlushWait)
 	defer cancel()
 	var calls sync.WaitGroup
-	for _, id := range p.raft.otherMembers() {
+	for _, id := range p.raft.OtherMembers() {
 		if p.peers.Responsive(id) {
 			calls.Go(func() { _, _ = p.calls.Call(ctx, id, callFlushScrapes, nil) })
 		}

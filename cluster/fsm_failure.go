@@ -8,6 +8,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
@@ -35,15 +36,15 @@ func (m *upkeepManager) watchFSM(ctx context.Context) {
 		}
 	}
 	m.logger.Error("The state machine has stopped; this node no longer takes part in Raft", "err", err)
-	m.raft.shutdown()
+	m.raft.Shutdown()
 	if mustExit {
-		m.life.fatal(durable.WithAdvice(err, m.dir))
+		m.life.Fatal(durable.WithAdvice(err, m.dir))
 	}
-	// Raft closes its transport only when the shutdown future is awaited, and markStopped releases
+	// Raft closes its transport only when the shutdown future is awaited, and MarkStopped releases
 	// the futures that Raft abandons. Without both, every message from another node would leak a
 	// connection and a goroutine for as long as the process runs.
-	if m.raft.await(ctx, m.raft.shutdown()) == nil {
-		m.raft.markStopped()
+	if m.raft.Await(ctx, m.raft.Shutdown()) == nil {
+		m.raft.MarkStopped()
 	}
 }
 
@@ -53,8 +54,8 @@ func (m *upkeepManager) watchFSM(ctx context.Context) {
 // election. The method returns if votes that were already in flight elect it anyway, or when ctx is
 // done.
 func (m *upkeepManager) voteWithoutLeading(ctx context.Context) {
-	for ctx.Err() == nil && !m.raft.isLeader() {
+	for ctx.Err() == nil && !m.raft.IsLeader() {
 		m.recovery.Yield(time.Now().Add(time.Minute))
-		sleep(ctx, leadershipCheckInterval)
+		raftnode.Sleep(ctx, leadershipCheckInterval)
 	}
 }

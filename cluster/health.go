@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
@@ -22,8 +23,8 @@ const stepDownInterval = 5 * time.Second
 // this node's clock and disk. If this node is an unhealthy leader, it transfers the leadership.
 type healthMonitor struct {
 	id          string // The ID of this node.
-	timeouts    timeouts
-	raft        *raftHandle
+	timeouts    raftnode.Timeouts
+	raft        *raftnode.Raft
 	peers       *peers.Table
 	clock       *peers.Clock
 	disk        *diskspace.Disk
@@ -53,7 +54,7 @@ func (h *healthMonitor) run(ctx context.Context) {
 	defer wg.Wait()
 	h.quorum.Lost, h.logged = true, map[string]loggedMember{}
 	for ctx.Err() == nil {
-		changed, others := h.peers.Changed(), h.raft.otherMembers()
+		changed, others := h.peers.Changed(), h.raft.OtherMembers()
 		h.peers.Watch(ctx, &wg, others)
 		h.progress.observe()
 		retry := h.elector.judge()
@@ -65,20 +66,20 @@ func (h *healthMonitor) run(ctx context.Context) {
 			h.logElectionTimeout(id, &m)
 			h.logged[id] = m
 		}
-		h.quorum.Observe(h.peers.Quorum(h.raft.voters(), h.id), h.raft.isLeader(), h.logger)
+		h.quorum.Observe(h.peers.Quorum(h.raft.Voters(), h.id), h.raft.IsLeader(), h.logger)
 		h.checkClock()
-		h.disk.Watch(h.id, h.raft.voters(), h.peers, h.onDiskLevel)
+		h.disk.Watch(h.id, h.raft.Voters(), h.peers, h.onDiskLevel)
 		h.stepDownIfUnhealthy(ctx, &wg)
-		wait := untilCheck(h.peers)
-		if h.timeouts.election() < 5*settledCheckInterval { // A failover would be notably later.
-			wait = tick.Until(checkInterval)
+		wait := raftnode.UntilCheck(h.peers)
+		if h.timeouts.Election() < 5*raftnode.SettledCheckInterval { // A failover would be notably later.
+			wait = tick.Until(raftnode.CheckInterval)
 		}
 		select {
 		case <-ctx.Done():
 		case <-time.After(cmp.Or(retry, wait)):
 		case <-changed:
 			// Publishing is a change itself, so an attribute that differs each time would spin.
-			sleep(ctx, minBackoff)
+			raftnode.Sleep(ctx, raftnode.MinBackoff)
 		}
 	}
 }
@@ -88,7 +89,7 @@ func (h *healthMonitor) logLiveness(id string, m *loggedMember) {
 	now := h.peers.Liveness(id)
 	if now != peers.Unreachable {
 		m.unreachableSince = time.Time{}
-	} else if m.unreachableSince = cmp.Or(m.unreachableSince, time.Now()); time.Since(m.unreachableSince) < h.timeouts.election()/2 {
+	} else if m.unreachableSince = cmp.Or(m.unreachableSince, time.Now()); time.Since(m.unreachableSince) < h.timeouts.Election()/2 {
 		return // Every node passes through this state when it starts, pauses or resumes.
 	}
 	if now == m.liveness || now == peers.Unknown {
@@ -105,7 +106,7 @@ func (h *healthMonitor) logLiveness(id string, m *loggedMember) {
 // logElectionTimeout warns once about each different election timeout of another member.
 func (h *healthMonitor) logElectionTimeout(id string, m *loggedMember) {
 	r, _ := h.peers.Get(id)
-	own, other := h.timeouts.election(), r.Process.ElectionTimeout
+	own, other := h.timeouts.Election(), r.Process.ElectionTimeout
 	if other != 0 && other != own && other != m.electionTimeout {
 		h.logger.Warn("A member has a different --cluster.election-timeout, and the longer one can delay a failover; configure all nodes alike",
 			"peer", id, "peer_timeout", other, "timeout", own)
@@ -116,7 +117,7 @@ func (h *healthMonitor) logElectionTimeout(id string, m *loggedMember) {
 // checkClock compares the clocks and logs when this node's clock becomes wrong or correct again.
 // Polls use the same network path as Raft, so the comparison works even if gossip packets are lost.
 func (h *healthMonitor) checkClock() {
-	if len(h.raft.servers()) == 0 || !h.clock.Compare(h.raft.otherMembers()) {
+	if len(h.raft.Servers()) == 0 || !h.clock.Compare(h.raft.OtherMembers()) {
 		return
 	}
 	wall, trusted, off := h.clock.Now()
@@ -133,7 +134,7 @@ func (h *healthMonitor) checkClock() {
 // or has a wrong clock, and another node is able to lead.
 func (h *healthMonitor) stepDownIfUnhealthy(ctx context.Context, wg *sync.WaitGroup) {
 	_, _, clockOff := h.clock.Now()
-	if !h.raft.isLeader() || !clockOff && h.disk.Level() == diskspace.OK || time.Since(h.lastStepDown) < stepDownInterval {
+	if !h.raft.IsLeader() || !clockOff && h.disk.Level() == diskspace.OK || time.Since(h.lastStepDown) < stepDownInterval {
 		return
 	}
 	h.lastStepDown = time.Now()

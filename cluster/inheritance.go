@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/internal/settingsvote"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -75,7 +76,7 @@ func (c *inheritanceCache) get() settingsvote.Inheritance {
 // inheritanceRecorder runs on the leader and replicates which voters inherit which settings. See
 // package inherit.
 type inheritanceRecorder struct {
-	raft      *raftHandle
+	raft      *raftnode.Raft
 	fsm       *fsm.FSM
 	peers     *peers.Table
 	cache     *inheritanceCache
@@ -97,12 +98,12 @@ func (r *inheritanceRecorder) reconcile(ctx context.Context) error {
 	r.config.fetch(ctx)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	have, reports := r.cache.get(), r.peers.Fresh(r.raft.otherVoters())
+	have, reports := r.cache.get(), r.peers.Fresh(r.raft.OtherVoters())
 	reports[r.poller.id] = r.ownReport() // The cached one may predate a reload.
 	next := settingsvote.Inheritance{Records: r.nextRecords(have, reports), Flags: have.Flags}
 	poll := r.poller.pollUnder(next, reports)
 	if !poll.HasQuorum() {
-		return errNotLeader
+		return raftnode.ErrNotLeader
 	}
 	next.Flags = poll.FlagsInEffect(have.Flags, r.fsm.Settings())
 
@@ -199,7 +200,7 @@ func (m *settingsManager) HeldOnlyBy(id string, reports map[string]peers.Report)
 	}
 	for name := range state.Flags {
 		_, hasHeirs := state.Records[inherit.Flags].Settings[name]
-		holders := slices.DeleteFunc(r.raft.voters(), func(voter string) bool { return !mayHave(voter, name) })
+		holders := slices.DeleteFunc(r.raft.Voters(), func(voter string) bool { return !mayHave(voter, name) })
 		if !hasHeirs && slices.Equal(holders, []string{id}) {
 			names = append(names, name)
 		}
@@ -222,7 +223,7 @@ func (r *inheritanceRecorder) logChanges(before, after inherit.Records) {
 	without := func(names, excluded []string) string {
 		return strings.Join(slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(excluded, name) }), ", ")
 	}
-	for _, id := range r.raft.voters() {
+	for _, id := range r.raft.Voters() {
 		was, is := before.InheritedBy(id), after.InheritedBy(id)
 		if names := without(is, was); names != "" {
 			r.logger.Info("A new node inherits the settings in which it differs, and has no vote on them while a voter that has them remains",

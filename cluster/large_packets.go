@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 )
 
 // pathMonitor finds the voters to which this node's large packets vanish, as they do on a path with a
@@ -17,8 +19,8 @@ import (
 //
 // It probes only after a connection has died, and until the probes pass.
 type pathMonitor struct {
-	raft     *raftHandle
-	network  *network
+	raft     *raftnode.Raft
+	network  *raftnode.Network
 	interval time.Duration // The least time between two probes of a node.
 
 	mu     sync.Mutex      // Protects broken.
@@ -34,16 +36,16 @@ func (p *pathMonitor) run(ctx context.Context) {
 		case <-p.network.DeadConnections():
 		}
 		var probes sync.WaitGroup
-		for _, id := range p.raft.otherVoters() {
+		for _, id := range p.raft.OtherVoters() {
 			probes.Go(func() { p.probe(ctx, id) })
 		}
-		sleep(ctx, p.interval)
+		raftnode.Sleep(ctx, p.interval)
 		probes.Wait()
 	}
 }
 
 func (p *pathMonitor) probe(ctx context.Context, id string) {
-	drops := p.network.Listener().DropsLargePackets(ctx, id, p.network.address(id))
+	drops := p.network.Listener().DropsLargePackets(ctx, id, p.network.Address(id))
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.broken[id] = drops
@@ -57,7 +59,7 @@ func (p *pathMonitor) isBroken(id string) bool {
 
 // leaderErr returns an error if large packets to the leader vanish.
 func (p *pathMonitor) leaderErr() error {
-	if leader, _ := p.raft.leader(); p.isBroken(leader) {
+	if leader, _ := p.raft.Leader(); p.isBroken(leader) {
 		return fmt.Errorf("large packets to the leader %s are lost; check the MTU of the network between the nodes", leader)
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/leftover"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
@@ -37,7 +38,7 @@ func (l *localLog) settleLeftovers() error {
 		return leftover.Discard(l.cfg.Dir) // At once, because the replay may need the disk space.
 	}
 	l.leftoverIndex = needed
-	l.life.spawn(l.discardLeftoversWhenCurrent)
+	l.life.Go(l.discardLeftoversWhenCurrent)
 	return nil
 }
 
@@ -70,7 +71,7 @@ func (l *localLog) hasImportFiles(first, last uint64) bool {
 }
 
 func (l *localLog) discardLeftoversWhenCurrent(ctx context.Context) {
-	for ; ctx.Err() == nil; sleep(ctx, time.Second) {
+	for ; ctx.Err() == nil; raftnode.Sleep(ctx, time.Second) {
 		_, caughtUp := l.freshness.Age()
 		if !caughtUp || l.recovery.Active() {
 			continue

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/internal/levelhold"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
@@ -28,13 +29,13 @@ type confirmation struct {
 
 // ConfirmUpgrade implements cluster.Node.ConfirmUpgrade.
 func (m *settingsManager) ConfirmUpgrade(ctx context.Context) (confirmation, error) {
-	ctx, cancel := withTimeout(ctx, defaultTimeout)
+	ctx, cancel := raftnode.WithTimeout(ctx, raftnode.DefaultTimeout)
 	defer cancel()
 	// The leader checks again, but one of an older release would not know the call.
 	if err := m.checkConfirmable(ctx); err != nil {
 		return confirmation{}, err
 	}
-	result, _, err := runOnLeader(ctx, m.leader, callConfirmUpgrade, adminRequest{}, m.confirmAsLeader)
+	result, _, err := raftnode.RunOnLeader(ctx, m.leader, callConfirmUpgrade, raftnode.AdminRequest{}, m.confirmAsLeader)
 	if err != nil || m.disk.Full() != nil { // A node with a full disk gets no entries.
 		return result, err
 	}
@@ -46,23 +47,23 @@ func (m *settingsManager) checkConfirmable(ctx context.Context) error {
 	if m.fsm.Settings().MinVersion >= m.fsm.Level() {
 		return nil
 	}
-	fresh := m.peers.Poll(ctx, m.raft.otherMembers()...)
-	obstacles := m.levels.obstacles(m.fsm.Level(), func(id string) (peers.Report, bool) {
+	fresh := m.peers.Poll(ctx, m.raft.OtherMembers()...)
+	obstacles := m.levels.Obstacles(m.fsm.Level(), func(id string) (peers.Report, bool) {
 		r, responded := fresh[id]
 		if id == m.id {
-			return m.levels.live(id)
+			return m.levels.Live(id)
 		}
 		return r, responded
 	})
 	if len(obstacles) > 0 {
-		return fmt.Errorf("%w: %s; all members must be up and upgraded", errRejected, strings.Join(obstacles, ", "))
+		return fmt.Errorf("%w: %s; all members must be up and upgraded", raftnode.ErrRejected, strings.Join(obstacles, ", "))
 	}
 	return nil
 }
 
 // confirmAsLeader is the leader's part of ConfirmUpgrade. The settings task raises the level, so that
 // none of its own proposals can overtake that one.
-func (m *settingsManager) confirmAsLeader(ctx context.Context, _ adminRequest) (confirmation, error) {
+func (m *settingsManager) confirmAsLeader(ctx context.Context, _ raftnode.AdminRequest) (confirmation, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(m.leader.Context(), cancel)()
@@ -75,15 +76,15 @@ func (m *settingsManager) confirmAsLeader(ctx context.Context, _ adminRequest) (
 	m.leadership.RunLeaderTask(ctx, settingsTask)
 	level := m.fsm.Settings().MinVersion
 	if level < m.fsm.Level() {
-		return confirmation{}, errNotLeader // Makes the caller retry.
+		return confirmation{}, raftnode.ErrNotLeader // Makes the caller retry.
 	}
-	return confirmation{Level: level, Raised: level > before, Index: m.raft.commitIndex()}, nil
+	return confirmation{Level: level, Raised: level > before, Index: m.raft.CommitIndex()}, nil
 }
 
 // levelHold decides on the leader when the cluster's level rises. See package levelhold.
 type levelHold struct {
 	fsm    *fsm.FSM
-	levels *formatLevels
+	levels *raftnode.Levels
 	clock  *peers.Clock
 	put    func(context.Context, kv.Changes) error
 	logger *slog.Logger
@@ -96,7 +97,7 @@ type levelHold struct {
 // it must keep its level. Calls must not overlap.
 func (h *levelHold) review(ctx context.Context) (allowed uint32, err error) {
 	facts := h.facts()
-	have, _, _ := holdRecord.Get(h.fsm) // An unreadable record only restarts the window.
+	have, _, _ := raftnode.HoldRecord.Get(h.fsm) // An unreadable record only restarts the window.
 	want := levelhold.Next(have, facts)
 	isHeld := levelhold.Applies(facts.Level, facts.Members) && !want.Ended() && h.confirmations.Load() == 0
 	if facts.Members.Complete && !isHeld {
@@ -107,9 +108,9 @@ func (h *levelHold) review(ctx context.Context) (allowed uint32, err error) {
 	}
 	var changes kv.Changes
 	if want == (levelhold.Record{}) {
-		holdRecord.Delete(&changes)
+		raftnode.HoldRecord.Delete(&changes)
 	} else {
-		holdRecord.Set(&changes, want)
+		raftnode.HoldRecord.Set(&changes, want)
 	}
 	if isHeld && want.Level != 0 && want.Elapsed == 0 {
 		h.logger.Info("All nodes are upgraded; the log format level is held so that the upgrade can be undone, until you run deucalion confirm-upgrade",
@@ -122,7 +123,7 @@ func (h *levelHold) review(ctx context.Context) (allowed uint32, err error) {
 func (h *levelHold) facts() levelhold.Facts {
 	_, now, _ := h.clock.Now()
 	facts := levelhold.Facts{
-		Level: h.fsm.Settings().MinVersion, Members: h.levels.members(), SinceUpdate: time.Since(h.updated), Now: now,
+		Level: h.fsm.Settings().MinVersion, Members: h.levels.Members(), SinceUpdate: time.Since(h.updated), Now: now,
 	}
 	// Tasks run only after the leader has applied the first entry of its term.
 	for _, t := range h.fsm.Terms() {

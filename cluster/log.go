@@ -17,6 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/internal/metric"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
@@ -47,7 +48,7 @@ type LogConfig struct {
 	BeforeWrite       func()    // May be nil.
 
 	FSM       *fsm.FSM
-	Life      *lifecycle
+	Life      *raftnode.Lifecycle
 	Snapshots *snapshots.Store
 	Disk      *diskspace.Disk
 	Freshness *flow.Freshness
@@ -62,7 +63,7 @@ type LogConfig struct {
 type localLog struct {
 	cfg       LogConfig
 	fsm       *fsm.FSM
-	life      *lifecycle
+	life      *raftnode.Lifecycle
 	snapshots *snapshots.Store
 	disk      *diskspace.Disk
 	freshness *flow.Freshness
@@ -123,7 +124,7 @@ func (l *localLog) open() (err error) {
 		Applied:      l.appliedIndex,
 		Logger:       l.logger,
 		Metrics:      raftlog.NewMetrics(l.cfg.Registerer),
-		OnFatal:      l.life.fatal,
+		OnFatal:      l.life.Fatal,
 		Files:        l.cfg.LogFiles,
 		BeforeWrite:  l.cfg.BeforeWrite,
 	}, raftlog.NodeState{

@@ -9,6 +9,7 @@ import (
 	"errors"
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
@@ -23,11 +24,11 @@ func (m *upkeepManager) DiskWarning() string {
 
 // lowFollowers returns the last log index of each follower whose disk is low, if this node leads.
 func (r *reclaimer) lowFollowers() map[string]uint64 {
-	if r.raft.get() == nil || !r.raft.isLeader() {
+	if r.raft.Get() == nil || !r.raft.IsLeader() {
 		return nil
 	}
 	positions := map[string]uint64{}
-	for id, report := range r.peers.Fresh(r.raft.otherMembers()) {
+	for id, report := range r.peers.Fresh(r.raft.OtherMembers()) {
 		if report.Disk != "" {
 			positions[id] = report.LastIndex
 		}
@@ -40,9 +41,9 @@ func (r *reclaimer) lowFollowers() map[string]uint64 {
 func (m *upkeepManager) trimLog(ctx context.Context) {
 	var before map[string]uint64
 	var limiter liblog.Limiter
-	for ; ctx.Err() == nil; sleep(ctx, tick.Until(reclaimInterval)) {
+	for ; ctx.Err() == nil; raftnode.Sleep(ctx, tick.Until(reclaimInterval)) {
 		mayBeCorrupt := m.fsm.Err() != nil || m.fsm.Corruption() != nil
-		if mayBeCorrupt || m.recovery.Active() || m.life.isStopped() {
+		if mayBeCorrupt || m.recovery.Active() || m.life.IsStopped() {
 			continue
 		}
 		now := m.reclaimer.lowFollowers()

@@ -12,6 +12,7 @@ import (
 	"slices"
 
 	"github.com/deucaliondb/deucalion/cluster/identity"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
@@ -42,13 +43,13 @@ func loopbackID() string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// tagMachines is the leader task that updates machineTags.
+// tagMachines is the leader task that updates raftnode.MachineTags.
 func (m *membership) tagMachines(ctx context.Context) error {
 	if m.fsm.Settings().MinVersion < entry.LevelAgreedConfig {
 		return nil // Older nodes would group the machines differently.
 	}
-	have, _, _ := machineTags.Get(m.fsm) // Undecodable tags are replaced.
-	hosts, others := m.network.hosts(), m.raft.otherMembers()
+	have, _, _ := raftnode.MachineTags.Get(m.fsm) // Undecodable tags are replaced.
+	hosts, others := m.network.Hosts(), m.raft.OtherMembers()
 	desired := func(reports map[string]peers.Report) map[string]string {
 		loopbacks := map[string]string{m.id: m.loopback}
 		for id, r := range reports {
@@ -66,7 +67,7 @@ func (m *membership) tagMachines(ctx context.Context) error {
 	}
 	m.logger.Info("Updating the machines that share an advertised host", "hosts", hosts, "tags", want)
 	var changes kv.Changes
-	machineTags.Set(&changes, want)
+	raftnode.MachineTags.Set(&changes, want)
 	return m.requests.PutAsLeader(ctx, changes)
 }
 

@@ -40,7 +40,7 @@ func (m Member) Attributes() attribute.Set {
 // member, so that it acts on a change at about the same time as its peers.
 func (n *Node) Members() []Member {
 	var members []Member
-	for _, id := range slices.Sorted(slices.Values(n.raft.memberIDs())) {
+	for _, id := range slices.Sorted(slices.Values(n.raft.MemberIDs())) {
 		if r, relay, live := n.peers.Live(id); live || id == n.id {
 			a := r.Attributes()
 			members = append(members, Member{
@@ -75,7 +75,7 @@ func (n *Node) CrashedAt(id string) time.Time { return n.peers.CrashedAt(id) }
 func (n *Node) MembersChanged() <-chan struct{} { return n.peers.Changed() }
 
 // Reports returns the fresh reports of the other members, by node ID. See peers.Table.Get.
-func (n *Node) Reports() map[string]peers.Report { return n.peers.Fresh(n.raft.otherMembers()) }
+func (n *Node) Reports() map[string]peers.Report { return n.peers.Fresh(n.raft.OtherMembers()) }
 
 // Alive reports whether member id is running, as far as this node knows.
 func (n *Node) Alive(id string) bool { return n.network.Alive(id) }

@@ -36,12 +36,12 @@ const (
 // would also trigger a data race in raft v1.7.3: startStopReplication replaces a follower's Server
 // while updateLastAppended reads it without a lock.
 func (m *membership) reconcile(ctx context.Context) error {
-	if m.raft.isTransferring() || !m.changeMu.TryLock() {
+	if m.raft.IsTransferring() || !m.changeMu.TryLock() {
 		return nil
 	}
 	defer m.changeMu.Unlock()
 	servers := make(map[string]raft.Server)
-	for _, s := range m.raft.servers() {
+	for _, s := range m.raft.Servers() {
 		servers[string(s.ID)] = s
 	}
 	for id := range servers {
@@ -50,7 +50,7 @@ func (m *membership) reconcile(ctx context.Context) error {
 		}
 	}
 	level := m.fsm.Settings().MinVersion
-	for _, node := range m.network.liveMembers() {
+	for _, node := range m.network.LiveMembers() {
 		s, isMember := servers[node.ID]
 		switch {
 		case m.wasRemoved(node.ID):
@@ -64,12 +64,12 @@ func (m *membership) reconcile(ctx context.Context) error {
 			}
 		case !isMember && m.canJoin(ctx, node):
 			m.logger.Info("Adding a node as non-voter", "id", node.ID, "address", node.Address)
-			f := m.raft.get().AddNonvoter(raft.ServerID(node.ID), uniqueAddress(node, servers), 0, configChangeTimeout)
+			f := m.raft.Get().AddNonvoter(raft.ServerID(node.ID), uniqueAddress(node, servers), 0, configChangeTimeout)
 			return m.awaitChange(ctx, f)
 		case isMember && s.Suffrage != raft.Voter && m.readyToPromote(ctx, node.ID) && !m.awaitsFounders():
 			delete(m.passedChecks, node.ID)
 			m.logger.Info("Promoting a node to voter because it has caught up", "id", node.ID)
-			return m.awaitChange(ctx, m.raft.get().AddVoter(s.ID, s.Address, 0, configChangeTimeout))
+			return m.awaitChange(ctx, m.raft.Get().AddVoter(s.ID, s.Address, 0, configChangeTimeout))
 		}
 	}
 	return nil
@@ -99,7 +99,7 @@ func (m *membership) canJoin(ctx context.Context, node gossip.Member) bool {
 	if err != nil || r.Err != "" {
 		return false
 	}
-	return node.ClusterID == m.identity.clusterID() || node.ClusterID == "" && (!node.HasState || hasOnlyTerm(r))
+	return node.ClusterID == m.identity.ClusterID() || node.ClusterID == "" && (!node.HasState || hasOnlyTerm(r))
 }
 
 // hasOnlyTerm reports whether a node without a cluster has an empty log and only appears to have
@@ -114,7 +114,7 @@ func hasOnlyTerm(r peers.Report) bool {
 func (m *membership) awaitChange(ctx context.Context, f raft.Future) error {
 	ctx, cancel := context.WithTimeout(ctx, configChangeTimeout)
 	defer cancel()
-	return m.raft.await(ctx, f)
+	return m.raft.Await(ctx, f)
 }
 
 // readyToPromote runs one promotion check on a non-voter and reports whether it has now passed
@@ -130,7 +130,7 @@ func (m *membership) readyToPromote(ctx context.Context, id string) bool {
 
 // KeepsUp polls node id, and reports whether it could vote and follows the log closely.
 func (m *membership) KeepsUp(ctx context.Context, id string) bool {
-	committed := m.raft.commitIndex() // Read first, so that the poll's round trip is not taken for lag.
+	committed := m.raft.CommitIndex() // Read first, so that the poll's round trip is not taken for lag.
 	r, err := m.peers.PollOne(ctx, peers.PollRequest{}, id)
 	// A node whose disk space is critical accepts no entries.
 	unhealthy := err != nil || !r.CanVote() || r.Disk == diskspace.Critical.String()
@@ -140,6 +140,6 @@ func (m *membership) KeepsUp(ctx context.Context, id string) bool {
 // awaitsFounders reports whether the first inheritance record is about to be written. It gives every
 // voter its own vote, so it must not include a new node.
 func (m *membership) awaitsFounders() bool {
-	level := max(m.fsm.Settings().MinVersion, m.levels.common())
+	level := max(m.fsm.Settings().MinVersion, m.levels.Common())
 	return level >= entry.LevelInheritance && !m.settings.HasInheritanceRecords()
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/identity"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
@@ -41,15 +42,15 @@ type membershipConfig struct {
 	RecoveryWait         time.Duration
 	Loopback             string // The result of loopbackID.
 
-	Identity   *clusterIdentity
-	Raft       *raftHandle
+	Identity   *raftnode.Identity
+	Raft       *raftnode.Raft
 	FSM        *fsm.FSM
-	Life       *lifecycle
-	Network    *network
-	Leader     *leaderClient
-	Leadership *leadership
-	Levels     *formatLevels
-	Reporter   *statusReporter
+	Life       *raftnode.Lifecycle
+	Network    *raftnode.Network
+	Leader     *raftnode.LeaderClient
+	Leadership *raftnode.Leadership
+	Levels     *raftnode.Levels
+	Reporter   *raftnode.Reporter
 	Requests   *requestPath
 	Settings   *settingsManager
 	Failover   *failoverManager
@@ -70,15 +71,15 @@ type membership struct {
 	id         string // The ID of this node.
 	loopback   string
 	siblings   orchestrator // May be nil.
-	identity   *clusterIdentity
-	raft       *raftHandle
+	identity   *raftnode.Identity
+	raft       *raftnode.Raft
 	fsm        *fsm.FSM
-	life       *lifecycle
-	network    *network
+	life       *raftnode.Lifecycle
+	network    *raftnode.Network
 	peers      *peers.Table
-	leader     *leaderClient
-	leadership *leadership
-	levels     *formatLevels
+	leader     *raftnode.LeaderClient
+	leadership *raftnode.Leadership
+	levels     *raftnode.Levels
 	requests   *requestPath
 	settings   *settingsManager
 	failover   *failoverManager
@@ -125,7 +126,7 @@ func newMembership(c membershipConfig) *membership {
 	wire.HandleJSON(calls, gossip.CallIdentity, m.clones.handleIdentity)
 	wire.HandleJSON(calls, callReserve, m.bootstrapper.handleReserve)
 	wire.HandleJSON(calls, callRemoved, m.handleRemoved)
-	handleAdminRequest(c.Leader, callRemove, m.removeAsLeader)
+	raftnode.HandleAdminRequest(c.Leader, callRemove, m.removeAsLeader)
 	return m
 }
 
@@ -136,10 +137,10 @@ func rejoiningNode(c membershipConfig) recovery.Node {
 		Started:   c.Started,
 		Wait:      c.RecoveryWait,
 		Ephemeral: c.EphemeralDir,
-		Term:      c.Raft.term,
-		Voters:    c.Raft.voters,
+		Term:      c.Raft.Term,
+		Voters:    c.Raft.Voters,
 		Seen: func() (ids []string) {
-			for _, m := range c.Network.liveMembers() {
+			for _, m := range c.Network.LiveMembers() {
 				ids = append(ids, m.ID)
 			}
 			return ids
@@ -151,20 +152,20 @@ func rejoiningNode(c membershipConfig) recovery.Node {
 }
 
 // Discover starts gossip. Raft must have started.
-func (m *membership) Discover() error { return m.network.startGossip(m.discovery) }
+func (m *membership) Discover() error { return m.network.StartGossip(m.discovery) }
 
 // Start adds the leader tasks and starts the goroutines of this package. Discover must have succeeded,
 // and the leadership must not have started.
 func (m *membership) Start() {
-	m.leadership.AddTask(leaderTaskSpec{Name: "machines", Every: reviewInterval, Do: m.tagMachines})
-	m.leadership.AddTask(leaderTaskSpec{Name: "membership", Every: membershipInterval, Do: m.reconcile})
+	m.leadership.AddTask(raftnode.LeaderTask{Name: "machines", Every: raftnode.ReviewInterval, Do: m.tagMachines})
+	m.leadership.AddTask(raftnode.LeaderTask{Name: "membership", Every: membershipInterval, Do: m.reconcile})
 	if m.siblings != nil {
 		s := &scaleDown{id: m.id, siblings: m.siblings, raft: m.raft, membership: m, logger: m.logger}
-		m.leadership.AddTask(leaderTaskSpec{Name: "dismissal", Every: scaleDownInterval, Do: s.removeDropped})
+		m.leadership.AddTask(raftnode.LeaderTask{Name: "dismissal", Every: scaleDownInterval, Do: s.removeDropped})
 	}
-	m.life.spawn(m.bootstrapper.run)
-	m.life.spawn(func(ctx context.Context) { m.recovery.Rejoin(ctx, m.rejoin) })
-	m.life.spawn(m.clones.run)
+	m.life.Go(m.bootstrapper.run)
+	m.life.Go(func(ctx context.Context) { m.recovery.Rejoin(ctx, m.rejoin) })
+	m.life.Go(m.clones.run)
 }
 
 // WaitingFor explains why the node has not yet caught up with a leader since it started.

@@ -31,13 +31,13 @@ func (n *Node) registerGauges(reg prometheus.Registerer) {
 	}
 	boolGauge("deucalion_raft_is_leader", "1 if this node is the leader.", n.IsLeader)
 	boolGauge("deucalion_raft_has_leader", "1 if this node knows a leader.", func() bool { _, ok := n.Leader(); return ok })
-	gauge("deucalion_raft_term", "Current Raft term.", func() float64 { return float64(n.raft.term()) })
-	gauge("deucalion_raft_commit_index", "Raft commit index as known to this node.", func() float64 { return float64(n.raft.commitIndex()) })
+	gauge("deucalion_raft_term", "Current Raft term.", func() float64 { return float64(n.raft.Term()) })
+	gauge("deucalion_raft_commit_index", "Raft commit index as known to this node.", func() float64 { return float64(n.raft.CommitIndex()) })
 	gauge("deucalion_raft_applied_index", "Index of the last applied log entry. The same as deucalion_fsm_applied_index.",
 		func() float64 { return float64(n.appliedIndex()) })
 	gauge("deucalion_raft_first_log_index", "First index in this node's log. A follower that needs an earlier entry must catch up from a snapshot.",
 		func() float64 { return float64(n.FirstLogIndex()) })
-	gauge("deucalion_raft_last_log_index", "Last index in this node's log.", func() float64 { return float64(n.raft.get().LastIndex()) })
+	gauge("deucalion_raft_last_log_index", "Last index in this node's log.", func() float64 { return float64(n.raft.Get().LastIndex()) })
 	gauge("deucalion_raft_log_size_bytes", "Size on disk of the Raft log and the stable store (term and vote).",
 		func() float64 { return float64(durable.Size(n.raftDir())) })
 	gauge("deucalion_raft_snapshot_index", "Index of the newest Raft snapshot. Later log entries are replayed after a crash.",

@@ -12,6 +12,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/machine"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
@@ -52,15 +53,15 @@ type Node struct {
 	cancelPersist context.CancelFunc // Aborts the snapshot that is being written, if any.
 
 	// This node as a member of a Raft group.
-	life       *lifecycle
-	identity   *clusterIdentity
-	raft       *raftHandle
-	network    *network
+	life       *raftnode.Lifecycle
+	identity   *raftnode.Identity
+	raft       *raftnode.Raft
+	network    *raftnode.Network
 	peers      *peers.Table
-	leader     *leaderClient
-	leadership *leadership
-	levels     *formatLevels
-	status     *statusReporter
+	leader     *raftnode.LeaderClient
+	leadership *raftnode.Leadership
+	levels     *raftnode.Levels
+	status     *raftnode.Reporter
 
 	// The other components.
 	progress   *progressMonitor
@@ -85,7 +86,7 @@ func (n *Node) Context() context.Context { return n.life.Context() }
 
 // Go runs fn in a goroutine. The context is canceled when the node shuts down, and Shutdown waits
 // for fn to return. Go does nothing once the node has begun to stop its goroutines.
-func (n *Node) Go(fn func(ctx context.Context)) { n.life.spawn(fn) }
+func (n *Node) Go(fn func(ctx context.Context)) { n.life.Go(fn) }
 
 // AddHealthCheck registers a check for a degraded condition of this node. See package health.
 func (n *Node) AddHealthCheck(reason health.Reason, check health.Check) {
@@ -110,7 +111,7 @@ func (n *Node) TrustedTime() (now time.Time, clockOff bool) {
 // DiskBudget returns the budget in which operations on this node reserve disk space.
 func (n *Node) DiskBudget() *diskbudget.Budget { return n.fsm.Storage().DiskBudget() }
 
-func (n *Node) timeouts() timeouts { return timeouts(n.cfg.ElectionTimeout) }
+func (n *Node) timeouts() raftnode.Timeouts { return raftnode.Timeouts(n.cfg.ElectionTimeout) }
 
 func (n *Node) raftDir() string { return filepath.Join(n.cfg.Dir, "raft") }
 

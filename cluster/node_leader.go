@@ -3,23 +3,27 @@
 
 package cluster
 
-import "context"
+import (
+	"context"
+
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
+)
 
 // Leader returns the ID of the leader as this node knows it. The information is at most one
 // election timeout old.
-func (n *Node) Leader() (id string, ok bool) { return n.raft.leader() }
+func (n *Node) Leader() (id string, ok bool) { return n.raft.Leader() }
 
 // IsLeader reports whether this node believes that it is the leader. See also ConfirmLeader.
-func (n *Node) IsLeader() bool { return n.raft.isLeader() }
+func (n *Node) IsLeader() bool { return n.raft.IsLeader() }
 
 // CurrentTerm returns the latest Raft term that this node has seen.
-func (n *Node) CurrentTerm() uint64 { return n.raft.term() }
+func (n *Node) CurrentTerm() uint64 { return n.raft.Term() }
 
 // Servers returns the IDs of all members of the Raft configuration.
-func (n *Node) Servers() (ids []string) { return n.raft.memberIDs() }
+func (n *Node) Servers() (ids []string) { return n.raft.MemberIDs() }
 
 // Voters returns the IDs of the voting members of the Raft configuration.
-func (n *Node) Voters() []string { return n.raft.voters() }
+func (n *Node) Voters() []string { return n.raft.Voters() }
 
 // Leaderless returns an error that wraps ErrNoLeader if this node has been without a leader for
 // longer than an election takes. A request that waited for a leader would then most likely time
@@ -27,7 +31,7 @@ func (n *Node) Voters() []string { return n.raft.voters() }
 func (n *Node) Leaderless() error { return n.leader.Leaderless() }
 
 // LeaderTask is a periodic task that runs only on the leader.
-type LeaderTask = leaderTaskSpec
+type LeaderTask = raftnode.LeaderTask
 
 // AddLeaderTask registers a leader task. It must be called before Start.
 func (n *Node) AddLeaderTask(d LeaderTask) { n.leadership.AddTask(d) }

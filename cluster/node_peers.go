@@ -36,7 +36,7 @@ func (n *Node) AskPeer(ctx context.Context, id, method, uri string, header http.
 // have different loopback interfaces, as behind NAT. many reports whether the cluster spans more
 // than one machine or ever did.
 func (n *Node) Machines() (machines map[string]string, many bool) {
-	machines, many = n.network.machines()
+	machines, many = n.network.Machines()
 	return machines, many || n.fsm.Settings().ManyMachines
 }
 
@@ -64,7 +64,7 @@ func (n *Node) AddStatusField(name string, value func() any) {
 // Nodes returns the status of every member of the Raft configuration, in the order of the
 // configuration. Before there is a configuration, it returns only this node. It polls the members
 // concurrently for at most a second, and the results include their status fields.
-func (n *Node) Nodes(ctx context.Context) []peers.Status { return n.status.pollMembers(ctx) }
+func (n *Node) Nodes(ctx context.Context) []peers.Status { return n.status.PollMembers(ctx) }
 
 // Removal is the result of removing a node from the cluster.
 type Removal = removalResult

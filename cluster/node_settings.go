@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/blockspace"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/internal/config/rollout"
 )
@@ -17,18 +18,18 @@ import (
 // CheckFormatLevel returns an error that wraps ErrLevel if the cluster's log format level is too
 // low for the entry b. The error names the members that must be upgraded, or the command that
 // raises a held level.
-func (n *Node) CheckFormatLevel(b []byte) error { return n.levels.check(b) }
+func (n *Node) CheckFormatLevel(b []byte) error { return n.levels.Check(b) }
 
 // RequireFormatLevel is like CheckFormatLevel, for a feature that needs the given level although it
 // has no entry kind of its own.
-func (n *Node) RequireFormatLevel(level uint32) error { return n.levels.require(level) }
+func (n *Node) RequireFormatLevel(level uint32) error { return n.levels.Require(level) }
 
 // HeldUpgrade describes an upgrade that can still be undone, because the cluster has kept its log
 // format level.
-type HeldUpgrade = heldUpgrade
+type HeldUpgrade = raftnode.HeldUpgrade
 
 // HeldUpgrade returns nil unless all members support a higher level than the cluster uses.
-func (n *Node) HeldUpgrade() *HeldUpgrade { return n.levels.held() }
+func (n *Node) HeldUpgrade() *HeldUpgrade { return n.levels.Held() }
 
 // Confirmation is the result of Node.ConfirmUpgrade.
 type Confirmation = confirmation

@@ -13,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/rebuild"
 	"github.com/deucaliondb/deucalion/cluster/internal/metric"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/machine"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
@@ -59,7 +60,7 @@ func Open(cfg Config, f *fsm.FSM, s *snapshots.Store) (_ *Node, err error) {
 		}
 	}()
 	n.disk.Measure()
-	directoryID, err := loadDirectoryID(dir, n.logger)
+	directoryID, err := raftnode.LoadDirectoryID(dir, n.logger)
 	if err != nil {
 		return nil, err
 	}
@@ -98,10 +99,10 @@ func newNode(cfg Config, id string, f *fsm.FSM, s *snapshots.Store, r *recovery.
 		freshness:  flow.NewFreshness(f),
 		conditions: health.NewTracker(cfg.Logger, cfg.Registerer),
 		clock:      peers.NewClock(cfg.Now),
-		life:       newLifecycle(cfg.OnFatal, cfg.Logger, cfg.Registerer),
-		raft:       newRaftHandle(id, f),
+		life:       raftnode.NewLifecycle(cfg.OnFatal, cfg.Logger, cfg.Registerer),
+		raft:       raftnode.NewRaft(id, f),
 	}
-	n.identity = newClusterIdentity(f, n.raftDir())
+	n.identity = raftnode.NewIdentity(f, n.raftDir())
 
 	s.Attach(id, f.StopOnWriteError)
 	persisting, cancel := context.WithCancel(context.Background())

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -34,20 +35,20 @@ const minStall = time.Second
 // prove nothing, because they are small and touch no disk.
 type progressMonitor struct {
 	id        string // The ID of this node.
-	timeouts  timeouts
-	raft      *raftHandle
+	timeouts  raftnode.Timeouts
+	raft      *raftnode.Raft
 	fsm       *fsm.FSM
 	log       *raftlog.Stores
-	life      *lifecycle
+	life      *raftnode.Lifecycle
 	peers     *peers.Table
 	freshness *flow.Freshness
 	logger    *slog.Logger
 
 	// commits holds the entries that this node has given to Raft as the leader. forwards holds those
 	// that it has sent to the leader.
-	commits, forwards stallTimer
+	commits, forwards raftnode.StallTimer
 	// backlog is pending while this node has committed entries to apply.
-	backlog stallTimer
+	backlog raftnode.StallTimer
 
 	// Only used by observe.
 	applied    uint64
@@ -63,11 +64,11 @@ type progressMonitor struct {
 // ProgressConfig is what newProgressMonitor needs.
 type ProgressConfig struct {
 	ID        string
-	Timeouts  timeouts
-	Raft      *raftHandle
+	Timeouts  raftnode.Timeouts
+	Raft      *raftnode.Raft
 	FSM       *fsm.FSM
 	Log       *raftlog.Stores
-	Life      *lifecycle
+	Life      *raftnode.Lifecycle
 	Peers     *peers.Table
 	Freshness *flow.Freshness
 	Logger    *slog.Logger
@@ -82,10 +83,10 @@ func newProgressMonitor(c ProgressConfig) *progressMonitor {
 }
 
 // Commits returns the timer of the entries that this node has given to Raft as the leader.
-func (p *progressMonitor) Commits() *stallTimer { return &p.commits }
+func (p *progressMonitor) Commits() *raftnode.StallTimer { return &p.commits }
 
 // ForwardStall returns how long the leader has answered none of the entries that this node has sent.
-func (p *progressMonitor) ForwardStall() time.Duration { return p.forwards.stall() }
+func (p *progressMonitor) ForwardStall() time.Duration { return p.forwards.Stall() }
 
 // Staleness implements cluster.Node.Staleness.
 func (p *progressMonitor) Staleness() time.Duration {
@@ -101,9 +102,9 @@ func (p *progressMonitor) Staleness() time.Duration {
 func (p *progressMonitor) run(ctx context.Context, r *readIndexer) {
 	for ctx.Err() == nil {
 		leaderCtx, start := r.leader.Context(), time.Now()
-		term := p.raft.term()
-		index, err := uint64(0), errStopped
-		if !p.life.isStopped() && p.fsm.Err() == nil {
+		term := p.raft.Term()
+		index, err := uint64(0), raftnode.ErrStopped
+		if !p.life.IsStopped() && p.fsm.Err() == nil {
 			index, err = r.readIndexOnce(ctx)
 		}
 		wait := roundRetryInterval
@@ -132,7 +133,7 @@ func (p *progressMonitor) awaitRound(ctx, leaderCtx context.Context, wait time.D
 		case <-leaderCtx.Done():
 			// Avoid a busy loop: once the node rejects requests, every leaderCtx is already
 			// canceled.
-			sleep(ctx, minBackoff)
+			raftnode.Sleep(ctx, raftnode.MinBackoff)
 		}
 		return
 	}
@@ -149,7 +150,7 @@ func (p *progressMonitor) record(start, end time.Time, index uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	// The stall is rounded and reported late, so its beginning seems to move. That is no progress.
-	if stall < p.timeouts.stall() || p.seen.IsZero() || seen.Before(p.seen) {
+	if stall < p.timeouts.Stall() || p.seen.IsZero() || seen.Before(p.seen) {
 		p.seen = seen
 	}
 }
@@ -165,7 +166,7 @@ func (p *progressMonitor) lastSeen() time.Time {
 func (p *progressMonitor) advancing() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return max(time.Since(p.seen), time.Since(p.appliedAt)) < p.timeouts.stall()
+	return max(time.Since(p.seen), time.Since(p.appliedAt)) < p.timeouts.Stall()
 }
 
 // observe checks whether the FSM has advanced. It must be called with each health check.
@@ -173,24 +174,24 @@ func (p *progressMonitor) observe() {
 	applied, _ := p.fsm.Applied()
 	if applied != p.applied {
 		p.applied = applied
-		p.commits.advance()
-		p.backlog.advance()
+		p.commits.Advance()
+		p.backlog.Advance()
 		p.mu.Lock()
 		p.appliedAt = time.Now()
 		p.mu.Unlock()
 	}
 	// A follower is also behind if the entries or the commit index do not reach it. That is not its
 	// own fault, and must not keep it from giving up on the leader.
-	if hasBacklog := p.freshness.Behind() && p.raft.commitIndex() > applied; hasBacklog != p.hasBacklog {
+	if hasBacklog := p.freshness.Behind() && p.raft.CommitIndex() > applied; hasBacklog != p.hasBacklog {
 		if p.hasBacklog = hasBacklog; hasBacklog {
-			p.backlog.begin()
+			p.backlog.Begin()
 		} else {
-			p.backlog.end(true)
+			p.backlog.End(true)
 		}
 	}
 	stall := max(p.leaderStall(), p.log.PendingWrite())
 	switch {
-	case stall >= p.timeouts.election() && !p.warned:
+	case stall >= p.timeouts.Election() && !p.warned:
 		p.warned = true
 		p.logger.Warn("Log entries are not being committed", "cause", p.cause())
 	case stall < minStall && p.warned:
@@ -202,9 +203,9 @@ func (p *progressMonitor) observe() {
 // leaderStall returns how long the leader has had pending entries without applying any. The result
 // is rounded down, so that a busy leader's report does not change all the time.
 func (p *progressMonitor) leaderStall() time.Duration {
-	term, leader := p.raft.termAndLeader()
+	term, leader := p.raft.TermAndLeader()
 	if leader == p.id {
-		if stall := p.commits.stall(); stall >= minStall {
+		if stall := p.commits.Stall(); stall >= minStall {
 			return stall.Truncate(minStall / 2)
 		}
 	} else if leader != "" {
@@ -217,12 +218,12 @@ func (p *progressMonitor) leaderStall() time.Duration {
 
 // stuck reports whether this node's own disk or FSM is not making progress.
 func (p *progressMonitor) stuck() bool {
-	return p.backlog.stall() >= p.timeouts.election() || p.log.PendingWrite() >= p.timeouts.election()
+	return p.backlog.Stall() >= p.timeouts.Election() || p.log.PendingWrite() >= p.timeouts.Election()
 }
 
 // cause explains why this node sees no progress.
 func (p *progressMonitor) cause() string {
-	leader, known := p.raft.leader()
+	leader, known := p.raft.Leader()
 	stall, write := p.leaderStall(), p.log.PendingWrite()
 	switch {
 	case write >= minStall:
@@ -234,7 +235,7 @@ func (p *progressMonitor) cause() string {
 			"check the disks and CPU limits of the nodes, and the MTU of the network between them", leader, stall)
 	case p.freshness.Behind():
 		applied, _ := p.fsm.Applied()
-		return fmt.Sprintf("this node is behind the leader %s, at applied index %d and log index %d", leader, applied, p.raft.get().LastIndex())
+		return fmt.Sprintf("this node is behind the leader %s, at applied index %d and log index %d", leader, applied, p.raft.Get().LastIndex())
 	}
 	return fmt.Sprintf("the leader %s does not respond, or has no quorum", leader)
 }

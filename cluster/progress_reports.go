@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 )
 
@@ -27,7 +28,7 @@ type verifiedTerm struct {
 }
 
 func (p *progressMonitor) setVerified(term uint64, at time.Time, succeeded bool) {
-	if !succeeded || term != p.raft.term() {
+	if !succeeded || term != p.raft.Term() {
 		term = 0
 	}
 	p.mu.Lock()
@@ -38,7 +39,7 @@ func (p *progressMonitor) setVerified(term uint64, at time.Time, succeeded bool)
 // reportsReplaceRound reports whether reports have confirmed the leader in the last interval, and
 // can be expected to do so again.
 func (p *progressMonitor) reportsReplaceRound() bool {
-	if p.timeouts.election() > 5*roundInterval { // Reports are then rarer than rounds.
+	if p.timeouts.Election() > 5*roundInterval { // Reports are then rarer than rounds.
 		return false
 	}
 	p.mu.Lock()
@@ -50,17 +51,17 @@ func (p *progressMonitor) reportsReplaceRound() bool {
 // observeReports records the progress that the latest reports prove. It does so only in a settled
 // cluster, because a real round also tests the leader's own connections.
 func (p *progressMonitor) observeReports() {
-	if !p.peers.Settled(settleTime) || p.life.isStopped() || p.fsm.Err() != nil {
+	if !p.peers.Settled(raftnode.SettleTime) || p.life.IsStopped() || p.fsm.Err() != nil {
 		return
 	}
 	var reports []timedReport
-	for _, id := range p.raft.voters() {
+	for _, id := range p.raft.Voters() {
 		r := timedReport{}
 		r.Report, r.builtAt = p.peers.BuiltAt(id)
 		if id == p.id {
 			r.builtAt = time.Now()
-			r.Term, r.Leader = p.raft.leadingTerm()
-			r.CommitIndex = p.raft.commitIndex()
+			r.Term, r.Leader = p.raft.LeadingTerm()
+			r.CommitIndex = p.raft.CommitIndex()
 		}
 		reports = append(reports, r)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/reserve"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/internal/window"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/wire"
@@ -28,12 +29,12 @@ const callPropose = "propose"
 
 // proposer admits entries, forwards them to the leader and, on the leader, hands them to Raft.
 type proposer struct {
-	timeouts timeouts
-	raft     *raftHandle
+	timeouts raftnode.Timeouts
+	raft     *raftnode.Raft
 	calls    *wire.RPC
-	leader   *leaderClient
+	leader   *raftnode.LeaderClient
 	fsm      *fsm.FSM
-	levels   *formatLevels
+	levels   *raftnode.Levels
 	space    func() reserve.Space
 	progress *progressMonitor
 	metrics  *requestMetrics
@@ -76,11 +77,11 @@ func proposalResultLabel(err error) string {
 	switch {
 	case err == nil:
 		return "ok"
-	case errors.Is(err, errOverloaded):
+	case errors.Is(err, raftnode.ErrOverloaded):
 		return "overloaded"
-	case errors.Is(err, errDiskFull):
+	case errors.Is(err, raftnode.ErrDiskFull):
 		return "disk_full"
-	case errors.Is(err, errNoLeader):
+	case errors.Is(err, raftnode.ErrNoLeader):
 		return "no_leader"
 	default:
 		return "error"
@@ -89,15 +90,15 @@ func proposalResultLabel(err error) string {
 
 func (p *proposer) propose(ctx context.Context, data []byte) (fsm.Result, error) {
 	if len(data) > maxEntryBytes {
-		return fsm.Result{}, fmt.Errorf("%w: the entry has %d bytes, the limit is %d", errTooLarge, len(data), maxEntryBytes)
+		return fsm.Result{}, fmt.Errorf("%w: the entry has %d bytes, the limit is %d", raftnode.ErrTooLarge, len(data), maxEntryBytes)
 	}
 	ticket, err := p.admit(ctx, data)
 	if err != nil {
 		return fsm.Result{}, err
 	}
 	defer ticket.Release()
-	res, attempts, err := retry(ctx, p.leader, func(ctx, leaderCtx context.Context) (fsm.Result, error) {
-		if p.raft.isLeader() {
+	res, attempts, err := raftnode.Retry(ctx, p.leader, func(ctx, leaderCtx context.Context) (fsm.Result, error) {
+		if p.raft.IsLeader() {
 			return p.checkAndCommit(ctx, data, ticket)
 		}
 		return p.forward(ctx, leaderCtx, data)
@@ -107,23 +108,23 @@ func (p *proposer) propose(ctx context.Context, data []byte) (fsm.Result, error)
 }
 
 func (p *proposer) proposeAsLeader(ctx context.Context, data []byte) (fsm.Result, error) {
-	term := p.raft.term()
-	if !p.raft.isLeader() {
-		return fsm.Result{}, errNotLeader
+	term := p.raft.Term()
+	if !p.raft.IsLeader() {
+		return fsm.Result{}, raftnode.ErrNotLeader
 	}
 	ticket, err := p.admit(ctx, data)
 	if err != nil {
 		return fsm.Result{}, err
 	}
 	defer ticket.Release()
-	ctx, cancel := context.WithTimeout(ctx, p.timeouts.request())
+	ctx, cancel := context.WithTimeout(ctx, p.timeouts.Request())
 	defer cancel()
 	res, err := p.checkAndCommit(ctx, data, ticket)
 	// Raft rejects entries during a leadership transfer, whose outcome decides whether they are needed.
 	for errors.Is(err, raft.ErrLeadershipTransferInProgress) && ctx.Err() == nil {
-		sleep(ctx, maxBackoff)
-		if !p.raft.isLeader() || p.raft.term() != term {
-			return fsm.Result{}, errNotLeader
+		raftnode.Sleep(ctx, raftnode.MaxBackoff)
+		if !p.raft.IsLeader() || p.raft.Term() != term {
+			return fsm.Result{}, raftnode.ErrNotLeader
 		}
 		res, err = p.checkAndCommit(ctx, data, ticket)
 	}
@@ -136,7 +137,7 @@ func (p *proposer) proposeAsLeader(ctx context.Context, data []byte) (fsm.Result
 // admit checks that all members can decode the entry, then waits briefly until the entry fits into
 // the limit on in-flight bytes.
 func (p *proposer) admit(ctx context.Context, data []byte) (*flow.Ticket, error) {
-	if err := p.levels.check(data); err != nil {
+	if err := p.levels.Check(data); err != nil {
 		return nil, err
 	}
 	if urgent.FromContext(ctx) {
@@ -156,7 +157,7 @@ func (p *proposer) forward(ctx, leaderCtx context.Context, data []byte) (res fsm
 		b, err = p.forwardOnBeat(ctx, schedule, data)
 	}
 	// The leader rejects a batch as a whole, so a bad entry may be that of another scrape.
-	if !onBeat || errors.Is(err, errBadEntry) {
+	if !onBeat || errors.Is(err, raftnode.ErrBadEntry) {
 		b, err = p.callLeader(ctx, leaderCtx, callPropose, data)
 	}
 	if err != nil {
@@ -170,15 +171,15 @@ func (p *proposer) forward(ctx, leaderCtx context.Context, data []byte) (res fsm
 
 // callLeader sends entries with the named RPC, and returns the response.
 func (p *proposer) callLeader(ctx, leaderCtx context.Context, name string, body []byte) ([]byte, error) {
-	p.progress.forwards.begin()
-	b, err := p.leader.call(ctx, leaderCtx, 0, name, body)
-	p.progress.forwards.end(err == nil || isPermanent(err)) // A rejection shows that the leader works.
+	p.progress.forwards.Begin()
+	b, err := p.leader.Call(ctx, leaderCtx, 0, name, body)
+	p.progress.forwards.End(err == nil || raftnode.IsPermanent(err)) // A rejection shows that the leader works.
 	return b, err
 }
 
 // handlePropose serves an entry that another node has forwarded.
 func (p *proposer) handlePropose(ctx context.Context, data []byte) ([]byte, error) {
-	if err := p.leader.checkLeader(); err != nil {
+	if err := p.leader.CheckLeader(); err != nil {
 		return nil, err
 	}
 	ticket, err := p.admit(ctx, data)
@@ -211,7 +212,7 @@ func (p *proposer) check(ctx context.Context, data []byte) error {
 		return err
 	}
 	if err := p.fsm.Check(data); err != nil {
-		return fmt.Errorf("%w: %w", errBadEntry, err)
+		return fmt.Errorf("%w: %w", raftnode.ErrBadEntry, err)
 	}
 	for _, check := range p.checks {
 		if err := check(ctx, data); err != nil {
@@ -226,7 +227,7 @@ func (p *proposer) check(ctx context.Context, data []byte) error {
 func (p *proposer) checkDiskSpace(data []byte) error {
 	err := p.space().CheckProposal(data)
 	if errors.Is(err, reserve.ErrHandingOver) {
-		return fmt.Errorf("%w: %w", errNotLeader, err)
+		return fmt.Errorf("%w: %w", raftnode.ErrNotLeader, err)
 	}
 	return err
 }

@@ -10,6 +10,7 @@ import (
 	"fmt"
 
 	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/cluster/wire"
@@ -25,9 +26,9 @@ const (
 // readIndexer implements Raft's read index protocol, on the leader and on followers.
 type readIndexer struct {
 	id         string // The ID of this node.
-	timeouts   timeouts
-	raft       *raftHandle
-	leader     *leaderClient
+	timeouts   raftnode.Timeouts
+	raft       *raftnode.Raft
+	leader     *raftnode.LeaderClient
 	calls      *wire.RPC
 	fsm        *fsm.FSM
 	recovery   *recovery.State
@@ -50,7 +51,7 @@ func newReadIndexer(c requestConfig, m *requestMetrics) *readIndexer {
 
 // readIndexOnce joins the next round and returns its read index. It does not retry.
 func (r *readIndexer) readIndexOnce(ctx context.Context) (uint64, error) {
-	if r.raft.isLeader() {
+	if r.raft.IsLeader() {
 		return r.leaderRounds.Do(ctx)
 	}
 	return r.followerRounds.Do(ctx)
@@ -58,12 +59,12 @@ func (r *readIndexer) readIndexOnce(ctx context.Context) (uint64, error) {
 
 // followerRound requests a read index from the leader.
 func (r *readIndexer) followerRound(ctx context.Context) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, r.timeouts.request())
+	ctx, cancel := context.WithTimeout(ctx, r.timeouts.Request())
 	defer cancel()
-	b, err := r.leader.call(ctx, r.leader.Context(), 0, callReadIndex, r.divergence.position())
-	if errors.Is(err, errTooLarge) && r.fsm.Settings().MinVersion < entry.LevelTerms {
+	b, err := r.leader.Call(ctx, r.leader.Context(), 0, callReadIndex, r.divergence.position())
+	if errors.Is(err, raftnode.ErrTooLarge) && r.fsm.Settings().MinVersion < entry.LevelTerms {
 		// The leader runs an older release, which accepts only an empty request.
-		b, err = r.leader.call(ctx, r.leader.Context(), 0, callReadIndex, nil)
+		b, err = r.leader.Call(ctx, r.leader.Context(), 0, callReadIndex, nil)
 	}
 	if err == nil && len(b) == len(divergedPrefix)+8 {
 		return 0, r.divergence.discardAfter(binary.BigEndian.Uint64(b[len(divergedPrefix):]))
@@ -84,7 +85,7 @@ func decodeUint64(b []byte, err error) (uint64, error) {
 
 // handleReadIndex serves followerRound. position is empty if the follower runs an older release.
 func (r *readIndexer) handleReadIndex(ctx context.Context, position []byte) ([]byte, error) {
-	if err := r.leader.checkLeader(); err != nil {
+	if err := r.leader.CheckLeader(); err != nil {
 		return nil, err
 	}
 	index, err := r.leaderRounds.Do(ctx)
@@ -112,7 +113,7 @@ func (r *readIndexer) handleReadIndex(ctx context.Context, position []byte) ([]b
 // suspended VM) with such a response in its socket buffer serves a stale read. And it waits for
 // Raft's main loop, and thus for the disk.
 func (r *readIndexer) leaderRound(ctx context.Context) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, r.timeouts.request())
+	ctx, cancel := context.WithTimeout(ctx, r.timeouts.Request())
 	defer cancel()
 	// A round of an earlier term must not delay the first round of the next one.
 	defer context.AfterFunc(r.leader.Context(), cancel)()
@@ -126,26 +127,26 @@ func (r *readIndexer) leaderRound(ctx context.Context) (uint64, error) {
 }
 
 func (r *readIndexer) confirmedIndex(ctx context.Context) (uint64, error) {
-	term := r.raft.term()
-	if !r.raft.isLeader() || r.raft.isTransferring() {
-		return 0, errNotLeader
+	term := r.raft.Term()
+	if !r.raft.IsLeader() || r.raft.IsTransferring() {
+		return 0, raftnode.ErrNotLeader
 	}
 	if _, appliedTerm := r.fsm.Applied(); appliedTerm != term {
-		return 0, fmt.Errorf("%w: no entry of term %d has been applied yet", errNotLeader, term)
+		return 0, fmt.Errorf("%w: no entry of term %d has been applied yet", raftnode.ErrNotLeader, term)
 	}
-	index := r.raft.commitIndex()
+	index := r.raft.CommitIndex()
 	if err := r.confirmTerm(ctx, term); err != nil {
 		return 0, fmt.Errorf("leadership not confirmed: %w", err)
 	}
-	if r.raft.term() != term || !r.raft.isLeader() {
-		return 0, errNotLeader
+	if r.raft.Term() != term || !r.raft.IsLeader() {
+		return 0, raftnode.ErrNotLeader
 	}
 	return index, nil
 }
 
 // confirmTerm asks all other voters concurrently and returns nil as soon as a quorum is in term.
 func (r *readIndexer) confirmTerm(ctx context.Context, term uint64) error {
-	voters := r.raft.voters()
+	voters := r.raft.Voters()
 	need := peers.Majority(len(voters))
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // Abandon the requests that are no longer needed.
@@ -175,13 +176,13 @@ func (r *readIndexer) confirmTerm(ctx context.Context, term uint64) error {
 func (r *readIndexer) checkVoterTerm(ctx context.Context, id string, term uint64) error {
 	t, err := decodeUint64(r.calls.Call(ctx, id, callTerm, nil))
 	if err == nil && t != term {
-		err = fmt.Errorf("%w: %s is in term %d, not %d", errNotLeader, id, t, term)
+		err = fmt.Errorf("%w: %s is in term %d, not %d", raftnode.ErrNotLeader, id, t, term)
 	}
 	return err
 }
 
 // handleTerm serves checkVoterTerm.
 func (r *readIndexer) handleTerm(context.Context, []byte) ([]byte, error) {
-	term, err := r.recovery.Term(r.raft.term())
+	term, err := r.recovery.Term(r.raft.Term())
 	return binary.BigEndian.AppendUint64(nil, term), err
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 )
 
@@ -35,10 +36,10 @@ func (n *Node) Ready() error {
 
 // HasCaughtUp reports whether this node has completed its startup: it has caught up with a leader at
 // least once, and has compared its clock with those of the other nodes.
-func (n *Node) HasCaughtUp() bool { return hasCaughtUp(n.freshness, n.clock) }
+func (n *Node) HasCaughtUp() bool { return raftnode.HasCaughtUp(n.freshness, n.clock) }
 
 // Stopping reports whether this node is shutting down or was removed from the cluster.
-func (n *Node) Stopping() bool { return n.life.isDraining() || n.life.removal() != nil }
+func (n *Node) Stopping() bool { return n.life.IsDraining() || n.life.Removal() != nil }
 
 // Recovering returns an error that wraps ErrNotReady while this node cannot vote because it has lost
 // its Raft state. It may serve requests by then, but stopping another voter could cost the quorum.
@@ -50,11 +51,11 @@ func (n *Node) Recovering() error {
 }
 
 func (n *Node) checkReady() error {
-	if removed := n.life.removal(); removed != nil {
+	if removed := n.life.Removal(); removed != nil {
 		return removed
 	}
 	switch {
-	case n.life.isDraining():
+	case n.life.IsDraining():
 		return ErrStopped
 	case n.fsm.Err() != nil:
 		return fmt.Errorf("%w: %w", ErrFSMFailed, n.fsm.Err())
@@ -79,10 +80,10 @@ func (n *Node) checkReady() error {
 		return errors.New("the clock has not been compared with the clocks of the other nodes yet")
 	}
 	if q := n.quorum(); q.Lost() {
-		return errors.New(n.network.explain(q.Warning()))
+		return errors.New(n.network.Explain(q.Warning()))
 	}
 	if staleness > n.cfg.MaxStaleness {
-		err := fmt.Errorf("no confirmation from a leader for %s: %s", staleness.Round(time.Millisecond), n.network.explain(n.progress.cause()))
+		err := fmt.Errorf("no confirmation from a leader for %s: %s", staleness.Round(time.Millisecond), n.network.Explain(n.progress.cause()))
 		if n.progress.advancing() && n.failover.LeaderPathErr() == nil {
 			return fmt.Errorf("%w (%w)", err, ErrLagging)
 		}
@@ -94,4 +95,4 @@ func (n *Node) checkReady() error {
 // HasQuorum reports whether this node belongs to a cluster and a quorum of its voters responds.
 func (n *Node) HasQuorum() bool { return !n.quorum().Lost() }
 
-func (n *Node) quorum() peers.Quorum { return n.peers.Quorum(n.raft.voters(), n.id) }
+func (n *Node) quorum() peers.Quorum { return n.peers.Quorum(n.raft.Voters(), n.id) }

@@ -10,17 +10,18 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/rebuild"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 )
 
 // confirmRebuild cancels a requested rebuild unless the other voters can still replace the data.
-func confirmRebuild(dir string, grounds rebuild.Grounds, dialer dialerConfig, clock *peers.Clock, logger *slog.Logger) error {
+func confirmRebuild(dir string, grounds rebuild.Grounds, dialer raftnode.DialerConfig, clock *peers.Clock, logger *slog.Logger) error {
 	if len(grounds.Voters) == 0 {
 		return rebuild.Cancel(dir)
 	}
 	clusterID := identity.Cluster(filepath.Join(dir, "raft"))
-	calls, release, err := openDialer(dialer, wire.Identity{
+	calls, release, err := raftnode.OpenDialer(dialer, wire.Identity{
 		Node: grounds.Self, Cluster: func() string { return clusterID }, Address: func(id string) string { return grounds.Voters[id] },
 	})
 	if err != nil {

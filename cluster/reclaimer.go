@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/reclaim"
 	"github.com/deucaliondb/deucalion/cluster/internal/metric"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
@@ -44,9 +45,9 @@ const (
 // reclaimer frees pinned blocks and quarantined files; see package reclaim. It needs no new log
 // entry and no quorum, because full disks may prevent both.
 type reclaimer struct {
-	raft        *raftHandle
+	raft        *raftnode.Raft
 	fsm         *fsm.FSM
-	life        *lifecycle
+	life        *raftnode.Lifecycle
 	log         *localLog
 	peers       *peers.Table
 	disk        *diskspace.Disk
@@ -77,7 +78,7 @@ func newReclaimer(c upkeepConfig, s *snapshotter) *reclaimer {
 	return &reclaimer{
 		raft: c.Raft, fsm: c.FSM, life: c.Life, log: c.Log, peers: c.Network.Peers(), disk: c.Disk, store: c.Snapshots,
 		snapshotter: s, usage: usage, quarantine: reclaim.Quarantine{Dir: c.Dir, Logger: c.Logger}, recovery: c.Recovery,
-		caughtUp: func() bool { return hasCaughtUp(c.Freshness, c.Clock) },
+		caughtUp: func() bool { return raftnode.HasCaughtUp(c.Freshness, c.Clock) },
 		clock:    c.Clock, logger: c.Logger, requests: make(chan chan struct{}),
 		failures: metric.Counter(c.Registerer, "deucalion_disk_reclaim_failures_total",
 			"Failed attempts to free quarantined files, deleted series, or the blocks that only Raft snapshots and imports keep on disk."),
@@ -104,7 +105,7 @@ func (r *reclaimer) run(ctx context.Context) {
 
 // releaseIfUrgent implements diskbudget.Budget.ReleasePinned.
 func (r *reclaimer) releaseIfUrgent(ctx context.Context) {
-	started := r.raft.get() != nil
+	started := r.raft.Get() != nil
 	if !started || r.urgency() != reclaim.Now {
 		return
 	}
@@ -128,7 +129,7 @@ func (r *reclaimer) step(ctx context.Context) {
 	// After corruption, a pinned block may be the only intact copy.
 	mayBeCorrupt := r.fsm.Err() != nil || r.fsm.Corruption() != nil
 	backingOff := time.Now().Before(r.retryAt)
-	if mayBeCorrupt || r.life.isStopped() || backingOff {
+	if mayBeCorrupt || r.life.IsStopped() || backingOff {
 		return
 	}
 	r.expireQuarantined()
@@ -274,7 +275,7 @@ func (r *reclaimer) neededByPeer(index uint64) bool {
 	if r.lowLongerThan(maxImportWait) {
 		return false
 	}
-	return slices.ContainsFunc(r.raft.otherMembers(), func(id string) bool {
+	return slices.ContainsFunc(r.raft.OtherMembers(), func(id string) bool {
 		report, _ := r.peers.Get(id)
 		alive := r.peers.Liveness(id).Alive()
 		// A member that is down can repair itself later, and must not stop the writes of the others.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -42,33 +43,33 @@ type removalResult struct {
 
 // RemovePeer implements cluster.Node.RemovePeer.
 func (m *membership) RemovePeer(ctx context.Context, id string) (*removalResult, error) {
-	return m.remove(ctx, adminRequest{Target: id, Permanent: true})
+	return m.remove(ctx, raftnode.AdminRequest{Target: id, Permanent: true})
 }
 
 // ForceRemovePeer implements cluster.Node.ForceRemovePeer.
 func (m *membership) ForceRemovePeer(ctx context.Context, id string) (*removalResult, error) {
-	return m.remove(ctx, adminRequest{Target: id, Permanent: true, Force: true})
+	return m.remove(ctx, raftnode.AdminRequest{Target: id, Permanent: true, Force: true})
 }
 
 // SuspendPeer implements cluster.Node.SuspendPeer.
 func (m *membership) SuspendPeer(ctx context.Context, id string) (*removalResult, error) {
-	return m.remove(ctx, adminRequest{Target: id})
+	return m.remove(ctx, raftnode.AdminRequest{Target: id})
 }
 
-func (m *membership) remove(ctx context.Context, req adminRequest) (*removalResult, error) {
+func (m *membership) remove(ctx context.Context, req raftnode.AdminRequest) (*removalResult, error) {
 	id := req.Target
-	wasMember := slices.Contains(m.raft.memberIDs(), id)
-	removal, attempts, err := runOnLeader(ctx, m.leader, callRemove, req, m.removeAsLeader)
-	removed, isRemoved := errors.AsType[*removedError](m.life.removal())
+	wasMember := slices.Contains(m.raft.MemberIDs(), id)
+	removal, attempts, err := raftnode.RunOnLeader(ctx, m.leader, callRemove, req, m.removeAsLeader)
+	removed, isRemoved := errors.AsType[*removedError](m.life.Removal())
 	switch {
 	case err == nil:
 		return removal, nil
 	case isRemoved && id == m.id: // This node left the cluster before the response arrived.
 		return &removed.notice.removalResult, nil
-	case wasMember && attempts > 1 && errors.Is(err, errUnknownNode): // An earlier attempt succeeded.
+	case wasMember && attempts > 1 && errors.Is(err, raftnode.ErrUnknownNode): // An earlier attempt succeeded.
 		return &removalResult{}, nil
-	case errors.Is(err, errNoLeader):
-		q := m.peers.Quorum(m.raft.voters(), m.id)
+	case errors.Is(err, raftnode.ErrNoLeader):
+		q := m.peers.Quorum(m.raft.Voters(), m.id)
 		if q.Missing(id) {
 			err = fmt.Errorf("%w; the vote of node %s is needed to remove it: start it again, and remove it while it runs", err, id)
 		}
@@ -80,10 +81,10 @@ func (m *membership) remove(ctx context.Context, req adminRequest) (*removalResu
 }
 
 // removeAsLeader is the leader's part of RemovePeer.
-func (m *membership) removeAsLeader(ctx context.Context, req adminRequest) (*removalResult, error) {
+func (m *membership) removeAsLeader(ctx context.Context, req raftnode.AdminRequest) (*removalResult, error) {
 	// A leader without a quorum is about to step down.
-	if m.raft.isTransferring() || m.peers.Quorum(m.raft.voters(), m.id).Lost() {
-		return nil, errNotLeader
+	if m.raft.IsTransferring() || m.peers.Quorum(m.raft.Voters(), m.id).Lost() {
+		return nil, raftnode.ErrNotLeader
 	}
 	if !m.changeMu.TryLock() {
 		return nil, errChangeInProgress
@@ -91,11 +92,11 @@ func (m *membership) removeAsLeader(ctx context.Context, req adminRequest) (*rem
 	defer m.changeMu.Unlock()
 	id := req.Target
 	held, err := m.checkRemoval(ctx, req)
-	if errors.Is(err, errUnknownNode) {
+	if errors.Is(err, raftnode.ErrUnknownNode) {
 		// An earlier attempt may have appended the removal without committing it. The node is a
 		// member until that entry commits, so commit another entry before reporting the node as
 		// unknown.
-		if e := m.awaitChange(ctx, m.raft.get().Apply(entry.EncodeNoop(), configChangeTimeout)); e != nil {
+		if e := m.awaitChange(ctx, m.raft.Get().Apply(entry.EncodeNoop(), configChangeTimeout)); e != nil {
 			err = fmt.Errorf("confirm that node %s is not a member: %w", id, e)
 		}
 	}
@@ -108,18 +109,18 @@ func (m *membership) removeAsLeader(ctx context.Context, req adminRequest) (*rem
 		if err := m.failover.TransferToBest(ctx); err != nil {
 			return nil, fmt.Errorf("transfer leadership before removing the leader: %w", err)
 		}
-		return nil, errNotLeader // The caller retries on the new leader.
+		return nil, raftnode.ErrNotLeader // The caller retries on the new leader.
 	}
 	if req.Permanent {
 		if err := m.recordRemoval(ctx, id); err != nil {
 			return nil, fmt.Errorf("record the removal of node %s: %w", id, err)
 		}
 	}
-	f := m.raft.get().RemoveServer(raft.ServerID(id), 0, configChangeTimeout)
+	f := m.raft.Get().RemoveServer(raft.ServerID(id), 0, configChangeTimeout)
 	if err := m.awaitChange(ctx, f); err != nil {
 		return nil, fmt.Errorf("remove node %s: %w", id, err)
 	}
-	removal := &removalResult{Index: f.Index(), Voters: m.raft.voters()}
+	removal := &removalResult{Index: f.Index(), Voters: m.raft.Voters()}
 	if req.Force && len(held) > 0 {
 		if err := m.settings.Release(ctx, held); err != nil {
 			return nil, fmt.Errorf("node %s is removed, but its retention settings may stay in effect: %w", id, err)
@@ -137,18 +138,18 @@ func (m *membership) removeAsLeader(ctx context.Context, req adminRequest) (*rem
 
 // checkRemoval returns an error if the node is not a member or cannot be removed safely. held lists
 // the settings in effect that only this node has.
-func (m *membership) checkRemoval(ctx context.Context, req adminRequest) (held []string, _ error) {
+func (m *membership) checkRemoval(ctx context.Context, req raftnode.AdminRequest) (held []string, _ error) {
 	id := req.Target
-	if !slices.Contains(m.raft.memberIDs(), id) {
-		return nil, fmt.Errorf("%w: %s is not a cluster member", errUnknownNode, id)
+	if !slices.Contains(m.raft.MemberIDs(), id) {
+		return nil, fmt.Errorf("%w: %s is not a cluster member", raftnode.ErrUnknownNode, id)
 	}
-	voters := m.raft.voters()
+	voters := m.raft.Voters()
 	if !slices.Contains(voters, id) {
 		return nil, nil
 	}
 	remaining := slices.DeleteFunc(voters, func(v string) bool { return v == id })
 	if len(remaining) == 0 {
-		return nil, fmt.Errorf("%w: node %s is the only voter; to shut the cluster down, stop the node", errRejected, id)
+		return nil, fmt.Errorf("%w: node %s is the only voter; to shut the cluster down, stop the node", raftnode.ErrRejected, id)
 	}
 	reports := m.peers.Poll(ctx, remaining...)
 	var unable []string
@@ -161,13 +162,13 @@ func (m *membership) checkRemoval(ctx context.Context, req adminRequest) (held [
 	}
 	if able := len(remaining) - len(unable); able < peers.Majority(len(remaining)) {
 		return nil, fmt.Errorf("%w: without node %s only %d of %d voters could vote, which is not a quorum; first bring back or remove %s",
-			errRejected, id, able, len(remaining), strings.Join(unable, ", "))
+			raftnode.ErrRejected, id, able, len(remaining), strings.Join(unable, ", "))
 	}
 	held = m.settings.HeldOnlyBy(id, reports)
 	if len(held) > 0 && req.Permanent && !req.Force {
 		return nil, fmt.Errorf("%w: node %s is the last voter with the values in effect of %s; first give the other nodes its flags and files, "+
 			"or use --force (force=true in the API) to let their own values take effect, which can delete samples",
-			errRejected, id, strings.Join(held, ", "))
+			raftnode.ErrRejected, id, strings.Join(held, ", "))
 	}
 	return held, nil
 }
@@ -198,14 +199,14 @@ func (m *membership) notifyRemoved(ctx context.Context, id string, notice remova
 // supervisor would only restart it.
 func (m *membership) handleRemoved(_ context.Context, r removalNotice) (none struct{}, err error) {
 	removed := &removedError{r}
-	if !m.life.markRemoved(removed) {
+	if !m.life.MarkRemoved(removed) {
 		return none, nil
 	}
 	m.logger.Error("This node is no longer a member of the cluster", "err", removed, "voters", r.Voters)
-	m.life.rejectRequests()
-	m.life.spawn(func(ctx context.Context) {
-		if m.raft.await(ctx, m.raft.shutdown()) == nil {
-			m.raft.markStopped()
+	m.life.RejectRequests()
+	m.life.Go(func(ctx context.Context) {
+		if m.raft.Await(ctx, m.raft.Shutdown()) == nil {
+			m.raft.MarkStopped()
 		}
 	})
 	return none, nil
@@ -222,4 +223,4 @@ func (e *removedError) Error() string {
 }
 
 // Is makes the error match ErrStopped.
-func (*removedError) Is(target error) bool { return target == errStopped }
+func (*removedError) Is(target error) bool { return target == raftnode.ErrStopped }

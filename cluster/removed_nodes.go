@@ -30,7 +30,7 @@ func (m *membership) recordRemoval(ctx context.Context, id string) error {
 		oldest := slices.MinFunc(records, func(a, b kv.Item[uint64]) int { return cmp.Compare(a.Value, b.Value) })
 		kv.RemovedNodes.Delete(&changes, oldest.ID)
 	}
-	kv.RemovedNodes.Set(&changes, id, m.raft.commitIndex())
+	kv.RemovedNodes.Set(&changes, id, m.raft.CommitIndex())
 	return m.putChanges(ctx, changes)
 }
 
@@ -53,7 +53,7 @@ func (m *membership) putChanges(ctx context.Context, changes kv.Changes) error {
 		return err
 	}
 	// This bypasses the admission of proposals, like the configuration change that it belongs to.
-	return m.awaitChange(ctx, m.raft.get().Apply(data, configChangeTimeout))
+	return m.awaitChange(ctx, m.raft.Get().Apply(data, configChangeTimeout))
 }
 
 // reviewRemoved handles a removed node that is running. An empty one is a new node with the same ID,
@@ -68,7 +68,7 @@ func (m *membership) reviewRemoved(ctx context.Context, node gossip.Member) erro
 	default:
 		m.logger.Warn("A removed node is running, and is not added again; stop it, or restart it with an empty data directory",
 			"id", node.ID, "address", node.Address)
-		m.notifyRemoved(ctx, node.ID, removalNotice{removalResult: removalResult{Voters: m.raft.voters()}, Permanent: true})
+		m.notifyRemoved(ctx, node.ID, removalNotice{removalResult: removalResult{Voters: m.raft.Voters()}, Permanent: true})
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/rebuild"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -40,10 +41,10 @@ var repairAttr = attribute.NewKey[bool]("repairs")
 type repairer struct {
 	id     string // The ID of this node.
 	dir    string // The data directory.
-	raft   *raftHandle
+	raft   *raftnode.Raft
 	fsm    *fsm.FSM
-	life   *lifecycle
-	status *statusReporter
+	life   *raftnode.Lifecycle
+	status *raftnode.Reporter
 	logger *slog.Logger
 
 	announced atomic.Bool // Whether repairAttr is published.
@@ -73,19 +74,19 @@ func (r *repairer) run(ctx context.Context) {
 
 func (r *repairer) repairCorruption(ctx context.Context) {
 	err := r.fsm.Corruption()
-	for ; ctx.Err() == nil; sleep(ctx, repairRetryInterval) {
-		if voters := r.raft.voters(); len(voters) == 1 && voters[0] == r.id {
+	for ; ctx.Err() == nil; raftnode.Sleep(ctx, repairRetryInterval) {
+		if voters := r.raft.Voters(); len(voters) == 1 && voters[0] == r.id {
 			r.logger.Error("Data is corrupt and there is no other node to repair it from; restore the data directory from a backup", "err", err)
 			return
 		}
-		if !r.takeTurn(ctx, r.status.pollMembers, peers.MayRepair) {
+		if !r.takeTurn(ctx, r.status.PollMembers, peers.MayRepair) {
 			r.logger.Error("Data is corrupt; this node will restart to repair it once all other nodes are healthy", "err", err)
 			continue
 		}
 		if markErr := snapshots.VerifyAll(r.dir); markErr != nil {
 			r.logger.Error("Cannot write the marker that requests a repair at the next start", "err", markErr)
 		}
-		r.life.fatal(fmt.Errorf("%w; the next start repairs it from the other nodes", err))
+		r.life.Fatal(fmt.Errorf("%w; the next start repairs it from the other nodes", err))
 		return
 	}
 }
@@ -111,7 +112,7 @@ func (r *repairer) tryRebuild(ctx context.Context, s rebuild.Shortage) bool {
 	// The membership that this node knows is as outdated as its data.
 	var voters []peers.Status
 	poll := func(ctx context.Context) []peers.Status {
-		voters = r.status.pollVotersOf(ctx, s.Leader)
+		voters = r.status.PollVotersOf(ctx, s.Leader)
 		return voters
 	}
 	if !r.takeTurn(ctx, poll, s.Safe) {
@@ -127,7 +128,7 @@ func (r *repairer) tryRebuild(ctx context.Context, s rebuild.Shortage) bool {
 		r.logger.Error("Cannot write the marker that requests a rebuild at the next start", "err", err)
 		return false
 	}
-	r.life.fatal(rebuild.ErrRequested)
+	r.life.Fatal(rebuild.ErrRequested)
 	return true
 }
 
@@ -135,7 +136,7 @@ func (r *repairer) tryRebuild(ctx context.Context, s rebuild.Shortage) bool {
 func (r *repairer) takeTurn(
 	ctx context.Context, poll func(context.Context) []peers.Status, safe func(self string, members []peers.Status) bool,
 ) bool {
-	for ; ctx.Err() == nil; sleep(ctx, repairAnnounceDelay) {
+	for ; ctx.Err() == nil; raftnode.Sleep(ctx, repairAnnounceDelay) {
 		members := poll(ctx)
 		other := firstRepairingPeer(members, r.id)
 		otherGoesFirst := other != "" && other < r.id

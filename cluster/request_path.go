@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/reserve"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -21,16 +22,16 @@ import (
 // requestConfig is what newRequestPath needs. The limits come from cluster.Config.
 type requestConfig struct {
 	ID, Dir          string
-	Timeouts         timeouts
+	Timeouts         raftnode.Timeouts
 	MaxInFlightBytes int64
 	MaxStaleness     time.Duration
 
-	Raft     *raftHandle
+	Raft     *raftnode.Raft
 	FSM      *fsm.FSM
-	Life     *lifecycle
-	Network  *network
-	Leader   *leaderClient
-	Levels   *formatLevels
+	Life     *raftnode.Lifecycle
+	Network  *raftnode.Network
+	Leader   *raftnode.LeaderClient
+	Levels   *raftnode.Levels
 	Progress *progressMonitor
 	Recovery *recovery.State
 	Space    func() reserve.Space // Returns the free disk space, which limits proposals.
@@ -42,14 +43,14 @@ type requestConfig struct {
 // requestPath serves writes and linearizable reads. Safe for concurrent use.
 type requestPath struct {
 	id           string // The ID of this node.
-	timeouts     timeouts
+	timeouts     raftnode.Timeouts
 	maxStaleness time.Duration
 
-	raft     *raftHandle
+	raft     *raftnode.Raft
 	fsm      *fsm.FSM
-	life     *lifecycle
-	network  *network
-	leader   *leaderClient
+	life     *raftnode.Lifecycle
+	network  *raftnode.Network
+	leader   *raftnode.LeaderClient
 	progress *progressMonitor
 	metrics  *requestMetrics
 
@@ -78,7 +79,7 @@ func newRequestPath(c requestConfig) *requestPath {
 
 // Start measures the cluster's progress until the node stops. Raft must have started.
 func (p *requestPath) Start() {
-	p.life.spawn(func(ctx context.Context) { p.progress.run(ctx, p.readIndexer) })
+	p.life.Go(func(ctx context.Context) { p.progress.run(ctx, p.readIndexer) })
 }
 
 // Wait returns when the last rounds have ended. The node's goroutines must have been stopped.
@@ -132,7 +133,7 @@ func (p *requestPath) PutAsLeader(ctx context.Context, changes kv.Changes) error
 func (p *requestPath) ReadIndex(ctx context.Context) (uint64, error) {
 	start := time.Now()
 	defer func() { p.metrics.readIndexDuration.Observe(time.Since(start).Seconds()) }()
-	index, _, err := retry(ctx, p.leader, func(ctx, _ context.Context) (uint64, error) {
+	index, _, err := raftnode.Retry(ctx, p.leader, func(ctx, _ context.Context) (uint64, error) {
 		return p.readIndexer.readIndexOnce(ctx)
 	})
 	return index, err
@@ -140,12 +141,12 @@ func (p *requestPath) ReadIndex(ctx context.Context) (uint64, error) {
 
 // ConfirmLeader implements cluster.Node.ConfirmLeader.
 func (p *requestPath) ConfirmLeader(ctx context.Context) error {
-	err := p.leader.checkLeader()
+	err := p.leader.CheckLeader()
 	if err == nil {
 		_, err = p.readIndexer.leaderRounds.Do(ctx)
 	}
 	if err != nil {
-		return fmt.Errorf("%w here: %w", errNoLeader, err)
+		return fmt.Errorf("%w here: %w", raftnode.ErrNoLeader, err)
 	}
 	p.proposer.flushScrapes(ctx)
 	return nil

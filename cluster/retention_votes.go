@@ -53,19 +53,19 @@ func (m *settingsManager) SetDefaultRetention(retention func() localRetention) {
 
 // AgreedRetention implements cluster.Node.AgreedRetention.
 func (m *settingsManager) AgreedRetention(ctx context.Context) time.Duration {
-	return m.poller.poll(m.peers.Poll(ctx, m.raft.otherVoters()...)).Retention()
+	return m.poller.poll(m.peers.Poll(ctx, m.raft.OtherVoters()...)).Retention()
 }
 
 // RetentionVotes implements cluster.Node.RetentionVotes.
 func (m *settingsManager) RetentionVotes(ctx context.Context) []retentionVote {
-	reports := m.peers.Poll(ctx, m.raft.otherVoters()...)
-	reports[m.id] = m.status.report(peers.PollRequest{})
-	return m.poller.retentionVotes(m.raft.voters(), reports)
+	reports := m.peers.Poll(ctx, m.raft.OtherVoters()...)
+	reports[m.id] = m.status.Report(peers.PollRequest{})
+	return m.poller.retentionVotes(m.raft.Voters(), reports)
 }
 
 // CachedRetentionVotes implements cluster.Node.CachedRetentionVotes.
 func (m *settingsManager) CachedRetentionVotes() []retentionVote {
-	voters := m.raft.voters()
+	voters := m.raft.Voters()
 	return m.poller.retentionVotes(voters, m.peers.Fresh(voters))
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/cluster/identity"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -24,9 +25,9 @@ const (
 
 // ApplySettings implements cluster.Node.ApplySettings.
 func (m *settingsManager) ApplySettings(ctx context.Context) error {
-	ctx, cancel := withTimeout(ctx, defaultTimeout)
+	ctx, cancel := raftnode.WithTimeout(ctx, raftnode.DefaultTimeout)
 	defer cancel()
-	index, _, err := runOnLeader(ctx, m.leader, callReload, adminRequest{}, m.reloadAsLeader)
+	index, _, err := raftnode.RunOnLeader(ctx, m.leader, callReload, raftnode.AdminRequest{}, m.reloadAsLeader)
 	if err != nil {
 		return err
 	}
@@ -42,25 +43,25 @@ func (m *settingsManager) ApplySettings(ctx context.Context) error {
 // reloadAsLeader is the leader's part of ApplySettings. It returns a log index at which all changes
 // are in effect. The work is done on the goroutines of the leader tasks, so that a proposal based
 // on an older configuration cannot overtake one based on a newer configuration.
-func (m *settingsManager) reloadAsLeader(ctx context.Context, _ adminRequest) (index uint64, err error) {
+func (m *settingsManager) reloadAsLeader(ctx context.Context, _ raftnode.AdminRequest) (index uint64, err error) {
 	leaderCtx := m.leader.Context()
-	if !m.raft.isLeader() {
-		return 0, errNotLeader
+	if !m.raft.IsLeader() {
+		return 0, raftnode.ErrNotLeader
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(leaderCtx, cancel)()
-	m.peers.Poll(ctx, m.raft.otherVoters()...) // The cached reports may predate the reload.
-	if err := m.leadership.runReloadTasks(ctx); err != nil {
+	m.peers.Poll(ctx, m.raft.OtherVoters()...) // The cached reports may predate the reload.
+	if err := m.leadership.RunReloadTasks(ctx); err != nil {
 		return 0, err
 	}
-	return m.raft.commitIndex(), nil
+	return m.raft.CommitIndex(), nil
 }
 
 // ExternalLabels implements cluster.Node.ExternalLabels.
 func (m *settingsManager) ExternalLabels(own labels.Labels) labels.Labels {
 	inEffect := m.fsm.Settings()
-	if inEffect.ClusterID == "" || len(m.raft.servers()) == 1 {
+	if inEffect.ClusterID == "" || len(m.raft.Servers()) == 1 {
 		return own
 	}
 	return inEffect.ExternalLabels
@@ -68,13 +69,13 @@ func (m *settingsManager) ExternalLabels(own labels.Labels) labels.Labels {
 
 // settingsReplicator runs on the leader and writes the cluster-wide settings to the log.
 type settingsReplicator struct {
-	identity *clusterIdentity
-	raft     *raftHandle
+	identity *raftnode.Identity
+	raft     *raftnode.Raft
 	fsm      *fsm.FSM
-	network  *network
+	network  *raftnode.Network
 	peers    *peers.Table
 	poller   *settingsPoller
-	levels   *formatLevels
+	levels   *raftnode.Levels
 	hold     *levelHold
 	requests *requestPath
 	logger   *slog.Logger
@@ -88,19 +89,19 @@ type settingsReplicator struct {
 // that any ID in the log is already known.
 func (s *settingsReplicator) initCluster(ctx context.Context) bool {
 	for ctx.Err() == nil {
-		if s.identity.clusterID() != "" {
+		if s.identity.ClusterID() != "" {
 			return true
 		}
-		fresh := s.peers.Poll(ctx, s.raft.otherVoters()...)
-		first, err := s.desired(s.fsm.Settings(), fresh, s.levels.common())
+		fresh := s.peers.Poll(ctx, s.raft.OtherVoters()...)
+		first, err := s.desired(s.fsm.Settings(), fresh, s.levels.Common())
 		if err != nil {
-			sleep(ctx, minBackoff)
+			raftnode.Sleep(ctx, raftnode.MinBackoff)
 			continue
 		}
 		first.ClusterID = identity.Random(8)
 		s.logger.Info("Assigning an ID to the new cluster", "cluster_id", first.ClusterID)
 		if _, err := s.requests.ProposeAsLeader(ctx, entry.EncodeSettings(first)); err != nil {
-			sleep(ctx, maxBackoff)
+			raftnode.Sleep(ctx, raftnode.MaxBackoff)
 		}
 	}
 	return false
@@ -133,18 +134,18 @@ func (s *settingsReplicator) replicate(ctx context.Context, level uint32) error 
 }
 
 // desired returns the settings that should replace have, given fresh reports of the other nodes. It
-// returns errNotLeader if no quorum has responded, so that callers retry.
+// returns raftnode.ErrNotLeader if no quorum has responded, so that callers retry.
 func (s *settingsReplicator) desired(have entry.Settings, fresh map[string]peers.Report, level uint32) (entry.Settings, error) {
 	want := have
 	want.MinVersion = max(have.MinVersion, level)
 	if s.poller.hasOwnSettings() {
 		poll := s.poller.poll(fresh)
 		if !poll.HasQuorum() {
-			return have, errNotLeader
+			return have, raftnode.ErrNotLeader
 		}
 		want = poll.Decide(have, max(want.MinVersion, s.poller.ownSettings().MinVersion))
 	}
-	_, many := s.network.machines()
+	_, many := s.network.Machines()
 	want.ManyMachines = many || s.fsm.Settings().ManyMachines
 	return want, nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/internal/settingsvote"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/internal/config/inherit"
@@ -93,7 +94,7 @@ func newDiffersGauge(reg prometheus.Registerer) *prometheus.GaugeVec {
 // leader also logs those of the other members.
 func (s *settingsPoller) watchDifferences(ctx context.Context, logger *slog.Logger, metric *prometheus.GaugeVec) {
 	log := settingsvote.NewLog(logger)
-	for awaitReview(ctx, s.peers) {
+	for raftnode.AwaitReview(ctx, s.peers) {
 		p, ok := s.currentPoll()
 		if !ok {
 			continue
@@ -107,7 +108,7 @@ func (s *settingsPoller) watchDifferences(ctx context.Context, logger *slog.Logg
 			metric.WithLabelValues(name).Set(differs)
 		}
 		log.Observe(s.id, own)
-		if !s.raft.isLeader() {
+		if !s.raft.IsLeader() {
 			log.ForgetOthers(s.id)
 			continue
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/internal/metric"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/internal/settingsvote"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/wire"
@@ -25,7 +26,7 @@ import (
 // settingsConfig is what newSettingsManager needs.
 type settingsConfig struct {
 	ID          string
-	DirectoryID string // See loadDirectoryID.
+	DirectoryID string // See raftnode.LoadDirectoryID.
 
 	// These fields come from cluster.Config.
 	Dir               string
@@ -33,20 +34,20 @@ type settingsConfig struct {
 	MinFree           int64
 	NormalLogBytes    int64 // The size of the Raft log without a backlog for remote-write endpoints.
 	UpgradeUndoWindow time.Duration
-	Timeouts          timeouts
+	Timeouts          raftnode.Timeouts
 	Settings          func() entry.Settings // May be nil.
 	Retention         func() localRetention // May be nil.
 	DiskSpace         func(dir string) (free, total int64, err error)
 
-	Identity   *clusterIdentity
-	Raft       *raftHandle
+	Identity   *raftnode.Identity
+	Raft       *raftnode.Raft
 	FSM        *fsm.FSM
-	Life       *lifecycle
-	Network    *network
-	Leader     *leaderClient
-	Leadership *leadership
-	Levels     *formatLevels
-	Reporter   *statusReporter
+	Life       *raftnode.Lifecycle
+	Network    *raftnode.Network
+	Leader     *raftnode.LeaderClient
+	Leadership *raftnode.Leadership
+	Levels     *raftnode.Levels
+	Reporter   *raftnode.Reporter
 	Requests   *requestPath
 	Clock      *peers.Clock
 	Disk       *diskspace.Disk
@@ -62,14 +63,14 @@ type settingsConfig struct {
 // effect. Safe for concurrent use.
 type settingsManager struct {
 	id         string // The ID of this node.
-	raft       *raftHandle
+	raft       *raftnode.Raft
 	fsm        *fsm.FSM
-	life       *lifecycle
+	life       *raftnode.Lifecycle
 	peers      *peers.Table
-	leader     *leaderClient
-	leadership *leadership
-	levels     *formatLevels
-	status     *statusReporter
+	leader     *raftnode.LeaderClient
+	leadership *raftnode.Leadership
+	levels     *raftnode.Levels
+	status     *raftnode.Reporter
 	disk       *diskspace.Disk
 	logger     *slog.Logger
 	differs    *prometheus.GaugeVec
@@ -102,23 +103,23 @@ func newSettingsManager(c settingsConfig) *settingsManager {
 	}
 	m.config = &configRollout{
 		id: c.ID, registry: rollout.NewRegistry(c.ID), raft: c.Raft, fsm: c.FSM, peers: table, calls: calls,
-		timeout: c.Timeouts.election(), put: put, logger: c.Logger,
+		timeout: c.Timeouts.Election(), put: put, logger: c.Logger,
 		fetched: map[string]fetchedReport{}, directoryID: c.DirectoryID, inheritance: cache,
 		failures: metric.Counter(c.Registerer, "deucalion_cluster_configuration_fetch_failures_total",
 			"Failed requests to other nodes for the hashes of their configuration."),
 	}
 	m.inheritance = &inheritanceRecorder{
 		raft: c.Raft, fsm: c.FSM, peers: table, cache: cache, poller: m.poller, config: m.config,
-		ownReport: func() peers.Report { return c.Reporter.report(peers.PollRequest{}) },
+		ownReport: func() peers.Report { return c.Reporter.Report(peers.PollRequest{}) },
 		put:       put, logger: c.Logger, ephemeral: c.EphemeralDir,
 	}
 	// A reload runs this task first, because the others count the votes that it determines.
-	c.Leadership.addReviewTask("inheritance", m.inheritance.reconcile)
+	c.Leadership.AddReviewTask("inheritance", m.inheritance.reconcile)
 	c.Conditions.AddHealthCheck(health.BucketAccess, m.poller.checkBucketConfigured)
 
 	wire.HandleJSON(calls, callConfig, m.config.handleReport)
-	handleAdminRequest(c.Leader, callReload, m.reloadAsLeader)
-	handleAdminRequest(c.Leader, callConfirmUpgrade, m.confirmAsLeader)
+	raftnode.HandleAdminRequest(c.Leader, callReload, m.reloadAsLeader)
+	raftnode.HandleAdminRequest(c.Leader, callConfirmUpgrade, m.confirmAsLeader)
 	m.publishAttributes(c)
 	return m
 }
@@ -129,7 +130,7 @@ func (m *settingsManager) publishAttributes(c settingsConfig) {
 		return m.poller.ownValues(), votes
 	})
 	directoryAttr.Publish(c.Reporter, func() string { return c.DirectoryID })
-	undoWindowAttr.Publish(c.Reporter, func() time.Duration { return c.UpgradeUndoWindow })
+	raftnode.UndoWindowAttr.Publish(c.Reporter, func() time.Duration { return c.UpgradeUndoWindow })
 	inheritedSizeAttr.PublishOptional(c.Reporter, m.poller.measureInheritedSize)
 	labelsAttr.PublishOptional(c.Reporter, m.poller.ownLabels)
 	configAttr.PublishOptional(c.Reporter, func() (rollout.Summary, bool) {
@@ -143,12 +144,12 @@ func (m *settingsManager) publishAttributes(c settingsConfig) {
 // Start adds the remaining leader tasks, which a reload thus runs after those of the features, and
 // starts the goroutines of this package. Raft must have started, and the leadership must not have.
 func (m *settingsManager) Start() {
-	m.leadership.addReviewTask(settingsTask, m.replicator.reconcile)
-	m.leadership.addReviewTask("configuration", m.config.commit)
-	m.life.spawn(m.config.followState)
-	m.life.spawn(m.config.followPeers)
-	m.life.spawn(m.watchVolumeSize)
-	m.life.spawn(func(ctx context.Context) { m.poller.watchDifferences(ctx, m.logger, m.differs) })
+	m.leadership.AddReviewTask(settingsTask, m.replicator.reconcile)
+	m.leadership.AddReviewTask("configuration", m.config.commit)
+	m.life.Go(m.config.followState)
+	m.life.Go(m.config.followPeers)
+	m.life.Go(m.watchVolumeSize)
+	m.life.Go(func(ctx context.Context) { m.poller.watchDifferences(ctx, m.logger, m.differs) })
 }
 
 // InitCluster gives a new cluster its ID and its first settings. See settingsReplicator.initCluster.

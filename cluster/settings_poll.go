@@ -12,6 +12,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/blockspace"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/internal/settingsvote"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -38,7 +39,7 @@ func (m *settingsManager) SetAbstention(abstains func() bool) { m.poller.abstent
 // value that it is configured with, unless it inherits another one.
 type settingsPoller struct {
 	id        string // The ID of this node.
-	raft      *raftHandle
+	raft      *raftnode.Raft
 	fsm       *fsm.FSM
 	peers     *peers.Table
 	freshness *flow.Freshness
@@ -108,7 +109,7 @@ func (s *settingsPoller) ownLabels() (_ labels.Labels, known bool) {
 
 // cachedReports returns the reports that the other members have sent within the last second.
 func (s *settingsPoller) cachedReports() map[string]peers.Report {
-	return s.peers.Fresh(s.raft.otherMembers())
+	return s.peers.Fresh(s.raft.OtherMembers())
 }
 
 // poll collects the votes from fresh reports of the other nodes. This node's vote comes first.
@@ -118,7 +119,7 @@ func (s *settingsPoller) poll(fresh map[string]peers.Report) settingsvote.Poll {
 
 // pollUnder is like poll, under an inheritance that need not be committed.
 func (s *settingsPoller) pollUnder(in settingsvote.Inheritance, fresh map[string]peers.Report) settingsvote.Poll {
-	voters := s.raft.voters()
+	voters := s.raft.Voters()
 	p := settingsvote.Poll{Voters: len(voters), RetentionPolicy: s.fsm.RetentionPolicy().Hash(), Times: s.fsm.RetentionState().Times, Flags: in.Flags}
 	addLabels := func(voter inherit.Voter, own labels.Labels) {
 		p.Labels = append(p.Labels, own)
@@ -153,7 +154,7 @@ func (s *settingsPoller) pollUnder(in settingsvote.Inheritance, fresh map[string
 				addLabels(voterOf(id, fresh[id]), reportedLabels(fresh[id]))
 			}
 		case attribute.Stale:
-			last, _ := s.peers.Within(id, restartGrace)
+			last, _ := s.peers.Within(id, raftnode.RestartGrace)
 			if own := settingsAttr.Get(last); own.State == attribute.Present {
 				p.Restarting = append(p.Restarting, s.voteOf(in, id, last, own.Value))
 			}

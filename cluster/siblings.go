@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 )
 
@@ -47,7 +48,7 @@ func (m *membership) discoverPeers(ctx context.Context) (addresses []string, err
 type scaleDown struct {
 	id         string // The ID of this node.
 	siblings   orchestrator
-	raft       *raftHandle
+	raft       *raftnode.Raft
 	membership *membership
 	logger     *slog.Logger
 
@@ -60,8 +61,8 @@ type droppedPeriod struct{ first, latest time.Time }
 // removeDropped is the leader task that removes members which have been dropped for scaleDownDelay.
 // A scale-up brings them back with their volumes, even if an operator has removed them first.
 func (s *scaleDown) removeDropped(ctx context.Context) error {
-	members, down := s.raft.otherMembers(), kv.RemovedNodes.IDs(s.membership.fsm)
-	for _, node := range s.membership.network.liveMembers() {
+	members, down := s.raft.OtherMembers(), kv.RemovedNodes.IDs(s.membership.fsm)
+	for _, node := range s.membership.network.LiveMembers() {
 		down = slices.DeleteFunc(down, func(id string) bool { return id == node.ID })
 	}
 	for _, id := range members {
@@ -97,7 +98,7 @@ func (s *scaleDown) removeDropped(ctx context.Context) error {
 			continue
 		}
 		s.logger.Info("Removing a node that was scaled down", "id", id, "unreachable_since", period.first)
-		if _, err := s.membership.removeAsLeader(ctx, adminRequest{Target: id, Requester: s.id}); err != nil {
+		if _, err := s.membership.removeAsLeader(ctx, raftnode.AdminRequest{Target: id, Requester: s.id}); err != nil {
 			return fmt.Errorf("remove node %s after a scale-down: %w", id, err)
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/files"
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/internal/metric"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/machine"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
@@ -77,10 +78,10 @@ type snapshotLimits struct {
 // snapshotter decides when to take Raft snapshots. It replaces Raft's own trigger, which counts
 // entries, because an entry can be anything from 100 bytes to 30 MiB.
 type snapshotter struct {
-	raft      *raftHandle
+	raft      *raftnode.Raft
 	fsm       *fsm.FSM
 	machine   *machine.Machine
-	life      *lifecycle
+	life      *raftnode.Lifecycle
 	log       *raftlog.Stores
 	store     *snapshots.Store
 	freshness *flow.Freshness
@@ -119,7 +120,7 @@ func (s *snapshotter) run(ctx context.Context) {
 	lastTime := start
 	jitter := snapshotJitter()
 	var retryAt time.Time
-	for sleep(ctx, snapshotCheckInterval); ctx.Err() == nil; sleep(ctx, tick.Until(snapshotCheckInterval)) {
+	for raftnode.Sleep(ctx, snapshotCheckInterval); ctx.Err() == nil; raftnode.Sleep(ctx, tick.Until(snapshotCheckInterval)) {
 		// A snapshot during the replay would delay readiness, and would not shorten the log until
 		// the replay is over.
 		if _, caughtUp := s.freshness.Age(); !caughtUp && time.Since(start) < maxReplayWait {
@@ -127,7 +128,7 @@ func (s *snapshotter) run(ctx context.Context) {
 		}
 		index, _ := s.store.Newest()
 		applied, _ := s.fsm.Applied()
-		if applied <= index || time.Now().Before(retryAt) || s.fsm.Err() != nil || s.life.isStopped() {
+		if applied <= index || time.Now().Before(retryAt) || s.fsm.Err() != nil || s.life.IsStopped() {
 			continue
 		}
 		now := progress{s.log.Written(), s.fsm.Erasures(), s.fsm.ApplyTime()}
@@ -204,7 +205,7 @@ func (s *snapshotter) snapshotWithRetry(ctx context.Context) error {
 		if !errors.Is(err, errConfigPending) {
 			return err
 		}
-		sleep(ctx, maxBackoff)
+		raftnode.Sleep(ctx, raftnode.MaxBackoff)
 		if ctx.Err() != nil {
 			return err
 		}
@@ -219,13 +220,13 @@ func (s *snapshotter) snapshot(ctx context.Context) error {
 	}
 	defer s.turn.Release(1)
 	start := time.Now()
-	err := s.raft.await(ctx, raftnet.LazyFuture(func() error {
+	err := s.raft.Await(ctx, raftnet.LazyFuture(func() error {
 		if s.testHook != nil {
 			if err := s.testHook(); err != nil {
 				return err
 			}
 		}
-		return s.raft.snapshot()
+		return s.raft.Snapshot()
 	}))
 	// Raft has no sentinel for this error.
 	if err != nil && strings.Contains(err.Error(), "wait until the configuration entry") {
@@ -280,7 +281,7 @@ func (s *snapshotter) updateTrailingLogs() {
 		return
 	}
 	entries := uint64(min(max(s.limits.trailingBytes/meanBytes, minTrailingLogs), maxTrailingLogs))
-	if err := s.raft.reload(func(c *raft.ReloadableConfig) { c.TrailingLogs = entries }); err != nil {
+	if err := s.raft.Reload(func(c *raft.ReloadableConfig) { c.TrailingLogs = entries }); err != nil {
 		s.logger.Warn("Cannot update the number of trailing log entries", "err", err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/blockspace"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
@@ -24,7 +25,7 @@ type spaceRequester struct {
 	fsm              *fsm.FSM
 	disk             *diskspace.Disk
 	reclaimer        *reclaimer
-	raft             *raftHandle
+	raft             *raftnode.Raft
 	peers            *peers.Table
 	log              *localLog
 	dir              string
@@ -89,9 +90,9 @@ func (r *spaceRequester) measure() *blockspace.Request {
 
 func (r *spaceRequester) agreedMinFree() int64 {
 	var others []int64
-	ids := r.raft.otherVoters()
+	ids := r.raft.OtherVoters()
 	for _, id := range ids {
-		report, responds := r.peers.Within(id, restartGrace)
+		report, responds := r.peers.Within(id, raftnode.RestartGrace)
 		if !responds {
 			continue
 		}

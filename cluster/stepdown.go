@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/internal/fitness"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
 )
@@ -30,7 +31,7 @@ const (
 // A full disk and a wrong clock do not wait for it; see healthMonitor.stepDownIfUnhealthy.
 type stepDown struct {
 	id          string // The ID of this node.
-	raft        *raftHandle
+	raft        *raftnode.Raft
 	peers       *peers.Table
 	policy      *fitness.Policy
 	transferrer *transferrer
@@ -40,8 +41,8 @@ type stepDown struct {
 // run checks this node's fitness whenever it is the leader, until ctx is done. It does not use
 // WhileLeading, because an unfit leader may take long to start its term.
 func (s *stepDown) run(ctx context.Context) {
-	for ; ctx.Err() == nil; sleep(ctx, untilCheck(s.peers)) {
-		if term, ok := s.raft.leadingTerm(); ok {
+	for ; ctx.Err() == nil; raftnode.Sleep(ctx, raftnode.UntilCheck(s.peers)) {
+		if term, ok := s.raft.LeadingTerm(); ok {
 			s.watchTerm(ctx, term)
 		}
 	}
@@ -51,7 +52,7 @@ func (s *stepDown) run(ctx context.Context) {
 func (s *stepDown) watchTerm(ctx context.Context, term uint64) {
 	failures := make(map[string]int) // By successor.
 	retry, notBefore := minStepDownRetry, time.Now().Add(minTenure)
-	for ; ctx.Err() == nil && s.raft.isLeader() && s.raft.term() == term; sleep(ctx, untilCheck(s.peers)) {
+	for ; ctx.Err() == nil && s.raft.IsLeader() && s.raft.Term() == term; raftnode.Sleep(ctx, raftnode.UntilCheck(s.peers)) {
 		if time.Now().Before(notBefore) {
 			continue
 		}
@@ -59,7 +60,7 @@ func (s *stepDown) watchTerm(ctx context.Context, term uint64) {
 		if to == "" {
 			continue
 		}
-		if err := s.transfer(ctx, to, reason); err != nil && ctx.Err() == nil && s.raft.isLeader() {
+		if err := s.transfer(ctx, to, reason); err != nil && ctx.Err() == nil && s.raft.IsLeader() {
 			s.logger.Warn("Cannot transfer leadership away from this degraded node; will retry", "to", to, "reason", reason, "err", err)
 			failures[to]++
 			notBefore, retry = time.Now().Add(retry), min(2*retry, maxStepDownRetry)
@@ -73,8 +74,8 @@ func (s *stepDown) choose(failures map[string]int) (to string, reason health.Rea
 	if len(s.policy.Report().Unfit) == 0 {
 		return "", ""
 	}
-	voters := s.raft.voters()
-	reports := s.peers.Fresh(s.raft.otherVoters())
+	voters := s.raft.Voters()
+	reports := s.peers.Fresh(s.raft.OtherVoters())
 	candidates := rankSuccessors(voters, reports)
 	slices.SortStableFunc(candidates, func(a, b string) int { return failures[a] - failures[b] })
 	for _, id := range candidates {
@@ -88,7 +89,7 @@ func (s *stepDown) choose(failures map[string]int) (to string, reason health.Rea
 
 func (s *stepDown) transfer(ctx context.Context, id string, reason health.Reason) error {
 	reports := s.peers.Poll(ctx, id)
-	to, err := s.transferrer.checkSuccessor(id, s.raft.servers(), reports)
+	to, err := s.transferrer.checkSuccessor(id, s.raft.Servers(), reports)
 	if err != nil {
 		return err
 	}

@@ -27,7 +27,7 @@ const (
 // StopServing makes Ready return an error, so that load balancers drain this node. Everything else
 // keeps running.
 func (n *Node) StopServing() {
-	isNew := n.life.drain()
+	isNew := n.life.Drain()
 	if isNew && n.network.Gossip() != nil {
 		n.peers.Publish() // Otherwise the peers could take the exit for a crash.
 	}
@@ -46,12 +46,12 @@ func (n *Node) Shutdown(ctx context.Context) error {
 
 func (n *Node) shutdown(ctx context.Context) error {
 	n.StopServing()
-	if n.raft.get() == nil { // Start was not called.
+	if n.raft.Get() == nil { // Start was not called.
 		return n.abort()
 	}
 	n.HandOver(ctx)
-	n.life.rejectRequests()
-	n.life.stopGoroutines()
+	n.life.RejectRequests()
+	n.life.StopGoroutines()
 	n.takeFinalSnapshot(ctx)
 	err := n.stopRaft(ctx)
 	leaveTimeout := gossipLeaveTimeout
@@ -75,7 +75,7 @@ func (n *Node) takeFinalSnapshot(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, finalSnapshotTimeout)
 	defer cancel()
 	index, _ := n.snapshots.Newest()
-	if n.appliedIndex() <= index || n.fsm.Err() != nil || n.life.removal() != nil {
+	if n.appliedIndex() <= index || n.fsm.Err() != nil || n.life.Removal() != nil {
 		return
 	}
 	err := n.upkeep.Snapshot(ctx)
@@ -90,8 +90,8 @@ func (n *Node) stopRaft(ctx context.Context) error {
 	n.cancelPersist()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), raftnet.RPCTimeout(n.cfg.ElectionTimeout)+raftShutdownGrace)
 	defer cancel()
-	defer n.raft.markStopped()
-	if err := n.raft.await(ctx, n.raft.shutdown()); err != nil {
+	defer n.raft.MarkStopped()
+	if err := n.raft.Await(ctx, n.raft.Shutdown()); err != nil {
 		return fmt.Errorf("raft did not stop: %w", err)
 	}
 	return nil
@@ -99,13 +99,13 @@ func (n *Node) stopRaft(ctx context.Context) error {
 
 // abort releases the resources of a node that has not started, or whose Open or Start failed.
 func (n *Node) abort() error {
-	n.life.rejectRequests()
-	n.life.stopGoroutines()
+	n.life.RejectRequests()
+	n.life.StopGoroutines()
 	n.cancelPersist()
-	if n.raft.get() != nil {
-		_ = n.raft.shutdown().Error()
+	if n.raft.Get() != nil {
+		_ = n.raft.Shutdown().Error()
 	}
-	n.raft.markStopped()
+	n.raft.MarkStopped()
 	return n.closeResources(0)
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster/internal/fitness"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -34,12 +35,12 @@ const (
 // transferrer moves the leadership to another node.
 type transferrer struct {
 	id         string // The ID of this node.
-	timeouts   timeouts
-	raft       *raftHandle
-	leadership *leadership
-	leader     *leaderClient
+	timeouts   raftnode.Timeouts
+	raft       *raftnode.Raft
+	leadership *raftnode.Leadership
+	leader     *raftnode.LeaderClient
 	fsm        *fsm.FSM
-	life       *lifecycle
+	life       *raftnode.Lifecycle
 	peers      *peers.Table
 	logger     *slog.Logger
 	transfers  *prometheus.CounterVec
@@ -47,33 +48,33 @@ type transferrer struct {
 
 // transfer implements cluster.Node.TransferLeadership.
 func (t *transferrer) transfer(ctx context.Context, id string) error {
-	previous, _, err := runOnLeader(ctx, t.leader, callTransfer, adminRequest{Target: id}, t.transferAsLeader)
+	previous, _, err := raftnode.RunOnLeader(ctx, t.leader, callTransfer, raftnode.AdminRequest{Target: id}, t.transferAsLeader)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, t.timeouts.election())
+	ctx, cancel := context.WithTimeout(ctx, t.timeouts.Election())
 	defer cancel()
 	for {
-		leader, ok := t.raft.leader()
+		leader, ok := t.raft.Leader()
 		switch {
 		case ok && id == "" && leader != previous, ok && leader == id:
 			return nil
-		case t.life.isStopped():
-			return errStopped
+		case t.life.IsStopped():
+			return raftnode.ErrStopped
 		case t.fsm.Err() != nil:
-			return errFSMFailed
+			return raftnode.ErrFSMFailed
 		case ctx.Err() != nil && ok:
-			return fmt.Errorf("%w: node %s is the leader", errTransfer, leader)
+			return fmt.Errorf("%w: node %s is the leader", raftnode.ErrTransfer, leader)
 		case ctx.Err() != nil:
-			return fmt.Errorf("%w: %w", errNoLeader, ctx.Err())
+			return fmt.Errorf("%w: %w", raftnode.ErrNoLeader, ctx.Err())
 		}
-		sleep(ctx, 5*time.Millisecond)
+		raftnode.Sleep(ctx, 5*time.Millisecond)
 	}
 }
 
 // transferAsLeader is the leader's part of TransferLeadership. It returns the ID of the previous
 // leader, or "" if the target already is the leader.
-func (t *transferrer) transferAsLeader(ctx context.Context, req adminRequest) (previous string, err error) {
+func (t *transferrer) transferAsLeader(ctx context.Context, req raftnode.AdminRequest) (previous string, err error) {
 	if req.Target == t.id {
 		return "", nil
 	}
@@ -83,9 +84,9 @@ func (t *transferrer) transferAsLeader(ctx context.Context, req adminRequest) (p
 	}
 	t.logger.Info("Transferring leadership on request", "to", to.ID, "requested_on", req.Requester)
 	err = t.transferTo(ctx, to)
-	if err != nil && !errors.Is(err, errNotLeader) && !isPermanent(err) {
+	if err != nil && !errors.Is(err, raftnode.ErrNotLeader) && !raftnode.IsPermanent(err) {
 		// The cause is not wrapped, because an RPC response carries only one sentinel error.
-		err = fmt.Errorf("%w: %s", errTransfer, err)
+		err = fmt.Errorf("%w: %s", raftnode.ErrTransfer, err)
 	}
 	return t.id, err
 }
@@ -101,30 +102,30 @@ func (t *transferrer) transferToBest(ctx context.Context) error {
 // ID. It returns when this node is no longer the leader, or fails after the election timeout. Reads
 // and writes that arrive during the transfer are retried on the next leader.
 func (t *transferrer) transferTo(ctx context.Context, to raft.Server) error {
-	if !t.raft.isLeader() {
-		return errNotLeader
+	if !t.raft.IsLeader() {
+		return raftnode.ErrNotLeader
 	}
-	if !t.raft.beginTransfer() {
-		return fmt.Errorf("%w: a leadership transfer is in progress", errRejected)
+	if !t.raft.BeginTransfer() {
+		return fmt.Errorf("%w: a leadership transfer is in progress", raftnode.ErrRejected)
 	}
-	ctx, cancel := context.WithTimeout(ctx, t.timeouts.election())
+	ctx, cancel := context.WithTimeout(ctx, t.timeouts.Election())
 	defer cancel()
 	var f raft.Future
 	if to.ID == "" {
-		f = t.raft.get().LeadershipTransfer()
+		f = t.raft.Get().LeadershipTransfer()
 	} else {
-		f = t.raft.get().LeadershipTransferToServer(to.ID, to.Address)
+		f = t.raft.Get().LeadershipTransferToServer(to.ID, to.Address)
 	}
-	err := t.raft.await(ctx, f)
-	for err == nil && t.raft.isLeader() {
+	err := t.raft.Await(ctx, f)
+	for err == nil && t.raft.IsLeader() {
 		if err = ctx.Err(); err == nil {
-			sleep(ctx, 5*time.Millisecond)
+			raftnode.Sleep(ctx, 5*time.Millisecond)
 		}
 	}
-	t.raft.endTransfer()
+	t.raft.EndTransfer()
 	if err != nil {
 		t.transfers.WithLabelValues("error").Inc()
-		t.life.spawn(t.leadership.watchFailedTransfer)
+		t.life.Go(t.leadership.WatchFailedTransfer)
 		return fmt.Errorf("leadership transfer: %w", err)
 	}
 	t.transfers.WithLabelValues("ok").Inc()
@@ -134,14 +135,14 @@ func (t *transferrer) transferTo(ctx context.Context, to raft.Server) error {
 // successor returns the voter id if it is able to lead. If id is empty, it returns the best voter
 // that is able to lead. Raft's own choice would ignore recovering and degraded nodes.
 func (t *transferrer) successor(ctx context.Context, id string) (raft.Server, error) {
-	servers := t.raft.servers()
-	reports := t.peers.Poll(ctx, t.raft.otherMembers()...)
+	servers := t.raft.Servers()
+	reports := t.peers.Poll(ctx, t.raft.OtherMembers()...)
 	if id != "" {
 		return t.checkSuccessor(id, servers, reports)
 	}
 	ranked := rankSuccessors(raftnet.Voters(servers), reports)
 	if len(ranked) == 0 {
-		return raft.Server{}, fmt.Errorf("%w: no other voter is alive and able to lead", errRejected)
+		return raft.Server{}, fmt.Errorf("%w: no other voter is alive and able to lead", raftnode.ErrRejected)
 	}
 	return servers[slices.IndexFunc(servers, func(s raft.Server) bool { return string(s.ID) == ranked[0] })], nil
 }
@@ -174,7 +175,7 @@ func rankSuccessors(voters []string, reports map[string]peers.Report) []string {
 func (t *transferrer) checkSuccessor(id string, servers []raft.Server, reports map[string]peers.Report) (raft.Server, error) {
 	i := slices.IndexFunc(servers, func(s raft.Server) bool { return string(s.ID) == id })
 	if i < 0 {
-		return raft.Server{}, fmt.Errorf("%w: %s is not a cluster member", errUnknownNode, id)
+		return raft.Server{}, fmt.Errorf("%w: %s is not a cluster member", raftnode.ErrUnknownNode, id)
 	}
 	r, responded := reports[id]
 	reason := r.CannotLeadReason()
@@ -183,11 +184,11 @@ func (t *transferrer) checkSuccessor(id string, servers []raft.Server, reports m
 		reason = "is not a voter"
 	case !responded:
 		reason = "does not respond"
-	case reason == "" && r.AppliedIndex+maxVoterLag < t.raft.commitIndex():
-		reason = fmt.Sprintf("is %d entries behind", t.raft.commitIndex()-r.AppliedIndex)
+	case reason == "" && r.AppliedIndex+maxVoterLag < t.raft.CommitIndex():
+		reason = fmt.Sprintf("is %d entries behind", t.raft.CommitIndex()-r.AppliedIndex)
 	}
 	if reason != "" {
-		return raft.Server{}, fmt.Errorf("%w: node %s %s", errRejected, id, reason)
+		return raft.Server{}, fmt.Errorf("%w: node %s %s", raftnode.ErrRejected, id, reason)
 	}
 	return servers[i], nil
 }

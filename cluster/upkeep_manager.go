@@ -18,6 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/rebuild"
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/reclaim"
 	"github.com/deucaliondb/deucalion/cluster/internal/metric"
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/machine"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
@@ -50,12 +51,12 @@ type upkeepConfig struct {
 	DiskSpace                         func(dir string) (free, total int64, err error)
 	BeforeSnapshot                    func() error // May be nil.
 
-	Raft      *raftHandle
+	Raft      *raftnode.Raft
 	FSM       *fsm.FSM
-	Life      *lifecycle
-	Network   *network
-	Levels    *formatLevels
-	Reporter  *statusReporter
+	Life      *raftnode.Lifecycle
+	Network   *raftnode.Network
+	Levels    *raftnode.Levels
+	Reporter  *raftnode.Reporter
 	Requests  *requestPath
 	Log       *localLog
 	Snapshots *snapshots.Store
@@ -74,11 +75,11 @@ type upkeepConfig struct {
 // upkeepManager runs the work that keeps this node's disk small and intact. Safe for concurrent use.
 type upkeepManager struct {
 	dir      string // The data directory.
-	raft     *raftHandle
+	raft     *raftnode.Raft
 	fsm      *fsm.FSM
-	life     *lifecycle
-	network  *network
-	levels   *formatLevels
+	life     *raftnode.Lifecycle
+	network  *raftnode.Network
+	levels   *raftnode.Levels
 	requests *requestPath
 	log      *localLog
 	disk     *diskspace.Disk
@@ -152,15 +153,15 @@ func (m *upkeepManager) BeforeReplay() { m.reclaimer.diskChanged() }
 
 // Start starts the goroutines of this package. Raft must have started.
 func (m *upkeepManager) Start() {
-	m.life.spawn(m.snapshotter.run)
-	m.life.spawn(m.reclaimer.run)
-	m.life.spawn(m.eraser.run)
-	m.life.spawn(m.keeper.Run)
-	m.life.spawn(m.trimLog)
-	m.life.spawn(m.files.Expire)
-	m.life.spawn(m.fetcher.Run)
-	m.life.spawn(m.watchFSM)
-	m.life.spawn(m.repairer.run)
+	m.life.Go(m.snapshotter.run)
+	m.life.Go(m.reclaimer.run)
+	m.life.Go(m.eraser.run)
+	m.life.Go(m.keeper.Run)
+	m.life.Go(m.trimLog)
+	m.life.Go(m.files.Expire)
+	m.life.Go(m.fetcher.Run)
+	m.life.Go(m.watchFSM)
+	m.life.Go(m.repairer.run)
 }
 
 // Close releases the files that other nodes were fetching. The network must be closed.

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package raftnode
 
 import (
 	"context"
@@ -14,37 +14,37 @@ import (
 )
 
 const (
-	// defaultTimeout applies when the caller's context has no deadline.
-	defaultTimeout = 10 * time.Second
+	// DefaultTimeout applies when the caller's context has no deadline.
+	DefaultTimeout = 10 * time.Second
 
-	minBackoff = 10 * time.Millisecond
-	maxBackoff = 300 * time.Millisecond
+	MinBackoff = 10 * time.Millisecond
+	MaxBackoff = 300 * time.Millisecond
 )
 
-// retry runs an operation that needs a leader. It retries after elections, lost connections and
+// Retry runs an operation that needs a leader. It retries after elections, lost connections and
 // other transient errors until ctx is done, or for timeouts.request if ctx has no deadline. The
 // error then wraps ErrNoLeader. See FailFast for an earlier end.
 //
 // Each attempt gets a leaderCtx that is canceled when the leader changes. If attempts is greater
 // than one, an earlier attempt may have taken effect.
-func retry[T any](
-	ctx context.Context, c *leaderClient, attempt func(ctx, leaderCtx context.Context) (T, error),
+func Retry[T any](
+	ctx context.Context, c *LeaderClient, attempt func(ctx, leaderCtx context.Context) (T, error),
 ) (result T, attempts int, err error) {
-	ctx, cancel := withTimeout(ctx, c.timeouts.request())
+	ctx, cancel := WithTimeout(ctx, c.timeouts.Request())
 	defer cancel()
 	// The leader's copy of the deadline can expire first, so one long wait may take two attempts.
 	onlySlow := true
 	for attempts = 1; ; attempts++ {
 		leaderCtx := c.watch.leaderContext()
 		switch {
-		case c.life.isStopped():
-			err = errStopped
+		case c.life.IsStopped():
+			err = ErrStopped
 		case c.fsm.Err() != nil: // Raft is shut down, so this node will never learn of a leader.
-			err = fmt.Errorf("%w: %w", errFSMFailed, errNoLeader)
+			err = fmt.Errorf("%w: %w", ErrFSMFailed, ErrNoLeader)
 		default:
 			result, err = attempt(ctx, leaderCtx)
 		}
-		if err == nil || isPermanent(err) {
+		if err == nil || IsPermanent(err) {
 			return result, attempts, err
 		}
 		if err := c.checkFailFast(ctx); err != nil {
@@ -55,7 +55,7 @@ func retry[T any](
 			if onlySlow {
 				return result, attempts, slowLeaderError{err}
 			}
-			return result, attempts, fmt.Errorf("%w: %w (last attempt: %w)", errNoLeader, context.Cause(ctx), err)
+			return result, attempts, fmt.Errorf("%w: %w (last attempt: %w)", ErrNoLeader, context.Cause(ctx), err)
 		}
 		select {
 		case <-ctx.Done():
@@ -73,22 +73,22 @@ func (e slowLeaderError) Error() string {
 	return "timed out waiting for the leader, which may be overloaded or unreachable: " + e.err.Error()
 }
 
-func (e slowLeaderError) Unwrap() []error { return []error{errNoLeader, e.err} }
+func (e slowLeaderError) Unwrap() []error { return []error{ErrNoLeader, e.err} }
 
-// isPermanent reports whether retry should return err instead of trying again. ErrStopped and
+// IsPermanent reports whether retry should return err instead of trying again. ErrStopped and
 // ErrFSMFailed are transient if they come from another node, which will not stay the leader for
 // long.
-func isPermanent(err error) bool {
-	for _, e := range []error{errOverloaded, wire.ErrTooLarge, errDiskFull, errBadEntry, errUnknownNode, errRejected, errTransfer} {
+func IsPermanent(err error) bool {
+	for _, e := range []error{ErrOverloaded, wire.ErrTooLarge, ErrDiskFull, ErrBadEntry, ErrUnknownNode, ErrRejected, ErrTransfer} {
 		if errors.Is(err, e) {
 			return true
 		}
 	}
-	return (errors.Is(err, errStopped) || errors.Is(err, errFSMFailed)) && !errors.Is(err, wire.ErrRemote)
+	return (errors.Is(err, ErrStopped) || errors.Is(err, ErrFSMFailed)) && !errors.Is(err, wire.ErrRemote)
 }
 
 // backoff returns an exponentially growing delay with a jitter of 50% in either direction.
 func backoff(attempts int) time.Duration {
-	d := min(minBackoff<<min(attempts-1, 10), maxBackoff)
+	d := min(MinBackoff<<min(attempts-1, 10), MaxBackoff)
 	return d/2 + rand.N(d)
 }

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package raftnode
 
 import (
 	"sync"
@@ -13,10 +13,10 @@ import (
 // retryGap is how soon after a failure new work counts as a retry.
 const retryGap = time.Second
 
-// stallTimer measures how long work has been pending without any of it succeeding. Slow work is no
+// StallTimer measures how long work has been pending without any of it succeeding. Slow work is no
 // stall as long as some of it completes, and neither is a pause of this process. The zero value is
 // ready to use. Safe for concurrent use.
-type stallTimer struct {
+type StallTimer struct {
 	clock tick.AwakeClock
 
 	mu       sync.Mutex // Protects the fields below.
@@ -25,8 +25,8 @@ type stallTimer struct {
 	failedAt time.Time
 }
 
-// begin records the start of work. A retry continues the stall that its predecessor timed out on.
-func (s *stallTimer) begin() {
+// Begin records the start of work. A retry continues the stall that its predecessor timed out on.
+func (s *StallTimer) Begin() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if now := s.clock.Now(); s.pending == 0 && now.Sub(s.failedAt) >= retryGap {
@@ -35,8 +35,8 @@ func (s *stallTimer) begin() {
 	s.pending++
 }
 
-// end records the outcome of work.
-func (s *stallTimer) end(succeeded bool) {
+// End records the outcome of work.
+func (s *StallTimer) End(succeeded bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pending--
@@ -47,16 +47,16 @@ func (s *stallTimer) end(succeeded bool) {
 	}
 }
 
-// advance records progress of the pending work.
-func (s *stallTimer) advance() {
+// Advance records progress of the pending work.
+func (s *StallTimer) Advance() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.since = s.clock.Now()
 }
 
-// stall returns the length of the current stall. It must be called at least once per second while
+// Stall returns the length of the current stall. It must be called at least once per second while
 // the result matters; see tick.AwakeClock.
-func (s *stallTimer) stall() time.Duration {
+func (s *StallTimer) Stall() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if now := s.clock.Now(); s.pending > 0 {

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package raftnode
 
 import (
 	"errors"
@@ -14,34 +14,34 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// clusterIdentity knows which cluster this node belongs to.
-type clusterIdentity struct {
+// Identity knows which cluster this node belongs to.
+type Identity struct {
 	fsm       *fsm.FSM
 	persisted string // The cluster ID that an earlier process wrote to the data directory, if any.
 }
 
-// newClusterIdentity returns the identity of the node with the given state and Raft directory.
-func newClusterIdentity(f *fsm.FSM, raftDir string) *clusterIdentity {
-	return &clusterIdentity{fsm: f, persisted: identity.Cluster(raftDir)}
+// NewIdentity returns the identity of the node with the given state and Raft directory.
+func NewIdentity(f *fsm.FSM, raftDir string) *Identity {
+	return &Identity{fsm: f, persisted: identity.Cluster(raftDir)}
 }
 
 // Persisted returns the cluster ID that an earlier process wrote to the data directory, if any.
-func (c *clusterIdentity) Persisted() string { return c.persisted }
+func (c *Identity) Persisted() string { return c.persisted }
 
-// clusterID returns the ID of the cluster, or "" until the first leader's settings have been
+// ClusterID returns the ID of the cluster, or "" until the first leader's settings have been
 // applied on this node. After a restart, the FSM may not know the ID until a leader sends the
 // commit index. The persisted ID covers that gap, so that the node never accepts data from another
 // cluster.
-func (c *clusterIdentity) clusterID() string {
+func (c *Identity) ClusterID() string {
 	if id := c.fsm.Settings().ClusterID; id != "" {
 		return id
 	}
 	return c.persisted
 }
 
-// loadDirectoryID returns the random ID of the data directory, which it creates if necessary. A lost
+// LoadDirectoryID returns the random ID of the data directory, which it creates if necessary. A lost
 // ID costs the node only its votes on the settings in which it differs from the cluster.
-func loadDirectoryID(raftDir string, logger *slog.Logger) (string, error) {
+func LoadDirectoryID(raftDir string, logger *slog.Logger) (string, error) {
 	name := filepath.Join(raftDir, "directory-id")
 	stored, err := durable.ReadLine(name)
 	switch {

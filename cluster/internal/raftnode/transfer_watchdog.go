@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package raftnode
 
 import (
 	"context"
@@ -25,7 +25,7 @@ const stuckTransferTimeout = 10 * time.Second
 // It costs one empty command after each election and each failed transfer. TestTransferWatchdog
 // covers it. It can be removed when the upstream issue is fixed.
 type transferWatchdog struct {
-	timeouts timeouts
+	timeouts Timeouts
 	fatal    func(error)
 	since    time.Time // When Raft began to report a transfer in progress, or zero.
 }
@@ -38,21 +38,21 @@ func (w *transferWatchdog) observe(err error) {
 		w.since = time.Time{}
 	case w.since.IsZero():
 		w.since = time.Now()
-	case time.Since(w.since) > stuckTransferTimeout+4*w.timeouts.election():
+	case time.Since(w.since) > stuckTransferTimeout+4*w.timeouts.Election():
 		w.fatal(fmt.Errorf("leadership transfer is stuck (raft#696): %w", err))
 	}
 }
 
-// watchFailedTransfer probes Raft with empty commands until a failed transfer has ended. If the
+// WatchFailedTransfer probes Raft with empty commands until a failed transfer has ended. If the
 // node steps down and is elected again, commitTermEntry runs the watchdog instead.
-func (l *leadership) watchFailedTransfer(ctx context.Context) {
-	watchdog := transferWatchdog{timeouts: l.timeouts, fatal: l.life.fatal}
-	for ctx.Err() == nil && l.raft.isLeader() {
-		err := l.raft.await(ctx, l.raft.get().Apply(entry.EncodeNoop(), time.Second))
+func (l *Leadership) WatchFailedTransfer(ctx context.Context) {
+	watchdog := transferWatchdog{timeouts: l.timeouts, fatal: l.life.Fatal}
+	for ctx.Err() == nil && l.raft.IsLeader() {
+		err := l.raft.Await(ctx, l.raft.Get().Apply(entry.EncodeNoop(), time.Second))
 		watchdog.observe(err)
 		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
 			return
 		}
-		sleep(ctx, maxBackoff)
+		Sleep(ctx, MaxBackoff)
 	}
 }

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package raftnode
 
 import (
 	"context"
@@ -17,11 +17,11 @@ func TestRetryTellsSlowLeaderFromNoLeader(t *testing.T) {
 	f, err := fsm.Open(fsm.Options{Dir: t.TempDir()}, "")
 	require.NoError(t, err)
 	defer f.Close()
-	for want, firstErr := range map[string]error{"may be overloaded": context.DeadlineExceeded, "no leader": errNotLeader} {
+	for want, firstErr := range map[string]error{"may be overloaded": context.DeadlineExceeded, "no leader": ErrNotLeader} {
 		synctest.Test(t, func(t *testing.T) {
-			c := &leaderClient{fsm: f, life: &lifecycle{serving: t.Context()}, watch: &leaderWatch{ctx: t.Context()}}
+			c := &LeaderClient{fsm: f, life: &Lifecycle{serving: t.Context()}, watch: &leaderWatch{ctx: t.Context()}}
 			calls := 0
-			_, _, err := retry(t.Context(), c, func(ctx, _ context.Context) (int, error) {
+			_, _, err := Retry(t.Context(), c, func(ctx, _ context.Context) (int, error) {
 				calls++
 				if calls == 1 {
 					return 0, firstErr
@@ -29,7 +29,7 @@ func TestRetryTellsSlowLeaderFromNoLeader(t *testing.T) {
 				<-ctx.Done()
 				return 0, ctx.Err()
 			})
-			require.ErrorIs(t, err, errNoLeader)
+			require.ErrorIs(t, err, ErrNoLeader)
 			require.ErrorContains(t, err, want)
 		})
 	}

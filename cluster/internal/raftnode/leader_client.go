@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package raftnode
 
 import (
 	"context"
@@ -16,14 +16,14 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 )
 
-// leaderClient sends requests to the current leader. On the receiving side, it checks that this
+// LeaderClient sends requests to the current leader. On the receiving side, it checks that this
 // node may serve such a request.
-type leaderClient struct {
+type LeaderClient struct {
 	id       string // The ID of this node.
-	timeouts timeouts
-	raft     *raftHandle
+	timeouts Timeouts
+	raft     *Raft
 	fsm      *fsm.FSM
-	life     *lifecycle
+	life     *Lifecycle
 	watch    *leaderWatch
 	calls    *wire.RPC
 	peers    *peers.Table
@@ -31,71 +31,71 @@ type leaderClient struct {
 	lastContact func() time.Time
 }
 
-// LeaderConfig is what a leaderClient needs.
+// LeaderConfig is what a LeaderClient needs.
 type LeaderConfig struct {
 	ID       string
-	Timeouts timeouts
-	Raft     *raftHandle
+	Timeouts Timeouts
+	Raft     *Raft
 	FSM      *fsm.FSM
-	Life     *lifecycle
-	Network  *network
+	Life     *Lifecycle
+	Network  *Network
 	// LastContact returns when this node last knew of a leader that made progress, or the zero time.
 	LastContact func() time.Time
 
 	Registerer prometheus.Registerer // May be nil.
 }
 
-// newLeaderClient returns a client that notices no leader change before Start.
-func newLeaderClient(c LeaderConfig) *leaderClient {
+// NewLeaderClient returns a client that notices no leader change before Start.
+func NewLeaderClient(c LeaderConfig) *LeaderClient {
 	watch := &leaderWatch{
 		raft: c.Raft, life: c.Life, peers: c.Network.Peers(),
 		changes: metric.Counter(c.Registerer, "deucalion_cluster_leader_changes_total",
 			"Newly elected leaders that this node has seen, except for the first one after its start."),
 	}
 	watch.renewContext()
-	return &leaderClient{
+	return &LeaderClient{
 		id: c.ID, timeouts: c.Timeouts, raft: c.Raft, fsm: c.FSM, life: c.Life, watch: watch,
 		calls: c.Network.Calls(), peers: c.Network.Peers(), lastContact: c.LastContact,
 	}
 }
 
 // Start follows the leader changes until the node stops. Raft must have started.
-func (c *leaderClient) Start() { c.life.spawn(c.watch.run) }
+func (c *LeaderClient) Start() { c.life.Go(c.watch.run) }
 
 // Context returns a context that is canceled at the next leader change, or when this node starts to
 // reject requests.
-func (c *leaderClient) Context() context.Context { return c.watch.leaderContext() }
+func (c *LeaderClient) Context() context.Context { return c.watch.leaderContext() }
 
 // Elections returns the recent elections.
-func (c *leaderClient) Elections() []peers.Election { return c.watch.elections.List() }
+func (c *LeaderClient) Elections() []peers.Election { return c.watch.elections.List() }
 
-// call sends an RPC to the current leader. Once leaderCtx is canceled, it waits at most grace for
+// Call sends an RPC to the current leader. Once leaderCtx is canceled, it waits at most grace for
 // the response, because the former leader may be frozen for longer than the caller can wait.
-func (c *leaderClient) call(ctx, leaderCtx context.Context, grace time.Duration, name string, body []byte) ([]byte, error) {
-	leader, ok := c.raft.leader()
+func (c *LeaderClient) Call(ctx, leaderCtx context.Context, grace time.Duration, name string, body []byte) ([]byte, error) {
+	leader, ok := c.raft.Leader()
 	if !ok || leader == c.id { // This node may have been elected since the caller checked.
 		return nil, errors.New("no leader is known")
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(leaderCtx, func() {
-		sleep(ctx, grace)
+		Sleep(ctx, grace)
 		cancel()
 	})()
 	return c.calls.Call(ctx, leader, name, body)
 }
 
-// checkLeader returns an error unless this node can serve a request that is meant for the leader.
+// CheckLeader returns an error unless this node can serve a request that is meant for the leader.
 // Such a request is never forwarded a second time, because it would loop between two nodes that
 // each believe the other to be the leader.
-func (c *leaderClient) checkLeader() error {
+func (c *LeaderClient) CheckLeader() error {
 	switch {
-	case c.life.isStopped():
-		return errStopped
+	case c.life.IsStopped():
+		return ErrStopped
 	case c.fsm.Err() != nil:
-		return errFSMFailed
-	case !c.raft.isLeader():
-		return errNotLeader
+		return ErrFSMFailed
+	case !c.raft.IsLeader():
+		return ErrNotLeader
 	}
 	return nil
 }

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package raftnode
 
 import (
 	"context"
@@ -17,8 +17,8 @@ import (
 // leaderWatch observes leader changes. It lets callers abandon a request to a former leader, and it
 // records the election history for the cluster status.
 type leaderWatch struct {
-	raft      *raftHandle
-	life      *lifecycle
+	raft      *Raft
+	life      *Lifecycle
 	peers     *peers.Table
 	changes   prometheus.Counter
 	elections peers.Elections
@@ -40,11 +40,11 @@ func (w *leaderWatch) run(ctx context.Context) {
 		}
 		return newLeader
 	})
-	w.raft.get().RegisterObserver(observer)
-	defer w.raft.get().DeregisterObserver(observer)
+	w.raft.Get().RegisterObserver(observer)
+	defer w.raft.Get().DeregisterObserver(observer)
 	var leaderTerm uint64 // The term of the latest known leader.
 	for {
-		term, leader := w.raft.termAndLeader()
+		term, leader := w.raft.TermAndLeader()
 		w.elections.Record(time.Now(), term, leader)
 		if leader != "" && term != leaderTerm {
 			if leaderTerm != 0 { // The first leader may only be new to this process.

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package raftnode
 
 import (
 	"context"
@@ -17,14 +17,14 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// leadership starts the leader's work when this node is elected and cancels it when the node steps
+// Leadership starts the leader's work when this node is elected and cancels it when the node steps
 // down.
-type leadership struct {
-	timeouts     timeouts
-	raft         *raftHandle
-	life         *lifecycle
+type Leadership struct {
+	timeouts     Timeouts
+	raft         *Raft
+	life         *Lifecycle
 	peers        *peers.Table
-	commits      *stallTimer
+	commits      *StallTimer
 	logger       *slog.Logger
 	taskFailures *prometheus.CounterVec
 
@@ -37,23 +37,23 @@ type leadership struct {
 	termChanged chan struct{}   // Closed and replaced when termCtx changes.
 }
 
-// LeadershipConfig is what newLeadership needs.
+// LeadershipConfig is what NewLeadership needs.
 type LeadershipConfig struct {
-	Timeouts timeouts
-	Raft     *raftHandle
-	Life     *lifecycle
+	Timeouts Timeouts
+	Raft     *Raft
+	Life     *Lifecycle
 	Peers    *peers.Table
 	// Commits is told of the first entry of each term, so that a leader that cannot commit it counts as
 	// stalled.
-	Commits *stallTimer
+	Commits *StallTimer
 
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer // May be nil.
 }
 
-// newLeadership returns a scheduler without tasks.
-func newLeadership(c LeadershipConfig) *leadership {
-	return &leadership{
+// NewLeadership returns a scheduler without tasks.
+func NewLeadership(c LeadershipConfig) *Leadership {
+	return &Leadership{
 		timeouts: c.Timeouts, raft: c.Raft, life: c.Life, peers: c.Peers, commits: c.Commits, logger: c.Logger,
 		taskFailures: metric.CounterVec(c.Registerer, "deucalion_cluster_duty_failures_total", "Failed runs of periodic leader tasks.", "duty"),
 		termChanged:  make(chan struct{}),
@@ -62,16 +62,16 @@ func newLeadership(c LeadershipConfig) *leadership {
 
 // Start begins to lead the terms that this node wins. In each, initCluster runs before all other work,
 // which starts only if it returns true. Raft must have started.
-func (l *leadership) Start(initCluster func(context.Context) bool) {
-	l.life.spawn(func(ctx context.Context) { l.run(ctx, initCluster) })
+func (l *Leadership) Start(initCluster func(context.Context) bool) {
+	l.life.Go(func(ctx context.Context) { l.run(ctx, initCluster) })
 }
 
 // BeforeTerm implements cluster.Node.BeforeTerm.
-func (l *leadership) BeforeTerm(fn func()) { l.beforeTerm = append(l.beforeTerm, fn) }
+func (l *Leadership) BeforeTerm(fn func()) { l.beforeTerm = append(l.beforeTerm, fn) }
 
 // WhileLeading implements cluster.Node.WhileLeading.
-func (l *leadership) WhileLeading(fn func(ctx context.Context)) {
-	l.life.spawn(func(ctx context.Context) {
+func (l *Leadership) WhileLeading(fn func(ctx context.Context)) {
+	l.life.Go(func(ctx context.Context) {
 		for {
 			termCtx := l.awaitTerm(ctx)
 			if termCtx == nil {
@@ -84,12 +84,12 @@ func (l *leadership) WhileLeading(fn func(ctx context.Context)) {
 }
 
 // run calls leadTerm whenever this node becomes the leader, until ctx is done.
-func (l *leadership) run(ctx context.Context, initCluster func(context.Context) bool) {
+func (l *Leadership) run(ctx context.Context, initCluster func(context.Context) bool) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case isLeader := <-l.raft.get().LeaderCh():
+		case isLeader := <-l.raft.Get().LeaderCh():
 			for isLeader {
 				isLeader = l.leadTerm(ctx, initCluster)
 			}
@@ -99,7 +99,7 @@ func (l *leadership) run(ctx context.Context, initCluster func(context.Context) 
 
 // leadTerm runs the leader tasks until the leadership is lost. It reports whether the node has
 // already been elected again.
-func (l *leadership) leadTerm(ctx context.Context, initCluster func(context.Context) bool) (reelected bool) {
+func (l *Leadership) leadTerm(ctx context.Context, initCluster func(context.Context) bool) (reelected bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -110,14 +110,14 @@ func (l *leadership) leadTerm(ctx context.Context, initCluster func(context.Cont
 		for _, fn := range l.beforeTerm {
 			fn()
 		}
-		l.publishTerm(withTerm(ctx, term))
+		l.publishTerm(WithTerm(ctx, term))
 		for _, task := range l.tasks {
 			wg.Go(func() { l.runTask(ctx, task) })
 		}
 	})
 	select {
 	case <-ctx.Done():
-	case reelected = <-l.raft.get().LeaderCh():
+	case reelected = <-l.raft.Get().LeaderCh():
 	}
 	cancel()
 	wg.Wait()
@@ -127,25 +127,25 @@ func (l *leadership) leadTerm(ctx context.Context, initCluster func(context.Cont
 // commitTermEntry commits a command that marks the start of the term. Read indexes are valid only
 // after the FSM has applied an entry of the current term, and Raft passes neither its own no-op nor
 // barriers to the FSM. It returns the term of the entry, or false if the leadership was lost.
-func (l *leadership) commitTermEntry(ctx context.Context) (uint64, bool) {
-	l.commits.begin()
-	defer l.commits.end(false)
-	watchdog := transferWatchdog{timeouts: l.timeouts, fatal: l.life.fatal}
-	for ctx.Err() == nil && l.raft.isLeader() {
-		term := l.raft.term()
-		err := l.raft.await(ctx, l.raft.get().Apply(entry.EncodeTerm(rand.Uint64()), time.Second))
-		if err == nil && l.raft.term() == term { // Terms only increase, so the entry has this term.
+func (l *Leadership) commitTermEntry(ctx context.Context) (uint64, bool) {
+	l.commits.Begin()
+	defer l.commits.End(false)
+	watchdog := transferWatchdog{timeouts: l.timeouts, fatal: l.life.Fatal}
+	for ctx.Err() == nil && l.raft.IsLeader() {
+		term := l.raft.Term()
+		err := l.raft.Await(ctx, l.raft.Get().Apply(entry.EncodeTerm(rand.Uint64()), time.Second))
+		if err == nil && l.raft.Term() == term { // Terms only increase, so the entry has this term.
 			return term, true
 		}
 		watchdog.observe(err)
-		sleep(ctx, minBackoff)
+		Sleep(ctx, MinBackoff)
 	}
 	return 0, false
 }
 
 // awaitTerm waits until this node leads a term and returns the context of that term. It returns nil
 // if ctx is done first.
-func (l *leadership) awaitTerm(ctx context.Context) context.Context {
+func (l *Leadership) awaitTerm(ctx context.Context) context.Context {
 	for {
 		l.mu.Lock()
 		termCtx, changed := l.termCtx, l.termChanged
@@ -162,7 +162,7 @@ func (l *leadership) awaitTerm(ctx context.Context) context.Context {
 }
 
 // publishTerm hands the context of a new term to the callers of awaitTerm.
-func (l *leadership) publishTerm(termCtx context.Context) {
+func (l *Leadership) publishTerm(termCtx context.Context) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.termCtx = termCtx

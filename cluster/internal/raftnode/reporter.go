@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package raftnode
 
 import (
 	"context"
@@ -24,16 +24,16 @@ var (
 	blocksBytesField = attribute.NewField[int64]("blocks_bytes")
 )
 
-// ReporterConfig is what newStatusReporter needs.
+// ReporterConfig is what NewReporter needs.
 type ReporterConfig struct {
 	ID, HTTPAddress, Version string // These describe this node.
-	Timeouts                 timeouts
+	Timeouts                 Timeouts
 
-	Raft       *raftHandle
+	Raft       *Raft
 	FSM        *fsm.FSM
-	Life       *lifecycle
-	Network    *network
-	Leader     *leaderClient
+	Life       *Lifecycle
+	Network    *Network
+	Leader     *LeaderClient
 	Clock      *peers.Clock
 	Disk       *diskspace.Disk
 	Recovery   *recovery.State
@@ -42,15 +42,15 @@ type ReporterConfig struct {
 	Received func()
 }
 
-// statusReporter builds this node's report and collects the reports of all members.
-type statusReporter struct {
+// Reporter builds this node's report and collects the reports of all members.
+type Reporter struct {
 	id, httpAddress, version string // These describe this node.
 
-	timeouts timeouts
-	raft     *raftHandle
+	timeouts Timeouts
+	raft     *Raft
 	fsm      *fsm.FSM
-	life     *lifecycle
-	network  *network
+	life     *Lifecycle
+	network  *Network
 	peers    *peers.Table
 	clock    *peers.Clock
 	disk     *diskspace.Disk
@@ -61,15 +61,15 @@ type statusReporter struct {
 	parts      []func(*peers.Report) // Only modified before Start.
 }
 
-// newStatusReporter returns a reporter, and makes it the source of the member table's own report.
-func newStatusReporter(c ReporterConfig) *statusReporter {
-	s := &statusReporter{
+// NewReporter returns a reporter, and makes it the source of the member table's own report.
+func NewReporter(c ReporterConfig) *Reporter {
+	s := &Reporter{
 		id: c.ID, httpAddress: c.HTTPAddress, version: c.Version, timeouts: c.Timeouts, raft: c.Raft, fsm: c.FSM, life: c.Life,
 		network: c.Network, peers: c.Network.Peers(), clock: c.Clock, disk: c.Disk, recovery: c.Recovery,
-		process: peers.Process{Run: identity.Random(8), ElectionTimeout: c.Timeouts.election()},
+		process: peers.Process{Run: identity.Random(8), ElectionTimeout: c.Timeouts.Election()},
 	}
 	s.peers.Configure(peers.Options{
-		ID: c.ID, Run: s.process.Run, Timeout: c.Timeouts.election(), Report: s.report, Dial: c.Network.testDial, Received: c.Received,
+		ID: c.ID, Run: s.process.Run, Timeout: c.Timeouts.Election(), Report: s.Report, Dial: c.Network.testDial, Received: c.Received,
 	})
 	health.DegradedField.Publish(s, c.Conditions.Conditions)
 	electionsField.Publish(s, c.Leader.Elections)
@@ -79,17 +79,17 @@ func newStatusReporter(c ReporterConfig) *statusReporter {
 
 // Extend makes fill add its fields to every report, after those that this package sets. It must be
 // called before Start.
-func (s *statusReporter) Extend(fill func(*peers.Report)) { s.parts = append(s.parts, fill) }
+func (s *Reporter) Extend(fill func(*peers.Report)) { s.parts = append(s.parts, fill) }
 
 // Start serves the polls of other members. All attributes must have been published, because peers
 // read a missing attribute as a vote.
-func (s *statusReporter) Start() { s.peers.Serve(s.life.Context()) }
+func (s *Reporter) Start() { s.peers.Serve(s.life.Context()) }
 
-// report returns this node's response to a poll.
-func (s *statusReporter) report(req peers.PollRequest) peers.Report {
+// Report returns this node's response to a poll.
+func (s *Reporter) Report(req peers.PollRequest) peers.Report {
 	wall, trusted, clockOff := s.clock.Now()
 	applied, _ := s.fsm.Applied()
-	term, isLeader := s.raft.leadingTerm()
+	term, isLeader := s.raft.LeadingTerm()
 	r := peers.Report{
 		HTTPAddress:  s.network.Advertised().Reachable(s.httpAddress),
 		Version:      s.version,
@@ -97,9 +97,9 @@ func (s *statusReporter) report(req peers.PollRequest) peers.Report {
 		Leader:       isLeader,
 		Term:         term,
 		AppliedIndex: applied,
-		CommitIndex:  s.raft.commitIndex(),
-		LastIndex:    s.raft.get().LastIndex(),
-		Voters:       s.raft.voters(),
+		CommitIndex:  s.raft.CommitIndex(),
+		LastIndex:    s.raft.Get().LastIndex(),
+		Voters:       s.raft.Voters(),
 		Process:      s.process,
 		Recovering:   s.recovery.Reason(),
 		Disk:         s.disk.Level().String(),
@@ -108,14 +108,14 @@ func (s *statusReporter) report(req peers.PollRequest) peers.Report {
 		Times:        s.clock.Times(),
 		Told:         s.attributes.encode(req.All),
 	}
-	r.Process.Stopping = s.life.isDraining()
+	r.Process.Stopping = s.life.IsDraining()
 	for _, fill := range s.parts {
 		fill(&r)
 	}
 	if err := s.fsm.Corruption(); err != nil {
 		r.Damaged = err.Error()
 	}
-	if removed := s.life.removal(); removed != nil {
+	if removed := s.life.Removal(); removed != nil {
 		r.Err = removed.Error()
 	}
 	if s.fsm.Err() != nil {
@@ -124,9 +124,9 @@ func (s *statusReporter) report(req peers.PollRequest) peers.Report {
 	return r
 }
 
-// pollMembers implements cluster.Node.Nodes.
-func (s *statusReporter) pollMembers(ctx context.Context) []peers.Status {
-	servers := s.raft.servers()
+// PollMembers implements cluster.Node.Nodes.
+func (s *Reporter) PollMembers(ctx context.Context) []peers.Status {
+	servers := s.raft.Servers()
 	if len(servers) == 0 {
 		address := raft.ServerAddress(s.network.Advertised().Current())
 		servers = []raft.Server{{ID: raft.ServerID(s.id), Address: address, Suffrage: raft.Nonvoter}}
@@ -149,9 +149,9 @@ func (s *statusReporter) pollMembers(ctx context.Context) []peers.Status {
 	return members
 }
 
-// pollVotersOf returns the status of the voters that leader knows, or nil if it does not confirm its
+// PollVotersOf returns the status of the voters that leader knows, or nil if it does not confirm its
 // leadership.
-func (s *statusReporter) pollVotersOf(ctx context.Context, leader string) (voters []peers.Status) {
+func (s *Reporter) PollVotersOf(ctx context.Context, leader string) (voters []peers.Status) {
 	report, err := s.peers.PollOne(ctx, peers.PollRequest{}, leader)
 	if err != nil || !report.Leader {
 		return nil
@@ -163,15 +163,15 @@ func (s *statusReporter) pollVotersOf(ctx context.Context, leader string) (voter
 }
 
 // pollMember returns the status of one member. If it is unreachable, the status comes from gossip.
-func (s *statusReporter) pollMember(ctx context.Context, server raft.Server) peers.Status {
+func (s *Reporter) pollMember(ctx context.Context, server raft.Server) peers.Status {
 	st := peers.Status{ID: string(server.ID), Voter: server.Suffrage == raft.Voter}
 	m, _ := s.network.member(st.ID)
 	r, err := s.peers.PollOne(ctx, peers.PollRequest{All: true}, st.ID)
 	if err != nil {
 		r = peers.Report{HTTPAddress: m.HTTPAddress, Version: m.Version, Level: m.Level, Err: err.Error()}
 	}
-	st.Report, st.Alive, st.Address = r, err == nil || s.peers.Liveness(st.ID).Alive(), s.network.address(st.ID)
-	st.Restarting = s.peers.Restarting(st.ID, s.timeouts.reconnect())
+	st.Report, st.Alive, st.Address = r, err == nil || s.peers.Liveness(st.ID).Alive(), s.network.Address(st.ID)
+	st.Restarting = s.peers.Restarting(st.ID, s.timeouts.Reconnect())
 	if st.ID == s.id {
 		st.Address = s.network.Advertised().Current()
 	}

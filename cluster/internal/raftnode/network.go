@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package raftnode
 
 import (
 	"cmp"
@@ -16,10 +16,10 @@ import (
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 )
 
-// network holds this node's connections to other nodes and resolves node IDs to addresses.
-type network struct {
+// Network holds this node's connections to other nodes and resolves node IDs to addresses.
+type Network struct {
 	id     string // The ID of this node.
-	raft   *raftHandle
+	raft   *Raft
 	state  kv.Reader
 	logger *slog.Logger
 
@@ -29,54 +29,54 @@ type network struct {
 	peers      *peers.Table
 	died       chan struct{} // Has a capacity of 1.
 
-	// gossip is set by startGossip. It is atomic because Raft starts first and resolves addresses.
+	// gossip is set by StartGossip. It is atomic because Raft starts first and resolves addresses.
 	gossip atomic.Pointer[gossip.Gossip]
 }
 
 // Listener returns the transport of the cluster port.
-func (nw *network) Listener() *wire.Transport { return nw.listener }
+func (nw *Network) Listener() *wire.Transport { return nw.listener }
 
 // Advertised returns the address that other nodes dial.
-func (nw *network) Advertised() *gossip.Advertised { return nw.advertised }
+func (nw *Network) Advertised() *gossip.Advertised { return nw.advertised }
 
 // Calls returns the client and server for RPCs between nodes.
-func (nw *network) Calls() *wire.RPC { return nw.calls }
+func (nw *Network) Calls() *wire.RPC { return nw.calls }
 
 // Peers returns the member table.
-func (nw *network) Peers() *peers.Table { return nw.peers }
+func (nw *Network) Peers() *peers.Table { return nw.peers }
 
-// Gossip returns nil until startGossip has succeeded.
-func (nw *network) Gossip() *gossip.Gossip { return nw.gossip.Load() }
+// Gossip returns nil until StartGossip has succeeded.
+func (nw *Network) Gossip() *gossip.Gossip { return nw.gossip.Load() }
 
 // DeadConnections signals to a single receiver that a peer's host has stopped acknowledging the packets
 // of a connection.
-func (nw *network) DeadConnections() <-chan struct{} { return nw.died }
+func (nw *Network) DeadConnections() <-chan struct{} { return nw.died }
 
-// liveMembers returns the nodes that gossip considers alive, including this one, sorted by ID.
-func (nw *network) liveMembers() []gossip.Member { return nw.gossip.Load().Members() }
+// LiveMembers returns the nodes that gossip considers alive, including this one, sorted by ID.
+func (nw *Network) LiveMembers() []gossip.Member { return nw.gossip.Load().Members() }
 
 // member returns the last known gossip metadata of node id, and whether gossip considers the node
 // alive.
-func (nw *network) member(id string) (m gossip.Member, alive bool) {
+func (nw *Network) member(id string) (m gossip.Member, alive bool) {
 	return nw.gossip.Load().Member(id)
 }
 
 // Alive reports whether member id is running, as far as this node knows.
-func (nw *network) Alive(id string) bool { return id == nw.id || nw.peers.Liveness(id).Alive() }
+func (nw *Network) Alive(id string) bool { return id == nw.id || nw.peers.Liveness(id).Alive() }
 
 // testDial opens and closes a new connection to node id.
-func (nw *network) testDial(ctx context.Context, id string) error {
-	conn, err := nw.listener.Dial(ctx, wire.HTTP, id, nw.address(id))
+func (nw *Network) testDial(ctx context.Context, id string) error {
+	conn, err := nw.listener.Dial(ctx, wire.HTTP, id, nw.Address(id))
 	if err == nil {
 		_ = conn.Close()
 	}
 	return err
 }
 
-// address returns the current address of node id, or "" if it is unknown. Gossip takes precedence
+// Address returns the current address of node id, or "" if it is unknown. Gossip takes precedence
 // over the Raft configuration: nodes may restart with new addresses, and the configuration is then
 // outdated exactly when there is no leader that could correct it.
-func (nw *network) address(id string) string {
+func (nw *Network) Address(id string) string {
 	if id == nw.id {
 		return nw.listener.Self()
 	}
@@ -89,8 +89,8 @@ func (nw *network) address(id string) string {
 }
 
 // ConfiguredAddress returns the address of node id in the Raft configuration, or "" if it is not in it.
-func (nw *network) ConfiguredAddress(id string) string {
-	for _, s := range nw.raft.servers() {
+func (nw *Network) ConfiguredAddress(id string) string {
+	for _, s := range nw.raft.Servers() {
 		if string(s.ID) == id {
 			_, addr := raftnet.SplitTarget(s.Address) // Package membership may have added a prefix.
 			return addr
@@ -99,23 +99,23 @@ func (nw *network) ConfiguredAddress(id string) string {
 	return ""
 }
 
-// explain puts the problem with this node's own address, if there is one, before the reason why
+// Explain puts the problem with this node's own address, if there is one, before the reason why
 // the node is not ready.
-func (nw *network) explain(reason string) string {
+func (nw *Network) Explain(reason string) string {
 	if err := nw.advertised.Err(); err != nil {
 		return err.Error() + "; " + reason
 	}
 	return reason
 }
 
-// machineTags maps node IDs to tags. Nodes share a machine if they have the same host and tag. The
+// MachineTags maps node IDs to tags. Nodes share a machine if they have the same host and tag. The
 // first machine of a host has the empty tag, which is not stored.
-var machineTags = kv.BindJSON[map[string]string](kv.MachineTags)
+var MachineTags = kv.BindJSON[map[string]string](kv.MachineTags)
 
-// machines is like cluster.Node.Machines, but many only describes the current configuration.
-func (nw *network) machines() (machines map[string]string, many bool) {
-	machines = nw.hosts()
-	tags, _, _ := machineTags.Get(nw.state) // Without tags, the hosts decide.
+// Machines is like cluster.Node.Machines, but many only describes the current configuration.
+func (nw *Network) Machines() (machines map[string]string, many bool) {
+	machines = nw.Hosts()
+	tags, _, _ := MachineTags.Get(nw.state) // Without tags, the hosts decide.
 	previous := ""
 	for id, machine := range machines {
 		if tags[id] != "" {
@@ -127,11 +127,11 @@ func (nw *network) machines() (machines map[string]string, many bool) {
 	return machines, many
 }
 
-// hosts maps the ID of each member to the host that it advertises.
-func (nw *network) hosts() map[string]string {
+// Hosts maps the ID of each member to the host that it advertises.
+func (nw *Network) Hosts() map[string]string {
 	hosts := map[string]string{}
-	for _, id := range nw.raft.memberIDs() {
-		address := nw.address(id)
+	for _, id := range nw.raft.MemberIDs() {
+		address := nw.Address(id)
 		if id == nw.id {
 			address = nw.advertised.Current()
 		}

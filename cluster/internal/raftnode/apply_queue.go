@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package raftnode
 
 import (
 	"strconv"
@@ -15,9 +15,9 @@ import (
 // would cause elections. The rest is for the entries that are already on their way.
 const maxQueuedBatches = 64
 
-// applyQueueFull reports whether Raft should be given no more committed entries for now.
-func (h *raftHandle) applyQueueFull() bool {
-	r := h.get()
+// ApplyQueueFull reports whether Raft should be given no more committed entries for now.
+func (h *Raft) ApplyQueueFull() bool {
+	r := h.Get()
 	// Stats is slow, so first rule out the common case. Every batch has at least one entry.
 	if applied, _ := h.fsm.Applied(); r.AppliedIndex() < applied+maxQueuedBatches {
 		return false
@@ -30,9 +30,9 @@ func (h *raftHandle) applyQueueFull() bool {
 // whose FSM is behind thus keeps storing entries and answering heartbeats, and applies the entries
 // later. One message adds at most one batch to the FSM's queue. It is always safe to know less about
 // the commit index.
-func (h *raftHandle) commitLimit() uint64 {
-	r := h.get()
-	if h.applyQueueFull() {
+func (h *Raft) commitLimit() uint64 {
+	r := h.Get()
+	if h.ApplyQueueFull() {
 		return r.CommitIndex()
 	}
 	return max(r.CommitIndex(), r.AppliedIndex()) + raftnet.BatchEntries

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package raftnode
 
 import (
 	"context"
@@ -53,14 +53,14 @@ var restartSymptoms = []string{
 
 // peerLogger returns the logger for Raft and gossip, which know neither that a node is restarting
 // nor, in the case of Raft, where it is now.
-func (nw *network) peerLogger() *slog.Logger {
+func (nw *Network) peerLogger() *slog.Logger {
 	return slog.New(peerLogHandler{nw.logger.Handler(), nw})
 }
 
 // restartInProgress reports whether any member, including this node, is restarting gracefully.
-func (nw *network) restartInProgress() bool {
+func (nw *Network) restartInProgress() bool {
 	restarting := func(id string) bool { return nw.peers.Restarting(id, staleAddressTime) }
-	return slices.ContainsFunc(nw.raft.memberIDs(), restarting)
+	return slices.ContainsFunc(nw.raft.MemberIDs(), restarting)
 }
 
 // isAborted reports whether a handshake failed because either end went away.
@@ -72,7 +72,7 @@ func isAborted(err error) bool {
 // peerLogHandler logs restartSymptoms at info level during a restart, and names peers by their IDs.
 type peerLogHandler struct {
 	slog.Handler
-	network *network
+	network *Network
 }
 
 func (h peerLogHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
@@ -100,7 +100,7 @@ func (h peerLogHandler) withPeerID(a slog.Attr) slog.Attr {
 	case raft.Server:
 		return slog.String(a.Key, string(v.ID))
 	case raft.ServerAddress:
-		for _, s := range h.network.raft.servers() {
+		for _, s := range h.network.raft.Servers() {
 			if s.Address == v && a.Key == "peer" {
 				return slog.String(a.Key, string(s.ID))
 			}

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package raftnode
 
 import (
 	"context"
@@ -10,33 +10,33 @@ import (
 )
 
 // Leaderless implements cluster.Node.Leaderless.
-func (c *leaderClient) Leaderless() error {
+func (c *LeaderClient) Leaderless() error {
 	contact := c.lastContact()
-	age, patience := time.Since(contact), c.timeouts.request()
+	age, patience := time.Since(contact), c.timeouts.Request()
 	if age < patience || contact.IsZero() {
 		return nil
 	}
-	if c.peers.Quorum(c.raft.voters(), c.id).Lost() {
-		return fmt.Errorf("%w for %s: this node reaches no quorum; see deucalion peers", errNoLeader, age.Round(time.Second))
+	if c.peers.Quorum(c.raft.Voters(), c.id).Lost() {
+		return fmt.Errorf("%w for %s: this node reaches no quorum; see deucalion peers", ErrNoLeader, age.Round(time.Second))
 	}
 	// With a quorum, slow disks or CPUs may only have made an election fail.
-	_, known := c.raft.leader()
+	_, known := c.raft.Leader()
 	if known || age < 2*patience {
 		return nil
 	}
 	return fmt.Errorf("%w for %s: no election has succeeded, or this node cannot reach the leader; see deucalion peers",
-		errNoLeader, age.Round(time.Second))
+		ErrNoLeader, age.Round(time.Second))
 }
 
 type failFastKey struct{}
 
-// failFast implements cluster.FailFast.
-func failFast(ctx context.Context) context.Context {
+// FailFast implements cluster.FailFast.
+func FailFast(ctx context.Context) context.Context {
 	return context.WithValue(ctx, failFastKey{}, true)
 }
 
 // checkFailFast returns the error of Leaderless if ctx is derived from FailFast.
-func (c *leaderClient) checkFailFast(ctx context.Context) error {
+func (c *LeaderClient) checkFailFast(ctx context.Context) error {
 	if ctx.Value(failFastKey{}) == nil {
 		return nil
 	}

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package raftnode
 
 import (
 	"encoding/json"
@@ -28,12 +28,12 @@ type attributeRegistry struct {
 }
 
 // PublishAttribute implements attribute.Publisher.
-func (s *statusReporter) PublishAttribute(name string, value func() any) {
+func (s *Reporter) PublishAttribute(name string, value func() any) {
 	s.attributes.add(publishedValue{name: name, value: value})
 }
 
 // AddStatusField implements attribute.FieldPublisher.
-func (s *statusReporter) AddStatusField(name string, value func() any) {
+func (s *Reporter) AddStatusField(name string, value func() any) {
 	s.attributes.add(publishedValue{name: name, value: value, statusOnly: true})
 }
 

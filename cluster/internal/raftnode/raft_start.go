@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package raftnode
 
 import (
 	"cmp"
@@ -32,8 +32,8 @@ type RaftConfig struct {
 	ElectionTimeout time.Duration
 	CommitTimeout   time.Duration
 
-	Identity  *clusterIdentity
-	Network   *network
+	Identity  *Identity
+	Network   *Network
 	Machine   *machine.Machine
 	Log       *raftlog.Stores
 	Snapshots *snapshots.Store
@@ -41,22 +41,22 @@ type RaftConfig struct {
 	Space     func() reserve.Space // Returns the free disk space, which limits replication.
 }
 
-// start starts Raft and its transport.
-func (h *raftHandle) start(c RaftConfig) error {
+// Start starts Raft and its transport.
+func (h *Raft) Start(c RaftConfig) error {
 	table := c.Network.Peers()
 	transport := raftnet.New(raftnet.Config{
 		Door:          c.Network.Listener(),
 		Advertise:     c.Network.Advertised().Current(),
-		Address:       c.Network.address,
+		Address:       c.Network.Address,
 		Recovery:      c.Recovery,
 		Space:         c.Space,
-		Committed:     h.commitIndex,
+		Committed:     h.CommitIndex,
 		CommitLimit:   h.commitLimit,
 		Backlogged:    func(id string) bool { return mayLimitCommit(table.Get(id)) },
 		IdlePause:     func(id string) time.Duration { return idlePause(table, id, c.ElectionTimeout) },
 		FollowerState: func(id string, term uint64) (bool, bool) { return h.followerState(table, id, term) },
 		Log:           c.Log.Log,
-		View:          raftnet.View{Cluster: c.Identity.clusterID, Term: h.term, Servers: h.servers},
+		View:          raftnet.View{Cluster: c.Identity.ClusterID, Term: h.Term, Servers: h.Servers},
 		Logger:        liblog.New(c.Network.peerLogger(), "raft-net", snapshots.ErrFetching),
 	})
 	h.transport = transport
@@ -77,12 +77,12 @@ func (h *raftHandle) start(c RaftConfig) error {
 }
 
 // followerState implements raftnet.Config.FollowerState.
-func (h *raftHandle) followerState(table *peers.Table, id string, term uint64) (isFollower, isDown bool) {
-	if h.get() == nil {
+func (h *Raft) followerState(table *peers.Table, id string, term uint64) (isFollower, isDown bool) {
+	if h.Get() == nil {
 		return false, false
 	}
-	current, isLeader := h.leadingTerm()
-	isMember := slices.ContainsFunc(h.servers(), func(s raft.Server) bool { return string(s.ID) == id })
+	current, isLeader := h.LeadingTerm()
+	isMember := slices.ContainsFunc(h.Servers(), func(s raft.Server) bool { return string(s.ID) == id })
 	return isLeader && current == term && isMember, !table.Liveness(id).Alive()
 }
 

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package raftnode
 
 import (
 	"net"
@@ -10,16 +10,16 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/wire"
 )
 
-// dialerConfig says how this node connects to others. The fields come from cluster.Config.
-type dialerConfig struct {
+// DialerConfig says how this node connects to others. The fields come from cluster.Config.
+type DialerConfig struct {
 	Credentials     func(id string) (*wire.Credentials, error)
 	Network         wire.Network
 	ElectionTimeout time.Duration
 }
 
-// openDialer returns an RPC client for the questions that a node asks before it starts. It opens no
+// OpenDialer returns an RPC client for the questions that a node asks before it starts. It opens no
 // port, so that nodes which start together never wait for each other's answers.
-func openDialer(cfg dialerConfig, self wire.Identity) (_ *wire.RPC, release func(), _ error) {
+func OpenDialer(cfg DialerConfig, self wire.Identity) (_ *wire.RPC, release func(), _ error) {
 	credentials, err := cfg.Credentials(self.Node)
 	if err != nil {
 		return nil, nil, err

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package raftnode
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 )
 
 // RunLeaderTask implements cluster.Node.RunLeaderTask.
-func (l *leadership) RunLeaderTask(ctx context.Context, name string) {
+func (l *Leadership) RunLeaderTask(ctx context.Context, name string) {
 	for _, task := range l.tasks {
 		if task.spec.Name != name {
 			continue
@@ -27,8 +27,8 @@ func (l *leadership) RunLeaderTask(ctx context.Context, name string) {
 	}
 }
 
-// leaderTaskSpec is a periodic task that runs only on the leader.
-type leaderTaskSpec struct {
+// LeaderTask is a periodic task that runs only on the leader.
+type LeaderTask struct {
 	// Name identifies the task in logs and in the failure metric.
 	Name string
 	// Every is the interval between runs. The first run starts at the beginning of the term.
@@ -43,28 +43,28 @@ type leaderTaskSpec struct {
 
 // leaderTask is a registered task.
 type leaderTask struct {
-	spec    leaderTaskSpec
+	spec    LeaderTask
 	trigger chan chan error // Requests an extra run. The result is sent to the inner channel.
 	// members is set if the task follows from their settings, so that it can rest while they do.
 	members *peers.Table
 }
 
 // AddTask registers a task. It must be called before Start.
-func (l *leadership) AddTask(spec leaderTaskSpec) { l.addTask(spec, nil) }
+func (l *Leadership) AddTask(spec LeaderTask) { l.addTask(spec, nil) }
 
-// addReviewTask is like AddTask for a task that runs on every reload, and when reviewTimer is ready.
-func (l *leadership) addReviewTask(name string, do func(context.Context) error) {
-	l.addTask(leaderTaskSpec{Name: name, Every: reviewInterval, Do: do, OnReload: true}, l.peers)
+// AddReviewTask is like AddTask for a task that runs on every reload, and when ReviewTimer is ready.
+func (l *Leadership) AddReviewTask(name string, do func(context.Context) error) {
+	l.addTask(LeaderTask{Name: name, Every: ReviewInterval, Do: do, OnReload: true}, l.peers)
 }
 
-func (l *leadership) addTask(spec leaderTaskSpec, members *peers.Table) {
+func (l *Leadership) addTask(spec LeaderTask, members *peers.Table) {
 	l.tasks = append(l.tasks, &leaderTask{spec: spec, trigger: make(chan chan error), members: members})
 	// Create the series now, because an alert on its rate needs a zero before the first failure.
 	l.taskFailures.WithLabelValues(spec.Name)
 }
 
 // runTask runs the task immediately, at every interval and when it is triggered, until ctx is done.
-func (l *leadership) runTask(ctx context.Context, task *leaderTask) {
+func (l *Leadership) runTask(ctx context.Context, task *leaderTask) {
 	var ticks <-chan time.Time
 	for {
 		if task.spec.Every <= time.Second { // Frequent tasks share one wakeup.
@@ -73,13 +73,13 @@ func (l *leadership) runTask(ctx context.Context, task *leaderTask) {
 			ticks = time.Tick(task.spec.Every)
 		}
 		err := task.spec.Do(ctx)
-		if err != nil && ctx.Err() == nil && !errors.Is(err, errNotLeader) {
+		if err != nil && ctx.Err() == nil && !errors.Is(err, ErrNotLeader) {
 			l.taskFailures.WithLabelValues(task.spec.Name).Inc()
 			l.logger.Warn("Leader task failed, will retry", "duty", task.spec.Name, "err", err)
 		}
 		var changed <-chan struct{}
 		if task.members != nil && err == nil {
-			ticks, changed = reviewTimer(task.members)
+			ticks, changed = ReviewTimer(task.members)
 		}
 		select {
 		case <-ctx.Done():
@@ -92,9 +92,9 @@ func (l *leadership) runTask(ctx context.Context, task *leaderTask) {
 	}
 }
 
-// runReloadTasks triggers the tasks that have OnReload set, one at a time, and returns the first
-// error. It returns errNotLeader if ctx is done first.
-func (l *leadership) runReloadTasks(ctx context.Context) error {
+// RunReloadTasks triggers the tasks that have OnReload set, one at a time, and returns the first
+// error. It returns ErrNotLeader if ctx is done first.
+func (l *Leadership) RunReloadTasks(ctx context.Context) error {
 	for _, task := range l.tasks {
 		if !task.spec.OnReload {
 			continue
@@ -103,7 +103,7 @@ func (l *leadership) runReloadTasks(ctx context.Context) error {
 		select {
 		case task.trigger <- done:
 		case <-ctx.Done():
-			return errNotLeader
+			return ErrNotLeader
 		}
 		select {
 		case err := <-done:
@@ -111,7 +111,7 @@ func (l *leadership) runReloadTasks(ctx context.Context) error {
 				return err
 			}
 		case <-ctx.Done():
-			return errNotLeader
+			return ErrNotLeader
 		}
 	}
 	return nil

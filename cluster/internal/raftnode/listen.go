@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package raftnode
 
 import (
 	"context"
@@ -27,27 +27,27 @@ import (
 type NetworkConfig struct {
 	ListenAddress, AdvertiseAddress string
 	Seeds                           []string // The configured peers.
-	Dialer                          dialerConfig
+	Dialer                          DialerConfig
 
 	ID       string
-	Identity *clusterIdentity
-	Raft     *raftHandle
+	Identity *Identity
+	Raft     *Raft
 	State    kv.Reader
 	Clock    *peers.Clock
-	Life     *lifecycle
+	Life     *Lifecycle
 
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer // May be nil.
 }
 
-// listen opens the cluster port and creates the RPC client and the member table. No RPC is served
+// Listen opens the cluster port and creates the RPC client and the member table. No RPC is served
 // before Calls().Serve.
-func listen(c NetworkConfig) (*network, error) {
+func Listen(c NetworkConfig) (*Network, error) {
 	credentials, err := c.Dialer.Credentials(c.ID)
 	if err != nil {
 		return nil, err
 	}
-	nw := &network{id: c.ID, raft: c.Raft, state: c.State, logger: c.Logger, died: make(chan struct{}, 1)}
+	nw := &Network{id: c.ID, raft: c.Raft, state: c.State, logger: c.Logger, died: make(chan struct{}, 1)}
 	log := &connectionLog{
 		network:  nw,
 		rejected: metric.Counter(c.Registerer, "deucalion_cluster_connections_refused_total", "Connections to the cluster port that were rejected."),
@@ -66,7 +66,7 @@ func listen(c NetworkConfig) (*network, error) {
 		_ = nw.listener.Close()
 		return nil, err
 	}
-	self := wire.Identity{Node: c.ID, Cluster: c.Identity.clusterID, Address: nw.address}
+	self := wire.Identity{Node: c.ID, Cluster: c.Identity.ClusterID, Address: nw.Address}
 	nw.calls = wire.NewRPC(nw.listener, self, wireErrors())
 	nw.peers = peers.NewTable(nw.calls, c.Clock)
 	nw.peers.SetAttributeObserver(&decodeFailureLog{
@@ -79,14 +79,14 @@ func listen(c NetworkConfig) (*network, error) {
 	}
 	invalid := metric.Gauge(c.Registerer, "deucalion_cluster_credentials_invalid",
 		"1 while the cluster key file or certificate files are invalid. The last valid credentials stay in use.")
-	c.Life.spawn(func(ctx context.Context) { credentials.Watch(ctx, c.Logger, invalid) })
+	c.Life.Go(func(ctx context.Context) { credentials.Watch(ctx, c.Logger, invalid) })
 	return nw, nil
 }
 
-// startGossip adds this node's connections and members to c, and starts gossip.
-func (nw *network) startGossip(c gossip.Config) error {
+// StartGossip adds this node's connections and members to c, and starts gossip.
+func (nw *Network) StartGossip(c gossip.Config) error {
 	c.ID, c.Door, c.Calls, c.Advertise = nw.id, nw.listener, nw.calls, nw.advertised
-	c.Members, c.Changed, c.Logger = nw.raft.otherMembers, nw.peers.NotifyChanged, nw.peerLogger()
+	c.Members, c.Changed, c.Logger = nw.raft.OtherMembers, nw.peers.NotifyChanged, nw.peerLogger()
 	c.Run = func(id string) string { r, _, _ := nw.peers.Live(id); return r.Process.Run }
 	g, err := gossip.Start(c)
 	nw.gossip.Store(g)
@@ -95,7 +95,7 @@ func (nw *network) startGossip(c gossip.Config) error {
 
 // Close stops gossip, if it has started, and closes the port. Gossip spends at most leaveTimeout
 // announcing that this node is leaving.
-func (nw *network) Close(leaveTimeout time.Duration) (err error) {
+func (nw *Network) Close(leaveTimeout time.Duration) (err error) {
 	if g := nw.gossip.Load(); g != nil {
 		err = g.Close(leaveTimeout)
 	}
@@ -105,7 +105,7 @@ func (nw *network) Close(leaveTimeout time.Duration) (err error) {
 
 // connectionLog counts and logs the connections that have failed.
 type connectionLog struct {
-	network        *network
+	network        *Network
 	rejected, dead prometheus.Counter
 	limiter        liblog.Limiter
 }
