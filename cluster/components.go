@@ -8,6 +8,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/internal/metric"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/internal/request"
 )
 
 // This file gives each component its dependencies. It contains no other logic.
@@ -69,13 +70,13 @@ func (n *Node) buildComponents(directoryID string, place placement) {
 
 func (n *Node) buildRequestPath() {
 	c := &n.cfg
-	n.progress = newProgressMonitor(ProgressConfig{
+	n.progress = request.NewProgress(request.ProgressConfig{
 		ID: n.id, Timeouts: n.timeouts(), Raft: n.raft, FSM: n.fsm, Log: n.log.Stores(), Life: n.life, Peers: n.peers,
 		Freshness: n.freshness, Logger: n.logger,
 	})
 	n.leader = raftnode.NewLeaderClient(raftnode.LeaderConfig{
 		ID: n.id, Timeouts: n.timeouts(), Raft: n.raft, FSM: n.fsm, Life: n.life, Network: n.network,
-		LastContact: n.progress.lastSeen, Registerer: c.Registerer,
+		LastContact: n.progress.LastSeen, Registerer: c.Registerer,
 	})
 	n.leadership = raftnode.NewLeadership(raftnode.LeadershipConfig{
 		Timeouts: n.timeouts(), Raft: n.raft, Life: n.life, Peers: n.peers, Commits: n.progress.Commits(),
@@ -85,9 +86,9 @@ func (n *Node) buildRequestPath() {
 	n.status = raftnode.NewReporter(raftnode.ReporterConfig{
 		ID: n.id, HTTPAddress: c.HTTPAddress, Version: c.Version, Timeouts: n.timeouts(),
 		Raft: n.raft, FSM: n.fsm, Life: n.life, Network: n.network, Leader: n.leader, Clock: n.clock, Disk: n.disk,
-		Recovery: n.recovery, Conditions: n.conditions, Received: n.progress.observeReports,
+		Recovery: n.recovery, Conditions: n.conditions, Received: n.progress.ObserveReports,
 	})
-	n.requests = newRequestPath(requestConfig{
+	n.requests = request.New(request.Config{
 		ID: n.id, Dir: c.Dir, Timeouts: n.timeouts(), MaxInFlightBytes: c.MaxInFlightBytes, MaxStaleness: c.MaxStaleness,
 		Raft: n.raft, FSM: n.fsm, Life: n.life, Network: n.network, Leader: n.leader, Levels: n.levels, Progress: n.progress,
 		Recovery: n.recovery, Space: n.log.Space, Logger: n.logger, Registerer: c.Registerer,

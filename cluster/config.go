@@ -16,6 +16,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/internal/request"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -25,7 +26,7 @@ import (
 
 // MaxEntryBytes is the maximum size of a log entry. It is half of raft-wal's limit of 64 MiB, which
 // leaves ample space for framing.
-const MaxEntryBytes = maxEntryBytes
+const MaxEntryBytes = request.MaxEntryBytes
 
 // DefaultElectionTimeout is the default of Config.ElectionTimeout. A silent leader is replaced after
 // this time, and one that cannot commit after 1.5 times as long. Both must fit into the default

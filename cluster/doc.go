@@ -7,7 +7,7 @@
 //
 // docs/background/architecture.md gives an overview. The rules for writes, reads, elections and
 // membership changes are documented with the code that enforces them: Node.Propose, Node.ReadIndex,
-// elector, progressMonitor, bootstrapper and membership.
+// elector, request.Progress, bootstrapper and membership.
 //
 // # Files on disk
 //

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/internal/request"
 	"github.com/deucaliondb/deucalion/cluster/internal/succession"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
@@ -45,7 +46,7 @@ type elector struct {
 	raft      *raftnode.Raft
 	peers     *peers.Table
 	log       *raftlog.Stores
-	progress  *progressMonitor
+	progress  *request.Progress
 	paths     *pathMonitor
 	recovery  *recovery.State
 	logger    *slog.Logger
@@ -152,13 +153,13 @@ func (e *elector) reasonToGiveUp(leader string, now time.Time) string {
 		return ""
 	// A node that is stuck itself cannot tell whose fault a stall is, and would not do better. Once it
 	// recovers, the leader needs time to commit with its help.
-	case e.progress.stuck():
+	case e.progress.Stuck():
 		e.stuckAt = now
 		return ""
 	case e.paths.isBroken(leader):
 		return leaderStalled
 	}
-	stall := max(e.progress.leaderStall(), e.progress.ForwardStall(), e.peers.Unresponsive(leader))
+	stall := max(e.progress.LeaderStall(), e.progress.ForwardStall(), e.peers.Unresponsive(leader))
 	// Nor would a node that has no CPU time left. An election would only add retries to the load.
 	mayBeOverload := stall >= e.timeouts.Settle() && stall < e.timeouts.Overload()
 	overloaded := mayBeOverload && e.quotaExhausted != nil && e.quotaExhausted()
@@ -207,7 +208,7 @@ func (e *elector) report(term uint64) (hears string, c peers.Candidacy) {
 	// slow would hold one election after the other.
 	c.Abstains = !e.recovery.MayCampaign() || c.Deposed && lost == leaderStalled || !slices.Contains(e.raft.Voters(), e.id)
 	if state == raft.Leader {
-		c.Stalled = e.progress.leaderStall()
+		c.Stalled = e.progress.LeaderStall()
 	} else if lost != "" || hears == "" {
 		hears, c.LastTerm = "", e.raft.LastTerm()
 	}

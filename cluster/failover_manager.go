@@ -12,6 +12,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/internal/metric"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/internal/request"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
@@ -33,8 +34,8 @@ type failoverConfig struct {
 	Leader     *raftnode.LeaderClient
 	Leadership *raftnode.Leadership
 	Reporter   *raftnode.Reporter
-	Progress   *progressMonitor
-	Requests   *requestPath
+	Progress   *request.Progress
+	Requests   *request.Path
 	Clock      *peers.Clock
 	Disk       *diskspace.Disk
 	Recovery   *recovery.State

@@ -11,6 +11,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/internal/fitness"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/internal/request"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -36,7 +37,7 @@ type fitnessMonitor struct {
 	disk       *diskspace.Disk
 	conditions *health.Tracker
 
-	requests   *requestPath
+	requests   *request.Path
 	policy     fitness.Policy
 	wantsWrite atomic.Bool // See fitness.Report.WantsWrite.
 }

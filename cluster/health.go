@@ -12,6 +12,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/internal/request"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
@@ -28,7 +29,7 @@ type healthMonitor struct {
 	peers       *peers.Table
 	clock       *peers.Clock
 	disk        *diskspace.Disk
-	progress    *progressMonitor
+	progress    *request.Progress
 	elector     *elector
 	transferrer *transferrer
 	logger      *slog.Logger
@@ -56,7 +57,7 @@ func (h *healthMonitor) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		changed, others := h.peers.Changed(), h.raft.OtherMembers()
 		h.peers.Watch(ctx, &wg, others)
-		h.progress.observe()
+		h.progress.Observe()
 		retry := h.elector.judge()
 		h.peers.Publish()
 		h.elector.act(ctx)

@@ -16,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/internal/request"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
@@ -51,7 +52,7 @@ type membershipConfig struct {
 	Leadership *raftnode.Leadership
 	Levels     *raftnode.Levels
 	Reporter   *raftnode.Reporter
-	Requests   *requestPath
+	Requests   *request.Path
 	Settings   *settingsManager
 	Failover   *failoverManager
 	Freshness  *flow.Freshness
@@ -80,7 +81,7 @@ type membership struct {
 	leader     *raftnode.LeaderClient
 	leadership *raftnode.Leadership
 	levels     *raftnode.Levels
-	requests   *requestPath
+	requests   *request.Path
 	settings   *settingsManager
 	failover   *failoverManager
 	recovery   *recovery.State

@@ -69,7 +69,7 @@ func (n *Node) registerGauges(reg prometheus.Registerer) {
 	gauge("deucalion_cluster_staleness_seconds", "Upper bound on how far this node is behind the leader, or +Inf if unknown.", n.freshness.Seconds)
 	gauge("deucalion_cluster_progress_age_seconds",
 		"Time since this node last knew of a leader that had a quorum and committed its entries, or since the node started.",
-		func() float64 { return min(time.Since(n.progress.lastSeen()), time.Since(n.started)).Seconds() })
+		func() float64 { return min(time.Since(n.progress.LastSeen()), time.Since(n.started)).Seconds() })
 	boolGauge("deucalion_cluster_fsm_failed", "1 if the state machine has stopped after an error. The same as deucalion_fsm_failed.",
 		func() bool { return n.fsm.Err() != nil })
 	boolGauge("deucalion_cluster_recovering", "1 while this node does not vote because it lost its Raft log or its recorded vote.", n.recovery.Active)

@@ -13,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/internal/request"
 	"github.com/deucaliondb/deucalion/cluster/machine"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
@@ -64,8 +65,8 @@ type Node struct {
 	status     *raftnode.Reporter
 
 	// The other components.
-	progress   *progressMonitor
-	requests   *requestPath
+	progress   *request.Progress
+	requests   *request.Path
 	settings   *settingsManager
 	upkeep     *upkeepManager
 	failover   *failoverManager

@@ -75,7 +75,7 @@ func (n *Node) Staleness() time.Duration { return n.progress.Staleness() }
 
 // LastLeaderContact returns the last time at which this node knew of a leader that had a quorum and
 // committed its entries, or the zero time if it has not since it started. It does not block.
-func (n *Node) LastLeaderContact() time.Time { return n.progress.lastSeen() }
+func (n *Node) LastLeaderContact() time.Time { return n.progress.LastSeen() }
 
 // AwaitAll waits until every live member has applied index and has finished the local work for
 // task. task is the ID of a tombstone cleanup or user snapshot entry, or "" for none.

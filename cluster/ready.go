@@ -83,8 +83,8 @@ func (n *Node) checkReady() error {
 		return errors.New(n.network.Explain(q.Warning()))
 	}
 	if staleness > n.cfg.MaxStaleness {
-		err := fmt.Errorf("no confirmation from a leader for %s: %s", staleness.Round(time.Millisecond), n.network.Explain(n.progress.cause()))
-		if n.progress.advancing() && n.failover.LeaderPathErr() == nil {
+		err := fmt.Errorf("no confirmation from a leader for %s: %s", staleness.Round(time.Millisecond), n.network.Explain(n.progress.Cause()))
+		if n.progress.Advancing() && n.failover.LeaderPathErr() == nil {
 			return fmt.Errorf("%w (%w)", err, ErrLagging)
 		}
 		return err

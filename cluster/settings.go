@@ -13,6 +13,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/internal/request"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -77,7 +78,7 @@ type settingsReplicator struct {
 	poller   *settingsPoller
 	levels   *raftnode.Levels
 	hold     *levelHold
-	requests *requestPath
+	requests *request.Path
 	logger   *slog.Logger
 
 	// inDoubt is set after a failed proposal of a higher level, which may still be committed.

@@ -14,6 +14,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/internal/metric"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/internal/request"
 	"github.com/deucaliondb/deucalion/cluster/internal/settingsvote"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/wire"
@@ -48,7 +49,7 @@ type settingsConfig struct {
 	Leadership *raftnode.Leadership
 	Levels     *raftnode.Levels
 	Reporter   *raftnode.Reporter
-	Requests   *requestPath
+	Requests   *request.Path
 	Clock      *peers.Clock
 	Disk       *diskspace.Disk
 	Freshness  *flow.Freshness

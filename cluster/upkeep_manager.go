@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/reclaim"
 	"github.com/deucaliondb/deucalion/cluster/internal/metric"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/internal/request"
 	"github.com/deucaliondb/deucalion/cluster/machine"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
@@ -57,7 +58,7 @@ type upkeepConfig struct {
 	Network   *raftnode.Network
 	Levels    *raftnode.Levels
 	Reporter  *raftnode.Reporter
-	Requests  *requestPath
+	Requests  *request.Path
 	Log       *localLog
 	Snapshots *snapshots.Store
 	Clock     *peers.Clock
@@ -80,7 +81,7 @@ type upkeepManager struct {
 	life     *raftnode.Lifecycle
 	network  *raftnode.Network
 	levels   *raftnode.Levels
-	requests *requestPath
+	requests *request.Path
 	log      *localLog
 	disk     *diskspace.Disk
 	recovery *recovery.State

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package request
 
 import (
 	"context"
@@ -35,7 +35,7 @@ const (
 
 	waitBytes        = 8
 	frameHeaderBytes = 4
-	maxScrapesBytes  = waitBytes + beat.BatchBytes + frameHeaderBytes + maxEntryBytes
+	maxScrapesBytes  = waitBytes + beat.BatchBytes + frameHeaderBytes + MaxEntryBytes
 
 	// followerFlushWait is how long rules wait for a follower's scrapes to arrive. It is short
 	// because one slow node must not delay alerts.

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package request
 
 import (
 	"context"
@@ -21,8 +21,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/urgent"
 )
 
-// maxEntryBytes is the maximum size of a log entry. See cluster.MaxEntryBytes.
-const maxEntryBytes = 32 << 20
+// MaxEntryBytes is the maximum size of a log entry. See cluster.MaxEntryBytes.
+const MaxEntryBytes = 32 << 20
 
 // callPropose is the RPC that forwards an entry to the leader.
 const callPropose = "propose"
@@ -36,8 +36,8 @@ type proposer struct {
 	fsm      *fsm.FSM
 	levels   *raftnode.Levels
 	space    func() reserve.Space
-	progress *progressMonitor
-	metrics  *requestMetrics
+	progress *Progress
+	metrics  *metrics
 
 	backpressure   *backpressure
 	inflight       *flow.Inflight
@@ -54,7 +54,7 @@ type proposer struct {
 	followerFlushes      *flow.Batcher                 // Batches the calls of flushFollowers.
 }
 
-func newProposer(c requestConfig, m *requestMetrics) *proposer {
+func newProposer(c Config, m *metrics) *proposer {
 	p := &proposer{
 		timeouts: c.Timeouts, raft: c.Raft, calls: c.Network.Calls(), leader: c.Leader, fsm: c.FSM, levels: c.Levels, space: c.Space,
 		progress: c.Progress, metrics: m, peers: c.Network.Peers(),
@@ -89,8 +89,8 @@ func proposalResultLabel(err error) string {
 }
 
 func (p *proposer) propose(ctx context.Context, data []byte) (fsm.Result, error) {
-	if len(data) > maxEntryBytes {
-		return fsm.Result{}, fmt.Errorf("%w: the entry has %d bytes, the limit is %d", raftnode.ErrTooLarge, len(data), maxEntryBytes)
+	if len(data) > MaxEntryBytes {
+		return fsm.Result{}, fmt.Errorf("%w: the entry has %d bytes, the limit is %d", raftnode.ErrTooLarge, len(data), MaxEntryBytes)
 	}
 	ticket, err := p.admit(ctx, data)
 	if err != nil {

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package request
 
 import (
 	"slices"
@@ -27,7 +27,7 @@ type verifiedTerm struct {
 	reportedAt time.Time // Up to when reports have last confirmed a leader.
 }
 
-func (p *progressMonitor) setVerified(term uint64, at time.Time, succeeded bool) {
+func (p *Progress) setVerified(term uint64, at time.Time, succeeded bool) {
 	if !succeeded || term != p.raft.Term() {
 		term = 0
 	}
@@ -38,7 +38,7 @@ func (p *progressMonitor) setVerified(term uint64, at time.Time, succeeded bool)
 
 // reportsReplaceRound reports whether reports have confirmed the leader in the last interval, and
 // can be expected to do so again.
-func (p *progressMonitor) reportsReplaceRound() bool {
+func (p *Progress) reportsReplaceRound() bool {
 	if p.timeouts.Election() > 5*roundInterval { // Reports are then rarer than rounds.
 		return false
 	}
@@ -48,9 +48,9 @@ func (p *progressMonitor) reportsReplaceRound() bool {
 	return v.term != 0 && time.Since(v.at) < maxSkippedTime && time.Since(v.reportedAt) < roundInterval*5/4
 }
 
-// observeReports records the progress that the latest reports prove. It does so only in a settled
+// ObserveReports records the progress that the latest reports prove. It does so only in a settled
 // cluster, because a real round also tests the leader's own connections.
-func (p *progressMonitor) observeReports() {
+func (p *Progress) ObserveReports() {
 	if !p.peers.Settled(raftnode.SettleTime) || p.life.IsStopped() || p.fsm.Err() != nil {
 		return
 	}

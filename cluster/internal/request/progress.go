@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package request
 
 import (
 	"context"
@@ -29,11 +29,11 @@ const (
 // minStall is the shortest wait that counts as a stall.
 const minStall = time.Second
 
-// progressMonitor holds the signal behind readiness, staleness, island mode and the replacement of a
+// Progress holds the signal behind readiness, staleness, island mode and the replacement of a
 // stalled leader. The cluster has made progress up to a time if a quorum then confirmed the leader (a
 // read index round), and the leader was applying the entries that it had been given. Heartbeats alone
 // prove nothing, because they are small and touch no disk.
-type progressMonitor struct {
+type Progress struct {
 	id        string // The ID of this node.
 	timeouts  raftnode.Timeouts
 	raft      *raftnode.Raft
@@ -61,7 +61,7 @@ type progressMonitor struct {
 	verified  verifiedTerm
 }
 
-// ProgressConfig is what newProgressMonitor needs.
+// ProgressConfig is what NewProgress needs.
 type ProgressConfig struct {
 	ID        string
 	Timeouts  raftnode.Timeouts
@@ -74,22 +74,22 @@ type ProgressConfig struct {
 	Logger    *slog.Logger
 }
 
-// newProgressMonitor returns a monitor that has seen no progress. requestPath.Start runs its rounds.
-func newProgressMonitor(c ProgressConfig) *progressMonitor {
-	return &progressMonitor{
+// NewProgress returns a monitor that has seen no progress. Path.Start runs its rounds.
+func NewProgress(c ProgressConfig) *Progress {
+	return &Progress{
 		id: c.ID, timeouts: c.Timeouts, raft: c.Raft, fsm: c.FSM, log: c.Log, life: c.Life, peers: c.Peers,
 		freshness: c.Freshness, logger: c.Logger,
 	}
 }
 
 // Commits returns the timer of the entries that this node has given to Raft as the leader.
-func (p *progressMonitor) Commits() *raftnode.StallTimer { return &p.commits }
+func (p *Progress) Commits() *raftnode.StallTimer { return &p.commits }
 
 // ForwardStall returns how long the leader has answered none of the entries that this node has sent.
-func (p *progressMonitor) ForwardStall() time.Duration { return p.forwards.Stall() }
+func (p *Progress) ForwardStall() time.Duration { return p.forwards.Stall() }
 
 // Staleness implements cluster.Node.Staleness.
-func (p *progressMonitor) Staleness() time.Duration {
+func (p *Progress) Staleness() time.Duration {
 	age, known := p.freshness.Age()
 	if !known {
 		return math.MaxInt64
@@ -99,7 +99,7 @@ func (p *progressMonitor) Staleness() time.Duration {
 
 // run runs a read index round every second and right after a leader change, until ctx is done. It
 // skips the rounds that the reports of the members replace.
-func (p *progressMonitor) run(ctx context.Context, r *readIndexer) {
+func (p *Progress) run(ctx context.Context, r *readIndexer) {
 	for ctx.Err() == nil {
 		leaderCtx, start := r.leader.Context(), time.Now()
 		term := p.raft.Term()
@@ -121,7 +121,7 @@ func (p *progressMonitor) run(ctx context.Context, r *readIndexer) {
 }
 
 // awaitRound returns when the next round is due.
-func (p *progressMonitor) awaitRound(ctx, leaderCtx context.Context, wait time.Duration) {
+func (p *Progress) awaitRound(ctx, leaderCtx context.Context, wait time.Duration) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -140,8 +140,8 @@ func (p *progressMonitor) awaitRound(ctx, leaderCtx context.Context, wait time.D
 }
 
 // record takes the result of a round that lasted from start until end.
-func (p *progressMonitor) record(start, end time.Time, index uint64) {
-	stall := p.leaderStall()
+func (p *Progress) record(start, end time.Time, index uint64) {
+	stall := p.LeaderStall()
 	seen := end.Add(-stall)
 	if seen.Before(start) {
 		start = seen
@@ -155,22 +155,22 @@ func (p *progressMonitor) record(start, end time.Time, index uint64) {
 	}
 }
 
-// lastSeen implements cluster.Node.LastLeaderContact.
-func (p *progressMonitor) lastSeen() time.Time {
+// LastSeen implements cluster.Node.LastLeaderContact.
+func (p *Progress) LastSeen() time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.seen
 }
 
-// advancing reports whether both the cluster and this node's FSM have recently made progress.
-func (p *progressMonitor) advancing() bool {
+// Advancing reports whether both the cluster and this node's FSM have recently made progress.
+func (p *Progress) Advancing() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return max(time.Since(p.seen), time.Since(p.appliedAt)) < p.timeouts.Stall()
 }
 
-// observe checks whether the FSM has advanced. It must be called with each health check.
-func (p *progressMonitor) observe() {
+// Observe checks whether the FSM has advanced. It must be called with each health check.
+func (p *Progress) Observe() {
 	applied, _ := p.fsm.Applied()
 	if applied != p.applied {
 		p.applied = applied
@@ -189,20 +189,20 @@ func (p *progressMonitor) observe() {
 			p.backlog.End(true)
 		}
 	}
-	stall := max(p.leaderStall(), p.log.PendingWrite())
+	stall := max(p.LeaderStall(), p.log.PendingWrite())
 	switch {
 	case stall >= p.timeouts.Election() && !p.warned:
 		p.warned = true
-		p.logger.Warn("Log entries are not being committed", "cause", p.cause())
+		p.logger.Warn("Log entries are not being committed", "cause", p.Cause())
 	case stall < minStall && p.warned:
 		p.warned = false
 		p.logger.Info("Log entries are no longer stalled")
 	}
 }
 
-// leaderStall returns how long the leader has had pending entries without applying any. The result
+// LeaderStall returns how long the leader has had pending entries without applying any. The result
 // is rounded down, so that a busy leader's report does not change all the time.
-func (p *progressMonitor) leaderStall() time.Duration {
+func (p *Progress) LeaderStall() time.Duration {
 	term, leader := p.raft.TermAndLeader()
 	if leader == p.id {
 		if stall := p.commits.Stall(); stall >= minStall {
@@ -216,15 +216,15 @@ func (p *progressMonitor) leaderStall() time.Duration {
 	return 0
 }
 
-// stuck reports whether this node's own disk or FSM is not making progress.
-func (p *progressMonitor) stuck() bool {
+// Stuck reports whether this node's own disk or FSM is not making progress.
+func (p *Progress) Stuck() bool {
 	return p.backlog.Stall() >= p.timeouts.Election() || p.log.PendingWrite() >= p.timeouts.Election()
 }
 
-// cause explains why this node sees no progress.
-func (p *progressMonitor) cause() string {
+// Cause explains why this node sees no progress.
+func (p *Progress) Cause() string {
 	leader, known := p.raft.Leader()
-	stall, write := p.leaderStall(), p.log.PendingWrite()
+	stall, write := p.LeaderStall(), p.log.PendingWrite()
 	switch {
 	case write >= minStall:
 		return fmt.Sprintf("a write to the Raft log has been hanging for %s; check the disk", write.Round(time.Second))

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package request
 
 import (
 	"context"
@@ -33,13 +33,13 @@ type readIndexer struct {
 	fsm        *fsm.FSM
 	recovery   *recovery.State
 	divergence divergenceCheck
-	metrics    *requestMetrics
+	metrics    *metrics
 
 	leaderRounds   *flow.Batcher // Batches the calls of leaderRound.
 	followerRounds *flow.Batcher // Batches the calls of followerRound.
 }
 
-func newReadIndexer(c requestConfig, m *requestMetrics) *readIndexer {
+func newReadIndexer(c Config, m *metrics) *readIndexer {
 	r := &readIndexer{
 		id: c.ID, timeouts: c.Timeouts, raft: c.Raft, leader: c.Leader, calls: c.Network.Calls(), fsm: c.FSM, recovery: c.Recovery,
 		divergence: divergenceCheck{fsm: c.FSM, dir: c.Dir}, metrics: m,

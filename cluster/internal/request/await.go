@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package request
 
 import (
 	"context"
@@ -41,7 +41,7 @@ type awaitResponse struct {
 var errCatchingUp = errors.New("node is catching up")
 
 // AwaitAll implements cluster.Node.AwaitAll.
-func (p *requestPath) AwaitAll(ctx context.Context, index uint64, task string) (away []string, err error) {
+func (p *Path) AwaitAll(ctx context.Context, index uint64, task string) (away []string, err error) {
 	ctx, cancel := raftnode.WithTimeout(ctx, awaitTimeout)
 	defer cancel()
 	// Catch up first, because a lagging node may not know of a member that was just added.
@@ -79,7 +79,7 @@ func (p *requestPath) AwaitAll(ctx context.Context, index uint64, task string) (
 }
 
 // handleAwait serves one poll of AwaitAll.
-func (p *requestPath) handleAwait(ctx context.Context, r awaitRequest) (awaitResponse, error) {
+func (p *Path) handleAwait(ctx context.Context, r awaitRequest) (awaitResponse, error) {
 	// The staleness is unlimited until the node has caught up after its start.
 	behind := p.progress.Staleness() > p.maxStaleness
 	applied, _ := p.fsm.Applied()
@@ -101,7 +101,7 @@ func (p *requestPath) handleAwait(ctx context.Context, r awaitRequest) (awaitRes
 }
 
 // AwaitLocal implements cluster.Node.AwaitLocal.
-func (p *requestPath) AwaitLocal(ctx context.Context, index uint64, task string) error {
+func (p *Path) AwaitLocal(ctx context.Context, index uint64, task string) error {
 	if p.fsm.Err() != nil {
 		return fmt.Errorf("%w: %w", raftnode.ErrFSMFailed, p.fsm.Err())
 	}

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package request
 
 import (
 	"github.com/prometheus/client_golang/prometheus"
@@ -9,7 +9,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/internal/metric"
 )
 
-type requestMetrics struct {
+type metrics struct {
 	proposals        *prometheus.CounterVec
 	proposalRetries  prometheus.Counter
 	proposalDuration prometheus.Histogram
@@ -21,8 +21,8 @@ type requestMetrics struct {
 	readIndexDuration prometheus.Histogram
 }
 
-func newRequestMetrics(reg prometheus.Registerer) *requestMetrics {
-	return &requestMetrics{
+func newMetrics(reg prometheus.Registerer) *metrics {
+	return &metrics{
 		proposals: metric.CounterVec(reg, "deucalion_cluster_proposals_total",
 			"Proposals completed on this node, by result.", "result", "ok", "overloaded", "disk_full", "no_leader", "error"),
 		proposalRetries: metric.Counter(reg, "deucalion_cluster_proposal_retries_total",

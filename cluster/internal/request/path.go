@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package request
 
 import (
 	"context"
@@ -19,8 +19,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 )
 
-// requestConfig is what newRequestPath needs. The limits come from cluster.Config.
-type requestConfig struct {
+// Config is what New needs. The limits come from cluster.Config.
+type Config struct {
 	ID, Dir          string
 	Timeouts         raftnode.Timeouts
 	MaxInFlightBytes int64
@@ -32,7 +32,7 @@ type requestConfig struct {
 	Network  *raftnode.Network
 	Leader   *raftnode.LeaderClient
 	Levels   *raftnode.Levels
-	Progress *progressMonitor
+	Progress *Progress
 	Recovery *recovery.State
 	Space    func() reserve.Space // Returns the free disk space, which limits proposals.
 
@@ -40,8 +40,8 @@ type requestConfig struct {
 	Registerer prometheus.Registerer // May be nil.
 }
 
-// requestPath serves writes and linearizable reads. Safe for concurrent use.
-type requestPath struct {
+// Path serves writes and linearizable reads. Safe for concurrent use.
+type Path struct {
 	id           string // The ID of this node.
 	timeouts     raftnode.Timeouts
 	maxStaleness time.Duration
@@ -51,24 +51,24 @@ type requestPath struct {
 	life     *raftnode.Lifecycle
 	network  *raftnode.Network
 	leader   *raftnode.LeaderClient
-	progress *progressMonitor
-	metrics  *requestMetrics
+	progress *Progress
+	metrics  *metrics
 
 	proposer    *proposer
 	readIndexer *readIndexer
 }
 
-// newRequestPath creates the components of this package and registers their RPC handlers.
-func newRequestPath(c requestConfig) *requestPath {
-	m := newRequestMetrics(c.Registerer)
-	p := &requestPath{
+// New creates the components of this package and registers their RPC handlers.
+func New(c Config) *Path {
+	m := newMetrics(c.Registerer)
+	p := &Path{
 		id: c.ID, timeouts: c.Timeouts, maxStaleness: c.MaxStaleness, raft: c.Raft, fsm: c.FSM, life: c.Life, network: c.Network,
 		leader: c.Leader, progress: c.Progress, metrics: m,
 		proposer: newProposer(c, m), readIndexer: newReadIndexer(c, m),
 	}
 	calls := c.Network.Calls()
-	calls.Handle(callPropose, maxEntryBytes, p.proposer.handlePropose)
-	calls.Handle(callProposeDeferred, waitBytes+maxEntryBytes, p.proposer.handleProposeDeferred)
+	calls.Handle(callPropose, MaxEntryBytes, p.proposer.handlePropose)
+	calls.Handle(callProposeDeferred, waitBytes+MaxEntryBytes, p.proposer.handleProposeDeferred)
 	calls.Handle(callProposeScrapes, maxScrapesBytes, p.proposer.handleProposeScrapes)
 	calls.Handle(callFlushScrapes, 0, p.proposer.handleFlushScrapes)
 	calls.Handle(callReadIndex, positionBytes, p.readIndexer.handleReadIndex)
@@ -78,12 +78,12 @@ func newRequestPath(c requestConfig) *requestPath {
 }
 
 // Start measures the cluster's progress until the node stops. Raft must have started.
-func (p *requestPath) Start() {
+func (p *Path) Start() {
 	p.life.Go(func(ctx context.Context) { p.progress.run(ctx, p.readIndexer) })
 }
 
 // Wait returns when the last rounds have ended. The node's goroutines must have been stopped.
-func (p *requestPath) Wait() {
+func (p *Path) Wait() {
 	p.readIndexer.leaderRounds.Wait()
 	p.readIndexer.followerRounds.Wait()
 	p.proposer.followerFlushes.Wait()
@@ -91,12 +91,12 @@ func (p *requestPath) Wait() {
 
 // SetMajorityBehind holds external writes back while a majority of the voters cannot flush its samples
 // as fast as they arrive.
-func (p *requestPath) SetMajorityBehind(behind bool) {
+func (p *Path) SetMajorityBehind(behind bool) {
 	p.proposer.backpressure.majorityBehind.Store(behind)
 }
 
 // Propose implements cluster.Node.Propose.
-func (p *requestPath) Propose(ctx context.Context, entry []byte) (fsm.Result, error) {
+func (p *Path) Propose(ctx context.Context, entry []byte) (fsm.Result, error) {
 	start := time.Now()
 	res, err := p.proposer.propose(ctx, entry)
 	p.metrics.proposalDuration.Observe(time.Since(start).Seconds())
@@ -105,22 +105,22 @@ func (p *requestPath) Propose(ctx context.Context, entry []byte) (fsm.Result, er
 }
 
 // ProposeAsLeader implements cluster.Node.ProposeAsLeader.
-func (p *requestPath) ProposeAsLeader(ctx context.Context, entry []byte) (fsm.Result, error) {
+func (p *Path) ProposeAsLeader(ctx context.Context, entry []byte) (fsm.Result, error) {
 	return p.proposer.proposeAsLeader(ctx, entry)
 }
 
 // CheckEntries implements cluster.Node.CheckEntries.
-func (p *requestPath) CheckEntries(check func(ctx context.Context, entry []byte) error) {
+func (p *Path) CheckEntries(check func(ctx context.Context, entry []byte) error) {
 	p.proposer.checks = append(p.proposer.checks, check)
 }
 
 // Put implements cluster.Node.Put.
-func (p *requestPath) Put(ctx context.Context, term uint64, changes kv.Changes) error {
+func (p *Path) Put(ctx context.Context, term uint64, changes kv.Changes) error {
 	return fsm.KVWriter{Proposer: p}.Put(ctx, term, changes)
 }
 
 // PutAsLeader implements cluster.Node.PutAsLeader.
-func (p *requestPath) PutAsLeader(ctx context.Context, changes kv.Changes) error {
+func (p *Path) PutAsLeader(ctx context.Context, changes kv.Changes) error {
 	data, err := fsm.EncodePut(kv.Unfenced, changes)
 	if data == nil {
 		return err
@@ -130,7 +130,7 @@ func (p *requestPath) PutAsLeader(ctx context.Context, changes kv.Changes) error
 }
 
 // ReadIndex implements cluster.Node.ReadIndex.
-func (p *requestPath) ReadIndex(ctx context.Context) (uint64, error) {
+func (p *Path) ReadIndex(ctx context.Context) (uint64, error) {
 	start := time.Now()
 	defer func() { p.metrics.readIndexDuration.Observe(time.Since(start).Seconds()) }()
 	index, _, err := raftnode.Retry(ctx, p.leader, func(ctx, _ context.Context) (uint64, error) {
@@ -140,7 +140,7 @@ func (p *requestPath) ReadIndex(ctx context.Context) (uint64, error) {
 }
 
 // ConfirmLeader implements cluster.Node.ConfirmLeader.
-func (p *requestPath) ConfirmLeader(ctx context.Context) error {
+func (p *Path) ConfirmLeader(ctx context.Context) error {
 	err := p.leader.CheckLeader()
 	if err == nil {
 		_, err = p.readIndexer.leaderRounds.Do(ctx)
