@@ -9,6 +9,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/internal/metric"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/internal/request"
+	"github.com/deucaliondb/deucalion/cluster/internal/settings"
 )
 
 // This file gives each component its dependencies. It contains no other logic.
@@ -97,7 +98,7 @@ func (n *Node) buildRequestPath() {
 
 func (n *Node) buildSettings(directoryID string, usageFailures prometheus.Counter) {
 	c := &n.cfg
-	n.settings = newSettingsManager(settingsConfig{
+	n.settings = settings.New(settings.Config{
 		ID: n.id, DirectoryID: directoryID, Dir: c.Dir, EphemeralDir: c.EphemeralDir, MinFree: c.MinFree,
 		NormalLogBytes: c.normalLogBytes(), UpgradeUndoWindow: c.UpgradeUndoWindow, Timeouts: n.timeouts(),
 		Settings: c.Settings, Retention: c.Retention, DiskSpace: c.Hooks.Room,

@@ -17,6 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/internal/request"
+	"github.com/deucaliondb/deucalion/cluster/internal/settings"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
@@ -53,7 +54,7 @@ type membershipConfig struct {
 	Levels     *raftnode.Levels
 	Reporter   *raftnode.Reporter
 	Requests   *request.Path
-	Settings   *settingsManager
+	Settings   *settings.Manager
 	Failover   *failoverManager
 	Freshness  *flow.Freshness
 	Recovery   *recovery.State
@@ -82,7 +83,7 @@ type membership struct {
 	leadership *raftnode.Leadership
 	levels     *raftnode.Levels
 	requests   *request.Path
-	settings   *settingsManager
+	settings   *settings.Manager
 	failover   *failoverManager
 	recovery   *recovery.State
 	logger     *slog.Logger

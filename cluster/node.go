@@ -14,6 +14,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/internal/request"
+	"github.com/deucaliondb/deucalion/cluster/internal/settings"
 	"github.com/deucaliondb/deucalion/cluster/machine"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
@@ -67,7 +68,7 @@ type Node struct {
 	// The other components.
 	progress   *request.Progress
 	requests   *request.Path
-	settings   *settingsManager
+	settings   *settings.Manager
 	upkeep     *upkeepManager
 	failover   *failoverManager
 	membership *membership

@@ -11,6 +11,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/blockspace"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/internal/settings"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/internal/config/rollout"
 )
@@ -32,14 +33,14 @@ type HeldUpgrade = raftnode.HeldUpgrade
 func (n *Node) HeldUpgrade() *HeldUpgrade { return n.levels.Held() }
 
 // Confirmation is the result of Node.ConfirmUpgrade.
-type Confirmation = confirmation
+type Confirmation = settings.Confirmation
 
 // RetentionVote is one voter's input to local retention. It is zero for an absent voter. The
 // vote of a new node has the values in effect in place of those on which the node has no vote yet.
-type RetentionVote = retentionVote
+type RetentionVote = settings.RetentionVote
 
 // Retention is the local retention that a node is configured with. 0 means no limit.
-type Retention = localRetention
+type Retention = settings.Retention
 
 // ApplySettings makes the leader poll the voters and run the leader tasks that depend on their
 // configuration (LeaderTask.OnReload). It returns when the resulting changes are in effect on this
@@ -55,7 +56,7 @@ func (n *Node) ExternalLabels(own labels.Labels) labels.Labels {
 
 // ConfirmUpgrade ends the undo window of an upgrade, and returns when the cluster uses the highest
 // log format level. The error wraps ErrRejected if a member is down or runs an older release.
-func (n *Node) ConfirmUpgrade(ctx context.Context) (confirmation, error) {
+func (n *Node) ConfirmUpgrade(ctx context.Context) (settings.Confirmation, error) {
 	return n.settings.ConfirmUpgrade(ctx)
 }
 
@@ -86,7 +87,7 @@ func (n *Node) Volume() blockspace.Volume { return n.settings.Volume() }
 
 // SetDefaultRetention provides this node's vote if Config.Retention is nil. It must be called
 // before Start.
-func (n *Node) SetDefaultRetention(retention func() localRetention) {
+func (n *Node) SetDefaultRetention(retention func() settings.Retention) {
 	n.settings.SetDefaultRetention(retention)
 }
 
@@ -99,19 +100,21 @@ func (n *Node) AgreedRetention(ctx context.Context) time.Duration {
 }
 
 // RetentionVotes polls the voters for at most a second and returns one element per voter.
-func (n *Node) RetentionVotes(ctx context.Context) []retentionVote {
+func (n *Node) RetentionVotes(ctx context.Context) []settings.RetentionVote {
 	return n.settings.RetentionVotes(ctx)
 }
 
 // CachedRetentionVotes is like RetentionVotes, but uses the reports of the last second instead of
 // polling.
-func (n *Node) CachedRetentionVotes() []retentionVote { return n.settings.CachedRetentionVotes() }
+func (n *Node) CachedRetentionVotes() []settings.RetentionVote {
+	return n.settings.CachedRetentionVotes()
+}
 
 var _ rollout.Provider = (*Node)(nil)
 
 // SettingsWarnings returns one sentence for each setting in which a member's configuration differs
 // from the cluster-wide value. The members are those that Node.Nodes returns.
-func SettingsWarnings(members []peers.Status) (warnings []string) { return settingsWarnings(members) }
+func SettingsWarnings(members []peers.Status) (warnings []string) { return settings.Warnings(members) }
 
 // RetentionWarnings is like SettingsWarnings, for the settings that decide how long samples are kept.
-func RetentionWarnings(members []peers.Status) []string { return retentionWarnings(members) }
+func RetentionWarnings(members []peers.Status) []string { return settings.RetentionWarnings(members) }

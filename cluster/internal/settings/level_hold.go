@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package settings
 
 import (
 	"context"
@@ -20,20 +20,20 @@ import (
 
 const callConfirmUpgrade = "confirm-upgrade"
 
-// confirmation is the result of Node.ConfirmUpgrade.
-type confirmation struct {
+// Confirmation is the result of Node.ConfirmUpgrade.
+type Confirmation struct {
 	Level  uint32 `json:"level"`  // The cluster's log format level.
 	Raised bool   `json:"raised"` // False if the cluster already had that level.
 	Index  uint64 `json:"index"`  // A log index at which the level is in effect.
 }
 
 // ConfirmUpgrade implements cluster.Node.ConfirmUpgrade.
-func (m *settingsManager) ConfirmUpgrade(ctx context.Context) (confirmation, error) {
+func (m *Manager) ConfirmUpgrade(ctx context.Context) (Confirmation, error) {
 	ctx, cancel := raftnode.WithTimeout(ctx, raftnode.DefaultTimeout)
 	defer cancel()
 	// The leader checks again, but one of an older release would not know the call.
 	if err := m.checkConfirmable(ctx); err != nil {
-		return confirmation{}, err
+		return Confirmation{}, err
 	}
 	result, _, err := raftnode.RunOnLeader(ctx, m.leader, callConfirmUpgrade, raftnode.AdminRequest{}, m.confirmAsLeader)
 	if err != nil || m.disk.Full() != nil { // A node with a full disk gets no entries.
@@ -43,7 +43,7 @@ func (m *settingsManager) ConfirmUpgrade(ctx context.Context) (confirmation, err
 }
 
 // checkConfirmable returns an error unless the cluster has this node's level, or can have it.
-func (m *settingsManager) checkConfirmable(ctx context.Context) error {
+func (m *Manager) checkConfirmable(ctx context.Context) error {
 	if m.fsm.Settings().MinVersion >= m.fsm.Level() {
 		return nil
 	}
@@ -63,12 +63,12 @@ func (m *settingsManager) checkConfirmable(ctx context.Context) error {
 
 // confirmAsLeader is the leader's part of ConfirmUpgrade. The settings task raises the level, so that
 // none of its own proposals can overtake that one.
-func (m *settingsManager) confirmAsLeader(ctx context.Context, _ raftnode.AdminRequest) (confirmation, error) {
+func (m *Manager) confirmAsLeader(ctx context.Context, _ raftnode.AdminRequest) (Confirmation, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(m.leader.Context(), cancel)()
 	if err := m.checkConfirmable(ctx); err != nil {
-		return confirmation{}, err
+		return Confirmation{}, err
 	}
 	before := m.fsm.Settings().MinVersion
 	m.replicator.hold.confirmations.Add(1)
@@ -76,9 +76,9 @@ func (m *settingsManager) confirmAsLeader(ctx context.Context, _ raftnode.AdminR
 	m.leadership.RunLeaderTask(ctx, settingsTask)
 	level := m.fsm.Settings().MinVersion
 	if level < m.fsm.Level() {
-		return confirmation{}, raftnode.ErrNotLeader // Makes the caller retry.
+		return Confirmation{}, raftnode.ErrNotLeader // Makes the caller retry.
 	}
-	return confirmation{Level: level, Raised: level > before, Index: m.raft.CommitIndex()}, nil
+	return Confirmation{Level: level, Raised: level > before, Index: m.raft.CommitIndex()}, nil
 }
 
 // levelHold decides on the leader when the cluster's level rises. See package levelhold.

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package settings
 
 import (
 	"context"
@@ -23,13 +23,13 @@ import (
 // differencesField lists the settings in which a node's configuration differs from the cluster's.
 var differencesField = attribute.NewField[[]settingsvote.Difference]("settings_differences")
 
-// settingsWarnings implements cluster.SettingsWarnings.
-func settingsWarnings(members []peers.Status) (warnings []string) {
+// Warnings implements cluster.SettingsWarnings.
+func Warnings(members []peers.Status) (warnings []string) {
 	return describeDifferences(members, func(settingsvote.Difference) bool { return true })
 }
 
-// retentionWarnings implements cluster.RetentionWarnings.
-func retentionWarnings(members []peers.Status) []string {
+// RetentionWarnings implements cluster.RetentionWarnings.
+func RetentionWarnings(members []peers.Status) []string {
 	return describeDifferences(members, settingsvote.Difference.AffectsRetention)
 }
 
@@ -55,7 +55,7 @@ func describeDifferences(members []peers.Status, selected func(settingsvote.Diff
 
 // currentPoll returns the votes in the cached reports. ok is false while this node cannot know
 // the settings in effect, because it has not caught up or has no quorum.
-func (s *settingsPoller) currentPoll() (p settingsvote.Poll, ok bool) {
+func (s *poller) currentPoll() (p settingsvote.Poll, ok bool) {
 	if _, caughtUp := s.freshness.Age(); !caughtUp || s.fsm.Settings().ClusterID == "" {
 		return p, false
 	}
@@ -63,7 +63,7 @@ func (s *settingsPoller) currentPoll() (p settingsvote.Poll, ok bool) {
 	return p, p.HasQuorum()
 }
 
-func (s *settingsPoller) ownDifferences(p settingsvote.Poll) []settingsvote.Difference {
+func (s *poller) ownDifferences(p settingsvote.Poll) []settingsvote.Difference {
 	if !s.votes() {
 		return nil
 	}
@@ -71,7 +71,7 @@ func (s *settingsPoller) ownDifferences(p settingsvote.Poll) []settingsvote.Diff
 }
 
 // currentDifferences returns the value of differencesField, or false if it cannot be known yet.
-func (s *settingsPoller) currentDifferences() ([]settingsvote.Difference, bool) {
+func (s *poller) currentDifferences() ([]settingsvote.Difference, bool) {
 	p, ok := s.currentPoll()
 	if !ok {
 		return nil, false
@@ -92,7 +92,7 @@ func newDiffersGauge(reg prometheus.Registerer) *prometheus.GaugeVec {
 
 // watchDifferences reports this node's differences in the metric and the log until ctx is done. The
 // leader also logs those of the other members.
-func (s *settingsPoller) watchDifferences(ctx context.Context, logger *slog.Logger, metric *prometheus.GaugeVec) {
+func (s *poller) watchDifferences(ctx context.Context, logger *slog.Logger, metric *prometheus.GaugeVec) {
 	log := settingsvote.NewLog(logger)
 	for raftnode.AwaitReview(ctx, s.peers) {
 		p, ok := s.currentPoll()
@@ -128,14 +128,14 @@ var inEffectField = attribute.NewField[string]("configuration_in_effect")
 // configurationInEffect returns the value of inEffectField. It returns false whenever
 // differencesField cannot be known, which tells readers that a missing differencesField is no proof
 // of agreement.
-func (m *settingsManager) configurationInEffect() (string, bool) {
+func (m *Manager) configurationInEffect() (string, bool) {
 	_, known := m.poller.currentPoll()
 	return m.Agreement().View().Agreed.Effective().Digest(), known
 }
 
 // checkBucketConfigured fails on a node without a bucket if a majority of the voters has one. On a
 // node with a bucket, the uploader checks the access.
-func (s *settingsPoller) checkBucketConfigured() health.Result {
+func (s *poller) checkBucketConfigured() health.Result {
 	if !s.fsm.Settings().Bucket || s.ownSettings().Bucket {
 		return health.Result{}
 	}

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package settings
 
 import (
 	"encoding/json"
@@ -39,7 +39,7 @@ func sameSizeLimit(a, b settingsvote.Values) bool {
 }
 
 // measureInheritedSize returns the value of inheritedSizeAttr.
-func (s *settingsPoller) measureInheritedSize() (_ inheritedSize, inherits bool) {
+func (s *poller) measureInheritedSize() (_ inheritedSize, inherits bool) {
 	own := s.ownValues()
 	vote := s.ownVote(s.inheritance.get(), own)
 	if sameSizeLimit(own, vote) || !s.votes() {

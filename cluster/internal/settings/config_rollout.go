@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package settings
 
 import (
 	"context"
@@ -32,7 +32,7 @@ const callConfig = "configuration"
 var configAttr = attribute.NewKey[rollout.Summary]("configuration")
 
 // Agreement implements cluster.Node.Agreement.
-func (m *settingsManager) Agreement() *rollout.Registry { return m.config.registry }
+func (m *Manager) Agreement() *rollout.Registry { return m.config.registry }
 
 // configRollout connects a rollout.Registry to the other nodes and to the key-value store.
 type configRollout struct {

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package settings
 
 import (
 	"slices"
@@ -28,16 +28,16 @@ var (
 )
 
 // SetBucketRetention implements cluster.Node.SetBucketRetention.
-func (m *settingsManager) SetBucketRetention(retention time.Duration) {
+func (m *Manager) SetBucketRetention(retention time.Duration) {
 	m.poller.bucketRetention.Store(int64(retention))
 }
 
 // SetAbstention implements cluster.Node.SetAbstention.
-func (m *settingsManager) SetAbstention(abstains func() bool) { m.poller.abstention = abstains }
+func (m *Manager) SetAbstention(abstains func() bool) { m.poller.abstention = abstains }
 
-// settingsPoller collects the voters' votes on the cluster-wide settings. A node's vote is the
+// poller collects the voters' votes on the cluster-wide settings. A node's vote is the
 // value that it is configured with, unless it inherits another one.
-type settingsPoller struct {
+type poller struct {
 	id        string // The ID of this node.
 	raft      *raftnode.Raft
 	fsm       *fsm.FSM
@@ -49,22 +49,22 @@ type settingsPoller struct {
 	inheritance *inheritanceCache
 
 	configured      func() entry.Settings // cluster.Config.Settings. May be nil.
-	retention       func() localRetention // cluster.Config.Retention, or the default set before Start. May be nil.
+	retention       func() Retention      // cluster.Config.Retention, or the default set before Start. May be nil.
 	bucketRetention atomic.Int64          // Set by Manager.SetBucketRetention.
 	abstention      func() bool           // Set by Manager.SetAbstention. May be nil.
 }
 
 // votes reports whether this node's own values count.
-func (s *settingsPoller) votes() bool { return s.abstention == nil || !s.abstention() }
+func (s *poller) votes() bool { return s.abstention == nil || !s.abstention() }
 
 // hasOwnSettings reports whether this node is configured with any of the replicated settings.
-func (s *settingsPoller) hasOwnSettings() bool {
+func (s *poller) hasOwnSettings() bool {
 	return s.configured != nil || s.bucketRetention.Load() > 0
 }
 
 // ownSettings returns the replicated settings as this node is configured. A node without
 // cluster.Config.Settings accepts those in effect.
-func (s *settingsPoller) ownSettings() entry.Settings {
+func (s *poller) ownSettings() entry.Settings {
 	own := s.fsm.Settings()
 	if s.configured != nil {
 		own = s.configured()
@@ -76,7 +76,7 @@ func (s *settingsPoller) ownSettings() entry.Settings {
 }
 
 // ownValues returns the cluster-wide settings as this node is configured.
-func (s *settingsPoller) ownValues() settingsvote.Values {
+func (s *poller) ownValues() settingsvote.Values {
 	own := s.ownSettings()
 	v := settingsvote.Values{
 		Bucket: own.Bucket, BucketRetention: own.BucketRetention, MaxExemplars: own.MaxExemplars,
@@ -99,7 +99,7 @@ func (s *settingsPoller) ownValues() settingsvote.Values {
 
 // ownLabels returns the value of labelsAttr. A node that abstains reports the labels in effect, because
 // a leader of release 0.6.0 would take missing ones for a vote to remove them.
-func (s *settingsPoller) ownLabels() (_ labels.Labels, known bool) {
+func (s *poller) ownLabels() (_ labels.Labels, known bool) {
 	if s.votes() {
 		return s.ownSettings().ExternalLabels, true
 	}
@@ -108,17 +108,17 @@ func (s *settingsPoller) ownLabels() (_ labels.Labels, known bool) {
 }
 
 // cachedReports returns the reports that the other members have sent within the last second.
-func (s *settingsPoller) cachedReports() map[string]peers.Report {
+func (s *poller) cachedReports() map[string]peers.Report {
 	return s.peers.Fresh(s.raft.OtherMembers())
 }
 
 // poll collects the votes from fresh reports of the other nodes. This node's vote comes first.
-func (s *settingsPoller) poll(fresh map[string]peers.Report) settingsvote.Poll {
+func (s *poller) poll(fresh map[string]peers.Report) settingsvote.Poll {
 	return s.pollUnder(s.inheritance.get(), fresh)
 }
 
 // pollUnder is like poll, under an inheritance that need not be committed.
-func (s *settingsPoller) pollUnder(in settingsvote.Inheritance, fresh map[string]peers.Report) settingsvote.Poll {
+func (s *poller) pollUnder(in settingsvote.Inheritance, fresh map[string]peers.Report) settingsvote.Poll {
 	voters := s.raft.Voters()
 	p := settingsvote.Poll{Voters: len(voters), RetentionPolicy: s.fsm.RetentionPolicy().Hash(), Times: s.fsm.RetentionState().Times, Flags: in.Flags}
 	addLabels := func(voter inherit.Voter, own labels.Labels) {
@@ -163,12 +163,12 @@ func (s *settingsPoller) pollUnder(in settingsvote.Inheritance, fresh map[string
 	return p
 }
 
-func (s *settingsPoller) self() inherit.Voter {
+func (s *poller) self() inherit.Voter {
 	return inherit.Voter{ID: s.id, Directory: s.directoryID}
 }
 
 // ownVote returns this node's vote, given its own values.
-func (s *settingsPoller) ownVote(in settingsvote.Inheritance, own settingsvote.Values) settingsvote.Values {
+func (s *poller) ownVote(in settingsvote.Inheritance, own settingsvote.Values) settingsvote.Values {
 	vote := in.Vote(s.self(), own)
 	if vote.RetentionPercentage > 0 && !sameSizeLimit(own, vote) {
 		vote.RetentionSize = s.volume().Share(vote.RetentionPercentage)
@@ -177,7 +177,7 @@ func (s *settingsPoller) ownVote(in settingsvote.Inheritance, own settingsvote.V
 }
 
 // voteOf returns the vote of the sender of r, given its own values.
-func (s *settingsPoller) voteOf(in settingsvote.Inheritance, id string, r peers.Report, own settingsvote.Values) settingsvote.Values {
+func (s *poller) voteOf(in settingsvote.Inheritance, id string, r peers.Report, own settingsvote.Values) settingsvote.Values {
 	vote := in.Vote(voterOf(id, r), own)
 	if vote.RetentionPercentage > 0 && !sameSizeLimit(own, vote) {
 		size, measured := measurementFor(vote, r)

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package settings
 
 import (
 	"context"
@@ -25,7 +25,7 @@ const (
 )
 
 // ApplySettings implements cluster.Node.ApplySettings.
-func (m *settingsManager) ApplySettings(ctx context.Context) error {
+func (m *Manager) ApplySettings(ctx context.Context) error {
 	ctx, cancel := raftnode.WithTimeout(ctx, raftnode.DefaultTimeout)
 	defer cancel()
 	index, _, err := raftnode.RunOnLeader(ctx, m.leader, callReload, raftnode.AdminRequest{}, m.reloadAsLeader)
@@ -44,7 +44,7 @@ func (m *settingsManager) ApplySettings(ctx context.Context) error {
 // reloadAsLeader is the leader's part of ApplySettings. It returns a log index at which all changes
 // are in effect. The work is done on the goroutines of the leader tasks, so that a proposal based
 // on an older configuration cannot overtake one based on a newer configuration.
-func (m *settingsManager) reloadAsLeader(ctx context.Context, _ raftnode.AdminRequest) (index uint64, err error) {
+func (m *Manager) reloadAsLeader(ctx context.Context, _ raftnode.AdminRequest) (index uint64, err error) {
 	leaderCtx := m.leader.Context()
 	if !m.raft.IsLeader() {
 		return 0, raftnode.ErrNotLeader
@@ -60,7 +60,7 @@ func (m *settingsManager) reloadAsLeader(ctx context.Context, _ raftnode.AdminRe
 }
 
 // ExternalLabels implements cluster.Node.ExternalLabels.
-func (m *settingsManager) ExternalLabels(own labels.Labels) labels.Labels {
+func (m *Manager) ExternalLabels(own labels.Labels) labels.Labels {
 	inEffect := m.fsm.Settings()
 	if inEffect.ClusterID == "" || len(m.raft.Servers()) == 1 {
 		return own
@@ -68,14 +68,14 @@ func (m *settingsManager) ExternalLabels(own labels.Labels) labels.Labels {
 	return inEffect.ExternalLabels
 }
 
-// settingsReplicator runs on the leader and writes the cluster-wide settings to the log.
-type settingsReplicator struct {
+// replicator runs on the leader and writes the cluster-wide settings to the log.
+type replicator struct {
 	identity *raftnode.Identity
 	raft     *raftnode.Raft
 	fsm      *fsm.FSM
 	network  *raftnode.Network
 	peers    *peers.Table
-	poller   *settingsPoller
+	poller   *poller
 	levels   *raftnode.Levels
 	hold     *levelHold
 	requests *request.Path
@@ -88,7 +88,7 @@ type settingsReplicator struct {
 // initCluster gives a new cluster its ID and its first settings. It returns true once the cluster
 // has an ID, or false if ctx is done first. An entry of the current term must have been applied, so
 // that any ID in the log is already known.
-func (s *settingsReplicator) initCluster(ctx context.Context) bool {
+func (s *replicator) initCluster(ctx context.Context) bool {
 	for ctx.Err() == nil {
 		if s.identity.ClusterID() != "" {
 			return true
@@ -109,13 +109,13 @@ func (s *settingsReplicator) initCluster(ctx context.Context) bool {
 }
 
 // reconcile is the leader task that replicates the settings that the voters agree on.
-func (s *settingsReplicator) reconcile(ctx context.Context) error {
+func (s *replicator) reconcile(ctx context.Context) error {
 	level, holdErr := s.hold.review(ctx)
 	return errors.Join(holdErr, s.replicate(ctx, level))
 }
 
 // replicate proposes the desired settings, with at least the given level, if they are not in effect.
-func (s *settingsReplicator) replicate(ctx context.Context, level uint32) error {
+func (s *replicator) replicate(ctx context.Context, level uint32) error {
 	// Settings that are derived from the state before a pending entry would lower the level again.
 	if s.inDoubt {
 		if _, err := s.requests.ProposeAsLeader(ctx, entry.EncodeNoop()); err != nil {
@@ -136,7 +136,7 @@ func (s *settingsReplicator) replicate(ctx context.Context, level uint32) error 
 
 // desired returns the settings that should replace have, given fresh reports of the other nodes. It
 // returns raftnode.ErrNotLeader if no quorum has responded, so that callers retry.
-func (s *settingsReplicator) desired(have entry.Settings, fresh map[string]peers.Report, level uint32) (entry.Settings, error) {
+func (s *replicator) desired(have entry.Settings, fresh map[string]peers.Report, level uint32) (entry.Settings, error) {
 	want := have
 	want.MinVersion = max(have.MinVersion, level)
 	if s.poller.hasOwnSettings() {

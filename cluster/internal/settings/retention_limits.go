@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package settings
 
 import (
 	"cmp"
@@ -21,7 +21,7 @@ import (
 const volumeSizeInterval = time.Minute
 
 // RetentionLimits implements cluster.Node.RetentionLimits.
-func (m *settingsManager) RetentionLimits() (age time.Duration, bytes int64) {
+func (m *Manager) RetentionLimits() (age time.Duration, bytes int64) {
 	limits := settingsvote.WithFlags(m.poller.ownValues(), m.poller.inheritance.get().Flags)
 	age, bytes = limits.RetentionTime, limits.RetentionSize
 	times := m.fsm.RetentionState().Times
@@ -40,7 +40,7 @@ func (m *settingsManager) RetentionLimits() (age time.Duration, bytes int64) {
 }
 
 // Volume implements cluster.Node.Volume.
-func (m *settingsManager) Volume() blockspace.Volume { return m.volume.largest() }
+func (m *Manager) Volume() blockspace.Volume { return m.volume.largest() }
 
 // dataVolume measures the file system of the data directory. Safe for concurrent use.
 type dataVolume struct {
@@ -51,7 +51,7 @@ type dataVolume struct {
 	failures    prometheus.Counter
 }
 
-func loadDataVolume(c settingsConfig) *dataVolume {
+func loadDataVolume(c Config) *dataVolume {
 	v := &dataVolume{
 		dir: c.Dir, reserved: blockspace.Volume{MinFree: c.MinFree, Log: c.NormalLogBytes}, diskSpace: c.DiskSpace, failures: c.VolumeFailures,
 	}
@@ -81,11 +81,11 @@ func (v *dataVolume) current() blockspace.Volume {
 }
 
 // resolvePercentage makes a percentage in this node's vote refer to the largest size. It passes nil on.
-func (v *dataVolume) resolvePercentage(configured func() localRetention) func() localRetention {
+func (v *dataVolume) resolvePercentage(configured func() Retention) func() Retention {
 	if configured == nil {
 		return nil
 	}
-	return func() localRetention {
+	return func() Retention {
 		r := configured()
 		if r.Percentage > 0 {
 			r.Size = cmp.Or(v.largest().Share(r.Percentage), r.Size)
@@ -95,7 +95,7 @@ func (v *dataVolume) resolvePercentage(configured func() localRetention) func() 
 }
 
 // watchVolumeSize records the size of the volume, and warns if it has shrunk, until ctx is done.
-func (m *settingsManager) watchVolumeSize(ctx context.Context) {
+func (m *Manager) watchVolumeSize(ctx context.Context) {
 	var warned bool
 	for ; ctx.Err() == nil; raftnode.Sleep(ctx, tick.Until(volumeSizeInterval)) {
 		current := m.volume.current()

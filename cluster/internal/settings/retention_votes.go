@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package settings
 
 import (
 	"context"
@@ -11,8 +11,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 )
 
-// localRetention is the local retention that a node is configured with. 0 means no limit.
-type localRetention struct {
+// Retention is the local retention that a node is configured with. 0 means no limit.
+type Retention struct {
 	Time time.Duration
 	// Size is the limit for the node's blocks in bytes.
 	Size int64
@@ -29,49 +29,49 @@ type localRetention struct {
 	UndoWindow time.Duration
 }
 
-// retentionVote is one voter's input to local retention. It is zero for an absent voter. The
+// RetentionVote is one voter's input to local retention. It is zero for an absent voter. The
 // vote of a new node has the values in effect in place of those on which the node has no vote yet.
-type retentionVote struct {
+type RetentionVote struct {
 	// Responded reports whether Report is valid.
 	Responded bool
 	Report    peers.Report
 	// Known reports whether Retention and Bucket are valid. Releases before entry.LevelOwnership
 	// report neither.
 	Known     bool
-	Retention localRetention
+	Retention Retention
 	Bucket    bool
 	// BucketRetention is only valid with Bucket. 0 means no limit.
 	BucketRetention time.Duration
 }
 
 // SetDefaultRetention implements cluster.Node.SetDefaultRetention.
-func (m *settingsManager) SetDefaultRetention(retention func() localRetention) {
+func (m *Manager) SetDefaultRetention(retention func() Retention) {
 	if m.poller.retention == nil {
 		m.poller.retention = retention
 	}
 }
 
 // AgreedRetention implements cluster.Node.AgreedRetention.
-func (m *settingsManager) AgreedRetention(ctx context.Context) time.Duration {
+func (m *Manager) AgreedRetention(ctx context.Context) time.Duration {
 	return m.poller.poll(m.peers.Poll(ctx, m.raft.OtherVoters()...)).Retention()
 }
 
 // RetentionVotes implements cluster.Node.RetentionVotes.
-func (m *settingsManager) RetentionVotes(ctx context.Context) []retentionVote {
+func (m *Manager) RetentionVotes(ctx context.Context) []RetentionVote {
 	reports := m.peers.Poll(ctx, m.raft.OtherVoters()...)
 	reports[m.id] = m.status.Report(peers.PollRequest{})
 	return m.poller.retentionVotes(m.raft.Voters(), reports)
 }
 
 // CachedRetentionVotes implements cluster.Node.CachedRetentionVotes.
-func (m *settingsManager) CachedRetentionVotes() []retentionVote {
+func (m *Manager) CachedRetentionVotes() []RetentionVote {
 	voters := m.raft.Voters()
 	return m.poller.retentionVotes(voters, m.peers.Fresh(voters))
 }
 
-func (s *settingsPoller) retentionVotes(voters []string, reports map[string]peers.Report) []retentionVote {
+func (s *poller) retentionVotes(voters []string, reports map[string]peers.Report) []RetentionVote {
 	in := s.inheritance.get()
-	votes := make([]retentionVote, len(voters))
+	votes := make([]RetentionVote, len(voters))
 	for i, id := range voters {
 		vote := &votes[i]
 		vote.Report, vote.Responded = reports[id]
@@ -85,7 +85,7 @@ func (s *settingsPoller) retentionVotes(voters []string, reports map[string]peer
 				vote.Report = withInheritedSize(vote.Report, v)
 			}
 			vote.Known, vote.Bucket, vote.BucketRetention = true, v.Bucket, v.BucketRetention
-			vote.Retention = localRetention{
+			vote.Retention = Retention{
 				Time: v.RetentionTime, Size: v.RetentionSize, Percentage: v.RetentionPercentage, Policy: v.RetentionPolicy,
 				UndoWindow: v.UndoWindow,
 			}

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package settings
 
 import (
 	"context"
@@ -80,7 +80,7 @@ type inheritanceRecorder struct {
 	fsm       *fsm.FSM
 	peers     *peers.Table
 	cache     *inheritanceCache
-	poller    *settingsPoller
+	poller    *poller
 	config    *configRollout
 	ownReport func() peers.Report
 	put       func(context.Context, kv.Changes) error
@@ -176,13 +176,13 @@ func (r *inheritanceRecorder) guard() inherit.Guard {
 }
 
 // HasInheritanceRecords reports whether a leader has recorded which voters inherit which settings.
-func (m *settingsManager) HasInheritanceRecords() bool {
+func (m *Manager) HasInheritanceRecords() bool {
 	return len(m.inheritance.cache.get().Records) > 0
 }
 
 // HeldOnlyBy returns the sorted names of the flags and sections whose value in effect no voter
 // other than id is configured with. reports holds fresh reports of the other voters.
-func (m *settingsManager) HeldOnlyBy(id string, reports map[string]peers.Report) []string {
+func (m *Manager) HeldOnlyBy(id string, reports map[string]peers.Report) []string {
 	r := m.inheritance
 	state := r.cache.get()
 	names := state.Records.HeldOnlyBy(id)
@@ -210,7 +210,7 @@ func (m *settingsManager) HeldOnlyBy(id string, reports map[string]peers.Report)
 }
 
 // Release gives the heirs of the named flags their own votes, even if those keep less data.
-func (m *settingsManager) Release(ctx context.Context, names []string) error {
+func (m *Manager) Release(ctx context.Context, names []string) error {
 	r := m.inheritance
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package settings
 
 import (
 	"context"
@@ -24,8 +24,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
 )
 
-// settingsConfig is what newSettingsManager needs.
-type settingsConfig struct {
+// Config is what New needs.
+type Config struct {
 	ID          string
 	DirectoryID string // See raftnode.LoadDirectoryID.
 
@@ -37,7 +37,7 @@ type settingsConfig struct {
 	UpgradeUndoWindow time.Duration
 	Timeouts          raftnode.Timeouts
 	Settings          func() entry.Settings // May be nil.
-	Retention         func() localRetention // May be nil.
+	Retention         func() Retention      // May be nil.
 	DiskSpace         func(dir string) (free, total int64, err error)
 
 	Identity   *raftnode.Identity
@@ -60,9 +60,9 @@ type settingsConfig struct {
 	VolumeFailures prometheus.Counter    // Counts failures to read or write the size of the volume.
 }
 
-// settingsManager decides, together with the other nodes, which settings and which configuration are in
+// Manager decides, together with the other nodes, which settings and which configuration are in
 // effect. Safe for concurrent use.
-type settingsManager struct {
+type Manager struct {
 	id         string // The ID of this node.
 	raft       *raftnode.Raft
 	fsm        *fsm.FSM
@@ -77,27 +77,27 @@ type settingsManager struct {
 	differs    *prometheus.GaugeVec
 
 	volume      *dataVolume
-	poller      *settingsPoller
-	replicator  *settingsReplicator
+	poller      *poller
+	replicator  *replicator
 	config      *configRollout
 	inheritance *inheritanceRecorder
 }
 
-// newSettingsManager creates the components of this package, registers their RPC handlers and publishes
+// New creates the components of this package, registers their RPC handlers and publishes
 // this node's votes.
-func newSettingsManager(c settingsConfig) *settingsManager {
+func New(c Config) *Manager {
 	table, calls, put := c.Network.Peers(), c.Network.Calls(), c.Requests.PutAsLeader
-	m := &settingsManager{
+	m := &Manager{
 		id: c.ID, raft: c.Raft, fsm: c.FSM, life: c.Life, peers: table, leader: c.Leader, leadership: c.Leadership, levels: c.Levels,
 		status: c.Reporter, disk: c.Disk, logger: c.Logger, differs: newDiffersGauge(c.Registerer), volume: loadDataVolume(c),
 	}
 	cache := &inheritanceCache{fsm: c.FSM}
-	m.poller = &settingsPoller{
+	m.poller = &poller{
 		id: c.ID, raft: c.Raft, fsm: c.FSM, peers: table, freshness: c.Freshness,
 		configured: c.Settings, retention: m.volume.resolvePercentage(c.Retention),
 		volume: m.volume.largest, directoryID: c.DirectoryID, inheritance: cache,
 	}
-	m.replicator = &settingsReplicator{
+	m.replicator = &replicator{
 		identity: c.Identity, raft: c.Raft, fsm: c.FSM, network: c.Network, peers: table,
 		poller: m.poller, levels: c.Levels, requests: c.Requests, logger: c.Logger,
 		hold: &levelHold{fsm: c.FSM, levels: c.Levels, clock: c.Clock, put: put, logger: c.Logger},
@@ -125,7 +125,7 @@ func newSettingsManager(c settingsConfig) *settingsManager {
 	return m
 }
 
-func (m *settingsManager) publishAttributes(c settingsConfig) {
+func (m *Manager) publishAttributes(c Config) {
 	settingsAttr.PublishOptional(c.Reporter, func() (settingsvote.Values, bool) {
 		votes := m.poller.votes() // Read first, because an abstention can end at any time.
 		return m.poller.ownValues(), votes
@@ -144,7 +144,7 @@ func (m *settingsManager) publishAttributes(c settingsConfig) {
 
 // Start adds the remaining leader tasks, which a reload thus runs after those of the features, and
 // starts the goroutines of this package. Raft must have started, and the leadership must not have.
-func (m *settingsManager) Start() {
+func (m *Manager) Start() {
 	m.leadership.AddReviewTask(settingsTask, m.replicator.reconcile)
 	m.leadership.AddReviewTask("configuration", m.config.commit)
 	m.life.Go(m.config.followState)
@@ -153,5 +153,5 @@ func (m *settingsManager) Start() {
 	m.life.Go(func(ctx context.Context) { m.poller.watchDifferences(ctx, m.logger, m.differs) })
 }
 
-// InitCluster gives a new cluster its ID and its first settings. See settingsReplicator.initCluster.
-func (m *settingsManager) InitCluster(ctx context.Context) bool { return m.replicator.initCluster(ctx) }
+// InitCluster gives a new cluster its ID and its first settings. See replicator.initCluster.
+func (m *Manager) InitCluster(ctx context.Context) bool { return m.replicator.initCluster(ctx) }
