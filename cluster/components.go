@@ -10,6 +10,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/internal/request"
 	"github.com/deucaliondb/deucalion/cluster/internal/settings"
+	"github.com/deucaliondb/deucalion/cluster/internal/upkeep"
 )
 
 // This file gives each component its dependencies. It contains no other logic.
@@ -17,7 +18,7 @@ import (
 func (n *Node) openLog(isNew bool) (err error) {
 	c := &n.cfg
 	hasPeers := len(c.Peers) > 0 || c.Siblings != nil
-	n.log, err = openLog(LogConfig{
+	n.log, err = upkeep.OpenLog(upkeep.LogConfig{
 		ID: n.id, IsNew: isNew, ExpectsPeers: hasPeers && c.BootstrapExpect > 1, Dir: c.Dir, RaftDir: n.raftDir(),
 		LogStore: c.LogStore, LogSegmentBytes: c.LogSegmentBytes, LogWriteTimeout: c.LogWriteTimeout,
 		UnshippedLogBytes: c.UnshippedLogBytes, NormalBytes: c.normalLogBytes(), MinFree: c.MinFree,
@@ -111,7 +112,7 @@ func (n *Node) buildSettings(directoryID string, usageFailures prometheus.Counte
 
 func (n *Node) buildUpkeep(usageFailures prometheus.Counter) {
 	c := &n.cfg
-	n.upkeep = newUpkeepManager(upkeepConfig{
+	n.upkeep = upkeep.New(upkeep.Config{
 		ID: n.id, Started: n.started, Dir: c.Dir, RaftDir: n.raftDir(), MinFree: c.MinFree,
 		LogSegmentBytes: int64(c.LogSegmentBytes), TrailingLogBytes: c.TrailingLogBytes,
 		SnapshotLogBytes: c.SnapshotLogBytes, SnapshotEntries: c.SnapshotEntries, SnapshotAge: c.SnapshotAge,
@@ -142,7 +143,7 @@ func (n *Node) buildMembership(place placement) {
 		Identity: n.identity, Raft: n.raft, FSM: n.fsm, Life: n.life, Network: n.network, Leader: n.leader,
 		Leadership: n.leadership, Levels: n.levels, Reporter: n.status, Requests: n.requests, Settings: n.settings,
 		Failover: n.failover, Freshness: n.freshness, Recovery: n.recovery, Conditions: n.conditions,
-		CatchUp: n.upkeep.CatchUp, LostData: n.log.lostData, Logger: n.logger, Registerer: c.Registerer,
+		CatchUp: n.upkeep.CatchUp, LostData: n.log.LostData, Logger: n.logger, Registerer: c.Registerer,
 	})
 }
 

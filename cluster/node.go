@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/internal/request"
 	"github.com/deucaliondb/deucalion/cluster/internal/settings"
+	"github.com/deucaliondb/deucalion/cluster/internal/upkeep"
 	"github.com/deucaliondb/deucalion/cluster/machine"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
@@ -44,7 +45,7 @@ type Node struct {
 	// Local state, which the components share.
 	fsm           *fsm.FSM
 	machine       *machine.Machine // Adapts fsm to Raft.
-	log           *localLog
+	log           *upkeep.Log
 	logReader     *raftlog.Reader
 	snapshots     *snapshots.Store
 	disk          *diskspace.Disk
@@ -69,7 +70,7 @@ type Node struct {
 	progress   *request.Progress
 	requests   *request.Path
 	settings   *settings.Manager
-	upkeep     *upkeepManager
+	upkeep     *upkeep.Manager
 	failover   *failoverManager
 	membership *membership
 

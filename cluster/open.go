@@ -14,6 +14,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/rebuild"
 	"github.com/deucaliondb/deucalion/cluster/internal/metric"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/internal/upkeep"
 	"github.com/deucaliondb/deucalion/cluster/machine"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
@@ -71,7 +72,7 @@ func Open(cfg Config, f *fsm.FSM, s *snapshots.Store) (_ *Node, err error) {
 	if err := checks.checkFlags(); err != nil {
 		return nil, err
 	}
-	if err := n.log.settleLeftovers(); err != nil {
+	if err := n.log.SettleLeftovers(); err != nil {
 		return nil, err
 	}
 	place, err := checks.checkClone()
@@ -131,5 +132,5 @@ func CheckRebuild(cfg Config) error {
 	if err != nil {
 		return err
 	}
-	return confirmRebuild(cfg.Dir, grounds, cfg.dialer(), peers.NewClock(cfg.Now), cfg.Logger)
+	return upkeep.ConfirmRebuild(cfg.Dir, grounds, cfg.dialer(), peers.NewClock(cfg.Now), cfg.Logger)
 }

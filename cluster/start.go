@@ -42,7 +42,7 @@ func (n *Node) Start() (err error) {
 	n.membership.Start()
 	n.leadership.Start(n.settings.InitCluster) // Last, because the others add leader tasks.
 	n.logger.Info("Cluster node started", "address", n.Address(), "has_state", hadState, "recovering", n.recovery.Reason())
-	if err := n.log.lostData(); err != nil {
+	if err := n.log.LostData(); err != nil {
 		n.logger.Error("This node cannot start from its own data and waits for the other nodes", "err", err)
 	}
 	return nil

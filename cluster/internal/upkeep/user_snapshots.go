@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package upkeep
 
 import (
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
@@ -9,7 +9,7 @@ import (
 )
 
 // newSnapshotKeeper returns the component that drops this node's copies of removed user snapshots.
-func newSnapshotKeeper(c upkeepConfig) *usersnapshot.Keeper {
+func newSnapshotKeeper(c Config) *usersnapshot.Keeper {
 	dir := c.FSM.UserSnapshots()
 	dir.SkipUntil(func() bool {
 		_, caughtUp := c.Freshness.Age()

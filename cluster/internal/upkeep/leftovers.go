@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package upkeep
 
 import (
 	"context"
@@ -17,9 +17,9 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-// settleLeftovers deletes the files of the previous process if the snapshot and the verified log
+// SettleLeftovers deletes the files of the previous process if the snapshot and the verified log
 // replace them, and otherwise once the other nodes have. See package leftover.
-func (l *localLog) settleLeftovers() error {
+func (l *Log) SettleLeftovers() error {
 	last, err := l.stores.Log.LastIndex()
 	if err != nil {
 		return err
@@ -43,7 +43,7 @@ func (l *localLog) settleLeftovers() error {
 }
 
 // hasImportFiles reports whether the blocks of all imports in the given log entries are on disk.
-func (l *localLog) hasImportFiles(first, last uint64) bool {
+func (l *Log) hasImportFiles(first, last uint64) bool {
 	for i := first; i <= last; i++ {
 		var e raft.Log
 		if l.stores.Read(i, &e) != nil {
@@ -70,7 +70,7 @@ func (l *localLog) hasImportFiles(first, last uint64) bool {
 	return true
 }
 
-func (l *localLog) discardLeftoversWhenCurrent(ctx context.Context) {
+func (l *Log) discardLeftoversWhenCurrent(ctx context.Context) {
 	for ; ctx.Err() == nil; raftnode.Sleep(ctx, time.Second) {
 		_, caughtUp := l.freshness.Age()
 		if !caughtUp || l.recovery.Active() {
@@ -83,9 +83,9 @@ func (l *localLog) discardLeftoversWhenCurrent(ctx context.Context) {
 	}
 }
 
-// lostData returns an error while this node lacks data that only other nodes can replace, because a
+// LostData returns an error while this node lacks data that only other nodes can replace, because a
 // snapshot is corrupt or missing.
-func (l *localLog) lostData() error {
+func (l *Log) LostData() error {
 	err := l.lostSnapshot()
 	if err != nil || !l.recovery.Active() || l.leftoverIndex <= l.appliedIndex() {
 		return err

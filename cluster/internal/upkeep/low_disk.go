@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package upkeep
 
 import (
 	"cmp"
@@ -15,7 +15,7 @@ import (
 )
 
 // DiskWarning implements cluster.Node.DiskWarning.
-func (m *upkeepManager) DiskWarning() string {
+func (m *Manager) DiskWarning() string {
 	if m.disk.Level() == diskspace.OK {
 		return ""
 	}
@@ -38,7 +38,7 @@ func (r *reclaimer) lowFollowers() map[string]uint64 {
 
 // trimLog gives up the parts of the log that would fill the disk, or that keep a full disk from
 // freeing itself, until ctx is done.
-func (m *upkeepManager) trimLog(ctx context.Context) {
+func (m *Manager) trimLog(ctx context.Context) {
 	var before map[string]uint64
 	var limiter liblog.Limiter
 	for ; ctx.Err() == nil; raftnode.Sleep(ctx, tick.Until(reclaimInterval)) {

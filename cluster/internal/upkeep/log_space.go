@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package upkeep
 
 import (
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
@@ -12,7 +12,7 @@ import (
 )
 
 // measureLog returns the first index of the log and its size. Both are zero if it is empty.
-func (l *localLog) measureLog() (first uint64, _ blockspace.Log) {
+func (l *Log) measureLog() (first uint64, _ blockspace.Log) {
 	first, last, err := raftlog.Bounds(l.stores.Log)
 	if err != nil || first == 0 { // The log store reports its own errors.
 		return 0, blockspace.Log{}
@@ -36,7 +36,7 @@ func (l *localLog) measureLog() (first uint64, _ blockspace.Log) {
 
 // unaffordableLog returns the last index that the log must give up so that writes can continue, or 0.
 // It leaves space for the next flush too, because all nodes flush at the same time.
-func (l *localLog) unaffordableLog() uint64 {
+func (l *Log) unaffordableLog() uint64 {
 	first, log := l.measureLog()
 	if log.Excess() == 0 {
 		return 0
@@ -56,7 +56,7 @@ func (l *localLog) unaffordableLog() uint64 {
 
 // trimUnaffordableLog does not wait for Raft, which truncates the log only after a snapshot. Without
 // writes, the next one can be half an hour away.
-func (l *localLog) trimUnaffordableLog() error {
+func (l *Log) trimUnaffordableLog() error {
 	last := l.unaffordableLog()
 	// A truncation writes the log's metadata, and its failure would stop the node.
 	if last == 0 || l.Space().Exhausted() {
@@ -67,7 +67,7 @@ func (l *localLog) trimUnaffordableLog() error {
 }
 
 // Space returns the free disk space, for the admission of entries.
-func (l *localLog) Space() reserve.Space {
+func (l *Log) Space() reserve.Space {
 	s := reserve.Of(l.disk)
 	s.MinFree = l.cfg.MinFree
 	if s.Level == diskspace.Critical {
@@ -79,7 +79,7 @@ func (l *localLog) Space() reserve.Space {
 // offerSnapshot makes Raft offer a snapshot to the low followers that have stopped replicating, by
 // truncating the log past their position as soon as the retained snapshots allow it. In the log, the
 // entries that would free their disks come after samples for which they have no space.
-func (l *localLog) offerSnapshot(before, now map[string]uint64) error {
+func (l *Log) offerSnapshot(before, now map[string]uint64) error {
 	for id, last := range now {
 		stalled := last == before[id]
 		needsSnapshot := stalled && last < l.snapshots.Oldest()
@@ -95,7 +95,7 @@ func (l *localLog) offerSnapshot(before, now map[string]uint64) error {
 
 // freeOwnLog frees the space that the log can spare if little else is left, because the snapshot that
 // releases expired blocks needs some.
-func (l *localLog) freeOwnLog() error {
+func (l *Log) freeOwnLog() error {
 	if !l.Space().NeedsLogSpace() {
 		return nil
 	}

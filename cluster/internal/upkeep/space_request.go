@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package upkeep
 
 import (
 	"sync"
@@ -27,7 +27,7 @@ type spaceRequester struct {
 	reclaimer        *reclaimer
 	raft             *raftnode.Raft
 	peers            *peers.Table
-	log              *localLog
+	log              *Log
 	dir              string
 	minFree, segment int64
 

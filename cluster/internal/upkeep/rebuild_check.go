@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package upkeep
 
 import (
 	"context"
@@ -15,8 +15,8 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/wire"
 )
 
-// confirmRebuild cancels a requested rebuild unless the other voters can still replace the data.
-func confirmRebuild(dir string, grounds rebuild.Grounds, dialer raftnode.DialerConfig, clock *peers.Clock, logger *slog.Logger) error {
+// ConfirmRebuild cancels a requested rebuild unless the other voters can still replace the data.
+func ConfirmRebuild(dir string, grounds rebuild.Grounds, dialer raftnode.DialerConfig, clock *peers.Clock, logger *slog.Logger) error {
 	if len(grounds.Voters) == 0 {
 		return rebuild.Cancel(dir)
 	}

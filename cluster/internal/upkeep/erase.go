@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package upkeep
 
 import (
 	"context"
@@ -20,7 +20,7 @@ const (
 )
 
 // Erase implements cluster.Node.Erase.
-func (m *upkeepManager) Erase(ctx context.Context, cleanup uint64, away []string) (unfinished []error) {
+func (m *Manager) Erase(ctx context.Context, cleanup uint64, away []string) (unfinished []error) {
 	index := m.eraser.requested()
 	erased, _, _ := kv.ErasedDeletes.Get(m.fsm)
 	hasDeletes := m.fsm.LastDelete() > erased
@@ -60,7 +60,7 @@ var errDeletesHeld = errors.New("it needs the selectors of the deletes for the u
 	"or for the files of a migrated Prometheus")
 
 // checkReleased returns an error unless a member confirms that it does not hold the deletes.
-func (m *upkeepManager) checkReleased(ctx context.Context, id string) error {
+func (m *Manager) checkReleased(ctx context.Context, id string) error {
 	held, err := wire.LongPoll[bool](ctx, m.network.Calls(), m.network.Alive, id, callHoldsDeletes, struct{}{})
 	if held {
 		return errDeletesHeld
@@ -69,7 +69,7 @@ func (m *upkeepManager) checkReleased(ctx context.Context, id string) error {
 }
 
 // callMembers runs call for all members concurrently, and returns the errors with their node IDs.
-func (m *upkeepManager) callMembers(call func(id string) error) (failed []error) {
+func (m *Manager) callMembers(call func(id string) error) (failed []error) {
 	ids := m.raft.MemberIDs()
 	errs := make([]error, len(ids))
 	var wg sync.WaitGroup
@@ -86,11 +86,11 @@ func (m *upkeepManager) callMembers(call func(id string) error) (failed []error)
 }
 
 // handleHoldsDeletes serves checkReleased.
-func (m *upkeepManager) handleHoldsDeletes(context.Context, struct{}) (bool, error) {
+func (m *Manager) handleHoldsDeletes(context.Context, struct{}) (bool, error) {
 	return m.fsm.DeletesHeld(), nil
 }
 
 // handleAwaitErasure serves callAwaitErasure.
-func (m *upkeepManager) handleAwaitErasure(ctx context.Context, index uint64) (struct{}, error) {
+func (m *Manager) handleAwaitErasure(ctx context.Context, index uint64) (struct{}, error) {
 	return struct{}{}, m.eraser.await(ctx, index)
 }

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package upkeep
 
 import (
 	"context"
@@ -20,7 +20,7 @@ const leadershipCheckInterval = 200 * time.Millisecond
 // watchFSM shuts Raft down when the FSM fails, so that the node neither acknowledges entries nor
 // leads. The process usually keeps running, so that an operator can inspect it and Ready reports
 // the cause. A node that is waiting to repair corrupt data keeps voting.
-func (m *upkeepManager) watchFSM(ctx context.Context) {
+func (m *Manager) watchFSM(ctx context.Context) {
 	select {
 	case <-ctx.Done():
 		return
@@ -53,7 +53,7 @@ func (m *upkeepManager) watchFSM(ctx context.Context) {
 // one can only get its data from a leader, which needs a quorum. The node does not stand for
 // election. The method returns if votes that were already in flight elect it anyway, or when ctx is
 // done.
-func (m *upkeepManager) voteWithoutLeading(ctx context.Context) {
+func (m *Manager) voteWithoutLeading(ctx context.Context) {
 	for ctx.Err() == nil && !m.raft.IsLeader() {
 		m.recovery.Yield(time.Now().Add(time.Minute))
 		raftnode.Sleep(ctx, leadershipCheckInterval)

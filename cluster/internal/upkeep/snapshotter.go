@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package upkeep
 
 import (
 	"context"
@@ -97,7 +97,7 @@ type snapshotter struct {
 	turn *semaphore.Weighted
 }
 
-func newSnapshotter(c upkeepConfig, served *files.Server) *snapshotter {
+func newSnapshotter(c Config, served *files.Server) *snapshotter {
 	return &snapshotter{
 		raft: c.Raft, fsm: c.FSM, machine: c.Machine, life: c.Life, log: c.Log.Stores(), store: c.Snapshots, freshness: c.Freshness,
 		logger: c.Logger, turn: semaphore.NewWeighted(1), testHook: c.BeforeSnapshot,

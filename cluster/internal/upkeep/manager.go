@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package upkeep
 
 import (
 	"context"
@@ -37,8 +37,8 @@ var (
 	snapshotTimeField = attribute.NewField[time.Time]("snapshot_time")
 )
 
-// upkeepConfig is what newUpkeepManager needs.
-type upkeepConfig struct {
+// Config is what New needs.
+type Config struct {
 	ID      string
 	Started time.Time
 
@@ -59,7 +59,7 @@ type upkeepConfig struct {
 	Levels    *raftnode.Levels
 	Reporter  *raftnode.Reporter
 	Requests  *request.Path
-	Log       *localLog
+	Log       *Log
 	Snapshots *snapshots.Store
 	Clock     *peers.Clock
 	Disk      *diskspace.Disk
@@ -73,8 +73,8 @@ type upkeepConfig struct {
 	UsageFailures prometheus.Counter    // Counts incomplete measurements of the disk usage.
 }
 
-// upkeepManager runs the work that keeps this node's disk small and intact. Safe for concurrent use.
-type upkeepManager struct {
+// Manager runs the work that keeps this node's disk small and intact. Safe for concurrent use.
+type Manager struct {
 	dir      string // The data directory.
 	raft     *raftnode.Raft
 	fsm      *fsm.FSM
@@ -82,7 +82,7 @@ type upkeepManager struct {
 	network  *raftnode.Network
 	levels   *raftnode.Levels
 	requests *request.Path
-	log      *localLog
+	log      *Log
 	disk     *diskspace.Disk
 	recovery *recovery.State
 	logger   *slog.Logger
@@ -97,10 +97,10 @@ type upkeepManager struct {
 	repairer    *repairer
 }
 
-// newUpkeepManager creates the components of this package, registers their RPC handlers and configures
+// New creates the components of this package, registers their RPC handlers and configures
 // the disk budget.
-func newUpkeepManager(c upkeepConfig) *upkeepManager {
-	m := &upkeepManager{
+func New(c Config) *Manager {
+	m := &Manager{
 		dir: c.Dir, raft: c.Raft, fsm: c.FSM, life: c.Life, network: c.Network, levels: c.Levels, requests: c.Requests,
 		log: c.Log, disk: c.Disk, recovery: c.Recovery, logger: c.Logger,
 		fileKinds: map[string]files.Kind{snapshots.Kind: c.Snapshots.Files()}, keeper: newSnapshotKeeper(c),
@@ -133,7 +133,7 @@ func newUpkeepManager(c upkeepConfig) *upkeepManager {
 	return m
 }
 
-func (m *upkeepManager) publishAttributes(c upkeepConfig) {
+func (m *Manager) publishAttributes(c Config) {
 	space := &spaceRequester{
 		fsm: c.FSM, disk: c.Disk, reclaimer: m.reclaimer, raft: c.Raft, peers: c.Network.Peers(), log: c.Log,
 		dir: c.Dir, minFree: c.MinFree, segment: c.LogSegmentBytes,
@@ -150,10 +150,10 @@ func (m *upkeepManager) publishAttributes(c upkeepConfig) {
 }
 
 // BeforeReplay tells the storage whether the disk is low. It must be called before Raft starts.
-func (m *upkeepManager) BeforeReplay() { m.reclaimer.diskChanged() }
+func (m *Manager) BeforeReplay() { m.reclaimer.diskChanged() }
 
 // Start starts the goroutines of this package. Raft must have started.
-func (m *upkeepManager) Start() {
+func (m *Manager) Start() {
 	m.life.Go(m.snapshotter.run)
 	m.life.Go(m.reclaimer.run)
 	m.life.Go(m.eraser.run)
@@ -166,43 +166,43 @@ func (m *upkeepManager) Start() {
 }
 
 // Close releases the files that other nodes were fetching. The network must be closed.
-func (m *upkeepManager) Close() { m.files.Close() }
+func (m *Manager) Close() { m.files.Close() }
 
 // DiskChanged must be called when the level of the free disk space has changed.
-func (m *upkeepManager) DiskChanged(diskspace.Level) {
+func (m *Manager) DiskChanged(diskspace.Level) {
 	m.reclaimer.diskChanged()
 	m.fetcher.DiskChanged()
 }
 
 // SnapshotRestored must be called when the FSM has installed a snapshot.
-func (m *upkeepManager) SnapshotRestored() { m.fetcher.Wake() }
+func (m *Manager) SnapshotRestored() { m.fetcher.Wake() }
 
 // Snapshot takes a Raft snapshot now.
-func (m *upkeepManager) Snapshot(ctx context.Context) error {
+func (m *Manager) Snapshot(ctx context.Context) error {
 	err := m.snapshotter.snapshotWithRetry(ctx)
 	m.snapshotter.updateTrailingLogs()
 	return err
 }
 
 // CatchUp returns the progress of a catch-up from a snapshot, or nil if none is running.
-func (m *upkeepManager) CatchUp() *snapshots.Progress { return m.fetcher.Progress() }
+func (m *Manager) CatchUp() *snapshots.Progress { return m.fetcher.Progress() }
 
 // Usage returns the collector of the disk usage.
-func (m *upkeepManager) Usage() prometheus.Collector { return m.reclaimer.usage }
+func (m *Manager) Usage() prometheus.Collector { return m.reclaimer.usage }
 
 // PinnedBytes returns the size of the blocks that only Raft snapshots and imports keep on disk.
-func (m *upkeepManager) PinnedBytes() int64 { return m.reclaimer.pins().Bytes }
+func (m *Manager) PinnedBytes() int64 { return m.reclaimer.pins().Bytes }
 
 // ServeFiles implements cluster.Node.ServeFiles.
-func (m *upkeepManager) ServeFiles(name string, k files.Kind) { m.fileKinds[name] = k }
+func (m *Manager) ServeFiles(name string, k files.Kind) { m.fileKinds[name] = k }
 
 // RecentlyFetched implements cluster.Node.RecentlyFetched.
-func (m *upkeepManager) RecentlyFetched(kind, id string) bool { return m.files.InUse(kind, id) }
+func (m *Manager) RecentlyFetched(kind, id string) bool { return m.files.InUse(kind, id) }
 
 // SetImports implements cluster.Node.SetImports.
-func (m *upkeepManager) SetImports(imports reclaim.Imports) { m.reclaimer.imports = imports }
+func (m *Manager) SetImports(imports reclaim.Imports) { m.reclaimer.imports = imports }
 
 // SetOldestNotUploaded implements cluster.Node.SetOldestNotUploaded.
-func (m *upkeepManager) SetOldestNotUploaded(oldest func() int64) {
+func (m *Manager) SetOldestNotUploaded(oldest func() int64) {
 	m.reclaimer.usage.oldestNotUploaded = oldest
 }

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package upkeep
 
 import (
 	"context"
@@ -48,7 +48,7 @@ type reclaimer struct {
 	raft        *raftnode.Raft
 	fsm         *fsm.FSM
 	life        *raftnode.Lifecycle
-	log         *localLog
+	log         *Log
 	peers       *peers.Table
 	disk        *diskspace.Disk
 	store       *snapshots.Store
@@ -70,7 +70,7 @@ type reclaimer struct {
 	pausedUntil, retryAt, quarantineRetryAt time.Time
 }
 
-func newReclaimer(c upkeepConfig, s *snapshotter) *reclaimer {
+func newReclaimer(c Config, s *snapshotter) *reclaimer {
 	usage := &usageMonitor{
 		dir: c.Dir, fsm: c.FSM, disk: c.Disk, diskSpace: c.DiskSpace, logger: c.Logger,
 		failures: c.UsageFailures, levelChanged: make(chan struct{}, 1), warnedAt: c.Started,

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package upkeep
 
 import (
 	"fmt"
@@ -26,7 +26,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
-// partSnapshot is the label value under which localLog.repairs counts corrupt snapshots. Package
+// partSnapshot is the label value under which Log.repairs counts corrupt snapshots. Package
 // raftlog defines the other values.
 const partSnapshot = "snapshot"
 
@@ -58,9 +58,9 @@ type LogConfig struct {
 	Registerer prometheus.Registerer // May be nil.
 }
 
-// localLog is this node's Raft log on disk. It decides whether the log can be trusted at startup, and
+// Log is this node's Raft log on disk. It decides whether the log can be trusted at startup, and
 // how far it may be truncated.
-type localLog struct {
+type Log struct {
 	cfg       LogConfig
 	fsm       *fsm.FSM
 	life      *raftnode.Lifecycle
@@ -76,9 +76,9 @@ type localLog struct {
 	leftoverIndex uint64 // See leftover.Position. 0 unless the start has kept leftovers.
 }
 
-// openLog opens and verifies the log. The caller must close its Stores.
-func openLog(c LogConfig) (*localLog, error) {
-	l := &localLog{
+// OpenLog opens and verifies the log. The caller must close its Stores.
+func OpenLog(c LogConfig) (*Log, error) {
+	l := &Log{
 		cfg: c, fsm: c.FSM, life: c.Life, snapshots: c.Snapshots, disk: c.Disk, freshness: c.Freshness, recovery: c.Recovery, logger: c.Logger,
 		repairs: metric.CounterVec(c.Registerer, "deucalion_cluster_heals_total",
 			"Corrupt parts of the Raft state that were moved aside at startup, to be restored from other nodes: "+
@@ -98,12 +98,12 @@ func openLog(c LogConfig) (*localLog, error) {
 }
 
 // Stores returns the log and the stable store.
-func (l *localLog) Stores() *raftlog.Stores { return l.stores }
+func (l *Log) Stores() *raftlog.Stores { return l.stores }
 
 // Reader returns the reader of the applied entries.
-func (l *localLog) Reader() *raftlog.Reader { return l.reader }
+func (l *Log) Reader() *raftlog.Reader { return l.reader }
 
-func (l *localLog) appliedIndex() uint64 {
+func (l *Log) appliedIndex() uint64 {
 	index, _ := l.fsm.Applied()
 	return index
 }
@@ -111,7 +111,7 @@ func (l *localLog) appliedIndex() uint64 {
 // open opens and verifies the Raft log and the stable store. A member of a multi-node cluster
 // moves corrupt files aside and gets their content back from the other nodes; it does not vote
 // until then (see package recovery). A single-node cluster has no other copy, so it fails to start.
-func (l *localLog) open() (err error) {
+func (l *Log) open() (err error) {
 	snapshotIndex := func() uint64 { index, _ := l.snapshots.Newest(); return index }
 	index, term := l.snapshots.Newest()
 	l.stores, err = raftlog.OpenVerified(raftlog.Options{
@@ -156,7 +156,7 @@ func (l *localLog) open() (err error) {
 // without a snapshot, if this node has seen peers or is configured to bootstrap with some. Peers
 // alone are no evidence, because they may be the node itself. A snapshot that lists only this node
 // overrides the flags: the node would elect itself at once and lose the data silently.
-func (l *localLog) beginRecovery(corruption *raftlog.CorruptionError) error {
+func (l *Log) beginRecovery(corruption *raftlog.CorruptionError) error {
 	replicated := false
 	c, hasSnapshot := l.snapshots.Configuration()
 	if hasSnapshot {
@@ -178,7 +178,7 @@ func (l *localLog) beginRecovery(corruption *raftlog.CorruptionError) error {
 
 // lostSnapshot returns an error while this node lacks the data of a corrupt snapshot, and waits for
 // a leader to replace it.
-func (l *localLog) lostSnapshot() error {
+func (l *Log) lostSnapshot() error {
 	index := l.snapshots.CorruptIndex()
 	if !l.recovery.Active() || index <= l.appliedIndex() {
 		return nil
@@ -192,7 +192,7 @@ func (l *localLog) lostSnapshot() error {
 // is called for every truncation. The log always reaches back to the oldest snapshot. It also keeps
 // the entries that remote-write endpoints have not received yet, as long as they fit into
 // cluster.Config.UnshippedLogBytes and into the space that writes do not need.
-func (l *localLog) keepLogFrom() uint64 {
+func (l *Log) keepLogFrom() uint64 {
 	keep := l.snapshots.Oldest()
 	sent, ok := l.fsm.MinSendPosition()
 	wouldDropUnsent := ok && sent < keep
@@ -214,7 +214,7 @@ func (l *localLog) keepLogFrom() uint64 {
 
 // truncateBefore reports whether it could remove all entries before index. The log keeps those that
 // keepLogFrom asks for.
-func (l *localLog) truncateBefore(index uint64) (bool, error) {
+func (l *Log) truncateBefore(index uint64) (bool, error) {
 	first, last, err := raftlog.Bounds(l.stores.Log)
 	hasOlderEntries, keepsLastEntry := first < index, index <= last
 	if err == nil && hasOlderEntries && keepsLastEntry {
