@@ -6,6 +6,7 @@ package cluster
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/deucaliondb/deucalion/cluster/internal/failover"
 	"github.com/deucaliondb/deucalion/cluster/internal/metric"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/internal/request"
@@ -125,7 +126,7 @@ func (n *Node) buildUpkeep(usageFailures prometheus.Counter) {
 }
 
 func (n *Node) buildFailover() {
-	n.failover = newFailoverManager(failoverConfig{
+	n.failover = failover.New(failover.Config{
 		ID: n.id, Timeouts: n.timeouts(), QuotaExhausted: n.cfg.QuotaExhausted,
 		Raft: n.raft, FSM: n.fsm, Log: n.log.Stores(), Life: n.life, Network: n.network, Leader: n.leader,
 		Leadership: n.leadership, Reporter: n.status, Progress: n.progress, Requests: n.requests,

@@ -11,6 +11,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/gossip"
+	"github.com/deucaliondb/deucalion/cluster/internal/failover"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -20,7 +21,7 @@ const (
 	membershipInterval  = time.Second
 	configChangeTimeout = 5 * time.Second
 
-	// A non-voter is promoted after it has been within maxVoterLag entries of the leader for
+	// A non-voter is promoted after it has been within failover.MaxVoterLag entries of the leader for
 	// promotionChecks checks in a row. A lagging voter would delay every commit as soon as another
 	// voter fails.
 	promotionChecks = 3
@@ -134,7 +135,7 @@ func (m *membership) KeepsUp(ctx context.Context, id string) bool {
 	r, err := m.peers.PollOne(ctx, peers.PollRequest{}, id)
 	// A node whose disk space is critical accepts no entries.
 	unhealthy := err != nil || !r.CanVote() || r.Disk == diskspace.Critical.String()
-	return !unhealthy && r.AppliedIndex > 0 && r.AppliedIndex+maxVoterLag >= committed
+	return !unhealthy && r.AppliedIndex > 0 && r.AppliedIndex+failover.MaxVoterLag >= committed
 }
 
 // awaitsFounders reports whether the first inheritance record is about to be written. It gives every

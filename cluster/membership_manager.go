@@ -15,6 +15,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/identity"
+	"github.com/deucaliondb/deucalion/cluster/internal/failover"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/internal/request"
 	"github.com/deucaliondb/deucalion/cluster/internal/settings"
@@ -55,7 +56,7 @@ type membershipConfig struct {
 	Reporter   *raftnode.Reporter
 	Requests   *request.Path
 	Settings   *settings.Manager
-	Failover   *failoverManager
+	Failover   *failover.Manager
 	Freshness  *flow.Freshness
 	Recovery   *recovery.State
 	Conditions *health.Tracker
@@ -84,7 +85,7 @@ type membership struct {
 	levels     *raftnode.Levels
 	requests   *request.Path
 	settings   *settings.Manager
-	failover   *failoverManager
+	failover   *failover.Manager
 	recovery   *recovery.State
 	logger     *slog.Logger
 	logLimiter liblog.Limiter

@@ -12,6 +12,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/flow"
+	"github.com/deucaliondb/deucalion/cluster/internal/failover"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/internal/request"
 	"github.com/deucaliondb/deucalion/cluster/internal/settings"
@@ -71,7 +72,7 @@ type Node struct {
 	requests   *request.Path
 	settings   *settings.Manager
 	upkeep     *upkeep.Manager
-	failover   *failoverManager
+	failover   *failover.Manager
 	membership *membership
 
 	stopOnce sync.Once

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package failover
 
 import (
 	"cmp"
@@ -26,8 +26,8 @@ const (
 	// handOverTimeout limits the transfer in HandOver.
 	handOverTimeout = 3 * time.Second
 
-	// maxVoterLag is the number of entries by which a voter may lag and still count as caught up.
-	maxVoterLag = 256
+	// MaxVoterLag is the number of entries by which a voter may lag and still count as caught up.
+	MaxVoterLag = 256
 
 	callTransfer = "transfer-leader"
 )
@@ -158,7 +158,7 @@ func rankSuccessors(voters []string, reports map[string]peers.Report) []string {
 		}
 	}
 	mayFail := func(r peers.Report) bool {
-		return r.Process.Stopping || r.AppliedIndex+maxVoterLag < newest || !r.Fitness.ReachesQuorum(len(voters))
+		return r.Process.Stopping || r.AppliedIndex+MaxVoterLag < newest || !r.Fitness.ReachesQuorum(len(voters))
 	}
 	slices.SortStableFunc(ranked, func(x, y string) int {
 		a, b := reports[x], reports[y]
@@ -184,7 +184,7 @@ func (t *transferrer) checkSuccessor(id string, servers []raft.Server, reports m
 		reason = "is not a voter"
 	case !responded:
 		reason = "does not respond"
-	case reason == "" && r.AppliedIndex+maxVoterLag < t.raft.CommitIndex():
+	case reason == "" && r.AppliedIndex+MaxVoterLag < t.raft.CommitIndex():
 		reason = fmt.Sprintf("is %d entries behind", t.raft.CommitIndex()-r.AppliedIndex)
 	}
 	if reason != "" {

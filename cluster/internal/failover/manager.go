@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package failover
 
 import (
 	"context"
@@ -20,8 +20,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
 )
 
-// failoverConfig is what newFailoverManager needs.
-type failoverConfig struct {
+// Config is what New needs.
+type Config struct {
 	ID             string
 	Timeouts       raftnode.Timeouts
 	QuotaExhausted func() bool // See cluster.Config.QuotaExhausted. May be nil.
@@ -47,8 +47,8 @@ type failoverConfig struct {
 	Registerer prometheus.Registerer // May be nil.
 }
 
-// failoverManager keeps the leadership on a node that is able to lead. Safe for concurrent use.
-type failoverManager struct {
+// Manager keeps the leadership on a node that is able to lead. Safe for concurrent use.
+type Manager struct {
 	raft       *raftnode.Raft
 	life       *raftnode.Lifecycle
 	leadership *raftnode.Leadership
@@ -61,11 +61,11 @@ type failoverManager struct {
 	health      *healthMonitor
 }
 
-// newFailoverManager creates the components of this package, registers their RPC handler and adds
+// New creates the components of this package, registers their RPC handler and adds
 // their part to this node's report.
-func newFailoverManager(c failoverConfig) *failoverManager {
+func New(c Config) *Manager {
 	table := c.Network.Peers()
-	m := &failoverManager{raft: c.Raft, life: c.Life, leadership: c.Leadership, logger: c.Logger}
+	m := &Manager{raft: c.Raft, life: c.Life, leadership: c.Leadership, logger: c.Logger}
 	m.paths = &pathMonitor{raft: c.Raft, network: c.Network, interval: c.Timeouts.Election(), broken: map[string]bool{}}
 	e := &elector{
 		id: c.ID, timeouts: c.Timeouts, raft: c.Raft, peers: table, log: c.Log, progress: c.Progress, paths: m.paths,
@@ -100,7 +100,7 @@ func newFailoverManager(c failoverConfig) *failoverManager {
 }
 
 // Start starts the goroutines of this package. Raft must have started.
-func (m *failoverManager) Start() {
+func (m *Manager) Start() {
 	m.life.Go(m.health.run)
 	m.life.Go(m.fitness.run)
 	m.life.Go(m.paths.run)
@@ -109,17 +109,17 @@ func (m *failoverManager) Start() {
 }
 
 // TransferLeadership implements cluster.Node.TransferLeadership.
-func (m *failoverManager) TransferLeadership(ctx context.Context, id string) error {
+func (m *Manager) TransferLeadership(ctx context.Context, id string) error {
 	return m.transferrer.transfer(ctx, id)
 }
 
 // TransferToBest transfers this node's leadership to the fittest voter, or to one that Raft chooses.
-func (m *failoverManager) TransferToBest(ctx context.Context) error {
+func (m *Manager) TransferToBest(ctx context.Context) error {
 	return m.transferrer.transferToBest(ctx)
 }
 
 // HandOver implements cluster.Node.HandOver.
-func (m *failoverManager) HandOver(ctx context.Context) {
+func (m *Manager) HandOver(ctx context.Context) {
 	if !m.raft.IsLeader() || len(m.raft.Voters()) < 2 {
 		return
 	}
@@ -131,4 +131,4 @@ func (m *failoverManager) HandOver(ctx context.Context) {
 }
 
 // LeaderPathErr returns an error if large packets to the leader vanish.
-func (m *failoverManager) LeaderPathErr() error { return m.paths.leaderErr() }
+func (m *Manager) LeaderPathErr() error { return m.paths.leaderErr() }
