@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster/internal/failover"
+	"github.com/deucaliondb/deucalion/cluster/internal/membership"
 	"github.com/deucaliondb/deucalion/cluster/internal/metric"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/internal/request"
@@ -36,9 +37,9 @@ func (n *Node) openLog(isNew bool) (err error) {
 	return nil
 }
 
-func (n *Node) preflight() *preflight {
+func (n *Node) preflight() *membership.Preflight {
 	c := &n.cfg
-	return &preflight{
+	return &membership.Preflight{
 		ID: n.id, Started: n.started, Dir: c.Dir, RaftDir: n.raftDir(), ListenAddress: c.ListenAddress, AdvertiseAddress: c.AdvertiseAddress,
 		Peers: c.Peers, BootstrapExpect: c.BootstrapExpect, NoClusterFlags: c.NoClusterFlags, Orchestrated: c.Siblings != nil,
 		Dialer: c.dialer(), Identity: n.identity, Life: n.life, Log: n.log.Stores(), Snapshots: n.snapshots, Recovery: n.recovery,
@@ -61,7 +62,7 @@ func (n *Node) listen() (err error) {
 
 // buildComponents creates the remaining components in dependency order. The log and the listener must
 // be open. No component runs until Start.
-func (n *Node) buildComponents(directoryID string, place placement) {
+func (n *Node) buildComponents(directoryID string, place membership.Placement) {
 	usageFailures := metric.Counter(n.cfg.Registerer, "deucalion_disk_usage_failures_total",
 		"Measurements of deucalion_disk_usage_bytes that could not examine every file, and failures to read or write the recorded size of the volume.")
 	n.buildRequestPath()
@@ -135,9 +136,9 @@ func (n *Node) buildFailover() {
 	})
 }
 
-func (n *Node) buildMembership(place placement) {
+func (n *Node) buildMembership(place membership.Placement) {
 	c := &n.cfg
-	n.membership = newMembership(membershipConfig{
+	n.membership = membership.New(membership.Config{
 		ID: n.id, Started: n.started, Placement: place, Dir: c.Dir, RaftDir: n.raftDir(), HTTPAddress: c.HTTPAddress, Version: c.Version,
 		Peers: c.Peers, Siblings: c.Siblings, BootstrapExpect: c.BootstrapExpect, BootstrapExpectSet: c.bootstrapExpectSet,
 		EphemeralDir: c.EphemeralDir, RecoveryWait: c.RecoveryWait, Loopback: c.loopback,

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/deucaliondb/deucalion/cluster/gossip"
+	"github.com/deucaliondb/deucalion/cluster/internal/membership"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/internal/request"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
@@ -161,7 +162,7 @@ type Config struct {
 	Retention func() Retention
 	// Now returns the wall clock time (default time.Now).
 	Now func() time.Time
-	// loopback is the result of loopbackID, unless a test sets it.
+	// loopback is the result of membership.LoopbackID, unless a test sets it.
 	loopback string
 
 	Logger     *slog.Logger
@@ -187,7 +188,7 @@ type Siblings interface {
 
 // withDefaults validates c and returns a copy with the defaults filled in.
 func (c Config) withDefaults() (Config, error) {
-	c.loopback = cmp.Or(c.loopback, loopbackID())
+	c.loopback = cmp.Or(c.loopback, membership.LoopbackID())
 	if c.Dir == "" {
 		return c, errors.New("no data directory")
 	}

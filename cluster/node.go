@@ -13,6 +13,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/diskspace"
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/internal/failover"
+	"github.com/deucaliondb/deucalion/cluster/internal/membership"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/internal/request"
 	"github.com/deucaliondb/deucalion/cluster/internal/settings"
@@ -73,7 +74,7 @@ type Node struct {
 	settings   *settings.Manager
 	upkeep     *upkeep.Manager
 	failover   *failover.Manager
-	membership *membership
+	membership *membership.Manager
 
 	stopOnce sync.Once
 	stopErr  error

@@ -9,6 +9,7 @@ import (
 	"net/http"
 
 	"github.com/deucaliondb/deucalion/cluster/files"
+	"github.com/deucaliondb/deucalion/cluster/internal/membership"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 )
@@ -67,7 +68,7 @@ func (n *Node) AddStatusField(name string, value func() any) {
 func (n *Node) Nodes(ctx context.Context) []peers.Status { return n.status.PollMembers(ctx) }
 
 // Removal is the result of removing a node from the cluster.
-type Removal = removalResult
+type Removal = membership.Removal
 
 // RemovePeer removes node id from the Raft configuration and returns when the change is committed.
 // It can be called on any node, and can shrink the cluster down to a single node. The node to
@@ -77,19 +78,19 @@ type Removal = removalResult
 // The error wraps ErrRejected if id is the only voter, if the remaining voters would lack a quorum,
 // or if none of them has a setting that is in effect. The other errors are ErrUnknownNode,
 // ErrNoLeader and ErrStopped.
-func (n *Node) RemovePeer(ctx context.Context, id string) (*removalResult, error) {
+func (n *Node) RemovePeer(ctx context.Context, id string) (*Removal, error) {
 	return n.membership.RemovePeer(ctx, id)
 }
 
 // ForceRemovePeer is like RemovePeer, but also removes the last voter that has a setting. The values
 // of the remaining voters then take effect, even if they delete samples.
-func (n *Node) ForceRemovePeer(ctx context.Context, id string) (*removalResult, error) {
+func (n *Node) ForceRemovePeer(ctx context.Context, id string) (*Removal, error) {
 	return n.membership.ForceRemovePeer(ctx, id)
 }
 
 // SuspendPeer is like RemovePeer, but for a node that an orchestrator stops. The node is added again
 // when it restarts, and its settings do not prevent the removal.
-func (n *Node) SuspendPeer(ctx context.Context, id string) (*removalResult, error) {
+func (n *Node) SuspendPeer(ctx context.Context, id string) (*Removal, error) {
 	return n.membership.SuspendPeer(ctx, id)
 }
 

@@ -56,7 +56,7 @@ func (n *Node) ExternalLabels(own labels.Labels) labels.Labels {
 
 // ConfirmUpgrade ends the undo window of an upgrade, and returns when the cluster uses the highest
 // log format level. The error wraps ErrRejected if a member is down or runs an older release.
-func (n *Node) ConfirmUpgrade(ctx context.Context) (settings.Confirmation, error) {
+func (n *Node) ConfirmUpgrade(ctx context.Context) (Confirmation, error) {
 	return n.settings.ConfirmUpgrade(ctx)
 }
 
@@ -87,7 +87,7 @@ func (n *Node) Volume() blockspace.Volume { return n.settings.Volume() }
 
 // SetDefaultRetention provides this node's vote if Config.Retention is nil. It must be called
 // before Start.
-func (n *Node) SetDefaultRetention(retention func() settings.Retention) {
+func (n *Node) SetDefaultRetention(retention func() Retention) {
 	n.settings.SetDefaultRetention(retention)
 }
 
@@ -100,13 +100,13 @@ func (n *Node) AgreedRetention(ctx context.Context) time.Duration {
 }
 
 // RetentionVotes polls the voters for at most a second and returns one element per voter.
-func (n *Node) RetentionVotes(ctx context.Context) []settings.RetentionVote {
+func (n *Node) RetentionVotes(ctx context.Context) []RetentionVote {
 	return n.settings.RetentionVotes(ctx)
 }
 
 // CachedRetentionVotes is like RetentionVotes, but uses the reports of the last second instead of
 // polling.
-func (n *Node) CachedRetentionVotes() []settings.RetentionVote {
+func (n *Node) CachedRetentionVotes() []RetentionVote {
 	return n.settings.CachedRetentionVotes()
 }
 

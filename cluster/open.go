@@ -12,6 +12,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/identity"
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/rebuild"
+	"github.com/deucaliondb/deucalion/cluster/internal/membership"
 	"github.com/deucaliondb/deucalion/cluster/internal/metric"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/internal/upkeep"
@@ -46,7 +47,7 @@ func Open(cfg Config, f *fsm.FSM, s *snapshots.Store) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkTrialID(cfg.Dir, cfg.NodeID, cfg.BootstrapExpect); err != nil {
+	if err := membership.CheckTrialID(cfg.Dir, cfg.NodeID, cfg.BootstrapExpect); err != nil {
 		return nil, err
 	}
 	id, err := identity.Node(dir, cfg.NodeID, cfg.Logger)
@@ -69,13 +70,13 @@ func Open(cfg Config, f *fsm.FSM, s *snapshots.Store) (_ *Node, err error) {
 		return nil, err
 	}
 	checks := n.preflight()
-	if err := checks.checkFlags(); err != nil {
+	if err := checks.CheckFlags(); err != nil {
 		return nil, err
 	}
 	if err := n.log.SettleLeftovers(); err != nil {
 		return nil, err
 	}
-	place, err := checks.checkClone()
+	place, err := checks.CheckClone()
 	if err != nil {
 		return nil, err
 	}

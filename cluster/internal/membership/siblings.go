@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package membership
 
 import (
 	"context"
@@ -30,7 +30,7 @@ const (
 
 // discoverPeers returns the addresses of the nodes that the orchestrator lists. It serves as
 // gossip.Config.Find.
-func (m *membership) discoverPeers(ctx context.Context) (addresses []string, err error) {
+func (m *Manager) discoverPeers(ctx context.Context) (addresses []string, err error) {
 	if m.siblings == nil {
 		return nil, nil
 	}
@@ -49,7 +49,7 @@ type scaleDown struct {
 	id         string // The ID of this node.
 	siblings   orchestrator
 	raft       *raftnode.Raft
-	membership *membership
+	membership *Manager
 	logger     *slog.Logger
 
 	dropped map[string]droppedPeriod // By node ID. Only used by the leader task.

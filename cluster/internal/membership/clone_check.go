@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package membership
 
 import (
 	"context"
@@ -30,27 +30,27 @@ const (
 	unmovedIdentifyTimeout = 500 * time.Millisecond
 )
 
-// placement is where this node runs, and where it has run before.
-type placement struct {
+// Placement is where this node runs, and where it has run before.
+type Placement struct {
 	here    clone.Place
 	origin  *clone.Origin    // Nil if the node has never moved.
 	atStart *clone.Candidate // Nil if the node started without a cluster, so that it is no copy.
 }
 
-// checkClone returns an error if another copy of the data directory runs as this node, or has done so
+// CheckClone returns an error if another copy of the data directory runs as this node, or has done so
 // since the two parted. It runs before the node opens its port, so that a clone takes no part in gossip
 // or Raft. See package clone.
-func (p *preflight) checkClone() (placement, error) {
+func (p *Preflight) CheckClone() (Placement, error) {
 	dir := p.Dir
 	if err := clone.Check(dir); err != nil {
-		return placement{}, err
+		return Placement{}, err
 	}
 	last, recorded := clone.Load(dir)
 	here := clone.Place{Address: p.expectedAddress(), Inode: clone.Inode(dir), Peers: p.Peers}
 	if !recorded {
 		last = clone.Record{Place: clone.Place{Address: p.addressInSnapshot(), Inode: here.Inode, Peers: here.Peers}}
 	}
-	found := placement{here: here, origin: last.Origin}
+	found := Placement{here: here, origin: last.Origin}
 	if p.Identity.ClusterID() == "" {
 		return found, nil
 	}
@@ -58,7 +58,7 @@ func (p *preflight) checkClone() (placement, error) {
 	origin := clone.Origin{Place: last.Place, Left: p.Started, Members: members}
 	logIndex, err := p.Log.Log.LastIndex()
 	if err != nil {
-		return placement{}, err
+		return Placement{}, err
 	}
 	snapshotIndex, _ := p.Snapshots.Newest()
 	self := clone.Candidate{Index: max(logIndex, snapshotIndex), Moved: here.Address != last.Address}
@@ -68,7 +68,7 @@ func (p *preflight) checkClone() (placement, error) {
 	}
 	calls, release, err := raftnode.OpenDialer(p.Dialer, wire.Identity{Node: p.ID, Cluster: p.Identity.ClusterID})
 	if err != nil {
-		return placement{}, err
+		return Placement{}, err
 	}
 	defer release()
 	answers := p.askAboutSelf(calls, self, origin, here)
@@ -81,11 +81,11 @@ func (p *preflight) checkClone() (placement, error) {
 	}
 	last.Peers = here.Peers // An operator who deletes the marker confirms the new peers.
 	saveErr := last.Save(dir)
-	return placement{}, errors.Join(clone.Mark(dir, evidence), saveErr)
+	return Placement{}, errors.Join(clone.Mark(dir, evidence), saveErr)
 }
 
 // askAboutSelf asks the earlier address of this node, and the members of its cluster.
-func (p *preflight) askAboutSelf(calls *wire.RPC, self clone.Candidate, origin clone.Origin, here clone.Place) map[string]clone.Answer {
+func (p *Preflight) askAboutSelf(calls *wire.RPC, self clone.Candidate, origin clone.Origin, here clone.Place) map[string]clone.Answer {
 	addresses, timeout := slices.AppendSeq([]string{origin.Address}, maps.Values(origin.Members)), unmovedIdentifyTimeout
 	if self.Moved {
 		addresses, timeout = append(addresses, withPorts(here.Peers)...), identifyTimeout
@@ -94,7 +94,7 @@ func (p *preflight) askAboutSelf(calls *wire.RPC, self clone.Candidate, origin c
 }
 
 // findOtherCopy returns the evidence that this node is a clone of a live one, or "" if there is none.
-func (p *preflight) findOtherCopy(answers map[string]clone.Answer, self clone.Candidate, origin clone.Origin, here clone.Place) string {
+func (p *Preflight) findOtherCopy(answers map[string]clone.Answer, self clone.Candidate, origin clone.Origin, here clone.Place) string {
 	for address, a := range answers {
 		if a.Holds(p.ID) {
 			return otherCopyAt(p.ID, address)
@@ -113,7 +113,7 @@ func (p *preflight) findOtherCopy(answers map[string]clone.Answer, self clone.Ca
 
 // findLaterRun returns the evidence that another copy, which may be down now, has gone on elsewhere
 // from where this directory ends. A node that has moved takes its whole log along.
-func (p *preflight) findLaterRun(answers map[string]clone.Answer, self clone.Candidate, here clone.Place) string {
+func (p *Preflight) findLaterRun(answers map[string]clone.Answer, self clone.Candidate, here clone.Place) string {
 	// A recovering node knows that it lacks entries. An orchestrator runs only one copy of a node, but
 	// gives a restored volume a new address.
 	if p.Recovery.Active() || p.Orchestrated {
@@ -181,7 +181,7 @@ func withPorts(peers []string) (addresses []string) {
 }
 
 // expectedAddress returns the address that this node will advertise. Opening the port reports any errors.
-func (p *preflight) expectedAddress() string {
+func (p *Preflight) expectedAddress() string {
 	listen, err := net.ResolveTCPAddr("tcp", p.ListenAddress)
 	if err != nil {
 		return ""
@@ -197,7 +197,7 @@ func (p *preflight) expectedAddress() string {
 }
 
 // addressInSnapshot stands in for the record, which the directories of 0.5.0 and earlier lack.
-func (p *preflight) addressInSnapshot() (address string) {
+func (p *Preflight) addressInSnapshot() (address string) {
 	configuration, _ := p.Snapshots.Configuration()
 	for _, s := range configuration.Servers {
 		if string(s.ID) == p.ID {

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package membership
 
 import (
 	"context"
@@ -21,12 +21,12 @@ const (
 )
 
 // cloneGuard records where this node runs, and stops the node if it must yield to another copy that
-// was down or unreachable during preflight.checkClone.
+// was down or unreachable during preflight.CheckClone.
 type cloneGuard struct {
 	id, dir  string
 	instance string // Random per process.
 	started  time.Time
-	placement
+	Placement
 
 	identity  *raftnode.Identity
 	network   *raftnode.Network

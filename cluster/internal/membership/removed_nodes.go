@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package membership
 
 import (
 	"cmp"
@@ -23,7 +23,7 @@ const maxRemovedNodes = 1000
 
 // recordRemoval keeps node id out of the cluster. It precedes the configuration change, so that no
 // later leader sees the change without the record. The caller must hold changeMu.
-func (m *membership) recordRemoval(ctx context.Context, id string) error {
+func (m *Manager) recordRemoval(ctx context.Context, id string) error {
 	var changes kv.Changes
 	records := kv.RemovedNodes.List(m.fsm)
 	if len(records) >= maxRemovedNodes {
@@ -35,19 +35,19 @@ func (m *membership) recordRemoval(ctx context.Context, id string) error {
 }
 
 // wasRemoved reports whether node id has a record.
-func (m *membership) wasRemoved(id string) bool {
+func (m *Manager) wasRemoved(id string) bool {
 	_, found, _ := kv.RemovedNodes.Get(m.fsm, id)
 	return found
 }
 
 // forgetRemoval lets node id join again with its data.
-func (m *membership) forgetRemoval(ctx context.Context, id string) error {
+func (m *Manager) forgetRemoval(ctx context.Context, id string) error {
 	var changes kv.Changes
 	kv.RemovedNodes.Delete(&changes, id)
 	return m.putChanges(ctx, changes)
 }
 
-func (m *membership) putChanges(ctx context.Context, changes kv.Changes) error {
+func (m *Manager) putChanges(ctx context.Context, changes kv.Changes) error {
 	data, err := fsm.EncodePut(kv.Unfenced, changes)
 	if err != nil {
 		return err
@@ -58,7 +58,7 @@ func (m *membership) putChanges(ctx context.Context, changes kv.Changes) error {
 
 // reviewRemoved handles a removed node that is running. An empty one is a new node with the same ID,
 // and may join. Any other is told of its removal, which it has missed or has forgotten in a restart.
-func (m *membership) reviewRemoved(ctx context.Context, node gossip.Member) error {
+func (m *Manager) reviewRemoved(ctx context.Context, node gossip.Member) error {
 	r, err := m.peers.PollOne(ctx, peers.PollRequest{}, node.ID)
 	isActive := err == nil && r.Err == ""
 	switch {
@@ -68,7 +68,7 @@ func (m *membership) reviewRemoved(ctx context.Context, node gossip.Member) erro
 	default:
 		m.logger.Warn("A removed node is running, and is not added again; stop it, or restart it with an empty data directory",
 			"id", node.ID, "address", node.Address)
-		m.notifyRemoved(ctx, node.ID, removalNotice{removalResult: removalResult{Voters: m.raft.Voters()}, Permanent: true})
+		m.notifyRemoved(ctx, node.ID, removalNotice{Removal: Removal{Voters: m.raft.Voters()}, Permanent: true})
 	}
 	return nil
 }

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package membership
 
 import (
 	"context"
@@ -36,7 +36,7 @@ const (
 // looks an address up in gossip, which persists it, before it falls back to the configuration. It
 // would also trigger a data race in raft v1.7.3: startStopReplication replaces a follower's Server
 // while updateLastAppended reads it without a lock.
-func (m *membership) reconcile(ctx context.Context) error {
+func (m *Manager) reconcile(ctx context.Context) error {
 	if m.raft.IsTransferring() || !m.changeMu.TryLock() {
 		return nil
 	}
@@ -91,7 +91,7 @@ func uniqueAddress(node gossip.Member, servers map[string]raft.Server) raft.Serv
 // canJoin polls node and reports whether it may be added. It must respond, must not have been
 // removed or have a failed FSM, and must either be new or have belonged to this cluster before. A
 // node that has Raft state but has not published a cluster ID yet is checked again in the next run.
-func (m *membership) canJoin(ctx context.Context, node gossip.Member) bool {
+func (m *Manager) canJoin(ctx context.Context, node gossip.Member) bool {
 	r, err := m.peers.PollOne(ctx, peers.PollRequest{}, node.ID)
 	if err != nil && m.logLimiter.Allow("unreachable "+node.ID) {
 		m.logger.Warn("Cannot add a node because it does not respond at its advertised address; check its --cluster.advertise-address",
@@ -112,7 +112,7 @@ func hasOnlyTerm(r peers.Report) bool {
 }
 
 // awaitChange waits for f for at most configChangeTimeout.
-func (m *membership) awaitChange(ctx context.Context, f raft.Future) error {
+func (m *Manager) awaitChange(ctx context.Context, f raft.Future) error {
 	ctx, cancel := context.WithTimeout(ctx, configChangeTimeout)
 	defer cancel()
 	return m.raft.Await(ctx, f)
@@ -120,7 +120,7 @@ func (m *membership) awaitChange(ctx context.Context, f raft.Future) error {
 
 // readyToPromote runs one promotion check on a non-voter and reports whether it has now passed
 // enough checks in a row.
-func (m *membership) readyToPromote(ctx context.Context, id string) bool {
+func (m *Manager) readyToPromote(ctx context.Context, id string) bool {
 	if !m.KeepsUp(ctx, id) {
 		delete(m.passedChecks, id)
 		return false
@@ -130,7 +130,7 @@ func (m *membership) readyToPromote(ctx context.Context, id string) bool {
 }
 
 // KeepsUp polls node id, and reports whether it could vote and follows the log closely.
-func (m *membership) KeepsUp(ctx context.Context, id string) bool {
+func (m *Manager) KeepsUp(ctx context.Context, id string) bool {
 	committed := m.raft.CommitIndex() // Read first, so that the poll's round trip is not taken for lag.
 	r, err := m.peers.PollOne(ctx, peers.PollRequest{}, id)
 	// A node whose disk space is critical accepts no entries.
@@ -140,7 +140,7 @@ func (m *membership) KeepsUp(ctx context.Context, id string) bool {
 
 // awaitsFounders reports whether the first inheritance record is about to be written. It gives every
 // voter its own vote, so it must not include a new node.
-func (m *membership) awaitsFounders() bool {
+func (m *Manager) awaitsFounders() bool {
 	level := max(m.fsm.Settings().MinVersion, m.levels.Common())
 	return level >= entry.LevelInheritance && !m.settings.HasInheritanceRecords()
 }

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package membership
 
 import (
 	"context"
@@ -25,12 +25,12 @@ import (
 // that two nodes are on different machines if both nodes run at the same time. The leader records
 // that proof as a tag for each node, which stays valid while the node is down.
 
-// loopbackAttr is the node's loopbackID.
+// loopbackAttr is the node's LoopbackID.
 var loopbackAttr = attribute.NewKey[string]("loopback")
 
-// loopbackID identifies the loopback interface of this process, which is what localhost refers to:
+// LoopbackID identifies the loopback interface of this process, which is what localhost refers to:
 // one network namespace of one running kernel. It returns "" if that is unknown.
-func loopbackID() string {
+func LoopbackID() string {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
 		return ""
@@ -44,7 +44,7 @@ func loopbackID() string {
 }
 
 // tagMachines is the leader task that updates raftnode.MachineTags.
-func (m *membership) tagMachines(ctx context.Context) error {
+func (m *Manager) tagMachines(ctx context.Context) error {
 	if m.fsm.Settings().MinVersion < entry.LevelAgreedConfig {
 		return nil // Older nodes would group the machines differently.
 	}

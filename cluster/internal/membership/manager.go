@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package membership
 
 import (
 	"context"
@@ -28,11 +28,11 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
 )
 
-// membershipConfig is what newMembership needs.
-type membershipConfig struct {
+// Config is what New needs.
+type Config struct {
 	ID        string
 	Started   time.Time
-	Placement placement // The result of preflight.checkClone.
+	Placement Placement // The result of preflight.CheckClone.
 
 	// These fields come from cluster.Config.
 	Dir, RaftDir         string
@@ -43,7 +43,7 @@ type membershipConfig struct {
 	BootstrapExpectSet   bool // Whether BootstrapExpect is not just the default.
 	EphemeralDir         bool
 	RecoveryWait         time.Duration
-	Loopback             string // The result of loopbackID.
+	Loopback             string // The result of LoopbackID.
 
 	Identity   *raftnode.Identity
 	Raft       *raftnode.Raft
@@ -69,8 +69,8 @@ type membershipConfig struct {
 	Registerer prometheus.Registerer // May be nil.
 }
 
-// membership forms the cluster, and adds, promotes and removes its members. Safe for concurrent use.
-type membership struct {
+// Manager forms the cluster, and adds, promotes and removes its members. Safe for concurrent use.
+type Manager struct {
 	id         string // The ID of this node.
 	loopback   string
 	siblings   orchestrator // May be nil.
@@ -99,10 +99,10 @@ type membership struct {
 	passedChecks map[string]int // The number of consecutive promotion checks passed, by node ID.
 }
 
-// newMembership creates the components of this package and registers their RPC handlers.
-func newMembership(c membershipConfig) *membership {
+// New creates the components of this package and registers their RPC handlers.
+func New(c Config) *Manager {
 	table, calls := c.Network.Peers(), c.Network.Calls()
-	m := &membership{
+	m := &Manager{
 		id: c.ID, loopback: c.Loopback, siblings: c.Siblings, identity: c.Identity, raft: c.Raft, fsm: c.FSM, life: c.Life,
 		network: c.Network, peers: table, leader: c.Leader, leadership: c.Leadership, levels: c.Levels, requests: c.Requests,
 		settings: c.Settings, failover: c.Failover, recovery: c.Recovery, logger: c.Logger,
@@ -115,7 +115,7 @@ func newMembership(c membershipConfig) *membership {
 		started: c.Started, httpAddress: c.HTTPAddress, version: c.Version, catchUp: c.CatchUp, lost: c.LostData,
 	}
 	m.clones = &cloneGuard{
-		id: c.ID, dir: c.Dir, instance: identity.Random(8), started: c.Started, placement: c.Placement,
+		id: c.ID, dir: c.Dir, instance: identity.Random(8), started: c.Started, Placement: c.Placement,
 		identity: c.Identity, network: c.Network, raft: c.Raft, freshness: c.Freshness, life: c.Life, logger: c.Logger,
 		asked: make(chan struct{}, 1),
 	}
@@ -134,7 +134,7 @@ func newMembership(c membershipConfig) *membership {
 }
 
 // rejoiningNode describes this node to package recovery, which restores its vote once that is safe.
-func rejoiningNode(c membershipConfig) recovery.Node {
+func rejoiningNode(c Config) recovery.Node {
 	return recovery.Node{
 		ID:        c.ID,
 		Started:   c.Started,
@@ -155,11 +155,11 @@ func rejoiningNode(c membershipConfig) recovery.Node {
 }
 
 // Discover starts gossip. Raft must have started.
-func (m *membership) Discover() error { return m.network.StartGossip(m.discovery) }
+func (m *Manager) Discover() error { return m.network.StartGossip(m.discovery) }
 
 // Start adds the leader tasks and starts the goroutines of this package. Discover must have succeeded,
 // and the leadership must not have started.
-func (m *membership) Start() {
+func (m *Manager) Start() {
 	m.leadership.AddTask(raftnode.LeaderTask{Name: "machines", Every: raftnode.ReviewInterval, Do: m.tagMachines})
 	m.leadership.AddTask(raftnode.LeaderTask{Name: "membership", Every: membershipInterval, Do: m.reconcile})
 	if m.siblings != nil {
@@ -172,4 +172,4 @@ func (m *membership) Start() {
 }
 
 // WaitingFor explains why the node has not yet caught up with a leader since it started.
-func (m *membership) WaitingFor() string { return m.bootstrapper.waitingFor() }
+func (m *Manager) WaitingFor() string { return m.bootstrapper.waitingFor() }

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package membership
 
 import (
 	"context"
@@ -27,8 +27,8 @@ const (
 // its safety checks still hold when the change is applied. It is retried.
 var errChangeInProgress = errors.New("another membership change is in progress")
 
-// removalResult is the result of removing a node from the cluster.
-type removalResult struct {
+// Removal is the result of removing a node from the cluster.
+type Removal struct {
 	// Index is the log index of the configuration change, or 0 if the leader's response was lost.
 	Index uint64 `json:"index"`
 	// Voters lists the remaining voters.
@@ -42,21 +42,21 @@ type removalResult struct {
 }
 
 // RemovePeer implements cluster.Node.RemovePeer.
-func (m *membership) RemovePeer(ctx context.Context, id string) (*removalResult, error) {
+func (m *Manager) RemovePeer(ctx context.Context, id string) (*Removal, error) {
 	return m.remove(ctx, raftnode.AdminRequest{Target: id, Permanent: true})
 }
 
 // ForceRemovePeer implements cluster.Node.ForceRemovePeer.
-func (m *membership) ForceRemovePeer(ctx context.Context, id string) (*removalResult, error) {
+func (m *Manager) ForceRemovePeer(ctx context.Context, id string) (*Removal, error) {
 	return m.remove(ctx, raftnode.AdminRequest{Target: id, Permanent: true, Force: true})
 }
 
 // SuspendPeer implements cluster.Node.SuspendPeer.
-func (m *membership) SuspendPeer(ctx context.Context, id string) (*removalResult, error) {
+func (m *Manager) SuspendPeer(ctx context.Context, id string) (*Removal, error) {
 	return m.remove(ctx, raftnode.AdminRequest{Target: id})
 }
 
-func (m *membership) remove(ctx context.Context, req raftnode.AdminRequest) (*removalResult, error) {
+func (m *Manager) remove(ctx context.Context, req raftnode.AdminRequest) (*Removal, error) {
 	id := req.Target
 	wasMember := slices.Contains(m.raft.MemberIDs(), id)
 	removal, attempts, err := raftnode.RunOnLeader(ctx, m.leader, callRemove, req, m.removeAsLeader)
@@ -65,9 +65,9 @@ func (m *membership) remove(ctx context.Context, req raftnode.AdminRequest) (*re
 	case err == nil:
 		return removal, nil
 	case isRemoved && id == m.id: // This node left the cluster before the response arrived.
-		return &removed.notice.removalResult, nil
+		return &removed.notice.Removal, nil
 	case wasMember && attempts > 1 && errors.Is(err, raftnode.ErrUnknownNode): // An earlier attempt succeeded.
-		return &removalResult{}, nil
+		return &Removal{}, nil
 	case errors.Is(err, raftnode.ErrNoLeader):
 		q := m.peers.Quorum(m.raft.Voters(), m.id)
 		if q.Missing(id) {
@@ -81,7 +81,7 @@ func (m *membership) remove(ctx context.Context, req raftnode.AdminRequest) (*re
 }
 
 // removeAsLeader is the leader's part of RemovePeer.
-func (m *membership) removeAsLeader(ctx context.Context, req raftnode.AdminRequest) (*removalResult, error) {
+func (m *Manager) removeAsLeader(ctx context.Context, req raftnode.AdminRequest) (*Removal, error) {
 	// A leader without a quorum is about to step down.
 	if m.raft.IsTransferring() || m.peers.Quorum(m.raft.Voters(), m.id).Lost() {
 		return nil, raftnode.ErrNotLeader
@@ -120,7 +120,7 @@ func (m *membership) removeAsLeader(ctx context.Context, req raftnode.AdminReque
 	if err := m.awaitChange(ctx, f); err != nil {
 		return nil, fmt.Errorf("remove node %s: %w", id, err)
 	}
-	removal := &removalResult{Index: f.Index(), Voters: m.raft.Voters()}
+	removal := &Removal{Index: f.Index(), Voters: m.raft.Voters()}
 	if req.Force && len(held) > 0 {
 		if err := m.settings.Release(ctx, held); err != nil {
 			return nil, fmt.Errorf("node %s is removed, but its retention settings may stay in effect: %w", id, err)
@@ -138,7 +138,7 @@ func (m *membership) removeAsLeader(ctx context.Context, req raftnode.AdminReque
 
 // checkRemoval returns an error if the node is not a member or cannot be removed safely. held lists
 // the settings in effect that only this node has.
-func (m *membership) checkRemoval(ctx context.Context, req raftnode.AdminRequest) (held []string, _ error) {
+func (m *Manager) checkRemoval(ctx context.Context, req raftnode.AdminRequest) (held []string, _ error) {
 	id := req.Target
 	if !slices.Contains(m.raft.MemberIDs(), id) {
 		return nil, fmt.Errorf("%w: %s is not a cluster member", raftnode.ErrUnknownNode, id)
@@ -175,7 +175,7 @@ func (m *membership) checkRemoval(ctx context.Context, req raftnode.AdminRequest
 
 // removalNotice tells a node that it was removed.
 type removalNotice struct {
-	removalResult
+	Removal
 	Permanent bool `json:"permanent,omitempty"`
 }
 
@@ -184,7 +184,7 @@ type removalNotice struct {
 //
 // One that did not still considers itself a voter, but cannot disrupt the cluster: Raft ignores vote
 // requests from outside its configuration, and pre-vote keeps the node's term from increasing.
-func (m *membership) notifyRemoved(ctx context.Context, id string, notice removalNotice) bool {
+func (m *Manager) notifyRemoved(ctx context.Context, id string, notice removalNotice) bool {
 	ctx, cancel := context.WithTimeout(ctx, wire.DialTimeout)
 	defer cancel()
 	notice.Running = true
@@ -197,7 +197,7 @@ func (m *membership) notifyRemoved(ctx context.Context, id string, notice remova
 
 // handleRemoved shuts Raft down after this node was removed. The process keeps running, because a
 // supervisor would only restart it.
-func (m *membership) handleRemoved(_ context.Context, r removalNotice) (none struct{}, err error) {
+func (m *Manager) handleRemoved(_ context.Context, r removalNotice) (none struct{}, err error) {
 	removed := &removedError{r}
 	if !m.life.MarkRemoved(removed) {
 		return none, nil

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package membership
 
 import (
 	"context"
@@ -60,7 +60,7 @@ type bootstrapper struct {
 	started              time.Time // When the node was opened.
 	httpAddress, version string
 	catchUp              func() *snapshots.Progress // See snapshots.Fetcher.Progress.
-	lost                 func() error               // See membershipConfig.LostData.
+	lost                 func() error               // See Config.LostData.
 
 	joinErrors  gossip.JoinProblems
 	foreigners  gossip.JoinProblems    // The subset of joinErrors about peers of other clusters.

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package cluster
+package membership
 
 import (
 	"context"
@@ -28,8 +28,8 @@ import (
 
 // This file checks that the flags of a node fit the cluster in its data directory.
 
-// preflight holds what the checks need that run before the node opens its port.
-type preflight struct {
+// Preflight holds what the checks need that run before the node opens its port.
+type Preflight struct {
 	ID      string
 	Started time.Time
 
@@ -49,9 +49,9 @@ type preflight struct {
 	Recovery  *recovery.State
 }
 
-// checkTrialID replaces the usual error for a changed node ID, whose advice to keep the old ID would
+// CheckTrialID replaces the usual error for a changed node ID, whose advice to keep the old ID would
 // turn the trial runs on three machines into three clusters.
-func checkTrialID(dir, nodeID string, bootstrapExpect int) error {
+func CheckTrialID(dir, nodeID string, bootstrapExpect int) error {
 	stored, _ := identity.Read(dir) // identity.Node reports the error.
 	idDiffers := stored != "" && nodeID != "" && stored != nodeID
 	if !idDiffers || bootstrapExpect == 1 || !alwaysAlone(dir) {
@@ -72,8 +72,8 @@ func alwaysAlone(dir string) bool {
 	return clusterID != "" && !isRecovered && err == nil && len(seen) == 0
 }
 
-// checkFlags returns an error if the flags would cut this node off from its cluster, or split one.
-func (p *preflight) checkFlags() error {
+// CheckFlags returns an error if the flags would cut this node off from its cluster, or split one.
+func (p *Preflight) CheckFlags() error {
 	if p.NoClusterFlags {
 		return p.checkNotMember()
 	}
@@ -86,7 +86,7 @@ func (p *preflight) checkFlags() error {
 
 // checkNotMember returns an error if a node without cluster flags belongs to a cluster. It has then
 // probably lost all of its flags, including those for TLS, passwords and the retention.
-func (p *preflight) checkNotMember() error {
+func (p *Preflight) checkNotMember() error {
 	servers, err := p.latestServers()
 	if err != nil {
 		return err
@@ -116,7 +116,7 @@ func cutOffMembers(servers []raft.Server, id, address string) (others []string) 
 }
 
 // latestServers returns the members in the configuration that Raft will start with.
-func (p *preflight) latestServers() ([]raft.Server, error) {
+func (p *Preflight) latestServers() ([]raft.Server, error) {
 	last, err := p.Log.Log.LastIndex()
 	if err != nil {
 		return nil, err
@@ -145,7 +145,7 @@ func (p *preflight) latestServers() ([]raft.Server, error) {
 // checkPeersHaveNoCluster returns an error if a peer of a single-node cluster belongs to another one.
 // Growing a single node takes the same flags as a new cluster, so only the peers tell the two apart.
 // A node that already runs is never stopped. It reports health.OtherCluster instead.
-func (p *preflight) checkPeersHaveNoCluster() error {
+func (p *Preflight) checkPeersHaveNoCluster() error {
 	servers, err := p.latestServers()
 	if err != nil || len(servers) != 1 {
 		return err
