@@ -5,9 +5,18 @@
 // entries of package fsm with hashicorp/raft, and knows nothing about the HTTP API or PromQL. The
 // entry point is Node.
 //
-// docs/background/architecture.md gives an overview. The rules for writes, reads, elections and
-// membership changes are documented with the code that enforces them: Node.Propose, Node.ReadIndex,
-// elector, request.Progress, bootstrapper and membership.
+// docs/background/architecture.md gives an overview.
+//
+// # Components
+//
+// Node is a facade over six packages in internal/. Each has a constructor that names its dependencies,
+// owns its goroutines, RPC handlers and metrics, and lists its invariants in its package comment. None
+// refers to Node, and each imports only packages in earlier rows. components.go connects them.
+//
+//	raftnode                    Raft, the cluster port, leader tasks and this node's report
+//	request                     writes, linearizable reads and staleness
+//	failover, settings, upkeep  elections; cluster-wide settings; snapshots, the log and repairs
+//	membership                  bootstrapping, joins, removals and clones
 //
 // # Files on disk
 //
@@ -19,7 +28,7 @@
 //
 // # Subpackages
 //
-// Node is built on these packages:
+// The components are built on these packages:
 //
 //	wire       RPCs over the cluster port, authenticated with mutual TLS
 //	gossip     discovery of nodes and their addresses
@@ -50,8 +59,7 @@
 // # Workarounds for library bugs
 //
 // Each workaround is documented with the code that it protects and names the upstream issue. See
-// transferWatchdog (raft#696), readIndexer.leaderRound (VerifyLeader), and the packages raftnet
-// (raft#695, raft#612, futures that never complete, the backoff of replication), raftlog (raft#614,
-// raft-wal's sealed tail) and gossip (memberlist#222). The elector replaces a leader with a hung disk
-// (raft#503).
+// the packages raftnode (raft#696), request (VerifyLeader), raftnet (raft#695, raft#612, futures that
+// never complete, the backoff of replication), raftlog (raft#614, raft-wal's sealed tail) and gossip
+// (memberlist#222). Package failover replaces a leader with a hung disk (raft#503).
 package cluster

@@ -11,7 +11,7 @@
 // fetches them from any other member. Each member therefore keeps the files for as long as its log
 // may hold the entry (ensure.go). This takes no extra disk space while the installed blocks are
 // hard links to the same files. Once they are replaced, the node truncates its log early and deletes
-// the files (cluster/reclaimer.go).
+// the files (cluster/internal/upkeep/reclaimer.go).
 //
 //	<Dir>/imports/<id>/<ULID>/...   the blocks
 //	<Dir>/imports/<id>/list         the import as JSON, written once all files are durable

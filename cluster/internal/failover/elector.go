@@ -16,7 +16,6 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/internal/request"
-	"github.com/deucaliondb/deucalion/cluster/internal/succession"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
@@ -35,7 +34,7 @@ const (
 // elector replaces a leader at once if there is proof that it is gone, and patiently otherwise.
 //
 // Each follower judges the leader by itself, and publishes the result as Report.Hears. When a
-// majority has given up on the leader, the best of them campaigns (package succession). Raft's own
+// majority has given up on the leader, the best of them campaigns (see chooseSuccessor). Raft's own
 // timers, which expire after one to three election timeouts, remain as a fallback.
 //
 // A leader that cannot commit abdicates by reporting that it is stalled. It needs neither its disk
@@ -233,7 +232,7 @@ func (e *elector) act(ctx context.Context) {
 
 	voters := e.raft.Voters()
 	reports := e.peers.Fresh(voters)
-	successor, unanimous := succession.Choose(len(voters), reports)
+	successor, unanimous := chooseSuccessor(len(voters), reports)
 	state := e.raft.Get().State()
 	if state == raft.Leader { // It has won since the leader was read, and a campaign would depose it.
 		return
@@ -254,8 +253,8 @@ func (e *elector) act(ctx context.Context) {
 	// A voter that has not given up yet is probably about to, and may be the better successor.
 	case !unanimous && time.Since(e.chosenSince) < e.timeouts.Settle():
 	// Do not interrupt an election that is only slow. Raft repeats it after the backoff.
-	case e.campaigning && (term == e.campaignTerm || !succession.SplitVote(e.id, term, reports)):
-	case transferred && !succession.SplitVote(e.id, term, reports):
+	case e.campaigning && (term == e.campaignTerm || !isSplitVote(e.id, term, reports)):
+	case transferred && !isSplitVote(e.id, term, reports):
 	case isCandidate:
 		e.raft.Transport().AbandonCampaign(ctx, term)
 	default:

@@ -12,7 +12,6 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
-	"github.com/deucaliondb/deucalion/cluster/internal/window"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/coordination/beat"
@@ -72,7 +71,7 @@ func (p *proposer) enqueue(ctx context.Context, prop *proposal) (done <-chan str
 	if !isUrgent {
 		wait, cancel := context.WithDeadline(ctx, prop.deadline)
 		defer cancel()
-		if prop.releaseWindow, err = p.windowFor(prop.entry).Acquire(wait, bytes); err != nil {
+		if prop.releaseWindow, err = p.windowFor(prop.entry).acquire(wait, bytes); err != nil {
 			return nil, err
 		}
 	}
@@ -96,7 +95,7 @@ func (prop *proposal) result() (fsm.Result, error) {
 
 // windowFor returns the window for an entry. Small entries have their own, so that regular
 // writes do not wait behind a backlog of new series.
-func (p *proposer) windowFor(data []byte) *window.Window {
+func (p *proposer) windowFor(data []byte) *window {
 	const smallBytes = 16 << 10
 	if len(data) <= smallBytes {
 		return p.smallWindow

@@ -13,7 +13,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/flow"
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/reserve"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
-	"github.com/deucaliondb/deucalion/cluster/internal/window"
 	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
@@ -42,8 +41,8 @@ type proposer struct {
 	backpressure   *backpressure
 	inflight       *flow.Inflight
 	urgentInflight *flow.Inflight // Separate, so that a backlog cannot make rules fail.
-	smallWindow    *window.Window // See windowFor.
-	largeWindow    *window.Window
+	smallWindow    *window        // See windowFor.
+	largeWindow    *window
 	groups         *flow.Groups[*proposal]
 	checks         []func(ctx context.Context, entry []byte) error // Added by CheckEntries.
 
@@ -60,8 +59,8 @@ func newProposer(c Config, m *metrics) *proposer {
 		progress: c.Progress, metrics: m, peers: c.Network.Peers(),
 		inflight:       flow.NewInflight(c.MaxInFlightBytes, m.inflightBytes),
 		urgentInflight: flow.NewInflight(c.MaxInFlightBytes, m.inflightBytes),
-		smallWindow:    window.New(c.FSM.ApplyTime),
-		largeWindow:    window.New(c.FSM.ApplyTime),
+		smallWindow:    newWindow(c.FSM.ApplyTime),
+		largeWindow:    newWindow(c.FSM.ApplyTime),
 		backpressure:   &backpressure{raft: c.Raft, logger: c.Logger, throttled: m.throttled, flushBehind: c.FSM.Storage().FlushBehind},
 	}
 	p.groups = flow.NewGroups(p.commitGroup)

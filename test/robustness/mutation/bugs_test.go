@@ -54,8 +54,8 @@ var bugs = []bug{
 		name:        "ack-before-commit",
 		description: "A write is acknowledged as soon as it is proposed.",
 		patches: []patch{
-			insertBefore("cluster/commit.go", "select {\n\tcase <-done:",
-				"if BUG { return fsm.Result{Index: p.raft.get().LastIndex()}, nil }"),
+			insertBefore("cluster/internal/request/commit.go", "select {\n\tcase <-done:",
+				"if BUG { return fsm.Result{Index: p.raft.Get().LastIndex()}, nil }"),
 		},
 		detectors: []detector{
 			{
@@ -69,7 +69,7 @@ var bugs = []bug{
 		name:        "unconfirmed-leader",
 		description: "The leader returns a read index without confirming it with a quorum.",
 		patches: []patch{
-			insertBefore("cluster/readindex.go", "if err := r.confirmTerm(ctx, term);",
+			insertBefore("cluster/internal/request/readindex.go", "if err := r.confirmTerm(ctx, term);",
 				"if BUG { return index, nil }"),
 		},
 		detectors: []detector{
@@ -84,7 +84,7 @@ var bugs = []bug{
 		name:        "stale-linearizable",
 		description: "A follower uses its own applied index as the read index.",
 		patches: []patch{
-			insertBefore("cluster/readindex.go", "return r.followerRounds.Do(ctx)",
+			insertBefore("cluster/internal/request/readindex.go", "return r.followerRounds.Do(ctx)",
 				"if BUG { index, _ := r.fsm.Applied(); return index, nil }"),
 		},
 		detectors: []detector{

@@ -1,15 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package window keeps a backlog of samples out of the leader's Raft log.
-//
-// The log is applied in order, so a rule's commit or a read waits for every entry before it. A
-// backlog therefore has to wait in front of the log, where they can overtake it.
-//
-// A fixed limit on the bytes in the log would cap the throughput of slow disks and networks. So, like
-// TCP's congestion window, the limit doubles with each round trip in which it is used, and halves
-// with each one in which entries mostly wait for the state machine.
-package window
+package request
 
 import (
 	"container/list"
@@ -19,15 +11,22 @@ import (
 )
 
 const (
-	// minBytes is the smallest window. It holds several group commits, or about 5,000 new series.
-	minBytes = 512 << 10
+	// minWindowBytes is the smallest window. It holds several group commits, or about 5,000 new series.
+	minWindowBytes = 512 << 10
 	// targetDelay is how long an entry may wait for the state machine before the window shrinks.
 	targetDelay = 250 * time.Millisecond
 )
 
-// Window limits the bytes that have been given to Raft and are not applied yet. The caller must
+// window limits the bytes that have been given to Raft and are not applied yet. The caller must
 // limit the number of waiting entries. Safe for concurrent use.
-type Window struct {
+//
+// The log is applied in order, so a rule's commit or a read waits for every entry before it. A
+// backlog therefore has to wait in front of the log, where those can overtake it.
+//
+// A fixed limit on the bytes in the log would cap the throughput of slow disks and networks. So, like
+// TCP's congestion window, the limit doubles with each round trip in which it is used, and halves
+// with each one in which entries mostly wait for the state machine.
+type window struct {
 	applyTime func() time.Duration
 
 	mu         sync.Mutex // Protects the fields below.
@@ -40,14 +39,14 @@ type waiter struct {
 	admitted chan struct{}
 }
 
-// New returns a Window. applyTime returns the total time for which the state machine has been busy.
-func New(applyTime func() time.Duration) *Window {
-	return &Window{applyTime: applyTime, size: minBytes}
+// newWindow returns a window. applyTime returns the total time for which the state machine has been busy.
+func newWindow(applyTime func() time.Duration) *window {
+	return &window{applyTime: applyTime, size: minWindowBytes}
 }
 
-// Acquire waits until the window is not full, and adds an entry of any size to it. The caller must
+// acquire waits until the window is not full, and adds an entry of any size to it. The caller must
 // call release when the entry has been applied or has failed.
-func (w *Window) Acquire(ctx context.Context, bytes int) (release func(), err error) {
+func (w *window) acquire(ctx context.Context, bytes int) (release func(), err error) {
 	if err := w.wait(ctx, bytes); err != nil {
 		return nil, err
 	}
@@ -59,7 +58,7 @@ func (w *Window) Acquire(ctx context.Context, bytes int) (release func(), err er
 	}, nil
 }
 
-func (w *Window) wait(ctx context.Context, bytes int) error {
+func (w *window) wait(ctx context.Context, bytes int) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.used < w.size {
@@ -83,12 +82,12 @@ func (w *Window) wait(ctx context.Context, bytes int) error {
 	}
 }
 
-func (w *Window) release(bytes int, congested bool) {
+func (w *window) release(bytes int, congested bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	// An unused window shrinks too, or it would admit the next burst at once.
 	if congested || w.used < w.size/2 {
-		w.size = max(w.size-bytes/2, minBytes)
+		w.size = max(w.size-bytes/2, minWindowBytes)
 	} else {
 		w.size += bytes
 	}

@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package succession
+package failover
 
 import (
 	"testing"
@@ -34,7 +34,7 @@ func TestChoose(t *testing.T) {
 			a := peers.Report{LastIndex: 10, Process: peers.Process{Run: "1"}, Candidacy: peers.Candidacy{LastTerm: 2}}
 			b := a
 			tc.change(&a, &b)
-			got, _ := Choose(3, map[string]peers.Report{"a": a, "b": b})
+			got, _ := chooseSuccessor(3, map[string]peers.Report{"a": a, "b": b})
 			require.Equal(t, tc.want, got)
 		})
 	}

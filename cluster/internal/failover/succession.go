@@ -1,10 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-// Package succession decides which voter stands for election after the leader is lost. All voters
-// run the same decision on the same reports, so usually only one of them campaigns. Raft's safety
-// does not depend on that. The package does no I/O; package cluster feeds it.
-package succession
+package failover
 
 import (
 	"cmp"
@@ -14,12 +11,16 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/peers"
 )
 
-// Choose returns the voter that should campaign, given the number of voters and the fresh reports of
+// This file decides which voter stands for election after the leader is lost. All voters run the same
+// decision on the same reports, so usually only one of them campaigns. Raft's safety does not depend on
+// that.
+
+// chooseSuccessor returns the voter that should campaign, given the number of voters and the fresh reports of
 // those that respond. It returns "" unless a majority has given up on the leader. That takes the
 // place of Raft's pre-vote: a node that alone cannot reach the leader must not depose it.
 //
 // unanimous is false if a voter besides the leader still follows it.
-func Choose(voters int, reports map[string]peers.Report) (successor string, unanimous bool) {
+func chooseSuccessor(voters int, reports map[string]peers.Report) (successor string, unanimous bool) {
 	unanimous = true
 	var electorate []peers.Report
 	var candidates []string
@@ -70,8 +71,8 @@ func compareLogs(a, b peers.Report) int {
 	return cmp.Or(cmp.Compare(a.Candidacy.LastTerm, b.Candidacy.LastTerm), cmp.Compare(a.LastIndex, b.LastIndex))
 }
 
-// SplitVote reports whether node self and another voter both campaign in the given term.
-func SplitVote(self string, term uint64, reports map[string]peers.Report) bool {
+// isSplitVote reports whether node self and another voter both campaign in the given term.
+func isSplitVote(self string, term uint64, reports map[string]peers.Report) bool {
 	campaigns := func(r peers.Report) bool { return r.Term == term && r.Candidacy.Campaigning }
 	for id, r := range reports {
 		if id != self && campaigns(r) {

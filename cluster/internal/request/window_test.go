@@ -1,7 +1,7 @@
 // Copyright The Deucalion Authors
 // SPDX-License-Identifier: Apache-2.0
 
-package window
+package request
 
 import (
 	"context"
@@ -17,14 +17,14 @@ import (
 
 // fakeLog replicates any number of entries at once, and applies one at a time.
 type fakeLog struct {
-	*Window
+	*window
 	applying chan struct{}
 	busy     atomic.Int64
 }
 
 func newFakeLog() *fakeLog {
 	l := &fakeLog{applying: make(chan struct{}, 1)}
-	l.Window = New(func() time.Duration { return time.Duration(l.busy.Load()) })
+	l.window = newWindow(func() time.Duration { return time.Duration(l.busy.Load()) })
 	return l
 }
 
@@ -34,7 +34,7 @@ func (l *fakeLog) burst(t *testing.T, n int, replication, apply time.Duration) (
 	var inLog atomic.Int64
 	for range n {
 		writers.Go(func() {
-			release, err := l.Acquire(t.Context(), minBytes/4)
+			release, err := l.acquire(t.Context(), minWindowBytes/4)
 			if !assert.NoError(t, err) {
 				return
 			}
@@ -67,9 +67,9 @@ func TestCanceledEntryLeavesNothingBehind(t *testing.T) {
 	w := newFakeLog()
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
-	release, err := w.Acquire(t.Context(), 2*minBytes)
+	release, err := w.acquire(t.Context(), 2*minWindowBytes)
 	require.NoError(t, err)
-	_, err = w.Acquire(canceled, 1)
+	_, err = w.acquire(canceled, 1)
 	require.ErrorIs(t, err, context.Canceled)
 	release()
 	require.Zero(t, w.used)

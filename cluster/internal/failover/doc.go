@@ -1,0 +1,18 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package failover keeps the leadership on a node that is able to lead.
+//
+// It runs the health checks, replaces a leader that has exited, is silent or commits nothing, and
+// transfers the leadership on request, at shutdown and away from a degraded node.
+//
+// Invariants:
+//
+//   - This package only decides when an election starts, and who stands. Raft's safety does not depend
+//     on it, and Raft's own timers remain as a fallback.
+//   - A node campaigns only after a majority has given up on the leader, so one node with a broken
+//     link cannot depose it.
+//   - A degraded leader steps down only for a voter that is fitter. If all nodes are degraded alike,
+//     the leader stays.
+//   - At most one leadership transfer runs at a time.
+package failover

@@ -1,0 +1,20 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package settings decides, together with the other nodes, which cluster-wide settings and which
+// configuration are in effect.
+//
+// Each node publishes its own values as node attributes. The leader counts them as votes, and
+// replicates the result. This package gathers the votes and writes the outcome. The decisions are pure
+// functions in the packages settingsvote, inherit, rollout and levelhold.
+//
+// Invariants:
+//
+//   - A value takes effect only through the log, so all nodes change it at the same index.
+//   - Majorities are counted among all voters. A voter that is down supports no change.
+//   - A new or wiped node inherits the values in effect, and has no vote on those in which it differs
+//     while a voter that has them remains.
+//   - The cluster ID never changes, and the log format level is never lowered.
+//   - Each kind of proposal is made on the goroutine of one leader task, so that one based on an older
+//     configuration cannot overtake a newer one. A reload triggers those tasks.
+package settings

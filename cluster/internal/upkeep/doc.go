@@ -1,0 +1,21 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package upkeep keeps this node's Raft log and snapshots small and intact.
+//
+// Log opens and verifies the Raft log, and decides how far it may be truncated. Manager takes and
+// fetches snapshots, frees pinned blocks, erases deleted series, reports the disk usage, and restarts
+// the node for a repair. Its decisions concern only this node's disk.
+//
+// Invariants:
+//
+//   - The log reaches back to the oldest retained snapshot. Every truncation is limited by
+//     Log.keepLogFrom.
+//   - No snapshot, log entry or pinned block is released while the FSM has failed or has found
+//     corruption, because it may be the only intact copy.
+//   - Freeing space needs no quorum and no new log entry, because full disks may prevent both.
+//   - The files of an import are deleted only after the log can no longer send its entry.
+//   - Corrupt Raft state is moved aside only if other nodes have a copy, and the node then does not
+//     vote until it has caught up.
+//   - One node at a time restarts for a repair.
+package upkeep
