@@ -16,6 +16,7 @@ var gate = slices.Concat(lint, []group{quick, smoke})
 var lint = []group{
 	{"lint", "formatting, docs, linters, the Go API and licenses", []job{
 		linter("format", core),
+		linter("onestep", core),
 		linter("shell", core),
 		linter("lua", core),
 		linter("actions", core),

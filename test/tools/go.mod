@@ -5,6 +5,7 @@ module github.com/deucaliondb/deucalion/test/tools
 go 1.26.0
 
 tool (
+	github.com/deucaliondb/deucalion/test/tools/onestep
 	github.com/deucaliondb/deucalion/test/tools/typecheck
 	github.com/rhysd/actionlint/cmd/actionlint
 	golang.org/x/exp/cmd/apidiff

@@ -10,6 +10,7 @@
 #   lua      luacheck
 #   macos    the tests that do not need Linux compile for macOS
 #   modules  every Go module is tidy, and has the root module's dependency versions
+#   onestep  no assignment inside "if", other than errors and ok, in changed lines
 #   shell    ShellCheck
 #   web      ESLint, and the TypeScript compiler for the web UI
 set -euo pipefail
@@ -177,9 +178,10 @@ go) check_go ;;
 lua) check_lua ;;
 macos) check_macos ;;
 modules) test/tools/scripts/modules.sh ;;
+onestep) "$(tool onestep)" ;;
 shell) check_shell ;;
 web) check_web ;;
-*) echo "usage: $0 actions|format|go|lua|macos|modules|shell|web" >&2 && exit 2 ;;
+*) echo "usage: $0 actions|format|go|lua|macos|modules|onestep|shell|web" >&2 && exit 2 ;;
 esac
 verify_exemptions
 exit "$result"
