@@ -128,7 +128,7 @@ type Config struct {
 	//
 	// Lower values shorten the replay after a crash and cost more disk writes. A jitter of 25%
 	// keeps nodes from taking snapshots at the same time. The byte limit grows with the number of
-	// series; see logBytesPerSeries.
+	// series; see logBytesPerSeries in package upkeep.
 	SnapshotLogBytes, SnapshotEntries int64
 	SnapshotAge                       time.Duration
 	// TrailingLogBytes is how much log is kept before a snapshot for slow followers (default 64
@@ -235,7 +235,8 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	c.Hooks.CommitTimeout = cmp.Or(c.Hooks.CommitTimeout, commitTimeout)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
-	if least := 2 * int64(c.LogSegmentBytes); c.LogStore == raftlog.WAL && c.MinFree > 0 && c.MinFree < least {
+	least := 2 * int64(c.LogSegmentBytes)
+	if c.LogStore == raftlog.WAL && c.MinFree > 0 && c.MinFree < least {
 		c.Logger.Warn("Raising the minimum free disk space to two segments of the Raft log", "min_free", least, "configured", c.MinFree)
 		c.MinFree = least
 	}

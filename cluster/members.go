@@ -41,7 +41,8 @@ func (m Member) Attributes() attribute.Set {
 func (n *Node) Members() []Member {
 	var members []Member
 	for _, id := range slices.Sorted(slices.Values(n.raft.MemberIDs())) {
-		if r, relay, live := n.peers.Live(id); live || id == n.id {
+		r, relay, live := n.peers.Live(id)
+		if live || id == n.id {
 			a := r.Attributes()
 			members = append(members, Member{
 				ID: id, Told: r.Told, Stale: a.Stale, Relay: relay, Unreachable: id == n.id && n.isUnreachable(), observer: a.Observer,

@@ -61,7 +61,8 @@ func (n *Node) registerGauges(reg prometheus.Registerer) {
 	gauge("deucalion_cluster_format_level_held_until_timestamp_seconds",
 		"Time until which the log format level is held so that an upgrade can be undone, or 0 if it is not held.",
 		func() float64 {
-			if held := n.HeldUpgrade(); held != nil {
+			held := n.HeldUpgrade()
+			if held != nil {
 				return float64(held.Until.Unix())
 			}
 			return 0

@@ -44,14 +44,16 @@ func (n *Node) Stopping() bool { return n.life.IsDraining() || n.life.Removal() 
 // Recovering returns an error that wraps ErrNotReady while this node cannot vote because it has lost
 // its Raft state. It may serve requests by then, but stopping another voter could cost the quorum.
 func (n *Node) Recovering() error {
-	if reason := n.recovery.Reason(); reason != "" {
+	reason := n.recovery.Reason()
+	if reason != "" {
 		return fmt.Errorf("%w: this node cannot vote yet, because %s", ErrNotReady, reason)
 	}
 	return nil
 }
 
 func (n *Node) checkReady() error {
-	if removed := n.life.Removal(); removed != nil {
+	removed := n.life.Removal()
+	if removed != nil {
 		return removed
 	}
 	switch {
@@ -65,7 +67,8 @@ func (n *Node) checkReady() error {
 		return errors.New(n.membership.WaitingFor())
 	}
 	// Until then, a change of the membership would make this node look like a wiped voter.
-	if m := n.recovery.Get(); m != nil && m.Forming != nil {
+	m := n.recovery.Get()
+	if m != nil && m.Forming != nil {
 		return errors.New("the cluster is still being formed")
 	}
 	// Check the disk before the staleness, because a full disk also makes the node fall behind.
@@ -79,7 +82,8 @@ func (n *Node) checkReady() error {
 	if !n.clock.Ready() {
 		return errors.New("the clock has not been compared with the clocks of the other nodes yet")
 	}
-	if q := n.quorum(); q.Lost() {
+	q := n.quorum()
+	if q.Lost() {
 		return errors.New(n.network.Explain(q.Warning()))
 	}
 	if staleness > n.cfg.MaxStaleness {

@@ -98,7 +98,8 @@ func (e *elector) judge() (retry time.Duration) {
 	if leader != e.id {
 		e.contactWith = cmp.Or(leader, e.contactWith)
 		// Once Raft has forgotten the leader, a restart of that node no longer refutes the proof.
-		if proof := e.proofAgainst(e.contactWith, term); proof != "" || leader != "" {
+		proof := e.proofAgainst(e.contactWith, term)
+		if proof != "" || leader != "" {
 			e.proof = proof
 		}
 		lost = e.reasonToGiveUp(leader, now)
@@ -108,7 +109,8 @@ func (e *elector) judge() (retry time.Duration) {
 	defer e.mu.Unlock()
 	// The last entries from the leader may still make this node the only one that can win, and it
 	// cannot vote before they are written.
-	if write := e.log.PendingWrite(); write > 0 && lost != "" && e.lost == "" {
+	write := e.log.PendingWrite()
+	if write > 0 && lost != "" && e.lost == "" {
 		lost, retry = "", min(max(write/4, raftnode.MinBackoff), raftnode.CheckInterval)
 	}
 	e.lost, e.lostTerm = lost, term

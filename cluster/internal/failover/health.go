@@ -88,17 +88,21 @@ func (h *healthMonitor) run(ctx context.Context) {
 // logLiveness logs a change in the liveness of another member.
 func (h *healthMonitor) logLiveness(id string, m *loggedMember) {
 	now := h.peers.Liveness(id)
-	if now != peers.Unreachable {
+	if now == peers.Unreachable {
+		m.unreachableSince = cmp.Or(m.unreachableSince, time.Now())
+		if time.Since(m.unreachableSince) < h.timeouts.Election()/2 {
+			return // Every node passes through this state when it starts, pauses or resumes.
+		}
+	} else {
 		m.unreachableSince = time.Time{}
-	} else if m.unreachableSince = cmp.Or(m.unreachableSince, time.Now()); time.Since(m.unreachableSince) < h.timeouts.Election()/2 {
-		return // Every node passes through this state when it starts, pauses or resumes.
 	}
 	if now == m.liveness || now == peers.Unknown {
 		return
 	}
 	m.liveness = now
 	level := slog.LevelWarn
-	if r, _ := h.peers.Get(id); now == peers.Reachable || r.Process.Stopping {
+	r, _ := h.peers.Get(id)
+	if now == peers.Reachable || r.Process.Stopping {
 		level = slog.LevelInfo
 	}
 	h.logger.Log(context.Background(), level, "The state of a member has changed", "peer", id, "state", now)
@@ -118,7 +122,11 @@ func (h *healthMonitor) logElectionTimeout(id string, m *loggedMember) {
 // checkClock compares the clocks and logs when this node's clock becomes wrong or correct again.
 // Polls use the same network path as Raft, so the comparison works even if gossip packets are lost.
 func (h *healthMonitor) checkClock() {
-	if len(h.raft.Servers()) == 0 || !h.clock.Compare(h.raft.OtherMembers()) {
+	if len(h.raft.Servers()) == 0 {
+		return
+	}
+	changed := h.clock.Compare(h.raft.OtherMembers())
+	if !changed {
 		return
 	}
 	wall, trusted, off := h.clock.Now()
@@ -135,7 +143,8 @@ func (h *healthMonitor) checkClock() {
 // or has a wrong clock, and another node is able to lead.
 func (h *healthMonitor) stepDownIfUnhealthy(ctx context.Context, wg *sync.WaitGroup) {
 	_, _, clockOff := h.clock.Now()
-	if !h.raft.IsLeader() || !clockOff && h.disk.Level() == diskspace.OK || time.Since(h.lastStepDown) < stepDownInterval {
+	healthy := !clockOff && h.disk.Level() == diskspace.OK
+	if !h.raft.IsLeader() || healthy || time.Since(h.lastStepDown) < stepDownInterval {
 		return
 	}
 	h.lastStepDown = time.Now()

@@ -59,7 +59,8 @@ func (p *pathMonitor) isBroken(id string) bool {
 
 // leaderErr returns an error if large packets to the leader vanish.
 func (p *pathMonitor) leaderErr() error {
-	if leader, _ := p.raft.Leader(); p.isBroken(leader) {
+	leader, _ := p.raft.Leader()
+	if p.isBroken(leader) {
 		return fmt.Errorf("large packets to the leader %s are lost; check the MTU of the network between the nodes", leader)
 	}
 	return nil

@@ -60,7 +60,8 @@ func (s *stepDown) watchTerm(ctx context.Context, term uint64) {
 		if to == "" {
 			continue
 		}
-		if err := s.transfer(ctx, to, reason); err != nil && ctx.Err() == nil && s.raft.IsLeader() {
+		err := s.transfer(ctx, to, reason)
+		if err != nil && ctx.Err() == nil && s.raft.IsLeader() {
 			s.logger.Warn("Cannot transfer leadership away from this degraded node; will retry", "to", to, "reason", reason, "err", err)
 			failures[to]++
 			notBefore, retry = time.Now().Add(retry), min(2*retry, maxStepDownRetry)

@@ -15,9 +15,9 @@ import (
 // decision on the same reports, so usually only one of them campaigns. Raft's safety does not depend on
 // that.
 
-// chooseSuccessor returns the voter that should campaign, given the number of voters and the fresh reports of
-// those that respond. It returns "" unless a majority has given up on the leader. That takes the
-// place of Raft's pre-vote: a node that alone cannot reach the leader must not depose it.
+// chooseSuccessor returns the voter that should campaign, given the number of voters and the fresh
+// reports of those that respond. It returns "" unless a majority has given up on the leader. That takes
+// the place of Raft's pre-vote: a node that alone cannot reach the leader must not depose it.
 //
 // unanimous is false if a voter besides the leader still follows it.
 func chooseSuccessor(voters int, reports map[string]peers.Report) (successor string, unanimous bool) {

@@ -118,7 +118,8 @@ func (t *transferrer) transferTo(ctx context.Context, to raft.Server) error {
 	}
 	err := t.raft.Await(ctx, f)
 	for err == nil && t.raft.IsLeader() {
-		if err = ctx.Err(); err == nil {
+		err = ctx.Err()
+		if err == nil {
 			raftnode.Sleep(ctx, 5*time.Millisecond)
 		}
 	}

@@ -93,7 +93,8 @@ func (b *bootstrapper) run(ctx context.Context) {
 	var logged time.Time
 	b.running = time.Now()
 	for ctx.Err() == nil && !b.raft.HasState() {
-		if group := b.initialMembers(ctx); group != nil {
+		group := b.initialMembers(ctx)
+		if group != nil {
 			reason := ""
 			if err := b.bootstrap(ctx, group); err != nil {
 				reason = err.Error()
@@ -117,8 +118,11 @@ func (b *bootstrapper) run(ctx context.Context) {
 // it should keep waiting.
 func (b *bootstrapper) initialMembers(ctx context.Context) []gossip.Member {
 	if b.expect == 1 {
-		if b.hasPeers && !b.mayBootstrapAlone(ctx) {
-			return nil // With a cluster of its own, the node could never join that of its peers.
+		if b.hasPeers { // With a cluster of its own, the node could never join that of its peers.
+			alone := b.mayBootstrapAlone(ctx)
+			if !alone {
+				return nil
+			}
 		}
 		return []gossip.Member{{ID: b.id, Meta: b.meta()}}
 	}
@@ -219,7 +223,8 @@ func (b *bootstrapper) waitingFor() string {
 
 // nextStep describes what has to happen next for the node to catch up. It is never empty.
 func (b *bootstrapper) nextStep() string {
-	if p := b.catchUp(); p != nil {
+	p := b.catchUp()
+	if p != nil {
 		return describeCatchUp(p)
 	}
 	if err := b.lost(); err != nil {
@@ -232,7 +237,8 @@ func (b *bootstrapper) nextStep() string {
 	if len(voters) == 0 { // A leader has made contact, but has sent no configuration yet.
 		return "waiting for the leader to send its log or a snapshot"
 	}
-	if q := b.peers.Quorum(voters, b.id); q.Lost() {
+	q := b.peers.Quorum(voters, b.id)
+	if q.Lost() {
 		return q.Warning()
 	}
 	if _, ok := b.raft.Leader(); !ok {
@@ -267,7 +273,8 @@ func (b *bootstrapper) handleForeignNode(m gossip.Member) (advice string) {
 	case identity.Replaces(ours, m.ClusterID):
 		return "its data predates the forced recovery of this cluster; to let it join, stop it, move its data directory aside, and start it again"
 	case identity.Replaces(m.ClusterID, ours):
-		if _, caughtUp := b.freshness.Age(); caughtUp {
+		_, caughtUp := b.freshness.Age()
+		if caughtUp {
 			return "it was recovered from this cluster, which is still working; " +
 				"if that was a mistake, stop that node, move its data directory aside, and start it again"
 		}

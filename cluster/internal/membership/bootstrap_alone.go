@@ -37,7 +37,8 @@ func (b *bootstrapper) mayBootstrapAlone(ctx context.Context) bool {
 		wait = aloneWaitLoopback
 	}
 	reason, may := "", false
-	switch caller := b.network.Calls().ClusterCaller(); {
+	caller := b.network.Calls().ClusterCaller()
+	switch {
 	case !self || len(b.network.LiveMembers()) > 1:
 	case caller != "":
 		reason = fmt.Sprintf("waiting to rejoin the existing cluster of node %s, which has contacted this node", caller)
@@ -58,7 +59,8 @@ func (b *bootstrapper) mayBootstrapAlone(ctx context.Context) bool {
 
 // noClusterReason explains why a node without Raft state has no cluster yet.
 func (b *bootstrapper) noClusterReason() string {
-	if reason := b.aloneReason.Load(); reason != nil && *reason != "" {
+	reason := b.aloneReason.Load()
+	if reason != nil && *reason != "" {
 		return *reason
 	}
 	return gossip.WaitingFor(b.network.LiveMembers(), b.meta())

@@ -62,8 +62,11 @@ func (g *cloneGuard) run(ctx context.Context) {
 	for asked := false; ctx.Err() == nil; {
 		_, caughtUp := g.freshness.Age()
 		justMoved := !caughtUp && g.atStart != nil && g.atStart.Moved
-		if (asked || justMoved) && g.yieldToOtherCopy(ctx) {
-			return
+		if asked || justMoved {
+			yielded := g.yieldToOtherCopy(ctx)
+			if yielded {
+				return
+			}
 		}
 		interval := unsettledInterval
 		if caughtUp {
@@ -81,7 +84,8 @@ func (g *cloneGuard) run(ctx context.Context) {
 
 // candidate returns nil if this node has caught up, or cannot be a copy.
 func (g *cloneGuard) candidate() *clone.Candidate {
-	if _, caughtUp := g.freshness.Age(); caughtUp || g.atStart == nil {
+	_, caughtUp := g.freshness.Age()
+	if caughtUp || g.atStart == nil {
 		return nil
 	}
 	return &clone.Candidate{Index: g.raft.Get().LastIndex(), Moved: g.atStart.Moved}
@@ -124,7 +128,8 @@ func (g *cloneGuard) yieldToOtherCopy(ctx context.Context) bool {
 // mustYield decides between this node and another live copy. A node that has caught up yields only to
 // an original that never stopped, because one that did may be a retired machine.
 func (g *cloneGuard) mustYield(other clone.Answer) bool {
-	if self := g.candidate(); self != nil {
+	self := g.candidate()
+	if self != nil {
 		return self.YieldsTo(other.Candidate)
 	}
 	otherStarted := time.Now().Add(-other.Uptime)

@@ -80,7 +80,8 @@ func retag(have, hosts, loopbacks map[string]string) map[string]string {
 	var machines []onHost
 	for _, id := range slices.Sorted(maps.Keys(hosts)) {
 		want[id] = have[id]
-		if m := (onHost{hosts[id], loopbacks[id]}); m.id != "" {
+		m := onHost{hosts[id], loopbacks[id]}
+		if m.id != "" {
 			if nodesOf[m] == nil {
 				machines = append(machines, m)
 			}

@@ -37,7 +37,10 @@ const (
 // would also trigger a data race in raft v1.7.3: startStopReplication replaces a follower's Server
 // while updateLastAppended reads it without a lock.
 func (m *Manager) reconcile(ctx context.Context) error {
-	if m.raft.IsTransferring() || !m.changeMu.TryLock() {
+	if m.raft.IsTransferring() {
+		return nil
+	}
+	if !m.changeMu.TryLock() {
 		return nil
 	}
 	defer m.changeMu.Unlock()
@@ -63,11 +66,18 @@ func (m *Manager) reconcile(ctx context.Context) error {
 				m.logger.Error("A node is too old to join the cluster; upgrade it",
 					"id", node.ID, "version", node.Version, "supported_level", node.Level, "cluster_level", level)
 			}
-		case !isMember && m.canJoin(ctx, node):
+		case !isMember:
+			if !m.canJoin(ctx, node) {
+				continue
+			}
 			m.logger.Info("Adding a node as non-voter", "id", node.ID, "address", node.Address)
 			f := m.raft.Get().AddNonvoter(raft.ServerID(node.ID), uniqueAddress(node, servers), 0, configChangeTimeout)
 			return m.awaitChange(ctx, f)
-		case isMember && s.Suffrage != raft.Voter && m.readyToPromote(ctx, node.ID) && !m.awaitsFounders():
+		case s.Suffrage != raft.Voter:
+			passed := m.runPromotionCheck(ctx, node.ID)
+			if !passed || m.awaitsFounders() {
+				continue
+			}
 			delete(m.passedChecks, node.ID)
 			m.logger.Info("Promoting a node to voter because it has caught up", "id", node.ID)
 			return m.awaitChange(ctx, m.raft.Get().AddVoter(s.ID, s.Address, 0, configChangeTimeout))
@@ -118,9 +128,9 @@ func (m *Manager) awaitChange(ctx context.Context, f raft.Future) error {
 	return m.raft.Await(ctx, f)
 }
 
-// readyToPromote runs one promotion check on a non-voter and reports whether it has now passed
+// runPromotionCheck runs one promotion check on a non-voter and reports whether it has now passed
 // enough checks in a row.
-func (m *Manager) readyToPromote(ctx context.Context, id string) bool {
+func (m *Manager) runPromotionCheck(ctx context.Context, id string) bool {
 	if !m.KeepsUp(ctx, id) {
 		delete(m.passedChecks, id)
 		return false

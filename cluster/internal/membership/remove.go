@@ -96,8 +96,8 @@ func (m *Manager) removeAsLeader(ctx context.Context, req raftnode.AdminRequest)
 		// An earlier attempt may have appended the removal without committing it. The node is a
 		// member until that entry commits, so commit another entry before reporting the node as
 		// unknown.
-		if e := m.awaitChange(ctx, m.raft.Get().Apply(entry.EncodeNoop(), configChangeTimeout)); e != nil {
-			err = fmt.Errorf("confirm that node %s is not a member: %w", id, e)
+		if commitErr := m.awaitChange(ctx, m.raft.Get().Apply(entry.EncodeNoop(), configChangeTimeout)); commitErr != nil {
+			err = fmt.Errorf("confirm that node %s is not a member: %w", id, commitErr)
 		}
 	}
 	if err != nil {
@@ -160,7 +160,8 @@ func (m *Manager) checkRemoval(ctx context.Context, req raftnode.AdminRequest) (
 			unable = append(unable, v)
 		}
 	}
-	if able := len(remaining) - len(unable); able < peers.Majority(len(remaining)) {
+	able := len(remaining) - len(unable)
+	if able < peers.Majority(len(remaining)) {
 		return nil, fmt.Errorf("%w: without node %s only %d of %d voters could vote, which is not a quorum; first bring back or remove %s",
 			raftnode.ErrRejected, id, able, len(remaining), strings.Join(unable, ", "))
 	}

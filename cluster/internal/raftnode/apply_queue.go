@@ -19,7 +19,8 @@ const maxQueuedBatches = 64
 func (h *Raft) ApplyQueueFull() bool {
 	r := h.Get()
 	// Stats is slow, so first rule out the common case. Every batch has at least one entry.
-	if applied, _ := h.fsm.Applied(); r.AppliedIndex() < applied+maxQueuedBatches {
+	applied, _ := h.fsm.Applied()
+	if r.AppliedIndex() < applied+maxQueuedBatches {
 		return false
 	}
 	queued, _ := strconv.Atoi(r.Stats()["fsm_pending"])

@@ -33,7 +33,8 @@ func (c *Identity) Persisted() string { return c.persisted }
 // commit index. The persisted ID covers that gap, so that the node never accepts data from another
 // cluster.
 func (c *Identity) ClusterID() string {
-	if id := c.fsm.Settings().ClusterID; id != "" {
+	id := c.fsm.Settings().ClusterID
+	if id != "" {
 		return id
 	}
 	return c.persisted

@@ -37,7 +37,8 @@ type LeaderTask struct {
 	// leadership was lost. An error is logged and counted, and the task runs again on schedule.
 	// Unlike the context of WhileLeading, ctx carries no fencing term: TermOf(ctx) is 0.
 	Do func(ctx context.Context) error
-	// OnReload makes the task also run right after a configuration reload. See cluster.Node.ApplySettings.
+	// OnReload makes the task also run right after a configuration reload. See
+	// cluster.Node.ApplySettings.
 	OnReload bool
 }
 

@@ -35,7 +35,8 @@ func (w *leaderWatch) run(ctx context.Context) {
 	observations := make(chan raft.Observation, 1)
 	observer := raft.NewObserver(observations, false, func(o *raft.Observation) bool {
 		_, newLeader := o.Data.(raft.LeaderObservation)
-		if _, newState := o.Data.(raft.RaftState); newLeader || newState {
+		_, newState := o.Data.(raft.RaftState)
+		if newLeader || newState {
 			w.peers.NotifyChanged() // Publishes the change without waiting for the next periodic check.
 		}
 		return newLeader

@@ -104,7 +104,11 @@ func (l *Leadership) leadTerm(ctx context.Context, initCluster func(context.Cont
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		term, ok := l.commitTermEntry(ctx)
-		if !ok || !initCluster(ctx) {
+		if !ok {
+			return
+		}
+		initialized := initCluster(ctx)
+		if !initialized {
 			return
 		}
 		for _, fn := range l.beforeTerm {

@@ -37,9 +37,9 @@ type HeldUpgrade struct {
 // that the oldest member cannot decode.
 //
 // Each node reports the highest log format level that it supports (entry.Level). The leader raises
-// Settings.MinVersion to the lowest of those when package settings allows it, and no node proposes an entry
-// of a higher level. MinVersion is never lowered, because the log may already hold entries of that
-// level.
+// Settings.MinVersion to the lowest of those when package settings allows it, and no node proposes
+// an entry of a higher level. MinVersion is never lowered, because the log may already hold entries of
+// that level.
 type Levels struct {
 	raft  *Raft
 	peers *peers.Table
@@ -76,7 +76,8 @@ func (l *Levels) Members() levelhold.Members {
 
 // Common returns the highest level that all members support, or 0 if one of them is down.
 func (l *Levels) Common() uint32 {
-	if all := l.Members(); all.Complete {
+	all := l.Members()
+	if all.Complete {
 		return all.Level
 	}
 	return 0

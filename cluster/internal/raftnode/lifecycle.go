@@ -79,7 +79,8 @@ func (l *Lifecycle) MarkRemoved(reason error) bool { return l.removed.CompareAnd
 
 // Removal returns the reason that MarkRemoved has recorded, or nil.
 func (l *Lifecycle) Removal() error {
-	if reason := l.removed.Load(); reason != nil {
+	reason := l.removed.Load()
+	if reason != nil {
 		return *reason
 	}
 	return nil

@@ -96,7 +96,8 @@ func (nw *Network) StartGossip(c gossip.Config) error {
 // Close stops gossip, if it has started, and closes the port. Gossip spends at most leaveTimeout
 // announcing that this node is leaving.
 func (nw *Network) Close(leaveTimeout time.Duration) (err error) {
-	if g := nw.gossip.Load(); g != nil {
+	g := nw.gossip.Load()
+	if g != nil {
 		err = g.Close(leaveTimeout)
 	}
 	nw.calls.Close()

@@ -80,8 +80,10 @@ func (nw *Network) Address(id string) string {
 	if id == nw.id {
 		return nw.listener.Self()
 	}
-	if g := nw.gossip.Load(); g != nil {
-		if addr := g.Address(id); addr != "" {
+	g := nw.gossip.Load()
+	if g != nil {
+		addr := g.Address(id)
+		if addr != "" {
 			return addr
 		}
 	}

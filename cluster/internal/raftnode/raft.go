@@ -84,7 +84,8 @@ func (h *Raft) Term() uint64 { return h.Get().CurrentTerm() }
 
 // CommitIndex returns Raft's commit index, or 0 before Raft has started.
 func (h *Raft) CommitIndex() uint64 {
-	if r := h.Get(); r != nil {
+	r := h.Get()
+	if r != nil {
 		return r.CommitIndex()
 	}
 	return 0
@@ -119,7 +120,8 @@ func (h *Raft) TermAndLeader() (term uint64, leader string) {
 	for {
 		term = h.Term()
 		// Raft forgets the leader before it changes the term.
-		if leader, _ = h.Leader(); h.Term() == term {
+		leader, _ = h.Leader()
+		if h.Term() == term {
 			return term, leader
 		}
 	}
@@ -144,7 +146,8 @@ func (h *Raft) Reload(change func(*raft.ReloadableConfig)) error {
 	defer h.reloadMu.Unlock()
 	old := h.Get().ReloadableConfig()
 	c := old
-	if change(&c); c == old {
+	change(&c)
+	if c == old {
 		return nil
 	}
 	return h.Get().ReloadConfig(c)

@@ -115,7 +115,8 @@ func (s *Reporter) Report(req peers.PollRequest) peers.Report {
 	if err := s.fsm.Corruption(); err != nil {
 		r.Damaged = err.Error()
 	}
-	if removed := s.life.Removal(); removed != nil {
+	removed := s.life.Removal()
+	if removed != nil {
 		r.Err = removed.Error()
 	}
 	if s.fsm.Err() != nil {

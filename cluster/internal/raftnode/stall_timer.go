@@ -29,7 +29,8 @@ type StallTimer struct {
 func (s *StallTimer) Begin() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if now := s.clock.Now(); s.pending == 0 && now.Sub(s.failedAt) >= retryGap {
+	now := s.clock.Now()
+	if s.pending == 0 && now.Sub(s.failedAt) >= retryGap {
 		s.since = now
 	}
 	s.pending++
@@ -40,7 +41,8 @@ func (s *StallTimer) End(succeeded bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pending--
-	if now := s.clock.Now(); succeeded {
+	now := s.clock.Now()
+	if succeeded {
 		s.since, s.failedAt = now, time.Time{}
 	} else {
 		s.failedAt = now
@@ -59,7 +61,8 @@ func (s *StallTimer) Advance() {
 func (s *StallTimer) Stall() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if now := s.clock.Now(); s.pending > 0 {
+	now := s.clock.Now()
+	if s.pending > 0 {
 		return now.Sub(s.since)
 	}
 	return 0

@@ -53,7 +53,8 @@ func (b *backpressure) admit(ctx context.Context, data []byte) error {
 		return nil
 	}
 	external := entry.IsExternalAppend(data)
-	if reason, _ := b.check(external); reason == "" {
+	reason, _ := b.check(external)
+	if reason == "" {
 		return nil
 	}
 	timeout := raftnode.DefaultTimeout

@@ -18,6 +18,25 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/urgent"
 )
 
+// writeMode chooses the queues that an entry passes through. It arrives in context values, because
+// Prometheus's Appender has no parameter for it.
+type writeMode struct {
+	onBeat   bool // The entry is committed together with the other scrapes of a beat.
+	schedule beat.Schedule
+
+	hasWriter bool // The entry is committed together with the results of other rule groups.
+	writer    beat.Writer
+
+	urgent bool // The entry overtakes a backlog of external writes.
+}
+
+func writeModeOf(ctx context.Context) writeMode {
+	mode := writeMode{urgent: urgent.FromContext(ctx)}
+	mode.schedule, mode.onBeat = beat.ScheduleOf(ctx)
+	mode.writer, mode.hasWriter = beat.WriterOf(ctx)
+	return mode
+}
+
 // proposal is an entry that the leader has queued for Raft.
 type proposal struct {
 	entry    []byte
@@ -33,10 +52,10 @@ type proposal struct {
 
 // commit hands an entry to Raft and waits for its result. The ticket is held until Raft is done
 // with the entry, even if the caller gives up, because the bytes stay in Raft's queues until then.
-func (p *proposer) commit(ctx context.Context, data []byte, t *flow.Ticket) (fsm.Result, error) {
+func (p *proposer) commit(ctx context.Context, mode writeMode, data []byte, t *flow.Ticket) (fsm.Result, error) {
 	prop := newProposal(ctx, data, t)
 	t.Hold()
-	done, err := p.enqueue(ctx, prop)
+	done, err := p.enqueue(ctx, mode, prop)
 	if err != nil {
 		t.Release()
 		return fsm.Result{}, err
@@ -59,15 +78,15 @@ func newProposal(ctx context.Context, data []byte, t *flow.Ticket) *proposal {
 
 // enqueue adds a proposal to the queue for its kind of writer. Entries on the beat need no window,
 // because they are cheap to apply, and each target or sender has at most one in flight.
-func (p *proposer) enqueue(ctx context.Context, prop *proposal) (done <-chan struct{}, err error) {
+func (p *proposer) enqueue(ctx context.Context, mode writeMode, prop *proposal) (done <-chan struct{}, err error) {
 	bytes := len(prop.entry)
-	if schedule, ok := beat.ScheduleOf(ctx); ok {
-		return p.scrapes.Add(schedule.Gathered, bytes, prop).Done(), nil
+	if mode.onBeat {
+		return p.scrapes.Add(mode.schedule.Gathered, bytes, prop).Done(), nil
 	}
-	if writer, ok := beat.WriterOf(ctx); ok {
-		return p.ruleResults.AddFor(writer, bytes, prop).Done(), nil
+	if mode.hasWriter {
+		return p.ruleResults.AddFor(mode.writer, bytes, prop).Done(), nil
 	}
-	isUrgent := entry.KindOf(prop.entry) != entry.KindAppend || urgent.FromContext(ctx)
+	isUrgent := entry.KindOf(prop.entry) != entry.KindAppend || mode.urgent
 	if !isUrgent {
 		wait, cancel := context.WithDeadline(ctx, prop.deadline)
 		defer cancel()
@@ -110,7 +129,8 @@ func (p *proposer) commitGroup(group []*proposal) {
 	applied := false
 	defer func() { p.progress.commits.End(applied) }()
 	for _, prop := range group {
-		if left := time.Until(prop.deadline); left > 0 { // Raft treats a timeout of 0 as no timeout.
+		left := time.Until(prop.deadline)
+		if left > 0 { // Raft treats a timeout of 0 as no timeout.
 			prop.future = p.raft.Get().Apply(prop.entry, left)
 		}
 	}

@@ -112,7 +112,8 @@ func (p *Progress) run(ctx context.Context, r *readIndexer) {
 			p.record(start, time.Now(), index)
 			wait = tick.Until(roundInterval) // Nodes with synchronized clocks share a round.
 		}
-		if _, caughtUp := p.freshness.Age(); !caughtUp {
+		_, caughtUp := p.freshness.Age()
+		if !caughtUp {
 			wait = roundStartupInterval
 		}
 		p.setVerified(term, start, err == nil)
@@ -182,8 +183,10 @@ func (p *Progress) Observe() {
 	}
 	// A follower is also behind if the entries or the commit index do not reach it. That is not its
 	// own fault, and must not keep it from giving up on the leader.
-	if hasBacklog := p.freshness.Behind() && p.raft.CommitIndex() > applied; hasBacklog != p.hasBacklog {
-		if p.hasBacklog = hasBacklog; hasBacklog {
+	hasBacklog := p.freshness.Behind() && p.raft.CommitIndex() > applied
+	if hasBacklog != p.hasBacklog {
+		p.hasBacklog = hasBacklog
+		if hasBacklog {
 			p.backlog.Begin()
 		} else {
 			p.backlog.End(true)
@@ -205,11 +208,13 @@ func (p *Progress) Observe() {
 func (p *Progress) LeaderStall() time.Duration {
 	term, leader := p.raft.TermAndLeader()
 	if leader == p.id {
-		if stall := p.commits.Stall(); stall >= minStall {
+		stall := p.commits.Stall()
+		if stall >= minStall {
 			return stall.Truncate(minStall / 2)
 		}
 	} else if leader != "" {
-		if r, fresh := p.peers.Get(leader); fresh && r.Term == term {
+		r, fresh := p.peers.Get(leader)
+		if fresh && r.Term == term {
 			return r.Candidacy.Stalled
 		}
 	}

@@ -17,7 +17,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/internal/coordination/beat"
-	"github.com/deucaliondb/deucalion/internal/util/urgent"
 )
 
 // MaxEntryBytes is the maximum size of a log entry. See cluster.MaxEntryBytes.
@@ -91,16 +90,17 @@ func (p *proposer) propose(ctx context.Context, data []byte) (fsm.Result, error)
 	if len(data) > MaxEntryBytes {
 		return fsm.Result{}, fmt.Errorf("%w: the entry has %d bytes, the limit is %d", raftnode.ErrTooLarge, len(data), MaxEntryBytes)
 	}
-	ticket, err := p.admit(ctx, data)
+	mode := writeModeOf(ctx)
+	ticket, err := p.admit(ctx, mode, data)
 	if err != nil {
 		return fsm.Result{}, err
 	}
 	defer ticket.Release()
 	res, attempts, err := raftnode.Retry(ctx, p.leader, func(ctx, leaderCtx context.Context) (fsm.Result, error) {
 		if p.raft.IsLeader() {
-			return p.checkAndCommit(ctx, data, ticket)
+			return p.checkAndCommit(ctx, mode, data, ticket)
 		}
-		return p.forward(ctx, leaderCtx, data)
+		return p.forward(ctx, leaderCtx, mode, data)
 	})
 	p.metrics.proposalRetries.Add(float64(attempts - 1))
 	return res, err
@@ -111,21 +111,22 @@ func (p *proposer) proposeAsLeader(ctx context.Context, data []byte) (fsm.Result
 	if !p.raft.IsLeader() {
 		return fsm.Result{}, raftnode.ErrNotLeader
 	}
-	ticket, err := p.admit(ctx, data)
+	mode := writeModeOf(ctx)
+	ticket, err := p.admit(ctx, mode, data)
 	if err != nil {
 		return fsm.Result{}, err
 	}
 	defer ticket.Release()
 	ctx, cancel := context.WithTimeout(ctx, p.timeouts.Request())
 	defer cancel()
-	res, err := p.checkAndCommit(ctx, data, ticket)
+	res, err := p.checkAndCommit(ctx, mode, data, ticket)
 	// Raft rejects entries during a leadership transfer, whose outcome decides whether they are needed.
 	for errors.Is(err, raft.ErrLeadershipTransferInProgress) && ctx.Err() == nil {
 		raftnode.Sleep(ctx, raftnode.MaxBackoff)
 		if !p.raft.IsLeader() || p.raft.Term() != term {
 			return fsm.Result{}, raftnode.ErrNotLeader
 		}
-		res, err = p.checkAndCommit(ctx, data, ticket)
+		res, err = p.checkAndCommit(ctx, mode, data, ticket)
 	}
 	if err == nil && res.Err != "" {
 		err = errors.New(res.Err)
@@ -135,25 +136,24 @@ func (p *proposer) proposeAsLeader(ctx context.Context, data []byte) (fsm.Result
 
 // admit checks that all members can decode the entry, then waits briefly until the entry fits into
 // the limit on in-flight bytes.
-func (p *proposer) admit(ctx context.Context, data []byte) (*flow.Ticket, error) {
+func (p *proposer) admit(ctx context.Context, mode writeMode, data []byte) (*flow.Ticket, error) {
 	if err := p.levels.Check(data); err != nil {
 		return nil, err
 	}
-	if urgent.FromContext(ctx) {
+	if mode.urgent {
 		return p.urgentInflight.Admit(ctx, len(data))
 	}
 	return p.inflight.Admit(ctx, len(data))
 }
 
 // forward sends the entry to the leader.
-func (p *proposer) forward(ctx, leaderCtx context.Context, data []byte) (res fsm.Result, err error) {
+func (p *proposer) forward(ctx, leaderCtx context.Context, mode writeMode, data []byte) (res fsm.Result, err error) {
 	p.metrics.forwarding.Inc()
 	defer p.metrics.forwarding.Dec()
 	var b []byte
-	schedule, onBeat := beat.ScheduleOf(ctx)
-	onBeat = onBeat && p.fsm.Settings().MinVersion >= levelScrapeBatches
+	onBeat := mode.onBeat && p.fsm.Settings().MinVersion >= levelScrapeBatches
 	if onBeat {
-		b, err = p.forwardOnBeat(ctx, schedule, data)
+		b, err = p.forwardOnBeat(ctx, mode.schedule, data)
 	}
 	// The leader rejects a batch as a whole, so a bad entry may be that of another scrape.
 	if !onBeat || errors.Is(err, raftnode.ErrBadEntry) {
@@ -181,23 +181,24 @@ func (p *proposer) handlePropose(ctx context.Context, data []byte) ([]byte, erro
 	if err := p.leader.CheckLeader(); err != nil {
 		return nil, err
 	}
-	ticket, err := p.admit(ctx, data)
+	mode := writeModeOf(ctx)
+	ticket, err := p.admit(ctx, mode, data)
 	if err != nil {
 		return nil, err
 	}
 	defer ticket.Release()
-	res, err := p.checkAndCommit(ctx, data, ticket)
+	res, err := p.checkAndCommit(ctx, mode, data, ticket)
 	if err != nil {
 		return nil, err
 	}
 	return res.MarshalBinary()
 }
 
-func (p *proposer) checkAndCommit(ctx context.Context, data []byte, t *flow.Ticket) (fsm.Result, error) {
+func (p *proposer) checkAndCommit(ctx context.Context, mode writeMode, data []byte, t *flow.Ticket) (fsm.Result, error) {
 	if err := p.check(ctx, data); err != nil {
 		return fsm.Result{}, err
 	}
-	return p.commit(ctx, data, t)
+	return p.commit(ctx, mode, data, t)
 }
 
 // check validates an entry on the leader. An entry that would make the FSM fail is rejected

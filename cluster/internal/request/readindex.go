@@ -91,7 +91,8 @@ func (r *readIndexer) handleReadIndex(ctx context.Context, position []byte) ([]b
 	index, err := r.leaderRounds.Do(ctx)
 	r.raft.Transport().Hurry(index)
 	if err == nil && len(position) > 0 {
-		if ok, commonIndex := r.divergence.matches(position); !ok {
+		ok, commonIndex := r.divergence.matches(position)
+		if !ok {
 			return binary.BigEndian.AppendUint64([]byte(divergedPrefix), commonIndex), nil
 		}
 	}
@@ -131,7 +132,8 @@ func (r *readIndexer) confirmedIndex(ctx context.Context) (uint64, error) {
 	if !r.raft.IsLeader() || r.raft.IsTransferring() {
 		return 0, raftnode.ErrNotLeader
 	}
-	if _, appliedTerm := r.fsm.Applied(); appliedTerm != term {
+	_, appliedTerm := r.fsm.Applied()
+	if appliedTerm != term {
 		return 0, fmt.Errorf("%w: no entry of term %d has been applied yet", raftnode.ErrNotLeader, term)
 	}
 	index := r.raft.CommitIndex()
@@ -163,7 +165,10 @@ func (r *readIndexer) confirmTerm(ctx context.Context, term uint64) error {
 		err := <-results // Every request returns when ctx is done.
 		if err != nil {
 			errs = append(errs, err)
-		} else if need--; need == 0 {
+		} else {
+			need--
+		}
+		if need == 0 {
 			return nil
 		}
 		if len(errs) > len(voters)-peers.Majority(len(voters)) {

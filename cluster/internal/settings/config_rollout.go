@@ -139,7 +139,8 @@ func (a *configRollout) fetch(ctx context.Context) (changed bool) {
 // reportLocked returns the last known report of node id, and whether it has the given summary.
 // Usually this node has the same one, which saves a request.
 func (a *configRollout) reportLocked(id string, summary rollout.Summary) (_ rollout.Report, matches bool) {
-	if own, ownSummary := a.registry.Own(); summary == ownSummary {
+	own, ownSummary := a.registry.Own()
+	if summary == ownSummary {
 		a.fetched[id] = fetchedReport{own, summary}
 	}
 	return a.fetched[id].report, a.fetched[id].summary == summary

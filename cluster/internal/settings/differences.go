@@ -56,7 +56,8 @@ func describeDifferences(members []peers.Status, selected func(settingsvote.Diff
 // currentPoll returns the votes in the cached reports. ok is false while this node cannot know
 // the settings in effect, because it has not caught up or has no quorum.
 func (s *poller) currentPoll() (p settingsvote.Poll, ok bool) {
-	if _, caughtUp := s.freshness.Age(); !caughtUp || s.fsm.Settings().ClusterID == "" {
+	_, caughtUp := s.freshness.Age()
+	if !caughtUp || s.fsm.Settings().ClusterID == "" {
 		return p, false
 	}
 	p = s.poll(s.cachedReports())
@@ -114,7 +115,8 @@ func (s *poller) watchDifferences(ctx context.Context, logger *slog.Logger, metr
 		}
 		for id, r := range s.cachedReports() {
 			// There is nothing to compare if the settings are not reported or are undecodable.
-			if v := settingsAttr.Get(r); v.State == attribute.Present {
+			v := settingsAttr.Get(r)
+			if v.State == attribute.Present {
 				differences := p.Differences(v.Value, reportedLabels(r), s.fsm.Settings())
 				log.Observe(id, s.inheritance.get().Annotate(id, differences))
 			}

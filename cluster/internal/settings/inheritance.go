@@ -137,7 +137,8 @@ func (r *inheritanceRecorder) nextRecords(have settingsvote.Inheritance, reports
 		voters := make([]inherit.Voter, len(view.Voters))
 		for i, id := range view.Voters {
 			voters[i].ID = id
-			if values, known := valuesOf(id); known {
+			values, known := valuesOf(id)
+			if known {
 				voters[i] = voterOf(id, reports[id])
 				voters[i].Values = values
 			}
@@ -225,13 +226,14 @@ func (r *inheritanceRecorder) logChanges(before, after inherit.Records) {
 	}
 	for _, id := range r.raft.Voters() {
 		was, is := before.InheritedBy(id), after.InheritedBy(id)
-		if names := without(is, was); names != "" {
+		gained, lost := without(is, was), without(was, is)
+		if gained != "" {
 			r.logger.Info("A new node inherits the settings in which it differs, and has no vote on them while a voter that has them remains",
-				"id", id, "settings", names)
+				"id", id, "settings", gained)
 		}
-		if names := without(was, is); names != "" {
+		if lost != "" {
 			r.logger.Info("A node now votes on settings that it inherited, because it has them or the last voter that had them has left",
-				"id", id, "settings", names)
+				"id", id, "settings", lost)
 		}
 	}
 }

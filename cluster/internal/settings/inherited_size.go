@@ -46,7 +46,8 @@ func (s *poller) measureInheritedSize() (_ inheritedSize, inherits bool) {
 		return inheritedSize{}, false
 	}
 	size := inheritedSize{Bytes: vote.RetentionSize, Percentage: vote.RetentionPercentage, Cutoff: storage.NoTime}
-	if index, finished := s.fsm.FinishedPurge(); finished { // Read first, so that Cutoff reflects the purge.
+	index, finished := s.fsm.FinishedPurge() // Read first, so that Cutoff reflects the purge.
+	if finished {
 		size.Purged = index
 	}
 	if size.Bytes > 0 {

@@ -20,7 +20,7 @@ import (
 
 const callConfirmUpgrade = "confirm-upgrade"
 
-// Confirmation is the result of Node.ConfirmUpgrade.
+// Confirmation is the result of Manager.ConfirmUpgrade.
 type Confirmation struct {
 	Level  uint32 `json:"level"`  // The cluster's log format level.
 	Raised bool   `json:"raised"` // False if the cluster already had that level.

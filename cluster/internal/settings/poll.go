@@ -69,7 +69,8 @@ func (s *poller) ownSettings() entry.Settings {
 	if s.configured != nil {
 		own = s.configured()
 	}
-	if retention := s.bucketRetention.Load(); retention > 0 {
+	retention := s.bucketRetention.Load()
+	if retention > 0 {
 		own.Bucket, own.BucketRetention = true, time.Duration(retention)
 	}
 	return own
@@ -142,7 +143,8 @@ func (s *poller) pollUnder(in settingsvote.Inheritance, fresh map[string]peers.R
 		if id == s.id {
 			continue
 		}
-		switch own := attribute.Lookup(settingsAttr, fresh, id); own.State {
+		own := attribute.Lookup(settingsAttr, fresh, id)
+		switch own.State {
 		case attribute.Present:
 			addLabels(voterOf(id, fresh[id]), reportedLabels(fresh[id]))
 			p.Values = append(p.Values, s.voteOf(in, id, fresh[id], own.Value))
@@ -155,8 +157,9 @@ func (s *poller) pollUnder(in settingsvote.Inheritance, fresh map[string]peers.R
 			}
 		case attribute.Stale:
 			last, _ := s.peers.Within(id, raftnode.RestartGrace)
-			if own := settingsAttr.Get(last); own.State == attribute.Present {
-				p.Restarting = append(p.Restarting, s.voteOf(in, id, last, own.Value))
+			previous := settingsAttr.Get(last)
+			if previous.State == attribute.Present {
+				p.Restarting = append(p.Restarting, s.voteOf(in, id, last, previous.Value))
 			}
 		}
 	}

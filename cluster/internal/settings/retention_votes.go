@@ -76,12 +76,13 @@ func (s *poller) retentionVotes(voters []string, reports map[string]peers.Report
 		vote := &votes[i]
 		vote.Report, vote.Responded = reports[id]
 		// The vote stays unknown if the settings are not reported, stale or undecodable.
-		if settings := attribute.Lookup(settingsAttr, reports, id); settings.State == attribute.Present {
+		own := attribute.Lookup(settingsAttr, reports, id)
+		if own.State == attribute.Present {
 			if id == s.id {
-				settings.Value = s.ownValues() // A cached report may predate a reload.
+				own.Value = s.ownValues() // A cached report may predate a reload.
 			}
-			v := s.voteOf(in, id, vote.Report, settings.Value)
-			if !sameSizeLimit(v, settings.Value) {
+			v := s.voteOf(in, id, vote.Report, own.Value)
+			if !sameSizeLimit(v, own.Value) {
 				vote.Report = withInheritedSize(vote.Report, v)
 			}
 			vote.Known, vote.Bucket, vote.BucketRetention = true, v.Bucket, v.BucketRetention

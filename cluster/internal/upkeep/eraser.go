@@ -241,7 +241,8 @@ func (e *eraser) truncateLog(ctx context.Context) error {
 	var obstacle error
 	for ; ctx.Err() == nil; raftnode.Sleep(ctx, erasePollInterval) {
 		members := r.raft.OtherMembers()
-		if i := slices.IndexFunc(members, lags); i >= 0 {
+		i := slices.IndexFunc(members, lags)
+		if i >= 0 {
 			obstacle = fmt.Errorf("node %s still needs the Raft log", members[i])
 			continue
 		}

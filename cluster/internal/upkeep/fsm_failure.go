@@ -31,7 +31,8 @@ func (m *Manager) watchFSM(ctx context.Context) {
 		errors.Is(err, durable.ErrWrite) || // Treated like a failed write to the log.
 		durable.IsSystemError(err) // An OS error, such as too many open files, which a restart may fix.
 	if m.fsm.Corruption() != nil && !mustExit {
-		if m.voteWithoutLeading(ctx); ctx.Err() != nil {
+		m.voteWithoutLeading(ctx)
+		if ctx.Err() != nil {
 			return
 		}
 	}

@@ -30,7 +30,7 @@ import (
 // raftlog defines the other values.
 const partSnapshot = "snapshot"
 
-// LogConfig is what openLog needs.
+// LogConfig is what OpenLog needs.
 type LogConfig struct {
 	ID           string
 	IsNew        bool // Whether the data directory was empty.

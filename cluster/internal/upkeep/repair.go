@@ -65,7 +65,11 @@ func (r *repairer) run(ctx context.Context) {
 			r.repairCorruption(ctx)
 			return
 		case s := <-r.shortages:
-			if r.needsRebuild(s) && r.tryRebuild(ctx, s) {
+			if !r.needsRebuild(s) {
+				continue
+			}
+			exiting := r.tryRebuild(ctx, s)
+			if exiting {
 				return
 			}
 		}
@@ -75,7 +79,8 @@ func (r *repairer) run(ctx context.Context) {
 func (r *repairer) repairCorruption(ctx context.Context) {
 	err := r.fsm.Corruption()
 	for ; ctx.Err() == nil; raftnode.Sleep(ctx, repairRetryInterval) {
-		if voters := r.raft.Voters(); len(voters) == 1 && voters[0] == r.id {
+		voters := r.raft.Voters()
+		if len(voters) == 1 && voters[0] == r.id {
 			r.logger.Error("Data is corrupt and there is no other node to repair it from; restore the data directory from a backup", "err", err)
 			return
 		}

@@ -123,7 +123,8 @@ func (s *snapshotter) run(ctx context.Context) {
 	for raftnode.Sleep(ctx, snapshotCheckInterval); ctx.Err() == nil; raftnode.Sleep(ctx, tick.Until(snapshotCheckInterval)) {
 		// A snapshot during the replay would delay readiness, and would not shorten the log until
 		// the replay is over.
-		if _, caughtUp := s.freshness.Age(); !caughtUp && time.Since(start) < maxReplayWait {
+		_, caughtUp := s.freshness.Age()
+		if !caughtUp && time.Since(start) < maxReplayWait {
 			continue
 		}
 		index, _ := s.store.Newest()
