@@ -61,11 +61,16 @@ type autoReloader struct {
 func (a *autoReloader) poll() time.Duration {
 	state := a.read()
 	stable := a.stability.observe(state, configStablePolls)
-	if !a.reloader.outdated(state.sum) || stable && a.reload(state) {
+	current := !a.reloader.outdated(state.sum)
+	if !current && stable {
+		current = a.reload(state)
+	}
+	if current {
 		a.postponed = 0
 		return a.interval
 	}
-	if a.postponed++; a.postponed%maxUnstablePolls == 0 {
+	a.postponed++
+	if a.postponed%maxUnstablePolls == 0 {
 		_ = a.reloader.fail(errUnstable) // fail logs the error.
 	}
 	return filePollInterval

@@ -99,7 +99,7 @@ func startFailoverCluster(t *testing.T, latency time.Duration, yaml string) *fai
 		sd, err := discovery.CreateAndRegisterSDMetrics(n.registry)
 		require.NoError(t, err)
 		n.Scraper, err = scraper.New(scraper.Options{
-			Cluster: n, Source: c.FSM, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: n.registry,
+			Cluster: n, Records: c.FSM, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: n.registry,
 			StoredLabels: c.FSM.StoredLabels,
 			Appendable:   appender.New(appender.Options{FSM: c.FSM, Proposer: n, Timeout: 15 * time.Second, Registerer: n.registry}),
 			Scrape:       scrape.Options{HTTPClientOptions: []common.HTTPClientOption{common.WithDialContextFunc(n.dial)}},

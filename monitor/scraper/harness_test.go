@@ -79,7 +79,7 @@ func (n *scrapeNode) start(mode scraper.ShardMode) {
 	sd, err := discovery.CreateAndRegisterSDMetrics(n.Registry)
 	require.NoError(n.t, err)
 	n.scraper, err = scraper.New(scraper.Options{
-		Source:  n.FSM,
+		Records: n.FSM,
 		Cluster: n, Mode: mode, SDMetrics: sd, Logger: n.Config.Logger, Registerer: n.Registry,
 		Appendable: appender.New(appender.Options{
 			FSM: n.FSM, Proposer: n, Registerer: n.Registry, ZeroSamples: true,

@@ -82,8 +82,12 @@ type Cluster interface {
 type Options struct {
 	Cluster    Cluster
 	Appendable storage.AppendableV2
-	// Source is the *fsm.FSM that Appendable writes to. Otherwise missed scrapes are neither made up
-	// nor counted.
+	// Records is the state machine that Appendable writes to. It knows the scrapes of all nodes, so
+	// without it, missed scrapes are neither taken late nor counted.
+	Records *fsm.FSM
+	// Source stands in for Records if it is an *fsm.FSM, and is ignored otherwise.
+	//
+	// Deprecated: Set Records.
 	Source storage.Queryable
 	// StoredLabels returns the storage's copy of a label set, if it has the series. The scrape caches
 	// then share that copy. Optional.
@@ -195,6 +199,9 @@ func New(o Options) (*Scraper, error) {
 		s.discoveryInterval = 5 * time.Second
 	}
 	s.records, _ = o.Source.(scrapeRecords)
+	if o.Records != nil {
+		s.records = o.Records
+	}
 	dialer := common.WithDialContextFunc(socket.DropAbandoned(new(net.Dialer).DialContext))
 	s.clientOptions = append([]common.HTTPClientOption{dialer}, o.Scrape.HTTPClientOptions...) // The last dialer wins.
 	s.ctx, s.cancel = context.WithCancel(context.Background())

@@ -40,7 +40,7 @@ func startSingleNode(t *testing.T, yaml string, modify ...func(*scraper.Options)
 	sd, err := discovery.CreateAndRegisterSDMetrics(a.registry)
 	require.NoError(t, err)
 	o := scraper.Options{
-		Cluster: a, Source: a.FSM, StoredLabels: a.FSM.StoredLabels, SDMetrics: sd, Logger: testnode.Logger(t), Registerer: a.registry,
+		Cluster: a, Records: a.FSM, StoredLabels: a.FSM.StoredLabels, SDMetrics: sd, Logger: testnode.Logger(t), Registerer: a.registry,
 		Appendable: panickingAppendable{appender.New(appender.Options{FSM: a.FSM, Proposer: a, Registerer: a.registry})},
 		Scrape:     scrape.Options{DiscoveryReloadInterval: model.Duration(50 * time.Millisecond)},
 	}

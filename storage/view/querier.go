@@ -33,46 +33,67 @@ type Querier struct {
 // resetFunctions are the PromQL functions that look for counter resets.
 var resetFunctions = []string{"rate", "increase", "irate", "resets"}
 
+// selectMode is what the caller of Select needs. It arrives in context values and hints, because
+// Prometheus fixes the signature. See package selectopts.
+type selectMode struct {
+	labelsOnly bool // No sample is read.
+	newestOnly bool // Only the newest sample of each series is read.
+	singlePass bool // Each series is read once, before the next, so its memory can be reused.
+	exact      bool // Querier.Exact, unless singlePass rules out looking ahead for samples.
+	keepsHints bool // Histograms keep their counter reset hints.
+}
+
+func (q *Querier) selectModeOf(ctx context.Context, h *storage.SelectHints) selectMode {
+	listsSeries := h != nil && h.Func == "series"
+	findsResets := h != nil && h.Range > 0 && slices.Contains(resetFunctions, h.Func)
+	singlePass := selectopts.SinglePass(ctx)
+	return selectMode{
+		labelsOnly: listsSeries && (!q.Exact || selectopts.LabelsOnly(ctx)),
+		newestOnly: !q.Exact && selectopts.LatestOnly(ctx),
+		singlePass: singlePass,
+		exact:      q.Exact && !singlePass,
+		keepsHints: !q.Exact && (findsResets || selectopts.ResetHints(ctx)),
+	}
+}
+
 // Select implements storage.Querier. The result is always sorted, because the order of series refs
 // differs between nodes and floating-point sums depend on the order.
 func (q *Querier) Select(ctx context.Context, _ bool, h *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
-	mint, maxt, exact, limit := q.MinTime, q.MaxTime, q.Exact, 0
+	mint, maxt, limit := q.MinTime, q.MaxTime, 0
 	if h != nil {
 		mint, maxt, limit = max(h.Start, mint), min(h.End, maxt), h.Limit
 	}
 	if len(q.Sources) == 0 || mint > maxt {
 		return storage.EmptySeriesSet()
 	}
-	if h != nil && h.Func == "series" && (!q.Exact || selectopts.LabelsOnly(ctx)) {
+	mode := q.selectModeOf(ctx, h)
+	if mode.labelsOnly {
 		return q.selectLabels(ctx, mint, maxt, limit, ms)
 	}
-	newest := selectopts.LatestOnly(ctx) && !exact
 	sets := make([]*sourceSet, len(q.Sources))
 	// Check each sample against maxt only if necessary, because the check is not free.
 	end := int64(math.MaxInt64)
 	var remote sync.WaitGroup
 	for i, s := range q.Sources {
-		find := func() { sets[i] = s.find(ctx, mint, maxt, newest, ms...) }
+		find := func() { sets[i] = s.find(ctx, mint, maxt, mode.newestOnly, ms...) }
 		if s.Ahead != nil { // The source does remote I/O, so select from it concurrently.
 			remote.Go(find)
 		} else {
 			find()
 		}
-		if exact || s.MaxTime > maxt {
+		if q.Exact || s.MaxTime > maxt {
 			end = maxt
 		}
 	}
 	remote.Wait()
-	keepsHints := !q.Exact && (selectopts.ResetHints(ctx) || h != nil && h.Range > 0 && slices.Contains(resetFunctions, h.Func))
-	trim := &trimSet{mint: mint, maxt: end, exact: q.Exact, newest: newest, keepsHints: keepsHints, onError: q.Note}
-	if selectopts.SinglePass(ctx) {
-		exact, trim.exact = false, false
+	if mode.singlePass {
 		for _, s := range sets {
 			s.reused = &series{}
 		}
 	}
+	trim := &trimSet{mint: mint, maxt: end, exact: mode.exact, newest: mode.newestOnly, keepsHints: mode.keepsHints, onError: q.Note}
 	trimmed := mergeSets(trim, sets)
-	if !exact && limit == 0 {
+	if !mode.exact && limit == 0 {
 		return trimmed
 	}
 	return NonEmpty(trimmed, limit)

@@ -30,6 +30,13 @@ import (
 // Most queries end after step 2. If the reservation cannot grow, the plan drops its intermediate
 // results, waits for more memory, and returns to step 2. With the result cache (cached.go), the
 // steps apply to each part of the range that is not cached.
+//
+// The plan does not call these steps from top to bottom. It runs Prometheus's engine on the whole
+// query, and the engine calls back: it makes one Select for each selector before it evaluates
+// anything. selectingQuerier (querier.go) passes those on to the storage. The last one runs step 1, and
+// replaces the engine's expression with a call of plan.evaluate. That runs step 2, and starts a second
+// query of the engine for step 3. The engine thus computes every time range and offset itself, and
+// builds the result, so that both are identical to its own.
 type plan struct {
 	*query
 	ctx     context.Context
@@ -70,7 +77,8 @@ func (p *plan) release() {
 
 // start runs when the engine has selected all series, and before it evaluates anything.
 func (p *plan) start() {
-	if p.err = p.prepare(); p.err != nil {
+	p.err = p.prepare()
+	if p.err != nil {
 		p.replaced = prompatch.ReplaceExpression(p.Query, func() *promql.Result { return &promql.Result{Err: p.err} })
 	} else if p.mayTakeOver() {
 		p.replaced = prompatch.ReplaceExpression(p.Query, p.evaluate)

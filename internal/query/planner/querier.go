@@ -40,12 +40,14 @@ type selectingQuerier struct {
 // Select implements storage.Querier.
 func (q *selectingQuerier) Select(ctx context.Context, sorted bool, h *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
 	p := q.plan
-	if q.calls++; q.calls > len(p.ordered) {
+	q.calls++
+	if q.calls > len(p.ordered) {
 		return p.selectForInfo(sorted, h, ms)
 	}
 	p.ctx = ctx // It has the query's deadline.
 	s := p.ordered[q.calls-1]
-	if s.hints = *h; p.cached == nil {
+	s.hints = *h
+	if p.cached == nil {
 		p.selectFor(s)
 	}
 	switch {

@@ -37,7 +37,7 @@ type SampleChanges struct {
 	mu       sync.Mutex // Guards the fields below.
 	outdated <-chan struct{}
 	bucket   bool
-	facts    map[string]journal.Range
+	facts    map[factKey]journal.Range
 	unknown  bool
 	// newest is the end of the newest block or gap, and visibleTo the time up to which queries have
 	// read the bucket so far.
@@ -101,10 +101,12 @@ func (s *SampleChanges) followCatalog() *journal.Range {
 	}
 	// A block with recent samples comes into view as time passes.
 	visibleTo := time.Now().Add(-cold.MinBlockAge).UnixMilli()
-	if from := min(s.visibleTo, visibleTo); s.newest >= from {
+	from := min(s.visibleTo, visibleTo)
+	if s.newest >= from {
 		s.record(journal.Range{From: from, To: max(s.visibleTo, visibleTo)})
 	}
-	if s.visibleTo = visibleTo; s.unknown {
+	s.visibleTo = visibleTo
+	if s.unknown {
 		s.record(journal.All)
 	}
 	return s.replicas
@@ -122,8 +124,8 @@ func (s *SampleChanges) compareCatalog() {
 	c, err := s.catalog.Get()
 	s.unknown = err != nil || s.bucket && !c.Listed && len(c.Blocks) == 0
 	facts := catalogFacts(c)
-	facts[fmt.Sprint("settings", s.bucket, s.unknown)] = journal.All
-	for _, pair := range [][2]map[string]journal.Range{{facts, s.facts}, {s.facts, facts}} {
+	facts[factKey{kind: settingsFact, state: fmt.Sprint(s.bucket, s.unknown)}] = journal.All
+	for _, pair := range [][2]map[factKey]journal.Range{{facts, s.facts}, {s.facts, facts}} {
 		for fact, r := range pair[0] {
 			if _, unchanged := pair[1][fact]; !unchanged {
 				s.record(r)
@@ -144,16 +146,33 @@ func (s *SampleChanges) compareCatalog() {
 	}
 }
 
+// factKey identifies something that queries depend on. A change removes one key and adds another.
+type factKey struct {
+	kind  factKind
+	index uint64 // The log index of a delete.
+	state string // The encoded values of the other kinds.
+}
+
+type factKind int
+
+const (
+	settingsFact factKind = iota
+	coverageFact
+	inheritedMaskFact
+	deleteFact
+	blockFact
+)
+
 // catalogFacts describes everything in a catalog that queries depend on, with the time range that it
 // affects. The cause of a warning affects all times, because it may lie between the steps of a query.
-func catalogFacts(c catalog.Catalog) map[string]journal.Range {
-	facts := map[string]journal.Range{fmt.Sprint("first", c.First, c.Gaps, c.Review): journal.All}
+func catalogFacts(c catalog.Catalog) map[factKey]journal.Range {
+	facts := map[factKey]journal.Range{{kind: coverageFact, state: fmt.Sprint(c.First, c.Gaps, c.Review)}: journal.All}
 	for _, m := range c.InheritedMasks {
-		facts[fmt.Sprint("inherited", m.Record, m.Index)] = journal.All
+		facts[factKey{kind: inheritedMaskFact, index: m.Index, state: fmt.Sprint(m.Record)}] = journal.All
 	}
 	addDelete := func(x fsm.Change) {
 		if len(x.Selectors) > 0 {
-			facts[fmt.Sprint("delete", x.Index)] = journal.Range{From: x.Mint, To: x.Maxt}
+			facts[factKey{kind: deleteFact, index: x.Index}] = journal.Range{From: x.Mint, To: x.Maxt}
 		}
 	}
 	for _, m := range c.Masks {
@@ -171,7 +190,7 @@ func catalogFacts(c catalog.Catalog) map[string]journal.Range {
 			r = electionsAround(r)
 		}
 		b.Checked, b.Masked, b.RuleStamp, b.RuleMatch = 0, false, 0, false // These only save work.
-		facts[string(catalog.Encode([]catalog.Block{b}))] = r
+		facts[factKey{kind: blockFact, state: string(catalog.Encode([]catalog.Block{b}))}] = r
 	}
 	return facts
 }

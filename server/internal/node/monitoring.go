@@ -25,7 +25,7 @@ func StartScraper(env Env, r *Replication, quarantine *suspects.Quarantine, o sc
 	if o.Appendable == nil {
 		o.Appendable = r.Island
 	}
-	o.Cluster, o.Source, o.Suspects = r.Island.ScraperView(), r.FSM, quarantine
+	o.Cluster, o.Records, o.Suspects = r.Island.ScraperView(), r.FSM, quarantine
 	o.Memory, o.StoredLabels = env.Memory, r.FSM.StoredLabels
 	o.MaxStall = maxStall(r.Cluster)
 	o.Logger, o.Registerer = env.Logger, env.Registerer
