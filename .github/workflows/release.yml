@@ -1,4 +1,4 @@
-# Publishes the release of a tag such as v1.2.3. See docs/how-to/releasing.md.
+# Publishes the release of a tag such as v1.2.3. See docs/contributing/releasing.md.
 name: release
 on:
   push: {tags: ["v[0-9]*"]}

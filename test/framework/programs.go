@@ -7,7 +7,7 @@ package framework
 // cache. Cloud service discovery is 60% of the source to compile, and few tests need it.
 const Tags = "disable_grpc_modules,remove_all_sd"
 
-// Releases are the commits of the releases in docs/how-to/releasing.md, oldest first.
+// Releases are the commits of the releases in docs/contributing/releasing.md, oldest first.
 var Releases = []string{"febe96c", "4d36677", "f953d4e4", "4f8a2e55", "92089f36", "42de8e7b"}
 
 // LastRelease is the commit of the latest release.

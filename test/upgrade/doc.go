@@ -47,5 +47,5 @@
 // TestSurface compares this version with testdata/*/surface.json, which lists the flags, commands,
 // routes, metrics, alerts and JSON fields of each release.
 //
-// docs/how-to/releasing.md maps the versions to their commits and to the names in testdata.
+// docs/contributing/releasing.md maps the versions to their commits and to the names in testdata.
 package upgrade

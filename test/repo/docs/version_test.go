@@ -15,7 +15,7 @@ import (
 )
 
 // releasingPage has the table that maps versions to commits.
-const releasingPage = "docs/how-to/releasing.md"
+const releasingPage = "docs/contributing/releasing.md"
 
 // releasedCommits returns the commits in the version table of the releasing page, oldest first.
 func releasedCommits(t *testing.T) []string {
