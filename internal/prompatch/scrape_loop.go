@@ -45,9 +45,9 @@ type IdleLoop struct {
 // ScrapeLoop.Scrape is called, so no method of m waits for a scrape. Calls must not overlap with each
 // other, or with m.ApplyConfig or m.Stop.
 //
-// Why: a loop has its own ticker, so it can neither leave an interval to another node nor make up a
-// scrape that another node has missed. The manager also updates no job while any loop that it has
-// stopped still waits for a response.
+// Why: a loop has its own ticker, so it can neither leave an interval to another node nor run a
+// late scrape for one that another node has missed. The manager also updates no job while any loop
+// that it has stopped still waits for a response.
 //
 // Relies on: the fields that are named in this file, the signatures of the three functions above,
 // and the formula in Target.offset.

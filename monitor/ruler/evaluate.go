@@ -44,7 +44,7 @@ type groupState struct {
 	addedQueues uint64       // The value of alertRelay.addedQueues at the latest evaluation.
 	turn        *turn        // That of the running evaluation.
 	// mayHaveFetched is set if the latest evaluation may have waited for the samples of a former island.
-	// Readers keep those, so the slots that it has missed are cheap to make up. If they are not,
+	// Readers keep those, so the slots that it has missed are cheap to evaluate. If they are not,
 	// staysSlow is set until an evaluation takes less than half an interval.
 	mayHaveFetched, staysSlow bool
 	// migrated is set until the group's alerts have been restored from the data of a migrated
@@ -153,7 +153,7 @@ func (t *term) evaluate(ctx context.Context, g *rules.Group, ts time.Time, sched
 	t.evaluateUpTo(ctx, g, s, ts)
 }
 
-// evaluateUpTo evaluates the missed slots of g, if they are to be made up, and then the slot ts.
+// evaluateUpTo evaluates the missed slots of g, unless they are skipped, and then the slot ts.
 func (t *term) evaluateUpTo(ctx context.Context, g *rules.Group, s *groupState, ts time.Time) {
 	duringMerge := !t.islandMode && t.mergePending()
 	onlyFetched := s.mayHaveFetched && !s.staysSlow && !s.behind

@@ -116,7 +116,7 @@ func (t *term) oldestValidResolution(now time.Time) time.Time {
 func (t *term) firstScrapeDelay() time.Duration {
 	global := t.config.Load().conf.GlobalConfig
 	interval := time.Duration(global.ScrapeInterval)
-	if t.islandMode { // A new island makes up the missed scrapes at once.
+	if t.islandMode { // A new island runs its late scrapes at once.
 		return min(interval, discoveryDelay+time.Duration(global.ScrapeTimeout))
 	}
 	return interval

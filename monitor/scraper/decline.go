@@ -34,7 +34,7 @@ type scrapeState struct {
 	// SourcesHash is the hash of the list at sourcesPath.
 	SourcesHash string `json:"sources_hash,omitempty"`
 	Spreads     bool   `json:"spreads,omitempty"` // See Options.Mode.
-	// MakesUp is true if the node serves takeoverPath and makes up missed scrapes.
+	// MakesUp is true if the node serves takeoverPath and runs missed scrapes late.
 	MakesUp bool `json:"makes_up,omitempty"`
 }
 

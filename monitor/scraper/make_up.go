@@ -14,14 +14,14 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 )
 
-// A make-up is an ordinary scrape that starts late, with its real time and its whole timeout. If it
-// runs into the next interval, the next scrape waits for it.
+// A late scrape replaces a missed one. It is an ordinary scrape, with its real time and its whole
+// timeout. If it runs into the next interval, the next scrape waits for it.
 
 const (
-	// makeUpSpacing is the least time between the starts of two make-ups.
+	// makeUpSpacing is the least time between the starts of two late scrapes.
 	makeUpSpacing = 2 * time.Millisecond
-	// minScrapeDistance is the least time from a make-up to the next scheduled scrape. Closer samples
-	// would distort irate, and an island merge could not tell their intervals apart.
+	// minScrapeDistance is the least time from a late scrape to the next scheduled one. Closer
+	// samples would distort irate, and an island merge could not tell their intervals apart.
 	minScrapeDistance = 300 * time.Millisecond
 	// catchUpTimeout limits the wait for the last scrapes that the former owner has committed.
 	catchUpTimeout = 500 * time.Millisecond
@@ -36,9 +36,9 @@ type missedScrape struct {
 	hasTurn      bool // Protected by schedule.mu.
 }
 
-// makeUps holds what the make-ups of a node share.
+// makeUps holds what the late scrapes of a node share.
 type makeUps struct {
-	turn            chan struct{} // Full while a make-up is about to start.
+	turn            chan struct{} // Full while a late scrape is about to start.
 	started, failed prometheus.Counter
 }
 
@@ -61,12 +61,12 @@ func (s *schedule) makeUpFailed(l *loop, reason string) {
 		return // The next owner takes over.
 	}
 	s.makeUps.failed.Inc()
-	if s.peers.logLimiter.Allow("make-up") {
-		s.logger.Info("Could not make up a missed scrape", "job", l.id.job, "reason", reason)
+	if s.peers.logLimiter.Allow("late scrape") {
+		s.logger.Info("Could not replace a missed scrape with a late scrape", "job", l.id.job, "reason", reason)
 	}
 }
 
-// awaitMakeUp returns when the make-up may start, is not needed, or has missed its interval.
+// awaitMakeUp returns when the late scrape may start, is not needed, or has missed its interval.
 func (s *schedule) awaitMakeUp(t *scheduledTarget, l *loop, m *missedScrape) {
 	ctx, cancel := context.WithDeadline(s.ctx, l.latestStart(m.due))
 	defer cancel()
@@ -124,8 +124,8 @@ func (s *schedule) awaitFormerOwner(ctx context.Context, l *loop, m *missedScrap
 	cluster.Sleep(ctx, time.Until(m.due.Add(min(took, l.Interval-took))))
 }
 
-// awaitTurn starts make-ups one by one, and only when the running scrapes leave a CPU free. Those of
-// a failed node would otherwise all compete for memory and CPU time at once. The next one waits
+// awaitTurn starts late scrapes one by one, and only when the running scrapes leave a CPU free.
+// Those of a failed node would otherwise all compete for memory and CPU time. The next one waits
 // until awaitMore has returned.
 func (s *schedule) awaitTurn(ctx context.Context, awaitMore func()) {
 	select {

@@ -27,7 +27,7 @@ import (
 //
 // A node that may be the cause, as with a stale token, has to learn whether it still is. It takes one
 // target of the job back on trial. If that scheduled scrape fails too, the failure is not stored, and
-// the other node makes up the scrape. If it succeeds, the job's other targets return on trial.
+// the other node runs a late scrape. If it succeeds, the job's other targets return on trial.
 
 const (
 	// trialBackoff is the time between the failed trials of a job, in addition to its interval.
@@ -70,7 +70,7 @@ func wasTurnedAway(err error) bool {
 	return accessDenied.MatchString(err.Error())
 }
 
-// trialTimeout returns a timeout that leaves another node the time to make up the scrape. usual is
+// trialTimeout returns a timeout that leaves another node the time for a late scrape. usual is
 // the duration of that node's scrapes.
 func trialTimeout(l *loop, usual time.Duration) time.Duration {
 	return min(l.Timeout, max(time.Second, l.Interval/5, min(2*usual, l.Interval*3/4)))
@@ -84,7 +84,7 @@ type failure struct {
 	err      error
 	at       time.Time // The timestamp of the scrape.
 	epoch    uint64
-	wasTrial bool // Whether it was a trial, and the result of the make-up is not known yet.
+	wasTrial bool // Whether it was a trial, and the late scrape has no result yet.
 
 	nextCheck time.Time // When to look for the results of other nodes.
 	served    bool      // Whether another node has succeeded since.
@@ -160,7 +160,7 @@ type evidence struct {
 	*inventory
 	standing
 	lastValue func(series labels.Labels, after time.Time) (float64, bool)
-	// allowTrials is false if no peer would make up a failed trial.
+	// allowTrials is false if no peer would run a late scrape after a failed trial.
 	allowTrials bool
 }
 

@@ -247,7 +247,7 @@ func (s *schedule) finish(a *attempt, state outcome) {
 		return
 	}
 	t.last.State, t.last.Report = state, a.report
-	// A make-up is not repeated, so that it cannot feed an overload.
+	// A late scrape is not repeated, so that it cannot feed an overload.
 	if state == scrapeInterrupted && !a.isMakeUp && t.done.Equal(a.due) {
 		t.epoch, t.done = 0, time.Time{}
 		signal(t.wake)

@@ -18,7 +18,7 @@
 //     (sources.go).
 //
 // The owner decides when to scrape (schedule.go). A new owner first asks its peers, so that the target
-// gets one request per interval (takeover.go), and makes up a scrape that was missed (make_up.go). If
+// gets one request per interval (takeover.go), and runs a missed scrape late (make_up.go). If
 // two nodes scrape anyway, the state machine keeps the first scrape of each interval. The leader
 // writes the final stale markers of a target that no live node has (ended.go).
 //

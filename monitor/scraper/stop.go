@@ -28,7 +28,7 @@ const (
 
 // Stop hands this node's targets over to the other nodes and stops scraping. It keeps scraping
 // until they have had time to take over, and writes no stale markers. It commits the scrapes that
-// finish before the deadline of ctx, and the new owners make up the others. Later calls do nothing.
+// finish before the deadline of ctx, and the new owners run the others late. Later calls do nothing.
 func (s *Scraper) Stop(ctx context.Context) error {
 	if s.stopping.Swap(true) {
 		return nil

@@ -18,7 +18,7 @@ import (
 
 // The nodes learn of a new assignment at different times, and a scrape can be in flight for most of
 // its interval. A new owner therefore asks its peers before it acquires a target. It waits while one
-// of them still scrapes the target, and makes up the current interval if none has.
+// of them still scrapes the target, and runs a late scrape if none has in the current interval.
 
 const (
 	// takeoverPath is the peer endpoint that takes a takeoverQuery and returns a takeoverReport.

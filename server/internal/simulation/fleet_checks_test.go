@@ -100,7 +100,7 @@ func (f *fleet) check(stored map[string][]sample) {
 		for _, class := range []string{"frequent", "rare"} {
 			up = append(up, stored[labels.FromStrings("__name__", "up", "fleet", class, "instance", instance, "job", e.name).String()]...)
 		}
-		// A make-up may wait for the request that it replaces, and then needs its own time.
+		// A late scrape may wait for the request that it replaces, and then needs its own time.
 		completion := 2*e.timeout + 10*time.Second
 		for due := f.start.Truncate(e.interval).Add(e.offset); time.Since(due) > completion; due = due.Add(e.interval) {
 			worst := f.worst(due, due.Add(completion))

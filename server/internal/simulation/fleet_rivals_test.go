@@ -100,7 +100,7 @@ func TestFleetMergesScrapesOfOneWayIsland(t *testing.T) {
 	})
 }
 
-// A slow target returns to a former island while its interim owner is still busy with a make-up, and so
+// A slow target returns to a former island while its interim owner still runs a late scrape, and so
 // has not begun the current interval.
 func TestFleetReturnsSlowTargetToFormerIsland(t *testing.T) {
 	withFleet(t, func(s *injection) {

@@ -20,7 +20,7 @@ import (
 func TestUnsentSamples(t *testing.T) {
 	inWorld(t, 1, 1, func(w *world) {
 		w.withGrayCluster(grayCluster{3, scrapeInterval, grayRules}, func(g *grayRun) {
-			// No other node can make up for the scrapes of this job.
+			// No other node can scrape this job instead.
 			w.editConfig = func(m *machine, c *config.Config) {
 				g.applySetup(m, c)
 				local, err := config.Load("scrape_configs: [{job_name: machine, scrape_interval: 15s, static_configs: [{targets: ['localhost:9100']}]}]",
