@@ -5,6 +5,7 @@ import { useEffect, useMemo, useState } from 'preact/hooks';
 import { APIError, type Params } from '../api';
 import { DescriptionList, Dialog, Notice, Series, Time } from '../components';
 import * as f from '../format';
+import { TimeField } from '../query/picker';
 import { localTime } from '../settings';
 import type { Labels } from '../types';
 import { Failure, post, useRequest } from './request';
@@ -101,14 +102,8 @@ export function DeleteSeries({ onChange }: { onChange: () => void }) {
           <textarea name="selectors" class="mono" rows={2} required spellcheck={false} placeholder={'up{job="old"}'} />
         </label>
         <div class="row">
-          <label class="labelled">
-            Start ({zone})
-            <input name="start" placeholder="Oldest sample" />
-          </label>
-          <label class="labelled">
-            End ({zone})
-            <input name="end" placeholder="Newest sample" />
-          </label>
+          <TimeField label={`Start (${zone})`} local={local} name="start" placeholder="Oldest sample" />
+          <TimeField label={`End (${zone})`} local={local} name="end" placeholder="Newest sample" />
         </div>
         <div class="row">
           <button type="submit" class="btn" disabled={request.busy}>

@@ -103,11 +103,14 @@ function HealthSummary({ findings }: { findings: Finding[] }) {
 function RolloutSummary({ cluster: { configuration: c } }: { cluster: Cluster }) {
   if (!c) return null;
   const agreeing = c.nodes.filter((n) => n.state === 'agrees').length;
+  // During an outage, the count alone would suggest that the configurations differ.
+  const unknown = c.nodes.filter((n) => n.state === 'unreachable' || n.state === 'pending').length;
+  const rest = unknown ? `, and ${f.plural(unknown, 'is', 'are')} unreachable or pending` : '';
   return (
     <p class="dim">
       Configuration in effect: {c.in_effect ? <span class="mono">{c.in_effect}</span> : "each node's own"}.{' '}
       {c.version ? `Pushed version ${c.version}. ` : ''}
-      {c.agreed ? 'All nodes agree.' : `${agreeing} of ${f.plural(c.nodes.length, 'node')} agree.`}
+      {c.agreed ? 'All nodes agree.' : `${agreeing} of ${f.plural(c.nodes.length, 'node')} agree${rest}.`}
     </p>
   );
 }

@@ -7,6 +7,7 @@ import { call, isAbort, type Params } from '../api';
 import { ServedBy, type Column, Copy, Notice, RequestStatus, Table, Time } from '../components';
 import * as f from '../format';
 import { useData } from '../hooks';
+import { TimeField } from '../query/picker';
 import { base } from '../router';
 import type { RuleGroup } from '../types';
 
@@ -131,14 +132,8 @@ export default function BackfillPage() {
             </label>
           )}
           <div class="row">
-            <label class="labelled">
-              Start (age or UTC time)
-              <input name="start" required placeholder="30d or 2026-01-31" />
-            </label>
-            <label class="labelled">
-              End (age or UTC time)
-              <input name="end" placeholder="now" />
-            </label>
+            <TimeField label="Start (age or UTC time)" local={false} name="start" required placeholder="30d or 2026-01-31" />
+            <TimeField label="End (age or UTC time)" local={false} name="end" placeholder="now" />
           </div>
           <div class="row">
             <button type="submit" class="btn" disabled={backfill.busy}>

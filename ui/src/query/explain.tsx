@@ -88,7 +88,7 @@ function useCosts(rows: Row[] | undefined, time: number): Cost[] {
 }
 
 export function Explain({ panel, runCount, onCopy }: TabProps & { onCopy: (change: { expr: string; tab?: 'table' }) => void }) {
-  const tree = useRun<Node & { stats?: undefined }>('/parse_query', () => (panel.expr ? { query: panel.expr } : null), [panel.expr]);
+  const tree = useRun<Node>('/parse_query', () => (panel.expr ? { query: panel.expr } : null), [panel.expr]);
   const rows = useMemo(() => tree.response && flatten(tree.response.data), [tree.response]);
   // The first response may correct the server's time.
   const time = useMemo(() => panel.end ?? serverNow(), [panel.end, tree.response, runCount]);

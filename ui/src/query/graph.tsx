@@ -21,9 +21,10 @@ import { longer, TimeInput, RangeInput, shorter } from './time';
 
 export function GraphTab({ panel, runCount, onChange }: TabProps) {
   const step = rangeStep(panel);
+  const [stats, setStats] = useState(false);
   const run = useResponse(
-    (signal) => (panel.expr ? fetchGraph({ expr: panel.expr, end: panel.end, range: panel.range, step }, signal) : null),
-    [panel.expr, panel.end, panel.range, step, runCount],
+    (signal) => (panel.expr ? fetchGraph({ expr: panel.expr, end: panel.end, range: panel.range, step, stats }, signal) : null),
+    [panel.expr, panel.end, panel.range, step, stats, runCount],
   );
   const result = run.response?.data.result;
   const onlyHistograms = !!result?.length && result.every((s) => s.histograms && !s.values);
@@ -70,9 +71,13 @@ export function GraphTab({ panel, runCount, onChange }: TabProps) {
         </label>
       </div>
       <div class="controls">
-        <QueryStatus run={run} series={result?.length} />
+        <QueryStatus run={run} series={result?.length} read={run.response?.data.samplesRead} />
         {result && result.length > 0 && (
-          <span class="end">
+          <span class="end row">
+            <label class="check dim" title="Shows how many samples the query reads. This bypasses the result cache.">
+              <input type="checkbox" checked={stats} onChange={(e) => setStats(e.currentTarget.checked)} />
+              Count samples
+            </label>
             <button type="button" class="small" onClick={save}>
               Export CSV
             </button>

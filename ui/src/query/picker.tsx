@@ -5,14 +5,28 @@ import { useState } from 'preact/hooks';
 import { serverNow } from '../clock';
 import { Menu } from '../components';
 import * as f from '../format';
-import { localTime } from '../settings';
 
 interface Props {
   value: number | null; // In Unix milliseconds. null means now.
+  local: boolean; // Whether to show local time instead of UTC.
   onChange: (value: number) => void;
 }
 
-/** A button that opens a calendar and a field for the time of day, in the selected time zone. */
+/** A labelled text field of a form, which a picker can fill in. */
+export function TimeField({ label, local, ...input }: { label: string; local: boolean; name: string; placeholder: string; required?: boolean }) {
+  const [text, setText] = useState('');
+  return (
+    <div class="time-input time-field">
+      <label class="labelled">
+        {label}
+        <input {...input} value={text} onInput={(e) => setText(e.currentTarget.value)} />
+      </label>
+      <DateTimePicker value={f.parseTime(text, local) ?? null} local={local} onChange={(ms) => setText(f.time(ms, local))} />
+    </div>
+  );
+}
+
+/** A button that opens a calendar and a field for the time of day. */
 export function DateTimePicker(p: Props) {
   const icon = (
     <svg class="icon" viewBox="0 0 16 16" role="img" aria-label="Pick a date and time">
@@ -21,7 +35,7 @@ export function DateTimePicker(p: Props) {
   );
   return (
     <Menu class="picker" title="Pick a date and time" label={icon}>
-      {(close) => <Calendar value={p.value} onChange={(value) => (close(), p.onChange(value))} />}
+      {(close) => <Calendar value={p.value} local={p.local} onChange={(value) => (close(), p.onChange(value))} />}
     </Menu>
   );
 }
@@ -32,8 +46,7 @@ const monthName = new Intl.DateTimeFormat('en-US', { month: 'long', year: 'numer
 /** Returns a day of the month that is monthsLater after that of date. Days are dates in UTC. */
 const dayOfMonth = (date: Date, monthsLater: number, day: number) => new Date(Date.UTC(date.getUTCFullYear(), date.getUTCMonth() + monthsLater, day));
 
-function Calendar({ value, onChange }: Props) {
-  const local = localTime.use();
+function Calendar({ value, local, onChange }: Props) {
   const [initialDate, initialTime] = f.time(value ?? serverNow(), local).split(' ');
   const [date, setDate] = useState(initialDate);
   const [time, setTime] = useState(initialTime);
@@ -43,11 +56,11 @@ function Calendar({ value, onChange }: Props) {
   const firstColumn = month.getUTCDay() || 7;
   const picked = time ? f.parseTime(`${date} ${time}`, local) : undefined;
   const apply = (e: Event) => {
-    e.preventDefault();
+    e.preventDefault(); // Enter would submit the form around a TimeField.
     if (picked !== undefined) onChange(picked);
   };
   return (
-    <form class="calendar" onSubmit={apply}>
+    <div class="calendar">
       <div class="month">
         <button type="button" class="quiet" aria-label="Previous month" onClick={() => setMonth(dayOfMonth(month, -1, 1))}>
           ‹
@@ -71,11 +84,13 @@ function Calendar({ value, onChange }: Props) {
       </div>
       <div class="month">
         <label class="check">
-          <input type="time" step={1} aria-label="Time of day" required value={time} onInput={(e) => setTime(e.currentTarget.value)} />
+          <input type="time" step={1} aria-label="Time of day" value={time} onInput={(e) => setTime(e.currentTarget.value)} onKeyDown={(e) => e.key === 'Enter' && apply(e)} />
           {local ? 'Local' : 'UTC'}
         </label>
-        <button class="btn main">Apply</button>
+        <button type="button" class="btn main" disabled={picked === undefined} onClick={apply}>
+          Apply
+        </button>
       </div>
-    </form>
+    </div>
   );
 }

@@ -106,6 +106,7 @@ export function plot(parent: HTMLElement, o: PlotOptions): Plot {
           size: (_u, values) => 14 + 8 * Math.max(3, ...(values ?? []).map((v) => v.length)),
         },
       ],
+      padding: [null, 32, null, null], // Half of a time label can lie beyond the right edge.
       focus: { alpha: focusable ? 0.25 : 1 },
       cursor: {
         drag: { x: true, y: false, setScale: false },

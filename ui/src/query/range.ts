@@ -5,7 +5,7 @@
 import { call, type APIResponse, type Params } from '../api';
 import { serverNow } from '../clock';
 import { selector } from '../format';
-import type { QueryData, RangeData, RangeSeries } from '../types';
+import type { QueryData, RangeData, RangeSeries, Stats } from '../types';
 
 /** The maximum number of series in a graph. More would be slow to draw and impossible to read. */
 const maxLines = 1000;
@@ -18,6 +18,7 @@ export interface GraphRequest {
   end: number | null; // In Unix milliseconds. null means now.
   range: number; // In milliseconds.
   step: number; // In milliseconds.
+  stats: boolean; // Whether to count the samples read, which bypasses the result cache.
 }
 
 /** The times of a graph's points, in Unix seconds. The last interval can be shorter than step. */
@@ -29,6 +30,7 @@ export interface Steps {
 export interface GraphData {
   result: RangeSeries[];
   steps: Steps;
+  samplesRead?: number;
 }
 
 /** Returns the index of the point at time t. */
@@ -42,8 +44,8 @@ export function indexOf({ times, step }: Steps, t: number): number {
  * hours old. So the point at the end comes from an instant query.
  */
 export async function fetchGraph(r: GraphRequest, signal: AbortSignal): Promise<APIResponse<GraphData>> {
-  // The requests do not ask for statistics, because that bypasses the result cache.
-  const post = <T>(path: string, params: Params) => call<T>(path, { ...params, limit: maxLines }, { method: 'POST', signal });
+  const stats = r.stats ? 'true' : undefined;
+  const post = <T>(path: string, params: Params) => call<T>(path, { ...params, stats, limit: maxLines }, { method: 'POST', signal });
   // Such an expression must be evaluated in one piece, so the instant query only reads the clock.
   const inOnePiece = usesRange.test(r.expr);
   const instant = await post<QueryData>('/query', { query: inOnePiece ? 'time()' : r.expr, time: r.end === null ? undefined : r.end / 1000 });
@@ -59,16 +61,20 @@ export async function fetchGraph(r: GraphRequest, signal: AbortSignal): Promise<
 
   const times = Array.from({ length: intervals + 1 }, (_, i) => (start + i * step) / 1000);
   const steps = { times, step: step / 1000 };
-  if (lastStep === end) return { ...ranged, data: { ...ranged.data, steps } };
+  const samplesRead = r.stats ? (samplesOf(ranged.data) ?? 0) + (samplesOf(instant.data) ?? 0) : undefined;
+  if (lastStep === end) return { ...ranged, data: { result: ranged.data.result, steps, samplesRead } };
   times.push(end / 1000);
   return {
-    data: { result: append(ranged.data.result, newest), steps },
+    data: { result: append(ranged.data.result, newest), steps, samplesRead },
     warnings: union(ranged.warnings, instant.warnings),
     infos: union(ranged.infos, instant.infos),
     node: union([ranged.node], [instant.node]).join(' and '),
     local: ranged.local || instant.local,
   };
 }
+
+/** Returns the number of samples that a query has read, if its response has statistics. */
+export const samplesOf = (data?: { stats?: Stats }) => data?.stats?.samples?.totalQueryableSamples;
 
 const union = (a: string[], b: string[]) => [...new Set([...a, ...b])];
 

@@ -6,7 +6,6 @@ import { call, isAbort, message, type APIResponse, type Params } from '../api';
 import * as f from '../format';
 import { LocalAnswer, Notice, ServedBy } from '../components';
 import { showNotices } from '../settings';
-import type { Stats } from '../types';
 
 export interface Run<T> {
   response?: APIResponse<T>; // The latest response. It is kept while the next query runs.
@@ -44,10 +43,8 @@ export function useResponse<T>(send: (signal: AbortSignal) => Promise<APIRespons
   return state;
 }
 
-const samples = (s?: Stats) => s?.samples?.totalQueryableSamples;
-
 /** Shows the error, or the warnings, notices and statistics, of a query. */
-export function QueryStatus({ run, series }: { run: Run<object & { stats?: Stats }>; series?: number }) {
+export function QueryStatus({ run, series, read }: { run: Run<unknown>; series?: number; read?: number }) {
   const notices = showNotices.use();
   if (run.error) {
     return (
@@ -57,7 +54,6 @@ export function QueryStatus({ run, series }: { run: Run<object & { stats?: Stats
     );
   }
   const { response } = run;
-  const read = samples(response?.data.stats);
   return (
     <>
       <LocalAnswer of={response} />

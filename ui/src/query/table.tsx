@@ -8,6 +8,7 @@ import type { InstantSeries, Labels, QueryData } from '../types';
 import { HistogramChart } from './histogram';
 import { csv, download } from './csv';
 import type { Panel } from './panels';
+import { samplesOf } from './range';
 import { QueryStatus, useRun } from './run';
 import { TimeInput } from './time';
 
@@ -34,7 +35,7 @@ export function TableTab({ panel, runCount, onChange }: TabProps) {
     <>
       <div class="controls">
         <TimeInput label="Evaluation time" value={panel.end} step={panel.range / 2} onChange={(end) => onChange({ end })} />
-        <QueryStatus run={run} series={rows?.length} />
+        <QueryStatus run={run} series={rows?.length} read={samplesOf(data)} />
         {rows && rows.length > 0 && (
           <span class="end row">
             <button type="button" class="small" onClick={save}>

@@ -51,7 +51,7 @@ export function TimeInput({ value, step, label, onChange }: { value: number | nu
           </button>
         )}
       </span>
-      <DateTimePicker value={value} onChange={onChange} />
+      <DateTimePicker value={value} local={local} onChange={onChange} />
     </div>
   );
 }
