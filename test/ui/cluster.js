@@ -186,6 +186,7 @@ alerting:
   alertmanagers: [{static_configs: [{targets: ['127.0.0.1:${alertmanager}']}]}]
 scrape_configs:
 - job_name: deucalion
+  scrape_interval: 4s # These scrapes take most of the nodes' CPU time.
   scrape_native_histograms: true
   metrics_path: ${prefix}/metrics
   static_configs: [{targets: [${web.map((p) => `'127.0.0.1:${p}'`)}]}]

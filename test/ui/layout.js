@@ -78,8 +78,11 @@ async function findFaults() {
     [top, bottom] = [top + margin, bottom - margin];
     for (let e = node.parentElement; e !== document.documentElement; e = e.parentElement) {
       const style = getComputedStyle(e);
-      if (style.overflowX === 'visible' && !e.matches('body, .card, .notice, .panel')) continue;
+      // A menu may extend beyond the card that it belongs to.
+      const isFrame = e === document.body || (root.contains(e) && e.matches('.card, .notice, .panel'));
+      if (style.overflowX === 'visible' && !isFrame) continue;
       const box = e.getBoundingClientRect();
+      if (e === document.body) box.height = document.documentElement.scrollHeight; // A menu can lengthen the page.
       const hidden = Math.max(box.left - left, right - box.right, box.top - top, bottom - box.bottom);
       const onPurpose = /auto|scroll/.test(style.overflowX) || style.textOverflow === 'ellipsis';
       if (hidden > tolerance && !onPurpose) faults.add(`${quote(node.data)} is clipped by ${e.localName}.${e.className}`);

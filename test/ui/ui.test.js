@@ -10,7 +10,7 @@ import { createRequire } from 'node:module';
 import os from 'node:os';
 import path from 'node:path';
 import { after, before, test } from 'node:test';
-import { chromium } from 'playwright-core';
+import { Browser } from './browser.js';
 import { binary, Cluster, freePorts, Node, until } from './cluster.js';
 import { layoutFaults, lengthen, useLongNames } from './layout.js';
 
@@ -36,31 +36,22 @@ const pages = {
 };
 
 let dir, cluster, browser, follower;
-const pageErrors = []; // Collected from all pages and checked by the last test.
 
-/**
- * Opens a page in a new browser context. Script errors, Content-Security-Policy violations and
- * requests to other hosts are recorded in pageErrors.
- */
-async function open(where, options = {}) {
-  const context = await browser.newContext({ viewport: { width: 1280, height: 800 }, acceptDownloads: true, ...options });
-  const page = await context.newPage();
-  page.setDefaultTimeout(60_000);
-  page.on('pageerror', (e) => pageErrors.push(`${page.url()}: ${e.stack}`));
-  page.on('console', (m) => /Content.Security.Policy/i.test(m.text()) && pageErrors.push(`${page.url()}: ${m.text()}`));
-  page.on('request', (r) => {
-    const url = new URL(r.url());
-    if (/^http/.test(url.protocol) && url.hostname !== '127.0.0.1') pageErrors.push(`${page.url()} requested ${url}`);
-  });
-  await page.goto(/^(http|about)/.test(where) ? where : `${follower.url}/${where}`);
+async function load(page, where) {
+  if (where !== 'about:blank') await page.goto(where.startsWith('http') ? where : `${follower.url}/${where}`);
   return page;
 }
 
-/** Closes a page. Pages poll, so a route handler may be running, and would throw without its context. */
-async function close(page) {
-  await page.unrouteAll({ behavior: 'ignoreErrors' });
-  await page.context().close();
-}
+/** Opens a URL, or a page of the follower, in the shared window. options are viewport and colorScheme. */
+const open = async (where, options) => load(await browser.sharedPage(options), where);
+
+/** Is like open, for a test that needs an empty cache, other options, or its own clock or scripts. */
+const openIsolated = async (where, options) => load(await browser.newPage(options), where);
+
+const close = (page) => browser.release(page);
+
+/** Makes a page fetch the cluster's status now, instead of at its next poll. */
+const pollNow = (page) => page.evaluate(() => document.dispatchEvent(new Event('visibilitychange')));
 
 /** Opens another page without loading the scripts again, which would take much longer. */
 async function navigate(page, where) {
@@ -81,10 +72,7 @@ before(async () => {
   assert.match(html, /name="deucalion-ui" content="built"/, 'The binary was built without the web UI. Run "npm ci && npm run build" in ui/, then build it again.');
   const leader = await cluster.leader();
   follower = cluster.nodes.find((n) => n !== leader);
-  browser = await chromium.launch({
-    executablePath: process.env.CHROMIUM || '/usr/bin/chromium',
-    args: ['--no-sandbox', '--disable-gpu', '--disable-background-networking', '--disable-component-update', '--host-resolver-rules=MAP * ~NOTFOUND , EXCLUDE 127.0.0.1'],
-  });
+  browser = await Browser.launch();
   await until('the alert fires', () => cluster.notified.length > 0);
   await until('native histograms are scraped', async () => {
     const { result } = await cluster.api(follower, '/query?query=prometheus_engine_query_duration_histogram_seconds');
@@ -105,7 +93,8 @@ test('every page loads, fits the viewport and is accessible', async () => {
     const page = await open('', options);
     assert.equal(new URL(page.url()).pathname, `${prefix}/query`);
     for (const [where, title] of Object.entries(pages)) {
-      await page.goto(`${follower.url}/${where}`);
+      assert.match(await (await fetch(`${follower.url}/${where}`)).text(), /name="deucalion-ui"/, where);
+      await navigate(page, where);
       await page.getByRole('heading', { level: 1, name: title, exact: true }).waitFor({ state: 'attached' });
       await until(`${where} has loaded`, async () => (await page.getByText('Loading…').count()) === 0);
       assert.equal(await page.locator('main .notice.bad').count(), 0, `${where}: ${await page.locator('main').innerText()}`);
@@ -120,7 +109,7 @@ test('every page loads, fits the viewport and is accessible', async () => {
 
 /** Asserts that axe finds no serious or critical accessibility violations on the page. */
 async function accessible(page, name, rules = ['wcag2a', 'wcag2aa', 'wcag21a', 'wcag21aa']) {
-  await page.evaluate(axe);
+  if (!(await page.evaluate(() => 'axe' in window))) await page.evaluate(axe);
   const { violations } = await page.evaluate((runOnly) => window.axe.run(document, { runOnly, resultTypes: ['violations'] }), rules);
   const bad = violations.filter((v) => v.impact === 'serious' || v.impact === 'critical');
   assert.deepEqual(bad.map((v) => `${v.id}: ${v.nodes.slice(0, 3).map((n) => `${n.html} ${n.failureSummary}`).join(' | ')}`), [], name);
@@ -241,8 +230,8 @@ const lastValue = async (page) => Number((await exportedRows(page)).at(-1).at(-1
 
 test('a graph ends at the newest sample, and its other points come from the result cache', async () => {
   const began = Date.now() / 1000;
-  const page = await open('about:blank');
-  const graph = (expr, more) => page.goto(`${follower.url}/${query({ expr, tab: 'graph', range_input: '1y', ...more })}`);
+  const page = await open('query');
+  const graph = (expr, more) => navigate(page, query({ expr, tab: 'graph', range_input: '1y', ...more }));
   // The step is 35 hours, and the cluster is a minute old.
   await graph('timestamp(app_build_info)');
   assert.ok((await lastValue(page)) > began - 60);
@@ -252,6 +241,8 @@ test('a graph ends at the newest sample, and its other points come from the resu
   const earlier = await reused();
   await Promise.all([page.waitForResponse('**/query_range'), page.getByRole('button', { name: 'Execute' }).click()]);
   assert.ok((await reused()) - earlier > 200);
+  await page.getByLabel('Count samples').check();
+  await page.getByText(/ [1-9]\d* samples? read/).waitFor();
 
   await graph('time()');
   assert.ok((await lastValue(page)) >= began);
@@ -267,7 +258,7 @@ test('a graph ends at the newest sample, and its other points come from the resu
 test('a browser with a wrong clock gets a warning, and current data', async () => {
   for (const [minutes, direction] of [[6.5, 'ahead of'], [-90.5, 'behind']]) {
     const began = Date.now() / 1000;
-    const page = await open('about:blank');
+    const page = await openIsolated('about:blank');
     await page.clock.setSystemTime(Date.now() + minutes * 60_000);
     await page.goto(`${follower.url}/${query({ expr: 'timestamp(app_build_info)', tab: 'table' })}`);
     await page.getByText(new RegExp(`Your browser's clock is (6m ..s|1h 30m) ${direction} the server's`)).waitFor();
@@ -288,7 +279,7 @@ test('a browser with a wrong clock gets a warning, and current data', async () =
 });
 
 test('the picker sets a date and time in the selected time zone', async () => {
-  const page = await open(query({ expr: 'time()', tab: 'table', end_input: '2024-03-31 14:05:09' }), { timezoneId: 'Asia/Tokyo' });
+  const page = await openIsolated(query({ expr: 'time()', tab: 'table', end_input: '2024-03-31 14:05:09' }), { timezoneId: 'Asia/Tokyo' });
   const button = (name) => page.getByRole('button', { name, exact: true });
   await button('Pick a date and time').click();
   await page.getByRole('button', { name: '31 March 2024', pressed: true }).waitFor();
@@ -311,7 +302,7 @@ test('the picker sets a date and time in the selected time zone', async () => {
 });
 
 test('the labels of the Y axis differ, however close their values are', async () => {
-  const page = await open('about:blank');
+  const page = await openIsolated('about:blank');
   await page.addInitScript(() => {
     const { fillText } = CanvasRenderingContext2D.prototype;
     window.labels = new Map();
@@ -385,6 +376,7 @@ test("links to other nodes use their advertised names, and the status page has t
   const url = `http://${name}.example.com:9090${prefix}/cluster`;
   assert.equal(await page.getByRole('article', { name: `Node ${name}` }).getByRole('link', { name: 'Open web UI' }).getAttribute('href'), url);
   await page.route('**/api/v1/cluster', (route) => route.abort());
+  await pollNow(page);
   assert.equal(await page.getByRole('alert').getByRole('link', { name }).getAttribute('href'), url);
   await close(page);
 });
@@ -465,6 +457,11 @@ test('with long names, no page has clipped text, overlaps or columns that wrap i
     widths.reverse(); // Saves a resize.
   }
   assert.equal(faults.length, 0, faults.join('\n'));
+
+  await page.setViewportSize({ width: 1280, height: 800 });
+  await navigate(page, 'rules');
+  const ruleName = page.locator('.rule .name', { hasText: lengthen('code:app_requests:rate1m') });
+  assert.ok((await ruleName.boundingBox()).height < 30, "a rule's name wraps, although its row has room");
   await close(page);
 });
 
@@ -862,6 +859,33 @@ test('the admin forms explain bad input, an old node, a missing role and a disab
   await close(page);
 });
 
+test('the picker fills in the times of the delete and backfill forms, and does not submit them', async () => {
+  const page = await openIsolated('tsdb-status', { timezoneId: 'Asia/Tokyo', viewport: { width: 390, height: 844 } });
+  const calls = [];
+  await page.route('**/api/v1/admin/**', (route) => (calls.push(new URLSearchParams(route.request().postData()).get('end')), route.abort()));
+  await page.getByTitle('Settings').click();
+  await page.getByLabel('Local time (').check();
+  await page.keyboard.press('Escape');
+  // Only the delete form is in local time.
+  for (const [where, submit, sent] of [['tsdb-status', 'Preview', '1709136123'], ['backfill', 'Start backfill', '2024-02-29 01:02:03']]) {
+    await navigate(page, where);
+    await page.locator('textarea').fill('up');
+    await page.getByLabel('Start (').fill('2024-01-01');
+    await page.getByLabel('End (').fill('2024-02-10 20:00');
+    await page.getByTitle('Pick a date and time').last().click();
+    assert.deepEqual(await layoutFaults(page), []);
+    assert.equal(await page.getByLabel('Time of day').inputValue(), '20:00:00');
+    await page.getByLabel('29 February 2024').click();
+    await page.getByLabel('Time of day').fill('01:02:03');
+    await page.keyboard.press('Enter');
+    await until('the field is filled in', async () => (await page.getByLabel('End (').inputValue()) === '2024-02-29 01:02:03');
+    await page.getByRole('button', { name: submit }).click();
+    await page.getByText(/^The (preview|backfill) failed/).waitFor();
+    assert.deepEqual(calls.splice(0), [sent]);
+  }
+  await close(page);
+});
+
 test('the clean form warns before it ends the undo window', async () => {
   const { page, form, calls, dialog } = await openAdminForm('Clean tombstones');
   const end = Date.UTC(2030, 5, 15);
@@ -991,12 +1015,14 @@ test('HA replicas are listed, and marked as silent unless all are silent', async
     json.data.senders = senders;
     await route.fulfill({ response, json });
   });
+  await pollNow(page);
   const table = page.getByRole('region', { name: 'HA replicas' });
   await table.getByRole('row', { name: /^a \d+s ago 1.234$/ }).waitFor();
   await table.getByRole('row', { name: `${long} silent 1h 00m ago 0` }).waitFor();
   assert.ok((await page.evaluate(() => document.documentElement.scrollWidth - innerWidth)) <= 0);
   await accessible(page, 'senders');
   senders = senders.map((s) => ({ ...s, newest: now - 36e5 })); // Now all replicas are silent.
+  await pollNow(page);
   await until('no replica is marked', async () => (await table.getByText('silent').count()) === 0);
   await close(page);
 });
@@ -1010,6 +1036,7 @@ test('a settings mismatch is reported for the affected node', async () => {
     json.data.nodes.find((n) => n.id === 'n2').settings_differences = [{ setting: 'web.remote-write-receiver.replica-label', value: 'not set', in_effect: 'replica' }];
     await route.fulfill({ response, json });
   });
+  await pollNow(page);
   await page.getByText('n2 differs from the cluster-wide settings in web.remote-write-receiver.replica-label.').waitFor();
   await page.getByRole('article', { name: 'Node n2' }).getByText('not set on this node, replica in effect').waitFor();
   assert.ok((await page.evaluate(() => document.documentElement.scrollWidth - innerWidth)) <= 0);
@@ -1031,6 +1058,7 @@ test('a rollout shows the configuration in effect and the sections that differ',
     ];
     await route.fulfill({ response, json });
   });
+  await pollNow(page);
   await page.getByText('n2 differs from the configuration in effect in rule_files and scrape_configs.').waitFor();
   await page.getByText('The last reload failed on n3').waitFor();
   await page.getByText('1 of 3 nodes agree.').waitFor();
@@ -1055,6 +1083,7 @@ test('a degraded node is shown with the reason, detail and duration', async () =
     json.data.nodes.find((n) => n.id === 'n2').degraded = degraded;
     await route.fulfill({ response, json });
   });
+  await pollNow(page);
   await page.getByText('n2 is degraded: slow_fsync and cannot_notify.').waitFor();
   assert.equal(await page.getByText(/healthy/).count(), 0);
   const card = page.getByRole('article', { name: 'Node n2' });
@@ -1079,11 +1108,13 @@ test('a node without a quorum is not called up to date, and island mode is shown
     for (const n of json.data.nodes) Object.assign(n, n.id === 'n2' ? { role: 'follower', lag: 0, island } : { role: 'unreachable' });
     await route.fulfill({ response, json });
   });
+  await pollNow(page);
   const card = page.getByRole('article', { name: 'Node n2' });
   await card.getByText('no quorum').waitFor();
   assert.equal(await page.getByText('up to date').count(), 0);
   assert.equal(await card.getByText('Island mode').count(), 0);
   island = { since: new Date(Date.now() - 2 * 36e5).toISOString() };
+  await pollNow(page);
   await page.getByText('n2 is in island mode').waitFor();
   await card.getByText('for 2h').waitFor();
   await accessible(page, 'island');
@@ -1091,7 +1122,7 @@ test('a node without a quorum is not called up to date, and island mode is shown
 });
 
 test('the initial download is small, and 100 series of 1,000 points render quickly', async () => {
-  const page = await open('about:blank');
+  const page = await openIsolated('about:blank');
   let bytes = 0;
   page.on('response', async (r) => (bytes += new URL(r.url()).pathname.includes('/api/') ? 0 : (await r.request().sizes()).responseBodySize));
   await page.goto(`${follower.url}/${query({ expr: 'up', tab: 'table' })}`);
@@ -1194,6 +1225,7 @@ test('the UI links to the other nodes when its own node is killed', async () => 
   const page = await open('alerts');
   await page.getByText('AppRunning').waitFor();
   await follower.kill();
+  await pollNow(page);
   await page.getByText(`${follower.name} is unreachable.`).waitFor();
   const other = cluster.nodes.find((n) => n !== follower);
   await page.getByRole('link', { name: other.name, exact: true }).click();
@@ -1218,6 +1250,8 @@ test('without a quorum, the pages show the local data and say so', async () => {
     await page.getByText(`No quorum: this is the local data of ${survivor.name}.`).waitFor();
     await page.locator(result).first().waitFor();
   }
+  await navigate(page, 'cluster');
+  await page.getByText('0 of 3 nodes agree, and 3 are unreachable or pending.').waitFor();
   await page.getByRole('link', { name: 'Query' }).click();
   await page.locator('.cm-content').pressSequentially('app_build_i');
   await page.getByRole('option', { name: /app_build_info/ }).first().waitFor();
@@ -1242,12 +1276,13 @@ basic_auth_users: {admin: $2b$12$hNf2lSsxfm0.i4a.1kVpSOVyBCfIB51VRjgBUyv6kdnyTlg
   node.start();
   try {
     const options = { ignoreHTTPSErrors: true, httpCredentials: { username: 'admin', password: 'test' } };
-    const page = await until('the node serves the UI', () => open(`https://127.0.0.1:${web}/`, options));
+    const page = await openIsolated('about:blank', options);
+    await until('the node serves the UI', () => page.goto(`https://127.0.0.1:${web}/`));
     await page.goto(`https://127.0.0.1:${web}/cluster`);
     await page.getByText('This node is healthy.').first().waitFor();
     await close(page);
 
-    const linked = await open(`https://admin:test@127.0.0.1:${web}/${query({ expr: '6 * 7' })}`, { ignoreHTTPSErrors: true });
+    const linked = await openIsolated(`https://admin:test@127.0.0.1:${web}/${query({ expr: '6 * 7' })}`, { ignoreHTTPSErrors: true });
     await linked.getByText('42', { exact: true }).waitFor();
     await linked.getByRole('link', { name: 'Cluster' }).first().click();
     await linked.getByText('This node is healthy.').first().waitFor();
@@ -1257,4 +1292,4 @@ basic_auth_users: {admin: $2b$12$hNf2lSsxfm0.i4a.1kVpSOVyBCfIB51VRjgBUyv6kdnyTlg
   }
 });
 
-test('no page threw an error or contacted another host', () => assert.deepEqual(pageErrors, []));
+test('no page threw an error or contacted another host', () => assert.deepEqual(browser.errors, []));
