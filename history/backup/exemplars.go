@@ -6,11 +6,15 @@ package backup
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/golang/snappy"
 	"github.com/prometheus/common/model"
@@ -29,6 +33,81 @@ const (
 // writeLimit is the size of one request with exemplars or metadata. It is far below the server's
 // limit for the body, because a node with little memory rejects smaller requests too.
 var writeLimit = batch.Size{Count: 1000, Bytes: 1 << 20}
+
+// maxExemplarBytes limits the size of a backup's exemplars as JSON, because they are part of the
+// manifest, which every command reads into memory.
+var maxExemplarBytes int64 = 256 << 20
+
+// exemplarAges are the time ranges that a backup tries in turn if not all exemplars fit.
+var exemplarAges = []time.Duration{6 * time.Hour, time.Hour, 10 * time.Minute, time.Minute}
+
+var errTooManyExemplars = errors.New("too many exemplars")
+
+// newestExemplars returns all exemplars, or only recent ones if there are too many. Their number
+// must not fail the backup, because the samples would then have no backup either.
+func (t *backupRun) newestExemplars(ctx context.Context) ([]Exemplars, error) {
+	all, cause := t.node.readExemplars(ctx, time.Unix(0, 0))
+	if !errors.Is(cause, errTooManyExemplars) {
+		return all, cause
+	}
+	for _, age := range exemplarAges {
+		recent, err := t.node.readExemplars(ctx, time.Now().Add(-age))
+		if errors.Is(err, errTooManyExemplars) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		t.logger.Warn("The backup leaves out older exemplars", "older_than", model.Duration(age), "err", cause)
+		return recent, nil
+	}
+	t.logger.Warn("The backup leaves out all exemplars", "err", cause)
+	return nil, nil
+}
+
+// readExemplars returns the exemplars from start on. The error wraps errTooManyExemplars if they
+// exceed maxExemplarBytes, or if the node lacks the memory to send them.
+func (n *node) readExemplars(ctx context.Context, start time.Time) ([]Exemplars, error) {
+	end := time.Now().Add(time.Hour)
+	at := *n.url
+	at.RawQuery = url.Values{
+		"query": {`{__name__=~".+"}`},
+		"start": {client.Seconds(start.UnixMilli())},
+		"end":   {client.Seconds(end.UnixMilli())},
+	}.Encode()
+	var text []byte
+	err := n.Do(ctx, func() error {
+		resp, err := client.Do(ctx, &at, http.MethodGet, "api/v1/query_exemplars", nil, nil)
+		if err != nil {
+			return err
+		}
+		defer resp.Body.Close()
+		if resp.StatusCode/100 != 2 {
+			return client.ResponseError(resp)
+		}
+		text, err = io.ReadAll(io.LimitReader(resp.Body, maxExemplarBytes+1))
+		return err
+	})
+	status, ok := errors.AsType[*client.StatusError](err)
+	switch {
+	case ok && status.Code == http.StatusUnprocessableEntity:
+		return nil, fmt.Errorf("%w: %w", errTooManyExemplars, err)
+	case err != nil:
+		return nil, err
+	case int64(len(text)) > maxExemplarBytes:
+		return nil, fmt.Errorf("%w: they take more than %d MiB", errTooManyExemplars, maxExemplarBytes>>20)
+	}
+	var body struct {
+		Data *[]Exemplars `json:"data"`
+	}
+	if err := json.Unmarshal(text, &body); err != nil {
+		return nil, fmt.Errorf("decode the response: %w", err)
+	}
+	if body.Data == nil {
+		return nil, errors.New("the response has no data")
+	}
+	return *body.Data, nil
+}
 
 // writeExemplarsAndMetadata restores exemplars and metric metadata. It uses the format of remote
 // write, because blocks hold neither.

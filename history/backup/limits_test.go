@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"log/slog"
 	"net/http"
 	"slices"
 	"strconv"
@@ -128,6 +129,64 @@ func TestRestoreFailsAgainWhileTheSizeLimitIsTooLow(t *testing.T) {
 		} else {
 			require.NoError(t, err, "these samples have merely aged out of their own cluster")
 		}
+	}
+}
+
+func TestBackupKeepsTheNewestExemplarsThatFit(t *testing.T) {
+	// The cluster has one exemplar of each age, and each takes a little more than exemplarBytes.
+	const exemplarBytes = 1000
+	ages := []time.Duration{48 * time.Hour, 3 * time.Hour, 30 * time.Minute, 0}
+	for name, c := range map[string]struct {
+		fitBackup, fitNode, want int
+		warning                  string
+	}{
+		"all fit":             {fitBackup: 4, fitNode: 4, want: 4},
+		"too large a backup":  {fitBackup: 2, fitNode: 4, want: 2, warning: "older_than=1h"},
+		"too small a node":    {fitBackup: 4, fitNode: 3, want: 3, warning: "older_than=6h"},
+		"not even the newest": {fitBackup: 4, fitNode: 0, want: 0, warning: "leaves out all exemplars"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			before := maxExemplarBytes
+			t.Cleanup(func() { maxExemplarBytes = before })
+			maxExemplarBytes = int64(c.fitBackup+1) * exemplarBytes
+
+			var stored []v1.Exemplar
+			for _, age := range ages {
+				stored = append(stored, v1.Exemplar{
+					Labels:    model.LabelSet{"trace_id": model.LabelValue(strings.Repeat("a", exemplarBytes))},
+					Timestamp: model.TimeFromUnix(time.Now().Add(-age).Unix()),
+				})
+			}
+			b, cluster := objstore.NewInMemBucket(), newCluster(t, "a", "eu", "m0")
+			cluster.intercept = func(w http.ResponseWriter, r *http.Request) bool {
+				if !strings.HasSuffix(r.URL.Path, "/query_exemplars") {
+					return false
+				}
+				found := slices.DeleteFunc(slices.Clone(stored), func(e v1.Exemplar) bool {
+					return int64(e.Timestamp) < millis(r.FormValue("start"))
+				})
+				if len(found) > c.fitNode {
+					http.Error(w, `{"error":"not enough memory"}`, http.StatusUnprocessableEntity)
+					return true
+				}
+				assert.NoError(t, json.NewEncoder(w).Encode(map[string]any{"data": []Exemplars{{Exemplars: found}}}))
+				return true
+			}
+			var log strings.Builder
+			warnings := slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+
+			made, err := Take(t.Context(), b, cluster.url, warnings)
+			require.NoError(t, err)
+			require.Len(t, made.Blocks, 1)
+			require.NoError(t, verifyBackup(t, b, made))
+			var kept []v1.Exemplar
+			for _, series := range made.Exemplars {
+				kept = append(kept, series.Exemplars...)
+			}
+			require.ElementsMatch(t, stored[len(stored)-c.want:], kept)
+			require.Contains(t, log.String(), c.warning)
+			require.Equal(t, c.warning == "", log.Len() == 0, log.String())
+		})
 	}
 }
 

@@ -298,9 +298,7 @@ func (t *backupRun) reuse(ctx context.Context, x Block) (*bucket.Meta, error) {
 }
 
 func (t *backupRun) addExemplarsAndMetadata(ctx context.Context) error {
-	exemplars, err := get[[]Exemplars](ctx, t.node, "api/v1/query_exemplars", url.Values{
-		"query": {`{__name__=~".+"}`}, "start": {"0"}, "end": {strconv.FormatInt(time.Now().Add(time.Hour).Unix(), 10)},
-	})
+	exemplars, err := t.newestExemplars(ctx)
 	if err != nil {
 		return fmt.Errorf("read exemplars: %w", err)
 	}
@@ -308,7 +306,7 @@ func (t *backupRun) addExemplarsAndMetadata(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read metadata: %w", err)
 	}
-	t.backup.Exemplars, t.backup.Metadata = *exemplars, *metadata
+	t.backup.Exemplars, t.backup.Metadata = exemplars, *metadata
 	return nil
 }
 
