@@ -88,7 +88,7 @@ func commands() command {
 		{"restore", "fill a new cluster from a backup or from object storage", restoreCommand, nil},
 		{"retention", "show the retention policy, or preview the effect of a policy file", nil, []command{
 			{"show", "show the retention policy that is in effect", retentionShowCommand, nil},
-			{"preview", "check a policy file, and estimate what each rule would remove", retentionPreviewCommand, nil},
+			{"preview", "estimate what a policy file would remove, or find the retention that frees a full disk", retentionPreviewCommand, nil},
 		}},
 		{"rules", "list the stored rule groups, or sync them with a directory of rule files", nil, []command{
 			{"list", "list the stored rule groups", rulesListCommand, nil},

@@ -6,8 +6,10 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"net/url"
 	"strconv"
 	"strings"
 	"text/tabwriter"
@@ -15,6 +17,7 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/lowdisk"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 )
@@ -49,11 +52,22 @@ func retentionShowCommand(stdout, _ io.Writer) job {
 
 func retentionPreviewCommand(stdout, _ io.Writer) job {
 	app := kingpin.New("deucalion retention preview", "Check a retention policy file, and estimate how many series and bytes each rule would remove now. "+
-		"Nothing is changed. The server must run with --web.enable-admin-api.")
-	path := app.Arg("file", "Retention policy file.").Required().String()
+		"For that, the server must run with --web.enable-admin-api. Nothing is changed.")
+	path := app.Arg("file", "Retention policy file.").String()
+	freeSpace := app.Flag("free-space", "Instead of checking a file, print the retention time and the size limit that free enough space on the nodes whose disks are low.").Bool()
 	node := addNodeFlags(app)
 	asJSON := outputFlag(app)
+	app.Action(func(*kingpin.ParseContext) error {
+		hasFile := *path != ""
+		if hasFile == *freeSpace {
+			return errors.New("pass either a retention policy file or --free-space")
+		}
+		return nil
+	})
 	return job{app: app, node: node, action: "previewing the retention policy", work: func(ctx context.Context) error {
+		if *freeSpace {
+			return previewFreeSpace(ctx, node.URL, stdout, asJSON())
+		}
 		text, err := expiry.ReadFile(*path)
 		if err != nil {
 			return err
@@ -83,6 +97,35 @@ func retentionPreviewCommand(stdout, _ io.Writer) job {
 		printWarnings(t, result.Warnings)
 		return t.Flush()
 	}}
+}
+
+// previewFreeSpace prints the retention that frees enough space on the low disks.
+func previewFreeSpace(ctx context.Context, node *url.URL, w io.Writer, asJSON bool) error {
+	advice, err := lowdisk.Fetch(ctx, node)
+	if err != nil {
+		return err
+	}
+	if asJSON {
+		return printJSON(w, advice)
+	}
+	if len(advice.Needs) == 0 {
+		fmt.Fprintln(w, "No voter asks for a shorter retention.")
+		printWarnings(w, advice.Warnings)
+		return nil
+	}
+	t := newTable(w, "NODE", "BLOCKS", "MUST SHRINK TO", "REMOVES BEFORE")
+	for _, n := range advice.Needs {
+		t.row(n.ID, formatBytes(n.BlocksBytes), formatBytes(n.MaxBlocksBytes), formatTime(n.RemovesBefore.UnixMilli()))
+	}
+	err = t.flush()
+	if advice.Time != "" {
+		fmt.Fprintf(w, "\nThis retention frees enough space on these nodes. Nothing was changed.\n  --storage.tsdb.retention.time=%s\n", advice.Time)
+	}
+	if advice.Size != "" {
+		fmt.Fprintf(w, "So does this size limit, which has no undo window:\n  --storage.tsdb.retention.size=%s\n", advice.Size)
+	}
+	printWarnings(w, advice.Warnings)
+	return err
 }
 
 func printLimits(w io.Writer, l expiry.Limits) {

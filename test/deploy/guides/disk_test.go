@@ -8,13 +8,17 @@ package guides_test
 import (
 	"regexp"
 	"testing"
+	"time"
 
+	"github.com/prometheus/common/model"
 	"github.com/stretchr/testify/require"
 )
 
 const (
 	diskPage = "how-to/full-disk.md"
 	undoPage = "how-to/undo-retention.md"
+
+	retentionFlag = "--storage.tsdb.retention.time="
 
 	// A volume of this size gets the lowest --storage.min-free, 128 MiB.
 	mountVolume = "sudo mount -t tmpfs -o size=1G,uid=deucalion,gid=deucalion,mode=750 tmpfs /var/lib/deucalion"
@@ -46,14 +50,15 @@ func newFullCluster(t *testing.T, low ...string) (s *site, snapshot string) {
 // TestPageFullDisk shortens the retention by a flag, and by a push. test/robustness/disks covers the
 // other ways out.
 func TestPageFullDisk(t *testing.T) {
-	byFlag := func(s *site) {
+	byFlag := func(s *site, retention string) {
 		p := s.procedure(diskPage, "### Shorten the retention")
-		flag := regexp.MustCompile(`--storage.tsdb.retention.time=\w+`).FindString(p.text)
+		flag := retentionFlag + retention
 		s.run("echo "+flag+" >>operator/extra.args", p.command("deucalion restart"))
 	}
-	byPush := func(s *site) {
+	byPush := func(s *site, retention string) {
 		p := s.procedure(diskPage, "### Retention in the configuration file")
 		section := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindStringSubmatch(p.text)[1]
+		section = regexp.MustCompile(`time: \w+`).ReplaceAllString(section, "time: "+retention)
 		s.run("cat >>operator/config/prometheus.yml <<END\n"+section+"END", p.command("config push"))
 	}
 	t.Run("all by flag", func(t *testing.T) { freeDisks(t, byFlag, nodeNames...) })
@@ -61,7 +66,7 @@ func TestPageFullDisk(t *testing.T) {
 	t.Run("all by push", func(t *testing.T) { freeDisks(t, byPush, nodeNames...) })
 }
 
-func freeDisks(t *testing.T, shortenRetention func(*site), low ...string) {
+func freeDisks(t *testing.T, shortenRetention func(s *site, retention string), low ...string) {
 	s, name := newFullCluster(t, low...)
 	diagnose := s.procedure(diskPage, "## 1. Find out what fills the disk")
 	s.await(diagnose.command("deucalion peers"), "node node1 is degraded (disk_space)")
@@ -73,14 +78,26 @@ func freeDisks(t *testing.T, shortenRetention func(*site), low ...string) {
 	s.run(snapshotName.ReplaceAllString(snapshots.command("snapshot delete"), name))
 
 	shorten := s.procedure(diskPage, "### Shorten the retention")
-	require.Regexp(t, `(?m)^12\.\d+$`, s.run(shorten.command("lowest_timestamp")))
-	shortenRetention(s)
-	s.await(shorten.command("retention show"), "from 15d to 4d")
+	preview := shorten.command("--free-space")
+	s.await(preview+" | { ! grep warning; }", "")
+	advice := s.run(preview)
+	t.Log(advice)
+	match := regexp.MustCompile(retentionFlag + `(\w+)`).FindStringSubmatch(advice)
+	require.NotNil(t, match, advice)
+	retention := match[1]
+	age, err := model.ParseDuration(retention)
+	require.NoError(t, err)
+	// The advice ends at the newest day to be removed, whose age is within 3 hours of a whole day.
+	newestRemoved := int((time.Duration(age) + 3*time.Hour) / (24 * time.Hour))
+	keptDays := newestRemoved - 1
+	require.GreaterOrEqual(t, keptDays, 3, "the nodes need only 4 of the 12 days, and a margin")
+	shortenRetention(s, retention)
+	s.await(shorten.command("retention show"), "from 15d to "+retention)
 	check := s.procedure(diskPage, "## 5. Check that writes have resumed").command("/-/ready")
 	s.await(`echo "[$(`+check+`)]"`, "[Deucalion Server is Ready.]")
 
 	require.Contains(t, s.run(s.procedure(diskPage, "### Remove hidden samples").command("clean_tombstones")), " 204")
-	s.awaitValue("sum(count_over_time(history[30d]))", 3*samplesPerDay, nodeNames...)
+	s.awaitValue("sum(count_over_time(history[30d]))", keptDays*samplesPerDay, nodeNames...)
 }
 
 // TestPageUndoRetention pushes a retention that is too short, and takes it back.
