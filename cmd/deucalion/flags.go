@@ -32,6 +32,7 @@ import (
 const kubernetesBootstrapExpect = 3
 
 const (
+	minBlockDurationFlag    = "storage.tsdb.min-block-duration"
 	maxBlockDurationFlag    = "storage.tsdb.max-block-duration"
 	defaultMaxBlockDuration = "31d"
 )
@@ -93,9 +94,10 @@ func parseFlags(args []string, stdout, stderr io.Writer) (o *options, exit *int,
 	values := flagValues(app)
 	ignoredDefaults, err := ignoredFlagDefaults()
 	maps.Copy(values, ignoredDefaults)
-	if values[maxBlockDurationFlag] == values["storage.tsdb.min-block-duration"] {
-		// Equal durations would make a Thanos sidecar wait for blocks to upload. See ignoredFlags.
-		values[maxBlockDurationFlag] = defaultMaxBlockDuration
+	if values[maxBlockDurationFlag] == values[minBlockDurationFlag] {
+		// Equal durations would make a Thanos sidecar wait for blocks to upload. See ignoredFlags. The
+		// minimum gives way, because blocks have none.
+		values[minBlockDurationFlag] = "0s"
 	}
 	if !o.maxBlockDurationSet {
 		o.server.Storage.Options.MaxBlockSpan = 0

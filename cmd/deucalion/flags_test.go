@@ -177,8 +177,8 @@ func TestMaxBlockDuration(t *testing.T) {
 func TestThanosSidecarSeesThatItCannotUpload(t *testing.T) {
 	o, err := parse(t, "--storage.tsdb.min-block-duration=2h", "--storage.tsdb.max-block-duration=2h", "--storage.tsdb.path=d")
 	require.NoError(t, err)
-	require.Equal(t, "2h", o.server.Web.API.Status.Flags["storage.tsdb.min-block-duration"])
-	require.Equal(t, "31d", o.server.Web.API.Status.Flags["storage.tsdb.max-block-duration"])
+	require.Equal(t, "0s", o.server.Web.API.Status.Flags["storage.tsdb.min-block-duration"])
+	require.Equal(t, "2h", o.server.Web.API.Status.Flags["storage.tsdb.max-block-duration"], "the value is in effect")
 	require.Empty(t, o.server.Web.API.Status.Flags["storage.tsdb.delay-compact-file.path"])
 	require.Equal(t, "d", o.server.Web.API.Status.Flags["storage.tsdb.path"])
 	_, err = parse(t, "--storage.tsdb.delay-compact-file.path=/prometheus/thanos.shipper.json")
