@@ -42,7 +42,7 @@ type ruleBackfill struct {
 }
 
 func rulesBackfillCommand(stdout, stderr io.Writer) job {
-	app := kingpin.New("deucalion rules backfill", "Compute the history of recording rules and import it. Existing samples are not overwritten; if they differ, it explains how to repair them. "+
+	app := kingpin.New("deucalion rules backfill", "Compute the history of recording rules and import it. Existing samples are not overwritten; if they differ, it explains how to repair them and exits with 1. "+
 		"After an interruption, repeat the command to resume. The server must run with --web.enable-admin-api.")
 	files := app.Arg("file", "Rule files or directories. Without any, --namespace and --group select from the stored groups and the cluster's rule_files.").ExistingFilesOrDirs()
 	var start, end pastTime
@@ -214,11 +214,14 @@ func (b *ruleBackfill) showProgress() {
 	fmt.Fprintf(b.stderr, "%3d%%  up to %s  %s written\n", percent, formatTime(b.total.Next), plural.Count(written, "sample"))
 }
 
-// print shows the totals. It returns an error if an evaluation has failed.
-func (b *ruleBackfill) print(w io.Writer, asJSON bool) (failure error) {
+// print shows the totals. It returns an error if an evaluation has failed, or if the cluster keeps
+// samples that differ from the results.
+func (b *ruleBackfill) print(w io.Writer, asJSON bool) error {
+	var differing, failure error
 	for _, r := range b.total.Rules {
 		if r.Differing > 0 {
 			b.warn(fmt.Sprintf("the results of rule %q differ from %s, which a backfill does not overwrite", r.Record, plural.Count(r.Differing, "existing sample")))
+			differing = errors.New("some existing samples differ from the results, and were kept; the results that were missing have been imported")
 		}
 		if r.Failed > 0 {
 			b.warn(fmt.Sprintf("rule %q first failed at %s", r.Record, r.Error))
@@ -228,13 +231,13 @@ func (b *ruleBackfill) print(w io.Writer, asJSON bool) (failure error) {
 		}
 	}
 	if asJSON {
-		return errors.Join(printJSON(w, b.total), failure)
+		return errors.Join(printJSON(w, b.total), failure, differing)
 	}
 	t := newTable(w, "GROUP", "RULE", "WRITTEN", "EXISTING", "EXPIRED", "FAILED")
 	for _, r := range b.total.Rules {
 		t.row(r.Group, r.Record, r.Written, r.Existing, r.Expired, r.Failed)
 	}
-	return errors.Join(t.flush(), failure)
+	return errors.Join(t.flush(), failure, differing)
 }
 
 // backfillCheckpoint is the path of a file with the time that an unfinished backfill has reached, or

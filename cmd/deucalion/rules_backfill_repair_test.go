@@ -53,8 +53,9 @@ func TestBackfillRemediesWorkAsPrinted(t *testing.T) {
 	require.Contains(t, trial, `warning: rule "hours" depends on results of rule "one"`)
 	require.NotContains(t, trial, "differ")
 
-	out := fill(exitOK, 140, groups...)
+	out := fill(exitFailed, 140, groups...)
 	require.Contains(t, out, `rule "hours" differ from 61 existing samples`)
+	require.Contains(t, out, "Error backfilling rules: some existing samples differ")
 	commands := regexp.MustCompile(`(?m)^  deucalion (.*)$`).FindAllStringSubmatch(out, -1)
 	require.Len(t, commands, 2, out)
 	cli(exitOK, shellWords(t, commands[0][1]+" --yes")...)

@@ -109,7 +109,7 @@ func TestBackfill(t *testing.T) {
 	t.Setenv("XDG_CACHE_HOME", "")
 	t.Setenv("HOME", "")
 	mustCall(t, 202, others[0], "POST", "{name: g, interval: 1h, rules: [{record: 'hours:one', expr: vector(2)}]}", "stored")
-	require.Regexp(t, `hours:one +0 +192 +0 +0\n`, run(0, others[1].Addr, "--group=g"))
+	require.Regexp(t, `hours:one +0 +192 +0 +0\n`, run(1, others[1].Addr, "--group=g"))
 	for _, cl := range clients {
 		for metric, sum := range map[string]float64{"hours:one": 192, "hours:count": 192 * 193 / 2} {
 			expr := fmt.Sprintf("sum_over_time(%s[20d] @ %d)", metric, end.Unix())
