@@ -27,9 +27,9 @@ const (
 	statusTimeout = 10 * time.Second
 )
 
-// awaitAgreement calls get until all nodes agree on their configuration, or until the timeout has
-// passed. It also returns the last status along with an error, unless the last request failed.
-// Requests are retried because the node may be restarting as part of the rollout.
+// awaitAgreement calls get until all nodes agree on their configuration and are voters, or until the
+// timeout has passed. It also returns the last status along with an error, unless the last request
+// failed. Requests are retried because the node may be restarting as part of the rollout.
 func awaitAgreement(ctx context.Context, timeout time.Duration, get func(context.Context) (*api.ClusterStatus, error)) (*api.ClusterStatus, error) {
 	if timeout < 0 {
 		return nil, fmt.Errorf("--timeout must not be negative, got %s", timeout)
@@ -43,9 +43,10 @@ func awaitAgreement(ctx context.Context, timeout time.Duration, get func(context
 			return nil, err // Credentials or the URL are wrong.
 		}
 		if err == nil {
-			if err = cmp.Or(otherCluster(status), disagreement(status.Configuration)); err == nil {
-				return status, nil
-			}
+			err = cmp.Or(otherCluster(status), disagreement(status.Configuration), nonVoters(status))
+		}
+		if err == nil {
+			return status, nil
 		}
 		if !time.Now().Before(deadline) {
 			return status, fmt.Errorf("no agreement after %s: %w", timeout, err)
@@ -69,6 +70,21 @@ func otherCluster(status *api.ClusterStatus) error {
 		}
 	}
 	return nil
+}
+
+// nonVoters returns an error that names every node that has yet to become a voter, or nil. Until
+// then, the node adds no fault tolerance, and its settings have no vote.
+func nonVoters(status *api.ClusterStatus) error {
+	var problems []string
+	for _, n := range status.Nodes {
+		if !n.Voter {
+			problems = append(problems, fmt.Sprintf("node %s is not a voter yet", n.ID))
+		}
+	}
+	if len(problems) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%s; a new node becomes a voter once it has joined and caught up, which may need a longer --timeout", strings.Join(problems, "; "))
 }
 
 // disagreement returns an error that names every node that does not agree, or nil.

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/config/rollout"
 )
@@ -29,6 +30,7 @@ func TestAwaitAgreement(t *testing.T) {
 		{ID: "n2", State: rollout.Differs, Detail: "differs in rule_files"},
 		{ID: "n3", State: rollout.Unreachable, Detail: "is unreachable"},
 	}}}
+	joining := &api.ClusterStatus{Configuration: agreed.Configuration, Nodes: []peers.Status{{ID: "n1", Voter: true}, {ID: "n4"}}}
 	for name, tc := range map[string]struct {
 		status  *api.ClusterStatus // The response during the first 30 seconds. Then the nodes agree.
 		err     error
@@ -38,6 +40,8 @@ func TestAwaitAgreement(t *testing.T) {
 	}{
 		"straggler follows": {straggler, nil, time.Minute, "", 30 * time.Second},
 		"straggler stays":   {straggler, nil, 10 * time.Second, "no agreement after 10s: node n2 differs in rule_files; node n3 is unreachable", 10 * time.Second},
+		"node is promoted":  {joining, nil, time.Minute, "", 30 * time.Second},
+		"node catches up":   {joining, nil, time.Second, "after 1s: node n4 is not a voter yet; a new", time.Second},
 		"single check":      {straggler, nil, 0, "node n2 differs", 0},
 		"node restarts":     {nil, errors.New("connection refused"), time.Minute, "", 30 * time.Second},
 		"node starts":       {nil, &client.StatusError{Code: http.StatusServiceUnavailable}, time.Minute, "", 30 * time.Second},
