@@ -10,6 +10,7 @@ import (
 	"io"
 	"net/url"
 	"os"
+	"strings"
 
 	"github.com/alecthomas/kingpin/v2"
 
@@ -88,7 +89,23 @@ func (n *nodeFlags) parse(stderr io.Writer) (err error) {
 	}
 	n.options.URL, n.options.Fallbacks = urls[0], urls[1:]
 	n.options.Warn = func(err error) { fmt.Fprintln(stderr, "warning:", printable(redact.Error(err).Error())) }
+	if n.addressSet && !n.configFileSet {
+		n.warnAboutCredentials()
+	}
 	return nil
+}
+
+// warnAboutCredentials warns if --url takes the credentials in the environment to another server
+// than the one that they are for. Scripts may rely on that, so it is no error.
+func (n *nodeFlags) warnAboutCredentials() {
+	known, _ := connect.ParseURLs(os.Getenv(urlVariable)) // An invalid value names no server.
+	recipients := connect.UnexpectedRecipients(n.options, known)
+	if len(recipients) == 0 {
+		return
+	}
+	n.options.Warn(fmt.Errorf("sending the credentials from %s to %s, which %s does not list; "+
+		"pass the file in --http.config.file to confirm that, or an empty value to send none",
+		configFileVariable, strings.Join(recipients, ", "), urlVariable))
 }
 
 // call runs work with a context in which package client uses the configured HTTP client.

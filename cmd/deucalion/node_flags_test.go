@@ -213,7 +213,16 @@ func TestEnvironmentVariables(t *testing.T) {
 	} {
 		_, stderr, _ := runCLI(t, args...)
 		require.Contains(t, stderr, want)
+		require.NotContains(t, stderr, "warning")
 	}
+
+	other := httptest.NewServer(s.Config.Handler)
+	defer other.Close()
+	_, stderr, _ := runCLI(t, "peers", "--url="+other.URL)
+	require.Contains(t, stderr, "warning: sending the credentials from "+configFileVariable+" to "+other.URL+",")
+	require.Contains(t, stderr, "<env at api>")
+	_, stderr, _ = runCLI(t, "peers", "--url="+other.URL, "--http.config.file="+file)
+	require.NotContains(t, stderr, "warning")
 
 	health := healthcheckCommand(nil, nil)
 	require.NoError(t, parseArgs(health.app, nil))

@@ -87,16 +87,8 @@ func New(o Options) (*Server, error) {
 }
 
 func newServer(u url.URL, cfg config.HTTPClientConfig, o Options) (*Server, error) {
-	s := &Server{URL: &u, cfg: cfg, defaulted: o.Defaulted}
-	if u.Scheme == "" && u.Port() == "" {
-		u.Host, s.portIsDefault = net.JoinHostPort(u.Hostname(), defaultPort), true
-	}
-	if u.Scheme == "" {
-		u.Scheme = "http"
-		if s.cfg.TLSConfig != (config.TLSConfig{}) {
-			u.Scheme = "https"
-		}
-	}
+	u, portIsDefault := withDefaults(u, cfg)
+	s := &Server{URL: &u, cfg: cfg, defaulted: o.Defaulted, portIsDefault: portIsDefault}
 	if u.User != nil {
 		if o.PreferURLLogin {
 			s.cfg.Authorization, s.cfg.OAuth2 = nil, nil
@@ -124,8 +116,26 @@ func newServer(u url.URL, cfg config.HTTPClientConfig, o Options) (*Server, erro
 	return s, nil
 }
 
-func (s *Server) hasLogin() bool {
-	return s.cfg.BasicAuth != nil || s.cfg.Authorization != nil || s.cfg.OAuth2 != nil
+// withDefaults returns u with the default scheme and port, if it has no scheme.
+func withDefaults(u url.URL, cfg config.HTTPClientConfig) (_ url.URL, portIsDefault bool) {
+	if u.Scheme != "" {
+		return u, false
+	}
+	u.Scheme = "http"
+	if cfg.TLSConfig != (config.TLSConfig{}) {
+		u.Scheme = "https"
+	}
+	portIsDefault = u.Port() == ""
+	if portIsDefault {
+		u.Host = net.JoinHostPort(u.Hostname(), defaultPort)
+	}
+	return u, portIsDefault
+}
+
+func (s *Server) hasLogin() bool { return hasLogin(s.cfg) }
+
+func hasLogin(cfg config.HTTPClientConfig) bool {
+	return cfg.BasicAuth != nil || cfg.Authorization != nil || cfg.OAuth2 != nil
 }
 
 func (s *Server) hasCertificate() bool {
