@@ -105,7 +105,7 @@ func (c *mockCluster) members() (all []restart.Member) {
 	for _, n := range c.nodes {
 		m := restart.Member{ID: n.id, Role: "follower", Voter: !n.nonvoter, Restarting: n.age() < runningAfter+10*time.Second}
 		if n.down() {
-			m.Role = "unreachable"
+			m.Role, m.Restarting = "unreachable", n.age() < 2*time.Minute
 			all = append(all, m)
 			continue
 		}

@@ -123,6 +123,9 @@ func (r *roll) restartNext(ctx context.Context) (next Node, _ error) {
 				return nil
 			}
 		}
+		if err := r.checkWithoutStopped(nodes); err != nil {
+			return lastingError{err}
+		}
 		if next, err = chooseNext(nodes, r.pending); err != nil {
 			return err
 		}
@@ -140,6 +143,34 @@ func (r *roll) restartNext(ctx context.Context) (next Node, _ error) {
 		fmt.Fprintf(r.out, "Restarting %s%s\n", next.ID, describeRestart(next))
 	}
 	return next, err
+}
+
+// checkWithoutStopped returns an error if the first restart needs a node that had already shut down
+// when the command started. Its peers cannot tell a stop from a restart, so they expect it back for
+// minutes, and the operator would learn only then that it has to be started.
+func (r *roll) checkWithoutStopped(nodes []Node) error {
+	if len(r.restarted) > 0 {
+		return nil
+	}
+	nodes = slices.Clone(nodes)
+	anyStopped := false
+	for i, n := range nodes {
+		neverSeen := r.pending[n.ID] == ""
+		if neverSeen && n.Restarting && !n.Reachable() {
+			nodes[i].Restarting, anyStopped = false, true
+		}
+	}
+	if !anyStopped {
+		return nil
+	}
+	next, err := chooseNext(nodes, r.pending)
+	if err == nil {
+		err = restart.Check(next.ID, members(nodes))
+	}
+	if errors.As(err, new(restart.BusyError)) {
+		return nil
+	}
+	return err
 }
 
 // hasEnded reports whether the given run of n is known to have ended, or to be ending.

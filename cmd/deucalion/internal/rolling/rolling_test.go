@@ -22,7 +22,8 @@ type scenario struct {
 
 	order   []string
 	output  string
-	failure []string // Parts of the error.
+	failure []string      // Parts of the error.
+	within  time.Duration // Limits the simulated time, unless it is 0.
 }
 
 var (
@@ -45,7 +46,11 @@ func runScenarios(t *testing.T, scenarios map[string]scenario) {
 				if s.prepare != nil {
 					s.prepare(c)
 				}
+				start := time.Now()
 				out, err := c.roll(s.hosts...)
+				if s.within > 0 {
+					require.Less(t, time.Since(start), s.within)
+				}
 				require.Equal(t, s.order, c.order, "%s%v", out, err)
 				require.Contains(t, out, s.output)
 				if s.failure == nil {
@@ -95,7 +100,11 @@ func TestStopsWithTheReason(t *testing.T) {
 		},
 		"node has just been stopped": {
 			hosts: balancer, prepare: func(c *mockCluster) { c.node("n3").dead, c.node("n3").requestedAt = true, time.Now() },
-			output: "node n3 is restarting or was stopped", failure: []string{"would cost the quorum"},
+			failure: []string{"would cost the quorum, because node n3 is unreachable"}, within: 15 * time.Second,
+		},
+		"one of five has just been stopped": {
+			size: 5, hosts: balancer, prepare: func(c *mockCluster) { c.node("n3").dead, c.node("n3").requestedAt = true, time.Now() },
+			order: []string{"n2", "n4", "n5", "n1"}, output: "node n3 is restarting or was stopped", failure: []string{"cannot reach n3"},
 		},
 		"one of five is down": {
 			size: 5, hosts: balancer, prepare: func(c *mockCluster) { c.node("n3").dead = true },
