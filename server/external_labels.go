@@ -83,7 +83,7 @@ func (r *reloader) publishSettings() error {
 		}
 		err = fmt.Errorf("this node has the new configuration, but the cluster-wide settings (out-of-order window, exemplars, retention, external labels) "+
 			"are not in effect yet. They take effect once there is a leader and a majority of the voters has them: %w", err)
-		r.logger.Error("Error applying the cluster-wide settings of the config", "err", err)
+		r.logger.Warn("Error applying the cluster-wide settings of the config", "err", err)
 		return err
 	}
 	r.syncExternalLabels()

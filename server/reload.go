@@ -165,7 +165,9 @@ func (r *reloader) reloadConfig(unchanged func() bool) error {
 	if err != nil {
 		return err
 	}
-	return r.publishSettings()
+	// The files are loaded, so the reload has succeeded. The leader also counts the values unasked.
+	_ = r.publishSettings() // It logs the error.
+	return nil
 }
 
 func (r *reloader) reloadLocked(unchanged func() bool) error {

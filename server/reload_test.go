@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -33,9 +34,8 @@ func newTestReloader(t *testing.T, file FileConfig) *reloader {
 	return r
 }
 
-// Without a leader, the error of a reload says which settings are not in effect yet. The reload
-// still counts as successful, because the file is valid and must not trigger alerts about a bad
-// configuration.
+// During an election, a reload succeeds, because the file is valid and loaded. The log says which
+// settings are not in effect yet.
 func TestReloadWithoutLeader(t *testing.T) {
 	r := newTestReloader(t, FileConfig{Path: filepath.Join(t.TempDir(), "c.yml"), Optional: true})
 	r.applySettings = func(ctx context.Context) error {
@@ -43,9 +43,10 @@ func TestReloadWithoutLeader(t *testing.T) {
 		require.True(t, ok)
 		return cluster.ErrNoLeader
 	}
-	err := r.reload()
-	require.ErrorIs(t, err, cluster.ErrNoLeader)
-	require.ErrorContains(t, err, "this node has the new configuration, but")
+	var log strings.Builder
+	r.logger = slog.New(slog.NewTextHandler(&log, nil))
+	require.NoError(t, r.reload())
+	require.Regexp(t, "level=WARN .*this node has the new configuration, but", log.String())
 	ok, _ := r.lastReload()
 	require.True(t, ok)
 }
