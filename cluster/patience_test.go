@@ -184,7 +184,9 @@ func TestFirstLeaderOutlastsItsOldReport(t *testing.T) {
 					{From: "n0", To: "n1"}: delay, {From: "n1", To: "n0"}: delay,
 					{From: "n0", To: "n2"}: delay, {From: "n2", To: "n0"}: delay,
 				})
-				require.Equal(t, "n0", startSlowCluster(t, 3).leader.ID())
+				c := startSlowCluster(t, 3)
+				require.Equal(t, "n0", c.leader.ID())
+				require.EqualValues(t, 2, c.term, "the bootstrap has term 1, and each election adds one")
 			})
 		})
 	}

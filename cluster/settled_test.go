@@ -4,13 +4,13 @@
 package cluster_test
 
 import (
-	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
 )
 
@@ -30,43 +30,86 @@ func TestSteadyCommitsAreNoStall(t *testing.T) {
 	})
 }
 
+const (
+	// settledTime is long enough after any change for all nodes to have slowed down their checks.
+	settledTime = 3 * raftnode.SettleTime
+	// settledDelay is how long news takes in a settled cluster: one check, and a margin for the network.
+	settledDelay = raftnode.SettledCheckInterval + 100*time.Millisecond
+	// writeInterval is out of step with the checks, so that a test sees all phases between two of them.
+	writeInterval = 300 * time.Millisecond
+)
+
+func TestSettledClusterKeepsContactWithLeader(t *testing.T) {
+	simulate(t, func(t *sim) {
+		nodes := startCluster(t, nil)
+		leader, _ := leaderOf(t, nodes)
+		time.Sleep(settledTime)
+		for i := range 100 {
+			time.Sleep(writeInterval)
+			leader.mustWrite(i)
+			for _, n := range nodes {
+				require.Less(t, time.Since(n.LastLeaderContact()), settledDelay)
+			}
+		}
+	})
+}
+
+// A node builds its report once per interval for its health check, and once for all its peers. With
+// one more for each peer, that would be three times.
+func TestSettledPeersShareOneCheckForChanges(t *testing.T) {
+	const writes, margin = 100, 10
+	const intervals = int64(writes * writeInterval / raftnode.SettledCheckInterval)
+	simulate(t, func(t *sim) {
+		leader, _ := leaderOf(t, startCluster(t, nil))
+		var reports atomic.Int64
+		leader.PublishAttribute("value", func() any {
+			reports.Add(1)
+			return 0
+		})
+		time.Sleep(settledTime)
+		reports.Store(0)
+		for i := range writes {
+			time.Sleep(writeInterval)
+			leader.mustWrite(i)
+		}
+		require.GreaterOrEqual(t, reports.Load(), intervals)
+		require.Less(t, reports.Load(), 2*intervals+margin)
+	})
+}
+
 func TestSettledClusterStaysInformed(t *testing.T) {
+	simulate(t, func(t *sim) {
+		leader, followers := leaderOf(t, startCluster(t, nil))
+		var value atomic.Int64
+		leader.PublishAttribute("value", func() any { return value.Load() })
+		time.Sleep(settledTime)
+
+		index := leader.mustWrite(0)
+		time.Sleep(settledDelay)
+		require.GreaterOrEqual(t, followers[0].Reports()[leader.ID()].CommitIndex, index)
+
+		value.Store(1)
+		time.Sleep(settledDelay)
+		require.Equal(t, "1", string(followers[0].Reports()[leader.ID()].Told["value"]))
+	})
+}
+
+// The followers still exchange reports, but without the leader's those prove no progress.
+func TestSettledClusterGrowsStaleWithoutLeader(t *testing.T) {
+	const silence = 3 * time.Second // Several checks, but less than an election timeout.
 	simulate(t, func(t *sim) {
 		nodes := startCluster(t, nil)
 		leader, followers := leaderOf(t, nodes)
-		var value, reads atomic.Int64
-		leader.PublishAttribute("value", func() any {
-			reads.Add(1)
-			return value.Load()
-		})
-		time.Sleep(30 * time.Second)
-
-		reads.Store(0)
-		for i := range 100 {
-			time.Sleep(300 * time.Millisecond)
-			leader.mustWrite(i)
-			for _, n := range nodes {
-				require.Less(t, time.Since(n.LastLeaderContact()), 1100*time.Millisecond)
-			}
-		}
-		require.Less(t, reads.Load(), int64(70), "the peers must share the checks for changes")
-
-		index := leader.mustWrite(-1)
-		time.Sleep(1100 * time.Millisecond)
-		require.GreaterOrEqual(t, followers[0].Reports()[leader.ID()].CommitIndex, index)
-		want := strconv.FormatInt(value.Add(1), 10)
-		time.Sleep(1100 * time.Millisecond)
-		require.Equal(t, want, string(followers[0].Reports()[leader.ID()].Told["value"]))
-
-		time.Sleep(30 * time.Second)
+		time.Sleep(settledTime)
 		cut := map[simnet.Flow]time.Duration{}
 		for _, f := range followers {
-			cut[simnet.Flow{From: leader.ID(), To: f.ID()}], cut[simnet.Flow{From: f.ID(), To: leader.ID()}] = 20*time.Second, 20*time.Second
+			cut[simnet.Flow{From: leader.ID(), To: f.ID()}] = 20 * time.Second
+			cut[simnet.Flow{From: f.ID(), To: leader.ID()}] = 20 * time.Second
 		}
 		t.net.SetLatency(cut)
-		time.Sleep(3 * time.Second)
+		time.Sleep(silence)
 		for _, n := range nodes {
-			require.GreaterOrEqual(t, n.Staleness(), 3*time.Second, "reports without the leader's quorum prove nothing")
+			require.GreaterOrEqual(t, n.Staleness(), silence)
 		}
 	})
 }

@@ -116,6 +116,7 @@ func TestDeltasOfOneMillisecondFromOneReplica(t *testing.T) {
 		m := newResource()
 		m.event("a", micros).Attributes().PutStr("replica", "x")
 		require.Equal(t, code, c.nodes[0].export(t, m.md, typeV1).code)
+		require.Equal(t, []string{"0 1"}, c.sums(t), "only the acknowledged event is counted")
 	}
 }
 
@@ -177,7 +178,11 @@ func TestDeltaEventsUnderFaults(t *testing.T) {
 
 func TestDeltaMarkInDescriptionOfGauge(t *testing.T) {
 	r, m := newReceiver(t, nil), newResource()
-	m.gauge("g", 0, 1)
-	m.list.At(0).SetDescription("\xffdelta")
+	m.gauge("g", 0, 5)
+	m.gauge("g", 1000, 3)
+	for _, metric := range m.list.All() {
+		metric.SetDescription("\xffdelta")
+	}
 	r.export(t, m.md, typeV1).accepted(t)
+	require.Contains(t, r.dump(t), "{__name__=\"g\"} 0 5\n{__name__=\"g\"} 1000 3\n", "the values must not be summed")
 }

@@ -4,11 +4,12 @@
 package mem
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -67,13 +68,33 @@ func TestPrepareSortsManySeriesOnceTheyHaveArrived(t *testing.T) {
 
 func TestCanceledSortLeavesNoOrder(t *testing.T) {
 	table := New()
-	want := []labels.Labels{labels.FromStrings("n", "1"), labels.FromStrings("n", "2")}
-	table.Add(want[1])
-	table.Add(want[0])
-	var canceled atomic.Bool
-	canceled.Store(true)
-	require.Nil(t, table.ranksUnless(&canceled))
-	require.Equal(t, want, table.Ordered())
+	for i := range slowSortSeries { // In reverse order, so that an abandoned sort has a wrong result.
+		table.Add(labels.FromStrings("n", fmt.Sprint(2_000_000-i)))
+	}
+	for range quietPrepares {
+		table.Prepare()
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	// The cancellation reaches the sort through a goroutine. With one CPU, that goroutine runs while
+	// the sort waits for its lock.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	table.ranking.Lock()
+	table.PrepareContext(ctx, func() bool {
+		go func() {
+			for range 100 {
+				runtime.Gosched()
+			}
+			table.ranking.Unlock()
+		}()
+		return false
+	})
+	require.EqualValues(t, quietPrepares, table.quiet.Load(), "the sort was not due")
+	require.True(t, table.order.Load() == nil, "the canceled sort has stored an order")
+
+	table.Prepare()
+	require.NotNil(t, table.order.Load())
+	require.True(t, slices.IsSortedFunc(table.Ordered(), labels.Compare))
 }
 
 func BenchmarkRankNewSeries(b *testing.B) {

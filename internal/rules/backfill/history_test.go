@@ -100,27 +100,36 @@ func TestWarnsAboutSamplesAfterEnd(t *testing.T) {
 	require.Len(t, repair.Deletes, 1)
 }
 
+// The warning names the oldest minute before the start that the first evaluation may read, and for
+// which the input rule would have a result.
 func TestWarnsAboutHistoryBeforeStart(t *testing.T) {
-	o := newOptions(t, promqltest.LoadedStorage(t, "load 1m\n x _x10 1x200"), 1e6)
+	const (
+		firstSample     = 10 // Of x, in minutes like the following values.
+		firstEvaluation = 100
+		noWarning       = 0
+	)
+	// A range excludes its start, and the rules have a result once per minute.
+	oldestIn := func(minutes int64) int64 { return firstEvaluation - minutes + 1 }
+	o := newOptions(t, promqltest.LoadedStorage(t, fmt.Sprintf("load 1m\n x _x%d 1x200", firstSample)), 1e6)
 	for expr, start := range map[string]int64{
-		`a`:                        0,
-		`a @ end()`:                0,
-		`avg_over_time(x[1h]) + b`: 0,
-		`avg_over_time(a[30d])`:    10,
-		`avg_over_time(b[30m])`:    71,
-		`a offset 20m`:             80,
-		`a @ 1800`:                 30,
-		`max_over_time(rate(a[5m])[20m:1m] offset 10m)`: 66,
+		`a`:                        noWarning,
+		`a @ end()`:                noWarning,
+		`avg_over_time(x[1h]) + b`: noWarning,
+		`avg_over_time(a[30d])`:    firstSample,
+		`avg_over_time(b[30m])`:    oldestIn(30),
+		`a offset 20m`:             firstEvaluation - 20,
+		`a @ 1800`:                 1800 / 60,
+		`max_over_time(rate(a[5m])[20m:1m] offset 10m)`: oldestIn(5 + 20 + 10),
 	} {
 		p, _ := newPlan(t, fmt.Sprintf("groups: [{name: g, rules: [{record: a, expr: x}, {record: b, expr: a}, {record: r, expr: %q}]}]", expr))
-		s, err := p.Evaluate(t.Context(), o, 100*minute-1, 110*minute)
+		s, err := p.Evaluate(t.Context(), o, firstEvaluation*minute-1, 110*minute)
 		require.NoError(t, err)
-		if start == 0 {
+		if start == noWarning {
 			require.Empty(t, s.Warnings, expr)
 			continue
 		}
 		require.Contains(t, fmt.Sprint(s.Warnings), "--start="+formatTime(start*minute), expr)
-		s, err = p.Evaluate(t.Context(), o, 10*minute, 110*minute)
+		s, err = p.Evaluate(t.Context(), o, firstSample*minute, 110*minute)
 		require.NoError(t, err)
 		require.Empty(t, s.Warnings, expr)
 	}
