@@ -202,10 +202,13 @@ func (p presencePoll) isRemoved(t entry.ScrapeSlot, maxStall time.Duration) bool
 	if hasSilentNode && idle < maxStall {
 		return false // A live node that has not responded may have scrapes in its queue.
 	}
-	allResponded, confirmed := len(p.voters.Votes) == p.voters.Voters, false
+	// The discovery of a node without the target is complete, or has been incomplete since before the
+	// last scrape, or leaves the node undecided because the node has restarted since.
+	var anyComplete, anyIncomplete, anyUndecided, anyLocal bool
 	for _, r := range p.all {
 		job, hasJob := r[t.Job]
 		restarted := job.Uptime != 0 && job.Uptime < idle
+		anyLocal = anyLocal || job.Local
 		switch {
 		case job.Has[t.Target]:
 			return false
@@ -213,14 +216,22 @@ func (p presencePoll) isRemoved(t entry.ScrapeSlot, maxStall time.Duration) bool
 			return false // Once a machine's node is running again, only that node has its local targets.
 		case !hasJob, job.Outvoted: // The node also lacks the targets that the agreed settings keep.
 		case job.Discovered:
-			confirmed = true
-		case restarted:
+			anyComplete = true
+		case restarted && job.Uptime < lackingGrace:
 			return false
-		case allResponded:
-			// A mechanism that fails or finds nothing may never deliver. The target was scraped without
-			// it, and whichever node discovered the target has dropped it.
-			confirmed = true
+		case restarted:
+			anyUndecided = true
+		default:
+			anyIncomplete = true
 		}
+	}
+	// A mechanism that fails or finds nothing may never deliver. The target was scraped without it, so
+	// if all voters have responded, whichever node discovered the target has dropped it.
+	allResponded := len(p.voters.Votes) == p.voters.Voters
+	confirmed := anyComplete || anyIncomplete && allResponded
+	if anyUndecided {
+		// Such a node counts like one that is down, except that no peer knows its local targets.
+		confirmed = anyComplete && !anyLocal
 	}
 	return confirmed && p.voters.Holds(func(presenceReport) bool { return true })
 }

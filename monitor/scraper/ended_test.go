@@ -63,6 +63,38 @@ func TestWhenTheLeaderEndsATarget(t *testing.T) {
 	}
 }
 
+// A node whose discovery has had no result since its restart cannot tell whether a target still exists.
+func TestDiscoveryThatFailsAfterARestart(t *testing.T) {
+	now := time.UnixMilli(1_000_000_000)
+	last := entry.ScrapeSlot{Target: 1, Job: "app", At: now.Add(-2 * time.Minute).UnixMilli(), Every: 15_000}
+	var (
+		lacks      = jobPresence{Discovered: true, Uptime: time.Hour}
+		lacksLocal = jobPresence{Discovered: true, Uptime: time.Hour, Local: true}
+		has        = jobPresence{Discovered: true, Uptime: time.Hour, Has: map[uint64]bool{1: true}}
+		failing    = jobPresence{Uptime: time.Hour}
+		starting   = jobPresence{Uptime: lackingGrace - time.Second}
+		stuck      = jobPresence{Uptime: lackingGrace}
+	)
+	for name, c := range map[string]struct {
+		nodes   []jobPresence
+		removed bool
+	}{
+		"the result may still arrive":      {[]jobPresence{lacks, lacks, starting}, false},
+		"it fails on one node":             {[]jobPresence{lacks, lacks, stuck}, true},
+		"another node has the target":      {[]jobPresence{lacks, has, stuck}, false},
+		"the target may be machine-local":  {[]jobPresence{lacksLocal, lacksLocal, stuck}, false},
+		"it fails on all nodes":            {[]jobPresence{stuck, stuck, stuck}, false},
+		"it only ever worked on that node": {[]jobPresence{failing, failing, stuck}, false},
+	} {
+		var all []presenceReport
+		for _, job := range c.nodes {
+			all = append(all, presenceReport{"app": job})
+		}
+		p := presencePoll{at: now, asked: 3, all: all, voters: tally.Tally[presenceReport]{Voters: 3, Votes: all}}
+		require.Equal(t, c.removed, p.isRemoved(last, defaultMaxStall), name)
+	}
+}
+
 func TestPartialDiscoveryAfterAReloadEndsNoTarget(t *testing.T) {
 	now := time.Now()
 	last := entry.ScrapeSlot{Target: 1, Job: "app", At: now.Add(-time.Minute).UnixMilli(), Every: 1000}
