@@ -53,13 +53,26 @@ func openConfig(text []byte, logger *slog.Logger) (objstore.Bucket, error) {
 		b, err = provider.NewAzure(config, component)
 	case string(objstore.FILESYSTEM):
 		// The prefix is part of the root directory, so that a broken prefix does not look empty.
-		b, err = provider.NewFilesystemFromConfig(config, c.Prefix)
+		b, err = openFilesystem(config, c.Prefix, logger)
 		c.Prefix = ""
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open %s object storage: %w", c.Type, err)
 	}
 	return objstore.NewPrefixedBucket(provider.Uniform(b), c.Prefix), nil
+}
+
+// openFilesystem only warns about a missing directory, because a new cluster may rely on its creation.
+func openFilesystem(config []byte, prefix string, logger *slog.Logger) (objstore.Bucket, error) {
+	b, err := provider.NewFilesystemFromConfig(config, prefix)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := os.Stat(b.Directory()); errors.Is(err, os.ErrNotExist) {
+		logger.Warn("The directory of the FILESYSTEM bucket does not exist, and the first upload will create it; "+
+			"check the path for typos, and that its volume is mounted", "directory", b.Directory())
+	}
+	return b, nil
 }
 
 // CheckConfig validates a configuration for Open without using the network. It also rejects settings

@@ -36,6 +36,20 @@ func openMockS3(t *testing.T, server *httptest.Server, more string) objstore.Buc
 	return b
 }
 
+func TestWarnsAboutMissingDirectory(t *testing.T) {
+	const config = "{type: FILESYSTEM, prefix: eu, config: {directory: %q}}"
+	dir := t.TempDir()
+	_, log := openLogged(t, config, dir)
+	require.Empty(t, log, "a new prefix is no typo")
+
+	b, log := openLogged(t, config, dir+"/typo")
+	require.Contains(t, log, "does not exist")
+	require.Contains(t, log, dir+"/typo")
+	require.NoDirExists(t, dir+"/typo")
+	require.NoError(t, b.Upload(t.Context(), "object", strings.NewReader("x")))
+	require.FileExists(t, dir+"/typo/eu/object")
+}
+
 func TestProviderErrors(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {

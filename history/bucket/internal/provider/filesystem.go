@@ -53,6 +53,9 @@ func NewFilesystemFromConfig(config []byte, prefix string) (*Filesystem, error) 
 	return NewFilesystem(c.Directory, prefix)
 }
 
+// Directory returns the absolute path of the bucket, without the prefix.
+func (b *Filesystem) Directory() string { return b.directory }
+
 // Provider implements objstore.Bucket.
 func (*Filesystem) Provider() objstore.ObjProvider { return objstore.FILESYSTEM }
 
