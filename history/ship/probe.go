@@ -32,6 +32,8 @@ type observation struct {
 	meta    *bucket.Meta
 	badMeta error
 	mark    *bucket.DeletionMark // Nil if the block has no deletion mark.
+	// salvagedLabels are the external labels in an invalid meta.json, if that part of it is intact.
+	salvagedLabels map[string]string
 	// The remaining fields are only set for blocks that the cluster reads.
 	noCompact bool
 	sizes     []int64
@@ -103,6 +105,13 @@ func (p prober) probe(ctx context.Context, id ulid.ULID, o *observation) (err er
 		o.badMeta = err
 	} else if err != nil || o.meta != nil && !listed && !p.wanted(o.meta) {
 		return err
+	}
+	if o.badMeta != nil && !listed {
+		text, _, err := bucket.Get(ctx, p.store, id.String()+"/meta.json")
+		if err != nil {
+			return err
+		}
+		o.salvagedLabels = salvageLabels(text, id)
 	}
 	if o.mark, err = bucket.ReadMark(ctx, p.store, id); err != nil || o.meta == nil && !listed {
 		return err

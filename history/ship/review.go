@@ -137,7 +137,9 @@ func (r *review) discover() (added map[ulid.ULID]bool) {
 			continue
 		}
 		if o.meta == nil {
-			if (o.err != nil || o.badMeta != nil) && !o.marked() && !slices.Contains(r.base.Uploading, id) {
+			unreadable := o.err != nil || o.badMeta != nil
+			mayBeNeeded := !o.marked() && !r.belongsToOthers(o.salvagedLabels)
+			if unreadable && mayBeNeeded && !slices.Contains(r.base.Uploading, id) {
 				// A block is created after its samples, so the timestamp of its ULID is an upper
 				// bound for them.
 				gaps = append(gaps, catalog.Gap{ULID: id, Range: catalog.Range{From: math.MinInt64, To: int64(id.Time())}})
