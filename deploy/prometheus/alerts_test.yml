@@ -656,6 +656,21 @@ tests:
     exp_samples:
     - {labels: '{alertname="DeucalionRemoteWriteLosing"}', value: 1}
 
+- name: alerting rules without an Alertmanager fire, a short gap in discovery does not
+  interval: 1m
+  input_series:
+  - series: deucalion_notifications_no_alertmanager{job="d",instance="a"}
+    values: 1x30
+  - series: deucalion_notifications_no_alertmanager{job="d",instance="b"}
+    values: 1x30
+  - series: deucalion_notifications_no_alertmanager{job="gap",instance="c"}
+    values: 1x5 0x25
+  promql_expr_test:
+  - expr: count by (alertname, job) (last_over_time(ALERTS{alertstate="firing",alertname="DeucalionNoAlertmanager"}[20m]))
+    eval_time: 20m
+    exp_samples:
+    - {labels: '{alertname="DeucalionNoAlertmanager",job="d"}', value: 1}
+
 - name: a node without roles and an invalid roles file fire, equal roles do not
   interval: 1m
   input_series:

@@ -21,6 +21,7 @@ import (
 	"github.com/prometheus/prometheus/discovery"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/notifier"
+	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
@@ -90,6 +91,7 @@ func startRelay(ctx context.Context, t *testing.T, configs ...string) *relayHarn
 		r, err := New(Options{
 			Cluster: p, Peers: p, Transport: fakeAlertmanagers{h, p.ID()}, QueueCapacity: 100, MaxBatchSize: 1,
 			State: emptyState{}, SDMetrics: sd, Logger: slog.New(slog.DiscardHandler), Registerer: reg,
+			Parser: parser.NewParser(parser.Options{}),
 		})
 		require.NoError(t, err)
 		t.Cleanup(func() { r.Stop(context.Background()) })

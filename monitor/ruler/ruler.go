@@ -156,6 +156,7 @@ func New(o Options) (*Ruler, error) {
 	if r.discovery, err = startAlertmanagerDiscovery(o); err != nil {
 		return nil, err
 	}
+	r.registerNoAlertmanager(o.Registerer)
 	r.isolation = &isolation{peers: o.Peers, discovery: r.discovery}
 	if o.Peers != nil {
 		r.joinPeers(o.Peers)

@@ -114,6 +114,8 @@ type storedLoader struct {
 	logger  *slog.Logger
 	metrics *rulerMetrics
 	failed  atomic.Int64 // The number of groups that cannot be loaded.
+	// hasAlerts is whether any group in effect, stored or from a file, has an alerting rule.
+	hasAlerts atomic.Bool
 
 	mu       sync.Mutex // Protects the fields below.
 	cache    map[string]loadResult
@@ -130,7 +132,9 @@ type loadResult struct {
 
 // report updates the metrics, and logs each new failure to load a group.
 func (l *storedLoader) report(cfg *loadedConfig) {
-	all, failed := l.load(cfg).stored, map[rulegroups.Status]bool{}
+	loaded := l.load(cfg)
+	all, failed := loaded.stored, map[rulegroups.Status]bool{}
+	l.hasAlerts.Store(loaded.hasAlertingRules())
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, s := range all {

@@ -205,6 +205,15 @@ groups:
       summary: 'Cluster {{ $labels.job }} cannot deliver alerts to any Alertmanager.'
       description: 'Alerts are firing, but nobody is notified, because every node fails to send them. The log of the leader has the error. Check the Alertmanagers, the network and the alerting section of the configuration.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnotificationsnotdelivered
+  - alert: DeucalionNoAlertmanager
+    expr: max by (job) (deucalion_notifications_no_alertmanager) == 1
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Cluster {{ $labels.job }} has alerting rules, but no Alertmanager.'
+      description: 'No node has discovered an Alertmanager, so nobody is notified when an alert fires. Add one to the alerting section of the configuration, or check the service discovery and the relabeling in that section.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoalertmanager
 
 - name: deucalion-integrity
   rules:
