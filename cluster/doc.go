@@ -10,7 +10,7 @@
 // # Components
 //
 // Node is a facade over six packages in internal/. Each has a constructor that names its dependencies,
-// owns its goroutines, RPC handlers and metrics, and lists its invariants in its package comment. None
+// owns its goroutines, RPC handlers and counters, and lists its invariants in its package comment. None
 // refers to Node, and each imports only packages in earlier rows. components.go connects them.
 //
 //	raftnode                    Raft, the cluster port, leader tasks and this node's report

@@ -32,7 +32,6 @@ func (n *Node) Start() (err error) {
 		return err
 	}
 	n.status.Start()
-	n.network.Calls().Serve()
 	n.registerGauges(n.cfg.Registerer)
 	n.leader.Start()
 	n.requests.Start()
@@ -40,7 +39,8 @@ func (n *Node) Start() (err error) {
 	n.upkeep.Start()
 	n.failover.Start()
 	n.membership.Start()
-	n.leadership.Start(n.settings.InitCluster) // Last, because the others add leader tasks.
+	n.leadership.Start(n.settings.InitCluster) // After those that add leader tasks.
+	n.network.Calls().Serve()                  // The handlers read the list of leader tasks without a lock.
 	n.logger.Info("Cluster node started", "address", n.Address(), "has_state", hadState, "recovering", n.recovery.Reason())
 	if err := n.log.LostData(); err != nil {
 		n.logger.Error("This node cannot start from its own data and waits for the other nodes", "err", err)

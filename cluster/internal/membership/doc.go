@@ -13,7 +13,7 @@
 //     bootstrap reservation at a time.
 //   - The leader makes one configuration change at a time, so that its safety checks still hold when
 //     the change is applied.
-//   - A node joins as a non-voter, and is promoted only after it has caught up.
+//   - A node joins an existing cluster as a non-voter, and is promoted only after it has caught up.
 //   - Silence never removes a member. Only an operator or the orchestrator does.
 //   - A removal leaves a quorum of voters that can vote. An operator's removal is recorded before the
 //     configuration changes, so that no later leader adds the node again.

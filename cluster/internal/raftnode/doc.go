@@ -12,14 +12,14 @@
 //
 // Invariants:
 //
-//   - Every background goroutine of the node is started with Lifecycle.Go, so that a shutdown waits
-//     for it.
+//   - Every background loop of the components is started with Lifecycle.Go, so that a shutdown
+//     waits for it.
 //   - A request for the leader is forwarded at most once. The receiver fails with ErrNotLeader, and
 //     the sender retries.
-//   - Leader tasks start only after an entry of the current term has been applied and the cluster has
-//     an ID. They are canceled, and have returned, before those of the next term start.
-//   - Every wait for a Raft future goes through Raft.Await or Raft.Result, because Raft abandons its
-//     futures when it stops.
-//   - An error keeps its identity across an RPC only if wireErrors lists it. Those names are a released
-//     format.
+//   - Leader tasks start only after an entry of the current term has been applied and the cluster
+//     has an ID. They are canceled, and have returned, before those of the next term start.
+//   - Raft abandons its futures when it stops, so other packages wait for one only with Raft.Await
+//     or Raft.Result. The future of Raft.Shutdown is the exception.
+//   - An error keeps its identity across an RPC only if wireErrors lists it. Those names are a
+//     released format.
 package raftnode

@@ -8,15 +8,16 @@
 //
 // Invariants:
 //
-//   - A proposal succeeds only after the leader has applied the entry. A read index therefore covers
-//     every acknowledged write.
-//   - The leader checks each entry before Raft gets it, because an entry that the FSM cannot apply
-//     would stop every node, again after each restart.
-//   - No entry is proposed above the cluster's log format level.
-//   - The bytes in flight are bounded. An entry counts until Raft is done with it, even if its caller
-//     has given up.
-//   - After ErrOverloaded or ErrDiskFull, the entry was not proposed. After ErrNoLeader, it may be in
-//     the log.
+//   - A proposal succeeds only after the leader has applied the entry. A read index therefore
+//     covers every acknowledged write.
+//   - The leader checks each proposal before Raft gets it, because an entry that the FSM cannot
+//     apply would stop every node, again after each restart. Only the small, fixed entries of the
+//     other components go to Raft directly: term entries, no-ops and removal records.
+//   - No proposal is above the cluster's log format level.
+//   - The bytes of the proposals in flight are bounded. An entry counts until Raft is done with it,
+//     even if its caller has given up.
+//   - A proposal is retried through elections, so its entry may be in the log more than once, or
+//     although it has failed. Entries must therefore be idempotent.
 //   - A read index is confirmed by a quorum of the voters after the read began. No lease or clock
 //     takes part.
 package request

@@ -11,10 +11,13 @@
 // Invariants:
 //
 //   - A value takes effect only through the log, so all nodes change it at the same index.
-//   - Majorities are counted among all voters. A voter that is down supports no change.
-//   - A new or wiped node inherits the values in effect, and has no vote on those in which it differs
-//     while a voter that has them remains.
-//   - The cluster ID never changes, and the log format level is never lowered.
-//   - Each kind of proposal is made on the goroutine of one leader task, so that one based on an older
-//     configuration cannot overtake a newer one. A reload triggers those tasks.
+//   - Majorities are counted among all voters. A voter that is down supports no change. Only a new
+//     cluster without a majority takes its first leader's values.
+//   - A new or wiped node inherits the values in effect, and has no vote on those in which it
+//     differs while a voter that has them remains.
+//   - This package never changes a cluster ID that is set, and never lowers the log format level.
+//   - Each kind of proposal is made on the goroutine of one leader task, so that one based on an
+//     older configuration cannot overtake a newer one. A reload triggers those tasks.
+//     Manager.Release is the exception, and shares a mutex with the task that records the
+//     inheritance.
 package settings

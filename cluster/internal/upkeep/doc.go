@@ -9,11 +9,14 @@
 //
 // Invariants:
 //
-//   - The log reaches back to the oldest retained snapshot. Every truncation is limited by
-//     Log.keepLogFrom.
-//   - No snapshot, log entry or pinned block is released while the FSM has failed or has found
-//     corruption, because it may be the only intact copy.
-//   - Freeing space needs no quorum and no new log entry, because full disks may prevent both.
+//   - The log reaches back to the oldest retained snapshot, because Log.keepLogFrom limits every
+//     compaction of the log. Package raftlog makes exceptions for conflicting and for corrupt
+//     entries.
+//   - Nothing is released early, for disk space or for an erasure, while the FSM has failed or has
+//     found corruption, because it may be the only intact copy. Regular snapshots continue until
+//     the FSM fails.
+//   - Freeing space for a full disk needs no quorum and no new log entry, because full disks may
+//     prevent both. An erasure needs both.
 //   - The files of an import are deleted only after the log can no longer send its entry.
 //   - Corrupt Raft state is moved aside only if other nodes have a copy, and the node then does not
 //     vote until it has caught up.
