@@ -5,6 +5,7 @@ package bucket
 
 import (
 	"log/slog"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -73,6 +74,7 @@ func TestFilesystemLocation(t *testing.T) {
 		"config: {directory: %s, prefix: ''}":  "x",
 	} {
 		dir := t.TempDir()
+		require.NoError(t, os.Mkdir(filepath.Join(dir, "expanded"), 0o755))
 		b, log := openLogged(t, "type: FILESYSTEM\n"+config, dir)
 		require.NoError(t, b.Upload(t.Context(), "x", strings.NewReader("")))
 		require.FileExists(t, filepath.Join(dir, object))
