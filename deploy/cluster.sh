@@ -25,16 +25,20 @@ fi
 
 # shellcheck disable=SC2317 # called by the trap
 stop() {
-  trap '' INT TERM
+  trap '' HUP INT TERM PIPE
+  set +e # The terminal, or the program that reads the output, may be gone.
+  # Unlike pids, the shell's list includes a node that was started just before the signal.
+  # shellcheck disable=SC2046 # one argument per process
+  kill -TERM $(jobs -p) 2>/dev/null
   echo "stopping"
-  kill -TERM "${pids[@]}" 2>/dev/null || true
-  wait "${pids[@]}" || true
+  wait
   echo "all stopped; the data is kept in $dir"
 }
 
 mkdir -p "$dir"
-trap 'exit 130' INT
-trap 'exit 143' TERM
+# A signal can arrive twice, because make forwards it. A second exit would cut stop short.
+trap 'trap "" INT TERM; exit 130' INT
+trap 'trap "" INT TERM; exit 143' TERM
 trap stop EXIT
 read -r -a extra <<<"${DEUCALION_FLAGS:-}"
 if [[ " ${extra[*]-} " != *" --config.file"* ]]; then

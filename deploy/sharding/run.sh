@@ -212,8 +212,9 @@ else
   echo '[]'
 fi >"$dir/pushed.yml"
 
-trap 'exit 130' INT
-trap 'exit 143' TERM
+# A signal can arrive twice, because make forwards it. A second exit would cut stop short.
+trap 'trap "" INT TERM; exit 130' INT
+trap 'trap "" INT TERM; exit 143' TERM
 trap stop EXIT
 for shard in "${!shards[@]}"; do start_shard "$shard"; done
 for shard in "${!shards[@]}"; do await_shard "$shard"; done
