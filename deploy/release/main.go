@@ -50,7 +50,7 @@ func main() {
 	flag.StringVar(&r.revision, "revision", "unknown", "commit that is released")
 	epoch := flag.Int64("epoch", 0, "commit time, in seconds since the Unix epoch")
 	flag.StringVar(&r.root, "root", "../..", "root of the source tree")
-	flag.StringVar(&r.out, "out", "../../dist", "output directory; existing contents are deleted")
+	flag.StringVar(&r.out, "out", "../../dist", "output directory; must hold nothing but earlier artifacts, which are deleted")
 	flag.StringVar(&r.imageRepository, "image-repository", "", "repository of the published image, which becomes the chart's default")
 	platforms := flag.String("platforms", "linux/amd64,linux/arm64,darwin/amd64,darwin/arm64", "comma-separated OS/architecture pairs to build for")
 	kinds := flag.String("kinds", "archive,sbom,image,deb,rpm,chart", "comma-separated kinds of artifacts to build")
@@ -72,11 +72,8 @@ func (r *release) run(platforms, kinds []string) error {
 	}
 	defer os.RemoveAll(work)
 	r.work = work
-	if err := os.RemoveAll(r.out); err != nil {
-		return fmt.Errorf("remove old output directory: %w", err)
-	}
-	if err := os.MkdirAll(r.out, 0o755); err != nil {
-		return fmt.Errorf("create output directory: %w", err)
+	if err := prepareOutput(r.out); err != nil {
+		return err
 	}
 	for _, platform := range platforms {
 		t, err := r.compile(platform)
