@@ -24,9 +24,7 @@ scrape_configs:
     namespaces: {own_namespace: true}
     selectors: [{role: pod, label: app.kubernetes.io/name={{ include "deucalion.name" . }}}]
   relabel_configs:
-  {{- if .Values.nameOverride }}
-  - {source_labels: [__meta_kubernetes_pod_label_app_kubernetes_io_instance], action: keep, regex: {{ quote .Release.Name }}}
-  {{- end }}
+  - {source_labels: [__meta_kubernetes_pod_name], action: keep, regex: '{{ include "deucalion.fullname" . }}-[0-9]+'}
   - {source_labels: [__meta_kubernetes_pod_container_name], action: keep, regex: deucalion}
   - {source_labels: [__meta_kubernetes_pod_container_port_name], action: keep, regex: http}
   - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}

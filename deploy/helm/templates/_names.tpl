@@ -17,9 +17,16 @@ SPDX-License-Identifier: Apache-2.0
 {{- end -}}
 {{- end }}
 
-{{/* Takes the root context and a suffix. The name of a CronJob has at most 52 characters. */}}
+{{/*
+Takes the root context and a suffix. The name of a CronJob has at most 52 characters, so a hash
+replaces the end of a long name.
+*/}}
 {{- define "deucalion.jobName" -}}
-{{- include "deucalion.fullname" (first .) | trunc 44 | trimSuffix "-" }}-{{ last . -}}
+{{- $name := include "deucalion.fullname" (first .) -}}
+{{- if gt (len $name) 44 -}}
+  {{- $name = printf "%s-%s" (trunc 37 $name | trimSuffix "-") (sha256sum $name | trunc 6) -}}
+{{- end -}}
+{{- $name }}-{{ last . -}}
 {{- end }}
 
 {{- define "deucalion.serviceAccountName" -}}
@@ -107,8 +114,8 @@ NetworkPolicy cannot use them, because Cilium ignores this label.
 {{- end }}
 
 {{/*
-Like deucalion.oldPods, but "helm template" cannot look for such pods. It assumes them unless the
-values rule them out, as does a name other than the release's, which those charts could not set.
+Like deucalion.oldPods, but "helm template" cannot look for such pods. It assumes them if the values
+say so, except with a name other than the release's, which those charts could not set.
 */}}
 {{- define "deucalion.mayHaveOldPods" -}}
 {{- if include "deucalion.connected" . -}}

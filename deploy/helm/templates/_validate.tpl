@@ -12,6 +12,10 @@ the StatefulSet last, so an error from Kubernetes would come after the other obj
 {{- if not (regexMatch "^[a-z]([-a-z0-9]{0,50}[a-z0-9])?$" $name) -}}
   {{- fail (printf "the name %q must start with a letter, and have at most 52 lowercase letters, digits and hyphens; set fullnameOverride" $name) -}}
 {{- end -}}
+{{- /* A colon is valid before a registry's port, and in "NAME:TAG@sha256" with the digest as the tag. */ -}}
+{{- if regexMatch ":[^/@]*$" (toString .Values.image.repository) -}}
+  {{- fail (printf "image.repository (%s) must not end in a tag or digest; move that to image.tag" .Values.image.repository) -}}
+{{- end -}}
 {{- if and .Values.web.tlsSecret (not .Values.web.configSecret) -}}
   {{- fail "web.tlsSecret needs web.configSecret, whose web.yml enables TLS" -}}
 {{- end -}}
@@ -111,6 +115,16 @@ the StatefulSet last, so an error from Kubernetes would come after the other obj
 {{- define "deucalion.installedVoters" -}}
 {{- $record := lookup "v1" "ConfigMap" .Release.Namespace (print (include "deucalion.fullname" .) "-revision") -}}
 {{- dig "data" "revision.json" "{}" $record | fromJson | dig "voters" 0 -}}
+{{- end }}
+
+{{/*
+A warning about a tiny volume. It is not an error, because provisioners round the size up or ignore
+it, and an installed release cannot change it.
+*/}}
+{{- define "deucalion.sizeWarning" -}}
+{{- if lt (include "deucalion.quantity" .Values.storage.size | float64) 1e9 -}}
+WARNING: storage.size is {{ .Values.storage.size }}, but a node needs at least 2Gi. A number without a unit means bytes.
+{{- end -}}
 {{- end }}
 
 {{/* The value of a quantity. Kubernetes stores 1024Gi as 1Ti, so the texts cannot be compared. */}}

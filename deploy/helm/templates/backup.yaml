@@ -20,10 +20,12 @@
 {{- fail (printf "%s.enabled needs --web.enable-admin-api in extraArgs; without web.roles, that flag also lets every client delete series" $command) }}
 {{- end }}
 {{- $name := include "deucalion.jobName" (list $ $command) }}
+{{- /* The name of another release's ConfigMap cannot have a dot. */}}
+{{- $configMap := print $cluster "." $command }}
 ---
 apiVersion: v1
 kind: ConfigMap
-{{ include "deucalion.metadata" (list $ (dict "name" $name)) }}
+{{ include "deucalion.metadata" (list $ (dict "name" $configMap)) }}
 data:
   client.yml: |
     follow_redirects: true
@@ -108,7 +110,7 @@ spec:
           - name: deucalion-client
             projected:
               sources:
-              - configMap: {name: {{ $name }}}
+              - configMap: {name: {{ $configMap }}}
               {{- with $values.credentialsSecret }}
               - secret: {name: {{ quote . }}}
               {{- end }}

@@ -11,6 +11,9 @@
 {{- with include "deucalion.unknownValues" . }}
 # {{ . }}
 {{- end }}
+{{- with include "deucalion.sizeWarning" . }}
+# {{ . }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 {{ include "deucalion.metadata" (list . (dict "annotations" $alias)) }}

@@ -93,16 +93,22 @@ func addReleaseFields(t *testing.T, o objects) {
 	byName := []any{map[string]any{"key": appsv1.StatefulSetPodNameLabel, "operator": "In", "values": names}}
 	set("PodDisruptionBudget deucalion", "spec selector matchExpressions", byName)
 	nodes := field(o["StatefulSet deucalion"], "spec template metadata labels").(map[string]any)
-	oldPods := map[string]any{
-		"matchLabels":      field(o["NetworkPolicy deucalion"], "spec podSelector matchLabels"),
-		"matchExpressions": []any{map[string]any{"key": "app.kubernetes.io/component", "operator": "DoesNotExist"}},
-	}
+	set("Service deucalion", "spec selector", nodes)
+	set("Service deucalion-nodes", "spec selector", nodes)
+	set("PodDisruptionBudget deucalion", "spec selector matchLabels", nodes)
+	addPodNameRule(o)
 	set("NetworkPolicy deucalion", "spec podSelector matchLabels", nodes)
-	set("NetworkPolicy deucalion", "spec ingress 1 from", []any{
-		map[string]any{"podSelector": map[string]any{"matchLabels": nodes}}, map[string]any{"podSelector": oldPods},
-	})
+	set("NetworkPolicy deucalion", "spec ingress 1 from", []any{map[string]any{"podSelector": map[string]any{"matchLabels": nodes}}})
 	set("Service deucalion", "metadata labels", maps.Clone(nodes))
 	set("Service deucalion", "metadata labels deucalion/service", "deucalion")
+}
+
+// addPodNameRule restricts the scrape job to the pods of the release.
+func addPodNameRule(o objects) {
+	const relabel = "  relabel_configs:\n"
+	const ownPods = "  - {source_labels: [__meta_kubernetes_pod_name], action: keep, regex: 'deucalion-[0-9]+'}\n"
+	files := field(o["ConfigMap deucalion"], "data").(map[string]any)
+	files["prometheus.yml"] = strings.Replace(files["prometheus.yml"].(string), relabel, relabel+ownPods, 1)
 }
 
 // kustomized returns the manifests in deploy/kubernetes with their kustomization applied.

@@ -6,6 +6,9 @@ package manifests_test
 import (
 	"encoding/json"
 	"maps"
+	"regexp"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -15,6 +18,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+	"sigs.k8s.io/yaml"
 )
 
 const (
@@ -170,7 +174,7 @@ func selects(t *testing.T, selector any, set labels.Set) bool {
 
 // The pods have no label with their own name here, because Cilium ignores it.
 func TestNetworkPolicySelectsOnlyTheNodes(t *testing.T) {
-	all := renderWithHooks(t, "prometheus", withBackup)
+	all := renderWithHooks(t, "prometheus", withBackup+"\nservice: {selectByInstance: false}")
 	policy, templates := all["NetworkPolicy prometheus"], podTemplates(all)
 	other := renderWithHooks(t, "other", "nameOverride: prometheus")["StatefulSet other-prometheus"]
 	operator := labels.Set{
@@ -212,5 +216,39 @@ func TestTwoReleasesWithOneName(t *testing.T) {
 		service := labelsAt(t, all["Service "+name], "metadata labels")
 		service["app.kubernetes.io/instance"] = "application"
 		assert.Equal(t, own, selects(t, field(all["ServiceMonitor a-db"], "spec selector"), service), name)
+	}
+}
+
+func TestReleaseIgnoresPodsThatBorrowItsName(t *testing.T) {
+	own := renderWithHooks(t, "deucalion", "")
+	all := renderWithHooks(t, "b", "nameOverride: deucalion")
+	maps.Copy(all, own)
+	var config struct {
+		Jobs []struct {
+			Rules []struct{ Regex string } `json:"relabel_configs"`
+		} `json:"scrape_configs"`
+	}
+	files := field(own["ConfigMap deucalion"], "data").(map[string]any)
+	require.NoError(t, yaml.Unmarshal([]byte(files["prometheus.yml"].(string)), &config))
+	scraped := regexp.MustCompile("^" + config.Jobs[0].Rules[0].Regex + "$")
+	for name, isOwn := range map[string]bool{"deucalion": true, "b-deucalion": false} {
+		pod := labelsAt(t, all["StatefulSet "+name], "spec template metadata labels")
+		for _, key := range []string{"Service deucalion", "Service deucalion-nodes"} {
+			assert.Equal(t, isOwn, labelsAt(t, own[key], "spec selector").AsSelector().Matches(pod), "%s and %s", key, name)
+		}
+		assert.Equal(t, isOwn, scraped.MatchString(name+"-0"), name)
+	}
+}
+
+func TestSimilarReleasesShareNoObject(t *testing.T) {
+	long := strings.Repeat("a", 44)
+	for a, b := range map[string]string{"a": "a-backup", "b": "b-restore", long + "1": long + "2", long: long + "1"} {
+		other := renderWithHooks(t, b, withBackup)
+		for key := range renderWithHooks(t, a, withBackup) {
+			assert.NotContains(t, slices.Collect(maps.Keys(other)), key)
+			if name, ok := strings.CutPrefix(key, "CronJob "); ok {
+				assert.LessOrEqual(t, len(name), 52)
+			}
+		}
 	}
 }

@@ -67,6 +67,9 @@ func TestEffectOfValues(t *testing.T) {
 		{"service: {sessionAffinity: ClientIP}", "Service m/spec sessionAffinity", "ClientIP"},
 		{"service: {annotations: {a: b}}", "Service m/metadata annotations", "{a: b}"},
 		{"service: {selectByInstance: true}", "Service m-nodes/spec selector", nodes},
+		{"service: {selectByInstance: false}", "Service m-nodes/spec selector", "{app.kubernetes.io/name: m}"},
+		{"image: {repository: 'r:5000/d', tag: a}", pod + "containers 0 image", "r:5000/d:a"},
+		{"image: {repository: 'r/d:1.0@sha256', tag: a}", pod + "containers 0 image", "r/d:1.0@sha256:a"},
 		{"ingress: {enabled: true, hosts: ['*.a']}", "Ingress m/spec rules 0 host", "'*.a'"},
 		{"ingress: {enabled: true, hosts: [{host: a, paths: [{path: /b}]}]}", "Ingress m/spec rules 0 http paths 0 path", "/b"},
 		{"ingress: {enabled: true}\nextraArgs: [--web.route-prefix=p]", "Ingress m/spec rules 0 http paths 0 path", "/p"},
@@ -123,6 +126,7 @@ func TestRefusedValues(t *testing.T) {
 		"resources: {limits: {cpu: 500m}}":                 "lower resources.requests.cpu",
 		"extraArgs: [web.enable-lifecycle]":                "write --web.enable-lifecycle",
 		"extraArgs: ['--web.listen-address=:8080']":        "must keep port 9090",
+		"image: {repository: 'r/d:1.0'}":                   "move that to image.tag",
 		"fullnameOverride: Metrics":                        "lowercase",
 		"httpRoute: {enabled: true}":                       "parentRefs",
 		"ruleFiles: {rules.yml: a}":                        "already a file named rules.yml",
@@ -144,5 +148,13 @@ func TestUnknownValues(t *testing.T) {
 	require.NoError(t, err)
 	for _, name := range []string{notesFile, "deucalion/templates/statefulset.yaml"} {
 		require.Contains(t, files[name], `no effect: "retension", "service.servicePort".`)
+	}
+}
+
+func TestSizeWithoutUnit(t *testing.T) {
+	files, err := renderYAML(t, "storage: {size: 50}")
+	require.NoError(t, err)
+	for _, name := range []string{notesFile, "deucalion/templates/statefulset.yaml"} {
+		require.Contains(t, files[name], "WARNING: storage.size is 50,")
 	}
 }
