@@ -5,6 +5,7 @@ package api
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"time"
 
@@ -39,6 +40,8 @@ type ClusterStatus struct {
 	Configuration *rollout.Status `json:"configuration,omitempty"`
 	// RetentionWarning is set while a change of the retention hides samples.
 	RetentionWarning string `json:"retention_warning,omitempty"`
+	// StartupWarning says what the responding node waits for, until it first catches up with a leader.
+	StartupWarning string `json:"startup_warning,omitempty"`
 }
 
 // clusterResponse is the data that /api/v1/cluster serves. Its Nodes field overrides that of
@@ -92,8 +95,9 @@ func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 			Series:    seriesUse(a.cfg.FSM),
 			Senders:   senders(a.cfg.FSM),
 
-			HeldUpgrade:   a.heldUpgrade(),
-			Configuration: &configuration,
+			HeldUpgrade:    a.heldUpgrade(),
+			Configuration:  &configuration,
+			StartupWarning: a.startupWarning(),
 		},
 		Nodes: make([]nodeStatus, 0, len(members)),
 	}
@@ -118,6 +122,19 @@ func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set(headerNode, a.id)
 	respond(w, resp, warnings...)
+}
+
+// startupWarning returns the reason from /-/ready while this node has not yet caught up with a leader.
+// Until then, the list of nodes does not show why the others are missing.
+func (a *API) startupWarning() string {
+	c, ok := a.cfg.Cluster.(catchUpReporter)
+	if !ok || c.HasCaughtUp() {
+		return ""
+	}
+	if err := a.cfg.Cluster.Ready(); err != nil {
+		return fmt.Sprintf("node %s: %s", a.id, err)
+	}
+	return ""
 }
 
 func senders(f *fsm.FSM) []Sender {

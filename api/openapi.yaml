@@ -52,6 +52,7 @@
                                               metric: {type: string, description: Metric name.}
                                               series: {type: integer, description: Number of series.}
                                               label: {type: string, description: Label with the most distinct values in a sample of these series.}
+                                    startup_warning: {type: string, description: What the responding node waits for until it first catches up with a leader.}
                                     retention_warning: {type: string, description: Set while a change of the retention hides samples.}
                                     senders:
                                       type: array

@@ -39,6 +39,7 @@ const (
 // (hashicorp/memberlist#222), so the two sides of a healed partition would otherwise stay apart.
 func (g *Gossip) joinLoop() {
 	for wait, joined := time.Duration(0), (time.Time{}); g.sleep(wait); wait = tick.Until(joinIntervalAlone) {
+		g.clearJoinFailures()
 		resync := g.memberRestarted() || g.isDisplaced()
 		urgent := resync || len(g.Members()) < 2 || g.config.Advertise.needsUpdate()
 		if urgent || time.Since(joined) >= joinInterval {
@@ -110,6 +111,14 @@ func (g *Gossip) recordJoin(peer string, err error) {
 	g.config.Obstacle("peer "+peer, fmt.Sprintf("peer %s cannot be reached: %s", peer, why))
 	if g.limit.Allow("join " + peer) {
 		g.config.Logger.Warn(health.PeerUnreachableMessage, "peer", peer, "err", why)
+	}
+}
+
+// clearJoinFailures withdraws the failed attempts to reach nodes that are now members. If such a node
+// has made the contact, there is no further attempt whose success would do so.
+func (g *Gossip) clearJoinFailures() {
+	for _, m := range g.Members() {
+		g.recordJoin(m.ipPort, nil)
 	}
 }
 

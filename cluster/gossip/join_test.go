@@ -5,8 +5,12 @@ package gossip
 
 import (
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
 )
 
 func TestRemovedNodesAreForgotten(t *testing.T) {
@@ -21,4 +25,21 @@ func TestRemovedNodesAreForgotten(t *testing.T) {
 	members = []string{"down"}
 	g.forgetRemoved()
 	require.Equal(t, map[string]Member{"down": {}, "joining": {}}, g.known)
+}
+
+func TestPeerThatMakesContactIsNoLongerUnreachable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(10 * time.Minute) })
+		n := simnet.New(1, time.Millisecond, 0)
+		early, late := n.Host("a", "10.0.0.1"), n.Host("b", "10.0.0.2")
+		var problems JoinProblems
+		g, _ := startRecordingMember(t, &problems, "a", early, "10.0.0.1:9190", &fakeMachine{prefixes: []string{"10.0.0.1/24"}}, "10.0.0.2")
+		time.Sleep(2500 * time.Millisecond)
+		require.Len(t, problems.List(), 1)
+
+		startMember(t, "b", late, "10.0.0.2:9190", &fakeMachine{prefixes: []string{"10.0.0.2/24"}}, "10.0.0.1")
+		time.Sleep(2 * time.Second)
+		require.Len(t, g.Members(), 2)
+		require.Empty(t, problems.List())
+	})
 }

@@ -117,6 +117,11 @@ func TestAdvertisedNameResolvesLate(t *testing.T) {
 
 // startMember starts gossip on a wildcard address. stop ends it like a crash.
 func startMember(t *testing.T, id string, host *simnet.Host, listen string, f *fakeMachine, peers ...string) (g *Gossip, stop func()) {
+	return startRecordingMember(t, &JoinProblems{}, id, host, listen, f, peers...)
+}
+
+// startRecordingMember is like startMember, and records the member's obstacles in problems.
+func startRecordingMember(t *testing.T, problems *JoinProblems, id string, host *simnet.Host, listen string, f *fakeMachine, peers ...string) (g *Gossip, stop func()) {
 	credentials, err := wire.InsecureCredentials(id)
 	require.NoError(t, err)
 	door, err := wire.Open(wire.Config{Address: listen, ID: id, Network: host, Credentials: credentials, Refused: func(net.Addr, error) {}})
@@ -133,7 +138,7 @@ func startMember(t *testing.T, id string, host *simnet.Host, listen string, f *f
 		Find:    func(context.Context) ([]string, error) { return nil, nil },
 		Meta:    func() Meta { return Meta{Address: a.Current(), Version: "v1"} },
 		Members: func() []string { return []string{"a", "b"} },
-		Changed: func() {}, Obstacle: func(string, string) {}, Logger: slog.New(slog.DiscardHandler),
+		Changed: func() {}, Obstacle: problems.Record, Logger: slog.New(slog.DiscardHandler),
 	})
 	require.NoError(t, err)
 	stop = sync.OnceFunc(func() {

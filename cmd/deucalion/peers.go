@@ -56,13 +56,30 @@ func peersCommand(stdout, stderr io.Writer) job {
 			printClusterWarnings(stderr, result)
 			err = errors.Join(err, printJSON(stdout, peersJSON(result)))
 		default:
-			printPeers(stdout, result)
-			printVersions(stdout, result)
-			printConfiguration(stdout, result.Configuration)
-			printClusterWarnings(stdout, result)
+			printClusterStatus(stdout, result)
 		}
 		return err
 	}}
+}
+
+func printClusterStatus(w io.Writer, a *api.ClusterStatus) {
+	printPeers(w, a)
+	printVersions(w, a)
+	// Without a cluster, there is nothing to agree on, and a push would fail.
+	awaitsCluster := a.ClusterID == "" && a.StartupWarning != ""
+	if !awaitsCluster {
+		printConfiguration(w, a.Configuration)
+	}
+	printClusterWarnings(w, a)
+}
+
+// respondingLeader returns the ID of the leader, or "" if there is none or it does not respond. A
+// follower remembers a dead leader until its election timeout.
+func respondingLeader(a *api.ClusterStatus) string {
+	if slices.ContainsFunc(a.Nodes, func(n peers.Status) bool { return n.ID == a.Leader && n.Role == peers.RoleUnreachable }) {
+		return ""
+	}
+	return a.Leader
 }
 
 // confirmedStatus asks a second time before it returns a status that blames the network. The reports
@@ -99,15 +116,18 @@ func printPeers(w io.Writer, a *api.ClusterStatus) {
 		t.row(n.ID, n.Role, n.Voter, alive, cmp.Or(n.Address, "-"), cmp.Or(n.HTTPAddress, "-"), applied, lag, cmp.Or(peerNotes(n), "-"))
 	}
 	_ = t.flush() // A failed write to stdout cannot be reported.
-	fmt.Fprintf(w, "leader %s, cluster %s\n", cmp.Or(a.Leader, "unknown"), cmp.Or(a.ClusterID, "unknown"))
+	fmt.Fprintf(w, "leader %s, cluster %s\n", cmp.Or(respondingLeader(a), "unknown"), cmp.Or(a.ClusterID, "unknown"))
 }
 
 func printClusterWarnings(w io.Writer, a *api.ClusterStatus) {
+	if a.StartupWarning != "" {
+		fmt.Fprintf(w, "warning: %s\n", a.StartupWarning)
+	}
 	if detail := peers.QuorumOf(a.Nodes).Warning(); detail != "" {
 		fmt.Fprintf(w, "warning: %s\n", detail)
 	}
 	for _, n := range a.Nodes {
-		if detail := linkWarning(n, a.Leader); detail != "" {
+		if detail := linkWarning(n, respondingLeader(a)); detail != "" {
 			fmt.Fprintf(w, "warning: %s\n", detail)
 		}
 		for _, c := range health.DegradedField.Get(n).Or(nil) {

@@ -54,3 +54,14 @@ func TestPeersDoesNotBlameTheNetworkForAnElection(t *testing.T) {
 		})
 	}
 }
+
+func TestPeersDoesNotNameADeadLeader(t *testing.T) {
+	var out strings.Builder
+	printClusterStatus(&out, &api.ClusterStatus{Leader: "n1", ClusterID: "c", Nodes: []peers.Status{
+		{ID: "n1", Role: peers.RoleUnreachable, Voter: true},
+		{ID: "n2", Role: peers.RoleFollower, Voter: true, Alive: true, Report: peers.Report{Hears: "n1"}},
+		{ID: "n3", Role: peers.RoleFollower, Voter: true, Alive: true},
+	}})
+	require.Contains(t, out.String(), "leader unknown, cluster c")
+	require.NotContains(t, out.String(), "does not follow")
+}

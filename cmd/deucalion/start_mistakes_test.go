@@ -108,6 +108,24 @@ func TestTrialRunsDoNotBecomeSeparateClusters(t *testing.T) {
 	require.Contains(t, text, `"40"`)
 }
 
+func TestPeersSaysWhyNoClusterForms(t *testing.T) {
+	t.Parallel()
+	m := newMachinePair(t)
+	p := m.member(t, 0, "--node.id=a", "--config.source=cluster")
+	var stdout string
+	require.Eventually(t, func() bool {
+		address := listening.FindStringSubmatch(p.log.String())
+		if address == nil {
+			return false
+		}
+		stdout, _, _ = runCLI(t, "peers", "--url=http://"+address[1])
+		return strings.Contains(stdout, "peer "+m.addresses[1]+" cannot be reached")
+	}, time.Minute, 50*time.Millisecond)
+	require.Contains(t, stdout, "warning: node a: not ready: ")
+	require.Contains(t, stdout, "1 of 2 found (a)")
+	require.NotContains(t, stdout, "config push")
+}
+
 func TestSeparateClustersDoNotAgree(t *testing.T) {
 	t.Parallel()
 	m := newMachinePair(t)
