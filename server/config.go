@@ -50,6 +50,10 @@ type Config struct {
 	// BackupInterval is the time between scheduled backups, or 0 if there are none.
 	BackupInterval time.Duration
 
+	// DeriveMemoryLimit applies if the process has no GOMEMLIMIT. It derives the limits for series,
+	// scrapes and queries from 45% of the memory of the cgroup or machine. Otherwise there are none.
+	DeriveMemoryLimit bool
+
 	// Logger defaults to slog.Default().
 	Logger *slog.Logger
 	// Registry receives all metrics and is served at /metrics. If it is nil, the server creates

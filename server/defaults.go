@@ -75,6 +75,8 @@ func DefaultConfig() Config {
 			Drain:              true,
 		},
 		RemoteWrite: remotestore.ShipperOptions{FlushDeadline: time.Minute},
+
+		DeriveMemoryLimit: true,
 	}
 }
 
@@ -114,6 +116,9 @@ func (c Config) withDefaults() Config {
 	if len(c.Web.ListenAddresses) == 0 {
 		c.Web.ListenAddresses = d.Web.ListenAddresses
 	}
+	if c.Web.API.Status.Flags == nil {
+		c.Web.API.Status.Flags = map[string]string{} // Clients expect a JSON object.
+	}
 	setDefault(&c.Web.MaxConnections, d.Web.MaxConnections)
 	setDefault(&c.Web.API.Reads.Level, d.Web.API.Reads.Level)
 	setDefault(&c.Web.API.Reads.MaxStaleness, d.Web.API.Reads.MaxStaleness)
@@ -139,6 +144,7 @@ func (c Config) withDefaults() Config {
 // addSafeguards completes a minimal Config with the limits and checks of d. No released program relies
 // on the zeros of such a Config, because a node without Query.MaxConcurrency rejected every query.
 func (c *Config) addSafeguards(d Config) {
+	c.DeriveMemoryLimit = d.DeriveMemoryLimit
 	setDefault(&c.Storage.MaxSeries, d.Storage.MaxSeries)
 	setDefault(&c.Storage.UndoWindow, d.Storage.UndoWindow)
 	setDefault(&c.Storage.Options.ScrubInterval, d.Storage.Options.ScrubInterval)

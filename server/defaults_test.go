@@ -90,6 +90,7 @@ func TestMeaningfulZerosAreKept(t *testing.T) {
 	require.Zero(t, got.Rules.ForGracePeriod)
 	require.False(t, got.Rules.Drain)
 	require.Zero(t, got.Storage)
+	require.False(t, got.DeriveMemoryLimit)
 	require.Zero(t, got.LongTerm)
 	require.Zero(t, got.Cluster.IslandAfter)
 	require.Zero(t, got.Cluster.DigestInterval)

@@ -24,7 +24,7 @@ import (
 func registerProcessMetrics(r prometheus.Registerer) {
 	r.MustRegister(
 		libmetrics.Global(),
-		versioncollector.NewCollector("deucalion"),
+		versioncollector.NewCollector("deucalion", versioncollector.WithExtraConstLabels(prometheus.Labels{"version": ownVersion()})),
 		versioncollector.NewCollector("prometheus", versioncollector.WithExtraConstLabels(prometheus.Labels{"version": buildInfo().Version})),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 		collectors.NewGoCollector(collectors.WithGoCollectorRuntimeMetrics(

@@ -33,7 +33,7 @@ func (s *Server) replicationOptions(state *fsm.FSM) node.ReplicationOptions {
 		c.QuotaExhausted = new(scheduler.QuotaMeter).IsExhausted
 	}
 	c.HTTPAddress = s.web.PublishedAddress(c.NodeID)
-	c.Version = nodeVersion(version.Version, version.GetRevision())
+	c.Version = nodeVersion(ownVersion(), version.GetRevision())
 	c.MaxStaleness = cfg.Web.API.Reads.MaxStaleness
 	if timeout := cmp.Or(c.ElectionTimeout, cluster.DefaultElectionTimeout); c.MaxStaleness > 0 && c.MaxStaleness < 2*timeout {
 		s.logger.Warn("--query.max-staleness is less than twice --cluster.election-timeout, so bounded reads can fail while a silent leader is replaced",

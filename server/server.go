@@ -20,8 +20,9 @@
 // As with the command, the HTTP API listens on all interfaces without a password unless Config.Web
 // says otherwise. A node without peers and credentials listens for other nodes on loopback only.
 //
-// The server leaves the Go runtime to its caller. Set GOMEMLIMIT or call debug.SetMemoryLimit before
-// Start, because the limits for series, scrapes and queries follow from that limit.
+// The server leaves the Go runtime to its caller. The limits for series, scrapes and queries follow
+// from GOMEMLIMIT or debug.SetMemoryLimit. Without either, they are half of the command's, because
+// garbage can then double the heap. See Config.DeriveMemoryLimit.
 //
 // Run one Server per process, because the Prometheus libraries keep the tracer provider and some
 // metrics in global variables.

@@ -20,6 +20,9 @@ import (
 // reloader receive a new configuration in the order in which they appear here.
 func (s *Server) start() (err error) {
 	cfg := &s.cfg
+	if cfg.DeriveMemoryLimit {
+		s.shutdown.Defer(deriveMemoryLimit(availableMemory, s.logger))
+	}
 	env := node.Env{Dir: cfg.DataDir, Logger: s.logger, Registerer: cfg.Registry, Memory: memory.New(), Shutdown: &s.shutdown}
 	env.Shutdown.Defer(env.Memory.Close)
 	env.Memory.Register(env.Registerer)

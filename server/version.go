@@ -4,10 +4,13 @@
 package server
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/prometheus/common/version"
 	v1 "github.com/prometheus/prometheus/web/api/v1"
+
+	"github.com/deucaliondb/deucalion/internal/config/defaults"
 )
 
 // prometheusVersion is the Prometheus release whose API this server implements. Grafana, Thanos and
@@ -15,11 +18,14 @@ import (
 // there, they would assume a Prometheus from 2012.
 const prometheusVersion = "3.16.0"
 
+// ownVersion returns Deucalion's version, also in a program that embeds the server.
+func ownVersion() string { return cmp.Or(version.Version, defaults.Version) }
+
 // buildInfo returns the build information for prometheus_build_info. Deucalion's version is
 // appended to Prometheus's as semver build metadata, which version comparisons ignore.
 func buildInfo() *v1.PrometheusVersion {
 	return &v1.PrometheusVersion{
-		Version:   prometheusVersion + "+deucalion." + version.Version,
+		Version:   prometheusVersion + "+deucalion." + ownVersion(),
 		Revision:  version.GetRevision(),
 		Branch:    version.Branch,
 		BuildUser: version.BuildUser,

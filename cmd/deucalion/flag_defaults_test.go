@@ -26,5 +26,6 @@ func TestFlagDefaultsMatchDefaultConfig(t *testing.T) {
 	// server.New applies these defaults.
 	want.File.Path, want.File.Optional = defaults.ConfigFile, true
 	want.Cluster.Node.ListenAddress, want.Cluster.Node.NoClusterFlags = defaults.SingleNodeAddress, true
+	want.DeriveMemoryLimit = false // The command sets GOMEMLIMIT, unless --auto-gomemlimit is off.
 	require.Equal(t, want, got)
 }

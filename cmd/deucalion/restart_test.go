@@ -21,6 +21,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/internal/config/defaults"
 	"github.com/deucaliondb/deucalion/internal/coordination/restart"
 )
 
@@ -77,7 +78,7 @@ func TestRestartAppliesNewFlagsUnderWrites(t *testing.T) {
 	stopWriting()
 	writer.Wait()
 	require.Zero(t, code, stdout+stderr)
-	require.Equal(t, 3, strings.Count(stdout, "with version "+devVersion), stdout)
+	require.Equal(t, 3, strings.Count(stdout, "with version "+defaults.Version), stdout)
 
 	require.Positive(t, acknowledged)
 	for i, base := range bases {

@@ -18,13 +18,10 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/config/defaults"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/server"
 )
-
-// devVersion is the version of a binary that was built without -ldflags. It is a copy of the
-// file VERSION; TestCopiesOfVersion compares them.
-const devVersion = "0.7.0-dev"
 
 // Exit codes. They match those of Prometheus.
 const (
@@ -40,7 +37,7 @@ const (
 // canceled, a signal arrives or a fatal error occurs.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	// Release builds set the version with -ldflags.
-	version.Version = cmp.Or(version.Version, devVersion)
+	version.Version = cmp.Or(version.Version, defaults.Version)
 	if len(args) > 0 {
 		switch args[0] {
 		case completeFlag:
