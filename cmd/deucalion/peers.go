@@ -127,7 +127,8 @@ func printClusterWarnings(w io.Writer, a *api.ClusterStatus) {
 		fmt.Fprintf(w, "warning: %s\n", detail)
 	}
 	for _, n := range a.Nodes {
-		if detail := linkWarning(n, respondingLeader(a)); detail != "" {
+		detail := linkWarning(n, respondingLeader(a))
+		if detail != "" {
 			fmt.Fprintf(w, "warning: %s\n", detail)
 		}
 		for _, c := range health.DegradedField.Get(n).Or(nil) {
