@@ -5,7 +5,8 @@
 //
 // Log opens and verifies the Raft log, and decides how far it may be truncated. Manager takes and
 // fetches snapshots, frees pinned blocks, erases deleted series, reports the disk usage, and restarts
-// the node for a repair. Its decisions concern only this node's disk.
+// the node for a repair. Its decisions concern only this node's disk. A block is pinned if it has
+// been replaced or has expired, and only a snapshot or an import still keeps it on disk.
 //
 // Invariants:
 //
