@@ -37,7 +37,7 @@ func peersCommand(stdout, stderr io.Writer) job {
 	app := kingpin.New("deucalion peers", "List the nodes of a cluster as seen by one of them, and show which configuration is in effect. This also works without a leader.")
 	node := addNodeFlags(app)
 	asJSON := outputFlag(app)
-	wait := app.Flag("wait-for-agreement", "Wait until all nodes are reachable and have the configuration that is in effect. Exits with 1 if they do not within --timeout.").Bool()
+	wait := app.Flag("wait-for-agreement", "Wait until all nodes are reachable, are voters and have the configuration that is in effect. Exits with 1 if they do not within --timeout.").Bool()
 	timeout := app.Flag("timeout", "How long --wait-for-agreement waits. 0 checks once.").Default("1m").Duration()
 	return job{app: app, node: node, action: "checking the nodes", work: func(ctx context.Context) error {
 		get := func(ctx context.Context) (*api.ClusterStatus, error) {
