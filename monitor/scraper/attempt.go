@@ -32,7 +32,7 @@ type attempt struct {
 	due       time.Time // The start of its interval.
 	start     time.Time
 	epoch     uint64 // See standing.
-	isMakeUp  bool
+	isLate    bool
 
 	// These fields are set before the request.
 	at      time.Time // The timestamp of its samples.
@@ -65,12 +65,12 @@ func (a *attempt) run() {
 		a.at = a.due
 	}
 	if a.assigned.isOnOtherMachine() {
-		a.isMakeUp = false
+		a.isLate = false
 		s.reportMachine(a)
 		return
 	}
-	if a.isMakeUp {
-		s.schedule.makeUps.started.Inc()
+	if a.isLate {
+		s.schedule.lateScrapes.started.Inc()
 	}
 	if a.assigned.target != nil && s.reachability.isOnTrial(a.assigned.key) && s.inventory.Load().hasAblePeer(a.assigned.key) {
 		a.isTrial, a.timeout = true, trialTimeout(l, s.lastDuration(l, a.start))
@@ -109,7 +109,7 @@ func (a *attempt) run() {
 func (a *attempt) extendTimeout() bool {
 	s, l := a.scraper, a.loop
 	contested := a.start.Sub(s.standing.get().lastContested) < 2*l.Timeout
-	if (a.isMakeUp || contested) && s.isUpAndSlow(l, a.start) {
+	if (a.isLate || contested) && s.isUpAndSlow(l, a.start) {
 		a.extended.Store(true)
 	}
 	return a.extended.Load()
@@ -176,7 +176,7 @@ func (a *attempt) verdict(ctx context.Context) outcome {
 		return scrapeStored
 	case errors.Is(a.err, context.Canceled) && a.loop.Pool.Err() != nil:
 		return scrapeInterrupted
-	case a.isMakeUp && errors.Is(a.err, errLowMemory):
+	case a.isLate && errors.Is(a.err, errLowMemory):
 		return scrapeDropped
 	case !mayDependOnNode(a.err):
 		return scrapeStored

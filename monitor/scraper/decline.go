@@ -34,8 +34,8 @@ type scrapeState struct {
 	// SourcesHash is the hash of the list at sourcesPath.
 	SourcesHash string `json:"sources_hash,omitempty"`
 	Spreads     bool   `json:"spreads,omitempty"` // See Options.Mode.
-	// MakesUp is true if the node serves takeoverPath and runs missed scrapes late.
-	MakesUp bool `json:"makes_up,omitempty"`
+	// ScrapesLate is true if the node serves takeoverPath and runs missed scrapes late.
+	ScrapesLate bool `json:"makes_up,omitempty"`
 }
 
 // declinedPath is the peer endpoint that serves the keys of the targets that a node declines.
@@ -61,7 +61,7 @@ func (s *Scraper) state() scrapeState {
 	jobsHash, _ := s.jobsHash.Load().(string)
 	return scrapeState{
 		DeclinedHash: s.declined.Load().hash, CannotCommit: s.cannotCommit(), JobsHash: jobsHash,
-		SourcesHash: s.inventory.Load().withheld.sources.hash, Spreads: s.mode != ShardLeader, MakesUp: true,
+		SourcesHash: s.inventory.Load().withheld.sources.hash, Spreads: s.mode != ShardLeader, ScrapesLate: true,
 		Isolated: s.standing.get().isolated, Backlogged: s.schedule.waiting.Load() > 0, Overloaded: s.isOverloaded(),
 	}
 }

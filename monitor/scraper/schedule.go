@@ -22,11 +22,11 @@ import (
 // follow the wall clock, so they are the same on all nodes. Safe for concurrent use.
 type schedule struct {
 	*Scraper
-	workers sync.WaitGroup
-	ask     chan struct{} // Signals that asking is not empty.
-	scrapes workers.Pool  // The garbage collector would shrink the stack of a target before each scrape.
-	makeUps makeUps
-	loops   map[prompatch.IdleLoop]*loop // Only used by update.
+	workers     sync.WaitGroup
+	ask         chan struct{} // Signals that asking is not empty.
+	scrapes     workers.Pool  // The garbage collector would shrink the stack of a target before each scrape.
+	lateScrapes lateScrapes
+	loops       map[prompatch.IdleLoop]*loop // Only used by update.
 
 	waiting       atomic.Int64 // The targets that wait for their turn. See turns.go.
 	lastBusy      atomic.Int64 // When first scrapes last waited or were slow, in Unix milliseconds.
@@ -157,7 +157,7 @@ func (s *schedule) run(t *scheduledTarget) {
 			s.scrapes.Go(next.scrape.run, done)
 			<-done
 		case next.missed != nil:
-			s.awaitMakeUp(t, current, next.missed)
+			s.awaitLateScrape(t, current, next.missed)
 		case next.recall:
 			s.showStoredScrape(t, current)
 		case next.forget:
@@ -200,7 +200,7 @@ func (s *schedule) next(t *scheduledTarget) step {
 
 	due := l.due(now)
 	untilNext := due.Add(l.Interval).Sub(now)
-	isMakeUp := t.missed != nil && t.missed.due.Equal(due)
+	isLate := t.missed != nil && t.missed.due.Equal(due)
 	switch {
 	case s.ctx.Err() != nil:
 		return step{loop: l}
@@ -217,21 +217,21 @@ func (s *schedule) next(t *scheduledTarget) step {
 			return step{loop: l, recall: true}
 		}
 		return step{loop: l, wait: untilNext}
-	case isMakeUp && !t.missed.hasTurn:
+	case isLate && !t.missed.hasTurn:
 		return step{loop: l, missed: t.missed}
 	}
 	t.done, t.missed = due, nil
 	t.last = scrapeStatus{Due: due, State: scrapeRunning, onIsland: own.isIsland}
 	return step{loop: l, scrape: &attempt{
 		scraper: s.Scraper, scheduled: t, assigned: t.assigned, loop: l,
-		due: due, start: now, epoch: own.epoch, isMakeUp: isMakeUp,
+		due: due, start: now, epoch: own.epoch, isLate: isLate,
 	}}
 }
 
 // finish records the outcome of a scrape, for the next owner of its target.
 func (s *schedule) finish(a *attempt, state outcome) {
-	if a.isMakeUp && state != scrapeStored {
-		s.makeUpFailed(a.loop, "its samples were not committed")
+	if a.isLate && state != scrapeStored {
+		s.lateScrapeFailed(a.loop, "its samples were not committed")
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -248,7 +248,7 @@ func (s *schedule) finish(a *attempt, state outcome) {
 	}
 	t.last.State, t.last.Report = state, a.report
 	// A late scrape is not repeated, so that it cannot feed an overload.
-	if state == scrapeInterrupted && !a.isMakeUp && t.done.Equal(a.due) {
+	if state == scrapeInterrupted && !a.isLate && t.done.Equal(a.due) {
 		t.epoch, t.done = 0, time.Time{}
 		signal(t.wake)
 	}

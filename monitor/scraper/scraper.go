@@ -18,7 +18,7 @@
 //     (sources.go).
 //
 // The owner decides when to scrape (schedule.go). A new owner first asks its peers, so that the target
-// gets one request per interval (takeover.go), and runs a missed scrape late (make_up.go). If
+// gets one request per interval (takeover.go), and runs a missed scrape late (late.go). If
 // two nodes scrape anyway, the state machine keeps the first scrape of each interval. The leader
 // writes the final stale markers of a target that no live node has (ended.go).
 //
@@ -269,7 +269,7 @@ func (s *Scraper) connectPeers(metrics promauto.Factory) {
 	s.standing.startEpoch()
 	s.reachability = reachability{failures: map[uint64]*failure{}, jobs: map[string]*failingJob{}}
 	s.schedule = schedule{
-		Scraper: s, ask: make(chan struct{}, 1), makeUps: newMakeUps(metrics),
+		Scraper: s, ask: make(chan struct{}, 1), lateScrapes: newLateScrapes(metrics),
 		byKey: map[uint64]*scheduledTarget{}, asking: map[*scheduledTarget]bool{},
 	}
 	s.registerHealth(metrics)

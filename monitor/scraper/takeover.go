@@ -162,7 +162,7 @@ func (s *schedule) askPeers(targets []*scheduledTarget) (reports []takeoverRepor
 
 func predatesTakeovers(m cluster.Member) bool {
 	state, known := stateAttribute.Get(m).LastKnown()
-	return known && !state.MakesUp
+	return known && !state.ScrapesLate
 }
 
 // peerScrapes summarizes what the peers have reported about a target.

@@ -81,7 +81,7 @@ func TestCrossingTakeovers(t *testing.T) {
 }
 
 // In a rolling restart, the new owner may have started after the first scrape of a target was due.
-func TestInterruptedFirstScrapeIsMadeUp(t *testing.T) {
+func TestInterruptedFirstScrapeIsRepeatedLate(t *testing.T) {
 	runFakeNodes(t, ShardSpread, -1, func(c *fakeNodes) {
 		time.Sleep(10 * time.Second)
 		target := &scheduledTarget{key: 1, since: time.Now(), loop: &loop{ScrapeLoop: &prompatch.ScrapeLoop{Interval: time.Hour}}}
@@ -89,6 +89,6 @@ func TestInterruptedFirstScrapeIsMadeUp(t *testing.T) {
 		running := takeoverReport{1: {Due: target.loop.due(time.Now()), State: scrapeRunning}}
 		s.acquire(target, takeoverPoll{standing: s.standing.get(), reports: []takeoverReport{running}})
 		s.acquire(target, takeoverPoll{standing: s.standing.get()})
-		require.True(c.t, s.needsMakeUp(target.loop, target.missed))
+		require.True(c.t, s.needsLateScrape(target.loop, target.missed))
 	})
 }

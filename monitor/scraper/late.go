@@ -18,8 +18,8 @@ import (
 // timeout. If it runs into the next interval, the next scrape waits for it.
 
 const (
-	// makeUpSpacing is the least time between the starts of two late scrapes.
-	makeUpSpacing = 2 * time.Millisecond
+	// lateScrapeSpacing is the least time between the starts of two late scrapes.
+	lateScrapeSpacing = 2 * time.Millisecond
 	// minScrapeDistance is the least time from a late scrape to the next scheduled one. Closer
 	// samples would distort irate, and an island merge could not tell their intervals apart.
 	minScrapeDistance = 300 * time.Millisecond
@@ -36,14 +36,14 @@ type missedScrape struct {
 	hasTurn      bool // Protected by schedule.mu.
 }
 
-// makeUps holds what the late scrapes of a node share.
-type makeUps struct {
+// lateScrapes holds what the late scrapes of a node share.
+type lateScrapes struct {
 	turn            chan struct{} // Full while a late scrape is about to start.
 	started, failed prometheus.Counter
 }
 
-func newMakeUps(metrics promauto.Factory) makeUps {
-	return makeUps{
+func newLateScrapes(metrics promauto.Factory) lateScrapes {
+	return lateScrapes{
 		turn: make(chan struct{}, 1),
 		started: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_scrape_make_ups_total",
@@ -56,28 +56,28 @@ func newMakeUps(metrics promauto.Factory) makeUps {
 	}
 }
 
-func (s *schedule) makeUpFailed(l *loop, reason string) {
+func (s *schedule) lateScrapeFailed(l *loop, reason string) {
 	if s.ctx.Err() != nil {
 		return // The next owner takes over.
 	}
-	s.makeUps.failed.Inc()
+	s.lateScrapes.failed.Inc()
 	if s.peers.logLimiter.Allow("late scrape") {
 		s.logger.Info("Could not replace a missed scrape with a late scrape", "job", l.id.job, "reason", reason)
 	}
 }
 
-// awaitMakeUp returns when the late scrape may start, is not needed, or has missed its interval.
-func (s *schedule) awaitMakeUp(t *scheduledTarget, l *loop, m *missedScrape) {
+// awaitLateScrape returns when the late scrape may start, is not needed, or has missed its interval.
+func (s *schedule) awaitLateScrape(t *scheduledTarget, l *loop, m *missedScrape) {
 	ctx, cancel := context.WithDeadline(s.ctx, l.latestStart(m.due))
 	defer cancel()
-	needed := s.needsMakeUp(l, m)
+	needed := s.needsLateScrape(l, m)
 	if needed {
 		s.awaitFormerOwner(ctx, l, m)
 		s.awaitTurn(ctx, func() {})
-		needed = s.needsMakeUp(l, m)
+		needed = s.needsLateScrape(l, m)
 	}
 	if needed && ctx.Err() != nil {
-		s.makeUpFailed(l, "the next scrape was due first")
+		s.lateScrapeFailed(l, "the next scrape was due first")
 		needed = false
 	}
 	s.mu.Lock()
@@ -93,9 +93,9 @@ func (l *loop) latestStart(due time.Time) time.Time {
 	return due.Add(l.Interval - min(l.Interval/10, minScrapeDistance))
 }
 
-// needsMakeUp is false for a new target and after a long downtime, where Prometheus also waits for the
+// needsLateScrape is false for a new target and after a long downtime, where Prometheus also waits for the
 // next interval.
-func (s *schedule) needsMakeUp(l *loop, m *missedScrape) bool {
+func (s *schedule) needsLateScrape(l *loop, m *missedScrape) bool {
 	if !s.hasRecords() || s.records.ScrapedSince(l.slot(m.due)) {
 		return false
 	}
@@ -131,13 +131,13 @@ func (s *schedule) awaitTurn(ctx context.Context, awaitMore func()) {
 	select {
 	case <-ctx.Done():
 		return
-	case s.makeUps.turn <- struct{}{}:
+	case s.lateScrapes.turn <- struct{}{}:
 	}
 	awaitMore()
 	_, task := s.memory.cpus.Begin(ctx, scheduler.Options{})
 	task.Yield(ctx)
 	task.End()
-	time.AfterFunc(makeUpSpacing, func() { <-s.makeUps.turn })
+	time.AfterFunc(lateScrapeSpacing, func() { <-s.lateScrapes.turn })
 }
 
 // readIndexer is the optional part of Cluster that asks the leader for its commit index.
