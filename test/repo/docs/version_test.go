@@ -29,13 +29,13 @@ func TestVersionTableMatchesReleases(t *testing.T) {
 	assert.Equal(t, releasedCommits(t), framework.Releases)
 }
 
-// TestUserDocsNameNoCommit rejects the released commits on all pages but the releasing page, and
-// any other word that looks like a commit outside code blocks. Sample output and backup names
-// contain other hexadecimal IDs.
+// TestUserDocsNameNoCommit rejects the released commits on all pages but the releasing page and the
+// performance figures, and any other word that looks like a commit outside code blocks. Sample output
+// and backup names contain other hexadecimal IDs.
 func TestUserDocsNameNoCommit(t *testing.T) {
 	codeBlock := regexp.MustCompile("(?s)```.*?```")
 	for _, page := range append(pages(t), "README.md", "SECURITY.md", "CHANGELOG.md") {
-		if page == releasingPage {
+		if page == releasingPage || page == "docs/background/performance.md" {
 			continue
 		}
 		text := read(t, page)

@@ -18,6 +18,7 @@ import (
 var (
 	heading  = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	link     = regexp.MustCompile(`\]\(([^)#]*)(#[^)]*)?\)`)
+	goCode   = regexp.MustCompile("(?s)```go\n.*?```") // A call of a generic function looks like a link.
 	unlinked = regexp.MustCompile(`[^\w\- ]`)
 )
 
@@ -44,7 +45,7 @@ func TestLinks(t *testing.T) {
 	for _, page := range pages {
 		text, err := os.ReadFile(page)
 		require.NoError(t, err)
-		for _, m := range link.FindAllStringSubmatch(string(text), -1) {
+		for _, m := range link.FindAllStringSubmatch(goCode.ReplaceAllString(string(text), ""), -1) {
 			to := filepath.Join(filepath.Dir(page), m[1])
 			switch {
 			case strings.HasPrefix(m[1], "http"):
