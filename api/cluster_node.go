@@ -78,6 +78,7 @@ type nodeStatus struct {
 	Island              *reported[islandState]                `json:"island,omitempty"`
 	IslandEnded         *reported[time.Time]                  `json:"island_ended,omitempty"`
 	LastCrash           *reported[inflight.Crash]             `json:"last_end,omitempty"`
+	LocalFlags          *reported[map[string]string]          `json:"local_flags,omitempty"`
 	Loopback            *reported[string]                     `json:"loopback,omitempty"`
 	MachineLocal        *reported[map[string][]string]        `json:"machine_local,omitempty"`
 	Memory              *reported[memory.Report]              `json:"memory,omitempty"`
@@ -252,6 +253,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	decodeAttribute(d, "island", &node.Island)
 	decodeAttribute(d, "island_ended", &node.IslandEnded)
 	decodeAttribute(d, "last_end", &node.LastCrash)
+	decodeAttribute(d, "local_flags", &node.LocalFlags)
 	decodeAttribute(d, "loopback", &node.Loopback)
 	decodeAttribute(d, "machine_local", &node.MachineLocal)
 	decodeAttribute(d, "memory", &node.Memory)

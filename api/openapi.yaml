@@ -212,6 +212,10 @@
                                             properties:
                                               version: {type: integer, description: "Version that the node runs, or 0 if it has none."}
                                               error: {type: string, description: Why the node does not run the current version.}
+                                          local_flags:
+                                            type: object
+                                            description: Flags that each node applies on its own, by name. They should be the same on all nodes.
+                                            additionalProperties: {type: string}
                                           receivers: {type: array, items: {type: string}, description: "The remote-write message types that the node accepts, and otlp. They should be the same on all nodes."}
                                           reload_failed: {type: boolean, description: Set if the node's most recent reload failed.}
                                           degraded:

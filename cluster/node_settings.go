@@ -113,7 +113,8 @@ func (n *Node) CachedRetentionVotes() []RetentionVote {
 var _ rollout.Provider = (*Node)(nil)
 
 // SettingsWarnings returns one sentence for each setting in which a member's configuration differs
-// from the cluster-wide value. The members are those that Node.Nodes returns.
+// from the cluster-wide value, and for each flag that differs between the members but should not.
+// The members are those that Node.Nodes returns.
 func SettingsWarnings(members []peers.Status) (warnings []string) { return settings.Warnings(members) }
 
 // RetentionWarnings is like SettingsWarnings, for the settings that decide how long samples are kept.

@@ -50,6 +50,7 @@ func (s *Server) replicationOptions(state *fsm.FSM) node.ReplicationOptions {
 			n.BeforeTerm(s.reloader.syncExternalLabels)
 			s.pushed.join(n, state)
 			s.openRestartGate(n)
+			localFlagsField.Publish(n, func() map[string]string { return localFlags(cfg) })
 			configHashField.Publish(n, func() string { return s.reloader.config().hash })
 			reloadFailedField.PublishOptional(n, func() (bool, bool) {
 				ok, _ := s.reloader.lastReload()

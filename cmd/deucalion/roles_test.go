@@ -37,6 +37,7 @@ func TestAccessFlags(t *testing.T) {
 	require.Equal(t, http.StatusNotFound, post("/api/v1/write"))
 	shows("/api/v1/status/flags", `"web.enable-remote-write-receiver":"false"`)
 	shows("/api/v1/cluster", `"roles_hash":"`)
+	shows("/api/v1/cluster", `"local_flags":{"cluster.island-after":"15s",`)
 
 	put("roles.yml", "anonymous: [root]")
 	require.Equal(t, http.StatusInternalServerError, post("/-/reload"))

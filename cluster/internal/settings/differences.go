@@ -25,7 +25,8 @@ var differencesField = attribute.NewField[[]settingsvote.Difference]("settings_d
 
 // Warnings implements cluster.SettingsWarnings.
 func Warnings(members []peers.Status) (warnings []string) {
-	return describeDifferences(members, func(settingsvote.Difference) bool { return true })
+	warnings = describeDifferences(members, func(settingsvote.Difference) bool { return true })
+	return append(warnings, describeUnequalFlags(members)...)
 }
 
 // RetentionWarnings implements cluster.RetentionWarnings.
