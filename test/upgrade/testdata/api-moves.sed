@@ -13,6 +13,7 @@ s#internal/reclaim\.#internal/disk/reclaim.#g
 # These types of package cluster are now aliases, which apidiff does not follow into another package.
 # cluster/aliases_test.go checks their fields instead.
 s#((cluster/)?internal/(raftnode|membership|settings)\.)?\b(LeaderTask|Removal|Retention|RetentionVote)\b#\4#g
+s#\bDuty\b#LeaderTask#g
 
 # Drop a difference if a move explains all of it.
 t moved
