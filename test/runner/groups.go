@@ -108,7 +108,9 @@ var groups = []group{
 	}},
 	{"test-deploy", "HAProxy, Compose, Helm, the Operator, shards and the release artifacts", []job{
 		{name: "haproxy", packages: "test/deploy/haproxy", programs: serverWith(framework.VMAgent), load: 70},
-		{name: "guides", packages: "test/deploy/guides", except: "TestPage.*", programs: serverWith(), setup: imageRoot, load: 50},
+		{name: "guides", packages: "test/deploy/guides", except: "TestPage.*|TestAlertsFire", programs: serverWith(), setup: imageRoot, load: 50},
+		// promtool keeps a core busy for minutes, unlike the other guides.
+		{name: "alert-rules", packages: "test/deploy/guides", only: "TestAlertsFire", programs: serverWith(), load: core},
 		{name: "pages", packages: "test/deploy/guides", only: "TestPage.*", programs: serverWith(), load: 50},
 		{
 			name: "compose", packages: "test/deploy/compose", parallel: 3, load: 70,
