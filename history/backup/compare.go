@@ -34,6 +34,13 @@ const expiryMargin = 5 * time.Minute
 // restore works with the common limit of 1,024 open files.
 const maxComparedBlocks = 256
 
+// The wait for another digest. A consistency check times out after 15 minutes.
+const (
+	minDigestPause = 100 * time.Millisecond
+	maxDigestPause = 30 * time.Second
+	maxDigestWait  = 20 * time.Minute
+)
+
 var errExpiring = errors.New("they are about to expire")
 
 // digestOf hashes the samples of the given block directories in a time range, in the same way as
@@ -139,11 +146,7 @@ func (t *restoreTarget) nodeDigests(ctx context.Context, ranges []entry.TimeRang
 		form.Add("start", client.Seconds(x.Mint))
 		form.Add("end", client.Seconds(x.Maxt))
 	}
-	var got *report.Report
-	err := t.node.Do(ctx, func() (err error) {
-		got, err = client.PostForm[report.Report](ctx, t.node.url, "api/v1/admin/cluster/digest", form)
-		return err
-	})
+	got, err := t.requestDigests(ctx, form)
 	if err != nil {
 		return nil, err
 	}
@@ -171,6 +174,28 @@ func (t *restoreTarget) nodeDigests(ctx context.Context, ranges []entry.TimeRang
 		}
 	}
 	return checked, nil
+}
+
+// requestDigests asks again while a node is busy with another digest, such as the hourly consistency
+// check, because each node computes one at a time.
+func (t *restoreTarget) requestDigests(ctx context.Context, form url.Values) (got *report.Report, err error) {
+	isBusy := func(n report.Node) bool { return n.Result != nil && n.Result.Busy }
+	deadline := time.Now().Add(maxDigestWait)
+	for pause := minDigestPause; ; pause = min(2*pause, maxDigestPause) {
+		err = t.node.Do(ctx, func() (err error) {
+			got, err = client.PostForm[report.Report](ctx, t.node.url, "api/v1/admin/cluster/digest", form)
+			return err
+		})
+		if err != nil || !slices.ContainsFunc(got.Nodes, isBusy) || time.Now().After(deadline) {
+			return got, err
+		}
+		t.logger.Info("Waiting for a running consistency check before checking the imported samples")
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
 }
 
 func errUnchecked(node, reason string) error {

@@ -14,6 +14,7 @@ import (
 	"github.com/thanos-io/objstore"
 
 	report "github.com/deucaliondb/deucalion/cluster/digest"
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
@@ -148,6 +149,7 @@ func TestRestoreCompares(t *testing.T) {
 			r.Nodes = append(r.Nodes, report.Node{ID: "n2", Result: &other})
 		}
 	}
+	busyAnswers := 2
 	for name, c := range map[string]struct {
 		edit  func(*report.Report)
 		fails string
@@ -162,6 +164,12 @@ func TestRestoreCompares(t *testing.T) {
 		"most nodes are down": {func(r *report.Report) {
 			r.Nodes = append(r.Nodes, report.Node{ID: "n2", Missing: "it is down"}, report.Node{ID: "n3", Missing: "it is down"})
 		}, "node n2 could not be checked (it is down)"},
+		"a consistency check is running": {func(r *report.Report) {
+			if busyAnswers > 0 {
+				busyAnswers--
+				r.Nodes[0].Result = &fsm.DigestResult{Busy: true, Err: "another digest is already running"}
+			}
+		}, ""},
 		"node cannot read": {func(r *report.Report) { r.Nodes[0].Result.Err = "bad disk" }, "bad disk"},
 		"no nodes":         {func(r *report.Report) { r.Nodes = nil }, "no node"},
 	} {
