@@ -27,8 +27,6 @@ const (
 	// pairBacklog is the delay from which a sample is part of a backlog. Without an out-of-order
 	// window, a backlog can arrive too late to fill the gap that the other replica's restart left.
 	pairBacklog = 4 * pairInterval
-	// pairFailover is the failover timeout of the HA election at this interval.
-	pairFailover = 3*pairInterval/2 + 10_000
 )
 
 // haPair simulates an HA pair of Prometheus servers that write the same series. Each replica
@@ -144,8 +142,7 @@ func (p *haPair) check(row []sample) {
 			continue
 		}
 		crash := slices.IndexFunc(crashes, func(c pairCrash) bool { return a >= c.from-2*pairInterval && b <= c.to+pairInterval })
-		mustFill := func(t int64) bool { return fills(t) && !p.awaitedTakeover(t, a, b) }
-		if crash < 0 || slices.ContainsFunc(p.timely, mustFill) {
+		if crash < 0 || slices.ContainsFunc(p.timely, fills) {
 			p.w.Errorf("gap in the samples of the HA pair from %d to %d; crashes: %v", a, b, p.crashes)
 		} else {
 			crashes = slices.Delete(crashes, crash, crash+1)
@@ -154,13 +151,4 @@ func (p *haPair) check(row []sample) {
 	if len(row) == 0 || row[len(row)-1].t < slices.Max(p.accepted)-3*pairInterval/2 {
 		p.w.Errorf("the %d stored samples of the HA pair lack the last of the %d that it sent", len(row), len(p.accepted))
 	}
-}
-
-// awaitedTakeover reports whether the sample at t is from a replica that returned during the gap from
-// a to b, less than a failover timeout before its end. Both replicas were then down at once, and the
-// first to return waits that long for the elected one.
-func (p *haPair) awaitedTakeover(t, a, b int64) bool {
-	return slices.ContainsFunc(p.crashes, func(c pairCrash) bool {
-		return a < c.to && c.to <= t && b < c.to+pairFailover
-	})
 }
