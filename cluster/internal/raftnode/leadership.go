@@ -43,7 +43,7 @@ type LeadershipConfig struct {
 	Raft     *Raft
 	Life     *Lifecycle
 	Peers    *peers.Table
-	// Commits is told of the first entry of each term, so that a leader that cannot commit it counts as
+	// Commits times the first entry of each term, so that a leader that cannot commit it counts as
 	// stalled.
 	Commits *StallTimer
 

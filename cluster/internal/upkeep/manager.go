@@ -149,7 +149,7 @@ func (m *Manager) publishAttributes(c Config) {
 	})
 }
 
-// BeforeReplay tells the storage whether the disk is low. It must be called before Raft starts.
+// BeforeReplay passes the disk level to the storage. It must be called before Raft starts.
 func (m *Manager) BeforeReplay() { m.reclaimer.diskChanged() }
 
 // Start starts the goroutines of this package. Raft must have started.
