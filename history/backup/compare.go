@@ -158,14 +158,16 @@ func (t *restoreTarget) nodeDigests(ctx context.Context, ranges []entry.TimeRang
 		switch {
 		case n.Result == nil:
 			absent = append(absent, n)
+		case n.Result.Busy:
+			return nil, errUnchecked(n.ID, n.Result.Err, "restore again after that one has ended")
 		case n.Result.Err != "" || len(n.Result.Ranges) != len(ranges):
-			return nil, errUnchecked(n.ID, n.Result.Err)
+			return nil, errUnchecked(n.ID, n.Result.Err, "see its log, then restore again")
 		default:
 			checked = append(checked, n)
 		}
 	}
 	if len(checked) < len(absent) {
-		return nil, errUnchecked(absent[0].ID, absent[0].Missing)
+		return nil, errUnchecked(absent[0].ID, absent[0].Missing, "make sure that it is running, then restore again")
 	}
 	for _, n := range absent {
 		if !slices.Contains(t.absent, n.ID) {
@@ -198,8 +200,8 @@ func (t *restoreTarget) requestDigests(ctx context.Context, form url.Values) (go
 	}
 }
 
-func errUnchecked(node, reason string) error {
-	return fmt.Errorf("node %s could not be checked (%s); make sure that it is running, then restore again", node, cmp.Or(reason, "no digest"))
+func errUnchecked(node, reason, advice string) error {
+	return fmt.Errorf("node %s could not be checked (%s); %s", node, cmp.Or(reason, "no digest"), advice)
 }
 
 func formatTime(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }

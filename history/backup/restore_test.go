@@ -163,14 +163,14 @@ func TestRestoreCompares(t *testing.T) {
 		}, ""},
 		"most nodes are down": {func(r *report.Report) {
 			r.Nodes = append(r.Nodes, report.Node{ID: "n2", Missing: "it is down"}, report.Node{ID: "n3", Missing: "it is down"})
-		}, "node n2 could not be checked (it is down)"},
+		}, "node n2 could not be checked (it is down); make sure that it is running"},
 		"a consistency check is running": {func(r *report.Report) {
 			if busyAnswers > 0 {
 				busyAnswers--
 				r.Nodes[0].Result = &fsm.DigestResult{Busy: true, Err: "another digest is already running"}
 			}
 		}, ""},
-		"node cannot read": {func(r *report.Report) { r.Nodes[0].Result.Err = "bad disk" }, "bad disk"},
+		"node cannot read": {func(r *report.Report) { r.Nodes[0].Result.Err = "bad disk" }, "(bad disk); see its log"},
 		"no nodes":         {func(r *report.Report) { r.Nodes = nil }, "no node"},
 	} {
 		t.Run(name, func(t *testing.T) {
