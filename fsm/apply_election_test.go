@@ -158,6 +158,15 @@ func TestElection(t *testing.T) {
 			steady(0, 30, histogram, histogram) + "a240:low,inf" + steady(45, 225, "", "low") + steady(45, 225, "", "inf"),
 			map[string]string{"low": standbyBacklog, "inf": standbyBacklog},
 		},
+		"a standby that returns first is stored after both replicas were down": {
+			steady(0, 30, "x", "x") + "b203:x b218:x a227:x b233:x a242:x b248:x",
+			map[string]string{"x": "0 15 30 38 203 218 233 248"},
+		},
+		// This is a documented limit of the frozen rules: the scrapes at 403 and 418 are lost.
+		"one scrape between two crashes looks like a longer interval": {
+			steady(0, 30, "x", "") + "a230:x -300:up -330:up -360:up b403:x b418:x a427:x b433:x a442:x b448:x",
+			map[string]string{"x": "0 15 30 230 427 442"},
+		},
 		"the end of the target replaces a partial scrape": {
 			"a0:low,inf b0.5:low,inf a2:low,inf b2.5:low,inf a4:low b4.5:low,inf=s b12.5:low,inf a14:low,inf b14.5:low,inf a16:low,inf",
 			map[string]string{"low": "0 2 4.5=s 12.5 14.5", "inf": "0 2 4.5=s 12.5 14.5"},

@@ -27,6 +27,8 @@ const (
 	// pairBacklog is the delay from which a sample is part of a backlog. Without an out-of-order
 	// window, a backlog can arrive too late to fill the gap that the other replica's restart left.
 	pairBacklog = 4 * pairInterval
+	// pairFailover is the failover timeout of the HA election at this interval.
+	pairFailover = 3*pairInterval/2 + 10_000
 )
 
 // haPair simulates an HA pair of Prometheus servers that write the same series. Each replica
@@ -42,7 +44,10 @@ type haPair struct {
 }
 
 // pairCrash is the time from the first sample that a replica has lost until its next scrape.
-type pairCrash struct{ from, to int64 }
+type pairCrash struct {
+	replica  string
+	from, to int64
+}
 
 // pairSample is a sample that a replica has tried to send.
 type pairSample struct {
@@ -72,7 +77,7 @@ func (p *haPair) replica(ctx context.Context, name string, rng *rand.Rand) {
 			pause(ctx, upTo(rng, pairRestart))
 			queue, next = nil, time.Now().UnixMilli()+rng.Int64N(pairInterval)
 			p.mu.Lock()
-			p.crashes = append(p.crashes, pairCrash{lostFrom, next})
+			p.crashes = append(p.crashes, pairCrash{name, lostFrom, next})
 			p.mu.Unlock()
 		}
 		pause(ctx, time.Second)
@@ -142,7 +147,8 @@ func (p *haPair) check(row []sample) {
 			continue
 		}
 		crash := slices.IndexFunc(crashes, func(c pairCrash) bool { return a >= c.from-2*pairInterval && b <= c.to+pairInterval })
-		if crash < 0 || slices.ContainsFunc(p.timely, fills) {
+		mustFill := func(t int64) bool { return fills(t) && (t < b-pairFailover || !p.endsCrashLoop(a, b)) }
+		if crash < 0 || slices.ContainsFunc(p.timely, mustFill) {
 			p.w.Errorf("gap in the samples of the HA pair from %d to %d; crashes: %v", a, b, p.crashes)
 		} else {
 			crashes = slices.Delete(crashes, crash, crash+1)
@@ -151,4 +157,16 @@ func (p *haPair) check(row []sample) {
 	if len(row) == 0 || row[len(row)-1].t < slices.Max(p.accepted)-3*pairInterval/2 {
 		p.w.Errorf("the %d stored samples of the HA pair lack the last of the %d that it sent", len(row), len(p.accepted))
 	}
+}
+
+// endsCrashLoop reports whether a replica has returned after a and by b, from two crashes with only
+// one scrape between them. The election takes such downtimes for the interval, and sees no gap. That
+// is a documented limit, which TestElection in package fsm pins.
+func (p *haPair) endsCrashLoop(a, b int64) bool {
+	return slices.ContainsFunc(p.crashes, func(second pairCrash) bool {
+		precedes := func(first pairCrash) bool {
+			return first.replica == second.replica && first.to+pairInterval == second.from
+		}
+		return a < second.to && second.to <= b && slices.ContainsFunc(p.crashes, precedes)
+	})
 }
