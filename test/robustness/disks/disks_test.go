@@ -94,36 +94,53 @@ func TestWaysOut(t *testing.T) {
 	}
 }
 
-// TestNoFreeByte lets another program take the rest of the disks, and kills their nodes.
 func TestNoFreeByte(t *testing.T) {
 	inEachLayout(t, func(s *site, low int) {
 		s.operate(low)
 		for _, n := range s.low {
-			v := volume(n.Dir)
-			used, _ := v.space(s.t)
-			v.resize(s.t, used+minFree+32*mib)
-			s.full = append(s.full, v)
+			used, _ := volume(n.Dir).space(s.t)
+			volume(n.Dir).resize(s.t, used+minFree+32*mib)
 		}
-		s.await("full disks", func(ctx context.Context) error { return s.checkDiskLow(ctx, true) })
-		s.requireService("full")
-
-		for _, n := range s.low {
-			require.NoError(s.t, n.Kill())
-			volume(n.Dir).exhaust(s.t)
-		}
-		for _, n := range s.low {
-			s.start(n)
-		}
-		s.requireService("restarted")
-
-		freed := time.Now()
-		for _, v := range s.full {
-			require.NoError(s.t, os.Remove(v.filler()))
-		}
-		s.full = nil
-		s.requireRecovery(historySamples, historySamples)
-		s.requireIslandMerge("restarted", freed)
+		s.surviveOtherProgram(volume.exhaust)
 	})
+}
+
+func TestFewFreeInodes(t *testing.T) {
+	inEachLayout(t, func(s *site, low int) {
+		s.operate(low)
+		for _, n := range s.low {
+			volume(n.Dir).limitInodes(s.t, 2000)
+		}
+		s.surviveOtherProgram(volume.takeInodes)
+	})
+}
+
+// surviveOtherProgram lets another program take the rest of the low disks, and kills their nodes.
+func (s *site) surviveOtherProgram(take func(volume, *testing.T)) {
+	s.otherProgram = func() {
+		for _, n := range s.low {
+			take(volume(n.Dir), s.t)
+		}
+	}
+	s.await("full disks", func(ctx context.Context) error { return s.checkDiskLow(ctx, true) })
+	s.requireService("full")
+
+	for _, n := range s.low {
+		require.NoError(s.t, n.Kill())
+	}
+	s.otherProgram()
+	for _, n := range s.low {
+		s.start(n)
+	}
+	s.requireService("restarted")
+
+	freed := time.Now()
+	s.otherProgram = nil
+	for _, n := range s.low {
+		require.NoError(s.t, os.RemoveAll(volume(n.Dir).filler()))
+	}
+	s.requireRecovery(historySamples, historySamples)
+	s.requireIslandMerge("restarted", freed)
 }
 
 func (s *site) enlargeDisks() {

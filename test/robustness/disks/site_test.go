@@ -40,10 +40,11 @@ type site struct {
 
 	cluster  *local.Cluster
 	low      []*local.Server // The nodes whose disks fill up.
-	full     []volume        // The volumes on which another program takes every byte that is freed.
 	bucket   volume
 	balancer *client.Client
 	alerting *alerting
+	// otherProgram takes whatever has been freed on the low disks, unless it is nil.
+	otherProgram func()
 
 	retention  string // The fields of storage.tsdb.retention in the configuration file.
 	monitoring string // The sections for scraping and alerting.
@@ -116,8 +117,8 @@ func (s *site) await(what string, f func(context.Context) error) {
 func (s *site) retry(what string, f func(context.Context) error) {
 	s.t.Helper()
 	for deadline := time.Now().Add(timeout); ; time.Sleep(pollInterval) {
-		for _, v := range s.full {
-			v.exhaust(s.t)
+		if s.otherProgram != nil {
+			s.otherProgram()
 		}
 		s.supervise()
 		require.NoError(s.t, s.alerting.check(), "waiting for %s", what)

@@ -21,6 +21,8 @@ const (
 	// minFree is the default of --storage.min-free on volumes of up to largeVolume.
 	minFree     = 128 * mib
 	largeVolume = 1024 * mib
+	// minFreeInodes is the number of free inodes below which a node treats its disk as full.
+	minFreeInodes = 64
 )
 
 // volume is the mount point of a tmpfs.
@@ -37,6 +39,11 @@ func mount(t *testing.T, dir string) volume {
 func (v volume) resize(t *testing.T, bytes int64) {
 	t.Helper()
 	require.NoError(t, syscall.Mount("", string(v), "", syscall.MS_REMOUNT, fmt.Sprint("size=", bytes)))
+}
+
+func (v volume) limitInodes(t *testing.T, inodes int) {
+	t.Helper()
+	require.NoError(t, syscall.Mount("", string(v), "", syscall.MS_REMOUNT, fmt.Sprint("nr_inodes=", inodes)))
 }
 
 // setReadOnly fails while a file is open for writing.
@@ -70,7 +77,7 @@ func (v volume) logBytes(t *testing.T) (bytes int64) {
 	return bytes
 }
 
-func (v volume) filler() string { return filepath.Join(string(v), "other-program.log") }
+func (v volume) filler() string { return filepath.Join(string(v), "other-program") }
 
 // exhaust appends to the filler file until no byte is free.
 func (v volume) exhaust(t *testing.T) {
@@ -83,4 +90,17 @@ func (v volume) exhaust(t *testing.T) {
 		_, err = f.Write(block)
 	}
 	require.ErrorIs(t, err, syscall.ENOSPC)
+}
+
+// takeInodes creates directories in the filler until only half of the inodes are free that a node
+// needs to accept writes. Without any, a node could not truncate its Raft log.
+func (v volume) takeInodes(t *testing.T) {
+	t.Helper()
+	require.NoError(t, os.MkdirAll(v.filler(), 0o700))
+	var stat syscall.Statfs_t
+	require.NoError(t, syscall.Statfs(string(v), &stat))
+	for free := stat.Ffree; free > minFreeInodes/2; free-- {
+		_, err := os.MkdirTemp(v.filler(), "")
+		require.NoError(t, err)
+	}
 }
