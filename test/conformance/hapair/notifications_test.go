@@ -18,6 +18,10 @@ import (
 // deliveryTime covers an evaluation, Alertmanager's group_interval and the webhook request.
 const deliveryTime = 5 * time.Second
 
+// resolutionTime is the time after a machine's return in which its false alerts must be resolved,
+// instead of expiring: one scrape at the default interval and timeout, and one evaluation.
+const resolutionTime = longInterval + 10*time.Second + shortInterval + deliveryTime
+
 // An event is a change of an alert, as in Alertmanager's webhook.
 type event struct {
 	Status string
@@ -88,13 +92,16 @@ func (r *trial) countNotifications(t *testing.T, report func(string, ...any)) no
 			continue
 		}
 		wrong[n.event] = true
+		delay, resolved := r.resolutionDelay(n, received)
 		switch {
 		case !r.isAboutCut(n):
 			report("False notification: %s", n)
-		case !r.isResolvedOnReturn(n, received):
-			report("Not resolved when the machine returned: %s", n)
+		case !resolved:
+			report("Never resolved: %s", n)
+		case delay > resolutionTime:
+			report("Resolved only %s after the machine returned: %s", delay, n)
 		default:
-			t.Logf("False notification about unreachable targets: %s", n)
+			t.Logf("False notification about unreachable targets, resolved %s after the return: %s", delay, n)
 		}
 	}
 	c.wrong = len(wrong)
@@ -135,17 +142,19 @@ func (e event) isAboutSite() bool {
 	return isDown || e.Labels.Alertname == "SiteGone"
 }
 
-// isResolvedOnReturn reports whether the Alertmanager of n has resolved it within one scrape and one
-// evaluation of the machine's return, instead of letting it expire.
-func (r *trial) isResolvedOnReturn(n notification, received []notification) bool {
-	var deadline time.Time
+// resolutionDelay returns how long after the machine's return the Alertmanager of n has resolved it.
+func (r *trial) resolutionDelay(n notification, received []notification) (_ time.Duration, resolved bool) {
+	var returned time.Time
 	for _, s := range r.isolated {
-		deadline = s.end.Add(longInterval + shortInterval + deliveryTime)
+		returned = s.end
 	}
-	return slices.ContainsFunc(received, func(later notification) bool {
-		isResolution := later.Status == "resolved" && later.Labels == n.Labels && later.from == n.from
-		return isResolution && span{n.at, deadline}.contains(later.at)
+	i := slices.IndexFunc(received, func(later notification) bool {
+		return later.Status == "resolved" && later.Labels == n.Labels && later.from == n.from && !later.at.Before(n.at)
 	})
+	if i < 0 {
+		return 0, false
+	}
+	return received[i].at.Sub(returned), true
 }
 
 func (r *trial) isFalse(n notification, expected []expectation) bool {
