@@ -160,6 +160,7 @@ type (
 		Purged       uint64  `json:"purged"`
 		BlockEnds    []int64 `json:"block_ends,omitempty"`
 		AboveMinFree bool    `json:"above_min_free,omitempty"`
+		LinkedBy     string  `json:"linked_by,omitempty"`
 	}
 
 	// scrapeMembers is the committed set of scraping nodes that a node has applied.

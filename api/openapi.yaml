@@ -482,6 +482,7 @@
                                               purged: {type: integer, description: 'Log index of the latest purge that the node has finished, or 0.'}
                                               block_ends: {type: array, items: {type: integer}, description: Cutoffs in Unix milliseconds at which its oldest blocks are dropped.}
                                               above_min_free: {type: boolean, description: Set if the disk is low only because the node has a higher --storage.min-free than a majority.}
+                                              linked_by: {type: string, description: 'Names the files, such as user snapshots, that would keep the blocks before the cutoff on the disk.'}
                                           snapshot_time: {type: string, format: date-time, description: Time of the newest Raft snapshot. A time in the year 1 means that there is none.}
                                           targets: {type: string, description: Hash of the scrape targets that the node has discovered.}
                                           waiting_targets: {type: integer, description: Number of targets whose first scrape on this node waits for its turn.}

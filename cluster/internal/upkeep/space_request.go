@@ -84,6 +84,7 @@ func (r *spaceRequester) measure() *blockspace.Request {
 		return nil
 	}
 	request.BlockEnds = blockspace.EndsOf(store.BlockMetas(), store.Cutoff())
+	request.LinkedBy = r.reclaimer.usage.list().LinkedBy(store.BlockMetas(), request.Cutoff)
 	request.AboveMinFree = low && agreed < r.minFree && r.disk.Free() >= agreed
 	return &request
 }

@@ -27,6 +27,9 @@ type Request struct {
 	// AboveMinFree is set if the disk counts as low only because the node has a higher
 	// --storage.min-free than a majority.
 	AboveMinFree bool `json:"above_min_free,omitempty"`
+	// LinkedBy names the files, such as user snapshots, that would keep the blocks before Cutoff on
+	// the disk. It is only for operators.
+	LinkedBy string `json:"linked_by,omitempty"`
 }
 
 // AgreedMinFree returns the --storage.min-free for which a node may ask: its own, but no more than a

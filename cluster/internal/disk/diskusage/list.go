@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/tsdb"
 )
 
 // Kind is a use of disk space. Its value is a metric label.
@@ -70,6 +71,21 @@ type List struct {
 	// Held has the replaced blocks in Raft snapshots and imports that unneeded files link too, so
 	// releasing them frees nothing.
 	Held map[ulid.ULID]bool
+
+	linkedBy map[ulid.ULID][]Kind // The unneeded files that link each live block.
+}
+
+// LinkedBy names the unneeded files that link any of the blocks that end by cutoff, or returns "".
+// Dropping such a block frees nothing.
+func (l List) LinkedBy(blocks []tsdb.BlockMeta, cutoff int64) string {
+	var names []string
+	for _, kind := range unneeded {
+		isLinked := func(b tsdb.BlockMeta) bool { return b.MaxTime <= cutoff && slices.Contains(l.linkedBy[b.ULID], kind) }
+		if slices.ContainsFunc(blocks, isLinked) {
+			names = append(names, descriptions[kind])
+		}
+	}
+	return strings.Join(names, " and ")
 }
 
 // UnneededBytes returns the size of the files that the node does not need, and that no retention

@@ -64,7 +64,7 @@ func blockID(name string) (ulid.ULID, bool) {
 // The list is usable even with an error: the files that Scan cannot examine count as Other.
 func Scan(dir string, usedBytes int64, samples Samples) (List, error) {
 	s := scanner{
-		list:      List{Bytes: map[Kind]int64{}, Held: map[ulid.ULID]bool{}},
+		list:      List{Bytes: map[Kind]int64{}, Held: map[ulid.ULID]bool{}, linkedBy: map[ulid.ULID][]Kind{}},
 		owners:    map[uint64]Kind{},
 		liveBytes: map[ulid.ULID]int64{},
 	}
@@ -151,6 +151,9 @@ func (s *scanner) count(file *syscall.Stat_t, kind Kind, block ulid.ULID) {
 		reclaimable := kind == RaftSnapshots || kind == Imports
 		if reclaimable && slices.Contains(unneeded, owner) {
 			s.list.Held[block] = true
+		}
+		if owner == Blocks && slices.Contains(unneeded, kind) && !slices.Contains(s.list.linkedBy[block], kind) {
+			s.list.linkedBy[block] = append(s.list.linkedBy[block], kind)
 		}
 		return
 	}

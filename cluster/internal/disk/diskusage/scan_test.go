@@ -53,6 +53,8 @@ func TestScanCountsEachFileOnce(t *testing.T) {
 	}, list.Bytes)
 	require.True(t, list.Held[expired])
 	require.False(t, list.Held[pinned] || list.Held[live])
+	require.Equal(t, "old Prometheus files and user snapshots", list.LinkedBy(samples.Blocks, 100))
+	require.Empty(t, list.LinkedBy(samples.Blocks, 99))
 	require.Equal(t, []string{"raft/stable.db.damaged-1", "snapshots-raft/1-1-1.damaged", "snapshots-raft/1-2-2.damaged"}, list.Quarantined)
 	require.Regexp(t, `^other programs 5.6 MiB, old Prometheus files 128.0 KiB, `, list.String())
 

@@ -46,6 +46,7 @@ type Request struct {
 	Cutoff       int64   `json:"cutoff"`
 	BlockEnds    []int64 `json:"block_ends"`
 	AboveMinFree bool    `json:"above_min_free"`
+	LinkedBy     string  `json:"linked_by"`
 }
 
 // cutoff returns the time before which samples must expire. The leader purges only up to one of
@@ -91,7 +92,8 @@ func Advise(nodes []Node, now time.Time) Advice {
 		a.Needs = append(a.Needs, Need{ID: n.ID, BlocksBytes: n.BlocksBytes, MaxBlocksBytes: n.Request.MaxBytes, RemovesBefore: cutoff})
 		retention, size = min(retention, now.Sub(cutoff)), min(size, n.Request.MaxBytes)
 	}
-	if len(a.Needs) == 0 {
+	// While other files link the blocks, any limit would lose samples and free nothing.
+	if len(a.Needs) == 0 || slices.ContainsFunc(nodes, Node.hasLinkedBlocks) {
 		return a
 	}
 	retention = retention.Truncate(timeUnit)
@@ -106,6 +108,11 @@ func Advise(nodes []Node, now time.Time) Advice {
 	a.Time = model.Duration(retention).String()
 	if size >= sizeUnit {
 		a.Size = fmt.Sprintf("%dMB", size/sizeUnit) // The flag's units are powers of 2.
+	}
+	for _, n := range a.Needs {
+		if n.MaxBlocksBytes < n.BlocksBytes/2 {
+			a.warnf("this deletes more than half of the samples; first check whether /-/ready on node %s lists a larger use of its disk", n.ID)
+		}
 	}
 	if slices.ContainsFunc(nodes, hasPolicyRules) {
 		a.warnf("series that match a rule of the retention policy keep the retention of that rule; "+
@@ -134,6 +141,8 @@ func obstacle(n Node) string {
 	case n.Request == nil:
 		return "is low, but names no blocks to remove; repeat the command in a minute, and if nothing changes, the node's blocks are too small to help, " +
 			"its --storage.min-free is higher than that of the others, or it has no quorum"
+	case n.hasLinkedBlocks():
+		return fmt.Sprintf("has %s, which share its oldest blocks, so no retention frees their space; delete those first, and repeat the command", n.Request.LinkedBy)
 	case n.Request.AboveMinFree:
 		return "may stay low, because its --storage.min-free is higher than that of the majority"
 	}
@@ -141,6 +150,8 @@ func obstacle(n Node) string {
 }
 
 func (n Node) reachable() bool { return n.Role != "unreachable" }
+
+func (n Node) hasLinkedBlocks() bool { return n.Voter && n.Request != nil && n.Request.LinkedBy != "" }
 
 func hasPolicyRules(n Node) bool {
 	return n.Settings.Policy != "" && n.Settings.Policy != expiry.NoRules

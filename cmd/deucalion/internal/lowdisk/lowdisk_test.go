@@ -72,6 +72,8 @@ func TestAdvice(t *testing.T) {
 		"non-voter":          {nodes: []string{node(asks(10, 96, ""), `"voter":false`), node()}, warning: "not a voter"},
 		"unreachable":        {nodes: []string{node(`"role":"unreachable"`), node(asks(10, 96, ""))}, time: "4d", size: "10MB", warning: "unreachable"},
 		"own threshold":      {nodes: []string{node(asks(10, 96, `,"above_min_free":true`))}, time: "4d", size: "10MB", warning: "may stay low"},
+		"user snapshot":      {nodes: []string{node(asks(10, 96, "")), node(asks(10, 96, `,"linked_by":"user snapshots"`))}, warning: "has user snapshots"},
+		"most samples":       {nodes: []string{node(asks(10, 96, ""), `"blocks_bytes":21000000`)}, time: "4d", size: "10MB", warning: "more than half"},
 		"policy": {
 			nodes: []string{node(asks(10, 96, ""), `"settings":{"retention_policy":"abc"}`)},
 			time:  "4d", size: "10MB", warning: "rules that exceed 4d",
