@@ -205,7 +205,7 @@ function NodeCard({ node: n, commitIndex, isLocal, cluster, onAction }: CardProp
         {!down && n.last_end && <Field name="Last crash" value={<LastCrash of={n.last_end} />} tone="warn" />}
         <Field name="Version" value={n.version || '–'} tone={differs((m) => m.version) ? 'warn' : undefined} />
         <Field name="Configuration" value={pushedVersion ? `version ${pushedVersion}, ${rollout.text}` : rollout.text} tone={rollout.tone} />
-        <Field name="Config hash" value={<span class="mono">{n.config_hash?.slice(0, 10) ?? '–'}</span>} />
+        <Field name="Config file hash" value={<span class="mono">{n.config_hash?.slice(0, 10) ?? '–'}</span>} />
         <Field
           name="Consistency check"
           value={n.digest ? <LastCheck node={n} /> : down ? '–' : 'not run yet'}
