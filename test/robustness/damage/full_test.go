@@ -132,12 +132,14 @@ func TestAllDisksFull(t *testing.T) {
 			return nil
 		})
 	}
-	require.NoError(t, cl.Clean(ctx))
-	_, err := cl.Snapshot(ctx)
-	require.ErrorContains(t, err, "nearly full")
+	snapshot, err := cl.Post(ctx, "/api/v1/admin/tsdb/snapshot", nil)
+	require.NoError(t, err)
+	require.NoError(t, snapshot.Err(), "the called node creates its copy even on a low disk")
+	require.Equal(t, 2, strings.Count(string(snapshot.Body), "nearly full"), "the warnings must name the other nodes: %s", snapshot.Body)
 	for _, n := range c.Nodes {
 		awaitMetric(t, n, diskLow, 1) // The disks were only nearly full throughout.
 	}
+	require.NoError(t, cl.Clean(ctx)) // It replaces the log's segment, which can end the shortage.
 
 	for _, n := range c.Nodes {
 		fill(t, n, 0)
