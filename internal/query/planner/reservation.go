@@ -56,7 +56,18 @@ func (p *plan) growStreaming(bytes int64) error {
 		// A query that is far too large must not wait for ingestion to free a few bytes.
 		needed = toBytes(float64(needed) * minGrowth)
 	}
-	return &shortageError{needed, growth * needed}
+	return &shortageError{needed, p.roundUp(growth * needed)}
+}
+
+// roundUp returns wanted, or all that the query may reserve if the rest would be too little for
+// another attempt. A rejection would otherwise depend on the sizes of the earlier attempts, and so
+// on the other queries.
+func (p *plan) roundUp(wanted int64) int64 {
+	most := p.reserved + p.read.MaxAvailable()
+	if float64(wanted)*minGrowth > float64(most) {
+		return max(wanted, most)
+	}
+	return wanted
 }
 
 // awaitMemory releases the reservation of an abandoned evaluation, and waits for a larger one.

@@ -30,7 +30,7 @@ func (p *plan) evaluateRemainder(operandBytes int64) *promql.Result {
 	}
 	for {
 		exceeded := float64(p.exceededLimit)
-		needed, wanted := bytesFor(exceeded*minGrowth+1), bytesFor(exceeded*growth)
+		needed, wanted := bytesFor(exceeded*minGrowth+1), p.roundUp(bytesFor(exceeded*growth))
 		if p.exceededLimit == 0 && !p.hasWaited {
 			initial := p.initialSampleBytes(d)
 			wanted = min(bytesFor(initial/perSample), fixed+toBytes(2*initial))
