@@ -33,11 +33,12 @@ const (
 	exitRestart = -1
 )
 
+// Release builds set the version with -ldflags.
+func init() { version.Version = cmp.Or(version.Version, defaults.Version) }
+
 // run runs a subcommand or the server, and returns the exit code. The server runs until ctx is
 // canceled, a signal arrives or a fatal error occurs.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	// Release builds set the version with -ldflags.
-	version.Version = cmp.Or(version.Version, defaults.Version)
 	if len(args) > 0 {
 		switch args[0] {
 		case completeFlag:
