@@ -152,7 +152,8 @@ var groups = []group{
 		raceUnit("race-storage", "fsm/... storage/... -fsm/internal/hamodel", ""),
 	}},
 	{"test-race-server", "unit tests of cmd, server and monitor with the race detector", []job{
-		raceUnit("race-server", "cmd/... server/... monitor/...", ""),
+		raceUnit("race-server", "cmd/... server/...", ""),
+		onOneThread(raceUnit("race-monitor", "monitor/...", "")),
 	}},
 	{"test-race-unit", "the other unit tests with the race detector", []job{
 		raceUnit("race-unit", "... -cluster -fsm/... -storage/... -cmd/... -server/... -monitor/... -test/...", ""),
@@ -198,6 +199,14 @@ func raceNodes(j job) job {
 // test-unit.
 func raceUnit(name, packages, except string) job {
 	return job{name: name, packages: packages, except: except, short: true, build: raceBuild, inMemory: true, parallel: 3, load: alone}
+}
+
+// onOneThread avoids a crash of the race detector in Go 1.26. All timers of a synctest bubble share
+// one of its contexts, which gets corrupted if two threads run timers at once. That takes many timers
+// that expire at the same instant. Other jobs keep their threads, because parallel code counts them.
+func onOneThread(j job) job {
+	j.env = append(j.env, "GOMAXPROCS=1")
+	return j
 }
 
 func memory(name, caps, levels string) job {
