@@ -17,6 +17,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -136,6 +137,7 @@ func (c *failoverCluster) configure(yaml string) {
 	for _, n := range c.nodes {
 		cfg, err := config.Load(yaml, slog.New(slog.DiscardHandler))
 		require.NoError(c.t, err)
+		synctest.Wait() // See fakeNode.ApplyConfig.
 		require.NoError(c.t, n.ApplyConfig(cfg))
 	}
 }

@@ -129,6 +129,13 @@ func runFakeNodesInModes(t *testing.T, modes [3]ShardMode, targets int, test fun
 	})
 }
 
+// ApplyConfig first lets the scrapes of this instant run. Prometheus's scrapePool.reload replaces the
+// pointer to a job's configuration while they read it, which the race detector would report.
+func (n *fakeNode) ApplyConfig(cfg *config.Config) error {
+	synctest.Wait()
+	return n.Scraper.ApplyConfig(cfg)
+}
+
 func (n *fakeNode) configure(targets int, extra string) {
 	require.NoError(n.c.t, n.ApplyConfig(n.config(targets, extra)))
 }
