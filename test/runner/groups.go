@@ -15,6 +15,9 @@ const (
 	storageScenarios = "TestHistory|TestOwnership|TestRetention.*|TestBucket.*"
 	// models matches the model-based tests of package fsm, which take the most time with many seeds.
 	models = "TestTwin|TestTwinMarkers|TestTwinErasure"
+	// containerLoad keeps two jobs with several clusters in containers from sharing two cores. The
+	// summary shows much less for them, because it omits the CPU time of containers.
+	containerLoad = 130
 )
 
 var (
@@ -113,12 +116,12 @@ var groups = []group{
 		{name: "alert-rules", packages: "test/deploy/guides", only: "TestAlertsFire", programs: serverWith(), load: core},
 		{name: "pages", packages: "test/deploy/guides", only: "TestPage.*", programs: serverWith(), load: 50},
 		{
-			name: "compose", packages: "test/deploy/compose", parallel: 3, load: 70,
+			name: "compose", packages: "test/deploy/compose", parallel: 3, load: containerLoad,
 			programs: []framework.Program{framework.Release(framework.LastRelease)},
 			setup:    imageRoot, wrapper: scripts + "containers.sh",
 		},
 		{
-			name: "install", packages: "test/deploy/install", load: 70,
+			name: "install", packages: "test/deploy/install", load: containerLoad,
 			setup: []string{scripts + "package.sh --build"}, wrapper: scripts + "package.sh",
 		},
 		{
