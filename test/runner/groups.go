@@ -205,8 +205,8 @@ func raceUnit(name, packages, except string) job {
 }
 
 // onOneThread avoids a crash of the race detector in Go 1.26. All timers of a synctest bubble share
-// one of its contexts, which gets corrupted if two threads run timers at once. That takes many timers
-// that expire at the same instant. Other jobs keep their threads, because parallel code counts them.
+// one of its contexts, which gets corrupted if two threads run timers at once. Other jobs keep their
+// threads, because parallel code derives its number of goroutines from GOMAXPROCS.
 func onOneThread(j job) job {
 	j.env = append(j.env, "GOMAXPROCS=1")
 	return j

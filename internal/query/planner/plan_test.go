@@ -221,7 +221,8 @@ func TestQueriesThatFitAloneWaitForEachOther(t *testing.T) {
 	}
 }
 
-// The reservation grows to 95% of the limit, which is too little for the query and for another attempt.
+// Without roundUp, the reservation would stop at 95% of the limit. That is too little for the query, and
+// leaves no room for another attempt.
 func TestLastAttemptGetsAllMemory(t *testing.T) {
 	engine := New(engineOptions(), Options{Budget: newBudget(t, 13.5*mib).Budget, CPUs: func() int { return 1 }})
 	const text = `max_over_time(quantile(0.5, rate(dense_total[5m]))[1d:12s])`
