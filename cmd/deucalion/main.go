@@ -10,16 +10,21 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
 	"os/exec"
 	"syscall"
 
+	"github.com/prometheus/common/version"
+
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/volumeowner"
+	"github.com/deucaliondb/deucalion/internal/config/defaults"
 )
 
 func main() {
+	setDefaultVersion()
 	// Subcommands are checked too, because some of them change the data directory.
 	if err := volumeowner.ClaimFromEnvironment(); err != nil {
 		fmt.Fprintln(os.Stderr, "Error:", err)
@@ -40,4 +45,10 @@ func main() {
 		code = exitFailed
 	}
 	os.Exit(code)
+}
+
+// setDefaultVersion sets the version of a binary that was built without -ldflags. It is not part of
+// run, which tests call concurrently.
+func setDefaultVersion() {
+	version.Version = cmp.Or(version.Version, defaults.Version)
 }

@@ -32,6 +32,7 @@ func TestMain(m *testing.M) {
 	if os.Getenv(runMainEnv) != "" {
 		main()
 	}
+	setDefaultVersion()
 	os.Exit(m.Run())
 }
 

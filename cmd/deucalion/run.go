@@ -4,7 +4,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,7 +17,6 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/deucaliondb/deucalion/fsm"
-	"github.com/deucaliondb/deucalion/internal/config/defaults"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/server"
 )
@@ -32,9 +30,6 @@ const (
 	// process.
 	exitRestart = -1
 )
-
-// Release builds set the version with -ldflags.
-func init() { version.Version = cmp.Or(version.Version, defaults.Version) }
 
 // run runs a subcommand or the server, and returns the exit code. The server runs until ctx is
 // canceled, a signal arrives or a fatal error occurs.
