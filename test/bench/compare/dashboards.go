@@ -110,7 +110,8 @@ func writeDashboardData(ctx context.Context, s *local.Server, o DashboardOptions
 			for k := first; k < min(first+samplesPerRequest, n); k++ {
 				v := growth[i]*k + k/7
 				if growth[i] == 0 {
-					v = rng.IntN(1<<12) << 12
+					// No two gauges are equal, because the servers break the ties of topk differently.
+					v = rng.IntN(1<<12)*len(all) + i
 				}
 				at := end.Add(time.Duration(k+1-n) * dashboardInterval)
 				all[i].Samples = append(all[i].Samples, prompb.Sample{Timestamp: at.UnixMilli(), Value: float64(v)})
