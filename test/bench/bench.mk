@@ -3,41 +3,55 @@
 
 # The benchmarks of docs/background/performance.md. The Makefile includes this file.
 
-.PHONY: bench bench-shapes bench-senders bench-coldstart bench-capacity bench-ageing bench-logstores bench-recording bench-failover bench-catchup bench-history
+.PHONY: bench bench-shapes bench-senders bench-writes bench-queries bench-coldstart bench-capacity bench-ageing \
+        bench-logstores bench-recording bench-failover bench-catchup bench-history
 
 # Builds bin/prometheus, the stock Prometheus of the release that we depend on.
 # Unlike the one in test/tools/stock, it has Prometheus's own versions of its dependencies.
 PROMETHEUS := github.com/prometheus/prometheus
 STOCK      := GOBIN='$(CURDIR)/bin' $(GO) install -ldflags '-X $(INFO).Version=3.16.0' \
               $(PROMETHEUS)/cmd/prometheus@$$($(GO) list -m -f '{{.Version}}' $(PROMETHEUS))
+VICTORIA   := $(GO) build -C test/tools/victoria -o ../../../bin/victoria-metrics \
+              github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
 
 SCRAPE_TIME ?= 150m
-bench: build bench-ageing bench-logstores bench-recording bench-coldstart bench-capacity ## compare with Prometheus and VictoriaMetrics; 7 hours plus SCRAPE_TIME (150m)
-	$(STOCK)
-	cd test/tools/victoria && $(GO) build -o ../../../bin/victoria-metrics github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
-	bin/deucalion-bench dashboards --stock=bin/prometheus --victoria=bin/victoria-metrics
-	bin/deucalion-bench refresh --stock=bin/prometheus --victoria=bin/victoria-metrics
-	bin/deucalion-bench refresh --stock=bin/prometheus --victoria=bin/victoria-metrics --keep-alive --gzip
-	bin/deucalion-bench histograms --stock=bin/prometheus
+bench: bench-shapes bench-writes bench-queries bench-failover bench-ageing bench-logstores bench-recording bench-coldstart bench-capacity ## compare with Prometheus and VictoriaMetrics; several hours plus SCRAPE_TIME (150m)
 	bin/deucalion-bench backfill
 	$(GO) test -tags $(TAGS),remove_all_sd,e2e -timeout 0 -run '^$$' -bench WorstQuery -benchtime 1x ./test/conformance/differential
-	bin/deucalion-bench beside --stock=bin/prometheus --victoria=bin/victoria-metrics --duration=20s $(BENCH_FLAGS)
-	bin/deucalion-bench shapes --stock=bin/prometheus $(SHAPE_FLAGS)
 	bin/deucalion-bench scrape --stock=bin/prometheus --targets=200 --churn=0.5 --duration=$(SCRAPE_TIME)
 	bin/deucalion-bench cardinality
-	bin/deucalion-bench failover
 	$(call THANOS,../../../bin/thanos)
 	bin/deucalion-bench shards
 
-# Only the scrape, rule and push workloads of "bench"; 200 minutes; SHAPE_FLAGS adds flags. Measuring disk writes needs root.
+# Only the scrape, rule and push workloads of "bench"; 40 minutes; SHAPE_FLAGS adds flags. Measuring disk writes needs root.
+# A million series take longer to settle, and the shared discovery directory saturates the machine.
 bench-shapes: build
 	$(STOCK)
-	bin/deucalion-bench shapes --stock=bin/prometheus $(SHAPE_FLAGS)
+	bin/deucalion-bench shapes --stock=bin/prometheus --skip=million --skip=files --parallel=5 --duration=1m $(SHAPE_FLAGS)
+	bin/deucalion-bench shapes --stock=bin/prometheus --shape=million --warm-up=150s --duration=1m $(SHAPE_FLAGS)
+	bin/deucalion-bench shapes --stock=bin/prometheus --shape=files --warm-up=30s --duration=30s $(SHAPE_FLAGS)
 
-# Only the push workloads of "bench-shapes"; 40 minutes; SHAPE_FLAGS adds flags.
+# Only the push workloads of "bench-shapes"; 8 minutes; SHAPE_FLAGS adds flags.
 bench-senders: build
 	$(STOCK)
-	bin/deucalion-bench shapes --stock=bin/prometheus --shape=agents --shape=devices --shape=late $(SHAPE_FLAGS)
+	bin/deucalion-bench shapes --stock=bin/prometheus --shape=agents --shape=devices --shape=late --parallel=5 --duration=1m $(SHAPE_FLAGS)
+
+# Only the part of "bench" that measures remote write, and the memory, disk space and restart of one node; BENCH_FLAGS adds flags to "beside".
+bench-writes: build
+	$(STOCK)
+	$(VICTORIA)
+	bin/deucalion-bench beside --stock=bin/prometheus --victoria=bin/victoria-metrics --duration=5s $(BENCH_FLAGS)
+	bin/deucalion-bench compare --stock=bin/prometheus --duration=5s --rate=20000
+	bin/deucalion-bench compare --stock=bin/prometheus --duration=5s --rate=5000 --batch=100
+
+# Only the queries of "bench"; 15 minutes.
+bench-queries: build
+	$(STOCK)
+	$(VICTORIA)
+	bin/deucalion-bench dashboards --stock=bin/prometheus --victoria=bin/victoria-metrics --repeat=5
+	bin/deucalion-bench refresh --stock=bin/prometheus --victoria=bin/victoria-metrics
+	bin/deucalion-bench refresh --stock=bin/prometheus --victoria=bin/victoria-metrics --keep-alive --gzip
+	bin/deucalion-bench histograms --stock=bin/prometheus
 
 # Only the part of "bench" that starts and restarts a million series; 30 minutes; COLDSTART_FLAGS adds flags, such as --series and --cores.
 bench-coldstart: build
@@ -63,10 +77,8 @@ bench-recording: build
 	$(GO) build -ldflags '$(LDFLAGS) -X github.com/deucaliondb/deucalion/server.unrecorded=true' -o bin/deucalion-unrecorded ./cmd/deucalion
 	bin/deucalion-bench refresh --baseline=bin/deucalion-unrecorded --repeat=16
 
-# Only the failovers and the idle CPU usage of "bench"; 7 minutes; BENCH_FLAGS adds flags to "failover".
+# Only the failovers of "bench"; 4 minutes; BENCH_FLAGS adds flags.
 bench-failover: build
-	$(STOCK)
-	bin/deucalion-bench scrape --stock=bin/prometheus --targets=0 --duration=1m
 	bin/deucalion-bench failover $(BENCH_FLAGS)
 
 # Measure the catch-up of a node that missed an hour and of a wiped node, with 2 GiB each; BENCH_FLAGS adds flags.
