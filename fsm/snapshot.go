@@ -162,7 +162,11 @@ func (s *Snapshot) PersistAfter(ctx context.Context, dir, previous string) (err 
 func (s *Snapshot) writeLabels(ctx context.Context, state *snapshot.State, dir, previous string) ([]snapshot.Segment, error) {
 	onCorrupt := func(name string, err error) {
 		s.metrics.corruptSegments.Inc()
-		s.logger.Warn("A label segment of the last snapshot is corrupt or unreadable, and is written again from memory; check the disk", "file", name, "err", err)
+		if durable.IsSystemError(err) {
+			s.logger.Warn("A label segment of the last snapshot is unreadable, and is written again from memory; check the disk", "file", name, "err", err)
+			return
+		}
+		s.logger.Warn("A label segment of the last snapshot is corrupt, and is written again from memory; check the disk", "file", name, "err", err)
 	}
 	written, err := state.WriteLabels(ctx, dir, snapshot.Previous{Dir: previous, Own: *s.ownSegments.list.Load(), OnCorrupt: onCorrupt})
 	if err == nil {
