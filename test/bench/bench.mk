@@ -23,18 +23,22 @@ bench: bench-shapes bench-writes bench-queries bench-failover bench-ageing bench
 	$(call THANOS,../../../bin/thanos)
 	bin/deucalion-bench shards
 
-# Only the scrape, rule and push workloads of "bench"; 40 minutes; SHAPE_FLAGS adds flags. Measuring disk writes needs root.
+# Only the scrape, rule and push workloads of "bench"; 40 minutes; SHAPE_FLAGS replaces the flags. Measuring disk writes needs root.
 # A million series take longer to settle, and the shared discovery directory saturates the machine.
 bench-shapes: build
 	$(STOCK)
-	bin/deucalion-bench shapes --stock=bin/prometheus --skip=million --skip=files --parallel=5 --duration=1m $(SHAPE_FLAGS)
-	bin/deucalion-bench shapes --stock=bin/prometheus --shape=million --warm-up=150s --duration=1m $(SHAPE_FLAGS)
-	bin/deucalion-bench shapes --stock=bin/prometheus --shape=files --warm-up=30s --duration=30s $(SHAPE_FLAGS)
+ifdef SHAPE_FLAGS
+	bin/deucalion-bench shapes --stock=bin/prometheus $(SHAPE_FLAGS)
+else
+	bin/deucalion-bench shapes --stock=bin/prometheus --skip=million --skip=files --parallel=5 --duration=1m
+	bin/deucalion-bench shapes --stock=bin/prometheus --shape=million --warm-up=150s --duration=1m
+	bin/deucalion-bench shapes --stock=bin/prometheus --shape=files --warm-up=30s --duration=30s
+endif
 
-# Only the push workloads of "bench-shapes"; 8 minutes; SHAPE_FLAGS adds flags.
+# Only the push workloads of "bench-shapes"; 8 minutes; SHAPE_FLAGS replaces the flags.
 bench-senders: build
 	$(STOCK)
-	bin/deucalion-bench shapes --stock=bin/prometheus --shape=agents --shape=devices --shape=late --parallel=5 --duration=1m $(SHAPE_FLAGS)
+	bin/deucalion-bench shapes --stock=bin/prometheus --shape=agents --shape=devices --shape=late $(or $(SHAPE_FLAGS),--parallel=5 --duration=1m)
 
 # Only the part of "bench" that measures remote write, and the memory, disk space and restart of one node; BENCH_FLAGS adds flags to "beside".
 bench-writes: build
