@@ -108,6 +108,26 @@ func TestCatchUpCleans(t *testing.T) {
 	require.Empty(t, follower.tasks.results.jobs.known, "no cleanup must run if none was missed")
 }
 
+// A node that has installed a snapshot can save or flush its memtable before it applies an entry.
+// A node that then catches up from it must fetch those samples.
+func TestCatchUpFromNodeThatHasCaughtUp(t *testing.T) {
+	for _, flush := range []bool{false, true} {
+		leader, first, l := leaderAndFollower(t, 2)
+		put(t, leader, l, name("a"), base+2*7_200_000, 2)
+		second := newFSM(t, persist(t, leader))
+		put(t, leader, l, name("a"), base+2*7_200_000+1, 3)
+
+		dst, _ := catchUp(t, persist(t, leader), openBase(t, persist(t, first)))
+		require.NoError(t, first.Restore(dst))
+		if flush {
+			first.Storage().Freeze()
+		}
+		dst, _ = catchUp(t, persist(t, first), openBase(t, persist(t, second)))
+		require.NoError(t, second.Restore(dst))
+		require.Equal(t, describeState(t, leader), describeState(t, second))
+	}
+}
+
 // Corrupt blocks in the follower's snapshot are replaced by the leader's blocks for the same time
 // range.
 func TestCatchUpReplacesCorruptBlocks(t *testing.T) {

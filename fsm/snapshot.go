@@ -202,7 +202,7 @@ func (f *FSM) Restore(dir string) error {
 	}
 	h := st.Header
 	find := t.Finder()
-	f.store.Reset(samples, h.Cutoff, func(ls labels.Labels) (labels.Labels, *storage.Ref) {
+	f.store.ResetAt(h.Index, samples, h.Cutoff, func(ls labels.Labels) (labels.Labels, *storage.Ref) {
 		if s := find(ls); s != nil {
 			return s.Labels, s.Ref()
 		}

@@ -114,3 +114,10 @@ func (s *Store) SetReserveCheck(func(bytes int64) bool) {}
 //
 // Deprecated: Use Clean, which waits for disk space too.
 func (s *Store) CleanWithSpace(ctx context.Context) error { return s.Clean(ctx) }
+
+// Reset is like ResetAt, but leaves the log position unchanged.
+//
+// Deprecated: Use ResetAt, or blocks can record a position that is older than their samples.
+func (s *Store) Reset(c *Content, cutoff int64, known SeriesResolver) {
+	s.ResetAt(s.pos, c, cutoff, known)
+}

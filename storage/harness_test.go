@@ -203,7 +203,7 @@ func (x *tester) tombstones() (n uint64) {
 func (x *tester) reset(dir string, from []blocks.Files, cutoff int64) error {
 	c, err := x.Load(dir, from)
 	if err == nil {
-		x.Reset(c, cutoff, nil)
+		x.ResetAt(0, c, cutoff, nil)
 	}
 	return err
 }

@@ -15,10 +15,10 @@ import (
 	"github.com/deucaliondb/deucalion/storage/mem"
 )
 
-// Content is a set of loaded blocks and memtables, ready to be installed with Reset. The caller
-// must either pass it to Reset or Close it.
+// Content is a set of loaded blocks and memtables, ready to be installed with ResetAt. The caller
+// must either pass it to ResetAt or Close it.
 type Content struct {
-	// Expiry is the retention policy that Reset installs with the samples. The caller sets it.
+	// Expiry is the retention policy that ResetAt installs with the samples. The caller sets it.
 	Expiry *Expiry
 
 	blocks []*block

@@ -123,7 +123,7 @@ func (p *Snapshot) Release() {
 }
 
 // Flush writes the snapshot's frozen memtables to blocks and releases them. The snapshot cannot
-// rely on background flushes, because the store forgets these memtables on Reset.
+// rely on background flushes, because the store forgets these memtables on ResetAt.
 func (p *Snapshot) Flush() error {
 	for len(p.mems) > 0 {
 		f := p.mems[0]

@@ -78,7 +78,7 @@ func Open(o Options) (*Store, error) {
 		s.cancel()
 		return nil, err
 	}
-	s.Reset(c, NoTime, nil)
+	s.ResetAt(0, c, NoTime, nil)
 	if !o.Manual {
 		s.wg.Go(func() {
 			s.runWorker("Memtable flush failed", s.FlushOne, s.kickFlush, s.metrics.flushFailures, retryMax)
@@ -132,11 +132,15 @@ func (s *Store) runWorker(name string, step func() (bool, error), kick <-chan st
 	}
 }
 
-// Reset replaces the content of the store with c and sets the cutoff. known, which may be nil, is
-// called for each series of the new active memtable. The results of running flushes and compactions
-// are discarded. Running queries keep reading the old content. Must be called from the apply
-// goroutine.
-func (s *Store) Reset(c *Content, cutoff int64, known SeriesResolver) {
+// ResetAt replaces the content of the store with c, which is the state at the log position pos, and
+// sets the cutoff. known, which may be nil, is called for each series of the new active memtable.
+// The results of running flushes and compactions are discarded. Running queries keep reading the
+// old content. Must be called from the apply goroutine.
+//
+// The new active memtable can be flushed or saved before the next entry, and then records pos. If
+// that were too low, a node that catches up from this one would skip the memtable's samples.
+func (s *Store) ResetAt(pos uint64, c *Content, cutoff int64, known SeriesResolver) {
+	s.pos = pos
 	active := c.mems[len(c.mems)-1]
 	if known == nil {
 		known = func(labels.Labels) (labels.Labels, *Ref) { return labels.EmptyLabels(), nil }
