@@ -8,13 +8,13 @@ package framework
 const Tags = "disable_grpc_modules,remove_all_sd"
 
 // Releases are the commits of the releases in docs/contributing/releasing.md, oldest first.
-var Releases = []string{"febe96c", "4d36677", "f953d4e4", "4f8a2e55", "92089f36", "42de8e7b"}
+var Releases = []string{"febe96c", "4d36677", "f953d4e4", "4f8a2e55", "92089f36", "42de8e7b", "8f17147d"}
 
 // LastRelease is the commit of the latest release.
 var LastRelease = Releases[len(Releases)-1]
 
 // OlderFormat is the latest release with a lower log format level than LastRelease.
-const OlderFormat = "92089f36"
+const OlderFormat = "42de8e7b"
 
 // Program describes how a binary is built.
 type Program struct {
