@@ -261,6 +261,8 @@ type Hooks struct {
 	Snapshot func() error
 	// AfterApply runs after each log entry, as part of applying it.
 	AfterApply func()
+	// BeforeRestore runs before another node's snapshot is loaded, as part of loading it.
+	BeforeRestore func()
 }
 
 // normalLogBytes returns the size of the Raft log without a backlog for remote-write endpoints.

@@ -110,11 +110,12 @@ func newNode(cfg Config, id string, f *fsm.FSM, s *snapshots.Store, r *recovery.
 	persisting, cancel := context.WithCancel(context.Background())
 	n.cancelPersist = cancel
 	n.machine = &machine.Machine{
-		FSM:        f,
-		Persisting: persisting,
-		AfterApply: cfg.Hooks.AfterApply,
-		Named:      func(clusterID string) error { return identity.SaveCluster(n.raftDir(), clusterID) },
-		Cluster:    n.identity.Persisted(),
+		FSM:           f,
+		Persisting:    persisting,
+		AfterApply:    cfg.Hooks.AfterApply,
+		BeforeRestore: cfg.Hooks.BeforeRestore,
+		Named:         func(clusterID string) error { return identity.SaveCluster(n.raftDir(), clusterID) },
+		Cluster:       n.identity.Persisted(),
 		Installs: metric.Counter(cfg.Registerer, "deucalion_raft_snapshot_installs_total",
 			"Snapshots from other nodes that this node has installed. A steady rate indicates a snapshot install loop (hashicorp/raft#697): if a quorum of the others is intact, move the data directory aside and let the node rejoin."),
 	}

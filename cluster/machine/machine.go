@@ -57,8 +57,9 @@ type Machine struct {
 	// succeeds. Both fields are used only from the apply goroutine.
 	Named   func(id string) error
 	Cluster string
-	// AfterApply is called after each entry. It is optional, and for tests.
-	AfterApply func()
+	// AfterApply is called after each entry, and BeforeRestore before each snapshot is loaded. They
+	// are optional, and for tests.
+	AfterApply, BeforeRestore func()
 
 	mu        sync.Mutex // Held while applying entries. Protects the fields below.
 	replayed  uint64     // Last index applied by Replay.
@@ -216,6 +217,9 @@ func (m *Machine) Restore(rc io.ReadCloser) error {
 		return nil
 	}
 	m.Installs.Inc()
+	if m.BeforeRestore != nil {
+		m.BeforeRestore()
+	}
 	if err := m.FSM.Restore(dir); err != nil {
 		return err
 	}
