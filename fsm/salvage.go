@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/fsm/table"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -217,7 +218,7 @@ func (s *Salvager) loseSample(t int64) {
 			lost = tombstones.Interval{Mint: min(lost.Mint, r.Mint), Maxt: max(lost.Maxt, r.Maxt)}
 		}
 	}
-	s.Lost = s.Lost.Add(lost)
+	s.Lost = blockread.AddInterval(s.Lost, lost)
 }
 
 // SamplesAdded records that storage has samples up to maxT that were not applied to the tables.

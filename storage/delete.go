@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/index"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
+	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/internal/util/journal"
 )
 
@@ -98,12 +99,11 @@ func hides(dels []Deletion, ls labels.Labels, t int64) bool {
 }
 
 // DeletedIntervals returns the intervals within the closed range [mint, maxt] that dels delete from
-// series ls. maxt must be less than math.MaxInt64, because Intervals.Add panics on a second
-// interval that ends there.
+// series ls.
 func DeletedIntervals(dels []Deletion, ls labels.Labels, mint, maxt int64) (ivs tombstones.Intervals) {
 	for _, d := range dels {
 		if d.overlaps(mint, maxt) && d.Matches(ls) {
-			ivs = ivs.Add(tombstones.Interval{Mint: max(d.Mint, mint), Maxt: min(d.Maxt, maxt)})
+			ivs = blockread.AddInterval(ivs, tombstones.Interval{Mint: max(d.Mint, mint), Maxt: min(d.Maxt, maxt)})
 		}
 	}
 	return ivs

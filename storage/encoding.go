@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
+	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/view"
@@ -67,7 +68,7 @@ func (s *storeState) makeCompatible(ctx context.Context, dir string) error {
 func Reencode(ctx context.Context, dir string, starts bool) error {
 	tmpDir := dir + "-older"
 	err := withBlock(dir, func(b *tsdb.Block) (err error) {
-		q, err := tsdb.NewBlockQuerier(b, math.MinInt64, math.MaxInt64)
+		q, err := blockread.NewQuerier(b, math.MinInt64, math.MaxInt64)
 		if err != nil {
 			return err
 		}

@@ -7,9 +7,9 @@ import (
 	"context"
 	"errors"
 
-	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
+	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -42,7 +42,7 @@ func linkForPrometheus(ctx context.Context, x blocks.Source, dst string) (blocks
 
 // hasLiveSamples reports whether the tombstones of x spare any sample.
 func hasLiveSamples(ctx context.Context, x blocks.Source) (_ bool, err error) {
-	q, err := tsdb.NewBlockQuerier(x, x.MinTime(), x.MaxTime())
+	q, err := blockread.NewQuerier(x, x.MinTime(), x.MaxTime())
 	if err != nil {
 		return false, err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
+	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
@@ -122,7 +123,7 @@ func (t tier) source(r tierReader, mint, maxt int64) *view.Source {
 		if len(dels) > 0 {
 			deleted = slices.Clone(deleted) // Add modifies the slice in place.
 			for _, iv := range DeletedIntervals(dels, ls, t.mint, t.maxt) {
-				deleted = deleted.Add(iv)
+				deleted = blockread.AddInterval(deleted, iv)
 			}
 		}
 		return deleted, err

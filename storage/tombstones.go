@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
+	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/internal/testkit/fault"
 	"github.com/deucaliondb/deucalion/internal/util/blockpos"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
@@ -135,7 +136,7 @@ func (h blockView) source(ctx context.Context, more ...Deletion) (x blocks.Sourc
 func computeTombstones(ctx context.Context, b *tsdb.Block, g deleteState, dup seriesIntervals) (*blocks.Tombstones, error) {
 	more := tombstones.NewMemTombstones()
 	for ref, ivs := range dup {
-		more.AddInterval(ref, ivs...)
+		blockread.AddTombstones(more, ref, ivs...)
 	}
 	ir, err := b.Index()
 	if err != nil {
@@ -162,9 +163,8 @@ func (d Deletion) addTombstones(ctx context.Context, out *tombstones.MemTombston
 			return err
 		}
 		if slices.ContainsFunc(chks, func(c chunks.Meta) bool { return c.OverlapsClosedInterval(d.Mint, d.Maxt) }) {
-			// Clamp to the series' samples, because Intervals.Add panics on a second interval that
-			// ends at math.MaxInt64.
-			out.AddInterval(p.At(), tombstones.Interval{
+			// Clamp to the series' samples, as Prometheus does.
+			blockread.AddTombstones(out, p.At(), tombstones.Interval{
 				Mint: max(d.Mint, chks[0].MinTime),
 				Maxt: min(d.Maxt, chks[len(chks)-1].MaxTime),
 			})

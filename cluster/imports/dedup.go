@@ -19,6 +19,7 @@ import (
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 
+	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
 	"github.com/deucaliondb/deucalion/internal/query/replicas"
 	"github.com/deucaliondb/deucalion/storage"
@@ -163,7 +164,7 @@ func (j *preparation) writeFill(ctx context.Context, b seenBlock, whole storage.
 	var open openBlocks
 	defer func() {
 		if r := recover(); r != nil { // TSDB panics on some corrupt files.
-			err = fmt.Errorf("%w: corrupt block: %v", ErrRejected, r)
+			err = fmt.Errorf("%w: panic while reading the block: %v", ErrRejected, r)
 		}
 		err = errors.Join(err, open.close())
 	}()
@@ -255,7 +256,7 @@ func (o *openBlocks) block(dir string, mint, maxt int64) (replicas.Selector, err
 		return nil, err
 	}
 	*o = append(*o, b)
-	q, err := tsdb.NewBlockQuerier(b, mint, maxt)
+	q, err := blockread.NewQuerier(b, mint, maxt)
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -79,7 +80,7 @@ func checkBlockAgainst(ctx context.Context, dir string, deletes []storage.Deleti
 	}
 	defer b.Close()
 	for _, d := range deletes {
-		q, err := tsdb.NewBlockChunkQuerier(b, d.Mint, d.Maxt)
+		q, err := blockread.NewChunkQuerier(b, d.Mint, d.Maxt)
 		if err != nil {
 			return err
 		}

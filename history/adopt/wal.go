@@ -16,13 +16,19 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/tsdb/tombstones"
 	"github.com/prometheus/prometheus/tsdb/wlog"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
-	"github.com/deucaliondb/deucalion/storage"
+	"github.com/deucaliondb/deucalion/internal/query/blockread"
+	"github.com/deucaliondb/deucalion/storage/blocks"
+	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
 // walName is the source name of the write-ahead log. Blocks are named by their ULID.
@@ -97,13 +103,6 @@ func replayHead(ctx context.Context, dir, work string) (head Head, err error) {
 		return Head{}, err
 	}
 	head.Blocks = slices.DeleteFunc(Blocks(work), func(block string) bool { return slices.Contains(existing, filepath.Base(block)) })
-	// Re-encode blocks that have no start timestamps, so that older versions of Prometheus can read
-	// them.
-	for _, block := range head.Blocks {
-		if err := storage.Reencode(ctx, block, true); err != nil {
-			return Head{}, err
-		}
-	}
 	return head, nil
 }
 
@@ -138,7 +137,7 @@ func openRepaired(dir string) (db *tsdb.DB, losses []string, err error) {
 	}}))
 	for {
 		metrics := prometheus.NewRegistry()
-		if db, err = tsdb.Open(dir, logger, metrics, o, nil); err != nil {
+		if db, err = blockread.OpenDB(dir, logger, metrics, *o); err != nil {
 			return nil, nil, err
 		}
 		db.DisableCompactions()
@@ -179,27 +178,53 @@ func replayCounters(metrics prometheus.Gatherer) (corruptions, orphans float64, 
 	return corruptions, orphans, err
 }
 
-// writeHead writes the samples in memory to new blocks in the directory of db.
+// writeHead writes the samples in memory to new blocks in the directory of db. TSDB's own compaction
+// would bring back the deleted out-of-order samples, which Prometheus hides from queries.
 func writeHead(ctx context.Context, db *tsdb.DB) error {
-	if err := db.CompactOOOHead(ctx); err != nil {
-		return fmt.Errorf("write the out-of-order samples: %w", err)
-	}
 	head := db.Head()
-	if head.NumSeries() == 0 || head.MinTime() > head.MaxTime() {
-		return nil
-	}
-	// DB.CompactHead would also write a checkpoint of the log, which nothing reads.
-	c, err := tsdb.NewLeveledCompactorWithOptions(ctx, nil, slog.New(slog.DiscardHandler), []int64{tsdb.DefaultBlockDuration}, nil,
-		tsdb.LeveledCompactorOptions{
-			MaxBlockChunkSegmentSize: chunkSegmentBytes,
-			FloatChunkEncoding:       func() chunkenc.Encoding { return chunkenc.EncXOR2 },
-		})
+	late, err := tsdb.NewOOOCompactionHead(ctx, head)
 	if err != nil {
-		return err
+		return fmt.Errorf("read the out-of-order samples: %w", err)
+	}
+	for from := late.MinTime(); from <= late.MaxTime(); {
+		end := (plan.Window(from, plan.Partition) + 1) * plan.Partition
+		part := withHeadTombstones{late.CloneForTimeRange(from, end-1), head}
+		if err := writeBlock(ctx, db.Dir(), part, from, end-1); err != nil {
+			return fmt.Errorf("write the out-of-order samples: %w", err)
+		}
+		from = end
 	}
 	mint, maxt := head.MinTime(), head.MaxTime()
-	if _, err := c.Write(db.Dir(), tsdb.NewRangeHead(head, mint, maxt), mint, maxt+1, nil); err != nil {
+	if head.NumSeries() == 0 || mint > maxt {
+		return nil
+	}
+	if err := writeBlock(ctx, db.Dir(), tsdb.NewRangeHead(head, mint, maxt), mint, maxt); err != nil {
 		return fmt.Errorf("write the samples of the write-ahead log: %w", err)
 	}
 	return nil
+}
+
+// withHeadTombstones applies the deletes of a head to a reader of its series.
+type withHeadTombstones struct {
+	tsdb.BlockReader
+	head *tsdb.Head
+}
+
+// Tombstones implements tsdb.BlockReader.
+func (b withHeadTombstones) Tombstones() (tombstones.Reader, error) { return b.head.Tombstones() }
+
+// writeBlock writes the samples of b in a closed range, if it has any, to a new block under parent.
+// It encodes them again, so that older versions of Prometheus can read a block that has no start
+// timestamps.
+func writeBlock(ctx context.Context, parent string, b tsdb.BlockReader, mint, maxt int64) error {
+	q, err := blockread.NewQuerier(b, mint, maxt)
+	if err != nil {
+		return err
+	}
+	id := ulid.Make()
+	meta := tsdb.BlockMeta{ULID: id, MinTime: mint, MaxTime: maxt + 1, Compaction: tsdb.BlockMetaCompaction{Level: 1, Sources: []ulid.ULID{id}}}
+	// The index of the out-of-order samples supports no other matcher.
+	allSeries := labels.MustNewMatcher(labels.MatchEqual, "", "")
+	_, err = blocks.Write(ctx, filepath.Join(parent, id.String()), meta, func() storage.SeriesSet { return q.Select(ctx, true, nil, allSeries) })
+	return errors.Join(err, q.Close())
 }

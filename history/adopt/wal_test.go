@@ -180,3 +180,50 @@ func TestScanReportsUnreadableData(t *testing.T) {
 		require.ErrorContains(t, d.Unreadable[i], want)
 	}
 }
+
+func TestReplayHeadAppliesDeletes(t *testing.T) {
+	// The samples are at the seconds 0 to 100, and the first one is out of order.
+	for name, c := range map[string]struct {
+		deletes [][2]int64
+		want    uint64
+	}{
+		"the later of two reaches the end": {[][2]int64{{10_000, 19_000}, {91_000, math.MaxInt64}}, 81},
+		"all samples in order":             {[][2]int64{{1_000, math.MaxInt64}}, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			writeLogs(t, dir, 100)
+			inPrometheus(t, dir, func(db *tsdb.DB) {
+				for _, d := range c.deletes {
+					require.NoError(t, db.Delete(t.Context(), d[0], d[1], labels.MustNewMatcher(labels.MatchEqual, "__name__", "m")))
+				}
+			})
+			samples, corruption := replay(t, dir)
+			require.NoError(t, corruption)
+			require.Equal(t, c.want, samples)
+		})
+	}
+	t.Run("a sample out of order", func(t *testing.T) {
+		dir := t.TempDir()
+		writeLogs(t, dir, 100)
+		inPrometheus(t, dir, func(db *tsdb.DB) {
+			a := db.Appender(t.Context())
+			_, err := a.Append(0, labels.FromStrings("__name__", "m"), 50_500, 1)
+			require.NoError(t, err)
+			require.NoError(t, a.Commit())
+			require.NoError(t, db.Delete(t.Context(), 50_000, 51_000, labels.MustNewMatcher(labels.MatchEqual, "__name__", "m")))
+		})
+		samples, _ := replay(t, dir)
+		require.EqualValues(t, 99, samples)
+	})
+}
+
+func inPrometheus(t *testing.T, dir string, f func(*tsdb.DB)) {
+	t.Helper()
+	o := tsdb.DefaultOptions()
+	o.OutOfOrderTimeWindow = time.Hour.Milliseconds()
+	db, err := tsdb.Open(dir, slog.New(slog.DiscardHandler), nil, o, nil)
+	require.NoError(t, err)
+	f(db)
+	require.NoError(t, db.Close())
+}

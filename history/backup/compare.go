@@ -20,10 +20,10 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
+	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
 	"github.com/deucaliondb/deucalion/internal/util/plural"
 	"github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
@@ -53,7 +53,7 @@ func digestOf(ctx context.Context, dirs []string, x entry.TimeRange) (digest.Ran
 			return digest.Range{}, err
 		}
 		defer b.Close() // Close waits for the querier, so it must run after q.Close.
-		q, err := blocks.NewQuerier(b, x.Mint, x.Maxt)
+		q, err := blockread.NewQuerier(b, x.Mint, x.Maxt)
 		if err != nil {
 			return digest.Range{}, err
 		}

@@ -23,7 +23,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/storage/blocks"
+	"github.com/deucaliondb/deucalion/internal/query/blockread"
 )
 
 // longTermRanges returns the block ranges in long-term storage that the backup is not known to
@@ -161,7 +161,7 @@ func withQuerier(dir string, mint, maxt int64, f func(storage.Querier) error) er
 	if err != nil {
 		return err
 	}
-	q, err := blocks.NewQuerier(b, mint, maxt)
+	q, err := blockread.NewQuerier(b, mint, maxt)
 	if err == nil {
 		err = errors.Join(f(q), q.Close())
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/cold"
+	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
 	"github.com/deucaliondb/deucalion/internal/util/batch"
 	"github.com/deucaliondb/deucalion/storage/blocks"
@@ -155,7 +156,7 @@ func (m *merger) write(ctx context.Context, dir string, parts []blockRange, maxt
 			return false, err
 		}
 		open = append(open, b)
-		q, err := blocks.NewQuerier(b, p.mint, p.maxt)
+		q, err := blockread.NewQuerier(b, p.mint, p.maxt)
 		if err != nil {
 			return false, err
 		}

@@ -8,18 +8,19 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"os"
-	"slices"
 	"strings"
 	"syscall"
 
 	"github.com/oklog/ulid/v2"
-	"github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -61,29 +62,16 @@ func (s *stager) stage(ctx context.Context, p blockRange, dir string) (samples u
 }
 
 // trim adds tombstones to a staged block for the samples that are deleted or outside the range p.
-func (s *stager) trim(ctx context.Context, p blockRange, dir string) (err error) {
-	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
-	if err != nil {
-		return err
+func (s *stager) trim(ctx context.Context, p blockRange, dir string) error {
+	all := [][]*labels.Matcher{{everySeries}}
+	deletes := []storage.Deletion{
+		{Mint: math.MinInt64, Maxt: p.mint - 1, Selectors: all},
+		{Mint: p.maxt + 1, Maxt: math.MaxInt64, Selectors: all},
 	}
-	defer func() { err = errors.Join(err, b.Close()) }()
-	if b.MinTime() < p.mint {
-		err = b.Delete(ctx, b.MinTime(), p.mint-1, everySeries)
+	if p.longTerm {
+		deletes = append(deletes, s.source.deletes(p.entry)...)
 	}
-	if b.MaxTime()-1 > p.maxt && err == nil {
-		err = b.Delete(ctx, p.maxt+1, b.MaxTime(), everySeries)
-	}
-	if !p.longTerm {
-		return err
-	}
-	for _, d := range s.source.deletes(p.entry) {
-		for _, matchers := range d.Selectors {
-			if err == nil {
-				err = b.Delete(ctx, max(d.Mint, b.MinTime()), min(d.Maxt, b.MaxTime()), slices.Clone(matchers)...)
-			}
-		}
-	}
-	return err
+	return storage.DeleteFromBlock(ctx, dir, deletes)
 }
 
 // samplesIn takes the count from meta.json if it can, and otherwise downloads the block.

@@ -23,6 +23,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/cold"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/compaction"
+	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
@@ -51,7 +52,7 @@ func (bf *Backfiller) Put(ctx context.Context, dir string, before int64) error {
 	defer b.Close()
 	end := min(before, b.MaxTime())
 	end = (plan.Window(end-1, plan.Partition) + 1) * plan.Partition
-	samples := storage.QueryableFunc(func(mint, maxt int64) (storage.Querier, error) { return tsdb.NewBlockQuerier(b, mint, maxt) })
+	samples := storage.QueryableFunc(func(mint, maxt int64) (storage.Querier, error) { return blockread.NewQuerier(b, mint, maxt) })
 	source := uploadBuilder(bf.Dir, bf.FSM.Storage().DiskBudget(), samples)
 	reader := catalog.NewReader(bf.FSM)
 	for from := floor(b.MinTime(), compactionWindow); ; {

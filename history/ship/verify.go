@@ -20,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
+	"github.com/deucaliondb/deucalion/internal/query/blockread"
 )
 
 // requestVerification returns the changes that ask the leader to verify the given blocks.
@@ -122,7 +123,7 @@ func readAllSamples(ctx context.Context, dir string) (err error) {
 		return err
 	}
 	defer b.Close()
-	q, err := tsdb.NewBlockQuerier(b, b.MinTime(), b.MaxTime())
+	q, err := blockread.NewQuerier(b, b.MinTime(), b.MaxTime())
 	if err != nil {
 		return err
 	}

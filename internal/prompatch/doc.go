@@ -47,8 +47,10 @@
 //   - internal/query/resultcache: which expressions and annotations depend on other steps (make
 //     differential).
 //   - internal/query/fastpath: FloatHistogram.Compact (TestCompactMatchesPrometheus).
-//   - storage/blocks: index and chunk formats; a panic in tombstone intervals
-//     (TestWritersMatchTSDB, TestDecodeSeries, TestWithin).
+//   - storage/blocks: index and chunk formats (TestWritersMatchTSDB, TestDecodeSeries).
+//   - internal/query/blockread: a panic in tombstone intervals; where a head cuts its chunks
+//     (TestTSDBStillPanics, TestHeadCompaction).
+//   - history/adopt: the reader of a head's out-of-order samples (TestReplayHeadAppliesDeletes).
 //   - storage/mem, storage/view: XOR and histogram chunk encodings; series selection
 //     (TestFloatsAreXORChunks, TestXORIterator, TestHistogramIterator, TestSelectMatchesTSDB).
 //   - history/cold: the layout of index and chunk files (TestResultsMatchTSDB).

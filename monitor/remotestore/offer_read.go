@@ -17,8 +17,8 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/storage"
-	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
 // readAhead is the number of samples that a rangeReader passes to its queue at once.
@@ -87,7 +87,7 @@ func (r *rangeReader) deletedRanges(ls labels.Labels) (ranges []tombstones.Inter
 
 // fill passes the samples to q, and returns their number, including the deleted ones.
 func (r *rangeReader) fill(ctx context.Context, q *queue) (read int64, _ error) {
-	querier, err := blocks.NewQuerier(r.block, r.mint, r.maxt)
+	querier, err := blockread.NewQuerier(r.block, r.mint, r.maxt)
 	if err != nil {
 		return 0, err
 	}

@@ -8,7 +8,10 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"github.com/deucaliondb/deucalion/internal/query/blockread"
 )
 
 // Merge merges the chunks of one series for a compaction, and coalesces small chunks.
@@ -16,6 +19,24 @@ import (
 // Deprecated: Use Folder.Compact, which compacts whole blocks.
 func Merge(series ...storage.ChunkSeries) storage.ChunkSeries {
 	return newChunkMerger(chunkenc.EncXOR)(series...)
+}
+
+// NewQuerier is like tsdb.NewBlockQuerier, but is safe for series with several tombstones. Its Select
+// ignores the hints.
+//
+// Deprecated: It has moved to an internal package.
+func NewQuerier(b tsdb.BlockReader, mint, maxt int64) (storage.Querier, error) {
+	q, err := blockread.NewQuerier(b, mint, maxt)
+	if err != nil {
+		return nil, err
+	}
+	return withoutHints{q}, nil
+}
+
+type withoutHints struct{ storage.Querier }
+
+func (q withoutHints) Select(ctx context.Context, sorted bool, _ *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
+	return q.Querier.Select(ctx, sorted, nil, ms...)
 }
 
 // InMemory is the former name of [Files.IsMemtable].

@@ -138,7 +138,7 @@ func (f *Folder) MakeSplit(ctx context.Context, from Source, at []int64) (parts 
 	for _, end := range append(slices.Clip(at), from.MaxTime()) {
 		size := int64(float64(from.Size()) * float64(end-start) / float64(from.MaxTime()-from.MinTime()))
 		// The parts do not inherit the compaction sources, or Thanos would take them for duplicates.
-		b, err := f.Make(ctx, tsdb.BlockMeta{MinTime: start, MaxTime: end}, from.Files.Pos, size, within{from, start, end - 1})
+		b, err := f.Make(ctx, tsdb.BlockMeta{MinTime: start, MaxTime: end}, from.Files.Pos, size, from)
 		if err != nil {
 			for _, b := range parts {
 				b.Unpin()

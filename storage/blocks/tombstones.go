@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
+	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
@@ -27,7 +28,7 @@ func NewTombstones(from ...tombstones.Reader) *Tombstones {
 	t := &Tombstones{MemTombstones: tombstones.NewMemTombstones()}
 	for _, r := range from {
 		_ = r.Iter(func(ref storage.SeriesRef, ivs tombstones.Intervals) error { // Never fails.
-			t.AddInterval(ref, ivs...)
+			blockread.AddTombstones(t.MemTombstones, ref, ivs...)
 			return nil
 		})
 	}

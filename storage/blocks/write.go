@@ -22,6 +22,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
+	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/internal/util/blockpos"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
@@ -53,17 +54,7 @@ func (f *Folder) Write(ctx context.Context, dir string, m tsdb.BlockMeta, size i
 	segment := min(max(size, minSegment), chunks.DefaultChunkSegmentSize)
 	m, err := create(ctx, x.Dir(dir), m, segment, func(m *tsdb.BlockMeta, cw tsdb.ChunkWriter, iw tsdb.IndexWriter) error {
 		w := chunkWriter{cw, floats, f.metrics, m.Compaction.Level}
-		read := *m
-		if len(from) == 1 {
-			if part, ok := from[0].(within); ok { // The reader trims the series, so TSDB must not.
-				read.MaxTime = part.Meta().MaxTime
-			}
-		}
-		err := tsdb.DefaultBlockPopulator{}.PopulateBlock(
-			ctx, f.metrics, f.logger, f.pool, newChunkMerger(floats), from, &read, iw, w, tsdb.AllSortedPostings,
-		)
-		m.Stats = read.Stats
-		return err
+		return blockread.Populator{}.PopulateBlock(ctx, f.metrics, f.logger, f.pool, newChunkMerger(floats), from, m, iw, w, tsdb.AllSortedPostings)
 	})
 	if err != nil || m.Stats.NumSamples == 0 {
 		return Files{}, err

@@ -17,6 +17,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
+
+	"github.com/deucaliondb/deucalion/internal/query/blockread"
 )
 
 var allSeries = labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
@@ -133,8 +135,8 @@ func (c *cursor) missing(want chunks.Meta, from int64) (n uint64, err error) {
 // eachSeries calls f for each series of the block in dir, in the order of their labels.
 func eachSeries(ctx context.Context, dir string, mint, maxt int64, f func(labels.Labels, chunks.Iterator) error) (err error) {
 	defer func() {
-		if r := recover(); r != nil { // TSDB panics on some corrupt files.
-			err = fmt.Errorf("corrupt block: %v", r)
+		if r := recover(); r != nil { // TSDB panics on some corrupt files, but a panic proves no corruption.
+			err = fmt.Errorf("panic while reading the block: %v", r)
 		}
 	}()
 	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
@@ -142,7 +144,7 @@ func eachSeries(ctx context.Context, dir string, mint, maxt int64, f func(labels
 		return err
 	}
 	defer func() { err = errors.Join(err, b.Close()) }()
-	q, err := tsdb.NewBlockChunkQuerier(b, mint, maxt)
+	q, err := blockread.NewChunkQuerier(b, mint, maxt)
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/wlog"
 
+	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
@@ -57,7 +58,7 @@ func (db *DB) openDiskTier() (*diskTier, error) {
 	if err := adoptSpilled(dir); err != nil {
 		return nil, err
 	}
-	opened, err := tsdb.Open(dir, db.opts.Logger, nil, o, nil)
+	opened, err := blockread.OpenDB(dir, db.opts.Logger, nil, *o)
 	if err != nil {
 		return nil, err
 	}

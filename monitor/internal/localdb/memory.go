@@ -19,6 +19,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
+
+	"github.com/deucaliondb/deucalion/internal/query/blockread"
 )
 
 const (
@@ -89,7 +91,7 @@ func (m *memoryTier) Querier(mint, maxt int64) (storage.Querier, error) {
 	if mint > maxt {
 		return storage.NoopQuerier(), nil
 	}
-	return tsdb.NewBlockQuerier(tsdb.NewRangeHead(m.head, mint, maxt), mint, maxt)
+	return blockread.NewQuerier(tsdb.NewRangeHead(m.head, mint, maxt), mint, maxt)
 }
 
 func (m *memoryTier) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error) {
@@ -99,7 +101,7 @@ func (m *memoryTier) ChunkQuerier(mint, maxt int64) (storage.ChunkQuerier, error
 	if mint > maxt {
 		return storage.NoopChunkedQuerier(), nil
 	}
-	return tsdb.NewBlockChunkQuerier(tsdb.NewRangeHead(m.head, mint, maxt), mint, maxt)
+	return blockread.NewChunkQuerier(tsdb.NewRangeHead(m.head, mint, maxt), mint, maxt)
 }
 
 // trim drops the oldest samples if the full chunks exceed maxBytes or the samples span more than
