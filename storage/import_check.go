@@ -23,6 +23,10 @@ import (
 // ErrImport is wrapped by the errors returned for a block that cannot be imported.
 var ErrImport = errors.New("block cannot be imported")
 
+// ErrNoSamples is wrapped together with ErrImport if a block is intact, but all of its samples are
+// deleted.
+var ErrNoSamples = errors.New("has no samples")
+
 // Prepared describes a validated block that is ready for Import.
 type Prepared struct {
 	blocks.Files
@@ -77,7 +81,8 @@ func (s *storeState) prepareImport(ctx context.Context, src, dst string, maxTime
 	}
 	var written blocks.Files
 	err = withBlock(src, func(b *tsdb.Block) (err error) {
-		written, err = s.folder.Write(ctx, dst, tsdb.BlockMeta{MinTime: b.MinTime(), MaxTime: b.MaxTime()}, b.Size(), b)
+		// Keep any samples outside the time range in meta.json, as a linked block does.
+		written, err = s.folder.Write(ctx, dst, tsdb.BlockMeta{MinTime: math.MinInt64, MaxTime: math.MaxInt64}, b.Size(), b)
 		return err
 	})
 	switch {
@@ -86,7 +91,7 @@ func (s *storeState) prepareImport(ctx context.Context, src, dst string, maxTime
 	case err != nil:
 		return Prepared{}, fmt.Errorf("%w: %s: %w", ErrImport, m.ULID, err)
 	case len(written.Files) == 0:
-		return Prepared{}, fmt.Errorf("%w: %s has no samples", ErrImport, m.ULID)
+		return Prepared{}, fmt.Errorf("%w: %s %w", ErrImport, m.ULID, ErrNoSamples)
 	}
 	dir := written.Dir(dst)
 	c := blockChecker{ctx: ctx, readable: s.readable, maxTime: maxTime, mint: math.MaxInt64, maxt: math.MinInt64}

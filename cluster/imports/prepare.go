@@ -126,6 +126,10 @@ func (j *preparation) add(ctx context.Context, b stagedBlock) error {
 	}
 	parent, r := j.path(j.entry.ID), j.report
 	whole, err := j.prepare(ctx, b.dir, parent, j.maxTime, j.from.trusted)
+	if errors.Is(err, storage.ErrNoSamples) {
+		j.skip("block %s is skipped: all of its samples are deleted", b.ULID)
+		return nil
+	}
 	if errors.Is(err, storage.ErrImport) {
 		return fmt.Errorf("%w: %w", ErrRejected, err)
 	}
