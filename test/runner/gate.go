@@ -21,6 +21,7 @@ var lint = []group{
 		linter("lua", core),
 		linter("actions", core),
 		{name: "docs", packages: "test/repo/... test/runner", build: unitBuild, load: core},
+		linter("calls", core),
 		linter("web", core),
 		linter("go", alone),
 		{name: "api", command: append([]string{scripts + "apidiff.sh"}, framework.Releases...), load: core},

@@ -46,7 +46,7 @@ var groups = []group{
 	{"test-unit", "unit tests and models", []job{
 		{name: "unit", packages: "... -fsm/internal/hamodel", except: models, build: unitBuild, inMemory: true, parallel: 8, load: alone},
 		{name: "twin", packages: "fsm", only: models, build: unitBuild, inMemory: true, seeded: true, runs: "10", load: core},
-		{name: "tools", packages: "test/tools/onestep", load: core},
+		{name: "tools", packages: "test/tools/onestep test/tools/typecheck", load: core},
 		{name: "dedup-model", packages: "fsm/internal/hamodel", build: unitBuild, inMemory: true, runs: "40", load: core},
 		{
 			name: "discovery", packages: "cmd/deucalion server", build: completeBuild, load: core,

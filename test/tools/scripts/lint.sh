@@ -5,6 +5,7 @@
 # lint.sh CHECK: runs one static check on the work tree, including untracked files.
 #
 #   actions  actionlint, with ShellCheck for the commands in the workflows
+#   calls    no direct use of a library function that has a wrapper (typecheck/forbidden.go)
 #   format   gofumpt
 #   go       go vet and staticcheck, in every Go module
 #   lua      luacheck
@@ -71,6 +72,12 @@ check_actions() {
   require shellcheck
   actionlint=$(tool actionlint)
   files '.github/workflows/*.yml' '.github/workflows/*.yaml' | on_files "$actionlint" -pyflakes= || result=1
+}
+
+check_calls() {
+  local typecheck
+  typecheck=$(tool typecheck)
+  "$typecheck" -forbidden -test=false -tags "$tags" ./... || result=1
 }
 
 check_format() {
@@ -173,6 +180,7 @@ check_web() {
 
 case $check in
 actions) check_actions ;;
+calls) check_calls ;;
 format) check_format ;;
 go) check_go ;;
 lua) check_lua ;;
@@ -181,7 +189,7 @@ modules) test/tools/scripts/modules.sh ;;
 onestep) "$(tool onestep)" ;;
 shell) check_shell ;;
 web) check_web ;;
-*) echo "usage: $0 actions|format|go|lua|macos|modules|onestep|shell|web" >&2 && exit 2 ;;
+*) echo "usage: $0 actions|calls|format|go|lua|macos|modules|onestep|shell|web" >&2 && exit 2 ;;
 esac
 verify_exemptions
 exit "$result"

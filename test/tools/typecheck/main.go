@@ -4,6 +4,8 @@
 // Command typecheck reports type errors in packages and their tests for the platform in GOOS and
 // GOARCH. Its arguments are those of "go list". It takes seconds where cross-compilation takes
 // minutes, because it skips the function bodies of dependencies and generates no code.
+//
+// With -forbidden as its first argument, it also reports the uses that forbidden.go lists.
 package main
 
 import (
@@ -38,6 +40,7 @@ type checker struct {
 	listed   map[string]listedPackage
 	checked  map[string]*types.Package
 	findings map[string]bool // A set, because a package and its test variant share files.
+	uses     *useChecker     // Nil without -forbidden.
 }
 
 type importerFunc func(path string) (*types.Package, error)
@@ -46,7 +49,12 @@ func (f importerFunc) Import(path string) (*types.Package, error) { return f(pat
 
 func main() {
 	log.SetFlags(0)
-	listed, err := list(os.Args[1:])
+	args := os.Args[1:]
+	var uses *useChecker
+	if len(args) > 0 && args[0] == "-forbidden" {
+		args, uses = args[1:], newUseChecker(rules)
+	}
+	listed, err := list(args)
 	if err != nil {
 		log.Fatalf("go list: %v", err)
 	}
@@ -55,11 +63,17 @@ func main() {
 		listed:   listed,
 		checked:  map[string]*types.Package{"unsafe": types.Unsafe},
 		findings: map[string]bool{},
+		uses:     uses,
 	}
 	for id, p := range listed {
 		generatedMain := strings.HasSuffix(id, ".test")
 		if !p.DepOnly && !generatedMain {
 			c.check(id)
+		}
+	}
+	if uses != nil {
+		for _, finding := range uses.findings() {
+			c.findings[finding] = true
 		}
 	}
 	if len(c.findings) > 0 {
@@ -106,7 +120,14 @@ func (c *checker) check(id string) *types.Package {
 		}),
 	}
 	path, _, _ := strings.Cut(id, " ")
-	c.checked[id], _ = config.Check(path, c.files, c.parse(p), nil) // Errors go to c.report.
+	info := &types.Info{}
+	if c.uses != nil && !p.DepOnly {
+		info.Uses = map[*ast.Ident]types.Object{}
+	}
+	c.checked[id], _ = config.Check(path, c.files, c.parse(p), info) // Errors go to c.report.
+	for name, object := range info.Uses {
+		c.uses.check(path, c.files.Position(name.Pos()), object)
+	}
 	return c.checked[id]
 }
 

@@ -1,0 +1,104 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"fmt"
+	"go/token"
+	"go/types"
+	"slices"
+	"strings"
+)
+
+const (
+	module    = "github.com/deucaliondb/deucalion/"
+	tsdb      = "github.com/prometheus/prometheus/tsdb"
+	blockread = "internal/query/blockread"
+)
+
+// A rule forbids a function, method or type of a library in the product. Tests may use it.
+type rule struct {
+	name    string // As in types.Func.FullName.
+	instead string
+	allowed []string // The packages that may use it.
+}
+
+// rules keep the product away from a panic of TSDB, which package blockread describes.
+var rules = []rule{
+	{tsdb + ".NewBlockQuerier", "blockread.NewQuerier", []string{blockread}},
+	{tsdb + ".NewBlockChunkQuerier", "blockread.NewChunkQuerier", []string{blockread}},
+	{tsdb + ".NewBlockChunkSeriesSet", "blockread.NewChunkQuerier", nil},
+	{tsdb + ".NewHeadAndOOOQuerier", "blockread.NewQuerier", nil},
+	{tsdb + ".NewHeadAndOOOChunkQuerier", "blockread.NewChunkQuerier", nil},
+	{tsdb + ".DefaultBlockPopulator", "blockread.Populator", []string{blockread}},
+	{tsdb + ".NewLeveledCompactor", "blocks.Write", nil},
+	{tsdb + ".NewLeveledCompactorWithChunkSize", "blocks.Write", nil},
+	{tsdb + ".NewLeveledCompactorWithOptions", "blocks.Write", []string{blockread}},
+	{tsdb + ".Open", "blockread.OpenDB", []string{blockread}},
+	{tsdb + ".OpenDBReadOnly", "blockread.OpenDB", nil},
+	// The range of these compactions may end within a chunk.
+	{"(*" + tsdb + ".DB).CompactHead", "blocks.Write", nil},
+	{"(*" + tsdb + ".DB).Snapshot", "blocks.Write", nil},
+	// The local store deletes only from its own blocks, which have no open-ended tombstones.
+	{"(*" + tsdb + ".Block).Delete", "storage.DeleteFromBlock", []string{"monitor/internal/localdb"}},
+	// Package survivor adds only the ranges of chunks and blocks, and its own finite allTime.
+	{"(" + tsdb + "/tombstones.Intervals).Add", "blockread.AddInterval", []string{blockread, "cluster/survivor"}},
+	{"(*" + tsdb + "/tombstones.MemTombstones).AddInterval", "blockread.AddTombstones", []string{blockread, "cluster/survivor"}},
+}
+
+// useChecker collects the violations of rules.
+type useChecker struct {
+	rules      map[string]rule
+	violations []string
+	// unused has the exceptions that no use has needed yet. Reporting them also detects a rule that
+	// stopped matching because the library has renamed something.
+	unused map[exception]bool
+}
+
+type exception struct{ name, pkg string }
+
+func newUseChecker(rules []rule) *useChecker {
+	c := &useChecker{rules: map[string]rule{}, unused: map[exception]bool{}}
+	for _, r := range rules {
+		c.rules[r.name] = r
+		for _, pkg := range r.allowed {
+			c.unused[exception{r.name, pkg}] = true
+		}
+	}
+	return c
+}
+
+// check records that the package with the given import path uses object.
+func (c *useChecker) check(path string, at token.Position, object types.Object) {
+	pkg := strings.TrimPrefix(path, module)
+	isTestCode := strings.HasPrefix(pkg, "test/") || strings.HasPrefix(pkg, "internal/testkit/")
+	r, forbidden := c.rules[fullName(object)]
+	switch {
+	case !forbidden, isTestCode:
+	case slices.Contains(r.allowed, pkg):
+		delete(c.unused, exception{r.name, pkg})
+	default:
+		c.violations = append(c.violations, fmt.Sprintf("%s: %s can panic on tombstones; use %s", at, r.name, r.instead))
+	}
+}
+
+func (c *useChecker) findings() []string {
+	all := slices.Clone(c.violations)
+	for e := range c.unused {
+		all = append(all, fmt.Sprintf("%s no longer uses %s; update test/tools/typecheck/forbidden.go", e.pkg, e.name))
+	}
+	slices.Sort(all)
+	return all
+}
+
+// fullName returns the qualified name of a function, method or type, and otherwise "".
+func fullName(object types.Object) string {
+	switch o := object.(type) {
+	case *types.Func:
+		return o.FullName()
+	case *types.TypeName:
+		return types.TypeString(o.Type(), nil)
+	}
+	return ""
+}
