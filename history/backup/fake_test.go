@@ -34,6 +34,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/history/ship"
+	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/plan"
@@ -174,7 +175,7 @@ func (c *fakeCluster) exportServed(w http.ResponseWriter, r *http.Request) {
 		b, err := tsdb.OpenBlock(nil, dir, nil, nil)
 		assert.NoError(c.t, err)
 		defer b.Close()
-		q, err := blocks.NewQuerier(b, m.MinTime, m.MaxTime-1)
+		q, err := blockread.NewQuerier(b, m.MinTime, m.MaxTime-1)
 		assert.NoError(c.t, err)
 		defer q.Close()
 		qs = append(qs, q)
