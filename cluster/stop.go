@@ -36,6 +36,7 @@ func (n *Node) StopServing() {
 // Shutdown stops the node gracefully and waits for all its goroutines. It marks the node as not
 // ready, transfers the leadership, rejects new proposals and takes a Raft snapshot, so that the
 // next start has nothing to replay. It then stops Raft, gossip and the network, and closes the log.
+// The FSM is interrupted, so the caller can only read and close it afterwards.
 //
 // Canceling ctx shortens the waits, but the node is stopped in any case. Later calls return the
 // result of the first one.
@@ -87,7 +88,9 @@ func (n *Node) takeFinalSnapshot(ctx context.Context) {
 // stopRaft shuts Raft down. The wait has a timeout, because a hung disk must not keep the process
 // alive.
 func (n *Node) stopRaft(ctx context.Context) error {
+	// Raft waits for the running snapshot and for Apply, and both may be waiting for a long flush.
 	n.cancelPersist()
+	n.fsm.Interrupt()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), raftnet.RPCTimeout(n.cfg.ElectionTimeout)+raftShutdownGrace)
 	defer cancel()
 	defer n.raft.MarkStopped()

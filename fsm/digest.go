@@ -121,7 +121,7 @@ func (f *FSM) WaitDigest(ctx context.Context, id string) (DigestResult, error) {
 // digest hashes the state in the snapshot.
 func (s *Snapshot) digest(ctx context.Context, e entry.Digest) (r DigestResult, err error) {
 	start := time.Now()
-	if err := s.samples.Flush(); err != nil {
+	if err := s.samples.FlushContext(ctx); err != nil {
 		return r, fmt.Errorf("write blocks: %w", err)
 	}
 	p := digest.NewPacer(e.Hurry)

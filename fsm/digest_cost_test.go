@@ -46,7 +46,7 @@ func storeHour(t testing.TB, f *FSM, hour int64, n int) {
 	}
 	s := f.store.PartialSnapshot(func(_, _ int64) bool { return true })
 	defer s.Release()
-	require.NoError(t, s.Flush())
+	require.NoError(t, s.FlushContext(t.Context()))
 }
 
 // addLiveSeries adds n series to the series table, each with one sample at base.

@@ -189,11 +189,18 @@ func Open(o Options, from string) (*FSM, error) {
 	return f, nil
 }
 
+// Interrupt cancels all background work, and ends the waits of Apply for a flush or for disk space.
+// The FSM stops at such an entry, which the next start applies again. Reads keep working, and the
+// caller must still call Close. It may be called from any goroutine.
+func (f *FSM) Interrupt() {
+	f.background.cancel()
+	f.store.Interrupt() // A tombstone cleanup could otherwise take hours to finish.
+}
+
 // Close stops the background goroutines, waits for them and closes the store. It must not be called
 // concurrently with Apply.
 func (f *FSM) Close() error {
-	f.background.cancel()
-	f.store.Interrupt() // A tombstone cleanup could otherwise take hours to finish.
+	f.Interrupt()
 	f.background.wg.Wait()
 	return f.store.Close()
 }

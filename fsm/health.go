@@ -54,8 +54,14 @@ func (f *FSM) fail(index uint64, err error) Result {
 	if errors.Is(err, durable.ErrCorrupt) {
 		f.health.markCorrupt(err)
 	}
-	f.health.stop(err)
-	f.store.Scrub()
+	interrupted := f.background.ctx.Err() != nil
+	if interrupted {
+		f.logger.Info("Abandoned a log entry because of the shutdown; the next start applies it again", "err", err)
+		f.health.markFailed(err)
+	} else {
+		f.health.stop(err)
+		f.store.Scrub()
+	}
 	return Result{Index: index, Err: f.Err().Error()}
 }
 

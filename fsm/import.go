@@ -101,7 +101,7 @@ const (
 //
 // If the disk is full, it retries indefinitely; the node is then not ready, and another node leads.
 // Other errors, such as too many open files, are returned after osRetryTimeout, which leads to a
-// restart of the node. Close interrupts the retries.
+// restart of the node. Interrupt ends the retries.
 func (f *FSM) retryOSErrors(index uint64, step func() error) error {
 	err := step()
 	if !isRetryable(err, 0) {

@@ -148,7 +148,7 @@ func (s *Snapshot) PersistAfter(ctx context.Context, dir, previous string) (err 
 		state.Series, _ = s.table.List()
 	}
 	m.Version = state.Version()
-	if m.State, err = state.Write(dir); err != nil {
+	if m.State, err = state.WriteContext(ctx, dir); err != nil {
 		return fmt.Errorf("write state: %w", err)
 	}
 	fault.Point(fault.SnapshotLinked)

@@ -121,3 +121,8 @@ func (s *Store) CleanWithSpace(ctx context.Context) error { return s.Clean(ctx) 
 func (s *Store) Reset(c *Content, cutoff int64, known SeriesResolver) {
 	s.ResetAt(s.pos, c, cutoff, known)
 }
+
+// Flush is like FlushContext, but cannot be canceled.
+//
+// Deprecated: Use FlushContext.
+func (p *Snapshot) Flush() error { return p.FlushContext(context.Background()) }

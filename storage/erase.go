@@ -19,6 +19,11 @@ import (
 // reads the series of every block, so it is slower than Clean. It fails if a block that it has to
 // rewrite for its symbols does not fit on the disk.
 func (s *Store) Erase(ctx context.Context) error {
+	// A shutdown cancels ctx before it interrupts the compaction that an erasure may be waiting for.
+	return s.await(ctx, func() error { return s.erase(ctx) }, func() {})
+}
+
+func (s *Store) erase(ctx context.Context) error {
 	if err := s.Clean(ctx); err != nil {
 		return err
 	}

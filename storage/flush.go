@@ -76,12 +76,18 @@ func (s *storeState) installFlushed(m *memtable, flushed []*blocks.Block) {
 //
 // The caller must hold a reference to m, and must pin any block that it uses after releasing m.
 func (s *storeState) flushMemtable(m *memtable) (_ []*blocks.Block, err error) {
-	m.flushMu.Lock()
-	defer m.flushMu.Unlock()
+	if err := m.flushTurn.Acquire(s.ctx, 1); err != nil {
+		return nil, fmt.Errorf("flush memtable: %w", err)
+	}
+	defer m.flushTurn.Release(1)
 	if m.blocks != nil {
 		return m.blocks, nil
 	}
 	start := time.Now()
+	// The block writer would sort the series too, but could not be canceled meanwhile.
+	if err := m.Sort(s.ctx); err != nil {
+		return nil, fmt.Errorf("flush memtable: %w", err)
+	}
 	flushed := []*blocks.Block{}
 	defer func() {
 		if err != nil { // If the disk is full, the next attempt needs the space.

@@ -15,8 +15,8 @@ import (
 const maxPinnedStall = 2 * time.Second
 
 // MaybeFreeze freezes the active memtable if it is full. It stalls while the memtables that are
-// waiting to be flushed are too many or use too much memory, and fails only if the store is closed.
-// Must be called from the apply goroutine after each commit.
+// waiting to be flushed are too many or use too much memory, and fails only after Interrupt or
+// Close. Must be called from the apply goroutine after each commit.
 func (s *Store) MaybeFreeze() error {
 	full := s.measure()
 	if s.freezeRequested.Load() {
@@ -146,8 +146,8 @@ func (s *Store) rotateMemtable(next *memtable) {
 	kick(s.kickFlush)
 }
 
-// stallLocked blocks the apply goroutine while behind returns true, or until the store is closed.
-// s.mu must be held for writing; it is released while waiting.
+// stallLocked blocks the apply goroutine while behind returns true, or until the store is
+// interrupted or closed. s.mu must be held for writing; it is released while waiting.
 func (s *Store) stallLocked(msg string, behind func() bool) error {
 	if s.opts.Manual || !behind() {
 		return nil
@@ -156,11 +156,11 @@ func (s *Store) stallLocked(msg string, behind func() bool) error {
 		s.opts.Logger.Warn(msg)
 	}
 	start := time.Now()
-	for behind() && !s.closed {
+	for behind() && s.ctx.Err() == nil {
 		s.drained.Wait()
 	}
 	s.metrics.stallSeconds.Add(time.Since(start).Seconds())
-	if s.closed {
+	if s.ctx.Err() != nil {
 		return ErrClosed
 	}
 	return nil

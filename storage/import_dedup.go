@@ -107,11 +107,11 @@ func (q *querier) findDuplicates(ctx context.Context, b *tsdb.Block) (seriesInte
 		return found, 0, existing.Err()
 	}
 	err := eachSeries(b, func(x blockSeries) error {
+		for more && ctx.Err() == nil && labels.Compare(existing.At().Labels(), x.labels) < 0 {
+			more = existing.Next()
+		}
 		if err := ctx.Err(); err != nil {
 			return err
-		}
-		for more && labels.Compare(existing.At().Labels(), x.labels) < 0 {
-			more = existing.Next()
 		}
 		if !more || !labels.Equal(existing.At().Labels(), x.labels) {
 			return nil // No need to read the chunks of this series.

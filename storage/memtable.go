@@ -5,12 +5,12 @@ package storage
 
 import (
 	"math"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
@@ -43,8 +43,8 @@ type memtable struct {
 	// maxDeletedTime is the highest timestamp that deletes cover. Only the apply goroutine uses it.
 	maxDeletedTime int64
 
-	// flushMu guards blocks and is held while they are written.
-	flushMu sync.Mutex
+	// flushTurn guards blocks and is held while they are written.
+	flushTurn *semaphore.Weighted
 	// blocks hold all samples of the memtable, including deleted ones. It is nil until the memtable
 	// is flushed. The memtable holds one pin on each block.
 	blocks []*blocks.Block
@@ -58,7 +58,10 @@ type memtable struct {
 }
 
 func (s *storeState) newMemtable() *memtable {
-	m := &memtable{Table: mem.New(), store: s, created: time.Now(), gen: uint32(s.gen.Add(1)), maxDeletedTime: math.MinInt64}
+	m := &memtable{
+		Table: mem.New(), store: s, created: time.Now(), gen: uint32(s.gen.Add(1)), maxDeletedTime: math.MinInt64,
+		flushTurn: semaphore.NewWeighted(1),
+	}
 	m.LimitAppenders(s.pressure.freezeBytes.Load() / appenderDivisor)
 	m.refs.Store(1)
 	return m
@@ -96,9 +99,7 @@ func (m *memtable) release() {
 	}
 	m.setCharge(charge{})
 	m.store.wakeStalled()
-	m.flushMu.Lock()
-	defer m.flushMu.Unlock()
-	for _, b := range m.blocks {
+	for _, b := range m.blocks { // No flush is running, because it would hold a reference.
 		b.Unpin()
 	}
 }

@@ -122,14 +122,20 @@ func (p *Snapshot) Release() {
 	})
 }
 
-// Flush writes the snapshot's frozen memtables to blocks and releases them. The snapshot cannot
-// rely on background flushes, because the store forgets these memtables on ResetAt.
-func (p *Snapshot) Flush() error {
+// FlushContext writes the snapshot's frozen memtables to blocks and releases them. The snapshot
+// cannot rely on background flushes, because the store forgets these memtables on ResetAt.
+// Canceling ctx ends the wait, but not the running flush, which the store needs too.
+func (p *Snapshot) FlushContext(ctx context.Context) error {
 	for len(p.mems) > 0 {
 		f := p.mems[0]
-		written, err := p.s.flushMemtable(f.m)
-		if err != nil {
+		var written []*blocks.Block
+		flush := func() (err error) {
+			written, err = p.s.flushMemtable(f.m)
 			return p.s.reportWriteError(err)
+		}
+		f.m.acquire()
+		if err := p.s.await(ctx, flush, f.m.release); err != nil {
+			return err
 		}
 		for _, b := range written {
 			b.Pin()
@@ -201,14 +207,14 @@ func (s *storeState) rewriteForSnapshot(ctx context.Context, x blocks.Source, ds
 }
 
 func (p *Snapshot) persist(ctx context.Context, dst string, dels []Deletion, withTombstones blockSaver) (out []blocks.Files, err error) {
-	if err := p.Flush(); err != nil {
+	if err := p.FlushContext(ctx); err != nil {
 		return nil, err
 	}
 	for _, h := range p.blocks {
 		if err := errors.Join(ctx.Err(), p.s.ctx.Err()); err != nil {
 			return nil, err
 		}
-		x, err := h.source(ctx, dels...)
+		x, err := p.source(ctx, h, dels)
 		f := h.b.Files
 		switch {
 		case err != nil:
@@ -234,7 +240,23 @@ func (p *Snapshot) persist(ctx context.Context, dst string, dels []Deletion, wit
 	return out, p.s.reportWriteError(durable.SyncDirs(dst))
 }
 
-// ExactQuerier is like Store.ExactQuerier, but reads the snapshot. Flush must be called first.
+// source is like h.source, but also stops waiting for the background deduplication of an imported
+// block when ctx is done.
+func (p *Snapshot) source(ctx context.Context, h blockView, dels []Deletion) (blocks.Source, error) {
+	if h.dedup != nil {
+		findDuplicates := func() error {
+			_, err := h.dedup.find(p.s.ctx, h.b.Block.Block) // It keeps the result.
+			return err
+		}
+		h.b.Pin()
+		if err := p.s.await(ctx, findDuplicates, h.b.Unpin); err != nil {
+			return blocks.Source{}, err
+		}
+	}
+	return h.source(ctx, dels...)
+}
+
+// ExactQuerier is like Store.ExactQuerier, but reads the snapshot. FlushContext must be called first.
 func (p *Snapshot) ExactQuerier(mint, maxt int64) (storage.Querier, error) {
 	q := &querier{Querier: view.Querier{MinTime: max(mint, p.cutoff), MaxTime: maxt, Exact: true, Note: p.s.reportReadError}}
 	for _, h := range p.blocks {

@@ -54,7 +54,7 @@ func hasLiveSamples(ctx context.Context, x blocks.Source) (_ bool, err error) {
 		if it.Next() != chunkenc.ValNone {
 			return true, nil
 		}
-		if err := it.Err(); err != nil {
+		if err := errors.Join(it.Err(), ctx.Err()); err != nil {
 			return false, err
 		}
 	}

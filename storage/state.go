@@ -78,6 +78,34 @@ func kick(c chan struct{}) {
 	}
 }
 
+// await runs work in a background goroutine, and waits until it has finished or ctx is done. It is
+// for work that may have to wait for other background goroutines, which only Interrupt and Close
+// can cancel. await calls release when work has ended, or if the store is closed and work cannot
+// start. After an error, work may still be running.
+func (s *storeState) await(ctx context.Context, work func() error, release func()) error {
+	done := make(chan error, 1)
+	s.mu.RLock()
+	closed := s.closed
+	if !closed {
+		s.wg.Go(func() {
+			err := work()
+			release()
+			done <- err
+		})
+	}
+	s.mu.RUnlock()
+	if closed {
+		release()
+		return ErrClosed
+	}
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
 // pinBlocks pins and returns all installed blocks. The caller must unpin them.
 func (s *storeState) pinBlocks() []*block {
 	s.mu.RLock()
@@ -173,5 +201,9 @@ func (s *storeState) CutoffForSize(limit int64) (cutoff int64, ok bool) {
 }
 
 // Interrupt cancels running flushes, compactions and tombstone cleanups, which return an error, and
-// prevents new ones from starting. Reads keep working. The caller must still call Close.
-func (s *storeState) Interrupt() { s.cancel() }
+// prevents new ones from starting. Writes that stall for them return ErrClosed. Reads keep working.
+// The caller must still call Close.
+func (s *storeState) Interrupt() {
+	s.cancel()
+	s.wakeStalled()
+}

@@ -159,6 +159,9 @@ func (d Deletion) addTombstones(ctx context.Context, out *tombstones.MemTombston
 	var sb labels.ScratchBuilder
 	var chks []chunks.Meta
 	for p.Next() {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
 		if err := ir.Series(p.At(), &sb, &chks); err != nil {
 			return err
 		}

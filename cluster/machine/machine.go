@@ -184,7 +184,10 @@ func (m *Machine) applyCommand(l *raft.Log) fsm.Result {
 }
 
 // Snapshot implements raft.FSM.
-func (m *Machine) Snapshot() (raft.FSMSnapshot, error) {
+func (m *Machine) Snapshot() (raft.FSMSnapshot, error) { return m.SnapshotContext(m.Persisting) }
+
+// SnapshotContext is like Snapshot, but the snapshot is written with ctx instead of Persisting.
+func (m *Machine) SnapshotContext(ctx context.Context) (raft.FSMSnapshot, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch {
@@ -197,7 +200,7 @@ func (m *Machine) Snapshot() (raft.FSMSnapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &fsmSnapshot{snapshot: s, ctx: m.Persisting}, nil
+	return &fsmSnapshot{snapshot: s, ctx: ctx}, nil
 }
 
 // Restore implements raft.FSM. It does not read from rc, because the snapshot's files are already

@@ -28,7 +28,7 @@ func writeSnapshot(t *testing.T, series seriesList, previous string) (string, Ma
 	dir, s := t.TempDir(), &State{SeriesSource: series}
 	segments, err := s.WriteLabels(t.Context(), dir, Previous{Dir: previous})
 	require.NoError(t, err)
-	state, err := s.Write(dir)
+	state, err := s.WriteContext(t.Context(), dir)
 	require.NoError(t, err)
 	m := Manifest{Version: s.Version(), State: state, Labels: segments}
 	require.NoError(t, m.Write(dir))

@@ -58,8 +58,8 @@ type State struct {
 	// If set, these take the place of Exemplars and Metadata.
 	ExemplarSource ExemplarSource
 	MetadataSource MetadataSource
-	// SeriesSource, if set, takes the place of Series in Write, which then leaves the labels to
-	// WriteLabels.
+	// SeriesSource, if set, takes the place of Series in WriteContext, which then leaves the labels
+	// to WriteLabels.
 	SeriesSource SeriesSource
 }
 

@@ -5,6 +5,7 @@ package snapshot
 
 import (
 	"bufio"
+	"context"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -81,14 +82,27 @@ func (w *stateWriter) write(b []byte) {
 	_, w.err = w.w.Write(b)
 }
 
-// Write creates the state file in dir, syncs it, and returns its size and checksum.
-func (s *State) Write(dir string) (blocks.File, error) {
+// cancelableWriter fails once its context is done.
+type cancelableWriter struct {
+	ctx context.Context
+	w   io.Writer
+}
+
+func (c cancelableWriter) Write(b []byte) (int, error) {
+	if err := c.ctx.Err(); err != nil {
+		return 0, err
+	}
+	return c.w.Write(b)
+}
+
+// WriteContext creates the state file in dir, syncs it, and returns its size and checksum.
+func (s *State) WriteContext(ctx context.Context, dir string) (blocks.File, error) {
 	f, err := durable.Create(filepath.Join(dir, StateName))
 	if err != nil {
 		return blocks.File{}, err
 	}
 	defer f.Discard()
-	w := &stateWriter{w: bufio.NewWriterSize(f, 1<<20)}
+	w := &stateWriter{w: bufio.NewWriterSize(cancelableWriter{ctx, f}, 1<<20)}
 	head, err := json.Marshal(s.Header)
 	if err != nil {
 		return blocks.File{}, err

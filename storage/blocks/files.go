@@ -101,7 +101,9 @@ func (f Files) SameSamples(o Files) bool {
 }
 
 // Sum returns f with the time range, files and checksums of the block in dir.
-func Sum(dir string, f Files) (Files, error) {
+func Sum(dir string, f Files) (Files, error) { return sumBlock(context.Background(), dir, f) }
+
+func sumBlock(ctx context.Context, dir string, f Files) (Files, error) {
 	meta, err := ReadMeta(dir)
 	if err != nil {
 		return Files{}, err
@@ -111,7 +113,7 @@ func Sum(dir string, f Files) (Files, error) {
 		if err != nil || d.IsDir() || blockpos.IsRecord(path) {
 			return err
 		}
-		x, err := sumOf(dir, path)
+		x, err := sumOf(ctx, dir, path)
 		f.Files = append(f.Files, x)
 		return err
 	})
@@ -127,17 +129,17 @@ func (f Files) RefreshMeta(dir string) (Files, error) {
 	}
 	f.MinTime, f.MaxTime, f.Files = m.MinTime, m.MaxTime, slices.Clone(f.Files)
 	i := slices.IndexFunc(f.Files, func(x File) bool { return x.Path == metaName })
-	f.Files[i], err = sumOf(dir, metaName)
+	f.Files[i], err = sumOf(context.Background(), dir, metaName)
 	return f, err
 }
 
-func sumOf(dir, path string) (File, error) {
+func sumOf(ctx context.Context, dir, path string) (File, error) {
 	name := filepath.Join(dir, filepath.FromSlash(path))
 	fi, err := os.Stat(name)
 	if err != nil {
 		return File{}, err
 	}
-	crc, err := sumFile(context.Background(), name, nil)
+	crc, err := sumFile(ctx, name, nil)
 	return File{path, fi.Size(), crc}, err
 }
 

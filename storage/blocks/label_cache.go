@@ -52,6 +52,9 @@ func (b *Block) CacheLabels(ctx context.Context, inMemory []labels.Labels) error
 	var s labels.ScratchBuilder
 	var ls labels.Labels
 	for all.Next() {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
 		if err := r.Series(all.At(), &s, nil); err != nil {
 			return err
 		}

@@ -4,6 +4,7 @@
 package blocks
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"path/filepath"
@@ -74,7 +75,7 @@ func (f Files) Link(dir, dst string, dead *Tombstones) (Files, error) {
 	if _, err := tombstones.WriteFile(slog.New(slog.DiscardHandler), to, dead); err != nil {
 		return f, err
 	}
-	x, err := sumOf(to, tombstonesName)
+	x, err := sumOf(context.Background(), to, tombstonesName)
 	f.Files = append(f.Files, x)
 	return f, err
 }

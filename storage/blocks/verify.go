@@ -33,6 +33,9 @@ func sumFile(ctx context.Context, name string, l *rate.Limiter) (crc uint32, err
 		if errors.Is(err, io.EOF) {
 			return crc, nil
 		}
+		if err == nil {
+			err = ctx.Err()
+		}
 		if err == nil && l != nil {
 			err = l.WaitN(ctx, n)
 		}

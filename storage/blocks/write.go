@@ -59,7 +59,11 @@ func (f *Folder) Write(ctx context.Context, dir string, m tsdb.BlockMeta, size i
 	if err != nil || m.Stats.NumSamples == 0 {
 		return Files{}, err
 	}
-	return Sum(x.Dir(dir), x)
+	summed, err := sumBlock(ctx, x.Dir(dir), x)
+	if err != nil {
+		return Files{}, errors.Join(err, os.RemoveAll(x.Dir(dir)))
+	}
+	return summed, nil
 }
 
 // Compact compacts one or more blocks into a new block under dir, omitting deleted samples and the

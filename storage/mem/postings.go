@@ -216,10 +216,17 @@ func (t *Table) PrepareContext(ctx context.Context, isBusy func() bool) {
 	}
 	quiet := t.quiet.Add(1)
 	if quiet >= quietPrepares {
-		var canceled atomic.Bool
-		defer context.AfterFunc(ctx, func() { canceled.Store(true) })()
-		t.ranksUnless(&canceled)
+		_ = t.Sort(ctx) // Only fails if ctx is done.
 	}
+}
+
+// Sort sorts all series, so that readers need not. Unlike them, it stops when ctx is done, and then
+// returns its error.
+func (t *Table) Sort(ctx context.Context) error {
+	var canceled atomic.Bool
+	defer context.AfterFunc(ctx, func() { canceled.Store(true) })()
+	t.ranksUnless(&canceled)
+	return ctx.Err()
 }
 
 // index brings the postings up to date and returns them. New series are indexed lazily, by the next

@@ -266,7 +266,7 @@ func (s *snapshotter) refresh(ctx context.Context) error {
 		return err
 	}
 	defer s.turn.Release(1)
-	state, err := s.machine.Snapshot()
+	state, err := s.machine.SnapshotContext(ctx)
 	if err != nil {
 		return err
 	}
