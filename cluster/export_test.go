@@ -16,6 +16,12 @@ import (
 // Snapshot takes a Raft snapshot now.
 func (n *Node) Snapshot(ctx context.Context) error { return n.upkeep.Snapshot(ctx) }
 
+// LeaseNewestSnapshot keeps the files of the newest snapshot in place, as a download by a peer does.
+func (n *Node) LeaseNewestSnapshot() (release func() error, _ error) {
+	set, err := n.snapshots.Files().Open(n.snapshots.NewestID())
+	return set.Release, err
+}
+
 // Crash stops the node as kill -9 would: without a leadership transfer, a snapshot or a gossip
 // leave.
 func (n *Node) Crash() {

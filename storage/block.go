@@ -4,6 +4,7 @@
 package storage
 
 import (
+	"context"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,6 +19,8 @@ type block struct {
 	*blocks.Block
 	deleteState            // Guarded by storeState.mu.
 	resolveMu   sync.Mutex // Held while new tombstones are computed.
+	// cancelScrub ends the scrub of this block, if there has been one. Guarded by storeState.mu.
+	cancelScrub context.CancelFunc
 	// purged identifies rules of the retention policy that apply to no series of the block. See
 	// Expiry.Due.
 	purged atomic.Uint64

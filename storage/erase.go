@@ -18,6 +18,8 @@ import (
 // the whole memtable, and Prometheus and earlier releases keep all symbols in a compaction. Erase
 // reads the series of every block, so it is slower than Clean. It fails if a block that it has to
 // rewrite for its symbols does not fit on the disk.
+//
+// The replaced blocks stay on the disk while they have readers. See UninstalledBlocks.
 func (s *Store) Erase(ctx context.Context) error {
 	// A shutdown cancels ctx before it interrupts the compaction that an erasure may be waiting for.
 	return s.await(ctx, func() error { return s.erase(ctx) }, func() {})
@@ -36,6 +38,23 @@ func (s *Store) erase(ctx context.Context) error {
 		err = fmt.Errorf("%w: no space to rewrite block %s", durable.ErrDiskFull, postponed[0].Files.ULID)
 	}
 	return err
+}
+
+// UninstalledBlocks returns the directories of the blocks that are on the disk, but are neither
+// installed nor preloaded. Most have been replaced, and are waiting for their last reader. The
+// others have just been written, and are about to be installed.
+func (s *Store) UninstalledBlocks() []string {
+	dirs := s.folder.Dirs()
+	current := map[string]bool{}
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for _, b := range s.blocks {
+		current[b.Dir()] = true
+	}
+	for _, b := range s.preloaded {
+		current[b.Dir()] = true
+	}
+	return slices.DeleteFunc(dirs, func(dir string) bool { return current[dir] })
 }
 
 // blocksWithObsoleteSymbols returns the blocks with a symbol that no series of any block uses,

@@ -4,10 +4,13 @@
 package storage
 
 import (
+	"context"
 	"errors"
 	"path/filepath"
+	"slices"
 	"time"
 
+	"github.com/oklog/ulid/v2"
 	"golang.org/x/time/rate"
 
 	"github.com/deucaliondb/deucalion/internal/util/durable"
@@ -60,18 +63,47 @@ func (s *storeState) scrubLoop() {
 	}
 }
 
-// scrub verifies all blocks that are installed when it starts. The error lists every file that is
-// corrupt or unreadable. It is a durable.ErrCorrupt if at least one file is corrupt.
+// scrub verifies the blocks that are installed when it starts, unless they are replaced meanwhile.
+// The error lists every file that is corrupt or unreadable. It is a durable.ErrCorrupt if at least
+// one file is corrupt.
+//
+// A scrub can take hours, and must not keep replaced blocks on the disk for that long. So it pins
+// one block at a time, and abandons that block when it is uninstalled.
 func (s *storeState) scrub(l *rate.Limiter) error {
+	var ids []ulid.ULID
+	s.mu.RLock()
+	for _, b := range s.blocks {
+		ids = append(ids, b.Files.ULID)
+	}
+	s.mu.RUnlock()
 	var errs []error
-	for _, b := range s.pinBlocks() {
-		if s.ctx.Err() == nil {
-			s.opts.onDisk()
-			errs = append(errs, b.Files.Scrub(s.ctx, b.Dir(), l))
+	for len(ids) > 0 && s.ctx.Err() == nil {
+		err := s.scrubBlock(ids[0], l)
+		abandoned := errors.Is(err, context.Canceled) && !errors.Is(err, durable.ErrCorrupt)
+		if !abandoned { // Otherwise look for the block again, because ResetAt may have reinstalled it.
+			ids, errs = ids[1:], append(errs, err)
 		}
-		b.Unpin()
 	}
 	return errors.Join(errs...)
+}
+
+// scrubBlock verifies a block, if it is installed.
+func (s *storeState) scrubBlock(id ulid.ULID, l *rate.Limiter) error {
+	ctx, cancel := context.WithCancel(s.ctx)
+	defer cancel()
+	s.mu.Lock()
+	i := slices.IndexFunc(s.blocks, func(b *block) bool { return b.Files.ULID == id })
+	if i < 0 {
+		s.mu.Unlock()
+		return nil
+	}
+	b := s.blocks[i]
+	b.cancelScrub = cancel
+	b.Pin()
+	s.mu.Unlock()
+	defer b.Unpin()
+	s.opts.onDisk()
+	return b.Files.Scrub(ctx, b.Dir(), l)
 }
 
 // Scrub starts verifying the checksums of all blocks in the background, without waiting for the

@@ -124,6 +124,11 @@ func (s *storeState) replaceLocked(old, fresh []*block) {
 	slices.SortFunc(s.blocks, func(a, b *block) int {
 		return cmp.Or(cmp.Compare(a.MinTime(), b.MinTime()), a.Files.ULID.Compare(b.Files.ULID))
 	})
+	for _, b := range old {
+		if b.cancelScrub != nil {
+			b.cancelScrub()
+		}
+	}
 	unpin(old...)
 }
 

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -42,6 +43,7 @@ type Folder struct {
 	mu       sync.Mutex // mu guards the fields below.
 	closed   bool
 	removals sync.WaitGroup
+	opened   map[string]bool // See Dirs.
 }
 
 // OpenFolder deletes the contents of dir and returns a Folder for it. onDisk is called before files
@@ -51,7 +53,8 @@ func OpenFolder(dir string, m *tsdb.CompactorMetrics, logger *slog.Logger, onDis
 	if err := os.RemoveAll(dir); err != nil {
 		return nil, fmt.Errorf("empty block directory: %w", err)
 	}
-	return &Folder{dir: dir, logger: logger, metrics: m, onDisk: onDisk, floats: floats, pool: chunkenc.NewPool()}, os.MkdirAll(dir, 0o777)
+	f := &Folder{dir: dir, logger: logger, metrics: m, onDisk: onDisk, floats: floats, pool: chunkenc.NewPool(), opened: map[string]bool{}}
+	return f, os.MkdirAll(dir, 0o777)
 }
 
 // Block is an open, immutable block in a Folder. It is reference counted with Pin and Unpin.
@@ -95,7 +98,23 @@ func (b *Block) remove() {
 	}
 	if err := errors.Join(err, b.Close(), b.series.close(), os.RemoveAll(b.Dir())); err != nil {
 		b.folder.logger.Warn("Failed to remove an obsolete block", "block", b.Dir(), "err", err)
+		return
 	}
+	b.folder.mu.Lock()
+	defer b.folder.mu.Unlock()
+	delete(b.folder.opened, b.Dir())
+}
+
+// Dirs returns the directories of the blocks that have been opened and are still on the disk. That
+// includes those whose removal is waiting for a reader, or has failed.
+func (f *Folder) Dirs() []string {
+	f.mu.Lock()
+	dirs := slices.Sorted(maps.Keys(f.opened))
+	f.mu.Unlock()
+	return slices.DeleteFunc(dirs, func(dir string) bool {
+		_, err := os.Stat(dir)
+		return errors.Is(err, os.ErrNotExist)
+	})
 }
 
 // Close waits for pending block removals to finish.
@@ -169,6 +188,9 @@ func (f *Folder) open(dir string, x Files) (*Block, error) {
 	blockpos.Write(dir, x.Pos)
 	out := &Block{Block: b, Files: x, folder: f, series: seriesTable{dir: dir, maxBytes: memory.MaxSymbolOffsetsBytes()}}
 	out.Pin()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.opened[dir] = true
 	return out, nil
 }
 

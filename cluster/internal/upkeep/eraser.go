@@ -42,6 +42,7 @@ const erasedFile = "erased"
 // corrupt snapshot. After a restart, it starts an unfinished erasure over.
 type eraser struct {
 	fsm       *fsm.FSM
+	dir       string // The data directory.
 	file      string // See erasedFile.
 	log       *raftlog.Stores
 	reclaimer *reclaimer
@@ -58,6 +59,7 @@ type eraser struct {
 
 	// Used only by run. A retry need not replace the snapshots again.
 	prepared, keepFrom uint64
+	copies             []heldCopy // Those that were left after the preparation.
 }
 
 func (e *eraser) requested() uint64 {
@@ -157,7 +159,11 @@ func (e *eraser) erase(ctx context.Context, requested uint64) error {
 		if err != nil {
 			return err
 		}
-		e.prepared, e.keepFrom = requested, keepFrom
+		copies, err := e.listCopies()
+		if err != nil {
+			return err
+		}
+		e.prepared, e.keepFrom, e.copies = requested, keepFrom, copies
 	}
 	if err := e.truncateLog(ctx); err != nil {
 		return err
@@ -165,6 +171,9 @@ func (e *eraser) erase(ctx context.Context, requested uint64) error {
 	e.removeImports()
 	if err := e.log.EraseTruncated(); err != nil {
 		return fmt.Errorf("overwrite truncated log entries: %w", err)
+	}
+	if err := e.awaitCopies(ctx); err != nil {
+		return err
 	}
 	return durable.ReplaceLine(e.file, strconv.AppendUint(nil, requested, 10))
 }

@@ -111,7 +111,8 @@ func New(c Config) *Manager {
 	m.reclaimer = newReclaimer(c, m.snapshotter)
 	m.eraser = &eraser{
 		fsm: c.FSM, log: c.Log.Stores(), reclaimer: m.reclaimer, propose: c.Requests.Propose, caughtUp: m.reclaimer.caughtUp,
-		file: filepath.Join(c.RaftDir, erasedFile), logger: c.Logger, failures: m.reclaimer.failures, retryNow: make(chan struct{}, 1),
+		dir: c.Dir, file: filepath.Join(c.RaftDir, erasedFile), logger: c.Logger, failures: m.reclaimer.failures,
+		retryNow: make(chan struct{}, 1),
 	}
 	calls, shortages := c.Network.Calls(), make(chan rebuild.Shortage)
 	target := &catchUpTarget{fsm: c.FSM, snapshotter: m.snapshotter, disk: c.Disk, shortages: shortages}
