@@ -145,7 +145,7 @@ func (t *kvTable) copy() map[string][]byte {
 func (t *kvTable) reset(all map[string][]byte) {
 	byKey, keys := make(map[string][]byte, len(all)), btree.NewOrderedG[string](kvTreeDegree)
 	for key, value := range all {
-		byKey[key] = value
+		byKey[key] = slices.Clip(value) // The values may share a buffer, and recordLoneMarkers appends.
 		keys.ReplaceOrInsert(key)
 	}
 	t.mu.Lock()

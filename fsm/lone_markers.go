@@ -4,8 +4,10 @@
 package fsm
 
 import (
+	"cmp"
 	"encoding/binary"
 	"slices"
+	"sort"
 
 	"github.com/prometheus/prometheus/model/labels"
 
@@ -46,12 +48,12 @@ func (a *appendOp) recordLoneMarkers() {
 	if len(a.loneMarkers) == 0 && (len(a.outOfOrder) == 0 || !kv.LoneMarkers.Exists(a.f)) {
 		return
 	}
-	before, _, _ := kv.LoneMarkers.Get(a.f)
-	list := slices.Concat(before, a.loneMarkers)
-	if len(a.outOfOrder) > 0 {
-		// Remote write needs the series to send the samples that refer to it by ID.
-		list = removeLoneMarkers(list, a.outOfOrder)
-	}
+	// The list grows with the series table, so an entry must not copy or scan it without need.
+	// Appending is safe, because readers of the stored value do not look beyond its length.
+	list, _, _ := kv.LoneMarkers.Get(a.f)
+	list = append(list, a.loneMarkers...)
+	// Remote write needs the series to send the samples that refer to it by ID.
+	list = withoutLoneMarkers(list, a.outOfOrder)
 	if int64(len(list)/loneMarkerSize) > a.f.SeriesCount()/loneMarkerDivisor {
 		a.f.forgetLoneMarkers(list)
 		list = nil
@@ -59,20 +61,32 @@ func (a *appendOp) recordLoneMarkers() {
 	a.f.values.put(map[string][]byte{kv.LoneMarkers.Name(): list})
 }
 
-// removeLoneMarkers removes the records of the given series from list in place, and sorts ids. It
-// returns nil if no record is left.
-func removeLoneMarkers(list []byte, ids []uint64) []byte {
+// withoutLoneMarkers returns list without the records of the given series, or nil if no record is
+// left. It sorts ids, and does not modify list. The records are sorted by ID, because each was added
+// when its series was created.
+func withoutLoneMarkers(list []byte, ids []uint64) []byte {
 	slices.Sort(ids)
-	kept := list[:0]
-	for record := range slices.Chunk(list, loneMarkerSize) {
-		if _, found := slices.BinarySearch(ids, binary.LittleEndian.Uint64(record)); !found {
-			kept = append(kept, record...)
+	var kept []byte
+	rest := list
+	for _, id := range ids {
+		at, found := sort.Find(len(rest)/loneMarkerSize, func(i int) int {
+			return cmp.Compare(id, binary.LittleEndian.Uint64(rest[i*loneMarkerSize:]))
+		})
+		if !found {
+			continue
 		}
+		if kept == nil {
+			kept = make([]byte, 0, len(list))
+		}
+		kept, rest = append(kept, rest[:at*loneMarkerSize]...), rest[(at+1)*loneMarkerSize:]
 	}
-	if len(kept) == 0 {
+	switch {
+	case len(kept)+len(rest) == 0:
 		return nil
+	case kept == nil:
+		return list
 	}
-	return kept
+	return append(kept, rest...)
 }
 
 // forgetLoneMarkers drops the series in list whose newest sample is still the marker.
