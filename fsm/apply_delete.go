@@ -31,7 +31,7 @@ func (f *FSM) applyDelete(index uint64, d entry.Delete, payload []byte) error {
 	// Increment the counter after the delete, so that a reader who sees the new count cannot find
 	// the deleted samples.
 	defer f.erasures.Add(1)
-	x := storage.Deletion{Mint: d.Mint, Maxt: d.Maxt, Selectors: d.Selectors, Except: d.Except}
+	x := storage.Deletion{Mint: d.Mint, Maxt: d.Maxt, Selectors: d.Selectors, Except: d.Except}.Indexed()
 	edit := Edit{Index: index, Range: entry.TimeRange{Mint: d.Mint, Maxt: d.Maxt}, DeletedAt: time.Now()}
 	if err := f.store.DeleteMatching(x); err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/internal/util/journal"
+	"github.com/deucaliondb/deucalion/internal/util/selectorset"
 )
 
 const (
@@ -22,8 +24,12 @@ const (
 	// because each one slows down queries of the block a little. Above the limit, Delete stalls.
 	maxPendingDeletes = 8192
 	// maxActiveDeletes is the number of deletes above which the active memtable is frozen, because
-	// every out-of-order sample must be checked against each of them.
+	// queries must check each of its series against each of them.
 	maxActiveDeletes = 64
+	// maxSelectorLookups is the number of selectors that a delete looks up in the index of the
+	// active memtable. Each lookup may visit every value of a label, so for more selectors it is
+	// cheaper to match each series once.
+	maxSelectorLookups = 4
 )
 
 // Deletion deletes the samples in the closed range [Mint, Maxt] from every series that matches at
@@ -32,13 +38,32 @@ type Deletion struct {
 	Mint, Maxt int64
 	Selectors  [][]*labels.Matcher
 	Except     [][]*labels.Matcher
+
+	index func() selectorSets // Nil unless Indexed was called.
+}
+
+// selectorSets holds the Selectors and Except of a Deletion.
+type selectorSets struct{ selectors, except *selectorset.Set }
+
+// Indexed returns a copy of d whose Matches does not test every selector. The first call of Matches
+// builds the index. Selectors and Except of the copy must not be changed.
+func (d Deletion) Indexed() Deletion {
+	if d.index == nil {
+		selectors, except := d.Selectors, d.Except
+		d.index = sync.OnceValue(func() selectorSets { return selectorSets{selectorset.New(selectors), selectorset.New(except)} })
+	}
+	return d
 }
 
 // overlaps reports whether d overlaps the closed range [mint, maxt].
 func (d Deletion) overlaps(mint, maxt int64) bool { return d.Mint <= maxt && mint <= d.Maxt }
 
-// Matches reports whether d applies to the series.
+// Matches reports whether d applies to the series. To match many series, call Indexed first.
 func (d Deletion) Matches(ls labels.Labels) bool {
+	if d.index != nil {
+		sets := d.index()
+		return sets.selectors.Matches(ls) && !sets.except.Matches(ls)
+	}
 	matches := func(ms []*labels.Matcher) bool {
 		return !slices.ContainsFunc(ms, func(m *labels.Matcher) bool { return !m.Matches(ls.Get(m.Name)) })
 	}
@@ -83,11 +108,11 @@ func AnyApplies(ctx context.Context, dels []Deletion, ir tsdb.IndexReader) (bool
 	return false, nil
 }
 
-// overlappingDeletes returns the deletes that overlap the closed range [mint, maxt].
+// overlappingDeletes returns the deletes that overlap the closed range [mint, maxt], indexed.
 func overlappingDeletes(dels []Deletion, mint, maxt int64) (out []Deletion) {
 	for _, d := range dels {
 		if d.overlaps(mint, maxt) {
-			out = append(out, d)
+			out = append(out, d.Indexed())
 		}
 	}
 	return out
@@ -123,11 +148,15 @@ func (s *Store) Delete(mint, maxt int64, selectors ...[]*labels.Matcher) error {
 
 // DeleteMatching is like Delete, for a deletion that may have exceptions.
 func (s *Store) DeleteMatching(d Deletion) error {
+	d = d.Indexed()
 	s.changes.Begin(journal.Range{From: d.Mint, To: d.Maxt})
 	defer s.changes.End()
 	hit, err := s.active.affectedBy(d)
 	if err != nil {
 		return err
+	}
+	if hit {
+		s.active.deletedSeries.Add(d.Selectors)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -159,6 +188,9 @@ func (m *memtable) affectedBy(d Deletion) (bool, error) {
 	if m.Empty() || !d.overlaps(mint, maxt) {
 		return false, nil
 	}
+	if len(d.Selectors)+len(d.Except) > maxSelectorLookups {
+		return m.ContainsSeries(d.Matches), nil
+	}
 	ir, err := m.Reader(d.Mint, d.Maxt).Index()
 	if err != nil {
 		return false, err
@@ -185,5 +217,5 @@ func (m *memtable) deleteLocked(d Deletion) {
 // be called from the apply goroutine. It needs no lock, because only that goroutine changes the
 // deletes of the active memtable.
 func (m *memtable) hides(ls labels.Labels, t int64) bool {
-	return t <= m.maxDeletedTime && hides(m.deletes, ls, t)
+	return t <= m.maxDeletedTime && m.deletedSeries.Matches(ls) && hides(m.deletes, ls, t)
 }

@@ -7,12 +7,14 @@ import (
 	"fmt"
 	"hash/fnv"
 	"slices"
+	"sync"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/internal/util/journal"
+	"github.com/deucaliondb/deucalion/internal/util/selectorset"
 )
 
 var allSeries = []*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")}
@@ -22,7 +24,8 @@ var allSeries = []*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, mode
 // and nil is the one without rules.
 type Expiry struct {
 	policy  expiry.Policy
-	highest int64 // The highest cutoff.
+	highest int64                   // The highest cutoff.
+	rules   func() *selectorset.Set // Returns the selectors of policy.
 	deletes []Deletion
 	ids     []uint64 // ids[i] is a hash of the selectors and exceptions of deletes[i].
 
@@ -37,6 +40,7 @@ func NewExpiry(p expiry.Policy) *Expiry { return NewExpiryOf(expiry.State{Policy
 func NewExpiryOf(s expiry.State) *Expiry {
 	p := s.Hiding()
 	e := &Expiry{policy: p, highest: p.HighestCutoff(), state: s}
+	e.rules = sync.OnceValue(func() *selectorset.Set { return selectorsOf(p) })
 	if s.Grace != nil {
 		e.removable = NewExpiry(s.Removable())
 	} else if len(p) == 0 && !s.Times.Known() {
@@ -61,9 +65,17 @@ func NewExpiryOf(s expiry.State) *Expiry {
 				fmt.Fprintln(id, earlier.Selector())
 			}
 		}
-		e.deletes, e.ids = append(e.deletes, d), append(e.ids, id.Sum64())
+		e.deletes, e.ids = append(e.deletes, d.Indexed()), append(e.ids, id.Sum64())
 	}
 	return e
+}
+
+func selectorsOf(p expiry.Policy) *selectorset.Set {
+	selectors := make([][]*labels.Matcher, len(p))
+	for i, r := range p {
+		selectors[i] = r.Matchers
+	}
+	return selectorset.New(selectors)
 }
 
 // State returns the state from which e was created.
@@ -93,7 +105,11 @@ func (e *Expiry) Policy() expiry.Policy {
 
 // Hides reports whether the sample of series ls at time t has expired.
 func (e *Expiry) Hides(ls labels.Labels, t int64) bool {
-	return e != nil && t < e.highest && t < e.policy.Cutoff(ls)
+	if e == nil || t >= e.highest {
+		return false
+	}
+	rule := e.rules().First(ls)
+	return rule >= 0 && t < e.policy[rule].Cutoff
 }
 
 // Deletes returns deletes that cover exactly the expired samples. The caller owns the slice.

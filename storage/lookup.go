@@ -72,12 +72,12 @@ func (s *storeState) lookup(r *Ref, ls labels.Labels, t, maxt int64) (x Sample, 
 		return x.mint <= t
 	})
 	for i := len(readers) - 1; i >= 0 && err == nil && !found; i-- { // Newest tier first.
-		if hides(ts[i].deletes, ls, t) {
-			maxt = t
-			continue
-		}
 		x, emptyTo, found, err = readers[i].lookup(r.in(ts[i].m), ls, t)
 		maxt = min(maxt, emptyTo)
+		// Most lookups find nothing, and a tier can have thousands of unresolved deletes.
+		if found && hides(ts[i].deletes, ls, t) {
+			x, found = Sample{}, false
+		}
 	}
 	_ = closeTiers(ts, readers)
 	if err != nil {

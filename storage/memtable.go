@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
+	"github.com/deucaliondb/deucalion/internal/util/selectorset"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/mem"
@@ -42,6 +43,10 @@ type memtable struct {
 
 	// maxDeletedTime is the highest timestamp that deletes cover. Only the apply goroutine uses it.
 	maxDeletedTime int64
+	// deletedSeries has the selectors of all deletes that arrived while the memtable was active, so
+	// that the sample of another series need not be checked against each. Only the apply goroutine
+	// uses it.
+	deletedSeries selectorset.Set
 
 	// flushTurn guards blocks and is held while they are written.
 	flushTurn *semaphore.Weighted

@@ -175,6 +175,17 @@ func (t *Table) labelSets() labelSets {
 // at returns the labels of the series with the ref i+1.
 func (s labelSets) at(i int) labels.Labels { return s.pages[i>>pageBits][i&(pageSize-1)].labels }
 
+// ContainsSeries reports whether matches returns true for the labels of any series.
+func (t *Table) ContainsSeries(matches func(labels.Labels) bool) bool {
+	sets := t.labelSets()
+	for i := range sets.n {
+		if matches(sets.at(i)) {
+			return true
+		}
+	}
+	return false
+}
+
 // Ordered returns the label sets of all series, sorted.
 func (t *Table) Ordered() []labels.Labels {
 	ranks := t.ranks()
