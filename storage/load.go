@@ -6,6 +6,8 @@ package storage
 import (
 	"cmp"
 	"math"
+	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -51,7 +53,7 @@ func (s *storeState) LoadWithIDs(
 	}()
 	for _, f := range from {
 		if !f.IsMemtable() {
-			b, err := s.loadBlock(dir, f)
+			b, err := s.shareOrLoadBlock(dir, f)
 			if err != nil {
 				return nil, err
 			}
@@ -72,6 +74,52 @@ func (s *storeState) LoadWithIDs(
 		m.updateCharge(math.MaxInt64, i < len(c.mems)-1)
 	}
 	return c, nil
+}
+
+// shareOrLoadBlock is like loadBlock, but does not open a block again that is already installed.
+// Opening reads the tables of the index, and a catch-up keeps nearly all blocks.
+func (s *storeState) shareOrLoadBlock(dir string, f blocks.Files) (*block, error) {
+	installed := s.pinInstalled(f)
+	if installed == nil {
+		return s.loadBlock(dir, f)
+	}
+	// A repair replaces a corrupt block with another copy, which can have the same ID.
+	if !hasSameData(installed, f.Dir(dir)) {
+		installed.Unpin()
+		return s.loadBlock(dir, f)
+	}
+	tombs, err := blocks.ReadTombstones(f.Dir(dir))
+	if err != nil {
+		installed.Unpin()
+		return nil, err
+	}
+	shared := newBlock(installed, nil)
+	shared.tombs = tombs
+	return shared, nil
+}
+
+// pinInstalled pins and returns the installed copy of the block f, or nil. It passes over an import
+// that awaits deduplication, which only ends when the block is closed.
+func (s *storeState) pinInstalled(f blocks.Files) *blocks.Block {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for _, b := range s.blocks {
+		if b.dedup == nil && b.Files.SameSamples(f) {
+			b.Pin()
+			return b.Block
+		}
+	}
+	return nil
+}
+
+// hasSameData reports whether the index and the chunks in dir are hard links to those of b.
+func hasSameData(b *blocks.Block, dir string) bool {
+	differs := func(x blocks.File) bool {
+		own, ownErr := os.Stat(filepath.Join(b.Dir(), x.Path))
+		other, otherErr := os.Stat(filepath.Join(dir, x.Path))
+		return ownErr != nil || otherErr != nil || !os.SameFile(own, other)
+	}
+	return !slices.ContainsFunc(b.Files.Files, func(x blocks.File) bool { return x.IsData() && differs(x) })
 }
 
 // loadMemFile adds the memtable file f to c. The file may have been written by a node with more

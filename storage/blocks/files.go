@@ -41,6 +41,10 @@ type File struct {
 	CRC32C uint32 `json:"crc32c"`
 }
 
+// IsData reports whether x is the index or a chunk segment. Those are the large files of a block,
+// and are equal in all of its copies.
+func (x File) IsData() bool { return x.Path == indexName || strings.HasPrefix(x.Path, "chunks/") }
+
 // Files describes a block: its files, its time range and its position in the log.
 type Files struct {
 	ULID ulid.ULID `json:"ulid"`

@@ -64,6 +64,17 @@ func (f Files) Check(dir string, full bool, sums Sums) error {
 	return nil
 }
 
+// CheckSizes is like Check, but skips the checksum of the index too, so its cost does not depend on
+// the size of the block. It is for blocks that this node has already verified.
+func (f Files) CheckSizes(dir string) error {
+	for _, x := range f.Files {
+		if err := x.check(f.Dir(dir), !x.IsData(), Sums(nil).sum); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // Scrub verifies the size and checksum of every file of the block in dir, at the rate that l
 // allows. The error lists every file that is corrupt or unreadable. It is a durable.ErrCorrupt if
 // at least one file is corrupt.
