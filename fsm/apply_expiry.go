@@ -64,7 +64,7 @@ func (f *FSM) applyExpiry(index uint64, s expiry.State, payload []byte) error {
 	f.values.apply(changes)
 	f.store.SetExpiry(storage.NewExpiryOf(s))
 	if relaxed { // No rule will free the space of the deleted samples any more.
-		f.applyCleanup(fmt.Sprint(policyCleanupPrefix, index))
+		f.applyCleanup(index, fmt.Sprint(policyCleanupPrefix, index))
 	}
 	return nil
 }
@@ -79,7 +79,7 @@ func (f *FSM) applyClean(index uint64, id string) error {
 			return err
 		}
 	}
-	f.applyCleanup(id)
+	f.applyCleanup(index, id)
 	return nil
 }
 
@@ -110,7 +110,7 @@ func (f *FSM) applyPurge(index uint64, before int64) error {
 	if err := f.deleteHidden(index, before); err != nil {
 		return err
 	}
-	f.applyCleanup(fmt.Sprint(policyCleanupPrefix, index))
+	f.applyCleanup(index, fmt.Sprint(policyCleanupPrefix, index))
 	var changes kv.Changes // FinishedPurge relies on the cleanup having started by now.
 	kv.LastPurge.Set(&changes, index)
 	kv.PurgedBefore.Set(&changes, before)

@@ -140,13 +140,18 @@ func TestCatchUpReplacesCorruptBlocks(t *testing.T) {
 		b[len(b)-6] ^= 1
 		return b
 	})
-	b := openBase(t, bad)
+	require.Empty(t, openBase(t, bad).BlockErrors(), "only a base that is known to be corrupt is read")
+	b, err := snapshot.OpenCorruptBase(t.Context(), bad)
+	require.NoError(t, err)
 	require.Len(t, b.BlockErrors(), 1)
 	require.ErrorIs(t, b.BlockErrors()[0], durable.ErrCorrupt)
 	dst, c := catchUp(t, offer, b)
 	require.Len(t, c.Fetch, 2)
 	require.NoError(t, follower.Restore(dst))
 	require.Equal(t, describeState(t, leader), describeState(t, follower))
+
+	truncated := corruptCopy(t, own, filepath.Join(snapshot.BlocksName, victim.ULID.String(), "index"), func(b []byte) []byte { return b[1:] })
+	require.Len(t, openBase(t, truncated).BlockErrors(), 1)
 
 	_, err = snapshot.OpenBase(t.Context(), corruptCopy(t, own, snapshot.StateName, func(b []byte) []byte { b[9] ^= 1; return b }))
 	require.ErrorIs(t, err, snapshot.ErrUnusable)

@@ -43,7 +43,8 @@ type DigestResult struct {
 // RangeDigest is the digest of the samples in a time range.
 type RangeDigest = digest.Range
 
-// digestRunner computes digests in the background, one at a time.
+// digestRunner computes digests in the background. A throttled one can run beside one that a user
+// waits for, so that the cluster's own checks do not make a command fail.
 type digestRunner struct {
 	takeSnapshot func([]entry.TimeRange) (*Snapshot, error)
 	background   *backgroundGroup
@@ -51,7 +52,8 @@ type digestRunner struct {
 	failures     prometheus.Counter
 
 	results  jobTracker[DigestResult]
-	busy     atomic.Bool
+	busy     atomic.Bool   // Whether a throttled digest is running.
+	hurrying atomic.Bool   // Whether one with entry.Digest.Hurry is running.
 	skipUpTo atomic.Uint64 // Digest entries up to this index are skipped.
 }
 
@@ -65,7 +67,11 @@ func (d *digestRunner) start(index uint64, e entry.Digest) {
 	if job == nil {
 		return
 	}
-	if !d.busy.CompareAndSwap(false, true) {
+	busy := &d.busy
+	if e.Hurry {
+		busy = &d.hurrying
+	}
+	if !busy.CompareAndSwap(false, true) {
 		job.finish(DigestResult{ID: e.ID, Index: index, Busy: true, Err: "another digest is already running"})
 		return
 	}
@@ -84,7 +90,7 @@ func (d *digestRunner) start(index uint64, e entry.Digest) {
 				d.logger.Error("Failed to compute a digest of the local data", "id", r.ID, "index", r.Index, "err", err)
 			}
 		}
-		d.busy.Store(false)
+		busy.Store(false)
 		job.finish(r)
 	})
 }

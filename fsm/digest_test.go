@@ -165,12 +165,14 @@ func TestDigestEntry(t *testing.T) {
 	_, err := f.WaitDigest(t.Context(), "b")
 	require.ErrorIs(t, err, ErrUnknownTask)
 
-	// Only one digest runs at a time. Simulate one that is still running.
+	// Only one throttled digest runs at a time. Simulate one that is still running.
 	f.digests.busy.Store(true)
 	l.apply(t, entry.EncodeDigest(entry.Digest{ID: "b"}))
 	b := waitDigest(t, f, "b")
 	require.True(t, b.Busy)
 	require.NotEmpty(t, b.Err)
+	l.apply(t, entry.EncodeDigest(entry.Digest{ID: "user", Hurry: true}))
+	require.Empty(t, waitDigest(t, f, "user").Err, "a background check must not keep a user waiting")
 	f.digests.busy.Store(false)
 	for i := range maxDigestResults {
 		l.apply(t, entry.EncodeDigest(entry.Digest{ID: fmt.Sprint(i)}))

@@ -82,6 +82,7 @@ type FSM struct {
 
 	applied         appliedIndex
 	health          *health
+	catchUp         catchUpState
 	background      *backgroundGroup
 	tasks           *taskRunner
 	digests         *digestRunner

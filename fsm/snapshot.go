@@ -35,6 +35,7 @@ type Snapshot struct {
 	samples *storage.Snapshot
 	table   *table.Copy
 	state   snapshot.State // Excludes the series table.
+	catchUp snapshot.CatchUpState
 }
 
 // ownSegments holds the label segments that were last written from a series table, or loaded into it.
@@ -66,7 +67,7 @@ func (f *FSM) snapshotWith(capture func() *storage.Snapshot) (*Snapshot, error) 
 	index, term := f.Applied()
 	s := &Snapshot{
 		metrics: f.metrics, health: f.health, logger: f.logger, ownSegments: f.ownSegments,
-		samples: samples, table: t.Copy(),
+		samples: samples, table: t.Copy(), catchUp: f.catchUp.get(),
 	}
 	s.state = snapshot.State{
 		Header: snapshot.Header{
@@ -128,7 +129,7 @@ func (s *Snapshot) PersistAfter(ctx context.Context, dir, previous string) (err 
 	if err := os.Mkdir(blocks, 0o777); err != nil {
 		return err
 	}
-	m := snapshot.Manifest{Index: s.state.Header.Index, Term: s.state.Header.Term}
+	m := snapshot.Manifest{Index: s.state.Header.Index, Term: s.state.Header.Term, CatchUp: &s.catchUp}
 	segmented := s.state.Header.Settings.MinVersion >= entry.LevelLabelSegments
 	if segmented {
 		s.samples.UseSeriesIDs(s.table.IDFinder())
@@ -212,6 +213,7 @@ func (f *FSM) Restore(dir string) error {
 	f.erasures.Add(1)
 	f.table.Store(t)
 	f.ownSegments = newOwnSegments(m.Labels)
+	f.catchUp.update(func(s *snapshot.CatchUpState) { *s = m.CatchUpState() })
 	f.restoreTables(st, streamed)
 	f.refusals.Skip(h.Index)
 	f.releases.Skip(h.Index)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/usersnapshot"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -106,7 +107,8 @@ func (f *FSM) WaitTask(ctx context.Context, id string) error {
 	return cmp.Or(err, failed)
 }
 
-func (f *FSM) applyCleanup(id string) {
+func (f *FSM) applyCleanup(index uint64, id string) {
+	f.catchUp.update(func(s *snapshot.CatchUpState) { s.LastCleanup = index })
 	f.store.Freeze() // Deleted samples in the active memtable must be removed too.
 	f.tasks.startCleanup(id)
 }

@@ -4,12 +4,13 @@
 package snapshot
 
 import (
-	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
@@ -21,61 +22,10 @@ import (
 // the recent deletes, have their own limits.
 const maxHeader = 16 << 20
 
-// Base is a local snapshot whose blocks a catch-up can reuse.
-type Base struct {
-	dir     string
-	version uint32
-	header  Header
-	intact  []blocks.Files
-	corrupt []blocks.Files
-	errs    []error
-}
-
-// OpenBase opens the snapshot in dir and verifies the checksum of every file. Corrupt blocks are
-// excluded, so their samples are fetched from the other node. It returns an error if the manifest
-// or the state file is unusable.
-func OpenBase(ctx context.Context, dir string) (*Base, error) {
-	m, err := ReadManifest(dir)
-	if err != nil {
-		return nil, err
-	}
-	if m.Version < 2 {
-		return nil, fmt.Errorf("%w: %s: format version 1 does not record the log positions of blocks", ErrUnusable, dir)
-	}
-	if err := m.State.CheckFile(dir); err != nil {
-		return nil, unusable(err)
-	}
-	b := &Base{dir: dir, version: m.Version}
-	var labelsErr error
-	for _, x := range m.Labels {
-		labelsErr = cmp.Or(labelsErr, x.CheckFile(dir))
-	}
-	if b.header, err = readHeader(filepath.Join(dir, StateName)); err != nil {
-		return nil, err
-	}
-	for _, f := range m.Blocks {
-		if err := ctx.Err(); err != nil {
-			return nil, err
-		}
-		err := f.Check(filepath.Join(dir, BlocksName), true, nil)
-		if err == nil && f.IsMemtable() {
-			err = labelsErr
-		}
-		if err != nil {
-			b.corrupt = append(b.corrupt, f)
-			b.errs = append(b.errs, err)
-			continue
-		}
-		b.intact = append(b.intact, f)
-	}
-	return b, nil
-}
-
-// Index returns the log index of the snapshot.
-func (b *Base) Index() uint64 { return b.header.Index }
-
-// BlockErrors returns one error for each block that failed verification.
-func (b *Base) BlockErrors() []error { return b.errs }
+// checkedBeforeAbsence is how far the consistency check after a catch-up reaches back before the
+// absence, because samples are accepted that much later even without an out-of-order window. Older
+// ones are left to the scheduled check, so that a wide window does not make each catch-up expensive.
+const checkedBeforeAbsence = time.Hour
 
 // CatchUp is a plan for reconstructing another node's snapshot on this node. Some blocks are
 // fetched from that node, and others are kept from a local Base.
@@ -87,8 +37,9 @@ type CatchUp struct {
 	// Reason explains why the given base could not be used. It is empty otherwise.
 	Reason string
 
-	offer Manifest
-	base  *Base // Nil if no blocks are kept.
+	offer  Manifest
+	header Header // Of the offer.
+	base   *Base  // Nil if no blocks are kept.
 }
 
 // PlanCatchUp determines which blocks of the offered snapshot this node must fetch. statePath is
@@ -111,7 +62,7 @@ func PlanCatchUp(offer Manifest, statePath string, base *Base) (*CatchUp, error)
 	if h.Index != offer.Index {
 		return nil, fmt.Errorf("%w: the manifest has index %d, but the state file has index %d", ErrUnusable, offer.Index, h.Index)
 	}
-	c := &CatchUp{offer: offer, base: base}
+	c := &CatchUp{offer: offer, header: h, base: base}
 	if base != nil {
 		if c.Reason = whyUnusable(base.header, h, offer.Version); c.Reason != "" {
 			c.base = nil
@@ -125,7 +76,7 @@ func PlanCatchUp(offer Manifest, statePath string, base *Base) (*CatchUp, error)
 		return nil, err
 	}
 	for _, o := range offer.Blocks {
-		if !base.covers(o) {
+		if !c.covers(o) {
 			c.Fetch = append(c.Fetch, o)
 		}
 	}
@@ -162,14 +113,36 @@ func (h Header) descendsFrom(base Header) bool {
 	return ok
 }
 
-// covers reports whether all samples of the offered block o are in intact blocks of b.
-func (b *Base) covers(o blocks.Files) bool {
+// covers reports whether all samples of the offered block o are in intact blocks of the base.
+func (c *CatchUp) covers(o blocks.Files) bool {
+	b := c.base
 	if slices.ContainsFunc(b.intact, o.SameSamples) {
 		return true
 	}
 	predatesBase := o.Pos > 0 && o.Pos <= b.Index()
-	overlapsOffered := func(d blocks.Files) bool { return overlap(d, o) }
-	return predatesBase && !slices.ContainsFunc(b.corrupt, overlapsOffered)
+	overlapsOffered := func(lost blocks.Files) bool { return overlap(lost, o) }
+	return predatesBase && c.trustsPosition(o) && !slices.ContainsFunc(b.lost, overlapsOffered)
+}
+
+// trustsPosition reports whether the position of the offered block o can be compared with the index
+// of the base.
+//
+// A position that an earlier release has recorded can be too low, but only for appended samples and
+// not for imported ones. It therefore still holds for a block that is too old for any append after the
+// base. Otherwise each catch-up during an upgrade would download all blocks.
+func (c *CatchUp) trustsPosition(o blocks.Files) bool {
+	if c.offer.CatchUpState().SuspectUpTo <= c.base.Index() {
+		return true
+	}
+	base, offered := c.base.header, c.header
+	window := max(base.Settings.OutOfOrderWindow, offered.Settings.OutOfOrderWindow, checkedBeforeAbsence)
+	oldestAppend := earlier(min(base.MaxT, offered.MaxT), window)
+	return o.MaxTime <= oldestAppend
+}
+
+// earlier returns the timestamp d before t, without an overflow.
+func earlier(t int64, d time.Duration) int64 {
+	return max(t, math.MinInt64+d.Milliseconds()) - d.Milliseconds()
 }
 
 // needed reports whether the base block b may hold the samples of an offered block that is not
@@ -195,7 +168,7 @@ func (c *CatchUp) KeepBytes() int64 { return blocks.TotalBytes(c.Keep) }
 // verified by the caller. Everything under dst is synced when Assemble returns.
 //
 // This node may have missed a tombstone cleanup, which is no longer in the log and has not touched
-// the kept blocks. If they contain deleted samples, Assemble therefore sets Manifest.Clean.
+// the kept blocks. If it has, and they contain deleted samples, Assemble sets Manifest.Clean.
 func (c *CatchUp) Assemble(ctx context.Context, dst, fetched, statePath string) error {
 	dir := filepath.Join(dst, BlocksName)
 	if err := os.Mkdir(dir, 0o777); err != nil {
@@ -204,6 +177,7 @@ func (c *CatchUp) Assemble(ctx context.Context, dst, fetched, statePath string) 
 	m := c.offer
 	// The kept blocks may be of a newer version than the offer, but never refer to segments.
 	m.Version, m.Blocks = max(m.Version, segmentsVersion-1), nil
+	m.CatchUp = new(c.state())
 	link := func(fs []blocks.Files, one func(blocks.Files) (blocks.Files, error)) error {
 		for _, f := range fs {
 			if err := ctx.Err(); err != nil {
@@ -226,7 +200,8 @@ func (c *CatchUp) Assemble(ctx context.Context, dst, fetched, statePath string) 
 		if err := link(c.Keep, linkKept); err != nil {
 			return fmt.Errorf("link kept blocks: %w", err)
 		}
-		m.Clean = m.Clean || slices.ContainsFunc(m.Blocks[len(c.Fetch):], blocks.Files.Tombstoned)
+		keepsDeleted := slices.ContainsFunc(m.Blocks[len(c.Fetch):], blocks.Files.Tombstoned)
+		m.Clean = m.Clean || keepsDeleted && c.missedCleanup()
 	}
 	if err := durable.Link(statePath, filepath.Join(dst, StateName)); err != nil {
 		return err
@@ -242,16 +217,37 @@ func (c *CatchUp) Assemble(ctx context.Context, dst, fetched, statePath string) 
 	return durable.SyncDirs(dst)
 }
 
-// link is storage.LinkBlock for a block of b. A memtable file gets its own copy of the labels,
-// because the segments of the offered snapshot lack the series that have been dropped since.
-func (b *Base) link(ctx context.Context, dst string, f blocks.Files, dels []storage.Deletion) (blocks.Files, error) {
-	src := filepath.Join(b.dir, BlocksName)
-	if !f.IsMemtable() || b.version < segmentsVersion {
-		return storage.LinkBlock(ctx, src, dst, f, dels)
+// missedCleanup reports whether the base lacks the effect of a tombstone cleanup.
+func (c *CatchUp) missedCleanup() bool {
+	unfinished := len(c.base.header.PendingCleans) > 0 || c.base.manifest.Clean
+	return unfinished || c.offer.CatchUpState().LastCleanup > c.base.Index()
+}
+
+// state returns the CatchUpState of the assembled snapshot.
+func (c *CatchUp) state() CatchUpState {
+	s := c.offer.CatchUpState()
+	newest := c.header.MaxT
+	if newest == storage.NoTime {
+		return s
 	}
-	segments := NewLabelReader(b.dir)
-	defer segments.Close()
-	return storage.CopyMemtable(ctx, src, dst, f, dels, segments.Get)
+	// If all blocks are fetched, their checksums prove that the older samples equal the source's.
+	absentSince := newest
+	if len(c.Keep) > 0 || len(c.Fetch) < len(c.offer.Blocks) {
+		absentSince = min(newest, c.base.header.MaxT)
+	}
+	unchecked := entry.TimeRange{Mint: earlier(absentSince, checkedBeforeAbsence), Maxt: newest}
+	inherited := []*entry.TimeRange{s.Unchecked}
+	if c.base != nil {
+		own := c.base.manifest.CatchUpState()
+		s.SuspectUpTo, inherited = max(s.SuspectUpTo, own.SuspectUpTo), append(inherited, own.Unchecked)
+	}
+	for _, x := range inherited {
+		if x != nil {
+			unchecked = entry.TimeRange{Mint: min(unchecked.Mint, x.Mint), Maxt: max(unchecked.Maxt, x.Maxt)}
+		}
+	}
+	s.Unchecked = &unchecked
+	return s
 }
 
 // deletesAfter decodes the deletes whose log index is greater than from.

@@ -253,7 +253,7 @@ var bugs = []bug{
 		name:        "forget-missed-deletes",
 		description: "Deletes that a node missed are not applied to the blocks that it keeps.",
 		patches: []patch{
-			insertBefore("fsm/snapshot/catchup.go", "for _, o := range offer.Blocks {\n\t\tif !base.covers(o)",
+			insertBefore("fsm/snapshot/catchup.go", "for _, o := range offer.Blocks {\n\t\tif !c.covers(o)",
 				"if BUG { c.Deletes = nil }"),
 		},
 		detectors: []detector{
