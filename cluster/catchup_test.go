@@ -16,7 +16,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
-	"github.com/deucaliondb/deucalion/cluster/files"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
@@ -273,24 +272,80 @@ func catchesUpWithoutItsSource(t *sim) bool {
 	return true
 }
 
-// A node takes no snapshot while its newest one is being fetched, unless the log grows far beyond
-// the threshold.
-func TestNoSnapshotWhileOneIsFetched(t *testing.T) {
+// One download is enough, however many snapshots the leader takes meanwhile.
+func TestCatchUpOutlastsSnapshots(t *testing.T) {
+	for name, wiped := range map[string]bool{"absent": false, "wiped": true} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *sim) {
+				rate := int64(1_000)
+				if wiped {
+					rate *= 6
+				}
+				l := newLagging(t, func(c *cluster.Config) { c.SnapshotMaxRate = rate })
+				n, total := l.behind, l.leader.offered()
+				if wiped {
+					n.wipe()
+				}
+				n.start()
+				snapshots := 0
+				for ; n.Ready() != nil; snapshots++ {
+					require.Less(t, snapshots, 50, "the catch-up does not end")
+					time.Sleep(15 * time.Second)
+					l.leader.padLog()
+					require.NoError(t, l.leader.Snapshot(t.Context()))
+				}
+				require.Greater(t, snapshots, 3)
+				l.requireCaughtUp(t)
+				require.LessOrEqual(t, n.fetched(), total)
+				require.Equal(t, 1.0, n.metric("deucalion_raft_catchup_completed_total"))
+
+				time.Sleep(2 * time.Minute)
+				require.NoError(t, l.leader.Snapshot(t.Context()))
+				require.Len(t, l.leader.snapshotDirs(), 2, "the leader must delete the fetched snapshot")
+			})
+		})
+	}
+}
+
+// The log that is kept for a download is bounded. The node then fetches the difference to a newer
+// snapshot.
+func TestCatchUpSlowerThanTheLog(t *testing.T) {
 	simulate(t, func(t *sim) {
-		n := startNode(t, cluster.Config{SnapshotEntries: 40})
-		n.waitReady()
-		n.writeMany(0, 100)
-		n.eventually("a snapshot is taken", func() bool { return len(n.snapshotDirs()) > 0 })
-		require.NoError(t, n.Snapshot(t.Context()))
-		dir, m := n.newestSnapshot()
-		from := files.Source{From: n.Calls(), Node: n.ID(), Kind: snapshots.Kind, ID: filepath.Base(filepath.Dir(dir))}
-		require.NoError(t, from.Touch(t.Context(), m.State.Path, m.State.Size))
-		made := func() float64 { return n.metric("deucalion_raft_snapshots_total") }
-		before := made()
-		n.writeMany(100, 250)
-		require.Never(t, func() bool { return made() > before }, 3*time.Second, 50*time.Millisecond)
-		n.writeMany(250, 100+8*40*5/4+20) // Exceeds the threshold even with the maximum jitter.
-		n.eventually("a snapshot is taken despite the fetch", func() bool { return made() > before })
+		l := newLagging(t, func(c *cluster.Config) { c.SnapshotMaxRate, c.SnapshotLogBytes = 10_000, 100_000 })
+		n, total := l.behind, l.leader.offered()
+		n.wipe()
+		n.start()
+		n.eventually("the download starts", func() bool { return n.fetched() > 0 })
+		fetching := n.CatchUp().Index
+		repeated, err := l.leader.AppliedEntry(l.leader.put(strings.Repeat("m", 4<<10), l.leader.fsm.MaxTime(), 1).Index)
+		require.NoError(t, err)
+		for range 3 {
+			for range 300 {
+				_, err := l.leader.Propose(t.Context(), repeated)
+				require.NoError(t, err)
+			}
+			require.NoError(t, l.leader.Snapshot(t.Context()))
+		}
+		require.Less(t, n.fetched(), total)
+		require.Greater(t, l.leader.FirstLogIndex(), fetching)
+		time.Sleep(time.Minute)
+		l.requireCaughtUp(t)
+		require.Less(t, n.fetched(), total*3/2)
+	})
+}
+
+// The leader stops offering a snapshot that cannot be fetched, if it has a newer one.
+func TestCatchUpPassesOverCorruptSnapshot(t *testing.T) {
+	simulate(t, func(t *sim) {
+		l := newLagging(t, nil)
+		n := l.behind
+		dir, m := l.leader.newestSnapshot()
+		flipBit(t, filepath.Join(dir, m.State.Path))
+		n.start()
+		n.eventually("the download keeps failing", func() bool { return n.metric("deucalion_raft_catchup_completed_total") >= 3 })
+		l.leader.padLog()
+		require.NoError(t, l.leader.Snapshot(t.Context()))
+		l.requireCaughtUp(t)
 	})
 }
 

@@ -24,7 +24,7 @@ func (n *Node) openLog(isNew bool) (err error) {
 		ID: n.id, IsNew: isNew, ExpectsPeers: hasPeers && c.BootstrapExpect > 1, Dir: c.Dir, RaftDir: n.raftDir(),
 		LogStore: c.LogStore, LogSegmentBytes: c.LogSegmentBytes, LogWriteTimeout: c.LogWriteTimeout,
 		UnshippedLogBytes: c.UnshippedLogBytes, NormalBytes: c.normalLogBytes(), MinFree: c.MinFree,
-		LogFiles: c.Hooks.LogFiles, BeforeWrite: c.Hooks.BeforeWrite,
+		KeepForMembers: !c.trailingLogSet, Members: n.lastReports, LogFiles: c.Hooks.LogFiles, BeforeWrite: c.Hooks.BeforeWrite,
 		FSM: n.fsm, Life: n.life, Snapshots: n.snapshots, Disk: n.disk, Freshness: n.freshness, Recovery: n.recovery,
 		Logger: n.logger, Registerer: c.Registerer,
 	})
@@ -152,7 +152,7 @@ func (n *Node) buildMembership(place membership.Placement) {
 func (n *Node) startRaft() error {
 	return n.raft.Start(raftnode.RaftConfig{
 		ElectionTimeout: n.cfg.ElectionTimeout, CommitTimeout: n.cfg.Hooks.CommitTimeout,
-		Identity: n.identity, Network: n.network, Machine: n.machine, Log: n.log.Stores(), Snapshots: n.snapshots,
+		Identity: n.identity, Network: n.network, Machine: n.machine, Log: n.log.Stores(), Snapshots: n.log.Offers(),
 		Recovery: n.recovery, Space: n.log.Space,
 	})
 }

@@ -131,9 +131,13 @@ type Config struct {
 	// series; see logBytesPerSeries in package upkeep.
 	SnapshotLogBytes, SnapshotEntries int64
 	SnapshotAge                       time.Duration
-	// TrailingLogBytes is how much log is kept before a snapshot for slow followers (default 64
-	// MiB). It is converted to a number of entries using the mean entry size.
+	// TrailingLogBytes is how much log is kept before a snapshot for slow followers. It is converted
+	// to a number of entries using the mean entry size. The default is 64 MiB, or as much as a member
+	// has missed in an hour if the disk has the space.
 	TrailingLogBytes int64
+	trailingLogSet   bool // Whether TrailingLogBytes was not 0 before withDefaults.
+	// defaultTrailingLogBytes replaces the 64 MiB in tests.
+	defaultTrailingLogBytes int64
 
 	// UnshippedLogBytes limits the log that is kept for remote-write endpoints that have not
 	// received it yet (default 1 GiB). It is converted using the mean entry size. A higher value
@@ -217,7 +221,8 @@ func (c Config) withDefaults() (Config, error) {
 	c.SnapshotLogBytes = cmp.Or(c.SnapshotLogBytes, 16<<20)
 	c.SnapshotEntries = cmp.Or(c.SnapshotEntries, 200_000)
 	c.SnapshotAge = cmp.Or(c.SnapshotAge, 30*time.Minute)
-	c.TrailingLogBytes = cmp.Or(c.TrailingLogBytes, 64<<20)
+	c.trailingLogSet = c.TrailingLogBytes != 0
+	c.TrailingLogBytes = cmp.Or(c.TrailingLogBytes, c.defaultTrailingLogBytes, 64<<20)
 	c.UnshippedLogBytes = cmp.Or(c.UnshippedLogBytes, 1<<30)
 	c.MaxInFlightBytes = cmp.Or(c.MaxInFlightBytes, memory.MaxProposalBytes())
 	c.MaxStaleness = cmp.Or(c.MaxStaleness, 10*time.Second)

@@ -94,3 +94,6 @@ func (n *Node) Campaign() bool { return n.raft.Transport().Campaign(n.life.Conte
 
 // SetLoopback makes the node appear to have the loopback interface with the given ID.
 func (c *Config) SetLoopback(id string) { c.loopback = id }
+
+// ScaleDownTrailingLog leaves TrailingLogBytes unset, but makes any log exceed its default size.
+func (c *Config) ScaleDownTrailingLog() { c.TrailingLogBytes, c.defaultTrailingLogBytes = 0, 1 }

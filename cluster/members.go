@@ -78,5 +78,15 @@ func (n *Node) MembersChanged() <-chan struct{} { return n.peers.Changed() }
 // Reports returns the fresh reports of the other members, by node ID. See peers.Table.Get.
 func (n *Node) Reports() map[string]peers.Report { return n.peers.Fresh(n.raft.OtherMembers()) }
 
+// lastReports returns the latest report of each other member, however old it is. The report is empty
+// if the member has not responded since this node started.
+func (n *Node) lastReports() (reports []peers.Report) {
+	for _, id := range n.raft.OtherMembers() {
+		r, _ := n.peers.Get(id)
+		reports = append(reports, r)
+	}
+	return reports
+}
+
 // Alive reports whether member id is running, as far as this node knows.
 func (n *Node) Alive(id string) bool { return n.network.Alive(id) }

@@ -31,6 +31,12 @@ type sim struct {
 func simulate(t *testing.T, f func(*sim)) {
 	t.Helper()
 	t.Parallel()
+	simulateAlone(t, f)
+}
+
+// simulateAlone is like simulate, for a test that measures the whole process.
+func simulateAlone(t *testing.T, f func(*sim)) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		// A bubble starts in the year 2000.
 		time.Sleep(time.Until(time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)))

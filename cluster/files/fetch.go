@@ -59,15 +59,29 @@ type ProgressFunc func(n int, have int64)
 
 // open streams a file of the set, starting at offset.
 func (s Source) open(ctx context.Context, path string, offset int64) (io.ReadCloser, error) {
-	return s.From.Stream(ctx, s.Node, Path, url.Values{
-		"kind": {s.Kind}, "id": {s.ID}, "path": {path}, "offset": {strconv.FormatInt(offset, 10)},
-	})
+	return s.From.Stream(ctx, s.Node, Path, s.query(path, offset))
+}
+
+func (s Source) query(path string, offset int64) url.Values {
+	return url.Values{"kind": {s.Kind}, "id": {s.ID}, "path": {path}, "offset": {strconv.FormatInt(offset, 10)}}
 }
 
 // Touch renews the lease on the set without transferring data. size must be the size of the file at
 // path.
 func (s Source) Touch(ctx context.Context, path string, size int64) error {
 	r, err := s.open(ctx, path, size)
+	if err != nil {
+		return err
+	}
+	return r.Close()
+}
+
+// Release ends the lease on the set, unless another node is fetching it too. It takes the same
+// arguments as Touch, because a source of 0.7.0 or earlier renews the lease instead.
+func (s Source) Release(ctx context.Context, path string, size int64) error {
+	q := s.query(path, size)
+	q.Set(releaseParam, "true")
+	r, err := s.From.Stream(ctx, s.Node, Path, q)
 	if err != nil {
 		return err
 	}

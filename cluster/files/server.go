@@ -36,6 +36,8 @@ const (
 	Path = "/files"
 
 	maxChunk = 128 << 10
+	// releaseParam marks the last request of a client. See Source.Release.
+	releaseParam = "release"
 )
 
 // Set is a group of files that are served together.
@@ -153,6 +155,13 @@ func (s *Server) release(l *lease, sent int64) {
 	s.transfers.Done()
 }
 
+// expire lets a lease end as soon as it has no transfer.
+func (s *Server) expire(l *lease) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l.last = time.Time{}
+}
+
 // Expire releases sets whose lease has expired, until ctx is done.
 func (s *Server) Expire(ctx context.Context) {
 	for {
@@ -203,6 +212,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	var sent int64
+	if q.Has(releaseParam) {
+		defer s.expire(l)
+	}
 	defer func() { s.release(l, sent) }()
 	path := q.Get("path")
 	size, ok := l.Sizes[path]

@@ -33,21 +33,27 @@ func (f *fetch) refreshBase(ctx context.Context) {
 	}
 }
 
-// openBase opens and fully verifies the base of the catch-up: the newest usable local snapshot that
+// openBase opens the base of the catch-up: the newest usable local snapshot that
 // is not newer than the offer. The base can be one of the node's own snapshots, one that was
 // fetched but never installed, or the intact blocks of a quarantined one. openBase returns nil if
 // there is none.
 func (f *fetch) openBase(ctx context.Context) *snapshot.Base {
 	for _, dir := range f.candidates() {
 		unpin := func() error { return nil }
-		if id := filepath.Base(filepath.Dir(dir)); dir == f.store.dataDir(id) && !strings.HasSuffix(id, durable.CorruptSuffix) {
+		id := filepath.Base(filepath.Dir(dir))
+		quarantined := strings.HasSuffix(id, durable.CorruptSuffix)
+		if dir == f.store.dataDir(id) && !quarantined {
 			var err error
 			if _, unpin, err = f.store.pin(id); err != nil {
 				continue // The snapshot was reaped after it was listed.
 			}
 		}
+		open := snapshot.OpenBase
+		if quarantined || f.suspectsBase {
+			open = snapshot.OpenCorruptBase
+		}
 		start := time.Now()
-		base, err := snapshot.OpenBase(ctx, dir)
+		base, err := open(ctx, dir)
 		if err != nil {
 			_ = unpin()
 			if ctx.Err() != nil {

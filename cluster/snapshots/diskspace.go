@@ -79,6 +79,7 @@ func (c *Fetcher) rejectTooLarge(o *offer, why error) {
 // discardDownloads deletes all downloaded data. It keeps the progress, so that the status shows how
 // much is missing and why.
 func (c *Fetcher) discardDownloads(why error) {
+	c.leased.Store(nil)
 	c.mu.Lock()
 	c.ready, c.newest = nil, nil
 	if c.progress != nil {

@@ -11,7 +11,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"sync"
+	"slices"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/files"
@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/testkit/fault"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
 // fetch is one attempt to download an offered snapshot. It is not safe for concurrent use.
@@ -36,11 +37,6 @@ type fetch struct {
 // restart, without downloading data again. It fails if the source no longer has the snapshot, sends
 // a corrupt file, or sends nothing for stallTimeout.
 func (f *fetch) run(ctx context.Context) error {
-	keepAliveCtx, cancel := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	wg.Go(func() { f.keepAlive(keepAliveCtx) })
-	defer wg.Wait()
-	defer cancel()
 	defer func() { f.space.Release() }()
 	if err := f.prepareStageDir(); err != nil {
 		return err
@@ -52,14 +48,30 @@ func (f *fetch) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	tables := f.offer.manifest.TableBytes()
-	err = f.source().FetchBlocks(ctx, blocksName, plan.Fetch, f.blocksDir(),
-		func(n int, have int64) { f.received(n, tables+have) })
+	missing := f.withoutDownloaded(plan.Fetch)
+	before := f.offer.manifest.TableBytes() + plan.FetchBytes() - blocks.TotalBytes(missing)
+	f.received(0, before)
+	err = f.source().FetchBlocks(ctx, blocksName, missing, f.blocksDir(),
+		func(n int, have int64) { f.received(n, before+have) })
 	if err != nil {
 		return err
 	}
 	fault.Point(fault.CatchUpFetched)
 	return f.assemble(ctx, plan)
+}
+
+// withoutDownloaded returns the blocks without the indexes and chunk segments that an earlier attempt
+// has completed. Those were verified before they got their names, and reading them again would make
+// each interruption cost as much as the download so far.
+func (f *fetch) withoutDownloaded(all []blocks.Files) (missing []blocks.Files) {
+	for _, b := range all {
+		b.Files = slices.DeleteFunc(slices.Clone(b.Files), func(x blocks.File) bool {
+			info, err := os.Stat(filepath.Join(b.Dir(f.blocksDir()), filepath.FromSlash(x.Path)))
+			return x.IsData() && err == nil && info.Size() == x.Size
+		})
+		missing = append(missing, b)
+	}
+	return missing
 }
 
 // fetchTables downloads the state file and the label segments into the staging directory.
@@ -79,32 +91,16 @@ func (f *fetch) fetchTables(ctx context.Context) error {
 	return nil
 }
 
-// keepAlive renews the lease on the source's snapshot until ctx is done. Minutes can pass between
-// two downloads while this node verifies its base snapshot.
-func (f *fetch) keepAlive(ctx context.Context) {
-	state := f.offer.manifest.State
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(leaseTTL / 4):
-		}
-		if err := f.source().Touch(ctx, state.Path, state.Size); err != nil && ctx.Err() == nil {
-			f.logger.Debug("Failed to renew the lease on the offered snapshot", "err", err)
-		}
-	}
-}
-
 // source returns the remote file set of the offered snapshot.
 func (f *fetch) source() files.Source {
-	return files.Source{
-		From: f.from, Node: f.offer.Node, Kind: Kind, ID: f.offer.Snapshot, Patience: stallTimeout,
-		Failed: func(err error, wait time.Duration) {
-			f.metrics.failures.Inc()
-			f.withProgress(func(p *Progress) { p.Err = err.Error() })
-			f.logger.Warn("Snapshot download interrupted; resuming", append(f.logAttrs(), "err", err, "wait", wait)...)
-		},
+	source := f.sourceOf(f.offer)
+	source.Patience = stallTimeout
+	source.Failed = func(err error, wait time.Duration) {
+		f.metrics.failures.Inc()
+		f.withProgress(func(p *Progress) { p.Err = err.Error() })
+		f.logger.Warn("Snapshot download interrupted; resuming", append(f.logAttrs(), "err", err, "wait", wait)...)
 	}
+	return source
 }
 
 // received records that n more bytes have arrived, for a total of have.
@@ -212,7 +208,9 @@ func (f *fetch) assemble(ctx context.Context, plan *snapshot.CatchUp) error {
 	if err := os.Mkdir(tmp, 0o755); err != nil {
 		return err
 	}
-	if err := plan.Assemble(ctx, tmp, f.blocksDir(), f.statePath()); err != nil {
+	err := plan.Assemble(ctx, tmp, f.blocksDir(), f.statePath())
+	f.suspectsBase = err != nil && ctx.Err() == nil && !durable.IsSystemError(err)
+	if err != nil {
 		return fmt.Errorf("assemble: %w", err)
 	}
 	// May exist from before a restart, in which case it served as the base.

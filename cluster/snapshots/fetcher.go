@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -71,6 +72,9 @@ type Fetcher struct {
 	metrics  *metrics
 	wake     chan struct{} // Signaled when there is a new offer or other change.
 	tooLarge *offer        // Last offer that did not fit on disk. Used only by Run.
+	// suspectsBase is set after an assembly has failed on the content of a file. Used only by Run.
+	suspectsBase bool
+	leased       atomic.Pointer[offer] // The offer of the latest fetch, unless that has failed.
 
 	mu       sync.Mutex              // Protects the fields below.
 	cancel   context.CancelCauseFunc // Cancels the running fetch.
@@ -135,6 +139,9 @@ func (c *Fetcher) dataDir(o *offer) string { return filepath.Join(c.stageDir(o),
 
 // Run fetches offered snapshots until ctx is done.
 func (c *Fetcher) Run(ctx context.Context) {
+	var renewal sync.WaitGroup
+	defer renewal.Wait()
+	renewal.Go(func() { c.renewLease(ctx) })
 	t := time.NewTicker(cleanupInterval)
 	defer t.Stop()
 	for {
@@ -171,7 +178,11 @@ func (c *Fetcher) fetch(ctx context.Context, o *offer) {
 	running, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	f := c.newFetch(o, cancel)
+	c.leased.Store(o)
 	err := f.run(running)
+	if err != nil && ctx.Err() == nil {
+		c.endLease(ctx)
+	}
 	if err := f.unpin(); err != nil {
 		c.logger.Error("Failed to remove old Raft snapshot", "err", err)
 	}

@@ -56,7 +56,7 @@ func Find(dir string) (all []Found, _ error) {
 	return all, nil
 }
 
-// KeepAll cancels DropAfter and a pending rebuild for the data directory dir.
+// KeepAll cancels DropAfter, QuarantineUnchecked and a pending rebuild for the data directory dir.
 func KeepAll(dir string) error {
-	return errors.Join(durable.Remove(filepath.Join(dir, dropAfterName)), rebuild.Cancel(dir))
+	return errors.Join(durable.Remove(filepath.Join(dir, dropAfterName)), durable.Remove(filepath.Join(dir, differsName)), rebuild.Cancel(dir))
 }

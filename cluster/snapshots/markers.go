@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strconv"
 
+	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
@@ -19,6 +21,33 @@ const verifyAllName = "verify-all"
 // VerifyAll makes the next Open of the data directory dir verify every byte of every snapshot.
 func VerifyAll(dir string) error {
 	return durable.ReplaceFile(filepath.Join(dir, verifyAllName), nil)
+}
+
+// differsName is a marker file in the data directory. See QuarantineUnchecked.
+const differsName = "catch-up-differs"
+
+// QuarantineUnchecked makes the next Open of the data directory dir quarantine the snapshots that hold
+// the unchecked result of a catch-up, because that has turned out to be wrong. The next catch-up then
+// fetches the unchecked time range again, and keeps the other blocks.
+func QuarantineUnchecked(dir string) error {
+	return durable.ReplaceFile(filepath.Join(dir, differsName), nil)
+}
+
+// rejectingUnchecked returns a function that is like verify, but also fails for a snapshot with an
+// unchecked time range.
+func rejectingUnchecked(verify func(dir string) error) func(dir string) error {
+	return func(dir string) error {
+		m, err := snapshot.ReadManifest(dir)
+		if err == nil && m.CatchUpState().Unchecked != nil {
+			return fsm.ErrDiffers
+		}
+		return verify(dir)
+	}
+}
+
+func hasMarker(dir, name string) bool {
+	_, err := os.Stat(filepath.Join(dir, name))
+	return err == nil
 }
 
 // dropAfterName is a marker file in the data directory. It holds an index, and the next Open

@@ -34,29 +34,53 @@ const (
 // Files returns the files.Kind that serves snapshot files to other nodes.
 func (s *Store) Files() files.Kind {
 	return files.Kind{Keep: leaseTTL, Open: func(id string) (set files.Set, err error) {
-		if _, set.Release, err = s.pin(id); err != nil {
+		x, unpin, err := s.pin(id)
+		if err != nil {
 			return set, err
 		}
+		s.setLeased(x, true)
+		set.Release = func() error {
+			s.setLeased(x, false)
+			return unpin()
+		}
 		set.Dir = s.dataDir(id)
-		m, err := snapshot.ReadManifest(set.Dir)
-		if err != nil {
-			return set, errors.Join(err, set.Release())
-		}
 		set.Sizes = map[string]int64{}
-		for _, x := range m.TableFiles() {
-			set.Sizes[x.Path] = x.Size
+		for _, file := range x.manifest.TableFiles() {
+			set.Sizes[file.Path] = file.Size
 		}
-		set.AddBlocks(blocksName, m.Blocks)
+		set.AddBlocks(blocksName, x.manifest.Blocks)
 		return set, nil
 	}}
 }
 
+func (s *Store) setLeased(x *storedSnapshot, leased bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	x.leased = leased
+}
+
+// BeingFetched returns the snapshot that Raft has offered last and its size, if another node is
+// fetching it or has done so within the last minute. It may be older than the retained snapshots, but
+// Open still accepts it.
+func (s *Store) BeingFetched() (m raft.SnapshotMeta, bytes int64, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.offered == nil || !s.offered.leased {
+		return m, 0, false
+	}
+	return s.offered.Raft, s.offered.manifest.Bytes(), true
+}
+
 // Open implements raft.SnapshotStore. The snapshot is pinned until the caller closes the reader.
 func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
-	m, unpin, err := s.pin(id)
+	x, unpin, err := s.pin(id)
 	if err != nil {
 		return nil, nil, err
 	}
+	s.mu.Lock()
+	s.offered = x
+	s.mu.Unlock()
+	m := x.Raft
 	offer, err := s.offer(m, s.dataDir(id))
 	if err != nil {
 		return nil, nil, errors.Join(err, unpin())
@@ -76,16 +100,20 @@ func (s *Store) offer(m raft.SnapshotMeta, dir string) ([]byte, error) {
 
 // pin prevents a snapshot from being deleted until unpin is called. unpin is idempotent. If the
 // snapshot was reaped while pinned, the last unpin deletes it.
-func (s *Store) pin(id string) (m raft.SnapshotMeta, unpin func() error, err error) {
+func (s *Store) pin(id string) (x *storedSnapshot, unpin func() error, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i := slices.IndexFunc(s.retained, func(x *storedSnapshot) bool { return x.Raft.ID == id })
-	if i < 0 {
-		return m, nil, fmt.Errorf("snapshot %s: %w", id, os.ErrNotExist)
+	switch {
+	case i >= 0:
+		x = s.retained[i]
+	case s.offered != nil && s.offered.Raft.ID == id && s.offered.pins > 0:
+		x = s.offered
+	default:
+		return nil, nil, fmt.Errorf("snapshot %s: %w", id, os.ErrNotExist)
 	}
-	x := s.retained[i]
 	x.pins++
-	return x.Raft, sync.OnceValue(func() error {
+	return x, sync.OnceValue(func() error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		x.pins--

@@ -63,6 +63,7 @@ type Store struct {
 	corruptIndex uint64            // See CorruptIndex.
 	noFallback   bool              // See DropOlder.
 	retained     []*storedSnapshot // Complete, valid snapshots, newest first.
+	offered      *storedSnapshot   // The snapshot that Raft has opened last. May be nil.
 }
 
 // storedSnapshot is a snapshot in a Store. Its JSON encoding is meta.json. The FSM's files and
@@ -71,7 +72,8 @@ type storedSnapshot struct {
 	Raft raft.SnapshotMeta `json:"raft"`
 
 	manifest snapshot.Manifest
-	pins     int // Number of users of the files. Protected by Store.mu.
+	pins     int  // Number of users of the files. Protected by Store.mu.
+	leased   bool // Whether another node is fetching the files. Protected by Store.mu.
 }
 
 const (
@@ -96,20 +98,25 @@ func (s *Store) Attach(node string, onError func(error)) { s.node, s.onError = n
 // is left in place.
 //
 // Chunk segments are checked only by size, unless <dir>/verify-all exists. In that case every byte
-// is verified and the marker is removed.
+// is verified and the marker is removed. See QuarantineUnchecked for the other marker.
 func Open(dir string, logger *slog.Logger) (_ *Store, err error) {
 	defer func() { err = durable.WithAdvice(err, dir) }()
 	if err := rebuild.Run(dir, logger); err != nil {
 		return nil, err
 	}
-	mark := filepath.Join(dir, verifyAllName)
-	_, err = os.Stat(mark)
-	full := err == nil
-	s, err := open(dir, logger, snapshot.Verifier(full))
-	if err != nil || !full {
-		return s, err
+	full, differs := hasMarker(dir, verifyAllName), hasMarker(dir, differsName)
+	verify := snapshot.Verifier(full)
+	if differs {
+		verify = rejectingUnchecked(verify)
 	}
-	return s, durable.Remove(mark)
+	s, err := open(dir, logger, verify)
+	if err == nil && full {
+		err = durable.Remove(filepath.Join(dir, verifyAllName))
+	}
+	if err == nil && differs {
+		err = durable.Remove(filepath.Join(dir, differsName))
+	}
+	return s, err
 }
 
 func open(dir string, logger *slog.Logger, verify func(dir string) error) (*Store, error) {

@@ -244,7 +244,7 @@ func (o *options) tuningFlags(app *kingpin.Application) {
 		Hidden().Default("0").Int64Var(&o.server.Cluster.Node.SnapshotEntries)
 	app.Flag("raft.snapshot-log-bytes", "Size of new log entries after which a Raft snapshot is taken. 0 means 16MB.").
 		Hidden().Default("0B").BytesVar((*units.Base2Bytes)(&o.server.Cluster.Node.SnapshotLogBytes))
-	app.Flag("raft.trailing-log-bytes", "Size of the log that is retained behind a Raft snapshot. 0 means 64MB.").
+	app.Flag("raft.trailing-log-bytes", "Size of the log that is retained behind a Raft snapshot. 0 means 64MB, or up to an hour of the log while a member is absent.").
 		Hidden().Default("0B").BytesVar((*units.Base2Bytes)(&o.server.Cluster.Node.TrailingLogBytes))
 	app.Flag("raft.log-segment-bytes", "Size of a Raft log segment. 0 means 64MB.").
 		Hidden().Default("0B").BytesVar(&o.logSegmentBytes)

@@ -36,7 +36,7 @@ type RaftConfig struct {
 	Network   *Network
 	Machine   *machine.Machine
 	Log       *raftlog.Stores
-	Snapshots *snapshots.Store
+	Snapshots raft.SnapshotStore
 	Recovery  *recovery.State
 	Space     func() reserve.Space // Returns the free disk space, which limits replication.
 }

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft-wal/types"
@@ -18,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/gossip"
 	"github.com/deucaliondb/deucalion/cluster/internal/metric"
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
+	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/cluster/recovery"
@@ -44,9 +46,12 @@ type LogConfig struct {
 	UnshippedLogBytes int64
 	NormalBytes       int64 // The size of the log without a backlog for remote-write endpoints.
 	MinFree           int64
+	KeepForMembers    bool      // Whether to keep the entries that other members lack; see neededByMembers.
 	LogFiles          types.VFS // May be nil.
 	BeforeWrite       func()    // May be nil.
 
+	// Members returns the latest reports of the other members. It is not called during OpenLog.
+	Members   func() []peers.Report
 	FSM       *fsm.FSM
 	Life      *raftnode.Lifecycle
 	Snapshots *snapshots.Store
@@ -70,6 +75,9 @@ type Log struct {
 	recovery  *recovery.State
 	logger    *slog.Logger
 	repairs   *prometheus.CounterVec
+	opened    time.Time
+	// released is the index up to which truncateBefore has given up the entries that other nodes lack.
+	released atomic.Uint64
 
 	stores        *raftlog.Stores
 	reader        *raftlog.Reader
@@ -80,6 +88,7 @@ type Log struct {
 func OpenLog(c LogConfig) (*Log, error) {
 	l := &Log{
 		cfg: c, fsm: c.FSM, life: c.Life, snapshots: c.Snapshots, disk: c.Disk, freshness: c.Freshness, recovery: c.Recovery, logger: c.Logger,
+		opened: time.Now(),
 		repairs: metric.CounterVec(c.Registerer, "deucalion_cluster_heals_total",
 			"Corrupt parts of the Raft state that were moved aside at startup, to be restored from other nodes: "+
 				"log, stable (term and vote) or snapshot (which may also be restored from an older snapshot and the log).",
@@ -186,42 +195,4 @@ func (l *Log) lostSnapshot() error {
 	return fmt.Errorf("the snapshot of node %s at index %d is corrupt, and a quorum of intact nodes must replace it; "+
 		"if there is none, keep all data directories, stop the nodes and salvage the readable data with: deucalion recover %s",
 		l.cfg.ID, index, l.cfg.Dir)
-}
-
-// keepLogFrom returns the index after which the log is kept even if Raft wants to truncate it. It
-// is called for every truncation. The log always reaches back to the oldest snapshot. It also keeps
-// the entries that remote-write endpoints have not received yet, as long as they fit into
-// cluster.Config.UnshippedLogBytes and into the space that writes do not need.
-func (l *Log) keepLogFrom() uint64 {
-	keep := l.snapshots.Oldest()
-	sent, ok := l.fsm.MinSendPosition()
-	wouldDropUnsent := ok && sent < keep
-	if !wouldDropUnsent || l.disk.Level() != diskspace.OK || l.stores == nil {
-		return keep
-	}
-	last, err := l.stores.Log.LastIndex()
-	if err != nil {
-		return keep
-	}
-	meanBytes, _ := l.stores.MeanBytes()
-	maxEntries := uint64(l.cfg.UnshippedLogBytes / meanBytes)
-	unsentEntries := last - min(last, sent)
-	if unsentEntries > maxEntries {
-		sent = last - maxEntries
-	}
-	return min(keep, max(sent, l.unaffordableLog()))
-}
-
-// truncateBefore reports whether it could remove all entries before index. The log keeps those that
-// keepLogFrom asks for.
-func (l *Log) truncateBefore(index uint64) (bool, error) {
-	first, last, err := raftlog.Bounds(l.stores.Log)
-	hasOlderEntries, keepsLastEntry := first < index, index <= last
-	if err == nil && hasOlderEntries && keepsLastEntry {
-		err = l.stores.Log.DeleteRange(first, index-1)
-		if err == nil {
-			first, err = l.stores.Log.FirstIndex()
-		}
-	}
-	return first == 0 || first >= index, err
 }

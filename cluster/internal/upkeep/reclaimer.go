@@ -216,7 +216,7 @@ func (r *reclaimer) lowLongerThan(d time.Duration) bool {
 func (r *reclaimer) replaceSnapshots(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, reclaimTimeout)
 	defer cancel()
-	// The download keeps the snapshot on disk anyway, and can only be installed while it is the newest.
+	// The download keeps the snapshot on disk anyway.
 	fetched := r.snapshotter.beingFetched(r.store.NewestID())
 	for range reclaim.Snapshots {
 		if fetched || err != nil || r.pins().AwaitingSnapshot == 0 {
@@ -274,6 +274,9 @@ func (r *reclaimer) removeImports(needed func(index uint64) bool) error {
 func (r *reclaimer) neededByPeer(index uint64) bool {
 	if r.lowLongerThan(maxImportWait) {
 		return false
+	}
+	if !r.isLow() && r.log.isKeptForMember(index) {
+		return true
 	}
 	return slices.ContainsFunc(r.raft.OtherMembers(), func(id string) bool {
 		report, _ := r.peers.Get(id)

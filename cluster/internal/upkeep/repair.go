@@ -5,6 +5,7 @@ package upkeep
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"sync/atomic"
@@ -31,7 +32,7 @@ const (
 // repairAttr is present while a node is about to restart for a repair.
 var repairAttr = attribute.NewKey[bool]("repairs")
 
-// repairer restarts the node when one of its blocks is corrupt or its state has diverged. The next
+// repairer restarts the node when one of its blocks is corrupt or its state is wrong. The next
 // start moves the bad data aside and fetches it from the other nodes. It also restarts a node whose
 // outdated data leaves no space for a catch-up; see package rebuild.
 //
@@ -78,6 +79,12 @@ func (r *repairer) run(ctx context.Context) {
 
 func (r *repairer) repairCorruption(ctx context.Context) {
 	err := r.fsm.Corruption()
+	mark := snapshots.VerifyAll
+	if errors.Is(err, fsm.ErrDiffers) {
+		mark = snapshots.QuarantineUnchecked
+		// No checksum reveals the difference, so after any earlier restart the node would serve again.
+		r.requestRepair(mark)
+	}
 	for ; ctx.Err() == nil; raftnode.Sleep(ctx, repairRetryInterval) {
 		voters := r.raft.Voters()
 		if len(voters) == 1 && voters[0] == r.id {
@@ -88,11 +95,15 @@ func (r *repairer) repairCorruption(ctx context.Context) {
 			r.logger.Error("Data is corrupt; this node will restart to repair it once all other nodes are healthy", "err", err)
 			continue
 		}
-		if markErr := snapshots.VerifyAll(r.dir); markErr != nil {
-			r.logger.Error("Cannot write the marker that requests a repair at the next start", "err", markErr)
-		}
+		r.requestRepair(mark)
 		r.life.Fatal(fmt.Errorf("%w; the next start repairs it from the other nodes", err))
 		return
+	}
+}
+
+func (r *repairer) requestRepair(mark func(dir string) error) {
+	if err := mark(r.dir); err != nil {
+		r.logger.Error("Cannot write the marker that requests a repair at the next start", "err", err)
 	}
 }
 

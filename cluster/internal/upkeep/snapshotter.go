@@ -36,14 +36,6 @@ const (
 	// a leader, it never does.
 	maxReplayWait = 2 * time.Minute
 
-	// fetchedScale multiplies the snapshot thresholds while another node fetches the newest
-	// snapshot. If the leader kept taking new ones, it would never offer the one that was just
-	// fetched.
-	fetchedScale = 8
-	// minFetchedAge is how long such a snapshot stays the newest at any write rate. The other node
-	// installs it at the next offer, which Raft's backoff delays by up to 10.24 s.
-	minFetchedAge = 15 * time.Second
-
 	// logBytesPerSeries raises the log size threshold with the number of series. A snapshot
 	// lists all series, however few samples they have received, so it costs more with each one.
 	logBytesPerSeries = 160
@@ -161,12 +153,6 @@ type progress struct {
 // isDue reports whether the progress, entries or time since the last snapshot have reached a
 // threshold, multiplied by scale.
 func (s *snapshotter) isDue(last, now progress, entries uint64, age time.Duration, scale float64) bool {
-	if s.beingFetched(s.store.NewestID()) {
-		if age < minFetchedAge {
-			return false
-		}
-		scale, age = fetchedScale, 0
-	}
 	limits := s.limits
 	series, deduplicated := s.fsm.SeriesCount(), s.fsm.DeduplicatedSeriesCount()
 	if s.fsm.Settings().MinVersion >= entry.LevelLabelSegments {

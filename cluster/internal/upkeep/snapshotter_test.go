@@ -20,7 +20,7 @@ func TestSlowEntriesMakeASnapshotDue(t *testing.T) {
 	}
 	require.False(t, due(10*time.Second, 1))
 	require.True(t, due(20*time.Second, 1))
-	require.False(t, due(20*time.Second, fetchedScale), "another node is fetching the last snapshot")
+	require.False(t, due(20*time.Second, 1.5), "the jitter applies too")
 }
 
 // The cost of a snapshot grows with the number of series, so the log size threshold does too, up to
