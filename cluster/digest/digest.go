@@ -5,7 +5,8 @@
 // All members hash their data at the same log index and the hashes are compared. A mismatch reveals
 // a fault that nothing else would detect, such as silent disk or memory corruption, or a bug.
 //
-// The leader starts a comparison once an hour by default. Operators can start one at any time.
+// The leader starts a comparison once an hour by default, and a node starts one after each catch-up
+// from a snapshot. Operators can start one at any time.
 //
 // This package schedules the check and compares the results. Package fsm/digest computes the hashes
 // on each node.
@@ -139,11 +140,12 @@ func New(o Options) *Comparer {
 	})
 	f.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "deucalion_cluster_digest_backlog_seconds",
-		Help: "Total length of the new or changed time ranges that await a scheduled consistency check.",
+		Help: "Total length of the new or changed time ranges that await a consistency check, including the one after a catch-up of this node.",
 	}, c.backlogSeconds)
 	wire.HandleLongPoll(o.Cluster.Calls(), callCompute, c.compute)
 	wire.HandleJSON(o.Cluster.Calls(), callOutcome, c.handleOutcome)
 	statusField.Publish(o.Cluster, c.outcomes.status)
+	o.Cluster.Go(c.checkCatchUps)
 	if c.Interval > 0 {
 		o.Cluster.AddLeaderTask(cluster.LeaderTask{Name: "digest", Every: min(30*time.Second, c.Interval), Do: c.schedule})
 	}
@@ -157,23 +159,32 @@ func New(o Options) *Comparer {
 // Digest can be called on any node. It returns when all members have responded or ctx is done, with
 // a default timeout of 15 minutes. An error means that nothing was compared.
 func (c *Comparer) Digest(ctx context.Context, ranges []entry.TimeRange) (*Report, error) {
-	return c.digest(ctx, ranges, false)
+	return c.digest(ctx, ranges, onDemand)
 }
 
-func (c *Comparer) digest(ctx context.Context, ranges []entry.TimeRange, scheduled bool) (*Report, error) {
+// trigger is the reason for a comparison.
+type trigger int
+
+const (
+	onDemand trigger = iota
+	onSchedule
+	afterCatchUp
+)
+
+func (c *Comparer) digest(ctx context.Context, ranges []entry.TimeRange, why trigger) (*Report, error) {
 	if len(ranges) > entry.MaxDigestRanges {
 		return nil, fmt.Errorf("too many ranges: %d, the limit is %d", len(ranges), entry.MaxDigestRanges)
 	}
 	ctx, cancel := cluster.WithTimeout(ctx, timeout)
 	defer cancel()
-	r := &Report{ID: rand.Text(), Ranges: ranges, Scheduled: scheduled}
+	r := &Report{ID: rand.Text(), Ranges: ranges, Scheduled: why == onSchedule}
 	propose := c.Cluster.Propose
-	if scheduled {
+	if r.Scheduled {
 		propose = c.Cluster.ProposeAsLeader
 	}
 	pctx, stop := context.WithTimeout(ctx, proposeTimeout)
 	defer stop()
-	res, err := propose(pctx, entry.EncodeDigest(entry.Digest{ID: r.ID, Hurry: !scheduled, Ranges: ranges}))
+	res, err := propose(pctx, entry.EncodeDigest(entry.Digest{ID: r.ID, Hurry: why == onDemand, Ranges: ranges}))
 	if err == nil && res.Err != "" {
 		err = errors.New(res.Err)
 	}

@@ -76,7 +76,7 @@ func (c *Comparer) check(ctx context.Context, p progress, data localData) error 
 	if err := store(ctx, c, progressKey, p); err != nil {
 		return err
 	}
-	r, err := c.digest(ctx, ranges, true)
+	r, err := c.digest(ctx, ranges, onSchedule)
 	if err != nil || r.Result == Incomplete {
 		return err
 	}
@@ -105,11 +105,15 @@ func (c *Comparer) localData() localData {
 }
 
 func (c *Comparer) backlogSeconds() (total float64) {
-	if !c.isScheduled() {
-		return 0
+	var backlog rangeSet
+	if c.isScheduled() {
+		p := c.progress()
+		backlog = p.backlog(c.localData())
 	}
-	p := c.progress()
-	for _, x := range p.backlog(c.localData()) {
+	if unchecked, ok := c.FSM.Unchecked(); ok {
+		backlog = backlog.with(unchecked)
+	}
+	for _, x := range backlog {
 		total += float64(x.Maxt-x.Mint+1) / 1000
 	}
 	return total

@@ -162,6 +162,9 @@ func (l *LongTerm) pendingSamples(term context.Context) error {
 	if !l.repl.Island.Recovered(term) {
 		return errors.New("samples written during a quorum loss are still being merged")
 	}
+	if _, ok := l.repl.FSM.Unchecked(); ok {
+		return errors.New("the samples of this node have not passed the consistency check after its catch-up")
+	}
 	for _, m := range l.repl.Cluster.Members() {
 		if migrationAttr.Get(m).Reported() { // A stale report counts too.
 			return fmt.Errorf("node %s is migrating a Prometheus data directory", m.ID)
