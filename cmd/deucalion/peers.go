@@ -189,10 +189,21 @@ func peerNotes(n peers.Status) string {
 	if migration, ok := migrationAttr.Get(n).LastKnown(); ok {
 		notes = append(notes, fmt.Sprintf("migrating Prometheus data, %d of %d blocks", migration.Done, migration.Blocks))
 	}
-	if catchUpField.Get(n).Reported() {
-		notes = append(notes, "fetching a snapshot")
+	if progress, ok := catchUpField.Get(n).LastKnown(); ok {
+		notes = append(notes, catchUpNote(progress))
 	}
 	return strings.ReplaceAll(strings.Join(notes, "; "), "\n", " ")
+}
+
+func catchUpNote(p snapshots.Progress) string {
+	note := "fetching a snapshot from node " + p.Source
+	if p.FetchBytes > 0 {
+		note += fmt.Sprintf(", %s of %s (%d%%)", formatBytes(p.FetchedBytes), formatBytes(p.FetchBytes), 100*p.FetchedBytes/p.FetchBytes)
+	}
+	if p.Err != "" {
+		note += "; the last attempt failed: " + p.Err
+	}
+	return note
 }
 
 func transferLeaderCommand(stdout, _ io.Writer) job {

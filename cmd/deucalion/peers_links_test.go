@@ -5,6 +5,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -64,4 +65,13 @@ func TestPeersDoesNotNameADeadLeader(t *testing.T) {
 	}})
 	require.Contains(t, out.String(), "leader unknown, cluster c")
 	require.NotContains(t, out.String(), "does not follow")
+}
+
+func TestPeersShowsCatchUpProgress(t *testing.T) {
+	notes := func(progress string) string {
+		return peerNotes(peers.Status{Report: peers.Report{Told: map[string]json.RawMessage{"catch_up": []byte(progress)}}})
+	}
+	require.Equal(t, "fetching a snapshot from node n1", notes(`{"source":"n1","fetched_bytes":5}`))
+	require.Equal(t, "fetching a snapshot from node n1, 1.0 GiB of 4.0 GiB (25%); the last attempt failed: disk full",
+		notes(`{"source":"n1","fetched_bytes":1073741824,"fetch_bytes":4294967296,"err":"disk full"}`))
 }
