@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -26,10 +27,8 @@ const (
 	// maxActiveDeletes is the number of deletes above which the active memtable is frozen, because
 	// queries must check each of its series against each of them.
 	maxActiveDeletes = 64
-	// maxSelectorLookups is the number of selectors that a delete looks up in the index of the
-	// active memtable. Each lookup may visit every value of a label, so for more selectors it is
-	// cheaper to match each series once.
-	maxSelectorLookups = 4
+	// fewAlternatives is the number of alternatives up to which a Deletion is simple.
+	fewAlternatives = 4
 )
 
 // Deletion deletes the samples in the closed range [Mint, Maxt] from every series that matches at
@@ -39,16 +38,28 @@ type Deletion struct {
 	Selectors  [][]*labels.Matcher
 	Except     [][]*labels.Matcher
 
-	index func() selectorSets // Nil unless Indexed was called.
+	index func() selectorSets // Set by Indexed.
 }
 
 // selectorSets holds the Selectors and Except of a Deletion.
 type selectorSets struct{ selectors, except *selectorset.Set }
 
-// Indexed returns a copy of d whose Matches does not test every selector. The first call of Matches
-// builds the index. Selectors and Except of the copy must not be changed.
+// isSimple reports whether d has so few alternatives that it is fastest to try each. They are its
+// selectors and exceptions, and the branches of their regular expressions.
+func (d Deletion) isSimple() bool {
+	alternatives := len(d.Selectors) + len(d.Except)
+	for _, selector := range slices.Concat(d.Selectors, d.Except) {
+		for _, m := range selector {
+			alternatives += strings.Count(m.Value, "|")
+		}
+	}
+	return alternatives <= fewAlternatives
+}
+
+// Indexed returns a copy of d whose Matches does not slow down with the number of selectors. The
+// first call of Matches builds the index. Selectors and Except of the copy must not be changed.
 func (d Deletion) Indexed() Deletion {
-	if d.index == nil {
+	if d.index == nil && !d.isSimple() {
 		selectors, except := d.Selectors, d.Except
 		d.index = sync.OnceValue(func() selectorSets { return selectorSets{selectorset.New(selectors), selectorset.New(except)} })
 	}
@@ -188,7 +199,7 @@ func (m *memtable) affectedBy(d Deletion) (bool, error) {
 	if m.Empty() || !d.overlaps(mint, maxt) {
 		return false, nil
 	}
-	if len(d.Selectors)+len(d.Except) > maxSelectorLookups {
+	if !d.isSimple() { // In the index, each alternative may have to visit every value of a label.
 		return m.ContainsSeries(d.Matches), nil
 	}
 	ir, err := m.Reader(d.Mint, d.Maxt).Index()

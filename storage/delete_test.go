@@ -66,7 +66,7 @@ func TestDeleteWithManySelectors(t *testing.T) {
 	x.fill("a", base, 2)
 	x.fill("b", base, 2)
 	var selectors [][]*labels.Matcher
-	for i := range 2 * maxSelectorLookups {
+	for i := range 2 * fewAlternatives {
 		selectors = append(selectors, named(fmt.Sprint("old", i, ".*")))
 	}
 	require.NoError(t, x.Delete(math.MinInt64, math.MaxInt64, selectors...))

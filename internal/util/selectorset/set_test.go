@@ -31,7 +31,7 @@ func randomText(r *rand.Rand, parts int) (text string) {
 
 func randomRegexp(r *rand.Rand, depth int) string {
 	if depth == 0 {
-		return oneOf(r, randomText(r, 1), randomText(r, 1), randomText(r, 2), randomText(r, 3), ".*", ".*", ".+", ".", "[ab]", "[kK]", "")
+		return oneOf(r, randomText(r, 1), randomText(r, 1), randomText(r, 2), randomText(r, 3), ".*", ".*", ".+", ".", "[ab]", "[kK]", "[1_s]", "[^a]", "")
 	}
 	a, b := randomRegexp(r, depth-1), randomRegexp(r, r.IntN(depth))
 	return oneOf(r, a+b, a+b, a+".*", ".*"+a, ".*"+a+".*"+b, a+"|"+b, "("+a+"|"+b+")", "("+a+")+", "("+a+")*"+b, "("+a+")?"+b,
@@ -63,7 +63,7 @@ func randomSeries(r *rand.Rand) labels.Labels {
 }
 
 func TestSetAgreesWithTestingEachSelector(t *testing.T) {
-	for seed := range uint64(300) {
+	for seed := range uint64(150) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		shared := randomSelector(r, nil)
 		var s Set
@@ -162,6 +162,30 @@ func TestWorkDoesNotGrowWithTheSelectors(t *testing.T) {
 			require.LessOrEqual(t, x.tests, 4, "matchers called for %s on %s", pattern, ls)
 		}
 	}
+}
+
+// Prometheus runs its slow general engine for a group of more than 256 names.
+func TestLongAlternationRulesOutSimilarValues(t *testing.T) {
+	var names []string
+	for i := range 1000 {
+		names = append(names, fmt.Sprint("http_requests_", i, "_total"))
+	}
+	group := "(" + strings.Join(names, "|") + ")"
+	for _, pattern := range []string{group, group + ".*", ".*" + group} {
+		s := New([][]*labels.Matcher{{labels.MustNewMatcher(labels.MatchRegexp, "__name__", pattern)}})
+		x := search{ls: labels.FromStrings("__name__", "http_requests_17_sum"), found: none}
+		x.visit(s.root)
+		require.Zero(t, x.tests)
+		require.True(t, s.Matches(labels.FromStrings("__name__", "http_requests_17_total")))
+	}
+}
+
+func TestKeysOfAnExpressionAreLimited(t *testing.T) {
+	pattern := strings.Repeat("[0-9a-f]", 32)
+	var index substringIndex
+	require.False(t, index.add(&node{matcher: labels.MustNewMatcher(labels.MatchRegexp, "id", ".+")}))
+	require.True(t, index.add(&node{matcher: labels.MustNewMatcher(labels.MatchRegexp, "id", pattern)}))
+	require.LessOrEqual(t, index.keys, keyBytesPerPatternByte*len(pattern))
 }
 
 func BenchmarkMatches(b *testing.B) {

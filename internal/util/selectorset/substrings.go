@@ -4,7 +4,6 @@
 package selectorset
 
 import (
-	"bytes"
 	"cmp"
 	"regexp/syntax"
 	"slices"
@@ -13,6 +12,10 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 )
+
+// keyBytesPerPatternByte limits the keys of an expression, because a short one such as [0-9][0-9][0-9]
+// can match very many strings.
+const keyBytesPerPatternByte = 8
 
 // substringIndex finds the regular expressions that may match a value, by the literal text that they
 // require. It ignores the case of ASCII letters. The zero value is empty.
@@ -33,11 +36,13 @@ type trieNode struct {
 }
 
 func (t *trieNode) child(b byte) *trieNode {
-	i := bytes.IndexByte(t.edges, lower(b))
-	if i < 0 {
-		return nil
+	b = lower(b)
+	for i, edge := range t.edges { // There are too few for bytes.IndexByte to pay.
+		if edge == b {
+			return t.children[i]
+		}
 	}
-	return t.children[i]
+	return nil
 }
 
 // count returns the number of nodes that have a key.
@@ -79,7 +84,7 @@ func (s *substringIndex) add(n *node) bool {
 	if err != nil {
 		return false
 	}
-	required := requirementsOf(re)
+	required := requirementsOf(re, keyBytesPerPatternByte*len(n.matcher.Value))
 	if len(required) == 0 {
 		return false
 	}
@@ -119,7 +124,9 @@ func (s *substringIndex) candidates(value string, buf []*node) []*node {
 			if t == nil {
 				break
 			}
-			buf = append(buf, t.nodes...)
+			if len(t.nodes) > 0 {
+				buf = append(buf, t.nodes...)
+			}
 		}
 		if len(buf) > len(s.all) { // The value repeats the keys.
 			return s.all
@@ -133,48 +140,9 @@ func (s *substringIndex) candidates(value string, buf []*node) []*node {
 	return slices.Compact(buf)
 }
 
-// requirement lists strings of which every match of an expression contains at least one.
-type requirement []string
-
-func (r requirement) shortest() int {
-	return len(slices.MinFunc(r, func(a, b string) int { return cmp.Compare(len(a), len(b)) }))
-}
-
-// requirementsOf returns requirements that every match of re meets. It may find none.
-func requirementsOf(re *syntax.Regexp) (all []requirement) {
-	switch re.Op {
-	case syntax.OpLiteral:
-		text := string(re.Rune)
-		matchesInvalidUTF8 := strings.ContainsRune(text, utf8.RuneError)
-		foldsOutsideASCII := re.Flags&syntax.FoldCase != 0 && !isASCII(text)
-		if matchesInvalidUTF8 || foldsOutsideASCII {
-			return nil
-		}
-		return []requirement{{text}}
-	case syntax.OpConcat, syntax.OpCapture, syntax.OpPlus:
-		for _, sub := range re.Sub {
-			all = append(all, requirementsOf(sub)...)
-		}
-		return all
-	case syntax.OpAlternate:
-		var union requirement
-		for _, sub := range re.Sub {
-			required := requirementsOf(sub)
-			if len(required) == 0 {
-				return nil
-			}
-			longest := slices.MaxFunc(required, func(a, b requirement) int { return cmp.Compare(a.shortest(), b.shortest()) })
-			union = append(union, longest...)
-		}
-		return []requirement{union}
-	default:
-		return nil
-	}
-}
-
-// ignoresCase reports whether a literal in re matches both cases.
+// ignoresCase reports whether any part of re ignores case.
 func ignoresCase(re *syntax.Regexp) bool {
-	return re.Op == syntax.OpLiteral && re.Flags&syntax.FoldCase != 0 || slices.ContainsFunc(re.Sub, ignoresCase)
+	return re.Flags&syntax.FoldCase != 0 || slices.ContainsFunc(re.Sub, ignoresCase)
 }
 
 func isASCII(s string) bool {
