@@ -4,18 +4,16 @@
 package cold
 
 import (
-	"context"
 	"errors"
 	"math"
 	"slices"
 	"time"
 
-	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
-	"github.com/prometheus/prometheus/util/annotations"
 
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
+	"github.com/deucaliondb/deucalion/internal/query/warn"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
@@ -135,42 +133,5 @@ func (s *Samples) execute(p queryPlan, q storage.Querier) storage.Querier {
 	if p.omitted {
 		q = omittingQuerier{Querier: q, reason: errors.New(s.Disabled), exact: s.Exact, beyondLocal: p.mint < s.localStart(p.catalog)}
 	}
-	if len(p.warnings) == 0 {
-		return q
-	}
-	var warnings annotations.Annotations
-	for _, text := range p.warnings {
-		warnings.Add(errors.New(text))
-	}
-	return warnQuerier{q, warnings}
-}
-
-// warnQuerier adds warnings to every result.
-type warnQuerier struct {
-	storage.Querier
-	warnings annotations.Annotations
-}
-
-func (q warnQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, ms ...*labels.Matcher) storage.SeriesSet {
-	return warnSet{q.Querier.Select(ctx, sorted, hints, ms...), q.warnings}
-}
-
-func (q warnQuerier) LabelValues(ctx context.Context, name string, hints *storage.LabelHints, ms ...*labels.Matcher) ([]string, annotations.Annotations, error) {
-	values, warnings, err := q.Querier.LabelValues(ctx, name, hints, ms...)
-	return values, warnings.Merge(q.warnings), err
-}
-
-func (q warnQuerier) LabelNames(ctx context.Context, hints *storage.LabelHints, ms ...*labels.Matcher) ([]string, annotations.Annotations, error) {
-	names, warnings, err := q.Querier.LabelNames(ctx, hints, ms...)
-	return names, warnings.Merge(q.warnings), err
-}
-
-type warnSet struct {
-	storage.SeriesSet
-	warnings annotations.Annotations
-}
-
-func (s warnSet) Warnings() (all annotations.Annotations) {
-	all.Merge(s.SeriesSet.Warnings())
-	return all.Merge(s.warnings)
+	return warn.Querier(q, p.warnings)
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/rankmerge"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
+	"github.com/deucaliondb/deucalion/internal/query/warn"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
@@ -161,7 +162,7 @@ func (q *querier) Select(ctx context.Context, _ bool, hints *storage.SelectHints
 	}
 	sources = slices.DeleteFunc(sources, func(s *view.Source) bool { return s == nil })
 	all := &view.Querier{Sources: sources, MinTime: mint, MaxTime: maxt, Exact: q.exact, Note: func(err error) error { return q.fail(ctx, err) }}
-	return warnSet{&accountedSet{SeriesSet: all.Select(ctx, true, hints, ms...), ctx: ctx, blocks: int64(len(sources))}, warnings}
+	return warn.Set(&accountedSet{SeriesSet: all.Select(ctx, true, hints, ms...), ctx: ctx, blocks: int64(len(sources))}, warnings)
 }
 
 // sources returns a source for each of q.blocks, so that their order is the same on all nodes. The

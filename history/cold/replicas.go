@@ -18,6 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/replicas"
 	"github.com/deucaliondb/deucalion/internal/query/selectopts"
+	"github.com/deucaliondb/deucalion/internal/query/warn"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
 
@@ -114,7 +115,7 @@ func (q *replicaQuerier) Select(ctx context.Context, sorted bool, h *storage.Sel
 		}
 	}
 	if opened == 0 {
-		return warnSet{storage.EmptySeriesSet(), warnings}
+		return warn.Set(storage.EmptySeriesSet(), warnings)
 	}
 	stored, err := q.stored.Querier(from, to)
 	if err != nil {
@@ -134,7 +135,7 @@ func (q *replicaQuerier) Select(ctx context.Context, sorted bool, h *storage.Sel
 	if q.exact { // The check reads all samples, and PromQL would read them again much later.
 		set = view.NonEmpty(set, 0)
 	}
-	return warnSet{set, warnings}
+	return warn.Set(set, warnings)
 }
 
 // batchedReserve returns a function that reserves memory from the budget of the query in ctx.
