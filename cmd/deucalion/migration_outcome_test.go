@@ -35,7 +35,7 @@ func requireOldSamples(t *testing.T, base, want string) {
 // Raising the retention migrates the older samples, but not those that were explicitly deleted.
 func TestMigrationFollowsTheRetention(t *testing.T) {
 	dir := t.TempDir()
-	writePrometheusData(t, dir, "old", 9)
+	writePrometheusData(t, dir, "old", 10)
 	before := prometheusFileSums(t, dir)
 	p := launch(t, dir, "--storage.tsdb.retention.time=4h", "--web.enable-admin-api")
 	base := p.ready(t)
@@ -44,6 +44,9 @@ func TestMigrationFollowsTheRetention(t *testing.T) {
 		_, resp, err := get(base + "/api/v1/query?query=count_over_time(old[1d])<250")
 		return err == nil && strings.Contains(resp, "value")
 	}, 30*time.Second, 20*time.Millisecond)
+	_, body, err := get(base + "/api/v1/query?query=count_over_time(old[1d])")
+	require.NoError(t, err)
+	require.Contains(t, body, `"warnings":["the result may be incomplete, because the retention is too short`)
 	// An hour has 60 samples, because the range is closed and a millisecond shorter.
 	from := time.Now().Add(-3 * time.Hour).UTC().Truncate(time.Second)
 	resp, err := http.Post(base+"/api/v1/admin/tsdb/delete_series?match[]=old&start="+from.Format(time.RFC3339Nano)+
@@ -58,8 +61,21 @@ func TestMigrationFollowsTheRetention(t *testing.T) {
 	p = launch(t, dir, "--storage.tsdb.retention.time=1d")
 	base = p.ready(t)
 	awaitLogLine(t, p, migrationDoneMessage)
-	requireOldSamples(t, base, "480")
+	requireOldSamples(t, base, "540")
 	require.Equal(t, before, prometheusFileSums(t, dir))
+}
+
+// Prometheus leaves samples behind that are up to one block older than its retention.
+func TestMigrationWithTheUsualExpiredBlock(t *testing.T) {
+	dir := t.TempDir()
+	writePrometheusData(t, dir, "old", 7)
+	p := launch(t, dir, "--storage.tsdb.retention.time=6h")
+	base := p.ready(t)
+	awaitLogLine(t, p, migrationDoneMessage)
+	require.Contains(t, p.log.String(), "The oldest Prometheus samples have expired")
+	_, body, err := get(base + "/api/v1/query?query=count_over_time(old[1d])")
+	require.NoError(t, err)
+	require.NotContains(t, body, "warnings")
 }
 
 // A corrupt block does not stop the migration of the others, and both the node and the import

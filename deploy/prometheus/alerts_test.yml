@@ -656,6 +656,24 @@ tests:
     exp_samples:
     - {labels: '{alertname="DeucalionRemoteWriteLosing"}', value: 1}
 
+- name: missing history fires whatever the reason, a short migration does not
+  interval: 1m
+  input_series:
+  - series: deucalion_adopt_incomplete_blocks{job="d",instance="failing",reason="pending"}
+    values: 9x3 0x20
+  - series: deucalion_adopt_incomplete_blocks{job="d",instance="failing",reason="error"}
+    values: 0x3 1x20
+  - series: deucalion_adopt_incomplete_blocks{job="d",instance="forgotten",reason="retention"}
+    values: 4x24
+  - series: deucalion_adopt_incomplete_blocks{job="d",instance="quick",reason="pending"}
+    values: 9x3 0x20
+  promql_expr_test:
+  - expr: count by (instance) (last_over_time(ALERTS{alertstate="firing",alertname="DeucalionMigrationIncomplete"}[10m]))
+    eval_time: 6m
+    exp_samples:
+    - {labels: '{instance="failing"}', value: 1}
+    - {labels: '{instance="forgotten"}', value: 1}
+
 - name: alerting rules without an Alertmanager fire, a short gap in discovery does not
   interval: 1m
   input_series:

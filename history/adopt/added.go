@@ -52,7 +52,7 @@ func (mg *Migrator) acceptArrivals(d Directory) {
 			mg.state.forget(name)
 		}
 		delete(mg.failed, name)
-		delete(mg.abandoned, name)
+		delete(mg.skipped, name)
 	}
 	mg.state.observeHead(d)
 	mg.arrived, mg.reported = nil, nil

@@ -8,8 +8,12 @@
 //
 // The old files are only read, so Prometheus can be started on them again. After importing a
 // source, the node compares it with the cluster. It logs that the files can be deleted only if
-// every sample is present and within the retention. As long as the files exist, the node monitors
-// the retention, and imports the older samples if the retention is raised.
+// every sample is present, or has expired as usual (expired.go). As long as the files exist, the
+// node monitors the retention, and imports the older samples if the retention is raised.
+//
+// A source that keeps failing is skipped and retried later (retry.go). While the cluster lacks
+// samples of a source, the state has their time range (missing.go), and the queries of all nodes
+// warn about them (warner.go).
 //
 // Blocks that are put into the directory of a running node are migrated in the same way (watch.go).
 // No source undoes a delete: the samples that match the cluster's deletes are left out, and so is a
@@ -25,8 +29,6 @@ package adopt
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -52,7 +54,6 @@ const (
 	readyPollInterval = 100 * time.Millisecond
 	// watchInterval is how often the retention and the old files are checked after the migration.
 	watchInterval = time.Second
-	retryInterval = 5 * time.Second
 	// sourcesPerSave spaces out the saves of a large state, whose total size would otherwise grow with
 	// the square of the blocks. A backfill of one year has 4,380.
 	sourcesPerSave = 64
@@ -113,10 +114,12 @@ type runState struct {
 	state        state
 	savedHorizon int64
 	failed       map[string]bool // Sources for which an error has been logged.
-	abandoned    map[string]bool // Sources that are not retried until they change or the node restarts.
+	skipped      map[string]skip
+	postponedAt  time.Time // When the latest source was postponed.
 	reported     *outcome
 	unsaved      bool // Whether state has changed since it was saved.
 
+	warner         *Warner
 	watcher        *watcher
 	arrived        []string // Sources that have settled and await acceptArrivals.
 	releaseDeletes func()   // Nil unless the deletes are held.
@@ -131,17 +134,20 @@ func Start(o Options) *Migrator {
 	a := &Migrator{
 		opts: o, logger: o.Logger, known: make(chan struct{}),
 		runState: &runState{
-			failed: map[string]bool{}, abandoned: map[string]bool{}, watcher: newWatcher(o.Dir), misplacedAt: time.Now(),
+			failed: map[string]bool{}, skipped: map[string]skip{},
+			warner: NewWarner(o.Cluster, o.FSM), watcher: newWatcher(o.Dir), misplacedAt: time.Now(),
 		},
 		failures: metrics.NewCounter(prometheus.CounterOpts{
 			Name: "deucalion_adopt_failures_total", Help: "Failed attempts to migrate the Prometheus data in the data directory.",
 		}),
 		incomplete: metrics.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "deucalion_adopt_incomplete_blocks",
-			Help: "Prometheus blocks in the data directory with samples that the cluster lacks, because of an error or the retention. The write-ahead log counts as one block.",
+			Help: "Prometheus blocks in the data directory with samples that the cluster lacks, because their import is pending, has failed, or exceeds the retention by more than is usual. The write-ahead log counts as one block.",
 		}, []string{"reason"}),
 	}
-	a.resetIncomplete()
+	for _, reason := range reasons {
+		a.incomplete.WithLabelValues(reason).Set(0)
+	}
 	progressAttr.PublishOptional(o.Cluster, func() (Progress, bool) {
 		if p := a.progress.Load(); p != nil {
 			return *p, true
@@ -150,16 +156,14 @@ func Start(o Options) *Migrator {
 	})
 	d := a.watcher.directory()
 	a.holdDeletes(!d.empty())
+	_, hasState := a.warner.recorded()[o.Cluster.ID()]
 	if d.empty() {
 		close(a.known)
+	} else if !hasState {
+		a.publish(Progress{Blocks: len(sources(d)), Newest: !d.HasHead()}) // See Warner.Warnings.
 	}
 	o.Cluster.Go(func(ctx context.Context) { a.run(ctx, d) })
 	return a
-}
-
-func (mg *Migrator) resetIncomplete() {
-	mg.incomplete.WithLabelValues("error").Set(0)
-	mg.incomplete.WithLabelValues("retention").Set(0)
 }
 
 // AwaitNewest blocks until every node that is migrating has imported its most recent samples, or
@@ -197,21 +201,24 @@ func (mg *Migrator) run(ctx context.Context, d Directory) {
 	for ; ctx.Err() == nil; cluster.Sleep(ctx, tick.Until(watchInterval)) {
 		d = mg.refresh(d)
 		mg.warnAboutMisplaced()
-		if !active && !d.empty() {
+		// The files may have been deleted while the node was down, which must end the warnings.
+		causesWarnings := len(mg.warner.recorded()[mg.opts.Cluster.ID()]) > 0
+		if !active && (!d.empty() || causesWarnings) {
 			mg.begin(ctx, d)
 		}
 		active = !d.empty()
 		mg.acceptArrivals(d)
 		mg.holdDeletes(mg.needsDeletes(d))
-		if mg.forgetRemoved() || mg.unsaved {
-			mg.save(ctx)
+		if mg.forgetRemoved() {
+			mg.unsaved = true
 		}
+		mg.recordMissing(ctx, d)
 		if !active {
 			mg.progress.Store(nil)
-			mg.resetIncomplete()
 			continue
 		}
 		mg.observeHorizon(ctx)
+		mg.resumePostponed()
 		for pending := mg.pending(d); len(pending) > 0 && ctx.Err() == nil; pending = mg.pending(d) {
 			mg.migrateAll(ctx, d, pending)
 		}
@@ -257,19 +264,25 @@ func sources(d Directory) (names []string) {
 	return names
 }
 
-// pending returns the sources that have samples to import or to verify.
+// pending returns the sources of d for which isPending is true.
 func (mg *Migrator) pending(d Directory) []string {
-	return slices.DeleteFunc(sources(d), func(name string) bool {
-		r := mg.state.Sources[name]
-		imported := r != nil && !r.hasGap(mg.state.Horizon)
-		finished := imported && (r.Verified || mg.failed[name])
-		return finished || mg.abandoned[name]
-	})
+	return slices.DeleteFunc(sources(d), func(name string) bool { return !mg.isPending(name) })
+}
+
+// isPending reports whether a source has samples to import or to verify now.
+func (mg *Migrator) isPending(name string) bool {
+	if s, ok := mg.skipped[name]; ok {
+		return s == resumed
+	}
+	r := mg.state.Sources[name]
+	imported := r != nil && !r.hasGap(mg.state.Horizon)
+	return !imported || !r.Verified && !mg.failed[name]
 }
 
 // migrateAll migrates the named sources in order, and publishes the progress.
 func (mg *Migrator) migrateAll(ctx context.Context, d Directory, names []string) {
 	p := Progress{Blocks: len(names), Newest: names[0] != walName || mg.state.Sources[walName] != nil}
+	mg.recordMissing(ctx, d)
 	for _, name := range names {
 		changed := p.Standby != mg.state.standby()
 		p.Standby = mg.state.standby()
@@ -284,33 +297,15 @@ func (mg *Migrator) migrateAll(ctx context.Context, d Directory, names []string)
 			return
 		}
 		p.Done, p.Samples, p.Newest = p.Done+1, p.Samples+samples, true
-		mg.failed[name] = err != nil
+		mg.recordAttempt(name, err)
 		if err != nil {
 			p.Refused++
-			mg.abandoned[name] = errors.Is(err, imports.ErrRejected)
-			mg.reportFailure(fmt.Errorf("%s: %w", name, err))
 		}
 		if p.Done%(1+len(mg.state.Sources)/sourcesPerSave) == 0 || p.Done == p.Blocks {
-			mg.save(ctx)
+			mg.unsaved = true
+			mg.recordMissing(ctx, d)
 		}
 		mg.observeHorizon(ctx)
-	}
-}
-
-// retry calls try until it succeeds, its error wraps imports.ErrRejected, or ctx is done.
-func (mg *Migrator) retry(ctx context.Context, name string, try func() error) error {
-	for {
-		err := try()
-		switch {
-		case err == nil, errors.Is(err, imports.ErrRejected):
-			return err
-		case ctx.Err() != nil:
-			return ctx.Err()
-		case !errors.Is(err, imports.ErrBusy):
-			mg.failures.Inc()
-			mg.logger.Warn("Migration step failed; will retry", "what", name, "err", err, "wait", retryInterval)
-		}
-		cluster.Sleep(ctx, retryInterval)
 	}
 }
 

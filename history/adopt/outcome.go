@@ -11,26 +11,29 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/common/model"
+
 	"github.com/deucaliondb/deucalion/cluster/imports"
-	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
 // outcome summarizes whether the cluster has all samples of the directory.
 type outcome struct {
-	failed  int // Sources that lack samples because of an error.
-	expired int // Sources that have samples older than the retention.
+	failed  int  // Sources that lack samples because of an error.
+	expired bool // Whether more samples are older than the retention than is usual.
 	// byPolicy is the number of samples that the retention policy removed on arrival.
 	byPolicy uint64
 	bucket   bool // The limiting retention is that of object storage.
 }
 
 // complete reports whether the cluster has all samples, so that the old files may be deleted.
-func (o outcome) complete() bool { return o.failed == 0 && o.expired == 0 && o.byPolicy == 0 }
+func (o outcome) complete() bool { return o.failed == 0 && !o.expired && o.byPolicy == 0 }
 
 // reportFailure logs that samples of a source are not in the cluster, with the remedy.
 func (mg *Migrator) reportFailure(err error) {
 	remedy := "repair or restore the files; the node tries again when they change, or at its next start"
 	switch {
+	case errors.Is(err, errPostponed):
+		remedy = "remove the cause; the node continues with the other blocks, and tries again in " + model.Duration(postponeFor).String()
 	case errors.Is(err, imports.ErrNoBucket):
 		remedy = "restart this node with the --objstore.config-file of the other nodes"
 	case errors.Is(err, fs.ErrPermission):
@@ -49,39 +52,24 @@ func (mg *Migrator) reportFailure(err error) {
 // reportOutcome logs whether the old files are still needed, unless the outcome is unchanged since
 // the last call. It must only be called when no source is pending.
 func (mg *Migrator) reportOutcome(d Directory) {
-	r, settings := mg.opts.Imports.Retention(), mg.opts.FSM.Settings()
+	limit, bucket := mg.retentionLimit()
 	o := outcome{failed: len(d.Unreadable)}
-	limit := r.Expected
-	// A bucket that only a minority of the nodes has does not receive the samples that expire
-	// later.
-	ownFlagCounts := settings.MinVersion < entry.LevelOwnership
-	if settings.Bucket || ownFlagCounts && r.Uploads {
-		o.bucket, limit = true, min(limit, mg.bucketHorizon())
-	}
-	var expired []string
-	oldest := int64(math.MaxInt64)
 	for _, s := range mg.state.Sources {
 		o.byPolicy += s.ExpiredByPolicy
 	}
 	for _, name := range sources(d) {
 		if mg.failed[name] {
 			o.failed++
-			continue
-		}
-		s := mg.state.Sources[name]
-		hasSamples := s.MinTime <= s.MaxTime
-		keptFrom := max(limit, s.From)
-		if hasSamples && s.MinTime < keptFrom {
-			expired, oldest = append(expired, name), min(oldest, s.MinTime)
 		}
 	}
-	o.expired = len(expired)
-	mg.incomplete.WithLabelValues("error").Set(float64(o.failed))
-	mg.incomplete.WithLabelValues("retention").Set(float64(o.expired))
-	// Warn only once, rather than each time another block passes the retention.
-	o.expired = min(o.expired, 1)
-	if o.expired == 0 {
-		o.bucket = false
+	var expired []string
+	oldest := int64(math.MaxInt64)
+	for _, e := range mg.findExpired(d) {
+		expired, oldest = append(expired, e.source), min(oldest, e.from)
+		if !e.usual {
+			// Warn only once, rather than each time another block passes the retention.
+			o.expired, o.bucket = true, bucket
+		}
 	}
 	if mg.reported != nil && *mg.reported == o {
 		return
@@ -92,13 +80,13 @@ func (mg *Migrator) reportOutcome(d Directory) {
 		mg.logger.Error("The migration from Prometheus is incomplete; keep the old files and see the errors above",
 			"dir", mg.opts.Dir, "failed", o.failed)
 	}
-	onlyExpired := o.expired > 0 && o.failed == 0 && o.byPolicy == 0
+	onlyExpired := o.expired && o.failed == 0 && o.byPolicy == 0
 	if onlyExpired && !o.bucket && mg.limitedByVolume(oldest) {
 		// Keeping the old files in place would fill the disk, and a higher limit alone changes nothing.
 		mg.logger.Warn("Migration from Prometheus is complete, except that the oldest samples do not fit on the volume and are left out",
 			"dir", mg.opts.Dir, "from", time.UnixMilli(oldest).UTC(), "to", time.UnixMilli(max(limit, oldest)).UTC(),
 			"remedy", "to keep these samples, enlarge the volume and raise --storage.tsdb.retention.size; otherwise delete the old files")
-	} else if o.expired > 0 {
+	} else if o.expired {
 		flag := "--storage.tsdb.retention.time (or .size)"
 		if o.bucket {
 			flag = "--objstore.retention"
@@ -108,6 +96,9 @@ func (mg *Migrator) reportOutcome(d Directory) {
 			"dir", mg.opts.Dir, "from", time.UnixMilli(oldest).UTC(), "to", time.UnixMilli(max(limit, oldest)).UTC(),
 			"sources", strings.Join(expired, ", "),
 			"remedy", "raise "+flag+" on all nodes; the samples are then imported automatically")
+	} else if len(expired) > 0 {
+		mg.logger.Info("The oldest Prometheus samples have expired, which is usual because Prometheus deletes only whole blocks",
+			"from", time.UnixMilli(oldest).UTC(), "to", time.UnixMilli(max(limit, oldest)).UTC())
 	}
 	if o.byPolicy > 0 {
 		mg.logger.Warn("The retention policy has removed some of the Prometheus samples; keep the old files if you need these samples",

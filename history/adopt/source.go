@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
@@ -41,7 +42,7 @@ func (mg *Migrator) migrate(ctx context.Context, name, head string) (imported ui
 	defer os.RemoveAll(mg.workDir())
 	s := source{name: name, dirs: []string{filepath.Join(mg.opts.Dir, name)}}
 	if name == walName {
-		err = mg.retry(ctx, name, func() error {
+		err = mg.retrySource(ctx, name, func() error {
 			return mg.opts.Cluster.DiskBudget().ReserveWhile(ctx, diskbudget.Import, func(ctx context.Context) error {
 				h, err := ReplayHead(ctx, mg.opts.Dir, filepath.Join(mg.workDir(), "head"))
 				s.dirs, s.corruption = h.Blocks, h.Corruption
@@ -58,8 +59,11 @@ func (mg *Migrator) migrate(ctx context.Context, name, head string) (imported ui
 		return 0, err
 	}
 	r, known := mg.recordOf(name), mg.state.Sources[name]
+	if known == nil {
+		r.MigratedAt = time.Now().UnixMilli()
+	}
 	var problem error
-	err = mg.retry(ctx, name, func() error {
+	err = mg.retrySource(ctx, name, func() error {
 		if r.Added && known == nil {
 			if err := checkTombstones(s.dirs[0]); err != nil {
 				return err

@@ -32,6 +32,8 @@ type state struct {
 	ObservedAt int64 `json:"observed_at,omitempty"`
 	// Index is the log index that this node had applied when it saved the state.
 	Index uint64 `json:"index,omitempty"`
+	// Missing has the time ranges in which the cluster lacks samples of the directory.
+	Missing []missingRange `json:"missing,omitempty"`
 
 	loweredAt uint64 // The log index of the latest lowering of the cutoff that is accounted for.
 }
@@ -45,6 +47,8 @@ type record struct {
 	// From is the time from which its samples were imported. Only older samples are ever imported
 	// again.
 	From int64 `json:"from"`
+	// MigratedAt is the time of its first import. Releases up to 0.7.0 do not record it.
+	MigratedAt int64 `json:"migrated_at,omitempty"`
 	// DeletesAfter is the log index after which the cluster's deletes apply to the source. It is 0
 	// unless the source is known to be newer than some of them.
 	DeletesAfter uint64 `json:"deletes_after,omitempty"`

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/prometheus/tsdb"
 )
 
 // scanInterval is how often the data directory is searched for new sources. A new source must stay
@@ -26,6 +27,8 @@ type watcher struct {
 	dir       string
 	sources   map[string]*sighting
 	scannedAt time.Time
+	// changedAt is when a source last settled. It stands in for the unknown end of a source.
+	changedAt time.Time
 	// No delete up to the log index lastDelete is more recent than lastDeleteAt.
 	lastDelete   uint64
 	lastDeleteAt time.Time
@@ -33,8 +36,9 @@ type watcher struct {
 
 // sighting is what a watcher knows about a source.
 type sighting struct {
-	files   string // The latest result of fingerprint.
-	settled bool   // Whether the files have stopped changing.
+	files   string          // The latest result of fingerprint.
+	settled bool            // Whether the files have stopped changing.
+	meta    *tsdb.BlockMeta // Nil until it is needed.
 	// added and deletesAfter are the initial values for the record of the source.
 	added        bool
 	deletesAfter uint64
@@ -43,7 +47,7 @@ type sighting struct {
 // newWatcher returns a watcher for which the present sources count as settled.
 func newWatcher(dir string) *watcher {
 	now := time.Now()
-	w := &watcher{dir: dir, sources: map[string]*sighting{}, scannedAt: now, lastDeleteAt: now}
+	w := &watcher{dir: dir, sources: map[string]*sighting{}, scannedAt: now, changedAt: now, lastDeleteAt: now}
 	names, _ := sourceNames(dir) // The scan of the directory reports the error.
 	for _, name := range names {
 		w.sources[name] = &sighting{files: w.fingerprint(name), settled: true}
@@ -111,6 +115,7 @@ func (w *watcher) poll(imported func(name string) bool) (settled []string, _ err
 		unchanged := files == s.files
 		if unchanged && !s.settled {
 			settled = append(settled, name)
+			s.meta, w.changedAt = nil, w.scannedAt
 		}
 		s.files, s.settled = files, unchanged
 	}

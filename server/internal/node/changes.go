@@ -31,7 +31,7 @@ type SampleChanges struct {
 	catalog *catalog.Reader
 	// readsBucket is false if blocks in the bucket cause a warning or an error instead.
 	readsBucket bool
-	// otherSources reports whether queries of a range also read samples that are not replicated.
+	// otherSources reports whether queries of a range depend on more than the replicated samples.
 	otherSources func(mint, maxt int64) bool
 
 	mu       sync.Mutex // Guards the fields below.
@@ -49,7 +49,10 @@ type SampleChanges struct {
 // Changes returns the changes of the samples in l.Queryable. remote reports whether queries also read
 // remote_read endpoints.
 func (l *LongTerm) Changes(remote func() bool) *SampleChanges {
-	otherSources := func(mint, maxt int64) bool { return remote() || l.repl.Island.HasUnmerged(mint, maxt) }
+	otherSources := func(mint, maxt int64) bool {
+		// A cached result would lack the warnings.
+		return remote() || l.repl.Island.HasUnmerged(mint, maxt) || len(l.migrations.Warnings(mint, maxt)) > 0
+	}
 	return newSampleChanges(l.repl.FSM, l.bucket != nil && l.opts.CacheBytes > 0, otherSources)
 }
 

@@ -15,6 +15,7 @@ import (
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/thanos-io/objstore"
 
+	"github.com/deucaliondb/deucalion/history/adopt"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/cold"
@@ -50,18 +51,19 @@ type LongTerm struct {
 	// Admin implements the bucket admin API. StartUploads sets it if there is a bucket.
 	Admin *ship.Admin
 
-	opts    LongTermOptions
-	repl    *Replication
-	catalog *catalog.Reader
-	bucket  *bucket.LazyBucket // nil without a bucket
-	samples *cold.Samples      // exact samples, local and in the bucket; nil without a bucket
-	hidden  atomic.Pointer[hiddenCount]
+	opts       LongTermOptions
+	repl       *Replication
+	catalog    *catalog.Reader
+	migrations *adopt.Warner
+	bucket     *bucket.LazyBucket // nil without a bucket
+	samples    *cold.Samples      // exact samples, local and in the bucket; nil without a bucket
+	hidden     atomic.Pointer[hiddenCount]
 }
 
 // OpenLongTerm opens long-term storage for reading. It connects lazily, so the node can start while
 // the bucket is unreachable.
 func OpenLongTerm(env Env, r *Replication, o LongTermOptions) (*LongTerm, error) {
-	l := &LongTerm{opts: o, repl: r, catalog: catalog.NewReader(r.FSM)}
+	l := &LongTerm{opts: o, repl: r, catalog: catalog.NewReader(r.FSM), migrations: adopt.NewWarner(r.Cluster, r.FSM)}
 	if o.OpenBucket != nil {
 		if err := l.openCache(env); err != nil {
 			return nil, err
@@ -71,7 +73,7 @@ func OpenLongTerm(env Env, r *Replication, o LongTermOptions) (*LongTerm, error)
 	exact := ship.NewQueryable(r.FSM, r.FSM.ExactQueryable(), r.bucketCache, true)
 	queryable := ship.NewQueryable(r.FSM, r.Island.Source(), r.bucketCache, false)
 	complete := ship.NewQueryable(r.FSM, r.Island.Complete(r.FSM.ExactQueryable()), r.bucketCache, true)
-	l.Exact, l.Stored, l.Queryable = complete, exact, queryable
+	l.Exact, l.Stored, l.Queryable = complete, exact, l.migrations.Wrap(queryable)
 	if l.bucket == nil {
 		return l, nil
 	}

@@ -87,10 +87,18 @@ func (w *world) keepOldFiles() (all []sample) {
 	return all
 }
 
+// stored returns the local samples of a series, even while queries warn about a migration.
+func (w *world) stored(ls labels.Labels) []sample {
+	w.Helper()
+	got, err := w.machines[0].running.Load().dump(named(ls))
+	require.NoError(w, err)
+	return got[ls.String()]
+}
+
 func (w *world) requireFewer(ls labels.Labels, than []sample) {
 	w.Helper()
-	got, err := w.query(ls)
-	require.NoError(w, err)
+	w.requireWarning("Prometheus data", 0)
+	got := w.stored(ls)
 	require.NotEmpty(w, got)
 	require.Less(w, len(got), len(than))
 }
@@ -149,7 +157,7 @@ func TestKeptFilesStayOutOnceDeletesAreForgotten(t *testing.T) {
 		w.retention = 30 * day
 		w.restart(0)
 		time.Sleep(2 * time.Minute)
-		w.requireSamples(refunds, nil)
+		require.Empty(w, w.stored(refunds))
 		w.requireFewer(orders, all)
 		require.EqualValues(w, 2, w.sum("deucalion_adopt_incomplete_blocks"))
 		require.False(w, w.machines[0].holdsDeletes())
@@ -158,7 +166,7 @@ func TestKeptFilesStayOutOnceDeletesAreForgotten(t *testing.T) {
 			_, err := p.imports.ImportBlocks(ctx, adopt.Blocks(p.dir)...)
 			return err
 		})
-		w.requireSamples(refunds, all)
+		require.Equal(w, all, w.stored(refunds))
 	})
 }
 
@@ -197,7 +205,7 @@ func TestBlocksAddedToRunningNode(t *testing.T) {
 			require.NoError(w, os.Mkdir(to, 0o755))
 			for _, part := range []string{"meta.json", "index", "chunks"} {
 				time.Sleep(time.Minute)
-				w.requireSamples(orders, nil)
+				require.Empty(w, w.stored(orders))
 				w.moveBlock(filepath.Join(from, part), to)
 				if part == "index" {
 					require.EqualValues(w, 1, w.sum("deucalion_adopt_incomplete_blocks"))

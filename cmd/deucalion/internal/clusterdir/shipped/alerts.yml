@@ -671,6 +671,15 @@ groups:
       summary: 'Node {{ $labels.instance }} cannot apply the log because it lacks the blocks of an import.'
       description: 'The node fetches the blocks as soon as it can reach a peer that has them. Start the nodes that are down. The log of the node identifies the import.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionimportwaiting
+  - alert: DeucalionMigrationIncomplete
+    expr: sum by (job, instance) (deucalion_adopt_incomplete_blocks) > 0
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The cluster lacks samples of {{ $value }} Prometheus blocks in the data directory of {{ $labels.instance }}.'
+      description: 'Queries of that time are incomplete, and carry a warning. Keep the old files. The migration is still running, a block has failed, or the retention is shorter than that of Prometheus. The log of the node has the cause and the remedy.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionmigrationincomplete
 
 - name: deucalion-remote-write
   rules:
