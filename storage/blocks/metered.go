@@ -5,6 +5,7 @@ package blocks
 
 import (
 	"context"
+	"math"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
@@ -21,7 +22,8 @@ func WriteMetered(
 	return create(ctx, dir, m, defaultSegment, func(m *tsdb.BlockMeta, cw tsdb.ChunkWriter, iw tsdb.IndexWriter) error {
 		total := &meter{admit: admit}
 		cw, iw = meteredChunks{cw, total}, meteredIndex{iw, total}
-		if err := writeSymbols(ctx, iw, open()); err != nil {
+		// The symbols are sorted in memory, because admit could not account for their temporary file.
+		if err := writeSymbols(ctx, iw, open(), dir, math.MaxInt64); err != nil {
 			return err
 		}
 		return writeSeries(ctx, iw, cw, storage.NewSeriesSetToChunkSet(open()), &m.Stats)

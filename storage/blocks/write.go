@@ -6,13 +6,12 @@
 package blocks
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/oklog/ulid/v2"
@@ -121,10 +120,10 @@ func (w chunkWriter) WriteChunks(cs ...chunks.Meta) (err error) {
 // Write creates a block in the new directory dir and returns m with its statistics filled in. open
 // is called twice and must return the same series, sorted by labels the second time. The output
 // depends only on the samples. If there are none, no directory is left behind. The files are
-// synced, but not the directories. Safe for concurrent use.
+// synced, but not the directories. Write keeps no series in memory. Safe for concurrent use.
 func Write(ctx context.Context, dir string, m tsdb.BlockMeta, open func() storage.SeriesSet) (tsdb.BlockMeta, error) {
 	return create(ctx, dir, m, defaultSegment, func(m *tsdb.BlockMeta, cw tsdb.ChunkWriter, iw tsdb.IndexWriter) error {
-		if err := writeSymbols(ctx, iw, open()); err != nil {
+		if err := writeSymbols(ctx, iw, open(), dir, memory.MaxSymbolBufferBytes()); err != nil {
 			return err
 		}
 		return writeSeries(ctx, iw, cw, storage.NewSeriesSetToChunkSet(open()), &m.Stats)
@@ -163,26 +162,20 @@ func create(
 }
 
 // writeSymbols writes all label names and values to the symbol table, which must precede the series
-// in an index.
-func writeSymbols(ctx context.Context, w tsdb.IndexWriter, set storage.SeriesSet) error {
-	symbols := map[string]struct{}{}
+// in an index. If they need more memory than bufferBytes, it sorts them in a temporary file in dir.
+func writeSymbols(ctx context.Context, w tsdb.IndexWriter, set storage.SeriesSet, dir string, bufferBytes int64) (err error) {
+	symbols := newSymbolSorter(filepath.Join(dir, indexName+"_tmp_symbols"), bufferBytes)
+	defer func() { err = errors.Join(err, symbols.close()) }()
+	add := func(l labels.Label) error { return cmp.Or(symbols.add(l.Name), symbols.add(l.Value)) }
 	for set.Next() {
-		set.At().Labels().Range(func(l labels.Label) {
-			symbols[l.Name], symbols[l.Value] = struct{}{}, struct{}{}
-		})
-		if err := ctx.Err(); err != nil {
+		if err := cmp.Or(set.At().Labels().Validate(add), ctx.Err()); err != nil {
 			return err
 		}
 	}
 	if err := set.Err(); err != nil {
 		return err
 	}
-	for _, s := range slices.Sorted(maps.Keys(symbols)) {
-		if err := w.AddSymbol(s); err != nil {
-			return err
-		}
-	}
-	return nil
+	return symbols.each(ctx, w.AddSymbol)
 }
 
 func writeSeries(ctx context.Context, to tsdb.IndexWriter, chunkWriter tsdb.ChunkWriter, set storage.ChunkSeriesSet, stats *tsdb.BlockStats) error {

@@ -17,6 +17,10 @@ func MaxRegexpBytes() int64 { return partOfLimit(1./4, 1<<30) }
 // node can have dozens of blocks.
 func MaxSymbolOffsetsBytes() int64 { return partOfLimit(1./1000, Unlimited) }
 
+// MaxSymbolBufferBytes limits the label names and values that the writer of one block sorts in
+// memory. It sorts the rest on disk.
+func MaxSymbolBufferBytes() int64 { return partOfLimit(1./128, 64<<20) }
+
 // MaxProposalBytes limits the total size of the Raft proposals in flight. Each is in memory several
 // times: once encoded for each other node, and once decoded.
 func MaxProposalBytes() int64 { return partOfLimit(1./16, 64<<20) }
