@@ -29,12 +29,10 @@ import (
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
-// indexBytesPerSeries is the estimated memory per series needed to write the index of a block.
-const indexBytesPerSeries = 512
-
 // maxConcurrentExports limits how many blocks are written for backups at once. Exported blocks are
-// rebuilt from the samples, so that every node exports the same block.
-const maxConcurrentExports = 2
+// rebuilt from the samples, so that every node exports the same block. Like a flush, an export
+// streams the series and reserves no memory, because a node at its series limit has none to give.
+const maxConcurrentExports = 1
 
 // partitions lists, for a backup, the time ranges that contain samples and whether each may have
 // changed since the Raft index in the since parameter. The list is linearizable: it covers every
@@ -147,25 +145,26 @@ func (a admin) sendBlock(w http.ResponseWriter, r *http.Request, m tsdb.BlockMet
 		return err
 	}
 	defer a.exports.Done()
+	// As a read, the export is aborted before the node runs out of memory, and is quarantined if it
+	// crashes nodes.
 	ctx, read := a.cfg.Budget.Begin(r.Context(), "/api/v1/admin/tsdb/export", fmt.Sprintf("start=%d end=%d", m.MinTime, m.MaxTime))
 	defer read.End()
 	if rejection := read.Refusal(); rejection != nil {
 		return rejection
 	}
-	if err := admission.Reserve(ctx, indexBytesPerSeries*a.cfg.FSM.SeriesCount()); err != nil {
-		return err
-	}
-	dir, m, err := a.writeBlock(ctx, m, r.FormValue("long_term") == "true")
+	dir, m, err := a.writeBlock(admission.Unmetered(ctx), m, r.FormValue("long_term") == "true")
 	defer os.RemoveAll(dir) // If this fails, the next restart removes the directory.
 	switch {
 	case err != nil:
-		return err
+		return cmp.Or(read.Err(), err)
 	case m.Stats.NumSamples == 0:
 		w.WriteHeader(http.StatusNoContent)
 		return nil
 	}
 	w.Header().Set("Content-Type", "application/x-tar")
-	if err := client.Pack(w, dir); err != nil {
+	guard := newStallGuard(r.Context(), w) // A stalled client would block all other exports.
+	defer guard.close()
+	if err := client.Pack(guard, dir); err != nil {
 		// Abort, so that the client cannot mistake a partial archive for a complete one.
 		panic(http.ErrAbortHandler)
 	}

@@ -102,6 +102,13 @@ func FromContext(ctx context.Context) *Read {
 	return r
 }
 
+// Unmetered returns a context in which work reserves no memory, but is still canceled if the read in
+// ctx is aborted. It is for a caller that drops each series before it reads the next, because the
+// storage reserves memory as if all selected series were kept.
+func Unmetered(ctx context.Context) context.Context {
+	return context.WithValue(ctx, contextKey{}, nil)
+}
+
 // Begin starts a read. kind is the HTTP path or gRPC method, and text is the query or the
 // selectors. Work done with the returned context is charged to the read, and the context is
 // canceled if the read is aborted. A quarantined read is aborted immediately; see Refusal. The
