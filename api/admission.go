@@ -10,10 +10,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/prometheus/prometheus/model/exemplar"
-	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/storage"
-
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/query/planner"
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
@@ -107,36 +103,3 @@ func (w *admissionStatusWriter) Flush() { _ = http.NewResponseController(w.Respo
 
 // Unwrap returns the underlying writer for http.ResponseController.
 func (w *admissionStatusWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
-
-// exemplarJSONBytes is the estimated memory needed to encode an exemplar as JSON, excluding its
-// labels.
-const exemplarJSONBytes = 512
-
-// meteredExemplars reserves memory for the JSON encoding of the exemplars that a read selects. The
-// exemplars themselves are already in memory.
-type meteredExemplars struct{ storage.ExemplarQueryable }
-
-func (e meteredExemplars) ExemplarQuerier(ctx context.Context) (storage.ExemplarQuerier, error) {
-	q, err := e.ExemplarQueryable.ExemplarQuerier(ctx)
-	return exemplarQuerier{q, ctx}, err
-}
-
-type exemplarQuerier struct {
-	storage.ExemplarQuerier
-	ctx context.Context
-}
-
-func (q exemplarQuerier) Select(start, end int64, matchers ...[]*labels.Matcher) ([]exemplar.QueryResult, error) {
-	found, err := q.ExemplarQuerier.Select(start, end, matchers...)
-	if err != nil {
-		return nil, err
-	}
-	var bytes int64
-	for _, s := range found {
-		bytes += 4 * int64(s.SeriesLabels.ByteSize())
-		for _, e := range s.Exemplars {
-			bytes += exemplarJSONBytes + 4*int64(e.Labels.ByteSize())
-		}
-	}
-	return found, admission.Reserve(q.ctx, bytes)
-}

@@ -19,7 +19,7 @@ func (a *API) newPrometheusAPI() *v1.API {
 	return v1.NewAPI(
 		cfg.Usage.Engine(cfg.Engine), searchable{cfg.Source},
 		nil, // appendable: Prometheus's receivers are disabled
-		meteredExemplars{cfg.FSM},
+		cfg.FSM,
 		func(context.Context) v1.ScrapePoolsRetriever { return cfg.Scraping },
 		func(ctx context.Context) v1.TargetRetriever { return a.targetsFor(ctx) },
 		func(ctx context.Context) v1.AlertmanagerRetriever { return a.rulesFor(ctx) },

@@ -1,0 +1,114 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package api_test
+
+import (
+	"archive/tar"
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/prompb"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb"
+	"github.com/stretchr/testify/require"
+	"github.com/thanos-io/objstore"
+
+	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/cold"
+	"github.com/deucaliondb/deucalion/storage/blocks"
+)
+
+// exportedSeries returns the number of series in the block that an export has sent.
+func exportedSeries(t *testing.T, a response) uint64 {
+	t.Helper()
+	require.Equal(t, http.StatusOK, a.code, a.text)
+	for archive := tar.NewReader(strings.NewReader(a.text)); ; {
+		h, err := archive.Next()
+		require.NoError(t, err)
+		if h.Name == "meta.json" {
+			var m tsdb.BlockMeta
+			require.NoError(t, json.NewDecoder(archive).Decode(&m))
+			return m.Stats.NumSeries
+		}
+	}
+}
+
+// bucketExporter stands in for the importer of a node that has a bucket.
+type bucketExporter struct {
+	*node
+	t *testing.T
+}
+
+func (e bucketExporter) Export(ctx context.Context, source storage.Queryable, m tsdb.BlockMeta) (string, tsdb.BlockMeta, error) {
+	q, err := source.Querier(m.MinTime, m.MaxTime-1)
+	require.NoError(e.t, err)
+	defer q.Close()
+	dir, all := filepath.Join(e.t.TempDir(), "block"), labels.MustNewMatcher(labels.MatchRegexp, "__name__", ".*")
+	m, err = blocks.Write(ctx, dir, m, func() storage.SeriesSet { return q.Select(ctx, true, nil, all) })
+	return dir, m, err
+}
+
+// The series of a full node leave almost no memory for queries.
+func TestExportNeedsNoQueryMemory(t *testing.T) {
+	const series = 1000
+	b, samples := objstore.NewInMemBucket(), &cold.Samples{Exact: true}
+	i := newInstance(t, func(c *api.Config) {
+		c.Budget = newBudget(t, prometheus.NewRegistry(), 72<<10)
+		samples.SampleAndChunkQueryable = c.Exact
+		c.Admin.Stored, c.Admin.Imports = samples, bucketExporter{c.Cluster.(*node), t}
+	})
+	end := time.Now().Add(-cold.MinBlockAge)
+	var all []prompb.TimeSeries
+	for n := range series {
+		all = append(all, floats(end.Add(-time.Minute), 1, "__name__", "m", "n", fmt.Sprint(n)))
+	}
+	i.store(t, all...)
+	export := fmt.Sprintf("/api/v1/admin/tsdb/export?start=0&end=%d", end.Unix())
+	require.EqualValues(t, series, exportedSeries(t, i.get(export)))
+
+	dir, m, err := i.FSM.WriteBlock(t.Context(), tsdb.BlockMeta{MaxTime: end.UnixMilli()})
+	require.NoError(t, err)
+	uploaded, err := bucket.Upload(t.Context(), b, dir, bucket.Meta{BlockMeta: m}, m.MaxTime)
+	require.NoError(t, err)
+	sizes, err := uploaded.Sizes(t.Context(), b)
+	require.NoError(t, err)
+	samples.Catalog = func() (catalog.Catalog, error) {
+		return catalog.Catalog{Blocks: []catalog.Block{{Owner: catalog.Foreign, ULID: uploaded.ULID, MaxTime: m.MaxTime, Sizes: sizes}}}, nil
+	}
+	samples.Store, err = cold.Open(cold.Options{Bucket: b, Dir: t.TempDir(), Bytes: 16 << 20, Logger: slog.New(slog.DiscardHandler)})
+	require.NoError(t, err)
+	defer samples.Store.Close()
+	require.Equal(t, http.StatusNoContent, i.do(http.MethodPost, "/api/v1/admin/tsdb/delete_series?match[]=m", "").code)
+	_, err = i.Propose(t.Context(), entry.EncodeSettings(entry.Settings{ClusterID: "c1", MinVersion: entry.Level, Bucket: true}))
+	require.NoError(t, err)
+	require.EqualValues(t, series, exportedSeries(t, i.get(export+"&long_term=true")))
+}
+
+// A backup asks for all exemplars, and for fewer if the node refuses. The node must notice before it
+// has copied them all.
+func TestExemplarQueryStopsAtTheMemoryLimit(t *testing.T) {
+	i := newInstance(t, func(c *api.Config) { c.Budget = newBudget(t, prometheus.NewRegistry(), 72<<10) })
+	now := time.Now()
+	for n := range 100 {
+		s := floats(now, 1, "__name__", "m", "n", fmt.Sprint(n))
+		s.Exemplars = []prompb.Exemplar{{Labels: promLabels("trace_id", "a"), Timestamp: now.UnixMilli()}}
+		i.store(t, s)
+	}
+	a := i.get("/api/v1/query_exemplars?query=m")
+	require.Equal(t, http.StatusUnprocessableEntity, a.code, a.text)
+	require.Contains(t, a.text, "query needs at least 8KiB of memory", "all exemplars would need 60 KiB")
+	require.Equal(t, http.StatusOK, i.get(`/api/v1/query_exemplars?query=m{n="7"}`).code)
+}
