@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/golang/snappy"
+	v1 "github.com/prometheus/client_golang/api/prometheus/v1"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/prompb"
 
@@ -76,6 +77,7 @@ func (n *node) readExemplars(ctx context.Context, start time.Time) ([]Exemplars,
 		"end":   {client.Seconds(end.UnixMilli())},
 	}.Encode()
 	var text []byte
+	var refusal error
 	err := n.Do(ctx, func() error {
 		resp, err := client.Do(ctx, &at, http.MethodGet, "api/v1/query_exemplars", nil, nil)
 		if err != nil {
@@ -83,15 +85,19 @@ func (n *node) readExemplars(ctx context.Context, start time.Time) ([]Exemplars,
 		}
 		defer resp.Body.Close()
 		if resp.StatusCode/100 != 2 {
-			return client.ResponseError(resp)
+			err := client.ResponseError(resp)
+			if !isMemoryShortage(err) {
+				return err
+			}
+			refusal = err // A retry would make the node flush again, and is unlikely to fit.
+			return nil
 		}
 		text, err = io.ReadAll(io.LimitReader(resp.Body, maxExemplarBytes+1))
 		return err
 	})
-	status, ok := errors.AsType[*client.StatusError](err)
 	switch {
-	case ok && status.Code == http.StatusUnprocessableEntity:
-		return nil, fmt.Errorf("%w: %w", errTooManyExemplars, err)
+	case refusal != nil:
+		return nil, fmt.Errorf("%w: %w", errTooManyExemplars, refusal)
 	case err != nil:
 		return nil, err
 	case int64(len(text)) > maxExemplarBytes:
@@ -107,6 +113,17 @@ func (n *node) readExemplars(ctx context.Context, start time.Time) ([]Exemplars,
 		return nil, errors.New("the response has no data")
 	}
 	return *body.Data, nil
+}
+
+// isMemoryShortage reports whether a node has refused a read that can never fit in its memory, or that
+// has waited for memory in vain. On a full node, ingestion may hold that memory at all times.
+func isMemoryShortage(err error) bool {
+	status, ok := errors.AsType[*client.StatusError](err)
+	if !ok {
+		return false
+	}
+	waitedInVain := status.Code == http.StatusServiceUnavailable && status.Type == string(v1.ErrTimeout)
+	return waitedInVain || status.Code == http.StatusUnprocessableEntity
 }
 
 // writeExemplarsAndMetadata restores exemplars and metric metadata. It uses the format of remote

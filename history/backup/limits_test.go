@@ -139,7 +139,9 @@ func TestBackupKeepsTheNewestExemplarsThatFit(t *testing.T) {
 	for name, c := range map[string]struct {
 		fitBackup, fitNode, want int
 		warning                  string
+		busy                     bool
 	}{
+		"too busy a node":     {fitBackup: 4, fitNode: 3, want: 3, warning: "older_than=6h", busy: true},
 		"all fit":             {fitBackup: 4, fitNode: 4, want: 4},
 		"too large a backup":  {fitBackup: 2, fitNode: 4, want: 2, warning: "older_than=1h"},
 		"too small a node":    {fitBackup: 4, fitNode: 3, want: 3, warning: "older_than=6h"},
@@ -165,6 +167,10 @@ func TestBackupKeepsTheNewestExemplarsThatFit(t *testing.T) {
 				found := slices.DeleteFunc(slices.Clone(stored), func(e v1.Exemplar) bool {
 					return int64(e.Timestamp) < millis(r.FormValue("start"))
 				})
+				if len(found) > c.fitNode && c.busy {
+					http.Error(w, `{"errorType":"timeout","error":"waited 10s for memory"}`, http.StatusServiceUnavailable)
+					return true
+				}
 				if len(found) > c.fitNode {
 					http.Error(w, `{"error":"not enough memory"}`, http.StatusUnprocessableEntity)
 					return true

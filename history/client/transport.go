@@ -37,6 +37,7 @@ type StatusError struct {
 	Code    int
 	Status  string // such as "403 Forbidden"
 	Message string // the server's error text, or else the start of the body
+	Type    string // the errorType of Prometheus's API, if the body has one
 }
 
 func (e *StatusError) Error() string {
@@ -55,11 +56,12 @@ func ResponseError(resp *http.Response) error {
 func statusError(resp *http.Response, text []byte) error {
 	var body struct {
 		Error string `json:"error"`
+		Type  string `json:"errorType"`
 	}
 	if json.Unmarshal(text, &body) != nil || body.Error == "" {
 		// The body may be an HTML page of a proxy, or binary.
 		quoted := fmt.Sprintf("%q", strings.Join(strings.Fields(string(text[:min(len(text), 1000)])), " "))
 		body.Error = strings.ReplaceAll(quoted[1:len(quoted)-1], `\"`, `"`)
 	}
-	return &StatusError{URL: resp.Request.URL.Redacted(), Code: resp.StatusCode, Status: resp.Status, Message: body.Error}
+	return &StatusError{URL: resp.Request.URL.Redacted(), Code: resp.StatusCode, Status: resp.Status, Message: body.Error, Type: body.Type}
 }
