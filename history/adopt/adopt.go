@@ -163,6 +163,7 @@ func Start(o Options) *Migrator {
 		a.publish(Progress{Blocks: len(sources(d)), Newest: !d.HasHead()}) // See Warner.Warnings.
 	}
 	o.Cluster.Go(func(ctx context.Context) { a.run(ctx, d) })
+	o.Cluster.Go(func(ctx context.Context) { warnAboutStrays(ctx, o.Dir, o.Logger) })
 	return a
 }
 
