@@ -188,7 +188,10 @@ func (p *Snapshot) PersistCompatible(ctx context.Context, dst string) error {
 	for i := 0; err == nil && i < len(written); i++ {
 		err = p.s.reportWriteError(p.s.makeCompatible(ctx, written[i].Dir(dst)))
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return p.s.reportWriteError(addEmptyTombstones(ctx, dst, written))
 }
 
 // blockSaver saves a block that has tombstones below dst. It may return no files if no sample is left.

@@ -6,10 +6,14 @@ package storage
 import (
 	"context"
 	"errors"
+	"io/fs"
+	"path/filepath"
 
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/deucaliondb/deucalion/internal/query/blockread"
+	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -17,8 +21,26 @@ import (
 // hard-links the blocks. Their tombstones also cover the expired samples, because Prometheus knows
 // neither the cutoff nor the retention policy.
 func (p *Snapshot) PersistLinked(ctx context.Context, dst string) error {
-	_, err := p.persist(ctx, dst, p.expiredSamples(), linkForPrometheus)
-	return err
+	written, err := p.persist(ctx, dst, p.expiredSamples(), linkForPrometheus)
+	if err != nil {
+		return err
+	}
+	return p.s.reportWriteError(addEmptyTombstones(ctx, dst, written))
+}
+
+// addEmptyTombstones gives each block in dst that has no tombstones file an empty one. See
+// blocks.EmptyTombstones.
+func addEmptyTombstones(ctx context.Context, dst string, all []blocks.Files) error {
+	for _, f := range all {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		err := durable.WriteFile(filepath.Join(f.Dir(dst), tombstones.TombstonesFilename), []byte(blocks.EmptyTombstones))
+		if err != nil && !errors.Is(err, fs.ErrExist) {
+			return err
+		}
+	}
+	return durable.SyncDirs(dst)
 }
 
 // linkForPrometheus links a block that has tombstones, and counts them in its meta.json, from which

@@ -60,6 +60,9 @@ func (r *Repository) take(ctx context.Context, node *url.URL, b *Backup) (_ *Bac
 	if err := t.addAll(ctx, partitions, reusable); err != nil {
 		return nil, err
 	}
+	if err := t.addEmptyTombstones(ctx); err != nil {
+		return nil, err
+	}
 	if err := t.addExemplarsAndMetadata(ctx); err != nil {
 		return nil, err
 	}

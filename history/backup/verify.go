@@ -133,7 +133,7 @@ func (r *Repository) download(ctx context.Context, x Block, dir string) error {
 	if id != x.ULID {
 		return fmt.Errorf("%w: index or chunks do not match their checksum", bucket.ErrCorrupt)
 	}
-	// Backups have no tombstones, and the hash does not cover them.
+	// Backups have no deleted samples, and the hash does not cover this file.
 	if err := os.RemoveAll(filepath.Join(dir, "tombstones")); err != nil {
 		return err
 	}

@@ -24,8 +24,12 @@ import (
 const (
 	metaName       = "meta.json"
 	tombstonesName = "tombstones"
+	// EmptyTombstones is the content of a tombstones file without tombstones: a magic number, the
+	// format version and a checksum. Prometheus opens a block that lacks the file, but then fails to
+	// take snapshots. So every block that is meant for Prometheus must have one.
+	EmptyTombstones = "\x01\x30\xba\x30" + "\x01" + "\x00\x00\x00\x00"
 	// emptyTombstonesSize is the size of a tombstones file that contains no tombstones.
-	emptyTombstonesSize = 9
+	emptyTombstonesSize = int64(len(EmptyTombstones))
 	// MemtableName is the name of the only file in a memtable block. Such a block cannot be
 	// queried: the file holds samples in their in-memory format (see package mem).
 	MemtableName = "memtable"

@@ -48,11 +48,12 @@ func TestMoveBucketBackToPrometheus(t *testing.T) {
 
 	prometheus := harness.Stock(t, local.StockOptions{
 		Bin: harness.BuildStock(t), Data: filepath.Join(export, "backup"),
-		Config: "global: {external_labels: {cluster: eu1}}\n" + window, Flags: []string{"--web.enable-remote-write-receiver"},
+		Config: "global: {external_labels: {cluster: eu1}}\n" + window, Flags: []string{"--web.enable-remote-write-receiver", "--web.enable-admin-api"},
 	})
 	n = &node{Server: prometheus.Server}
 	s.requireSamples(n)
 	s.write(n)
+	s.post(n, "snapshot", nil)
 	s.stop(n)
 	s.start(n)
 	s.requireSamples(n)
