@@ -6,6 +6,8 @@
 package upgrade_test
 
 import (
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -24,6 +26,20 @@ func releases(t *testing.T) []string {
 	require.NoError(t, err)
 	require.NotEmpty(t, out)
 	return out
+}
+
+// forEachRecording runs test in parallel on the recording of that name from each version.
+func forEachRecording(t *testing.T, name string, test func(t *testing.T, release string)) {
+	t.Parallel()
+	archives, err := filepath.Glob("testdata/*/" + name + ".tar.gz")
+	require.NoError(t, err)
+	require.NotEmpty(t, archives)
+	for _, archive := range archives {
+		t.Run(filepath.Base(filepath.Dir(archive)), func(t *testing.T) {
+			t.Parallel()
+			test(t, strings.TrimSuffix(archive, ".tar.gz"))
+		})
+	}
 }
 
 func recorded(t *testing.T, release string) upgrade.Results {

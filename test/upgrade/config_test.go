@@ -22,10 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
-const (
-	configRelease = "testdata/v0.6-level19/config"
-	followPushes  = "--config.source=cluster"
-)
+const followPushes = "--config.source=cluster"
 
 func awaitJobs(t *testing.T, n *local.Server, want ...string) {
 	t.Helper()
@@ -41,12 +38,13 @@ func awaitJobs(t *testing.T, n *local.Server, want ...string) {
 }
 
 // TestRecordedConfig starts a node with two versions of a pushed configuration, and restores its backup.
-func TestRecordedConfig(t *testing.T) {
-	t.Parallel()
-	history, err := os.ReadFile(configRelease + ".json")
+func TestRecordedConfig(t *testing.T) { forEachRecording(t, "config", testRecordedConfig) }
+
+func testRecordedConfig(t *testing.T, release string) {
+	history, err := os.ReadFile(release + ".json")
 	require.NoError(t, err)
 	all := t.TempDir()
-	unpack(t, configRelease, all)
+	unpack(t, release, all)
 	n := prepareNodeWithFlags(t, []string{followPushes})
 	require.NoError(t, os.Remove(n.Dir))
 	require.NoError(t, os.Rename(filepath.Join(all, n.Name), n.Dir))

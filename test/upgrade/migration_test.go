@@ -55,3 +55,15 @@ func testMigrationOfEarlierVersion(t *testing.T, previous string) {
 	harness.Start(t, c)
 	buckettest.AwaitSamples(t, "all samples to be imported again", want, c.Nodes[0].Client().ReadAll)
 }
+
+// TestRecordedMigration raises the retention of a node that has migrated only the newer half of an
+// added block. The older half must follow, without the series that was deleted after the block was
+// added, but with the one that was deleted before.
+func TestRecordedMigration(t *testing.T) {
+	forEachRecording(t, "migration", func(t *testing.T, release string) {
+		s := openSite(t, release)
+		require.NotEmpty(t, between(s.Data, 0, day)[keyOf("backfilled")])
+		s.restart("")
+		buckettest.AwaitSamples(t, "the older half of the block", s.Data, s.node.Client().ReadAll)
+	})
+}

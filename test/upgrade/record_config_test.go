@@ -14,7 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestMakeConfig records configRelease with this tree's binary.
+// TestMakeConfig records a node with a pushed configuration, and its backup. Only
+// test/tools/scripts/fixture.sh runs it.
 func TestMakeConfig(t *testing.T) {
 	n, dir, all := prepareNodeWithFlags(t, []string{followPushes}), t.TempDir(), t.TempDir()
 	start(t, n)
@@ -33,5 +34,5 @@ func TestMakeConfig(t *testing.T) {
 	require.NoError(t, n.Kill())
 	require.NoError(t, os.RemoveAll(filepath.Join(n.Dir, "live")))
 	require.NoError(t, os.Rename(n.Dir, filepath.Join(all, n.Name)))
-	pack(t, configRelease, all, json.RawMessage(history))
+	pack(t, filepath.Join(outputDir(t), "config"), all, json.RawMessage(history))
 }

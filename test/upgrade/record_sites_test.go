@@ -189,13 +189,17 @@ func TestMakeOutage(t *testing.T) {
 	recordOutage(t, outageRelease, targets.ScrapeConfig("j", 1))
 }
 
-// TestMakeEpisodes records the outage of a release. Only test/tools/scripts/fixture.sh runs it.
+// TestMakeEpisodes records the outage of a release, with a target that exposes timestamps and one
+// that does not. Only test/tools/scripts/fixture.sh runs it.
 func TestMakeEpisodes(t *testing.T) {
 	target := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintln(w, "answer 42", time.Now().Add(-2*time.Minute).UnixMilli())
 	}))
 	t.Cleanup(target.Close)
-	recordOutage(t, filepath.Join(outputDir(t), "outage"), fmt.Sprintf("{job_name: j, static_configs: [{targets: ['%s']}]}", target.Listener.Addr()))
+	ordinary := fake.StaticTargets("answer 42\n")
+	t.Cleanup(ordinary.Close)
+	withTimestamps := fmt.Sprintf("{job_name: j, static_configs: [{targets: ['%s']}]}", target.Listener.Addr())
+	recordOutage(t, filepath.Join(outputDir(t), "outage"), withTimestamps+", "+ordinary.ScrapeConfig("ordinary", 1))
 }
 
 // TestMakeWriters records an outage whose merge depends on the file island/writers.

@@ -33,6 +33,9 @@ import (
 	"github.com/deucaliondb/deucalion/history/bucket"
 	historyclient "github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/history/ship"
+	"github.com/deucaliondb/deucalion/internal/config/bundle"
+	"github.com/deucaliondb/deucalion/internal/config/inherit"
+	"github.com/deucaliondb/deucalion/internal/lifecycle/usersnapshot"
 	"github.com/deucaliondb/deucalion/internal/util/inflight"
 )
 
@@ -47,6 +50,11 @@ func declaredFields(t *testing.T) map[string][]string {
 		"/admin/cluster/remove_peer": new(cluster.Removal),
 		"/admin/tsdb/import":         new(clusterimports.Report),
 		"/admin/tsdb/partitions":     new(historyclient.History),
+		"/admin/config/history":      new(bundle.Version),
+		"/admin/config/preview":      new(bundle.Comparison),
+		"/admin/config/push":         new(bundle.Result),
+		"/admin/tsdb/snapshots":      new(usersnapshot.Info),
+		"stored inheritance":         new(inherit.Record),
 		"attribute adopting":         new(adopt.Progress),
 		"attribute capacity":         new(capacity.NodeCapacity),
 		"attribute catch_up":         new(clustersnapshots.Progress),
@@ -101,7 +109,7 @@ func fill(v reflect.Value) {
 }
 
 // declaredInSource returns the names that reflection cannot reach: those of the node attributes in
-// /api/v1/cluster, and the fields of the attribute "island", whose type is unexported.
+// /api/v1/cluster, and the fields of unexported types.
 func declaredInSource(t *testing.T) map[string][]string {
 	t.Helper()
 	packages := map[string][]*ast.File{}
@@ -121,8 +129,11 @@ func declaredInSource(t *testing.T) map[string][]string {
 	}
 	slices.Sort(names)
 	return map[string][]string{
-		"attribute names":          slices.Compact(names),
-		"type of attribute island": jsonNames(packages["../../monitor/island"], "nodeStatus"),
+		"attribute names":                 slices.Compact(names),
+		"type of attribute island":        jsonNames(packages["../../monitor/island"], "nodeStatus"),
+		"type of init.json":               jsonNames(packages["../../cmd/deucalion/internal/clusterdir"], "record"),
+		"type of stored migration":        jsonNames(packages["../../history/adopt"], "state"),
+		"type of stored migration source": jsonNames(packages["../../history/adopt"], "record"),
 	}
 }
 

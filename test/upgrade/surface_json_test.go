@@ -21,6 +21,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"go.yaml.in/yaml/v2"
 
 	"github.com/deucaliondb/deucalion/test/framework/client"
 	"github.com/deucaliondb/deucalion/test/framework/harness"
@@ -79,6 +80,37 @@ func responseFields(t *testing.T, c *client.Client) map[string][]string {
 		out["GET /"+request] = jsonFields(t, resp.Body)
 	}
 	return out
+}
+
+// clusterSchemaFields returns the fields in the OpenAPI schema of /api/v1/cluster. It covers the node
+// attributes whose Go types are unexported, and the tests of package api keep it equal to those types.
+func clusterSchemaFields(t *testing.T, c *client.Client) (fields []string) {
+	t.Helper()
+	resp, err := c.Get(t.Context(), "/api/v1/openapi.yaml", nil)
+	require.NoError(t, err)
+	var node any
+	require.NoError(t, yaml.Unmarshal(resp.Body, &node))
+	for _, key := range []string{"paths", "/cluster", "get", "responses", "200", "content", "application/json", "schema"} {
+		require.Contains(t, node, key)
+		node = node.(map[any]any)[key]
+	}
+	var walk func(path string, node any)
+	walk = func(path string, node any) {
+		schema, ok := node.(map[any]any)
+		if !ok {
+			return
+		}
+		fields = append(fields, fmt.Sprint(path, " ", schema["type"]))
+		properties, _ := schema["properties"].(map[any]any)
+		for name, property := range properties {
+			walk(fmt.Sprint(path, ".", name), property)
+		}
+		walk(path+"[]", schema["items"])
+		walk(path+".*", schema["additionalProperties"])
+	}
+	walk("", node)
+	slices.Sort(fields)
+	return fields
 }
 
 // adminFields returns the fields of the responses to admin calls, and of the backup manifest.

@@ -92,6 +92,7 @@ scrape_configs: [{job_name: s, static_configs: [{targets: ['%s']}]}, {job_name: 
 	_ = digest(t, c)
 	commands, alerts, fields := commandsOf(t), shippedAlerts(t), declaredFields(t)
 	maps.Copy(fields, membershipFields(t))
+	fields["schema of /cluster"] = clusterSchemaFields(t, c)
 	return func() surface {
 		maps.Copy(fields, adminFields(t, c))
 		maps.Copy(fields, responseFields(t, c))
@@ -101,15 +102,22 @@ scrape_configs: [{job_name: s, static_configs: [{targets: ['%s']}]}, {job_name: 
 
 var (
 	commandLine = regexp.MustCompile(`(?m)^\s+deucalion ([a-z-]+)  `)
-	flagLine    = regexp.MustCompile(`(?m)^ {2,6}(?:-\w, )?(--[\w.\[\]-]+)`)
+	// groupLine matches a subcommand in the help of a group, such as "deucalion config".
+	groupLine = regexp.MustCompile(`(?m)^  ([a-z][a-z-]*) +[a-z]`)
+	flagLine  = regexp.MustCompile(`(?m)^ {2,6}(?:-\w, )?(--[\w.\[\]-]+)`)
 )
 
 // commandsOf returns the flags that the help of each subcommand lists.
 func commandsOf(t *testing.T) map[string][]string {
 	t.Helper()
-	names := []string{"backup verify"}
+	// These belong to commands that also run by themselves, whose help has no list of subcommands.
+	names := []string{"backup list", "backup verify", "backup delete", "metric-usage drop-rules"}
 	for _, m := range commandLine.FindAllStringSubmatch(runCommand(t, "--help"), -1) {
 		names = append(names, m[1])
+		_, group, _ := strings.Cut(runCommand(t, m[1], "--help"), "Commands (each has its own --help):")
+		for _, sub := range groupLine.FindAllStringSubmatch(group, -1) {
+			names = append(names, m[1]+" "+sub[1])
+		}
 	}
 	out := map[string][]string{}
 	for _, name := range names {
