@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	previousLevel = entry.LevelPreviousRelease
+	// previousLevel is not entry.LevelPreviousRelease, because that may equal entry.Level.
+	previousLevel = entry.LevelOldestHeld
 	undoWindow    = 5 * time.Minute
 )
 
@@ -34,7 +35,7 @@ func (n *testNode) awaitLevel(level uint32, within time.Duration) {
 	require.Eventually(n.t, func() bool { return n.clusterLevel() == level }, within, time.Second)
 }
 
-// startPreviousRelease starts three nodes of the previous release, which have undoWindow once they are
+// startPreviousRelease starts three nodes of an earlier release, which have undoWindow once they are
 // upgraded.
 func startPreviousRelease(t *sim, change func(*cluster.Config)) []*testNode {
 	nodes := formCluster(t, func(cfg *cluster.Config) {
@@ -144,4 +145,22 @@ func TestLevelIsNotHeldWithoutAWayBack(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestUpgradeWithoutNewLevelIsNotHeld(t *testing.T) {
+	simulate(t, func(t *sim) {
+		nodes := formCluster(t, func(cfg *cluster.Config) { cfg.UpgradeUndoWindow = undoWindow }, func(int) uint32 { return entry.Level })
+		nodes[0].awaitLevel(entry.Level, time.Minute)
+		for _, n := range nodes {
+			n.restartAt(entry.Level)
+		}
+		time.Sleep(time.Minute)
+		for _, n := range nodes {
+			require.Nil(t, n.HeldUpgrade())
+			require.NoError(t, n.RequireFormatLevel(entry.Level))
+		}
+		result, err := nodes[0].ConfirmUpgrade(t.Context())
+		require.NoError(t, err)
+		require.False(t, result.Raised)
+	})
 }

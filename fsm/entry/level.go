@@ -13,7 +13,13 @@ const Level = 19
 
 // LevelPreviousRelease is the level of the last release before this one. As long as a cluster is at
 // that level, its nodes must store nothing that the release cannot read, so that it can be downgraded.
-const LevelPreviousRelease = 16
+// It equals Level until this version adds a level.
+const LevelPreviousRelease = 19
+
+// LevelOldestHeld is the level of 0.6.0, the oldest release to which an upgrade can be undone. A
+// cluster keeps this level or any higher one until the upgrade is confirmed. Meanwhile its nodes must
+// store nothing that the release with that level cannot read, also if the upgrade skipped a release.
+const LevelOldestHeld = 16
 
 // LevelLabelSegments is the first level at which snapshots keep the labels of series in segments. It
 // changes no entry, but an older node could not catch up from such a snapshot.

@@ -16,6 +16,9 @@ var LastRelease = Releases[len(Releases)-1]
 // OlderFormat is the latest release with a lower log format level than LastRelease.
 const OlderFormat = "42de8e7b"
 
+// Release06 is the commit of 0.6.0, for the tests of what only an upgrade from that release involves.
+const Release06 = "42de8e7b"
+
 // Program describes how a binary is built.
 type Program struct {
 	// Name is the program's directory below bin/test.

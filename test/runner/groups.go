@@ -103,7 +103,10 @@ var groups = []group{
 	{"test-upgrade", "recorded data of all releases, and rolling upgrades", []job{
 		{
 			name: "upgrade", packages: "test/upgrade", parallel: 4, load: alone,
-			programs: serverWith(framework.Release(framework.LastRelease), framework.Release(framework.OlderFormat), framework.Release("4d36677")),
+			programs: serverWith(
+				framework.Release(framework.LastRelease), framework.Release(framework.OlderFormat),
+				framework.Release(framework.Release06), framework.Release("4d36677"),
+			),
 		},
 	}},
 	{"test-balancers", "the same clients and faults through HAProxy, nginx, a TCP balancer and DNS", []job{
@@ -117,7 +120,7 @@ var groups = []group{
 		{name: "pages", packages: "test/deploy/guides", only: "TestPage.*", programs: serverWith(), load: 50},
 		{
 			name: "compose", packages: "test/deploy/compose", parallel: 3, load: containerLoad,
-			programs: []framework.Program{framework.Release(framework.LastRelease)},
+			programs: []framework.Program{framework.Release(framework.Release06)},
 			setup:    imageRoot, wrapper: scripts + "containers.sh",
 		},
 		{
@@ -136,7 +139,10 @@ var groups = []group{
 	}},
 	{"test-kubernetes", "Helm and Kustomize on a real Kubernetes", []job{{
 		name: "kubernetes", packages: "test/deploy/kubernetes", wrapper: scripts + "kubernetes.sh", parallel: 5, load: alone,
-		programs: []framework.Program{framework.Server.WithKubernetes(), framework.Release(framework.LastRelease).WithKubernetes()},
+		programs: []framework.Program{
+			framework.Server.WithKubernetes(),
+			framework.Release(framework.LastRelease).WithKubernetes(), framework.Release(framework.Release06).WithKubernetes(),
+		},
 	}}},
 	{"test-ui", "the web UI in Chromium", []job{ui}},
 	{"test-mutation", "each injected bug is detected by its assertion", []job{

@@ -61,10 +61,12 @@ func testRecordedConfig(t *testing.T, release string) {
 	awaitJobs(t, restored, "second")
 }
 
-// TestPushWhileUpgradeIsHeld pushes during an upgrade and after it, and then goes back to the release.
+// TestPushWhileUpgradeIsHeld pushes during an upgrade and after it, and then goes back to 0.6.0,
+// which has no pushed configuration.
 func TestPushWhileUpgradeIsHeld(t *testing.T) {
 	fromReleases(t, func(t *testing.T, previous string) {
 		c := startScraping(t, previous)
+		level := releaseLevel(t, c)
 		first, current := c.Nodes[0], os.Getenv("DEUCALION_BIN")
 		i := slices.IndexFunc(first.Flags(), func(flag string) bool { return strings.HasPrefix(flag, "--config.file=") })
 		dir := filepath.Dir(strings.TrimPrefix(first.Flags()[i], "--config.file="))
@@ -85,7 +87,7 @@ func TestPushWhileUpgradeIsHeld(t *testing.T) {
 			n.AddFlags(followPushes)
 			restartWith(t, n, current)
 		}
-		awaitHeld(t, c)
+		awaitUndoable(t, c, level)
 		require.Contains(t, runCommand(t, "config", "push", "--url="+first.Addr, dir), "running on n1, n2, n3")
 
 		for i, n := range c.Nodes {
@@ -94,5 +96,29 @@ func TestPushWhileUpgradeIsHeld(t *testing.T) {
 		}
 		harness.Same(t, c)
 		awaitJobs(t, first, "j")
+	}, framework.Release06)
+}
+
+// TestUndoUpgradeWithPushedConfig checks that each of the two versions runs the configuration that the
+// other has stored, and can return to an earlier one.
+func TestUndoUpgradeWithPushedConfig(t *testing.T) {
+	fromReleases(t, func(t *testing.T, previous string) {
+		c, dir := startRelease(t, previous, followPushes, "--config.file="+os.DevNull), t.TempDir()
+		url := "--url=" + c.Nodes[0].Addr
+		pushAndSwitch := func(job, bin string) {
+			text := "scrape_configs: [{job_name: " + job + "}]\n"
+			require.NoError(t, os.WriteFile(filepath.Join(dir, "prometheus.yml"), []byte(text), 0o600))
+			runCommand(t, "config", "push", url, dir)
+			for _, n := range c.Nodes {
+				restartWith(t, n, bin)
+				awaitJobs(t, n, job)
+			}
+		}
+		pushAndSwitch("before", os.Getenv("DEUCALION_BIN"))
+		pushAndSwitch("after", previous)
+		runCommand(t, "config", "rollback", url)
+		for _, n := range c.Nodes {
+			awaitJobs(t, n, "before")
+		}
 	}, framework.LastRelease)
 }

@@ -6,7 +6,7 @@
 // newer format and leave it unchanged.
 //
 // Tests that call fromReleases build the binaries of releases, and upgrade running clusters.
-// TestUndoUpgrade also goes back, so the last release must read what this version has stored. Two
+// TestUndoUpgrade also goes back, so 0.6.0 and later must read what this version has stored. Two
 // such tests are elsewhere, because they depend on the fixtures of their suites:
 // TestContainerUpgrade in test/deploy/compose, and TestRevertUpgrade in test/e2e/runbook.
 //
@@ -38,8 +38,14 @@
 //
 // testdata/v0.6-level18/pushed holds a Raft snapshot with pushed series. TestMakePushed recorded it.
 //
-// testdata/v0.6-level19/config holds a node with pushed configuration, and its backup. TestMakeConfig
-// recorded them.
+// testdata/*/config holds a node with pushed configuration, and its backup.
+//
+// testdata/*/inheritance holds a node whose retention has outlasted the nodes that had it.
+//
+// testdata/*/migration holds a node that has migrated half of a block that was added between deletes.
+//
+// testdata/*/init holds a directory of "deucalion init". Its keys and passwords are only for these
+// tests, which check the certificates at the time of the recording.
 //
 // testdata/v0.6-level19/schedule holds a node with a backup schedule and the file web-security.
 // TestMakeSchedule recorded it.

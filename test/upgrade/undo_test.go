@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/api"
+	"github.com/deucaliondb/deucalion/cluster/peers"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/test/framework"
@@ -31,13 +32,17 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/local"
 )
 
-// TestUndoUpgrade upgrades the last release under writes, and lets the new version store everything
+// TestUndoUpgrade upgrades a release under writes, and lets the new version store everything
 // that it can. It then goes back node by node, and finally forward again, over the files of both.
-func TestUndoUpgrade(t *testing.T) { fromReleases(t, testUndoUpgrade, framework.LastRelease) }
+// The older format covers the held level even if this version has added none.
+func TestUndoUpgrade(t *testing.T) {
+	fromReleases(t, testUndoUpgrade, framework.LastRelease, framework.OlderFormat)
+}
 
 func testUndoUpgrade(t *testing.T, previous string) {
 	c := startScraping(t, previous, "--storage.freeze-samples=1000", "--raft.snapshot-entries=100",
 		"--raft.trailing-log-bytes=1B", "--raft.log-segment-bytes=128KB")
+	level := releaseLevel(t, c)
 	nodes, written := harness.Clients(t, c.Nodes), ledger.New("undo")
 	writers := written.StartWriters(ledger.Load{Targets: nodes, Writers: 4, Series: 5, Samples: 1, Interval: 40 * time.Millisecond, Extras: true})
 	defer writers.Stop()
@@ -50,17 +55,17 @@ func testUndoUpgrade(t *testing.T, previous string) {
 	current := os.Getenv("DEUCALION_BIN")
 	repeatPeerFlag(t, c.Nodes[2])
 	rollOut(current, c.Nodes...)
-	awaitHeld(t, c)
+	awaitUndoable(t, c, level)
 	for _, n := range c.Nodes {
 		awaitIncrease(t, n, "deucalion_storage_merges_total")
 		awaitIncrease(t, n, "deucalion_raft_snapshot_index")
 	}
-	useAdminAPI(t, c, previous)
+	useAdminAPI(t, c, previous, level)
 	during := survive(t, c)
 	start(t, c.Nodes[0], c.Nodes[1])
 	awaitIncrease(t, c.Nodes[2], "deucalion_raft_snapshot_index")
 	awaitMerged(t, c, during)
-	awaitHeld(t, c)
+	awaitUndoable(t, c, level)
 
 	// The first node misses so much that the release must install a snapshot of the new version.
 	require.NoError(t, c.Nodes[0].Stop())
@@ -87,8 +92,14 @@ func testUndoUpgrade(t *testing.T, previous string) {
 
 	wentBack := time.Now()
 	rollOut(current, c.Nodes...)
-	require.Greater(t, awaitHeld(t, c), wentBack.Add(defaultUndoWindow), "the window must start anew")
-	require.Contains(t, confirmUpgrade(t, c), "upgrade confirmed")
+	until := awaitUndoable(t, c, level)
+	confirmation := confirmUpgrade(t, c)
+	if level < entry.Level {
+		require.Greater(t, until, wentBack.Add(defaultUndoWindow), "the window must start anew")
+		require.Contains(t, confirmation, "upgrade confirmed")
+	} else {
+		require.Contains(t, confirmation, "nothing to confirm")
+	}
 	awaitIncrease(t, c.Nodes[0], "deucalion_raft_snapshot_index")
 	check()
 }
@@ -98,10 +109,11 @@ func testUndoUpgrade(t *testing.T, previous string) {
 func TestUndoUpgradeDuringOutage(t *testing.T) {
 	fromReleases(t, func(t *testing.T, previous string) {
 		c := startScraping(t, previous)
+		level := releaseLevel(t, c)
 		for _, n := range c.Nodes {
 			harness.Upgrade(t, n)
 		}
-		awaitHeld(t, c)
+		awaitUndoable(t, c, level)
 		island := c.Nodes[2]
 		for _, n := range c.Nodes {
 			require.NoError(t, n.Stop())
@@ -117,7 +129,7 @@ func TestUndoUpgradeDuringOutage(t *testing.T) {
 		}
 		start(t, c.Nodes...)
 		awaitMerged(t, c, during)
-	}, framework.LastRelease)
+	}, framework.LastRelease, framework.OlderFormat)
 }
 
 const defaultUndoWindow = 7 * 24 * time.Hour
@@ -155,19 +167,35 @@ func confirmUpgrade(t *testing.T, c *local.Cluster) string {
 	return out
 }
 
-// awaitHeld waits until all nodes report that they keep the level of the last release, and returns
-// until when.
-func awaitHeld(t *testing.T, c *local.Cluster) (until time.Time) {
+// releaseLevel returns the level of the release that all nodes run, once the cluster uses it.
+func releaseLevel(t *testing.T, c *local.Cluster) uint32 {
 	t.Helper()
+	var status api.ClusterStatus
+	require.NoError(t, harness.Clients(t, c.Nodes)[0].Data(t.Context(), "/api/v1/cluster", nil, &status))
+	i := slices.IndexFunc(status.Nodes, func(n peers.Status) bool { return n.ID == c.Nodes[0].Name })
+	require.GreaterOrEqual(t, i, 0)
+	harness.AwaitLevel(t, status.Nodes[i].Level, c.Nodes...)
+	return status.Nodes[i].Level
+}
+
+// awaitUndoable checks that all nodes keep the level of the release that they ran before. If this
+// version has a higher one, it waits until they report the hold, and returns its end.
+func awaitUndoable(t *testing.T, c *local.Cluster, level uint32) (until time.Time) {
+	t.Helper()
+	wantHold := level < entry.Level
 	for _, cl := range harness.Clients(t, c.Nodes) {
-		harness.Await(t, deadline, "the level to be held", func(ctx context.Context) error {
+		harness.Await(t, deadline, "the upgrade to be undoable", func(ctx context.Context) error {
 			var status api.ClusterStatus
 			err := cl.Data(ctx, "/api/v1/cluster", nil, &status)
-			if err != nil || status.HeldUpgrade == nil {
+			if err != nil || wantHold && status.HeldUpgrade == nil {
 				return fmt.Errorf("%w: level %d, error %v", errNotYet, status.Level, err)
 			}
-			require.EqualValues(t, entry.LevelPreviousRelease, status.Level)
-			until = status.HeldUpgrade.Until
+			require.Equal(t, level, status.Level)
+			if wantHold {
+				until = status.HeldUpgrade.Until
+			} else {
+				require.Nil(t, status.HeldUpgrade)
+			}
 			return nil
 		})
 	}
@@ -186,7 +214,7 @@ func awaitIncrease(t *testing.T, n *local.Server, metric string) {
 }
 
 // useAdminAPI deletes a series, and takes a user snapshot and a backup.
-func useAdminAPI(t *testing.T, c *local.Cluster, previous string) {
+func useAdminAPI(t *testing.T, c *local.Cluster, previous string, level uint32) {
 	cl := harness.Clients(t, c.Nodes)[0]
 	row := prompb.TimeSeries{Labels: client.Labels("__name__", "deleted"), Samples: []prompb.Sample{{Timestamp: time.Now().UnixMilli(), Value: 1}}}
 	require.NoError(t, cl.Write(t.Context(), []prompb.TimeSeries{row}))
@@ -194,7 +222,8 @@ func useAdminAPI(t *testing.T, c *local.Cluster, previous string) {
 	resp, err := cl.Post(t.Context(), "/api/v1/admin/tsdb/clean_tombstones", nil)
 	require.NoError(t, err)
 	require.NoError(t, resp.Err())
-	require.Contains(t, resp.Header.Get("X-Deucalion-Warning"), "run deucalion confirm-upgrade")
+	warning := resp.Header.Get("X-Deucalion-Warning")
+	require.Equal(t, level < entry.LevelErasure, strings.Contains(warning, "run deucalion confirm-upgrade"), warning)
 	_, err = cl.Snapshot(t.Context())
 	require.NoError(t, err)
 

@@ -49,9 +49,9 @@ type Facts struct {
 }
 
 // Applies reports whether a cluster at the given level keeps it although its members support more.
-// Below entry.LevelPreviousRelease there is no way back to protect, and a new cluster has no level.
+// Below entry.LevelOldestHeld there is no way back to protect, and a new cluster has no level.
 func Applies(level uint32, m Members) bool {
-	return level >= entry.LevelPreviousRelease && m.Level > level
+	return level >= entry.LevelOldestHeld && m.Level > level
 }
 
 // Next returns the record that should replace r.

@@ -12,6 +12,22 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
+func TestApplies(t *testing.T) {
+	const next = entry.LevelPreviousRelease + 1
+	for name, test := range map[string]struct {
+		level, supported uint32
+		want             bool
+	}{
+		"a new level after the last release": {entry.LevelPreviousRelease, next, true},
+		"no new level":                       {entry.LevelPreviousRelease, entry.LevelPreviousRelease, false},
+		"from 0.6.0":                         {16, entry.Level, true},
+		"from 0.5.0":                         {15, entry.Level, false},
+		"a new cluster":                      {0, entry.Level, false},
+	} {
+		require.Equal(t, test.want, Applies(test.level, Members{Level: test.supported}), name)
+	}
+}
+
 func TestElapsedTime(t *testing.T) {
 	const level, day = entry.LevelPreviousRelease, 24 * time.Hour
 	updated := time.UnixMilli(1e12)

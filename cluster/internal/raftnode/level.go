@@ -124,7 +124,7 @@ func (l *Levels) Require(need uint32) error {
 		return nil
 	}
 	reasons := l.Obstacles(need, l.Live)
-	needsConfirmation := have >= entry.LevelPreviousRelease
+	needsConfirmation := have >= entry.LevelOldestHeld
 	switch {
 	case needsConfirmation && reasons == nil:
 		reasons = []string{"the level is held so that the upgrade can be undone; run deucalion confirm-upgrade to raise it"}

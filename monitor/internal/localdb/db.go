@@ -130,8 +130,8 @@ func (db *DB) Save() error {
 // Close drops the memory tier. All appenders and queriers must have been closed.
 func (db *DB) Close() error {
 	err := closeEach(db.all())
-	// The next process may be of the previous release, which would delete the spilled blocks unread.
-	mayBeDowngraded := db.opts.FSM.Settings().MinVersion == entry.LevelPreviousRelease
+	// The next process may be of 0.6.0, which would delete the spilled blocks unread.
+	mayBeDowngraded := db.opts.FSM.Settings().MinVersion == entry.LevelOldestHeld
 	if mayBeDowngraded && db.disk.Load() != nil {
 		err = errors.Join(err, adoptSpilled(db.samplesDir()))
 	}

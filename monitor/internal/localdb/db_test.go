@@ -193,10 +193,10 @@ func TestDeleteKeepsSpilledSamples(t *testing.T) {
 	require.Equal(t, map[string][]int64{"a": times}, d.stored())
 }
 
-// The previous release knows only the directory samples.
+// 0.6.0 knows only the directory samples.
 func TestShutdownLeavesSpillReadableAfterDowngrade(t *testing.T) {
 	d := newTestDB(t, testMinFree-1)
-	_, err := d.log.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelPreviousRelease}))
+	_, err := d.log.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelOldestHeld}))
 	require.NoError(t, err)
 	times := d.scrapeHours(5)
 	require.NoError(t, d.stop())

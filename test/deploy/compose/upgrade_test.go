@@ -19,9 +19,9 @@ import (
 	"github.com/deucaliondb/deucalion/test/framework/harness"
 )
 
-// TestContainerUpgrade follows docs/how-to/docker-compose.md from the previous release: it moves
-// the volumes to a project with the current files and another name, and then replaces the image
-// of one node at a time. Finally, it returns to the Compose file of the previous release.
+// TestContainerUpgrade follows docs/how-to/docker-compose.md from 0.6.0, the last release whose
+// volumes have no owner: it moves them to a project with the current files and another name, and then
+// replaces the image of one node at a time. Finally, it returns to the Compose file of 0.6.0.
 func TestContainerUpgrade(t *testing.T) {
 	requireEngine(t)
 	previous := previousTree(t)
@@ -71,7 +71,7 @@ func TestContainerUpgrade(t *testing.T) {
 // imageBinary is the path of the server in a tree.
 const imageBinary = "bin/image/root/bin/deucalion"
 
-// previousTree returns a directory with the files of the last release. Its image root is this
+// previousTree returns a directory with the files of 0.6.0. Its image root is this
 // tree's with the release's binary, which saves another build of the server.
 func previousTree(t *testing.T) string {
 	t.Helper()
@@ -79,9 +79,9 @@ func previousTree(t *testing.T) string {
 	require.NoError(t, err)
 	tree := filepath.Join(t.TempDir(), "previous")
 	for _, command := range [][]string{
-		{"test/tools/scripts/checkout.sh", framework.LastRelease, tree},
+		{"test/tools/scripts/checkout.sh", framework.Release06, tree},
 		{"cp", "-a", filepath.Join(current, "bin"), tree},
-		{"cp", harness.Build(t, framework.Release(framework.LastRelease)), filepath.Join(tree, imageBinary)},
+		{"cp", harness.Build(t, framework.Release(framework.Release06)), filepath.Join(tree, imageBinary)},
 	} {
 		_, err := output(t.Context(), root, nil, command[0], command[1:]...)
 		require.NoError(t, err)

@@ -51,7 +51,11 @@ func importImages() (err error) {
 		return err
 	}
 	version = strings.TrimSpace(string(text))
-	for tag, p := range map[string]framework.Program{version: framework.Server, "released": framework.Release(framework.LastRelease)} {
+	images := map[string]framework.Program{version: framework.Server}
+	for _, commit := range []string{framework.LastRelease, framework.Release06} {
+		images["released-"+commit] = framework.Release(commit)
+	}
+	for tag, p := range images {
 		bin, err := p.WithKubernetes().Build(context.Background())
 		if err != nil {
 			return err

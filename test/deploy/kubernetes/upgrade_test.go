@@ -89,21 +89,21 @@ func (s *site) breakPod(i int) {
 	s.awaitOutput("kubectl get "+pod+" -o jsonpath={..restartCount},{..ready}", "^[1-9].*false")
 }
 
-// installReleasedChart installs the chart of a commit with the binary of the last release. It returns
+// installReleasedChart installs the chart of one release with the binary of a release. It returns
 // the command that upgrades both.
-func (s *site) installReleasedChart(commit string, flags ...string) (upgrade string) {
+func (s *site) installReleasedChart(chart, binary string, flags ...string) (upgrade string) {
 	s.t.Helper()
 	s.write("prometheus.yml", fmt.Sprintf("rule_files: [rules.yml]\nalerting: {alertmanagers: [{static_configs: [{targets: [%q]}]}]}", s.alertAddress))
-	s.run(`git -C "$ROOT" archive ` + commit + ` deploy/helm | tar -x
+	s.run(`git -C "$ROOT" archive ` + chart + ` deploy/helm | tar -x
 		grep -v alertmanagers base.yaml >old.yaml
-		helm install deucalion deploy/helm --values old.yaml --set image.tag=released --set-file config=prometheus.yml ` + strings.Join(flags, " "))
+		helm install deucalion deploy/helm --values old.yaml --set image.tag=released-` + binary + ` --set-file config=prometheus.yml ` + strings.Join(flags, " "))
 	s.awaitRollout()
 	return `helm upgrade deucalion "$CHART" --reuse-values --set image.tag=`
 }
 
 func TestUpgradeFromReleasedChart(t *testing.T) {
 	s := newSite(t)
-	upgrade := s.installReleasedChart(framework.LastRelease)
+	upgrade := s.installReleasedChart(framework.LastRelease, framework.LastRelease)
 	s.withoutOutage(func() {
 		require.NotContains(t, s.run(upgrade), "WARNING")
 		s.awaitRollout()
@@ -113,11 +113,11 @@ func TestUpgradeFromReleasedChart(t *testing.T) {
 
 const readKey = `kubectl get secret deucalion -o jsonpath='{.data.cluster\.key}' | base64 -d`
 
-// The released chart copied the key into each upgraded release. Without server-side apply, as in
+// The chart of 0.6.0 copied the key into each upgraded release. Without server-side apply, as in
 // Helm 3, the next upgrade removes that copy from the Secret.
 func TestRollbackKeepsRotatedKey(t *testing.T) {
 	s := newSite(t)
-	upgrade := s.installReleasedChart(framework.LastRelease, "--server-side=false")
+	upgrade := s.installReleasedChart(framework.Release06, framework.Release06, "--server-side=false")
 	const manifest = "helm get manifest deucalion"
 	first := s.run(readKey)
 	s.run("helm upgrade deucalion deploy/helm --reuse-values")
@@ -141,7 +141,7 @@ func TestRollbackKeepsRotatedKey(t *testing.T) {
 // The new pods start with empty volumes just after Helm has removed the key from the Secret.
 func TestUpgradeWithScaleUpKeepsKey(t *testing.T) {
 	s := newSite(t)
-	upgrade := s.installReleasedChart(framework.LastRelease, "--server-side=false", "--set replicas=1")
+	upgrade := s.installReleasedChart(framework.Release06, framework.Release06, "--server-side=false", "--set replicas=1")
 	s.store("before")
 	first := s.run(readKey)
 	s.run("helm upgrade deucalion deploy/helm --reuse-values")
@@ -154,7 +154,7 @@ func TestUpgradeWithScaleUpKeepsKey(t *testing.T) {
 func TestUpgradeFromChartWithoutInstanceLabel(t *testing.T) {
 	const release05 = "92089f36"
 	s := newSite(t)
-	upgrade := s.installReleasedChart(release05)
+	upgrade := s.installReleasedChart(release05, framework.Release06)
 	const selector = "kubectl get service deucalion -o jsonpath={.spec.selector}"
 	const policySelector = "kubectl get networkpolicy deucalion -o jsonpath={.spec.podSelector}"
 	s.withoutOutage(func() {

@@ -20,7 +20,7 @@ import (
 // TestRevertUpgrade reverts an upgrade before and after the log format level rises.
 func TestRevertUpgrade(t *testing.T) {
 	s := newSite(t)
-	recoveryRow(t, "An upgrade must be reverted").says("you can downgrade only until then", "backup from before the upgrade")
+	recoveryRow(t, "An upgrade must be reverted").says("until the level has risen", "you can downgrade only until then", "backup from before the upgrade")
 	current, previous := s.bin, harness.Build(t, framework.Release(framework.OlderFormat))
 	install := func(bin string, n *node) {
 		s.stop(n)
@@ -45,6 +45,9 @@ func TestRevertUpgrade(t *testing.T) {
 	s.requireSamples(nodes...)
 
 	rollOut(current, nodes...)
+	s.bin = current
+	s.run("confirm-upgrade", nodes[0].url())
+	s.bin = previous
 	harness.AwaitLevel(t, entry.Level, nodes[0].Server)
 	s.requireSamples(nodes...)
 	install(previous, nodes[0])

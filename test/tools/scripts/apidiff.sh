@@ -15,8 +15,8 @@ cd "$(dirname "$0")/../../.."
 exceptions=test/upgrade/testdata/api-exceptions.txt
 moves=test/upgrade/testdata/api-moves.sed
 additions=test/upgrade/testdata/api-additions.txt
-# These constants hold the newest format version, so they grow with every new format.
-ignored='^\./(fsm/entry\.Level|fsm/snapshot\.Version): value changed '
+# These constants hold format versions, which grow with every new format or release.
+ignored='^\./(fsm/entry\.Level(PreviousRelease)?|fsm/snapshot\.Version): value changed '
 # cluster.Node and fsm.FSM contain locks and must not be copied, so only the methods of their pointer
 # types matter.
 ignored+='|, method set of (Node|FSM): removed$'
