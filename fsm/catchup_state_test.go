@@ -65,6 +65,10 @@ func TestCatchUpDistrustsPositionsOfEarlierReleases(t *testing.T) {
 // Tombstones are no reason to rewrite the kept blocks, unless the other nodes have been asked to.
 func TestCatchUpCleansOnlyAfterACleanup(t *testing.T) {
 	leader, follower, l := leaderAndFollower(t, 3)
+	put(t, leader, l, name("stays"), base, 1)
+	leader.Storage().Freeze()
+	_, err := leader.Storage().FlushOne()
+	require.NoError(t, err)
 	l.apply(t, entry.EncodeSettings(entry.Settings{ClusterID: "c"}))
 	l.apply(t, entry.EncodeClean("before"))
 	require.NoError(t, waitTask(t, leader, "before"))

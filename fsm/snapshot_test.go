@@ -150,7 +150,15 @@ func TestSnapshotGoldenState(t *testing.T) {
 
 	b, err = os.ReadFile(filepath.Join(persist(t, newFSM(t, "")), snapshot.ManifestName))
 	require.NoError(t, err)
-	golden(t, "manifest-empty", b)
+	golden(t, "manifest-empty-catch-up", b)
+
+	// Earlier releases wrote the same manifest, without the state for a catch-up.
+	m, err := snapshot.ParseManifest(b)
+	require.NoError(t, err)
+	m.CatchUp = nil
+	earlier, err := snapshot.ParseManifest(readGolden(t, "manifest-empty"))
+	require.NoError(t, err)
+	require.Equal(t, m, earlier)
 }
 
 // corruptCopy returns a copy of a snapshot in which change has modified one file. If change returns
