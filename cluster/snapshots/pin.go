@@ -107,7 +107,7 @@ func (s *Store) pin(id string) (x *storedSnapshot, unpin func() error, err error
 	switch {
 	case i >= 0:
 		x = s.retained[i]
-	case s.offered != nil && s.offered.Raft.ID == id && s.offered.pins > 0:
+	case s.offered != nil && s.offered.Raft.ID == id && s.offered.leased:
 		x = s.offered
 	default:
 		return nil, nil, fmt.Errorf("snapshot %s: %w", id, os.ErrNotExist)

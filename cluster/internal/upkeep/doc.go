@@ -14,7 +14,7 @@
 //     compaction of the log. Package raftlog makes exceptions for conflicting and for corrupt
 //     entries.
 //   - While the disk has space, the log also covers an hour of a member's absence, and the download of
-//     a snapshot. An erasure overrides that for a member that is down.
+//     a snapshot. For a member that is down, an erasure and the removal of an import override that.
 //   - Nothing is released early, for disk space or for an erasure, while the FSM has failed or has
 //     found corruption, because it may be the only intact copy. Regular snapshots continue until
 //     the FSM fails.

@@ -130,12 +130,6 @@ func (l *Log) truncateBefore(index uint64) (bool, error) {
 	return first == 0 || first >= index, err
 }
 
-// isKeptForMember reports whether another member would need a snapshot without the entry at index.
-func (l *Log) isKeptForMember(index uint64) bool {
-	first, _, err := raftlog.Bounds(l.stores.Log)
-	return err == nil && index >= first && l.neededByMembers(first, index-1) != nothing
-}
-
 // Offers returns the snapshot store for Raft.
 func (l *Log) Offers() raft.SnapshotStore { return offers{l.snapshots, l} }
 

@@ -275,9 +275,6 @@ func (r *reclaimer) neededByPeer(index uint64) bool {
 	if r.lowLongerThan(maxImportWait) {
 		return false
 	}
-	if !r.isLow() && r.log.isKeptForMember(index) {
-		return true
-	}
 	return slices.ContainsFunc(r.raft.OtherMembers(), func(id string) bool {
 		report, _ := r.peers.Get(id)
 		alive := r.peers.Liveness(id).Alive()
