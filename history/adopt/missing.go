@@ -87,7 +87,8 @@ func (mg *Migrator) rangeOf(name, reason string) missingRange {
 	m := missingRange{reason, math.MinInt64, mg.watcher.changedAt.UnixMilli()}
 	if name == walName {
 		// The end stays open, because a corrupt log loses the samples after its record.
-		if r := mg.state.Sources[name]; r != nil && r.MinTime <= r.MaxTime {
+		r := mg.state.Sources[name]
+		if r != nil && r.MinTime <= r.MaxTime {
 			m.From = r.MinTime
 		}
 		return m

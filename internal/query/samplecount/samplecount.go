@@ -135,7 +135,8 @@ func (c *cursor) missing(want chunks.Meta, from int64) (n uint64, err error) {
 // eachSeries calls f for each series of the block in dir, in the order of their labels.
 func eachSeries(ctx context.Context, dir string, mint, maxt int64, f func(labels.Labels, chunks.Iterator) error) (err error) {
 	defer func() {
-		if r := recover(); r != nil { // TSDB panics on some corrupt files, but a panic proves no corruption.
+		r := recover()
+		if r != nil { // TSDB panics on some corrupt files, but a panic proves no corruption.
 			err = fmt.Errorf("panic while reading the block: %v", r)
 		}
 	}()
