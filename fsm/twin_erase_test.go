@@ -28,6 +28,7 @@ func TestTwinErasure(t *testing.T) {
 	for _, seed := range testseed.List(t, runs) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := newTwin(t, seed)
+			w.startAbsentees(seed)
 			w.level, w.events, w.model.events = entry.LevelLabelSegments, events, events
 			w.run(entries)
 		})

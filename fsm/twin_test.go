@@ -40,7 +40,8 @@ const twinLevel = entry.LevelFamilies - 1
 // TestTwin is a model-based test. It applies the same random log to a simple model and to several
 // state machines, which freeze, flush, compact, clean up tombstones, crash, restart and install
 // each other's snapshots at different times. Some are queried concurrently. The results of all
-// entries and the stored data must always be equal.
+// entries and the stored data must always be equal. Further state machines miss parts of the log,
+// and catch up from the others and from each other.
 //
 // To run it for longer, or to reproduce a failure:
 //
@@ -58,6 +59,7 @@ func TestTwin(t *testing.T) {
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := newTwin(t, seed)
+			w.startAbsentees(seed)
 			t.Cleanup(func() {
 				if t.Failed() { // The generated entries do not depend on the length of the run.
 					t.Logf("To reproduce: DEUCALION_SEED=%d DEUCALION_TWIN_ENTRIES=%d go test ./fsm -run '^TestTwin$'", seed,
@@ -93,6 +95,8 @@ var rareEvents = []string{
 	"several snapshots installed",
 	"older snapshot restored",
 	"own blocks kept",
+	"snapshot right after a catch-up",
+	"catch-up from a replica that has caught up",
 	"stale marker of another owner rejected",
 	"entry with an expired fencing term",
 	"blocks imported",
@@ -200,6 +204,10 @@ type twin struct {
 	imports  importFiles
 	watchers []*watcher
 
+	// absentees lag behind the log, so they are not among the replicas. See twin_absence_test.go.
+	absentees  []*replica
+	absenceRNG *rand.Rand
+
 	gracePeriods bool // Whether changes of the retention policy have them.
 	recordsTimes bool // Whether the retention entries are those of entry.LevelUndoWindow.
 }
@@ -222,7 +230,7 @@ func newTwin(t *testing.T, seed uint64) *twin {
 		for _, x := range w.watchers {
 			x.stop()
 		}
-		for _, r := range w.replicas {
+		for _, r := range slices.Concat(w.replicas, w.absentees) {
 			if r.taken != nil {
 				r.taken.Release()
 			}
@@ -262,6 +270,7 @@ func (w *twin) run(entries int) {
 		for _, r := range w.replicas {
 			w.disturb(r)
 		}
+		w.stepAbsentees()
 		for _, x := range w.watchers {
 			require.NoError(w, x.err(), "%s: concurrent query failed", x.r.name)
 		}
@@ -430,7 +439,7 @@ func (w *twin) checkInstalled(r *replica, s snap) {
 	const mint, maxt = -1 << 50, 1 << 50
 	got, err := querySamples(w.Context(), r.f, mint, maxt, false)
 	require.NoError(w, err)
-	require.NoError(w, w.model.check(got, mint, maxt, int64(s.index), int64(s.index)))
+	require.NoError(w, w.model.check(got, mint, maxt, int64(s.index), int64(s.index)), "%s at index %d", r.name, s.index)
 }
 
 // assemble rebuilds the snapshot s from its blocks and those of r's newest snapshot that is not
