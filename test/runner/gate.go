@@ -82,7 +82,7 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 			"TestKeptFiles.*|TestDeleteDuringImport|TestBlocksAddedToRunningNode|TestIslandIsDownDuringDelete|" +
 			"TestSmallSiteRejoins|TestColdStart.*|TestOverloadKeepsTheLeader|TestQueriesWarnOfAbsentIsland|TestFleetOutageOfRack",
 	},
-	{name: "walk", packages: simulation, only: "TestRandomWalk", short: true, build: simulationBuild, load: core},
+	{name: "walk", packages: simulation, only: "TestRandomWalk.*", short: true, build: simulationBuild, load: core},
 	chart,
 	goInstall,
 	{

@@ -54,11 +54,12 @@ var groups = []group{
 		},
 	}},
 	{"test-simulation", "scenarios of a whole cluster in simulated time", []job{
-		simulated("scenarios", "", "TestLives|TestOutages|TestRandomWalk|TestAgeing.*|"+fleetScenarios+"|"+storageScenarios),
+		simulated("scenarios", "", "TestLives|TestOutages|TestRandomWalk.*|TestAgeing.*|"+fleetScenarios+"|"+storageScenarios),
 		simulated("fleet-scenarios", fleetScenarios, ""),
 		simulated("storage-scenarios", storageScenarios, ""),
 		simulated("lives", "TestLives|TestOutages", ""),
 		simulated("walk", "TestRandomWalk", ""),
+		simulated("walk-absences", "TestRandomWalkOfAbsences", ""),
 		simulated("ageing", "TestAgeing|TestAgeingClock", ""),
 		simulated("ageing-tiny", "TestAgeingTinyServer", ""),
 	}},

@@ -62,10 +62,15 @@ func skipTo(end time.Time) {
 // idleUntil skips the time until end. It stands in for the leader's heartbeats to the outage
 // record, which would otherwise list the skip as a quorum loss. The caller must commit next.
 func (w *world) idleUntil(end time.Time) {
+	running := slices.IndexFunc(w.machines, func(m *machine) bool { return m.running.Load() != nil })
+	w.idleThrough(w.machines[running].running.Load(), end)
+}
+
+// idleThrough is like idleUntil, and sends the heartbeat through p.
+func (w *world) idleThrough(p *process, end time.Time) {
 	var heartbeat kv.Changes
 	kv.BindJSON[map[string]time.Time](kv.IslandRecord).Set(&heartbeat, map[string]time.Time{"alive": end})
-	running := slices.IndexFunc(w.machines, func(m *machine) bool { return m.running.Load() != nil })
-	node := w.machines[running].running.Load().cluster
+	node := p.cluster
 	ctx, cancel := context.WithTimeout(w.Context(), time.Minute)
 	err := node.Put(ctx, node.CurrentTerm(), heartbeat)
 	cancel()

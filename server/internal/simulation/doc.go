@@ -83,8 +83,12 @@
 //     Prometheus that is reloaded once.
 //   - The TestBucket tests are fixed scenarios for lost objects, expiry and the grace period.
 //   - TestRandomWalk takes random steps on three nodes, with and without a bucket: writes, imports,
-//     deletes, cleanups, user snapshots, retention changes, backups, restores, crashes and outages.
+//     deletes, cleanups, user snapshots, retention changes, backups, restores, crashes and absences.
 //     After each, it compares every node with a model. Prometheus's TSDB reads the snapshots.
+//   - TestRandomWalkOfAbsences takes mostly the steps of absences, on five nodes. Up to two at a time
+//     are paused, partitioned or down, or lose their log or disk. They load snapshots slowly, are
+//     interrupted, and often become the leader. A node must have every acknowledged sample as soon as
+//     it is ready. In both walks, a digest mismatch or a repair without injected corruption fails.
 //   - TestAgeing runs a steady load for two years on small disks, skipping the idle time, and compares
 //     the costs of the second month and the last. It measures its process, so it must run alone. It
 //     ends with a backup, and a restore into an empty cluster.

@@ -107,25 +107,6 @@ func (r *walk) restartNodes() bool {
 	return true
 }
 
-// outage takes some steps while a node is down. The node then catches up from the log or, if that
-// has been truncated, from a snapshot.
-func (r *walk) outage() bool {
-	const failover = 10 * time.Second
-	const entriesToTruncate = 320 // Raft keeps 256 entries before its latest snapshot.
-	m := pick(r.random, r.machines...)
-	r.announce("take %s down", m.id)
-	m.kill(false)
-	time.Sleep(failover)
-	r.takeSteps(1+r.random.IntN(5), r.dataSteps())
-	for range pick(r.random, 0, entriesToTruncate) {
-		r.send(r.generate([]int{clockSeries}, r.model.newest, r.model.newest, walkInterval))
-	}
-	time.Sleep(awakeTime)
-	r.announce("start %s", m.id)
-	r.awaitHealthy()
-	return true
-}
-
 // crashDuringCall kills a node while an admin call is under way. The call is repeated if it fails.
 func (r *walk) crashDuringCall() bool {
 	m := pick(r.random, r.machines...)

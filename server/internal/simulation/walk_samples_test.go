@@ -72,7 +72,7 @@ func (r *walk) writeFor(d time.Duration) {
 	r.killed.Wait()
 	end := time.Now().Truncate(walkInterval).Add(d)
 	series := append(r.someSeries(walkSeries, walkSeries), clockSeries)
-	r.idleUntil(end)
+	r.idleThrough(r.runningNodes()[0], end)
 	r.announce("write %s of the series %v", d, series)
 	r.model.newest = end.UnixMilli()
 	for t := end.Add(walkInterval - d).UnixMilli(); t <= r.model.newest; t += walkInterval.Milliseconds() {
@@ -88,6 +88,12 @@ func (r *walk) writeLate() bool {
 	r.announce("write the last %s of the series %v again", age, series)
 	r.send(r.generate(series, r.model.newest-age.Milliseconds(), r.model.newest, pick(r.random, walkInterval/2, time.Hour)))
 	return true
+}
+
+// writeFew adds a few samples that are up to a minute older than age, without skipping any time.
+func (r *walk) writeFew(age time.Duration) {
+	t := r.model.newest - 1 - (age + upTo(r.random, time.Minute)).Milliseconds()
+	r.send(r.generate(r.someSeries(walkSeries, 2), t, t, walkInterval))
 }
 
 func (r *walk) send(samples points) {

@@ -12,6 +12,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -21,6 +22,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/thanos-io/objstore"
 
+	"github.com/deucaliondb/deucalion/cluster/digest"
+	"github.com/deucaliondb/deucalion/cluster/raftlog"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
@@ -41,8 +44,8 @@ const (
 )
 
 // TestRandomWalk runs random writes, imports, deletes, cleanups, snapshots, retention changes,
-// backups, restores and restarts, one at a time. After each step, every node must return exactly
-// the samples of walkModel. So must Prometheus's TSDB, from each node's copy of a snapshot.
+// backups, restores, restarts and absences, one at a time. After each step, every node must return
+// exactly the samples of walkModel. So must Prometheus's TSDB, from each node's copy of a snapshot.
 func TestRandomWalk(t *testing.T) {
 	rounds := walkRounds
 	if testing.Short() {
@@ -57,7 +60,7 @@ func TestRandomWalk(t *testing.T) {
 	}
 }
 
-// walk is one run of TestRandomWalk.
+// walk is one run of TestRandomWalk or TestRandomWalkOfAbsences.
 type walk struct {
 	*world
 	model  *walkModel
@@ -66,6 +69,15 @@ type walk struct {
 
 	// victim is a machine that is about to be killed, or nil. Calls avoid it, and may be retried.
 	victim *machine
+	// absent has the machines that have left and are not ready again yet. Calls and checks avoid them.
+	absent []*absence
+	// loads holds the *snapshotLoads of each machine.
+	loads sync.Map
+	// corruptLogs has the latest incarnation of each machine that was given a corrupt log.
+	corruptLogs map[*machine]int
+	// catchUps counts the returns that needed a snapshot, by the kinds in walk_absences_test.go.
+	catchUps     map[string]int
+	caughtUpLast string // ID of the node with the latest such return
 	// localFrom is the time from which the nodes have all samples. Older ones may be in the bucket.
 	localFrom  int64
 	snapshots  []walkSnapshot
@@ -79,7 +91,7 @@ type walkStep func() bool
 func newWalk(w *world, withBucket bool) *walk {
 	r := &walk{
 		world: w, random: w.rng(11, 0), localFrom: math.MinInt64, repository: objstore.NewInMemBucket(),
-		usual: retentionSettings{local: 6*day + betweenSamples},
+		usual: retentionSettings{local: 6*day + betweenSamples}, catchUps: map[string]int{}, corruptLogs: map[*machine]int{},
 	}
 	if withBucket {
 		// The model cannot predict when whole blocks expire, so no walk reaches the bucket's limit.
@@ -89,9 +101,12 @@ func newWalk(w *world, withBucket bool) *walk {
 	r.usual.policy = parsePolicy(w, "rules: []")
 	r.model = newWalkModel(r.usual)
 	w.config = "global: {external_labels: {cluster: sim}}"
-	w.editOptions = func(_ *process, o *nodeOptions) {
+	w.editOptions = func(p *process, o *nodeOptions) {
 		o.storage.FreezeSamples = 200
-		o.replication.Cluster.SnapshotEntries = 50
+		o.replication.Cluster.SnapshotEntries = 75
+		// Otherwise most catch-ups would be followed by a snapshot, because the walk skips hours.
+		o.replication.Cluster.SnapshotAge = 2 * day
+		o.replication.Cluster.Hooks.BeforeRestore = func() { r.loadsOf(p.m).begin(p) }
 		settings := o.replication.Cluster.Settings
 		o.replication.Cluster.Settings = func() entry.Settings {
 			s := settings()
@@ -109,7 +124,7 @@ func (r *walk) run(rounds int) {
 	r.backUp()
 	round := slices.Concat(
 		r.dataSteps(), times(4, r.changeRetention), times(3, r.restore), times(3, r.restartNodes),
-		times(2, r.crashDuringCall), times(1, r.outage), times(1, r.pause), times(1, r.restoreIntoNewCluster),
+		times(2, r.crashDuringCall), times(1, r.someAbsences), times(1, r.pause), times(1, r.restoreIntoNewCluster),
 	)
 	for range rounds {
 		r.takeSteps(len(round), round)
@@ -134,13 +149,17 @@ func times(n int, step walkStep) []walkStep { return slices.Repeat([]walkStep{st
 // takeSteps takes n of the steps in random order, and checks the cluster after each.
 func (r *walk) takeSteps(n int, steps []walkStep) {
 	for _, i := range r.random.Perm(len(steps))[:n] {
-		if time.Since(time.UnixMilli(r.model.newest)) > maxClockDrift {
-			r.writeFor(walkInterval)
-			r.check()
-		}
-		if steps[i]() {
-			r.check()
-		}
+		r.take(steps[i])
+	}
+}
+
+func (r *walk) take(step walkStep) {
+	if time.Since(time.UnixMilli(r.model.newest)) > maxClockDrift {
+		r.writeFor(walkInterval)
+		r.check()
+	}
+	if step() {
+		r.check()
 	}
 }
 
@@ -155,7 +174,7 @@ func (r *walk) announce(format string, args ...any) {
 func (r *walk) runningNodes() (nodes []*process) {
 	for _, m := range r.machines {
 		p := m.running.Load()
-		if p != nil && m != r.victim {
+		if p != nil && m != r.victim && !r.isAbsent(m) {
 			nodes = append(nodes, p)
 		}
 	}
@@ -187,20 +206,48 @@ func (r *walk) check() {
 	}
 	deadline := time.Now().Add(retentionInterval + retentionDelay)
 	for _, p := range r.runningNodes() {
-		require.NoError(r, p.m.fatalError(), p.m.id)
+		r.checkIntact(p)
 		got, err := r.checkNode(p)
 		for errors.Is(err, errNotHiddenYet) && time.Now().Before(deadline) {
 			time.Sleep(time.Second)
 			got, err = r.checkNode(p)
 		}
 		require.NoError(r, err, p.m.id)
-		require.Zero(r, p.metric("deucalion_cluster_digest_mismatch"), p.m.id)
 		if r.bucket == nil {
 			r.model.learn(got)
 		}
 	}
 	if r.Failed() {
 		r.FailNow()
+	}
+}
+
+// checkIntact fails if p has asked for a restart, has heard of a failed consistency check, or has
+// repaired anything but a log that the walk has corrupted. A repair could hide lost samples.
+func (r *walk) checkIntact(p *process) {
+	r.Helper()
+	require.NoError(r, p.m.fatalError(), "%s has exited", p.m.id)
+	families, err := p.registry.Gather()
+	require.NoError(r, err)
+	for _, f := range families {
+		for _, m := range f.GetMetric() {
+			var label string
+			if len(m.GetLabel()) > 0 {
+				label = m.GetLabel()[0].GetValue()
+			}
+			var forbidden bool
+			switch f.GetName() {
+			case "deucalion_cluster_digest_mismatch":
+				forbidden = true
+			case "deucalion_cluster_digests_total":
+				forbidden = label == digest.Mismatch || label == digest.Failed
+			case "deucalion_cluster_heals_total":
+				forbidden = label != raftlog.PartLog || p.incarnation != r.corruptLogs[p.m]
+			}
+			if forbidden && m.GetCounter().GetValue()+m.GetGauge().GetValue() != 0 {
+				r.Fatalf("%s reports a mismatch or a repair in %s %s", p.m.id, f.GetName(), label)
+			}
+		}
 	}
 }
 
