@@ -31,6 +31,7 @@ var (
 	// With this seed, fault 1 is a power loss on all machines.
 	powerCuts  = test{pkg: "server/internal/simulation", name: "TestLife", env: "DEUCALION_SEED=5 DEUCALION_SIMULATION_FAULTS=6,1,6,1,6,1"}
 	ownership  = test{pkg: "server/internal/simulation", name: "TestOwnership", env: "DEUCALION_SEED=1"}
+	absences   = test{pkg: "server/internal/simulation", name: "TestRandomWalkOfAbsences", env: "DEUCALION_RUNS=2"}
 	partitions = test{pkg: "test/robustness/fault", name: "TestPartitions", servers: true}
 )
 
@@ -258,6 +259,16 @@ var bugs = []bug{
 		},
 		detectors: []detector{
 			{test{pkg: "fsm", name: "TestCatchUpCleans"}, `Received unexpected error: unknown task`},
+		},
+	},
+	{
+		name:        "stale-position",
+		description: "A node that has installed a snapshot keeps the log position from before its absence.",
+		patches:     []patch{{"storage/store.go", "\ts.pos = pos\n", "\tif !BUG { s.pos = pos }\n"}},
+		detectors: []detector{
+			{twin, `.* is missing .* which existed throughout`},
+			// The consistency check after a catch-up may notice the loss before a read does.
+			{absences, `Received unexpected error: (samples are lost: |.* Messages: \w+ has exited)|\w+ reports a mismatch or a repair`},
 		},
 	},
 	{
