@@ -238,6 +238,7 @@ type computeRequest struct {
 var (
 	errSkipped    = errors.New("this node skipped the digest because it restarted or installed a snapshot")
 	errCatchingUp = errors.New("this node is catching up")
+	errStopping   = errors.New("this node is shutting down")
 )
 
 // compute waits for the local node's result and returns it.
@@ -251,6 +252,10 @@ func (c *Comparer) compute(ctx context.Context, q computeRequest) (fsm.DigestRes
 	res, err := c.FSM.WaitDigest(ctx, q.ID)
 	if errors.Is(err, fsm.ErrUnknownTask) {
 		err = errSkipped
+	}
+	// A shutdown interrupts the digest, which must not count as unreadable data.
+	if res.Err != "" && c.Cluster.Stopping() {
+		return fsm.DigestResult{}, errStopping
 	}
 	return res, err
 }
