@@ -17,6 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
 // fileCopy returns a stopped node with a copy of the data directory of n, and another address.
@@ -222,11 +223,10 @@ func TestMovedClusterIgnoresRetiredMachines(t *testing.T) {
 }
 
 func (n *testNode) crashWithUnlistedBlock() {
-	n.down = true
-	n.Crash()
-	n.fsm.Storage().Freeze()
+	_, err := n.Propose(n.t.Context(), entry.EncodeClean("flush")) // A cleanup freezes the memtable.
+	require.NoError(n.t, err)
 	n.eventually("a block is flushed", func() bool { return len(n.glob("live/*/position-*")) > 0 })
-	require.NoError(n.t, n.fsm.Close())
+	n.crash()
 }
 
 func TestStartKeepsBlocksWithoutReplacement(t *testing.T) {

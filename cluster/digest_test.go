@@ -382,6 +382,7 @@ func TestScheduledDigestHashesOnlyChanges(t *testing.T) {
 
 		nodes[2].stop()
 		n.writeAtHour(12)
+		n.eventually("the sample is applied", func() bool { return n.fsm.MaxTime() == 12*time.Hour.Milliseconds() })
 		n.eventually("the checks count as unfinished", func() bool { return n.metric("deucalion_cluster_digest_unfinished_checks") >= 3 })
 		require.NotZero(t, n.metric("deucalion_cluster_digest_backlog_seconds"))
 		nodes[2].start()
