@@ -196,7 +196,10 @@ func peerNotes(n peers.Status) string {
 }
 
 func catchUpNote(p snapshots.Progress) string {
-	note := "fetching a snapshot from node " + p.Source
+	note := "fetching a snapshot"
+	if p.Source != "" {
+		note += " from node " + p.Source
+	}
 	if p.FetchBytes > 0 {
 		note += fmt.Sprintf(", %s of %s (%d%%)", formatBytes(p.FetchedBytes), formatBytes(p.FetchBytes), 100*p.FetchedBytes/p.FetchBytes)
 	}
