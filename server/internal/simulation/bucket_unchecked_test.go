@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/cluster/digest"
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
@@ -61,6 +62,15 @@ func TestBucketGetsNothingFromUncheckedLeader(t *testing.T) {
 		wrong.start()
 		w.awaitHealthy()
 		w.awaitCatalog("the upload of the orders", func(c catalog.Catalog) bool { return len(c.Blocks) == 1 })
+		// The node has its whole log here, so it repairs itself without a catch-up and its check.
+		w.must(func(ctx context.Context, p *process) error {
+			r, err := p.digests.Digest(ctx, []entry.TimeRange{{Mint: ago(day), Maxt: time.Now().UnixMilli()}})
+			if err == nil {
+				require.Equal(w, digest.Equal, r.Result)
+			}
+			return err
+		})
+		require.Zero(w, wrong.running.Load().metric("deucalion_raft_snapshot_installs_total"))
 		w.compareNodes()
 	})
 }
