@@ -67,7 +67,7 @@ func (r *rack) failDisks(m moment, disks []*disk) {
 		r.shutDown(d)
 	}
 	m.resume()
-	r.awaitExits(len(disks))
+	r.awaitExits(m, len(disks))
 	r.cutPower(m, disks...)
 	// The kernel reports an I/O error on a memory-mapped file as SIGBUS. That is a valid way to exit
 	// here, so keep harness.InspectLog from taking it for a bug.
@@ -90,7 +90,7 @@ func (r *rack) failSyncs(m moment) {
 		restores = append(restores, d.exhaust())
 	}
 	m.resume()
-	r.awaitExits(len(r.Nodes))
+	r.awaitExits(m, len(r.Nodes))
 	for _, restore := range restores {
 		restore()
 	}
@@ -99,16 +99,20 @@ func (r *rack) failSyncs(m moment) {
 }
 
 // awaitExits waits until the given number of nodes has exited, or a majority. Without a quorum, the
-// remaining nodes may have nothing to write.
-func (r *rack) awaitExits(want int) {
-	r.await("the nodes on failed disks to exit", func(context.Context) error {
-		exited := 0
-		for _, n := range r.Nodes {
+// remaining nodes may have nothing to write. A bootstrap needs every node, so there the first exit
+// can have that effect.
+func (r *rack) awaitExits(m moment, want int) {
+	r.await("the nodes on failed disks to exit", func(ctx context.Context) error {
+		exited, ready := 0, false
+		for i, n := range r.Nodes {
 			if !n.Running() {
 				exited++
+			} else if _, err := r.clients[i].Get(ctx, "/-/ready", nil); err == nil {
+				ready = true
 			}
 		}
-		if exited < min(want, len(r.Nodes)/2+1) {
+		bootstrapFailed := m.firstStart && exited > 0 && !ready
+		if exited < min(want, len(r.Nodes)/2+1) && !bootstrapFailed {
 			return errors.New("nodes keep running on failed disks")
 		}
 		return nil

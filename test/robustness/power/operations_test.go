@@ -41,6 +41,7 @@ type moment struct {
 	description string
 	resume      func() // Lets the operation continue.
 	check       func() // An additional check after the restart, or nil.
+	firstStart  bool   // See operation.firstStart.
 }
 
 var (

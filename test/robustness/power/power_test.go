@@ -142,6 +142,7 @@ func (r *rack) round(op operation, f fault) {
 	r.load = r.startLoad()
 	defer r.load.stop()
 	m := op.reach(r)
+	m.firstStart = op.firstStart
 	r.t.Logf("  after %s: %s %s", time.Since(began).Round(time.Millisecond), m.node.Name, m.description)
 	f.inject(r, m)
 	r.start()
