@@ -121,8 +121,8 @@ func New(cfg Config) *Handler {
 //   - 503 if the request is not known to be committed, or was not committed because of clock skew
 //     or because its body did not arrive. The sender should retry.
 //
-// Rejected exemplars cause a 400 only in version 2, because a version 1 sender would conclude that
-// all samples were lost.
+// Rejected exemplars cause a 400 only in version 2, because a version 1 sender need not read the
+// written counts, and may conclude that all samples were lost.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set(headerNode, h.cfg.NodeID)
 	msg, err := h.negotiate(r)

@@ -48,6 +48,7 @@ func TestRejections(t *testing.T) {
 			before := r.dump(t)
 
 			a := r.v1(t, series("good1", at(0, 1)), tc.bad, series("good2", at(0, 1)))
+			require.Equal(t, "2 0 0", written(a))
 			require.Equal(t, 400, a.code)
 			require.Contains(t, strings.SplitN(a.text, "\n", 2)[0], tc.text)
 			require.Contains(t, a.text, "rejected: 1 "+tc.reason+"; written: 2")
@@ -75,6 +76,20 @@ func TestTruncatedRequestWritesNothing(t *testing.T) {
 		}
 	}
 	require.Equal(t, 4, strings.Count(r.dump(t), "\n"), "only the first two series were ever sent in full")
+}
+
+// A labeldrop rule can make two series of a sender equal. Only the second value has failed then.
+func TestV1Counts(t *testing.T) {
+	r := newReceiver(t, nil)
+	good := series("good", at(0, 1))
+	good.Histograms = []prompb.Histogram{prompb.FromIntHistogram(now.UnixMilli()+1, tsdbutil.GenerateTestHistogram(1))}
+	good.Exemplars = []prompb.Exemplar{{Labels: pbLabels("trace", "a"), Timestamp: now.UnixMilli()}}
+	for range 2 { // The second pass is a retry.
+		a := r.v1(t, series("twice", at(0, 1)), series("twice", at(0, 2)), good)
+		require.Equal(t, 400, a.code)
+		require.Equal(t, "2 1 1", written(a))
+	}
+	require.Empty(t, strings.TrimSpace(written(r.v1(t, good))), "a success has no counts, as in Prometheus")
 }
 
 func v2Body(t *testing.T, series ...writev2.TimeSeries) []byte {

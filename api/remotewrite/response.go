@@ -25,10 +25,11 @@ type responder func(w http.ResponseWriter, code int, text string, o fsm.Outcome)
 
 // textResponder returns the responder for remote write. Version 2 requires the written counts in
 // every response. Without them, a sender cannot distinguish a version 2 receiver that wrote nothing
-// from a version 1 receiver that wrote everything.
+// from a version 1 receiver that wrote everything. Version 1 gets them with a 400, because
+// Prometheus would otherwise count all samples of the request as failed.
 func textResponder(v2 bool) responder {
 	return func(w http.ResponseWriter, code int, text string, o fsm.Outcome) {
-		if v2 {
+		if v2 || code == http.StatusBadRequest {
 			w.Header().Set("X-Prometheus-Remote-Write-Samples-Written", strconv.Itoa(o.Floats))
 			w.Header().Set("X-Prometheus-Remote-Write-Histograms-Written", strconv.Itoa(o.Histograms))
 			w.Header().Set("X-Prometheus-Remote-Write-Exemplars-Written", strconv.Itoa(o.Exemplars))
