@@ -35,6 +35,18 @@ SPDX-License-Identifier: Apache-2.0
 {{- $text -}}
 {{- end }}
 
+{{/*
+Not empty if the installed prometheus.yml sets no out-of-order window, like the default of 0.7.0 and
+earlier. An upgrade then adds none. .Release.IsInstall cannot decide that, because the first upgrade
+of a new release would remove its window.
+*/}}
+{{- define "deucalion.installedWithoutWindow" -}}
+{{- with lookup "v1" "ConfigMap" .Release.Namespace (include "deucalion.fullname" .) -}}
+  {{- $installed := dig "data" "prometheus.yml" "" . -}}
+  {{- if not (regexMatch `(?m)^[^#\n]*out_of_order_time_window` $installed) }}true{{ end -}}
+{{- end -}}
+{{- end }}
+
 {{/* The settings that values add to prometheus.yml, as a JSON object. */}}
 {{- define "deucalion.additions" -}}
 {{- $config := dict -}}

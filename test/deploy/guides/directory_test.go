@@ -56,7 +56,7 @@ func TestPageDataDirectory(t *testing.T) {
 func TestPageFileCopy(t *testing.T) {
 	s := newSite(t)
 	s.run("echo --storage.tsdb.retention.time=2d >>operator/extra.args",
-		"echo 'storage: {tsdb: {retention: {time: 30d}}}' >>operator/config/prometheus.yml",
+		addToTSDBSection("    retention: {time: 30d}\n"),
 		"deucalion init .", installNodes, startNodes, pushConfig)
 	s.importHistory(1)
 	s.awaitIntact(nodeNames...)

@@ -57,9 +57,9 @@ func TestPageFullDisk(t *testing.T) {
 	}
 	byPush := func(s *site, retention string) {
 		p := s.procedure(diskPage, "### Retention in the configuration file")
-		section := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindStringSubmatch(p.text)[1]
+		section := regexp.MustCompile("(?s)```yaml\nstorage:\n  tsdb:\n(.*?)```").FindStringSubmatch(p.text)[1]
 		section = regexp.MustCompile(`time: \w+`).ReplaceAllString(section, "time: "+retention)
-		s.run("cat >>operator/config/prometheus.yml <<END\n"+section+"END", p.command("config push"))
+		s.run(addToTSDBSection(section), p.command("config push"))
 	}
 	t.Run("all by flag", func(t *testing.T) { freeDisks(t, byFlag, nodeNames...) })
 	t.Run("one by flag", func(t *testing.T) { freeDisks(t, byFlag, "node1") })
@@ -106,7 +106,7 @@ func freeDisks(t *testing.T, shortenRetention func(s *site, retention string), l
 func TestPageUndoRetention(t *testing.T) {
 	s := newCluster(t)
 	revert := s.procedure(undoPage, "## Revert a mistake")
-	s.run("echo 'storage: {tsdb: {retention: {time: 4d}}}' >>operator/config/prometheus.yml", revert.command("config push"))
+	s.run(addToTSDBSection("    retention: {time: 4d}\n"), revert.command("config push"))
 	s.await(revert.command("retention show"), "HIDDEN SAMPLES")
 	s.awaitValue("sum(count_over_time(history[30d]))", 3, nodeNames...)
 	s.run(revert.command("config rollback"))

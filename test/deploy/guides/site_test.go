@@ -38,6 +38,11 @@ const (
 
 var nodeNames = []string{"node1", "node2", "node3"}
 
+// addToTSDBSection returns a command that adds indented lines to storage.tsdb in the configuration.
+func addToTSDBSection(lines string) string {
+	return "sed -i '/^  tsdb:$/r /dev/stdin' operator/config/prometheus.yml <<END\n" + lines + "END"
+}
+
 // site is a workstation with a cluster directory from "deucalion init", and the machines that it
 // reaches by ssh.
 type site struct {

@@ -96,19 +96,22 @@ func addReleaseFields(t *testing.T, o objects) {
 	set("Service deucalion", "spec selector", nodes)
 	set("Service deucalion-nodes", "spec selector", nodes)
 	set("PodDisruptionBudget deucalion", "spec selector matchLabels", nodes)
-	addPodNameRule(o)
+	addChartConfig(o)
 	set("NetworkPolicy deucalion", "spec podSelector matchLabels", nodes)
 	set("NetworkPolicy deucalion", "spec ingress 1 from", []any{map[string]any{"podSelector": map[string]any{"matchLabels": nodes}}})
 	set("Service deucalion", "metadata labels", maps.Clone(nodes))
 	set("Service deucalion", "metadata labels deucalion/service", "deucalion")
 }
 
-// addPodNameRule restricts the scrape job to the pods of the release.
-func addPodNameRule(o objects) {
+// addChartConfig restricts the scrape job to the pods of the release, and sets the out-of-order
+// window. The Kustomize files have none, because it would also reach existing clusters.
+func addChartConfig(o objects) {
+	const rules = "rule_files:"
+	const window = "# Accept the late samples of senders that retry after a failover.\nstorage:\n  tsdb:\n    out_of_order_time_window: 1h\n"
 	const relabel = "  relabel_configs:\n"
 	const ownPods = "  - {source_labels: [__meta_kubernetes_pod_name], action: keep, regex: 'deucalion-[0-9]+'}\n"
 	files := field(o["ConfigMap deucalion"], "data").(map[string]any)
-	files["prometheus.yml"] = strings.Replace(files["prometheus.yml"].(string), relabel, relabel+ownPods, 1)
+	files["prometheus.yml"] = strings.NewReplacer(relabel, relabel+ownPods, rules, window+rules).Replace(files["prometheus.yml"].(string))
 }
 
 // kustomized returns the manifests in deploy/kubernetes with their kustomization applied.

@@ -57,7 +57,7 @@ func TestSecureChartMatchesOverlay(t *testing.T) {
 	for name, text := range configMap.Data {
 		addAt(t, want["ConfigMap deucalion"], []string{"data", name}, text)
 	}
-	addPodNameRule(want)
+	addChartConfig(want)
 
 	web := map[string]any{
 		"configSecret": "deucalion-web", "tlsSecret": "deucalion-tls", "scrapeSecret": "deucalion-scrape", "roles": configMap.Data["roles.yml"],

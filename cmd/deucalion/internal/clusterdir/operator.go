@@ -24,6 +24,11 @@ global:
   scrape_interval: 15s
   evaluation_interval: 15s
 
+# Accept the late samples of senders that retry after a failover.
+storage:
+  tsdb:
+    out_of_order_time_window: 1h
+
 rule_files:
 - rules/*.yml
 

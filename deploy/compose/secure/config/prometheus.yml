@@ -10,6 +10,11 @@ global:
   scrape_interval: 15s
   evaluation_interval: 15s
 
+# Accept the late samples of senders that retry after a failover.
+storage:
+  tsdb:
+    out_of_order_time_window: 1h
+
 # The rules from deploy/prometheus. alerts.yml is loaded here for demonstration only; in production,
 # a Prometheus outside the cluster should evaluate it.
 rule_files:
