@@ -34,7 +34,7 @@ import (
 
 // TestUndoUpgrade upgrades a release under writes, and lets the new version store everything
 // that it can. It then goes back node by node, and finally forward again, over the files of both.
-// The older format covers the held level even if this version has added none.
+// Once a new level is confirmed, the release must refuse the data.
 func TestUndoUpgrade(t *testing.T) {
 	fromReleases(t, testUndoUpgrade, framework.LastRelease, framework.OlderFormat)
 }
@@ -102,6 +102,21 @@ func testUndoUpgrade(t *testing.T, previous string) {
 	}
 	awaitIncrease(t, c.Nodes[0], "deucalion_raft_snapshot_index")
 	check()
+	if level < entry.Level {
+		requireNoWayBack(t, c.Nodes[0], previous)
+	}
+}
+
+// requireNoWayBack checks that a release exits on the data of n, and that n can be upgraded again.
+func requireNoWayBack(t *testing.T, n *local.Server, previous string) {
+	require.NoError(t, n.Stop())
+	n.SetBinary(previous)
+	require.NoError(t, n.Start())
+	ctx, cancel := context.WithTimeout(t.Context(), deadline)
+	defer cancel()
+	require.ErrorIs(t, n.WaitReady(ctx), local.ErrExited)
+	n.SetBinary(os.Getenv("DEUCALION_BIN"))
+	start(t, n)
 }
 
 // TestUndoUpgradeDuringOutage goes back while an island has samples that are not merged. Its disk is
