@@ -65,7 +65,7 @@ func (f *FSM) applyAppend(term uint64, e *entry.Append, r *Result) error {
 		r.Late = true
 		return nil
 	}
-	if r.Taken = isSlotTaken(&f.values, e.Claim.Slot); r.Taken {
+	if r.Taken = f.isSlotTaken(e.Claim.Slot); r.Taken {
 		return nil
 	}
 	a := &appendOp{f: f, result: r, owner: f.table.Load().Owner(e.Claim.Owner)}
@@ -96,7 +96,7 @@ func (f *FSM) applyAppend(term uint64, e *entry.Append, r *Result) error {
 	}
 	f.metadata.merge(e.Metadata)
 	f.values.put(e.Claim.Values)
-	takeSlot(&f.values, e.Claim.Slot)
+	f.takeSlot(e.Claim.Slot)
 	f.trackLocalTimestamps(e)
 	if e.Replica != "" {
 		a.recordStandby(e.Replica)

@@ -215,7 +215,7 @@ func (b *Batch) propose(ctx context.Context, p Proposer, work []*entry.Append) (
 
 // SlotTaken reports whether the batch is a scrape whose slot another node has already filled,
 // according to this node's state. If so, none of the batch will be stored.
-func (b *Batch) SlotTaken() bool { return isSlotTaken(&b.f.values, b.entry.Claim.Slot) }
+func (b *Batch) SlotTaken() bool { return b.f.isSlotTaken(b.entry.Claim.Slot) }
 
 // mayAliasSeries reports whether the series table changed while the batch was being filled, so that
 // the batch may refer to the same series both by ID and by labels.

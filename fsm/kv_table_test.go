@@ -64,7 +64,7 @@ func BenchmarkKV(b *testing.B) {
 		f, _ := newSingleNode(b)
 		scrape := func(i uint64) {
 			slot := entry.ScrapeSlot{Target: i*7919%targets + 1, At: 1, Every: 15_000, Job: "job"}
-			takeSlot(&f.values, slot)
+			f.takeSlot(slot)
 			var series idset.Builder
 			series.Add(slot.Target)
 			var changes kv.Changes

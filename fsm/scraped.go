@@ -4,6 +4,7 @@
 package fsm
 
 import (
+	"cmp"
 	"encoding/binary"
 	"math"
 	"slices"
@@ -64,10 +65,12 @@ func decodeScrapeHeader(b []byte) (x scrapedTarget, series []byte, err error) {
 	return x, d.B, d.Err()
 }
 
-// scrapedTargetKey includes the job, because two jobs may scrape the same URL with the same labels
+// jobTargetID includes the job, because two jobs may scrape the same URL with the same labels
 // and keep different metrics.
+func jobTargetID(s entry.ScrapeSlot) string { return kv.HexID(s.Target ^ xxhash.Sum64String(s.Job)) }
+
 func scrapedTargetKey(s entry.ScrapeSlot) kv.Key[scrapedTarget] {
-	return scrapedTargets.Key(kv.HexID(s.Target ^ xxhash.Sum64String(s.Job)))
+	return scrapedTargets.Key(jobTargetID(s))
 }
 
 // ScrapedTargets returns the latest stored scrape of each target that has series without a stale
@@ -87,7 +90,7 @@ func (f *FSM) ScrapedTargets() []entry.ScrapeSlot {
 func (f *FSM) ScrapedSince(s entry.ScrapeSlot) bool {
 	s.By = 0
 	target, found, _ := scrapedTargetKey(s).Get(f)
-	return found && target.slot.At >= s.At || isSlotTaken(&f.values, s)
+	return found && target.slot.At >= s.At || f.isSlotTaken(s)
 }
 
 // LateScrapes counts the entries of scrapes that this process has applied after a later scrape of the
@@ -208,11 +211,13 @@ func (a *appendOp) recordScrape(e *entry.Append) {
 	for hash := range slices.Chunk([]byte(op.slot.Untracked), 8) {
 		listed[binary.BigEndian.Uint64(hash)] = true
 	}
+	var pos uint32
 	add := func(id uint64, at int64, stale bool) {
 		switch {
 		case op.late && t.ByID(id).LastT().Load() != at: // The later scrape has decided.
 		case stale, at != op.slot.At && !op.slot.TrackTimestamps:
 			untracked.Add(id)
+		case at != op.slot.At && a.ignoresRejected(pos):
 		case len(listed) > 0 && listed[labels.StableHash(t.ByID(id).Labels)]:
 			untracked.Add(id)
 		default:
@@ -227,15 +232,18 @@ func (a *appendOp) recordScrape(e *entry.Append) {
 		} else {
 			add(uint64(x.Ref), x.T, stale)
 		}
+		pos++
 	}
 	histograms := entry.Samples{Histograms: e.Known.Histograms, FloatHistograms: e.Known.FloatHistograms}
 	for ref, x := range histograms.All() {
 		add(uint64(ref), x.T, x.IsStale())
+		pos++
 	}
 	for ref, x := range e.Fresh.All() {
 		if s := a.fresh[ref].s; s != nil {
 			add(s.ID, x.T, x.IsStale())
 		}
+		pos++
 	}
 	op.target.series = op.target.series.Without(untracked.Set()).With(tracked.Set())
 	if op.repeated {
@@ -246,6 +254,13 @@ func (a *appendOp) recordScrape(e *entry.Append) {
 	} else {
 		setValue(&a.f.values, op.key, op.target)
 	}
+}
+
+// ignoresRejected reports whether the sample at pos, which has its own timestamp, was rejected and
+// must not be tracked. A stale marker for it would block the target's next samples too.
+func (a *appendOp) ignoresRejected(pos uint32) bool {
+	_, rejected := slices.BinarySearchFunc(a.result.Refused, pos, func(r Rejection, pos uint32) int { return cmp.Compare(r.Pos, pos) })
+	return rejected && a.f.Settings().MinVersion >= entry.LevelJobSlots
 }
 
 func (x scrapedTarget) save(c *kv.Changes) {

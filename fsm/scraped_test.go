@@ -143,6 +143,30 @@ func TestScrapeWithOwnTimestamps(t *testing.T) {
 	}
 }
 
+// The timestamps of a target lag by 25 ms, so the marker of a failed scrape rejects its next sample.
+func TestRejectedSampleEarnsNoMarker(t *testing.T) {
+	for level, want := range map[uint32]string{entry.LevelJobSlots - 1: "-25=1 10=NaN 30=NaN", entry.LevelJobSlots: "-25=1 10=NaN 15=1"} {
+		s := newScrapeTest(t)
+		s.l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: level}))
+		for at := int64(0); at <= 40; at += 10 {
+			slot := slotAt(1, at)
+			slot.TrackTimestamps = true
+			commit(t, s.f, s.l, func(b *Batch) {
+				b.SetWriteOptions(entry.WriteOptions{Slot: slot})
+				b.MarkMissingSeries()
+				if at%20 == 0 {
+					b.Series(name("current"))
+					b.Add(storage.Sample{T: slot.At - 1, V: 1})
+					b.Series(name("lagging"))
+					b.Add(storage.Sample{T: slot.At - 25, V: 1})
+				}
+			})
+		}
+		s.expect("current", "-1=1 10=NaN 19=1 30=NaN 39=1")
+		s.expect("lagging", want)
+	}
+}
+
 func TestScrapeMarksHistogram(t *testing.T) {
 	s := newScrapeTest(t)
 	for _, at := range []int64{0, 10} {

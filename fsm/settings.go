@@ -26,6 +26,9 @@ func (f *FSM) applySettings(s entry.Settings) error {
 	if f.Settings().MinVersion < entry.LevelFamilies && s.MinVersion >= entry.LevelFamilies {
 		f.table.Load().ConvertPairs(f.maxT.Load())
 	}
+	if f.Settings().MinVersion < entry.LevelJobSlots && s.MinVersion >= entry.LevelJobSlots {
+		f.moveSlotsToJobs()
+	}
 	f.settings.Store(&s)
 	f.Ring.Resize(s.MaxExemplars)
 	f.minValidTime = f.lowestValidTime()

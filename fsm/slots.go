@@ -51,26 +51,53 @@ var scrapeSpans = kv.BindMap(kv.ScrapeSlots, kv.Codec[[]scrapeSpan]{
 	},
 })
 
+// spansKey returns the key of the spans that s competes with.
+func (f *FSM) spansKey(s entry.ScrapeSlot) kv.Key[[]scrapeSpan] {
+	if f.settings.Load().MinVersion < entry.LevelJobSlots {
+		return scrapeSpans.Key(kv.HexID(s.Target))
+	}
+	return scrapeSpans.Key(jobTargetID(s))
+}
+
+// moveSlotsToJobs converts the spans for entry.LevelJobSlots, because a target may be changing its
+// node just then. Spans do not name their job, so a target of several jobs starts without any.
+func (f *FSM) moveSlotsToJobs() {
+	byTarget := map[string][]entry.ScrapeSlot{}
+	for _, s := range f.ScrapedTargets() {
+		id := kv.HexID(s.Target)
+		byTarget[id] = append(byTarget[id], s)
+	}
+	var changes kv.Changes
+	for _, spans := range scrapeSpans.List(f) {
+		scrapeSpans.Delete(&changes, spans.ID)
+		jobs := byTarget[spans.ID]
+		if len(jobs) == 1 {
+			scrapeSpans.Key(jobTargetID(jobs[0])).Set(&changes, spans.Value)
+		}
+	}
+	f.values.apply(changes)
+}
+
 // isSlotTaken reports whether another process has already scraped the target in the interval of s.
-func isSlotTaken(r kv.Reader, s entry.ScrapeSlot) bool {
+func (f *FSM) isSlotTaken(s entry.ScrapeSlot) bool {
 	if s.Target == 0 {
 		return false
 	}
 	due := s.At - s.Late
-	spans, _, _ := scrapeSpans.Get(r, kv.HexID(s.Target))
+	spans, _, _ := f.spansKey(s).Get(&f.values)
 	return slices.ContainsFunc(spans, func(x scrapeSpan) bool {
 		return x.By != s.By && due-x.From > -s.Every/2 && due-x.To < s.Every/2
 	})
 }
 
 // takeSlot records a scrape. It must be called from the apply goroutine.
-func takeSlot(t *kvTable, s entry.ScrapeSlot) {
+func (f *FSM) takeSlot(s entry.ScrapeSlot) {
 	if s.Target == 0 {
 		return
 	}
 	due := s.At - s.Late
-	key := scrapeSpans.Key(kv.HexID(s.Target))
-	spans, _, _ := key.Get(t)
+	key := f.spansKey(s)
+	spans, _, _ := key.Get(&f.values)
 	adjacent := slices.IndexFunc(spans, func(x scrapeSpan) bool {
 		return x.By == s.By && due >= x.From-s.Every*3/2 && due <= x.To+s.Every*3/2
 	})
@@ -81,7 +108,7 @@ func takeSlot(t *kvTable, s entry.ScrapeSlot) {
 		spans = slices.Delete(spans, adjacent, adjacent+1)
 	}
 	spans = append(spans, span)
-	setValue(t, key, spans[max(0, len(spans)-maxSpansPerTarget):])
+	setValue(&f.values, key, spans[max(0, len(spans)-maxSpansPerTarget):])
 }
 
 // expireSlots removes the targets that were last scraped before the given time. It must be called

@@ -55,9 +55,9 @@ func TestOneScrapePerInterval(t *testing.T) {
 
 	restored := newFSM(t, persist(t, f))
 	slot := entry.ScrapeSlot{Target: 7, By: 1, At: base + 60_000, Every: every}
-	require.True(t, isSlotTaken(restored, slot), "slots must survive a snapshot")
+	require.True(t, restored.isSlotTaken(slot), "slots must survive a snapshot")
 	slot.By = 3
-	require.False(t, isSlotTaken(restored, slot))
+	require.False(t, restored.isSlotTaken(slot))
 
 	put(t, f, l, name("later"), base+24*3600_000, 1)
 	l.apply(t, entry.EncodeCutoff(0))
@@ -122,4 +122,46 @@ func TestNoScrapeFromEmptyState(t *testing.T) {
 	_, err := b.Commit(t.Context(), l)
 	require.ErrorIs(t, err, errNoState)
 	require.Empty(t, dump(t, leader))
+}
+
+func jobSlot(job string, target uint64, at int64) entry.ScrapeSlot {
+	slot := slotAt(target, at)
+	slot.Job, slot.By = job, slot.By+1 // ScrapedSince asks as process 0.
+	return slot
+}
+
+func TestEachJobHasItsOwnSlots(t *testing.T) {
+	for level, want := range map[uint32]string{entry.LevelJobSlots - 1: "", entry.LevelJobSlots: "1=1"} {
+		s := newScrapeTest(t)
+		s.l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: level}))
+		s.scrape(jobSlot("a", 1, 0), "x")
+		require.Equal(t, want == "", s.f.ScrapedSince(jobSlot("b", 1, 1)))
+		s.scrape(jobSlot("b", 1, 1), "y")
+		s.scrape(jobSlot("b", 1, 2), "y")
+		s.expect("x", "0=1")
+		s.expect("y", want)
+	}
+}
+
+func TestSlotsSurviveTheRiseOfTheLevel(t *testing.T) {
+	s := newScrapeTest(t)
+	s.scrape(jobSlot("b", 2, 0), "y")
+	s.scrape(jobSlot("a", 2, 10), "x")
+	s.scrape(jobSlot("a", 1, 10), "moving")
+	s.l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelJobSlots}))
+	s.scrape(jobSlot("a", 1, 11), "moving")
+	s.scrape(jobSlot("b", 2, 11), "y")
+	s.expect("moving", "10=1")
+	s.expect("y", "0=1 11=1")
+	require.Len(t, s.f.Values(kv.ScrapeSlots.Prefix()), 2)
+}
+
+func TestTargetMovesToAnotherJob(t *testing.T) {
+	s := newScrapeTest(t)
+	s.l.apply(t, entry.EncodeSettings(entry.Settings{MinVersion: entry.LevelJobSlots}))
+	s.scrape(jobSlot("old", 1, 0), "kept", "dropped")
+	s.scrape(jobSlot("new", 1, 9), "kept")
+	s.scrape(jobSlot("old", 1, 10)) // The leader ends the target of the old job.
+	s.expect("kept", "0=1 9=1")
+	s.expect("dropped", "0=1 10=NaN")
 }

@@ -189,7 +189,7 @@ func (w *twin) stepAppend(gs []genSample) {
 		w.apply(late.Encode(), nil, false)
 		w.events["entry with an expired fencing term"]++
 	}
-	if isSlotTaken(w.replicas[0].f, e.Claim.Slot) { // The other replicas must reach the same result.
+	if w.replicas[0].f.isSlotTaken(e.Claim.Slot) { // The other replicas must reach the same result.
 		w.apply(e.Encode(), nil, false)
 		w.events["scrape of a slot that was taken"]++
 		return

@@ -25,6 +25,10 @@ const LevelOldestHeld = 16
 // entries, which wait until remote write has sent their samples.
 const LevelWholeBacklog = 20
 
+// LevelJobSlots is the first level at which each job has its own scrape slots for a target, and at
+// which a rejected sample with its own timestamp earns its series no stale marker.
+const LevelJobSlots = 20
+
 // LevelLabelSegments is the first level at which snapshots keep the labels of series in segments. It
 // changes no entry, but an older node could not catch up from such a snapshot.
 const LevelLabelSegments = 19

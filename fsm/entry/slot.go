@@ -21,7 +21,8 @@ type ScrapeSlot struct {
 	Every  int64  // Scrape interval in milliseconds.
 
 	// Job is the name of the target's job. If it is set, the state machine records the target's
-	// series, so that any node can mark them as stale. It needs LevelScrapedSeries.
+	// series, so that any node can mark them as stale. It needs LevelScrapedSeries. From
+	// LevelJobSlots on, only the scrapes of the same job compete for an interval.
 	Job string
 	// TrackTimestamps also records the series whose samples have their own timestamps, like
 	// track_timestamps_staleness. It needs a Job.

@@ -22,8 +22,9 @@ var (
 
 // Keys that the state machine (package fsm) writes while it applies log entries.
 var (
-	// ScrapeSlots records which nodes have recently scraped a target. The ID is the HexID of the
-	// target's hash, and the value is a list of fixed-size little-endian records.
+	// ScrapeSlots records which nodes have recently scraped a target. The ID is that of
+	// ScrapedTargets, or below log format level 20 the HexID of the target's hash. The value is a
+	// list of fixed-size little-endian records.
 	ScrapeSlots = newMap("scrape/", ownerEncoded)
 
 	// ScrapedTargets records the latest scrape and the series of each target. The ID is the HexID of
