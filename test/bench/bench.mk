@@ -3,7 +3,7 @@
 
 # The benchmarks of docs/background/performance.md. The Makefile includes this file.
 
-.PHONY: bench bench-shapes bench-senders bench-writes bench-queries bench-coldstart bench-capacity bench-ageing \
+.PHONY: bench bench-shapes bench-senders bench-forward bench-writes bench-queries bench-coldstart bench-capacity bench-ageing \
         bench-logstores bench-recording bench-failover bench-catchup bench-history
 
 # Builds bin/prometheus, the stock Prometheus of the release that we depend on.
@@ -15,7 +15,7 @@ VICTORIA   := $(GO) build -C test/tools/victoria -o ../../../bin/victoria-metric
               github.com/VictoriaMetrics/VictoriaMetrics/app/victoria-metrics
 
 SCRAPE_TIME ?= 150m
-bench: bench-shapes bench-writes bench-queries bench-failover bench-ageing bench-logstores bench-recording bench-coldstart bench-capacity ## compare with Prometheus and VictoriaMetrics; several hours plus SCRAPE_TIME (150m)
+bench: bench-shapes bench-forward bench-writes bench-queries bench-failover bench-ageing bench-logstores bench-recording bench-coldstart bench-capacity ## compare with Prometheus and VictoriaMetrics; several hours plus SCRAPE_TIME (150m)
 	bin/deucalion-bench backfill
 	$(GO) test -tags $(TAGS),remove_all_sd,e2e -timeout 0 -run '^$$' -bench WorstQuery -benchtime 1x ./test/conformance/differential
 	bin/deucalion-bench scrape --stock=bin/prometheus --targets=200 --churn=0.5 --duration=$(SCRAPE_TIME)
@@ -39,6 +39,11 @@ endif
 bench-senders: build
 	$(STOCK)
 	bin/deucalion-bench shapes --stock=bin/prometheus --shape=agents --shape=devices --shape=late $(or $(SHAPE_FLAGS),--parallel=5 --duration=1m)
+
+# Only the part of "bench" that measures the highest rate of remote_write to a slow endpoint; 12 minutes; FORWARD_FLAGS adds flags.
+bench-forward: build
+	$(STOCK)
+	bin/deucalion-bench forward --stock=bin/prometheus $(FORWARD_FLAGS)
 
 # Only the part of "bench" that measures remote write, and the memory, disk space and restart of one node; BENCH_FLAGS adds flags to "beside".
 bench-writes: build

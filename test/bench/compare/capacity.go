@@ -37,7 +37,7 @@ func Capacity(ctx context.Context, o CapacityOptions) (err error) {
 	if o.Dir, err = filepath.Abs(o.Dir); err != nil {
 		return err
 	}
-	var columns []capacityResult
+	var columns []namedFigures
 	defer func() { printCapacityTable(o, columns) }() // Also after an interrupt.
 	for i, series := range o.Series {
 		fmt.Fprintf(o.Out, "\n%s\n", shapes.Large(series).Title)
@@ -51,13 +51,17 @@ func Capacity(ctx context.Context, o CapacityOptions) (err error) {
 	return nil
 }
 
-// capacityResult holds the figures of one size, in the order in which they were measured.
-type capacityResult struct {
+// namedFigures holds the figures of one run, in the order in which they were measured.
+type namedFigures struct {
 	names  []string
 	values []float64
 }
 
-func printCapacityTable(o CapacityOptions, columns []capacityResult) {
+func (f *namedFigures) add(name string, value float64) {
+	f.names, f.values = append(f.names, name), append(f.values, value)
+}
+
+func printCapacityTable(o CapacityOptions, columns []namedFigures) {
 	if len(columns) == 0 {
 		return
 	}
@@ -82,18 +86,14 @@ func printCapacityTable(o CapacityOptions, columns []capacityResult) {
 // capacityRun measures one size.
 type capacityRun struct {
 	*startRun
-	result capacityResult
+	result namedFigures
 }
 
 func newCapacityRun(o CapacityOptions, series int, dir string) *capacityRun {
 	r := &capacityRun{startRun: newStartRun(ColdStartOptions{Options: o.Options, Series: series, Patience: o.Patience}, dir)}
 	r.shape = r.shape.WithInterval(capacityInterval)
-	r.nodes, r.memoryMiB, r.onFigure = o.Nodes, o.MemoryMiB, r.add
+	r.nodes, r.memoryMiB, r.onFigure = o.Nodes, o.MemoryMiB, r.result.add
 	return r
-}
-
-func (r *capacityRun) add(name string, value float64) {
-	r.result.names, r.result.values = append(r.result.names, name), append(r.result.values, value)
 }
 
 func (r *capacityRun) run(ctx context.Context) error {

@@ -80,8 +80,8 @@ func ColdStart(ctx context.Context, o ColdStartOptions) (err error) {
 	return errors.Join(append(failures, ctx.Err())...)
 }
 
-func (o ColdStartOptions) sideNames() [2]string {
-	return [2]string{ShapeOptions{Options: o.Options}.referenceName(), "Three nodes"}
+func (o Options) sideNames() [2]string {
+	return [2]string{ShapeOptions{Options: o}.referenceName(), "Three nodes"}
 }
 
 // printStartTable prints the medians over the rounds as Markdown. It omits a figure that any of

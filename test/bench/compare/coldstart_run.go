@@ -32,6 +32,7 @@ type startRun struct {
 	shapeRun
 	cores    float64
 	patience time.Duration
+	site     *shapes.Site
 	side     side
 	figures  startResult
 
@@ -66,7 +67,7 @@ func (r *startRun) runSteps(ctx context.Context, bin string, steps ...func(conte
 	if err != nil {
 		return err
 	}
-	r.cleanups = append(r.cleanups, site.Close)
+	r.site, r.cleanups = site, append(r.cleanups, site.Close)
 	if err := r.prepare(&r.side, site, "servers", bin); err != nil {
 		return err
 	}

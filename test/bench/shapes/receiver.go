@@ -7,9 +7,11 @@ import (
 	"io"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/klauspost/compress/snappy"
+	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/prompb"
 	"google.golang.org/protobuf/encoding/protowire"
 )
@@ -25,13 +27,29 @@ const (
 type Receiver struct {
 	mu      sync.Mutex
 	samples map[int64]int // By the second of their timestamp.
+
+	down    atomic.Bool
+	latency atomic.Int64
 }
+
+// SetDown sets whether all requests fail with status 503.
+func (r *Receiver) SetDown(down bool) { r.down.Store(down) }
+
+// SetLatency sets the minimum duration of a successful request.
+func (r *Receiver) SetLatency(d time.Duration) { r.latency.Store(int64(d)) }
 
 // ServeHTTP implements http.Handler.
 func (r *Receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+	if r.down.Load() {
+		http.Error(w, "the endpoint is down", http.StatusServiceUnavailable)
+		return
+	}
+	respondAt := time.Now().Add(time.Duration(r.latency.Load()))
 	if err := r.receive(req.Body); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
 	}
+	time.Sleep(time.Until(respondAt))
 }
 
 func (r *Receiver) receive(body io.Reader) error {
@@ -54,13 +72,16 @@ func (r *Receiver) receive(body io.Reader) error {
 			if err := sample.Unmarshal(encoded); err != nil {
 				return err
 			}
-			r.samples[sample.Timestamp/1000]++
+			if !value.IsStaleNaN(sample.Value) {
+				r.samples[sample.Timestamp/1000]++
+			}
 			return nil
 		})
 	})
 }
 
 // Samples returns the number of received samples in [from, to), with a resolution of one second.
+// Like a query, it omits stale markers.
 func (r *Receiver) Samples(from, to time.Time) (n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -77,7 +98,7 @@ func eachMessage(b []byte, field protowire.Number, f func([]byte) error) error {
 		if tagSize < 0 {
 			return protowire.ParseError(tagSize)
 		}
-		value, size := protowire.ConsumeBytes(b[tagSize:])
+		message, size := protowire.ConsumeBytes(b[tagSize:])
 		if size < 0 {
 			return protowire.ParseError(size)
 		}
@@ -85,7 +106,7 @@ func eachMessage(b []byte, field protowire.Number, f func([]byte) error) error {
 		if number != field {
 			continue
 		}
-		if err := f(value); err != nil {
+		if err := f(message); err != nil {
 			return err
 		}
 	}

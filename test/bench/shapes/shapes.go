@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// Interval is the scrape, evaluation and push interval of all shapes except Large.
+	// Interval is the scrape, evaluation and push interval of all shapes except Large and Backlog.
 	Interval = 15 * time.Second
 	// LargeInterval is the scrape interval of Large.
 	LargeInterval = 30 * time.Second
@@ -112,6 +112,17 @@ func Large(series int) Shape {
 	return Shape{
 		Name: "large", Title: withNumbers("%s series in %s targets", targets*perTarget, targets),
 		jobs: 1, targets: targets, series: perTarget, interval: LargeInterval, podLabels: true,
+	}
+}
+
+// Backlog returns a shape that scrapes about the given number of series every second, and sends
+// them to a Receiver.
+func Backlog(series int) Shape {
+	const perTarget = 2000
+	targets := max(1, series/perTarget)
+	return Shape{
+		Name: "backlog", Title: withNumbers("%s series that are scraped every second", targets*perTarget), RemoteWrite: true,
+		jobs: 1, targets: targets, series: perTarget, interval: time.Second,
 	}
 }
 

@@ -84,6 +84,12 @@ func (s *Site) Configure(name string) (string, *Receiver, error) {
 	return path, receiver, os.WriteFile(path, []byte(b.String()), 0o644)
 }
 
+// KeepOneTarget removes all other targets. The shape must have one job, and no churn.
+func (s *Site) KeepOneTarget() error {
+	s.shape.targets = 1
+	return s.writeTargets(0, 0)
+}
+
 func (s *Site) ruleFile() string { return filepath.Join(s.dir, "rules.yml") }
 
 func (s *Site) targetFile(job int) string {
