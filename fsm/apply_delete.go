@@ -59,7 +59,7 @@ func (f *FSM) dropOtherLabels(d storage.Deletion) {
 }
 
 // dropEmptiedSeries drops the series that a delete has left without samples at or above
-// minValidTime, just as applyCutoff drops idle series.
+// minValidTime.
 func (f *FSM) dropEmptiedSeries(d storage.Deletion) {
 	sparesOlderSamples := d.Mint > f.minValidTime
 	if sparesOlderSamples {

@@ -60,6 +60,25 @@ func (f *FSM) setForgottenTo(t int64) {
 // milliseconds.
 func (f *FSM) HasIdleSeries(before int64) bool { return f.table.Load().HasIdle(before) }
 
+// DeferForget returns a function that narrows x so that it spares the series that were created after
+// this call. They look idle if they have only old samples, but remote write may not have read them yet.
+func (f *FSM) DeferForget(x entry.Forget) func() entry.Forget {
+	var newestID uint64
+	for s := range f.table.Load().Newest(0) {
+		newestID = s.ID
+		break
+	}
+	return func() entry.Forget {
+		for s := range f.table.Load().Newest(newestID) {
+			lastT := s.LastT().Load()
+			if x.Matches(s.Labels, lastT) {
+				x.Before = lastT
+			}
+		}
+		return x
+	}
+}
+
 // SeriesLevelAfter estimates the SeriesLevel after x is applied. It reads the whole series table.
 func (f *FSM) SeriesLevelAfter(x entry.Forget) float64 {
 	var left seriesSize

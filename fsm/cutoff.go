@@ -12,15 +12,17 @@ import (
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// applyCutoff raises the retention cutoff to t, and drops idle series and old metadata.
+// applyCutoff raises the retention cutoff to t, and drops old metadata. Below
+// entry.LevelWholeBacklog, it also drops idle series, even if remote write still needs them.
 func (f *FSM) applyCutoff(t int64) {
 	f.store.SetCutoff(t)
 	f.erasures.Add(1)
 	f.minValidTime = f.lowestValidTime()
 	f.metadata.expire(f.maxT.Load())
 	expireSlots(&f.values, f.minValidTime)
-	isIdle := func(_ labels.Labels, lastT int64) bool { return lastT < f.minValidTime }
-	dropped := f.dropIdle(isIdle)
+	dropsSeries := f.Settings().MinVersion < entry.LevelWholeBacklog
+	isIdle := func(_ labels.Labels, lastT int64) bool { return dropsSeries && lastT < f.minValidTime }
+	dropped := f.dropIdle(isIdle) // It also compacts the HA elections, and notices the end of a gap.
 	f.afterSeriesDropped(dropped)
 	if dropped == 0 {
 		f.pruneScrapedTargets() // Other targets may be writing all series of an idle one.

@@ -382,7 +382,7 @@ func (m *twinModel) remove(s int, t int64) {
 	ls[len(ls)-1].to = min(ls[len(ls)-1].to, m.index) // It may have been hidden earlier.
 }
 
-// retain removes the samples below the cutoff and drops idle series.
+// retain removes the samples below the cutoff and, at older levels, drops idle series.
 func (m *twinModel) retain(cutoff int64) {
 	m.cutoff = max(m.cutoff, cutoff)
 	for s, ts := range m.samples {
@@ -403,7 +403,7 @@ func (m *twinModel) retain(cutoff int64) {
 	}
 	floor := m.minValidTime()
 	for s, row := range m.table {
-		if row.lastT < floor {
+		if row.lastT < floor && m.settings.MinVersion < entry.LevelWholeBacklog {
 			m.drop(s)
 			m.storedTo = max(m.storedTo, floor-1)
 			m.events["series dropped"]++

@@ -49,6 +49,7 @@ type node interface {
 	Reports() map[string]peers.Report
 	Machines() (machines map[string]string, many bool)
 	Staleness() time.Duration
+	FirstLogIndex() uint64
 	Newest() (sure, never time.Time)
 	ProposeAsLeader(ctx context.Context, entry []byte) (fsm.Result, error)
 }

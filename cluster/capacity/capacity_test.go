@@ -30,6 +30,7 @@ import (
 type fakeNode struct {
 	f         *fsm.FSM
 	index     uint64
+	first     uint64 // The first index of the log.
 	nodes     map[string]string
 	reported  map[string]NodeCapacity
 	offenders []fsm.Offender // Reported by all other nodes.
@@ -68,6 +69,7 @@ func (c *fakeNode) Put(ctx context.Context, term uint64, changes kv.Changes) err
 
 func (c *fakeNode) ReadIndex(context.Context) (uint64, error) { return c.index, nil }
 func (c *fakeNode) Staleness() time.Duration                  { return c.staleness }
+func (c *fakeNode) FirstLogIndex() uint64                     { return c.first }
 func (*fakeNode) ID() string                                  { return "n1" }
 func (c *fakeNode) Machines() (map[string]string, bool)       { return maps.Clone(c.nodes), true }
 func (*fakeNode) Newest() (sure, never time.Time)             { return time.Now(), time.Now() }
@@ -84,11 +86,15 @@ func (c *fakeNode) Reports() map[string]peers.Report {
 
 // write writes a current sample to n series of a job, and returns the number of accepted ones.
 func (c *fakeNode) write(t *testing.T, job string, n int) int {
+	return c.writeAt(t, job, n, time.Now())
+}
+
+func (c *fakeNode) writeAt(t *testing.T, job string, n int, at time.Time) int {
 	b := c.f.NewBatch()
 	defer b.Release()
 	for i := range n {
 		b.Series(labels.FromStrings("__name__", "requests_total", "job", job, "path", fmt.Sprint(i)))
-		b.Add(storage.Sample{T: time.Now().UnixMilli(), V: 1})
+		b.Add(storage.Sample{T: at.UnixMilli(), V: 1})
 	}
 	out, err := b.Commit(t.Context(), c)
 	require.NoError(t, err)
@@ -282,4 +288,48 @@ func TestStoppedOffenderIsForgotten(t *testing.T) {
 		require.Equal(t, 900, c.write(t, "other", 2000))
 		require.EqualValues(t, 100, after(40*time.Second))
 	})
+}
+
+// The series of a backlog stay for as long as it can be sent, unless they keep others out.
+func TestSeriesOfBacklog(t *testing.T) {
+	markSent := func(c *fakeNode, index uint64) {
+		c.apply(entry.EncodeShipped(entry.Shipped{Positions: map[string]uint64{"remote": index}}))
+	}
+	for name, tc := range map[string]struct {
+		event func(t *testing.T, c *fakeNode)
+		want  int64
+	}{
+		"the cutoff advances": {func(_ *testing.T, c *fakeNode) {
+			c.apply(entry.EncodeCutoff(time.Now().Add(-time.Hour).UnixMilli()))
+		}, 101},
+		"the log drops the backlog": {func(_ *testing.T, c *fakeNode) { c.first = c.index + 1 }, 1},
+		"the limit is near":         {func(t *testing.T, c *fakeNode) { c.write(t, "new", 800) }, 801},
+		"an offender has stopped": {func(t *testing.T, c *fakeNode) {
+			c.write(t, "noisy", 2000)
+		}, 1},
+		"newer entries have old samples": {func(t *testing.T, c *fakeNode) {
+			sent := c.index
+			c.writeAt(t, "late", 10, time.Now().Add(-90*time.Minute))
+			markSent(c, sent)
+		}, 11},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newFakeNode(t, memory.Unlimited)
+				c.f.LimitSeries(fsm.SeriesLimit{Series: 1000})
+				fg := newForgetter(c, c.f)
+				markSent(c, c.index)
+				c.write(t, "ended", 100)
+				time.Sleep(2 * time.Hour)
+				c.write(t, "active", 1)
+				require.NoError(t, fg.run(t.Context()))
+				tc.event(t, c)
+				for range time.Minute / forgetInterval {
+					require.NoError(t, fg.run(t.Context()))
+					time.Sleep(forgetInterval)
+				}
+				require.Equal(t, tc.want, c.f.SeriesCount())
+			})
+		})
+	}
 }

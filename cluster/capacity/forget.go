@@ -54,8 +54,9 @@ type forgetter struct {
 // refers to series by ID, so their samples can no longer be sent once they are forgotten.
 type plannedForget struct {
 	entry.Forget
-	index uint64
-	idle  bool // It is for series that exceeded maxIdle, rather than for an offender.
+	index    uint64
+	narrowed func() entry.Forget // See fsm.FSM.DeferForget.
+	idle     bool                // It is for series that exceeded maxIdle, rather than for an offender.
 }
 
 func newForgetter(n node, f *fsm.FSM) *forgetter {
@@ -136,19 +137,24 @@ func (fg *forgetter) planReclaims(now int64) {
 const reclaimIdle = fsm.OffenderTTL - 5*time.Second
 
 func (fg *forgetter) plan(x entry.Forget, idle bool) {
+	narrowed := fg.fsm.DeferForget(x)
 	index, _ := fg.fsm.Applied()
-	fg.planned = append(fg.planned, plannedForget{x, index, idle})
+	fg.planned = append(fg.planned, plannedForget{x, index, narrowed, idle})
 }
 
-// propose proposes the planned entries that are due. At the series limit, idle series do not wait
-// for remote write, because an endpoint that is down must not stop ingestion.
+// propose proposes the planned entries that are due. At the series limit, they do not wait for remote
+// write, because an endpoint that is down must not stop ingestion.
 func (fg *forgetter) propose(ctx context.Context) (err error) {
 	sent, sending := fg.fsm.MinSendPosition()
-	isUrgent := func(p plannedForget) bool { return p.idle && fg.fsm.SeriesLevel() >= 1-fsm.SeriesReserve }
 	fg.planned = slices.DeleteFunc(fg.planned, func(p plannedForget) bool {
-		unsent := sending && sent < p.index
-		if err != nil || unsent && !isUrgent(p) {
+		waits := sending && fg.fsm.SeriesLevel() < 1-fsm.SeriesReserve
+		// The position of a dead endpoint never moves, but the log gives its entries up.
+		unsent := sent < p.index && fg.cluster.FirstLogIndex() <= p.index
+		if err != nil || waits && unsent {
 			return false
+		}
+		if waits && sent >= p.index {
+			p.Forget = p.narrowed()
 		}
 		_, err = fg.cluster.ProposeAsLeader(ctx, entry.EncodeForget(p.Forget))
 		return err == nil

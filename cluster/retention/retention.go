@@ -49,7 +49,7 @@ const (
 	// cutoffStep is the minimum change of the cutoff, because each change costs a log entry.
 	cutoffStep = time.Minute
 	// cutoffRepeat is the longest time between two cutoff entries. They also make the state machine
-	// drop idle series and old metadata.
+	// drop old metadata and the records of ended targets.
 	cutoffRepeat = 10 * time.Minute
 )
 
