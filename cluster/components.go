@@ -23,7 +23,7 @@ func (n *Node) openLog(isNew bool) (err error) {
 	n.log, err = upkeep.OpenLog(upkeep.LogConfig{
 		ID: n.id, IsNew: isNew, ExpectsPeers: hasPeers && c.BootstrapExpect > 1, Dir: c.Dir, RaftDir: n.raftDir(),
 		LogStore: c.LogStore, LogSegmentBytes: c.LogSegmentBytes, LogWriteTimeout: c.LogWriteTimeout,
-		UnshippedLogBytes: c.UnshippedLogBytes, NormalBytes: c.normalLogBytes(), MinFree: c.MinFree,
+		UnshippedLogBytes: c.UnshippedLogBytes, KeepForEndpoints: !c.unshippedLogSet, NormalBytes: c.normalLogBytes(), MinFree: c.MinFree,
 		KeepForMembers: !c.trailingLogSet, Members: n.lastReports, LogFiles: c.Hooks.LogFiles, BeforeWrite: c.Hooks.BeforeWrite,
 		FSM: n.fsm, Life: n.life, Snapshots: n.snapshots, Disk: n.disk, Freshness: n.freshness, Recovery: n.recovery,
 		Logger: n.logger, Registerer: c.Registerer,

@@ -140,9 +140,12 @@ type Config struct {
 	defaultTrailingLogBytes int64
 
 	// UnshippedLogBytes limits the log that is kept for remote-write endpoints that have not
-	// received it yet (default 1 GiB). It is converted using the mean entry size. A higher value
-	// costs disk space and lets an endpoint be down for longer without missing samples.
+	// received it yet. It is converted using the mean entry size. The default is 1 GiB or two hours
+	// of the log, whichever is more. Either way, the log uses only space that writes do not need.
 	UnshippedLogBytes int64
+	unshippedLogSet   bool // Whether UnshippedLogBytes was not 0 before withDefaults.
+	// defaultUnshippedLogBytes replaces the 1 GiB in tests.
+	defaultUnshippedLogBytes int64
 
 	// SnapshotMaxRate limits the bytes per second at which this node sends snapshots to nodes that
 	// are too far behind to catch up from the log (default: no limit). A low value slows the
@@ -223,7 +226,8 @@ func (c Config) withDefaults() (Config, error) {
 	c.SnapshotAge = cmp.Or(c.SnapshotAge, 30*time.Minute)
 	c.trailingLogSet = c.TrailingLogBytes != 0
 	c.TrailingLogBytes = cmp.Or(c.TrailingLogBytes, c.defaultTrailingLogBytes, 64<<20)
-	c.UnshippedLogBytes = cmp.Or(c.UnshippedLogBytes, 1<<30)
+	c.unshippedLogSet = c.UnshippedLogBytes != 0
+	c.UnshippedLogBytes = cmp.Or(c.UnshippedLogBytes, c.defaultUnshippedLogBytes, 1<<30)
 	c.MaxInFlightBytes = cmp.Or(c.MaxInFlightBytes, memory.MaxProposalBytes())
 	c.MaxStaleness = cmp.Or(c.MaxStaleness, 10*time.Second)
 	if c.Now == nil {

@@ -97,3 +97,6 @@ func (c *Config) SetLoopback(id string) { c.loopback = id }
 
 // ScaleDownTrailingLog leaves TrailingLogBytes unset, but makes any log exceed its default size.
 func (c *Config) ScaleDownTrailingLog() { c.TrailingLogBytes, c.defaultTrailingLogBytes = 0, 1 }
+
+// ScaleDownUnshippedLog makes any backlog exceed the default of UnshippedLogBytes.
+func (c *Config) ScaleDownUnshippedLog() { c.defaultUnshippedLogBytes = 1 }

@@ -75,6 +75,27 @@ func TestLogForRemoteWriteIsBounded(t *testing.T) {
 	})
 }
 
+// Unless the operator has set a size, a backlog of any size is kept for two hours.
+func TestLogForRemoteWriteLastsTwoHours(t *testing.T) {
+	simulate(t, func(t *sim) {
+		cfg := cluster.Config{NodeID: "a", TrailingLogBytes: 1, SnapshotEntries: 1 << 40, LogSegmentBytes: 64 << 10}
+		cfg.ScaleDownUnshippedLog()
+		n := startNode(t, cfg)
+		n.waitReady()
+		n.markSent("sink", n.mustWrite(5000))
+		oldest := n.mustWrite(5001)
+		time.Sleep(2 * time.Hour)
+		newer := n.mustWrite(5002)
+		n.growLog()
+		require.LessOrEqual(t, n.FirstLogIndex(), oldest)
+
+		time.Sleep(20 * time.Minute)
+		n.growLog()
+		require.Greater(t, n.FirstLogIndex(), oldest)
+		require.LessOrEqual(t, n.FirstLogIndex(), newer)
+	})
+}
+
 // The log that is kept for a dead endpoint uses the free disk space, but does not stop writes.
 func TestLogForRemoteWriteGivesWayToWrites(t *testing.T) {
 	simulate(t, func(t *sim) {

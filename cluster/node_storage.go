@@ -5,6 +5,7 @@ package cluster
 
 import (
 	"context"
+	"time"
 
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/reclaim"
 )
@@ -13,6 +14,9 @@ import (
 // not modify it. The result is nil for Raft's internal entries, and the error wraps ErrCompacted if
 // the log no longer holds the entry. All but the newest entries are read from disk.
 func (n *Node) AppliedEntry(index uint64) ([]byte, error) { return n.logReader.AppliedEntry(index) }
+
+// AppendedAt returns when a leader appended an entry, or false if it is not in this node's log.
+func (n *Node) AppendedAt(index uint64) (time.Time, bool) { return n.logReader.AppendedAt(index) }
 
 // FirstLogIndex returns the first index in this node's log, or 0 if the log is empty or unreadable.
 func (n *Node) FirstLogIndex() uint64 { return n.logReader.FirstLogIndex() }

@@ -49,7 +49,6 @@ func DefaultConfig() Config {
 				ElectionTimeout:   cluster.DefaultElectionTimeout,
 				UpgradeUndoWindow: 7 * 24 * time.Hour,
 				MinFree:           1 << 30,
-				UnshippedLogBytes: 1 << 30,
 				SnapshotMaxRate:   64 << 20,
 			},
 			ScaleMinFree:   true,
@@ -155,7 +154,6 @@ func (c *Config) addSafeguards(d Config) {
 		node.MinFree, c.Cluster.ScaleMinFree = d.Cluster.Node.MinFree, d.Cluster.ScaleMinFree
 	}
 	setDefault(&node.UpgradeUndoWindow, d.Cluster.Node.UpgradeUndoWindow)
-	setDefault(&node.UnshippedLogBytes, d.Cluster.Node.UnshippedLogBytes)
 	setDefault(&node.SnapshotMaxRate, d.Cluster.Node.SnapshotMaxRate)
 	setDefault(&c.Cluster.DigestInterval, d.Cluster.DigestInterval)
 	setDefault(&c.Cluster.IslandAfter, d.Cluster.IslandAfter)

@@ -6,6 +6,7 @@ package raftlog
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -38,6 +39,14 @@ func (r *Reader) AppliedEntry(index uint64) ([]byte, error) {
 		return nil, nil
 	}
 	return l.Data, nil
+}
+
+// AppendedAt returns when a leader appended an entry, by its clock. found is false if the entry is
+// not in the local log.
+func (r *Reader) AppendedAt(index uint64) (_ time.Time, found bool) {
+	var l raft.Log
+	err := r.Log.GetLog(index, &l) // The log store reports its own errors.
+	return l.AppendedAt, err == nil && !l.AppendedAt.IsZero()
 }
 
 // FirstLogIndex returns the first index of the local log, or 0 if the log is empty or unreadable.

@@ -53,6 +53,8 @@ type options struct {
 	remoteWriteReceiver bool
 	maxBlockDurationSet bool
 	logSegmentBytes     units.Base2Bytes
+	unshippedLogBytes   units.Base2Bytes
+	unshippedLogSet     bool
 	log                 promslog.Config
 	configSource        string
 	// logLevel is the value of --log.level. The level in log also follows the configuration file.
@@ -90,6 +92,9 @@ func parseFlags(args []string, stdout, stderr io.Writer) (o *options, exit *int,
 	o.server.Cluster.KeySecret = o.access.keySecret
 	o.server.Cluster.Node.Credentials = o.access.credentials
 	o.server.Cluster.Node.LogSegmentBytes = int(o.logSegmentBytes)
+	if o.unshippedLogSet {
+		o.server.Cluster.Node.UnshippedLogBytes = int64(o.unshippedLogBytes)
+	}
 
 	values := flagValues(app)
 	ignoredDefaults, err := ignoredFlagDefaults()
@@ -228,8 +233,8 @@ func (o *options) clusterFlags(app *kingpin.Application) {
 		Default(model.Duration(serverDefaults.Cluster.DigestInterval).String()).SetValue((*model.Duration)(&o.server.Cluster.DigestInterval))
 	app.Flag("raft.log-store", "Storage backend for the Raft log: wal or boltdb. Cannot be changed for an existing data directory.").
 		Default(serverDefaults.Cluster.Node.LogStore).EnumVar(&o.server.Cluster.Node.LogStore, raftlog.WAL, raftlog.BoltDB)
-	app.Flag("raft.unshipped-log-size", "Maximum size of the Raft log that a node retains for remote_write endpoints that have fallen behind. Older samples are never sent to them. Based on powers-of-2, so 1KB is 1024B.").
-		Default(units.Base2Bytes(serverDefaults.Cluster.Node.UnshippedLogBytes).String()).BytesVar((*units.Base2Bytes)(&o.server.Cluster.Node.UnshippedLogBytes))
+	app.Flag("raft.unshipped-log-size", "Maximum size of the Raft log that a node retains for remote_write endpoints that have fallen behind. Older samples are never sent to them. If the flag is not set, the node retains at least two hours, as far as its disk has the space. Based on powers-of-2, so 1KB is 1024B.").
+		Default("1GiB").IsSetByUser(&o.unshippedLogSet).BytesVar(&o.unshippedLogBytes)
 	app.Flag("cluster.snapshot-max-rate", "Maximum rate, in bytes per second, at which this node sends Raft snapshots to nodes that are too far behind to catch up from the log. 0 means no limit. Based on powers-of-2, so 1KB is 1024B.").
 		Default(units.Base2Bytes(serverDefaults.Cluster.Node.SnapshotMaxRate).String()).BytesVar((*units.Base2Bytes)(&o.server.Cluster.Node.SnapshotMaxRate))
 }
@@ -322,8 +327,8 @@ func (o *options) check() error {
 	case election < cluster.MinElectionTimeout || election > cluster.MaxElectionTimeout:
 		return fmt.Errorf("--cluster.election-timeout must be between %s and %s, got %s",
 			model.Duration(cluster.MinElectionTimeout), model.Duration(cluster.MaxElectionTimeout), model.Duration(election))
-	case o.server.Cluster.Node.UnshippedLogBytes <= 0:
-		return fmt.Errorf("--raft.unshipped-log-size must be positive, got %s", units.Base2Bytes(o.server.Cluster.Node.UnshippedLogBytes))
+	case o.unshippedLogBytes <= 0:
+		return fmt.Errorf("--raft.unshipped-log-size must be positive, got %s", o.unshippedLogBytes)
 	case o.server.Cluster.Node.SnapshotMaxRate < 0:
 		return fmt.Errorf("--cluster.snapshot-max-rate must not be negative, got %s", units.Base2Bytes(o.server.Cluster.Node.SnapshotMaxRate))
 	case o.process.memLimitRatio <= 0 || o.process.memLimitRatio > 1:

@@ -47,6 +47,7 @@ type LogConfig struct {
 	NormalBytes       int64 // The size of the log without a backlog for remote-write endpoints.
 	MinFree           int64
 	KeepForMembers    bool      // Whether to keep the entries that other members lack; see neededByMembers.
+	KeepForEndpoints  bool      // Whether a recent backlog may exceed UnshippedLogBytes; see endpointLogAge.
 	LogFiles          types.VFS // May be nil.
 	BeforeWrite       func()    // May be nil.
 

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -21,6 +22,9 @@ const (
 	// memberLogAge is how far a member may fall behind before the log is no longer kept for it. It
 	// covers a reboot of an hour, and the start of a large node.
 	memberLogAge = 75 * time.Minute
+	// endpointLogAge is the same for a remote-write endpoint. It covers an outage of two hours, as
+	// Prometheus's write-ahead log does, and the time until the queue has added shards.
+	endpointLogAge = 135 * time.Minute
 	// nothing is what a reader needs who has no use for the log.
 	nothing = math.MaxUint64
 )
@@ -39,7 +43,7 @@ func (l *Log) keepLogFrom() uint64 {
 		return keep
 	}
 	byNodes := min(l.neededByMembers(first, keep), l.neededAfterFetch(first, last))
-	needed := min(l.neededByRemoteWrite(last), max(byNodes, l.released.Load()))
+	needed := min(l.neededByRemoteWrite(first, last), max(byNodes, l.released.Load()))
 	if needed >= keep {
 		return keep
 	}
@@ -48,13 +52,23 @@ func (l *Log) keepLogFrom() uint64 {
 
 // neededByRemoteWrite returns the index after which an endpoint has yet to receive the entries, within
 // cluster.Config.UnshippedLogBytes.
-func (l *Log) neededByRemoteWrite(last uint64) uint64 {
+func (l *Log) neededByRemoteWrite(first, last uint64) uint64 {
 	sent, ok := l.fsm.MinSendPosition()
 	if !ok {
 		return nothing
 	}
 	maxEntries := l.entriesIn(l.cfg.UnshippedLogBytes)
-	return max(sent, last-min(last, maxEntries))
+	bySize := max(sent, last-min(last, maxEntries))
+	oldest := max(sent+1, first)
+	if !l.cfg.KeepForEndpoints || bySize < oldest {
+		return bySize
+	}
+	expired := sort.Search(int(bySize+1-oldest), func(i int) bool {
+		var e raft.Log
+		err := l.stores.Read(oldest+uint64(i), &e)
+		return err == nil && time.Since(e.AppendedAt).Abs() <= endpointLogAge
+	})
+	return oldest - 1 + uint64(expired)
 }
 
 // neededByMembers returns the index after which the log spares another member a catch-up from a
