@@ -253,7 +253,7 @@ func (r *LogReader) addMetadata(x *announcedSeries) {
 		return
 	}
 	x.metadataVersion = r.metadataVersion + 1
-	m, ok := r.f.metadata.lookup(x.labels.Get(model.MetricNameLabel))
+	m, ok := r.f.SeriesMetadata(x.labels.Get(model.MetricNameLabel))
 	if ok && m != x.meta.Value() {
 		x.meta = unique.Make(m)
 		r.out.Metadata = append(r.out.Metadata, record.RefMetadata{

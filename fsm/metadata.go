@@ -118,7 +118,29 @@ func (f *FSM) FamilyMetadata(family string) []metadata.Metadata {
 
 // SeriesMetadata returns the newest metadata of the family that a metric name belongs to.
 func (f *FSM) SeriesMetadata(name string) (_ metadata.Metadata, found bool) {
+	if m, ok := reportMetadata[name]; ok {
+		return m, true
+	}
 	return f.metadata.lookup(name)
+}
+
+// reportMetadata is what Prometheus sends by remote write for the series that it adds to a scrape. It
+// is not stored, because Prometheus's metadata API omits it.
+var reportMetadata = map[string]metadata.Metadata{
+	"up": gaugeOf("targets", "Health of the scrape target. 1 means the target is healthy, 0 if the scrape failed."),
+
+	"scrape_duration_seconds":               gaugeOf("seconds", "Duration of the last scrape in seconds."),
+	"scrape_samples_scraped":                gaugeOf("samples", "Number of samples last scraped."),
+	"scrape_samples_post_metric_relabeling": gaugeOf("samples", "Number of samples remaining after metric relabeling was applied."),
+	"scrape_series_added":                   gaugeOf("series", "Number of series in the last scrape."),
+	"scrape_timeout_seconds":                gaugeOf("seconds", "The configured scrape timeout for a target."),
+	"scrape_sample_limit":                   gaugeOf("samples", "The configured sample limit for a target. Returns zero if there is no limit configured."),
+	"scrape_body_size_bytes": gaugeOf("bytes", "The uncompressed size of the last scrape response, if successful. "+
+		"Scrapes failing because body_size_limit is exceeded report -1, other scrape failures report 0."),
+}
+
+func gaugeOf(unit, help string) metadata.Metadata {
+	return metadata.Metadata{Type: model.MetricTypeGauge, Unit: unit, Help: help}
 }
 
 // familySuffixes lists the suffixes that series add to the name of their metric family, and the

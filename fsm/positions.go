@@ -7,6 +7,8 @@ import (
 	"maps"
 	"sync/atomic"
 
+	dto "github.com/prometheus/client_model/go"
+
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
@@ -17,6 +19,13 @@ func (f *FSM) SendPositions() map[string]uint64 { return f.positions.copy() }
 // MinSendPosition returns the lowest position of any remote-write endpoint. ok is false if there is
 // no endpoint.
 func (f *FSM) MinSendPosition() (index uint64, ok bool) { return f.positions.lowest() }
+
+// SamplesApplied returns the number of samples that append entries have added since Open.
+func (f *FSM) SamplesApplied() uint64 {
+	var m dto.Metric
+	_ = f.metrics.samples.Write(&m) // Never fails for a counter.
+	return uint64(m.GetCounter().GetValue())
+}
 
 const (
 	// minOutcomes is the number of recent entries whose outcomes are kept in any case, because a new

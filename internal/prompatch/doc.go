@@ -17,6 +17,7 @@
 //	interrupt.go        Interruptible      cancel a query within a series   TestInterruptible
 //	label_bytes.go      ShortLabels        decode labels with one copy      TestShortLabels
 //	queue_manager.go    QueueManager       remote write without a WAL       TestQueueManager
+//	queue_shard.go      CallingShard       prove delivery, stop at once     TestCallingShard
 //	scrape_config.go    ScrapeConfigOf     the job of a scraped target      TestScrapeConfigOf
 //	scrape_hook.go      InstallScrapeHook  observe scrapes, recover panics  TestScrapeHook
 //	scrape_intercept.go Intercept          bound responses and caches       TestScrapeCacheSize
@@ -72,8 +73,8 @@
 //
 //   - monitor/scraper/reachability.go: "server returned HTTP status", "Content-Type"
 //     (TestTargetsLeaveFaultyNodes).
-//   - monitor/remotestore: the HTTP status in errors; queue metrics (TestRejectedRequestIsBisected,
-//     TestDroppedDataIsResent); "WAL" in log messages (TestQueueHasNoWAL).
+//   - monitor/remotestore: the HTTP status and body in errors; queue metrics (TestOverlapIsResent,
+//     TestForwarding); "WAL" in log messages (TestQueueHasNoWAL).
 //   - storage/errors.go, internal/util/durable: "checksum" (TestScrubOnDemand).
 //   - history/adopt/wal.go: WAL replay metrics and warnings (TestReplayHeadReportsCorruption).
 //   - internal/rules/rulegroups: rule validation errors (TestInvalidGroups).

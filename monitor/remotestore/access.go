@@ -64,6 +64,11 @@ func (p probeOutcome) ambiguous() bool { return p.result == probePassed && p.sta
 
 func (p probeOutcome) succeeded() bool { return p.result == probePassed && p.status == 0 }
 
+// acceptsNode reports whether the probe shows that a rejection with status did not concern the node.
+func (p probeOutcome) acceptsNode(status int) bool {
+	return p.result == probePassed && p.status != status
+}
+
 // betterThan reports whether a node with the outcome p should take over from one with other.
 func (p probeOutcome) betterThan(other probeOutcome) bool {
 	if other.ambiguous() {
@@ -72,10 +77,8 @@ func (p probeOutcome) betterThan(other probeOutcome) bool {
 	return other.result.bad() && p.result == probePassed
 }
 
-// probe sends a request without samples.
+// probe sends a request without samples, which may take up to remote_timeout.
 func (r *endpoint) probe(ctx context.Context) probeOutcome {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
 	var empty []byte
 	if r.config.ProtobufMessage == remoteapi.WriteV2MessageType {
 		empty, _ = (&writev2.Request{Symbols: []string{""}}).Marshal() // Cannot fail.
@@ -110,6 +113,8 @@ type accessState struct {
 	failedAt map[string]time.Time // When a real request last failed or was slow.
 	probes   map[string]probeOutcome
 	workedAt map[string]time.Time // When one of those probes last succeeded.
+	// allRejected holds the endpoints that gave every voter an ambiguous probe when all last reported.
+	allRejected map[string]bool
 }
 
 func (a *accessState) requestFailed(id string) {
@@ -167,6 +172,25 @@ func (a *accessState) workedRecently(id string) bool {
 	return time.Since(a.workedAt[id]) < probeLag
 }
 
+// compareProbes updates rejectsAllProbes.
+func (a *accessState) compareProbes(own map[string]probeOutcome, others voterEndpoints) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	previous := a.allRejected
+	a.allRejected = map[string]bool{}
+	for id, probe := range own {
+		unanimous := others.bestProspect(id, probe.status, probe) == cannotDeliver
+		a.allRejected[id] = probe.ambiguous() && (unanimous || previous[id] && others.anyUnknown())
+	}
+}
+
+// rejectsAllProbes reports whether a voter that is down is known to be no better off than this node.
+func (a *accessState) rejectsAllProbes(id string) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.allRejected[id]
+}
+
 // probeWhileInDoubt probes all endpoints while any voter asks for it. One endpoint is not enough,
 // because a successor must not trade one endpoint for another. It returns when ctx is done.
 func (s *Shipper) probeWhileInDoubt(ctx context.Context) {
@@ -186,6 +210,8 @@ func (s *Shipper) probeWhileInDoubt(ctx context.Context) {
 }
 
 func (s *Shipper) probeAll(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
 	endpoints := s.activeEndpoints()
 	outcomes := make([]probeOutcome, len(endpoints))
 	var wg sync.WaitGroup
@@ -198,6 +224,7 @@ func (s *Shipper) probeAll(ctx context.Context) {
 		probes[e.id] = outcomes[i]
 	}
 	s.access.setProbes(probes)
+	s.access.compareProbes(probes, s.otherVoters())
 }
 
 // checkAccess is the health check for health.CannotRemoteWrite. It ignores endpoints that no voter

@@ -22,11 +22,13 @@ import (
 )
 
 const (
-	// drainRatio is the time between two drains, as a multiple of the batch deadline. Under
-	// constant load, the feed periodically pauses until the queue is empty, because only then does
-	// it know which entries have been delivered. A drain takes about one batch deadline. After a
-	// failover, everything since the last drain is sent again.
+	// A feed learns which entries have been delivered by draining its queue: it pauses until the queue
+	// is empty. After a failover, all later entries are sent again. drainRatio is the time between two
+	// drains, as a multiple of the batch deadline, which is about what a drain takes.
 	drainRatio = 5
+	// A feed with a backlog cannot afford those pauses, and relies on queueClient.passedMark instead. It
+	// drains only after backlogDrainInterval without progress, as when one shard gets no samples.
+	backlogDrainInterval = time.Minute
 	// settleDelay is the time that the queue gets to update its metrics after a request. If it takes
 	// longer, the next poll finds the update.
 	settleDelay    = 10 * time.Millisecond
@@ -49,8 +51,11 @@ type feed struct {
 	end       atomic.Pointer[feedEnd]     // Nil until the endpoint is removed.
 
 	// The fields below belong to the feed's goroutine.
-	queue    *queue
-	enqueued logPosition // All entries up to this position have been passed to the queue.
+	queue       *queue
+	enqueued    logPosition // All entries up to this position have been passed to the queue.
+	marked      logPosition // The value of enqueued at the queue's mark.
+	markedAt    time.Time
+	resendUntil uint64 // An earlier queue may have sent the entries up to this index.
 }
 
 // logPosition is a position in the Raft log.
@@ -93,8 +98,7 @@ func (f *feed) stop(flush context.Context) {
 	f.cancel()
 }
 
-// run opens a queue and feeds it until ctx is done or the queue has dropped data. The next queue
-// starts from the last delivered position.
+// run opens a queue and feeds it until ctx is done.
 func (f *feed) run(ctx context.Context) {
 	q, err := f.shipper.openQueue(f.endpoint, f.sender)
 	if err != nil {
@@ -102,91 +106,121 @@ func (f *feed) run(ctx context.Context) {
 		return
 	}
 	f.queue = q
-	f.shipper.metrics.queues.Add(q.registry)
+	unexport := f.shipper.metrics.exportQueue(f, q)
 	var wg sync.WaitGroup
 	flushed := false
-	inner, cancel := context.WithCancel(ctx)
-	wg.Go(func() { f.sendMetadata(inner) })
-	wg.Go(func() {
-		<-inner.Done() // Close the queue from this goroutine, because a full queue blocks the feed.
-		flush := inner
-		if ctx.Err() != nil && f.flush != nil {
-			flush = f.flush
-		}
-		f.shipper.metrics.queues.Remove(q.registry)
-		flushed = q.close(flush)
+	wg.Go(func() { f.sendMetadata(ctx) })
+	wg.Go(func() { // This cannot be left to fillQueue, because a full queue blocks it.
+		f.reportIngestion(ctx)
+		unexport()
+		flushed = q.close(f.flush)
 	})
-	f.enqueued = *f.delivered.Load()
 	f.fillQueue(ctx)
-	cancel()
 	wg.Wait()
 	if flushed {
-		f.markDelivered()
-	} else if ctx.Err() == nil {
-		f.shipper.metrics.rewinds.WithLabelValues(f.endpoint.name).Inc()
-		f.shipper.opts.Logger.Warn("Remote-write queue dropped data, resending from the last delivered position",
-			"remote_name", f.endpoint.name, "from", f.delivered.Load().index)
+		f.markDelivered(f.enqueued)
 	}
 }
 
-// markDelivered records that everything passed to the queue has been delivered.
-func (f *feed) markDelivered() {
-	enqueued := f.enqueued
-	f.delivered.Store(&enqueued)
+// reportIngestion tells the queue what the cluster stores, until ctx is done. The queue derives its
+// number of shards from that. Its own input would not do, because that never exceeds its output.
+func (f *feed) reportIngestion(ctx context.Context) {
+	reported := f.shipper.opts.FSM.SamplesApplied()
+	for ; ctx.Err() == nil; cluster.Sleep(ctx, tick.Until(pollInterval)) {
+		total := f.shipper.opts.FSM.SamplesApplied()
+		f.queue.reportIngestion(total-reported, f.newestTimestamp())
+		reported = total
+	}
 }
 
-// countFailed counts the samples that the queue has given up on, once the position is about to
-// pass them. total is their number since the queue was opened. If resending is true, the endpoint
-// may have rejected them only because it already has them.
-func (f *feed) countFailed(total float64, resending bool) {
+// newestTimestamp returns the time of the newest stored sample. One from the future is no backlog.
+func (f *feed) newestTimestamp() int64 {
+	return min(f.shipper.opts.FSM.MaxTime(), time.Now().UnixMilli())
+}
+
+// delay returns the age of the oldest entry that is not known to be delivered, or 0 if there is none.
+// Safe for concurrent use.
+func (f *feed) delay() time.Duration {
+	log, ok := f.shipper.opts.Log.(timedLog)
+	if !ok {
+		return 0
+	}
+	oldest := max(f.delivered.Load().index+1, f.shipper.opts.Log.FirstLogIndex())
+	appendedAt, found := log.AppendedAt(oldest)
+	if !found {
+		return 0
+	}
+	return max(time.Since(appendedAt), 0)
+}
+
+// markDelivered records that the entries up to a position have been delivered, and marks the rest of
+// the queue.
+func (f *feed) markDelivered(to logPosition) {
+	f.delivered.Store(&to)
+	f.marked, f.markedAt = f.enqueued, time.Now()
+	f.queue.client.setMark()
+}
+
+// advance moves the position past the entries that have left the queue, and reports whether it knows
+// of any. It counts the samples that the queue has given up on.
+func (f *feed) advance(ctx context.Context) bool {
+	passedMark := f.queue.client.passedMark() // This comes first, because status detects dropped data.
+	status, err := f.queue.status()
+	if err != nil && ctx.Err() == nil {
+		f.retryLater(ctx, "queue", err)
+	}
+	if err != nil || status.pending && !passedMark {
+		return false
+	}
 	counter := f.shipper.metrics.dropped
-	if f.queue.client.samplesRejected.Swap(false) && resending {
-		counter = f.shipper.metrics.rejected
+	samplesRejected := f.queue.client.samplesRejected.Swap(false)
+	if samplesRejected && f.delivered.Load().index < f.resendUntil {
+		counter = f.shipper.metrics.rejected // The endpoint may just have them already.
 	}
-	counter.WithLabelValues(f.endpoint.name).Add(max(total-f.queue.counted, 0))
-	f.queue.counted = total
+	counter.WithLabelValues(f.endpoint.name).Add(max(status.failed-f.queue.counted, 0))
+	f.queue.counted = status.failed
+	if status.pending {
+		f.markDelivered(f.marked)
+	} else {
+		f.markDelivered(f.enqueued)
+	}
+	return true
 }
 
-// fillQueue feeds the queue until ctx is done, or until the queue has dropped data or is closed.
+// fillQueue feeds the queue until ctx is done.
 func (f *feed) fillQueue(ctx context.Context) {
-	reader := f.shipper.opts.FSM.NewLogReader()
-	lastDrain, lastPrune := time.Now(), time.Now()
-	resendUntil, _ := f.shipper.opts.FSM.Applied() // An earlier queue may have sent entries up to this index.
-	f.queue.client.mayRepeat.Store(f.enqueued.index < resendUntil && f.endpoint.config.ProtobufMessage == remoteapi.WriteV1MessageType)
-	drainInterval := drainRatio * f.endpoint.batchDeadline()
+	reader, lastPrune := f.shipper.opts.FSM.NewLogReader(), time.Now()
+	f.resendUntil, _ = f.shipper.opts.FSM.Applied()
+	f.enqueued = *f.delivered.Load()
+	f.markDelivered(f.enqueued)
 	for ctx.Err() == nil {
 		applied, _ := f.shipper.opts.FSM.Applied()
 		end := f.end.Load()
 		if end != nil {
 			applied = end.index
 		}
-		idle := f.enqueued.index >= applied
-		draining := time.Since(lastDrain) >= drainInterval || idle && end != nil
+		idle, drainInterval := f.enqueued.index >= applied, backlogDrainInterval
+		if idle {
+			drainInterval = drainRatio * f.endpoint.batchDeadline()
+		}
 		switch {
 		case idle && f.enqueued.lastAppend == f.delivered.Load().lastAppend:
-			f.markDelivered() // None of the entries since the last delivery had samples.
+			f.markDelivered(f.enqueued) // None of the entries since the last delivery had samples.
 			if end != nil {
 				<-ctx.Done()
 			} else if f.shipper.opts.FSM.Wait(ctx, f.enqueued.index+1) != nil {
 				cluster.Sleep(ctx, feedRetryDelay)
 			}
-		case idle && !draining && f.awaitEntry(ctx): // The next iteration feeds the entry.
-		case idle || draining:
-			switch pending, failed, err := f.queue.progress(); {
-			case err != nil || !pending && f.queue.client.mayHaveDropped():
-				return
-			case !pending:
-				f.countFailed(failed, f.delivered.Load().index < resendUntil)
-				f.markDelivered()
-				lastDrain = time.Now()
-				if f.enqueued.index >= resendUntil {
-					f.queue.client.mayRepeat.Store(false)
-				}
-			case draining:
+		case f.queue.client.passedMark():
+			f.advance(ctx)
+		case time.Since(f.markedAt) >= drainInterval, idle && end != nil:
+			for ctx.Err() == nil && !f.advance(ctx) {
 				f.queue.awaitRequest(ctx)
 			}
-		case !f.feedNext(ctx, reader):
-			return
+		case !idle:
+			f.feedNext(ctx, reader)
+		case !f.awaitEntry(ctx):
+			f.advance(ctx)
 		}
 		if time.Since(lastPrune) >= pruneInterval {
 			if remaining := reader.Forget(f.enqueued.index); remaining != nil {
@@ -208,36 +242,37 @@ func (f *feed) awaitEntry(ctx context.Context) bool {
 	return err == nil
 }
 
-// feedNext passes the next log entry to the queue. It returns false if the queue has been closed.
-func (f *feed) feedNext(ctx context.Context, reader *fsm.LogReader) bool {
+// feedNext passes the next log entry to the queue, unless that has been closed.
+func (f *feed) feedNext(ctx context.Context, reader *fsm.LogReader) {
 	next := f.enqueued.index + 1
 	data, err := f.shipper.opts.Log.AppliedEntry(next)
 	switch {
 	case errors.Is(err, cluster.ErrCompacted):
 		f.skipCompacted(next)
-		return true
+		return
 	case err != nil:
 		f.retryLater(ctx, "read", err)
-		return true
+		return
 	case entry.KindOf(data) != entry.KindAppend:
 		f.enqueued.index = next
-		return true
+		return
 	}
 	added, err := reader.Read(next, data)
 	if err != nil { // Only a bug can cause this, because the entry has been applied.
 		f.retryLater(ctx, "read", err)
-		return true
+		return
 	}
 	if added.Lost > 0 {
 		f.shipper.metrics.lost.WithLabelValues(f.endpoint.name).Add(float64(added.Lost))
+	}
+	if added.Lost > 0 && f.sender.limiter.Allow("lost") {
 		f.shipper.opts.Logger.Warn("Cannot send samples by remote write because their idle series were evicted before the samples were read",
 			"remote_name", f.endpoint.name, "index", next, "count", added.Lost)
 	}
-	if !f.queue.append(added) {
-		return false
+	accepted := f.queue.append(added)
+	if accepted {
+		f.enqueued = logPosition{next, next}
 	}
-	f.enqueued = logPosition{next, next}
-	return true
 }
 
 // skipCompacted advances the feed to the first entry that this node's log still contains.

@@ -4,6 +4,7 @@
 package remotestore
 
 import (
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -20,6 +21,7 @@ import (
 type shipMetrics struct {
 	position *prometheus.GaugeVec
 	behind   *prometheus.GaugeVec
+	delay    *prometheus.GaugeVec
 	failing  *prometheus.GaugeVec
 	skipped  *prometheus.CounterVec
 	lost     *prometheus.CounterVec
@@ -32,13 +34,18 @@ type shipMetrics struct {
 	// queues collects the metrics of Prometheus's queues. It omits the WAL metrics, because there
 	// is no WAL, and the highest timestamp, which is the same for all queues.
 	queues *libmetrics.Collector
+	// replaced collects our versions of the metrics that queues omits. See exportQueue.
+	replaced libmetrics.Collector
 
 	mu         sync.Mutex // Protects the fields below.
 	running    []*feed
 	configured []*endpoint
 }
 
-const highestTimestamp = "prometheus_remote_storage_highest_timestamp_in_seconds"
+const (
+	highestTimestamp      = "prometheus_remote_storage_highest_timestamp_in_seconds"
+	queueHighestTimestamp = "prometheus_remote_storage_queue_highest_timestamp_seconds"
+)
 
 func newShipMetrics(reg prometheus.Registerer, f *fsm.FSM) *shipMetrics {
 	p := promauto.With(reg)
@@ -53,6 +60,8 @@ func newShipMetrics(reg prometheus.Registerer, f *fsm.FSM) *shipMetrics {
 			"Raft log index up to which all samples have been delivered to the remote-write endpoint. Exported by the leader only."),
 		behind: gauge("deucalion_remote_storage_behind_entries",
 			"Number of applied Raft log entries not yet known to be delivered to the remote-write endpoint. Exported by the leader only."),
+		delay: gauge("deucalion_remote_storage_delay_seconds",
+			"Age of the oldest Raft log entry not yet known to be delivered to the remote-write endpoint. A few seconds are normal. Exported by the leader only."),
 		failing: gauge("deucalion_remote_storage_failing",
 			"1 if the latest request to the remote-write endpoint failed for a reason other than its samples. Exported by the leader only."),
 		skipped: counter("deucalion_remote_storage_skipped_entries_total",
@@ -60,7 +69,7 @@ func newShipMetrics(reg prometheus.Registerer, f *fsm.FSM) *shipMetrics {
 		lost: counter("deucalion_remote_storage_lost_samples_total",
 			"Samples that were never sent to the remote-write endpoint because their series had been evicted from the series table.", "remote_name"),
 		rewinds: counter("deucalion_remote_storage_rewinds_total",
-			"Total number of times that a remote-write queue dropped data, which was then read from the Raft log and sent again.", "remote_name"),
+			"Deprecated: always 0, because a remote-write queue no longer drops data when it reshards.", "remote_name"),
 		rejected: counter("deucalion_remote_storage_repeats_refused_total",
 			"Samples that the remote-write endpoint rejected and that an earlier leader may have delivered already.", "remote_name"),
 		dropped: counter("deucalion_remote_storage_dropped_samples_total",
@@ -74,7 +83,7 @@ func newShipMetrics(reg prometheus.Registerer, f *fsm.FSM) *shipMetrics {
 			Help: "Samples that this node merged into the cluster after island mode, and that a remote-write endpoint rejected or did not receive. A sample counts once per endpoint.",
 		}),
 		queues: &libmetrics.Collector{Filter: func(name string) bool {
-			return strings.HasPrefix(name, "prometheus_remote_storage_") && name != highestTimestamp
+			return strings.HasPrefix(name, "prometheus_remote_storage_") && name != highestTimestamp && name != queueHighestTimestamp
 		}},
 	}
 	for _, step := range []string{"read", "queue", "position"} {
@@ -89,8 +98,31 @@ func newShipMetrics(reg prometheus.Registerer, f *fsm.FSM) *shipMetrics {
 		}
 		return 0
 	})
-	reg.MustRegister(m.queues)
+	reg.MustRegister(m.queues, &m.replaced)
 	return m
+}
+
+// exportQueue exports the metrics of the queue of f until unexport is called.
+//
+// Prometheus's mixin takes the delay to be queueHighestTimestamp minus the highest sent timestamp. A
+// full queue does not know of newer samples, so the backlog in the log is added to that metric. The
+// newest stored timestamp is only a limit, because relabeling may drop all recent samples.
+func (m *shipMetrics) exportQueue(f *feed, q *queue) (unexport func()) {
+	highest := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name:        queueHighestTimestamp,
+		Help:        "Highest timestamp that was enqueued or is waiting in the Raft log, in seconds since epoch. 0 when no data has been received yet.",
+		ConstLabels: prometheus.Labels{"remote_name": f.endpoint.name, "url": redactQuery(f.endpoint.config.URL).Redacted()},
+	}, func() float64 {
+		status, _ := q.status() // The feed reports errors.
+		waiting := min(status.newestSent+math.Floor(f.delay().Seconds()), float64(f.newestTimestamp()/1000))
+		return max(status.newestEnqueued, waiting)
+	})
+	m.queues.Add(q.registry)
+	m.replaced.Add(highest)
+	return func() {
+		m.queues.Remove(q.registry)
+		m.replaced.Remove(highest)
+	}
 }
 
 func (m *shipMetrics) endpointCounters() []*prometheus.CounterVec {

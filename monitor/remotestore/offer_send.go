@@ -146,7 +146,7 @@ func (s *Shipper) sendRange(ctx context.Context, e *endpoint, r *rangeReader) (r
 	// endpoint's capacity. Its log would have a line for each rejected request.
 	settings := e.config.QueueConfig
 	settings.MaxShards, settings.BatchSendDeadline = settings.MinShards, model.Duration(offerBatchDeadline)
-	q, err := s.openQueueWith(e, settings, newQueueClient(client, nil), slog.DiscardHandler)
+	q, err := s.openQueueWith(e, settings, newQueueClient(client), slog.DiscardHandler)
 	if err != nil {
 		return rangeResult{}, err
 	}
@@ -172,9 +172,9 @@ func (s *Shipper) sendRange(ctx context.Context, e *endpoint, r *rangeReader) (r
 // drain waits until the queue is empty, and returns the number of samples that it has given up on.
 func (q *queue) drain(ctx context.Context) (int64, error) {
 	for ; ctx.Err() == nil; q.awaitRequest(ctx) {
-		pending, failed, err := q.progress()
-		if err != nil || !pending {
-			return int64(failed), err
+		status, err := q.status()
+		if err != nil || !status.pending {
+			return int64(status.failed), err
 		}
 	}
 	return 0, ctx.Err()

@@ -9,13 +9,13 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	promconfig "github.com/prometheus/common/config"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/storage/remote"
 	walrecord "github.com/prometheus/prometheus/tsdb/record"
 
@@ -25,8 +25,12 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 )
 
-// queue wraps Prometheus's queue manager for one endpoint. A single goroutine feeds it, but close
-// may be called concurrently.
+// noFlushDeadline keeps a queue from dropping the data of slow shards when it reshards. close has its
+// own deadline.
+const noFlushDeadline = 100 * 365 * 24 * time.Hour
+
+// queue wraps Prometheus's queue manager for one endpoint. A single goroutine feeds it, but close,
+// status and reportIngestion may be called concurrently.
 type queue struct {
 	storage  *remote.WriteStorage
 	manager  *remote.QueueManager
@@ -40,15 +44,15 @@ type queue struct {
 func (s *Shipper) openQueue(r *endpoint, client remote.WriteClient) (*queue, error) {
 	settings := r.config.QueueConfig
 	settings.BatchSendDeadline = model.Duration(r.batchDeadline())
-	watched := newQueueClient(client, s.metrics.rejected.WithLabelValues(r.name))
-	return s.openQueueWith(r, settings, watched, mutingHandler{s.opts.Logger.Handler(), watched.abandoned})
+	watched := newQueueClient(client)
+	return s.openQueueWith(r, settings, watched, mutingHandler{s.opts.Logger.Handler(), &watched.abandoned})
 }
 
 // openQueueWith is like openQueue, with the given settings instead of r's queue_config.
 func (s *Shipper) openQueueWith(r *endpoint, settings config.QueueConfig, client *queueClient, log slog.Handler) (*queue, error) {
 	q := &queue{client: client, registry: prometheus.NewRegistry()}
 	logger := slog.New(log)
-	q.storage = remote.NewWriteStorage(logger, q.registry, s.dir, s.opts.FlushDeadline, nil, s.opts.TypeAndUnitLabels)
+	q.storage = remote.NewWriteStorage(logger, q.registry, s.dir, noFlushDeadline, nil, s.opts.TypeAndUnitLabels)
 	conf := *r.config
 	conf.URL = redactQuery(conf.URL) // The queue's metrics show it.
 	conf.Name, conf.QueueConfig = r.name, settings
@@ -60,6 +64,9 @@ func (s *Shipper) openQueueWith(r *endpoint, settings config.QueueConfig, client
 	})
 	if err == nil {
 		q.manager, err = prompatch.QueueManager(q.storage)
+	}
+	if err == nil {
+		client.callingShard, err = prompatch.CallingShard(q.manager)
 	}
 	if err != nil {
 		q.client.abandon()
@@ -74,23 +81,15 @@ func (s *Shipper) openQueueWith(r *endpoint, settings config.QueueConfig, client
 func (q *queue) append(a *fsm.Added) bool {
 	q.manager.StoreSeries(a.Series, q.epoch)
 	q.manager.StoreMetadata(a.Metadata)
-	q.reportIngestion(a)
 	return q.manager.Append(a.Floats) && q.manager.AppendHistograms(slices.Concat(a.Histograms[:]...)) &&
 		q.manager.AppendFloatHistograms(slices.Concat(a.FloatHistograms[:]...)) && q.manager.AppendExemplars(a.Exemplars)
 }
 
-// reportIngestion reports the number of incoming samples to the queue, which derives its number of
-// shards from that rate.
-func (q *queue) reportIngestion(a *fsm.Added) {
-	app := q.storage.AppenderV2(context.Background())
-	count := func(t int64) { // This appender only counts samples and stores nothing.
-		_, _ = app.Append(0, labels.EmptyLabels(), 0, t, 0, nil, nil, storage.AppendV2Options{})
-	}
-	for _, x := range a.All() {
-		count(x.T)
-	}
-	for range a.Exemplars {
-		count(0)
+// reportIngestion tells the queue that the cluster has stored more samples, and the newest timestamp.
+func (q *queue) reportIngestion(samples uint64, newest int64) {
+	app := q.storage.Appender(context.Background()) // It only counts samples, and never fails.
+	for range samples {
+		_, _ = app.Append(0, labels.EmptyLabels(), newest, 0)
 	}
 	_ = app.Commit()
 }
@@ -102,22 +101,36 @@ func (q *queue) pruneSeries(remaining []walrecord.RefSeries) {
 	q.manager.SeriesReset(q.epoch)
 }
 
-// progress reports whether any enqueued data has been neither sent nor dropped by the queue, and
-// returns the number of samples that the queue has given up on since it was opened.
-func (q *queue) progress() (pending bool, failed float64, err error) {
+// queueStatus is what the metrics of a queue tell about it.
+type queueStatus struct {
+	pending bool    // Whether any enqueued data has been neither sent nor dropped.
+	failed  float64 // The samples that the queue has given up on since it was opened.
+	// These are the highest timestamps in seconds, or 0.
+	newestEnqueued, newestSent float64
+}
+
+// status fails once the queue has been abandoned, because it is then empty without having sent its data.
+func (q *queue) status() (s queueStatus, _ error) {
 	families, err := q.registry.Gather()
 	for _, f := range families {
 		for _, m := range f.GetMetric() {
 			switch f.GetName() {
 			case "prometheus_remote_storage_samples_pending", "prometheus_remote_storage_histograms_pending",
 				"prometheus_remote_storage_exemplars_pending":
-				pending = pending || m.GetGauge().GetValue() != 0
+				s.pending = s.pending || m.GetGauge().GetValue() != 0
 			case "prometheus_remote_storage_samples_failed_total", "prometheus_remote_storage_histograms_failed_total":
-				failed += m.GetCounter().GetValue()
+				s.failed += m.GetCounter().GetValue()
+			case queueHighestTimestamp:
+				s.newestEnqueued = m.GetGauge().GetValue()
+			case "prometheus_remote_storage_queue_highest_sent_timestamp_seconds":
+				s.newestSent = m.GetGauge().GetValue()
 			}
 		}
 	}
-	return pending, failed, err
+	if q.client.abandoned.Load() {
+		return s, errAbandoned
+	}
+	return s, err
 }
 
 // awaitRequest waits until the queue has finished a request, or until the next poll.
@@ -131,13 +144,12 @@ func (q *queue) awaitRequest(ctx context.Context) {
 }
 
 // close stops the queue and reports whether all of its data was sent. The queue flushes until ctx
-// is done, for at most the flush deadline. A retry backoff cannot be interrupted, so close may
-// return up to one flush deadline after ctx is done.
+// is done.
 func (q *queue) close(ctx context.Context) (flushed bool) {
 	stop := context.AfterFunc(ctx, q.client.abandon)
 	_ = q.storage.Close() // Always returns nil.
 	stop()
-	flushed = !q.client.mayHaveDropped()
+	flushed = !q.client.abandoned.Load()
 	q.client.abandon()
 	return flushed
 }

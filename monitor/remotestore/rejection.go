@@ -3,6 +3,12 @@
 
 package remotestore
 
+import (
+	"fmt"
+	"sync"
+	"time"
+)
+
 // This file has the rules by which a sender decides whether to keep a rejected request.
 
 // verdict is the decision about one rejection.
@@ -22,6 +28,40 @@ func faultMayHaveEnded(previous verdict, status int) bool {
 		return !mayConcernContent(status) // Invalid samples are common, so send them only once.
 	}
 	return previous == keepRequest
+}
+
+// probedRejections remembers the probes that have followed recent rejections of content. An endpoint
+// that rejects a few series in every request would otherwise get twice the requests, at half the
+// throughput. A probe holds only for the same error message, because it may predate the expiry of a
+// certificate. The zero value is ready to use. Safe for concurrent use.
+type probedRejections struct {
+	mu       sync.Mutex
+	since    time.Time // All probes expire doubtPeriod after this.
+	byReason map[string]probeOutcome
+}
+
+// reasonOf returns the status and the start of the message, because the rest usually names a series.
+func reasonOf(rejection error) string {
+	return fmt.Sprintf("%d %.24s", statusOf(rejection), bodyOf(rejection))
+}
+
+func (p *probedRejections) get(rejection error) (_ probeOutcome, found bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if time.Since(p.since) >= doubtPeriod {
+		p.since, p.byReason = time.Now(), map[string]probeOutcome{}
+	}
+	probe, found := p.byReason[reasonOf(rejection)]
+	return probe, found
+}
+
+// add must follow a call of get.
+func (p *probedRejections) add(rejection error, probe probeOutcome) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if probe.result == probePassed && mayConcernContent(statusOf(rejection)) && bodyOf(rejection) != "" {
+		p.byReason[reasonOf(rejection)] = probe
+	}
 }
 
 // prospect is the chance that a voter can deliver a rejected request. Higher is better.

@@ -8,10 +8,12 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	remoteapi "github.com/prometheus/client_golang/exp/api/remote"
 	"github.com/prometheus/prometheus/storage/remote"
 
 	"github.com/deucaliondb/deucalion/cluster"
@@ -40,6 +42,8 @@ type sender struct {
 	endpoint *endpoint
 	limiter  liblog.Limiter
 	accepted acceptedConns
+	probed   probedRejections
+	resender resender
 	failing  atomic.Bool // Whether the latest request has failed.
 
 	mu        sync.Mutex // Protects the fields below.
@@ -65,7 +69,7 @@ func (c *sender) Store(ctx context.Context, req []byte, attempt int) (remote.Wri
 		if senderAccepted(err) {
 			c.accepted.add(&conn)
 		} else if !isRecoverable(err) {
-			current = c.judge(ctx, statusOf(err), &conn)
+			current = c.judge(ctx, err, &conn)
 		}
 		switch {
 		case err != nil && ctx.Err() != nil:
@@ -84,23 +88,29 @@ func (c *sender) Store(ctx context.Context, req []byte, attempt int) (remote.Wri
 	}
 }
 
-// judge decides about a request that was rejected with status on conn. Each rejection gets its own
-// probe, because an earlier probe may predate the expiry of a certificate.
-func (c *sender) judge(ctx context.Context, status int, conn *connTrace) verdict {
+// judge decides about a request that has failed with rejection on conn.
+func (c *sender) judge(ctx context.Context, rejection error, conn *connTrace) verdict {
+	status := statusOf(rejection)
 	if len(c.shipper.otherVoters()) == 0 {
 		c.contentRejected(status)
 		return dropRequest
 	}
-	var probeConn connTrace
-	probe := c.endpoint.probe(probeConn.attach(ctx))
-	if ctx.Err() != nil {
-		return noVerdict
-	}
-	if probe.result == probePassed && probe.status != status {
-		c.accepted.add(&probeConn)
-		if probeConn.get().Reused && !c.accepted.contains(conn) { // See connections.go.
-			return keepRequest
+	probe, probed := c.probed.get(rejection)
+	if !probed {
+		var probeConn connTrace
+		probe = c.endpoint.probe(probeConn.attach(ctx))
+		if ctx.Err() != nil {
+			return noVerdict
 		}
+		if probe.acceptsNode(status) {
+			c.accepted.add(&probeConn)
+			if probeConn.get().Reused && !c.accepted.contains(conn) { // See connections.go.
+				return keepRequest
+			}
+		}
+		c.probed.add(rejection, probe)
+	}
+	if probe.acceptsNode(status) {
 		c.contentRejected(status)
 		return nodeAccepted
 	}
@@ -121,8 +131,12 @@ func (c *sender) contentRejected(status int) {
 // send tries a request once, and records the outcome unless it takes a probe to interpret it.
 func (c *sender) send(ctx context.Context, req []byte, attempt int) (remote.WriteResponseStats, error) {
 	slow := time.AfterFunc(slowRequest, func() { c.shipper.access.requestFailed(c.endpoint.id) })
-	stats, err := c.endpoint.client.Load().Store(ctx, req, attempt)
+	client := c.endpoint.client.Load()
+	stats, err := client.Store(ctx, req, attempt)
 	slow.Stop()
+	if isBareOrderingError(err) && c.endpoint.config.ProtobufMessage == remoteapi.WriteV1MessageType {
+		stats, err = c.resender.resend(ctx, client, req, err)
+	}
 	if senderAccepted(err) {
 		c.succeeded()
 	} else if ctx.Err() == nil && !mayConcernContent(statusOf(err)) {
@@ -159,7 +173,7 @@ func (c *sender) othersMayDeliver(status int, own probeOutcome) bool {
 	case best == mayDeliver:
 		c.waitUntil = time.Time{}
 		return true
-	case best == cannotDeliver:
+	case best == cannotDeliver, own.ambiguous() && c.shipper.access.rejectsAllProbes(c.endpoint.id):
 		return false
 	case mayConcernContent(status):
 		if time.Since(c.contentGraceStart) >= contentGraceInterval {
@@ -183,6 +197,15 @@ func statusOf(err error) (status int) {
 		_, _ = fmt.Sscanf(err.Error(), "server returned HTTP status %d", &status)
 	}
 	return status
+}
+
+// bodyOf returns the start of the response body in an error of Prometheus's client, or "".
+func bodyOf(err error) string {
+	if statusOf(err) == 0 {
+		return ""
+	}
+	_, body, _ := strings.Cut(err.Error(), ": ")
+	return strings.TrimSpace(body)
 }
 
 // rejectsSamples reports whether status means that samples are invalid or out of order. Thanos

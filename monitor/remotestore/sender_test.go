@@ -5,6 +5,7 @@ package remotestore
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -115,5 +116,30 @@ func TestInvalidSamplesShareOneGracePeriod(t *testing.T) {
 			require.InDelta(t, dropGrace, time.Since(start), float64(maxRejectionDelay))
 			time.Sleep(contentGraceInterval)
 		}
+	})
+}
+
+// A probe holds for further rejections with the same message, but not for an expired certificate.
+func TestRejectionsShareAProbe(t *testing.T) {
+	s := follower(t, "{url: 'http://store/'}")
+	s.opts.Cluster = fakeCluster{a: []endpointInfo{{ID: s.endpoints[0].id, Probe: probePassed}}}
+	synctest.Test(t, func(t *testing.T) {
+		c := &sender{shipper: s, endpoint: s.endpoints[0]}
+		probes, probeStatus := 0, http.StatusNoContent
+		respondWith(c.endpoint, func(*http.Request) int {
+			probes++
+			return probeStatus
+		})
+		judge := func(message string) verdict {
+			return c.judge(t.Context(), errors.New("server returned HTTP status 400 Bad Request: "+message), &connTrace{})
+		}
+		for i := range 10 {
+			require.Equal(t, nodeAccepted, judge("the limit of series is exceeded by series "+strconv.Itoa(i)))
+		}
+		require.Equal(t, 1, probes)
+		probeStatus = http.StatusBadRequest
+		require.Equal(t, keepRequest, judge("certificate error"))
+		time.Sleep(doubtPeriod)
+		require.Equal(t, keepRequest, judge("the limit of series is exceeded"))
 	})
 }

@@ -44,6 +44,11 @@ type ShipLog interface {
 	FirstLogIndex() uint64
 }
 
+// timedLog is a further method of *cluster.Node. With a ShipLog that lacks it, no delay is reported.
+type timedLog interface {
+	AppendedAt(index uint64) (time.Time, bool)
+}
+
 // ShipperOptions configures a Shipper.
 type ShipperOptions struct {
 	Log ShipLog
@@ -171,8 +176,8 @@ func (s *Shipper) hasEndpoints() (bool, <-chan struct{}) {
 // one second before the deadline of ctx. Then the final positions are recorded in the Raft log, so
 // Stop must be called while the node can still commit entries.
 //
-// Stop waits for all goroutines until ctx is done. A queue that is still in a retry backoff by then
-// stops by itself within one flush deadline, and sends nothing more.
+// Stop waits for all goroutines until ctx is done. A feed whose queue is full can take up to
+// max_backoff to stop, but sends nothing more.
 func (s *Shipper) Stop(ctx context.Context) error {
 	s.mu.Lock()
 	s.stopped = ctx

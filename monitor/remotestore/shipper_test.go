@@ -120,33 +120,6 @@ func TestRemoteWriteEndpointDown(t *testing.T) {
 	require.Zero(t, to.duplicates())
 }
 
-// Data that a queue has dropped is sent again.
-func TestDroppedDataIsResent(t *testing.T) {
-	to := newSink(t)
-	s := newSolo(t, to.conf(t))
-	s.awaitPositions(1)
-	to.setStatus(http.StatusServiceUnavailable)
-	want := s.add("m", 1000, 1)
-	require.Eventually(t, func() bool { return to.attempts() > 0 }, testnode.Timeout, 5*time.Millisecond)
-	loseData(s)
-	to.setStatus(0)
-	to.await(t, want, s.add("m", 2000, 2))
-	require.Eventually(t, func() bool { return to.seen()[want] > 1 }, testnode.Timeout, 5*time.Millisecond, "the sample was not sent again")
-	require.Positive(t, s.metric("deucalion_remote_storage_rewinds_total"))
-}
-
-// loseData makes the running queue look as if its shards had been stopped without flushing.
-func loseData(s *solo) {
-	require.Positive(s.t, s.metric("prometheus_remote_storage_samples_pending"), "no queue is running")
-	canceled, cancel := context.WithCancel(s.t.Context())
-	cancel()
-	s.metrics.mu.Lock()
-	defer s.metrics.mu.Unlock()
-	for _, f := range s.metrics.running {
-		f.queue.client.observeShards(canceled)
-	}
-}
-
 // Entries that are no longer in the log are skipped and counted.
 func TestCompactedEntriesAreSkipped(t *testing.T) {
 	to := newSink(t)
@@ -253,7 +226,7 @@ func TestStopRecordsPositions(t *testing.T) {
 	require.NotContains(t, to.seen(), `{__name__="m"} 9000 1`)
 }
 
-// Stop returns when its context is done, even if an endpoint has asked to retry in an hour. It
+// Stop returns before its context is done, even if an endpoint has asked to retry in an hour. It
 // still records the positions of the other endpoints.
 func TestStopHonorsDeadline(t *testing.T) {
 	t.Parallel()
@@ -271,8 +244,19 @@ func TestStopHonorsDeadline(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
 	began := time.Now()
-	require.Error(t, s.Stop(ctx))
+	require.NoError(t, s.Stop(ctx))
 	require.Less(t, time.Since(began), 5*time.Second, "Stop waited for the flush deadline")
 	require.GreaterOrEqual(t, s.log.FSM.SendPositions()["name:live"], written)
 	require.Less(t, s.log.FSM.SendPositions()["name:dead"], written)
+}
+
+// With Remote-Write 2.0, the series that a scrape adds have their type and help.
+func TestReportSeriesHaveMetadata(t *testing.T) {
+	to := newSink(t)
+	s := newSolo(t, to.conf(t, "protobuf_message: io.prometheus.write.v2.Request"))
+	s.awaitPositions(1)
+	to.await(t, s.add("up", 1000, 1))
+	to.mu.Lock()
+	defer to.mu.Unlock()
+	require.Contains(t, to.metadata["up"], "Health of the scrape target")
 }

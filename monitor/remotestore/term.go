@@ -133,6 +133,7 @@ func (t *shipTerm) retire(f *feed) {
 	f.stop(flush)
 	t.metrics.position.DeleteLabelValues(f.endpoint.name)
 	t.metrics.behind.DeleteLabelValues(f.endpoint.name)
+	t.metrics.delay.DeleteLabelValues(f.endpoint.name)
 	t.metrics.failing.DeleteLabelValues(f.endpoint.name)
 }
 
@@ -166,6 +167,7 @@ func (t *shipTerm) stop() {
 	}
 	t.metrics.position.Reset()
 	t.metrics.behind.Reset()
+	t.metrics.delay.Reset()
 	t.metrics.failing.Reset()
 }
 
@@ -209,6 +211,7 @@ func (t *shipTerm) recordPositions(ctx context.Context) {
 		}
 		t.metrics.position.WithLabelValues(f.endpoint.name).Set(float64(at.index))
 		t.metrics.behind.WithLabelValues(f.endpoint.name).Set(float64(applied - min(applied, at.index)))
+		t.metrics.delay.WithLabelValues(f.endpoint.name).Set(f.delay().Seconds())
 		failing := 0.0
 		if f.sender.failing.Load() {
 			failing = 1

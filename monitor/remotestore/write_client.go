@@ -4,19 +4,16 @@
 package remotestore
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"log/slog"
-	"net/http"
 	"strings"
 	"sync"
 	"sync/atomic"
 
-	"github.com/klauspost/compress/snappy"
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/prometheus/prompb"
 	"github.com/prometheus/prometheus/storage/remote"
+
+	"github.com/deucaliondb/deucalion/internal/prompatch"
 )
 
 // errAbandoned stops the retries of a queue whose result no longer matters.
@@ -25,52 +22,42 @@ var errAbandoned = errors.New("remote write was stopped on this node")
 // metadataKey marks the context of metadata requests, which do not come from a shard.
 type metadataKey struct{}
 
-// queueClient wraps the remote.WriteClient of one queue and detects whether the queue has dropped
-// data, which Prometheus does not report. A queue drops data if its shards do not finish within the
-// flush deadline when it reshards or stops. It then cancels the context that all requests of those
-// shards share.
+// queueClient wraps the remote.WriteClient of one queue, and follows the requests of its shards. Safe
+// for concurrent use.
 type queueClient struct {
 	remote.WriteClient
-	abandoned context.Context
-	abandon   context.CancelFunc
-	mayRepeat atomic.Bool        // Whether Remote-Write 1.0 requests may repeat samples. See resend.
-	rejected  prometheus.Counter // Counts samples that were rejected even when sent alone.
-	// samplesRejected is set when a request fails because of its samples. The feed resets it.
+	callingShard func() prompatch.Shard
+	abandoned    atomic.Bool // Set before the queue drops any data.
+	// samplesRejected is set when the endpoint has rejected samples, and has stored the rest of their
+	// request. The feed resets it.
 	samplesRejected atomic.Bool
 	requestEnded    chan struct{} // Signals that a request of a shard has ended.
 
-	mu     sync.Mutex      // Protects shards.
-	shards context.Context // See observeShards.
+	mu     sync.Mutex      // Protects the fields below.
+	latest prompatch.Shard // The shard that has begun the latest batch.
+	begun  map[uint64]int  // The batches that each shard has begun since setMark.
+	passed int             // The shards that have finished all batches that they had at setMark.
 }
 
-func newQueueClient(inner remote.WriteClient, rejected prometheus.Counter) *queueClient {
-	c := &queueClient{WriteClient: inner, rejected: rejected, shards: context.Background(), requestEnded: make(chan struct{}, 1)}
-	c.abandoned, c.abandon = context.WithCancel(context.Background())
-	return c
+func newQueueClient(inner remote.WriteClient) *queueClient {
+	return &queueClient{WriteClient: inner, requestEnded: make(chan struct{}, 1), begun: map[uint64]int{}}
 }
 
 // Store implements remote.WriteClient.
 func (c *queueClient) Store(ctx context.Context, req []byte, attempt int) (remote.WriteResponseStats, error) {
-	fromShard := ctx.Value(metadataKey{}) == nil
-	if fromShard {
-		c.observeShards(ctx)
-		defer c.signalRequestEnded()
+	if ctx.Value(metadataKey{}) != nil {
+		return c.WriteClient.Store(ctx, req, attempt)
 	}
-	if c.abandoned.Err() != nil {
+	defer c.signalRequestEnded()
+	if attempt == 0 {
+		c.beginBatch(c.callingShard())
+	}
+	if c.abandoned.Load() {
 		return remote.WriteResponseStats{}, errAbandoned
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(c.abandoned, cancel)()
 	stats, err := c.WriteClient.Store(ctx, req, attempt)
-	if fromShard && c.mayRepeat.Load() && statusOf(err) == http.StatusBadRequest {
-		stats, err = remote.WriteResponseStats{}, c.resend(ctx, req, attempt)
-	}
-	if fromShard && rejectsSamples(statusOf(err)) {
+	if rejectsSamples(statusOf(err)) && !errors.Is(err, errCannotResend) {
 		c.samplesRejected.Store(true)
-	}
-	if err != nil && c.abandoned.Err() != nil {
-		err = errAbandoned // Keeps the queue from retrying.
 	}
 	return stats, err
 }
@@ -82,59 +69,41 @@ func (c *queueClient) signalRequestEnded() {
 	}
 }
 
-// observeShards records the context of the shards that are sending. A new set of shards starts only
-// after the old set has stopped, so a canceled context is kept as the evidence of lost data.
-func (c *queueClient) observeShards(ctx context.Context) {
+func (c *queueClient) beginBatch(shard prompatch.Shard) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.shards.Err() == nil {
-		c.shards = ctx
+	c.latest = shard
+	c.begun[shard.ID]++
+	if c.begun[shard.ID] == shard.Batches+1 {
+		c.passed++
 	}
 }
 
-// mayHaveDropped reports whether the queue has dropped data or may have done so.
-func (c *queueClient) mayHaveDropped() bool {
+// setMark marks the data that is in the queue now, and replaces the previous mark.
+func (c *queueClient) setMark() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.abandoned.Err() != nil || c.shards.Err() != nil
+	clear(c.begun)
+	c.passed = 0
 }
 
-// resend bisects a request that the endpoint has rejected, to deliver its acceptable samples.
-//
-// After a failover, requests contain samples that the previous leader had already delivered. With
-// Remote-Write 1.0, a Prometheus receiver without an out-of-order window rejects the whole request,
-// including the new samples, if a single sample is out of order. So resend tries each half, and
-// splits rejected halves again. A sample that is rejected on its own is either a duplicate or
-// invalid. On a transient error resend stops, and the queue retries the whole request.
-func (c *queueClient) resend(ctx context.Context, req []byte, attempt int) error {
-	w, err := remote.DecodeWriteRequest(bytes.NewReader(req))
-	if err != nil {
-		return err
-	}
-	return c.sendHalves(ctx, w.Timeseries, attempt)
+// passedMark reports whether the marked data has left the queue, because every shard has since begun
+// more batches than it can hold. Resharding cannot cause a false result, because the old shards
+// finish before the new ones start.
+func (c *queueClient) passedMark() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.passed > 0 && c.passed >= c.latest.Count
 }
 
-// sendHalves sends each half of series, which the endpoint has rejected as a whole.
-func (c *queueClient) sendHalves(ctx context.Context, series []prompb.TimeSeries, attempt int) error {
-	if len(series) <= 1 {
-		c.rejected.Add(float64(len(series)))
-		return nil
+// abandon makes the queue drop its data, and send nothing more.
+func (c *queueClient) abandon() {
+	c.abandoned.Store(true)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.latest.CancelAll != nil {
+		c.latest.CancelAll()
 	}
-	half := len(series) / 2
-	for _, batch := range [][]prompb.TimeSeries{series[:half], series[half:]} {
-		b, err := (&prompb.WriteRequest{Timeseries: batch}).Marshal()
-		if err != nil {
-			return err
-		}
-		_, err = c.WriteClient.Store(ctx, snappy.Encode(nil, b), attempt)
-		if statusOf(err) == http.StatusBadRequest {
-			err = c.sendHalves(ctx, batch, attempt)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // mutingHandler is a log handler that discards all records once its queue has been abandoned,
@@ -142,11 +111,11 @@ func (c *queueClient) sendHalves(ctx context.Context, series []prompb.TimeSeries
 // the WAL watcher, which has no WAL.
 type mutingHandler struct {
 	slog.Handler
-	abandoned context.Context
+	abandoned *atomic.Bool
 }
 
 func (h mutingHandler) Enabled(ctx context.Context, l slog.Level) bool {
-	return h.abandoned.Err() == nil && h.Handler.Enabled(ctx, l)
+	return !h.abandoned.Load() && h.Handler.Enabled(ctx, l)
 }
 
 func (h mutingHandler) Handle(ctx context.Context, r slog.Record) error {

@@ -7,6 +7,7 @@ import (
 	"context"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -20,9 +21,10 @@ type Solo struct {
 	FSM  *fsm.FSM
 	Lead func(context.Context) // The function most recently passed to WhileLeading.
 
-	mu      sync.Mutex // Protects the fields below.
-	entries [][]byte   // entries[i] has the log index i+1.
-	first   uint64     // Entries before this index have been truncated.
+	mu      sync.Mutex  // Protects the fields below.
+	entries [][]byte    // entries[i] has the log index i+1.
+	times   []time.Time // When each entry was appended.
+	first   uint64      // Entries before this index have been truncated.
 }
 
 // NewSolo opens an empty state machine, which is closed when the test finishes.
@@ -41,7 +43,7 @@ func (l *Solo) WhileLeading(fn func(context.Context)) { l.Lead = fn }
 func (l *Solo) Propose(_ context.Context, entry []byte) (fsm.Result, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.entries = append(l.entries, entry)
+	l.entries, l.times = append(l.entries, entry), append(l.times, time.Now())
 	index := uint64(len(l.entries))
 	r := l.FSM.Apply(index, 1, entry)
 	l.FSM.Publish(index, 1)
@@ -62,6 +64,16 @@ func (l *Solo) AppliedEntry(index uint64) ([]byte, error) {
 		return nil, cluster.ErrCompacted
 	}
 	return l.entries[index-1], nil
+}
+
+// AppendedAt returns when the entry at index was proposed, or false if it is not in the log.
+func (l *Solo) AppendedAt(index uint64) (time.Time, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if index < l.first || index > uint64(len(l.times)) {
+		return time.Time{}, false
+	}
+	return l.times[index-1], true
 }
 
 // FirstLogIndex returns the index of the oldest entry that has not been truncated.
