@@ -683,6 +683,16 @@ groups:
 
 - name: deucalion-remote-write
   rules:
+  # A crashed leader's series ends before that of its successor begins.
+  - alert: DeucalionRemoteWriteBehind
+    expr: max by (job, remote_name) (last_over_time(deucalion_remote_storage_delay_seconds[2m])) > 300
+    for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The remote-write endpoint {{ $labels.remote_name }} of cluster {{ $labels.job }} is {{ $value | humanizeDuration }} behind.'
+      description: 'The endpoint is down or too slow. The Raft log keeps two hours of samples for it, unless the disk space or --raft.unshipped-log-size allows less. Check the log of the leader, and max_shards.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritebehind
   - alert: DeucalionRemoteWriteFailing
     expr: max by (job, remote_name) (deucalion_remote_storage_failing) == 1
     for: 15m
@@ -690,7 +700,7 @@ groups:
       severity: warning
     annotations:
       summary: 'Cluster {{ $labels.job }} cannot send to the remote-write endpoint {{ $labels.remote_name }}.'
-      description: 'The requests of the leader fail, and no other node can take over. The Raft log keeps the backlog up to --raft.unshipped-log-size. The log of the leader has the error.'
+      description: 'The requests of the leader fail, and no other node can take over. The Raft log keeps the backlog, by default for at least two hours. The log of the leader has the error.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritefailing
   - alert: DeucalionRemoteWriteLosing
     expr: increase(deucalion_remote_storage_skipped_entries_total[15m]) > 0 or increase(deucalion_remote_storage_lost_samples_total[15m]) > 0
@@ -698,7 +708,7 @@ groups:
       severity: warning
     annotations:
       summary: 'The remote-write endpoint {{ $labels.remote_name }} of cluster {{ $labels.job }} has permanently missed samples.'
-      description: 'The endpoint fell further behind than the Raft log that is retained for it (--raft.unshipped-log-size). Check prometheus_remote_storage_* and the log of the leader to see why it is slow or rejects samples.'
+      description: 'The endpoint fell further behind than the Raft log that is retained for it, or the series limit needed the room of ended series. Check prometheus_remote_storage_* and the log of the leader to see why it is slow or rejects samples.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritelosing
   # A new leader can drop samples before its counter is first scraped. increase() misses those, so
   # the second operand matches a counter that is new and already above zero.

@@ -656,6 +656,21 @@ tests:
     exp_samples:
     - {labels: '{alertname="DeucalionRemoteWriteLosing"}', value: 1}
 
+- name: a growing remote-write delay fires early and through a failover, a short one does not
+  interval: 1m
+  input_series:
+  - series: deucalion_remote_storage_delay_seconds{job="d",instance="a",remote_name="slow"}
+    values: 5+60x8 stale
+  - series: deucalion_remote_storage_delay_seconds{job="d",instance="b",remote_name="slow"}
+    values: _x10 605+60x5
+  - series: deucalion_remote_storage_delay_seconds{job="d",instance="a",remote_name="restarted"}
+    values: 5+60x4 5x10
+  promql_expr_test:
+  - expr: sum by (remote_name) (count_over_time(ALERTS{alertstate="firing",alertname="DeucalionRemoteWriteBehind"}[15m:1m]))
+    eval_time: 12m
+    exp_samples:
+    - {labels: '{remote_name="slow"}', value: 7}
+
 - name: missing history fires whatever the reason, a short migration does not
   interval: 1m
   input_series:
