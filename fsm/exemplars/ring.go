@@ -128,7 +128,7 @@ func (e *Ring) AddWithin(ls labels.Labels, x exemplar.Exemplar, window time.Dura
 	if _, exists := e.contents.hashes[hash]; exists {
 		return true
 	}
-	if e.size == 0 || !hasValidLabels(x) {
+	if e.size == 0 || !HasValidLabels(x) {
 		return false
 	}
 	if s := e.contents.series[seriesHash]; s != nil && !mayFollow(s.newest, x, window.Milliseconds()) {

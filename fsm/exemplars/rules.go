@@ -18,8 +18,8 @@ import (
 // maxExemplarRunes limits the total length of an exemplar's label names and values.
 const maxExemplarRunes = 128
 
-// hasValidLabels reports whether the labels of x may be stored.
-func hasValidLabels(x exemplar.Exemplar) bool {
+// HasValidLabels reports whether the labels of x may be stored.
+func HasValidLabels(x exemplar.Exemplar) bool {
 	if _, twice := x.Labels.HasDuplicateLabelNames(); twice {
 		return false
 	}

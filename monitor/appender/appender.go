@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/fsm/exemplars"
 	own "github.com/deucaliondb/deucalion/storage"
 )
 
@@ -37,6 +38,7 @@ type appender struct {
 	oldest     int64              // Earlier samples are rejected. In milliseconds.
 	newest     int64              // Later samples are rejected. In milliseconds.
 	returned   map[fsm.Reason]int // Number of rejections that Append has returned.
+	reports    []labels.Labels    // The report metrics that Append has accepted.
 
 	fromRule      bool // Whether the samples come from a rule.
 	fromScrape    bool // Whether the samples come from a scrape.
@@ -68,6 +70,9 @@ func (b *appender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int64, 
 		b.batch.SetScrapeTime(t)
 	}
 	ref, err := b.add(ref, ls, own.Sample{ST: st, T: t, V: v, H: h, FH: fh}, o)
+	if err == nil && IsReportMetric(o.MetricFamilyName) {
+		b.reports = append(b.reports, ls)
+	}
 	if err == nil && b.appendable.opts.ZeroSamples {
 		b.batch.Start(st, t, h, fh)
 	}
@@ -75,7 +80,8 @@ func (b *appender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int64, 
 		return ref, err
 	}
 	for _, e := range o.Exemplars {
-		if CheckSize(e.Labels) == nil { // Drop an oversized exemplar, but keep its sample.
+		e.Labels = e.Labels.WithoutEmpty()
+		if exemplars.HasValidLabels(e) { // Remote write sends every exemplar in the log.
 			b.batch.Exemplar(e)
 		}
 	}
@@ -242,13 +248,29 @@ func (b *appender) Commit() error {
 		}
 		return fmt.Errorf("commit: %w", err)
 	}
+	b.reportRejections(out)
+	return nil
+}
+
+// reportRejections counts the rejected samples, and logs those that Append has not returned. Like
+// Prometheus, it does not log the report metrics that collide with those of another job.
+func (b *appender) reportRejections(out fsm.Outcome) {
+	collided := map[fsm.Reason]int{}
+	out.RefusedSamples = slices.DeleteFunc(out.RefusedSamples, func(s fsm.RejectedSample) bool {
+		isReport := slices.ContainsFunc(b.reports, func(ls labels.Labels) bool { return labels.Equal(ls, s.Labels) })
+		collides := isReport && (s.Reason == fsm.Duplicate || s.Reason == fsm.OutOfOrder)
+		if collides {
+			collided[s.Reason]++
+		}
+		return collides
+	})
 	for r, n := range out.Refused {
 		b.appendable.CountRejected(r, n)
-		if n > b.returned[r] {
-			b.appendable.opts.Logger.Warn(logMessage(out, r), "num_dropped", n-b.returned[r], "example", exampleSeries(out, r))
+		unreported := n - b.returned[r] - collided[r]
+		if unreported > 0 {
+			b.appendable.opts.Logger.Warn(logMessage(out, r), "num_dropped", unreported, "example", exampleSeries(out, r))
 		}
 	}
-	return nil
 }
 
 // commitToLog proposes nothing after a cancellation, because an expired scrape could duplicate one

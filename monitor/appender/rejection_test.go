@@ -5,6 +5,7 @@ package appender
 
 import (
 	"bytes"
+	"context"
 	"log/slog"
 	"strings"
 	"testing"
@@ -102,6 +103,53 @@ func TestRejectionsAtApplyTime(t *testing.T) {
 	require.Contains(t, lines.String(), `msg="Error on ingesting out-of-order samples" num_dropped=1 example="{__name__=\"b\"}"`)
 	require.Contains(t, lines.String(), `msg="Error on ingesting samples with different value but same timestamp" num_dropped=1 example="{__name__=\"a\"}"`)
 	require.Equal(t, map[string]float64{"duplicate": 1, "out_of_order": 1}, RejectedSamples(t, registry))
+}
+
+// Two jobs scrape a target at the same time, and so write different durations into one series.
+func TestCollidingReportsAreNotLogged(t *testing.T) {
+	log := testnode.NewSolo(t)
+	var lines bytes.Buffer
+	a := New(Options{FSM: log.FSM, Proposer: log, Logger: slog.New(slog.NewTextHandler(&lines, nil))})
+	jobs := []promstorage.AppenderV2{a.AppenderV2(t.Context()), a.AppenderV2(t.Context())}
+	for i, app := range jobs {
+		const name = "scrape_duration_seconds"
+		_, err := app.Append(0, labels.FromStrings("__name__", name), 0, 1000, float64(i), nil, nil, promstorage.AOptions{MetricFamilyName: name + "\xff"})
+		require.NoError(t, err)
+	}
+	for _, app := range jobs {
+		require.NoError(t, app.Commit())
+	}
+	require.Empty(t, lines.String())
+}
+
+// lastEntry remembers the latest proposal.
+type lastEntry struct {
+	*testnode.Solo
+	data []byte
+}
+
+func (l *lastEntry) Propose(ctx context.Context, data []byte) (fsm.Result, error) {
+	l.data = bytes.Clone(data)
+	return l.Solo.Propose(ctx, data)
+}
+
+func TestInvalidExemplarsAreNotForwarded(t *testing.T) {
+	log := &lastEntry{Solo: testnode.NewSolo(t)}
+	_, err := log.Propose(t.Context(), entry.EncodeSettings(entry.Settings{MaxExemplars: 10}))
+	require.NoError(t, err)
+	app := New(Options{FSM: log.FSM, Proposer: log}).AppenderV2(t.Context())
+	_, err = app.Append(0, labels.FromStrings("__name__", "m"), 0, 1000, 1, nil, nil, promstorage.AOptions{Exemplars: []exemplar.Exemplar{
+		{Labels: labels.FromStrings("id", strings.Repeat("ä", 126), "empty", ""), Ts: 1},
+		{Labels: labels.FromStrings("id", strings.Repeat("a", 127)), Ts: 2},
+		{Labels: labels.FromStrings("id", "a", "id", "b"), Ts: 3},
+	}})
+	require.NoError(t, err)
+	require.NoError(t, app.Commit())
+	index, _ := log.FSM.Applied()
+	sent, err := log.FSM.NewLogReader().Read(index, log.data)
+	require.NoError(t, err)
+	require.Len(t, sent.Exemplars, 1)
+	require.EqualValues(t, 1, sent.Exemplars[0].T)
 }
 
 // RejectedSamples returns the number of rejected samples by reason.
