@@ -215,11 +215,11 @@ func (a *localAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t in
 	x := labeledSample{ls, own.Sample{ST: st, T: t, V: v, H: h, FH: fh}}
 	if known := a.Find(ref, ls); known != 0 {
 		known, err := a.Appender.Append(known, ls, st, t, v, h, fh, o)
-		if err != nil {
-			return 0, err
+		// The report identifies the scrape, even if another job has written the same series first.
+		if err == nil || appender.IsReportMetric(o.MetricFamilyName) {
+			a.track(x, o)
 		}
-		a.track(x, o)
-		return known, nil
+		return known, err
 	}
 	class := largeTargetSeries
 	if a.fromRule || appender.IsReportMetric(o.MetricFamilyName) || labels.Equal(ls, a.report.up) {

@@ -104,6 +104,7 @@ func (i *Island) newFilter(s *store, o writers.Options) (*writers.Filter, error)
 		o.Outages = append(o.Outages, x.timestamps())
 	}
 	o.Now, o.Newest = time.Now().UnixMilli(), time.Now().Add(peers.MaxAhead).UnixMilli()
+	o.ClusterTargets = i.opts.FSM.ScrapedTargets
 	return writers.NewFilter(&s.db.Writers, s.db, i.opts.FSM.ExactQueryable(), o)
 }
 

@@ -135,6 +135,24 @@ func TestHandOverIncludesTrackedTimestamps(t *testing.T) {
 	require.Len(t, samples[last.writer], 2)
 }
 
+// A slow scrape finishes after a later one of another job, which has the same series up.
+func TestScrapeWithRejectedReportHasAWriter(t *testing.T) {
+	i := activeIsland(t, 1<<30)
+	i.active.Load().scraped.Store(target{"job", 1}, true)
+	scrapeTarget(t, i, 16_000, "x")
+	slot := entry.ScrapeSlot{Target: 1, Job: "slow", By: 1, Every: 60_000}
+	app := i.localScrape(appender.WithClaim(t.Context(), entry.WriteOptions{Slot: slot}))
+	y := labels.FromStrings("__name__", "y")
+	_, err := app.Append(0, y, 0, 15_000, 1, nil, nil, storage.AOptions{})
+	require.NoError(t, err)
+	_, err = app.Append(0, labels.FromStrings("__name__", "up"), 0, 15_000, 1, nil, nil, storage.AOptions{MetricFamilyName: "up\xff"})
+	require.ErrorIs(t, err, storage.ErrOutOfOrderSample)
+	require.NoError(t, app.Commit())
+	s := i.store.Load()
+	require.Contains(t, s.lastScrapes, targetOf(slot))
+	require.Equal(t, s.lastScrapes[targetOf(slot)].writer, s.db.Writers.Current(y))
+}
+
 // scrapeTarget commits a successful scrape of a target whose intervals of 15 s start at 1 s.
 func scrapeTarget(t *testing.T, to storage.AppendableV2, at int64, names ...string) {
 	t.Helper()

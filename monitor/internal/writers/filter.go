@@ -7,12 +7,14 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	own "github.com/deucaliondb/deucalion/storage"
 )
 
@@ -38,6 +40,8 @@ type Options struct {
 	Now, Newest int64
 	// Step is called for each series that is read. It may be nil.
 	Step func()
+	// ClusterTargets returns the targets that the cluster has scraped. It may be nil.
+	ClusterTargets func() []entry.ScrapeSlot
 }
 
 // Filter reads the samples of an island that the cluster lacks. Not safe for concurrent use.
@@ -52,17 +56,23 @@ type Filter struct {
 	writers        []Writer
 	local, cluster storage.Querier
 	targets        map[ID]targetDecisions
+	sharedUp       func() map[uint64]bool // Caches findSharedUp.
 }
 
 type targetDecisions struct {
 	decisions []decision
 	allLost   bool // Whether the target's series need not be read.
+
+	// The scrapes are only set if the target shares its series up. The decisions then only serve KeepsAll.
+	sharesUp       bool
+	local, cluster []scrape
 }
 
 // NewFilter returns a Filter for a store and its log. The caller must close it.
 func NewFilter(log *Log, local, cluster storage.Queryable, o Options) (_ *Filter, err error) {
 	o.Mint, o.Maxt = max(o.Mint, -never/2), min(o.Maxt, never/2) // The filter reads beyond both.
 	f := &Filter{Options: o, log: log, Selected: Range{never, -never}, targets: map[ID]targetDecisions{}}
+	f.sharedUp = sync.OnceValue(f.findSharedUp)
 	if f.Step == nil {
 		f.Step = func() {}
 	}
@@ -125,9 +135,13 @@ func (f *Filter) target(ctx context.Context, id ID) (targetDecisions, error) {
 		return t, err
 	}
 	local := scrapesOf(up, up) // The island's placeholders count as failures.
-	t.decisions = decide(w, local, scrapesOf(known, durations), func(at int64) bool { return f.inOutage(at, w.Interval) }, f.Final)
+	cluster := scrapesOf(known, durations)
+	t.decisions = decide(w, local, cluster, func(at int64) bool { return f.inOutage(at, w.Interval) }, f.Final)
 	hasEnded := len(local) < len(up)
 	t.allLost = len(local) > 0 && !hasEnded && !slices.ContainsFunc(t.decisions, func(d decision) bool { return !d.addsNothing() })
+	if f.sharesUp(w) {
+		t.sharesUp, t.allLost, t.local, t.cluster = true, false, local, cluster
+	}
 	f.targets[id] = t
 	return t, nil
 }
@@ -217,7 +231,7 @@ func (s *filteredSet) Err() error { return errors.Join(s.err, s.SeriesSet.Err(),
 func (s *filteredSet) load(local, known storage.Series, b *buffers) *buffer {
 	var err error
 	f, ls := s.filter, local.Labels()
-	h := f.log.historyOf(labels.StableHash(ls))
+	h := f.withFastestSharer(f.log.historyOf(labels.StableHash(ls)))
 	reach := f.writer(h.current).reach()
 	mint, maxt := f.Mint-reach, f.Maxt+reach
 	b.local.load(local, mint, maxt)
@@ -242,12 +256,16 @@ func (s *filteredSet) load(local, known storage.Series, b *buffers) *buffer {
 		case w.isTarget():
 			var t targetDecisions
 			t, err = f.target(s.ctx, id)
-			sel.scraped(n, w, t.decisions)
+			if t.sharesUp {
+				sel.scrapedWithSharedUp(n, w, t)
+			} else {
+				sel.scraped(n, w, t.decisions)
+			}
 		default:
 			sel.evaluated(n, w)
 		}
 	}
-	if h.tracker != unknown && err == nil {
+	if h.tracker != unknown && err == nil && !f.sharesUp(f.writer(h.tracker)) {
 		var t targetDecisions
 		t, err = f.target(s.ctx, h.tracker)
 		sel.endTracked(t.decisions)

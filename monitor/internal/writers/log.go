@@ -74,7 +74,8 @@ const (
 	unknown ID = iota
 	// ownTimestamps is for a series whose target exposes timestamps. Each is a real observation.
 	ownTimestamps
-	// shared is for a series that several writers keep writing in turn. It is treated as unknown.
+	// shared is for a series that several writers keep writing in turn. It is treated as unknown,
+	// unless they share their series up.
 	shared
 	firstWriter
 )
