@@ -61,7 +61,7 @@ func (a *scrapeAppendable) forAttempt(ctx context.Context, scrape *attempt, mete
 func (a *scrapeAppendable) queued(ctx context.Context, l *loop, lateMillis int64) *queuedAppender {
 	slot := l.slot(time.Now()) // The report metrics determine the time.
 	slot.By, slot.Late, slot.TrackTimestamps = a.runID, lateMillis, l.trackTimestamps.Load()
-	return a.queue.appender(appender.WithClaim(ctx, entry.WriteOptions{Slot: slot}), a.AppendableV2, slot.Target, l.Interval)
+	return a.queue.appender(appender.WithClaim(ctx, entry.WriteOptions{Slot: slot}), a.AppendableV2, l.id.key(), l.Interval)
 }
 
 type discardingAppender struct{}
@@ -75,8 +75,8 @@ func (discardingAppender) Append(ref storage.SeriesRef, ls labels.Labels, _, _ i
 func (discardingAppender) Commit() error   { return nil }
 func (discardingAppender) Rollback() error { return nil }
 
-// targetHash returns the nonzero ID of a target in scrape slots. Targets that are scraped
-// separately have different IDs. The ID must be the same on nodes of all versions.
+// targetHash returns the nonzero ID of a target in scrape slots. It is unique only within a job,
+// see targetID. The ID must be the same on nodes of all versions.
 func targetHash(t *scrape.Target) uint64 {
 	h := xxhash.New()
 	write := func(s string) { _, _ = h.WriteString(s + "\xff") } // Cannot fail.

@@ -51,9 +51,10 @@ type discoveryComparer struct {
 	result atomic.Pointer[comparison] // Nil before the first comparison.
 
 	// Only used by compare.
-	peers   map[string]*peerTargets
-	lacking absences     // The targets of the majority that this node lacks.
-	inputs  []nodeHashes // Of the latest comparison.
+	peers    map[string]*peerTargets
+	lacking  absences                  // The targets of the majority that this node lacks.
+	siblings map[lostSibling]time.Time // Since when each has been missing.
+	inputs   []nodeHashes              // Of the latest comparison.
 	// settled is false if the same inputs may yield another result, after a retry or a grace period.
 	settled bool
 }
@@ -234,6 +235,7 @@ func (c *discoveryComparer) compare(ctx context.Context, now time.Time) bool {
 		slices.Sort(next.missing[id])
 		c.settled = c.settled && len(next.missing[id]) == len(o.missing)
 	}
+	c.addLostSiblings(next, before, own, now)
 	ofMajority := slices.DeleteFunc(others, func(key uint64) bool { return 2*next.peersWith(key) <= len(next.lists)+1 })
 	c.lacking = c.lacking.update(ofMajority, nil, own.keys, now)
 	for _, a := range c.lacking {

@@ -6,6 +6,7 @@ package scraper
 import (
 	"maps"
 	"slices"
+	"sync"
 
 	common "github.com/prometheus/common/config"
 
@@ -140,7 +141,7 @@ func (s *Scraper) declineFailures(inv *inventory, next *declinedTargets, set map
 		return
 	}
 	allowTrials := own.isMember && !own.independent && !slices.ContainsFunc(s.cluster.Members(), predatesTakeovers)
-	r.review(evidence{inventory: inv, standing: own, lastValue: s.lastValue, allowTrials: allowTrials})
+	r.review(evidence{inventory: inv, standing: own, lastValue: s.lastValue, upWriters: sync.OnceValue(inv.countUpWriters), allowTrials: allowTrials})
 	var example uint64 // The largest key, so that the cause is stable.
 	for key, f := range r.failures {
 		if set[key] {

@@ -60,7 +60,7 @@ type commitQueue struct {
 	samples atomic.Int64 // The samples of all scrapes that wait for their commit.
 
 	mu   sync.Mutex               // Protects last.
-	last map[uint64]chan struct{} // By target: closed when its latest commit has finished.
+	last map[uint64]chan struct{} // By targetID.key: closed when its latest commit has finished.
 }
 
 func newCommitQueue(o Options, maxStall time.Duration, m *scrapeMemory, tracker *commitTracker) *commitQueue {

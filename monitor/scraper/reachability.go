@@ -160,6 +160,7 @@ type evidence struct {
 	*inventory
 	standing
 	lastValue func(series labels.Labels, after time.Time) (float64, bool)
+	upWriters func() map[uint64]int // Caches countUpWriters.
 	// allowTrials is false if no peer would run a late scrape after a failed trial.
 	allowTrials bool
 }
@@ -210,7 +211,8 @@ func (f *failure) review(key uint64, job *failingJob, e evidence) bool {
 		return true
 	}
 	f.served = up == 1
-	if f.served && f.wasTrial {
+	// The success may be that of another job with the same labels, which proves no fault of this node.
+	if f.served && f.wasTrial && e.upWriters()[e.targets[f.id].series] == 1 {
 		job.faultyUntil = time.Now().Add(faultMemory + 3*f.interval)
 	}
 	f.wasTrial = false

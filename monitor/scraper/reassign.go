@@ -29,6 +29,7 @@ func (s *Scraper) runAssignment() {
 	c := catalog{logger: s.logger, jobs: &jobConfigs{}}
 	handingOver, withholding := handover{}, &withholder{}
 	var nextRead time.Time
+	var warned overlapWarning
 	for {
 		allJobs := s.retryPools.Swap(false)
 		if jobs := s.effective.Load(); jobs != c.jobs && *jobs != nil {
@@ -52,6 +53,7 @@ func (s *Scraper) runAssignment() {
 		if c.sets != nil && (outdated || handedOver || !reflect.DeepEqual(now, &inv.assignment)) {
 			s.updateTargets(c, now, handingOver, allJobs)
 		}
+		warned = s.warnOfOverlap(warned)
 		wait := tick.Until(idlePollInterval)
 		own := s.participation.Load()
 		if len(handingOver) > 0 || own.cutOff || !own.wasReady {

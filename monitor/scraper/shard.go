@@ -53,7 +53,7 @@ type machine struct {
 	nodes []string
 }
 
-// keySets holds sorted results of targetKey, by node.
+// keySets holds sorted results of targetKey or siblingKey, by node.
 type keySets map[string][]uint64
 
 // machinesOf groups nodes by machine. byNode maps each node to its machine.
@@ -116,7 +116,9 @@ func (s *assignment) owner(t *target) string {
 	if len(s.candidates) == 0 {
 		return ""
 	}
-	return s.ableOwner(rendezvousOwner(withinShare(s.discoverers(s.candidates, t.key), s.shares, t.key), t.key), s.members, t)
+	candidates := s.discoverers(s.discoverers(s.candidates, t.key), t.siblingKey())
+	first := rendezvousOwner(withinShare(candidates, s.shares, t.key), t.key)
+	return s.ableOwner(first, s.discoverers(s.members, t.siblingKey()), t)
 }
 
 // ableOwner returns first, unless that is empty or has declined the target or its job. In that case
@@ -192,7 +194,7 @@ func rendezvousOwner(members []string, key uint64) string {
 
 // targetKey identifies a target for sharding. It depends on the job and the URL but not on the
 // labels, so all targets with the same URL go to one node, whose scrape manager can then drop
-// duplicates.
+// duplicates. See siblings.go for a node that lacks some of them.
 func targetKey(job, url string) uint64 {
 	return xxhash.Sum64String(job + "\xff" + url)
 }

@@ -24,6 +24,13 @@ type sourceList struct {
 	targetList // The same, as pairs of ID and value.
 }
 
+// sourceOf returns the ID of the source of t. It includes the job's settings, because different
+// settings are left to the agreed configuration.
+func (c *catalog) sourceOf(t *target) uint64 {
+	job := t.job.JobName
+	return jobKey(job+(*c.jobs)[job].hash) ^ t.series
+}
+
 func newSourceList(pairs []uint64) sourceList {
 	l := sourceList{byID: map[uint64][]uint64{}}
 	for i := 0; i+1 < len(pairs); i += 2 {

@@ -220,11 +220,9 @@ func (in withholdInputs) withholdMoved(c *catalog, out *withheld, offered []uint
 		if t.local && in.manyMachines || out.targets[t.key] {
 			continue
 		}
-		job := t.job.JobName
-		// Different settings are left to the agreed configuration.
-		source := jobKey(job+(*c.jobs)[job].hash) ^ t.series
+		source := c.sourceOf(t)
 		sources = append(sources, source)
-		pairs = append(pairs, source, t.key, jobKey(job), t.endpoint)
+		pairs = append(pairs, source, t.key, jobKey(t.job.JobName), t.endpoint)
 	}
 	out.sources = newSourceList(pairs)
 	nodes := slices.Clone(in.peers)
