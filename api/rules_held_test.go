@@ -45,10 +45,10 @@ func TestRulesListMarksHeldRules(t *testing.T) {
 
 	ruler.held = map[rulegroups.HeldRule]rulegroups.Hold{
 		{File: file, Group: "g", Name: "a", Query: "x"}:     rulegroups.FullyHeld,
-		{File: file, Group: "g", Name: "B", Query: "x > 1"}: rulegroups.PartlyHeld,
+		{File: file, Group: "g", Name: "B", Query: "x > 1"}: rulegroups.FullyHeld,
 	}
 	want := strings.Replace(plain, `"type":"recording"`, `"type":"recording","held":"full"`, 1)
-	want = strings.Replace(want, `"type":"alerting"`, `"type":"alerting","held":"partial"`, 1)
+	want = strings.Replace(want, `"type":"alerting"`, `"type":"alerting","held":"full"`, 1)
 	require.JSONEq(t, want, i.get("/api/v1/rules").text)
 	require.Contains(t, i.get("/api/v1/rules?group_limit=x").text, `"errorType":"bad_data"`)
 	require.Contains(t, i.get("/api/v1/openapi.yaml").text, "held: {type: string")

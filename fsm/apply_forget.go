@@ -18,7 +18,7 @@ import (
 func (f *FSM) applyForget(x entry.Forget) {
 	t, newest := f.table.Load(), storage.NoTime
 	recent := horizon(f.maxT.Load(), storage.NoTime, 0)
-	n := f.dropIdle(func(ls labels.Labels, lastT int64) bool {
+	n := t.Drop(func(ls labels.Labels, lastT int64) bool {
 		if !x.Matches(ls, lastT) {
 			return false
 		}

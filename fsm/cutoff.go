@@ -22,7 +22,7 @@ func (f *FSM) applyCutoff(t int64) {
 	expireSlots(&f.values, f.minValidTime)
 	dropsSeries := f.Settings().MinVersion < entry.LevelWholeBacklog
 	isIdle := func(_ labels.Labels, lastT int64) bool { return dropsSeries && lastT < f.minValidTime }
-	dropped := f.dropIdle(isIdle) // It also compacts the HA elections, and notices the end of a gap.
+	dropped := f.table.Load().Drop(isIdle) // It also compacts the HA elections.
 	f.afterSeriesDropped(dropped)
 	if dropped == 0 {
 		f.pruneScrapedTargets() // Other targets may be writing all series of an idle one.

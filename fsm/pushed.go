@@ -9,20 +9,17 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/model/value"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/internal/idset"
 	"github.com/deucaliondb/deucalion/fsm/table"
-	"github.com/deucaliondb/deucalion/internal/rules/pushgap"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// A series is pushed if a client has written its newest sample, and that sample is no stale marker.
-// The records of the targets cannot tell, because they omit series with exposed timestamps.
+// A series is pushed if a client has written its newest sample. The records of the targets cannot
+// tell, because they omit series with exposed timestamps.
 //
 // No entry's effect depends on this fact, and digests omit it, so it needs no log format level. A
 // snapshot of an older release lacks it until each series gets its next sample.
@@ -34,33 +31,25 @@ type pushedPage [pushedPageIDs / 64]uint64
 
 // pushedSeries is the set of pushed series. The zero value is empty. Only the apply goroutine changes it.
 type pushedSeries struct {
-	used atomic.Bool // False if pages is empty and dropped is not set.
+	used atomic.Bool // False if pages is empty.
 
 	mu    sync.RWMutex
 	pages map[uint64]*pushedPage // By ID divided by pushedPageIDs.
-	// dropped is set if series that rules wait for have left the table, because an outage has made them
-	// idle. Those can be all series, so they are not listed.
-	dropped bool
 }
 
 // HasPushedSeries reports whether NewestSample may report a series as pushed.
 func (f *FSM) HasPushedSeries() bool { return f.pushed.used.Load() }
 
 // NewestSample returns the newest timestamp of a series, or storage.NoTime if the series is unknown.
-// pushed reports whether a client has written that sample, and has not ended the series with it. For
-// an unknown series, it reports whether that may have been so before an outage made the series idle.
+// pushed reports whether a client has written that sample.
 func (f *FSM) NewestSample(ls labels.Labels) (t int64, pushed bool) {
-	t = storage.NoTime
 	s := f.table.Load().ByLabels(ls)
-	if s != nil {
-		t = s.LastT().Load()
+	if s == nil {
+		return storage.NoTime, false
 	}
 	f.pushed.mu.RLock()
 	defer f.pushed.mu.RUnlock()
-	if t != storage.NoTime {
-		return t, f.pushed.has(s.ID)
-	}
-	return t, f.pushed.dropped
+	return s.LastT().Load(), f.pushed.has(s.ID)
 }
 
 func (p *pushedSeries) has(id uint64) bool {
@@ -102,29 +91,21 @@ func (p *pushedSeries) ids() idset.Set {
 	return ids.Set()
 }
 
-// droppedFlag is the bit for pushedSeries.dropped in the first byte of the encoding.
-const droppedFlag = 1
-
-// encode returns the set for a snapshot: a byte of flags, and then the runs of IDs. It must be called
-// from the apply goroutine.
+// encode returns the set for a snapshot: a byte that only 0.7.0 uses, and then the runs of IDs. It must
+// be called from the apply goroutine.
 func (p *pushedSeries) encode() []byte {
 	if !p.used.Load() {
 		return nil
 	}
-	var flags byte
-	if p.dropped {
-		flags = droppedFlag
-	}
-	return p.ids().Append([]byte{flags})
+	return p.ids().Append([]byte{0})
 }
 
 // restore replaces the set with the result of encode.
 func (p *pushedSeries) restore(encoded []byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.pages, p.dropped = nil, false
+	p.pages = nil
 	if len(encoded) > 0 {
-		p.dropped = encoded[0]&droppedFlag != 0
 		ids, _ := idset.Decode(encoded[1:]) // The snapshot has a checksum.
 		for id := range ids.All() {
 			p.setLocked(id, true)
@@ -133,7 +114,7 @@ func (p *pushedSeries) restore(encoded []byte) {
 	p.updateUsedLocked()
 }
 
-func (p *pushedSeries) updateUsedLocked() { p.used.Store(len(p.pages) > 0 || p.dropped) }
+func (p *pushedSeries) updateUsedLocked() { p.used.Store(len(p.pages) > 0) }
 
 // recordPushed updates the set after the samples of e were stored.
 func (a *appendOp) recordPushed(e *entry.Append) {
@@ -146,61 +127,30 @@ func (a *appendOp) recordPushed(e *entry.Append) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var page *table.Page
-	record := func(id uint64, at int64, stale bool) {
-		pushed := fromClient && !stale
-		if p.has(id) == pushed {
+	record := func(id uint64, at int64) {
+		if p.has(id) == fromClient {
 			return
 		}
 		if !page.Has(id) {
 			page = t.Page(id)
 		}
 		if page.LastT(id).Load() == at {
-			p.setLocked(id, pushed)
+			p.setLocked(id, fromClient)
 		}
 	}
 	for i := range e.Known.Floats {
 		x := &e.Known.Floats[i]
-		record(uint64(x.Ref), x.T, value.IsStaleNaN(x.V))
+		record(uint64(x.Ref), x.T)
 	}
 	histograms := entry.Samples{Histograms: e.Known.Histograms, FloatHistograms: e.Known.FloatHistograms}
 	for ref, x := range histograms.All() {
-		record(uint64(ref), x.T, x.IsStale())
+		record(uint64(ref), x.T)
 	}
 	for ref, x := range e.Fresh.All() {
 		if s := a.fresh[ref].s; s != nil {
-			record(s.ID, x.T, x.IsStale())
+			record(s.ID, x.T)
 		}
 	}
-}
-
-// dropIdle is table.Table.Drop for idle series. After an outage of more than an hour, those include
-// all pushed series and the results of held rules, so it sets dropped until the gap has closed.
-func (f *FSM) dropIdle(isIdle func(ls labels.Labels, lastT int64) bool) int {
-	p, t := &f.pushed, f.table.Load()
-	if !p.used.Load() {
-		return t.Drop(isIdle)
-	}
-	gap, open := pushgap.At(f, time.UnixMilli(f.maxT.Load()), false)
-	dropped := open && (p.dropped || f.hasIdleAwaited(gap, isIdle))
-	p.mu.Lock() // Before the drop, so that a concurrent NewestSample misses no series.
-	p.dropped = dropped
-	p.updateUsedLocked()
-	p.mu.Unlock()
-	return t.Drop(isIdle)
-}
-
-// hasIdleAwaited reports whether a pushed series or a rule's result is idle, although it has a sample
-// shortly before a gap.
-func (f *FSM) hasIdleAwaited(gap pushgap.Gap, isIdle func(ls labels.Labels, lastT int64) bool) bool {
-	horizon := gap.Horizon().UnixMilli()
-	for s := range f.table.Load().Newest(0) {
-		lastT := s.LastT().Load()
-		awaited := lastT > horizon && (f.pushed.has(s.ID) || s.Owner() != nil)
-		if awaited && isIdle(s.Labels, lastT) {
-			return true
-		}
-	}
-	return false
 }
 
 // prunePushed removes the series that have left the table.

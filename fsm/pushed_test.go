@@ -37,7 +37,7 @@ func TestNewestSampleTellsPushedSeries(t *testing.T) {
 	write(scrape, "now_scraped", 2000, 1)
 	write(client, "recorded", 2000, 1)
 	write(client, "exposed_timestamp", 500, 1) // Rejected.
-	want := map[string]bool{"pushed": true, "recorded": true, "ended": false, "now_scraped": false, "exposed_timestamp": false, "unknown": false}
+	want := map[string]bool{"pushed": true, "recorded": true, "ended": true, "now_scraped": false, "exposed_timestamp": false, "unknown": false}
 	for _, state := range []*FSM{f, newFSM(t, persist(t, f))} {
 		require.True(t, state.HasPushedSeries())
 		for metric, want := range want {

@@ -4,8 +4,6 @@
 package prompatch
 
 import (
-	"sync"
-
 	"github.com/prometheus/prometheus/rules"
 )
 
@@ -32,31 +30,4 @@ func ActiveAlerts(rule *rules.AlertingRule) (map[uint64]*rules.Alert, error) {
 		return nil, err
 	}
 	return *active, nil
-}
-
-// ChangeAlerts calls change with the map of ActiveAlerts, under the lock of a rule that may be in use.
-//
-// Why: an evaluation must leave the alerts alone whose input is missing after an outage. Prometheus
-// can only skip a whole rule, and counts that as a failure.
-//
-// Relies on: what ActiveAlerts relies on, and the field AlertingRule.activeMtx that protects the map.
-//
-// If that changes: ChangeAlerts returns an error, and held alerts resolve.
-//
-// Tests: TestHeldAlertsKeepTheirState in monitor/ruler.
-//
-// Upstream fix: the same as for ActiveAlerts.
-func ChangeAlerts(rule *rules.AlertingRule, change func(map[uint64]*rules.Alert)) error {
-	mu, err := privateField[sync.Mutex](rule, "activeMtx")
-	if err != nil {
-		return err
-	}
-	mu.Lock()
-	defer mu.Unlock()
-	active, err := ActiveAlerts(rule)
-	if err != nil {
-		return err
-	}
-	change(active)
-	return nil
 }

@@ -54,7 +54,6 @@ type committer struct {
 	slot  time.Time
 	// previous has the timestamp of each rule before this evaluation, if there are inherited series.
 	previous []time.Time
-	held     *heldEvaluation // Nil unless rules may be held.
 
 	// mu protects the fields below. It is held during a commit, and while a rule appends.
 	mu       channelMutex
@@ -112,6 +111,21 @@ func (c *committer) storeAlertsLocked(rule alertingRule) {
 	b := c.batchLocked()
 	b.values[key] = value
 	b.stateBytes += len(value)
+}
+
+// skip accounts for rules that will not run. It stores their alerts, because the group's position
+// advances, and a later term would not adjust them for an earlier outage again.
+func (c *committer) skip(skipped map[rules.Rule]bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.appended += len(skipped)
+	for _, sameExpr := range c.state.alerts {
+		for _, rule := range sameExpr {
+			if skipped[rule.AlertingRule] {
+				c.storeAlertsLocked(rule)
+			}
+		}
+	}
 }
 
 // commitOverdue commits b, unless it has been committed already.

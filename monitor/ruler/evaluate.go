@@ -4,7 +4,6 @@
 package ruler
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -21,7 +20,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/suspects"
 	"github.com/deucaliondb/deucalion/internal/coordination/beat"
-	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 )
 
 // groupState is the state of a rule group within a term. It survives reloads, which replace the
@@ -57,10 +55,8 @@ type groupState struct {
 	// rules run, committer.mu protects both fields.
 	inherited       seriesIndex
 	inheritedLoaded bool
-	// expired is set on an island if Alertmanagers had resolved the group's alerts before the term.
-	expired bool
-	// held lists the rules that the latest evaluation has held, or is nil. Safe for concurrent use.
-	held atomic.Pointer[map[rulegroups.HeldRule]rulegroups.Hold]
+	// paused is nil unless the latest evaluation has paused rules. Safe for concurrent use.
+	paused atomic.Pointer[pausedRules]
 
 	group           *rules.Group // The group from which the fields below were built.
 	alerts          map[string][]alertingRule
@@ -113,6 +109,18 @@ func (s *groupState) indexRules(g *rules.Group) {
 // samples would be out of order, so the rest of them is skipped if they delay ts by half an interval.
 func (t *term) evaluate(ctx context.Context, g *rules.Group, ts time.Time, schedule beat.Schedule) {
 	s := t.stateOf(g)
+	for t.evaluateOnce(ctx, g, s, ts, schedule) { // The paused rules do not wait for the next slot.
+		p := s.paused.Load()
+		if p == nil || p.dueAt.IsZero() || ctx.Err() != nil {
+			return
+		}
+		schedule = beat.For(p.dueAt, g.Interval())
+		schedule.Beat = p.dueAt
+	}
+}
+
+// evaluateOnce is evaluate without the wait for the end of a pause. It reports whether ts was evaluated.
+func (t *term) evaluateOnce(ctx context.Context, g *rules.Group, s *groupState, ts time.Time, schedule beat.Schedule) bool {
 	s.evaluating.Lock()
 	defer s.evaluating.Unlock()
 	ctx, interrupt := context.WithCancel(ctx)
@@ -123,22 +131,20 @@ func (t *term) evaluate(ctx context.Context, g *rules.Group, ts time.Time, sched
 	defer t.timetable.remove(u)
 	if s.retired.Load() == g {
 		s.behind = s.behind || s.last.After(t.notBefore) // Its successor evaluates the slot.
-		return
+		return false
 	}
 	if ahead := s.last.Sub(ts); ahead > g.Interval()+clockSkew {
 		t.rewind(g, s, ahead+g.Interval())
 	}
-	// Skip slots before notBefore, unless the wait is so long that the clock must have moved back.
-	wait := cmp.Or(s.notBefore, t.notBefore).Sub(ts)
-	if wait > 0 && wait <= t.firstScrapeDelay()+g.Interval()+clockSkew {
+	if t.awaitsScrapes(g, s, ts) {
 		if s.resends {
 			t.resendFiring(ctx, g)
 		}
-		return
+		return false
 	}
 	// Skip slots that have been evaluated. s.last is after ts if the previous leader's clock was ahead.
-	if !s.last.Before(ts) {
-		return
+	if !s.last.Before(ts) && !s.isDue(ts) {
+		return false
 	}
 	s.stalled.Store(false)
 	if err := t.awaitTurn(ctx, s, u); err != nil {
@@ -146,11 +152,15 @@ func (t *term) evaluate(ctx context.Context, g *rules.Group, ts time.Time, sched
 		t.ruler.metrics.unconfirmed.Inc()
 		t.logger.Warn("Skipped rule group evaluation: cannot confirm that this node is the leader",
 			"group", g.Name(), "file", g.File(), "err", err)
-		return
+		return false
 	}
 	s.turn = u
 	defer time.AfterFunc(headStart, u.yield).Stop()
+	if s.isDue(ts) {
+		return t.evaluateSlot(ctx, g, s, ts)
+	}
 	t.evaluateUpTo(ctx, g, s, ts)
+	return s.last.Equal(ts)
 }
 
 // evaluateUpTo evaluates the missed slots of g, unless they are skipped, and then the slot ts.
@@ -223,7 +233,7 @@ func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, 
 	start := time.Now()
 	e := &evaluation{state: s, slot: slot, results: t.newCommitter(s, slot)}
 	e.results.loadInherited()
-	e.results.held = t.beginHold(e)
+	t.pauseRules(e)
 	// An Alertmanager misses the alerts while its node restarts. With the default intervals, they would
 	// expire just before the next regular resend.
 	added := t.notifier.relay.addedQueues.Load()
@@ -236,7 +246,6 @@ func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, 
 	rules.DefaultEvalIterationFunc(ctx, g, slot)
 	e.endRules()
 	e.results.close()
-	t.endHold(ctx, e)
 	if t.precedesIsland(slot) {
 		markUnsent(g) // See islandWithholds.
 	}
@@ -244,6 +253,10 @@ func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, 
 	// Rules without a known result. Rules with the same name share their series.
 	unknown := map[string]bool{}
 	for _, rule := range g.Rules() {
+		if e.skipped[rule] {
+			unknown[rule.Name()] = true
+			continue
+		}
 		if errors.Is(rule.LastError(), cluster.ErrNoLeader) {
 			return false
 		}
@@ -258,7 +271,7 @@ func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, 
 	if len(unknown) > 0 && t.ctx.Err() != nil {
 		return false // The end of the term has canceled rules, so the position must not advance.
 	}
-	if done < len(g.Rules()) {
+	if done+len(e.skipped) < len(g.Rules()) {
 		return done > 0
 	}
 	if seen != nil {
@@ -299,7 +312,7 @@ func (t *term) finish(e *evaluation, unknown map[string]bool) error {
 	}
 	app, _ := e.results.newAppender()
 	for _, ls := range owned {
-		if !unknown[ruleOf(ls)] && !e.results.held.keeps(ls) {
+		if !unknown[ruleOf(ls)] {
 			e.state.inherited.remove(ls)
 			markStale(app, ls, at)
 		}
@@ -333,6 +346,8 @@ type evaluation struct {
 	state   *groupState
 	slot    time.Time
 	results *committer
+	skipped map[rules.Rule]bool // The rules that do not run. See pauseRules.
+	hidden  *pushedReaders      // Nil unless the rules must not see pushed series.
 
 	notifications sync.Map // Maps a rule's context to its notification.
 	queryCaches   sync.Map // Maps a rule's context to its queryCache.

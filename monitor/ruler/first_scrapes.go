@@ -67,7 +67,7 @@ func (t *term) evaluateNow(g *rules.Group) {
 	s.evaluating.Lock()
 	now := time.Now().Round(0)
 	missed := s.last.Before(g.EvalTimestamp(now.UnixNano())) && s.last.Before(t.began)
-	s.notBefore, s.resends = now, false
+	s.notBefore = now
 	s.evaluating.Unlock()
 	if !missed {
 		return

@@ -41,7 +41,7 @@ func (c *committer) sampleTime() int64 {
 // matches and that their rules no longer return.
 func (c *committer) markInheritedLocked(selector labels.Selector) {
 	for ls := range c.state.inherited.matching(selector) {
-		if c.writersSucceeded(ls) && !c.held.keeps(ls) {
+		if c.writersSucceeded(ls) {
 			c.state.inherited.remove(ls)
 			b := c.batchLocked()
 			b.series.add(ls)

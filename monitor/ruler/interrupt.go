@@ -78,12 +78,7 @@ func (t *term) retire(groups []*rules.Group) {
 
 // runQuery returns as soon as ctx is canceled. The query itself may take longer, because the index
 // of a block in the bucket is read without a context.
-func (t *term) runQuery(ctx context.Context, text string, at time.Time, pending promql.Vector) (promql.Vector, error) {
-	return t.runQueryOn(ctx, withPending(t.ruler.opts.Source, pending), text, at)
-}
-
-// runQueryOn is like runQuery for another source.
-func (t *term) runQueryOn(ctx context.Context, source storage.Queryable, text string, at time.Time) (promql.Vector, error) {
+func (t *term) runQuery(ctx context.Context, source storage.Queryable, text string, at time.Time) (promql.Vector, error) {
 	var result promql.Vector
 	var err error
 	done := make(chan struct{})

@@ -210,7 +210,7 @@ func (t *term) decideIslandAlerts(ctx context.Context, s *groupState, e evidence
 	notifications := map[string][]*rules.Alert{} // By expression.
 	for expr, sameExpr := range s.alerts {
 		for _, rule := range sameExpr {
-			if !committed(rule.LastError()) {
+			if !committed(rule.LastError()) || s.isPaused(rule.AlertingRule) {
 				continue
 			}
 			send, changed := t.islandAlerts.decide(rule, e)

@@ -65,10 +65,16 @@ func (r *Ruler) offerIslandReport(t *term) {
 	for _, g := range t.rules.RuleGroups() {
 		for i, id := range ruleIDs(g) {
 			rule, ok := g.Rules()[i].(*rules.AlertingRule)
-			if !ok {
+			if !ok || t.stateOf(g).isPaused(rule) {
 				continue
 			}
-			if value := encodeAlerts(rule.ForEachActiveAlert, nil); value != nil {
+			rule.ForEachActiveAlert(func(a *rules.Alert) {
+				if isUnresolved(rule, a) {
+					a.State, a.ResolvedAt = rules.StateInactive, a.KeepFiringSince
+				}
+			})
+			value := encodeAlerts(rule.ForEachActiveAlert, nil)
+			if value != nil {
 				key := alertsID(t.stateKey(groupKey(g)), id)
 				report.Alerts[key], report.offeredFor[key] = value, failoverTime+g.Interval()
 			}

@@ -45,7 +45,7 @@ func (l termLists) DroppedAlertmanagers() []*url.URL {
 
 func (l termLists) StoredGroups() []rulegroups.Status { return l.t.sources.Load().stored }
 
-func (l termLists) HeldRules() map[rulegroups.HeldRule]rulegroups.Hold { return l.t.heldRules() }
+func (l termLists) HeldRules() map[rulegroups.HeldRule]rulegroups.Hold { return l.t.listPaused() }
 
 func (l termLists) AwaitingEvaluation() (n int) {
 	for _, g := range l.RuleGroups() {

@@ -39,8 +39,8 @@ func newRulerMetrics(reg prometheus.Registerer, current func() *term) *rulerMetr
 	})
 	f.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "deucalion_rules_held",
-		Help: "Number of rules that this node holds fully or partly, because pushed series that they read lack samples during or after an outage.",
-	}, func() float64 { return float64(len(current().heldRules())) })
+		Help: "Number of rules on pushed series that this node has paused, during an outage and for 30 seconds after it.",
+	}, func() float64 { return float64(len(current().listPaused())) })
 	counter := func(name, help string) prometheus.Counter {
 		return f.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 	}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/internal/config/rollout"
@@ -55,6 +56,7 @@ func (r *Ruler) joinPeers(p Peers) {
 			return hash, hash != ""
 		})
 	}
+	startedAttr.Publish(p, func() time.Time { return r.createdAt })
 	alertmanagersAttr.Publish(p, func() []string {
 		if t := r.current.Load(); t != nil && t.islandMode {
 			return nil // An island sends its own alerts, and would only add the false ones of a broken peer.

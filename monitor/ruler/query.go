@@ -35,7 +35,7 @@ func (t *term) cachedQuery(ctx context.Context, cache queryCache, text string, a
 		return v, nil
 	}
 	pending := ctx.Value(evaluationKey{}).(*evaluation).results.inputsOf(text, at)
-	v, err := t.runQuery(ctx, text, at, pending)
+	v, err := t.runQuery(ctx, withPending(t.ruler.opts.Source, pending), text, at)
 	if err == nil {
 		cache[text] = v
 	}
@@ -55,7 +55,7 @@ func (t *term) evaluateRule(ctx context.Context, e *evaluation, cache queryCache
 	if err := e.beginRule(ctx, t.ruler.opts, detail.Name); err != nil {
 		return nil, err
 	}
-	result, err := t.queryRule(ctx, e, text, at, pending)
+	result, err := t.runQuery(ctx, withPending(e.hidden.hideIn(t.ruler.opts.Source), pending), text, at)
 	if err != nil {
 		return nil, err
 	}

@@ -97,9 +97,9 @@ func TestResolutionFromBeforeOutageIsNotRepeated(t *testing.T) {
 	})
 }
 
-// Alertmanager may lack a resolution from the last moment before an outage, and never gets one from
-// an island for an older alert.
-func TestUnsentResolutionsSurviveOutage(t *testing.T) {
+// A resolution from the last moment before an outage is not repeated, because an island may have fired
+// the alert again. An older alert that ends on an island is resolved by the leader.
+func TestResolutionsAroundOutage(t *testing.T) {
 	inOutageHarness(t, []string{`{alert: Bad, expr: bad == 1}`}, func(t *testing.T, h *outageHarness) {
 		h.scraped[`bad{instance="before"}`], h.scraped[`bad{instance="during"}`] = constant(1), constant(1)
 		h.run(time.Minute)
@@ -111,8 +111,8 @@ func TestUnsentResolutionsSurviveOutage(t *testing.T) {
 		h.run(time.Minute)
 		require.Empty(t, h.paged())
 		h.restoreQuorum()
-		h.run(2 * pushStep)
-		require.Len(t, h.resolutions("Bad before"), 1)
+		h.run(settleTime + 2*pushStep)
+		require.Empty(t, h.resolutions("Bad before"))
 		require.Len(t, h.resolutions("Bad during"), 1)
 	})
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/prometheus/prometheus/rules"
 
 	"github.com/deucaliondb/deucalion/internal/prompatch"
-	"github.com/deucaliondb/deucalion/internal/rules/pushgap"
 )
 
 const (
@@ -24,14 +23,11 @@ const (
 	clockSkew = 20 * time.Second
 	// discoveryDelay is how long service discovery takes to report its first targets.
 	discoveryDelay = 5 * time.Second
-	// deliveryTime is how long a notification may take to reach the Alertmanagers.
-	deliveryTime = 10 * time.Second
 )
 
 // resume restores the state that the previous leader left into the groups, which must not be
-// running yet. After an outage, it treats alerts as Prometheus does after a restart. It also delays
-// evaluation until targets have been scraped again, because alerts would otherwise resolve for lack
-// of data.
+// running yet. After an outage, it treats alerts as Prometheus does after a restart. Slots for which
+// no node has scraped are not evaluated, because their old samples could fire alerts.
 func (t *term) resume(now time.Time) {
 	stored := map[string][]byte{} // By alertsID.
 	for _, item := range storedAlerts.List(t.ruler.opts.State) {
@@ -40,7 +36,9 @@ func (t *term) resume(now time.Time) {
 	positions := t.positions()
 	stalledAt, hasCurrentSamples := t.ctx.Value(scrapedKey{}).(time.Time)
 	outageStart := outageSince(positions, cmp.Or(stalledAt, now))
-	lacksSamples := !outageStart.IsZero() || t.islandMode && !hasCurrentSamples
+	newest := newestSlot(positions)
+	t.downtime = t.findDowntime(positions, now)
+	lacksSamples := !outageStart.IsZero() || t.downtime.after(newest) > 0 || t.islandMode && !hasCurrentSamples
 	if lacksSamples {
 		t.notBefore = now.Add(t.firstScrapeDelay())
 	}
@@ -51,8 +49,7 @@ func (t *term) resume(now time.Time) {
 	migrated := len(positions) == 0 && t.hasMigratedAlerts(now)
 	exists, _ := t.stateIDs()
 	former := formerGroups(stored, positions, exists)
-	newest := newestSlot(positions)
-	t.resumed, t.resolvedAfter = map[string]bool{}, t.oldestValidResolution(now)
+	t.resumed, t.resolvedAfter = map[string]bool{}, t.oldestValidResolution()
 	for _, g := range t.rules.RuleGroups() {
 		key := t.stateKey(groupKey(g))
 		p, known := positions[key]
@@ -65,16 +62,13 @@ func (t *term) resume(now time.Time) {
 		}
 		t.resumed[groupKey(g)] = !p.Slot.IsZero()
 		s := t.stateOf(g)
-		// Do not catch up on slots before the first scrapes. Old data could fire
-		// alerts that have been resolved elsewhere.
-		s.last, s.behind = p.Slot, known && !lacksSamples
+		unscraped := t.downtime.after(p.Slot)
+		s.last, s.behind = p.Slot, known && !lacksSamples && unscraped == 0
 		if latest := g.EvalTimestamp(now.UnixNano()); p.Slot.IsZero() && !lacksSamples && missedInFailover(latest, newest, now) {
 			s.last, s.behind = latest.Add(-g.Interval()), true // The group's very first slot.
 		}
-		// An island with an old state may have been cut off from a cluster that has resolved the alerts.
-		outdated := t.islandMode && !outageStart.IsZero() || now.Sub(p.Slot) > t.alertLifetime(g)
-		s.resends = lacksSamples && !outdated
-		s.expired = t.islandMode && now.Sub(p.Slot) > t.alertLifetime(g)
+		// An island may have been cut off from a cluster that has resolved the alerts.
+		s.resends = lacksSamples && !t.islandMode && now.Sub(p.Slot) <= t.alertLifetime(g)
 		s.migrated = migrated
 		ahead := time.Duration(0)
 		if s.last.After(now.Add(g.Interval() + clockSkew)) {
@@ -91,7 +85,7 @@ func (t *term) resume(now time.Time) {
 				continue
 			}
 			rule.SetEvaluationTimestamp(p.Slot)
-			if err := t.restoreAlerts(rule, value, ahead, outageStart, now); err != nil {
+			if err := t.restoreAlerts(rule, value, ahead, unscraped, outageStart, now); err != nil {
 				t.ruler.metrics.failures.Inc()
 				t.logger.Error("Cannot restore the alerts of a rule from the previous leader; they start over",
 					"alertname", rule.Name(), "group", g.Name(), "file", g.File(), "err", err)
@@ -101,15 +95,24 @@ func (t *term) resume(now time.Time) {
 }
 
 // oldestValidResolution returns the time before which this term must not repeat resolutions, or the
-// zero time. Like a restarted Prometheus, a leader forgets those that were sent before an outage,
+// zero time. Like a restarted Prometheus, a leader forgets those from before an outage,
 // because an island whose state it lacks may have fired the alert again. An island keeps them for
 // MergeStates, and sends none. See islandWithholds.
-func (t *term) oldestValidResolution(now time.Time) time.Time {
-	gap, followsOutage := pushgap.At(t.ruler.opts.State, now, false)
+func (t *term) oldestValidResolution() time.Time {
+	o, followsOutage := t.recentOutage(settleTime)
 	if t.islandMode || !followsOutage {
 		return time.Time{}
 	}
-	return gap.From.Add(-deliveryTime)
+	return o.From.Add(heartbeatInterval)
+}
+
+// awaitsScrapes reports whether g skips a slot because it precedes the first scrapes of the term. A
+// leader does not skip one if the next is more than pauseTime away from the outage.
+func (t *term) awaitsScrapes(g *rules.Group, s *groupState, slot time.Time) bool {
+	wait := cmp.Or(s.notBefore, t.notBefore).Sub(slot)
+	clockMovedBack := wait > t.firstScrapeDelay()+g.Interval()+clockSkew
+	nextIsTooLate := !t.islandMode && slot.After(t.began) && slot.Add(g.Interval()).Sub(t.began) > pauseTime
+	return wait > 0 && !clockMovedBack && !nextIsTooLate
 }
 
 // firstScrapeDelay returns how long it may take until all targets have been scraped once.
@@ -167,16 +170,19 @@ func (t *term) positions() map[string]position {
 // because a group with a long interval may miss nothing even in a long outage.
 func outageSince(positions map[string]position, now time.Time) time.Time {
 	newest := newestSlot(positions)
-	shortest := time.Duration(0)
+	if newest.IsZero() || now.Sub(newest) <= shortestInterval(positions)+failoverTime {
+		return time.Time{}
+	}
+	return newest
+}
+
+func shortestInterval(positions map[string]position) (shortest time.Duration) {
 	for _, p := range positions {
 		if shortest == 0 || p.Interval < shortest {
 			shortest = p.Interval
 		}
 	}
-	if newest.IsZero() || now.Sub(newest) <= shortest+failoverTime {
-		return time.Time{}
-	}
-	return newest
+	return shortest
 }
 
 // formerGroups returns, by rule ID, the key of the group that has last stored alerts of the rule,
@@ -193,8 +199,9 @@ func formerGroups(stored map[string][]byte, positions map[string]position, exist
 }
 
 // restoreAlerts adds the stored alerts in value to a rule that has not been evaluated yet. They
-// count as not yet sent, so the next evaluation sends all of them, including resolved ones.
-func (t *term) restoreAlerts(rule *rules.AlertingRule, value []byte, ahead time.Duration, outageStart, now time.Time) error {
+// count as not yet sent, so the next evaluation sends all of them, including resolved ones. The
+// time unscraped does not count toward "for".
+func (t *term) restoreAlerts(rule *rules.AlertingRule, value []byte, ahead, unscraped time.Duration, outageStart, now time.Time) error {
 	alerts, err := decodeAlerts(value)
 	if err != nil {
 		return fmt.Errorf("decode alerts: %w", err)
@@ -207,6 +214,9 @@ func (t *term) restoreAlerts(rule *rules.AlertingRule, value []byte, ahead time.
 		shiftBack(a, ahead)
 		if a.State == rules.StateInactive && a.ResolvedAt.Before(t.resolvedAfter) {
 			continue
+		}
+		if outageStart.IsZero() && a.State == rules.StatePending {
+			a.ActiveAt = a.ActiveAt.Add(unscraped)
 		}
 		if outageStart.IsZero() || t.adjustForOutage(rule, a, outageStart, now) {
 			active[a.Labels.Hash()] = a

@@ -11,7 +11,7 @@
 // A fault of the leader alone does not stop alerting: the leader sends alerts through other nodes
 // if it has to (relay.go), and compares its rules with theirs (majority.go).
 //
-// Rules on pushed series are held while those lack samples because of an outage (held.go).
+// Rules on pushed series are paused during an outage (outage.go).
 //
 // Groups come from the rule files and from the replicated state (stored.go).
 package ruler
@@ -39,7 +39,6 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/suspects"
 	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
-	"github.com/deucaliondb/deucalion/monitor/internal/hold"
 	"github.com/deucaliondb/deucalion/monitor/internal/workers"
 )
 
@@ -69,8 +68,8 @@ type Options struct {
 	// LocalSource is Source without object storage and remote reads. Alerts are restored from it, so
 	// that a term starts while those are down. Optional: the default is Source.
 	LocalSource storage.Queryable
-	// Pushes tells which series are pushed, as *fsm.FSM does. Optional: without it, no rule is held.
-	Pushes hold.State
+	// Pushes tells which series are pushed, as *fsm.FSM does. Optional: without it, no rule is paused.
+	Pushes PushState
 	// Watcher signals changes of the rule groups that are stored in State. Optional: without it,
 	// they take effect with the next reload or term.
 	Watcher kv.Watcher

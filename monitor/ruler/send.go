@@ -4,6 +4,7 @@
 package ruler
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -23,7 +24,7 @@ type notification struct {
 // they may be about the cause of the failure, such as full disks.
 func (t *term) send(ctx context.Context, expr string, alerts ...*rules.Alert) {
 	e := ctx.Value(evaluationKey{}).(*evaluation)
-	alerts = t.restoreHeld(e, expr, alerts)
+	alerts = t.deferResolutions(e, expr, alerts)
 	if t.islandMode {
 		alerts = slices.DeleteFunc(alerts, t.islandWithholds)
 	}
@@ -43,6 +44,35 @@ func (t *term) send(ctx context.Context, expr string, alerts ...*rules.Alert) {
 		}
 	}
 	e.notifications.Store(ctx, n)
+}
+
+// deferResolutions undoes the resolutions that an outage may have caused, as when rate lacks a second
+// sample, and returns the other alerts. An alert that has expired meanwhile ends, so that it needs
+// its "for" duration to page again.
+func (t *term) deferResolutions(e *evaluation, expr string, alerts []*rules.Alert) []*rules.Alert {
+	// LastSentAt excludes a concurrent rule with the same expression that has yet to call send.
+	justResolved := func(a *rules.Alert) bool { return a.ResolvedAt.Equal(e.slot) && a.LastSentAt.Equal(e.slot) }
+	if !slices.ContainsFunc(alerts, justResolved) {
+		return alerts
+	}
+	firedBefore, deferred := t.unresolvedBefore(), map[uint64]bool{}
+	for _, rule := range e.state.alerts[expr] {
+		lifetime := rule.KeepFiringFor() + t.alertLifetime(e.state.group)
+		rule.ForEachActiveAlert(func(a *rules.Alert) {
+			falseSince := cmp.Or(a.KeepFiringSince, e.slot) // Prometheus clears the field once the alert is true.
+			if justResolved(a) && a.FiredAt.Before(firedBefore) && e.slot.Sub(falseSince) < lifetime {
+				a.State, a.KeepFiringSince = rules.StateFiring, falseSince
+				a.ResolvedAt, a.LastSentAt = time.Time{}, time.Time{}
+			}
+			deferred[a.Labels.Hash()] = a.State == rules.StateFiring
+		})
+	}
+	return slices.DeleteFunc(alerts, func(a *rules.Alert) bool { return justResolved(a) && deferred[a.Labels.Hash()] })
+}
+
+// isUnresolved reports whether an alert is only firing because of deferResolutions.
+func isUnresolved(rule *rules.AlertingRule, a *rules.Alert) bool {
+	return a.State == rules.StateFiring && !a.KeepFiringSince.IsZero() && time.Since(a.KeepFiringSince) >= rule.KeepFiringFor()
 }
 
 // islandWithholds reports whether an island must not send an alert, because other nodes may know
@@ -77,7 +107,7 @@ func (t *term) alertLifetime(g *rules.Group) time.Duration {
 func (t *term) resendFiring(ctx context.Context, g *rules.Group) {
 	send := rules.SendAlerts(t.notifier, t.config.Load().externalURL.String())
 	for _, rule := range g.AlertingRules() {
-		firing := slices.DeleteFunc(rule.ActiveAlerts(), func(a *rules.Alert) bool { return a.State != rules.StateFiring })
+		firing := slices.DeleteFunc(rule.ActiveAlerts(), func(a *rules.Alert) bool { return a.State != rules.StateFiring || isUnresolved(rule, a) })
 		for _, a := range firing {
 			a.ValidUntil = time.Now().Add(t.alertLifetime(g))
 		}

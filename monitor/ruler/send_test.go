@@ -14,7 +14,7 @@ import (
 const firingGroup = "groups: [{name: g, interval: 15s, rules: [{alert: A, expr: vector(1)}, {alert: B, expr: vector(1), for: 1h}]}]"
 
 func TestFiringAlertsAreResentWhileRulesWait(t *testing.T) {
-	for outage, want := range map[time.Duration]int{2 * time.Minute: 3, 10 * time.Minute: 0} {
+	for outage, want := range map[time.Duration]int{2 * time.Minute: 2, 10 * time.Minute: 0} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newFailoverHarness(t, firingGroup)
 			time.Sleep(time.Minute)
@@ -25,7 +25,7 @@ func TestFiringAlertsAreResentWhileRulesWait(t *testing.T) {
 			require.NoError(t, s.ruler.discovery.applyConfig(s.config.conf))
 			time.Sleep(outage)
 			s.startLeader()
-			time.Sleep(30 * time.Second)
+			time.Sleep(15 * time.Second)
 			require.Len(t, h.alertsAt("a"), want, "after %s; an expired alert must not fire again unchecked", outage)
 		})
 	}

@@ -36,7 +36,9 @@ type term struct {
 	sources       atomic.Pointer[sources] // The groups of the latest update.
 	restart       chan struct{}           // See requestRestart.
 	timetable     timetable
-	holder        holder
+	ruleGroups    atomic.Pointer[[]*rules.Group] // The rule manager's lock is not available to an evaluation.
+	pushed        atomic.Pointer[pushedReaders]  // See currentPause.
+	downtime      downtime                       // Set by start.
 	islandAlerts  islandAlerts
 	resumed       map[string]bool // The keys of the groups that an earlier term has evaluated. Set by start.
 	resolvedAfter time.Time       // The result of oldestValidResolution. Set by start.
@@ -95,7 +97,7 @@ func (r *Ruler) newTerm(ctx context.Context, cfg *loadedConfig) (*term, error) {
 
 func (t *term) newManager(cfg *loadedConfig) *rules.Manager {
 	o := t.ruler.opts
-	return rules.NewManager(&rules.ManagerOptions{
+	options := &rules.ManagerOptions{
 		NameValidationScheme:   cfg.conf.GlobalConfig.MetricNameValidationScheme,
 		ExternalURL:            cfg.externalURL,
 		QueryFunc:              t.query,
@@ -114,7 +116,10 @@ func (t *term) newManager(cfg *loadedConfig) *rules.Manager {
 		Metrics:                t.groupMetrics,
 		FeatureRegistry:        o.Features,
 		Parser:                 o.Parser,
-	})
+	}
+	manager := rules.NewManager(options) // It fills in its controller, and keeps using options.
+	options.RuleConcurrencyController = skippingController{options.RuleConcurrencyController}
+	return manager
 }
 
 // start starts the groups from where the previous leader stopped.
@@ -179,7 +184,7 @@ func (t *term) update() error {
 		t.sources.Store(old)
 		return err
 	}
-	t.holder.groups.Store(new(t.rules.RuleGroups()))
+	t.ruleGroups.Store(new(t.rules.RuleGroups()))
 	// Reloads and clients can create and delete any number of groups within one term.
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -402,7 +402,7 @@ test('the cluster page lists user snapshots, if the user may see them', async ()
 
 /** Edits the data of an API path so that it has states that are hard to bring about. */
 function addRareStates(path, data) {
-  if (path === '/rules') data.groups[0].rules.forEach((r) => (r.held = r.type === 'alerting' ? 'full' : 'partial'));
+  if (path === '/rules') data.groups[0].rules.forEach((r) => (r.held = 'full'));
   if (path === '/admin/tsdb/snapshots') data.push({ name: '20270101T033329Z-a15bb196e5084961', state: 'removed', nodes: ['n2', 'n3'] });
   if (path === '/status/tsdb/blocks') data.blocks = [{ ulid: '01JG8Z5X9Q7M3T6V2W4Y8B0C1D', minTime: 0, maxTime: 72e5, stats: {}, compaction: { level: 1 } }];
   if (path !== '/cluster') return;
@@ -411,14 +411,14 @@ function addRareStates(path, data) {
   for (const part of [data.configuration, ...data.configuration.nodes]) part.version = 12;
 }
 
-test('held rules, waiting targets and a held format level are shown', async () => {
+test('paused rules, waiting targets and a held format level are shown', async () => {
   const page = await open('about:blank');
   for (const path of ['/rules', '/cluster']) await editResponses(page, `${path}*`, (data) => addRareStates(path, data));
   await page.goto(`${follower.url}/rules?show=held`);
-  await page.getByText('3 rules are held').waitFor();
-  assert.deepEqual(await page.locator('.rule .name').allInnerTexts(), ['code:app_requests:rate1m partly held', 'AppRunning held', 'NeverFires held']);
+  await page.getByText('3 rules are paused').waitFor();
+  assert.deepEqual(await page.locator('.rule .name').allInnerTexts(), ['code:app_requests:rate1m paused', 'AppRunning paused', 'NeverFires paused']);
   await page.getByRole('link', { name: 'Alerts' }).click();
-  await page.getByText('2 rules are held').waitFor();
+  await page.getByText('2 rules are paused').waitFor();
   await page.getByRole('link', { name: 'Targets' }).click();
   await page.getByText(/1.234 targets are waiting for the first scrape/).waitFor();
   await page.getByText(/1.200 on n1, 34 on n2\./).waitFor();

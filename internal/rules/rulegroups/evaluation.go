@@ -21,6 +21,6 @@ type Evaluation interface {
 	// AwaitingEvaluation returns the number of groups that were evaluated before the term, but not in
 	// it. The health of their rules is unknown.
 	AwaitingEvaluation() int
-	// HeldRules returns the rules that were held in their latest evaluation.
+	// HeldRules returns the rules that were paused in their latest evaluation.
 	HeldRules() map[HeldRule]Hold
 }

@@ -3,16 +3,12 @@
 
 package rulegroups
 
-// Hold says how much of a rule is held, because pushed series that it depends on lack samples after an
-// outage. It is empty for a rule that is evaluated as usual. The values appear in /api/v1/rules.
+// Hold is the field "held" of a rule in /api/v1/rules. It is empty unless the rule is paused, because
+// it reads pushed series during an outage.
 type Hold string
 
-const (
-	// FullyHeld means that the rule records nothing, and that its alerts keep their state.
-	FullyHeld Hold = "full"
-	// PartlyHeld means that this applies only to the results that depend on those series.
-	PartlyHeld Hold = "partial"
-)
+// FullyHeld means that the rule is neither evaluated nor sent. 0.7.0 also has the value "partial".
+const FullyHeld Hold = "full"
 
 // HeldRule identifies the rules of a group that have the same name and expression.
 type HeldRule struct{ File, Group, Name, Query string }

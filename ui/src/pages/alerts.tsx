@@ -113,24 +113,23 @@ function RuleCard({ rule, group, alerts }: Item) {
   );
 }
 
-/** Explains the held rules, if there are any. The Alerts and Rules pages both use it. */
+/** Explains the paused rules, if there are any. The Alerts and Rules pages both use it. */
 export function HeldNotice({ rules }: { rules: Rule[] }) {
   const n = rules.filter((r) => r.held).length;
   if (!n) return null;
   return (
-    <Notice tone="warn" title={`${f.count(n)} ${n === 1 ? 'rule is' : 'rules are'} held`}>
-      Series from remote write or OTLP lack samples because of an outage. Alerts on them keep their state, and results are not recorded. The hold ends when
-      the senders have caught up, at most 15 minutes after the cluster accepts writes again.
+    <Notice tone="warn" title={`${f.count(n)} ${n === 1 ? 'rule is' : 'rules are'} paused`}>
+      Series from remote write or OTLP lack samples because of an outage. Rules on them are not evaluated, and their alerts are not sent, until 30 seconds
+      after the cluster accepts writes again.
     </Notice>
   );
 }
 
 export function HeldBadge({ rule }: { rule: Rule }) {
   if (!rule.held) return null;
-  const full = rule.held === 'full';
   return (
-    <Badge tone="warn" title={full ? 'All series of this rule lack samples' : 'Only the results that depend on pushed series are held'}>
-      {full ? 'held' : 'partly held'}
+    <Badge tone="warn" title="This rule reads pushed series that lack samples">
+      paused
     </Badge>
   );
 }

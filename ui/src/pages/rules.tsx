@@ -44,7 +44,7 @@ export default function RulesPage() {
             { value: 'alerting', text: 'Alerting', count: n((r) => r.type === 'alerting') },
             { value: 'recording', text: 'Recording', count: n((r) => r.type === 'recording') },
             { value: 'err', text: 'Failing', count: n((r) => r.health === 'err'), tone: n((r) => r.health === 'err') ? 'bad' : 'ok' },
-            ...(held || show === 'held' ? [{ value: 'held' as const, text: 'Held', count: held, tone: 'warn' as const }] : []),
+            ...(held || show === 'held' ? [{ value: 'held' as const, text: 'Paused', count: held, tone: 'warn' as const }] : []),
           ]}
         />
         <Search hint="Filter by name, expression or label" />

@@ -26,12 +26,9 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 
-	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
-	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
 	"github.com/deucaliondb/deucalion/monitor/appender"
-	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
 
 // pushStep is the interval of samples, heartbeats and rules in an outageHarness.
@@ -51,12 +48,12 @@ type outageHarness struct {
 	}
 	outage bool
 
-	mu   sync.Mutex           // Protects sent.
-	sent map[string][]heldMsg // By alert name and instance.
+	mu   sync.Mutex             // Protects sent.
+	sent map[string][]sentAlert // By alert name and instance.
 }
 
-// heldMsg is an alert that Alertmanager has received.
-type heldMsg struct{ at, endsAt time.Time }
+// sentAlert is an alert that Alertmanager has received.
+type sentAlert struct{ at, endsAt time.Time }
 
 func constant(v float64) func(float64) float64 { return func(float64) float64 { return v } }
 func perSecond(v float64) func(float64) float64 {
@@ -75,7 +72,7 @@ func newOutageHarness(t *testing.T, file string, interval time.Duration, groups 
 		content += "- {name: g" + strings.Repeat("x", i) + ", interval: " + interval.String() + ", rules: [" + rules + "]}\n"
 	}
 	h := &outageHarness{
-		failoverHarness: newFailoverHarness(t, "groups: []"), sent: map[string][]heldMsg{},
+		failoverHarness: newFailoverHarness(t, "groups: []"), sent: map[string][]sentAlert{},
 		scraped: map[string]func(float64) float64{}, pushed: map[string]func(float64) float64{},
 	}
 	h.file = file
@@ -107,7 +104,7 @@ func (h *outageHarness) RoundTrip(r *http.Request) (*http.Response, error) {
 	defer h.mu.Unlock()
 	for _, a := range alerts {
 		name := strings.TrimSpace(a.Labels["alertname"] + " " + a.Labels["instance"])
-		h.sent[name] = append(h.sent[name], heldMsg{time.Now(), a.EndsAt})
+		h.sent[name] = append(h.sent[name], sentAlert{time.Now(), a.EndsAt})
 	}
 	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader(""))}, nil
 }
@@ -123,7 +120,7 @@ func (h *outageHarness) paged() []string {
 func (h *outageHarness) firedThroughout(name string) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	all := append(slices.Clone(h.sent[name]), heldMsg{at: time.Now()})
+	all := append(slices.Clone(h.sent[name]), sentAlert{at: time.Now()})
 	for i := range len(all) - 1 {
 		if !all[i].endsAt.After(all[i+1].at) {
 			return false
@@ -197,38 +194,28 @@ func (h *outageHarness) startLeaderAfterOutage() {
 	h.startLeader()
 }
 
-// restart starts a leader that knows only as much about pushed series as a snapshot has now.
-func (h *outageHarness) restart() {
+// reboot stops the scrapes and the rules for a while.
+func (h *outageHarness) reboot(d time.Duration) {
 	h.leader.stop()
-	snapshot, err := h.fsm.Snapshot()
-	require.NoError(h.t, err)
-	defer snapshot.Release()
-	dir, restored := h.t.TempDir(), testnode.NewSolo(h.t).FSM
-	require.NoError(h.t, snapshot.Persist(h.t.Context(), dir))
-	require.NoError(h.t, restored.Restore(dir))
-	h.ruler.opts.Pushes = restoredPushes{h.fsm, restored}
-	h.startLeader()
+	time.Sleep(d)
+	h.ruler.createdAt = time.Now()
+	h.startLeaderAfterOutage()
 }
 
-// restoredPushes has the current samples and values, and the series of a restored snapshot.
-type restoredPushes struct {
-	*fsm.FSM
-	restored *fsm.FSM
-}
-
-func (p restoredPushes) HasPushedSeries() bool { return p.restored.HasPushedSeries() }
-
-func (p restoredPushes) NewestSample(ls labels.Labels) (int64, bool) {
-	return p.restored.NewestSample(ls)
-}
-
-// held returns the held rules by name.
-func (h *outageHarness) held() map[string]rulegroups.Hold {
-	out := map[string]rulegroups.Hold{}
-	for rule, extent := range (termLists{h.leader}).HeldRules() {
-		out[rule.Name] = extent
+// paused returns the sorted names of the paused rules.
+func (h *outageHarness) paused() (names []string) {
+	for rule := range (termLists{h.leader}).HeldRules() {
+		names = append(names, rule.Name)
 	}
-	return out
+	slices.Sort(names)
+	return names
+}
+
+// forgetSent forgets what Alertmanager has received.
+func (h *outageHarness) forgetSent() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	clear(h.sent)
 }
 
 // active returns the pending and firing alerts.

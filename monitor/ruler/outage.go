@@ -1,0 +1,124 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ruler
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
+	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+)
+
+// An outage is a time in which a node commits no samples. Nobody can tell a late sender from a dead
+// one, so its effects on rules end at fixed times:
+//
+//  1. An island's rules see no pushed series. A rule with a selector that matches only pushed series,
+//     or results of paused rules, is paused: neither evaluated nor sent (pause.go).
+//  2. After any outage, such rules stay paused for pauseTime, whatever the senders do.
+//  3. During an outage and for settleTime more, an alert that was already firing is not resolved before
+//     it has expired in Alertmanager, and is sent only while it is true (send.go).
+//
+// The times count from the replicated record, so an election does not extend them.
+
+const (
+	pauseTime  = 30 * time.Second
+	settleTime = 2 * time.Minute
+	// heartbeatInterval is how long after the recorded start of an outage the cluster may have worked.
+	heartbeatInterval = 5 * time.Second
+	// maxHeartbeatAge is the age of the latest heartbeat at which a leader assumes an outage that it
+	// has yet to record.
+	maxHeartbeatAge = 15 * time.Second
+	// maxIslandDelay is the time within which a running node normally evaluates rules as an island.
+	maxIslandDelay = 30 * time.Second
+)
+
+// outageRecord is the part of monitor/island's outage record that a Ruler reads.
+var outageRecord = kv.BindJSON[struct {
+	Alive   time.Time `json:"alive"`
+	Outages []outage  `json:"outages"` // Oldest first.
+}](kv.IslandRecord)
+
+// startedAttr is Ruler.createdAt. 0.7.0 and earlier lack it.
+var startedAttr = attribute.NewKey[time.Time]("ruler_started")
+
+type outage struct {
+	From time.Time `json:"from"`
+	To   time.Time `json:"to"` // Zero while the outage lasts.
+}
+
+// recentOutage returns the outage that is going on, or that has ended within the given time.
+func (t *term) recentOutage(within time.Duration) (_ outage, found bool) {
+	r, _, err := outageRecord.Get(t.ruler.opts.State)
+	switch {
+	case err != nil, r.Alive.IsZero(): // monitor/island reports the error.
+		return outage{}, false
+	case t.islandMode, time.Since(r.Alive) > maxHeartbeatAge:
+		return outage{From: r.Alive}, true
+	case len(r.Outages) == 0:
+		return outage{}, false
+	}
+	latest := r.Outages[len(r.Outages)-1]
+	age := time.Since(latest.To)
+	return latest, -clockSkew < age && age < within
+}
+
+// downtime is an outage with a time in which no node scraped. The zero value means that there is none.
+type downtime struct {
+	outage
+	scrapedFrom time.Time // When the scrapes resumed, at the earliest.
+}
+
+// findDowntime returns the downtime that a term follows if all live nodes have started during a
+// recent outage, or if none has become an island in time, as when all machines were suspended.
+func (t *term) findDowntime(positions map[string]position, now time.Time) downtime {
+	o, found := t.recentOutage(settleTime)
+	if !found {
+		return downtime{}
+	}
+	o.To = cmp.Or(o.To, now)
+	firstStart := t.ruler.createdAt
+	for _, m := range otherMembers(t.ruler.opts.Peers) {
+		started, known := startedAttr.Get(m).LastKnown()
+		if known && started.Before(firstStart) {
+			firstStart = started
+		}
+	}
+	firstMissedSlot := newestSlot(positions).Add(shortestInterval(positions))
+	switch {
+	case firstStart.After(o.From) && !firstStart.After(o.To):
+		return downtime{o, firstStart}
+	case !t.islandMode && o.To.Sub(later(o.From, firstMissedSlot)) > maxIslandDelay:
+		return downtime{o, o.To}
+	}
+	return downtime{}
+}
+
+// after returns how much of the downtime follows an evaluation at slot, which is 0 if there was none.
+func (d downtime) after(slot time.Time) time.Duration {
+	if slot.IsZero() || !slot.Before(d.scrapedFrom) {
+		return 0
+	}
+	return d.To.Sub(later(d.From, slot))
+}
+
+// unresolvedBefore returns the time before which an alert must have fired to stay unresolved now, or
+// the zero time. The alerts of an island do not, because they may be about targets that it cannot reach.
+func (t *term) unresolvedBefore() time.Time {
+	if t.islandMode {
+		return t.began
+	}
+	o, found := t.recentOutage(settleTime)
+	if !found {
+		return time.Time{}
+	}
+	return later(o.From.Add(heartbeatInterval), t.downtime.scrapedFrom)
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}

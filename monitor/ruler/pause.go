@@ -1,0 +1,144 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package ruler
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/prometheus/prometheus/rules"
+
+	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
+)
+
+// This file leaves the paused rules out of evaluations. pushed.go chooses them.
+
+// pausedRules describes the rules of a group that an evaluation has paused.
+type pausedRules struct {
+	group *rules.Group
+	rules map[rules.Rule]bool
+	// dueAt is when they run for that evaluation's slot, or zero if the next slot comes first.
+	dueAt time.Time
+}
+
+// currentPause returns nil unless rules are paused now. until is zero while the outage lasts.
+func (t *term) currentPause() (_ *pushedReaders, until time.Time) {
+	pushes := t.ruler.opts.Pushes
+	if pushes == nil || !pushes.HasPushedSeries() && time.Since(t.began) > pauseTime {
+		return nil, time.Time{}
+	}
+	o, found := t.recentOutage(pauseTime)
+	mayBeForgotten := o.To.Sub(o.From) > seriesLifetime/2
+	if !found || !pushes.HasPushedSeries() && !mayBeForgotten {
+		t.pushed.Store(nil)
+		return nil, time.Time{}
+	}
+	p, groups := t.pushed.Load(), t.ruleGroups.Load()
+	if p == nil || p.groups != groups || !p.since.Equal(o.From) {
+		p = newPushedReaders(t, groups, o.From, mayBeForgotten)
+		t.pushed.Store(p)
+	}
+	if o.To.IsZero() {
+		return p, time.Time{}
+	}
+	return p, o.To.Add(pauseTime)
+}
+
+// pauseRules chooses the rules that an evaluation skips. If the slot was evaluated before, only the
+// rules that were paused then may run.
+func (t *term) pauseRules(e *evaluation) {
+	s, g := e.state, e.state.group
+	previous := s.paused.Load()
+	pushed, until := t.currentPause()
+	if pushed == nil && previous == nil {
+		return
+	}
+	if t.islandMode {
+		e.hidden = pushed
+	}
+	paused := &pausedRules{group: g, rules: map[rules.Rule]bool{}}
+	if until.Before(e.slot.Add(g.Interval())) {
+		paused.dueAt = until
+	}
+	e.skipped = map[rules.Rule]bool{}
+	for _, rule := range g.Rules() {
+		switch {
+		case s.isDue(e.slot) && !previous.rules[rule]:
+			e.skipped[rule] = true
+		case pushed != nil && pushed.pauses(rule):
+			e.skipped[rule], paused.rules[rule] = true, true
+			rule.SetHealth(rules.HealthGood)
+			rule.SetLastError(nil)
+		}
+	}
+	e.results.skip(e.skipped)
+	if len(paused.rules) == 0 {
+		paused = nil
+	}
+	s.paused.Store(paused)
+	switch {
+	case previous == nil && paused != nil:
+		t.logger.Warn("Pausing rules on pushed series until 30 seconds after the outage",
+			"group", g.Name(), "file", g.File(), "rules", len(paused.rules), "since", pushed.since.UTC())
+	case previous != nil && paused == nil:
+		t.logger.Info("Resuming the paused rules", "group", g.Name(), "file", g.File())
+	}
+}
+
+// isDue reports whether the paused rules have yet to run for a slot that the others have evaluated.
+func (s *groupState) isDue(slot time.Time) bool {
+	p := s.paused.Load()
+	return p != nil && p.group == s.group && !p.dueAt.IsZero() && s.last.Equal(slot)
+}
+
+// isPaused reports whether the latest evaluation has paused a rule. Safe for concurrent use.
+func (s *groupState) isPaused(rule rules.Rule) bool {
+	p := s.paused.Load()
+	return p != nil && p.rules[rule]
+}
+
+// skippingController makes Prometheus omit evaluation.skipped.
+type skippingController struct {
+	rules.RuleConcurrencyController
+}
+
+// SplitGroupIntoBatches implements rules.RuleConcurrencyController.
+func (c skippingController) SplitGroupIntoBatches(ctx context.Context, g *rules.Group) []rules.ConcurrentRules {
+	batches := c.RuleConcurrencyController.SplitGroupIntoBatches(ctx, g)
+	skipped := ctx.Value(evaluationKey{}).(*evaluation).skipped
+	if len(skipped) == 0 {
+		return batches
+	}
+	if len(batches) == 0 { // This stands for all rules, one by one.
+		for i := range g.Rules() {
+			batches = append(batches, rules.ConcurrentRules{i})
+		}
+	}
+	for i := range batches {
+		batches[i] = slices.DeleteFunc(batches[i], func(rule int) bool { return skipped[g.Rules()[rule]] })
+	}
+	return batches
+}
+
+// listPaused returns the rules that were paused in their latest evaluation. t may be nil.
+func (t *term) listPaused() map[rulegroups.HeldRule]rulegroups.Hold {
+	if t == nil {
+		return nil
+	}
+	all := map[rulegroups.HeldRule]rulegroups.Hold{}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, s := range t.groups {
+		p := s.paused.Load()
+		if p == nil {
+			continue
+		}
+		for rule := range p.rules {
+			id := rulegroups.HeldRule{File: p.group.File(), Group: p.group.Name(), Name: rule.Name(), Query: rule.Query().String()}
+			all[id] = rulegroups.FullyHeld
+		}
+	}
+	return all
+}
