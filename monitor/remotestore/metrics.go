@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
@@ -45,6 +46,7 @@ type shipMetrics struct {
 const (
 	highestTimestamp      = "prometheus_remote_storage_highest_timestamp_in_seconds"
 	queueHighestTimestamp = "prometheus_remote_storage_queue_highest_timestamp_seconds"
+	queueHighestSent      = "prometheus_remote_storage_queue_highest_sent_timestamp_seconds"
 )
 
 func newShipMetrics(reg prometheus.Registerer, f *fsm.FSM) *shipMetrics {
@@ -83,7 +85,7 @@ func newShipMetrics(reg prometheus.Registerer, f *fsm.FSM) *shipMetrics {
 			Help: "Samples that this node merged into the cluster after island mode, and that a remote-write endpoint rejected or did not receive. A sample counts once per endpoint.",
 		}),
 		queues: &libmetrics.Collector{Filter: func(name string) bool {
-			return strings.HasPrefix(name, "prometheus_remote_storage_") && name != highestTimestamp && name != queueHighestTimestamp
+			return strings.HasPrefix(name, "prometheus_remote_storage_") && name != highestTimestamp && name != queueHighestTimestamp && name != queueHighestSent
 		}},
 	}
 	for _, step := range []string{"read", "queue", "position"} {
@@ -103,26 +105,36 @@ func newShipMetrics(reg prometheus.Registerer, f *fsm.FSM) *shipMetrics {
 }
 
 // exportQueue exports the metrics of the queue of f until unexport is called.
-//
-// Prometheus's mixin takes the delay to be queueHighestTimestamp minus the highest sent timestamp. A
-// full queue does not know of newer samples, so the backlog in the log is added to that metric. The
-// newest stored timestamp is only a limit, because relabeling may drop all recent samples.
 func (m *shipMetrics) exportQueue(f *feed, q *queue) (unexport func()) {
-	highest := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name:        queueHighestTimestamp,
-		Help:        "Highest timestamp that was enqueued or is waiting in the Raft log, in seconds since epoch. 0 when no data has been received yet.",
-		ConstLabels: prometheus.Labels{"remote_name": f.endpoint.name, "url": redactQuery(f.endpoint.config.URL).Redacted()},
-	}, func() float64 {
+	endpoint := prometheus.Labels{"remote_name": f.endpoint.name, "url": redactQuery(f.endpoint.config.URL).Redacted()}
+	highest := prometheus.NewDesc(queueHighestTimestamp,
+		"Highest timestamp that was enqueued or is waiting in the Raft log, in seconds since epoch. 0 when no data has been received yet.", nil, endpoint)
+	highestSent := prometheus.NewDesc(queueHighestSent,
+		"Highest timestamp that was sent, in seconds since epoch. Until this queue has sent data, the time at which its backlog begins.", nil, endpoint)
+	timestamps := prometheus.CollectorFunc(func(out chan<- prometheus.Metric) {
 		status, _ := q.status() // The feed reports errors.
-		waiting := min(status.newestSent+math.Floor(f.delay().Seconds()), float64(f.newestTimestamp()/1000))
-		return max(status.newestEnqueued, waiting)
+		status = status.withBacklog(f.delay(), f.newestTimestamp())
+		out <- prometheus.MustNewConstMetric(highest, prometheus.GaugeValue, status.newestEnqueued)
+		out <- prometheus.MustNewConstMetric(highestSent, prometheus.GaugeValue, status.newestSent)
 	})
 	m.queues.Add(q.registry)
-	m.replaced.Add(highest)
+	m.replaced.Add(&timestamps)
 	return func() {
 		m.queues.Remove(q.registry)
-		m.replaced.Remove(highest)
+		m.replaced.Remove(&timestamps)
 	}
+}
+
+// withBacklog corrects the timestamps, whose difference Prometheus's mixin takes for the delay. A queue
+// knows neither the samples that wait in the log, nor what its predecessor has sent. newestStored is
+// only a limit, because relabeling may drop all recent samples.
+func (s queueStatus) withBacklog(delay time.Duration, newestStored int64) queueStatus {
+	if s.newestSent == 0 {
+		s.newestSent = min(s.newestEnqueued, float64(time.Now().Add(-delay).Unix()))
+	}
+	waiting := min(s.newestSent+math.Floor(delay.Seconds()), float64(newestStored/1000))
+	s.newestEnqueued = max(s.newestEnqueued, waiting)
+	return s
 }
 
 func (m *shipMetrics) endpointCounters() []*prometheus.CounterVec {

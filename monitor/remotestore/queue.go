@@ -122,7 +122,7 @@ func (q *queue) status() (s queueStatus, _ error) {
 				s.failed += m.GetCounter().GetValue()
 			case queueHighestTimestamp:
 				s.newestEnqueued = m.GetGauge().GetValue()
-			case "prometheus_remote_storage_queue_highest_sent_timestamp_seconds":
+			case queueHighestSent:
 				s.newestSent = m.GetGauge().GetValue()
 			}
 		}

@@ -272,7 +272,7 @@ func TestForwardingAfterTwoHours(t *testing.T) {
 		r.requireTrueDelay()
 		r.leader().kill(false)
 		time.Sleep(10 * time.Minute)
-		require.InDelta(r, r.lag().Seconds(), r.queueMetric("deucalion_remote_storage_delay_seconds"), 15)
+		r.requireTrueDelay()
 		held := r.leader().running.Load().fsm.SeriesCount()
 		r.down.Store(false)
 		r.requireCurrent("the outage")
