@@ -215,8 +215,15 @@ func (s *Shipper) probeAll(ctx context.Context) {
 	endpoints := s.activeEndpoints()
 	outcomes := make([]probeOutcome, len(endpoints))
 	var wg sync.WaitGroup
+	voters := append(s.otherVoters(), s.report())
+	mayHandOver := voters.any(func(e endpointInfo) bool { return voters.betterThan(e.ID, e.outcome()) })
 	for i, e := range endpoints {
-		wg.Go(func() { outcomes[i] = e.probe(ctx) })
+		// The outage of one endpoint must not use up the rate limit of another.
+		outcomes[i], _ = s.access.get(e.id)
+		inDoubt := voters.any(func(o endpointInfo) bool { return o.ID == e.id && o.InDoubt })
+		if mayHandOver || inDoubt || outcomes[i].result == "" {
+			wg.Go(func() { outcomes[i] = e.probe(ctx) })
+		}
 	}
 	wg.Wait()
 	probes := map[string]probeOutcome{}

@@ -4,12 +4,14 @@
 package remotestore
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
 	"sync/atomic"
 	"time"
 
+	remoteapi "github.com/prometheus/client_golang/exp/api/remote"
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage/remote"
@@ -116,4 +118,20 @@ const maxBatchDeadline = time.Second
 
 func (r *endpoint) batchDeadline() time.Duration {
 	return min(time.Duration(r.config.QueueConfig.BatchSendDeadline), maxBatchDeadline)
+}
+
+// sentEarlyBy returns how much longer Prometheus would have waited before sending req, up to a minute.
+func (r *endpoint) sentEarlyBy(req []byte) time.Duration {
+	var samples int
+	if r.config.ProtobufMessage == remoteapi.WriteV1MessageType {
+		decoded, _ := remote.DecodeWriteRequest(bytes.NewReader(req)) // The queue has encoded it.
+		samples = len(decoded.GetTimeseries())
+	} else {
+		decoded, _ := remote.DecodeWriteV2Request(bytes.NewReader(req))
+		samples = len(decoded.GetTimeseries())
+	}
+	if samples >= r.config.QueueConfig.MaxSamplesPerSend {
+		return 0
+	}
+	return min(time.Duration(r.config.QueueConfig.BatchSendDeadline), time.Minute) - r.batchDeadline()
 }

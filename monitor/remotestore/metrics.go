@@ -4,6 +4,7 @@
 package remotestore
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strings"
@@ -110,7 +111,7 @@ func (m *shipMetrics) exportQueue(f *feed, q *queue) (unexport func()) {
 	highest := prometheus.NewDesc(queueHighestTimestamp,
 		"Highest timestamp that was enqueued or is waiting in the Raft log, in seconds since epoch. 0 when no data has been received yet.", nil, endpoint)
 	highestSent := prometheus.NewDesc(queueHighestSent,
-		"Highest timestamp that was sent, in seconds since epoch. Until this queue has sent data, the time at which its backlog begins.", nil, endpoint)
+		"Highest timestamp that was sent, in seconds since epoch. In a new queue or with a long delay, at most the time at which the backlog begins.", nil, endpoint)
 	timestamps := prometheus.CollectorFunc(func(out chan<- prometheus.Metric) {
 		status, _ := q.status() // The feed reports errors.
 		status = status.withBacklog(f.delay(), f.newestTimestamp())
@@ -129,8 +130,9 @@ func (m *shipMetrics) exportQueue(f *feed, q *queue) (unexport func()) {
 // knows neither the samples that wait in the log, nor what its predecessor has sent. newestStored is
 // only a limit, because relabeling may drop all recent samples.
 func (s queueStatus) withBacklog(delay time.Duration, newestStored int64) queueStatus {
-	if s.newestSent == 0 {
-		s.newestSent = min(s.newestEnqueued, float64(time.Now().Add(-delay).Unix()))
+	// With a long delay, a higher timestamp has come from the future, or from a shard that is not stuck.
+	if s.newestSent == 0 || delay > backlogDrainInterval {
+		s.newestSent = min(cmp.Or(s.newestSent, s.newestEnqueued), float64(time.Now().Add(-delay).Unix()))
 	}
 	waiting := min(s.newestSent+math.Floor(delay.Seconds()), float64(newestStored/1000))
 	s.newestEnqueued = max(s.newestEnqueued, waiting)

@@ -128,12 +128,20 @@ func (c *sender) contentRejected(status int) {
 	}
 }
 
-// send tries a request once, and records the outcome unless it takes a probe to interpret it.
+// send tries a request, and records the outcome unless it takes a probe to interpret it.
 func (c *sender) send(ctx context.Context, req []byte, attempt int) (remote.WriteResponseStats, error) {
 	slow := time.AfterFunc(slowRequest, func() { c.shipper.access.requestFailed(c.endpoint.id) })
 	client := c.endpoint.client.Load()
 	stats, err := client.Store(ctx, req, attempt)
 	slow.Stop()
+	// maxBatchDeadline must not cost samples at an endpoint that limits the rate of requests.
+	if statusOf(err) == http.StatusTooManyRequests && !isRecoverable(err) {
+		early := c.endpoint.sentEarlyBy(req)
+		if early > 0 {
+			cluster.Sleep(ctx, early)
+			stats, err = client.Store(ctx, req, attempt+1)
+		}
+	}
 	if isBareOrderingError(err) && c.endpoint.config.ProtobufMessage == remoteapi.WriteV1MessageType {
 		stats, err = c.resender.resend(ctx, client, req, err)
 	}

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/http/httptrace"
 	"strconv"
 	"testing"
@@ -142,4 +143,45 @@ func TestRejectionsShareAProbe(t *testing.T) {
 		time.Sleep(doubtPeriod)
 		require.Equal(t, keepRequest, judge("the limit of series is exceeded"))
 	})
+}
+
+// Prometheus would send one request every five seconds, and lose nothing.
+func TestRateLimitThatPrometheusMeets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, to := newSimulatedSolo(t, "remote_write: [{url: 'http://sink.invalid', queue_config: {max_shards: 1}}]")
+		var accepted time.Time
+		respondWith(s.endpoints[0], func(r *http.Request) int {
+			if time.Since(accepted) < 4*time.Second {
+				return http.StatusTooManyRequests
+			}
+			accepted = time.Now()
+			to.ServeHTTP(httptest.NewRecorder(), r)
+			return http.StatusNoContent
+		})
+		var want []string
+		for range 50 {
+			want = append(want, s.add("m", time.Now().UnixMilli(), 1))
+			time.Sleep(time.Second)
+		}
+		to.await(t, want...)
+	})
+}
+
+func TestOutageCausesNoProbesOfOtherEndpoints(t *testing.T) {
+	s := follower(t, "{url: 'http://down/'}, {url: 'http://up/'}")
+	down := []endpointInfo{{ID: s.endpoints[0].id, InDoubt: true, Probe: probeFailed}}
+	s.opts.Cluster = fakeCluster{a: down, b: down}
+	probes := 0
+	respondWith(s.endpoints[0], func(*http.Request) int { return http.StatusServiceUnavailable })
+	respondWith(s.endpoints[1], func(*http.Request) int {
+		probes++
+		return http.StatusNoContent
+	})
+	for range 5 {
+		s.probeAll(t.Context())
+	}
+	require.Equal(t, 1, probes)
+	s.opts.Cluster = fakeCluster{a: down, b: []endpointInfo{{ID: s.endpoints[0].id, Probe: probePassed}}}
+	s.probeAll(t.Context())
+	require.Equal(t, 2, probes, "a handover needs current probes of all endpoints")
 }
