@@ -58,7 +58,7 @@ func (i *Island) AppenderV2(ctx context.Context) storage.AppenderV2 {
 		}
 	}
 	redirected, redirect := context.WithCancel(context.Background())
-	app := &logAppender{island: i, redirect: redirect}
+	app := &logAppender{ctx: ctx, island: i, redirect: redirect}
 	app.AppenderV2 = i.opts.Appendable.AppenderWithFallback(ctx, redirected, func(samples iter.Seq2[labels.Labels, own.Sample]) bool {
 		return i.storeUncommitted(claim, app.report, samples)
 	})
@@ -74,20 +74,20 @@ type target struct {
 func targetOf(s entry.ScrapeSlot) target { return target{s.Job, s.Target} }
 
 func (e *episode) hasScraped(s entry.ScrapeSlot) bool {
-	_, found := e.scraped.Load(targetOf(s))
-	return found || s.Job == "" // Such a scrape has no record.
+	return e.live.has(targetOf(s)) || s.Job == "" // Such a scrape has no record.
 }
 
 // report is the sample of up that ends a scrape. It is a stale marker if the target has been removed.
 type report struct {
-	up labels.Labels // Empty if there is none.
-	at int64
-	v  float64
+	up        labels.Labels // Empty if there is none.
+	at        int64
+	v         float64
+	isPartial bool // See appender.IsPartialScrape.
 }
 
-func (r *report) observe(ls labels.Labels, t int64, v float64, o storage.AppendV2Options) {
+func (r *report) observe(ctx context.Context, ls labels.Labels, t int64, v float64, o storage.AppendV2Options) {
 	if o.MetricFamilyName == "up\xff" { // See appender.IsReportMetric.
-		*r = report{ls, t, v}
+		*r = report{ls, t, v, appender.IsPartialScrape(ctx)}
 	}
 }
 
@@ -96,6 +96,7 @@ func (r report) isScrape() bool { return !r.up.IsEmpty() && !value.IsStaleNaN(r.
 // logAppender writes a scrape that started outside island mode.
 type logAppender struct {
 	storage.AppenderV2
+	ctx      context.Context
 	island   *Island
 	redirect context.CancelFunc // Aborts the commit to the Raft log, which then calls storeUncommitted.
 	report   report
@@ -104,7 +105,7 @@ type logAppender struct {
 func (a *logAppender) Append(ref storage.SeriesRef, ls labels.Labels, st, t int64, v float64,
 	h *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options,
 ) (storage.SeriesRef, error) {
-	a.report.observe(ls, t, v, o)
+	a.report.observe(a.ctx, ls, t, v, o)
 	return a.AppenderV2.Append(ref, ls, st, t, v, h, fh, o)
 }
 
@@ -180,6 +181,7 @@ type localAppender struct {
 	samples  int
 	claim    entry.WriteOptions
 	written  []writers.Sample
+	series   []labels.Labels // The labels of each element of written.
 	task     *scheduler.Task // Nil for rules.
 	report   report          // Zero for rules.
 	copy     *copies.Scrape  // Nil unless the other islands need the samples.
@@ -253,7 +255,7 @@ func (a *localAppender) Commit() error {
 	}
 	defer a.release()
 	defer a.publish() // Also after an error, which concerns only this node's disk.
-	a.endCopiedSeries()
+	a.endMissingSeries()
 	a.recordWriter()
 	if a.fromRule {
 		a.store.evaluatedAt.Store(time.Now().UnixMilli())

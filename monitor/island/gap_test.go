@@ -50,7 +50,7 @@ func newGapTest(t *testing.T, o outage) *gapTest {
 	recordKey.Set(&changes, outageRecord{Alive: time.Now(), Outages: []outage{o}})
 	require.NoError(t, g.cluster.Put(t.Context(), 0, changes))
 	g.former.opts.FSM = log.FSM
-	g.former.active.Load().scraped.Store(target{"job", 1}, true)
+	markScraped(g.former)
 	g.reader = &Island{
 		opts: Options{FSM: log.FSM}, logger: slog.New(slog.DiscardHandler), clientReads: gate.New(1),
 		failures: prometheus.NewCounter(prometheus.CounterOpts{Name: "failures"}),

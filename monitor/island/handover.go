@@ -42,8 +42,9 @@ func (s *store) ownedLocked(state *fsm.FSM, owner string) map[uint64]labeledSamp
 
 // track notes a sample that the appender has accepted.
 func (a *localAppender) track(x labeledSample, o storage.AppendV2Options) {
-	a.report.observe(x.labels, x.T, x.V, o)
+	a.report.observe(a.ctx, x.labels, x.T, x.V, o)
 	a.written = append(a.written, writers.Sample{Hash: labels.StableHash(x.labels), T: x.T, IsStale: x.IsStale()})
+	a.series = append(a.series, x.labels)
 	if a.copy != nil {
 		a.copy.Add(x.labels, x.Sample, labels.Equal(x.labels, a.report.up))
 	}

@@ -45,8 +45,8 @@
 //     must also serve the gap.
 //   - If an island fails before its merge, rules that read the outage fail for up to
 //     recoveryTimeout.
-//   - Series can stay visible for five minutes if they end while their island restarts, or if a reload
-//     removes or relabels their target before the island has scraped it.
+//   - Series can stay visible for five minutes if their target is removed or relabeled before the
+//     island has scraped it.
 package island
 
 import (
@@ -154,7 +154,7 @@ type episode struct {
 	// overlap is the range of earlier samples in the store that the cluster may have scraped too.
 	overlap  writers.Range
 	lowDisks atomic.Bool // The latest result of onlyLacksSpace.
-	scraped  sync.Map    // Has each target that has been scraped, and its last scrape if that is a copy.
+	live     liveSeries
 	cancel   context.CancelFunc
 	running  sync.WaitGroup // Tracks the goroutines that run Island.tasks.
 }
@@ -303,6 +303,7 @@ func (i *Island) enter(t *trigger) {
 	if !r.olderThan(e.newest()) {
 		e.clearValues()
 	}
+	i.reportFailure(i.ctx, "Cannot read the local store of island mode; series that have ended may stay visible", e.live.load(i.ctx, e.db))
 	inherited := i.inheritRuleState(e.store)
 	ctx, cancel := context.WithCancel(context.WithValue(ruler.WithoutQuorum(i.ctx), storeKey{}, e.store))
 	e.cancel = cancel

@@ -4,12 +4,6 @@
 package island
 
 import (
-	"math"
-
-	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/model/value"
-	"github.com/prometheus/prometheus/storage"
-
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/internal/copies"
@@ -52,30 +46,7 @@ func (i *Island) storeCopy(s *copies.Scrape) {
 	if app := i.localScrape(appender.WithClaim(i.ctx, entry.WriteOptions{Slot: s.Slot()})); app != nil {
 		up, x := s.Up()
 		app.copy, app.received = nil, s.Encoded()
-		app.storeAll(report{up, x.T, x.V}, s.Samples)
-	}
-}
-
-// endCopiedSeries records a scrape as the last one of its target. If the target has just moved here, it
-// adds the stale markers that the loop cannot know of, because the previous scrape is a copy.
-func (a *localAppender) endCopiedSeries() {
-	if !a.report.isScrape() || appender.IsPartialScrape(a.ctx) {
-		return
-	}
-	last, _ := a.episode.scraped.Swap(targetOf(a.claim.Slot), a.received)
-	previous, _ := last.(copies.Encoded)
-	if previous == nil || a.received != nil {
-		return
-	}
-	written := make(map[uint64]bool, len(a.written))
-	for _, x := range a.written {
-		written[x.Hash] = true
-	}
-	for ls := range previous.TrackedSeries {
-		if !written[labels.StableHash(ls)] {
-			// This fails only if another target has written the series since.
-			_, _ = a.Append(0, ls, 0, a.report.at, math.Float64frombits(value.StaleNaN), nil, nil, storage.AOptions{})
-		}
+		app.storeAll(report{up, x.T, x.V, s.IsPartial()}, s.Samples)
 	}
 }
 
@@ -83,6 +54,9 @@ func (a *localAppender) endCopiedSeries() {
 // of a node that scrapes all targets, because the owner of the target may succeed.
 func (a *localAppender) publish() {
 	if a.copy != nil && (a.report.v == 1 || !a.island.scrapesAlone()) {
+		if a.report.isPartial {
+			a.copy.MarkPartial()
+		}
 		a.island.outbox.Publish(a.claim.Slot, a.copy)
 	}
 }

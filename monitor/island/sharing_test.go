@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
+	"github.com/deucaliondb/deucalion/monitor/appender"
 	"github.com/deucaliondb/deucalion/monitor/internal/copies"
 	"github.com/deucaliondb/deucalion/monitor/internal/testnode"
 )
@@ -27,7 +28,7 @@ func TestMovedTargetEndsCopiedSeries(t *testing.T) {
 		f := testnode.NewSolo(t).FSM
 		before, after := islandOn(t, f), islandOn(t, f)
 		before.active.Load().lowDisks.Store(true)
-		before.active.Load().scraped.Store(target{"job", 1}, true)
+		markScraped(before)
 		fetcher := copies.Fetcher{
 			Peers: func() []string { return []string{"before"} }, Store: after.storeCopy, Failed: func(err error) { t.Error(err) },
 			Ask: func(ctx context.Context, _, method, uri string, _ http.Header, body io.Reader) (*http.Response, error) {
@@ -40,11 +41,18 @@ func TestMovedTargetEndsCopiedSeries(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		fetcher.Run(ctx)
-		scrapeTarget(t, after, 16_000, "stays")
+		scrapeTargetAs(t.Context(), t, 2, after, 16_000, "stays", "begins")
+
+		// The target moves back, to a node that has missed that scrape. Only a complete copy ends series.
+		scrapeTargetAs(appender.WithPartialScrape(t.Context(), func() bool { return true }), t, 1, before, 31_000)
+		scrapeTarget(t, before, 46_000)
+		ctx, cancel = context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		fetcher.Run(ctx)
 
 		engine := promql.NewEngine(promql.EngineOpts{MaxSamples: 100, Timeout: time.Minute})
-		for at, want := range map[int64]int{15_999: 2, 16_000: 1} {
-			visible, err := rules.EngineQueryFunc(engine, after.Source())(t.Context(), `{__name__=~"stays|ends"}`, time.UnixMilli(at))
+		for at, want := range map[int64]int{15_999: 2, 16_000: 2, 31_000: 2, 46_000: 0} {
+			visible, err := rules.EngineQueryFunc(engine, after.Source())(t.Context(), `{__name__=~"stays|ends|begins"}`, time.UnixMilli(at))
 			require.NoError(t, err)
 			require.Len(t, visible, want, at)
 		}

@@ -5,6 +5,7 @@ package island
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"time"
 
@@ -120,7 +121,7 @@ func TestFirstScrapeEndsReplicatedSeries(t *testing.T) {
 // The target's record must learn of these series, or the cluster's first scrape cannot end them.
 func TestHandOverIncludesTrackedTimestamps(t *testing.T) {
 	i := activeIsland(t, 1<<30)
-	i.active.Load().scraped.Store(target{"job", 1}, true)
+	markScraped(i)
 	slot := entry.ScrapeSlot{Target: 1, Job: "job", By: 1, Every: 15_000, TrackTimestamps: true}
 	app := i.AppenderV2(appender.WithClaim(t.Context(), entry.WriteOptions{Slot: slot}))
 	for name, at := range map[string]int64{"exposed": 10_000, "up": 30_000} {
@@ -138,7 +139,7 @@ func TestHandOverIncludesTrackedTimestamps(t *testing.T) {
 // A slow scrape finishes after a later one of another job, which has the same series up.
 func TestScrapeWithRejectedReportHasAWriter(t *testing.T) {
 	i := activeIsland(t, 1<<30)
-	i.active.Load().scraped.Store(target{"job", 1}, true)
+	markScraped(i)
 	scrapeTarget(t, i, 16_000, "x")
 	slot := entry.ScrapeSlot{Target: 1, Job: "slow", By: 1, Every: 60_000}
 	app := i.localScrape(appender.WithClaim(t.Context(), entry.WriteOptions{Slot: slot}))
@@ -153,12 +154,22 @@ func TestScrapeWithRejectedReportHasAWriter(t *testing.T) {
 	require.Equal(t, s.lastScrapes[targetOf(slot)].writer, s.db.Writers.Current(y))
 }
 
+// markScraped makes the next scrapeTarget write directly to the local store.
+func markScraped(i *Island) {
+	i.active.Load().live.advance(scrapedSeries{entry.ScrapeSlot{Job: "job", Target: 1, At: 1}, slices.Values([]labels.Labels{})})
+}
+
 // scrapeTarget commits a successful scrape of a target whose intervals of 15 s start at 1 s.
 func scrapeTarget(t *testing.T, to storage.AppendableV2, at int64, names ...string) {
 	t.Helper()
+	scrapeTargetAs(t.Context(), t, 1, to, at, names...)
+}
+
+func scrapeTargetAs(ctx context.Context, t *testing.T, process uint64, to storage.AppendableV2, at int64, names ...string) {
+	t.Helper()
 	const every = 15_000
-	slot := entry.ScrapeSlot{Target: 1, Job: "job", By: 1, Every: every, Late: (at - 1000) % every}
-	app := to.AppenderV2(appender.WithClaim(t.Context(), entry.WriteOptions{Slot: slot}))
+	slot := entry.ScrapeSlot{Target: 1, Job: "job", By: process, Every: every, Late: (at - 1000) % every}
+	app := to.AppenderV2(appender.WithClaim(ctx, entry.WriteOptions{Slot: slot}))
 	for _, name := range append(names, "up") {
 		var o storage.AOptions
 		if name == "up" {

@@ -61,6 +61,15 @@ func (s *Scrape) Add(ls labels.Labels, x own.Sample, isUp bool) {
 // Slot returns the slot that was passed to Publish.
 func (s *Scrape) Slot() entry.ScrapeSlot { return s.entry.Claim.Slot }
 
+// partialKey marks a partial scrape in the values of its entry, which version 0.7.0 ignores.
+const partialKey = "partial"
+
+// MarkPartial declares that s omits series which its target still has.
+func (s *Scrape) MarkPartial() { s.entry.Claim.Values = map[string][]byte{partialKey: {1}} }
+
+// IsPartial reports whether the sender has called MarkPartial.
+func (s *Scrape) IsPartial() bool { return s.entry.Claim.Values[partialKey] != nil }
+
 // Up returns the sample that reports the result. Its labels are empty if there is none.
 func (s *Scrape) Up() (labels.Labels, own.Sample) {
 	for ref, x := range s.entry.Fresh.All() {

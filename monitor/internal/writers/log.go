@@ -10,6 +10,7 @@
 package writers
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -200,6 +201,17 @@ func (l *Log) Current(series labels.Labels) ID { return l.historyOf(labels.Stabl
 func (l *Log) Tracker(series labels.Labels) (_ ID, found bool) {
 	id := l.historyOf(labels.StableHash(series)).tracker
 	return id, id != unknown
+}
+
+// Target returns the target that must end a series with a stale marker, if there is one.
+func (l *Log) Target(series labels.Labels) (_ Writer, found bool) {
+	h := l.historyOf(labels.StableHash(series))
+	id := cmp.Or(h.tracker, h.current)
+	if id < firstWriter {
+		return Writer{}, false
+	}
+	w := l.all()[id-firstWriter]
+	return w, w.isTarget()
 }
 
 // Offset returns the query_offset of the rule group that has last written a series, or 0.
