@@ -81,6 +81,7 @@ func (a *localAppender) recordWriter() {
 	if a.report.isScrape() {
 		w := writers.Writer{Up: a.report.up, Job: slot.Job, Hash: slot.Target, Interval: slot.Every, Phase: slot.At - slot.Late}
 		w.TracksTimestamps = slot.TrackTimestamps
+		a.episode.arrivals.Record(slot.At, a.written)
 		last.writer = s.db.Writers.Record(w, slot.At, a.written)
 	}
 	if a.report.v == 0 {

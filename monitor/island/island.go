@@ -155,6 +155,7 @@ type episode struct {
 	overlap  writers.Range
 	lowDisks atomic.Bool // The latest result of onlyLacksSpace.
 	live     liveSeries
+	arrivals writers.Arrivals
 	cancel   context.CancelFunc
 	running  sync.WaitGroup // Tracks the goroutines that run Island.tasks.
 }
@@ -310,6 +311,7 @@ func (i *Island) enter(t *trigger) {
 	if rulesCanContinue(t, inherited, min(time.Since(r.Alive), time.Since(e.newest()))) {
 		ctx = ruler.WithCurrentSamples(ctx, e.since)
 	}
+	e.recordArrivals(ctx, newest)
 	e.lowDisks.Store(i.onlyLacksSpace())
 	i.opts.Cluster.Agreement().SetSuspended(true)
 	i.active.Store(e)

@@ -64,7 +64,7 @@ func (s source) islandQuerier(e *episode, mint, maxt int64) (storage.Querier, er
 		e.release()
 		return nil, errors.Join(err, replicated.Close())
 	}
-	q := &querier{Querier: rankmerge.Queriers(storageview.Overlay, replicated, local), release: e.release}
+	q := &querier{Querier: rankmerge.Queriers(storageview.Overlay, replicated, e.arrivals.Querier(local)), release: e.release}
 	if !s.strict {
 		q.warnings.Add(errors.New(e.notice()))
 	}

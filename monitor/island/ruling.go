@@ -11,6 +11,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/monitor/internal/writers"
 )
 
 const (
@@ -19,6 +21,9 @@ const (
 	maxSampleAge = time.Minute + outageMargin
 	// maxQueueWait limits how long the rules of a new island wait for its queued scrapes.
 	maxQueueWait = 5 * time.Second
+	// lateEvaluationTime is how long a new island keeps its writers.Arrivals. They may use the memory
+	// limit divided by arrivalsDivisor.
+	lateEvaluationTime, arrivalsDivisor = time.Minute, 64
 )
 
 // rulesCanContinue reports whether a new island has the samples to continue the rules at once.
@@ -38,6 +43,17 @@ func (e *episode) awaitQueuedScrapes(ctx context.Context) {
 	defer cancel()
 	cluster.Sleep(ctx, 2*checkInterval) // storeUncommitted notices island mode within one interval.
 	e.awaitScrapes(ctx)
+}
+
+// recordArrivals prepares for the late evaluations of a new island. newest is the newest timestamp in
+// the store. A scrape may only be repeating the samples up to that time.
+func (e *episode) recordArrivals(ctx context.Context, newest int64) {
+	rulesStart := time.Now().Add(maxQueueWait).UnixMilli()
+	e.arrivals.Reset(writers.Range{From: newest + 1, To: rulesStart}, memory.Limit()/arrivalsDivisor)
+	e.running.Go(func() {
+		cluster.Sleep(ctx, lateEvaluationTime)
+		e.arrivals.Reset(writers.Range{}, 0)
+	})
 }
 
 // RulerView is the ruler's view of the cluster and of the replicated state. In island mode, the

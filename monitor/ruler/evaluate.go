@@ -20,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/suspects"
 	"github.com/deucaliondb/deucalion/internal/coordination/beat"
+	"github.com/deucaliondb/deucalion/monitor/internal/writers"
 )
 
 // groupState is the state of a rule group within a term. It survives reloads, which replace the
@@ -242,6 +243,9 @@ func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, 
 		markUnsent(g)
 	}
 	ctx = context.WithValue(ctx, evaluationKey{}, e)
+	if t.precedesIsland(slot) {
+		ctx = writers.WithLateSlot(ctx, slot)
+	}
 	seen := t.evidenceFor(g, slot)
 	rules.DefaultEvalIterationFunc(ctx, g, slot)
 	e.endRules()

@@ -23,14 +23,12 @@ const churningTargets = 12
 type churningJob struct {
 	alert string        // The expression of a rule without "for".
 	lag   time.Duration // If set, the age of the exposed timestamps.
-	takes time.Duration
 }
 
 const twoWorkers = "count by (instance) (worker) > 1"
 
 func (j churningJob) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	now := time.Now()
-	pause(r.Context(), j.takes)
 	fmt.Fprintf(w, `worker{started="%d"} 1`, now.Unix())
 	if j.lag != 0 {
 		fmt.Fprint(w, " ", now.Add(-j.lag).UnixMilli())
@@ -103,5 +101,20 @@ func TestRestartedIslandEndsSeries(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+// The late evaluations of a new island see the exposed timestamps of earlier scrapes, and of no others.
+func TestLateEvaluationsIgnoreLaterScrapes(t *testing.T) {
+	for _, offset := range []time.Duration{0, 5 * time.Second, 10 * time.Second} {
+		t.Run(offset.String(), func(t *testing.T) {
+			job := churningJob{alert: twoWorkers + " or (up unless on (instance) worker)", lag: 10 * time.Second}
+			job.run(t, func(s *injection, pages func() []string) {
+				time.Sleep(offset)
+				s.w.killAllBut(s.followers[0])
+				time.Sleep(time.Minute)
+				require.Empty(s.w, pages())
+			})
+		})
 	}
 }
