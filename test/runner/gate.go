@@ -78,7 +78,7 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 		name: "simulation", packages: simulation, short: true, build: simulationBuild, setup: judge, load: core,
 		only: "TestJitterFollowsSeed|TestMixedFaults|TestFleetFollowsLeader|TestLowDisks|TestStall.*|TestPatienceWithSilentLeader|TestBucket.*|" +
 			"TestRolloutEndsTargetsWhileVoterIsDown|TestGrowthWithoutFilesKeepsAlerting|TestRemoteWriteFindsTheNodeThatIsAccepted|" +
-			"TestTombstones|TestMigration.*|" +
+			"TestTombstones|TestMigration.*|TestOnCall|TestForwarding|TestForwardingAtMaxShards|" +
 			"TestKeptFiles.*|TestDeleteDuringImport|TestBlocksAddedToRunningNode|TestIslandIsDownDuringDelete|" +
 			"TestSmallSiteRejoins|TestColdStart.*|TestOverloadKeepsTheLeader|TestQueriesWarnOfAbsentIsland|TestFleetOutageOfRack",
 	},
