@@ -44,7 +44,7 @@ read -r -a extra <<<"${DEUCALION_FLAGS:-}"
 if [[ " ${extra[*]-} " != *" --config.file"* ]]; then
   [ -e "$dir/prometheus.yml" ] || cat >"$dir/prometheus.yml" <<EOF
 global: {scrape_interval: 5s, evaluation_interval: 5s}
-rule_files: ['$here/prometheus/alerts.yml', 'rules.yml']
+rule_files: ['$here/prometheus/deucalion-alerts.yml', 'rules.yml']
 scrape_configs:
 - job_name: deucalion
   static_configs: [{targets: ['127.0.0.1:${ports[0]}', '127.0.0.1:${ports[1]}', '127.0.0.1:${ports[2]}']}]

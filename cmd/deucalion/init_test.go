@@ -56,7 +56,7 @@ func TestInitWritesFilesThatTheNodesAccept(t *testing.T) {
 		args := installed(t, node, "deucalion.args")
 		passed, failed := checkConfig(t, "cluster/operator/config/prometheus.yml "+args)
 		require.Empty(t, failed)
-		require.Subset(t, passed, []string{"prometheus.yml", "alerts.yml", "nodes.yml", "web.yml", "roles.yml", "cluster.key"})
+		require.Subset(t, passed, []string{"prometheus.yml", "deucalion-alerts.yml", "nodes.yml", "web.yml", "roles.yml", "cluster.key"})
 		o, err := parse(t, args)
 		require.NoError(t, err)
 		require.Equal(t, time.Minute, o.server.Query.Engine.Timeout)

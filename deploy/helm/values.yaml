@@ -61,6 +61,11 @@ extraScrapeConfigs: ""
 # Additional rule files by file name, each as a map or as text.
 ruleFiles: {}
 
+# Whether the nodes evaluate `deucalion-alerts.yml`, the alerts about the cluster itself. `auto` means
+# `true`, unless the release was installed without them, your rule files have them, or you set
+# `config`. With `config`, also list the file in its `rule_files`.
+clusterAlerts: auto
+
 # Entries for `alerting.alertmanagers`.
 alertmanagers: []
 

@@ -11,7 +11,7 @@ data:
     global:
       scrape_interval: 15s
       evaluation_interval: 15s
-    rule_files: [rules.yml, discovery-alerts.yml]
+    rule_files: [rules.yml, discovery-alerts.yml, deucalion-alerts.yml]
     scrape_configs:
     # Scrape all nodes under one job, as the dashboard and the alerting rules expect.
     - job_name: deucalion

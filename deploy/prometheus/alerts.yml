@@ -1,10 +1,9 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 
-# Alerting rules for a Deucalion cluster. Add this file to rule_files of the Prometheus (2.42 or
-# newer) that scrapes the nodes. That server must be outside the cluster, and must scrape all nodes
-# of a cluster under one job. Alerts with severity "critical" should page someone, and those with
-# severity "warning" can wait for working hours. The runbooks are in docs/how-to/runbooks.md.
+# All alerts of deucalion-alerts.yml and deucalion-optional-alerts.yml. Load either this file or
+# those, because each alert would otherwise be evaluated twice. See docs/how-to/monitoring.md.
+# The rest of this file is generated.
 groups:
 - name: deucalion-cluster
   rules:
@@ -19,8 +18,467 @@ groups:
       summary: 'No node of cluster {{ $labels.job }} can be scraped.'
       description: 'All nodes are down, or this Prometheus cannot reach any of them. Start the nodes with their data directories; a quorum of the voters is enough. Acknowledged writes are safe on their disks.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionallnodesdown
+  # A node that is cut off cannot tell that it is not the last survivor, so it fires this alert about
+  # itself. The majority's DeucalionNodeDown for the same instance inhibits the alert, and must
+  # therefore begin earlier and end later.
+  - alert: DeucalionNoQuorum
+    expr: |
+      group by (job, instance) (deucalion_raft_voters)
+      unless on (job) (deucalion_raft_voters unless prometheus_ready == 0 unless deucalion_cluster_progress_age_seconds > 20)
+    for: 3m
+    keep_firing_for: 2m # if the last node fails too, keep firing until DeucalionAllNodesDown does
+    labels:
+      severity: critical
+    annotations:
+      summary: 'Node {{ $labels.instance }} is running, but cluster {{ $labels.job }} has no working quorum.'
+      description: 'Writes and default reads fail, and rules on pushed series are paused. "deucalion peers" lists the missing nodes, and /-/ready on each node names the cause. Start the nodes that are down, or repair the network or the disks. Force a recovery only if the quorum is permanently lost.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoquorum
+  # A missing voter is named by its failed scrape, or by its earlier series if service discovery has
+  # dropped it. If it has neither, the alert has no instance.
+  - alert: DeucalionNodeDown
+    expr: |
+      group by (job, instance) (
+        (
+          (up == 0 or on (job) (last_over_time(deucalion_raft_voters[1d]) unless on (job, instance) deucalion_raft_voters) or on (job) group by (job) (deucalion_raft_voters))
+          and on (job) count by (job) (deucalion_raft_voters) < max by (job) (deucalion_raft_voters)
+        )
+        or deucalion_cluster_progress_age_seconds > 20
+      )
+      and on (job) (deucalion_raft_voters unless prometheus_ready == 0 unless deucalion_cluster_progress_age_seconds > 20)
+    for: 2m
+    keep_firing_for: 5m # see DeucalionNoQuorum
+    labels:
+      severity: warning
+    annotations:
+      summary: '{{ with $labels.instance }}Node {{ . }}{{ else }}A node{{ end }} of cluster {{ $labels.job }} is down or cut off.'
+      description: 'The cluster keeps working while it has a quorum, but another failure may stop it. Start the node or, if it is permanently lost, remove it from the cluster and add a new one.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodedown
+  # A node that has just crashed has no current series, so look back with last_over_time.
+  - alert: DeucalionRestarting
+    expr: changes(process_start_time_seconds[30m]) > 3 and on (job, instance) last_over_time(deucalion_raft_voters[30m])
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Node {{ $labels.instance }} has restarted {{ $value }} times in 30 minutes.'
+      description: 'The end of the log gives the reason for each exit, such as a log entry from a newer version (upgrade the node), failing disk writes (replace the disk) or corruption that self-repair cannot fix. If the process was killed, for example by the OOM killer, the next start logs the operations in flight and the memory usage, and reports them as last_end in /api/v1/cluster.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrestarting
+  - alert: DeucalionNodeNotReady
+    expr: (prometheus_ready == 0 or deucalion_cluster_recovering == 1) and on (job, instance) deucalion_raft_voters
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Node {{ $labels.instance }} is running but not ready.'
+      description: 'The node does not serve queries, or cannot vote yet. /-/ready and the log give the reason, such as no contact with the leader, a catch-up in progress or the missing blocks of an import.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodenotready
+  # DeucalionDiskLow covers the excluded reason.
+  - alert: DeucalionNodeDegraded
+    expr: deucalion_node_degraded{reason!="disk_space"} == 1
+    for: 5m
+    keep_firing_for: 2m # outlast the alerts that it inhibits
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Node {{ $labels.instance }} is degraded: {{ $labels.reason }}.'
+      description: 'The node is running, but cannot do part of its work. Other nodes take over that work if they can, so the cluster has less redundancy. /api/v1/cluster on this node and its log have the details.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodedegraded
+  - alert: DeucalionLeaderFlapping
+    # A rolling restart can change the leader once per voter, and increase() extrapolates.
+    expr: max by (job) (increase(deucalion_cluster_leader_changes_total[15m])) > 4 unless max by (job) (increase(deucalion_cluster_leader_changes_total[15m])) <= max by (job) (deucalion_raft_voters) + 1
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Cluster {{ $labels.job }} changed its leader {{ $value | humanize }} times in 15 minutes.'
+      description: 'Each election pauses writes, and deucalion_cluster_elections_started_total shows its reason. Common causes are a leader that is starved of CPU or disk I/O (check the log write latency), packet loss between the nodes, and a node in a crash loop.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionleaderflapping
+  - alert: DeucalionNodeIDConflict
+    expr: increase(deucalion_gossip_node_id_conflicts_total[15m]) > 0
+    labels:
+      severity: critical
+    annotations:
+      summary: 'Node {{ $labels.instance }} sees two live nodes with the same node ID.'
+      description: 'A data directory was copied, or two nodes have the same --node.id. Stop the newer node immediately. If a quorum of the others is intact, move its data directory aside and give it a unique ID. Two nodes that share one vote can lose acknowledged writes.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodeidconflict
+  # All tasks fail while nothing commits, which other alerts report.
+  - alert: DeucalionDutyFailing
+    expr: increase(deucalion_cluster_duty_failures_total[30m]) > 5 unless on (job, instance) max_over_time(deucalion_cluster_progress_age_seconds[30m]) > 20
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The periodic task {{ $labels.duty }} keeps failing on leader {{ $labels.instance }}.'
+      description: 'The effect depends on the task. retention: old data is not dropped and the disks fill up. settings: configuration changes do not take effect. membership: nodes are not added or promoted. digest: consistency checks do not run. The log of the leader has the error.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondutyfailing
+  # The gauge does not see the scrapes of island mode.
+  - alert: DeucalionTargetsNotScraped
+    expr: max by (job) (deucalion_scrape_unscraped_targets unless deucalion_island == 1) > 0
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'No node of cluster {{ $labels.job }} scrapes {{ $value }} of the discovered targets.'
+      description: 'These targets have no samples, not even up, so alerts on them cannot fire. The usual cause is a scrape pool that fails to start on every node, for example because of a missing ca_file. Check the logs of the nodes.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliontargetsnotscraped
+  - alert: DeucalionRulesNotEvaluated
+    expr: sum by (job) (deucalion_rules_evaluating) == 0
+    for: 2m
+    labels:
+      severity: critical
+    annotations:
+      summary: 'No node of cluster {{ $labels.job }} is evaluating rules.'
+      description: 'The cluster sends no alerts and records no series. If there is no leader, see DeucalionNoQuorum. Otherwise the log of the leader explains why it could not start evaluating rules.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrulesnotevaluated
+  # Sum over the nodes to keep the alert pending across a failover.
+  - alert: DeucalionRulesFailing
+    expr: |
+      sum by (job, rule_group) (
+        increase(prometheus_rule_evaluation_failures_total[5m]) and on (job, instance) deucalion_raft_voters
+        unless on (job, instance) max_over_time(deucalion_island[10m]) == 1
+      ) > 0
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Rules of the group {{ $labels.rule_group }} are failing in cluster {{ $labels.job }}.'
+      description: 'A failing rule sends no alerts and records no series. The Rules page and the log of the leader show the rule and its error.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrulesfailing
+  - alert: DeucalionNotificationsNotDelivered
+    expr: sum by (job) (rate(prometheus_notifications_dropped_total[5m]) and on (job, instance) deucalion_raft_voters) > 0 unless sum by (job) (rate(prometheus_notifications_sent_total[5m]) and on (job, instance) deucalion_raft_voters) > 0
+    for: 6m
+    labels:
+      severity: critical
+    annotations:
+      summary: 'Cluster {{ $labels.job }} cannot deliver alerts to any Alertmanager.'
+      description: 'Alerts are firing, but nobody is notified, because every node fails to send them. The log of the leader has the error. Check the Alertmanagers, the network and the alerting section of the configuration.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnotificationsnotdelivered
+  - alert: DeucalionNoAlertmanager
+    expr: max by (job) (deucalion_notifications_no_alertmanager) == 1
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Cluster {{ $labels.job }} has alerting rules, but no Alertmanager.'
+      description: 'No node has discovered an Alertmanager, so nobody is notified when an alert fires. Add one to the alerting section of the configuration, or check the service discovery and the relabeling in that section.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoalertmanager
+
+- name: deucalion-integrity
+  rules:
+  # DeucalionNoQuorum pages if a majority is affected.
+  - alert: DeucalionStateMachineFailed
+    expr: deucalion_fsm_failed == 1
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The state machine of {{ $labels.instance }} has stopped.'
+      description: 'A log entry violated an invariant; the log of the node identifies it. The node has left Raft and no longer serves requests. If a quorum of the others is intact, move its data directory aside, keep it for a bug report, and let the node fetch its state from them.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionstatemachinefailed
+  - alert: DeucalionDigestMismatch
+    expr: max by (job) (deucalion_cluster_digest_mismatch) > 0
+    labels:
+      severity: critical
+    annotations:
+      summary: 'The nodes of cluster {{ $labels.job }} hold different data at the same log index, or a node cannot read its data.'
+      description: 'This indicates faulty hardware or a bug. /api/v1/cluster and "deucalion digest" identify the node. Remove it from the load balancer. If a quorum of the others agrees, move its data directory aside, keep it for a bug report, and let the node fetch its state from them. Otherwise leave all directories in place, and report the problem.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondigestmismatch
+  - alert: DeucalionBlockDamaged
+    expr: deucalion_storage_damaged == 1
+    labels:
+      severity: warning
+    annotations:
+      summary: 'A block on the disk of {{ $labels.instance }} is corrupt.'
+      description: 'Reads of the block fail instead of returning wrong results. The log of the node names the file. Once all other nodes are healthy, the node exits so that its supervisor restarts it, and repairs the block from its peers, so fix any other unhealthy node first. On a single node, "deucalion recover" salvages the other samples, and a backup restores the lost ones. Check the disk, because it has altered or lost data.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionblockdamaged
+  - alert: DeucalionBlocksUnreadable
+    expr: increase(deucalion_storage_scrub_failures_total[3h]) > 0
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Node {{ $labels.instance }} cannot read all of its blocks.'
+      description: 'The blocks could not be verified. Common causes are too many open files, changed permissions and a failing disk. The log of the node gives the file, the error and the remedy. Nothing is moved or deleted.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionblocksunreadable
+  # The hold is longer than the range, because an election can fail one attempt.
+  - alert: DeucalionIslandMergeFailing
+    expr: increase(deucalion_island_failures_total[5m]) > 0
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Node {{ $labels.instance }} cannot store or merge the samples of island mode.'
+      description: 'The samples of an outage are not replicated, and queries of that time may be incomplete. The log of the node has the error. Do not wipe or remove a former island, because it may have the only copy.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionislandmergefailing
+
+- name: deucalion-writes
+  rules:
+  # Other alerts cover a missing leader, a full disk and a node that is not ready.
+  - alert: DeucalionProposalsFailing
+    expr: |
+      (
+        sum by (job, instance) (rate(deucalion_cluster_proposals_total{result!~"ok|no_leader|disk_full"}[5m])) / sum by (job, instance) (rate(deucalion_cluster_proposals_total[5m])) > 0.01
+        or sum by (job, instance) (rate(deucalion_storage_freeze_stall_seconds_total[5m])) > 0.1
+      )
+      unless on (job, instance) avg_over_time(prometheus_ready[15m]) < 0.5
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Writes on {{ $labels.instance }} are failing or stalling.'
+      description: 'Writers get status 503 and retry, so nothing is lost until their queues overflow. Usually samples arrive faster than the cluster commits or flushes them. Check the log of the node, the latency of the disks and the CPU usage of the leader.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionproposalsfailing
+  - alert: DeucalionSamplesRefused
+    expr: sum by (job) (rate(deucalion_remote_write_refused_samples_total[10m])) / (sum by (job) (rate(deucalion_remote_write_refused_samples_total[10m])) + sum by (job) (rate(deucalion_remote_write_samples_total[10m]))) > 0.01
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Cluster {{ $labels.job }} is rejecting {{ $value | humanizePercentage }} of the incoming samples.'
+      description: 'The reason label of deucalion_remote_write_refused_samples_total gives the cause. duplicate: two writers send the same series with different values. out_of_order or too_old: samples arrive late; consider a larger out-of-order window. out_of_bounds: a writer has a wrong clock. invalid_*: an exporter is broken. The response to each write lists the first few affected series.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsamplesrefused
+
+- name: deucalion-memory
+  rules:
+  - alert: DeucalionSeriesNearLimit
+    expr: max by (job) (deucalion_fsm_series / deucalion_series_limit > 0.8 or deucalion_series_label_bytes / deucalion_series_label_bytes_limit > 0.8)
+    for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Cluster {{ $labels.job }} is at {{ $value | humanizePercentage }} of its series limit.'
+      description: 'At the limit, the job that has grown loses its new series. The TSDB status page and "series" in /api/v1/cluster show the largest metrics and labels, and the node that sets the limit. Remove the label at its source and delete the series, which frees capacity immediately. Alternatively, add memory to that node or raise --storage.max-series.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionseriesnearlimit
+  # An island also counts the series that do not fit into its local store.
+  - alert: DeucalionNewSeriesRefused
+    expr: |
+      sum by (job) (
+        increase(deucalion_remote_write_refused_samples_total{reason="too_many_series"}[5m]) > 0
+        or (increase(deucalion_appender_refused_samples_total{reason="too_many_series"}[5m]) > 0 unless on (job, instance) max_over_time(deucalion_island[10m]) == 1)
+      )
+    labels:
+      severity: critical
+    annotations:
+      summary: 'Cluster {{ $labels.job }} is rejecting new series.'
+      description: 'The cluster has reached the series limit of its smallest node. The job that has grown loses its new series, and its scrapes fail; series_offenders in /api/v1/cluster names it. If deucalion_series_memory_short is 1, all jobs are affected. The remedies are the same as for DeucalionSeriesNearLimit.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnewseriesrefused
+  # An island copies only scraped series, so the second line skips clusters that hardly scrape.
+  - alert: DeucalionIslandMemoryLow
+    expr: |
+      max by (job, instance) (deucalion_memory_used_bytes{consumer="series"} / deucalion_memory_allowance_bytes) > 0.4
+      and on (job) deucalion_memory_used_bytes{consumer="scrape_cache"} > ignoring (consumer) deucalion_memory_used_bytes{consumer="series"} / 50
+      unless on (job, instance) max_over_time(deucalion_island[10m]) == 1
+    for: 1h
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Node {{ $labels.instance }} may have too little memory for island mode.'
+      description: 'Its series use over 40% of the memory that they may have. Without a quorum, the node needs a second copy of each scraped series, so the scrapes of large targets fail on a node that is about half full. Add memory, or drop series.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionislandmemorylow
+  - alert: DeucalionWorkHeldBack
+    expr: sum by (job, kind) (increase(deucalion_work_held_back_total[10m])) > 0
+    labels:
+      severity: critical
+    annotations:
+      summary: 'Cluster {{ $labels.job }} has quarantined a {{ $labels.kind }} that was running when nodes crashed.'
+      description: '"deucalion quarantine ls" and the Cluster page identify it. Everything else continues. One node retries it after ten minutes or more, and may crash again. Remove the target, rule or query before then, and report the cause with the logs of the nodes. If the crashes had another cause, run "deucalion quarantine lift".'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionworkheldback
+
+- name: deucalion-storage
+  rules:
+  # One disk pages too, because all nodes store the same samples. A forecast needs three hours of
+  # history, and the last hour must confirm it.
+  - alert: DeucalionDiskLow
+    expr: |
+      deucalion_storage_disk_low > 0
+      or (
+        predict_linear(deucalion_storage_free_bytes[6h], 4 * 3600) < 0 and predict_linear(deucalion_storage_free_bytes[1h], 4 * 3600) < 0
+        and last_over_time(deucalion_storage_free_bytes[3h] offset 3h) and deucalion_storage_free_bytes > 0
+      )
+    keep_firing_for: 15m # outlast the alerts that it inhibits
+    labels:
+      severity: critical
+    annotations:
+      summary: 'The disk of {{ $labels.instance }} is nearly full, or will be within four hours.'
+      description: 'Below --storage.min-free, this node leaves the work to the others if a quorum of them has space. Otherwise new samples are rejected, while queries keep working and alerting continues in island mode. Writes resume automatically. deucalion_disk_usage_bytes shows what occupies the disk, and the runbook says how to free each kind. Enlarge the disk, delete unneeded user snapshots and old Prometheus files, or shorten the retention and call clean_tombstones. Never delete files from raft/, snapshots-raft/ or live/ unless the runbook names them.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondisklow
+  # Four days cover a long weekend. Writes stop at --storage.min-free, by default 1 GiB at most.
+  - alert: DeucalionDiskFullSoon
+    expr: |
+      predict_linear(deucalion_storage_free_bytes[1d], 4 * 86400) < clamp_max(deucalion_storage_free_bytes / 2, 2 ^ 30)
+      and last_over_time(deucalion_storage_free_bytes[1d] offset 6h)
+    for: 1h
+    keep_firing_for: 1h
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The disk of {{ $labels.instance }} will be full within four days.'
+      description: 'All nodes store the same samples, so the other disks may follow. deucalion_disk_usage_bytes shows what is growing. Enlarge the disk, set a size-based retention, or shorten the retention, which frees space after the undo window or a call of clean_tombstones. No retention frees user snapshots, old Prometheus files or before-recovery-* directories; delete those that you no longer need.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondiskfullsoon
+  - alert: DeucalionRetentionHidesSamples
+    # The count is NaN while it is unknown, which must alert too.
+    expr: max by (job) (deucalion_retention_hidden_removal_timestamp_seconds) and max by (job) (deucalion_retention_hidden_samples) != 0
+    for: 2m
+    labels:
+      severity: critical
+    annotations:
+      summary: 'A change of the retention hides samples in cluster {{ $labels.job }}. They are removed from {{ $value | humanizeTimestamp }}.'
+      description: '"deucalion retention show" lists the change and the samples. If the change is a mistake, revert it on all nodes before that time, and the samples return.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionretentionhidessamples
+  - alert: DeucalionFlushFailing
+    expr: increase(deucalion_storage_flush_failures_total[15m]) > 0 or increase(deucalion_storage_merge_failures_total[15m]) > 0
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Node {{ $labels.instance }} cannot write blocks.'
+      description: 'The usual cause is a full disk; the log of the node has the error. The node keeps retrying, its memory usage grows, and writes stall once too many memtables are frozen. On a disk I/O error the process exits instead; see DeucalionRestarting.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionflushfailing
+  - alert: DeucalionSnapshotFailing
+    expr: sum by (job, instance) (increase(deucalion_raft_snapshots_total{result="error"}[15m])) > 0 or sum by (job, instance) (increase(deucalion_fsm_snapshot_failures_total[15m])) > 0
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Raft snapshots are failing on {{ $labels.instance }}.'
+      description: 'The Raft log cannot be truncated, and grows until the disk is full. The log of the node has the error. The usual causes are a full disk, a file system without hard links, and snapshots-raft/ being on a different file system than live/.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsnapshotfailing
+
+- name: deucalion-history
+  rules:
+  # Every node exports the stall, also while the leader has no bucket and attempts no upload. Samples
+  # that are still inside the out-of-order window are not due, so a long window is not a stall.
+  - alert: DeucalionHistoryNotShipped
+    expr: (deucalion_retention_upload_stall_seconds > 15 * 60 or increase(deucalion_ship_failures_total[1h]) > 10) unless deucalion_raft_is_leader == 0
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Uploads from {{ $labels.instance }} to object storage are stalled or failing.'
+      description: 'Retention keeps samples until they are uploaded, so the disks fill up; DeucalionHistoryDropPending fires before they are dropped anyway. The TSDB status page and the log of the leader give the cause, such as no access to the bucket, a leader without --objstore.config-file, missing external_labels or a missing block.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorynotshipped
+  - alert: DeucalionHistoryDropPending
+    expr: max by (job) (deucalion_retention_upload_stall_seconds / deucalion_retention_upload_stall_limit_seconds) > 0.5 or max by (job) (deucalion_retention_size_waiting_for_upload) == 1
+    for: 10m
+    labels:
+      severity: critical
+    annotations:
+      summary: 'Cluster {{ $labels.job }} may soon drop samples that are not in object storage.'
+      description: 'Either uploads have stalled for more than half of deucalion_retention_upload_stall_limit_seconds, or the retention size is exceeded by samples that are not uploaded. The retention size drops them after one hour of stalled uploads, or as soon as a majority of the nodes is low on disk space. Restore the uploads (see DeucalionHistoryNotShipped), or raise the retention on a majority of the nodes. The retention size must also hold the out-of-order window.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorydroppending
+  - alert: DeucalionHistoryLost
+    expr: increase(deucalion_ship_lost_seconds_total[6h]) > 0
+    labels:
+      severity: critical
+    annotations:
+      summary: 'Cluster {{ $labels.job }} dropped about {{ $value | humanizeDuration }} of samples that were never uploaded to object storage.'
+      description: 'The log of {{ $labels.instance }} gives the time range and the limit that forced the drop. Only a backup can restore the samples. The loss continues until uploads work again or the retention is raised.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorylost
+  # All nodes report this gauge. Use the leader's value to alert once per cluster.
+  - alert: DeucalionHistoryBlocksMissing
+    expr: deucalion_ship_missing_blocks > 0 and on (job, instance) deucalion_raft_is_leader == 1
+    for: 15m
+    labels:
+      severity: critical
+    annotations:
+      summary: '{{ $value }} blocks of cluster {{ $labels.job }} in object storage are incomplete, corrupt or excluded from queries.'
+      description: 'Queries of their time ranges fail or carry a warning. `deucalion bucket ls` lists the blocks. If something else is deleting objects, such as a lifecycle rule or Thanos Compact, stop it first. Then restore the objects from a version or a copy of the bucket.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryblocksmissing
+  - alert: DeucalionHistoryForeignChanges
+    expr: increase(deucalion_ship_foreign_changes_total[1h]) > 0
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Another program is modifying the blocks of cluster {{ $labels.job }} in object storage.'
+      description: 'This is usually Thanos Compact. Stop it, or exclude the external labels of this cluster with its --selector.relabel-config. The leader has removed the deletion marks, and its log lists the blocks.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryforeignchanges
+
+- name: deucalion-backups
+  rules:
+  - alert: DeucalionBackupOverdue
+    # The second condition gives a new schedule the time for its first backup.
+    expr: |
+      time() - max by (job) (deucalion_backup_last_success_timestamp_seconds) > 1.5 * max by (job) (deucalion_backup_interval_seconds > 0)
+      and time() - min by (job) (deucalion_backup_scheduled_since_timestamp_seconds > 0) > 1.5 * max by (job) (deucalion_backup_interval_seconds)
+    for: 30m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Cluster {{ $labels.job }} has no recent backup.'
+      description: 'No backup has been verified for one and a half times --backup.interval. Read the log of deucalion-backup.service on the nodes, or that of the CronJob. If the backups were stopped on purpose, remove the flag from all nodes.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionbackupoverdue
+
+- name: deucalion-configuration
+  rules:
+  - alert: DeucalionConfigurationDiffers
+    expr: |
+      count by (job) (count by (job, hash) (deucalion_config_hash_info)) > 1
+      or count by (job) (count by (job, hash) (deucalion_web_roles_hash_info)) > 1
+      or max by (job, instance) (deucalion_cluster_setting_differs) == 1
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The nodes of cluster {{ $labels.job }} have different configurations, roles or cluster-wide settings.'
+      description: 'Results and permissions can depend on which node does the work. "deucalion peers" and the Cluster page show the differences. Give all nodes the same files and flags, and the same environment variables in external_labels, then reload or restart them.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionconfigurationdiffers
+  # This alert fires before DeucalionNodeDegraded, which it inhibits.
+  - alert: DeucalionConfigurationReloadFailed
+    expr: (prometheus_config_last_reload_successful == 0 or deucalion_web_roles_last_reload_successful == 0) and on (job, instance) deucalion_raft_voters
+    for: 3m
+    keep_firing_for: 3m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The last reload of the configuration or the roles failed on {{ $labels.instance }}.'
+      description: 'The log of the node has the error. The previous configuration stays in effect. Fix the file, then send SIGHUP, or POST /-/reload if --web.enable-lifecycle is set.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionconfigurationreloadfailed
+  # A certificate that lives for less than 120 days is probably renewed by a program, which does so
+  # before the last quarter of its lifetime.
+  - alert: DeucalionCertificateExpiresSoon
+    expr: deucalion_tls_certificate_expiry_timestamp_seconds - time() < clamp_max(deucalion_tls_certificate_lifetime_seconds / 4, 30 * 86400)
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The {{ $labels.certificate }} certificate of the {{ $labels.port }} port of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.'
+      description: 'Once it has expired, clients or other nodes cannot connect. Run "deucalion init" in the cluster directory and copy the changed directories, or renew the certificate with your own CA. The node needs no restart.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalioncertificateexpiressoon
+  - alert: DeucalionMigrationIncomplete
+    expr: sum by (job, instance) (deucalion_adopt_incomplete_blocks) > 0
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The cluster lacks samples of {{ $value }} Prometheus blocks in the data directory of {{ $labels.instance }}.'
+      description: 'Queries of that time are incomplete, and carry a warning. Keep the old files. The migration is still running, a block has failed, or the retention is shorter than that of Prometheus. The log of the node has the cause and the remedy.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionmigrationincomplete
+
+- name: deucalion-remote-write
+  rules:
+  # A crashed leader's series ends before that of its successor begins.
+  - alert: DeucalionRemoteWriteBehind
+    expr: max by (job, remote_name) (last_over_time(deucalion_remote_storage_delay_seconds[2m])) > 300
+    for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The remote-write endpoint {{ $labels.remote_name }} of cluster {{ $labels.job }} is {{ $value | humanizeDuration }} behind.'
+      description: 'The endpoint is down or too slow. The Raft log keeps two hours of samples for it, unless the disk space or --raft.unshipped-log-size allows less. Check the log of the leader, and max_shards.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritebehind
+  # A new leader can lose samples before its counters are first scraped, which increase() misses.
+  - alert: DeucalionRemoteWriteLosing
+    expr: |
+      group by (job, remote_name) (
+        (deucalion_remote_storage_skipped_entries_total > 0 unless deucalion_remote_storage_skipped_entries_total == last_over_time(deucalion_remote_storage_skipped_entries_total[1d] offset 15m))
+        or (deucalion_remote_storage_lost_samples_total > 0 unless deucalion_remote_storage_lost_samples_total == last_over_time(deucalion_remote_storage_lost_samples_total[1d] offset 15m))
+        or (deucalion_remote_storage_dropped_samples_total > 0 unless deucalion_remote_storage_dropped_samples_total == last_over_time(deucalion_remote_storage_dropped_samples_total[1d] offset 15m))
+      )
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The remote-write endpoint {{ $labels.remote_name }} of cluster {{ $labels.job }} has permanently missed samples.'
+      description: 'The endpoint rejected samples, it fell further behind than the Raft log that is retained for it, or the series limit needed the room of ended series. The log of the leader has the cause.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritelosing
+
+- name: deucalion-optional
+  rules:
   - alert: DeucalionNoLeader
-    expr: sum by (job) (deucalion_raft_is_leader) == 0
+    expr: sum by (job) (deucalion_raft_is_leader) == 0 unless on (job) deucalion_raft_has_leader == 1
     for: 30s
     keep_firing_for: 2m # if the last node fails too, keep firing until DeucalionAllNodesDown does
     labels:
@@ -40,25 +498,6 @@ groups:
       summary: 'Cluster {{ $labels.job }} has a leader, but commits nothing.'
       description: 'No sample is stored, and writes and default reads fail. /-/ready on each node names the cause. Check for hung disks, and for a network between the nodes that drops large packets (MTU).'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnotcommitting
-  - alert: DeucalionNoQuorum
-    expr: sum by (job) (prometheus_ready and on (job, instance) deucalion_raft_voters) < floor(max by (job) (deucalion_raft_voters) / 2) + 1
-    for: 1m
-    keep_firing_for: 2m # see DeucalionNoLeader
-    labels:
-      severity: critical
-    annotations:
-      summary: 'Only {{ $value }} nodes of cluster {{ $labels.job }} are ready, which is less than a quorum.'
-      description: 'Writes are failing or about to fail. /-/ready on each node reports what the node is waiting for. Start the nodes that are down first.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoquorum
-  - alert: DeucalionNodeDown
-    expr: max by (job) (deucalion_raft_voters) - count by (job) (deucalion_raft_voters) > 0
-    for: 2m
-    labels:
-      severity: warning
-    annotations:
-      summary: '{{ $value }} nodes of cluster {{ $labels.job }} cannot be scraped.'
-      description: 'The cluster keeps working while it has a quorum, but another failure may stop it. Start the node or, if it is permanently lost, remove it from the cluster and add a new one.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodedown
   - alert: DeucalionNoFailureTolerance
     expr: max by (job) (deucalion_raft_failure_tolerance) == 0 and max by (job) (deucalion_raft_voters_heard) < max by (job) (deucalion_raft_voters)
     for: 5m
@@ -68,34 +507,6 @@ groups:
       summary: 'One more failure will stop all writes to cluster {{ $labels.job }}.'
       description: 'Some voters are unreachable, and the rest are at most a bare quorum. A node that was stopped on purpose counts as a voter until it is removed. "deucalion peers" lists the missing voters. Start them or, if they are permanently gone, remove each with "deucalion remove-peer --id=ID".'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnofailuretolerance
-  # A node that has just crashed has no current series, so look back with last_over_time.
-  - alert: DeucalionRestarting
-    expr: changes(process_start_time_seconds[30m]) > 3 and on (job, instance) last_over_time(deucalion_raft_voters[30m])
-    labels:
-      severity: warning
-    annotations:
-      summary: 'Node {{ $labels.instance }} has restarted {{ $value }} times in 30 minutes.'
-      description: 'The end of the log gives the reason for each exit, such as a log entry from a newer version (upgrade the node), failing disk writes (replace the disk) or corruption that self-repair cannot fix. If the process was killed, for example by the OOM killer, the next start logs the operations in flight and the memory usage, and reports them as last_end in /api/v1/cluster. DeucalionNodeDown may fire intermittently.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrestarting
-  - alert: DeucalionNodeNotReady
-    expr: prometheus_ready == 0 and on (job, instance) deucalion_raft_voters
-    for: 10m
-    labels:
-      severity: warning
-    annotations:
-      summary: 'Node {{ $labels.instance }} is running but not ready.'
-      description: 'The node does not serve queries. /-/ready and the log give the reason, such as no contact with a leader, a catch-up in progress, a low disk or a stopped state machine.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodenotready
-  # DeucalionDiskLow and DeucalionClockOff cover the two excluded reasons.
-  - alert: DeucalionNodeDegraded
-    expr: deucalion_node_degraded{reason!~"disk_space|clock"} == 1
-    for: 5m
-    labels:
-      severity: warning
-    annotations:
-      summary: 'Node {{ $labels.instance }} is degraded: {{ $labels.reason }}.'
-      description: 'The node is running, but cannot do part of its work. Other nodes take over that work if they can, so the cluster has less redundancy. /api/v1/cluster on this node and its log have the details.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodedegraded
   - alert: DeucalionNodeStale
     expr: deucalion_cluster_staleness_seconds > 30
     for: 2m
@@ -105,15 +516,6 @@ groups:
       summary: 'Node {{ $labels.instance }} may be {{ $value | humanizeDuration }} behind the leader.'
       description: 'The node rejects bounded reads with status 503. If its commit index is above its applied index, the node or its disk is too slow. Otherwise it cannot reach the leader.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodestale
-  - alert: DeucalionLeaderFlapping
-    # A rolling restart can change the leader once per voter, and increase() extrapolates.
-    expr: max by (job) (increase(deucalion_cluster_leader_changes_total[15m])) > 4 unless max by (job) (increase(deucalion_cluster_leader_changes_total[15m])) <= max by (job) (deucalion_raft_voters) + 1
-    labels:
-      severity: warning
-    annotations:
-      summary: 'Cluster {{ $labels.job }} changed its leader {{ $value | humanize }} times in 15 minutes.'
-      description: 'Each election pauses writes, and deucalion_cluster_elections_started_total shows its reason. Common causes are a leader that is starved of CPU or disk I/O (check the log write latency), packet loss between the nodes, and a node in a crash loop.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionleaderflapping
   - alert: DeucalionClockOff
     expr: abs(deucalion_cluster_clock_offset_seconds) > 10
     for: 1m
@@ -123,50 +525,15 @@ groups:
       summary: 'The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}.'
       description: 'The offset is relative to the clocks of the other nodes. The node is not ready, gives up leadership if another node can lead, leaves all but its localhost targets to the other nodes, and returns status 503 for samples whose validity depends on which clock is right. Correct the clock and make sure that NTP is running. The node resumes automatically.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionclockoff
-  - alert: DeucalionNodeIDConflict
-    expr: increase(deucalion_gossip_node_id_conflicts_total[15m]) > 0
-    labels:
-      severity: critical
-    annotations:
-      summary: 'Node {{ $labels.instance }} sees two live nodes with the same node ID.'
-      description: 'A data directory was copied, or two nodes have the same --node.id. Stop the newer node immediately. If a quorum of the others is intact, move its data directory aside and give it a unique ID. Two nodes that share one vote can lose acknowledged writes.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodeidconflict
-  - alert: DeucalionDutyFailing
-    expr: increase(deucalion_cluster_duty_failures_total[30m]) > 5
-    labels:
-      severity: warning
-    annotations:
-      summary: 'The periodic task {{ $labels.duty }} keeps failing on leader {{ $labels.instance }}.'
-      description: 'The effect depends on the task. retention: old data is not dropped and the disks fill up. settings: configuration changes do not take effect. membership: nodes are not added or promoted. digest: consistency checks do not run. The log of the leader has the error.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondutyfailing
-  - alert: DeucalionTargetsNotScraped
-    expr: max by (job) (deucalion_scrape_unscraped_targets) > 0
+  # A node that is cut off pauses rules too, which is harmless while a leader evaluates all of them.
+  - alert: DeucalionRulesHeld
+    expr: max by (job) (deucalion_rules_held) > 0 unless on (job) (deucalion_rules_evaluating == 1 unless deucalion_island == 1 unless deucalion_rules_held > 0)
     for: 5m
     labels:
       severity: warning
     annotations:
-      summary: 'No node of cluster {{ $labels.job }} scrapes {{ $value }} of the discovered targets.'
-      description: 'These targets have no samples, not even up, so alerts on them cannot fire. The usual cause is a scrape pool that fails to start on every node, for example because of a missing ca_file. Check the logs of the nodes.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliontargetsnotscraped
-
-  - alert: DeucalionRulesNotEvaluated
-    expr: sum by (job) (deucalion_rules_evaluating) == 0
-    for: 2m
-    labels:
-      severity: critical
-    annotations:
-      summary: 'No node of cluster {{ $labels.job }} is evaluating rules.'
-      description: 'The cluster sends no alerts and records no series. If there is no leader, see DeucalionNoLeader. Otherwise the log of the leader explains why it could not start evaluating rules.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrulesnotevaluated
-  # A node that is cut off holds its rules too, which is harmless while a leader evaluates all of them.
-  - alert: DeucalionRulesHeld
-    expr: max by (job) (deucalion_rules_held) > 0 unless on (job) (deucalion_rules_evaluating == 1 unless deucalion_island == 1 unless deucalion_rules_held > 0)
-    for: 1m
-    labels:
-      severity: warning
-    annotations:
-      summary: 'Cluster {{ $labels.job }} holds {{ $value }} rules on pushed series.'
-      description: 'Series from remote write and OTLP lack samples because of an outage, so alerts on them neither fire nor resolve, and their recording rules have a gap. Restore the quorum or free disk space. The hold ends when the senders have caught up, at most 15 minutes later.'
+      summary: 'Cluster {{ $labels.job }} has paused {{ $value }} rules on pushed series.'
+      description: 'Series from remote write and OTLP get no samples during an outage, so rules that need them are not evaluated. Their alerts are not sent and expire in Alertmanager, and their records have a gap. Restore the quorum or free disk space. The rules resume 30 seconds later.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrulesheld
   - alert: DeucalionRuleTakeoverFailing
     expr: increase(deucalion_rules_takeover_failures_total[30m]) > 0
@@ -196,43 +563,6 @@ groups:
       summary: 'Cluster {{ $labels.job }} is dropping alerts for Alertmanager {{ $labels.alertmanager }}.'
       description: 'No node can deliver to this Alertmanager, or its queue overflows. The log of the leader has the error. Check that the Alertmanager is running and accepts the credentials of the nodes.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnotificationsfailing
-  - alert: DeucalionNotificationsNotDelivered
-    expr: sum by (job) (rate(prometheus_notifications_dropped_total[5m]) and on (job, instance) deucalion_raft_voters) > 0 unless sum by (job) (rate(prometheus_notifications_sent_total[5m]) and on (job, instance) deucalion_raft_voters) > 0
-    for: 6m
-    labels:
-      severity: critical
-    annotations:
-      summary: 'Cluster {{ $labels.job }} cannot deliver alerts to any Alertmanager.'
-      description: 'Alerts are firing, but nobody is notified, because every node fails to send them. The log of the leader has the error. Check the Alertmanagers, the network and the alerting section of the configuration.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnotificationsnotdelivered
-  - alert: DeucalionNoAlertmanager
-    expr: max by (job) (deucalion_notifications_no_alertmanager) == 1
-    for: 15m
-    labels:
-      severity: warning
-    annotations:
-      summary: 'Cluster {{ $labels.job }} has alerting rules, but no Alertmanager.'
-      description: 'No node has discovered an Alertmanager, so nobody is notified when an alert fires. Add one to the alerting section of the configuration, or check the service discovery and the relabeling in that section.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoalertmanager
-
-- name: deucalion-integrity
-  rules:
-  - alert: DeucalionStateMachineFailed
-    expr: deucalion_fsm_failed == 1
-    labels:
-      severity: critical
-    annotations:
-      summary: 'The state machine of {{ $labels.instance }} has stopped.'
-      description: 'A log entry violated an invariant; the log of the node identifies it. The node has left Raft and no longer serves requests. If a quorum of the others is intact, move its data directory aside, keep it for a bug report, and let the node fetch its state from them.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionstatemachinefailed
-  - alert: DeucalionDigestMismatch
-    expr: max by (job) (deucalion_cluster_digest_mismatch) > 0
-    labels:
-      severity: critical
-    annotations:
-      summary: 'The nodes of cluster {{ $labels.job }} hold different data at the same log index, or a node cannot read its data.'
-      description: 'This indicates faulty hardware or a bug. /api/v1/cluster and "deucalion digest" identify the node. Remove it from the load balancer. If a quorum of the others agrees, move its data directory aside, keep it for a bug report, and let the node fetch its state from them. Otherwise leave all directories in place, and report the problem.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondigestmismatch
   # The gauge includes a running check, so the hold is longer than the time limit of a check.
   - alert: DeucalionDigestIncomplete
     expr: max by (job) (deucalion_cluster_digest_unfinished_checks) >= 3
@@ -243,22 +573,6 @@ groups:
       summary: 'The last {{ $value }} consistency checks of cluster {{ $labels.job }} did not finish.'
       description: 'A difference between the nodes could go unnoticed. A member is down or too slow to hash its data within 15 minutes, or the leader keeps changing. The log of the leader names the member.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondigestincomplete
-  - alert: DeucalionBlockDamaged
-    expr: deucalion_storage_damaged == 1
-    labels:
-      severity: critical
-    annotations:
-      summary: 'A block on the disk of {{ $labels.instance }} is corrupt.'
-      description: 'Reads of the block fail instead of returning wrong results. The log of the node names the file. Once all other nodes are healthy, the node exits so that its supervisor restarts it, and repairs the block from its peers, so fix any other unhealthy node first. On a single node, "deucalion recover" salvages the other samples, and a backup restores the lost ones. Check the disk, because it has altered or lost data.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionblockdamaged
-  - alert: DeucalionBlocksUnreadable
-    expr: increase(deucalion_storage_scrub_failures_total[3h]) > 0
-    labels:
-      severity: warning
-    annotations:
-      summary: 'Node {{ $labels.instance }} cannot read all of its blocks.'
-      description: 'The blocks could not be verified. Common causes are too many open files, changed permissions and a failing disk. The log of the node gives the file, the error and the remedy. Nothing is moved or deleted.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionblocksunreadable
   - alert: DeucalionStateHealed
     expr: sum by (job, instance, what) (deucalion_cluster_heals_total) > 0 and on (job, instance) time() - process_start_time_seconds < 24 * 3600
     labels:
@@ -267,18 +581,6 @@ groups:
       summary: 'Node {{ $labels.instance }} found corrupt Raft state ({{ $labels.what }}) at its last start.'
       description: 'The node moved the corrupt files aside. It restores them from its peers or, for a snapshot, from the previous snapshot and the log. /-/ready and deucalion_cluster_recovering show when it is done. No data is lost, but check the disk, because it has altered or lost data. The log of the node gives the file and its new location. The corrupt files are deleted one undo window after the repair.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionstatehealed
-
-- name: deucalion-writes
-  rules:
-  - alert: DeucalionProposalsFailing
-    expr: sum by (job, instance) (rate(deucalion_cluster_proposals_total{result!="ok"}[5m])) / sum by (job, instance) (rate(deucalion_cluster_proposals_total[5m])) > 0.01
-    for: 5m
-    labels:
-      severity: warning
-    annotations:
-      summary: '{{ $value | humanizePercentage }} of the Raft proposals of {{ $labels.instance }} are failing.'
-      description: 'Writers get status 503 and retry, so nothing is lost until their queues overflow. For result="overloaded", see DeucalionWritesNearLimit. For result="no_leader", see DeucalionNoLeader. For result="disk_full", see DeucalionDiskLow. Otherwise check the log of the node.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionproposalsfailing
   - alert: DeucalionWritesNearLimit
     expr: deucalion_cluster_proposal_inflight_bytes / deucalion_cluster_proposal_inflight_limit_bytes > 0.8
     for: 5m
@@ -297,15 +599,6 @@ groups:
       summary: 'The 99th percentile of the Raft log write latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}.'
       description: 'The disk is slow to fsync, for example because of another process, a failing device or exhausted burst credits. If this affects the leader or a majority of the nodes, it delays every write.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionlogwriteslow
-  - alert: DeucalionSamplesRefused
-    expr: sum by (job) (rate(deucalion_remote_write_refused_samples_total[10m])) / (sum by (job) (rate(deucalion_remote_write_refused_samples_total[10m])) + sum by (job) (rate(deucalion_remote_write_samples_total[10m]))) > 0.01
-    for: 15m
-    labels:
-      severity: warning
-    annotations:
-      summary: 'Cluster {{ $labels.job }} is rejecting {{ $value | humanizePercentage }} of the incoming samples.'
-      description: 'The reason label of deucalion_remote_write_refused_samples_total gives the cause. duplicate: two writers send the same series with different values. out_of_order or too_old: samples arrive late; consider a larger out-of-order window. out_of_bounds: a writer has a wrong clock. invalid_*: an exporter is broken. The response to each write lists the first few affected series.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsamplesrefused
   - alert: DeucalionNewestSampleOff
     expr: abs(deucalion_fsm_max_time_seconds - time()) > 900 and on (job, instance) sum by (job, instance) (rate(deucalion_fsm_entries_applied_total{kind="append"}[5m])) > 0
     for: 15m
@@ -326,26 +619,6 @@ groups:
       summary: 'Replica {{ $labels.sender }} has sent nothing to cluster {{ $labels.job }} for {{ $value | humanizeDuration }}.'
       description: 'Another replica is still sending, so the series that both have continue without a gap, but they will stop if that replica fails too. Check that the silent replica is running, and check its log for remote_write errors. If it was decommissioned, this alert resolves by itself.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionreplicasilent
-
-- name: deucalion-memory
-  rules:
-  - alert: DeucalionSeriesNearLimit
-    expr: max by (job) (deucalion_fsm_series / deucalion_series_limit or deucalion_series_label_bytes / deucalion_series_label_bytes_limit) > 0.8
-    for: 1m
-    labels:
-      severity: warning
-    annotations:
-      summary: 'Cluster {{ $labels.job }} is at {{ $value | humanizePercentage }} of its series limit.'
-      description: 'At the limit, the job that has grown loses its new series. The TSDB status page and "series" in /api/v1/cluster show the largest metrics and labels, and the node that sets the limit. Remove the label at its source and delete the series, which frees capacity immediately. Alternatively, add memory to that node or raise --storage.max-series.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionseriesnearlimit
-  - alert: DeucalionNewSeriesRefused
-    expr: sum by (job) (increase(deucalion_remote_write_refused_samples_total{reason="too_many_series"}[5m]) or increase(deucalion_appender_refused_samples_total{reason="too_many_series"}[5m])) > 0
-    labels:
-      severity: critical
-    annotations:
-      summary: 'Cluster {{ $labels.job }} is rejecting new series.'
-      description: 'The cluster has reached the series limit of its smallest node. The job that has grown loses its new series, and its scrapes fail; series_offenders in /api/v1/cluster names it. If deucalion_series_memory_short is 1, all jobs are affected. The remedies are the same as for DeucalionSeriesNearLimit.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnewseriesrefused
   - alert: DeucalionScrapesOutOfMemory
     expr: increase(deucalion_scrape_given_up_total[5m]) > 0
     for: 10m
@@ -373,34 +646,6 @@ groups:
       summary: 'Cluster {{ $labels.job }} is rejecting queries for lack of memory ({{ $labels.reason }}).'
       description: 'too_large: a single query needs more memory than a node has; select fewer series, a shorter range or a longer step. busy or memory: too many queries run concurrently; add memory, or use recording rules for frequent dashboard queries.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionreadsrefused
-  - alert: DeucalionWorkHeldBack
-    expr: sum by (job, kind) (increase(deucalion_work_held_back_total[10m])) > 0
-    labels:
-      severity: critical
-    annotations:
-      summary: 'Cluster {{ $labels.job }} has quarantined a {{ $labels.kind }} that was running when nodes crashed.'
-      description: '"deucalion quarantine ls" and the Cluster page identify it. Everything else continues. One node retries it after ten minutes or more, and may crash again. Remove the target, rule or query before then, and report the cause with the logs of the nodes. If the crashes had another cause, run "deucalion quarantine lift".'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionworkheldback
-
-- name: deucalion-storage
-  rules:
-  - alert: DeucalionDiskLow
-    expr: deucalion_storage_disk_low > 0
-    labels:
-      severity: critical
-    annotations:
-      summary: 'The disk of {{ $labels.instance }} is nearly full.'
-      description: 'If a quorum of the other nodes has space, this node is not ready and leaves the work to them. Otherwise new samples are rejected, while queries keep working and alerting continues in island mode. Writes resume automatically. deucalion_disk_usage_bytes shows what occupies the disk, and the runbook says how to free each kind. Enlarge the disk, delete unneeded user snapshots and old Prometheus files, or shorten the retention and call clean_tombstones. Never delete files from raft/, snapshots-raft/ or live/ unless the runbook names them.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondisklow
-  - alert: DeucalionDiskFullSoon
-    expr: predict_linear(deucalion_storage_free_bytes[6h], 24 * 3600) < 0 and deucalion_storage_free_bytes < 50 * 2 ^ 30
-    for: 1h
-    labels:
-      severity: warning
-    annotations:
-      summary: 'The disk of {{ $labels.instance }} will be full within a day.'
-      description: 'All nodes store the same samples, so the other disks may follow. deucalion_disk_usage_bytes shows what is growing. Enlarge the disk, set a size-based retention, or shorten the retention, which frees space after the undo window or a call of clean_tombstones. No retention frees user snapshots, old Prometheus files or before-recovery-* directories; delete those that you no longer need.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondiskfullsoon
   - alert: DeucalionRetentionSizeExceeded
     expr: deucalion_storage_blocks_bytes / (deucalion_cluster_retention_limit_bytes > 0) > 1.2
     for: 1h
@@ -410,24 +655,6 @@ groups:
       summary: 'The blocks of {{ $labels.instance }} take up {{ $value | humanizePercentage }} of its retention size.'
       description: 'Old samples are dropped only when a majority of the nodes exceeds the limit. This node either has a lower limit than the others, or needs more space for the same samples, usually because the old files of a migrated Prometheus prevent compaction, or because compaction is failing (deucalion_storage_merge_failures_total, deucalion_storage_disk_low). If all nodes exceed the limit, the oldest samples are waiting to be uploaded; see DeucalionHistoryDropPending.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionretentionsizeexceeded
-  - alert: DeucalionRetentionHidesSamples
-    # The count is NaN while it is unknown, which must alert too.
-    expr: max by (job) (deucalion_retention_hidden_removal_timestamp_seconds) and max by (job) (deucalion_retention_hidden_samples) != 0
-    for: 2m
-    labels:
-      severity: critical
-    annotations:
-      summary: 'A change of the retention hides samples in cluster {{ $labels.job }}. They are removed from {{ $value | humanizeTimestamp }}.'
-      description: '"deucalion retention show" lists the change and the samples. If the change is a mistake, revert it on all nodes before that time, and the samples return.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionretentionhidessamples
-  - alert: DeucalionFlushFailing
-    expr: increase(deucalion_storage_flush_failures_total[15m]) > 0 or increase(deucalion_storage_merge_failures_total[15m]) > 0
-    labels:
-      severity: warning
-    annotations:
-      summary: 'Node {{ $labels.instance }} cannot write blocks.'
-      description: 'The usual cause is a full disk; the log of the node has the error. The node keeps retrying, its memory usage grows, and writes stall once too many memtables are frozen. On a disk I/O error the process exits instead; see DeucalionRestarting.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionflushfailing
   - alert: DeucalionMemtablesWaiting
     expr: deucalion_storage_frozen_memtables > deucalion_storage_frozen_memtables_limit / 2
     for: 10m
@@ -446,15 +673,6 @@ groups:
       summary: 'Writes on {{ $labels.instance }} spend {{ $value | humanizePercentage }} of the time waiting for flushes.'
       description: 'All memtables are full and waiting to be flushed. Reduce the write load, use a faster disk, or check for failing flushes. A stalled follower falls behind, and a stalled leader slows down every write.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionwritesstalled
-  - alert: DeucalionSnapshotFailing
-    expr: sum by (job, instance) (increase(deucalion_raft_snapshots_total{result="error"}[15m])) > 0 or sum by (job, instance) (increase(deucalion_fsm_snapshot_failures_total[15m])) > 0
-    for: 5m
-    labels:
-      severity: warning
-    annotations:
-      summary: 'Raft snapshots are failing on {{ $labels.instance }}.'
-      description: 'The Raft log cannot be truncated, and grows until the disk is full. The log of the node has the error. The usual causes are a full disk, a file system without hard links, and snapshots-raft/ being on a different file system than live/.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsnapshotfailing
   - alert: DeucalionSnapshotTooOld
     expr: deucalion_raft_snapshot_age_seconds > 4 * 3600 and deucalion_raft_last_log_index - deucalion_raft_snapshot_index > 10000
     for: 15m
@@ -473,37 +691,6 @@ groups:
       summary: 'The Raft log of {{ $labels.instance }} takes up {{ $value | humanize1024 }}B.'
       description: 'The log is not being truncated. Check whether the snapshots of the node succeed. A restart replays all entries after the newest snapshot.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionraftloglarge
-
-- name: deucalion-history
-  rules:
-  # Every node exports the stall, also while the leader has no bucket and attempts no upload. Samples
-  # that are still inside the out-of-order window are not due, so a long window is not a stall.
-  - alert: DeucalionHistoryNotShipped
-    expr: deucalion_retention_upload_stall_seconds > 15 * 60 or increase(deucalion_ship_failures_total[1h]) > 10
-    for: 15m
-    labels:
-      severity: warning
-    annotations:
-      summary: 'Uploads from {{ $labels.instance }} to object storage are stalled or failing.'
-      description: 'Retention keeps samples until they are uploaded, so the disks fill up; DeucalionHistoryDropPending fires before they are dropped anyway. The TSDB status page and the log of the leader give the cause, such as no access to the bucket, a leader without --objstore.config-file, missing external_labels or a missing block.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorynotshipped
-  - alert: DeucalionHistoryDropPending
-    expr: max by (job) (deucalion_retention_upload_stall_seconds / deucalion_retention_upload_stall_limit_seconds) > 0.5 or max by (job) (deucalion_retention_size_waiting_for_upload) == 1
-    for: 10m
-    labels:
-      severity: critical
-    annotations:
-      summary: 'Cluster {{ $labels.job }} may soon drop samples that are not in object storage.'
-      description: 'Either uploads have stalled for more than half of deucalion_retention_upload_stall_limit_seconds, or the retention size is exceeded by samples that are not uploaded. The retention size drops them after one hour of stalled uploads, or as soon as a majority of the nodes is low on disk space. Restore the uploads (see DeucalionHistoryNotShipped), or raise the retention on a majority of the nodes. The retention size must also hold the out-of-order window.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorydroppending
-  - alert: DeucalionHistoryLost
-    expr: increase(deucalion_ship_lost_seconds_total[6h]) > 0
-    labels:
-      severity: critical
-    annotations:
-      summary: 'Cluster {{ $labels.job }} dropped about {{ $value | humanizeDuration }} of samples that were never uploaded to object storage.'
-      description: 'The log of {{ $labels.instance }} gives the time range and the limit that forced the drop. Only a backup can restore the samples. The loss continues until uploads work again or the retention is raised.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorylost
   - alert: DeucalionHistoryUnreadable
     expr: increase(deucalion_history_fetch_failures_total[5m]) > 0
     for: 10m
@@ -513,16 +700,6 @@ groups:
       summary: 'Queries on {{ $labels.instance }} cannot read from object storage.'
       description: 'Queries for old data fail with status 503 or 422, while queries for local data still work. The error and the log of the node give the cause, such as an unreachable bucket, expired credentials or a missing object. Queries recover automatically once it is fixed.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryunreadable
-  # All nodes report the next three gauges. Use the leader's value to alert once per cluster.
-  - alert: DeucalionHistoryBlocksMissing
-    expr: deucalion_ship_missing_blocks > 0 and on (job, instance) deucalion_raft_is_leader == 1
-    for: 15m
-    labels:
-      severity: critical
-    annotations:
-      summary: '{{ $value }} blocks of cluster {{ $labels.job }} in object storage are incomplete, corrupt or excluded from queries.'
-      description: 'Queries of their time ranges fail or carry a warning. `deucalion bucket ls` lists the blocks. If something else is deleting objects, such as a lifecycle rule or Thanos Compact, stop it first. Then restore the objects from a version or a copy of the bucket.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryblocksmissing
   - alert: DeucalionHistoryAwaitsAdoption
     expr: deucalion_ship_blocks_awaiting_adoption > 0 and on (job, instance) deucalion_raft_is_leader == 1
     for: 15m
@@ -542,14 +719,6 @@ groups:
       summary: 'A clone of cluster {{ $labels.job }} is writing to the same bucket.'
       description: 'A clone of the disks is running with the same external labels. Both copies upload blocks, but neither compacts or deletes any. Stop the clone, or change its external labels.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorysecondwriter
-  - alert: DeucalionHistoryForeignChanges
-    expr: increase(deucalion_ship_foreign_changes_total[1h]) > 0
-    labels:
-      severity: warning
-    annotations:
-      summary: 'Another program is modifying the blocks of cluster {{ $labels.job }} in object storage.'
-      description: 'This is usually Thanos Compact. Stop it, or exclude the external labels of this cluster with its --selector.relabel-config. The leader has removed the deletion marks, and its log lists the blocks.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryforeignchanges
   - alert: DeucalionHistoryCacheFailing
     expr: increase(deucalion_history_cache_failures_total[15m]) > 0
     for: 15m
@@ -559,24 +728,6 @@ groups:
       summary: 'Node {{ $labels.instance }} cannot write to its object storage cache.'
       description: 'Queries succeed, but they fetch the same data repeatedly, which is slow and increases request costs. Check the free disk space and the ownership of objstore-cache/ in the data directory. The log of the node has the error.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorycachefailing
-
-- name: deucalion-backups
-  rules:
-  - alert: DeucalionBackupOverdue
-    # The second condition gives a new schedule the time for its first backup.
-    expr: |
-      time() - max by (job) (deucalion_backup_last_success_timestamp_seconds) > 1.5 * max by (job) (deucalion_backup_interval_seconds > 0)
-      and time() - min by (job) (deucalion_backup_scheduled_since_timestamp_seconds > 0) > 1.5 * max by (job) (deucalion_backup_interval_seconds)
-    for: 30m
-    labels:
-      severity: warning
-    annotations:
-      summary: 'Cluster {{ $labels.job }} has no recent backup.'
-      description: 'No backup has been verified for one and a half times --backup.interval. Read the log of deucalion-backup.service on the nodes, or that of the CronJob. If the backups were stopped on purpose, remove the flag from all nodes.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionbackupoverdue
-
-- name: deucalion-repair
-  rules:
   - alert: DeucalionCatchUpStuck
     expr: deucalion_raft_catchup_active > 0 and increase(deucalion_raft_catchup_fetched_bytes_total[10m]) == 0
     for: 10m
@@ -603,18 +754,6 @@ groups:
       summary: 'Node {{ $labels.instance }} has been recovering for an hour.'
       description: 'The node lost its log or its vote, or was started with an empty directory, and cannot vote until it has caught up. Check whether deucalion_raft_catchup_fetched_bytes_total is increasing. If not, see DeucalionCatchUpStuck.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrecovering
-
-- name: deucalion-configuration
-  rules:
-  - alert: DeucalionConfigurationDiffers
-    expr: count by (job) (count by (job, hash) (deucalion_config_hash_info)) > 1
-    for: 15m
-    labels:
-      severity: warning
-    annotations:
-      summary: 'The nodes of cluster {{ $labels.job }} have {{ $value }} different configurations.'
-      description: 'The scrape settings of a target depend on which node scrapes it, and rules that only a minority has are normally not evaluated. config_hash and external_labels in /api/v1/cluster show the configuration of each node. Give all nodes the same configuration, rule and scrape files and the same environment variables in external_labels, then reload them.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionconfigurationdiffers
   - alert: DeucalionSettingDiffers
     expr: deucalion_cluster_setting_differs == 1
     for: 15m
@@ -624,15 +763,6 @@ groups:
       summary: 'The {{ $labels.setting }} setting of {{ $labels.instance }} differs from the value that its cluster uses.'
       description: 'Cluster-wide settings follow a majority of the voters, so this value has no effect now, but it takes effect once a majority has it. settings_differences in /api/v1/cluster and the log of the node show both values. Give all nodes the same value, then reload or restart them.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsettingdiffers
-  - alert: DeucalionConfigurationReloadFailed
-    expr: prometheus_config_last_reload_successful == 0 and on (job, instance) deucalion_raft_voters
-    for: 5m
-    labels:
-      severity: warning
-    annotations:
-      summary: 'The last configuration reload failed on {{ $labels.instance }}.'
-      description: 'The log of the node has the error. The previous configuration stays in effect. Fix the file, then send SIGHUP, or POST /-/reload if --web.enable-lifecycle is set.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionconfigurationreloadfailed
   - alert: DeucalionRolesDiffer
     expr: count by (job) (count by (job, hash) (deucalion_web_roles_hash_info)) > 1
     for: 15m
@@ -651,17 +781,6 @@ groups:
       summary: '{{ $labels.instance }} cannot load its roles file.'
       description: 'The previous roles stay in effect, including those that the new file revokes, and the node would fail to restart. The log of the node has the error. Fix the file named by --web.roles.file.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrolesreloadfailed
-  # A certificate that lives for less than 120 days is probably renewed by a program, which does so
-  # before the last quarter of its lifetime.
-  - alert: DeucalionCertificateExpiresSoon
-    expr: deucalion_tls_certificate_expiry_timestamp_seconds - time() < clamp_max(deucalion_tls_certificate_lifetime_seconds / 4, 30 * 86400)
-    for: 5m
-    labels:
-      severity: warning
-    annotations:
-      summary: 'The {{ $labels.certificate }} certificate of the {{ $labels.port }} port of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.'
-      description: 'Once it has expired, clients or other nodes cannot connect. Run "deucalion init" in the cluster directory and copy the changed directories, or renew the certificate with your own CA. The node needs no restart.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalioncertificateexpiressoon
   - alert: DeucalionImportWaiting
     expr: deucalion_raft_import_waiting == 1
     for: 5m
@@ -671,28 +790,6 @@ groups:
       summary: 'Node {{ $labels.instance }} cannot apply the log because it lacks the blocks of an import.'
       description: 'The node fetches the blocks as soon as it can reach a peer that has them. Start the nodes that are down. The log of the node identifies the import.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionimportwaiting
-  - alert: DeucalionMigrationIncomplete
-    expr: sum by (job, instance) (deucalion_adopt_incomplete_blocks) > 0
-    for: 5m
-    labels:
-      severity: warning
-    annotations:
-      summary: 'The cluster lacks samples of {{ $value }} Prometheus blocks in the data directory of {{ $labels.instance }}.'
-      description: 'Queries of that time are incomplete, and carry a warning. Keep the old files. The migration is still running, a block has failed, or the retention is shorter than that of Prometheus. The log of the node has the cause and the remedy.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionmigrationincomplete
-
-- name: deucalion-remote-write
-  rules:
-  # A crashed leader's series ends before that of its successor begins.
-  - alert: DeucalionRemoteWriteBehind
-    expr: max by (job, remote_name) (last_over_time(deucalion_remote_storage_delay_seconds[2m])) > 300
-    for: 1m
-    labels:
-      severity: warning
-    annotations:
-      summary: 'The remote-write endpoint {{ $labels.remote_name }} of cluster {{ $labels.job }} is {{ $value | humanizeDuration }} behind.'
-      description: 'The endpoint is down or too slow. The Raft log keeps two hours of samples for it, unless the disk space or --raft.unshipped-log-size allows less. Check the log of the leader, and max_shards.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritebehind
   - alert: DeucalionRemoteWriteFailing
     expr: max by (job, remote_name) (deucalion_remote_storage_failing) == 1
     for: 15m
@@ -702,14 +799,6 @@ groups:
       summary: 'Cluster {{ $labels.job }} cannot send to the remote-write endpoint {{ $labels.remote_name }}.'
       description: 'The requests of the leader fail, and no other node can take over. The Raft log keeps the backlog, by default for at least two hours. The log of the leader has the error.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritefailing
-  - alert: DeucalionRemoteWriteLosing
-    expr: increase(deucalion_remote_storage_skipped_entries_total[15m]) > 0 or increase(deucalion_remote_storage_lost_samples_total[15m]) > 0
-    labels:
-      severity: warning
-    annotations:
-      summary: 'The remote-write endpoint {{ $labels.remote_name }} of cluster {{ $labels.job }} has permanently missed samples.'
-      description: 'The endpoint fell further behind than the Raft log that is retained for it, or the series limit needed the room of ended series. Check prometheus_remote_storage_* and the log of the leader to see why it is slow or rejects samples.'
-      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritelosing
   # A new leader can drop samples before its counter is first scraped. increase() misses those, so
   # the second operand matches a counter that is new and already above zero.
   - alert: DeucalionRemoteWriteDropping

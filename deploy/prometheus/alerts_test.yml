@@ -125,9 +125,9 @@ tests:
   - eval_time: 10m
     alertname: DeucalionNodeDown
     exp_alerts:
-    - exp_labels: {job: d, severity: warning}
+    - exp_labels: {job: d, instance: c, severity: warning}
       exp_annotations:
-        summary: 1 nodes of cluster d cannot be scraped.
+        summary: Node c of cluster d is down or cut off.
         description: 'The cluster keeps working while it has a quorum, but another failure may stop it. Start the node or, if it is permanently lost, remove it from the cluster and add a new one.'
         runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodedown
   - {eval_time: 10m, alertname: DeucalionNoQuorum}
@@ -173,10 +173,10 @@ tests:
   - eval_time: 5m
     alertname: DeucalionNoQuorum
     exp_alerts:
-    - exp_labels: {job: d, severity: critical}
+    - exp_labels: {job: d, instance: a, severity: critical}
       exp_annotations:
-        summary: Only 0 nodes of cluster d are ready, which is less than a quorum.
-        description: 'Writes are failing or about to fail. /-/ready on each node reports what the node is waiting for. Start the nodes that are down first.'
+        summary: Node a is running, but cluster d has no working quorum.
+        description: 'Writes and default reads fail, and rules on pushed series are paused. "deucalion peers" lists the missing nodes, and /-/ready on each node names the cause. Start the nodes that are down, or repair the network or the disks. Force a recovery only if the quorum is permanently lost.'
         runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoquorum
   - eval_time: 5m
     alertname: DeucalionNoLeader
@@ -422,7 +422,7 @@ tests:
     - {labels: '{alertname="DeucalionRulesNotEvaluated"}', value: 1}
     - {labels: '{alertname="DeucalionRuleTakeoverFailing"}', value: 1}
 
-- name: held rules are reported, unless a leader evaluates all rules
+- name: paused rules are reported, unless a leader evaluates all rules or the pause is short
   interval: 30s
   input_series:
   - series: deucalion_rules_evaluating{job="island",instance="a"}
@@ -431,17 +431,17 @@ tests:
     values: 1x10
   - series: deucalion_rules_held{job="island",instance="a"}
     values: 3x10
-  - series: deucalion_rules_evaluating{job="catching-up",instance="a"}
+  - series: deucalion_rules_evaluating{job="restart",instance="a"}
     values: 1x10
-  - series: deucalion_island{job="catching-up",instance="a"}
+  - series: deucalion_island{job="restart",instance="a"}
     values: 0x10
-  - series: deucalion_rules_held{job="catching-up",instance="a"}
-    values: 2x10
-  - series: deucalion_rules_evaluating{job="catching-up",instance="b"}
+  - series: deucalion_rules_held{job="restart",instance="a"}
+    values: 2x3 0x6
+  - series: deucalion_rules_evaluating{job="restart",instance="b"}
     values: 0x10
-  - series: deucalion_island{job="catching-up",instance="b"}
+  - series: deucalion_island{job="restart",instance="b"}
     values: 0x10
-  - series: deucalion_rules_held{job="catching-up",instance="b"}
+  - series: deucalion_rules_held{job="restart",instance="b"}
     values: 0x10
   - series: deucalion_rules_evaluating{job="cut-off",instance="a"}
     values: 1x10
@@ -456,11 +456,10 @@ tests:
   - series: deucalion_rules_held{job="cut-off",instance="b"}
     values: 3x10
   promql_expr_test:
-  - expr: count by (alertname, job) (ALERTS{alertname="DeucalionRulesHeld",alertstate="firing"})
-    eval_time: 2m
+  - expr: count by (alertname, job) (last_over_time(ALERTS{alertname="DeucalionRulesHeld",alertstate="firing"}[5m]))
+    eval_time: 5m
     exp_samples:
     - {labels: '{alertname="DeucalionRulesHeld",job="island"}', value: 1}
-    - {labels: '{alertname="DeucalionRulesHeld",job="catching-up"}', value: 1}
 
 - name: alerts with long pending periods
   interval: 5m
@@ -468,13 +467,11 @@ tests:
   - series: deucalion_cluster_recovering{job="d",instance="a"}
     values: 1x40
   - series: deucalion_cluster_heals_total{job="d",instance="a",what="log"}
-    values: 1x600
+    values: 1x40
   - series: process_start_time_seconds{job="d",instance="a"}
-    values: 0x600
+    values: -78000x40
   - series: deucalion_raft_log_size_bytes{job="d",instance="a"}
     values: 5000000000x40
-  - series: deucalion_storage_free_bytes{job="d",instance="a"}
-    values: 10000000000-100000000x40
   - series: deucalion_storage_blocks_bytes{job="d",instance="a"}
     values: 130x40
   - series: deucalion_cluster_retention_limit_bytes{job="d",instance="a"}
@@ -491,10 +488,9 @@ tests:
     - {labels: '{alertname="DeucalionStateHealed"}', value: 1}
     - {labels: '{alertname="DeucalionRaftLogLarge"}', value: 1}
     - {labels: '{alertname="DeucalionRetentionSizeExceeded"}', value: 1}
-    - {labels: '{alertname="DeucalionDiskFullSoon"}', value: 1}
-  # The alert about a repair resolves by itself.
+  # The alert about a repair resolves a day after the start.
   - expr: count by (alertname) (ALERTS{alertstate="firing",alertname="DeucalionStateHealed"})
-    eval_time: 25h
+    eval_time: 150m
     exp_samples: []
 
 - name: a retention policy is changed and reverted
@@ -779,6 +775,12 @@ tests:
     values: 70000x10 90000x30
   - series: deucalion_series_limit{job="d",instance="a"}
     values: 100000x40
+  - series: deucalion_fsm_series{job="long",instance="c"}
+    values: 10x40
+  - series: deucalion_series_limit{job="long",instance="c"}
+    values: 100x40
+  - series: deucalion_remote_write_refused_samples_total{job="d",instance="a",reason="too_many_series"}
+    values: 0x40
   - series: deucalion_series_label_bytes{job="long",instance="c"}
     values: 90x40
   - series: deucalion_series_label_bytes_limit{job="long",instance="c"}
@@ -937,7 +939,7 @@ tests:
     values: 0 1x20
   - series: deucalion_node_degraded{job="d",instance="a",reason="slow_fsync"}
     values: 0x21
-  - series: deucalion_node_degraded{job="d",instance="a",reason="clock"}
+  - series: deucalion_node_degraded{job="d",instance="a",reason="disk_space"}
     values: 1x21
   - series: deucalion_scrape_unscraped_targets{job="d",instance="a"}
     values: 0 7x20
@@ -1052,3 +1054,136 @@ tests:
     exp_samples:
     - {labels: '{job="failing"}', value: 1}
     - {labels: '{job="never-succeeded"}', value: 1}
+
+- name: a missing voter is named if possible, and a removed node is not blamed
+  interval: 1m
+  input_series:
+  - series: deucalion_raft_voters{job="d",instance="a"}
+    values: 3x9
+  - series: deucalion_raft_voters{job="d",instance="b"}
+    values: 3x9
+  - series: deucalion_raft_voters{job="d",instance="removed"}
+    values: 3 stale
+  - series: up{job="d",instance="c"}
+    values: 0x9
+  - series: deucalion_raft_voters{job="unlisted",instance="a"}
+    values: 3x9
+  - series: deucalion_raft_voters{job="unlisted",instance="b"}
+    values: 3x9
+  - series: deucalion_raft_voters{job="shrunk",instance="a"}
+    values: 1x9
+  - series: up{job="shrunk",instance="removed"}
+    values: 0x9
+  promql_expr_test:
+  - expr: group by (alertname, job, instance) (last_over_time(ALERTS{alertstate="firing"}[1d]))
+    eval_time: 5m
+    exp_samples:
+    - {labels: '{alertname="DeucalionNodeDown",job="d",instance="c"}', value: 1}
+    - {labels: '{alertname="DeucalionNodeDown",job="unlisted"}', value: 1}
+
+- name: a disk warns days ahead and pages hours ahead, whatever its size
+  interval: 5m
+  input_series:
+  - series: deucalion_storage_free_bytes{job="weekend",instance="a"}
+    values: 1000e9-1e9x96
+  - series: deucalion_storage_free_bytes{job="hours",instance="a"}
+    values: 120e9-1e9x96
+  - series: deucalion_storage_free_bytes{job="slow",instance="a"}
+    values: 2e9-1.2e6x96
+  - series: deucalion_storage_free_bytes{job="month",instance="a"}
+    values: 9000e9-1e9x96
+  - series: deucalion_storage_free_bytes{job="first-hour",instance="a"}
+    values: 100e9-1e9x5 95e9+0x90
+  - series: deucalion_storage_free_bytes{job="unmonitored",instance="a"}
+    values: 0x96
+  promql_expr_test:
+  - expr: group by (alertname, job) (last_over_time(ALERTS{alertstate="firing"}[1d]))
+    eval_time: 430m
+    exp_samples:
+    - {labels: '{alertname="DeucalionDiskFullSoon",job="weekend"}', value: 1}
+    - {labels: '{alertname="DeucalionDiskFullSoon",job="hours"}', value: 1}
+    - {labels: '{alertname="DeucalionDiskLow",job="hours"}', value: 1}
+    - {labels: '{alertname="DeucalionDiskFullSoon",job="slow"}', value: 1}
+
+- name: island mode needs memory only for scraped series
+  interval: 5m
+  input_series:
+  - series: deucalion_memory_used_bytes{job="half",instance="a",consumer="series"}
+    values: 500x14
+  - series: deucalion_memory_used_bytes{job="half",instance="a",consumer="scrape_cache"}
+    values: 50x14
+  - series: deucalion_memory_allowance_bytes{job="half",instance="a",consumer="series"}
+    values: 1000x14
+  - series: deucalion_memory_used_bytes{job="quarter",instance="a",consumer="series"}
+    values: 250x14
+  - series: deucalion_memory_used_bytes{job="quarter",instance="a",consumer="scrape_cache"}
+    values: 25x14
+  - series: deucalion_memory_allowance_bytes{job="quarter",instance="a",consumer="series"}
+    values: 1000x14
+  - series: deucalion_memory_used_bytes{job="pushed",instance="a",consumer="series"}
+    values: 500x14
+  - series: deucalion_memory_used_bytes{job="pushed",instance="a",consumer="scrape_cache"}
+    values: 1x14
+  - series: deucalion_memory_allowance_bytes{job="pushed",instance="a",consumer="series"}
+    values: 1000x14
+  promql_expr_test:
+  - expr: group by (alertname, job) (last_over_time(ALERTS{alertstate="firing"}[1d]))
+    eval_time: 65m
+    exp_samples:
+    - {labels: '{alertname="DeucalionIslandMemoryLow",job="half"}', value: 1}
+
+- name: rules and merges fire only if they keep failing
+  interval: 1m
+  input_series:
+  - series: deucalion_raft_voters{job="d",instance="a"}
+    values: 1x20
+  - series: prometheus_rule_evaluation_failures_total{job="d",instance="a"}
+    values: 0+4x20
+  - series: deucalion_island_failures_total{job="d",instance="a"}
+    values: 0+4x20
+  - series: deucalion_raft_voters{job="once",instance="a"}
+    values: 1x20
+  - series: prometheus_rule_evaluation_failures_total{job="once",instance="a"}
+    values: 0 1x20
+  - series: deucalion_island_failures_total{job="once",instance="a"}
+    values: 0 1x20
+  - series: prometheus_rule_evaluation_failures_total{job="other",instance="a"}
+    values: 0+4x20
+  promql_expr_test:
+  - expr: group by (alertname, job) (last_over_time(ALERTS{alertstate="firing"}[1d]))
+    eval_time: 20m
+    exp_samples:
+    - {labels: '{alertname="DeucalionRulesFailing",job="d"}', value: 1}
+    - {labels: '{alertname="DeucalionIslandMergeFailing",job="d"}', value: 1}
+
+- name: the short list covers optional alerts, and a loss before the first scrape
+  interval: 1m
+  input_series:
+  - series: deucalion_raft_voters{job="d",instance="a"}
+    values: 1x20
+  - series: prometheus_ready{job="d",instance="a"}
+    values: 1x20
+  - series: deucalion_cluster_recovering{job="d",instance="a"}
+    values: 1x20
+  - series: prometheus_config_last_reload_successful{job="d",instance="a"}
+    values: 1x20
+  - series: deucalion_web_roles_last_reload_successful{job="d",instance="a"}
+    values: 0x20
+  - series: deucalion_cluster_setting_differs{job="d",instance="a"}
+    values: 1x20
+  - series: deucalion_storage_freeze_stall_seconds_total{job="d",instance="a"}
+    values: 0+30x20
+  - series: deucalion_remote_storage_skipped_entries_total{job="d",instance="a"}
+    values: _x5 9x15
+  promql_expr_test:
+  - expr: group by (alertname) (last_over_time(ALERTS{alertstate="firing"}[1d]))
+    eval_time: 20m
+    exp_samples:
+    - {labels: '{alertname="DeucalionNodeNotReady"}', value: 1}
+    - {labels: '{alertname="DeucalionConfigurationReloadFailed"}', value: 1}
+    - {labels: '{alertname="DeucalionRolesReloadFailed"}', value: 1}
+    - {labels: '{alertname="DeucalionConfigurationDiffers"}', value: 1}
+    - {labels: '{alertname="DeucalionSettingDiffers"}', value: 1}
+    - {labels: '{alertname="DeucalionProposalsFailing"}', value: 1}
+    - {labels: '{alertname="DeucalionWritesStalled"}', value: 1}
+    - {labels: '{alertname="DeucalionRemoteWriteLosing"}', value: 1}

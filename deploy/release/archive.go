@@ -50,6 +50,9 @@ func (r *release) archive(t target) error {
 		{name: name + "/deucalion", mode: 0o755, from: t.path},
 		{name: name + "/cluster.sh", mode: 0o755, from: "deploy/cluster.sh"},
 		{name: name + "/prometheus/alerts.yml", mode: 0o644, from: "deploy/prometheus/alerts.yml"},
+		{name: name + "/prometheus/deucalion-alerts.yml", mode: 0o644, from: "deploy/prometheus/deucalion-alerts.yml"},
+		{name: name + "/prometheus/deucalion-optional-alerts.yml", mode: 0o644, from: "deploy/prometheus/deucalion-optional-alerts.yml"},
+		{name: name + "/alertmanager/inhibit-rules.yml", mode: 0o644, from: "deploy/alertmanager/inhibit-rules.yml"},
 		{name: name + "/prometheus/dead-mans-switch.yml", mode: 0o644, from: "deploy/prometheus/dead-mans-switch.yml"},
 		{name: name + "/prometheus.yml", mode: 0o644, from: "deploy/release/prometheus.yml"},
 	}, legal...))

@@ -43,6 +43,9 @@ func (r *release) pack(format string, t target) error {
 				file("deploy/release/needrestart.conf", "/etc/needrestart/conf.d/deucalion.conf", files.TypeConfigNoReplace, 0o644),
 				file("deploy/release/prometheus.yml", "/etc/deucalion/prometheus.yml", files.TypeConfigNoReplace, 0o644),
 				file("deploy/prometheus/alerts.yml", "/usr/share/deucalion/alerts.yml", files.TypeFile, 0o644),
+				file("deploy/prometheus/deucalion-alerts.yml", "/usr/share/deucalion/deucalion-alerts.yml", files.TypeFile, 0o644),
+				file("deploy/prometheus/deucalion-optional-alerts.yml", "/usr/share/deucalion/deucalion-optional-alerts.yml", files.TypeFile, 0o644),
+				file("deploy/alertmanager/inhibit-rules.yml", "/usr/share/deucalion/inhibit-rules.yml", files.TypeFile, 0o644),
 				file("deploy/prometheus/dead-mans-switch.yml", "/usr/share/deucalion/dead-mans-switch.yml", files.TypeFile, 0o644),
 			},
 			Scripts: nfpm.Scripts{

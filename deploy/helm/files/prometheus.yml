@@ -10,7 +10,7 @@ storage:
   tsdb:
     out_of_order_time_window: 1h
 {{- end }}
-rule_files: [rules.yml, discovery-alerts.yml]
+rule_files: [rules.yml, discovery-alerts.yml{{ if include "deucalion.clusterAlerts" . }}, deucalion-alerts.yml{{ end }}]
 scrape_configs:
 # Scrape all nodes under one job, as the dashboard and the alerting rules expect.
 - job_name: deucalion

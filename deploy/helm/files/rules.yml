@@ -1,4 +1,4 @@
-# See deploy/prometheus/dead-mans-switch.yml. Load alerts.yml in an external Prometheus instead.
+# See deploy/prometheus/dead-mans-switch.yml.
 groups:
 - name: deucalion-dead-mans-switch
   interval: 30s

@@ -8,6 +8,7 @@ SPDX-License-Identifier: Apache-2.0
 {{- $files := dict "prometheus.yml" (include "deucalion.config" .) -}}
 {{- $_ := set $files "rules.yml" (.Values.rules | default (.Files.Get "files/rules.yml")) -}}
 {{- if not .Values.config }}{{ $_ = set $files "discovery-alerts.yml" (.Files.Get "files/discovery-alerts.yml") }}{{ end -}}
+{{- if include "deucalion.clusterAlerts" . }}{{ $_ = set $files "deucalion-alerts.yml" (.Files.Get "files/deucalion-alerts.yml") }}{{ end -}}
 {{- with .Values.web.roles }}{{ $_ = set $files "roles.yml" (include "deucalion.text" .) }}{{ end -}}
 {{- range $value := list "ruleFiles" "extraFiles" -}}
   {{- range $name, $contents := index $.Values $value -}}
@@ -44,6 +45,22 @@ of a new release would remove its window.
 {{- with lookup "v1" "ConfigMap" .Release.Namespace (include "deucalion.fullname" .) -}}
   {{- $installed := dig "data" "prometheus.yml" "" . -}}
   {{- if not (regexMatch `(?m)^[^#\n]*out_of_order_time_window` $installed) }}true{{ end -}}
+{{- end -}}
+{{- end }}
+
+{{/*
+Not empty if the chart adds deucalion-alerts.yml. "auto" avoids a second copy: the values may have
+the alerts, and another Prometheus may evaluate them for a release that was installed without them.
+*/}}
+{{- define "deucalion.clusterAlerts" -}}
+{{- if eq (toString .Values.clusterAlerts) "auto" -}}
+  {{- $ownFiles := toJson (list .Values.rules .Values.ruleFiles .Values.extraFiles) -}}
+  {{- $inValues := regexMatch `DeucalionNoQuorum|"deucalion-alerts\.yml":` $ownFiles -}}
+  {{- $installed := lookup "v1" "ConfigMap" .Release.Namespace (include "deucalion.fullname" .) -}}
+  {{- $installedWithout := and $installed (not (contains "deucalion-alerts.yml" (dig "data" "prometheus.yml" "" $installed))) -}}
+  {{- if not (or .Values.config $inValues $installedWithout) }}true{{ end -}}
+{{- else if .Values.clusterAlerts -}}
+  true
 {{- end -}}
 {{- end }}
 

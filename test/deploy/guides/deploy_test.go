@@ -27,6 +27,7 @@ import (
 	"github.com/prometheus/prometheus/model/textparse"
 	"github.com/prometheus/prometheus/prompb"
 	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/promql/promqltest"
 	"github.com/prometheus/prometheus/util/teststorage"
 	"github.com/stretchr/testify/require"
@@ -52,7 +53,7 @@ func TestAgainstNodes(t *testing.T) {
 	harness.Leader(t, c)
 	waitForAlertmanager(t, c)
 	db := teststorage.New(t)
-	have := exposedMetrics{}
+	have := exposedMetrics{"up": {}}
 	now := time.Now()
 	for i := range scrapes {
 		load(t, c, i)
@@ -80,12 +81,38 @@ func TestAgainstNodes(t *testing.T) {
 			} else if v := eval(r.Expr); len(v) > 0 && !slices.Contains(hostDependentAlerts, r.Alert) {
 				t.Errorf("%s fires on a healthy cluster: %s", r.Alert, v)
 			}
+			checkOperands(t, r.Expr, eval)
 		}
 	})
 }
 
-// optionalFeatureFlags returns flags that enable a remote-write endpoint, an Alertmanager, object
-// storage and HA deduplication, because some metrics exist only with those features.
+// checkOperands finds parts of an alert that have no effect on the series of healthy nodes: an "or"
+// whose left side always hides the right one, and arithmetic or a comparison that matches no labels.
+func checkOperands(t *testing.T, text string, eval func(string) promql.Vector) {
+	t.Helper()
+	expr, err := newParser().ParseExpr(text)
+	require.NoError(t, err)
+	parser.Inspect(expr, func(node parser.Node, _ []parser.Node) error {
+		b, ok := node.(*parser.BinaryExpr)
+		if !ok || b.VectorMatching == nil {
+			return nil
+		}
+		left, right := len(eval(b.LHS.String())), len(eval(b.RHS.String()))
+		unfiltered := *b
+		unfiltered.ReturnBool = b.Op.IsComparisonOperator()
+		results := len(eval(unfiltered.String()))
+		switch {
+		case b.Op == parser.LOR && results < left+right:
+			t.Errorf("the left side hides the right one: %s", b)
+		case !b.Op.IsSetOperator() && min(left, right) > 0 && results == 0:
+			t.Errorf("the labels of the two sides do not match: %s", b)
+		}
+		return nil
+	})
+}
+
+// optionalFeatureFlags returns flags that enable rules, a remote-write endpoint, an Alertmanager,
+// object storage and HA deduplication, because some metrics exist only with those features.
 func optionalFeatureFlags(t *testing.T) []string {
 	t.Helper()
 	store := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }))
@@ -93,6 +120,9 @@ func optionalFeatureFlags(t *testing.T) []string {
 	config, objects := filepath.Join(t.TempDir(), "prometheus.yml"), filepath.Join(t.TempDir(), "objstore.yml")
 	text := "global: {external_labels: {cluster: a}}\nremote_write: [{url: '" + store.URL + "', name: store}]\n" +
 		"alerting: {alertmanagers: [{static_configs: [{targets: ['" + store.Listener.Addr().String() + "']}]}]}\n"
+	rules, err := filepath.Abs(switchFile)
+	require.NoError(t, err)
+	text += "rule_files: ['" + rules + "']\n"
 	require.NoError(t, os.WriteFile(config, []byte(text), 0o644))
 	require.NoError(t, os.WriteFile(objects, []byte("type: FILESYSTEM\nconfig: {directory: '"+t.TempDir()+"'}\n"), 0o644))
 	return []string{"--config.file=" + config, "--objstore.config-file=" + objects, "--web.remote-write-receiver.replica-label=replica"}

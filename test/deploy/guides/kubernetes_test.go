@@ -209,6 +209,8 @@ func TestKubernetesConfig(t *testing.T) {
 	}
 	c, err := config.LoadFile(filepath.Join(dir, "prometheus.yml"), false, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
-	require.Equal(t, []string{filepath.Join(dir, "rules.yml"), filepath.Join(dir, "discovery-alerts.yml")}, c.RuleFiles)
+	require.Equal(t, []string{
+		filepath.Join(dir, "rules.yml"), filepath.Join(dir, "discovery-alerts.yml"), filepath.Join(dir, "deucalion-alerts.yml"),
+	}, c.RuleFiles)
 	require.Equal(t, readRules(t, switchFile)[0].Expr, readRules(t, filepath.Join(dir, "rules.yml"))[0].Expr)
 }

@@ -121,7 +121,7 @@ func useOtherDataDir(t *testing.T, node *machine, dropIn string) {
 
 // startMonitoring runs the separate Prometheus on the machine of the load balancer.
 func (s *site) startMonitoring(t *testing.T) {
-	s.run(t, "tar -c -C operator ca.pem monitor.password -C /usr/share/deucalion alerts.yml | ssh metrics tar -x")
+	s.run(t, "tar -c -C operator ca.pem monitor.password -C /usr/share/deucalion deucalion-alerts.yml | ssh metrics tar -x")
 	s.balancer.must(t, "cat >prometheus.yml <<'END'\n"+blocks(t, "monitoring.md", "Scrape the nodes")[0]+"END\n"+
 		"sudo systemd-run --unit=monitor --uid=reader --same-dir "+
 		"prometheus --config.file=prometheus.yml --storage.tsdb.path=data --web.listen-address=:9091")
@@ -286,7 +286,7 @@ func (s *site) scrapesAndRules(t *testing.T) {
 	s.awaitValue(t, balancerURL, scraped, 4) // The nodes and HAProxy.
 	s.awaitValue(t, balancerURL, "added", 7)
 	s.awaitValue(t, monitorURL, scraped, 3)
-	require.Contains(t, s.run(t, "curl -fsS "+monitorURL+"/api/v1/rules"), "DeucalionNoLeader")
+	require.Contains(t, s.run(t, "curl -fsS "+monitorURL+"/api/v1/rules"), "DeucalionNoQuorum")
 	require.Contains(t, s.run(t, "curl -fsS "+monitorURL+"/api/v1/alertmanagers"), "alertmanager:9093")
 }
 

@@ -96,7 +96,7 @@ func TestEffectOfValues(t *testing.T) {
 		{scheduled("0 2 1 */3 *"), pod + "containers 0 env 2 value", "1y"},
 		{"", pod + "containers 0 env 2", "null"},
 
-		{"ruleFiles: {a.yml: {groups: []}, b.yml: null}", config + "rule_files", "[rules.yml, discovery-alerts.yml, a.yml]"},
+		{"ruleFiles: {a.yml: {groups: []}, b.yml: null}", config + "rule_files", "[rules.yml, discovery-alerts.yml, deucalion-alerts.yml, a.yml]"},
 		{"ruleFiles: {a.yml: '{{ $value }}'}", "ConfigMap m/data a.yml", "'{{ $value }}'"},
 		{"config: 'remote_write: [{url: a}]'\nremoteWrite: [{url: b}]", config + "remote_write", "[{url: a}, {url: b}]"},
 		{"extraConfig: {global: {scrape_interval: 1m}}", config + "global", "{scrape_interval: 1m, evaluation_interval: 15s}"},

@@ -89,7 +89,7 @@ func TestEveryAlertHasRunbook(t *testing.T) {
 	}
 	files, err := fs.Glob(repository, "deploy/prometheus/*.yml")
 	require.NoError(t, err)
-	files = slices.DeleteFunc(files, func(name string) bool { return strings.HasSuffix(name, "_test.yml") })
+	files = slices.DeleteFunc(files, func(name string) bool { return strings.HasSuffix(name, "_test.yml") || name == allAlerts })
 	require.NotEmpty(t, files)
 	files = append(files, "deploy/helm/files/discovery-alerts.yml")
 
@@ -109,6 +109,7 @@ func TestEveryAlertHasRunbook(t *testing.T) {
 				for _, part := range []string{"Severity: " + rule.Labels["severity"], "Meaning:", "Impact:", "Diagnosis:", "Mitigation:"} {
 					assert.Contains(t, entries[rule.Alert], part, "entry for %s in %s", rule.Alert, runbookPage)
 				}
+				assert.Equal(t, file == optionalAlerts, strings.Contains(entries[rule.Alert], "[Optional]"), "optional mark of %s", rule.Alert)
 				delete(entries, rule.Alert)
 			}
 		}

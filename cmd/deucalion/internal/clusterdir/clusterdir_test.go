@@ -305,7 +305,7 @@ func TestEditedFilesAreKept(t *testing.T) {
 func TestAlertsFollowTheVersionUnlessEdited(t *testing.T) {
 	s := newSite(t)
 	current := s.read(alertsFile)
-	shipped, err := os.ReadFile("../../../../deploy/prometheus/alerts.yml")
+	shipped, err := os.ReadFile("../../../../deploy/prometheus/deucalion-alerts.yml")
 	require.NoError(t, err)
 	require.Contains(t, current, string(shipped))
 
@@ -316,6 +316,41 @@ func TestAlertsFollowTheVersionUnlessEdited(t *testing.T) {
 	s.write(alertsFile, older)
 	require.True(t, s.update(Options{}).Push)
 	require.Equal(t, current, s.read(alertsFile))
+}
+
+func TestOwnAlertsFileLeavesShippedAlerts(t *testing.T) {
+	s := newSite(t)
+	shipped := s.read(alertsFile)
+	s.write(allAlertsFile, "groups: []\n")
+	require.NotContains(t, notes(s.update(Options{})), "alerts")
+	require.Equal(t, shipped, s.read(alertsFile))
+
+	// In a directory of 0.7.0, the user's file has replaced the shipped one.
+	s.remove(alertsFile)
+	require.Contains(t, notes(s.update(Options{})), "create an empty")
+	s.write(alertsFile, "")
+	s.update(Options{})
+	require.Equal(t, shipped, s.read(alertsFile))
+	require.Equal(t, "groups: []\n", s.read(allAlertsFile))
+}
+
+func TestOlderDirectoryKeepsAllAlerts(t *testing.T) {
+	s := newSite(t)
+	short := s.read(alertsFile)
+	s.remove(alertsFile)
+	s.write(allAlertsFile, header("groups: []\n")+"\ngroups: []\n")
+	require.Contains(t, notes(s.update(Options{})), "rename it")
+	all := s.read(allAlertsFile)
+	require.Contains(t, all, "alert: DeucalionNoLeader")
+	require.NoFileExists(t, s.path(alertsFile))
+
+	require.NoError(t, os.Rename(s.path(allAlertsFile), s.path(alertsFile)))
+	require.True(t, s.update(Options{}).Push)
+	require.Equal(t, short, s.read(alertsFile))
+	require.NoFileExists(t, s.path(allAlertsFile))
+
+	s.write(allAlertsFile, all)
+	require.Contains(t, notes(s.update(Options{})), "repeats the alerts")
 }
 
 func TestUsers(t *testing.T) {

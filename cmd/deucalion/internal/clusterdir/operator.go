@@ -6,6 +6,7 @@ package clusterdir
 import (
 	"errors"
 	"fmt"
+	"path"
 	"strings"
 )
 
@@ -15,7 +16,9 @@ const (
 	configDir   = operatorDir + "/config/"
 	mainConfig  = configDir + "prometheus.yml"
 	targetsFile = configDir + "nodes.yml"
-	alertsFile  = configDir + "rules/alerts.yml"
+	alertsFile  = configDir + "rules/deucalion-alerts.yml"
+	// allAlertsFile is where 0.7.0 put the alerts. Users often have a file of that name too.
+	allAlertsFile = configDir + "rules/alerts.yml"
 )
 
 const initialConfig = `# Add your jobs and Alertmanagers here, and your rules to rules/. To apply a change, run
@@ -91,20 +94,47 @@ func (p *plan) planConfig() error {
 	if err := p.generate(targetsFile, targets, plainMode); err != nil {
 		return err
 	}
-	if !p.result.Created && !exists(p.path(alertsFile)) {
-		return nil
-	}
-	alerts, err := derive("alerts.yml")
+	return p.planAlerts()
+}
+
+// planAlerts plans the shipped alerts. A directory that has allAlertsFile keeps it, because
+// prometheus.yml may name that file, and Alertmanager's routes may name any of its alerts.
+func (p *plan) planAlerts() error {
+	old, hasOld, err := p.read(allAlertsFile)
 	if err != nil {
 		return err
 	}
-	if !exists(p.path(alertsFile)) {
-		p.create(alertsFile, []byte(header(alerts)+"\n"+alerts), plainMode)
+	oldIsShipped := strings.Contains(string(old), "alert: DeucalionNoQuorum")
+	switch {
+	case p.result.Created || exists(p.path(alertsFile)):
+		if oldIsShipped {
+			p.notef("%s repeats the alerts of %s. Delete one of them.", allAlertsFile, alertsFile)
+		}
+		return p.planAlertsFile(alertsFile)
+	case oldIsShipped || strings.HasPrefix(string(old), headerStart):
+		p.notef("%s includes the optional alerts. For one notification per fault, rename it to %s, and run the command again.",
+			allAlertsFile, path.Base(alertsFile))
+		return p.planAlertsFile(allAlertsFile)
+	case hasOld:
+		p.notef("%s lacks the alerts about the cluster. To add them, create an empty %s, and run the command again.",
+			allAlertsFile, alertsFile)
+	}
+	return nil
+}
+
+// planAlertsFile plans a copy of the shipped file with the same base name.
+func (p *plan) planAlertsFile(name string) error {
+	alerts, err := derive(path.Base(name))
+	if err != nil {
+		return err
+	}
+	if !exists(p.path(name)) {
+		p.create(name, []byte(header(alerts)+"\n"+alerts), plainMode)
 		return nil
 	}
-	err = p.generate(alertsFile, alerts, plainMode)
+	err = p.generate(name, alerts, plainMode)
 	if errors.Is(err, errEdited) {
-		p.notef("%s was edited by hand, and does not get the alerts of this version. They are in /usr/share/deucalion/alerts.yml.", alertsFile)
+		p.notef("%s was edited by hand, and does not get the alerts of this version. They are in /usr/share/deucalion/%s.", name, path.Base(name))
 		return nil
 	}
 	return err

@@ -11,7 +11,8 @@ import (
 
 // shippedFiles has copies of files in deploy/, because a package can embed only its own files.
 //
-//go:generate cp ../../../../deploy/compose/haproxy.cfg ../../../../deploy/compose/nginx.conf ../../../../deploy/prometheus/alerts.yml shipped/
+//go:generate cp ../../../../deploy/compose/haproxy.cfg ../../../../deploy/compose/nginx.conf shipped/
+//go:generate cp ../../../../deploy/prometheus/alerts.yml ../../../../deploy/prometheus/deucalion-alerts.yml shipped/
 //go:embed shipped
 var shippedFiles embed.FS
 

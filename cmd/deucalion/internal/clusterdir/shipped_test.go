@@ -12,7 +12,7 @@ import (
 )
 
 func TestCopiesOfShippedFiles(t *testing.T) {
-	for _, name := range []string{"compose/haproxy.cfg", "compose/nginx.conf", "prometheus/alerts.yml"} {
+	for _, name := range []string{"compose/haproxy.cfg", "compose/nginx.conf", "prometheus/alerts.yml", "prometheus/deucalion-alerts.yml"} {
 		want, err := os.ReadFile("../../../../deploy/" + name)
 		require.NoError(t, err)
 		got, err := shippedFiles.ReadFile("shipped/" + path.Base(name))

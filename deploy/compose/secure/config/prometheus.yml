@@ -15,10 +15,9 @@ storage:
   tsdb:
     out_of_order_time_window: 1h
 
-# The rules from deploy/prometheus. alerts.yml is loaded here for demonstration only; in production,
-# a Prometheus outside the cluster should evaluate it.
+# The rules from deploy/prometheus.
 rule_files:
-- /etc/deucalion/rules/alerts.yml
+- /etc/deucalion/rules/deucalion-alerts.yml
 - /etc/deucalion/rules/dead-mans-switch.yml
 
 alerting:

@@ -1,0 +1,478 @@
+# Copyright The Deucalion Authors
+# SPDX-License-Identifier: Apache-2.0
+
+# Alerting rules for a Deucalion cluster. The cluster itself can evaluate them, and so can a
+# Prometheus (2.42 or newer) outside it. Either must scrape all nodes of a cluster under one job.
+# With inhibit-rules.yml in Alertmanager, one fault sends one notification. Alerts with severity
+# "critical" should page someone, and those with severity "warning" can wait for working hours.
+# See docs/how-to/monitoring.md.
+groups:
+- name: deucalion-cluster
+  rules:
+  # The other alerts depend on the nodes' series, so they resolve when all nodes are down. This alert
+  # fires for a day after a cluster is decommissioned.
+  - alert: DeucalionAllNodesDown
+    expr: group by (job) (last_over_time(deucalion_raft_voters[1d])) unless on (job) group by (job) (deucalion_raft_voters)
+    for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: 'No node of cluster {{ $labels.job }} can be scraped.'
+      description: 'All nodes are down, or this Prometheus cannot reach any of them. Start the nodes with their data directories; a quorum of the voters is enough. Acknowledged writes are safe on their disks.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionallnodesdown
+  # A node that is cut off cannot tell that it is not the last survivor, so it fires this alert about
+  # itself. The majority's DeucalionNodeDown for the same instance inhibits the alert, and must
+  # therefore begin earlier and end later.
+  - alert: DeucalionNoQuorum
+    expr: |
+      group by (job, instance) (deucalion_raft_voters)
+      unless on (job) (deucalion_raft_voters unless prometheus_ready == 0 unless deucalion_cluster_progress_age_seconds > 20)
+    for: 3m
+    keep_firing_for: 2m # if the last node fails too, keep firing until DeucalionAllNodesDown does
+    labels:
+      severity: critical
+    annotations:
+      summary: 'Node {{ $labels.instance }} is running, but cluster {{ $labels.job }} has no working quorum.'
+      description: 'Writes and default reads fail, and rules on pushed series are paused. "deucalion peers" lists the missing nodes, and /-/ready on each node names the cause. Start the nodes that are down, or repair the network or the disks. Force a recovery only if the quorum is permanently lost.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoquorum
+  # A missing voter is named by its failed scrape, or by its earlier series if service discovery has
+  # dropped it. If it has neither, the alert has no instance.
+  - alert: DeucalionNodeDown
+    expr: |
+      group by (job, instance) (
+        (
+          (up == 0 or on (job) (last_over_time(deucalion_raft_voters[1d]) unless on (job, instance) deucalion_raft_voters) or on (job) group by (job) (deucalion_raft_voters))
+          and on (job) count by (job) (deucalion_raft_voters) < max by (job) (deucalion_raft_voters)
+        )
+        or deucalion_cluster_progress_age_seconds > 20
+      )
+      and on (job) (deucalion_raft_voters unless prometheus_ready == 0 unless deucalion_cluster_progress_age_seconds > 20)
+    for: 2m
+    keep_firing_for: 5m # see DeucalionNoQuorum
+    labels:
+      severity: warning
+    annotations:
+      summary: '{{ with $labels.instance }}Node {{ . }}{{ else }}A node{{ end }} of cluster {{ $labels.job }} is down or cut off.'
+      description: 'The cluster keeps working while it has a quorum, but another failure may stop it. Start the node or, if it is permanently lost, remove it from the cluster and add a new one.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodedown
+  # A node that has just crashed has no current series, so look back with last_over_time.
+  - alert: DeucalionRestarting
+    expr: changes(process_start_time_seconds[30m]) > 3 and on (job, instance) last_over_time(deucalion_raft_voters[30m])
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Node {{ $labels.instance }} has restarted {{ $value }} times in 30 minutes.'
+      description: 'The end of the log gives the reason for each exit, such as a log entry from a newer version (upgrade the node), failing disk writes (replace the disk) or corruption that self-repair cannot fix. If the process was killed, for example by the OOM killer, the next start logs the operations in flight and the memory usage, and reports them as last_end in /api/v1/cluster.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrestarting
+  - alert: DeucalionNodeNotReady
+    expr: (prometheus_ready == 0 or deucalion_cluster_recovering == 1) and on (job, instance) deucalion_raft_voters
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Node {{ $labels.instance }} is running but not ready.'
+      description: 'The node does not serve queries, or cannot vote yet. /-/ready and the log give the reason, such as no contact with the leader, a catch-up in progress or the missing blocks of an import.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodenotready
+  # DeucalionDiskLow covers the excluded reason.
+  - alert: DeucalionNodeDegraded
+    expr: deucalion_node_degraded{reason!="disk_space"} == 1
+    for: 5m
+    keep_firing_for: 2m # outlast the alerts that it inhibits
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Node {{ $labels.instance }} is degraded: {{ $labels.reason }}.'
+      description: 'The node is running, but cannot do part of its work. Other nodes take over that work if they can, so the cluster has less redundancy. /api/v1/cluster on this node and its log have the details.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodedegraded
+  - alert: DeucalionLeaderFlapping
+    # A rolling restart can change the leader once per voter, and increase() extrapolates.
+    expr: max by (job) (increase(deucalion_cluster_leader_changes_total[15m])) > 4 unless max by (job) (increase(deucalion_cluster_leader_changes_total[15m])) <= max by (job) (deucalion_raft_voters) + 1
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Cluster {{ $labels.job }} changed its leader {{ $value | humanize }} times in 15 minutes.'
+      description: 'Each election pauses writes, and deucalion_cluster_elections_started_total shows its reason. Common causes are a leader that is starved of CPU or disk I/O (check the log write latency), packet loss between the nodes, and a node in a crash loop.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionleaderflapping
+  - alert: DeucalionNodeIDConflict
+    expr: increase(deucalion_gossip_node_id_conflicts_total[15m]) > 0
+    labels:
+      severity: critical
+    annotations:
+      summary: 'Node {{ $labels.instance }} sees two live nodes with the same node ID.'
+      description: 'A data directory was copied, or two nodes have the same --node.id. Stop the newer node immediately. If a quorum of the others is intact, move its data directory aside and give it a unique ID. Two nodes that share one vote can lose acknowledged writes.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodeidconflict
+  # All tasks fail while nothing commits, which other alerts report.
+  - alert: DeucalionDutyFailing
+    expr: increase(deucalion_cluster_duty_failures_total[30m]) > 5 unless on (job, instance) max_over_time(deucalion_cluster_progress_age_seconds[30m]) > 20
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The periodic task {{ $labels.duty }} keeps failing on leader {{ $labels.instance }}.'
+      description: 'The effect depends on the task. retention: old data is not dropped and the disks fill up. settings: configuration changes do not take effect. membership: nodes are not added or promoted. digest: consistency checks do not run. The log of the leader has the error.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondutyfailing
+  # The gauge does not see the scrapes of island mode.
+  - alert: DeucalionTargetsNotScraped
+    expr: max by (job) (deucalion_scrape_unscraped_targets unless deucalion_island == 1) > 0
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'No node of cluster {{ $labels.job }} scrapes {{ $value }} of the discovered targets.'
+      description: 'These targets have no samples, not even up, so alerts on them cannot fire. The usual cause is a scrape pool that fails to start on every node, for example because of a missing ca_file. Check the logs of the nodes.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliontargetsnotscraped
+  - alert: DeucalionRulesNotEvaluated
+    expr: sum by (job) (deucalion_rules_evaluating) == 0
+    for: 2m
+    labels:
+      severity: critical
+    annotations:
+      summary: 'No node of cluster {{ $labels.job }} is evaluating rules.'
+      description: 'The cluster sends no alerts and records no series. If there is no leader, see DeucalionNoQuorum. Otherwise the log of the leader explains why it could not start evaluating rules.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrulesnotevaluated
+  # Sum over the nodes to keep the alert pending across a failover.
+  - alert: DeucalionRulesFailing
+    expr: |
+      sum by (job, rule_group) (
+        increase(prometheus_rule_evaluation_failures_total[5m]) and on (job, instance) deucalion_raft_voters
+        unless on (job, instance) max_over_time(deucalion_island[10m]) == 1
+      ) > 0
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Rules of the group {{ $labels.rule_group }} are failing in cluster {{ $labels.job }}.'
+      description: 'A failing rule sends no alerts and records no series. The Rules page and the log of the leader show the rule and its error.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrulesfailing
+  - alert: DeucalionNotificationsNotDelivered
+    expr: sum by (job) (rate(prometheus_notifications_dropped_total[5m]) and on (job, instance) deucalion_raft_voters) > 0 unless sum by (job) (rate(prometheus_notifications_sent_total[5m]) and on (job, instance) deucalion_raft_voters) > 0
+    for: 6m
+    labels:
+      severity: critical
+    annotations:
+      summary: 'Cluster {{ $labels.job }} cannot deliver alerts to any Alertmanager.'
+      description: 'Alerts are firing, but nobody is notified, because every node fails to send them. The log of the leader has the error. Check the Alertmanagers, the network and the alerting section of the configuration.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnotificationsnotdelivered
+  - alert: DeucalionNoAlertmanager
+    expr: max by (job) (deucalion_notifications_no_alertmanager) == 1
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Cluster {{ $labels.job }} has alerting rules, but no Alertmanager.'
+      description: 'No node has discovered an Alertmanager, so nobody is notified when an alert fires. Add one to the alerting section of the configuration, or check the service discovery and the relabeling in that section.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoalertmanager
+
+- name: deucalion-integrity
+  rules:
+  # DeucalionNoQuorum pages if a majority is affected.
+  - alert: DeucalionStateMachineFailed
+    expr: deucalion_fsm_failed == 1
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The state machine of {{ $labels.instance }} has stopped.'
+      description: 'A log entry violated an invariant; the log of the node identifies it. The node has left Raft and no longer serves requests. If a quorum of the others is intact, move its data directory aside, keep it for a bug report, and let the node fetch its state from them.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionstatemachinefailed
+  - alert: DeucalionDigestMismatch
+    expr: max by (job) (deucalion_cluster_digest_mismatch) > 0
+    labels:
+      severity: critical
+    annotations:
+      summary: 'The nodes of cluster {{ $labels.job }} hold different data at the same log index, or a node cannot read its data.'
+      description: 'This indicates faulty hardware or a bug. /api/v1/cluster and "deucalion digest" identify the node. Remove it from the load balancer. If a quorum of the others agrees, move its data directory aside, keep it for a bug report, and let the node fetch its state from them. Otherwise leave all directories in place, and report the problem.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondigestmismatch
+  - alert: DeucalionBlockDamaged
+    expr: deucalion_storage_damaged == 1
+    labels:
+      severity: warning
+    annotations:
+      summary: 'A block on the disk of {{ $labels.instance }} is corrupt.'
+      description: 'Reads of the block fail instead of returning wrong results. The log of the node names the file. Once all other nodes are healthy, the node exits so that its supervisor restarts it, and repairs the block from its peers, so fix any other unhealthy node first. On a single node, "deucalion recover" salvages the other samples, and a backup restores the lost ones. Check the disk, because it has altered or lost data.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionblockdamaged
+  - alert: DeucalionBlocksUnreadable
+    expr: increase(deucalion_storage_scrub_failures_total[3h]) > 0
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Node {{ $labels.instance }} cannot read all of its blocks.'
+      description: 'The blocks could not be verified. Common causes are too many open files, changed permissions and a failing disk. The log of the node gives the file, the error and the remedy. Nothing is moved or deleted.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionblocksunreadable
+  # The hold is longer than the range, because an election can fail one attempt.
+  - alert: DeucalionIslandMergeFailing
+    expr: increase(deucalion_island_failures_total[5m]) > 0
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Node {{ $labels.instance }} cannot store or merge the samples of island mode.'
+      description: 'The samples of an outage are not replicated, and queries of that time may be incomplete. The log of the node has the error. Do not wipe or remove a former island, because it may have the only copy.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionislandmergefailing
+
+- name: deucalion-writes
+  rules:
+  # Other alerts cover a missing leader, a full disk and a node that is not ready.
+  - alert: DeucalionProposalsFailing
+    expr: |
+      (
+        sum by (job, instance) (rate(deucalion_cluster_proposals_total{result!~"ok|no_leader|disk_full"}[5m])) / sum by (job, instance) (rate(deucalion_cluster_proposals_total[5m])) > 0.01
+        or sum by (job, instance) (rate(deucalion_storage_freeze_stall_seconds_total[5m])) > 0.1
+      )
+      unless on (job, instance) avg_over_time(prometheus_ready[15m]) < 0.5
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Writes on {{ $labels.instance }} are failing or stalling.'
+      description: 'Writers get status 503 and retry, so nothing is lost until their queues overflow. Usually samples arrive faster than the cluster commits or flushes them. Check the log of the node, the latency of the disks and the CPU usage of the leader.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionproposalsfailing
+  - alert: DeucalionSamplesRefused
+    expr: sum by (job) (rate(deucalion_remote_write_refused_samples_total[10m])) / (sum by (job) (rate(deucalion_remote_write_refused_samples_total[10m])) + sum by (job) (rate(deucalion_remote_write_samples_total[10m]))) > 0.01
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Cluster {{ $labels.job }} is rejecting {{ $value | humanizePercentage }} of the incoming samples.'
+      description: 'The reason label of deucalion_remote_write_refused_samples_total gives the cause. duplicate: two writers send the same series with different values. out_of_order or too_old: samples arrive late; consider a larger out-of-order window. out_of_bounds: a writer has a wrong clock. invalid_*: an exporter is broken. The response to each write lists the first few affected series.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsamplesrefused
+
+- name: deucalion-memory
+  rules:
+  - alert: DeucalionSeriesNearLimit
+    expr: max by (job) (deucalion_fsm_series / deucalion_series_limit > 0.8 or deucalion_series_label_bytes / deucalion_series_label_bytes_limit > 0.8)
+    for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Cluster {{ $labels.job }} is at {{ $value | humanizePercentage }} of its series limit.'
+      description: 'At the limit, the job that has grown loses its new series. The TSDB status page and "series" in /api/v1/cluster show the largest metrics and labels, and the node that sets the limit. Remove the label at its source and delete the series, which frees capacity immediately. Alternatively, add memory to that node or raise --storage.max-series.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionseriesnearlimit
+  # An island also counts the series that do not fit into its local store.
+  - alert: DeucalionNewSeriesRefused
+    expr: |
+      sum by (job) (
+        increase(deucalion_remote_write_refused_samples_total{reason="too_many_series"}[5m]) > 0
+        or (increase(deucalion_appender_refused_samples_total{reason="too_many_series"}[5m]) > 0 unless on (job, instance) max_over_time(deucalion_island[10m]) == 1)
+      )
+    labels:
+      severity: critical
+    annotations:
+      summary: 'Cluster {{ $labels.job }} is rejecting new series.'
+      description: 'The cluster has reached the series limit of its smallest node. The job that has grown loses its new series, and its scrapes fail; series_offenders in /api/v1/cluster names it. If deucalion_series_memory_short is 1, all jobs are affected. The remedies are the same as for DeucalionSeriesNearLimit.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnewseriesrefused
+  # An island copies only scraped series, so the second line skips clusters that hardly scrape.
+  - alert: DeucalionIslandMemoryLow
+    expr: |
+      max by (job, instance) (deucalion_memory_used_bytes{consumer="series"} / deucalion_memory_allowance_bytes) > 0.4
+      and on (job) deucalion_memory_used_bytes{consumer="scrape_cache"} > ignoring (consumer) deucalion_memory_used_bytes{consumer="series"} / 50
+      unless on (job, instance) max_over_time(deucalion_island[10m]) == 1
+    for: 1h
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Node {{ $labels.instance }} may have too little memory for island mode.'
+      description: 'Its series use over 40% of the memory that they may have. Without a quorum, the node needs a second copy of each scraped series, so the scrapes of large targets fail on a node that is about half full. Add memory, or drop series.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionislandmemorylow
+  - alert: DeucalionWorkHeldBack
+    expr: sum by (job, kind) (increase(deucalion_work_held_back_total[10m])) > 0
+    labels:
+      severity: critical
+    annotations:
+      summary: 'Cluster {{ $labels.job }} has quarantined a {{ $labels.kind }} that was running when nodes crashed.'
+      description: '"deucalion quarantine ls" and the Cluster page identify it. Everything else continues. One node retries it after ten minutes or more, and may crash again. Remove the target, rule or query before then, and report the cause with the logs of the nodes. If the crashes had another cause, run "deucalion quarantine lift".'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionworkheldback
+
+- name: deucalion-storage
+  rules:
+  # One disk pages too, because all nodes store the same samples. A forecast needs three hours of
+  # history, and the last hour must confirm it.
+  - alert: DeucalionDiskLow
+    expr: |
+      deucalion_storage_disk_low > 0
+      or (
+        predict_linear(deucalion_storage_free_bytes[6h], 4 * 3600) < 0 and predict_linear(deucalion_storage_free_bytes[1h], 4 * 3600) < 0
+        and last_over_time(deucalion_storage_free_bytes[3h] offset 3h) and deucalion_storage_free_bytes > 0
+      )
+    keep_firing_for: 15m # outlast the alerts that it inhibits
+    labels:
+      severity: critical
+    annotations:
+      summary: 'The disk of {{ $labels.instance }} is nearly full, or will be within four hours.'
+      description: 'Below --storage.min-free, this node leaves the work to the others if a quorum of them has space. Otherwise new samples are rejected, while queries keep working and alerting continues in island mode. Writes resume automatically. deucalion_disk_usage_bytes shows what occupies the disk, and the runbook says how to free each kind. Enlarge the disk, delete unneeded user snapshots and old Prometheus files, or shorten the retention and call clean_tombstones. Never delete files from raft/, snapshots-raft/ or live/ unless the runbook names them.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondisklow
+  # Four days cover a long weekend. Writes stop at --storage.min-free, by default 1 GiB at most.
+  - alert: DeucalionDiskFullSoon
+    expr: |
+      predict_linear(deucalion_storage_free_bytes[1d], 4 * 86400) < clamp_max(deucalion_storage_free_bytes / 2, 2 ^ 30)
+      and last_over_time(deucalion_storage_free_bytes[1d] offset 6h)
+    for: 1h
+    keep_firing_for: 1h
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The disk of {{ $labels.instance }} will be full within four days.'
+      description: 'All nodes store the same samples, so the other disks may follow. deucalion_disk_usage_bytes shows what is growing. Enlarge the disk, set a size-based retention, or shorten the retention, which frees space after the undo window or a call of clean_tombstones. No retention frees user snapshots, old Prometheus files or before-recovery-* directories; delete those that you no longer need.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondiskfullsoon
+  - alert: DeucalionRetentionHidesSamples
+    # The count is NaN while it is unknown, which must alert too.
+    expr: max by (job) (deucalion_retention_hidden_removal_timestamp_seconds) and max by (job) (deucalion_retention_hidden_samples) != 0
+    for: 2m
+    labels:
+      severity: critical
+    annotations:
+      summary: 'A change of the retention hides samples in cluster {{ $labels.job }}. They are removed from {{ $value | humanizeTimestamp }}.'
+      description: '"deucalion retention show" lists the change and the samples. If the change is a mistake, revert it on all nodes before that time, and the samples return.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionretentionhidessamples
+  - alert: DeucalionFlushFailing
+    expr: increase(deucalion_storage_flush_failures_total[15m]) > 0 or increase(deucalion_storage_merge_failures_total[15m]) > 0
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Node {{ $labels.instance }} cannot write blocks.'
+      description: 'The usual cause is a full disk; the log of the node has the error. The node keeps retrying, its memory usage grows, and writes stall once too many memtables are frozen. On a disk I/O error the process exits instead; see DeucalionRestarting.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionflushfailing
+  - alert: DeucalionSnapshotFailing
+    expr: sum by (job, instance) (increase(deucalion_raft_snapshots_total{result="error"}[15m])) > 0 or sum by (job, instance) (increase(deucalion_fsm_snapshot_failures_total[15m])) > 0
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Raft snapshots are failing on {{ $labels.instance }}.'
+      description: 'The Raft log cannot be truncated, and grows until the disk is full. The log of the node has the error. The usual causes are a full disk, a file system without hard links, and snapshots-raft/ being on a different file system than live/.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsnapshotfailing
+
+- name: deucalion-history
+  rules:
+  # Every node exports the stall, also while the leader has no bucket and attempts no upload. Samples
+  # that are still inside the out-of-order window are not due, so a long window is not a stall.
+  - alert: DeucalionHistoryNotShipped
+    expr: (deucalion_retention_upload_stall_seconds > 15 * 60 or increase(deucalion_ship_failures_total[1h]) > 10) unless deucalion_raft_is_leader == 0
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Uploads from {{ $labels.instance }} to object storage are stalled or failing.'
+      description: 'Retention keeps samples until they are uploaded, so the disks fill up; DeucalionHistoryDropPending fires before they are dropped anyway. The TSDB status page and the log of the leader give the cause, such as no access to the bucket, a leader without --objstore.config-file, missing external_labels or a missing block.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorynotshipped
+  - alert: DeucalionHistoryDropPending
+    expr: max by (job) (deucalion_retention_upload_stall_seconds / deucalion_retention_upload_stall_limit_seconds) > 0.5 or max by (job) (deucalion_retention_size_waiting_for_upload) == 1
+    for: 10m
+    labels:
+      severity: critical
+    annotations:
+      summary: 'Cluster {{ $labels.job }} may soon drop samples that are not in object storage.'
+      description: 'Either uploads have stalled for more than half of deucalion_retention_upload_stall_limit_seconds, or the retention size is exceeded by samples that are not uploaded. The retention size drops them after one hour of stalled uploads, or as soon as a majority of the nodes is low on disk space. Restore the uploads (see DeucalionHistoryNotShipped), or raise the retention on a majority of the nodes. The retention size must also hold the out-of-order window.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorydroppending
+  - alert: DeucalionHistoryLost
+    expr: increase(deucalion_ship_lost_seconds_total[6h]) > 0
+    labels:
+      severity: critical
+    annotations:
+      summary: 'Cluster {{ $labels.job }} dropped about {{ $value | humanizeDuration }} of samples that were never uploaded to object storage.'
+      description: 'The log of {{ $labels.instance }} gives the time range and the limit that forced the drop. Only a backup can restore the samples. The loss continues until uploads work again or the retention is raised.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorylost
+  # All nodes report this gauge. Use the leader's value to alert once per cluster.
+  - alert: DeucalionHistoryBlocksMissing
+    expr: deucalion_ship_missing_blocks > 0 and on (job, instance) deucalion_raft_is_leader == 1
+    for: 15m
+    labels:
+      severity: critical
+    annotations:
+      summary: '{{ $value }} blocks of cluster {{ $labels.job }} in object storage are incomplete, corrupt or excluded from queries.'
+      description: 'Queries of their time ranges fail or carry a warning. `deucalion bucket ls` lists the blocks. If something else is deleting objects, such as a lifecycle rule or Thanos Compact, stop it first. Then restore the objects from a version or a copy of the bucket.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryblocksmissing
+  - alert: DeucalionHistoryForeignChanges
+    expr: increase(deucalion_ship_foreign_changes_total[1h]) > 0
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Another program is modifying the blocks of cluster {{ $labels.job }} in object storage.'
+      description: 'This is usually Thanos Compact. Stop it, or exclude the external labels of this cluster with its --selector.relabel-config. The leader has removed the deletion marks, and its log lists the blocks.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryforeignchanges
+
+- name: deucalion-backups
+  rules:
+  - alert: DeucalionBackupOverdue
+    # The second condition gives a new schedule the time for its first backup.
+    expr: |
+      time() - max by (job) (deucalion_backup_last_success_timestamp_seconds) > 1.5 * max by (job) (deucalion_backup_interval_seconds > 0)
+      and time() - min by (job) (deucalion_backup_scheduled_since_timestamp_seconds > 0) > 1.5 * max by (job) (deucalion_backup_interval_seconds)
+    for: 30m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Cluster {{ $labels.job }} has no recent backup.'
+      description: 'No backup has been verified for one and a half times --backup.interval. Read the log of deucalion-backup.service on the nodes, or that of the CronJob. If the backups were stopped on purpose, remove the flag from all nodes.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionbackupoverdue
+
+- name: deucalion-configuration
+  rules:
+  - alert: DeucalionConfigurationDiffers
+    expr: |
+      count by (job) (count by (job, hash) (deucalion_config_hash_info)) > 1
+      or count by (job) (count by (job, hash) (deucalion_web_roles_hash_info)) > 1
+      or max by (job, instance) (deucalion_cluster_setting_differs) == 1
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The nodes of cluster {{ $labels.job }} have different configurations, roles or cluster-wide settings.'
+      description: 'Results and permissions can depend on which node does the work. "deucalion peers" and the Cluster page show the differences. Give all nodes the same files and flags, and the same environment variables in external_labels, then reload or restart them.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionconfigurationdiffers
+  # This alert fires before DeucalionNodeDegraded, which it inhibits.
+  - alert: DeucalionConfigurationReloadFailed
+    expr: (prometheus_config_last_reload_successful == 0 or deucalion_web_roles_last_reload_successful == 0) and on (job, instance) deucalion_raft_voters
+    for: 3m
+    keep_firing_for: 3m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The last reload of the configuration or the roles failed on {{ $labels.instance }}.'
+      description: 'The log of the node has the error. The previous configuration stays in effect. Fix the file, then send SIGHUP, or POST /-/reload if --web.enable-lifecycle is set.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionconfigurationreloadfailed
+  # A certificate that lives for less than 120 days is probably renewed by a program, which does so
+  # before the last quarter of its lifetime.
+  - alert: DeucalionCertificateExpiresSoon
+    expr: deucalion_tls_certificate_expiry_timestamp_seconds - time() < clamp_max(deucalion_tls_certificate_lifetime_seconds / 4, 30 * 86400)
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The {{ $labels.certificate }} certificate of the {{ $labels.port }} port of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.'
+      description: 'Once it has expired, clients or other nodes cannot connect. Run "deucalion init" in the cluster directory and copy the changed directories, or renew the certificate with your own CA. The node needs no restart.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalioncertificateexpiressoon
+  - alert: DeucalionMigrationIncomplete
+    expr: sum by (job, instance) (deucalion_adopt_incomplete_blocks) > 0
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The cluster lacks samples of {{ $value }} Prometheus blocks in the data directory of {{ $labels.instance }}.'
+      description: 'Queries of that time are incomplete, and carry a warning. Keep the old files. The migration is still running, a block has failed, or the retention is shorter than that of Prometheus. The log of the node has the cause and the remedy.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionmigrationincomplete
+
+- name: deucalion-remote-write
+  rules:
+  # A crashed leader's series ends before that of its successor begins.
+  - alert: DeucalionRemoteWriteBehind
+    expr: max by (job, remote_name) (last_over_time(deucalion_remote_storage_delay_seconds[2m])) > 300
+    for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The remote-write endpoint {{ $labels.remote_name }} of cluster {{ $labels.job }} is {{ $value | humanizeDuration }} behind.'
+      description: 'The endpoint is down or too slow. The Raft log keeps two hours of samples for it, unless the disk space or --raft.unshipped-log-size allows less. Check the log of the leader, and max_shards.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritebehind
+  # A new leader can lose samples before its counters are first scraped, which increase() misses.
+  - alert: DeucalionRemoteWriteLosing
+    expr: |
+      group by (job, remote_name) (
+        (deucalion_remote_storage_skipped_entries_total > 0 unless deucalion_remote_storage_skipped_entries_total == last_over_time(deucalion_remote_storage_skipped_entries_total[1d] offset 15m))
+        or (deucalion_remote_storage_lost_samples_total > 0 unless deucalion_remote_storage_lost_samples_total == last_over_time(deucalion_remote_storage_lost_samples_total[1d] offset 15m))
+        or (deucalion_remote_storage_dropped_samples_total > 0 unless deucalion_remote_storage_dropped_samples_total == last_over_time(deucalion_remote_storage_dropped_samples_total[1d] offset 15m))
+      )
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The remote-write endpoint {{ $labels.remote_name }} of cluster {{ $labels.job }} has permanently missed samples.'
+      description: 'The endpoint rejected samples, it fell further behind than the Raft log that is retained for it, or the series limit needed the room of ended series. The log of the leader has the cause.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritelosing

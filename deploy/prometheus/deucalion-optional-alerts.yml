@@ -1,0 +1,341 @@
+# Copyright The Deucalion Authors
+# SPDX-License-Identifier: Apache-2.0
+
+# Additions to deucalion-alerts.yml. They give more detail or an earlier notice, so one fault can
+# send several notifications. Load them in a Prometheus outside the cluster, because a node that is
+# cut off takes its own state for that of the cluster.
+groups:
+- name: deucalion-optional
+  rules:
+  - alert: DeucalionNoLeader
+    expr: sum by (job) (deucalion_raft_is_leader) == 0 unless on (job) deucalion_raft_has_leader == 1
+    for: 30s
+    keep_firing_for: 2m # if the last node fails too, keep firing until DeucalionAllNodesDown does
+    labels:
+      severity: critical
+    annotations:
+      summary: 'Cluster {{ $labels.job }} has no leader.'
+      description: 'Writes and linearizable reads fail. Check which nodes are running and whether they can reach each other on the cluster port (deucalion_raft_voters_heard, the logs). Start the nodes that are down; a quorum of the voters is enough. Force a recovery only if the quorum is permanently lost.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnoleader
+  # DeucalionNoLeader covers a cluster without a leader.
+  - alert: DeucalionNotCommitting
+    expr: min by (job) (deucalion_cluster_progress_age_seconds) > 20 and sum by (job) (deucalion_raft_is_leader) > 0
+    for: 30s
+    keep_firing_for: 2m # each new leader commits a few entries before it stalls too
+    labels:
+      severity: critical
+    annotations:
+      summary: 'Cluster {{ $labels.job }} has a leader, but commits nothing.'
+      description: 'No sample is stored, and writes and default reads fail. /-/ready on each node names the cause. Check for hung disks, and for a network between the nodes that drops large packets (MTU).'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnotcommitting
+  - alert: DeucalionNoFailureTolerance
+    expr: max by (job) (deucalion_raft_failure_tolerance) == 0 and max by (job) (deucalion_raft_voters_heard) < max by (job) (deucalion_raft_voters)
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'One more failure will stop all writes to cluster {{ $labels.job }}.'
+      description: 'Some voters are unreachable, and the rest are at most a bare quorum. A node that was stopped on purpose counts as a voter until it is removed. "deucalion peers" lists the missing voters. Start them or, if they are permanently gone, remove each with "deucalion remove-peer --id=ID".'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnofailuretolerance
+  - alert: DeucalionNodeStale
+    expr: deucalion_cluster_staleness_seconds > 30
+    for: 2m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Node {{ $labels.instance }} may be {{ $value | humanizeDuration }} behind the leader.'
+      description: 'The node rejects bounded reads with status 503. If its commit index is above its applied index, the node or its disk is too slow. Otherwise it cannot reach the leader.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnodestale
+  - alert: DeucalionClockOff
+    expr: abs(deucalion_cluster_clock_offset_seconds) > 10
+    for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}.'
+      description: 'The offset is relative to the clocks of the other nodes. The node is not ready, gives up leadership if another node can lead, leaves all but its localhost targets to the other nodes, and returns status 503 for samples whose validity depends on which clock is right. Correct the clock and make sure that NTP is running. The node resumes automatically.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionclockoff
+  # A node that is cut off pauses rules too, which is harmless while a leader evaluates all of them.
+  - alert: DeucalionRulesHeld
+    expr: max by (job) (deucalion_rules_held) > 0 unless on (job) (deucalion_rules_evaluating == 1 unless deucalion_island == 1 unless deucalion_rules_held > 0)
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Cluster {{ $labels.job }} has paused {{ $value }} rules on pushed series.'
+      description: 'Series from remote write and OTLP get no samples during an outage, so rules that need them are not evaluated. Their alerts are not sent and expire in Alertmanager, and their records have a gap. Restore the quorum or free disk space. The rules resume 30 seconds later.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrulesheld
+  - alert: DeucalionRuleTakeoverFailing
+    expr: increase(deucalion_rules_takeover_failures_total[30m]) > 0
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Node {{ $labels.instance }} could not restore the rule state of the previous leader.'
+      description: 'Pending alerts start over, and firing alerts may resolve and fire again. The log of the node lists the affected rules and the error.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionruletakeoverfailing
+  - alert: DeucalionStoredRulesFailing
+    expr: deucalion_rules_stored_groups_failed > 0
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Node {{ $labels.instance }} cannot load {{ $value }} stored rule groups.'
+      description: 'These groups of the rules API are not evaluated while this node is the leader. The log of the node names them and the reason.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionstoredrulesfailing
+  # Only the leader exports the notification counters, so sum over the nodes to keep the alert
+  # pending across a failover. The hold is longer than the range, so one dropped batch does not fire.
+  - alert: DeucalionNotificationsFailing
+    expr: sum by (job, alertmanager) (rate(prometheus_notifications_dropped_total[5m]) and on (job, instance) deucalion_raft_voters) > 0
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Cluster {{ $labels.job }} is dropping alerts for Alertmanager {{ $labels.alertmanager }}.'
+      description: 'No node can deliver to this Alertmanager, or its queue overflows. The log of the leader has the error. Check that the Alertmanager is running and accepts the credentials of the nodes.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnotificationsfailing
+  # The gauge includes a running check, so the hold is longer than the time limit of a check.
+  - alert: DeucalionDigestIncomplete
+    expr: max by (job) (deucalion_cluster_digest_unfinished_checks) >= 3
+    for: 20m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The last {{ $value }} consistency checks of cluster {{ $labels.job }} did not finish.'
+      description: 'A difference between the nodes could go unnoticed. A member is down or too slow to hash its data within 15 minutes, or the leader keeps changing. The log of the leader names the member.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliondigestincomplete
+  - alert: DeucalionStateHealed
+    expr: sum by (job, instance, what) (deucalion_cluster_heals_total) > 0 and on (job, instance) time() - process_start_time_seconds < 24 * 3600
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Node {{ $labels.instance }} found corrupt Raft state ({{ $labels.what }}) at its last start.'
+      description: 'The node moved the corrupt files aside. It restores them from its peers or, for a snapshot, from the previous snapshot and the log. /-/ready and deucalion_cluster_recovering show when it is done. No data is lost, but check the disk, because it has altered or lost data. The log of the node gives the file and its new location. The corrupt files are deleted one undo window after the repair.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionstatehealed
+  - alert: DeucalionWritesNearLimit
+    expr: deucalion_cluster_proposal_inflight_bytes / deucalion_cluster_proposal_inflight_limit_bytes > 0.8
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'In-flight writes on {{ $labels.instance }} are at {{ $value | humanizePercentage }} of the limit.'
+      description: 'Above the limit, writers get status 503. Writes arrive faster than the cluster commits them. Check the log write latency on a majority of the nodes, the CPU usage of the leader, and the number of frozen memtables.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionwritesnearlimit
+  - alert: DeucalionLogWriteSlow
+    expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(deucalion_raft_log_write_duration_seconds_bucket[5m]))) > 0.5
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The 99th percentile of the Raft log write latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}.'
+      description: 'The disk is slow to fsync, for example because of another process, a failing device or exhausted burst credits. If this affects the leader or a majority of the nodes, it delays every write.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionlogwriteslow
+  - alert: DeucalionNewestSampleOff
+    expr: abs(deucalion_fsm_max_time_seconds - time()) > 900 and on (job, instance) sum by (job, instance) (rate(deucalion_fsm_entries_applied_total{kind="append"}[5m])) > 0
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The newest sample on {{ $labels.instance }} is {{ $value | humanizeDuration }} away from the current time, although samples are arriving.'
+      description: 'The newest timestamp determines which samples are too old. If it is in the future, a writer or this Prometheus has a wrong clock, and valid samples may be rejected. If it is in the past, only old data is being written, by a backfill or by senders with a backlog.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionnewestsampleoff
+  # This alert resolves when the cluster forgets a decommissioned replica: after an hour, or after
+  # the out-of-order window if that is longer.
+  - alert: DeucalionReplicaSilent
+    expr: time() - max by (job, sender) (deucalion_replica_newest_sample_timestamp_seconds) > 300 and on (job) time() - max by (job) (deucalion_replica_newest_sample_timestamp_seconds) < 300
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Replica {{ $labels.sender }} has sent nothing to cluster {{ $labels.job }} for {{ $value | humanizeDuration }}.'
+      description: 'Another replica is still sending, so the series that both have continue without a gap, but they will stop if that replica fails too. Check that the silent replica is running, and check its log for remote_write errors. If it was decommissioned, this alert resolves by itself.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionreplicasilent
+  - alert: DeucalionScrapesOutOfMemory
+    expr: increase(deucalion_scrape_given_up_total[5m]) > 0
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Scrapes on {{ $labels.instance }} are failing for lack of memory.'
+      description: 'The Targets page shows which targets are affected, and why. Make them expose fewer series, split them, or add memory.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionscrapesoutofmemory
+  - alert: DeucalionWritesThrottled
+    expr: sum by (job, reason) (increase(deucalion_cluster_throttled_proposals_total[5m])) > 0
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Cluster {{ $labels.job }} is throttling remote write ({{ $labels.reason }}).'
+      description: 'Samples arrive faster than they are flushed, so senders get status 503 and fall behind. This is expected while a sender delivers a backlog. Otherwise add memory or use faster disks.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionwritesthrottled
+  - alert: DeucalionReadsRefused
+    expr: sum by (job, reason) (increase(deucalion_reads_ended_total{reason=~"too_large|busy|memory"}[10m])) > 10
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Cluster {{ $labels.job }} is rejecting queries for lack of memory ({{ $labels.reason }}).'
+      description: 'too_large: a single query needs more memory than a node has; select fewer series, a shorter range or a longer step. busy or memory: too many queries run concurrently; add memory, or use recording rules for frequent dashboard queries.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionreadsrefused
+  - alert: DeucalionRetentionSizeExceeded
+    expr: deucalion_storage_blocks_bytes / (deucalion_cluster_retention_limit_bytes > 0) > 1.2
+    for: 1h
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The blocks of {{ $labels.instance }} take up {{ $value | humanizePercentage }} of its retention size.'
+      description: 'Old samples are dropped only when a majority of the nodes exceeds the limit. This node either has a lower limit than the others, or needs more space for the same samples, usually because the old files of a migrated Prometheus prevent compaction, or because compaction is failing (deucalion_storage_merge_failures_total, deucalion_storage_disk_low). If all nodes exceed the limit, the oldest samples are waiting to be uploaded; see DeucalionHistoryDropPending.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionretentionsizeexceeded
+  - alert: DeucalionMemtablesWaiting
+    expr: deucalion_storage_frozen_memtables > deucalion_storage_frozen_memtables_limit / 2
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: '{{ $value }} memtables of {{ $labels.instance }} are waiting to be flushed.'
+      description: 'Writes stall when the limit is reached. The disk is too slow for the write load, or flushes are failing (see DeucalionFlushFailing).'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionmemtableswaiting
+  - alert: DeucalionWritesStalled
+    expr: rate(deucalion_storage_freeze_stall_seconds_total[5m]) > 0.1
+    for: 5m
+    labels:
+      severity: critical
+    annotations:
+      summary: 'Writes on {{ $labels.instance }} spend {{ $value | humanizePercentage }} of the time waiting for flushes.'
+      description: 'All memtables are full and waiting to be flushed. Reduce the write load, use a faster disk, or check for failing flushes. A stalled follower falls behind, and a stalled leader slows down every write.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionwritesstalled
+  - alert: DeucalionSnapshotTooOld
+    expr: deucalion_raft_snapshot_age_seconds > 4 * 3600 and deucalion_raft_last_log_index - deucalion_raft_snapshot_index > 10000
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The newest snapshot of {{ $labels.instance }} is {{ $value | humanizeDuration }} old, and many entries have been logged since.'
+      description: 'After a crash, the node replays every entry since the snapshot, so restarts are slow and the log keeps growing. Check for failing snapshots and for flushes that are not keeping up.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsnapshottooold
+  - alert: DeucalionRaftLogLarge
+    expr: deucalion_raft_log_size_bytes > 4 * 2 ^ 30
+    for: 30m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The Raft log of {{ $labels.instance }} takes up {{ $value | humanize1024 }}B.'
+      description: 'The log is not being truncated. Check whether the snapshots of the node succeed. A restart replays all entries after the newest snapshot.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionraftloglarge
+  - alert: DeucalionHistoryUnreadable
+    expr: increase(deucalion_history_fetch_failures_total[5m]) > 0
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Queries on {{ $labels.instance }} cannot read from object storage.'
+      description: 'Queries for old data fail with status 503 or 422, while queries for local data still work. The error and the log of the node give the cause, such as an unreachable bucket, expired credentials or a missing object. Queries recover automatically once it is fixed.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryunreadable
+  - alert: DeucalionHistoryAwaitsAdoption
+    expr: deucalion_ship_blocks_awaiting_adoption > 0 and on (job, instance) deucalion_raft_is_leader == 1
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Cluster {{ $labels.job }} cannot apply deletes or retention to {{ $value }} blocks until they are adopted.'
+      description: 'The samples are hidden from queries, but stay in object storage because this cluster did not write the blocks. If no other server needs them, run `deucalion bucket adopt`.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistoryawaitsadoption
+  # A disk rollback fences the cluster for one hour, which must not trigger this alert.
+  - alert: DeucalionHistorySecondWriter
+    expr: deucalion_ship_fenced == 1 and on (job, instance) deucalion_raft_is_leader == 1
+    for: 75m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'A clone of cluster {{ $labels.job }} is writing to the same bucket.'
+      description: 'A clone of the disks is running with the same external labels. Both copies upload blocks, but neither compacts or deletes any. Stop the clone, or change its external labels.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorysecondwriter
+  - alert: DeucalionHistoryCacheFailing
+    expr: increase(deucalion_history_cache_failures_total[15m]) > 0
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Node {{ $labels.instance }} cannot write to its object storage cache.'
+      description: 'Queries succeed, but they fetch the same data repeatedly, which is slow and increases request costs. Check the free disk space and the ownership of objstore-cache/ in the data directory. The log of the node has the error.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionhistorycachefailing
+  - alert: DeucalionCatchUpStuck
+    expr: deucalion_raft_catchup_active > 0 and increase(deucalion_raft_catchup_fetched_bytes_total[10m]) == 0
+    for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The snapshot catch-up of {{ $labels.instance }} is making no progress.'
+      description: 'The node is too far behind to replay the log, and needs a snapshot from the leader. Check for a firewall between the cluster ports, frequent leader changes, and a full disk on the node.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalioncatchupstuck
+  - alert: DeucalionCatchUpFailing
+    expr: increase(deucalion_raft_catchup_failures_total[30m]) > 5
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The snapshot catch-up of {{ $labels.instance }} keeps failing.'
+      description: 'The log of the node has the error. The data fetched so far is kept, so the catch-up resumes where it stopped once the cause is fixed.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalioncatchupfailing
+  - alert: DeucalionRecovering
+    expr: deucalion_cluster_recovering == 1
+    for: 1h
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Node {{ $labels.instance }} has been recovering for an hour.'
+      description: 'The node lost its log or its vote, or was started with an empty directory, and cannot vote until it has caught up. Check whether deucalion_raft_catchup_fetched_bytes_total is increasing. If not, see DeucalionCatchUpStuck.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrecovering
+  - alert: DeucalionSettingDiffers
+    expr: deucalion_cluster_setting_differs == 1
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The {{ $labels.setting }} setting of {{ $labels.instance }} differs from the value that its cluster uses.'
+      description: 'Cluster-wide settings follow a majority of the voters, so this value has no effect now, but it takes effect once a majority has it. settings_differences in /api/v1/cluster and the log of the node show both values. Give all nodes the same value, then reload or restart them.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionsettingdiffers
+  - alert: DeucalionRolesDiffer
+    expr: count by (job) (count by (job, hash) (deucalion_web_roles_hash_info)) > 1
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'The nodes of cluster {{ $labels.job }} enforce different roles.'
+      description: 'The permissions of a client depend on the node that it reaches, and a node without a roles file allows everything. roles_hash in /api/v1/cluster shows the roles of each node. Give all nodes the same --web.roles.file.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrolesdiffer
+  - alert: DeucalionRolesReloadFailed
+    expr: deucalion_web_roles_last_reload_successful == 0
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: '{{ $labels.instance }} cannot load its roles file.'
+      description: 'The previous roles stay in effect, including those that the new file revokes, and the node would fail to restart. The log of the node has the error. Fix the file named by --web.roles.file.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionrolesreloadfailed
+  - alert: DeucalionImportWaiting
+    expr: deucalion_raft_import_waiting == 1
+    for: 5m
+    labels:
+      severity: critical
+    annotations:
+      summary: 'Node {{ $labels.instance }} cannot apply the log because it lacks the blocks of an import.'
+      description: 'The node fetches the blocks as soon as it can reach a peer that has them. Start the nodes that are down. The log of the node identifies the import.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionimportwaiting
+  - alert: DeucalionRemoteWriteFailing
+    expr: max by (job, remote_name) (deucalion_remote_storage_failing) == 1
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Cluster {{ $labels.job }} cannot send to the remote-write endpoint {{ $labels.remote_name }}.'
+      description: 'The requests of the leader fail, and no other node can take over. The Raft log keeps the backlog, by default for at least two hours. The log of the leader has the error.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritefailing
+  # A new leader can drop samples before its counter is first scraped. increase() misses those, so
+  # the second operand matches a counter that is new and already above zero.
+  - alert: DeucalionRemoteWriteDropping
+    expr: group by (job, remote_name) (increase(deucalion_remote_storage_dropped_samples_total[15m]) > 0 or (deucalion_remote_storage_dropped_samples_total > 0 unless last_over_time(deucalion_remote_storage_dropped_samples_total[5m] offset 15m)))
+    labels:
+      severity: warning
+    annotations:
+      summary: 'Cluster {{ $labels.job }} has dropped samples for the remote-write endpoint {{ $labels.remote_name }}.'
+      description: 'The endpoint rejected the samples, and no other node was found that could send them. They are not sent again. The log of the leader has the response. Check the credentials, the client certificates, the URL and the limits of the endpoint.'
+      runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionremotewritedropping
