@@ -42,8 +42,7 @@ func newOnCallPager() *onCallPager {
 	return &onCallPager{received: map[onCallAlert][]fleetNotification{}}
 }
 
-// Send implements rules.Sender.
-func (p *onCallPager) Send(alerts ...*notifier.Alert) {
+func (p *onCallPager) receive(alerts []*notifier.Alert) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, a := range alerts {
@@ -57,7 +56,7 @@ func (p *onCallPager) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 	if err := json.NewDecoder(r.Body).Decode(&alerts); err != nil {
 		return // The sender has disconnected.
 	}
-	p.Send(alerts...)
+	p.receive(alerts)
 }
 
 // onCallPages holds the periods from each page to the notification that resolves it.
@@ -130,7 +129,7 @@ func (d *pageDifferences) addDelay(due time.Time, alert onCallAlert, got []perio
 		d.add(due, alert, pageMissing, "page missing")
 		return
 	}
-	delay := got[0].from.Sub(due).Truncate(100 * time.Millisecond) // Only the cluster notifies over the network.
+	delay := got[0].from.Sub(due).Truncate(100 * time.Millisecond) // Ignores the latency of the network.
 	if delay > pageTolerance {
 		d.add(due, alert, pageLate, "page %s late", delay)
 	}

@@ -8,6 +8,7 @@ package simulation_test
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
@@ -23,6 +24,7 @@ import (
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/discovery"
 	"github.com/prometheus/prometheus/discovery/targetgroup"
+	"github.com/prometheus/prometheus/notifier"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/scrape"
@@ -46,6 +48,8 @@ type stockServer struct {
 	pager  *onCallPager
 	db     *tsdb.DB
 	writes http.Handler
+	// latency is the time to reach the pager. It decides which replica wins if the two disagree.
+	latency time.Duration
 
 	running  atomic.Bool
 	scrapes  *scrape.Manager
@@ -54,13 +58,14 @@ type stockServer struct {
 	managers sync.WaitGroup
 }
 
-func startStockServer(w *world, ip string, pager *onCallPager) *stockServer {
+func startStockServer(w *world, number int, pager *onCallPager) *stockServer {
+	ip := fmt.Sprintf("10.0.8.%d", number)
 	options := tsdb.DefaultOptions()
 	options.WALSegmentSize = -1
 	db, err := tsdb.Open(filepath.Join(w.dir, ip), nil, nil, options, nil)
 	require.NoError(w, err)
 	s := &stockServer{
-		w: w, host: w.net.Host(ip, ip), pager: pager, db: db,
+		w: w, host: w.net.Host(ip, ip), pager: pager, db: db, latency: upTo(w.rng(23, number), time.Millisecond),
 		writes: remote.NewWriteHandler(w.logger, nil, db, remoteapi.MessageTypes{remoteapi.WriteV1MessageType}, false, false),
 	}
 	s.start()
@@ -76,7 +81,7 @@ func (s *stockServer) start() {
 	s.scrapes, s.targets = scrapes, make(chan map[string][]*targetgroup.Group)
 	s.rules = rules.NewManager(&rules.ManagerOptions{
 		AppendableV2: s.db, Queryable: s.db, QueryFunc: rules.EngineQueryFunc(newEngine(parser.NewParser(parser.Options{})), s.db),
-		ExternalURL: apiURL, NotifyFunc: rules.SendAlerts(s.pager, ""),
+		ExternalURL: apiURL, NotifyFunc: rules.SendAlerts(s, ""),
 		OutageTolerance: time.Hour, ForGracePeriod: 10 * time.Minute, ResendDelay: resendDelay,
 	})
 	s.managers.Go(func() { assert.NoError(s.w, s.scrapes.Run(s.targets)) })
@@ -120,4 +125,9 @@ func (s *stockServer) push(ctx context.Context, body []byte) int {
 	request.Header = pushHeader()
 	s.writes.ServeHTTP(response, request)
 	return response.Code
+}
+
+// Send implements rules.Sender.
+func (s *stockServer) Send(alerts ...*notifier.Alert) {
+	time.AfterFunc(s.latency, func() { s.pager.receive(alerts) })
 }

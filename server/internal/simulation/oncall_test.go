@@ -93,9 +93,9 @@ func runOnCall(w *world, events []onCallEvent, score *onCallScore) {
 	o.configure("app", "db", "probe")
 	w.startCluster()
 	defer w.stopAll()
-	o.reference = startStockServer(w, "10.0.8.1", newOnCallPager())
+	o.reference = startStockServer(w, 1, newOnCallPager())
 	pairPager := newOnCallPager()
-	o.pair = []*stockServer{startStockServer(w, "10.0.8.2", pairPager), startStockServer(w, "10.0.8.3", pairPager)}
+	o.pair = []*stockServer{startStockServer(w, 2, pairPager), startStockServer(w, 3, pairPager)}
 	for _, s := range o.stockServers() {
 		defer s.close()
 	}
