@@ -17,8 +17,10 @@ import (
 const (
 	// expiryTime is how long Alertmanager keeps an alert that is no longer sent to it.
 	expiryTime = 4 * resendDelay
-	// catchUpTime is how long after an outage the rules on pushed series may still be held.
-	catchUpTime = 2 * time.Minute
+	// catchUpTime is how long after an outage the rules on pushed series may take to run again.
+	catchUpTime = 30*time.Second + scrapeInterval
+	// unresolvedTime is how long after an outage an older alert is not resolved.
+	unresolvedTime = 2 * time.Minute
 )
 
 // page is a period in which Alertmanager has an alert as firing.
@@ -152,6 +154,10 @@ func (f *fleet) checkFiring(alert fleetAlert, c cause) {
 	due := c.from.Add(c.hold + c.delay)
 	if alert.Alertname == "Standing" && f.outage.excusesAlerts(e) {
 		due = f.outage.rejoined.Add(resolveTime) // The nodes that do not reach the target resolve it.
+	}
+	unsentFor := resendDelay + scrapeInterval + f.outage.rejoined.Sub(f.outage.from) + catchUpTime
+	if alert.Alertname == "Pushing" && !f.outage.keepsQuorum && unsentFor > expiryTime {
+		due = f.outage.rejoined.Add(catchUpTime) // A paused alert is not resent, so it may have expired.
 	}
 	must := period{latest(due, f.outage.from), slices.MinFunc([]time.Time{c.to, time.Now()}, time.Time.Compare)}
 	if !must.to.After(must.from) {

@@ -280,7 +280,7 @@ func TestAlertThatEndsWithoutQuorumIsResolvedLater(t *testing.T) {
 		require.Equal(x.w, []string{"Down main0"}, x.firing())
 		x.w.repair()
 		x.w.awaitHealthy()
-		time.Sleep(2 * scrapeInterval)
+		time.Sleep(unresolvedTime + 2*scrapeInterval)
 		require.Empty(x.w, x.firing())
 	})
 }

@@ -106,7 +106,7 @@ func runIslandAlert(w *world, fault func(s *injection, raise func())) {
 	w.repair()
 	w.awaitHealthy()
 	x.toggle()
-	time.Sleep(3 * stallInterval)
+	time.Sleep(unresolvedTime + 3*stallInterval)
 	up := 0.0
 	for key, row := range w.compareNodes() {
 		for _, s := range row {
