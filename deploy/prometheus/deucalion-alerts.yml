@@ -120,8 +120,11 @@ groups:
       summary: 'No node of cluster {{ $labels.job }} scrapes {{ $value }} of the discovered targets.'
       description: 'These targets have no samples, not even up, so alerts on them cannot fire. The usual cause is a scrape pool that fails to start on every node, for example because of a missing ca_file. Check the logs of the nodes.'
       runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucaliontargetsnotscraped
+  # A leader that cannot be scraped may well evaluate the rules.
   - alert: DeucalionRulesNotEvaluated
-    expr: sum by (job) (deucalion_rules_evaluating) == 0
+    expr: |
+      sum by (job) (deucalion_rules_evaluating) == 0
+      unless on (job) (deucalion_raft_has_leader == 1 unless on (job) deucalion_raft_is_leader == 1)
     for: 2m
     labels:
       severity: critical
