@@ -6,6 +6,7 @@ package island
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -99,6 +100,19 @@ func (r RulerView) ConfirmLeader(ctx context.Context) error {
 // MergePending reports whether a live node has samples of island mode that are not merged yet.
 func (r RulerView) MergePending() bool {
 	return len(peersWhere(r.island.opts.Cluster.Members(), func(s nodeStatus) bool { return s.Store })) > 0
+}
+
+// MayHaveLeader reports whether the voters that an island cannot account for may have formed a quorum.
+func (r RulerView) MayHaveLeader() bool {
+	c := r.island.opts.Cluster
+	voters, members, silent := c.Voters(), c.Members(), 0
+	for _, id := range voters {
+		isLive := slices.ContainsFunc(members, func(m cluster.Member) bool { return m.ID == id })
+		if !isLive && !c.Exited(id) {
+			silent++
+		}
+	}
+	return silent > len(voters)/2
 }
 
 // Value returns the value of key, or nil if it does not exist. In island mode it includes local

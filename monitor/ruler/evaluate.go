@@ -58,6 +58,8 @@ type groupState struct {
 	inheritedLoaded bool
 	// paused is nil unless the latest evaluation has paused rules. Safe for concurrent use.
 	paused atomic.Pointer[pausedRules]
+	// rechecked is the start of the latest outage after which recheckAlerts has seen the pending alerts.
+	rechecked time.Time
 
 	group           *rules.Group // The group from which the fields below were built.
 	alerts          map[string][]alertingRule
@@ -234,7 +236,7 @@ func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, 
 	start := time.Now()
 	e := &evaluation{state: s, slot: slot, results: t.newCommitter(s, slot)}
 	e.results.loadInherited()
-	t.pauseRules(e)
+	t.pauseRules(ctx, e)
 	// An Alertmanager misses the alerts while its node restarts. With the default intervals, they would
 	// expire just before the next regular resend.
 	added := t.notifier.relay.addedQueues.Load()

@@ -17,8 +17,11 @@ import (
 //  1. An island's rules see no pushed series. A rule with a selector that matches only pushed series,
 //     or results of paused rules, is paused: neither evaluated nor sent (pause.go).
 //  2. After any outage, such rules stay paused for pauseTime, whatever the senders do.
-//  3. During an outage and for settleTime more, an alert that was already firing is not resolved before
-//     it has expired in Alertmanager, and is sent only while it is true (send.go).
+//  3. During an outage and for settleTime more, an alert that was already firing is sent only while it
+//     is true, and is not resolved before it has expired in Alertmanager (send.go). One that was pending
+//     keeps its start if the senders' backlog shows that it stayed true (recheck.go).
+//
+// A node that takes over first renews the firing alerts, if it is sure that nobody has resolved them.
 //
 // The times count from the replicated record, so an election does not extend them.
 
@@ -48,8 +51,10 @@ type outage struct {
 	To   time.Time `json:"to"` // Zero while the outage lasts.
 }
 
-// recentOutage returns the outage that is going on, or that has ended within the given time.
-func (t *term) recentOutage(within time.Duration) (_ outage, found bool) {
+func (o outage) pauses() bool { return o.To.IsZero() || time.Since(o.To) < pauseTime }
+
+// recentOutage returns the outage that is going on, or that has ended within settleTime.
+func (t *term) recentOutage() (_ outage, found bool) {
 	r, _, err := outageRecord.Get(t.ruler.opts.State)
 	switch {
 	case err != nil, r.Alive.IsZero(): // monitor/island reports the error.
@@ -61,7 +66,7 @@ func (t *term) recentOutage(within time.Duration) (_ outage, found bool) {
 	}
 	latest := r.Outages[len(r.Outages)-1]
 	age := time.Since(latest.To)
-	return latest, -clockSkew < age && age < within
+	return latest, -clockSkew < age && age < settleTime
 }
 
 // downtime is an outage with a time in which no node scraped. The zero value means that there is none.
@@ -73,7 +78,7 @@ type downtime struct {
 // findDowntime returns the downtime that a term follows if all live nodes have started during a
 // recent outage, or if none has become an island in time, as when all machines were suspended.
 func (t *term) findDowntime(positions map[string]position, now time.Time) downtime {
-	o, found := t.recentOutage(settleTime)
+	o, found := t.recentOutage()
 	if !found {
 		return downtime{}
 	}
@@ -85,9 +90,11 @@ func (t *term) findDowntime(positions map[string]position, now time.Time) downti
 			firstStart = started
 		}
 	}
-	firstMissedSlot := newestSlot(positions).Add(shortestInterval(positions))
+	newest := newestSlot(positions)
+	firstMissedSlot := newest.Add(shortestInterval(positions))
+	islandContinued := newest.Sub(o.From) > heartbeatInterval && firstStart.Sub(firstMissedSlot) < heartbeatInterval
 	switch {
-	case firstStart.After(o.From) && !firstStart.After(o.To):
+	case firstStart.After(o.From) && !firstStart.After(o.To) && !islandContinued:
 		return downtime{o, firstStart}
 	case !t.islandMode && o.To.Sub(later(o.From, firstMissedSlot)) > maxIslandDelay:
 		return downtime{o, o.To}
@@ -109,7 +116,7 @@ func (t *term) unresolvedBefore() time.Time {
 	if t.islandMode {
 		return t.began
 	}
-	o, found := t.recentOutage(settleTime)
+	o, found := t.recentOutage()
 	if !found {
 		return time.Time{}
 	}

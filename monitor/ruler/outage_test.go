@@ -16,7 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 )
 
-func TestPausedRulesAreNeitherEvaluatedNorSent(t *testing.T) {
+func TestPausedRulesKeepTheirState(t *testing.T) {
 	groups := []string{
 		// These read the results of a later group, and of each other.
 		`{alert: NoRate, expr: 'absent_over_time(doubled[15s]) and on() up', for: 30s}, {record: doubled, expr: doubled < 0 or 2 * rate1m}`,
@@ -41,7 +41,6 @@ func TestPausedRulesAreNeitherEvaluatedNorSent(t *testing.T) {
 			t.Helper()
 			require.Equal(t, []string{"Busy", "Late", "NoRate", "Pending", "doubled", "rate1m"}, h.paused())
 			require.Equal(t, before, h.active())
-			require.Empty(t, h.paged())
 			for _, metric := range []string{"rate1m", "doubled", "ALERTS", "ALERTS_FOR_STATE"} {
 				require.Empty(t, h.recorded(metric, start.Add(pushStep)), metric)
 			}
@@ -51,6 +50,7 @@ func TestPausedRulesAreNeitherEvaluatedNorSent(t *testing.T) {
 		h.forgetSent()
 		h.run(7 * time.Minute)
 		requirePaused()
+		require.Empty(t, h.paged())
 		require.InDelta(t, 87, len(h.recorded("tick", start)[""]), 1)
 
 		h.restoreQuorum()
@@ -58,6 +58,7 @@ func TestPausedRulesAreNeitherEvaluatedNorSent(t *testing.T) {
 		h.failOver() // This must not extend the pause.
 		h.run(10 * time.Second)
 		requirePaused()
+		require.Empty(t, h.paged())
 		h.run(20 * time.Second)
 		require.Empty(t, h.paused())
 		require.Equal(t, []string{"Busy", "Pending"}, h.paged())
@@ -204,4 +205,31 @@ func TestDowntimeDoesNotProlongASpike(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The backlog decides about the alerts from before the outage, and starts no other one early.
+func TestBacklogDecidesOlderAlerts(t *testing.T) {
+	rules := `{alert: Paused, expr: lag > 0, for: 2m}, {alert: Mixed, expr: load > 0, for: 2m}, {alert: Firing, expr: full > 0}`
+	inOutageHarness(t, []string{rules}, func(t *testing.T, h *outageHarness) {
+		set := func(instance string, v float64) {
+			h.pushed[`lag{instance="`+instance+`"}`], h.pushed[`load{instance="`+instance+`"}`] = constant(v), constant(v)
+		}
+		h.scraped["load"] = constant(0)
+		h.pushed[`full{instance="lasting"}`], h.pushed[`full{instance="ended"}`] = constant(1), constant(1)
+		set("lasting", 1)
+		set("spikes", 1)
+		h.run(20 * time.Second)
+		h.loseQuorum()
+		h.forgetSent()
+		h.pushed[`full{instance="ended"}`] = constant(0)
+		set("spikes", 0)
+		set("new", 1)
+		h.run(3 * time.Minute)
+		set("spikes", 1)
+		h.restoreQuorum()
+		h.run(15 * time.Second)
+		require.Empty(t, h.paged())
+		h.run(25 * time.Second)
+		require.Equal(t, []string{"Firing lasting", "Mixed lasting", "Paused lasting"}, h.paged())
+	})
 }

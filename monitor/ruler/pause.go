@@ -23,35 +23,32 @@ type pausedRules struct {
 	dueAt time.Time
 }
 
-// currentPause returns nil unless rules are paused now. until is zero while the outage lasts.
-func (t *term) currentPause() (_ *pushedReaders, until time.Time) {
+// recentReaders returns nil unless pushed series are affected by a recent outage.
+func (t *term) recentReaders() (*pushedReaders, outage) {
 	pushes := t.ruler.opts.Pushes
 	if pushes == nil || !pushes.HasPushedSeries() && time.Since(t.began) > pauseTime {
-		return nil, time.Time{}
+		return nil, outage{}
 	}
-	o, found := t.recentOutage(pauseTime)
+	o, found := t.recentOutage()
 	mayBeForgotten := o.To.Sub(o.From) > seriesLifetime/2
 	if !found || !pushes.HasPushedSeries() && !mayBeForgotten {
 		t.pushed.Store(nil)
-		return nil, time.Time{}
+		return nil, outage{}
 	}
 	p, groups := t.pushed.Load(), t.ruleGroups.Load()
 	if p == nil || p.groups != groups || !p.since.Equal(o.From) {
 		p = newPushedReaders(t, groups, o.From, mayBeForgotten)
 		t.pushed.Store(p)
 	}
-	if o.To.IsZero() {
-		return p, time.Time{}
-	}
-	return p, o.To.Add(pauseTime)
+	return p, o
 }
 
 // pauseRules chooses the rules that an evaluation skips. If the slot was evaluated before, only the
 // rules that were paused then may run.
-func (t *term) pauseRules(e *evaluation) {
+func (t *term) pauseRules(ctx context.Context, e *evaluation) {
 	s, g := e.state, e.state.group
 	previous := s.paused.Load()
-	pushed, until := t.currentPause()
+	pushed, o := t.recentReaders()
 	if pushed == nil && previous == nil {
 		return
 	}
@@ -59,7 +56,8 @@ func (t *term) pauseRules(e *evaluation) {
 		e.hidden = pushed
 	}
 	paused := &pausedRules{group: g, rules: map[rules.Rule]bool{}}
-	if until.Before(e.slot.Add(g.Interval())) {
+	pauses, until := pushed != nil && o.pauses(), o.To.Add(pauseTime)
+	if !o.To.IsZero() && until.Before(e.slot.Add(g.Interval())) {
 		paused.dueAt = until
 	}
 	e.skipped = map[rules.Rule]bool{}
@@ -67,7 +65,7 @@ func (t *term) pauseRules(e *evaluation) {
 		switch {
 		case s.isDue(e.slot) && !previous.rules[rule]:
 			e.skipped[rule] = true
-		case pushed != nil && pushed.pauses(rule):
+		case pauses && pushed.pauses(rule):
 			e.skipped[rule], paused.rules[rule] = true, true
 			rule.SetHealth(rules.HealthGood)
 			rule.SetLastError(nil)
@@ -84,6 +82,9 @@ func (t *term) pauseRules(e *evaluation) {
 			"group", g.Name(), "file", g.File(), "rules", len(paused.rules), "since", pushed.since.UTC())
 	case previous != nil && paused == nil:
 		t.logger.Info("Resuming the paused rules", "group", g.Name(), "file", g.File())
+	}
+	if pushed != nil && !pauses {
+		t.recheckAlerts(ctx, e, pushed, o)
 	}
 }
 

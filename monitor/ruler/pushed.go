@@ -96,6 +96,11 @@ func (p *pushedReaders) search(rule rules.Rule, visited map[rules.Rule]bool) boo
 	return visited[rule]
 }
 
+// readsResults reports whether a rule has a selector that matches results of rules, and nothing scraped.
+func (p *pushedReaders) readsResults(rule rules.Rule) bool {
+	return slices.ContainsFunc(selectorsOf(rule.Query()), func(s labels.Selector) bool { return len(p.originOf(s).rules) > 0 })
+}
+
 func (p *pushedReaders) originOf(selector labels.Selector) origin {
 	if len(selector) == 0 { // See selectorsOf.
 		selector = labels.Selector{labels.MustNewMatcher(labels.MatchEqual, model.MetricNameLabel, "target_info")}

@@ -99,7 +99,7 @@ func (t *term) resume(now time.Time) {
 // because an island whose state it lacks may have fired the alert again. An island keeps them for
 // MergeStates, and sends none. See islandWithholds.
 func (t *term) oldestValidResolution() time.Time {
-	o, followsOutage := t.recentOutage(settleTime)
+	o, followsOutage := t.recentOutage()
 	if t.islandMode || !followsOutage {
 		return time.Time{}
 	}

@@ -86,6 +86,20 @@ func (t *term) islandWithholds(a *rules.Alert) bool {
 	return t.precedesIsland(slot) && a.FiredAt.Before(slot)
 }
 
+// leaderReporter is the optional part of Cluster that island.RulerView adds.
+type leaderReporter interface {
+	MayHaveLeader() bool
+}
+
+// islandRenewsAlerts reports whether a new island resends the firing alerts once. Those on pushed
+// series then outlast a reboot of the other nodes. A leader elsewhere might have resolved them.
+func (t *term) islandRenewsAlerts() bool {
+	o := t.ruler.opts
+	c, ok := o.Cluster.(leaderReporter)
+	hasCurrentState := t.islandMode && t.notBefore.IsZero()
+	return ok && hasCurrentState && o.Pushes != nil && o.Pushes.HasPushedSeries() && !c.MayHaveLeader()
+}
+
 // precedesIsland reports whether a slot was missed while this node waited for island mode.
 func (t *term) precedesIsland(slot time.Time) bool { return t.islandMode && slot.Before(t.began) }
 
@@ -103,7 +117,7 @@ func (t *term) alertLifetime(g *rules.Group) time.Duration {
 }
 
 // resendFiring sends the firing alerts of g without an evaluation, so that they do not expire while
-// the rules wait for the first scrapes.
+// the rules wait for the first scrapes or are paused.
 func (t *term) resendFiring(ctx context.Context, g *rules.Group) {
 	send := rules.SendAlerts(t.notifier, t.config.Load().externalURL.String())
 	for _, rule := range g.AlertingRules() {

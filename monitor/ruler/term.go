@@ -37,7 +37,7 @@ type term struct {
 	restart       chan struct{}           // See requestRestart.
 	timetable     timetable
 	ruleGroups    atomic.Pointer[[]*rules.Group] // The rule manager's lock is not available to an evaluation.
-	pushed        atomic.Pointer[pushedReaders]  // See currentPause.
+	pushed        atomic.Pointer[pushedReaders]  // See recentReaders.
 	downtime      downtime                       // Set by start.
 	islandAlerts  islandAlerts
 	resumed       map[string]bool // The keys of the groups that an earlier term has evaluated. Set by start.
@@ -138,7 +138,11 @@ func (t *term) start() error {
 		return err
 	}
 	t.resume(t.began)
+	renews := t.islandRenewsAlerts()
 	for _, g := range t.rules.RuleGroups() {
+		if renews {
+			t.resendFiring(t.ctx, g)
+		}
 		if s := t.stateOf(g); s.behind || s.resends {
 			t.catchUps.Go(func() { t.catchUp(g) })
 		}

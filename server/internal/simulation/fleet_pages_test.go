@@ -155,9 +155,8 @@ func (f *fleet) checkFiring(alert fleetAlert, c cause) {
 	if alert.Alertname == "Standing" && f.outage.excusesAlerts(e) {
 		due = f.outage.rejoined.Add(resolveTime) // The nodes that do not reach the target resolve it.
 	}
-	unsentFor := resendDelay + scrapeInterval + f.outage.rejoined.Sub(f.outage.from) + catchUpTime
-	if alert.Alertname == "Pushing" && !f.outage.keepsQuorum && unsentFor > expiryTime {
-		due = f.outage.rejoined.Add(catchUpTime) // A paused alert is not resent, so it may have expired.
+	if alert.Alertname == "Pushing" && f.outage.allAlone {
+		due = f.outage.rejoined.Add(catchUpTime) // No island knows that it may renew the paused alert.
 	}
 	must := period{latest(due, f.outage.from), slices.MinFunc([]time.Time{c.to, time.Now()}, time.Time.Compare)}
 	if !must.to.After(must.from) {

@@ -57,7 +57,7 @@ func runStall(t *testing.T, kind severity, fault func(*injection)) (final map[st
 		time.Sleep(time.Minute)
 		require.Zero(w, w.sum("deucalion_island"))
 		x.toggle()
-		time.Sleep(20 * time.Second)
+		time.Sleep(unresolvedTime - time.Minute + 20*time.Second)
 		final = w.compareNodes()
 		x.checkAlerts()
 	})
