@@ -79,6 +79,7 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 		only: "TestJitterFollowsSeed|TestMixedFaults|TestFleetFollowsLeader|TestLowDisks|TestStall.*|TestPatienceWithSilentLeader|TestBucket.*|" +
 			"TestRolloutEndsTargetsWhileVoterIsDown|TestGrowthWithoutFilesKeepsAlerting|TestRemoteWriteFindsTheNodeThatIsAccepted|" +
 			"TestTombstones|TestMigration.*|TestOnCall|TestForwarding|TestForwardingAtMaxShards|" +
+			"TestShippedAlerts|TestLateEvaluationsIgnoreLaterScrapes|" +
 			"TestKeptFiles.*|TestDeleteDuringImport|TestBlocksAddedToRunningNode|TestIslandIsDownDuringDelete|" +
 			"TestSmallSiteRejoins|TestColdStart.*|TestOverloadKeepsTheLeader|TestQueriesWarnOfAbsentIsland|TestFleetOutageOfRack",
 	},

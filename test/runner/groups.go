@@ -54,11 +54,12 @@ var groups = []group{
 		},
 	}},
 	{"test-simulation", "scenarios of a whole cluster in simulated time", []job{
-		simulated("scenarios", "", "TestLives|TestOutages|TestRandomWalk.*|TestAgeing.*|TestOnCall|"+fleetScenarios+"|"+storageScenarios),
+		simulated("scenarios", "", "TestLives|TestOutages|TestRandomWalk.*|TestAgeing.*|TestOnCall|TestShippedAlerts|"+fleetScenarios+"|"+storageScenarios),
 		simulated("fleet-scenarios", fleetScenarios, ""),
 		simulated("storage-scenarios", storageScenarios, ""),
 		simulated("lives", "TestLives|TestOutages", ""),
 		{name: "oncall", packages: simulation, only: "TestOnCall", build: simulationBuild, seeded: true, runs: "10", load: core},
+		simulated("shipped-alerts", "TestShippedAlerts", ""),
 		simulated("walk", "TestRandomWalk", ""),
 		simulated("walk-absences", "TestRandomWalkOfAbsences", ""),
 		simulated("ageing", "TestAgeing|TestAgeingClock", ""),

@@ -47,6 +47,9 @@
 //   - The TestFleetOutage tests give the fleet one outage: of a rack, all links, the link between two
 //     sites, one port, or the disk space. Targets die and start meanwhile. The stored samples, all
 //     readers, the recorded results and the notifications are compared with what the exporters served.
+//   - TestOnCall compares the notifications of the cluster with those of an HA pair under the same
+//     faults, and of an undisturbed Prometheus. TestShippedAlerts lists what each fault sends.
+//   - The TestForwarding tests give slow and rejecting remote-write endpoints outages and failovers.
 //   - TestLongOutage merges an outage of three days into a cluster at its size limit, with little free
 //     space and with an election.
 //   - The TestPatience tests are fixed scenarios for the slow faults, a silent leader, and a follower

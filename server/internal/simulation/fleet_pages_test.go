@@ -17,8 +17,10 @@ import (
 const (
 	// expiryTime is how long Alertmanager keeps an alert that is no longer sent to it.
 	expiryTime = 4 * resendDelay
-	// catchUpTime is how long after an outage the rules on pushed series may take to run again.
-	catchUpTime = 30*time.Second + scrapeInterval
+	// catchUpTime is how long after an outage the sender and the merge may still be behind.
+	catchUpTime = 2 * time.Minute
+	// resumeTime is how long after an outage the rules on pushed series may take to run again.
+	resumeTime = 30*time.Second + scrapeInterval
 	// unresolvedTime is how long after an outage an older alert is not resolved.
 	unresolvedTime = 2 * time.Minute
 )
@@ -78,7 +80,7 @@ func (f *fleet) causes() map[fleetAlert]cause {
 	// A change waits for a scrape and an evaluation. The loss of the quorum adds to that.
 	const extra = scrapeInterval + islandAfter + scrapeInterval
 	always := period{f.start.Add(fleetSettleTime), forever}
-	pushedAlarmDelay := f.outage.rejoined.Add(catchUpTime).Sub(f.pushedAlarm.from)
+	pushedAlarmDelay := f.outage.rejoined.Add(resumeTime).Sub(f.pushedAlarm.from)
 	causes := map[fleetAlert]cause{
 		{"Pushing", senderInstance, ""}:     {always, scrapeInterval, extra},
 		{"PushedAlarm", senderInstance, ""}: {f.pushedAlarm, 0, pushedAlarmDelay},
@@ -156,7 +158,7 @@ func (f *fleet) checkFiring(alert fleetAlert, c cause) {
 		due = f.outage.rejoined.Add(resolveTime) // The nodes that do not reach the target resolve it.
 	}
 	if alert.Alertname == "Pushing" && f.outage.allAlone {
-		due = f.outage.rejoined.Add(catchUpTime) // No island knows that it may renew the paused alert.
+		due = f.outage.rejoined.Add(resumeTime) // No island knows that it may renew the paused alert.
 	}
 	must := period{latest(due, f.outage.from), slices.MinFunc([]time.Time{c.to, time.Now()}, time.Time.Compare)}
 	if !must.to.After(must.from) {
