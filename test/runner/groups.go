@@ -77,6 +77,8 @@ var groups = []group{
 	}},
 	{"test-conformance", "comparisons with Prometheus, and its clients", []job{
 		{name: "sidebyside", packages: "test/conformance/sidebyside", programs: serverWith(framework.Stock), duration: "10m", parallel: 4, load: 60},
+		{name: "forwarding", packages: "test/conformance/parity", only: "TestForwarding", programs: serverWith(framework.Stock), parallel: 3, load: 80},
+		{name: "scripted", packages: "test/conformance/parity", except: "TestForwarding", programs: serverWith(framework.Stock), load: 40},
 		{name: "clients", packages: "test/conformance/clients", programs: serverWith(framework.OldClient), load: core},
 		{name: "collector", packages: "test/conformance/collector", programs: serverWith(framework.Stock, framework.Collector), load: 50},
 		{name: "promql", packages: "test/conformance/promql", programs: serverWith(), load: core},
