@@ -65,7 +65,8 @@ func (f *FSM) applyAppend(term uint64, e *entry.Append, r *Result) error {
 		r.Late = true
 		return nil
 	}
-	if r.Taken = f.isSlotTaken(e.Claim.Slot); r.Taken {
+	r.Taken = f.isSlotTaken(e.Claim.Slot)
+	if r.Taken {
 		return nil
 	}
 	a := &appendOp{f: f, result: r, owner: f.table.Load().Owner(e.Claim.Owner)}
