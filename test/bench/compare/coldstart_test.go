@@ -13,7 +13,7 @@ import (
 
 func TestCapacityTableKeepsTheFiguresOfAFailedRun(t *testing.T) {
 	var out strings.Builder
-	printCapacityTable(CapacityOptions{Options: Options{Out: &out}, Series: []int{10, 20, 30}, Nodes: 1}, []capacityResult{
+	printCapacityTable(CapacityOptions{Options: Options{Out: &out}, Series: []int{10, 20, 30}, Nodes: 1}, []namedFigures{
 		{[]string{"first", "second"}, []float64{100, 200}},
 		{[]string{"first"}, []float64{300}},
 	})
