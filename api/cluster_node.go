@@ -90,6 +90,7 @@ type nodeStatus struct {
 	Repairing           *reported[bool]                       `json:"repairs,omitempty"`
 	Restart             *reported[restart.State]              `json:"restart,omitempty"`
 	RolesHash           *reported[string]                     `json:"roles_hash,omitempty"`
+	RulerStarted        *reported[time.Time]                  `json:"ruler_started,omitempty"`
 	RulesHash           *reported[string]                     `json:"rules_hash,omitempty"`
 	Scraping            *reported[bool]                       `json:"scrape,omitempty"`
 	ScrapingLocal       *reported[bool]                       `json:"scrape_local,omitempty"`
@@ -266,6 +267,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	decodeAttribute(d, "repairs", &node.Repairing)
 	decodeAttribute(d, "restart", &node.Restart)
 	decodeAttribute(d, "roles_hash", &node.RolesHash)
+	decodeAttribute(d, "ruler_started", &node.RulerStarted)
 	decodeAttribute(d, "rules_hash", &node.RulesHash)
 	decodeAttribute(d, "scrape", &node.Scraping)
 	decodeAttribute(d, "scrape_local", &node.ScrapingLocal)

@@ -409,6 +409,7 @@
                                               stopping: {type: boolean, description: Set once it is certain that the process ends.}
                                               in_place: {type: boolean, description: 'Set if the process executes itself again for a restart, instead of exiting.'}
                                           roles_hash: {type: string, description: Hash of the roles that the node enforces. Absent without --web.roles.file. It should be the same on all nodes.}
+                                          ruler_started: {type: string, format: date-time, description: 'When the process started. If all nodes have started during an outage, the missed rule evaluations are not run.'}
                                           rules_hash: {type: string, description: Hash of the rules that the node has loaded. It should be the same on all nodes.}
                                           scrape: {type: boolean, description: Set while the node takes a share of the scrape targets.}
                                           scrape_local: {type: boolean, description: Set while the node scrapes the localhost targets of its machine despite a wrong clock.}

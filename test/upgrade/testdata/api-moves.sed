@@ -9,6 +9,7 @@ s#internal/(rulegroups|rulestore)\.#internal/rules/\1.#g
 s#internal/(cardinality|querystats|usage)\.#internal/stats/\1.#g
 s#(cluster/)?internal/fitness\.#cluster/internal/fitness.#g
 s#internal/reclaim\.#internal/disk/reclaim.#g
+s#monitor/internal/hold\.State#PushState#g
 
 # These types of package cluster are now aliases, which apidiff does not follow into another package.
 # cluster/aliases_test.go checks their fields instead.
