@@ -233,3 +233,28 @@ func TestBacklogDecidesOlderAlerts(t *testing.T) {
 		require.Equal(t, []string{"Firing lasting", "Mixed lasting", "Paused lasting"}, h.paged())
 	})
 }
+
+func TestEndOfPauseSendsNoFalsePage(t *testing.T) {
+	groups := []string{`{record: total, expr: sum(load)}, {alert: Kept, expr: full > 0, keep_firing_for: 1m}`}
+	for range 3 {
+		groups = append(groups, `{alert: Gone, expr: 'absent_over_time(total[1m])'}`)
+	}
+	inOutageHarness(t, groups, func(t *testing.T, h *outageHarness) {
+		h.pushed["load"], h.pushed["full"] = constant(3), constant(1)
+		h.run(time.Minute)
+		h.loseQuorum()
+		h.forgetSent()
+		h.pushed["full"] = constant(0)
+		h.run(4 * time.Minute)
+		// The recording rule has the last slot of the pause.
+		time.Sleep(time.Until(h.slot("g", 1)) + time.Millisecond)
+		h.restoreQuorum()
+		h.run(45 * time.Second)
+		for name, messages := range h.sent {
+			for _, m := range messages {
+				require.False(t, m.endsAt.After(m.at), "%s was sent as firing", name)
+			}
+		}
+		require.Empty(t, h.paused())
+	})
+}

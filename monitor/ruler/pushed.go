@@ -39,6 +39,7 @@ type pushedReaders struct {
 	since  time.Time // The start of the outage.
 	// forgottenArePushed is set if the outage was long enough to make pushed series idle.
 	forgottenArePushed bool
+	groupOf            map[rules.Rule]*rules.Group
 	writers            map[string][]ruleWriter // By the rule's name.
 
 	origins sync.Map // Maps the text of a selector to its origin.
@@ -58,8 +59,10 @@ type origin struct {
 
 func newPushedReaders(t *term, groups *[]*rules.Group, since time.Time, forgottenArePushed bool) *pushedReaders {
 	p := &pushedReaders{term: t, groups: groups, since: since, forgottenArePushed: forgottenArePushed, writers: map[string][]ruleWriter{}}
+	p.groupOf = map[rules.Rule]*rules.Group{}
 	for _, g := range *groups {
 		for _, rule := range g.Rules() {
+			p.groupOf[rule] = g
 			var access groupAccess
 			access.add(rule, selectorsOf(rule.Query()))
 			p.writers[rule.Name()] = append(p.writers[rule.Name()], ruleWriter{rule, access.writes[0].copied})
@@ -94,6 +97,27 @@ func (p *pushedReaders) search(rule rules.Rule, visited map[rules.Rule]bool) boo
 		return o.pushed || len(o.rules) > 0
 	})
 	return visited[rule]
+}
+
+// precedesInputs reports whether a rule reads, also indirectly, a paused rule whose last slot before
+// the end of the pause is later than its own. At its own slot, it would see only their gap.
+func (p *pushedReaders) precedesInputs(rule rules.Rule, pauseEnd time.Time, visited map[rules.Rule]bool) bool {
+	visited[rule] = true
+	slotOf := func(r rules.Rule) time.Time { return p.groupOf[r].EvalTimestamp(pauseEnd.UnixNano()) }
+	if p.groupOf[rule] == nil { // A reload is replacing its group.
+		return false
+	}
+	for _, selector := range selectorsOf(rule.Query()) {
+		for writer := range p.originOf(selector).rules {
+			if !p.pauses(writer) {
+				continue
+			}
+			if slotOf(writer).After(slotOf(rule)) || !visited[writer] && p.precedesInputs(writer, pauseEnd, visited) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // readsResults reports whether a rule has a selector that matches results of rules, and nothing scraped.

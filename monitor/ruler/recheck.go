@@ -32,8 +32,12 @@ func (t *term) recheckAlerts(ctx context.Context, e *evaluation, p *pushedReader
 		if e.skipped[rule] || ctx.Err() != nil {
 			continue
 		}
+		resumes := !s.rechecked.Equal(o.From) && p.pauses(rule)
+		if resumes && rule.KeepFiringFor() > 0 {
+			keepFiringFrom(rule, o.From)
+		}
 		// The results of paused rules have a gap, which says nothing about an alert.
-		mayRestart := !s.rechecked.Equal(o.From) && p.pauses(rule) && !p.readsResults(rule)
+		mayRestart := resumes && !p.readsResults(rule)
 		err := t.recheckPending(ctx, e, rule, o.From, mayRestart)
 		if err != nil && t.ctx.Err() == nil {
 			t.ruler.metrics.failures.Inc()
@@ -42,6 +46,16 @@ func (t *term) recheckAlerts(ctx context.Context, e *evaluation, p *pushedReader
 		}
 	}
 	s.rechecked = o.From
+}
+
+// keepFiringFrom lets keep_firing_for count from the given time for the alerts that turn out to have
+// ended. They would otherwise page again if they have expired. Prometheus resets the true ones.
+func keepFiringFrom(rule *rules.AlertingRule, from time.Time) {
+	rule.ForEachActiveAlert(func(a *rules.Alert) {
+		if a.State == rules.StateFiring && a.FiredAt.Before(from) && a.KeepFiringSince.IsZero() {
+			a.KeepFiringSince = from
+		}
+	})
 }
 
 // recheckPending lets each pending alert that has been true since before the outage count from then,
