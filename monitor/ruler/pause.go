@@ -69,7 +69,7 @@ func (t *term) pauseRules(ctx context.Context, e *evaluation) {
 			e.skipped[rule], paused.rules[rule] = true, true
 			rule.SetHealth(rules.HealthGood)
 			rule.SetLastError(nil)
-		case s.isDue(e.slot) && pushed != nil && pushed.precedesInputs(rule, until, map[rules.Rule]bool{}):
+		case pushed != nil && e.slot.Before(until) && pushed.pauses(rule) && pushed.precedesInputs(rule, until, map[rules.Rule]bool{}):
 			e.skipped[rule] = true
 		}
 	}
