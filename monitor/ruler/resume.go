@@ -40,7 +40,7 @@ func (t *term) resume(now time.Time) {
 	t.downtime = t.findDowntime(positions, now)
 	lacksSamples := !outageStart.IsZero() || t.downtime.after(newest) > 0 || t.islandMode && !hasCurrentSamples
 	if lacksSamples {
-		t.notBefore = now.Add(t.firstScrapeDelay())
+		t.notBefore = cmp.Or(t.downtime.To, now).Add(t.firstScrapeDelay()) // An election must not extend the wait.
 	}
 	if !outageStart.IsZero() {
 		t.logger.Info("Rules were not evaluated during an outage, waiting for the first scrapes before resuming",

@@ -207,7 +207,8 @@ func (x *weather) checkSeries(final map[string][]sample) {
 			}
 			gap := time.Duration(s.t-row[i-1].t) * time.Millisecond
 			excused := x.w.faultNear(x.w.allDisksFull, row[i-1].t, s.t) || gap <= 2*time.Minute && x.w.faultNear(x.w.quorumLosses, row[i-1].t, s.t)
-			if rule && gap != scrapeInterval && !excused {
+			followsDowntime := gap <= 90*time.Second && x.w.faultNear(x.w.downtimes, row[i-1].t, s.t)
+			if rule && gap != scrapeInterval && !excused && !followsDowntime {
 				x.w.Errorf("rules were not evaluated for %s before %s", gap, time.UnixMilli(s.t).UTC())
 			}
 			slot := slotOf(row, scrapeInterval)

@@ -46,7 +46,10 @@ var faults = []fault{
 	{"kill", 12, func(s *injection) { s.only(s.randomMachine()).kill(false) }},
 	{"kill during a partition", 4, func(s *injection) { s.cut(s.randomFlows()); s.randomMachine().kill(false) }},
 	{"power loss", 6, func(s *injection) { s.only(s.randomMachine()).kill(true) }},
-	{"power loss on all machines", 3, func(s *injection) { s.all(func(m *machine) { m.kill(true) }) }},
+	{"power loss on all machines", 3, func(s *injection) {
+		s.w.downtimes = append(s.w.downtimes, time.Now())
+		s.all(func(m *machine) { m.kill(true) })
+	}},
 	{"slow disk", 5, func(s *injection) { s.randomMachine().writeLatency.Store(int64(upTo(s.rng, 400*time.Millisecond))) }},
 	{"full disk", 3, func(s *injection) { s.randomMachine().fillDisk() }},
 	{"all disks full", 1, func(s *injection) {

@@ -66,6 +66,7 @@ type world struct {
 	// allDisksFull holds the times at which all disks were full. Rule results are lost then, as
 	// they are on a single Prometheus server.
 	allDisksFull []time.Time
+	downtimes    []time.Time // when all nodes went down; rules skip the time without scrapes
 	quorumLosses []time.Time // start and end times of quorum losses
 	slowFaults   bool        // whether injectFault adds slow faults, and checks for progress after long pauses
 	rollbacks    bool        // whether disks are rolled back to earlier states
