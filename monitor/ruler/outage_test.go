@@ -258,3 +258,19 @@ func TestEndOfPauseSendsNoFalsePage(t *testing.T) {
 		require.Empty(t, h.paused())
 	})
 }
+
+func TestSlowReaderKeepsItsSlotInThePause(t *testing.T) {
+	// The harness has one interval, so the rules end their group and begin a faster one.
+	rules := "{alert: High, expr: 'total > 5'}]}\n- {name: fast, interval: 5s, rules: [{record: total, expr: sum(load)}"
+	synctest.Test(t, func(t *testing.T) {
+		h := newOutageHarness(t, ruleFileName(t), 3*time.Minute, []string{rules})
+		h.pushed["load"] = constant(3)
+		h.run(time.Until(h.slot("g", 1)) + 2*pushStep)
+		h.pushed["load"] = constant(9)
+		h.run(time.Minute)
+		h.reboot(time.Until(h.group("g").EvalTimestamp(time.Now().UnixNano()).Add(3*time.Minute)) - 2*time.Second)
+		require.Empty(t, h.paged())
+		h.run(35 * time.Second)
+		require.Equal(t, []string{"High"}, h.paged())
+	})
+}

@@ -60,6 +60,8 @@ func (t *term) pauseRules(ctx context.Context, e *evaluation) {
 	if !o.To.IsZero() && until.Before(e.slot.Add(g.Interval())) {
 		paused.dueAt = until
 	}
+	// A group with a long interval must not lose its slot.
+	mayAwaitInputs := pushed != nil && e.slot.Before(until) && e.slot.Add(g.Interval()).Sub(until) <= pauseTime/2
 	e.skipped = map[rules.Rule]bool{}
 	for _, rule := range g.Rules() {
 		switch {
@@ -69,7 +71,7 @@ func (t *term) pauseRules(ctx context.Context, e *evaluation) {
 			e.skipped[rule], paused.rules[rule] = true, true
 			rule.SetHealth(rules.HealthGood)
 			rule.SetLastError(nil)
-		case pushed != nil && e.slot.Before(until) && pushed.pauses(rule) && pushed.precedesInputs(rule, until, map[rules.Rule]bool{}):
+		case mayAwaitInputs && pushed.pauses(rule) && pushed.precedesInputs(rule, until, map[rules.Rule]bool{}):
 			e.skipped[rule] = true
 		}
 	}
