@@ -20,7 +20,7 @@ import (
 // series, and one more pushed series has been forgotten.
 const pushedRelease = "testdata/v0.6-level18/pushed"
 
-// TestPushedSeries checks for which series of a recorded snapshot the rules would wait.
+// TestPushedSeries checks which series of a recorded snapshot pause rules.
 func TestPushedSeries(t *testing.T) {
 	t.Parallel()
 	var want map[string]bool
@@ -28,6 +28,9 @@ func TestPushedSeries(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, json.Unmarshal(b, &want))
 	require.NotEmpty(t, want)
+	// The snapshot has a flag by which all unknown series counted as pushed. The ruler now infers that
+	// from the length of the outage.
+	want["forgotten"] = false
 	snapshot := t.TempDir()
 	unpack(t, pushedRelease, snapshot)
 	requirePushed(t, openState(t, snapshot), want)
