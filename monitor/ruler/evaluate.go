@@ -287,6 +287,7 @@ func (t *term) evaluateSlot(ctx context.Context, g *rules.Group, s *groupState, 
 		t.logger.Warn("Cannot commit the stale markers and position of a rule group, will retry at the next evaluation",
 			"group", g.Name(), "file", g.File(), "err", err)
 	}
+	t.finishRechecks(ctx, e)
 	return true
 }
 
@@ -354,6 +355,8 @@ type evaluation struct {
 	results *committer
 	skipped map[rules.Rule]bool // The rules that do not run. See pauseRules.
 	hidden  *pushedReaders      // Nil unless the rules must not see pushed series.
+	// rechecks holds the checks of pending alerts that have yet to run. See recheckAlerts.
+	rechecks []recheck
 
 	notifications sync.Map // Maps a rule's context to its notification.
 	queryCaches   sync.Map // Maps a rule's context to its queryCache.

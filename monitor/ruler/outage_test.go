@@ -4,6 +4,7 @@
 package ruler
 
 import (
+	"context"
 	"math"
 	"testing"
 	"testing/synctest"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/prometheus/prometheus/model/value"
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/storage"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
@@ -115,6 +118,57 @@ func TestIslandAlertsOnScrapedSeriesOnly(t *testing.T) {
 		h.restoreQuorum()
 		h.run(time.Minute)
 		require.Equal(t, want, h.paged())
+	})
+}
+
+func TestIslandResumesRuleForNewlyScrapedMetric(t *testing.T) {
+	groups := []string{
+		`{alert: Errors, expr: errors > 0}, {record: total, expr: sum(errors)}, {alert: Lag, expr: lag > 0}`,
+		`{alert: Total, expr: total > 0}`,
+	}
+	inOutageHarness(t, groups, func(t *testing.T, h *outageHarness) {
+		h.pushed[`errors{instance="p"}`], h.pushed["lag"], h.scraped["up"] = constant(0), constant(0), constant(1)
+		h.run(time.Minute)
+		h.loseQuorum()
+		h.run(time.Minute)
+		require.Equal(t, []string{"Errors", "Lag", "Total", "total"}, h.paused())
+		h.scraped[`errors{instance="s"}`] = constant(1)
+		h.run(2 * pushStep)
+		require.Equal(t, []string{"Errors s", "Total"}, h.paged())
+		require.Equal(t, []string{"Lag"}, h.paused())
+	})
+}
+
+// slowPastEngine delays the queries of times before the latest slot.
+type slowPastEngine struct{ promql.QueryEngine }
+
+func (e slowPastEngine) NewInstantQuery(ctx context.Context, q storage.Queryable, o promql.QueryOpts, text string, at time.Time) (promql.Query, error) {
+	if time.Since(at) > time.Minute {
+		time.Sleep(2 * time.Second)
+	}
+	return e.QueryEngine.NewInstantQuery(ctx, q, o, text, at)
+}
+
+func TestSlowCheckOfBacklogDelaysNoRule(t *testing.T) {
+	rules := `{alert: Mixed, expr: load > 0, for: 5m}, {alert: Down, expr: up == 0}`
+	synctest.Test(t, func(t *testing.T) {
+		h := newOutageHarness(t, ruleFileName(t), time.Minute, []string{rules})
+		h.ruler.opts.Engine = slowPastEngine{h.ruler.opts.Engine}
+		h.scraped["load"], h.scraped["up"], h.pushed[`load{instance="p"}`] = constant(0), constant(1), constant(1)
+		h.run(2 * time.Minute)
+		h.loseQuorum()
+		h.run(5 * time.Minute)
+		h.run(time.Until(h.slot("g", 1)) + 40*time.Second)
+		h.restoreQuorum()
+		// The first slot falls into the pause, and finds the alert pending again. The second checks it.
+		h.run(time.Minute)
+		h.scraped["up"] = constant(0)
+		slot := h.slot("g", 1)
+		h.run(time.Until(slot))
+		time.Sleep(time.Until(slot) + maxRecheckDelay + 2*time.Second) // The beat takes up to a second.
+		require.Equal(t, []string{"Down"}, h.paged())
+		h.run(time.Minute + pushStep)
+		require.Equal(t, []string{"Down", "Mixed p"}, h.paged())
 	})
 }
 

@@ -64,6 +64,9 @@ func (t *term) pauseRules(ctx context.Context, e *evaluation) {
 	mayAwaitInputs := pushed != nil && e.slot.Before(until) && e.slot.Add(g.Interval()).Sub(until) <= pauseTime/2
 	e.skipped = map[rules.Rule]bool{}
 	for _, rule := range g.Rules() {
+		if e.hidden != nil {
+			pushed.resumeIfScraped(ctx, rule)
+		}
 		switch {
 		case s.isDue(e.slot) && !previous.rules[rule]:
 			e.skipped[rule] = true

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	own "github.com/deucaliondb/deucalion/storage"
@@ -32,7 +33,8 @@ type PushState interface {
 }
 
 // pushedReaders chooses the rules to pause, for one outage and one set of groups. It reads each
-// selector only when a rule needs it, so that no group waits for the others. Safe for concurrent use.
+// selector only when a rule needs it, so that no group waits for the others. A rule that runs is never
+// paused later. Safe for concurrent use.
 type pushedReaders struct {
 	term   *term
 	groups *[]*rules.Group
@@ -99,6 +101,49 @@ func (p *pushedReaders) search(rule rules.Rule, visited map[rules.Rule]bool) boo
 	return visited[rule]
 }
 
+// resumeIfScraped ends the pause of a rule on an island if its selectors have come to match scraped
+// series, because a target may expose a metric only once it fails. It costs less than the rule would.
+func (p *pushedReaders) resumeIfScraped(ctx context.Context, rule rules.Rule) {
+	if !p.pauses(rule) {
+		return
+	}
+	for _, selector := range selectorsOf(rule.Query()) {
+		if !p.originOf(selector).pushed {
+			continue
+		}
+		selector = orTargetInfo(selector)
+		scraped, err := p.matchesNewScrape(ctx, selector)
+		failed := err != nil && ctx.Err() == nil
+		if failed {
+			p.reportUnknownOrigin(selector, err)
+		}
+		if scraped || failed {
+			p.origins.Store(fmt.Sprint(selector), origin{})
+		}
+	}
+	p.decided.Store(rule, p.search(rule, map[rules.Rule]bool{}))
+}
+
+// matchesNewScrape reports whether a selector matches a sample that was scraped during the outage.
+func (p *pushedReaders) matchesNewScrape(ctx context.Context, selector labels.Selector) (_ bool, err error) {
+	now := time.Now()
+	hints := &storage.SelectHints{Start: later(p.since, now.Add(-seriesLifetime)).UnixMilli(), End: now.UnixMilli()}
+	q, err := p.term.ruler.opts.Source.Querier(hints.Start, hints.End)
+	if err != nil {
+		return false, err
+	}
+	defer func() { err = errors.Join(err, q.Close()) }()
+	set := q.Select(ctx, false, hints, selector...)
+	for set.Next() {
+		ls := set.At().Labels()
+		_, pushed := p.term.ruler.opts.Pushes.NewestSample(ls)
+		if !pushed && len(p.writersOf(ls)) == 0 && set.At().Iterator(nil).Seek(hints.Start) != chunkenc.ValNone {
+			return true, nil
+		}
+	}
+	return false, set.Err()
+}
+
 // precedesInputs reports whether a rule reads, also indirectly, a paused rule whose last slot before
 // the end of the pause is later than its own. At its own slot, it would see only their gap.
 func (p *pushedReaders) precedesInputs(rule rules.Rule, pauseEnd time.Time, visited map[rules.Rule]bool) bool {
@@ -126,21 +171,32 @@ func (p *pushedReaders) readsResults(rule rules.Rule) bool {
 }
 
 func (p *pushedReaders) originOf(selector labels.Selector) origin {
-	if len(selector) == 0 { // See selectorsOf.
-		selector = labels.Selector{labels.MustNewMatcher(labels.MatchEqual, model.MetricNameLabel, "target_info")}
-	}
+	selector = orTargetInfo(selector)
 	text := fmt.Sprint(selector)
 	if o, ok := p.origins.Load(text); ok {
 		return o.(origin)
 	}
 	o, err := p.readOrigin(selector)
 	if err != nil && p.term.ctx.Err() == nil {
-		p.term.ruler.metrics.failures.Inc()
-		p.term.logger.Error("Cannot find out whether a selector matches only pushed series; its rules keep running", "selector", text, "err", err)
+		p.reportUnknownOrigin(selector, err)
 		o = origin{}
 	}
-	p.origins.Store(text, o)
-	return o
+	stored, _ := p.origins.LoadOrStore(text, o)
+	return stored.(origin)
+}
+
+// orTargetInfo replaces the empty selector, which stands for a call of info. See selectorsOf.
+func orTargetInfo(selector labels.Selector) labels.Selector {
+	if len(selector) > 0 {
+		return selector
+	}
+	return labels.Selector{labels.MustNewMatcher(labels.MatchEqual, model.MetricNameLabel, "target_info")}
+}
+
+func (p *pushedReaders) reportUnknownOrigin(selector labels.Selector, err error) {
+	p.term.ruler.metrics.failures.Inc()
+	p.term.logger.Error("Cannot find out whether a selector matches only pushed series; its rules keep running",
+		"selector", fmt.Sprint(selector), "err", err)
 }
 
 func (p *pushedReaders) readOrigin(selector labels.Selector) (_ origin, err error) {

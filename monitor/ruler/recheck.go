@@ -17,19 +17,28 @@ import (
 // finds that out from the senders' backlog. It ignores problems that began during the outage, because
 // a sender that is still behind looks like one.
 
-// maxRechecks limits the times at which a pending alert is checked.
-const maxRechecks = 40
+const (
+	// maxRechecks limits the times at which a pending alert is checked.
+	maxRechecks = 40
+	// maxRecheckDelay is how long the checks may delay the rules of a group. The rest follows the rules.
+	maxRecheckDelay = time.Second
+)
 
-// recheckAlerts must precede the rules of an evaluation. It delays them by at most half an interval.
+// recheck is the check of one rule's pending alerts. See recheckPending.
+type recheck struct {
+	rule        *rules.AlertingRule
+	outageStart time.Time
+	mayRestart  bool
+}
+
+// recheckAlerts must precede the rules of an evaluation, and finishRechecks must follow them.
 func (t *term) recheckAlerts(ctx context.Context, e *evaluation, p *pushedReaders, o outage) {
-	s, g := e.state, e.state.group
+	s := e.state
 	if t.downtime.From.Equal(o.From) {
 		return // The time without scrapes would look like a long spike. See term.resume instead.
 	}
-	ctx, cancel := context.WithTimeout(ctx, min(g.Interval(), pauseTime)/2)
-	defer cancel()
-	for _, rule := range g.AlertingRules() {
-		if e.skipped[rule] || ctx.Err() != nil {
+	for _, rule := range s.group.AlertingRules() {
+		if e.skipped[rule] {
 			continue
 		}
 		resumes := !s.rechecked.Equal(o.From) && p.pauses(rule)
@@ -37,15 +46,44 @@ func (t *term) recheckAlerts(ctx context.Context, e *evaluation, p *pushedReader
 			keepFiringFrom(rule, o.From)
 		}
 		// The results of paused rules have a gap, which says nothing about an alert.
-		mayRestart := resumes && !p.readsResults(rule)
-		err := t.recheckPending(ctx, e, rule, o.From, mayRestart)
-		if err != nil && t.ctx.Err() == nil {
-			t.ruler.metrics.failures.Inc()
-			t.logger.Warn("Cannot check pending alerts against the samples of the outage; they keep their start",
-				"alertname", rule.Name(), "group", g.Name(), "file", g.File(), "err", err)
-		}
+		e.rechecks = append(e.rechecks, recheck{rule, o.From, resumes && !p.readsResults(rule)})
 	}
 	s.rechecked = o.From
+	t.runRechecks(ctx, e, maxRecheckDelay)
+}
+
+// finishRechecks runs the checks that were too slow to precede the rules. The next evaluation
+// acts on their results.
+func (t *term) finishRechecks(ctx context.Context, e *evaluation) {
+	if len(e.rechecks) == 0 {
+		return
+	}
+	t.runRechecks(ctx, e, time.Until(e.slot.Add(e.state.group.Interval()))/2)
+	if len(e.rechecks) > 0 && ctx.Err() == nil {
+		t.reportRecheck(e, e.rechecks[0], context.DeadlineExceeded)
+	}
+}
+
+// runRechecks removes the checks that finish in time from e.rechecks.
+func (t *term) runRechecks(ctx context.Context, e *evaluation, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for ; len(e.rechecks) > 0; e.rechecks = e.rechecks[1:] {
+		c := e.rechecks[0]
+		err := t.recheckPending(ctx, e, c.rule, c.outageStart, c.mayRestart)
+		if err != nil && ctx.Err() != nil {
+			return
+		}
+		if err != nil {
+			t.reportRecheck(e, c, err)
+		}
+	}
+}
+
+func (t *term) reportRecheck(e *evaluation, c recheck, err error) {
+	t.ruler.metrics.failures.Inc()
+	t.logger.Warn("Cannot check pending alerts against the samples of the outage; they keep their start",
+		"alertname", c.rule.Name(), "group", e.state.group.Name(), "file", e.state.group.File(), "err", err)
 }
 
 // keepFiringFrom lets keep_firing_for count from the given time for the alerts that turn out to have
@@ -67,13 +105,20 @@ func (t *term) recheckPending(ctx context.Context, e *evaluation, rule *rules.Al
 			trueSince[a.Labels.Hash()] = e.slot
 		}
 	}
+	if len(trueSince) == 0 {
+		return nil
+	}
+	if err := e.beginRule(ctx, t.ruler.opts, rule.Name()); err != nil {
+		return err
+	}
+	defer e.endRules()
 	unbroken := maps.Clone(trueSince)
 	check := func(at time.Time) error {
 		isTrue, err := t.alertsAt(ctx, g, rule, at)
 		maps.DeleteFunc(unbroken, func(hash uint64, _ time.Time) bool { return !isTrue[hash] })
 		return err
 	}
-	if !mayRestart && len(unbroken) > 0 {
+	if !mayRestart {
 		if err := check(outageStart); err != nil {
 			return err
 		}
