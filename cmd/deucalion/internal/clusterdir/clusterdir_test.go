@@ -353,6 +353,22 @@ func TestOlderDirectoryKeepsAllAlerts(t *testing.T) {
 	require.Contains(t, notes(s.update(Options{})), "repeats the alerts")
 }
 
+func TestAdviceForEditedOlderAlerts(t *testing.T) {
+	s := newSite(t)
+	short := s.read(alertsFile)
+	s.remove(alertsFile)
+	const own = "groups: []\n"
+	s.write(allAlertsFile, header(own)+"\n"+own+"# alert: DeucalionNoQuorum\n")
+	advice := notes(s.update(Options{}))
+	require.Contains(t, advice, "keep only your own rules in it, create an empty "+alertsFile)
+	require.NotContains(t, advice, "rename")
+
+	s.write(allAlertsFile, own)
+	s.write(alertsFile, "")
+	require.Empty(t, notes(s.update(Options{})))
+	require.Equal(t, short, s.read(alertsFile))
+}
+
 func TestUsers(t *testing.T) {
 	s := newSite(t)
 	admin := s.read("operator/admin.password")

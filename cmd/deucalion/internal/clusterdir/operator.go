@@ -111,7 +111,10 @@ func (p *plan) planAlerts() error {
 			p.notef("%s repeats the alerts of %s. Delete one of them.", allAlertsFile, alertsFile)
 		}
 		return p.planAlertsFile(alertsFile)
-	case oldIsShipped || strings.HasPrefix(string(old), headerStart):
+	case oldIsShipped && isEdited(old):
+		p.notef("%s was edited by hand, and has the alerts of an earlier version. For one notification per fault, "+
+			"keep only your own rules in it, create an empty %s, and run the command again.", allAlertsFile, alertsFile)
+	case oldIsShipped || strings.HasPrefix(string(old), headerStart) && !isEdited(old):
 		p.notef("%s includes the optional alerts. For one notification per fault, rename it to %s, and run the command again.",
 			allAlertsFile, path.Base(alertsFile))
 		return p.planAlertsFile(allAlertsFile)

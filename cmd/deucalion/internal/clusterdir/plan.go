@@ -151,6 +151,12 @@ const headerStart = `# Written by "deucalion init", which stops updating the fil
 
 func header(body string) string { return headerStart + checksum([]byte(body)) }
 
+// isEdited reports whether a file lacks the header that generate would give it.
+func isEdited(text []byte) bool {
+	first, body, _ := strings.Cut(string(text), "\n")
+	return first != header(body)
+}
+
 func checksum(content []byte) string {
 	sum := sha256.Sum256(content)
 	return fmt.Sprintf("%x", sum[:6])
