@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/deucaliondb/deucalion/internal/coordination/health"
 	"github.com/deucaliondb/deucalion/internal/testkit/simnet"
 )
 
@@ -70,13 +71,7 @@ var alertedFaults = []alertedFault{
 	{name: "cut off", want: leaderDown, short: true, inject: cutOffFromPeers},
 	{name: "cut off beyond the longest hold", want: leaderDown, lasts: 80 * time.Minute, inject: cutOffFromPeers},
 	{name: "follower cut off", want: "warning NodeDown FIRST", inject: func(p *phase, _ *machine) { cutOffFromPeers(p, p.healthy[0]) }},
-	{name: "unplugged", want: leaderDown, inject: func(p *phase, m *machine) {
-		flows := p.flowsAround(m)
-		for _, host := range []service{scrapeTargets, alertmanager, remoteStore, outsideHost} {
-			flows = append(flows, simnet.Flow{From: m.id, To: string(host)}, simnet.Flow{From: string(host), To: m.id})
-		}
-		p.net.Cut(false, flows...)
-	}},
+	{name: "unplugged", want: leaderDown, inject: func(p *phase, m *machine) { p.net.Cut(false, allFlowsOf(p, m)...) }},
 	{name: "no inbound connections", want: leaderDown},
 	{name: "no outbound connections", want: leaderDown},
 	{name: "cut link", want: "warning NodeDown FIRST"},
@@ -97,6 +92,7 @@ var alertedFaults = []alertedFault{
 		p.config = common
 	}},
 	{name: "slow fsync", want: leaderDegraded + "slow_fsync"},
+	{name: "no file descriptors", want: leaderDown, inject: exhaustDescriptors},
 	{name: "different rules", want: leaderDegraded + "rules_differ"},
 	{name: "firewall towards the Alertmanager", want: leaderDegraded + "cannot_notify"},
 	{name: "wrong credentials for the remote_write endpoint", want: leaderDegraded + "cannot_remote_write"},
@@ -131,6 +127,27 @@ var alertedFaults = []alertedFault{
 }
 
 func cutOffFromPeers(p *phase, m *machine) { p.net.Cut(false, p.flowsAround(m)...) }
+
+func allFlowsOf(p *phase, m *machine) []simnet.Flow {
+	flows := p.flowsAround(m)
+	for _, host := range []service{scrapeTargets, alertmanager, remoteStore, outsideHost} {
+		flows = append(flows, simnet.Flow{From: m.id, To: string(host)}, simnet.Flow{From: string(host), To: m.id})
+	}
+	return flows
+}
+
+// exhaustDescriptors lets m open and accept no connections. The real limit would hit all nodes,
+// because they share a process.
+func exhaustDescriptors(p *phase, m *machine) {
+	p.block(allFlowsOf(p, m)...)
+	end := time.Now().Add(shippedFaultTime)
+	m.running.Load().cluster.AddHealthCheck(health.FileDescriptors, func() health.Result {
+		if time.Now().Before(end) {
+			return health.Degradedf("out of file descriptors")
+		}
+		return health.OK()
+	})
+}
 
 // TestShippedAlerts checks that one fault sends one notification. The cluster and a separate
 // Prometheus both scrape the nodes and evaluate the shipped alerts, each for its own Alertmanager.
