@@ -41,6 +41,12 @@ const maxConcurrentExports = 1
 // Backups and restores also poll it for the retention after each block. They omit the list with
 // partitions=false, and limit the description of long-term storage with start and end.
 func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
+	// No origin may read the secrets, not even one that --web.cors.origin names. The route cannot
+	// become a POST, because released backup commands use GET.
+	withConfig := r.FormValue("config") == "true"
+	if withConfig && isCrossOriginGet(r) {
+		return adminResult{}, apiError{error: errCrossOriginSecrets, code: http.StatusForbidden}
+	}
 	since := uint64(0)
 	if s := r.FormValue("since"); s != "" {
 		var err error
@@ -72,7 +78,7 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 			return adminResult{}, err
 		}
 	}
-	if r.FormValue("config") == "true" {
+	if withConfig {
 		versions, err := bundle.ReadHistory(a.cfg.FSM)
 		if err != nil {
 			return adminResult{}, err
