@@ -37,7 +37,8 @@ func Open(cfg Config, f *fsm.FSM, s *snapshots.Store) (_ *Node, err error) {
 	}
 	defer func() { err = durable.WithAdvice(err, cfg.Dir) }()
 	dir := filepath.Join(cfg.Dir, "raft")
-	if err := durable.MkdirAll(dir, 0o755); err != nil {
+	// The log holds the secrets of a pushed configuration.
+	if err := durable.MkdirPrivate(dir); err != nil {
 		return nil, err
 	}
 	isNew := identity.IsNew(dir)

@@ -121,7 +121,8 @@ func Open(dir string, logger *slog.Logger) (_ *Store, err error) {
 
 func open(dir string, logger *slog.Logger, verify func(dir string) error) (*Store, error) {
 	s := &Store{dir: filepath.Join(dir, "snapshots-raft"), logger: logger}
-	if err := durable.MkdirAll(s.dir, 0o755); err != nil {
+	// Snapshots hold the secrets of a pushed configuration.
+	if err := durable.MkdirPrivate(s.dir); err != nil {
 		return nil, err
 	}
 	es, err := os.ReadDir(s.dir)

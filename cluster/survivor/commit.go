@@ -104,7 +104,7 @@ func (d *DataDir) commit(written string, term uint64) (backupDir string, _ error
 	}
 	for _, from := range old {
 		to := filepath.Join(backupDir, strings.TrimPrefix(from, d.dir))
-		if err := durable.MkdirAll(filepath.Dir(to), 0o755); err != nil {
+		if err := durable.MkdirPrivate(filepath.Dir(to)); err != nil {
 			return "", err
 		}
 		err := durable.SyncTree(from) // A node does not sync live/.

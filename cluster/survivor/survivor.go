@@ -104,7 +104,7 @@ func Open(dir string, logger *slog.Logger) (_ *DataDir, err error) {
 }
 
 func (d *DataDir) open() (err error) {
-	if err := errors.Join(os.RemoveAll(d.scratch), os.MkdirAll(d.scratch, 0o755)); err != nil {
+	if err := errors.Join(os.RemoveAll(d.scratch), os.MkdirAll(d.scratch, 0o750)); err != nil {
 		return err
 	}
 	if d.snapshots, err = snapshots.Find(d.dir); err != nil {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -22,7 +23,7 @@ import (
 // and a graceful shutdown truncates the file, so the next start can detect an unclean shutdown.
 // It also checks that the file system is supported.
 func LockDataDir(env Env) error {
-	if err := durable.MkdirAll(env.Dir, 0o755); err != nil {
+	if err := createDataDir(env.Dir); err != nil {
 		return fmt.Errorf("create the data directory: %w", err)
 	}
 	lock, err := dirlock.Lock(env.Dir)
@@ -48,4 +49,16 @@ func LockDataDir(env Env) error {
 	}
 	env.Shutdown.Defer(func() error { return os.Truncate(file, 0) })
 	return nil
+}
+
+// createDataDir creates the data directory, and closes a new or empty one to other users. A
+// directory with files keeps its mode, because other programs may read it. The subdirectories that
+// hold secrets are private in either case.
+func createDataDir(dir string) error {
+	entries, _ := os.ReadDir(dir) // Creating or locking the directory reports any error.
+	isUsed := slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.Name() != "lost+found" })
+	if isUsed {
+		return durable.MkdirAll(dir, 0o750) // This syncs the parent.
+	}
+	return durable.MkdirPrivate(dir)
 }

@@ -60,7 +60,7 @@ func SetAside(dir string) error {
 }
 
 func move(path, parent string) error {
-	if err := errors.Join(durable.MkdirAll(parent, 0o755), durable.SyncTree(path)); err != nil {
+	if err := errors.Join(durable.MkdirPrivate(parent), durable.SyncTree(path)); err != nil {
 		return err
 	}
 	for to := filepath.Join(parent, filepath.Base(path)); ; to += "_" {
