@@ -11,8 +11,10 @@ import (
 	"path/filepath"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 
+	common "github.com/prometheus/common/config"
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/discovery/file"
 	"go.yaml.in/yaml/v2"
@@ -35,10 +37,13 @@ const (
 
 // reference is a path or a pattern as a configuration file has it.
 type reference struct {
+	setting   string
 	path      string
 	kind      kind
 	isPattern bool
 }
+
+func (r reference) isRelative() bool { return r.path != "" && !path.IsAbs(r.path) }
 
 // collector gathers the files that a configuration names.
 type collector struct {
@@ -48,39 +53,59 @@ type collector struct {
 	files      Bundle
 	opaque     map[string]bool // The files whose content must not be shown.
 	targetDirs []string        // The directories that file_sd_configs watch.
+	patterns   []namedPattern
 	warnings   []string
+	// unresolved reports the first relative path that Prometheus would look up in its working
+	// directory. Only Read returns it, because stored versions and backups with such a path must
+	// still load.
+	unresolved error
+}
+
+// namedPattern is a relative pattern, or a file name in a setting that takes patterns.
+type namedPattern struct {
+	owner string // The file that has the pattern.
+	text  string // As owner has it.
+	name  string // Relative to the configuration directory.
 }
 
 // collect parses the configuration with Prometheus's own types, so that a label or parameter with the
 // name of a setting is not taken for a path.
-func collect(from source) (_ *collector, err error) {
+//
+// It returns the collector even with an error.
+func collect(from source) (c *collector, err error) {
+	c = &collector{source: from, files: Bundle{}, opaque: map[string]bool{}}
 	defer func() {
 		if cause := recover(); cause != nil { // The parser panics on some input.
 			err = fmt.Errorf("the configuration cannot be read: %v", cause)
 		}
 	}()
-	c := &collector{source: from, files: Bundle{}, opaque: map[string]bool{}}
+	return c, c.followMain()
+}
+
+// followMain adds the main file, and the files that it names.
+func (c *collector) followMain() error {
 	if err := c.add(MainFile); err != nil {
-		return nil, err
+		return err
 	}
 	main, err := parseFile(MainFile, c.files[MainFile], parseMain)
 	if err != nil {
-		return nil, err
+		return err
 	}
+	ruleFiles, jobFiles := slices.Clone(main.RuleFiles), slices.Clone(main.ScrapeConfigFiles)
 	if err := c.followAll(MainFile, main); err != nil {
-		return nil, err
+		return err
 	}
-	for _, pattern := range main.RuleFiles {
-		if _, err := c.follow(MainFile, reference{pattern, yamlFile, true}); err != nil {
-			return nil, err
+	for _, pattern := range ruleFiles {
+		if _, err := c.follow(MainFile, reference{"rule_files", pattern, yamlFile, true}); err != nil {
+			return err
 		}
 	}
-	for _, pattern := range main.ScrapeConfigFiles {
+	for _, pattern := range jobFiles {
 		if err := c.followJobs(pattern, main.GlobalConfig); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return c, nil
+	return nil
 }
 
 func parseMain(text []byte) (*config.Config, error) {
@@ -89,7 +114,7 @@ func parseMain(text []byte) (*config.Config, error) {
 
 // followJobs adds the files of an element of scrape_config_files, and the files that they name.
 func (c *collector) followJobs(pattern string, global config.GlobalConfig) error {
-	names, err := c.follow(MainFile, reference{pattern, yamlFile, true})
+	names, err := c.follow(MainFile, reference{"scrape_config_files", pattern, yamlFile, true})
 	if err != nil {
 		return err
 	}
@@ -105,16 +130,30 @@ func (c *collector) followJobs(pattern string, global config.GlobalConfig) error
 		if err != nil {
 			return err
 		}
-		if err := c.followAll(name, jobs); err != nil {
-			return err
+		for _, job := range jobs.ScrapeConfigs {
+			if err := c.followAll(name, job); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
 }
 
-// followAll adds the files that the parsed content of the file owner names.
-func (c *collector) followAll(owner string, parsed any) error {
+// followAll adds the files that the parsed content of the file owner names. It makes the
+// paths in parsed absolute.
+func (c *collector) followAll(owner string, parsed common.DirectorySetter) error {
+	named := references(reflect.ValueOf(parsed), "")
+
+	// SetDirectory misses some settings, and which ones depends on the version of Prometheus.
+	parsed.SetDirectory("/")
 	for _, r := range references(reflect.ValueOf(parsed), "") {
+		if r.isRelative() && c.unresolved == nil {
+			c.unresolved = fmt.Errorf("%s: %s needs an absolute path, because Prometheus does not look for %s in the configuration directory; "+
+				"put the file on every node, and name it by its path there", place(owner, c.files[owner], r.path), r.setting, r.path)
+		}
+	}
+
+	for _, r := range named {
 		if _, err := c.follow(owner, r); err != nil {
 			return err
 		}
@@ -124,7 +163,7 @@ func (c *collector) followAll(owner string, parsed any) error {
 
 // follow adds the files of a reference in the file owner, and returns their names.
 func (c *collector) follow(owner string, r reference) (names []string, err error) {
-	if r.path == "" || path.IsAbs(r.path) {
+	if !r.isRelative() {
 		return nil, nil // Each node reads its own file.
 	}
 	name := path.Join(path.Dir(owner), r.path)
@@ -135,6 +174,7 @@ func (c *collector) follow(owner string, r reference) (names []string, err error
 		err = fmt.Errorf("%s leaves the configuration directory; move the file into it, or name a file on the nodes by its absolute path", r.path)
 	case r.isPattern:
 		names, err = c.source.glob(name)
+		c.patterns = append(c.patterns, namedPattern{owner: owner, text: r.path, name: name})
 	default:
 		names = []string{name}
 	}
@@ -185,22 +225,26 @@ func references(v reflect.Value, key string) (found []reference) {
 	case reflect.Struct:
 		if discovery, ok := v.Interface().(file.SDConfig); ok {
 			for _, pattern := range discovery.Files {
-				found = append(found, reference{pattern, targetsFile, true})
+				found = append(found, reference{"files", pattern, targetsFile, true})
 			}
 			return found
 		}
 		for field, value := range v.Fields() {
+			name, _, _ := strings.Cut(field.Tag.Get("yaml"), ",")
+			// aws_sd_configs copies its settings to an embedded struct, and uses only that copy.
+			if field.Anonymous && name == "-" && !value.IsZero() {
+				return references(value, key)
+			}
 			if field.IsExported() {
-				name, _, _ := strings.Cut(field.Tag.Get("yaml"), ",")
 				found = append(found, references(value, name)...)
 			}
 		}
 	case reflect.String:
 		switch {
 		case strings.HasSuffix(key, "_log_file"):
-			return []reference{{path: v.String(), kind: logFile}}
+			return []reference{{setting: key, path: v.String(), kind: logFile}}
 		case FileSetting.MatchString(key):
-			return []reference{{path: v.String(), kind: opaqueFile}}
+			return []reference{{setting: key, path: v.String(), kind: opaqueFile}}
 		}
 	}
 	return found

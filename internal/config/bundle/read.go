@@ -5,6 +5,7 @@ package bundle
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +14,7 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"strings"
 )
 
 // source is a directory or a Bundle. Its names and patterns are clean, local paths.
@@ -21,8 +23,8 @@ type source interface {
 	read(name string) ([]byte, error)
 }
 
-// Read returns dir's prometheus.yml and the files that it names by relative paths. The warnings name
-// the patterns that match no file.
+// Read returns dir's prometheus.yml and the files that it names by relative paths. The warnings
+// name the patterns that match no file, and the files that a pattern misses by their extension.
 func Read(dir string) (_ Bundle, warnings []string, _ error) {
 	root, err := filepath.Abs(dir)
 	if err == nil {
@@ -36,14 +38,40 @@ func Read(dir string) (_ Bundle, warnings []string, _ error) {
 		return nil, nil, fmt.Errorf("%s is not a directory; name the directory that has %s", dir, MainFile)
 	}
 	named, err := collect(directory(root))
-	if err != nil {
+	// An unresolved path comes first, because a missing file may be its consequence.
+	if err := cmp.Or(named.unresolved, err); err != nil {
 		return nil, nil, err
 	}
 	// An empty file is more likely a failed copy than the wish to end all jobs and alerts.
 	if len(bytes.TrimSpace(bytes.Join(decodeLines(named.files[MainFile]), nil))) == 0 {
 		return nil, nil, fmt.Errorf("%s is empty; write {} into it to run without jobs and rules", MainFile)
 	}
-	return named.files, named.warnings, named.files.checkLayout()
+	return named.files, append(named.warnings, named.nearMisses()...), named.files.checkLayout()
+}
+
+// otherExtension maps each extension of YAML files to the other one.
+var otherExtension = map[string]string{".yml": ".yaml", ".yaml": ".yml"}
+
+// nearMisses returns a warning for each pattern that leaves out files only because they have the
+// other extension of YAML files.
+func (c *collector) nearMisses() (warnings []string) {
+	for _, p := range c.patterns {
+		extension := path.Ext(p.name)
+		other, isYAML := otherExtension[extension]
+		if !isYAML {
+			continue
+		}
+		missed, _ := c.source.glob(strings.TrimSuffix(p.name, extension) + other) // The pattern is valid.
+		missed = slices.DeleteFunc(missed, func(name string) bool {
+			_, included := c.files[name]
+			return included
+		})
+		if len(missed) > 0 {
+			warnings = append(warnings, fmt.Sprintf("%s: %s leaves out %s; change the extension to %s, or add the pattern %s",
+				place(p.owner, c.files[p.owner], p.text), p.text, strings.Join(missed, ", "), extension, strings.TrimSuffix(p.text, extension)+other))
+		}
+	}
+	return warnings
 }
 
 // directory is an absolute path without symbolic links.

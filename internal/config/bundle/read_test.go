@@ -8,11 +8,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"syscall"
 	"testing"
 	"unicode/utf16"
 
+	common "github.com/prometheus/common/config"
 	"github.com/stretchr/testify/require"
 )
 
@@ -123,6 +125,68 @@ func TestErrorsNameFileAndLineButNoSecret(t *testing.T) {
 	}
 	_, _, err := Read(t.TempDir())
 	require.EqualError(t, err, "prometheus.yml: no such file or directory")
+}
+
+func TestPathsThatPrometheusDoesNotResolveMustBeAbsolute(t *testing.T) {
+	const (
+		job = "scrape_configs:\n- job_name: a\n  oauth2: {client_id: a, token_url: 'http://x', " +
+			"grant_type: 'urn:ietf:params:oauth:grant-type:jwt-bearer', client_certificate_key_file: %s}"
+		write = "remote_write:\n- url: http://x\n  "
+		id    = "00000000-0000-0000-0000-000000000000"
+	)
+	for _, c := range []struct{ file, text, setting string }{
+		{MainFile, job, "client_certificate_key_file"},
+		{"jobs.yml", job, "client_certificate_key_file"},
+		{MainFile, write + "google_iam: {credentials_file: %s}", "credentials_file"},
+		{MainFile, write + "azuread: {workload_identity: {client_id: " + id + ", tenant_id: " + id + ", token_file_path: %s}}", "token_file_path"},
+	} {
+		files := texts{MainFile: "scrape_config_files: [jobs.yml]"}
+		files[c.file] = fmt.Sprintf(c.text, "/etc/secret")
+		_, _, err := Read(files.dir(t))
+		require.NoError(t, err)
+
+		want := c.file + ": line 3: " + c.setting + " needs an absolute path"
+		files[c.file] = fmt.Sprintf(c.text, "secret")
+		_, _, err = Read(files.dir(t))
+		require.ErrorContains(t, err, want, "the file is missing")
+		files["secret"] = "key"
+		_, _, err = Read(files.dir(t))
+		require.ErrorContains(t, err, want)
+
+		// A stored version or a backup may have such a path.
+		require.NoError(t, files.bundle().Validate())
+		require.NoError(t, files.bundle().write(t.TempDir()))
+	}
+}
+
+// This struct has the shape of aws_sd_configs, whose package takes minutes to compile.
+func TestReferencesUseTheEmbeddedCopyOfSettings(t *testing.T) {
+	type discovery struct {
+		Parsed            common.TLSConfig `yaml:",inline"`
+		*common.BasicAuth `yaml:"-"`
+		*common.TLSConfig `yaml:"-"`
+	}
+	d := discovery{Parsed: common.TLSConfig{CAFile: "ca.pem"}, TLSConfig: &common.TLSConfig{CAFile: "/ca.pem"}}
+	found := references(reflect.ValueOf(d), "")
+	require.Contains(t, found, reference{setting: "ca_file", path: "/ca.pem", kind: opaqueFile})
+	require.NotContains(t, found, reference{setting: "ca_file", path: "ca.pem", kind: opaqueFile})
+}
+
+func TestReadWarnsAboutTheOtherExtension(t *testing.T) {
+	_, warnings, err := Read(texts{
+		MainFile: `
+rule_files: [rules/*.yml, both/*.yml, both/*.yaml, any/*.y*ml, one/a.yml]
+scrape_config_files: [jobs/*.yaml]`,
+		"jobs/a.yaml": "scrape_configs: [{job_name: a, file_sd_configs: [{files: [t/*.yml]}]}]", "jobs/b.yml": "",
+		"jobs/t/a.yml": "", "jobs/t/b.yaml": "", "rules/a.yml": "", "rules/b.yaml": "", "rules/c.yaml": "",
+		"both/a.yml": "", "both/b.yaml": "", "any/a.yml": "", "any/b.yaml": "", "one/a.yml": "", "one/b.yaml": "",
+	}.dir(t))
+	require.NoError(t, err)
+	require.Equal(t, []string{
+		"prometheus.yml: line 2: rules/*.yml leaves out rules/b.yaml, rules/c.yaml; change the extension to .yml, or add the pattern rules/*.yaml",
+		"prometheus.yml: line 3: jobs/*.yaml leaves out jobs/b.yml; change the extension to .yaml, or add the pattern jobs/*.yml",
+		"jobs/a.yaml: line 1: t/*.yml leaves out jobs/t/b.yaml; change the extension to .yml, or add the pattern t/*.yaml",
+	}, warnings)
 }
 
 func TestFilesAsEditorsSaveThem(t *testing.T) {
