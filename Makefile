@@ -42,13 +42,15 @@ option  = '$(subst ','\'',$(value $(1)))'
 RUNNER  = $(GO) run ./test/runner -run=$(call option,RUN) -seed=$(call option,SEED) -runs=$(call option,RUNS) \
           -duration=$(call option,DURATION) -base=$(call option,BASE) -count=$(call option,COUNT)
 
-# The web UI needs Node.js 20.19 or newer. Without it, the binary serves a placeholder page.
+# The web UI needs a Node.js in the range "engines" of ui/package.json. With any other, npm omits
+# the binary of the bundler. Without the web UI, the server has a placeholder page.
 PAGE := ui/embedded/dist/index.html
-NODE := $(shell node -e 'const [a, b] = process.versions.node.split(".").map(Number); if (a > 20 || a == 20 && b >= 19) console.log("yes")' 2>/dev/null)
+NODE := $(shell node --version 2>/dev/null | awk -F '[v.]' '$$2 == 20 && $$3 >= 19 || $$2 == 22 && $$3 >= 12 || $$2 > 22')
+NO_NODE := Node.js 22.12 or newer (or 20.x from 20.19) was not found
 BUILT_PAGE := $(if $(NODE),$(PAGE))
 
 .DEFAULT_GOAL := help
-.PHONY: help server build minimal cluster sharding deps lint test test-all stress explore tidy sidebyside memory recording clean
+.PHONY: help server build minimal cluster sharding deps check-node lint test test-all stress explore tidy sidebyside memory recording clean
 # The test targets each use the whole machine.
 .NOTPARALLEL:
 
@@ -57,7 +59,7 @@ help:
 	@[ ! -d test/runner ] || { printf '\nThe groups:\n' && $(RUNNER) help; }
 
 server: $(BUILT_PAGE) ## build the static binary bin/deucalion
-	$(if $(NODE),,@echo "Node.js 20.19 or newer was not found; building without the web UI.")
+	$(if $(NODE),,@echo "$(NO_NODE); building without the web UI.")
 	$(GO) build -ldflags '$(LDFLAGS)' -o bin/ ./cmd/deucalion
 
 build: server ## also build bin/deucalion-bench
@@ -72,7 +74,7 @@ include deploy/release/release.mk
 # Service discovery is 60% of the source to compile. This build keeps only that by files and HTTP,
 # and shares its packages with "make test".
 minimal: $(BUILT_PAGE)
-	$(if $(NODE),,@echo "Node.js 20.19 or newer was not found; building without the web UI.")
+	$(if $(NODE),,@echo "$(NO_NODE); building without the web UI.")
 	$(GO) build -tags $(TAGS),remove_all_sd -ldflags '$(LDFLAGS)' -o bin/minimal/ ./cmd/deucalion
 
 cluster: $(if $(ALL_SD),server,minimal) ## run three nodes on ports 9090, 9092 and 9094, with their data in .cluster/; ALL_SD=1 adds all service discoveries
@@ -87,6 +89,10 @@ sharding: server ## run two clusters, a sender and Thanos Ruler under Thanos Que
 
 deps: ## install the system packages that "lint" and "test-GROUP" need; Debian, with root or sudo
 	@test/tools/scripts/deps.sh
+
+# deps.sh calls this after it has installed Node.js.
+check-node:
+	$(if $(NODE),@:,@echo "$(NO_NODE); the web UI and ESLint need it." >&2; exit 1)
 
 lint: ## check formatting, docs, code, released interfaces and licenses
 	@$(RUNNER) $@

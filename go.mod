@@ -2,6 +2,8 @@ module github.com/deucaliondb/deucalion
 
 go 1.26.7
 
+toolchain go1.26.8
+
 require (
 	cloud.google.com/go/storage v1.56.0
 	github.com/KimMachineGun/automemlimit v1.0.2

@@ -2,6 +2,8 @@ module github.com/deucaliondb/deucalion/deploy/release
 
 go 1.26.7
 
+toolchain go1.26.8
+
 require (
 	github.com/CycloneDX/cyclonedx-go v0.9.3
 	github.com/CycloneDX/cyclonedx-gomod v1.10.0

@@ -4,6 +4,8 @@ module github.com/deucaliondb/deucalion/test/tools
 
 go 1.26.0
 
+toolchain go1.26.8
+
 tool (
 	github.com/deucaliondb/deucalion/test/tools/onestep
 	github.com/deucaliondb/deucalion/test/tools/typecheck

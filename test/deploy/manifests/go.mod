@@ -2,6 +2,8 @@ module github.com/deucaliondb/deucalion/test/deploy/manifests
 
 go 1.26.0
 
+toolchain go1.26.8
+
 require (
 	github.com/compose-spec/compose-go/v2 v2.16.2
 	github.com/stretchr/testify v1.12.1

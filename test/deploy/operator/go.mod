@@ -2,6 +2,8 @@ module github.com/deucaliondb/deucalion/test/deploy/operator
 
 go 1.26.7
 
+toolchain go1.26.8
+
 require (
 	github.com/prometheus-operator/prometheus-operator v0.93.1
 	github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring v0.93.0

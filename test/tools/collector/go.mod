@@ -2,6 +2,8 @@ module github.com/deucaliondb/deucalion/test/tools/collector
 
 go 1.26.7
 
+toolchain go1.26.8
+
 require (
 	github.com/open-telemetry/opentelemetry-collector-contrib/exporter/prometheusremotewriteexporter v0.165.0
 	github.com/open-telemetry/opentelemetry-collector-contrib/processor/cumulativetodeltaprocessor v0.165.0

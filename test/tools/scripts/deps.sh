@@ -140,7 +140,4 @@ if [ -n "$absent" ]; then
   have_compose || echo 'Compose must be version 2 or newer. On Debian 12, install micromamba to get it.' >&2
   exit 1
 fi
-if ! printf 'v20.19\n%s\n' "$(node --version)" | sort --check=quiet --version-sort; then
-  echo "The web UI and ESLint need Node.js 20.19 or newer, but $(node --version) is installed." >&2
-  exit 1
-fi
+make --no-print-directory -C "$(dirname "$0")/../../.." check-node

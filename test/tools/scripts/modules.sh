@@ -2,8 +2,8 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 #
-# modules.sh [--fix]: fails if a Go module is not tidy, or if its dependency versions have drifted
-# from those of the root module. --fix rewrites go.mod and go.sum instead.
+# modules.sh [--fix]: fails if a Go module is not tidy, or if its toolchain or its dependency
+# versions have drifted from those of the root module. --fix rewrites go.mod and go.sum instead.
 #
 # Modules share compiled packages only if they agree on the versions of everything that those
 # import. A module keeps a newer version if one of its own dependencies requires it.
@@ -35,6 +35,8 @@ alignment() {
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 modules=$(git ls-files --cached --others --exclude-standard '*/go.mod' ':!*/testdata/*')
+# An older Go would otherwise download one toolchain for each module.
+toolchain=$(awk '$1 == "toolchain" {print $2}' go.mod)
 result=0
 for module in go.mod $modules; do
   [ -e "$module" ] || continue
@@ -45,6 +47,7 @@ for module in go.mod $modules; do
   if [[ $independent != *" $dir "* ]]; then
     alignment "$dir" | xargs go mod edit -fmt -modfile="$work/go.mod"
   fi
+  go mod edit -toolchain="${toolchain:-none}" -modfile="$work/go.mod"
   go -C "$dir" mod tidy -modfile="$work/go.mod"
   for wanted in "$work"/go.*; do
     file=$dir/$(basename "$wanted")

@@ -2,6 +2,8 @@ module github.com/deucaliondb/deucalion/test/tools/thanos
 
 go 1.26.7
 
+toolchain go1.26.8
+
 require github.com/thanos-io/thanos v0.42.4
 
 require (

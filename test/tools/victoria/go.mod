@@ -2,6 +2,8 @@ module github.com/deucaliondb/deucalion/test/tools/victoria
 
 go 1.26.7
 
+toolchain go1.26.8
+
 require github.com/VictoriaMetrics/VictoriaMetrics v1.151.0
 
 require (

@@ -2,6 +2,8 @@ module github.com/deucaliondb/deucalion/test/conformance/clients/oldclient
 
 go 1.26.0
 
+toolchain go1.26.8
+
 require (
 	github.com/prometheus/prometheus v2.5.0+incompatible
 	google.golang.org/grpc v1.86.0
