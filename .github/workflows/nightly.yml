@@ -6,13 +6,42 @@ on:
   workflow_dispatch:
 permissions: {contents: read}
 jobs:
+  # "make test-all" can exceed GitHub's limit of six hours for one job. A test in test/runner keeps
+  # this list complete.
   full:
+    strategy:
+      fail-fast: false
+      matrix:
+        target:
+          - lint
+          - test-unit
+          - test-simulation
+          - test-e2e
+          - test-conformance
+          - test-hapair
+          - test-faults
+          - test-robustness
+          - test-power
+          - test-disks
+          - test-upgrade
+          - test-balancers
+          - test-deploy
+          - test-kubernetes
+          - test-ui
+          - test-mutation
+          - test-race
+          - test-race-cluster
+          - test-race-storage
+          - test-race-server
+          - test-race-unit
+          - test-memory
+          - test-memory-overload
     runs-on: ubuntu-latest
     container:
       image: golang:1.26-trixie
       options: --privileged --cgroupns=host --init # See ci.yml.
       volumes: [/var/tmp]
-    timeout-minutes: 360
+    timeout-minutes: 120 # A group has 20 minutes, after the installation and a build without a cache.
     steps:
       - uses: actions/checkout@v6
         with: {fetch-depth: 0} # The upgrade and compatibility checks build the previous release.
@@ -20,7 +49,7 @@ jobs:
         with: {node-version: 22}
       - uses: mamba-org/setup-micromamba@v2 # "make deps" takes MinIO and Kubernetes from conda-forge.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: make deps test-all
+      - run: make deps ${{ matrix.target }}
   explore:
     runs-on: ubuntu-latest
     container:

@@ -5,6 +5,7 @@ package main
 
 import (
 	"io/fs"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -38,6 +39,19 @@ func TestEveryTestHasATier(t *testing.T) {
 		}
 		return err
 	}))
+}
+
+func TestNightlyHasAJobForEachGroup(t *testing.T) {
+	workflow, err := os.ReadFile("../../.github/workflows/nightly.yml")
+	require.NoError(t, err)
+	var want, got []string
+	for _, g := range slices.Concat(lint, groups) {
+		want = append(want, g.target)
+	}
+	for _, match := range regexp.MustCompile(`(?m)^ +- ([\w-]+)$`).FindAllSubmatch(workflow, -1) {
+		got = append(got, string(match[1]))
+	}
+	assert.ElementsMatch(t, slices.Compact(want), got, "update the matrix in nightly.yml")
 }
 
 // A renamed test or package must not silently leave its job.
