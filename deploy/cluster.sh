@@ -53,9 +53,10 @@ EOF
 fi
 start() { # NUMBER
   local i=$1
-  # Use a new session if setsid is available, so that Ctrl-C reaches only this script, which then
-  # stops the nodes.
-  $(command -v setsid) "$bin" \
+  # Job control gives the node its own process group, so that Ctrl-C reaches only this script,
+  # which then stops the nodes. A second signal would abort their shutdown.
+  set -m
+  "$bin" \
     --node.id="n$i" \
     --storage.tsdb.path="$dir/n$i" \
     --web.listen-address="127.0.0.1:${ports[i - 1]}" \
@@ -66,8 +67,9 @@ start() { # NUMBER
     --cluster.peer="127.0.0.1:${ports[4]}" \
     --cluster.peer="127.0.0.1:${ports[5]}" \
     --cluster.bootstrap-expect=3 \
-    ${extra[@]+"${extra[@]}"} >>"$dir/n$i.log" 2>&1 &
+    ${extra[@]+"${extra[@]}"} </dev/null >>"$dir/n$i.log" 2>&1 &
   pids[i]=$!
+  set +m
 }
 for i in 1 2 3; do
   start "$i"

@@ -29,6 +29,8 @@ func TestClusterScriptStopsItsNodes(t *testing.T) {
 	check(t, err)
 	node := filepath.Join(t.TempDir(), "node")
 	check(t, os.WriteFile(node, []byte("#!/bin/sh\nexec sleep 60\n"), 0o755))
+	// macOS has no setsid, so the script must not rely on it.
+	check(t, os.WriteFile(filepath.Join(filepath.Dir(node), "setsid"), []byte("#!/bin/sh\nexec \"$@\"\n"), 0o755))
 
 	for name, stop := range map[string]func(group int, output *os.File){
 		"repeated signal": func(group int, output *os.File) {
@@ -50,11 +52,18 @@ func TestClusterScriptStopsItsNodes(t *testing.T) {
 		output, w, err := os.Pipe()
 		check(t, err)
 		script := exec.CommandContext(t.Context(), "../cluster.sh", node, t.TempDir())
-		script.Env = []string{"PATH=" + os.Getenv("PATH"), "DEUCALION_PORTS=" + strings.Repeat(port+" ", 6)}
+		script.Env = []string{"PATH=" + filepath.Dir(node) + ":" + os.Getenv("PATH"), "DEUCALION_PORTS=" + strings.Repeat(port+" ", 6)}
 		script.Stdout, script.SysProcAttr = w, &syscall.SysProcAttr{Setpgid: true}
 		check(t, script.Start())
 		check(t, w.Close())
 		pids := readPIDs(t, output)
+		for _, pid := range pids {
+			group, err := syscall.Getpgid(pid)
+			check(t, err)
+			if group == script.Process.Pid {
+				t.Errorf("%s: node %d is in the script's process group, so Ctrl-C would signal it twice", name, pid)
+			}
+		}
 		stop(script.Process.Pid, output)
 		_ = script.Wait() // The exit code reports the signal.
 		output.Close()
