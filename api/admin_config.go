@@ -19,7 +19,7 @@ type pushedConfig struct{ *API }
 
 func (a pushedConfig) routes(handle func(methods, path string, h http.HandlerFunc)) {
 	serve := func(call func(*http.Request, bundle.Request) (any, error)) http.HandlerFunc {
-		return admin(a).serve(func(w http.ResponseWriter, r *http.Request) (adminResult, error) {
+		return respondWith(func(w http.ResponseWriter, r *http.Request) (adminResult, error) {
 			request, err := decodePush(w, r)
 			if err != nil {
 				return adminResult{}, err
@@ -39,9 +39,13 @@ func (a pushedConfig) routes(handle func(methods, path string, h http.HandlerFun
 	}
 	// A request holds several copies of its files, so only a few run at once.
 	limited := func(h http.HandlerFunc) http.HandlerFunc { return limitConcurrency(maxConcurrentPushes, h).ServeHTTP }
-	handle("GET", "/admin/config/history", serve(a.history))
-	handle("POST", "/admin/config/push", limited(serve(a.push)))
-	handle("POST", "/admin/config/preview", limited(serve(a.preview)))
+	guard, whenEnabled := admin(a).guard, admin(a).whenEnabled
+	handle("GET", "/admin/config/history", guard(serve(a.history)))
+	handle("POST", "/admin/config/push", limited(guard(serve(a.push))))
+	handle("POST", "/admin/config/preview", limited(guard(serve(a.preview))))
+	// A node without a quorum is not ready.
+	handle("POST", "/admin/config/override", limited(whenEnabled(serve(a.override))))
+	handle("POST", "/admin/config/override/preview", limited(whenEnabled(serve(a.previewOverride))))
 }
 
 const maxConcurrentPushes = 2
@@ -56,12 +60,25 @@ func (a pushedConfig) history(r *http.Request, _ bundle.Request) (any, error) {
 }
 
 func (a pushedConfig) push(r *http.Request, request bundle.Request) (any, error) {
+	return a.cfg.Admin.PushedConfig.Push(r.Context(), request, pusherOf(r))
+}
+
+func (a pushedConfig) override(r *http.Request, request bundle.Request) (any, error) {
+	return a.cfg.Admin.PushedConfig.Override(r.Context(), request.Files, pusherOf(r))
+}
+
+func (a pushedConfig) previewOverride(r *http.Request, request bundle.Request) (any, error) {
+	return a.cfg.Admin.PushedConfig.CheckOverride(r.Context(), request.Files)
+}
+
+// pusherOf returns the name under which a push is recorded.
+func pusherOf(r *http.Request) string {
 	caller := access.CallerFrom(r.Context())
 	user := caller.User
 	if user == "" {
 		user = caller.String()
 	}
-	return a.cfg.Admin.PushedConfig.Push(r.Context(), request, user[:min(len(user), maxLoggedText)])
+	return user[:min(len(user), maxLoggedText)]
 }
 
 func (a pushedConfig) preview(r *http.Request, request bundle.Request) (any, error) {

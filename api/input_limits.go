@@ -54,14 +54,16 @@ var bodyRules = map[string]bodyRule{
 	"/api/v1/read":        {maxBytes: largeBody, raw: true},
 	"/debug/pprof/symbol": {maxBytes: mediumBody, raw: true},
 
-	"/api/v1/admin/config/preview":        ownBody,
-	"/api/v1/admin/config/push":           ownBody,
-	"/api/v1/admin/rule_groups/restore":   ownBody,
-	"/api/v1/admin/tsdb/import":           ownBody,
-	"/api/v1/admin/tsdb/restore_metadata": ownBody,
-	"/api/v1/otlp/v1/metrics":             ownBody,
-	"/api/v1/rule_groups":                 ownBody,
-	"/api/v1/write":                       ownBody,
+	"/api/v1/admin/config/override":         ownBody,
+	"/api/v1/admin/config/override/preview": ownBody,
+	"/api/v1/admin/config/preview":          ownBody,
+	"/api/v1/admin/config/push":             ownBody,
+	"/api/v1/admin/rule_groups/restore":     ownBody,
+	"/api/v1/admin/tsdb/import":             ownBody,
+	"/api/v1/admin/tsdb/restore_metadata":   ownBody,
+	"/api/v1/otlp/v1/metrics":               ownBody,
+	"/api/v1/rule_groups":                   ownBody,
+	"/api/v1/write":                         ownBody,
 }
 
 // bodyRuleOf returns the rule of a path without the route prefix.

@@ -45,6 +45,7 @@ func TestEveryRouteRefusesOversizedBodies(t *testing.T) {
 func TestEveryFormRefusesOversizedParameters(t *testing.T) {
 	i := newInstance(t, nil)
 	noForm := []string{
+		"admin/config/override", "admin/config/override/preview",
 		"admin/config/preview", "admin/config/push", "admin/rule_groups/restore", "admin/tsdb/import", "admin/tsdb/restore_metadata",
 		"otlp/v1/metrics", "read", "rule_groups", "write",
 	}

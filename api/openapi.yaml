@@ -211,6 +211,7 @@
                                             required: [version]
                                             properties:
                                               version: {type: integer, description: "Version that the node runs, or 0 if it has none."}
+                                              override: {type: boolean, description: Set if the node runs files that were pushed without a quorum in place of that version.}
                                               error: {type: string, description: Why the node does not run the current version.}
                                           local_flags:
                                             type: object
@@ -1064,6 +1065,33 @@
                 "403": {description: Roles are configured and the caller lacks the role admin.}
                 "200": {description: 'data lists the stored versions, the current one first, each with version, time, user, request, origin, rollback_of, changed, changed_count and, if it lacks some of the changed files, removed.'}
                 "503": {description: There is no quorum.}
+    /admin/config/override:
+        post:
+            tags: [admin]
+            summary: Run files on this node without a quorum
+            description: Used by deucalion config push --without-quorum. The node keeps the files until the next push, and does not store them in the cluster. It need not be ready.
+            operationId: overrideConfig
+            requestBody:
+                required: true
+                content:
+                    application/json: {schema: {type: object, properties: {files: {type: object, additionalProperties: {type: string, format: byte}}}}}
+            responses:
+                "403": {description: Roles are configured and the caller lacks the role admin.}
+                "200": {description: 'The node data.node runs the files in place of the version data.replaces. data.members lists all nodes, and whether each is alive.'}
+                "400": {description: 'The files are invalid, the node has a quorum, or it reads its own files. Nothing was changed.'}
+    /admin/config/override/preview:
+        post:
+            tags: [admin]
+            summary: Check files that this node is to run without a quorum
+            operationId: previewConfigOverride
+            requestBody:
+                required: true
+                content:
+                    application/json: {schema: {type: object, properties: {files: {type: object, additionalProperties: {type: string, format: byte}}}}}
+            responses:
+                "403": {description: Roles are configured and the caller lacks the role admin.}
+                "200": {description: The response that /admin/config/override would have. Nothing was changed.}
+                "400": {description: 'The files are invalid, the node has a quorum, or it reads its own files. Nothing was changed.'}
     /admin/config/preview:
         post:
             tags: [admin]

@@ -66,7 +66,7 @@ func (p *pushedConfig) join(c *cluster.Node, state *fsm.FSM) {
 	p.service = configpush.New(c, state, p, p.logger)
 	c.SetAbstention(func() bool { return p.reloader.config().absent })
 	bundle.StatusField.PublishOptional(c, func() (bundle.NodeStatus, bool) {
-		status := bundle.NodeStatus{Version: p.reloader.config().version}
+		status := bundle.NodeStatus{Version: p.reloader.config().version, Override: p.runsOverride()}
 		if failure := p.failure.Load(); failure != nil {
 			status.Error = *failure
 		}
@@ -141,7 +141,7 @@ func (p *pushedConfig) follow(ctx context.Context) {
 		changed := p.state.Changed(kv.PushedConfig.Prefix())
 		var retry <-chan time.Time
 		before := p.reloader.config().version
-		if err := p.Load(ctx); err != nil { // Load logs the error.
+		if err := p.load(ctx, true); err != nil { // load logs the error.
 			retry = time.After(loadRetryInterval)
 		} else if p.reloader.config().version != before {
 			_ = p.Settle() // Settle logs the error, and the leader also counts the votes by itself.
@@ -178,7 +178,11 @@ func (p *pushedConfig) UsesFiles() bool { return p.reloader.loader.pushed == "" 
 func (p *pushedConfig) Settle() error { return p.reloader.publishSettings() }
 
 // Load implements configpush.Local.
-func (p *pushedConfig) Load(ctx context.Context) error {
+func (p *pushedConfig) Load(ctx context.Context) error { return p.load(ctx, false) }
+
+// load loads the current version. With keepOverride, it spares an override of that version, which is
+// the operator's later word.
+func (p *pushedConfig) load(ctx context.Context, keepOverride bool) error {
 	if err := p.awaitStart(ctx); err != nil {
 		return err
 	}
@@ -188,15 +192,18 @@ func (p *pushedConfig) Load(ctx context.Context) error {
 	if err != nil {
 		return p.record(p.reloader.fail(err))
 	}
-	if len(history) == 0 {
+	isOverridden := p.runsOverride() && p.dir.Version() == history.Current().Number
+	if len(history) == 0 || keepOverride && isOverridden {
 		return nil
 	}
-	defer func() {
-		if err := p.dir.Prune(); err != nil {
-			p.logger.Warn("Failed to remove an old version of the pushed configuration", "err", err)
-		}
-	}()
+	defer p.prune()
 	return p.record(p.reloader.switchTo(history.Current()))
+}
+
+func (p *pushedConfig) prune() {
+	if err := p.dir.Prune(); err != nil {
+		p.logger.Warn("Failed to remove an old version of the pushed configuration", "err", err)
+	}
 }
 
 // record keeps the result of loading the current version for the node's status, and returns it.

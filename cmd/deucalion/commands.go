@@ -54,6 +54,7 @@ func commands() command {
 			{"config", "check prometheus.yml and all other files that a node reads", checkConfigCommand, nil},
 			{"rules", "check rule files", checkRulesCommand, nil},
 		}},
+		{"clean-tombstones", "remove deleted and hidden samples from the disks now", cleanTombstonesCommand, nil},
 		{"completion", "print a completion script for bash, zsh or fish", completionCommand, nil},
 		{"config", "push, compare or roll back the configuration of all nodes", nil, []command{
 			{"push", "check a directory with prometheus.yml, and run it on all nodes", configPushCommand, nil},

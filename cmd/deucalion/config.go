@@ -37,11 +37,16 @@ func configPushCommand(stdout, stderr io.Writer) job {
 		"and wait until those nodes run them. Only nodes with --config.source=cluster follow a push. "+configNeedsAdminAPI)
 	dir := configDirArg(app)
 	force := app.Flag("force", "Replace the current version even if it was pushed from another directory.").Bool()
+	withoutQuorum := app.Flag("without-quorum", "During a loss of quorum, run the files on every node in --url that responds, without storing them in the cluster. "+
+		"Those nodes keep the files until the next push.").Bool()
 	c := newConfigClient(app, stderr)
 	return job{app: app, node: c.node, action: "pushing the configuration", work: c.withTimeout(func(ctx context.Context) error {
 		files, err := readBundle(*dir, stderr)
 		if err != nil {
 			return err
+		}
+		if *withoutQuorum {
+			return c.pushWithoutQuorum(ctx, *dir, files, *force, stdout)
 		}
 		versions, err := c.history(ctx)
 		if err != nil {

@@ -45,6 +45,9 @@ func retentionShowCommand(stdout, _ io.Writer) job {
 			fmt.Fprintf(t, "Undo window: %s\n", s.UndoWindow)
 		}
 		printHidden(t, s.Hidden)
+		if s.Hidden != nil && len(s.Hidden.Rules) > 0 {
+			fmt.Fprintln(t, "To get the hidden samples back, revert the change on all nodes before they are removed. To remove them now, run deucalion clean-tombstones.")
+		}
 		printWarnings(t, s.Warnings)
 		return t.Flush()
 	}}
@@ -165,7 +168,6 @@ func printHidden(w io.Writer, h *expiry.Hidden) {
 	if hasRange {
 		fmt.Fprintf(w, "Hidden time range: %s to %s\n", formatTime(from.UnixMilli()), formatTime(to.UnixMilli()))
 	}
-	fmt.Fprintln(w, "To get the hidden samples back, revert the change on all nodes before they are removed. To remove them now, call /api/v1/admin/tsdb/clean_tombstones.")
 }
 
 const otherSeries = "all other series"

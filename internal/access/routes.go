@@ -152,6 +152,8 @@ var routes = map[string]Rule{
 	"/api/v1/admin/cluster/transfer_leader":    admin,
 	"/api/v1/admin/cluster/confirm_upgrade":    admin,
 	"/api/v1/admin/config/history":             admin,
+	"/api/v1/admin/config/override":            admin,
+	"/api/v1/admin/config/override/preview":    admin,
 	"/api/v1/admin/config/preview":             admin,
 	"/api/v1/admin/config/push":                admin, // A configuration can make the server read its files.
 	"/api/v1/admin/queries/cancel":             admin,

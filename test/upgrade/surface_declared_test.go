@@ -51,6 +51,7 @@ func declaredFields(t *testing.T) map[string][]string {
 		"/admin/tsdb/import":         new(clusterimports.Report),
 		"/admin/tsdb/partitions":     new(historyclient.History),
 		"/admin/config/history":      new(bundle.Version),
+		"/admin/config/override":     new(bundle.Override),
 		"/admin/config/preview":      new(bundle.Comparison),
 		"/admin/config/push":         new(bundle.Result),
 		"/admin/tsdb/snapshots":      new(usersnapshot.Info),

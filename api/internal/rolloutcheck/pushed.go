@@ -24,6 +24,10 @@ func WithPushed(s rollout.Status, members []peers.Status, current uint64) rollou
 		switch {
 		case own.Error != "":
 			n.State, n.Detail = rollout.ReloadFailed, fmt.Sprintf("cannot load version %d: %s", current, own.Error)
+		case own.Override:
+			n.State = rollout.Pending
+			n.Detail = fmt.Sprintf("runs files that were pushed without a quorum, in place of version %d; "+
+				"with a quorum, the majority's jobs and rules apply, so run deucalion config push then", own.Version)
 		case own.Version == 0 && current == 0:
 			n.State, n.Detail = rollout.Pending, "has no configuration yet; run deucalion config push"
 		case own.Version != current:

@@ -22,15 +22,17 @@ const (
 
 	currentLink = "current"
 	stagingDir  = "check" + durable.TmpSuffix
-	dirPerm     = 0o700
-	filePerm    = 0o600
+	// overrideMark follows the number in the name of a subdirectory that Override has created.
+	overrideMark = "-override-"
+	dirPerm      = 0o700
+	filePerm     = 0o600
 )
 
 // Dir is the directory in which a node keeps its unpacked bundle. Each version has a subdirectory,
 // and a symbolic link names the current one, so a crash never leaves a mix of two versions. The link
 // also keeps the paths the same, so that a push does not restart unchanged jobs and rule groups.
 //
-// Switch and Prune must not run concurrently, and neither must two calls of Stage.
+// Switch, Override and Prune must not run concurrently, and neither must two calls of Stage.
 type Dir string
 
 // DirIn returns the Dir of a data directory.
@@ -52,17 +54,30 @@ func (d Dir) Version() uint64 {
 	return number
 }
 
+// IsOverride reports whether the current files are from Override.
+func (d Dir) IsOverride() bool { return strings.Contains(d.target(), overrideMark) }
+
 // Holds reports whether the current files are the given version, unedited.
 func (d Dir) Holds(version uint64, b Bundle) bool {
 	files, _, err := Read(d.Current())
-	return err == nil && d.Version() == version && files.Equal(b)
+	return err == nil && d.Version() == version && !d.IsOverride() && files.Equal(b)
 }
 
 // Switch makes b the current files, and calls load. If that fails, the previous files become current
 // again, so that the node can still restart.
 func (d Dir) Switch(version uint64, b Bundle, load func() error) error {
+	return d.switchTo(fmt.Sprintf("%d-", version), b, load)
+}
+
+// Override is like Switch, for files that this node runs in place of a version. The mark is part of
+// the link, so it changes atomically with the files, and earlier releases ignore it.
+func (d Dir) Override(version uint64, b Bundle, load func() error) error {
+	return d.switchTo(fmt.Sprintf("%d%s", version, overrideMark), b, load)
+}
+
+func (d Dir) switchTo(prefix string, b Bundle, load func() error) error {
 	previous := d.target()
-	name, err := d.unpack(version, b)
+	name, err := d.unpack(prefix, b)
 	if err == nil {
 		err = d.link(name)
 	}
@@ -75,11 +90,11 @@ func (d Dir) Switch(version uint64, b Bundle, load func() error) error {
 	return err
 }
 
-func (d Dir) unpack(version uint64, b Bundle) (name string, _ error) {
+func (d Dir) unpack(prefix string, b Bundle) (name string, _ error) {
 	if err := durable.MkdirAll(string(d), dirPerm); err != nil {
 		return "", err
 	}
-	dir, err := os.MkdirTemp(string(d), fmt.Sprintf("%d-", version))
+	dir, err := os.MkdirTemp(string(d), prefix)
 	if err != nil {
 		return "", err
 	}

@@ -56,7 +56,7 @@ func TestSwitch(t *testing.T) {
 func TestSwitchAfterCrash(t *testing.T) {
 	d := DirIn(t.TempDir())
 	require.NoError(t, d.Switch(1, numbered(1), succeed))
-	partial, err := d.unpack(2, numbered(2))
+	partial, err := d.unpack("2-", numbered(2))
 	require.NoError(t, err)
 	require.NoError(t, os.Truncate(filepath.Join(string(d), partial, MainFile), 1))
 	require.NoError(t, os.Symlink(partial, d.Current()+".tmp"))
@@ -88,4 +88,19 @@ func TestReturnToFiles(t *testing.T) {
 	require.NoError(t, d.CheckReplacement(copied))
 	require.NoError(t, d.Retire(copied))
 	require.NoDirExists(t, string(d))
+}
+
+func TestDirOverride(t *testing.T) {
+	d, files := DirIn(t.TempDir()), Bundle{MainFile: []byte("{}")}
+	load := func() error { return nil }
+	require.NoError(t, d.Switch(3, files, load))
+	require.Error(t, d.Override(3, files, func() error { return os.ErrInvalid }))
+	require.False(t, d.IsOverride())
+
+	require.NoError(t, d.Override(3, files, load))
+	require.True(t, d.IsOverride())
+	require.EqualValues(t, 3, d.Version())
+	require.False(t, d.Holds(3, files), "a push of the same files must remove the mark")
+	require.NoError(t, d.Switch(3, files, load))
+	require.False(t, d.IsOverride())
 }

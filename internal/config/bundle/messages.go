@@ -26,6 +26,10 @@ type Service interface {
 	Push(ctx context.Context, r Request, user string) (Result, error)
 	// Compare compares files with the current version, and checks them as Push does.
 	Compare(ctx context.Context, files Bundle) (Comparison, error)
+	// Override runs files on this node alone, until the next push. It fails if there is a quorum.
+	Override(ctx context.Context, files Bundle, user string) (Override, error)
+	// CheckOverride makes the checks of Override, and changes nothing.
+	CheckOverride(ctx context.Context, files Bundle) (Override, error)
 }
 
 // Request asks for a new version, either with Files or with those of the version RollbackTo.
@@ -116,10 +120,28 @@ type Comparison struct {
 	Warnings  []string `json:"warnings,omitempty"`
 }
 
+// Override is the response of a node that accepts files without a quorum.
+type Override struct {
+	Node string `json:"node"`
+	// Replaces is the newest version that the node knows. Only its Number is set if the node has
+	// nothing but the unpacked files.
+	Replaces Version  `json:"replaces"`
+	Members  []Member `json:"members"`
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+// Member is a node of the cluster, as the responding node sees it.
+type Member struct {
+	ID    string `json:"id"`
+	Alive bool   `json:"alive"`
+}
+
 // NodeStatus is the value of StatusField.
 type NodeStatus struct {
 	// Version is the version that the node runs, or 0.
 	Version uint64 `json:"version"`
+	// Override is true if the node runs files that were pushed without a quorum in place of Version.
+	Override bool `json:"override,omitempty"`
 	// Error says why the node does not run the current version.
 	Error string `json:"error,omitempty"`
 }

@@ -4,6 +4,9 @@
 // Package configpush carries out a push of the configuration, through any node: the live nodes check
 // the bundle, the leader commits it, and the live nodes load it.
 //
+// Without a quorum, a node can take files for itself alone (Override). They never enter the log, so
+// only another push can make them the cluster's version.
+//
 // It needs no log format level of its own. Older releases store the versions without reading them,
 // and a push reports such a node as one that reads its own files.
 package configpush
@@ -51,6 +54,10 @@ type Local interface {
 	UsesFiles() bool
 	// Load loads the current version in this node's state, unless the node runs it.
 	Load(ctx context.Context) error
+	// Newest returns the newest version that this node knows without a quorum.
+	Newest() bundle.Version
+	// Override runs files in place of a version, until Load is called or a newer version is stored.
+	Override(ctx context.Context, version uint64, files bundle.Bundle) error
 	// Settle waits until the leader has counted this node's votes, and their result is in effect.
 	Settle() error
 }

@@ -19,18 +19,20 @@ func TestPageCommands(t *testing.T) {
 		`echo 'groups: [{name: history, interval: 5m, rules: [{record: "job:up:sum", expr: sum(up)}]}]' >rules/history.yml`,
 		`echo 'rules: [{match: "{job=\"debug\"}", retention: 2d}]' >operator/retention.yml`,
 		"deucalion init .", installNodes)
+	for _, node := range nodeNames {
+		s.on(node, "sudo systemctl reload deucalion")
+	}
 
 	for _, c := range []struct{ page, heading, command, want string }{
 		{"monitoring.md", "## Dead man's switch", "config push", "dead-mans-switch.yml"},
 		{"retention-policy.md", "## Set a policy", "retention preview", "debug"},
-		{"retention-policy.md", "## Change or remove a policy", "reload", ""},
 		{"retention-policy.md", "## Set a policy", "retention show", "debug"},
 		{"snapshots.md", "## List and delete snapshots", "snapshot list", ""},
 		{"delete-series.md", "## Delete", "--dry-run", "Nothing was deleted"},
-		{"delete-series.md", "## Free the disk space", "clean_tombstones", ""},
+		{"delete-series.md", "## Free the disk space", "clean-tombstones", "Cleaned"},
 		{"delete-series.md", "## Use the API", "curl", "success"},
 		{"erase-a-value.md", "## Erase it from the nodes", "match[]", "Nothing was deleted"},
-		{"erase-a-value.md", "## Erase it from the nodes", "clean_tombstones", " 204"},
+		{"erase-a-value.md", "## Erase it from the nodes", "clean-tombstones", "Cleaned"},
 		{"find-expensive-queries.md", "## List the active queries", "queries list", ""},
 		{"rules-api.md", "## Sync a directory", "rules diff", "availability"},
 		{"rules-api.md", "## Sync a directory", "rules sync rules", "match the directory"},

@@ -60,7 +60,9 @@ func TestPageFileCopy(t *testing.T) {
 		"deucalion init .", installNodes, startNodes, pushConfig)
 	s.importHistory(1)
 	s.awaitIntact(nodeNames...)
-	s.run(s.procedure(quorumPage, "## Salvage corrupt data").command("systemctl stop"))
+	for _, node := range nodeNames {
+		s.on(node, s.procedure(quorumPage, "## Salvage corrupt data").command("systemctl stop"))
+	}
 	s.on("node1", "sudo rm -r /var/lib/deucalion/{snapshots-raft,raft/wal,pushed-config}")
 
 	p := s.procedure(directoryPage, "## Restore a file copy")

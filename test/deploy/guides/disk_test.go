@@ -114,6 +114,6 @@ func TestPageUndoRetention(t *testing.T) {
 
 	s.run(revert.command("config push"))
 	s.await(revert.command("retention show"), "HIDDEN SAMPLES")
-	s.run(s.procedure(undoPage, "## Confirm an intended change").command("clean_tombstones"))
+	require.Contains(t, s.run("echo yes | "+s.procedure(undoPage, "## Confirm an intended change").command("clean-tombstones")), "HIDDEN SAMPLES")
 	s.await(revert.command("retention show")+" | { ! grep HIDDEN; }", "")
 }

@@ -29,7 +29,7 @@ func TestPageQuorumReturns(t *testing.T) {
 
 	change := s.procedure(quorumPage, "## Change jobs or rules during the outage")
 	s.run(`echo 'groups: [{name: urgent, interval: 1s, rules: [{record: urgent, expr: vector(7)}]}]' >operator/config/rules/urgent.yml`)
-	s.run(change.command("/-/reload"))
+	s.run(change.command("--without-quorum"))
 	s.await("curl -K operator/curlrc -sS https://node1:9090/api/v1/query -d query=urgent -d consistency=local", `,"7"]`)
 
 	s.run(back.command("systemctl start"))
@@ -55,7 +55,7 @@ func TestPageForcedRecovery(t *testing.T) {
 	s.awaitIntact("node1") // It scrapes, so it has kept the pushed configuration.
 
 	aside := s.procedure(directoryPage, "## Move the data aside")
-	s.on("node2", aside.command("systemctl stop"), aside.command("mkdir"), aside.command("df -h"), p.command("enable --now"))
+	s.on("node2", aside.command("systemctl stop"), aside.command("mkdir"), aside.command("df -h"), p.command("systemctl enable"), "sudo systemctl start deucalion")
 	s.provision("node3")
 	replace := s.procedure(membershipPage, "## Replace a node")
 	s.run(replace.command("apt-get"), replace.command("/-/ready"))

@@ -61,9 +61,9 @@ func TestEraseLeakedValue(t *testing.T) {
 	p := section(t, erasePage, "erase-it-from-the-nodes")
 	selector := regexp.MustCompile(`'match\[\]=(.*)'`).FindStringSubmatch(p.text)[1]
 	require.Contains(t, s.run(p.command("delete-series", n.url(), "--match="+selector)...), "of 1 series")
-	p.says("/api/v1/admin/tsdb/delete_series", "/api/v1/admin/tsdb/clean_tombstones", "no header `"+warningHeader+"`")
+	p.says("/api/v1/admin/tsdb/delete_series")
 	s.deleteLeak(n, selector)
-	require.Empty(t, s.post(n, "clean_tombstones", nil).Get(warningHeader))
+	require.Contains(t, s.run(p.command("clean-tombstones", n.url())...), "Cleaned the tombstones")
 	for _, name := range regexp.MustCompile(`\d{8}T\d{6}Z-\w+`).FindAllString(s.run(p.command("snapshot list", n.url())...), 1) {
 		s.run(p.command("snapshot delete", name, n.url())...)
 	}

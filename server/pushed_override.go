@@ -1,0 +1,42 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/deucaliondb/deucalion/internal/config/bundle"
+)
+
+// Newest implements configpush.Local.
+func (p *pushedConfig) Newest() bundle.Version {
+	history, _ := bundle.ReadHistory(p.state) // An unreadable history must not block an override.
+	unpacked := p.dir.Version()
+	if unpacked > history.Current().Number {
+		// The node has restarted, and cannot apply the end of its log without a leader.
+		return bundle.Version{Number: unpacked}
+	}
+	return history.Current().Version
+}
+
+// Override implements configpush.Local.
+func (p *pushedConfig) Override(ctx context.Context, version uint64, files bundle.Bundle) error {
+	if err := p.awaitStart(ctx); err != nil {
+		return err
+	}
+	p.loading.Lock()
+	defer p.loading.Unlock()
+	defer p.prune()
+	r := p.reloader
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err := p.dir.Override(version, files, func() error { return r.reloadLocked(nil) }); err != nil {
+		return fmt.Errorf("cannot load the files: %w", relativeTo(p.dir.Current(), err))
+	}
+	return p.record(nil)
+}
+
+// runsOverride reports whether this node runs files that were pushed without a quorum.
+func (p *pushedConfig) runsOverride() bool { return !p.reloader.config().absent && p.dir.IsOverride() }
