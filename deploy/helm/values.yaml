@@ -18,6 +18,10 @@ image:
 # stops the cluster.
 replicas: 3
 
+# The ordinal of the surviving pod during a forced recovery, and otherwise -1. It creates a suspended
+# CronJob that runs `deucalion recover` on that pod's volume, and makes `replicas: 1` start that pod.
+recoverPod: -1
+
 # The resources of each node. `GOMEMLIMIT` is derived from the memory limit.
 resources:
   requests: {cpu: "1", memory: 2Gi}

@@ -61,6 +61,7 @@ spec:
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
         - name: POD_IP
           valueFrom: {fieldRef: {fieldPath: status.podIP}}
+        - {name: DEUCALION_RESTART, value: exit} # only a new container gets the startup probe's patience
         ports:
         - {name: http, containerPort: 9090}
         - {name: cluster, containerPort: 9190}

@@ -29,6 +29,11 @@ replaces the end of a long name.
 {{- $name }}-{{ last . -}}
 {{- end }}
 
+{{/* The ordinal in recoverPod as text, so that 0 is true. It is empty outside of a forced recovery. */}}
+{{- define "deucalion.survivor" -}}
+{{- if ge (int .Values.recoverPod) 0 }}{{ int .Values.recoverPod }}{{ end -}}
+{{- end }}
+
 {{- define "deucalion.serviceAccountName" -}}
 {{- .Values.serviceAccount.name | default (include "deucalion.fullname" .) -}}
 {{- end }}

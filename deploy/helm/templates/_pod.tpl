@@ -83,6 +83,9 @@ env:
   valueFrom: {fieldRef: {fieldPath: metadata.name}}
 - name: POD_IP
   valueFrom: {fieldRef: {fieldPath: status.podIP}}
+{{- if not (contains `"name":"DEUCALION_RESTART"` (toJson .Values.env)) }}
+- {name: DEUCALION_RESTART, value: exit} # only a new container gets the startup probe's patience
+{{- end }}
 {{- if .Values.backup.enabled }}
 {{- /* Unlike --backup.interval, which overrides it, the variable does not stop an older image. */}}
 - {name: DEUCALION_BACKUP_INTERVAL, value: {{ include "deucalion.backupInterval" .Values.backup.schedule | quote }} }
@@ -136,7 +139,8 @@ mounts:
 {{- end }}
 # Further pods join the first three. The number of replicas here would make scaling restart
 # every pod.
-- --cluster.bootstrap-expect={{ min 3 (int .Values.replicas | default 3) }}
+{{- /* The survivor of a recovery must not restart at its end, nor found a cluster on an empty volume. */}}
+- --cluster.bootstrap-expect={{ if include "deucalion.survivor" . }}3{{ else }}{{ min 3 (int .Values.replicas | default 3) }}{{ end }}
 - --cluster.peer={{ include "deucalion.fullname" . }}-nodes:9190
 {{- if not (or (hasKey $flags "--cluster.kubernetes") (hasKey $flags "--no-cluster.kubernetes")) }}
 - --cluster.kubernetes # keeps the last pod in the Service, and the quorum in updates and scaling

@@ -50,7 +50,11 @@ the StatefulSet last, so an error from Kubernetes would come after the other obj
     {{- include "deucalion.validateChange" (list $ .) -}}
   {{- end -}}
 {{- end -}}
-{{- include "deucalion.validateStart" . -}}
+{{- if not (include "deucalion.survivor" .) -}}
+  {{- include "deucalion.validateStart" . -}}
+{{- else if gt (int .Values.replicas) 1 -}}
+  {{- fail "recoverPod needs replicas=0 for the recovery, or replicas=1 to start the survivor; afterward, set recoverPod=-1 to start the other pods" -}}
+{{- end -}}
 {{- end }}
 
 {{/* Takes the root context and an installed StatefulSet of this release. */}}

@@ -20,6 +20,10 @@ kind: StatefulSet
 spec:
   serviceName: {{ include "deucalion.fullname" . }}-nodes
   replicas: {{ .Values.replicas }}
+  {{- with include "deucalion.survivor" . }}
+  # Only the survivor starts, because an empty pod could take the only machine that reaches its volume.
+  ordinals: {start: {{ . }}}
+  {{- end }}
   # Start all pods in parallel, because no pod becomes ready alone, either at bootstrap or after a
   # full outage.
   podManagementPolicy: Parallel

@@ -30,14 +30,15 @@ func TestForcedRecovery(t *testing.T) {
 	s.requireRefusal(helmUpgrade+"--set replicas=1", "is no quorum")
 
 	s.save("quorum-loss.md", "recover.yaml")
-	s.run("kubectl apply -f recover.yaml")
-	s.awaitOutput("kubectl get pod recover -o jsonpath={.status.phase}", "Succeeded")
-	s.run("kubectl delete pod recover")
-	s.run(s.block("quorum-loss.md", "Hold back the other pods."))
-	s.run(helmUpgrade + "--values prefer.yaml")
-	s.awaitOutput("kubectl get pods", "deucalion-2")
-	s.run(s.block("quorum-loss.md", "Start the other pods."))
-	s.awaitRollout()
+	s.upgrade("--values recover.yaml")
+	require.Contains(t, s.run(s.block("quorum-loss.md", "Recover the survivor.")), "is now a single-node cluster")
+	s.run(s.block("quorum-loss.md", "Delete the other claims."))
+	s.upgrade("--values recover.yaml --values prefer.yaml --set replicas=1")
+	require.Equal(t, "deucalion-2", s.run("kubectl get pods -l app.kubernetes.io/name=deucalion -o jsonpath={.items[*].metadata.name}"))
+	const survivor = "kubectl get pod deucalion-2 -o jsonpath={.metadata.uid}"
+	before := s.run(survivor)
+	s.upgrade("--values prefer.yaml")
+	require.Equal(t, before, s.run(survivor))
 	s.awaitCluster(3)
 }
 
