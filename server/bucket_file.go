@@ -4,6 +4,7 @@
 package server
 
 import (
+	"context"
 	"crypto/sha256"
 	"fmt"
 	"log/slog"
@@ -25,12 +26,19 @@ func loadBucketFile(path string, r *reloader, logger *slog.Logger) (*bucket.Relo
 	if !isRegularFile(path) {
 		return b, nil // A pipe can be read only once.
 	}
+	started := false // The reloader serializes the calls below.
 	r.add(subscriber{name: "objstore", prepare: func(_, _ *configuration) (applyFunc, error) {
 		text, err := os.ReadFile(path)
 		if err != nil {
 			return nil, err
 		}
-		apply, err := b.Prepare(text, logger)
+		var apply func()
+		if started {
+			apply, err = b.PrepareTested(context.Background(), text, logger)
+		} else { // A node must start while the bucket is down.
+			apply, err = b.Prepare(text, logger)
+		}
+		started = true
 		if err != nil {
 			return nil, fmt.Errorf("--objstore.config-file=%s: %w", path, err)
 		}

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -18,7 +19,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// keyRecorder is an S3 server that denies every request, and remembers its access key.
+// keyRecorder is an S3 server that passes the test of a reload, except for the access key "wrong". It
+// remembers the key of the last other request.
 type keyRecorder struct {
 	mu   sync.Mutex
 	last string
@@ -29,10 +31,23 @@ var accessKey = regexp.MustCompile(`Credential=(\w+)/`)
 func (k *keyRecorder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if found := accessKey.FindStringSubmatch(r.Header.Get("Authorization")); found != nil {
+	found := accessKey.FindStringSubmatch(r.Header.Get("Authorization"))
+	if found == nil || found[1] == "wrong" {
+		w.WriteHeader(http.StatusForbidden)
+		return
+	}
+	isTest := strings.Contains(r.URL.String(), "deucalion-write-test-")
+	if !isTest {
 		k.last = found[1]
 	}
-	w.WriteHeader(http.StatusForbidden)
+	switch {
+	case r.URL.Query().Has("prefix"):
+		fmt.Fprint(w, "<ListBucketResult></ListBucketResult>")
+	case !isTest:
+		w.WriteHeader(http.StatusForbidden)
+	case r.Method == http.MethodDelete:
+		w.WriteHeader(http.StatusNoContent)
+	}
 }
 
 // await waits for a new request with the given key.
@@ -72,13 +87,17 @@ func TestReloadRotatesBucketCredentials(t *testing.T) {
 	}
 	requireKey := func(key string) {
 		t.Helper()
-		runCLI(t, "bucket", "ls", "--url="+base) // It fails, but only after a request to the bucket.
+		runCLI(t, "bucket", "ls", "--url="+base) // It makes a request to the bucket.
 		keys.await(t, key)
 	}
 	requireKey("first")
 
 	save(file, describe("metrics", "second"))
 	require.Regexp(t, "^200", reload())
+	requireKey("second")
+
+	save(file, describe("metrics", "wrong"))
+	require.Regexp(t, "^500 .*keeping the old credentials.*Access Denied", reload())
 	requireKey("second")
 
 	save(file, describe("other", "third"))

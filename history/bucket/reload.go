@@ -48,6 +48,17 @@ func (r *Reloadable) Open() (objstore.Bucket, error) {
 //
 // Even an unchanged text gets a new client, because credentials can also be in other files.
 func (r *Reloadable) Prepare(text []byte, logger *slog.Logger) (apply func(), _ error) {
+	return r.prepare(text, logger, func(rotation) (bool, error) { return true, nil })
+}
+
+// PrepareTested is like Prepare, but first tests credentials that may be new against the bucket. If
+// they do not work, the old ones stay in effect.
+func (r *Reloadable) PrepareTested(ctx context.Context, text []byte, logger *slog.Logger) (apply func(), _ error) {
+	return r.prepare(text, logger, func(x rotation) (bool, error) { return x.test(ctx, logger) })
+}
+
+// prepare keeps the old client unless accept returns true.
+func (r *Reloadable) prepare(text []byte, logger *slog.Logger, accept func(rotation) (bool, error)) (apply func(), _ error) {
 	r.mu.Lock()
 	oldText, oldClient := r.text, r.client
 	r.mu.Unlock()
@@ -63,6 +74,13 @@ func (r *Reloadable) Prepare(text []byte, logger *slog.Logger) (apply func(), _ 
 	}
 	if err != nil { // A fault of the bucket must not hold up a change of the rules.
 		logger.Warn("Cannot read the credentials for object storage again; keeping the previous ones", "err", err)
+		return func() { r.replace(text, oldClient) }, nil
+	}
+	accepted, err := accept(rotation{previous: oldClient, next: client, text: text, changed: changed})
+	if err != nil {
+		return nil, err
+	}
+	if !accepted {
 		client = oldClient
 	}
 	return func() { r.replace(text, client) }, nil
