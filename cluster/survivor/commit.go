@@ -29,15 +29,25 @@ const backupPrefix = "before-recovery-"
 // Recover turns the node into a single-node cluster and returns the directory that holds the old
 // Raft state. Replay must be called first. An interrupted recovery can be repeated.
 func (d *DataDir) Recover(ctx context.Context) (backupDir string, err error) {
+	// A successor would own the blocks in the bucket without knowing their deletes and retention
+	// policy. An unrelated cluster only reads them, and inherits the deletes from the bucket.
+	if d.isStateLost() {
+		return d.recoverFrom(ctx, "")
+	}
+	return d.recoverFrom(ctx, d.ClusterID)
+}
+
+// RecoverClone is like Recover, for a copy of a cluster that still exists. The new cluster ID is
+// unrelated to the old one, so the clone does not own the original's blocks and backups.
+func (d *DataDir) RecoverClone(ctx context.Context) (backupDir string, err error) {
+	return d.recoverFrom(ctx, "")
+}
+
+// recoverFrom creates a cluster that replaces the cluster predecessor, which may be empty.
+func (d *DataDir) recoverFrom(ctx context.Context, predecessor string) (backupDir string, err error) {
 	index, term := d.end+1, max(d.Term, d.currentTerm, 1)
 	for _, c := range d.inventory {
 		index = max(index, c.listed.Pos+1) // The blocks of a file copy can be newer than its log.
-	}
-	predecessor := d.ClusterID
-	if d.isStateLost() {
-		// A successor would own the blocks in the bucket without knowing their deletes and retention
-		// policy. An unrelated cluster only reads them, and inherits the deletes from the bucket.
-		predecessor = ""
 	}
 	d.fsm.Apply(index, term, entry.EncodeNoop())
 	d.fsm.RenameCluster(identity.Recovered(predecessor, time.Now()))

@@ -37,6 +37,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/deucaliondb/deucalion/cluster/identity"
+	"github.com/deucaliondb/deucalion/cluster/internal/clone"
 	"github.com/deucaliondb/deucalion/cluster/internal/disk/leftover"
 	"github.com/deucaliondb/deucalion/cluster/raftnet"
 	"github.com/deucaliondb/deucalion/cluster/snapshots"
@@ -174,3 +175,9 @@ func (d *DataDir) Close() (err error) {
 func (d *DataDir) Others() []string {
 	return slices.DeleteFunc(slices.Clone(d.Voters), func(id string) bool { return id == d.NodeID })
 }
+
+// IsClone reports whether the node has refused to start because it found another copy of itself.
+func (d *DataDir) IsClone() bool { return clone.Check(d.dir) != nil }
+
+// State returns the state machine that Replay has built. The caller must only read it.
+func (d *DataDir) State() *fsm.FSM { return d.fsm }

@@ -22,6 +22,7 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/cluster/survivor"
+	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/internal/util/dirlock"
 	"github.com/deucaliondb/deucalion/storage"
 )
@@ -31,6 +32,8 @@ type recoverOptions struct {
 	dirs        []string // the directory to recover, followed by those to compare it with
 	expectIndex uint64
 	yes, force  bool
+	// clone is the value of --clone, and cloneSet records whether the flag was given.
+	clone, cloneSet bool
 }
 
 func recoverCommand(stdout, stderr io.Writer) job {
@@ -39,6 +42,8 @@ func recoverCommand(stdout, stderr io.Writer) job {
 		"Afterwards, start the recovered node as usual. Move the data directories of the other nodes aside, and start them so that they join it.")
 	var r recoverOptions
 	app.Flag("yes", "Do not ask for confirmation.").BoolVar(&r.yes)
+	app.Flag("clone", "The directory is a copy of a cluster that still exists. The new cluster leaves the original's blocks in long-term storage and its backups alone, instead of taking them over. "+
+		"This is the default if the node has refused to start as a clone.").IsSetByUser(&r.cloneSet).BoolVar(&r.clone)
 	app.Flag("force", "Recover this node even if another has a newer log or has lost less. The data that only the other has is lost.").BoolVar(&r.force)
 	app.Flag("expect-index", "Fail if the node's last log index is lower than this. Use the highest index that you have seen on any node. 0 disables the check.").Uint64Var(&r.expectIndex)
 	app.Arg("dir", "Data directory (--storage.tsdb.path) of the node to recover, followed by those of the other surviving nodes.").Required().ExistingDirsVar(&r.dirs)
@@ -78,10 +83,18 @@ func (r *recoverOptions) run(ctx context.Context, in io.Reader, stdout, stderr i
 	if otherHasNewerLog {
 		fmt.Fprintf(stdout, "Node %s has a newer log. Its writes and deletes after index %d are not recovered.\n", best.NodeID, remains.Index)
 	}
+	if !r.cloneSet && remains.IsClone() {
+		r.clone = true
+		fmt.Fprintln(stdout, "This node has refused to start as a clone, so --clone applies. If the original cluster is gone, pass --no-clone.")
+	}
 	if err := r.confirm(remains, in, stdout); err != nil {
 		return err
 	}
-	oldStateDir, err := remains.Recover(ctx)
+	recoverNode := remains.Recover
+	if r.clone {
+		recoverNode = remains.RecoverClone
+	}
+	oldStateDir, err := recoverNode(ctx)
 	if err != nil {
 		return err
 	}
@@ -202,6 +215,7 @@ func (r *recoverOptions) confirm(remains *survivor.DataDir, in io.Reader, w io.W
 	others := cmp.Or(strings.Join(remains.Others(), ", "), "other nodes")
 	fmt.Fprintf(w, "This permanently turns node %s into a single-node cluster. Data that only %s had is lost. The last log entries are kept, even if they were never acknowledged to a client.\n"+
 		"If a quorum of the nodes is intact, start them instead, and nothing is lost. After the recovery, the other nodes cannot rejoin with their old data.\n", remains.NodeID, others)
+	fmt.Fprintln(w, describeTakeover(ownedBlocks(remains), r.clone))
 	if r.yes {
 		return nil
 	}
@@ -212,4 +226,28 @@ func (r *recoverOptions) confirm(remains *survivor.DataDir, in io.Reader, w io.W
 		return errors.New("not confirmed, so nothing was changed; scripts can use --yes")
 	}
 	return nil
+}
+
+// ownedBlocks returns the number of blocks in long-term storage that the cluster may delete.
+func ownedBlocks(remains *survivor.DataDir) (n int) {
+	c, _ := catalog.Of(remains.State()) // The node changes no block while its catalog is unreadable.
+	for _, b := range c.Blocks {
+		if b.Owner != catalog.Foreign {
+			n++
+		}
+	}
+	return n
+}
+
+// describeTakeover says what the recovery means for the bucket and the backups of the old cluster.
+func describeTakeover(blocks int, clone bool) string {
+	const otherwise = " If this is a copy and the original cluster still exists, pass --clone instead."
+	switch {
+	case clone:
+		return "As a clone, the new cluster does not change the original's blocks in long-term storage or prune its backups. " +
+			"Give it other external labels, Alertmanagers and remote_write endpoints before you start it."
+	case blocks > 0:
+		return fmt.Sprintf("The new cluster TAKES OVER THE BUCKET with %s, and the backups: its deletes, retention and pruning will remove data from them.", countBlocks(blocks)) + otherwise
+	}
+	return "The new cluster takes over the backups and any bucket of the old one." + otherwise
 }

@@ -6,6 +6,9 @@ package main
 import (
 	"bytes"
 	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -67,4 +70,25 @@ func TestRecoverCommand(t *testing.T) {
 	_, resp, err := get(base + "/api/v1/query?query=count_over_time(kept[1h])")
 	require.NoError(t, err)
 	require.Contains(t, resp, `"5"]`)
+}
+
+func TestRecoverClone(t *testing.T) {
+	dir := killedNodeDir(t, "n1", 1)
+	replacesOld := func(r recoverOptions, want string) bool {
+		t.Helper()
+		r.dirs, r.yes = []string{dir}, true
+		ok, out, _ := recoverWith(t, "", r)
+		require.True(t, ok, out)
+		require.Contains(t, out, want)
+		ids := regexp.MustCompile(`(?s)of cluster (\w+).*new ID (\w+)`).FindStringSubmatch(out)
+		return ids[1] == ids[2]
+	}
+	mark := func() { require.NoError(t, os.WriteFile(filepath.Join(dir, "cloned"), []byte("evidence"), 0o600)) }
+	require.True(t, replacesOld(recoverOptions{}, "pass --clone"))
+	require.False(t, replacesOld(recoverOptions{clone: true, cloneSet: true}, "As a clone"))
+	mark()
+	require.False(t, replacesOld(recoverOptions{}, "pass --no-clone"))
+	mark()
+	require.True(t, replacesOld(recoverOptions{cloneSet: true}, "takes over"))
+	require.Contains(t, describeTakeover(2, false), "TAKES OVER THE BUCKET with 2 blocks")
 }

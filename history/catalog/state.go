@@ -35,6 +35,9 @@ type State struct {
 	// FencedUntil is the time, in Unix milliseconds, until which no block is marked or deleted
 	// because another copy of this cluster has written to the bucket.
 	FencedUntil int64 `json:"fenced_until,omitempty"`
+	// ClonedScope is the scope of the cluster that this one is a clone of. It is 0 for any other cluster,
+	// and once the clone has another bucket or has adopted the blocks.
+	ClonedScope Scope `json:"cloned_scope,omitempty,string"`
 	// InheritedFor is the scope for which Catalog.InheritedMasks were loaded.
 	InheritedFor Scope `json:"inherited_for,omitempty,string"`
 	// Deprecated: The undo window of the retention has replaced DefaultRetention.

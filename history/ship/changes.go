@@ -22,13 +22,18 @@ const (
 )
 
 // initialize creates the catalog's state on first use, and records the new cluster ID after a
-// forced recovery.
+// forced recovery. In a clone, it first disowns the blocks of the original.
 func (l *leader) initialize(term context.Context) error {
 	id := l.opts.FSM.Settings().ClusterID
 	if c, err := l.catalog.Get(); err != nil || slices.Contains(c.Clusters, id) && !l.uncertain {
 		return err
 	}
 	return l.update(term, func(e *edit) error {
+		if hasCatalogOfOriginal(e.base, id) {
+			oldest, _ := l.opts.FSM.StartTime() // StartTime never fails.
+			e.disown(oldest)
+			e.state.Created = time.Now().UnixMilli()
+		}
 		if !slices.Contains(e.state.Clusters, id) {
 			e.state.Clusters = append(slices.Clone(e.state.Clusters), id)
 		}

@@ -112,6 +112,7 @@ func (l *leader) reconcile(term context.Context, c catalog.Catalog) (bool, error
 		r.run()
 		e.expireMasks(r.horizon)
 		e.eraseMasks(l.opts.FSM)
+		e.forgetOriginal(l.scope)
 		e.state.Listed = true
 		return nil
 	})

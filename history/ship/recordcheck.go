@@ -186,6 +186,9 @@ func (l *leader) mayWrite(c catalog.Catalog) (bool, error) {
 	if c.Record != recordName(c, l.scope) {
 		return false, nil // syncRecord reports the reason.
 	}
+	if sharesWithOriginal(c.State, c.Blocks, l.scope) {
+		return false, errSharedWithOriginal
+	}
 	ok, err := l.sameBucket(c)
 	return ok && l.lastRecordCheck().Found, err
 }

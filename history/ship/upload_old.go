@@ -112,7 +112,11 @@ func (bf *Backfiller) put(ctx context.Context, reader *catalog.Reader, out built
 	if err != nil {
 		return err
 	}
-	u := uploader{bucket.TimeoutBucket{Bucket: in}, bf.Appendable, catalog.ScopeOf(bf.Labels())}
+	scope := catalog.ScopeOf(bf.Labels())
+	if hasCatalogOfOriginal(c, bf.FSM.Settings().ClusterID) || sharesWithOriginal(c.State, c.Blocks, scope) {
+		return errSharedWithOriginal
+	}
+	u := uploader{bucket.TimeoutBucket{Bucket: in}, bf.Appendable, scope}
 	if err := requireRecord(ctx, u.store, c); err != nil {
 		return err
 	}

@@ -73,7 +73,7 @@ func Check(dir string) error {
 }
 
 func refusal(dir, evidence string) error {
-	return fmt.Errorf("this data directory is a clone or is outdated: %s; to make it a separate cluster, give it a new cluster key and run: deucalion recover %s; "+
+	return fmt.Errorf("this data directory is a clone or is outdated: %s; to make it a separate cluster, give it a new cluster key and run: deucalion recover --clone %s; "+
 		"if it is left over from a move, disable this node; if it is the real node, stop the other copy permanently and delete the file %s", evidence, dir, filepath.Join(dir, markerName))
 }
 
