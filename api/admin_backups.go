@@ -33,7 +33,7 @@ func (a admin) beginBackup(_ http.ResponseWriter, r *http.Request) (adminResult,
 
 // endBackup records a verified backup, releases a turn, or both.
 func (a admin) endBackup(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
-	result := backupschedule.Result{Turn: r.FormValue("turn"), Name: r.FormValue("name")}
+	result := backupschedule.Result{Turn: r.FormValue("turn"), Name: r.FormValue("name"), PruningFailed: r.FormValue("pruning_failed") == "true"}
 	if result.Turn+result.Name == "" || !backupID.MatchString(result.Turn) || !backupID.MatchString(result.Name) {
 		return adminResult{}, badData(errors.New("provide turn, name or both, each with 1 to 64 letters, digits, '.', '_' or '-'"))
 	}

@@ -594,7 +594,7 @@
                 - {name: turn, in: query, required: true, schema: {type: string}, description: 'A random ID of this run. A turn expires unless the call is repeated within five minutes.'}
             responses:
                 "403": {description: Roles are configured and the caller lacks the role backup.}
-                "200": {description: 'data.granted says whether to take the backup, and data.reason why not. data.previous names the last scheduled backup.'}
+                "200": {description: 'data.granted says whether to take the backup, and data.reason why not. data.previous names the last scheduled backup. data.self_contained is set if the node has --backup.self-contained.'}
                 "400": {description: 'The ID is invalid, or the node has no --backup.interval.'}
                 "503": {description: There is no leader.}
     /admin/backup/end:
@@ -607,6 +607,7 @@
                 - {name: name, in: query, schema: {type: string}, description: The name of the backup. A failed run omits it.}
                 - {name: cluster_id, in: query, schema: {type: string}, description: The cluster that was backed up. Required with name.}
                 - {name: duration, in: query, schema: {type: string}, description: 'The time since the backup began, such as 90s. Required with name.'}
+                - {name: pruning_failed, in: query, schema: {type: boolean}, description: Whether the run has failed to remove old backups.}
             responses:
                 "403": {description: Roles are configured and the caller lacks the role backup.}
                 "200": {description: The change is committed.}

@@ -109,7 +109,7 @@ func (s *Server) newHandler(env node.Env, pods *statefulset.Set) (http.Handler, 
 	c.Admin.Imports, c.Admin.Digests, c.Admin.Quarantine = repl.Imports, repl.Digests, s.quarantine
 	c.Admin.Stored, c.Admin.Erase = s.longTerm.Stored, repl.Cluster.Erase
 	c.Admin.PushedConfig = s.pushed.service
-	c.Admin.Backups = startBackupSchedule(env, repl, cfg.BackupInterval)
+	c.Admin.Backups = startBackupSchedule(env, repl, cfg.BackupInterval, cfg.BackupSelfContained)
 	c.Admin.ChangesFull = func() bool {
 		return (s.longTerm.HasBucket() || repl.FSM.Settings().Bucket) && repl.FSM.ChangesFull()
 	}

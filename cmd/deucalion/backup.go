@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net/url"
 	"slices"
 
 	"github.com/alecthomas/kingpin/v2"
@@ -21,27 +22,28 @@ import (
 func backupCommand(stdout, stderr io.Writer) job {
 	app := kingpin.New("deucalion backup", "Back up all data on the nodes of a cluster. Blocks of earlier backups are verified, and reused or repaired. "+
 		"The server must run with --web.enable-admin-api. See also \"deucalion backup list\", \"deucalion backup verify\" and \"deucalion backup delete\".")
-	to := app.Flag("to", "Destination. "+locationHelp).Required().String()
+	var o backupOptions
+	app.Flag("to", "Destination. "+locationHelp).Required().StringVar(&o.to)
 	var keepSet bool
-	keep := app.Flag("keep", "Number of backups of this cluster to keep. Older ones are removed after a successful backup, "+
-		"but the last one before a loss of samples stays for the undo window. 0 keeps all.").Default("0").IsSetByUser(&keepSet).Int()
-	ifDue := app.Flag("if-due", "Back up only if the current --backup.interval of the cluster has no scheduled backup yet, and no other machine is taking one. "+
-		"For timers that run on several machines. Needs --keep, and a directory in --to must exist.").Bool()
-	selfContained := app.Flag("self-contained", "Also copy long-term storage, incrementally, so that a restore does not need the cluster's bucket.").Bool()
+	app.Flag("keep", "Number of backups of this cluster to keep. Older ones are removed after a successful backup, "+
+		"but the last one before a loss of samples stays for the undo window. 0 keeps all.").Default("0").IsSetByUser(&keepSet).IntVar(&o.keep)
+	app.Flag("if-due", "Back up only if the current --backup.interval of the cluster has no scheduled backup yet, and no other machine is taking one. "+
+		"For timers that run on several machines. Needs --keep, and a directory in --to must exist.").BoolVar(&o.ifDue)
+	app.Flag("self-contained", "Also copy long-term storage, incrementally, so that a restore does not need the cluster's bucket.").BoolVar(&o.selfContained)
 	tempDir := tempDirFlag(app)
 	node := addNodeFlags(app)
 	return job{app: app, node: node, action: "making a backup", work: func(ctx context.Context) error {
-		if *keep < 0 {
+		if o.keep < 0 {
 			return errors.New("--keep must not be negative; 0 keeps all backups")
 		}
-		if *ifDue && !keepSet {
+		if o.ifDue && !keepSet {
 			return errors.New("--if-due needs --keep, so that backups do not pile up unnoticed; --keep=0 keeps all")
 		}
 		open := openDestination
-		if *ifDue {
+		if o.ifDue {
 			open = openScheduledDestination
 		}
-		b, err := openRoot(ctx, open, *to)
+		b, err := openRoot(ctx, open, o.to)
 		if err != nil {
 			return err
 		}
@@ -49,57 +51,94 @@ func backupCommand(stdout, stderr io.Writer) job {
 		if err != nil {
 			return err
 		}
-		repo := backup.NewRepository(b, temp, commandLogger(stderr))
-		take := repo.Take
-		if *selfContained {
-			take = repo.TakeSelfContained
-		}
-		reporter := newBackupReporter(node.URL, commandLogger(stderr))
-		if *ifDue {
-			turn, err := reporter.begin(ctx)
-			if err != nil {
-				return err
-			}
-			if !turn.Granted {
-				fmt.Fprintf(stdout, "no backup is due: %s\n", turn.Reason)
-				return nil
-			}
-			warnIfScattered(ctx, repo, turn.Previous, commandLogger(stderr))
-		}
-		made, err := take(ctx, node.URL)
-		reportErr := reporter.end(ctx, made)
-		if err != nil {
-			return err
-		}
-		fmt.Fprintf(stdout, "backup %s of cluster %s at log index %d: %s\n", made.Name(), made.ClusterID, made.Index, backupSize(made))
-		printBackupExclusions(stderr, made)
-		return errors.Join(reportErr, pruneBackups(ctx, repo, made, *keep, stderr))
+		return explainDenied(o.run(ctx, backup.NewRepository(b, temp, commandLogger(stderr)), node.URL, stdout, stderr))
 	}}
 }
 
-func pruneBackups(ctx context.Context, repo *backup.Repository, made *backup.Backup, keep int, stderr io.Writer) error {
+// backupOptions holds the flags of "deucalion backup".
+type backupOptions struct {
+	to                   string
+	keep                 int
+	ifDue, selfContained bool
+}
+
+// run takes a backup if one is due, removes the old ones, and reports both to the cluster.
+func (o backupOptions) run(ctx context.Context, repo *backup.Repository, node *url.URL, stdout, stderr io.Writer) error {
+	reporter := newBackupReporter(node, commandLogger(stderr))
+	if o.ifDue {
+		turn, err := reporter.begin(ctx)
+		if err != nil {
+			return err
+		}
+		if !turn.Granted {
+			fmt.Fprintf(stdout, "no backup is due: %s\n", turn.Reason)
+			return nil
+		}
+		o.selfContained = o.selfContained || turn.SelfContained
+		warnIfScattered(ctx, repo, turn.Previous, commandLogger(stderr))
+	}
+	take := repo.Take
+	if o.selfContained {
+		take = repo.TakeSelfContained
+	}
+	made, err := take(ctx, node)
+	if err != nil {
+		return errors.Join(err, reporter.end(ctx, nil, false))
+	}
+	size := backupSize(made)
+	if lacksLongTerm(made) {
+		size += ", without long-term storage"
+	}
+	fmt.Fprintf(stdout, "backup %s of cluster %s at log index %d: %s\n", made.Name(), made.ClusterID, made.Index, size)
+	printBackupExclusions(stderr, made, o.ifDue)
+	warnIfWorldReadable(stderr, made, o.to)
+	pruned, err := pruneBackups(ctx, repo, made, o.keep, stderr)
+	return errors.Join(reporter.end(ctx, made, !pruned), err)
+}
+
+// pruneBackups removes the old backups. complete is false after an error, and while an unreadable
+// manifest keeps all blocks from being removed, for which Prune only logs a warning.
+func pruneBackups(ctx context.Context, repo *backup.Repository, made *backup.Backup, keep int, stderr io.Writer) (complete bool, _ error) {
 	if keep == 0 {
-		return nil
+		return true, nil
 	}
 	removed, err := repo.Prune(ctx, made, keep)
 	for _, name := range removed {
 		commandLogger(stderr).Info("Removed an old backup", "name", name)
 	}
 	if err != nil {
-		return fmt.Errorf("the backup is complete, but removing old backups failed: %w", err)
+		return false, fmt.Errorf("the backup is complete, but removing old backups failed: %w", err)
 	}
-	return nil
+	l, err := repo.List(ctx)
+	return err == nil && len(l.Unreadable) == 0, nil
 }
 
-func printBackupExclusions(w io.Writer, b *backup.Backup) {
+// lacksLongTerm reports whether the cluster had a bucket that b does not copy.
+func lacksLongTerm(b *backup.Backup) bool {
+	hadBucket := b.LongTerm != nil
+	if b.Retention != nil { // The catalog in LongTerm outlives a bucket that was removed.
+		hadBucket = b.Retention.Bucket
+	}
+	return hadBucket && !b.SelfContained
+}
+
+func printBackupExclusions(w io.Writer, b *backup.Backup, scheduled bool) {
 	printPolicyExclusions(w, "excluded by", b.RetentionPolicy)
 	if r := b.Retention; r != nil && r.UndoUntil != 0 {
 		fmt.Fprintf(w, "warning: the backup lacks any samples that a recent change of the retention hides; the change can be undone until %s\n",
 			formatTime(r.UndoUntil))
 	}
-	if t := b.LongTerm; t != nil && t.Kept > 0 && !b.SelfContained {
-		fmt.Fprintf(w, "long-term storage is not copied; samples before %s may be only in its bucket; --self-contained copies them\n", formatTime(t.Kept))
+	if !lacksLongTerm(b) {
+		return
 	}
+	samples, remedy := "samples that have left the nodes", "pass --self-contained"
+	if b.LongTerm != nil && b.LongTerm.Kept > 0 {
+		samples = "samples before " + formatTime(b.LongTerm.Kept)
+	}
+	if scheduled {
+		remedy = "start the nodes with --backup.self-contained"
+	}
+	fmt.Fprintf(w, "warning: long-term storage is not copied, so %s are lost if the cluster's bucket is; to copy them, %s\n", samples, remedy)
 }
 
 func backupSize(b *backup.Backup) string {
@@ -135,7 +174,7 @@ func backupListCommand(stdout, stderr io.Writer) job {
 		}
 		l, err := backup.NewRepository(b, "", commandLogger(stderr)).List(ctx)
 		if err != nil {
-			return err
+			return explainDenied(err)
 		}
 		matching := slices.DeleteFunc(slices.Clone(l.Backups), func(b *backup.Backup) bool { return !selector().Matches(b) })
 		unreadable := slices.Sorted(maps.Keys(l.Unreadable))
@@ -157,6 +196,9 @@ func backupListCommand(stdout, stderr io.Writer) job {
 			size := formatBytes(b.Bytes())
 			if b.SelfContained {
 				size += " (self-contained)"
+			}
+			if lacksLongTerm(b) {
+				size += " (without long-term storage)"
 			}
 			w.row(b.Name(), b.ClusterID, labels.FromMap(b.Labels), start, end, len(b.Blocks), size)
 		}
@@ -226,7 +268,7 @@ func backupVerifyCommand(stdout, stderr io.Writer) job {
 		if asJSON() && len(rows) > 0 {
 			return errors.Join(err, printJSON(stdout, rows))
 		}
-		return err
+		return explainDenied(err)
 	}}
 }
 
@@ -263,6 +305,6 @@ func backupDeleteCommand(stdout, stderr io.Writer) job {
 		if deleted != "" {
 			fmt.Fprintf(stdout, "deleted backup %s\n", deleted)
 		}
-		return err
+		return explainDenied(err)
 	}}
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -23,6 +24,8 @@ import (
 
 const (
 	locationHelp = "A directory, or an object storage configuration file in the Thanos format."
+	// shareGuide says where to run a command if the backups are on a share.
+	shareGuide = `see "Restore from a shared directory" in docs/how-to/backup.md`
 	// locationRemedy is appended to the errors for values that were probably meant as object
 	// storage.
 	locationRemedy = "pass a local directory, or the path of a YAML file that configures the object storage, " +
@@ -100,7 +103,8 @@ func openExisting(flag, location string) (objstore.Bucket, error) {
 		return nil, err
 	}
 	if info == nil {
-		return nil, fmt.Errorf("%s: %s does not exist; %s", flag, location, locationRemedy)
+		return nil, fmt.Errorf("%s: %s does not exist on this machine; if it is on a share, run the command on a node that mounts it (%s); otherwise %s",
+			flag, location, shareGuide, locationRemedy)
 	}
 	return bucket.OpenPath(location)
 }
@@ -131,6 +135,33 @@ func statLocation(flag, location string) (fs.FileInfo, error) {
 		return nil, fmt.Errorf("%s: %s is a symbolic link to %s, which does not exist; create or mount it first", flag, location, target)
 	}
 	return nil, nil
+}
+
+// explainDenied adds the remedies to an error about the permissions in a backup directory.
+func explainDenied(err error) error {
+	denied, ok := errors.AsType[*fs.PathError](err)
+	if !ok || !errors.Is(denied, fs.ErrPermission) || !strings.Contains(denied.Path+"/", "/backup/") {
+		return err
+	}
+	return fmt.Errorf(`%w; run the command as the owner of the backup directory, as with "sudo -u deucalion"; `+
+		`if files in it have another owner, correct that with "chown -R"`, err)
+}
+
+// warnIfWorldReadable warns if the folder of b, which an earlier release may have created, shows the
+// secrets of the pushed configuration to all users.
+func warnIfWorldReadable(w io.Writer, b *backup.Backup, location string) {
+	if b.Config == nil {
+		return
+	}
+	const otherRead, otherSearch = 0o004, 0o001
+	folder := filepath.Join(location, "backup")
+	for path, bit := range map[string]fs.FileMode{location: otherSearch, folder: otherSearch, filepath.Join(folder, b.Name()+".json"): otherRead} {
+		info, err := os.Stat(path)
+		if err != nil || info.Mode()&bit == 0 {
+			return
+		}
+	}
+	fmt.Fprintf(w, "warning: every user can read the secrets in the backup; run: chmod o= %s\n", folder)
 }
 
 // tempDirFlag adds --temp-dir, and returns a function that resolves it to a writable directory.

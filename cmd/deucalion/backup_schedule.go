@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -77,13 +78,14 @@ func (r *backupReporter) begin(ctx context.Context) (*backupschedule.Turn, error
 
 // end records the backup, which is nil after a failure, and releases the turn. It returns an error
 // only for a scheduled backup, because the cluster would have that one taken again.
-func (r *backupReporter) end(ctx context.Context, made *backup.Backup) error {
+func (r *backupReporter) end(ctx context.Context, made *backup.Backup, pruningFailed bool) error {
 	r.stopRenewing()
 	form := url.Values{"turn": {r.turn}}
 	if made != nil {
 		form.Set("name", made.Name())
 		form.Set("cluster_id", made.ClusterID)
 		form.Set("duration", time.Since(r.began).String())
+		form.Set("pruning_failed", strconv.FormatBool(pruningFailed))
 	} else if r.turn == "" {
 		return nil
 	}

@@ -63,3 +63,32 @@ func TestScheduledBackups(t *testing.T) {
 	require.Zero(t, code, stderr)
 	require.NotEqual(t, first, lastSuccess(bases[1]), "a manual backup counts too")
 }
+
+func TestScheduledBackupOfLongTermStorage(t *testing.T) {
+	t.Parallel()
+	dir, share := t.TempDir(), t.TempDir()
+	config, bucket := filepath.Join(dir, "prometheus.yml"), filepath.Join(dir, "bucket.yml")
+	require.NoError(t, os.WriteFile(config, []byte("global: {external_labels: {cluster: eu1}}"), 0o600))
+	require.NoError(t, os.WriteFile(bucket, []byte("{type: FILESYSTEM, config: {directory: "+t.TempDir()+"}}"), 0o600))
+	base := launch(t, t.TempDir(), "--web.enable-admin-api", "--config.file="+config, "--objstore.config-file="+bucket,
+		"--backup.interval=100y", "--backup.self-contained").ready(t)
+	write(t, base, "kept", 42)
+	_, stderr, code := runCLI(t, "bucket", "adopt", "--dry-run", "--url="+base) // It waits for the first listing.
+	require.Zero(t, code, stderr)
+
+	stdout, stderr, code := runCLI(t, "backup", "--to="+share, "--url="+base)
+	require.Zero(t, code, stderr)
+	require.Contains(t, stdout, "without long-term storage")
+	require.Contains(t, stderr, "warning: long-term storage is not copied")
+	stdout, _, _ = runCLI(t, "backup", "list", "--from="+share)
+	require.Contains(t, stdout, "(without long-term storage)")
+
+	require.NoError(t, os.WriteFile(filepath.Join(share, "backup", "20261224T020000Z-5c1e90ab.json"), []byte("{"), 0o600))
+	stdout, stderr, code = runCLI(t, "backup", "--if-due", "--keep=1", "--to="+share, "--url="+base)
+	require.Zero(t, code, stderr)
+	require.Contains(t, stdout, "self-contained")
+	require.NotContains(t, stdout+stderr, "long-term storage")
+	_, metrics, err := get(base + "/metrics")
+	require.NoError(t, err)
+	require.Contains(t, metrics, "\ndeucalion_backup_pruning_failed 1\n", "an unreadable manifest keeps all blocks")
+}

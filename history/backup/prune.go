@@ -22,7 +22,8 @@ import (
 const garbageSuffix = ".garbage"
 
 // Prune keeps newest and the keep-1 backups before it, and removes the older backups of the same
-// cluster, except for those in newest.Holds. It returns the names of the removed backups.
+// cluster, except for those in newest.Holds. It returns the names of the removed backups. A backup or
+// block that cannot be removed causes an error, but does not keep the others from being removed.
 func (r *Repository) Prune(ctx context.Context, newest *Backup, keep int) (removed []string, err error) {
 	if keep < 1 {
 		return nil, errors.New("at least one backup must be kept")
@@ -47,6 +48,7 @@ func (r *Repository) Prune(ctx context.Context, newest *Backup, keep int) (remov
 	})
 	keptOlder := keep - 1 // newest is kept too.
 	surplus := max(0, len(older)-keptOlder)
+	var failed error
 	for _, b := range older[:surplus] {
 		if winsTie(b, newest) {
 			continue
@@ -58,11 +60,12 @@ func (r *Repository) Prune(ctx context.Context, newest *Backup, keep int) (remov
 			continue
 		}
 		if err := r.discard(ctx, b); err != nil {
-			return removed, err
+			failed = cmp.Or(failed, err)
+			continue
 		}
 		removed = append(removed, b.Name())
 	}
-	return removed, r.collectGarbage(ctx)
+	return removed, errors.Join(failed, r.collectGarbage(ctx))
 }
 
 // winsTie reports whether b stays although newest follows it. Two concurrent backups of an idle

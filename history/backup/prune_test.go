@@ -4,6 +4,11 @@
 package backup
 
 import (
+	"context"
+	"errors"
+	"io/fs"
+	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -185,4 +190,47 @@ func TestLeases(t *testing.T) {
 			require.InDelta(t, leaseTTL, time.Since(killed), float64(2*leaseRenewal))
 		})
 	})
+}
+
+// undeletable denies the deletion of the objects whose names contain one of the parts.
+type undeletable struct {
+	objstore.Bucket
+	parts []string
+}
+
+func (undeletable) IsAccessDeniedErr(err error) bool { return errors.Is(err, fs.ErrPermission) }
+
+func (u undeletable) Delete(ctx context.Context, name string) error {
+	for _, part := range u.parts {
+		if strings.Contains(name, part) {
+			return fs.ErrPermission
+		}
+	}
+	return u.Bucket.Delete(ctx, name)
+}
+
+func TestPruneContinuesAfterErrors(t *testing.T) {
+	b, c := objstore.NewInMemBucket(), newCluster(t, "a", "eu", "m0")
+	stuck := c.backUp(b)
+	var old []*Backup
+	for _, metric := range []string{"m1", "m2", "m3", "m4", "m5", "m6"} {
+		c.set(0, metric)
+		old = append(old, c.backUp(b))
+	}
+	slices.SortFunc(old, func(x, y *Backup) int { return x.Blocks[0].ULID.Compare(y.Blocks[0].ULID) })
+	denied := undeletable{b, []string{manifestObject(stuck)}}
+	for _, x := range old[:5] {
+		denied.parts = append(denied.parts, x.Blocks[0].ULID.String())
+	}
+	c.set(0, "new")
+	newest := c.backUp(b)
+	removed, err := NewRepository(denied, "", quiet).Prune(t.Context(), newest, 1)
+	require.ErrorIs(t, err, fs.ErrPermission)
+	require.Len(t, removed, len(old))
+	require.NotContains(t, b.Objects(), blockObject(old[5], 0, "index"))
+	require.NoError(t, verifyBackup(t, b, stuck))
+
+	_, err = NewRepository(b, "", quiet).Prune(t.Context(), newest, 1)
+	require.NoError(t, err)
+	require.Equal(t, 2, topLevel(t, b), "the next prune removes the rest")
 }

@@ -6,6 +6,8 @@ package bucket
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -63,13 +65,35 @@ func deleteIfExists(ctx context.Context, b objstore.Bucket, name string) error {
 	return nil
 }
 
-// Remove deletes the blocks for which old returns true, including partial ones.
+// maxRemoveFailures is the number of failures, other than denied access, after which Remove gives up.
+// During an outage, every further block would wait for its own timeout.
+const maxRemoveFailures = 3
+
+// Remove deletes the blocks for which old returns true, including partial ones. It continues after a
+// block that it cannot delete, and returns the first error.
 func Remove(ctx context.Context, b objstore.Bucket, old func(ulid.ULID) bool) error {
 	all, err := IDs(ctx, b)
+	if err != nil {
+		return err
+	}
+	var errs []error
+	failures := 0
 	for _, id := range all {
-		if err == nil && old(id) {
-			err = Delete(ctx, b, id, false)
+		if failures == maxRemoveFailures {
+			break
+		}
+		if !old(id) {
+			continue
+		}
+		if err := Delete(ctx, b, id, false); err != nil {
+			errs = append(errs, err)
+			if !b.IsAccessDeniedErr(err) {
+				failures++
+			}
 		}
 	}
-	return err
+	if len(errs) > 1 {
+		return fmt.Errorf("%d blocks failed, the first with: %w", len(errs), errs[0])
+	}
+	return errors.Join(errs...)
 }

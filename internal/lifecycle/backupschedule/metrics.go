@@ -33,6 +33,16 @@ func (s *Schedule) registerMetrics() {
 			since, _, _ := kv.BackupsScheduledSince.Get(s.opts.State, s.opts.NodeID)
 			return since
 		})
+	promauto.With(s.opts.Registerer).NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "deucalion_backup_pruning_failed",
+		Help: "1 if the last scheduled backup could not remove all old backups and their blocks, and otherwise 0.",
+	}, func() float64 {
+		last, _, _ := lastScheduled.Get(s.opts.State)
+		if last.PruningFailed {
+			return 1
+		}
+		return 0
+	})
 }
 
 // Run records since when this node has an interval, until ctx is done. The first backup is not overdue

@@ -52,7 +52,10 @@ type State interface {
 type Options struct {
 	NodeID string
 	// Interval is the time between scheduled backups, or 0 if there are none.
-	Interval   time.Duration
+	Interval time.Duration
+	// SelfContained makes the scheduled backups copy long-term storage.
+	SelfContained bool
+
 	Cluster    Cluster
 	State      State
 	Now        func() time.Time
@@ -68,6 +71,8 @@ type record struct {
 	Name string `json:"name"`
 	// Start is when the backup began, in Unix milliseconds. It may lack all later samples.
 	Start int64 `json:"start"`
+	// PruningFailed is Result.PruningFailed.
+	PruningFailed bool `json:"pruning_failed,omitempty"`
 }
 
 var (
@@ -82,6 +87,8 @@ type Turn struct {
 	Reason string `json:"reason,omitempty"`
 	// Previous is the name of the last scheduled backup, if there is one.
 	Previous string `json:"previous,omitempty"`
+	// SelfContained asks for a backup that copies long-term storage.
+	SelfContained bool `json:"self_contained,omitempty"`
 }
 
 // New returns a Schedule, and registers its metrics.
@@ -146,7 +153,7 @@ func (s *Schedule) decide(ctx context.Context, id string) (Turn, error) {
 			return Turn{Reason: "another scheduled backup is running"}, nil
 		}
 	}
-	return Turn{Granted: true, Previous: last.Name}, nil
+	return Turn{Granted: true, Previous: last.Name, SelfContained: s.opts.SelfContained}, nil
 }
 
 // isLive reports whether a turn was renewed recently. A time in the future comes from a wrong clock.
@@ -175,6 +182,8 @@ type Result struct {
 	Name string
 	// Duration is how long ago the run began. Unlike a time, it does not depend on the caller's clock.
 	Duration time.Duration
+	// PruningFailed reports that the run could not remove all old backups and their blocks.
+	PruningFailed bool
 }
 
 // End records a verified backup, and releases the turn of a scheduled run. Only a scheduled backup
@@ -186,7 +195,7 @@ func (s *Schedule) End(ctx context.Context, r Result) error {
 		return err
 	}
 	now := s.opts.Now()
-	made := record{Name: r.Name, Start: now.Add(-r.Duration).UnixMilli()}
+	made := record{Name: r.Name, Start: now.Add(-r.Duration).UnixMilli(), PruningFailed: r.PruningFailed}
 	last, _, _ := lastBackup.Get(s.opts.State)
 	wasOvertaken := made.Start < last.Start && last.Start <= now.UnixMilli()
 

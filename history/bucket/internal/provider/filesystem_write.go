@@ -63,6 +63,7 @@ func (b *Filesystem) Upload(ctx context.Context, name string, r io.Reader, optio
 		return err
 	}
 	defer os.Remove(temp.Name())
+	b.handOver(temp.Name())
 	if _, err := io.Copy(temp, contextReader{ctx, r}); err != nil {
 		return errors.Join(err, temp.Discard())
 	}
@@ -101,7 +102,10 @@ func (b *Filesystem) createTemporary(file string) (f *durable.File, err error) {
 		return nil, err
 	}
 	for range createAttempts {
-		if err = os.MkdirAll(filepath.Dir(file), 0o777); err == nil {
+		if err = b.createBackupFolder(file); err == nil {
+			err = os.MkdirAll(filepath.Dir(file), 0o777)
+		}
+		if err == nil {
 			f, err = durable.Create(fmt.Sprintf("%s.%016x%s", file, rand.Uint64(), tempSuffix))
 		}
 		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrExist) {
