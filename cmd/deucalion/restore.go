@@ -4,14 +4,17 @@
 package main
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 	"time"
 
 	"github.com/alecthomas/kingpin/v2"
+	"github.com/mattn/go-isatty"
 
 	"github.com/deucaliondb/deucalion/history/backup"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
@@ -48,6 +51,9 @@ func restoreCommand(stdout, stderr io.Writer) job {
 	app.Flag("skip-rule-groups", "Do not restore the rule groups of the rules API.").BoolVar(&r.SkipRuleGroups)
 	app.Flag("only-rule-groups", "Restore only the rule groups of the rules API.").BoolVar(&r.OnlyRuleGroups)
 	app.Flag("skip-config", "Do not restore the pushed configuration. By default, a cluster with --config.source=cluster that has none gets that of the backup.").BoolVar(&r.SkipConfig)
+	receivers := &receiverPrompt{out: stdout}
+	app.Flag("yes", "Also restore the Alertmanagers and remote_write endpoints of the pushed configuration, without asking. "+
+		"Without a terminal, they are otherwise left out.").BoolVar(&receivers.yes)
 	selector := clusterSelectorFlags(app)
 	tempDir := tempDirFlag(app)
 	node := addNodeFlags(app)
@@ -63,7 +69,13 @@ func restoreCommand(stdout, stderr io.Writer) job {
 			return err
 		}
 		r.To, r.Labels, r.ClusterID = node.URL, selector().Labels, selector().ClusterID
-		if err = r.Run(ctx); result.RuleGroups+result.KeptRuleGroups > 0 {
+		if isatty.IsTerminal(os.Stdin.Fd()) {
+			receivers.terminal = bufio.NewReader(os.Stdin)
+		}
+		r.ConfirmReceivers = func(names []string) bool { return receivers.confirm(ctx, names) }
+		err = r.Run(ctx)
+		receivers.warn(stderr)
+		if result.RuleGroups+result.KeptRuleGroups > 0 {
 			fmt.Fprintf(stdout, "rule groups: %d restored, %d kept in the target cluster's own version\n", result.RuleGroups, result.KeptRuleGroups)
 		}
 		if err == nil && !r.OnlyRuleGroups {
@@ -71,7 +83,7 @@ func restoreCommand(stdout, stderr io.Writer) job {
 		} else {
 			printDeletedAndUncounted(stdout, result)
 		}
-		return err
+		return explainDenied(explainLoginOnNode(err, node.options.ConfigFile, nodeBackupLogin))
 	}}
 }
 

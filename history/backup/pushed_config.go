@@ -5,6 +5,7 @@ package backup
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -16,7 +17,7 @@ import (
 // restoreConfig pushes the configuration of b, if the target cluster follows pushes and has none. It
 // must run before the samples are imported, because the configuration can set the retention and the
 // external labels.
-func (t *restoreTarget) restoreConfig(ctx context.Context, b *Backup) error {
+func (t *restoreTarget) restoreConfig(ctx context.Context, b *Backup, confirm func([]string) bool) error {
 	status, err := get[clusterStatus](ctx, t.node, "api/v1/cluster", nil)
 	if err != nil {
 		return err
@@ -33,30 +34,68 @@ func (t *restoreTarget) restoreConfig(ctx context.Context, b *Backup) error {
 		t.report.plan.Config = fmt.Sprintf("not restored, because the target cluster has its own %s", (*versions)[0])
 		return nil
 	}
-	result, err := t.pushConfig(ctx, *b.Config)
-	if err != nil {
+	if err := t.pushConfig(ctx, *b.Config, *versions, confirm); err != nil {
 		return fmt.Errorf("restore the pushed configuration (--skip-config leaves it out): %w", err)
 	}
-	t.report.plan.Config = fmt.Sprintf("restored as version %d; the target cluster now scrapes its targets and sends its alerts", result.Version.Number)
 	return t.readState(ctx)
 }
 
-func (t *restoreTarget) pushConfig(ctx context.Context, stored bundle.Stored) (result *bundle.Result, _ error) {
+// pushConfig pushes stored to a cluster whose history is empty, or ends with a copy of stored.
+//
+// Unconfirmed receivers are left out, but the rest is pushed, because the restore of the samples
+// depends on its retention and external labels.
+func (t *restoreTarget) pushConfig(ctx context.Context, stored bundle.Stored, history []bundle.Version, confirm func([]string) bool) error {
 	files, err := stored.Files()
 	if err != nil {
-		return nil, err
+		return err
 	}
 	// With this ID, the directory that pushed the files to the lost cluster is not taken for a stale one.
-	body, err := json.Marshal(bundle.Request{ID: stored.Origin, Files: files})
+	request := bundle.Request{ID: stored.Origin, Files: files}
+	receivers, err := t.newReceivers(ctx, request, len(history) > 0)
+	if err != nil {
+		return err
+	}
+	outcome := "; the target cluster now scrapes its targets and sends its alerts"
+	switch {
+	case len(receivers) == 0:
+	case confirm != nil && !confirm(receivers):
+		outcome = " without its Alertmanagers and remote_write endpoints; the target cluster now scrapes its targets"
+		if request.Files, err = files.WithoutReceivers(); err != nil {
+			return err
+		}
+	case len(history) > 0: // An earlier restore has used the ID, and has left out the receivers.
+		request.ID, request.Base = rand.Text(), history[0].Number
+	}
+	result, err := postConfig[bundle.Result](ctx, t.node, "push", request)
+	if err != nil {
+		return err
+	}
+	t.report.plan.Config = fmt.Sprintf("restored as version %d%s", result.Version.Number, outcome)
+	return result.Err()
+}
+
+// newReceivers returns the Alertmanagers and remote_write endpoints that the request would add to the
+// target cluster.
+func (t *restoreTarget) newReceivers(ctx context.Context, request bundle.Request, hasConfig bool) ([]string, error) {
+	receivers, err := request.Files.Receivers()
+	if err != nil || len(receivers) == 0 || !hasConfig {
+		return receivers, err
+	}
+	comparison, err := postConfig[bundle.Comparison](ctx, t.node, "preview", request)
+	if err != nil || len(comparison.Files) == 0 {
+		return nil, err
+	}
+	return receivers, nil
+}
+
+func postConfig[T any](ctx context.Context, n *node, call string, request bundle.Request) (result *T, _ error) {
+	body, err := json.Marshal(request)
 	if err != nil {
 		return nil, err
 	}
-	err = t.node.Do(ctx, func() (err error) {
-		result, err = client.Post[bundle.Result](ctx, t.node.url, "api/v1/admin/config/push", "application/json", body)
+	err = n.Do(ctx, func() (err error) {
+		result, err = client.Post[T](ctx, n.url, "api/v1/admin/config/"+call, "application/json", body)
 		return err
 	})
-	if err != nil {
-		return nil, err
-	}
-	return result, result.Err()
+	return result, err
 }

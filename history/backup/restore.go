@@ -54,6 +54,9 @@ type Restore struct {
 	OnlyRuleGroups bool
 	// SkipConfig leaves out the pushed configuration.
 	SkipConfig bool
+	// ConfirmReceivers, if set, is called with the Alertmanagers and remote_write endpoints of the pushed
+	// configuration before the target cluster gets them. If it returns false, they are left out.
+	ConfirmReceivers func(receivers []string) bool
 	// TempDir is where blocks are staged. If it is empty, the system's default is used.
 	TempDir string
 	// Planned, if set, is called before anything is imported.
@@ -230,7 +233,7 @@ func (r *restorer) restoreSamples(ctx context.Context, longTerm []blockRange) er
 		return errAllLater
 	}
 	if b := r.source.backup; b != nil && b.Config != nil && !r.opts.SkipConfig {
-		if err := r.target.restoreConfig(ctx, b); err != nil {
+		if err := r.target.restoreConfig(ctx, b, r.opts.ConfirmReceivers); err != nil {
 			return err
 		}
 	}
