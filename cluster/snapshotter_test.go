@@ -9,18 +9,22 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster"
 )
 
-// failTwoSnapshots makes the first two snapshots fail with the error that Raft returns while a
-// configuration change is pending. It returns the number of attempts.
+// failTwoSnapshots makes the first two snapshots fail with the errors that Raft returns during a
+// configuration change and a leadership transfer. It returns the number of attempts.
 func failTwoSnapshots(c *cluster.Config) (asked *atomic.Int64) {
 	asked = new(atomic.Int64)
 	c.Hooks.Snapshot = func() error {
-		if asked.Add(1) <= 2 {
+		switch asked.Add(1) {
+		case 1:
 			return errors.New("cannot take snapshot now, wait until the configuration entry at 9 has been applied (have applied 8)")
+		case 2:
+			return raft.ErrLeadershipTransferInProgress
 		}
 		return nil
 	}

@@ -383,11 +383,8 @@ data:
           summary: 'Node {{ $labels.instance }} cannot write blocks.'
           description: 'The usual cause is a full disk; the log of the node has the error. The node keeps retrying, its memory usage grows, and writes stall once too many memtables are frozen. On a disk I/O error the process exits instead; see DeucalionRestarting.'
           runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionflushfailing
-      # DeucalionNodeDegraded reports a slow disk.
       - alert: DeucalionSnapshotFailing
-        expr: |
-          (sum by (job, instance) (increase(deucalion_raft_snapshots_total{result="error"}[15m])) > 0 or sum by (job, instance) (increase(deucalion_fsm_snapshot_failures_total[15m])) > 0)
-          unless on (job, instance) max_over_time(deucalion_node_degraded{reason="slow_fsync"}[15m]) == 1
+        expr: sum by (job, instance) (increase(deucalion_raft_snapshots_total{result="error"}[15m])) > 0 or sum by (job, instance) (increase(deucalion_fsm_snapshot_failures_total[15m])) > 0
         for: 5m
         labels:
           severity: warning

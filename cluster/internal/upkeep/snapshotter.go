@@ -6,6 +6,7 @@ package upkeep
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"strings"
@@ -56,9 +57,9 @@ const (
 	deletesPerSnapshot = 512
 )
 
-// errConfigPending means that Raft cannot take a snapshot until a committed configuration change
-// has been applied, which happens soon.
-var errConfigPending = errors.New("a configuration change has not been applied yet")
+// errPostponed means that Raft takes no snapshot until a committed configuration change has been
+// applied, or a leadership transfer has ended. Both happen soon, so it does not count as a failure.
+var errPostponed = errors.New("the snapshot has to wait")
 
 // snapshotLimits holds the snapshot-related fields of cluster.Config.
 type snapshotLimits struct {
@@ -130,7 +131,7 @@ func (s *snapshotter) run(ctx context.Context) {
 		}
 		began := time.Now()
 		if err := s.snapshot(ctx); err != nil {
-			if ctx.Err() == nil && !errors.Is(err, errConfigPending) {
+			if ctx.Err() == nil && !errors.Is(err, errPostponed) {
 				retryAt = time.Now().Add(snapshotRetryInterval)
 				s.logger.Warn("Raft snapshot failed, will retry", "err", err)
 			}
@@ -185,11 +186,11 @@ func logBytesThreshold(configured, series, deduplicated int64) int64 {
 // do not take snapshots at the same time.
 func snapshotJitter() float64 { return 0.75 + rand.Float64()/2 }
 
-// snapshotWithRetry is like snapshot, but retries after errConfigPending until ctx is done.
+// snapshotWithRetry is like snapshot, but retries after errPostponed until ctx is done.
 func (s *snapshotter) snapshotWithRetry(ctx context.Context) error {
 	for {
 		err := s.snapshot(ctx)
-		if !errors.Is(err, errConfigPending) {
+		if !errors.Is(err, errPostponed) {
 			return err
 		}
 		raftnode.Sleep(ctx, raftnode.MaxBackoff)
@@ -199,8 +200,8 @@ func (s *snapshotter) snapshotWithRetry(ctx context.Context) error {
 	}
 }
 
-// snapshot takes a Raft snapshot. It fails if nothing was applied since startup or a
-// configuration change is pending. Canceling ctx stops the wait, but not the snapshot.
+// snapshot takes a Raft snapshot. It fails if nothing was applied since startup, or with
+// errPostponed. Canceling ctx stops the wait, but not the snapshot.
 func (s *snapshotter) snapshot(ctx context.Context) error {
 	if err := s.turn.Acquire(ctx, 1); err != nil {
 		return err
@@ -215,9 +216,10 @@ func (s *snapshotter) snapshot(ctx context.Context) error {
 		}
 		return s.raft.Snapshot()
 	}))
-	// Raft has no sentinel for this error.
-	if err != nil && strings.Contains(err.Error(), "wait until the configuration entry") {
-		return errConfigPending
+	// Raft has no sentinel for the first error.
+	awaitsConfiguration := err != nil && strings.Contains(err.Error(), "wait until the configuration entry")
+	if awaitsConfiguration || errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+		return fmt.Errorf("%w: %w", errPostponed, err)
 	}
 	switch {
 	case err == nil:
