@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/deucaliondb/deucalion/api/internal/rolloutcheck"
@@ -15,6 +16,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/table"
 	"github.com/deucaliondb/deucalion/internal/config/bundle"
+	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
 	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
 )
@@ -40,6 +42,8 @@ type ClusterStatus struct {
 	Configuration *rollout.Status `json:"configuration,omitempty"`
 	// RetentionWarning is set while a change of the retention hides samples.
 	RetentionWarning string `json:"retention_warning,omitempty"`
+	// FilesWarnings describes the differences between the nodes' flags, users, keys and certificates.
+	FilesWarnings []string `json:"files_warnings,omitempty"`
 	// StartupWarning says what the responding node waits for, until it first catches up with a leader.
 	StartupWarning string `json:"startup_warning,omitempty"`
 }
@@ -76,6 +80,18 @@ type SeriesUse struct {
 	Top []table.MetricSeries `json:"top"`
 }
 
+// filesWarnings leaves out the members that do not respond, or that run 0.7.0 or earlier.
+func filesWarnings(members []peers.Status) []string {
+	files := map[string]nodefiles.Status{}
+	for _, m := range members {
+		status, reported := nodefiles.Field.Get(m).LastKnown()
+		if reported && m.Role != peers.RoleUnreachable {
+			files[m.ID] = status
+		}
+	}
+	return nodefiles.Warnings(files)
+}
+
 // clusterStatus serves /api/v1/cluster. It works without a leader, because operators use it to find
 // out why there is none.
 func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
@@ -98,6 +114,7 @@ func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 			HeldUpgrade:    a.heldUpgrade(),
 			Configuration:  &configuration,
 			StartupWarning: a.startupWarning(),
+			FilesWarnings:  filesWarnings(members),
 		},
 		Nodes: make([]nodeStatus, 0, len(members)),
 	}
@@ -111,7 +128,7 @@ func (a *API) clusterStatus(w http.ResponseWriter, r *http.Request) {
 			warnings = append(warnings, warning)
 		}
 	}
-	warnings = append(warnings, cluster.SettingsWarnings(members)...)
+	warnings = slices.Concat(warnings, resp.FilesWarnings, cluster.SettingsWarnings(members))
 	for _, m := range members {
 		node, decodeWarnings := newNodeStatus(m)
 		resp.Nodes = append(resp.Nodes, node)

@@ -18,6 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/adopt"
 	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/internal/config/bundle"
+	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
 	"github.com/deucaliondb/deucalion/internal/config/rollout"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
 	"github.com/deucaliondb/deucalion/internal/coordination/health"
@@ -77,6 +78,7 @@ type nodeStatus struct {
 	InheritedSize       *reported[inheritedSize]              `json:"inherited_size,omitempty"`
 	Island              *reported[islandState]                `json:"island,omitempty"`
 	IslandEnded         *reported[time.Time]                  `json:"island_ended,omitempty"`
+	Files               *reported[nodefiles.Status]           `json:"files,omitempty"`
 	LastCrash           *reported[inflight.Crash]             `json:"last_end,omitempty"`
 	LocalFlags          *reported[map[string]string]          `json:"local_flags,omitempty"`
 	Loopback            *reported[string]                     `json:"loopback,omitempty"`
@@ -254,6 +256,7 @@ func newNodeStatus(s peers.Status) (_ nodeStatus, warnings []string) {
 	decodeAttribute(d, "inherited_size", &node.InheritedSize)
 	decodeAttribute(d, "island", &node.Island)
 	decodeAttribute(d, "island_ended", &node.IslandEnded)
+	decodeAttribute(d, "files", &node.Files)
 	decodeAttribute(d, "last_end", &node.LastCrash)
 	decodeAttribute(d, "local_flags", &node.LocalFlags)
 	decodeAttribute(d, "loopback", &node.Loopback)

@@ -53,6 +53,7 @@
                                               series: {type: integer, description: Number of series.}
                                               label: {type: string, description: Label with the most distinct values in a sample of these series.}
                                     startup_warning: {type: string, description: What the responding node waits for until it first catches up with a leader.}
+                                    files_warnings: {type: array, items: {type: string}, description: 'Differences between the flags, users, keys and certificates of the nodes, and pending restarts.'}
                                     retention_warning: {type: string, description: Set while a change of the retention hides samples.}
                                     senders:
                                       type: array
@@ -398,6 +399,13 @@
                                                 probe: {type: string, description: "Outcome of the node's latest empty request: passed, rejected or failed. Absent unless an endpoint is in doubt."}
                                                 probe_status: {type: integer, description: "HTTP error status of that request, other than 429. With 400, 409, 413 or 422 the probe is passed, but ranks below one without an error."}
                                           repairs: {type: boolean, description: Set while the node is about to restart to repair corrupt data.}
+                                          files:
+                                            type: object
+                                            description: The node's flags, users, keys and certificates. Absent unless deucalion.args lies beside --web.config.file.
+                                            properties:
+                                              generation: {type: string, description: 'Generation of the cluster directory that the files come from, such as 7-k3vq2m5a. It should be the same on all nodes.'}
+                                              edited: {type: array, items: {type: string}, description: Files that differ from that generation.}
+                                              restart_pending: {type: boolean, description: Set if the flags have changed since the start.}
                                           restart:
                                             type: object
                                             description: The process of the node, as a rolling restart sees it. Nodes of 0.6.0 and earlier do not report it.

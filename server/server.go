@@ -36,6 +36,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"path/filepath"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/config"
@@ -45,6 +46,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/suspects"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
 	"github.com/deucaliondb/deucalion/internal/coordination/restart"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
@@ -61,6 +63,7 @@ type Server struct {
 	reloader      *reloader
 	pushed        *pushedConfig
 	roles         *rolesFile
+	files         *nodefiles.Reporter // nil unless the node has an argument file
 
 	// The components, in the order in which start creates them.
 	activity    *node.Activity
@@ -104,6 +107,10 @@ func New(cfg Config) (*Server, error) {
 	if s.roles, err = openRolesFile(cfg.Web, s.logger, cfg.Registry); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrRolesFile, err)
 	}
+	if cfg.Web.ConfigFile != "" { // "deucalion init" puts it beside the other files.
+		s.files = nodefiles.NewReporter(filepath.Dir(cfg.Web.ConfigFile))
+	}
+	cfg.Registry.MustRegister(s.files)
 	registerProcessMetrics(cfg.Registry)
 	s.notifications = notifications.NewNotifications(cfg.Web.MaxNotificationSubscribers, cfg.Registry)
 	s.reloader = newReloader(loader, initial, s.notifications, s.logger, cfg.Registry)

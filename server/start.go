@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/prometheus/util/features"
 
 	"github.com/deucaliondb/deucalion/cluster"
+	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 	"github.com/deucaliondb/deucalion/server/internal/node"
 )
@@ -60,6 +61,9 @@ func (s *Server) start() (err error) {
 	}
 	s.reloader.setCluster(s.replication.Cluster)
 	s.roles.start(env, s.replication.Cluster)
+	if s.files != nil {
+		nodefiles.Field.Publish(s.replication.Cluster, s.files.Status)
+	}
 	s.quarantine = node.StartQuarantine(env, s.replication.Cluster, s.activity)
 
 	// Query path.

@@ -37,7 +37,7 @@ func peersCommand(stdout, stderr io.Writer) job {
 	app := kingpin.New("deucalion peers", "List the nodes of a cluster as seen by one of them, and show which configuration is in effect. This also works without a leader.")
 	node := addNodeFlags(app)
 	asJSON := outputFlag(app)
-	wait := app.Flag("wait-for-agreement", "Wait until all nodes are reachable, are voters and have the configuration that is in effect. Exits with 1 if they do not within --timeout.").Bool()
+	wait := app.Flag("wait-for-agreement", "Wait until all nodes are reachable, are voters, have the configuration that is in effect, and run with the same files. Exits with 1 if they do not within --timeout.").Bool()
 	timeout := app.Flag("timeout", "How long --wait-for-agreement waits. 0 checks once.").Default("1m").Duration()
 	return job{app: app, node: node, action: "checking the nodes", work: func(ctx context.Context) error {
 		get := func(ctx context.Context) (*api.ClusterStatus, error) {
@@ -68,7 +68,7 @@ func printClusterStatus(w io.Writer, a *api.ClusterStatus) {
 	// Without a cluster, there is nothing to agree on, and a push would fail.
 	awaitsCluster := a.ClusterID == "" && a.StartupWarning != ""
 	if !awaitsCluster {
-		printConfiguration(w, a.Configuration)
+		printConfiguration(w, a.Configuration, len(a.FilesWarnings) > 0)
 	}
 	printClusterWarnings(w, a)
 }
@@ -148,7 +148,7 @@ func printClusterWarnings(w io.Writer, a *api.ClusterStatus) {
 	if detail := api.ReceiversWarning(a.Nodes); detail != "" {
 		fmt.Fprintf(w, "warning: %s\n", detail)
 	}
-	for _, detail := range cluster.SettingsWarnings(a.Nodes) {
+	for _, detail := range slices.Concat(a.FilesWarnings, cluster.SettingsWarnings(a.Nodes)) {
 		fmt.Fprintf(w, "warning: %s\n", detail)
 	}
 }

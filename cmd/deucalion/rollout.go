@@ -43,7 +43,7 @@ func awaitAgreement(ctx context.Context, timeout time.Duration, get func(context
 			return nil, err // Credentials or the URL are wrong.
 		}
 		if err == nil {
-			err = cmp.Or(otherCluster(status), disagreement(status.Configuration), nonVoters(status))
+			err = cmp.Or(otherCluster(status), disagreement(status.Configuration), nonVoters(status), differentFiles(status))
 		}
 		if err == nil {
 			return status, nil
@@ -87,6 +87,13 @@ func nonVoters(status *api.ClusterStatus) error {
 	return fmt.Errorf("%s; a new node becomes a voter once it has joined and caught up, which may need a longer --timeout", strings.Join(problems, "; "))
 }
 
+func differentFiles(status *api.ClusterStatus) error {
+	if len(status.FilesWarnings) == 0 {
+		return nil
+	}
+	return errors.New(strings.Join(status.FilesWarnings, "; "))
+}
+
 // disagreement returns an error that names every node that does not agree, or nil.
 func disagreement(status *rollout.Status) error {
 	if status == nil {
@@ -124,7 +131,7 @@ func describeInEffect(status *rollout.Status) string {
 }
 
 // printConfiguration prints which configuration is in effect, and how each node deviates from it.
-func printConfiguration(w io.Writer, status *rollout.Status) {
+func printConfiguration(w io.Writer, status *rollout.Status, filesDiffer bool) {
 	if status == nil {
 		return
 	}
@@ -147,6 +154,9 @@ func printConfiguration(w io.Writer, status *rollout.Status) {
 			"so it may mix versions; give all nodes the same files\n")
 	}
 	summary := "all nodes agree"
+	if filesDiffer {
+		summary = "the same on all nodes, but their own files or flags need attention"
+	}
 	if !status.Agreed {
 		summary = fmt.Sprintf("%d of %d nodes agree", len(agreeing), len(status.Nodes))
 		if len(agreeing) > 0 {

@@ -76,7 +76,7 @@ func TestPeersReportsMixedVersions(t *testing.T) {
 	for third, mixed := range map[rollout.State]bool{rollout.Unreachable: true, rollout.Agrees: false, rollout.Pending: false} {
 		var out strings.Builder
 		nodes := []rollout.Node{differs("rule_files"), differs("scrape_configs"), {State: third}}
-		printConfiguration(&out, &rollout.Status{InEffect: "abc", Nodes: nodes})
+		printConfiguration(&out, &rollout.Status{InEffect: "abc", Nodes: nodes}, false)
 		require.Equal(t, mixed, strings.Contains(out.String(), "may mix versions"), out.String())
 	}
 }

@@ -266,6 +266,7 @@ export interface Cluster {
    */
   series?: { used: number; limit?: number; limited_by?: string; short?: string; top: { metric: string; series: number; label?: string }[] };
   senders?: Sender[];
+  files_warnings?: string[];
   retention_warning?: string;
   nodes: ClusterNode[];
 }

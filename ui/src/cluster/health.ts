@@ -212,6 +212,10 @@ export function checkHealth(c: Cluster): Finding[] {
       );
     }
   }
+  for (const warning of c.files_warnings ?? []) {
+    const [problem = '', ...remedy] = warning.split('; ').map((part) => part.charAt(0).toUpperCase() + part.slice(1) + '.');
+    add('warn', problem, remedy.join(' '));
+  }
   if (new Set(alive.map((n) => n.roles_hash)).size > 1) {
     const open = alive.filter((n) => !n.roles_hash);
     add(
