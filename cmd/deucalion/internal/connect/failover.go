@@ -28,7 +28,10 @@ const maxJSONBytes = 256 << 20
 // that are idempotent like backfill.
 var repeatablePosts = []string{"query", "query_range", "series", "labels", "read", "preview", "digest", "verify", "drop_rules", "backfill"}
 
-var errUnknownRoute = errors.New("endpoint not found; the node may be older than this command")
+var (
+	errUnknownRoute  = errors.New("endpoint not found; the node may be older than this command")
+	errRejectedLogin = errors.New("the node rejects the credentials; it may have missed a change of the users")
+)
 
 // failover sends the requests for its first node to any working node of the same cluster. It stays
 // with a node until that node fails, so that a command reads its own writes. Safe for concurrent
@@ -60,7 +63,7 @@ func (f *failover) RoundTrip(req *http.Request) (*http.Response, error) {
 	changesData := !repeatable || path.Base(req.URL.Path) == "backfill"
 	failure := &failoverError{summary: "no node could serve the request", nodes: f.nodes, errs: map[*Server]error{}}
 	untried, body := slices.Clone(f.nodes), req.Body
-	var notFound *http.Response
+	var refusal *http.Response
 	for {
 		node := f.current.Load()
 		// A change has only one attempt, so the node is probed first.
@@ -69,8 +72,8 @@ func (f *failover) RoundTrip(req *http.Request) (*http.Response, error) {
 		}
 		if node == nil {
 			closeBody(body)
-			if notFound != nil && failure.cause == nil {
-				return notFound, nil // The caller may be able to do without the endpoint.
+			if refusal != nil && failure.cause == nil {
+				return refusal, nil // The caller may be able to do without the endpoint.
 			}
 			return nil, failure
 		}
@@ -87,8 +90,12 @@ func (f *failover) RoundTrip(req *http.Request) (*http.Response, error) {
 			f.failed.Store(true)
 			failure.errs[node], failure.cause = err, err
 		case canResend && isUnknownRoute(resp):
-			notFound, rejected = resp, true
+			refusal, rejected = resp, true
 			failure.errs[node] = errUnknownRoute
+		case canResend && resp.StatusCode == http.StatusUnauthorized:
+			refusal, rejected = resp, true
+			failure.errs[node] = errRejectedLogin
+			bufferBody(resp)
 		default:
 			return resp, nil
 		}
@@ -116,15 +123,16 @@ func closeBody(body io.Closer) {
 }
 
 // isUnknownRoute reports whether resp is the 404 of a node's router, which has not run a handler.
-// It buffers the body of every 404, so that the caller can read the response or drop it.
 func isUnknownRoute(resp *http.Response) bool {
-	if resp.StatusCode != http.StatusNotFound {
-		return false
-	}
+	return resp.StatusCode == http.StatusNotFound && string(bufferBody(resp)) == "404 page not found\n"
+}
+
+// bufferBody reads the body of resp, so that the caller can read the response or drop it.
+func bufferBody(resp *http.Response) []byte {
 	defer resp.Body.Close()
 	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxJSONBytes)) // The status matters more than a read error.
 	resp.Body = io.NopCloser(bytes.NewReader(text))
-	return string(text) == "404 page not found\n"
+	return text
 }
 
 // retarget returns a copy of req for node, which may have another route prefix.

@@ -61,6 +61,8 @@ func (n *fakeNode) RoundTrip(r *http.Request) (*http.Response, error) {
 		resp.Header.Set("X-Prometheus-Stopping", "true")
 	case n.fault == "forbidden":
 		resp.StatusCode = http.StatusForbidden
+	case n.fault == "unauthorized":
+		resp.StatusCode = http.StatusUnauthorized
 	case n.fault == "old":
 		resp.StatusCode, resp.Header = http.StatusNotFound, nil
 		resp.Body = io.NopCloser(strings.NewReader("404 page not found\n"))
@@ -101,21 +103,22 @@ func TestFailover(t *testing.T) {
 	const a, b, unknown = "http://a/p/", "http://b/", "may have taken effect"
 	const neither = "http://a/p/: no response to the readiness check\n  http://b: dial: connection refused; check that"
 	for faults, want := range map[string]struct{ read, change string }{
-		"ok ok":          {a, a},
-		"slow ok":        {a, a},
-		"down ok":        {b, b},
-		"frozen ok":      {b, b},
-		"unready ok":     {b, b},
-		"old ok":         {b, b},
-		"missing ok":     {"no such ID", "no such ID"},
-		"stops ok":       {b, b},
-		"frozen unready": {b, b},
-		"freezes ok":     {b, unknown},
-		"crashes ok":     {b, unknown},
-		"truncates ok":   {b, unknown},
-		"unavailable ok": {b, "remove_peer returned"},
-		"forbidden ok":   {"required role", "required role"},
-		"frozen down":    {neither, neither},
+		"ok ok":           {a, a},
+		"slow ok":         {a, a},
+		"down ok":         {b, b},
+		"frozen ok":       {b, b},
+		"unready ok":      {b, b},
+		"unauthorized ok": {b, b},
+		"old ok":          {b, b},
+		"missing ok":      {"no such ID", "no such ID"},
+		"stops ok":        {b, b},
+		"frozen unready":  {b, b},
+		"freezes ok":      {b, unknown},
+		"crashes ok":      {b, unknown},
+		"truncates ok":    {b, unknown},
+		"unavailable ok":  {b, "remove_peer returned"},
+		"forbidden ok":    {"required role", "required role"},
+		"frozen down":     {neither, neither},
 	} {
 		for path, want := range map[string]string{"api/query": want.read, "api/backfill": want.read, "api/remove_peer": want.change} {
 			synctest.Test(t, func(t *testing.T) {
