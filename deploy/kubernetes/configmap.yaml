@@ -456,6 +456,15 @@ data:
           summary: 'Cluster {{ $labels.job }} has no recent backup.'
           description: 'No backup has been verified for one and a half times --backup.interval. Read the log of deucalion-backup.service on the nodes, or that of the CronJob. If the backups were stopped on purpose, remove the flag from all nodes.'
           runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionbackupoverdue
+      - alert: DeucalionBackupPruningFailed
+        expr: max by (job) (deucalion_backup_pruning_failed) == 1 and max by (job) (deucalion_backup_interval_seconds) > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Cluster {{ $labels.job }} cannot remove its old backups.'
+          description: 'The destination grows with every backup. The log of deucalion-backup.service on the nodes, or that of the CronJob, names the cause.'
+          runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionbackuppruningfailed
 
     - name: deucalion-configuration
       rules:
@@ -471,6 +480,22 @@ data:
           summary: 'The nodes of cluster {{ $labels.job }} have different configurations, roles or cluster-wide settings.'
           description: 'Results and permissions can depend on which node does the work. "deucalion peers" and the Cluster page show the differences. Give all nodes the same files and flags, and the same environment variables in external_labels, then reload or restart them.'
           runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionconfigurationdiffers
+      # This alert fires before DeucalionConfigurationDiffers, which it inhibits. The third line finds
+      # generations with the same number, which come from two copies of the cluster directory.
+      - alert: DeucalionFilesDiffer
+        expr: |
+          max by (job, instance) (deucalion_files_generation) < on (job) group_left () max by (job) (deucalion_files_generation)
+          or max by (job, instance) (deucalion_files_edited) > 0
+          or count by (job) (count by (job, generation) (deucalion_files_generation == on (job) group_left () max by (job) (deucalion_files_generation))) > 1
+          or max by (job) (deucalion_restart_pending) == 1
+        for: 10m
+        keep_firing_for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ with $labels.instance }}Node {{ . }}{{ else }}Cluster {{ $labels.job }}{{ end }} does not run with the current users, keys or flags.'
+          description: 'A node has missed a change, has edited files, or has yet to be restarted. A password that was revoked may still work there. "deucalion peers" names the cause. Run "deucalion apply", and "deucalion restart" if it says so.'
+          runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalionfilesdiffer
       # This alert fires before DeucalionNodeDegraded, which it inhibits.
       - alert: DeucalionConfigurationReloadFailed
         expr: (prometheus_config_last_reload_successful == 0 or deucalion_web_roles_last_reload_successful == 0) and on (job, instance) deucalion_raft_voters
@@ -491,7 +516,7 @@ data:
           severity: warning
         annotations:
           summary: 'The {{ $labels.certificate }} certificate of the {{ $labels.port }} port of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.'
-          description: 'Once it has expired, clients or other nodes cannot connect. Run "deucalion init" in the cluster directory and copy the changed directories, or renew the certificate with your own CA. The node needs no restart.'
+          description: 'Once it has expired, clients or other nodes cannot connect. Run "deucalion apply" with the cluster directory, or renew the certificate with your own CA. The node needs no restart.'
           runbook_url: https://github.com/deucaliondb/deucalion/blob/main/docs/how-to/runbooks.md#deucalioncertificateexpiressoon
       - alert: DeucalionMigrationIncomplete
         expr: sum by (job, instance) (deucalion_adopt_incomplete_blocks) > 0

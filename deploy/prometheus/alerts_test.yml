@@ -722,6 +722,30 @@ tests:
     - {labels: '{alertname="DeucalionRolesDiffer",job="d"}', value: 1}
     - {labels: '{alertname="DeucalionRolesReloadFailed",job="d"}', value: 1}
 
+- name: a node that has missed a change is named, and other differences fire once per cluster
+  interval: 1m
+  input_series:
+  - {series: 'deucalion_files_generation{job="missed",instance="a",generation="2-x"}', values: 2x30}
+  - {series: 'deucalion_files_generation{job="missed",instance="b",generation="2-x"}', values: 2x30}
+  - {series: 'deucalion_files_generation{job="missed",instance="c",generation="1-x"}', values: 1x30}
+  - {series: 'deucalion_files_generation{job="copies",instance="a",generation="2-x"}', values: 2x30}
+  - {series: 'deucalion_files_generation{job="copies",instance="b",generation="2-y"}', values: 2x30}
+  - {series: 'deucalion_files_generation{job="same",instance="a",generation="none"}', values: 0x30}
+  - {series: 'deucalion_files_generation{job="same",instance="b",generation="none"}', values: 0x30}
+  - {series: 'deucalion_files_edited{job="same",instance="a"}', values: 0x30}
+  - {series: 'deucalion_files_edited{job="edited",instance="b"}', values: 1x30}
+  - {series: 'deucalion_restart_pending{job="same",instance="a"}', values: 0x30}
+  - {series: 'deucalion_restart_pending{job="pending",instance="a"}', values: 1x30}
+  - {series: 'deucalion_restart_pending{job="pending",instance="b"}', values: 1x30}
+  promql_expr_test:
+  - expr: count by (job, instance) (ALERTS{alertstate="firing",alertname="DeucalionFilesDiffer"})
+    eval_time: 20m
+    exp_samples:
+    - {labels: '{job="missed",instance="c"}', value: 1}
+    - {labels: '{job="copies"}', value: 1}
+    - {labels: '{job="edited",instance="b"}', value: 1}
+    - {labels: '{job="pending"}', value: 1}
+
 # The first certificates have 29 and 31 of 730 days left, and the next ones 29 and 20 of 90 days.
 - name: a certificate near its end fires, a renewed or short-lived one does not
   interval: 1m
@@ -1045,7 +1069,14 @@ tests:
     values: 0x29 9000x18
   - series: deucalion_backup_last_success_timestamp_seconds{job="just-scheduled",instance="a"}
     values: 0x48
+  - {series: 'deucalion_backup_pruning_failed{job="working",instance="a"}', values: 0x11 1x36}
+  - {series: 'deucalion_backup_pruning_failed{job="failing",instance="a"}', values: 0x48}
+  - {series: 'deucalion_backup_pruning_failed{job="stopped",instance="a"}', values: 1x48}
   promql_expr_test:
+  - expr: count by (job) (ALERTS{alertname="DeucalionBackupPruningFailed",alertstate="firing"})
+    eval_time: 4h
+    exp_samples:
+    - {labels: '{job="working"}', value: 1}
   - expr: ALERTS{alertname="DeucalionBackupOverdue",alertstate="firing"}
     eval_time: 115m
     exp_samples: []
