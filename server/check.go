@@ -8,10 +8,12 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"strings"
 
 	"github.com/prometheus/common/model"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
 	"github.com/deucaliondb/deucalion/internal/util/yamlfile"
 	"github.com/deucaliondb/deucalion/server/internal/configcheck"
@@ -85,6 +87,8 @@ func (c FileChecker) checkConfiguration(l configLoader, lookback model.Duration)
 	warnIgnored(file, l.logger)
 	valid := true
 	checker := configcheck.Checker{Parser: l.parser, Logger: l.logger, Lint: c.Lint, Warn: c.warn, SyntaxOnly: c.SyntaxOnly}
+	// A node checks a push with all files, and so does a check of the files in its own directory.
+	checker.OffNode = c.warn == nil && !strings.HasPrefix(l.file.Path, nodefiles.Dir+"/")
 	checker.Report = func(kind, path string, err error) {
 		valid = valid && err == nil
 		c.Report(kind, path, err)

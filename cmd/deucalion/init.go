@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -21,15 +20,20 @@ import (
 
 func initCommand(stdout, _ io.Writer) job {
 	app := kingpin.New("deucalion init", "Write the keys, certificates, passwords and flags of a cluster, into one directory for each machine and one for you. "+
-		"It contacts no machine. Run again, it applies your changes to operator/roles.yml and operator/extra.args, "+
+		"It contacts no machine: \"deucalion apply\" copies the files. Run again, it takes up your changes to operator/roles.yml and operator/extra.args, "+
 		"and renews the certificates that expire within 180 days. It never replaces a secret.")
-	o := clusterdir.Options{ReadFlags: readServerFlags, CheckFlags: checkServerFlags}
-	var balancerSet, backupSet bool
+	var o clusterdir.Options
+	var balancerSet, programSet, backupSet bool
 	app.Arg("dir", "Directory of the cluster's files. It is created if it does not exist.").Required().StringVar(&o.Dir)
 	app.Arg("node", "Host names or IP addresses of the nodes to add. Later runs remember them.").StringsVar(&o.Add)
 	balancer := app.Flag("balancer", "Host name or IP address of the load balancer, for which HAProxy and nginx files are written. "+
 		"It listens on port 9090, or on 9443 if it is also a node. Later runs remember it, and an empty value drops it.").
 		PlaceHolder("<host>").IsSetByUser(&balancerSet).String()
+	program := app.Flag("balancer-program", "Program that \"deucalion apply\" installs on the load balancer: haproxy, nginx, or none if you set it up yourself. "+
+		"Later runs remember it. Default: haproxy, unless the machine has the files of nginx.").
+		PlaceHolder("<program>").IsSetByUser(&programSet).Enum(clusterdir.HAProxy, clusterdir.Nginx, clusterdir.NoProgram)
+	app.Flag("dns-name", "Additional name or IP address for the certificates of all machines, such as an alias or a name for round-robin DNS. Can be repeated. "+
+		"Later runs remember the list, and an empty value drops it.").PlaceHolder("<name>").StringsVar(&o.DNSNames)
 	backup := app.Flag("backup", "Destination of scheduled backups: the absolute path of a directory that all nodes share, "+
 		"or an object storage configuration file on this machine. Later runs remember it, and an empty value ends the backups.").
 		PlaceHolder("<destination>").IsSetByUser(&backupSet).String()
@@ -37,21 +41,29 @@ func initCommand(stdout, _ io.Writer) job {
 		PlaceHolder("<host>").StringsVar(&o.Remove)
 	app.Flag("renew", "Renew the certificates of all machines, even if they are not due. Certificates that you supplied are never replaced.").
 		BoolVar(&o.Renew)
-	return job{app: app, action: "writing the cluster's files", work: func(context.Context) error {
+	return job{app: app, action: "writing the cluster's files", work: func(ctx context.Context) error {
 		if balancerSet {
 			o.Balancer = balancer
 		}
 		if backupSet {
 			o.Backup = backup
 		}
-		o.Now = time.Now()
-		result, err := clusterdir.Update(o)
+		if programSet {
+			o.BalancerProgram = program
+		}
+		result, err := updateDirectory(ctx, o)
 		if err != nil {
 			return err
 		}
 		printInitResult(stdout, o.Dir, result)
 		return nil
 	}}
+}
+
+func updateDirectory(ctx context.Context, o clusterdir.Options) (*clusterdir.Result, error) {
+	o.Now, o.ReadFlags, o.CheckFlags = time.Now(), readServerFlags, checkServerFlags
+	o.FullNames = func(names []string) map[string]string { return clusterdir.FullNames(ctx, names) }
+	return clusterdir.Update(o)
 }
 
 func checkServerFlags(args []string) error {
@@ -95,34 +107,26 @@ func printInitResult(w io.Writer, dir string, r *clusterdir.Result) {
 	} else {
 		fmt.Fprintf(w, "Changed directories: %s\n", strings.Join(r.Changed, " "))
 	}
-	for _, note := range r.Notes {
-		fmt.Fprintf(w, "Note: %s\n", note)
-	}
+	printNotes(w, r)
 
 	var steps []string
 	if r.EnvChanged {
-		steps = append(steps, "Run: source "+filepath.Join(dir, "operator/env"))
+		steps = append(steps, "source "+filepath.Join(dir, "operator/env"))
 	}
-	nodes := slices.DeleteFunc(slices.Clone(r.Nodes), func(node string) bool { return !slices.Contains(r.Changed, node) })
-	if len(nodes) > 0 {
-		steps = append(steps, "Copy the directory of each of these nodes to its /etc/deucalion: "+strings.Join(nodes, " "))
-	}
-	if len(r.Added) > 0 {
-		steps = append(steps, "Start these nodes: "+strings.Join(r.Added, " "))
-	}
-	if r.Restart {
-		steps = append(steps, "Run: deucalion restart")
-	}
-	if r.BalancerChanged {
-		steps = append(steps, fmt.Sprintf("Copy %s/haproxy to /etc/haproxy, or %[1]s/nginx to /etc/nginx, and restart the load balancer.", r.Balancer))
+	// Only the machines know whether an earlier change has reached them.
+	if r.Created {
+		steps = append(steps, "deucalion apply "+dir+" --package FILE.deb")
+	} else {
+		steps = append(steps, "deucalion apply "+dir)
 	}
 	if r.Push {
-		steps = append(steps, "Run: deucalion config push "+filepath.Join(dir, "operator/config"))
+		steps = append(steps, "deucalion config push "+filepath.Join(dir, "operator/config"))
 	}
-	if len(steps) > 0 {
-		fmt.Fprintln(w, "\nNext:")
-	}
-	for i, step := range steps {
-		fmt.Fprintf(w, "  %d. %s\n", i+1, step)
+	fmt.Fprintf(w, "\nThe files have generation %s. To bring them to the machines, run:\n  %s\n", r.Generation, strings.Join(steps, "\n  "))
+}
+
+func printNotes(w io.Writer, r *clusterdir.Result) {
+	for _, note := range r.Notes {
+		fmt.Fprintf(w, "Note: %s\n", note)
 	}
 }

@@ -44,19 +44,18 @@ func TestInitWritesFilesThatTheNodesAccept(t *testing.T) {
 	t.Chdir(t.TempDir())
 	stdout := mustInit(t, "node1 10.0.0.2 fd00::3 --balancer=metrics --backup=/mnt/backups")
 	require.Contains(t, stdout, "Changed directories: 10.0.0.2 fd00::3 metrics node1 operator\n")
-	require.NotContains(t, stdout, "deucalion restart")
+	require.Contains(t, stdout, "deucalion apply cluster --package")
 
 	writeNodeFiles(t, map[string]string{
 		"cluster/operator/extra.args": "\ufeff--storage.tsdb.retention.time 1y # Audits.\r\n--query.timeout=\"1m\"\r\n--no-web.enable-lifecycle",
 	})
 	stdout = mustInit(t, "node4")
-	require.Contains(t, stdout, "Start these nodes: node4\n")
-	require.Contains(t, stdout, "Run: deucalion restart")
+	require.Contains(t, stdout, "deucalion apply cluster\n")
 	for _, node := range []string{"node1", "10.0.0.2", "fd00::3", "node4"} {
 		args := installed(t, node, "deucalion.args")
 		passed, failed := checkConfig(t, "cluster/operator/config/prometheus.yml "+args)
 		require.Empty(t, failed)
-		require.Subset(t, passed, []string{"prometheus.yml", "deucalion-alerts.yml", "nodes.yml", "web.yml", "roles.yml", "cluster.key"})
+		require.Subset(t, passed, []string{"prometheus.yml", "deucalion-alerts.yml", "web.yml", "roles.yml", "cluster.key"})
 		o, err := parse(t, args)
 		require.NoError(t, err)
 		require.Equal(t, time.Minute, o.server.Query.Engine.Timeout)

@@ -18,7 +18,9 @@ import (
 	"github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/promql/parser"
 	"go.yaml.in/yaml/v2"
+	"golang.org/x/sys/unix"
 
+	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
 	"github.com/deucaliondb/deucalion/internal/util/yamlfile"
 	"github.com/deucaliondb/deucalion/monitor/remotestore"
@@ -35,6 +37,13 @@ type Checker struct {
 	Warn func(path, message string)
 	// SyntaxOnly leaves out the files that a configuration refers to.
 	SyntaxOnly bool
+	// OffNode leaves out the files for the nodes' own monitoring if this machine lacks them.
+	OffNode bool
+}
+
+// skips reports whether path is left out because of OffNode.
+func (c Checker) skips(path string) bool {
+	return c.OffNode && nodefiles.IsForMonitoring(path) && unix.Access(path, unix.R_OK) != nil
 }
 
 // NoMatch is the warning about a pattern that matches no file.
@@ -82,7 +91,7 @@ func (c Checker) eachFile(kind string, patterns []string, required bool, check f
 		switch {
 		case err != nil:
 			c.Report(kind, pattern, err)
-		case len(paths) > 0:
+		case len(paths) > 0, c.skips(pattern):
 		case required && !strings.ContainsAny(pattern, "*?["):
 			paths = []string{pattern}
 		default:

@@ -35,7 +35,7 @@ func (c Checker) walk(v reflect.Value, key string) (err error) {
 		return c.walkStruct(v, key)
 	case reflect.String:
 		switch path := v.String(); {
-		case path == "":
+		case path == "", c.skips(path):
 		case strings.HasSuffix(key, "_log_file"):
 			c.Report(key, path, checkWritable(path))
 		case bundle.FileSetting.MatchString(key):
@@ -73,11 +73,11 @@ func (c Checker) walkStruct(v reflect.Value, key string) (err error) {
 	case config.ScrapeConfig:
 		key = fmt.Sprintf("job %q", section.JobName)
 	case common.TLSConfig:
-		if readable {
+		if readable && !c.skips(section.CAFile) {
 			_, err = common.NewTLSConfig(&section)
 		}
 	case common.HTTPClientConfig:
-		if readable && err == nil {
+		if readable && err == nil && !c.skips(section.TLSConfig.CAFile) {
 			_, err = common.NewClientFromConfig(section, "deucalion_config_check")
 		}
 	}

@@ -17,7 +17,7 @@ func (p *plan) planBalancer() error {
 	pair := p.pairs[p.cluster.Balancer]
 	chain := encodeCertificates(pair.chain...)
 
-	dir := path.Join(p.cluster.Balancer, "haproxy")
+	dir := path.Join(p.cluster.Balancer, HAProxy)
 	config, err := haproxyConfig(p.cluster, p.prefix)
 	if err != nil {
 		return err
@@ -28,7 +28,7 @@ func (p *plan) planBalancer() error {
 		return err
 	}
 
-	dir = path.Join(p.cluster.Balancer, "nginx")
+	dir = path.Join(p.cluster.Balancer, Nginx)
 	name := p.nameOfAllNodes()
 	if name == "" {
 		p.notef("%s/ is not written or updated, because nginx needs a name that is in the certificates of all nodes, such as %s. HAProxy needs none.",
@@ -71,7 +71,8 @@ func haproxyConfig(cluster record, prefix string) (string, error) {
 	if prefix != "" {
 		variables = append(variables, "DEUCALION_PREFIX "+prefix)
 	}
-	settings := ""
+	// HAProxy reads its key before it drops the privileges.
+	settings := "  user haproxy\n  group haproxy\n"
 	for _, variable := range variables {
 		settings += "  presetenv " + variable + "\n"
 	}
@@ -79,8 +80,8 @@ func haproxyConfig(cluster record, prefix string) (string, error) {
 		edit{`(?s)# Load balancer for three nodes.*?\n#\n`, "# Load balancer for HAProxy 2.6 or newer. Variables in /etc/default/haproxy override presetenv.\n#\n"},
 		edit{`(?m)^global\n`, "global\n" + settings},
 		edit{`(?m)^  server node[23] .*\n`, ""},
-		edit{`(?m)^  server node1 \S+ track .*\n`, forEachNode(cluster.Nodes, "  server ID ADDRESS track nodes/ID\n")},
-		edit{`(?m)^  server node1 "\S+"\n`, forEachNode(cluster.Nodes, "  server ID ADDRESS\n")},
+		edit{`(?m)^  server node1 \S+ track .*\n`, cluster.forEachNode("  server ID ADDRESS track nodes/ID\n")},
+		edit{`(?m)^  server node1 "\S+"\n`, cluster.forEachNode("  server ID ADDRESS\n")},
 	)
 }
 
@@ -92,7 +93,7 @@ func nginxConfig(cluster record, prefix, nameOfAllNodes string) (string, error) 
 	return derive("nginx.conf",
 		edit{`(?s)# Load balancer for three nodes.*?\n#\n`, "# Load balancer for nginx 1.22 or newer.\n#\n"},
 		edit{`(?m)^    server node[23]:.*\n`, ""},
-		edit{`(?m)^    server node1:9090(.*)\n`, forEachNode(cluster.Nodes, "    server ADDRESS${1}\n")},
+		edit{`(?m)^    server node1:9090(.*)\n`, cluster.forEachNode("    server ADDRESS${1}\n")},
 		edit{`(?m)^    # For TLS to .*\n(    # .*\n)*`, ""},
 		edit{`listen 9090;`, "listen " + listen + " ssl;"},
 		edit{`(set \$deucalion_prefix) "";`, `${1} "` + prefix + `";`},
@@ -103,10 +104,10 @@ func nginxConfig(cluster record, prefix, nameOfAllNodes string) (string, error) 
 }
 
 // forEachNode repeats line for each node, with the node's values in place of ID and ADDRESS.
-func forEachNode(nodes []string, line string) string {
+func (r record) forEachNode(line string) string {
 	var lines strings.Builder
-	for _, node := range nodes {
-		lines.WriteString(strings.NewReplacer("ID", nodeID(node), "ADDRESS", httpAddress(node)).Replace(line))
+	for _, node := range r.Nodes {
+		lines.WriteString(strings.NewReplacer("ID", NodeID(node), "ADDRESS", httpAddress(r.fullName(node))).Replace(line))
 	}
 	return lines.String()
 }

@@ -8,8 +8,11 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"net/url"
 	"os"
 	"path"
+	"slices"
+	"strings"
 )
 
 const (
@@ -180,7 +183,7 @@ func (p *plan) planKeyPair(machine string, ca *authority) (*keyPair, error) {
 		}
 		p.create(keyName, keyPEM, secretMode)
 	}
-	leaf, err := issueForMachine(machine, key, ca, p.options.Now)
+	leaf, err := issueForMachine(machine, p.namesOf(machine), key, ca, p.options.Now)
 	if err != nil {
 		return nil, err
 	}
@@ -193,6 +196,29 @@ func (p *plan) planKeyPair(machine string, ca *authority) (*keyPair, error) {
 	}
 	p.put(name, encodeCertificates(chain...), plainMode)
 	return &keyPair{chain, keyPEM}, nil
+}
+
+// clientNames returns the names that the operator has given clients, besides those of the machines.
+// Any machine may answer to them, as with round-robin DNS.
+func (p *plan) clientNames() []string {
+	names := slices.Clone(p.cluster.DNSNames)
+	external, _ := url.Parse(flagValue(p.extra, "web.external-url")) // readExtraFlags has checked it.
+	host := strings.TrimSuffix(strings.ToLower(external.Hostname()), ".")
+	if checkDNSName(host) == nil {
+		names = append(names, host)
+	}
+	return names
+}
+
+// namesOf returns the names for the certificate of a machine, without duplicates.
+func (p *plan) namesOf(machine string) []string {
+	names := append(p.clientNames(), machine, p.cluster.fullName(machine), sharedName)
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+func lackingNames(c *x509.Certificate, names []string) []string {
+	return slices.DeleteFunc(names, func(name string) bool { return c.VerifyHostname(name) == nil })
 }
 
 // keepCertificate reports whether the existing certificate of a machine stays. One that the
@@ -211,17 +237,26 @@ func (p *plan) keepCertificate(machine string, chain []*x509.Certificate, key cr
 		if leaf.NotAfter.Sub(leaf.NotBefore) > browserLimit {
 			p.notef("%s is valid for more than %d days, so Apple's systems reject it.", name, browserLimit/day)
 		}
+		isForClients := p.cluster.Balancer == "" || p.cluster.Balancer == machine
+		lacking := lackingNames(leaf, p.clientNames())
+		if isForClients && len(lacking) > 0 {
+			p.notef("%s is not valid for %s, so clients that use that name reject it. Get one with the name from your CA.", name, strings.Join(lacking, ", "))
+		}
 		return true, p.checkReadable(name, path.Join(machine, keyFile))
 	}
 	if problem != nil || p.options.Renew {
 		return false, nil
 	}
 	// The operator may keep the key elsewhere, which must not prevent other changes.
+	lacking := lackingNames(leaf, p.namesOf(machine))
 	if due && ca.key == nil {
 		p.notef("%s expires on %s, and cannot be renewed without %s.", name, date(leaf.NotAfter), caKeyFile)
-		return true, nil
 	}
-	return !due, nil
+	if len(lacking) > 0 && ca.key == nil {
+		p.notef("%s is not valid for %s, and cannot be issued again without %s.", name, strings.Join(lacking, ", "), caKeyFile)
+	}
+	hasOwnNames := len(lacking) == 0 && len(leaf.DNSNames)+len(leaf.IPAddresses) == len(p.namesOf(machine))
+	return ca.key == nil || !due && hasOwnNames, nil
 }
 
 // checkReadable rejects supplied files that a node could not read, because they reach it

@@ -51,7 +51,7 @@ func TestCertificatesStayValidForDecades(t *testing.T) {
 			require.NoError(t, s.handshake(machine))
 		}
 		result := s.update(Options{})
-		require.False(t, result.Restart)
+		require.Equal(t, first["node1/deucalion.args"], s.read("node1/deucalion.args"))
 		if renewed := s.read(caFile); renewed != previousCA {
 			require.Contains(t, notes(result), "Give the new operator/ca.pem to all clients")
 			s.update(Options{Renew: true})
@@ -71,7 +71,6 @@ func TestRenew(t *testing.T) {
 	require.Empty(t, s.update(Options{}).Changed)
 	result := s.update(Options{Renew: true})
 	require.Equal(t, []string{"metrics", "node1", "node2", "node3", "operator"}, result.Changed)
-	require.True(t, result.BalancerChanged)
 	require.Contains(t, s.read("metrics/haproxy/listen.pem"), s.read("metrics/node.pem"))
 
 	key := s.read(caKeyFile)

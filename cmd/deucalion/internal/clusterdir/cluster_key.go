@@ -9,9 +9,10 @@ import (
 	"slices"
 
 	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
 )
 
-const clusterKeyFile = "cluster.key"
+const clusterKeyFile = nodefiles.ClusterKeyFile
 
 func (p *plan) planClusterKey() error {
 	name := path.Join(operatorDir, clusterKeyFile)
@@ -31,9 +32,9 @@ func (p *plan) planClusterKey() error {
 		if err != nil {
 			return err
 		}
-		if slices.Contains(p.cluster.Nodes, node) && !acceptEachOther(contentLines(old), contentLines(text)) {
+		if slices.Contains(p.cluster.Nodes, node) && !AcceptEachOther(ContentLines(old), ContentLines(text)) {
 			return fmt.Errorf("nodes with %s and nodes with %s would reject each other; rotate the key in three steps, "+
-				"and copy the directories after each: add the new key as the second line, move it to the first line, and remove the old key",
+				"and run deucalion apply after each: add the new key as the second line, move it to the first line, and remove the old key",
 				p.path(name), p.path(path.Join(node, clusterKeyFile)))
 		}
 	}
@@ -41,9 +42,9 @@ func (p *plan) planClusterKey() error {
 	return nil
 }
 
-// acceptEachOther reports whether nodes can talk while they change from the old keys to the new
+// AcceptEachOther reports whether nodes can talk while they change from the old keys to the new
 // ones. A node uses its first key, and accepts all.
-func acceptEachOther(old, next []string) bool {
+func AcceptEachOther(old, next []string) bool {
 	if len(old) == 0 {
 		return true
 	}

@@ -22,7 +22,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/wire"
 )
 
-func init() { hashCost = bcrypt.MinCost }
+func init() { HashCost = bcrypt.MinCost }
 
 // site is a cluster directory with a clock of its own.
 type site struct {
@@ -54,7 +54,7 @@ func (s *site) try(o Options) (*Result, error) {
 	o.CheckFlags = func([]string) error { return nil }
 	o.ReadFlags = func(file string) ([]string, error) {
 		text, err := readText(file)
-		return contentLines(text), err
+		return ContentLines(text), err
 	}
 	return Update(o)
 }
@@ -109,7 +109,7 @@ func (s *site) remove(names ...string) {
 	}
 }
 
-func (s *site) args(name string) []string { return contentLines([]byte(s.read(name))) }
+func (s *site) args(name string) []string { return ContentLines([]byte(s.read(name))) }
 
 func (s *site) accepts(node, user, password string) bool {
 	var web webUsers
@@ -132,8 +132,11 @@ func TestSecondRunChangesNothing(t *testing.T) {
 	s := newSite(t)
 	before := s.files()
 	for _, o := range []Options{{}, guideOptions()} {
-		want := &Result{Nodes: []string{"node1", "node2", "node3"}, Balancer: "metrics", URL: "https://metrics:9090"}
-		require.Equal(t, want, s.update(o))
+		r := s.update(o)
+		require.Equal(t, []string{"node1", "node2", "node3"}, r.Nodes)
+		require.Equal(t, "https://metrics:9090", r.URL)
+		require.Empty(t, slices.Concat(r.Changed, r.Notes))
+		require.False(t, r.Created || r.Push || r.EnvChanged)
 		require.Equal(t, before, s.files())
 	}
 }
@@ -375,8 +378,7 @@ func TestUsers(t *testing.T) {
 	s.write(rolesFile, asPowerShellSaves(strings.Replace(initialRoles, "grafana", "alice@example.com", 1)))
 	s.write("operator/writer.password", asPowerShellSaves("pässword\n"))
 	result := s.update(Options{})
-	require.Equal(t, []string{"node1", "node2", "node3", "operator"}, result.Changed)
-	require.False(t, result.Restart)
+	require.Equal(t, []string{"metrics", "node1", "node2", "node3", "operator"}, result.Changed)
 	require.True(t, s.accepts("node3", "alice@example.com", s.read("operator/alice@example.com.password")))
 	require.True(t, s.accepts("node3", "writer", "pässword"))
 	require.True(t, s.accepts("node3", "admin", admin))
@@ -428,8 +430,7 @@ func TestAddedNodesCannotFormACluster(t *testing.T) {
 	require.Empty(t, joins("a"))
 	s.refuses(Options{Add: []string{"b"}, Remove: []string{"a"}}, "none of the current nodes")
 
-	result := s.update(Options{Add: []string{"b", "c"}})
-	require.False(t, result.Restart, "a running member does not depend on its peers")
+	s.update(Options{Add: []string{"b", "c"}})
 	all := []string{"--cluster.peer=a:9190", "--cluster.peer=b:9190", "--cluster.peer=c:9190", "--cluster.bootstrap-expect=3"}
 	require.Equal(t, all, joins("a"))
 	require.Equal(t, all, joins("c"))
@@ -440,7 +441,7 @@ func TestAddedNodesCannotFormACluster(t *testing.T) {
 	require.Empty(t, s.update(Options{Remove: []string{"a"}}).Changed)
 	s.update(Options{Remove: []string{"c"}})
 	require.Equal(t, []string{"--cluster.peer=b:9190", "--cluster.bootstrap-expect=2"}, joins("b"))
-	require.Equal(t, []string{"- targets:", "- 'b:9090'"}, s.args(targetsFile))
+	require.Equal(t, []string{"- targets:", "- 'b:9090'"}, s.args("b/nodes.yml"))
 }
 
 func TestExtraFlags(t *testing.T) {
@@ -448,7 +449,7 @@ func TestExtraFlags(t *testing.T) {
 	s.write(extraArgsFile, asPowerShellSaves("--no-web.enable-lifecycle\n--objstore.config-file=/etc/deucalion/bucket.yml"))
 	s.refuses(Options{}, "put it at operator/bucket.yml")
 	s.write("operator/bucket.yml", "type: S3\n")
-	require.True(t, s.update(Options{}).Restart)
+	s.update(Options{})
 	require.Equal(t, "type: S3\n", s.read("node3/bucket.yml"))
 	require.Contains(t, s.args("node3/deucalion.args"), "--no-web.enable-lifecycle")
 	require.NotContains(t, s.args("node3/deucalion.args"), "--web.enable-lifecycle")
@@ -467,7 +468,7 @@ func TestExtraFlags(t *testing.T) {
 	s.write(extraArgsFile, "--web.external-url=https://example.com/prom/\n")
 	require.Equal(t, "https://metrics:9090/prom", s.update(Options{}).URL)
 	require.Contains(t, s.read(envFile), "https://node3:9090/prom'")
-	require.Contains(t, s.read(targetsFile), "/prom/metrics")
+	require.Contains(t, s.read("node1/nodes.yml"), "/prom/metrics")
 	require.Contains(t, s.read("metrics/haproxy/haproxy.cfg"), "presetenv DEUCALION_PREFIX /prom\n")
 	require.Contains(t, s.read("metrics/nginx/conf.d/deucalion.conf"), `set $deucalion_prefix "/prom";`)
 }
@@ -481,7 +482,7 @@ func TestBackup(t *testing.T) {
 	} {
 		s.refuses(Options{Backup: &destination}, want)
 	}
-	require.True(t, s.update(Options{Backup: new("/mnt/backups/")}).Restart)
+	s.update(Options{Backup: new("/mnt/backups/")})
 	require.Empty(t, s.update(Options{}).Changed)
 	require.Contains(t, s.args("node2/backup.args"), "--to=/mnt/backups")
 	require.Contains(t, s.args("node2/deucalion.args"), "--backup.interval=1d")
@@ -495,6 +496,17 @@ func TestBackup(t *testing.T) {
 	require.False(t, s.accepts("node1", "backup", s.read("operator/backup.password")))
 	s.update(Options{Backup: new("/mnt/other")})
 	require.Contains(t, s.args("node2/backup.args"), "--to=/mnt/other")
+}
+
+func TestBackupsThatOmitTheBucket(t *testing.T) {
+	s := newSite(t)
+	const bucket = "--objstore.config-file=/etc/bucket.yml\n"
+	s.write(extraArgsFile, bucket)
+	require.Contains(t, notes(s.update(Options{Backup: new("/mnt/backups")})), "omit long-term storage")
+	for _, choice := range []string{"--backup.self-contained", "--no-backup.self-contained"} {
+		s.write(extraArgsFile, bucket+choice)
+		require.Empty(t, s.update(Options{}).Notes)
+	}
 }
 
 func TestEnvSurvivesAnyPath(t *testing.T) {

@@ -16,18 +16,20 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
 )
 
 const (
 	extraArgsFile = operatorDir + "/extra.args"
-	argsFile      = "deucalion.args"
+	argsFile      = nodefiles.ArgsFile
 
 	peerFlag   = "cluster.peer"
 	expectFlag = "cluster.bootstrap-expect"
 )
 
-const initialExtraArgs = `# Your flags for all nodes, one per line. After a change, run "deucalion init", copy the directories
-# to the nodes, and run "deucalion restart".
+const initialExtraArgs = `# Your flags for all nodes, one per line. After a change, run "deucalion apply" with the cluster
+# directory, and then "deucalion restart".
 #
 # If a flag names a file in /etc/deucalion, put that file beside this one, and all nodes get a copy.
 #
@@ -64,22 +66,29 @@ func flagValue(args []string, name string) string {
 	return ""
 }
 
-func (p *plan) planFlags() error {
-	text, err := p.original(extraArgsFile, initialExtraArgs, plainMode,
+func (p *plan) readExtraFlags() (err error) {
+	p.extraText, err = p.original(extraArgsFile, initialExtraArgs, plainMode,
 		"restore it from the end of a node's "+argsFile+", or create it empty if you had no flags in it")
 	if err != nil {
 		return err
 	}
-	var extra, extraFile []string
 	if exists(p.path(extraArgsFile)) {
-		extraFile = []string{"@" + p.path(extraArgsFile)}
-		if extra, err = p.options.ReadFlags(p.path(extraArgsFile)); err != nil {
+		if p.extra, err = p.options.ReadFlags(p.path(extraArgsFile)); err != nil {
 			return err
 		}
 	}
-	p.prefix, err = routePrefix(extra)
-	if err := errors.Join(err, checkExtraFlags(extra)); err != nil {
+	p.prefix, err = routePrefix(p.extra)
+	if err := errors.Join(err, checkExtraFlags(p.extra)); err != nil {
 		return fmt.Errorf("%s: %w", p.path(extraArgsFile), err)
+	}
+	return nil
+}
+
+func (p *plan) planFlags() error {
+	extra := p.extra
+	var extraFile []string
+	if exists(p.path(extraArgsFile)) {
+		extraFile = []string{"@" + p.path(extraArgsFile)}
 	}
 	p.result.URL = "https://" + p.cluster.clientAddress(p.cluster.Nodes[0]) + p.prefix
 	for _, node := range p.cluster.Nodes {
@@ -91,8 +100,8 @@ func (p *plan) planFlags() error {
 		if err := p.options.CheckFlags(slices.Concat(own, extraFile)); err != nil {
 			return fmt.Errorf("a node would not start with the flags in %s: %w", extraArgsFile, err)
 		}
-		body := formatArgs(own) + "\n# From " + extraArgsFile + ":\n" + withoutComments(text)
-		if err := p.planArgsFile(node, body, slices.Concat(own, extra)); err != nil {
+		body := formatArgs(own) + "\n# From " + extraArgsFile + ":\n" + withoutComments(p.extraText)
+		if err := p.generate(path.Join(node, argsFile), body, plainMode); err != nil {
 			return err
 		}
 	}
@@ -101,7 +110,7 @@ func (p *plan) planFlags() error {
 
 func withoutComments(text []byte) string {
 	var kept strings.Builder
-	for _, line := range contentLines(text) {
+	for _, line := range ContentLines(text) {
 		kept.WriteString(line + "\n")
 	}
 	return kept.String()
@@ -141,7 +150,7 @@ var plainPath = regexp.MustCompile(`^[A-Za-z0-9_./-]+$`)
 
 func (p *plan) nodeFlags(node string) []string {
 	args := []string{
-		"--node.id=" + nodeID(node),
+		"--node.id=" + NodeID(node),
 		"--cluster.key-file=" + nodeConfigDir + clusterKeyFile,
 		"--config.source=cluster",
 		"--web.config.file=" + nodeConfigDir + webFile,
@@ -184,28 +193,7 @@ func joinFlags(nodes []string, hasFounder bool) (args []string) {
 	return args
 }
 
-// planArgsFile plans the argument file of a node. args holds the flags in body.
-func (p *plan) planArgsFile(node, body string, args []string) error {
-	name := path.Join(node, argsFile)
-	planned := len(p.derived)
-	if err := p.generate(name, body, plainMode); err != nil {
-		return err
-	}
-	keptEdited := len(p.derived) == planned
-	if !keptEdited && slices.Contains(p.before.Nodes, node) {
-		old, _ := p.options.ReadFlags(p.path(name)) // An unreadable file counts as changed.
-		changed := !slices.Equal(withoutJoinFlags(old), withoutJoinFlags(args))
-		p.result.Restart = p.result.Restart || changed
-	}
-	return nil
-}
-
 func formatArgs(args []string) string { return strings.Join(args, "\n") + "\n" }
-
-// withoutJoinFlags drops the flags that a running member does not depend on.
-func withoutJoinFlags(args []string) []string {
-	return slices.DeleteFunc(args, func(arg string) bool { return flagName(arg) == peerFlag || flagName(arg) == expectFlag })
-}
 
 // planNamedFiles copies the files in /etc/deucalion that the operator's flags name from operator/.
 func (p *plan) planNamedFiles(extra []string) error {
@@ -217,7 +205,7 @@ func (p *plan) planNamedFiles(extra []string) error {
 		}
 		source := path.Join(operatorDir, name)
 		planned := slices.ContainsFunc(p.derived, func(f file) bool { return f.name == path.Join(p.cluster.Nodes[0], name) })
-		if planned || source == caKeyFile || slices.Contains([]string{certificateFile, keyFile, backupArgsFile, backupHTTPFile, backupBucketFile}, name) {
+		if planned || source == caKeyFile || slices.Contains([]string{certificateFile, keyFile, backupArgsFile, backupHTTPFile, backupBucketFile, nodefiles.ManifestFile}, name) {
 			return fmt.Errorf("%s: --%s names %s, which has another purpose; choose another name", p.path(extraArgsFile), flagName(arg), value)
 		}
 		content, err := os.ReadFile(p.path(source))

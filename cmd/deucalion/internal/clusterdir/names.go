@@ -51,6 +51,11 @@ func checkArguments(o Options) error {
 			return fmt.Errorf("--balancer: %w", err)
 		}
 	}
+	for _, name := range o.DNSNames {
+		if err := checkDNSName(name); err != nil && name != "" {
+			return fmt.Errorf("--dns-name: %w", err)
+		}
+	}
 	if len(o.Add) > 0 && withoutDigits(o.Dir) == withoutDigits(o.Add[0]) {
 		if _, err := os.Stat(o.Dir); err != nil {
 			return fmt.Errorf("the first argument is the directory to write, but %s looks like a machine; if it is the directory, pass ./%[1]s", o.Dir)
@@ -100,12 +105,34 @@ func checkName(name string) error {
 	return nil
 }
 
-// nodeID returns the ID of the node on a machine. It differs from the name only for IPv6 addresses.
-func nodeID(name string) string {
+// checkDNSName returns an error unless a certificate can have name.
+func checkDNSName(name string) error {
+	const maxLength = 253
+	isHostName := hostName.MatchString(name) && len(name) <= maxLength && !numericEnd.MatchString(name)
+	switch {
+	case isHostName, net.ParseIP(name) != nil:
+		return nil
+	case strings.Contains(name, "@"): // The value may contain a password.
+		return errors.New("pass only the host name, such as metrics.example.org")
+	}
+	return fmt.Errorf("%q is not an IP address or one host name in lower case, such as metrics.example.org", name)
+}
+
+// NodeID returns the ID of the node on a machine. It differs from the name only for IPv6 addresses.
+func NodeID(name string) string {
 	if isIPv6(name) {
 		return "ip6-" + strings.ReplaceAll(name, ":", "-")
 	}
 	return name
+}
+
+// MachineOf is the inverse of NodeID.
+func MachineOf(id string) string {
+	address := strings.ReplaceAll(strings.TrimPrefix(id, "ip6-"), "-", ":")
+	if NodeID(address) == id && net.ParseIP(address) != nil {
+		return address
+	}
+	return id
 }
 
 func isIPv6(name string) bool { return strings.Contains(name, ":") }

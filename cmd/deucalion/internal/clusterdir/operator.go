@@ -13,10 +13,9 @@ import (
 const (
 	envFile = operatorDir + "/env"
 
-	configDir   = operatorDir + "/config/"
-	mainConfig  = configDir + "prometheus.yml"
-	targetsFile = configDir + "nodes.yml"
-	alertsFile  = configDir + "rules/deucalion-alerts.yml"
+	configDir  = operatorDir + "/config/"
+	mainConfig = configDir + "prometheus.yml"
+	alertsFile = configDir + "rules/deucalion-alerts.yml"
 	// allAlertsFile is where 0.7.0 put the alerts. Users often have a file of that name too.
 	allAlertsFile = configDir + "rules/alerts.yml"
 )
@@ -33,16 +32,16 @@ storage:
     out_of_order_time_window: 1h
 
 rule_files:
-- rules/*.yml
+- rules/*.y*ml
 
 scrape_configs:
-# "deucalion init" keeps the three files of this job up to date.
+# "deucalion apply" keeps the three files of this job up to date on the nodes.
 - job_name: deucalion
   scheme: https
-  tls_config: {ca_file: ca.pem}
-  basic_auth: {username: monitor, password_file: monitor.password}
+  tls_config: {ca_file: /etc/deucalion/ca.pem}
+  basic_auth: {username: monitor, password_file: /etc/deucalion/monitor.password}
   file_sd_configs:
-  - files: [nodes.yml]
+  - files: [/etc/deucalion/nodes.yml]
 `
 
 // clientConfig returns a file for --http.config.file that lies beside the CA and the password.
@@ -54,13 +53,19 @@ func clientConfig(user string) string {
 func (p *plan) nodeURLs() string {
 	var urls []string
 	for _, node := range p.cluster.Nodes {
-		urls = append(urls, "https://"+httpAddress(node)+p.prefix)
+		urls = append(urls, p.nodeURL(node))
 	}
 	return strings.Join(urls, ",")
 }
 
+func (p *plan) nodeURL(node string) string { return "https://" + httpAddress(node) + p.prefix }
+
 // planOperator plans the settings of the operator's commands, and the configuration to push.
 func (p *plan) planOperator() error {
+	p.result.NodeURLs = map[string]string{}
+	for _, node := range p.cluster.Nodes {
+		p.result.NodeURLs[node] = p.nodeURL(node)
+	}
 	env := ""
 	for _, variable := range [][2]string{
 		{"DEUCALION_CLI_URL", p.nodeURLs()},
@@ -84,15 +89,6 @@ func (p *plan) planConfig() error {
 	// Later runs do not recreate the configuration or the alerts, which the operator may delete.
 	if p.result.Created && !exists(p.path(mainConfig)) {
 		p.create(mainConfig, []byte(initialConfig), plainMode)
-	}
-	p.put(configDir+"ca.pem", p.trusted, plainMode)
-	p.put(configDir+monitorUser+".password", []byte(p.passwords[monitorUser]+"\n"), secretMode)
-	targets := "- targets:\n" + forEachNode(p.cluster.Nodes, "  - 'ADDRESS'\n")
-	if p.prefix != "" {
-		targets += "  labels: {__metrics_path__: " + p.prefix + "/metrics}\n"
-	}
-	if err := p.generate(targetsFile, targets, plainMode); err != nil {
-		return err
 	}
 	return p.planAlerts()
 }

@@ -37,6 +37,9 @@ type plan struct {
 	pairs   map[string]*keyPair // By machine.
 	// passwords maps each user to its password.
 	passwords map[string]string
+	// extra holds the operator's flags, and extraText their file.
+	extra     []string
+	extraText []byte
 	// prefix is the path under which the nodes serve, such as /prometheus, or "".
 	prefix string
 
@@ -75,8 +78,8 @@ func readText(name string) ([]byte, error) {
 	return []byte(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text))), nil
 }
 
-// contentLines returns the trimmed lines that are neither blank nor comments.
-func contentLines(text []byte) (lines []string) {
+// ContentLines returns the trimmed lines that are neither blank nor comments.
+func ContentLines(text []byte) (lines []string) {
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimSpace(line)
 		if line != "" && line[0] != '#' {
@@ -200,6 +203,9 @@ func (p *plan) write() error {
 			return err
 		}
 	}
+	if err := p.recordPredecessors(); err != nil {
+		return err
+	}
 	for _, f := range slices.Concat([]file{{recordFile, append(recorded, '\n'), plainMode}}, p.derived) {
 		old, err := os.ReadFile(p.path(f.name))
 		if err == nil && bytes.Equal(old, f.content) {
@@ -208,8 +214,11 @@ func (p *plan) write() error {
 			err = p.writeFile(f, durable.ReplaceSecret)
 		}
 		if err != nil {
-			return fmt.Errorf("%w; run the command again, and then copy the directories of all machines", err)
+			return fmt.Errorf("%w; run the command again", err)
 		}
+	}
+	if err := p.writeManifests(); err != nil {
+		return err
 	}
 	slices.Sort(p.result.Changed)
 	p.result.Changed = slices.Compact(p.result.Changed)
@@ -232,12 +241,10 @@ func (p *plan) writeFile(f file, write func(name string, content []byte) error) 
 	if err := write(p.path(f.name), f.content); err != nil {
 		return err
 	}
-	top, rest, _ := strings.Cut(f.name, "/")
+	top, _, _ := strings.Cut(f.name, "/")
 	p.result.Changed = append(p.result.Changed, top)
 	p.result.Push = p.result.Push || strings.HasPrefix(f.name, configDir)
 	p.result.EnvChanged = p.result.EnvChanged || f.name == envFile
-	forBalancer := strings.HasPrefix(rest, "haproxy/") || strings.HasPrefix(rest, "nginx/")
-	p.result.BalancerChanged = p.result.BalancerChanged || forBalancer
 	return os.Chmod(p.path(f.name), f.mode)
 }
 

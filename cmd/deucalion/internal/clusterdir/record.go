@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -30,6 +31,12 @@ type record struct {
 	// Founders are the nodes of the first run that have not been removed since.
 	Founders []string `json:"founders"`
 	Balancer string   `json:"balancer,omitempty"`
+	// BalancerProgram is HAProxy, Nginx, NoProgram, or empty if the operator has not chosen one.
+	BalancerProgram string `json:"balancer_program,omitempty"`
+	// DNSNames are in the certificates of all machines.
+	DNSNames []string `json:"dns_names,omitempty"`
+	// FullNames maps the machines that were named without their domain to their full names.
+	FullNames map[string]string `json:"full_names,omitempty"`
 	// BackupDir is a directory on the nodes, and BackupFile an object storage configuration on this
 	// machine. At most one is set. A relative path starts at the cluster directory.
 	BackupDir  string `json:"backup_dir,omitempty"`
@@ -59,6 +66,9 @@ func loadRecord(dir string, o Options) (record, error) {
 	}
 	for _, machine := range r.machines() {
 		err = cmp.Or(err, checkName(machine))
+	}
+	for _, name := range slices.Concat(r.DNSNames, slices.Collect(maps.Values(r.FullNames))) {
+		err = cmp.Or(err, checkDNSName(name))
 	}
 	if err != nil {
 		return record{}, fmt.Errorf("%s is corrupt; restore it from a backup of the directory: %w", name, err)
@@ -145,6 +155,12 @@ func (r record) apply(dir string, o Options) (record, error) {
 	if o.Balancer != nil {
 		next.Balancer = *o.Balancer
 	}
+	if o.BalancerProgram != nil {
+		next.BalancerProgram = *o.BalancerProgram
+	}
+	if o.DNSNames != nil {
+		next.DNSNames = slices.DeleteFunc(slices.Clone(o.DNSNames), func(name string) bool { return name == "" })
+	}
 	if o.Backup == nil {
 		return next, nil
 	}
@@ -152,6 +168,9 @@ func (r record) apply(dir string, o Options) (record, error) {
 	next.BackupDir, next.BackupFile, err = parseBackup(dir, *o.Backup)
 	return next, err
 }
+
+// fullName returns the name by which the load balancer finds a machine.
+func (r record) fullName(machine string) string { return cmp.Or(r.FullNames[machine], machine) }
 
 // machines returns the nodes and the load balancer, without duplicates.
 func (r record) machines() []string {
@@ -183,20 +202,16 @@ func (p *plan) noteMembership() {
 		case slices.Contains(p.cluster.machines(), machine):
 		case slices.Contains(p.before.Nodes, machine):
 			p.notef("%s/ is no longer updated, and you can delete it. If the node has joined the cluster, it stays a member until you run: deucalion remove-peer --id=%s",
-				machine, nodeID(machine))
+				machine, NodeID(machine))
 		default:
 			p.notef("%s/ is no longer updated, and you can delete it.", machine)
 		}
 	}
-	for _, node := range p.cluster.Nodes {
-		if !slices.Contains(p.before.Nodes, node) {
-			p.result.Added = append(p.result.Added, node)
-		}
-	}
+	addsNode := slices.ContainsFunc(p.cluster.Nodes, func(node string) bool { return !slices.Contains(p.before.Nodes, node) })
 	// A list that repeats some of the nodes was probably meant to be complete.
 	isListed := func(node string) bool { return slices.Contains(p.options.Add, node) }
 	omitted := slices.DeleteFunc(slices.Clone(p.cluster.Nodes), isListed)
-	if len(omitted) > 0 && slices.ContainsFunc(p.before.Nodes, isListed) && len(p.result.Added) > 0 {
+	if len(omitted) > 0 && slices.ContainsFunc(p.before.Nodes, isListed) && addsNode {
 		p.notef("The nodes of earlier runs stay, including %s. To drop one, run the command again with --remove=%s.", strings.Join(omitted, ", "), omitted[0])
 	}
 	count := len(p.cluster.Nodes)

@@ -34,8 +34,8 @@ const (
 )
 
 const initialRoles = `# The users, and what each may do. The roles are read, write, backup, rules and admin.
-# After a change, run "deucalion init" and copy the directories to the nodes. A new user gets a
-# password in USER.password.
+# After a change, run "deucalion apply" with the cluster directory. A new user gets a password in
+# USER.password.
 users:
   admin: [admin]
   grafana: [read]
@@ -52,8 +52,8 @@ const webTLS = `tls_server_config:
   client_auth_type: VerifyClientCertIfGiven
 `
 
-// hashCost is a variable so that tests can lower it.
-var hashCost = bcrypt.DefaultCost
+// HashCost is a variable so that tests can lower it.
+var HashCost = bcrypt.DefaultCost
 
 // userName matches names that are safe in a file name and in basic authentication.
 var userName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.@+-]{0,127}$`)
@@ -95,7 +95,7 @@ func (p *plan) planUsers() error {
 		// A hash has a random salt, so a new one would change the file in every run.
 		hash := []byte(old[user])
 		if bcrypt.CompareHashAndPassword(hash, []byte(password)) != nil {
-			if hash, err = bcrypt.GenerateFromPassword([]byte(password), hashCost); err != nil {
+			if hash, err = bcrypt.GenerateFromPassword([]byte(password), HashCost); err != nil {
 				return err
 			}
 		}

@@ -125,16 +125,20 @@ func issueCA(name pkix.Name, key crypto.Signer, now time.Time) (*x509.Certificat
 	return sign(template, key, template, key)
 }
 
-func issueForMachine(machine string, key crypto.Signer, ca *authority, now time.Time) (*x509.Certificate, error) {
+func issueForMachine(machine string, names []string, key crypto.Signer, ca *authority, now time.Time) (*x509.Certificate, error) {
 	template := &x509.Certificate{
 		Subject:   pkix.Name{CommonName: machine, OrganizationalUnit: []string{issuedMark}},
 		NotBefore: now.Add(-backdating), NotAfter: now.Add(validity),
 		BasicConstraintsValid: true, KeyUsage: x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-		DNSNames:    slices.Compact([]string{machine, sharedName}),
 	}
-	if ip := net.ParseIP(machine); ip != nil {
-		template.DNSNames, template.IPAddresses = []string{sharedName}, []net.IP{ip}
+	for _, name := range names {
+		ip := net.ParseIP(name)
+		if ip != nil {
+			template.IPAddresses = append(template.IPAddresses, ip)
+		} else {
+			template.DNSNames = append(template.DNSNames, name)
+		}
 	}
 	return sign(template, key, ca.issuer, ca.key)
 }
