@@ -38,6 +38,7 @@ type job struct {
 
 func commands() command {
 	return command{subcommands: []command{
+		{"apply", "bring the files of a cluster directory to all machines, and start new nodes", applyCommand, nil},
 		{"backup", "back up to a directory or object storage; list, verify or delete backups", backupCommand, []command{
 			{"list", "list the backups", backupListCommand, nil},
 			{"verify", "check a backup against its checksums", backupVerifyCommand, nil},
@@ -73,6 +74,7 @@ func commands() command {
 		{"metric-usage", "list when each metric was last used, or print the rules that drop metrics", metricUsageCommand, []command{
 			{"drop-rules", "print the metric_relabel_configs that drop metrics", dropRulesCommand, nil},
 		}},
+		{"move-data", "rename a data directory and change its owner, as for a migration", moveDataCommand, nil},
 		{"peers", "list the nodes", peersCommand, nil},
 		{"quarantine", "list or lift the quarantine of work that may have crashed nodes", nil, []command{
 			{"ls", "list the quarantined scrapes, rules, queries and writes", quarantineListCommand, nil},
@@ -83,6 +85,8 @@ func commands() command {
 			{"top", "rank recent queries and rules by CPU time, memory or count", queriesTopCommand, nil},
 			{"cancel", "cancel a query on any node", queriesCancelCommand, nil},
 		}},
+		{"reboot", "reboot the machines, one at a time", rebootCommand, nil},
+		{"rebuild", "start a node empty, so that it copies the data of the others", rebuildCommand, nil},
 		{"recover", "force a new single-node cluster after a permanent loss of quorum", recoverCommand, nil},
 		{"remove-peer", "remove a node", removePeerCommand, nil},
 		{"restart", "restart all nodes, one at a time", restartCommand, nil},

@@ -10,6 +10,7 @@ import (
 	"io"
 	"net/url"
 	"os"
+	"time"
 
 	"github.com/alecthomas/kingpin/v2"
 
@@ -40,7 +41,14 @@ func restartCommand(stdout, _ io.Writer) job {
 	app := kingpin.New("deucalion restart", "Restart all nodes one at a time, the leader last, to apply new flags or another version. "+
 		"Waits for each node to catch up, and stops at the first that does not. Refuses if a restart would cost the quorum. "+
 		"The server must run with --web.enable-admin-api.")
-	timeout := app.Flag("timeout", "How long to wait for each node.").Default("10m").Duration()
+	return rollingJob(app, "restarting the nodes", "10m", func(ctx context.Context, addresses []rolling.Address, timeout time.Duration) error {
+		return rolling.Run(ctx, rolling.NewClient(addresses), timeout, stdout)
+	})
+}
+
+// rollingJob adds the flags of a command that takes nodes down.
+func rollingJob(app *kingpin.Application, action, defaultTimeout string, work func(context.Context, []rolling.Address, time.Duration) error) job {
+	timeout := app.Flag("timeout", "How long to wait for each node.").Default(defaultTimeout).Duration()
 	node := addNodeFlags(app)
 	app.Validate(func(*kingpin.Application) error {
 		if *timeout <= 0 {
@@ -48,7 +56,7 @@ func restartCommand(stdout, _ io.Writer) job {
 		}
 		return nil
 	})
-	return job{app: app, node: node, action: "restarting the nodes", work: func(ctx context.Context) error {
+	return job{app: app, node: node, action: action, work: func(ctx context.Context) error {
 		// Each address gets its own client, because some requests are for one particular node.
 		var addresses []rolling.Address
 		for _, u := range append([]*url.URL{node.options.URL}, node.options.Fallbacks...) {
@@ -61,7 +69,7 @@ func restartCommand(stdout, _ io.Writer) job {
 			defer s.Client.CloseIdleConnections()
 			addresses = append(addresses, rolling.Address{URL: s.URL, Client: s.Client, Explain: s.Explain})
 		}
-		if err := rolling.Run(ctx, rolling.NewClient(addresses), *timeout, stdout); err != nil {
+		if err := work(ctx, addresses, *timeout); err != nil {
 			return errors.New(err.Error()) // It already has its remedy, which node would add again.
 		}
 		return nil

@@ -30,7 +30,7 @@ var tiers = []tier{
 		"internal/testkit/* internal/util/*",
 		"internal/query/blockread internal/query/fastpath internal/query/rankmerge internal/query/selectopts internal/query/warn",
 		"internal/access internal/coordination/attribute internal/coordination/beat internal/lifecycle/diskbudget internal/lifecycle/expiry internal/config/defaults internal/config/inherit internal/coordination/kv internal/prompatch",
-		"internal/config/bundle internal/config/rollout internal/lifecycle/backupschedule internal/lifecycle/compaction internal/lifecycle/dryrun internal/lifecycle/usersnapshot internal/coordination/health internal/coordination/restart internal/stats/querystats internal/rules/rulegroups",
+		"internal/config/bundle internal/config/nodefiles internal/config/rollout internal/lifecycle/backupschedule internal/lifecycle/compaction internal/lifecycle/dryrun internal/lifecycle/usersnapshot internal/coordination/health internal/coordination/restart internal/stats/querystats internal/rules/rulegroups",
 		"internal/query/replicas internal/query/samplecount internal/query/scheduler internal/query/syntax",
 		"internal/query/admission internal/query/stream",
 		"internal/rules/backfill internal/stats/cardinality internal/query/resultcache",
@@ -83,7 +83,11 @@ var tiers = []tier{
 		"server/internal/node",
 		"server server/internal/simulation",
 	}},
-	{7, []string{"cmd/deucalion/internal/*", "cmd/*"}},
+	{7, []string{
+		"cmd/deucalion/internal/argfile cmd/deucalion/internal/clusterdir cmd/deucalion/internal/connect cmd/deucalion/internal/lowdisk cmd/deucalion/internal/pushlog cmd/deucalion/internal/remote cmd/deucalion/internal/rolling cmd/deucalion/internal/ruledir cmd/deucalion/internal/volumeowner",
+		"cmd/deucalion/internal/apply",
+		"cmd/*",
+	}},
 }
 
 // locate returns the tier and the layer of a package, or nil if it is not listed.

@@ -27,7 +27,7 @@ func failureAdvice(n Node) string {
 // summary says how far the restart has come.
 func (r *roll) summary() string {
 	list := func(ids []string) string { return cmp.Or(strings.Join(ids, ", "), "none") }
-	return fmt.Sprintf("Restarted: %s. Not restarted: %s.", list(r.restarted), list(slices.Sorted(maps.Keys(r.pending))))
+	return fmt.Sprintf("%s: %s. Not %s: %s.", r.work.Done, list(r.restarted), strings.ToLower(r.work.Done), list(slices.Sorted(maps.Keys(r.pending))))
 }
 
 // describeRestart returns what an operator should know about the way in which n restarts.

@@ -85,15 +85,19 @@ func newCluster(t *testing.T, size int, version, installed string) *mockCluster 
 	return c
 }
 
-// roll runs the command with the given hosts in --url, and returns its output.
-func (c *mockCluster) roll(hosts ...string) (string, error) {
+func (c *mockCluster) client(hosts ...string) *Client {
 	var addresses []Address
 	for _, host := range hosts {
 		at := &url.URL{Scheme: "https", Host: host + ":9090"}
 		addresses = append(addresses, Address{at, &http.Client{Transport: c}, func(err error) error { return err }})
 	}
+	return NewClient(addresses)
+}
+
+// roll runs the command with the given hosts in --url, and returns its output.
+func (c *mockCluster) roll(hosts ...string) (string, error) {
 	var out strings.Builder
-	err := Run(c.t.Context(), NewClient(addresses), 10*time.Minute, &out)
+	err := Run(c.t.Context(), c.client(hosts...), 10*time.Minute, &out)
 	return out.String(), err
 }
 

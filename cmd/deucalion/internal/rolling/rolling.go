@@ -64,9 +64,21 @@ type lastingError struct{ error }
 func (e permanentError) Unwrap() error { return e.error }
 func (e lastingError) Unwrap() error   { return e.error }
 
+// Maintenance is work that takes a node down. It begins once that node has admitted a restart, so it
+// passes the same check of the quorum.
+type Maintenance struct {
+	// Doing and Done name it in the output, as in Rebooting and Rebooted.
+	Doing, Done string
+	// Nodes lists the IDs of the nodes. If it is empty, it stands for all.
+	Nodes []string
+	// Check is called for each node before any of them goes down.
+	Check, Run func(ctx context.Context, id string) error
+}
+
 // roll is one rolling restart.
 type roll struct {
 	cluster Cluster
+	work    Maintenance // Its functions are nil for a plain restart.
 	timeout time.Duration
 	out     io.Writer
 
@@ -78,6 +90,11 @@ type roll struct {
 
 // Run restarts all nodes of c, and reports its progress to out. timeout limits each wait.
 func Run(ctx context.Context, c Cluster, timeout time.Duration, out io.Writer) error {
+	return Maintain(ctx, c, Maintenance{Doing: "Restarting", Done: "Restarted"}, timeout, out)
+}
+
+// Maintain is like Run, but does work on each node.
+func Maintain(ctx context.Context, c Cluster, work Maintenance, timeout time.Duration, out io.Writer) error {
 	nodes, err := c.Nodes(ctx)
 	if err != nil {
 		return err
@@ -88,17 +105,19 @@ func Run(ctx context.Context, c Cluster, timeout time.Duration, out io.Writer) e
 	if err := restart.CheckSize(members(nodes)); err != nil {
 		return err
 	}
-	r := &roll{cluster: c, timeout: timeout, out: out, pending: map[string]string{}}
-	for _, n := range nodes {
-		r.pending[n.ID] = n.Run
-		if n.Disk == "critical" {
-			fmt.Fprintf(out, "warning: node %s has no space for new samples; unless its restart changes that, writes may pause while other nodes restart\n", n.ID)
-		}
+	r := &roll{cluster: c, work: work, timeout: timeout, out: out, pending: map[string]string{}}
+	if err := r.choosePending(ctx, nodes); err != nil {
+		return err
 	}
 	for len(r.pending) > 0 {
 		n, err := r.restartNext(ctx)
 		if err != nil {
 			return fmt.Errorf("%w\n%s\n%s", err, r.summary(), blockedAdvice)
+		}
+		if work.Run != nil {
+			if err := work.Run(ctx, n.ID); err != nil {
+				return fmt.Errorf("node %s: %w\n%s", n.ID, err, r.summary())
+			}
 		}
 		if err := r.awaitReturn(ctx, n.ID); err != nil {
 			delete(r.pending, n.ID)
@@ -107,7 +126,36 @@ func Run(ctx context.Context, c Cluster, timeout time.Duration, out io.Writer) e
 		delete(r.pending, n.ID)
 		r.restarted = append(r.restarted, n.ID)
 	}
-	fmt.Fprintf(out, "Restarted all %d nodes.\n", len(r.restarted))
+	if len(work.Nodes) > 0 {
+		fmt.Fprintf(out, "%s %s.\n", work.Done, strings.Join(r.restarted, ", "))
+	} else {
+		fmt.Fprintf(out, "%s all %d nodes.\n", work.Done, len(r.restarted))
+	}
+	return nil
+}
+
+func (r *roll) choosePending(ctx context.Context, nodes []Node) error {
+	for _, id := range r.work.Nodes {
+		if !slices.ContainsFunc(nodes, func(n Node) bool { return n.ID == id }) {
+			return fmt.Errorf("%s is not a member; \"deucalion peers\" lists the nodes", id)
+		}
+	}
+	for _, n := range nodes {
+		if len(r.work.Nodes) == 0 || slices.Contains(r.work.Nodes, n.ID) {
+			r.pending[n.ID] = n.Run
+		}
+		if n.Disk == "critical" {
+			fmt.Fprintf(r.out, "warning: node %s has no space for new samples; unless its restart changes that, writes may pause while other nodes restart\n", n.ID)
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(r.pending)) {
+		if r.work.Check == nil {
+			break
+		}
+		if err := r.work.Check(ctx, id); err != nil {
+			return fmt.Errorf("node %s: %w\nNothing was changed", id, err)
+		}
+	}
 	return nil
 }
 
@@ -116,7 +164,8 @@ func (r *roll) restartNext(ctx context.Context) (next Node, _ error) {
 	err := r.poll(ctx, func(nodes []Node) (err error) {
 		for _, n := range nodes {
 			run, isPending := r.pending[n.ID]
-			if isPending && run == "" {
+			// A restart that someone else has caused does not replace the maintenance.
+			if isPending && (run == "" || r.work.Run != nil && n.Run != "") {
 				r.pending[n.ID] = n.Run
 			} else if isPending && hasEnded(run, n) {
 				next = n
@@ -140,7 +189,7 @@ func (r *roll) restartNext(ctx context.Context) (next Node, _ error) {
 		return err
 	})
 	if err == nil {
-		fmt.Fprintf(r.out, "Restarting %s%s\n", next.ID, describeRestart(next))
+		fmt.Fprintf(r.out, "%s %s%s\n", r.work.Doing, next.ID, describeRestart(next))
 	}
 	return next, err
 }

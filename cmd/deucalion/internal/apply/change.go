@@ -1,0 +1,176 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package apply
+
+import (
+	"archive/tar"
+	"bytes"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/clusterdir"
+	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
+)
+
+// nodeProgram is change.program for a node.
+const nodeProgram = "deucalion"
+
+// change compares one folder of the cluster directory with its copy on a machine. Its methods only
+// decide, and contact nothing.
+type change struct {
+	machine string
+	program string // nodeProgram, clusterdir.HAProxy or clusterdir.Nginx
+	want    clusterdir.Folder
+	have    installation
+}
+
+func (c change) isNode() bool { return c.program == nodeProgram }
+
+func (c change) String() string {
+	if c.isNode() {
+		return c.machine
+	}
+	return c.machine + " (" + c.program + ")"
+}
+
+// isNew reports whether no run has finished on the machine, and the node has not been set up otherwise.
+func (c change) isNew() bool {
+	wasInterrupted := c.have.next.Generation != ""
+	return c.isNode() && c.have.manifest.Generation == "" && (wasInterrupted || !c.have.isConfiguredNode())
+}
+
+// changed returns the files to copy. The flags go last, because they may name the others.
+func (c change) changed() (names []string) {
+	for _, name := range slices.Sorted(maps.Keys(c.want.Files)) {
+		if c.have.checksums[name] != c.want.Manifest.Files[name] {
+			names = append(names, name)
+		}
+	}
+	if i := slices.Index(names, nodefiles.ArgsFile); i >= 0 {
+		names = append(slices.Delete(names, i, i+1), nodefiles.ArgsFile)
+	}
+	return names
+}
+
+// removed returns the files of earlier generations that the folder no longer has.
+func (c change) removed() (names []string) {
+	for _, name := range slices.Sorted(maps.Keys(c.have.checksums)) {
+		wasInstalled := c.have.manifest.Files[name] != "" || c.have.next.Files[name] != ""
+		if wasInstalled && c.want.Manifest.Files[name] == "" {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// edited returns the files that someone has changed on the machine, and that the change would replace.
+func (c change) edited() []string {
+	return slices.DeleteFunc(slices.Concat(c.changed(), c.removed()), func(name string) bool {
+		sum, installed := c.have.checksums[name], c.have.manifest.Files[name]
+		return sum == "" || installed == "" || sum == installed || sum == c.have.next.Files[name]
+	})
+}
+
+// changesFiles also reports true after an interrupted run, whose files may not be in use yet.
+func (c change) changesFiles() bool {
+	return len(c.changed()) > 0 || len(c.removed()) > 0 || c.have.next.Generation != ""
+}
+
+func (c change) wantedLines(name string) []string {
+	return clusterdir.ContentLines(c.want.Files[name].Content)
+}
+
+// needsRestart reports whether a running node depends on a flag that changes.
+func (c change) needsRestart() bool {
+	old, next := nodefiles.RunningFlags(c.have.flags), nodefiles.RunningFlags(c.wantedLines(nodefiles.ArgsFile))
+	return c.isNode() && !c.isNew() && !slices.Equal(old, next)
+}
+
+func (c change) changesKey() bool {
+	return len(c.have.keys) > 0 && !slices.Equal(c.have.keys, c.wantedLines(nodefiles.ClusterKeyFile))
+}
+
+// unknownGenerations returns the generations of the machine that the directory has never had.
+func (c change) unknownGenerations(known []nodefiles.Generation) []nodefiles.Generation {
+	return slices.DeleteFunc(c.have.generations(), func(g nodefiles.Generation) bool { return slices.Contains(known, g) })
+}
+
+// objection returns the reason that the change needs --force, or nil.
+func (c change) objection(known []nodefiles.Generation) error {
+	oldID, newID := nodeIDIn(c.have.flags), nodeIDIn(c.wantedLines(nodefiles.ArgsFile))
+	unknown := c.unknownGenerations(known)
+	switch {
+	case oldID != "" && oldID != newID:
+		return fmt.Errorf("the machine runs node %s, and would not start again as %s, because a node ID is permanent. "+
+			"Go back to the old name with \"deucalion init DIR %[1]s --remove=%[3]s\", or remove the node from the cluster, "+
+			"apply with --force, and run \"deucalion rebuild %[3]s\"", oldID, newID, c.machine)
+	case c.have.corrupt:
+		return errors.New("its " + nodefiles.ManifestFile + " is corrupt, so its files may be newer than this directory")
+	case len(unknown) > 0 && unknown[0].Number() == 0:
+		return errors.New("its files have no generation, and are not those that this directory last had. " +
+			"They were edited, or come from another copy of the directory, or the machine has missed a change")
+	case len(unknown) > 0:
+		return fmt.Errorf("it has generation %s, which this directory has never had. "+
+			"Use the copy of the directory that has it in operator/generations, or repeat that copy's changes here", unknown[0])
+	case len(c.edited()) > 0:
+		return fmt.Errorf("these files were edited on the machine: %s. Repeat the edits in the cluster directory if you need them", strings.Join(c.edited(), ", "))
+	case c.changesKey() && !clusterdir.AcceptEachOther(c.have.keys, c.wantedLines(nodefiles.ClusterKeyFile)):
+		return errors.New("it has missed a step of the key rotation, so the nodes would reject each other. " +
+			"Undo the last step in operator/cluster.key, and apply each step in turn")
+	}
+	return nil
+}
+
+// describe returns one line for each effect of the change.
+func (c change) describe() (lines []string) {
+	var added, replaced []string
+	for _, name := range c.changed() {
+		if c.have.checksums[name] == "" {
+			added = append(added, name)
+		} else {
+			replaced = append(replaced, name)
+		}
+	}
+	list := func(verb string, items []string) {
+		if len(items) > 0 {
+			lines = append(lines, verb+" "+strings.Join(items, ", "))
+		}
+	}
+	list("add", added)
+	list("replace", replaced)
+	list("remove", c.removed())
+	if c.have.isConfiguredNode() {
+		flags := c.wantedLines(nodefiles.ArgsFile)
+		list("drop the flags", without(c.have.flags, flags))
+		list("set the flags", without(flags, c.have.flags))
+	}
+	return lines
+}
+
+func without(items, others []string) []string {
+	return slices.DeleteFunc(slices.Clone(items), func(item string) bool { return slices.Contains(others, item) })
+}
+
+// archive returns the input of remote.InstallFiles.
+func (c change) archive() (*bytes.Buffer, error) {
+	var out bytes.Buffer
+	w := tar.NewWriter(&out)
+	err := w.WriteHeader(&tar.Header{Name: "files/", Typeflag: tar.TypeDir, Mode: 0o700})
+	add := func(name string, f clusterdir.File) {
+		err = errors.Join(err, w.WriteHeader(&tar.Header{Name: name, Mode: int64(f.Mode), Size: int64(len(f.Content))}))
+		_, writeErr := w.Write(f.Content)
+		err = errors.Join(err, writeErr)
+	}
+	for _, name := range c.changed() {
+		add("files/"+name, c.want.Files[name])
+	}
+	for list, names := range map[string][]string{"changed": c.changed(), "removed": c.removed()} {
+		add(list, clusterdir.File{Content: []byte(strings.Join(append(names, ""), "\n")), Mode: 0o600})
+	}
+	add("manifest", clusterdir.File{Content: c.want.Manifest.Encode(), Mode: 0o600})
+	return &out, errors.Join(err, w.Close())
+}

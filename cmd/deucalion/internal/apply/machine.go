@@ -1,0 +1,89 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package apply
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/clusterdir"
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/remote"
+	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
+)
+
+// installation is what remote.Inspect has found in one directory of a machine.
+type installation struct {
+	hasProgram bool
+	// state lets remote.InstallFiles notice that another run has come first.
+	state string
+	// manifest is that of the last finished run, and next that of an interrupted one. Either may be zero.
+	manifest, next nodefiles.Manifest
+	// corrupt is set if a manifest cannot be parsed.
+	corrupt     bool
+	checksums   map[string]string
+	flags, keys []string // The lines of a node's argument file and key file.
+	resolves    map[string]bool
+}
+
+func inspect(ctx context.Context, run remote.Runner, machine, dir, program string, hosts ...string) (installation, error) {
+	out, err := run(ctx, machine, remote.Inspect, nil, append([]string{dir, program}, hosts...)...)
+	if err != nil {
+		return installation{}, err
+	}
+	values := map[string][]string{}
+	for line := range strings.Lines(out) {
+		keyword, value, _ := strings.Cut(line, " ")
+		value = strings.TrimSpace(strings.TrimPrefix(value, "\ufeff"))
+		if value != "" && value[0] != '#' {
+			values[keyword] = append(values[keyword], value)
+		}
+	}
+	if len(values["state"]) != 1 || len(values["end"]) == 0 {
+		return installation{}, errors.New("ssh did not run the check; see whether \"ssh " + machine + " sudo id\" works")
+	}
+	found := installation{
+		hasProgram: len(values["installed"]) > 0, state: values["state"][0], flags: values["flag"], keys: values["key"],
+		checksums: map[string]string{}, resolves: map[string]bool{},
+	}
+	for _, line := range values["file"] {
+		sum, name, _ := strings.Cut(line, "  ./")
+		found.checksums[name] = sum
+	}
+	for _, host := range values["resolves"] {
+		found.resolves[host] = true
+	}
+	for keyword, m := range map[string]*nodefiles.Manifest{"manifest": &found.manifest, "next": &found.next} {
+		if len(values[keyword]) > 0 {
+			*m, err = nodefiles.ParseManifest([]byte(strings.Join(values[keyword], "\n")))
+			found.corrupt = found.corrupt || err != nil
+		}
+	}
+	return found, nil
+}
+
+// isConfiguredNode reports whether the directory has more than the package puts there.
+func (i installation) isConfiguredNode() bool { return len(i.flags) > 0 || len(i.keys) > 0 }
+
+// generations returns those whose files the directory has.
+func (i installation) generations() (all []nodefiles.Generation) {
+	for _, m := range []nodefiles.Manifest{i.manifest, i.next} {
+		if m.Generation != "" {
+			all = append(all, m.Generation)
+		}
+	}
+	if len(all) == 0 && i.isConfiguredNode() {
+		all = append(all, clusterdir.ImpliedGeneration(i.checksums))
+	}
+	return all
+}
+
+func nodeIDIn(flags []string) string {
+	for _, flag := range flags {
+		if id, ok := strings.CutPrefix(flag, "--node.id="); ok {
+			return id
+		}
+	}
+	return ""
+}

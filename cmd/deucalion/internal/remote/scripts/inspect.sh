@@ -1,0 +1,28 @@
+#!/bin/sh
+# Copyright The Deucalion Authors
+# SPDX-License-Identifier: Apache-2.0
+#
+# Usage: inspect.sh DIR PROGRAM [HOST...]
+#
+# Describes the installation of PROGRAM in DIR, and changes nothing. Each line begins with a keyword,
+# because login scripts can print other lines.
+set -eu
+dir=$1 program=$2
+shift 2
+echo
+if PATH=$PATH:/usr/local/bin command -v "$program" >/dev/null; then echo "installed $program"; fi
+for host; do
+  if timeout 3 getent hosts "$host" >/dev/null; then echo "resolves $host"; fi
+done
+# install-files.sh computes the same.
+echo "state $(cat "$dir/deucalion.generation" "$dir/deucalion.generation.next" 2>/dev/null | cksum)"
+if [ -d "$dir" ]; then
+  cd "$dir"
+  show() { if [ -f "$2" ]; then awk -v keyword="$1" '{print keyword, $0}' "$2"; fi; }
+  show manifest deucalion.generation
+  show next deucalion.generation.next
+  show flag deucalion.args
+  show key cluster.key
+  find -L . -type f -exec sha256sum {} + | sed 's/^/file /'
+fi
+echo "end $dir"
