@@ -44,7 +44,8 @@ func TestPageCommands(t *testing.T) {
 		{"../background/island-mode.md", "### Queries", "curl", "success"},
 		{"../background/island-mode.md", "### The island merge", "curl", "false"},
 		{"runbooks.md", "### DeucalionConfigurationReloadFailed", "systemctl reload", ""},
-		{"runbooks.md", "## Rebuild a node", "curl", "is Ready"},
+		{"security.md", "### Names in the certificates", "--dns-name", "generation"},
+		{"runbooks.md", "## Rebuild a node", "deucalion rebuild", "node2 is back"},
 	} {
 		s.await(s.procedure("how-to/"+c.page, c.heading).command(c.command), c.want)
 	}

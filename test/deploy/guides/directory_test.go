@@ -47,7 +47,7 @@ func TestPageDataDirectory(t *testing.T) {
 	s.await("ssh -n node1 curl -sS 127.0.0.1:9099/-/ready", "is Ready")
 	name := snapshotName.FindString(s.run(p.command("tsdb/snapshot")))
 	require.NotEmpty(t, name)
-	s.run(snapshotName.ReplaceAllString(strings.Join([]string{p.command("tar -c"), p.command("deucalion import")}, "\n"), name))
+	s.run(snapshotName.ReplaceAllString(strings.Join([]string{p.command("rsync -a"), p.command("deucalion import")}, "\n"), name))
 	s.awaitValue("last_over_time(stray[1h])", 7, nodeNames...)
 }
 

@@ -98,7 +98,7 @@ func freeDisks(t *testing.T, shortenRetention func(s *site, retention string), l
 	check := s.procedure(diskPage, "## 5. Check that writes have resumed").command("/-/ready")
 	s.await(`echo "[$(`+check+`)]"`, "[Deucalion Server is Ready.]")
 
-	require.Contains(t, s.run(s.procedure(diskPage, "### Remove hidden samples").command("clean_tombstones")), " 204")
+	require.Contains(t, s.run("echo yes | "+s.procedure(diskPage, "### Remove hidden samples").command("clean-tombstones")), "Cleaned")
 	s.awaitValue("sum(count_over_time(history[30d]))", keptDays*samplesPerDay, nodeNames...)
 }
 

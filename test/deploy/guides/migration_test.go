@@ -40,7 +40,7 @@ func TestPageMigrateSideBySide(t *testing.T) {
 	query := s.startPrometheus("old")
 
 	p := s.procedure(migrationPage, "## Run side by side")
-	s.run(p.command("ssh old"))
+	s.run(p.command("scp"))
 	snapshot, transfer, found := strings.Cut(p.command("deucalion import"), "\n")
 	require.True(t, found)
 	name := snapshotName.FindString(s.on("old", snapshot))
@@ -64,8 +64,8 @@ func TestPageMigrateInPlace(t *testing.T) {
 	s.run("echo "+prepare.command("retention.time=")+" >>operator/extra.args", prepare.command("check config"))
 
 	p := s.procedure(migrationPage, "## Migrate in place")
-	s.run(p.command("apt-get"))
-	s.on("node1", p.command("disable --now prometheus"), p.command("mv -T"))
+	s.run("mkdir -p ~/deucalion/dist", "cp deucalion.deb ~/deucalion/dist/deucalion_1.deb", p.command("deucalion apply"))
+	s.on("node1", p.command("disable --now prometheus"), p.command("move-data"))
 	s.run(p.command("config push"))
 	s.await("ssh -n node1 sudo journalctl -u deucalion", "Migration from Prometheus is complete")
 	require.Contains(t, s.run(p.command("offset 1d")), `"success"`)
@@ -77,6 +77,6 @@ func TestPageMigrateInPlace(t *testing.T) {
 	for _, node := range nodeNames {
 		s.on(node, rollBack.command("disable --now deucalion"))
 	}
-	s.on("node1", rollBack.command("mv -T"))
+	s.on("node1", rollBack.command("move-data"))
 	s.await("curl -sS node1:9090/api/v1/query --data-urlencode 'query="+query+"'", `"1"`)
 }

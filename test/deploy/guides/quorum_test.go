@@ -54,11 +54,10 @@ func TestPageForcedRecovery(t *testing.T) {
 	s.await(p.command("/-/ready"), "Deucalion Server is Ready.")
 	s.awaitIntact("node1") // It scrapes, so it has kept the pushed configuration.
 
-	aside := s.procedure(directoryPage, "## Move the data aside")
-	s.on("node2", aside.command("systemctl stop"), aside.command("mkdir"), aside.command("df -h"), p.command("systemctl enable"), "sudo systemctl start deucalion")
+	require.Contains(t, s.run(p.command("deucalion rebuild")), "/var/lib/deucalion/old-")
 	s.provision("node3")
 	replace := s.procedure(membershipPage, "## Replace a node")
-	s.run(replace.command("apt-get"), replace.command("/-/ready"))
+	s.run(replace.command("deucalion apply"), replace.command("--wait-for-agreement"))
 	s.awaitIntact(nodeNames...)
 	s.run(p.command("deucalion peers"))
 
@@ -66,7 +65,7 @@ func TestPageForcedRecovery(t *testing.T) {
 	require.Contains(t, s.run(after.command("deucalion digest")), "equal at log index")
 	s.run(after.command("deucalion peers"), strings.ReplaceAll(after.command("deucalion backup"), "/backups", "/var/backups/deucalion"))
 	leftovers := s.procedure(diskPage, "### Files left by a recovery or repair")
-	require.Contains(t, s.run(leftovers.command("find")), "/var/lib/deucalion/before-recovery-")
+	require.Contains(t, s.run(leftovers.command("sudo ls")), "before-recovery-")
 }
 
 // TestPageAllMachinesLost installs a new cluster from the old cluster directory, and restores a backup.
@@ -77,7 +76,7 @@ func TestPageAllMachinesLost(t *testing.T) {
 	for _, node := range nodeNames {
 		s.provision(node)
 	}
-	s.run(installNodes, startNodes, pushConfig, "deucalion restore --from=/var/backups/deucalion")
+	s.run("deucalion apply .", pushConfig, "deucalion restore --from=/var/backups/deucalion")
 	s.awaitIntact(nodeNames...)
 }
 
@@ -88,17 +87,21 @@ func TestPageMembership(t *testing.T) {
 	s.powerOff("node3")
 	s.provision("node3")
 	replace := s.procedure(membershipPage, "## Replace a node")
-	s.run(replace.command("apt-get"), replace.command("/-/ready"))
+	s.run(replace.command("deucalion apply"), replace.command("--wait-for-agreement"))
 	s.awaitIntact(nodeNames...)
 
 	add := s.procedure(membershipPage, "## Add a node")
-	s.run(add.command("deucalion init"), add.command("apt-get"), add.command("--wait-for-agreement"), add.command("config push"))
+	s.run(add.command("deucalion init"), add.command("deucalion apply"), add.command("--wait-for-agreement"))
 	s.awaitIntact("node1", "node2", "node3", "node4")
 	s.awaitValue(`up{instance="node4:9090"}`, 1, "node4")
 
 	transfer := s.procedure(membershipPage, "## Transfer leadership")
 	require.Contains(t, s.run(transfer.command("transfer-leader --id")), "node2")
 	remove := s.procedure(membershipPage, "## Remove a node")
-	s.run(remove.command("remove-peer"), remove.command("disable --now"), remove.command("--remove"), remove.command("config push"))
+	s.run(remove.command("remove-peer"), remove.command("disable --now"), remove.command("--remove"))
 	s.awaitIntact("node1", "node2", "node4")
+
+	back := s.procedure(membershipPage, "### Bring a removed node back")
+	s.run(back.command("deucalion init"), back.command("deucalion apply"), back.command("deucalion rebuild"))
+	s.awaitIntact("node1", "node2", "node3", "node4")
 }

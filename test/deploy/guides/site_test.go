@@ -27,13 +27,10 @@ import (
 const (
 	// operatorShell prepares the shell that the pages assume.
 	operatorShell = "cd ~/deucalion-cluster\nsource operator/env\n"
-	installNodes  = `for node in $NODES; do
-		ssh "$node" 'cat >deucalion.deb && sudo apt-get install -y ./deucalion.deb' <deucalion.deb
-		tar -c --owner=deucalion --group=deucalion -C "$node" . | ssh "$node" sudo tar -x -C /etc/deucalion
-	done`
-	startNodes  = `for node in $NODES; do ssh -n "$node" sudo systemctl enable --now deucalion; done`
-	pushConfig  = "deucalion config push operator/config"
-	historyDays = 12
+	installNodes  = "deucalion apply . --no-start=node1 --no-start=node2 --no-start=node3"
+	startNodes    = `for node in $NODES; do ssh -n "$node" sudo systemctl enable --now deucalion; done`
+	pushConfig    = "deucalion config push operator/config"
+	historyDays   = 12
 )
 
 var nodeNames = []string{"node1", "node2", "node3"}
@@ -67,7 +64,7 @@ func newSite(t *testing.T, others ...string) *site {
 	}
 	s.connect()
 	s.workstation.Must(t, `cd
-		touch deucalion.deb
+		echo '!<arch>' >deucalion.deb
 		apt-get install -y ./deucalion.deb
 		deucalion init ~/deucalion-cluster node1 node2 node3
 		mv deucalion.deb deucalion-cluster/`)

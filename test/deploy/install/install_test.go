@@ -6,9 +6,12 @@
 package install_test
 
 import (
+	"context"
+	"errors"
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -37,6 +40,10 @@ func TestPackage(t *testing.T) {
 		t.Parallel()
 		testUpgradeFromRelease(t, image)
 	})
+	t.Run("upgrade from 0.7.0", func(t *testing.T) {
+		t.Parallel()
+		testDirectoryOfRelease(t, image)
+	})
 	t.Run("ansible", func(t *testing.T) {
 		t.Parallel()
 		testAnsible(t, image)
@@ -55,9 +62,12 @@ func testGuides(t *testing.T, image string) {
 		{"admin API", s.adminAPI},
 		{"push a job", s.pushJob},
 		{"change flags and users", s.changeFlagsAndUsers},
+		{"change while a machine is off", s.changeWhileMachineIsOff},
+		{"older copy of the directory", s.olderCopy},
 		{"renew certificates", s.renewCertificates},
 		{"crash during writes", s.crash},
 		{"reboot during writes", s.reboot},
+		{"rebuild during writes", s.rebuild},
 		{"replace a machine", s.replaceMachine},
 		{"back up", s.backUp},
 		{"upgrade during writes", s.upgrade},
@@ -77,12 +87,12 @@ const countCommands = `declare -f f | grep '^    [^ ]' | grep -cv '^    do$\|^  
 func (s *site) install(t *testing.T) {
 	var steps []string
 	for _, heading := range []string{
-		"Build the package", "Create the cluster's files", "Start the nodes", "Load balancer", "Push the configuration",
+		"Build the package", "Create the cluster's files", "Start the nodes", "Push the configuration",
 	} {
 		steps = append(steps, blocks(t, installGuide, heading)...)
 	}
 	script := strings.Join(steps, "")
-	require.Equal(t, "8\n", s.workstation.must(t, "f() {\n"+script+"}\n"+countCommands))
+	require.Equal(t, "7\n", s.workstation.must(t, "f() {\n"+script+"}\n"+countCommands))
 
 	// The guide's variant for another data directory begins after the installation of the package.
 	last := s.nodes[len(s.nodes)-1]
@@ -97,6 +107,7 @@ func (s *site) install(t *testing.T) {
 	require.Contains(t, peers, "all nodes agree")
 	query := s.workstation.must(t, clone+strings.Join(blocks(t, installGuide, "The cluster directory"), ""))
 	require.Contains(t, query, `"status":"success"`)
+	require.Contains(t, s.balancer.must(t, "ps -o user= -C haproxy"), "haproxy", "the workers must not run as root")
 	for _, n := range s.nodes {
 		require.Contains(t, peers, n.addr(t)+":9190")
 		process := "/proc/" + n.service(t, "MainPID")
@@ -166,12 +177,41 @@ func (s *site) requireRule(t *testing.T, expr string) {
 func (s *site) changeFlagsAndUsers(t *testing.T) {
 	s.run(t, "echo --query.max-concurrency=7 >>operator/extra.args",
 		blocks(t, "security.md", "Add a user")[0],
-		blocks(t, installGuide, "Change flags, users or certificates")[0])
+		applyCommand(t))
+	require.Contains(t, s.run(t, "deucalion peers"), "a restart is pending on node1, node2, node3")
 	s.workstation.await(t, s.profile+blocks(t, "security.md", "Credentials for commands")[0], "leader")
 	s.restartUnnoticed(t, "restart", blocks(t, installGuide, "Rolling restart")...)
 	for _, n := range s.nodes {
 		require.Contains(t, s.run(t, s.curl()+"https://"+n.name+":9090/api/v1/status/flags"), `"query.max-concurrency":"7"`)
 	}
+}
+
+func applyCommand(t *testing.T) string {
+	t.Helper()
+	return blocks(t, installGuide, "Change flags, users or certificates")[0]
+}
+
+// changeWhileMachineIsOff replaces a leaked password, which node2 must be reported to accept.
+func (s *site) changeWhileMachineIsOff(t *testing.T) {
+	const login = `for node in $NODES; do
+		curl -s --cacert operator/ca.pem -u "grafana:$(cat ~/leaked)" -o /dev/null -w '%{http_code} ' "https://$node:9090/metrics"
+	done`
+	s.run(t, "cp -a . ~/older-copy", "cp operator/grafana.password ~/leaked", "deucalion keygen >operator/grafana.password")
+	s.nodes[1].powerOff(t)
+	s.fails(t, applyCommand(t), "not all machines have the files")
+	s.nodes[1].powerOn(t)
+	s.awaitHealthy(t)
+	require.Equal(t, "401 200 401 ", s.run(t, login))
+	s.fails(t, "deucalion peers --wait-for-agreement --timeout=0s", "different generations of their files")
+	s.awaitValue(t, balancerURL, `count(ALERTS{alertname="DeucalionFilesDiffer", instance="node2:9090"})`, 1)
+
+	s.run(t, applyCommand(t), "deucalion peers --wait-for-agreement")
+	require.Equal(t, "401 401 401 ", s.run(t, login))
+}
+
+func (s *site) olderCopy(t *testing.T) {
+	s.fails(t, "cd ~/older-copy\nsed -i '/^users:/a\\  bob: [read]' operator/roles.yml\n"+applyCommand(t), "which this directory has never had")
+	require.Equal(t, 4, strings.Count(s.run(t, "deucalion apply . --dry-run"), "no file changes"))
 }
 
 func (s *site) renewCertificates(t *testing.T) {
@@ -180,8 +220,8 @@ func (s *site) renewCertificates(t *testing.T) {
 	done`
 	old := strings.Fields(s.run(t, served))
 	require.Len(t, old, 4)
-	s.run(t, blocks(t, "security.md", "Certificates")[0], blocks(t, installGuide, "Change flags, users or certificates")[0],
-		blocks(t, installGuide, "Load balancer")[0])
+	failed := s.writeDuring(t, "renewal", func() { s.run(t, blocks(t, "security.md", "Certificates")[0], applyCommand(t)) })
+	require.Empty(t, failed, "clients must see no interruption")
 	s.awaitHealthy(t)
 	for _, serial := range strings.Fields(s.run(t, served)) {
 		require.NotContains(t, old, serial)
@@ -199,17 +239,41 @@ func (s *site) crash(t *testing.T) {
 	})
 }
 
-// reboot reboots the node with the other data directory, which must return by itself.
+// reboot reboots all machines. The node with the other data directory must also return by itself.
 func (s *site) reboot(t *testing.T) {
 	node := s.nodes[2]
+	ctx, cancel := context.WithCancel(t.Context())
+	var firmware sync.WaitGroup
+	defer firmware.Wait()
+	defer cancel()
+	boots := make([]error, len(s.nodes))
+	for i, n := range s.nodes {
+		firmware.Go(func() { boots[i] = n.bootAfterShutdown(ctx) })
+	}
 	s.writeDuring(t, "reboot", func() {
-		node.reboot(t)
+		require.Contains(t, s.run(t, blocks(t, installGuide, "Reboot the machines")...), "Rebooted all 3 nodes")
+		cancel()
+		firmware.Wait()
+		require.NoError(t, errors.Join(boots...))
 		require.Equal(t, "/mnt/disk", strings.TrimSpace(node.must(t, "findmnt -no FSROOT "+otherDataDir)), "the unit must wait for the mount")
 		s.awaitHealthy(t)
 	})
 	require.Equal(t, "0", node.service(t, "NRestarts"))
 	node.must(t, "sudo test -d /mnt/disk/raft")
 	require.Empty(t, node.must(t, "sudo ls -A /var/lib/deucalion"))
+}
+
+// rebuild empties the node whose data directory is a mount point, but not while another is down.
+func (s *site) rebuild(t *testing.T) {
+	node := s.nodes[2]
+	s.nodes[0].must(t, "sudo systemctl stop deucalion")
+	s.fails(t, "deucalion rebuild node3 --timeout=5s", "Nothing was changed")
+	s.nodes[0].must(t, "sudo systemctl start deucalion")
+	s.awaitHealthy(t)
+	s.writeDuring(t, "rebuild", func() { require.Contains(t, s.run(t, "deucalion rebuild node3"), otherDataDir+"/old-") })
+	node.must(t, "sudo sh -c 'test -d "+otherDataDir+"/old-*/raft'")
+	require.Equal(t, "enabled", node.service(t, "UnitFileState"))
+	require.Equal(t, s.timestamps(t, s.nodes[0], "crash"), s.timestamps(t, node, "crash"))
 }
 
 // replaceMachine replaces node3 with a new machine, which must get all data and the configuration.
@@ -234,7 +298,7 @@ func (s *site) backUp(t *testing.T) {
 	}
 	// With the default of a day, a second backup would be due at midnight.
 	s.run(t, "echo --backup.interval=100y >>operator/extra.args", "deucalion init . --backup="+destination,
-		blocks(t, installGuide, "Change flags, users or certificates")[0], "deucalion restart")
+		applyCommand(t), "deucalion restart")
 	backups := 0
 	for _, n := range s.nodes {
 		n.must(t, "systemctl is-active deucalion-backup.timer && sudo systemctl start deucalion-backup.service")
@@ -252,27 +316,28 @@ func (s *site) backUp(t *testing.T) {
 	require.Equal(t, 1, backups, "the three timers must take one backup")
 }
 
-// nextPackage replaces deucalion.deb with a later version whose configuration files differ, so that
+// nextPackage writes deucalion-new.deb, a later version whose configuration files differ, so that
 // they conflict with the reader's. The binary stays the same: test/upgrade covers different ones.
 const nextPackage = `
 dpkg-deb --raw-extract deucalion.deb next
 sed -i 's/^Version: .*/&+next/' next/DEBIAN/control
 rm -f next/DEBIAN/md5sums
 for file in $(cat next/DEBIAN/conffiles); do echo '# A new default.' >>"next$file"; done
-dpkg-deb --root-owner-group -Znone --build next deucalion.deb`
+dpkg-deb --root-owner-group -Znone --build next deucalion-new.deb`
 
 // upgrade installs a later package, which must keep the configuration and fail no write.
 func (s *site) upgrade(t *testing.T) {
 	const checksums = "sudo sha256sum /etc/deucalion/deucalion.args /etc/deucalion/web.yml"
 	s.run(t, nextPackage)
-	// Some editors add a byte order mark, which must not cost the node its flags.
-	s.nodes[0].must(t, `sudo sed -i '1s/^/\xef\xbb\xbf/' /etc/deucalion/deucalion.args`)
+	// Some editors add a byte order mark, which must not cost the node its flags. The comment makes
+	// init keep the file.
+	s.run(t, `sed -i '1s/^/\xef\xbb\xbf/; $a # Edited.' node1/deucalion.args`, applyCommand(t))
 	configured := map[*machine]string{}
 	for _, n := range s.nodes {
 		configured[n] = n.must(t, checksums)
 	}
 	// With one start per node, neither the package nor needrestart has restarted one.
-	s.restartUnnoticed(t, "upgrade", blocks(t, "upgrade.md", "Rolling upgrade")...)
+	s.restartUnnoticed(t, "upgrade", blocks(t, "upgrade.md", "Rolling upgrade")[0])
 	for _, n := range s.nodes {
 		require.Contains(t, n.must(t, "dpkg-query --show deucalion"), "+next")
 		require.Equal(t, configured[n], n.must(t, checksums))
@@ -301,6 +366,7 @@ func (s *site) unsafeRestarts(t *testing.T) {
 	s.fails(t, "deucalion restart", "would cost the quorum")
 	require.Equal(t, "2\n", s.run(t, countReady))
 
-	s.run(t, blocks(t, installGuide, "Change flags, users or certificates")...)
+	s.fails(t, applyCommand(t), "edited on the machine: deucalion.args")
+	s.run(t, "deucalion apply . --force")
 	s.awaitHealthy(t)
 }

@@ -8,6 +8,7 @@ package install_test
 import (
 	"context"
 	"crypto/rand"
+	"fmt"
 	"os"
 	"os/exec"
 	"strings"
@@ -119,13 +120,25 @@ func (m *machine) awaitBoot(t *testing.T) {
 	m.await(t, "[[ $(systemctl is-system-running) =~ running|degraded ]]", "")
 }
 
-// reboot shuts the machine down through systemd, and boots it again.
-func (m *machine) reboot(t *testing.T) {
+// powerOff kills the machine.
+func (m *machine) powerOff(t *testing.T) {
 	t.Helper()
-	_, _ = m.run(t.Context(), "sudo systemctl reboot") // The shutdown may kill the command.
+	docker(t, "kill", m.id)
 	docker(t, "wait", m.id)
+}
+
+func (m *machine) powerOn(t *testing.T) {
+	t.Helper()
 	docker(t, "start", m.id)
 	m.awaitBoot(t)
+}
+
+// bootAfterShutdown starts the machine again once it has shut down, because a container cannot reboot.
+func (m *machine) bootAfterShutdown(ctx context.Context) error {
+	if err := exec.CommandContext(ctx, "docker", "wait", m.id).Run(); err != nil {
+		return fmt.Errorf("%s has not shut down: %w", m.name, err)
+	}
+	return exec.CommandContext(ctx, "docker", "start", m.id).Run()
 }
 
 // addr returns the machine's IP address.

@@ -8,15 +8,16 @@ package install_test
 import (
 	"os"
 	"os/exec"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 )
 
-// releasedFile returns a file of release 0.6.0.
-func releasedFile(t *testing.T, path string) string {
+// releasedFile returns a file of the release with the given commit.
+func releasedFile(t *testing.T, commit, path string) string {
 	t.Helper()
-	text, err := exec.CommandContext(t.Context(), "git", "show", "42de8e7b:"+path).Output()
+	text, err := exec.CommandContext(t.Context(), "git", "show", commit+":"+path).Output()
 	require.NoError(t, err, "the clone needs its full history")
 	return string(text)
 }
@@ -28,35 +29,78 @@ func testUpgradeFromRelease(t *testing.T, image string) {
 	s.installRelease(t)
 	const page = "upgrade.md"
 	s.profile = blocks(t, page, "Before you upgrade")[0]
-	s.run(t, "mv deucalion.deb deucalion-old.deb")
-	s.workstation.upload(t, os.Getenv("DEUCALION_PACKAGE"), "deucalion-cluster/deucalion.deb")
+	s.run(t, "cp deucalion.deb deucalion-old.deb")
+	s.workstation.upload(t, os.Getenv("DEUCALION_PACKAGE"), "deucalion-cluster/deucalion-new.deb")
 	version := os.Getenv("DEUCALION_PACKAGE_VERSION")
 
-	s.restartUnnoticed(t, "upgrade", blocks(t, page, "Rolling upgrade")...)
+	// The directory is not from init, so the package goes to each node in place of "deucalion apply".
+	commands := blocks(t, page, "Rolling upgrade")
+	onWorkstation, _, _ := strings.Cut(commands[0], "&&")
+	s.run(t, onWorkstation)
+	install := func(file string) (script string) {
+		for _, n := range s.nodes {
+			script += strings.NewReplacer("node1", n.name, "deucalion-new.deb", file).Replace(commands[1])
+		}
+		return script + "deucalion restart"
+	}
+
+	s.restartUnnoticed(t, "upgrade", install("deucalion-new.deb"))
 	s.requireVersion(t, version)
 	s.workstation.await(t, s.profile+blocks(t, page, "Check the result")[0], "confirm-upgrade")
 	written := s.timestamps(t, s.nodes[0], "upgrade")
 
-	s.restartUnnoticed(t, "downgrade", blocks(t, page, "Downgrading")...)
+	s.restartUnnoticed(t, "downgrade", install("deucalion-old.deb"))
 	s.requireVersion(t, "0.6.0-dev")
 	for _, n := range s.nodes {
 		require.Equal(t, written, s.timestamps(t, n, "upgrade"), n.name)
 	}
 
-	s.restartUnnoticed(t, "second_upgrade", blocks(t, page, "Rolling upgrade")...)
+	s.restartUnnoticed(t, "second_upgrade", install("deucalion-new.deb"))
 	s.requireVersion(t, version)
 	s.run(t, blocks(t, page, "Confirm the upgrade")...)
 	require.NotContains(t, s.run(t, "deucalion peers"), "confirm-upgrade")
+}
+
+// testDirectoryOfRelease installs 0.7.0 by its own guide, and upgrades it. The commands of both
+// manuals must then work with its directory.
+func testDirectoryOfRelease(t *testing.T, image string) {
+	s := newSite(t, image)
+	guide := releasedFile(t, "8f17147d", "docs/how-to/"+installGuide)
+	s.workstation.upload(t, os.Getenv("DEUCALION_LAST_PACKAGE"), "clone/dist/deucalion_1_all.deb")
+	script := "cd clone\nmake() { :; }\n"
+	for _, heading := range []string{
+		"Build the package", "Create the cluster's files", "Start the nodes", "Load balancer", "Push the configuration", "The cluster directory",
+	} {
+		script += strings.Join(blocksIn(t, guide, heading), "")
+	}
+	s.workstation.must(t, script)
+	olderCopyLoop := blocksIn(t, guide, "Change flags, users or certificates")[0]
+	s.run(t, "cp -a . ~/older-copy", "deucalion keygen >operator/grafana.password", olderCopyLoop, "cp deucalion.deb deucalion-old.deb")
+	s.workstation.upload(t, os.Getenv("DEUCALION_PACKAGE"), "deucalion-cluster/deucalion-new.deb")
+
+	upgrade := blocks(t, "upgrade.md", "Rolling upgrade")[0]
+	onWorkstation, _, _ := strings.Cut(upgrade, "&&")
+	s.fails(t, onWorkstation+"\ncd ~/older-copy\n"+applyCommand(t), "its files have no generation")
+	s.restartUnnoticed(t, "upgrade", upgrade)
+	s.requireVersion(t, os.Getenv("DEUCALION_PACKAGE_VERSION"))
+	require.Contains(t, s.run(t, "deucalion config push operator/config"), "removed monitor.password")
+
+	s.run(t, "deucalion keygen >operator/monitor.password", olderCopyLoop, "deucalion peers --wait-for-agreement")
+	changed := strings.TrimSpace(s.run(t, "date +%s"))
+	s.awaitValue(t, balancerURL, "sum(up and timestamp(up) > "+changed+")", 3)
+
+	s.restartUnnoticed(t, "downgrade", blocks(t, "upgrade.md", "Downgrading")...)
+	s.requireVersion(t, "0.7.0-dev")
 }
 
 // installRelease runs the installation guide of 0.6.0, which keeps the flags in
 // /etc/default/deucalion.
 func (s *site) installRelease(t *testing.T) {
 	t.Helper()
-	guide := releasedFile(t, "docs/how-to/"+installGuide)
+	guide := releasedFile(t, "42de8e7b", "docs/how-to/"+installGuide)
 	s.profile, s.credentials = blocksIn(t, guide, "Name the machines")[0], "."
 	s.workstation.upload(t, os.Getenv("DEUCALION_RELEASED_PACKAGE"), "deucalion-cluster/deucalion.deb")
-	s.run(t, "cat >haproxy.cfg <<'END'\n"+releasedFile(t, "deploy/compose/haproxy.cfg")+"END")
+	s.run(t, "cat >haproxy.cfg <<'END'\n"+releasedFile(t, "42de8e7b", "deploy/compose/haproxy.cfg")+"END")
 	s.run(t, blocksIn(t, guide, "Create keys and certificates")...)
 	s.run(t, blocksIn(t, guide, "Write the configuration")...)
 	start := blocksIn(t, guide, "Start the nodes")
@@ -71,6 +115,6 @@ func (s *site) requireVersion(t *testing.T, version string) {
 	for _, n := range s.nodes {
 		metrics := "https://" + n.name + ":9090/metrics"
 		require.Contains(t, s.run(t, s.curl()+metrics+" | grep ^deucalion_build_info"), `version="`+version+`"`, n.name)
-		s.fails(t, "curl -fsS --cacert ca.pem "+metrics, "401")
+		s.fails(t, "curl -fsS --cacert "+s.credentials+"/ca.pem "+metrics, "401")
 	}
 }

@@ -3,23 +3,24 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # package.sh --build: builds the Debian package twice, and fails unless the builds are identical.
-# It also builds the package of 0.6.0, from which the test upgrades.
+# It also builds the packages of 0.6.0 and 0.7.0, from which the test upgrades.
 # package.sh COMMAND...: runs test/deploy/install with these packages and a Docker engine.
 set -euo pipefail
 scripts=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$scripts/../../.." && pwd)
 out=$root/bin/test/package
 platform=linux/$(dpkg --print-architecture)
-release=42de8e7b # 0.6.0
-released=${XDG_CACHE_HOME:-$HOME/.cache}/deucalion/package/$release.deb
+release06=42de8e7b release07=8f17147d
+cache=${XDG_CACHE_HOME:-$HOME/.cache}/deucalion/package
 
 # The machines cannot reach a mirror, so the tree includes the packages that the guides install.
 # Ansible needs python3-cffi-backend through a virtual package, which debootstrap does not resolve.
 tree=$("$scripts/debian-tree.sh" systemd systemd-sysv dbus sudo openssh-server openssh-client \
   apache2-utils curl jq openssl haproxy prometheus ansible-core python3-cffi-backend needrestart)
 
-# build_released builds the package of 0.6.0 with that release's own tool, without the UI.
+# build_released COMMIT builds the package of a release with its own tool, without the UI.
 build_released() {
+  release=$1 released=$cache/$1.deb
   work=$(mktemp -d)
   trap 'rm -rf "$work"' EXIT
   (cd "$root" && "$scripts/checkout.sh" "$release" "$work/source")
@@ -30,7 +31,7 @@ build_released() {
 }
 
 if [ "$1" = --build ]; then
-  [ -e "$released" ] || (build_released)
+  for commit in $release06 $release07; do [ -e "$cache/$commit.deb" ] || (build_released "$commit"); done
   rm -rf "$out"
   for build in 1 2; do
     make -C "$root" release PLATFORMS="$platform" RELEASE_FLAGS="--kinds=deb --out='$out/$build'"
@@ -40,4 +41,5 @@ fi
 
 package=("$out"/1/*.deb)
 exec "$scripts/docker.sh" env DEUCALION_PACKAGE="${package[0]}" DEUCALION_DEBIAN_TREE="$tree" \
-  DEUCALION_RELEASED_PACKAGE="$released" DEUCALION_PACKAGE_VERSION="$(tr -d '[:space:]' <"$root/VERSION")" "$@"
+  DEUCALION_RELEASED_PACKAGE="$cache/$release06.deb" DEUCALION_LAST_PACKAGE="$cache/$release07.deb" \
+  DEUCALION_PACKAGE_VERSION="$(tr -d '[:space:]' <"$root/VERSION")" "$@"
