@@ -18,10 +18,7 @@ func TestPageCommands(t *testing.T) {
 		`echo 'groups: [{name: availability, rules: [{alert: InstanceDown, expr: up == 0}]}]' >rules/team/db.yml`,
 		`echo 'groups: [{name: history, interval: 5m, rules: [{record: "job:up:sum", expr: sum(up)}]}]' >rules/history.yml`,
 		`echo 'rules: [{match: "{job=\"debug\"}", retention: 2d}]' >operator/retention.yml`,
-		"deucalion init .", installNodes)
-	for _, node := range nodeNames {
-		s.on(node, "sudo systemctl reload deucalion")
-	}
+		s.procedure("how-to/retention-policy.md", "## Change or remove a policy").command("deucalion apply"))
 
 	for _, c := range []struct{ page, heading, command, want string }{
 		{"monitoring.md", "## Dead man's switch", "config push", "dead-mans-switch.yml"},
@@ -47,6 +44,10 @@ func TestPageCommands(t *testing.T) {
 		{"security.md", "### Names in the certificates", "--dns-name", "generation"},
 		{"runbooks.md", "## Rebuild a node", "deucalion rebuild", "node2 is back"},
 	} {
-		s.await(s.procedure("how-to/"+c.page, c.heading).command(c.command), c.want)
+		command := s.procedure("how-to/"+c.page, c.heading).command(c.command)
+		if c.command == "clean-tombstones" { // It asks, because the new policy has opened an undo window.
+			command = "echo yes | " + command
+		}
+		s.await(command, c.want)
 	}
 }
