@@ -63,7 +63,8 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 	if r.Directory, err = o.Update(nil); err != nil {
 		return nil, err
 	}
-	if others := without(o.NoStart, r.Directory.Nodes); len(others) > 0 {
+	others := without(o.NoStart, r.Directory.Nodes)
+	if len(others) > 0 {
 		return nil, fmt.Errorf("--no-start: %s is not one of the nodes %s", others[0], strings.Join(r.Directory.Nodes, ", "))
 	}
 	r.inspectAll(ctx)

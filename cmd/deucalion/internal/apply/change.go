@@ -50,7 +50,8 @@ func (c change) changed() (names []string) {
 			names = append(names, name)
 		}
 	}
-	if i := slices.Index(names, nodefiles.ArgsFile); i >= 0 {
+	i := slices.Index(names, nodefiles.ArgsFile)
+	if i >= 0 {
 		names = append(slices.Delete(names, i, i+1), nodefiles.ArgsFile)
 	}
 	return names
