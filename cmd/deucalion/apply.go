@@ -10,22 +10,15 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/alecthomas/kingpin/v2"
 
-	"github.com/deucaliondb/deucalion/api"
-	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/apply"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/clusterdir"
-	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/connect"
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/remote"
-	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
@@ -69,7 +62,7 @@ func applyCommand(stdout, stderr io.Writer) job {
 		if newPackage != nil {
 			saveErr = durable.ReplaceFile(filepath.Join(*dir, packageFile), newPackage)
 		}
-		return errors.Join(finishApply(ctx, r, *dir, *timeout, stdout, stderr), saveErr)
+		return errors.Join(activation{r, *dir, o.Reinstall, *timeout, stdout, stderr}.run(ctx), saveErr)
 	}}
 }
 
@@ -96,110 +89,4 @@ func describeMissed(missed map[string]error) error {
 		text += fmt.Sprintf("\n  %s: %s", machine, missed[machine])
 	}
 	return errors.New(text)
-}
-
-// finishApply makes the nodes load their files, and says what is left to do.
-func finishApply(ctx context.Context, r *apply.Result, dir string, timeout time.Duration, stdout, stderr io.Writer) error {
-	errs := []error{describeMissed(r.Missed)}
-	for _, node := range r.Reached {
-		pending, err := activate(ctx, r, node, filepath.Join(dir, "operator/http.yml"), timeout, stderr)
-		if err != nil {
-			errs = append(errs, fmt.Errorf("node %s has the files, but %w; read its log with \"ssh %[1]s sudo journalctl -u deucalion -n 50\"", node, err))
-		}
-		if pending && !slices.Contains(r.Restart, node) {
-			r.Restart = append(r.Restart, node)
-		}
-	}
-	if len(r.Missed) == 0 {
-		fmt.Fprintf(stdout, "All machines have generation %s.\n", r.Directory.Generation)
-		moved, err := clusterdir.UseNodeFiles(dir)
-		errs = append(errs, err)
-		if moved {
-			fmt.Fprintln(stdout, "The job deucalion in operator/config/prometheus.yml now names the nodes' own CA, password and targets.")
-		}
-		if moved || r.Directory.Push {
-			fmt.Fprintf(stdout, "The configuration has changed. Run: deucalion config push %s\n", filepath.Join(dir, "operator/config"))
-		}
-	}
-	if r.Directory.EnvChanged {
-		fmt.Fprintf(stdout, "The nodes' addresses have changed. Run: source %s\n", filepath.Join(dir, "operator/env"))
-	}
-	if len(r.Restart) > 0 {
-		slices.Sort(r.Restart)
-		fmt.Fprintf(stdout, "A restart is pending on %s. Run: deucalion restart\n", strings.Join(r.Restart, ", "))
-	}
-	return errors.Join(errs...)
-}
-
-// activate waits for a node to accept the directory's credentials, and reloads it unless it is new. It
-// reports whether the node itself knows of a pending restart.
-func activate(ctx context.Context, r *apply.Result, node, clientConfig string, timeout time.Duration, stderr io.Writer) (restartPending bool, _ error) {
-	u, err := connect.ParseURL(r.Directory.NodeURLs[node])
-	if err != nil {
-		return false, err
-	}
-	s, err := connect.New(connect.Options{URL: u, ConfigFile: clientConfig})
-	if err != nil {
-		return false, err
-	}
-	defer s.Client.CloseIdleConnections()
-	ctx = client.WithHTTPClient(ctx, s.Client)
-	status, err := awaitStatus(ctx, s, timeout)
-	if hasStatus(err, http.StatusNotFound) {
-		return true, nil // The node gets a new path prefix with its restart.
-	}
-	if err != nil {
-		return false, fmt.Errorf("does not respond: %w", s.Explain(err))
-	}
-	for _, n := range status.Nodes {
-		if n.ID == clusterdir.NodeID(node) {
-			restartPending = nodefiles.Field.Get(n).Or(nodefiles.Status{}).RestartPending
-		}
-	}
-	if slices.Contains(r.Started, node) {
-		return restartPending, nil
-	}
-	err = reloadNode(ctx, s)
-	if hasStatus(err, http.StatusForbidden) {
-		fmt.Fprintf(stderr, "warning: node %s runs without --web.enable-lifecycle, so it reads a changed bucket or retention policy file only after "+
-			"\"ssh %[1]s sudo systemctl reload deucalion\"\n", node)
-		return restartPending, nil
-	}
-	if err != nil {
-		return restartPending, fmt.Errorf("cannot load them: %w", err)
-	}
-	return restartPending, nil
-}
-
-func hasStatus(err error, code int) bool {
-	response, ok := errors.AsType[*client.StatusError](err)
-	return ok && response.Code == code
-}
-
-func awaitStatus(ctx context.Context, s *connect.Server, timeout time.Duration) (*api.ClusterStatus, error) {
-	for deadline := time.Now().Add(timeout); ; cluster.Sleep(ctx, agreementPollInterval) {
-		requestCtx, cancel := context.WithTimeout(ctx, statusTimeout)
-		status, err := client.Get[api.ClusterStatus](requestCtx, s.URL, "api/v1/cluster", nil)
-		cancel()
-		if err == nil || hasStatus(err, http.StatusNotFound) || ctx.Err() != nil || time.Now().After(deadline) {
-			return status, err
-		}
-	}
-}
-
-// reloadTimeout exceeds the time in which a node reloads many rule groups and tests a bucket.
-const reloadTimeout = 5 * time.Minute
-
-func reloadNode(ctx context.Context, s *connect.Server) error {
-	ctx, cancel := context.WithTimeout(ctx, reloadTimeout)
-	defer cancel()
-	resp, err := client.Do(ctx, s.URL, http.MethodPost, "-/reload", nil, nil)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return client.ResponseError(resp)
-	}
-	return nil
 }

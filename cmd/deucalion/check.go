@@ -11,6 +11,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"path/filepath"
 
 	"github.com/alecthomas/kingpin/v2"
 
@@ -114,6 +115,10 @@ func (o *options) checkFiles(checker server.FileChecker, paths []string, logger 
 		paths = append(paths, cfg.File.Path)
 	}
 	for _, path := range paths {
+		info, err := os.Stat(path)
+		if err == nil && info.IsDir() { // as for "deucalion config push"
+			path = filepath.Join(path, "prometheus.yml")
+		}
 		cfg.File.Path = path
 		checker.Check(cfg)
 	}

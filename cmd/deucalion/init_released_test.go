@@ -4,6 +4,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -16,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/clusterdir"
+	"github.com/deucaliondb/deucalion/internal/config/nodefiles"
 )
 
 // TestInitUpdatesReleasedDirectory adds a node to the directory that each release has written. The
@@ -55,12 +57,14 @@ func testUpdateOfReleasedDirectory(t *testing.T, archive string, now time.Time, 
 		kept[name] = read(name)
 	}
 	certificate := read("n1/node.pem")
+	installed := installedGeneration(t, filepath.Join(dir, "n1"))
 
 	result, err := clusterdir.Update(clusterdir.Options{
 		Dir: dir, Add: []string{"n4"}, Now: now, ReadFlags: readServerFlags, CheckFlags: checkServerFlags,
 	})
 	require.NoError(t, err)
 	require.Equal(t, []string{"n1", "n2", "n3", "n4"}, result.Nodes)
+	require.Contains(t, result.Generations, installed, "apply must accept the nodes that have the recorded files")
 	require.Equal(t, "https://metrics:9090", result.URL)
 	require.NotContains(t, strings.Join(result.Notes, "\n"), "edited by hand")
 	for name, want := range kept {
@@ -72,4 +76,20 @@ func testUpdateOfReleasedDirectory(t *testing.T, archive string, now time.Time, 
 		"--cluster.peer=n1:9190", "--cluster.bootstrap-expect=4", "--storage.tsdb.retention.time=1y",
 	})
 	require.Contains(t, read("n4/backup.args"), "/mnt/backups")
+}
+
+// installedGeneration returns the generation of a node that has the files in dir.
+func installedGeneration(t *testing.T, dir string) nodefiles.Generation {
+	t.Helper()
+	status := nodefiles.NewReporter(dir).Status()
+	require.Empty(t, status.Edited)
+	entries, err := os.ReadDir(dir)
+	require.NoError(t, err)
+	checksums := map[string]string{}
+	for _, e := range entries {
+		content, err := os.ReadFile(filepath.Join(dir, e.Name()))
+		require.NoError(t, err)
+		checksums[e.Name()] = nodefiles.Checksum(content)
+	}
+	return cmp.Or(status.Generation, clusterdir.ImpliedGeneration(checksums))
 }

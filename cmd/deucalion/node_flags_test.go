@@ -71,7 +71,7 @@ func requiredArgs(t *testing.T) map[string]string {
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "prometheus.yml"), []byte("{}"), 0o666))
 	return map[string]string{
 		"config push": dir, "config diff": dir,
-		"backup": "--to=" + t.TempDir(), "restore": "--from=" + t.TempDir(), "import": block,
+		"backup": "--to=" + t.TempDir(), "restore": "--from=" + t.TempDir(), "import": block, "rebuild": "node2",
 		"remove-peer": "--id=n1", "quarantine lift": "--all", "bucket forget": "--block=x", "queries cancel": "--id=n1-1",
 		"rules diff": t.TempDir(), "rules sync": t.TempDir(), "retention preview": policy, "delete-series": "--match=up",
 		"rules backfill": "--start=1d\n--group=g", "metric-usage drop-rules": "up", "snapshot delete": "name",

@@ -72,13 +72,15 @@ func otherCluster(status *api.ClusterStatus) error {
 	return nil
 }
 
-// nonVoters returns an error that names every node that has yet to become a voter, or nil. Until
-// then, the node adds no fault tolerance, and its settings have no vote.
+// nonVoters returns an error that names every node that cannot vote yet, or nil. Until
+// it can, the node adds no fault tolerance, and its settings have no vote.
 func nonVoters(status *api.ClusterStatus) error {
 	var problems []string
 	for _, n := range status.Nodes {
 		if !n.Voter {
 			problems = append(problems, fmt.Sprintf("node %s is not a voter yet", n.ID))
+		} else if n.Recovering != "" {
+			problems = append(problems, fmt.Sprintf("node %s cannot vote yet, because %s", n.ID, n.Recovering))
 		}
 	}
 	if len(problems) == 0 {

@@ -31,6 +31,9 @@ func TestAwaitAgreement(t *testing.T) {
 		{ID: "n3", State: rollout.Unreachable, Detail: "is unreachable"},
 	}}}
 	joining := &api.ClusterStatus{Configuration: agreed.Configuration, Nodes: []peers.Status{{ID: "n1", Voter: true}, {ID: "n4"}}}
+	replaced := &api.ClusterStatus{Configuration: agreed.Configuration, Nodes: []peers.Status{{ID: "n3", Voter: true}}}
+	replaced.Nodes[0].Recovering = "the data directory was empty"
+	outdated := &api.ClusterStatus{Configuration: agreed.Configuration, FilesWarnings: []string{"a restart is pending on n2"}}
 	for name, tc := range map[string]struct {
 		status  *api.ClusterStatus // The response during the first 30 seconds. Then the nodes agree.
 		err     error
@@ -42,6 +45,8 @@ func TestAwaitAgreement(t *testing.T) {
 		"straggler stays":   {straggler, nil, 10 * time.Second, "no agreement after 10s: node n2 differs in rule_files; node n3 is unreachable", 10 * time.Second},
 		"node is promoted":  {joining, nil, time.Minute, "", 30 * time.Second},
 		"node catches up":   {joining, nil, time.Second, "after 1s: node n4 is not a voter yet; a new", time.Second},
+		"node is replaced":  {replaced, nil, 0, "node n3 cannot vote yet", 0},
+		"files differ":      {outdated, nil, 0, "a restart is pending on n2", 0},
 		"single check":      {straggler, nil, 0, "node n2 differs", 0},
 		"node restarts":     {nil, errors.New("connection refused"), time.Minute, "", 30 * time.Second},
 		"node starts":       {nil, &client.StatusError{Code: http.StatusServiceUnavailable}, time.Minute, "", 30 * time.Second},

@@ -45,7 +45,8 @@
 // testdata/*/migration holds a node that has migrated half of a block that was added between deletes.
 //
 // testdata/*/init holds a directory of "deucalion init". Its keys and passwords are only for these
-// tests, which check the certificates at the time of the recording.
+// tests, which check the certificates at the time of the recording. That of v0.7-generations is
+// the first with generations.
 //
 // testdata/v0.6-level19/schedule holds a node with a backup schedule and the file web-security.
 // TestMakeSchedule recorded it.

@@ -63,9 +63,10 @@ type collector struct {
 
 // namedPattern is a relative pattern, or a file name in a setting that takes patterns.
 type namedPattern struct {
-	owner string // The file that has the pattern.
-	text  string // As owner has it.
-	name  string // Relative to the configuration directory.
+	owner   string // The file that has the pattern.
+	setting string
+	text    string // As owner has it.
+	name    string // Relative to the configuration directory.
 }
 
 // collect parses the configuration with Prometheus's own types, so that a label or parameter with the
@@ -174,7 +175,7 @@ func (c *collector) follow(owner string, r reference) (names []string, err error
 		err = fmt.Errorf("%s leaves the configuration directory; move the file into it, or name a file on the nodes by its absolute path", r.path)
 	case r.isPattern:
 		names, err = c.source.glob(name)
-		c.patterns = append(c.patterns, namedPattern{owner: owner, text: r.path, name: name})
+		c.patterns = append(c.patterns, namedPattern{owner: owner, setting: r.setting, text: r.path, name: name})
 	default:
 		names = []string{name}
 	}

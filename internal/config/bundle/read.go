@@ -13,6 +13,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -37,6 +38,12 @@ func Read(dir string) (_ Bundle, warnings []string, _ error) {
 	if err == nil && !info.IsDir() {
 		return nil, nil, fmt.Errorf("%s is not a directory; name the directory that has %s", dir, MainFile)
 	}
+	const inClusterDirectory = "operator/config"
+	_, mainErr := os.Stat(filepath.Join(root, MainFile))
+	_, nestedErr := os.Stat(filepath.Join(root, inClusterDirectory, MainFile))
+	if mainErr != nil && nestedErr == nil {
+		return nil, nil, fmt.Errorf("%s has no %s; name %s instead", dir, MainFile, filepath.Join(dir, inClusterDirectory))
+	}
 	named, err := collect(directory(root))
 	// An unresolved path comes first, because a missing file may be its consequence.
 	if err := cmp.Or(named.unresolved, err); err != nil {
@@ -52,23 +59,48 @@ func Read(dir string) (_ Bundle, warnings []string, _ error) {
 // otherExtension maps each extension of YAML files to the other one.
 var otherExtension = map[string]string{".yml": ".yaml", ".yaml": ".yml"}
 
+var (
+	// ruleFileLike includes the extension that Notepad adds.
+	ruleFileLike = regexp.MustCompile(`(?i)\.(ya?ml(\.txt)?|rules)$`)
+	testOrHidden = regexp.MustCompile(`(?i)(^|[/._-])tests?[/._-]|/\.`)
+)
+
 // nearMisses returns a warning for each pattern that leaves out files only because they have the
-// other extension of YAML files.
+// other extension of YAML files, and for each folder of rules that has other unused rule files.
 func (c *collector) nearMisses() (warnings []string) {
+	reported := map[string]bool{}
+	leftOut := func(pattern string) []string {
+		names, _ := c.source.glob(pattern) // The pattern is valid.
+		return slices.DeleteFunc(names, func(name string) bool {
+			_, included := c.files[name]
+			wasReported := reported[name]
+			reported[name] = true
+			return included || wasReported
+		})
+	}
 	for _, p := range c.patterns {
 		extension := path.Ext(p.name)
 		other, isYAML := otherExtension[extension]
 		if !isYAML {
 			continue
 		}
-		missed, _ := c.source.glob(strings.TrimSuffix(p.name, extension) + other) // The pattern is valid.
-		missed = slices.DeleteFunc(missed, func(name string) bool {
-			_, included := c.files[name]
-			return included
-		})
+		missed := leftOut(strings.TrimSuffix(p.name, extension) + other)
 		if len(missed) > 0 {
 			warnings = append(warnings, fmt.Sprintf("%s: %s leaves out %s; change the extension to %s, or add the pattern %s",
 				place(p.owner, c.files[p.owner], p.text), p.text, strings.Join(missed, ", "), extension, strings.TrimSuffix(p.text, extension)+other))
+		}
+	}
+	for _, p := range c.patterns {
+		folder := path.Dir(p.name)
+		if p.setting != "rule_files" || folder == "." || !strings.HasPrefix(path.Base(p.name), "*") {
+			continue
+		}
+		missed := slices.DeleteFunc(slices.Concat(leftOut(folder+"/*"), leftOut(folder+"/*/*")), func(name string) bool {
+			return !ruleFileLike.MatchString(name) || testOrHidden.MatchString(name)
+		})
+		if len(missed) > 0 {
+			warnings = append(warnings, fmt.Sprintf("%s: %s leaves out %s; rename or move them if they hold rules",
+				place(p.owner, c.files[p.owner], p.text), p.text, strings.Join(missed, ", ")))
 		}
 	}
 	return warnings

@@ -189,6 +189,17 @@ scrape_config_files: [jobs/*.yaml]`,
 	}, warnings)
 }
 
+func TestReadWarnsAboutUnusedRuleFiles(t *testing.T) {
+	_, warnings, err := Read(texts{
+		MainFile: "rule_files: [rules/*.y*ml]", "rules/a.yml": "", "rules/b.yml.txt": "", "rules/C.YML": "", "rules/team/d.yml": "",
+		"rules/tests/a.yml": "", "rules/README.md": "", "rules/.old/a.yml": "",
+	}.dir(t))
+	require.NoError(t, err)
+	require.Equal(t, []string{
+		"prometheus.yml: line 1: rules/*.y*ml leaves out rules/C.YML, rules/b.yml.txt, rules/team/d.yml; rename or move them if they hold rules",
+	}, warnings)
+}
+
 func TestFilesAsEditorsSaveThem(t *testing.T) {
 	const text = "# Zürich\nrule_files:\n- a.yml\n"
 	windows := "\ufeff" + strings.ReplaceAll(text, "\n", "\r\n")

@@ -122,8 +122,8 @@ func Warnings(nodes map[string]Status) (warnings []string) {
 		distinct[s.Generation] = true
 		generations = append(generations, id+": "+cmp.Or(string(s.Generation), "none"))
 		if len(s.Edited) > 0 {
-			warnings = append(warnings, fmt.Sprintf("these files of node %s were changed on its machine: %s; "+
-				"make the change in the cluster directory if you need it, and run deucalion apply --force", id, strings.Join(s.Edited, ", ")))
+			warnings = append(warnings, fmt.Sprintf("these files of node %s were changed on its machine, or are unreadable: %s; "+
+				"repeat any change that you need in the cluster directory, and run deucalion apply --force", id, strings.Join(s.Edited, ", ")))
 		}
 		if s.RestartPending {
 			pending = append(pending, id)

@@ -76,6 +76,10 @@ func Advice(err error, dir string) string {
 	errors.As(err, &errno)
 	switch errno {
 	case syscall.EACCES, syscall.EPERM:
+		file, hasPath := errors.AsType[*fs.PathError](err)
+		if hasPath && strings.HasPrefix(file.Path, "/etc/") && !strings.HasPrefix(dir, "/etc/") {
+			return fmt.Sprintf("this process runs as user %d, which must be able to read that file", os.Getuid())
+		}
 		return fmt.Sprintf("this process runs as user %d and needs access to all files in the data directory: chown -R %d:%d %s",
 			os.Getuid(), os.Getuid(), os.Getgid(), dir)
 	case syscall.EMFILE, syscall.ENFILE:

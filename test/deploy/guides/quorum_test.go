@@ -98,6 +98,8 @@ func TestPageMembership(t *testing.T) {
 	transfer := s.procedure(membershipPage, "## Transfer leadership")
 	require.Contains(t, s.run(transfer.command("transfer-leader --id")), "node2")
 	remove := s.procedure(membershipPage, "## Remove a node")
+	// Without the first steps, node3 would keep running with its old passwords.
+	require.Contains(t, s.run("{\n"+remove.command("--remove")+"\n} 2>&1 || true"), "node node3 is a member of the cluster, but gets no files")
 	s.run(remove.command("remove-peer"), remove.command("disable --now"), remove.command("--remove"))
 	s.awaitIntact("node1", "node2", "node4")
 

@@ -44,7 +44,7 @@ type Result struct {
 	Directory *clusterdir.Result
 	// Reached lists the nodes that have the files and should be running, and Started the new ones.
 	Reached, Started []string
-	// Restart lists the nodes that have got new flags or another package.
+	// Restart lists the nodes that have got new flags.
 	Restart []string
 	// Missed has the error of each machine that lacks the files.
 	Missed map[string]error
@@ -89,13 +89,11 @@ func Run(ctx context.Context, o Options) (_ *Result, err error) {
 	return &r.Result, nil
 }
 
-func directoryOf(program string) string { return "/etc/" + program }
-
 // inspectAll goes through the machines in turn, because ssh may ask about each host key.
 func (r *run) inspectAll(ctx context.Context) {
 	d := r.Directory
 	for _, node := range d.Nodes {
-		have, err := inspect(ctx, r.Run, node, nodefiles.Dir, nodeProgram)
+		have, err := inspect(ctx, r.Run, node, nodeProgram)
 		r.add(change{machine: node, program: nodeProgram, have: have}, err)
 	}
 	if d.Balancer == "" || d.BalancerProgram == clusterdir.NoProgram {
@@ -109,11 +107,11 @@ func (r *run) inspectAll(ctx context.Context) {
 	}
 	c := change{machine: d.Balancer, program: cmp.Or(d.BalancerProgram, clusterdir.HAProxy)}
 	var err error
-	c.have, err = inspect(ctx, r.Run, c.machine, directoryOf(c.program), c.program, hosts...)
+	c.have, err = inspect(ctx, r.Run, c.machine, c.program, hosts...)
 	// The directories of 0.7.0 do not say which program the operator has chosen.
 	if err == nil && d.BalancerProgram == "" && c.have.checksums["listen.pem"] == "" {
 		var nginx installation
-		nginx, err = inspect(ctx, r.Run, c.machine, directoryOf(clusterdir.Nginx), clusterdir.Nginx, hosts...)
+		nginx, err = inspect(ctx, r.Run, c.machine, clusterdir.Nginx, hosts...)
 		if nginx.checksums["conf.d/deucalion.conf"] != "" {
 			c.program, c.have = clusterdir.Nginx, nginx
 		}
@@ -240,16 +238,13 @@ func (r *run) install(ctx context.Context, c change) error {
 			return err
 		}
 	}
-	action, owner := r.action(c), "root"
-	if c.isNode() {
-		owner = nodeProgram
-	}
-	if c.changesFiles() || c.have.manifest.Generation != c.want.Manifest.Generation || action != "none" {
+	action := r.action(c)
+	if c.changesFiles() || c.changesManifest() || action != "none" {
 		archive, err := c.archive()
 		if err != nil {
 			return err
 		}
-		if _, err := r.Run(ctx, c.machine, remote.InstallFiles, archive, directoryOf(c.program), owner, c.have.state, action); err != nil {
+		if _, err := r.Run(ctx, c.machine, remote.InstallFiles, archive, directoryOf(c.program), ownerOf(c.program), c.have.state, action); err != nil {
 			return err
 		}
 	}
@@ -259,7 +254,7 @@ func (r *run) install(ctx context.Context, c change) error {
 	r.Reached = append(r.Reached, c.machine)
 	if c.isNew() {
 		r.Started = append(r.Started, c.machine)
-	} else if c.needsRestart() || r.Reinstall {
+	} else if c.needsRestart() {
 		r.Restart = append(r.Restart, c.machine)
 	}
 	return nil

@@ -103,12 +103,9 @@ func (s *site) run(ctx context.Context, machine string, script remote.Script, st
 		return "", errors.New("no route to host")
 	}
 	if script != remote.InstallPackage {
-		args[0] = s.path(machine + args[0])
-	}
-	if script == remote.InstallFiles {
 		me, err := user.Current()
 		require.NoError(s, err)
-		args[1] = me.Username
+		args[0], args[1] = s.path(machine+args[0]), me.Username
 	}
 	return remote.SSH(ctx, machine, script, stdin, args...)
 }
@@ -250,6 +247,14 @@ func TestEditsAndOtherNodesAreKept(t *testing.T) {
 	s.refuses("the machine runs node node3")
 }
 
+func TestUnreadableFileIsRepaired(t *testing.T) {
+	s := newCluster(t)
+	// Only root can give a file away.
+	s.shell("cd node2/etc/deucalion; chown 1 web.yml || chmod 200 web.yml; chmod 200 roles.yml")
+	s.mustApply(Options{})
+	s.shell(`cd node2/etc/deucalion; [ "$(stat -c '%u %a' web.yml roles.yml | xargs)" = "$(id -u) 600 $(id -u) 640" ]`)
+}
+
 func TestTwoNamesOfOneNewMachine(t *testing.T) {
 	s := newSite(t)
 	s.shell("mkdir node1; ln -s node1 node2")
@@ -276,7 +281,7 @@ func TestPackage(t *testing.T) {
 	_, err := s.apply(Options{Package: s.path("new.deb"), Reinstall: true})
 	require.ErrorContains(t, err, "nothing was changed")
 	s.write("new.deb", "package")
-	require.Equal(t, nodes, s.mustApply(Options{Package: s.path("new.deb"), Reinstall: true}).Restart)
+	s.mustApply(Options{Package: s.path("new.deb"), Reinstall: true})
 	require.Equal(t, 3, strings.Count(s.calls(), "apt-get install"))
 }
 

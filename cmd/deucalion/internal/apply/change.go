@@ -46,7 +46,7 @@ func (c change) isNew() bool {
 // changed returns the files to copy. The flags go last, because they may name the others.
 func (c change) changed() (names []string) {
 	for _, name := range slices.Sorted(maps.Keys(c.want.Files)) {
-		if c.have.checksums[name] != c.want.Manifest.Files[name] {
+		if c.have.checksums[name] != c.want.Manifest.Files[name] || c.have.misowned[name] {
 			names = append(names, name)
 		}
 	}
@@ -72,13 +72,17 @@ func (c change) removed() (names []string) {
 func (c change) edited() []string {
 	return slices.DeleteFunc(slices.Concat(c.changed(), c.removed()), func(name string) bool {
 		sum, installed := c.have.checksums[name], c.have.manifest.Files[name]
-		return sum == "" || installed == "" || sum == installed || sum == c.have.next.Files[name]
+		return installed == "" || slices.Contains([]string{"", installed, c.have.next.Files[name], c.want.Manifest.Files[name]}, sum)
 	})
 }
 
 // changesFiles also reports true after an interrupted run, whose files may not be in use yet.
 func (c change) changesFiles() bool {
 	return len(c.changed()) > 0 || len(c.removed()) > 0 || c.have.next.Generation != ""
+}
+
+func (c change) changesManifest() bool {
+	return c.have.manifest.Generation != c.want.Manifest.Generation || c.have.misowned[nodefiles.ManifestFile]
 }
 
 func (c change) wantedLines(name string) []string {

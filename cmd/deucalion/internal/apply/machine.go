@@ -21,14 +21,25 @@ type installation struct {
 	// manifest is that of the last finished run, and next that of an interrupted one. Either may be zero.
 	manifest, next nodefiles.Manifest
 	// corrupt is set if a manifest cannot be parsed.
-	corrupt     bool
-	checksums   map[string]string
+	corrupt   bool
+	checksums map[string]string
+	// misowned lists the files that the service may be unable to read, as after a copy with sudo.
+	misowned    map[string]bool
 	flags, keys []string // The lines of a node's argument file and key file.
 	resolves    map[string]bool
 }
 
-func inspect(ctx context.Context, run remote.Runner, machine, dir, program string, hosts ...string) (installation, error) {
-	out, err := run(ctx, machine, remote.Inspect, nil, append([]string{dir, program}, hosts...)...)
+func directoryOf(program string) string { return "/etc/" + program }
+
+func ownerOf(program string) string {
+	if program == nodeProgram {
+		return program
+	}
+	return "root"
+}
+
+func inspect(ctx context.Context, run remote.Runner, machine, program string, hosts ...string) (installation, error) {
+	out, err := run(ctx, machine, remote.Inspect, nil, append([]string{directoryOf(program), ownerOf(program), program}, hosts...)...)
 	if err != nil {
 		return installation{}, err
 	}
@@ -45,11 +56,14 @@ func inspect(ctx context.Context, run remote.Runner, machine, dir, program strin
 	}
 	found := installation{
 		hasProgram: len(values["installed"]) > 0, state: values["state"][0], flags: values["flag"], keys: values["key"],
-		checksums: map[string]string{}, resolves: map[string]bool{},
+		checksums: map[string]string{}, misowned: map[string]bool{}, resolves: map[string]bool{},
 	}
 	for _, line := range values["file"] {
 		sum, name, _ := strings.Cut(line, "  ./")
 		found.checksums[name] = sum
+	}
+	for _, name := range values["misowned"] {
+		found.misowned[strings.TrimPrefix(name, "./")] = true
 	}
 	for _, host := range values["resolves"] {
 		found.resolves[host] = true

@@ -21,14 +21,18 @@ import (
 // that they hold every committed sample.
 func Rebuild(ctx context.Context, c Cluster, work Maintenance, timeout time.Duration, out io.Writer) error {
 	id := work.Nodes[0]
+	nodes, err := c.Nodes(ctx)
+	if err != nil {
+		return fmt.Errorf("%w\nNothing was changed, because no other node responds, so they may have no quorum", err)
+	}
+	if err := c.CheckAccess(ctx, nodes); err != nil {
+		return err
+	}
 	if err := work.Check(ctx, id); err != nil {
 		return fmt.Errorf("node %s: %w\nNothing was changed", id, err)
 	}
 	r := &roll{cluster: c, work: work, timeout: timeout, out: out, pending: map[string]string{}}
-	if _, err := c.Nodes(ctx); err != nil {
-		return err
-	}
-	err := r.poll(ctx, func(nodes []Node) error {
+	err = r.poll(ctx, func(nodes []Node) error {
 		err := checkRebuild(id, nodes)
 		if err != nil && !errors.As(err, new(restart.BusyError)) {
 			return lastingError{err}

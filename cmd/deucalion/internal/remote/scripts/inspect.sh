@@ -2,13 +2,13 @@
 # Copyright The Deucalion Authors
 # SPDX-License-Identifier: Apache-2.0
 #
-# Usage: inspect.sh DIR PROGRAM [HOST...]
+# Usage: inspect.sh DIR OWNER PROGRAM [HOST...]
 #
 # Describes the installation of PROGRAM in DIR, and changes nothing. Each line begins with a keyword,
 # because login scripts can print other lines.
 set -eu
-dir=$1 program=$2
-shift 2
+dir=$1 owner=$2 program=$3
+shift 3
 echo
 if PATH=$PATH:/usr/local/bin command -v "$program" >/dev/null; then echo "installed $program"; fi
 for host; do
@@ -24,5 +24,6 @@ if [ -d "$dir" ]; then
   show flag deucalion.args
   show key cluster.key
   find -L . -type f -exec sha256sum {} + | sed 's/^/file /'
+  find . -type f \( ! -user "$owner" -o ! -perm -400 \) 2>/dev/null | sed 's/^/misowned /'
 fi
 echo "end $dir"
