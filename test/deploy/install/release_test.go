@@ -28,7 +28,7 @@ func testUpgradeFromRelease(t *testing.T, image string) {
 	s := newSite(t, image)
 	s.installRelease(t)
 	const page = "upgrade.md"
-	s.profile = blocks(t, page, "Before you upgrade")[0]
+	s.profile = blocks(t, page, "Before you upgrade")[0] + "NODES='node1 node2 node3'\n"
 	s.run(t, "cp deucalion.deb deucalion-old.deb")
 	s.workstation.upload(t, os.Getenv("DEUCALION_PACKAGE"), "deucalion-cluster/deucalion-new.deb")
 	version := os.Getenv("DEUCALION_PACKAGE_VERSION")
