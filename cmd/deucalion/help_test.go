@@ -77,7 +77,7 @@ func TestCommandsReference(t *testing.T) {
 
 func TestCompletion(t *testing.T) {
 	for line, want := range map[string]string{
-		"re":                                   "recover remove-peer restart restore retention",
+		"re":                                   "reboot rebuild recover remove-peer restart restore retention",
 		"backup ":                              "list verify delete",
 		"backup --t":                           "--to --temp-dir",
 		"backup --to ":                         "",
