@@ -1,0 +1,117 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+// Package progress limits how long an operation may stall, instead of how long it may take. Work
+// that grows with the data must not have a fixed deadline, because it would fail at some size, and
+// then fail again at every retry.
+//
+// The caller of an operation uses Watch in place of context.WithTimeout. The code that does the
+// work calls Tick after each small piece, such as a series or a buffer, or wraps its stream in
+// Reader or Writer. The code that knows the total calls Begin, so that a user sees how far the
+// operation is. All of these do nothing in a context that nobody watches or tracks.
+//
+// Only finished work may tick. A retry or a poll that ticks would hide a stall.
+package progress
+
+import (
+	"context"
+	"io"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Tracker records the progress of an operation, and passes it on to the tracker of the enclosing
+// operation. A nil Tracker records nothing. Safe for concurrent use.
+type Tracker struct {
+	parent  *Tracker
+	started time.Time
+	ticks   atomic.Uint64
+	last    atomic.Int64 // The time of the last tick, as a time.Duration since started.
+
+	mu    sync.Mutex
+	steps []*Step // The steps that have not ended, oldest first.
+}
+
+type trackerKey struct{}
+
+// Track returns a context whose progress the Tracker records. It does not expire.
+func Track(ctx context.Context) (context.Context, *Tracker) {
+	t := &Tracker{parent: From(ctx), started: time.Now()}
+	return With(ctx, t), t
+}
+
+// With returns a context that reports its progress to t, for work that does not inherit the context
+// of its operation.
+func With(ctx context.Context, t *Tracker) context.Context {
+	return context.WithValue(ctx, trackerKey{}, t)
+}
+
+// From returns the tracker of ctx, or nil. It saves the lookups of Tick in a tight loop.
+func From(ctx context.Context) *Tracker {
+	t, _ := ctx.Value(trackerKey{}).(*Tracker)
+	return t
+}
+
+// Tick records that the operation of ctx has finished a piece of work.
+func Tick(ctx context.Context) { From(ctx).Tick() }
+
+// Tick records that the operation has finished a piece of work.
+func (t *Tracker) Tick() {
+	for ; t != nil; t = t.parent {
+		t.ticks.Add(1)
+		t.last.Store(int64(time.Since(t.started)))
+	}
+}
+
+// Idle returns the time since the last tick, or since the start if there was none.
+func (t *Tracker) Idle() time.Duration {
+	return time.Since(t.started) - time.Duration(t.last.Load())
+}
+
+// Status describes the oldest step that has not ended, which is the outermost one.
+func (t *Tracker) Status() Status {
+	if t == nil {
+		return Status{}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	var s Status
+	if len(t.steps) > 0 {
+		s = t.steps[0].current()
+	}
+	s.Ticks = t.ticks.Load()
+	return s
+}
+
+// Reader returns a reader that ticks whenever r has returned data.
+func Reader(ctx context.Context, r io.Reader) io.Reader { return reader{r, From(ctx)} }
+
+type reader struct {
+	io.Reader
+	tracker *Tracker
+}
+
+func (r reader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	if n > 0 {
+		r.tracker.Tick()
+	}
+	return n, err
+}
+
+// Writer returns a writer that ticks whenever w has accepted data.
+func Writer(ctx context.Context, w io.Writer) io.Writer { return writer{w, From(ctx)} }
+
+type writer struct {
+	io.Writer
+	tracker *Tracker
+}
+
+func (w writer) Write(p []byte) (int, error) {
+	n, err := w.Writer.Write(p)
+	if n > 0 {
+		w.tracker.Tick()
+	}
+	return n, err
+}
