@@ -22,8 +22,10 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/thanos-io/objstore"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 const (
@@ -39,11 +41,16 @@ const (
 	source = "sidecar"
 	// listConcurrency limits the concurrent requests of List.
 	listConcurrency = 32
+	// downloadConcurrency limits the concurrent requests of Download.
+	downloadConcurrency = 4
 )
 
 // Name derives a ULID from the content of the block in dir, so that uploading the same samples
 // again is idempotent. at is the time part of the ULID, in Unix milliseconds.
-func Name(dir string, at int64) (id ulid.ULID, err error) {
+func Name(dir string, at int64) (ulid.ULID, error) { return NameContext(context.Background(), dir, at) }
+
+// NameContext is like Name, and reports its progress to ctx.
+func NameContext(ctx context.Context, dir string, at int64) (id ulid.ULID, err error) {
 	files, err := dataFiles(dir)
 	if err != nil {
 		return id, err
@@ -54,7 +61,7 @@ func Name(dir string, at int64) (id ulid.ULID, err error) {
 		if err != nil {
 			return id, err
 		}
-		_, err = io.Copy(h, f)
+		_, err = io.Copy(h, progress.Reader(ctx, f))
 		if err := errors.Join(err, f.Close()); err != nil {
 			return id, err
 		}
@@ -77,11 +84,11 @@ func dataFiles(dir string) (files []string, err error) {
 // Upload stores the block in dir under its Name and returns its meta.json. m holds TSDB's metadata
 // and the external labels. If the block is already there, Upload verifies and repairs it.
 func Upload(ctx context.Context, b objstore.Bucket, dir string, m Meta, at int64, replaces ...*Meta) (*Meta, error) {
-	id, err := Name(dir, at)
+	id, err := NameContext(ctx, dir, at)
 	if err != nil {
 		return nil, err
 	}
-	if err := m.Describe(dir); err != nil {
+	if err := m.DescribeContext(ctx, dir); err != nil {
 		return nil, err
 	}
 	m.SetID(id, replaces...)
@@ -99,7 +106,10 @@ func Upload(ctx context.Context, b objstore.Bucket, dir string, m Meta, at int64
 
 // Describe fills in the Thanos section for the block in dir, with the size and checksum of each
 // file.
-func (m *Meta) Describe(dir string) error {
+func (m *Meta) Describe(dir string) error { return m.DescribeContext(context.Background(), dir) }
+
+// DescribeContext is like Describe, and reports its progress to ctx.
+func (m *Meta) DescribeContext(ctx context.Context, dir string) error {
 	files, err := dataFiles(dir)
 	if err != nil {
 		return err
@@ -111,7 +121,7 @@ func (m *Meta) Describe(dir string) error {
 		if err != nil {
 			return err
 		}
-		file, err := measure(name, f)
+		file, err := measure(ctx, name, f)
 		if err := errors.Join(err, f.Close()); err != nil {
 			return err
 		}
@@ -159,7 +169,7 @@ func Put(ctx context.Context, b objstore.Bucket, dir string, m *Meta) error {
 	if err != nil {
 		return err
 	}
-	want, err := measure(metaFile, bytes.NewReader(text))
+	want, err := measure(ctx, metaFile, bytes.NewReader(text))
 	if err == nil {
 		err = b.Upload(ctx, path.Join(id, metaFile), bytes.NewReader(text))
 	}
@@ -183,5 +193,25 @@ func Download(ctx context.Context, b objstore.BucketReader, id ulid.ULID, dir st
 	if err := os.MkdirAll(dir, 0o777); err != nil {
 		return err
 	}
-	return objstore.DownloadDir(ctx, log.NewNopLogger(), b, id.String(), id.String(), dir, objstore.WithFetchConcurrency(4))
+	// objstore.DownloadDir would download during the listing, which then looks stalled.
+	names, err := objects(ctx, b, id.String())
+	if err != nil {
+		return err
+	}
+	work, ctx := errgroup.WithContext(ctx)
+	work.SetLimit(downloadConcurrency)
+	for _, name := range names {
+		relative := strings.TrimPrefix(name, id.String()+objstore.DirDelim)
+		if strings.HasSuffix(name, objstore.DirDelim) || !filepath.IsLocal(relative) {
+			continue
+		}
+		work.Go(func() error {
+			file := filepath.Join(dir, relative)
+			if err := os.MkdirAll(filepath.Dir(file), 0o777); err != nil {
+				return err
+			}
+			return objstore.DownloadFile(ctx, log.NewNopLogger(), b, name, file)
+		})
+	}
+	return work.Wait()
 }

@@ -15,6 +15,8 @@ import (
 
 	"github.com/oklog/ulid/v2"
 	"github.com/thanos-io/objstore"
+
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // ErrCorrupt is wrapped by errors about an object that is missing or has the wrong size or
@@ -44,9 +46,18 @@ func CheckSizes(ctx context.Context, b objstore.BucketReader, id ulid.ULID, size
 	return checkFiles(ctx, b, id, files)
 }
 
+// checkFiles takes the sizes from one listing. It asks for an object that looks wrong there, because
+// a listing may be stale.
 func checkFiles(ctx context.Context, b objstore.BucketReader, id ulid.ULID, files []File) error {
+	listed, err := listSizes(ctx, b, id.String())
+	if err != nil {
+		return err
+	}
 	for _, f := range files {
 		name := path.Join(id.String(), f.Path)
+		if size := listed[name]; size > 0 && (f.Size == 0 || size == f.Size) {
+			continue
+		}
 		a, err := b.Attributes(ctx, name)
 		switch {
 		case err != nil && b.IsObjNotFoundErr(err):
@@ -90,7 +101,7 @@ func verifyFile(ctx context.Context, b objstore.BucketReader, id ulid.ULID, want
 		return err
 	}
 	defer r.Close()
-	have, err := measure(want.Path, r)
+	have, err := measure(ctx, want.Path, r)
 	switch {
 	case err != nil:
 		return fmt.Errorf("read %s: %w", name, err)
@@ -103,9 +114,9 @@ func verifyFile(ctx context.Context, b objstore.BucketReader, id ulid.ULID, want
 }
 
 // measure returns the size and checksum of the content of r.
-func measure(name string, r io.Reader) (File, error) {
+func measure(ctx context.Context, name string, r io.Reader) (File, error) {
 	h := sha256.New()
-	n, err := io.Copy(h, r)
+	n, err := io.Copy(h, progress.Reader(ctx, r))
 	return File{Path: name, Size: n, Hash: Hash{hashSHA256, hex.EncodeToString(h.Sum(nil))}}, err
 }
 

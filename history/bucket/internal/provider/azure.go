@@ -36,9 +36,9 @@ func NewAzure(config []byte, component string) (objstore.Bucket, error) {
 	offline.StorageCreateContainer = false
 	return azure.NewBucketWithConfig(log.NewNopLogger(), offline, component, func(next http.RoundTripper) http.RoundTripper {
 		if !c.StorageCreateContainer {
-			return next
+			return observe(next)
 		}
-		return &containerCreator{next: next, create: create}
+		return &containerCreator{next: observe(next), create: create}
 	})
 }
 

@@ -41,7 +41,7 @@ func (b *Filesystem) IterWithAttributes(ctx context.Context, dir string, f func(
 			return err
 		}
 	}
-	l := listing{bucket: b, params: objstore.ApplyIterOptions(options...), wholeBucket: dir == "", visit: f}
+	l := listing{bucket: b, params: objstore.ApplyIterOptions(options...), wholeBucket: dir == "", visit: f, sizes: sizesOf(ctx)}
 	return l.walk(ctx, dir)
 }
 
@@ -51,6 +51,7 @@ type listing struct {
 	params      objstore.IterParams
 	wholeBucket bool
 	visit       func(objstore.IterObjectAttributes) error
+	sizes       *Sizes
 }
 
 func (l listing) walk(ctx context.Context, dir string) error {
@@ -88,7 +89,7 @@ func (l listing) file(name string, e fs.DirEntry) error {
 		return nil
 	}
 	attributes := objstore.IterObjectAttributes{Name: name}
-	if l.params.LastModified {
+	if l.params.LastModified || l.sizes != nil {
 		info, err := e.Info()
 		if errors.Is(err, fs.ErrNotExist) { // Deleted since the directory was read.
 			return nil
@@ -97,6 +98,9 @@ func (l listing) file(name string, e fs.DirEntry) error {
 			return err
 		}
 		attributes.SetLastModified(info.ModTime())
+		if info.Mode().IsRegular() { // The size of a symbolic link is not that of its object.
+			l.sizes.add(name, info.Size())
+		}
 	}
 	return l.visit(attributes)
 }

@@ -22,6 +22,7 @@ import (
 	"go.yaml.in/yaml/v2"
 	"golang.org/x/oauth2"
 	"google.golang.org/api/googleapi"
+	"google.golang.org/api/iterator"
 )
 
 const (
@@ -49,7 +50,7 @@ func NewGCS(config []byte, component string, logger *slog.Logger) (objstore.Buck
 		c.MaxRetries = gcsAttempts
 	}
 	ctx := context.WithValue(context.Background(), oauth2.HTTPClient, &http.Client{Timeout: tokenTimeout})
-	b, err := gcs.NewBucketWithConfig(ctx, log.NewNopLogger(), c, component, nil)
+	b, err := gcs.NewBucketWithConfig(ctx, log.NewNopLogger(), c, component, observe)
 	if err != nil {
 		return nil, err
 	}
@@ -107,7 +108,37 @@ func (b gcsBucket) Upload(ctx context.Context, name string, r io.Reader, options
 
 // Iter implements objstore.Bucket.
 func (b gcsBucket) Iter(ctx context.Context, dir string, f func(string) error, options ...objstore.IterOption) error {
+	if sizesOf(ctx) != nil && objstore.ApplyIterOptions(options...).Recursive {
+		return b.iterWithSizes(ctx, dir, f)
+	}
 	return b.IterWithAttributes(ctx, dir, func(a objstore.IterObjectAttributes) error { return f(a.Name) }, options...)
+}
+
+// iterWithSizes is a recursive Iter that asks for the sizes, which objstore does not.
+func (b gcsBucket) iterWithSizes(ctx context.Context, dir string, f func(string) error) error {
+	query := &storage.Query{}
+	if dir != "" {
+		query.Prefix = strings.TrimSuffix(dir, objstore.DirDelim) + objstore.DirDelim
+	}
+	if err := query.SetAttrSelection([]string{"Name", "Size"}); err != nil {
+		return err
+	}
+	for objects := b.Handle().Objects(ctx, query); ; {
+		object, err := objects.Next()
+		if errors.Is(err, iterator.Done) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if object.Name == query.Prefix {
+			continue
+		}
+		sizesOf(ctx).add(object.Name, object.Size)
+		if err := f(object.Name); err != nil {
+			return err
+		}
+	}
 }
 
 // IterWithAttributes implements objstore.Bucket. It omits the placeholder object that the Cloud

@@ -27,7 +27,7 @@ func NewS3(config []byte, component string, logger *slog.Logger) (objstore.Bucke
 	if err := yaml.UnmarshalStrict(config, &c); err != nil {
 		return nil, err
 	}
-	var wrap func(http.RoundTripper) http.RoundTripper
+	wrap := observe
 	switch {
 	case !c.SignatureV2:
 	case s3utils.IsAmazonEndpoint(url.URL{Host: c.Endpoint}):
@@ -35,7 +35,7 @@ func NewS3(config []byte, component string, logger *slog.Logger) (objstore.Bucke
 	default:
 		v2 := signatureV2{bucket: c.Bucket, endpoint: c.Endpoint, insecure: c.Insecure, keys: keysOf(c)}
 		wrap = func(next http.RoundTripper) http.RoundTripper {
-			v2.next = next
+			v2.next = observe(next)
 			return v2
 		}
 		// Over plain HTTP the client interleaves version 4 signatures with the body of an upload.

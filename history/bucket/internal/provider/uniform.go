@@ -56,6 +56,7 @@ func (u uniform) IsConditionNotMetErr(err error) bool {
 }
 
 func (u uniform) Iter(ctx context.Context, dir string, f func(string) error, options ...objstore.IterOption) error {
+	sizesOf(ctx).begin(dir)
 	return list(u, dir, f, func(f func(string) error) error { return u.Bucket.Iter(ctx, dir, f, options...) })
 }
 
