@@ -16,18 +16,16 @@ package progress
 import (
 	"context"
 	"io"
+	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 )
 
 // Tracker records the progress of an operation, and passes it on to the tracker of the enclosing
 // operation. A nil Tracker records nothing. Safe for concurrent use.
 type Tracker struct {
-	parent  *Tracker
-	started time.Time
-	ticks   atomic.Uint64
-	last    atomic.Int64 // The time of the last tick, as a time.Duration since started.
+	parent *Tracker
+	ticks  atomic.Uint64
 
 	mu    sync.Mutex
 	steps []*Step // The steps that have not ended, oldest first.
@@ -37,7 +35,7 @@ type trackerKey struct{}
 
 // Track returns a context whose progress the Tracker records. It does not expire.
 func Track(ctx context.Context) (context.Context, *Tracker) {
-	t := &Tracker{parent: From(ctx), started: time.Now()}
+	t := &Tracker{parent: From(ctx)}
 	return With(ctx, t), t
 }
 
@@ -60,28 +58,35 @@ func Tick(ctx context.Context) { From(ctx).Tick() }
 func (t *Tracker) Tick() {
 	for ; t != nil; t = t.parent {
 		t.ticks.Add(1)
-		t.last.Store(int64(time.Since(t.started)))
 	}
 }
 
-// Idle returns the time since the last tick, or since the start if there was none.
-func (t *Tracker) Idle() time.Duration {
-	return time.Since(t.started) - time.Duration(t.last.Load())
+// Advance ticks, and returns the error of ctx. It replaces ctx.Err in a loop over the pieces of an
+// operation.
+func Advance(ctx context.Context) error {
+	Tick(ctx)
+	return ctx.Err()
 }
 
-// Status describes the oldest step that has not ended, which is the outermost one.
+// Status describes the outermost step that has a name and has not ended.
 func (t *Tracker) Status() Status {
 	if t == nil {
 		return Status{}
 	}
 	t.mu.Lock()
-	defer t.mu.Unlock()
-	var s Status
-	if len(t.steps) > 0 {
-		s = t.steps[0].current()
+	steps := slices.Clone(t.steps)
+	t.mu.Unlock()
+	var shown Status
+	var followed uint64
+	for _, step := range steps {
+		status := step.current()
+		followed += status.Ticks
+		if shown.Step == "" {
+			shown = status
+		}
 	}
-	s.Ticks = t.ticks.Load()
-	return s
+	shown.Ticks = t.ticks.Load() + followed
+	return shown
 }
 
 // Reader returns a reader that ticks whenever r has returned data.

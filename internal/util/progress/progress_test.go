@@ -34,7 +34,7 @@ func TestWatchExpiresOnlyWithoutProgress(t *testing.T) {
 
 		last := time.Now()
 		<-derived.Done()
-		require.Equal(t, time.Minute, time.Since(last))
+		require.WithinRange(t, time.Now(), last.Add(time.Minute), last.Add(66*time.Second))
 		for _, err := range []error{outer.Err(), inner.Err(), derived.Err(), context.Cause(derived)} {
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 			require.EqualError(t, err, "no progress for 1m0s")
@@ -87,5 +87,28 @@ func TestMirrorTicksOnlyIfTheRemoteWorkAdvances(t *testing.T) {
 			time.Sleep(7 * time.Second)
 		}
 		require.Equal(t, 763*time.Second, time.Since(start))
+	})
+}
+
+func TestFollowCountsTheWorkThatIsAwaited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		background, worker := progress.Track(t.Context())
+		step := progress.Begin(background, "Rewriting", 0, "blocks")
+		ctx, cancel := progress.Watch(t.Context(), time.Minute)
+		defer cancel()
+		end := progress.Follow(ctx, worker)
+		for range 10 {
+			time.Sleep(50 * time.Second)
+			step.Add(1)
+		}
+		require.NoError(t, ctx.Err())
+		require.Equal(t, "Rewriting: 10 blocks", progress.From(ctx).Status().String())
+
+		end()
+		for range 2 {
+			time.Sleep(50 * time.Second)
+			step.Add(1)
+		}
+		require.ErrorIs(t, ctx.Err(), context.DeadlineExceeded)
 	})
 }

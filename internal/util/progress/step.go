@@ -75,7 +75,11 @@ func formatBytes(n int64) string {
 // Step is a part of an operation that a user is told about. Safe for concurrent use.
 type Step struct {
 	tracker *Tracker
+	name    string
 	started time.Time
+	// source is set by Follow. It had sourceTicks at the start.
+	source      *Tracker
+	sourceTicks uint64
 
 	mu       sync.Mutex
 	status   Status
@@ -87,7 +91,22 @@ type Step struct {
 // if it is unknown. While an earlier step of the same operation runs, the user sees that one. The
 // caller must call End.
 func Begin(ctx context.Context, name string, total int64, unit Unit) *Step {
-	s := &Step{tracker: From(ctx), started: time.Now(), status: Status{Step: name, Total: total, Unit: unit}}
+	return begin(&Step{tracker: From(ctx), name: name, started: time.Now(), status: Status{Step: name, Total: total, Unit: unit}})
+}
+
+// Follow makes the ticks and the steps of source count for the operation of ctx, until end is called.
+// It is for an operation that waits for work in the background. source must not follow ctx.
+func Follow(ctx context.Context, source *Tracker) (end func()) {
+	s := begin(&Step{tracker: From(ctx), source: source, sourceTicks: source.Status().Ticks})
+	return func() {
+		if s.current().Ticks > 0 {
+			s.tracker.Tick()
+		}
+		s.End()
+	}
+}
+
+func begin(s *Step) *Step {
 	for t := s.tracker; t != nil; t = t.parent {
 		t.mu.Lock()
 		t.steps = append(t.steps, s)
@@ -128,7 +147,7 @@ func (s *Step) Mirror(remote Status) {
 	s.mu.Lock()
 	advanced := remote.Ticks != s.status.Ticks
 	if remote.Step == "" {
-		remote.Step = s.status.Step
+		remote.Step = s.name
 	}
 	s.status, s.mirrored = remote, true
 	s.mu.Unlock()
@@ -137,10 +156,17 @@ func (s *Step) Mirror(remote Status) {
 	}
 }
 
+// current returns the status of s. Its Ticks are only those that the tracker of s has not counted.
 func (s *Step) current() Status {
+	if s.source != nil {
+		status := s.source.Status()
+		status.Ticks -= s.sourceTicks
+		return status
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	status, elapsed := s.status, time.Since(s.started)
+	status.Ticks = 0
 	worked := status.Done - s.skipped
 	hasRate := worked > 0 && elapsed >= minEstimateTime
 	if hasRate && !s.mirrored && status.Total > status.Done {

@@ -15,6 +15,9 @@ import (
 // such as sorting the postings of a large block, or syncing it to a busy disk.
 const StallTimeout = 10 * time.Minute
 
+// pollsPerLimit makes a context expire at most a tenth of its limit late.
+const pollsPerLimit = 10
+
 // StallError is the error of a context that has expired without progress. It matches
 // context.DeadlineExceeded.
 type StallError struct{ Limit time.Duration }
@@ -35,26 +38,32 @@ func Watch(ctx context.Context, limit time.Duration) (_ context.Context, cancel 
 	w := &watched{Context: ctx, done: make(chan struct{})}
 	go func() {
 		defer w.finish()
-		timer := time.NewTimer(limit)
-		defer timer.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-timer.C:
-			}
-			left := limit - tracker.Idle()
-			if left <= 0 {
-				cancelCause(&StallError{limit})
-				return
-			}
-			timer.Reset(left)
+		if awaitStall(ctx, tracker, limit) {
+			cancelCause(&StallError{limit})
 		}
 	}()
 	return w, func() {
 		cancelCause(nil)
 		w.finish()
 	}
+}
+
+// awaitStall reports whether tracker has stalled before ctx was done. It polls, so that a tick need
+// not read the clock.
+func awaitStall(ctx context.Context, tracker *Tracker, limit time.Duration) bool {
+	var seen uint64
+	for idle := 0; idle < pollsPerLimit; idle++ {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-time.After(limit / pollsPerLimit):
+		}
+		ticks := tracker.Status().Ticks
+		if ticks != seen {
+			seen, idle = ticks, -1
+		}
+	}
+	return true
 }
 
 // watched makes Err report a stall, which the embedded context would call context.Canceled. It has
