@@ -13,16 +13,26 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/prometheus/tsdb"
 
 	"github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
+	"github.com/deucaliondb/deucalion/internal/query/samplecount"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
-// maxDigestResults is the number of digest results that a node keeps.
-const maxDigestResults = 16
+const (
+	// maxDigestResults is the number of digest results that a node keeps.
+	maxDigestResults = 16
+	// digestAbandonTimeout ends a digest that nobody has waited for, because it holds blocks and keeps
+	// other digests from running. It exceeds the time that the caller may need for its next poll.
+	digestAbandonTimeout = 30 * time.Second
+)
+
+var errDigestAbandoned = fmt.Errorf("nobody has waited for the digest for %s", digestAbandonTimeout)
 
 // DigestResult is one node's result of a consistency check. Nodes at the same log index must agree
 // on StateHash and Ranges, regardless of the layout of their files.
@@ -36,7 +46,7 @@ type DigestResult struct {
 	// Policy is the retention policy at Index. The ranges exclude the samples below its cutoffs.
 	Policy  expiry.Policy `json:"retention_policy,omitempty"`
 	Seconds float64       `json:"seconds"`
-	Busy    bool          `json:"busy,omitempty"` // Skipped because another digest was running.
+	Busy    bool          `json:"busy,omitempty"` // Skipped because of another digest, or abandoned.
 	Err     string        `json:"err,omitempty"`
 }
 
@@ -47,6 +57,7 @@ type RangeDigest = digest.Range
 // waits for, so that the cluster's own checks do not make a command fail.
 type digestRunner struct {
 	takeSnapshot func([]entry.TimeRange) (*Snapshot, error)
+	blocks       func() []tsdb.BlockMeta
 	background   *backgroundGroup
 	logger       *slog.Logger
 	failures     prometheus.Counter
@@ -77,18 +88,26 @@ func (d *digestRunner) start(index uint64, e entry.Digest) {
 	}
 	s, err := d.takeSnapshot(e.Ranges)
 	d.background.run(func(ctx context.Context) {
+		ctx, cancel := context.WithCancelCause(ctx)
+		defer cancel(nil)
+		go job.awaitAbandoned(ctx, digestAbandonTimeout, func() { cancel(errDigestAbandoned) })
 		var r DigestResult
 		if err == nil {
 			defer s.Release()
-			r, err = s.digest(ctx, e)
+			r, err = s.digest(progress.With(ctx, &job.tracker), e, d.blocks())
 		}
 		r.ID, r.Index = e.ID, index
-		if err != nil {
+		switch {
+		case err == nil:
+		case errors.Is(context.Cause(ctx), errDigestAbandoned):
+			r.Busy, r.Err = true, errDigestAbandoned.Error()
+			d.logger.Info("Stopped a digest because its caller is gone", "id", r.ID, "index", r.Index)
+		case errors.Is(err, context.Canceled), errors.Is(err, storage.ErrClosed):
 			r.Err = err.Error()
-			if !errors.Is(err, context.Canceled) && !errors.Is(err, storage.ErrClosed) {
-				d.failures.Inc()
-				d.logger.Error("Failed to compute a digest of the local data", "id", r.ID, "index", r.Index, "err", err)
-			}
+		default:
+			r.Err = err.Error()
+			d.failures.Inc()
+			d.logger.Error("Failed to compute a digest of the local data", "id", r.ID, "index", r.Index, "err", err)
 		}
 		busy.Store(false)
 		job.finish(r)
@@ -124,8 +143,8 @@ func (f *FSM) WaitDigest(ctx context.Context, id string) (DigestResult, error) {
 	return f.digests.results.wait(ctx, id)
 }
 
-// digest hashes the state in the snapshot.
-func (s *Snapshot) digest(ctx context.Context, e entry.Digest) (r DigestResult, err error) {
+// digest hashes the state in the snapshot. The blocks only serve to estimate its progress.
+func (s *Snapshot) digest(ctx context.Context, e entry.Digest, blocks []tsdb.BlockMeta) (r DigestResult, err error) {
 	start := time.Now()
 	if err := s.samples.FlushContext(ctx); err != nil {
 		return r, fmt.Errorf("write blocks: %w", err)
@@ -144,6 +163,7 @@ func (s *Snapshot) digest(ctx context.Context, e entry.Digest) (r DigestResult, 
 		if err != nil {
 			return r, err
 		}
+		p.ExpectedSamples = int64(samplecount.Estimate(blocks, x.Mint, x.Maxt))
 		rd, err := digest.Samples(ctx, q, x, p)
 		if err = errors.Join(err, q.Close()); err != nil {
 			return r, fmt.Errorf("hash samples from %d to %d: %w", x.Mint, x.Maxt, err)

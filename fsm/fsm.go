@@ -174,6 +174,7 @@ func Open(o Options, from string) (*FSM, error) {
 	}
 	f.digests = &digestRunner{
 		takeSnapshot: f.snapshotOfRanges,
+		blocks:       f.store.BlockMetas,
 		background:   f.background,
 		logger:       f.logger,
 		failures:     f.metrics.digestFailures,

@@ -37,6 +37,7 @@ const maxImportResults = 64
 // ErrUnknownTask. It waits until the imported samples have been compared with the existing ones,
 // which continues in the background after the entry is applied.
 func (f *FSM) ImportOutcome(ctx context.Context, id string) (storage.ImportStats, error) {
+	defer f.store.Follow(ctx)()
 	return f.importResults.wait(ctx, id)
 }
 

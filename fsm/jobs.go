@@ -7,6 +7,10 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // jobTracker holds the results of the most recent background jobs by ID. It is safe for concurrent
@@ -19,12 +23,33 @@ type jobTracker[T any] struct {
 type job[T any] struct {
 	result T // Valid once done is closed.
 	done   chan struct{}
+	// tracker records the progress of the job, which wait passes on to its caller.
+	tracker progress.Tracker
+	// waiters is the number of running calls of wait, and waits the number of finished ones.
+	waiters, waits atomic.Int64
 }
 
 // finish records the job's result. It must be called exactly once.
 func (j *job[T]) finish(result T) {
 	j.result = result
 	close(j.done)
+}
+
+// awaitAbandoned calls abandon once nobody has waited for the job during a whole period. It returns
+// early if ctx is done.
+func (j *job[T]) awaitAbandoned(ctx context.Context, period time.Duration, abandon func()) {
+	for {
+		before := j.waits.Load()
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(period):
+		}
+		if j.waiters.Load() == 0 && j.waits.Load() == before {
+			abandon()
+			return
+		}
+	}
 }
 
 // begin registers a job. It returns nil if the ID is already known, so that each job runs only
@@ -56,6 +81,10 @@ func (t *jobTracker[T]) wait(ctx context.Context, id string) (result T, err erro
 	if j == nil {
 		return result, ErrUnknownTask
 	}
+	j.waiters.Add(1)
+	defer j.waiters.Add(-1)
+	defer j.waits.Add(1)
+	defer progress.Follow(ctx, &j.tracker)()
 	select {
 	case <-j.done:
 		return j.result, nil

@@ -17,6 +17,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/usersnapshot"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -68,7 +69,7 @@ func (t *taskRunner) start(id string, isCleanup bool, work func(context.Context)
 		t.open[j] = id
 	}
 	t.background.run(func(ctx context.Context) {
-		err := work(ctx)
+		err := work(progress.With(ctx, &j.tracker))
 		interrupted := errors.Is(err, context.Canceled) || errors.Is(err, storage.ErrClosed)
 		if err != nil && !interrupted && !errors.Is(err, usersnapshot.ErrCatchingUp) {
 			t.failures.Inc()

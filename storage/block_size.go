@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/deucaliondb/deucalion/internal/lifecycle/compaction"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
@@ -174,7 +175,7 @@ func countDeleted(ctx context.Context, b blocks.Source) (dead deletedCounts, err
 		if live == 0 {
 			dead.series++
 		}
-		return ctx.Err()
+		return progress.Advance(ctx)
 	})
 	return dead, err
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // Clean runs a tombstone cleanup. It rewrites every block that contains deleted samples, after
@@ -38,7 +39,9 @@ func (s *Store) cleanOnce(ctx context.Context) error {
 	if err := s.awaitDeletesFlushed(ctx); err != nil {
 		return err
 	}
+	end := s.Follow(ctx)
 	dirty, err := s.blocksWithTombstones()
+	end()
 	for err == nil {
 		dirty, err = s.cleanBlocks(ctx, dirty)
 		if err != nil || len(dirty) == 0 {
@@ -56,6 +59,12 @@ func (s *Store) cleanOnce(ctx context.Context) error {
 // cleanBlocks rewrites blocks, and returns those that do not fit on the disk. A block that fails
 // does not keep the others from being cleaned.
 func (s *Store) cleanBlocks(ctx context.Context, dirty []*block) (postponed []*block, failed error) {
+	var total int64
+	for _, b := range dirty {
+		total += b.Size()
+	}
+	step := progress.Begin(ctx, "Rewriting blocks", total, progress.Bytes)
+	defer step.End()
 	for _, b := range dirty {
 		if err := errors.Join(ctx.Err(), s.ctx.Err()); err != nil {
 			return nil, err
@@ -68,6 +77,8 @@ func (s *Store) cleanBlocks(ctx context.Context, dirty []*block) (postponed []*b
 			failed = err
 		case !done:
 			postponed = append(postponed, b)
+		default:
+			step.Add(b.Size())
 		}
 	}
 	return postponed, failed
@@ -76,6 +87,7 @@ func (s *Store) cleanBlocks(ctx context.Context, dirty []*block) (postponed []*b
 // cleanBlock rewrites b if it is still installed and fits on the disk, and reports whether it is
 // gone. Compactions can run between two calls.
 func (s *Store) cleanBlock(ctx context.Context, b *block) (done bool, err error) {
+	defer s.Follow(ctx)()
 	s.compactMu.Lock()
 	defer s.compactMu.Unlock()
 	if !s.pinIfInstalled(b) {
@@ -128,6 +140,7 @@ func (s *Store) blocksWithTombstones() (out []*block, err error) {
 
 // awaitDeletesFlushed waits until all frozen memtables that currently have deletes are flushed.
 func (s *Store) awaitDeletesFlushed(ctx context.Context) error {
+	defer s.Follow(ctx)()
 	defer context.AfterFunc(ctx, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()

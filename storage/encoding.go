@@ -18,6 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
@@ -54,7 +55,7 @@ func (s *storeState) makeCompatible(ctx context.Context, dir string) error {
 				}
 				compatible = compatible && view.IsCompatibleEncoding(c.Encoding())
 			}
-			return ctx.Err()
+			return progress.Advance(ctx)
 		})
 	})
 	if err != nil || compatible {

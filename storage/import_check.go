@@ -17,6 +17,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -127,7 +128,7 @@ func (s *storeState) linkTrusted(ctx context.Context, src, dst string, maxTime i
 	if err != nil {
 		return out, err
 	}
-	written, err := blocks.Sum(src, blocks.Files{ULID: ulid.Make()})
+	written, err := blocks.SumContext(ctx, src, blocks.Files{ULID: ulid.Make()})
 	if err != nil {
 		return out, err
 	}
@@ -177,7 +178,7 @@ func (c *blockChecker) checkBlock(b *tsdb.Block) error {
 		}
 		c.last = x.labels
 		c.nSeries++
-		err := c.ctx.Err()
+		err := progress.Advance(c.ctx)
 		if err == nil && !Storable(x.labels) {
 			err = errors.New("invalid label set")
 		}

@@ -15,6 +15,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/tombstones"
+
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // seriesIntervals holds time intervals for each series of a block.
@@ -107,10 +109,10 @@ func (q *querier) findDuplicates(ctx context.Context, b *tsdb.Block) (seriesInte
 		return found, 0, existing.Err()
 	}
 	err := eachSeries(b, func(x blockSeries) error {
-		for more && ctx.Err() == nil && labels.Compare(existing.At().Labels(), x.labels) < 0 {
+		for more && progress.Advance(ctx) == nil && labels.Compare(existing.At().Labels(), x.labels) < 0 {
 			more = existing.Next()
 		}
-		if err := ctx.Err(); err != nil {
+		if err := progress.Advance(ctx); err != nil {
 			return err
 		}
 		if !more || !labels.Equal(existing.At().Labels(), x.labels) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -30,7 +31,7 @@ type preloadedBlock struct {
 // disk I/O. It has no other effect. It should not be called from the apply goroutine.
 func (s *storeState) PreloadImport(ctx context.Context, dir string, from []blocks.Files) error {
 	for _, f := range from {
-		if err := ctx.Err(); err != nil {
+		if err := progress.Advance(ctx); err != nil {
 			return err
 		}
 		b, err := s.loadBlock(dir, f)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/mem"
 	"github.com/deucaliondb/deucalion/storage/view"
@@ -185,11 +186,20 @@ func (p *Snapshot) expiredSamples() []Deletion {
 // encodings that every version of Prometheus and Thanos can read.
 func (p *Snapshot) PersistCompatible(ctx context.Context, dst string) error {
 	written, err := p.PersistClean(ctx, dst)
-	for i := 0; err == nil && i < len(written); i++ {
-		err = p.s.reportWriteError(p.s.makeCompatible(ctx, written[i].Dir(dst)))
-	}
 	if err != nil {
 		return err
+	}
+	var total int64
+	for _, f := range written {
+		total += f.Bytes()
+	}
+	step := progress.Begin(ctx, "Converting chunks to XOR", total, progress.Bytes)
+	defer step.End()
+	for _, f := range written {
+		if err := p.s.makeCompatible(ctx, f.Dir(dst)); err != nil {
+			return p.s.reportWriteError(err)
+		}
+		step.Add(f.Bytes())
 	}
 	return p.s.reportWriteError(addEmptyTombstones(ctx, dst, written))
 }
@@ -213,6 +223,8 @@ func (p *Snapshot) persist(ctx context.Context, dst string, dels []Deletion, wit
 	if err := p.FlushContext(ctx); err != nil {
 		return nil, err
 	}
+	step := progress.Begin(ctx, "Saving the snapshot", int64(len(p.blocks)), "blocks")
+	defer step.End()
 	for _, h := range p.blocks {
 		if err := errors.Join(ctx.Err(), p.s.ctx.Err()); err != nil {
 			return nil, err
@@ -232,6 +244,7 @@ func (p *Snapshot) persist(ctx context.Context, dst string, dels []Deletion, wit
 		if len(f.Files) > 0 {
 			out = append(out, f)
 		}
+		step.Add(1)
 	}
 	if p.active != nil {
 		f, err := writeMemFile(ctx, dst, p.active.write, p.active.files)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -76,7 +77,7 @@ func hasLiveSamples(ctx context.Context, x blocks.Source) (_ bool, err error) {
 		if it.Next() != chunkenc.ValNone {
 			return true, nil
 		}
-		if err := errors.Join(it.Err(), ctx.Err()); err != nil {
+		if err := errors.Join(it.Err(), progress.Advance(ctx)); err != nil {
 			return false, err
 		}
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/journal"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/mem"
 )
@@ -28,7 +29,8 @@ type storeState struct {
 	metrics *metrics
 	disk    *diskbudget.Budget
 
-	ctx    context.Context // Canceled by Interrupt and Close.
+	ctx    context.Context   // Canceled by Interrupt and Close.
+	work   *progress.Tracker // Tracks ctx, and thus flushes, rewrites and other background work.
 	cancel context.CancelFunc
 	wg     sync.WaitGroup // Tracks all background goroutines.
 
@@ -98,6 +100,7 @@ func (s *storeState) await(ctx context.Context, work func() error, release func(
 		release()
 		return ErrClosed
 	}
+	defer s.Follow(ctx)()
 	select {
 	case err := <-done:
 		return err
@@ -105,6 +108,10 @@ func (s *storeState) await(ctx context.Context, work func() error, release func(
 		return ctx.Err()
 	}
 }
+
+// Follow counts the store's background work as progress of ctx until end is called, for a caller
+// that waits for such work. It is only for use within this module.
+func (s *storeState) Follow(ctx context.Context) (end func()) { return progress.Follow(ctx, s.work) }
 
 // pinBlocks pins and returns all installed blocks. The caller must unpin them.
 func (s *storeState) pinBlocks() []*block {

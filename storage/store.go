@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/journal"
 	"github.com/deucaliondb/deucalion/internal/util/liblog"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -66,6 +67,7 @@ func Open(o Options) (*Store, error) {
 	l.disk = diskbudget.New(o.Dir, l.flushBytes, o.Logger, o.Registerer)
 	l.drained.L = &l.mu
 	l.ctx, l.cancel = context.WithCancel(context.Background())
+	l.ctx, l.work = progress.Track(l.ctx)
 	l.metrics = newMetrics(o.Registerer, l)
 	var err error
 	if l.folder, err = blocks.OpenFolder(o.Dir, l.metrics.compactor, o.Logger, o.onDisk, l.effectiveFloatEncoding); err != nil {

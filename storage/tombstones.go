@@ -17,6 +17,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/testkit/fault"
 	"github.com/deucaliondb/deucalion/internal/util/blockpos"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -159,7 +160,7 @@ func (d Deletion) addTombstones(ctx context.Context, out *tombstones.MemTombston
 	var sb labels.ScratchBuilder
 	var chks []chunks.Meta
 	for p.Next() {
-		if err := ctx.Err(); err != nil {
+		if err := progress.Advance(ctx); err != nil {
 			return err
 		}
 		if err := ir.Series(p.At(), &sb, &chks); err != nil {

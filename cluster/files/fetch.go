@@ -19,6 +19,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
@@ -90,12 +91,12 @@ func (s Source) Release(ctx context.Context, path string, size int64) error {
 
 // FetchBlocks downloads blocks from the set's subdirectory under into dir. Progress is reported
 // cumulatively over all files.
-func (s Source) FetchBlocks(ctx context.Context, under string, blocks []blocks.Files, dir string, progress ProgressFunc) error {
+func (s Source) FetchBlocks(ctx context.Context, under string, blocks []blocks.Files, dir string, report ProgressFunc) error {
 	var before int64 // Total size of the completed files.
 	for _, b := range blocks {
 		for _, x := range b.Files {
 			name := filepath.Join(dir, b.ULID.String(), filepath.FromSlash(x.Path))
-			err := s.Fetch(ctx, blockFile(under, b, x), x, name, func(n int, have int64) { progress(n, before+have) })
+			err := s.Fetch(ctx, blockFile(under, b, x), x, name, func(n int, have int64) { report(n, before+have) })
 			if err != nil {
 				return err
 			}
@@ -108,16 +109,19 @@ func (s Source) FetchBlocks(ctx context.Context, under string, blocks []blocks.F
 // Fetch downloads the file at path, whose size and checksum are given by x, to the local file name.
 // It does nothing if that file is already correct. It returns wire.ErrGone if the source no longer
 // has the set.
-func (s Source) Fetch(ctx context.Context, path string, x blocks.File, name string, progress ProgressFunc) error {
+func (s Source) Fetch(ctx context.Context, path string, x blocks.File, name string, report ProgressFunc) error {
+	tracker := progress.From(ctx)
 	last := time.Now() // When data was last received.
 	for wait := retryMin; ; wait = min(2*wait, retryMax) {
 		err := s.attempt(ctx, path, x, name, func(n int, have int64) {
 			if n > 0 {
 				last, wait = time.Now(), retryMin
+				tracker.Tick()
 			}
-			progress(n, have)
+			report(n, have)
 		})
 		if err == nil {
+			tracker.Tick()
 			return nil
 		}
 		if ctx.Err() != nil || errors.Is(err, wire.ErrGone) || errors.Is(err, ErrChecksumMismatch) || IsFull(err) ||
@@ -137,10 +141,10 @@ func IsFull(err error) bool {
 	return errors.Is(err, durable.ErrDiskFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-func (s Source) attempt(ctx context.Context, path string, x blocks.File, name string, progress ProgressFunc) error {
+func (s Source) attempt(ctx context.Context, path string, x blocks.File, name string, report ProgressFunc) error {
 	same, err := alreadyDownloaded(name, x)
 	if same {
-		progress(0, x.Size)
+		report(0, x.Size)
 	}
 	if same || err != nil {
 		return err
@@ -148,10 +152,10 @@ func (s Source) attempt(ctx context.Context, path string, x blocks.File, name st
 	if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
 		return err
 	}
-	err = s.download(ctx, path, x, name, progress)
+	err = s.download(ctx, path, x, name, report)
 	// The corruption may be in the partial file from an earlier attempt.
 	if errors.Is(err, ErrChecksumMismatch) {
-		err = s.download(ctx, path, x, name, progress)
+		err = s.download(ctx, path, x, name, report)
 	}
 	return err
 }
@@ -175,14 +179,14 @@ func PartOf(name string, x blocks.File) string {
 }
 
 // download completes the partial file, and renames it once it has been verified and synced.
-func (s Source) download(ctx context.Context, path string, x blocks.File, name string, progress ProgressFunc) error {
+func (s Source) download(ctx context.Context, path string, x blocks.File, name string, report ProgressFunc) error {
 	part := PartOf(name, x)
 	out, err := durable.OpenOrCreate(part)
 	if err != nil {
 		return err
 	}
 	sum := crc32.New(durable.Castagnoli)
-	err = s.appendMissing(ctx, path, x, out, sum, progress)
+	err = s.appendMissing(ctx, path, x, out, sum, report)
 	if err == nil && sum.Sum32() != x.CRC32C {
 		err = fmt.Errorf("%w: %08x, want %08x", ErrChecksumMismatch, sum.Sum32(), x.CRC32C)
 	}
@@ -196,7 +200,7 @@ func (s Source) download(ctx context.Context, path string, x blocks.File, name s
 }
 
 // appendMissing downloads the bytes that out lacks, and feeds the whole file to sum.
-func (s Source) appendMissing(ctx context.Context, path string, x blocks.File, out io.ReadWriter, sum hash.Hash32, progress ProgressFunc) error {
+func (s Source) appendMissing(ctx context.Context, path string, x blocks.File, out io.ReadWriter, sum hash.Hash32, report ProgressFunc) error {
 	have, err := io.Copy(sum, out)
 	if err != nil {
 		return err
@@ -204,7 +208,7 @@ func (s Source) appendMissing(ctx context.Context, path string, x blocks.File, o
 	if have > x.Size {
 		return fmt.Errorf("%w: %d bytes, want %d", ErrChecksumMismatch, have, x.Size)
 	}
-	progress(0, have)
+	report(0, have)
 	if have == x.Size {
 		return nil
 	}
@@ -222,7 +226,7 @@ func (s Source) appendMissing(ctx context.Context, path string, x blocks.File, o
 			}
 			_, _ = sum.Write(buf[:n])
 			have += int64(n)
-			progress(n, have)
+			report(n, have)
 		}
 		if err == io.EOF && have < x.Size {
 			err = io.ErrUnexpectedEOF

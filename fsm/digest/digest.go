@@ -23,6 +23,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/internal/query/selectopts"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // Range is the digest of the samples in a time range.
@@ -165,6 +166,8 @@ func Samples(ctx context.Context, q promstorage.Querier, x entry.TimeRange, p *P
 	all := labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
 	set := q.Select(selectopts.WithSinglePass(ctx), true, &promstorage.SelectHints{Start: x.Mint, End: x.Maxt}, all)
 	h, whole := newHasher(), newHasher()
+	step := progress.Begin(ctx, "Hashing samples", p.ExpectedSamples, progress.Percent)
+	defer step.End()
 	var it chunkenc.Iterator
 	for set.Next() {
 		s := set.At()
@@ -178,6 +181,7 @@ func Samples(ctx context.Context, q promstorage.Querier, x entry.TimeRange, p *P
 		if err := it.Err(); err != nil {
 			return out, fmt.Errorf("%s: %w", s.Labels(), err)
 		}
+		step.Add(int64(n))
 		if n == 0 {
 			continue
 		}

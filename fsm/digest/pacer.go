@@ -6,6 +6,8 @@ package digest
 import (
 	"context"
 	"time"
+
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 const (
@@ -17,6 +19,9 @@ const (
 
 // Pacer throttles hashing to limit its CPU use.
 type Pacer struct {
+	// ExpectedSamples lets Samples report how far it is. It is 0 if their number is unknown.
+	ExpectedSamples int64
+
 	hurry bool
 	since time.Time
 	n     int
@@ -31,6 +36,7 @@ func (p *Pacer) Step(ctx context.Context) error {
 	if p.n++; p.n&1023 != 0 {
 		return nil
 	}
+	progress.Tick(ctx)
 	worked := time.Since(p.since)
 	if p.hurry || worked < workSlice {
 		return ctx.Err()

@@ -109,9 +109,10 @@ func (f Files) SameSamples(o Files) bool {
 }
 
 // Sum returns f with the time range, files and checksums of the block in dir.
-func Sum(dir string, f Files) (Files, error) { return sumBlock(context.Background(), dir, f) }
+func Sum(dir string, f Files) (Files, error) { return SumContext(context.Background(), dir, f) }
 
-func sumBlock(ctx context.Context, dir string, f Files) (Files, error) {
+// SumContext is like Sum, but can be canceled, and reports its progress.
+func SumContext(ctx context.Context, dir string, f Files) (Files, error) {
 	meta, err := ReadMeta(dir)
 	if err != nil {
 		return Files{}, err

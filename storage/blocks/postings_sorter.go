@@ -10,6 +10,8 @@ import (
 	"encoding/binary"
 	"maps"
 	"slices"
+
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 const (
@@ -97,7 +99,7 @@ func (s *postingsSorter) merge(ctx context.Context, file []byte, yield func(p la
 	}
 	heap.Init(&runs)
 	var pieces [][]byte
-	for len(runs) > 0 && ctx.Err() == nil {
+	for len(runs) > 0 && progress.Advance(ctx) == nil {
 		pair, size := runs[0].pair, 0
 		for pieces = pieces[:0]; len(runs) > 0 && runs[0].pair == pair; {
 			r := &runs[0]

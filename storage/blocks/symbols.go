@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tombstones"
 
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // TSDB copies the whole symbol table of a block into its successor, so the label values of deleted
@@ -51,7 +52,7 @@ func (b *Block) usedSymbols(ctx context.Context, dead *Tombstones) (symbolSet, e
 	used := make(symbolSet, table.numSymbols/64+1)
 	var series seriesSymbols
 	for all.Next() {
-		if err := ctx.Err(); err != nil {
+		if err := progress.Advance(ctx); err != nil {
 			return nil, err
 		}
 		var deleted tombstones.Intervals

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // sumFile returns the CRC-32C of a file. If l is not nil, it limits the read rate.
@@ -34,7 +35,7 @@ func sumFile(ctx context.Context, name string, l *rate.Limiter) (crc uint32, err
 			return crc, nil
 		}
 		if err == nil {
-			err = ctx.Err()
+			err = progress.Advance(ctx)
 		}
 		if err == nil && l != nil {
 			err = l.WaitN(ctx, n)

@@ -24,6 +24,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/query/blockread"
 	"github.com/deucaliondb/deucalion/internal/util/blockpos"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 const (
@@ -52,13 +53,13 @@ func (f *Folder) Write(ctx context.Context, dir string, m tsdb.BlockMeta, size i
 	floats := f.floats()
 	segment := min(max(size, minSegment), chunks.DefaultChunkSegmentSize)
 	m, err := create(ctx, x.Dir(dir), m, segment, func(m *tsdb.BlockMeta, cw tsdb.ChunkWriter, iw tsdb.IndexWriter) error {
-		w := chunkWriter{cw, floats, f.metrics, m.Compaction.Level}
+		w := chunkWriter{cw, floats, f.metrics, m.Compaction.Level, progress.From(ctx)}
 		return blockread.Populator{}.PopulateBlock(ctx, f.metrics, f.logger, f.pool, newChunkMerger(floats), from, m, iw, w, tsdb.AllSortedPostings)
 	})
 	if err != nil || m.Stats.NumSamples == 0 {
 		return Files{}, err
 	}
-	summed, err := sumBlock(ctx, x.Dir(dir), x)
+	summed, err := SumContext(ctx, x.Dir(dir), x)
 	if err != nil {
 		return Files{}, errors.Join(err, os.RemoveAll(x.Dir(dir)))
 	}
@@ -96,6 +97,7 @@ type chunkWriter struct {
 	floats  chunkenc.Encoding
 	metrics *tsdb.CompactorMetrics
 	level   int
+	tracker *progress.Tracker
 }
 
 // WriteChunks implements tsdb.ChunkWriter.
@@ -114,6 +116,7 @@ func (w chunkWriter) WriteChunks(cs ...chunks.Meta) (err error) {
 			w.metrics.ChunkRange.Observe(float64(c.MaxTime - c.MinTime))
 		}
 	}
+	w.tracker.Tick()
 	return w.ChunkWriter.WriteChunks(cs...)
 }
 
@@ -168,7 +171,7 @@ func writeSymbols(ctx context.Context, w tsdb.IndexWriter, set storage.SeriesSet
 	defer func() { err = errors.Join(err, symbols.close()) }()
 	add := func(l labels.Label) error { return cmp.Or(symbols.add(l.Name), symbols.add(l.Value)) }
 	for set.Next() {
-		if err := cmp.Or(set.At().Labels().Validate(add), ctx.Err()); err != nil {
+		if err := cmp.Or(set.At().Labels().Validate(add), progress.Advance(ctx)); err != nil {
 			return err
 		}
 	}
@@ -186,7 +189,7 @@ func writeSeries(ctx context.Context, to tsdb.IndexWriter, chunkWriter tsdb.Chun
 		for it = set.At().Iterator(it); it.Next(); {
 			cs = append(cs, it.At())
 		}
-		if err := errors.Join(it.Err(), ctx.Err()); err != nil {
+		if err := errors.Join(it.Err(), progress.Advance(ctx)); err != nil {
 			return err
 		}
 		if len(cs) == 0 {

@@ -10,6 +10,8 @@ import (
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/storage"
+
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // minConflicts is the number of conflicts in one series that cannot be a coincidence.
@@ -37,7 +39,7 @@ func Compare(ctx context.Context, existing, added storage.SeriesSet) (c Comparis
 		if m.copies[stored] != nil {
 			err = c.add(m)
 		}
-		if err = errors.Join(err, ctx.Err()); err != nil || j.heads[stored] == nil {
+		if err = errors.Join(err, progress.Advance(ctx)); err != nil || j.heads[stored] == nil {
 			return c, err
 		}
 	}

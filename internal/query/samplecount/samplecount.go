@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunks"
 
 	"github.com/deucaliondb/deucalion/internal/query/blockread"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 var allSeries = labels.MustNewMatcher(labels.MatchRegexp, model.MetricNameLabel, ".*")
@@ -71,6 +72,7 @@ func Missing(ctx context.Context, dir string, mint, maxt int64, q storage.ChunkQ
 	err = eachSeries(ctx, dir, mint, maxt, func(ls labels.Labels, wanted chunks.Iterator) error {
 		for more && labels.Compare(stored.At().Labels(), ls) < 0 {
 			more = stored.Next()
+			progress.Tick(ctx)
 		}
 		have := cursor{chunks: storage.NewListChunkSeriesIterator()}
 		if more && labels.Equal(stored.At().Labels(), ls) {
@@ -152,7 +154,7 @@ func eachSeries(ctx context.Context, dir string, mint, maxt int64, f func(labels
 	defer func() { err = errors.Join(err, q.Close()) }()
 	set := q.Select(ctx, true, nil, allSeries)
 	for set.Next() {
-		if err := errors.Join(f(set.At().Labels(), set.At().Iterator(nil)), ctx.Err()); err != nil {
+		if err := errors.Join(f(set.At().Labels(), set.At().Iterator(nil)), progress.Advance(ctx)); err != nil {
 			return err
 		}
 	}
