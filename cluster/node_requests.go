@@ -85,8 +85,8 @@ func (n *Node) LastLeaderContact() time.Time { return n.progress.LastSeen() }
 // does the work when it applies the entry. If it catches up from a snapshot instead, it cleans up the
 // blocks that it kept. It may never create a user snapshot.
 //
-// The error names the members that failed or had not finished when ctx was done. The default
-// timeout is 5 minutes.
+// The error names the members that failed or had not finished when ctx was done. The wait also
+// ends once no member has made progress for 10 minutes.
 func (n *Node) AwaitAll(ctx context.Context, index uint64, task string) (away []string, err error) {
 	return n.requests.AwaitAll(ctx, index, task)
 }

@@ -26,8 +26,6 @@ const (
 	// The pause after an inconclusive check doubles between these bounds.
 	minCatchUpRetry = 5 * time.Second
 	maxCatchUpRetry = 15 * time.Minute
-	// catchUpCheckTimeout limits one comparison, which may be of a single partition of any size.
-	catchUpCheckTimeout = time.Hour
 )
 
 // checkCatchUps checks the result of each catch-up, until ctx is done or the result is wrong.
@@ -69,8 +67,6 @@ func (c *Comparer) checkNewest(ctx context.Context, unchecked entry.TimeRange) e
 	}
 	s := selection{data: c.localData()}
 	from, _ := s.fill(rangeSet{unchecked})
-	ctx, cancel := context.WithTimeout(ctx, catchUpCheckTimeout)
-	defer cancel()
 	r, err := c.digest(ctx, s.ranges, afterCatchUp)
 	if err != nil {
 		return err

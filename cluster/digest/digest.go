@@ -29,11 +29,10 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/coordination/attribute"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 const (
-	// timeout is the default time limit for one comparison.
-	timeout = 15 * time.Minute
 	// proposeTimeout is the time limit for committing the digest entry.
 	proposeTimeout = 10 * time.Second
 	// catchUpTimeout is how long a lagging node waits to apply the digest entry before it lists the
@@ -67,6 +66,8 @@ type Report struct {
 	Index  uint64            `json:"index"`
 	Time   time.Time         `json:"time"`
 	Ranges []entry.TimeRange `json:"ranges"`
+	// Partial is set if the caller has asked for a part of the ranges, and older samples remain.
+	Partial bool `json:"partial,omitempty"`
 	// Scheduled is true for the leader's periodic comparison, and false for one on demand.
 	Scheduled bool   `json:"scheduled"`
 	Result    string `json:"result"`
@@ -156,8 +157,8 @@ func New(o Options) *Comparer {
 // compares the hashes. The members hash without throttling. All of them, including non-voters,
 // receive the outcome.
 //
-// Digest can be called on any node. It returns when all members have responded or ctx is done, with
-// a default timeout of 15 minutes. An error means that nothing was compared.
+// Digest can be called on any node. It returns when all members have responded, ctx is done, or no
+// member has made progress for 10 minutes. An error means that nothing was compared.
 func (c *Comparer) Digest(ctx context.Context, ranges []entry.TimeRange) (*Report, error) {
 	return c.digest(ctx, ranges, onDemand)
 }
@@ -175,7 +176,7 @@ func (c *Comparer) digest(ctx context.Context, ranges []entry.TimeRange, why tri
 	if len(ranges) > entry.MaxDigestRanges {
 		return nil, fmt.Errorf("too many ranges: %d, the limit is %d", len(ranges), entry.MaxDigestRanges)
 	}
-	ctx, cancel := cluster.WithTimeout(ctx, timeout)
+	ctx, cancel := progress.Watch(ctx, progress.StallTimeout)
 	defer cancel()
 	r := &Report{ID: rand.Text(), Ranges: ranges, Scheduled: why == onSchedule}
 	propose := c.Cluster.Propose

@@ -14,6 +14,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
+	"github.com/deucaliondb/deucalion/internal/query/samplecount"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
@@ -26,10 +27,10 @@ const (
 	maxCheckedRanges = 256
 )
 
-var progressKey = kv.BindJSON[progress](kv.DigestProgress)
+var progressKey = kv.BindJSON[checkState](kv.DigestProgress)
 
-// progress is the replicated state of the scheduled check.
-type progress struct {
+// checkState is the replicated state of the scheduled check.
+type checkState struct {
 	// Checked holds the partitions that were equal on all members, and had not changed by Index.
 	Checked rangeSet `json:"checked"`
 	Index   uint64   `json:"index"`
@@ -53,7 +54,7 @@ type localData struct {
 
 // invalidate removes the partitions that the edits may have changed from p.Checked, and those that
 // accept appends again because the out-of-order window was widened or the clocks were set back.
-func (p *progress) invalidate(edits []fsm.Edit, data localData) {
+func (p *checkState) invalidate(edits []fsm.Edit, data localData) {
 	p.Checked = p.Checked.within(math.MinInt64, data.settled.Maxt)
 	for _, e := range edits {
 		p.Checked = p.Checked.without(data.changedBy(e)...)
@@ -83,13 +84,13 @@ func (d localData) changedBy(e fsm.Edit) rangeSet {
 }
 
 // backlog returns the settled partitions that have to be checked.
-func (p *progress) backlog(data localData) rangeSet {
+func (p *checkState) backlog(data localData) rangeSet {
 	return rangeSet{}.with(data.settled).without(p.Checked...)
 }
 
 // next returns the ranges for the next check and advances the cursor. The newest partition comes
 // first, then the ranges with findings, so that a repair clears them, and then the backlog.
-func (p *progress) next(data localData, found rangeSet) rangeSet {
+func (p *checkState) next(data localData, found rangeSet) rangeSet {
 	backlog, end := p.backlog(data), data.settled.Maxt
 	s := selection{data: data, ranges: backlog.within(end-plan.Partition+1, end)}
 	s.fill(found.within(math.MinInt64, end))
@@ -120,7 +121,7 @@ func (s *selection) fill(candidates rangeSet) (oldest int64, ok bool) {
 		x := s.data.newestPartition(candidates[len(candidates)-1])
 		s.ranges = s.ranges.with(x)
 		s.partitions++
-		s.samples += s.data.estimateSamples(x)
+		s.samples += samplecount.Estimate(s.data.blocks, x.Mint, x.Maxt)
 		oldest, ok = x.Mint, true
 	}
 	return oldest, ok
@@ -136,16 +137,4 @@ func (d localData) newestPartition(x entry.TimeRange) entry.TimeRange {
 		}
 	}
 	return x
-}
-
-// estimateSamples assumes that the samples of each block are spread evenly over its time range.
-func (d localData) estimateSamples(x entry.TimeRange) (n float64) {
-	for _, b := range d.blocks {
-		mint, maxt := max(b.MinTime, x.Mint), min(b.MaxTime-1, x.Maxt)
-		if mint <= maxt {
-			share := float64(maxt-mint+1) / float64(b.MaxTime-b.MinTime)
-			n += share * float64(b.Stats.NumSamples)
-		}
-	}
-	return n
 }

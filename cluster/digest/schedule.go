@@ -55,7 +55,7 @@ func (c *Comparer) schedule(ctx context.Context) error {
 func (c *Comparer) isScheduled() bool { return c.Interval > 0 && len(c.Cluster.Servers()) > 1 }
 
 // isDue reports whether a leader that is running since nodeStart should start a check.
-func (p *progress) isDue(now, nodeStart time.Time, interval time.Duration) bool {
+func (p *checkState) isDue(now, nodeStart time.Time, interval time.Duration) bool {
 	uptime := now.Sub(nodeStart)
 	if p.Started.IsZero() {
 		return uptime >= interval
@@ -69,7 +69,7 @@ func (p *progress) isDue(now, nodeStart time.Time, interval time.Duration) bool 
 
 // check runs one scheduled check. It records the start first, so that a check which loses its
 // leader counts as unfinished and is not repeated at once.
-func (c *Comparer) check(ctx context.Context, p progress, data localData) error {
+func (c *Comparer) check(ctx context.Context, p checkState, data localData) error {
 	ranges := p.next(data, c.outcomes.findings().Ranges)
 	p.Started, p.Behind = time.Now().UTC(), len(p.backlog(data).without(ranges...)) > 0
 	p.Unfinished++
@@ -88,10 +88,10 @@ func (c *Comparer) check(ctx context.Context, p progress, data localData) error 
 }
 
 // progress returns the replicated progress. If that is unreadable, the check starts over.
-func (c *Comparer) progress() progress {
+func (c *Comparer) progress() checkState {
 	p, _, err := progressKey.Get(c.FSM)
 	if err != nil {
-		return progress{}
+		return checkState{}
 	}
 	return p
 }

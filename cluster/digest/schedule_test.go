@@ -35,7 +35,7 @@ func dataOf(samples int64, ranges ...entry.TimeRange) localData {
 }
 
 // pass returns the ranges of a check that finds no difference.
-func (p *progress) pass(data localData, edits ...fsm.Edit) rangeSet {
+func (p *checkState) pass(data localData, edits ...fsm.Edit) rangeSet {
 	p.invalidate(edits, data)
 	ranges := p.next(data, nil)
 	p.Checked = p.Checked.with(ranges...)
@@ -43,7 +43,7 @@ func (p *progress) pass(data localData, edits ...fsm.Edit) rangeSet {
 }
 
 func TestEachPartitionIsCheckedOnce(t *testing.T) {
-	var p progress
+	var p checkState
 	data := dataOf(1, span(-10, 20))
 	for _, want := range []rangeSet{{span(-10, 0), span(17, 20)}, {span(5, 17)}, {span(0, 5)}, nil} {
 		require.Equal(t, want, p.pass(data))
@@ -65,7 +65,7 @@ func TestWorkOfOneCheckIsBounded(t *testing.T) {
 }
 
 func TestRepeatedEditsDoNotStarveTheBacklog(t *testing.T) {
-	var p progress
+	var p checkState
 	var seen rangeSet
 	for range 10 {
 		seen = seen.with(p.pass(dataOf(1, span(0, 120)), fsm.Edit{Range: allTime})...)
@@ -74,7 +74,7 @@ func TestRepeatedEditsDoNotStarveTheBacklog(t *testing.T) {
 }
 
 func TestScatteredEditsDrain(t *testing.T) {
-	data, p := dataOf(1, span(0, 1200)), progress{Checked: rangeSet{span(0, 1200)}}
+	data, p := dataOf(1, span(0, 1200)), checkState{Checked: rangeSet{span(0, 1200)}}
 	for i := range int64(600) {
 		p.invalidate([]fsm.Edit{{Range: span(2*i, 2*i+1)}}, data)
 	}
@@ -90,7 +90,7 @@ func TestDeleteInvalidatesOnlyAffectedBlocks(t *testing.T) {
 	data := dataOf(1, span(0, 20), span(20, 21), span(21, 50), span(51, 80), span(80, 81), span(81, 99))
 	data.blocks[1].Stats.NumTombstones = 1
 	data.blocks[4].ULID = ulid.MustNew(1000, nil)
-	p := progress{Checked: rangeSet{data.settled}}
+	p := checkState{Checked: rangeSet{data.settled}}
 	require.Equal(t, rangeSet{span(20, 21), span(50, 51), span(80, 81)},
 		p.pass(data, fsm.Edit{Range: allTime, DeletedAt: time.UnixMilli(1000)}))
 	require.Equal(t, rangeSet{span(0, 1)}, p.pass(data, fsm.Edit{Range: entry.TimeRange{Mint: 5, Maxt: 6}}), "an import")
@@ -104,13 +104,13 @@ func TestIsDue(t *testing.T) {
 		uptime time.Duration
 		want   bool
 	}{
-		"new cluster":    {progress{}, time.Hour, false},
-		"first check":    {progress{}, day, true},
-		"recent check":   {progress{Started: now.Add(-time.Hour)}, day, false},
-		"backlog":        {progress{Started: now.Add(-time.Hour), Behind: true}, day, true},
-		"just restarted": {progress{Started: now.Add(-day)}, time.Minute, false},
-		"restarted":      {progress{Started: now.Add(-day)}, time.Hour, true},
-		"wrong clock":    {progress{Started: now.Add(365 * day)}, day, true},
+		"new cluster":    {checkState{}, time.Hour, false},
+		"first check":    {checkState{}, day, true},
+		"recent check":   {checkState{Started: now.Add(-time.Hour)}, day, false},
+		"backlog":        {checkState{Started: now.Add(-time.Hour), Behind: true}, day, true},
+		"just restarted": {checkState{Started: now.Add(-day)}, time.Minute, false},
+		"restarted":      {checkState{Started: now.Add(-day)}, time.Hour, true},
+		"wrong clock":    {checkState{Started: now.Add(365 * day)}, day, true},
 	} {
 		require.Equal(t, tc.want, tc.isDue(now, now.Add(-tc.uptime), day), name)
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 const (
@@ -93,6 +94,7 @@ func (m *Importer) handleFetch(ctx context.Context, r fetchRequest) (none struct
 		return none, nil
 	}
 	f, _ := m.startFetch(r.Import, []string{r.From}, false)
+	defer progress.Follow(ctx, &f.tracker)()
 	select {
 	case <-f.done:
 		return none, f.err
@@ -103,8 +105,9 @@ func (m *Importer) handleFetch(ctx context.Context, r fetchRequest) (none struct
 
 // fetch is a download in progress.
 type fetch struct {
-	done chan struct{}
-	err  error // Valid after done is closed.
+	done    chan struct{}
+	err     error // Valid after done is closed.
+	tracker progress.Tracker
 }
 
 // startFetch starts downloading the files of x from one of the given nodes. If a download is
@@ -119,6 +122,7 @@ func (m *Importer) startFetch(x entry.Import, from []string, blocksLog bool) (f 
 	f = &fetch{done: make(chan struct{})}
 	m.fetches[x.ID] = f
 	m.cluster.Go(func(ctx context.Context) {
+		ctx = progress.With(ctx, &f.tracker)
 		if f.err = m.fetchFrom(ctx, x, from, blocksLog); f.err == nil {
 			m.lookAhead(ctx, x)
 		}
@@ -177,7 +181,10 @@ func (m *Importer) fetchAll(ctx context.Context, x entry.Import, from string) er
 			m.logger.Warn("Failed to fetch a file of an import; will retry", "id", x.ID, "from", from, "err", err, "wait", wait)
 		},
 	}
+	step := progress.Begin(ctx, "Fetching the blocks", x.Bytes(), progress.Bytes)
+	defer step.End()
 	return source.FetchBlocks(ctx, "", x.Blocks, m.path(x.ID), func(n int, _ int64) {
+		step.Add(int64(n))
 		m.fetched.Add(float64(n))
 		m.touch(x.ID)
 	})

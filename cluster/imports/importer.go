@@ -42,6 +42,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // proposeTimeout is the time limit for committing an import's log entry.
@@ -155,6 +156,8 @@ func (m *Importer) touch(id string) {
 // cluster.TermOf), the import has no effect after that term. The samples of a second HA replica are
 // deduplicated with DedupAuto, unless ctx says otherwise; see WithDedup.
 //
+// An import may take any time, but fails if it makes no progress for progress.StallTimeout.
+//
 // It can fail with ErrRejected, ErrBusy, cluster.ErrLevel, cluster.ErrDiskFull,
 // cluster.ErrClockOff, or any error of Propose. After the entry is committed, errors of AwaitAll
 // are returned together with the report. Samples for the bucket are stored before the entry, so they
@@ -181,6 +184,8 @@ func (m *Importer) run(ctx context.Context, from source) (*Report, error) {
 		return nil, ErrBusy
 	}
 	defer m.runMu.Unlock()
+	ctx, stop := progress.Watch(ctx, progress.StallTimeout)
+	defer stop()
 	x := entry.Import{ID: identity.Random(8), Term: cluster.TermOf(ctx)}
 	m.runningID.Store(x.ID)
 	defer m.runningID.Store("")

@@ -14,6 +14,7 @@ import (
 	"strconv"
 
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // localBlocks returns a source for the blocks in dirs. The import never modifies their files.
@@ -35,7 +36,7 @@ func (m *Importer) linkBlock(ctx context.Context, from, to string) error {
 		return err
 	}
 	for _, file := range files {
-		if err := errors.Join(m.linkOrCopy(filepath.Join(from, file), filepath.Join(to, file)), ctx.Err()); err != nil {
+		if err := errors.Join(m.linkOrCopy(filepath.Join(from, file), filepath.Join(to, file)), progress.Advance(ctx)); err != nil {
 			return err
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/query/replicas"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
@@ -53,11 +54,15 @@ func (m *Importer) prepareBlocks(ctx context.Context, x *entry.Import, from sour
 	if batch.SecondReplica {
 		job.reason = "like the earlier blocks of the import"
 	}
+	step := progress.Begin(ctx, "Verifying the blocks", int64(n), "blocks")
+	defer step.End()
 	for _, b := range m.stagedBlocks(uploadDir, n) {
 		if err := job.add(ctx, b); err != nil {
 			return nil, m.explainDiskFull(err, "a working copy of block "+b.ULID)
 		}
+		step.Add(1)
 	}
+	step.End()
 	r := job.report
 	if len(r.Blocks) == 0 && !isBatch {
 		return nil, fmt.Errorf("%w: %s", ErrRejected, strings.Join(r.Warnings, "; "))

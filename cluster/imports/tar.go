@@ -16,6 +16,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"strconv"
+
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // maxImportFiles limits the number of files in an import. Most are 512 MiB chunk segments.
@@ -28,7 +30,7 @@ var blockFile = regexp.MustCompile(`^(.*/|)(meta\.json|index|tombstones|chunks/[
 // unpack extracts the n blocks of a tar archive into the subdirectories 0 to n-1 of dir.
 func (m *Importer) unpack(ctx context.Context, dir string, tarball io.Reader) (n int, err error) {
 	blocks := map[string]int{}
-	if tarball, err = maybeGunzip(tarball); err != nil {
+	if tarball, err = maybeGunzip(progress.Reader(ctx, tarball)); err != nil {
 		return 0, err
 	}
 	in := tar.NewReader(strictEOFReader{tarball})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 const (
@@ -21,8 +22,6 @@ const (
 	turnCallTimeout = 3 * time.Second
 	// turnBackoff is the mean pause between two attempts to acquire the turn.
 	turnBackoff = 250 * time.Millisecond
-	// maxTurnWait is how long an import waits for the imports of other nodes.
-	maxTurnWait = time.Hour
 )
 
 // acquireTurn waits until no other node runs an import that deduplicates, and then applies all
@@ -33,7 +32,8 @@ const (
 // other claim. A node that does not respond is ignored: the worst outcome is that the samples of
 // two replicas are both kept.
 func (m *Importer) acquireTurn(ctx context.Context, id string) error {
-	start := time.Now()
+	step := progress.Begin(ctx, "Waiting for the import on another node", 0, progress.Percent)
+	defer step.End()
 	for attempt := 0; ; attempt++ {
 		m.claimed.Store(true)
 		other := m.otherClaim(ctx)
@@ -42,9 +42,7 @@ func (m *Importer) acquireTurn(ctx context.Context, id string) error {
 			return err
 		}
 		m.claimed.Store(false)
-		if time.Since(start) > maxTurnWait {
-			return fmt.Errorf("%w or on node %s", ErrBusy, other)
-		}
+		step.Add(1) // The other import ends by itself if it stalls.
 		if attempt == 0 {
 			m.logger.Info("Waiting for the import on another node to finish", "id", id, "node", other)
 		}

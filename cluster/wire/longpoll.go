@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 const (
@@ -26,18 +28,25 @@ const deadNodeTimeout = time.Second
 // ErrDead is returned when a node does not respond and is no longer considered alive.
 var ErrDead = errors.New("node is unreachable")
 
-// Pending is the response to a long-poll request. If neither field is set, the result is still
-// pending.
+// Pending is the response to a long-poll request. If neither Answer nor Err is set, the result is
+// still pending.
 type Pending[A any] struct {
 	Answer *A     `json:"answer,omitempty"`
 	Err    string `json:"err,omitempty"`
+	// Progress describes the pending work, with the ticks during this poll. Nodes of 0.7.0 and earlier
+	// omit it.
+	Progress *progress.Status `json:"progress,omitempty"`
 }
 
 // LongPoll long-polls an RPC that was registered with HandleLongPoll until it has a result. It
 // gives up when the node does not respond and is not alive (ErrDead), when the node has been
-// unreachable for 15 seconds, or when ctx is done. The node may be the local one.
+// unreachable for 15 seconds, or when ctx is done. The node may be the local one. The progress of
+// the handler counts as progress of ctx.
 func LongPoll[A any](ctx context.Context, c *RPC, alive func(id string) bool, id, name string, request any) (result A, err error) {
 	var unreachableSince time.Time // When the node became unreachable.
+	step := progress.Begin(ctx, "", 0, progress.Percent)
+	defer step.End()
+	var remote progress.Status
 	for ctx.Err() == nil {
 		timeout := LongPollTimeout + c.transport.MaxDialTime()
 		if !alive(id) {
@@ -50,9 +59,12 @@ func LongPoll[A any](ctx context.Context, c *RPC, alive func(id string) bool, id
 		case err == nil && pending.Err != "":
 			return result, errors.New(pending.Err)
 		case err == nil && pending.Answer != nil:
+			progress.Tick(ctx)
 			return *pending.Answer, nil
 		case err == nil:
 			unreachableSince = time.Time{}
+			remote = nextStatus(remote, pending.Progress, id)
+			step.Mirror(remote)
 			continue
 		}
 		if !alive(id) {
@@ -72,18 +84,43 @@ func LongPoll[A any](ctx context.Context, c *RPC, alive func(id string) bool, id
 	return result, ctx.Err()
 }
 
+// nextStatus adds the report of a poll of the node id to the status of its work. An older node sends
+// no report, so each of its responses counts as progress.
+func nextStatus(previous progress.Status, report *progress.Status, id string) progress.Status {
+	next := progress.Status{Ticks: 1}
+	if report != nil {
+		next = *report
+	}
+	next.Ticks += previous.Ticks
+	if next.Step != "" {
+		next.Step += " on node " + id
+	}
+	return next
+}
+
 // HandleLongPoll registers h as the handler of an RPC that is called with LongPoll. If the context
 // of h expires, h is called again for the next poll.
 func HandleLongPoll[Q, A any](c *RPC, name string, h func(context.Context, Q) (A, error)) {
 	HandleJSON(c, name, func(ctx context.Context, q Q) (pending Pending[A], err error) {
 		ctx, cancel := context.WithTimeout(ctx, LongPollTimeout)
 		defer cancel()
+		ctx, tracker := progress.Track(ctx)
+		// The steps of h end when it returns, so they are read shortly before.
+		described := make(chan progress.Status, 1)
+		defer time.AfterFunc(LongPollTimeout*9/10, func() { described <- tracker.Status() }).Stop()
 		result, err := h(ctx, q)
 		switch {
 		case err == nil:
 			pending.Answer = &result
 		case ctx.Err() == nil:
 			pending.Err = err.Error()
+		default:
+			pending.Progress = &progress.Status{}
+			select {
+			case *pending.Progress = <-described:
+			default:
+			}
+			pending.Progress.Ticks = tracker.Status().Ticks
 		}
 		return pending, nil
 	})

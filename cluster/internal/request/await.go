@@ -13,12 +13,10 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/internal/raftnode"
 	"github.com/deucaliondb/deucalion/cluster/wire"
 	"github.com/deucaliondb/deucalion/fsm"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 const (
-	// awaitTimeout applies to AwaitAll when the caller's context has no deadline.
-	awaitTimeout = 5 * time.Minute
-
 	// catchUpGrace is how long a node that is catching up may take to apply an awaited entry.
 	catchUpGrace = time.Second
 
@@ -42,7 +40,7 @@ var errCatchingUp = errors.New("node is catching up")
 
 // AwaitAll implements cluster.Node.AwaitAll.
 func (p *Path) AwaitAll(ctx context.Context, index uint64, task string) (away []string, err error) {
-	ctx, cancel := raftnode.WithTimeout(ctx, awaitTimeout)
+	ctx, cancel := progress.Watch(ctx, progress.StallTimeout)
 	defer cancel()
 	// Catch up first, because a lagging node may not know of a member that was just added.
 	if err := p.AwaitLocal(ctx, index, ""); err != nil {
@@ -105,7 +103,13 @@ func (p *Path) AwaitLocal(ctx context.Context, index uint64, task string) error 
 	if p.fsm.Err() != nil {
 		return fmt.Errorf("%w: %w", raftnode.ErrFSMFailed, p.fsm.Err())
 	}
-	if err := p.fsm.Wait(ctx, index); err != nil || task == "" {
+	before, _ := p.fsm.Applied()
+	err := p.fsm.Wait(ctx, index)
+	after, _ := p.fsm.Applied()
+	if after > before {
+		progress.Tick(ctx)
+	}
+	if err != nil || task == "" {
 		return err
 	}
 	return p.fsm.WaitTask(ctx, task)
