@@ -23,10 +23,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/lifecycle/diskbudget"
 	"github.com/deucaliondb/deucalion/internal/rules/backfill"
 	"github.com/deucaliondb/deucalion/internal/stats/querystats"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
-
-// backfillTimeout limits one slice of a backfill, which usually takes seconds.
-const backfillTimeout = 10 * time.Minute
 
 // blockImporter is the part of *imports.Importer that a backfill needs.
 type blockImporter interface {
@@ -51,7 +49,7 @@ func (a admin) backfillRules(_ http.ResponseWriter, r *http.Request) (res adminR
 	if !ok {
 		return res, badData(errors.New("this node cannot backfill rules"))
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), backfillTimeout)
+	ctx, cancel := progress.Watch(r.Context(), progress.StallTimeout)
 	defer cancel()
 	if err := a.backfills.Start(ctx); err != nil {
 		return res, fmt.Errorf("wait for other backfills on this node: %w", err)

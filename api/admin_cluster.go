@@ -9,12 +9,14 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/deucaliondb/deucalion/cluster"
 	"github.com/deucaliondb/deucalion/cluster/digest"
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/query/samplecount"
 )
 
 // membershipTimeout limits a leadership transfer or membership change, including any elections that
@@ -78,8 +80,8 @@ func membershipError(err error) error {
 	return err
 }
 
-// digestTimeout limits a consistency check, which may read all data on all nodes.
-const digestTimeout = 30 * time.Minute
+// digestPartSamples is the size of a partial consistency check, which takes about ten minutes.
+const digestPartSamples = 20e9
 
 // ConsistencyChecker runs a consistency check across the nodes. *digest.Comparer implements it.
 type ConsistencyChecker interface {
@@ -89,17 +91,25 @@ type ConsistencyChecker interface {
 
 // digest compares the data of all nodes at one Raft index and returns each node's result. The start
 // and end parameters restrict the time range and may be repeated. A mismatch between nodes is
-// reported in the result, not as an error.
+// reported in the result, not as an error. With partial=true, only the newest part of each range is
+// compared, so that a client can work through a long history in steps.
 func (a admin) digest(_ http.ResponseWriter, r *http.Request) (adminResult, error) {
 	ranges, err := repeatedRangeParams(r)
 	if err != nil {
 		return adminResult{}, badData(err)
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), digestTimeout)
-	defer cancel()
-	report, err := a.cfg.Admin.Digests.Digest(ctx, ranges)
+	requested := slices.Clone(ranges)
+	if r.FormValue("partial") == "true" {
+		blocks := a.cfg.FSM.Storage().BlockMetas()
+		for i, x := range ranges {
+			ranges[i].Mint = samplecount.NewestPart(blocks, x.Mint, x.Maxt, digestPartSamples)
+		}
+	}
+	report, err := a.cfg.Admin.Digests.Digest(r.Context(), ranges)
 	if err != nil {
 		return adminResult{}, err
 	}
-	return adminResult{index: report.Index, data: report}, nil
+	partial := *report // The checker keeps the report.
+	partial.Partial = !slices.Equal(ranges, requested)
+	return adminResult{index: report.Index, data: &partial}, nil
 }

@@ -6,7 +6,6 @@ package api
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"net/http"
@@ -19,13 +18,13 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/internal/lifecycle/dryrun"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 const (
 	deletePreviewPath = "/api/v1/admin/tsdb/delete_series/preview"
-	// A dry run decodes every selected sample, which keeps one CPU busy.
+	// A dry run decodes the selected samples, which keeps one CPU busy.
 	maxConcurrentDryRuns = 2
-	dryRunTimeout        = 5 * time.Minute
 )
 
 // previewDelete reports the samples that deleteSeries would remove. It has its own route, because
@@ -35,7 +34,7 @@ func (a admin) previewDelete(_ http.ResponseWriter, r *http.Request) (adminResul
 	if err != nil {
 		return adminResult{}, badData(err)
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), dryRunTimeout)
+	ctx, cancel := progress.Watch(r.Context(), progress.StallTimeout)
 	defer cancel()
 	if err := a.dryRuns.Start(ctx); err != nil {
 		return adminResult{}, fmt.Errorf("wait for other dry runs on this node: %w", err)
@@ -45,12 +44,11 @@ func (a admin) previewDelete(_ http.ResponseWriter, r *http.Request) (adminResul
 		return adminResult{}, err
 	}
 	warnings := a.deleteWarnings(r.Form["match[]"], selectors)
-	result, err := a.countDelete(ctx, dryrun.Delete{Selectors: selectors, Mint: mint, Maxt: maxt}, queryText(r))
-	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		// The warnings may explain why the selectors match so much.
-		reason := fmt.Sprintf("the samples could not be counted within %s: select fewer series or a shorter time range", dryRunTimeout)
-		return adminResult{}, apiError{error: errors.New(strings.Join(slices.Insert(warnings, 0, reason), "; ")), code: http.StatusGatewayTimeout}
+	d := dryrun.Delete{
+		Selectors: selectors, Mint: mint, Maxt: maxt,
+		MaxCounted: dryrun.MaxCounted, Newest: max(a.cfg.FSM.MaxTime(), time.Now().UnixMilli()),
 	}
+	result, err := a.countDelete(ctx, d, queryText(r))
 	if err != nil {
 		return adminResult{}, fmt.Errorf("cannot count the samples in this time range: %w", err)
 	}

@@ -26,6 +26,7 @@ import (
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
@@ -194,6 +195,8 @@ func (a admin) longTermExporter() exporter {
 
 // writeBlock writes a block for an export, within the disk budget.
 func (a admin) writeBlock(ctx context.Context, m tsdb.BlockMeta, longTerm bool) (dir string, _ tsdb.BlockMeta, err error) {
+	ctx, cancel := progress.Watch(ctx, progress.StallTimeout)
+	defer cancel()
 	err = a.cfg.FSM.Storage().DiskBudget().ReserveWhile(ctx, diskbudget.Snapshot, func(ctx context.Context) (err error) {
 		dir, m, err = a.writeSamples(ctx, m, longTerm)
 		return err

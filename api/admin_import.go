@@ -14,13 +14,9 @@ import (
 	"github.com/deucaliondb/deucalion/cluster/imports"
 )
 
-const (
-	// importTimeout allows for terabyte-sized blocks, which take hours to upload.
-	importTimeout = 12 * time.Hour
-	// importIdleTimeout limits the wait for the next bytes of an import, because a stalled client
-	// blocks other imports.
-	importIdleTimeout = 5 * time.Minute
-)
+// importIdleTimeout limits the wait for the next bytes of an import, because a stalled client blocks
+// other imports.
+const importIdleTimeout = 5 * time.Minute
 
 // Importer imports TSDB blocks into the cluster. *imports.Importer implements it.
 type Importer interface {
@@ -37,8 +33,7 @@ func (a admin) importBlocks(w http.ResponseWriter, r *http.Request) (res adminRe
 	if err != nil {
 		return res, badData(err)
 	}
-	ctx, cancel := context.WithTimeout(imports.WithDedup(r.Context(), dedup), importTimeout)
-	defer cancel()
+	ctx := imports.WithDedup(r.Context(), dedup)
 	if params.Get("batch") == "true" {
 		ctx = imports.WithBatch(ctx, imports.Batch{SecondReplica: params.Get("second_replica") == "true"})
 	}

@@ -17,11 +17,8 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/internal/coordination/kv"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/usersnapshot"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
-
-// snapshotTimeout limits the wait for the copies of a snapshot, for which each node flushes its
-// memtable.
-const snapshotTimeout = 10 * time.Minute
 
 // snapshot creates a snapshot with the same name and samples on every node.
 //
@@ -81,7 +78,7 @@ func (a admin) createCopies(ctx context.Context, s entry.UserSnapshot) (adminRes
 	if err != nil {
 		return res, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
+	ctx, cancel := progress.Watch(ctx, progress.StallTimeout)
 	defer cancel()
 	err = a.cfg.FSM.Wait(ctx, res.index)
 	if err == nil {

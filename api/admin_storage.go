@@ -15,13 +15,13 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 
 	"github.com/deucaliondb/deucalion/fsm/entry"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
-// Timeouts of admin calls. Tombstone cleanup rewrites blocks on every node, so it takes longer.
+// Timeouts of the admin calls that only apply a log entry.
 const (
 	proposeTimeout = 10 * time.Second
 	deleteTimeout  = 30 * time.Second
-	cleanTimeout   = 30 * time.Minute
 )
 
 // deleteSeries deletes the samples selected by the match[] parameters atomically, in one log entry.
@@ -67,13 +67,18 @@ func (a admin) cleanTombstones(_ http.ResponseWriter, r *http.Request) (adminRes
 	return a.clean(r.Context())
 }
 
+// clean runs a tombstone cleanup. It continues if the client or a proxy gives up, because the nodes
+// rewrite their blocks in any case, and nobody else would start the erasure afterward.
 func (a admin) clean(ctx context.Context) (adminResult, error) {
-	id, deadline := requestID(), time.Now().Add(cleanTimeout)
-	res, away, err := a.onAllNodes(ctx, entry.EncodeClean(id), id, cleanTimeout)
+	if err := ctx.Err(); err != nil {
+		return adminResult{}, err
+	}
+	ctx, id := context.WithoutCancel(ctx), requestID()
+	res, away, err := a.onAllNodes(ctx, entry.EncodeClean(id), id, progress.StallTimeout)
 	if err != nil || a.cfg.Admin.Erase == nil {
 		return res, err
 	}
-	ctx, cancel := context.WithDeadline(ctx, deadline)
+	ctx, cancel := progress.Watch(ctx, progress.StallTimeout)
 	defer cancel()
 	// The blocks are clean and their space is free, so what is left is no reason to fail the call.
 	for _, cause := range a.cfg.Admin.Erase(ctx, res.index, away) {
@@ -87,13 +92,13 @@ func (a admin) clean(ctx context.Context) (adminResult, error) {
 // onAllNodes commits an entry and waits until all live nodes have applied it and finished its
 // background task, if any. It returns the IDs of the nodes that are down.
 func (a admin) onAllNodes(
-	parent context.Context, entry []byte, task string, timeout time.Duration,
+	parent context.Context, entry []byte, task string, maxStall time.Duration,
 ) (res adminResult, down []string, err error) {
 	res, err = a.commit(parent, entry)
 	if err != nil {
 		return res, nil, err
 	}
-	ctx, cancel := context.WithTimeout(parent, timeout)
+	ctx, cancel := progress.Watch(parent, maxStall)
 	defer cancel()
 	down, err = a.cfg.Cluster.AwaitAll(ctx, res.index, task)
 	return res, down, awaitError(res.index, err)

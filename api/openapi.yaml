@@ -769,6 +769,7 @@
             parameters:
                 - {name: start, in: query, required: false, schema: {type: string}, description: 'Start of the time range, as an RFC 3339 or Unix timestamp. Repeat start and end to check several ranges.'}
                 - {name: end, in: query, required: false, schema: {type: string}, description: End of the time range.}
+                - {name: partial, in: query, required: false, schema: {type: boolean}, description: 'Compare only the newest blocks of the range, with about 20 billion samples. data.ranges has the part that was compared, and data.partial is true if older samples remain.'}
             responses:
                 "403": {description: Roles are configured and the caller lacks the role admin.}
                 "200": {description: 'data has the digest that each node computed at the same log index, and whether the digests are equal.'}
@@ -866,19 +867,19 @@
         post:
             tags: [admin]
             summary: Count the samples that delete_series would remove
-            description: A dry run, which changes nothing. It is a linearizable read of the node and of object storage, and never returns a partial count.
+            description: A dry run, which changes nothing. It is a linearizable read of the node and of object storage.
             operationId: previewDeleteSeries
             parameters:
                 - {name: 'match[]', in: query, required: true, schema: {type: array, items: {type: string}}, description: Series selectors.}
                 - {name: start, in: query, required: false, schema: {type: string}, description: 'RFC 3339 or Unix seconds, inclusive.'}
                 - {name: end, in: query, required: false, schema: {type: string}, description: 'RFC 3339 or Unix seconds, inclusive.'}
             responses:
-                "200": {description: 'data has the numbers of series and samples, their min_time and max_time (Unix milliseconds, or 0 without samples), the labels of up to 20 series as examples, and warnings. matches_everything is true if no sample would be left in the time range. hidden_max_time is set if a change of the retention may hide uncounted samples in the range, up to that time.'}
+                "200": {description: 'data has the numbers of series and samples, their min_time and max_time (Unix milliseconds, or 0 without samples), the labels of up to 20 series as examples, and warnings. matches_everything is true if no sample would be left in the time range. hidden_max_time is set if a change of the retention may hide uncounted samples in the range, up to that time. more_samples is true if the count has stopped at a billion samples. samples is then a lower bound, and max_time an upper bound.'}
                 "400": {description: delete_series would reject these parameters.}
                 "403": {description: Roles are configured and the caller lacks the role admin.}
                 "422": {description: 'The count needs more memory than the node has for queries, or a block is corrupt.'}
                 "503": {description: 'There is no quorum, or object storage cannot be read.'}
-                "504": {description: The count took more than 5 minutes.}
+                "504": {description: The count has made no progress for 10 minutes.}
     /admin/rules/backfill:
         post:
             tags: [admin]

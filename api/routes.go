@@ -18,6 +18,7 @@ import (
 	"github.com/deucaliondb/deucalion/api/federate"
 	"github.com/deucaliondb/deucalion/api/remotewrite"
 	"github.com/deucaliondb/deucalion/internal/query/admission"
+	"github.com/deucaliondb/deucalion/internal/util/progresshttp"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
 
@@ -111,6 +112,9 @@ func (a *API) withNodeHeader(next http.Handler) http.Handler {
 func (a *API) ownRoutes(mux router) error {
 	handle := func(methods, path string, h http.HandlerFunc) {
 		h = a.metrics.instrument("/api/v1"+path, h)
+		if strings.HasPrefix(path, "/admin/") { // On the outside, so that the metrics get the real status.
+			h = progresshttp.Handler(h, bodyRuleOf("/api/v1"+path).raw)
+		}
 		for method := range strings.SplitSeq(methods, " ") {
 			mux.Handle(method+" "+path, h)
 		}

@@ -14,7 +14,6 @@ import (
 	"os"
 	"strings"
 	"text/tabwriter"
-	"time"
 
 	"github.com/alecthomas/kingpin/v2"
 
@@ -22,9 +21,6 @@ import (
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 )
-
-// cleanRequestTimeout exceeds the server's own timeout, whose error is more specific.
-const cleanRequestTimeout = 31 * time.Minute
 
 // tombstoneCleanup is a run of "deucalion clean-tombstones".
 type tombstoneCleanup struct {
@@ -51,11 +47,9 @@ func (c *tombstoneCleanup) run(ctx context.Context) error {
 	if err := c.confirm(ctx); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, cleanRequestTimeout)
-	defer cancel()
 	resp, err := client.Do(ctx, c.node, http.MethodPost, "api/v1/admin/tsdb/clean_tombstones", nil, nil)
 	if err != nil {
-		return err
+		return fmt.Errorf("%w; a cleanup that has begun continues on the nodes, and repeating the command waits for it", err)
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusNoContent {

@@ -13,20 +13,14 @@ import (
 	"net/url"
 	"os"
 	"strings"
-	"time"
 
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/dryrun"
-	"github.com/deucaliondb/deucalion/internal/util/plural"
 )
 
-const (
-	deleteSeriesPath = "api/v1/admin/tsdb/delete_series"
-	// deleteRequestTimeout exceeds the server's own timeouts, whose errors are more specific.
-	deleteRequestTimeout = 6 * time.Minute
-)
+const deleteSeriesPath = "api/v1/admin/tsdb/delete_series"
 
 // seriesDeletion is a run of "deucalion delete-series".
 type seriesDeletion struct {
@@ -101,7 +95,7 @@ func (d *seriesDeletion) run(ctx context.Context) error {
 	if err := d.commit(ctx); err != nil {
 		return fmt.Errorf("%w; --dry-run shows whether the delete has taken effect", err)
 	}
-	d.printOutcome(fmt.Sprintf("Deleted %s of %d series.", plural.Count(plan.Samples, "sample"), plan.Series))
+	d.printOutcome(fmt.Sprintf("Deleted %s of %d series.", plan.DescribeSamples(), plan.Series))
 	if plan.HiddenMaxTime != nil {
 		d.printOutcome("Also deleted any matching samples that the change of the retention hides.")
 	}
@@ -109,8 +103,6 @@ func (d *seriesDeletion) run(ctx context.Context) error {
 }
 
 func (d *seriesDeletion) preview(ctx context.Context) (*dryrun.Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, deleteRequestTimeout)
-	defer cancel()
 	plan, err := client.PostForm[dryrun.Result](ctx, d.node, deleteSeriesPath+"/preview", d.form)
 	if err != nil {
 		return nil, fmt.Errorf("the dry run failed, so nothing was deleted: %w", err)
@@ -146,8 +138,6 @@ func (d *seriesDeletion) confirm(ctx context.Context, plan *dryrun.Result) (*dry
 }
 
 func (d *seriesDeletion) commit(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, deleteRequestTimeout)
-	defer cancel()
 	header := map[string]string{"Content-Type": "application/x-www-form-urlencoded"}
 	resp, err := client.Do(ctx, d.node, http.MethodPost, deleteSeriesPath, header, strings.NewReader(d.form.Encode()))
 	if err != nil {
@@ -174,7 +164,7 @@ func (d *seriesDeletion) print(plan *dryrun.Result) error {
 	}
 	if plan.Samples > 0 {
 		fmt.Fprintf(&b, "\nThis would delete %s of %d series, from %s to %s.\n",
-			plural.Count(plan.Samples, "sample"), plan.Series, formatTime(plan.MinTime), formatTime(plan.MaxTime))
+			plan.DescribeSamples(), plan.Series, formatTime(plan.MinTime), formatTime(plan.MaxTime))
 	}
 	printWarnings(&b, plan.Warnings)
 	if plan.MatchesEverything {

@@ -7,14 +7,12 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/url"
 	"strings"
 	"text/tabwriter"
 
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/cluster/digest"
-	"github.com/deucaliondb/deucalion/history/client"
 )
 
 // Exit codes of "deucalion digest" in addition to exitOK. They follow diff(1).
@@ -23,7 +21,7 @@ const (
 	exitTrouble   = 2
 )
 
-func digestCommand(stdout, _ io.Writer) job {
+func digestCommand(stdout, stderr io.Writer) job {
 	app := kingpin.New("deucalion digest", "Check the consistency of a cluster by comparing hashes of each node's data at the same log index. The server must run with --web.enable-admin-api. "+
 		"Exits with 0 if the data is equal, 1 if nodes differ, and 2 if they could not be compared.")
 	node := addNodeFlags(app)
@@ -39,7 +37,7 @@ func digestCommand(stdout, _ io.Writer) job {
 		return code
 	}
 	return job{app: app, node: node, action: "comparing the data", exitCode: exitCode, work: func(ctx context.Context) error {
-		report, err := client.PostForm[digest.Report](ctx, node.URL, "api/v1/admin/cluster/digest", url.Values{"start": {start.param}, "end": {end.param}})
+		report, err := compareInParts(ctx, node.URL, start.param, end.param, stderr)
 		if err != nil {
 			return err
 		}

@@ -26,9 +26,6 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/plural"
 )
 
-// backfillRequestTimeout exceeds the server's own timeout, whose error is more specific.
-const backfillRequestTimeout = 11 * time.Minute
-
 // ruleBackfill is a run of "deucalion rules backfill".
 type ruleBackfill struct {
 	node    *url.URL
@@ -149,8 +146,6 @@ func (b *ruleBackfill) run(ctx context.Context, typedStart, typedEnd string) err
 func (b *ruleBackfill) requestSlice(ctx context.Context) error {
 	var slice *backfill.Report
 	err := b.retrier.Do(ctx, func() (err error) {
-		ctx, cancel := context.WithTimeout(ctx, backfillRequestTimeout)
-		defer cancel()
 		slice, err = client.PostForm[backfill.Report](ctx, b.node, backfill.Path, b.form)
 		return err
 	})

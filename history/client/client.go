@@ -28,6 +28,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/config/bundle"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/internal/rules/rulegroups"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/util/progresshttp"
 )
 
 // maxResponseBytes limits the size of a JSON response.
@@ -74,7 +76,8 @@ func withQuery(base *url.URL, params url.Values) *url.URL {
 	return &at
 }
 
-// Do sends a request to the server at base. See WithHTTPClient for credentials and TLS.
+// Do sends a request to the server at base. See WithHTTPClient for credentials and TLS. An admin
+// call may take any time, as long as the server makes progress.
 func Do(ctx context.Context, base *url.URL, method, path string, header map[string]string, body io.Reader) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, base.JoinPath(path).String(), body)
 	if err != nil {
@@ -82,6 +85,9 @@ func Do(ctx context.Context, base *url.URL, method, path string, header map[stri
 	}
 	for name, value := range header {
 		req.Header.Set(name, value)
+	}
+	if strings.Contains(path, "/admin/") {
+		return progresshttp.Do(httpClient(ctx), req)
 	}
 	return httpClient(ctx).Do(req)
 }
@@ -263,7 +269,7 @@ func fetch(ctx context.Context, base *url.URL, params url.Values, p Partition, i
 	case http.StatusNoContent:
 		return false, nil
 	case http.StatusOK:
-		return true, unpack(resp.Body, dir)
+		return true, unpack(progress.Reader(ctx, resp.Body), dir)
 	}
 	_, err = decodeData[struct{}](resp, nil)
 	return false, err

@@ -18,12 +18,17 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"github.com/deucaliondb/deucalion/internal/util/plural"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 const (
 	maxExamples = 20
 	// samplesPerCheck is the number of samples between two checks for cancellation.
 	samplesPerCheck = 1 << 16
+	// MaxCounted is the usual Delete.MaxCounted. Decoding so many samples takes about 20 seconds.
+	MaxCounted = 1_000_000_000
 )
 
 // Result describes the samples that a delete would remove.
@@ -31,6 +36,9 @@ type Result struct {
 	Series int64 `json:"series"`
 	// Samples counts a native histogram or a stale marker as one sample.
 	Samples int64 `json:"samples"`
+	// MoreSamples reports that only the first sample of some series was read. Samples is then a lower
+	// bound, and MaxTime an upper bound. Series and MinTime are always exact.
+	MoreSamples bool `json:"more_samples,omitempty"`
 	// MinTime and MaxTime are the times of the oldest and the newest sample, in Unix milliseconds.
 	// They are 0 if there are no samples.
 	MinTime int64 `json:"min_time"`
@@ -43,6 +51,14 @@ type Result struct {
 	// Examples are the first few series.
 	Examples []labels.Labels `json:"examples"`
 	Warnings []string        `json:"warnings"`
+}
+
+// DescribeSamples returns the number of samples as text, such as "12 samples".
+func (r *Result) DescribeSamples() string {
+	if r.MoreSamples {
+		return "more than " + plural.Count(r.Samples, "sample")
+	}
+	return plural.Count(r.Samples, "sample")
 }
 
 // End returns the time at which the delete should end, so that it covers the counted and the hidden
@@ -74,11 +90,16 @@ func (r *Result) Exceeds(confirmed *Result) bool {
 type Delete struct {
 	Selectors  [][]*labels.Matcher
 	Mint, Maxt int64
+	// MaxCounted is the number of samples from which on Count reads only the first of each series, or
+	// 0 for no limit. With a limit, no stored sample may be newer than Newest.
+	MaxCounted, Newest int64
 }
 
 // Count reads the selected samples, one series at a time. It does not set MatchesEverything.
 func (d Delete) Count(ctx context.Context, stored storage.Queryable) (*Result, error) {
 	r := &Result{MinTime: math.MaxInt64, MaxTime: math.MinInt64, Examples: []labels.Labels{}, Warnings: []string{}}
+	step := progress.Begin(ctx, "Counting the samples", 0, "series")
+	defer step.End()
 	var it chunkenc.Iterator
 	for i, selector := range d.Selectors {
 		found := false
@@ -88,7 +109,8 @@ func (d Delete) Count(ctx context.Context, stored storage.Queryable) (*Result, e
 				return nil // It has been counted for an earlier selector.
 			}
 			it = s.Iterator(it)
-			return r.add(ctx, s.Labels(), it)
+			step.Add(1)
+			return r.add(ctx, s.Labels(), it, d.MaxCounted)
 		})
 		if err != nil {
 			return nil, err
@@ -100,19 +122,26 @@ func (d Delete) Count(ctx context.Context, stored storage.Queryable) (*Result, e
 	if r.Samples == 0 {
 		r.MinTime, r.MaxTime = 0, 0
 	}
+	if r.MoreSamples {
+		r.MaxTime = max(r.MaxTime, min(d.Maxt, d.Newest))
+	}
 	return r, nil
 }
 
-func (r *Result) add(ctx context.Context, series labels.Labels, it chunkenc.Iterator) error {
+func (r *Result) add(ctx context.Context, series labels.Labels, it chunkenc.Iterator, limit int64) error {
 	r.Series++
 	if len(r.Examples) < maxExamples {
 		r.Examples = append(r.Examples, series.Copy())
 	}
-	for it.Next() != chunkenc.ValNone {
+	for first := true; it.Next() != chunkenc.ValNone; first = false {
+		if !first && limit > 0 && r.Samples >= limit {
+			r.MoreSamples = true
+			break
+		}
 		t := it.AtT()
 		r.MinTime, r.MaxTime = min(r.MinTime, t), max(r.MaxTime, t)
 		r.Samples++
-		if r.Samples%samplesPerCheck == 0 && ctx.Err() != nil {
+		if r.Samples%samplesPerCheck == 0 && progress.Advance(ctx) != nil {
 			return ctx.Err()
 		}
 	}
@@ -155,7 +184,7 @@ func (d Delete) eachSeries(ctx context.Context, source storage.Queryable, select
 	}
 	defer func() { err = errors.Join(err, q.Close()) }()
 	set := q.Select(ctx, true, nil, slices.Clone(selector)...) // Select may reorder the matchers.
-	for ctx.Err() == nil && set.Next() {
+	for progress.Advance(ctx) == nil && set.Next() {
 		if err := visit(set.At()); err != nil {
 			return err
 		}

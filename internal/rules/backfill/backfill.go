@@ -30,6 +30,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/query/admission"
 	"github.com/deucaliondb/deucalion/internal/stats/querystats"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // Path is the route of the API.
@@ -188,6 +189,7 @@ func (s *Slice) evaluateBatches(ctx context.Context, p *Plan, end int64) error {
 			}
 			return err
 		}
+		progress.Tick(ctx)
 		s.Next, s.state.Next, s.Rules = to, to, nil
 		s.State, s.Repair = s.state.encode(), p.repair(&s.state)
 		for _, r := range p.rules {

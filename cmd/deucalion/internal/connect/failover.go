@@ -19,6 +19,7 @@ import (
 	"sync/atomic"
 
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/util/progresshttp"
 )
 
 // maxJSONBytes limits a buffered response, as package client does.
@@ -152,6 +153,9 @@ func (f *failover) attempt(node *Server, req *http.Request, repeatable bool) (_ 
 	if err != nil {
 		network, ok := errors.AsType[*net.OpError](err)
 		return nil, ok && network.Op == "dial", err
+	}
+	if resp, err = progresshttp.Await(req.Context(), resp); err != nil {
+		return nil, false, err
 	}
 	switch resp.StatusCode {
 	case http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
