@@ -179,3 +179,14 @@ func catchUpCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
 		return compare.CatchUp(ctx, o)
 	}
 }
+
+// operationsCommand registers the "operations" command, which measures work that grows with the blocks.
+func operationsCommand(app *kingpin.Application) (*kingpin.CmdClause, Command) {
+	cmd := app.Command("operations", "Measure a start, a node's replacement, backups, a restore and a cleanup on three nodes, with interruptions.")
+	size := cmd.Flag("size", "Size of each node's blocks. The run needs four times as much disk space.").Default("5GiB").Bytes()
+	w := addServerFlags(cmd)
+	return cmd, func(ctx context.Context, out io.Writer) error {
+		var o compare.Options
+		return w.run(&o, out, func() error { return compare.Operations(ctx, o, int64(*size)) })
+	}
+}
