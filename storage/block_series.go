@@ -14,10 +14,12 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/tsdb/chunks"
 	"github.com/prometheus/prometheus/tsdb/index"
+
+	"github.com/deucaliondb/deucalion/internal/testkit/fault"
 )
 
 func withBlock(dir string, f func(*tsdb.Block) error) error {
-	b, err := tsdb.OpenBlock(nil, dir, nil, nil)
+	b, err := tsdb.OpenBlock(nil, dir, fault.ChunkReads(dir, nil), nil)
 	if err != nil {
 		return fmt.Errorf("open block %s: %w", dir, err)
 	}

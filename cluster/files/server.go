@@ -27,6 +27,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/deucaliondb/deucalion/cluster/wire"
+	"github.com/deucaliondb/deucalion/internal/testkit/fault"
 	"github.com/deucaliondb/deucalion/internal/util/tick"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
@@ -252,7 +253,7 @@ func writeError(w http.ResponseWriter, err error) {
 }
 
 // send copies n bytes from f to w, subject to the rate limit.
-func (s *Server) send(ctx context.Context, w http.ResponseWriter, f io.Reader, n int64) (sent int64, err error) {
+func (s *Server) send(ctx context.Context, w http.ResponseWriter, f *os.File, n int64) (sent int64, err error) {
 	control := http.NewResponseController(w)
 	buf := make([]byte, s.chunk)
 	for sent < n {
@@ -260,6 +261,7 @@ func (s *Server) send(ctx context.Context, w http.ResponseWriter, f io.Reader, n
 		if _, err := io.ReadFull(f, b); err != nil {
 			return sent, err
 		}
+		fault.Read(f.Name(), len(b))
 		if err := s.limiter.WaitN(ctx, len(b)); err != nil {
 			return sent, err
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/internal/query/fastpath"
+	"github.com/deucaliondb/deucalion/internal/testkit/fault"
 	"github.com/deucaliondb/deucalion/internal/util/blockpos"
 	"github.com/deucaliondb/deucalion/internal/util/memory"
 )
@@ -180,7 +181,7 @@ func (f *Folder) openWritten(x Files, err error) (*Block, error) {
 
 // open opens the block in dir. On failure it removes dir.
 func (f *Folder) open(dir string, x Files) (*Block, error) {
-	b, err := tsdb.OpenBlock(f.logger, dir, f.pool, nil)
+	b, err := tsdb.OpenBlock(f.logger, dir, fault.ChunkReads(dir, f.pool), nil)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open block %s: %w", dir, err), os.RemoveAll(dir))
 	}

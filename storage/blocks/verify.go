@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/deucaliondb/deucalion/internal/testkit/fault"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
 	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
@@ -30,6 +31,7 @@ func sumFile(ctx context.Context, name string, l *rate.Limiter) (crc uint32, err
 	buf := make([]byte, ReadSize)
 	for {
 		n, err := f.Read(buf)
+		fault.Read(name, n)
 		crc = crc32.Update(crc, durable.Castagnoli, buf[:n])
 		if errors.Is(err, io.EOF) {
 			return crc, nil

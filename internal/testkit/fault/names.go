@@ -14,6 +14,9 @@
 // The names are constants so that tests can enumerate them and typos fail to compile.
 //
 // CrashOn is a failpoint for one scrape, rule, query or write, which DEUCALION_DEADLY selects.
+//
+// Read and ChunkReads let the simulation count and delay the reads of blocks. They need the build tag
+// "simulation".
 package fault
 
 // Name identifies a failpoint.
