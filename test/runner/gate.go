@@ -84,6 +84,7 @@ var smoke = group{"test-smoke", "a short case of each kind of suite", []job{
 			"TestSmallSiteRejoins|TestColdStart.*|TestOverloadKeepsTheLeader|TestQueriesWarnOfAbsentIsland|TestFleetOutageOfRack",
 	},
 	{name: "walk", packages: simulation, only: "TestRandomWalk.*", short: true, build: simulationBuild, load: core},
+	{name: "operations", packages: simulation, only: "TestOperations.*", short: true, build: simulationBuild, load: core},
 	chart,
 	goInstall,
 	{

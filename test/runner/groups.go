@@ -54,7 +54,7 @@ var groups = []group{
 		},
 	}},
 	{"test-simulation", "scenarios of a whole cluster in simulated time", []job{
-		simulated("scenarios", "", "TestLives|TestOutages|TestRandomWalk.*|TestAgeing.*|TestOnCall|TestShippedAlerts|"+fleetScenarios+"|"+storageScenarios),
+		simulated("scenarios", "", "TestLives|TestOutages|TestRandomWalk.*|TestAgeing.*|TestOperations.*|TestOnCall|TestShippedAlerts|"+fleetScenarios+"|"+storageScenarios),
 		simulated("fleet-scenarios", fleetScenarios, ""),
 		simulated("storage-scenarios", storageScenarios, ""),
 		simulated("lives", "TestLives|TestOutages", ""),
@@ -64,6 +64,7 @@ var groups = []group{
 		simulated("walk-absences", "TestRandomWalkOfAbsences", ""),
 		simulated("ageing", "TestAgeing|TestAgeingClock", ""),
 		simulated("ageing-tiny", "TestAgeingTinyServer", ""),
+		simulated("operations", "TestOperations.*", ""),
 	}},
 	{"test-e2e", "features on real nodes", []job{
 		{name: "alerts", packages: "test/e2e/alerts", programs: serverWith(), duration: "5m", parallel: 4, load: 30},

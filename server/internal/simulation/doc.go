@@ -97,6 +97,8 @@
 //     ends with a backup, and a restore into an empty cluster.
 //   - TestAgeingTinyServer backs up and restores a single node after three years: with a long
 //     retention time, with a retention policy, and with a bucket. It compares every sample.
+//   - The TestOperations tests run one table of the operations that grow with the data: with slow reads,
+//     with repeated kills, and with 10 and 100 old blocks. Add a row for each new such operation.
 //
 // # Invariants
 //
@@ -142,7 +144,8 @@
 //
 //   - The HTTP server and Kubernetes discovery, because real sockets do not work in simulated time.
 //     Clients call the components directly. Backups, restores, the admin calls of TestRandomWalk,
-//     and the fleet's sender and readers go through the API's handler.
+//     and the fleet's sender and readers go through the API's handler. The TestOperations tests
+//     serve that handler on the simulated network.
 //   - Query admission and tracing, because they depend on the memory and the global variables of the
 //     process, which all simulated nodes share. Rules and queries use a plain PromQL engine.
 //   - Flags and remote_read endpoints, because no run uses them. A reload calls the components directly.

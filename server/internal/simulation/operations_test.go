@@ -31,6 +31,9 @@ type operation struct {
 
 	killsNode bool // whether a kill hits the node, and not only the command
 	notKilled string
+	// snapshotAge, if set, scales the time between Raft snapshots down to that of a block. A node keeps
+	// its own work only through them.
+	snapshotAge time.Duration
 
 	perOldBlock allowance
 	notRoutine  string
@@ -78,7 +81,7 @@ var operations = []operation{
 	},
 	{
 		name: "migration", prepare: steps{(*trial).storeAsPrometheus}, run: command.awaitMigration, check: (*trial).requireOld,
-		outlasts: time.Hour, killsNode: true, notRoutine: readsEverything,
+		outlasts: time.Hour, killsNode: true, snapshotAge: time.Second, notRoutine: readsEverything,
 	},
 	{
 		name: "first backup", series: 1000, prepare: steps{(*trial).storeLocally}, run: command.backUp, check: (*trial).requireRestorable,
@@ -117,7 +120,7 @@ var operations = []operation{
 	},
 	{
 		name: "cleanup", nodes: 3, prepare: steps{(*trial).storeLocally, (*trial).deleteOneSeries}, run: command.clean, check: (*trial).requireDeleted,
-		outlasts: 30 * time.Minute, killsNode: true, notRoutine: readsEverything,
+		outlasts: 30 * time.Minute, killsNode: true, snapshotAge: time.Second, notRoutine: readsEverything,
 	},
 	{
 		name: "snapshot as XOR", prepare: steps{(*trial).storeLocally}, run: command.snapshotAsXOR,
@@ -174,6 +177,7 @@ func TestOperationsOnSlowDisk(t *testing.T) {
 	}
 	eachOperation(t, skip, func(t *testing.T, op operation) {
 		require.Positive(t, op.outlasts, "the row needs outlasts or notSlow")
+		op.snapshotAge = 0
 		fast, _ := usualCost(t, op, fewBlocks)
 		require.Positive(t, fast.depth, "the meter has seen no reads")
 		duration := 3 * op.outlasts

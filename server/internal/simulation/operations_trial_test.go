@@ -100,6 +100,7 @@ func inTrial(t *testing.T, op operation, blockCount int, play func(*trial)) {
 func (x *trial) editNode(p *process, o *nodeOptions) {
 	o.storage.MaxBlockSpan, o.storage.FreezeSamples = 2*time.Hour, 0
 	o.replication.DigestInterval = x.digests
+	o.replication.Cluster.SnapshotAge = x.op.snapshotAge
 	if x.longTerm != nil {
 		o.longTerm.CacheBytes = 64 << 20
 		o.longTerm.OpenBucket = func() (objstore.Bucket, error) {
