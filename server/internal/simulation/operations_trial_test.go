@@ -82,6 +82,9 @@ func inTrial(t *testing.T, op operation, blockCount int, play func(*trial)) {
 			require.NoError(w, err)
 			w.storageFlags = storageFlags{bucket: newFlakyBucket(w.rng(5, 0)), retention: day}
 		}
+		x.findLiveDirs()
+		failpoint.OnRead.Store(new(x.onRead))
+		defer failpoint.OnRead.Store(nil)
 		defer w.stopAll()
 		for age := blockCount; age > 0; age-- { // No two share a compaction window of the bucket.
 			x.oldDirs = append(x.oldDirs, x.writeBlock(ago(time.Duration(age+1)*2*day)))
@@ -90,8 +93,6 @@ func inTrial(t *testing.T, op operation, blockCount int, play func(*trial)) {
 		for _, step := range op.prepare {
 			step(x)
 		}
-		failpoint.OnRead.Store(new(x.onRead))
-		defer failpoint.OnRead.Store(nil)
 		defer x.meter.reset(0)
 		play(x)
 	})
