@@ -64,7 +64,7 @@ func (a admin) partitions(_ http.ResponseWriter, r *http.Request) (adminResult, 
 	}
 	h := client.History{ClusterID: a.cfg.FSM.Settings().ClusterID, Labels: a.externalLabels().Map(), Partitions: []client.Partition{}}
 	h.Index, _ = a.cfg.FSM.Applied()
-	h.Terms = a.cfg.FSM.Terms()
+	h.Terms, h.LastDelete = a.cfg.FSM.Terms(), new(a.cfg.FSM.LastDelete())
 	h.ReplicaLabels = a.cfg.FSM.Settings().ReplicaLabelNames()
 	state := a.cfg.FSM.RetentionState()
 	h.RetentionPolicy, h.Retention = state.Hiding(), a.describeRetention(state)

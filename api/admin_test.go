@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -92,6 +93,34 @@ func TestSnapshotWarnsOfDownNode(t *testing.T) {
 	require.Equal(t, 200, a.code, a.text)
 	require.Regexp(t, `^\d{8}T\d{6}Z-[0-9a-f]{16}$`, a.json(t)["data"].(map[string]any)["name"])
 	require.Equal(t, []any{"node n3 is down, full or catching up, and may never create this snapshot"}, a.json(t)["warnings"])
+}
+
+// leavingClient cancels its request while the nodes are cleaning their blocks.
+type leavingClient struct {
+	*node
+	leave context.CancelFunc
+}
+
+func (c leavingClient) AwaitAll(ctx context.Context, index uint64, task string) ([]string, error) {
+	c.leave()
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	return c.node.AwaitAll(ctx, index, task)
+}
+
+func TestCleanupErasesAfterItsClientHasLeft(t *testing.T) {
+	ctx, leave := context.WithCancel(t.Context())
+	erased := false
+	i := newInstance(t, func(c *api.Config) {
+		c.Cluster = leavingClient{c.Cluster.(*node), leave}
+		c.Admin.Erase = func(ctx context.Context, _ uint64, _ []string) []error {
+			erased = ctx.Err() == nil
+			return nil
+		}
+	})
+	i.handler.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, http.MethodPost, "/api/v1/admin/tsdb/clean_tombstones", nil))
+	require.True(t, erased)
 }
 
 func TestAdminErrors(t *testing.T) {

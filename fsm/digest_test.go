@@ -30,7 +30,7 @@ func (f *FSM) digestNow(mint, maxt int64) (DigestResult, error) {
 		return DigestResult{}, err
 	}
 	defer s.Release()
-	return s.digest(f.background.ctx, entry.Digest{Hurry: true, Ranges: []entry.TimeRange{{Mint: mint, Maxt: maxt}}})
+	return s.digest(f.background.ctx, entry.Digest{Hurry: true, Ranges: []entry.TimeRange{{Mint: mint, Maxt: maxt}}}, nil)
 }
 
 func digestOf(t testing.TB, f *FSM) DigestResult {

@@ -59,9 +59,9 @@ func TestEachPartitionIsCheckedOnce(t *testing.T) {
 }
 
 func TestWorkOfOneCheckIsBounded(t *testing.T) {
-	require.Equal(t, rangeSet{span(98, 100)}, new(progress).pass(dataOf(960e6, span(0, 100))))
-	require.Equal(t, rangeSet{span(98, 100)}, new(progress).next(dataOf(960e6, span(0, 100)), rangeSet{allTime}))
-	require.Equal(t, rangeSet{span(0, 1e5)}, new(progress).pass(dataOf(1, span(0, 2), span(1e5-2, 1e5))), "a gap is free")
+	require.Equal(t, rangeSet{span(98, 100)}, new(checkState).pass(dataOf(960e6, span(0, 100))))
+	require.Equal(t, rangeSet{span(98, 100)}, new(checkState).next(dataOf(960e6, span(0, 100)), rangeSet{allTime}))
+	require.Equal(t, rangeSet{span(0, 1e5)}, new(checkState).pass(dataOf(1, span(0, 2), span(1e5-2, 1e5))), "a gap is free")
 }
 
 func TestRepeatedEditsDoNotStarveTheBacklog(t *testing.T) {
@@ -100,7 +100,7 @@ func TestIsDue(t *testing.T) {
 	const day = 24 * time.Hour
 	now := time.Unix(1e9, 0)
 	for name, tc := range map[string]struct {
-		progress
+		checkState
 		uptime time.Duration
 		want   bool
 	}{

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/history/backup"
+	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/util/plural"
 )
 
@@ -245,7 +246,7 @@ func backupVerifyCommand(stdout, stderr io.Writer) job {
 		selected, err := repo.Select(ctx, s)
 		var rows []backupJSON
 		for _, b := range selected {
-			failure := repo.Verify(ctx, b, progress(stderr, "checked"))
+			failure := repo.Verify(ctx, b, func(int64) client.Progress { return func(int64) {} })
 			references, unread := repo.VerifyReferences(ctx, b, longTerm)
 			failure = errors.Join(failure, unread)
 			incomplete := incompleteBackup(b, references.Gaps)

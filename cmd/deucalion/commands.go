@@ -14,6 +14,7 @@ import (
 
 	"github.com/alecthomas/kingpin/v2"
 
+	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/display"
 	"github.com/deucaliondb/deucalion/internal/util/redact"
 )
 
@@ -138,7 +139,8 @@ func (c command) run(ctx context.Context, args []string, stdout, stderr io.Write
 		c.printGroupHelp(stderr)
 		return exitUsage
 	}
-	j := c.define(stdout, stderr)
+	screen := display.New(stderr)
+	j := c.define(screen.Share(stdout), screen.Share(stderr))
 	var exit *int
 	j.app.UsageWriter(stdout).ErrorWriter(stderr)
 	j.app.HelpFlag.Short('h')
@@ -151,13 +153,13 @@ func (c command) run(ctx context.Context, args []string, stdout, stderr io.Write
 	if err != nil {
 		err = c.usageError(err, args)
 	} else if j.node != nil {
-		err = j.node.parse(stderr)
+		err = j.node.parse(screen.Share(stderr))
 	}
 	code := exitOK
 	if err != nil {
 		fmt.Fprintf(stderr, "Error parsing command line arguments: %s\n", err)
 		code = exitUsage
-	} else if err := j.run(ctx); err != nil {
+	} else if err := screen.Run(ctx, j.action, j.run); err != nil {
 		fmt.Fprintf(stderr, "Error %s: %s\n", j.action, redact.Error(err))
 		code = exitFailed
 	}

@@ -33,6 +33,7 @@ func confirmed(ctx context.Context, in *bufio.Reader, out io.Writer, phrase stri
 	if !strings.HasSuffix(line, "\n") {
 		fmt.Fprintln(out)
 	}
+	_, _ = out.Write(nil) // The user has ended the line, so the progress may be shown again.
 	line = strings.ToLower(strings.TrimSpace(line))
 	shortYes := phrase == "yes" && line == "y"
 	return line == phrase || shortYes

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,10 +15,7 @@ import (
 	"github.com/alecthomas/kingpin/v2"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
-	"github.com/deucaliondb/deucalion/cmd/deucalion/internal/connect"
 	"github.com/deucaliondb/deucalion/history/adopt"
-	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/util/durable"
 )
 
 func importCommand(stdout, stderr io.Writer) job {
@@ -75,116 +71,9 @@ type importSet struct {
 	tempDir    string   // temporary directory, if any
 }
 
-// send imports the blocks, in batches if they exceed importLimit, and prints the warnings. It returns
-// the sum of the reports.
-func (s *importSet) send(ctx context.Context, to *url.URL, dedup imports.Dedup, stderr io.Writer) (*imports.Report, error) {
-	blocks := readImportBlocks(s.dirs)
-	size := sizeOfBlocks(blocks)
-	run := &importRun{
-		to: to, dedup: dedup, stderr: stderr,
-		retrier: client.Retrier{Logger: commandLogger(stderr)}, meter: newProgressMeter(stderr, "sent", size.Bytes),
-	}
-	batches := [][]importBlock{blocks}
-	if !size.Within(importLimit) {
-		replicaLabels, err := run.readReplicaLabels(ctx)
-		if err != nil {
-			return nil, err
-		}
-		batches = splitImport(blocks, replicaLabels, importLimit)
-	}
-	run.isSplit = len(batches) > 1
-	for i, some := range batches {
-		err := run.send(ctx, some)
-		if err != nil && i > 0 {
-			err = fmt.Errorf("%w; %d of %d batches are imported, and repeating the command adds the rest", err, i, len(batches))
-		}
-		if err != nil {
-			return nil, err
-		}
-		if run.isSplit {
-			fmt.Fprintf(stderr, "imported batch %d of %d\n", i+1, len(batches))
-		}
-	}
-	if run.isSplit && len(run.total.Blocks) == 0 {
-		return nil, errors.New("all blocks were skipped; the warnings give the reasons")
-	}
-	return &run.total, nil
-}
-
-// importRun sends the batches of one import.
-type importRun struct {
-	to      *url.URL
-	dedup   imports.Dedup
-	isSplit bool
-	stderr  io.Writer
-	retrier client.Retrier
-	meter   *progressMeter
-	total   imports.Report // The sum of the finished batches, without their warnings.
-}
-
-// readReplicaLabels returns the cluster's labels for the servers of an HA pair.
-func (r *importRun) readReplicaLabels(ctx context.Context) (names []string, err error) {
-	err = r.retrier.Do(ctx, func() error {
-		h, err := client.Get[client.History](ctx, r.to, "api/v1/admin/tsdb/partitions", nil)
-		if err == nil {
-			names = h.ReplicaLabels
-		}
-		return err
-	})
-	return names, err
-}
-
-// send imports one batch. It retries transient failures, but not a lack of disk space, because each
-// attempt would fill the disks again.
-func (r *importRun) send(ctx context.Context, blocks []importBlock) error {
-	var dirs []string
-	for _, b := range blocks {
-		dirs = append(dirs, b.dir)
-	}
-	before := r.meter.done
-	var report *imports.Report
-	var diskFull error
-	err := r.retrier.Do(ctx, func() (err error) {
-		r.meter.done = before
-		report, err = r.request(ctx, dirs)
-		if errors.Is(connect.Sentinel(err), durable.ErrDiskFull) {
-			diskFull = fmt.Errorf("the import of %d bytes does not fit; free disk space or import fewer blocks: %w", r.meter.total, err)
-			return nil
-		}
-		return err
-	})
-	if err := errors.Join(err, diskFull); err != nil {
-		return err
-	}
-	for _, w := range report.Warnings {
-		fmt.Fprintf(r.stderr, "warning: %s\n", w)
-	}
-	r.total.Index = report.Index
-	r.total.Blocks = append(r.total.Blocks, report.Blocks...)
-	r.total.Samples += report.Samples
-	r.total.Expired += report.Expired
-	r.total.Duplicates += report.Duplicates
-	r.total.Deduplicated += report.Deduplicated
-	r.total.ExpectedCutoff = max(r.total.ExpectedCutoff, report.ExpectedCutoff)
-	return nil
-}
-
-func (r *importRun) request(ctx context.Context, dirs []string) (*imports.Report, error) {
-	sent := func(n int64) {
-		r.meter.add(n)
-		if r.meter.done == r.meter.total {
-			fmt.Fprintln(r.stderr, "verifying the blocks and replicating them to all nodes")
-		}
-	}
-	if !r.isSplit {
-		return client.Import(ctx, r.to, dirs, r.dedup, sent)
-	}
-	return client.ImportBatch(ctx, r.to, dirs, r.dedup, imports.Batch{SecondReplica: r.total.Deduplicated > 0}, sent)
-}
-
 // collect finds the blocks in dir, which may be a block itself, and turns a write-ahead log into
 // blocks. The caller removes s.tempDir, also after an error.
-func (s *importSet) collect(ctx context.Context, dir string, progress io.Writer) (err error) {
+func (s *importSet) collect(ctx context.Context, dir string, stderr io.Writer) (err error) {
 	if _, err := os.Stat(filepath.Join(dir, "meta.json")); err == nil {
 		s.dirs = []string{dir}
 		return nil
@@ -192,7 +81,7 @@ func (s *importSet) collect(ctx context.Context, dir string, progress io.Writer)
 	found := adopt.Scan(dir)
 	s.dirs, s.unreadable = found.Blocks, found.Unreadable
 	if found.HasHead() {
-		fmt.Fprintln(progress, "reading the write-ahead log")
+		fmt.Fprintln(stderr, "reading the write-ahead log")
 		if s.tempDir, err = os.MkdirTemp("", "deucalion-import-"); err != nil {
 			var fallbackErr error // A container may lack /tmp.
 			if s.tempDir, fallbackErr = os.MkdirTemp(dir, "import-"); fallbackErr != nil {

@@ -27,6 +27,7 @@ type importBlock struct {
 	position int // Of two overlapping blocks, the one with the lower position wins.
 	bytes    int64
 	meta     struct {
+		ULID             string
 		MinTime, MaxTime int64
 		Thanos           struct{ Labels map[string]string }
 	}

@@ -14,10 +14,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/fsm/snapshot"
+	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/util/batch"
 )
 
@@ -90,6 +93,62 @@ func TestImportSumsItsBatches(t *testing.T) {
 	queries = queries[:1]
 	_, err = set.send(t.Context(), to, imports.DedupAuto, io.Discard)
 	require.ErrorContains(t, err, "2 of 3 batches are imported")
+}
+
+func TestImportResumesUnlessSamplesMayBeGone(t *testing.T) {
+	defer func(before batch.Size) { importLimit = before }(importLimit)
+	importLimit.Count = 1
+	for name, tc := range map[string]struct {
+		change   func(*client.History)
+		wantSent int
+	}{
+		"same cluster":     {func(*client.History) {}, 1},
+		"new leader":       {func(h *client.History) { h.Terms = append(h.Terms, snapshot.Term{Term: 2, Index: 101}) }, 1},
+		"other cluster":    {func(h *client.History) { h.ClusterID = "b" }, 3},
+		"delete":           {func(h *client.History) { h.LastDelete = new(uint64(90)) }, 3},
+		"longer retention": {func(h *client.History) { h.Retention.Longest *= 2 }, 3},
+		"older disks":      {func(h *client.History) { h.Terms = append(h.Terms, snapshot.Term{Term: 2, Index: 50}) }, 3},
+		"older release":    {func(h *client.History) { h.LastDelete = nil }, 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Setenv("XDG_CACHE_HOME", t.TempDir())
+			target := client.History{
+				ClusterID: "a", Index: 100, Terms: snapshot.Terms{{Term: 1, Index: 1}},
+				LastDelete: new(uint64(0)), Retention: &client.Retention{Longest: time.Hour},
+			}
+			sent, limit := 0, 2
+			node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				_, _ = io.Copy(io.Discard, r.Body)
+				switch {
+				case r.Method == http.MethodGet:
+					_ = json.NewEncoder(w).Encode(map[string]any{"data": target})
+				case sent == limit:
+					http.Error(w, "interrupted", http.StatusBadRequest)
+				default:
+					sent++
+					_ = json.NewEncoder(w).Encode(map[string]any{"data": imports.Report{Blocks: []imports.Block{{}}, Samples: 10}})
+				}
+			}))
+			defer node.Close()
+			to, err := url.Parse(node.URL)
+			require.NoError(t, err)
+			set := importSet{dirs: fakeBlocks(t, "a 0 1", "b 1 2", "c 2 3")}
+			_, err = set.send(t.Context(), to, imports.DedupAuto, io.Discard)
+			require.ErrorContains(t, err, "2 of 3 batches are imported")
+
+			tc.change(&target)
+			sent, limit = 0, -1
+			total, err := set.send(t.Context(), to, imports.DedupAuto, io.Discard)
+			require.NoError(t, err)
+			require.Equal(t, tc.wantSent, sent)
+			require.EqualValues(t, 30, total.Samples)
+
+			sent = 0
+			_, err = set.send(t.Context(), to, imports.DedupAuto, io.Discard)
+			require.NoError(t, err)
+			require.Equal(t, 3, sent, "a finished import leaves no checkpoint")
+		})
+	}
 }
 
 func TestImportFailsIfTheSizeLimitDropsItsSamples(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 	"github.com/mattn/go-isatty"
 
 	"github.com/deucaliondb/deucalion/history/backup"
+	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/internal/util/plural"
 )
@@ -24,7 +25,7 @@ import (
 func restoreCommand(stdout, stderr io.Writer) job {
 	app := kingpin.New("deucalion restore", "Fill a new cluster, or return lost or deleted samples to a running one, from a backup, and from the blocks that the old cluster or a Thanos sidecar uploaded to long-term storage. "+
 		"The samples on all nodes are then compared with the source. The server must run with --web.enable-admin-api.")
-	r := &backup.Restore{Logger: commandLogger(stderr), Progress: progress(stderr, "restored")}
+	r := &backup.Restore{Logger: commandLogger(stderr), Progress: func(int64) client.Progress { return func(int64) {} }}
 	var plan backup.Plan
 	var result backup.Result
 	r.Finished = func(x backup.Result) { result = x }

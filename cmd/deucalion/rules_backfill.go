@@ -6,16 +6,13 @@ package main
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"net/url"
 	"os"
-	"path/filepath"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/alecthomas/kingpin/v2"
@@ -109,7 +106,8 @@ func (b *ruleBackfill) run(ctx context.Context, typedStart, typedEnd string) err
 	if err := b.requestSlice(ctx); err != nil {
 		return err
 	}
-	checkpoint := newBackfillCheckpoint(b.total, typedStart, typedEnd)
+	// The times count as they were typed, so that an age matches on a later day.
+	checkpoint := newCheckpoint[int64]("backfill", b.total.Fingerprint, b.total.Revision, typedStart, typedEnd)
 	resumeAt := checkpoint.load()
 	for b.total.Next <= b.total.End {
 		// The checkpoint counts only once the earlier run's first samples are found, because older input
@@ -234,30 +232,3 @@ func (b *ruleBackfill) print(w io.Writer, asJSON bool) error {
 	}
 	return errors.Join(t.flush(), failure, differing)
 }
-
-// backfillCheckpoint is the path of a file with the time that an unfinished backfill has reached, or
-// "" if the user has no cache directory. Errors are ignored, because the file only saves work.
-type backfillCheckpoint string
-
-// newBackfillCheckpoint takes the times as they were typed, so that an age matches on a later day.
-func newBackfillCheckpoint(first backfill.Report, start, end string) backfillCheckpoint {
-	dir, err := os.UserCacheDir()
-	if err != nil {
-		return ""
-	}
-	id := sha256.Sum256(fmt.Appendln(nil, first.Fingerprint, first.Revision, start, end))
-	return backfillCheckpoint(filepath.Join(dir, "deucalion", fmt.Sprintf("backfill-%x", id[:16])))
-}
-
-func (c backfillCheckpoint) load() int64 {
-	text, _ := os.ReadFile(string(c))
-	next, _ := strconv.ParseInt(string(text), 10, 64)
-	return next
-}
-
-func (c backfillCheckpoint) save(next int64) {
-	_ = os.MkdirAll(filepath.Dir(string(c)), 0o700)
-	_ = os.WriteFile(string(c), strconv.AppendInt(nil, next, 10), 0o600)
-}
-
-func (c backfillCheckpoint) remove() { _ = os.Remove(string(c)) }

@@ -197,6 +197,9 @@ type History struct {
 	Labels    map[string]string `json:"external_labels"`
 	// Terms identify the log that Index refers to. A disk rollback or clone reuses indexes.
 	Terms snapshot.Terms `json:"terms,omitempty"`
+	// LastDelete is an upper bound for the log index of the latest delete. It is nil if the server runs
+	// an older release.
+	LastDelete *uint64 `json:"last_delete,omitempty"`
 	// Partitions are the two-hour ranges that may contain samples, in time order.
 	Partitions []Partition `json:"partitions"`
 	// LongTerm is nil if the cluster has never used a bucket, or runs an older release.

@@ -32,7 +32,7 @@ export type Params = Record<string, string | number | boolean | string[] | undef
 export interface CallOptions {
   method?: 'GET' | 'POST';
   signal?: AbortSignal;
-  timeout?: number; // Timeout of each attempt, in milliseconds.
+  timeout?: number; // Timeout of each attempt, in milliseconds. Infinity leaves it to the node.
   retryFor?: number; // How long to retry while the node is not ready, in milliseconds.
   idempotent?: boolean; // Allows retries of an admin request.
 }
@@ -106,7 +106,7 @@ async function lacksQuorum(node: string, signal?: AbortSignal): Promise<boolean>
 }
 
 async function attempt<T>(path: string, params: Params, o: CallOptions, headers?: HeadersInit): Promise<APIResponse<T>> {
-  const timeoutSignal = AbortSignal.timeout(o.timeout ?? 150_000);
+  const timeoutSignal = o.timeout === Infinity ? new AbortController().signal : AbortSignal.timeout(o.timeout ?? 150_000);
   const signal = o.signal ? AbortSignal.any([o.signal, timeoutSignal]) : timeoutSignal;
   const method = o.method ?? 'GET';
   const query = encode(params);

@@ -15,7 +15,7 @@ export function CleanTombstones({ onChange }: { onChange: () => void }) {
   const clean = () =>
     request.run(async () => {
       setStep('idle');
-      await post('clean_tombstones', {}, 31);
+      await post('clean_tombstones', {}, Infinity);
       setStep('done');
       onChange();
     });

@@ -14,6 +14,7 @@ import { Failure, post, useRequest } from './request';
 interface Preview {
   series: number;
   samples: number;
+  more_samples?: boolean; // samples is a lower bound, and max_time an upper bound.
   min_time: number;
   max_time: number;
   hidden_max_time?: number;
@@ -31,7 +32,7 @@ interface Plan {
 
 async function dryRun(params: Params, signal: AbortSignal): Promise<Preview> {
   try {
-    return await post<Preview>('delete_series/preview', params, 6, signal);
+    return await post<Preview>('delete_series/preview', params, Infinity, signal);
   } catch (e) {
     if (e instanceof APIError && e.status === 404) throw new Error('The node that responded is too old for a dry run, so nothing was deleted. Use an upgraded node.');
     throw e;
@@ -116,7 +117,7 @@ export function DeleteSeries({ onChange }: { onChange: () => void }) {
       </form>
       {deleted && (
         <Notice tone="ok">
-          Deleted {f.plural(deleted.samples, 'sample')} of {f.count(deleted.series)} series.
+          Deleted {deleted.more_samples && 'more than '}{f.plural(deleted.samples, 'sample')} of {f.count(deleted.series)} series.
           {mayMatchHidden(deleted) && ' Any matching hidden samples were deleted too.'}
         </Notice>
       )}
@@ -171,9 +172,9 @@ function Summary({ of }: { of: Preview }) {
       <DescriptionList
         of={[
           ['Series', f.count(of.series)],
-          ['Samples', f.count(of.samples)],
+          ['Samples', (of.more_samples ? 'More than ' : '') + f.count(of.samples)],
           ['Oldest sample', <Time at={of.min_time} />],
-          ['Newest sample', <Time at={of.max_time} />],
+          [of.more_samples ? 'Up to' : 'Newest sample', <Time at={of.max_time} />],
         ]}
       />
       <ul class="matched-series" aria-label="Matching series" tabIndex={0}>

@@ -56,7 +56,7 @@ export const snapshot: Action = {
     'A snapshot uses hard links, so it needs little disk space at first and more as its blocks are replaced.',
   button: 'Create',
   run: async () => {
-    const { data, warnings } = await post<{ name: string }>('/tsdb/snapshot', {}, 600_000);
+    const { data, warnings } = await post<{ name: string }>('/tsdb/snapshot', {}, Infinity);
     return [`Created snapshot ${data.name}.`, ...warnings].join(' ');
   },
 };
@@ -66,7 +66,7 @@ export const consistencyCheck: Action = {
   description: 'Every node reads and hashes all of its data. This can take several minutes and adds disk load.',
   button: 'Run check',
   run: async () => {
-    const { data } = await post<{ result: string; index: number; differing?: string[] }>('/cluster/digest', {}, 1_860_000);
+    const { data } = await post<{ result: string; index: number; differing?: string[] }>('/cluster/digest', {}, Infinity);
     if (data.result === 'equal') return `All nodes have identical data at log index ${f.count(data.index)}.`;
     if (data.differing?.length) return `Data differs on ${data.differing.join(', ')}.`;
     return 'Some nodes could not be checked. The others have identical data.';
