@@ -14,9 +14,8 @@ const (
 	// ext4 counts the 5% that it reserves for root as part of the volume.
 	fileSystemDivisor = 20
 	// The working space holds memtable files, new blocks, and the replaced blocks that Raft snapshots
-	// still link to.
-	workingDivisor  = 16
-	maxWorkingBytes = 4 << 30
+	// still link to. It has no upper limit, because the export of a partition grows with the data.
+	workingDivisor = 16
 	// floorDivisor bounds the lowered limit on a volume that barely holds the Raft log.
 	floorDivisor = 8
 )
@@ -47,7 +46,7 @@ const (
 
 // Fit returns the size limit to enforce in place of a configured one. 0 means no limit.
 func (v Volume) Fit(limit int64) (int64, Verdict) {
-	working := min(v.Size/workingDivisor, maxWorkingBytes)
+	working := v.Size / workingDivisor
 	reserve := resumeAt(v.MinFree) + v.Log + working + v.Size/fileSystemDivisor
 	usable := max(v.Size-reserve, v.Size/floorDivisor)
 	switch {
