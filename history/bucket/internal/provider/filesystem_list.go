@@ -86,6 +86,10 @@ func (l listing) walk(ctx context.Context, dir string) error {
 
 func (l listing) file(name string, e fs.DirEntry) error {
 	if isTemporary(e) {
+		// A killed upload whose object is never written again would otherwise stay for good.
+		if l.sizes != nil && ownTempEnding.MatchString(name) && isAbandoned(e) {
+			_ = os.Remove(filepath.Join(l.bucket.root, name)) // The bucket may be read-only.
+		}
 		return nil
 	}
 	attributes := objstore.IterObjectAttributes{Name: name}

@@ -34,7 +34,9 @@ const (
 
 var (
 	tempEnding = regexp.MustCompile(`(\.[0-9a-f]{16})?\.swap$`)
-	errExists  = errors.New("object already exists")
+	// ownTempEnding cannot match the file of another program.
+	ownTempEnding = regexp.MustCompile(`\.[0-9a-f]{16}\.swap$`)
+	errExists     = errors.New("object already exists")
 )
 
 func isTemporary(e fs.DirEntry) bool { return !e.IsDir() && strings.HasSuffix(e.Name(), tempSuffix) }
