@@ -11,17 +11,18 @@ import (
 	"maps"
 	"net/url"
 	"slices"
+	"time"
 
 	"github.com/alecthomas/kingpin/v2"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"github.com/deucaliondb/deucalion/history/backup"
-	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/util/plural"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 func backupCommand(stdout, stderr io.Writer) job {
-	app := kingpin.New("deucalion backup", "Back up all data on the nodes of a cluster. Blocks of earlier backups are verified, and reused or repaired. "+
+	app := kingpin.New("deucalion backup", "Back up all data on the nodes of a cluster. Blocks of earlier and interrupted backups are reused, and verified in turn. "+
 		"The server must run with --web.enable-admin-api. See also \"deucalion backup list\", \"deucalion backup verify\" and \"deucalion backup delete\".")
 	var o backupOptions
 	app.Flag("to", "Destination. "+locationHelp).Required().StringVar(&o.to)
@@ -33,7 +34,7 @@ func backupCommand(stdout, stderr io.Writer) job {
 	app.Flag("self-contained", "Also copy long-term storage, incrementally, so that a restore does not need the cluster's bucket.").BoolVar(&o.selfContained)
 	tempDir := tempDirFlag(app)
 	node := addNodeFlags(app)
-	return job{app: app, node: node, action: "making a backup", work: func(ctx context.Context) error {
+	return job{app: app, node: node, action: "making a backup", work: abandonIfHung(func(ctx context.Context) error {
 		if o.keep < 0 {
 			return errors.New("--keep must not be negative; 0 keeps all backups")
 		}
@@ -53,7 +54,30 @@ func backupCommand(stdout, stderr io.Writer) job {
 			return err
 		}
 		return explainDenied(o.run(ctx, backup.NewRepository(b, temp, commandLogger(stderr)), node.URL, stdout, stderr))
-	}}
+	})}
+}
+
+// hangLimit is longer than the time after which package backup ends a stalled command by itself.
+const hangLimit = 2 * time.Hour
+
+// abandonIfHung returns a job's work that ends even if it is stuck in a system call, as on a share
+// whose server is gone. It would otherwise keep its turn, and no machine would take a backup again.
+func abandonIfHung(work func(context.Context) error) func(context.Context) error {
+	return func(ctx context.Context) error {
+		ctx, cancel := progress.Watch(ctx, hangLimit)
+		defer cancel()
+		result := make(chan error, 1)
+		go func() { result <- work(ctx) }()
+		select {
+		case err := <-result:
+			return err
+		case <-ctx.Done():
+		}
+		if stall, ok := errors.AsType[*progress.StallError](ctx.Err()); ok {
+			return fmt.Errorf("%w; check that the backup directory and --temp-dir respond", stall)
+		}
+		return <-result
+	}
 }
 
 // backupOptions holds the flags of "deucalion backup".
@@ -228,7 +252,7 @@ func backupVerifyCommand(stdout, stderr io.Writer) job {
 	selector := clusterSelectorFlags(app)
 	tempDir := tempDirFlag(app)
 	asJSON := outputFlag(app)
-	return job{app: app, action: "checking the backup", work: func(ctx context.Context) error {
+	return job{app: app, action: "checking the backup", work: abandonIfHung(func(ctx context.Context) error {
 		b, err := openRoot(ctx, openSource, *from)
 		if err != nil {
 			return err
@@ -246,7 +270,7 @@ func backupVerifyCommand(stdout, stderr io.Writer) job {
 		selected, err := repo.Select(ctx, s)
 		var rows []backupJSON
 		for _, b := range selected {
-			failure := repo.Verify(ctx, b, func(int64) client.Progress { return func(int64) {} })
+			failure := repo.Verify(ctx, b, nil)
 			references, unread := repo.VerifyReferences(ctx, b, longTerm)
 			failure = errors.Join(failure, unread)
 			incomplete := incompleteBackup(b, references.Gaps)
@@ -270,7 +294,7 @@ func backupVerifyCommand(stdout, stderr io.Writer) job {
 			return errors.Join(err, printJSON(stdout, rows))
 		}
 		return explainDenied(err)
-	}}
+	})}
 }
 
 // incompleteBackup returns an error that lists the gaps, or nil if there are none.

@@ -21,6 +21,7 @@ import (
 	"github.com/deucaliondb/deucalion/history/backup"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/backupschedule"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // backupReportTimeout limits each report to the cluster, including its retries.
@@ -54,7 +55,7 @@ func (r *backupReporter) begin(ctx context.Context) (*backupschedule.Turn, error
 		return turn, err
 	}
 	r.began = time.Now()
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(progress.With(ctx, nil)) // A renewal is no progress.
 	var renewer sync.WaitGroup
 	renewer.Go(func() {
 		for ticks := time.Tick(backupschedule.RenewEvery); ; {

@@ -5,12 +5,17 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"os"
 	"path/filepath"
 	"regexp"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 func TestBackupLocations(t *testing.T) {
@@ -83,11 +88,28 @@ func TestRestoreAfterTotalLoss(t *testing.T) {
 	require.Contains(t, cli(exitFailed, "restore", "--from="+dir, url), name)
 	out := cli(exitOK, "restore", "--from="+dir, "--cluster-id="+id, url)
 	require.Contains(t, out, "restoring backup "+name)
-	require.Regexp(t, `restored 100% of \S+ MiB\n[^%]*$`, out)
+	require.Contains(t, cli(exitOK, "restore", "--from="+dir, "--cluster-id="+id, url), "blocks compared and not imported: 1;")
 	_, text, err := get(replacement.ready(t) + "/api/v1/query?query=kept")
 	require.NoError(t, err)
 	require.Contains(t, text, `"42"`)
 
 	cli(exitOK, "backup", "delete", "--from="+dir, "--backup="+name)
 	require.NotContains(t, cli(exitOK, "backup", "list", "--from="+dir), name)
+}
+
+func TestHungCommandEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start, share := time.Now(), make(chan struct{})
+		defer close(share)
+		err := abandonIfHung(func(ctx context.Context) error {
+			for range 100 {
+				time.Sleep(time.Hour)
+				progress.Tick(ctx)
+			}
+			<-share
+			return nil
+		})(t.Context())
+		require.ErrorContains(t, err, "no progress")
+		require.InDelta(t, 100*time.Hour+hangLimit, time.Since(start), float64(hangLimit))
+	})
 }

@@ -17,7 +17,6 @@ import (
 	"github.com/mattn/go-isatty"
 
 	"github.com/deucaliondb/deucalion/history/backup"
-	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
 	"github.com/deucaliondb/deucalion/internal/util/plural"
 )
@@ -25,7 +24,7 @@ import (
 func restoreCommand(stdout, stderr io.Writer) job {
 	app := kingpin.New("deucalion restore", "Fill a new cluster, or return lost or deleted samples to a running one, from a backup, and from the blocks that the old cluster or a Thanos sidecar uploaded to long-term storage. "+
 		"The samples on all nodes are then compared with the source. The server must run with --web.enable-admin-api.")
-	r := &backup.Restore{Logger: commandLogger(stderr), Progress: func(int64) client.Progress { return func(int64) {} }}
+	r := &backup.Restore{Logger: commandLogger(stderr)}
 	var plan backup.Plan
 	var result backup.Result
 	r.Finished = func(x backup.Result) { result = x }
@@ -58,7 +57,7 @@ func restoreCommand(stdout, stderr io.Writer) job {
 	selector := clusterSelectorFlags(app)
 	tempDir := tempDirFlag(app)
 	node := addNodeFlags(app)
-	return job{app: app, node: node, action: "restoring", work: func(ctx context.Context) (err error) {
+	return job{app: app, node: node, action: "restoring", work: abandonIfHung(func(ctx context.Context) (err error) {
 		r.Until = until.at
 		if r.From, err = openRoot(ctx, openSource, *from); err != nil {
 			return err
@@ -85,7 +84,7 @@ func restoreCommand(stdout, stderr io.Writer) job {
 			printDeletedAndUncounted(stdout, result)
 		}
 		return explainDenied(explainLoginOnNode(err, node.options.ConfigFile, nodeBackupLogin))
-	}}
+	})}
 }
 
 func printRestorePlan(w io.Writer, p backup.Plan) {
@@ -99,7 +98,7 @@ func printRestorePlan(w io.Writer, p backup.Plan) {
 		fmt.Fprintf(w, "applying the recorded deletes to long-term storage: %d\n", p.Deletes)
 	}
 	if p.Served > 0 {
-		fmt.Fprintf(w, "blocks skipped: %d; the target cluster already serves them from its bucket, and has verified them\n", p.Served)
+		fmt.Fprintf(w, "blocks skipped: %d; the target cluster already serves them from its bucket, and has checked their sizes\n", p.Served)
 	}
 	if p.Expired > 0 {
 		fmt.Fprintf(w, "warning: skipping %s older than the retention of the target cluster; to get the samples, %s\n", countBlocks(p.Expired), p.Remedy())

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 
 	report "github.com/deucaliondb/deucalion/cluster/digest"
+	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/client"
@@ -30,18 +31,19 @@ import (
 // expiryMargin excludes the samples that may expire during the comparison.
 const expiryMargin = 5 * time.Minute
 
-// maxComparedBlocks limits the blocks that are open at once, each with at least two files, so that a
-// restore works with the common limit of 1,024 open files.
+// maxComparedBlocks limits the time ranges of one request for digests.
 const maxComparedBlocks = 256
 
-// The wait for another digest. A consistency check times out after 15 minutes.
+// The pauses while a node is busy with another digest.
 const (
 	minDigestPause = 100 * time.Millisecond
 	maxDigestPause = 30 * time.Second
-	maxDigestWait  = 20 * time.Minute
 )
 
-var errExpiring = errors.New("they are about to expire")
+var (
+	errExpiring = errors.New("they are about to expire")
+	errDiffers  = errors.New("the cluster differs from the source")
+)
 
 // digestOf hashes the samples of the given block directories in a time range, in the same way as
 // the nodes do.
@@ -63,57 +65,56 @@ func digestOf(ctx context.Context, dirs []string, x entry.TimeRange) (digest.Ran
 	return digest.Samples(ctx, rankmerge.Queriers(view.Overlay, qs...), x, digest.NewPacer(true))
 }
 
-// confirm compares a batch of imported blocks with the target, and records the differences. isLast
-// reports that the batch has the newest samples of the restore.
-func (t *restoreTarget) confirm(ctx context.Context, staged []stagedBlock, isLast bool) {
-	newest := staged[len(staged)-1].maxt
-	for some := range slices.Chunk(staged, maxComparedBlocks) {
-		mint, maxt := some[0].mint, some[len(some)-1].maxt
-		err := t.compare(ctx, some)
-		// The oldest samples may expire during any restore. That is a failure only if all of them do.
-		newerFollow := !isLast || maxt < newest
-		if err == nil || newerFollow && errors.Is(err, errExpiring) {
-			continue
-		}
-		t.report.unconfirmed = append(t.report.unconfirmed,
-			fmt.Errorf("check the imported samples from %s to %s: %w", formatTime(mint), formatTime(maxt), err))
+// confirm compares imported blocks with the target, and records the differences. newerFollow reports
+// that the restore has newer samples. An error means that the comparison has no result.
+func (t *restoreTarget) confirm(ctx context.Context, staged []*stagedBlock, newerFollow bool) error {
+	err := t.compare(ctx, staged)
+	switch {
+	case err == nil:
+	// The oldest samples may expire during any restore. That is a failure only if all of them do.
+	case errors.Is(err, errExpiring) && newerFollow:
+	case errors.Is(err, errExpiring), errors.Is(err, errDiffers):
+		t.report.unconfirmed = append(t.report.unconfirmed, fmt.Errorf("check the imported samples from %s to %s: %w",
+			formatTime(staged[0].mint), formatTime(staged[len(staged)-1].maxt), err))
+	default:
+		return fmt.Errorf("check the imported samples: %w", err)
 	}
+	return nil
 }
 
-// compare checks that the nodes serve the samples of the imported blocks, which are sorted by time.
-func (t *restoreTarget) compare(ctx context.Context, staged []stagedBlock) error {
+// compare checks that the target serves the samples of the imported blocks, which are sorted by time.
+// It sets the proofs of those that it does.
+func (t *restoreTarget) compare(ctx context.Context, staged []*stagedBlock) error {
 	if err := t.refresh(ctx); err != nil {
 		return err
 	}
-	margin := min(expiryMargin, t.report.plan.Retention/10).Milliseconds()
-	x := entry.TimeRange{Mint: max(staged[0].mint, t.cutoff()+margin), Maxt: staged[len(staged)-1].maxt}
-	if x.Mint > x.Maxt {
+	from := t.comparedFrom()
+	staged = slices.DeleteFunc(slices.Clone(staged), func(b *stagedBlock) bool { return b.maxt < from })
+	if len(staged) == 0 {
 		return fmt.Errorf("%w; %s", errExpiring, t.report.plan.Remedy())
 	}
-	nodes, err := t.nodeDigests(ctx, []entry.TimeRange{x})
+	var ranges []entry.TimeRange
+	for _, b := range staged {
+		ranges = append(ranges, entry.TimeRange{Mint: max(b.mint, from), Maxt: b.maxt})
+	}
+	got, err := t.agreedDigests(ctx, ranges)
 	if err != nil {
 		return err
 	}
-	first := nodes[0].Result
-	for _, n := range nodes[1:] {
-		if a, b := first.Ranges[0], n.Result.Ranges[0]; a != b {
-			return fmt.Errorf("node %s has %d samples (hash %s), but node %s has %d (hash %s); run \"deucalion digest\"",
-				nodes[0].ID, a.Samples, a.Hash, n.ID, b.Samples, b.Hash)
-		}
-	}
-	// All nodes hash at one log index, so they have the same cutoffs.
-	if err := hideExpired(ctx, dirsOf(staged), first.Policy); err != nil {
-		return fmt.Errorf("apply the retention policy of the target cluster to the source: %w", err)
-	}
-	if want, err := digestOf(ctx, dirsOf(staged), x); err != nil || want == first.Ranges[0] {
-		return err
-	}
-	// The hash also differs if the cluster has additional samples, or keeps some in its bucket.
 	var d difference
-	for _, b := range staged {
-		b.mint = max(b.mint, x.Mint)
-		if err := t.diff(ctx, b, &d); err != nil {
+	for i, b := range staged {
+		// All nodes hash at one log index, so they have the same cutoffs.
+		equal, err := b.hasDigest(ctx, got.Ranges[i], got.Policy)
+		if err == nil && !equal {
+			// The hash also differs if the cluster has additional samples, or keeps some in its bucket.
+			err = t.diff(ctx, b, from, &d)
+		}
+		if err != nil {
 			return err
+		}
+		isOnNodes := b.proofs != nil && !t.hasBucket()
+		if equal || isOnNodes { // The nodes' digest is cheaper to check again than an export.
+			b.proofs = []proof{{Range: got.Ranges[i]}}
 		}
 	}
 	if d.changed > 0 {
@@ -123,19 +124,49 @@ func (t *restoreTarget) compare(ctx context.Context, staged []stagedBlock) error
 		err = errors.Join(err, fmt.Errorf("the cluster lacks %s; check its retention", plural.Count(int64(d.missing), "sample")))
 	}
 	if err != nil {
-		return fmt.Errorf("the cluster differs from the source, first in %s: %w", d.example, err)
+		return fmt.Errorf("%w, first in %s: %w", errDiffers, d.example, err)
 	}
 	return nil
 }
 
-// hideExpired adds tombstones to the staged blocks for the samples that have expired under p.
-func hideExpired(ctx context.Context, dirs []string, p expiry.Policy) error {
-	for i := 0; i < len(dirs) && len(p) > 0; i++ {
-		if err := storage.DeleteFromBlock(ctx, dirs[i], storage.NewExpiry(p).Deletes()); err != nil {
-			return err
+// hasDigest reports whether the samples of b that the policy retains have the given digest. It decodes
+// the block only if its first digest does not settle that.
+func (b *stagedBlock) hasDigest(ctx context.Context, got digest.Range, policy expiry.Policy) (bool, error) {
+	var known digest.Range
+	if len(b.parts) == 1 {
+		known = b.parts[0].digest
+	}
+	hasExpired := policy.HighestCutoff() > got.Mint
+	isComparable := known.Hash != "" && known.TimeRange == got.TimeRange && !hasExpired
+	if known == got || isComparable {
+		return known == got, nil
+	}
+	if hasExpired {
+		if err := storage.DeleteFromBlock(ctx, b.dir, storage.NewExpiry(policy).Deletes()); err != nil {
+			return false, fmt.Errorf("apply the retention policy of the target cluster to the source: %w", err)
 		}
 	}
-	return nil
+	want, err := digestOf(ctx, []string{b.dir}, got.TimeRange)
+	return want == got, err
+}
+
+// agreedDigests returns the digests of the ranges, and fails if the nodes differ.
+func (t *restoreTarget) agreedDigests(ctx context.Context, ranges []entry.TimeRange) (*fsm.DigestResult, error) {
+	nodes, err := t.nodeDigests(ctx, ranges)
+	if err != nil {
+		return nil, err
+	}
+	first := nodes[0]
+	for _, n := range nodes[1:] {
+		for i, a := range first.Result.Ranges {
+			b := n.Result.Ranges[i]
+			if a != b {
+				return nil, fmt.Errorf("from %s, node %s has %d samples (hash %s), but node %s has %d (hash %s); run \"deucalion digest\"",
+					formatTime(a.Mint), first.ID, a.Samples, a.Hash, n.ID, b.Samples, b.Hash)
+			}
+		}
+	}
+	return first.Result, nil
 }
 
 // nodeDigests returns the digests of the nodes that respond, which must be at least half of them. The
@@ -178,11 +209,11 @@ func (t *restoreTarget) nodeDigests(ctx context.Context, ranges []entry.TimeRang
 	return checked, nil
 }
 
-// requestDigests asks again while a node is busy with another digest, such as the hourly consistency
-// check, because each node computes one at a time.
+// requestDigests asks again while a node is busy with another digest, because each node computes one
+// at a time. That wait is a stall, although each request is answered.
 func (t *restoreTarget) requestDigests(ctx context.Context, form url.Values) (got *report.Report, err error) {
 	isBusy := func(n report.Node) bool { return n.Result != nil && n.Result.Busy }
-	deadline := time.Now().Add(maxDigestWait)
+	deadline := time.Now().Add(stallLimit)
 	for pause := minDigestPause; ; pause = min(2*pause, maxDigestPause) {
 		err = t.node.Do(ctx, func() (err error) {
 			got, err = client.PostForm[report.Report](ctx, t.node.url, "api/v1/admin/cluster/digest", form)

@@ -15,8 +15,11 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
+	"github.com/deucaliondb/deucalion/fsm/digest"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // diffWindow is the time range, in milliseconds, that the target exports at once for a comparison.
@@ -28,17 +31,31 @@ type difference struct {
 	example          string
 }
 
-// diff compares a block, sample by sample, with what the target cluster serves from its nodes and
-// its bucket, and adds the result to d. Samples outside the target's retention do not count.
-func (t *restoreTarget) diff(ctx context.Context, b stagedBlock, d *difference) error {
+// export downloads what the target serves from its nodes and its bucket to dir, and hashes it.
+func (t *restoreTarget) export(ctx context.Context, p client.Partition, dir string) (found bool, d digest.Range, err error) {
+	d.TimeRange = entry.TimeRange{Mint: p.Start, Maxt: p.End - 1}
+	found, err = t.node.download(ctx, dir, func() (bool, error) { return client.FetchServed(ctx, t.node.url, p, t.state.Index, dir) })
+	if err == nil && found {
+		d, err = digestOf(ctx, []string{dir}, d.TimeRange)
+	}
+	return found, d, err
+}
+
+// diff compares a block from the time mint on, sample by sample, with what the target serves, and adds
+// the result to d. Samples outside the target's retention do not count. If the target has all other
+// samples, diff sets b.proofs.
+func (t *restoreTarget) diff(ctx context.Context, b *stagedBlock, mint int64, d *difference) error {
 	dir := b.dir + ".served"
 	defer os.RemoveAll(dir)
-	for from := max(b.mint, t.cutoff()); from <= b.maxt; from += diffWindow {
+	before := *d
+	var proofs []proof
+	for from := max(b.mint, mint); from <= b.maxt; from += diffWindow {
 		p := client.Partition{Start: from, End: min(from+diffWindow, b.maxt+1)}
-		found, err := t.node.download(ctx, dir, func() (bool, error) { return client.FetchServed(ctx, t.node.url, p, t.state.Index, dir) })
+		found, served, err := t.export(ctx, p, dir)
 		if err != nil {
 			return err
 		}
+		proofs = append(proofs, proof{Range: served, Exported: true})
 		// The cutoffs must be at least as recent as the export.
 		if err := t.refresh(ctx); err != nil {
 			return err
@@ -56,6 +73,9 @@ func (t *restoreTarget) diff(ctx context.Context, b stagedBlock, d *difference) 
 			return err
 		}
 	}
+	if *d == before {
+		b.proofs = proofs
+	}
 	return nil
 }
 
@@ -64,6 +84,7 @@ func (d *difference) addAll(ctx context.Context, source, target storage.Querier,
 	want, have := source.Select(ctx, true, nil, everySeries), target.Select(ctx, true, nil, everySeries)
 	more := have.Next()
 	for want.Next() && ctx.Err() == nil {
+		progress.Tick(ctx)
 		ls, samples := want.At().Labels(), chunkenc.NewNopIterator()
 		for more && labels.Compare(have.At().Labels(), ls) < 0 {
 			more = have.Next()

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"os"
 	"slices"
 	"time"
 
@@ -18,9 +17,12 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
+	"github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/cold"
 	"github.com/deucaliondb/deucalion/internal/query/samplecount"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/util/workdir"
 	"github.com/deucaliondb/deucalion/storage/plan"
 )
 
@@ -34,13 +36,15 @@ type exclusionCounter struct {
 	report *restoreReport
 
 	imported []importedBlock // See countOverSize.
+	restored []digest.Range  // See addRestored.
 }
 
 // countAfterUntil adds the samples of the ranges that are later than Until to the result.
 func (c *exclusionCounter) countAfterUntil(ctx context.Context, all []blockRange) {
-	progress := newProgressLog(c.opts.Logger, "Counting the samples after --until", len(all))
+	step := progress.Begin(ctx, "Counting the samples after --until", int64(len(all)), "blocks")
+	defer step.End()
 	for _, p := range all {
-		progress.advance()
+		step.Add(1)
 		if p.maxt > c.opts.until() {
 			c.report.result.AfterUntil += c.countSkipped(ctx, p.clip(c.opts.until()+1, p.maxt))
 		}
@@ -65,10 +69,22 @@ type importedBlock struct {
 	samples, dropped uint64
 }
 
+// countsOverSize reports whether the target's size limit can drop restored samples.
+func (c *exclusionCounter) countsOverSize() bool {
+	return c.target.sizeLimit && !c.target.hasBucket() && c.target.state.Retention != nil
+}
+
+// addRestored records samples that the target already had, because later imports may displace them.
+func (c *exclusionCounter) addRestored(proofs []proof) {
+	for _, p := range proofs {
+		c.restored = append(c.restored, p.Range)
+	}
+}
+
 // countOverSize updates Result.OverSize after the import of a batch, which may also displace earlier
 // batches. The samples before the time from are already counted as expired.
-func (c *exclusionCounter) countOverSize(ctx context.Context, batch []stagedBlock, from, expectedCutoff int64) error {
-	if !c.target.sizeLimit || c.target.hasBucket() || c.target.state.Retention == nil {
+func (c *exclusionCounter) countOverSize(ctx context.Context, batch []*stagedBlock, from, expectedCutoff int64) error {
+	if !c.countsOverSize() {
 		return nil
 	}
 	cutoff := max(expectedCutoff, c.target.state.Retention.Cutoff, c.report.result.OverSizeBefore.UnixMilli())
@@ -92,6 +108,12 @@ func (c *exclusionCounter) countOverSize(ctx context.Context, batch []stagedBloc
 			total += b.dropped
 		}
 	}
+	for _, d := range c.restored {
+		if d.Mint < cutoff {
+			share := min(1, float64(cutoff-d.Mint)/float64(d.Maxt+1-d.Mint))
+			total += uint64(math.Ceil(share * float64(d.Samples)))
+		}
+	}
 	if total > 0 {
 		c.report.result.OverSize, c.report.result.OverSizeBefore = int64(total), time.UnixMilli(cutoff)
 	}
@@ -99,11 +121,12 @@ func (c *exclusionCounter) countOverSize(ctx context.Context, batch []stagedBloc
 }
 
 // countExpired adds the samples of the blocks that the target does not retain to the result.
-func (c *exclusionCounter) countExpired(ctx context.Context, staged []stagedBlock, cutoff int64) (err error) {
+func (c *exclusionCounter) countExpired(ctx context.Context, staged []*stagedBlock, cutoff int64) (err error) {
 	policy := c.target.policy()
 	count := func(q storage.Querier) error {
 		set := q.Select(ctx, false, nil, everySeries)
 		for set.Next() {
+			progress.Tick(ctx)
 			retainedFrom := max(cutoff, policy.Cutoff(set.At().Labels()))
 			it := set.At().Iterator(nil)
 			for it.Next() != chunkenc.ValNone && it.AtT() < retainedFrom {
@@ -201,13 +224,13 @@ func (c *exclusionCounter) recordDeleted(ctx context.Context) {
 // countDeleted queries long-term storage with and without the later deletes. This reads only the
 // series that they select, whereas a download would fetch every block in their time range.
 func (c *exclusionCounter) countDeleted(ctx context.Context) (err error) {
-	dir, err := os.MkdirTemp(c.opts.TempDir, "deucalion-restore-")
+	work, err := workdir.New(c.opts.TempDir)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	defer func() { err = errors.Join(err, work.Remove()) }()
 	store, err := cold.Open(cold.Options{
-		Bucket: c.source.longTerm.from, Dir: dir, Bytes: cacheBytes, Logger: c.opts.Logger, Registerer: prometheus.NewRegistry(),
+		Bucket: c.source.longTerm.from, Dir: work.Path, Bytes: cacheBytes, Logger: c.opts.Logger, Registerer: prometheus.NewRegistry(),
 	})
 	if err != nil {
 		return err
@@ -262,6 +285,7 @@ func (c *exclusionCounter) countDeletedIn(ctx context.Context, store *cold.Store
 		if err != nil {
 			return err
 		}
+		progress.Tick(ctx)
 		c.report.result.Deleted += max(served-left, 0)
 	}
 	return nil

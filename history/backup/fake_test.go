@@ -5,6 +5,7 @@ package backup
 
 import (
 	"archive/tar"
+	"cmp"
 	"encoding/json"
 	"io"
 	"log/slog"
@@ -32,6 +33,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm"
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
+	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/history/ship"
 	"github.com/deucaliondb/deucalion/internal/query/blockread"
@@ -62,7 +64,8 @@ type fakeCluster struct {
 
 	retention, majorityRetention string
 	flags                        map[string]string
-	verified                     ship.VerifyResult
+	bucketFault                  string // The state of all blocks in the bucket, unless they are intact.
+	tempDir                      string
 	report                       imports.Report
 
 	intercept    func(http.ResponseWriter, *http.Request) (handled bool)
@@ -78,7 +81,7 @@ type fakePartition struct {
 
 // newCluster returns a cluster with the external label cluster=name, or none if name is empty.
 func newCluster(t *testing.T, id, name string, metrics ...string) *fakeCluster {
-	c := &fakeCluster{t: t, History: client.History{ClusterID: id, Index: 1, Terms: snapshot.Terms{{Index: 1, Term: 1}}}}
+	c := &fakeCluster{t: t, tempDir: t.TempDir(), History: client.History{ClusterID: id, Index: 1, Terms: snapshot.Terms{{Index: 1, Term: 1}}}}
 	if name != "" {
 		c.Labels = map[string]string{"cluster": name}
 	}
@@ -146,8 +149,16 @@ func (c *fakeCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if c.flags != nil {
 			data = c.flags
 		}
+	case "blocks":
+		listed, err := catalog.Decode(c.LongTerm.Blocks)
+		assert.NoError(c.t, err)
+		var all ship.Inventory
+		for _, x := range listed {
+			all.Blocks = append(all.Blocks, ship.BlockInfo{ULID: x.ULID, Needed: true, State: cmp.Or(c.bucketFault, "ok")})
+		}
+		data = all
 	case "verify":
-		data = c.verified
+		c.t.Error("a restore must not have the target read its whole bucket")
 	case "runtimeinfo":
 		data = map[string]string{"storageRetention": c.retention}
 	case "cluster":
@@ -260,7 +271,7 @@ func (c *fakeCluster) backUpAndPrune(b objstore.Bucket, keep int) *Backup {
 }
 
 func (c *fakeCluster) restore(b objstore.Bucket, r Restore) error {
-	r.From, r.To, r.Logger = b, c.url, quiet
+	r.From, r.To, r.Logger, r.TempDir = b, c.url, quiet, c.tempDir
 	if r.Progress == nil {
 		r.Progress = noProgress
 	}

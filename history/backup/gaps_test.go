@@ -201,10 +201,10 @@ func TestLongTermStorageElsewhere(t *testing.T) {
 	elsewhere.requireRestored(samples{"m": {1}}, Restore{LongTerm: s.bucket})
 
 	target := bucketTarget(t, "1d", x)
-	target.verified.Fault = "index is missing"
+	target.bucketFault = "index is missing"
 	require.ErrorContains(t, target.restore(backups, Restore{}), "index is missing")
 	require.ErrorContains(t, target.restore(backups, Restore{LongTerm: s.bucket}), "in the bucket of the target cluster")
-	target.verified.Fault = ""
+	target.bucketFault = ""
 	require.NoError(t, target.restore(backups, Restore{}))
 
 	require.NoError(t, os.WriteFile(file, config, 0o600))

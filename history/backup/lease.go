@@ -8,10 +8,14 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/oklog/ulid/v2"
+
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // Leases keep a prune from removing the blocks of a running backup, without conditional writes:
@@ -21,6 +25,9 @@ import (
 //
 // Each side writes before it reads, so at least one sees the other. A backup writes its manifest
 // before it releases its lease, so the prune finds each block in one of the two.
+//
+// Each change of a lease costs a listing. So a backup leases its new blocks only before its final
+// check. Until then, its checkpoints keep them (unfinished.go).
 const (
 	runningSuffix = ".running"
 	pruningSuffix = ".pruning"
@@ -28,8 +35,8 @@ const (
 	// leaseTTL is how long the lease of a killed process remains valid.
 	leaseTTL     = 5 * time.Minute
 	leaseRenewal = 30 * time.Second
-	// pruneWait limits how long a backup waits for a prune to finish.
-	pruneWait = 30 * time.Minute
+	// maxPrunePause limits the time between two looks at a running prune.
+	maxPrunePause = 15 * time.Second
 )
 
 // lease is an object in the repository that lists blocks. It is rewritten periodically until it is
@@ -68,9 +75,11 @@ func (r *Repository) acquire(ctx context.Context, object string) (*lease, error)
 func (l *lease) renew(ctx context.Context, blocks ...ulid.ULID) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, leaseTTL/4)
+	ctx, cancel := context.WithTimeout(untracked(ctx), leaseTTL/4)
 	defer cancel()
 	l.blocks = append(l.blocks, blocks...)
+	slices.SortFunc(l.blocks, ulid.ULID.Compare)
+	l.blocks = slices.Compact(l.blocks)
 	// Use the wall clock, because the monotonic clock stops while the machine is suspended.
 	start := time.Now().Round(0)
 	if err := l.repo.writeBlockList(ctx, l.object, l.blocks); err != nil {
@@ -94,21 +103,13 @@ func (l *lease) lapsedLocked() bool {
 	return l.lapsed || renewalOverdue
 }
 
-// release removes the lease, even if ctx is canceled. If discard is set, it first records the
-// leased blocks as garbage.
-func (l *lease) release(ctx context.Context, discard bool) {
+// release removes the lease, even if ctx is canceled.
+func (l *lease) release(ctx context.Context) {
 	l.cancel()
 	<-l.done
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaseRenewal)
 	defer cancel()
-	var err error
-	if discard && len(l.blocks) > 0 {
-		err = l.repo.writeBlockList(ctx, l.object+garbageSuffix, l.blocks)
-	}
-	if err == nil {
-		err = l.repo.deleteObject(ctx, l.object)
-	}
-	if err != nil {
+	if err := l.repo.deleteObject(ctx, l.object); err != nil {
 		l.repo.logger.Warn("Failed to release lease; it will expire", "object", l.object, "after", leaseTTL, "err", err)
 	}
 }
@@ -140,25 +141,38 @@ func (l *lease) others(ctx context.Context, suffix string) (valid, expired []str
 	return valid, expired, nil
 }
 
-// protect adds blocks to the lease, and waits until no prune can remove them.
+// protect adds blocks to the lease, and waits until no prune can remove them. It waits for as long as
+// the prunes keep removing blocks.
 func (l *lease) protect(ctx context.Context, blocks ...ulid.ULID) error {
 	if err := l.renew(ctx, blocks...); err != nil {
 		return err
 	}
-	deadline := time.Now().Add(pruneWait)
-	for first := true; ; first = false {
-		prunes, _, err := l.others(ctx, pruningSuffix)
-		switch {
-		case err != nil || len(prunes) == 0:
-			return err
-		case time.Now().After(deadline):
-			return fmt.Errorf("another process has been pruning for %s (%s/%s); try again when it has finished",
-				pruneWait, folder, prunes[0])
-		case first:
-			l.repo.logger.Info("Waiting for another process to finish pruning", "lease", prunes[0], "expires_if_killed", leaseTTL)
+	prunes, _, err := l.others(ctx, pruningSuffix)
+	if err != nil || len(prunes) == 0 {
+		return err
+	}
+	l.repo.logger.Info("Waiting for another process to finish pruning", "lease", prunes[0], "expires_if_killed", leaseTTL)
+	ctx, cancel := progress.Watch(ctx, stallLimit/2)
+	defer cancel()
+	began, name, fewest := time.Now(), prunes[0], math.MaxInt
+	for pause := time.Second; ; pause = min(2*pause, maxPrunePause) {
+		var dirs []string
+		err := sleep(ctx, pause)
+		if err == nil {
+			prunes, _, err = l.others(untracked(ctx), pruningSuffix)
 		}
-		if err := sleep(ctx, time.Second); err != nil {
-			return err
+		if err == nil && len(prunes) == 0 {
+			return nil
+		}
+		if err == nil {
+			dirs, err = listNames(untracked(ctx), l.repo.objects, "/")
+		}
+		if err != nil {
+			return fmt.Errorf("another process has been pruning for %s (%s/%s): %w", time.Since(began).Round(time.Second), folder, name, err)
+		}
+		if len(dirs) < fewest {
+			fewest = len(dirs)
+			progress.Tick(ctx)
 		}
 	}
 }

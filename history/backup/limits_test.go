@@ -81,7 +81,7 @@ func TestWorkOfABackupGrowsLinearly(t *testing.T) {
 	made := c.backUp(listingBucket{objstore.NewInMemBucket(), &names, &leaseBytes})
 	require.Len(t, made.Blocks, blocks)
 	require.Equal(t, blocks, c.listedPartitions)
-	require.LessOrEqual(t, names, int64(5*blocks))
+	require.LessOrEqual(t, names, int64(6*blocks), "the final check lists the four objects of each block")
 	require.LessOrEqual(t, leaseBytes, int64(5*blocks*bytesPerID), "this allows for periodic renewals")
 }
 
@@ -103,8 +103,8 @@ func TestInterruptedRestoreCanBeRepeated(t *testing.T) {
 
 	target.maxImports, target.imports = 0, 0
 	require.NoError(t, target.restore(b, Restore{}))
-	require.Equal(t, 3, target.imports)
-	require.Equal(t, "m0 m0 m1 m1 m2 m3 m4", target.restored(), "the fake keeps duplicates")
+	require.Equal(t, 2, target.imports)
+	require.Equal(t, "m0 m1 m2 m3 m4", target.restored(), "the fake would keep duplicates")
 }
 
 func TestOldestBatchMayExpireDuringRestore(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 var errLost = errors.New("samples were deleted or lost")
@@ -24,12 +25,13 @@ func (t *backupRun) compareWith(ctx context.Context, old *Backup) error {
 	if err != nil {
 		return err
 	}
-	progress := newProgressLog(t.logger, "Comparing the blocks with the previous backup", len(t.backup.Blocks))
+	step := progress.Begin(ctx, "Comparing with the previous backup", int64(len(t.backup.Blocks)), "blocks")
+	defer step.End()
 	for _, x := range t.backup.Blocks {
-		progress.advance()
 		earlier, shared := old.overlapping(x), within(expected, x)
 		overlaps := func(o Block) bool { return len(within(shared, o)) > 0 }
 		if slices.Contains(earlier, x) || !slices.ContainsFunc(earlier, overlaps) {
+			step.Skip(1)
 			continue
 		}
 		err := t.withBlock(ctx, x, func(dir string) error {
@@ -40,6 +42,7 @@ func (t *backupRun) compareWith(ctx context.Context, old *Backup) error {
 		if err != nil {
 			return err
 		}
+		step.Add(1)
 	}
 	for _, o := range old.Blocks {
 		uncovered := within(expected, o)

@@ -23,6 +23,8 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/cluster/identity"
+	"github.com/deucaliondb/deucalion/fsm/digest"
+	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
@@ -72,7 +74,34 @@ type Backup struct {
 	// Copied has a fingerprint of the long-term storage that went into a block, by its MinTime.
 	Copied map[int64]string `json:"copied,omitempty"`
 
-	name string
+	name  string
+	facts map[ulid.ULID]blockFacts
+}
+
+// manifest is the stored form of a Backup.
+type manifest struct {
+	Backup
+	Facts map[ulid.ULID]blockFacts `json:"block_facts,omitempty"` // Releases up to 0.7.0 ignore them.
+}
+
+// blockFacts let a backup and a restore check a block without reading it. Each is zero if unknown.
+type blockFacts struct {
+	// Series, Samples and Hash are the digest of the block's samples.
+	Series  uint64 `json:"series,omitempty"`
+	Samples uint64 `json:"samples,omitempty"`
+	Hash    string `json:"hash,omitempty"`
+	// MetaBytes is the size of meta.json.
+	MetaBytes int64 `json:"meta_bytes,omitempty"`
+}
+
+// factsOf decodes the block x in dir.
+func factsOf(ctx context.Context, dir string, x Block) (blockFacts, error) {
+	d, err := digestOf(ctx, []string{dir}, x.timeRange())
+	return blockFacts{Series: d.Series, Samples: d.Samples, Hash: d.Hash}, err
+}
+
+func (f blockFacts) digest(x Block) digest.Range {
+	return digest.Range{TimeRange: x.timeRange(), Series: f.Series, Samples: f.Samples, Hash: f.Hash}
 }
 
 // Block is one block of a backup. Times are in milliseconds, and MaxTime is exclusive.
@@ -81,6 +110,10 @@ type Block struct {
 	MinTime int64     `json:"min_time"`
 	MaxTime int64     `json:"max_time"`
 	Bytes   int64     `json:"bytes"`
+}
+
+func (x Block) timeRange() entry.TimeRange {
+	return entry.TimeRange{Mint: x.MinTime, Maxt: x.MaxTime - 1}
 }
 
 // Exemplars are the exemplars of one series, as /api/v1/query_exemplars returns them.
@@ -168,12 +201,16 @@ func checksumTrailer(body []byte) []byte {
 }
 
 func (r *Repository) writeManifest(ctx context.Context, b *Backup) error {
-	text, err := json.Marshal(b)
+	return r.writeAs(ctx, b.Name()+manifestSuffix, b)
+}
+
+func (r *Repository) writeAs(ctx context.Context, object string, b *Backup) error {
+	text, err := json.Marshal(manifest{*b, b.facts})
 	if err != nil {
 		return err
 	}
 	body := bytes.TrimSuffix(text, []byte("}"))
-	return r.objects.Upload(ctx, b.Name()+manifestSuffix, bytes.NewReader(append(body, checksumTrailer(body)...)))
+	return r.objects.Upload(ctx, object, bytes.NewReader(append(body, checksumTrailer(body)...)))
 }
 
 func readManifest(ctx context.Context, in objstore.BucketReader, name string) (*Backup, error) {
@@ -191,7 +228,7 @@ func readManifest(ctx context.Context, in objstore.BucketReader, name string) (*
 
 func parseManifest(text []byte) (*Backup, error) {
 	var m struct {
-		Backup
+		manifest
 		Checksum string `json:"sha256"` // Absent from older manifests.
 	}
 	if err := json.Unmarshal(text, &m); err != nil {
@@ -207,6 +244,7 @@ func parseManifest(text []byte) (*Backup, error) {
 		!bytes.HasPrefix(text[i:], checksumTrailer(text[:i])) {
 		return nil, errors.New("checksum mismatch")
 	}
+	m.facts = m.Facts
 	return &m.Backup, nil
 }
 

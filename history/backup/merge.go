@@ -58,9 +58,10 @@ type stagedBlock struct {
 	dir        string
 	mint, maxt int64        // Both inclusive.
 	parts      []blockRange // The block ranges that it was made of.
+	proofs     []proof      // Set once the target is known to serve the block.
 }
 
-func dirsOf(staged []stagedBlock) (dirs []string) {
+func dirsOf(staged []*stagedBlock) (dirs []string) {
 	for _, b := range staged {
 		dirs = append(dirs, b.dir)
 	}
@@ -69,7 +70,7 @@ func dirsOf(staged []stagedBlock) (dirs []string) {
 
 // merge returns non-overlapping blocks that hold the samples that a query would find in the staged
 // block ranges. The ranges must be sorted by time.
-func (s *stager) merge(ctx context.Context, work string, parts []blockRange) (merged []stagedBlock, err error) {
+func (s *stager) merge(ctx context.Context, work string, parts []blockRange) (merged []*stagedBlock, err error) {
 	m := &merger{work: work, pairs: s.source.catalog()}
 	if err := m.openPairs(parts, s.logger); err != nil {
 		return nil, err
@@ -84,13 +85,16 @@ func (s *stager) merge(ctx context.Context, work string, parts []blockRange) (me
 		}
 		dir, found := group[0].stagedDir(work), true
 		if len(group) > 1 {
-			dir = filepath.Join(work, "merged-"+strconv.Itoa(len(merged)))
+			dir = filepath.Join(work, "merged-"+strconv.FormatInt(group[0].mint, 10))
+			if err := os.RemoveAll(dir); err != nil { // An earlier attempt may have failed.
+				return nil, err
+			}
 			if found, err = m.write(ctx, dir, group, end); err != nil {
 				return nil, err
 			}
 		}
 		if found {
-			merged = append(merged, stagedBlock{dir, group[0].mint, end, group})
+			merged = append(merged, &stagedBlock{dir: dir, mint: group[0].mint, maxt: end, parts: group})
 		}
 	}
 	return merged, nil

@@ -6,6 +6,7 @@ package backup
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/url"
@@ -48,9 +49,11 @@ func (n *node) readState(ctx context.Context, p client.Partition) (*client.Histo
 	return get[client.History](ctx, n, partitionsPath, params)
 }
 
+var errWrongCluster = errors.New("all addresses in --url must lead to one cluster")
+
 // errOtherCluster reports that a load balancer or a failover has led to a node of another cluster.
 func errOtherCluster(got, want string) error {
-	return fmt.Errorf("a node of cluster %s responded instead of cluster %s; all addresses in --url must lead to one cluster", got, want)
+	return fmt.Errorf("a node of cluster %s responded instead of cluster %s; %w", got, want, errWrongCluster)
 }
 
 // download calls fetch, which writes a block to dir, and removes the remains of failed attempts.

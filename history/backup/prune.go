@@ -8,15 +8,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/oklog/ulid/v2"
 
 	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
-// garbageSuffix marks a list of the blocks of a removed or failed backup. Only blocks on such a
+// garbageSuffix marks a list of the blocks of a removed or abandoned backup. Only blocks on such a
 // list, or in an expired lease, are ever removed. A block that is merely not in any manifest is
 // kept, because it may belong to a lost manifest or to a running backup of an older release.
 const garbageSuffix = ".garbage"
@@ -105,15 +107,25 @@ func (r *Repository) discard(ctx context.Context, b *Backup) error {
 	return r.deleteObject(ctx, b.Name()+manifestSuffix)
 }
 
-// collectGarbage removes the discarded blocks that no backup of any cluster needs.
-func (r *Repository) collectGarbage(ctx context.Context) error {
+// collectGarbage removes the discarded blocks that no backup of any cluster needs, finished or not.
+// It first discards the abandoned checkpoints, and those that are named in superseded.
+func (r *Repository) collectGarbage(ctx context.Context, superseded ...string) error {
 	own, err := r.acquire(ctx, newName(time.Now())+pruningSuffix)
 	if err != nil {
 		return err
 	}
-	defer own.release(ctx, false)
+	defer own.release(ctx)
 
-	running, lists, err := r.pending(ctx, own)
+	running, killed, err := own.others(ctx, runningSuffix)
+	if err != nil {
+		return err
+	}
+	checkpoints, err := r.discardCheckpoints(ctx, own, running, superseded)
+	if err != nil {
+		return err
+	}
+	lists, err := r.garbageLists(ctx, own)
+	lists = append(lists, killed...)
 	if err != nil || len(lists) == 0 {
 		return err
 	}
@@ -133,7 +145,7 @@ func (r *Repository) collectGarbage(ctx context.Context) error {
 		return nil
 	}
 	needed := map[ulid.ULID]bool{}
-	for _, b := range l.Backups {
+	for _, b := range slices.Concat(l.Backups, checkpoints) {
 		for _, x := range b.Blocks {
 			needed[x.ULID] = true
 		}
@@ -162,7 +174,16 @@ func (r *Repository) sweep(ctx context.Context, own *lease, lists []string, need
 			finished = append(finished, object)
 		}
 	}
-	mayRemove := func(id ulid.ULID) bool { return garbage[id] && own.held() }
+	maps.DeleteFunc(garbage, func(_ ulid.ULID, unused bool) bool { return !unused })
+	step := progress.Begin(ctx, "Removing unused blocks", int64(len(garbage)), "blocks")
+	defer step.End()
+	mayRemove := func(id ulid.ULID) bool {
+		if !garbage[id] || !own.held() {
+			return false
+		}
+		step.Add(1)
+		return true
+	}
 	if err := bucket.Remove(ctx, r.objects, mayRemove); err != nil {
 		return fmt.Errorf("remove unused blocks: %w", err)
 	}
@@ -175,22 +196,17 @@ func (r *Repository) sweep(ctx context.Context, own *lease, lists []string, need
 	return err
 }
 
-// pending returns the leases of running backups, and the objects that list discarded blocks, which
-// include the leases of killed processes.
-func (r *Repository) pending(ctx context.Context, own *lease) (running, discarded []string, err error) {
-	running, killedBackups, err := own.others(ctx, runningSuffix)
+// garbageLists returns the objects that list discarded blocks, and the leases of killed prunes.
+func (r *Repository) garbageLists(ctx context.Context, own *lease) ([]string, error) {
+	_, lists, err := own.others(ctx, pruningSuffix)
 	if err != nil {
-		return nil, nil, err
-	}
-	_, killedPrunes, err := own.others(ctx, pruningSuffix)
-	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	names, err := listNames(ctx, r.objects, garbageSuffix)
 	for _, name := range names {
-		discarded = append(discarded, name+garbageSuffix)
+		lists = append(lists, name+garbageSuffix)
 	}
-	return running, slices.Concat(discarded, killedBackups, killedPrunes), err
+	return lists, err
 }
 
 func (r *Repository) readBlockLists(ctx context.Context, objects []string) (map[ulid.ULID]bool, error) {

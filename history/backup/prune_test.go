@@ -19,7 +19,6 @@ import (
 	"github.com/thanos-io/objstore"
 
 	"github.com/deucaliondb/deucalion/fsm/snapshot"
-	"github.com/deucaliondb/deucalion/internal/util/batch"
 )
 
 func TestPruneTouchesOnlyOwnBackups(t *testing.T) {
@@ -86,7 +85,6 @@ func TestPruneRemovesOnlyDiscardedBlocks(t *testing.T) {
 }
 
 func TestPruneDuringAnotherBackup(t *testing.T) {
-	lowerLimit(t, &exportLimit, batch.Size{}) // The shared block is then reused before the prune.
 	b := objstore.NewInMemBucket()
 	eu, us := newCluster(t, "a", "eu", "shared", "old"), newCluster(t, "b", "us", "shared", "us1", "us2")
 	old := eu.backUp(b)
@@ -169,7 +167,7 @@ func TestLeases(t *testing.T) {
 		require.NoError(t, r.collectGarbage(t.Context()))
 		require.Contains(t, b.Objects(), block)
 
-		l.release(t.Context(), false)
+		l.release(t.Context())
 		require.NoError(t, r.collectGarbage(t.Context()))
 		require.Empty(t, b.Objects())
 	})
@@ -181,7 +179,7 @@ func TestLeases(t *testing.T) {
 			require.NoError(t, err)
 			l, err := r.acquire(t.Context(), "y"+runningSuffix)
 			require.NoError(t, err)
-			defer l.release(t.Context(), false)
+			defer l.release(t.Context())
 			require.ErrorContains(t, l.protect(t.Context(), id), "has been pruning for")
 
 			prune.cancel()

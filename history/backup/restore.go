@@ -10,26 +10,22 @@ import (
 	"log/slog"
 	"math"
 	"net/url"
-	"os"
 	"slices"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/thanos-io/objstore"
 
-	"github.com/deucaliondb/deucalion/cluster/imports"
-	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/lifecycle/expiry"
-	"github.com/deucaliondb/deucalion/internal/util/batch"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/util/workdir"
 )
 
-// importLimit is how much is staged on the local disk and imported at once.
-var importLimit = batch.Size{Count: imports.MaxBlocks, Bytes: imports.BatchBytes}
-
 // Restore loads a new cluster from a backup, and from the blocks that the old cluster uploaded to
-// long-term storage. Samples that the new cluster already has are kept.
+// long-term storage. Samples that the new cluster already has are kept, and a repeated restore skips
+// the blocks that it has.
 type Restore struct {
 	From objstore.Bucket
 	To   *url.URL // The URL of any node. The admin API must be enabled.
@@ -63,7 +59,7 @@ type Restore struct {
 	Planned func(Plan)
 	// Finished, if set, is called at the end, even after a failure.
 	Finished func(Result)
-	// Progress is called with the number of bytes to restore.
+	// Progress, if set, is called with the number of bytes to restore.
 	Progress func(total int64) client.Progress
 	Logger   *slog.Logger
 }
@@ -144,6 +140,8 @@ type restorer struct {
 	served   *servedFilter
 	gaps     *gapFinder
 	excluded *exclusionCounter
+	resumer  *resumer // Nil if a backup is only verified, as is units.
+	units    *unitRunner
 }
 
 func newRestorer(opts *Restore, repo *Repository) *restorer {
@@ -184,7 +182,8 @@ func (r *Restore) Run(ctx context.Context) error {
 	}
 	x := newRestorer(r, NewRepository(r.From, r.TempDir, r.Logger))
 	x.target.node = newNode(r.To, r.Logger)
-	err := x.run(ctx)
+	x.units = &unitRunner{repo: x.source.repo, node: x.target.node, waitsForOutages: true, logger: r.Logger}
+	err := x.source.repo.watch(ctx, x.run)
 	result := x.report.result
 	result.Unreadable, result.SizeLimit = x.report.skipped, x.target.sizeLimit
 	if r.Finished != nil {
@@ -193,10 +192,13 @@ func (r *Restore) Run(ctx context.Context) error {
 	return err
 }
 
-func (r *restorer) run(ctx context.Context) error {
+func (r *restorer) run(ctx context.Context) (err error) {
 	if err := r.target.readState(ctx); err != nil {
 		return err
 	}
+	journal := workdir.OpenJournal[[]proof](r.opts.TempDir, "restore "+r.target.state.ClusterID, r.opts.Logger)
+	defer func() { journal.Close(err == nil && !r.opts.OnlyRuleGroups) }()
+	r.resumer = &resumer{source: r.source, target: r.target, journal: journal, tempDir: r.opts.TempDir}
 	b, longTerm, err := r.source.choose(ctx)
 	r.report.plan.Backup, r.report.plan.Labels = r.source.backup, r.source.labels
 	switch {
@@ -215,7 +217,7 @@ func (r *restorer) run(ctx context.Context) error {
 	if wantsRuleGroups && ctx.Err() == nil && !errors.Is(err, errAllLater) {
 		err = errors.Join(err, r.target.restoreRuleGroups(ctx, b))
 	}
-	return errors.Join(err, r.report.gapsError(r.opts.AcceptGaps), errors.Join(r.report.unconfirmed...))
+	return errors.Join(err, r.units.err(), r.report.gapsError(r.opts.AcceptGaps), errors.Join(r.report.unconfirmed...))
 }
 
 // restoreSamples restores the samples, exemplars and metadata.
@@ -254,13 +256,8 @@ func (r *restorer) restoreSamples(ctx context.Context, longTerm []blockRange) er
 	r.target.passOnDeletes(ctx, r.source.backup)
 	r.excluded.recordDeleted(ctx)
 	r.excluded.countAfterUntil(ctx, all)
-	progress := r.opts.Progress(bytesOf(parts))
-	batches := splitRanges(parts)
-	for i, some := range batches {
-		isLast := i == len(batches)-1
-		if err := r.importBatch(ctx, some, isLast, progress); err != nil {
-			return err
-		}
+	if err := r.importAll(ctx, parts); err != nil {
+		return err
 	}
 	if r.source.backup == nil {
 		return nil
@@ -279,9 +276,10 @@ func (r *restorer) prepare(ctx context.Context, parts []blockRange) []blockRange
 	}
 	r.report.plan.Deletes = countDeletes(r.source.catalog(), retained)
 	r.report.plan.LaterDeletes = countDeletes(r.source.later, slices.Concat(retained, r.source.references))
-	progress := newProgressLog(r.opts.Logger, "Choosing the blocks to restore", len(parts))
+	step := progress.Begin(ctx, "Choosing the blocks to restore", int64(len(parts)), "blocks")
+	defer step.End()
 	parts = slices.DeleteFunc(parts, func(p blockRange) bool {
-		progress.advance()
+		step.Add(1)
 		switch {
 		case p.longTerm && !r.served.belongsOnNodes(p) && r.served.leaveToTarget(ctx, p.entry):
 		case p.maxt < cutoff:
@@ -305,85 +303,4 @@ func (r *restorer) prepare(ctx context.Context, parts []blockRange) []blockRange
 		}
 	}
 	return parts
-}
-
-func bytesOf(parts []blockRange) (n int64) {
-	for _, p := range parts {
-		n += p.block.Bytes
-	}
-	return n
-}
-
-// splitRanges divides block ranges, which must be sorted by time, into the batches to import.
-// Overlapping ranges stay together and count as one block, because they are merged first.
-func splitRanges(parts []blockRange) (batches [][]blockRange) {
-	groups := batch.Overlapping(parts, blockRange.bounds)
-	sizeOf := func(group []blockRange) batch.Size { return batch.Size{Count: 1, Bytes: bytesOf(group)} }
-	for _, some := range batch.Split(groups, importLimit, sizeOf) {
-		batches = append(batches, slices.Concat(some...))
-	}
-	return batches
-}
-
-// importBatch downloads and imports the block ranges, and compares the result with the source.
-func (r *restorer) importBatch(ctx context.Context, parts []blockRange, isLast bool, progress client.Progress) (err error) {
-	work, err := os.MkdirTemp(r.opts.TempDir, "deucalion-restore-")
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
-	var staged []blockRange
-	downloads := newProgressLog(r.opts.Logger, "Downloading the blocks of a batch", len(parts))
-	for _, p := range parts {
-		downloads.advance()
-		samples, err := r.stager.stage(ctx, p, p.stagedDir(work))
-		if err != nil {
-			err = fmt.Errorf("block %s (%s to %s): %w", p.block.ULID, formatTime(p.block.MinTime), formatTime(p.block.MaxTime), err)
-			if !errors.Is(err, bucket.ErrCorrupt) {
-				return err
-			}
-			r.report.skipped = append(r.report.skipped, err)
-		} else if samples > 0 { // The server rejects empty blocks.
-			staged = append(staged, p)
-		}
-	}
-	merged, err := r.stager.merge(ctx, work, staged)
-	if err != nil {
-		return fmt.Errorf("merge overlapping blocks: %w", err)
-	}
-	cutoff := r.target.cutoff()
-	if err := r.excluded.countExpired(ctx, merged, cutoff); err != nil {
-		return fmt.Errorf("count expired samples: %w", err)
-	}
-	// The upload also contains meta.json and tombstones, which the total does not include.
-	total, shown := bytesOf(parts), int64(0)
-	advanceTo := func(n int64) {
-		if n = min(n, total); n > shown {
-			progress(n - shown)
-			shown = n
-		}
-	}
-	if merged = r.served.withoutServed(ctx, merged); len(merged) == 0 {
-		advanceTo(total)
-		return nil
-	}
-	var report *imports.Report
-	err = r.target.node.Do(ctx, func() (err error) {
-		sent := int64(0)
-		report, err = client.ImportBatch(ctx, r.target.node.url, dirsOf(merged), imports.DedupNever, imports.Batch{}, func(n int64) {
-			sent += n
-			advanceTo(sent)
-		})
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	advanceTo(total)
-	for _, warning := range report.Warnings {
-		r.opts.Logger.Warn("Import returned a warning", "warning", warning)
-	}
-	r.opts.Logger.Info("Imported blocks", "blocks", len(merged), "samples", report.Samples, "already_present", report.Duplicates)
-	r.target.confirm(ctx, merged, isLast)
-	return r.excluded.countOverSize(ctx, merged, cutoff, report.ExpectedCutoff)
 }

@@ -155,9 +155,9 @@ func TestRestoreCompares(t *testing.T) {
 		fails string
 	}{
 		"equal":          {},
-		"newest missing": {diverge(func(x *digest.Range) { x.Samples-- }), "node n2 has 19"},
-		"other values":   {diverge(func(x *digest.Range) { x.Hash = "x" }), "node n2 has 20 (hash x)"},
-		"additional":     {diverge(func(x *digest.Range) { x.Samples++ }), "node n2 has 21"},
+		"newest missing": {diverge(func(x *digest.Range) { x.Samples-- }), "node n2 has 9"},
+		"other values":   {diverge(func(x *digest.Range) { x.Hash = "x" }), "node n2 has 10 (hash x)"},
+		"additional":     {diverge(func(x *digest.Range) { x.Samples++ }), "node n2 has 11"},
 		"one node is down": {func(r *report.Report) {
 			r.Nodes = []report.Node{{ID: "n0", Missing: "it is down"}, r.Nodes[0], r.Nodes[0]}
 		}, ""},

@@ -13,7 +13,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
-	"time"
 
 	"github.com/thanos-io/objstore"
 
@@ -21,12 +20,8 @@ import (
 	"github.com/deucaliondb/deucalion/internal/util/retry"
 )
 
-const (
-	// stallTimeout is how long a download may deliver nothing before it is started again.
-	stallTimeout = 2 * time.Minute
-	// maxReopens limits how often one download is started again, even if each attempt gets further.
-	maxReopens = 20
-)
+// maxReread is about how much a download that breaks off reads again.
+const maxReread = 1 << 20
 
 var errNoResume = errors.New("cannot resume the download")
 
@@ -81,7 +76,7 @@ func (b retryingBucket) Attributes(ctx context.Context, name string) (a objstore
 func (b retryingBucket) Delete(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, leaseTTL/4)
 	defer cancel()
-	return b.do(ctx, name, func() error { return b.Bucket.Delete(ctx, name) })
+	return b.do(ctx, name, func() error { return b.timed().Delete(ctx, name) })
 }
 
 // Upload can only retry if it can read the content again, as with these types.
@@ -117,30 +112,28 @@ func (b retryingBucket) Get(ctx context.Context, name string) (io.ReadCloser, er
 
 // resumingReader continues a download that breaks off.
 type resumingReader struct {
-	ctx     context.Context
-	bucket  retryingBucket
-	name    string
-	body    io.ReadCloser // Nil after a failure.
-	reopens int
-	// offset and sum are the length and the checksum of the bytes that Read has returned.
-	offset int64
-	sum    uint32
+	ctx    context.Context
+	bucket retryingBucket
+	name   string
+	body   io.ReadCloser // Nil after a failure.
+	// offset is the number of bytes that Read has returned, and sum is the checksum of those after mark.
+	offset, mark int64
+	sum          uint32
 }
 
-// open starts the download. It reads the bytes before r.offset again instead of requesting a range,
-// so that two versions of an object are never joined.
-func (r *resumingReader) open() error {
-	ctx, cancel := context.WithCancel(r.ctx)
-	stall := time.AfterFunc(stallTimeout, cancel)
-	body, err := r.bucket.Bucket.Get(ctx, r.name)
-	stall.Stop()
+// open starts the download at r.mark. It compares the bytes that it has seen before, so that two
+// versions of a small object are never joined. Large objects are immutable, or have checksums.
+func (r *resumingReader) open() (err error) {
+	if r.mark == 0 {
+		r.body, err = r.bucket.timed().Get(r.ctx, r.name)
+	} else {
+		r.body, err = r.bucket.timed().GetRange(r.ctx, r.name, r.mark, -1)
+	}
 	if err != nil {
-		cancel()
 		return err
 	}
-	r.body = watchedBody{body, cancel}
 	h := crc32.NewIEEE()
-	if _, err = io.CopyN(h, r.body, r.offset); errors.Is(err, io.EOF) || err == nil && h.Sum32() != r.sum {
+	if _, err = io.CopyN(h, r.body, r.offset-r.mark); errors.Is(err, io.EOF) || err == nil && h.Sum32() != r.sum {
 		err = fmt.Errorf("%w: %s has changed", errNoResume, r.name)
 	}
 	if err != nil {
@@ -152,9 +145,6 @@ func (r *resumingReader) open() error {
 func (r *resumingReader) Read(p []byte) (n int, end error) {
 	err := r.bucket.do(r.ctx, r.name, func() error {
 		if r.body == nil {
-			if r.reopens++; r.reopens > maxReopens {
-				return fmt.Errorf("%w: %s broke off %d times", errNoResume, r.name, r.reopens)
-			}
 			if err := r.open(); err != nil {
 				return err
 			}
@@ -168,6 +158,9 @@ func (r *resumingReader) Read(p []byte) (n int, end error) {
 	if err != nil {
 		return 0, err
 	}
+	if n > 0 && r.offset-r.mark >= maxReread {
+		r.mark, r.sum = r.offset, 0
+	}
 	r.offset, r.sum = r.offset+int64(n), crc32.Update(r.sum, crc32.IEEETable, p[:n])
 	return n, end
 }
@@ -177,20 +170,4 @@ func (r *resumingReader) Close() (err error) {
 		err, r.body = r.body.Close(), nil
 	}
 	return err
-}
-
-// watchedBody cancels its request if a read takes longer than stallTimeout.
-type watchedBody struct {
-	io.ReadCloser
-	cancel context.CancelFunc
-}
-
-func (b watchedBody) Read(p []byte) (int, error) {
-	defer time.AfterFunc(stallTimeout, b.cancel).Stop()
-	return b.ReadCloser.Read(p)
-}
-
-func (b watchedBody) Close() error {
-	defer b.cancel()
-	return b.ReadCloser.Close()
 }

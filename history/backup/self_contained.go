@@ -110,7 +110,7 @@ func (t *backupRun) confirmCopy(h *client.History, p client.Partition) error {
 		return nil
 	}
 	if h.Retention == nil || !h.Retention.Bucket {
-		return errors.New("the cluster stopped using its bucket during the backup; run the backup again")
+		return fmt.Errorf("the cluster stopped using its bucket during the backup; %w", errClusterChanged)
 	}
 	c, err := catalogOf(h.LongTerm)
 	tooRecent := p.End > t.backup.Time.Add(-cold.MinBlockAge).UnixMilli()

@@ -14,11 +14,9 @@ import (
 
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/util/batch"
 )
 
 func TestSelfContained(t *testing.T) {
-	lowerLimit(t, &exportLimit, batch.Size{}) // Each block is stored at once.
 	s, backups := newSource(t), objstore.NewInMemBucket()
 	repo, withoutBucket := NewRepository(backups, "", quiet), source{s.fakeCluster, backups}
 	var listed []catalog.Block
@@ -59,8 +57,8 @@ func TestSelfContained(t *testing.T) {
 	_, err = repo.Select(t.Context(), Selector{})
 	require.ErrorIs(t, err, errNoBackup)
 
-	take(2)
-	edit(t, backups, blockObject(take(0), 0, "index"), flipBit)
+	take(1)
+	edit(t, backups, blockObject(take(0), 0, "index"), truncate)
 	take(1)
 	serve(1, samples{"c": {121}})
 	take(1)

@@ -5,17 +5,16 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
-	"net/http"
-	"net/url"
 	"slices"
-	"time"
+	"strings"
+
+	"github.com/oklog/ulid/v2"
 
 	"github.com/deucaliondb/deucalion/history/catalog"
-	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/history/ship"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage"
 )
 
@@ -27,7 +26,7 @@ type servedFilter struct {
 	report *restoreReport
 	logger *slog.Logger
 
-	verifyErr error // Why the target cannot verify blocks.
+	inventory map[ulid.ULID]ship.BlockInfo // Nil until it is needed.
 }
 
 // belongsOnNodes reports whether a block range is imported even if the target serves it from its
@@ -65,52 +64,47 @@ func (f *servedFilter) queriesBlock(x catalog.Block) bool {
 }
 
 // leaveToTarget reports whether the block x needs no import, because the target cluster queries it
-// and has just read it. A corrupt copy is recorded as a failure. An import would not help, because
-// queries would still read that copy.
+// and has just checked the sizes of its objects. A corrupt copy is recorded as a failure. An import
+// would not help, because queries would still read that copy.
 func (f *servedFilter) leaveToTarget(ctx context.Context, x catalog.Block) bool {
-	if !f.queriesBlock(x) || f.verifyErr != nil {
+	if !f.queriesBlock(x) {
 		return false
 	}
-	v, err := f.verifyInTarget(ctx, x)
-	switch {
-	case err != nil:
-		f.logger.Warn("The target cluster cannot verify a block in its bucket; reading the source instead", "block", x.ULID, "err", err)
-		// Status 400 means that the block is gone. Other failures would delay every further block.
-		var status *client.StatusError
-		if !errors.As(err, &status) || status.Code != http.StatusBadRequest {
-			f.verifyErr = err
-		}
-	case v.Fault != "":
+	if f.inventory == nil {
+		f.readInventory(ctx)
+	}
+	switch info := f.inventory[x.ULID]; {
+	case strings.HasPrefix(info.State, "ok"), info.State == catalog.NoMeta.String(): // Queries need no meta.json.
+		f.report.plan.Served++
+	case !info.Needed, strings.HasPrefix(info.State, "unreachable"):
+		return false
+	default:
 		f.report.skipped = append(f.report.skipped, fmt.Errorf("block %s (%s to %s) in the bucket of the target cluster: %s; "+
 			`replace its objects and run "deucalion bucket verify", or move it out and run "deucalion bucket forget"`,
-			x.ULID, formatTime(x.MinTime), formatTime(x.MaxTime), v.Fault))
-	default:
-		f.report.plan.Served++
-		f.logger.Info("Verified a block in the bucket of the target cluster",
-			"block", x.ULID, "verified", f.report.plan.Served, "in_bucket", len(f.target.bucketBlocks))
+			x.ULID, formatTime(x.MinTime), formatTime(x.MaxTime), info.State))
 	}
-	return err == nil
+	return true
 }
 
-// verifyInTarget has the target cluster compare one of its blocks with its checksums.
-func (f *servedFilter) verifyInTarget(ctx context.Context, x catalog.Block) (v *ship.VerifyResult, err error) {
-	const minTimeout, minBytesPerSecond = 5 * time.Minute, 1 << 20
-	i := slices.IndexFunc(f.target.bucketBlocks, func(b catalog.Block) bool { return b.ULID == x.ULID })
-	transfer := time.Duration(f.target.bucketBlocks[i].Bytes()/minBytesPerSecond) * time.Second
-	ctx, cancel := context.WithTimeout(ctx, minTimeout+transfer)
-	defer cancel()
-	err = f.target.node.Do(ctx, func() error {
-		v, err = client.PostForm[ship.VerifyResult](ctx, f.target.node.url, "api/v1/admin/bucket/verify", url.Values{"block": {x.ULID.String()}})
-		return err
-	})
-	return v, err
+// readInventory has the target cluster list its bucket, as "deucalion bucket ls" does.
+func (f *servedFilter) readInventory(ctx context.Context) {
+	defer progress.Begin(ctx, "Checking the bucket of the target cluster", 0, "blocks").End()
+	f.inventory = map[ulid.ULID]ship.BlockInfo{}
+	all, err := get[ship.Inventory](ctx, f.target.node, "api/v1/admin/bucket/blocks", nil)
+	if err != nil {
+		f.logger.Warn("The target cluster cannot check the blocks in its bucket; reading the source instead", "err", err)
+		return
+	}
+	for _, info := range all.Blocks {
+		f.inventory[info.ULID] = info
+	}
 }
 
 // withoutServed removes the blocks whose samples the target cluster already serves, because an
 // import would upload them to its bucket a second time.
-func (f *servedFilter) withoutServed(ctx context.Context, staged []stagedBlock) []stagedBlock {
+func (f *servedFilter) withoutServed(ctx context.Context, staged []*stagedBlock) []*stagedBlock {
 	var err error
-	return slices.DeleteFunc(staged, func(b stagedBlock) bool {
+	return slices.DeleteFunc(staged, func(b *stagedBlock) bool {
 		local := slices.ContainsFunc(b.parts, f.belongsOnNodes)
 		if f.target.sizeLimit { // One block of the backup must not pull days of history onto the nodes.
 			local = !slices.ContainsFunc(b.parts, func(p blockRange) bool { return !f.belongsOnNodes(p) })
@@ -119,7 +113,7 @@ func (f *servedFilter) withoutServed(ctx context.Context, staged []stagedBlock) 
 			return false
 		}
 		var d difference
-		if err = f.target.diff(ctx, b, &d); err != nil {
+		if err = f.target.diff(ctx, b, f.target.cutoff(), &d); err != nil {
 			f.logger.Warn("Cannot tell which samples the target cluster already serves; importing the blocks", "err", err)
 		}
 		if err != nil || d != (difference{}) {

@@ -141,11 +141,12 @@ func TestRestoreCountsLaterAndOversizeSamples(t *testing.T) {
 	s.backUp(s.bucket)
 	target := newCluster(t, "new", "eu")
 	target.retention, target.Retention, target.report.ExpectedCutoff = "1GiB", &client.Retention{}, 130*minute
+	identical := 0
 	flags := Restore{Until: time.UnixMilli(150 * minute), Finished: func(r Result) {
 		require.Len(t, r.Gaps, 1)
-		require.Equal(t, Result{AfterUntil: 4, SizeLimit: true, OverSize: 3, OverSizeBefore: time.UnixMilli(130 * minute), Gaps: r.Gaps}, r)
+		require.Equal(t, Result{Identical: identical, AfterUntil: 4, SizeLimit: true, OverSize: 3, OverSizeBefore: time.UnixMilli(130 * minute), Gaps: r.Gaps}, r)
 	}}
 	require.ErrorContains(t, target.restore(s.bucket, flags), "raise --storage.tsdb.retention.size")
-	flags.AcceptGaps = true
+	flags.AcceptGaps, identical = true, 1
 	require.NoError(t, target.restore(s.bucket, flags))
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"github.com/deucaliondb/deucalion/fsm/digest"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
@@ -29,6 +30,8 @@ type blockRange struct {
 	mint, maxt int64 // Both inclusive.
 	// entry is the catalog entry of a block from long-term storage.
 	entry catalog.Block
+	// digest is set once the range is staged. See stager.stage.
+	digest digest.Range
 }
 
 func fullRange(x Block, longTerm bool) blockRange {
@@ -68,6 +71,14 @@ func (s *restoreSource) catalog() catalog.Catalog { return s.longTerm.recovered.
 
 // meta returns the meta.json of a block in long-term storage, or nil if it has none.
 func (s *restoreSource) meta(id ulid.ULID) *bucket.Meta { return s.longTerm.metas[id] }
+
+// recordedDigest returns the digest that the manifest has for p. Its hash is empty if there is none.
+func (s *restoreSource) recordedDigest(p blockRange) digest.Range {
+	if p.longTerm || !p.whole() {
+		return digest.Range{}
+	}
+	return s.backup.facts[p.block.ULID].digest(p.block)
+}
 
 // hasRecord reports whether long-term storage has the owner record of the source cluster.
 func (s *restoreSource) hasRecord() bool { return s.longTerm.recovered.HasRecord }

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
-	"os"
 	"strings"
 	"syscall"
 
@@ -20,6 +19,7 @@ import (
 	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/util/workdir"
 	"github.com/deucaliondb/deucalion/storage"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
@@ -33,21 +33,25 @@ type stager struct {
 }
 
 // stage downloads a block to dir, removes the samples that are deleted or outside the range p, and
-// returns the number of samples that remain.
-func (s *stager) stage(ctx context.Context, p blockRange, dir string) (samples uint64, err error) {
+// returns the digest of the samples that remain. It has no hash if that would need an extra pass.
+func (s *stager) stage(ctx context.Context, p blockRange, dir string) (d digest.Range, err error) {
 	if !p.longTerm {
 		err = s.source.repo.download(ctx, p.block, dir)
 	} else if err = s.checkRange(p.entry); err == nil {
 		err = bucket.Download(ctx, s.source.longTerm.from, p.block.ULID, dir)
 	}
 	if err != nil {
-		return 0, err
+		return d, err
 	}
 	if !p.longTerm && p.whole() {
+		d = s.source.recordedDigest(p)
+		if d.Hash != "" {
+			return d, nil
+		}
 		m, err := blocks.ReadMeta(dir)
-		return max(m.Stats.NumSamples, 1), err // No checksum covers the count, and the block is not empty.
+		d.Samples = max(m.Stats.NumSamples, 1) // No checksum covers the count, and the block is not empty.
+		return d, err
 	}
-	var d digest.Range
 	if err = s.trim(ctx, p, dir); err == nil {
 		// Decoding checks TSDB's own checksums, which are all that a foreign block may have.
 		d, err = digestOf(ctx, []string{dir}, entry.TimeRange{Mint: p.mint, Maxt: p.maxt})
@@ -58,7 +62,7 @@ func (s *stager) stage(ctx context.Context, p blockRange, dir string) (samples u
 		text := strings.ReplaceAll(err.Error(), " from block "+ulid.ULID{}.String(), "")
 		err = fmt.Errorf("%w: %s", bucket.ErrCorrupt, text)
 	}
-	return d.Samples, err
+	return d, err
 }
 
 // trim adds tombstones to a staged block for the samples that are deleted or outside the range p.
@@ -90,12 +94,12 @@ func (s *stager) samplesIn(ctx context.Context, p blockRange) (_ uint64, err err
 
 // decode stages a block range temporarily, and returns its number of samples.
 func (s *stager) decode(ctx context.Context, p blockRange) (uint64, error) {
-	work, err := os.MkdirTemp(s.tempDir, "deucalion-verify-")
+	work, err := workdir.New(s.tempDir)
 	if err != nil {
 		return 0, err
 	}
-	n, err := s.stage(ctx, p, p.stagedDir(work))
-	return n, errors.Join(err, os.RemoveAll(work))
+	d, err := s.stage(ctx, p, p.stagedDir(work.Path))
+	return d.Samples, errors.Join(err, work.Remove())
 }
 
 // verifyLongTerm compares a block with its checksums, or decodes it if it has none.

@@ -4,75 +4,53 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/url"
-	"os"
+	"path"
 	"path/filepath"
-	"slices"
-	"strconv"
 	"time"
 
 	"github.com/oklog/ulid/v2"
 	v1 "github.com/prometheus/client_golang/api/prometheus/v1"
 	"github.com/prometheus/prometheus/tsdb"
 
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/bucket"
 	"github.com/deucaliondb/deucalion/history/client"
-	"github.com/deucaliondb/deucalion/internal/util/batch"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/util/workdir"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 )
 
 const partitionsPath = "api/v1/admin/tsdb/partitions"
 
-// exportLimit is how much a backup exports to the local disk before it stores those blocks. They are
-// leased together, because each change of the lease rewrites it and lists the whole repository.
-var exportLimit = batch.Size{Count: 1024, Bytes: 32 << 20}
-
-// Take backs up the cluster that node belongs to. Blocks that the repository already has are read
-// back, and uploaded again if they are missing or corrupt.
+// Take backs up the cluster that node belongs to, and continues the work of an interrupted backup.
+//
+// It verifies each block that it stores. Of the blocks that the repository already has, it checks the
+// sizes, and reads a share, so that each is read once in 30 days. It repairs those that are corrupt.
 func (r *Repository) Take(ctx context.Context, node *url.URL) (*Backup, error) {
 	return r.take(ctx, node, &Backup{})
 }
 
-func (r *Repository) take(ctx context.Context, node *url.URL, b *Backup) (_ *Backup, err error) {
-	b.Version, b.Time = version, time.Now().UTC()
-	t := &backupRun{Repository: r, node: newNode(node, r.logger), backup: b}
-	t.backup.name = newName(t.backup.Time)
-	partitions, reusable, err := t.plan(ctx)
-	if err == nil && b.SelfContained {
-		partitions, err = t.withLongTerm(partitions)
-	}
+func (r *Repository) take(ctx context.Context, node *url.URL, b *Backup) (*Backup, error) {
+	b.Version, b.Time, b.facts = version, time.Now().UTC(), map[ulid.ULID]blockFacts{}
+	b.name = newName(b.Time)
+	t := &backupRun{Repository: r, node: newNode(node, r.logger), backup: b, changed: map[uint64]map[int64]bool{}}
+	err := r.watch(ctx, func(ctx context.Context) error {
+		err := t.run(ctx)
+		if t.triedAll && ctx.Err() == nil {
+			if err := t.removeCheckpoints(ctx, err == nil); err != nil {
+				r.logger.Warn("Failed to remove the remains of unfinished backups; the next backup tries again", "err", err)
+			}
+		}
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
-	if t.lease, err = r.acquire(ctx, t.backup.name+runningSuffix); err != nil {
-		return nil, err
-	}
-	defer func() { t.lease.release(ctx, err != nil) }()
-	if err := t.lease.protect(ctx, reusable.blockIDs()...); err != nil {
-		return nil, err
-	}
-	if err := t.addAll(ctx, partitions, reusable); err != nil {
-		return nil, err
-	}
-	if err := t.addEmptyTombstones(ctx); err != nil {
-		return nil, err
-	}
-	if err := t.addExemplarsAndMetadata(ctx); err != nil {
-		return nil, err
-	}
-	if err := t.addHolds(ctx); err != nil {
-		return nil, err
-	}
-	if err := t.commit(ctx); err != nil {
-		return nil, err
-	}
-	return t.backup, nil
+	return b, nil
 }
 
 // backupRun holds the state of a running backup.
@@ -81,70 +59,88 @@ type backupRun struct {
 	node   *node
 	backup *Backup
 	lease  *lease
-	// existing are the backups of all clusters when the run began.
-	existing []*Backup
-	// local are the partitions of the nodes when the run began.
-	local []client.Partition
 
-	work         string          // The temporary directory of the exported blocks.
-	exported     []exportedBlock // They are yet to be stored.
-	exportedSize batch.Size
+	// The state when the run began.
+	existing       []*Backup // The backups of all clusters.
+	sawCheckpoints bool      // Any cluster had an unfinished backup.
+	bases          []*baseBackup
+	stored         map[ulid.ULID]storedBlock
+	local          []client.Partition // The partitions of the nodes.
+
+	changed  map[uint64]map[int64]bool // The results of changedSince, by log index.
+	written  []*Backup                 // The checkpoints of this run.
+	triedAll bool                      // Every time range has been added or skipped.
 }
 
-// exportedBlock is a checked block on the local disk.
-type exportedBlock struct {
-	Block
-	dir  string
-	meta tsdb.BlockMeta
+func (t *backupRun) run(ctx context.Context) error {
+	partitions, err := t.plan(ctx)
+	if err != nil {
+		return err
+	}
+	if t.lease, err = t.acquire(ctx, t.backup.name+runningSuffix); err != nil {
+		return err
+	}
+	defer t.lease.release(ctx)
+	var reusable []ulid.ULID
+	for _, base := range t.bases {
+		reusable = append(reusable, base.blockIDs()...)
+	}
+	if err := t.lease.protect(ctx, reusable...); err != nil {
+		return err
+	}
+	if t.stored, err = t.listStored(ctx); err != nil {
+		return err
+	}
+	if err := t.addAll(ctx, partitions); err != nil {
+		return err
+	}
+	if err := t.addExemplarsAndMetadata(ctx); err != nil {
+		return err
+	}
+	if err := t.addHolds(ctx); err != nil {
+		return err
+	}
+	return t.commit(ctx)
 }
 
-// plan returns the cluster's partitions, and the base backup that their Changed flags refer to.
-// The base is empty if there is no suitable backup.
-func (t *backupRun) plan(ctx context.Context) (_ []client.Partition, base *Backup, err error) {
+// plan chooses the bases, and returns the time ranges to back up, sorted by time.
+func (t *backupRun) plan(ctx context.Context) ([]client.Partition, error) {
 	l, err := t.List(ctx)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	for _, err := range l.Unreadable {
 		t.logger.Warn("Ignoring a backup with an unreadable manifest", "err", err)
 	}
-	partitions, err := t.readPartitions(ctx, 0)
-	if err != nil {
-		return nil, nil, err
-	}
-	t.existing = l.Backups
-	for _, b := range slices.Backward(l.Backups) {
-		if !t.canBuildOn(b) || b.SelfContained != t.backup.SelfContained {
-			continue
-		}
-		if partitions, err = t.readPartitions(ctx, b.Index); err != nil || t.canBuildOn(b) {
-			return partitions, b, err
-		}
-		break
-	}
-	return partitions, &Backup{}, nil
-}
-
-// canBuildOn reports whether base.Index is a position in the cluster's current log. If the manifest
-// has no terms to prove that, all partitions are exported, but existing blocks are still reused.
-func (t *backupRun) canBuildOn(base *Backup) bool {
-	return t.backup.ClusterID == base.ClusterID && t.backup.follows(base) && (len(base.Terms) > 0 || len(t.backup.Terms) == 0)
-}
-
-// readPartitions returns the cluster's partitions, flagging those that changed after the log index
-// since. It also records the cluster's identity, log position, rule groups and pushed
-// configuration in the backup.
-func (t *backupRun) readPartitions(ctx context.Context, since uint64) ([]client.Partition, error) {
-	h, err := get[client.History](ctx, t.node, partitionsPath, url.Values{
-		"since": {strconv.FormatUint(since, 10)}, "rule_groups": {"true"}, "config": {"true"},
-	})
+	checkpoints, err := t.readCheckpoints(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if err := t.readCluster(ctx); err != nil {
+		return nil, err
+	}
+	t.existing, t.sawCheckpoints = l.Backups, len(checkpoints) > 0
+	t.bases = t.chooseBases(checkpoints)
+	if len(t.bases) > 0 && t.bases[0].isCheckpoint {
+		t.logger.Info("Continuing an unfinished backup", "name", runOf(t.bases[0].Backup))
+	}
+	if t.backup.SelfContained {
+		return t.withLongTerm(t.local)
+	}
+	return t.local, nil
+}
+
+// readCluster reads the cluster's partitions. It also records the cluster's identity, log position,
+// rule groups and pushed configuration in the backup.
+func (t *backupRun) readCluster(ctx context.Context) error {
+	h, err := get[client.History](ctx, t.node, partitionsPath, url.Values{"rule_groups": {"true"}, "config": {"true"}})
+	if err != nil {
+		return err
 	}
 	t.backup.ClusterID, t.backup.Index, t.backup.Terms, t.backup.Labels = h.ClusterID, h.Index, h.Terms, h.Labels
 	t.backup.LongTerm, t.backup.RetentionPolicy, t.backup.RuleGroups = h.LongTerm, h.RetentionPolicy, h.RuleGroups
 	t.backup.Retention, t.backup.Config, t.local = h.Retention, h.Config, h.Partitions
-	return h.Partitions, nil
+	return nil
 }
 
 // updateRetention accounts for the samples that have expired during the export of p. The manifest
@@ -158,7 +154,7 @@ func (t *backupRun) updateRetention(ctx context.Context, p client.Partition) err
 		return errOtherCluster(h.ClusterID, t.backup.ClusterID)
 	}
 	if !h.RetentionPolicy.Covers(t.backup.RetentionPolicy) {
-		return errors.New("the retention policy changed during the backup; run the backup again")
+		return fmt.Errorf("the retention policy changed during the backup; %w", errClusterChanged)
 	}
 	t.backup.RetentionPolicy, t.backup.Retention = h.RetentionPolicy, h.Retention
 	if t.backup.LongTerm != nil && h.LongTerm != nil {
@@ -167,44 +163,62 @@ func (t *backupRun) updateRetention(ctx context.Context, p client.Partition) err
 	return t.confirmCopy(h, p)
 }
 
-// addAll adds the blocks of the partitions to the backup.
-func (t *backupRun) addAll(ctx context.Context, partitions []client.Partition, base *Backup) (err error) {
-	if t.work, err = os.MkdirTemp(t.tempDir, "deucalion-backup-"); err != nil {
-		return err
-	}
-	defer os.RemoveAll(t.work)
-	progress := newProgressLog(t.logger, "Backing up time ranges", len(partitions))
-	for i, p := range partitions {
-		if err := t.add(ctx, p, base); err != nil {
-			return fmt.Errorf("samples from %s: %w", formatTime(p.Start), err)
+// addAll adds the blocks of the time ranges to the backup.
+func (t *backupRun) addAll(ctx context.Context, partitions []client.Partition) error {
+	step := progress.Begin(ctx, "Backing up", int64(len(partitions)), "time ranges")
+	defer step.End()
+	units := &unitRunner{repo: t.Repository, node: t.node, logger: t.logger}
+	for _, p := range partitions {
+		var transferred bool
+		done, err := units.run(ctx, p.Start, p.End, func() (err error) {
+			transferred, err = t.add(ctx, p)
+			return err
+		})
+		switch {
+		case err != nil:
+			return errors.Join(units.err(), err)
+		case done && transferred:
+			units.finishUnit()
+			step.Add(1)
+		default:
+			step.Skip(1)
 		}
-		progress.advance()
-		isFull := t.exportedSize.Count >= exportLimit.Count || t.exportedSize.Bytes >= exportLimit.Bytes
-		if isFull || i == len(partitions)-1 {
-			if err := t.storeExported(ctx); err != nil {
-				return err
-			}
-		}
 	}
-	slices.SortFunc(t.backup.Blocks, func(a, b Block) int { return cmp.Compare(a.MinTime, b.MinTime) })
-	return nil
+	t.triedAll = true
+	return units.err()
 }
 
-// add adds the block of one partition to the backup if base has it, and otherwise exports it.
-func (t *backupRun) add(ctx context.Context, p client.Partition, base *Backup) error {
-	unchanged := !p.Changed && t.backup.RetentionPolicy.AgreesOn(base.RetentionPolicy, p.Start, p.End)
-	sameCopy := t.backup.Copied[p.Start] == base.Copied[p.Start]
-	if i := base.indexOf(p.Start, p.End); i >= 0 && unchanged && sameCopy {
-		err := t.checkBlock(ctx, base.Blocks[i])
+// add adds the block of one time range to the backup, and reports whether it had to transfer it.
+func (t *backupRun) add(ctx context.Context, p client.Partition) (transferred bool, _ error) {
+	base, x, err := t.findBase(ctx, p)
+	if err != nil {
+		return false, err
+	}
+	if base == nil {
+		return true, t.export(ctx, p)
+	}
+	transferred, err = t.reuseBlock(ctx, base, x)
+	if !errors.Is(err, bucket.ErrCorrupt) {
+		base.used = true
 		if err == nil {
-			t.backup.Blocks = append(t.backup.Blocks, base.Blocks[i])
+			t.backup.Blocks = append(t.backup.Blocks, x)
 		}
-		if !errors.Is(err, bucket.ErrCorrupt) {
-			return err
-		}
+		return transferred, err
+	}
+	if !base.isCheckpoint { // Otherwise its upload was probably interrupted.
 		t.logger.Warn("Block of an earlier backup is missing or corrupt; exporting it again", "from", formatTime(p.Start), "err", err)
 	}
-	dir := filepath.Join(t.work, strconv.FormatInt(p.Start, 10))
+	return true, t.export(ctx, p)
+}
+
+// export fetches a time range from the cluster, and stores it unless it has no samples.
+func (t *backupRun) export(ctx context.Context, p client.Partition) (err error) {
+	work, err := workdir.New(t.tempDir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, work.Remove()) }()
+	dir := filepath.Join(work.Path, "block")
 	fetch := client.Fetch
 	if t.backup.SelfContained {
 		fetch = client.FetchComplete
@@ -216,88 +230,69 @@ func (t *backupRun) add(ctx context.Context, p client.Partition, base *Backup) e
 	if err != nil || !found {
 		return err
 	}
-	return t.checkExport(ctx, dir, p)
-}
-
-// checkExport reads the block in dir, and adds it to t.exported.
-func (t *backupRun) checkExport(ctx context.Context, dir string, p client.Partition) error {
 	m, err := blocks.ReadMeta(dir)
 	if err != nil {
 		return err
 	}
 	// Decode the block first. Its checksums are computed only now, so they would not reveal
 	// corruption during the export.
-	got, err := digestOf(ctx, []string{dir}, entry.TimeRange{Mint: p.Start, Maxt: p.End - 1})
+	x := Block{MinTime: p.Start, MaxTime: p.End}
+	facts, err := factsOf(ctx, dir, x)
 	if err != nil {
 		return fmt.Errorf("read exported block: %w", err)
 	}
-	if got.Samples != m.Stats.NumSamples {
-		return fmt.Errorf("exported block has %d samples instead of %d", got.Samples, m.Stats.NumSamples)
+	if facts.Samples != m.Stats.NumSamples {
+		return fmt.Errorf("exported block has %d samples instead of %d", facts.Samples, m.Stats.NumSamples)
 	}
-	x := Block{MinTime: p.Start, MaxTime: p.End}
-	if x.ULID, err = bucket.Name(dir, p.End); err != nil {
+	if x.ULID, err = bucket.NameContext(ctx, dir, p.End); err != nil {
 		return err
 	}
-	t.exported = append(t.exported, exportedBlock{x, dir, m})
-	t.exportedSize = t.exportedSize.Add(batch.Size{Count: 1, Bytes: durable.Size(dir)})
-	return nil
-}
-
-// storeExported moves the exported blocks into the repository, and adds them to the backup.
-func (t *backupRun) storeExported(ctx context.Context) error {
-	if len(t.exported) == 0 {
-		return nil
-	}
-	var ids []ulid.ULID
-	for _, e := range t.exported {
-		ids = append(ids, e.ULID)
-	}
-	if err := t.lease.protect(ctx, ids...); err != nil {
+	x.Bytes = durable.Size(filepath.Join(dir, "chunks")) + durable.Size(filepath.Join(dir, bucket.IndexFile))
+	t.backup.facts[x.ULID] = facts
+	if err := t.store(ctx, x, dir, m); err != nil {
 		return err
 	}
-	for _, e := range t.exported {
-		if err := errors.Join(t.store(ctx, e), os.RemoveAll(e.dir)); err != nil {
-			return fmt.Errorf("samples from %s: %w", formatTime(e.MinTime), err)
-		}
-	}
-	t.exported, t.exportedSize = nil, batch.Size{}
-	return nil
-}
-
-// store uploads a leased block, unless the repository already has it.
-func (t *backupRun) store(ctx context.Context, e exportedBlock) error {
-	x := e.Block
-	stored, err := t.reuse(ctx, x)
-	if err != nil {
-		return err
-	}
-	if stored == nil {
-		stored, err = bucket.Upload(ctx, t.objects, e.dir, bucket.Meta{
-			BlockMeta: e.meta, Thanos: bucket.Thanos{Labels: t.backup.Labels},
-		}, x.MaxTime)
-		// The read-back also fails if a concurrent backup has written its meta.json for this block.
-		if err != nil && (!errors.Is(err, bucket.ErrCorrupt) || stored == nil || t.checkBlock(ctx, x) != nil) {
-			return err
-		}
-		t.logger.Info("Stored a block", "block", x.ULID, "from", formatTime(x.MinTime), "bytes", stored.Bytes())
-	}
-	x.Bytes = stored.Bytes()
 	t.backup.Blocks = append(t.backup.Blocks, x)
 	return nil
 }
 
-// reuse returns the meta.json of a block if the repository has an intact copy, and otherwise nil.
-// It removes the meta.json of a corrupt copy, because bucket.Upload might keep a wrong one.
-func (t *backupRun) reuse(ctx context.Context, x Block) (*bucket.Meta, error) {
-	m, err := bucket.ReadMeta(ctx, t.objects, x.ULID)
-	if m == nil {
-		return nil, err
+// store uploads the block x from dir, unless the repository already has it.
+func (t *backupRun) store(ctx context.Context, x Block, dir string, m tsdb.BlockMeta) error {
+	intact, err := t.hasIntact(ctx, x)
+	if err == nil {
+		err = t.checkpoint(ctx, x)
+	}
+	if err != nil {
+		return err
+	}
+	if intact {
+		return t.finishBlock(ctx, x)
+	}
+	_, err = bucket.Upload(ctx, t.objects, dir, bucket.Meta{BlockMeta: m, Thanos: bucket.Thanos{Labels: t.backup.Labels}}, x.MaxTime)
+	// The read-back also fails if a concurrent backup has written its meta.json for this block.
+	if errors.Is(err, bucket.ErrCorrupt) {
+		intact, _ = t.hasIntact(ctx, x) // The upload's error matters more.
+	}
+	if err != nil && !intact {
+		return err
+	}
+	t.logger.Info("Stored a block", "block", x.ULID, "from", formatTime(x.MinTime), "bytes", x.Bytes)
+	return t.finishBlock(ctx, x)
+}
+
+// hasIntact reports whether the repository has an intact copy of a block. It removes the meta.json of
+// a corrupt copy, because a checkpoint or bucket.Upload would trust it.
+func (t *backupRun) hasIntact(ctx context.Context, x Block) (bool, error) {
+	object := path.Join(x.ULID.String(), metaFile)
+	exists, err := t.objects.Exists(ctx, object)
+	if err != nil || !exists {
+		return false, err
 	}
 	if err = t.checkBlock(ctx, x); !errors.Is(err, bucket.ErrCorrupt) {
-		return m, err
+		return err == nil, err
 	}
 	t.logger.Warn("Repairing a corrupt block", "err", err)
-	return nil, t.deleteObject(ctx, x.ULID.String()+"/meta.json")
+	return false, t.deleteObject(ctx, object)
 }
 
 func (t *backupRun) addExemplarsAndMetadata(ctx context.Context) error {
@@ -313,29 +308,53 @@ func (t *backupRun) addExemplarsAndMetadata(ctx context.Context) error {
 	return nil
 }
 
-// commit writes the manifest and confirms that the backup is complete. Lifecycle rules and older
-// releases ignore the lease, so they may have removed a block since it was checked.
+// commit confirms that the blocks are still present, and writes the manifest. A lifecycle rule may
+// have removed one since it was checked, and so may a prune that has not seen its checkpoint.
 func (t *backupRun) commit(ctx context.Context) error {
-	if !t.lease.held() {
-		// A prune that has seen the lease expire may still be deleting.
-		if err := t.lease.protect(ctx); err != nil {
-			return err
-		}
+	b := t.backup
+	err := t.lease.protect(ctx, b.blockIDs()...)
+	if err != nil {
+		return err
 	}
-	if err := t.writeManifest(ctx, t.backup); err != nil {
+	if err := t.checkAllPresent(ctx); err != nil {
+		return fmt.Errorf("final check failed, run the backup again: %w", err)
+	}
+	if err := t.writeManifest(ctx, b); err != nil {
 		return fmt.Errorf("write manifest: %w", err)
 	}
-	_, err := readManifest(ctx, t.objects, t.backup.name)
-	progress := newProgressLog(t.logger, "Checking that the blocks are still present", len(t.backup.Blocks))
-	for _, x := range t.backup.Blocks {
+	_, err = readManifest(ctx, t.objects, b.name)
+	if err == nil && !t.lease.held() {
+		// A prune that has seen the lease expire may have missed the manifest.
+		err = t.lease.protect(ctx)
 		if err == nil {
-			err = t.checkPresent(ctx, x)
-			progress.advance()
+			err = t.checkAllPresent(ctx)
 		}
 	}
 	if err != nil {
 		err = fmt.Errorf("final check failed, run the backup again: %w", err)
-		return errors.Join(err, t.deleteObject(ctx, t.backup.name+manifestSuffix))
+		return errors.Join(err, t.deleteObject(ctx, b.name+manifestSuffix))
 	}
+	return nil
+}
+
+// checkAllPresent compares the backup with a listing, and completes its facts.
+func (t *backupRun) checkAllPresent(ctx context.Context) error {
+	stored, err := t.listStored(ctx)
+	if err != nil {
+		return err
+	}
+	all := map[ulid.ULID]blockFacts{}
+	for _, x := range t.backup.Blocks {
+		facts := t.backup.facts[x.ULID]
+		if !stored[x.ULID].matches(x, facts) {
+			// The listing may be stale, or a concurrent backup may have rewritten meta.json.
+			if err := t.checkPresent(ctx, x); err != nil {
+				return err
+			}
+		}
+		facts.MetaBytes = stored[x.ULID].metaBytes
+		all[x.ULID] = facts
+	}
+	t.backup.facts = all
 	return nil
 }

@@ -157,6 +157,16 @@ func (t *restoreTarget) cutoff() int64 {
 	return t.localCutoff()
 }
 
+// comparedFrom returns the time from which no sample expires during a comparison.
+func (t *restoreTarget) comparedFrom() int64 {
+	return t.cutoff() + min(expiryMargin, t.report.plan.Retention/10).Milliseconds()
+}
+
+// mayBeInBucket reports whether samples from the time mint on may have left the nodes for the bucket.
+func (t *restoreTarget) mayBeInBucket(mint int64) bool {
+	return t.hasBucket() && mint < t.localCutoff()
+}
+
 func cutoffFor(retention time.Duration) int64 {
 	if retention == 0 {
 		return math.MinInt64

@@ -8,40 +8,98 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path"
 	"path/filepath"
+	"strings"
+	"time"
 
+	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/thanos-io/objstore"
 
-	"github.com/deucaliondb/deucalion/fsm/entry"
 	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/catalog"
 	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/util/workdir"
 )
 
+// maxVerifiedAge is how long a check by an interrupted verification counts.
+const maxVerifiedAge = 7 * 24 * time.Hour
+
 // Verify downloads every block of a backup, compares it with its checksum and decodes its samples.
-// The error names all blocks that are missing or corrupt.
+// The error names all blocks that are missing or corrupt. If the repository is writable, those are
+// marked for the next backup to repair. Verify continues the work of an interrupted call that had
+// the same temporary directory. progress may be nil.
 func (r *Repository) Verify(ctx context.Context, b *Backup, progress func(total int64) client.Progress) error {
-	advance := progress(b.Bytes())
+	return r.watch(ctx, func(ctx context.Context) error {
+		m := beginMeter(ctx, "Verifying blocks", b.Bytes(), progress)
+		defer m.step.End()
+		return r.verifyBlocks(ctx, b, m)
+	})
+}
+
+func (r *Repository) verifyBlocks(ctx context.Context, b *Backup, m meter) error {
+	journal := r.openVerified(r.objects, b, "backup")
 	var corrupt []error
+	var markErr error
 	for _, x := range b.Blocks {
+		if journal.has(x.ULID) && r.checkPresent(ctx, x) == nil {
+			m.skip(x.Bytes)
+			continue
+		}
 		err := r.withBlock(ctx, x, func(dir string) error {
-			_, err := digestOf(ctx, []string{dir}, entry.TimeRange{Mint: x.MinTime, Maxt: x.MaxTime - 1})
+			_, err := factsOf(ctx, dir, x)
 			return err
 		})
-		if errors.Is(err, bucket.ErrCorrupt) {
-			corrupt = append(corrupt, err)
-		} else if err != nil {
+		switch {
+		case err == nil:
+			journal.add(x.ULID)
+		case !errors.Is(err, bucket.ErrCorrupt):
+			journal.Close(false)
 			return fmt.Errorf("%s: %w", b, err)
+		default:
+			corrupt = append(corrupt, err)
+			if markErr == nil {
+				markErr = r.markSuspect(ctx, x)
+			}
 		}
-		advance(x.Bytes)
+		m.add(x.Bytes)
 	}
-	if len(corrupt) > 0 {
-		return fmt.Errorf("%s: %d of %d blocks are missing or corrupt; a new backup repairs those whose samples the cluster still has:\n%w",
-			b, len(corrupt), len(b.Blocks), errors.Join(corrupt...))
+	journal.Close(true)
+	if len(corrupt) == 0 {
+		return nil
 	}
-	return nil
+	if markErr != nil {
+		markErr = fmt.Errorf("cannot mark these blocks for repair, so delete their meta.json before the next backup: %w", markErr)
+	}
+	return fmt.Errorf("%s: %d of %d blocks are missing or corrupt; a new backup repairs those whose samples the cluster still has:\n%w",
+		b, len(corrupt), len(b.Blocks), errors.Join(append(corrupt, markErr)...))
 }
+
+// markSuspect makes the next backup read a block. One without meta.json is read anyway.
+func (r *Repository) markSuspect(ctx context.Context, x Block) error {
+	exists, err := r.objects.Exists(ctx, path.Join(x.ULID.String(), metaFile))
+	if err != nil || !exists {
+		return err
+	}
+	return r.objects.Upload(ctx, path.Join(x.ULID.String(), suspectFile), strings.NewReader("found by deucalion backup verify\n"))
+}
+
+// verifiedBlocks records when an unfinished verification found each block intact.
+type verifiedBlocks struct{ *workdir.Journal[time.Time] }
+
+func (r *Repository) openVerified(in objstore.Bucket, b *Backup, kind string) verifiedBlocks {
+	return verifiedBlocks{workdir.OpenJournal[time.Time](r.tempDir, fmt.Sprintln("verify", kind, in.Name(), b.Name()), r.logger)}
+}
+
+func (v verifiedBlocks) has(id ulid.ULID) bool {
+	at, ok := v.Get(id.String())
+	return ok && time.Since(at).Abs() < maxVerifiedAge
+}
+
+func (v verifiedBlocks) add(id ulid.ULID) { v.Add(map[string]time.Time{id.String(): time.Now()}) }
 
 // References is the state of the blocks of long-term storage that a backup refers to.
 type References struct {
@@ -78,20 +136,38 @@ func (r *Repository) VerifyReferences(ctx context.Context, b *Backup, longTerm o
 	}
 	holders := x.gaps.findGaps(ctx)
 	r.logger.Info("Reading the blocks of long-term storage that the backup refers to", "blocks", len(holders))
-	intact := 0
-	progress := newProgressLog(r.logger, "Checking the blocks of long-term storage", len(holders))
+	intact, err := r.verifyHolders(ctx, x, holders)
+	if err != nil {
+		return References{}, err
+	}
+	return References{Intact: intact, Expired: x.report.result.Uncounted, Gaps: x.report.result.Gaps}, nil
+}
+
+// verifyHolders reads blocks of long-term storage, and records the corrupt ones as gaps.
+func (r *Repository) verifyHolders(ctx context.Context, x *restorer, holders []catalog.Block) (intact int, err error) {
+	from := x.source.longTerm.from
+	journal := r.openVerified(from, x.source.backup, "long-term storage")
+	defer func() { journal.Close(err == nil) }()
+	step := progress.Begin(ctx, "Verifying long-term storage", int64(len(holders)), "blocks")
+	defer step.End()
 	for _, holder := range holders {
+		if journal.has(holder.ULID) && bucket.Check(ctx, from, x.source.meta(holder.ULID)) == nil {
+			intact++
+			step.Skip(1)
+			continue
+		}
 		switch err := x.stager.verifyLongTerm(ctx, holder); {
 		case errors.Is(err, bucket.ErrCorrupt):
 			x.report.addGap(holder, err.Error())
 		case err != nil:
-			return References{}, fmt.Errorf("read block %s of long-term storage: %w", holder.ULID, err)
+			return 0, fmt.Errorf("read block %s of long-term storage: %w", holder.ULID, err)
 		default:
 			intact++
+			journal.add(holder.ULID)
 		}
-		progress.advance()
+		step.Add(1)
 	}
-	return References{Intact: intact, Expired: x.report.result.Uncounted, Gaps: x.report.result.Gaps}, nil
+	return intact, nil
 }
 
 // checkBlock downloads and verifies a block in the same way as a restore.
@@ -101,12 +177,12 @@ func (r *Repository) checkBlock(ctx context.Context, x Block) error {
 
 // withBlock calls f with a temporary, verified copy of a block.
 func (r *Repository) withBlock(ctx context.Context, x Block, f func(dir string) error) (err error) {
-	work, err := os.MkdirTemp(r.tempDir, "deucalion-verify-")
+	work, err := workdir.New(r.tempDir)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
-	dir := filepath.Join(work, "block")
+	defer func() { err = errors.Join(err, work.Remove()) }()
+	dir := filepath.Join(work.Path, "block")
 	if err = r.download(ctx, x, dir); err == nil {
 		err = f(dir)
 	}
@@ -126,7 +202,7 @@ func (r *Repository) download(ctx context.Context, x Block, dir string) error {
 	if err := bucket.Download(ctx, r.objects, x.ULID, dir); err != nil {
 		return err
 	}
-	id, err := bucket.Name(dir, x.MaxTime)
+	id, err := bucket.NameContext(ctx, dir, x.MaxTime)
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,218 @@
+// Copyright The Deucalion Authors
+// SPDX-License-Identifier: Apache-2.0
+
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+
+	"github.com/deucaliondb/deucalion/cluster/imports"
+	"github.com/deucaliondb/deucalion/history/bucket"
+	"github.com/deucaliondb/deucalion/history/client"
+	"github.com/deucaliondb/deucalion/internal/util/batch"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
+	"github.com/deucaliondb/deucalion/internal/util/workdir"
+)
+
+// importLimit is how much is staged on the local disk and imported at once.
+var importLimit = batch.Size{Count: imports.MaxBlocks, Bytes: imports.BatchBytes}
+
+// meter reports bytes both to a step and to the optional callback of the exported API.
+type meter struct {
+	step     *progress.Step
+	callback client.Progress
+}
+
+func beginMeter(ctx context.Context, name string, total int64, begin func(int64) client.Progress) meter {
+	m := meter{progress.Begin(ctx, name, total, progress.Bytes), func(int64) {}}
+	if begin != nil {
+		m.callback = begin(total)
+	}
+	return m
+}
+
+func (m meter) add(n int64) {
+	m.step.Add(n)
+	m.callback(n)
+}
+
+func (m meter) skip(n int64) {
+	m.step.Skip(n)
+	m.callback(n)
+}
+
+func bytesOf(parts []blockRange) (n int64) {
+	for _, p := range parts {
+		n += p.block.Bytes
+	}
+	return n
+}
+
+// splitRanges divides block ranges, which must be sorted by time, into the batches to import.
+// Overlapping ranges stay together and count as one block, because they are merged first.
+func splitRanges(parts []blockRange) (batches [][]blockRange) {
+	groups := batch.Overlapping(parts, blockRange.bounds)
+	sizeOf := func(group []blockRange) batch.Size { return batch.Size{Count: 1, Bytes: bytesOf(group)} }
+	for _, some := range batch.Split(groups, importLimit, sizeOf) {
+		batches = append(batches, slices.Concat(some...))
+	}
+	return batches
+}
+
+// importAll imports the block ranges that the target lacks, oldest first.
+func (r *restorer) importAll(ctx context.Context, parts []blockRange) error {
+	m := beginMeter(ctx, "Restoring blocks", bytesOf(parts), r.opts.Progress)
+	defer m.step.End()
+	batches := splitRanges(parts)
+	for i, some := range batches {
+		isLast := i == len(batches)-1
+		units := r.withoutRestored(ctx, r.resumer.unitsOf(some), isLast, m)
+		if len(units) == 0 {
+			continue
+		}
+		if err := r.importBatch(ctx, units, isLast, m); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// withoutRestored removes the units that the target already has.
+func (r *restorer) withoutRestored(ctx context.Context, units []restoreUnit, isLast bool, m meter) []restoreUnit {
+	candidates := units
+	if isLast && r.excluded.countsOverSize() { // Only an import tells what the size limit will drop.
+		candidates = units[:len(units)-1]
+	}
+	restored, err := r.resumer.findRestored(ctx, candidates)
+	if err != nil && ctx.Err() == nil {
+		r.opts.Logger.Warn("Cannot tell which blocks the target cluster already has; importing the whole batch", "err", err)
+	}
+	return slices.DeleteFunc(units, func(u restoreUnit) bool {
+		proofs, ok := restored[u.key]
+		if ok {
+			r.report.result.Identical += len(u.parts)
+			r.excluded.addRestored(proofs)
+			m.skip(bytesOf(u.parts))
+		}
+		return ok
+	})
+}
+
+// importBatch downloads and imports the units, and compares the result with the source.
+func (r *restorer) importBatch(ctx context.Context, units []restoreUnit, isLast bool, m meter) (err error) {
+	work, err := workdir.New(r.opts.TempDir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, work.Remove()) }()
+	// The upload also contains meta.json and tombstones, which the total does not include.
+	var total, shown int64
+	advanceTo := func(n int64) {
+		progress.Tick(ctx)
+		if n = min(n, total); n > shown {
+			m.add(n - shown)
+			shown = n
+		}
+	}
+	var staged []*stagedBlock
+	var complete []restoreUnit
+	for _, u := range units {
+		total += bytesOf(u.parts)
+		some, isComplete, err := r.stageUnit(ctx, work.Path, u)
+		if err != nil {
+			return err
+		}
+		staged = append(staged, some...)
+		if isComplete {
+			complete = append(complete, u)
+		}
+	}
+	cutoff := r.target.cutoff()
+	if err := r.excluded.countExpired(ctx, staged, cutoff); err != nil {
+		return fmt.Errorf("count expired samples: %w", err)
+	}
+	missing := r.served.withoutServed(ctx, slices.Clone(staged))
+	if len(missing) > 0 {
+		if err := r.send(ctx, missing, cutoff, isLast, advanceTo); err != nil {
+			return err
+		}
+	}
+	advanceTo(total)
+	r.resumer.record(complete, staged)
+	return nil
+}
+
+// stageUnit downloads and merges a unit. isComplete is false if a block is corrupt, and is left out.
+// After any other failure the whole unit is left out, because the samples of its other blocks would
+// take precedence over those that a later run adds.
+func (r *restorer) stageUnit(ctx context.Context, work string, u restoreUnit) (merged []*stagedBlock, isComplete bool, err error) {
+	var corrupt []error
+	done, err := r.units.run(ctx, u.mint, u.maxt, func() (err error) {
+		var staged []blockRange
+		corrupt = nil
+		for _, p := range u.parts {
+			if err := os.RemoveAll(p.stagedDir(work)); err != nil {
+				return err
+			}
+			p.digest, err = r.stager.stage(ctx, p, p.stagedDir(work))
+			if err != nil {
+				err = fmt.Errorf("block %s (%s to %s): %w", p.block.ULID, formatTime(p.block.MinTime), formatTime(p.block.MaxTime), err)
+				if !errors.Is(err, bucket.ErrCorrupt) {
+					return err
+				}
+				corrupt = append(corrupt, err)
+			} else if p.digest.Samples > 0 { // The server rejects empty blocks.
+				staged = append(staged, p)
+			}
+		}
+		if merged, err = r.stager.merge(ctx, work, staged); err != nil {
+			return fmt.Errorf("merge overlapping blocks: %w", err)
+		}
+		return nil
+	})
+	if !done {
+		return nil, false, err
+	}
+	r.report.skipped = append(r.report.skipped, corrupt...)
+	return merged, len(corrupt) == 0, nil
+}
+
+// send imports staged blocks, and compares them with the target. The samples before cutoff are
+// already counted as expired.
+func (r *restorer) send(ctx context.Context, staged []*stagedBlock, cutoff int64, isLast bool, advanceTo func(int64)) error {
+	node, newest := r.target.node, staged[len(staged)-1].maxt
+	var report *imports.Report
+	done, err := r.units.run(ctx, staged[0].mint, newest, func() error {
+		return node.Do(ctx, func() (err error) {
+			sent := int64(0)
+			report, err = client.ImportBatch(ctx, node.url, dirsOf(staged), imports.DedupNever, imports.Batch{}, func(n int64) {
+				sent += n
+				advanceTo(sent)
+			})
+			return err
+		})
+	})
+	if !done {
+		return err
+	}
+	for _, warning := range report.Warnings {
+		r.opts.Logger.Warn("Import returned a warning", "warning", warning)
+	}
+	r.opts.Logger.Info("Imported blocks", "blocks", len(staged), "samples", report.Samples, "already_present", report.Duplicates)
+	for some := range slices.Chunk(staged, maxComparedBlocks) {
+		mint, maxt := some[0].mint, some[len(some)-1].maxt
+		newerFollow := !isLast || maxt < newest
+		done, err = r.units.run(ctx, mint, maxt, func() error { return r.target.confirm(ctx, some, newerFollow) })
+		if err != nil {
+			return err
+		}
+		if done {
+			r.units.finishUnit()
+		}
+	}
+	return r.excluded.countOverSize(ctx, staged, cutoff, report.ExpectedCutoff)
+}
