@@ -277,8 +277,9 @@ backup:
   credentialsSecret: ""
   # Additional flags, such as `--self-contained`.
   extraArgs: []
-  # A backup or a restore fails after this time, so that one that hangs cannot block the next.
-  activeDeadlineSeconds: 43200
+  # If not 0, a backup or a restore fails after this time, even if it makes progress. One that stalls
+  # ends by itself. 43200 counts as 0, because `--reuse-values` keeps that default of earlier charts.
+  activeDeadlineSeconds: 0
   # If set, a backup or a restore keeps its temporary copies of blocks in a new volume of this size,
   # instead of on the machine's disk.
   tempVolumeSize: ""

@@ -55,7 +55,10 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: {{ eq $command "backup" | ternary 2 0 }}
+      {{- /* "helm upgrade --reuse-values" passes the former default as if the user had set it. */}}
+      {{- if not (has (int $backup.activeDeadlineSeconds) (list 0 43200)) }}
       activeDeadlineSeconds: {{ int $backup.activeDeadlineSeconds }}
+      {{- end }}
       template:
         metadata:
           labels: {{ include "deucalion.jobLabels" (list $ $command) }}
