@@ -37,7 +37,7 @@ func applyCommand(stdout, stderr io.Writer) job {
 	app.Flag("no-start", "New node that gets its files, but is not started. Can be repeated.").PlaceHolder("<host>").StringsVar(&o.NoStart)
 	app.Flag("dry-run", "Only show what would change on the machines.").BoolVar(&o.DryRun)
 	app.Flag("force", "Replace the files of a machine even if they are newer, were edited there, or belong to another node.").BoolVar(&o.Force)
-	timeout := app.Flag("timeout", "How long to wait for each node to respond once it has its files.").Default("1m").Duration()
+	timeout := app.Flag("timeout", "How long to wait for each node to respond once it has its files. It begins again while the node reports that its start progresses.").Default("1m").Duration()
 	return job{app: app, action: "applying the directory", work: func(ctx context.Context) error {
 		o.Update = func(supersede []nodefiles.Generation) (*clusterdir.Result, error) {
 			result, err := updateDirectory(ctx, clusterdir.Options{Dir: *dir, Supersede: supersede})

@@ -141,11 +141,17 @@ func hasStatus(err error, code int) bool {
 	return ok && response.Code == code
 }
 
+// awaitStatus waits for a response of the node. timeout begins again whenever its start progresses.
 func awaitStatus(ctx context.Context, s *connect.Server, timeout time.Duration) (*api.ClusterStatus, error) {
+	var ticks uint64
 	for deadline := time.Now().Add(timeout); ; cluster.Sleep(ctx, agreementPollInterval) {
 		requestCtx, cancel := context.WithTimeout(ctx, statusTimeout)
 		status, err := client.Get[api.ClusterStatus](requestCtx, s.URL, "api/v1/cluster", nil)
 		cancel()
+		refusal, refused := errors.AsType[*client.StatusError](err)
+		if refused && refusal.Starting != nil && refusal.Starting.Ticks != ticks {
+			ticks, deadline = refusal.Starting.Ticks, time.Now().Add(timeout)
+		}
 		if err == nil || hasStatus(err, http.StatusNotFound) || ctx.Err() != nil || time.Now().After(deadline) {
 			return status, err
 		}

@@ -9,7 +9,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/alecthomas/kingpin/v2"
 
@@ -24,7 +23,7 @@ func rebootCommand(stdout, _ io.Writer) job {
 	app := kingpin.New("deucalion reboot", "Reboot the machines of the nodes one at a time, the leader last. "+
 		"Waits for each node to catch up, and stops at the first that does not. Refuses if a reboot would cost the quorum. "+needsSSH)
 	nodes := app.Arg("node", "Nodes to reboot. Default: all.").Strings()
-	return rollingJob(app, "rebooting the machines", "30m", func(ctx context.Context, addresses []rolling.Address, timeout time.Duration) error {
+	return rollingJob(app, "rebooting the machines", "30m", func(ctx context.Context, addresses []rolling.Address, timeout rolling.Limit) error {
 		work := rolling.Maintenance{Doing: "Rebooting", Done: "Rebooted"}
 		for _, node := range *nodes {
 			work.Nodes = append(work.Nodes, clusterdir.NodeID(node))
@@ -50,7 +49,7 @@ func rebuildCommand(stdout, _ io.Writer) job {
 	node := app.Arg("node", "Node to rebuild.").Required().String()
 	discard := app.Flag("discard", "Delete the old data, instead of keeping it in old-TIME in the data directory.").Bool()
 	force := app.Flag("force", "Neither check the quorum nor wait for the node. Use it only if the data is of no use, as after a trial run.").Bool()
-	return rollingJob(app, "rebuilding the node", "24h", func(ctx context.Context, addresses []rolling.Address, timeout time.Duration) error {
+	return rollingJob(app, "rebuilding the node", "30m", func(ctx context.Context, addresses []rolling.Address, timeout rolling.Limit) error {
 		id, oldData := clusterdir.NodeID(*node), "keep"
 		if *discard {
 			oldData = "discard"

@@ -10,7 +10,6 @@ import (
 	"io"
 	"net/url"
 	"os"
-	"time"
 
 	"github.com/alecthomas/kingpin/v2"
 
@@ -41,17 +40,19 @@ func restartCommand(stdout, _ io.Writer) job {
 	app := kingpin.New("deucalion restart", "Restart all nodes one at a time, the leader last, to apply new flags or another version. "+
 		"Waits for each node to catch up, and stops at the first that does not. Refuses if a restart would cost the quorum. "+
 		"The server must run with --web.enable-admin-api.")
-	return rollingJob(app, "restarting the nodes", "10m", func(ctx context.Context, addresses []rolling.Address, timeout time.Duration) error {
+	return rollingJob(app, "restarting the nodes", "10m", func(ctx context.Context, addresses []rolling.Address, timeout rolling.Limit) error {
 		return rolling.Run(ctx, rolling.NewClient(addresses), timeout, stdout)
 	})
 }
 
 // rollingJob adds the flags of a command that takes nodes down.
-func rollingJob(app *kingpin.Application, action, defaultTimeout string, work func(context.Context, []rolling.Address, time.Duration) error) job {
-	timeout := app.Flag("timeout", "How long to wait for each node.").Default(defaultTimeout).Duration()
+func rollingJob(app *kingpin.Application, action, defaultTimeout string, work func(context.Context, []rolling.Address, rolling.Limit) error) job {
+	var timeout rolling.Limit
+	app.Flag("timeout", "How long to wait for each node. The default only limits the time in which no node makes progress.").
+		Default(defaultTimeout).IsSetByUser(&timeout.Total).DurationVar(&timeout.Time)
 	node := addNodeFlags(app)
 	app.Validate(func(*kingpin.Application) error {
-		if *timeout <= 0 {
+		if timeout.Time <= 0 {
 			return errors.New("--timeout must be positive")
 		}
 		return nil
@@ -69,7 +70,7 @@ func rollingJob(app *kingpin.Application, action, defaultTimeout string, work fu
 			defer s.Client.CloseIdleConnections()
 			addresses = append(addresses, rolling.Address{URL: s.URL, Client: s.Client, Explain: s.Explain})
 		}
-		if err := work(ctx, addresses, *timeout); err != nil {
+		if err := work(ctx, addresses, timeout); err != nil {
 			return errors.New(err.Error()) // It already has its remedy, which node would add again.
 		}
 		return nil

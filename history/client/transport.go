@@ -10,6 +10,8 @@ import (
 	"io"
 	"net/http"
 	"strings"
+
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // maxErrorBytes limits how much of an error response is read.
@@ -38,6 +40,8 @@ type StatusError struct {
 	Status  string // such as "403 Forbidden"
 	Message string // the server's error text, or else the start of the body
 	Type    string // the errorType of Prometheus's API, if the body has one
+	// Starting is set if the node has refused the request because it is still loading its data.
+	Starting *progress.Status
 }
 
 func (e *StatusError) Error() string {
@@ -63,5 +67,7 @@ func statusError(resp *http.Response, text []byte) error {
 		quoted := fmt.Sprintf("%q", strings.Join(strings.Fields(string(text[:min(len(text), 1000)])), " "))
 		body.Error = strings.ReplaceAll(quoted[1:len(quoted)-1], `\"`, `"`)
 	}
-	return &StatusError{URL: resp.Request.URL.Redacted(), Code: resp.StatusCode, Status: resp.Status, Message: body.Error, Type: body.Type}
+	e := &StatusError{URL: resp.Request.URL.Redacted(), Code: resp.StatusCode, Status: resp.Status, Message: body.Error, Type: body.Type}
+	_ = json.Unmarshal([]byte(resp.Header.Get("X-Deucalion-Starting")), &e.Starting) // Most responses have none.
+	return e
 }

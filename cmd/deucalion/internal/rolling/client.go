@@ -4,6 +4,7 @@
 package rolling
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -18,12 +19,15 @@ import (
 	"github.com/deucaliondb/deucalion/history/client"
 	"github.com/deucaliondb/deucalion/internal/access"
 	"github.com/deucaliondb/deucalion/internal/coordination/restart"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 const (
 	// requestTimeout exceeds the time for which a node waits for its peers.
-	requestTimeout   = 12 * time.Second
-	maxResponseBytes = 64 << 20
+	requestTimeout = 12 * time.Second
+	// startProbeTimeout is short, because the machine of an unreachable node may be off.
+	startProbeTimeout = time.Second
+	maxResponseBytes  = 64 << 20
 )
 
 // Address is one address of --url: a node or a load balancer.
@@ -41,11 +45,13 @@ type Client struct {
 	clusterID string
 	// owners maps the index of an address to the one node that responds there, or to "" if several do.
 	owners map[int]string
+	// seenAt maps an address to the node that last responded there.
+	seenAt map[string]string
 }
 
 // NewClient returns a client for the cluster at the given addresses. There must be at least one.
 func NewClient(addresses []Address) *Client {
-	return &Client{addresses: addresses, owners: map[int]string{}}
+	return &Client{addresses: addresses, owners: map[int]string{}, seenAt: map[string]string{}}
 }
 
 // call sends a request, and decodes the data of the response into result unless that is nil.
@@ -74,11 +80,28 @@ func (a Address) call(ctx context.Context, method, path string, params url.Value
 
 // status is the response of /api/v1/cluster.
 type status struct {
-	Leader    string           `json:"leader"`
-	ClusterID string           `json:"cluster_id"`
-	Members   []restart.Member `json:"nodes"`
+	Leader    string   `json:"leader"`
+	ClusterID string   `json:"cluster_id"`
+	Members   []member `json:"nodes"`
 
 	from string // The ID of the responding node.
+}
+
+func (s status) members() (all []restart.Member) {
+	for _, m := range s.Members {
+		all = append(all, m.Member)
+	}
+	return all
+}
+
+// member is one node in the status.
+type member struct {
+	restart.Member
+	CatchUp struct {
+		Step progress.Status `json:"step"`
+		// FetchedBytes is the only sign of progress from a node of 0.7.0 or earlier.
+		FetchedBytes uint64 `json:"fetched_bytes"`
+	} `json:"catch_up"`
 }
 
 // otherClusterError means that an address belongs to another cluster than the first that responded.
@@ -90,6 +113,7 @@ func (c *Client) status(ctx context.Context, a Address) (s status, _ error) {
 		return s, err
 	}
 	s.from = header.Get("X-Deucalion-Node")
+	c.seenAt[a.URL.String()] = s.from
 	if c.clusterID == "" {
 		c.clusterID = s.ClusterID
 	}
@@ -129,9 +153,11 @@ func (c *Client) Nodes(ctx context.Context) (nodes []Node, _ error) {
 		return nil, err
 	}
 	for _, m := range s.Members {
-		n := Node{Member: m}
+		n := Node{Member: m.Member, Work: m.CatchUp.Step}
+		n.Work.Ticks = cmp.Or(n.Work.Ticks, m.CatchUp.FetchedBytes)
 		switch {
 		case !m.Reachable():
+			n.Work = c.startOf(ctx, m.ID)
 		case m.State != nil:
 			n.Run = m.State.Run
 		default:
@@ -140,6 +166,24 @@ func (c *Client) Nodes(ctx context.Context) (nodes []Node, _ error) {
 		nodes = append(nodes, n)
 	}
 	return nodes, nil
+}
+
+// startOf returns the progress of the start of node id, if it has been seen at one of the addresses. A
+// node that is loading its data is not reachable for its peers yet.
+func (c *Client) startOf(ctx context.Context, id string) progress.Status {
+	ctx, cancel := context.WithTimeout(ctx, startProbeTimeout)
+	defer cancel()
+	for _, a := range c.addresses {
+		if c.seenAt[a.URL.String()] != id {
+			continue
+		}
+		_, err := a.call(ctx, http.MethodGet, "-/ready", nil, nil)
+		refusal, refused := errors.AsType[*client.StatusError](err)
+		if refused && refusal.Starting != nil {
+			return *refusal.Starting
+		}
+	}
+	return progress.Status{}
 }
 
 // CheckAccess implements Cluster.

@@ -116,7 +116,7 @@ func (c *Client) quit(ctx context.Context, n Node) error {
 	// The node does not check, so check once more, as late as possible.
 	s, err := c.status(ctx, a)
 	if err == nil {
-		err = restart.Check(n.ID, s.Members)
+		err = restart.Check(n.ID, s.members())
 	}
 	if err != nil {
 		return err

@@ -40,7 +40,7 @@ func (c *mockCluster) maintenance(done *[]string, unreachable string, nodes ...s
 func TestMaintenance(t *testing.T) {
 	dead := func(id string) func(*mockCluster) { return func(c *mockCluster) { c.node(id).dead = true } }
 	for name, test := range map[string]struct {
-		run                  func(context.Context, Cluster, Maintenance, time.Duration, io.Writer) error
+		run                  func(context.Context, Cluster, Maintenance, Limit, io.Writer) error
 		prepare              func(*mockCluster)
 		nodes, done          []string
 		unreachable, failure string
@@ -67,7 +67,7 @@ func TestMaintenance(t *testing.T) {
 					test.prepare(c)
 				}
 				var done []string
-				err := test.run(t.Context(), c.client(allHosts...), c.maintenance(&done, test.unreachable, test.nodes...), time.Hour, io.Discard)
+				err := test.run(t.Context(), c.client(allHosts...), c.maintenance(&done, test.unreachable, test.nodes...), Limit{Time: time.Hour}, io.Discard)
 				require.Equal(t, test.done, done)
 				require.Equal(t, test.done, c.order)
 				if test.failure != "" {

@@ -4,6 +4,7 @@
 package rolling
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"time"
 
 	"github.com/deucaliondb/deucalion/internal/coordination/restart"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // The phases of a restart of a mock node, as times since the request.
@@ -35,6 +37,8 @@ type mockNode struct {
 	disk                  string        // With a value, the node never becomes ready.
 	dead, dies            bool          // It is down now, or stays down after a restart.
 	warmUp                time.Duration // How long targets wait once it is ready.
+	// How much longer its start and its catch-up take, and the age from which they make no progress.
+	loading, fetching, stallsAt time.Duration
 
 	restarts    int
 	requestedAt time.Time
@@ -42,11 +46,17 @@ type mockNode struct {
 
 func (n *mockNode) age() time.Duration { return time.Since(n.requestedAt) }
 func (n *mockNode) stopping() bool     { return n.age() < stoppedAfter }
-func (n *mockNode) ready() bool        { return !n.down() && n.age() >= readyAfter && n.disk == "" }
-func (n *mockNode) legacy() bool       { return n.running() == "0.6.0" }
+func (n *mockNode) ready() bool {
+	return !n.down() && n.age() >= readyAfter+n.loading+n.fetching && n.disk == ""
+}
+func (n *mockNode) legacy() bool { return n.running() == "0.6.0" }
 
 func (n *mockNode) down() bool {
-	return n.dead || !n.stopping() && (n.age() < runningAfter || n.dies && n.restarts > 0)
+	return n.dead || !n.stopping() && (n.age() < runningAfter+n.loading || n.dies && n.restarts > 0)
+}
+
+func (n *mockNode) work(step string) progress.Status {
+	return progress.Status{Step: step, Ticks: uint64(min(n.age(), cmp.Or(n.stallsAt, n.age())) / time.Second)}
 }
 
 func (n *mockNode) running() string {
@@ -74,6 +84,7 @@ type mockCluster struct {
 	order         []string // The restarted nodes.
 	loseResponses bool     // Those to requests for a restart.
 	forbidden     bool
+	totalTimeout  bool
 	onRestart     func()
 }
 
@@ -97,7 +108,7 @@ func (c *mockCluster) client(hosts ...string) *Client {
 // roll runs the command with the given hosts in --url, and returns its output.
 func (c *mockCluster) roll(hosts ...string) (string, error) {
 	var out strings.Builder
-	err := Run(c.t.Context(), c.client(hosts...), 10*time.Minute, &out)
+	err := Run(c.t.Context(), c.client(hosts...), Limit{Time: 10 * time.Minute, Total: c.totalTimeout}, &out)
 	return out.String(), err
 }
 
@@ -105,12 +116,12 @@ func (c *mockCluster) node(id string) *mockNode {
 	return c.nodes[slices.IndexFunc(c.nodes, func(n *mockNode) bool { return n.id == id })]
 }
 
-func (c *mockCluster) members() (all []restart.Member) {
+func (c *mockCluster) members() (all []member) {
 	for _, n := range c.nodes {
 		m := restart.Member{ID: n.id, Role: "follower", Voter: !n.nonvoter, Restarting: n.age() < runningAfter+10*time.Second}
 		if n.down() {
 			m.Role, m.Restarting = "unreachable", n.age() < 2*time.Minute
-			all = append(all, m)
+			all = append(all, member{Member: m})
 			continue
 		}
 		if n.id == c.leader {
@@ -126,7 +137,11 @@ func (c *mockCluster) members() (all []restart.Member) {
 		if !n.legacy() {
 			m.State = state
 		}
-		all = append(all, m)
+		reported := member{Member: m}
+		if n.restarts > 0 && !n.stopping() && !n.ready() && n.fetching > 0 {
+			reported.CatchUp.Step = n.work("Downloading")
+		}
+		all = append(all, reported)
 	}
 	return all
 }
@@ -168,6 +183,15 @@ func (c *mockCluster) RoundTrip(r *http.Request) (*http.Response, error) {
 	} else {
 		n = c.node(r.URL.Hostname())
 	}
+	if n.down() && n.loading > 0 {
+		w := httptest.NewRecorder()
+		work, _ := json.Marshal(n.work("Opening blocks"))
+		w.Header().Set("X-Deucalion-Starting", string(work))
+		w.WriteHeader(http.StatusServiceUnavailable)
+		resp := w.Result()
+		resp.Request = r
+		return resp, nil
+	}
 	if n.down() {
 		return nil, &net.OpError{Op: "dial", Err: errors.New("connection refused")}
 	}
@@ -200,7 +224,7 @@ func (c *mockCluster) serve(w http.ResponseWriter, r *http.Request, n *mockNode)
 		if target.stopping() || target.run() != r.FormValue("run") {
 			return
 		}
-		if err := restart.Check(target.id, c.members()); err != nil {
+		if err := restart.Check(target.id, (status{Members: c.members()}).members()); err != nil {
 			http.Error(w, err.Error(), http.StatusConflict)
 			return
 		}

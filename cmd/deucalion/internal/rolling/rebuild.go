@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"time"
 
 	"github.com/deucaliondb/deucalion/internal/coordination/restart"
 )
@@ -19,7 +18,7 @@ import (
 // Unlike a restart, this is mostly for a node that is down, or that is no member. Such a node cannot
 // check the quorum itself. The other nodes must have a quorum and a leader without it, which proves
 // that they hold every committed sample.
-func Rebuild(ctx context.Context, c Cluster, work Maintenance, timeout time.Duration, out io.Writer) error {
+func Rebuild(ctx context.Context, c Cluster, work Maintenance, timeout Limit, out io.Writer) error {
 	id := work.Nodes[0]
 	nodes, err := c.Nodes(ctx)
 	if err != nil {

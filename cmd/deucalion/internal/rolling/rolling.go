@@ -14,12 +14,12 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/deucaliondb/deucalion/internal/coordination/restart"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 const (
@@ -43,6 +43,16 @@ type Node struct {
 	Run string
 	// Legacy marks a node of 0.6.0 or earlier, which can only be told to exit.
 	Legacy bool
+	// Work describes the start or the catch-up of the node, if it reports one.
+	Work progress.Status
+}
+
+// Limit bounds each wait.
+type Limit struct {
+	Time time.Duration
+	// Total is set if the user has chosen Time. Otherwise Time begins again whenever a node makes
+	// progress, because a start or a catch-up can take any time.
+	Total bool
 }
 
 // Cluster is the cluster to restart. Its methods must have timeouts.
@@ -79,7 +89,7 @@ type Maintenance struct {
 type roll struct {
 	cluster Cluster
 	work    Maintenance // Its functions are nil for a plain restart.
-	timeout time.Duration
+	timeout Limit
 	out     io.Writer
 
 	// pending maps the nodes that have yet to restart to the first run in which they were seen. A
@@ -89,12 +99,12 @@ type roll struct {
 }
 
 // Run restarts all nodes of c, and reports its progress to out. timeout limits each wait.
-func Run(ctx context.Context, c Cluster, timeout time.Duration, out io.Writer) error {
+func Run(ctx context.Context, c Cluster, timeout Limit, out io.Writer) error {
 	return Maintain(ctx, c, Maintenance{Doing: "Restarting", Done: "Restarted"}, timeout, out)
 }
 
 // Maintain is like Run, but does work on each node.
-func Maintain(ctx context.Context, c Cluster, work Maintenance, timeout time.Duration, out io.Writer) error {
+func Maintain(ctx context.Context, c Cluster, work Maintenance, timeout Limit, out io.Writer) error {
 	nodes, err := c.Nodes(ctx)
 	if err != nil {
 		return err
@@ -307,6 +317,8 @@ var errSettling = errors.New("it has not stayed ready for " + settleTime.String(
 func notBack(n Node, oldRun string, all []restart.Member) string {
 	unavailable := restart.Unavailable(n.Member, all)
 	switch {
+	case n.Work.Step != "":
+		return fmt.Sprintf("is not ready yet (%s)", n.Work)
 	case !n.Reachable():
 		return "is unreachable; its log shows whether it is starting"
 	case n.Run == oldRun:
@@ -319,43 +331,6 @@ func notBack(n Node, oldRun string, all []restart.Member) string {
 		return fmt.Sprintf("has %d targets that wait for their first scrape", n.Waiting)
 	}
 	return ""
-}
-
-// poll calls step with the current status until it succeeds. It returns the last error once the
-// timeout has passed. The status itself may fail meanwhile, because its source restarts too.
-func (r *roll) poll(ctx context.Context, step func([]Node) error) error {
-	start := time.Now()
-	lastReport, lastHope := start, start
-	busyInterval := firstBusyReport
-	for {
-		nodes, err := r.cluster.Nodes(ctx)
-		if err == nil {
-			err = step(nodes)
-		}
-		if !errors.As(err, new(lastingError)) {
-			lastHope = time.Now()
-		}
-		isBusy := errors.As(err, new(restart.BusyError))
-		switch {
-		case err == nil:
-			return nil
-		case ctx.Err() != nil:
-			return errors.New("the command was interrupted")
-		case errors.As(err, new(permanentError)), time.Since(lastHope) >= patience:
-			return err
-		case errors.Is(err, errSettling) && time.Since(start) < r.timeout+2*settleTime:
-		case time.Since(start) >= r.timeout:
-			return fmt.Errorf("gave up after %s (--timeout): %w", r.timeout, err)
-		case time.Since(lastReport) >= reportInterval, isBusy && time.Since(lastReport) >= busyInterval:
-			lastReport, busyInterval = time.Now(), reportInterval
-			fmt.Fprintf(r.out, "  still waiting after %s: %s\n", time.Since(start).Round(time.Second), err)
-		}
-		// The jitter separates two commands whose nodes have refused because of each other.
-		select {
-		case <-ctx.Done():
-		case <-time.After(pollInterval + rand.N(pollInterval/2)):
-		}
-	}
 }
 
 func members(nodes []Node) []restart.Member {

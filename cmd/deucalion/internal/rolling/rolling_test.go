@@ -170,3 +170,20 @@ func TestTwoCommandsShareTheRestarts(t *testing.T) {
 		require.Equal(t, leaderLast, c.order)
 	})
 }
+
+func TestDefaultTimeoutOnlyLimitsStalls(t *testing.T) {
+	slow := func(loading, fetching, stallsAt time.Duration, total bool) func(*mockCluster) {
+		return func(c *mockCluster) {
+			n := c.node("n2")
+			n.loading, n.fetching, n.stallsAt, c.totalTimeout = loading, fetching, stallsAt, total
+		}
+	}
+	const long = 31 * time.Minute
+	gaveUp := []string{"gave up after 10m0s"}
+	runScenarios(t, map[string]scenario{
+		"slow start":    {prepare: slow(long, 0, 0, false), hosts: allHosts, order: leaderLast, output: "is not ready yet (Opening blocks)"},
+		"slow catch-up": {prepare: slow(0, long, 0, false), hosts: balancer, order: leaderLast, output: "is not ready yet (Downloading)"},
+		"stall":         {prepare: slow(0, long, 5*time.Minute, false), hosts: balancer, order: []string{"n2"}, failure: gaveUp, within: 16 * time.Minute},
+		"chosen limit":  {prepare: slow(0, long, 0, true), hosts: balancer, order: []string{"n2"}, failure: gaveUp, within: 11 * time.Minute},
+	})
+}
