@@ -214,15 +214,25 @@ func (b *block) fetchHeader(ctx context.Context, x *indexBytes) (err error) {
 	}
 	const padding = 3 * 4096 // The two parts have three ends that may not fill a file system block.
 	bytes := x.symbols + x.object.Size - x.tables + padding
+	defer func() {
+		if err != nil && ctx.Err() != nil {
+			b.store.downloads.interrupted()
+		}
+	}()
+	end, err := b.store.downloads.begin(ctx, bytes)
+	if err != nil {
+		return err
+	}
+	defer end()
 	space, fits := b.store.Disk.ReserveToCache(bytes)
 	if !fits {
 		if err := admission.Reserve(ctx, bytes); err != nil {
 			return err
 		}
-		return x.loadHeader(ctx, b.budget)
+		return x.loadHeader(ctx, b.store)
 	}
 	defer space.Release()
-	if err := x.writeHeader(ctx, b.header, b.budget); err != nil {
+	if err := x.writeHeader(ctx, b.header, b.store); err != nil {
 		return err
 	}
 	b.store.headerBytes.Add(bytes)
@@ -311,13 +321,13 @@ func (x *indexBytes) fetchTOC(ctx context.Context, budget *prefetchBudget) error
 }
 
 // loadHeader downloads the header into an anonymous mapping, whose untouched pages take no memory.
-func (x *indexBytes) loadHeader(ctx context.Context, budget *prefetchBudget) error {
+func (x *indexBytes) loadHeader(ctx context.Context, s *Store) error {
 	const flags = syscall.MAP_ANON | syscall.MAP_PRIVATE | syscall.MAP_NORESERVE
 	data, err := syscall.Mmap(-1, 0, int(x.object.Size), syscall.PROT_READ|syscall.PROT_WRITE, flags)
 	if err != nil {
 		return os.NewSyscallError("mmap", err)
 	}
-	if err := x.copyHeader(ctx, byteSlice(data), budget); err != nil {
+	if err := x.copyHeader(ctx, byteSlice(data), s); err != nil {
 		return errors.Join(err, syscall.Munmap(data))
 	}
 	x.header, x.inMemory = data, true
@@ -325,14 +335,14 @@ func (x *indexBytes) loadHeader(ctx context.Context, budget *prefetchBudget) err
 }
 
 // writeHeader downloads the header into a sparse file.
-func (x *indexBytes) writeHeader(ctx context.Context, name string, budget *prefetchBudget) error {
+func (x *indexBytes) writeHeader(ctx context.Context, name string, s *Store) error {
 	f, err := os.Create(name + durable.TmpSuffix)
 	if err != nil {
 		return err
 	}
 	err = f.Truncate(x.object.Size)
 	if err == nil {
-		err = x.copyHeader(ctx, f, budget)
+		err = x.copyHeader(ctx, f, s)
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
@@ -340,20 +350,20 @@ func (x *indexBytes) writeHeader(ctx context.Context, name string, budget *prefe
 	return os.Rename(f.Name(), name)
 }
 
-func (x *indexBytes) copyHeader(ctx context.Context, to io.WriterAt, budget *prefetchBudget) error {
-	if err := x.download(ctx, to, 0, x.symbols, budget); err != nil {
+func (x *indexBytes) copyHeader(ctx context.Context, to io.WriterAt, s *Store) error {
+	if err := x.download(ctx, to, 0, x.symbols, s); err != nil {
 		return err
 	}
-	return x.download(ctx, to, x.tables, x.object.Size, budget)
+	return x.download(ctx, to, x.tables, x.object.Size, s)
 }
 
 // download copies the bytes in [start, end) to the same offsets of f.
-func (x *indexBytes) download(ctx context.Context, f io.WriterAt, start, end int64, budget *prefetchBudget) error {
+func (x *indexBytes) download(ctx context.Context, f io.WriterAt, start, end int64, s *Store) error {
 	last, fetched := int((end-1)/pages.Size), -1
 	for n := int(start / pages.Size); n <= last; n++ {
 		if n > fetched {
-			memoryShare := headerPagesInFlight / min(int(budget.readers.Load()), maxConcurrentBlocks)
-			fetched = min(last, n+min(budget.batchPages(), memoryShare)-1)
+			memoryShare := headerPagesInFlight / min(int(s.downloads.running.Load()), maxConcurrentBlocks)
+			fetched = min(last, n+min(s.budget.batchPages(), memoryShare)-1)
 			if err := x.cache.Fetch(ctx, x.object, pageRange(n, fetched)); err != nil {
 				return err
 			}
@@ -371,7 +381,7 @@ func (x *indexBytes) download(ctx context.Context, f io.WriterAt, start, end int
 }
 
 const (
-	// headerPagesInFlight limits the memory of the header downloads of a query.
+	// headerPagesInFlight limits the memory of the header downloads.
 	headerPagesInFlight = 1024
 	// smallIndex is the size, in pages, up to which an index is fetched whole.
 	smallIndex = 16

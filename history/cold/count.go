@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 // Count returns how many samples a cluster without local storage would serve from the blocks of c,
@@ -36,6 +37,7 @@ func (s *Store) Count(ctx context.Context, c catalog.Catalog, mint, maxt int64, 
 			n++
 		}
 		err = it.Err()
+		progress.Tick(ctx)
 	}
 	return n, errors.Join(err, set.Err(), q.Close())
 }

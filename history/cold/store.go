@@ -13,6 +13,7 @@ package cold
 import (
 	"errors"
 	"log/slog"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -33,7 +34,7 @@ import (
 
 const (
 	// Index headers may use up to 1/headerShare of the cache size. Only those of running queries can
-	// exceed it.
+	// exceed it, and those that wait for the retry of a query; see headerDownloads.
 	headerShare = 4
 	// reservedDiskSpace is the free disk space that the cache leaves for local storage. When the
 	// disk is nearly full, Tidy empties the cache.
@@ -61,8 +62,9 @@ type Options struct {
 // Store reads blocks from object storage through a local cache. It is safe for concurrent use.
 type Store struct {
 	Options
-	pages  *pages.Cache
-	budget prefetchBudget
+	pages     *pages.Cache
+	budget    prefetchBudget
+	downloads *headerDownloads
 	// headerBytes is the disk space of the header files. Downloads add an estimate, which
 	// evictHeadersLocked corrects.
 	headerBytes atomic.Int64
@@ -76,7 +78,7 @@ func Open(o Options) (*Store, error) {
 	if o.Room == nil {
 		o.Room = func(int64) bool { return true }
 	}
-	s := &Store{Options: o, blocks: map[ulid.ULID]*block{}}
+	s := &Store{Options: o, blocks: map[ulid.ULID]*block{}, downloads: newHeaderDownloads(o.Bytes / headerShare)}
 	if err := os.MkdirAll(s.headers(), 0o777); err != nil {
 		return nil, err
 	}
@@ -152,7 +154,7 @@ func (s *Store) Tidy(c catalog.Catalog) {
 			err = errors.Join(err, os.Remove(filepath.Join(s.headers(), e.Name())))
 		}
 	}
-	s.logCleanupError(errors.Join(err, s.evictHeadersLocked(s.Bytes/headerShare)))
+	s.logCleanupError(errors.Join(err, s.evictHeadersLocked(s.headerLimit())))
 }
 
 func (s *Store) logCleanupError(err error) {
@@ -176,10 +178,18 @@ func (s *Store) clear() {
 
 // trimHeaders enforces the share of the headers after a query has released its blocks.
 func (s *Store) trimHeaders() {
-	limit := s.Bytes / headerShare
+	limit := s.headerLimit()
 	if s.headerBytes.Load() > limit {
 		s.evictHeaders(limit)
 	}
+}
+
+// headerLimit returns the disk space that the headers may keep. The disk budget can still clear them.
+func (s *Store) headerLimit() int64 {
+	if s.downloads.awaitRetry() {
+		return math.MaxInt64
+	}
+	return s.Bytes / headerShare
 }
 
 func (s *Store) evictHeaders(limit int64) {

@@ -6,6 +6,7 @@ package cold
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 
@@ -16,6 +17,8 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"github.com/deucaliondb/deucalion/history/catalog"
+	"github.com/deucaliondb/deucalion/history/pages"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 	"github.com/deucaliondb/deucalion/storage/blocks"
 	"github.com/deucaliondb/deucalion/storage/view"
 )
@@ -79,6 +82,7 @@ func (s *Store) Contains(ctx context.Context, c catalog.Catalog, b catalog.Block
 				n++
 			}
 			err = it.Err()
+			progress.Tick(ctx)
 		}
 		return n, errors.Join(err, set.Err(), q.Close())
 	}
@@ -103,6 +107,20 @@ func (s *Store) Affected(ctx context.Context, b catalog.Block, dels catalog.Dele
 		}
 	}
 	return false, nil
+}
+
+// TableBytes returns the size of the largest table in the index of a block, which limits its merges.
+// It reads only the table of contents.
+func (s *Store) TableBytes(ctx context.Context, of catalog.Block) (int64, error) {
+	objects := objectsOf(of)
+	if len(objects) == 0 || objects[0].Size < tocSize {
+		return 0, fmt.Errorf("%w: block %s has no index", pages.ErrCorrupt, of.ULID)
+	}
+	x := &indexBytes{window: newWindow(s.pages, objects[0], indexPages)}
+	if err := x.fetchTOC(ctx, &s.budget); err != nil {
+		return 0, err
+	}
+	return max(x.symbols, x.object.Size-x.tables), nil
 }
 
 // VisitSource calls visit with a block, without the samples that c hides. It does not call visit if

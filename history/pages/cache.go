@@ -33,6 +33,7 @@ import (
 
 	"github.com/deucaliondb/deucalion/internal/query/scheduler"
 	"github.com/deucaliondb/deucalion/internal/util/durable"
+	"github.com/deucaliondb/deucalion/internal/util/progress"
 )
 
 const (
@@ -46,8 +47,8 @@ const (
 	// maxConcurrentRequests limits the requests in flight. Together with maxRun, it also bounds
 	// their memory.
 	maxConcurrentRequests = 64
-	// requestTimeout limits one request. Requests do not use the deadline of the query that started
-	// them, because other queries may be waiting for the same pages.
+	// requestTimeout limits how long a request may receive nothing. Requests do not use the deadline
+	// of the query that started them, because other queries may be waiting for the same pages.
 	requestTimeout = 30 * time.Second
 	// outageWait is the time that a request gets to show that an outage is over.
 	outageWait = time.Second
@@ -241,6 +242,9 @@ func (c *Cache) await(ctx context.Context, r *fetchResult) error {
 	for {
 		select {
 		case <-r.done:
+			if r.err == nil {
+				progress.Tick(ctx)
+			}
 			return r.err
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -360,12 +364,12 @@ func (c *Cache) fetch(o *Object, first int, run []*pendingPage) {
 }
 
 func (c *Cache) request(o *Object, off int64, buf []byte) error {
-	ctx, cancel := context.WithTimeout(c.ctx, requestTimeout)
+	ctx, cancel := progress.Watch(c.ctx, requestTimeout)
 	defer cancel()
 	start := time.Now()
 	r, err := c.Bucket.GetRange(ctx, o.Name, off, int64(len(buf)))
 	if err == nil {
-		_, err = io.ReadFull(r, buf)
+		_, err = io.ReadFull(progress.Reader(ctx, r), buf)
 		err = errors.Join(err, r.Close())
 	}
 	c.metrics.duration.Observe(time.Since(start).Seconds())
